@@ -85,9 +85,14 @@ func (v *View) far(leader *Member, lives []pgctl.Life) []pgctl.Life {
 	})
 }
 
+// spans says whether the standbys in the leader's data center are too few for a commit by themselves.
+func (v *View) spans(leader *Member, r pgctl.Rule) bool {
+	return r.Acks > len(r.Standbys)-len(v.far(leader, r.Standbys))
+}
+
 // tellFallback says that no other data center is reached any more, although that was asked for.
-func tellFallback(d *Decision, v View, leader *Member, falls bool) {
-	if v.Declared.Across && falls && v.Leadership.Mode == pgctl.Quorum {
+func tellFallback(d *Decision, v View, leader *Member, rule pgctl.Rule) {
+	if v.Declared.Across && !v.spans(leader, rule) && v.Leadership.Mode == pgctl.Quorum {
 		d.Events = append(d.Events, event(v, pgctl.Alarm, "durability.fallback", leader.Life,
 			"no standby in another data center is left to wait for: a disaster in that of %s would lose commits", leader.Instance))
 	}

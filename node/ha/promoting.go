@@ -194,13 +194,13 @@ func settle(v View, leader *Member, p *Promotion) Decision {
 	waiting, distant := "", false // distant: for somebody in another data center
 	for i := range v.Members {
 		m := &v.Members[i]
-		if m == leader || m.Leaving || m.idler() != "" || m.Report.Paused {
+		if m == leader || m.Leaving || m.idler() != "" {
 			continue
 		}
 		unproven := planted.SteadyUnproven.On() && m.fresh() || planted.JoinerByPosition.On() && m.Report.End.LSN >= p.Record
 		if s, ok := v.sender(leader, m.Life); (ok && s.Flushed >= p.Record || unproven) && !v.lost(m) {
 			proven = append(proven, m.Life)
-		} else if copying := m.Report.State == Making && m.Report.SystemID == ""; !m.dead() && !copying && !still(v, m) {
+		} else if copying := m.Report.State == Making && m.Report.SystemID == ""; !m.dead() && !copying && !m.Report.Paused && !still(v, m) {
 			distant = distant || m.DataCenter != leader.DataCenter
 			waiting = fmt.Sprintf("%s has yet to follow %s: %s", m.Instance, leader.Instance, m.situation())
 		}
@@ -210,6 +210,7 @@ func settle(v View, leader *Member, p *Promotion) Decision {
 		return relieve(v, leader, proven, waiting)
 	}
 	acks := v.Declared.Acks
+	proven = withoutPaused(&v, leader, proven)
 	if far := v.far(leader, proven); v.Declared.Across && (len(far) > 0 || distant || v.Declared.Strict) {
 		proven = far // with nobody left elsewhere and nobody to wait for, anybody will do
 	}
@@ -247,6 +248,6 @@ func settle(v View, leader *Member, p *Promotion) Decision {
 	}
 	d := commit(v, next, severity, "leader.steady", leader.Life,
 		"%s leads on timeline %d; a commit waits for %s", leader.Instance, record.Timeline, v.ruleText(next.Rule))
-	tellFallback(&d, v, leader, len(v.far(leader, proven)) == 0)
+	tellFallback(&d, v, leader, next.Rule)
 	return d
 }

@@ -131,7 +131,7 @@ func missingFor(v View, rule pgctl.Rule, r Lives) string {
 	var names []string
 	for _, life := range rule.Standbys {
 		if m := v.member(life); m != nil && m.rolledBack() {
-			names = append(names, fmt.Sprintf("%s (with the log up to %s, which it had: an older state of it was put back)", m.Instance, m.Had))
+			names = append(names, m.asItWas())
 		} else if !r[life] {
 			names = append(names, v.nameOf(life))
 		}
@@ -141,12 +141,19 @@ func missingFor(v View, rule pgctl.Rule, r Lives) string {
 		return fmt.Sprintf("somebody promoted %s by hand, and nobody else is known to have every acknowledged commit: look at "+
 			"its data, then say who leads (pgctl failover NAME --to INSTANCE --allow-data-loss)", leader)
 	}
+	if m := v.member(rule.Leader); m != nil && m.rolledBack() {
+		leader = m.asItWas()
+	}
 	if rule.Acks == 0 || len(names) == 0 {
 		return fmt.Sprintf("only %s has every acknowledged commit: bring it back, or accept loss "+
 			"(pgctl failover NAME --to INSTANCE --allow-data-loss)", leader)
 	}
 	return fmt.Sprintf("needs %s, or enough of %v, for every acknowledged commit to be safe; "+
 		"or accept loss (pgctl failover NAME --to INSTANCE --allow-data-loss)", leader, names)
+}
+
+func (m *Member) asItWas() string {
+	return fmt.Sprintf("%s (with the log up to %s, which it had: an older state of it was put back)", m.Instance, m.Had)
 }
 
 // upkeep confirms a rule change under way, or starts the next single step towards the rule that the
@@ -208,9 +215,8 @@ func requestRule(v View, target pgctl.Rule) Decision {
 		severity = pgctl.Warning
 	}
 	d := commit(v, next, severity, "rule.requested", l.Leader, "commits are to wait for %s", v.ruleText(target))
-	if leader := v.member(l.Leader); leader != nil {
-		falls := len(v.far(leader, l.RuleInForce().Standbys)) > 0 && len(v.far(leader, target.Standbys)) == 0
-		tellFallback(&d, v, leader, falls)
+	if leader := v.member(l.Leader); leader != nil && v.spans(leader, l.RuleInForce()) {
+		tellFallback(&d, v, leader, target)
 	}
 	return d
 }
@@ -238,14 +244,15 @@ func wantedStandbys(v View, leader *Member) (wanted []pgctl.Life, waiting string
 		if m.idler() != "" {
 			continue
 		}
+		_, streaming := v.sender(leader, m.Life)
 		if inForce.Names(m.Life) {
-			if !m.dead() && !v.lost(m) && m.Stalled <= StallTimeout {
+			if !m.dead() && !v.lost(m) && m.Stalled <= StallTimeout && (streaming || !m.Report.Paused) { // a paused one does not connect again
 				wanted = append(wanted, m.Life)
 			}
 			continue
 		}
-		switch _, streaming := v.sender(leader, m.Life); {
-		case m.fresh() && streaming && !v.lost(m) && m.Streaming >= joinAfter(m.Removals) && m.backlog() == "":
+		switch {
+		case m.fresh() && streaming && !v.lost(m) && m.Streaming >= joinAfter(m.Removals) && (m.Report.Paused || m.backlog() == ""):
 			wanted = append(wanted, m.Life)
 		case waiting == "":
 			waiting = fmt.Sprintf("%s is not in the rule yet: %s", m.Instance, m.situation())

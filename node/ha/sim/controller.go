@@ -71,7 +71,7 @@ func (w *World) consider(s int) {
 	c := &x.controller
 	now := w.current(s)
 	v := ha.View{
-		Declared:   ha.Declared{Acks: w.declaredAcks(now), Strict: w.Strict, Instances: w.Instances, ReadFencing: w.Fenced, Mode: w.mode()},
+		Declared:   ha.Declared{Acks: w.declaredAcks(now), Strict: w.Strict, Across: w.Across, Instances: w.Instances, ReadFencing: w.Fenced, Mode: w.mode()},
 		Leadership: now.leadership, Request: c.request, LeaseAge: x.hearing.Punctual() - max(c.granted, c.started),
 		Members: slices.Grow(w.seen[:0], len(now.instances))[:len(now.instances)],
 	}
@@ -79,7 +79,7 @@ func (w *World) consider(s int) {
 	for i, instance := range now.instances {
 		report, age := x.hearing.Report(instance.Host, instance.Name, c.started)
 		v.Members[i] = ha.Member{Instance: instance.Name, Host: instance.Host, Life: instance.Life, Report: report, Age: age, Detect: w.detect[i], Leaving: instance.Wanted == pgctl.WantRemoved}
-		v.Members[i].Tags = w.Tags[i]
+		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.center(i)
 		v.Members[i].Tags.NoFailover = w.Barred == i+1
 	}
 	c.memory.Complete(&v, x.hearing.Punctual(), x.hearing.Began())
@@ -125,6 +125,7 @@ func (w *World) consider(s int) {
 	}
 	if d.Next != nil {
 		w.judgePromotion(&v, d.Next)
+		w.judgeCenters(now, &d)
 		if w.Watch != nil {
 			w.Watch(v, d)
 		}

@@ -22,6 +22,12 @@ var Corners = map[string]func(*Options){
 			o.Lasting = GoneDaemon
 		}
 	},
+	"across": func(o *Options) {
+		o.Across = true
+		o.add(CenterLoss, 10)
+		o.add(DataLoss, 10)
+	},
+	"paused":   func(o *Options) { o.add(ReplayPause, 3) },
 	"restored": func(o *Options) { o.add(StoreRestored, 4) },
 }
 

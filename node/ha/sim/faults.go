@@ -41,6 +41,8 @@ const (
 	SlotLoss                    // somebody drops a member's slot
 	ClockStep                   // a host's wall clock is set
 	WALLoss                     // heartbeats pass, and the log hardly or not at all
+	ReplayPause                 // somebody pauses a standby's replay
+	CenterLoss                  // all hosts of a data center lose their power
 	faults
 )
 
@@ -52,7 +54,7 @@ var faultNames = [...]string{
 	"split", "slow host", "disk stall", "disk lost", "data directory lost", "replay blocked", "server election", "switchover", "failover by hand",
 	"failover with loss", "commit cancelled", "promotion by hand", "restart ordered", "pause", "connection lost", "older data put back", "all stand still", "secession",
 	"store restored", "redeclared", "disk full", "deaf server elected", "server with an empty disk", "all daemons gone", "slot lost",
-	"clock step", "WAL does not pass",
+	"clock step", "WAL does not pass", "replay paused", "data center lost",
 }
 
 // String is its name.

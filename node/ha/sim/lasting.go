@@ -77,6 +77,7 @@ func (w *World) heal() {
 		x.full, x.pg.lingers = min(x.full, w.now), 0
 		w.slow[h] = 0
 		w.unblock(h)
+		w.resumeReplay(h)
 		if !x.up {
 			w.boot(h)
 		}

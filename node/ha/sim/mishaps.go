@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// mishap is what happens to servers of the store, slots, clocks and the log on its way. It says whether that could happen.
+// mishap is what happens to servers of the store, data centers, slots, clocks, replay and the log on its way. It says whether that could happen.
 func (w *World) mishap(f Fault, h int) bool {
 	switch f {
 	case ServerEmptied:
@@ -25,8 +25,30 @@ func (w *World) mishap(f Fault, h int) bool {
 	case WALLoss:
 		w.walLoss = []int{30, 100}[w.n(2)]
 		w.after(w.long(), evRelent, h, backWAL, 0)
+	case ReplayPause:
+		return w.pauseReplay(h)
+	case CenterLoss:
+		w.loseCenter(w.center(h))
 	}
 	return true
+}
+
+// pauseReplay is pg_wal_replay_pause. No agent ends that, but by a promotion or a restart; its receiver goes on acknowledging.
+func (w *World) pauseReplay(h int) bool {
+	p := &w.hosts[h].pg
+	if p.primary || p.promote || p.state != ha.Running {
+		return false
+	}
+	p.paused = true
+	w.after(w.long()*2, evRelent, h, backUnpaused, p.pid)
+	return true
+}
+
+func (w *World) resumeReplay(h int) {
+	if p := &w.hosts[h].pg; p.paused {
+		p.paused = false
+		w.startup(h, w.soon())
+	}
 }
 
 // emptyServer takes its copy of the store from a server. It comes back as another one, without a vote, so that both others are

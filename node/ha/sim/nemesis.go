@@ -18,6 +18,7 @@ const (
 	backElection
 	backVote
 	backWAL
+	backUnpaused
 )
 
 // short and long draw how long something lasts.
@@ -83,10 +84,10 @@ func (w *World) onNemesis(chained bool) {
 	w.strike(s)
 }
 
-// whole says whether all standbys are waited for.
+// whole says whether all standbys are waited for, and stream.
 func (w *World) whole() bool {
 	l := &w.raft.now().leadership
-	return l.Phase == pgctl.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1
+	return l.Phase == pgctl.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1 && w.alone(w.raft.now().hostOf(l.Leader), *l) < 0
 }
 
 // inflict says whether the fault could happen.
@@ -315,6 +316,10 @@ func (w *World) onRelent(e event) {
 	case backReplay:
 		if x.pg.pid == e.mark {
 			w.unblock(h)
+		}
+	case backUnpaused:
+		if x.pg.pid == e.mark {
+			w.resumeReplay(h)
 		}
 	case backPause:
 		w.setPaused(false)

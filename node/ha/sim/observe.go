@@ -80,14 +80,16 @@ func (w *World) observe(h int) ha.Observed {
 func (w *World) observeStarved(h int, o *ha.Observed) {
 	a, p := &w.hosts[h].agent, &w.hosts[h].pg
 	switch {
-	case !p.starved() || w.receiverOf(h) >= 0:
+	case !p.starved():
 		a.starved = 0
-	case a.unasked == p.pid && o.Upstream == "":
+	case a.unasked == p.pid && o.Upstream == "" && w.receiverOf(h) < 0:
 		o.State, o.Unasked = ha.Running, true
 	case a.starved == 0:
 		a.starved = w.now
 	case w.now-a.starved >= starvedFor:
-		o.Starved = w.now - a.starved
+		if o.Starved = w.now - a.starved; w.receiverOf(h) >= 0 {
+			o.Receiver = "connects"
+		}
 	}
 }
 
@@ -98,7 +100,7 @@ func (w *World) nameOf(h int, up target) string {
 func (w *World) observeStandby(h int, o *ha.Observed) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
-	o.End, o.LeaderEnd = p.log.position(p.flushed), pgctl.LSN(p.leaderEnd)
+	o.End, o.LeaderEnd, o.Paused = p.log.position(p.flushed), pgctl.LSN(p.leaderEnd), p.paused
 	receiver := w.receiverOf(h)
 	if receiver >= 0 {
 		c := &w.conns[receiver]

@@ -116,11 +116,12 @@ func (w *World) judgePromotion(v *ha.View, next *pgctl.Leadership) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		known := m.Age <= ha.Fresh && m.Report.Life == m.Life && m.Report.LifeLost == ""
-		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Tags.Follows()
+		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Report.Paused && !m.Tags.Follows()
+		near := w.Across && next.Rule.Acks > 0 && w.center(i) == w.center(w.raft.now().hostOf(v.Leadership.Leader)) // see judgeCenters
 		switch {
 		case m.Life == v.Leadership.Leader && known:
 			leader = &m.Report
-		case waitedFor && m.Report.State == ha.Running:
+		case waitedFor && !near && m.Report.State == ha.Running:
 			well++
 		case waitedFor && m.Report.State == ha.Making && w.hosts[i].agent.op.step.Do == ha.Rewind && m.Idle < ha.PromotionStall:
 			rewound = true

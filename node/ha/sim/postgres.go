@@ -74,6 +74,7 @@ type postgres struct {
 	alone      bool     // started without upstream on its command line
 	streamed   bool     // a receiver was started since this postmaster
 	blocked    bool     // a query holds up replay; the startup process does not look at its settings (P10)
+	paused     bool     // somebody has paused replay: nor does it look then, or start a receiver
 	promote    bool     // it was told to
 	stopping   bool
 	lingers    time.Duration // of one that stops: its sessions go on reading until then
@@ -91,7 +92,7 @@ func (p *postgres) starved() bool {
 	return p.state == ha.Starting && p.signal && !p.stopping && p.replayed == p.log.end() && p.replayed >= p.consistent && p.replayed < p.needs
 }
 
-func (p *postgres) atEnd() bool { return p.replayed == p.flushed && !p.blocked }
+func (p *postgres) atEnd() bool { return p.replayed == p.flushed && !p.blocked && !p.paused }
 
 // timeline is that of the applied data.
 func (p *postgres) timeline() pgctl.Timeline { return p.log.at(p.replayed) }
@@ -168,7 +169,7 @@ func (w *World) down(h int, clean, lost bool) {
 	}
 	p.unread = p.unread || p.primary && !clean
 	p.state, p.pid, p.primary, p.sessions, p.waiting, p.clean = ha.Down, 0, false, false, nil, clean
-	p.promote, p.stopping, p.blocked = false, false, false
+	p.promote, p.stopping, p.blocked, p.paused = false, false, false, false
 	p.lose(w, lost)
 	for i := range w.conns {
 		w.ended(i, h, lost)
@@ -203,7 +204,7 @@ func (w *World) onStartup(h int) {
 	if p.primary || p.state == ha.Down {
 		return
 	}
-	if p.blocked {
+	if p.paused = p.paused && !p.promote; p.blocked || p.paused {
 		return // whoever unblocks it lets it go on
 	}
 	if stalled := w.hosts[h].stalled; (p.state == ha.Starting || p.promote) && stalled > w.now { // recovery ends with a flush

@@ -37,6 +37,11 @@ func (w *World) declaredAcks(now *state) int {
 	if w.Lease {
 		return 0
 	}
+	if w.Across {
+		if far := len(w.far(now, now.hostOf(lead))); far > 0 {
+			return (far + 1) / 2
+		}
+	}
 	return max(0, min(w.Acks, n-1))
 }
 

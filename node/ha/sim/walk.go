@@ -102,6 +102,9 @@ func (o *Options) drawLater() {
 			o.add(f, 15)
 		}
 	}
+	if o.Centers = 2 + r.IntN(2); r.IntN(8) == 0 {
+		o.Across = true
+	}
 }
 
 // add lets a fault be one in so many.
@@ -229,7 +232,7 @@ func (w *World) hopeless() string {
 		return "strict, and nobody can follow the leader"
 	case !ha.Enough(ha.Binding(&l), intact):
 		return "too few have their data"
-	case w.Strict && standing-1 < w.declaredAcks(now):
+	case w.Strict && standing-1 < w.declaredAcks(now), w.Strict && w.Across && !w.spannable(intact):
 		return "strict, and too few are left"
 	}
 	return ""

@@ -25,6 +25,8 @@ type Options struct {
 	Loss      int                        // percent of datagrams
 	Lease     bool                       // what protects is time, and clocks drift
 	Fenced    bool                       // reads are tied to a lease
+	Across    bool                       // commits wait for other data centers than the leader's
+	Centers   int                        // hosts are dealt to so many data centers; 0: to one
 	Changes   bool                       // its declaration does, in Acks, Strict, Lease and Fenced
 	Archive   bool                       // standbys may get from there what they lack
 	Batches   bool                       // long transactions are open: a standby that is started may let nobody in before it has more log (P12)

@@ -5,9 +5,12 @@ package main
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,7 +26,7 @@ func main() {
 	first := flag.Bool("first", false, "end with the first failing seed")
 	step := flag.Uint64("step", 1, "between two seeds; every twelfth is a calm walk")
 	keep := flag.Int("keep", 3, "print so many failing seeds' histories")
-	corner := flag.String("corner", "", "steer all walks there: full, cascade or restored")
+	corner := flag.String("corner", "", "steer all walks there: "+strings.Join(slices.Sorted(maps.Keys(sim.Corners)), ", "))
 	flag.Parse()
 	if *corner != "" && sim.Corners[*corner] == nil {
 		flag.Usage()

@@ -23,7 +23,7 @@ func TestWalksAgree(t *testing.T) {
 			continue
 		}
 		o.Faults = slices.DeleteFunc(o.Faults, func(f sim.Fault) bool { return f >= sim.StoreRestored }) // no small world has those
-		o.Changes, o.Tags = false, [8]pgctl.Tags{}
+		o.Changes, o.Across, o.Tags = false, false, [8]pgctl.Tags{}
 		if o.Lasting == sim.FullDisk {
 			o.Lasting = sim.Nothing
 		}

@@ -1,0 +1,73 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/ha"
+)
+
+// center is a host's data center; "" for no host.
+func (w *World) center(h int) string {
+	if h < 0 {
+		return ""
+	}
+	return []string{"a", "b", "c"}[h%max(1, w.Centers)]
+}
+
+// loseCenter takes the power of all its hosts at once; they come back one by one.
+func (w *World) loseCenter(center string) {
+	away := w.long()
+	for h := range w.hosts {
+		if w.center(h) == center && w.hosts[h].up {
+			w.powerOff(h)
+			w.after(away+w.short(), evRelent, h, backPower, 0)
+		}
+	}
+}
+
+// far are the lives in other data centers than a host's for which commits may wait.
+func (w *World) far(now *state, from int) (lives []pgctl.Life) {
+	for h := range now.instances {
+		if i := &now.instances[h]; w.center(h) != w.center(from) && i.Wanted != pgctl.WantRemoved && !w.Tags[h].Follows() {
+			lives = append(lives, i.Life)
+		}
+	}
+	return lives
+}
+
+// spannable says whether the commits of who leads, or led last, could reach other data centers as declared.
+func (w *World) spannable(intact ha.Lives) bool {
+	now := w.raft.now()
+	for h := range w.Instances {
+		far := w.far(now, h)
+		needs := (len(far) + 1) / 2
+		far = slices.DeleteFunc(far, func(l pgctl.Life) bool { return !intact[l] })
+		leads := now.leadership.Phase != pgctl.Steady || now.leadership.Leader == now.life(h)
+		if leads && intact[now.life(h)] && w.Barred != h+1 && len(far) >= max(1, needs) {
+			return true
+		}
+	}
+	return false
+}
+
+// judgeCenters holds that commits never stop reaching another data center in silence, and those of a strict cluster not at all.
+// A restored store does not know what they waited for.
+func (w *World) judgeCenters(now *state, d *ha.Decision) {
+	spans := func(r pgctl.Rule) bool {
+		for _, life := range r.Standbys {
+			if w.center(now.hostOf(life)) == w.center(now.hostOf(r.Leader)) {
+				r.Acks--
+			}
+		}
+		return r.Acks > 0
+	}
+	if l := &now.leadership; !w.Across || w.Lease || l.Phase == pgctl.Unknown || !spans(l.Rule) || !spans(l.RuleInForce()) || spans(d.Next.RuleInForce()) {
+		return
+	}
+	w.count("commits stay in one data center")
+	told := slices.ContainsFunc(d.Events, func(e pgctl.Event) bool { return e.Kind == "durability.fallback" })
+	if !told || w.Strict && !w.Changes {
+		w.violate("I1: commits are to wait for %s, and so for no other data center; strict: %v, told: %v", ruleText(*d.Next), w.Strict, told)
+	}
+}
