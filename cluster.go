@@ -1,6 +1,9 @@
 package pgctl
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Cluster is a declaration: what somebody wants, and what the store gave it (port, revision).
 type Cluster struct {
@@ -83,6 +86,11 @@ func (d Durability) Acks(n int) int {
 type Placement struct {
 	DataCenters []string          `json:"dataCenters,omitempty"`
 	HostLabels  map[string]string `json:"hostLabels,omitempty"`
+}
+
+// Allows says whether instances may be in a data center.
+func (p Placement) Allows(dataCenter string) bool {
+	return len(p.DataCenters) == 0 || slices.Contains(p.DataCenters, dataCenter)
 }
 
 // Instance is an assignment: one PostgreSQL server of a cluster on a host. Its life names the data

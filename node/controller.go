@@ -289,7 +289,7 @@ func (c *controller) view(
 		report, age := c.node.Observer.report(i.Host, i.Name, c.started)
 		v.Members = append(v.Members, ha.Member{
 			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Life: i.Life, Leaving: i.Wanted == pgctl.WantRemoved || i.Reinit,
-			Report: report, Age: age, Detect: host.Detect, Tags: cluster.Spec.Tags[i.Name],
+			Report: report, Age: age, Detect: host.Detect, Tags: cluster.Spec.Tags[i.Name], Misplaced: !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
 	m.Complete(&v, c.node.Observer.punctual(), c.node.Observer.began())

@@ -112,7 +112,7 @@ func choose(v View, recruits []*Member) (best *Member, waiting string) {
 
 // prefer orders members of equal rank: the one a switchover asked for, not one whose promotion just failed, not one that is
 // being removed (it leads only when nobody else has its log and can be promoted), not the leader that just failed, one without
-// a handicap, the least left to replay, the declared priority, the old leader's data center, the name.
+// a handicap, the least left to replay, and then by what is declared.
 func (e *election) prefer(a, b *Member) int {
 	left := func(m *Member) uint64 {
 		return uint64(max(m.Report.Pledge.Position.LSN, m.Report.Replayed) - m.Report.Replayed)
@@ -124,10 +124,37 @@ func (e *election) prefer(a, b *Member) int {
 		boolFirst(a.Life != e.failed, b.Life != e.failed),
 		boolFirst(a.handicap(e.version) == "", b.handicap(e.version) == ""),
 		cmp.Compare(left(a), left(b)),
+		e.byDeclaration(a, b),
+	)
+}
+
+// byDeclaration orders by the declared priority, a declared data center, that of the old leader, the name.
+func (e *election) byDeclaration(a, b *Member) int {
+	return cmp.Or(
 		cmp.Compare(b.Tags.Priority, a.Tags.Priority),
+		boolFirst(!a.Misplaced, !b.Misplaced),
 		boolFirst(a.DataCenter == e.center, b.DataCenter == e.center),
 		cmp.Compare(a.Instance, b.Instance),
 	)
+}
+
+// heirOf is who takes over in a switchover that names nobody, or nil: one that commits wait for, if possible. Another minor
+// version is no handicap here: that is how an upgrade rolls.
+func heirOf(v View, leader *Member) (heir *Member) {
+	e, rule := newElection(v, nil), v.Leadership.Rule
+	better := func(a, b *Member) bool {
+		return cmp.Or(
+			boolFirst(rule.Names(a.Life), rule.Names(b.Life)),
+			boolFirst(!a.Report.SortsOtherwise, !b.Report.SortsOtherwise),
+			e.byDeclaration(a, b),
+		) < 0
+	}
+	for i := range v.Members {
+		if m := &v.Members[i]; m != leader && ready(v, leader, m) == "" && (heir == nil || better(m, heir)) {
+			heir = m
+		}
+	}
+	return heir
 }
 
 func boolFirst(a, b bool) int {

@@ -288,13 +288,7 @@ func decideRequest(v View, leader *Member) Decision {
 		d.Waiting = "a switchover begins when the rule change under way is confirmed"
 		return d
 	case r.To == "":
-		var heir *Member // one that commits wait for, or else any
-		for i := range v.Members {
-			if m := &v.Members[i]; m != leader && ready(v, leader, m) == "" && (heir == nil || l.Rule.Names(m.Life) && !l.Rule.Names(heir.Life)) {
-				heir = m
-			}
-		}
-		if heir != nil {
+		if heir := heirOf(v, leader); heir != nil {
 			return startRecruiting(v, plan(leader, heir), ordered(r, heir))
 		}
 		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "no standby can take over now").WithHint("see pgctl status %s", l.Cluster)}

@@ -59,6 +59,7 @@ type Member struct {
 	DataCenter string         `json:"dataCenter,omitempty"`
 	Life       pgctl.Life     `json:"life"`
 	Leaving    bool           `json:"leaving,omitempty"`   // to be removed: not to be in any rule
+	Misplaced  bool           `json:"misplaced,omitempty"` // the declaration does not name its data center any more
 	Tags       pgctl.Tags     `json:"tags,omitzero"`       // what its declaration says of it
 	Report     Report         `json:"report"`              // the last one; empty when never heard
 	Age        time.Duration  `json:"age"`                 // since the last heartbeat
@@ -68,7 +69,7 @@ type Member struct {
 	Idle       time.Duration  `json:"idle,omitempty"`      // since its Report.Progress last moved
 	Removals   int            `json:"removals,omitempty"`  // from the rule within RemovalMemory
 	Told       bool           `json:"told,omitempty"`      // that it would lose ties was said, and it still would
-	Had        pgctl.Position `json:"had,omitzero"`        // what it said that it had replayed, while it followed the last steady leader
+	Had        pgctl.Position `json:"had,omitzero"`        // what it said that it had replayed, while it followed the last steady leader; of that one, the most of them
 }
 
 // State is what an instance's server is doing.

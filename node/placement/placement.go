@@ -184,7 +184,7 @@ func obstacle(spec pgctl.ClusterSpec, h Host, taken string, pooled bool) string 
 	if !h.Alive {
 		list = append(list, "is not alive")
 	}
-	if dcs := spec.Placement.DataCenters; len(dcs) > 0 && !slices.Contains(dcs, h.DataCenter) {
+	if dcs := spec.Placement.DataCenters; !spec.Placement.Allows(h.DataCenter) {
 		list = append(list, fmt.Sprintf("is in data center %q, not in %s", h.DataCenter, strings.Join(dcs, " or ")))
 	}
 	for _, key := range slices.Sorted(maps.Keys(spec.Placement.HostLabels)) {
