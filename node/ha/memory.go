@@ -100,6 +100,18 @@ func (m *Memory) Complete(v *View, now, began time.Duration) {
 		}
 	}
 	m.behind = behind
+	if leader != nil && l.Phase == pgctl.Steady {
+		m.members[leader.Life].gave(v.Members)
+	}
+}
+
+// gave remembers that a leader had whatever its members have of its log.
+func (p *past) gave(members []Member) {
+	for i := range members {
+		if had := members[i].Had; had.Compare(p.had) > 0 {
+			p.had = had
+		}
+	}
 }
 
 func (p *past) note(member, leader *Member, epoch pgctl.Epoch, now time.Duration) {

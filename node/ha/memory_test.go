@@ -286,3 +286,22 @@ func TestAHostThatWasPutBackIsNoRecruit(t *testing.T) {
 		}
 	}
 }
+
+// The lost leader's host is brought back from a snapshot while its standby is silent. Its pledge alone would be enough.
+func TestALeaderThatWasPutBackIsNoRecruit(t *testing.T) {
+	for has, leads := range map[pgctl.LSN]bool{499: false, 500: true} {
+		r := remember()
+		l, a, b := &r.view.Leadership, &r.view.Members[0].Report, &r.view.Members[1].Report
+		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, pgctl.Quorum, 1
+		l.History = []pgctl.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: pgctl.TimelineSteady}}
+		r.streams(520, 520)
+		b.End, b.Replayed = pgctl.Position{Timeline: 1, LSN: 520}, 500
+		r.look(second)
+		l.Epoch, l.Phase, l.Leader, r.view.Members[1].Age = 2, pgctl.Recruiting, "", 9*second
+		a.Primary, a.Pledge = false, &ha.Pledge{Epoch: 2, Position: pgctl.Position{Timeline: 1, LSN: has}}
+		r.look(second)
+		if d := ha.Decide(r.view); d.Next != nil != leads {
+			t.Errorf("with its log up to %d: %+v", has, d)
+		}
+	}
+}
