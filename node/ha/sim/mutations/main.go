@@ -17,6 +17,9 @@ import (
 	"github.com/pgctl/pgctl/node/ha/sim"
 )
 
+// scriptedMost is how many bugs may be found by a script alone, which shows only what its author thought of.
+const scriptedMost = 10
+
 // driver looks for the bug that is planted.
 type driver struct {
 	name string
@@ -36,7 +39,11 @@ func main() {
 		log.Fatal(err)
 	}
 	bugs, missed, stale, violated, began := 0, 0, 0, 0, time.Now()
-	replay, search, script := driver{"its kept history", kept.replay}, driver{"exhaustive search", kept.search}, driver{"a script", scripts}
+	replay, search, scripted := driver{"its kept history", kept.replay}, driver{"exhaustive search", kept.search}, 0
+	script := driver{"a script", func(bug planted.Bug) (string, bool) {
+		scripted++
+		return scripts(bug)
+	}}
 	walk := driver{"walks", walks(*seeds, &violated, nil)}
 	drivers := []driver{walk, search, replay, script}
 	switch {
@@ -67,8 +74,8 @@ func main() {
 			}
 		}
 	}
-	fmt.Printf("%d bugs, %d not found, %d stale, %s\n", bugs, missed, stale, time.Since(began).Round(time.Second))
-	if missed+violated > 0 {
+	fmt.Printf("%d bugs, %d not found, %d stale, %d left to scripts (%d may be), %s\n", bugs, missed, stale, scripted, scriptedMost, time.Since(began).Round(time.Second))
+	if missed+violated > 0 || scripted > scriptedMost {
 		os.Exit(1)
 	}
 }
