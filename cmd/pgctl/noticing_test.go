@@ -103,7 +103,7 @@ func TestWhoStreamsUnderAMembersNameIsExpelled(t *testing.T) {
 		told = append(told, e.Kind+" "+e.Message)
 	}
 	s := b.started(false)
-	name := pgctl.Life("bbbbbbbb").MemberName(1)
+	name := strings.ToUpper(pgctl.Life("bbbbbbbb").MemberName(1)) // which is the same to PostgreSQL
 	impostor := exec.CommandContext(b.ctx, tool, "--no-loop", "-D", t.TempDir(), "-d", fmt.Sprintf(
 		"host=127.0.0.1 port=%d user=pgctl_replication password=secret application_name=%s sslmode=require", b.task.Cluster.Port, name))
 	if err := impostor.Start(); err != nil {

@@ -10,7 +10,10 @@ import (
 
 // Nobody is the value of synchronous_standby_names under which every commit waits and nobody can
 // acknowledge it: what every instance runs with that is not an open leader.
-const Nobody = `ANY 1 ("pgctl-nobody")`
+const Nobody = `ANY 1 ("` + NobodysName + `")`
+
+// NobodysName is the standby that Nobody waits for.
+const NobodysName = "pgctl-nobody"
 
 // OpenSetting says "on" to every session of a server that lets clients in, as its pg_hba.conf does, and "off"
 // to those of a closed one: a leader whose rule is proven, say, and that was not opened yet.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,9 +21,10 @@ func (s Sender) Member() (pgctl.Life, pgctl.Epoch, bool) {
 
 // Impostor says whether it streams under a member's name without being one: it could acknowledge.
 func (s Sender) Impostor() bool {
-	_, _, named := pgctl.ParseMemberName(s.Name)
+	name := strings.ToLower(s.Name) // as PostgreSQL compares them, quoted or not
+	_, _, named := pgctl.ParseMemberName(name)
 	_, _, member := s.Member()
-	return named && !member && s.State == "streaming"
+	return (named || name == config.NobodysName) && !member && s.State == "streaming"
 }
 
 // answer is what observeSQL gives.

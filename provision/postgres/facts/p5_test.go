@@ -54,10 +54,10 @@ func TestP5ReceiverUnderAMembersNameCounts(t *testing.T) {
 
 // P5, with PostgreSQL's own program.
 func TestP5PgReceivewalCounts(t *testing.T) {
-	on(t, "P5 … with pg_receivewal --synchronous", func(l *lab) {
+	on(t, "P5 … with pg_receivewal --synchronous, and in other letter case", func(l *lab) {
 		program := l.tool("pg_receivewal")
 		a := l.primary("a")
-		a.names("'ANY 1 (b)'")
+		a.names(`'ANY 1 ("B")'`)
 		w := a.commit(1)
 		w.waits()
 		l.beside(program, "--synchronous", "--no-loop", "-D", folder(t), "-d",
