@@ -11,9 +11,10 @@ import (
 	"github.com/pgctl/pgctl"
 )
 
-// missingTablespace is what a startup process ends with, and what its postmaster says of that.
-var missingTablespace = regexp.MustCompile(`FATAL: .*directory "(/.*)" does not exist\n.*HINT:  Create this directory for the tablespace` +
-	`(?s:.*?)LOG:  startup process \(PID \d+\) exited with exit code 1\n`)
+// missingTablespace is what a startup process ends with, and what its postmaster says of that. Further lines of a client's
+// message begin with a tab.
+var missingTablespace = regexp.MustCompile(`FATAL: .*directory "(/.*)" does not exist\n(?:[^\t\n].*)?HINT:  Create this directory for the tablespace` +
+	`(?s:.*?)LOG:  (?:00000: )?startup process \(PID \d+\) exited with exit code 1\n`)
 
 // MakeTablespace makes the folder of a tablespace for whose lack a standby has ended, and returns it; "" when that is not why
 // it did. Clients can put words into a server's log: so it is to be called only for one that has ended by itself, makes one

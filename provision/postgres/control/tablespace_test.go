@@ -20,6 +20,7 @@ func TestTablespacesAreNotMadeForClients(t *testing.T) {
 		made      bool
 	}{
 		{other + "/space", ended, true},
+		{other + "/verbose", "[1] LOG:  00000: startup process (PID 7) exited with exit code 1\n", true},
 		{other + "/raised", "", false},
 		{i.file("postmaster.pid"), ended, false},
 		{other + "/link/backup_label", ended, false},
