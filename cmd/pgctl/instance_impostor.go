@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -48,6 +49,27 @@ func (s *localServer) expel(ctx context.Context, senders []control.Sender) {
 		}
 		s.expelled.Store(&sender)
 	}
+}
+
+// freeSlot helps a standby that has asked for log in vain since the last upkeep: a half-open connection may have its slot.
+func (s *localServer) freeSlot(ctx context.Context, v *ha.InstanceView, port int) {
+	before := s.tended.unfed
+	s.tended.unfed = v.Leadership.Phase == pgctl.Steady && v.Server.Address != "" && v.Server.Receiver == ""
+	if !before || !s.tended.unfed {
+		return
+	}
+	if freed, _ := s.pg.FreeSlot(ctx, s.pg.Upstream(v.Server.Address, port, "pgctl-probe")); freed { // mostly its upstream is away instead
+		s.log.Info("a half-open WAL sender had its slot, and was ended", "at", v.Server.Address)
+	}
+}
+
+// keepDatabase sees that members have the database which they connect to.
+func (s *localServer) keepDatabase(ctx context.Context) error {
+	repaired, err := s.pg.KeepDatabase(ctx)
+	if repaired {
+		s.note(pgctl.Warning, "settings.guarded", "somebody dropped or closed the database postgres, which members need: it is there again, and open")
+	}
+	return err
 }
 
 // noteExpelled tells of the last one. A tool that comes again is told of again.

@@ -37,6 +37,7 @@ type tended struct {
 	copiedAt    time.Duration
 
 	repairedAt time.Duration
+	unfed      bool // of a standby: it had an upstream, and no receiver
 	position   position
 	warnings   warnings
 	limited    *pgctl.Resources // what its unit was told last
@@ -124,7 +125,7 @@ func (s *localServer) tend(ctx context.Context, task node.Task, whole bool) erro
 			return err
 		}
 		if now-s.tended.granted >= grantEvery { // somebody may have taken rights from the members' role
-			if err := s.ensureReplication(ctx); err != nil {
+			if err := errors.Join(s.keepDatabase(ctx), s.ensureReplication(ctx)); err != nil {
 				return err
 			}
 			s.tended.granted = now
@@ -167,6 +168,7 @@ func (s *localServer) tendStandby(ctx context.Context, task node.Task, now time.
 	if task.View.Server.HeldUp(s.electing()) {
 		return s.unblock(ctx)
 	}
+	s.freeSlot(ctx, &task.View, task.Cluster.Port)
 	if now-s.tended.advanced >= advanceEvery {
 		s.tended.advanced = now
 		if err := errors.Join(s.forgetRows(ctx, task), s.advanceSlots(ctx, task)); err != nil {

@@ -174,6 +174,7 @@ func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*
 	maps.DeleteFunc(cfg.RuntimeParams, func(name, _ string) bool { // what only libpq knows
 		return name != "application_name" && name != "options"
 	})
+	cfg.RuntimeParams["search_path"] = "pg_catalog" // whoever owns the database could have its own functions called
 	if replication != "" {
 		cfg.RuntimeParams["replication"], cfg.DefaultQueryExecMode = replication, pgx.QueryExecModeSimpleProtocol
 	}

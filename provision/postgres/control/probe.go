@@ -55,3 +55,19 @@ func (i *Instance) ProbeLeader(ctx context.Context, leader config.Upstream) Lead
 	}
 	return found
 }
+
+// FreeSlot ends the WAL sender that has had this standby's slot at its upstream for over a second, and says whether there was one.
+// It is for a standby without a receiver: the end of the last one was not heard there, and the next ones are refused until
+// wal_sender_timeout.
+func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (freed bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	conn, err := dialUpstream(ctx, upstream, "")
+	if err != nil {
+		return false, err
+	}
+	err = conn.QueryRow(ctx, `select count(pg_terminate_backend(a.pid)) > 0
+		from pg_replication_slots s join pg_stat_activity a on a.pid = s.active_pid
+		where s.slot_name = $1 and a.backend_start < current_timestamp - interval '1 s'`, i.Life.Slot()).Scan(&freed)
+	return freed, errors.Join(err, closeConn(conn))
+}

@@ -68,12 +68,29 @@ func (i *Instance) open(ctx context.Context, name, database string, more map[str
 	return conn, nil
 }
 
-// Connect opens a session of the agent in which what users asked for is done: with the cluster's own
-// synchronous_commit and without time limits. The caller closes it.
+// Connect opens a session of the agent in which what users asked for is done: its commits wait for
+// standbys, whatever a database's synchronous_commit says, and it has no time limits. The caller closes it.
 func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
 	return i.open(ctx, "pgctl-agent", database, map[string]string{
 		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": "0",
 	})
+}
+
+// KeepDatabase brings the database postgres back on a leader where somebody has dropped or closed it, and says whether it had to:
+// members look at their leader through it, and are rewound through it.
+func (i *Instance) KeepDatabase(ctx context.Context) (bool, error) {
+	conn, err := i.Connect(ctx, "postgres")
+	if err != nil {
+		return false, err
+	}
+	var repair string
+	err = conn.QueryRow(ctx, `select case (select datallowconn and datconnlimit <> 0 from pg_database where datname = 'postgres')
+		when true then '' when false then 'alter database postgres allow_connections true connection limit -1'
+		else 'create database postgres template template0' end`).Scan(&repair)
+	if repair != "" {
+		_, err = conn.Exec(ctx, repair)
+	}
+	return repair != "" && err == nil, errors.Join(err, closeConn(conn))
 }
 
 func closeConn(c *pgx.Conn) error {

@@ -46,6 +46,29 @@ func TestUsersDefaultsAreNotOurs(t *testing.T) {
 	}
 }
 
+// Members cannot do without the database postgres.
+func TestTheMembersDatabaseComesBack(t *testing.T) {
+	for _, v := range versions(t) {
+		t.Run(v.Version, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, v)
+			n := c.node(1)
+			c.lead(n)
+			for _, harm := range []string{"alter database postgres allow_connections false", "drop database postgres (force)", ""} {
+				conn, err := n.Connect(c.ctx, "template1")
+				n.must(err)
+				_, err = conn.Exec(c.ctx, harm)
+				n.must(errors.Join(err, conn.Close(c.ctx)))
+				repaired, err := n.KeepDatabase(c.ctx)
+				n.must(err)
+				if p := n.ProbeLeader(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 || repaired != (harm != "") {
+					t.Errorf("after %q: repaired %t, a member sees %+v", harm, repaired, p)
+				}
+			}
+		})
+	}
+}
+
 // A page of the leader is damaged. That is said, and the next copy takes it as it is.
 func TestDamagedPagesAreCopied(t *testing.T) {
 	v := versions(t)[0]
