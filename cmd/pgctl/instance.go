@@ -107,6 +107,7 @@ type localServer struct {
 	oldest    pgctl.LSN // of a primary: it has its log from here on
 	oldestAt  time.Duration
 	copied    uint64 // bytes of a copy under way
+	copyBegan time.Duration
 	toCopy    uint64 // bytes that it will have; 0 when none is under way
 	moved     uint64 // bytes that a recovery or a rewind has moved
 	movedAt   time.Duration

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -94,11 +95,11 @@ func (s *localServer) Observe(ctx context.Context) node.Observed {
 // checkDirectory says whether there is a data directory of this life that can be used.
 func (s *localServer) checkDirectory(o *node.Observed) bool {
 	s.mu.Lock()
-	systemID, ready, copied, toCopy := s.local.SystemID, s.ready, s.copied, s.toCopy
+	systemID, ready, copied, toCopy, began := s.local.SystemID, s.ready, s.copied, s.toCopy, s.copyBegan
 	o.Local = s.local
 	s.mu.Unlock()
 	if o.Progress = copied; toCopy > 0 {
-		o.Detail = fmt.Sprintf("%d %% of %s are copied", 100*copied/toCopy, bytesText(int64(toCopy)))
+		o.Detail = copyText(copied, toCopy, s.around.clock()-began)
 	}
 	if _, err := os.Stat(s.pg.PGData()); err == nil && ready {
 		o.Directory = ha.ReadyDirectory
@@ -127,6 +128,16 @@ func (s *localServer) checkDirectory(o *node.Observed) bool {
 	defer s.mu.Unlock()
 	s.ready = exists && err == nil
 	return s.ready
+}
+
+// copyText says how far a copy is and, once its pace can be told, for how long the cluster has to do without it.
+func copyText(copied, whole uint64, took time.Duration) string {
+	text := fmt.Sprintf("%d %% of %s are copied", 100*copied/whole, bytesText(int64(whole)))
+	if took < 5*time.Second || copied == 0 || copied >= whole {
+		return text
+	}
+	minutes := math.Ceil(took.Minutes() * float64(whole-copied) / float64(copied))
+	return fmt.Sprintf("%s; redundancy is reduced for about %.0f min more", text, minutes)
 }
 
 func stateOf(s control.State) ha.State {

@@ -147,6 +147,9 @@ func (s *localServer) copyData(ctx context.Context, task node.Task) error {
 	progress := func(done, total int64) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if s.toCopy == 0 { // not before: it has waited for a checkpoint
+			s.copyBegan = s.around.clock()
+		}
 		s.copied, s.toCopy = uint64(done), uint64(total)
 	}
 	err := s.pg.BaseBackup(ctx, s.pg.Upstream(source.From(), source.Port, "pgctl-copy"), s.self.Life.Slot(), progress)
@@ -168,6 +171,11 @@ func (s *localServer) start(ctx context.Context, task node.Task) error {
 	}
 	err := s.startOnce(ctx, task)
 	s.noteStart(err)
+	if err != nil {
+		s.mu.Lock()
+		s.ready = false // other data may have been put in its place: the next look finds out
+		s.mu.Unlock()
+	}
 	return err
 }
 

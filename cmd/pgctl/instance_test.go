@@ -342,8 +342,8 @@ func TestSlotsAreSeenNotRemembered(t *testing.T) {
 func TestACopyTellsItsProgress(t *testing.T) {
 	b := newBench(t)
 	s := b.employ()
-	s.copied, s.toCopy = 300<<20, 1200<<20
-	if seen := s.Observe(b.ctx); seen.Detail != "25 % of 1200 MiB are copied" || seen.Progress != s.copied {
+	s.copied, s.toCopy, s.copyBegan = 300<<20, 1200<<20, s.around.clock()-61*time.Second
+	if seen := s.Observe(b.ctx); seen.Detail != "25 % of 1200 MiB are copied; redundancy is reduced for about 4 min more" || seen.Progress != s.copied {
 		t.Errorf("%q, %d bytes", seen.Detail, seen.Progress)
 	}
 }

@@ -2,8 +2,12 @@ package e2e
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/pgctl/pgctl/lab/writer"
@@ -91,4 +95,31 @@ func letGo(t *testing.T, cluster, leads string, away api.InstanceDetail) {
 			}
 		}
 	}
+}
+
+// Somebody puts another cluster's data in the place of a standby's, so quickly that its agent never sees the place empty.
+func TestStandbyWithAnotherSystemIdentifier(t *testing.T) {
+	apply(t, manifest("swapped", 2))
+	well(t, "swapped", 1)
+	w := write(t, "swapped")
+	leads, _ := leader(t, "swapped")
+	all := get[api.ClusterDetail](t, "show", "swapped").Instances
+	standby := all[slices.IndexFunc(all, func(i api.InstanceDetail) bool { return i.Name != leads })]
+	folder := filepath.Join(world.dir, standby.Host, "data/instances", standby.Name, string(standby.Life))
+	thaw := freeze(t, standby.Host)
+	stopByHand(t, folder)
+	eventually(t, "it has stopped", func() (bool, string) { return matches(t, folder+"/pgdata/postmaster.pid") == 0, "it runs" })
+	control, err := os.OpenFile(folder+"/pgdata/global/pg_control", os.O_WRONLY, 0)
+	if err == nil {
+		err = errors.Join(binary.Write(control, binary.NativeEndian, uint64(4711)), control.Close())
+	}
+	thaw()
+	if err != nil {
+		t.Fatal(err)
+	}
+	said(t, "swapped", standby.Name, "has the system identifier 4711")
+	said(t, "swapped", standby.Name, "is kept in "+folder)
+	well(t, "swapped", 1)
+	nothingLost(t, w)
+	remove(t, "swapped")
 }
