@@ -132,13 +132,17 @@ func historyCommand() *cli.Command {
 			if out.Leadership == nil {
 				return pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no leadership yet", args[0])
 			}
-			return s.print(out.Leadership.History, func(w io.Writer) { printHistory(w, out) })
+			told, err := s.api.Events(ctx, args[0], 0)
+			if err != nil {
+				return err
+			}
+			return s.print(out.Leadership.History, func(w io.Writer) { printHistory(w, out, told.Events) })
 		}),
 	}
 }
 
-// printHistory shows a cluster's timelines, the newest last.
-func printHistory(w io.Writer, d api.ClusterDetail) {
+// printHistory shows a cluster's timelines, the newest last, and then the foreign ones among its recent events.
+func printHistory(w io.Writer, d api.ClusterDetail, events []pgctl.Event) {
 	names := map[pgctl.Life]string{}
 	for _, i := range d.Instances {
 		names[i.Life] = i.Name
@@ -160,5 +164,10 @@ func printHistory(w io.Writer, d api.ClusterDetail) {
 		}
 		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Timeline, r.At.UTC().Format(time.RFC3339), r.Epoch, leader, r.State, at,
 			strings.Join(took, "\t"), r.Why)
+	}
+	for _, e := range events {
+		if e.Kind == "timeline.foreign" {
+			fmt.Fprintf(w, "-\t%s\t-\t%s\t%s%s\t%s\n", e.At.UTC().Format(time.RFC3339), e.Instance, pgctl.TimelineForeign, strings.Repeat("\t-", 6), e.Message)
+		}
 	}
 }
