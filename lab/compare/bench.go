@@ -16,7 +16,6 @@ import (
 )
 
 const (
-	labName    = "pgctl-cmp"
 	recovery   = 3 * time.Minute // for all to be whole again
 	rowsToGoOn = 40              // that show that writes are back
 	askEvery   = 200 * time.Millisecond
@@ -169,7 +168,7 @@ func (b *bench) suffer(ctx context.Context, f fault, s situation, running *write
 		patience = f.lasts
 	}
 	r.Ended = more(ctx, running, patience) != nil
-	if err := hold(ctx, time.Until(began.Add(f.lasts))); err != nil {
+	if err := scenario.Hold(ctx, time.Until(began.Add(f.lasts))); err != nil {
 		return err
 	}
 	healed := time.Now()
@@ -215,15 +214,15 @@ func (b *bench) up(ctx context.Context) error {
 	if b.lab != nil {
 		return nil
 	}
-	if err := remove(); err != nil { // of a run that was killed
+	if err := b.remove(); err != nil { // of a run that was killed
 		return err
 	}
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	b.lab, err = hosts.Up(ctx, hosts.Config{Name: labName, Sites: []int{2, 2, 2}, Packages: packages},
-		hosts.Programs{Pgctl: b.pgctl, Router: []string{self, "route", labName}}, say)
+	b.lab, err = hosts.Up(ctx, hosts.Config{Name: b.labName, Sites: []int{2, 2, 2}, Packages: packages},
+		hosts.Programs{Pgctl: b.pgctl, Router: []string{self, "route", b.labName}}, say)
 	if err != nil {
 		return err
 	}
@@ -237,11 +236,11 @@ func (b *bench) down() error {
 		b.system.close()
 	}
 	b.lab, b.system = nil, nil
-	return remove()
+	return b.remove()
 }
 
-func remove() error {
-	lab, err := hosts.Open(labName)
+func (b *bench) remove() error {
+	lab, err := hosts.Open(b.labName)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/lab/scenario"
 )
 
 const (
@@ -39,6 +40,7 @@ const ms = time.Millisecond
 
 var (
 	silence = aim{median: 1700 * ms, worst: 4000 * ms}
+	stunned = aim{median: 1100 * ms, worst: 1500 * ms, stays: true}
 	calm    = aim{median: 100 * ms, worst: 500 * ms, stays: true}
 )
 
@@ -65,7 +67,8 @@ var faults = []fault{
 	{name: "daemon-restarted", title: "daemon restarted", strike: restartDaemon, lasts: leftOut, aim: calm},
 	{name: "servers", title: "all servers away", strike: isolateServers, lasts: unmoved, aim: calm},
 	{name: "cut", title: "leader cut from the servers only", strike: cutFromServers, lasts: unmoved, aim: calm},
-	{name: "stun", title: "stun of the leader's host, 1 s", strike: stun, aim: aim{median: 1100 * ms, worst: 1500 * ms, stays: true}},
+	{name: "stun", title: "stun of the leader's host, 1 s, packets wait", strike: stun((*hosts.Lab).Suspend), aim: stunned},
+	{name: "stun-lossy", title: "stun of the leader's host, 1 s, packets are lost", strike: stun((*hosts.Lab).Freeze), aim: stunned},
 }
 
 func faultNames() []string {
@@ -130,7 +133,7 @@ func loseStandby(ctx context.Context, b *bench, s situation) error {
 
 // loseLastStandby takes one standby, and the other when commits wait for that alone.
 func loseLastStandby(ctx context.Context, b *bench, s situation) error {
-	return errors.Join(loseStandby(ctx, b, s), hold(ctx, leftOut), b.lab.Kill(ctx, s.standbys[1]))
+	return errors.Join(loseStandby(ctx, b, s), scenario.Hold(ctx, leftOut), b.lab.Kill(ctx, s.standbys[1]))
 }
 
 // signalDaemon sends a signal to what looks after the leader's Postgres.
@@ -141,7 +144,7 @@ func signalDaemon(signal string) func(context.Context, *bench, situation) error 
 }
 
 func hangDaemon(ctx context.Context, b *bench, s situation) error {
-	return errors.Join(signalDaemon("STOP")(ctx, b, s), hold(ctx, unmoved), signalDaemon("CONT")(ctx, b, s))
+	return errors.Join(signalDaemon("STOP")(ctx, b, s), scenario.Hold(ctx, unmoved), signalDaemon("CONT")(ctx, b, s))
 }
 
 func restartDaemon(ctx context.Context, b *bench, s situation) error {
@@ -160,17 +163,9 @@ func cutFromServers(ctx context.Context, b *bench, s situation) error {
 }
 
 // stun lets the leader's host stand still for a second, what freezing takes included.
-func stun(ctx context.Context, b *bench, s situation) error {
-	end := time.Now().Add(time.Second)
-	return errors.Join(freeze(ctx, b, s), hold(ctx, time.Until(end)), b.lab.Thaw(ctx, s.leader))
-}
-
-// hold lets time pass in which a fault is in force.
-func hold(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
+func stun(stop func(*hosts.Lab, context.Context, hosts.Host) error) func(context.Context, *bench, situation) error {
+	return func(ctx context.Context, b *bench, s situation) error {
+		end := time.Now().Add(time.Second)
+		return errors.Join(stop(b.lab, ctx, s.leader), scenario.Hold(ctx, time.Until(end)), b.lab.Thaw(ctx, s.leader))
 	}
 }

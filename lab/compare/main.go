@@ -22,6 +22,7 @@ import (
 
 type options struct {
 	pgctl           string
+	labName         string
 	record          string
 	evidence        string
 	systems, faults []string
@@ -52,6 +53,7 @@ func run(ctx context.Context, args []string) error {
 	wanted := flags.String("faults", strings.Join(faultNames(), ","), "which, joined by commas")
 	flags.IntVar(&o.times, "times", 5, "how often each fault")
 	flags.StringVar(&o.pgctl, "pgctl", "bin/pgctl", "the static binary")
+	flags.StringVar(&o.labName, "name", "pgctl-cmp", "of the lab; runs with different names can play side by side")
 	flags.StringVar(&o.record, "record", "", "a file that every run is added to; the table is of all runs in it")
 	flags.StringVar(&o.evidence, "evidence", "", "a folder for the journals of the hosts, after runs that failed, or were slow")
 	flags.DurationVar(&o.patience, "patience", 90*time.Second, "then a fault is ended, although writes are not back")

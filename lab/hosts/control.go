@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"time"
@@ -18,7 +19,8 @@ const (
 
 // request is what a command tells the router; the answer is a text, empty when it was done.
 type request struct {
-	Do      string        `json:"do"`             // ask, reset, delay, lose, cut
+	Do      string        `json:"do"`             // ask, reset, delay, lose, cut, hold, release
+	Host    netip.Addr    `json:"host,omitzero"`  // whose packets are held
 	From    string        `json:"from,omitempty"` // data centers: where the packets come from
 	To      string        `json:"to,omitempty"`   // and where they go
 	Delay   time.Duration `json:"delay,omitempty"`
@@ -69,6 +71,12 @@ func (r *router) obey(asked request) error {
 		return nil
 	case "reset":
 		r.change(func(l *link) { *l = link{} })
+		return nil
+	case "hold":
+		r.held.hold(asked.Host)
+		return nil
+	case "release":
+		r.held.release(asked.Host)
 		return nil
 	case "lose":
 		r.change(func(l *link) { l.loss = asked.Percent })

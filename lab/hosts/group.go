@@ -114,12 +114,16 @@ func (l *Lab) removeGroups(h Host) error {
 	return nil
 }
 
-// Freeze stops a host, as a hypervisor does: all its processes, and its network. It still has its
+// Freeze stops a host, as a hypervisor does: all its processes, and its network, whose packets are lost. It still has its
 // connections when it thaws.
 func (l *Lab) Freeze(ctx context.Context, h Host) error {
 	if err := l.nft(ctx, element("add", "frozen", h.Name)); err != nil {
 		return err
 	}
+	return l.stopProcesses(ctx, h)
+}
+
+func (l *Lab) stopProcesses(ctx context.Context, h Host) error {
 	if err := l.control(h, "cgroup.freeze", "1"); err != nil {
 		return err
 	}
@@ -131,9 +135,15 @@ func (l *Lab) Freeze(ctx context.Context, h Host) error {
 
 // Thaw lets a frozen host go on. Its network comes first: what it says at once would be lost.
 func (l *Lab) Thaw(ctx context.Context, h Host) error {
-	// Adding first: deleting what is not there would be refused.
-	err := l.nft(ctx, element("add", "frozen", h.Name), element("delete", "frozen", h.Name))
-	return errors.Join(err, l.control(h, "cgroup.freeze", "0"))
+	return errors.Join(l.thawNetwork(ctx, h), l.control(h, "cgroup.freeze", "0"))
+}
+
+func (l *Lab) thawNetwork(ctx context.Context, h Host) error {
+	var commands []string
+	for _, set := range []string{"frozen", "suspended"} { // adding first: deleting what is not there would be refused
+		commands = append(commands, element("add", set, h.Name), element("delete", set, h.Name))
+	}
+	return errors.Join(l.nft(ctx, commands...), l.tell(ctx, request{Do: "release", Host: h.Address}))
 }
 
 // initProcess is the process that is a host's init, as the machine counts.

@@ -112,7 +112,8 @@ func (l *Lab) Kill(ctx context.Context, h Host) error {
 		return err
 	}
 	err := await(ctx, killLimit, h.Name+" survives SIGKILL", func() bool { return !l.Runs(h) })
-	return errors.Join(err, l.nft(ctx, element("add", "frozen", h.Name), element("delete", "frozen", h.Name)))
+	_ = l.thawNetwork(ctx, h) // a lab without its router has to be taken down all the same
+	return err
 }
 
 // mountDisk mounts a host's file systems: its own layer above the common root, and the disk.

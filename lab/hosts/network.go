@@ -18,6 +18,7 @@ const filter = `table bridge lab {
 	set mute { type ifname; }
 	set deaf { type ifname; }
 	set frozen { type ifname; }
+	set suspended { type ifname; }
 	set cut { type ipv4_addr . ipv4_addr; }
 	set service { type ipv4_addr . ipv4_addr . inet_service; flags interval; }
 	chain forward {
@@ -26,6 +27,8 @@ const filter = `table bridge lab {
 		oifname @deaf drop
 		iifname @frozen drop
 		oifname @frozen drop
+		iifname @suspended oifname != "tap-*" drop
+		oifname @suspended iifname != "tap-*" drop
 		ip saddr . ip daddr @cut drop
 		meta l4proto { tcp, udp } ip saddr . ip daddr . th dport @service drop
 		meta l4proto { tcp, udp } ip saddr . ip daddr . th sport @service drop

@@ -30,6 +30,7 @@ const (
 	etherType  = 12 // where it is in a frame
 	typeIPv4   = 0x0800
 	ipHeader   = 14 // where it begins
+	ipSource   = ipHeader + 12
 	ipTarget   = ipHeader + 16
 	frameLeast = ipHeader + 20
 	// queueMost is how many packets a link holds; those beyond are dropped, as routers do.
@@ -42,6 +43,7 @@ type router struct {
 	sites  []string
 	taps   []*os.File
 	lines  [][]*line // [from][to]
+	held   holding
 	broken chan error
 }
 
@@ -149,7 +151,7 @@ func (r *router) forward(from int) error {
 			return fmt.Errorf("%s: %w", r.taps[from].Name(), err)
 		}
 		if to := target(frame[:n], len(r.sites)); to >= 0 && to != from {
-			r.lines[from][to].take(frame[:n])
+			r.held.pass(r.lines[from][to], frame[:n])
 		}
 	}
 }

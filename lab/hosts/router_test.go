@@ -108,6 +108,21 @@ func TestPacketsAreLost(t *testing.T) {
 	}
 }
 
+func TestPacketsOfASuspendedHostWait(t *testing.T) {
+	t.Parallel()
+	l, arrived := testLine(t)
+	all, held := testLab(1, 1).Hosts(), holding{}
+	first, second, other := frameTo(all[0], 1), frameTo(all[0], 2), frameTo(all[1], 3)
+	held.hold(all[0].Address)
+	held.pass(l, first)
+	held.pass(l, other)
+	held.release(all[0].Address)
+	held.pass(l, second)
+	if got := arrived(); !slices.Equal(got, slices.Concat(other, first, second)) {
+		t.Error(got)
+	}
+}
+
 func TestCommandsToTheRouter(t *testing.T) {
 	t.Parallel()
 	r := &router{sites: []string{"a", "b"}}

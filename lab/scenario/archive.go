@@ -44,7 +44,7 @@ func archiveAway(ctx context.Context, r *run) error {
 	defer os.Chmod(shared, 0o777)
 	for range 12 {
 		_, err := r.sql(ctx, r.before.leader, "select pg_switch_wal()")
-		if err := errors.Join(err, hold(ctx, 10*time.Second)); err != nil {
+		if err := errors.Join(err, Hold(ctx, 10*time.Second)); err != nil {
 			return err
 		}
 	}
@@ -52,7 +52,7 @@ func archiveAway(ctx context.Context, r *run) error {
 		return err
 	}
 	r.resting.Store(true)
-	if err := hold(ctx, writeTimeout+writeEvery); err != nil { // then no row is under way
+	if err := Hold(ctx, writeTimeout+writeEvery); err != nil { // then no row is under way
 		return err
 	}
 	now, err := r.look(ctx)

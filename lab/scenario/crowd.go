@@ -60,7 +60,7 @@ func (c *crowd) stay(ctx context.Context, config *pgx.ConnConfig) {
 		if said, ok := errors.AsType[*pgconn.PgError](err); ok && said.Code == tooMany {
 			c.refused.Add(1)
 		}
-		_ = hold(ctx, time.Second) // as a pool does that was refused
+		_ = Hold(ctx, time.Second) // as a pool does that was refused
 		return
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
@@ -70,7 +70,7 @@ func (c *crowd) stay(ctx context.Context, config *pgx.ConnConfig) {
 		limited, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, err := conn.Exec(limited, "select 1")
 		cancel()
-		if err != nil || hold(ctx, time.Second) != nil {
+		if err != nil || Hold(ctx, time.Second) != nil {
 			return
 		}
 	}

@@ -18,7 +18,7 @@ func isolated(direction hosts.Direction) fault {
 		if err := r.more(ctx); err != nil {
 			return err
 		}
-		if err := hold(ctx, 10*time.Second); err != nil || direction != hosts.BothWays {
+		if err := Hold(ctx, 10*time.Second); err != nil || direction != hosts.BothWays {
 			return err
 		}
 		return r.closed(ctx, r.before.leader)
@@ -52,7 +52,7 @@ func cutFromServers(ctx context.Context, r *run) error {
 	if err := r.Lab.Cut(ctx, r.leaderHost(), r.servers(), hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
 	}
-	return hold(ctx, 20*time.Second)
+	return Hold(ctx, 20*time.Second)
 }
 
 // cutFromStandbys leaves the leader the servers and its clients.
@@ -63,7 +63,7 @@ func cutFromStandbys(ctx context.Context, r *run) error {
 	if err := r.more(ctx); err != nil {
 		return err
 	}
-	return hold(ctx, 10*time.Second)
+	return Hold(ctx, 10*time.Second)
 }
 
 // streamCut lets heartbeats pass, but no WAL.
@@ -75,7 +75,7 @@ func streamCut(ctx context.Context, r *run) error {
 	if err := r.more(ctx); err != nil {
 		return err
 	}
-	return hold(ctx, 10*time.Second)
+	return Hold(ctx, 10*time.Second)
 }
 
 // packetsLost drops a part of all packets for half a minute.
@@ -84,6 +84,6 @@ func packetsLost(percent float64) fault {
 		if err := r.Lab.Lose(ctx, percent); err != nil {
 			return err
 		}
-		return hold(ctx, 30*time.Second)
+		return Hold(ctx, 30*time.Second)
 	}
 }

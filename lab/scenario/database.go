@@ -26,7 +26,7 @@ func connectionsTaken(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	return hold(ctx, 15*time.Second)
+	return Hold(ctx, 15*time.Second)
 }
 
 // catalogLocked keeps everybody from a catalog for ten seconds: whoever connects needs it.

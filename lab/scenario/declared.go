@@ -21,11 +21,11 @@ func strictWaits(ctx context.Context, r *run) error {
 	if err := r.lose(ctx, standbys...); err != nil {
 		return err
 	}
-	if err := hold(ctx, time.Second); err != nil { // what was under way
+	if err := Hold(ctx, time.Second); err != nil { // what was under way
 		return err
 	}
 	before := r.client.Report().Acknowledged
-	if err := hold(ctx, 8*time.Second); err != nil {
+	if err := Hold(ctx, 8*time.Second); err != nil {
 		return err
 	}
 	if n := r.client.Report().Acknowledged - before; n > 0 {
@@ -53,7 +53,7 @@ func lostFarAway(ctx context.Context, r *run) error {
 			}
 		}
 	}
-	if err := errors.Join(hold(ctx, 3*time.Second), r.more(ctx)); err != nil {
+	if err := errors.Join(Hold(ctx, 3*time.Second), r.more(ctx)); err != nil {
 		return err
 	}
 	return leaderLost(ctx, r)

@@ -133,7 +133,7 @@ func serversLost(ctx context.Context, r *run) error {
 	if err := r.lose(ctx, r.servers()...); err != nil {
 		return err
 	}
-	if err := hold(ctx, 20*time.Second); err != nil {
+	if err := Hold(ctx, 20*time.Second); err != nil {
 		return err
 	}
 	return r.power(ctx, r.servers()...)
@@ -148,7 +148,7 @@ func standbysLost(count int) fault {
 		if err := r.more(ctx); err != nil {
 			return err
 		}
-		return hold(ctx, 8*time.Second)
+		return Hold(ctx, 8*time.Second)
 	}
 }
 

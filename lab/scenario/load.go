@@ -54,7 +54,7 @@ func (r *run) bench(ctx context.Context, dsn string) (end func(), err error) {
 		defer close(ended)
 		for running.Err() == nil {
 			_ = r.Lab.ClientCommand(running, "pgbench", "-n", "-c", "4", "-R", "50", "-T", "3600", dsn).Run() // until it loses its sessions
-			_ = hold(running, 100*time.Millisecond)
+			_ = Hold(running, 100*time.Millisecond)
 		}
 	}()
 	return func() { cancel(); <-ended }, nil

@@ -244,8 +244,8 @@ func (r *run) moved(ctx context.Context) (moved bool, err error) {
 	return moved, err
 }
 
-// hold lets time pass in which a fault is in force: there is nothing to wait for.
-func hold(ctx context.Context, d time.Duration) error {
+// Hold lets time pass in which a fault is in force: there is nothing to wait for.
+func Hold(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()

@@ -17,7 +17,7 @@ func frozen(ctx context.Context, r *run) error {
 	if err := r.more(ctx); err != nil {
 		return err
 	}
-	if err := hold(ctx, time.Minute-time.Since(began)); err != nil {
+	if err := Hold(ctx, time.Minute-time.Since(began)); err != nil {
 		return err
 	}
 	return r.Lab.Thaw(ctx, r.leaderHost())
@@ -57,7 +57,7 @@ func stunned(which who, d time.Duration, times int) fault {
 			if err := together(all, func(h hosts.Host) error { return r.Lab.Freeze(ctx, h) }); err != nil {
 				return err
 			}
-			if err := hold(ctx, d-time.Since(began)); err != nil {
+			if err := Hold(ctx, d-time.Since(began)); err != nil {
 				return err
 			}
 			if err := together(all, func(h hosts.Host) error { return r.Lab.Thaw(ctx, h) }); err != nil {
@@ -66,7 +66,7 @@ func stunned(which who, d time.Duration, times int) fault {
 			if err := r.more(ctx); err != nil {
 				return err
 			}
-			if err := hold(ctx, 3*time.Second); err != nil {
+			if err := Hold(ctx, 3*time.Second); err != nil {
 				return err
 			}
 		}
@@ -80,7 +80,7 @@ func daemon(d time.Duration, command ...string) fault {
 		if err := r.exec(ctx, r.leaderHost(), command...); err != nil {
 			return err
 		}
-		return hold(ctx, d)
+		return Hold(ctx, d)
 	}
 }
 
@@ -89,7 +89,7 @@ func daemonsStopped(ctx context.Context, r *run) error {
 	if err := together(r.Lab.Hosts(), func(h hosts.Host) error { return r.exec(ctx, h, "systemctl", "stop", "pgctl") }); err != nil {
 		return err
 	}
-	if err := hold(ctx, time.Minute); err != nil {
+	if err := Hold(ctx, time.Minute); err != nil {
 		return err
 	}
 	return together(r.Lab.Hosts(), func(h hosts.Host) error { return r.exec(ctx, h, "systemctl", "start", "pgctl") })
@@ -100,7 +100,7 @@ func leaderDiskFull(ctx context.Context, r *run) error {
 	if err := r.Lab.FillDisk(r.leaderHost()); err != nil {
 		return err
 	}
-	if err := hold(ctx, 5*time.Second); err != nil {
+	if err := Hold(ctx, 5*time.Second); err != nil {
 		return err
 	}
 	return r.more(ctx)
@@ -116,7 +116,7 @@ func disksFull(which who) fault {
 		if err := together(all, r.Lab.FillDisk); err != nil {
 			return err
 		}
-		if err := hold(ctx, 20*time.Second); err != nil {
+		if err := Hold(ctx, 20*time.Second); err != nil {
 			return err
 		}
 		return together(all, r.Lab.FreeDisk)
@@ -139,7 +139,7 @@ func diskSlow(ctx context.Context, r *run) error {
 		if err := r.Lab.StallDisk(r.leaderHost()); err != nil {
 			return err
 		}
-		if err := errors.Join(hold(ctx, 100*time.Millisecond), r.Lab.FlowDisk(r.leaderHost()), hold(ctx, 20*time.Millisecond)); err != nil {
+		if err := errors.Join(Hold(ctx, 100*time.Millisecond), r.Lab.FlowDisk(r.leaderHost()), Hold(ctx, 20*time.Millisecond)); err != nil {
 			return err
 		}
 	}

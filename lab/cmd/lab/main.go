@@ -30,7 +30,7 @@ const usage = `Usage: lab [-name NAME] COMMAND
   client COMMAND                         run something where the clients are: lab client bin/pgctl status
 
   kill|start HOST                        power
-  freeze|thaw HOST                       a host that stands still
+  freeze|suspend|thaw HOST               a host that stands still; its packets are lost, or (suspend) wait
   isolate HOST [-out|-in]                from everybody; or only what it sends, or what it receives
   cut A B [-one-way] [-ports 7432-7436]  between hosts, data centers or "client"; one-way: from A to B
   delay DC1 DC2 TIME [JITTER]            in each direction: lab delay a b 5ms 2ms
@@ -88,7 +88,7 @@ func run(ctx context.Context, args []string) error {
 	do, known := map[string]func(context.Context) error{
 		"down": c.down, "status": c.status, "ssh": c.ssh, "exec": c.exec, "client": c.client, "route": c.route,
 		"kill": c.onHost(c.lab.Kill), "start": c.onHost(c.lab.Start),
-		"freeze": c.onHost(c.lab.Freeze), "thaw": c.onHost(c.lab.Thaw),
+		"freeze": c.onHost(c.lab.Freeze), "suspend": c.onHost(c.lab.Suspend), "thaw": c.onHost(c.lab.Thaw),
 		"fill-disk":  c.onHost(func(_ context.Context, h hosts.Host) error { return c.lab.FillDisk(h) }),
 		"stall-disk": c.onHost(func(_ context.Context, h hosts.Host) error { return c.lab.StallDisk(h) }),
 		"isolate":    c.isolate, "cut": c.cut, "delay": c.delay, "lose": c.lose, "clock": c.clock,
