@@ -74,16 +74,12 @@ func unassigned(state *raftstore.State, host string, was ha.Local) (why string, 
 
 // newerThan says why a life may hold what the store has not heard of, or "".
 func newerThan(was ha.Local, l pgctl.Leadership) string {
-	epoch := was.Pledge
-	if was.Rule != nil {
-		epoch = max(epoch, was.Rule.Epoch)
-	}
 	switch {
 	case was.SystemID != l.SystemID && was.Rule != nil:
 		return "it led another cluster of the name " + l.Cluster + ", which the store does not know: take a dump, then stop it with pg_ctl"
 	case was.SystemID != l.SystemID:
 		return "" // nobody worked with it
-	case epoch > l.Epoch:
+	case was.Beyond(&l):
 		return "it knows of a later epoch than the store, which must have lost something; pgctl status " + l.Cluster + " says what to do"
 	case l.Phase == pgctl.Unknown:
 		return "the store was restored; pgctl status " + l.Cluster + " says what to do"

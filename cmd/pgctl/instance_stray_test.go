@@ -70,3 +70,15 @@ func TestWhoServesIsNotPutAside(t *testing.T) {
 		t.Error("it was stopped")
 	}
 }
+
+// A restored store names an earlier life, and this one has pledged in an election that the store has forgotten.
+func TestWhoOnlyPledgedMakesWayOnceALeaderIsProven(t *testing.T) {
+	pledged, led := ha.Local{Pledge: 5}, ha.Local{Pledge: 5, Rule: &ha.RuleMark{Epoch: 5}}
+	l := pgctl.Leadership{Epoch: 4, Phase: pgctl.Unknown}
+	if newerThan(pledged, l) == "" {
+		t.Error("it is put aside while nobody knows who leads")
+	}
+	if l.Phase = pgctl.Steady; newerThan(pledged, l) != "" || newerThan(led, l) == "" {
+		t.Errorf("who pledged stays since %q, who led since %q", newerThan(pledged, l), newerThan(led, l))
+	}
+}

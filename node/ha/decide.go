@@ -147,7 +147,11 @@ func decideUnknown(v View) Decision {
 	l := v.Leadership
 	if m := v.member(l.Leader); m != nil && m.fresh() && m.Age < v.PhaseAge && m.Report.Primary && m.Report.Open && l.Rule.Leader == l.Leader &&
 		confirmedByMembers(v, m) && highestEpoch(v) <= l.Epoch {
-		return commit(v, beyond(v, m), pgctl.Info, "leader.proven", l.Leader, "%s proved with its members that it still leads; it resumes", m.Instance)
+		next := clone(l)
+		next.Phase, next.SteadyEpoch = pgctl.Steady, l.Epoch
+		trust(&next, l.Leader)
+		return commit(v, next, pgctl.Info, "leader.proven", l.Leader,
+			"%s proved with its members that it still leads; the restored state is current again", m.Instance)
 	}
 	for i := range v.Members {
 		if m := &v.Members[i]; provenAhead(&v, m) {

@@ -147,3 +147,9 @@ func actUnknown(v InstanceView) []Step {
 	}
 	return nil
 }
+
+// Beyond says whether a life that the store does not name may be what applications work with, in an epoch that the store has
+// forgotten. A mere pledge does not count beside a steady leader: that has proven since that nothing came of the election.
+func (l Local) Beyond(of *pgctl.Leadership) bool {
+	return l.Rule != nil && l.Rule.Epoch > of.Epoch || l.Pledge > of.Epoch && of.Phase != pgctl.Steady
+}

@@ -38,11 +38,7 @@ func (w *World) restoreStore() bool {
 
 // newerThan says whether a life that runs may hold what the store has not heard of: then nobody stops it. As cmd's.
 func newerThan(was *ha.Local, l *pgctl.Leadership) bool {
-	epoch := was.Pledge
-	if was.Rule != nil {
-		epoch = max(epoch, was.Rule.Epoch)
-	}
-	return was.SystemID == l.SystemID && (epoch > l.Epoch || l.Phase == pgctl.Unknown)
+	return was.SystemID == l.SystemID && (was.Beyond(l) || l.Phase == pgctl.Unknown)
 }
 
 // operate is what a person does about a cluster whose store was restored, where its leader does not prove itself: see where
