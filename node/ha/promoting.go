@@ -58,7 +58,13 @@ func promote(v View, best *Member, why string) Decision {
 			r.Parent, r.Switch = best.Report.Parent.Timeline, best.Report.Parent.End
 		}
 	}
-	return commit(v, next, pgctl.Info, "leader.chosen", best.Life, "%s; it is promoted to timeline %d", why, number)
+	d := commit(v, next, pgctl.Info, "leader.chosen", best.Life, "%s; it is promoted to timeline %d", why, number)
+	for i := range v.Members {
+		if m := &v.Members[i]; m != best && m.rolledBack() {
+			d.Events = append(d.Events, event(v, pgctl.Warning, "pledge.refused", m.Life, "the election did without %s", m.asItWas()))
+		}
+	}
+	return d
 }
 
 // highestTimeline is the highest number that was given out or seen.

@@ -158,6 +158,9 @@ func resumable(v View, old *Member) bool {
 		return false
 	}
 	r := old.Report
+	if r.End.Compare(old.Had) < 0 { // its host was put back, memory and all
+		return false
+	}
 	return !madeByHand(&v.Leadership, old.Life, r.End.Timeline) && r.Primary && r.State == Running && r.Failed == "" && r.LifeLost == "" &&
 		r.ProofAge+old.Age < min(v.PhaseAge, StillWell)
 }

@@ -75,6 +75,7 @@ func memberWords(m *ha.Member, leader pgctl.Life, epoch pgctl.Epoch) settings {
 	known := settings{
 		"age": wait(&m.Age), "detect": wait(&m.Detect), "streaming": wait(&m.Streaming), "stalled": wait(&m.Stalled), "idle": wait(&m.Idle),
 		"removals": count(&m.Removals), "leaving": boolean(&m.Leaving), "dc": text(&m.DataCenter), "misplaced": boolean(&m.Misplaced),
+		"had":  func(v string) { m.Had = position(v) },
 		"life": func(v string) { r.Life = life(v) }, "system": text(&r.SystemID),
 		"state": func(v string) { r.State = ha.State(v) }, "failed": text(&r.Failed), "lost": text(&r.LifeLost),
 		"detail": text(&r.Detail), "primary": boolean(&r.Primary), "open": boolean(&r.Open), "busy": boolean(&r.Busy),
