@@ -54,14 +54,7 @@ func (w *World) spannable(intact ha.Lives) bool {
 // judgeCenters holds that commits never stop reaching another data center in silence, and those of a strict cluster not at all.
 // A restored store does not know what they waited for.
 func (w *World) judgeCenters(now *state, d *ha.Decision) {
-	spans := func(r pgctl.Rule) bool {
-		for _, life := range r.Standbys {
-			if w.center(now.hostOf(life)) == w.center(now.hostOf(r.Leader)) {
-				r.Acks--
-			}
-		}
-		return r.Acks > 0
-	}
+	spans := func(r pgctl.Rule) bool { return w.spans(now, r) }
 	if l := &now.leadership; !w.Across || w.Lease || l.Phase == pgctl.Unknown || !spans(l.Rule) || !spans(l.RuleInForce()) || spans(d.Next.RuleInForce()) {
 		return
 	}
@@ -70,4 +63,14 @@ func (w *World) judgeCenters(now *state, d *ha.Decision) {
 	if !told || w.Strict && !w.Changes {
 		w.violate("I1: commits are to wait for %s, and so for no other data center; strict: %v, told: %v", ruleText(*d.Next), w.Strict, told)
 	}
+}
+
+// spans says whether no commit is acknowledged within the leader's data center alone.
+func (w *World) spans(now *state, r pgctl.Rule) bool {
+	for _, life := range r.Standbys {
+		if w.center(now.hostOf(life)) == w.center(now.hostOf(r.Leader)) {
+			r.Acks--
+		}
+	}
+	return r.Acks > 0
 }

@@ -130,6 +130,8 @@ func (w *World) judgePromotion(v *ha.View, next *pgctl.Leadership) {
 	switch {
 	case next.Phase == pgctl.Steady && next.Rule.Acks < min(well, v.Declared.Acks) && v.PhaseAge < ha.PromotionStall:
 		w.violate("I1: %s leads with %d acknowledgements, although %d others are well", next.Leader, next.Rule.Acks, well)
+	case next.Phase == pgctl.Steady && w.Across && well > 0 && next.Rule.Acks > 0 && !w.spans(w.raft.now(), next.Rule) && v.PhaseAge < ha.PromotionStall:
+		w.violate("I1: %s leads without waiting for other data centers, where %d are well", next.Leader, well)
 	case next.Phase == pgctl.Recruiting && rewound && leader != nil && leader.Failed == "" && leader.Promoted != nil &&
 		leader.Promoted.Epoch == v.Leadership.Epoch && leader.Promoted.Timeline == v.Leadership.History[len(v.Leadership.History)-1].Timeline:
 		w.violate("I3: epoch %d deposes %s while somebody is being rewound to follow it", next.Epoch, v.Leadership.Leader)
