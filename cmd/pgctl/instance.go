@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/ha"
@@ -176,6 +177,9 @@ func newLocalServer(around surroundings, i pgctl.Instance, cluster pgctl.Cluster
 	if s.local.Life != "" && s.local.Life != i.Life {
 		return nil, pgctl.Errorf(pgctl.CodeRefused, "%s belongs to life %s", pg.Folder(), s.local.Life)
 	}
+	if planted.PledgeForgotten.On() {
+		s.local.Pledge = 0
+	}
 	return s, s.setAside()
 }
 
@@ -300,13 +304,18 @@ func (s *localServer) render(spec pgctl.ClusterSpec) (config.Files, error) {
 			return config.Files{}, err
 		}
 		settings.AtLeast = data.Leader // with less it would stop replaying
+		if planted.StrayOpen.On() {
+			settings.SyncNames = ""
+		}
 	}
 	if err := s.archiveSettings(&settings, spec.Archive.Folder); err != nil {
 		return config.Files{}, err
 	}
 	if up := s.posture.Upstream; up != nil {
 		settings.PrimaryConninfo = config.Conninfo(s.pg.Upstream(up.Host, up.Port, up.Name))
-		settings.PrimarySlot = s.self.Life.Slot()
+		if !planted.MemberTwice.On() {
+			settings.PrimarySlot = s.self.Life.Slot()
+		}
 	}
 	return config.Render(settings)
 }

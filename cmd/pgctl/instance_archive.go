@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/archive"
@@ -77,6 +78,9 @@ func (s *localServer) permitRestore() error {
 	s.mu.Lock()
 	up := s.posture.Upstream
 	s.mu.Unlock()
+	if up == nil && planted.RestoreCommandOn.On() {
+		return nil
+	}
 	if up == nil {
 		return s.pg.PermitRestore(nil)
 	}

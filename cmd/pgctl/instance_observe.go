@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -200,7 +201,7 @@ func (s *localServer) observeStandby(o *node.Observed, seen control.Observation)
 	switch {
 	case seen.Streamed:
 		o.Position = seen.End
-	case o.AtEnd:
+	case o.AtEnd, planted.PositionTooLow.On():
 		o.Position = pgctl.Position{Timeline: seen.Timeline, LSN: seen.Replay}
 	}
 	o.Progress = uint64(seen.Replay) + uint64(seen.Receive)

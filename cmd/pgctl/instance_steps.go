@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -211,6 +212,9 @@ func (s *localServer) startOnce(ctx context.Context, task node.Task) error {
 		return err
 	}
 	err := s.assume(ctx, func(p *posture) {
+		if planted.CrashedOpens.On() && p.Started {
+			return
+		}
 		p.Names, p.Lax, p.Upstream, p.Open, p.ReplayNow, p.Started = config.Nobody, false, nil, task.Reads, task.Standby, true
 		p.CopySlots = p.CopySlots && config.Decodes(task.Cluster.Spec.Parameters) // which a server with a lower wal_level must never be told
 		if task.Upstream {
@@ -281,6 +285,9 @@ func (s *localServer) emptied(ctx context.Context) error {
 
 // dismissed ends the sessions of others until none is seen.
 func (s *localServer) dismissed(ctx context.Context) error {
+	if planted.OlderSessionsLeft.On() {
+		return nil
+	}
 	for {
 		left, err := s.pg.TerminateSessions(ctx)
 		if err != nil || left == 0 {
@@ -297,7 +304,10 @@ func (s *localServer) dismissed(ctx context.Context) error {
 func (s *localServer) detach(ctx context.Context, task node.Task) error {
 	planned := task.View.Leadership.Planned
 	err := s.assume(ctx, func(p *posture) {
-		p.Upstream, p.ReplayNow, p.Names = nil, true, config.Nobody
+		if !planted.PledgeUndone.On() {
+			p.Upstream = nil
+		}
+		p.ReplayNow, p.Names = true, config.Nobody
 		p.Open = p.Open && (planned == nil || planned.To != s.self.Life)
 	})
 	if err != nil {

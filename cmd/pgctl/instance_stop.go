@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -23,6 +24,9 @@ func (s *localServer) stop(ctx context.Context, task node.Task) error {
 	}
 	if task.Epoch != 0 || task.Do == ha.Restart {
 		s.flush(ctx)
+	}
+	if task.Epoch != 0 && planted.PledgedBeforeStop.On() {
+		_ = s.noteStop(ctx, task.Epoch)
 	}
 	if err := s.halt(ctx, task); err != nil {
 		return err

@@ -2,7 +2,10 @@
 
 package planted
 
-var sown Bug
+import "os"
+
+// sown is at first the bug with which `make mutations` runs a test.
+var sown = Bug(os.Getenv("PGCTL_PLANTED"))
 
 // On says whether this is the bug that Sow chose.
 func (b Bug) On() bool { return b == sown }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/planted"
 )
 
 // WriteDurable writes a file so that after a power loss it is there, either whole or as it was: into
@@ -30,7 +31,7 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 	if err == nil {
 		err = f.Chown(uid, gid)
 	}
-	if err == nil {
+	if err == nil && !planted.NamesNotDurable.On() {
 		err = f.Sync()
 	}
 	if err := errors.Join(err, f.Close()); err != nil {

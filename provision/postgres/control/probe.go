@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -44,7 +45,7 @@ func (i *Instance) ProbeLeader(ctx context.Context, leader config.Upstream) Lead
 	if err != nil {
 		return found
 	}
-	if _, err = tx.Exec(ctx, "SET LOCAL synchronous_commit = local"); err == nil {
+	if _, err = tx.Exec(ctx, "SET LOCAL synchronous_commit = local"); err == nil && !planted.IdleIsSilent.On() {
 		_, err = tx.Exec(ctx, writeSQL)
 	}
 	if err == nil {

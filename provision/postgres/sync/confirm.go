@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -63,6 +64,9 @@ func Confirm(ctx context.Context, leader Leader, c Change) (pgctl.LSN, error) {
 	if err != nil {
 		return 0, err
 	}
+	if planted.ConfirmedUnprobed.On() {
+		probe = 0
+	}
 	patience := time.After(stubborn)
 	var impatient bool
 	for {
@@ -71,7 +75,7 @@ func Confirm(ctx context.Context, leader Leader, c Change) (pgctl.LSN, error) {
 			return 0, err
 		}
 		follow, missing := c.judge(seen.Senders, older, probe)
-		if err == nil && len(follow) == 0 && missing == 0 {
+		if err == nil && (len(follow) == 0 || planted.ConfirmedByReturned.On()) && missing == 0 {
 			return probe, nil
 		}
 		for _, s := range follow {
@@ -119,6 +123,9 @@ func (c Change) judge(
 		if stale || wanted > 0 && s.Impostor() {
 			follow = append(follow, s)
 		}
+		if planted.WrittenIsFlushed.On() {
+			s.Flush = s.Write
+		}
 		if _, _, member := s.Member(); member && wanted > 0 && s.State == "streaming" && s.Flush >= probe {
 			flushed[life] = true
 		}
@@ -140,7 +147,7 @@ func unconfirmed(follow []control.Sender, missing int, probe pgctl.LSN) error {
 // set has the names shown by a new session. Between nobody and somebody waiting the checkpointer must
 // follow too, which only a commit that waits, and one that is released, can show.
 func (c Change) set(ctx context.Context, leader Leader) (err error) {
-	if !c.FromNobody && !c.ToNobody {
+	if !c.FromNobody && !c.ToNobody || planted.CheckpointerNotWaited.On() {
 		return c.show(ctx, leader, c.Names)
 	}
 	if err := c.show(ctx, leader, config.Nobody); err != nil {

@@ -1,7 +1,9 @@
 package sync
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -54,5 +56,40 @@ func TestJudge(t *testing.T) {
 	change.Acks = 2
 	if _, missing := change.judge(twice, nil, probe); missing != 1 {
 		t.Errorf("one life counted twice: %d missing", missing)
+	}
+}
+
+// still is a leader whose WAL senders stay as they are: no real one can be held between two reloads.
+type still struct {
+	Leader
+	senders []control.Sender
+}
+
+func (still) Show(context.Context, string) (string, error)                  { return "new", nil }
+func (still) FlushedProbe(context.Context) (pgctl.LSN, error)               { return probe, nil }
+func (still) TerminateSender(context.Context, control.Sender) (bool, error) { return false, nil }
+
+func (l still) Observe(context.Context) (control.Observation, error) {
+	return control.Observation{Senders: l.senders}, nil
+}
+
+// d leaves the rule. That b has the probe is needed, and is not enough while the sender of d goes by the old names.
+func TestConfirmNeedsTheProbeAndEverySender(t *testing.T) {
+	const b, d = "pgctl.bbbbbbbb@3", "pgctl.dddddddd@3"
+	change := Change{
+		Names: "new", Acks: 1, Members: []string{b}, Joint: []pgctl.Life{"bbbbbbbb", "dddddddd"},
+		Set: func(context.Context, string) error { return nil },
+	}
+	for what, senders := range map[string][]control.Sender{
+		"confirmed":         {streams(b, nil)},
+		"b lacks the probe": {streams(b, func(s *control.Sender) { s.Flush-- })},
+		"d still counts":    {streams(b, nil), streams(d, nil)},
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		_, err := Confirm(ctx, still{senders: senders}, change)
+		cancel()
+		if (err == nil) != (what == "confirmed") {
+			t.Errorf("%s: %v", what, err)
+		}
 	}
 }

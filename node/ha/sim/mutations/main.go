@@ -64,7 +64,7 @@ func main() {
 		case deep && !look(bug, []driver{replay}): // no failure: its timing is easily lost, and a search takes minutes
 			stale++
 			fmt.Printf("%s: its kept history is stale; -keep looks for another\n", bug)
-		case !deep && !look(bug, drivers):
+		case !deep && !look(bug, drivers), !*quick && !*keep && !shipped(bug):
 			missed++
 			fmt.Printf("%s: NOT FOUND\n", bug)
 		}
