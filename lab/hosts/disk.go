@@ -14,8 +14,10 @@ const diskSize = 8 << 30 // of a sparse file
 
 // From linux/fs.h; x/sys has no names for them.
 const (
-	fiFreeze = 0xc0045877
-	fiThaw   = 0xc0045878
+	fiFreeze   = 0xc0045877
+	fiThaw     = 0xc0045878
+	fsShutdown = 0x8004587d
+	noLogFlush = 2
 )
 
 func (h Host) disk() string   { return h.file("disk") }
@@ -66,26 +68,49 @@ func (l *Lab) FreeDisk(h Host) error {
 }
 
 // StallDisk lets every write to a host's disk wait until FlowDisk.
-func (l *Lab) StallDisk(h Host) error { return h.freezer(fiFreeze) }
+func (l *Lab) StallDisk(h Host) error { return h.ioctl(fiFreeze, 0) }
 
 // FlowDisk ends a stall.
-func (l *Lab) FlowDisk(h Host) error { return h.freezer(fiThaw) }
+func (l *Lab) FlowDisk(h Host) error { return h.ioctl(fiThaw, 0) }
 
 // unstall ends a stall if there is one.
 func (l *Lab) unstall(h Host) error {
-	if err := h.freezer(fiThaw); err != nil && !errors.Is(err, unix.EINVAL) {
+	if err := h.ioctl(fiThaw, 0); err != nil && !errors.Is(err, unix.EINVAL) {
 		return err
 	}
 	return nil
 }
 
-func (h Host) freezer(request uint) error {
+// dropCache leaves of a dead host's disk only what had reached it, and mounts that again.
+func (l *Lab) dropCache(ctx context.Context, h Host) error {
+	if err := h.ioctl(fsShutdown, noLogFlush); err != nil {
+		return err
+	}
+	// Removing the folder unmounts it in every namespace.
+	if err := errors.Join(unix.Unmount(h.disk(), unix.MNT_DETACH), os.Remove(h.disk()), os.Mkdir(h.disk(), 0o755)); err != nil {
+		return err
+	}
+	err := await(ctx, killLimit, "the disk of "+h.Name+" is still in use", func() bool {
+		devices, err := run(ctx, "losetup", "--associated", h.file("disk.img"))
+		return err == nil && devices == ""
+	})
+	if err != nil {
+		return err
+	}
+	return l.mountDisk(ctx, h)
+}
+
+func (h Host) ioctl(request uint, flags int) error {
 	dir, err := os.Open(h.disk())
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	if err := unix.IoctlSetInt(int(dir.Fd()), request, 0); err != nil {
+	var own, above unix.Stat_t
+	if err := errors.Join(unix.Fstat(int(dir.Fd()), &own), unix.Stat(h.dir, &above)); err != nil || own.Dev == above.Dev {
+		return fmt.Errorf("%s is not mounted, and the machine's own file system is left alone: %w", h.disk(), errors.Join(err, unix.EINVAL))
+	}
+	if err := unix.IoctlSetPointerInt(int(dir.Fd()), request, flags); err != nil {
 		return fmt.Errorf("%s: %w", h.disk(), err)
 	}
 	return nil

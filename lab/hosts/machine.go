@@ -96,8 +96,17 @@ func (l *Lab) spawn(h Host) error {
 }
 
 // Kill is the loss of power: the cable first, so that nobody is told, then every process at once. The
-// disk keeps what was written.
+// data disk loses what was written and not synced.
 func (l *Lab) Kill(ctx context.Context, h Host) error {
+	ran := l.Runs(h)
+	if err := l.halt(ctx, h); err != nil || !ran {
+		return err
+	}
+	return l.dropCache(ctx, h)
+}
+
+// halt ends a host, and leaves its disk as it is.
+func (l *Lab) halt(ctx context.Context, h Host) error {
 	if err := l.unplug(ctx, h); err != nil {
 		return err
 	}

@@ -163,7 +163,7 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 func (l *Lab) Down(ctx context.Context, purge bool) error {
 	var failures []error
 	for _, h := range l.Hosts() {
-		failures = append(failures, l.Kill(ctx, h), l.unmount(h), l.removeGroups(h))
+		failures = append(failures, l.halt(ctx, h), l.unmount(h), l.removeGroups(h))
 	}
 	failures = append(failures, l.stopRouter(ctx), l.unplug(ctx, l.client()), removeNetwork(ctx, l.Name))
 	if err := errors.Join(failures...); err != nil || !purge {
