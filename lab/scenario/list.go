@@ -37,7 +37,7 @@ func All() []Scenario {
 		{Name: "stuns of all hosts, 2 s", where: apart, Stays: true, MostGap: 2*time.Second + calm, fault: stunned(everybody, 2*time.Second, 5)},
 		{Name: "stuns of all hosts, 5 s", where: apart, Stays: true, MostGap: 5*time.Second + calm, fault: stunned(everybody, 5*time.Second, 5)},
 		{Name: "daemon SIGKILL", Short: true, where: apart, Stays: true, MostGap: calm, fault: daemon(8*time.Second, "pkill", "-KILL", "-x", "pgctl")},
-		{Name: "daemon SIGSTOP, 30 s", where: apart, Stays: true, MostGap: calm, fault: daemon(30*time.Second, "pkill", "-STOP", "-x", "pgctl")},
+		{Name: "daemon SIGSTOP, until systemd replaces it", where: apart, Stays: true, MostGap: calm, fault: daemon(15*time.Second, "pkill", "-STOP", "-x", "pgctl")},
 		{Name: "daemon restart", where: apart, Stays: true, MostGap: calm, fault: daemon(8*time.Second, "systemctl", "restart", "pgctl")},
 		{Name: "all daemons stopped, 60 s", where: apart, Stays: true, MostGap: calm, fault: daemonsStopped},
 		{Name: "power loss of all servers, 20 s", where: apart, Stays: true, MostGap: calm, fault: serversLost},

@@ -37,14 +37,17 @@ func (r *run) next(ctx context.Context, s Scenario) error {
 	if err := s.fault(ctx, r); err != nil {
 		return err
 	}
+	if _, err := r.moved(ctx); err != nil { // somebody leads while the fault lasts
+		return err
+	}
+	if err := r.end(ctx); err != nil {
+		return err
+	}
 	moved, err := r.moved(ctx)
 	if err == nil && moved && s.Stays {
 		err = errors.New("the leader moved without cause")
 	}
 	if err != nil {
-		return err
-	}
-	if err := r.end(ctx); err != nil {
 		return err
 	}
 	r.before, err = r.look(ctx)

@@ -124,7 +124,9 @@ func (r *run) play(ctx context.Context, s Scenario, result *Result) error {
 	if failure != nil { // before it is over
 		failure = errors.Join(failure, r.evidence(ctx, filepath.Join(r.dir, "fault")))
 	}
-	failure = errors.Join(failure, r.end(ctx))
+	if failure = errors.Join(failure, r.end(ctx)); failure == nil {
+		result.Moved, failure = r.moved(ctx) // it may have when the fault ended
+	}
 	report := r.client.Stop()
 	result.Acknowledged, result.Unknown = report.Acknowledged, report.Unknown
 	result.Gap, result.GapBegan, result.TwoWriters = report.LongestGap, report.GapBegan, report.TwoWriters
@@ -231,14 +233,14 @@ func (r *run) more(ctx context.Context) error {
 	})
 }
 
-// moved says whether another instance leads than before the fault.
+// moved says whether anybody was promoted since the fault began, also if the same one leads again.
 func (r *run) moved(ctx context.Context) (moved bool, err error) {
 	err = r.eventually(ctx, "somebody leads", func(ctx context.Context) error {
 		now, err := r.look(ctx)
 		if err == nil && now.leader.life == "" {
 			err = errors.New("nobody does")
 		}
-		moved = now.leader.life != r.before.leader.life
+		moved = err == nil && len(now.detail.Leadership.History) != len(r.before.detail.Leadership.History)
 		return err
 	})
 	return moved, err
