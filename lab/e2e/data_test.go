@@ -2,10 +2,9 @@ package e2e
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -97,29 +96,47 @@ func letGo(t *testing.T, cluster, leads string, away api.InstanceDetail) {
 	}
 }
 
-// Somebody puts another cluster's data in the place of a standby's, so quickly that its agent never sees the place empty.
-func TestStandbyWithAnotherSystemIdentifier(t *testing.T) {
+// Somebody puts other data in the place of a standby's, so quickly that its agent never sees the place empty: an older state of it,
+// and then another cluster's. Each is kept aside, people are told why, and the standby is copied anew.
+func TestOtherDataComesBack(t *testing.T) {
 	apply(t, manifest("swapped", 2))
 	well(t, "swapped", 1)
 	w := write(t, "swapped")
-	leads, _ := leader(t, "swapped")
-	all := get[api.ClusterDetail](t, "show", "swapped").Instances
-	standby := all[slices.IndexFunc(all, func(i api.InstanceDetail) bool { return i.Name != leads })]
-	folder := filepath.Join(world.dir, standby.Host, "data/instances", standby.Name, string(standby.Life))
-	thaw := freeze(t, standby.Host)
-	stopByHand(t, folder)
-	eventually(t, "it has stopped", func() (bool, string) { return matches(t, folder+"/pgdata/postmaster.pid") == 0, "it runs" })
-	control, err := os.OpenFile(folder+"/pgdata/global/pg_control", os.O_WRONLY, 0)
-	if err == nil {
-		err = errors.Join(binary.Write(control, binary.NativeEndian, uint64(4711)), control.Close())
+	folder := meddle(t, "swapped", "cp -a pgdata older && rm -f position.json")
+	more(t, w)
+	for range 2 { // the first note may be of a position before the copy
+		eventually(t, "its position is noted", func() (bool, string) { return matches(t, folder+"/position.json") == 1, "not yet" })
+		if err := os.Rename(folder+"/position.json", folder+"/noted"); err != nil {
+			t.Fatal(err)
+		}
 	}
-	thaw()
-	if err != nil {
-		t.Fatal(err)
+	for _, c := range []struct{ script, why string }{
+		{"mv noted position.json && mv pgdata newer && mv older pgdata", "an older state of it was put back"},
+		{"dd if=/dev/zero of=pgdata/global/pg_control bs=8 count=1 conv=notrunc", "has the system identifier 0"},
+	} {
+		folder = meddle(t, "swapped", c.script)
+		said(t, "swapped", c.why)
+		said(t, "swapped", "is kept in "+folder)
+		well(t, "swapped", 1)
 	}
-	said(t, "swapped", standby.Name, "has the system identifier 4711")
-	said(t, "swapped", standby.Name, "is kept in "+folder)
-	well(t, "swapped", 1)
 	nothingLost(t, w)
 	remove(t, "swapped")
+}
+
+// meddle runs a script in the folder of a cluster's standby, which it returns, while the server is down and its agent does not look.
+func meddle(t *testing.T, cluster, script string) string {
+	t.Helper()
+	leads, _ := leader(t, cluster)
+	all := get[api.ClusterDetail](t, "show", cluster).Instances
+	standby := all[slices.IndexFunc(all, func(i api.InstanceDetail) bool { return i.Name != leads })]
+	folder := filepath.Join(world.dir, standby.Host, "data/instances", standby.Name, string(standby.Life))
+	defer freeze(t, standby.Host)()
+	stopByHand(t, folder)
+	eventually(t, "it has stopped", func() (bool, string) { return matches(t, folder+"/pgdata/postmaster.pid") == 0, "it runs" })
+	hand := exec.Command("sh", "-c", script)
+	hand.Dir = folder
+	if out, err := hand.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", script, err, out)
+	}
+	return folder
 }
