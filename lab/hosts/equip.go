@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
@@ -30,9 +29,6 @@ const (
 
 // units are those of packaging that every host runs.
 var units = []string{"pgctl.service", "pgctl-guard.service"}
-
-// ownKernel finds the settings that each host has for itself; the others are the machine's.
-var ownKernel = regexp.MustCompile(`(?m)^net\..*\n`)
 
 // DaemonPorts are all ports of the daemons, none of PostgreSQL.
 var DaemonPorts = Ports{First: apiPort, Last: discoveryPort}
@@ -122,9 +118,7 @@ func (l *Lab) equipHost(h Host, ca *pki.Authority, gossip, secret string, now ti
 		}
 	}
 	write := func(name, text string, mode os.FileMode) error { return os.WriteFile(in(name), []byte(text), mode) }
-	kernel, err := packaging.Files.ReadFile("sysctl.conf")
-	err = errors.Join(err,
-		write("etc/sysctl.d/60-pgctl.conf", strings.Join(ownKernel.FindAllString(string(kernel), -1), ""), 0o644),
+	err = errors.Join(
 		pair.Save(in("etc/pgctl/tls/host.pem"), in("etc/pgctl/tls/host-key.pem")),
 		write("etc/pgctl/tls/ca.pem", string(authority), 0o644),
 		write("etc/pgctl/gossip.key", gossip+"\n", 0o600),

@@ -49,6 +49,9 @@ func (l *Lab) Start(ctx context.Context, h Host) error {
 	if err := l.connect(ctx, h); err != nil {
 		return err
 	}
+	if err := h.tuneNetwork(ctx); err != nil {
+		return err
+	}
 	if err := l.spawn(h); err != nil {
 		return err
 	}

@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"regexp"
 	"strings"
+
+	"github.com/pgctl/pgctl/packaging"
 )
 
 const netnsFolder = "/run/netns/"
@@ -107,6 +110,19 @@ func (l *Lab) connect(ctx context.Context, h Host) error {
 		fmt.Sprintf("neighbour add %s lladdr %s dev host0 nud permanent", gate, hardware(gate)),
 		fmt.Sprintf("route add default via %s", gate),
 	)
+}
+
+var networkSetting = regexp.MustCompile(`(?m)^(net\.\S+) = (.+)$`)
+
+// tuneNetwork gives a host those of the kernel's settings of `pgctl up` that each namespace has for itself. A container may not.
+func (h Host) tuneNetwork(ctx context.Context) error {
+	text, err := packaging.Files.ReadFile("sysctl.conf")
+	for _, setting := range networkSetting.FindAllStringSubmatch(string(text), -1) {
+		c := inNet(h.namespace, "tee", "/proc/sys/"+strings.ReplaceAll(setting[1], ".", "/"))
+		_, refused := feed(ctx, setting[2], c[0], c[1:]...)
+		err = errors.Join(err, refused)
+	}
+	return err
 }
 
 // unplug takes a host's cable away and then its network, so that nobody hears how its connections end.
