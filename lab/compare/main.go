@@ -51,7 +51,7 @@ func run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("compare", flag.ExitOnError)
 	systems := flags.String("systems", strings.Join(systemNames(), ","), "which, joined by commas")
 	wanted := flags.String("faults", strings.Join(faultNames(), ","), "which, joined by commas")
-	flags.IntVar(&o.times, "times", 5, "how often each fault")
+	flags.IntVar(&o.times, "times", 20, "how often each fault")
 	flags.StringVar(&o.pgctl, "pgctl", "bin/pgctl", "the static binary")
 	flags.StringVar(&o.labName, "name", "pgctl-cmp", "of the lab; runs with different names can play side by side")
 	flags.StringVar(&o.record, "record", "", "a file that every run is added to; the table is of all runs in it")
