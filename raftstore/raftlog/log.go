@@ -75,7 +75,7 @@ func (l *Log) load() error {
 	if len(l.segments) > 0 {
 		l.first = l.segments[0].first
 	}
-	return nil
+	return l.dir.Sync()
 }
 
 // Close closes the files; nothing can be written from then on.

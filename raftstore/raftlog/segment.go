@@ -139,8 +139,11 @@ func (s *segment) load(last bool) error {
 		case !errors.Is(err, errTorn) && !errors.Is(err, io.EOF):
 			return err
 		}
-		if !last || s.cleared() {
+		if !last {
 			return nil
+		}
+		if s.cleared() { // a process may have been killed before it synced, and Raft acknowledges what it finds without storing it again
+			return s.file.Sync()
 		}
 		return s.clear()
 	}
