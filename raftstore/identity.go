@@ -103,7 +103,7 @@ func Leave(dir string) (aside string, err error) {
 			return "", err
 		}
 	}
-	return aside, nil
+	return aside, syncFolders(aside, dir) // the key without which no server starts is removed next, perhaps from another disk
 }
 
 // OrderRecovery has the next Open of a folder make a new group of this server alone, out of its state.
@@ -194,11 +194,7 @@ func writeDurably(path string, text []byte) error {
 	if err := os.Rename(file.Name(), path); err != nil {
 		return err
 	}
-	folder, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(folder.Sync(), folder.Close())
+	return syncFolders(filepath.Dir(path))
 }
 
 // info is a member of a configuration of Raft's.

@@ -78,7 +78,7 @@ func (d disks) of(instance, pool string) (string, error) {
 
 // syncDir makes what was made in a folder last.
 func syncDir(path string) error {
-	dir, err := os.Open(path)
+	dir, err := os.Open(path + "/.") // never a pipe that somebody has put in its place
 	if err != nil {
 		return err
 	}

@@ -150,6 +150,9 @@ func writeWhole(path string, write func(io.Writer) (int64, error)) (int64, error
 	if err == nil {
 		err = os.Rename(file.Name(), path)
 	}
+	if err == nil {
+		err = syncDir(filepath.Dir(path))
+	}
 	return size, err
 }
 

@@ -82,7 +82,11 @@ func (i *Instance) prepare() error {
 	}
 	upper := filepath.Dir(i.Folder())
 	for _, dir := range []string{filepath.Dir(upper), upper} { // not the one above: without its disk it is not there
-		if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		err := os.Mkdir(dir, 0o755)
+		if err == nil {
+			err = syncFolder(filepath.Dir(dir))
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
