@@ -64,7 +64,7 @@ func (w *World) operate() {
 			all = false
 			continue
 		}
-		if best < 0 || w.hosts[best].pg.end().Compare(x.pg.end()) < 0 {
+		if best < 0 || w.shownEnd(best).Compare(w.shownEnd(h)) < 0 {
 			best = h
 		}
 	}
@@ -90,4 +90,11 @@ func (w *World) operate() {
 	c.request, c.asked = &ha.Request{To: now.life(best), Failover: true, OldDead: stops}, w.now // who has not stopped the others claims nothing
 }
 
-func (p *postgres) end() pgctl.Position { return p.log.position(p.log.end()) }
+// shownEnd is where an operator sees a log end, once it has come to rest: a disk that is stalled for ever flushes no more of it.
+func (w *World) shownEnd(h int) pgctl.Position {
+	p := &w.hosts[h].pg
+	if w.Lasting == StalledDisk && w.broken == h+1 {
+		return p.log.position(p.flushed)
+	}
+	return p.log.position(p.log.end())
+}
