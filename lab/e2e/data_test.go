@@ -104,7 +104,7 @@ func TestOtherDataComesBack(t *testing.T) {
 	w := write(t, "swapped")
 	folder := meddle(t, "swapped", "cp -a pgdata older && rm -f position.json")
 	more(t, w)
-	for range 2 { // the first note may be of a position before the copy
+	for range 3 { // each note is of the look before: two may be of what the copy has
 		eventually(t, "its position is noted", func() (bool, string) { return matches(t, folder+"/position.json") == 1, "not yet" })
 		if err := os.Rename(folder+"/position.json", folder+"/noted"); err != nil {
 			t.Fatal(err)
