@@ -17,7 +17,11 @@ func TestARunningLifeOutranksAnOlderStore(t *testing.T) {
 	b.around.leadership = func(string) (pgctl.Leadership, bool) { return l, true }
 	b.self.Life = "bbbbbbbb"
 	for _, older := range []pgctl.Leadership{l, {Cluster: "shop", SystemID: l.SystemID, Epoch: 4, Phase: pgctl.Steady}} {
-		l = older
+		if l = older; l.Phase == pgctl.Steady { // beside a proven leader a pledge is not enough: it has to have led
+			if err := s.noteLocal(func(own *ha.Local) { own.Rule = &ha.RuleMark{Epoch: 5} }); err != nil {
+				t.Fatal(err)
+			}
+		}
 		if _, err := newLocalServer(b.around, b.self, b.task.Cluster); pgctl.CodeOf(err) != pgctl.CodeRefused || !runsIn(s.pg.Folder()) {
 			t.Fatalf("epoch %d, %s: %v; runs: %v", l.Epoch, l.Phase, err, runsIn(s.pg.Folder()))
 		}
