@@ -323,9 +323,12 @@ func (s *localServer) Prove(ctx context.Context) error {
 // record written there arrives here.
 func (s *localServer) ProbeLeader(ctx context.Context, host string, port int) ha.Probe {
 	found := s.pg.ProbeLeader(ctx, s.pg.Upstream(host, port, "pgctl-probe"))
+	s.mu.Lock()
+	up := s.posture.Upstream // by its name, epoch and all: a leader may have lost its daemon before it heard that it resumes
+	s.mu.Unlock()
 	p := ha.Probe{
 		Answered: found.Answered, Refused: found.Refused, Closed: found.Closed,
-		Needs: config.Needed(found.Names), Counts: strings.Contains(found.Names, string(s.self.Life)),
+		Needs: config.Needed(found.Names), Counts: up != nil && strings.Contains(found.Names, `"`+up.Name+`"`),
 	}
 	ctx, cancel := context.WithTimeout(ctx, arriveWithin)
 	defer cancel()

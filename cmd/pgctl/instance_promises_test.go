@@ -98,3 +98,20 @@ func TestMembersMakeAnIdleLeaderWrite(t *testing.T) {
 		before = seen.Written
 	}
 }
+
+// A leader resumes, and its daemon is gone before its commits wait for the new epoch's names. Members vouched for it for ever
+// (seed 751629).
+func TestAMemberCountsOnlyUnderTheNameThatCommitsWaitFor(t *testing.T) {
+	b := newBench(t)
+	s := b.started(false)
+	names := config.SyncNames(1, []string{b.self.Life.MemberName(1)})
+	if err := errors.Join(s.assume(b.ctx, func(p *posture) { p.Names = names }), s.pg.AwaitRead(b.ctx)); err != nil {
+		t.Fatal(err)
+	}
+	for epoch, counts := range map[pgctl.Epoch]bool{1: true, 2: false} {
+		s.posture.Upstream = &upstream{Name: b.self.Life.MemberName(epoch)}
+		if p := s.ProbeLeader(b.ctx, "127.0.0.1", s.pg.Port); p.Counts != counts || p.Needs != 1 {
+			t.Errorf("as a member of epoch %d: %+v", epoch, p)
+		}
+	}
+}

@@ -349,7 +349,8 @@ func (w *World) lookAt(h, to int) ha.Probe {
 	p := ha.Probe{Leader: l.Leader, Epoch: l.Epoch}
 	if to >= 0 {
 		names := &w.rules[w.hosts[to].pg.conf.names]
-		p.Needs, p.Counts = names.acks, slices.Contains(names.members, w.hosts[h].agent.self.Life)
+		up := w.hosts[h].disk.posture.upstream
+		p.Needs, p.Counts = names.acks, up.set && up.epoch == names.epoch && slices.Contains(names.members, w.hosts[h].agent.self.Life)
 	}
 	return p
 }
