@@ -10,7 +10,7 @@ import (
 
 // catchUp has a recruit fetch what it lacks, when none of the furthest may lead, or the only one that may (best) could not
 // be promoted. When nothing comes of it for long, it is the next one's turn, or the next one's to give; and in the end
-// best's once more.
+// best's once more. Or a forerunner's, if the last one never began: its agent knows of a fork that a restored store does not.
 func catchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	l := v.Leadership
 	furthest, behind := apart(v, recruits)
@@ -22,15 +22,16 @@ func catchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 			}
 		}
 	}
-	turn := 0
+	turn, only := 0, best == nil // only: there is no other way
 	if last := l.CatchUp; last != nil {
 		at := slices.Index(pairs, pgctl.CatchUp{Life: last.Life, From: last.From})
-		if at >= 0 && !last.Over && (v.member(last.Life).Idle < PromotionStall || len(pairs) == 1 && best == nil) {
+		only = only && (last.Over || forerunner(v, recruits) == nil)
+		if at >= 0 && !last.Over && (v.member(last.Life).Idle < PromotionStall || len(pairs) == 1 && only) {
 			return Decision{Waiting: fetches(v)}, true
 		}
 		turn = at + 1
 	}
-	if turn == len(pairs) && best == nil {
+	if turn == len(pairs) && only {
 		turn = 0
 	}
 	if turn >= len(pairs) {
