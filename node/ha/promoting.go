@@ -140,7 +140,7 @@ func promotionFailed(v View, leader *Member) string {
 	}
 	for i := range v.Members {
 		m := &v.Members[i]
-		needed := m == leader || !m.Leaving && m.idler() == "" // one with a delay replays for hours
+		needed := m == leader || awaited(&v, leader, m, v.Declared.Strict) // one with a delay replays for hours
 		if needed && m.fresh() && m.Idle < PromotionStall && !planted.RewindingIsDeposed.On() {
 			return ""
 		}
@@ -191,16 +191,19 @@ func electAgain(l pgctl.Leadership) pgctl.Leadership {
 	return next
 }
 
-// settle makes the promoted leader steady. Acks stays as declared: it is not lowered because others
-// are slower, only because they are unheard, stand still or must be copied, and never when the cluster
-// is strict.
-func settle(v View, leader *Member, p *Promotion) Decision {
-	l := v.Leadership
-	var proven []pgctl.Life
-	waiting, distant := "", false // distant: for somebody in another data center
+// awaited says whether a chosen one counts on a member to follow it; with leaving, also on one that is being removed. A
+// forerunner counts on whoever may lead and streams from it, whether commits may wait for that one or not.
+func awaited(v *View, leader, m *Member, leaving bool) bool {
+	heir := runsAhead(&v.Leadership, leader) && m.barred() == "" && m.Tags.From == ""
+	return (leaving || !m.Leaving) && (m.idler() == "" || heir)
+}
+
+// followers are the awaited members who have flushed a promoted leader's first record. waiting tells of one that
+// may still come, and distant whether such a one is in another data center.
+func followers(v View, leader *Member, p *Promotion, leaving bool) (proven []pgctl.Life, waiting string, distant bool) {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if m == leader || m.Leaving || m.idler() != "" {
+		if m == leader || !awaited(&v, leader, m, leaving) {
 			continue
 		}
 		unproven := planted.SteadyUnproven.On() && m.fresh() || planted.JoinerByPosition.On() && m.Report.End.LSN >= p.Record
@@ -212,13 +215,32 @@ func settle(v View, leader *Member, p *Promotion) Decision {
 		}
 	}
 	slices.Sort(proven)
-	if runsAhead(&l, leader) {
-		return relieve(v, leader, proven, waiting)
-	}
-	acks := v.Declared.Acks
+	return proven, waiting, distant
+}
+
+// firstStandbys are the followers for which a new leader's commits can wait.
+func firstStandbys(v View, leader *Member, p *Promotion, leaving bool) (proven []pgctl.Life, waiting string) {
+	proven, waiting, distant := followers(v, leader, p, leaving)
 	proven = withoutPaused(&v, leader, proven)
 	if far := v.far(leader, proven); v.Declared.Across && (len(far) > 0 || distant || v.Declared.Strict) {
 		proven = far // with nobody left elsewhere and nobody to wait for, anybody will do
+	}
+	return proven, waiting
+}
+
+// settle makes the promoted leader steady. Acks stays as declared: it is not lowered because others
+// are slower, only because they are unheard, stand still or must be copied, and never when the cluster
+// is strict.
+func settle(v View, leader *Member, p *Promotion) Decision {
+	l := v.Leadership
+	if runsAhead(&l, leader) {
+		proven, waiting, _ := followers(v, leader, p, false)
+		return relieve(v, leader, proven, waiting)
+	}
+	acks := v.Declared.Acks
+	proven, waiting := firstStandbys(v, leader, p, false)
+	if len(proven) < acks && waiting == "" && v.Declared.Strict { // as under the old leader, they stay until others take their place
+		proven, waiting = firstStandbys(v, leader, p, true)
 	}
 	if l.Mode == pgctl.Lease {
 		acks, proven = 0, nil
