@@ -18,7 +18,7 @@ func (s *localServer) stop(ctx context.Context, task node.Task) error {
 		s.note(pgctl.Warning, "instance.stray", "somebody else started the Postgres of %s, which only pgctl may do: it is stopped, and started as it should be", s.self.Name)
 	}
 	if own := task.View.Disowned(); own != task.View.Local {
-		if err := s.noteLocal(func(l *ha.Local) { l.Mark, l.Ahead = own.Mark, own.Ahead }); err != nil {
+		if err := s.noteLocal(func(l *ha.Local) { l.Disown(own) }); err != nil {
 			return err
 		}
 	}

@@ -68,12 +68,22 @@ func Fitting(l *pgctl.Leadership, local Local, s Server, source Source) (Fit, st
 	return Compare(s, source)
 }
 
+// Disown takes over what Disowned has changed.
+func (l *Local) Disown(own Local) {
+	l.Mark, l.Ahead, l.Rewinding, l.Rewound = own.Mark, own.Ahead, own.Rewinding, own.Rewound
+}
+
 // Disowned is what a life keeps of its mark when it is to stop. Where somebody promoted it by hand, no number that is given
 // out later is its own. Where the number was given to another life already, its mark lies below that timeline: a log that
 // left the same parent at the same place could not be told from that one's. So it does where a number was given out in an
 // epoch that this life has not seen: a restored store gave it out again.
+//
+// Whoever runs as a primary has been consistent: its rewind is over, and the source's log is of no use to it any more.
 func (v InstanceView) Disowned() Local {
 	own := v.Local
+	if own.Rewound && v.Server.State == Running && v.Server.Primary {
+		own.Rewinding, own.Rewound = 0, false
+	}
 	record, known := v.Leadership.Record(v.Server.Timeline)
 	again := known && record.Epoch > max(own.Pledge, ruleEpoch(own))
 	if !again && (!v.Server.Primary || known && record.Leader == v.Self.Life) {

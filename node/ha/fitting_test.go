@@ -39,3 +39,13 @@ func TestPromotedByHandIsDisowned(t *testing.T) {
 		}
 	}
 }
+
+// TestPromotionEndsARewind: seed 675015. Started again as one that was rewound, it would wait for its source's log for ever.
+func TestPromotionEndsARewind(t *testing.T) {
+	for _, primary := range []bool{false, true} {
+		v := ha.InstanceView{Local: ha.Local{Mark: 3, Rewinding: 3, Rewound: true}, Server: ha.Server{State: ha.Running, Primary: primary, Timeline: 4}}
+		if v.Local.Disown(v.Disowned()); (v.Local == ha.Local{Mark: 3}) != primary {
+			t.Errorf("a primary: %v; it keeps %+v", primary, v.Local)
+		}
+	}
+}

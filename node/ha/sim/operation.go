@@ -100,7 +100,7 @@ func (w *World) carryOut(h int, o *operation) progress {
 		return w.detach(h, o)
 	case ha.ReadLog:
 		if !w.hosts[h].pg.starved() {
-			return fails("it has more log by now")
+			return fails("it has more log by now, or too little for its data")
 		}
 		w.hosts[h].agent.unasked = w.hosts[h].pg.pid
 		return over
@@ -271,7 +271,7 @@ func (w *World) stop(h int, o *operation) progress {
 	p := &x.pg
 	switch o.part {
 	case 0:
-		w.note(h, func(l *ha.Local) { l.Mark, l.Ahead = o.own.Mark, o.own.Ahead })
+		w.note(h, func(l *ha.Local) { l.Disown(o.own) })
 		if o.step.Epoch != 0 && planted.PledgedBeforeStop.On() {
 			w.note(h, func(l *ha.Local) { l.Pledge = max(l.Pledge, o.step.Epoch) })
 		}
