@@ -30,7 +30,7 @@ func (w *World) errorOrEnd(h int) {
 const glance = 500 * time.Millisecond
 
 // watchRoom notes what can be expected beside a disk that is full for ever. Nothing of its own instance, but that a leader which
-// runs there hands over to one that streams from it.
+// runs there hands over to one that streams from it. Not to one that was rewound and needs another record to take sessions (P12).
 func (w *World) watchRoom() {
 	if w.Lasting != FullDisk {
 		return
@@ -38,7 +38,9 @@ func (w *World) watchRoom() {
 	now, h := w.raft.now(), w.broken-1
 	l := &now.leadership
 	heir := slices.ContainsFunc(w.conns, func(c conn) bool {
-		return c.sending && c.receiving && c.streaming && int(c.up) == h && c.epoch == l.Epoch && now.instances[c.down].Wanted == pgctl.WantRunning
+		x := &w.hosts[c.down]
+		return c.sending && c.receiving && c.streaming && int(c.up) == h && c.epoch == l.Epoch &&
+			now.instances[c.down].Wanted == pgctl.WantRunning && !(x.disk.local.Rewound && x.pg.starved())
 	})
 	if w.oracle.relievable += glance; !heir || l.Phase != pgctl.Steady || l.Leader != now.life(h) || !w.hosts[h].pg.primary {
 		w.oracle.relievable = 0
