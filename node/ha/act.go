@@ -28,9 +28,9 @@ func Act(v InstanceView) []Step {
 		return nil
 	case s.Directory == NoDirectory:
 		return makeDirectory(v)
-	case s.Starved > 0 && s.Upstream == Unsure && v.Local.Rewinding == 0:
+	case s.Starved > 0 && s.Upstream == Unsure && !v.Local.halfRewound():
 		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "it takes no sessions, and log may come to it"}}
-	case s.Starved > 0 && s.Upstream == "" && v.Local.Rewinding == 0:
+	case s.Starved > 0 && s.Upstream == "" && !v.Local.halfRewound():
 		return []Step{{Do: ReadLog, Why: "it takes no sessions before it has more log"}}
 	case l.Phase == pgctl.Unknown: // it may be older than what was pledged, or led
 		return actUnknown(v)
@@ -159,8 +159,8 @@ func actRecruiting(v InstanceView) []Step {
 func withoutUpstream(v InstanceView, pledge Step) []Step {
 	s := v.Server
 	switch {
-	case v.Local.Rewinding != 0 && !v.Local.Rewound && !planted.RecruitHalfRewound.On():
-		return nil // one that is rewound is no recruit until it is consistent: only then it takes sessions
+	case v.Local.halfRewound() && !planted.RecruitHalfRewound.On():
+		return nil // one that is rewound is no recruit until it is consistent: only then it takes sessions, or its log is read
 	case s.State == Down && planted.DeposedStaysDown.On() && v.Leadership.Rule.Leader == v.Self.Life:
 		return nil
 	case s.State == Down && rests(v):

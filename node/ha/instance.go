@@ -44,6 +44,10 @@ func (l Local) Ordered(of *pgctl.Leadership, t pgctl.Timeline) bool {
 	return l.Mark == 0 || t <= l.Mark || given && record.Epoch == l.Ahead
 }
 
+// halfRewound says whether its files are of no use as they are. Once they are rewound it streams, and may acknowledge commits
+// before it takes a session (P12).
+func (l Local) halfRewound() bool { return l.Rewinding != 0 && !l.Rewound }
+
 // Follows notes whom a life is to follow, before it does.
 func (l *Local) Follows(s Step) {
 	l.Pledge, l.Rewinding, l.Rewound, l.Ahead = max(l.Pledge, s.Epoch), 0, false, 0

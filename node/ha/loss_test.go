@@ -118,6 +118,10 @@ func TestALogIsKnownAtItsEnd(t *testing.T) {
 	if r := ha.Describe(view, seen, ha.Doing{}); r.State != ha.Making {
 		t.Errorf("half rewound, it is %s", r.State)
 	}
+	seen.Local.Rewound = true
+	if r := ha.Describe(view, seen, ha.Doing{}); r.State != ha.Down {
+		t.Errorf("rewound, it may have acknowledged commits, and is %s", r.State)
+	}
 }
 
 // TestWhatWasGivenUpIsKept: a led alone and died, and an operator had b lead. What only a has is not rewound away. Nor is what b

@@ -97,7 +97,7 @@ func Describe(v InstanceView, seen Observed, d Doing) Report {
 		} else {
 			r.explain(d.Problem)
 		}
-	case l.Phase == pgctl.Unknown && seen.State == Down && seen.Local.Rewinding != 0:
+	case l.Phase == pgctl.Unknown && seen.State == Down && seen.Local.halfRewound():
 		r.State, r.Detail = Making, "its rewind was interrupted, and goes on or gives way to a copy when somebody leads"
 	default:
 		r.explain(d.Problem)

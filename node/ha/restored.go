@@ -90,7 +90,7 @@ func rival(v View, to *Member) *pgctl.Error {
 				WithHint("let it lead: --to %s; or stop its PostgreSQL on %s first", m.Instance, m.Host)
 		case data && !m.Report.End.Known() && !v.Request.Lossy:
 			return pgctl.Errorf(pgctl.CodeRefused, "where the log of %s ends is not known yet", m.Instance).
-				WithHint("it is being started for that: try again; or give up what it has with --allow-data-loss")
+				WithHint("it is being started for that, unless it was just rewound: try again; or give up what it has with --allow-data-loss")
 		case further && !v.Request.Lossy:
 			return pgctl.Errorf(pgctl.CodeRefused, "%s has more than %s: perhaps commits that were acknowledged", m.Instance, to.Instance).
 				WithHint("let it lead: --to %s; or give them up with --allow-data-loss", m.Instance)

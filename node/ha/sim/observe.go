@@ -80,7 +80,7 @@ func (w *World) observe(h int) ha.Observed {
 func (w *World) observeStarved(h int, o *ha.Observed) {
 	a, p := &w.hosts[h].agent, &w.hosts[h].pg
 	switch {
-	case !p.starved():
+	case !p.starved() && !p.unready():
 		a.starved = 0
 	case a.unasked == p.pid && o.Upstream == "" && w.receiverOf(h) < 0:
 		o.State, o.Unasked = ha.Running, true

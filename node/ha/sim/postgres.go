@@ -92,6 +92,11 @@ func (p *postgres) starved() bool {
 	return p.state == ha.Starting && p.signal && !p.stopping && p.replayed == p.log.end() && p.replayed >= p.consistent && p.replayed < p.needs
 }
 
+// unready says whether a standby that was rewound waits for the log that makes it consistent. From outside it looks starved.
+func (p *postgres) unready() bool {
+	return p.state == ha.Starting && p.signal && !p.stopping && p.replayed == p.log.end() && p.replayed < p.consistent
+}
+
 func (p *postgres) atEnd() bool { return p.replayed == p.flushed && !p.blocked && !p.paused }
 
 // timeline is that of the applied data.

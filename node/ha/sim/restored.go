@@ -53,7 +53,7 @@ func (w *World) operate() {
 	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil {
 		return
 	}
-	best, all := -1, true
+	best, all, unready := -1, true, false // unready: where one log ends will not be known, and has to be given up
 	for h := range w.Instances {
 		x := &w.hosts[h]
 		knows := x.up && x.daemon && x.ready && x.frozen <= w.now && x.seen == w.raft.last()
@@ -61,7 +61,7 @@ func (w *World) operate() {
 			return // nobody could say that it has stopped
 		}
 		if !knows || !x.pg.exists || x.pg.life != now.life(h) || x.agent.lost != "" || x.pg.rewinding || x.disk.local.Rewinding != 0 {
-			all = false
+			all, unready = false, unready || x.disk.local.Rewound
 			continue
 		}
 		if best < 0 || w.shownEnd(best).Compare(w.shownEnd(h)) < 0 {
@@ -87,7 +87,7 @@ func (w *World) operate() {
 	w.count("an operator says who leads")
 	w.say(best, "is to lead, says an operator, who knows where every log ends: %v", all)
 	c := &w.hosts[s].controller
-	c.request, c.asked = &ha.Request{To: now.life(best), Failover: true, OldDead: stops}, w.now // who has not stopped the others claims nothing
+	c.request, c.asked = &ha.Request{To: now.life(best), Failover: true, Lossy: unready, OldDead: stops}, w.now // who has not stopped the others claims nothing
 }
 
 // shownEnd is where an operator sees a log end, once it has come to rest: a disk that is stalled for ever flushes no more of it.

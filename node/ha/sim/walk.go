@@ -286,8 +286,9 @@ func (w *World) leaderless() string {
 // intact says whether an instance could be recruited.
 func (w *World) intact(h int) bool {
 	x := &w.hosts[h]
+	consistent := x.disk.local.Rewinding == 0 || x.pg.starved() && w.raft.now().leadership.Phase == pgctl.Recruiting
 	return x.pg.exists && x.pg.life == w.raft.now().life(h) && x.pg.log.end() >= x.disk.noted && !x.pg.rewinding && x.agent.lost == "" &&
-		!w.foreign(h) && !w.useless(h) && x.disk.local.Rewinding == 0
+		!w.foreign(h) && !w.useless(h) && consistent
 }
 
 // foreign says whether an instance is on a timeline that was not given to it, or to nobody, or that began elsewhere.
