@@ -113,7 +113,7 @@ func allowedImport(s *source, entry, imported string) bool {
 	serving := under(imported, "node/api/server") || under(imported, "node/ui")
 	file := path.Base(s.path)
 	switch {
-	case imported == "internal/planted":
+	case imported == "internal/planted", imported == "internal/durable":
 		return true
 	case imported == "": // the vocabulary
 		return entry != "pamoauth"

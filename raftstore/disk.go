@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/raftstore/raftlog"
 	"go.etcd.io/bbolt"
 )
@@ -68,24 +69,10 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 		return nil, own, errors.Join(pgctl.Errorf(pgctl.CodeUnavailable, "the log in %s cannot be opened: %v", dir, err).
 			WithHint("where it is damaged, this server must not go on with it; the others have what it had"), values.Close(), lock.Close())
 	}
-	if err := syncFolders(dir, filepath.Dir(dir)); err != nil {
+	if err := durable.SyncFolders(dir, filepath.Dir(dir)); err != nil {
 		return nil, own, errors.Join(err, log.Close(), values.Close(), lock.Close())
 	}
 	return &disk{Log: log, values: values, lock: lock, fail: fail}, own, nil
-}
-
-// syncFolders has the names in them outlast a power loss.
-func syncFolders(dirs ...string) error {
-	for _, dir := range dirs {
-		folder, err := os.Open(dir)
-		if err == nil {
-			err = errors.Join(folder.Sync(), folder.Close())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // LockFolder makes sure that only one daemon uses a folder: CodeConflict when another one does. Closing

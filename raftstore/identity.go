@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/durable"
 )
 
 // ErrExcluded is in the chain of errors of a server whose group goes on without it: Leave puts its folder aside, and
@@ -103,7 +104,7 @@ func Leave(dir string) (aside string, err error) {
 			return "", err
 		}
 	}
-	return aside, syncFolders(aside, dir) // the key without which no server starts is removed next, perhaps from another disk
+	return aside, durable.SyncFolders(aside, dir) // the key without which no server starts is removed next, perhaps from another disk
 }
 
 // OrderRecovery has the next Open of a folder make a new group of this server alone, out of its state.
@@ -194,7 +195,7 @@ func writeDurably(path string, text []byte) error {
 	if err := os.Rename(file.Name(), path); err != nil {
 		return err
 	}
-	return syncFolders(filepath.Dir(path))
+	return durable.SyncFolders(filepath.Dir(path))
 }
 
 // info is a member of a configuration of Raft's.

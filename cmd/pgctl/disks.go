@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/provision/host"
 )
 
@@ -73,16 +74,7 @@ func (d disks) of(instance, pool string) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(d.link(instance)), 0o755); err != nil {
 		return "", err
 	}
-	return folder, errors.Join(os.Symlink(folder, d.link(instance)), syncDir(filepath.Dir(d.link(instance))))
-}
-
-// syncDir makes what was made in a folder last.
-func syncDir(path string) error {
-	dir, err := os.Open(path + "/.") // never a pipe that somebody has put in its place
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return folder, errors.Join(os.Symlink(folder, d.link(instance)), durable.SyncFolders(filepath.Dir(d.link(instance))))
 }
 
 // lives are the notes of all lives on the host whose folder has a name like this.

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/voters"
@@ -151,7 +152,7 @@ func writeWhole(path string, write func(io.Writer) (int64, error)) (int64, error
 		err = os.Rename(file.Name(), path)
 	}
 	if err == nil {
-		err = syncDir(filepath.Dir(path))
+		err = durable.SyncFolders(filepath.Dir(path))
 	}
 	return size, err
 }

@@ -159,11 +159,6 @@ func newLocalServer(around surroundings, i pgctl.Instance, cluster pgctl.Cluster
 		defer s.mu.Unlock()
 		s.repaired = append(s.repaired, what)
 	}
-	for _, dir := range []string{pg.Folder(), pg.PGData()} { // the last daemon may have been killed between a rename and this
-		if err := syncDir(dir); err != nil && !errors.Is(err, os.ErrNotExist) {
-			log.Warn("what was noted last may not outlast a power loss", "error", err)
-		}
-	}
 	if err := s.load("state.json", &s.local); err != nil {
 		return nil, err
 	}

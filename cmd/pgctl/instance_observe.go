@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -113,6 +114,9 @@ func (s *localServer) checkDirectory(o *node.Observed) bool {
 			around = filepath.Join(around, "instances")
 		}
 		_, err = os.Stat(around)
+	}
+	if exists && err == nil { // the last daemon may have been killed between a rename and this: nothing is reported that may not last
+		err = durable.SyncFolders(s.pg.Folder(), s.pg.PGData())
 	}
 	switch {
 	case err != nil && pgctl.CodeOf(err) != pgctl.CodeRefused: // no file could be opened, say: it is looked at again

@@ -7,7 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
+
+	"github.com/pgctl/pgctl/internal/durable"
 )
 
 // Folder is a Store in a folder that all hosts of a cluster see. Up to two folders above it are made, not more: what
@@ -21,7 +22,7 @@ const partial = "partial"
 func (d Folder) Put(name string, content io.Reader) error {
 	path, base := filepath.Join(string(d), name), filepath.Base(name)
 	if _, err := os.Lstat(path); err == nil {
-		if err := syncFolder(filepath.Dir(path)); err != nil { // whoever stored it may have been killed before
+		if err := durable.SyncFolders(filepath.Dir(path)); err != nil { // whoever stored it may have been killed before
 			return err
 		}
 		return fs.ErrExist
@@ -49,7 +50,7 @@ func (d Folder) Put(name string, content io.Reader) error {
 	for _, name := range left {
 		_ = os.Remove(name) // it does no harm
 	}
-	return syncFolder(filepath.Dir(path))
+	return durable.SyncFolders(filepath.Dir(path))
 }
 
 // Get opens a file.
@@ -85,17 +86,5 @@ func makeFolder(dir string, most int) error {
 	if err != nil {
 		return err
 	}
-	return syncFolder(filepath.Dir(dir))
-}
-
-func syncFolder(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	if errors.Is(err, syscall.EINVAL) { // some network file systems have nothing to sync there
-		err = nil
-	}
-	return errors.Join(err, d.Close())
+	return durable.SyncFolders(filepath.Dir(dir))
 }

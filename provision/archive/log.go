@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/durable"
 )
 
 // PostgreSQL notes beside its log what became of a file: NAME.ready is to be archived, NAME.done was, or came from
@@ -93,5 +94,5 @@ func Again(data string, h pgctl.LogHistory, from pgctl.LSN) error {
 			}
 		}
 	}
-	return syncFolder(status)
+	return durable.SyncFolders(status)
 }

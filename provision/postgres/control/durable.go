@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
@@ -40,15 +41,7 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}
-	return syncFolder(filepath.Dir(path))
-}
-
-func syncFolder(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return durable.SyncFolders(filepath.Dir(path))
 }
 
 // write makes a durable file of the instance's OS user; false when it had that content already.
@@ -65,7 +58,7 @@ func remove(path string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, syncFolder(filepath.Dir(path)))
+	return errors.Join(err, durable.SyncFolders(filepath.Dir(path)))
 }
 
 func exists(path string) bool {
@@ -84,7 +77,7 @@ func (i *Instance) prepare() error {
 	for _, dir := range []string{filepath.Dir(upper), upper} { // not the one above: without its disk it is not there
 		err := os.Mkdir(dir, 0o755)
 		if err == nil {
-			err = syncFolder(filepath.Dir(dir))
+			err = durable.SyncFolders(filepath.Dir(dir))
 		}
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
@@ -101,7 +94,7 @@ func (i *Instance) prepare() error {
 			return err
 		}
 	}
-	return syncFolder(filepath.Dir(i.Folder()))
+	return durable.SyncFolders(filepath.Dir(i.Folder()))
 }
 
 // folder makes one folder that only the instance's OS user may enter.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -244,5 +245,5 @@ func (i *Instance) restore(ctx context.Context, f config.Files) error {
 	if err := os.Rename(i.rewinding(), i.rewound()); err != nil {
 		return err
 	}
-	return errors.Join(syncFolder(i.Folder()), ctx.Err())
+	return errors.Join(durable.SyncFolders(i.Folder()), ctx.Err())
 }
