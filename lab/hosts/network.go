@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
 	"regexp"
 	"strings"
@@ -108,9 +109,13 @@ func (l *Lab) connect(ctx context.Context, h Host) error {
 		fmt.Sprintf("address add %s/24 dev host0", h.Address),
 		"link set host0 up",
 		fmt.Sprintf("neighbour add %s lladdr %s dev host0 nud permanent", gate, hardware(gate)),
-		fmt.Sprintf("route add default via %s", gate),
+		fmt.Sprintf("route replace %s dev host0 congctl %s", netip.PrefixFrom(h.Address, 24).Masked(), congestionControl),
+		fmt.Sprintf("route add default via %s congctl %s", gate, congestionControl),
 	)
 }
+
+// congestionControl is Debian's. A namespace would inherit the machine's, which decides how soon lost packets are sent again.
+const congestionControl = "cubic"
 
 var networkSetting = regexp.MustCompile(`(?m)^(net\.\S+) = (.+)$`)
 
