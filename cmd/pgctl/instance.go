@@ -84,6 +84,8 @@ type localServer struct {
 	keep   string // how much log absent members may hold
 	log    *slog.Logger
 
+	inherited *folderSync // the last daemon may have been killed between a rename and the sync of its folder
+
 	begun    atomic.Bool                    // a standby was started and not seen running since
 	expelled atomic.Pointer[control.Sender] // who streamed under a member's name since the last upkeep
 
@@ -180,7 +182,11 @@ func newLocalServer(around surroundings, i pgctl.Instance, cluster pgctl.Cluster
 	if planted.PledgeForgotten.On() {
 		s.local.Pledge = 0
 	}
-	return s, s.setAside()
+	if err := s.setAside(); err != nil {
+		return nil, err
+	}
+	s.inherited = beginSync(log, pg.Folder(), pg.PGData())
+	return s, nil
 }
 
 // keptFor is how much log absent members may hold on the disk of a folder: an eighth of it, 64 GB at most. They must
@@ -352,5 +358,6 @@ func (s *localServer) know(task node.Task) {
 // Close ends the agent's sessions. Postgres goes on.
 func (s *localServer) Close() error {
 	s.around.gate.Admit(s.pg.Port) // it may be given to another instance
+	s.inherited.end()
 	return s.pg.Close()
 }

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl"
-	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -39,7 +38,7 @@ func (s *localServer) Observe(ctx context.Context) node.Observed {
 	if err != nil {
 		o.Detail, o.Mute = err.Error(), seen.State == control.Starting // by its pid file it takes sessions
 	}
-	o.Stray = seen.Stray
+	o.Stray, o.Unsynced = seen.Stray, !s.inherited.done.Load()
 	s.expel(ctx, seen.Senders)
 	s.observeGuard(&o, seen)
 	s.mu.Lock()
@@ -114,9 +113,6 @@ func (s *localServer) checkDirectory(o *node.Observed) bool {
 			around = filepath.Join(around, "instances")
 		}
 		_, err = os.Stat(around)
-	}
-	if exists && err == nil { // the last daemon may have been killed between a rename and this: nothing is reported that may not last
-		err = durable.SyncFolders(s.pg.Folder(), s.pg.PGData())
 	}
 	switch {
 	case err != nil && pgctl.CodeOf(err) != pgctl.CodeRefused: // no file could be opened, say: it is looked at again

@@ -169,3 +169,14 @@ func TestWhatWasGivenUpIsKept(t *testing.T) {
 		}
 	}
 }
+
+// TestOnlyWhatLastsIsPromised: a daemon was killed before its note of a pledge was synced, and the next one finds it.
+func TestOnlyWhatLastsIsPromised(t *testing.T) {
+	for _, unsynced := range []bool{false, true} {
+		server := ha.Server{State: ha.Running, Confirmed: &ha.Confirmation{}, Promoted: &ha.Promotion{}}
+		r := ha.Describe(ha.InstanceView{}, ha.Observed{Server: server, Local: ha.Local{Pledge: 2}, Unsynced: unsynced}, ha.Doing{})
+		if (r.Pledge == nil) != unsynced || (r.Confirmed == nil) != unsynced || (r.Promoted == nil) != unsynced || r.State != ha.Running {
+			t.Errorf("unsynced: %v; %+v", unsynced, r)
+		}
+	}
+}

@@ -14,6 +14,7 @@ type Observed struct {
 	Server
 	Mute       bool // it took sessions, and does not answer
 	Frozen     bool // its postmaster was stopped by a signal
+	Unsynced   bool // what a former daemon noted may not outlast a power loss yet
 	Local      Local
 	End        pgctl.Position // of the log, as far as it is flushed
 	Parent     pgctl.Switch
@@ -84,6 +85,9 @@ func Describe(v InstanceView, seen Observed, d Doing) Report {
 	if seen.Local.Pledge > 0 && (seen.Receiver == "" || planted.PledgeWithReceiver.On()) && seen.Upstream == "" && !seen.Primary {
 		foreign := !seen.Local.Ordered(&v.Leadership, seen.Position.Timeline)
 		r.Pledge = &Pledge{Epoch: seen.Local.Pledge, Position: seen.Position, Foreign: foreign}
+	}
+	if seen.Unsynced {
+		r.Pledge, r.Confirmed, r.Promoted = nil, nil, nil
 	}
 	switch step := d.Step; {
 	case step != nil && (step.Do == Initialize || step.Do == CopyData || step.Do == Rewind):

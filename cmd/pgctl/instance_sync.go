@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/durable"
+)
+
+// folderSync syncs folders beside all loops: a disk that stalls must hold up neither the agents of other disks nor the
+// look at its own server, which may have to be stopped.
+type folderSync struct {
+	done    atomic.Bool
+	cancel  context.CancelFunc
+	working sync.WaitGroup
+}
+
+// beginSync tries every second until those of the folders that exist are synced, or end is called.
+func beginSync(log *slog.Logger, folders ...string) *folderSync {
+	ctx, cancel := context.WithCancel(context.Background())
+	f := &folderSync{cancel: cancel}
+	f.working.Go(func() {
+		for first := true; len(folders) > 0; {
+			err := durable.SyncFolders(folders[0])
+			if err == nil || errors.Is(err, fs.ErrNotExist) {
+				folders = folders[1:]
+				continue
+			}
+			if first {
+				log.Error("the instance counts in no election until its folder can be synced: look at its disk", "error", err)
+			}
+			if first = false; sleep(ctx, time.Second) != nil {
+				return
+			}
+		}
+		f.done.Store(true)
+	})
+	return f
+}
+
+func (f *folderSync) end() {
+	f.cancel()
+	f.working.Wait()
+}
