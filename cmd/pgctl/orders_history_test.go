@@ -1,0 +1,22 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/api"
+)
+
+// TestHistoryShowsPromotionsByHand: the store gave out no number for them, so they are only among the events.
+func TestHistoryShowsPromotionsByHand(t *testing.T) {
+	var out strings.Builder
+	printHistory(&out, api.ClusterDetail{Leadership: &pgctl.Leadership{}}, []pgctl.Event{
+		{Kind: "leader.steady", Instance: "shop-0"},
+		{Kind: "timeline.foreign", Instance: "shop-1", Message: "promoted by hand"},
+	})
+	head, rows, _ := strings.Cut(out.String(), "\n")
+	if strings.Count(rows, "\t") != strings.Count(head, "\t") || !strings.Contains(rows, "\tshop-1\tforeign\t") {
+		t.Errorf("not one row for it:\n%s", &out)
+	}
+}
