@@ -113,8 +113,10 @@ func allowedImport(s *source, entry, imported string) bool {
 	serving := under(imported, "node/api/server") || under(imported, "node/ui")
 	file := path.Base(s.path)
 	switch {
-	case imported == "internal/planted", imported == "internal/durable":
+	case imported == "internal/planted":
 		return true
+	case imported == "internal/durable": // I/O: not for those who decide
+		return entry == "cmd" || entry == "raftstore" || entry == "provision"
 	case imported == "": // the vocabulary
 		return entry != "pamoauth"
 	case entry == "cmd":
