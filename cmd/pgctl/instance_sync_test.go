@@ -30,3 +30,14 @@ func TestAFolderIsSyncedAsSoonAsItCanBe(t *testing.T) {
 		}
 	})
 }
+
+func TestAServerIsSeenWhileItsFolderCannotBeSynced(t *testing.T) {
+	b := newBench(t)
+	s := b.started(false)
+	b.eventually("its folder is never synced", func() bool { return !s.Observe(b.ctx).Unsynced })
+	s.inherited.end()
+	s.inherited = beginSync(slog.New(slog.DiscardHandler), os.DevNull)
+	if seen := s.Observe(b.ctx); !seen.Unsynced || !seen.Primary {
+		t.Errorf("%+v", seen)
+	}
+}
