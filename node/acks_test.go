@@ -4,40 +4,40 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Commits wait for as many as are there to stay, whoever is leaving, moving or declared not to be waited for.
 func TestHowManyACommitWaitsFor(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		change func(*pgctl.Cluster, []pgctl.Instance, *picture)
+		change func(*model.Cluster, []model.Instance, *picture)
 		want   int
 	}{
-		{"three", func(*pgctl.Cluster, []pgctl.Instance, *picture) {}, 1},
-		{"one of them is not waited for", func(c *pgctl.Cluster, _ []pgctl.Instance, _ *picture) {
-			c.Spec.Tags = map[string]pgctl.Tags{"shop-2": {NoSync: true}}
+		{"three", func(*model.Cluster, []model.Instance, *picture) {}, 1},
+		{"one of them is not waited for", func(c *model.Cluster, _ []model.Instance, _ *picture) {
+			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
-		{"and that one leaves", func(c *pgctl.Cluster, i []pgctl.Instance, _ *picture) {
-			c.Spec.Instances, i[2].Wanted = 2, pgctl.WantRemoved
-			c.Spec.Tags = map[string]pgctl.Tags{"shop-2": {NoSync: true}}
+		{"and that one leaves", func(c *model.Cluster, i []model.Instance, _ *picture) {
+			c.Spec.Instances, i[2].Wanted = 2, model.WantRemoved
+			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
-		{"or is about to", func(c *pgctl.Cluster, _ []pgctl.Instance, _ *picture) {
+		{"or is about to", func(c *model.Cluster, _ []model.Instance, _ *picture) {
 			c.Spec.Instances = 2
-			c.Spec.Tags = map[string]pgctl.Tags{"shop-2": {NoSync: true}}
+			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
-		{"nobody else is to be there", func(c *pgctl.Cluster, _ []pgctl.Instance, _ *picture) { c.Spec.Instances = 1 }, 0},
-		{"a strict one of four moves, and one has a delay", func(c *pgctl.Cluster, _ []pgctl.Instance, p *picture) {
+		{"nobody else is to be there", func(c *model.Cluster, _ []model.Instance, _ *picture) { c.Spec.Instances = 1 }, 0},
+		{"a strict one of four moves, and one has a delay", func(c *model.Cluster, _ []model.Instance, p *picture) {
 			c.Spec.Instances, c.Spec.Durability.Strict, p.hosts[1].Drained = 4, true, true
-			c.Spec.Tags = map[string]pgctl.Tags{"shop-3": {Delay: time.Hour}}
+			c.Spec.Tags = map[string]model.Tags{"shop-3": {Delay: time.Hour}}
 			for at, name := range []string{"shop-3", "shop-4"} {
-				p.instances = append(p.instances, pgctl.Instance{Name: name, Cluster: "shop", Ordinal: 3 + at, Host: "of " + name, Life: pgctl.Life(name), Wanted: pgctl.WantRunning})
+				p.instances = append(p.instances, model.Instance{Name: name, Cluster: "shop", Ordinal: 3 + at, Host: "of " + name, Life: model.Life(name), Wanted: model.WantRunning})
 			}
 		}, 1},
-		{"across data centers, one moves", func(c *pgctl.Cluster, _ []pgctl.Instance, p *picture) {
+		{"across data centers, one moves", func(c *model.Cluster, _ []model.Instance, p *picture) {
 			c.Spec.Durability.AcrossDataCenters, p.hosts[2].Drained = true, true
-			p.hosts = append(p.hosts, pgctl.Host{Name: "four", DataCenter: "c"})
-			p.instances = append(p.instances, pgctl.Instance{Name: "shop-3", Cluster: "shop", Ordinal: 3, Host: "four", Life: "dddddddd", Wanted: pgctl.WantRunning})
+			p.hosts = append(p.hosts, model.Host{Name: "four", DataCenter: "c"})
+			p.instances = append(p.instances, model.Instance{Name: "shop-3", Cluster: "shop", Ordinal: 3, Host: "four", Life: "dddddddd", Wanted: model.WantRunning})
 		}, 1},
 	} {
 		p := &install(t).group.now

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // sweepEvery is how often every cluster is looked at, whether or not anything is known to have changed; in
@@ -116,6 +116,6 @@ func (c *controller) list(state State) {
 
 // calm says whether there is nothing that the next round should look at again.
 func calm(v ha.View, d ha.Decision) bool {
-	return v.Leadership.Phase == pgctl.Steady && v.Leadership.NextRule == nil && v.Leadership.Serving && d.Waiting == "" &&
+	return v.Leadership.Phase == model.Steady && v.Leadership.NextRule == nil && v.Leadership.Serving && d.Waiting == "" &&
 		v.Request == nil
 }

@@ -8,18 +8,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // fleet is a state with many clusters, each with one instance.
 type fleet struct {
 	State
-	clusters []pgctl.Cluster
+	clusters []model.Cluster
 }
 
-func (f *fleet) Clusters() iter.Seq[pgctl.Cluster] {
-	return func(yield func(pgctl.Cluster) bool) {
+func (f *fleet) Clusters() iter.Seq[model.Cluster] {
+	return func(yield func(model.Cluster) bool) {
 		for _, c := range f.clusters {
 			if !yield(c) {
 				return
@@ -28,10 +28,10 @@ func (f *fleet) Clusters() iter.Seq[pgctl.Cluster] {
 	}
 }
 
-func (f *fleet) InstancesOf(host string) iter.Seq[pgctl.Instance] {
-	return func(yield func(pgctl.Instance) bool) {
+func (f *fleet) InstancesOf(host string) iter.Seq[model.Instance] {
+	return func(yield func(model.Instance) bool) {
 		for i := range f.clusters {
-			if i%100 == len(host) && !yield(pgctl.Instance{Cluster: f.clusters[i].Name}) {
+			if i%100 == len(host) && !yield(model.Instance{Cluster: f.clusters[i].Name}) {
 				return
 			}
 		}
@@ -43,7 +43,7 @@ func (f *fleet) InstancesOf(host string) iter.Seq[pgctl.Instance] {
 func TestOnlyWhatIsDueIsLookedAt(t *testing.T) {
 	f := &fleet{}
 	for i := range 1000 {
-		f.clusters = append(f.clusters, pgctl.Cluster{Name: fmt.Sprintf("c%04d", i), Revision: 1})
+		f.clusters = append(f.clusters, model.Cluster{Name: fmt.Sprintf("c%04d", i), Revision: 1})
 	}
 	clock := time.Hour
 	n := New(Config{Host: "one", Clock: func() time.Duration { return clock }, Log: slog.New(slog.DiscardHandler)})

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 // agent looks after one life of one instance of this host.
 type agent struct {
 	node    *Node
-	self    pgctl.Instance
+	self    model.Instance
 	server  LocalServer
 	log     *slog.Logger
 	wake    chan struct{}
@@ -73,7 +73,7 @@ func (n *Node) manageAgents(ctx context.Context) {
 	n.awaitStore(ctx)
 	for ctx.Err() == nil {
 		state := n.Store.State()
-		wanted := map[string]pgctl.Instance{}
+		wanted := map[string]model.Instance{}
 		for i := range state.InstancesOf(n.Host) {
 			wanted[i.Name] = i
 		}
@@ -106,7 +106,7 @@ func (n *Node) awaitStore(ctx context.Context) {
 }
 
 // retire ends agents whose instance, or whose life of it, is no longer assigned here.
-func (n *Node) retire(wanted map[string]pgctl.Instance) {
+func (n *Node) retire(wanted map[string]model.Instance) {
 	n.mu.Lock()
 	var gone []*agent
 	for name, a := range n.agents {
@@ -124,7 +124,7 @@ func (n *Node) retire(wanted map[string]pgctl.Instance) {
 
 // employ is called by one goroutine only. A former life may have to be stopped first, which takes its
 // time; the host's heartbeats go on meanwhile.
-func (n *Node) employ(ctx context.Context, i pgctl.Instance, state State) {
+func (n *Node) employ(ctx context.Context, i model.Instance, state State) {
 	n.mu.Lock()
 	employed := n.agents[i.Name] != nil
 	n.mu.Unlock()
@@ -256,13 +256,13 @@ func (a *agent) turn(ctx context.Context) time.Duration {
 }
 
 // view gathers what Act decides on.
-func (a *agent) view(state State, l pgctl.Leadership, seen Observed) (ha.InstanceView, map[string]pgctl.Host) {
+func (a *agent) view(state State, l model.Leadership, seen Observed) (ha.InstanceView, map[string]model.Host) {
 	v := ha.InstanceView{
 		Self: a.self, Leadership: l, Local: seen.Local, Server: seen.Server,
 		StoreAge: a.node.unheard(), Lease: a.node.leaseLeft(a.self.Cluster, l.Epoch),
 		Held: a.node.heldLease(a.self.Cluster, l),
 	}
-	hosts := map[string]pgctl.Host{}
+	hosts := map[string]model.Host{}
 	for i := range state.Instances(a.self.Cluster) {
 		v.Members = append(v.Members, i)
 		if i.Life == a.self.Life {
@@ -334,7 +334,7 @@ func (a *agent) complain(task Task, err error) {
 // upkeep is what the upkeep depends on; when it changes it does not wait for its turn.
 type upkeep struct {
 	revision uint64
-	epoch    pgctl.Epoch
+	epoch    model.Epoch
 	open     bool
 }
 
@@ -347,7 +347,7 @@ func upkeepOf(task Task) upkeep {
 // be rewound, and they wait for the leader's checkpoint.
 func (a *agent) tend(task Task) {
 	now, about := a.node.Clock(), upkeepOf(task)
-	if task.View.Leadership.Phase != pgctl.Steady && about != a.tended { // an election needs the processors, and mostly ends sooner
+	if task.View.Leadership.Phase != model.Steady && about != a.tended { // an election needs the processors, and mostly ends sooner
 		a.tended, a.tendedAt = about, now
 	}
 	if about.open && about != a.tended && task.View.Server.Promoted != nil && about.revision == a.tended.revision {
@@ -377,13 +377,13 @@ func (a *agent) tend(task Task) {
 func (n *Node) serveSource(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	var ask sourceRequest
 	if err := json.Unmarshal(body, &ask); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	n.mu.Lock()
 	a := n.agents[ask.Instance]
 	n.mu.Unlock()
 	if a == nil {
-		return nil, pgctl.Errorf(pgctl.CodeNotFound, "no instance %s here", ask.Instance)
+		return nil, model.Errorf(model.CodeNotFound, "no instance %s here", ask.Instance)
 	}
 	return a.asSource(ctx, ask)
 }

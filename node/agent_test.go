@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // fake is a local server that does what it is told; a rule is never confirmed.
@@ -52,7 +52,7 @@ func (f *fake) Tend(context.Context, Task) error {
 
 func (f *fake) Prove(context.Context) error                       { return nil }
 func (f *fake) ProbeLeader(context.Context, string, int) ha.Probe { return ha.Probe{} }
-func (f *fake) NoteListed(context.Context, pgctl.Life) error      { return nil }
+func (f *fake) NoteListed(context.Context, model.Life) error      { return nil }
 func (f *fake) AwaitEnd(context.Context) bool                     { return false }
 func (f *fake) Close() error                                      { return nil }
 func (f *fake) count(do ha.Action) int {
@@ -61,7 +61,7 @@ func (f *fake) count(do ha.Action) int {
 	return len(slices.DeleteFunc(slices.Clone(f.did), func(a ha.Action) bool { return a != do }))
 }
 
-func (p hostPicture) InstancesOf(host string) iter.Seq[pgctl.Instance] {
+func (p hostPicture) InstancesOf(host string) iter.Seq[model.Instance] {
 	return slices.Values(p.instances[:1])
 }
 
@@ -87,7 +87,7 @@ func TestMembersAreHelpedWhileARuleIsConfirmed(t *testing.T) {
 			Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
 		}}}
 		n := in.node
-		n.NewServer = func(pgctl.Instance, pgctl.Cluster) (LocalServer, error) { return server, nil }
+		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return server, nil }
 		start := time.Now()
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
 		ctx, cancel := context.WithCancel(t.Context())
@@ -131,10 +131,10 @@ func TestAHostSpeaksWhileAFormerLifeIsStopped(t *testing.T) {
 	in := install(t)
 	n := in.node
 	opening, opened := make(chan struct{}), make(chan struct{})
-	n.NewServer = func(pgctl.Instance, pgctl.Cluster) (LocalServer, error) {
+	n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) {
 		close(opening)
 		<-opened
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "it does not stop")
+		return nil, model.Errorf(model.CodeUnavailable, "it does not stop")
 	}
 	var working sync.WaitGroup
 	working.Go(func() { n.employ(t.Context(), in.group.now.instances[0], in.group.State()) })
@@ -164,10 +164,10 @@ func TestAGrantIsSaidOnce(t *testing.T) {
 // TestAnotherClustersDataIsNotFollowed: the life was to found the cluster, and another one did.
 func TestAnotherClustersDataIsNotFollowed(t *testing.T) {
 	seen := Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"}}
-	if why := ha.LifeLost(ha.InstanceView{Leadership: pgctl.Leadership{SystemID: "2"}}, seen, ""); why == "" {
+	if why := ha.LifeLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}, seen, ""); why == "" {
 		t.Error("it would be followed")
 	}
-	if why := ha.LifeLost(ha.InstanceView{Leadership: pgctl.Leadership{SystemID: "1"}}, seen, ""); why != "" {
+	if why := ha.LifeLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "1"}}, seen, ""); why != "" {
 		t.Error(why)
 	}
 }

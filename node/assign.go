@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/placement"
 )
 
 // assign says what to change about which host carries which instance of a cluster; nil for nothing.
 func (c *controller) assign(
-	state State, cluster pgctl.Cluster, instances []pgctl.Instance, l pgctl.Leadership, led bool,
+	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, led bool,
 ) func(context.Context) error {
 	if put := c.wanted(cluster, instances); len(put) > 0 {
 		return func(ctx context.Context) error {
@@ -35,7 +35,7 @@ func (c *controller) assign(
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, nil, gone, nil)
 		}
 	}
-	if led && l.Phase != pgctl.Steady {
+	if led && l.Phase != model.Steady {
 		return nil // one thing at a time
 	}
 	if gone := c.stranded(instances); !led && len(gone) > 0 {
@@ -49,7 +49,7 @@ func (c *controller) assign(
 	if said := fmt.Sprint(short); short != nil && len(plan.Add) == 0 && c.short[cluster.Name] != said { // they are placed as soon as that is over
 		c.short[cluster.Name] = said
 		return func(context.Context) error {
-			c.node.Note(pgctl.Event{Severity: pgctl.Warning, Cluster: cluster.Name, Kind: "instance.unplaced", Message: said})
+			c.node.Note(model.Event{Severity: model.Warning, Cluster: cluster.Name, Kind: "instance.unplaced", Message: said})
 			return nil
 		}
 	}
@@ -80,11 +80,11 @@ func (c *controller) assign(
 }
 
 // tellUntagged says that instances go of which the manifest says something: whoever is there in their place has another name.
-func (c *controller) tellUntagged(cluster pgctl.Cluster, leave []string) {
+func (c *controller) tellUntagged(cluster model.Cluster, leave []string) {
 	for _, name := range leave {
 		if _, tagged := cluster.Spec.Tags[name]; tagged {
-			c.node.Note(pgctl.Event{
-				Severity: pgctl.Warning, Cluster: cluster.Name, Instance: name, Kind: "instance.untagged",
+			c.node.Note(model.Event{
+				Severity: model.Warning, Cluster: cluster.Name, Instance: name, Kind: "instance.untagged",
 				Message: name + " leaves its host; what spec.pgctl.instances says of it does not hold for the one in its place: declare it for that one",
 			})
 		}
@@ -99,7 +99,7 @@ const ageEvery = time.Hour
 
 // expire removes a deleted cluster for good when its data was kept for as long as was asked for. That is counted, since a
 // wall clock that is wrong would remove everything at once.
-func (c *controller) expire(cluster pgctl.Cluster) func(context.Context) error {
+func (c *controller) expire(cluster model.Cluster) func(context.Context) error {
 	seen, now := c.deleted[cluster.Name], c.node.Clock()
 	if seen.revision != cluster.Revision {
 		seen = sighting{revision: cluster.Revision, at: now}
@@ -121,31 +121,31 @@ func (c *controller) expire(cluster pgctl.Cluster) func(context.Context) error {
 
 // census says whether a cluster has the instances that it asks for and no others, where they may be, and which of
 // them are leaving.
-func census(state State, cluster pgctl.Cluster, instances []pgctl.Instance, led bool) (settled bool, leaving []pgctl.Instance) {
+func census(state State, cluster model.Cluster, instances []model.Instance, led bool) (settled bool, leaving []model.Instance) {
 	drained := false
 	for _, i := range instances {
 		drained = drained || onDrained(state, i)
-		if i.Wanted == pgctl.WantRemoved {
+		if i.Wanted == model.WantRemoved {
 			leaving = append(leaving, i)
 		}
 	}
 	return led && len(leaving) == 0 && len(instances) == cluster.Spec.Instances && !drained, leaving
 }
 
-func onDrained(state State, i pgctl.Instance) bool {
+func onDrained(state State, i model.Instance) bool {
 	host, known := state.Host(i.Host)
 	return known && host.Drained
 }
 
-func (c *controller) leaderServes(l pgctl.Leadership, instances []pgctl.Instance) bool {
-	return slices.ContainsFunc(instances, func(i pgctl.Instance) bool {
+func (c *controller) leaderServes(l model.Leadership, instances []model.Instance) bool {
+	return slices.ContainsFunc(instances, func(i model.Instance) bool {
 		return i.Life == l.Leader && serves(c.node.Observer.report(i.Host, i.Name, c.started))
 	})
 }
 
 // joined says whether those that stay have taken over from those on drained hosts: commits wait for them, or they stream
 // where commits wait for nobody, or not for them.
-func joined(state State, cluster pgctl.Cluster, instances []pgctl.Instance, l pgctl.Leadership, reports map[string]Heard) bool {
+func joined(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]Heard) bool {
 	center := "" // of the leader
 	for _, i := range instances {
 		if i.Life == l.Leader {
@@ -153,7 +153,7 @@ func joined(state State, cluster pgctl.Cluster, instances []pgctl.Instance, l pg
 		}
 	}
 	for _, i := range instances {
-		if i.Wanted == pgctl.WantRemoved || onDrained(state, i) || i.Life == l.Leader || l.Rule.Names(i.Life) {
+		if i.Wanted == model.WantRemoved || onDrained(state, i) || i.Life == l.Leader || l.Rule.Names(i.Life) {
 			continue
 		}
 		heard := reports[i.Name]
@@ -173,13 +173,13 @@ func centerOf(state State, host string) string {
 }
 
 // wanted are the instances whose wanted state has to follow the declaration.
-func (c *controller) wanted(cluster pgctl.Cluster, instances []pgctl.Instance) (put []pgctl.Instance) {
-	want := pgctl.WantRunning
+func (c *controller) wanted(cluster model.Cluster, instances []model.Instance) (put []model.Instance) {
+	want := model.WantRunning
 	if cluster.Deleted != nil || cluster.Spec.Instances == 0 {
-		want = pgctl.WantStopped
+		want = model.WantStopped
 	}
 	for _, i := range instances {
-		if i.Wanted != want && i.Wanted != pgctl.WantRemoved {
+		if i.Wanted != want && i.Wanted != model.WantRemoved {
 			i.Wanted = want
 			put = append(put, i)
 		}
@@ -189,7 +189,7 @@ func (c *controller) wanted(cluster pgctl.Cluster, instances []pgctl.Instance) (
 
 // removable are leaving instances that no rule names any more and whose server is down, or whose host
 // has been silent for so long that nobody waits for it. What is left there is kept aside.
-func (c *controller) removable(l pgctl.Leadership, leaving []pgctl.Instance) (gone []string) {
+func (c *controller) removable(l model.Leadership, leaving []model.Instance) (gone []string) {
 	for _, i := range leaving {
 		named := i.Life == l.Leader || i.Life == l.Rule.Leader || ha.Joint(ha.Binding(&l), l.RuleInForce()).Names(i.Life)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.started) // a host that was never heard is silent since this observer began
@@ -202,7 +202,7 @@ func (c *controller) removable(l pgctl.Leadership, leaving []pgctl.Instance) (go
 }
 
 // stranded are instances of a new cluster whose hosts were lost before there was any data: others can have them.
-func (c *controller) stranded(instances []pgctl.Instance) (gone []string) {
+func (c *controller) stranded(instances []model.Instance) (gone []string) {
 	ages := c.node.Observer.Hosts()
 	for _, i := range instances { // nobody says anything about them yet
 		age, heard := ages[i.Host]
@@ -216,7 +216,7 @@ func (c *controller) stranded(instances []pgctl.Instance) (gone []string) {
 	return gone
 }
 
-func leaderName(l pgctl.Leadership, instances []pgctl.Instance) string {
+func leaderName(l model.Leadership, instances []model.Instance) string {
 	for _, i := range instances {
 		if i.Life == l.Leader && l.Leader != "" {
 			return i.Name
@@ -243,21 +243,21 @@ func (c *controller) candidates(state State) []placement.Host {
 	return hosts
 }
 
-func (c *controller) add(cluster pgctl.Cluster, plan placement.Plan, led bool) func(context.Context) error {
+func (c *controller) add(cluster model.Cluster, plan placement.Plan, led bool) func(context.Context) error {
 	if !led && c.node.Clock() < c.node.settleUntil() {
 		return nil // the hosts of a young group are still being heard for the first time
 	}
 	return func(ctx context.Context) error {
-		var put []pgctl.Instance
-		var events []pgctl.Event
+		var put []model.Instance
+		var events []model.Event
 		for _, a := range plan.Add {
-			i := pgctl.Instance{
+			i := model.Instance{
 				Name: fmt.Sprintf("%s-%d", cluster.Name, a.Ordinal), Cluster: cluster.Name, Ordinal: a.Ordinal, Host: a.Host,
-				Life: c.node.NewLife(), Wanted: pgctl.WantRunning,
+				Life: c.node.NewLife(), Wanted: model.WantRunning,
 			}
 			put = append(put, i)
-			events = append(events, pgctl.Event{
-				Severity: pgctl.Info, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Kind: "instance.placed",
+			events = append(events, model.Event{
+				Severity: model.Info, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Kind: "instance.placed",
 				Message: i.Name + " is placed on " + i.Host,
 			})
 		}
@@ -266,12 +266,12 @@ func (c *controller) add(cluster pgctl.Cluster, plan placement.Plan, led bool) f
 }
 
 // leave marks instances for removal; the rule lets go of them first.
-func (c *controller) leave(cluster string, instances []pgctl.Instance, remove []string) func(context.Context) error {
+func (c *controller) leave(cluster string, instances []model.Instance, remove []string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		var put []pgctl.Instance
+		var put []model.Instance
 		for _, i := range instances {
 			if slices.Contains(remove, i.Name) {
-				i.Wanted = pgctl.WantRemoved
+				i.Wanted = model.WantRemoved
 				put = append(put, i)
 			}
 		}
@@ -281,14 +281,14 @@ func (c *controller) leave(cluster string, instances []pgctl.Instance, remove []
 
 // found creates the leadership of a new cluster: its first instance on a host in contact makes the
 // first data directory.
-func (c *controller) found(cluster pgctl.Cluster, instances []pgctl.Instance) func(context.Context) error {
+func (c *controller) found(cluster model.Cluster, instances []model.Instance) func(context.Context) error {
 	ages := c.node.Observer.Hosts()
 	for _, i := range instances {
 		if age, heard := ages[i.Host]; heard && age <= ha.Fresh {
 			next := ha.Found(cluster.Name, cluster.Spec.Durability.Mode, i.Life)
 			return func(ctx context.Context) error {
-				return c.node.Proposer.SetLeadership(ctx, pgctl.Leadership{Cluster: cluster.Name}, next, []pgctl.Event{{
-					Severity: pgctl.Info, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Epoch: 1, Kind: "cluster.founded",
+				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
+					Severity: model.Info, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Epoch: 1, Kind: "cluster.founded",
 					Message: i.Name + " makes the first data directory",
 				}})
 			}

@@ -8,27 +8,27 @@ import (
 	"os"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Answer is what the Raft leader says to a heartbeat.
 type answer struct {
 	Granted uint64                 `json:"granted,omitempty"` // the number of the beat that is granted
-	Leases  map[string]pgctl.Epoch `json:"leases,omitempty"`  // by cluster
+	Leases  map[string]model.Epoch `json:"leases,omitempty"`  // by cluster
 }
 
 // sentBeat remembers when a beat was sent: a lease holds from there.
 type sentBeat struct {
 	number uint64
-	at     pgctl.Instant
+	at     model.Instant
 }
 
 // lease is what this host may count on.
 type lease struct {
-	Epoch pgctl.Epoch   `json:"epoch"`
-	Until pgctl.Instant `json:"until"`
+	Epoch model.Epoch   `json:"epoch"`
+	Until model.Instant `json:"until"`
 }
 
 const (
@@ -99,7 +99,7 @@ func (n *Node) send(now time.Duration, payloads [][]byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.listen(now)
-	n.sent = append(n.sent, sentBeat{number, pgctl.Instant{Boot: n.Boot, Up: now}})
+	n.sent = append(n.sent, sentBeat{number, model.Instant{Boot: n.Boot, Up: now}})
 	if len(n.sent) > beatsRemembered {
 		n.sent = n.sent[1:]
 	}
@@ -227,14 +227,14 @@ func findLeases(path string) map[string]lease {
 // leaseLeft is how long a leader of this epoch may go on without another renewal. One that was granted
 // in an earlier epoch holds as well: whoever chooses another leader waits for its end, and a leader that
 // resumes must not stop before its first renewal.
-func (n *Node) leaseLeft(cluster string, epoch pgctl.Epoch) time.Duration {
-	left, _ := n.leaseEnd(cluster, epoch).Since(pgctl.Instant{Boot: n.Boot, Up: n.Clock()}) // of another boot, or past: nothing
+func (n *Node) leaseLeft(cluster string, epoch model.Epoch) time.Duration {
+	left, _ := n.leaseEnd(cluster, epoch).Since(model.Instant{Boot: n.Boot, Up: n.Clock()}) // of another boot, or past: nothing
 	return left
 }
 
 // heldLease says whether the cluster's leader here has held a lease. One of a time before the cluster went
 // by leases again is forgotten.
-func (n *Node) heldLease(cluster string, l pgctl.Leadership) bool {
+func (n *Node) heldLease(cluster string, l model.Leadership) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	held, known := n.leases[cluster]
@@ -247,11 +247,11 @@ func (n *Node) heldLease(cluster string, l pgctl.Leadership) bool {
 }
 
 // leaseEnd is when that lease ends; the zero Instant for none.
-func (n *Node) leaseEnd(cluster string, epoch pgctl.Epoch) pgctl.Instant {
+func (n *Node) leaseEnd(cluster string, epoch model.Epoch) model.Instant {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if held := n.leases[cluster]; held.Epoch <= epoch {
 		return held.Until
 	}
-	return pgctl.Instant{}
+	return model.Instant{}
 }

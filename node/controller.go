@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // controller is what runs on the Raft leader. Nothing that it remembers matters for safety.
@@ -90,7 +90,7 @@ func (c *controller) claim(cluster string) bool {
 
 // consider decides about one cluster and proposes beside the loop, so that a slow commit of one does
 // not delay the others.
-func (c *controller) consider(ctx context.Context, state State, cluster pgctl.Cluster) {
+func (c *controller) consider(ctx context.Context, state State, cluster model.Cluster) {
 	leadership, led := state.Leadership(cluster.Name)
 	c.agenda.restless[cluster.Name] = true // until this look finds nothing to do
 	instances := slices.Collect(state.Instances(cluster.Name))
@@ -176,8 +176,8 @@ func (c *controller) tellRefusal(cluster string, d *ha.Decision) {
 	defer c.node.mu.Unlock()
 	if why := c.node.refused[cluster]; why != nil {
 		delete(c.node.refused, cluster)
-		d.Events = append(d.Events, pgctl.Event{
-			Severity: pgctl.Warning, Cluster: cluster, Kind: "schedule.refused", Message: "what was scheduled is refused: " + why.Error(),
+		d.Events = append(d.Events, model.Event{
+			Severity: model.Warning, Cluster: cluster, Kind: "schedule.refused", Message: "what was scheduled is refused: " + why.Error(),
 		})
 	}
 }
@@ -206,16 +206,16 @@ func (c *controller) within(ctx context.Context, limit time.Duration, cluster st
 }
 
 // replace gives instances whose data is lost new lives, to be copied anew.
-func (c *controller) replace(ctx context.Context, cluster string, lives []pgctl.Life) error {
-	var put []pgctl.Instance
-	var events []pgctl.Event
+func (c *controller) replace(ctx context.Context, cluster string, lives []model.Life) error {
+	var put []model.Instance
+	var events []model.Event
 	for i := range c.node.Store.State().Instances(cluster) {
 		if slices.Contains(lives, i.Life) {
 			old := i.Life
 			i.Life, i.Reinit, i.Due, i.Restart = c.node.NewLife(), false, "", 0 // it begins with all settings in force
 			put = append(put, i)
-			events = append(events, pgctl.Event{
-				Severity: pgctl.Warning, Cluster: cluster, Instance: i.Name, Host: i.Host, Kind: "instance.replaced",
+			events = append(events, model.Event{
+				Severity: model.Warning, Cluster: cluster, Instance: i.Name, Host: i.Host, Kind: "instance.replaced",
 				Message: i.Name + " is copied anew; the old data directory (life " + string(old) + ") is kept beside",
 			})
 		}
@@ -228,11 +228,11 @@ func (c *controller) replace(ctx context.Context, cluster string, lives []pgctl.
 
 // acksOf is how many standbys a commit should wait for: those for which none may wait do not count, and
 // across data centers only those count that are not in the leader's.
-func acksOf(state State, cluster pgctl.Cluster, instances []pgctl.Instance, l pgctl.Leadership) int {
+func acksOf(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership) int {
 	d, wanted := cluster.Spec.Durability, cluster.Spec.Instances
 	stay := 0
 	for _, i := range instances {
-		if i.Wanted != pgctl.WantRemoved {
+		if i.Wanted != model.WantRemoved {
 			stay++
 		}
 	}
@@ -242,7 +242,7 @@ func acksOf(state State, cluster pgctl.Cluster, instances []pgctl.Instance, l pg
 	}
 	ordinary, moving, elsewhere, centers := 0, 0, 0, map[string]int{}
 	for _, i := range instances {
-		if i.Life != lead && (i.Wanted == pgctl.WantRemoved || cluster.Spec.Tags[i.Name].Follows()) {
+		if i.Life != lead && (i.Wanted == model.WantRemoved || cluster.Spec.Tags[i.Name].Follows()) {
 			continue
 		}
 		ordinary++
@@ -262,7 +262,7 @@ func acksOf(state State, cluster pgctl.Cluster, instances []pgctl.Instance, l pg
 			elsewhere += here
 		}
 	}
-	if d.AcrossDataCenters && d.Mode == pgctl.Quorum && elsewhere > 0 {
+	if d.AcrossDataCenters && d.Mode == model.Quorum && elsewhere > 0 {
 		return (elsewhere + 1) / 2
 	}
 	ordinary -= min(moving, max(0, stay-wanted))
@@ -271,7 +271,7 @@ func acksOf(state State, cluster pgctl.Cluster, instances []pgctl.Instance, l pg
 
 // view gathers what Decide decides on.
 func (c *controller) view(
-	state State, cluster pgctl.Cluster, instances []pgctl.Instance, l pgctl.Leadership, m *ha.Memory,
+	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, m *ha.Memory,
 ) ha.View {
 	d := cluster.Spec.Durability
 	v := ha.View{
@@ -288,7 +288,7 @@ func (c *controller) view(
 		host, _ := state.Host(i.Host)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.started)
 		v.Members = append(v.Members, ha.Member{
-			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Life: i.Life, Leaving: i.Wanted == pgctl.WantRemoved || i.Reinit,
+			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Life: i.Life, Leaving: i.Wanted == model.WantRemoved || i.Reinit,
 			Report: report, Age: age, Detect: host.Detect, Tags: cluster.Spec.Tags[i.Name], Misplaced: !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
@@ -296,7 +296,7 @@ func (c *controller) view(
 	return v
 }
 
-func find(members []ha.Member, life pgctl.Life) *ha.Member {
+func find(members []ha.Member, life model.Life) *ha.Member {
 	for i := range members {
 		if members[i].Life == life {
 			return &members[i]
@@ -309,7 +309,7 @@ func find(members []ha.Member, life pgctl.Life) *ha.Member {
 func (n *Node) serveView(_ context.Context, _ string, body json.RawMessage) (any, error) {
 	var name string
 	if err := json.Unmarshal(body, &name); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	return n.View(name)
 }
@@ -345,7 +345,7 @@ func (n *Node) View(name string) (Decided, error) {
 	cluster, ok := state.Cluster(name)
 	l, led := state.Leadership(name)
 	if !ok || !led {
-		return Decided{}, pgctl.Errorf(pgctl.CodeNotFound, "there is no cluster %q with a leadership", name)
+		return Decided{}, model.Errorf(model.CodeNotFound, "there is no cluster %q with a leadership", name)
 	}
 	c := &controller{node: n}
 	v := c.view(state, cluster, slices.Collect(state.Instances(name)), l, ha.NewMemory(0))

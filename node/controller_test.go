@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // group is a Raft group of one that keeps what is proposed.
@@ -40,23 +40,23 @@ func (g *group) LeaderChanges() <-chan struct{}                     { return nil
 func (g *group) Verify(context.Context) error                       { return nil }
 func (g *group) Linearize(context.Context) error                    { return nil }
 
-func (g *group) SetLeadership(_ context.Context, old, next pgctl.Leadership, _ []pgctl.Event) error {
+func (g *group) SetLeadership(_ context.Context, old, next model.Leadership, _ []model.Event) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.refuse || old.Revision != g.now.leadership.Revision {
-		return pgctl.Errorf(pgctl.CodeConflict, "changed meanwhile")
+		return model.Errorf(model.CodeConflict, "changed meanwhile")
 	}
 	next.Revision = old.Revision + 1
 	g.now.leadership = next
 	return nil
 }
 
-func (g *group) SetInstances(_ context.Context, _ string, put []pgctl.Instance, gone []string, _ []pgctl.Event) error {
+func (g *group) SetInstances(_ context.Context, _ string, put []model.Instance, gone []string, _ []model.Event) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.now.instances = slices.DeleteFunc(g.now.instances, func(i pgctl.Instance) bool { return slices.Contains(gone, i.Name) })
+	g.now.instances = slices.DeleteFunc(g.now.instances, func(i model.Instance) bool { return slices.Contains(gone, i.Name) })
 	for _, i := range put {
-		at := slices.IndexFunc(g.now.instances, func(old pgctl.Instance) bool { return old.Name == i.Name })
+		at := slices.IndexFunc(g.now.instances, func(old model.Instance) bool { return old.Name == i.Name })
 		if at < 0 {
 			g.now.instances = append(g.now.instances, i)
 		} else {
@@ -66,7 +66,7 @@ func (g *group) SetInstances(_ context.Context, _ string, put []pgctl.Instance, 
 	return nil
 }
 
-func (g *group) LearnHost(_ context.Context, host string, detect time.Duration, _ []pgctl.Event) error {
+func (g *group) LearnHost(_ context.Context, host string, detect time.Duration, _ []model.Event) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for at := range g.now.hosts {
@@ -115,24 +115,24 @@ type installation struct {
 }
 
 func install(t *testing.T) *installation {
-	g := &group{now: picture{cluster: pgctl.Cluster{Name: "shop", Spec: pgctl.ClusterSpec{Instances: 3}}}}
-	g.now.cluster.Spec.Durability.Mode = pgctl.Quorum
-	g.now.leadership = pgctl.Leadership{
-		Cluster: "shop", Mode: pgctl.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: pgctl.Steady, Leader: "aaaaaaaa", Serving: true, Revision: 1,
-		Rule:    pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 1},
-		History: []pgctl.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: "aaaaaaaa", State: pgctl.TimelineSteady}},
+	g := &group{now: picture{cluster: model.Cluster{Name: "shop", Spec: model.ClusterSpec{Instances: 3}}}}
+	g.now.cluster.Spec.Durability.Mode = model.Quorum
+	g.now.leadership = model.Leadership{
+		Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Leader: "aaaaaaaa", Serving: true, Revision: 1,
+		Rule:    model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 1},
+		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: "aaaaaaaa", State: model.TimelineSteady}},
 	}
 	for at, host := range []string{"one", "two", "three"} {
-		g.now.hosts = append(g.now.hosts, pgctl.Host{Name: host})
-		g.now.instances = append(g.now.instances, pgctl.Instance{
-			Name: "shop-" + string(rune('0'+at)), Cluster: "shop", Ordinal: at, Host: host, Wanted: pgctl.WantRunning,
-			Life: pgctl.Life(strings.Repeat(string(rune('a'+at)), 8)),
+		g.now.hosts = append(g.now.hosts, model.Host{Name: host})
+		g.now.instances = append(g.now.instances, model.Instance{
+			Name: "shop-" + string(rune('0'+at)), Cluster: "shop", Ordinal: at, Host: host, Wanted: model.WantRunning,
+			Life: model.Life(strings.Repeat(string(rune('a'+at)), 8)),
 		})
 	}
 	n := New(Config{
 		Host: "two", Store: g, Quorum: g, Proposer: g, Peers: g, Log: slog.New(slog.DiscardHandler),
-		Clock: func() time.Duration { return boot }, Wall: time.Now, NewLife: func() pgctl.Life { return "dddddddd" },
-		Note: func(pgctl.Event) {},
+		Clock: func() time.Duration { return boot }, Wall: time.Now, NewLife: func() model.Life { return "dddddddd" },
+		Note: func(model.Event) {},
 	})
 	n.Observer.tick(boot)
 	return &installation{t: t, group: g, node: n, c: newController(n)}
@@ -160,7 +160,7 @@ func (i *installation) hear(at int, r ha.Report) answer {
 }
 
 // round is a tick of the controller and the end of what it proposed.
-func (i *installation) round() pgctl.Leadership {
+func (i *installation) round() model.Leadership {
 	i.node.Observer.tick(i.node.Observer.heard.Clock() + ha.Tick)
 	i.c.round(i.t.Context())
 	i.c.working.Wait()
@@ -177,7 +177,7 @@ func (i *installation) everybody() {
 func TestTheControllerReplacesASilentLeader(t *testing.T) {
 	i := install(t)
 	i.everybody()
-	for tick := 1; i.round().Phase == pgctl.Steady; tick++ {
+	for tick := 1; i.round().Phase == model.Steady; tick++ {
 		if tick > int(ha.DetectLeast/ha.Tick)+1 {
 			t.Fatal("the leader is silent for longer than detect, and still leads")
 		}
@@ -185,16 +185,16 @@ func TestTheControllerReplacesASilentLeader(t *testing.T) {
 		i.hear(2, ha.Report{})
 	}
 	l := i.group.now.leadership
-	if l.Phase != pgctl.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 || !slices.Contains(i.group.asked, "look shop-1") || !slices.Contains(i.group.asked, "look shop-2") {
+	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 || !slices.Contains(i.group.asked, "look shop-1") || !slices.Contains(i.group.asked, "look shop-2") {
 		t.Fatalf("asked the members: %v; %+v", i.group.asked, l)
 	}
-	pledge := &ha.Pledge{Epoch: 2, Position: pgctl.Position{Timeline: 1, LSN: 0x500}}
+	pledge := &ha.Pledge{Epoch: 2, Position: model.Position{Timeline: 1, LSN: 0x500}}
 	i.hear(1, ha.Report{Pledge: pledge})
-	if l = i.round(); l.Phase != pgctl.Recruiting {
+	if l = i.round(); l.Phase != model.Recruiting {
 		t.Fatalf("one of two is not enough: %+v", l)
 	}
 	i.hear(2, ha.Report{Pledge: pledge})
-	if l = i.round(); l.Phase != pgctl.Promoting || l.Leader != "bbbbbbbb" {
+	if l = i.round(); l.Phase != model.Promoting || l.Leader != "bbbbbbbb" {
 		t.Fatalf("both pledged: %+v", l)
 	}
 }
@@ -203,7 +203,7 @@ func TestTheControllerReplacesASilentLeader(t *testing.T) {
 func TestANewClusterDoesNotWaitForALostHost(t *testing.T) {
 	i := install(t)
 	i.everybody()
-	i.group.now.leadership, i.group.now.cluster.Spec.Instances = pgctl.Leadership{}, 1
+	i.group.now.leadership, i.group.now.cluster.Spec.Instances = model.Leadership{}, 1
 	i.group.now.instances = i.group.now.instances[:1]
 	for range int(ha.DetectMost/ha.Tick) + 2 {
 		i.node.Observer.tick(i.node.Observer.heard.Clock() + ha.Tick)
@@ -216,7 +216,7 @@ func TestANewClusterDoesNotWaitForALostHost(t *testing.T) {
 // Its agents say nothing before there is a leadership: that a server has led for long does not mean that they are silent.
 func TestANewClusterIsFoundedAtOnce(t *testing.T) {
 	i := install(t)
-	i.group.now.leadership = pgctl.Leadership{}
+	i.group.now.leadership = model.Leadership{}
 	for range int(ha.DetectMost/ha.Tick) + 2 {
 		i.beat++
 		for _, host := range []string{"one", "two", "three"} {
@@ -224,7 +224,7 @@ func TestANewClusterIsFoundedAtOnce(t *testing.T) {
 		}
 		i.node.Observer.tick(i.node.Observer.heard.Clock() + ha.Tick)
 	}
-	if l := i.round(); l.Phase != pgctl.Bootstrapping || len(i.group.now.instances) != 3 {
+	if l := i.round(); l.Phase != model.Bootstrapping || len(i.group.now.instances) != 3 {
 		t.Errorf("%d instances, phase %q", len(i.group.now.instances), l.Phase)
 	}
 }
@@ -232,8 +232,8 @@ func TestANewClusterIsFoundedAtOnce(t *testing.T) {
 // A host died for good, and the servers were started anew since: what it carried can be removed.
 func TestWhoIsGoneForGoodIsLetGo(t *testing.T) {
 	i := install(t)
-	i.group.now.leadership.Rule.Standbys = []pgctl.Life{"bbbbbbbb"}
-	i.group.now.instances[2].Wanted = pgctl.WantRemoved
+	i.group.now.leadership.Rule.Standbys = []model.Life{"bbbbbbbb"}
+	i.group.now.instances[2].Wanted = model.WantRemoved
 	i.group.now.cluster.Spec.Instances = 2
 	for range int(ha.DetectMost/ha.Tick) + 2 {
 		i.hear(0, ha.Report{Primary: true, Open: true, Senders: []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}}})
@@ -249,12 +249,12 @@ func TestWhoIsGoneForGoodIsLetGo(t *testing.T) {
 func TestPlacementWaitsForAHostThatPauses(t *testing.T) {
 	i := install(t)
 	for at := range i.group.now.hosts {
-		i.group.now.hosts[at].Postgres = []pgctl.PostgresVersion{{Major: 15}}
+		i.group.now.hosts[at].Postgres = []model.PostgresVersion{{Major: 15}}
 	}
 	i.everybody()
 	i.node.started -= settleTime
 	all := i.group.now.instances
-	i.group.now.cluster.Spec.Version, i.group.now.leadership, i.group.now.instances = 15, pgctl.Leadership{}, nil
+	i.group.now.cluster.Spec.Version, i.group.now.leadership, i.group.now.instances = 15, model.Leadership{}, nil
 	for tick := range int(ha.DetectMost/ha.Tick) + 2 {
 		i.beat++
 		i.node.Heard("one", i.beat, nil)
@@ -276,9 +276,9 @@ func TestRetentionIsCounted(t *testing.T) {
 	i := install(t)
 	now := boot
 	i.node.Clock, i.node.Wall = func() time.Duration { return now }, func() time.Time { return time.Now().AddDate(20, 0, 0) }
-	i.group.now.cluster.Revision, i.group.now.cluster.Deleted = 1, &pgctl.Deletion{At: time.Now(), Keep: 12 * time.Hour}
+	i.group.now.cluster.Revision, i.group.now.cluster.Deleted = 1, &model.Deletion{At: time.Now(), Keep: 12 * time.Hour}
 	for at := range i.group.now.instances {
-		i.group.now.instances[at].Wanted = pgctl.WantStopped
+		i.group.now.instances[at].Wanted = model.WantStopped
 	}
 	hours := 0
 	for ; !slices.Contains(i.group.asked, "purge") && hours < 50; hours++ {
@@ -309,7 +309,7 @@ func TestAStepOfTheWallClockMovesNothing(t *testing.T) {
 		}
 	}
 	silent := 0
-	for ; i.round().Phase == pgctl.Steady; silent++ {
+	for ; i.round().Phase == model.Steady; silent++ {
 		i.hear(1, ha.Report{})
 		i.hear(2, ha.Report{})
 	}
@@ -325,7 +325,7 @@ func TestALeaderThatItsMembersSeeWorkingStays(t *testing.T) {
 		sees := &ha.Probe{Leader: "aaaaaaaa", Epoch: 1, Progress: true}
 		i.hear(1, ha.Report{Probe: sees})
 		i.hear(2, ha.Report{})
-		if l := i.round(); l.Phase != pgctl.Steady || l.Revision != 1 {
+		if l := i.round(); l.Phase != model.Steady || l.Revision != 1 {
 			t.Fatalf("a daemon that is upgraded moves the leader: %+v", l)
 		}
 	}
@@ -336,7 +336,7 @@ func TestALostLifeIsLetGoThenReplaced(t *testing.T) {
 	i.everybody()
 	i.hear(2, ha.Report{State: ha.Absent, LifeLost: "its data directory is gone"})
 	l := i.round()
-	if !slices.Equal(l.Rule.Lost, []pgctl.Life{"cccccccc"}) || l.Rule.Names("cccccccc") {
+	if !slices.Equal(l.Rule.Lost, []model.Life{"cccccccc"}) || l.Rule.Names("cccccccc") {
 		t.Fatalf("the rule still names it: %+v", l.Rule)
 	}
 	if life := i.group.now.instances[2].Life; life != "dddddddd" {
@@ -353,7 +353,7 @@ func TestARefusedProposalIsMadeAgain(t *testing.T) {
 		t.Fatalf("committed although refused: %+v", l)
 	}
 	i.group.refuse = false
-	if l := i.round(); l.Phase != pgctl.Recruiting {
+	if l := i.round(); l.Phase != model.Recruiting {
 		t.Fatalf("not decided again: %+v", l)
 	}
 }
@@ -378,7 +378,7 @@ func TestARequestIsAnsweredWhenItIsCommitted(t *testing.T) {
 	r = &request{ask: ha.Request{To: "cccccccc"}, answer: make(chan error, 1)}
 	i.node.requests["shop"] = r
 	i.round()
-	if err := <-r.answer; pgctl.CodeOf(err) != pgctl.CodeConflict {
+	if err := <-r.answer; model.CodeOf(err) != model.CodeConflict {
 		t.Fatalf("a second one is refused, not %v", err)
 	}
 }

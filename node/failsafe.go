@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A leader of a lease cluster that hears no server of the store goes on if all members confirm to it that
@@ -21,9 +21,9 @@ const tellAgain = 5 * time.Second
 // vouching is what an agent knows about that. The agent's mu guards it.
 type vouching struct {
 	at        time.Duration                // on the node's clock: when a leader was last let go on; at first when the agent began
-	renounced pgctl.Epoch                  // no leader of an older epoch may go on: a pledge is under way, or noted
-	told      map[pgctl.Life]time.Duration // on the node's clock: when members were told last in this epoch
-	toldIn    pgctl.Epoch
+	renounced model.Epoch                  // no leader of an older epoch may go on: a pledge is under way, or noted
+	told      map[model.Life]time.Duration // on the node's clock: when members were told last in this epoch
+	toldIn    model.Epoch
 	refusal   string // why the leader may not go on, as it was logged last; of the asking goroutine alone
 }
 
@@ -41,7 +41,7 @@ func (a *agent) askMembers(ctx context.Context) {
 	for pause(ctx, a.node.until(ha.Heartbeat), nil) {
 		state := a.node.Store.State()
 		l, _ := state.Leadership(a.self.Cluster)
-		leads := l.ByLease() && l.Leader == a.self.Life && (l.Phase == pgctl.Steady || l.Phase == pgctl.Unknown)
+		leads := l.ByLease() && l.Leader == a.self.Life && (l.Phase == model.Steady || l.Phase == model.Unknown)
 		if !leads {
 			continue
 		}
@@ -52,10 +52,10 @@ func (a *agent) askMembers(ctx context.Context) {
 
 // askRound asks all members at once, or only tells those who do not know yet. When all let it go on, the
 // lease holds from the moment before they were asked.
-func (a *agent) askRound(ctx context.Context, state State, l pgctl.Leadership, goOn bool) {
-	sent := pgctl.Instant{Boot: a.node.Boot, Up: a.node.Clock()}
+func (a *agent) askRound(ctx context.Context, state State, l model.Leadership, goOn bool) {
+	sent := model.Instant{Boot: a.node.Boot, Up: a.node.Clock()}
 	ask := ha.VouchRequest{Leader: a.self.Life, Epoch: l.Epoch, GoOn: goOn}
-	var members []pgctl.Instance
+	var members []model.Instance
 	for i := range state.Instances(a.self.Cluster) {
 		if i.Life != a.self.Life {
 			members, ask.Members = append(members, i), append(ask.Members, i.Life)
@@ -67,7 +67,7 @@ func (a *agent) askRound(ctx context.Context, state State, l pgctl.Leadership, g
 	refused := make(chan error, len(members))
 	for _, m := range members {
 		if host, known := state.Host(m.Host); !known {
-			refused <- pgctl.Errorf(pgctl.CodeNotFound, "the host of %s is not known", m.Name)
+			refused <- model.Errorf(model.CodeNotFound, "the host of %s is not known", m.Name)
 		} else if goOn || !a.wasTold(m.Life, l.Epoch) {
 			asking.Go(func() {
 				if err := a.askOne(bounded, host.API, m, ask); err != nil {
@@ -91,7 +91,7 @@ func (a *agent) askRound(ctx context.Context, state State, l pgctl.Leadership, g
 	}
 }
 
-func (a *agent) askOne(ctx context.Context, address string, m pgctl.Instance, ask ha.VouchRequest) error {
+func (a *agent) askOne(ctx context.Context, address string, m model.Instance, ask ha.VouchRequest) error {
 	ask.Instance = m.Name
 	var answer ha.VouchAnswer
 	if err := a.node.Peers.Call(ctx, address, "vouch", ask, &answer); err != nil || !answer.Listed {
@@ -100,13 +100,13 @@ func (a *agent) askOne(ctx context.Context, address string, m pgctl.Instance, as
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.vouching.toldIn != ask.Epoch || a.vouching.told == nil {
-		a.vouching.told, a.vouching.toldIn = map[pgctl.Life]time.Duration{}, ask.Epoch
+		a.vouching.told, a.vouching.toldIn = map[model.Life]time.Duration{}, ask.Epoch
 	}
 	a.vouching.told[m.Life] = a.node.Clock()
 	return nil
 }
 
-func (a *agent) wasTold(life pgctl.Life, epoch pgctl.Epoch) bool {
+func (a *agent) wasTold(life model.Life, epoch model.Epoch) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	at, told := a.vouching.told[life]
@@ -114,7 +114,7 @@ func (a *agent) wasTold(life pgctl.Life, epoch pgctl.Epoch) bool {
 }
 
 // extend makes a lease that members let the leader have last longer.
-func (n *Node) extend(cluster string, epoch pgctl.Epoch, until pgctl.Instant) {
+func (n *Node) extend(cluster string, epoch model.Epoch, until model.Instant) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.renew(cluster, epoch, until) {
@@ -123,9 +123,9 @@ func (n *Node) extend(cluster string, epoch pgctl.Epoch, until pgctl.Instant) {
 }
 
 // renew moves the end of a lease forward, and the guard's deadlines with it. Called with mu held.
-func (n *Node) renew(cluster string, epoch pgctl.Epoch, until pgctl.Instant) bool {
+func (n *Node) renew(cluster string, epoch model.Epoch, until model.Instant) bool {
 	old := n.leases[cluster]
-	_, runs := old.Until.Since(pgctl.Instant{Boot: n.Boot, Up: n.Clock()})
+	_, runs := old.Until.Since(model.Instant{Boot: n.Boot, Up: n.Clock()})
 	if old.Epoch > epoch && runs || old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up {
 		return false // a cluster that was deleted and made anew begins with the first epoch again
 	}
@@ -142,13 +142,13 @@ func (n *Node) renew(cluster string, epoch pgctl.Epoch, until pgctl.Instant) boo
 func (n *Node) serveVouch(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	var ask ha.VouchRequest
 	if err := json.Unmarshal(body, &ask); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	n.mu.Lock()
 	a := n.agents[ask.Instance]
 	n.mu.Unlock()
 	if a == nil {
-		return nil, pgctl.Errorf(pgctl.CodeNotFound, "no instance %s here", ask.Instance)
+		return nil, model.Errorf(model.CodeNotFound, "no instance %s here", ask.Instance)
 	}
 	return a.vouch(ctx, ask)
 }
@@ -181,7 +181,7 @@ func (a *agent) refusesVouch(ask ha.VouchRequest, goOn bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.report.Life == "" {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "%s was not looked at yet", a.self.Name)
+		return model.Errorf(model.CodeUnavailable, "%s was not looked at yet", a.self.Name)
 	}
 	local := a.observed.Local
 	if err := ha.RefuseVouch(ask, a.self.Life, max(local.Pledge, a.vouching.renounced), known); err != nil {
@@ -194,7 +194,7 @@ func (a *agent) refusesVouch(ask ha.VouchRequest, goOn bool) error {
 }
 
 // renounce is said before a step is begun: from here on no leader of an older epoch is let go on.
-func (a *agent) renounce(epoch pgctl.Epoch) {
+func (a *agent) renounce(epoch model.Epoch) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.vouching.renounced = max(a.vouching.renounced, epoch)

@@ -11,20 +11,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // lister is a member's server that keeps what it is told, or cannot.
 type lister struct {
 	fake
-	listed []pgctl.Life
+	listed []model.Life
 	full   bool
 }
 
-func (l *lister) NoteListed(_ context.Context, leader pgctl.Life) error {
+func (l *lister) NoteListed(_ context.Context, leader model.Life) error {
 	if l.full {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the disk is full")
+		return model.Errorf(model.CodeUnavailable, "the disk is full")
 	}
 	l.listed = append(l.listed, leader)
 	return nil
@@ -40,7 +40,7 @@ type circle struct {
 	mu      sync.Mutex
 	called  []string // hosts
 	away    string   // the host that does not answer
-	moved   []pgctl.Instant
+	moved   []model.Instant
 }
 
 func (c *circle) Call(ctx context.Context, address, method string, in, out any) error {
@@ -50,7 +50,7 @@ func (c *circle) Call(ctx context.Context, address, method string, in, out any) 
 	c.mu.Unlock()
 	text, err := json.Marshal(in)
 	if away || err != nil || method != "vouch" {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "nobody answers at %s: %v", address, err)
+		return model.Errorf(model.CodeUnavailable, "nobody answers at %s: %v", address, err)
 	}
 	answer, err := c.agents[address].node.serveVouch(ctx, "one", text)
 	if err == nil {
@@ -63,12 +63,12 @@ func newCircle(t *testing.T, hosts ...string) *circle {
 	t.Helper()
 	c := &circle{agents: map[string]*agent{}, servers: map[string]*lister{}}
 	c.clock.Store(int64(boot))
-	p := picture{cluster: pgctl.Cluster{Name: "shop"}}
-	p.leadership = pgctl.Leadership{Cluster: "shop", Mode: pgctl.Lease, Epoch: 3, Phase: pgctl.Steady, Leader: "aaaaaaaa"}
+	p := picture{cluster: model.Cluster{Name: "shop"}}
+	p.leadership = model.Leadership{Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Leader: "aaaaaaaa"}
 	for at, host := range hosts {
-		life := pgctl.Life(slices.Repeat([]byte{byte('a' + at)}, 8))
-		p.hosts = append(p.hosts, pgctl.Host{Name: host, API: host})
-		p.instances = append(p.instances, pgctl.Instance{Name: "shop-" + host, Cluster: "shop", Host: host, Life: life})
+		life := model.Life(slices.Repeat([]byte{byte('a' + at)}, 8))
+		p.hosts = append(p.hosts, model.Host{Name: host, API: host})
+		p.instances = append(p.instances, model.Instance{Name: "shop-" + host, Cluster: "shop", Host: host, Life: life})
 	}
 	c.state = &group{now: p}
 	for _, i := range p.instances {
@@ -77,7 +77,7 @@ func newCircle(t *testing.T, hosts ...string) *circle {
 			Host: i.Host, Boot: "boot-" + i.Host, Store: c.state, Peers: c, Log: slog.New(slog.DiscardHandler),
 			Clock:     func() time.Duration { return time.Duration(c.clock.Load()) },
 			LeaseFile: filepath.Join(t.TempDir(), "leases.json"),
-			MoveDeadline: func(_ pgctl.Life, _ pgctl.Epoch, until pgctl.Instant) {
+			MoveDeadline: func(_ model.Life, _ model.Epoch, until model.Instant) {
 				c.moved = append(c.moved, until)
 			},
 		})
@@ -117,7 +117,7 @@ func TestAllMembersLetTheLeaderGoOn(t *testing.T) {
 		if r := c.agents[host].current(now + 300*time.Millisecond); r.Vouched != 300*time.Millisecond {
 			t.Errorf("%s says that it let the leader go on %s ago", host, r.Vouched)
 		}
-		if got := c.servers[host].listed; !slices.Equal(got, []pgctl.Life{"aaaaaaaa"}) {
+		if got := c.servers[host].listed; !slices.Equal(got, []model.Life{"aaaaaaaa"}) {
 			t.Errorf("%s noted %v", host, got)
 		}
 	}
@@ -139,7 +139,7 @@ func TestOneMemberEndsIt(t *testing.T) {
 		"it has a new life":     func(c *circle) { c.agents["three"].self.Life = "dddddddd" },
 		"it knows of an election": func(c *circle) {
 			later := c.state.now
-			later.leadership.Epoch, later.leadership.Phase, later.leadership.Leader = 4, pgctl.Recruiting, ""
+			later.leadership.Epoch, later.leadership.Phase, later.leadership.Leader = 4, model.Recruiting, ""
 			c.agents["three"].node.Store = &group{now: later}
 		},
 		"it knows of another leader": func(c *circle) {
@@ -204,7 +204,7 @@ func TestAStepRenounces(t *testing.T) {
 	c := newCircle(t, "one", "two")
 	a := c.agents["two"]
 	a.running = t.Context()
-	a.begin(t.Context(), Task{Step: ha.Step{Do: ha.PledgeTo, Epoch: 4}, View: ha.InstanceView{Leadership: pgctl.Leadership{Epoch: 4}}})
+	a.begin(t.Context(), Task{Step: ha.Step{Do: ha.PledgeTo, Epoch: 4}, View: ha.InstanceView{Leadership: model.Leadership{Epoch: 4}}})
 	c.round(t, true)
 	<-a.doing.done
 	if c.left() != 0 {
@@ -216,20 +216,20 @@ func TestAStepRenounces(t *testing.T) {
 func TestRenewalsMoveTheDeadline(t *testing.T) {
 	c := newCircle(t, "one")
 	n := c.agents["one"].node
-	n.leases["shop"] = lease{Epoch: 3, Until: pgctl.Instant{Boot: "before", Up: time.Hour}}
-	until := pgctl.Instant{Boot: n.Boot, Up: boot + ha.LeaseTime}
+	n.leases["shop"] = lease{Epoch: 3, Until: model.Instant{Boot: "before", Up: time.Hour}}
+	until := model.Instant{Boot: n.Boot, Up: boot + ha.LeaseTime}
 	n.extend("shop", 3, until)
-	n.extend("shop", 3, pgctl.Instant{Boot: n.Boot, Up: boot})
-	n.extend("shop", 2, pgctl.Instant{Boot: n.Boot, Up: boot + time.Hour})
+	n.extend("shop", 3, model.Instant{Boot: n.Boot, Up: boot})
+	n.extend("shop", 2, model.Instant{Boot: n.Boot, Up: boot + time.Hour})
 	if len(c.moved) != 1 || c.moved[0] != until || n.leaseEnd("shop", 3) != until {
 		t.Errorf("moved %v, ends %v", c.moved, n.leaseEnd("shop", 3))
 	}
-	n.leases["shop"] = lease{Epoch: 9, Until: pgctl.Instant{Boot: n.Boot, Up: boot - 1}}
+	n.leases["shop"] = lease{Epoch: 9, Until: model.Instant{Boot: n.Boot, Up: boot - 1}}
 	if n.extend("shop", 1, until); n.leaseEnd("shop", 1) != until {
 		t.Error("a cluster that was deleted and made anew never gets a lease")
 	}
-	if !n.heldLease("shop", pgctl.Leadership{NextMode: pgctl.Lease}) || n.heldLease("shop", pgctl.Leadership{Mode: pgctl.Quorum}) ||
-		n.heldLease("shop", pgctl.Leadership{NextMode: pgctl.Lease}) {
+	if !n.heldLease("shop", model.Leadership{NextMode: model.Lease}) || n.heldLease("shop", model.Leadership{Mode: model.Quorum}) ||
+		n.heldLease("shop", model.Leadership{NextMode: model.Lease}) {
 		t.Error("a lease of before the cluster went by leases again counts")
 	}
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // grant renews the leases of lease clusters: a renewal that arrived before a Raft quorum round began
@@ -38,7 +38,7 @@ func (o *Observer) renewals(state State) map[string]grant {
 	renewals := map[string]grant{}
 	for _, name := range o.leaseClusters(state) {
 		l, led := state.Leadership(name)
-		if !led || !l.ByLease() || l.Phase != pgctl.Steady && !planted.GrantedWhileRecruiting.On() {
+		if !led || !l.ByLease() || l.Phase != model.Steady && !planted.GrantedWhileRecruiting.On() {
 			continue
 		}
 		for i := range state.Instances(name) {
@@ -66,7 +66,7 @@ func (o *Observer) leaseClusters(state State) []string {
 	return o.leased
 }
 
-func (o *Observer) renew(renewals map[string]grant, i pgctl.Instance, epoch pgctl.Epoch) {
+func (o *Observer) renew(renewals map[string]grant, i model.Instance, epoch model.Epoch) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	h := o.heard.Hosts()[i.Host]
@@ -75,7 +75,7 @@ func (o *Observer) renew(renewals map[string]grant, i pgctl.Instance, epoch pgct
 	}
 	g := renewals[i.Host]
 	if g.leases == nil {
-		g = grant{number: h.Number, leases: map[string]pgctl.Epoch{}}
+		g = grant{number: h.Number, leases: map[string]model.Epoch{}}
 	}
 	g.leases[i.Cluster] = epoch
 	renewals[i.Host] = g
@@ -88,7 +88,7 @@ func (o *Observer) granted(renewals map[string]grant, state State) {
 	defer o.mu.Unlock()
 	for host, g := range renewals {
 		for cluster, epoch := range g.leases {
-			if l, _ := state.Leadership(cluster); (l.Epoch != epoch || l.Phase != pgctl.Steady) && !planted.GrantedWhileRecruiting.On() {
+			if l, _ := state.Leadership(cluster); (l.Epoch != epoch || l.Phase != model.Steady) && !planted.GrantedWhileRecruiting.On() {
 				delete(g.leases, cluster)
 				continue
 			}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // learn keeps, in the store, what silence of each host means its failure: too little patience costs every
@@ -20,7 +20,7 @@ func (c *controller) learn(ctx context.Context, state State) {
 	c.forgot = c.node.Clock()
 	for host := range state.Hosts() {
 		detect := max(host.Detect, ha.DetectLeast)
-		next, events := detect, []pgctl.Event(nil)
+		next, events := detect, []model.Event(nil)
 		if s, silent := ended[host.Name]; silent {
 			next, events = c.lesson(state, host, s)
 		} else if c.node.Wall().Sub(host.Learned) >= ha.DetectMemory {
@@ -35,8 +35,8 @@ func (c *controller) learn(ctx context.Context, state State) {
 }
 
 // lesson is what a silence of a host that leads, or led until that silence, teaches.
-func (c *controller) lesson(state State, host pgctl.Host, silence time.Duration) (time.Duration, []pgctl.Event) {
-	next, events := max(host.Detect, ha.DetectLeast), []pgctl.Event(nil)
+func (c *controller) lesson(state State, host model.Host, silence time.Duration) (time.Duration, []model.Event) {
+	next, events := max(host.Detect, ha.DetectLeast), []model.Event(nil)
 	for i := range state.InstancesOf(host.Name) {
 		l, led := state.Leadership(i.Cluster)
 		cluster, declared := state.Cluster(i.Cluster)
@@ -48,8 +48,8 @@ func (c *controller) lesson(state State, host pgctl.Host, silence time.Duration)
 		m.Detect = next
 		learned, falsely := ha.Learn(&v, m, silence)
 		if next = learned; falsely {
-			events = append(events, pgctl.Event{
-				Severity: pgctl.Warning, Cluster: i.Cluster, Instance: i.Name, Host: host.Name, Epoch: l.Epoch, Kind: "failover.false",
+			events = append(events, model.Event{
+				Severity: model.Warning, Cluster: i.Cluster, Instance: i.Name, Host: host.Name, Epoch: l.Epoch, Kind: "failover.false",
 				Message: fmt.Sprintf("%s served on while its host was not heard for %s; from now on %s of silence mean that %s has failed",
 					i.Name, silence.Round(ha.Tick), next.Round(ha.Tick), host.Name),
 			})

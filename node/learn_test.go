@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestAFalseFailoverIsRemembered: the leader's host was not heard and its commits went through until its members
@@ -30,7 +30,7 @@ func TestAFalseFailoverIsRemembered(t *testing.T) {
 		t.Errorf("%s of silence mean failure", host.Detect)
 	}
 	v := in.c.view(in.group.State(), in.group.now.cluster, slices.Collect(in.group.State().Instances(in.group.now.cluster.Name)), in.group.now.leadership, ha.NewMemory(0))
-	if m := find(v.Members, pgctl.Life("aaaaaaaa")); m.Detect != 3*time.Second {
+	if m := find(v.Members, model.Life("aaaaaaaa")); m.Detect != 3*time.Second {
 		t.Errorf("decisions are made with %s", m.Detect)
 	}
 }

@@ -11,39 +11,39 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // picture is a State of one cluster.
 type picture struct {
-	cluster    pgctl.Cluster
-	leadership pgctl.Leadership
-	instances  []pgctl.Instance
-	hosts      []pgctl.Host
+	cluster    model.Cluster
+	leadership model.Leadership
+	instances  []model.Instance
+	hosts      []model.Host
 }
 
-func (p picture) Clusters() iter.Seq[pgctl.Cluster] { return slices.Values([]pgctl.Cluster{p.cluster}) }
+func (p picture) Clusters() iter.Seq[model.Cluster] { return slices.Values([]model.Cluster{p.cluster}) }
 
-func (p picture) Cluster(name string) (pgctl.Cluster, bool) { return p.cluster, name == p.cluster.Name }
+func (p picture) Cluster(name string) (model.Cluster, bool) { return p.cluster, name == p.cluster.Name }
 
-func (p picture) Leadership(string) (pgctl.Leadership, bool) {
+func (p picture) Leadership(string) (model.Leadership, bool) {
 	return p.leadership, p.leadership.Epoch > 0
 }
 
-func (p picture) Instances(string) iter.Seq[pgctl.Instance] { return slices.Values(p.instances) }
+func (p picture) Instances(string) iter.Seq[model.Instance] { return slices.Values(p.instances) }
 
-func (p picture) InstancesOf(string) iter.Seq[pgctl.Instance] { return slices.Values(p.instances[:0]) }
+func (p picture) InstancesOf(string) iter.Seq[model.Instance] { return slices.Values(p.instances[:0]) }
 
-func (p picture) Hosts() iter.Seq[pgctl.Host] { return slices.Values(p.hosts) }
+func (p picture) Hosts() iter.Seq[model.Host] { return slices.Values(p.hosts) }
 
-func (p picture) Host(name string) (pgctl.Host, bool) {
+func (p picture) Host(name string) (model.Host, bool) {
 	for _, h := range p.hosts {
 		if h.Name == name {
 			return h, true
 		}
 	}
-	return pgctl.Host{}, false
+	return model.Host{}, false
 }
 
 func (p picture) Index() uint64 { return p.leadership.Revision }
@@ -51,10 +51,10 @@ func (p picture) Index() uint64 { return p.leadership.Revision }
 // leased is a lease cluster that shop-0 on host one leads.
 func leased() picture {
 	return picture{
-		cluster:    pgctl.Cluster{Name: "shop"},
-		leadership: pgctl.Leadership{Cluster: "shop", Mode: pgctl.Lease, Epoch: 3, Phase: pgctl.Steady, Leader: "aaaaaaaa"},
-		instances:  []pgctl.Instance{{Name: "shop-0", Cluster: "shop", Host: "one", Life: "aaaaaaaa", Wanted: pgctl.WantRunning}},
-		hosts:      []pgctl.Host{{Name: "one"}},
+		cluster:    model.Cluster{Name: "shop"},
+		leadership: model.Leadership{Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Leader: "aaaaaaaa"},
+		instances:  []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "one", Life: "aaaaaaaa", Wanted: model.WantRunning}},
+		hosts:      []model.Host{{Name: "one"}},
 	}
 }
 
@@ -66,10 +66,10 @@ func leaderWord() ha.Report {
 
 func TestOnlyTheSteadyLeaderRenews(t *testing.T) {
 	for name, spoil := range map[string]func(o *Observer, p *picture){
-		"a recruitment":          func(_ *Observer, p *picture) { p.leadership.Phase = pgctl.Recruiting },
+		"a recruitment":          func(_ *Observer, p *picture) { p.leadership.Phase = model.Recruiting },
 		"a newer epoch":          func(_ *Observer, p *picture) { p.leadership.Epoch = 4 },
 		"another leader":         func(_ *Observer, p *picture) { p.leadership.Leader = "bbbbbbbb" },
-		"a quorum cluster":       func(_ *Observer, p *picture) { p.leadership.Mode = pgctl.Quorum },
+		"a quorum cluster":       func(_ *Observer, p *picture) { p.leadership.Mode = model.Quorum },
 		"another life's beat":    func(_ *Observer, p *picture) { p.instances[0].Life = "bbbbbbbb"; p.leadership.Leader = "bbbbbbbb" },
 		"silence of the host":    func(o *Observer, _ *picture) { pass(o, time.Second) },
 		"silence about the life": func(o *Observer, _ *picture) { pass(o, time.Second); o.hear("one", 8, []ha.Report{word("till-0")}) },
@@ -115,7 +115,7 @@ func TestNothingIsGrantedOnceRecruitingBegan(t *testing.T) {
 	o, p := observer(), leased()
 	o.hear("one", 7, []ha.Report{leaderWord()})
 	renewals := o.renewals(p)
-	p.leadership.Phase, p.leadership.Epoch = pgctl.Recruiting, 4
+	p.leadership.Phase, p.leadership.Epoch = model.Recruiting, 4
 	o.granted(renewals, p)
 	if a := o.answerTo("one"); a != nil && len(a.Leases) > 0 {
 		t.Errorf("granted %+v", a)
@@ -129,7 +129,7 @@ func TestALeaseHoldsFromSending(t *testing.T) {
 	clock.Store(int64(boot))
 	file := filepath.Join(t.TempDir(), "leases.json")
 	n := New(Config{Host: "one", Boot: "boot", LeaseFile: file, Clock: func() time.Duration { return time.Duration(clock.Load()) }, Log: slog.New(slog.DiscardHandler)})
-	n.sent = []sentBeat{{number: 7, at: pgctl.Instant{Boot: "boot", Up: boot}}, {number: 8, at: pgctl.Instant{Boot: "boot", Up: boot + time.Second}}}
+	n.sent = []sentBeat{{number: 7, at: model.Instant{Boot: "boot", Up: boot}}, {number: 8, at: model.Instant{Boot: "boot", Up: boot + time.Second}}}
 	say := func(a answer) {
 		text, err := json.Marshal(a)
 		if err != nil {
@@ -137,11 +137,11 @@ func TestALeaseHoldsFromSending(t *testing.T) {
 		}
 		n.Answered(text)
 	}
-	left := func(at time.Duration, epoch pgctl.Epoch) time.Duration {
+	left := func(at time.Duration, epoch model.Epoch) time.Duration {
 		clock.Store(int64(at))
 		return n.leaseLeft("shop", epoch)
 	}
-	say(answer{Granted: 7, Leases: map[string]pgctl.Epoch{"shop": 3}})
+	say(answer{Granted: 7, Leases: map[string]model.Epoch{"shop": 3}})
 	if got := left(boot+2*time.Second, 3); got != ha.LeaseTime-2*time.Second {
 		t.Errorf("2 s after sending %s are left", got)
 	}
@@ -157,13 +157,13 @@ func TestALeaseHoldsFromSending(t *testing.T) {
 	if got := left(boot+2*time.Second, 2); got != 0 {
 		t.Errorf("an older epoch has %s left", got)
 	}
-	say(answer{Granted: 8, Leases: map[string]pgctl.Epoch{"shop": 3}})
-	say(answer{Granted: 7, Leases: map[string]pgctl.Epoch{"shop": 3}}) // late: it does not shorten
+	say(answer{Granted: 8, Leases: map[string]model.Epoch{"shop": 3}})
+	say(answer{Granted: 7, Leases: map[string]model.Epoch{"shop": 3}}) // late: it does not shorten
 	if got := left(boot+2*time.Second, 3); got != ha.LeaseTime-time.Second {
 		t.Errorf("renewed a second later, %s are left", got)
 	}
-	say(answer{Granted: 99, Leases: map[string]pgctl.Epoch{"shop": 3}}) // a beat that this process never sent
-	say(answer{Leases: map[string]pgctl.Epoch{"shop": 3}})
+	say(answer{Granted: 99, Leases: map[string]model.Epoch{"shop": 3}}) // a beat that this process never sent
+	say(answer{Leases: map[string]model.Epoch{"shop": 3}})
 	n.Answered([]byte("not JSON"))
 	if got := left(boot+ha.LeaseTime+2*time.Second, 3); got != 0 {
 		t.Errorf("over, but %s are left", got)
@@ -174,7 +174,7 @@ func TestALeaseHoldsFromSending(t *testing.T) {
 type outvoted struct{ *group }
 
 func (outvoted) Verify(context.Context) error {
-	return pgctl.Errorf(pgctl.CodeUnavailable, "no majority answers")
+	return model.Errorf(model.CodeUnavailable, "no majority answers")
 }
 
 func TestADeposedServerGrantsNothing(t *testing.T) {

@@ -14,20 +14,20 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 )
 
 // State is a picture of the replicated state at one moment.
 type State interface {
-	Clusters() iter.Seq[pgctl.Cluster]
-	Cluster(name string) (pgctl.Cluster, bool)
-	Leadership(cluster string) (pgctl.Leadership, bool)
-	Instances(cluster string) iter.Seq[pgctl.Instance]
-	InstancesOf(host string) iter.Seq[pgctl.Instance]
-	Hosts() iter.Seq[pgctl.Host]
-	Host(name string) (pgctl.Host, bool)
+	Clusters() iter.Seq[model.Cluster]
+	Cluster(name string) (model.Cluster, bool)
+	Leadership(cluster string) (model.Leadership, bool)
+	Instances(cluster string) iter.Seq[model.Instance]
+	InstancesOf(host string) iter.Seq[model.Instance]
+	Hosts() iter.Seq[model.Host]
+	Host(name string) (model.Host, bool)
 	Index() uint64
 }
 
@@ -50,11 +50,11 @@ type Quorum interface {
 }
 
 // Proposer commits changes. Each is compared with what it was decided on, and fails with
-// pgctl.CodeConflict when that has changed.
+// model.CodeConflict when that has changed.
 type Proposer interface {
-	SetLeadership(ctx context.Context, old, next pgctl.Leadership, events []pgctl.Event) error
-	SetInstances(ctx context.Context, cluster string, put []pgctl.Instance, remove []string, events []pgctl.Event) error
-	LearnHost(ctx context.Context, host string, detect time.Duration, events []pgctl.Event) error
+	SetLeadership(ctx context.Context, old, next model.Leadership, events []model.Event) error
+	SetInstances(ctx context.Context, cluster string, put []model.Instance, remove []string, events []model.Event) error
+	LearnHost(ctx context.Context, host string, detect time.Duration, events []model.Event) error
 	// NoteKept notes for how long the data of a deleted cluster was kept since its revision.
 	NoteKept(ctx context.Context, cluster string, revision uint64, by time.Duration) error
 	Purge(ctx context.Context, cluster string) error
@@ -81,7 +81,7 @@ type LocalServer interface {
 	Server
 	Prober
 	// NoteListed notes durably which leader said that it will ask this instance before it goes on by itself.
-	NoteListed(ctx context.Context, leader pgctl.Life) error
+	NoteListed(ctx context.Context, leader model.Life) error
 	// AwaitEnd waits for the end of the postmaster that runs; false when that cannot be waited for, or ctx ended.
 	AwaitEnd(ctx context.Context) bool
 	Close() error
@@ -104,9 +104,9 @@ type Observed = ha.Observed
 type Task struct {
 	ha.Step
 	View    ha.InstanceView
-	Cluster pgctl.Cluster
-	Hosts   map[string]pgctl.Host
-	Until   pgctl.Instant // the end of the lease by which the instance leads; the zero Instant for none
+	Cluster model.Cluster
+	Hosts   map[string]model.Host
+	Until   model.Instant // the end of the lease by which the instance leads; the zero Instant for none
 	Tell    func()        // has the agent look, and report, before the step's end; may be nil
 }
 
@@ -118,13 +118,13 @@ type Config struct {
 	Group     Group    // nil on an agent, and where the servers stay as they are
 	Proposer  Proposer // nil on an agent
 	Peers     Peers
-	NewServer func(pgctl.Instance, pgctl.Cluster) (LocalServer, error)
-	NewLife   func() pgctl.Life
-	Note      func(pgctl.Event) // records an event; it may take its time
+	NewServer func(model.Instance, model.Cluster) (LocalServer, error)
+	NewLife   func() model.Life
+	Note      func(model.Event) // records an event; it may take its time
 	Boot      string            // id of this boot of the host
 	LeaseFile string            // where leases outlive the daemon, not the boot
 	// MoveDeadline tells the guard that a lease was renewed; nil: there is none. It must not block.
-	MoveDeadline func(life pgctl.Life, epoch pgctl.Epoch, until pgctl.Instant)
+	MoveDeadline func(life model.Life, epoch model.Epoch, until model.Instant)
 	Clock        func() time.Duration // CLOCK_BOOTTIME of that boot
 	Wall         func() time.Time     // dates only: when a deletion is final
 	// Pulse is told every Heartbeat which loop of this daemon hangs, or "". It must not block.

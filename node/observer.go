@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Observer remembers what heartbeats say. Its clock counts punctual ticks only, so that its own pauses
@@ -24,7 +24,7 @@ type Observer struct {
 // grant is what the next answer to a host carries.
 type grant struct {
 	number uint64
-	leases map[string]pgctl.Epoch
+	leases map[string]model.Epoch
 }
 
 func newObserver() *Observer {

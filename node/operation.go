@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // operation is a step that runs beside the loop, so that observing and reporting go on.
@@ -31,7 +31,7 @@ func (a *agent) supersede(steps []ha.Step) {
 }
 
 // outdate ends an operation whose epoch is over and that could hold up the next one for ever.
-func (a *agent) outdate(l pgctl.Leadership) {
+func (a *agent) outdate(l model.Leadership) {
 	if a.doing != nil && a.doing.task.Outdated(a.doing.task.View.Leadership, l) {
 		a.abandon()
 	}

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Order is what an operator asks of a cluster besides a change of leadership, as it travels between daemons.
@@ -23,7 +23,7 @@ type Order struct {
 }
 
 // Order carries an order out, or sees to it that it will be. It works on the Raft leader only; elsewhere it
-// fails with pgctl.CodeUnavailable.
+// fails with model.CodeUnavailable.
 func (n *Node) Order(ctx context.Context, o Order) error {
 	if err := n.leads(); err != nil {
 		return err
@@ -31,24 +31,24 @@ func (n *Node) Order(ctx context.Context, o Order) error {
 	state := n.Store.State()
 	instances := slices.Collect(state.Instances(o.Cluster))
 	switch {
-	case o.Instance != "" && !slices.ContainsFunc(instances, func(i pgctl.Instance) bool { return i.Name == o.Instance }):
-		return pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no instance %q", o.Cluster, o.Instance).At("instance")
+	case o.Instance != "" && !slices.ContainsFunc(instances, func(i model.Instance) bool { return i.Name == o.Instance }):
+		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", o.Cluster, o.Instance).At("instance")
 	case !o.At.IsZero() && !o.At.After(n.Wall()):
-		return pgctl.Errorf(pgctl.CodeInvalid, "%s is over", o.At.UTC().Format(time.RFC3339)).At("at").WithHint("leave it out to have it done at once")
+		return model.Errorf(model.CodeInvalid, "%s is over", o.At.UTC().Format(time.RFC3339)).At("at").WithHint("leave it out to have it done at once")
 	}
 	ask := ha.Request{}
 	switch paused := o.Do == "pause"; {
 	case o.Do == "pause" || o.Do == "resume":
 		ask.Pause = &paused
 	case o.Do == "cancel":
-		ask.Schedule = &pgctl.Scheduled{}
+		ask.Schedule = &model.Scheduled{}
 		if l, _ := state.Leadership(o.Cluster); l.Scheduled == nil {
 			if taken, err := n.notDue(ctx, o.Cluster, instances); taken || err != nil {
 				return err
 			}
 		}
 	case !o.At.IsZero() && (o.Do == "switchover" || o.Do == "restart"):
-		ask.Schedule = &pgctl.Scheduled{Do: pgctl.Task(o.Do), Rolling: o.Rolling, Pending: o.Pending, At: o.At.UTC().Truncate(time.Second)}
+		ask.Schedule = &model.Scheduled{Do: model.Task(o.Do), Rolling: o.Rolling, Pending: o.Pending, At: o.At.UTC().Truncate(time.Second)}
 		for _, i := range instances {
 			if i.Name == o.Instance {
 				ask.Schedule.To = i.Life
@@ -61,7 +61,7 @@ func (n *Node) Order(ctx context.Context, o Order) error {
 	case o.Do == "reload":
 		return n.reload(ctx, state, instances)
 	default:
-		return pgctl.Errorf(pgctl.CodeInvalid, "there is no order %q", o.Do).At("do")
+		return model.Errorf(model.CodeInvalid, "there is no order %q", o.Do).At("do")
 	}
 	return n.submit(ctx, o.Cluster, &request{ask: ask, answer: make(chan error, 1)})
 }
@@ -69,7 +69,7 @@ func (n *Node) Order(ctx context.Context, o Order) error {
 func (n *Node) serveOrder(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	var o Order
 	if err := json.Unmarshal(body, &o); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable order: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable order: %v", err)
 	}
 	return struct{}{}, n.Order(ctx, o)
 }
@@ -77,30 +77,30 @@ func (n *Node) serveOrder(ctx context.Context, _ string, body json.RawMessage) (
 // due notes which instances are to restart; the controller does it, one at a time.
 func (n *Node) due(ctx context.Context, o Order) error {
 	reports := n.Observer.Reports()
-	kind := pgctl.DueInPlace
+	kind := model.DueInPlace
 	if o.Rolling {
-		kind = pgctl.DueRolling
+		kind = model.DueRolling
 	}
-	var put []pgctl.Instance
+	var put []model.Instance
 	for i := range n.Store.State().Instances(o.Cluster) {
 		waits := len(reports[i.Name].Report.Pending) > 0
-		if i.Wanted == pgctl.WantRunning && (o.Instance == "" || o.Instance == i.Name) && (waits || !o.Pending) {
+		if i.Wanted == model.WantRunning && (o.Instance == "" || o.Instance == i.Name) && (waits || !o.Pending) {
 			i.Due = kind
 			put = append(put, i)
 		}
 	}
 	if len(put) == 0 {
-		return pgctl.Errorf(pgctl.CodeConflict, "nothing of %s waits for a restart", o.Cluster)
+		return model.Errorf(model.CodeConflict, "nothing of %s waits for a restart", o.Cluster)
 	}
-	return n.Proposer.SetInstances(ctx, o.Cluster, put, nil, []pgctl.Event{{
-		Severity: pgctl.Info, Cluster: o.Cluster, Instance: o.Instance, Kind: "restart.ordered",
+	return n.Proposer.SetInstances(ctx, o.Cluster, put, nil, []model.Event{{
+		Severity: model.Info, Cluster: o.Cluster, Instance: o.Instance, Kind: "restart.ordered",
 		Message: fmt.Sprintf("an operator ordered a restart of %d instances, %s", len(put), kind),
 	}})
 }
 
 // notDue takes back ordered restarts that did not happen yet; true when there were any.
-func (n *Node) notDue(ctx context.Context, cluster string, instances []pgctl.Instance) (taken bool, err error) {
-	var put []pgctl.Instance
+func (n *Node) notDue(ctx context.Context, cluster string, instances []model.Instance) (taken bool, err error) {
+	var put []model.Instance
 	for _, i := range instances {
 		if i.Due != "" {
 			i.Due = ""
@@ -110,8 +110,8 @@ func (n *Node) notDue(ctx context.Context, cluster string, instances []pgctl.Ins
 	if len(put) == 0 {
 		return false, nil
 	}
-	return true, n.Proposer.SetInstances(ctx, cluster, put, nil, []pgctl.Event{{
-		Severity: pgctl.Info, Cluster: cluster, Kind: "restart.cancelled", Message: fmt.Sprintf("the restart of %d instances is cancelled", len(put)),
+	return true, n.Proposer.SetInstances(ctx, cluster, put, nil, []model.Event{{
+		Severity: model.Info, Cluster: cluster, Kind: "restart.cancelled", Message: fmt.Sprintf("the restart of %d instances is cancelled", len(put)),
 	}})
 }
 
@@ -123,32 +123,32 @@ func (n *Node) reinit(ctx context.Context, o Order) error {
 		switch {
 		case i.Name != o.Instance:
 			continue
-		case l.Leader == i.Life || l.Phase != pgctl.Steady:
-			return pgctl.Errorf(pgctl.CodeConflict, "%s leads, or nobody does: its data is what the others are copied from", i.Name).
+		case l.Leader == i.Life || l.Phase != model.Steady:
+			return model.Errorf(model.CodeConflict, "%s leads, or nobody does: its data is what the others are copied from", i.Name).
 				WithHint("pgctl switchover %s first", o.Cluster)
 		case i.Reinit:
-			return pgctl.Errorf(pgctl.CodeConflict, "%s is about to be copied anew already", i.Name)
+			return model.Errorf(model.CodeConflict, "%s is about to be copied anew already", i.Name)
 		}
 		i.Reinit = true
-		return n.Proposer.SetInstances(ctx, o.Cluster, []pgctl.Instance{i}, nil, []pgctl.Event{{
-			Severity: pgctl.Warning, Cluster: o.Cluster, Instance: i.Name, Host: i.Host, Kind: "reinit.ordered",
+		return n.Proposer.SetInstances(ctx, o.Cluster, []model.Instance{i}, nil, []model.Event{{
+			Severity: model.Warning, Cluster: o.Cluster, Instance: i.Name, Host: i.Host, Kind: "reinit.ordered",
 			Message: "an operator ordered that " + i.Name + " is copied anew",
 		}})
 	}
-	return pgctl.Errorf(pgctl.CodeInvalid, "which instance is to be copied anew?").At("instance")
+	return model.Errorf(model.CodeInvalid, "which instance is to be copied anew?").At("instance")
 }
 
 // reload has every running server of a cluster read its files again.
-func (n *Node) reload(ctx context.Context, state State, instances []pgctl.Instance) error {
+func (n *Node) reload(ctx context.Context, state State, instances []model.Instance) error {
 	var failed []error
 	for _, i := range instances {
 		host, known := state.Host(i.Host)
-		if !known || i.Wanted != pgctl.WantRunning {
+		if !known || i.Wanted != model.WantRunning {
 			continue
 		}
 		bounded, cancel := context.WithTimeout(ctx, sourceTimeout)
 		if err := n.Peers.Call(bounded, host.API, "reload", i.Name, nil); err != nil {
-			failed = append(failed, pgctl.Errorf(pgctl.CodeUnavailable, "%s: %v", i.Name, err))
+			failed = append(failed, model.Errorf(model.CodeUnavailable, "%s: %v", i.Name, err))
 		}
 		cancel()
 	}
@@ -166,9 +166,9 @@ func serves(leader ha.Report, age time.Duration) bool {
 }
 
 // reinits are lives that an operator wants to go, and that nobody counts on any more.
-func reinits(l pgctl.Leadership, v ha.View, instances []pgctl.Instance) (lives []pgctl.Life) {
+func reinits(l model.Leadership, v ha.View, instances []model.Instance) (lives []model.Life) {
 	leader := find(v.Members, l.Leader)
-	if l.Phase != pgctl.Steady || leader == nil || !serves(leader.Report, leader.Age) {
+	if l.Phase != model.Steady || leader == nil || !serves(leader.Report, leader.Age) {
 		return nil
 	}
 	for _, i := range instances {
@@ -182,7 +182,7 @@ func reinits(l pgctl.Leadership, v ha.View, instances []pgctl.Instance) (lives [
 
 // fire submits what is scheduled when its time has come; true when there was something to do. It is taken
 // off the schedule first: an order that comes twice is worse than one that has to be given again.
-func (c *controller) fire(ctx context.Context, name string, l pgctl.Leadership, instances []pgctl.Instance) bool {
+func (c *controller) fire(ctx context.Context, name string, l model.Leadership, instances []model.Instance) bool {
 	s := l.Scheduled
 	if s == nil || c.node.Wall().Before(s.At) {
 		return false
@@ -190,25 +190,25 @@ func (c *controller) fire(ctx context.Context, name string, l pgctl.Leadership, 
 	next := l
 	next.Scheduled = nil
 	c.propose(ctx, name, func(bounded context.Context) error {
-		err := c.node.Proposer.SetLeadership(bounded, l, next, []pgctl.Event{{
-			Severity: pgctl.Info, Cluster: name, Epoch: l.Epoch, Kind: "schedule.due", Message: fmt.Sprintf("the scheduled %s begins", s.Do),
+		err := c.node.Proposer.SetLeadership(bounded, l, next, []model.Event{{
+			Severity: model.Info, Cluster: name, Epoch: l.Epoch, Kind: "schedule.due", Message: fmt.Sprintf("the scheduled %s begins", s.Do),
 		}})
 		if err != nil {
 			return err
 		}
-		if s.Do == pgctl.TaskRestart {
+		if s.Do == model.TaskRestart {
 			err := c.node.due(bounded, Order{Cluster: name, Rolling: s.Rolling, Pending: s.Pending})
 			if err != nil {
-				c.node.Note(pgctl.Event{Severity: pgctl.Warning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled restart does not happen: " + err.Error()})
+				c.node.Note(model.Event{Severity: model.Warning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled restart does not happen: " + err.Error()})
 			}
 			return err
 		}
 		begin := func(why error) {
 			if why == nil && !c.node.enqueue(name, &request{ask: ha.Request{To: s.To}, answer: make(chan error, 1), unattended: true}) {
-				why = pgctl.Errorf(pgctl.CodeConflict, "another order is being carried out")
+				why = model.Errorf(model.CodeConflict, "another order is being carried out")
 			}
 			if why != nil {
-				c.node.Note(pgctl.Event{Severity: pgctl.Warning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled switchover does not happen: " + why.Error()})
+				c.node.Note(model.Event{Severity: model.Warning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled switchover does not happen: " + why.Error()})
 			}
 		}
 		if c.claim(checkpointOf(name)) {

@@ -3,19 +3,19 @@ package node
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A leader has failed, and nobody may replace it. The standbys have the only data that can be read.
 func TestNobodysDataGoesWhileTheLeaderIsDown(t *testing.T) {
 	i := install(t)
 	l := &i.group.now.leadership
-	l.Mode, l.NextMode, l.Paused, l.Rule = pgctl.Lease, pgctl.Lease, true, pgctl.Rule{Leader: "aaaaaaaa", Version: 1}
-	i.group.now.cluster.Spec.Durability.Mode, i.group.now.cluster.Spec.Instances = pgctl.Lease, 2
+	l.Mode, l.NextMode, l.Paused, l.Rule = model.Lease, model.Lease, true, model.Rule{Leader: "aaaaaaaa", Version: 1}
+	i.group.now.cluster.Spec.Durability.Mode, i.group.now.cluster.Spec.Instances = model.Lease, 2
 	i.group.now.instances[1].Reinit = true
 	goes := func() bool {
-		return i.group.now.instances[1].Life != "bbbbbbbb" || i.group.now.instances[2].Wanted == pgctl.WantRemoved
+		return i.group.now.instances[1].Life != "bbbbbbbb" || i.group.now.instances[2].Wanted == model.WantRemoved
 	}
 	for range 10 {
 		i.hear(0, ha.Report{State: ha.Down, Failed: "its disk cannot be read"})

@@ -3,8 +3,8 @@ package node
 import (
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -18,15 +18,15 @@ const (
 func (a *agent) pace(v ha.InstanceView) time.Duration {
 	l, s, doing := v.Leadership, v.Server, a.doing != nil
 	switch {
-	case l.Phase == pgctl.Steady && !doing:
+	case l.Phase == model.Steady && !doing:
 		return ha.Rest(&v, a.still())
 	case doing && (s.State == ha.Running || a.doing.task.Do == ha.Stop): // a stop tells when the log has its end
 		return slowLook
-	case l.Phase == pgctl.Promoting && l.Leader == v.Self.Life && s.Primary:
+	case l.Phase == model.Promoting && l.Leader == v.Self.Life && s.Primary:
 		return soonLook
 	case v.TakesOver(), // as soon as it has the end of the old leader's log
 		s.State == ha.Starting,                                // it recovers
-		l.Phase == pgctl.Promoting && l.Leader == v.Self.Life, // its members connect and flush
+		l.Phase == model.Promoting && l.Leader == v.Self.Life, // its members connect and flush
 		!s.Primary && s.State == ha.Running && s.Receiver == "" && v.Local.Pledge < l.Epoch && !doing: // its end of log has to settle
 		return quickLook
 	}

@@ -4,14 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 )
 
 // TestPresence: a beat counts once, a pause of the daemon's own is no silence of others, and a
 // member without a host is gone only when it was silent for long.
 func TestPresence(t *testing.T) {
-	state := picture{hosts: []pgctl.Host{{Name: "one"}, {Name: "two"}}}
+	state := picture{hosts: []model.Host{{Name: "one"}, {Name: "two"}}}
 	members := []voters.Member{{Name: "one", Voter: true}, {Name: "removed", Voter: true}}
 	p, now := presence{}, boot
 	look := func(after time.Duration, one uint64) {
@@ -44,7 +44,7 @@ func TestPresence(t *testing.T) {
 
 // TestAnOlderProgramBecomesNoServer: it would leave out what it does not know from the state that it keeps.
 func TestAnOlderProgramBecomesNoServer(t *testing.T) {
-	state := picture{hosts: []pgctl.Host{{Name: "server", Server: true, Level: 1}, {Name: "older"}, {Name: "newer", Level: 2}, {Name: "former", Server: true}}}
+	state := picture{hosts: []model.Host{{Name: "server", Server: true, Level: 1}, {Name: "older"}, {Name: "newer", Level: 2}, {Name: "former", Server: true}}}
 	for _, h := range (&presence{}).complete(voters.View{}, state).Hosts {
 		if barred := h.Server == voters.Never; barred != (h.Name == "older") {
 			t.Errorf("%s: %q", h.Name, h.Server)

@@ -3,8 +3,8 @@ package node
 import (
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // CopyNeeded wraps the error of a step after which only a fresh copy of the data helps.
@@ -26,7 +26,7 @@ func (a *agent) publish(v ha.InstanceView, seen Observed) {
 	if report.Progress != a.report.Progress {
 		a.moved = now
 	}
-	news := !report.Same(&a.report) || v.Leadership.Phase != pgctl.Steady && (!report.SameAll(&a.report) || now-a.told >= ha.Tick)
+	news := !report.Same(&a.report) || v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || now-a.told >= ha.Tick)
 	if news {
 		a.told = now
 	}

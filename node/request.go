@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // request is an operator's wish that waits for the controller.
@@ -30,7 +30,7 @@ type Wish struct {
 const requestTimeout = 15 * time.Second
 
 // Ask hands an operator's wish to the controller and waits until it was taken up or refused. It works
-// on the Raft leader only; elsewhere it fails with pgctl.CodeUnavailable.
+// on the Raft leader only; elsewhere it fails with model.CodeUnavailable.
 func (n *Node) Ask(ctx context.Context, w Wish) error {
 	if err := n.leads(); err != nil {
 		return err
@@ -39,7 +39,7 @@ func (n *Node) Ask(ctx context.Context, w Wish) error {
 	r := &request{ask: ha.Request{Failover: w.Failover, Lossy: w.Lossy, OldDead: w.OldDead}, answer: make(chan error, 1)}
 	l, led := state.Leadership(w.Cluster)
 	if !led {
-		return pgctl.Errorf(pgctl.CodeNotFound, "there is no cluster %q with a leadership", w.Cluster)
+		return model.Errorf(model.CodeNotFound, "there is no cluster %q with a leadership", w.Cluster)
 	}
 	for i := range state.Instances(w.Cluster) {
 		if i.Name == w.To {
@@ -47,7 +47,7 @@ func (n *Node) Ask(ctx context.Context, w Wish) error {
 		}
 	}
 	if w.To != "" && r.ask.To == "" {
-		return pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no instance %q", w.Cluster, w.To).At("to")
+		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", w.Cluster, w.To).At("to")
 	}
 	if !w.Failover {
 		if err := n.checkpoint(ctx, l, slices.Collect(state.Instances(w.Cluster))); err != nil {
@@ -61,14 +61,14 @@ func (n *Node) Ask(ctx context.Context, w Wish) error {
 // that has just started is an old one, or empty, and others may still take it for the leader that it was.
 func (n *Node) leads() error {
 	if n.Quorum == nil || !n.Quorum.IsLeader() {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "this daemon does not lead the Raft group")
+		return model.Errorf(model.CodeUnavailable, "this daemon does not lead the Raft group")
 	}
 	return nil
 }
 
-// checkpoint makes the leader's stop for a switchover short. That takes its time: pgctl.CodeConflict when another order, or a
+// checkpoint makes the leader's stop for a switchover short. That takes its time: model.CodeConflict when another order, or a
 // failure, has moved the leader meanwhile. To move it once more is not what was asked for.
-func (n *Node) checkpoint(ctx context.Context, l pgctl.Leadership, instances []pgctl.Instance) error {
+func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []model.Instance) error {
 	for _, i := range instances {
 		host, known := n.Store.State().Host(i.Host)
 		if i.Life != l.Leader || !known {
@@ -81,7 +81,7 @@ func (n *Node) checkpoint(ctx context.Context, l pgctl.Leadership, instances []p
 		cancel()
 	}
 	if now, _ := n.Store.State().Leadership(l.Cluster); now.Epoch != l.Epoch {
-		return pgctl.Errorf(pgctl.CodeConflict, "another leader was chosen meanwhile").WithHint("see pgctl history %s", l.Cluster)
+		return model.Errorf(model.CodeConflict, "another leader was chosen meanwhile").WithHint("see pgctl history %s", l.Cluster)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (n *Node) submit(ctx context.Context, cluster string, r *request) error {
 		return err
 	}
 	if !n.enqueue(cluster, r) {
-		return pgctl.Errorf(pgctl.CodeConflict, "another order about %s is being taken up", cluster).WithHint("try again")
+		return model.Errorf(model.CodeConflict, "another order about %s is being taken up", cluster).WithHint("try again")
 	}
 	poke(n.ticks)
 	return n.await(ctx, cluster, r)
@@ -125,7 +125,7 @@ func (n *Node) await(ctx context.Context, cluster string, r *request) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-timer.C:
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the change of leadership could not be started within %s", requestTimeout).
+		return model.Errorf(model.CodeUnavailable, "the change of leadership could not be started within %s", requestTimeout).
 			WithHint("pgctl status %s says what is in the way", cluster)
 	}
 }
@@ -133,7 +133,7 @@ func (n *Node) await(ctx context.Context, cluster string, r *request) error {
 func (n *Node) serveRequest(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	var w Wish
 	if err := json.Unmarshal(body, &w); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	return struct{}{}, n.Ask(ctx, w)
 }
@@ -183,7 +183,7 @@ func (n *Node) refuseRequests() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for cluster, r := range n.requests {
-		r.answer <- pgctl.Errorf(pgctl.CodeUnavailable, "the Raft group has another leader now").WithHint("try again")
+		r.answer <- model.Errorf(model.CodeUnavailable, "the Raft group has another leader now").WithHint("try again")
 		delete(n.requests, cluster)
 	}
 }

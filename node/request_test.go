@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A server that has just started knows nothing yet, and others may take it for the leader that it was before. It
@@ -21,7 +21,7 @@ func TestOnlyTheRaftLeaderTakesOrders(t *testing.T) {
 			"a restart":    n.Order(t.Context(), Order{Cluster: "shop", Do: "restart", Instance: "shop-0"}),
 			"a view":       viewed,
 		} {
-			if pgctl.CodeOf(err) != pgctl.CodeUnavailable {
+			if model.CodeOf(err) != model.CodeUnavailable {
 				t.Errorf("%s asked of %s that does not lead: %v", what, name, err)
 			}
 		}
@@ -42,14 +42,14 @@ func TestOperatorsAtOnce(t *testing.T) {
 		checkpointed := func() { synctest.Wait(); i.group.slow <- struct{}{} }
 		checkpointed()
 		checkpointed()
-		if err := <-answers; pgctl.CodeOf(err) != pgctl.CodeConflict {
+		if err := <-answers; model.CodeOf(err) != model.CodeConflict {
 			t.Errorf("the second: %v", err)
 		}
 		if l, err := i.round(), <-answers; err != nil || l.Planned == nil {
 			t.Errorf("the first: %v, %+v", err, l)
 		}
 		checkpointed()
-		if err := <-answers; pgctl.CodeOf(err) != pgctl.CodeConflict {
+		if err := <-answers; model.CodeOf(err) != model.CodeConflict {
 			t.Errorf("the third: %v", err)
 		}
 	})

@@ -4,24 +4,24 @@ import (
 	"context"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/rollout"
 )
 
 // roll restarts what waits for a restart, one server at a time, while the cluster is well.
-func (c *controller) roll(ctx context.Context, cluster pgctl.Cluster, instances []pgctl.Instance, v ha.View) {
+func (c *controller) roll(ctx context.Context, cluster model.Cluster, instances []model.Instance, v ha.View) {
 	l := v.Leadership
-	if l.Phase != pgctl.Steady || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
+	if l.Phase != model.Steady || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
 		return
 	}
-	atNight := l.Scheduled != nil && l.Scheduled.Do == pgctl.TaskRestart && l.Scheduled.Pending // then settings wait for that
+	atNight := l.Scheduled != nil && l.Scheduled.Do == model.TaskRestart && l.Scheduled.Pending // then settings wait for that
 	var members []rollout.Member
 	for i, m := range v.Members {
 		r := m.Report
 		members = append(members, rollout.Member{
 			Instance: m.Instance, Leader: m.Life == l.Leader, Heir: !m.Tags.NoFailover && m.Tags.Delay == 0, Pending: len(r.Pending) > 0 && !atNight || instances[i].Due != "",
-			InPlace: r.InPlace || instances[i].Due == pgctl.DueInPlace,
+			InPlace: r.InPlace || instances[i].Due == model.DueInPlace,
 			Well: m.Age <= ha.Fresh && r.State == ha.Running &&
 				(r.Applied == cluster.Revision || r.Refuses && instances[i].Due != "") && // it says what it waits for, or somebody says to try again
 				(m.Life == l.Leader && r.Open || r.Upstream == m.Life.MemberName(l.Epoch)),
@@ -55,7 +55,7 @@ func checkpointOf(cluster string) string { return "checkpoint " + cluster }
 
 // afterCheckpoint does something when the leader has written what it can, so that its stop is short. That leader may fail
 // meanwhile, and then is told.
-func (c *controller) afterCheckpoint(ctx context.Context, l pgctl.Leadership, instances []pgctl.Instance, then func(replaced error)) {
+func (c *controller) afterCheckpoint(ctx context.Context, l model.Leadership, instances []model.Instance, then func(replaced error)) {
 	c.within(ctx, requestTimeout, checkpointOf(l.Cluster), func(ctx context.Context) error {
 		then(c.node.checkpoint(ctx, l, instances))
 		return nil
@@ -67,7 +67,7 @@ func (c *controller) handOver(cluster, why string) {
 	c.node.enqueue(cluster, &request{ask: ha.Request{Why: why}, answer: make(chan error, 1)})
 }
 
-func (c *controller) restart(ctx context.Context, instances []pgctl.Instance, name string) error {
+func (c *controller) restart(ctx context.Context, instances []model.Instance, name string) error {
 	for _, i := range instances {
 		if i.Name != name {
 			continue
@@ -77,8 +77,8 @@ func (c *controller) restart(ctx context.Context, instances []pgctl.Instance, na
 			why = "an operator ordered it"
 		}
 		i.Restart, i.Due = i.Restart+1, ""
-		return c.node.Proposer.SetInstances(ctx, i.Cluster, []pgctl.Instance{i}, nil, []pgctl.Event{{
-			Severity: pgctl.Info, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.restart",
+		return c.node.Proposer.SetInstances(ctx, i.Cluster, []model.Instance{i}, nil, []model.Event{{
+			Severity: model.Info, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.restart",
 			Message: i.Name + " restarts: " + why,
 		}})
 	}

@@ -4,20 +4,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A leader that waits for a restart hands over to a standby; where no standby may lead it restarts in place.
 func TestWhoeverIsDueRestarts(t *testing.T) {
 	for _, barred := range []bool{false, true} {
 		i := install(t)
-		i.group.now.cluster.Spec.Tags = map[string]pgctl.Tags{"shop-1": {NoFailover: barred}, "shop-2": {NoFailover: barred}}
+		i.group.now.cluster.Spec.Tags = map[string]model.Tags{"shop-1": {NoFailover: barred}, "shop-2": {NoFailover: barred}}
 		everybody := func() {
 			senders := []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}, {Life: "cccccccc", Epoch: 1, Streaming: true}}
 			i.hear(0, ha.Report{Primary: true, Open: true, Senders: senders, Pending: []string{"max_connections"}})
-			i.hear(1, ha.Report{Upstream: pgctl.Life("bbbbbbbb").MemberName(1)})
-			i.hear(2, ha.Report{Upstream: pgctl.Life("cccccccc").MemberName(1)})
+			i.hear(1, ha.Report{Upstream: model.Life("bbbbbbbb").MemberName(1)})
+			i.hear(2, ha.Report{Upstream: model.Life("cccccccc").MemberName(1)})
 		}
 		everybody()
 		i.round()
@@ -36,8 +36,8 @@ func TestARollingRestartWaitsForTheCheckpoint(t *testing.T) {
 	senders := []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}, {Life: "cccccccc", Epoch: 1, Streaming: true}}
 	look := func() {
 		i.hear(0, ha.Report{Primary: true, Open: true, Senders: senders, Pending: []string{"max_connections"}})
-		i.hear(1, ha.Report{Upstream: pgctl.Life("bbbbbbbb").MemberName(1)})
-		i.hear(2, ha.Report{Upstream: pgctl.Life("cccccccc").MemberName(1)})
+		i.hear(1, ha.Report{Upstream: model.Life("bbbbbbbb").MemberName(1)})
+		i.hear(2, ha.Report{Upstream: model.Life("cccccccc").MemberName(1)})
 		i.node.Observer.tick(i.node.Observer.heard.Clock() + ha.Tick)
 		i.c.round(t.Context())
 	}
@@ -57,18 +57,18 @@ func TestARollingRestartWaitsForTheCheckpoint(t *testing.T) {
 // What a scheduled restart is for waits for it; ordered restarts that did not happen can be taken back.
 func TestPendingSettingsWaitForTheNight(t *testing.T) {
 	i := install(t)
-	i.group.now.leadership.Scheduled = &pgctl.Scheduled{Do: pgctl.TaskRestart, Pending: true, At: time.Now().Add(time.Hour)}
+	i.group.now.leadership.Scheduled = &model.Scheduled{Do: model.TaskRestart, Pending: true, At: time.Now().Add(time.Hour)}
 	senders := []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}, {Life: "cccccccc", Epoch: 1, Streaming: true}}
 	for range 3 {
 		i.hear(0, ha.Report{Primary: true, Open: true, Senders: senders})
-		i.hear(1, ha.Report{Upstream: pgctl.Life("bbbbbbbb").MemberName(1), Pending: []string{"max_connections"}})
-		i.hear(2, ha.Report{Upstream: pgctl.Life("cccccccc").MemberName(1)})
+		i.hear(1, ha.Report{Upstream: model.Life("bbbbbbbb").MemberName(1), Pending: []string{"max_connections"}})
+		i.hear(2, ha.Report{Upstream: model.Life("cccccccc").MemberName(1)})
 		i.round()
 	}
 	if i.group.now.instances[1].Restart > 0 {
 		t.Error("it restarts in the daytime")
 	}
-	i.group.now.instances[2].Due = pgctl.DueRolling
+	i.group.now.instances[2].Due = model.DueRolling
 	if taken, err := i.node.notDue(t.Context(), "shop", i.group.now.instances); !taken || err != nil || i.group.now.instances[2].Due != "" {
 		t.Errorf("taken back: %v, %v; %+v", taken, err, i.group.now.instances[2])
 	}

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // fetch is one question to the leader's agent under way.
@@ -29,12 +29,12 @@ const (
 // sourceRequest asks for data that is to be followed in an epoch.
 type sourceRequest struct {
 	Instance string         `json:"instance"`
-	Epoch    pgctl.Epoch    `json:"epoch"`
-	End      pgctl.Position `json:"end"` // of the log of whoever asks; unknown while that is not settled
+	Epoch    model.Epoch    `json:"epoch"`
+	End      model.Position `json:"end"` // of the log of whoever asks; unknown while that is not settled
 }
 
 // fetchSource asks the leader of this epoch about its data when that is needed, or from whom to catch up.
-func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]pgctl.Host) {
+func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
 	ask, void := a.source.Look(v)
 	if void {
 		a.waits = fetch{}
@@ -61,7 +61,7 @@ func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]pgctl.Host) {
 }
 
 // head turns to the next leader of a switchover, which has nothing to say yet but where it is.
-func (a *agent) head(next *ha.Source, v *ha.InstanceView, hosts map[string]pgctl.Host) {
+func (a *agent) head(next *ha.Source, v *ha.InstanceView, hosts map[string]model.Host) {
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
 	for _, m := range v.Members {
 		if host, known := hosts[m.Host]; known && m.Life == next.Life {
@@ -71,7 +71,7 @@ func (a *agent) head(next *ha.Source, v *ha.InstanceView, hosts map[string]pgctl
 	}
 }
 
-func (a *agent) askSource(v *ha.InstanceView, hosts map[string]pgctl.Host) {
+func (a *agent) askSource(v *ha.InstanceView, hosts map[string]model.Host) {
 	of, _ := ha.Upstream(&v.Leadership, v.Self.Life)
 	for _, m := range v.Members {
 		host, known := hosts[m.Host]
@@ -109,7 +109,7 @@ func (a *agent) asSource(ctx context.Context, ask sourceRequest) (ha.Source, err
 			break
 		}
 		if l.Epoch > epoch || a.node.Clock() > deadline || !pause(ctx, sourceLook, nil) {
-			return ha.Source{}, pgctl.Errorf(pgctl.CodeConflict, "%s is not ready to be followed in epoch %d", a.self.Name, epoch)
+			return ha.Source{}, model.Errorf(model.CodeConflict, "%s is not ready to be followed in epoch %d", a.self.Name, epoch)
 		}
 	}
 	state := a.node.Store.State()
@@ -122,12 +122,12 @@ func (a *agent) asSource(ctx context.Context, ask sourceRequest) (ha.Source, err
 	o = a.server.Observe(ctx)
 	l, _ := state.Leadership(a.self.Cluster)
 	if !ha.Followable(l, a.self.Life, epoch, o, ask.End) {
-		return ha.Source{}, pgctl.Errorf(pgctl.CodeUnavailable, "%s does not answer", a.self.Name)
+		return ha.Source{}, model.Errorf(model.CodeUnavailable, "%s does not answer", a.self.Name)
 	}
-	if l.Phase == pgctl.Promoting && !o.Primary {
+	if l.Phase == model.Promoting && !o.Primary {
 		o.Oldest = 0 // or an archive would be read, which goes on where the leader is about to leave this timeline
 	}
-	var streaming []pgctl.Life
+	var streaming []model.Life
 	for _, s := range o.Senders {
 		if s.Epoch == epoch && s.Streaming {
 			streaming = append(streaming, s.Life)
@@ -158,14 +158,14 @@ func (n *Node) doAt(ctx context.Context, body json.RawMessage, do ha.Action) (an
 func (n *Node) agentOf(body json.RawMessage) (*agent, error) {
 	var name string
 	if err := json.Unmarshal(body, &name); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if a := n.agents[name]; a != nil {
 		return a, nil
 	}
-	return nil, pgctl.Errorf(pgctl.CodeNotFound, "no instance %s here", name)
+	return nil, model.Errorf(model.CodeNotFound, "no instance %s here", name)
 }
 
 // probeLeader looks at the leader as a member does, when a server asked for it.

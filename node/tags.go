@@ -4,13 +4,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // applyTags lets what is declared of single instances change where this one streams or is copied from. Its
 // history is compared with the leader's all the same.
-func (a *agent) applyTags(v *ha.InstanceView, tags map[string]pgctl.Tags, hosts map[string]pgctl.Host, now time.Duration) {
+func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts map[string]model.Host, now time.Duration) {
 	own := tags[a.self.Name]
 	v.Server.Delayed, a.detours = own.Delay > 0, false
 	if v.Source == nil || v.Source.Life != v.Leadership.Leader {

@@ -3,35 +3,35 @@ package node
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Who follows another standby turns to the leader while that one does not stream, and asks until it does.
 func TestACascadeGoesRoundWhoIsAway(t *testing.T) {
-	hosts := map[string]pgctl.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
-	members := []pgctl.Instance{
+	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
+	members := []model.Instance{
 		{Name: "shop-0", Host: "one", Life: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Life: "bbbbbbbb"}, {Name: "shop-2", Life: "cccccccc"},
 	}
 	for what, c := range map[string]struct {
-		streaming []pgctl.Life
+		streaming []model.Life
 		receives  string // from which address
 		want      string
 	}{
-		"it streams":                      {streaming: []pgctl.Life{"bbbbbbbb"}, want: "10.0.0.2"},
+		"it streams":                      {streaming: []model.Life{"bbbbbbbb"}, want: "10.0.0.2"},
 		"it does not":                     {want: "10.0.0.1"},
-		"it came back":                    {streaming: []pgctl.Life{"bbbbbbbb"}, receives: "10.0.0.1", want: "10.0.0.2"},
+		"it came back":                    {streaming: []model.Life{"bbbbbbbb"}, receives: "10.0.0.1", want: "10.0.0.2"},
 		"it did not stream when asked of": {receives: "10.0.0.2", want: "10.0.0.2"},
 	} {
 		a := &agent{self: members[2]}
 		v := ha.InstanceView{
-			Leadership: pgctl.Leadership{Leader: "aaaaaaaa"}, Members: members, Server: ha.Server{Address: c.receives},
+			Leadership: model.Leadership{Leader: "aaaaaaaa"}, Members: members, Server: ha.Server{Address: c.receives},
 			Source: &ha.Source{Life: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
 		}
 		if c.receives != "" {
 			v.Server.Receiver = "pgctl.cccccccc@1"
 		}
-		a.applyTags(&v, map[string]pgctl.Tags{"shop-2": {From: "shop-1"}}, hosts, 0)
+		a.applyTags(&v, map[string]model.Tags{"shop-2": {From: "shop-1"}}, hosts, 0)
 		if got := v.Source.From(); got != c.want || a.detours != (c.want == "10.0.0.1") {
 			t.Errorf("%s: it follows %s, not %s, and asks again: %t", what, got, c.want, a.detours)
 		}
@@ -41,23 +41,23 @@ func TestACascadeGoesRoundWhoIsAway(t *testing.T) {
 // A new instance is copied from the standby that is tagged for it, as long as that one streams from the leader.
 // One that does not may have been promoted by hand, and its copy would pass for the leader's data.
 func TestCopiesComeFromWhoStreams(t *testing.T) {
-	tags := map[string]pgctl.Tags{"shop-1": {CloneFrom: true}}
-	hosts := map[string]pgctl.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
-	members := []pgctl.Instance{
+	tags := map[string]model.Tags{"shop-1": {CloneFrom: true}}
+	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
+	members := []model.Instance{
 		{Name: "shop-0", Host: "one", Life: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Life: "bbbbbbbb"}, {Name: "shop-2", Life: "cccccccc"},
 	}
 	for what, c := range map[string]struct {
-		streaming []pgctl.Life
+		streaming []model.Life
 		problem   string
 		want      string
 	}{
-		"it streams":             {streaming: []pgctl.Life{"bbbbbbbb"}, want: "10.0.0.2"},
-		"it does not stream":     {streaming: []pgctl.Life{"cccccccc"}, want: "10.0.0.1"},
-		"its copy failed before": {streaming: []pgctl.Life{"bbbbbbbb"}, problem: "no", want: "10.0.0.1"},
+		"it streams":             {streaming: []model.Life{"bbbbbbbb"}, want: "10.0.0.2"},
+		"it does not stream":     {streaming: []model.Life{"cccccccc"}, want: "10.0.0.1"},
+		"its copy failed before": {streaming: []model.Life{"bbbbbbbb"}, problem: "no", want: "10.0.0.1"},
 	} {
 		a := &agent{self: members[2], problem: c.problem}
 		v := ha.InstanceView{
-			Leadership: pgctl.Leadership{Leader: "aaaaaaaa"}, Members: members,
+			Leadership: model.Leadership{Leader: "aaaaaaaa"}, Members: members,
 			Source: &ha.Source{Life: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
 		}
 		v.Server.Directory = ha.NoDirectory

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // trouble is a step that fails again and again. It becomes an event when it has failed a few times, since
@@ -57,9 +57,9 @@ func (a *agent) troubled(do ha.Action, err error) {
 	if errors.Is(err, context.Canceled) || !a.trouble.failedAgain(do, err) {
 		return
 	}
-	severity := pgctl.Warning
+	severity := model.Warning
 	if do == ha.Start || do == ha.Initialize {
-		severity = pgctl.Alarm
+		severity = model.Alarm
 	}
 	a.note(severity, "step.failed", "%s cannot %s, which is tried again and again: %v", a.self.Name, verbs[do], err)
 }
@@ -70,7 +70,7 @@ func (a *agent) managed(do ha.Action) {
 		return
 	}
 	if len(a.trouble.told) > 0 {
-		a.note(pgctl.Info, "step.succeeded", "%s could %s after %d failures", a.self.Name, verbs[do], a.trouble.times)
+		a.note(model.Info, "step.succeeded", "%s could %s after %d failures", a.self.Name, verbs[do], a.trouble.times)
 	}
 	a.trouble = trouble{}
 }
@@ -78,14 +78,14 @@ func (a *agent) managed(do ha.Action) {
 // tellLoss makes an event of it when the life's data cannot be gone on with, once.
 func (a *agent) tellLoss(why string) {
 	if why != "" && !a.lossTold {
-		a.note(pgctl.Alarm, "data.refused", "%s cannot go on with the data of its life %s: %s", a.self.Name, a.self.Life, why)
+		a.note(model.Alarm, "data.refused", "%s cannot go on with the data of its life %s: %s", a.self.Name, a.self.Life, why)
 	}
 	a.lossTold = why != ""
 }
 
 // note records an event about the instance beside the loop: the store may take its time.
-func (a *agent) note(severity pgctl.Severity, kind, format string, args ...any) {
-	e := pgctl.Event{
+func (a *agent) note(severity model.Severity, kind, format string, args ...any) {
+	e := model.Event{
 		Severity: severity, Cluster: a.self.Cluster, Instance: a.self.Name, Host: a.self.Host, Kind: kind, Message: fmt.Sprintf(format, args...),
 	}
 	a.calls.Go(func() { a.node.Note(e) })

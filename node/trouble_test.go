@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // stubborn is a server that cannot be started for as long as something is in the way.
@@ -56,12 +56,12 @@ func TestAnInstanceThatDoesNotStartIsAnEvent(t *testing.T) {
 		var told []string
 		n := in.node
 		n.Clock = func() time.Duration { return boot + time.Since(begun) }
-		n.Note = func(e pgctl.Event) {
+		n.Note = func(e model.Event) {
 			mu.Lock()
 			defer mu.Unlock()
 			told = append(told, string(e.Severity)+" "+e.Kind+" "+e.Message)
 		}
-		n.NewServer = func(pgctl.Instance, pgctl.Cluster) (LocalServer, error) { return server, nil }
+		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return server, nil }
 		ctx, cancel := context.WithCancel(t.Context())
 		defer n.stopAgents()
 		defer cancel()

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 )
 
@@ -79,7 +79,7 @@ func (r *Remote) Upload(ctx context.Context, p *Program) error {
 	_, err = r.Run(ctx, fmt.Sprintf(`umask 077 && mkdir -p .cache/pgctl && gzip -dc > %[1]s.new && `+
 		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && mv %[1]s.new %[1]s`, path, p.Sum), bytes.NewReader(packed))
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the program did not arrive: %v", err).WithHint("is there room in the home folder?")
+		return model.Errorf(model.CodeUnavailable, "the program did not arrive: %v", err).WithHint("is there room in the home folder?")
 	}
 	return nil
 }
@@ -124,14 +124,14 @@ func (l *Logins) root(ctx context.Context, r *Remote) (command, password string,
 	for try := range 3 {
 		password, err = l.secret("sudo", "Password of "+r.User+" for sudo: ", try > 0)
 		if err != nil {
-			return "", "", pgctl.Errorf(pgctl.CodeUnauthorized, "%s may not use sudo without a password", r.User).
+			return "", "", model.Errorf(model.CodeUnauthorized, "%s may not use sudo without a password", r.User).
 				WithHint("run this at a terminal, or allow it: `%s ALL=(ALL) NOPASSWD: ALL` in /etc/sudoers.d/%s", r.User, r.User)
 		}
 		if _, err = r.Run(ctx, "sudo -kS -p '' true", strings.NewReader(password+"\n")); err == nil {
 			return "sudo -kS -p '' ", password, nil
 		}
 	}
-	return "", "", pgctl.Errorf(pgctl.CodeUnauthorized, "%s does not become root: %v", r.User, err)
+	return "", "", model.Errorf(model.CodeUnauthorized, "%s does not become root: %v", r.User, err)
 }
 
 // Ask sends a request and waits for the answer to it.
@@ -150,7 +150,7 @@ func (h *Hand) Ask(ctx context.Context, q host.Request) (host.Answer, error) {
 	case ctx.Err() != nil:
 		return a, ctx.Err()
 	case err != nil:
-		return a, pgctl.Errorf(pgctl.CodeUnavailable, "the connection broke: %v %s", err, shortened(h.complaints.String())).
+		return a, model.Errorf(model.CodeUnavailable, "the connection broke: %v %s", err, shortened(h.complaints.String())).
 			WithHint("run this again: it goes on where it was")
 	case a.Error != nil:
 		return a, a.Error

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // lookUp finds a host's key in the files that ssh reads.
@@ -25,7 +25,7 @@ func (h hop) lookUp(remote net.Addr, key ssh.PublicKey) error {
 	}
 	check, err := knownhosts.New(files...)
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeInvalid, "cannot read the keys of known hosts: %v", err)
+		return model.Errorf(model.CodeInvalid, "cannot read the keys of known hosts: %v", err)
 	}
 	return check(h.address, remote, key)
 }
@@ -42,12 +42,12 @@ func (l *Logins) checkHost(h hop, remote net.Addr, key ssh.PublicKey) error {
 	}
 	print := ssh.FingerprintSHA256(key)
 	if len(problem.Want) > 0 {
-		return pgctl.Errorf(pgctl.CodeRefused, "the key of %s is not the one that is known: it shows %s", h.address, print).
+		return model.Errorf(model.CodeRefused, "the key of %s is not the one that is known: it shows %s", h.address, print).
 			WithHint("somebody may be in between. If the host was made anew, remove line %d of %s", problem.Want[0].Line, problem.Want[0].Filename)
 	}
 	given := slices.ContainsFunc(l.Fingerprints, func(f string) bool { return "SHA256:"+strings.TrimPrefix(f, "SHA256:") == print })
 	if !given && !l.Person.Confirm(fmt.Sprintf("%s is new. Its key is %s. Is it the right one?", h.address, print)) {
-		return pgctl.Errorf(pgctl.CodeRefused, "the key of %s is not known: %s", h.address, print).
+		return model.Errorf(model.CodeRefused, "the key of %s is not known: %s", h.address, print).
 			WithHint("if that is its key (`ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` there says it): --host-key-sha256 %s", print)
 	}
 	return h.note(key)

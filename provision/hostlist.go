@@ -11,7 +11,7 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // HostList is what `pgctl up` is given: the hosts of an installation.
@@ -37,12 +37,12 @@ type ListEntry struct {
 // namePattern: what also works as a DNS label and as a member of a file name.
 var namePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-// ReadHostList reads YAML strictly. Routes are complete then. Errors are pgctl.CodeInvalid and name the field.
+// ReadHostList reads YAML strictly. Routes are complete then. Errors are model.CodeInvalid and name the field.
 func ReadHostList(text []byte) (*HostList, error) {
 	var list HostList
 	if err := yaml.UnmarshalStrict(text, &list); err != nil {
 		problem := strings.TrimPrefix(strings.TrimPrefix(err.Error(), "error unmarshaling JSON: while decoding JSON: "), "json: ")
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s", strings.ReplaceAll(problem, "unknown field", "there is no field"))
+		return nil, model.Errorf(model.CodeInvalid, "%s", strings.ReplaceAll(problem, "unknown field", "there is no field"))
 	}
 	if list.Installation == "" {
 		list.Installation = "pgctl"
@@ -97,7 +97,7 @@ func isFolder(path string) bool {
 // PoolProblem says what is wrong with the name of a pool of disks or with its folder; "" when nothing is.
 func PoolProblem(name, folder string) string {
 	switch {
-	case !pgctl.PoolPattern.MatchString(name):
+	case !model.PoolPattern.MatchString(name):
 		return fmt.Sprintf("%q is no name of a pool: 1 to 63 of a-z, 0-9, . and -", name)
 	case !isFolder(folder):
 		return fmt.Sprintf("%q is no absolute path of a folder", folder)
@@ -105,6 +105,6 @@ func PoolProblem(name, folder string) string {
 	return ""
 }
 
-func invalid(field, format string, args ...any) *pgctl.Error {
-	return pgctl.Errorf(pgctl.CodeInvalid, format, args...).At(field)
+func invalid(field, format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeInvalid, format, args...).At(field)
 }

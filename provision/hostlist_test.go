@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 )
 
@@ -40,7 +40,7 @@ func TestWrongHostLists(t *testing.T) {
 		"{hosts: [{name: a, address: 10.0.0.1}], hosts: []}":                  `"hosts" already set`,
 	} {
 		_, err := provision.ReadHostList([]byte(text))
-		if pgctl.CodeOf(err) != pgctl.CodeInvalid || !strings.Contains(err.Error(), want) {
+		if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s\n  says %v instead of %s", text, err, want)
 		}
 	}

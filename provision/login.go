@@ -16,7 +16,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Route says how a host is reached over SSH. What is empty is as in ~/.ssh/config, and else as with ssh.
@@ -80,10 +80,10 @@ func (l *Logins) resolve(r Route) ([]hop, error) {
 	get := func(key string) (string, error) { return l.settings.GetStrict(r.Address, key) }
 	command, err := get("ProxyCommand")
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the configuration of SSH: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "the configuration of SSH: %v", err)
 	}
 	if command != "" && command != "none" && r.Jump == "" {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the configuration of SSH has a ProxyCommand for %s, which pgctl does not run", r.Address).
+		return nil, model.Errorf(model.CodeInvalid, "the configuration of SSH has a ProxyCommand for %s, which pgctl does not run", r.Address).
 			WithHint("use ProxyJump there, or `jump` in the list of hosts")
 	}
 	own := Route{Address: r.Address}
@@ -128,7 +128,7 @@ func (l *Logins) through(jumps string, target hop) ([]hop, error) {
 		if host, port, err := net.SplitHostPort(jump); err == nil {
 			r.Address = host
 			if r.Port, err = strconv.Atoi(port); err != nil {
-				return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a port", port).At("jump")
+				return nil, model.Errorf(model.CodeInvalid, "%q is not a port", port).At("jump")
 			}
 		}
 		if len(path) > 0 {
@@ -144,7 +144,7 @@ func (l *Logins) through(jumps string, target hop) ([]hop, error) {
 		}
 	}
 	if len(path) >= mostHops {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "more than %d hosts on the way to %s", mostHops, target.address).At("jump")
+		return nil, model.Errorf(model.CodeInvalid, "more than %d hosts on the way to %s", mostHops, target.address).At("jump")
 	}
 	return append(path, target), nil
 }

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -86,7 +86,7 @@ func (l *Logins) hop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client,
 	}
 	conn, err := dial(reaching, "tcp", h.address)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "no SSH connection to %s: %v", h.address, err).
+		return nil, model.Errorf(model.CodeUnavailable, "no SSH connection to %s: %v", h.address, err).
 			WithHint("is the address right, does sshd run, is a firewall in between?")
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // the handshake fails then
@@ -99,13 +99,13 @@ func (l *Logins) hop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client,
 	if err == nil {
 		return ssh.NewClient(c, channels, requests), nil
 	}
-	if known, ok := errors.AsType[*pgctl.Error](err); ok {
+	if known, ok := errors.AsType[*model.Error](err); ok {
 		err = known
 	} else if strings.Contains(err.Error(), "unable to authenticate") {
-		err = pgctl.Errorf(pgctl.CodeUnauthorized, "%s is not let in at %s", h.user, h.address).
+		err = model.Errorf(model.CodeUnauthorized, "%s is not let in at %s", h.user, h.address).
 			WithHint("`ssh -p %s %s@%s` has to work; --ask-password asks for a password", h.port(), h.user, h.name())
 	} else {
-		err = pgctl.Errorf(pgctl.CodeUnavailable, "no SSH session with %s: %v", h.address, err)
+		err = model.Errorf(model.CodeUnavailable, "no SSH session with %s: %v", h.address, err)
 	}
 	return nil, errors.Join(err, closed(conn))
 }

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 )
 
@@ -54,7 +54,7 @@ func TestHostKeys(t *testing.T) {
 	folder, key := home(t, "")
 	s, other := serve(t, folder, key), serve(t, folder, key)
 	nobody := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}}
-	if err := echo(t, nobody, s.route); pgctl.CodeOf(err) != pgctl.CodeRefused || !strings.Contains(err.Error(), ssh.FingerprintSHA256(s.key.PublicKey())) {
+	if err := echo(t, nobody, s.route); model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), ssh.FingerprintSHA256(s.key.PublicKey())) {
 		t.Errorf("a new key is not refused with its fingerprint: %v", err)
 	}
 	given := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}, Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())}}
@@ -79,7 +79,7 @@ func TestHostKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{yes: true}, Fingerprints: given.Fingerprints}, s.route)
-	if pgctl.CodeOf(err) != pgctl.CodeRefused || !strings.Contains(err.Error(), "is not the one that is known") {
+	if model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "is not the one that is known") {
 		t.Errorf("a key that changed is not refused, whatever was said: %v", err)
 	}
 }
@@ -89,7 +89,7 @@ func TestPasswords(t *testing.T) {
 	_, stranger := home(t, "")
 	s := serve(t, folder, stranger)
 	trust := []string{ssh.FingerprintSHA256(s.key.PublicKey())}
-	if err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}, Fingerprints: trust}, s.route); pgctl.CodeOf(err) != pgctl.CodeUnauthorized {
+	if err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}, Fingerprints: trust}, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("a key that is not let in: %v", err)
 	}
 	typing := &answers{secrets: []string{"wrong", password}}
@@ -103,7 +103,7 @@ func TestPasswords(t *testing.T) {
 		t.Errorf("asked %q", typing.asked)
 	}
 	wrong := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{secrets: []string{"a", "b", "c", "d", "e"}}, Passwords: true}
-	if err := echo(t, wrong, s.route); pgctl.CodeOf(err) != pgctl.CodeUnauthorized {
+	if err := echo(t, wrong, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("wrong passwords: %v", err)
 	}
 }
@@ -131,7 +131,7 @@ func TestJump(t *testing.T) {
 	}
 	s.route.Jump = "root@127.0.0.1:1"
 	err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: person}, s.route)
-	if pgctl.CodeOf(err) != pgctl.CodeUnavailable || !strings.Contains(err.Error(), "the way there") {
+	if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "the way there") {
 		t.Errorf("a bastion that is not there: %v", err)
 	}
 }

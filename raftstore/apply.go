@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -32,16 +32,16 @@ var ErrOutcomeUnknown = errors.New("outcome unknown")
 // errNotLeader means that nothing was done: another server leads.
 var errNotLeader = errors.New("not the leader")
 
-type unknownOutcome struct{ error *pgctl.Error }
+type unknownOutcome struct{ error *model.Error }
 
-// Error is the message of the pgctl.Error.
+// Error is the message of the model.Error.
 func (e unknownOutcome) Error() string { return e.error.Error() }
 
 // Unwrap lets both the code and ErrOutcomeUnknown be found.
 func (e unknownOutcome) Unwrap() []error { return []error{ErrOutcomeUnknown, e.error} }
 
 func outcomeUnknown(why any) error {
-	return unknownOutcome{pgctl.Errorf(pgctl.CodeUnavailable, "outcome unknown: %v", why).
+	return unknownOutcome{model.Errorf(model.CodeUnavailable, "outcome unknown: %v", why).
 		WithHint("look whether the change was made before repeating it")}
 }
 
@@ -59,7 +59,7 @@ type proposal struct {
 }
 
 // Apply makes all of the commands or none, in order, on whatever daemon it is called, and returns
-// when that is durable on a majority of the servers. Errors are *pgctl.Error; ErrOutcomeUnknown is
+// when that is durable on a majority of the servers. Errors are *model.Error; ErrOutcomeUnknown is
 // in the chain of those after which the change may or may not have been made. Without a deadline of
 // its own it gives up after 15 s. On a follower or agent State may show the change a little later:
 // Wait(ctx, result.Index-1, Everything) waits for it.
@@ -104,10 +104,10 @@ func (s *Store) withLeader(ctx context.Context, try func(leader string) error) e
 		}
 		select {
 		case <-ctx.Done():
-			return pgctl.Errorf(pgctl.CodeUnavailable, "no leader among the servers").
+			return model.Errorf(model.CodeUnavailable, "no leader among the servers").
 				WithHint("a majority of the servers must run and reach each other; nothing was changed")
 		case <-s.ctx.Done():
-			return pgctl.Errorf(pgctl.CodeUnavailable, "the store is closed")
+			return model.Errorf(model.CodeUnavailable, "the store is closed")
 		case <-time.After(pause):
 		}
 	}

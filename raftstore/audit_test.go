@@ -4,18 +4,18 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestAuditIsBounded: the newest entries stay, and an entry is there only with its change.
 func TestAuditIsBounded(t *testing.T) {
 	m := newMachine(t)
-	deed := func(did string) RecordDeed { return RecordDeed{Deed: pgctl.Deed{Did: did, Outcome: "done"}} }
-	m.fails(pgctl.CodeNotFound, "", DeleteCluster{Name: "shop"}, deed("a lie"))
+	deed := func(did string) RecordDeed { return RecordDeed{Deed: model.Deed{Did: did, Outcome: "done"}} }
+	m.fails(model.CodeNotFound, "", DeleteCluster{Name: "shop"}, deed("a lie"))
 	if m.state().Deeds(10) != nil {
 		t.Error("an entry is there without its change")
 	}
-	m.fails(pgctl.CodeInvalid, "deed", deed(strings.Repeat("x", maxDeedText+1)))
+	m.fails(model.CodeInvalid, "deed", deed(strings.Repeat("x", maxDeedText+1)))
 	m.must(deed("first"))
 	many := make([]Command, 1000)
 	for i := range many {

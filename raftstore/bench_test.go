@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // BenchmarkApply measures changes of 256 bytes a second, three servers with TLS in one process.
@@ -55,7 +55,7 @@ func largeState(t testing.TB, clusters int) *machine {
 	m := newMachine(t)
 	m.must(PutSetting{Key: settingPortFirst, Value: "2000"}, PutSetting{Key: settingPortLast, Value: "65000"})
 	for h := range 1000 {
-		m.must(PutHost{pgctl.Host{Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432"}})
+		m.must(PutHost{model.Host{Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432"}})
 	}
 	for i := range clusters {
 		m.must(largeCluster(i)...)
@@ -65,36 +65,36 @@ func largeState(t testing.TB, clusters int) *machine {
 
 func largeCluster(i int) []Command {
 	name := fmt.Sprintf("cluster-%05d", i)
-	lives := []pgctl.Life{
-		pgctl.Life(fmt.Sprintf("a%07d", i)), pgctl.Life(fmt.Sprintf("b%07d", i)), pgctl.Life(fmt.Sprintf("c%07d", i)),
+	lives := []model.Life{
+		model.Life(fmt.Sprintf("a%07d", i)), model.Life(fmt.Sprintf("b%07d", i)), model.Life(fmt.Sprintf("c%07d", i)),
 	}
-	var instances []pgctl.Instance
+	var instances []model.Instance
 	for n, life := range lives {
-		instances = append(instances, pgctl.Instance{
+		instances = append(instances, model.Instance{
 			Name: fmt.Sprintf("%s-%d", name, n), Cluster: name, Ordinal: n, Host: fmt.Sprintf("host-%d", (i*3+n)%1000),
-			Life: life, Wanted: pgctl.WantRunning,
+			Life: life, Wanted: model.WantRunning,
 		})
 	}
 	return []Command{
 		PutCluster{
-			Cluster: pgctl.Cluster{
+			Cluster: model.Cluster{
 				Name: name, Namespace: "prod", Team: "team", Labels: map[string]string{"app": name, "tier": "gold"},
-				Spec: pgctl.ClusterSpec{
+				Spec: model.ClusterSpec{
 					Version: 17, Instances: 3, Parameters: map[string]string{"max_connections": "200", "shared_buffers": "1GB"},
 					Users: map[string][]string{"app": {"LOGIN"}}, Databases: map[string]string{"app": "app"},
-					VolumeSize: "10Gi", Durability: pgctl.Durability{Mode: pgctl.Quorum},
+					VolumeSize: "10Gi", Durability: model.Durability{Mode: model.Quorum},
 				},
 			},
-			Secrets: []pgctl.Secret{{Cluster: name, User: "app", Ciphertext: bytes.Repeat([]byte{7}, 230)}},
+			Secrets: []model.Secret{{Cluster: name, User: "app", Ciphertext: bytes.Repeat([]byte{7}, 230)}},
 		},
 		SetInstances{Cluster: name, Put: instances},
-		SetLeadership{Next: pgctl.Leadership{
-			Cluster: name, Mode: pgctl.Quorum, Epoch: 3, Phase: pgctl.Steady, Leader: lives[0], SteadyEpoch: 3, Serving: true,
-			Rule: pgctl.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
-			History: []pgctl.TimelineRecord{
-				{Timeline: 1, Epoch: 1, Leader: lives[1], State: pgctl.TimelineSteady, Why: "bootstrap", At: testTime},
+		SetLeadership{Next: model.Leadership{
+			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Leader: lives[0], SteadyEpoch: 3, Serving: true,
+			Rule: model.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
+			History: []model.TimelineRecord{
+				{Timeline: 1, Epoch: 1, Leader: lives[1], State: model.TimelineSteady, Why: "bootstrap", At: testTime},
 				{
-					Timeline: 2, Epoch: 3, Leader: lives[0], Parent: 1, Switch: 1 << 30, State: pgctl.TimelineSteady,
+					Timeline: 2, Epoch: 3, Leader: lives[0], Parent: 1, Switch: 1 << 30, State: model.TimelineSteady,
 					Why: "the leader's host was silent", At: testTime,
 				},
 			},

@@ -3,7 +3,7 @@ package raftstore
 import (
 	"encoding/hex"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Authority is what the servers renew hosts' certificates with.
@@ -24,7 +24,7 @@ func (SetAuthority) kind() string { return "authority.set" }
 
 func (c SetAuthority) check() error {
 	if n := len(c.Authority.Key); n == 0 || n > maxSecret || len(c.Authority.Certificate) == 0 || len(c.Authority.Certificate) > maxSecret {
-		return pgctl.Errorf(pgctl.CodeInvalid, "an authority has a certificate and a key").At("authority")
+		return model.Errorf(model.CodeInvalid, "an authority has a certificate and a key").At("authority")
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ var certificatesTable = newTable("certificates", func(c *Certificate) string { r
 
 func checkFingerprint(text string) error {
 	if raw, err := hex.DecodeString(text); err != nil || len(raw) != 32 {
-		return pgctl.Errorf(pgctl.CodeInvalid, "%.80q is not the SHA-256 of a certificate", text).At("fingerprint").
+		return model.Errorf(model.CodeInvalid, "%.80q is not the SHA-256 of a certificate", text).At("fingerprint").
 			WithHint("openssl x509 -noout -fingerprint -sha256 -in FILE, without colons")
 	}
 	return nil
@@ -84,7 +84,7 @@ func (c KnowCertificate) apply(t *tx) error {
 		t.put(certificatesTable, known)
 	}
 	if known.Barred {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "this certificate of %s was revoked", c.Host)
+		return model.Errorf(model.CodeUnauthorized, "this certificate of %s was revoked", c.Host)
 	}
 	if c.Renewed {
 		t.barHost(c.Host, known.Since)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func print64(c string) string { return strings.Repeat(c, 64) }
@@ -22,7 +22,7 @@ func TestCertificatesEnd(t *testing.T) {
 	show := func(host, c string, renewed bool) KnowCertificate {
 		return KnowCertificate{Host: host, Fingerprint: print64(c), Renewed: renewed}
 	}
-	m.must(PutHost{Host: pgctl.Host{Name: "db-1"}}, PutHost{Host: pgctl.Host{Name: "db-2"}})
+	m.must(PutHost{Host: model.Host{Name: "db-1"}}, PutHost{Host: model.Host{Name: "db-2"}})
 	m.must(show("db-1", "a", false), show("db-2", "d", false))
 	m.must(show("db-1", "a", true)) // it gets b
 	m.must(show("db-1", "b", false))
@@ -37,13 +37,13 @@ func TestCertificatesEnd(t *testing.T) {
 	if !barred("a") || barred("b") || barred("d") {
 		t.Fatal("the second renewal does not end the certificate before it, or ends others")
 	}
-	m.fails(pgctl.CodeUnauthorized, "", show("db-1", "a", true))
+	m.fails(model.CodeUnauthorized, "", show("db-1", "a", true))
 	m.must(show("db-1", "c", false))
 	m.must(RemoveHost{Name: "db-1"})
 	if !barred("b") || !barred("c") || barred("d") {
 		t.Error("the certificates of a removed host open something, or those of another one nothing")
 	}
-	m.must(PutHost{Host: pgctl.Host{Name: "db-1"}}, show("db-1", "e", false))
+	m.must(PutHost{Host: model.Host{Name: "db-1"}}, show("db-1", "e", false))
 	if barred("e") {
 		t.Error("a new machine of an old name is kept out")
 	}
@@ -51,7 +51,7 @@ func TestCertificatesEnd(t *testing.T) {
 	if !barred("f") {
 		t.Error("a person's certificate is not revoked")
 	}
-	m.fails(pgctl.CodeInvalid, "fingerprint", BarCertificate{Fingerprint: "me.pem"})
+	m.fails(model.CodeInvalid, "fingerprint", BarCertificate{Fingerprint: "me.pem"})
 }
 
 // TestKeysTurn: a rotation takes its steps in order, also when another one begins in its middle.
@@ -65,10 +65,10 @@ func TestKeysTurn(t *testing.T) {
 		}
 	}
 	want(0, 0)
-	m.fails(pgctl.CodeConflict, "", TurnKeys{})
+	m.fails(model.CodeConflict, "", TurnKeys{})
 	m.must(RotateKeys{Sealed: []byte("x")})
 	want(0, 0, 1)
-	m.fails(pgctl.CodeConflict, "", TurnKeys{Step: 0})
+	m.fails(model.CodeConflict, "", TurnKeys{Step: 0})
 	m.must(TurnKeys{Step: 1})
 	want(1, 0, 1)
 	m.must(RotateKeys{Sealed: []byte("y")})

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // The settings that bound the ports given out, and their defaults.
@@ -16,14 +16,14 @@ const (
 	maxClusterName   = 63
 )
 
-var clustersTable = newTable("clusters", func(c *pgctl.Cluster) string { return c.Name })
+var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name })
 
 // PutCluster declares a cluster or changes its declaration. A new one is given the lowest free
 // Postgres port; Port, Revision and Deleted of the command's Cluster are ignored.
 type PutCluster struct {
-	Cluster pgctl.Cluster  `json:"cluster"`
+	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
-	Secrets []pgctl.Secret `json:"secrets,omitempty"` // of this cluster; added only where there is none
+	Secrets []model.Secret `json:"secrets,omitempty"` // of this cluster; added only where there is none
 }
 
 func (PutCluster) kind() string { return "cluster.put" }
@@ -34,7 +34,7 @@ func (c PutCluster) check() error {
 	}
 	for _, s := range c.Secrets {
 		if s.Cluster != c.Cluster.Name {
-			return pgctl.Errorf(pgctl.CodeInvalid, "a secret of cluster %.80q does not belong here", s.Cluster).At("secrets")
+			return model.Errorf(model.CodeInvalid, "a secret of cluster %.80q does not belong here", s.Cluster).At("secrets")
 		}
 	}
 	return PutSecrets{Secrets: c.Secrets}.check()
@@ -44,7 +44,7 @@ func (c PutCluster) needs() int { return min(len(c.Cluster.Spec.Pool), 1) }
 
 func (c PutCluster) apply(t *tx) error {
 	next := c.Cluster
-	old := find[pgctl.Cluster](t, clustersTable, next.Name)
+	old := find[model.Cluster](t, clustersTable, next.Name)
 	revision := uint64(0)
 	if old != nil {
 		revision = old.Revision
@@ -58,11 +58,11 @@ func (c PutCluster) apply(t *tx) error {
 		first := portSetting(t, settingPortFirst, defaultPortFirst)
 		last := portSetting(t, settingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
 		if next.Port = t.derived.freePort(first, last); next.Port == 0 {
-			return pgctl.Errorf(pgctl.CodeConflict, "every Postgres port from %d to %d is taken", first, last).
+			return model.Errorf(model.CodeConflict, "every Postgres port from %d to %d is taken", first, last).
 				WithHint("raise the setting %s, or delete clusters", settingPortLast)
 		}
 	case old.Deleted != nil:
-		return pgctl.Errorf(pgctl.CodeConflict, "cluster %s is deleted; its data is still kept", next.Name).
+		return model.Errorf(model.CodeConflict, "cluster %s is deleted; its data is still kept", next.Name).
 			WithHint("undelete it first, or choose another name")
 	default:
 		next.Port = old.Port
@@ -101,7 +101,7 @@ func (c DeleteCluster) needs() int {
 
 func (c DeleteCluster) check() error {
 	if c.Keep < 0 {
-		return pgctl.Errorf(pgctl.CodeInvalid, "data cannot be kept for %v", c.Keep).At("keep")
+		return model.Errorf(model.CodeInvalid, "data cannot be kept for %v", c.Keep).At("keep")
 	}
 	return checkName("name", c.Name, maxClusterName)
 }
@@ -115,9 +115,9 @@ func (c DeleteCluster) apply(t *tx) error {
 		return err
 	}
 	if (old.Deleted != nil) != c.Again {
-		return pgctl.Errorf(pgctl.CodeConflict, "cluster %s is deleted already, or was undeleted", c.Name)
+		return model.Errorf(model.CodeConflict, "cluster %s is deleted already, or was undeleted", c.Name)
 	}
-	next, deleted := *old, pgctl.Deletion{At: t.at, Keep: c.Keep}
+	next, deleted := *old, model.Deletion{At: t.at, Keep: c.Keep}
 	if c.Again {
 		deleted.At, deleted.Kept = old.Deleted.At, old.Deleted.Kept
 	}
@@ -139,7 +139,7 @@ func (AgeCluster) needs() int { return 2 }
 
 func (c AgeCluster) check() error {
 	if c.By <= 0 {
-		return pgctl.Errorf(pgctl.CodeInvalid, "nothing ages by %v", c.By).At("by")
+		return model.Errorf(model.CodeInvalid, "nothing ages by %v", c.By).At("by")
 	}
 	return checkName("name", c.Name, maxClusterName)
 }
@@ -150,7 +150,7 @@ func (c AgeCluster) apply(t *tx) error {
 		err = expectRevision("cluster "+c.Name, &c.Expect, old.Revision)
 	}
 	if err == nil && old.Deleted == nil {
-		err = pgctl.Errorf(pgctl.CodeRefused, "cluster %s is not deleted", c.Name)
+		err = model.Errorf(model.CodeRefused, "cluster %s is not deleted", c.Name)
 	}
 	if err != nil {
 		return err
@@ -162,7 +162,7 @@ func (c AgeCluster) apply(t *tx) error {
 	return nil
 }
 
-func (t *tx) putCluster(c *pgctl.Cluster) {
+func (t *tx) putCluster(c *model.Cluster) {
 	t.put(clustersTable, c)
 	t.touch(ClustersTopic)
 	t.touchCluster(c.Name)
@@ -183,7 +183,7 @@ func (c UndeleteCluster) apply(t *tx) error {
 		return err
 	}
 	if old.Deleted == nil {
-		return pgctl.Errorf(pgctl.CodeConflict, "cluster %s is not deleted", c.Name)
+		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
 	}
 	next := *old
 	next.Revision, next.Deleted = t.index, nil
@@ -207,20 +207,20 @@ func (c PurgeCluster) apply(t *tx) error {
 		return err
 	}
 	if old.Deleted == nil {
-		return pgctl.Errorf(pgctl.CodeRefused, "cluster %s is not deleted", c.Name).WithHint("delete it first")
+		return model.Errorf(model.CodeRefused, "cluster %s is not deleted", c.Name).WithHint("delete it first")
 	}
 	t.touchCluster(c.Name)
 	t.drop(clustersTable, old)
-	if l := find[pgctl.Leadership](t, leadershipsTable, c.Name); l != nil {
+	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil {
 		if l.SystemID != "" {
 			t.put(purgedTable, &Purged{SystemID: l.SystemID, Cluster: c.Name, At: t.at})
 		}
 		t.drop(leadershipsTable, l)
 	}
-	for i := range rows[pgctl.Instance](t.txn, instancesTable, "id_prefix", c.Name+"\x00") {
+	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", c.Name+"\x00") {
 		t.drop(instancesTable, i)
 	}
-	for s := range rows[pgctl.Secret](t.txn, secretsTable, "id_prefix", c.Name+"\x00") {
+	for s := range rows[model.Secret](t.txn, secretsTable, "id_prefix", c.Name+"\x00") {
 		t.drop(secretsTable, s)
 	}
 	t.touch(ClustersTopic)
@@ -228,9 +228,9 @@ func (c PurgeCluster) apply(t *tx) error {
 	return nil
 }
 
-func findCluster(t *tx, name string) (*pgctl.Cluster, error) {
-	if c := find[pgctl.Cluster](t, clustersTable, name); c != nil {
+func findCluster(t *tx, name string) (*model.Cluster, error) {
+	if c := find[model.Cluster](t, clustersTable, name); c != nil {
 		return c, nil
 	}
-	return nil, pgctl.Errorf(pgctl.CodeNotFound, "there is no cluster %s", name)
+	return nil, model.Errorf(model.CodeNotFound, "there is no cluster %s", name)
 }

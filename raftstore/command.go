@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // The bounds of what one Apply may carry. A larger one is refused before it is sent.
@@ -73,7 +73,7 @@ var kinds = map[string]func() Command{
 // body of each.
 func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 	if len(cmds) == 0 || len(cmds) > maxCommands {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%d commands at once; 1 to %d are possible", len(cmds), maxCommands)
+		return nil, model.Errorf(model.CodeInvalid, "%d commands at once; 1 to %d are possible", len(cmds), maxCommands)
 	}
 	unit := append(make([]byte, 0, 256), wireVersion)
 	unit = binary.AppendVarint(unit, at.UnixNano())
@@ -89,12 +89,12 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 		}
 		body, err := json.Marshal(c)
 		if err != nil {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s cannot be encoded: %v", c.kind(), err)
+			return nil, model.Errorf(model.CodeInvalid, "%s cannot be encoded: %v", c.kind(), err)
 		}
 		unit = appendBytes(append(unit, bodyJSON), body)
 	}
 	if len(unit) > maxUnit {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the change has %d bytes; %d are possible", len(unit), maxUnit).
+		return nil, model.Errorf(model.CodeInvalid, "the change has %d bytes; %d are possible", len(unit), maxUnit).
 			WithHint("split it into smaller changes")
 	}
 	return unit, nil
@@ -104,7 +104,7 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 func decodeUnit(unit []byte) (time.Time, []Command, error) {
 	r := wireReader{data: unit}
 	if v := r.byte(); v != wireVersion && r.err == nil {
-		return time.Time{}, nil, pgctl.Errorf(pgctl.CodeInvalid, "version %d of a change is unknown here", v).
+		return time.Time{}, nil, model.Errorf(model.CodeInvalid, "version %d of a change is unknown here", v).
 			WithHint("all daemons need the same version of pgctl")
 	}
 	at := time.Unix(0, r.varint()).UTC()
@@ -128,7 +128,7 @@ func decodeUnit(unit []byte) (time.Time, []Command, error) {
 		cmds = append(cmds, c)
 	}
 	if r.end() != nil {
-		return at, nil, pgctl.Errorf(pgctl.CodeInvalid, "the change is damaged")
+		return at, nil, model.Errorf(model.CodeInvalid, "the change is damaged")
 	}
 	return at, cmds, nil
 }
@@ -150,7 +150,7 @@ func foreign(unit []byte) error {
 		if r.err != nil || how != bodyJSON {
 			continue
 		}
-		if err := decodeStrictly(body, empty()); pgctl.CodeOf(err) == pgctl.CodeUnavailable {
+		if err := decodeStrictly(body, empty()); model.CodeOf(err) == model.CodeUnavailable {
 			return err
 		}
 	}
@@ -158,7 +158,7 @@ func foreign(unit []byte) error {
 }
 
 func newer(format string, args ...any) error {
-	return pgctl.Errorf(pgctl.CodeUnavailable, format+" is unknown here: it is of a newer pgctl", args...).
+	return model.Errorf(model.CodeUnavailable, format+" is unknown here: it is of a newer pgctl", args...).
 		WithHint("finish the upgrade: all servers need the same version")
 }
 
@@ -176,11 +176,11 @@ func decodeCommand(kind string, version byte, body []byte) (Command, error) {
 	} else if known && version == bodyJSON {
 		err = json.Unmarshal(body, c)
 	} else {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "version %d of command %.40q is unknown here", version, kind).
+		return nil, model.Errorf(model.CodeInvalid, "version %d of command %.40q is unknown here", version, kind).
 			WithHint("all daemons need the same version of pgctl")
 	}
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the body of command %s is damaged: %v", kind, err)
+		return nil, model.Errorf(model.CodeInvalid, "the body of command %s is damaged: %v", kind, err)
 	}
 	return c, nil
 }
@@ -283,7 +283,7 @@ func (r *wireReader) bytes() []byte {
 // checkName bounds what becomes a key, a file name and a host name.
 func checkName(field, name string, limit int) error {
 	if len(name) > limit || !isName(name) {
-		return pgctl.Errorf(pgctl.CodeInvalid, "%.80q is not a name: 1 to %d letters, digits, '-', '_' and '.', "+
+		return model.Errorf(model.CodeInvalid, "%.80q is not a name: 1 to %d letters, digits, '-', '_' and '.', "+
 			"a letter or digit first and last", name, limit).At(field)
 	}
 	return nil
@@ -306,10 +306,10 @@ func expectRevision(what string, expect *uint64, have uint64) error {
 	case expect == nil || *expect == have:
 		return nil
 	case *expect == 0:
-		return pgctl.Errorf(pgctl.CodeConflict, "%s exists already", what).At("revision")
+		return model.Errorf(model.CodeConflict, "%s exists already", what).At("revision")
 	case have == 0:
-		return pgctl.Errorf(pgctl.CodeNotFound, "there is no %s", what)
+		return model.Errorf(model.CodeNotFound, "there is no %s", what)
 	}
-	return pgctl.Errorf(pgctl.CodeConflict, "%s was changed meanwhile: revision %d, not %d", what, have, *expect).
+	return model.Errorf(model.CodeConflict, "%s was changed meanwhile: revision %d, not %d", what, have, *expect).
 		At("revision").WithHint("read it again and repeat the change")
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore/raftlog"
 	"go.etcd.io/bbolt"
 )
@@ -41,7 +41,7 @@ type position struct{ index, term uint64 }
 func openDisk(dir string, fail func(error), generation uint64) (*disk, identity, error) {
 	var own identity
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, own, pgctl.Errorf(pgctl.CodeUnavailable, "the data folder cannot be made: %v", err).
+		return nil, own, model.Errorf(model.CodeUnavailable, "the data folder cannot be made: %v", err).
 			WithHint("name one that the daemon may make and write to")
 	}
 	lock, err := LockFolder(dir)
@@ -61,12 +61,12 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 		},
 	})
 	if err != nil {
-		return nil, own, errors.Join(pgctl.Errorf(pgctl.CodeUnavailable, "Raft's term and vote in %s cannot be read: %v", dir, err),
+		return nil, own, errors.Join(model.Errorf(model.CodeUnavailable, "Raft's term and vote in %s cannot be read: %v", dir, err),
 			lock.Close())
 	}
 	log, err := raftlog.Open(filepath.Join(dir, "log"))
 	if err != nil {
-		return nil, own, errors.Join(pgctl.Errorf(pgctl.CodeUnavailable, "the log in %s cannot be opened: %v", dir, err).
+		return nil, own, errors.Join(model.Errorf(model.CodeUnavailable, "the log in %s cannot be opened: %v", dir, err).
 			WithHint("where it is damaged, this server must not go on with it; the others have what it had"), values.Close(), lock.Close())
 	}
 	if err := durable.SyncFolders(dir, filepath.Dir(dir)); err != nil {
@@ -80,7 +80,7 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 func LockFolder(dir string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "the data folder cannot be locked: %v", err).
+		return nil, model.Errorf(model.CodeUnavailable, "the data folder cannot be locked: %v", err).
 			WithHint("it must be a folder of a local, writable file system, and the daemon's user must own it")
 	}
 	// One that was just killed looks dead before all its threads are gone, and its files closed.
@@ -92,7 +92,7 @@ func LockFolder(dir string) (*os.File, error) {
 	if err != nil {
 		holder, _ := io.ReadAll(io.LimitReader(lock, 20))
 		_ = lock.Close()
-		return nil, pgctl.Errorf(pgctl.CodeConflict, "another daemon (process %s) uses the data folder %s", holder, dir).
+		return nil, model.Errorf(model.CodeConflict, "another daemon (process %s) uses the data folder %s", holder, dir).
 			WithHint("stop it, or give this one a folder of its own")
 	}
 	if err := lock.Truncate(0); err == nil {
@@ -109,7 +109,7 @@ func (d *disk) written(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	err = pgctl.Errorf(pgctl.CodeUnavailable, "%s cannot be written to disk: %v", what, err).
+	err = model.Errorf(model.CodeUnavailable, "%s cannot be written to disk: %v", what, err).
 		WithHint("this server stops, so that the others go on without it; make room or replace the disk, then start it")
 	d.fail(err)
 	return err

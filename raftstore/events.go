@@ -1,6 +1,6 @@
 package raftstore
 
-import "github.com/pgctl/pgctl"
+import "github.com/pgctl/pgctl/node/model"
 
 // How many events are kept; the oldest go first.
 const (
@@ -10,8 +10,8 @@ const (
 )
 
 var eventsTable = newTable("events",
-	func(e *pgctl.Event) string { return eventKey(e.Index, e.Seq) },
-	index[pgctl.Event]{"cluster", func(e *pgctl.Event) string {
+	func(e *model.Event) string { return eventKey(e.Index, e.Seq) },
+	index[model.Event]{"cluster", func(e *model.Event) string {
 		if e.Cluster == "" {
 			return ""
 		}
@@ -20,7 +20,7 @@ var eventsTable = newTable("events",
 
 // RecordEvents adds to the event log. Index and Seq are given by the store, At where it is zero.
 type RecordEvents struct {
-	Events []pgctl.Event `json:"events"`
+	Events []model.Event `json:"events"`
 }
 
 func (RecordEvents) kind() string { return "events.record" }
@@ -33,7 +33,7 @@ func (c RecordEvents) check() error {
 			}
 		}
 		if e.Kind == "" || len(e.Kind) > maxHostName || len(e.Message) > maxEventText {
-			return pgctl.Errorf(pgctl.CodeInvalid, "an event has a kind of 1 to %d bytes and a message of at most %d",
+			return model.Errorf(model.CodeInvalid, "an event has a kind of 1 to %d bytes and a message of at most %d",
 				maxHostName, maxEventText).At("events")
 		}
 	}
@@ -63,7 +63,7 @@ func (t *tx) trimEvents(n int, index, key string) {
 	if n <= 0 {
 		return
 	}
-	for e := range rows[pgctl.Event](t.txn, eventsTable, index, key) {
+	for e := range rows[model.Event](t.txn, eventsTable, index, key) {
 		t.drop(eventsTable, e)
 		if n--; n == 0 {
 			return

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // FollowConfig is what an agent needs.
@@ -41,7 +41,7 @@ func Follow(c FollowConfig) (*Store, error) {
 		return nil, err
 	}
 	if c.Addresses == nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "an agent needs the addresses of servers").At("addresses")
+		return nil, model.Errorf(model.CodeInvalid, "an agent needs the addresses of servers").At("addresses")
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)

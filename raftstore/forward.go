@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Requests and answers of the forward protocol: length, id, operation, payload. Many are under way
@@ -34,7 +34,7 @@ const (
 
 type refusal struct {
 	Index   uint64       `json:"index,omitempty"`
-	Error   *pgctl.Error `json:"error"`
+	Error   *model.Error `json:"error"`
 	Unknown bool         `json:"unknown,omitempty"`
 }
 

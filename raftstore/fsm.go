@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // fsm is the replicated state and what applies entries to it. One goroutine applies (Raft's on a
@@ -79,7 +79,7 @@ func (f *fsm) Apply(entry *raft.Log) any {
 	t := f.begin(entry.Index)
 	for i, unit := range units {
 		results[i] = t.apply(unit)
-		if pgctl.CodeOf(results[i]) == pgctl.CodeUnavailable && f.stop != nil { // a snapshot of a newer version is to be restored
+		if model.CodeOf(results[i]) == model.CodeUnavailable && f.stop != nil { // a snapshot of a newer version is to be restored
 			f.behind = results[i]
 			f.stop(f.behind)
 			t.txn.Abort()
@@ -263,12 +263,12 @@ func (r *recent) after(index uint64) ([]*delta, bool) {
 }
 
 // known is the code of an error of a unit; errors of the FSM are pgctl's own.
-func known(err error) *pgctl.Error {
+func known(err error) *model.Error {
 	if err == nil {
 		return nil
 	}
-	if e, ok := err.(*pgctl.Error); ok {
+	if e, ok := err.(*model.Error); ok {
 		return e
 	}
-	return pgctl.Errorf(pgctl.CodeOf(err), "%v", err)
+	return model.Errorf(model.CodeOf(err), "%v", err)
 }

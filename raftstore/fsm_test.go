@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func bytesOf(t testing.TB, s *State) []byte {
@@ -26,10 +26,10 @@ func bytesOf(t testing.TB, s *State) []byte {
 // one is a machine with something of everything.
 func one(t testing.TB) *machine {
 	m := newMachine(t)
-	m.must(PutHost{pgctl.Host{Name: "host-3"}}, PutSetting{Key: "k", Value: "v"})
+	m.must(PutHost{model.Host{Name: "host-3"}}, PutSetting{Key: "k", Value: "v"})
 	m.must(largeCluster(1)...)
 	m.must(named("gone"), DeleteCluster{Name: "gone"}, PurgeCluster{Name: "gone"})
-	m.must(RecordEvents{[]pgctl.Event{{Kind: "a", Cluster: "cluster-00001"}, {Kind: "b"}}})
+	m.must(RecordEvents{[]model.Event{{Kind: "a", Cluster: "cluster-00001"}, {Kind: "b"}}})
 	m.must(restoreBegin{"R1"}, restoreChunk{chunk{0, []byte("half"), "R1"}})
 	return m
 }
@@ -38,9 +38,9 @@ func TestFailedUnitLeavesNothing(t *testing.T) {
 	m := one(t)
 	before := bytesOf(t, m.state())
 	for _, cmds := range [][]Command{
-		{named("new"), PutHost{pgctl.Host{Name: "h"}}, DeleteCluster{Name: "none"}},
+		{named("new"), PutHost{model.Host{Name: "h"}}, DeleteCluster{Name: "none"}},
 		{DeleteCluster{Name: "cluster-00001"}, PurgeCluster{Name: "cluster-00001"}, RemoveHost{"none"}},
-		{RecordEvents{[]pgctl.Event{{Kind: "x"}}}, PutSetting{Key: "k", Value: "w"}, RemoveHost{"none"}},
+		{RecordEvents{[]model.Event{{Kind: "x"}}}, PutSetting{Key: "k", Value: "w"}, RemoveHost{"none"}},
 		{restoreBegin{"R2"}, RemoveHost{"none"}},
 	} {
 		m.index-- // the index stands in the snapshot
@@ -59,7 +59,7 @@ func TestFailedUnitLeavesNothing(t *testing.T) {
 func TestUnitsOfOneEntryAreIndependent(t *testing.T) {
 	m := newMachine(t)
 	var batch []*pending
-	for _, cmd := range []Command{named("a"), RemoveHost{"none"}, PutCluster{Cluster: pgctl.Cluster{Name: "a"}, Expect: ptr(uint64(0))}, named("b")} {
+	for _, cmd := range []Command{named("a"), RemoveHost{"none"}, PutCluster{Cluster: model.Cluster{Name: "a"}, Expect: ptr(uint64(0))}, named("b")} {
 		unit, err := encodeUnit(testTime, []Command{cmd})
 		must(t, err)
 		batch = append(batch, &pending{unit: unit})
@@ -89,7 +89,7 @@ func TestUnknownKindsAndVersionsAreRefused(t *testing.T) {
 		good[:len(good)-1], append(slices.Clone(good), 0), nil,
 	} {
 		results := m.Apply(&raft.Log{Index: uint64(i + 1), Data: encodeEntry([]*pending{{unit: unit}})}).([]error)
-		wantError(t, results[0], pgctl.CodeInvalid, "")
+		wantError(t, results[0], model.CodeInvalid, "")
 	}
 	m.Apply(&raft.Log{Index: 9, Data: []byte("no entry")})
 	if m.state().Index() != 9 || len(slices.Collect(m.state().Settings())) != 0 {
@@ -137,7 +137,7 @@ func randomCommand(r *rand.Rand) Command {
 	host := fmt.Sprintf("h%d", r.IntN(3))
 	switch r.IntN(11) {
 	case 0, 1:
-		return PutCluster{Cluster: pgctl.Cluster{Name: name, Labels: map[string]string{"x": host, "y": name, "z": "1"}}}
+		return PutCluster{Cluster: model.Cluster{Name: name, Labels: map[string]string{"x": host, "y": name, "z": "1"}}}
 	case 2:
 		return DeleteCluster{Name: name}
 	case 3:
@@ -145,15 +145,15 @@ func randomCommand(r *rand.Rand) Command {
 	case 4:
 		return PurgeCluster{Name: name}
 	case 5:
-		return PutHost{pgctl.Host{Name: host}}
+		return PutHost{model.Host{Name: host}}
 	case 6:
 		return RemoveHost{host}
 	case 7:
-		return SetInstances{Cluster: name, Put: []pgctl.Instance{{Name: name + "-0", Cluster: name, Host: host}}}
+		return SetInstances{Cluster: name, Put: []model.Instance{{Name: name + "-0", Cluster: name, Host: host}}}
 	case 8:
-		return PutSecrets{Secrets: []pgctl.Secret{{Cluster: name, User: host, Ciphertext: []byte("x")}}, Replace: r.IntN(2) == 0}
+		return PutSecrets{Secrets: []model.Secret{{Cluster: name, User: host, Ciphertext: []byte("x")}}, Replace: r.IntN(2) == 0}
 	case 9:
-		return RecordEvents{[]pgctl.Event{{Kind: "k", Cluster: name}}}
+		return RecordEvents{[]model.Event{{Kind: "k", Cluster: name}}}
 	}
 	l := steady()
 	l.Cluster = name
@@ -229,7 +229,7 @@ func TestDamagedSnapshotsAreRefused(t *testing.T) {
 	good := bytesOf(t, m.state())
 	for cut := 0; cut < len(good); cut += 7 {
 		_, err := readSnapshot(bytes.NewReader(good[:cut]), decodeStrictly, func(*table, any) error { return nil })
-		wantError(t, err, pgctl.CodeInvalid, "")
+		wantError(t, err, model.CodeInvalid, "")
 	}
 	for at := 0; at < len(good); at += 5 {
 		bad := slices.Clone(good)
@@ -266,7 +266,7 @@ func TestOneChangeWakesOnlyItsWatchers(t *testing.T) {
 	for i := range clusters {
 		watch(ClusterTopic(fmt.Sprintf("c%d", i)))
 	}
-	m.must(named("c77"), RecordEvents{[]pgctl.Event{{Kind: "k", Cluster: "c4711"}}})
+	m.must(named("c77"), RecordEvents{[]model.Event{{Kind: "k", Cluster: "c4711"}}})
 	m.must(named("new"), PutSetting{Key: "a", Value: "b"}) // wakes none of them
 	var got []string
 	for topic, set := range sets {
@@ -293,15 +293,15 @@ func TestHostTopicTellsAllThatAnAgentNeeds(t *testing.T) {
 			t.Fatalf("host %s changed at %d, not %d", host, at, m.index)
 		}
 	}
-	changed("h1", PutHost{pgctl.Host{Name: "h1"}})
+	changed("h1", PutHost{model.Host{Name: "h1"}})
 	m.must(named("shop"))
-	changed("h1", SetInstances{Cluster: "shop", Put: []pgctl.Instance{{Name: "shop-0", Cluster: "shop", Host: "h1"}}})
+	changed("h1", SetInstances{Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "h1"}}})
 	changed("h1", named("shop"))
 	changed("h1", SetLeadership{Next: steady()})
-	changed("h1", PutSecrets{Secrets: []pgctl.Secret{{Cluster: "shop", User: "u", Ciphertext: []byte("x")}}})
+	changed("h1", PutSecrets{Secrets: []model.Secret{{Cluster: "shop", User: "u", Ciphertext: []byte("x")}}})
 	i, _ := m.state().Instance("shop-0")
 	i.Host = "h2"
-	changed("h1", SetInstances{Cluster: "shop", Put: []pgctl.Instance{i}})
+	changed("h1", SetInstances{Cluster: "shop", Put: []model.Instance{i}})
 	changed("h2", DeleteCluster{Name: "shop"})
 	changed("h2", PurgeCluster{Name: "shop"})
 	m.must(named("other"))
@@ -313,13 +313,13 @@ func TestHostTopicTellsAllThatAnAgentNeeds(t *testing.T) {
 // TestRestoredElectionCanGoOn: a state that was saved in the middle of an election is one that the store takes changes of.
 func TestRestoredElectionCanGoOn(t *testing.T) {
 	m, saving := newMachine(t), steady()
-	saving.Phase, saving.Leader, saving.CatchUp = pgctl.Recruiting, "", &pgctl.CatchUp{Life: "bbbbbbbb", From: "cccccccc"}
+	saving.Phase, saving.Leader, saving.CatchUp = model.Recruiting, "", &model.CatchUp{Life: "bbbbbbbb", From: "cccccccc"}
 	m.must(named(saving.Cluster), SetLeadership{Next: saving})
 	var file bytes.Buffer
 	must(t, writeSnapshot(&file, m.state(), saved))
 	m.must(restoreBegin{"R1"}, restoreChunk{chunk{0, file.Bytes(), "R1"}}, restoreCommit{"R1", 1})
 	l, _ := m.state().Leadership(saving.Cluster)
-	if err := l.Check(); err != nil || l.Phase != pgctl.Unknown {
+	if err := l.Check(); err != nil || l.Phase != model.Unknown {
 		t.Fatalf("%v %+v", err, l)
 	}
 }
@@ -330,9 +330,9 @@ func TestRestoreMakesLeadershipsUnknown(t *testing.T) {
 	must(t, writeSnapshot(&file, m.state(), saved))
 	m.must(named("later"), DeleteCluster{Name: "cluster-00001"})
 	m.must(restoreBegin{"R2"}, restoreChunk{chunk{0, file.Bytes()[:100], "R2"}})
-	m.fails(pgctl.CodeConflict, "", restoreCommit{"R1", 1})
-	m.fails(pgctl.CodeConflict, "", restoreCommit{"R2", 2})
-	m.fails(pgctl.CodeInvalid, "", restoreCommit{"R2", 1})
+	m.fails(model.CodeConflict, "", restoreCommit{"R1", 1})
+	m.fails(model.CodeConflict, "", restoreCommit{"R2", 2})
+	m.fails(model.CodeInvalid, "", restoreCommit{"R2", 1})
 	m.must(restoreChunk{chunk{1, file.Bytes()[100:], "R2"}})
 	m.must(restoreCommit{"R2", 2})
 	s := m.state()
@@ -341,7 +341,7 @@ func TestRestoreMakesLeadershipsUnknown(t *testing.T) {
 	}
 	c, _ := s.Cluster("cluster-00001")
 	l, _ := s.Leadership("cluster-00001")
-	if c.Deleted != nil || c.Revision != m.index || l.Phase != pgctl.Unknown || l.Leader == "" || len(l.History) != 2 {
+	if c.Deleted != nil || c.Revision != m.index || l.Phase != model.Unknown || l.Leader == "" || len(l.History) != 2 {
 		t.Fatalf("%+v %+v", c, l)
 	}
 	events := s.Events(EventFilter{})

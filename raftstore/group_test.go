@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func TestGroup(t *testing.T) {
@@ -35,8 +35,8 @@ func TestGroup(t *testing.T) {
 				t.Fatalf("%+v", got)
 			}
 		}
-		applyFails(t, s, pgctl.CodeConflict, "revision", PutSetting{Key: key, Value: "w", Expect: ptr(uint64(0))})
-		applyFails(t, s, pgctl.CodeInvalid, "key", PutSetting{Key: "../x"})
+		applyFails(t, s, model.CodeConflict, "revision", PutSetting{Key: key, Value: "w", Expect: ptr(uint64(0))})
+		applyFails(t, s, model.CodeInvalid, "key", PutSetting{Key: "../x"})
 	}
 	for _, s := range []*Store{leader, follower, agent} {
 		index := apply(t, leader, PutSetting{Key: "fresh", Value: "v"})
@@ -51,8 +51,8 @@ func TestGroup(t *testing.T) {
 		}
 	}
 	must(t, leader.VerifyLeader(ctx))
-	wantError(t, follower.VerifyLeader(ctx), pgctl.CodeUnavailable, "")
-	wantError(t, agent.VerifyLeader(ctx), pgctl.CodeUnavailable, "")
+	wantError(t, follower.VerifyLeader(ctx), model.CodeUnavailable, "")
+	wantError(t, agent.VerifyLeader(ctx), model.CodeUnavailable, "")
 	if name, address := follower.Leader(); name != leader.name || address != leader.address || follower.IsLeader() {
 		t.Fatalf("leader %s at %s", name, address)
 	}
@@ -75,15 +75,15 @@ func testSecretsOf(t *testing.T, leader, follower, agent *Store) {
 		t.Fatalf("%q", plain)
 	}
 	_, err = agent.Encrypt(nil)
-	wantError(t, err, pgctl.CodeRefused, "")
+	wantError(t, err, model.CodeRefused, "")
 	_, err = agent.Decrypt(cipher)
-	wantError(t, err, pgctl.CodeRefused, "")
+	wantError(t, err, model.CodeRefused, "")
 	_, err = leader.Decrypt([]byte("x"))
-	wantError(t, err, pgctl.CodeRefused, "")
-	wantError(t, agent.SaveSnapshot(&bytes.Buffer{}), pgctl.CodeRefused, "")
+	wantError(t, err, model.CodeRefused, "")
+	wantError(t, agent.SaveSnapshot(&bytes.Buffer{}), model.CodeRefused, "")
 
 	index := apply(t, agent, PutCluster{
-		Cluster: pgctl.Cluster{Name: "shop"}, Secrets: []pgctl.Secret{{Cluster: "shop", User: "app", Ciphertext: cipher}},
+		Cluster: model.Cluster{Name: "shop"}, Secrets: []model.Secret{{Cluster: "shop", User: "app", Ciphertext: cipher}},
 	})
 	for s, want := range map[*Store]bool{leader: true, follower: true, agent: false} {
 		state, err := s.Wait(context.Background(), index-1, ClusterTopic("shop"))
@@ -134,7 +134,7 @@ func TestFollowerAndAgentCatchUpBySnapshot(t *testing.T) {
 	}
 	must(t, leader.raft.Snapshot().Error())
 	leader.fsm.recent.clear(leader.State().Index())
-	index := apply(t, leader, PutHost{pgctl.Host{Name: "last"}})
+	index := apply(t, leader, PutHost{model.Host{Name: "last"}})
 	g.start(away)
 	for _, s := range []*Store{g.stores[away], agent} {
 		state, err := s.Wait(context.Background(), index-1, Everything)
@@ -148,7 +148,7 @@ func TestFollowerAndAgentCatchUpBySnapshot(t *testing.T) {
 func TestRestartOfAll(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	agent := g.follow()
-	apply(t, agent, named("shop"), PutHost{pgctl.Host{Name: "h"}})
+	apply(t, agent, named("shop"), PutHost{model.Host{Name: "h"}})
 	must(t, g.stores[g.leader()].raft.Snapshot().Error())
 	index := apply(t, g.stores[g.leader()], PutSetting{Key: "after", Value: "snapshot"})
 	_, err := agent.Wait(context.Background(), index-1, Everything)
@@ -162,7 +162,7 @@ func TestRestartOfAll(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	_, err = agent.Apply(ctx, named("never"))
-	wantError(t, err, pgctl.CodeUnavailable, "")
+	wantError(t, err, model.CodeUnavailable, "")
 	for i := range g.stores {
 		g.start(i)
 	}
@@ -185,7 +185,7 @@ func TestRestoreReachesEverybody(t *testing.T) {
 	must(t, s.Linearize(context.Background()))
 	var file bytes.Buffer
 	must(t, s.SaveSnapshot(&file))
-	wantError(t, s.RestoreSnapshot(context.Background(), bytes.NewReader(file.Bytes()[:300])), pgctl.CodeInvalid, "")
+	wantError(t, s.RestoreSnapshot(context.Background(), bytes.NewReader(file.Bytes()[:300])), model.CodeInvalid, "")
 	before := apply(t, s, named("later"))
 	must(t, s.RestoreSnapshot(context.Background(), &file))
 	for _, s := range append(slices.Clone(g.stores), agent) {
@@ -193,7 +193,7 @@ func TestRestoreReachesEverybody(t *testing.T) {
 		must(t, err)
 		_, later := state.Cluster("later")
 		l, _ := state.Leadership("cluster-00001")
-		if later || l.Phase != pgctl.Unknown || l.Rule.Acks != 1 {
+		if later || l.Phase != model.Unknown || l.Rule.Acks != 1 {
 			t.Fatalf("%v %+v", later, l)
 		}
 	}
@@ -204,14 +204,14 @@ func TestFolderIsLocked(t *testing.T) {
 	c := g.configs[0]
 	c.Listen = "127.0.0.1:0"
 	_, err := Open(c)
-	wantError(t, err, pgctl.CodeConflict, "")
+	wantError(t, err, model.CodeConflict, "")
 	if !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) || !strings.Contains(err.Error(), c.Dir) {
 		t.Fatal(err)
 	}
 	g.stop(0)
 	must(t, os.WriteFile(c.Dir+"/VERSION", []byte("pgctl raftstore 9\n"), 0o600))
 	_, err = Open(c)
-	wantError(t, err, pgctl.CodeRefused, "")
+	wantError(t, err, model.CodeRefused, "")
 }
 
 func TestOpenRefuses(t *testing.T) {
@@ -219,20 +219,20 @@ func TestOpenRefuses(t *testing.T) {
 	must(t, os.WriteFile(file, nil, 0o600))
 	for name, c := range map[string]struct {
 		config Config
-		code   pgctl.Code
+		code   model.Code
 	}{
-		"no name":         {Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"}, pgctl.CodeInvalid},
-		"bad key":         {Config{Dir: t.TempDir(), Name: "a", Listen: "127.0.0.1:0", SecretKey: "x"}, pgctl.CodeInvalid},
-		"folder is file":  {Config{Dir: file, Name: "a", Listen: "127.0.0.1:0"}, pgctl.CodeUnavailable},
-		"foreign address": {Config{Dir: t.TempDir(), Name: "a", Listen: "192.0.2.1:1"}, pgctl.CodeUnavailable},
+		"no name":         {Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"}, model.CodeInvalid},
+		"bad key":         {Config{Dir: t.TempDir(), Name: "a", Listen: "127.0.0.1:0", SecretKey: "x"}, model.CodeInvalid},
+		"folder is file":  {Config{Dir: file, Name: "a", Listen: "127.0.0.1:0"}, model.CodeUnavailable},
+		"foreign address": {Config{Dir: t.TempDir(), Name: "a", Listen: "192.0.2.1:1"}, model.CodeUnavailable},
 	} {
 		_, err := Open(c.config)
-		if pgctl.CodeOf(err) != c.code {
+		if model.CodeOf(err) != c.code {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	_, err := Follow(FollowConfig{Name: "a"})
-	wantError(t, err, pgctl.CodeInvalid, "addresses")
+	wantError(t, err, model.CodeInvalid, "addresses")
 }
 
 func TestAFailingDiskStopsTheServer(t *testing.T) {
@@ -241,10 +241,10 @@ func TestAFailingDiskStopsTheServer(t *testing.T) {
 	s := g.stores[leader]
 	must(t, s.disk.Log.Close()) // every write fails from now on
 	_, err := s.Apply(context.Background(), PutSetting{Key: "k"})
-	if err != nil && !errors.Is(err, ErrOutcomeUnknown) && pgctl.CodeOf(err) != pgctl.CodeUnavailable {
+	if err != nil && !errors.Is(err, ErrOutcomeUnknown) && model.CodeOf(err) != model.CodeUnavailable {
 		t.Fatal(err)
 	}
-	wantError(t, <-s.Failed(), pgctl.CodeUnavailable, "")
+	wantError(t, <-s.Failed(), model.CodeUnavailable, "")
 	eventually(t, "stopped Raft", func() bool { return s.raft.Barrier(0).Error() == raft.ErrRaftShutdown })
 	g.stop(leader)
 	apply(t, g.stores[g.leader()], PutSetting{Key: "others-go-on"})

@@ -19,7 +19,7 @@ import (
 
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // authority is a CA of a test.
@@ -201,15 +201,15 @@ func apply(t testing.TB, s *Store, cmds ...Command) uint64 {
 }
 
 // applyFails wants an error of a code, and of a field unless that is "".
-func applyFails(t testing.TB, s *Store, code pgctl.Code, field string, cmds ...Command) {
+func applyFails(t testing.TB, s *Store, code model.Code, field string, cmds ...Command) {
 	t.Helper()
 	_, err := s.Apply(context.Background(), cmds...)
 	wantError(t, err, code, field)
 }
 
-func wantError(t testing.TB, err error, code pgctl.Code, field string) {
+func wantError(t testing.TB, err error, code model.Code, field string) {
 	t.Helper()
-	e, ok := errors.AsType[*pgctl.Error](err)
+	e, ok := errors.AsType[*model.Error](err)
 	if !ok || e.Code != code || field != "" && e.Field != field {
 		t.Fatalf("error %v, want code %s, field %q", err, code, field)
 	}
@@ -245,13 +245,13 @@ func (m *machine) must(cmds ...Command) {
 	must(m.t, m.do(cmds...))
 }
 
-func (m *machine) fails(code pgctl.Code, field string, cmds ...Command) {
+func (m *machine) fails(code model.Code, field string, cmds ...Command) {
 	m.t.Helper()
 	wantError(m.t, m.do(cmds...), code, field)
 }
 
 func (m *machine) state() *State { return m.current.Load() }
 
-func named(cluster string) PutCluster { return PutCluster{Cluster: pgctl.Cluster{Name: cluster}} }
+func named(cluster string) PutCluster { return PutCluster{Cluster: model.Cluster{Name: cluster}} }
 
 func ptr[T any](v T) *T { return &v }

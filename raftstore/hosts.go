@@ -3,16 +3,16 @@ package raftstore
 import (
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const maxHostName = 128
 
-var hostsTable = newTable("hosts", func(h *pgctl.Host) string { return h.Name })
+var hostsTable = newTable("hosts", func(h *model.Host) string { return h.Name })
 
 // PutHost records what a host is.
 type PutHost struct {
-	Host pgctl.Host `json:"host"`
+	Host model.Host `json:"host"`
 }
 
 func (PutHost) kind() string { return "host.put" }
@@ -22,7 +22,7 @@ func (c PutHost) check() error { return checkName("name", c.Host.Name, maxHostNa
 func (c PutHost) apply(t *tx) error {
 	next := c.Host
 	next.Revision, next.Detect, next.Learned, next.Drained = t.index, 0, time.Time{}, false
-	if old := find[pgctl.Host](t, hostsTable, next.Name); old != nil {
+	if old := find[model.Host](t, hostsTable, next.Name); old != nil {
 		next.Detect, next.Learned, next.Drained = old.Detect, old.Learned, old.Drained // of other commands alone
 	}
 	t.put(hostsTable, &next)
@@ -36,14 +36,14 @@ func (c PutHost) apply(t *tx) error {
 type LearnHost struct {
 	Name   string        `json:"name"`
 	Detect time.Duration `json:"detect"`
-	Events []pgctl.Event `json:"events,omitempty"`
+	Events []model.Event `json:"events,omitempty"`
 }
 
 func (LearnHost) kind() string { return "host.learn" }
 
 func (c LearnHost) check() error {
 	if c.Detect < 0 {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a host cannot have failed after %s", c.Detect).At("detect")
+		return model.Errorf(model.CodeInvalid, "a host cannot have failed after %s", c.Detect).At("detect")
 	}
 	if err := checkName("name", c.Name, maxHostName); err != nil {
 		return err
@@ -52,9 +52,9 @@ func (c LearnHost) check() error {
 }
 
 func (c LearnHost) apply(t *tx) error {
-	old := find[pgctl.Host](t, hostsTable, c.Name)
+	old := find[model.Host](t, hostsTable, c.Name)
 	if old == nil {
-		return pgctl.Errorf(pgctl.CodeNotFound, "there is no host %s", c.Name)
+		return model.Errorf(model.CodeNotFound, "there is no host %s", c.Name)
 	}
 	next := *old
 	next.Detect, next.Learned, next.Revision = c.Detect, t.at, t.index
@@ -74,9 +74,9 @@ func (DrainHost) kind() string { return "host.drain" }
 func (c DrainHost) check() error { return checkName("name", c.Name, maxHostName) }
 
 func (c DrainHost) apply(t *tx) error {
-	old := find[pgctl.Host](t, hostsTable, c.Name)
+	old := find[model.Host](t, hostsTable, c.Name)
 	if old == nil {
-		return pgctl.Errorf(pgctl.CodeNotFound, "there is no host %s", c.Name)
+		return model.Errorf(model.CodeNotFound, "there is no host %s", c.Name)
 	}
 	if old.Drained == c.Drained {
 		return nil
@@ -86,11 +86,11 @@ func (c DrainHost) apply(t *tx) error {
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
-	e := pgctl.Event{Severity: pgctl.Info, Host: c.Name, Kind: "host.drained", Message: c.Name + " is to carry no instances: they move to other hosts"}
+	e := model.Event{Severity: model.Info, Host: c.Name, Kind: "host.drained", Message: c.Name + " is to carry no instances: they move to other hosts"}
 	if !c.Drained {
 		e.Kind, e.Message = "host.undrained", c.Name+" may carry instances again"
 	}
-	return RecordEvents{[]pgctl.Event{e}}.apply(t)
+	return RecordEvents{[]model.Event{e}}.apply(t)
 }
 
 // RemoveHost forgets a host, once no instance is assigned to it. The certificates that it has shown open nothing any more.
@@ -103,12 +103,12 @@ func (RemoveHost) kind() string { return "host.remove" }
 func (c RemoveHost) check() error { return checkName("name", c.Name, maxHostName) }
 
 func (c RemoveHost) apply(t *tx) error {
-	old := find[pgctl.Host](t, hostsTable, c.Name)
+	old := find[model.Host](t, hostsTable, c.Name)
 	if old == nil {
-		return pgctl.Errorf(pgctl.CodeNotFound, "there is no host %s", c.Name)
+		return model.Errorf(model.CodeNotFound, "there is no host %s", c.Name)
 	}
 	if here := t.derived.carried[c.Name]; len(here) > 0 {
-		return pgctl.Errorf(pgctl.CodeConflict, "host %s still carries instance %s", c.Name, here[0].Name).
+		return model.Errorf(model.CodeConflict, "host %s still carries instance %s", c.Name, here[0].Name).
 			WithHint("move its instances first: pgctl host drain %s; those of deleted clusters go when their data is no longer kept", c.Name)
 	}
 	t.drop(hostsTable, old)

@@ -13,8 +13,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // ErrExcluded is in the chain of errors of a server whose group goes on without it: Leave puts its folder aside, and
@@ -64,7 +64,7 @@ func Prepare(dir, known string) (incarnation string, err error) {
 		return "", err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", pgctl.Errorf(pgctl.CodeUnavailable, "the data folder cannot be made: %v", err)
+		return "", model.Errorf(model.CodeUnavailable, "the data folder cannot be made: %v", err)
 	}
 	i, err := identify(dir, n.get())
 	if err == nil && !i.Invited {
@@ -131,7 +131,7 @@ func identify(dir string, generation uint64) (i identity, err error) {
 		err = i.save(dir)
 	}
 	if err != nil {
-		return i, pgctl.Errorf(pgctl.CodeUnavailable, "who the server in %s is cannot be read or written: %v", dir, err)
+		return i, model.Errorf(model.CodeUnavailable, "who the server in %s is cannot be read or written: %v", dir, err)
 	}
 	return i, nil
 }
@@ -157,7 +157,7 @@ func openNewest(path string) (*newest, error) {
 		n.of, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
 	}
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "the generation of the group cannot be read: %v", err)
+		return nil, model.Errorf(model.CodeUnavailable, "the generation of the group cannot be read: %v", err)
 	}
 	return n, nil
 }

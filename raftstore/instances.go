@@ -3,11 +3,11 @@ package raftstore
 import (
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var instancesTable = newTable("instances",
-	func(i *pgctl.Instance) string { return instanceKey(i.Cluster, i.Name) })
+	func(i *model.Instance) string { return instanceKey(i.Cluster, i.Name) })
 
 // instanceKey keeps the instances of a cluster together.
 func instanceKey(cluster, name string) string { return cluster + "\x00" + name }
@@ -20,7 +20,7 @@ func clusterOf(instance string) string {
 // SetInstances changes the assignments of a cluster, all of them or none.
 type SetInstances struct {
 	Cluster string           `json:"cluster"`
-	Put     []pgctl.Instance `json:"put,omitempty"`    // Revision: the expected one; 0: must not exist
+	Put     []model.Instance `json:"put,omitempty"`    // Revision: the expected one; 0: must not exist
 	Remove  []string         `json:"remove,omitempty"` // names
 }
 
@@ -35,7 +35,7 @@ func (c SetInstances) check() error {
 			return err
 		}
 		if i.Cluster != c.Cluster || clusterOf(i.Name) != c.Cluster {
-			return pgctl.Errorf(pgctl.CodeInvalid, "instance %s of cluster %.80q does not belong to %s", i.Name, i.Cluster,
+			return model.Errorf(model.CodeInvalid, "instance %s of cluster %.80q does not belong to %s", i.Name, i.Cluster,
 				c.Cluster).At("put")
 		}
 		if err := checkName("host", i.Host, maxHostName); err != nil {
@@ -50,16 +50,16 @@ func (c SetInstances) apply(t *tx) error {
 		return err
 	}
 	for _, name := range c.Remove {
-		old := find[pgctl.Instance](t, instancesTable, instanceKey(c.Cluster, name))
+		old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, name))
 		if old == nil {
-			return pgctl.Errorf(pgctl.CodeNotFound, "there is no instance %s", name).At("remove")
+			return model.Errorf(model.CodeNotFound, "there is no instance %s", name).At("remove")
 		}
 		t.drop(instancesTable, old)
 		t.touch(HostTopic(old.Host))
 	}
 	for _, next := range c.Put {
 		revision := uint64(0)
-		if old := find[pgctl.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name)); old != nil {
+		if old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name)); old != nil {
 			revision = old.Revision
 			t.touch(HostTopic(old.Host))
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Keyring says which keys hosts use for gossip and heartbeats, by number; 0 is the one in their files. A rotation has three
@@ -65,7 +65,7 @@ func (RotateKeys) kind() string { return "keyring.rotate" }
 
 func (c RotateKeys) check() error {
 	if len(c.Sealed) == 0 || len(c.Sealed) > maxSecret {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a key has 1 to %d bytes, not %d", maxSecret, len(c.Sealed)).At("sealed")
+		return model.Errorf(model.CodeInvalid, "a key has 1 to %d bytes, not %d", maxSecret, len(c.Sealed)).At("sealed")
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (c TurnKeys) apply(t *tx) error {
 	now := keyringOf(find[Keyring](t, keyringTable, "gossip"))
 	next, more := now.next()
 	if now.Step != c.Step || !more {
-		return pgctl.Errorf(pgctl.CodeConflict, "the keyring is at step %d, not %d", now.Step, c.Step)
+		return model.Errorf(model.CodeConflict, "the keyring is at step %d, not %d", now.Step, c.Step)
 	}
 	for _, number := range now.Accept {
 		if old := find[SealedKey](t, sealedKeysTable, fmt.Sprintf("%020d", number)); old != nil && !slices.Contains(next.Accept, number) {

@@ -3,22 +3,22 @@ package raftstore
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
-var leadershipsTable = newTable("leaderships", func(l *pgctl.Leadership) string { return l.Cluster })
+var leadershipsTable = newTable("leaderships", func(l *model.Leadership) string { return l.Cluster })
 
 // LeadershipExpectation is the state of a leadership that a decision was made on. All zero: there is
 // none yet.
 type LeadershipExpectation struct {
-	Epoch       pgctl.Epoch `json:"epoch"`
-	Phase       pgctl.Phase `json:"phase"`
+	Epoch       model.Epoch `json:"epoch"`
+	Phase       model.Phase `json:"phase"`
 	RuleVersion uint64      `json:"ruleVersion"` // of the rule in force
 	Revision    uint64      `json:"revision"`
 }
 
 // ExpectLeadership is the expectation that nothing changed since l was read.
-func ExpectLeadership(l pgctl.Leadership) LeadershipExpectation {
+func ExpectLeadership(l model.Leadership) LeadershipExpectation {
 	return LeadershipExpectation{l.Epoch, l.Phase, l.RuleInForce().Version, l.Revision}
 }
 
@@ -26,8 +26,8 @@ func ExpectLeadership(l pgctl.Leadership) LeadershipExpectation {
 // command is applied. What can never be right is refused even then.
 type SetLeadership struct {
 	Expect LeadershipExpectation `json:"expect"`
-	Next   pgctl.Leadership      `json:"next"`
-	Events []pgctl.Event         `json:"events,omitempty"` // recorded with it
+	Next   model.Leadership      `json:"next"`
+	Events []model.Event         `json:"events,omitempty"` // recorded with it
 }
 
 func (SetLeadership) kind() string { return "leadership.set" }
@@ -47,12 +47,12 @@ func (c SetLeadership) apply(t *tx) error {
 	if _, err := findCluster(t, name); err != nil {
 		return err
 	}
-	have, old := LeadershipExpectation{}, find[pgctl.Leadership](t, leadershipsTable, name)
+	have, old := LeadershipExpectation{}, find[model.Leadership](t, leadershipsTable, name)
 	if old != nil {
 		have = ExpectLeadership(*old)
 	}
 	if have != c.Expect {
-		return pgctl.Errorf(pgctl.CodeConflict, "the leadership of %s changed meanwhile: it is at epoch %d, phase %q, "+
+		return model.Errorf(model.CodeConflict, "the leadership of %s changed meanwhile: it is at epoch %d, phase %q, "+
 			"rule %d, revision %d, not %d, %q, %d, %d", name, have.Epoch, have.Phase, have.RuleVersion, have.Revision,
 			c.Expect.Epoch, c.Expect.Phase, c.Expect.RuleVersion, c.Expect.Revision).WithHint("decide again on the new state")
 	}
@@ -78,8 +78,8 @@ func (c SetLeadership) apply(t *tx) error {
 
 // deposed takes back the restart that an operator ordered of a leader: it comes back as a standby, which it
 // does by a restart.
-func deposed(t *tx, cluster string, leader pgctl.Life) {
-	for i := range rows[pgctl.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00") {
+func deposed(t *tx, cluster string, leader model.Life) {
+	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00") {
 		if i.Life == leader && i.Due != "" {
 			next := *i
 			next.Due, next.Revision = "", t.index

@@ -4,14 +4,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
-func steady() pgctl.Leadership {
-	return pgctl.Leadership{
-		Cluster: "shop", Mode: pgctl.Quorum, Epoch: 2, Phase: pgctl.Steady, Leader: "aaaaaaaa", SteadyEpoch: 2,
-		Rule: pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 5},
-		History: []pgctl.TimelineRecord{
+func steady() model.Leadership {
+	return model.Leadership{
+		Cluster: "shop", Mode: model.Quorum, Epoch: 2, Phase: model.Steady, Leader: "aaaaaaaa", SteadyEpoch: 2,
+		Rule: model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 5},
+		History: []model.TimelineRecord{
 			{Timeline: 1, Epoch: 1, Leader: "bbbbbbbb"}, {Timeline: 2, Epoch: 2, Leader: "aaaaaaaa"},
 		},
 	}
@@ -19,24 +19,24 @@ func steady() pgctl.Leadership {
 
 func TestSetLeadershipCompares(t *testing.T) {
 	m := newMachine(t)
-	m.fails(pgctl.CodeNotFound, "", SetLeadership{Next: steady()})
+	m.fails(model.CodeNotFound, "", SetLeadership{Next: steady()})
 	m.must(named("shop"))
-	m.fails(pgctl.CodeConflict, "", SetLeadership{Expect: LeadershipExpectation{Revision: 3}, Next: steady()})
-	m.must(SetLeadership{Next: steady(), Events: []pgctl.Event{{Cluster: "shop", Kind: "leader.steady"}}})
-	m.fails(pgctl.CodeConflict, "", SetLeadership{Next: steady()})
+	m.fails(model.CodeConflict, "", SetLeadership{Expect: LeadershipExpectation{Revision: 3}, Next: steady()})
+	m.must(SetLeadership{Next: steady(), Events: []model.Event{{Cluster: "shop", Kind: "leader.steady"}}})
+	m.fails(model.CodeConflict, "", SetLeadership{Next: steady()})
 	now, _ := m.state().Leadership("shop")
 	if now.Revision != m.index-1 {
 		t.Fatalf("revision %d", now.Revision)
 	}
 	for _, wrong := range []func(*LeadershipExpectation){
 		func(e *LeadershipExpectation) { e.Epoch++ },
-		func(e *LeadershipExpectation) { e.Phase = pgctl.Recruiting },
+		func(e *LeadershipExpectation) { e.Phase = model.Recruiting },
 		func(e *LeadershipExpectation) { e.RuleVersion++ },
 		func(e *LeadershipExpectation) { e.Revision-- },
 	} {
 		expect := ExpectLeadership(now)
 		wrong(&expect)
-		m.fails(pgctl.CodeConflict, "", SetLeadership{Expect: expect, Next: now})
+		m.fails(model.CodeConflict, "", SetLeadership{Expect: expect, Next: now})
 	}
 	m.must(SetLeadership{Expect: ExpectLeadership(now), Next: now})
 	if events := m.state().Events(EventFilter{Cluster: "shop"}); len(events) != 1 {
@@ -47,26 +47,26 @@ func TestSetLeadershipCompares(t *testing.T) {
 // Whoever leads no more restarts on the way to being a standby: a restart that was ordered of it is done.
 func TestADeposedLeaderIsNotDue(t *testing.T) {
 	m := newMachine(t)
-	m.must(named("shop"), SetLeadership{Next: steady()}, SetInstances{Cluster: "shop", Put: []pgctl.Instance{
-		{Name: "shop-0", Cluster: "shop", Host: "h1", Life: "aaaaaaaa", Due: pgctl.DueRolling},
-		{Name: "shop-1", Cluster: "shop", Host: "h2", Life: "bbbbbbbb", Due: pgctl.DueRolling},
+	m.must(named("shop"), SetLeadership{Next: steady()}, SetInstances{Cluster: "shop", Put: []model.Instance{
+		{Name: "shop-0", Cluster: "shop", Host: "h1", Life: "aaaaaaaa", Due: model.DueRolling},
+		{Name: "shop-1", Cluster: "shop", Host: "h2", Life: "bbbbbbbb", Due: model.DueRolling},
 	}})
 	due := func(instance string) bool { i, _ := m.state().Instance(instance); return i.Due != "" }
 	for _, step := range []struct {
 		what    string
-		change  func(*pgctl.Leadership)
+		change  func(*model.Leadership)
 		deposed bool
 	}{
-		{"an election begins", func(l *pgctl.Leadership) { l.Epoch, l.Phase, l.Leader = 3, pgctl.Recruiting, "" }, false},
-		{"it goes on leading", func(l *pgctl.Leadership) { l.Phase, l.Leader, l.SteadyEpoch = pgctl.Steady, "aaaaaaaa", 3 }, false},
-		{"another election", func(l *pgctl.Leadership) { l.Epoch, l.Phase, l.Leader = 4, pgctl.Recruiting, "" }, false},
-		{"another one is chosen", func(l *pgctl.Leadership) {
-			l.Phase, l.Leader = pgctl.Promoting, "bbbbbbbb"
-			l.History = append(slices.Clone(l.History), pgctl.TimelineRecord{Timeline: 3, Epoch: 4, Leader: "bbbbbbbb"})
+		{"an election begins", func(l *model.Leadership) { l.Epoch, l.Phase, l.Leader = 3, model.Recruiting, "" }, false},
+		{"it goes on leading", func(l *model.Leadership) { l.Phase, l.Leader, l.SteadyEpoch = model.Steady, "aaaaaaaa", 3 }, false},
+		{"another election", func(l *model.Leadership) { l.Epoch, l.Phase, l.Leader = 4, model.Recruiting, "" }, false},
+		{"another one is chosen", func(l *model.Leadership) {
+			l.Phase, l.Leader = model.Promoting, "bbbbbbbb"
+			l.History = append(slices.Clone(l.History), model.TimelineRecord{Timeline: 3, Epoch: 4, Leader: "bbbbbbbb"})
 		}, false},
-		{"and leads", func(l *pgctl.Leadership) {
-			l.Phase, l.SteadyEpoch = pgctl.Steady, 4
-			l.Rule = pgctl.Rule{Leader: "bbbbbbbb", Standbys: []pgctl.Life{"cccccccc"}, Acks: 1, Version: 6}
+		{"and leads", func(l *model.Leadership) {
+			l.Phase, l.SteadyEpoch = model.Steady, 4
+			l.Rule = model.Rule{Leader: "bbbbbbbb", Standbys: []model.Life{"cccccccc"}, Acks: 1, Version: 6}
 		}, true},
 	} {
 		now, _ := m.state().Leadership("shop")
@@ -82,37 +82,37 @@ func TestADeposedLeaderIsNotDue(t *testing.T) {
 func TestSetLeadershipRefusesWhatIsNeverRight(t *testing.T) {
 	for name, c := range map[string]struct {
 		field  string
-		change func(*pgctl.Leadership)
+		change func(*model.Leadership)
 	}{
-		"epoch decreases":     {"epoch", func(l *pgctl.Leadership) { l.Epoch, l.SteadyEpoch = 1, 1 }},
-		"epoch jumps":         {"epoch", func(l *pgctl.Leadership) { l.Epoch = 4 }},
-		"no epoch":            {"epoch", func(l *pgctl.Leadership) { l.Epoch = 0 }},
-		"steady epoch beyond": {"steadyEpoch", func(l *pgctl.Leadership) { l.SteadyEpoch = 3 }},
-		"mode":                {"mode", func(l *pgctl.Leadership) { l.Mode = "x" }},
-		"phase":               {"phase", func(l *pgctl.Leadership) { l.Phase = "x" }},
-		"steady, no leader":   {"leader", func(l *pgctl.Leadership) { l.Leader = "" }},
-		"recruiting, leader":  {"leader", func(l *pgctl.Leadership) { l.Phase = pgctl.Recruiting }},
-		"rule version":        {"rule.version", func(l *pgctl.Leadership) { l.Rule.Version = 4 }},
-		"too many acks":       {"rule", func(l *pgctl.Leadership) { l.Rule.Acks = 3 }},
-		"negative acks":       {"rule", func(l *pgctl.Leadership) { l.Rule.Acks = -1 }},
-		"no acks of standbys": {"rule", func(l *pgctl.Leadership) { l.Rule.Acks = 0 }},
-		"standby twice":       {"rule", func(l *pgctl.Leadership) { l.Rule.Standbys = []pgctl.Life{"bbbbbbbb", "bbbbbbbb"} }},
-		"leader as standby":   {"rule", func(l *pgctl.Leadership) { l.Rule.Standbys = []pgctl.Life{"aaaaaaaa"} }},
-		"lost standby":        {"rule", func(l *pgctl.Leadership) { l.Rule.Lost = []pgctl.Life{"bbbbbbbb"} }},
-		"next too many acks": {"nextRule", func(l *pgctl.Leadership) {
-			l.NextRule = &pgctl.Rule{Leader: "aaaaaaaa", Acks: 1, Version: 6}
+		"epoch decreases":     {"epoch", func(l *model.Leadership) { l.Epoch, l.SteadyEpoch = 1, 1 }},
+		"epoch jumps":         {"epoch", func(l *model.Leadership) { l.Epoch = 4 }},
+		"no epoch":            {"epoch", func(l *model.Leadership) { l.Epoch = 0 }},
+		"steady epoch beyond": {"steadyEpoch", func(l *model.Leadership) { l.SteadyEpoch = 3 }},
+		"mode":                {"mode", func(l *model.Leadership) { l.Mode = "x" }},
+		"phase":               {"phase", func(l *model.Leadership) { l.Phase = "x" }},
+		"steady, no leader":   {"leader", func(l *model.Leadership) { l.Leader = "" }},
+		"recruiting, leader":  {"leader", func(l *model.Leadership) { l.Phase = model.Recruiting }},
+		"rule version":        {"rule.version", func(l *model.Leadership) { l.Rule.Version = 4 }},
+		"too many acks":       {"rule", func(l *model.Leadership) { l.Rule.Acks = 3 }},
+		"negative acks":       {"rule", func(l *model.Leadership) { l.Rule.Acks = -1 }},
+		"no acks of standbys": {"rule", func(l *model.Leadership) { l.Rule.Acks = 0 }},
+		"standby twice":       {"rule", func(l *model.Leadership) { l.Rule.Standbys = []model.Life{"bbbbbbbb", "bbbbbbbb"} }},
+		"leader as standby":   {"rule", func(l *model.Leadership) { l.Rule.Standbys = []model.Life{"aaaaaaaa"} }},
+		"lost standby":        {"rule", func(l *model.Leadership) { l.Rule.Lost = []model.Life{"bbbbbbbb"} }},
+		"next too many acks": {"nextRule", func(l *model.Leadership) {
+			l.NextRule = &model.Rule{Leader: "aaaaaaaa", Acks: 1, Version: 6}
 		}},
-		"next names a lost": {"rule", func(l *pgctl.Leadership) {
-			l.Rule.Standbys, l.Rule.Lost = []pgctl.Life{"bbbbbbbb"}, []pgctl.Life{"cccccccc"}
-			l.NextRule = &pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"cccccccc"}, Acks: 1, Version: 6}
+		"next names a lost": {"rule", func(l *model.Leadership) {
+			l.Rule.Standbys, l.Rule.Lost = []model.Life{"bbbbbbbb"}, []model.Life{"cccccccc"}
+			l.NextRule = &model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"cccccccc"}, Acks: 1, Version: 6}
 		}},
-		"timeline twice": {"history", func(l *pgctl.Leadership) {
-			l.History = append(l.History[:2:2], pgctl.TimelineRecord{Timeline: 2, Epoch: 3, Leader: "bbbbbbbb"})
+		"timeline twice": {"history", func(l *model.Leadership) {
+			l.History = append(l.History[:2:2], model.TimelineRecord{Timeline: 2, Epoch: 3, Leader: "bbbbbbbb"})
 		}},
-		"timeline of another": {"history", func(l *pgctl.Leadership) {
-			l.History = []pgctl.TimelineRecord{{Timeline: 2, Epoch: 2, Leader: "bbbbbbbb"}}
+		"timeline of another": {"history", func(l *model.Leadership) {
+			l.History = []model.TimelineRecord{{Timeline: 2, Epoch: 2, Leader: "bbbbbbbb"}}
 		}},
-		"timeline forgotten": {"history", func(l *pgctl.Leadership) { l.History = l.History[:1] }},
+		"timeline forgotten": {"history", func(l *model.Leadership) { l.History = l.History[:1] }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMachine(t)
@@ -120,7 +120,7 @@ func TestSetLeadershipRefusesWhatIsNeverRight(t *testing.T) {
 			now, _ := m.state().Leadership("shop")
 			expect := ExpectLeadership(now)
 			c.change(&now)
-			m.fails(pgctl.CodeRefused, c.field, SetLeadership{Expect: expect, Next: now})
+			m.fails(model.CodeRefused, c.field, SetLeadership{Expect: expect, Next: now})
 		})
 	}
 }
@@ -128,28 +128,28 @@ func TestSetLeadershipRefusesWhatIsNeverRight(t *testing.T) {
 func TestSetLeadershipAllowsTheProtocol(t *testing.T) {
 	m := newMachine(t)
 	m.must(named("shop"), SetLeadership{Next: steady()})
-	for _, change := range []func(*pgctl.Leadership){
-		func(l *pgctl.Leadership) { // c is lost
-			l.Rule.Standbys, l.Rule.Lost, l.Rule.Version = []pgctl.Life{"bbbbbbbb"}, []pgctl.Life{"cccccccc"}, 6
+	for _, change := range []func(*model.Leadership){
+		func(l *model.Leadership) { // c is lost
+			l.Rule.Standbys, l.Rule.Lost, l.Rule.Version = []model.Life{"bbbbbbbb"}, []model.Life{"cccccccc"}, 6
 		},
-		func(l *pgctl.Leadership) { // d joins
-			l.NextRule = &pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb", "dddddddd"}, Acks: 1, Version: 7}
-			l.Joint = &pgctl.Rule{
-				Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb", "dddddddd"}, Acks: 1, Lost: []pgctl.Life{"cccccccc"},
+		func(l *model.Leadership) { // d joins
+			l.NextRule = &model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "dddddddd"}, Acks: 1, Version: 7}
+			l.Joint = &model.Rule{
+				Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "dddddddd"}, Acks: 1, Lost: []model.Life{"cccccccc"},
 			}
 		},
-		func(l *pgctl.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil },
-		func(l *pgctl.Leadership) { l.Epoch, l.Phase, l.Leader = 3, pgctl.Recruiting, "" },
-		func(l *pgctl.Leadership) {
-			l.Phase, l.Leader = pgctl.Promoting, "bbbbbbbb"
-			l.History = append(l.History[:2:2], pgctl.TimelineRecord{Timeline: 3, Epoch: 3, Leader: "bbbbbbbb"})
+		func(l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil },
+		func(l *model.Leadership) { l.Epoch, l.Phase, l.Leader = 3, model.Recruiting, "" },
+		func(l *model.Leadership) {
+			l.Phase, l.Leader = model.Promoting, "bbbbbbbb"
+			l.History = append(l.History[:2:2], model.TimelineRecord{Timeline: 3, Epoch: 3, Leader: "bbbbbbbb"})
 		},
-		func(l *pgctl.Leadership) {
-			l.Phase, l.SteadyEpoch = pgctl.Steady, 3
-			l.Rule = pgctl.Rule{Leader: "bbbbbbbb", Version: 8}
+		func(l *model.Leadership) {
+			l.Phase, l.SteadyEpoch = model.Steady, 3
+			l.Rule = model.Rule{Leader: "bbbbbbbb", Version: 8}
 		},
-		func(l *pgctl.Leadership) { l.Phase = pgctl.Unknown },
-		func(l *pgctl.Leadership) { l.Phase, l.Epoch, l.Rule.Version = pgctl.Steady, 12, 40 },
+		func(l *model.Leadership) { l.Phase = model.Unknown },
+		func(l *model.Leadership) { l.Phase, l.Epoch, l.Rule.Version = model.Steady, 12, 40 },
 	} {
 		now, _ := m.state().Leadership("shop")
 		expect := ExpectLeadership(now)

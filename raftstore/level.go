@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Level says what a program knows of commands, their fields and the rows they make. Who adds one that others must not miss
@@ -43,7 +43,7 @@ func (s *State) tooNew(cmds []Command) error {
 	}
 	for h := range s.Hosts() {
 		if h.Level < need {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "%s runs pgctl %s, which does not know this yet", h.Name, h.Version).
+			return model.Errorf(model.CodeUnavailable, "%s runs pgctl %s, which does not know this yet", h.Name, h.Version).
 				WithHint("finish the upgrade first, or remove the host if it is gone for good")
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // register is what one operation on a setting asked and got.
@@ -243,7 +243,7 @@ func registerOp(s *Store, r *rand.Rand, key, value string, start time.Time) (por
 		result, err = s.Apply(ctx, PutSetting{Key: key, Value: value, Expect: in.expect})
 		out.revision = result.Index
 		out.unknown = errors.Is(err, ErrOutcomeUnknown)
-		out.conflict = in.expect != nil && (pgctl.CodeOf(err) == pgctl.CodeConflict || pgctl.CodeOf(err) == pgctl.CodeNotFound)
+		out.conflict = in.expect != nil && (model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound)
 	} else if err = s.Linearize(ctx); err == nil {
 		have, _ := s.State().Setting(key)
 		out.revision, out.value = have.Revision, have.Value

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -36,7 +36,7 @@ type Standing struct {
 // Standing is this server's part in the group; an agent has none.
 func (s *Store) Standing() (Standing, error) {
 	if s.raft == nil {
-		return Standing{}, pgctl.Errorf(pgctl.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
+		return Standing{}, model.Errorf(model.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
 	}
 	members, err := s.Servers()
 	_, leader := s.raft.LeaderWithID()
@@ -205,7 +205,7 @@ func (s *Store) others(c *Config, members ...ServerInfo) (addresses []string) {
 	return slices.DeleteFunc(slices.Compact(addresses), func(a string) bool { return a == s.address })
 }
 
-var errChanging = pgctl.Errorf(pgctl.CodeConflict, "the set of servers is being changed: one change at a time")
+var errChanging = model.Errorf(model.CodeConflict, "the set of servers is being changed: one change at a time")
 
 // AddServer gives a daemon a vote, once it has the state: until then it takes part without one. It may be repeated.
 // Only the leader can; CodeConflict says that another change is being made, or was meanwhile.
@@ -231,7 +231,7 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 		return err
 	}
 	if at, known, err = s.memberNow(member.ID); err != nil || known == nil {
-		return errors.Join(err, pgctl.Errorf(pgctl.CodeConflict, "%s was removed meanwhile", m.Name))
+		return errors.Join(err, model.Errorf(model.CodeConflict, "%s was removed meanwhile", m.Name))
 	}
 	return s.change(s.raft.AddVoter(member.ID, member.Address, at, changeLimit))
 }
@@ -244,11 +244,11 @@ func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) err
 			return nil
 		}
 		if s.raft.State() != raft.Leader {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "another server leads now")
+			return model.Errorf(model.CodeUnavailable, "another server leads now")
 		}
 		select {
 		case <-ctx.Done():
-			return pgctl.Errorf(pgctl.CodeUnavailable, "%s does not answer, or does not have the state yet", m.Name)
+			return model.Errorf(model.CodeUnavailable, "%s does not answer, or does not have the state yet", m.Name)
 		case <-s.ctx.Done():
 			return s.ctx.Err()
 		case <-time.After(foundEvery):
@@ -268,7 +268,7 @@ func (s *Store) RemoveServer(m ServerInfo) error {
 		return err
 	}
 	if m.Name == s.name && m.Incarnation == s.dialer.group.own.Incarnation {
-		return pgctl.Errorf(pgctl.CodeRefused, "%s leads the servers: another one has to first", m.Name)
+		return model.Errorf(model.CodeRefused, "%s leads the servers: another one has to first", m.Name)
 	}
 	return s.change(s.raft.RemoveServer(id, at, changeLimit))
 }
@@ -281,7 +281,7 @@ func (s *Store) memberNow(id raft.ServerID) (at uint64, member *raft.Server, err
 	at = s.fsm.members.Load()
 	f := s.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
-		return 0, nil, pgctl.Errorf(pgctl.CodeUnavailable, "the servers are not known: %v", err)
+		return 0, nil, model.Errorf(model.CodeUnavailable, "the servers are not known: %v", err)
 	}
 	for _, m := range f.Configuration().Servers {
 		if m.ID == id {
@@ -298,7 +298,7 @@ func (s *Store) change(f raft.Future) error {
 	case err == nil:
 		return nil
 	case strings.HasPrefix(err.Error(), "configuration changed since"):
-		return pgctl.Errorf(pgctl.CodeConflict, "the set of servers was changed meanwhile")
+		return model.Errorf(model.CodeConflict, "the set of servers was changed meanwhile")
 	}
-	return pgctl.Errorf(pgctl.CodeUnavailable, "the set of servers was not changed: %v", err)
+	return model.Errorf(model.CodeUnavailable, "the set of servers was not changed: %v", err)
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // hasty lets whoever is left out notice it soon.
@@ -105,14 +105,14 @@ func TestChangesOfServersAreRefused(t *testing.T) {
 	absent := ServerInfo{Name: "absent", Incarnation: "x", Address: "127.0.0.1:1"}
 	done := make(chan error, 1)
 	go func() { done <- leader.AddServer(ctx, absent) }()
-	eventually(t, "a refusal of a second change", func() bool { return pgctl.CodeOf(leader.RemoveServer(absent)) == pgctl.CodeConflict })
-	wantError(t, <-done, pgctl.CodeUnavailable, "")
+	eventually(t, "a refusal of a second change", func() bool { return model.CodeOf(leader.RemoveServer(absent)) == model.CodeConflict })
+	wantError(t, <-done, model.CodeUnavailable, "")
 	if all, _ := leader.Servers(); len(all) != 3 {
 		t.Fatal("somebody who is not there takes part")
 	}
 	must(t, leader.RemoveServer(absent))
 	self := g.member(old)
-	wantError(t, leader.RemoveServer(self), pgctl.CodeRefused, "")
+	wantError(t, leader.RemoveServer(self), model.CodeRefused, "")
 	must(t, leader.Yield())
 	eventually(t, "another leader", func() bool { return g.leader() != old })
 	eventually(t, "a removal by whoever leads", func() bool { return g.stores[g.leader()].RemoveServer(self) == nil })
@@ -168,13 +168,13 @@ func TestRecovery(t *testing.T) {
 	if _, ok := s.State().Setting("kept"); !ok {
 		t.Fatal("the survivor forgot something")
 	}
-	if l, _ := s.State().Leadership("cluster-00001"); l.Phase != pgctl.Unknown || l.Revision <= index {
+	if l, _ := s.State().Leadership("cluster-00001"); l.Phase != model.Unknown || l.Revision <= index {
 		t.Fatalf("%+v", l)
 	}
 	index = apply(t, s, PutSetting{Key: "new"})
 	state, err := agent.Wait(context.Background(), index-1, Everything)
 	must(t, err)
-	if l, _ := state.Leadership("cluster-00001"); l.Phase != pgctl.Unknown {
+	if l, _ := state.Leadership("cluster-00001"); l.Phase != model.Unknown {
 		t.Fatalf("the agent has %+v", l)
 	}
 	if e := state.Events(EventFilter{Limit: 1}); len(e) != 1 || e[0].Kind != "store.recovered" {

@@ -15,7 +15,7 @@ import (
 
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Peer is a server: its name (Raft's server id, the host's name) and the host:port of its transport.
@@ -109,7 +109,7 @@ func Open(c Config) (*Store, error) {
 	if c.SecretKey != "" {
 		identity, err := age.ParseX25519Identity(c.SecretKey)
 		if err != nil {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "the secret key is none: %v", err).At("secretKey")
+			return nil, model.Errorf(model.CodeInvalid, "the secret key is none: %v", err).At("secretKey")
 		}
 		s.identity = identity
 	}
@@ -138,7 +138,7 @@ func (s *Store) openServer(c *Config) error {
 	listener := c.Listener
 	if listener == nil {
 		if listener, err = net.Listen("tcp", c.Listen); err != nil {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "the Raft transport cannot listen on %s: %v", c.Listen, err).
+			return model.Errorf(model.CodeUnavailable, "the Raft transport cannot listen on %s: %v", c.Listen, err).
 				WithHint("another daemon may run here; or choose another address")
 		}
 	}
@@ -170,7 +170,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 	}
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Clean(c.Dir), 2, rc.Logger)
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the folder for snapshots: %v", err)
+		return model.Errorf(model.CodeUnavailable, "the folder for snapshots: %v", err)
 	}
 	if own.Recover {
 		if err := s.recover(c, rc, snapshots); err != nil {
@@ -179,7 +179,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 	}
 	kept := &snapshotDisk{snapshots, s.disk}
 	if err := kept.find(); err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the snapshots cannot be listed: %v", err)
+		return model.Errorf(model.CodeUnavailable, "the snapshots cannot be listed: %v", err)
 	}
 	cache, err := raft.NewLogCache(64, s.disk)
 	if err != nil {
@@ -187,12 +187,12 @@ func (s *Store) startRaft(c *Config) (err error) {
 	}
 	defer func() { // Raft panics when its first write fails
 		if p := recover(); p != nil {
-			err = pgctl.Errorf(pgctl.CodeUnavailable, "Raft cannot start: %v", p)
+			err = model.Errorf(model.CodeUnavailable, "Raft cannot start: %v", p)
 		}
 	}()
 	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, kept, s.net)
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "Raft cannot start: %v", err)
+		return model.Errorf(model.CodeUnavailable, "Raft cannot start: %v", err)
 	}
 	s.disk.running.Store(true)
 	return nil
@@ -227,13 +227,13 @@ func checkVersion(dir string) error {
 	switch {
 	case os.IsNotExist(err) || err == nil && len(have) == 0:
 		if err := writeDurably(path, []byte(versionLine)); err != nil {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "the data folder cannot be written: %v", err)
+			return model.Errorf(model.CodeUnavailable, "the data folder cannot be written: %v", err)
 		}
 		return nil
 	case err != nil:
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the data folder cannot be read: %v", err)
+		return model.Errorf(model.CodeUnavailable, "the data folder cannot be read: %v", err)
 	case string(have) != versionLine:
-		return pgctl.Errorf(pgctl.CodeRefused, "the data folder %s is of another version: %.40q", dir, have).
+		return model.Errorf(model.CodeRefused, "the data folder %s is of another version: %.40q", dir, have).
 			WithHint("use the version of pgctl that wrote it")
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // recoveryGap is by how much the log's index jumps when a group is made anew: beyond all that the lost servers may have
@@ -26,10 +26,10 @@ func (s *Store) recover(c *Config, rc *raft.Config, snapshots raft.SnapshotStore
 	err := raft.RecoverCluster(rc, &recovering{f}, s.disk, s.disk, &ahead{snapshots}, s.net,
 		raft.Configuration{Servers: []raft.Server{self.member()}})
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "a new group cannot be made out of %s: %v", c.Dir, err)
+		return model.Errorf(model.CodeUnavailable, "a new group cannot be made out of %s: %v", c.Dir, err)
 	}
 	if err := errors.Join(s.dialer.group.newest.learn(next.Generation), next.save(c.Dir)); err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the new group cannot be noted: %v", err)
+		return model.Errorf(model.CodeUnavailable, "the new group cannot be noted: %v", err)
 	}
 	*own = next
 	s.log.Warn("a new group was made out of the state of this server", "generation", next.Generation)
@@ -55,8 +55,8 @@ func (r *recovering) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	t := r.begin(state.index + recoveryGap)
 	t.at = time.Now()
-	err := t.restore(&have, pgctl.Event{
-		Severity: pgctl.Alarm, Kind: "store.recovered", Message: "The majority of the servers was given up, and the state of one was made the group's",
+	err := t.restore(&have, model.Event{
+		Severity: model.Alarm, Kind: "store.recovered", Message: "The majority of the servers was given up, and the state of one was made the group's",
 	})
 	if err != nil {
 		return nil, fmt.Errorf("doubting the state: %w", err)

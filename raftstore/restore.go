@@ -8,7 +8,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A restore goes through the log like every change: its bytes are staged in chunks, and one last
@@ -44,7 +44,7 @@ var saved = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
 // SaveSnapshot writes the state as it is on this server, secrets encrypted as they are.
 func (s *Store) SaveSnapshot(w io.Writer) error {
 	if s.raft == nil {
-		return pgctl.Errorf(pgctl.CodeRefused, "an agent has no secrets, so its snapshot would lack them").
+		return model.Errorf(model.CodeRefused, "an agent has no secrets, so its snapshot would lack them").
 			WithHint("ask a server")
 	}
 	return writeSnapshot(w, s.State(), saved)
@@ -76,7 +76,7 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 		return err
 	}
 	if err := s.Linearize(ctx); err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the state is restored, but this daemon does not show it yet: %v", err)
+		return model.Errorf(model.CodeUnavailable, "the state is restored, but this daemon does not show it yet: %v", err)
 	}
 	return nil
 }
@@ -111,14 +111,14 @@ func (restoreChunk) kind() string { return "restore.chunk" }
 
 func (c restoreChunk) check() error {
 	if c.Chunk.Seq < 0 || len(c.Chunk.Data) == 0 {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a part of a snapshot has a number and bytes")
+		return model.Errorf(model.CodeInvalid, "a part of a snapshot has a number and bytes")
 	}
 	return checkName("id", c.Chunk.ID, maxHostName)
 }
 
 func (c restoreChunk) apply(t *tx) error {
 	if begin := find[chunk](t, restoresTable, fmt.Sprintf("%08d", -1)); begin == nil || begin.ID != c.Chunk.ID {
-		return pgctl.Errorf(pgctl.CodeConflict, "another restore began meanwhile")
+		return model.Errorf(model.CodeConflict, "another restore began meanwhile")
 	}
 	t.put(restoresTable, &c.Chunk)
 	return nil
@@ -138,22 +138,22 @@ func (c restoreCommit) apply(t *tx) error {
 	var parts []io.Reader
 	for row := range rows[chunk](t.txn, restoresTable, "id_prefix", "") {
 		if row.ID != c.ID {
-			return pgctl.Errorf(pgctl.CodeConflict, "another restore began meanwhile")
+			return model.Errorf(model.CodeConflict, "another restore began meanwhile")
 		}
 		if row.Seq >= 0 {
 			parts = append(parts, bytes.NewReader(row.Data))
 		}
 	}
 	if len(parts) != c.Chunks {
-		return pgctl.Errorf(pgctl.CodeConflict, "%d of %d parts of the snapshot are there", len(parts), c.Chunks)
+		return model.Errorf(model.CodeConflict, "%d of %d parts of the snapshot are there", len(parts), c.Chunks)
 	}
-	return t.restore(io.MultiReader(parts...), pgctl.Event{
-		Severity: pgctl.Warning, Kind: "store.restored", Message: "The state was restored from a snapshot",
+	return t.restore(io.MultiReader(parts...), model.Event{
+		Severity: model.Warning, Kind: "store.restored", Message: "The state was restored from a snapshot",
 	})
 }
 
 // restore puts a saved state in place of everything. The event says what happened.
-func (t *tx) restore(from io.Reader, e pgctl.Event) error {
+func (t *tx) restore(from io.Reader, e model.Event) error {
 	var all []change
 	saved, err := readSnapshot(from, decodeStrictly, func(tb *table, row any) error {
 		if slices.Contains(saved, tb) {
@@ -182,29 +182,29 @@ func (t *tx) restore(from io.Reader, e pgctl.Event) error {
 	t.touch(topicRestored)
 	e.Message = fmt.Sprintf("%s (index %d). The leadership of every cluster is unknown until its running leader confirms it, "+
 		"or an operator says who leads.", e.Message, saved)
-	return RecordEvents{[]pgctl.Event{e}}.apply(t)
+	return RecordEvents{[]model.Event{e}}.apply(t)
 }
 
 // restoreRow puts a saved row. Everything counts as changed now, so that no revision that somebody
 // read before the restore is right by accident.
 func (t *tx) restoreRow(c change, saved uint64) {
 	switch row := c.after.(type) {
-	case *pgctl.Cluster:
+	case *model.Cluster:
 		row.Revision = t.index
 		if row.Deleted != nil { // it may have been taken back since: there is to be time to notice
 			row.Deleted.At, row.Deleted.Kept = t.at, 0
 		}
-	case *pgctl.Leadership:
-		row.Revision, row.Phase, row.CatchUp = t.index, pgctl.Unknown, nil
-	case *pgctl.Instance:
+	case *model.Leadership:
+		row.Revision, row.Phase, row.CatchUp = t.index, model.Unknown, nil
+	case *model.Instance:
 		row.Revision = t.index
-	case *pgctl.Host:
+	case *model.Host:
 		row.Revision = t.index
-	case *pgctl.Secret:
+	case *model.Secret:
 		row.Revision = t.index
 	case *Setting:
 		row.Revision = t.index
-	case *pgctl.Event:
+	case *model.Event:
 		if saved >= t.index { // of another installation: its indexes mean nothing here
 			t.seq++
 			row.Index, row.Seq = t.index, t.seq

@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"filippo.io/age"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -15,13 +15,13 @@ const (
 	maxSecret   = 64 << 10 // bytes of ciphertext
 )
 
-var secretsTable = newTable("secrets", func(s *pgctl.Secret) string { return secretKey(s.Cluster, s.User) })
+var secretsTable = newTable("secrets", func(s *model.Secret) string { return secretKey(s.Cluster, s.User) })
 
 func secretKey(cluster, user string) string { return cluster + "\x00" + user }
 
 // PutSecrets stores encrypted passwords of roles.
 type PutSecrets struct {
-	Secrets []pgctl.Secret `json:"secrets"`
+	Secrets []model.Secret `json:"secrets"`
 	Replace bool           `json:"replace,omitempty"` // false: only where there is none
 }
 
@@ -33,11 +33,11 @@ func (c PutSecrets) check() error {
 			return err
 		}
 		if s.User == "" || len(s.User) > maxUserName {
-			return pgctl.Errorf(pgctl.CodeInvalid, "a role's name has 1 to %d bytes, not %d", maxUserName, len(s.User)).
+			return model.Errorf(model.CodeInvalid, "a role's name has 1 to %d bytes, not %d", maxUserName, len(s.User)).
 				At("user")
 		}
 		if len(s.Ciphertext) == 0 || len(s.Ciphertext) > maxSecret {
-			return pgctl.Errorf(pgctl.CodeInvalid, "a secret has 1 to %d bytes, not %d", maxSecret, len(s.Ciphertext)).
+			return model.Errorf(model.CodeInvalid, "a secret has 1 to %d bytes, not %d", maxSecret, len(s.Ciphertext)).
 				At("ciphertext")
 		}
 	}
@@ -49,7 +49,7 @@ func (c PutSecrets) apply(t *tx) error {
 		if _, err := findCluster(t, s.Cluster); err != nil {
 			return err
 		}
-		if !c.Replace && find[pgctl.Secret](t, secretsTable, secretKey(s.Cluster, s.User)) != nil {
+		if !c.Replace && find[model.Secret](t, secretsTable, secretKey(s.Cluster, s.User)) != nil {
 			continue
 		}
 		s.Revision = t.index
@@ -60,7 +60,7 @@ func (c PutSecrets) apply(t *tx) error {
 }
 
 // errNoKey says that this daemon cannot read secrets.
-var errNoKey = pgctl.Errorf(pgctl.CodeRefused, "this daemon has no key for secrets").
+var errNoKey = model.Errorf(model.CodeRefused, "this daemon has no key for secrets").
 	WithHint("only servers hold it; ask one of them")
 
 // Encrypt encrypts a secret with the key that servers hold.
@@ -87,7 +87,7 @@ func (s *Store) Decrypt(cipher []byte) ([]byte, error) {
 	}
 	r, err := age.Decrypt(bytes.NewReader(cipher), s.identity)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeRefused, "a secret cannot be decrypted: %v", err).
+		return nil, model.Errorf(model.CodeRefused, "a secret cannot be decrypted: %v", err).
 			WithHint("all servers need the same secret key, the one that the secret was encrypted with")
 	}
 	plain, err := io.ReadAll(r)

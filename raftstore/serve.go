@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // serveForward answers the requests of another daemon.
@@ -61,8 +61,8 @@ func (s *Store) respond(f *framer, id, index uint64, err error) {
 		}
 		f.put(id, opNotLeader, []byte(leader))
 	default:
-		e := pgctl.Errorf(pgctl.CodeOf(err), "%v", err)
-		if own, ok := errors.AsType[*pgctl.Error](err); ok {
+		e := model.Errorf(model.CodeOf(err), "%v", err)
+		if own, ok := errors.AsType[*model.Error](err); ok {
 			e = own
 		}
 		data, _ := json.Marshal(refusal{index, e, errors.Is(err, ErrOutcomeUnknown)}) // strings and numbers only
@@ -78,7 +78,7 @@ func (s *Store) request(ctx context.Context, op byte, payload []byte, done func(
 	switch op {
 	case opApply:
 		if len(payload) > maxUnit {
-			return pgctl.Errorf(pgctl.CodeInvalid, "the change has %d bytes; %d are possible", len(payload), maxUnit)
+			return model.Errorf(model.CodeInvalid, "the change has %d bytes; %d are possible", len(payload), maxUnit)
 		}
 		if err := foreign(payload); err != nil {
 			return err
@@ -95,7 +95,7 @@ func (s *Store) request(ctx context.Context, op byte, payload []byte, done func(
 			return errNotLeader
 		}
 	default:
-		return pgctl.Errorf(pgctl.CodeInvalid, "operation %q is unknown here", op).
+		return model.Errorf(model.CodeInvalid, "operation %q is unknown here", op).
 			WithHint("all daemons need the same version of pgctl")
 	}
 	return nil
@@ -152,7 +152,7 @@ func (s *Store) askServers() ([]ServerInfo, error) {
 		case <-ctx.Done():
 		}
 	}
-	return nil, pgctl.Errorf(pgctl.CodeUnavailable, "no server answers")
+	return nil, model.Errorf(model.CodeUnavailable, "no server answers")
 }
 
 // read is somebody who waits for the index of a linearizable read.
@@ -227,7 +227,7 @@ func (s *Store) VerifyLeader(ctx context.Context) error {
 			return nil
 		}
 	}
-	return pgctl.Errorf(pgctl.CodeUnavailable, "this daemon is not the leader of the servers")
+	return model.Errorf(model.CodeUnavailable, "this daemon is not the leader of the servers")
 }
 
 // Linearize returns when State contains everything that was committed anywhere before the call.
@@ -246,7 +246,7 @@ func (s *Store) Linearize(ctx context.Context) error {
 		return err
 	}
 	if _, err := s.Wait(ctx, index-1, Everything); err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "this daemon did not receive the newest state in time: %v", err)
+		return model.Errorf(model.CodeUnavailable, "this daemon did not receive the newest state in time: %v", err)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // The settings about the servers. Their values are JSON.
@@ -61,21 +61,21 @@ func (c PutSetting) check() error {
 		return err
 	}
 	if len(c.Value) > maxSettingValue || !utf8.ValidString(c.Value) {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a setting is text of at most %d bytes; this has %d", maxSettingValue,
+		return model.Errorf(model.CodeInvalid, "a setting is text of at most %d bytes; this has %d", maxSettingValue,
 			len(c.Value)).At(c.Key)
 	}
 	if c.Key == settingPortFirst || c.Key == settingPortLast {
 		if port, err := strconv.Atoi(c.Value); err != nil || port < 1024 || port > 65535 {
-			return pgctl.Errorf(pgctl.CodeInvalid, "%.20q is not a port from 1024 to 65535", c.Value).At(c.Key)
+			return model.Errorf(model.CodeInvalid, "%.20q is not a port from 1024 to 65535", c.Value).At(c.Key)
 		}
 	}
 	if c.Key == SettingServersPatience {
 		if patience, err := Duration(c.Value); err != nil || patience < time.Second {
-			return pgctl.Errorf(pgctl.CodeInvalid, "%.20s is no time of a second or more", c.Value).At(c.Key).WithHint(`as in "5m"`)
+			return model.Errorf(model.CodeInvalid, "%.20s is no time of a second or more", c.Value).At(c.Key).WithHint(`as in "5m"`)
 		}
 	}
 	if c.Key == SettingServersCount && !slices.Contains([]string{"3", "5", "7"}, c.Value) {
-		return pgctl.Errorf(pgctl.CodeInvalid, "%.20s servers", c.Value).At(c.Key).WithHint("3, 5 or 7: an even number bears no more losses than one less")
+		return model.Errorf(model.CodeInvalid, "%.20s servers", c.Value).At(c.Key).WithHint("3, 5 or 7: an even number bears no more losses than one less")
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A snapshot is a line with format and version, a JSON line with the index, rows (tag, length,
@@ -106,7 +106,7 @@ func readSnapshot(from io.Reader, read reading, each func(*table, any) error) (u
 	r := &sumReader{in: bufio.NewReaderSize(from, 64<<10)}
 	format := make([]byte, len(snapshotFormat))
 	if _, err := io.ReadFull(r, format); err != nil || string(format) != snapshotFormat {
-		return 0, pgctl.Errorf(pgctl.CodeInvalid, "this is no snapshot of pgctl's state, or one of another version: "+
+		return 0, model.Errorf(model.CodeInvalid, "this is no snapshot of pgctl's state, or one of another version: "+
 			"it begins with %q", format)
 	}
 	line, err := readLine(r)
@@ -255,11 +255,11 @@ func readTrailer(r *sumReader, count uint64) error {
 }
 
 func damaged(err error) error {
-	if pgctl.CodeOf(err) == pgctl.CodeUnavailable {
+	if model.CodeOf(err) == model.CodeUnavailable {
 		return err // of a newer version
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("it ends too early")
 	}
-	return pgctl.Errorf(pgctl.CodeInvalid, "the snapshot is damaged: %v", err)
+	return model.Errorf(model.CodeInvalid, "the snapshot is damaged: %v", err)
 }

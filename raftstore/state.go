@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/hashicorp/go-memdb"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // State is the replicated state at one index. It never changes; reading it takes no lock. What its
@@ -57,48 +57,48 @@ func value[T any](txn *memdb.Txn, tb *table, key string) (T, bool) {
 func (s *State) Index() uint64 { return s.index }
 
 // Cluster finds a declaration; false when there is none of that name.
-func (s *State) Cluster(name string) (pgctl.Cluster, bool) {
-	return value[pgctl.Cluster](s.txn, clustersTable, name)
+func (s *State) Cluster(name string) (model.Cluster, bool) {
+	return value[model.Cluster](s.txn, clustersTable, name)
 }
 
 // Clusters are all declarations, by name, deleted ones too.
-func (s *State) Clusters() iter.Seq[pgctl.Cluster] {
-	return values(rows[pgctl.Cluster](s.txn, clustersTable, "id_prefix", ""))
+func (s *State) Clusters() iter.Seq[model.Cluster] {
+	return values(rows[model.Cluster](s.txn, clustersTable, "id_prefix", ""))
 }
 
 // Leadership finds a cluster's leadership; false as long as there is none.
-func (s *State) Leadership(cluster string) (pgctl.Leadership, bool) {
-	return value[pgctl.Leadership](s.txn, leadershipsTable, cluster)
+func (s *State) Leadership(cluster string) (model.Leadership, bool) {
+	return value[model.Leadership](s.txn, leadershipsTable, cluster)
 }
 
 // Leaderships are all of them, by cluster.
-func (s *State) Leaderships() iter.Seq[pgctl.Leadership] {
-	return values(rows[pgctl.Leadership](s.txn, leadershipsTable, "id_prefix", ""))
+func (s *State) Leaderships() iter.Seq[model.Leadership] {
+	return values(rows[model.Leadership](s.txn, leadershipsTable, "id_prefix", ""))
 }
 
 // Instance finds an assignment by the instance's name (CLUSTER-N).
-func (s *State) Instance(name string) (pgctl.Instance, bool) {
-	return value[pgctl.Instance](s.txn, instancesTable, instanceKey(clusterOf(name), name))
+func (s *State) Instance(name string) (model.Instance, bool) {
+	return value[model.Instance](s.txn, instancesTable, instanceKey(clusterOf(name), name))
 }
 
 // Instances are the assignments of a cluster, by name.
-func (s *State) Instances(cluster string) iter.Seq[pgctl.Instance] {
-	return values(rows[pgctl.Instance](s.txn, instancesTable, "id_prefix", cluster+"\x00"))
+func (s *State) Instances(cluster string) iter.Seq[model.Instance] {
+	return values(rows[model.Instance](s.txn, instancesTable, "id_prefix", cluster+"\x00"))
 }
 
 // InstancesOf are the assignments of a host, by cluster and name.
-func (s *State) InstancesOf(host string) iter.Seq[pgctl.Instance] {
+func (s *State) InstancesOf(host string) iter.Seq[model.Instance] {
 	return values(slices.Values(s.carried[host]))
 }
 
 // Host finds a host.
-func (s *State) Host(name string) (pgctl.Host, bool) {
-	return value[pgctl.Host](s.txn, hostsTable, name)
+func (s *State) Host(name string) (model.Host, bool) {
+	return value[model.Host](s.txn, hostsTable, name)
 }
 
 // Hosts are all hosts, by name.
-func (s *State) Hosts() iter.Seq[pgctl.Host] {
-	return values(rows[pgctl.Host](s.txn, hostsTable, "id_prefix", ""))
+func (s *State) Hosts() iter.Seq[model.Host] {
+	return values(rows[model.Host](s.txn, hostsTable, "id_prefix", ""))
 }
 
 // Setting finds an entry of the operator's configuration.
@@ -112,13 +112,13 @@ func (s *State) Settings() iter.Seq[Setting] {
 }
 
 // Secret finds the encrypted password of a cluster's role; on an agent there is none.
-func (s *State) Secret(cluster, user string) (pgctl.Secret, bool) {
-	return value[pgctl.Secret](s.txn, secretsTable, secretKey(cluster, user))
+func (s *State) Secret(cluster, user string) (model.Secret, bool) {
+	return value[model.Secret](s.txn, secretsTable, secretKey(cluster, user))
 }
 
 // Secrets are the encrypted passwords of a cluster, by role; on an agent there are none.
-func (s *State) Secrets(cluster string) iter.Seq[pgctl.Secret] {
-	return values(rows[pgctl.Secret](s.txn, secretsTable, "id_prefix", cluster+"\x00"))
+func (s *State) Secrets(cluster string) iter.Seq[model.Secret] {
+	return values(rows[model.Secret](s.txn, secretsTable, "id_prefix", cluster+"\x00"))
 }
 
 // EventFilter chooses events.
@@ -130,7 +130,7 @@ type EventFilter struct {
 
 // Events are the chosen events, oldest first. With AfterIndex those that follow it, so that a reader
 // goes on with the last one's index; without it the newest.
-func (s *State) Events(f EventFilter) []pgctl.Event {
+func (s *State) Events(f EventFilter) []model.Event {
 	var found memdb.ResultIterator
 	var err error
 	switch {
@@ -146,9 +146,9 @@ func (s *State) Events(f EventFilter) []pgctl.Event {
 	if err != nil {
 		return nil
 	}
-	var events []pgctl.Event
+	var events []model.Event
 	for row := found.Next(); row != nil; row = found.Next() {
-		e := row.(*pgctl.Event)
+		e := row.(*model.Event)
 		last := len(events) - 1
 		if f.Cluster != "" && e.Cluster != f.Cluster ||
 			f.Limit > 0 && last+1 >= f.Limit && e.Index != events[last].Index {

@@ -12,7 +12,7 @@ import (
 
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Store is one daemon's copy of the replicated state, and its way to change it: a server's (Open) or
@@ -279,7 +279,7 @@ func (s *Store) Servers() ([]ServerInfo, error) {
 	}
 	future := s.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "the servers are not known: %v", err)
+		return nil, model.Errorf(model.CodeUnavailable, "the servers are not known: %v", err)
 	}
 	_, leader := s.raft.LeaderWithID()
 	var all []ServerInfo

@@ -5,12 +5,12 @@ import (
 	"crypto/sha256"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
-func token(name string) pgctl.Token {
+func token(name string) model.Token {
 	hash := sha256.Sum256([]byte("text of " + name))
-	return pgctl.Token{Caller: pgctl.Caller{Name: name, Role: pgctl.Operator, Team: "ecom"}, Hash: hash[:], Expires: testTime.AddDate(0, 1, 0)}
+	return model.Token{Caller: model.Caller{Name: name, Role: model.Operator, Team: "ecom"}, Hash: hash[:], Expires: testTime.AddDate(0, 1, 0)}
 }
 
 func TestTokens(t *testing.T) {
@@ -23,20 +23,20 @@ func TestTokens(t *testing.T) {
 	if _, ok := m.state().TokenOf(ci.Hash[:8]); ok {
 		t.Error("the beginning of a hash finds a token")
 	}
-	m.fails(pgctl.CodeConflict, "name", CreateToken{Token: ci})
-	for field, spoil := range map[string]func(*pgctl.Token){
-		"name": func(t *pgctl.Token) { t.Name = "a b" }, "role": func(t *pgctl.Token) { t.Role = "king" }, "team": func(t *pgctl.Token) { t.Team = "/" },
-		"hash": func(t *pgctl.Token) { t.Hash = t.Hash[1:] }, "expires": func(t *pgctl.Token) { t.Expires = t.Created },
+	m.fails(model.CodeConflict, "name", CreateToken{Token: ci})
+	for field, spoil := range map[string]func(*model.Token){
+		"name": func(t *model.Token) { t.Name = "a b" }, "role": func(t *model.Token) { t.Role = "king" }, "team": func(t *model.Token) { t.Team = "/" },
+		"hash": func(t *model.Token) { t.Hash = t.Hash[1:] }, "expires": func(t *model.Token) { t.Expires = t.Created },
 	} {
 		bad := token("bad")
 		spoil(&bad)
-		m.fails(pgctl.CodeInvalid, field, CreateToken{Token: bad})
+		m.fails(model.CodeInvalid, field, CreateToken{Token: bad})
 	}
 	m.must(RevokeToken{Name: "ci"})
 	if _, ok := m.state().TokenOf(ci.Hash); ok {
 		t.Error("a revoked token is found")
 	}
-	m.fails(pgctl.CodeNotFound, "", RevokeToken{Name: "ci"})
+	m.fails(model.CodeNotFound, "", RevokeToken{Name: "ci"})
 }
 
 // TestRestoreKeepsRevocations: a snapshot from before lets nobody in again.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-memdb"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // table is one kind of row: its memdb schema and how a row is read from JSON. Rows are pointers to
@@ -193,7 +193,7 @@ func (t *tx) forget(topic Topic) {
 // touchCluster notes a change of a cluster, also for the hosts that carry its instances.
 func (t *tx) touchCluster(name string) {
 	t.touch(ClusterTopic(name))
-	for i := range rows[pgctl.Instance](t.txn, instancesTable, "id_prefix", name+"\x00") {
+	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", name+"\x00") {
 		t.touch(HostTopic(i.Host))
 	}
 }
@@ -212,7 +212,7 @@ type derived struct {
 
 // carried are the assignments of each host, by cluster and name. An index of memdb would take a fifth of the
 // memory of a large installation. Its slices never change.
-type carried map[string][]*pgctl.Instance
+type carried map[string][]*model.Instance
 
 func (d *derived) follow(c change) {
 	switch c.table {
@@ -235,7 +235,7 @@ func (d *derived) follow(c change) {
 }
 
 func (d *derived) port(row any, taken bool) {
-	c, ok := row.(*pgctl.Cluster)
+	c, ok := row.(*model.Cluster)
 	if !ok || c.Port < 0 || c.Port > 65535 {
 		return
 	}
@@ -248,7 +248,7 @@ func (d *derived) port(row any, taken bool) {
 }
 
 func (d *derived) carry(row any, here bool) {
-	i, ok := row.(*pgctl.Instance)
+	i, ok := row.(*model.Instance)
 	if !ok {
 		return
 	}
@@ -256,10 +256,10 @@ func (d *derived) carry(row any, here bool) {
 		d.carried, d.shared = maps.Clone(d.carried), false
 	}
 	all := d.carried[i.Host]
-	at, found := slices.BinarySearchFunc(all, i, func(a, b *pgctl.Instance) int {
+	at, found := slices.BinarySearchFunc(all, i, func(a, b *model.Instance) int {
 		return cmp.Or(strings.Compare(a.Cluster, b.Cluster), strings.Compare(a.Name, b.Name))
 	})
-	next := append(make([]*pgctl.Instance, 0, len(all)+1), all[:at]...)
+	next := append(make([]*model.Instance, 0, len(all)+1), all[:at]...)
 	if here {
 		next = append(next, i)
 	}
@@ -274,7 +274,7 @@ func (d *derived) carry(row any, here bool) {
 }
 
 func (d *derived) event(row any, n int) {
-	e, ok := row.(*pgctl.Event)
+	e, ok := row.(*model.Event)
 	if !ok {
 		return
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/hashicorp/go-memdb"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Topic is something that can be waited for: a cluster, a host, a kind of thing, or everything.
@@ -88,7 +88,7 @@ func (s *Store) Wait(ctx context.Context, index uint64, topics ...Topic) (*State
 			return s.State(), err
 		}
 		if s.ctx.Err() != nil {
-			return s.State(), pgctl.Errorf(pgctl.CodeUnavailable, "the store is closed")
+			return s.State(), model.Errorf(model.CodeUnavailable, "the store is closed")
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // maxManifest is what daemons accept in one request.
@@ -153,8 +153,8 @@ func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.Cluster
 
 // in says which file an error is about, on every line of its message.
 func in(name string, err error) error {
-	e, ok := errors.AsType[*pgctl.Error](err)
-	if !ok || e.Code != pgctl.CodeInvalid && e.Code != pgctl.CodeRefused && e.Code != pgctl.CodeConflict ||
+	e, ok := errors.AsType[*model.Error](err)
+	if !ok || e.Code != model.CodeInvalid && e.Code != model.CodeRefused && e.Code != model.CodeConflict ||
 		strings.HasPrefix(e.Message, name+":") {
 		return err
 	}
@@ -227,11 +227,11 @@ func (s *session) confirm(plans []api.ClusterPlan) error {
 		return nil
 	}
 	if !terminal() {
-		return pgctl.Errorf(pgctl.CodeRefused, "connected applications would notice %s", disruptive[0]).
+		return model.Errorf(model.CodeRefused, "connected applications would notice %s", disruptive[0]).
 			WithHint("nothing was applied; --yes applies it")
 	}
 	if answer := s.ask("Connected applications will notice this. Apply? [y/N] "); answer != "y" && answer != "yes" {
-		return pgctl.Errorf(pgctl.CodeRefused, "nothing was applied")
+		return model.Errorf(model.CodeRefused, "nothing was applied")
 	}
 	return nil
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var update = flag.Bool("update", false, "write what the scripts print into the scripts")
@@ -77,12 +77,12 @@ func happen(ts *testscript.TestScript, w *apitest.World, args []string) {
 	case "recruiting":
 		w.Change(func(f *apitest.Facts) {
 			l := f.Leaderships["shop"]
-			l.Phase, l.Leader, l.Epoch = pgctl.Recruiting, "", l.Epoch+1
+			l.Phase, l.Leader, l.Epoch = model.Recruiting, "", l.Epoch+1
 		})
 	case "event": // of a cluster
 		w.Change(func(f *apitest.Facts) {
-			f.Events = append(f.Events, pgctl.Event{
-				Index: f.At, At: apitest.Date, Severity: pgctl.Info, Cluster: args[1], Kind: args[2], Message: args[2],
+			f.Events = append(f.Events, model.Event{
+				Index: f.At, At: apitest.Date, Severity: model.Info, Cluster: args[1], Kind: args[2], Message: args[2],
 			})
 		})
 	case "ready": // a cluster that was declared becomes one that works
@@ -123,7 +123,7 @@ func TestDocumentedStatuses(t *testing.T) {
 		}
 	}
 	for code, status := range exitOf {
-		if !strings.Contains(exitHelp, "("+string(code)+")") && code != pgctl.CodeInternal {
+		if !strings.Contains(exitHelp, "("+string(code)+")") && code != model.CodeInternal {
 			t.Errorf("the help does not say that %s ends with %d", code, status)
 		}
 	}

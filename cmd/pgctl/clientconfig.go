@@ -12,8 +12,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // ClientConfig is ~/.config/pgctl/config.toml: where the daemons of each installation are.
@@ -123,9 +123,9 @@ func readContext(path, name string, named bool) (ClientContext, error) {
 		return chosen, nil
 	}
 	if !ok {
-		e := pgctl.Errorf(pgctl.CodeNotFound, "%s has no context %q", path, name).At("context")
+		e := model.Errorf(model.CodeNotFound, "%s has no context %q", path, name).At("context")
 		names := slices.Sorted(maps.Keys(config.Contexts))
-		if near := pgctl.Nearest(name, names); near != "" {
+		if near := model.Nearest(name, names); near != "" {
 			return chosen, e.WithHint("did you mean %s?", near)
 		}
 		return chosen, e.WithHint("it has: %s", strings.Join(names, ", "))

@@ -16,7 +16,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/provision"
 )
@@ -113,15 +113,15 @@ func DefaultDaemonConfig() DaemonConfig {
 const localConfig = "local.toml"
 
 // LoadDaemonConfig reads, completes (host name, address of listeners) and checks a file, and what local.toml beside it says. Errors are
-// pgctl.CodeInvalid and name file, line or key, and what to write instead.
+// model.CodeInvalid and name file, line or key, and what to write instead.
 func LoadDaemonConfig(path string) (DaemonConfig, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return DaemonConfig{}, pgctl.Errorf(pgctl.CodeInvalid, "there is no configuration at %s", path).
+		return DaemonConfig{}, model.Errorf(model.CodeInvalid, "there is no configuration at %s", path).
 			WithHint("copy the commented example pgctl.toml there, or name another file with --config")
 	}
 	if err != nil {
-		return DaemonConfig{}, pgctl.Errorf(pgctl.CodeInvalid, "cannot read the configuration: %v", err)
+		return DaemonConfig{}, model.Errorf(model.CodeInvalid, "cannot read the configuration: %v", err)
 	}
 	config, err := parseDaemonConfig(path, text)
 	if err != nil {
@@ -136,7 +136,7 @@ func LoadDaemonConfig(path string) (DaemonConfig, error) {
 	}
 	if config.Name == "" {
 		if config.Name, err = os.Hostname(); err != nil {
-			return DaemonConfig{}, pgctl.Errorf(pgctl.CodeInvalid, "cannot find the host's name: %v", err).At("name")
+			return DaemonConfig{}, model.Errorf(model.CodeInvalid, "cannot find the host's name: %v", err).At("name")
 		}
 		config.Name, _, _ = strings.Cut(config.Name, ".")
 	}
@@ -161,7 +161,7 @@ var wrongType = regexp.MustCompile(`^line (\d+) \(last key "(.*)"\): incompatibl
 func decodeTOML(path string, text []byte, into any) error {
 	meta, err := toml.NewDecoder(bytes.NewReader(text)).Decode(into)
 	if parse, ok := errors.AsType[toml.ParseError](err); ok {
-		e := pgctl.Errorf(pgctl.CodeInvalid, "%s, line %d: %s", path, parse.Position.Line, parse.Message)
+		e := model.Errorf(model.CodeInvalid, "%s, line %d: %s", path, parse.Position.Line, parse.Message)
 		if parse.LastKey != "" {
 			_ = e.At(parse.LastKey)
 		}
@@ -170,17 +170,17 @@ func decodeTOML(path string, text []byte, into any) error {
 	if err != nil {
 		text := strings.TrimPrefix(err.Error(), "toml: ")
 		if m := wrongType.FindStringSubmatch(text); m != nil {
-			return pgctl.Errorf(pgctl.CodeInvalid, "%s, line %s: it must be %s, not %s", path, m[1], m[4], m[3]).At(m[2])
+			return model.Errorf(model.CodeInvalid, "%s, line %s: it must be %s, not %s", path, m[1], m[4], m[3]).At(m[2])
 		}
-		return pgctl.Errorf(pgctl.CodeInvalid, "%s: %s", path, text)
+		return model.Errorf(model.CodeInvalid, "%s: %s", path, text)
 	}
 	unknown := meta.Undecoded()
 	if len(unknown) == 0 {
 		return nil
 	}
 	key := unknown[0].String()
-	e := pgctl.Errorf(pgctl.CodeInvalid, "%s: there is no such key", path).At(key)
-	if near := pgctl.Nearest(key, tomlKeys(reflect.TypeOf(into).Elem(), "", unknown[0])); near != "" {
+	e := model.Errorf(model.CodeInvalid, "%s: there is no such key", path).At(key)
+	if near := model.Nearest(key, tomlKeys(reflect.TypeOf(into).Elem(), "", unknown[0])); near != "" {
 		_ = e.WithHint("did you mean %s?", near)
 	}
 	return e
@@ -207,7 +207,7 @@ func tomlKeys(t reflect.Type, prefix string, wrong toml.Key) []string {
 
 // within says in which file an error is.
 func within(path string, err error) error {
-	if e, ok := errors.AsType[*pgctl.Error](err); ok {
+	if e, ok := errors.AsType[*model.Error](err); ok {
 		e.Message = path + ": " + e.Message
 	}
 	return err
@@ -379,6 +379,6 @@ func splitAddress(address string) (host, port string, err error) {
 }
 
 // invalid is an error about a key.
-func invalid(key, format string, args ...any) *pgctl.Error {
-	return pgctl.Errorf(pgctl.CodeInvalid, format, args...).At(key)
+func invalid(key, format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeInvalid, format, args...).At(key)
 }

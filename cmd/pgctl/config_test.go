@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/packaging"
 )
 
@@ -145,8 +145,8 @@ func TestWrongDaemonConfig(t *testing.T) {
 		{"no secret key", validServer + "secret_key_file = \"\"", "cluster.secret_key_file", "not an absolute path"},
 	} {
 		_, err := load(t, c.text)
-		e, ok := errors.AsType[*pgctl.Error](err)
-		if !ok || e.Code != pgctl.CodeInvalid || e.Field != c.field || !strings.Contains(e.Error(), c.has) ||
+		e, ok := errors.AsType[*model.Error](err)
+		if !ok || e.Code != model.CodeInvalid || e.Field != c.field || !strings.Contains(e.Error(), c.has) ||
 			!strings.Contains(e.Message, "pgctl.toml") {
 			t.Errorf("%s: %#v", c.name, err)
 		}
@@ -169,7 +169,7 @@ func FuzzDaemonConfig(f *testing.F) {
 			err = config.complete()
 		}
 		if err != nil {
-			if e, ok := errors.AsType[*pgctl.Error](err); !ok || e.Code != pgctl.CodeInvalid || e.Message == "" {
+			if e, ok := errors.AsType[*model.Error](err); !ok || e.Code != model.CodeInvalid || e.Message == "" {
 				t.Fatalf("not for people: %v", err)
 			}
 			return
@@ -186,7 +186,7 @@ func FuzzClientConfig(f *testing.F) {
 	f.Add("[contexts.a]\nadresses = []")
 	f.Fuzz(func(t *testing.T, text string) {
 		_, err := parseClientConfig("config.toml", []byte(text))
-		if e, ok := errors.AsType[*pgctl.Error](err); err != nil && (!ok || e.Message == "") {
+		if e, ok := errors.AsType[*model.Error](err); err != nil && (!ok || e.Message == "") {
 			t.Fatalf("not for people: %v", err)
 		}
 	})

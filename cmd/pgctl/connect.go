@@ -12,9 +12,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func targetFlags() []cli.Flag {
@@ -37,7 +37,7 @@ func psqlCommand() *cli.Command {
 func psql(ctx context.Context, s *session, args []string) error {
 	path, err := exec.LookPath("psql")
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "there is no psql on this machine").
+		return model.Errorf(model.CodeUnavailable, "there is no psql on this machine").
 			WithHint("Debian, Ubuntu: apt install postgresql-client; Fedora, RHEL: dnf install postgresql; "+
 				"or use another client with pgctl dsn %s and pgctl password %[1]s USER", args[0])
 	}
@@ -76,14 +76,14 @@ func (s *session) connection(ctx context.Context, name string) (api.Target, api.
 		strings = endpoints.ReadOnly
 	}
 	if strings.URI == "" {
-		return target, strings, pgctl.Errorf(pgctl.CodeUnavailable, "cluster %s has no instance yet", name).
+		return target, strings, model.Errorf(model.CodeUnavailable, "cluster %s has no instance yet", name).
 			WithHint("pgctl status %s says what it waits for", name)
 	}
 	return target, strings, nil
 }
 
 // complete chooses what was not said: the only database, its owner.
-func complete(target *api.Target, spec pgctl.ClusterSpec) {
+func complete(target *api.Target, spec model.ClusterSpec) {
 	if target.Database == "" {
 		target.Database = "postgres"
 		if databases := slices.Collect(maps.Keys(spec.Databases)); len(databases) == 1 {

@@ -26,10 +26,10 @@ import (
 	"golang.org/x/net/netutil"
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -278,7 +278,7 @@ const mostCallers = 16 << 10
 func listenHTTP(ctx context.Context, running *sync.WaitGroup, s *http.Server, address string, failed context.CancelCauseFunc) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "cannot listen on %s: %v", address, err).
+		return model.Errorf(model.CodeUnavailable, "cannot listen on %s: %v", address, err).
 			WithHint("another daemon on this address, or an address that is not this host's?")
 	}
 	listener = netutil.LimitListener(listener, mostCallers)
@@ -359,14 +359,14 @@ func bootTime() time.Duration {
 }
 
 // newLife draws the id of a life of a data directory.
-func newLife() pgctl.Life {
+func newLife() model.Life {
 	const letters = "abcdefghijklmnopqrstuvwxyz0123456789"
 	raw := make([]byte, 8)
 	_, _ = rand.Read(raw) // never fails: documented
 	for i := range raw {
 		raw[i] = letters[int(raw[i])%len(letters)]
 	}
-	return pgctl.Life(raw)
+	return model.Life(raw)
 }
 
 // giveToPostgres makes the sockets' folder writable for whoever runs Postgres.

@@ -5,33 +5,33 @@ import (
 	"crypto/x509"
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 // bearer says who the bearer of a certificate is to the API. Operators' certificates are from before there were roles:
 // they are good for everything.
-func (d *daemon) bearer(c *x509.Certificate) (pgctl.Caller, bool) {
+func (d *daemon) bearer(c *x509.Certificate) (model.Caller, bool) {
 	if d.barred(c) { // since the connection began
-		return pgctl.Caller{}, false
+		return model.Caller{}, false
 	}
 	role, name := pki.Subject(c)
-	caller := pgctl.Caller{Name: name}
+	caller := model.Caller{Name: name}
 	switch {
 	case role == pki.Operator:
-		caller.Role = pgctl.Admin
+		caller.Role = model.Admin
 	case role.Host():
-		caller.Role = pgctl.Operator
+		caller.Role = model.Operator
 	case role == pki.Client:
-		caller.Role = pgctl.Viewer
+		caller.Role = model.Viewer
 	}
 	return caller, caller.Role != ""
 }
 
 // CreateToken stores a token, of which only the hash is known here.
-func (a apiDaemon) CreateToken(ctx context.Context, token pgctl.Token) (uint64, error) {
+func (a apiDaemon) CreateToken(ctx context.Context, token model.Token) (uint64, error) {
 	return a.commit(ctx, raftstore.CreateToken{Token: token})
 }
 
@@ -41,7 +41,7 @@ func (a apiDaemon) RevokeToken(ctx context.Context, name string) (uint64, error)
 }
 
 // Tokens are all of them, by name.
-func (s apiState) Tokens() []pgctl.Token { return slices.Collect(s.State.Tokens()) }
+func (s apiState) Tokens() []model.Token { return slices.Collect(s.State.Tokens()) }
 
 // audited adds the entry for the audit log to a change that the API asked for: the store has both or neither.
 func audited(ctx context.Context, outcome string, commands ...raftstore.Command) []raftstore.Command {
@@ -62,7 +62,7 @@ func (a apiDaemon) announce(ctx context.Context) error {
 }
 
 // RecordDeed writes what was not written with a change.
-func (a apiDaemon) RecordDeed(ctx context.Context, deed pgctl.Deed, events ...pgctl.Event) error {
+func (a apiDaemon) RecordDeed(ctx context.Context, deed model.Deed, events ...model.Event) error {
 	commands := []raftstore.Command{raftstore.RecordDeed{Deed: deed}}
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})

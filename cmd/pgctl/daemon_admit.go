@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -19,26 +19,26 @@ import (
 // fetches the present ones with that certificate.
 func (a apiDaemon) Admit(ctx context.Context, n api.Newcomer) (out api.Admission, err error) {
 	if !a.config.Cluster.Server {
-		return out, pgctl.Errorf(pgctl.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
+		return out, model.Errorf(model.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
 	}
 	state := a.store.State()
 	if _, known := state.Host(n.Name); known {
-		return out, pgctl.Errorf(pgctl.CodeConflict, "there is a host %s already", n.Name).At("name").
+		return out, model.Errorf(model.CodeConflict, "there is a host %s already", n.Name).At("name").
 			WithHint("give this one another name; or, if that one is lost, `pgctl host drain` and `pgctl host remove` make its name free")
 	}
 	if !hostNamePattern.MatchString(n.Name) {
-		return out, pgctl.Errorf(pgctl.CodeInvalid, "%q is no name of a host: 1 to 63 of a-z, 0-9 and -", n.Name).At("name")
+		return out, model.Errorf(model.CodeInvalid, "%q is no name of a host: 1 to 63 of a-z, 0-9 and -", n.Name).At("name")
 	}
 	if ip := net.ParseIP(n.Address); ip == nil || ip.IsUnspecified() {
-		return out, pgctl.Errorf(pgctl.CodeInvalid, "%q is no IP address of a host", n.Address).At("address")
+		return out, model.Errorf(model.CodeInvalid, "%q is no IP address of a host", n.Address).At("address")
 	}
 	block, _ := pem.Decode([]byte(n.Key))
 	if block == nil {
-		return out, pgctl.Errorf(pgctl.CodeInvalid, "this is no key in PEM form").At("key")
+		return out, model.Errorf(model.CodeInvalid, "this is no key in PEM form").At("key")
 	}
 	key, err := x509.ParsePKIXPublicKey(block.Bytes)
 	if err != nil {
-		return out, pgctl.Errorf(pgctl.CodeInvalid, "this is no public key: %v", err).At("key")
+		return out, model.Errorf(model.CodeInvalid, "this is no public key: %v", err).At("key")
 	}
 	authority, err := a.authority()
 	if err != nil {

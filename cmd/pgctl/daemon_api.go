@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -58,7 +58,7 @@ func (a apiDaemon) caughtUp(ctx context.Context) bool {
 // State is a picture of now, or, consistent, of everything that was committed before the call.
 func (a apiDaemon) State(ctx context.Context, consistent bool) (server.State, error) {
 	if !a.caughtUp(ctx) {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "this daemon started a moment ago and has not caught up with the servers yet").
+		return nil, model.Errorf(model.CodeUnavailable, "this daemon started a moment ago and has not caught up with the servers yet").
 			WithHint("ask another one, or try again")
 	}
 	if !consistent {
@@ -91,7 +91,7 @@ func (a apiDaemon) commit(ctx context.Context, commands ...raftstore.Command) (u
 }
 
 // PutCluster declares a cluster; roles that are new get a password.
-func (a apiDaemon) PutCluster(ctx context.Context, cluster pgctl.Cluster) (uint64, error) {
+func (a apiDaemon) PutCluster(ctx context.Context, cluster model.Cluster) (uint64, error) {
 	secrets, err := a.newSecrets(ctx, cluster)
 	if err != nil {
 		return 0, err
@@ -178,7 +178,7 @@ func (a apiDaemon) View(ctx context.Context, cluster string) (json.RawMessage, e
 func replay(text []byte) ([]byte, error) {
 	var d node.Decided
 	if err := json.Unmarshal(text, &d); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "this is not what pgctl debug view prints: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "this is not what pgctl debug view prints: %v", err)
 	}
 	decision := ha.Decide(d.View)
 	again := struct {
@@ -194,7 +194,7 @@ func replay(text []byte) ([]byte, error) {
 // Password shows the one of a role that pgctl manages.
 func (a apiDaemon) Password(ctx context.Context, cluster, user string) (string, error) {
 	if !a.config.Cluster.Server {
-		return "", pgctl.Errorf(pgctl.CodeUnavailable, "this daemon is an agent and holds no passwords").
+		return "", model.Errorf(model.CodeUnavailable, "this daemon is an agent and holds no passwords").
 			WithHint("ask a server: pgctl servers")
 	}
 	passwords, err := a.passwordsOf(ctx, cluster)
@@ -202,8 +202,8 @@ func (a apiDaemon) Password(ctx context.Context, cluster, user string) (string, 
 		return "", err
 	}
 	if passwords[user] == "" {
-		e := pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no role %q with a password of pgctl", cluster, user)
-		if near := pgctl.Nearest(user, sortedKeys(passwords)); near != "" {
+		e := model.Errorf(model.CodeNotFound, "cluster %s has no role %q with a password of pgctl", cluster, user)
+		if near := model.Nearest(user, sortedKeys(passwords)); near != "" {
 			_ = e.WithHint("did you mean %s?", near)
 		}
 		return "", e
@@ -214,7 +214,7 @@ func (a apiDaemon) Password(ctx context.Context, cluster, user string) (string, 
 // Rotate replaces a role's password.
 func (a apiDaemon) Rotate(ctx context.Context, cluster, user string) (string, uint64, error) {
 	if user == config.ReplicationRole { // nobody could follow until all members have it, and it opens nothing from elsewhere
-		return "", 0, pgctl.Errorf(pgctl.CodeRefused, "the members of %s use this password among themselves: it is not changed", cluster).At("user")
+		return "", 0, model.Errorf(model.CodeRefused, "the members of %s use this password among themselves: it is not changed", cluster).At("user")
 	}
 	if _, err := a.Password(ctx, cluster, user); err != nil {
 		return "", 0, err
@@ -225,7 +225,7 @@ func (a apiDaemon) Rotate(ctx context.Context, cluster, user string) (string, ui
 // Save writes a snapshot of the whole state.
 func (a apiDaemon) Save(_ context.Context, to io.Writer) error {
 	if !a.config.Cluster.Server {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
+		return model.Errorf(model.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
 	}
 	return a.store.SaveSnapshot(to)
 }
@@ -248,14 +248,14 @@ type apiState struct {
 func (s apiState) Index() (uint64, time.Duration) { return s.State.Index(), s.age }
 
 // Cluster finds a declaration.
-func (s apiState) Cluster(name string) (*pgctl.Cluster, bool) {
+func (s apiState) Cluster(name string) (*model.Cluster, bool) {
 	c, ok := s.State.Cluster(name)
 	return &c, ok
 }
 
 // Clusters are all declarations, by name.
-func (s apiState) Clusters() iter.Seq[*pgctl.Cluster] {
-	return func(yield func(*pgctl.Cluster) bool) {
+func (s apiState) Clusters() iter.Seq[*model.Cluster] {
+	return func(yield func(*model.Cluster) bool) {
 		for c := range s.State.Clusters() {
 			if !yield(&c) {
 				return
@@ -265,13 +265,13 @@ func (s apiState) Clusters() iter.Seq[*pgctl.Cluster] {
 }
 
 // Leadership finds a cluster's leadership.
-func (s apiState) Leadership(cluster string) (*pgctl.Leadership, bool) {
+func (s apiState) Leadership(cluster string) (*model.Leadership, bool) {
 	l, ok := s.State.Leadership(cluster)
 	return &l, ok
 }
 
 // Instances are those of a cluster, or all for "".
-func (s apiState) Instances(cluster string) []*pgctl.Instance {
+func (s apiState) Instances(cluster string) []*model.Instance {
 	names := []string{cluster}
 	if cluster == "" {
 		names = names[:0]
@@ -279,7 +279,7 @@ func (s apiState) Instances(cluster string) []*pgctl.Instance {
 			names = append(names, c.Name)
 		}
 	}
-	var all []*pgctl.Instance
+	var all []*model.Instance
 	for _, name := range names {
 		for i := range s.State.Instances(name) {
 			all = append(all, &i)
@@ -289,7 +289,7 @@ func (s apiState) Instances(cluster string) []*pgctl.Instance {
 }
 
 // Hosts are all hosts, by name.
-func (s apiState) Hosts() (hosts []*pgctl.Host) {
+func (s apiState) Hosts() (hosts []*model.Host) {
 	for h := range s.State.Hosts() {
 		hosts = append(hosts, &h)
 	}
@@ -297,7 +297,7 @@ func (s apiState) Hosts() (hosts []*pgctl.Host) {
 }
 
 // Events are those of a cluster, or all for "".
-func (s apiState) Events(after uint64, cluster string, limit int) []pgctl.Event {
+func (s apiState) Events(after uint64, cluster string, limit int) []model.Event {
 	return s.State.Events(raftstore.EventFilter{Cluster: cluster, AfterIndex: after, Limit: limit})
 }
 
@@ -320,7 +320,7 @@ func (s apiState) Setting(key string) ([]byte, uint64, bool) {
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 // joinErrors is one error of many, with the first's code.
-func joinErrors(code pgctl.Code, problems []error) error {
+func joinErrors(code model.Code, problems []error) error {
 	if len(problems) == 0 {
 		return nil
 	}
@@ -328,15 +328,15 @@ func joinErrors(code pgctl.Code, problems []error) error {
 	for i, p := range problems {
 		texts[i] = p.Error()
 	}
-	e := pgctl.Errorf(code, "%s", strings.Join(texts, "\n"))
-	if first, ok := errors.AsType[*pgctl.Error](problems[0]); ok && len(problems) == 1 {
+	e := model.Errorf(code, "%s", strings.Join(texts, "\n"))
+	if first, ok := errors.AsType[*model.Error](problems[0]); ok && len(problems) == 1 {
 		return first
 	}
 	return e
 }
 
 // Host finds a host.
-func (s apiState) Host(name string) (*pgctl.Host, bool) {
+func (s apiState) Host(name string) (*model.Host, bool) {
 	h, ok := s.State.Host(name)
 	return &h, ok
 }

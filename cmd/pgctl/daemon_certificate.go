@@ -12,7 +12,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
@@ -65,7 +65,7 @@ func (d *daemon) judgePeer(address string, state tls.ConnectionState) error {
 		return d.identity.JudgeHost(address, state)
 	}
 	if len(state.PeerCertificates) == 0 || pki.HostOf(state.PeerCertificates[0]) == "" {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "only hosts of this installation speak with the store")
+		return model.Errorf(model.CodeUnauthorized, "only hosts of this installation speak with the store")
 	}
 	return d.identity.JudgeCaller(state)
 }
@@ -131,11 +131,11 @@ func (d *daemon) serveRenewal(ctx context.Context, from string, body json.RawMes
 func (d *daemon) signing(body json.RawMessage) (*pki.Authority, crypto.PublicKey, error) {
 	var der []byte
 	if err := json.Unmarshal(body, &der); err != nil {
-		return nil, nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	key, err := x509.ParsePKIXPublicKey(der)
 	if err != nil {
-		return nil, nil, pgctl.Errorf(pgctl.CodeInvalid, "this is no public key: %v", err)
+		return nil, nil, model.Errorf(model.CodeInvalid, "this is no public key: %v", err)
 	}
 	authority, err := d.authority()
 	return authority, key, err
@@ -145,7 +145,7 @@ func (d *daemon) signing(body json.RawMessage) (*pki.Authority, crypto.PublicKey
 func (d *daemon) authority() (*pki.Authority, error) {
 	have, ok := d.store.State().Authority()
 	if !ok {
-		return nil, pgctl.Errorf(pgctl.CodeNotFound, "the servers have no authority for hosts' certificates").
+		return nil, model.Errorf(model.CodeNotFound, "the servers have no authority for hosts' certificates").
 			WithHint("pgctl host authority gives them one")
 	}
 	secret, err := d.store.Decrypt(have.Key)
@@ -220,24 +220,24 @@ func (d *daemon) keepCertificate(ctx context.Context) {
 // complainOfCertificate says that a certificate ends and why it is not renewed. The other hosts accept it all the same; people
 // and applications that check it do not.
 func (d *daemon) complainOfCertificate(leaf *x509.Certificate, left time.Duration, why error) {
-	severity, what := pgctl.Warning, "expires on "
+	severity, what := model.Warning, "expires on "
 	if left <= 0 {
-		severity, what = pgctl.Alarm, "expired on "
+		severity, what = model.Alarm, "expired on "
 	}
 	message := fmt.Sprintf("the certificate of %s %s%s UTC and is not renewed: %v; or issue a new one, put it in %s and start the daemon again; "+
 		"the hosts go on together meanwhile, but clients that check it do not connect", d.config.Name, what, leaf.NotAfter.UTC().Format(time.DateTime), why, d.config.TLS.Cert)
 	d.log.Warn(message)
-	d.note(pgctl.Event{Severity: severity, Host: d.config.Name, Kind: "certificate.expires", Message: message})
+	d.note(model.Event{Severity: severity, Host: d.config.Name, Kind: "certificate.expires", Message: message})
 }
 
 // Authority is what hosts' certificates are renewed with.
 func (a apiDaemon) Authority() (string, error) {
 	if !a.config.Cluster.Server {
-		return "", pgctl.Errorf(pgctl.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
+		return "", model.Errorf(model.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
 	}
 	have, ok := a.store.State().Authority()
 	if !ok {
-		return "", pgctl.Errorf(pgctl.CodeNotFound, "the servers have no authority to renew certificates with")
+		return "", model.Errorf(model.CodeNotFound, "the servers have no authority to renew certificates with")
 	}
 	return string(have.Certificate), nil
 }

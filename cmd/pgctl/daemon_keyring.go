@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -24,7 +24,7 @@ const (
 )
 
 // errBehind says that a state, ours or that of the server that was asked, is from before the newest step.
-var errBehind = pgctl.Errorf(pgctl.CodeUnavailable, "the state is not the newest")
+var errBehind = model.Errorf(model.CodeUnavailable, "the state is not the newest")
 
 // heldKeys are those that this host has taken, the one to send with first.
 type heldKeys struct {

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Heartbeats go to servers. An agent that is asked how things are asks a server.
@@ -56,10 +56,10 @@ func (r *relay) Instances(cluster string) []api.Live {
 func (r *relay) serveLive(_ context.Context, _ string, body json.RawMessage) (any, error) {
 	var cluster string
 	if err := json.Unmarshal(body, &cluster); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	if !r.config.Cluster.Server {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "this daemon is no server")
+		return nil, model.Errorf(model.CodeUnavailable, "this daemon is no server")
 	}
 	return &heardOf{Hosts: r.node.Observer.Hosts(), Instances: r.heard(cluster)}, nil
 }
@@ -121,7 +121,7 @@ func (d *daemon) heard(cluster string) []api.Live {
 	state := d.store.State()
 	leadership, _ := state.Leadership(cluster)
 	reports := d.node.Observer.Reports()
-	end := pgctl.LSN(0)
+	end := model.LSN(0)
 	for _, heard := range reports {
 		if heard.Report.Life == leadership.Leader && heard.Report.Primary {
 			end = heard.Report.End.LSN
@@ -136,7 +136,7 @@ func (d *daemon) heard(cluster string) []api.Live {
 	return all
 }
 
-func liveOf(heard node.Heard, leaderEnd pgctl.LSN) api.Live {
+func liveOf(heard node.Heard, leaderEnd model.LSN) api.Live {
 	r := heard.Report
 	live := api.Live{
 		Instance: r.Instance, Host: heard.Host, Life: r.Life, Open: r.Open, Timeline: r.End.Timeline, LSN: r.End.LSN,

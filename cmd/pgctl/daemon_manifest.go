@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/placement"
 	declared "github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -58,7 +58,7 @@ type parameters struct {
 
 // judged is what the server of a version says about parameters.
 type judged struct {
-	Problems []pgctl.Error   `json:"problems,omitempty"`
+	Problems []model.Error   `json:"problems,omitempty"`
 	Restart  map[string]bool `json:"restart,omitempty"` // which of them take effect with a restart only
 }
 
@@ -91,9 +91,9 @@ func (d *daemon) judgeHere(ctx context.Context, catalog config.Catalog, p parame
 		problems = d.askServerProgram(ctx, p)
 	}
 	for _, problem := range problems {
-		e, ok := errors.AsType[*pgctl.Error](problem)
+		e, ok := errors.AsType[*model.Error](problem)
 		if !ok {
-			e = pgctl.Errorf(pgctl.CodeInvalid, "%v", problem)
+			e = model.Errorf(model.CodeInvalid, "%v", problem)
 		}
 		j.Problems = append(j.Problems, *e)
 	}
@@ -121,11 +121,11 @@ func (d *daemon) askServerProgram(ctx context.Context, p parameters) []error {
 func (d *daemon) serveParameters(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	var p parameters
 	if err := json.Unmarshal(body, &p); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	catalog, ok := d.catalog(ctx, p.Version)
 	if !ok {
-		return nil, pgctl.Errorf(pgctl.CodeNotFound, "no PostgreSQL %d here", p.Version)
+		return nil, model.Errorf(model.CodeNotFound, "no PostgreSQL %d here", p.Version)
 	}
 	return d.judgeHere(ctx, catalog, p), nil
 }
@@ -137,10 +137,10 @@ func (a apiDaemon) Parse(name string, body []byte) ([]server.Document, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), judgeTimeout)
 	defer cancel()
 	documents, err := declared.Parse(name, body, declared.Options{
-		CheckParameters: func(version int, params map[string]string) []pgctl.Error {
+		CheckParameters: func(version int, params map[string]string) []model.Error {
 			j, err := a.judge(ctx, parameters{version, params})
 			if err != nil {
-				return []pgctl.Error{*pgctl.Errorf(pgctl.CodeUnavailable, "the parameters could not be checked: %v", err)}
+				return []model.Error{*model.Errorf(model.CodeUnavailable, "the parameters could not be checked: %v", err)}
 			}
 			for i := range j.Problems { // the manifest names the field itself
 				j.Problems[i].Field = trimField(j.Problems[i].Field)
@@ -149,7 +149,7 @@ func (a apiDaemon) Parse(name string, body []byte) ([]server.Document, error) {
 		},
 	})
 	if err != nil {
-		return nil, joinErrors(pgctl.CodeInvalid, []error{err})
+		return nil, joinErrors(model.CodeInvalid, []error{err})
 	}
 	var all []server.Document
 	for _, doc := range documents {
@@ -171,9 +171,9 @@ func trimField(field string) string {
 }
 
 // Plan says what a wanted cluster would change, and refuses what cannot be.
-func (a apiDaemon) Plan(ctx context.Context, state server.State, current, wanted *pgctl.Cluster) (server.Plan, error) {
+func (a apiDaemon) Plan(ctx context.Context, state server.State, current, wanted *model.Cluster) (server.Plan, error) {
 	known := map[string]string{}
-	for _, c := range []*pgctl.Cluster{current, wanted} {
+	for _, c := range []*model.Cluster{current, wanted} {
 		if c != nil {
 			for name, value := range c.Spec.Parameters {
 				known[name] = value
@@ -191,7 +191,7 @@ func (a apiDaemon) Plan(ctx context.Context, state server.State, current, wanted
 			change.Effect, change.Why = declared.EffectCreate, ""
 		}
 		if change.Effect == declared.EffectRefused {
-			refused = append(refused, pgctl.Errorf(pgctl.CodeRefused, "cannot be changed from %q to %q: %s",
+			refused = append(refused, model.Errorf(model.CodeRefused, "cannot be changed from %q to %q: %s",
 				change.Old, change.New, change.Why).At(change.Path))
 			continue
 		}
@@ -200,9 +200,9 @@ func (a apiDaemon) Plan(ctx context.Context, state server.State, current, wanted
 		})
 	}
 	if len(refused) > 0 {
-		return server.Plan{}, joinErrors(pgctl.CodeRefused, refused)
+		return server.Plan{}, joinErrors(model.CodeRefused, refused)
 	}
-	if wanted.Spec.Pool != "" && !slices.ContainsFunc(state.Hosts(), func(h *pgctl.Host) bool { return len(h.Pools) > 0 }) {
+	if wanted.Spec.Pool != "" && !slices.ContainsFunc(state.Hosts(), func(h *model.Host) bool { return len(h.Pools) > 0 }) {
 		plan.Warnings = append(plan.Warnings, "spec.volume.storageClass is without effect: no host has pools of disks")
 	}
 	if current == nil || wanted.Spec.Instances > current.Spec.Instances {
@@ -224,7 +224,7 @@ func unborn(state server.State, cluster, path string) bool {
 }
 
 // unplaceable says which instances would find no host now. That is no error: hosts may come.
-func (a apiDaemon) unplaceable(state server.State, wanted *pgctl.Cluster) []string {
+func (a apiDaemon) unplaceable(state server.State, wanted *model.Cluster) []string {
 	loads := map[string]int{}
 	for _, i := range state.Instances("") {
 		loads[i.Host]++
@@ -243,7 +243,7 @@ func (a apiDaemon) unplaceable(state server.State, wanted *pgctl.Cluster) []stri
 }
 
 // Encode writes a declaration as a manifest.
-func (a apiDaemon) Encode(cluster *pgctl.Cluster) ([]byte, error) { return declared.Encode(cluster) }
+func (a apiDaemon) Encode(cluster *model.Cluster) ([]byte, error) { return declared.Encode(cluster) }
 
 // Hide leaves out what looks like a secret.
-func (a apiDaemon) Hide(cluster *pgctl.Cluster) *pgctl.Cluster { return declared.Hide(cluster) }
+func (a apiDaemon) Hide(cluster *model.Cluster) *model.Cluster { return declared.Hide(cluster) }

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -39,7 +39,7 @@ func (s nodeStore) Wait(ctx context.Context, cluster string, index uint64) error
 func (s nodeStore) Verify(ctx context.Context) error { return s.VerifyLeader(ctx) }
 
 // SetLeadership commits a decision, if the leadership is still the one it was made on.
-func (s nodeStore) SetLeadership(ctx context.Context, old, next pgctl.Leadership, events []pgctl.Event) error {
+func (s nodeStore) SetLeadership(ctx context.Context, old, next model.Leadership, events []model.Event) error {
 	expect := raftstore.LeadershipExpectation{}
 	if old.Revision != 0 {
 		expect = raftstore.ExpectLeadership(old)
@@ -49,7 +49,7 @@ func (s nodeStore) SetLeadership(ctx context.Context, old, next pgctl.Leadership
 }
 
 // SetInstances commits assignments.
-func (s nodeStore) SetInstances(ctx context.Context, cluster string, put []pgctl.Instance, remove []string, events []pgctl.Event) error {
+func (s nodeStore) SetInstances(ctx context.Context, cluster string, put []model.Instance, remove []string, events []model.Event) error {
 	commands := []raftstore.Command{raftstore.SetInstances{Cluster: cluster, Put: put, Remove: remove}}
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
@@ -59,7 +59,7 @@ func (s nodeStore) SetInstances(ctx context.Context, cluster string, put []pgctl
 }
 
 // LearnHost commits what silence of a host means its failure.
-func (s nodeStore) LearnHost(ctx context.Context, host string, detect time.Duration, events []pgctl.Event) error {
+func (s nodeStore) LearnHost(ctx context.Context, host string, detect time.Duration, events []model.Event) error {
 	_, err := s.Apply(ctx, raftstore.LearnHost{Name: host, Detect: detect, Events: events})
 	return err
 }
@@ -90,12 +90,12 @@ func (d *daemon) newNode() *node.Node {
 	}
 	around := d.surroundings()
 	refused := map[string]string{} // by instance; asked by one goroutine
-	config.NewServer = func(i pgctl.Instance, cluster pgctl.Cluster) (node.LocalServer, error) {
+	config.NewServer = func(i model.Instance, cluster model.Cluster) (node.LocalServer, error) {
 		s, err := newLocalServer(around, i, cluster)
 		if text := fmt.Sprint(err); err != nil && refused[i.Name] != text {
 			refused[i.Name] = text
-			d.note(pgctl.Event{
-				Severity: pgctl.Alarm, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.refused", Message: text,
+			d.note(model.Event{
+				Severity: model.Alarm, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.refused", Message: text,
 			})
 		}
 		return s, err
@@ -125,34 +125,34 @@ func (d *daemon) surroundings() surroundings {
 		changed: func(cluster string) uint64 {
 			return d.store.State().Changed(raftstore.ClusterTopic(cluster))
 		},
-		leadership: func(cluster string) (pgctl.Leadership, bool) { return d.store.State().Leadership(cluster) },
+		leadership: func(cluster string) (model.Leadership, bool) { return d.store.State().Leadership(cluster) },
 	}
 }
 
 // confirmEpoch asks the store, linearizably, whether a life still leads an epoch.
-func (d *daemon) confirmEpoch(ctx context.Context, cluster string, life pgctl.Life, epoch pgctl.Epoch) error {
+func (d *daemon) confirmEpoch(ctx context.Context, cluster string, life model.Life, epoch model.Epoch) error {
 	if err := d.store.Linearize(ctx); err != nil {
 		return err
 	}
 	l, ok := d.store.State().Leadership(cluster)
-	if !ok || l.Leader != life || l.Epoch != epoch || l.Phase != pgctl.Steady {
-		return pgctl.Errorf(pgctl.CodeConflict, "epoch %d is over", epoch)
+	if !ok || l.Leader != life || l.Epoch != epoch || l.Phase != model.Steady {
+		return model.Errorf(model.CodeConflict, "epoch %d is over", epoch)
 	}
 	return nil
 }
 
 // note records an event; losing one is better than waiting for the store.
-func (d *daemon) note(e pgctl.Event) {
+func (d *daemon) note(e model.Event) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	if _, err := d.store.Apply(ctx, raftstore.RecordEvents{Events: []pgctl.Event{e}}); err != nil {
+	if _, err := d.store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{e}}); err != nil {
 		d.log.Warn("an event was not recorded", "kind", e.Kind, "message", e.Message, "error", err)
 	}
 }
 
 // register keeps this host's record in the store as it is configured.
 func (d *daemon) register(ctx context.Context) {
-	host := pgctl.Host{
+	host := model.Host{
 		Name: d.config.Name, DataCenter: d.config.DataCenter, Labels: d.config.Labels, Address: d.config.Address,
 		API: d.config.Listen.API, Heartbeat: d.config.Listen.Heartbeat, Raft: d.config.Listen.Raft,
 		Server: d.config.Cluster.Server, MayServe: d.config.Cluster.MayServe, Version: version(), Level: raftstore.Level,
@@ -163,7 +163,7 @@ func (d *daemon) register(ctx context.Context) {
 		host.Incarnation = own.Incarnation
 	}
 	const soon = 200 * time.Millisecond
-	var told pgctl.Host
+	var told model.Host
 	for again := soon; ctx.Err() == nil; {
 		seen, patience := d.store.State().Index(), time.Minute
 		if err := d.takeKeys(ctx); err != nil {
@@ -199,7 +199,7 @@ func (d *daemon) register(ctx context.Context) {
 }
 
 // poolsReady are the pools of disks that this host can offer, once all others know what that is.
-func (d *daemon) poolsReady(known pgctl.Host) []string {
+func (d *daemon) poolsReady(known model.Host) []string {
 	if len(d.config.Pools) == 0 {
 		return nil
 	}
@@ -209,7 +209,7 @@ func (d *daemon) poolsReady(known pgctl.Host) []string {
 		why = err.Error()
 	}
 	if why != "" && why != d.noPool {
-		d.note(pgctl.Event{Severity: pgctl.Alarm, Host: d.config.Name, Kind: "pool.missing", Message: "a pool of disks cannot be used: " + why})
+		d.note(model.Event{Severity: model.Alarm, Host: d.config.Name, Kind: "pool.missing", Message: "a pool of disks cannot be used: " + why})
 	}
 	d.noPool = why
 	if d.store.State().Level() < 1 && len(known.Pools) == 0 {

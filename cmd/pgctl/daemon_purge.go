@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -46,8 +46,8 @@ func (d *daemon) removePurgedOnce(ctx context.Context) {
 			d.log.Warn("the data of a purged cluster cannot be removed yet", "folder", folder, "error", err)
 			continue
 		}
-		d.note(pgctl.Event{
-			Severity: pgctl.Info, Cluster: was.Cluster, Instance: was.Instance, Host: d.config.Name, Kind: "data.removed",
+		d.note(model.Event{
+			Severity: model.Info, Cluster: was.Cluster, Instance: was.Instance, Host: d.config.Name, Kind: "data.removed",
 			Message: "the data of the purged cluster " + was.Cluster + " was removed: " + folder,
 		})
 	}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -55,7 +55,7 @@ func (a apiDaemon) Recover(ctx context.Context, lost []string) (uint64, error) {
 		return 0, err
 	}
 	if own.Blank || !own.Has(own.Name, own.Incarnation) {
-		return 0, pgctl.Errorf(pgctl.CodeRefused, "%s is no member of a group", own.Name)
+		return 0, model.Errorf(model.CodeRefused, "%s is no member of a group", own.Name)
 	}
 	var others []string
 	votes, alive := 0, []string{own.Name}
@@ -72,7 +72,7 @@ func (a apiDaemon) Recover(ctx context.Context, lost []string) (uint64, error) {
 			continue
 		}
 		if own.Behind(there) {
-			return 0, pgctl.Errorf(pgctl.CodeRefused, "%s lives, and has more of the state than %s", m.Name, own.Name).
+			return 0, model.Errorf(model.CodeRefused, "%s lives, and has more of the state than %s", m.Name, own.Name).
 				WithHint("recover there: pgctl raft recover %s", m.Name)
 		}
 		if m.Voter {
@@ -80,17 +80,17 @@ func (a apiDaemon) Recover(ctx context.Context, lost []string) (uint64, error) {
 		}
 	}
 	if len(alive) > votes/2 {
-		return 0, pgctl.Errorf(pgctl.CodeRefused, "%d of %d servers live (%s): that is a majority, and nothing is lost", len(alive), votes, strings.Join(alive, ", ")).
+		return 0, model.Errorf(model.CodeRefused, "%d of %d servers live (%s): that is a majority, and nothing is lost", len(alive), votes, strings.Join(alive, ", ")).
 			WithHint("they find a leader when they reach each other: pgctl servers")
 	}
 	slices.Sort(others)
 	slices.Sort(lost)
 	if !slices.Equal(others, lost) {
-		return 0, pgctl.Errorf(pgctl.CodeConflict, "%s would go on alone; given up for good: %s", own.Name, strings.Join(others, ", ")).
+		return 0, model.Errorf(model.CodeConflict, "%s would go on alone; given up for good: %s", own.Name, strings.Join(others, ", ")).
 			At("lost").WithHint("what they alone had of the state is lost, and no data of PostgreSQL; name them to confirm")
 	}
 	if host, ago := a.leaderHeard(ctx); host != "" {
-		return 0, pgctl.Errorf(pgctl.CodeRefused, "%s heard of a leader of the servers %v ago: a majority lives, and only %s is cut off from it",
+		return 0, model.Errorf(model.CodeRefused, "%s heard of a leader of the servers %v ago: a majority lives, and only %s is cut off from it",
 			host, ago.Round(time.Millisecond), own.Name).WithHint("if it was lost this moment, try again")
 	}
 	if err := raftstore.OrderRecovery(a.config.raftDir()); err != nil {

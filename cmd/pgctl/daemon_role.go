@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -50,7 +50,7 @@ func runDaemon(ctx context.Context, config DaemonConfig) error {
 		switch aside = ""; {
 		case errors.Is(err, raftstore.ErrExcluded):
 			if aside, err = raftstore.Leave(config.raftDir()); err != nil {
-				return pgctl.Errorf(pgctl.CodeUnavailable, "the former part of this host in the replicated state cannot be put aside: %v", err)
+				return model.Errorf(model.CodeUnavailable, "the former part of this host in the replicated state cannot be put aside: %v", err)
 			}
 		case !errors.Is(err, errOtherRole):
 			return err
@@ -97,7 +97,7 @@ type invitation struct {
 // serveInvitation makes this daemon a server: it answers as whom, and starts anew.
 func (d *daemon) serveInvitation(_ context.Context, from string, body json.RawMessage) (any, error) {
 	if host, known := d.store.State().Host(from); !known || !host.Server {
-		return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "%s is no server, and invites nobody", from)
+		return nil, model.Errorf(model.CodeUnauthorized, "%s is no server, and invites nobody", from)
 	}
 	as := raftstore.ServerInfo{Name: d.config.Name, Address: d.config.Listen.Raft}
 	if d.config.Cluster.Server {
@@ -107,12 +107,12 @@ func (d *daemon) serveInvitation(_ context.Context, from string, body json.RawMe
 	}
 	var i invitation
 	if err := json.Unmarshal(body, &i); err != nil || i.SecretKey == "" {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request")
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request")
 	}
 	// As an agent it never listened there: a port that is taken must not cost this host its daemon.
 	free, err := net.Listen("tcp", d.config.Listen.Raft)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "%s cannot be a server: %v", d.config.Name, err)
+		return nil, model.Errorf(model.CodeUnavailable, "%s cannot be a server: %v", d.config.Name, err)
 	}
 	if err := free.Close(); err != nil {
 		return nil, err
@@ -148,8 +148,8 @@ func (d *daemon) tellAside(ctx context.Context, aside string) {
 		}
 	}
 	if aside != "" {
-		d.note(pgctl.Event{
-			Severity: pgctl.Info, Host: d.config.Name, Kind: "server.left",
+		d.note(model.Event{
+			Severity: model.Info, Host: d.config.Name, Kind: "server.left",
 			Message: "the servers go on without " + d.config.Name + ", which is an agent now; its former part of the state is kept in " + aside,
 		})
 	}

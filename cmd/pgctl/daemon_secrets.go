@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
@@ -26,20 +26,20 @@ func (d *daemon) secretMethods() map[string]peer.Method {
 func (d *daemon) serveSecrets(_ context.Context, from string, body json.RawMessage) (any, error) {
 	var cluster string
 	if err := json.Unmarshal(body, &cluster); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	for i := range d.store.State().InstancesOf(from) {
 		if i.Cluster == cluster {
 			return d.unseal(cluster)
 		}
 	}
-	return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "host %s carries no instance of %s", from, cluster)
+	return nil, model.Errorf(model.CodeUnauthorized, "host %s carries no instance of %s", from, cluster)
 }
 
 func (d *daemon) serveSeal(_ context.Context, _ string, body json.RawMessage) (any, error) {
 	var plain []byte
 	if err := json.Unmarshal(body, &plain); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "unreadable request")
+		return nil, model.Errorf(model.CodeInvalid, "unreadable request")
 	}
 	return d.store.Encrypt(plain)
 }
@@ -63,14 +63,14 @@ func (d *daemon) unseal(cluster string) (map[string]string, error) {
 		passwords[s.User] = string(plain)
 	}
 	if passwords[config.ReplicationRole] == "" {
-		return nil, pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no password for replication yet", cluster)
+		return nil, model.Errorf(model.CodeNotFound, "cluster %s has no password for replication yet", cluster)
 	}
 	return passwords, nil
 }
 
 // askServer asks the servers in turn until one answers.
 func (d *daemon) askServer(ctx context.Context, method string, in, out any) error {
-	err := error(pgctl.Errorf(pgctl.CodeUnavailable, "no server of the group is known"))
+	err := error(model.Errorf(model.CodeUnavailable, "no server of the group is known"))
 	alive := map[string]bool{}
 	for _, m := range d.gossip.Members() {
 		alive[m.Name] = m.Alive
@@ -94,7 +94,7 @@ const electionPatience = 5 * time.Second
 // askLeader asks the leader of the Raft group, wherever it is. When that one does not answer, or there is none,
 // the next one is asked as soon as it is elected: an operator need not know of such a moment.
 func (d *daemon) askLeader(ctx context.Context, method string, in, out any) error {
-	err := error(pgctl.Errorf(pgctl.CodeUnavailable, "the Raft group has no leader now").WithHint("pgctl servers shows who is missing"))
+	err := error(model.Errorf(model.CodeUnavailable, "the Raft group has no leader now").WithHint("pgctl servers shows who is missing"))
 	asked, patience := "", time.Now().Add(electionPatience)
 	for {
 		servers, unknown := d.store.Servers()
@@ -112,7 +112,7 @@ func (d *daemon) askLeader(ctx context.Context, method string, in, out any) erro
 		}
 		if host, ok := d.store.State().Host(leader); ok && asked == "" {
 			asked = leader
-			if err = d.peers.Call(ctx, host.API, method, in, out); pgctl.CodeOf(err) != pgctl.CodeUnavailable {
+			if err = d.peers.Call(ctx, host.API, method, in, out); model.CodeOf(err) != model.CodeUnavailable {
 				return err
 			}
 		}
@@ -123,8 +123,8 @@ func (d *daemon) askLeader(ctx context.Context, method string, in, out any) erro
 }
 
 // seal makes a secret of a password.
-func (d *daemon) seal(ctx context.Context, cluster, user, password string) (pgctl.Secret, error) {
-	s := pgctl.Secret{Cluster: cluster, User: user}
+func (d *daemon) seal(ctx context.Context, cluster, user, password string) (model.Secret, error) {
+	s := model.Secret{Cluster: cluster, User: user}
 	var err error
 	if d.config.Cluster.Server {
 		s.Ciphertext, err = d.store.Encrypt([]byte(password))
@@ -136,12 +136,12 @@ func (d *daemon) seal(ctx context.Context, cluster, user, password string) (pgct
 
 // newSecrets are passwords for the roles of a declaration that have none, the replication role's among
 // them.
-func (d *daemon) newSecrets(ctx context.Context, cluster pgctl.Cluster) ([]pgctl.Secret, error) {
+func (d *daemon) newSecrets(ctx context.Context, cluster model.Cluster) ([]model.Secret, error) {
 	var known []string
 	for s := range d.store.State().Secrets(cluster.Name) {
 		known = append(known, s.User)
 	}
-	var secrets []pgctl.Secret
+	var secrets []model.Secret
 	for _, user := range append([]string{config.ReplicationRole}, sortedKeys(cluster.Spec.Users)...) {
 		if slices.Contains(known, user) {
 			continue
@@ -162,7 +162,7 @@ func (d *daemon) rotate(ctx context.Context, cluster, user string) (string, uint
 	if err != nil {
 		return "", 0, err
 	}
-	index, err := apiDaemon{d}.commit(ctx, raftstore.PutSecrets{Secrets: []pgctl.Secret{s}, Replace: true})
+	index, err := apiDaemon{d}.commit(ctx, raftstore.PutSecrets{Secrets: []model.Secret{s}, Replace: true})
 	return password, index, err
 }
 

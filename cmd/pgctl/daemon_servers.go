@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -60,7 +60,7 @@ func (g serverGroup) Change(ctx context.Context, c voters.Change) error {
 func (g serverGroup) add(ctx context.Context, c voters.Change) error {
 	host, known := g.store.State().Host(c.Host)
 	if !known {
-		return pgctl.Errorf(pgctl.CodeNotFound, "there is no host %s", c.Host)
+		return model.Errorf(model.CodeNotFound, "there is no host %s", c.Host)
 	}
 	key, err := g.config.readSecretKey()
 	if err != nil {
@@ -121,7 +121,7 @@ func (g serverGroup) remove(ctx context.Context, c voters.Change) error {
 }
 
 func (g serverGroup) tell(ctx context.Context, kind, host, message string) error {
-	_, err := g.store.Apply(ctx, raftstore.RecordEvents{Events: []pgctl.Event{{Severity: pgctl.Info, Host: host, Kind: kind, Message: message}}})
+	_, err := g.store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{{Severity: model.Info, Host: host, Kind: kind, Message: message}}})
 	return err
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
@@ -17,10 +17,10 @@ const (
 
 // troubles takes what goes wrong between daemons from wherever it is noticed, to be recorded when the
 // store is there.
-type troubles chan pgctl.Event
+type troubles chan model.Event
 
 // tell never blocks; what nobody takes is in the log.
-func (t troubles) tell(e pgctl.Event) {
+func (t troubles) tell(e model.Event) {
 	select {
 	case t <- e:
 	default:
@@ -31,9 +31,9 @@ func (t troubles) tell(e pgctl.Event) {
 // that: a certificate of another authority, or one that expired.
 func (d *daemon) connectionFailed(peer string, err error) error {
 	err = pki.Explain(err)
-	if e, ok := errors.AsType[*pgctl.Error](err); ok {
-		d.troubles.tell(pgctl.Event{
-			Severity: pgctl.Warning, Host: d.config.Name, Kind: "connection.refused",
+	if e, ok := errors.AsType[*model.Error](err); ok {
+		d.troubles.tell(model.Event{
+			Severity: model.Warning, Host: d.config.Name, Kind: "connection.refused",
 			Message: fmt.Sprintf("%s and this daemon (%s) refuse each other: %v", peer, d.config.Name, e),
 		})
 	}
@@ -41,11 +41,11 @@ func (d *daemon) connectionFailed(peer string, err error) error {
 }
 
 // gossipFailed does the same for gossip. What comes without an address comes with one as well.
-func (d *daemon) gossipFailed(e *pgctl.Error) {
+func (d *daemon) gossipFailed(e *model.Error) {
 	if strings.Contains(e.Message, "another host") {
 		return
 	}
-	d.troubles.tell(pgctl.Event{Severity: pgctl.Warning, Host: d.config.Name, Kind: "gossip.refused", Message: e.Error()})
+	d.troubles.tell(model.Event{Severity: model.Warning, Host: d.config.Name, Kind: "gossip.refused", Message: e.Error()})
 }
 
 // recordTroubles records each trouble once an hour, on the daemon that leads the Raft group: all of them

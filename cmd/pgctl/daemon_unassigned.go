@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
@@ -51,7 +51,7 @@ func (d *daemon) stopUnassignedOnce(ctx context.Context, left map[string]string)
 			d.stopLife(ctx, folder, was)
 		case left[folder] != why:
 			left[folder] = why
-			d.noteLife(pgctl.Alarm, "instance.unassigned", was, "%s (life %s) is not assigned to this host, but its Postgres goes on: %s", was.Instance, was.Life, why)
+			d.noteLife(model.Alarm, "instance.unassigned", was, "%s (life %s) is not assigned to this host, but its Postgres goes on: %s", was.Instance, was.Life, why)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func unassigned(state *raftstore.State, host string, was ha.Local) (why string, 
 }
 
 // newerThan says why a life may hold what the store has not heard of, or "".
-func newerThan(was ha.Local, l pgctl.Leadership) string {
+func newerThan(was ha.Local, l model.Leadership) string {
 	switch {
 	case was.SystemID != l.SystemID && was.Rule != nil:
 		return "it led another cluster of the name " + l.Cluster + ", which the store does not know: take a dump, then stop it with pg_ctl"
@@ -81,7 +81,7 @@ func newerThan(was ha.Local, l pgctl.Leadership) string {
 		return "" // nobody worked with it
 	case was.Beyond(&l):
 		return "it knows of a later epoch than the store, which must have lost something; pgctl status " + l.Cluster + " says what to do"
-	case l.Phase == pgctl.Unknown:
+	case l.Phase == model.Unknown:
 		return "the store was restored; pgctl status " + l.Cluster + " says what to do"
 	}
 	return ""
@@ -113,12 +113,12 @@ func (d *daemon) stopLife(ctx context.Context, folder string, was ha.Local) {
 		d.log.Warn("an instance that is not assigned cannot be stopped yet", "instance", was.Instance, "life", was.Life, "error", err)
 		return
 	}
-	d.noteLife(pgctl.Warning, "instance.stopped", was,
+	d.noteLife(model.Warning, "instance.stopped", was,
 		"%s (life %s) is not assigned to this host any more: its Postgres was stopped, its data is kept in %s", was.Instance, was.Life, folder)
 }
 
-func (d *daemon) noteLife(severity pgctl.Severity, kind string, was ha.Local, format string, args ...any) {
-	d.note(pgctl.Event{
+func (d *daemon) noteLife(severity model.Severity, kind string, was ha.Local, format string, args ...any) {
+	d.note(model.Event{
 		Severity: severity, Cluster: was.Cluster, Instance: was.Instance, Host: d.config.Name, Kind: kind,
 		Message: fmt.Sprintf(format, args...),
 	})

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -18,7 +18,7 @@ type installed struct {
 	globs []string
 
 	mu  sync.Mutex
-	all []pgctl.PostgresVersion
+	all []model.PostgresVersion
 }
 
 // watch looks again each minute until ctx ends. Where their disk hangs it hangs, too.
@@ -32,21 +32,21 @@ func (i *installed) watch(ctx context.Context) {
 func (i *installed) look(ctx context.Context) {
 	found := control.Discover(ctx, i.globs)
 	for _, old := range i.known() {
-		if slices.ContainsFunc(found, func(v pgctl.PostgresVersion) bool { return v.Major == old.Major }) {
+		if slices.ContainsFunc(found, func(v model.PostgresVersion) bool { return v.Major == old.Major }) {
 			continue
 		}
 		if _, err := os.Stat(filepath.Join(old.Bin, "postgres")); err == nil {
 			found = append(found, old)
 		}
 	}
-	slices.SortFunc(found, func(a, b pgctl.PostgresVersion) int { return a.Major - b.Major })
+	slices.SortFunc(found, func(a, b model.PostgresVersion) int { return a.Major - b.Major })
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.all = found
 }
 
 // known are those of the last look.
-func (i *installed) known() []pgctl.PostgresVersion {
+func (i *installed) known() []model.PostgresVersion {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.all

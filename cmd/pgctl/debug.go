@@ -13,8 +13,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	declared "github.com/pgctl/pgctl/provision/manifest"
 )
 
@@ -133,7 +133,7 @@ func writeBundle(ctx context.Context, s *session, w io.Writer, parts map[string]
 		}
 		text, err := json.MarshalIndent(value, "", "  ")
 		if err != nil {
-			return total, pgctl.Errorf(pgctl.CodeInternal, "%s: %v", name, err)
+			return total, model.Errorf(model.CodeInternal, "%s: %v", name, err)
 		}
 		header := &tar.Header{Name: "pgctl-bundle/" + name, Mode: 0o600, Size: int64(len(text))}
 		if err := archive.WriteHeader(header); err != nil {

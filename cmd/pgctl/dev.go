@@ -10,8 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // devCommand is a whole installation on this machine, to play with.
@@ -114,7 +114,7 @@ func devUp(ctx context.Context, dir string, hosts int, say sayFunc) error {
 	if err != nil {
 		return err
 	}
-	if _, err := openPlayground(dir); hosts == 0 && pgctl.CodeOf(err) == pgctl.CodeNotFound {
+	if _, err := openPlayground(dir); hosts == 0 && model.CodeOf(err) == model.CodeNotFound {
 		hosts = 3
 	}
 	p, err := prepare(dir, hosts, time.Now(), say)

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/examples"
 	"github.com/pgctl/pgctl/lab/writer"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -158,7 +158,7 @@ func (d *demo) run(ctx context.Context) error {
 		return err
 	}
 	if len(missing) > 0 {
-		return pgctl.Errorf(pgctl.CodeInternal, "%d of %d acknowledged rows are missing, %d the first of them",
+		return model.Errorf(model.CodeInternal, "%d of %d acknowledged rows are missing, %d the first of them",
 			len(missing), report.Acknowledged, missing[0])
 	}
 	d.say("==> all %d acknowledged rows are there", report.Acknowledged)
@@ -206,7 +206,7 @@ func (d *demo) showEvents(ctx context.Context, after uint64) func() {
 	ctx, cancel := context.WithCancel(ctx)
 	var following sync.WaitGroup
 	following.Go(func() {
-		_ = d.api.Follow(ctx, demoCluster, after, func(e pgctl.Event) error { // ends with ctx
+		_ = d.api.Follow(ctx, demoCluster, after, func(e model.Event) error { // ends with ctx
 			d.say("    %s  %s", e.At.Local().Format("15:04:05.000"), eventText(e))
 			return nil
 		})
@@ -222,7 +222,7 @@ func (d *demo) await(ctx context.Context, what string, done func(context.Context
 	for {
 		ok, now, err := done(ctx)
 		switch {
-		case err != nil && pgctl.CodeOf(err) != pgctl.CodeUnavailable && ctx.Err() == nil:
+		case err != nil && model.CodeOf(err) != model.CodeUnavailable && ctx.Err() == nil:
 			return err
 		case ok && err == nil:
 			return nil
@@ -232,7 +232,7 @@ func (d *demo) await(ctx context.Context, what string, done func(context.Context
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return pgctl.Errorf(pgctl.CodeUnavailable, "it took too long until %s: %s", what, now)
+				return model.Errorf(model.CodeUnavailable, "it took too long until %s: %s", what, now)
 			}
 			return ctx.Err()
 		case <-time.After(50 * time.Millisecond):
@@ -276,7 +276,7 @@ func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report,
 		return writer.Report{}, devHost{}, err
 	}
 	if endpoints.Leader == nil {
-		return writer.Report{}, devHost{}, pgctl.Errorf(pgctl.CodeUnavailable, "the cluster lost its leader before its time")
+		return writer.Report{}, devHost{}, model.Errorf(model.CodeUnavailable, "the cluster lost its leader before its time")
 	}
 	h, err := d.p.host(endpoints.Leader.Host)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -76,7 +76,7 @@ func (p *playground) host(name string) (devHost, error) {
 		}
 		names = append(names, h.Name)
 	}
-	return devHost{}, pgctl.Errorf(pgctl.CodeNotFound, "there is no host %q in the playground", name).
+	return devHost{}, model.Errorf(model.CodeNotFound, "there is no host %q in the playground", name).
 		WithHint("there are %s", strings.Join(names, ", "))
 }
 
@@ -99,7 +99,7 @@ func defaultPlayground() (string, error) {
 	}
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return "", pgctl.Errorf(pgctl.CodeInvalid, "there is no folder for the playground: %v", err).
+		return "", model.Errorf(model.CodeInvalid, "there is no folder for the playground: %v", err).
 			WithHint("name one with --dir")
 	}
 	return filepath.Join(home, ".local/share/pgctl-dev"), nil
@@ -117,11 +117,11 @@ func openPlayground(dir string) (*playground, error) {
 		return nil, noPlayground(dir)
 	}
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the playground cannot be looked at: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "the playground cannot be looked at: %v", err)
 	}
 	owner := info.Sys().(*syscall.Stat_t).Uid
 	if !info.IsDir() || int(owner) != os.Getuid() {
-		return nil, pgctl.Errorf(pgctl.CodeRefused, "%s is not a folder of user %d", dir, os.Getuid()).
+		return nil, model.Errorf(model.CodeRefused, "%s is not a folder of user %d", dir, os.Getuid()).
 			WithHint("run as the user who made it, or name another folder with --dir")
 	}
 	text, err := os.ReadFile(filepath.Join(dir, devMark))
@@ -130,7 +130,7 @@ func openPlayground(dir string) (*playground, error) {
 		if err == nil && len(entries) == 0 {
 			return nil, noPlayground(dir)
 		}
-		return nil, pgctl.Errorf(pgctl.CodeRefused, "%s holds something else than a playground of pgctl", dir).
+		return nil, model.Errorf(model.CodeRefused, "%s holds something else than a playground of pgctl", dir).
 			WithHint("name an empty or new folder with --dir")
 	}
 	p := &playground{Dir: dir}
@@ -138,14 +138,14 @@ func openPlayground(dir string) (*playground, error) {
 		err = json.Unmarshal(text, p)
 	}
 	if err != nil || p.Version != 1 || p.Count < 1 || p.Count > devHostsMost {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s is not a mark that this pgctl wrote", filepath.Join(dir, devMark)).
+		return nil, model.Errorf(model.CodeInvalid, "%s is not a mark that this pgctl wrote", filepath.Join(dir, devMark)).
 			WithHint("is it of another version?")
 	}
 	return p, nil
 }
 
 func noPlayground(dir string) error {
-	return pgctl.Errorf(pgctl.CodeNotFound, "there is no playground in %s", dir).WithHint("`pgctl dev up` makes one")
+	return model.Errorf(model.CodeNotFound, "there is no playground in %s", dir).WithHint("`pgctl dev up` makes one")
 }
 
 // createPlayground makes the folder and its mark; everything else goes in later.
@@ -155,10 +155,10 @@ func createPlayground(dir string, count int) (*playground, error) {
 		return nil, err
 	}
 	if count < 1 || count > devHostsMost {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%d hosts", count).At("hosts").WithHint("1 to %d", devHostsMost)
+		return nil, model.Errorf(model.CodeInvalid, "%d hosts", count).At("hosts").WithHint("1 to %d", devHostsMost)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the playground cannot be made: %v", err).
+		return nil, model.Errorf(model.CodeInvalid, "the playground cannot be made: %v", err).
 			WithHint("name another folder with --dir")
 	}
 	// The umask may have been strict; our own folder must be passable for Postgres.
@@ -182,7 +182,7 @@ func createPlayground(dir string, count int) (*playground, error) {
 func postgresUser() (uid int, gids []int, err error) {
 	u, err := user.Lookup(DefaultDaemonConfig().PostgresUser)
 	if err != nil {
-		return 0, nil, pgctl.Errorf(pgctl.CodeInvalid, "%v", err).
+		return 0, nil, model.Errorf(model.CodeInvalid, "%v", err).
 			WithHint("install PostgreSQL (its package makes the user), or run this as another user than root")
 	}
 	uid, err = strconv.Atoi(u.Uid)
@@ -229,7 +229,7 @@ func passable(dir string) error {
 			}
 		}
 		if s.Mode&bit == 0 {
-			return pgctl.Errorf(pgctl.CodeInvalid, "Postgres will run as user postgres, which may not enter %s (mode %o)",
+			return model.Errorf(model.CodeInvalid, "Postgres will run as user postgres, which may not enter %s (mode %o)",
 				d, s.Mode&0o777).WithHint("name another folder with --dir, or: chmod o+x %s", d)
 		}
 		if d == "/" {

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // checkPorts finds out, before anything is started, whether every port that the playground needs is
@@ -43,10 +43,10 @@ func (p *playground) checkPorts() error {
 func occupied(network, address string, port int, err error) error {
 	holder := portHolder(network, port)
 	if holder == "" {
-		return pgctl.Errorf(pgctl.CodeConflict, "the playground needs %s (%s): %v", address, network, err).
+		return model.Errorf(model.CodeConflict, "the playground needs %s (%s): %v", address, network, err).
 			WithHint("another playground? `pgctl dev down` ends it")
 	}
-	return pgctl.Errorf(pgctl.CodeConflict, "the playground needs %s (%s), which %s holds", address, network, holder).
+	return model.Errorf(model.CodeConflict, "the playground needs %s (%s), which %s holds", address, network, holder).
 		WithHint("end that; if it is another playground: `pgctl dev down`")
 }
 

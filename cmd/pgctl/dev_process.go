@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/process"
 )
 
@@ -174,7 +174,7 @@ func (h devHost) killPostgres(ctx context.Context) error {
 			}
 		}
 		if ctx.Err() != nil {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "something goes on working in %s", h.data())
+			return model.Errorf(model.CodeUnavailable, "something goes on working in %s", h.data())
 		}
 	}
 }

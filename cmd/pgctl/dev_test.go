@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/provision/process"
 )
@@ -89,7 +89,7 @@ func TestDevPlaygroundIsComplete(t *testing.T) {
 	if _, err := pki.Load(p.file("ca.pem"), p.file("dev-1/host.pem"), p.file("dev-1/host-key.pem"), later); err != nil {
 		t.Error(err)
 	}
-	if _, err := prepare(p.Dir, 3, time.Now(), quiet); pgctl.CodeOf(err) != pgctl.CodeConflict {
+	if _, err := prepare(p.Dir, 3, time.Now(), quiet); model.CodeOf(err) != model.CodeConflict {
 		t.Error(err)
 	}
 	if _, err := p.host("dev-9"); err == nil || !strings.Contains(err.Error(), "dev-1, dev-2, dev-3, dev-4") {
@@ -98,7 +98,7 @@ func TestDevPlaygroundIsComplete(t *testing.T) {
 	if err := p.remove(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openPlayground(p.Dir); pgctl.CodeOf(err) != pgctl.CodeNotFound {
+	if _, err := openPlayground(p.Dir); model.CodeOf(err) != model.CodeNotFound {
 		t.Error(err)
 	}
 }
@@ -131,7 +131,7 @@ func TestDevForeignFoldersAreLeftAlone(t *testing.T) {
 			t.Errorf("%s was removed", dir)
 		}
 	}
-	if _, err := prepare(filepath.Join(t.TempDir(), "x"), 10, time.Now(), quiet); pgctl.CodeOf(err) != pgctl.CodeInvalid {
+	if _, err := prepare(filepath.Join(t.TempDir(), "x"), 10, time.Now(), quiet); model.CodeOf(err) != model.CodeInvalid {
 		t.Error(err)
 	}
 	if _, err := os.Stat(precious); err != nil {

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
@@ -29,14 +29,14 @@ type sayFunc func(format string, args ...any)
 func prepare(dir string, hosts int, now time.Time, say sayFunc) (*playground, error) {
 	p, err := openPlayground(dir)
 	switch {
-	case pgctl.CodeOf(err) == pgctl.CodeNotFound:
+	case model.CodeOf(err) == model.CodeNotFound:
 		if p, err = createPlayground(dir, hosts); err != nil {
 			return nil, err
 		}
 	case err != nil:
 		return nil, err
 	case hosts != 0 && p.Count != hosts:
-		return nil, pgctl.Errorf(pgctl.CodeConflict, "the playground in %s has %d hosts", p.Dir, p.Count).
+		return nil, model.Errorf(model.CodeConflict, "the playground in %s has %d hosts", p.Dir, p.Count).
 			WithHint("`pgctl dev down --purge` removes it")
 	}
 	if _, err := os.Stat(p.contextFile()); err == nil {
@@ -86,7 +86,7 @@ func (p *playground) up(ctx context.Context, command []string, say sayFunc) erro
 func setFirstPort(ctx context.Context, api *client.Client) error {
 	none := uint64(0)
 	_, err := api.PutSetting(ctx, devPortSetting, json.RawMessage(fmt.Sprint(devFirstPort)), &none)
-	if pgctl.CodeOf(err) == pgctl.CodeConflict {
+	if model.CodeOf(err) == model.CodeConflict {
 		return nil
 	}
 	return err
@@ -106,14 +106,14 @@ func (p *playground) awaitGroup(ctx context.Context, api *client.Client, say say
 		}
 		for _, h := range p.hosts() {
 			if _, runs := h.daemon(); !runs {
-				return pgctl.Errorf(pgctl.CodeUnavailable, "the daemon of %s ended:\n%s", h.Name, tail(h.log(), devLogLines)).
+				return model.Errorf(model.CodeUnavailable, "the daemon of %s ended:\n%s", h.Name, tail(h.log(), devLogLines)).
 					WithHint("all of its log: %s; `pgctl dev down` stops the others", h.log())
 			}
 		}
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return pgctl.Errorf(pgctl.CodeUnavailable, "the daemons did not become a group in time: %s", said).
+				return model.Errorf(model.CodeUnavailable, "the daemons did not become a group in time: %s", said).
 					WithHint("`pgctl dev logs` shows what they say")
 			}
 			return ctx.Err()

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 )
 
@@ -41,12 +41,12 @@ func (d disks) ready() (names []string, err error) {
 }
 
 // openPool makes the folder when its disk is there.
-func openPool(folder string) *pgctl.Error {
+func openPool(folder string) *model.Error {
 	if problem := host.CheckPool(folder); problem != nil {
 		return problem
 	}
 	if err := os.Mkdir(folder, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return pgctl.Errorf(pgctl.CodeRefused, "the folder cannot be made: %v", err)
+		return model.Errorf(model.CodeRefused, "the folder cannot be made: %v", err)
 	}
 	return nil
 }
@@ -56,7 +56,7 @@ func (d disks) of(instance, pool string) (string, error) {
 	folder, err := os.Readlink(d.link(instance))
 	if err == nil {
 		if _, err = os.Stat(folder); err != nil {
-			return "", pgctl.Errorf(pgctl.CodeUnavailable, "the data of %s is on another disk, which is not there: %v", instance, err).
+			return "", model.Errorf(model.CodeUnavailable, "the data of %s is on another disk, which is not there: %v", instance, err).
 				WithHint("mount it; if it is gone for good, remove %s", d.link(instance))
 		}
 		return folder, nil
@@ -115,7 +115,7 @@ func (c *DaemonConfig) awaitDisk(ctx context.Context, log *slog.Logger) error {
 	folder, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 	for began := time.Now(); folder == c.DataDir && disk != "/" && !host.Mounted(disk); {
 		if time.Since(began) > diskWithin {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "no disk is mounted at %s, where %s was before", disk, folder).At("data_dir").
+			return model.Errorf(model.CodeUnavailable, "no disk is mounted at %s, where %s was before", disk, folder).At("data_dir").
 				WithHint("mount it; if the data is to lie without a disk of its own from now on, remove %s", record)
 		}
 		if err := sleep(ctx, time.Second); err != nil {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestDisks: an instance stays where it is, whatever its cluster wants later and whatever becomes of the pools. A new one
@@ -38,7 +38,7 @@ func TestDisks(t *testing.T) {
 	lies("shop-0", "nvme", nvme)
 	lies("shop-1", "", usual)
 	lies("shop-1", "gp3", usual) // a name from elsewhere, where no host has pools
-	if _, err := d.of("shop-2", "big"); pgctl.CodeOf(err) != pgctl.CodeRefused {
+	if _, err := d.of("shop-2", "big"); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("a new instance for a disk that is away: %v", err)
 	}
 	if names, err := d.ready(); !slices.Equal(names, []string{"nvme"}) || err == nil || !strings.Contains(err.Error(), "is its disk mounted") {
@@ -61,7 +61,7 @@ func TestDisks(t *testing.T) {
 	if err := os.Rename(nvme, nvme+".away"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.of("shop-0", ""); pgctl.CodeOf(err) != pgctl.CodeUnavailable {
+	if _, err := d.of("shop-0", ""); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("its disk is away: %v", err)
 	}
 	if err := os.Rename(nvme+".away", nvme); err != nil {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
 )
@@ -82,7 +82,7 @@ func (r *fleet) enlist(hosts []provision.ListEntry, dir string) {
 
 // failed says where something went wrong.
 func (r *fleet) failed(w *crew, err error) error {
-	if e, ok := errors.AsType[*pgctl.Error](err); ok {
+	if e, ok := errors.AsType[*model.Error](err); ok {
 		said := *e
 		said.Message = w.entry.Name + ": " + said.Message
 		return &said

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -82,7 +82,7 @@ func fillFleet(b *testing.B, place string, clusters int) {
 	}
 	apply(raftstore.PutSetting{Key: "postgres.port.first", Value: "2000"}, raftstore.PutSetting{Key: "postgres.port.last", Value: "65000"})
 	for h := range 1000 {
-		apply(raftstore.PutHost{Host: pgctl.Host{
+		apply(raftstore.PutHost{Host: model.Host{
 			Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432",
 		}})
 	}
@@ -103,29 +103,29 @@ func fillFleet(b *testing.B, place string, clusters int) {
 // fleetCluster is a declared cluster with a leader and two standbys.
 func fleetCluster(i int) []raftstore.Command {
 	name := fmt.Sprintf("cluster-%05d", i)
-	lives, instances := []pgctl.Life{}, []pgctl.Instance{}
+	lives, instances := []model.Life{}, []model.Instance{}
 	for n := range 3 {
-		lives = append(lives, pgctl.Life(fmt.Sprintf("%c%07d", 'a'+n, i)))
-		instances = append(instances, pgctl.Instance{
+		lives = append(lives, model.Life(fmt.Sprintf("%c%07d", 'a'+n, i)))
+		instances = append(instances, model.Instance{
 			Name: fmt.Sprintf("%s-%d", name, n), Cluster: name, Ordinal: n, Host: fmt.Sprintf("host-%d", (i*3+n)%1000),
-			Life: lives[n], Wanted: pgctl.WantRunning,
+			Life: lives[n], Wanted: model.WantRunning,
 		})
 	}
 	return []raftstore.Command{
-		raftstore.PutCluster{Cluster: pgctl.Cluster{
+		raftstore.PutCluster{Cluster: model.Cluster{
 			Name: name, Namespace: "prod", Team: "team", Labels: map[string]string{"app": name, "tier": "gold"},
-			Spec: pgctl.ClusterSpec{
+			Spec: model.ClusterSpec{
 				Version: 15, Instances: 3, Parameters: map[string]string{"max_connections": "200", "shared_buffers": "1GB"},
 				Users: map[string][]string{"app": {"LOGIN"}}, Databases: map[string]string{"app": "app"},
-				VolumeSize: "10Gi", Durability: pgctl.Durability{Mode: pgctl.Quorum},
+				VolumeSize: "10Gi", Durability: model.Durability{Mode: model.Quorum},
 			},
 		}},
 		raftstore.SetInstances{Cluster: name, Put: instances},
-		raftstore.SetLeadership{Next: pgctl.Leadership{
-			Cluster: name, Mode: pgctl.Quorum, Epoch: 3, Phase: pgctl.Steady, Leader: lives[0], SteadyEpoch: 3, Serving: true,
-			Rule: pgctl.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
-			History: []pgctl.TimelineRecord{
-				{Timeline: 1, Epoch: 3, Leader: lives[0], State: pgctl.TimelineSteady, Why: "the cluster was created", At: time.Now()},
+		raftstore.SetLeadership{Next: model.Leadership{
+			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Leader: lives[0], SteadyEpoch: 3, Serving: true,
+			Rule: model.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
+			History: []model.TimelineRecord{
+				{Timeline: 1, Epoch: 3, Leader: lives[0], State: model.TimelineSteady, Why: "the cluster was created", At: time.Now()},
 			},
 		}},
 	}

@@ -13,10 +13,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 )
 
@@ -73,8 +73,8 @@ func showHost(ctx context.Context, s *session, args []string) error {
 			}
 		})
 	}
-	missing := pgctl.Errorf(pgctl.CodeNotFound, "there is no host %s", args[0])
-	if near := pgctl.Nearest(args[0], names); near != "" {
+	missing := model.Errorf(model.CodeNotFound, "there is no host %s", args[0])
+	if near := model.Nearest(args[0], names); near != "" {
 		_ = missing.WithHint("did you mean %s?", near)
 	}
 	return missing
@@ -166,11 +166,11 @@ func restoreSnapshot(ctx context.Context, s *session, args []string) error {
 	defer file.Close()
 	if !s.Bool("yes") {
 		if !terminal() {
-			return pgctl.Errorf(pgctl.CodeRefused, "a restore replaces the state of every cluster").
+			return model.Errorf(model.CodeRefused, "a restore replaces the state of every cluster").
 				WithHint("nothing was restored; --yes restores")
 		}
 		if s.ask("The state of every cluster will be replaced. Type restore: ") != "restore" {
-			return pgctl.Errorf(pgctl.CodeRefused, "nothing was restored")
+			return model.Errorf(model.CodeRefused, "nothing was restored")
 		}
 	}
 	out, err := s.api.RestoreSnapshot(ctx, file)

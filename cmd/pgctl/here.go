@@ -13,9 +13,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
 )
@@ -88,7 +88,7 @@ func newHere(c *cli.Context, arguments string) (*upRun, error) {
 		return nil, err
 	}
 	if os.Geteuid() != 0 {
-		return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "only root can make this machine a host").WithHint("run it with sudo")
+		return nil, model.Errorf(model.CodeUnauthorized, "only root can make this machine a host").WithHint("run it with sudo")
 	}
 	r.here = true
 	entry, err := entryOf(c)
@@ -160,7 +160,7 @@ func (r *upRun) join(ctx context.Context, address string) error {
 		return err
 	}
 	if !r.Bool("yes") && !r.logins.Person.Confirm("Make this machine the host "+w.entry.Name+" of "+authority.Subject.CommonName+"?") {
-		return pgctl.Errorf(pgctl.CodeRefused, "nothing was done").WithHint("--yes does it without asking")
+		return model.Errorf(model.CodeRefused, "nothing was done").WithHint("--yes does it without asking")
 	}
 	server, done, err := r.admin(address)
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
 )
@@ -123,7 +123,7 @@ func delegate(ctx context.Context, daemon *client.Client, root *pki.Authority) e
 	if err == nil && root.Signed([]byte(have.Certificate)) {
 		return nil
 	}
-	if err != nil && pgctl.CodeOf(err) != pgctl.CodeNotFound {
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
 	next, err := root.Delegate(time.Now())

@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"sigs.k8s.io/yaml"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 )
 
@@ -82,7 +82,7 @@ func hostReplaceCommand() *cli.Command {
 			return setUp(c, "HOST [ADDRESS]", func(ctx context.Context, r *upRun) error {
 				i := slices.IndexFunc(r.list.Hosts, func(h provision.ListEntry) bool { return h.Name == c.Args().First() })
 				if i < 0 {
-					return pgctl.Errorf(pgctl.CodeNotFound, "there is no host %s in the list", c.Args().First()).At("HOST")
+					return model.Errorf(model.CodeNotFound, "there is no host %s in the list", c.Args().First()).At("HOST")
 				}
 				r.replaced = c.Args().First()
 				if c.NArg() < 2 {
@@ -119,7 +119,7 @@ func (r *upRun) locate(ctx context.Context, h *provision.ListEntry, where string
 	}
 	said := strings.Fields(out)
 	if len(said) != 5 {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "%s does not say what its address is", where).WithHint("write it into the list, and run `pgctl up -f`")
+		return model.Errorf(model.CodeUnavailable, "%s does not say what its address is", where).WithHint("write it into the list, and run `pgctl up -f`")
 	}
 	h.Address = said[3]
 	if h.Name == "" {

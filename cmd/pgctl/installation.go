@@ -15,7 +15,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
 )
@@ -136,13 +136,13 @@ func (i *installation) unseal(sealed []byte) error {
 	}
 	plain, err := age.Decrypt(bytes.NewReader(sealed), identity)
 	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "%s is not opened by this passphrase", i.keys())
+		return model.Errorf(model.CodeUnauthorized, "%s is not opened by this passphrase", i.keys())
 	}
 	if err == nil {
 		err = json.NewDecoder(plain).Decode(i)
 	}
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeInvalid, "%s is damaged: %v", i.keys(), err)
+		return model.Errorf(model.CodeInvalid, "%s is damaged: %v", i.keys(), err)
 	}
 	return nil
 }

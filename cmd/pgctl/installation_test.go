@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -52,7 +52,7 @@ func TestInstallationIsKept(t *testing.T) {
 	if err != nil || fresh || again.Key != i.Key || len(again.Servers) != 3 {
 		t.Errorf("%v, new: %t, %d servers", err, fresh, len(again.Servers))
 	}
-	if _, _, err := openInstallation(i.Name, "", phrase("wrong"), time.Now()); pgctl.CodeOf(err) != pgctl.CodeUnauthorized {
+	if _, _, err := openInstallation(i.Name, "", phrase("wrong"), time.Now()); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("a wrong passphrase: %v", err)
 	}
 	more := append(hosts, provision.ListEntry{Name: "db-4", Address: "10.0.3.11", Server: "always"})
@@ -60,7 +60,7 @@ func TestInstallationIsKept(t *testing.T) {
 		t.Errorf("another server, which the others make one: %v", err)
 	}
 	more[len(more)-1].Server = "perhaps"
-	if err := again.choose(more); pgctl.CodeOf(err) != pgctl.CodeInvalid {
+	if err := again.choose(more); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("an unknown wish: %v", err)
 	}
 	more[3].Server = ""

@@ -17,11 +17,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -39,17 +39,17 @@ type surroundings struct {
 	passwords func(ctx context.Context, cluster string) (map[string]string, error)
 	tls       func() (cert, key, ca []byte, err error)
 	// confirmEpoch fails unless the store, read linearizably, still has the life lead that epoch.
-	confirmEpoch func(ctx context.Context, cluster string, life pgctl.Life, epoch pgctl.Epoch) error
+	confirmEpoch func(ctx context.Context, cluster string, life model.Life, epoch model.Epoch) error
 	heard        func(cluster string) []api.Live // the last words about a cluster's instances
-	note         func(pgctl.Event)
+	note         func(model.Event)
 	// changed is when the local copy of the store last learned of a change of a cluster, its passwords included.
 	changed func(cluster string) uint64
 	// leadership is what the local copy of the store has of a cluster's.
-	leadership func(cluster string) (pgctl.Leadership, bool)
+	leadership func(cluster string) (model.Leadership, bool)
 	guarding   *guarding // nil: no guard is wanted
 	units      bool      // servers are started as units of systemd
 	gate       gatekeeper
-	versions   func() []pgctl.PostgresVersion // of this host
+	versions   func() []model.PostgresVersion // of this host
 	log        *slog.Logger
 }
 
@@ -73,13 +73,13 @@ type upstream struct {
 	Port int    `json:"port"`
 	Name string `json:"name"`
 	// Restore is the log that it may take from the archive meanwhile; nil: none.
-	Restore pgctl.LogHistory `json:"restore,omitempty"`
+	Restore model.LogHistory `json:"restore,omitempty"`
 }
 
 // localServer carries the node's steps out on one PostgreSQL instance.
 type localServer struct {
 	around surroundings
-	self   pgctl.Instance
+	self   model.Instance
 	pg     *control.Instance
 	keep   string // how much log absent members may hold
 	log    *slog.Logger
@@ -95,9 +95,9 @@ type localServer struct {
 	mu        sync.Mutex // guards what follows; never held while Postgres is asked
 	local     ha.Local
 	posture   posture
-	cluster   pgctl.Cluster
-	accepted  *pgctl.ClusterSpec // the last declaration that the server has read
-	whole     *pgctl.ClusterSpec // the last one that was in force as a whole
+	cluster   model.Cluster
+	accepted  *model.ClusterSpec // the last declaration that the server has read
+	whole     *model.ClusterSpec // the last one that was in force as a whole
 	trial     trial              // of the present one
 	members   []string           // addresses of the hosts of the cluster
 	ready     bool               // the data directory was checked
@@ -106,8 +106,8 @@ type localServer struct {
 	promoted  int // the postmaster that was promoted
 	stopped   *ha.Stopped
 	downSince time.Duration
-	leaderEnd pgctl.LSN // of the upstream, as last heard
-	oldest    pgctl.LSN // of a primary: it has its log from here on
+	leaderEnd model.LSN // of the upstream, as last heard
+	oldest    model.LSN // of a primary: it has its log from here on
 	oldestAt  time.Duration
 	copied    uint64 // bytes of a copy under way
 	copyBegan time.Duration
@@ -135,11 +135,11 @@ type localServer struct {
 }
 
 // newLocalServer opens an assigned life. Other lives of the instance are stopped and kept beside.
-func newLocalServer(around surroundings, i pgctl.Instance, cluster pgctl.Cluster) (node.LocalServer, error) {
+func newLocalServer(around surroundings, i model.Instance, cluster model.Cluster) (node.LocalServer, error) {
 	versions := around.versions()
-	version := slices.IndexFunc(versions, func(v pgctl.PostgresVersion) bool { return v.Major == cluster.Spec.Version })
+	version := slices.IndexFunc(versions, func(v model.PostgresVersion) bool { return v.Major == cluster.Spec.Version })
 	if version < 0 {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "this host has no PostgreSQL %d", cluster.Spec.Version).
+		return nil, model.Errorf(model.CodeUnavailable, "this host has no PostgreSQL %d", cluster.Spec.Version).
 			WithHint("install it, or name its folder in postgres_paths")
 	}
 	data, err := around.disks.of(i.Name, cluster.Spec.Pool)
@@ -177,7 +177,7 @@ func newLocalServer(around surroundings, i pgctl.Instance, cluster pgctl.Cluster
 		return nil, err
 	}
 	if s.local.Life != "" && s.local.Life != i.Life {
-		return nil, pgctl.Errorf(pgctl.CodeRefused, "%s belongs to life %s", pg.Folder(), s.local.Life)
+		return nil, model.Errorf(model.CodeRefused, "%s belongs to life %s", pg.Folder(), s.local.Life)
 	}
 	if planted.PledgeForgotten.On() {
 		s.local.Pledge = 0
@@ -210,7 +210,7 @@ func (s *localServer) load(name string, into any) error {
 		err = json.Unmarshal(text, into)
 	}
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeRefused, "cannot read %s: %v", path, err).
+		return model.Errorf(model.CodeRefused, "cannot read %s: %v", path, err).
 			WithHint("what this instance pledged is unknown; remove the instance's folder only if its data may go")
 	}
 	return nil
@@ -293,7 +293,7 @@ func (s *localServer) resolve(change func(*posture)) error {
 	return nil
 }
 
-func (s *localServer) render(spec pgctl.ClusterSpec) (config.Files, error) {
+func (s *localServer) render(spec model.ClusterSpec) (config.Files, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	settings := config.Settings{
@@ -327,7 +327,7 @@ func (s *localServer) render(spec pgctl.ClusterSpec) (config.Files, error) {
 }
 
 // delay is by how much this instance replays later. One that an operator has lead in spite of it does not.
-func (s *localServer) delay(spec pgctl.ClusterSpec) time.Duration {
+func (s *localServer) delay(spec model.ClusterSpec) time.Duration {
 	if s.posture.Promoted != nil || s.posture.Hurry {
 		return 0
 	}

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/archive"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -35,12 +35,12 @@ type archiving struct {
 	trouble  string        // why its log is not archived, or not in time
 	soonFull bool          // and its disk will be full
 	hole     string        // what the archive may lack since it leads; told once
-	former   pgctl.Life    // who led before, until it was looked how far that one had archived
-	oldest   pgctl.LSN     // and from where on this one had its log then
+	former   model.Life    // who led before, until it was looked how far that one had archived
+	oldest   model.LSN     // and from where on this one had its log then
 
 	// of a standby
-	until pgctl.LSN     // up to here its leader has archived, as last heard; 0: unknown
-	at    pgctl.LSN     // up to here it has replayed
+	until model.LSN     // up to here its leader has archived, as last heard; 0: unknown
+	at    model.LSN     // up to here it has replayed
 	since time.Duration // and since then nothing more came
 }
 
@@ -145,21 +145,21 @@ func (s *localServer) tendArchive() {
 		}
 	}
 	if a.hole != "" {
-		s.note(pgctl.Alarm, "archive.hole", "the archive may lack %s; make a new base backup", a.hole)
+		s.note(model.Alarm, "archive.hole", "the archive may lack %s; make a new base backup", a.hole)
 	}
-	now := pgctl.Severity("")
+	now := model.Severity("")
 	switch {
 	case a.soonFull:
-		now = pgctl.Alarm
+		now = model.Alarm
 	case a.trouble != "":
-		now = pgctl.Warning
+		now = model.Warning
 	}
-	if was := s.tended.archive; now == was || now != "" && was == pgctl.Alarm {
+	if was := s.tended.archive; now == was || now != "" && was == model.Alarm {
 		return
 	}
 	s.tended.archive = now
 	if now == "" {
-		s.note(pgctl.Info, "archive.works", "the log of %s is archived again", s.self.Name)
+		s.note(model.Info, "archive.works", "the log of %s is archived again", s.self.Name)
 		return
 	}
 	s.note(now, "archive.fails", "the log of %s is not archived: %s", s.self.Name, a.trouble)
@@ -173,7 +173,7 @@ func (s *localServer) archiveAgain(task node.Task) {
 	}
 	end := task.View.Server.Position
 	if !end.Known() {
-		end = pgctl.Position{Timeline: task.View.Server.Timeline, LSN: task.View.Server.Replayed}
+		end = model.Position{Timeline: task.View.Server.Timeline, LSN: task.View.Server.Replayed}
 	}
 	s.mu.Lock()
 	until := s.archive.until
@@ -182,7 +182,7 @@ func (s *localServer) archiveAgain(task node.Task) {
 	next.oldest, _ = s.pg.KeptLog()
 	h, err := s.pg.History(end.Timeline)
 	if err == nil {
-		err = archive.Again(s.pg.PGData(), append(h, pgctl.Switch{Timeline: end.Timeline, End: end.LSN}), until)
+		err = archive.Again(s.pg.PGData(), append(h, model.Switch{Timeline: end.Timeline, End: end.LSN}), until)
 	}
 	if err != nil {
 		next.hole = fmt.Sprintf("log from %s on: %v", until, err)
@@ -193,7 +193,7 @@ func (s *localServer) archiveAgain(task node.Task) {
 }
 
 // mayRestore says whether an archive may still give a standby what its leader has let go of. The caller holds mu.
-func (s *localServer) mayRestore(replayed pgctl.LSN, receives bool) bool {
+func (s *localServer) mayRestore(replayed model.LSN, receives bool) bool {
 	now := s.around.clock()
 	if a := &s.archive; receives || replayed != a.at || a.since == 0 {
 		a.at, a.since = replayed, now
@@ -217,7 +217,7 @@ func (s *localServer) restore(ctx context.Context, task node.Task) error {
 	case server.Receiver != "":
 		next.Restore = nil
 	case source != nil && source.Life == task.View.Leadership.Leader && server.Replayed < source.Oldest:
-		next.Restore = append(slices.Clone(source.History), pgctl.Switch{Timeline: source.Timeline, End: archive.Open})
+		next.Restore = append(slices.Clone(source.History), model.Switch{Timeline: source.Timeline, End: archive.Open})
 	}
 	if (next.Restore == nil) == (up.Restore == nil) {
 		return nil

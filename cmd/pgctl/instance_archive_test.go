@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
@@ -48,7 +48,7 @@ func TestAHoleInTheArchiveIsTold(t *testing.T) {
 	former := api.Live{Instance: "shop-1", Life: "bbbbbbbb"}
 	told := 0
 	b.around.heard = func(string) []api.Live { return []api.Live{former} }
-	b.around.note = func(e pgctl.Event) {
+	b.around.note = func(e model.Event) {
 		if e.Kind == "archive.hole" {
 			told++
 		}
@@ -57,7 +57,7 @@ func TestAHoleInTheArchiveIsTold(t *testing.T) {
 	s := b.started(true)
 	oldest, _ := s.pg.KeptLog()
 	b.task.View.Server.Timeline, b.task.View.Server.Replayed, b.task.View.Leadership.Rule.Leader = 1, oldest+1, former.Life
-	for until, holes := range map[pgctl.LSN]int{0: 0, oldest: 0, oldest - 1: 1} {
+	for until, holes := range map[model.LSN]int{0: 0, oldest: 0, oldest - 1: 1} {
 		former.Archived, told = until, 0
 		s.archiveAgain(b.task)
 		for range 2 {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -15,7 +15,7 @@ import (
 // the server program, and it goes on with the last one that it has read. What it refuses only when it starts, as a library that is
 // not there, is found out by starts: when two in a row have ended with one, it is started with the last that was in force as a whole.
 type trial struct {
-	wrote   *pgctl.ClusterSpec // the files are of this one
+	wrote   *model.ClusterSpec // the files are of this one
 	suspect *refusal           // the last starts ended with it
 	ends    int                // how many
 	refused *refusal           // the server does start without it; nil: none is known
@@ -24,17 +24,17 @@ type trial struct {
 
 // refusal is a declaration with which a server does not start.
 type refusal struct {
-	Spec pgctl.ClusterSpec `json:"spec"`
+	Spec model.ClusterSpec `json:"spec"`
 	Why  string            `json:"why"`
 }
 
 // vainStarts have to end before a declaration is suspected: one may be the kernel's doing, when memory is short.
 const vainStarts = 2
 
-func equal(a, b *pgctl.ClusterSpec) bool { return a != nil && b != nil && reflect.DeepEqual(*a, *b) }
+func equal(a, b *model.ClusterSpec) bool { return a != nil && b != nil && reflect.DeepEqual(*a, *b) }
 
 // refuses says why the server is to have the declaration in force before instead of this one, or nil. The caller holds mu.
-func (s *localServer) refuses(spec *pgctl.ClusterSpec) error {
+func (s *localServer) refuses(spec *model.ClusterSpec) error {
 	r := s.trial.refused
 	if suspect := s.trial.suspect; suspect != nil && s.trial.ends >= vainStarts && equal(spec, &suspect.Spec) {
 		r = suspect
@@ -42,7 +42,7 @@ func (s *localServer) refuses(spec *pgctl.ClusterSpec) error {
 	if r == nil || s.whole == nil || !equal(spec, &r.Spec) || equal(spec, s.whole) {
 		return nil
 	}
-	return pgctl.Errorf(pgctl.CodeInvalid, "the server does not start with what is declared, and goes on with what was declared before: %s", r.Why).
+	return model.Errorf(model.CodeInvalid, "the server does not start with what is declared, and goes on with what was declared before: %s", r.Why).
 		WithHint("change it; or, when that is repaired, pgctl restart %s", s.self.Cluster)
 }
 
@@ -118,7 +118,7 @@ func (s *localServer) apply(ctx context.Context) (changed bool, refused, err err
 		if err == nil {
 			err = s.accept(&spec)
 		}
-		if pgctl.CodeOf(err) != pgctl.CodeInvalid {
+		if model.CodeOf(err) != model.CodeInvalid {
 			return changed, nil, err
 		}
 		refused = err
@@ -142,7 +142,7 @@ func (s *localServer) apply(ctx context.Context) (changed bool, refused, err err
 }
 
 // accept remembers a declaration that the server has read. One that is closed is not shown the lines for users.
-func (s *localServer) accept(spec *pgctl.ClusterSpec) error {
+func (s *localServer) accept(spec *model.ClusterSpec) error {
 	_, _, _, running := s.pg.Processes.Find(s.pg.PGData())
 	s.mu.Lock()
 	s.trial.other = false
@@ -162,7 +162,7 @@ func (s *localServer) accept(spec *pgctl.ClusterSpec) error {
 
 // write renders a declaration for the present posture, and lets a running server read the files if they
 // changed. known is what it is remembered as.
-func (s *localServer) write(ctx context.Context, spec pgctl.ClusterSpec, known *pgctl.ClusterSpec) (changed bool, err error) {
+func (s *localServer) write(ctx context.Context, spec model.ClusterSpec, known *model.ClusterSpec) (changed bool, err error) {
 	files, err := s.render(spec)
 	if err == nil {
 		err = s.permitRestore()
@@ -178,7 +178,7 @@ func (s *localServer) write(ctx context.Context, spec pgctl.ClusterSpec, known *
 		s.mu.Unlock()
 	}
 	switch _, _, _, running := s.pg.Processes.Find(s.pg.PGData()); {
-	case running && changed && pgctl.CodeOf(err) == pgctl.CodeInvalid: // our files are as before, and what ALTER SYSTEM wrote is gone
+	case running && changed && model.CodeOf(err) == model.CodeInvalid: // our files are as before, and what ALTER SYSTEM wrote is gone
 		return true, errors.Join(err, s.pg.Reload(ctx))
 	case err != nil || !running:
 		return true, err

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestARefusedDeclarationDoesNotHoldSteps: pg_hba lines that the server does not accept.
@@ -21,7 +21,7 @@ func TestARefusedDeclarationDoesNotHoldSteps(t *testing.T) {
 	}
 	b.task.Cluster.Spec.HBA = []string{"hostssl all all 0.0.0.0/0 peer"}
 	s.know(b.task)
-	if refused, err := s.configure(b.ctx); pgctl.CodeOf(refused) != pgctl.CodeInvalid || err != nil {
+	if refused, err := s.configure(b.ctx); model.CodeOf(refused) != model.CodeInvalid || err != nil {
 		t.Fatalf("upkeep says %v, %v", refused, err)
 	}
 	s = b.employ()

@@ -3,9 +3,9 @@ package main
 import (
 	"context"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/guard"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -78,15 +78,15 @@ func (s *localServer) observeGuard(o *node.Observed, server control.Observation)
 // arm gives the guard the deadline of the lease by which this instance leads.
 func (s *localServer) arm(task node.Task) error {
 	g := s.around.guarding
-	if g == nil || task.Until == (pgctl.Instant{}) {
+	if g == nil || task.Until == (model.Instant{}) {
 		return nil
 	}
 	if task.Until.Up <= s.around.clock() { // the step waited for long, and the lease was renewed meanwhile: it is done again
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the lease that %s was to be guarded for is over", s.self.Name)
+		return model.Errorf(model.CodeUnavailable, "the lease that %s was to be guarded for is over", s.self.Name)
 	}
 	pid, started, _, running := s.pg.Processes.Find(s.pg.PGData())
 	if !running {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "%s does not run", s.self.Name)
+		return model.Errorf(model.CodeUnavailable, "%s does not run", s.self.Name)
 	}
 	return g.deadlines.Arm(guard.Instance{
 		Name: s.self.Name, Cluster: s.self.Cluster, Life: s.self.Life, Directory: s.pg.PGData(), Postmaster: pid, Started: started,
@@ -104,7 +104,7 @@ func (s *localServer) disarm() error {
 		return err
 	}
 	if slot.Armed && slot.Killed > 0 {
-		s.note(pgctl.Alarm, "guard.killed", "the guard killed %s (%d processes): its lease was over, and its daemon had not stopped it",
+		s.note(model.Alarm, "guard.killed", "the guard killed %s (%d processes): its lease was over, and its daemon had not stopped it",
 			s.self.Name, slot.Killed)
 	}
 	return nil
@@ -129,12 +129,12 @@ func (s *localServer) releaseEarly(ctx context.Context, task node.Task) {
 }
 
 // NoteListed notes durably which leader will ask this member before it goes on by itself.
-func (s *localServer) NoteListed(_ context.Context, leader pgctl.Life) error {
+func (s *localServer) NoteListed(_ context.Context, leader model.Life) error {
 	return s.noteLocal(func(l *ha.Local) { l.Listed = leader })
 }
 
 // moveDeadline tells the guard of a renewal.
-func (d *daemon) moveDeadline(life pgctl.Life, epoch pgctl.Epoch, until pgctl.Instant) {
+func (d *daemon) moveDeadline(life model.Life, epoch model.Epoch, until model.Instant) {
 	if err := d.guarding.deadlines.Extend(life, epoch, until); err != nil {
 		d.log.Warn("the guard was not told that a lease was renewed", "life", life, "error", err)
 	}

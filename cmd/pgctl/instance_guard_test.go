@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/guard"
 )
 
@@ -20,12 +20,12 @@ func guarded(t *testing.T, policy string) *bench {
 	deadlines := guard.NewDeadlines(filepath.Join(b.around.disks.usual, "guard"), bootID(), bootTime)
 	t.Cleanup(func() { _ = deadlines.Close() })
 	b.around.guarding = &guarding{deadlines, policy, guardOff}
-	b.task.View.Leadership.Mode = pgctl.Lease
+	b.task.View.Leadership.Mode = model.Lease
 	return b
 }
 
 func (b *bench) lease(left time.Duration) {
-	b.task.Until = pgctl.Instant{Boot: bootID(), Up: bootTime() + left}
+	b.task.Until = model.Instant{Boot: bootID(), Up: bootTime() + left}
 }
 
 // watching runs a guard.
@@ -51,7 +51,7 @@ func (b *bench) watching() {
 func TestALeaderByLeaseIsGuarded(t *testing.T) {
 	b := guarded(t, guardAuto)
 	var notes []string
-	b.around.note = func(e pgctl.Event) { notes = append(notes, e.Kind+" "+e.Message) }
+	b.around.note = func(e model.Event) { notes = append(notes, e.Kind+" "+e.Message) }
 	s := b.started(false)
 	deadlines := b.around.guarding.deadlines
 	state := func() *ha.GuardState { return s.Observe(b.ctx).Guard }
@@ -117,7 +117,7 @@ func TestAPlannedStopIsNotCutOff(t *testing.T) {
 func TestRequiredGuard(t *testing.T) {
 	b := guarded(t, guardRequired)
 	s := b.started(false)
-	b.task.Until = pgctl.Instant{Boot: "another", Up: 1 << 62}
+	b.task.Until = model.Instant{Boot: "another", Up: 1 << 62}
 	task := b.task
 	task.Step = ha.Step{Do: ha.Open, Epoch: 3}
 	if err := s.Do(b.ctx, task); err == nil || s.Observe(b.ctx).Open {

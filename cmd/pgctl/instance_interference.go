@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -26,7 +26,7 @@ func (s *localServer) makeWay(ctx context.Context) error {
 	}
 	ended, err := s.pg.MakeWay(ctx, keptSenders)
 	if ended > 0 {
-		s.note(pgctl.Warning, "sender.expelled", "%d readers of the log were ended, the newest ones: members come first; raise max_wal_senders", ended)
+		s.note(model.Warning, "sender.expelled", "%d readers of the log were ended, the newest ones: members come first; raise max_wal_senders", ended)
 	}
 	return err
 }
@@ -54,7 +54,7 @@ func (s *localServer) expel(ctx context.Context, senders []control.Sender) {
 // freeSlot helps a standby that has asked for log in vain since the last upkeep: a half-open connection may have its slot.
 func (s *localServer) freeSlot(ctx context.Context, v *ha.InstanceView, port int) {
 	before := s.tended.unfed
-	s.tended.unfed = v.Leadership.Phase == pgctl.Steady && v.Server.Address != "" && v.Server.Receiver == ""
+	s.tended.unfed = v.Leadership.Phase == model.Steady && v.Server.Address != "" && v.Server.Receiver == ""
 	if !before || !s.tended.unfed {
 		return
 	}
@@ -67,7 +67,7 @@ func (s *localServer) freeSlot(ctx context.Context, v *ha.InstanceView, port int
 func (s *localServer) keepDatabase(ctx context.Context) error {
 	repaired, err := s.pg.KeepDatabase(ctx)
 	if repaired {
-		s.note(pgctl.Warning, "settings.guarded", "somebody dropped or closed the database postgres, which members need: it is there again, and open")
+		s.note(model.Warning, "settings.guarded", "somebody dropped or closed the database postgres, which members need: it is there again, and open")
 	}
 	return err
 }
@@ -75,7 +75,7 @@ func (s *localServer) keepDatabase(ctx context.Context) error {
 // noteExpelled tells of the last one. A tool that comes again is told of again.
 func (s *localServer) noteExpelled() {
 	if sender := s.expelled.Swap(nil); sender != nil {
-		s.note(pgctl.Warning, "sender.expelled", "somebody streamed as %s from %q with role %s: the name is a member's, so it was ended",
+		s.note(model.Warning, "sender.expelled", "somebody streamed as %s from %q with role %s: the name is a member's, so it was ended",
 			sender.Name, sender.Address, sender.Role)
 	}
 }

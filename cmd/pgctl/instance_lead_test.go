@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -50,7 +50,7 @@ func TestTheFirstLeaderLetsMembersIn(t *testing.T) {
 	if _, err := conn.Exec(b.ctx, "set synchronous_commit = local; drop owned by "+config.ReplicationRole+"; drop role "+config.ReplicationRole); err != nil {
 		t.Fatal(err)
 	}
-	b.task.View.Leadership = pgctl.Leadership{Phase: pgctl.Steady, Epoch: 1, Leader: s.self.Life}
+	b.task.View.Leadership = model.Leadership{Phase: model.Steady, Epoch: 1, Leader: s.self.Life}
 	b.task.View.Server = s.Observe(b.ctx).Server
 	if err := s.Tend(b.ctx, b.task); err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestTheFirstLeaderLetsMembersIn(t *testing.T) {
 func TestOverriddenNamesVoidTheProof(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	rule := pgctl.Rule{Leader: b.self.Life, Version: 1}
+	rule := model.Rule{Leader: b.self.Life, Version: 1}
 	confirm := ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule}
 	proven := func() bool { o := s.Observe(b.ctx); return o.Confirmed != nil && o.Overridden == 0 }
 	b.do(s, confirm)

@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -62,7 +62,7 @@ func (s *localServer) Observe(ctx context.Context) node.Observed {
 		s.observeStarved(&o, &seen)
 	}
 	if o.State == ha.Down {
-		if err := s.pg.Behind(); pgctl.CodeOf(err) == pgctl.CodeRefused {
+		if err := s.pg.Behind(); model.CodeOf(err) == model.CodeRefused {
 			o.Trouble = err.Error()
 		}
 	}
@@ -115,7 +115,7 @@ func (s *localServer) checkDirectory(o *node.Observed) bool {
 		_, err = os.Stat(around)
 	}
 	switch {
-	case err != nil && pgctl.CodeOf(err) != pgctl.CodeRefused: // no file could be opened, say: it is looked at again
+	case err != nil && model.CodeOf(err) != model.CodeRefused: // no file could be opened, say: it is looked at again
 		o.Directory, o.State, o.Detail = ha.ReadyDirectory, ha.Starting, err.Error()
 		if errors.Is(err, syscall.EIO) || errors.Is(err, fs.ErrNotExist) { // its disk: nothing is known to be lost, but it cannot lead
 			o.Failed = "its disk does not answer: " + err.Error()
@@ -202,7 +202,7 @@ func (s *localServer) observeStandby(o *node.Observed, seen control.Observation)
 	case seen.Streamed:
 		o.Position = seen.End
 	case o.AtEnd, planted.PositionTooLow.On():
-		o.Position = pgctl.Position{Timeline: seen.Timeline, LSN: seen.Replay}
+		o.Position = model.Position{Timeline: seen.Timeline, LSN: seen.Replay}
 	}
 	o.Progress = uint64(seen.Replay) + uint64(seen.Receive)
 	switch {
@@ -218,7 +218,7 @@ func (s *localServer) observeStandby(o *node.Observed, seen control.Observation)
 // endOfLog is what was read of a server that takes no sessions.
 type endOfLog struct {
 	pid int // of its postmaster
-	at  pgctl.Position
+	at  model.Position
 }
 
 // observeStarved sees to a standby that takes no sessions before it has more log: once its files were read, it passes for one
@@ -284,7 +284,7 @@ func (s *localServer) observePrimary(ctx context.Context, o *node.Observed, seen
 		o.Confirmed = s.confirmed
 	}
 	if seen.SyncNames == s.posture.Names {
-		o.Names = pgctl.Rule{Standbys: config.Named(seen.SyncNames), Acks: config.Needed(seen.SyncNames)}
+		o.Names = model.Rule{Standbys: config.Named(seen.SyncNames), Acks: config.Needed(seen.SyncNames)}
 	}
 	o.Unbroken = s.promoted == seen.PID && !s.posture.Lax && s.written.doubts == s.written.dispelled
 }
@@ -316,7 +316,7 @@ func (s *localServer) Prove(ctx context.Context) error {
 	case h.Frozen:
 		return fmt.Errorf("%w: %v", node.ErrFrozen, h.Errors)
 	}
-	return pgctl.Errorf(pgctl.CodeUnavailable, "no sign of life: %v", h.Errors)
+	return model.Errorf(model.CodeUnavailable, "no sign of life: %v", h.Errors)
 }
 
 // ProbeLeader looks at the leader as its member does: whether it answers, is open, and whether a

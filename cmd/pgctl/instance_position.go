@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // positionEvery is how often the end of the log is noted, as long as it moves: data that an older snapshot
@@ -16,8 +16,8 @@ const positionEvery = 10 * time.Second
 // position is what the upkeep remembers about the end of the log.
 type position struct {
 	looked time.Duration
-	seen   pgctl.Position // where a record ended, or was about to begin, at the last look
-	noted  pgctl.Position
+	seen   model.Position // where a record ended, or was about to begin, at the last look
+	noted  model.Position
 }
 
 // notePosition notes beside the data, from time to time, up to where it holds the log.
@@ -36,7 +36,7 @@ func (s *localServer) notePosition(ctx context.Context, task node.Task) error {
 		}
 	}
 	before := p.seen
-	p.seen = pgctl.Position{Timeline: server.Timeline, LSN: next}
+	p.seen = model.Position{Timeline: server.Timeline, LSN: next}
 	if before.Timeline != server.Timeline || before.LSN > flushed || before == p.noted {
 		return nil // the next look is as good
 	}
@@ -49,7 +49,7 @@ func (s *localServer) notePosition(ctx context.Context, task node.Task) error {
 
 // noteStop notes where the log of a server that was shut down in order ends, and first, durably, that it never leads an
 // older epoch again: whoever takes over relies on that. Before it has stopped that would be no pledge: it may answer yet.
-func (s *localServer) noteStop(ctx context.Context, epoch pgctl.Epoch) error {
+func (s *localServer) noteStop(ctx context.Context, epoch model.Epoch) error {
 	data, err := s.pg.ControlData(ctx)
 	if err != nil {
 		return err
@@ -60,6 +60,6 @@ func (s *localServer) noteStop(ctx context.Context, epoch pgctl.Epoch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.settled = data
-	s.stopped = &ha.Stopped{Epoch: epoch, At: pgctl.Position{Timeline: data.Timeline, LSN: data.Checkpoint}}
+	s.stopped = &ha.Stopped{Epoch: epoch, At: model.Position{Timeline: data.Timeline, LSN: data.Checkpoint}}
 	return nil
 }

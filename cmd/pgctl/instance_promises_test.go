@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -17,7 +17,7 @@ import (
 func TestAPledgeOutlastsRestarts(t *testing.T) {
 	b := newBench(t)
 	s := b.started(true)
-	up := &upstream{Host: "127.0.0.1", Port: 1, Name: b.self.Life.MemberName(3), Restore: pgctl.LogHistory{{Timeline: 1, End: 1}}}
+	up := &upstream{Host: "127.0.0.1", Port: 1, Name: b.self.Life.MemberName(3), Restore: model.LogHistory{{Timeline: 1, End: 1}}}
 	if err := errors.Join(s.assume(b.ctx, func(p *posture) { p.Upstream = up }), s.pg.AwaitRead(b.ctx)); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestAPromotionByHandAcknowledgesNothing(t *testing.T) {
 func TestACrashedLeaderIsClosedAndRemembersItsRule(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	older, rule := pgctl.Rule{Leader: b.self.Life, Version: 1}, pgctl.Rule{Leader: b.self.Life, Version: 2}
+	older, rule := model.Rule{Leader: b.self.Life, Version: 1}, model.Rule{Leader: b.self.Life, Version: 2}
 	b.do(s, ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule})
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 1})
 	if err := s.pg.KillAll(b.ctx); err != nil {
@@ -81,7 +81,7 @@ func TestACrashedLeaderIsClosedAndRemembersItsRule(t *testing.T) {
 	}
 	task := b.task
 	task.Step = ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &older, Joint: &older}
-	if err := s.Do(b.ctx, task); pgctl.CodeOf(err) != pgctl.CodeConflict {
+	if err := s.Do(b.ctx, task); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("an older rule: %v", err)
 	}
 }
@@ -89,7 +89,7 @@ func TestACrashedLeaderIsClosedAndRemembersItsRule(t *testing.T) {
 func TestMembersMakeAnIdleLeaderWrite(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	before := pgctl.LSN(0)
+	before := model.LSN(0)
 	for range 4 {
 		seen := s.pg.ProbeLeader(b.ctx, s.pg.Upstream("127.0.0.1", s.pg.Port, "pgctl-probe"))
 		if seen.Written <= before {
@@ -108,7 +108,7 @@ func TestAMemberCountsOnlyUnderTheNameThatCommitsWaitFor(t *testing.T) {
 	if err := errors.Join(s.assume(b.ctx, func(p *posture) { p.Names = names }), s.pg.AwaitRead(b.ctx)); err != nil {
 		t.Fatal(err)
 	}
-	for epoch, counts := range map[pgctl.Epoch]bool{1: true, 2: false} {
+	for epoch, counts := range map[model.Epoch]bool{1: true, 2: false} {
 		s.posture.Upstream = &upstream{Name: b.self.Life.MemberName(epoch)}
 		if p := s.ProbeLeader(b.ctx, "127.0.0.1", s.pg.Port); p.Counts != counts || p.Needs != 1 {
 			t.Errorf("as a member of epoch %d: %+v", epoch, p)

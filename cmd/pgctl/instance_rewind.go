@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -62,7 +62,7 @@ func (s *localServer) rewind(ctx context.Context, task node.Task) error {
 }
 
 // rewindingFor is the epoch of a rewind that was begun and not noted as done.
-func (s *localServer) rewindingFor() pgctl.Epoch {
+func (s *localServer) rewindingFor() model.Epoch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.local.Rewound {

@@ -3,8 +3,8 @@ package main
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestARewindIsNotedWhenItBegins: a source that is gone before has ruined nothing, and no life is lost with it.
@@ -14,7 +14,7 @@ func TestARewindIsNotedWhenItBegins(t *testing.T) {
 	task := b.task
 	task.Step = ha.Step{Do: ha.Rewind, Epoch: 3, Timeline: 2}
 	task.View.Source = &ha.Source{Life: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: freePort(t)}
-	if err := s.Do(b.ctx, task); pgctl.CodeOf(err) != pgctl.CodeUnavailable {
+	if err := s.Do(b.ctx, task); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("from nobody: %v", err)
 	}
 	if o := s.Observe(b.ctx); o.State != ha.Down || o.Local.Rewinding != 0 {

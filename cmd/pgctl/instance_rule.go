@@ -3,10 +3,10 @@ package main
 import (
 	"context"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/postgres/sync"
@@ -20,7 +20,7 @@ func (s *localServer) confirm(ctx context.Context, task node.Task) error {
 	doubts := s.written.doubts
 	s.mu.Unlock()
 	if written != nil && mark.Older(*written) && !planted.OlderVersionApplied.On() {
-		return pgctl.Errorf(pgctl.CodeConflict, "rule %d of epoch %d is older than what was written last", mark.Version, mark.Epoch)
+		return model.Errorf(model.CodeConflict, "rule %d of epoch %d is older than what was written last", mark.Version, mark.Epoch)
 	}
 	members, wanted := namesOf(task.Step)
 	seen, err := s.pg.Observe(ctx)
@@ -70,10 +70,10 @@ func (s *localServer) open(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
-	if until := task.Until; until != (pgctl.Instant{}) && until.Up <= s.around.clock() { // the store took long to answer, or this host stood still
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the lease that %s was to open with is over", s.self.Name)
+	if until := task.Until; until != (model.Instant{}) && until.Up <= s.around.clock() { // the store took long to answer, or this host stood still
+		return model.Errorf(model.CodeUnavailable, "the lease that %s was to open with is over", s.self.Name)
 	}
-	if task.View.Leadership.Mode == pgctl.Lease {
+	if task.View.Leadership.Mode == model.Lease {
 		if err := s.arm(task); err != nil && s.around.guarding.required() {
 			return err
 		} else if err != nil {
@@ -145,7 +145,7 @@ func (s *localServer) promote(ctx context.Context, task node.Task) error {
 		}
 	}
 	if err != nil || seen.InRecovery || seen.End.LSN == 0 {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the promoted server does not say where its log is").WithHint("it is asked again")
+		return model.Errorf(model.CodeUnavailable, "the promoted server does not say where its log is").WithHint("it is asked again")
 	}
 	done := &ha.Promotion{Epoch: task.Epoch, Timeline: seen.Timeline, Record: seen.End.LSN}
 	s.mu.Lock()

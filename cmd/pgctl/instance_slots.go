@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -24,7 +24,7 @@ func (s *localServer) copySlots(ctx context.Context, task node.Task) error {
 	s.mu.Unlock()
 	wanted := spec.Version >= config.FailoverSlots && config.Decodes(spec.Parameters) && !tags.NoFailover && tags.Delay == 0 && tags.From == ""
 	now := s.around.clock()
-	if !wanted && !copies || l.Phase != pgctl.Steady || up == nil || task.View.Server.Receiver != s.self.Life.MemberName(l.Epoch) ||
+	if !wanted && !copies || l.Phase != model.Steady || up == nil || task.View.Server.Receiver != s.self.Life.MemberName(l.Epoch) ||
 		s.tended.copied == l.Epoch && now-s.tended.copiedAt < advanceEvery {
 		return nil
 	}
@@ -69,7 +69,7 @@ func (s *localServer) hasToCopy(ctx context.Context, leader *upstream) (bool, er
 				return false, err
 			}
 			if dropped {
-				s.note(pgctl.Info, "slot.replaced", "the logical slot %s, which %s made when it led, is replaced by a copy of the leader's", name, s.self.Name)
+				s.note(model.Info, "slot.replaced", "the logical slot %s, which %s made when it led, is replaced by a copy of the leader's", name, s.self.Name)
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func (s *localServer) tellLeft(left []string) {
 	slices.Sort(left)
 	names := strings.Join(left, ", ")
 	if names != "" && names != s.tended.left {
-		s.note(pgctl.Warning, "slot.left", "the leader has no logical slot %s: it was not copied before the leader changed, and is left on %s only; "+
+		s.note(model.Warning, "slot.left", "the leader has no logical slot %s: it was not copied before the leader changed, and is left on %s only; "+
 			"make it anew, and drop this one", names, s.self.Name)
 	}
 	s.tended.left = names
@@ -94,7 +94,7 @@ func (s *localServer) tendIdle(ctx context.Context, task node.Task, now time.Dur
 		return nil
 	}
 	s.tended.advanced = now
-	var elsewhere []pgctl.Life
+	var elsewhere []model.Life
 	for _, live := range s.around.heard(s.self.Cluster) {
 		if task.Cluster.Spec.Tags[live.Instance].From == "" || !live.Streaming || live.Timeline != task.View.Server.Timeline {
 			continue
@@ -111,7 +111,7 @@ func (s *localServer) tendIdle(ctx context.Context, task node.Task, now time.Dur
 
 // forgetRows sees to a standby's slots of those who do not follow it.
 func (s *localServer) forgetRows(ctx context.Context, task node.Task) error {
-	var elsewhere []pgctl.Life
+	var elsewhere []model.Life
 	for _, i := range task.View.Members {
 		from := task.Cluster.Spec.Tags[i.Name].From
 		if i.Life != s.self.Life && (from != s.self.Name || i.Life == task.View.Leadership.Leader) { // a leader follows nobody

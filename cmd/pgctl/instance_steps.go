@@ -6,10 +6,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -62,7 +62,7 @@ func (s *localServer) Do(ctx context.Context, task node.Task) error {
 	case ha.Disarm:
 		return s.disarm()
 	}
-	return pgctl.Errorf(pgctl.CodeInternal, "there is no step %q", task.Do)
+	return model.Errorf(model.CodeInternal, "there is no step %q", task.Do)
 }
 
 // prepare makes the life's folder with what an instance needs before there is data.
@@ -115,7 +115,7 @@ func (s *localServer) initialize(ctx context.Context, task node.Task) error {
 }
 
 // adopt notes what a directory that was just made is.
-func (s *localServer) adopt(ctx context.Context, mark pgctl.Timeline, epoch pgctl.Epoch) error {
+func (s *localServer) adopt(ctx context.Context, mark model.Timeline, epoch model.Epoch) error {
 	data, err := s.pg.ControlData(ctx)
 	if err != nil {
 		return err
@@ -156,7 +156,7 @@ func (s *localServer) copyData(ctx context.Context, task node.Task) error {
 	err := s.pg.BaseBackup(ctx, s.pg.Upstream(source.From(), source.Port, "pgctl-copy"), s.self.Life.Slot(), progress)
 	progress(int64(s.copied), 0)
 	if errors.Is(err, control.ErrDamaged) {
-		s.note(pgctl.Alarm, "data.damaged", "pages of the leader on %s are damaged, and are copied as they are: look at its disk, and at what its log names (%v)", source.From(), err)
+		s.note(model.Alarm, "data.damaged", "pages of the leader on %s are damaged, and are copied as they are: look at its disk, and at what its log names (%v)", source.From(), err)
 	}
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func (s *localServer) makeTablespace(ctx context.Context) {
 	case err != nil:
 		s.log.Warn("the folder of a tablespace was not made", "error", err)
 	case dir != "":
-		s.note(pgctl.Warning, "tablespace.made", "%s lacked the folder %s of a new tablespace, which was made: see that it is on the right disk", s.self.Host, dir)
+		s.note(model.Warning, "tablespace.made", "%s lacked the folder %s of a new tablespace, which was made: see that it is on the right disk", s.self.Host, dir)
 	}
 }
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -15,7 +15,7 @@ import (
 // lets nobody in.
 func (s *localServer) stop(ctx context.Context, task node.Task) error {
 	if task.View.Server.Stray {
-		s.note(pgctl.Warning, "instance.stray", "somebody else started the Postgres of %s, which only pgctl may do: it is stopped, and started as it should be", s.self.Name)
+		s.note(model.Warning, "instance.stray", "somebody else started the Postgres of %s, which only pgctl may do: it is stopped, and started as it should be", s.self.Name)
 	}
 	if own := task.View.Disowned(); own != task.View.Local {
 		if err := s.noteLocal(func(l *ha.Local) { l.Disown(own) }); err != nil {
@@ -33,7 +33,7 @@ func (s *localServer) stop(ctx context.Context, task node.Task) error {
 	}
 	v := &task.View
 	if given, _ := v.Leadership.Record(v.Server.Timeline); v.Server.Primary && v.Server.Timeline > 1 && given.Leader != s.self.Life {
-		defer s.note(pgctl.Warning, "timeline.foreign", "%s was a primary on timeline %d, which the store has not given to it, as after a promotion by hand: it is stopped",
+		defer s.note(model.Warning, "timeline.foreign", "%s was a primary on timeline %d, which the store has not given to it, as after a promotion by hand: it is stopped",
 			s.self.Name, v.Server.Timeline)
 	}
 	if err := s.disarm(); err != nil {

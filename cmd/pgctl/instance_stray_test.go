@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestAServerThatSomebodyElseStarted: by hand, or by a unit of the distribution, with a configuration in which commits wait
@@ -16,7 +16,7 @@ import (
 func TestAServerThatSomebodyElseStarted(t *testing.T) {
 	b := newBench(t)
 	var told []string
-	b.around.note = func(e pgctl.Event) { told = append(told, e.Kind) }
+	b.around.note = func(e model.Event) { told = append(told, e.Kind) }
 	s := b.started(false)
 	if o := s.Observe(b.ctx); o.Stray {
 		t.Fatal("our own server passes for another's")
@@ -63,7 +63,7 @@ func TestWhoServesIsNotPutAside(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.self.Life = "bbbbbbbb"
-	if _, err := newLocalServer(b.around, b.self, b.task.Cluster); pgctl.CodeOf(err) != pgctl.CodeRefused {
+	if _, err := newLocalServer(b.around, b.self, b.task.Cluster); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("another life takes its place: %v", err)
 	}
 	if !runsIn(s.pg.Folder()) {
@@ -74,11 +74,11 @@ func TestWhoServesIsNotPutAside(t *testing.T) {
 // A restored store names an earlier life, and this one has pledged in an election that the store has forgotten.
 func TestWhoOnlyPledgedMakesWayOnceALeaderIsProven(t *testing.T) {
 	pledged, led := ha.Local{Pledge: 5}, ha.Local{Pledge: 5, Rule: &ha.RuleMark{Epoch: 5}}
-	l := pgctl.Leadership{Epoch: 4, Phase: pgctl.Unknown}
+	l := model.Leadership{Epoch: 4, Phase: model.Unknown}
 	if newerThan(pledged, l) == "" {
 		t.Error("it is put aside while nobody knows who leads")
 	}
-	if l.Phase = pgctl.Steady; newerThan(pledged, l) != "" || newerThan(led, l) == "" {
+	if l.Phase = model.Steady; newerThan(pledged, l) != "" || newerThan(led, l) == "" {
 		t.Errorf("who pledged stays since %q, who led since %q", newerThan(pledged, l), newerThan(led, l))
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/postgres/roles"
@@ -31,17 +31,17 @@ type tended struct {
 	repaired  string
 
 	certificate string      // as Postgres shows it
-	sorted      pgctl.Epoch // in which sorting was warned of
+	sorted      model.Epoch // in which sorting was warned of
 	left        string      // slots that a failover left behind
-	copied      pgctl.Epoch // in which copySlots looked last, and when
+	copied      model.Epoch // in which copySlots looked last, and when
 	copiedAt    time.Duration
 
 	repairedAt time.Duration
 	unfed      bool // of a standby: it had an upstream, and no receiver
 	position   position
 	warnings   warnings
-	limited    *pgctl.Resources // what its unit was told last
-	archive    pgctl.Severity   // of what was told last about the archive; "": it works
+	limited    *model.Resources // what its unit was told last
+	archive    model.Severity   // of what was told last about the archive; "": it works
 }
 
 const (
@@ -104,7 +104,7 @@ func (s *localServer) tend(ctx context.Context, task node.Task, whole bool) erro
 		s.took(task, read)
 		return s.tendStandby(ctx, task, now)
 	}
-	if l.Leader != s.self.Life || l.Phase != pgctl.Steady {
+	if l.Leader != s.self.Life || l.Phase != model.Steady {
 		return nil
 	}
 	if !task.View.Server.Open {
@@ -187,7 +187,7 @@ func (s *localServer) noteRepairs() {
 	for _, what := range repaired {
 		if now := s.around.clock(); what != s.tended.repaired || now-s.tended.repairedAt > repairQuiet {
 			s.tended.repaired, s.tended.repairedAt = what, now
-			s.note(pgctl.Warning, "settings.guarded", "%s", what)
+			s.note(model.Warning, "settings.guarded", "%s", what)
 		}
 	}
 }
@@ -213,12 +213,12 @@ func (s *localServer) electing() bool {
 func (s *localServer) unblock(ctx context.Context) error {
 	ended, err := s.pg.ReplayUnblock(ctx)
 	if ended > 0 {
-		s.note(pgctl.Warning, "replay.unblocked", "%d sessions that held up replay were ended", ended)
+		s.note(model.Warning, "replay.unblocked", "%d sessions that held up replay were ended", ended)
 	}
 	return err
 }
 
-func (s *localServer) lastCheckpoint() pgctl.Timeline {
+func (s *localServer) lastCheckpoint() model.Timeline {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.settled.Timeline
@@ -253,7 +253,7 @@ func (s *localServer) audit(ctx context.Context) error {
 	s.pending, s.inPlace, s.holds, s.missorted = pending, lower, slot, missorted
 	s.mu.Unlock()
 	if text := strings.Join(deviations, "; "); text != "" && text != s.tended.deviation {
-		s.note(pgctl.Warning, "settings.guarded", "settings that belong to pgctl were changed and are put right: %s", text)
+		s.note(model.Warning, "settings.guarded", "settings that belong to pgctl were changed and are put right: %s", text)
 		s.tended.deviation = text
 	} else if text == "" {
 		s.tended.deviation = ""
@@ -285,7 +285,7 @@ func (s *localServer) declare(ctx context.Context, task node.Task) error {
 		err = closing
 	}
 	for _, what := range done {
-		s.note(pgctl.Info, "declaration.applied", "%s", what)
+		s.note(model.Info, "declaration.applied", "%s", what)
 	}
 	if err != nil {
 		return s.complain("declaration.failed", err)
@@ -315,7 +315,7 @@ func (s *localServer) ensureReplication(ctx context.Context) error {
 
 // makeSlots gives every other member its slot and drops those of lives that are gone.
 func (s *localServer) makeSlots(ctx context.Context, task node.Task) error {
-	var lives []pgctl.Life
+	var lives []model.Life
 	for _, m := range task.View.Members {
 		if slices.Contains(task.Slots, m.Life.Slot()) {
 			lives = append(lives, m.Life)
@@ -349,7 +349,7 @@ func (s *localServer) setAside() error {
 	ctx, cancel := context.WithTimeout(context.Background(), ha.StopPlanned)
 	defer cancel()
 	for _, e := range entries {
-		life := pgctl.Life(e.Name())
+		life := model.Life(e.Name())
 		if life == s.self.Life || !life.Valid() {
 			continue
 		}
@@ -360,13 +360,13 @@ func (s *localServer) setAside() error {
 			return err
 		}
 		if !madeByUs(former) {
-			return pgctl.Errorf(pgctl.CodeRefused, "%s stands where %s is to be, and pgctl did not make it", former.Folder(), s.self.Name).
+			return model.Errorf(model.CodeRefused, "%s stands where %s is to be, and pgctl did not make it", former.Folder(), s.self.Name).
 				WithHint("it is left as it is; move it away")
 		}
 		was, known := readLocal(former.Folder())
 		l, _ := s.around.leadership(s.self.Cluster) // none yet of a new cluster, and then of no use to a server that runs
 		if why := newerThan(was, l); known && why != "" && (was.SystemID == l.SystemID || runsIn(former.Folder())) {
-			return pgctl.Errorf(pgctl.CodeRefused, "life %s of %s is here, the store names life %s: %s", life, s.self.Name, s.self.Life, why)
+			return model.Errorf(model.CodeRefused, "life %s of %s is here, the store names life %s: %s", life, s.self.Name, s.self.Life, why)
 		}
 		if _, err := former.Stop(ctx, ha.StopFailover); err != nil {
 			return err
@@ -375,7 +375,7 @@ func (s *localServer) setAside() error {
 		if err := os.Rename(filepath.Join(parent, e.Name()), kept); err != nil {
 			return err
 		}
-		s.note(pgctl.Warning, "instance.kept", "a former data directory of %s is kept in %s", s.self.Name, kept)
+		s.note(model.Warning, "instance.kept", "a former data directory of %s is kept in %s", s.self.Name, kept)
 	}
 	return nil
 }

@@ -21,10 +21,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -35,7 +35,7 @@ type bench struct {
 	t      *testing.T
 	ctx    context.Context
 	around surroundings
-	self   pgctl.Instance
+	self   model.Instance
 	task   node.Task
 }
 
@@ -59,7 +59,7 @@ func newBench(t *testing.T) *bench {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	begun := time.Now()
-	b := &bench{t: t, ctx: ctx, self: pgctl.Instance{Name: "shop-0", Cluster: "shop", Host: "one", Life: "aaaaaaaa"}}
+	b := &bench{t: t, ctx: ctx, self: model.Instance{Name: "shop-0", Cluster: "shop", Host: "one", Life: "aaaaaaaa"}}
 	b.around = surroundings{
 		host: "one", address: "127.0.0.1", disks: disks{usual: dir}, socketDir: filepath.Join(dir, "run"), osUser: "postgres", daemonUser: ownName(),
 		clock: func() time.Duration { return time.Since(begun) },
@@ -67,17 +67,17 @@ func newBench(t *testing.T) *bench {
 			return map[string]string{config.ReplicationRole: "secret"}, nil
 		},
 		tls:          func() (c, k, ca []byte, err error) { return cert, key, cert, nil },
-		confirmEpoch: func(context.Context, string, pgctl.Life, pgctl.Epoch) error { return nil },
+		confirmEpoch: func(context.Context, string, model.Life, model.Epoch) error { return nil },
 		heard:        func(string) []api.Live { return nil },
-		note:         func(pgctl.Event) {},
+		note:         func(model.Event) {},
 		changed:      func(string) uint64 { return 1 },
-		leadership:   func(string) (pgctl.Leadership, bool) { return pgctl.Leadership{}, false },
+		leadership:   func(string) (model.Leadership, bool) { return model.Leadership{}, false },
 		gate:         (*gate.Gate)(nil),
-		versions:     func() []pgctl.PostgresVersion { return versions }, log: slog.New(slog.DiscardHandler),
+		versions:     func() []model.PostgresVersion { return versions }, log: slog.New(slog.DiscardHandler),
 	}
 	b.task = node.Task{
-		Cluster: pgctl.Cluster{Name: "shop", Port: port, Spec: pgctl.ClusterSpec{Version: versions[0].Major, Parameters: map[string]string{}}},
-		Hosts:   map[string]pgctl.Host{"one": {Name: "one", Address: "127.0.0.1"}},
+		Cluster: model.Cluster{Name: "shop", Port: port, Spec: model.ClusterSpec{Version: versions[0].Major, Parameters: map[string]string{}}},
+		Hosts:   map[string]model.Host{"one": {Name: "one", Address: "127.0.0.1"}},
 	}
 	return b
 }
@@ -191,7 +191,7 @@ func TestUpkeepDoesNotBringAnOlderPostureBack(t *testing.T) {
 			refused, err := s.configure(b.ctx)
 			upkeep <- errors.Join(refused, err)
 		}()
-		names := config.SyncNames(1, []string{pgctl.Life("bbbbbbbb").MemberName(pgctl.Epoch(round + 1))})
+		names := config.SyncNames(1, []string{model.Life("bbbbbbbb").MemberName(model.Epoch(round + 1))})
 		if err := sleep(b.ctx, time.Duration(round)*2*time.Millisecond); err != nil { // any moment of the upkeep
 			t.Fatal(err)
 		}
@@ -249,7 +249,7 @@ func TestAReloadThatWasNotSentIsMadeUp(t *testing.T) {
 func TestWaitingIsProvenAfterAnInterruptedProof(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	none, one := pgctl.Rule{Leader: b.self.Life, Version: 1}, pgctl.Rule{Leader: b.self.Life, Standbys: []pgctl.Life{"bbbbbbbb"}, Acks: 1, Version: 2}
+	none, one := model.Rule{Leader: b.self.Life, Version: 1}, model.Rule{Leader: b.self.Life, Standbys: []model.Life{"bbbbbbbb"}, Acks: 1, Version: 2}
 	b.do(s, ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &none, Joint: &none})
 	pid := b.pidOf(s, "checkpointer")
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
@@ -325,7 +325,7 @@ func TestAFullDiskHoldsUpNoStop(t *testing.T) {
 func TestSlotsAreSeenNotRemembered(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	b.task.View.Members = []pgctl.Instance{{Name: "shop-1", Life: "bbbbbbbb"}}
+	b.task.View.Members = []model.Instance{{Name: "shop-1", Life: "bbbbbbbb"}}
 	b.do(s, ha.Step{Do: ha.MakeSlots, Slots: []string{"pgctl_bbbbbbbb"}})
 	if o := s.Observe(b.ctx); len(o.Slots) != 1 || o.Slots[0] != "pgctl_bbbbbbbb" {
 		t.Fatalf("made, but seen are %v", o.Slots)

@@ -5,7 +5,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/systemd"
@@ -19,7 +19,7 @@ func isService() bool { return os.Getenv("NOTIFY_SOCKET") != "" && os.Getuid() =
 type unitProcesses struct {
 	process.Local
 	instance  string
-	resources func() pgctl.Resources
+	resources func() model.Resources
 }
 
 // Start starts the server in the instance's unit.
@@ -44,7 +44,7 @@ func (s *localServer) processes() control.Processes {
 }
 
 // resources are what the declaration lets this instance use.
-func (s *localServer) resources() pgctl.Resources {
+func (s *localServer) resources() model.Resources {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.cluster.Spec.Resources
@@ -57,7 +57,7 @@ func (s *localServer) limit(ctx context.Context) {
 	if !s.around.units || s.tended.limited != nil && *s.tended.limited == wanted {
 		return
 	}
-	if err := systemd.Limit(ctx, s.self.Name, wanted); err != nil && pgctl.CodeOf(err) != pgctl.CodeNotFound {
+	if err := systemd.Limit(ctx, s.self.Name, wanted); err != nil && model.CodeOf(err) != model.CodeNotFound {
 		_ = s.complain("instance.resources", err) // the rest of the upkeep does not wait for it
 		return
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func TestADiskThatFillsIsToldInTime(t *testing.T) {
@@ -36,7 +36,7 @@ func TestADiskThatFillsIsToldInTime(t *testing.T) {
 func TestCancelledCommitsAreCounted(t *testing.T) {
 	b := newBench(t)
 	var told []string
-	b.around.note = func(e pgctl.Event) {
+	b.around.note = func(e model.Event) {
 		if e.Kind == "commits.cancelled" {
 			told = append(told, e.Message)
 		}

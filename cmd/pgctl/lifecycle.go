@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func deleteCommand() *cli.Command {
@@ -50,14 +50,14 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	again := s.String("yes")
 	if again == "" {
 		if !terminal() {
-			return pgctl.Errorf(pgctl.CodeRefused, "deleting cluster %s needs its name again", name).
+			return model.Errorf(model.CodeRefused, "deleting cluster %s needs its name again", name).
 				WithHint("nothing was deleted; --yes %s deletes it", name)
 		}
 		again = s.ask(fmt.Sprintf("Cluster %s with %d instances will be stopped and removed after %s.\n"+
 			"Type its name to delete it: ", name, len(detail.Instances), api.FormatDuration(keep)))
 	}
 	if again != name {
-		return pgctl.Errorf(pgctl.CodeRefused, "%q is not %q: nothing was deleted", again, name)
+		return model.Errorf(model.CodeRefused, "%q is not %q: nothing was deleted", again, name)
 	}
 	out, err := s.api.Delete(ctx, name, keep)
 	if err := s.changed(out, err); err != nil || !s.Bool("wait") {
@@ -151,7 +151,7 @@ func (s *session) awaitElection(ctx context.Context, name string) {
 		leads := func(i api.InstanceDetail) bool {
 			return i.Life == now.Leadership.Leader && (i.Live == nil || i.Live.Open && i.Live.AgeMs < 1000)
 		}
-		if now.Leadership.Phase == pgctl.Steady && slices.ContainsFunc(now.Instances, leads) {
+		if now.Leadership.Phase == model.Steady && slices.ContainsFunc(now.Instances, leads) {
 			return
 		}
 		select {
@@ -172,7 +172,7 @@ func (s *session) move(ctx context.Context, name string, order func() (api.Chang
 	if err := s.changed(out, err); err != nil || !s.Bool("wait") {
 		return err
 	}
-	var epoch pgctl.Epoch
+	var epoch model.Epoch
 	if before.Leadership != nil {
 		epoch = before.Leadership.Epoch
 	}
@@ -189,14 +189,14 @@ func (s *session) move(ctx context.Context, name string, order func() (api.Chang
 		}
 		leader = now.Instances[i].Name
 		live := now.Instances[i].Live
-		if l.Phase != pgctl.Steady || live == nil || !live.Open || live.Role != api.RolePrimary {
+		if l.Phase != model.Steady || live == nil || !live.Open || live.Role != api.RolePrimary {
 			return false, fmt.Sprintf("%s is %s in epoch %d and does not let clients in yet", leader, l.Phase, l.Epoch), nil
 		}
 		s.say("%s: %s leads in epoch %d and lets clients in", name, leader, l.Epoch)
 		return true, "", nil
 	})
 	if to := s.String("to"); err == nil && to != "" && leader != to {
-		return pgctl.Errorf(pgctl.CodeConflict, "%s leads, not %s", leader, to).WithHint("pgctl events %s says why", name)
+		return model.Errorf(model.CodeConflict, "%s leads, not %s", leader, to).WithHint("pgctl events %s says why", name)
 	}
 	return err
 }
@@ -246,7 +246,7 @@ func events(ctx context.Context, s *session, args []string) error {
 }
 
 // printOne shows one event of a stream: a line, or a YAML document.
-func (s *session) printOne(e pgctl.Event) error {
+func (s *session) printOne(e model.Event) error {
 	switch s.format {
 	case "json":
 		s.quiet.Stop()
@@ -257,12 +257,12 @@ func (s *session) printOne(e pgctl.Event) error {
 	return s.print(e, func(w io.Writer) { printEvent(w, e) })
 }
 
-func printEvent(w io.Writer, e pgctl.Event) {
+func printEvent(w io.Writer, e model.Event) {
 	fmt.Fprintf(w, "%s  %s\n", e.At.UTC().Format("2006-01-02T15:04:05.000Z"), eventText(e))
 }
 
 // eventText is an event without its time.
-func eventText(e pgctl.Event) string {
+func eventText(e model.Event) string {
 	who := e.Instance
 	if who == "" {
 		who = e.Cluster
@@ -271,7 +271,7 @@ func eventText(e pgctl.Event) string {
 		who = e.Host
 	}
 	text := fmt.Sprintf("%-16s %s", who, e.Message)
-	if e.Severity != pgctl.Info {
+	if e.Severity != model.Info {
 		text = fmt.Sprintf("%-16s %s: %s", who, e.Severity, e.Message)
 	}
 	return text

@@ -17,9 +17,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // loginCommand makes a context out of an address and a token or certificate.
@@ -106,12 +106,12 @@ func (s *session) trusted(ctx context.Context, address string) (*x509.Certificat
 	case wanted == found:
 		return authority, nil
 	case wanted != "":
-		return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "the authority of %s has the fingerprint %s", address, found).At("ca-fingerprint").
+		return nil, model.Errorf(model.CodeUnauthorized, "the authority of %s has the fingerprint %s", address, found).At("ca-fingerprint").
 			WithHint("it is another installation, or somebody is between you and it")
 	case person{}.Confirm("The authority of " + address + " is " + authority.Subject.CommonName + ", SHA-256 " + found + ". Is it the right one?"):
 		return authority, nil
 	}
-	return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "the authority of %s is not known here", address).
+	return nil, model.Errorf(model.CodeUnauthorized, "the authority of %s is not known here", address).
 		WithHint("its fingerprint is %s; if that is right: --ca-fingerprint with it, or --ca with the authority's file", found)
 }
 
@@ -122,7 +122,7 @@ func authorityOf(ctx context.Context, address string) (*x509.Certificate, error)
 	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}} // whoever asks checks what comes
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "no daemon answers: %v", err).WithHint("is pgctl running at %s, and is the address right?", address)
+		return nil, model.Errorf(model.CodeUnavailable, "no daemon answers: %v", err).WithHint("is pgctl running at %s, and is the address right?", address)
 	}
 	chain := conn.(*tls.Conn).ConnectionState().PeerCertificates
 	if err := conn.Close(); err != nil {
@@ -140,7 +140,7 @@ func authorityOf(ctx context.Context, address string) (*x509.Certificate, error)
 			return c, nil
 		}
 	}
-	return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "%s does not name the authority that signed its certificate", address).
+	return nil, model.Errorf(model.CodeUnauthorized, "%s does not name the authority that signed its certificate", address).
 		WithHint("is it a daemon of pgctl? --ca names the authority's file")
 }
 
@@ -151,12 +151,12 @@ func (s *session) enter(ctx context.Context, path, name, address string, authori
 		return err
 	}
 	if old, there := config.Contexts[name]; there && old.Token != name+"/token" {
-		return pgctl.Errorf(pgctl.CodeConflict, "%s has a context %s already", path, name).WithHint("--context NAME gives this one another name")
+		return model.Errorf(model.CodeConflict, "%s has a context %s already", path, name).WithHint("--context NAME gives this one another name")
 	}
 	dir := filepath.Join(filepath.Dir(path), name)
 	trusted := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority.Raw})
 	if before, err := os.ReadFile(filepath.Join(dir, "ca.pem")); err == nil && fingerprint(before) != fingerprint(trusted) {
-		return pgctl.Errorf(pgctl.CodeConflict, "the context %s is for an installation with another authority", name).
+		return model.Errorf(model.CodeConflict, "the context %s is for an installation with another authority", name).
 			WithHint("--context NAME gives this one another name; if the other one is gone, remove %s", dir)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {

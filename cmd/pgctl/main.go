@@ -14,7 +14,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func main() {
@@ -48,14 +48,14 @@ const (
 )
 
 // exitOf says how a program ends with an error of a code.
-var exitOf = map[pgctl.Code]int{
-	pgctl.CodeInvalid:      exitUsage,
-	pgctl.CodeNotFound:     5,
-	pgctl.CodeConflict:     6,
-	pgctl.CodeUnavailable:  7,
-	pgctl.CodeUnauthorized: 8,
-	pgctl.CodeRefused:      9,
-	pgctl.CodeInternal:     exitFailed,
+var exitOf = map[model.Code]int{
+	model.CodeInvalid:      exitUsage,
+	model.CodeNotFound:     5,
+	model.CodeConflict:     6,
+	model.CodeUnavailable:  7,
+	model.CodeUnauthorized: 8,
+	model.CodeRefused:      9,
+	model.CodeInternal:     exitFailed,
 }
 
 // exitError ends the program with a status and without a message: everything was said.
@@ -120,12 +120,12 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	} else {
 		fmt.Fprintf(stderr, "pgctl: %s\n", message(err))
 	}
-	return exitOf[pgctl.CodeOf(err)]
+	return exitOf[model.CodeOf(err)]
 }
 
 // message is what people see of an error, the hint on a line of its own.
 func message(err error) string {
-	e, ok := errors.AsType[*pgctl.Error](err)
+	e, ok := errors.AsType[*model.Error](err)
 	if !ok {
 		return err.Error()
 	}
@@ -140,6 +140,6 @@ func message(err error) string {
 }
 
 // usageError is a command line that cannot be right.
-func usageError(format string, args ...any) *pgctl.Error {
-	return pgctl.Errorf(pgctl.CodeInvalid, format, args...)
+func usageError(format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeInvalid, format, args...)
 }

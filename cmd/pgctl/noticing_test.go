@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestClosingMeetsEveryConnection: a client that connected before the closing and says nothing would be let
@@ -97,13 +97,13 @@ func TestWhoStreamsUnderAMembersNameIsExpelled(t *testing.T) {
 	b := newBench(t)
 	var mu sync.Mutex
 	var told []string
-	b.around.note = func(e pgctl.Event) {
+	b.around.note = func(e model.Event) {
 		mu.Lock()
 		defer mu.Unlock()
 		told = append(told, e.Kind+" "+e.Message)
 	}
 	s := b.started(false)
-	name := strings.ToUpper(pgctl.Life("bbbbbbbb").MemberName(1)) // which is the same to PostgreSQL
+	name := strings.ToUpper(model.Life("bbbbbbbb").MemberName(1)) // which is the same to PostgreSQL
 	impostor := exec.CommandContext(b.ctx, tool, "--no-loop", "-D", t.TempDir(), "-d", fmt.Sprintf(
 		"host=127.0.0.1 port=%d user=pgctl_replication password=secret application_name=%s sslmode=require", b.task.Cluster.Port, name))
 	if err := impostor.Start(); err != nil {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // orderCommand is a command that only hands an order over.
@@ -130,7 +130,7 @@ func historyCommand() *cli.Command {
 				return err
 			}
 			if out.Leadership == nil {
-				return pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no leadership yet", args[0])
+				return model.Errorf(model.CodeNotFound, "cluster %s has no leadership yet", args[0])
 			}
 			told, err := s.api.Events(ctx, args[0], 0)
 			if err != nil {
@@ -142,8 +142,8 @@ func historyCommand() *cli.Command {
 }
 
 // printHistory shows a cluster's timelines, the newest last, and then the foreign ones among its recent events.
-func printHistory(w io.Writer, d api.ClusterDetail, events []pgctl.Event) {
-	names := map[pgctl.Life]string{}
+func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
+	names := map[model.Life]string{}
 	for _, i := range d.Instances {
 		names[i.Life] = i.Name
 	}
@@ -167,7 +167,7 @@ func printHistory(w io.Writer, d api.ClusterDetail, events []pgctl.Event) {
 	}
 	for _, e := range events {
 		if e.Kind == "timeline.foreign" {
-			fmt.Fprintf(w, "-\t%s\t-\t%s\t%s%s\t%s\n", e.At.UTC().Format(time.RFC3339), e.Instance, pgctl.TimelineForeign, strings.Repeat("\t-", 6), e.Message)
+			fmt.Fprintf(w, "-\t%s\t-\t%s\t%s%s\t%s\n", e.At.UTC().Format(time.RFC3339), e.Instance, model.TimelineForeign, strings.Repeat("\t-", 6), e.Message)
 		}
 	}
 }

@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestHistoryShowsPromotionsByHand: the store gave out no number for them, so they are only among the events.
 func TestHistoryShowsPromotionsByHand(t *testing.T) {
 	var out strings.Builder
-	printHistory(&out, api.ClusterDetail{Leadership: &pgctl.Leadership{}}, []pgctl.Event{
+	printHistory(&out, api.ClusterDetail{Leadership: &model.Leadership{}}, []model.Event{
 		{Kind: "leader.steady", Instance: "shop-0"},
 		{Kind: "timeline.foreign", Instance: "shop-1", Message: "promoted by hand"},
 	})

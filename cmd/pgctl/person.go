@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // person is whoever sits at the terminal, if anybody does.
@@ -17,7 +17,7 @@ type person struct{}
 // Secret reads a line that is not shown.
 func (person) Secret(question string) (string, error) {
 	if !terminal() {
-		return "", pgctl.Errorf(pgctl.CodeUnauthorized, "nobody is at the terminal to be asked: %s", strings.TrimSuffix(question, ": "))
+		return "", model.Errorf(model.CodeUnauthorized, "nobody is at the terminal to be asked: %s", strings.TrimSuffix(question, ": "))
 	}
 	fmt.Fprint(os.Stderr, question)
 	line, err := term.ReadPassword(int(os.Stdin.Fd()))

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestAnOlderStateOfTheDataIsRefused: somebody puts a former copy of the data directory back. Nothing in it
@@ -47,7 +47,7 @@ func TestAnOlderStateOfTheDataIsRefused(t *testing.T) {
 	}
 	late := b.task // a step that was decided on when the newest state was still there
 	late.Step = ha.Step{Do: ha.Start}
-	if err := s.Do(b.ctx, late); pgctl.CodeOf(err) != pgctl.CodeRefused {
+	if err := s.Do(b.ctx, late); model.CodeOf(err) != model.CodeRefused {
 		t.Fatalf("started: %v", err)
 	}
 	o := b.employ().Observe(b.ctx)

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/systemd"
@@ -24,7 +24,7 @@ import (
 func startersOf(instance string) map[string]control.Processes {
 	return map[string]control.Processes{
 		"process": process.Local{},
-		"systemd": unitProcesses{instance: instance, resources: func() pgctl.Resources { return pgctl.Resources{CPULimit: 1500} }},
+		"systemd": unitProcesses{instance: instance, resources: func() model.Resources { return model.Resources{CPULimit: 1500} }},
 	}
 }
 
@@ -238,7 +238,7 @@ func TestUnit(t *testing.T) {
 	is("MainPID", fmt.Sprint(pid))
 	is("CPUQuotaPerSecUSec", "1.500000s")
 	is("MemoryMax", "infinity")
-	if err := systemd.Limit(t.Context(), "conform-2", pgctl.Resources{MemoryLimit: 1 << 30, CPURequest: 2000}); err != nil {
+	if err := systemd.Limit(t.Context(), "conform-2", model.Resources{MemoryLimit: 1 << 30, CPURequest: 2000}); err != nil {
 		t.Fatal(err)
 	}
 	is("CPUQuotaPerSecUSec", "infinity")
@@ -258,9 +258,9 @@ func TestUnit(t *testing.T) {
 	}
 	for range 100 { // systemd answers everybody, however quick
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		err := systemd.Limit(ctx, "conform-2", pgctl.Resources{})
+		err := systemd.Limit(ctx, "conform-2", model.Resources{})
 		cancel()
-		if pgctl.CodeOf(err) != pgctl.CodeNotFound {
+		if model.CodeOf(err) != model.CodeNotFound {
 			t.Fatalf("limits of what does not run: %v", err)
 		}
 	}

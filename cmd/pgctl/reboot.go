@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 )
 
@@ -49,7 +49,7 @@ func rebootHosts(c *cli.Context) error {
 		return err
 	}
 	if !c.Bool("yes") && !r.logins.Person.Confirm("Reboot "+strings.Join(c.Args().Slice(), ", ")+", one after the other?") {
-		return pgctl.Errorf(pgctl.CodeRefused, "nothing was done").WithHint("--yes does it without asking")
+		return model.Errorf(model.CodeRefused, "nothing was done").WithHint("--yes does it without asking")
 	}
 	before, err := r.api.Statuses(ctx, client.Read{})
 	if err != nil {
@@ -104,7 +104,7 @@ func majorityWithout(host string, servers []api.Server) error {
 	if !votesToo || left > votes/2 || votes < 3 { // fewer bear no loss anyway
 		return nil
 	}
-	return pgctl.Errorf(pgctl.CodeRefused, "%s is one of %d servers, and only %d of the others are heard: without it there would be no majority, and no failover", host, votes, left).
+	return model.Errorf(model.CodeRefused, "%s is one of %d servers, and only %d of the others are heard: without it there would be no majority, and no failover", host, votes, left).
 		WithHint("bring the others back first; pgctl servers lists them")
 }
 
@@ -117,7 +117,7 @@ func (r *fleet) named(hosts []string) ([]*crew, error) {
 	for _, name := range hosts {
 		i := slices.IndexFunc(r.crews, func(w *crew) bool { return w.entry.Name == name })
 		if i < 0 {
-			return nil, pgctl.Errorf(pgctl.CodeNotFound, "there is no host %s in the list", name).At("HOST")
+			return nil, model.Errorf(model.CodeNotFound, "there is no host %s in the list", name).At("HOST")
 		}
 		if !slices.Contains(chosen, r.crews[i]) {
 			chosen = append(chosen, r.crews[i])
@@ -184,7 +184,7 @@ func (r *fleet) reboot(ctx context.Context, w *crew, before []api.ClusterStatus)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-limited.Done():
-			return pgctl.Errorf(pgctl.CodeUnavailable, "it is not back after %s: %s", bootWithin, message(err)).
+			return model.Errorf(model.CodeUnavailable, "it is not back after %s: %s", bootWithin, message(err)).
 				WithHint("look at its console; its clusters go on without it")
 		case <-time.After(time.Second):
 		}
@@ -201,7 +201,7 @@ func (r *fleet) booted(ctx context.Context, w *crew, boot string) error {
 	_ = old.Close()
 	answer, err := w.hand.Ask(ctx, host.Request{Look: &host.Question{}})
 	if err == nil && answer.Facts.Boot == boot {
-		err = pgctl.Errorf(pgctl.CodeUnavailable, "it has not gone down yet")
+		err = model.Errorf(model.CodeUnavailable, "it has not gone down yet")
 	}
 	return err
 }

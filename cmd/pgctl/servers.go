@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func serversCommand() *cli.Command {
@@ -83,7 +83,7 @@ func recoverServers(ctx context.Context, s *session, args []string) error {
 	lost := s.StringSlice("lost")
 	if !s.Bool("yes") {
 		if !terminal() {
-			return pgctl.Errorf(pgctl.CodeRefused, "a recovery gives up all servers but %s", args[0]).
+			return model.Errorf(model.CodeRefused, "a recovery gives up all servers but %s", args[0]).
 				WithHint("nothing was done; --yes with --lost NAME for each of them does it")
 		}
 		known, err := survivor.Servers(ctx)

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 	"sigs.k8s.io/yaml"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // patience is how long nothing may be printed before people are told what is waited for.
@@ -58,7 +58,7 @@ func action(usage string, do func(context.Context, *session, []string) error) cl
 		})
 		defer quiet.Stop()
 		err = do(c.Context, &session{Context: c, api: connection, format: format, quiet: quiet}, args)
-		if e, ok := errors.AsType[*pgctl.Error](err); ok && format != "table" {
+		if e, ok := errors.AsType[*model.Error](err); ok && format != "table" {
 			return formatted{e, format}
 		}
 		return err
@@ -189,7 +189,7 @@ func (s *session) await(ctx context.Context, name string, after uint64, limit ti
 	followed := make(chan struct{})
 	go func() {
 		defer close(followed)
-		_ = s.api.Follow(ctx, name, after, func(e pgctl.Event) error {
+		_ = s.api.Follow(ctx, name, after, func(e model.Event) error {
 			s.say("%s  %s", e.At.Local().Format("15:04:05"), eventText(e))
 			return nil
 		})
@@ -199,7 +199,7 @@ func (s *session) await(ctx context.Context, name string, after uint64, limit ti
 	defer ticker.Stop()
 	for {
 		finished, text, err := done(ctx)
-		if err != nil && pgctl.CodeOf(err) != pgctl.CodeUnavailable && ctx.Err() == nil {
+		if err != nil && model.CodeOf(err) != model.CodeUnavailable && ctx.Err() == nil {
 			return err
 		}
 		if finished {
@@ -222,7 +222,7 @@ func (s *session) await(ctx context.Context, name string, after uint64, limit ti
 				if name != "" {
 					subject = "cluster " + name + " is "
 				}
-				return pgctl.Errorf(pgctl.CodeUnavailable, "%snot ready after %s: %s", subject, limit, now).
+				return model.Errorf(model.CodeUnavailable, "%snot ready after %s: %s", subject, limit, now).
 					WithHint("what was ordered goes on; %s says what it waits for", strings.TrimSpace("pgctl status "+name))
 			}
 			return ctx.Err()
@@ -247,7 +247,7 @@ func (s *session) awaitStatus(ctx context.Context, name string, after uint64, li
 	return s.await(ctx, name, after, limit, func(ctx context.Context) (bool, string, error) {
 		status, err := s.api.Status(ctx, name, client.Read{})
 		if err == nil && status.Blind && time.Since(began) > blindPatience {
-			return false, "", pgctl.Errorf(pgctl.CodeInvalid, "the daemon that answers hears no heartbeats, so it cannot tell").
+			return false, "", model.Errorf(model.CodeInvalid, "the daemon that answers hears no heartbeats, so it cannot tell").
 				At("address").WithHint("what was ordered goes on; ask a server: pgctl servers lists them")
 		}
 		finished := !status.Blind && status.Index >= after && enough(status.ClusterStatus)

@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -164,7 +164,7 @@ func status(ctx context.Context, s *session, args []string) error {
 func (s *session) lacksServers(ctx context.Context) (why string) {
 	for range 2 {
 		out, err := s.api.Servers(ctx)
-		if err != nil && pgctl.CodeOf(err) != pgctl.CodeUnavailable {
+		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 			return "" // who may not ask that is not told
 		}
 		if why = minority(out); err != nil {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // tokenCommand gives people and programs the right to ask the API.
@@ -28,7 +28,7 @@ func tokenCommand() *cli.Command {
 				Description: "Whoever has the token may do what its role allows: a viewer reads, an operator changes clusters, an admin\n" +
 					"does everything. With --team that is so for clusters of this team only.",
 				Flags: slices.Concat([]cli.Flag{
-					&cli.StringFlag{Name: "role", Value: string(pgctl.Viewer), Usage: "viewer, operator or admin"},
+					&cli.StringFlag{Name: "role", Value: string(model.Viewer), Usage: "viewer, operator or admin"},
 					&cli.StringFlag{Name: "team", Usage: "only for clusters whose teamId is `TEAM`"},
 					&cli.StringFlag{Name: "expires", Value: "90d", Usage: "how long it is valid, such as 720h or 30d"},
 				}, clientFlags()),
@@ -82,7 +82,7 @@ func revokeCommand() *cli.Command {
 // createToken prints the token alone, so that it can be passed on, and tells people what to do with it.
 func createToken(ctx context.Context, s *session, args []string) error {
 	out, err := s.api.CreateToken(ctx, api.TokenWish{
-		Caller: pgctl.Caller{Name: args[0], Role: pgctl.Right(s.String("role")), Team: s.String("team")}, Expires: s.String("expires"),
+		Caller: model.Caller{Name: args[0], Role: model.Right(s.String("role")), Team: s.String("team")}, Expires: s.String("expires"),
 	})
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func (s *session) audit(ctx context.Context, args []string) error {
 		return err
 	}
 	if len(args) == 1 {
-		out.Deeds = slices.DeleteFunc(out.Deeds, func(d pgctl.Deed) bool { return d.Cluster != args[0] })
+		out.Deeds = slices.DeleteFunc(out.Deeds, func(d model.Deed) bool { return d.Cluster != args[0] })
 	}
 	return s.print(out.Deeds, func(w io.Writer) {
 		fmt.Fprintln(w, "TIME\tWHO\tROLE\tFROM\tOUTCOME\tCLUSTER\tDID")

@@ -3,8 +3,8 @@ package main
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestARunningLifeOutranksAnOlderStore: a restored store names a former life of the instance. The one that
@@ -13,16 +13,16 @@ func TestARunningLifeOutranksAnOlderStore(t *testing.T) {
 	b := newBench(t)
 	s := b.started(true)
 	b.do(s, ha.Step{Do: ha.PledgeTo, Epoch: 5})
-	l := pgctl.Leadership{Cluster: "shop", SystemID: s.local.SystemID, Epoch: 5, Phase: pgctl.Unknown}
-	b.around.leadership = func(string) (pgctl.Leadership, bool) { return l, true }
+	l := model.Leadership{Cluster: "shop", SystemID: s.local.SystemID, Epoch: 5, Phase: model.Unknown}
+	b.around.leadership = func(string) (model.Leadership, bool) { return l, true }
 	b.self.Life = "bbbbbbbb"
-	for _, older := range []pgctl.Leadership{l, {Cluster: "shop", SystemID: l.SystemID, Epoch: 4, Phase: pgctl.Steady}} {
-		if l = older; l.Phase == pgctl.Steady { // beside a proven leader a pledge is not enough: it has to have led
+	for _, older := range []model.Leadership{l, {Cluster: "shop", SystemID: l.SystemID, Epoch: 4, Phase: model.Steady}} {
+		if l = older; l.Phase == model.Steady { // beside a proven leader a pledge is not enough: it has to have led
 			if err := s.noteLocal(func(own *ha.Local) { own.Rule = &ha.RuleMark{Epoch: 5} }); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, err := newLocalServer(b.around, b.self, b.task.Cluster); pgctl.CodeOf(err) != pgctl.CodeRefused || !runsIn(s.pg.Folder()) {
+		if _, err := newLocalServer(b.around, b.self, b.task.Cluster); model.CodeOf(err) != model.CodeRefused || !runsIn(s.pg.Folder()) {
 			t.Fatalf("epoch %d, %s: %v; runs: %v", l.Epoch, l.Phase, err, runsIn(s.pg.Folder()))
 		}
 	}

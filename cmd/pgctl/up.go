@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
@@ -116,7 +116,7 @@ func (r *upRun) run(ctx context.Context) error {
 		return err
 	}
 	if (left > 0 || fresh) && !r.Bool("yes") && !r.logins.Person.Confirm("Do this?") {
-		return pgctl.Errorf(pgctl.CodeRefused, "nothing was done").WithHint("--yes does it without asking")
+		return model.Errorf(model.CodeRefused, "nothing was done").WithHint("--yes does it without asking")
 	}
 	if fresh { // before any host has something that only these keys open
 		if err := r.keys.save(); err != nil {

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
 )
@@ -62,7 +62,7 @@ func (r *fleet) each(crews []*crew, do func(*crew) error) error {
 	for _, err := range failed {
 		r.say("%s", message(err))
 	}
-	return pgctl.Errorf(pgctl.CodeOf(failed[0]), "%d of %d hosts failed", len(failed), len(crews)).
+	return model.Errorf(model.CodeOf(failed[0]), "%d of %d hosts failed", len(failed), len(crews)).
 		WithHint("run this again when that is put right: it does what is missing")
 }
 
@@ -94,7 +94,7 @@ func (r *fleet) login(ctx context.Context, w *crew) error {
 		return err
 	}
 	if system != r.system {
-		return pgctl.Errorf(pgctl.CodeInvalid, "the host is %s, the program for it %s", system, r.system).
+		return model.Errorf(model.CodeInvalid, "the host is %s, the program for it %s", system, r.system).
 			WithHint("--binary names a pgctl that was built for it").At("binary")
 	}
 	if err := remote.Upload(ctx, r.program); err != nil {
@@ -163,7 +163,7 @@ func (w *crew) reaches(ctx context.Context, ports []host.Port, owner map[string]
 	}
 	for _, p := range ports {
 		if why := answer.Unreached[p.String()]; why != "" {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "it cannot reach %s on %s: %s (%d of %d ports of the others)",
+			return model.Errorf(model.CodeUnavailable, "it cannot reach %s on %s: %s (%d of %d ports of the others)",
 				owner[p.String()], p, why, len(answer.Unreached), len(ports)).
 				WithHint("open the ports of docs/ports.md between all hosts")
 		}
@@ -201,7 +201,7 @@ func (r *upRun) disown(ctx context.Context) error {
 // delegate has the servers renew the hosts' certificates from now on.
 func (r *upRun) delegate(ctx context.Context) error {
 	err := delegate(ctx, r.api, r.keys.authority)
-	if pgctl.CodeOf(err) == pgctl.CodeRefused { // an authority that may have none below it
+	if model.CodeOf(err) == model.CodeRefused { // an authority that may have none below it
 		r.say("%s", message(err))
 		return nil
 	}
@@ -234,7 +234,7 @@ func (r *fleet) known(ctx context.Context, daemon *client.Client) error {
 			if err == nil {
 				err = fmt.Errorf("it does not know %s", missing)
 			}
-			return pgctl.Errorf(pgctl.CodeUnavailable, "its daemon is not in the group after %s: %s", groupWithin, message(err)).
+			return model.Errorf(model.CodeUnavailable, "its daemon is not in the group after %s: %s", groupWithin, message(err)).
 				WithHint("`journalctl -u pgctl` there says why")
 		case <-time.After(200 * time.Millisecond):
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/packaging"
 	"github.com/pgctl/pgctl/provision"
@@ -66,9 +66,9 @@ func (i *installation) settled(hosts []provision.ListEntry) error {
 		at := slices.IndexFunc(i.Servers, func(s firstServer) bool { return s.Name == h.Name })
 		switch {
 		case !slices.Contains([]voters.Wish{"", voters.Auto, voters.Always, voters.Never}, voters.Wish(h.Server)):
-			return pgctl.Errorf(pgctl.CodeInvalid, "%q is none of auto, always, never", h.Server).At("server of " + h.Name)
+			return model.Errorf(model.CodeInvalid, "%q is none of auto, always, never", h.Server).At("server of " + h.Name)
 		case at >= 0 && h.Address != i.Servers[at].Address:
-			return pgctl.Errorf(pgctl.CodeRefused, "the others know %s at %s", h.Name, i.Servers[at].Address).At("address of " + h.Name).
+			return model.Errorf(model.CodeRefused, "the others know %s at %s", h.Name, i.Servers[at].Address).At("address of " + h.Name).
 				WithHint("a new machine gets the old one's address, or another name")
 		}
 	}

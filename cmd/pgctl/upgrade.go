@@ -11,9 +11,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -86,7 +86,7 @@ func upgrade(c *cli.Context) error {
 		return err
 	}
 	if !c.Bool("yes") && !r.logins.Person.Confirm("Do this?") {
-		return pgctl.Errorf(pgctl.CodeRefused, "nothing was done").WithHint("--yes does it without asking")
+		return model.Errorf(model.CodeRefused, "nothing was done").WithHint("--yes does it without asking")
 	}
 	if err := r.each(r.crews, func(w *crew) error { return w.forget(ctx) }); err != nil {
 		return err
@@ -115,7 +115,7 @@ func (r *fleet) notOlder(ctx context.Context) error {
 	}
 	for _, h := range out.Hosts {
 		if h.Level > raftstore.Level {
-			return pgctl.Errorf(pgctl.CodeRefused, "%s runs pgctl %s, which is newer than this one (%s): older servers would stop at what it has written", h.Name, h.Version, version()).
+			return model.Errorf(model.CodeRefused, "%s runs pgctl %s, which is newer than this one (%s): older servers would stop at what it has written", h.Name, h.Version, version()).
 				WithHint("use that version here, too: it is /usr/bin/pgctl on %s", h.Name)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
@@ -84,16 +84,16 @@ func getLog(c *cli.Context) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, fs.ErrNotExist), c.Bool("allow-data-loss") && pgctl.CodeOf(err) == pgctl.CodeNotFound: // only a hole, nothing that passes
+	case errors.Is(err, fs.ErrNotExist), c.Bool("allow-data-loss") && model.CodeOf(err) == model.CodeNotFound: // only a hole, nothing that passes
 		return exitError(exitFailed)
 	}
-	return pgctl.Errorf(pgctl.CodeUnavailable, "%v", err)
+	return model.Errorf(model.CodeUnavailable, "%v", err)
 }
 
 // getPermitted gets a segment for a standby, if its permit is there from the beginning to the end. Histories come with
 // the stream. Nothing that fails may end the standby.
 func getPermitted(ctx context.Context, s archive.Store, permit, name, path string) error {
-	var h pgctl.LogHistory
+	var h model.LogHistory
 	text, err := os.ReadFile(permit)
 	if err != nil || json.Unmarshal(text, &h) != nil || strings.HasSuffix(name, ".history") {
 		return exitError(exitFailed)
@@ -115,7 +115,7 @@ func getPermitted(ctx context.Context, s archive.Store, permit, name, path strin
 	return nil
 }
 
-func getInto(s archive.Store, h pgctl.LogHistory, name, path string) error {
+func getInto(s archive.Store, h model.LogHistory, name, path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("the log cannot be written: %v", err) // which is not that there is none
@@ -134,7 +134,7 @@ func bounded(ctx context.Context, do func() error) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the archive did not answer in time")
+		return model.Errorf(model.CodeUnavailable, "the archive did not answer in time")
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/lab/scenario"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // result is one run.
@@ -17,7 +17,7 @@ type result struct {
 	At            time.Time
 	Gap           time.Duration // the longest without an acknowledged row
 	GapBegan      time.Time
-	Took          pgctl.Took    // of that, as pgctl history has it
+	Took          model.Took    // of that, as pgctl history has it
 	Moved         bool          // another host leads afterwards
 	Ended         bool          // the fault was ended before writes were back
 	Whole         time.Duration // from the fault's end until both standbys were back

@@ -12,9 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/lab/writer"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A cluster is changed in every way while an application writes: nothing is lost, and nothing stops that
@@ -205,18 +205,18 @@ func parse(t *testing.T, text string) *url.URL {
 	return u
 }
 
-func epochOf(t *testing.T, cluster string) pgctl.Epoch {
+func epochOf(t *testing.T, cluster string) model.Epoch {
 	t.Helper()
 	return get[api.ClusterDetail](t, "show", cluster).Leadership.Epoch
 }
 
 // events of a cluster; of everything for "".
-func events(t *testing.T, cluster string) []pgctl.Event {
+func events(t *testing.T, cluster string) []model.Event {
 	t.Helper()
 	if cluster == "" {
-		return get[[]pgctl.Event](t, "events")
+		return get[[]model.Event](t, "events")
 	}
-	return get[[]pgctl.Event](t, "events", cluster)
+	return get[[]model.Event](t, "events", cluster)
 }
 
 // kinds of the events about an instance, in their order.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // What operators order besides switchovers, under a writer: nothing acknowledged is lost by any of it.
@@ -91,7 +91,7 @@ func reinits(t *testing.T) {
 	}
 }
 
-func lifeOf(t *testing.T, instance string) pgctl.Life {
+func lifeOf(t *testing.T, instance string) model.Life {
 	t.Helper()
 	for _, i := range get[api.ClusterDetail](t, "show", "ops").Instances {
 		if i.Name == instance {
@@ -145,12 +145,12 @@ func schedules(t *testing.T) {
 func tellsHistory(t *testing.T) {
 	t.Helper()
 	eventually(t, "the history says where the time went", func() (bool, string) {
-		history := get[[]pgctl.TimelineRecord](t, "history", "ops")
+		history := get[[]model.TimelineRecord](t, "history", "ops")
 		if len(history) < 2 {
 			return false, "too short"
 		}
 		last := history[len(history)-1]
-		return last.State == pgctl.TimelineSteady && last.Took.Opened > 0 && last.Took.Promoted > 0 && !last.At.IsZero(), last.Took.Total().String()
+		return last.State == model.TimelineSteady && last.Took.Opened > 0 && last.Took.Promoted > 0 && !last.At.IsZero(), last.Took.Total().String()
 	})
 }
 
@@ -160,7 +160,7 @@ func TestModeChanges(t *testing.T) {
 	well(t, "modal", 1)
 	w := write(t, "modal")
 	more(t, w)
-	mode := func(want pgctl.Mode, standbys int) {
+	mode := func(want model.Mode, standbys int) {
 		t.Helper()
 		eventually(t, "it is in "+string(want)+" mode", func() (bool, string) {
 			l := get[api.ClusterDetail](t, "show", "modal").Leadership
@@ -170,9 +170,9 @@ func TestModeChanges(t *testing.T) {
 		more(t, w)
 	}
 	apply(t, manifest("modal", 2, "pgctl: {durability: {mode: lease}}"))
-	mode(pgctl.Lease, 0)
+	mode(model.Lease, 0)
 	apply(t, manifest("modal", 2))
-	mode(pgctl.Quorum, 1)
+	mode(model.Quorum, 1)
 	nothingLost(t, w)
 	remove(t, "modal")
 }

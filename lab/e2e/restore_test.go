@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // An older state is put back. A leader with standbys proves itself and never stops; one that nobody can
@@ -90,7 +90,7 @@ func ledByHand(t *testing.T, cluster, instance string) {
 	t.Helper()
 	eventually(t, cluster+" is unknown, since nobody can vouch for its leader", func() (bool, string) {
 		phase := get[api.ClusterDetail](t, "show", cluster).Leadership.Phase // of a daemon that may lag for a moment
-		return phase == pgctl.Unknown, string(phase)
+		return phase == model.Unknown, string(phase)
 	})
 	do(t, "failover", cluster, "--to", instance, "--wait", "--timeout", patience.String())
 	if now, _ := leader(t, cluster); now != instance {

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A fault is in force when its function returns or has ended by then; Play ends what is left.
@@ -102,7 +102,7 @@ func (r *run) switchover(ctx context.Context, to member) error {
 		if err != nil {
 			return err
 		}
-		if now.leader.name != to.name || now.detail.Leadership.Phase != pgctl.Steady {
+		if now.leader.name != to.name || now.detail.Leadership.Phase != model.Steady {
 			return fmt.Errorf("%q leads, %s", now.leader.name, now.detail.Leadership.Phase)
 		}
 		r.before = now

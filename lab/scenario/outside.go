@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // What a comparison with other systems needs of a World: lab/compare plays its faults itself.
@@ -41,7 +41,7 @@ func (w *World) Switchover(ctx context.Context) error {
 
 // Aftermath is what the daemons say of all that has happened to a cluster.
 type Aftermath struct {
-	Took    pgctl.Took // by the last change of its leader
+	Took    model.Took // by the last change of its leader
 	Learned bool       // about the silences of a host: the same fault would be met otherwise next time
 }
 

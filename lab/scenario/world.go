@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -70,7 +70,7 @@ func (w *World) Close() { w.api.Close() }
 // member is an instance of the cluster, on its host.
 type member struct {
 	name string
-	life pgctl.Life
+	life model.Life
 	host hosts.Host
 }
 
@@ -214,7 +214,7 @@ func (w *World) discard(ctx context.Context) error {
 	}
 	if err := w.eventually(ctx, "the cluster is deleted", func(ctx context.Context) error {
 		_, err := w.api.Delete(ctx, w.cluster, time.Second)
-		if pgctl.CodeOf(err) == pgctl.CodeNotFound {
+		if model.CodeOf(err) == model.CodeNotFound {
 			return nil
 		}
 		return err

@@ -3,7 +3,7 @@ package api
 import (
 	"encoding/json"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Clusters is the answer to GET /v1/clusters.
@@ -29,15 +29,15 @@ type ClusterSummary struct {
 // ClusterDetail is the answer to GET and PUT /v1/clusters/{name}.
 type ClusterDetail struct {
 	Meta
-	Cluster    pgctl.Cluster     `json:"cluster"`
-	Leadership *pgctl.Leadership `json:"leadership,omitempty"`
+	Cluster    model.Cluster     `json:"cluster"`
+	Leadership *model.Leadership `json:"leadership,omitempty"`
 	Instances  []InstanceDetail  `json:"instances"` // by ordinal
 	Manifest   string            `json:"manifest"`  // the declaration as a manifest, YAML
 }
 
 // InstanceDetail is an assignment and what was last heard of it.
 type InstanceDetail struct {
-	pgctl.Instance
+	model.Instance
 	DataCenter string `json:"dataCenter,omitempty"`
 	Live       *Live  `json:"live,omitempty"` // nothing was heard of it when missing
 }
@@ -130,7 +130,7 @@ type Hosts struct {
 
 // HostDetail is a host, what it carries, and when it was last heard.
 type HostDetail struct {
-	pgctl.Host
+	model.Host
 	Instances []string `json:"instances,omitempty"` // sorted
 	HeardMs   *int64   `json:"heardMs,omitempty"`   // since its last heartbeat; missing when there was none
 }
@@ -163,10 +163,10 @@ type Recovery struct {
 	Lost []string `json:"lost"` // the servers that are given up: all others
 }
 
-// Events is the answer to GET /v1/events; the stream has one pgctl.Event a line instead.
+// Events is the answer to GET /v1/events; the stream has one model.Event a line instead.
 type Events struct {
 	Meta
-	Events []pgctl.Event `json:"events"` // oldest first
+	Events []model.Event `json:"events"` // oldest first
 }
 
 // Setting is the answer to GET and PUT /v1/settings/{key}, and the body of PUT: one value of the
@@ -210,12 +210,12 @@ type Alive struct {
 type Live struct {
 	Instance  string         `json:"instance"`
 	Host      string         `json:"host"`
-	Life      pgctl.Life     `json:"life"`
+	Life      model.Life     `json:"life"`
 	Role      Role           `json:"role"`
 	State     RunState       `json:"state"`
 	Open      bool           `json:"open"` // lets clients in
-	Timeline  pgctl.Timeline `json:"timeline"`
-	LSN       pgctl.LSN      `json:"lsn"`                 // flushed: written by a primary, received by a standby
+	Timeline  model.Timeline `json:"timeline"`
+	LSN       model.LSN      `json:"lsn"`                 // flushed: written by a primary, received by a standby
 	LagBytes  *int64         `json:"lagBytes,omitempty"`  // behind the leader; missing when unknown
 	Streaming bool           `json:"streaming"`           // a standby receives from the leader
 	Doing     string         `json:"doing,omitempty"`     // slow work under way, with its progress
@@ -226,8 +226,8 @@ type Live struct {
 	Applied   uint64         `json:"applied,omitempty"`   // revision of the declaration that it has taken over
 	Armed     bool           `json:"armed,omitempty"`     // a guard would stop it at the end of its lease
 	Unguarded string         `json:"unguarded,omitempty"` // of a leader by lease: why nobody would
-	Listed    pgctl.Life     `json:"listed,omitempty"`    // the leader by lease whose place it may take
-	Archived  pgctl.LSN      `json:"archived,omitempty"`  // of a leader: its log is archived up to here
+	Listed    model.Life     `json:"listed,omitempty"`    // the leader by lease whose place it may take
+	Archived  model.LSN      `json:"archived,omitempty"`  // of a leader: its log is archived up to here
 	// Unarchived says of a leader why its log is not archived, or not in time.
 	Unarchived string `json:"unarchived,omitempty"`
 	// HoldsVacuum is of a leader: the slot that keeps VACUUM from removing old rows.

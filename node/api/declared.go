@@ -5,18 +5,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // asDeclared looks for what works but is not yet as the declaration says. What was found before about an
 // instance is not said again in other words.
 func (j *judge) asDeclared() {
 	l := j.Leadership
-	if l.Phase != pgctl.Steady || !l.Serving {
+	if l.Phase != model.Steady || !l.Serving {
 		return
 	}
 	for _, i := range j.Instances {
-		if i.Wanted == pgctl.WantRemoved {
+		if i.Wanted == model.WantRemoved {
 			j.add(Problem{
 				Level: LevelDegraded, What: i.Name + " is being removed", Instance: i.Name, Host: i.Host,
 				Why: "commits let go of it first", EndedBy: j.places(i.Life),
@@ -47,7 +47,7 @@ func (j *judge) asDeclared() {
 }
 
 // behind says what keeps a running instance from being as declared.
-func (j *judge) behind(i *pgctl.Instance) (Problem, bool) {
+func (j *judge) behind(i *model.Instance) (Problem, bool) {
 	live := j.live[i.Life]
 	heard := !j.Blind && !j.silent(i.Life) && live.State == StateRunning
 	switch l := j.Leadership; {
@@ -72,9 +72,9 @@ func (j *judge) behind(i *pgctl.Instance) (Problem, bool) {
 		return Problem{
 			What: i.Name + " has not taken over the declaration yet", Do: "if it lasts, see pgctl events " + j.Cluster.Name,
 		}, true
-	case heard && l.Mode == pgctl.Lease && i.Life != l.Leader && live.Listed != l.Leader:
+	case heard && l.Mode == model.Lease && i.Life != l.Leader && live.Listed != l.Leader:
 		return Problem{What: i.Name + " cannot take over yet", Why: "the leader has yet to tell it that it would ask it before it goes on without the servers"}, true
-	case l.Mode == pgctl.Quorum && i.Life != l.Leader && i.Wanted == pgctl.WantRunning && !l.Rule.Names(i.Life) &&
+	case l.Mode == model.Quorum && i.Life != l.Leader && i.Wanted == model.WantRunning && !l.Rule.Names(i.Life) &&
 		j.Cluster.Spec.Acks() > 0 && !j.Cluster.Spec.Tags[i.Name].Follows() && !j.Cluster.Spec.Durability.AcrossDataCenters:
 		return Problem{What: "commits cannot wait for " + i.Name + " yet", Why: "it has not streamed well for long enough"}, true
 	}

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var dayPattern = regexp.MustCompile(`^([0-9]{1,5})([dw])(.*)$`)
@@ -28,7 +28,7 @@ func ParseDuration(text, field string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(rest)
 	if err != nil || d < 0 || days+d < 0 {
-		return 0, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a length of time", text).At(field).
+		return 0, model.Errorf(model.CodeInvalid, "%q is not a length of time", text).At(field).
 			WithHint("such as 7d, 12h, 90s or 1d12h")
 	}
 	return days + d, nil

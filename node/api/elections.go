@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // recruiting: nobody leads. Who must be there before somebody may?
@@ -17,7 +17,7 @@ func (j *judge) recruiting() {
 		p.What, p.EndedBy = "a switchover to "+j.name(l.Planned.To)+" is under way", j.places(l.Planned.To)
 	}
 	if c := l.CatchUp; c != nil && !c.Over {
-		p.Why, p.EndedBy = j.name(c.Life)+" may lead, and fetches first what "+j.name(c.From)+" has", j.placesOf([]pgctl.Life{c.Life, c.From})
+		p.Why, p.EndedBy = j.name(c.Life)+" may lead, and fetches first what "+j.name(c.From)+" has", j.placesOf([]model.Life{c.Life, c.From})
 	}
 	if j.Blind {
 		j.add(p)
@@ -49,7 +49,7 @@ func (j *judge) promoting() {
 	if text, bad := j.trouble(i); bad {
 		p.Why, p.Do = text, "another one is chosen within seconds, if enough are there"
 	}
-	if h := j.Leadership.History; len(h) > 1 && h[len(h)-2].State == pgctl.TimelineFailed && h[len(h)-2].Leader == i.Life {
+	if h := j.Leadership.History; len(h) > 1 && h[len(h)-2].State == model.TimelineFailed && h[len(h)-2].Leader == i.Life {
 		p.What = i.Name + " could not be promoted, and is tried again"
 		p.Do = fmt.Sprintf("look at its log on host %s; nobody else is known to have every acknowledged commit: if it cannot be repaired, "+
 			"pgctl failover %s --to INSTANCE --allow-data-loss", i.Host, j.Cluster.Name)
@@ -79,7 +79,7 @@ func (j *judge) unknown() {
 }
 
 // member looks at one instance that does not lead.
-func (j *judge) member(i *pgctl.Instance) {
+func (j *judge) member(i *model.Instance) {
 	if j.Blind {
 		return
 	}
@@ -99,7 +99,7 @@ func (j *judge) member(i *pgctl.Instance) {
 		p.What, p.Why, p.Do = "the disk of "+i.Name+" is full", "no commit waits for it, and it cannot lead", "make room on host "+i.Host
 	case live.State == StateCreating || live.State == StateStarting:
 		p.What, p.Why = i.Name+" is not ready yet", live.Doing
-	case j.Leadership.Phase == pgctl.Steady && !live.Streaming && !j.silent(j.Leadership.Leader):
+	case j.Leadership.Phase == model.Steady && !live.Streaming && !j.silent(j.Leadership.Leader):
 		p.What, p.Why = i.Name+" does not follow the leader", live.Doing
 	default:
 		return
@@ -108,7 +108,7 @@ func (j *judge) member(i *pgctl.Instance) {
 }
 
 // trouble says what keeps an instance from working, as far as that is known.
-func (j *judge) trouble(i *pgctl.Instance) (string, bool) {
+func (j *judge) trouble(i *model.Instance) (string, bool) {
 	live, ok := j.live[i.Life]
 	switch {
 	case j.Blind:
@@ -127,14 +127,14 @@ func (j *judge) trouble(i *pgctl.Instance) (string, bool) {
 }
 
 // silent says whether nothing was heard of a life for too long.
-func (j *judge) silent(life pgctl.Life) bool {
+func (j *judge) silent(life model.Life) bool {
 	live, ok := j.live[life]
 	return !j.Blind && (!ok || time.Duration(live.AgeMs)*time.Millisecond > silence)
 }
 
 // heard are the lives that are in contact and have data, except one.
-func (j *judge) heard(except pgctl.Life) []pgctl.Life {
-	var out []pgctl.Life
+func (j *judge) heard(except model.Life) []model.Life {
+	var out []model.Life
 	for _, i := range j.Instances {
 		if i.Life != except && !j.silent(i.Life) && j.live[i.Life].State != StateCreating &&
 			j.live[i.Life].State != StateFailed {
@@ -145,8 +145,8 @@ func (j *judge) heard(except pgctl.Life) []pgctl.Life {
 }
 
 // streaming are the standbys of a rule that receive from the leader.
-func (j *judge) streaming(rule pgctl.Rule) []pgctl.Life {
-	var out []pgctl.Life
+func (j *judge) streaming(rule model.Rule) []model.Life {
+	var out []model.Life
 	for _, life := range rule.Standbys {
 		if !j.silent(life) && j.live[life].Streaming {
 			out = append(out, life)
@@ -158,26 +158,26 @@ func (j *judge) streaming(rule pgctl.Rule) []pgctl.Life {
 // missing says why those heard cannot elect a leader, and who would change that; "" when they can. It is
 // the condition "Enough" of the failover protocol: the rule's leader, or so many of its standbys that
 // the others can have acknowledged nothing.
-func (j *judge) missing(heard []pgctl.Life) (string, []Place) {
+func (j *judge) missing(heard []model.Life) (string, []Place) {
 	rule := j.Leadership.Rule
 	if j.Leadership.Joint != nil {
 		rule = *j.Leadership.Joint
 	}
-	listed := func(life pgctl.Life) bool { return j.live[life].Listed == rule.Leader }
-	if slices.Contains(heard, rule.Leader) || j.Leadership.Mode == pgctl.Lease && slices.ContainsFunc(heard, listed) {
+	listed := func(life model.Life) bool { return j.live[life].Listed == rule.Leader }
+	if slices.Contains(heard, rule.Leader) || j.Leadership.Mode == model.Lease && slices.ContainsFunc(heard, listed) {
 		return "", nil
 	}
 	leader := "the last leader"
 	if name := j.name(rule.Leader); name != "" {
 		leader = name
 	}
-	if j.Leadership.Mode == pgctl.Lease {
+	if j.Leadership.Mode == model.Lease {
 		return leader + " may go on alone: it never told those who are heard that it would ask them first", j.places(rule.Leader)
 	}
 	if rule.Acks == 0 {
 		return "only " + leader + " has every acknowledged commit", j.places(rule.Leader)
 	}
-	var present []pgctl.Life
+	var present []model.Life
 	for _, life := range rule.Standbys {
 		if slices.Contains(heard, life) {
 			present = append(present, life)
@@ -197,7 +197,7 @@ func (j *judge) missing(heard []pgctl.Life) (string, []Place) {
 }
 
 // successors says who would end the loss of a steady leader, and what to do.
-func (j *judge) successors(leader *pgctl.Instance) ([]Place, string) {
+func (j *judge) successors(leader *model.Instance) ([]Place, string) {
 	if why, ended := j.missing(j.heard(leader.Life)); why != "" {
 		return append(j.places(leader.Life), without(ended, j.places(leader.Life))...), "no other can lead: " + why +
 			"; " + j.bringBack(ended)
@@ -227,10 +227,10 @@ func (j *judge) bringBack(places []Place) string {
 
 // furthest is the instance in contact with the most data; "INSTANCE" when there is none.
 func (j *judge) furthest() string {
-	name, best := "INSTANCE", pgctl.Position{}
+	name, best := "INSTANCE", model.Position{}
 	for _, life := range j.heard("") {
 		live := j.live[life]
-		if at := (pgctl.Position{Timeline: live.Timeline, LSN: live.LSN}); at.Compare(best) > 0 {
+		if at := (model.Position{Timeline: live.Timeline, LSN: live.LSN}); at.Compare(best) > 0 {
 			name, best = live.Instance, at
 		}
 	}
@@ -238,7 +238,7 @@ func (j *judge) furthest() string {
 }
 
 // instance finds the assignment of a life.
-func (j *judge) instance(life pgctl.Life) (*pgctl.Instance, bool) {
+func (j *judge) instance(life model.Life) (*model.Instance, bool) {
 	for _, i := range j.Instances {
 		if i.Life == life && life != "" {
 			return i, true
@@ -248,7 +248,7 @@ func (j *judge) instance(life pgctl.Life) (*pgctl.Instance, bool) {
 }
 
 // name is that of the instance with a life; "" when no instance has it.
-func (j *judge) name(life pgctl.Life) string {
+func (j *judge) name(life model.Life) string {
 	if i, ok := j.instance(life); ok {
 		return i.Name
 	}
@@ -256,9 +256,9 @@ func (j *judge) name(life pgctl.Life) string {
 }
 
 // places says where a life is.
-func (j *judge) places(life pgctl.Life) []Place { return j.placesOf([]pgctl.Life{life}) }
+func (j *judge) places(life model.Life) []Place { return j.placesOf([]model.Life{life}) }
 
-func (j *judge) placesOf(lives []pgctl.Life) []Place {
+func (j *judge) placesOf(lives []model.Life) []Place {
 	var out []Place
 	for _, life := range lives {
 		if i, ok := j.instance(life); ok {
@@ -269,10 +269,10 @@ func (j *judge) placesOf(lives []pgctl.Life) []Place {
 }
 
 // others are the places of all instances but these.
-func (j *judge) others(life pgctl.Life, more ...pgctl.Life) []Place {
-	var lives []pgctl.Life
+func (j *judge) others(life model.Life, more ...model.Life) []Place {
+	var lives []model.Life
 	for _, i := range j.Instances {
-		if i.Wanted == pgctl.WantRunning {
+		if i.Wanted == model.WantRunning {
 			lives = append(lives, i.Life)
 		}
 	}

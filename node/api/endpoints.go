@@ -6,14 +6,14 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Endpoints is the answer to GET /v1/clusters/{name}/endpoints: where to read and to write now.
 type Endpoints struct {
 	Cluster   string      `json:"cluster"`
-	Epoch     pgctl.Epoch `json:"epoch"`
-	Phase     pgctl.Phase `json:"phase"`
+	Epoch     model.Epoch `json:"epoch"`
+	Phase     model.Phase `json:"phase"`
 	Leader    *Endpoint   `json:"leader"` // null while nobody may be written to
 	Standbys  []Endpoint  `json:"standbys"`
 	ReadWrite Strings     `json:"readWrite"`

@@ -1,6 +1,6 @@
 package api
 
-import "github.com/pgctl/pgctl"
+import "github.com/pgctl/pgctl/node/model"
 
 // Level is how well a cluster is.
 type Level string
@@ -31,8 +31,8 @@ type ClusterStatus struct {
 	Health   Level       `json:"health"`
 	Summary  string      `json:"summary"` // one sentence
 	Leader   string      `json:"leader,omitempty"`
-	Epoch    pgctl.Epoch `json:"epoch,omitempty"`
-	Phase    pgctl.Phase `json:"phase,omitempty"`
+	Epoch    model.Epoch `json:"epoch,omitempty"`
+	Phase    model.Phase `json:"phase,omitempty"`
 	Problems []Problem   `json:"problems"`        // worst first
 	Blind    bool        `json:"blind,omitempty"` // the daemon hears no heartbeats: only the replicated state was judged
 }

@@ -8,28 +8,28 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // scene is a healthy cluster of three, whose first instance leads; tests break it.
 func scene(n int) api.HealthView {
 	v := api.HealthView{
-		Cluster: &pgctl.Cluster{Name: "shop", Spec: pgctl.ClusterSpec{
-			Version: 15, Instances: n, Durability: pgctl.Durability{Mode: pgctl.Quorum},
+		Cluster: &model.Cluster{Name: "shop", Spec: model.ClusterSpec{
+			Version: 15, Instances: n, Durability: model.Durability{Mode: model.Quorum},
 		}},
-		Leadership: &pgctl.Leadership{
-			Cluster: "shop", Mode: pgctl.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: pgctl.Steady, Leader: life(1), Serving: true,
-			Rule: pgctl.Rule{Leader: life(1), Acks: pgctl.Durability{}.Acks(n), Version: 3},
+		Leadership: &model.Leadership{
+			Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Leader: life(1), Serving: true,
+			Rule: model.Rule{Leader: life(1), Acks: model.Durability{}.Acks(n), Version: 3},
 		},
 	}
 	for i := 1; i <= n; i++ {
 		if i > 1 {
 			v.Leadership.Rule.Standbys = append(v.Leadership.Rule.Standbys, life(i))
 		}
-		v.Instances = append(v.Instances, &pgctl.Instance{
+		v.Instances = append(v.Instances, &model.Instance{
 			Name: fmt.Sprintf("shop-%d", i), Cluster: "shop", Ordinal: i, Host: fmt.Sprintf("db%d", i), Life: life(i),
-			Wanted: pgctl.WantRunning,
+			Wanted: model.WantRunning,
 		})
 		role := api.RoleStandby
 		if i == 1 {
@@ -37,13 +37,13 @@ func scene(n int) api.HealthView {
 		}
 		v.Live = append(v.Live, api.Live{
 			Instance: fmt.Sprintf("shop-%d", i), Host: fmt.Sprintf("db%d", i), Life: life(i), Role: role,
-			State: api.StateRunning, Open: true, Timeline: 2, LSN: pgctl.LSN(1000 - i), Streaming: i > 1, AgeMs: 150,
+			State: api.StateRunning, Open: true, Timeline: 2, LSN: model.LSN(1000 - i), Streaming: i > 1, AgeMs: 150,
 		})
 	}
 	return v
 }
 
-func life(n int) pgctl.Life { return pgctl.Life(fmt.Sprintf("life000%d", n)) }
+func life(n int) model.Life { return model.Life(fmt.Sprintf("life000%d", n)) }
 
 // silence makes hosts silent for nine seconds; what they said before stays.
 func silence(v *api.HealthView, hosts ...int) {
@@ -61,7 +61,7 @@ func stop(v *api.HealthView) {
 
 // recruit takes the leader away.
 func recruit(v *api.HealthView) {
-	v.Leadership.Phase, v.Leadership.Leader, v.Leadership.Epoch = pgctl.Recruiting, "", 5
+	v.Leadership.Phase, v.Leadership.Leader, v.Leadership.Epoch = model.Recruiting, "", 5
 	for i := range v.Live {
 		v.Live[i].Streaming = false
 	}
@@ -69,7 +69,7 @@ func recruit(v *api.HealthView) {
 
 // byLease makes commits wait for nobody.
 func byLease(v *api.HealthView) {
-	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = pgctl.Lease, pgctl.Lease
+	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = model.Lease, model.Lease
 	v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
 	v.Live[1].Listed = life(1)
 }
@@ -107,11 +107,11 @@ func TestHealth(t *testing.T) {
 			v.Cluster.Spec.Archive.Folder, v.Live[0].Unarchived = "/mnt/archive", "nothing was archived for 2m0s"
 		}, api.LevelDegraded, []string{"the log of shop is not archived", "for 2m0s", "/mnt/archive is there on host db1"}, ""},
 		{"deleted", 3, func(v *api.HealthView) {
-			v.Cluster.Deleted = &pgctl.Deletion{At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour}
+			v.Cluster.Deleted = &model.Deletion{At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour}
 			stop(v)
 		}, api.LevelStopped, []string{"kept for", "pgctl undelete shop"}, ""},
 		{"being deleted", 3, func(v *api.HealthView) {
-			v.Cluster.Deleted = &pgctl.Deletion{}
+			v.Cluster.Deleted = &model.Deletion{}
 			silence(v, 1)
 			v.Live[2].State = api.StateStopped
 		}, api.LevelDegraded, []string{"shop-2 is being stopped", "shop-1 is not known to have stopped"}, "shop-2 on host db2"},
@@ -127,11 +127,11 @@ func TestHealth(t *testing.T) {
 			"",
 		},
 		{"bootstrapping", 3, func(v *api.HealthView) {
-			v.Leadership.Phase = pgctl.Bootstrapping
+			v.Leadership.Phase = model.Bootstrapping
 			v.Live[0].State, v.Live[0].Doing = api.StateCreating, "initdb"
 		}, api.LevelDown, []string{"it is being created", "initdb"}, "shop-1 on host db1"},
 		{"bootstrapping on a dead host", 3, func(v *api.HealthView) {
-			v.Leadership.Phase = pgctl.Bootstrapping
+			v.Leadership.Phase = model.Bootstrapping
 			silence(v, 1)
 		}, api.LevelDown, []string{"host db1 was last heard 9s ago"}, "shop-1 on host db1"},
 		{
@@ -214,7 +214,7 @@ func TestHealth(t *testing.T) {
 		}, api.LevelDegraded, []string{"commits are on the leader alone", "only shop-1 can lead"}, "shop-2 on host db2"},
 		{
 			"fewer than wanted", 5, func(v *api.HealthView) {
-				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 1, []pgctl.Life{life(2)}
+				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 1, []model.Life{life(2)}
 			}, api.LevelDegraded,
 			[]string{"a commit waits for 1 standby instead of 2"},
 			"shop-3 on host db3; shop-4 on host db4; shop-5 on host db5",
@@ -228,7 +228,7 @@ func TestHealth(t *testing.T) {
 			"recruiting, who may lead catches up", 3, func(v *api.HealthView) {
 				recruit(v)
 				silence(v, 1)
-				v.Leadership.CatchUp = &pgctl.CatchUp{Life: life(3), From: life(2)}
+				v.Leadership.CatchUp = &model.CatchUp{Life: life(3), From: life(2)}
 			}, api.LevelDown,
 			[]string{"it has no leader", "shop-3 may lead, and fetches first what shop-2 has"},
 			"shop-3 on host db3; shop-2 on host db2",
@@ -259,7 +259,7 @@ func TestHealth(t *testing.T) {
 			"a lost life counts", 3, func(v *api.HealthView) {
 				recruit(v)
 				silence(v, 1)
-				v.Leadership.Rule.Standbys, v.Leadership.Rule.Lost = []pgctl.Life{life(2)}, []pgctl.Life{life(3)}
+				v.Leadership.Rule.Standbys, v.Leadership.Rule.Lost = []model.Life{life(2)}, []model.Life{life(3)}
 			}, api.LevelDown,
 			[]string{"too many instances that may hold acknowledged commits are lost", "only shop-1"},
 			"shop-1 on host db1",
@@ -268,7 +268,7 @@ func TestHealth(t *testing.T) {
 			recruit(v)
 			silence(v, 1, 3)
 			joint := v.Leadership.Rule
-			v.Leadership.Rule.Standbys = []pgctl.Life{life(2)}
+			v.Leadership.Rule.Standbys = []model.Life{life(2)}
 			v.Leadership.Joint = &joint
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
 		{"a copy is no recruit", 3, func(v *api.HealthView) {
@@ -278,41 +278,41 @@ func TestHealth(t *testing.T) {
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
 		{"switchover", 3, func(v *api.HealthView) {
 			recruit(v)
-			v.Leadership.Planned = &pgctl.Planned{From: life(1), To: life(2)}
+			v.Leadership.Planned = &model.Planned{From: life(1), To: life(2)}
 		}, api.LevelDown, []string{"a switchover to shop-2 is under way"}, "shop-2 on host db2"},
 		{
 			"promoting", 3, func(v *api.HealthView) {
 				recruit(v)
-				v.Leadership.Phase, v.Leadership.Leader = pgctl.Promoting, life(2)
+				v.Leadership.Phase, v.Leadership.Leader = model.Promoting, life(2)
 			}, api.LevelDown,
 			[]string{"shop-2 is being promoted", "1 standby has caught up with it"},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{"promoting, and it dies", 3, func(v *api.HealthView) {
 			recruit(v)
-			v.Leadership.Phase, v.Leadership.Leader = pgctl.Promoting, life(2)
+			v.Leadership.Phase, v.Leadership.Leader = model.Promoting, life(2)
 			silence(v, 2)
 		}, api.LevelDown, []string{"another one is chosen within seconds"}, "shop-2 on host db2; shop-1 on host db1; shop-3 on host db3"},
 		{
 			"promoting, for the second time", 3, func(v *api.HealthView) {
 				recruit(v)
-				v.Leadership.Phase, v.Leadership.Leader = pgctl.Promoting, life(2)
-				v.Leadership.History = []pgctl.TimelineRecord{
-					{Timeline: 3, Leader: life(2), State: pgctl.TimelineFailed}, {Timeline: 4, Leader: life(2), State: pgctl.TimelineGiven},
+				v.Leadership.Phase, v.Leadership.Leader = model.Promoting, life(2)
+				v.Leadership.History = []model.TimelineRecord{
+					{Timeline: 3, Leader: life(2), State: model.TimelineFailed}, {Timeline: 4, Leader: life(2), State: model.TimelineGiven},
 				}
 			}, api.LevelDown,
 			[]string{"shop-2 could not be promoted, and is tried again", "look at its log on host db2", "--allow-data-loss"},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"restored, and it serves on", 3, func(v *api.HealthView) { v.Leadership.Phase = pgctl.Unknown }, api.LevelDegraded,
+			"restored, and it serves on", 3, func(v *api.HealthView) { v.Leadership.Phase = model.Unknown }, api.LevelDegraded,
 			[]string{"shop-1 serves, but its leadership is not confirmed"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{
 			"restored, nobody serves", 3, func(v *api.HealthView) {
 				recruit(v)
-				v.Leadership.Phase = pgctl.Unknown
+				v.Leadership.Phase = model.Unknown
 				v.Live[0].Role = api.RoleStandby
 				v.Live[1].LSN = 5000
 			}, api.LevelDown,
@@ -365,7 +365,7 @@ func places(list []api.Place) string {
 
 // TestHealthHolds: whatever is the case, the judgement is consistent, and the same when asked again.
 func TestHealthHolds(t *testing.T) {
-	phases := []pgctl.Phase{pgctl.Bootstrapping, pgctl.Steady, pgctl.Recruiting, pgctl.Promoting, pgctl.Unknown}
+	phases := []model.Phase{model.Bootstrapping, model.Steady, model.Recruiting, model.Promoting, model.Unknown}
 	states := []api.RunState{api.StateRunning, api.StateStarting, api.StateStopped, api.StateCreating, api.StateFailed}
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 5).Draw(t, "instances")
@@ -388,7 +388,7 @@ func TestHealthHolds(t *testing.T) {
 		if (got.Health == api.LevelWell) != (len(got.Problems) == 0) || got.Summary == "" {
 			t.Fatalf("%s with %d problems: %q", got.Health, len(got.Problems), got.Summary)
 		}
-		if l.Phase != pgctl.Steady && l.Phase != pgctl.Unknown && got.Health != api.LevelDown {
+		if l.Phase != model.Steady && l.Phase != model.Unknown && got.Health != api.LevelDown {
 			t.Fatalf("%s while %s", got.Health, l.Phase)
 		}
 		for i, p := range got.Problems {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // silence is how old a heartbeat may be before an instance counts as silent: several are missing then,
@@ -16,9 +16,9 @@ const silence = 2 * time.Second
 
 // HealthView is what a cluster's health is judged by.
 type HealthView struct {
-	Cluster    *pgctl.Cluster
-	Leadership *pgctl.Leadership // nil before anything was placed
-	Instances  []*pgctl.Instance
+	Cluster    *model.Cluster
+	Leadership *model.Leadership // nil before anything was placed
+	Instances  []*model.Instance
 	Live       []Live
 	Drained    []string // hosts that are to carry no instances
 	Blind      bool     // the daemon gets no heartbeats: only the replicated state is judged
@@ -27,7 +27,7 @@ type HealthView struct {
 // Health says how well a cluster is, why, who would end what is not well, and what to do. It is a pure
 // function, so the same view gives the same answer on every daemon and in every test.
 func Health(v HealthView) ClusterStatus {
-	j := &judge{HealthView: v, live: map[pgctl.Life]Live{}}
+	j := &judge{HealthView: v, live: map[model.Life]Live{}}
 	for _, l := range v.Live {
 		j.live[l.Life] = l
 	}
@@ -61,7 +61,7 @@ func Health(v HealthView) ClusterStatus {
 // judge collects the problems of one cluster.
 type judge struct {
 	HealthView
-	live     map[pgctl.Life]Live
+	live     map[model.Life]Live
 	problems []Problem
 }
 
@@ -78,19 +78,19 @@ func (j *judge) all() {
 		return
 	}
 	switch l.Phase {
-	case pgctl.Bootstrapping:
+	case model.Bootstrapping:
 		j.bootstrapping()
-	case pgctl.Steady:
+	case model.Steady:
 		j.steady()
-	case pgctl.Recruiting:
+	case model.Recruiting:
 		j.recruiting()
-	case pgctl.Promoting:
+	case model.Promoting:
 		j.promoting()
 	default:
 		j.unknown()
 	}
 	for _, i := range j.Instances {
-		if i.Life != l.Leader && i.Wanted == pgctl.WantRunning {
+		if i.Life != l.Leader && i.Wanted == model.WantRunning {
 			j.member(i)
 		}
 	}
@@ -114,7 +114,7 @@ func (j *judge) all() {
 func (j *judge) running() int {
 	n := 0
 	for _, i := range j.Instances {
-		if i.Wanted == pgctl.WantRunning {
+		if i.Wanted == model.WantRunning {
 			n++
 		}
 	}
@@ -156,7 +156,7 @@ func (j *judge) steady() {
 }
 
 // leaderServes looks at what is heard of a steady leader.
-func (j *judge) leaderServes(leader *pgctl.Instance) {
+func (j *judge) leaderServes(leader *model.Instance) {
 	live := j.live[leader.Life]
 	text, bad := j.trouble(leader)
 	p := Problem{Level: LevelDown, Instance: leader.Name, Host: leader.Host, EndedBy: j.places(leader.Life)}
@@ -198,7 +198,7 @@ func (j *judge) leaderServes(leader *pgctl.Instance) {
 }
 
 // archive says when the log is not archived.
-func (j *judge) archive(leader *pgctl.Instance) {
+func (j *judge) archive(leader *model.Instance) {
 	if why := j.live[leader.Life].Unarchived; why != "" {
 		j.add(Problem{
 			Level: LevelDegraded, Instance: leader.Name, Host: leader.Host, What: "the log of " + j.Cluster.Name + " is not archived",
@@ -208,7 +208,7 @@ func (j *judge) archive(leader *pgctl.Instance) {
 }
 
 // vacuum says when a slot keeps rows that were deleted long ago.
-func (j *judge) vacuum(leader *pgctl.Instance) {
+func (j *judge) vacuum(leader *model.Instance) {
 	slot := j.live[leader.Life].HoldsVacuum
 	if slot == "" {
 		return
@@ -227,12 +227,12 @@ func (j *judge) vacuum(leader *pgctl.Instance) {
 }
 
 // redundancy compares the rule with the one that was asked for.
-func (j *judge) redundancy(leader *pgctl.Instance) {
+func (j *judge) redundancy(leader *model.Instance) {
 	l, wanted := j.Leadership, j.Cluster.Spec.Acks()
 	if j.Cluster.Spec.Durability.AcrossDataCenters {
 		wanted = max(l.Rule.Acks, min(wanted, 1)) // how many follows from where the leader is
 	}
-	if l.Mode != pgctl.Quorum || l.Rule.Acks == wanted || !l.Serving {
+	if l.Mode != model.Quorum || l.Rule.Acks == wanted || !l.Serving {
 		return
 	}
 	p := Problem{
@@ -260,7 +260,7 @@ func (j *judge) wellSummary() string {
 	switch n := len(rule.Standbys); {
 	case rule.Acks > 0:
 		text += fmt.Sprintf("; a commit waits for %d of %d standby%s", rule.Acks, n, plural(n))
-	case j.Leadership.Mode == pgctl.Lease && j.running() > 1:
+	case j.Leadership.Mode == model.Lease && j.running() > 1:
 		text += "; commits wait for nobody (asynchronous)"
 	}
 	if j.Blind {
@@ -287,7 +287,7 @@ func plural(n int) string {
 }
 
 // names lists lives by their instances' names.
-func (j *judge) names(lives []pgctl.Life) string {
+func (j *judge) names(lives []model.Life) string {
 	var names []string
 	for _, life := range lives {
 		if name := j.name(life); name != "" {

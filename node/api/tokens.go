@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Tokens is the answer to GET /v1/tokens.
@@ -14,21 +14,21 @@ type Tokens struct {
 
 // TokenEntry is a token without its text, which nobody knows any more.
 type TokenEntry struct {
-	pgctl.Caller
+	model.Caller
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"`
 }
 
 // TokenWish is the body of POST /v1/tokens.
 type TokenWish struct {
-	pgctl.Caller
+	model.Caller
 	Expires string `json:"expires,omitempty"` // how long it is valid, such as 720h or 30d; 90d by default
 }
 
 // NewToken is the answer to that: the only time that the text is shown.
 type NewToken struct {
 	Meta
-	pgctl.Caller
+	model.Caller
 	Expires time.Time `json:"expires"`
 	Text    string    `json:"text"`
 }
@@ -36,7 +36,7 @@ type NewToken struct {
 // Audit is the answer to GET /v1/audit.
 type Audit struct {
 	Meta
-	Deeds []pgctl.Deed `json:"deeds"` // the newest, oldest first
+	Deeds []model.Deed `json:"deeds"` // the newest, oldest first
 }
 
 // Authority is the answer to GET /v1/authority: what the servers renew hosts' certificates with.

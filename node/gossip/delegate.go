@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // delegate is what memberlist calls.
@@ -44,7 +44,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) { d.note(n, false) }
 
 // NotifyConflict reports that two hosts use one name.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
-	d.trouble.report("name "+existing.Name, pgctl.Errorf(pgctl.CodeConflict,
+	d.trouble.report("name "+existing.Name, model.Errorf(model.CodeConflict,
 		"two hosts call themselves %s: %s and %s", existing.Name, existing.Address(), other.Address()).
 		WithHint("give one of them another name in its configuration"))
 }
@@ -53,14 +53,14 @@ const sayAgainAfter = time.Minute
 
 // troubles tells each trouble once a minute.
 type troubles struct {
-	tell func(*pgctl.Error)
+	tell func(*model.Error)
 	log  *slog.Logger
 
 	mu   sync.Mutex
 	said map[string]time.Time
 }
 
-func (t *troubles) report(key string, e *pgctl.Error) {
+func (t *troubles) report(key string, e *model.Error) {
 	now := time.Now()
 	t.mu.Lock()
 	// Addresses of strangers must not fill the memory.
@@ -95,7 +95,7 @@ func (t *troubles) wrongKey(text, from string) bool {
 	text = strings.ToLower(text)
 	for _, part := range undecipherable {
 		if strings.Contains(text, part) {
-			t.report("key "+from, pgctl.Errorf(pgctl.CodeUnauthorized, "the gossip key of %s differs from ours", from).
+			t.report("key "+from, model.Errorf(model.CodeUnauthorized, "the gossip key of %s differs from ours", from).
 				WithHint("all hosts of an installation share one key: compare their configurations"))
 			return true
 		}

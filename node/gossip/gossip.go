@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -58,7 +58,7 @@ type Config struct {
 	Log       *slog.Logger
 	// OnTrouble, if set, takes what an operator must see: another key, two hosts of one name. It gets
 	// each of them at most once a minute.
-	OnTrouble func(*pgctl.Error)
+	OnTrouble func(*model.Error)
 }
 
 // Gossip is our part in the group.
@@ -94,7 +94,7 @@ func Open(config Config) (*Gossip, error) {
 	settings.Logger = log.New(&logWriter{log: config.Log, trouble: g.trouble}, "", 0)
 	g.keys = settings.Keyring
 	if g.list, err = memberlist.Create(settings); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "gossip: %v", err).
+		return nil, model.Errorf(model.CodeUnavailable, "gossip: %v", err).
 			WithHint("another daemon on this address, or an address that is not this host's?")
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -108,7 +108,7 @@ func settingsOf(config Config) (*memberlist.Config, error) {
 		return nil, err
 	}
 	if config.Name == "" {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "gossip needs the host's name").At("name")
+		return nil, model.Errorf(model.CodeInvalid, "gossip needs the host's name").At("name")
 	}
 	advertise := config.Advertise
 	if advertise == "" {
@@ -117,7 +117,7 @@ func settingsOf(config Config) (*memberlist.Config, error) {
 	bindIP, bindPort, err1 := split(config.Bind)
 	ip, port, err2 := split(advertise)
 	if err1 != nil || err2 != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q or %q is not an address ip:port", config.Bind, advertise).
+		return nil, model.Errorf(model.CodeInvalid, "%q or %q is not an address ip:port", config.Bind, advertise).
 			At("gossip address")
 	}
 	settings := memberlist.DefaultLANConfig()
@@ -140,11 +140,11 @@ func settingsOf(config Config) (*memberlist.Config, error) {
 func checkKeys(keys [][]byte) error {
 	for _, key := range keys {
 		if len(key) != KeySize {
-			return pgctl.Errorf(pgctl.CodeInvalid, "the gossip key has %d bytes instead of %d", len(key), KeySize).At("gossip key")
+			return model.Errorf(model.CodeInvalid, "the gossip key has %d bytes instead of %d", len(key), KeySize).At("gossip key")
 		}
 	}
 	if len(keys) == 0 {
-		return pgctl.Errorf(pgctl.CodeInvalid, "gossip needs a key").At("gossip key")
+		return model.Errorf(model.CodeInvalid, "gossip needs a key").At("gossip key")
 	}
 	return nil
 }
@@ -246,7 +246,7 @@ func (g *Gossip) Members() []Member {
 func (g *Gossip) encode(tags Tags) error {
 	encoded, err := json.Marshal(tags)
 	if err == nil && len(encoded) > memberlist.MetaMaxSize {
-		err = pgctl.Errorf(pgctl.CodeInvalid, "the host's tags have %d bytes, the limit is %d",
+		err = model.Errorf(model.CodeInvalid, "the host's tags have %d bytes, the limit is %d",
 			len(encoded), memberlist.MetaMaxSize).WithHint("shorten the name of the data center")
 	}
 	if err == nil {

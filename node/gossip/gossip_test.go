@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var key = bytes.Repeat([]byte{7}, gossip.KeySize)
@@ -41,7 +41,7 @@ type recorder struct {
 	found []string
 }
 
-func (r *recorder) add(e *pgctl.Error) {
+func (r *recorder) add(e *model.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.found = append(r.found, e.Error())

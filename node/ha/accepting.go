@@ -3,13 +3,13 @@ package ha
 import (
 	"cmp"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // endangered says why a failover that accepts loss may not begin, or nil. Without the pledges of enough
 // members nothing keeps the old leader from acknowledging, so it must be known to have stopped: what it
 // acknowledges after another one leads is lost as well, and nobody accepted that.
-func endangered(v View) *pgctl.Error {
+func endangered(v View) *model.Error {
 	l, r := v.Leadership, v.Request
 	life := cmp.Or(l.Leader, l.Rule.Leader)
 	if !r.Lossy || r.OldDead || r.To == life || stopped(v) {
@@ -19,10 +19,10 @@ func endangered(v View) *pgctl.Error {
 	if old != nil && old.fresh() && (old.Report.State == Down || old.Report.State == Absent) {
 		return nil
 	}
-	if recruits, _ := recruitsOf(v); l.Mode == pgctl.Lease && v.LeaseAge > LeaseTime+LeaseMargin && vouched(recruits, l.Mode) <= 0 {
+	if recruits, _ := recruitsOf(v); l.Mode == model.Lease && v.LeaseAge > LeaseTime+LeaseMargin && vouched(recruits, l.Mode) <= 0 {
 		return nil
 	}
-	return pgctl.Errorf(pgctl.CodeRefused, "%s is not known to have stopped: it may go on acknowledging commits that nobody will see",
+	return model.Errorf(model.CodeRefused, "%s is not known to have stopped: it may go on acknowledging commits that nobody will see",
 		v.nameOf(life)).
 		WithHint("stop it; or, if it is dead for certain, its power off, say: --old-leader-is-dead")
 }

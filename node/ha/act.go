@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Act says what the agent has to do about its instance now, in order. It is level-triggered: an agent
@@ -22,7 +22,7 @@ func Act(v InstanceView) []Step {
 		return steps
 	}
 	switch {
-	case v.Self.Wanted == pgctl.WantStopped, v.Self.Wanted == pgctl.WantRemoved && !named(l, v.Self.Life):
+	case v.Self.Wanted == model.WantStopped, v.Self.Wanted == model.WantRemoved && !named(l, v.Self.Life):
 		return stopIfRunning(v, StopPlanned, "it is not wanted to run")
 	case s.Trouble != "":
 		return nil
@@ -32,12 +32,12 @@ func Act(v InstanceView) []Step {
 		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "it takes no sessions, and log may come to it"}}
 	case s.Starved > 0 && s.Upstream == "" && !v.Local.halfRewound():
 		return []Step{{Do: ReadLog, Why: "it takes no sessions before it has more log"}}
-	case l.Phase == pgctl.Unknown: // it may be older than what was pledged, or led
+	case l.Phase == model.Unknown: // it may be older than what was pledged, or led
 		return actUnknown(v)
 	case v.Local.Pledge > l.Epoch && !planted.PledgeFollowsOlder.On() || v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
 		return nil // the store's copy here is older than what was pledged, or led
 	}
-	if v.Self.Restart > v.Local.Restarted && l.Phase == pgctl.Steady && s.State == Running && v.Local.Rewinding == 0 {
+	if v.Self.Restart > v.Local.Restarted && l.Phase == model.Steady && s.State == Running && v.Local.Rewinding == 0 {
 		return []Step{{Do: Restart, Budget: StopPlanned, Why: "a restart was ordered"}}
 	}
 	if s.Stray { // its commits may wait for nobody, or it may let clients in before it should
@@ -50,22 +50,22 @@ func Act(v InstanceView) []Step {
 		return []Step{{Do: Stop, Budget: StopFailover, Why: "its lease is over"}}
 	}
 	switch l.Phase {
-	case pgctl.Bootstrapping:
+	case model.Bootstrapping:
 		if leads && s.State == Down {
 			return []Step{{Do: Start, Why: "the cluster's first start"}}
 		}
 		return nil
-	case pgctl.Recruiting:
+	case model.Recruiting:
 		if steps := actRecruiting(v); steps != nil || !abandoned(v) {
 			return steps
 		}
 		return fence
-	case pgctl.Promoting:
+	case model.Promoting:
 		if leads {
 			return actPromoting(v)
 		}
 		return actFollowing(v)
-	case pgctl.Steady:
+	case model.Steady:
 		if leads {
 			return actLeading(v)
 		}
@@ -78,7 +78,7 @@ func Act(v InstanceView) []Step {
 // lease keeps it from acknowledging, so the next one may begin without it from then on.
 func overdue(v InstanceView) bool {
 	l, s := v.Leadership, v.Server
-	election := l.Phase == pgctl.Recruiting || l.Phase == pgctl.Promoting
+	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
 	return election && leaseOver(v) && l.Rule.Leader == v.Self.Life && l.Leader != v.Self.Life &&
 		s.Open && (s.Primary || s.State == Starting)
 }
@@ -95,8 +95,8 @@ var fence = []Step{{Do: Close, Why: "nobody acknowledges its commits and no serv
 
 // Trouble says why a life whose directory is not there may not be made anew, or "": whoever may have
 // acknowledged commits under it is missed, not replaced in silence.
-func Trouble(l pgctl.Leadership, life pgctl.Life) string {
-	if l.Phase != pgctl.Bootstrapping && named(l, life) && !planted.LifeKept.On() {
+func Trouble(l model.Leadership, life model.Life) string {
+	if l.Phase != model.Bootstrapping && named(l, life) && !planted.LifeKept.On() {
 		return "its data directory is gone"
 	}
 	return ""
@@ -104,7 +104,7 @@ func Trouble(l pgctl.Leadership, life pgctl.Life) string {
 
 // named says whether a life leads, or is in a rule that may be in force: also as a lost one, until its
 // instance has a new life.
-func named(l pgctl.Leadership, life pgctl.Life) bool {
+func named(l model.Leadership, life model.Life) bool {
 	joint := Joint(Binding(&l), l.RuleInForce())
 	return l.Leader == life || l.Rule.Leader == life || joint.Names(life) || slices.Contains(joint.Lost, life)
 }
@@ -114,9 +114,9 @@ func makeDirectory(v InstanceView) []Step {
 	switch {
 	case Trouble(l, v.Self.Life) != "":
 		return nil
-	case l.Phase == pgctl.Bootstrapping && l.Leader == v.Self.Life:
+	case l.Phase == model.Bootstrapping && l.Leader == v.Self.Life:
 		return []Step{{Do: Initialize, Why: "it is to hold the cluster's first data directory"}}
-	case (l.Phase == pgctl.Steady || l.Phase == pgctl.Promoting) && v.Source != nil && v.Source.Life == l.Leader && v.Source.Epoch == l.Epoch:
+	case (l.Phase == model.Steady || l.Phase == model.Promoting) && v.Source != nil && v.Source.Life == l.Leader && v.Source.Epoch == l.Epoch:
 		return []Step{{Do: CopyData, Epoch: l.Epoch, Why: "it has no data yet"}}
 	}
 	return nil
@@ -219,7 +219,7 @@ func actLeading(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	rule := l.RuleInForce()
 	if planted.ShrunkBeforeStore.On() && s.Waiting > StandbyTimeout {
-		rule = pgctl.Rule{Leader: rule.Leader, Version: rule.Version + 1}
+		rule = model.Rule{Leader: rule.Leader, Version: rule.Version + 1}
 	}
 	switch {
 	case s.State == Down:
@@ -289,7 +289,7 @@ func actFollowing(v InstanceView) []Step {
 		return nil
 	case s.Upstream == name && s.Address == v.Source.From():
 		own := max(s.Timeline, s.Position.Timeline)
-		if r, _ := l.Record(own); v.Local.Ahead != 0 && v.Local.Ahead == r.Epoch && l.Phase == pgctl.Steady {
+		if r, _ := l.Record(own); v.Local.Ahead != 0 && v.Local.Ahead == r.Epoch && l.Phase == model.Steady {
 			return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: own, Why: "its leader was promoted to timeline " + fmt.Sprint(own)}}
 		}
 		if s.AtEnd && s.Receiver == "" && !v.Local.Ordered(&l, own) { // who was rewound since has no more of that, and it would ask for ever
@@ -303,7 +303,7 @@ func actFollowing(v InstanceView) []Step {
 	case planted.HistoriesOfNobody.On(), planted.HistoriesOfFormerLeaders.On() && v.Local.Rule == nil:
 		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline}}
 	}
-	ahead := l.Phase == pgctl.Promoting && len(l.History) > 0 && v.Source.Timeline != l.History[len(l.History)-1].Timeline
+	ahead := l.Phase == model.Promoting && len(l.History) > 0 && v.Source.Timeline != l.History[len(l.History)-1].Timeline
 	switch fit, why := Fitting(&l, v.Local, s, *v.Source); fit {
 	case Fits:
 		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Ahead: ahead, Why: why}}
@@ -320,7 +320,7 @@ func actFollowing(v InstanceView) []Step {
 // enough: its start would make them slower where they share a machine or a disk.
 func rests(v InstanceView) bool {
 	l, s, rule := v.Leadership, v.Server, v.Leadership.Rule
-	election := l.Phase == pgctl.Recruiting || l.Phase == pgctl.Promoting
+	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
 	enough := !election || rule.Acks > 0 && len(rule.Standbys) > rule.Acks && len(rule.Lost) == 0
 	crashed := s.Crashed && (election && rule.Leader == v.Self.Life || !election && !l.RuleInForce().Names(v.Self.Life))
 	return (crashed || s.Handed == l.Epoch) && s.DownFor < ElectionRest && enough
@@ -329,7 +329,7 @@ func rests(v InstanceView) bool {
 // followed says whether an instance has compared histories with this leader before, and followed it: whatever
 // it received since is the leader's.
 func followed(v InstanceView) bool {
-	return v.Source != nil && v.Source.Epoch == v.Leadership.Epoch && v.Source.Life == v.Leadership.Leader && v.Leadership.Phase == pgctl.Steady &&
+	return v.Source != nil && v.Source.Epoch == v.Leadership.Epoch && v.Source.Life == v.Leadership.Leader && v.Leadership.Phase == model.Steady &&
 		v.Local.Mark == v.Source.Timeline && v.Server.Timeline <= v.Local.Mark && v.Local.Pledge >= v.Leadership.Epoch
 }
 
@@ -356,8 +356,8 @@ func afterRewind(v InstanceView) []Step {
 }
 
 // Unfinished says why a life is lost whose rewind did not end before its source was deposed, or "".
-func Unfinished(l pgctl.Leadership, local Local) string {
-	over := l.Phase == pgctl.Steady || l.Phase == pgctl.Promoting || l.Phase == pgctl.Recruiting && !local.Rewound
+func Unfinished(l model.Leadership, local Local) string {
+	over := l.Phase == model.Steady || l.Phase == model.Promoting || l.Phase == model.Recruiting && !local.Rewound
 	if local.Rewinding != 0 && local.Rewinding < l.Epoch && over && !planted.RecruitHalfRewound.On() {
 		return "its rewind was not finished before the leader was replaced"
 	}
@@ -369,7 +369,7 @@ func Unfinished(l pgctl.Leadership, local Local) string {
 func makeSlots(v InstanceView) []Step {
 	var slots []string
 	for _, m := range v.Members {
-		if m.Life != v.Self.Life && m.Life != "" && (m.Wanted != pgctl.WantRemoved || named(v.Leadership, m.Life)) {
+		if m.Life != v.Self.Life && m.Life != "" && (m.Wanted != model.WantRemoved || named(v.Leadership, m.Life)) {
 			slots = append(slots, m.Life.Slot())
 		}
 	}

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Answers is what the agent of a leader remembers of its members. Their receivers answer every second, also when
 // nothing is written; a WAL sender takes five to notice that they do not.
 type Answers struct {
-	last   map[pgctl.Life]answer
+	last   map[model.Life]answer
 	looked time.Duration // on the agent's clock
 	enough answer        // of the one with whom so many had answered that a commit could return
 }
@@ -26,10 +26,10 @@ type answer struct {
 // as far as the senders show that a look found now. Under a rule of nobody that says nothing.
 func (a *Answers) Missing(v *InstanceView, senders []Sender, now time.Duration) (least, most time.Duration) {
 	if a.last == nil {
-		a.last, a.enough = map[pgctl.Life]answer{}, answer{by: now} // it may be long ago: this agent has just begun
+		a.last, a.enough = map[model.Life]answer{}, answer{by: now} // it may be long ago: this agent has just begun
 	}
 	epoch := v.Leadership.Epoch
-	if v.Leadership.Phase == pgctl.Recruiting {
+	if v.Leadership.Phase == model.Recruiting {
 		epoch = v.Leadership.SteadyEpoch // who has not pledged yet goes on acknowledging
 	}
 	for _, s := range senders {

@@ -4,15 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestAnswers: a leader knows for how long its members have not answered, long before its WAL senders do, and
 // whatever the members' clocks show.
 func TestAnswers(t *testing.T) {
-	v := ha.InstanceView{Self: pgctl.Instance{Life: "aaaaaaaa"}}
-	v.Leadership = pgctl.Leadership{Epoch: 2, Rule: pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2}}
+	v := ha.InstanceView{Self: model.Instance{Life: "aaaaaaaa"}}
+	v.Leadership = model.Leadership{Epoch: 2, Rule: model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2}}
 	senders := []ha.Sender{
 		{Life: "bbbbbbbb", Epoch: 2, Streaming: true, Replied: 7_000_000},
 		{Life: "cccccccc", Epoch: 2, Streaming: true, Replied: -5},

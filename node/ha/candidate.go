@@ -4,32 +4,32 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Rank is where a position counts in an election: a timeline that never became steady counts as the
 // point where it left its parent, since nothing on it was acknowledged, and the record of a failed
 // promotion must not win again for ever.
-func Rank(l *pgctl.Leadership, p pgctl.Position, parent pgctl.Switch) pgctl.Position {
+func Rank(l *model.Leadership, p model.Position, parent model.Switch) model.Position {
 	for range l.History { // a failed promotion may have begun on the timeline of another
 		record, known := l.Record(p.Timeline)
-		if !known || record.State == pgctl.TimelineSteady || parent.Timeline == 0 || planted.OrderByTimeline.On() {
+		if !known || record.State == model.TimelineSteady || parent.Timeline == 0 || planted.OrderByTimeline.On() {
 			return p
 		}
-		p = pgctl.Position{Timeline: parent.Timeline, LSN: min(parent.End, p.LSN)}
+		p = model.Position{Timeline: parent.Timeline, LSN: min(parent.End, p.LSN)}
 		record, _ = l.Record(p.Timeline)
-		parent = pgctl.Switch{Timeline: record.Parent, End: record.Switch}
+		parent = model.Switch{Timeline: record.Parent, End: record.Switch}
 	}
 	return p
 }
 
 // election is what a choice among recruits goes by.
 type election struct {
-	leadership pgctl.Leadership
+	leadership model.Leadership
 	recruits   []*Member
-	wanted     pgctl.Life // whom an operator asked for
-	failed     pgctl.Life // who failed last
+	wanted     model.Life // whom an operator asked for
+	failed     model.Life // who failed last
 	center     string     // the old leader's data center
 	version    string     // of its PostgreSQL; "": not known
 }
@@ -51,7 +51,7 @@ func newElection(v View, recruits []*Member) *election {
 	return e
 }
 
-func (e *election) rank(m *Member) pgctl.Position {
+func (e *election) rank(m *Member) model.Position {
 	return Rank(&e.leadership, m.Report.Pledge.Position, m.Report.Parent)
 }
 
@@ -104,7 +104,7 @@ func choose(v View, recruits []*Member) (best *Member, waiting string) {
 	switch {
 	case len(able) == 0:
 		return nil, why + "; another that has as much, or pgctl failover NAME --to INSTANCE, would end that"
-	case l.Mode == pgctl.Lease && tooFarBehind(v, able[0]):
+	case l.Mode == model.Lease && tooFarBehind(v, able[0]):
 		return nil, able[0].Instance + " lags behind the old leader by more than maximum_lag_on_failover, or by an unknown amount"
 	}
 	return able[0], ""

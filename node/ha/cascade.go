@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -21,7 +21,7 @@ type Cascade struct {
 
 // Usable says whether the standby of that life and address is to be streamed from now, and not the leader, which is v.Source.
 // That it streams itself is not enough: only its own daemon makes a slot there, and may be gone.
-func (c *Cascade) Usable(v *InstanceView, life pgctl.Life, address string, now time.Duration) bool {
+func (c *Cascade) Usable(v *InstanceView, life model.Life, address string, now time.Duration) bool {
 	s := &v.Server
 	receives := s.Receiver != "" && s.Address == address
 	well := receives || slices.Contains(v.Source.Streaming, life)

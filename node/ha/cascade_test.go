@@ -4,15 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // b streams from the leader, but its daemon is gone and makes no slot for who is declared to follow it.
 func TestACascadeGoesRoundWhoGivesNothing(t *testing.T) {
 	var c ha.Cascade
 	dry, fed, around := ha.Server{Address: "b", AtEnd: true}, ha.Server{Address: "b", Receiver: "c"}, ha.Server{Address: "a", Receiver: "c"}
-	v := ha.InstanceView{Source: &ha.Source{Streaming: []pgctl.Life{life("b")}}}
+	v := ha.InstanceView{Source: &ha.Source{Streaming: []model.Life{life("b")}}}
 	for _, look := range []struct {
 		second int
 		server ha.Server

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // catchUp has a recruit fetch what it lacks, when none of the furthest may lead, or the only one that may (best) could not
@@ -14,17 +14,17 @@ import (
 func catchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	l := v.Leadership
 	furthest, behind := apart(v, recruits)
-	var pairs []pgctl.CatchUp
+	var pairs []model.CatchUp
 	for _, to := range behind {
 		for _, from := range furthest {
 			if continues(&l, to, from) && !from.Report.Unasked {
-				pairs = append(pairs, pgctl.CatchUp{Life: to.Life, From: from.Life})
+				pairs = append(pairs, model.CatchUp{Life: to.Life, From: from.Life})
 			}
 		}
 	}
 	turn, only := 0, best == nil // only: there is no other way
 	if last := l.CatchUp; last != nil {
-		at := slices.Index(pairs, pgctl.CatchUp{Life: last.Life, From: last.From})
+		at := slices.Index(pairs, model.CatchUp{Life: last.Life, From: last.From})
 		only = only && (last.Over || forerunner(v, recruits) == nil)
 		if at >= 0 && !last.Over && (v.member(last.Life).Idle < PromotionStall || len(pairs) == 1 && only) {
 			return Decision{Waiting: fetches(v)}, true
@@ -39,7 +39,7 @@ func catchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	}
 	next, pair := clone(l), pairs[turn]
 	next.CatchUp = &pair
-	return commit(v, next, pgctl.Info, "recruit.behind", pair.Life, "%s may lead, and fetches first what %s has and it lacks",
+	return commit(v, next, model.Info, "recruit.behind", pair.Life, "%s may lead, and fetches first what %s has and it lacks",
 		v.nameOf(pair.Life), v.nameOf(pair.From)), true
 }
 
@@ -67,14 +67,14 @@ func forerunner(v View, recruits []*Member) *Member {
 }
 
 // runsAhead says whether a chosen one is only to have others follow it.
-func runsAhead(l *pgctl.Leadership, m *Member) bool {
+func runsAhead(l *model.Leadership, m *Member) bool {
 	return m.Tags.NoFailover && (l.Planned == nil || l.Planned.To != m.Life)
 }
 
 // relieve begins the next epoch when somebody who may lead has everything that a forerunner has, and nobody else is about
 // to follow it; or when nobody does for long: perhaps somebody has it all the same.
-func relieve(v View, leader *Member, proven []pgctl.Life, waiting string) Decision {
-	heir := slices.IndexFunc(proven, func(l pgctl.Life) bool { return v.member(l).barred() == "" })
+func relieve(v View, leader *Member, proven []model.Life, waiting string) Decision {
+	heir := slices.IndexFunc(proven, func(l model.Life) bool { return v.member(l).barred() == "" })
 	made := slices.ContainsFunc(v.Members, func(m Member) bool { return m.fresh() && m.Report.State == Making })
 	switch {
 	case waiting != "":
@@ -84,13 +84,13 @@ func relieve(v View, leader *Member, proven []pgctl.Life, waiting string) Decisi
 	case heir < 0:
 		return startOver(v, leader, "it must not lead, and nobody who may follows it")
 	}
-	return commit(v, electAgain(v.Leadership), pgctl.Info, "leader.relieved", proven[heir],
+	return commit(v, electAgain(v.Leadership), model.Info, "leader.relieved", proven[heir],
 		"%s has everything that %s has, which must not lead", v.nameOf(proven[heir]), leader.Instance)
 }
 
 // continues says whether a recruit's log is a point of another's, as far as the store knows the histories: what it does
 // not know the agent finds out.
-func continues(l *pgctl.Leadership, to, from *Member) bool {
+func continues(l *model.Leadership, to, from *Member) bool {
 	if planted.CatchUpUncompared.On() {
 		return true
 	}
@@ -99,9 +99,9 @@ func continues(l *pgctl.Leadership, to, from *Member) bool {
 		if parent.Timeline == 0 {
 			return true
 		}
-		at = pgctl.Position{Timeline: parent.Timeline, LSN: parent.End}
+		at = model.Position{Timeline: parent.Timeline, LSN: parent.End}
 		record, _ := l.Record(at.Timeline)
-		parent = pgctl.Switch{Timeline: record.Parent, End: record.Switch}
+		parent = model.Switch{Timeline: record.Parent, End: record.Switch}
 	}
 	return at.Timeline == own.Timeline && own.LSN <= at.LSN
 }
@@ -124,7 +124,7 @@ func fetching(v View, lives Lives) Decision {
 	}
 	next := clone(v.Leadership)
 	next.CatchUp.Over = true
-	return commit(v, next, pgctl.Warning, "recruit.alone", c.Life, "%s gets nothing from %s any more, and pledges again",
+	return commit(v, next, model.Warning, "recruit.alone", c.Life, "%s gets nothing from %s any more, and pledges again",
 		v.nameOf(c.Life), v.nameOf(c.From))
 }
 
@@ -135,14 +135,14 @@ func fetches(v View) string {
 
 // Upstream is whose data a life is to have in this phase, and the name under which it streams them; "" for nobody's. Who
 // catches up to lead does it under a name that is in no rule, so that nobody's commits are acknowledged by it.
-func Upstream(l *pgctl.Leadership, self pgctl.Life) (of pgctl.Life, name string) {
+func Upstream(l *model.Leadership, self model.Life) (of model.Life, name string) {
 	c := l.CatchUp
 	switch {
 	case c != nil && !c.Over && c.Life == self:
 		return c.From, self.MemberName(0)
-	case l.Phase == pgctl.Recruiting && handing(l) && early(l, self):
+	case l.Phase == model.Recruiting && handing(l) && early(l, self):
 		return l.Planned.To, self.MemberName(l.Epoch)
-	case (l.Phase == pgctl.Promoting || l.Phase == pgctl.Steady) && l.Leader != self:
+	case (l.Phase == model.Promoting || l.Phase == model.Steady) && l.Leader != self:
 		return l.Leader, self.MemberName(l.Epoch)
 	}
 	return "", ""
@@ -161,7 +161,7 @@ func actCatchingUp(v InstanceView) (steps []Step, busy bool) {
 		return makeSlots(v), gives
 	case v.Source == nil || v.Source.Life != of || v.Source.Epoch != l.Epoch:
 		return nil, s.Upstream == name
-	case s.Position.Compare(pgctl.Position{Timeline: v.Source.Timeline, LSN: v.Source.End}) >= 0:
+	case s.Position.Compare(model.Position{Timeline: v.Source.Timeline, LSN: v.Source.End}) >= 0:
 		return nil, false
 	case s.Upstream == name:
 		return nil, s.Address == v.Source.From()

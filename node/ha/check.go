@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Check holds a decision against the invariants once more, by other code than the one that made it.
@@ -16,12 +16,12 @@ func Check(v View, d Decision) error {
 	}
 	old, next := v.Leadership, *d.Next
 	wrong := func(format string, args ...any) error {
-		return pgctl.Errorf(pgctl.CodeInternal, "refused to commit a leadership of %s: "+format, append([]any{old.Cluster}, args...)...)
+		return model.Errorf(model.CodeInternal, "refused to commit a leadership of %s: "+format, append([]any{old.Cluster}, args...)...)
 	}
 	switch {
 	case next.Cluster != old.Cluster:
 		return wrong("the cluster changed")
-	case next.Epoch < old.Epoch || next.Epoch > old.Epoch+1 && old.Phase != pgctl.Unknown:
+	case next.Epoch < old.Epoch || next.Epoch > old.Epoch+1 && old.Phase != model.Unknown:
 		return wrong("epoch %d follows %d", next.Epoch, old.Epoch)
 	case next.RuleInForce().Version < old.RuleInForce().Version:
 		return wrong("rule version %d follows %d", next.RuleInForce().Version, old.RuleInForce().Version)
@@ -29,18 +29,18 @@ func Check(v View, d Decision) error {
 		return wrong("the system identifier changed")
 	case !successor(old, next):
 		return wrong("%s in epoch %d cannot follow %s in epoch %d", next.Phase, next.Epoch, old.Phase, old.Epoch)
-	case next.Epoch > old.Epoch && next.Phase == pgctl.Steady:
+	case next.Epoch > old.Epoch && next.Phase == model.Steady:
 		return wrong("a new epoch begins with its leader steady")
 	}
 	if why := cmp.Or(checkMode(v, next), checkRules(v, next), checkHistory(old, next), checkCatchUp(v, next)); why != "" {
 		return wrong("%s", why)
 	}
-	if next.Phase == pgctl.Promoting && old.Phase == pgctl.Recruiting {
+	if next.Phase == model.Promoting && old.Phase == model.Recruiting {
 		if why := checkChoice(v, next); why != "" {
 			return wrong("%s", why)
 		}
 	}
-	if next.Phase == pgctl.Steady && old.Phase == pgctl.Promoting {
+	if next.Phase == model.Steady && old.Phase == model.Promoting {
 		if why := checkSteady(v, next); why != "" {
 			return wrong("%s", why)
 		}
@@ -49,31 +49,31 @@ func Check(v View, d Decision) error {
 }
 
 // successor is the table of phases.
-func successor(old, next pgctl.Leadership) bool {
+func successor(old, next model.Leadership) bool {
 	same := next.Epoch == old.Epoch
-	if next.Phase == pgctl.Unknown || next.Phase == old.Phase && same {
+	if next.Phase == model.Unknown || next.Phase == old.Phase && same {
 		return same && next.Leader == old.Leader
 	}
 	switch old.Phase {
-	case pgctl.Bootstrapping:
-		return same && next.Phase == pgctl.Steady && next.Leader == old.Leader || !same && next.Phase == pgctl.Bootstrapping
-	case pgctl.Steady:
-		return !same && next.Phase == pgctl.Recruiting && next.Leader == ""
-	case pgctl.Recruiting:
+	case model.Bootstrapping:
+		return same && next.Phase == model.Steady && next.Leader == old.Leader || !same && next.Phase == model.Bootstrapping
+	case model.Steady:
+		return !same && next.Phase == model.Recruiting && next.Leader == ""
+	case model.Recruiting:
 		if handing(&old) {
-			return same && next.Phase == pgctl.Promoting || !same && next.Phase == pgctl.Recruiting && next.Leader == ""
+			return same && next.Phase == model.Promoting || !same && next.Phase == model.Recruiting && next.Leader == ""
 		}
 		_, chosen := old.Chosen()
-		return same && (next.Phase == pgctl.Promoting || next.Phase == pgctl.Steady && next.Leader == old.Rule.Leader && !chosen)
-	case pgctl.Promoting:
-		return same && next.Leader == old.Leader && next.Phase == pgctl.Steady || !same && next.Phase == pgctl.Recruiting && next.Leader == ""
+		return same && (next.Phase == model.Promoting || next.Phase == model.Steady && next.Leader == old.Rule.Leader && !chosen)
+	case model.Promoting:
+		return same && next.Leader == old.Leader && next.Phase == model.Steady || !same && next.Phase == model.Recruiting && next.Leader == ""
 	}
-	return next.Phase == pgctl.Recruiting && !same && next.Leader == "" || same && next.Phase == pgctl.Steady && next.Leader == old.Leader
+	return next.Phase == model.Recruiting && !same && next.Leader == "" || same && next.Phase == model.Steady && next.Leader == old.Leader
 }
 
-func checkRules(v View, next pgctl.Leadership) string {
+func checkRules(v View, next model.Leadership) string {
 	old := v.Leadership
-	for _, rule := range []*pgctl.Rule{&next.Rule, next.NextRule, next.Joint} {
+	for _, rule := range []*model.Rule{&next.Rule, next.NextRule, next.Joint} {
 		if rule == nil {
 			continue
 		}
@@ -94,9 +94,9 @@ func checkRules(v View, next pgctl.Leadership) string {
 		return "a strict cluster waits for fewer than declared"
 	}
 	switch {
-	case old.Phase == pgctl.Promoting && next.Phase == pgctl.Steady, next.Phase == pgctl.Bootstrapping:
+	case old.Phase == model.Promoting && next.Phase == model.Steady, next.Phase == model.Bootstrapping:
 		return "" // a new rule: of checkSteady, or of a cluster without data
-	case old.Phase == pgctl.Unknown && Binding(&next).Acks == 0:
+	case old.Phase == model.Unknown && Binding(&next).Acks == 0:
 		return "" // whatever the rule was: only its leader is enough
 	case onlyLoses(old.Rule, next.Rule) && (old.Joint == nil || next.Joint != nil):
 		return checkJoint(old, next)
@@ -106,7 +106,7 @@ func checkRules(v View, next pgctl.Leadership) string {
 		return "a rule that its leader has not confirmed"
 	}
 	c := leader.Report.Confirmed
-	if old.Phase != pgctl.Steady || next.Phase != pgctl.Steady || !sameRule(*old.NextRule, next.Rule) ||
+	if old.Phase != model.Steady || next.Phase != model.Steady || !sameRule(*old.NextRule, next.Rule) ||
 		c.Epoch != old.Epoch || c.Version != old.NextRule.Version {
 		return "a rule that its leader has not confirmed"
 	}
@@ -114,18 +114,18 @@ func checkRules(v View, next pgctl.Leadership) string {
 }
 
 // onlyLoses says whether a rule is as before, but for lives that were lost and the version.
-func onlyLoses(old, next pgctl.Rule) bool {
+func onlyLoses(old, next model.Rule) bool {
 	gone := slices.DeleteFunc(slices.Clone(old.Standbys), next.Names)
 	return next.Leader == old.Leader && next.Acks == old.Acks && firstNotIn(next.Standbys, old.Standbys) == "" &&
 		slices.Equal(next.Lost, union(old.Lost, gone))
 }
 
 // checkJoint holds that while a change is under way every rule since the confirmed one stays guarded.
-func checkJoint(old, next pgctl.Leadership) string {
+func checkJoint(old, next model.Leadership) string {
 	if next.Joint == nil || planted.ResumingClearsJoint.On() || planted.NextRuleForgotten.On() {
 		return ""
 	}
-	for _, rule := range []pgctl.Rule{Binding(&old), old.Rule, *next.NextRule} {
+	for _, rule := range []model.Rule{Binding(&old), old.Rule, *next.NextRule} {
 		if next.Joint.Acks > rule.Acks {
 			return "the joint rule waits for more than a rule that may be in force"
 		}
@@ -142,25 +142,25 @@ func checkJoint(old, next pgctl.Leadership) string {
 }
 
 // checkHistory holds that no timeline number is forgotten, given away or taken back.
-func checkHistory(old, next pgctl.Leadership) string {
+func checkHistory(old, next model.Leadership) string {
 	for _, before := range old.History {
 		after, known := next.Record(before.Timeline)
 		if planted.TimelineByPostgres.On() {
 			break
 		}
 		if !known || after.Epoch != before.Epoch || after.Leader != before.Leader ||
-			before.State == pgctl.TimelineSteady && after.State != pgctl.TimelineSteady {
+			before.State == model.TimelineSteady && after.State != model.TimelineSteady {
 			return "the history of timelines was rewritten"
 		}
 	}
-	if next.SteadyEpoch != old.SteadyEpoch && old.Phase != pgctl.Unknown && (next.SteadyEpoch != next.Epoch || next.Phase != pgctl.Steady || old.Phase == pgctl.Steady) {
+	if next.SteadyEpoch != old.SteadyEpoch && old.Phase != model.Unknown && (next.SteadyEpoch != next.Epoch || next.Phase != model.Steady || old.Phase == model.Steady) {
 		return "a steady epoch without a leader that became steady"
 	}
 	return ""
 }
 
 // checkCatchUp holds that nobody streams, and nobody is streamed from, who could still hear of an older leader's commits.
-func checkCatchUp(v View, next pgctl.Leadership) string {
+func checkCatchUp(v View, next model.Leadership) string {
 	c := next.CatchUp
 	if c == nil || c.Over || v.Leadership.CatchUp != nil && *c == *v.Leadership.CatchUp {
 		return ""
@@ -173,7 +173,7 @@ func checkCatchUp(v View, next pgctl.Leadership) string {
 
 // checkChoice holds I1: every acknowledged commit is on a member of the recruits, and none of them is
 // further than the chosen one.
-func checkChoice(v View, next pgctl.Leadership) string {
+func checkChoice(v View, next model.Leadership) string {
 	old := v.Leadership
 	recruits, lives := recruitsOf(v)
 	chosen := v.member(next.Leader)
@@ -183,7 +183,7 @@ func checkChoice(v View, next pgctl.Leadership) string {
 	if len(next.History) == 0 {
 		return "no timeline number was given out"
 	}
-	if number := next.History[len(next.History)-1].Timeline; slices.ContainsFunc(old.History, func(r pgctl.TimelineRecord) bool { return r.Timeline >= number }) {
+	if number := next.History[len(next.History)-1].Timeline; slices.ContainsFunc(old.History, func(r model.TimelineRecord) bool { return r.Timeline >= number }) {
 		return "a timeline number was given twice"
 	}
 	if handing(&old) {
@@ -192,7 +192,7 @@ func checkChoice(v View, next pgctl.Leadership) string {
 	if p := old.Planned; p != nil && p.Lossy && p.To == next.Leader {
 		return ""
 	}
-	if old.Mode == pgctl.Quorum && !recruited(&old, lives) {
+	if old.Mode == model.Quorum && !recruited(&old, lives) {
 		return "too few have pledged: an acknowledged commit could be lost"
 	}
 	own := Rank(&old, chosen.Report.Pledge.Position, chosen.Report.Parent)
@@ -224,7 +224,7 @@ func checkTakeover(v View, chosen *Member) string {
 
 // checkSteady holds that whoever becomes steady has proven its first record with the members that its
 // rule names.
-func checkSteady(v View, next pgctl.Leadership) string {
+func checkSteady(v View, next model.Leadership) string {
 	leader := v.member(next.Leader)
 	if leader == nil || leader.Report.Promoted == nil || leader.Report.Promoted.Epoch != next.Epoch {
 		return "the leader has not been promoted in this epoch"
@@ -243,7 +243,7 @@ func checkSteady(v View, next pgctl.Leadership) string {
 			return v.nameOf(life) + " has not flushed the promotion"
 		}
 	}
-	if v.Declared.Strict && next.Mode == pgctl.Quorum && next.Rule.Acks < v.Declared.Acks {
+	if v.Declared.Strict && next.Mode == model.Quorum && next.Rule.Acks < v.Declared.Acks {
 		return "a strict cluster waits for fewer than declared"
 	}
 	return ""

@@ -3,14 +3,14 @@ package ha_test
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // plant is a wrong decision: a good one with one mistake, or a View in which it is wrong.
 type plant struct {
 	name  string
-	spoil func(v *ha.View, next *pgctl.Leadership)
+	spoil func(v *ha.View, next *model.Leadership)
 }
 
 // scene runs commands of the script language and returns the View that they make.
@@ -50,29 +50,29 @@ func TestCheckCatchesWrongChoices(t *testing.T) {
 			[]string{"a:", "age=3s"}, []string{"b:", "pledge=2:1@500"}, []string{"c:", "pledge=2:1@480"})
 	}
 	holdPlants(t, recruited, []plant{
-		{"one recruit too few", func(v *ha.View, _ *pgctl.Leadership) { v.Members[2].Report.Pledge = nil }},
-		{"a recruit that is silent", func(v *ha.View, _ *pgctl.Leadership) { v.Members[2].Age = ha.StandbyTimeout }},
-		{"a recruit of an older epoch", func(v *ha.View, _ *pgctl.Leadership) { v.Members[2].Report.Pledge.Epoch = 1 }},
-		{"a foreign recruit", func(v *ha.View, _ *pgctl.Leadership) { v.Members[2].Report.Pledge.Foreign = true }},
-		{"not the furthest", func(_ *ha.View, l *pgctl.Leadership) { l.Leader = life("c") }},
-		{"chosen without a pledge", func(_ *ha.View, l *pgctl.Leadership) { l.Leader = life("a") }},
-		{"the pending change forgotten", func(_ *ha.View, l *pgctl.Leadership) { l.NextRule, l.Joint = nil, nil }},
-		{"half of the pending change forgotten", func(_ *ha.View, l *pgctl.Leadership) { l.Joint = nil }},
-		{"Acks raised, so that fewer are enough", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Acks = 2 }},
-		{"a standby forgotten", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Standbys = lives("b") }},
-		{"the joint without a standby", func(_ *ha.View, l *pgctl.Leadership) { l.Joint.Standbys = lives("b") }},
-		{"the joint waits for more", func(_ *ha.View, l *pgctl.Leadership) { l.Joint.Acks = 2 }},
-		{"the rule of another leader", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Leader = life("b") }},
-		{"a timeline number given twice", func(_ *ha.View, l *pgctl.Leadership) { l.History[1].Timeline = 1 }},
-		{"no timeline number", func(_ *ha.View, l *pgctl.Leadership) { l.History = nil }},
-		{"the history of another", func(_ *ha.View, l *pgctl.Leadership) { l.History[0].Leader = life("b") }},
-		{"an older epoch", func(_ *ha.View, l *pgctl.Leadership) { l.Epoch = 1 }},
-		{"an epoch too far", func(_ *ha.View, l *pgctl.Leadership) { l.Epoch = 4 }},
-		{"an older version", func(_ *ha.View, l *pgctl.Leadership) { l.NextRule.Version = 3 }},
-		{"steady at once", func(_ *ha.View, l *pgctl.Leadership) { l.Phase = pgctl.Steady }},
-		{"other data", func(_ *ha.View, l *pgctl.Leadership) { l.SystemID = "8" }},
-		{"another mode", func(_ *ha.View, l *pgctl.Leadership) { l.Mode = pgctl.Lease }},
-		{"a steady epoch invented", func(_ *ha.View, l *pgctl.Leadership) { l.SteadyEpoch = 2 }},
+		{"one recruit too few", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Pledge = nil }},
+		{"a recruit that is silent", func(v *ha.View, _ *model.Leadership) { v.Members[2].Age = ha.StandbyTimeout }},
+		{"a recruit of an older epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Pledge.Epoch = 1 }},
+		{"a foreign recruit", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Pledge.Foreign = true }},
+		{"not the furthest", func(_ *ha.View, l *model.Leadership) { l.Leader = life("c") }},
+		{"chosen without a pledge", func(_ *ha.View, l *model.Leadership) { l.Leader = life("a") }},
+		{"the pending change forgotten", func(_ *ha.View, l *model.Leadership) { l.NextRule, l.Joint = nil, nil }},
+		{"half of the pending change forgotten", func(_ *ha.View, l *model.Leadership) { l.Joint = nil }},
+		{"Acks raised, so that fewer are enough", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks = 2 }},
+		{"a standby forgotten", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = lives("b") }},
+		{"the joint without a standby", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = lives("b") }},
+		{"the joint waits for more", func(_ *ha.View, l *model.Leadership) { l.Joint.Acks = 2 }},
+		{"the rule of another leader", func(_ *ha.View, l *model.Leadership) { l.Rule.Leader = life("b") }},
+		{"a timeline number given twice", func(_ *ha.View, l *model.Leadership) { l.History[1].Timeline = 1 }},
+		{"no timeline number", func(_ *ha.View, l *model.Leadership) { l.History = nil }},
+		{"the history of another", func(_ *ha.View, l *model.Leadership) { l.History[0].Leader = life("b") }},
+		{"an older epoch", func(_ *ha.View, l *model.Leadership) { l.Epoch = 1 }},
+		{"an epoch too far", func(_ *ha.View, l *model.Leadership) { l.Epoch = 4 }},
+		{"an older version", func(_ *ha.View, l *model.Leadership) { l.NextRule.Version = 3 }},
+		{"steady at once", func(_ *ha.View, l *model.Leadership) { l.Phase = model.Steady }},
+		{"other data", func(_ *ha.View, l *model.Leadership) { l.SystemID = "8" }},
+		{"another mode", func(_ *ha.View, l *model.Leadership) { l.Mode = model.Lease }},
+		{"a steady epoch invented", func(_ *ha.View, l *model.Leadership) { l.SteadyEpoch = 2 }},
 	})
 }
 
@@ -85,13 +85,13 @@ func TestCheckCatchesWrongTakeovers(t *testing.T) {
 			[]string{"a:", "state=down", "stopped=2:1@560"}, []string{"b:", "end=1@5d8", "replayed=5d8"}, []string{"c:", "end=1@5d8", "replayed=5d8"})
 	}
 	holdPlants(t, stopped, []plant{
-		{"the old leader serves yet", func(v *ha.View, _ *pgctl.Leadership) { v.Members[0].Report.StoppedAt = nil }},
-		{"it stopped in another epoch", func(v *ha.View, _ *pgctl.Leadership) { v.Members[0].Report.StoppedAt.Epoch = 1 }},
-		{"another than the old leader stopped", func(v *ha.View, _ *pgctl.Leadership) { v.Leadership.Rule.Leader = life("c") }},
-		{"the last record was not replayed", func(v *ha.View, _ *pgctl.Leadership) { v.Members[1].Report.Replayed = 0x560 }},
-		{"another timeline", func(v *ha.View, _ *pgctl.Leadership) { v.Members[1].Report.End.Timeline = 2 }},
-		{"another than was ordered", func(_ *ha.View, l *pgctl.Leadership) { l.Leader = life("c") }},
-		{"the old leader resumes", func(_ *ha.View, l *pgctl.Leadership) { l.Phase, l.Leader = pgctl.Steady, life("a") }},
+		{"the old leader serves yet", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt = nil }},
+		{"it stopped in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt.Epoch = 1 }},
+		{"another than the old leader stopped", func(v *ha.View, _ *model.Leadership) { v.Leadership.Rule.Leader = life("c") }},
+		{"the last record was not replayed", func(v *ha.View, _ *model.Leadership) { v.Members[1].Report.Replayed = 0x560 }},
+		{"another timeline", func(v *ha.View, _ *model.Leadership) { v.Members[1].Report.End.Timeline = 2 }},
+		{"another than was ordered", func(_ *ha.View, l *model.Leadership) { l.Leader = life("c") }},
+		{"the old leader resumes", func(_ *ha.View, l *model.Leadership) { l.Phase, l.Leader = model.Steady, life("a") }},
 	})
 }
 
@@ -104,18 +104,18 @@ func TestCheckCatchesWrongSteadiness(t *testing.T) {
 			[]string{"a:", "age=3s"}, []string{"c:"}, []string{"b:", "promoted=2:2@600", "parent=1@500", "senders=c@2:600"})
 	}
 	holdPlants(t, promoted, []plant{
-		{"nobody proved it", func(v *ha.View, _ *pgctl.Leadership) { v.Members[2].Report.Senders = nil }},
-		{"proved under another epoch's name", func(v *ha.View, _ *pgctl.Leadership) { v.Members[2].Report.Senders[0].Epoch = 1 }},
-		{"not flushed", func(v *ha.View, _ *pgctl.Leadership) { v.Members[2].Report.Senders[0].Flushed-- }},
-		{"promoted in another epoch", func(v *ha.View, _ *pgctl.Leadership) { v.Members[2].Report.Promoted.Epoch = 1 }},
-		{"Acks lowered although strict", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Acks, l.Rule.Standbys = 0, nil }},
-		{"a member that proved nothing", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Standbys = lives("ac") }},
-		{"itself as a standby", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Standbys = lives("bc") }},
-		{"the rule of the old leader", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Leader = life("a") }},
-		{"another leader than the one promoted", func(_ *ha.View, l *pgctl.Leadership) { l.Leader = life("c") }},
-		{"more acknowledgements than standbys", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Acks = 2 }},
-		{"an older version", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Version = 2 }},
-		{"the next epoch at once", func(_ *ha.View, l *pgctl.Leadership) { l.Epoch, l.SteadyEpoch = 3, 3 }},
+		{"nobody proved it", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders = nil }},
+		{"proved under another epoch's name", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Epoch = 1 }},
+		{"not flushed", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Flushed-- }},
+		{"promoted in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promoted.Epoch = 1 }},
+		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks, l.Rule.Standbys = 0, nil }},
+		{"a member that proved nothing", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = lives("ac") }},
+		{"itself as a standby", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = lives("bc") }},
+		{"the rule of the old leader", func(_ *ha.View, l *model.Leadership) { l.Rule.Leader = life("a") }},
+		{"another leader than the one promoted", func(_ *ha.View, l *model.Leadership) { l.Leader = life("c") }},
+		{"more acknowledgements than standbys", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks = 2 }},
+		{"an older version", func(_ *ha.View, l *model.Leadership) { l.Rule.Version = 2 }},
+		{"the next epoch at once", func(_ *ha.View, l *model.Leadership) { l.Epoch, l.SteadyEpoch = 3, 3 }},
 	})
 }
 
@@ -127,13 +127,13 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 			[]string{"a:", "primary", "open", "confirmed=1:4", "senders=b@1:500"}, []string{"b:"}, []string{"c:", "age=3s"})
 	}
 	holdPlants(t, changing, []plant{
-		{"not confirmed", func(v *ha.View, _ *pgctl.Leadership) { v.Members[0].Report.Confirmed = nil }},
-		{"an older version confirmed", func(v *ha.View, _ *pgctl.Leadership) { v.Members[0].Report.Confirmed.Version = 3 }},
-		{"confirmed in another epoch", func(v *ha.View, _ *pgctl.Leadership) { v.Members[0].Report.Confirmed.Epoch = 2 }},
-		{"another rule than the confirmed one", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Standbys = lives("c") }},
-		{"an older rule", func(_ *ha.View, l *pgctl.Leadership) { l.Rule.Version = 3 }},
-		{"another leader", func(_ *ha.View, l *pgctl.Leadership) { l.Leader = life("b") }},
-		{"the next epoch while steady", func(_ *ha.View, l *pgctl.Leadership) { l.Epoch = 2 }},
+		{"not confirmed", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed = nil }},
+		{"an older version confirmed", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Version = 3 }},
+		{"confirmed in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Epoch = 2 }},
+		{"another rule than the confirmed one", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = lives("c") }},
+		{"an older rule", func(_ *ha.View, l *model.Leadership) { l.Rule.Version = 3 }},
+		{"another leader", func(_ *ha.View, l *model.Leadership) { l.Leader = life("b") }},
+		{"the next epoch while steady", func(_ *ha.View, l *model.Leadership) { l.Epoch = 2 }},
 	})
 	strict := func() ha.View {
 		return scene(t,
@@ -142,12 +142,12 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 			[]string{"a:", "primary", "open", "senders=b@1:500"}, []string{"b:"}, []string{"c:", "age=3s"})
 	}
 	holdPlants(t, strict, []plant{
-		{"Acks lowered although strict", func(_ *ha.View, l *pgctl.Leadership) {
+		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) {
 			l.NextRule.Acks, l.NextRule.Standbys, l.Joint.Acks = 0, nil, 0
 		}},
-		{"steps without the store", func(_ *ha.View, l *pgctl.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil }},
-		{"a joint that waits for more than the old rule", func(_ *ha.View, l *pgctl.Leadership) { l.Joint.Acks = 2 }},
-		{"a joint without the one who leaves", func(_ *ha.View, l *pgctl.Leadership) { l.Joint.Standbys = lives("b") }},
+		{"steps without the store", func(_ *ha.View, l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil }},
+		{"a joint that waits for more than the old rule", func(_ *ha.View, l *model.Leadership) { l.Joint.Acks = 2 }},
+		{"a joint without the one who leaves", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = lives("b") }},
 	})
 	resuming := func() ha.View {
 		return scene(t,
@@ -157,13 +157,13 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 			[]string{"a:", "primary", "open"}, []string{"b:"}, []string{"c:"})
 	}
 	holdPlants(t, resuming, []plant{
-		{"resuming clears the joint", func(_ *ha.View, l *pgctl.Leadership) { l.NextRule, l.Joint = nil, nil }},
-		{"resumed although somebody was chosen", func(v *ha.View, l *pgctl.Leadership) {
-			chosen := pgctl.TimelineRecord{Timeline: 2, Epoch: 2, Leader: life("b"), State: pgctl.TimelineFailed}
+		{"resuming clears the joint", func(_ *ha.View, l *model.Leadership) { l.NextRule, l.Joint = nil, nil }},
+		{"resumed although somebody was chosen", func(v *ha.View, l *model.Leadership) {
+			chosen := model.TimelineRecord{Timeline: 2, Epoch: 2, Leader: life("b"), State: model.TimelineFailed}
 			v.Leadership.History = append(v.Leadership.History, chosen)
 			l.History = append(l.History, chosen)
 		}},
-		{"another resumes", func(_ *ha.View, l *pgctl.Leadership) { l.Leader = life("b") }},
-		{"a lost life forgotten", func(v *ha.View, _ *pgctl.Leadership) { v.Leadership.Joint.Lost = lives("d") }},
+		{"another resumes", func(_ *ha.View, l *model.Leadership) { l.Leader = life("b") }},
+		{"a lost life forgotten", func(v *ha.View, _ *model.Leadership) { v.Leadership.Joint.Lost = lives("d") }},
 	})
 }

@@ -6,28 +6,28 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Decision is what the Raft leader does about one cluster: at most one new leadership, committed by
 // compare-and-set against the one that the View showed.
 type Decision struct {
-	Next    *pgctl.Leadership `json:"next,omitempty"`    // to commit; nil: nothing
-	Replace []pgctl.Life      `json:"replace,omitempty"` // lives whose instances get a new one: their data is lost
-	Ask     []pgctl.Life      `json:"ask,omitempty"`     // members that are to prove the leader themselves
-	Events  []pgctl.Event     `json:"events,omitempty"`
+	Next    *model.Leadership `json:"next,omitempty"`    // to commit; nil: nothing
+	Replace []model.Life      `json:"replace,omitempty"` // lives whose instances get a new one: their data is lost
+	Ask     []model.Life      `json:"ask,omitempty"`     // members that are to prove the leader themselves
+	Events  []model.Event     `json:"events,omitempty"`
 	Again   time.Duration     `json:"again,omitempty"`   // to look again after, if nothing is heard of before; 0: at the next tick
 	Waiting string            `json:"waiting,omitempty"` // why the cluster is not as it should be, and what would end that
-	Answer  *pgctl.Error      `json:"answer,omitempty"`  // to the Request: why it is refused
+	Answer  *model.Error      `json:"answer,omitempty"`  // to the Request: why it is refused
 	Done    bool              `json:"done,omitempty"`    // the Request was taken up
 }
 
 // Found is the leadership of a new cluster: leader makes the first directory.
-func Found(cluster string, mode pgctl.Mode, leader pgctl.Life) pgctl.Leadership {
-	return pgctl.Leadership{
-		Cluster: cluster, Mode: mode, Epoch: 1, Phase: pgctl.Bootstrapping, Leader: leader,
-		Rule: pgctl.Rule{Leader: leader, Version: 1},
+func Found(cluster string, mode model.Mode, leader model.Life) model.Leadership {
+	return model.Leadership{
+		Cluster: cluster, Mode: mode, Epoch: 1, Phase: model.Bootstrapping, Leader: leader,
+		Rule: model.Rule{Leader: leader, Version: 1},
 	}
 }
 
@@ -39,23 +39,23 @@ func Decide(v View) Decision {
 	if v.Request != nil && v.Request.order() {
 		return takeOrder(v)
 	}
-	if l := v.Leadership; l.Phase != pgctl.Unknown && highestEpoch(v) > l.Epoch {
+	if l := v.Leadership; l.Phase != model.Unknown && highestEpoch(v) > l.Epoch {
 		next := clone(l)
-		next.Phase = pgctl.Unknown
-		return commit(v, next, pgctl.Alarm, "store.behind", "",
+		next.Phase = model.Unknown
+		return commit(v, next, model.Alarm, "store.behind", "",
 			"an instance knows of epoch %d, the store only of %d: it lost something", highestEpoch(v), l.Epoch)
 	}
 	if d, lost := loseLives(v); lost {
 		return d
 	}
 	switch v.Leadership.Phase {
-	case pgctl.Bootstrapping:
+	case model.Bootstrapping:
 		return decideBootstrapping(v)
-	case pgctl.Steady:
+	case model.Steady:
 		return decideSteady(v)
-	case pgctl.Recruiting:
+	case model.Recruiting:
 		return decideRecruiting(v)
-	case pgctl.Promoting:
+	case model.Promoting:
 		return decidePromoting(v)
 	}
 	return decideUnknown(v)
@@ -66,7 +66,7 @@ func Decide(v View) Decision {
 // what came after it.
 func loseLives(v View) (Decision, bool) {
 	gone, changed := Lives{}, false
-	for _, rule := range []pgctl.Rule{Binding(&v.Leadership), v.Leadership.RuleInForce()} {
+	for _, rule := range []model.Rule{Binding(&v.Leadership), v.Leadership.RuleInForce()} {
 		for _, life := range rule.Standbys {
 			m := v.member(life)
 			if m == nil || m.heard() && (m.Report.LifeLost != "" || m.Report.State == Absent && !planted.LifeKept.On()) {
@@ -82,7 +82,7 @@ func loseLives(v View) (Decision, bool) {
 	if planted.ConfirmedBeforeLoss.On() {
 		version = next.RuleInForce().Version
 	}
-	for _, rule := range []*pgctl.Rule{&next.Rule, next.NextRule, next.Joint} {
+	for _, rule := range []*model.Rule{&next.Rule, next.NextRule, next.Joint} {
 		if rule == nil {
 			continue
 		}
@@ -101,7 +101,7 @@ func loseLives(v View) (Decision, bool) {
 	d := Decision{Next: &next}
 	for _, life := range slices.Sorted(maps.Keys(gone)) {
 		d.Replace = append(d.Replace, life)
-		d.Events = append(d.Events, event(v, pgctl.Warning, "life.lost", life,
+		d.Events = append(d.Events, event(v, model.Warning, "life.lost", life,
 			"the data of %s is lost; it no longer counts as a witness of commits", v.nameOf(life)))
 	}
 	return d, true
@@ -116,9 +116,9 @@ func decideBootstrapping(v View) Decision {
 			if m.Life != l.Leader && m.Age <= Fresh && m.Life != "" && !m.Leaving {
 				next := Found(l.Cluster, l.Mode, m.Life)
 				next.Epoch, next.Rule.Version, next.Paused = l.Epoch+1, nextVersion(&l), l.Paused
-				d := commit(v, next, pgctl.Warning, "bootstrap.moved", m.Life,
+				d := commit(v, next, model.Warning, "bootstrap.moved", m.Life,
 					"the host of the first instance is silent; %s starts the cluster instead", m.Instance)
-				d.Replace = []pgctl.Life{l.Leader}
+				d.Replace = []model.Life{l.Leader}
 				return d
 			}
 		}
@@ -128,12 +128,12 @@ func decideBootstrapping(v View) Decision {
 	case leader.fresh() && leader.Report.Primary && leader.Report.State == Running && leader.Report.SystemID != "" &&
 		leader.Report.Epoch == l.Epoch:
 		next := clone(l)
-		next.Phase, next.SteadyEpoch, next.SystemID = pgctl.Steady, l.Epoch, leader.Report.SystemID
-		next.History = []pgctl.TimelineRecord{{
+		next.Phase, next.SteadyEpoch, next.SystemID = model.Steady, l.Epoch, leader.Report.SystemID
+		next.History = []model.TimelineRecord{{
 			Timeline: leader.Report.End.Timeline, Epoch: l.Epoch, Leader: l.Leader,
-			State: pgctl.TimelineSteady, Why: "the cluster was created",
+			State: model.TimelineSteady, Why: "the cluster was created",
 		}}
-		return commit(v, next, pgctl.Info, "cluster.created", l.Leader, "%s holds the first data directory", leader.Instance)
+		return commit(v, next, model.Info, "cluster.created", l.Leader, "%s holds the first data directory", leader.Instance)
 	}
 	return Decision{Waiting: fmt.Sprintf("%s makes the first data directory: %s", leader.Instance, leader.Report.Detail)}
 }
@@ -148,14 +148,14 @@ func decideUnknown(v View) Decision {
 	if m := v.member(l.Leader); m != nil && m.fresh() && m.Age < v.PhaseAge && m.Report.Primary && m.Report.Open && l.Rule.Leader == l.Leader &&
 		confirmedByMembers(v, m) && highestEpoch(v) <= l.Epoch {
 		next := clone(l)
-		next.Phase, next.SteadyEpoch = pgctl.Steady, l.Epoch
+		next.Phase, next.SteadyEpoch = model.Steady, l.Epoch
 		trust(&next, l.Leader)
-		return commit(v, next, pgctl.Info, "leader.proven", l.Leader,
+		return commit(v, next, model.Info, "leader.proven", l.Leader,
 			"%s proved with its members that it still leads; the restored state is current again", m.Instance)
 	}
 	for i := range v.Members {
 		if m := &v.Members[i]; provenAhead(&v, m) {
-			return commit(v, beyond(v, m), pgctl.Info, "leader.proven", m.Life,
+			return commit(v, beyond(v, m), model.Info, "leader.proven", m.Life,
 				"%s proved with its members that it leads, by a rule of epoch %d that the restored state lacks; it resumes", m.Instance, m.Report.Promised)
 		}
 	}
@@ -181,8 +181,8 @@ func confirmedByMembers(v View, leader *Member) bool {
 }
 
 // highestEpoch is the highest that any instance acted on or durably promised something to.
-func highestEpoch(v View) pgctl.Epoch {
-	highest := pgctl.Epoch(0)
+func highestEpoch(v View) model.Epoch {
+	highest := model.Epoch(0)
 	for _, m := range v.Members {
 		if !m.heard() {
 			continue // of another life, perhaps of a cluster that was deleted
@@ -196,17 +196,17 @@ func highestEpoch(v View) pgctl.Epoch {
 }
 
 // commit is the decision for a new leadership and the one event that explains it.
-func commit(v View, next pgctl.Leadership, s pgctl.Severity, kind string, about pgctl.Life, format string, args ...any) Decision {
+func commit(v View, next model.Leadership, s model.Severity, kind string, about model.Life, format string, args ...any) Decision {
 	e := event(v, s, kind, about, format, args...)
 	e.Epoch = next.Epoch
-	if next.Phase != pgctl.Recruiting || next.Epoch != v.Leadership.Epoch {
+	if next.Phase != model.Recruiting || next.Epoch != v.Leadership.Epoch {
 		next.CatchUp = nil
 	}
-	return Decision{Next: &next, Events: []pgctl.Event{e}}
+	return Decision{Next: &next, Events: []model.Event{e}}
 }
 
-func event(v View, s pgctl.Severity, kind string, about pgctl.Life, format string, args ...any) pgctl.Event {
-	e := pgctl.Event{
+func event(v View, s model.Severity, kind string, about model.Life, format string, args ...any) model.Event {
+	e := model.Event{
 		Severity: s, Cluster: v.Leadership.Cluster, Epoch: v.Leadership.Epoch, Kind: kind,
 		Message: fmt.Sprintf(format, args...),
 	}
@@ -216,16 +216,16 @@ func event(v View, s pgctl.Severity, kind string, about pgctl.Life, format strin
 	return e
 }
 
-func refuse(r *Request, format string, args ...any) *pgctl.Error {
+func refuse(r *Request, format string, args ...any) *model.Error {
 	if r == nil {
 		return nil
 	}
-	return pgctl.Errorf(pgctl.CodeConflict, format, args...)
+	return model.Errorf(model.CodeConflict, format, args...)
 }
 
-func nextVersion(l *pgctl.Leadership) uint64 {
+func nextVersion(l *model.Leadership) uint64 {
 	version := l.Rule.Version
-	for _, rule := range []*pgctl.Rule{l.NextRule, l.Joint} {
+	for _, rule := range []*model.Rule{l.NextRule, l.Joint} {
 		if rule != nil {
 			version = max(version, rule.Version)
 		}
@@ -234,8 +234,8 @@ func nextVersion(l *pgctl.Leadership) uint64 {
 }
 
 // clone copies a leadership so deeply that changing the copy leaves the original alone.
-func clone(l pgctl.Leadership) pgctl.Leadership {
-	copyRule := func(r *pgctl.Rule) *pgctl.Rule {
+func clone(l model.Leadership) model.Leadership {
+	copyRule := func(r *model.Rule) *model.Rule {
 		if r == nil {
 			return nil
 		}

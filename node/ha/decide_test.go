@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestDecisions: every decision is deterministic, leaves its View alone, passes Check and keeps what
@@ -52,11 +52,11 @@ func holdDecision(t *rapid.T, v ha.View, d ha.Decision) {
 	if reflect.DeepEqual(old, next) {
 		t.Fatalf("a commit that changes nothing: %v", describe(v, d))
 	}
-	if v.Declared.Strict && old.Mode == pgctl.Quorum && next.RuleInForce().Acks < min(old.Rule.Acks, old.RuleInForce().Acks, v.Declared.Acks) {
+	if v.Declared.Strict && old.Mode == model.Quorum && next.RuleInForce().Acks < min(old.Rule.Acks, old.RuleInForce().Acks, v.Declared.Acks) {
 		t.Fatalf("a strict cluster lowers Acks: %v", describe(v, d))
 	}
 	lossy := old.Planned != nil && old.Planned.Lossy
-	if old.Phase == pgctl.Recruiting && next.Phase == pgctl.Promoting && old.Mode == pgctl.Quorum && !lossy {
+	if old.Phase == model.Recruiting && next.Phase == model.Promoting && old.Mode == model.Quorum && !lossy {
 		pledged := ha.Lives{}
 		for _, m := range v.Members {
 			if p := m.Report.Pledge; m.Age <= ha.Fresh && p != nil && p.Epoch == old.Epoch && !p.Foreign {
@@ -67,7 +67,7 @@ func holdDecision(t *rapid.T, v ha.View, d ha.Decision) {
 			t.Fatalf("%s may have acknowledged without those who pledged: %v", ruleText(&binding), describe(v, d))
 		}
 	}
-	if old.Paused && old.Phase == pgctl.Steady && next.Phase == pgctl.Recruiting && v.Request == nil {
+	if old.Paused && old.Phase == model.Steady && next.Phase == model.Recruiting && v.Request == nil {
 		t.Fatalf("a paused cluster changes its leader: %v", describe(v, d))
 	}
 }
@@ -115,19 +115,19 @@ func garble(t *rapid.T, v *ha.View) {
 	l := &v.Leadership
 	spoil := func(what string) bool { return rapid.IntRange(0, 2).Draw(t, "spoil "+what) == 0 }
 	if spoil("phase") {
-		l.Phase = rapid.SampledFrom([]pgctl.Phase{"", "x", pgctl.Bootstrapping, pgctl.Promoting, pgctl.Recruiting}).Draw(t, "phase")
+		l.Phase = rapid.SampledFrom([]model.Phase{"", "x", model.Bootstrapping, model.Promoting, model.Recruiting}).Draw(t, "phase")
 	}
 	if spoil("leader") {
-		l.Leader = rapid.SampledFrom([]pgctl.Life{"", "x", life("z")}).Draw(t, "leader")
+		l.Leader = rapid.SampledFrom([]model.Life{"", "x", life("z")}).Draw(t, "leader")
 	}
 	if spoil("history") {
 		l.History = nil
 	}
 	if spoil("rule") {
-		l.Rule = pgctl.Rule{Acks: rapid.IntRange(-2, 9).Draw(t, "acks"), Standbys: lives("aab"), Lost: lives("bq")}
+		l.Rule = model.Rule{Acks: rapid.IntRange(-2, 9).Draw(t, "acks"), Standbys: lives("aab"), Lost: lives("bq")}
 	}
 	if spoil("next") {
-		l.NextRule = &pgctl.Rule{Acks: -1}
+		l.NextRule = &model.Rule{Acks: -1}
 	}
 	if spoil("joint") {
 		l.Joint = nil
@@ -139,19 +139,19 @@ func garble(t *rapid.T, v *ha.View) {
 		v.Members[0].Removals = 1000
 	}
 	if spoil("planned") {
-		l.Planned = &pgctl.Planned{}
+		l.Planned = &model.Planned{}
 	}
 }
 
 func drawInstanceView(t *rapid.T, v ha.View) ha.InstanceView {
 	states := []ha.State{ha.Running, ha.Absent, ha.Down, ha.Starting, ""}
 	view := ha.InstanceView{
-		Self: pgctl.Instance{Life: rapid.SampledFrom(everybody).Draw(t, "self"), Wanted: pgctl.WantRunning}, Leadership: v.Leadership,
+		Self: model.Instance{Life: rapid.SampledFrom(everybody).Draw(t, "self"), Wanted: model.WantRunning}, Leadership: v.Leadership,
 		Server: ha.Server{
 			Directory: ha.ReadyDirectory, State: rapid.SampledFrom(states).Draw(t, "own state"), Primary: rapid.Bool().Draw(t, "own primary"),
 			Open: rapid.Bool().Draw(t, "own open"), Position: drawPosition(t, "own"), AtEnd: rapid.Bool().Draw(t, "at end"),
 		},
-		Local: ha.Local{Pledge: pgctl.Epoch(rapid.IntRange(0, 6).Draw(t, "own pledge"))},
+		Local: ha.Local{Pledge: model.Epoch(rapid.IntRange(0, 6).Draw(t, "own pledge"))},
 	}
 	if rapid.Bool().Draw(t, "has source") {
 		view.Source = &ha.Source{Life: v.Leadership.Leader, Epoch: v.Leadership.Epoch, Timeline: 3, End: 0x600}

@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // describe is a decision for readers of a script: what changes, and what people are told.
@@ -44,7 +44,7 @@ func describe(v ha.View, d ha.Decision) []string {
 }
 
 // changes are the fields of a leadership that differ.
-func changes(old, next pgctl.Leadership) (lines []string) {
+func changes(old, next model.Leadership) (lines []string) {
 	changed := func(field string, before, after any, text string) {
 		if !reflect.DeepEqual(before, after) {
 			lines = append(lines, "  "+field+" "+text)
@@ -74,7 +74,7 @@ func changes(old, next pgctl.Leadership) (lines []string) {
 	return lines
 }
 
-func ruleText(r *pgctl.Rule) string {
+func ruleText(r *model.Rule) string {
 	if r == nil {
 		return "none"
 	}
@@ -85,7 +85,7 @@ func ruleText(r *pgctl.Rule) string {
 	return fmt.Sprintf("%s: %d of {%s}%s, version %d", letters(r.Leader), r.Acks, letters(r.Standbys...), lost, r.Version)
 }
 
-func plannedText(p *pgctl.Planned) string {
+func plannedText(p *model.Planned) string {
 	if p == nil {
 		return "none"
 	}
@@ -105,7 +105,7 @@ func plannedText(p *pgctl.Planned) string {
 	return text
 }
 
-func catchUpText(c *pgctl.CatchUp) string {
+func catchUpText(c *model.CatchUp) string {
 	if c == nil {
 		return "none"
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Fit is how a log relates to a leader's.
@@ -18,8 +18,8 @@ const (
 )
 
 // before is the ancestry of a timeline in that of a later one.
-func before(h pgctl.LogHistory, t pgctl.Timeline) pgctl.LogHistory {
-	at := slices.IndexFunc(h, func(s pgctl.Switch) bool { return s.Timeline >= t })
+func before(h model.LogHistory, t model.Timeline) model.LogHistory {
+	at := slices.IndexFunc(h, func(s model.Switch) bool { return s.Timeline >= t })
 	if at < 0 {
 		return h
 	}
@@ -28,7 +28,7 @@ func before(h pgctl.LogHistory, t pgctl.Timeline) pgctl.LogHistory {
 
 // Compare holds an instance's log, replayed to its end and with no receiver, against a leader's.
 func Compare(s Server, source Source) (Fit, string) {
-	own := pgctl.Position{Timeline: s.Timeline, LSN: s.Replayed}
+	own := model.Position{Timeline: s.Timeline, LSN: s.Replayed}
 	if s.Delayed && s.Position.Compare(own) > 0 { // received, and not replayed for a long time yet
 		own = s.Position
 	}
@@ -56,7 +56,7 @@ func Compare(s Server, source Source) (Fit, string) {
 // was ever ordered to be on. Two histories under one number can leave their parent at the same point: somebody
 // promoted by hand, and the store, which did not hear of it, gave the number to another. Then timelines and
 // positions agree, and what the log holds does not.
-func Fitting(l *pgctl.Leadership, local Local, s Server, source Source) (Fit, string) {
+func Fitting(l *model.Leadership, local Local, s Server, source Source) (Fit, string) {
 	own := s.Timeline
 	if s.Delayed {
 		own = max(own, s.Position.Timeline)

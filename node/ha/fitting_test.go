@@ -3,8 +3,8 @@ package ha_test
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestPromotedByHandIsDisowned: a standby was already told to follow timeline 3 when somebody promoted it, and took the
@@ -13,14 +13,14 @@ import (
 // restored store gave it out again.
 // No number is the own of whoever was promoted by hand, either, that was to come from a leader which it followed early.
 func TestPromotedByHandIsDisowned(t *testing.T) {
-	history := []pgctl.TimelineRecord{{Timeline: 1, Leader: "aaaaaaaa"}, {Timeline: 2, Leader: "bbbbbbbb"}, {Timeline: 3, Leader: "cccccccc", Epoch: 104}}
+	history := []model.TimelineRecord{{Timeline: 1, Leader: "aaaaaaaa"}, {Timeline: 2, Leader: "bbbbbbbb"}, {Timeline: 3, Leader: "cccccccc", Epoch: 104}}
 	for name, c := range map[string]struct {
-		life    pgctl.Life
-		on      pgctl.Timeline
+		life    model.Life
+		on      model.Timeline
 		standby bool
-		pledge  pgctl.Epoch
-		mark    pgctl.Timeline
-		ahead   pgctl.Epoch
+		pledge  model.Epoch
+		mark    model.Timeline
+		ahead   model.Epoch
 	}{
 		"promoted by hand": {life: "aaaaaaaa", on: 2, mark: 1},
 		"it was given it":  {life: "bbbbbbbb", on: 2, mark: 3, ahead: 5},
@@ -30,7 +30,7 @@ func TestPromotedByHandIsDisowned(t *testing.T) {
 		"it followed":      {life: "aaaaaaaa", on: 3, standby: true, pledge: 104, mark: 3, ahead: 5},
 	} {
 		v := ha.InstanceView{
-			Self: pgctl.Instance{Life: c.life}, Leadership: pgctl.Leadership{History: history}, Local: ha.Local{Mark: 3, Ahead: 5, Pledge: c.pledge},
+			Self: model.Instance{Life: c.life}, Leadership: model.Leadership{History: history}, Local: ha.Local{Mark: 3, Ahead: 5, Pledge: c.pledge},
 			Server: ha.Server{Primary: !c.standby, Timeline: c.on},
 		}
 		local := v.Disowned()

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -32,7 +32,7 @@ func tellHandicaps(d *Decision, v *View, leader *Member) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		if why := m.handicap(leader.Report.Version); why != "" && m != leader && m.fresh() && !m.Told {
-			d.Events = append(d.Events, event(*v, pgctl.Warning, handicapKind, m.Life,
+			d.Events = append(d.Events, event(*v, model.Warning, handicapKind, m.Life,
 				"%s leads next only if nobody else has as much: %s", m.Instance, why))
 		}
 	}
@@ -40,8 +40,8 @@ func tellHandicaps(d *Decision, v *View, leader *Member) {
 
 // withoutPaused leaves out standbys whose replay is paused, since they could follow no other leader; but only where the others
 // protect commits as well. They do flush what they acknowledge, and a promotion ends the pause.
-func withoutPaused(v *View, leader *Member, lives []pgctl.Life) []pgctl.Life {
-	paused := func(life pgctl.Life) bool { return v.member(life).Report.Paused }
+func withoutPaused(v *View, leader *Member, lives []model.Life) []model.Life {
+	paused := func(life model.Life) bool { return v.member(life).Report.Paused }
 	if !slices.ContainsFunc(lives, paused) {
 		return lives
 	}

@@ -1,8 +1,8 @@
 package ha
 
 import (
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A switchover prepares everything while the old leader still serves: the next one closes, and others follow it already,
@@ -17,7 +17,7 @@ func handOver(v View, from *Member) Decision {
 	l, next := v.Leadership, clone(v.Leadership)
 	p, to := next.Planned, v.member(l.Planned.To)
 	ready := to != nil && to.fresh() && !v.lost(to) && to.Report.State == Running
-	elect := func(s pgctl.Severity, kind string, about pgctl.Life, format string, args ...any) Decision {
+	elect := func(s model.Severity, kind string, about model.Life, format string, args ...any) Decision {
 		next.Epoch++
 		return commit(v, next, s, kind, about, format, args...)
 	}
@@ -26,7 +26,7 @@ func handOver(v View, from *Member) Decision {
 		return promote(v, to, "the leader will stop")
 	case from == nil || from.Age > from.detect() || from.fresh() && from.Report.Failed != "":
 		next.Planned = nil
-		return elect(pgctl.Alarm, "leader.failed", p.From, "the leader failed during the switchover; its standbys are asked to pledge")
+		return elect(model.Alarm, "leader.failed", p.From, "the leader failed during the switchover; its standbys are asked to pledge")
 	case from.Report.StoppedAt != nil && from.Report.StoppedAt.Epoch == l.Epoch:
 		p.StoppedAt = from.Report.StoppedAt.At
 		switch {
@@ -36,16 +36,16 @@ func handOver(v View, from *Member) Decision {
 			return Decision{Waiting: to.Instance + " has yet to replay the end of the log"}
 		}
 		p.Released = true
-		return elect(pgctl.Warning, "leader.stopped", p.From, "%s stopped at %s, which %s has not reached", from.Instance, p.StoppedAt, v.nameOf(p.To))
+		return elect(model.Warning, "leader.stopped", p.From, "%s stopped at %s, which %s has not reached", from.Instance, p.StoppedAt, v.nameOf(p.To))
 	case !ready:
 		next.Planned = nil
-		return elect(pgctl.Warning, "switchover.failed", p.To, "%s cannot take over any more", v.nameOf(p.To))
+		return elect(model.Warning, "switchover.failed", p.To, "%s cannot take over any more", v.nameOf(p.To))
 	case v.PhaseAge >= p.Within:
 		p.Released = true
-		return elect(pgctl.Warning, "leader.slow", p.From, "%s did not stop within %s; its standbys are asked to pledge", from.Instance, p.Within)
+		return elect(model.Warning, "leader.slow", p.From, "%s did not stop within %s; its standbys are asked to pledge", from.Instance, p.Within)
 	case !p.Prepared && (prepared(&v, to) || v.PhaseAge >= PrepareWithin):
 		p.Prepared = true
-		return commit(v, next, pgctl.Info, "switchover.prepared", p.To, "%s is ready to take over; %s stops", to.Instance, from.Instance)
+		return commit(v, next, model.Info, "switchover.prepared", p.To, "%s is ready to take over; %s stops", to.Instance, from.Instance)
 	case !p.Prepared:
 		return Decision{Waiting: to.Instance + " gets ready to take over"}
 	}
@@ -54,7 +54,7 @@ func handOver(v View, from *Member) Decision {
 
 // tookOver says whether a standby has replayed all that the old leader of a switchover wrote, the record of its
 // shutdown too, which begins where it stopped.
-func tookOver(l *pgctl.Leadership, to *Member) bool {
+func tookOver(l *model.Leadership, to *Member) bool {
 	at, r := l.Planned.StoppedAt, to.Report
 	return r.End.Timeline == at.Timeline && r.Replayed > at.LSN && !madeByHand(l, l.Planned.From, at.Timeline)
 }
@@ -71,11 +71,11 @@ func prepared(v *View, to *Member) bool {
 }
 
 // handing says whether a switchover is under way in which nobody has to pledge.
-func handing(l *pgctl.Leadership) bool { return l.Planned != nil && !l.Planned.Released }
+func handing(l *model.Leadership) bool { return l.Planned != nil && !l.Planned.Released }
 
 // early says whether a standby follows the next leader before that leads: one without which enough are left for the
 // commits of the old one.
-func early(l *pgctl.Leadership, life pgctl.Life) bool {
+func early(l *model.Leadership, life model.Life) bool {
 	spare := len(l.Rule.Standbys) - l.Rule.Acks
 	for _, s := range l.Rule.Standbys {
 		if s == l.Planned.To {
@@ -93,7 +93,7 @@ func early(l *pgctl.Leadership, life pgctl.Life) bool {
 // otherwise nil. Both have followed the same leader on the same timeline until now.
 func (v *InstanceView) Ahead() *Source {
 	l, s := &v.Leadership, &v.Server
-	if l.Phase != pgctl.Recruiting || !handing(l) || !early(l, v.Self.Life) || s.State != Running || s.Primary ||
+	if l.Phase != model.Recruiting || !handing(l) || !early(l, v.Self.Life) || s.State != Running || s.Primary ||
 		s.Upstream != v.Self.Life.MemberName(l.SteadyEpoch) || s.Receiver != s.Upstream || !v.Local.Ordered(l, s.Timeline) {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (v *InstanceView) Ahead() *Source {
 // TakesOver says whether this instance leads as soon as it has the end of the old leader's log.
 func (v *InstanceView) TakesOver() bool {
 	l := &v.Leadership
-	return l.Phase == pgctl.Recruiting && handing(l) && l.Planned.Prepared && l.Planned.To == v.Self.Life
+	return l.Phase == model.Recruiting && handing(l) && l.Planned.Prepared && l.Planned.To == v.Self.Life
 }
 
 // actHanding is the part of each in a switchover before its next leader is chosen.

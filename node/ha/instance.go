@@ -3,14 +3,14 @@ package ha
 import (
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // InstanceView is everything on which Act decides about one instance of the own host.
 type InstanceView struct {
-	Self       pgctl.Instance   `json:"self"`
-	Leadership pgctl.Leadership `json:"leadership"`
-	Members    []pgctl.Instance `json:"members"` // of the cluster, this one included
+	Self       model.Instance   `json:"self"`
+	Leadership model.Leadership `json:"leadership"`
+	Members    []model.Instance `json:"members"` // of the cluster, this one included
 	Local      Local            `json:"local"`
 	Server     Server           `json:"server"`
 	Source     *Source          `json:"source,omitempty"` // of the leader of this epoch; nil: not heard yet
@@ -26,20 +26,20 @@ type Local struct {
 	Format    int            `json:"format"` // 1
 	Cluster   string         `json:"cluster"`
 	Instance  string         `json:"instance"`
-	Life      pgctl.Life     `json:"life"`
+	Life      model.Life     `json:"life"`
 	SystemID  string         `json:"systemID,omitempty"`
-	Pledge    pgctl.Epoch    `json:"pledge,omitempty"`    // nothing is acknowledged to leaders of older epochs
-	Mark      pgctl.Timeline `json:"mark,omitempty"`      // the highest timeline that it was ordered to be on
-	Ahead     pgctl.Epoch    `json:"ahead,omitempty"`     // the number given out in it may come, too: whom it follows was yet to be promoted
+	Pledge    model.Epoch    `json:"pledge,omitempty"`    // nothing is acknowledged to leaders of older epochs
+	Mark      model.Timeline `json:"mark,omitempty"`      // the highest timeline that it was ordered to be on
+	Ahead     model.Epoch    `json:"ahead,omitempty"`     // the number given out in it may come, too: whom it follows was yet to be promoted
 	Rule      *RuleMark      `json:"rule,omitempty"`      // the names last written, of a leader
-	Rewinding pgctl.Epoch    `json:"rewinding,omitempty"` // of the source of a rewind that has not finished
+	Rewinding model.Epoch    `json:"rewinding,omitempty"` // of the source of a rewind that has not finished
 	Rewound   bool           `json:"rewound,omitempty"`   // the rewind is done; to be consistent it still needs the source's log
 	Restarted uint64         `json:"restarted,omitempty"` // the last ordered restart that was carried out
-	Listed    pgctl.Life     `json:"listed,omitempty"`    // the leader that said it would ask this life before it goes on by itself
+	Listed    model.Life     `json:"listed,omitempty"`    // the leader that said it would ask this life before it goes on by itself
 }
 
 // Ordered says whether a life was ever told to be on a timeline, as far as that is known.
-func (l Local) Ordered(of *pgctl.Leadership, t pgctl.Timeline) bool {
+func (l Local) Ordered(of *model.Leadership, t model.Timeline) bool {
 	record, given := of.Record(t)
 	return l.Mark == 0 || t <= l.Mark || given && record.Epoch == l.Ahead
 }
@@ -63,7 +63,7 @@ func (l *Local) Follows(s Step) {
 
 // RuleMark says which names a leader wrote last; it never writes older ones.
 type RuleMark struct {
-	Epoch   pgctl.Epoch `json:"epoch"`
+	Epoch   model.Epoch `json:"epoch"`
 	Version uint64      `json:"version"`
 }
 
@@ -80,14 +80,14 @@ type Server struct {
 	State     State            `json:"state"`
 	Crashed   bool             `json:"crashed,omitempty"` // it went without being told to
 	DownFor   time.Duration    `json:"downFor,omitempty"`
-	Handed    pgctl.Epoch      `json:"handed,omitempty"` // it stopped in order for this epoch's leader
+	Handed    model.Epoch      `json:"handed,omitempty"` // it stopped in order for this epoch's leader
 	Signal    bool             `json:"signal,omitempty"` // standby.signal is there
 	Primary   bool             `json:"primary,omitempty"`
 	Open      bool             `json:"open,omitempty"`
-	Timeline  pgctl.Timeline   `json:"timeline,omitempty"` // of its log; of the control file while it is down
-	History   pgctl.LogHistory `json:"history,omitempty"`
-	Position  pgctl.Position   `json:"position"` // the honest end of its log; unknown until it can be said
-	Replayed  pgctl.LSN        `json:"replayed"`
+	Timeline  model.Timeline   `json:"timeline,omitempty"` // of its log; of the control file while it is down
+	History   model.LogHistory `json:"history,omitempty"`
+	Position  model.Position   `json:"position"` // the honest end of its log; unknown until it can be said
+	Replayed  model.LSN        `json:"replayed"`
 	AtEnd     bool             `json:"atEnd,omitempty"`     // of a standby: everything local is replayed
 	Starved   time.Duration    `json:"starved,omitempty"`   // for how long it has waited for log: a standby that takes no sessions before it has more (P12)
 	Unasked   bool             `json:"unasked,omitempty"`   // the same, and where its log ends was read from its files
@@ -129,18 +129,18 @@ const (
 // Source is what a leader's agent says of its data, for those who are to follow it; or a recruit's, for one that is to
 // catch up from it.
 type Source struct {
-	Life       pgctl.Life       `json:"life"`
-	Epoch      pgctl.Epoch      `json:"epoch"`
+	Life       model.Life       `json:"life"`
+	Epoch      model.Epoch      `json:"epoch"`
 	SystemID   string           `json:"systemID"`
-	Timeline   pgctl.Timeline   `json:"timeline"`
-	History    pgctl.LogHistory `json:"history,omitempty"`
-	End        pgctl.LSN        `json:"end"`
-	Oldest     pgctl.LSN        `json:"oldest,omitempty"` // it has its log from here on
-	Checkpoint pgctl.Timeline   `json:"checkpoint"`       // timeline of its last checkpoint: a rewind waits for it
+	Timeline   model.Timeline   `json:"timeline"`
+	History    model.LogHistory `json:"history,omitempty"`
+	End        model.LSN        `json:"end"`
+	Oldest     model.LSN        `json:"oldest,omitempty"` // it has its log from here on
+	Checkpoint model.Timeline   `json:"checkpoint"`       // timeline of its last checkpoint: a rewind waits for it
 	Address    string           `json:"address"`
 	Via        string           `json:"via,omitempty"` // who is streamed from, or copied, instead: another standby of the leader
 	Port       int              `json:"port"`
-	Streaming  []pgctl.Life     `json:"streaming,omitempty"` // who streams from it under this epoch's name
+	Streaming  []model.Life     `json:"streaming,omitempty"` // who streams from it under this epoch's name
 }
 
 // From is the address to stream from.
@@ -184,11 +184,11 @@ type Step struct {
 	Standby  bool           `json:"standby,omitempty"`
 	Upstream bool           `json:"upstream,omitempty"` // of Start: it streams from Source at once
 	Budget   time.Duration  `json:"budget,omitempty"`
-	Epoch    pgctl.Epoch    `json:"epoch,omitempty"`
-	Timeline pgctl.Timeline `json:"timeline,omitempty"`
+	Epoch    model.Epoch    `json:"epoch,omitempty"`
+	Timeline model.Timeline `json:"timeline,omitempty"`
 	Ahead    bool           `json:"ahead,omitempty"` // of Follow: whom it is to follow is on Timeline, and has yet to be promoted
-	Rule     *pgctl.Rule    `json:"rule,omitempty"`  // of Open: it comes into force together with that
-	Joint    *pgctl.Rule    `json:"joint,omitempty"`
+	Rule     *model.Rule    `json:"rule,omitempty"`  // of Open: it comes into force together with that
+	Joint    *model.Rule    `json:"joint,omitempty"`
 	Reads    bool           `json:"reads,omitempty"` // of Start: everybody may read, nobody writes
 	Asks     bool           `json:"asks,omitempty"`  // only after a linearizable read says that the epoch is still the store's
 	Slots    []string       `json:"slots,omitempty"`

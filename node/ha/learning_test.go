@@ -6,8 +6,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestSilencesAreLearned: what a host's stun teaches, and what its restart, its pause or an election do not.
@@ -83,7 +83,7 @@ func TestLearnedPatienceIsBounded(t *testing.T) {
 		silence := length("silence")
 		m := ha.Member{Life: "aaaaaaaa", Detect: min(length("detect"), ha.DetectMost)}
 		m.Report = ha.Report{Life: m.Life, State: ha.Running, Primary: rapid.Bool().Draw(t, "primary"), Unacked: length("unacked")}
-		v := ha.View{Leadership: pgctl.Leadership{Phase: pgctl.Steady, Leader: rapid.SampledFrom([]pgctl.Life{m.Life, "bbbbbbbb"}).Draw(t, "leader")}}
+		v := ha.View{Leadership: model.Leadership{Phase: model.Steady, Leader: rapid.SampledFrom([]model.Life{m.Life, "bbbbbbbb"}).Draw(t, "leader")}}
 		before := max(m.Detect, ha.DetectLeast)
 		after, falsely := ha.Learn(&v, &m, silence)
 		if after < before || after > ha.DetectMost || after > max(before, silence*3/2) {

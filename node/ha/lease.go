@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // GuardState is what the agent knows about the dead-man switch of its host.
@@ -25,7 +25,7 @@ func guardSteps(v InstanceView) []Step {
 	if s.Guard == nil {
 		return nil
 	}
-	leads := l.Leader == v.Self.Life && l.Phase == pgctl.Steady && v.Self.Wanted != pgctl.WantStopped
+	leads := l.Leader == v.Self.Life && l.Phase == model.Steady && v.Self.Wanted != model.WantStopped
 	stopped := s.State == Down || s.State == Running && !s.Primary
 	quorum := leads && !l.ByLease() // from then on its rule protects: one of nobody lets nobody else lead
 	switch {
@@ -43,7 +43,7 @@ func guardSteps(v InstanceView) []Step {
 // serves when its reads are tied to a lease has yet to get one.
 func leaseOver(v InstanceView) bool {
 	l := v.Leadership
-	return (l.Mode == pgctl.Lease || l.ByLease() && v.Held) && v.Lease <= LeaseLead
+	return (l.Mode == model.Lease || l.ByLease() && v.Held) && v.Lease <= LeaseLead
 }
 
 // mayServe says whether a leader may let clients in: one that needs a lease with enough left of it, and
@@ -60,7 +60,7 @@ func mayServe(v InstanceView) bool {
 // need no guard, and where none is wanted.
 func (v InstanceView) Unguarded() string {
 	l, g := v.Leadership, v.Server.Guard
-	leads := l.Phase == pgctl.Steady && l.Leader == v.Self.Life || l.Phase == pgctl.Recruiting && l.Rule.Leader == v.Self.Life && v.Server.Open
+	leads := l.Phase == model.Steady && l.Leader == v.Self.Life || l.Phase == model.Recruiting && l.Rule.Leader == v.Self.Life && v.Server.Open
 	if g == nil || !l.Expires() || !leads { // an old leader could go on leading
 		return ""
 	}
@@ -71,9 +71,9 @@ func (v InstanceView) Unguarded() string {
 // are asked, and, when the leader hears no server of the store, whether it may go on.
 type VouchRequest struct {
 	Instance string       `json:"instance"` // the member
-	Leader   pgctl.Life   `json:"leader"`
-	Epoch    pgctl.Epoch  `json:"epoch"`
-	Members  []pgctl.Life `json:"members"` // all who are asked; a leader goes on only if all of them agree
+	Leader   model.Life   `json:"leader"`
+	Epoch    model.Epoch  `json:"epoch"`
+	Members  []model.Life `json:"members"` // all who are asked; a leader goes on only if all of them agree
 	GoOn     bool         `json:"goOn"`    // not only a note
 }
 
@@ -84,16 +84,16 @@ type VouchAnswer struct {
 
 // RefuseVouch says why a member does not agree, or nil. pledged is the highest epoch that it pledged to,
 // or is about to; known is the leadership as its host knows it.
-func RefuseVouch(ask VouchRequest, self pgctl.Life, pledged pgctl.Epoch, known pgctl.Leadership) error {
+func RefuseVouch(ask VouchRequest, self model.Life, pledged model.Epoch, known model.Leadership) error {
 	switch {
 	case !slices.Contains(ask.Members, self):
-		return pgctl.Errorf(pgctl.CodeConflict, "life %s is not among those who are asked", self)
+		return model.Errorf(model.CodeConflict, "life %s is not among those who are asked", self)
 	case pledged > ask.Epoch:
-		return pgctl.Errorf(pgctl.CodeRefused, "it pledged to epoch %d", pledged)
+		return model.Errorf(model.CodeRefused, "it pledged to epoch %d", pledged)
 	case known.Epoch > ask.Epoch:
-		return pgctl.Errorf(pgctl.CodeRefused, "epoch %d has begun", known.Epoch)
+		return model.Errorf(model.CodeRefused, "epoch %d has begun", known.Epoch)
 	case known.Epoch == ask.Epoch && known.Leader != ask.Leader:
-		return pgctl.Errorf(pgctl.CodeRefused, "life %s does not lead epoch %d", ask.Leader, ask.Epoch)
+		return model.Errorf(model.CodeRefused, "life %s does not lead epoch %d", ask.Leader, ask.Epoch)
 	}
 	return nil
 }
@@ -102,7 +102,7 @@ func RefuseVouch(ask VouchRequest, self pgctl.Life, pledged pgctl.Epoch, known p
 // on without the servers, or needs nobody's leave any more.
 func eligible(v View, m *Member) bool {
 	l := v.Leadership
-	return planted.StrangerPromoted.On() || l.Mode != pgctl.Lease || m.Life == l.Rule.Leader || m.Report.Listed == l.Rule.Leader || stopped(v) ||
+	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Life == l.Rule.Leader || m.Report.Listed == l.Rule.Leader || stopped(v) ||
 		l.Planned != nil && l.Planned.Lossy && l.Planned.To == m.Life
 }
 
@@ -139,7 +139,7 @@ func leaseHolds(v View, recruits []*Member) string {
 		// In quorum mode enough have pledged: they have every commit. Here it is a courtesy, and nobody waits for it for long,
 		// unless the store was restored: then any of them may be the old leader.
 		restored := l.Planned != nil && l.Planned.Lossy && l.Planned.From == ""
-		if l.Mode == pgctl.Quorum || !restored && (v.PhaseAge > PromotionStall || l.Planned != nil && l.Planned.Lossy) {
+		if l.Mode == model.Quorum || !restored && (v.PhaseAge > PromotionStall || l.Planned != nil && l.Planned.Lossy) {
 			break
 		}
 		m := &v.Members[i]
@@ -155,10 +155,10 @@ func leaseHolds(v View, recruits []*Member) string {
 // vouched is how long the old leader may go on because members agreed to it. It needs all of them, and who
 // pledged agrees no more: the one that agreed least lately counts. In quorum mode some recruit was asked, and the
 // others may be new to the old leader: there the one that agreed last counts.
-func vouched(recruits []*Member, mode pgctl.Mode) (left time.Duration) {
+func vouched(recruits []*Member, mode model.Mode) (left time.Duration) {
 	for i, m := range recruits {
 		own := LeaseTime + LeaseMargin - m.Report.Vouched - m.Age
-		if i == 0 || (own < left) == (mode == pgctl.Lease) {
+		if i == 0 || (own < left) == (mode == model.Lease) {
 			left = own
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestWhoNeedsMoreThanTheLeaderHasIsLost: its slot was lost, and the leader let go of log that it would
@@ -15,8 +15,8 @@ func TestWhoNeedsMoreThanTheLeaderHasIsLost(t *testing.T) {
 		Directory: ha.ReadyDirectory, State: ha.Running, Timeline: 1, Replayed: 0x300, AtEnd: true, Upstream: "pgctl.bbbbbbbb@2",
 	}}
 	view := ha.InstanceView{
-		Self: pgctl.Instance{Life: "bbbbbbbb"}, Server: seen.Server,
-		Leadership: pgctl.Leadership{Epoch: 2, Phase: pgctl.Steady, Leader: "aaaaaaaa"},
+		Self: model.Instance{Life: "bbbbbbbb"}, Server: seen.Server,
+		Leadership: model.Leadership{Epoch: 2, Phase: model.Steady, Leader: "aaaaaaaa"},
 	}
 	source := ha.Source{Life: "aaaaaaaa", Epoch: 2, Timeline: 1, Checkpoint: 1, End: 0x900}
 	var s ha.Sourcing
@@ -25,7 +25,7 @@ func TestWhoNeedsMoreThanTheLeaderHasIsLost(t *testing.T) {
 		t.Fatalf("nothing comes, but it does not ask again (%v)", view.Source)
 	}
 	for _, c := range []struct {
-		oldest, replayed pgctl.LSN
+		oldest, replayed model.LSN
 		receiver         string
 		lost             bool
 	}{{0, 0x300, "", false}, {0x300, 0x300, "", false}, {0x400, 0x300, "", true}, {0x400, 0x300, "b@2", false}, {0x400, 0, "", false}} {
@@ -46,9 +46,9 @@ func TestWhoNeedsMoreThanTheLeaderHasIsLost(t *testing.T) {
 
 // TestWhatIsRewoundMayNeedTooMuch: it needs its source's log to be consistent, and takes no sessions before.
 func TestWhatIsRewoundMayNeedTooMuch(t *testing.T) {
-	for ends, lost := range map[pgctl.LSN]bool{0: false, 0x300: true, 0x400: false, 0x500: false} {
+	for ends, lost := range map[model.LSN]bool{0: false, 0x300: true, 0x400: false, 0x500: false} {
 		seen := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Starting}, Ends: ends}
-		view := ha.InstanceView{Source: &ha.Source{Life: "aaaaaaaa", Oldest: 0x400}, Leadership: pgctl.Leadership{Leader: "aaaaaaaa"}}
+		view := ha.InstanceView{Source: &ha.Source{Life: "aaaaaaaa", Oldest: 0x400}, Leadership: model.Leadership{Leader: "aaaaaaaa"}}
 		if why := ha.LifeLost(view, seen, ""); (why != "") != lost || lost && !strings.Contains(why, "0/300") {
 			t.Errorf("its log ends at %s: %q", ends, why)
 		}
@@ -83,18 +83,18 @@ func TestAServerThatIsRestartedHasNotFailed(t *testing.T) {
 // wanted it to lead would wait for ever. One that is done may still become consistent.
 func TestAnUnfinishedRewindIsLost(t *testing.T) {
 	for _, c := range []struct {
-		phase   pgctl.Phase
-		epoch   pgctl.Epoch
+		phase   model.Phase
+		epoch   model.Epoch
 		rewound bool
 		lost    bool
 	}{
-		{pgctl.Steady, 2, false, false},
-		{pgctl.Steady, 3, false, true},
-		{pgctl.Promoting, 3, true, true},
-		{pgctl.Recruiting, 3, false, true},
-		{pgctl.Recruiting, 3, true, false},
+		{model.Steady, 2, false, false},
+		{model.Steady, 3, false, true},
+		{model.Promoting, 3, true, true},
+		{model.Recruiting, 3, false, true},
+		{model.Recruiting, 3, true, false},
 	} {
-		l := pgctl.Leadership{Epoch: c.epoch, Phase: c.phase}
+		l := model.Leadership{Epoch: c.epoch, Phase: c.phase}
 		if why := ha.Unfinished(l, ha.Local{Rewinding: 2, Rewound: c.rewound}); (why != "") != c.lost {
 			t.Errorf("%+v: %q", c, why)
 		}
@@ -104,8 +104,8 @@ func TestAnUnfinishedRewindIsLost(t *testing.T) {
 // TestALogIsKnownAtItsEnd: after the store was restored, a standby that still replays has more than its end so far, and one whose
 // rewind was interrupted has nothing that could be led with.
 func TestALogIsKnownAtItsEnd(t *testing.T) {
-	view := ha.InstanceView{Leadership: pgctl.Leadership{Epoch: 3, Phase: pgctl.Unknown}}
-	end := pgctl.Position{Timeline: 2, LSN: 0x500}
+	view := ha.InstanceView{Leadership: model.Leadership{Epoch: 3, Phase: model.Unknown}}
+	end := model.Position{Timeline: 2, LSN: 0x500}
 	seen := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, End: end}
 	if r := ha.Describe(view, seen, ha.Doing{}); r.End.Known() {
 		t.Errorf("its log seems to end at %s", r.End)
@@ -128,36 +128,36 @@ func TestALogIsKnownAtItsEnd(t *testing.T) {
 // and c acknowledged before the store was restored, which then had a go on.
 func TestWhatWasGivenUpIsKept(t *testing.T) {
 	const why = "shop-b is the furthest"
-	led := func(number, parent pgctl.Timeline, why string) pgctl.TimelineRecord {
-		return pgctl.TimelineRecord{Timeline: number, Epoch: 3, Leader: "bbbbbbbb", Parent: parent, Switch: 0x500, State: pgctl.TimelineSteady, Why: why}
+	led := func(number, parent model.Timeline, why string) model.TimelineRecord {
+		return model.TimelineRecord{Timeline: number, Epoch: 3, Leader: "bbbbbbbb", Parent: parent, Switch: 0x500, State: model.TimelineSteady, Why: why}
 	}
-	fence := pgctl.TimelineRecord{Timeline: 102, Epoch: 3, Leader: "bbbbbbbb", State: pgctl.TimelineForeign}
+	fence := model.TimelineRecord{Timeline: 102, Epoch: 3, Leader: "bbbbbbbb", State: model.TimelineForeign}
 	for _, c := range []struct {
 		name    string
-		own     pgctl.Timeline
-		leader  pgctl.Timeline
-		history pgctl.LogHistory
-		after   []pgctl.TimelineRecord
+		own     model.Timeline
+		leader  model.Timeline
+		history model.LogHistory
+		after   []model.TimelineRecord
 		lost    bool
 	}{
-		{"an election", 1, 2, pgctl.LogHistory{{Timeline: 1, End: 0x500}}, []pgctl.TimelineRecord{led(2, 1, why)}, false},
-		{"by hand", 1, 2, pgctl.LogHistory{{Timeline: 1, End: 0x500}}, []pgctl.TimelineRecord{led(2, 1, pgctl.GivenUp+": "+why)}, true},
+		{"an election", 1, 2, model.LogHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, why)}, false},
+		{"by hand", 1, 2, model.LogHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, model.GivenUp+": "+why)}, true},
 		{
 			"somebody had promoted it before", 1, 3,
-			pgctl.LogHistory{{Timeline: 1, End: 0x500}, {Timeline: 2, End: 0x600}},
-			[]pgctl.TimelineRecord{led(3, 2, pgctl.GivenUp+": "+why)},
+			model.LogHistory{{Timeline: 1, End: 0x500}, {Timeline: 2, End: 0x600}},
+			[]model.TimelineRecord{led(3, 2, model.GivenUp+": "+why)},
 			true,
 		},
-		{"the store was restored", 2, 1, nil, []pgctl.TimelineRecord{fence}, true},
+		{"the store was restored", 2, 1, nil, []model.TimelineRecord{fence}, true},
 	} {
 		seen := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Timeline: c.own, Replayed: 0x900, AtEnd: true}}
 		seen.Local.Mark = c.own
 		view := ha.InstanceView{
-			Self: pgctl.Instance{Life: "aaaaaaaa", Wanted: pgctl.WantRunning}, Server: seen.Server, Local: seen.Local,
+			Self: model.Instance{Life: "aaaaaaaa", Wanted: model.WantRunning}, Server: seen.Server, Local: seen.Local,
 			Source: &ha.Source{Life: "bbbbbbbb", Epoch: 3, Timeline: c.leader, Checkpoint: c.leader, End: 0xa00, History: c.history},
-			Leadership: pgctl.Leadership{
-				Epoch: 3, Phase: pgctl.Steady, Leader: "bbbbbbbb",
-				History: append([]pgctl.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: "aaaaaaaa", State: pgctl.TimelineSteady}}, c.after...),
+			Leadership: model.Leadership{
+				Epoch: 3, Phase: model.Steady, Leader: "bbbbbbbb",
+				History: append([]model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: "aaaaaaaa", State: model.TimelineSteady}}, c.after...),
 			},
 		}
 		got, rewound := ha.LifeLost(view, seen, ""), false

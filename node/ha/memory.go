@@ -4,21 +4,21 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Memory is what a controller remembers about a cluster between two looks: durations that no single
 // report shows. All times are punctual ones of the observer.
 type Memory struct {
-	epoch   pgctl.Epoch
-	phase   pgctl.Phase
+	epoch   model.Epoch
+	phase   model.Phase
 	ordered bool          // the old leader of a switchover was told to stop
 	since   time.Duration // of all that
 	now     time.Duration // of the last look
-	members map[pgctl.Life]*past
-	behind  pgctl.CatchUp // who was last told to catch up
+	members map[model.Life]*past
+	behind  model.CatchUp // who was last told to catch up
 	crashes []time.Duration
-	crashed pgctl.Epoch   // the epoch whose leader's crash was counted
+	crashed model.Epoch   // the epoch whose leader's crash was counted
 	told    bool          // that commits wait
 	heeded  time.Duration // when members last saw no silent leader whose commits cannot return
 	reached time.Duration // when the leader was last not cut off, or nobody else could have led
@@ -27,8 +27,8 @@ type Memory struct {
 // past is what is remembered about a member.
 type past struct {
 	streaming time.Duration // since; 0 when it does not
-	epoch     pgctl.Epoch   // in which it was looked at last
-	flushed   pgctl.LSN
+	epoch     model.Epoch   // in which it was looked at last
+	flushed   model.LSN
 	moved     time.Duration // its flush position, or it was owed nothing
 	progress  uint64
 	state     State
@@ -37,13 +37,13 @@ type past struct {
 	furthest  [2]uint64     // its progress since then: bytes read before it runs, and its log when it does
 	lively    time.Duration // its progress last moved
 	removals  []time.Duration
-	had       pgctl.Position // what it has replayed of the last steady timeline
+	had       model.Position // what it has replayed of the last steady timeline
 	quiet     time.Duration  // until then no handicap of its is an event
 }
 
 // NewMemory remembers nothing; now is punctual time.
 func NewMemory(now time.Duration) *Memory {
-	return &Memory{since: now, members: map[pgctl.Life]*past{}}
+	return &Memory{since: now, members: map[model.Life]*past{}}
 }
 
 // Complete adds to a view what is remembered, after noting what it shows.
@@ -73,7 +73,7 @@ func (m *Memory) Complete(v *View, now, began time.Duration) {
 	v.WaitTold = m.told
 	m.crashes = recent(m.crashes, now, CrashMemory)
 	v.Crashes = len(m.crashes)
-	behind := pgctl.CatchUp{}
+	behind := model.CatchUp{}
 	if l.CatchUp != nil {
 		behind = *l.CatchUp
 	}
@@ -100,7 +100,7 @@ func (m *Memory) Complete(v *View, now, began time.Duration) {
 		}
 	}
 	m.behind = behind
-	if leader != nil && l.Phase == pgctl.Steady {
+	if leader != nil && l.Phase == model.Steady {
 		m.members[leader.Life].gave(v.Members)
 	}
 }
@@ -114,7 +114,7 @@ func (p *past) gave(members []Member) {
 	}
 }
 
-func (p *past) note(member, leader *Member, epoch pgctl.Epoch, now time.Duration) {
+func (p *past) note(member, leader *Member, epoch model.Epoch, now time.Duration) {
 	p.live(member.Report, now)
 	if leader == nil || leader == member || p.epoch != epoch {
 		p.epoch, p.streaming, p.moved = epoch, 0, now
@@ -147,20 +147,20 @@ func (p *past) note(member, leader *Member, epoch pgctl.Epoch, now time.Duration
 
 // witness remembers how much a standby has of the steady leader's log. A host that is put back to an older snapshot as a whole
 // takes its own notes along, and cannot know what it lacks. Only what was replayed counts: that is flushed, and ends with a record.
-func (p *past) witness(l *pgctl.Leadership, m *Member) pgctl.Position {
+func (p *past) witness(l *model.Leadership, m *Member) model.Position {
 	r := &m.Report
-	var steady pgctl.TimelineRecord // a leader that resumes stays on it
+	var steady model.TimelineRecord // a leader that resumes stays on it
 	for _, steady = range slices.Backward(l.History) {
-		if steady.State == pgctl.TimelineSteady {
+		if steady.State == model.TimelineSteady {
 			break
 		}
 	}
-	if p.had.Timeline != steady.Timeline || l.Phase == pgctl.Unknown || r.State == Making {
-		p.had = pgctl.Position{}
+	if p.had.Timeline != steady.Timeline || l.Phase == model.Unknown || r.State == Making {
+		p.had = model.Position{}
 	}
-	follows := l.Phase == pgctl.Steady && p.streaming > 0 && m.heard() && !r.Primary && r.End.Timeline == steady.Timeline
+	follows := l.Phase == model.Steady && p.streaming > 0 && m.heard() && !r.Primary && r.End.Timeline == steady.Timeline
 	if follows && r.Replayed > max(steady.Switch, p.had.LSN) {
-		p.had = pgctl.Position{Timeline: steady.Timeline, LSN: r.Replayed}
+		p.had = model.Position{Timeline: steady.Timeline, LSN: r.Replayed}
 	}
 	return p.had
 }
@@ -197,7 +197,7 @@ func (m *Memory) Remember(v View, d Decision) {
 			}
 		}
 	}
-	if d.Next == nil || d.Next.Phase != pgctl.Steady || v.Leadership.Phase != pgctl.Steady {
+	if d.Next == nil || d.Next.Phase != model.Steady || v.Leadership.Phase != model.Steady {
 		return
 	}
 	for _, life := range v.Leadership.RuleInForce().Standbys {

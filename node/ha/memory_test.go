@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -22,9 +22,9 @@ type remembered struct {
 
 func remember() *remembered {
 	r := &remembered{m: ha.NewMemory(began), now: began}
-	r.view.Leadership = pgctl.Leadership{Epoch: 1, Phase: pgctl.Steady, Leader: "aaaaaaaa"}
-	r.view.Leadership.Rule = pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb"}, Acks: 1}
-	for _, l := range []pgctl.Life{"aaaaaaaa", "bbbbbbbb"} {
+	r.view.Leadership = model.Leadership{Epoch: 1, Phase: model.Steady, Leader: "aaaaaaaa"}
+	r.view.Leadership.Rule = model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb"}, Acks: 1}
+	for _, l := range []model.Life{"aaaaaaaa", "bbbbbbbb"} {
 		r.view.Members = append(r.view.Members, ha.Member{Life: l, Report: ha.Report{Life: l, State: ha.Running}})
 	}
 	return r
@@ -41,7 +41,7 @@ func (r *remembered) look(after time.Duration) *ha.Member {
 func (r *remembered) leader() *ha.Report { return &r.view.Members[0].Report }
 
 // streams lets the standby stream with its flush position, while the leader's log ends at end.
-func (r *remembered) streams(flushed, end pgctl.LSN) {
+func (r *remembered) streams(flushed, end model.LSN) {
 	r.leader().End.LSN = end
 	r.leader().Senders = []ha.Sender{{Life: "bbbbbbbb", Epoch: r.view.Leadership.Epoch, Streaming: true, Flushed: flushed}}
 }
@@ -82,7 +82,7 @@ func TestStalledIsWhoDoesNotMoveAndIsOwed(t *testing.T) {
 		t.Errorf("slow but moving: %s", m.Stalled)
 	}
 	// It had to connect again while it was far behind, and catches up: it does not stream yet, but it moves.
-	for _, flushed := range []pgctl.LSN{400, 520, 540} {
+	for _, flushed := range []model.LSN{400, 520, 540} {
 		r.streams(flushed, 600)
 		r.leader().Senders[0].Streaming = false
 		r.look(6 * second)
@@ -104,10 +104,10 @@ func TestARecruitmentIsNoStall(t *testing.T) {
 	r := remember()
 	r.streams(500, 600)
 	r.look(0)
-	r.view.Leadership.Phase, r.view.Leadership.Leader, r.view.Leadership.Epoch = pgctl.Recruiting, "", 2
+	r.view.Leadership.Phase, r.view.Leadership.Leader, r.view.Leadership.Epoch = model.Recruiting, "", 2
 	r.leader().Senders = nil
 	r.look(30 * second)
-	r.view.Leadership.Phase, r.view.Leadership.Leader = pgctl.Steady, "aaaaaaaa"
+	r.view.Leadership.Phase, r.view.Leadership.Leader = model.Steady, "aaaaaaaa"
 	if m := r.look(second); m.Stalled > second {
 		t.Errorf("whoever pledged and has yet to reconnect stalls for %s", m.Stalled)
 	}
@@ -163,7 +163,7 @@ func TestRemovalsAreRememberedForTenMinutes(t *testing.T) {
 	r := remember()
 	r.look(0)
 	next := r.view.Leadership
-	next.NextRule = &pgctl.Rule{Leader: "aaaaaaaa"}
+	next.NextRule = &model.Rule{Leader: "aaaaaaaa"}
 	r.m.Remember(r.view, ha.Decision{Next: &next})
 	if m := r.look(second); m.Removals != 1 {
 		t.Errorf("it was removed once, not %d times", m.Removals)
@@ -270,16 +270,16 @@ func TestAHandicapIsToldOnce(t *testing.T) {
 // The host of the only standby is put back to a snapshot, its notes too, and the leader is lost. The standby pledges in good
 // faith, without commits that it has acknowledged.
 func TestAHostThatWasPutBackIsNoRecruit(t *testing.T) {
-	for has, leads := range map[pgctl.LSN]bool{499: false, 500: true} {
+	for has, leads := range map[model.LSN]bool{499: false, 500: true} {
 		r := remember()
 		l, b := &r.view.Leadership, &r.view.Members[1].Report
-		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, pgctl.Quorum, 1
-		l.History = []pgctl.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: pgctl.TimelineSteady}}
+		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, model.Quorum, 1
+		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: model.TimelineSteady}}
 		r.streams(520, 520)
-		b.End, b.Replayed = pgctl.Position{Timeline: 1, LSN: 520}, 500
+		b.End, b.Replayed = model.Position{Timeline: 1, LSN: 520}, 500
 		r.look(second)
-		l.Epoch, l.SteadyEpoch, l.Phase, l.Leader = 3, 2, pgctl.Recruiting, "" // it had resumed once
-		b.Pledge, b.Replayed = &ha.Pledge{Epoch: 3, Position: pgctl.Position{Timeline: 1, LSN: has}}, has
+		l.Epoch, l.SteadyEpoch, l.Phase, l.Leader = 3, 2, model.Recruiting, "" // it had resumed once
+		b.Pledge, b.Replayed = &ha.Pledge{Epoch: 3, Position: model.Position{Timeline: 1, LSN: has}}, has
 		r.look(second)
 		if d := ha.Decide(r.view); d.Next != nil != leads {
 			t.Errorf("with its log up to %d: %+v", has, d)
@@ -289,16 +289,16 @@ func TestAHostThatWasPutBackIsNoRecruit(t *testing.T) {
 
 // The lost leader's host is brought back from a snapshot while its standby is silent. Its pledge alone would be enough.
 func TestALeaderThatWasPutBackIsNoRecruit(t *testing.T) {
-	for has, leads := range map[pgctl.LSN]bool{499: false, 500: true} {
+	for has, leads := range map[model.LSN]bool{499: false, 500: true} {
 		r := remember()
 		l, a, b := &r.view.Leadership, &r.view.Members[0].Report, &r.view.Members[1].Report
-		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, pgctl.Quorum, 1
-		l.History = []pgctl.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: pgctl.TimelineSteady}}
+		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, model.Quorum, 1
+		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: model.TimelineSteady}}
 		r.streams(520, 520)
-		b.End, b.Replayed = pgctl.Position{Timeline: 1, LSN: 520}, 500
+		b.End, b.Replayed = model.Position{Timeline: 1, LSN: 520}, 500
 		r.look(second)
-		l.Epoch, l.Phase, l.Leader, r.view.Members[1].Age = 2, pgctl.Recruiting, "", 9*second
-		a.Primary, a.Pledge = false, &ha.Pledge{Epoch: 2, Position: pgctl.Position{Timeline: 1, LSN: has}}
+		l.Epoch, l.Phase, l.Leader, r.view.Members[1].Age = 2, model.Recruiting, "", 9*second
+		a.Primary, a.Pledge = false, &ha.Pledge{Epoch: 2, Position: model.Position{Timeline: 1, LSN: has}}
 		r.look(second)
 		if d := ha.Decide(r.view); d.Next != nil != leads {
 			t.Errorf("with its log up to %d: %+v", has, d)

@@ -8,16 +8,16 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestNobodyIsWaitedForOnlyWhenNobodyIsWanted: on its way from one rule to another a cluster that waits for
 // somebody, and is to wait for somebody, never waits for nobody; and the way has an end.
 func TestNobodyIsWaitedForOnlyWhenNobodyIsWanted(t *testing.T) {
-	all := []pgctl.Life{"bbbbbbbb", "cccccccc", "dddddddd", "eeeeeeee", "ffffffff"}
+	all := []model.Life{"bbbbbbbb", "cccccccc", "dddddddd", "eeeeeeee", "ffffffff"}
 	rapid.Check(t, func(t *rapid.T) {
-		some := func(what string) (lives []pgctl.Life) {
+		some := func(what string) (lives []model.Life) {
 			for _, life := range all {
 				if rapid.Bool().Draw(t, what+string(life)) {
 					lives = append(lives, life)
@@ -28,7 +28,7 @@ func TestNobodyIsWaitedForOnlyWhenNobodyIsWanted(t *testing.T) {
 			}
 			return lives
 		}
-		from := pgctl.Rule{Leader: "aaaaaaaa", Standbys: some("from ")}
+		from := model.Rule{Leader: "aaaaaaaa", Standbys: some("from ")}
 		from.Acks = rapid.IntRange(1, len(from.Standbys)).Draw(t, "acks before")
 		wanted := some("wanted ")
 		acks := rapid.IntRange(1, len(wanted)).Draw(t, "acks wanted")
@@ -54,24 +54,24 @@ func TestNobodyIsWaitedForOnlyWhenNobodyIsWanted(t *testing.T) {
 // may wait for somebody, nor to lease without a lease.
 func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		mode := rapid.SampledFrom([]pgctl.Mode{pgctl.Quorum, pgctl.Lease})
-		l := pgctl.Leadership{
-			Cluster: "shop", Mode: mode.Draw(t, "mode"), Epoch: 3, SteadyEpoch: 3, Phase: pgctl.Steady, Leader: "aaaaaaaa", Serving: true,
-			Rule: pgctl.Rule{Leader: "aaaaaaaa", Version: 5},
+		mode := rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease})
+		l := model.Leadership{
+			Cluster: "shop", Mode: mode.Draw(t, "mode"), Epoch: 3, SteadyEpoch: 3, Phase: model.Steady, Leader: "aaaaaaaa", Serving: true,
+			Rule: model.Rule{Leader: "aaaaaaaa", Version: 5},
 		}
-		if l.Mode == pgctl.Quorum && rapid.Bool().Draw(t, "rule") {
-			l.Rule.Standbys, l.Rule.Acks = []pgctl.Life{"bbbbbbbb"}, 1
+		if l.Mode == model.Quorum && rapid.Bool().Draw(t, "rule") {
+			l.Rule.Standbys, l.Rule.Acks = []model.Life{"bbbbbbbb"}, 1
 		}
-		if l.Mode == pgctl.Quorum && rapid.Bool().Draw(t, "requested") {
-			l.NextMode = pgctl.Lease
+		if l.Mode == model.Quorum && rapid.Bool().Draw(t, "requested") {
+			l.NextMode = model.Lease
 		}
 		if l.Rule.Acks > 0 && rapid.Bool().Draw(t, "being taken back") {
-			next := pgctl.Rule{Leader: "aaaaaaaa", Version: 6}
+			next := model.Rule{Leader: "aaaaaaaa", Version: 6}
 			joint := ha.Joint(l.Rule, next)
 			l.NextRule, l.Joint = &next, &joint
 		}
 		v := ha.View{Leadership: l, Declared: ha.Declared{Instances: 2, Mode: mode.Draw(t, "declared")}}
-		if v.Declared.Mode == pgctl.Quorum {
+		if v.Declared.Mode == model.Quorum {
 			v.Declared.Acks = 1
 		}
 		leader := ha.Report{
@@ -89,7 +89,7 @@ func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
 		if d.Next == nil || d.Next.Mode == l.Mode {
 			return
 		}
-		if l.Rule.Acks > 0 || d.Next.NextRule != nil || d.Next.Mode == pgctl.Lease && (!leader.Leased || leader.Guarded && !leader.Armed) {
+		if l.Rule.Acks > 0 || d.Next.NextRule != nil || d.Next.Mode == model.Lease && (!leader.Leased || leader.Guarded && !leader.Armed) {
 			t.Fatalf("%s mode although %+v", d.Next.Mode, leader)
 		}
 	})
@@ -97,11 +97,11 @@ func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
 
 // TestWhoLeavesKeepsItsSlotWhileItIsNamed: commits may wait for it until the rule lets go of it, also when it has to connect again.
 func TestWhoLeavesKeepsItsSlotWhileItIsNamed(t *testing.T) {
-	rule := pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb"}, Acks: 1, Version: 3}
+	rule := model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb"}, Acks: 1, Version: 3}
 	v := ha.InstanceView{
-		Self:       pgctl.Instance{Life: "aaaaaaaa"},
-		Leadership: pgctl.Leadership{Epoch: 1, Phase: pgctl.Steady, Leader: "aaaaaaaa", Rule: rule},
-		Members:    []pgctl.Instance{{Life: "aaaaaaaa"}, {Life: "bbbbbbbb", Wanted: pgctl.WantRemoved}, {Life: "cccccccc", Wanted: pgctl.WantRemoved}},
+		Self:       model.Instance{Life: "aaaaaaaa"},
+		Leadership: model.Leadership{Epoch: 1, Phase: model.Steady, Leader: "aaaaaaaa", Rule: rule},
+		Members:    []model.Instance{{Life: "aaaaaaaa"}, {Life: "bbbbbbbb", Wanted: model.WantRemoved}, {Life: "cccccccc", Wanted: model.WantRemoved}},
 		Server: ha.Server{
 			Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Confirmed: &ha.Confirmation{Epoch: 1, Version: 3},
 		},
@@ -114,14 +114,14 @@ func TestWhoLeavesKeepsItsSlotWhileItIsNamed(t *testing.T) {
 // TestWithoutItsGuardNobodyGoesOnLeading: where one is required, a leader whose guard is gone is replaced, and does not resume in
 // that election: nothing would stop its server at the end of its lease.
 func TestWithoutItsGuardNobodyGoesOnLeading(t *testing.T) {
-	rule := pgctl.Rule{Leader: "aaaaaaaa", Version: 1}
+	rule := model.Rule{Leader: "aaaaaaaa", Version: 1}
 	guard := &ha.GuardState{Required: true, Trouble: "it does not answer", Silent: ha.RequiredGuard + time.Second}
-	for _, l := range []pgctl.Leadership{
-		{Mode: pgctl.Lease, Phase: pgctl.Steady, Epoch: 1, Leader: "aaaaaaaa", Rule: rule},
-		{Mode: pgctl.Lease, Phase: pgctl.Recruiting, Epoch: 2, SteadyEpoch: 1, Rule: rule},
+	for _, l := range []model.Leadership{
+		{Mode: model.Lease, Phase: model.Steady, Epoch: 1, Leader: "aaaaaaaa", Rule: rule},
+		{Mode: model.Lease, Phase: model.Recruiting, Epoch: 2, SteadyEpoch: 1, Rule: rule},
 	} {
 		server := ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Guard: guard}
-		v := ha.InstanceView{Self: pgctl.Instance{Life: "aaaaaaaa"}, Leadership: l, Server: server}
+		v := ha.InstanceView{Self: model.Instance{Life: "aaaaaaaa"}, Leadership: l, Server: server}
 		if r := ha.Describe(v, ha.Observed{Server: server}, ha.Doing{}); !strings.Contains(r.Failed, "guard") {
 			t.Errorf("%s: it seems able to lead: %q", l.Phase, r.Failed)
 		}

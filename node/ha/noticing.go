@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // leaderFailed says whether the leader is to be replaced, and why; a reason without failure is a
@@ -105,7 +105,7 @@ func heir(v *View, leader *Member) bool {
 
 // toAsk are those who are to prove the leader themselves: while its host is silent, or its server has not
 // proven its health for a while, or it says that nobody answers it.
-func toAsk(v View, leader *Member) []pgctl.Life {
+func toAsk(v View, leader *Member) []model.Life {
 	if !leader.quiet() && v.CutOff == 0 && (leader.Report.ProofAge <= AskUnproven || !leader.Report.was()) {
 		return nil
 	}
@@ -150,7 +150,7 @@ func unheeded(v *View, leader *Member) bool {
 }
 
 // askable are the members in contact, but for those who have just looked.
-func askable(v View, leader *Member) (ask []pgctl.Life) {
+func askable(v View, leader *Member) (ask []model.Life) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		if p := m.Report.Probe; m != leader && m.fresh() && (p == nil || p.Leader != leader.Life || p.Age+m.Age >= Heartbeat) {
@@ -174,7 +174,7 @@ func tellWait(d *Decision, v View, leader *Member) {
 		d.Waiting = text
 	}
 	if !v.WaitTold {
-		d.Events = append(d.Events, event(v, pgctl.Warning, WaitKind, leader.Life, "%s", text))
+		d.Events = append(d.Events, event(v, model.Warning, WaitKind, leader.Life, "%s", text))
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestProgressVetoes: whatever else is known of a leader that is not known to be down, an election does not
@@ -20,11 +20,11 @@ func TestProgressVetoes(t *testing.T) {
 		state := rapid.SampledFrom([]ha.State{ha.Running, ha.Starting}).Draw(t, "state")
 		v := ha.View{
 			Declared:   ha.Declared{Acks: 1, Instances: 3},
-			Leadership: pgctl.Leadership{Cluster: "shop", Mode: pgctl.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: pgctl.Steady, Leader: "aaaaaaaa", Serving: true},
+			Leadership: model.Leadership{Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Leader: "aaaaaaaa", Serving: true},
 			PhaseAge:   time.Minute,
 		}
-		v.Leadership.Rule = pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 9}
-		for _, life := range []pgctl.Life{"aaaaaaaa", "bbbbbbbb", "cccccccc"} {
+		v.Leadership.Rule = model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 9}
+		for _, life := range []model.Life{"aaaaaaaa", "bbbbbbbb", "cccccccc"} {
 			v.Members = append(v.Members, ha.Member{Instance: string(life), Life: life, Report: ha.Report{Life: life, State: ha.Running, Epoch: 4}})
 		}
 		leader := &v.Members[0]
@@ -48,9 +48,9 @@ func TestCommitsWaitIsSaidOnce(t *testing.T) {
 	for second, waiting := range []int{0, 6, 7, 8, 0, 6, 7} {
 		v := ha.View{
 			Declared: ha.Declared{Acks: 1, Instances: 2},
-			Leadership: pgctl.Leadership{
-				Cluster: "shop", Mode: pgctl.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: pgctl.Steady, Leader: "aaaaaaaa", Serving: true,
-				Rule: pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb"}, Acks: 1, Version: 1},
+			Leadership: model.Leadership{
+				Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Leader: "aaaaaaaa", Serving: true,
+				Rule: model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb"}, Acks: 1, Version: 1},
 			},
 			Members: []ha.Member{
 				{Life: "aaaaaaaa", Report: ha.Report{Life: "aaaaaaaa", State: ha.Running, Primary: true, Open: true, Epoch: 1, Waiting: time.Duration(waiting) * time.Second}},

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // takeOrder carries out what an operator asked for besides a change of leadership. It holds in every phase;
@@ -17,19 +17,19 @@ func takeOrder(v View) Decision {
 	var d Decision
 	switch {
 	case r.Pause != nil && *r.Pause == l.Paused:
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "automatic failover is %s already", map[bool]string{true: "paused", false: "on"}[l.Paused])}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "automatic failover is %s already", map[bool]string{true: "paused", false: "on"}[l.Paused])}
 	case r.Pause != nil:
 		next.Paused = *r.Pause
-		if d = commit(v, next, pgctl.Info, "failover.resumed", "", "automatic failover is on again"); next.Paused {
-			d = commit(v, next, pgctl.Warning, "failover.paused", "", "automatic failover is paused: a leader that is lost is not replaced")
+		if d = commit(v, next, model.Info, "failover.resumed", "", "automatic failover is on again"); next.Paused {
+			d = commit(v, next, model.Warning, "failover.paused", "", "automatic failover is paused: a leader that is lost is not replaced")
 		}
 	case r.Schedule.Do == "" && l.Scheduled == nil:
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "nothing is scheduled")}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "nothing is scheduled")}
 	case r.Schedule.Do == "":
 		next.Scheduled = nil
-		d = commit(v, next, pgctl.Info, "schedule.cancelled", "", "the %s of %s is cancelled", l.Scheduled.Do, l.Scheduled.At.UTC().Format(time.RFC3339))
+		d = commit(v, next, model.Info, "schedule.cancelled", "", "the %s of %s is cancelled", l.Scheduled.Do, l.Scheduled.At.UTC().Format(time.RFC3339))
 	case l.Scheduled != nil && l.Scheduled.Do != r.Schedule.Do: // another time for the same takes its place
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "a %s is scheduled for %s already", l.Scheduled.Do, l.Scheduled.At.UTC().Format(time.RFC3339)).
+		return Decision{Answer: model.Errorf(model.CodeConflict, "a %s is scheduled for %s already", l.Scheduled.Do, l.Scheduled.At.UTC().Format(time.RFC3339)).
 			WithHint("cancel it first: --cancel")}
 	default:
 		scheduled := *r.Schedule
@@ -38,7 +38,7 @@ func takeOrder(v View) Decision {
 		if l.Scheduled != nil {
 			text += ", no more for " + l.Scheduled.At.UTC().Format(time.RFC3339)
 		}
-		d = commit(v, next, pgctl.Info, "schedule.set", "", "%s", text)
+		d = commit(v, next, model.Info, "schedule.set", "", "%s", text)
 	}
 	d.Done = true
 	return d
@@ -54,7 +54,7 @@ func opened(v View, leader *Member) (Decision, bool) {
 	next := clone(l)
 	took := &next.History[at].Took
 	if planted.OrderByLateHistory.On() {
-		next.History[at].State = pgctl.TimelineSteady
+		next.History[at].State = model.TimelineSteady
 	}
 	took.Opened = max(v.PhaseAge, time.Millisecond)
 	var parts []string
@@ -66,6 +66,6 @@ func opened(v View, leader *Member) (Decision, bool) {
 			parts = append(parts, fmt.Sprintf("%s in %s", part.what, part.d.Round(10*time.Millisecond)))
 		}
 	}
-	return commit(v, next, pgctl.Info, "leader.serves", leader.Life, "%s serves after %s: %s", leader.Instance,
+	return commit(v, next, model.Info, "leader.serves", leader.Life, "%s serves after %s: %s", leader.Instance,
 		took.Total().Round(10*time.Millisecond), strings.Join(parts, ", ")), true
 }

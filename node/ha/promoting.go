@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // position is where a member's log ends: as it pledged, or as a standby that streams has it.
-func (m *Member) position() pgctl.Position {
+func (m *Member) position() model.Position {
 	if m.Report.Pledge != nil {
 		return m.Report.Pledge.Position
 	}
@@ -22,7 +22,7 @@ func (m *Member) position() pgctl.Position {
 func try(v View, m *Member, why string) Decision {
 	failed := 0
 	for _, r := range v.Leadership.History {
-		if r.State == pgctl.TimelineFailed && r.Epoch > v.Leadership.SteadyEpoch && r.Leader == m.Life {
+		if r.State == model.TimelineFailed && r.Epoch > v.Leadership.SteadyEpoch && r.Leader == m.Life {
 			failed++
 		}
 	}
@@ -45,31 +45,31 @@ func promote(v View, best *Member, why string) Decision {
 	}
 	number := highestTimeline(v, next.History) + 1
 	if p := next.Planned; p != nil && p.Lossy {
-		why = pgctl.GivenUp + ": " + why
+		why = model.GivenUp + ": " + why
 	}
-	next.Phase, next.Leader = pgctl.Promoting, best.Life
-	next.History = append(next.History, pgctl.TimelineRecord{
+	next.Phase, next.Leader = model.Promoting, best.Life
+	next.History = append(next.History, model.TimelineRecord{
 		Timeline: number, Epoch: next.Epoch, Leader: best.Life,
-		Parent: best.position().Timeline, State: pgctl.TimelineGiven, Why: why,
-		Took: pgctl.Took{Noticed: next.Noticed, Recruited: v.PhaseAge},
+		Parent: best.position().Timeline, State: model.TimelineGiven, Why: why,
+		Took: model.Took{Noticed: next.Noticed, Recruited: v.PhaseAge},
 	})
 	for i := range next.History { // for Rank: where a promotion that failed had begun
-		if r := &next.History[i]; r.Timeline == best.position().Timeline && r.State != pgctl.TimelineSteady {
+		if r := &next.History[i]; r.Timeline == best.position().Timeline && r.State != model.TimelineSteady {
 			r.Parent, r.Switch = best.Report.Parent.Timeline, best.Report.Parent.End
 		}
 	}
-	d := commit(v, next, pgctl.Info, "leader.chosen", best.Life, "%s; it is promoted to timeline %d", why, number)
+	d := commit(v, next, model.Info, "leader.chosen", best.Life, "%s; it is promoted to timeline %d", why, number)
 	for i := range v.Members {
 		if m := &v.Members[i]; m != best && m.rolledBack() {
-			d.Events = append(d.Events, event(v, pgctl.Warning, "pledge.refused", m.Life, "the election did without %s", m.asItWas()))
+			d.Events = append(d.Events, event(v, model.Warning, "pledge.refused", m.Life, "the election did without %s", m.asItWas()))
 		}
 	}
 	return d
 }
 
 // highestTimeline is the highest number that was given out or seen.
-func highestTimeline(v View, history []pgctl.TimelineRecord) pgctl.Timeline {
-	highest := pgctl.Timeline(0)
+func highestTimeline(v View, history []model.TimelineRecord) model.Timeline {
+	highest := model.Timeline(0)
 	for _, record := range history {
 		highest = max(highest, record.Timeline)
 	}
@@ -92,7 +92,7 @@ func decidePromoting(v View) Decision {
 		return Decision{Waiting: "the history of its timelines is empty: nothing was ordered"}
 	}
 	if v.Request != nil && !v.Request.Failover { // that waits: where nobody can be promoted, there are only moments between two attempts
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "a promotion is under way").WithHint("try again when it has ended")}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "a promotion is under way").WithHint("try again when it has ended")}
 	}
 	if why := promotionFailed(v, leader); why != "" {
 		return startOver(v, leader, why)
@@ -105,8 +105,8 @@ func decidePromoting(v View) Decision {
 		return startOver(v, leader, fmt.Sprintf("it took timeline %d instead of %d", p.Timeline, record.Timeline))
 	}
 	d := settle(v, leader, p)
-	if v.Request != nil && d.Next != nil && d.Next.Phase == pgctl.Steady { // it was about a cluster without a leader
-		d.Answer = pgctl.Errorf(pgctl.CodeConflict, "%s has just become the leader", leader.Instance)
+	if v.Request != nil && d.Next != nil && d.Next.Phase == model.Steady { // it was about a cluster without a leader
+		d.Answer = model.Errorf(model.CodeConflict, "%s has just become the leader", leader.Instance)
 	}
 	d.Replace = unusable(v) // a strict cluster may need them, copied anew, before anybody can lead
 	return d
@@ -167,7 +167,7 @@ func still(v View, m *Member) bool { return v.PhaseAge >= PromotionStall && m.Id
 
 // startOver begins the next epoch after a promotion that did not become steady.
 func startOver(v View, leader *Member, why string) Decision {
-	var about pgctl.Life
+	var about model.Life
 	earlier := v.Leadership
 	earlier.History = earlier.History[:len(earlier.History)-1]
 	if leader != nil {
@@ -177,14 +177,14 @@ func startOver(v View, leader *Member, why string) Decision {
 		why += "; it is tried again, since nobody else is known to have every acknowledged commit: look at its log on " + leader.Host +
 			", or accept loss (pgctl failover NAME --to INSTANCE --allow-data-loss)"
 	}
-	return commit(v, electAgain(v.Leadership), pgctl.Alarm, "promotion.failed", about, "the promotion failed: %s", why)
+	return commit(v, electAgain(v.Leadership), model.Alarm, "promotion.failed", about, "the promotion failed: %s", why)
 }
 
 // electAgain is the next epoch after a promotion that did not become steady. Nothing on its timeline was acknowledged.
-func electAgain(l pgctl.Leadership) pgctl.Leadership {
+func electAgain(l model.Leadership) model.Leadership {
 	next := clone(l)
-	next.History[len(next.History)-1].State = pgctl.TimelineFailed
-	next.Epoch, next.Phase, next.Leader = next.Epoch+1, pgctl.Recruiting, ""
+	next.History[len(next.History)-1].State = model.TimelineFailed
+	next.Epoch, next.Phase, next.Leader = next.Epoch+1, model.Recruiting, ""
 	if next.Planned != nil && !next.Planned.Lossy {
 		next.Planned = nil
 	}
@@ -200,7 +200,7 @@ func awaited(v *View, leader, m *Member, leaving bool) bool {
 
 // followers are the awaited members who have flushed a promoted leader's first record. waiting tells of one that
 // may still come, and distant whether such a one is in another data center.
-func followers(v View, leader *Member, p *Promotion, leaving bool) (proven []pgctl.Life, waiting string, distant bool) {
+func followers(v View, leader *Member, p *Promotion, leaving bool) (proven []model.Life, waiting string, distant bool) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		if m == leader || !awaited(&v, leader, m, leaving) {
@@ -219,7 +219,7 @@ func followers(v View, leader *Member, p *Promotion, leaving bool) (proven []pgc
 }
 
 // firstStandbys are the followers for which a new leader's commits can wait.
-func firstStandbys(v View, leader *Member, p *Promotion, leaving bool) (proven []pgctl.Life, waiting string) {
+func firstStandbys(v View, leader *Member, p *Promotion, leaving bool) (proven []model.Life, waiting string) {
 	proven, waiting, distant := followers(v, leader, p, leaving)
 	proven = withoutPaused(&v, leader, proven)
 	if far := v.far(leader, proven); v.Declared.Across && (len(far) > 0 || distant || v.Declared.Strict) {
@@ -242,7 +242,7 @@ func settle(v View, leader *Member, p *Promotion) Decision {
 	if len(proven) < acks && waiting == "" && v.Declared.Strict { // as under the old leader, they stay until others take their place
 		proven, waiting = firstStandbys(v, leader, p, true)
 	}
-	if l.Mode == pgctl.Lease {
+	if l.Mode == model.Lease {
 		acks, proven = 0, nil
 	}
 	if len(proven) < acks {
@@ -258,21 +258,21 @@ func settle(v View, leader *Member, p *Promotion) Decision {
 		proven = nil
 	}
 	next := clone(l)
-	next.Phase, next.SteadyEpoch, next.Serving, next.Planned = pgctl.Steady, l.Epoch, true, nil
-	next.Rule = pgctl.Rule{Leader: leader.Life, Standbys: proven, Acks: acks, Version: nextVersion(&l)}
+	next.Phase, next.SteadyEpoch, next.Serving, next.Planned = model.Steady, l.Epoch, true, nil
+	next.Rule = model.Rule{Leader: leader.Life, Standbys: proven, Acks: acks, Version: nextVersion(&l)}
 	next.NextRule, next.Joint = nil, nil
 	record := &next.History[len(next.History)-1]
-	record.State, record.Parent, record.Switch = pgctl.TimelineSteady, leader.Report.Parent.Timeline, leader.Report.Parent.End
+	record.State, record.Parent, record.Switch = model.TimelineSteady, leader.Report.Parent.Timeline, leader.Report.Parent.End
 	record.Took.Promoted = v.PhaseAge
 	if planted.OrderByLateHistory.On() {
-		record.State = pgctl.TimelineGiven
+		record.State = model.TimelineGiven
 	}
 	if planted.TimelineByPostgres.On() {
 		record.Timeline = p.Timeline
 	}
-	severity := pgctl.Info
+	severity := model.Info
 	if acks < v.Declared.Acks {
-		severity = pgctl.Warning
+		severity = model.Warning
 	}
 	d := commit(v, next, severity, "leader.steady", leader.Life,
 		"%s leads on timeline %d; a commit waits for %s", leader.Instance, record.Timeline, v.ruleText(next.Rule))

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // decideRecruiting waits until enough instances have pledged, then chooses the furthest of them; or
@@ -23,7 +23,7 @@ func decideRecruiting(v View) Decision {
 	if why := overtaken(v); why != "" {
 		next := clone(l)
 		next.Planned = nil
-		return commit(v, next, pgctl.Alarm, "failover.forgotten", l.Planned.To, "%s, which an operator wanted to lead, %s", v.nameOf(l.Planned.To), why)
+		return commit(v, next, model.Alarm, "failover.forgotten", l.Planned.To, "%s, which an operator wanted to lead, %s", v.nameOf(l.Planned.To), why)
 	}
 	if resumable(v, old) {
 		return resume(v, old)
@@ -33,7 +33,7 @@ func decideRecruiting(v View) Decision {
 	if fetch.Next != nil {
 		return fetch
 	}
-	if l.Mode == pgctl.Quorum && !recruited(&l, lives) && (l.Planned == nil || !l.Planned.Lossy) {
+	if l.Mode == model.Quorum && !recruited(&l, lives) && (l.Planned == nil || !l.Planned.Lossy) {
 		return Decision{Waiting: cmp.Or(fetch.Waiting, missingFor(v, Binding(&l), lives))}
 	}
 	if l.Expires() {
@@ -130,12 +130,12 @@ func expected(v View, lives Lives) bool {
 }
 
 // failedLast is whose promotion was the last and failed, if that was since the last steady epoch.
-func failedLast(l *pgctl.Leadership) pgctl.Life {
+func failedLast(l *model.Leadership) model.Life {
 	if len(l.History) == 0 || planted.FailedPromotionRepeats.On() {
 		return ""
 	}
 	last := l.History[len(l.History)-1]
-	if last.State != pgctl.TimelineFailed || last.Epoch <= l.SteadyEpoch {
+	if last.State != model.TimelineFailed || last.Epoch <= l.SteadyEpoch {
 		return ""
 	}
 	return last.Leader
@@ -167,7 +167,7 @@ func resumable(v View, old *Member) bool {
 
 // madeByHand says whether a life that led is a primary on a timeline that was not given to it: somebody
 // promoted it after it had stopped, or the store was restored and does not know the timeline. It does not go on leading.
-func madeByHand(l *pgctl.Leadership, life pgctl.Life, t pgctl.Timeline) bool {
+func madeByHand(l *model.Leadership, life model.Life, t model.Timeline) bool {
 	record, known := l.Record(t)
 	return t != 0 && len(l.History) > 0 && (!known || record.Leader != life)
 }
@@ -182,13 +182,13 @@ func resume(v View, old *Member) Decision {
 		joint = l.Rule
 	}
 	again.Version = nextVersion(&l)
-	next.Phase, next.Leader, next.SteadyEpoch, next.Planned = pgctl.Steady, old.Life, l.Epoch, nil
+	next.Phase, next.Leader, next.SteadyEpoch, next.Planned = model.Steady, old.Life, l.Epoch, nil
 	next.NextRule, next.Joint = &again, &joint
-	if l.Mode == pgctl.Lease {
+	if l.Mode == model.Lease {
 		next.NextRule, next.Joint = nil, nil
 		next.Rule = again
 	}
-	return commit(v, next, pgctl.Warning, "leader.resumed", old.Life,
+	return commit(v, next, model.Warning, "leader.resumed", old.Life,
 		"%s was well all along and goes on leading", old.Instance)
 }
 
@@ -198,10 +198,10 @@ func resume(v View, old *Member) Decision {
 func recruitsOf(v View) ([]*Member, Lives) {
 	l := &v.Leadership
 	all, lives := pledged(v)
-	if l.Mode != pgctl.Quorum || l.Planned != nil && l.Planned.Lossy {
+	if l.Mode != model.Quorum || l.Planned != nil && l.Planned.Lossy {
 		return all, lives
 	}
-	for _, failed := range []pgctl.Life{failedLast(l), ""} {
+	for _, failed := range []model.Life{failedLast(l), ""} {
 		var others []*Member
 		able, lead := Lives{}, false
 		for _, m := range all {
@@ -218,7 +218,7 @@ func recruitsOf(v View) ([]*Member, Lives) {
 
 // hoards says whether what a recruit has more than others may have to stay there: its disk is full, it may not lead and takes
 // no sessions, or somebody has tried in vain to fetch that.
-func hoards(l *pgctl.Leadership, m *Member) bool {
+func hoards(l *model.Leadership, m *Member) bool {
 	return m.Report.DiskFull || m.Report.Unasked && m.barred() != "" || l.CatchUp != nil && l.CatchUp.Over && l.CatchUp.From == m.Life
 }
 
@@ -243,12 +243,12 @@ func pledged(v View) ([]*Member, Lives) {
 
 // foreign says whether the member's log is of a timeline that was never given out, or left its parent
 // elsewhere than the life that was given the number: somebody promoted by hand.
-func foreign(l pgctl.Leadership, m *Member) bool {
+func foreign(l model.Leadership, m *Member) bool {
 	if m.Report.Pledge.Foreign || planted.StrayRecruited.On() {
 		return !planted.StrayRecruited.On()
 	}
 	record, known := l.Record(m.Report.Pledge.Position.Timeline)
-	if !known || record.State == pgctl.TimelineForeign {
+	if !known || record.State == model.TimelineForeign {
 		return true
 	}
 	if record.Parent != 0 && record.Parent != m.Report.Parent.Timeline {
@@ -262,30 +262,30 @@ func decideRequest(v View, leader *Member) Decision {
 	l, r := v.Leadership, v.Request
 	if r.Failover {
 		if why, failed := leaderFailed(&v, leader); !failed {
-			return Decision{Answer: pgctl.Errorf(pgctl.CodeRefused, "the leader %s is not known to have failed %s", v.nameOf(l.Leader), why).
+			return Decision{Answer: model.Errorf(model.CodeRefused, "the leader %s is not known to have failed %s", v.nameOf(l.Leader), why).
 				WithHint("use pgctl switchover")}
 		}
 		switch missing, enough := canRecruit(v); {
 		case r.To != "" && v.member(r.To) == nil:
-			return Decision{Answer: pgctl.Errorf(pgctl.CodeNotFound, "there is no such instance").At("to")}
+			return Decision{Answer: model.Errorf(model.CodeNotFound, "there is no such instance").At("to")}
 		case r.Lossy && r.To != "" && !v.usable(r.To):
-			return Decision{Answer: pgctl.Errorf(pgctl.CodeRefused, "%s has lost its data", v.nameOf(r.To)).At("to")}
+			return Decision{Answer: model.Errorf(model.CodeRefused, "%s has lost its data", v.nameOf(r.To)).At("to")}
 		case r.Lossy && r.To == "":
-			return Decision{Answer: pgctl.Errorf(pgctl.CodeInvalid, "a failover that accepts loss needs the instance that is to lead").At("to")}
+			return Decision{Answer: model.Errorf(model.CodeInvalid, "a failover that accepts loss needs the instance that is to lead").At("to")}
 		case !r.Lossy && !enough:
-			return Decision{Answer: pgctl.Errorf(pgctl.CodeRefused, "acknowledged commits could be lost: %s", missing)}
+			return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missing)}
 		case endangered(v) != nil:
 			return Decision{Answer: endangered(v)}
 		}
-		return startRecruiting(v, &pgctl.Planned{From: l.Leader, To: r.To, Released: true, Lossy: r.Lossy}, "an operator ordered a failover")
+		return startRecruiting(v, &model.Planned{From: l.Leader, To: r.To, Released: true, Lossy: r.Lossy}, "an operator ordered a failover")
 	}
 	_, failed := leaderFailed(&v, leader) // then an order that cannot be carried out must not hold up what ends that
 	switch to := v.member(r.To); {
 	case leader == nil || !leader.fresh() || failed && !cramped(leader):
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "the leader is not well; a switchover needs it to stop in an orderly way").
+		return Decision{Answer: model.Errorf(model.CodeConflict, "the leader is not well; a switchover needs it to stop in an orderly way").
 			WithHint("if it is dead, pgctl failover NAME --to INSTANCE")}
 	case r.To == l.Leader && r.To != "":
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "%s is the leader already", to.Instance)}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "%s is the leader already", to.Instance)}
 	case l.NextRule != nil && !wedged(&l, leader):
 		d := upkeep(v, leader)
 		d.Waiting = "a switchover begins when the rule change under way is confirmed"
@@ -294,12 +294,12 @@ func decideRequest(v View, leader *Member) Decision {
 		if heir := heirOf(v, leader); heir != nil {
 			return startRecruiting(v, plan(leader, heir), ordered(r, heir))
 		}
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "no standby can take over now").WithHint("see pgctl status %s", l.Cluster)}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "no standby can take over now").WithHint("see pgctl status %s", l.Cluster)}
 	case to == nil:
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeNotFound, "there is no such instance").At("to")}
+		return Decision{Answer: model.Errorf(model.CodeNotFound, "there is no such instance").At("to")}
 	default:
 		if why := ready(v, leader, to); why != "" {
-			return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "%s cannot take over now: %s", to.Instance, why)}
+			return Decision{Answer: model.Errorf(model.CodeConflict, "%s cannot take over now: %s", to.Instance, why)}
 		}
 		return startRecruiting(v, plan(leader, to), ordered(r, to))
 	}
@@ -310,8 +310,8 @@ func ordered(r *Request, to *Member) string {
 	return cmp.Or(r.Why, "an operator ordered a switchover") + " to " + to.Instance
 }
 
-func plan(from, to *Member) *pgctl.Planned {
-	return &pgctl.Planned{From: from.Life, To: to.Life, Within: SwitchoverWithin}
+func plan(from, to *Member) *model.Planned {
+	return &model.Planned{From: from.Life, To: to.Life, Within: SwitchoverWithin}
 }
 
 // ready says why a member cannot take over in a switchover, or "".
@@ -335,10 +335,10 @@ func ready(v View, leader, m *Member) string {
 	return m.backlog()
 }
 
-func startRecruiting(v View, p *pgctl.Planned, why string) Decision {
+func startRecruiting(v View, p *model.Planned, why string) Decision {
 	next := clone(v.Leadership)
-	next.Epoch, next.Phase, next.Leader, next.Planned, next.Noticed = next.Epoch+1, pgctl.Recruiting, "", p, 0
-	d := commit(v, next, pgctl.Info, "switchover.started", p.From, "%s", why)
+	next.Epoch, next.Phase, next.Leader, next.Planned, next.Noticed = next.Epoch+1, model.Recruiting, "", p, 0
+	d := commit(v, next, model.Info, "switchover.started", p.From, "%s", why)
 	d.Done = true
 	return d
 }
@@ -349,10 +349,10 @@ func failoverByHand(v View) Decision {
 	to := v.member(r.To)
 	switch {
 	case !r.Failover:
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeConflict, "a change of leadership is under way already")}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "a change of leadership is under way already")}
 	case to == nil:
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeInvalid, "a failover by hand needs the instance that is to lead").At("to")}
-	case l.Phase == pgctl.Unknown:
+		return Decision{Answer: model.Errorf(model.CodeInvalid, "a failover by hand needs the instance that is to lead").At("to")}
+	case l.Phase == model.Unknown:
 		if refused := rival(v, to); refused != nil {
 			return Decision{Answer: refused}
 		}
@@ -360,8 +360,8 @@ func failoverByHand(v View) Decision {
 	case l.Planned != nil && l.Planned.To == r.To && l.Planned.Lossy == r.Lossy:
 		return Decision{Done: true}
 	}
-	if _, lives := recruitsOf(v); !r.Lossy && l.Mode == pgctl.Quorum && !recruited(&l, lives) {
-		return Decision{Answer: pgctl.Errorf(pgctl.CodeRefused, "acknowledged commits could be lost: %s", missingFor(v, Binding(&l), lives)).
+	if _, lives := recruitsOf(v); !r.Lossy && l.Mode == model.Quorum && !recruited(&l, lives) {
+		return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missingFor(v, Binding(&l), lives)).
 			WithHint("--allow-data-loss accepts that")}
 	}
 	if refused := endangered(v); refused != nil {
@@ -371,8 +371,8 @@ func failoverByHand(v View) Decision {
 	if handing(&l) {
 		next.Epoch++
 	}
-	next.Planned, next.CatchUp = &pgctl.Planned{From: l.Rule.Leader, To: r.To, Released: true, Lossy: r.Lossy}, nil
-	d := commit(v, next, pgctl.Alarm, "failover.byhand", r.To, "an operator decided that %s leads", to.Instance)
+	next.Planned, next.CatchUp = &model.Planned{From: l.Rule.Leader, To: r.To, Released: true, Lossy: r.Lossy}, nil
+	d := commit(v, next, model.Alarm, "failover.byhand", r.To, "an operator decided that %s leads", to.Instance)
 	d.Done = true
 	return d
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Observed is what a look at an instance shows: what decisions need, and what reports add.
@@ -16,11 +16,11 @@ type Observed struct {
 	Frozen     bool // its postmaster was stopped by a signal
 	Unsynced   bool // what a former daemon noted may not outlast a power loss yet
 	Local      Local
-	End        pgctl.Position // of the log, as far as it is flushed
-	Parent     pgctl.Switch
-	LeaderEnd  pgctl.LSN
+	End        model.Position // of the log, as far as it is flushed
+	Parent     model.Switch
+	LeaderEnd  model.LSN
 	Senders    []Sender
-	Names      pgctl.Rule // of a primary: the standbys and their number, as synchronous_standby_names has them
+	Names      model.Rule // of a primary: the standbys and their number, as synchronous_standby_names has them
 	Stopped    *Stopped
 	Failed     string
 	Detail     string
@@ -30,11 +30,11 @@ type Observed struct {
 	InPlace    bool
 	Applied    uint64
 	Refuses    bool
-	Checkpoint pgctl.Timeline
-	Oldest     pgctl.LSN // of a primary: it has its log from here on
-	Archived   pgctl.LSN
+	Checkpoint model.Timeline
+	Oldest     model.LSN // of a primary: it has its log from here on
+	Archived   model.LSN
 	Unarchived string
-	Ends       pgctl.LSN // of one that was rewound and is not consistent yet: it has no log from here on
+	Ends       model.LSN // of one that was rewound and is not consistent yet: it has no log from here on
 	Restores   bool      // of a standby: an archive may have what its leader has let go of
 
 	HoldsVacuum    string // of a leader: the slot that keeps VACUUM from removing old rows
@@ -76,8 +76,8 @@ func Describe(v InstanceView, seen Observed, d Doing) Report {
 	if v.Server.Busy != "" {
 		r.Restarted = d.Restarted // until what was seen is what came of the restart
 	}
-	if l.Phase == pgctl.Unknown && !seen.Primary && !seen.Position.Known() {
-		r.End = pgctl.Position{} // it still replays, and who is to lead depends on what it has in the end
+	if l.Phase == model.Unknown && !seen.Primary && !seen.Position.Known() {
+		r.End = model.Position{} // it still replays, and who is to lead depends on what it has in the end
 	}
 	if seen.Receiver != "" {
 		r.Upstream = seen.Receiver
@@ -101,7 +101,7 @@ func Describe(v InstanceView, seen Observed, d Doing) Report {
 		} else {
 			r.explain(d.Problem)
 		}
-	case l.Phase == pgctl.Unknown && seen.State == Down && seen.Local.halfRewound():
+	case l.Phase == model.Unknown && seen.State == Down && seen.Local.halfRewound():
 		r.State, r.Detail = Making, "its rewind was interrupted, and goes on or gives way to a copy when somebody leads"
 	default:
 		r.explain(d.Problem)
@@ -133,7 +133,7 @@ func (r *Report) explain(problem string) {
 }
 
 // ruleEpoch is the epoch under which the instance last led; 0 for never.
-func ruleEpoch(l Local) pgctl.Epoch {
+func ruleEpoch(l Local) model.Epoch {
 	if l.Rule == nil {
 		return 0
 	}
@@ -172,16 +172,16 @@ func LifeLost(v InstanceView, seen Observed, found string) string {
 }
 
 // givenUp says whether the leaders' history left a timeline when an operator accepted that commits on it are lost.
-func givenUp(l *pgctl.Leadership, t pgctl.Timeline) bool {
-	return slices.ContainsFunc(l.History, func(r pgctl.TimelineRecord) bool {
-		restored := r.State == pgctl.TimelineForeign && r.Parent != t                  // on its parent its leader went on
-		return t < r.Timeline && (restored || strings.HasPrefix(r.Why, pgctl.GivenUp)) // perhaps before its parent: somebody promoted by hand
+func givenUp(l *model.Leadership, t model.Timeline) bool {
+	return slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool {
+		restored := r.State == model.TimelineForeign && r.Parent != t                  // on its parent its leader went on
+		return t < r.Timeline && (restored || strings.HasPrefix(r.Why, model.GivenUp)) // perhaps before its parent: somebody promoted by hand
 	})
 }
 
 // tooOld says whether the leader has let go of log that an instance, which receives nothing, would need
 // to follow it, and where its own ends.
-func tooOld(seen Observed, source *Source) (ends pgctl.LSN, old bool) {
+func tooOld(seen Observed, source *Source) (ends model.LSN, old bool) {
 	switch {
 	case source == nil:
 		return 0, false

@@ -3,7 +3,7 @@ package ha
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // unheard is how many epochs, versions of a rule and timelines a restored store leaves out: there may have been some since it was
@@ -13,16 +13,16 @@ const unheard = 100
 // leadRestored has a member lead a cluster whose store was restored, because an operator says so.
 func leadRestored(v View, to *Member) Decision {
 	next := beyond(v, to)
-	next.Planned = &pgctl.Planned{To: to.Life, Released: true, Lossy: true} // who led is not known
-	d := commit(v, next, pgctl.Alarm, "failover.byhand", to.Life, "an operator decided that %s leads", to.Instance)
+	next.Planned = &model.Planned{To: to.Life, Released: true, Lossy: true} // who led is not known
+	d := commit(v, next, model.Alarm, "failover.byhand", to.Life, "an operator decided that %s leads", to.Instance)
 	d.Done = true
 	return d
 }
 
 // ruleAhead is the rule of a leader that serves, if that is newer than what a restored store knows; otherwise nil.
-func ruleAhead(l *pgctl.Leadership, seen *Observed) *pgctl.Rule {
+func ruleAhead(l *model.Leadership, seen *Observed) *model.Rule {
 	own := seen.Local.Rule
-	if l.Phase != pgctl.Unknown || !seen.Primary || !seen.Open || own == nil || seen.Local.Pledge > own.Epoch ||
+	if l.Phase != model.Unknown || !seen.Primary || !seen.Open || own == nil || seen.Local.Pledge > own.Epoch ||
 		!(RuleMark{Epoch: l.Epoch, Version: l.RuleInForce().Version}).Older(*own) {
 		return nil
 	}
@@ -49,15 +49,15 @@ func provenAhead(v *View, leader *Member) bool {
 
 // beyond is an election of a restored cluster in which only this member is enough; if it serves, it resumes. Its epoch is above all
 // that this store ever gave out, not only above those that somebody in contact has heard of.
-func beyond(v View, to *Member) pgctl.Leadership {
+func beyond(v View, to *Member) model.Leadership {
 	l := v.Leadership
 	next := clone(l)
-	next.Epoch = max(max(l.Epoch, highestEpoch(v))+unheard, pgctl.Epoch(l.Revision)*unheard)
-	next.Phase, next.Leader, next.SteadyEpoch = pgctl.Recruiting, "", l.Epoch // whoever was chosen before
+	next.Epoch = max(max(l.Epoch, highestEpoch(v))+unheard, model.Epoch(l.Revision)*unheard)
+	next.Phase, next.Leader, next.SteadyEpoch = model.Recruiting, "", l.Epoch // whoever was chosen before
 	trust(&next, to.Life)
 	enter(&next, to)
-	fence := pgctl.TimelineRecord{
-		Timeline: highestTimeline(v, next.History) + unheard, Epoch: next.SteadyEpoch, Leader: to.Life, State: pgctl.TimelineForeign,
+	fence := model.TimelineRecord{
+		Timeline: highestTimeline(v, next.History) + unheard, Epoch: next.SteadyEpoch, Leader: to.Life, State: model.TimelineForeign,
 		Why: "the store was restored, and may have given out any number below",
 	}
 	if to.Report.Primary { // nobody else has more on that one
@@ -70,9 +70,9 @@ func beyond(v View, to *Member) pgctl.Leadership {
 // rival says why an instance may not be made the leader of a restored cluster, or nil. The store does not know who led
 // last: whoever does, and is not heard, or does not hear in time that another one was chosen, would go on acknowledging commits
 // that nobody will see.
-func rival(v View, to *Member) *pgctl.Error {
+func rival(v View, to *Member) *model.Error {
 	if !to.fresh() || !holds(to) || !to.Report.End.Known() {
-		return pgctl.Errorf(pgctl.CodeRefused, "where the log of %s ends is not known: %s", to.Instance, to.situation()).
+		return model.Errorf(model.CodeRefused, "where the log of %s ends is not known: %s", to.Instance, to.situation()).
 			WithHint("it is started for that, if it has data: try again")
 	}
 	for i := range v.Members {
@@ -83,16 +83,16 @@ func rival(v View, to *Member) *pgctl.Error {
 		switch further := data && !follows && m.Report.End.Compare(to.Report.End) > 0; {
 		case m == to || !m.fresh() && v.Request.OldDead:
 		case !m.fresh():
-			return pgctl.Errorf(pgctl.CodeRefused, "%s is not heard, and may be the leader: it may go on acknowledging commits that nobody will see", m.Instance).
+			return model.Errorf(model.CodeRefused, "%s is not heard, and may be the leader: it may go on acknowledging commits that nobody will see", m.Instance).
 				WithHint("wait for its host; or, if it is dead for certain, its power off, say: --old-leader-is-dead. Commits that only it has are missing then")
 		case serves:
-			return pgctl.Errorf(pgctl.CodeRefused, "%s serves clients, and would go on until it hears of that", m.Instance).
+			return model.Errorf(model.CodeRefused, "%s serves clients, and would go on until it hears of that", m.Instance).
 				WithHint("let it lead: --to %s; or stop its PostgreSQL on %s first", m.Instance, m.Host)
 		case data && !m.Report.End.Known() && !v.Request.Lossy:
-			return pgctl.Errorf(pgctl.CodeRefused, "where the log of %s ends is not known yet", m.Instance).
+			return model.Errorf(model.CodeRefused, "where the log of %s ends is not known yet", m.Instance).
 				WithHint("it is being started for that, unless it was just rewound: try again; or give up what it has with --allow-data-loss")
 		case further && !v.Request.Lossy:
-			return pgctl.Errorf(pgctl.CodeRefused, "%s has more than %s: perhaps commits that were acknowledged", m.Instance, to.Instance).
+			return model.Errorf(model.CodeRefused, "%s has more than %s: perhaps commits that were acknowledged", m.Instance, to.Instance).
 				WithHint("let it lead: --to %s; or give them up with --allow-data-loss", m.Instance)
 		}
 	}
@@ -106,13 +106,13 @@ func holds(m *Member) bool {
 
 // trust makes a life the only one that is known to have every acknowledged commit, until it has confirmed the saved rule
 // once more: what commits wait for may have changed since that was saved.
-func trust(l *pgctl.Leadership, life pgctl.Life) {
-	saved, itself := l.RuleInForce(), func(s pgctl.Life) bool { return s == life }
-	rule := pgctl.Rule{Leader: life, Acks: saved.Acks, Version: nextVersion(l) + unheard}
+func trust(l *model.Leadership, life model.Life) {
+	saved, itself := l.RuleInForce(), func(s model.Life) bool { return s == life }
+	rule := model.Rule{Leader: life, Acks: saved.Acks, Version: nextVersion(l) + unheard}
 	if l.Rule, l.NextRule, l.Joint = rule, nil, nil; saved.Acks == 0 {
 		return
 	}
-	rule.Standbys = slices.DeleteFunc(union(saved.Standbys, []pgctl.Life{saved.Leader}), itself)
+	rule.Standbys = slices.DeleteFunc(union(saved.Standbys, []model.Life{saved.Leader}), itself)
 	rule.Lost = slices.DeleteFunc(slices.Clone(saved.Lost), itself)
 	next, joint := rule, rule
 	joint.Acks = 0
@@ -120,16 +120,16 @@ func trust(l *pgctl.Leadership, life pgctl.Life) {
 }
 
 // enter makes the timeline of whoever is to lead right in a restored history, whatever it was when that was saved.
-func enter(l *pgctl.Leadership, to *Member) {
+func enter(l *model.Leadership, to *Member) {
 	t := to.Report.End.Timeline
-	at := slices.IndexFunc(l.History, func(r pgctl.TimelineRecord) bool { return r.Timeline == t })
+	at := slices.IndexFunc(l.History, func(r model.TimelineRecord) bool { return r.Timeline == t })
 	if at < 0 && to.Report.Primary && t > 0 {
 		at = len(l.History)
-		l.History = append(l.History, pgctl.TimelineRecord{Timeline: t, Epoch: l.SteadyEpoch, Leader: to.Life, Why: "it led when the store was restored"})
+		l.History = append(l.History, model.TimelineRecord{Timeline: t, Epoch: l.SteadyEpoch, Leader: to.Life, Why: "it led when the store was restored"})
 	}
 	if at >= 0 {
 		r := &l.History[at]
-		r.State, r.Parent, r.Switch = pgctl.TimelineSteady, to.Report.Parent.Timeline, to.Report.Parent.End
+		r.State, r.Parent, r.Switch = model.TimelineSteady, to.Report.Parent.Timeline, to.Report.Parent.End
 	}
 }
 
@@ -150,6 +150,6 @@ func actUnknown(v InstanceView) []Step {
 
 // Beyond says whether a life that the store does not name may be what applications work with, in an epoch that the store has
 // forgotten. A mere pledge does not count beside a steady leader: that has proven since that nothing came of the election.
-func (l Local) Beyond(of *pgctl.Leadership) bool {
-	return l.Rule != nil && l.Rule.Epoch > of.Epoch || l.Pledge > of.Epoch && of.Phase != pgctl.Steady
+func (l Local) Beyond(of *model.Leadership) bool {
+	return l.Rule != nil && l.Rule.Epoch > of.Epoch || l.Pledge > of.Epoch && of.Phase != model.Steady
 }

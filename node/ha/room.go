@@ -1,6 +1,6 @@
 package ha
 
-import "github.com/pgctl/pgctl"
+import "github.com/pgctl/pgctl/node/model"
 
 // cramped says whether a leader is as it should be, but has no room to write to.
 func cramped(leader *Member) bool {
@@ -13,7 +13,7 @@ func cramped(leader *Member) bool {
 
 // wedged says whether a leader without room complains instead of confirming a change of its rule: it may never write the new
 // names. One that can is waited for, since an election does not depend on a last checkpoint that needs room, too.
-func wedged(l *pgctl.Leadership, leader *Member) bool {
+func wedged(l *model.Leadership, leader *Member) bool {
 	if l.NextRule == nil || !cramped(leader) || leader.Report.Detail == "" {
 		return false
 	}

@@ -3,18 +3,18 @@ package ha
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Lives is a set of lives.
-type Lives map[pgctl.Life]bool
+type Lives map[model.Life]bool
 
 // Enough says whether the pledged set r suffices for a rule: it holds the rule's leader, or so many
 // of its standbys that fewer than Acks are left outside. Then nobody can acknowledge anything under
 // the rule any more, and every acknowledged commit is on a member of r. A lost life counts as
 // outside: it may have been among those that acknowledged.
-func Enough(rule pgctl.Rule, r Lives) bool {
+func Enough(rule model.Rule, r Lives) bool {
 	if r[rule.Leader] {
 		return true
 	}
@@ -33,8 +33,8 @@ func Enough(rule pgctl.Rule, r Lives) bool {
 
 // Joint is what holds while a rule gives way to another: the fewer acknowledgements of either, by
 // the standbys of both.
-func Joint(a, b pgctl.Rule) pgctl.Rule {
-	return pgctl.Rule{
+func Joint(a, b model.Rule) model.Rule {
+	return model.Rule{
 		Leader:   a.Leader,
 		Standbys: union(a.Standbys, b.Standbys),
 		Acks:     min(a.Acks, b.Acks),
@@ -44,7 +44,7 @@ func Joint(a, b pgctl.Rule) pgctl.Rule {
 }
 
 // Binding is the rule that a recruitment has to satisfy.
-func Binding(l *pgctl.Leadership) pgctl.Rule {
+func Binding(l *model.Leadership) model.Rule {
 	if l.Joint != nil && !planted.NextRuleIgnored.On() {
 		return *l.Joint
 	}
@@ -52,7 +52,7 @@ func Binding(l *pgctl.Leadership) pgctl.Rule {
 }
 
 // recruited says whether the pledged set r suffices for every rule that may be in force.
-func recruited(l *pgctl.Leadership, r Lives) bool {
+func recruited(l *model.Leadership, r Lives) bool {
 	if planted.RulesEachForItself.On() {
 		return Enough(l.Rule, r) && Enough(l.RuleInForce(), r)
 	}
@@ -63,8 +63,8 @@ func recruited(l *pgctl.Leadership, r Lives) bool {
 // then lower; raise, then add; both at once where the rule between would be invalid. Where strict
 // forbids to remove, and where others are there to take over, it adds first: commits never wait for
 // nobody in between. It returns false when nothing is left to do, or nothing is allowed.
-func Target(from pgctl.Rule, wanted []pgctl.Life, acks int, strict bool) (pgctl.Rule, bool) {
-	to := pgctl.Rule{Leader: from.Leader, Standbys: slices.Clone(from.Standbys), Acks: from.Acks}
+func Target(from model.Rule, wanted []model.Life, acks int, strict bool) (model.Rule, bool) {
+	to := model.Rule{Leader: from.Leader, Standbys: slices.Clone(from.Standbys), Acks: from.Acks}
 	gone, added := firstNotIn(from.Standbys, wanted), firstNotIn(wanted, from.Standbys)
 	least := 0
 	if strict || len(wanted) > 0 {
@@ -72,7 +72,7 @@ func Target(from pgctl.Rule, wanted []pgctl.Life, acks int, strict bool) (pgctl.
 	}
 	switch {
 	case gone != "" && len(to.Standbys) > least:
-		to.Standbys = slices.DeleteFunc(to.Standbys, func(l pgctl.Life) bool { return l == gone })
+		to.Standbys = slices.DeleteFunc(to.Standbys, func(l model.Life) bool { return l == gone })
 		to.Acks = min(to.Acks, len(to.Standbys))
 	case to.Acks > len(to.Standbys): // after a loss
 		if least > len(to.Standbys) {
@@ -84,7 +84,7 @@ func Target(from pgctl.Rule, wanted []pgctl.Life, acks int, strict bool) (pgctl.
 	case gone == "" && to.Acks < acks && to.Acks < len(to.Standbys):
 		to.Acks++
 	case added != "":
-		to.Standbys = union(to.Standbys, []pgctl.Life{added})
+		to.Standbys = union(to.Standbys, []model.Life{added})
 		if to.Acks < max(acks, 1) && to.Acks < len(to.Standbys) {
 			to.Acks++
 		}
@@ -96,8 +96,8 @@ func Target(from pgctl.Rule, wanted []pgctl.Life, acks int, strict bool) (pgctl.
 
 // withLost moves lives that exist no more from the standbys to the lost ones; changed says whether
 // any was there.
-func withLost(rule pgctl.Rule, gone Lives) (_ pgctl.Rule, changed bool) {
-	var kept, lost []pgctl.Life
+func withLost(rule model.Rule, gone Lives) (_ model.Rule, changed bool) {
+	var kept, lost []model.Life
 	for _, life := range rule.Standbys {
 		if gone[life] {
 			lost = append(lost, life)
@@ -109,17 +109,17 @@ func withLost(rule pgctl.Rule, gone Lives) (_ pgctl.Rule, changed bool) {
 	return rule, len(lost) > 0
 }
 
-func sameRule(a, b pgctl.Rule) bool {
+func sameRule(a, b model.Rule) bool {
 	return a.Leader == b.Leader && a.Acks == b.Acks && slices.Equal(a.Standbys, b.Standbys)
 }
 
-func union(a, b []pgctl.Life) []pgctl.Life {
+func union(a, b []model.Life) []model.Life {
 	both := append(slices.Clone(a), b...)
 	slices.Sort(both)
 	return slices.Compact(both)
 }
 
-func firstNotIn(list, other []pgctl.Life) pgctl.Life {
+func firstNotIn(list, other []model.Life) model.Life {
 	for _, life := range list {
 		if !slices.Contains(other, life) {
 			return life

@@ -6,8 +6,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // everybody is the small world of the rule properties; a leads.
@@ -15,7 +15,7 @@ var everybody = lives("abcdef")
 
 // acknowledges is the model of a commit: the leader lets it succeed when Acks standbys, who may be
 // lost by now, have flushed it and none of them had pledged before.
-func acknowledges(rule pgctl.Rule, who map[pgctl.Life]bool) bool {
+func acknowledges(rule model.Rule, who map[model.Life]bool) bool {
 	n := 0
 	for _, l := range slices.Concat(rule.Standbys, rule.Lost) {
 		if who[l] {
@@ -27,12 +27,12 @@ func acknowledges(rule pgctl.Rule, who map[pgctl.Life]bool) bool {
 
 // safe is what Enough claims, over all subsets: without the leader, no set of acknowledging instances
 // avoids the recruits.
-func safe(rule pgctl.Rule, recruits ha.Lives) bool {
+func safe(rule model.Rule, recruits ha.Lives) bool {
 	if recruits[rule.Leader] {
 		return true
 	}
 	for bits := range 1 << len(everybody) {
-		others := map[pgctl.Life]bool{}
+		others := map[model.Life]bool{}
 		for i, l := range everybody {
 			others[l] = bits>>i&1 == 1 && !recruits[l]
 		}
@@ -44,8 +44,8 @@ func safe(rule pgctl.Rule, recruits ha.Lives) bool {
 }
 
 // drawRule draws a rule as it may stand: Acks ≤ |Standbys| + |Lost|, none of none.
-func drawRule(t *rapid.T, name string) pgctl.Rule {
-	r := pgctl.Rule{Leader: life("a"), Version: rapid.Uint64Range(1, 9).Draw(t, name+" version")}
+func drawRule(t *rapid.T, name string) model.Rule {
+	r := model.Rule{Leader: life("a"), Version: rapid.Uint64Range(1, 9).Draw(t, name+" version")}
 	for _, l := range everybody[1:] {
 		switch rapid.SampledFrom([]string{"no", "standby", "standby", "lost"}).Draw(t, name+" "+letters(l)) {
 		case "standby":
@@ -93,7 +93,7 @@ func TestJointGuardsBoth(t *testing.T) {
 		if !ha.Enough(joint, recruits) {
 			return
 		}
-		for _, rule := range []pgctl.Rule{a, b} {
+		for _, rule := range []model.Rule{a, b} {
 			if !safe(rule, recruits) {
 				t.Fatalf("%v is enough for %s but not safe for %s", recruits, ruleText(&joint), ruleText(&rule))
 			}
@@ -110,7 +110,7 @@ func TestJointGuardsBoth(t *testing.T) {
 func TestTargetWalks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rule := drawRule(t, "from")
-		var wanted []pgctl.Life
+		var wanted []model.Life
 		for _, l := range rule.Standbys {
 			if rapid.Bool().Draw(t, "keep "+letters(l)) {
 				wanted = append(wanted, l)
@@ -145,7 +145,7 @@ func TestTargetWalks(t *testing.T) {
 	})
 }
 
-func holdStep(t *rapid.T, from, to pgctl.Rule, acks int, strict bool) {
+func holdStep(t *rapid.T, from, to model.Rule, acks int, strict bool) {
 	if to.Acks > len(to.Standbys) || (to.Acks == 0) != (len(to.Standbys) == 0) || len(to.Lost) > 0 || to.Leader != from.Leader {
 		t.Fatalf("%s leads to %s, which nobody may ask for", ruleText(&from), ruleText(&to))
 	}

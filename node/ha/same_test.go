@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestSame: whatever a report says is news when it changes, but for what changes all the time.
@@ -27,7 +27,7 @@ func TestSame(t *testing.T) {
 			t.Errorf("%s: not noticed by SameAll, or an age", name)
 		}
 	}
-	before := ha.Report{Senders: []ha.Sender{{Life: "b", Flushed: 1}}, Pledge: &ha.Pledge{Epoch: 1}, End: pgctl.Position{Timeline: 1, LSN: 1}}
+	before := ha.Report{Senders: []ha.Sender{{Life: "b", Flushed: 1}}, Pledge: &ha.Pledge{Epoch: 1}, End: model.Position{Timeline: 1, LSN: 1}}
 	after := before
 	after.Senders, after.Pledge, after.End.LSN = []ha.Sender{{Life: "b", Flushed: 2}}, &ha.Pledge{Epoch: 1}, 2
 	if !before.Same(&after) || before.SameAll(&after) {

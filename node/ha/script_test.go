@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var update = flag.Bool("update", false, "write what decide and act answer into the scripts")
@@ -129,7 +129,7 @@ func (s *script) run(command string, words []string) []string {
 		s.view.Declared = ha.Declared{}
 		s.set(words, declaredWords(&s.view.Declared))
 	case "lead":
-		s.view.Leadership = pgctl.Leadership{Cluster: "shop", Mode: pgctl.Quorum, Serving: true, SystemID: "7"}
+		s.view.Leadership = model.Leadership{Cluster: "shop", Mode: model.Quorum, Serving: true, SystemID: "7"}
 		s.set(words, leadershipWords(&s.view.Leadership))
 		s.settle()
 	case "timeline":
@@ -137,13 +137,13 @@ func (s *script) run(command string, words []string) []string {
 	case "planned":
 		s.view.Leadership.Planned = nil
 		if words[0] != "none" {
-			s.view.Leadership.Planned = &pgctl.Planned{}
+			s.view.Leadership.Planned = &model.Planned{}
 			s.set(words, plannedWords(s.view.Leadership.Planned))
 		}
 	case "catchup":
 		s.view.Leadership.CatchUp = nil
 		if words[0] != "none" {
-			c := &pgctl.CatchUp{Life: life(words[0])}
+			c := &model.CatchUp{Life: life(words[0])}
 			s.view.Leadership.CatchUp = c
 			s.set(words[1:], settings{"from": func(v string) { c.From = life(v) }, "over": boolean(&c.Over)})
 		}
@@ -182,7 +182,7 @@ func (s *script) settle() {
 	if l.Rule.Leader == "" {
 		l.Rule.Leader = l.Leader
 	}
-	for _, r := range []*pgctl.Rule{l.NextRule, l.Joint} {
+	for _, r := range []*model.Rule{l.NextRule, l.Joint} {
 		if r != nil {
 			r.Leader = l.Rule.Leader
 		}
@@ -194,7 +194,7 @@ func (s *script) settle() {
 		joint := ha.Joint(l.Rule, *l.NextRule)
 		l.Joint = &joint
 	}
-	if l.SteadyEpoch == 0 && l.Phase == pgctl.Steady {
+	if l.SteadyEpoch == 0 && l.Phase == model.Steady {
 		l.SteadyEpoch = l.Epoch
 	}
 }
@@ -203,10 +203,10 @@ func (s *script) runAct(command string, words []string) []string {
 	switch command {
 	case "self":
 		s.act = ha.InstanceView{
-			Self:   pgctl.Instance{Name: "shop-" + words[0], Life: life(words[0]), Wanted: pgctl.WantRunning},
+			Self:   model.Instance{Name: "shop-" + words[0], Life: life(words[0]), Wanted: model.WantRunning},
 			Server: ha.Server{Directory: ha.ReadyDirectory},
 		}
-		s.set(words[1:], settings{"wanted": func(v string) { s.act.Self.Wanted = pgctl.WantedState(v) }})
+		s.set(words[1:], settings{"wanted": func(v string) { s.act.Self.Wanted = model.WantedState(v) }})
 	case "local":
 		s.set(words, localWords(&s.act.Local))
 	case "server":
@@ -234,12 +234,12 @@ func (s *script) runAct(command string, words []string) []string {
 }
 
 func (s *script) timeline(words []string) {
-	r := pgctl.TimelineRecord{
-		Timeline: pgctl.Timeline(number(words[0])), State: pgctl.TimelineState(words[1]), Leader: life(words[2]),
+	r := model.TimelineRecord{
+		Timeline: model.Timeline(number(words[0])), State: model.TimelineState(words[1]), Leader: life(words[2]),
 		Epoch: s.view.Leadership.Epoch,
 	}
 	s.set(words[3:], settings{
-		"epoch":  func(v string) { r.Epoch = pgctl.Epoch(number(v)) },
+		"epoch":  func(v string) { r.Epoch = model.Epoch(number(v)) },
 		"parent": func(v string) { p := position(v); r.Parent, r.Switch = p.Timeline, p.LSN },
 	})
 	s.view.Leadership.History = append(s.view.Leadership.History, r)
@@ -256,9 +256,9 @@ func (s *script) request(words []string) {
 		pause := words[0] == "pause"
 		s.view.Request.Pause = &pause
 	case "schedule":
-		s.view.Request.Schedule = &pgctl.Scheduled{Do: pgctl.TaskSwitchover, At: time.Unix(1800000000, 0)}
+		s.view.Request.Schedule = &model.Scheduled{Do: model.TaskSwitchover, At: time.Unix(1800000000, 0)}
 	case "cancel":
-		s.view.Request.Schedule = &pgctl.Scheduled{}
+		s.view.Request.Schedule = &model.Scheduled{}
 	}
 	for _, w := range words[1:] {
 		switch w {
@@ -345,7 +345,7 @@ func (s *script) steps() []string {
 	s.act.Leadership = s.view.Leadership
 	s.act.Members = nil
 	for _, m := range s.view.Members {
-		s.act.Members = append(s.act.Members, pgctl.Instance{Name: m.Instance, Host: m.Host, Life: m.Life, Wanted: pgctl.WantRunning})
+		s.act.Members = append(s.act.Members, model.Instance{Name: m.Instance, Host: m.Host, Life: m.Life, Wanted: model.WantRunning})
 	}
 	steps := ha.Act(s.act)
 	if len(steps) == 0 {

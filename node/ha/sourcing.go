@@ -1,6 +1,6 @@
 package ha
 
-import "github.com/pgctl/pgctl"
+import "github.com/pgctl/pgctl/node/model"
 
 // Sourcing is what an agent knows of the data of the leader that its instance is to follow, or catch up from. An answer
 // counts only if it was asked for after the own receiver was gone: the leader must not seem to end
@@ -28,7 +28,7 @@ func (s *Sourcing) Look(v *InstanceView) (ask, void bool) {
 		v.Source = s.Source
 		return true, void // the leader may have let go meanwhile of what it needs
 	}
-	if s.fits(v) && (streaming || s.Source.Checkpoint == s.Source.Timeline || l.Phase == pgctl.Recruiting) {
+	if s.fits(v) && (streaming || s.Source.Checkpoint == s.Source.Timeline || l.Phase == model.Recruiting) {
 		v.Source = s.Source
 		return false, void
 	}
@@ -53,7 +53,7 @@ func (s *Sourcing) fits(v *InstanceView) bool {
 // since it has pledged, and nobody has promoted it by hand since: then another can catch up from it; and if it was chosen
 // to lead and has replayed everything, its next timeline begins there, and whoever has received no more can follow it
 // before it is promoted. Nobody can stream from a starved one.
-func Followable(l pgctl.Leadership, self pgctl.Life, epoch pgctl.Epoch, seen Observed, follower pgctl.Position) bool {
+func Followable(l model.Leadership, self model.Life, epoch model.Epoch, seen Observed, follower model.Position) bool {
 	if l.Epoch != epoch || seen.State != Running || seen.Unasked {
 		return false
 	}
@@ -62,15 +62,15 @@ func Followable(l pgctl.Leadership, self pgctl.Life, epoch pgctl.Epoch, seen Obs
 	if l.CatchUp != nil && l.CatchUp.From == self {
 		return settled
 	}
-	if l.Phase == pgctl.Promoting && l.Leader == self && settled {
+	if l.Phase == model.Promoting && l.Leader == self && settled {
 		return seen.AtEnd && !strayed(&l, seen.Timeline) && follower.Timeline == seen.Timeline && follower.LSN <= seen.Replayed
 	}
-	promoted := l.Phase == pgctl.Steady || seen.Promoted != nil && seen.Promoted.Epoch == l.Epoch
+	promoted := l.Phase == model.Steady || seen.Promoted != nil && seen.Promoted.Epoch == l.Epoch
 	return l.Leader == self && seen.Primary && promoted
 }
 
 // strayed says whether somebody promoted the chosen one by hand since it was chosen.
-func strayed(l *pgctl.Leadership, timeline pgctl.Timeline) bool {
+func strayed(l *model.Leadership, timeline model.Timeline) bool {
 	last := len(l.History) - 1
 	return last >= 0 && l.History[last].Parent != 0 && timeline > l.History[last].Parent
 }
@@ -81,7 +81,7 @@ func (s Step) Yields() bool { return s.Do == Confirm }
 // Outdated says whether a step that was begun under an older leadership is to end because its epoch is
 // over and it could hold up the next one for ever: a promotion or a recovery that does not come to its
 // end, a copy from a leader that was replaced.
-func (s Step) Outdated(was, now pgctl.Leadership) bool {
+func (s Step) Outdated(was, now model.Leadership) bool {
 	switch s.Do {
 	case Promote, Start, Follow, CatchUp, Detach, Close:
 		return now.Epoch > was.Epoch

@@ -4,23 +4,23 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestWhoCanBeFollowed: a leader that is promoted, and in an election a recruit from whom another is to catch up, as long
 // as nothing can come to its log but what was there when it pledged.
 func TestWhoCanBeFollowed(t *testing.T) {
-	leads := pgctl.Leadership{Epoch: 3, Phase: pgctl.Promoting, Leader: "bbbbbbbb"}
-	elects := pgctl.Leadership{Epoch: 3, Phase: pgctl.Recruiting, CatchUp: &pgctl.CatchUp{Life: "cccccccc", From: "bbbbbbbb"}}
+	leads := model.Leadership{Epoch: 3, Phase: model.Promoting, Leader: "bbbbbbbb"}
+	elects := model.Leadership{Epoch: 3, Phase: model.Recruiting, CatchUp: &model.CatchUp{Life: "cccccccc", From: "bbbbbbbb"}}
 	pledged := func(change func(*ha.Observed)) ha.Observed {
 		o := ha.Observed{Local: ha.Local{Pledge: 3, Mark: 2}}
-		o.State, o.Timeline, o.Position = ha.Running, 2, pgctl.Position{Timeline: 2, LSN: 0x500}
+		o.State, o.Timeline, o.Position = ha.Running, 2, model.Position{Timeline: 2, LSN: 0x500}
 		change(&o)
 		return o
 	}
 	for name, c := range map[string]struct {
-		l    pgctl.Leadership
+		l    model.Leadership
 		seen ha.Observed
 		can  bool
 	}{
@@ -35,7 +35,7 @@ func TestWhoCanBeFollowed(t *testing.T) {
 		"one with half a record more":   {leads, pledged(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x4f8 }), false},
 		"one that has yet to replay":    {elects, pledged(func(o *ha.Observed) { o.Timeline = 1 }), false},
 	} {
-		if ha.Followable(c.l, "bbbbbbbb", 3, c.seen, pgctl.Position{Timeline: 2, LSN: 0x500}) != c.can {
+		if ha.Followable(c.l, "bbbbbbbb", 3, c.seen, model.Position{Timeline: 2, LSN: 0x500}) != c.can {
 			t.Errorf("%s can be followed: %v", name, !c.can)
 		}
 	}
@@ -44,11 +44,11 @@ func TestWhoCanBeFollowed(t *testing.T) {
 // TestNamesOfStreams: a member's name says whose history it has. In a switchover those who turn to the next leader say
 // so already, and who is not needed there goes on under the old name.
 func TestNamesOfStreams(t *testing.T) {
-	l := pgctl.Leadership{
-		Epoch: 3, SteadyEpoch: 2, Phase: pgctl.Recruiting, Planned: &pgctl.Planned{From: "aaaaaaaa", To: "bbbbbbbb"},
-		Rule: pgctl.Rule{Leader: "aaaaaaaa", Standbys: []pgctl.Life{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2},
+	l := model.Leadership{
+		Epoch: 3, SteadyEpoch: 2, Phase: model.Recruiting, Planned: &model.Planned{From: "aaaaaaaa", To: "bbbbbbbb"},
+		Rule: model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2},
 	}
-	for self, want := range map[pgctl.Life]string{"aaaaaaaa": "", "bbbbbbbb": "", "cccccccc": "bbbbbbbb pgctl.cccccccc@3", "dddddddd": ""} {
+	for self, want := range map[model.Life]string{"aaaaaaaa": "", "bbbbbbbb": "", "cccccccc": "bbbbbbbb pgctl.cccccccc@3", "dddddddd": ""} {
 		if of, name := ha.Upstream(&l, self); strings.TrimSpace(string(of)+" "+name) != want {
 			t.Errorf("%s streams from %s as %s", self, of, name)
 		}
@@ -58,10 +58,10 @@ func TestNamesOfStreams(t *testing.T) {
 // TestOrderedAhead: who follows a leader that is yet to be promoted may be on the timeline that was given to that one, and
 // on none that somebody made by hand meanwhile, although its number may have been given to another.
 func TestOrderedAhead(t *testing.T) {
-	l := pgctl.Leadership{History: []pgctl.TimelineRecord{{Timeline: 1, Epoch: 1}, {Timeline: 2, Epoch: 3}, {Timeline: 3, Epoch: 4}, {Timeline: 4, Epoch: 5}}}
+	l := model.Leadership{History: []model.TimelineRecord{{Timeline: 1, Epoch: 1}, {Timeline: 2, Epoch: 3}, {Timeline: 3, Epoch: 4}, {Timeline: 4, Epoch: 5}}}
 	local := ha.Local{Pledge: 3, Mark: 2}
 	local.Follows(ha.Step{Do: ha.Follow, Epoch: 4, Timeline: 1, Ahead: true})
-	for timeline, want := range map[pgctl.Timeline]bool{1: true, 2: false, 3: true, 4: false, 5: false} {
+	for timeline, want := range map[model.Timeline]bool{1: true, 2: false, 3: true, 4: false, 5: false} {
 		if local.Ordered(&l, timeline) != want {
 			t.Errorf("ordered to be on timeline %d: %v", timeline, !want)
 		}

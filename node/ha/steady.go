@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // decideSteady keeps a leader, replaces it when it failed, and keeps its rule to those who can
@@ -46,7 +46,7 @@ func decideSteady(v View) Decision {
 
 // unusable are lives that cannot go on, or were counted as lost, and that no rule names any more: their instances are
 // copied anew, under new lives.
-func unusable(v View) (lives []pgctl.Life) {
+func unusable(v View) (lives []model.Life) {
 	l := v.Leadership
 	for i := range v.Members {
 		m := &v.Members[i]
@@ -73,7 +73,7 @@ func serve(v View, complete bool, d Decision) Decision {
 	}
 	next := clone(v.Leadership)
 	next.Serving = true
-	return commit(v, next, pgctl.Info, "cluster.opened", v.Leadership.Leader,
+	return commit(v, next, model.Info, "cluster.opened", v.Leadership.Leader,
 		"%s opens for clients; a commit waits for %d of %d standbys", v.nameOf(next.Leader), next.Rule.Acks, len(next.Rule.Standbys))
 }
 
@@ -95,14 +95,14 @@ func replaceLeader(v View, leader *Member, why string) Decision {
 		return Decision{Waiting: why + "; " + who}
 	}
 	next := clone(l)
-	next.Epoch, next.Phase, next.Leader, next.Planned = l.Epoch+1, pgctl.Recruiting, "", nil
+	next.Epoch, next.Phase, next.Leader, next.Planned = l.Epoch+1, model.Recruiting, "", nil
 	if leader != nil {
 		next.Noticed = leader.Age
 		if leader.fresh() && leader.Report.Failed == "" { // it was there, and did nothing
 			next.Noticed = max(leader.Age, min(leader.Report.ProofAge, leader.Idle), min(leader.Report.Waiting, leader.Report.StoreAge))
 		}
 	}
-	return commit(v, next, pgctl.Alarm, "leader.failed", l.Leader, "%s; its standbys are asked to pledge", why)
+	return commit(v, next, model.Alarm, "leader.failed", l.Leader, "%s; its standbys are asked to pledge", why)
 }
 
 // canRecruit says whether the instances in fresh contact would be enough, or who is missing.
@@ -117,7 +117,7 @@ func canRecruit(v View) (missing string, ok bool) {
 			others++
 		}
 	}
-	if v.Leadership.Mode == pgctl.Lease {
+	if v.Leadership.Mode == model.Lease {
 		return "no standby is in contact", others > 0
 	}
 	if !recruited(&v.Leadership, contact) {
@@ -127,7 +127,7 @@ func canRecruit(v View) (missing string, ok bool) {
 }
 
 // missingFor says which instances would end the wait of a recruitment.
-func missingFor(v View, rule pgctl.Rule, r Lives) string {
+func missingFor(v View, rule model.Rule, r Lives) string {
 	var names []string
 	for _, life := range rule.Standbys {
 		if m := v.member(life); m != nil && m.rolledBack() {
@@ -165,7 +165,7 @@ func upkeep(v View, leader *Member) Decision {
 	}
 	able, waiting := wantedStandbys(v, leader)
 	wanted, acks := shape(v, leader, able)
-	if l.Mode == pgctl.Lease {
+	if l.Mode == model.Lease {
 		wanted, acks = nil, 0
 	}
 	if l.NextRule != nil {
@@ -180,13 +180,13 @@ func upkeep(v View, leader *Member) Decision {
 
 // pendingChange commits a change that the leader confirmed, or replaces one that cannot be confirmed
 // any more because somebody it needs has failed since.
-func pendingChange(v View, leader *Member, wanted []pgctl.Life, acks int) Decision {
+func pendingChange(v View, leader *Member, wanted []model.Life, acks int) Decision {
 	l := v.Leadership
 	if c := leader.Report.Confirmed; c != nil && c.Epoch == l.Epoch && c.Version == l.NextRule.Version {
 		next := clone(l)
 		next.Rule, next.NextRule, next.Joint = *next.NextRule, nil, nil
 		next.Rule.Lost = nil // step 4 carried everything acknowledged before over to the new rule
-		d := commit(v, next, pgctl.Info, "rule.confirmed", l.Leader, "a commit now waits for %s", v.ruleText(next.Rule))
+		d := commit(v, next, model.Info, "rule.confirmed", l.Leader, "a commit now waits for %s", v.ruleText(next.Rule))
 		countRemovals(&d, v, l.Rule, next.Rule)
 		return d
 	}
@@ -201,7 +201,7 @@ func pendingChange(v View, leader *Member, wanted []pgctl.Life, acks int) Decisi
 	return Decision{Waiting: fmt.Sprintf("%s confirms that commits wait for %s", leader.Instance, v.ruleText(*l.NextRule))}
 }
 
-func requestRule(v View, target pgctl.Rule) Decision {
+func requestRule(v View, target model.Rule) Decision {
 	l := v.Leadership
 	next := clone(l)
 	target.Version = nextVersion(&l)
@@ -210,9 +210,9 @@ func requestRule(v View, target pgctl.Rule) Decision {
 		joint = Joint(l.Rule, target)
 	}
 	next.NextRule, next.Joint = &target, &joint
-	severity := pgctl.Info
+	severity := model.Info
 	if target.Acks < l.RuleInForce().Acks {
-		severity = pgctl.Warning
+		severity = model.Warning
 	}
 	d := commit(v, next, severity, "rule.requested", l.Leader, "commits are to wait for %s", v.ruleText(target))
 	if leader := v.member(l.Leader); leader != nil && v.spans(leader, l.RuleInForce()) {
@@ -221,17 +221,17 @@ func requestRule(v View, target pgctl.Rule) Decision {
 	return d
 }
 
-func countRemovals(d *Decision, v View, before, after pgctl.Rule) {
+func countRemovals(d *Decision, v View, before, after model.Rule) {
 	for _, life := range before.Standbys {
 		if !after.Names(life) {
-			d.Events = append(d.Events, event(v, pgctl.Warning, "standby.removed", life,
+			d.Events = append(d.Events, event(v, model.Warning, "standby.removed", life,
 				"%s is no longer waited for", v.nameOf(life)))
 		}
 	}
 }
 
 // wantedStandbys are those who are, or should be, waited for, and what the cluster still waits for.
-func wantedStandbys(v View, leader *Member) (wanted []pgctl.Life, waiting string) {
+func wantedStandbys(v View, leader *Member) (wanted []model.Life, waiting string) {
 	if v.Declared.Acks == 0 {
 		return nil, ""
 	}
@@ -283,7 +283,7 @@ func (m *Member) situation() string {
 	return string(m.Report.State)
 }
 
-func (v *View) ruleText(rule pgctl.Rule) string {
+func (v *View) ruleText(rule model.Rule) string {
 	if len(rule.Standbys) == 0 {
 		return "no standby"
 	}

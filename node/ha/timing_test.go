@@ -4,26 +4,26 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestRest: a leader by lease has to see its end coming, whatever it does; others need not be looked at while they rest.
 func TestRest(t *testing.T) {
-	lease := pgctl.Leadership{Mode: pgctl.Lease}
+	lease := model.Leadership{Mode: model.Lease}
 	if !lease.ByLease() {
 		t.Fatal("it does not go by leases")
 	}
 	for name, c := range map[string]struct {
-		l       pgctl.Leadership
+		l       model.Leadership
 		waiting time.Duration
 		still   time.Duration
 		most    time.Duration
 	}{
-		"written to":     {pgctl.Leadership{}, 0, 0, ha.Heartbeat},
-		"at rest":        {pgctl.Leadership{}, 0, time.Hour, ha.Fresh},
+		"written to":     {model.Leadership{}, 0, 0, ha.Heartbeat},
+		"at rest":        {model.Leadership{}, 0, time.Hour, ha.Fresh},
 		"by lease":       {lease, 0, time.Hour, ha.LeaseLead},
-		"a commit waits": {pgctl.Leadership{}, time.Second, time.Second, ha.Tick},
+		"a commit waits": {model.Leadership{}, time.Second, time.Second, ha.Tick},
 		"that, by lease": {lease, time.Second, time.Second, ha.Tick},
 	} {
 		if rest := ha.Rest(&ha.InstanceView{Leadership: c.l, Server: ha.Server{Waiting: c.waiting}}, c.still); rest > c.most || rest < ha.Tick {

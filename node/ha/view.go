@@ -8,14 +8,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // View is everything on which Decide decides about one cluster. It is plain JSON, so that any View of
 // production can be replayed as a test.
 type View struct {
 	Declared   Declared         `json:"declared"`
-	Leadership pgctl.Leadership `json:"leadership"`
+	Leadership model.Leadership `json:"leadership"`
 	Members    []Member         `json:"members"` // the assigned instances, by name
 	Request    *Request         `json:"request,omitempty"`
 	PhaseAge   time.Duration    `json:"phaseAge"`           // for how long this observer has seen this epoch and phase
@@ -31,7 +31,7 @@ type Declared struct {
 	Acks        int        `json:"acks"`                  // standbys that a commit should wait for
 	Strict      bool       `json:"strict,omitempty"`      // never lower that number
 	Across      bool       `json:"across,omitempty"`      // standbys in other data centers than the leader's, half of them, rounded up
-	Mode        pgctl.Mode `json:"mode,omitempty"`        // "": the one that it has
+	Mode        model.Mode `json:"mode,omitempty"`        // "": the one that it has
 	ReadFencing bool       `json:"readFencing,omitempty"` // a leader serves only while it holds a lease
 	Instances   int        `json:"instances"`             // 0: the cluster is stopped
 	MaximumLag  int64      `json:"maximumLag,omitempty"`  // bytes; lease clusters only
@@ -39,13 +39,13 @@ type Declared struct {
 
 // Request is what an operator asked for; the observer forgets it when it was answered.
 type Request struct {
-	To       pgctl.Life       `json:"to,omitempty"` // none: whoever is best
+	To       model.Life       `json:"to,omitempty"` // none: whoever is best
 	Failover bool             `json:"failover,omitempty"`
 	Lossy    bool             `json:"lossy,omitempty"`    // acknowledged commits may be lost
 	OldDead  bool             `json:"oldDead,omitempty"`  // of a lossy one: people know that the old leader runs no more
 	Pause    *bool            `json:"pause,omitempty"`    // no automatic change of leadership from now on, or again
 	Why      string           `json:"why,omitempty"`      // of a switchover that no operator ordered
-	Schedule *pgctl.Scheduled `json:"schedule,omitempty"` // to be submitted later; a zero one takes back what is scheduled
+	Schedule *model.Scheduled `json:"schedule,omitempty"` // to be submitted later; a zero one takes back what is scheduled
 }
 
 // An order is what a Request may carry besides a change of leadership: it only changes the state.
@@ -57,10 +57,10 @@ type Member struct {
 	Instance   string         `json:"instance"`
 	Host       string         `json:"host"`
 	DataCenter string         `json:"dataCenter,omitempty"`
-	Life       pgctl.Life     `json:"life"`
+	Life       model.Life     `json:"life"`
 	Leaving    bool           `json:"leaving,omitempty"`   // to be removed: not to be in any rule
 	Misplaced  bool           `json:"misplaced,omitempty"` // the declaration does not name its data center any more
-	Tags       pgctl.Tags     `json:"tags,omitzero"`       // what its declaration says of it
+	Tags       model.Tags     `json:"tags,omitzero"`       // what its declaration says of it
 	Report     Report         `json:"report"`              // the last one; empty when never heard
 	Age        time.Duration  `json:"age"`                 // since the last heartbeat
 	Detect     time.Duration  `json:"detect,omitempty"`    // silence that means failure; 0: DetectLeast
@@ -69,7 +69,7 @@ type Member struct {
 	Idle       time.Duration  `json:"idle,omitempty"`      // since its Report.Progress last moved
 	Removals   int            `json:"removals,omitempty"`  // from the rule within RemovalMemory
 	Told       bool           `json:"told,omitempty"`      // that it would lose ties was said, and it still would
-	Had        pgctl.Position `json:"had,omitzero"`        // what it said that it had replayed, while it followed the last steady leader; of that one, the most of them
+	Had        model.Position `json:"had,omitzero"`        // what it said that it had replayed, while it followed the last steady leader; of that one, the most of them
 }
 
 // State is what an instance's server is doing.
@@ -87,7 +87,7 @@ const (
 // Report is what an agent says of its instance in each heartbeat.
 type Report struct {
 	Instance  string         `json:"instance"`
-	Life      pgctl.Life     `json:"life,omitempty"`
+	Life      model.Life     `json:"life,omitempty"`
 	SystemID  string         `json:"systemID,omitempty"`
 	State     State          `json:"state"`
 	Detail    string         `json:"detail,omitempty"`   // for people: what it does, or why it cannot
@@ -101,12 +101,12 @@ type Report struct {
 	Primary   bool           `json:"primary,omitempty"`
 	Open      bool           `json:"open,omitempty"` // clients are let in
 	Busy      bool           `json:"busy,omitempty"` // of a leader: it is written to, and its host speaks every Tick
-	Epoch     pgctl.Epoch    `json:"epoch"`          // that the agent acted on
-	End       pgctl.Position `json:"end"`            // written and flushed, or received and flushed
-	Replayed  pgctl.LSN      `json:"replayed"`
-	Parent    pgctl.Switch   `json:"parent"`              // of its timeline, from its own history file
+	Epoch     model.Epoch    `json:"epoch"`          // that the agent acted on
+	End       model.Position `json:"end"`            // written and flushed, or received and flushed
+	Replayed  model.LSN      `json:"replayed"`
+	Parent    model.Switch   `json:"parent"`              // of its timeline, from its own history file
 	Upstream  string         `json:"upstream,omitempty"`  // the name under which it streams; "" when it does not
-	LeaderEnd pgctl.LSN      `json:"leaderEnd,omitempty"` // the leader's end of log as it last heard of it
+	LeaderEnd model.LSN      `json:"leaderEnd,omitempty"` // the leader's end of log as it last heard of it
 	ProofAge  time.Duration  `json:"proofAge"`            // since its server last proved its health
 	Progress  uint64         `json:"progress"`            // moves with whatever it is doing
 	Version   string         `json:"version,omitempty"`   // of the server, "15.18"
@@ -114,13 +114,13 @@ type Report struct {
 	Paused         bool `json:"paused,omitempty"`         // of a standby: its replay
 	SortsOtherwise bool `json:"sortsOtherwise,omitempty"` // its host has other versions of collations than its indexes were made with
 
-	Promised  pgctl.Epoch   `json:"promised,omitempty"` // the highest epoch that it durably pledged to or led
+	Promised  model.Epoch   `json:"promised,omitempty"` // the highest epoch that it durably pledged to or led
 	Pledge    *Pledge       `json:"pledge,omitempty"`
 	StoppedAt *Stopped      `json:"stoppedAt,omitempty"`
 	Senders   []Sender      `json:"senders,omitempty"` // of a leader: who streams from it
 	Promoted  *Promotion    `json:"promoted,omitempty"`
 	Confirmed *Confirmation `json:"confirmed,omitempty"`
-	Ahead     *pgctl.Rule   `json:"ahead,omitempty"` // of a leader in epoch Promised: its own rule, which a restored store does not know
+	Ahead     *model.Rule   `json:"ahead,omitempty"` // of a leader in epoch Promised: its own rule, which a restored store does not know
 	Probe     *Probe        `json:"probe,omitempty"`
 	Waiting   time.Duration `json:"waiting,omitempty"`        // of a leader: age of the oldest commit that waits
 	Unacked   time.Duration `json:"unacked,omitempty"`        // of a leader: since its members last answered so that commits could return
@@ -131,7 +131,7 @@ type Report struct {
 	Applied   uint64        `json:"applied,omitempty"`        // revision of the declaration that its server has taken over
 	Refuses   bool          `json:"refuses,omitempty"`        // its server does not take the present one, and goes on with one before it
 
-	Archived   pgctl.LSN `json:"archived,omitempty"`   // of a leader: everything before it is in the archive
+	Archived   model.LSN `json:"archived,omitempty"`   // of a leader: everything before it is in the archive
 	Unarchived string    `json:"unarchived,omitempty"` // of a leader: why its log is not archived, or not in time
 
 	HoldsVacuum string `json:"holdsVacuum,omitempty"` // of a leader: the slot that keeps VACUUM from removing old rows
@@ -140,49 +140,49 @@ type Report struct {
 	Guarded   bool          `json:"guarded,omitempty"`   // a guard is wanted
 	Armed     bool          `json:"armed,omitempty"`     // a guard that answers would stop it at the end of its lease
 	Unguarded string        `json:"unguarded,omitempty"` // of a leader by lease: why nobody would
-	Listed    pgctl.Life    `json:"listed,omitempty"`    // the leader that said it would ask this member before it goes on by itself
+	Listed    model.Life    `json:"listed,omitempty"`    // the leader that said it would ask this member before it goes on by itself
 	Vouched   time.Duration `json:"vouched,omitempty"`   // since it last let a leader go on, or its agent started
 }
 
 // Pledge says that nothing will be acknowledged to a leader of an older epoch.
 type Pledge struct {
-	Epoch    pgctl.Epoch    `json:"epoch"`
-	Position pgctl.Position `json:"position"`          // the end of its log, from the data alone
+	Epoch    model.Epoch    `json:"epoch"`
+	Position model.Position `json:"position"`          // the end of its log, from the data alone
 	Foreign  bool           `json:"foreign,omitempty"` // its timeline was never given out to it
 }
 
 // Stopped says where a leader that was asked to stop ended.
 type Stopped struct {
-	Epoch pgctl.Epoch    `json:"epoch"`
-	At    pgctl.Position `json:"at"`
+	Epoch model.Epoch    `json:"epoch"`
+	At    model.Position `json:"at"`
 }
 
 // Sender is one member that streams from a leader, as the leader sees it.
 type Sender struct {
-	Life      pgctl.Life  `json:"life"`
-	Epoch     pgctl.Epoch `json:"epoch"`
+	Life      model.Life  `json:"life"`
+	Epoch     model.Epoch `json:"epoch"`
 	Streaming bool        `json:"streaming"` // caught up, not a backup
-	Flushed   pgctl.LSN   `json:"flushed"`
+	Flushed   model.LSN   `json:"flushed"`
 	Replied   int64       `json:"-"` // when it answered last, by its own clock
 }
 
 // Promotion says that the ordered promotion is done.
 type Promotion struct {
-	Epoch    pgctl.Epoch    `json:"epoch"`
-	Timeline pgctl.Timeline `json:"timeline"`
-	Record   pgctl.LSN      `json:"record"` // the end of its first record on the new timeline
+	Epoch    model.Epoch    `json:"epoch"`
+	Timeline model.Timeline `json:"timeline"`
+	Record   model.LSN      `json:"record"` // the end of its first record on the new timeline
 }
 
 // Confirmation says that steps 2 to 4 of a rule change are done.
 type Confirmation struct {
-	Epoch   pgctl.Epoch `json:"epoch"`
+	Epoch   model.Epoch `json:"epoch"`
 	Version uint64      `json:"version"`
 }
 
 // Probe is what a member found out about the leader by itself.
 type Probe struct {
-	Leader   pgctl.Life    `json:"leader"`
-	Epoch    pgctl.Epoch   `json:"epoch"`
+	Leader   model.Life    `json:"leader"`
+	Epoch    model.Epoch   `json:"epoch"`
 	Progress bool          `json:"progress"` // a record was written there and arrived here, and it is open
 	Answered bool          `json:"answered"` // any answer of a living server
 	Refused  bool          `json:"refused"`  // its host answers, nothing listens
@@ -275,13 +275,13 @@ func (v *View) lost(m *Member) bool {
 }
 
 // usable says whether a life is assigned and, as far as is known, has its data.
-func (v *View) usable(life pgctl.Life) bool {
+func (v *View) usable(life model.Life) bool {
 	m := v.member(life)
 	return m != nil && (!m.heard() || !v.lost(m))
 }
 
 // member finds a life among the assigned instances.
-func (v *View) member(life pgctl.Life) *Member {
+func (v *View) member(life model.Life) *Member {
 	for i := range v.Members {
 		if v.Members[i].Life == life && life != "" {
 			return &v.Members[i]
@@ -291,7 +291,7 @@ func (v *View) member(life pgctl.Life) *Member {
 }
 
 // nameOf is how people know a life.
-func (v *View) nameOf(life pgctl.Life) string {
+func (v *View) nameOf(life model.Life) string {
 	if m := v.member(life); m != nil {
 		return m.Instance
 	}
@@ -299,7 +299,7 @@ func (v *View) nameOf(life pgctl.Life) string {
 }
 
 // sender finds a member among those who stream from the leader in this epoch.
-func (v *View) sender(leader *Member, life pgctl.Life) (Sender, bool) {
+func (v *View) sender(leader *Member, life model.Life) (Sender, bool) {
 	for _, s := range leader.Report.Senders {
 		if s.Life == life && s.Epoch == v.Leadership.Epoch && s.Streaming {
 			return s, true

@@ -6,8 +6,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // drawView draws a View that could be met: a leadership that obeys its own rules, and members that
@@ -24,7 +24,7 @@ func drawView(t *rapid.T) ha.View {
 		},
 		PhaseAge: drawAge(t, "phase age"), LeaseAge: drawAge(t, "lease age"), Crashes: rapid.IntRange(0, 2).Draw(t, "crashes"),
 	}
-	if l.Mode == pgctl.Lease {
+	if l.Mode == model.Lease {
 		v.Declared.Acks = 0
 	}
 	for _, name := range names {
@@ -32,7 +32,7 @@ func drawView(t *rapid.T) ha.View {
 	}
 	if rapid.IntRange(0, 4).Draw(t, "request") == 0 {
 		v.Request = &ha.Request{
-			To: rapid.SampledFrom(slices.Concat(names, []pgctl.Life{"", life("z")})).Draw(t, "to"), Failover: rapid.Bool().Draw(t, "failover"),
+			To: rapid.SampledFrom(slices.Concat(names, []model.Life{"", life("z")})).Draw(t, "to"), Failover: rapid.Bool().Draw(t, "failover"),
 			Lossy: rapid.Bool().Draw(t, "lossy"),
 		}
 	}
@@ -44,7 +44,7 @@ func drawAge(t *rapid.T, name string) time.Duration {
 	return rapid.SampledFrom(ages).Draw(t, name) * time.Millisecond
 }
 
-func drawSubset(t *rapid.T, name string, of []pgctl.Life) (some []pgctl.Life) {
+func drawSubset(t *rapid.T, name string, of []model.Life) (some []model.Life) {
 	for _, l := range of {
 		if rapid.Bool().Draw(t, name+" "+letters(l)) {
 			some = append(some, l)
@@ -54,71 +54,71 @@ func drawSubset(t *rapid.T, name string, of []pgctl.Life) (some []pgctl.Life) {
 }
 
 // drawAsked draws a rule that may be asked for.
-func drawAsked(t *rapid.T, name string, leader pgctl.Life, of []pgctl.Life, version uint64) pgctl.Rule {
-	others := slices.DeleteFunc(slices.Clone(of), func(l pgctl.Life) bool { return l == leader })
-	r := pgctl.Rule{Leader: leader, Standbys: drawSubset(t, name, others), Version: version}
+func drawAsked(t *rapid.T, name string, leader model.Life, of []model.Life, version uint64) model.Rule {
+	others := slices.DeleteFunc(slices.Clone(of), func(l model.Life) bool { return l == leader })
+	r := model.Rule{Leader: leader, Standbys: drawSubset(t, name, others), Version: version}
 	if len(r.Standbys) > 0 {
 		r.Acks = rapid.IntRange(1, len(r.Standbys)).Draw(t, name+" acks")
 	}
 	return r
 }
 
-func drawLeadership(t *rapid.T, names []pgctl.Life) pgctl.Leadership {
-	phases := []pgctl.Phase{pgctl.Steady, pgctl.Recruiting, pgctl.Recruiting, pgctl.Promoting, pgctl.Unknown}
-	l := pgctl.Leadership{
-		Cluster: "shop", Mode: rapid.SampledFrom([]pgctl.Mode{pgctl.Quorum, pgctl.Quorum, pgctl.Lease}).Draw(t, "mode"),
+func drawLeadership(t *rapid.T, names []model.Life) model.Leadership {
+	phases := []model.Phase{model.Steady, model.Recruiting, model.Recruiting, model.Promoting, model.Unknown}
+	l := model.Leadership{
+		Cluster: "shop", Mode: rapid.SampledFrom([]model.Mode{model.Quorum, model.Quorum, model.Lease}).Draw(t, "mode"),
 		Epoch: 5, SteadyEpoch: 4, Phase: rapid.SampledFrom(phases).Draw(t, "phase"), SystemID: "7",
 		Paused: rapid.Bool().Draw(t, "paused"), Serving: rapid.Bool().Draw(t, "serving"),
-		History: []pgctl.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: names[0], State: pgctl.TimelineSteady}},
+		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: names[0], State: model.TimelineSteady}},
 	}
 	old := rapid.SampledFrom(names).Draw(t, "rule's leader")
 	l.Rule = drawAsked(t, "rule", old, names, 8)
-	if l.Mode == pgctl.Lease {
+	if l.Mode == model.Lease {
 		l.Rule.Standbys, l.Rule.Acks = nil, 0
 	} else if rapid.Bool().Draw(t, "pending") {
 		next := drawAsked(t, "next", old, names, 9)
 		joint := ha.Joint(l.Rule, next)
 		l.NextRule, l.Joint = &next, &joint
 	}
-	if rapid.IntRange(0, 3).Draw(t, "failed before") == 0 && l.Phase != pgctl.Steady {
-		l.History = append(l.History, pgctl.TimelineRecord{
-			Timeline: 2, Epoch: 5, Leader: rapid.SampledFrom(names).Draw(t, "failed"), Parent: 1, State: pgctl.TimelineFailed,
+	if rapid.IntRange(0, 3).Draw(t, "failed before") == 0 && l.Phase != model.Steady {
+		l.History = append(l.History, model.TimelineRecord{
+			Timeline: 2, Epoch: 5, Leader: rapid.SampledFrom(names).Draw(t, "failed"), Parent: 1, State: model.TimelineFailed,
 		})
 		l.Epoch = 6
 	}
 	switch l.Phase {
-	case pgctl.Steady:
+	case model.Steady:
 		l.Leader, l.SteadyEpoch = old, l.Epoch
-	case pgctl.Unknown:
+	case model.Unknown:
 		l.Leader = old
-	case pgctl.Promoting:
+	case model.Promoting:
 		l.Leader = rapid.SampledFrom(names).Draw(t, "chosen")
-		l.History = append(l.History, pgctl.TimelineRecord{Timeline: 3, Epoch: l.Epoch, Leader: l.Leader, Parent: 1, State: pgctl.TimelineGiven})
-	case pgctl.Recruiting:
+		l.History = append(l.History, model.TimelineRecord{Timeline: 3, Epoch: l.Epoch, Leader: l.Leader, Parent: 1, State: model.TimelineGiven})
+	case model.Recruiting:
 		drawPlanned(t, &l, names)
 	}
 	return l
 }
 
-func drawPlanned(t *rapid.T, l *pgctl.Leadership, names []pgctl.Life) {
+func drawPlanned(t *rapid.T, l *model.Leadership, names []model.Life) {
 	if rapid.IntRange(0, 2).Draw(t, "planned") > 0 {
 		return
 	}
-	l.Planned = &pgctl.Planned{From: l.Rule.Leader, To: rapid.SampledFrom(names).Draw(t, "planned to"), Within: ha.SwitchoverWithin}
+	l.Planned = &model.Planned{From: l.Rule.Leader, To: rapid.SampledFrom(names).Draw(t, "planned to"), Within: ha.SwitchoverWithin}
 	l.Planned.Released, l.Planned.Lossy = rapid.Bool().Draw(t, "released"), rapid.Bool().Draw(t, "planned lossy")
 	if l.Planned.Released && rapid.Bool().Draw(t, "stopped") {
-		l.Planned.StoppedAt = pgctl.Position{Timeline: 1, LSN: 0x500}
+		l.Planned.StoppedAt = model.Position{Timeline: 1, LSN: 0x500}
 	}
 }
 
-func drawPosition(t *rapid.T, name string) pgctl.Position {
-	return pgctl.Position{
-		Timeline: rapid.SampledFrom([]pgctl.Timeline{0, 1, 1, 1, 2, 3, 4}).Draw(t, name+" timeline"),
-		LSN:      rapid.SampledFrom([]pgctl.LSN{0, 0x480, 0x500, 0x600}).Draw(t, name+" LSN"),
+func drawPosition(t *rapid.T, name string) model.Position {
+	return model.Position{
+		Timeline: rapid.SampledFrom([]model.Timeline{0, 1, 1, 1, 2, 3, 4}).Draw(t, name+" timeline"),
+		LSN:      rapid.SampledFrom([]model.LSN{0, 0x480, 0x500, 0x600}).Draw(t, name+" LSN"),
 	}
 }
 
-func drawMember(t *rapid.T, name pgctl.Life, l pgctl.Leadership, names []pgctl.Life) ha.Member {
+func drawMember(t *rapid.T, name model.Life, l model.Leadership, names []model.Life) ha.Member {
 	n := letters(name) + " "
 	m := ha.Member{
 		Instance: "shop-" + letters(name), Host: "host-" + letters(name), Life: name, Leaving: rapid.IntRange(0, 7).Draw(t, n+"leaving") == 0,
@@ -132,7 +132,7 @@ func drawMember(t *rapid.T, name pgctl.Life, l pgctl.Leadership, names []pgctl.L
 	m.Report = ha.Report{
 		Instance: m.Instance, Life: name, SystemID: rapid.SampledFrom([]string{"7", "7", "7", "8"}).Draw(t, n+"system"),
 		State: rapid.SampledFrom(states).Draw(t, n+"state"), Primary: rapid.Bool().Draw(t, n+"primary"), Open: rapid.Bool().Draw(t, n+"open"),
-		Epoch: l.Epoch, End: drawPosition(t, n+"end"), Parent: pgctl.Switch{Timeline: 1, End: 0x500}, ProofAge: drawAge(t, n+"proof"),
+		Epoch: l.Epoch, End: drawPosition(t, n+"end"), Parent: model.Switch{Timeline: 1, End: 0x500}, ProofAge: drawAge(t, n+"proof"),
 		Waiting: drawAge(t, n+"waiting"), LeaderEnd: drawPosition(t, n+"leader end").LSN,
 	}
 	drawClaims(t, n, &m.Report, l, names)
@@ -140,7 +140,7 @@ func drawMember(t *rapid.T, name pgctl.Life, l pgctl.Leadership, names []pgctl.L
 }
 
 // drawClaims adds what a report may say beyond the state of its server.
-func drawClaims(t *rapid.T, n string, r *ha.Report, l pgctl.Leadership, names []pgctl.Life) {
+func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []model.Life) {
 	claims := func(what string, rare int) bool { return rapid.IntRange(0, rare).Draw(t, n+what) == 0 }
 	if claims("failed", 5) {
 		r.Failed = "disk full"
@@ -149,7 +149,7 @@ func drawClaims(t *rapid.T, n string, r *ha.Report, l pgctl.Leadership, names []
 		r.LifeLost = "behind"
 	}
 	if claims("pledge", 1) {
-		r.Pledge = &ha.Pledge{Epoch: l.Epoch - pgctl.Epoch(rapid.IntRange(0, 1).Draw(t, n+"pledged")), Position: drawPosition(t, n+"position")}
+		r.Pledge = &ha.Pledge{Epoch: l.Epoch - model.Epoch(rapid.IntRange(0, 1).Draw(t, n+"pledged")), Position: drawPosition(t, n+"position")}
 		r.Pledge.Foreign = claims("foreign", 5)
 	}
 	if claims("promoted", 1) {
@@ -159,7 +159,7 @@ func drawClaims(t *rapid.T, n string, r *ha.Report, l pgctl.Leadership, names []
 		r.Confirmed = &ha.Confirmation{Epoch: l.Epoch, Version: rapid.Uint64Range(7, 9).Draw(t, n+"version")}
 	}
 	if claims("stop", 2) {
-		r.StoppedAt = &ha.Stopped{Epoch: l.Epoch, At: pgctl.Position{Timeline: 1, LSN: 0x500}}
+		r.StoppedAt = &ha.Stopped{Epoch: l.Epoch, At: model.Position{Timeline: 1, LSN: 0x500}}
 	}
 	if claims("probe", 2) {
 		r.Probe = &ha.Probe{Leader: l.Leader, Epoch: l.Epoch, Progress: claims("sees", 1), Answered: claims("answer", 1), Refused: claims("refused", 1)}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // settings are the words that a command understands; a flag is set with "true", taken back with "".
@@ -35,16 +35,16 @@ func declaredWords(d *ha.Declared) settings {
 	return settings{
 		"acks": count(&d.Acks), "instances": count(&d.Instances), "strict": boolean(&d.Strict), "across": boolean(&d.Across),
 		"fencing": boolean(&d.ReadFencing),
-		"mode":    func(v string) { d.Mode = pgctl.Mode(v) },
+		"mode":    func(v string) { d.Mode = model.Mode(v) },
 		"lag":     func(v string) { d.MaximumLag = int64(number(v)) },
 	}
 }
 
-func leadershipWords(l *pgctl.Leadership) settings {
+func leadershipWords(l *model.Leadership) settings {
 	return settings{
-		"epoch":  func(v string) { l.Epoch = pgctl.Epoch(number(v)) },
-		"steady": func(v string) { l.SteadyEpoch = pgctl.Epoch(number(v)) },
-		"phase":  func(v string) { l.Phase = pgctl.Phase(v) },
+		"epoch":  func(v string) { l.Epoch = model.Epoch(number(v)) },
+		"steady": func(v string) { l.SteadyEpoch = model.Epoch(number(v)) },
+		"phase":  func(v string) { l.Phase = model.Phase(v) },
 		"leader": func(v string) { l.Leader = life(v) },
 		"of":     func(v string) { l.Rule.Leader = life(v) },
 		"rule": func(v string) {
@@ -56,13 +56,13 @@ func leadershipWords(l *pgctl.Leadership) settings {
 		"version": func(v string) { l.Rule.Version = uint64(number(v)) },
 		"next":    func(v string) { r := rule(v); l.NextRule = &r },
 		"joint":   func(v string) { r := rule(v); l.Joint = &r },
-		"mode":    func(v string) { l.Mode = pgctl.Mode(v) },
-		"changes": func(v string) { l.NextMode = pgctl.Mode(v) },
+		"mode":    func(v string) { l.Mode = model.Mode(v) },
+		"changes": func(v string) { l.NextMode = model.Mode(v) },
 		"system":  text(&l.SystemID), "paused": boolean(&l.Paused), "fencing": boolean(&l.ReadFencing), "serving": boolean(&l.Serving),
 	}
 }
 
-func plannedWords(p *pgctl.Planned) settings {
+func plannedWords(p *model.Planned) settings {
 	return settings{
 		"from": func(v string) { p.From = life(v) }, "to": func(v string) { p.To = life(v) },
 		"within": wait(&p.Within), "stopped": func(v string) { p.StoppedAt = position(v) },
@@ -70,7 +70,7 @@ func plannedWords(p *pgctl.Planned) settings {
 	}
 }
 
-func memberWords(m *ha.Member, leader pgctl.Life, epoch pgctl.Epoch) settings {
+func memberWords(m *ha.Member, leader model.Life, epoch model.Epoch) settings {
 	r := &m.Report
 	known := settings{
 		"age": wait(&m.Age), "detect": wait(&m.Detect), "streaming": wait(&m.Streaming), "stalled": wait(&m.Stalled), "idle": wait(&m.Idle),
@@ -79,8 +79,8 @@ func memberWords(m *ha.Member, leader pgctl.Life, epoch pgctl.Epoch) settings {
 		"life": func(v string) { r.Life = life(v) }, "system": text(&r.SystemID),
 		"state": func(v string) { r.State = ha.State(v) }, "failed": text(&r.Failed), "lost": text(&r.LifeLost),
 		"detail": text(&r.Detail), "primary": boolean(&r.Primary), "open": boolean(&r.Open), "busy": boolean(&r.Busy),
-		"epoch": func(v string) { r.Epoch = pgctl.Epoch(number(v)) }, "end": func(v string) { r.End = position(v) },
-		"promised": func(v string) { r.Promised = pgctl.Epoch(number(v)) },
+		"epoch": func(v string) { r.Epoch = model.Epoch(number(v)) }, "end": func(v string) { r.End = position(v) },
+		"promised": func(v string) { r.Promised = model.Epoch(number(v)) },
 		"replayed": lsn(&r.Replayed), "leaderend": lsn(&r.LeaderEnd), "parent": func(v string) { r.Parent = switchAt(v) },
 		"leased": boolean(&r.Leased), "guarded": boolean(&r.Guarded), "armed": boolean(&r.Armed),
 		"frozen": boolean(&r.Frozen), "mute": boolean(&r.Mute), "full": boolean(&r.DiskFull), "unasked": boolean(&r.Unasked), "store": wait(&r.StoreAge), "nofailover": boolean(&m.Tags.NoFailover),
@@ -90,7 +90,7 @@ func memberWords(m *ha.Member, leader pgctl.Life, epoch pgctl.Epoch) settings {
 		"listed": func(v string) { r.Listed = life(v) }, "vouched": wait(&r.Vouched),
 		"foreign":  func(v string) { r.Pledge.Foreign = v != "" },
 		"ahead":    func(v string) { r.Ahead = new(rule(v)) },
-		"upstream": func(v string) { r.Upstream = m.Life.MemberName(pgctl.Epoch(number(v))) },
+		"upstream": func(v string) { r.Upstream = m.Life.MemberName(model.Epoch(number(v))) },
 		"senders":  func(v string) { r.Senders = senders(v) },
 	}
 	known["pledge"] = func(v string) {
@@ -121,10 +121,10 @@ func memberWords(m *ha.Member, leader pgctl.Life, epoch pgctl.Epoch) settings {
 
 func localWords(l *ha.Local) settings {
 	return settings{
-		"pledge":    func(v string) { l.Pledge = pgctl.Epoch(number(v)) },
-		"mark":      func(v string) { l.Mark = pgctl.Timeline(number(v)) },
-		"ahead":     func(v string) { l.Ahead = pgctl.Epoch(number(v)) },
-		"rewinding": func(v string) { l.Rewinding = pgctl.Epoch(number(v)) }, "rewound": boolean(&l.Rewound),
+		"pledge":    func(v string) { l.Pledge = model.Epoch(number(v)) },
+		"mark":      func(v string) { l.Mark = model.Timeline(number(v)) },
+		"ahead":     func(v string) { l.Ahead = model.Epoch(number(v)) },
+		"rewinding": func(v string) { l.Rewinding = model.Epoch(number(v)) }, "rewound": boolean(&l.Rewound),
 		"rule": func(v string) {
 			e, version := pair(v)
 			l.Rule = &ha.RuleMark{Epoch: e, Version: uint64(number(version))}
@@ -137,16 +137,16 @@ func serverWords(s *ha.Server) settings {
 		return func(v string) {
 			*to = ""
 			if who, e, ok := strings.Cut(v, "@"); ok {
-				*to = life(who).MemberName(pgctl.Epoch(number(e)))
+				*to = life(who).MemberName(model.Epoch(number(e)))
 			}
 		}
 	}
 	return settings{
 		"directory": func(v string) { s.Directory = ha.Directory(v) }, "trouble": text(&s.Trouble), "busy": text(&s.Busy),
 		"state": func(v string) { s.State = ha.State(v) }, "crashed": boolean(&s.Crashed), "downfor": wait(&s.DownFor),
-		"handed": func(v string) { s.Handed = pgctl.Epoch(number(v)) },
+		"handed": func(v string) { s.Handed = model.Epoch(number(v)) },
 		"signal": boolean(&s.Signal), "delayed": boolean(&s.Delayed), "primary": boolean(&s.Primary), "unbroken": boolean(&s.Unbroken), "open": boolean(&s.Open), "full": boolean(&s.DiskFull), "stray": boolean(&s.Stray), "atend": boolean(&s.AtEnd), "starved": wait(&s.Starved), "unasked": boolean(&s.Unasked),
-		"tl": func(v string) { s.Timeline = pgctl.Timeline(number(v)) },
+		"tl": func(v string) { s.Timeline = model.Timeline(number(v)) },
 		"at": func(v string) { s.Position = position(v); s.Timeline, s.Replayed = s.Position.Timeline, s.Position.LSN },
 		"history": func(v string) {
 			s.History = nil
@@ -193,11 +193,11 @@ func serverWords(s *ha.Server) settings {
 
 func sourceWords(s *ha.Source) settings {
 	return settings{
-		"epoch":      func(v string) { s.Epoch = pgctl.Epoch(number(v)) },
+		"epoch":      func(v string) { s.Epoch = model.Epoch(number(v)) },
 		"end":        func(v string) { s.Timeline, s.End = position(v).Timeline, position(v).LSN; s.Checkpoint = s.Timeline },
 		"via":        text(&s.Via),
 		"oldest":     func(v string) { s.Oldest = position(v).LSN },
-		"checkpoint": func(v string) { s.Checkpoint = pgctl.Timeline(number(v)) },
+		"checkpoint": func(v string) { s.Checkpoint = model.Timeline(number(v)) },
 		"history": func(v string) {
 			for part := range strings.SplitSeq(v, ",") {
 				s.History = append(s.History, switchAt(part))
@@ -210,16 +210,16 @@ func boolean(to *bool) func(string)       { return func(v string) { *to = v != "
 func count(to *int) func(string)          { return func(v string) { *to = int(number(v)) } }
 func text(to *string) func(string)        { return func(v string) { *to = strings.ReplaceAll(v, "_", " ") } }
 func wait(to *time.Duration) func(string) { return func(v string) { *to = duration(v) } }
-func lsn(to *pgctl.LSN) func(string)      { return func(v string) { *to = hexLSN(v) } }
+func lsn(to *model.LSN) func(string)      { return func(v string) { *to = hexLSN(v) } }
 
-func life(letter string) pgctl.Life {
+func life(letter string) model.Life {
 	if letter == "" || letter == "none" {
 		return ""
 	}
-	return pgctl.Life(strings.Repeat(letter, 8))
+	return model.Life(strings.Repeat(letter, 8))
 }
 
-func lives(letters string) (all []pgctl.Life) {
+func lives(letters string) (all []model.Life) {
 	for _, r := range letters {
 		all = append(all, life(string(r)))
 	}
@@ -228,7 +228,7 @@ func lives(letters string) (all []pgctl.Life) {
 }
 
 // letters is the reverse of lives.
-func letters(all ...pgctl.Life) string {
+func letters(all ...model.Life) string {
 	text := ""
 	for _, l := range all {
 		text += string(l[:min(1, len(l))])
@@ -237,20 +237,20 @@ func letters(all ...pgctl.Life) string {
 }
 
 // rule reads "1:bc+d": one of b and c; d is lost.
-func rule(text string) pgctl.Rule {
+func rule(text string) model.Rule {
 	acks, names, _ := strings.Cut(text, ":")
 	names, lost, _ := strings.Cut(names, "+")
-	return pgctl.Rule{Acks: int(number(acks)), Standbys: lives(names), Lost: lives(lost)}
+	return model.Rule{Acks: int(number(acks)), Standbys: lives(names), Lost: lives(lost)}
 }
 
-func position(text string) pgctl.Position {
+func position(text string) model.Position {
 	timeline, at, _ := strings.Cut(text, "@")
-	return pgctl.Position{Timeline: pgctl.Timeline(number(timeline)), LSN: hexLSN(at)}
+	return model.Position{Timeline: model.Timeline(number(timeline)), LSN: hexLSN(at)}
 }
 
-func switchAt(text string) pgctl.Switch {
+func switchAt(text string) model.Switch {
 	p := position(text)
-	return pgctl.Switch{Timeline: p.Timeline, End: p.LSN}
+	return model.Switch{Timeline: p.Timeline, End: p.LSN}
 }
 
 // senders reads "b@2:500,c@2:500": streaming under epoch 2, flushed to 0/500.
@@ -267,18 +267,18 @@ func senders(text string) (all []ha.Sender) {
 }
 
 // pair reads "2:rest": an epoch and what is said of it.
-func pair(text string) (pgctl.Epoch, string) {
+func pair(text string) (model.Epoch, string) {
 	e, rest, _ := strings.Cut(text, ":")
-	return pgctl.Epoch(number(e)), rest
+	return model.Epoch(number(e)), rest
 }
 
-func hexLSN(text string) pgctl.LSN {
+func hexLSN(text string) model.LSN {
 	if text == "" {
 		return 0
 	}
 	n, err := strconv.ParseUint(text, 16, 64)
 	must(err)
-	return pgctl.LSN(n)
+	return model.LSN(n)
 }
 
 func number(text string) uint64 {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -102,11 +102,11 @@ type packetConn interface {
 func Listen(config Config) (*Heartbeats, error) {
 	address, err := netip.ParseAddrPort(config.Listen)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is not an address ip:port", config.Listen).At("heartbeat address")
+		return nil, model.Errorf(model.CodeInvalid, "%q is not an address ip:port", config.Listen).At("heartbeat address")
 	}
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeUnavailable, "heartbeats: %v", err).
+		return nil, model.Errorf(model.CodeUnavailable, "heartbeats: %v", err).
 			WithHint("another daemon on this address, or an address that is not this host's?")
 	}
 	if err := conn.SetReadBuffer(socketBuffer); err != nil {
@@ -118,7 +118,7 @@ func Listen(config Config) (*Heartbeats, error) {
 func start(config Config, conn packetConn) (*Heartbeats, error) {
 	if len(config.Host) == 0 || len(config.Host) > nameLimit || len(config.Boot) > nameLimit {
 		return nil, errors.Join(conn.Close(),
-			pgctl.Errorf(pgctl.CodeInvalid, "heartbeats need a host name and a boot id"))
+			model.Errorf(model.CodeInvalid, "heartbeats need a host name and a boot id"))
 	}
 	h := &Heartbeats{config: config, conn: conn, done: make(chan struct{}), byTarget: map[netip.AddrPort]*lane{}}
 	if err := h.SetKeys(config.Keys); err != nil {
@@ -136,12 +136,12 @@ func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	for _, key := range shared {
 		made, err := newKey(key)
 		if err != nil || len(key) < 16 {
-			return errors.Join(err, pgctl.Errorf(pgctl.CodeInvalid, "heartbeats need keys of 16 bytes or more"))
+			return errors.Join(err, model.Errorf(model.CodeInvalid, "heartbeats need keys of 16 bytes or more"))
 		}
 		next = append(next, made)
 	}
 	if len(next) == 0 {
-		return pgctl.Errorf(pgctl.CodeInvalid, "heartbeats need a key of 16 bytes or more")
+		return model.Errorf(model.CodeInvalid, "heartbeats need a key of 16 bytes or more")
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -194,7 +194,7 @@ func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, 
 		need := len(p) + 3 // length of its length, as far as it fits into a datagram with others
 		switch {
 		case len(p) > PayloadLimit:
-			errs = append(errs, pgctl.Errorf(pgctl.CodeInvalid, "heartbeat payload %d has %d bytes, the limit is %d",
+			errs = append(errs, model.Errorf(model.CodeInvalid, "heartbeat payload %d has %d bytes, the limit is %d",
 				i, len(p), PayloadLimit))
 		case len(h.packed) > 0 && need <= room:
 			last := len(h.packed) - 1

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 )
 
 // Method is what a daemon can be asked by another host. From is the name in that host's certificate.
-// Errors other than *pgctl.Error reach the caller as CodeInternal.
+// Errors other than *model.Error reach the caller as CodeInternal.
 type Method func(ctx context.Context, from string, body json.RawMessage) (any, error)
 
 // Handler serves the methods under Path. HostOf names the host of a verified certificate ("" if it is
@@ -39,13 +39,13 @@ func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) h
 			body, err = json.Marshal(answer)
 		}
 		if err == nil && len(body) > BodyLimit {
-			err = pgctl.Errorf(pgctl.CodeInternal, "the answer has %d bytes, the limit is %d", len(body), BodyLimit)
+			err = model.Errorf(model.CodeInternal, "the answer has %d bytes, the limit is %d", len(body), BodyLimit)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		if err != nil {
-			e, ok := errors.AsType[*pgctl.Error](err)
+			e, ok := errors.AsType[*model.Error](err)
 			if !ok {
-				e = pgctl.Errorf(pgctl.CodeInternal, "%v", err)
+				e = model.Errorf(model.CodeInternal, "%v", err)
 			}
 			body, _ = json.Marshal(e) // strings only: cannot fail
 			w.WriteHeader(status(e.Code))
@@ -58,24 +58,24 @@ func serve(w http.ResponseWriter, r *http.Request, methods map[string]Method,
 	hostOf func(*x509.Certificate) string,
 ) (any, error) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "a host's certificate is needed here")
+		return nil, model.Errorf(model.CodeUnauthorized, "a host's certificate is needed here")
 	}
 	from := hostOf(r.TLS.VerifiedChains[0][0])
 	if from == "" {
-		return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "the certificate is not a host's")
+		return nil, model.Errorf(model.CodeUnauthorized, "the certificate is not a host's")
 	}
 	name, found := strings.CutPrefix(r.URL.Path, Path)
 	method := methods[name]
 	if !found || method == nil || r.Method != http.MethodPost {
-		return nil, pgctl.Errorf(pgctl.CodeNotFound, "there is no method %s %s", r.Method, r.URL.Path).
+		return nil, model.Errorf(model.CodeNotFound, "there is no method %s %s", r.Method, r.URL.Path).
 			WithHint("do the two hosts run different versions of pgctl?")
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, BodyLimit))
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the request cannot be read: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "the request cannot be read: %v", err)
 	}
 	if !json.Valid(body) {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the request is not JSON")
+		return nil, model.Errorf(model.CodeInvalid, "the request is not JSON")
 	}
 	return method(context.WithValue(r.Context(), shownKey{}, r.TLS.VerifiedChains[0][0]), from, body)
 }
@@ -89,17 +89,17 @@ func Shown(ctx context.Context) *x509.Certificate {
 	return c
 }
 
-func status(code pgctl.Code) int {
+func status(code model.Code) int {
 	switch code {
-	case pgctl.CodeInvalid:
+	case model.CodeInvalid:
 		return http.StatusBadRequest
-	case pgctl.CodeNotFound:
+	case model.CodeNotFound:
 		return http.StatusNotFound
-	case pgctl.CodeConflict, pgctl.CodeRefused:
+	case model.CodeConflict, model.CodeRefused:
 		return http.StatusConflict
-	case pgctl.CodeUnavailable:
+	case model.CodeUnavailable:
 		return http.StatusServiceUnavailable
-	case pgctl.CodeUnauthorized:
+	case model.CodeUnauthorized:
 		return http.StatusForbidden
 	}
 	return http.StatusInternalServerError
@@ -130,16 +130,16 @@ func NewClient(config func(host string) *tls.Config, explain func(error) error) 
 }
 
 // Call asks the daemon at host:port and reads its answer into out, unless that is nil. The context
-// bounds it. Errors are *pgctl.Error: those of the method as it made them, CodeUnavailable when nobody
+// bounds it. Errors are *model.Error: those of the method as it made them, CodeUnavailable when nobody
 // answers (the method may have run then), CodeUnauthorized when certificates do not fit.
 func (c *Client) Call(ctx context.Context, address, method string, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeInternal, "%s: %v", method, err)
+		return model.Errorf(model.CodeInternal, "%s: %v", method, err)
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+Path+method, bytes.NewReader(body))
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeInvalid, "%s: %v", method, err)
+		return model.Errorf(model.CodeInvalid, "%s: %v", method, err)
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
@@ -153,18 +153,18 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	case err != nil:
 		return c.unreachable(address, method, err)
 	case len(answer) > BodyLimit:
-		return pgctl.Errorf(pgctl.CodeInternal, "%s of %s: the answer is longer than %d bytes", method, address, BodyLimit)
+		return model.Errorf(model.CodeInternal, "%s of %s: the answer is longer than %d bytes", method, address, BodyLimit)
 	case response.StatusCode != http.StatusOK:
-		var e pgctl.Error
+		var e model.Error
 		if json.Unmarshal(answer, &e) != nil || e.Code == "" {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "%s of %s: %s", method, address, response.Status)
+			return model.Errorf(model.CodeUnavailable, "%s of %s: %s", method, address, response.Status)
 		}
 		return &e
 	case out == nil:
 		return nil
 	}
 	if err := json.Unmarshal(answer, out); err != nil {
-		return pgctl.Errorf(pgctl.CodeInternal, "%s of %s: the answer cannot be read: %v", method, address, err)
+		return model.Errorf(model.CodeInternal, "%s of %s: the answer cannot be read: %v", method, address, err)
 	}
 	return nil
 }
@@ -173,10 +173,10 @@ func (c *Client) unreachable(address, method string, err error) error {
 	if c.explain != nil {
 		err = c.explain(err)
 	}
-	if e, ok := errors.AsType[*pgctl.Error](err); ok {
-		return pgctl.Errorf(e.Code, "%s: %s", address, e.Message).WithHint("%s", e.Hint)
+	if e, ok := errors.AsType[*model.Error](err); ok {
+		return model.Errorf(e.Code, "%s: %s", address, e.Message).WithHint("%s", e.Hint)
 	}
-	return pgctl.Errorf(pgctl.CodeUnavailable, "%s of %s: %v", method, address, err)
+	return model.Errorf(model.CodeUnavailable, "%s of %s: %v", method, address, err)
 }
 
 // Close closes connections that are not in use.

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 )
 
@@ -84,7 +84,7 @@ func TestCalls(t *testing.T) {
 			return map[string]any{"from": from, "body": body}, nil
 		},
 		"refuse": func(context.Context, string, json.RawMessage) (any, error) {
-			return nil, pgctl.Errorf(pgctl.CodeConflict, "epoch 3 is over").At("epoch").WithHint("look again")
+			return nil, model.Errorf(model.CodeConflict, "epoch 3 is over").At("epoch").WithHint("look again")
 		},
 		"break": func(context.Context, string, json.RawMessage) (any, error) { return nil, errors.New("boom") },
 		"hang": func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
@@ -110,9 +110,9 @@ func TestCalls(t *testing.T) {
 	if err := client.Call(ctx, address, "echo", "hello", &out); err != nil || out.From != "db-2" || out.Body != "hello" {
 		t.Fatal(out, err)
 	}
-	var e *pgctl.Error
+	var e *model.Error
 	if err := client.Call(ctx, address, "refuse", nil, nil); !errors.As(err, &e) ||
-		*e != (pgctl.Error{Code: pgctl.CodeConflict, Message: "epoch 3 is over", Field: "epoch", Hint: "look again"}) {
+		*e != (model.Error{Code: model.CodeConflict, Message: "epoch 3 is over", Field: "epoch", Hint: "look again"}) {
 		t.Errorf("%v", err)
 	}
 	short, stop := context.WithTimeout(ctx, 20*time.Millisecond)
@@ -122,26 +122,26 @@ func TestCalls(t *testing.T) {
 	noHost := peer.NewClient(always(a.config("")), nil)
 	t.Cleanup(noHost.Close)
 	stranger := peer.NewClient(always(newAuthority(t).config("db-2")), func(error) error {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "explained")
+		return model.Errorf(model.CodeUnauthorized, "explained")
 	})
 	t.Cleanup(stranger.Close)
 	for _, tc := range []struct {
 		what string
 		err  error
-		code pgctl.Code
+		code model.Code
 		text string
 	}{
-		{"method's own error", client.Call(ctx, address, "break", nil, nil), pgctl.CodeInternal, "boom"},
-		{"no method", client.Call(ctx, address, "sing", nil, nil), pgctl.CodeNotFound, "no method"},
-		{"deadline", client.Call(short, address, "hang", nil, nil), pgctl.CodeUnavailable, "deadline"},
-		{"long request", client.Call(ctx, address, "echo", strings.Repeat("x", peer.BodyLimit), nil), pgctl.CodeInvalid, "too large"},
-		{"long answer", client.Call(ctx, address, "long", nil, nil), pgctl.CodeInternal, "the limit is"},
-		{"nobody there", client.Call(ctx, "127.0.0.1:1", "echo", nil, nil), pgctl.CodeUnavailable, "refused"},
-		{"no certificate", nobody.Call(ctx, address, "echo", nil, nil), pgctl.CodeUnauthorized, "is needed"},
-		{"not a host's", noHost.Call(ctx, address, "echo", nil, nil), pgctl.CodeUnauthorized, "not a host's"},
-		{"another authority", stranger.Call(ctx, address, "echo", nil, nil), pgctl.CodeUnauthorized, "explained"},
+		{"method's own error", client.Call(ctx, address, "break", nil, nil), model.CodeInternal, "boom"},
+		{"no method", client.Call(ctx, address, "sing", nil, nil), model.CodeNotFound, "no method"},
+		{"deadline", client.Call(short, address, "hang", nil, nil), model.CodeUnavailable, "deadline"},
+		{"long request", client.Call(ctx, address, "echo", strings.Repeat("x", peer.BodyLimit), nil), model.CodeInvalid, "too large"},
+		{"long answer", client.Call(ctx, address, "long", nil, nil), model.CodeInternal, "the limit is"},
+		{"nobody there", client.Call(ctx, "127.0.0.1:1", "echo", nil, nil), model.CodeUnavailable, "refused"},
+		{"no certificate", nobody.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "is needed"},
+		{"not a host's", noHost.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "not a host's"},
+		{"another authority", stranger.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "explained"},
 	} {
-		if pgctl.CodeOf(tc.err) != tc.code || !strings.Contains(tc.err.Error(), tc.text) {
+		if model.CodeOf(tc.err) != tc.code || !strings.Contains(tc.err.Error(), tc.text) {
 			t.Errorf("%s: %v", tc.what, tc.err)
 		}
 	}

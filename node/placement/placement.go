@@ -9,20 +9,20 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Request is everything the decision depends on.
 type Request struct {
-	Cluster   pgctl.Cluster
-	Instances []pgctl.Instance // that the cluster has; those to be removed still occupy their ordinal and host
+	Cluster   model.Cluster
+	Instances []model.Instance // that the cluster has; those to be removed still occupy their ordinal and host
 	Leader    string           // the name of the leading instance, never removed; "" when there is none
 	Hosts     []Host
 }
 
 // Host is a server that may carry instances, with what it is like now.
 type Host struct {
-	pgctl.Host
+	model.Host
 	Alive     bool
 	Instances int // of all clusters
 }
@@ -46,12 +46,12 @@ type Plan struct {
 // the fewest of this cluster's, there to the host with the fewest of all clusters', at last to the first
 // by name; never two of a cluster to one host.
 //
-// When hosts do not suffice the plan places as many as it can, and the error (pgctl.CodeUnavailable)
+// When hosts do not suffice the plan places as many as it can, and the error (model.CodeUnavailable)
 // says for every host what stands against it.
 func Place(r Request) (Plan, error) {
-	var current []pgctl.Instance
+	var current []model.Instance
 	for _, i := range r.Instances {
-		if i.Wanted != pgctl.WantRemoved {
+		if i.Wanted != model.WantRemoved {
 			current = append(current, i)
 		}
 	}
@@ -67,12 +67,12 @@ func Place(r Request) (Plan, error) {
 		return additions(r, staying, want-len(staying))
 	}
 	leave := removals(moving, len(moving), r)
-	leads := func(i pgctl.Instance) bool { return i.Name == r.Leader } // on a drained host, or elected although it was being removed
+	leads := func(i model.Instance) bool { return i.Name == r.Leader } // on a drained host, or elected although it was being removed
 	return Plan{Leave: leave, Yield: len(leave) == 0 && slices.ContainsFunc(r.Instances, leads) && !slices.ContainsFunc(staying, leads)}, nil
 }
 
 // divide tells instances on drained hosts from the others.
-func divide(all []pgctl.Instance, hosts []Host) (staying, moving []pgctl.Instance) {
+func divide(all []model.Instance, hosts []Host) (staying, moving []model.Instance) {
 	for _, i := range all {
 		if slices.ContainsFunc(hosts, func(h Host) bool { return h.Name == i.Host && h.Drained }) {
 			moving = append(moving, i)
@@ -84,14 +84,14 @@ func divide(all []pgctl.Instance, hosts []Host) (staying, moving []pgctl.Instanc
 }
 
 // removals takes those on hosts that are lost, then the highest ordinals, but never the leader.
-func removals(current []pgctl.Instance, n int, r Request) []string {
-	lost := func(i pgctl.Instance) int {
+func removals(current []model.Instance, n int, r Request) []string {
+	lost := func(i model.Instance) int {
 		if slices.ContainsFunc(r.Hosts, func(h Host) bool { return h.Name == i.Host && h.Alive }) {
 			return 1
 		}
 		return 0
 	}
-	sorted := slices.SortedFunc(slices.Values(current), func(a, b pgctl.Instance) int {
+	sorted := slices.SortedFunc(slices.Values(current), func(a, b model.Instance) int {
 		return cmp.Or(cmp.Compare(lost(a), lost(b)), cmp.Compare(b.Ordinal, a.Ordinal), strings.Compare(b.Name, a.Name))
 	})
 	var names []string
@@ -103,7 +103,7 @@ func removals(current []pgctl.Instance, n int, r Request) []string {
 	return names
 }
 
-func additions(r Request, current []pgctl.Instance, missing int) (Plan, error) {
+func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 	hosts := slices.SortedFunc(slices.Values(r.Hosts), func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
 	centers := map[string]int{}  // data center → instances of this cluster in it
 	taken := map[string]string{} // host → what stands against another instance on it
@@ -111,7 +111,7 @@ func additions(r Request, current []pgctl.Instance, missing int) (Plan, error) {
 	for _, i := range r.Instances {
 		ordinals[i.Ordinal] = true
 		taken[i.Host] = "has " + i.Name + " already"
-		if i.Wanted == pgctl.WantRemoved {
+		if i.Wanted == model.WantRemoved {
 			taken[i.Host] = "has not yet removed " + i.Name
 		}
 	}
@@ -151,12 +151,12 @@ func additions(r Request, current []pgctl.Instance, missing int) (Plan, error) {
 }
 
 // tagged says whether the manifest has something of its own for an instance.
-func tagged(c pgctl.Cluster, ordinal int) bool {
+func tagged(c model.Cluster, ordinal int) bool {
 	_, found := c.Spec.Tags[fmt.Sprintf("%s-%d", c.Name, ordinal)]
 	return found
 }
 
-func shortage(c pgctl.Cluster, placed, missing int, against []string) error {
+func shortage(c model.Cluster, placed, missing int, against []string) error {
 	why := strings.Join(against, "; ")
 	switch {
 	case len(against) == 0 && placed == 0:
@@ -164,7 +164,7 @@ func shortage(c pgctl.Cluster, placed, missing int, against []string) error {
 	case len(against) == 0:
 		why = "every host has one already"
 	}
-	return pgctl.Errorf(pgctl.CodeUnavailable, "%s: no host for %d of %d instances (%s)",
+	return model.Errorf(model.CodeUnavailable, "%s: no host for %d of %d instances (%s)",
 		c.Name, missing, c.Spec.Instances, why).
 		At("spec.numberOfInstances").
 		WithHint("add hosts, make these fit, or ask for %d instances; two of a cluster never share a host",
@@ -173,7 +173,7 @@ func shortage(c pgctl.Cluster, placed, missing int, against []string) error {
 
 // obstacle is what keeps a host from carrying a new instance, all of it; "" when nothing does. Pools of disks count where any
 // host has some: elsewhere their names come from manifests that were written for other surroundings.
-func obstacle(spec pgctl.ClusterSpec, h Host, taken string, pooled bool) string {
+func obstacle(spec model.ClusterSpec, h Host, taken string, pooled bool) string {
 	if taken != "" {
 		return taken
 	}
@@ -198,7 +198,7 @@ func obstacle(spec pgctl.ClusterSpec, h Host, taken string, pooled bool) string 
 	if pooled && spec.Pool != "" && !slices.Contains(h.Pools, spec.Pool) {
 		list = append(list, "has no pool of disks "+spec.Pool)
 	}
-	if !slices.ContainsFunc(h.Postgres, func(v pgctl.PostgresVersion) bool { return v.Major == spec.Version }) {
+	if !slices.ContainsFunc(h.Postgres, func(v model.PostgresVersion) bool { return v.Major == spec.Version }) {
 		list = append(list, fmt.Sprintf("has no PostgreSQL %d", spec.Version))
 	}
 	return strings.Join(list, ", ")

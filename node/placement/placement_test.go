@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"pgregory.net/rapid"
 )
 
@@ -35,7 +35,7 @@ func host(text string) Host {
 			h.Labels = map[string]string{key: value}
 		}
 	}
-	h.Postgres = []pgctl.PostgresVersion{{Major: major}}
+	h.Postgres = []model.PostgresVersion{{Major: major}}
 	return h
 }
 
@@ -47,32 +47,32 @@ func hosts(texts ...string) []Host {
 	return list
 }
 
-func cluster(instances int) pgctl.Cluster {
-	return pgctl.Cluster{Name: "shop", Spec: pgctl.ClusterSpec{Version: 16, Instances: instances}}
+func cluster(instances int) model.Cluster {
+	return model.Cluster{Name: "shop", Spec: model.ClusterSpec{Version: 16, Instances: instances}}
 }
 
 // pooled asks for a pool of disks.
-func pooled(c pgctl.Cluster, pool string) pgctl.Cluster {
+func pooled(c model.Cluster, pool string) model.Cluster {
 	c.Spec.Pool = pool
 	return c
 }
 
 // tagged0 has settings for the first instance.
-func tagged0(c pgctl.Cluster) pgctl.Cluster {
-	c.Spec.Tags = map[string]pgctl.Tags{"shop-0": {NoFailover: true}}
+func tagged0(c model.Cluster) model.Cluster {
+	c.Spec.Tags = map[string]model.Tags{"shop-0": {NoFailover: true}}
 	return c
 }
 
 // has makes instances from "ordinal@host".
-func has(texts ...string) []pgctl.Instance {
-	var list []pgctl.Instance
+func has(texts ...string) []model.Instance {
+	var list []model.Instance
 	for _, text := range texts {
-		i := pgctl.Instance{Cluster: "shop", Wanted: pgctl.WantRunning}
+		i := model.Instance{Cluster: "shop", Wanted: model.WantRunning}
 		ordinal, where, _ := strings.Cut(text, "@")
 		_, _ = fmt.Sscan(ordinal, &i.Ordinal)
 		i.Host, i.Name = strings.TrimSuffix(where, "!"), "shop-"+ordinal
 		if strings.HasSuffix(where, "!") {
-			i.Wanted = pgctl.WantRemoved
+			i.Wanted = model.WantRemoved
 		}
 		list = append(list, i)
 	}
@@ -101,7 +101,7 @@ func show(p Plan, err error) string {
 
 func TestPlace(t *testing.T) {
 	three := hosts("dev-1 a", "dev-2 b", "dev-3 c")
-	placed := func(n int, p pgctl.Placement) pgctl.Cluster {
+	placed := func(n int, p model.Placement) model.Cluster {
 		c := cluster(n)
 		c.Spec.Placement = p
 		return c
@@ -181,7 +181,7 @@ func TestPlace(t *testing.T) {
 		},
 		"obstacles": {
 			Request{
-				Cluster: placed(3, pgctl.Placement{
+				Cluster: placed(3, model.Placement{
 					DataCenters: []string{"a", "b"}, HostLabels: map[string]string{"ssd": "true"},
 				}),
 				Hosts: hosts("dev-1 a ssd=true", "dev-2 b pg=15 ssd=true", "dev-3 a", "dev-4 c dead ssd=false"),
@@ -201,8 +201,8 @@ func TestPlace(t *testing.T) {
 			}
 		})
 	}
-	if _, err := Place(Request{Cluster: cluster(1)}); pgctl.CodeOf(err) != pgctl.CodeUnavailable {
-		t.Errorf("code %q", pgctl.CodeOf(err))
+	if _, err := Place(Request{Cluster: cluster(1)}); model.CodeOf(err) != model.CodeUnavailable {
+		t.Errorf("code %q", model.CodeOf(err))
 	}
 }
 
@@ -247,7 +247,7 @@ func TestSpreadIsBest(t *testing.T) {
 		r := requests().Draw(t, "request")
 		plan, err := Place(r)
 		occupied := func(h Host) bool {
-			return slices.ContainsFunc(r.Instances, func(i pgctl.Instance) bool { return i.Host == h.Name })
+			return slices.ContainsFunc(r.Instances, func(i model.Instance) bool { return i.Host == h.Name })
 		}
 		free := slices.DeleteFunc(slices.Clone(r.Hosts), func(h Host) bool { return !h.Alive || occupied(h) })
 		missing := max(0, r.Cluster.Spec.Instances-len(r.Instances))

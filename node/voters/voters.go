@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Wish is what an operator says about one host.
@@ -43,7 +43,7 @@ func Choose(hosts []Host) ([]string, error) {
 			auto = append(auto, h)
 		case Never:
 		default:
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is none of auto, always, never", h.Server).At("server of " + h.Name)
+			return nil, model.Errorf(model.CodeInvalid, "%q is none of auto, always, never", h.Server).At("server of " + h.Name)
 		}
 	}
 	wanted := 3
@@ -59,12 +59,12 @@ func Choose(hosts []Host) ([]string, error) {
 	}
 	switch {
 	case wanted < 1:
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "no host may be a server").At("server").WithHint("three are best, in three data centers")
+		return nil, model.Errorf(model.CodeInvalid, "no host may be a server").At("server").WithHint("three are best, in three data centers")
 	case len(always) > wanted:
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%d hosts are to be servers always, and there is no other one that may be", len(always)).
+		return nil, model.Errorf(model.CodeInvalid, "%d hosts are to be servers always, and there is no other one that may be", len(always)).
 			At("server").WithHint("an odd number is needed: let one more host be a server, or one less")
 	case wanted > most:
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%d servers are more than %d", wanted, most).At("server")
+		return nil, model.Errorf(model.CodeInvalid, "%d servers are more than %d", wanted, most).At("server")
 	}
 	chosen := always
 	for len(chosen) < wanted {

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Store keeps files by name. A name is FOLDER/FILE.
@@ -27,10 +27,10 @@ type Store interface {
 }
 
 // Open is the end of a timeline that goes on.
-const Open = ^pgctl.LSN(0)
+const Open = ^model.LSN(0)
 
 // Push stores a file of a server's log. One that is there with the same content is a success, whoever stored it;
-// another one stays, and is an error (pgctl.CodeRefused). What a recovery never asks for is not stored: the unfinished last
+// another one stays, and is an error (model.CodeRefused). What a recovery never asks for is not stored: the unfinished last
 // segment of a timeline, which the next one begins with as well, could differ after a failover that lost data.
 func Push(s Store, path string) error {
 	named, err := parse(filepath.Base(path))
@@ -56,7 +56,7 @@ func Push(s Store, path string) error {
 	}
 	same, err := equal(f, stored)
 	if err == nil && !same {
-		err = pgctl.Errorf(pgctl.CodeRefused, "the archive has another %s; it stays as it is", named.name).
+		err = model.Errorf(model.CodeRefused, "the archive has another %s; it stays as it is", named.name).
 			WithHint("name another folder in spec.pgctl.archive, and make a new base backup")
 	}
 	return err
@@ -64,18 +64,18 @@ func Push(s Store, path string) error {
 
 // Newest is the history of the newest timeline in the store, with that timeline itself, which is Open: the log of the
 // last leader that archived.
-func Newest(s Store) (pgctl.LogHistory, error) {
+func Newest(s Store) (model.LogHistory, error) {
 	folders, err := s.List("")
 	if err != nil {
 		return nil, err
 	}
 	folders = slices.DeleteFunc(folders, func(name string) bool { return !folder.MatchString(name) })
 	if len(folders) == 0 {
-		return nil, pgctl.Errorf(pgctl.CodeNotFound, "there is no log in this archive")
+		return nil, model.Errorf(model.CodeNotFound, "there is no log in this archive")
 	}
 	newest := folders[len(folders)-1]
 	var text []byte
-	timeline := pgctl.Timeline(hex(newest))
+	timeline := model.Timeline(hex(newest))
 	if timeline > 1 {
 		f, err := s.Get(newest + "/" + newest + ".history")
 		if err != nil {
@@ -86,14 +86,14 @@ func Newest(s Store) (pgctl.LogHistory, error) {
 			return nil, err
 		}
 	}
-	h, err := pgctl.ParseHistory(string(text))
-	return append(h, pgctl.Switch{Timeline: timeline, End: Open}), err
+	h, err := model.ParseHistory(string(text))
+	return append(h, model.Switch{Timeline: timeline, End: Open}), err
 }
 
 // Get writes a file of the log of a history (see Newest) to where a recovery wants it. fs.ErrNotExist when there is
 // none: it is not of that history, or the log ends before it; what was written does not count then. Any other error
 // means that a recovery which takes this for the end would lose rows.
-func Get(s Store, h pgctl.LogHistory, name string, to io.Writer) error {
+func Get(s Store, h model.LogHistory, name string, to io.Writer) error {
 	wanted, err := parse(name)
 	if err != nil {
 		return fs.ErrNotExist
@@ -118,7 +118,7 @@ func Get(s Store, h pgctl.LogHistory, name string, to io.Writer) error {
 }
 
 // missing says whether the log goes on behind a segment that is not there.
-func missing(s Store, h pgctl.LogHistory, wanted file) error {
+func missing(s Store, h model.LogHistory, wanted file) error {
 	size, later := int64(0), wanted.timeline != h.Parent().Timeline
 	for _, t := range h {
 		names, err := s.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
@@ -141,7 +141,7 @@ func missing(s Store, h pgctl.LogHistory, wanted file) error {
 	if size == 0 || !later || !wanted.within(h, size) {
 		return fs.ErrNotExist
 	}
-	return pgctl.Errorf(pgctl.CodeNotFound, "the archive has a hole: %s is missing, and the log goes on behind it", wanted.name)
+	return model.Errorf(model.CodeNotFound, "the archive has a hole: %s is missing, and the log goes on behind it", wanted.name)
 }
 
 // atEnd is the end of what is read, or an error instead.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const size = 1 << 20 // of the segments here
@@ -61,7 +61,7 @@ func (w *world) push(file string, text []byte) error {
 }
 
 // get is what a recovery gets of a history; the newest in the archive, if it is nil.
-func (w *world) get(h pgctl.LogHistory, file string) (string, error) {
+func (w *world) get(h model.LogHistory, file string) (string, error) {
 	w.Helper()
 	if h == nil {
 		var err error
@@ -80,7 +80,7 @@ func TestPush(t *testing.T) {
 	for range 2 {
 		w.must(w.push(one, segment(1, 'a')))
 	}
-	if err := w.push(one, segment(1, 'b')); pgctl.CodeOf(err) != pgctl.CodeRefused {
+	if err := w.push(one, segment(1, 'b')); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("another one of the same name: %v", err)
 	}
 	if got, err := w.get(nil, one); err != nil || got != string(segment(1, 'a')) {
@@ -126,9 +126,9 @@ func TestNothingBeyondASwitchIsRestored(t *testing.T) {
 	w.must(w.push(name(3, 4), segment(4, 'c')))
 	w.must(w.push(name(3, 6), segment(6, 'c')))
 	const there, ends, hole = "there", "ends", "hole"
-	standby := pgctl.LogHistory{{Timeline: 1, End: 0x480000}, {Timeline: 3, End: 0x600000}}
+	standby := model.LogHistory{{Timeline: 1, End: 0x480000}, {Timeline: 3, End: 0x600000}}
 	for _, c := range []struct {
-		h    pgctl.LogHistory
+		h    model.LogHistory
 		file string
 		want string
 	}{
@@ -191,7 +191,7 @@ func TestNextLeaderArchivesWhatTheLastDidNot(t *testing.T) {
 	if b := Look(w.data); b.From != 6*size || b.Files != 0 || b.Free == 0 {
 		t.Errorf("all is archived: %+v", b)
 	}
-	h := pgctl.LogHistory{{Timeline: 1, End: 4*size + 100}, {Timeline: 2, End: 6*size + 100}}
+	h := model.LogHistory{{Timeline: 1, End: 4*size + 100}, {Timeline: 2, End: 6*size + 100}}
 	w.must(Again(w.data, h, 3*size))
 	marks, _ := filepath.Glob(filepath.Join(w.data, "pg_wal/archive_status/*"+ready))
 	var got []string
@@ -221,7 +221,7 @@ func FuzzNames(f *testing.F) {
 		if strings.Count(file.key(), "/") != 1 || filepath.Base(file.key()) != name || !folder.MatchString(filepath.Dir(file.key())) {
 			t.Errorf("%q is stored as %q", name, file.key())
 		}
-		if file.within(pgctl.LogHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {
+		if file.within(model.LogHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {
 			t.Errorf("%q is in a log that ends where it begins", name)
 		}
 		if err := file.check(bytes.NewReader(page)); err == nil && file.whole {

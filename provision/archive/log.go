@@ -8,8 +8,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // PostgreSQL notes beside its log what became of a file: NAME.ready is to be archived, NAME.done was, or came from
@@ -21,7 +21,7 @@ const (
 
 // Backlog is what a primary has not archived yet.
 type Backlog struct {
-	From  pgctl.LSN // everything before it was archived; 0: that cannot be said
+	From  model.LSN // everything before it was archived; 0: that cannot be said
 	Files int       // that wait
 	Bytes int64     // that they take, about
 	Free  int64     // bytes on their file system
@@ -68,7 +68,7 @@ func Look(data string) (b Backlog) {
 
 // Again has a standby archive, once it leads, the log that it received: it takes that for archived, whatever its leader
 // did. h is its history with the own timeline, up to the end of its log; what ends before from was archived.
-func Again(data string, h pgctl.LogHistory, from pgctl.LSN) error {
+func Again(data string, h model.LogHistory, from model.LSN) error {
 	status := filepath.Join(data, "pg_wal", "archive_status")
 	marks, err := os.ReadDir(status)
 	if err != nil {
@@ -88,7 +88,7 @@ func Again(data string, h pgctl.LogHistory, from pgctl.LSN) error {
 			return err
 		}
 		_, ours := h.EndOf(f.timeline)
-		if f.history && ours || f.within(h, info.Size()) && f.start(info.Size())+pgctl.LSN(info.Size()) > from {
+		if f.history && ours || f.within(h, info.Size()) && f.start(info.Size())+model.LSN(info.Size()) > from {
 			if err := os.Rename(filepath.Join(status, m.Name()), filepath.Join(status, name+ready)); err != nil {
 				return err
 			}

@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var (
@@ -19,7 +19,7 @@ var (
 // file is a part of the log, as PostgreSQL names it.
 type file struct {
 	name      string
-	timeline  pgctl.Timeline
+	timeline  model.Timeline
 	history   bool   // of a timeline
 	whole     bool   // a complete segment
 	high, low uint64 // the two halves of a segment's number
@@ -28,9 +28,9 @@ type file struct {
 func parse(name string) (file, error) {
 	m := names.FindStringSubmatch(name)
 	if m == nil {
-		return file{}, pgctl.Errorf(pgctl.CodeInvalid, "%q is no file of a write-ahead log", name)
+		return file{}, model.Errorf(model.CodeInvalid, "%q is no file of a write-ahead log", name)
 	}
-	f := file{name: name, timeline: pgctl.Timeline(hex(m[1])), history: m[2] == "", whole: m[2] != "" && m[4] == ""}
+	f := file{name: name, timeline: model.Timeline(hex(m[1])), history: m[2] == "", whole: m[2] != "" && m[4] == ""}
 	f.high, f.low = hex(m[2]), hex(m[3])
 	return f, nil
 }
@@ -48,12 +48,12 @@ func hex(digits string) uint64 {
 func (f file) key() string { return f.name[:8] + "/" + f.name }
 
 // start is where a segment of so many bytes begins.
-func (f file) start(size int64) pgctl.LSN { return pgctl.LSN(f.high<<32 + f.low*uint64(size)) }
+func (f file) start(size int64) model.LSN { return model.LSN(f.high<<32 + f.low*uint64(size)) }
 
 // within says whether it is a segment of a history: complete before the next timeline began.
-func (f file) within(h pgctl.LogHistory, size int64) bool {
+func (f file) within(h model.LogHistory, size int64) bool {
 	end, known := h.EndOf(f.timeline)
-	return known && f.whole && size > 0 && f.start(size)+pgctl.LSN(size)-1 < end
+	return known && f.whole && size > 0 && f.start(size)+model.LSN(size)-1 < end
 }
 
 // check holds a segment that was read to its end against its name. A server uses files again for later log, and writes
@@ -64,7 +64,7 @@ func (f file) check(r io.ReaderAt) error {
 	}
 	address, size, err := header(io.NewSectionReader(r, 0, headerSize))
 	if err != nil || address != f.start(size) {
-		return errors.Join(err, pgctl.Errorf(pgctl.CodeConflict, "%s does not hold that segment any more", f.name))
+		return errors.Join(err, model.Errorf(model.CodeConflict, "%s does not hold that segment any more", f.name))
 	}
 	if n, err := r.ReadAt(make([]byte, 1), size-1); n != 1 {
 		return fmt.Errorf("%s is not complete: %w", f.name, err)
@@ -75,15 +75,15 @@ func (f file) check(r io.ReaderAt) error {
 const headerSize = 40 // XLogLongPageHeaderData, the same in all versions
 
 // header reads from a segment's first page where it begins, and how long segments are.
-func header(r io.Reader) (address pgctl.LSN, size int64, err error) {
+func header(r io.Reader) (address model.LSN, size int64, err error) {
 	var page [headerSize]byte
 	if _, err := io.ReadFull(r, page[:]); err != nil {
 		return 0, 0, err
 	}
-	address = pgctl.LSN(binary.NativeEndian.Uint64(page[8:]))
+	address = model.LSN(binary.NativeEndian.Uint64(page[8:]))
 	size = int64(binary.NativeEndian.Uint32(page[32:]))
 	if size < 1<<20 || size > 1<<30 || size&(size-1) != 0 {
-		return 0, 0, pgctl.Errorf(pgctl.CodeInvalid, "no segment of a write-ahead log begins like this")
+		return 0, 0, model.Errorf(model.CodeInvalid, "no segment of a write-ahead log begins like this")
 	}
 	return address, size, nil
 }

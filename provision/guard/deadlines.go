@@ -9,14 +9,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Instance is what the guard must know about an instance to kill it, and nothing else.
 type Instance struct {
 	Name       string
 	Cluster    string
-	Life       pgctl.Life
+	Life       model.Life
 	Directory  string // its data directory
 	Postmaster int    // process id
 	Started    uint64 // when it started, in clock ticks since the boot
@@ -61,7 +61,7 @@ func (d *Deadlines) ready() error {
 	}
 	f, err := openFile(d.path, d.boot, daemonLock)
 	if errors.Is(err, errTaken) {
-		return pgctl.Errorf(pgctl.CodeConflict, "another daemon moves the guard's deadlines in %s", d.path)
+		return model.Errorf(model.CodeConflict, "another daemon moves the guard's deadlines in %s", d.path)
 	}
 	d.file = f
 	return err
@@ -69,9 +69,9 @@ func (d *Deadlines) ready() error {
 
 // Arm makes the guard kill the instance at the deadline, unless it is moved or taken back. Of another
 // boot than the file's it is refused.
-func (d *Deadlines) Arm(i Instance, epoch pgctl.Epoch, until pgctl.Instant) error {
+func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) error {
 	if until.Boot != d.boot {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a deadline of boot %q, this is %q", until.Boot, d.boot)
+		return model.Errorf(model.CodeInvalid, "a deadline of boot %q, this is %q", until.Boot, d.boot)
 	}
 	r := record{State: stateArmed, Deadline: until.Up, Epoch: uint64(epoch), PID: int32(i.Postmaster), Started: i.Started}
 	var stat unix.Stat_t
@@ -81,7 +81,7 @@ func (d *Deadlines) Arm(i Instance, epoch pgctl.Epoch, until pgctl.Instant) erro
 	r.Device, r.Inode = stat.Dev, stat.Ino
 	name := copy(r.Instance[:], i.Name)
 	if name < len(i.Name) || !i.Life.Valid() {
-		return pgctl.Errorf(pgctl.CodeInvalid, "%q (life %q) cannot be guarded", i.Name, i.Life)
+		return model.Errorf(model.CodeInvalid, "%q (life %q) cannot be guarded", i.Name, i.Life)
 	}
 	copy(r.Cluster[:], i.Cluster)
 	copy(r.Group[:len(r.Group)-1], groupOf(i.Postmaster, i.Name))
@@ -92,7 +92,7 @@ func (d *Deadlines) Arm(i Instance, epoch pgctl.Epoch, until pgctl.Instant) erro
 }
 
 // put writes a record into the slot of its life, or into one that nobody needs; the caller holds mu.
-func (d *Deadlines) put(life pgctl.Life, r record) error {
+func (d *Deadlines) put(life model.Life, r record) error {
 	if err := d.ready(); err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (d *Deadlines) put(life pgctl.Life, r record) error {
 	slot, _, found := d.find(life)
 	if !found {
 		if slot = d.vacant(); slot < 0 {
-			return pgctl.Errorf(pgctl.CodeUnavailable, "the guard has room for %d instances", slotCount)
+			return model.Errorf(model.CodeUnavailable, "the guard has room for %d instances", slotCount)
 		}
 	}
 	d.write(slot, r)
@@ -123,7 +123,7 @@ func (d *Deadlines) write(slot int, r record) {
 }
 
 // find looks for the slot of a life.
-func (d *Deadlines) find(life pgctl.Life) (slot int, r *record, found bool) {
+func (d *Deadlines) find(life model.Life) (slot int, r *record, found bool) {
 	for slot = range slotCount {
 		if r, state := d.file.newest(slot, &d.scratch); state == slotGood && string(r.Life[:]) == string(life) {
 			return slot, r, true
@@ -150,7 +150,7 @@ func (d *Deadlines) vacant() int {
 }
 
 // Extend moves the deadline of an armed instance forward; it does nothing for others.
-func (d *Deadlines) Extend(life pgctl.Life, epoch pgctl.Epoch, until pgctl.Instant) error {
+func (d *Deadlines) Extend(life model.Life, epoch model.Epoch, until model.Instant) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if until.Boot != d.boot || until.Up <= d.clock() || d.file == nil && !exists(d.path) {
@@ -176,7 +176,7 @@ func exists(path string) bool {
 
 // Disarm takes an instance's deadline back. It is said even of a life that the file does not know: the
 // guard may remember it from a file that is gone.
-func (d *Deadlines) Disarm(life pgctl.Life) error {
+func (d *Deadlines) Disarm(life model.Life) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.file == nil && !exists(d.path) {
@@ -194,14 +194,14 @@ func (d *Deadlines) Disarm(life pgctl.Life) error {
 // Slot is what the file says about one life.
 type Slot struct {
 	Armed      bool
-	Deadline   pgctl.Instant
+	Deadline   model.Instant
 	Postmaster int
 	Started    uint64
 	Killed     int // processes that the guard killed on this deadline
 }
 
 // Look reads what the file says about a life: the zero Slot for nothing.
-func (d *Deadlines) Look(life pgctl.Life) Slot {
+func (d *Deadlines) Look(life model.Life) Slot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.file == nil && !exists(d.path) || d.ready() != nil {
@@ -212,7 +212,7 @@ func (d *Deadlines) Look(life pgctl.Life) Slot {
 		return Slot{}
 	}
 	return Slot{
-		Armed: r.State == stateArmed, Deadline: pgctl.Instant{Boot: d.boot, Up: r.Deadline},
+		Armed: r.State == stateArmed, Deadline: model.Instant{Boot: d.boot, Up: r.Deadline},
 		Postmaster: int(r.PID), Started: r.Started, Killed: d.file.fired(slot, r.Deadline),
 	}
 }
@@ -227,9 +227,9 @@ func (d *Deadlines) Answers() error {
 	at, _ := d.file.lastBeat()
 	switch age := d.clock() - at; {
 	case at == 0:
-		return pgctl.Errorf(pgctl.CodeUnavailable, "no guard has run since the boot").WithHint("systemctl start pgctl-guard")
+		return model.Errorf(model.CodeUnavailable, "no guard has run since the boot").WithHint("systemctl start pgctl-guard")
 	case age > Silence:
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the guard has been silent for %s", age.Round(Tick)).
+		return model.Errorf(model.CodeUnavailable, "the guard has been silent for %s", age.Round(Tick)).
 			WithHint("systemctl status pgctl-guard")
 	}
 	return nil

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
-func instance(t *testing.T, life pgctl.Life) Instance {
+func instance(t *testing.T, life model.Life) Instance {
 	return Instance{Name: "shop-0", Cluster: "shop", Life: life, Directory: t.TempDir(), Postmaster: 1 << 21, Started: 7}
 }
 
@@ -44,7 +44,7 @@ func TestDeadlinesMoveForward(t *testing.T) {
 	}
 	second := in(2 * time.Hour)
 	ok(d.Extend("aaaaaaaa", 3, second))
-	ok(d.Extend("aaaaaaaa", 3, pgctl.Instant{Boot: "another", Up: second.Up + time.Hour}))
+	ok(d.Extend("aaaaaaaa", 3, model.Instant{Boot: "another", Up: second.Up + time.Hour}))
 	if got := d.Look("aaaaaaaa"); got.Deadline != second {
 		t.Errorf("%+v is not moved to %+v", got, second)
 	}
@@ -58,7 +58,7 @@ func TestDeadlinesMoveForward(t *testing.T) {
 	if d.Look("aaaaaaaa").Armed {
 		t.Error("a renewal armed it again")
 	}
-	if d.Arm(instance(t, "aaaaaaaa"), 3, pgctl.Instant{Boot: "another", Up: 1}) == nil || d.Arm(Instance{Life: "aaaaaaaa"}, 3, first) == nil ||
+	if d.Arm(instance(t, "aaaaaaaa"), 3, model.Instant{Boot: "another", Up: 1}) == nil || d.Arm(Instance{Life: "aaaaaaaa"}, 3, first) == nil ||
 		d.Arm(Instance{Life: "no life", Directory: "/"}, 3, first) == nil {
 		t.Error("armed what cannot be")
 	}
@@ -72,7 +72,7 @@ func TestDaemonStartsAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := deadlines(t, path)
-	if err := second.Disarm("aaaaaaaa"); pgctl.CodeOf(err) != pgctl.CodeConflict {
+	if err := second.Disarm("aaaaaaaa"); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("two daemons at once: %v", err)
 	}
 	if err := first.Close(); err != nil {
@@ -86,8 +86,8 @@ func TestDaemonStartsAgain(t *testing.T) {
 
 func TestRoomForAll(t *testing.T) {
 	d := deadlines(t, filepath.Join(t.TempDir(), "guard"))
-	life := func(n int) pgctl.Life {
-		return pgctl.Life("aaaaaa" + string(rune('a'+n/26)) + string(rune('a'+n%26)))
+	life := func(n int) model.Life {
+		return model.Life("aaaaaa" + string(rune('a'+n/26)) + string(rune('a'+n%26)))
 	}
 	i := instance(t, "")
 	for n := range slotCount {
@@ -95,7 +95,7 @@ func TestRoomForAll(t *testing.T) {
 			t.Fatal("no room for", n)
 		}
 	}
-	if i.Life = life(slotCount); pgctl.CodeOf(d.Arm(i, 3, in(time.Hour))) != pgctl.CodeUnavailable {
+	if i.Life = life(slotCount); model.CodeOf(d.Arm(i, 3, in(time.Hour))) != model.CodeUnavailable {
 		t.Error("one too many")
 	}
 	if err := d.Disarm(life(7)); err != nil {

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // The file is a header of one page and slots. The header: magic (8), version (4), number of slots (4),
@@ -47,7 +47,7 @@ type file struct {
 
 // openFile opens the file, or makes it. One of another boot, or one that is damaged, is replaced: nothing
 // in it may be acted on. One of another version is the daemon's to replace; the guard waits for that
-// (pgctl.CodeConflict). A file of another user is refused: who writes it decides who is killed.
+// (model.CodeConflict). A file of another user is refused: who writes it decides who is killed.
 func openFile(path, boot string, lock int64) (*file, error) {
 	for range 5 {
 		fd, err := unix.Open(path, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
@@ -65,7 +65,7 @@ func openFile(path, boot string, lock int64) (*file, error) {
 			return f, err
 		}
 	}
-	return nil, pgctl.Errorf(pgctl.CodeUnavailable, "%s is replaced again and again", path)
+	return nil, model.Errorf(model.CodeUnavailable, "%s is replaced again and again", path)
 }
 
 // use maps an open file; neither file nor error when it was replaced and is to be opened again.
@@ -86,7 +86,7 @@ func use(fd int, path, boot string, lock int64) (*file, error) {
 				return f, nil
 			}
 		case string(head[:len(magic)]) == magic && version != fileVersion && lock == guardLock:
-			err = pgctl.Errorf(pgctl.CodeConflict, "%s has version %d, this guard knows %d", path, version, fileVersion)
+			err = model.Errorf(model.CodeConflict, "%s has version %d, this guard knows %d", path, version, fileVersion)
 		default:
 			err = create(path, boot, os.Rename)
 		}
@@ -102,7 +102,7 @@ func (f *file) trust(path string) error {
 	}
 	f.device, f.ino = f.stat.Dev, f.stat.Ino
 	if f.stat.Mode&unix.S_IFMT != unix.S_IFREG || int(f.stat.Uid) != os.Geteuid() || f.stat.Mode&0o077 != 0 {
-		return pgctl.Errorf(pgctl.CodeRefused, "%s is not a file that only user %d can write", path, os.Geteuid()).
+		return model.Errorf(model.CodeRefused, "%s is not a file that only user %d can write", path, os.Geteuid()).
 			WithHint("remove it; guard and daemon must run as the same user")
 	}
 	return nil

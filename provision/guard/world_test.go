@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const boot = "3f0d6c1e-boot"
@@ -24,7 +24,7 @@ func uptime() time.Duration {
 	return time.Duration(now.Nano())
 }
 
-func in(d time.Duration) pgctl.Instant { return pgctl.Instant{Boot: boot, Up: uptime() + d} }
+func in(d time.Duration) model.Instant { return model.Instant{Boot: boot, Up: uptime() + d} }
 
 // world is a file with its two sides.
 type world struct {
@@ -76,7 +76,7 @@ type fake struct {
 	family  []int
 }
 
-func startServer(t *testing.T, name string, life pgctl.Life) *fake {
+func startServer(t *testing.T, name string, life model.Life) *fake {
 	t.Helper()
 	bin, dir := t.TempDir(), t.TempDir()
 	shell, err := filepath.EvalSymlinks("/bin/sh")

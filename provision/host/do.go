@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Before is appended to the name under which a file is kept that was there before pgctl first replaced it.
@@ -46,7 +46,7 @@ func Do(ctx context.Context, s Step) error {
 	case Reboot:
 		return run(ctx, "systemctl", "--no-block", "reboot")
 	}
-	return pgctl.Errorf(pgctl.CodeInvalid, "there is no step %q", s.Do)
+	return model.Errorf(model.CodeInvalid, "there is no step %q", s.Do)
 }
 
 // run says what a program complained about when it fails.
@@ -89,7 +89,7 @@ func installProgram() error {
 
 func writeFile(f *File) error {
 	if f == nil || !filepath.IsAbs(f.Path) {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a file needs an absolute path")
+		return model.Errorf(model.CodeInvalid, "a file needs an absolute path")
 	}
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -105,7 +105,7 @@ type Facts struct {
 	Units       map[string]Unit   `json:"units"`
 	Packaged    bool              `json:"packaged"` // the units came with a package of pgctl
 	Taken       map[string]string `json:"taken"`    // why nobody can listen there, by port
-	Pools       []*pgctl.Error    `json:"pools"`    // why some of the folders cannot be used
+	Pools       []*model.Error    `json:"pools"`    // why some of the folders cannot be used
 }
 
 // Packager is a program that installs packages, or "" where none is known.
@@ -227,10 +227,10 @@ const (
 
 // Problems are why a host cannot be taken as it is. now is the clock of who asks; authority the certificate of the
 // installation, in PEM.
-func (w *Wish) Problems(found *Facts, now time.Time, authority string) []*pgctl.Error {
-	var all []*pgctl.Error
+func (w *Wish) Problems(found *Facts, now time.Time, authority string) []*model.Error {
+	var all []*model.Error
 	refuse := func(hint, format string, args ...any) {
-		all = append(all, pgctl.Errorf(pgctl.CodeRefused, format, args...).WithHint("%s", hint))
+		all = append(all, model.Errorf(model.CodeRefused, format, args...).WithHint("%s", hint))
 	}
 	if !found.Systemd {
 		refuse("pgctl runs as a systemd unit", "systemd does not run this host (%s)", found.OS)

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // installPostgres takes the distribution's packages, or the files that are named.
@@ -27,7 +27,7 @@ func installPostgres(ctx context.Context, packages []string) error {
 		return err
 	}
 	if len(postgresFolders(ctx)) == 0 {
-		return pgctl.Errorf(pgctl.CodeRefused, "the distribution's PostgreSQL is older than version %d", oldestPostgres).
+		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than version %d", oldestPostgres).
 			WithHint("add the repository of https://www.postgresql.org/download to the host's sources, or have newer packages installed with --packages; then run this again")
 	}
 	return nil
@@ -74,7 +74,7 @@ func keepMajors(ctx context.Context) error {
 // installByDnf takes the newest module of PostgreSQL where the system has any, since without one it would be an old release.
 func installByDnf(ctx context.Context, packages []string) error {
 	if succeeds(ctx, "rpm", "-q", "postgresql-server") {
-		return pgctl.Errorf(pgctl.CodeRefused, "this host has an older PostgreSQL, which would be replaced, and not start with its data").
+		return model.Errorf(model.CodeRefused, "this host has an older PostgreSQL, which would be replaced, and not start with its data").
 			WithHint("install another one beside it, as https://www.postgresql.org/download has them; or remove the package if nobody needs it")
 	}
 	if len(packages) > 0 {
@@ -92,7 +92,7 @@ func installByDnf(ctx context.Context, packages []string) error {
 func installed(ctx context.Context) ([]string, error) {
 	out, err := exec.CommandContext(ctx, "dpkg-query", "-f", "${db:Status-Abbrev} ${Package}\n", "-W", "postgresql*", "libpq5").Output()
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeRefused, "the packages of PostgreSQL are not known here: %v", err).
+		return nil, model.Errorf(model.CodeRefused, "the packages of PostgreSQL are not known here: %v", err).
 			WithHint("pgctl upgrades them on Debian and Ubuntu; elsewhere do it by hand, then `pgctl restart CLUSTER --rolling`")
 	}
 	var names []string

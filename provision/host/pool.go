@@ -6,21 +6,21 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // CheckPool says why a folder cannot be a pool for data, nil when it can: it is there, or can be made on a disk that is
 // mounted right above it. A mount point itself is there without its disk, too, and would take in data that belongs on it.
-func CheckPool(path string) *pgctl.Error {
+func CheckPool(path string) *model.Error {
 	info, err := os.Stat(path)
 	switch {
 	case err == nil && !info.IsDir():
-		return pgctl.Errorf(pgctl.CodeRefused, "%s is no folder", path)
+		return model.Errorf(model.CodeRefused, "%s is no folder", path)
 	case err == nil && Mounted(path):
-		return pgctl.Errorf(pgctl.CodeRefused, "%s is where a disk is mounted", path).
+		return model.Errorf(model.CodeRefused, "%s is where a disk is mounted", path).
 			WithHint("name a folder on it, %s: without the disk that is not there, and nothing is written in its place", filepath.Join(path, "pgctl"))
 	case err != nil && !Mounted(filepath.Dir(path)):
-		return pgctl.Errorf(pgctl.CodeRefused, "there is no folder %s", path).WithHint("is its disk mounted? If it needs none: mkdir -p %s", path)
+		return model.Errorf(model.CodeRefused, "there is no folder %s", path).WithHint("is its disk mounted? If it needs none: mkdir -p %s", path)
 	}
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Request is one line of JSON from who makes an installation; one of its fields is set.
@@ -20,7 +20,7 @@ type Request struct {
 type Answer struct {
 	Facts     *Facts            `json:"facts,omitempty"`
 	Unreached map[string]string `json:"unreached,omitempty"` // why, by port
-	Error     *pgctl.Error      `json:"error,omitempty"`
+	Error     *model.Error      `json:"error,omitempty"`
 }
 
 // Hand works on this host, as root. Close ends what it listens on.
@@ -53,7 +53,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 		if err := requests.Decode(&r); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
-			return pgctl.Errorf(pgctl.CodeInvalid, "unreadable request: %v", err)
+			return model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 		}
 		answer, err := hand.Ask(ctx, r)
 		if err != nil {
@@ -66,9 +66,9 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 }
 
 // asError keeps what a person is told.
-func asError(err error) *pgctl.Error {
-	if e, ok := errors.AsType[*pgctl.Error](err); ok {
+func asError(err error) *model.Error {
+	if e, ok := errors.AsType[*model.Error](err); ok {
 		return e
 	}
-	return pgctl.Errorf(pgctl.CodeInternal, "%v", err)
+	return model.Errorf(model.CodeInternal, "%v", err)
 }

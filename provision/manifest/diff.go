@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Effect is what carrying out a change does to a cluster.
@@ -43,12 +43,12 @@ type Change struct {
 // Diff lists the changes from one declaration to another, ordered by path; old is nil for a cluster that
 // is new, new for one that goes. restarts says whether a server parameter takes a restart; with nil every
 // one is taken to. Values that look like secrets are not shown.
-func Diff(old, new *pgctl.Cluster, restarts func(version int, parameter string) bool) []Change {
+func Diff(old, new *model.Cluster, restarts func(version int, parameter string) bool) []Change {
 	switch {
 	case old == nil && new == nil:
 		return nil
 	case old == nil:
-		created := Diff(&pgctl.Cluster{}, new, nil)
+		created := Diff(&model.Cluster{}, new, nil)
 		for i := range created {
 			created[i].Old, created[i].Effect, created[i].Why = "", EffectCreate, ""
 		}
@@ -183,10 +183,10 @@ func (d *differ) volume(old, new string) {
 	d.single("spec.volume.size", old, new, EffectNone, "recorded only; pgctl uses the disks that the host has")
 }
 
-func (d *differ) durability(old, new pgctl.Durability) {
+func (d *differ) durability(old, new model.Durability) {
 	const path = "spec.pgctl.durability."
 	why := "once its leader holds a lease, commits wait for nobody, and a failover may lose the last of them"
-	if new.Mode == pgctl.Quorum {
+	if new.Mode == model.Quorum {
 		why = "commits wait as soon as standbys have joined"
 	}
 	d.single(path+"mode", string(old.Mode), string(new.Mode), EffectCommitRule, why)
@@ -239,7 +239,7 @@ var (
 )
 
 // Hide leaves values out of a declaration that look like secrets, for those who may see everything else.
-func Hide(c *pgctl.Cluster) *pgctl.Cluster {
+func Hide(c *model.Cluster) *model.Cluster {
 	shown := *c
 	shown.Spec.Parameters = maps.Clone(c.Spec.Parameters)
 	for name, value := range shown.Spec.Parameters {

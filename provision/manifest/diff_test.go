@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"pgregory.net/rapid"
 )
 
 // clusters draws clusters that a manifest can declare.
-func clusters() *rapid.Generator[pgctl.Cluster] {
+func clusters() *rapid.Generator[model.Cluster] {
 	word := rapid.StringMatching(`[a-z][a-z0-9]{0,8}`)
 	line := rapid.OneOf(
 		rapid.SampledFrom([]string{
@@ -29,8 +29,8 @@ func clusters() *rapid.Generator[pgctl.Cluster] {
 		}
 		return m
 	}
-	return rapid.Custom(func(t *rapid.T) pgctl.Cluster {
-		c := pgctl.Cluster{
+	return rapid.Custom(func(t *rapid.T) model.Cluster {
+		c := model.Cluster{
 			Name:        word.Draw(t, "name"),
 			Namespace:   rapid.SampledFrom([]string{"", "a", "1-2"}).Draw(t, "namespace"),
 			Team:        rapid.SampledFrom([]string{"", "acid", "007", "1e3"}).Draw(t, "team"),
@@ -58,9 +58,9 @@ func clusters() *rapid.Generator[pgctl.Cluster] {
 			s.Resources.CPULimit = rapid.SampledFrom([]int64{0, 1, 500, 4000}).Draw(t, "cpu limit")
 			s.Resources.MemoryLimit = rapid.SampledFrom([]int64{0, leastMemory, 5 << 30, 5<<30 + 1, 3 << 40}).Draw(t, "memory limit")
 		}
-		s.Durability.Mode = rapid.SampledFrom([]pgctl.Mode{pgctl.Quorum, pgctl.Lease}).Draw(t, "mode")
+		s.Durability.Mode = rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease}).Draw(t, "mode")
 		s.Durability.MaximumLag = rapid.Int64Range(0, 1<<50).Draw(t, "lag")
-		if s.Durability.Mode == pgctl.Quorum {
+		if s.Durability.Mode == model.Quorum {
 			s.Durability.SyncNodes = rapid.IntRange(0, 8).Draw(t, "nodes")
 			s.Durability.Strict = rapid.Bool().Draw(t, "strict")
 		}
@@ -95,8 +95,8 @@ func TestRoundTrip(t *testing.T) {
 
 // TestTabsAreReadBack: of lines that begin with a tab the encoder makes a block that no parser reads.
 func TestTabsAreReadBack(t *testing.T) {
-	c := pgctl.Cluster{Name: "shop", Annotations: map[string]string{"note": "\tone\ntwo"}}
-	c.Spec.Version, c.Spec.Durability.Mode = 15, pgctl.Quorum
+	c := model.Cluster{Name: "shop", Annotations: map[string]string{"note": "\tone\ntwo"}}
+	c.Spec.Version, c.Spec.Durability.Mode = 15, model.Quorum
 	again(t, &c)
 }
 
@@ -116,39 +116,39 @@ func TestDiffSeesEveryDifference(t *testing.T) {
 }
 
 func TestDiff(t *testing.T) {
-	base := pgctl.Cluster{Name: "shop", Team: "a", Spec: pgctl.ClusterSpec{
+	base := model.Cluster{Name: "shop", Team: "a", Spec: model.ClusterSpec{
 		Version: 16, Instances: 2, VolumeSize: "10Gi",
 		Parameters: map[string]string{"work_mem": "1MB", "shared_buffers": "1GB", "my.secret_key": "hush-1"},
 		HBA:        []string{"host all all all ldap ldapbindpasswd=hush-2 ldapserver=x", "local all all peer"},
 		Users:      map[string][]string{"owner": {"CREATEDB"}, "old": nil},
 		Databases:  map[string]string{"shop": "owner", "olddb": "owner"},
-		Durability: pgctl.Durability{Mode: pgctl.Quorum},
+		Durability: model.Durability{Mode: model.Quorum},
 	}}
 	cases := []struct {
 		name   string
-		change func(c *pgctl.Cluster)
+		change func(c *model.Cluster)
 		want   []string
 	}{
-		{"nothing", func(*pgctl.Cluster) {}, nil},
-		{"labels", func(c *pgctl.Cluster) { c.Labels = map[string]string{"a": ""}; c.Team = "" }, []string{
+		{"nothing", func(*model.Cluster) {}, nil},
+		{"labels", func(c *model.Cluster) { c.Labels = map[string]string{"a": ""}; c.Team = "" }, []string{
 			`metadata.labels.a: "" -> "\"\"" none`, `spec.teamId: "a" -> "" none`,
 		}},
-		{"grow", func(c *pgctl.Cluster) { c.Spec.Instances = 3 }, []string{
+		{"grow", func(c *model.Cluster) { c.Spec.Instances = 3 }, []string{
 			`spec.numberOfInstances: "2" -> "3" add instance`,
 		}},
-		{"shrink", func(c *pgctl.Cluster) { c.Spec.Instances = 1 }, []string{
+		{"shrink", func(c *model.Cluster) { c.Spec.Instances = 1 }, []string{
 			`spec.numberOfInstances: "2" -> "1" remove instance`,
 		}},
-		{"stop", func(c *pgctl.Cluster) { c.Spec.Instances = 0 }, []string{`spec.numberOfInstances: "2" -> "0" stop`}},
-		{"upgrade", func(c *pgctl.Cluster) { c.Spec.Version = 17 }, []string{
+		{"stop", func(c *model.Cluster) { c.Spec.Instances = 0 }, []string{`spec.numberOfInstances: "2" -> "0" stop`}},
+		{"upgrade", func(c *model.Cluster) { c.Spec.Version = 17 }, []string{
 			`spec.postgresql.version: "16" -> "17" refused (upgrades to another major version are not supported yet; ` +
 				`make a new cluster and move the data)`,
 		}},
-		{"downgrade", func(c *pgctl.Cluster) { c.Spec.Version = 15 }, []string{
+		{"downgrade", func(c *model.Cluster) { c.Spec.Version = 15 }, []string{
 			`spec.postgresql.version: "16" -> "15" refused (data cannot go back to an older major version; ` +
 				`make a new cluster and move the data)`,
 		}},
-		{"parameters", func(c *pgctl.Cluster) {
+		{"parameters", func(c *model.Cluster) {
 			c.Spec.Parameters = map[string]string{"work_mem": "2MB", "my.secret_key": "hush-3", "jit": "off"}
 		}, []string{
 			`spec.postgresql.parameters.jit: "" -> "off" reload`,
@@ -156,7 +156,7 @@ func TestDiff(t *testing.T) {
 			`spec.postgresql.parameters.shared_buffers: "1GB" -> "" restart`,
 			`spec.postgresql.parameters.work_mem: "1MB" -> "2MB" reload`,
 		}},
-		{"hba", func(c *pgctl.Cluster) {
+		{"hba", func(c *model.Cluster) {
 			c.Spec.HBA = []string{"local all all peer", `host all all all ldap ldapbindpasswd="hush 4"`}
 			c.Spec.AllowedSources = []string{"10.0.0.0/8"}
 		}, []string{
@@ -164,11 +164,11 @@ func TestDiff(t *testing.T) {
 			`spec.patroni.pg_hba: "host all all all ldap ldapbindpasswd=(hidden) ldapserver=x" -> ` +
 				`"host all all all ldap ldapbindpasswd=(hidden)" reload`,
 		}},
-		{"initdb", func(c *pgctl.Cluster) { c.Spec.InitDB = map[string]string{"locale": "C"} }, []string{
+		{"initdb", func(c *model.Cluster) { c.Spec.InitDB = map[string]string{"locale": "C"} }, []string{
 			`spec.patroni.initdb.locale: "" -> "C" refused (it holds when the data is made; ` +
 				`make a new cluster and move the data)`,
 		}},
-		{"roles", func(c *pgctl.Cluster) {
+		{"roles", func(c *model.Cluster) {
 			c.Spec.Users = map[string][]string{"owner": {"LOGIN"}, "new": nil}
 			c.Spec.Databases = map[string]string{"shop": "new", "newdb": "new"}
 		}, []string{
@@ -179,27 +179,27 @@ func TestDiff(t *testing.T) {
 			`spec.users.old: "\"\"" -> "" none (the role stays; drop it by hand)`,
 			`spec.users.owner: "CREATEDB" -> "LOGIN" sql`,
 		}},
-		{"volume shrinks", func(c *pgctl.Cluster) { c.Spec.VolumeSize = "10G" }, []string{
+		{"volume shrinks", func(c *model.Cluster) { c.Spec.VolumeSize = "10G" }, []string{
 			`spec.volume.size: "10Gi" -> "10G" refused (a volume can only grow)`,
 		}},
-		{"volume grows", func(c *pgctl.Cluster) { c.Spec.VolumeSize = "0.1Ti" }, []string{
+		{"volume grows", func(c *model.Cluster) { c.Spec.VolumeSize = "0.1Ti" }, []string{
 			`spec.volume.size: "10Gi" -> "0.1Ti" none (recorded only; pgctl uses the disks that the host has)`,
 		}},
-		{"archive", func(c *pgctl.Cluster) { c.Spec.Archive.Folder = "/mnt/archive" }, []string{
+		{"archive", func(c *model.Cluster) { c.Spec.Archive.Folder = "/mnt/archive" }, []string{
 			`spec.pgctl.archive.folder: "" -> "/mnt/archive" restart (servers begin to archive, or end it, when they start)`,
 		}},
-		{"durability", func(c *pgctl.Cluster) {
-			c.Spec.Durability = pgctl.Durability{Mode: pgctl.Lease, SyncNodes: 1, Strict: true, MaximumLag: 7}
+		{"durability", func(c *model.Cluster) {
+			c.Spec.Durability = model.Durability{Mode: model.Lease, SyncNodes: 1, Strict: true, MaximumLag: 7}
 		}, []string{
 			`spec.patroni.maximum_lag_on_failover: "" -> "7" none`,
 			`spec.pgctl.durability.mode: "quorum" -> "lease" commit rule (once its leader holds a lease, commits wait for nobody, and a failover may lose the last of them)`,
 			`spec.pgctl.durability.strict: "false" -> "true" commit rule`,
 			`spec.pgctl.durability.syncNodes: "half the instances" -> "1" commit rule`,
 		}},
-		{"placement", func(c *pgctl.Cluster) { c.Spec.Placement.DataCenters = []string{"a", "b"} }, []string{
+		{"placement", func(c *model.Cluster) { c.Spec.Placement.DataCenters = []string{"a", "b"} }, []string{
 			`spec.pgctl.placement.dataCenters: "" -> "a, b" none (instances that are placed stay where they are)`,
 		}},
-		{"name", func(c *pgctl.Cluster) { c.Name = "other" }, []string{
+		{"name", func(c *model.Cluster) { c.Name = "other" }, []string{
 			`metadata.name: "shop" -> "other" refused (a cluster cannot be renamed)`,
 		}},
 	}
@@ -214,7 +214,7 @@ func TestDiff(t *testing.T) {
 	stopped := base
 	stopped.Spec.Instances = 0
 	check(t, Diff(&stopped, &base, restarts), []string{`spec.numberOfInstances: "0" -> "2" start`})
-	small := pgctl.Cluster{Name: "shop", Spec: pgctl.ClusterSpec{Version: 15, Instances: 3, VolumeSize: "1Gi"}}
+	small := model.Cluster{Name: "shop", Spec: model.ClusterSpec{Version: 15, Instances: 3, VolumeSize: "1Gi"}}
 	check(t, Diff(nil, &small, nil), []string{
 		`metadata.name: "" -> "shop" create`, `spec.numberOfInstances: "" -> "3" create`,
 		`spec.postgresql.version: "" -> "15" create`, `spec.volume.size: "" -> "1Gi" create`,
@@ -243,7 +243,7 @@ func check(t *testing.T, changes []Change, want []string) {
 
 // TestHide: viewers see a declaration without its secrets, and the declaration stays as it is.
 func TestHide(t *testing.T) {
-	c := &pgctl.Cluster{Spec: pgctl.ClusterSpec{
+	c := &model.Cluster{Spec: model.ClusterSpec{
 		Parameters: map[string]string{"work_mem": "4MB", "my.api_key": "geheim"},
 		HBA:        []string{`host all all all ldap ldapbindpasswd="geheim"`},
 	}}

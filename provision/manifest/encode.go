@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -89,7 +89,7 @@ type encodedPlacement struct {
 }
 
 type encodedDurability struct {
-	Mode      pgctl.Mode `yaml:"mode"`
+	Mode      model.Mode `yaml:"mode"`
 	SyncNodes int        `yaml:"syncNodes,omitempty"`
 	Strict    bool       `yaml:"strict,omitempty"`
 	Across    bool       `yaml:"acrossDataCenters,omitempty"`
@@ -98,7 +98,7 @@ type encodedDurability struct {
 
 // Encode writes the declaration of a cluster as YAML that Parse reads back as the same cluster. What the
 // store gave it (port, revision, deletion) is not part of it.
-func Encode(c *pgctl.Cluster) ([]byte, error) {
+func Encode(c *model.Cluster) ([]byte, error) {
 	s := &c.Spec
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
@@ -124,7 +124,7 @@ func Encode(c *pgctl.Cluster) ([]byte, error) {
 		},
 	})
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInternal, "writing the manifest of %s: %v", c.Name, err)
+		return nil, model.Errorf(model.CodeInternal, "writing the manifest of %s: %v", c.Name, err)
 	}
 	return out.Bytes(), nil
 }

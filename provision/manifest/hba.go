@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // token is one word of a pg_hba.conf line: a quoted word is never a keyword.
@@ -17,7 +17,7 @@ type token struct {
 
 // hbaFields splits a line as PostgreSQL does: fields are separated by blanks, the members of a list by
 // commas (and blanks after them), double quotes protect both, # begins a comment.
-func hbaFields(line string) ([][]token, *pgctl.Error) {
+func hbaFields(line string) ([][]token, *model.Error) {
 	var fields [][]token
 	var word strings.Builder
 	inWord, quoted, inQuotes, afterComma := false, false, false, false
@@ -54,7 +54,7 @@ scan:
 		}
 	}
 	if inQuotes {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "has a quote that does not end")
+		return nil, model.Errorf(model.CodeInvalid, "has a quote that does not end")
 	}
 	end()
 	return fields, nil
@@ -76,9 +76,9 @@ type hbaRule struct {
 }
 
 // parseHBA checks the form of a line; a server would refuse the whole file for one bad line.
-func parseHBA(line string) (hbaRule, *pgctl.Error) {
+func parseHBA(line string) (hbaRule, *model.Error) {
 	if strings.HasSuffix(strings.TrimSpace(line), `\`) { // in a comment too
-		return hbaRule{}, pgctl.Errorf(pgctl.CodeInvalid, "ends with a backslash, which would join it with the next line")
+		return hbaRule{}, model.Errorf(model.CodeInvalid, "ends with a backslash, which would join it with the next line")
 	}
 	fields, err := hbaFields(line)
 	if err != nil || len(fields) == 0 {
@@ -97,11 +97,11 @@ func parseHBA(line string) (hbaRule, *pgctl.Error) {
 		}
 	}
 	if len(fields) <= at {
-		return hbaRule{}, pgctl.Errorf(pgctl.CodeInvalid, "is incomplete").
+		return hbaRule{}, model.Errorf(model.CodeInvalid, "is incomplete").
 			WithHint("TYPE DATABASE USER ADDRESS METHOD, without ADDRESS for local")
 	}
 	if kind != "local" && !hbaAddress(fields[3][0].text) {
-		return hbaRule{}, pgctl.Errorf(pgctl.CodeInvalid, "%q is not an address", shortened(fields[3][0].text)).
+		return hbaRule{}, model.Errorf(model.CodeInvalid, "%q is not an address", shortened(fields[3][0].text)).
 			WithHint("a network such as 10.0.0.0/8, all, samehost, samenet or a host name")
 	}
 	method := fields[at][0].text
@@ -110,12 +110,12 @@ func parseHBA(line string) (hbaRule, *pgctl.Error) {
 	}
 	for _, option := range fields[at+1:] {
 		if !strings.Contains(option[0].text, "=") {
-			return hbaRule{}, pgctl.Errorf(pgctl.CodeInvalid, "has something behind the method that is not NAME=VALUE")
+			return hbaRule{}, model.Errorf(model.CodeInvalid, "has something behind the method that is not NAME=VALUE")
 		}
 	}
 	for _, t := range slices.Concat(fields[1], fields[2]) {
 		if strings.HasPrefix(t.text, "@") {
-			return hbaRule{}, pgctl.Errorf(pgctl.CodeRefused, "reads names from a file").WithHint("write the names here")
+			return hbaRule{}, model.Errorf(model.CodeRefused, "reads names from a file").WithHint("write the names here")
 		}
 	}
 	return hbaRule{users: fields[2], method: method}, nil
@@ -127,8 +127,8 @@ func hbaAddress(s string) bool {
 	return errNetwork == nil || errAddress == nil || hostPattern.MatchString(s) && !strings.Contains(s, "/")
 }
 
-func unknownWord(what, word string, known []string) *pgctl.Error {
-	e := pgctl.Errorf(pgctl.CodeInvalid, "%q is not a %s", shortened(word), what).
+func unknownWord(what, word string, known []string) *model.Error {
+	e := model.Errorf(model.CodeInvalid, "%q is not a %s", shortened(word), what).
 		WithHint("known: %s", strings.Join(known, ", "))
 	if near := nearest(word, known); near != "" {
 		e = e.WithHint("did you mean %s?", near)
@@ -167,7 +167,7 @@ func (r *reader) hba(p *place) {
 			continue
 		}
 		if name := rule.ours(); name != "" {
-			r.problem(c, pgctl.Errorf(pgctl.CodeRefused, "names %s, a role that only pgctl logs in as", shortened(name)).
+			r.problem(c, model.Errorf(model.CodeRefused, "names %s, a role that only pgctl logs in as", shortened(name)).
 				WithHint("remove the line; what pgctl needs is added"))
 			continue
 		}

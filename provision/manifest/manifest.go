@@ -1,5 +1,5 @@
 // Package manifest turns declarations in the form of the Postgres operator's custom resource
-// (acid.zalan.do/v1, kind postgresql; YAML or JSON, several documents a file) into pgctl.Cluster and
+// (acid.zalan.do/v1, kind postgresql; YAML or JSON, several documents a file) into model.Cluster and
 // back, and says what a change of a declaration would do. It does no I/O.
 //
 // A manifest that says something pgctl does not know, or could not honour without changing data,
@@ -19,7 +19,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -42,12 +42,12 @@ type Options struct {
 	// CheckParameters says what is wrong with server parameters of a major version: unknown names,
 	// invalid values, settings that pgctl guards. The Field of an error is the parameter's name. With
 	// nil, parameters are checked for their form only.
-	CheckParameters func(version int, parameters map[string]string) []pgctl.Error
+	CheckParameters func(version int, parameters map[string]string) []model.Error
 }
 
 // Document is one cluster of a manifest file, with what was accepted but has no effect.
 type Document struct {
-	Cluster  pgctl.Cluster `json:"cluster"`
+	Cluster  model.Cluster `json:"cluster"`
 	Warnings []Warning     `json:"warnings,omitempty"`
 }
 
@@ -67,12 +67,12 @@ func Parse(name string, data []byte, o Options) ([]Document, error) {
 	f := &file{name: name, options: o, clusters: map[string]int{}}
 	switch {
 	case len(data) > MaxSize:
-		f.add(0, "", pgctl.Errorf(pgctl.CodeInvalid, "is larger than %d KiB, the most there may be", MaxSize>>10).
+		f.add(0, "", model.Errorf(model.CodeInvalid, "is larger than %d KiB, the most there may be", MaxSize>>10).
 			WithHint("split it into several files"))
 	case !utf8.Valid(data):
-		f.add(0, "", pgctl.Errorf(pgctl.CodeInvalid, "is not UTF-8 text"))
+		f.add(0, "", model.Errorf(model.CodeInvalid, "is not UTF-8 text"))
 	case tagDirective.Match(data): // the parser takes time that grows with the square of their number
-		f.add(0, "", pgctl.Errorf(pgctl.CodeInvalid, "has a %%TAG directive").
+		f.add(0, "", model.Errorf(model.CodeInvalid, "has a %%TAG directive").
 			WithHint("remove it; no tag means anything here"))
 	default:
 		f.parse(data)
@@ -104,7 +104,7 @@ func (f *file) parse(data []byte) {
 		switch {
 		case errors.Is(err, io.EOF):
 			if len(f.documents)+len(f.problems) == 0 {
-				f.add(0, "", pgctl.Errorf(pgctl.CodeInvalid, "holds no manifest").
+				f.add(0, "", model.Errorf(model.CodeInvalid, "holds no manifest").
 					WithHint("it needs apiVersion, kind, metadata and spec"))
 			}
 			return
@@ -127,7 +127,7 @@ func (f *file) syntax(err error) {
 		text = m[2]
 	}
 	text = strings.ReplaceAll(strings.TrimSpace(text), "\n", " ")
-	f.add(line, "", pgctl.Errorf(pgctl.CodeInvalid, "is not valid YAML: %s", text).
+	f.add(line, "", model.Errorf(model.CodeInvalid, "is not valid YAML: %s", text).
 		WithHint("look at this line and the one before: indentation, quotes, a missing colon or bracket"))
 }
 
@@ -171,7 +171,7 @@ func (f *file) cluster(top *place) {
 		return
 	}
 	if line, ok := f.clusters[r.cluster.Name]; ok {
-		f.add(r.lineOf("metadata.name"), "metadata.name", pgctl.Errorf(pgctl.CodeInvalid,
+		f.add(r.lineOf("metadata.name"), "metadata.name", model.Errorf(model.CodeInvalid,
 			"%q is declared twice in this file, first in line %d", r.cluster.Name, line))
 		return
 	}

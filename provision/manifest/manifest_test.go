@@ -13,19 +13,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
 // checks stands for a server's own list of parameters.
-var checks = Options{CheckParameters: func(version int, parameters map[string]string) []pgctl.Error {
-	var list []pgctl.Error
+var checks = Options{CheckParameters: func(version int, parameters map[string]string) []model.Error {
+	var list []model.Error
 	if _, ok := parameters["fsync"]; ok {
-		list = append(list, *pgctl.Errorf(pgctl.CodeRefused, "is set by pgctl").At("fsync"))
+		list = append(list, *model.Errorf(model.CodeRefused, "is set by pgctl").At("fsync"))
 	}
 	if _, ok := parameters["shared_bufers"]; ok {
-		list = append(list, *pgctl.Errorf(pgctl.CodeInvalid, "is not a parameter of PostgreSQL %d", version).
+		list = append(list, *model.Errorf(model.CodeInvalid, "is not a parameter of PostgreSQL %d", version).
 			At("shared_bufers").WithHint("did you mean shared_buffers?"))
 	}
 	return list
@@ -154,13 +154,13 @@ func TestErrorsAreOurs(t *testing.T) {
 	if !errors.As(err, &problems) || problems[0].File != "x.yaml" || problems[0].Line != 1 {
 		t.Errorf("%#v", err)
 	}
-	one, ok := errors.AsType[*pgctl.Error](err)
-	if !ok || one.Code != pgctl.CodeInvalid || one.Message != err.Error() {
+	one, ok := errors.AsType[*model.Error](err)
+	if !ok || one.Code != model.CodeInvalid || one.Message != err.Error() {
 		t.Errorf("%+v", one)
 	}
 	_, err = Parse("x.yaml", []byte(head+"  clone: {cluster: a}\n"), Options{})
-	if pgctl.CodeOf(err) != pgctl.CodeRefused {
-		t.Errorf("%v: code %q", err, pgctl.CodeOf(err))
+	if model.CodeOf(err) != model.CodeRefused {
+		t.Errorf("%v: code %q", err, model.CodeOf(err))
 	}
 	if text, err := json.Marshal(problems[0]); err != nil || !strings.Contains(string(text), `"field":"apiVersion"`) {
 		t.Errorf("%s %v", text, err)
@@ -258,7 +258,7 @@ func FuzzParse(f *testing.F) {
 func again(t interface {
 	Helper()
 	Fatalf(format string, args ...any)
-}, c *pgctl.Cluster,
+}, c *model.Cluster,
 ) {
 	t.Helper()
 	text, err := Encode(c)

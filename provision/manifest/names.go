@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // form is what a kind of name must look like.
@@ -58,7 +58,7 @@ func (r *reader) matches(p *place, name string, f form) bool {
 	case len(name) > f.longest:
 		r.invalid(p, "%q has %d characters; the most is %d", shortened(name), len(name), f.longest)
 	case !f.pattern.MatchString(name):
-		r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a valid name", shortened(name)).
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid name", shortened(name)).
 			WithHint("use %s", f.words))
 	default:
 		return true

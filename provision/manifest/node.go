@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -66,7 +66,7 @@ func isSet(n *yaml.Node) bool {
 // occur twice, keys that are not names, nesting without end. It does not follow aliases.
 func (f *file) structure(p *place, depth int) {
 	if depth > maxDepth {
-		f.add(p.line, "", pgctl.Errorf(pgctl.CodeInvalid, "is nested deeper than %d levels", maxDepth))
+		f.add(p.line, "", model.Errorf(model.CodeInvalid, "is nested deeper than %d levels", maxDepth))
 		return
 	}
 	content := p.node.Content
@@ -83,11 +83,11 @@ func (f *file) structure(p *place, depth int) {
 			first, twice := lines[key.Value]
 			switch {
 			case key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge":
-				f.add(key.Line, p.path(), pgctl.Errorf(pgctl.CodeInvalid, "has a key that is not a plain name").
+				f.add(key.Line, p.path(), model.Errorf(model.CodeInvalid, "has a key that is not a plain name").
 					WithHint("write every field out; merge keys (<<) and compound keys are not supported"))
 				continue
 			case twice:
-				f.add(key.Line, at.path(), pgctl.Errorf(pgctl.CodeInvalid, "is there twice, first in line %d", first).
+				f.add(key.Line, at.path(), model.Errorf(model.CodeInvalid, "is there twice, first in line %d", first).
 					WithHint("remove one of them"))
 				continue
 			}
@@ -137,7 +137,7 @@ func kindOf(n *yaml.Node) string {
 }
 
 func (r *reader) wrongType(p *place, want string) {
-	r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "must be %s, not %s", want, kindOf(p.node)))
+	r.problem(p, model.Errorf(model.CodeInvalid, "must be %s, not %s", want, kindOf(p.node)))
 }
 
 // children are the values of a mapping or list; false when it is something else, or too much.
@@ -194,7 +194,7 @@ func (r *reader) scalar(p *place) (string, bool) {
 
 func (r *reader) text(p *place) (string, bool) {
 	if p.node.Kind != yaml.ScalarNode || p.node.ShortTag() != "!!str" {
-		e := pgctl.Errorf(pgctl.CodeInvalid, "must be %s, not %s", aString, kindOf(p.node))
+		e := model.Errorf(model.CodeInvalid, "must be %s, not %s", aString, kindOf(p.node))
 		if p.node.Kind == yaml.ScalarNode && !isNull(p.node) {
 			e = e.WithHint("put it in quotes")
 		}
@@ -207,7 +207,7 @@ func (r *reader) text(p *place) (string, bool) {
 func (r *reader) printable(p *place) bool {
 	for _, c := range p.node.Value {
 		if unicode.IsControl(c) && c != '\t' {
-			r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "has a control character (%U); it must be one line of text", c))
+			r.problem(p, model.Errorf(model.CodeInvalid, "has a control character (%U); it must be one line of text", c))
 			return false
 		}
 	}
@@ -221,7 +221,7 @@ func (r *reader) integer(p *place, low, high int64) (int64, bool) {
 	}
 	n, err := strconv.ParseInt(p.node.Value, 10, 64)
 	if err != nil || n < low || n > high {
-		r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "must be a whole number from %d to %d, not %s",
+		r.problem(p, model.Errorf(model.CodeInvalid, "must be a whole number from %d to %d, not %s",
 			low, high, shortened(p.node.Value)))
 		return 0, false
 	}

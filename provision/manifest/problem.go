@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Problem is one thing that is wrong in a manifest file. Line is 0 when it is the file as a whole.
@@ -14,7 +14,7 @@ type Problem struct {
 	File string `json:"file"`
 	Line int    `json:"line,omitempty"`
 
-	Cause pgctl.Error `json:"error"` // Field is the path ("spec.volume.size")
+	Cause model.Error `json:"error"` // Field is the path ("spec.volume.size")
 }
 
 // Error is the problem on one line, in the form that editors jump to.
@@ -37,22 +37,22 @@ func (ps Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// As makes one *pgctl.Error of all of them for those who look for one, such as the REST API: refused
+// As makes one *model.Error of all of them for those who look for one, such as the REST API: refused
 // when that is all that stands against the file, else invalid.
 func (ps Problems) As(target any) bool {
-	to, ok := target.(**pgctl.Error)
+	to, ok := target.(**model.Error)
 	if !ok {
 		return false
 	}
-	code := pgctl.CodeRefused
-	if slices.ContainsFunc(ps, func(p *Problem) bool { return p.Cause.Code != pgctl.CodeRefused }) {
-		code = pgctl.CodeInvalid
+	code := model.CodeRefused
+	if slices.ContainsFunc(ps, func(p *Problem) bool { return p.Cause.Code != model.CodeRefused }) {
+		code = model.CodeInvalid
 	}
-	*to = pgctl.Errorf(code, "%s", ps.Error())
+	*to = model.Errorf(code, "%s", ps.Error())
 	return true
 }
 
-func (f *file) add(line int, path string, e *pgctl.Error) {
+func (f *file) add(line int, path string, e *model.Error) {
 	if len(f.problems) >= maxProblems {
 		f.more = true
 		return
@@ -64,7 +64,7 @@ func (f *file) sorted() Problems {
 	slices.SortStableFunc(f.problems, func(a, b *Problem) int { return cmp.Compare(a.Line, b.Line) })
 	if f.more {
 		f.problems = append(f.problems, &Problem{
-			File: f.name, Cause: *pgctl.Errorf(pgctl.CodeInvalid, "has more problems than these %d", maxProblems),
+			File: f.name, Cause: *model.Errorf(model.CodeInvalid, "has more problems than these %d", maxProblems),
 		})
 	}
 	return f.problems
@@ -76,5 +76,5 @@ func nearest(name string, known []string) string {
 	if len(known) > 500 {
 		return ""
 	}
-	return pgctl.Nearest(name, known)
+	return model.Nearest(name, known)
 }

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"go.yaml.in/yaml/v3"
 )
 
 // reader reads one document into a cluster.
 type reader struct {
 	file     *file
-	cluster  pgctl.Cluster
+	cluster  model.Cluster
 	warnings []Warning
 	lines    map[string]int // path → line, of everything read
 	noPooler bool           // enableConnectionPooler: false, which switches a described pooler off
@@ -23,16 +23,16 @@ type reader struct {
 // durability is what one of the two places that may speak of it says; nil is nothing.
 type durability struct {
 	sync            *bool // patroni's synchronous_mode
-	mode            *pgctl.Mode
+	mode            *model.Mode
 	nodes           *int
 	strict          *bool
 	across, fencing *bool // ours only
 }
 
-func (r *reader) problem(p *place, e *pgctl.Error) { r.file.add(p.line, p.path(), e) }
+func (r *reader) problem(p *place, e *model.Error) { r.file.add(p.line, p.path(), e) }
 
 func (r *reader) invalid(p *place, format string, args ...any) {
-	r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, format, args...))
+	r.problem(p, model.Errorf(model.CodeInvalid, format, args...))
 }
 
 func (r *reader) warn(p *place, message string) {
@@ -80,7 +80,7 @@ func (r *reader) ours(top *place, children []*place) bool {
 	}
 	for _, name := range []string{"apiVersion", "kind"} {
 		if !found[name] {
-			r.file.add(top.line, name, pgctl.Errorf(pgctl.CodeInvalid, "is missing").
+			r.file.add(top.line, name, model.Errorf(model.CodeInvalid, "is missing").
 				WithHint("a manifest begins with apiVersion: acid.zalan.do/v1 and kind: postgresql"))
 		}
 	}
@@ -95,7 +95,7 @@ func (r *reader) apiVersion(p *place) {
 
 func (r *reader) kind(p *place) {
 	if p.node.Value != "postgresql" && p.node.Value != "Postgresql" {
-		r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "must be postgresql, not %q", shortened(p.node.Value)).
+		r.problem(p, model.Errorf(model.CodeInvalid, "must be postgresql, not %q", shortened(p.node.Value)).
 			WithHint("keep objects of other kinds in other files"))
 	}
 }
@@ -121,7 +121,7 @@ func (r *reader) section(p *place, path string) {
 			f.read(r, c)
 		case !isSet(c.node) && !f.evenEmpty:
 		case f.treatment == refused && (f.live == nil || f.live(r)):
-			r.problem(c, pgctl.Errorf(pgctl.CodeRefused, "is not supported: %s", f.note).
+			r.problem(c, model.Errorf(model.CodeRefused, "is not supported: %s", f.note).
 				WithHint("remove it to go on without"))
 		default:
 			r.warn(c, "has no effect: "+f.note)
@@ -132,7 +132,7 @@ func (r *reader) section(p *place, path string) {
 func (r *reader) poolerOn() bool { return !r.noPooler }
 
 func (r *reader) unknown(p *place, section string) {
-	e := pgctl.Errorf(pgctl.CodeInvalid, "is not a known field")
+	e := model.Errorf(model.CodeInvalid, "is not a known field")
 	siblings := slices.Sorted(maps.Keys(schema[section]))
 	if near := nearest(p.name, siblings); near != "" {
 		r.problem(p, e.WithHint("did you mean %s?", near))
@@ -153,7 +153,7 @@ func (r *reader) unknown(p *place, section string) {
 func (r *reader) required() {
 	for _, path := range []string{"metadata.name", "spec.numberOfInstances", "spec.postgresql.version"} {
 		if _, ok := r.lines[path]; !ok {
-			r.file.add(r.lineOf(path), path, pgctl.Errorf(pgctl.CodeInvalid, "is missing").
+			r.file.add(r.lineOf(path), path, model.Errorf(model.CodeInvalid, "is missing").
 				WithHint("every cluster needs metadata.name, spec.numberOfInstances and spec.postgresql.version"))
 		}
 	}
@@ -185,19 +185,19 @@ func (r *reader) finish() {
 // durability joins what patroni.synchronous_* and spec.pgctl.durability say; ours wins.
 func (r *reader) durability() {
 	d := &r.cluster.Spec.Durability
-	d.Mode = pgctl.Quorum
+	d.Mode = model.Quorum
 	if sync := r.patroni.sync; sync != nil && r.own.mode == nil && !*sync {
-		d.Mode = pgctl.Lease
+		d.Mode = model.Lease
 		r.warn(r.at("spec.patroni.synchronous_mode"), "false means lease mode: commits wait for no standby, and a "+
 			"failover may lose the last of them; remove the line for quorum mode, which loses none")
 	}
 	if r.own.mode != nil {
 		d.Mode = *r.own.mode
-		if sync := r.patroni.sync; sync != nil && *sync != (d.Mode == pgctl.Quorum) {
+		if sync := r.patroni.sync; sync != nil && *sync != (d.Mode == model.Quorum) {
 			r.warn(r.at("spec.patroni.synchronous_mode"), "has no effect: spec.pgctl.durability.mode says "+string(d.Mode))
 		}
 	}
-	if d.Mode == pgctl.Lease {
+	if d.Mode == model.Lease {
 		const waits = "is for quorum mode only; in lease mode commits wait for nobody"
 		if r.own.nodes != nil {
 			r.invalid(r.at("spec.pgctl.durability.syncNodes"), waits)
@@ -258,7 +258,7 @@ func (r *reader) owners() {
 		if _, ok := r.cluster.Spec.Users[owner]; ok {
 			continue
 		}
-		e := pgctl.Errorf(pgctl.CodeInvalid, "its owner %q is not among spec.users", owner)
+		e := model.Errorf(model.CodeInvalid, "its owner %q is not among spec.users", owner)
 		if near := nearest(owner, users); near != "" {
 			e = e.WithHint("did you mean %s?", near)
 		} else {

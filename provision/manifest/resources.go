@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -28,7 +28,7 @@ func (r *reader) cpu(p *place, into *int64) {
 		n *= 1000
 	}
 	if err != nil || !(n >= 1 && n <= mostCPU) {
-		r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "%q is no number of processors", shortened(s)).WithHint("write it like 2 or 500m"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is no number of processors", shortened(s)).WithHint("write it like 2 or 500m"))
 		return
 	}
 	*into = int64(math.Round(n))
@@ -41,9 +41,9 @@ func (r *reader) memoryLimit(p *place) {
 	}
 	switch n, ok := volumeBytes(s); {
 	case !ok || n >= 1<<62:
-		r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a size", shortened(s)).WithHint("write it like 4Gi or 500M"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", shortened(s)).WithHint("write it like 4Gi or 500M"))
 	case n < leastMemory:
-		r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "%s is less than a server needs", s).WithHint("at least 128Mi, and more than shared_buffers"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%s is less than a server needs", s).WithHint("at least 128Mi, and more than shared_buffers"))
 	default:
 		r.cluster.Spec.Resources.MemoryLimit = int64(n)
 	}
@@ -72,7 +72,7 @@ func memory(n int64) string {
 	return strconv.FormatInt(n, 10) + []string{"", "Ki", "Mi", "Gi", "Ti"}[unit]
 }
 
-func (d *differ) resources(old, new pgctl.Resources) {
+func (d *differ) resources(old, new model.Resources) {
 	const path, atOnce = "spec.resources.", "at once, without a restart"
 	d.single(path+"requests.cpu", processors(old.CPURequest), processors(new.CPURequest), EffectReload, atOnce)
 	d.single(path+"limits.cpu", processors(old.CPULimit), processors(new.CPULimit), EffectReload, atOnce)
@@ -93,7 +93,7 @@ type encodedAmounts struct {
 	Memory string `yaml:"memory,omitempty"`
 }
 
-func encodeResources(r pgctl.Resources) encodedResources {
+func encodeResources(r model.Resources) encodedResources {
 	return encodedResources{
 		Requests: encodedAmounts{CPU: processors(r.CPURequest)},
 		Limits:   encodedAmounts{CPU: processors(r.CPULimit), Memory: memory(r.MemoryLimit)},

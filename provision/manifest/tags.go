@@ -8,30 +8,30 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // maxDelay bounds replayDelay: what is not replayed yet has to be kept.
 const maxDelay = 7 * 24 * time.Hour
 
 // tagFields are the fields of one entry of spec.pgctl.instances.
-var tagFields = map[string]func(*reader, *place, *pgctl.Tags){
-	"noFailover":    func(r *reader, p *place, t *pgctl.Tags) { t.NoFailover, _ = r.boolean(p) },
-	"noSync":        func(r *reader, p *place, t *pgctl.Tags) { t.NoSync, _ = r.boolean(p) },
-	"noLoadBalance": func(r *reader, p *place, t *pgctl.Tags) { t.NoLoadBalance, _ = r.boolean(p) },
-	"cloneFrom":     func(r *reader, p *place, t *pgctl.Tags) { t.CloneFrom, _ = r.boolean(p) },
-	"replicateFrom": func(r *reader, p *place, t *pgctl.Tags) { t.From, _ = r.text(p) },
-	"failoverPriority": func(r *reader, p *place, t *pgctl.Tags) {
+var tagFields = map[string]func(*reader, *place, *model.Tags){
+	"noFailover":    func(r *reader, p *place, t *model.Tags) { t.NoFailover, _ = r.boolean(p) },
+	"noSync":        func(r *reader, p *place, t *model.Tags) { t.NoSync, _ = r.boolean(p) },
+	"noLoadBalance": func(r *reader, p *place, t *model.Tags) { t.NoLoadBalance, _ = r.boolean(p) },
+	"cloneFrom":     func(r *reader, p *place, t *model.Tags) { t.CloneFrom, _ = r.boolean(p) },
+	"replicateFrom": func(r *reader, p *place, t *model.Tags) { t.From, _ = r.text(p) },
+	"failoverPriority": func(r *reader, p *place, t *model.Tags) {
 		n, _ := r.integer(p, -100, 100)
 		t.Priority = int(n)
 	},
-	"replayDelay": func(r *reader, p *place, t *pgctl.Tags) {
+	"replayDelay": func(r *reader, p *place, t *model.Tags) {
 		s, ok := r.text(p)
 		d, err := time.ParseDuration(s)
 		switch {
 		case !ok:
 		case err != nil:
-			r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a duration", shortened(s)).WithHint("write it like 30m or 1h"))
+			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", shortened(s)).WithHint("write it like 30m or 1h"))
 		case d < time.Second || d > maxDelay:
 			r.invalid(p, "must be between 1s and %s", maxDelay)
 		default:
@@ -43,7 +43,7 @@ var tagFields = map[string]func(*reader, *place, *pgctl.Tags){
 // tags reads what is said of single instances.
 func (r *reader) tags(p *place) {
 	for _, entry := range r.mapping(p) {
-		var t pgctl.Tags
+		var t model.Tags
 		for _, c := range r.mapping(entry) {
 			read, known := tagFields[c.name]
 			switch {
@@ -51,14 +51,14 @@ func (r *reader) tags(p *place) {
 				read(r, c, &t)
 			default:
 				names := slices.Sorted(maps.Keys(tagFields))
-				e := pgctl.Errorf(pgctl.CodeInvalid, "is not a known field").WithHint("known here: %s", strings.Join(names, ", "))
+				e := model.Errorf(model.CodeInvalid, "is not a known field").WithHint("known here: %s", strings.Join(names, ", "))
 				if near := nearest(c.name, names); near != "" {
 					e = e.WithHint("did you mean %s?", near)
 				}
 				r.problem(c, e)
 			}
 		}
-		if t != (pgctl.Tags{}) {
+		if t != (model.Tags{}) {
 			put(&r.cluster.Spec.Tags, entry.name, t)
 		}
 	}
@@ -74,7 +74,7 @@ func (r *reader) checkTags() {
 		t, at := c.Spec.Tags[name], path+"."+name
 		ordinal, ours := strings.CutPrefix(name, c.Name+"-")
 		if n, err := strconv.Atoi(ordinal); !ours || err != nil || n < 0 || n > 99 || strconv.Itoa(n) != ordinal {
-			r.file.add(r.lineOf(at), at, pgctl.Errorf(pgctl.CodeInvalid, "is no instance of %s", c.Name).
+			r.file.add(r.lineOf(at), at, model.Errorf(model.CodeInvalid, "is no instance of %s", c.Name).
 				WithHint("instances are named %s-0, %s-1 …", c.Name, c.Name))
 			continue
 		}
@@ -82,7 +82,7 @@ func (r *reader) checkTags() {
 			mayLead--
 		}
 		if why := upstreamProblem(&c, name); why != "" {
-			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom", pgctl.Errorf(pgctl.CodeInvalid, "%s", why))
+			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom", model.Errorf(model.CodeInvalid, "%s", why))
 		}
 	}
 	if mayLead <= 0 && c.Spec.Instances > 0 {
@@ -91,7 +91,7 @@ func (r *reader) checkTags() {
 }
 
 // upstreamProblem says why an instance cannot follow the one that it names, or "".
-func upstreamProblem(c *pgctl.Cluster, name string) string {
+func upstreamProblem(c *model.Cluster, name string) string {
 	seen := map[string]bool{name: true}
 	for at := c.Spec.Tags[name].From; at != ""; at = c.Spec.Tags[at].From {
 		switch {
@@ -116,7 +116,7 @@ type encodedTags struct {
 	Delay         string `yaml:"replayDelay,omitempty"`
 }
 
-func encodeTags(tags map[string]pgctl.Tags) map[string]encodedTags {
+func encodeTags(tags map[string]model.Tags) map[string]encodedTags {
 	out := map[string]encodedTags{}
 	for name, t := range tags {
 		e := encodedTags{NoFailover: t.NoFailover, Priority: t.Priority, NoSync: t.NoSync, NoLoadBalance: t.NoLoadBalance, CloneFrom: t.CloneFrom, From: t.From}
@@ -129,9 +129,9 @@ func encodeTags(tags map[string]pgctl.Tags) map[string]encodedTags {
 }
 
 // tags compares what is said of single instances.
-func (d *differ) tags(old, new map[string]pgctl.Tags) {
+func (d *differ) tags(old, new map[string]model.Tags) {
 	type texts = map[string]string
-	split := func(all map[string]pgctl.Tags) texts {
+	split := func(all map[string]model.Tags) texts {
 		out := texts{}
 		for name, t := range all {
 			for field, value := range map[string]any{

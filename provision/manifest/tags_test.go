@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const tagged = `apiVersion: acid.zalan.do/v1
@@ -29,7 +29,7 @@ func TestTags(t *testing.T) {
 	if err != nil || len(clusters) != 1 {
 		t.Fatal(err)
 	}
-	want := map[string]pgctl.Tags{
+	want := map[string]model.Tags{
 		"shop-1": {NoFailover: true, Priority: 3, NoSync: true, NoLoadBalance: true},
 		"shop-2": {From: "shop-1", CloneFrom: true, Delay: 90 * time.Minute},
 	}
@@ -46,7 +46,7 @@ func TestTags(t *testing.T) {
 		t.Errorf("written as\n%s\n%v", again, err)
 	}
 	old := c
-	old.Spec.Tags = map[string]pgctl.Tags{"shop-1": {Priority: 3}}
+	old.Spec.Tags = map[string]model.Tags{"shop-1": {Priority: 3}}
 	var changed []string
 	for _, change := range Diff(&old, &c, nil) {
 		changed = append(changed, change.Path+" "+string(change.Effect))

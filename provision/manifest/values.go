@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -93,7 +93,7 @@ func (r *reader) version(p *place) {
 		r.cluster.Spec.Version = 15 + i
 		return
 	}
-	e := pgctl.Errorf(pgctl.CodeInvalid, "PostgreSQL %s is not supported", shortened(s)).
+	e := model.Errorf(model.CodeInvalid, "PostgreSQL %s is not supported", shortened(s)).
 		WithHint("write one of %s", strings.Join(versions, ", "))
 	if major, _, minor := strings.Cut(s, "."); minor && slices.Contains(versions, major) {
 		e = e.WithHint("write the major version only, %q; the minor one is what the host has", major)
@@ -104,7 +104,7 @@ func (r *reader) version(p *place) {
 func (r *reader) parameters(p *place) {
 	for _, c := range r.mapping(p) {
 		if isNull(c.node) {
-			r.problem(c, pgctl.Errorf(pgctl.CodeInvalid, "has no value").WithHint(`write "" for an empty one, or remove it`))
+			r.problem(c, model.Errorf(model.CodeInvalid, "has no value").WithHint(`write "" for an empty one, or remove it`))
 			continue
 		}
 		if s, ok := r.scalar(c); ok && r.matches(c, c.name, parameterNames) {
@@ -127,7 +127,7 @@ func (r *reader) initdb(p *place) {
 		case !ok:
 		case c.name == "data-checksums":
 			if !slices.Contains([]string{"true", "on", ""}, strings.ToLower(s)) {
-				r.problem(c, pgctl.Errorf(pgctl.CodeRefused, "cannot be switched off").
+				r.problem(c, model.Errorf(model.CodeRefused, "cannot be switched off").
 					WithHint("pgctl always makes data directories with checksums; remove it"))
 			}
 		case slices.Contains(initdbOptions, c.name) && s != "":
@@ -135,7 +135,7 @@ func (r *reader) initdb(p *place) {
 		case s == "":
 			r.invalid(c, "needs a value")
 		default:
-			e := pgctl.Errorf(pgctl.CodeRefused, "is not an option of initdb that a manifest may set").
+			e := model.Errorf(model.CodeRefused, "is not an option of initdb that a manifest may set").
 				WithHint("known: data-checksums, %s", strings.Join(initdbOptions, ", "))
 			if near := nearest(c.name, initdbOptions); near != "" {
 				e = e.WithHint("did you mean %s?", near)
@@ -157,7 +157,7 @@ func (r *reader) volumeSize(p *place) {
 		return
 	}
 	if _, ok := volumeBytes(s); !ok {
-		r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a size", shortened(s)).
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", shortened(s)).
 			WithHint("write it like 10Gi or 500M"))
 		return
 	}
@@ -166,8 +166,8 @@ func (r *reader) volumeSize(p *place) {
 
 func (r *reader) storageClass(p *place) {
 	s, ok := r.scalar(p)
-	if ok && !pgctl.PoolPattern.MatchString(s) {
-		r.problem(p, pgctl.Errorf(pgctl.CodeInvalid, "%q is no name of a pool of disks", shortened(s)).WithHint("1 to 63 of a-z, 0-9, . and -"))
+	if ok && !model.PoolPattern.MatchString(s) {
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is no name of a pool of disks", shortened(s)).WithHint("1 to 63 of a-z, 0-9, . and -"))
 		return
 	}
 	r.cluster.Spec.Pool = s
@@ -202,7 +202,7 @@ func (r *reader) flags(p *place) []string {
 		switch {
 		case !ok || slices.Contains(flags, flag):
 		case !slices.Contains(all, flag):
-			e := pgctl.Errorf(pgctl.CodeInvalid, "%q is not a flag of a role", shortened(s)).
+			e := model.Errorf(model.CodeInvalid, "%q is not a flag of a role", shortened(s)).
 				WithHint("known: %s, each also with NO in front", strings.Join(userFlags, ", "))
 			if near := nearest(s, all); near != "" {
 				e = e.WithHint("did you mean %s?", near)
@@ -234,7 +234,7 @@ func (r *reader) databases(p *place) {
 
 func (r *reader) reserved(p *place, why string) {
 	if why != "" {
-		r.problem(p, pgctl.Errorf(pgctl.CodeRefused, "%q is reserved", shortened(p.name)).WithHint("%s", why))
+		r.problem(p, model.Errorf(model.CodeRefused, "%q is reserved", shortened(p.name)).WithHint("%s", why))
 	}
 }
 
@@ -246,7 +246,7 @@ func (r *reader) allowedSources(p *place) {
 		}
 		prefix, err := netip.ParsePrefix(s)
 		if err != nil {
-			e := pgctl.Errorf(pgctl.CodeInvalid, "%q is not a network", shortened(s)).
+			e := model.Errorf(model.CodeInvalid, "%q is not a network", shortened(s)).
 				WithHint("write it like 10.1.0.0/16 or fd00::/8")
 			if addr, err := netip.ParseAddr(s); err == nil && addr.Zone() == "" {
 				e = e.WithHint("write %s for this one address", netip.PrefixFrom(addr, addr.BitLen()))
@@ -277,7 +277,7 @@ func (r *reader) env(p *place) {
 		}
 		for _, prefix := range []string{"WAL", "AWS_", "USE_WALG", "BACKUP_", "CLONE_", "STANDBY_"} {
 			if strings.HasPrefix(name, prefix) {
-				r.problem(at, pgctl.Errorf(pgctl.CodeRefused, "%s is not supported yet", shortened(name)).
+				r.problem(at, model.Errorf(model.CodeRefused, "%s is not supported yet", shortened(name)).
 					WithHint("archives and backups are not made from it; remove it to go on without"))
 				break
 			}
@@ -329,9 +329,9 @@ func (r *reader) count(p *place) (int, bool) {
 	return int(n), ok
 }
 
-var modes = map[string]pgctl.Mode{string(pgctl.Quorum): pgctl.Quorum, string(pgctl.Lease): pgctl.Lease}
+var modes = map[string]model.Mode{string(model.Quorum): model.Quorum, string(model.Lease): model.Lease}
 
-func (r *reader) modeName(p *place) (pgctl.Mode, bool) {
+func (r *reader) modeName(p *place) (model.Mode, bool) {
 	s, ok := r.text(p)
 	if !ok {
 		return "", false

@@ -10,14 +10,14 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Delegate makes an authority for the servers to renew hosts' certificates with. By its constraints it signs for hosts
 // only, whoever has its key; people's certificates stay with the authority itself. It ends with that.
 func (a *Authority) Delegate(now time.Time) (*Authority, error) {
 	if a.Certificate.MaxPathLenZero {
-		return nil, pgctl.Errorf(pgctl.CodeRefused, "the authority %s may not have others below it", a.Certificate.Subject.CommonName).
+		return nil, model.Errorf(model.CodeRefused, "the authority %s may not have others below it", a.Certificate.Subject.CommonName).
 			WithHint("hosts' certificates are renewed by pgctl up, once a year")
 	}
 	pair, err := sign(&x509.Certificate{
@@ -66,7 +66,7 @@ func (a *Authority) Serve(host *x509.Certificate, key crypto.PublicKey, now time
 func (a *Authority) next(shown *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	role, name := Subject(shown)
 	if !role.Host() {
-		return nil, pgctl.Errorf(pgctl.CodeUnauthorized, "only hosts' certificates are renewed")
+		return nil, model.Errorf(model.CodeUnauthorized, "only hosts' certificates are renewed")
 	}
 	// A clock that jumped: what is issued outside of the authority's own time would never be valid.
 	if now.Before(a.Certificate.NotBefore) || !now.Before(a.Certificate.NotAfter) {
@@ -95,7 +95,7 @@ func (a *Authority) Admit(r Request, key crypto.PublicKey, now time.Time) ([]byt
 func (a *Authority) chain(template *x509.Certificate, key crypto.PublicKey) ([]byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, a.Certificate, key, a.key)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "no certificate can be made for this key: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "no certificate can be made for this key: %v", err)
 	}
 	text := pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: der})
 	return append(text, pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: a.Certificate.Raw})...), nil

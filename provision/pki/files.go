@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -81,7 +81,7 @@ func ParseCA(certificateFile string, certificate []byte, keyFile string, secret 
 		return nil, err
 	}
 	if !certificates[0].IsCA {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s is not the certificate of an authority", certificateFile)
+		return nil, model.Errorf(model.CodeInvalid, "%s is not the certificate of an authority", certificateFile)
 	}
 	if err := match(certificates[0], key, certificateFile, keyFile); err != nil {
 		return nil, err
@@ -105,12 +105,12 @@ func parseCertificates(file string, text []byte) ([]*x509.Certificate, error) {
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s: %v", file, err)
+			return nil, model.Errorf(model.CodeInvalid, "%s: %v", file, err)
 		}
 		found = append(found, c)
 	}
 	if len(found) == 0 {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s holds no PEM certificate", file)
+		return nil, model.Errorf(model.CodeInvalid, "%s holds no PEM certificate", file)
 	}
 	return found, nil
 }
@@ -126,15 +126,15 @@ func readKey(file string) (crypto.Signer, error) {
 func parseKey(file string, text []byte) (crypto.Signer, error) {
 	block, _ := pem.Decode(bytes.TrimSpace(text))
 	if block == nil || block.Type != keyBlock {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s holds no PEM private key (PKCS #8)", file)
+		return nil, model.Errorf(model.CodeInvalid, "%s holds no PEM private key (PKCS #8)", file)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s: %v", file, err)
+		return nil, model.Errorf(model.CodeInvalid, "%s: %v", file, err)
 	}
 	key, ok := parsed.(crypto.Signer)
 	if !ok {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s: a key of type %T cannot sign", file, parsed)
+		return nil, model.Errorf(model.CodeInvalid, "%s: a key of type %T cannot sign", file, parsed)
 	}
 	return key, nil
 }
@@ -143,9 +143,9 @@ func read(file string) ([]byte, error) {
 	text, err := os.ReadFile(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s does not exist", file)
+		return nil, model.Errorf(model.CodeInvalid, "%s does not exist", file)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s may not be read by this user", file)
+		return nil, model.Errorf(model.CodeInvalid, "%s may not be read by this user", file)
 	}
 	return text, err
 }
@@ -153,7 +153,7 @@ func read(file string) ([]byte, error) {
 func match(c *x509.Certificate, key crypto.Signer, certificateFile, keyFile string) error {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !public.Equal(c.PublicKey) {
-		return pgctl.Errorf(pgctl.CodeInvalid, "the key in %s does not belong to the certificate in %s",
+		return model.Errorf(model.CodeInvalid, "the key in %s does not belong to the certificate in %s",
 			keyFile, certificateFile).WithHint("use the two files that were issued together")
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Role is what the bearer of a certificate may be.
@@ -95,15 +95,15 @@ func (a *Authority) Issue(r Request, now time.Time) (*Pair, error) {
 func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error) {
 	switch {
 	case !namePattern.MatchString(r.Name):
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q cannot stand in a certificate", r.Name).At("name").
+		return nil, model.Errorf(model.CodeInvalid, "%q cannot stand in a certificate", r.Name).At("name").
 			WithHint("letters, digits, '.', '-' and '_', at most 63")
 	case !r.Role.valid():
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a role", r.Role).At("role").
+		return nil, model.Errorf(model.CodeInvalid, "%q is not a role", r.Role).At("role").
 			WithHint("server, agent, client or operator")
 	case r.Role.Host() && len(r.Addresses) == 0:
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "a host's certificate needs an address").At("addresses")
+		return nil, model.Errorf(model.CodeInvalid, "a host's certificate needs an address").At("addresses")
 	case r.Validity <= 0:
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the validity is not positive").At("validity")
+		return nil, model.Errorf(model.CodeInvalid, "the validity is not positive").At("validity")
 	}
 	template := &x509.Certificate{
 		Subject: pkix.Name{

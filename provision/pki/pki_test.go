@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
@@ -96,7 +96,7 @@ func TestFilesOfOthersAreRefusedClearly(t *testing.T) {
 			return err
 		}, "not the certificate of an authority"},
 	} {
-		if err := tc.load(); err == nil || !strings.Contains(err.Error(), tc.want) || pgctl.CodeOf(err) != pgctl.CodeInvalid {
+		if err := tc.load(); err == nil || !strings.Contains(err.Error(), tc.want) || model.CodeOf(err) != model.CodeInvalid {
 			t.Errorf("%s: %v", tc.name, err)
 		}
 	}
@@ -122,7 +122,7 @@ func TestAReloadedAuthorityIssues(t *testing.T) {
 		{Name: "x", Role: pki.Server, Validity: day},
 		{Name: "x", Role: pki.Client},
 	} {
-		if _, err := again.Issue(bad, f.now); pgctl.CodeOf(err) != pgctl.CodeInvalid {
+		if _, err := again.Issue(bad, f.now); model.CodeOf(err) != model.CodeInvalid {
 			t.Errorf("%+v: %v", bad, err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Identity is who a process is on the network: its certificate, and the authority it trusts.
@@ -60,7 +60,7 @@ func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, er
 	}
 	id.current.Store(shown)
 	if id.Role, id.Name = Subject(leaf); id.Role == "" {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s was not issued by pgctl: it states no role", certificateFile)
+		return nil, model.Errorf(model.CodeInvalid, "%s was not issued by pgctl: it states no role", certificateFile)
 	}
 	if err := checkIdentity(id, chain, caFile, certificateFile, now); err != nil {
 		return nil, err
@@ -76,16 +76,16 @@ func checkIdentity(id *Identity, chain []*x509.Certificate, caFile, certificateF
 	case err == nil:
 		return nil
 	case isUnknown:
-		return pgctl.Errorf(pgctl.CodeInvalid, "%s was not signed by the authority in %s", certificateFile, caFile).
+		return model.Errorf(model.CodeInvalid, "%s was not signed by the authority in %s", certificateFile, caFile).
 			WithHint("both must come from one installation")
 	case isInvalid && invalid.Reason == x509.Expired && now.Before(invalid.Cert.NotBefore):
-		return pgctl.Errorf(pgctl.CodeInvalid, "the certificate in %s is valid only from %s",
+		return model.Errorf(model.CodeInvalid, "the certificate in %s is valid only from %s",
 			certificateFile, invalid.Cert.NotBefore.Format(time.RFC3339)).WithHint("check this machine's clock")
 	case isInvalid && invalid.Reason == x509.Expired:
-		return pgctl.Errorf(pgctl.CodeInvalid, "the certificate in %s expired on %s",
+		return model.Errorf(model.CodeInvalid, "the certificate in %s expired on %s",
 			certificateFile, invalid.Cert.NotAfter.Format(time.RFC3339)).WithHint("issue a new one")
 	}
-	return pgctl.Errorf(pgctl.CodeInvalid, "%s: %v", certificateFile, err)
+	return model.Errorf(model.CodeInvalid, "%s: %v", certificateFile, err)
 }
 
 // Accepts checks that a certificate in PEM, with others behind it, leads to the authority that this installation trusts.
@@ -95,7 +95,7 @@ func (id *Identity) Accepts(certificate []byte) error {
 		return err
 	}
 	if err := id.verify(chain, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
-		return pgctl.Errorf(pgctl.CodeInvalid, "this certificate is not of the installation's authority: %v", err)
+		return model.Errorf(model.CodeInvalid, "this certificate is not of the installation's authority: %v", err)
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func (id *Identity) judge(chain []*x509.Certificate, options x509.VerifyOptions)
 		return err
 	}
 	if id.Barred != nil && id.Barred(chain[0]) {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "the certificate of %s was revoked", chain[0].Subject.CommonName)
+		return model.Errorf(model.CodeUnauthorized, "the certificate of %s was revoked", chain[0].Subject.CommonName)
 	}
 	return nil
 }
@@ -216,21 +216,21 @@ func Explain(err error) error {
 		return nil
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "the other side's certificate is of another authority").
+		return model.Errorf(model.CodeUnauthorized, "the other side's certificate is of another authority").
 			WithHint("both must belong to one installation: compare the authorities' files")
 	}
 	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "the other side's certificate is valid from %s to %s only",
+		return model.Errorf(model.CodeUnauthorized, "the other side's certificate is valid from %s to %s only",
 			e.Cert.NotBefore.Format(time.RFC3339), e.Cert.NotAfter.Format(time.RFC3339)).
 			WithHint("issue a new one, or check the clocks")
 	}
 	if e, ok := errors.AsType[x509.HostnameError](err); ok {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "the certificate of %s is not for the address %s",
+		return model.Errorf(model.CodeUnauthorized, "the certificate of %s is not for the address %s",
 			e.Certificate.Subject.CommonName, e.Host).WithHint("issue it with this address, or use one of its own")
 	}
 	for _, a := range alerts {
 		if strings.Contains(err.Error(), a.text) {
-			return pgctl.Errorf(pgctl.CodeUnauthorized, "%s", a.message).WithHint("%s", a.hint)
+			return model.Errorf(model.CodeUnauthorized, "%s", a.message).WithHint("%s", a.hint)
 		}
 	}
 	return err

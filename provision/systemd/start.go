@@ -8,7 +8,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 // Start starts the server of an instance in a unit of its own, and returns when the program runs: its process id, or 0
 // when it has ended already. CodeConflict when another one still runs in that unit when the context ends, or after a
 // minute.
-func Start(ctx context.Context, instance string, p Program, r pgctl.Resources) (pid int, err error) {
+func Start(ctx context.Context, instance string, p Program, r model.Resources) (pid int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answers)
 	defer cancel()
 	name := Name(instance)
@@ -55,7 +55,7 @@ func (m *manager) begin(ctx context.Context, name string, properties []property)
 		}
 		select {
 		case <-ctx.Done():
-			return "", pgctl.Errorf(pgctl.CodeConflict, "the unit is there already").WithHint("systemctl status %s", name)
+			return "", model.Errorf(model.CodeConflict, "the unit is there already").WithHint("systemctl status %s", name)
 		case <-time.After(formerGone):
 		}
 	}
@@ -84,7 +84,7 @@ func (m *manager) await(ctx context.Context, name string, job dbus.ObjectPath) e
 			return errors.Join(ctx.Err(), err)
 		case signal, open := <-m.signals:
 			if !open {
-				return pgctl.Errorf(pgctl.CodeUnavailable, "systemd closed the connection")
+				return model.Errorf(model.CodeUnavailable, "systemd closed the connection")
 			}
 			if ended, told := endOf(signal, name); told { // the last word counts: a former server may have the first
 				ran = ended.run()
@@ -93,7 +93,7 @@ func (m *manager) await(ctx context.Context, name string, job dbus.ObjectPath) e
 				continue
 			}
 			if how := signal.Body[3]; how != "done" && !ran {
-				return pgctl.Errorf(pgctl.CodeUnavailable, "systemd says: %v", how).WithHint("journalctl -u %s", name)
+				return model.Errorf(model.CodeUnavailable, "systemd says: %v", how).WithHint("journalctl -u %s", name)
 			}
 			return nil
 		}
@@ -152,7 +152,7 @@ func (m *manager) mainProcess(ctx context.Context, name string) (int, error) {
 
 // Limit changes what the server of an instance may use, while it runs. CodeNotFound when it has no unit: an older daemon
 // started it, or it does not run.
-func Limit(ctx context.Context, instance string, r pgctl.Resources) error {
+func Limit(ctx context.Context, instance string, r model.Resources) error {
 	ctx, cancel := context.WithTimeout(ctx, answers)
 	defer cancel()
 	m, err := connect(ctx)
@@ -163,7 +163,7 @@ func Limit(ctx context.Context, instance string, r pgctl.Resources) error {
 	err = m.call(ctx, "SetUnitProperties", Name(instance), true, limits(r)).Err
 	switch {
 	case refused(err, "NoSuchUnit"):
-		return pgctl.Errorf(pgctl.CodeNotFound, "%s has no unit", instance)
+		return model.Errorf(model.CodeNotFound, "%s has no unit", instance)
 	case err != nil:
 		return fmt.Errorf("limit %s: %w", Name(instance), err)
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -55,7 +55,7 @@ func set(name string, value any) property { return property{name, dbus.MakeVaria
 
 // unit describes the unit of an instance's server. systemd stops it for one reason only, a shutdown of the host, and
 // then as pgctl does: fast. Whoever stops or restarts it by hand is refused. What outlives a postmaster is killed.
-func unit(instance string, p Program, r pgctl.Resources) []property {
+func unit(instance string, p Program, r model.Resources) []property {
 	command := []string{p.Path}
 	for _, arg := range p.Args {
 		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // or it would be taken for a variable
@@ -90,7 +90,7 @@ func unit(instance string, p Program, r pgctl.Resources) []property {
 		}
 		all = append(all, set("User", number(p.As.Uid)), set("Group", number(p.As.Gid)), set("SupplementaryGroups", groups))
 	}
-	if r != (pgctl.Resources{}) { // systemd would write a file for each of them
+	if r != (model.Resources{}) { // systemd would write a file for each of them
 		all = append(all, limits(r)...)
 	}
 	return all
@@ -100,7 +100,7 @@ func number(id uint32) string { return strconv.FormatUint(uint64(id), 10) }
 
 // limits are the properties that can be changed while a server runs; all of them, since what is left out keeps its
 // value. There is no MemoryHigh: a server that is slowed down holds its locks, and seems to hang.
-func limits(r pgctl.Resources) []property {
+func limits(r model.Resources) []property {
 	quota, most, weight := unlimited, unlimited, unlimited
 	if r.CPULimit > 0 {
 		quota = uint64(r.CPULimit) * 1000 // microseconds of a second

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // What a unit does where systemd runs is tested in cmd/pgctl, with the conformance suite of all ways to start a server.
@@ -23,15 +23,15 @@ func values(all []property) map[string]string {
 func TestLimits(t *testing.T) {
 	const none = "18446744073709551615"
 	for _, test := range []struct {
-		wanted                   pgctl.Resources
+		wanted                   model.Resources
 		quota, weight, most, why string
 	}{
-		{pgctl.Resources{}, none, none, none, "what was limited before is not any more"},
-		{pgctl.Resources{CPULimit: 1500}, "1500000", none, none, "a processor and a half is 1.5 s of each second"},
-		{pgctl.Resources{CPURequest: 1000}, none, "100", none, "one processor is the share of any service"},
-		{pgctl.Resources{CPURequest: 1}, none, "1", none, "the kernel knows no smaller share"},
-		{pgctl.Resources{CPURequest: 1 << 20}, none, "10000", none, "nor a larger one"},
-		{pgctl.Resources{MemoryLimit: 8 << 30}, none, none, "8589934592", "bytes"},
+		{model.Resources{}, none, none, none, "what was limited before is not any more"},
+		{model.Resources{CPULimit: 1500}, "1500000", none, none, "a processor and a half is 1.5 s of each second"},
+		{model.Resources{CPURequest: 1000}, none, "100", none, "one processor is the share of any service"},
+		{model.Resources{CPURequest: 1}, none, "1", none, "the kernel knows no smaller share"},
+		{model.Resources{CPURequest: 1 << 20}, none, "10000", none, "nor a larger one"},
+		{model.Resources{MemoryLimit: 8 << 30}, none, none, "8589934592", "bytes"},
 	} {
 		got := values(limits(test.wanted))
 		want := map[string]string{"CPUQuotaPerSecUSec": test.quota, "CPUWeight": test.weight, "IOWeight": test.weight, "MemoryMax": test.most}
@@ -44,7 +44,7 @@ func TestLimits(t *testing.T) {
 // TestNothingButPgctlEndsAServer: no setting has systemd restart it, start it at boot, or kill it while it shuts down.
 func TestNothingButPgctlEndsAServer(t *testing.T) {
 	p := Program{Path: "/bin/postgres", Args: []string{"-D", "/da$ta"}, Dir: "/da$ta", Output: os.Stdout, As: &syscall.Credential{Uid: 7, Gid: 8, Groups: []uint32{8, 9}}}
-	got := values(unit("shop-1", p, pgctl.Resources{}))
+	got := values(unit("shop-1", p, model.Resources{}))
 	for name, want := range map[string]string{
 		"KillSignal": "2", "KillMode": "mixed", "RefuseManualStop": "true", "TimeoutStopUSec": "300000000", "OOMPolicy": "continue",
 		"ExecStart": "[{/bin/postgres [/bin/postgres -D /da$$ta] false}]", "User": "7", "Group": "8", "SupplementaryGroups": "[8 9]",
@@ -58,7 +58,7 @@ func TestNothingButPgctlEndsAServer(t *testing.T) {
 			t.Errorf("%s is %q", name, value)
 		}
 	}
-	if after := unit("shop-1", p, pgctl.Resources{}); !slices.ContainsFunc(after, func(p property) bool {
+	if after := unit("shop-1", p, model.Resources{}); !slices.ContainsFunc(after, func(p property) bool {
 		return p.Name == "After" && slices.Contains(p.Value.Value().([]string), daemon)
 	}) {
 		t.Error("the daemon is stopped before it")

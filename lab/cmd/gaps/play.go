@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/lab/writer"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // play is one run of a fault.
@@ -126,7 +126,7 @@ func (w *world) steps(r result) string {
 			all = append(all, line{at, fmt.Sprintf("%8s  ", ms(since)) + fmt.Sprintf(format, args...)})
 		}
 	}
-	var events []pgctl.Event
+	var events []model.Event
 	if err := w.ask(context.Background(), &events, "events", w.cluster); err == nil {
 		for _, e := range events {
 			add(e.At, "%s: %s", e.Kind, e.Message)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // result is one run.
@@ -14,7 +14,7 @@ type result struct {
 	began  time.Time     // when that was
 	rows   int
 	rest   time.Duration // the part of the gap that no change of leadership accounts for: the client's, mostly
-	took   pgctl.Took    // what the cluster says about the change; zero when the leader stayed
+	took   model.Took    // what the cluster says about the change; zero when the leader stayed
 	leader string
 }
 

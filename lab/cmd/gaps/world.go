@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/lab/writer"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -41,8 +41,8 @@ type world struct {
 // situation is who leads, and who is where.
 type situation struct {
 	leader, host string
-	epoch        pgctl.Epoch
-	history      []pgctl.TimelineRecord
+	epoch        model.Epoch
+	history      []model.TimelineRecord
 	instances    map[string]string // by host
 }
 

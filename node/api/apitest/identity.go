@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Authority implements server.Authority.
@@ -16,7 +16,7 @@ func (w *World) Authority() (string, error) {
 	if value, ok := w.facts.Settings["authority"]; ok {
 		return string(value.Text), nil
 	}
-	return "", pgctl.Errorf(pgctl.CodeNotFound, "the servers have no authority")
+	return "", model.Errorf(model.CodeNotFound, "the servers have no authority")
 }
 
 // SetAuthority implements server.Authority.
@@ -36,8 +36,8 @@ func (w *World) Admit(_ context.Context, newcomer api.Newcomer) (api.Admission, 
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if slices.ContainsFunc(w.facts.Hosts, func(h *pgctl.Host) bool { return h.Name == newcomer.Name }) {
-		return api.Admission{}, pgctl.Errorf(pgctl.CodeConflict, "there is a host %s already", newcomer.Name)
+	if slices.ContainsFunc(w.facts.Hosts, func(h *model.Host) bool { return h.Name == newcomer.Name }) {
+		return api.Admission{}, model.Errorf(model.CodeConflict, "there is a host %s already", newcomer.Name)
 	}
 	return api.Admission{Certificate: "its own", Authority: "ours", GossipKey: "a secret", Servers: []api.HostAddress{{Name: "db-1", Address: "10.0.0.11"}}}, nil
 }
@@ -48,7 +48,7 @@ func (w *World) Revoke(context.Context, string) (uint64, error) {
 }
 
 // RecordDeed implements server.AuditWriter. Other tests count changes: this is none.
-func (w *World) RecordDeed(_ context.Context, deed pgctl.Deed, _ ...pgctl.Event) error {
+func (w *World) RecordDeed(_ context.Context, deed model.Deed, _ ...model.Event) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.facts.Deeds = append(slices.Clone(w.facts.Deeds), deed)
@@ -56,14 +56,14 @@ func (w *World) RecordDeed(_ context.Context, deed pgctl.Deed, _ ...pgctl.Event)
 }
 
 // CreateToken implements server.TokenWriter.
-func (w *World) CreateToken(_ context.Context, token pgctl.Token) (uint64, error) {
+func (w *World) CreateToken(_ context.Context, token model.Token) (uint64, error) {
 	err := w.failing()
 	if err != nil {
 		return 0, err
 	}
 	index := w.Change(func(f *Facts) {
 		if _, there := f.Tokens[token.Name]; there {
-			err = pgctl.Errorf(pgctl.CodeConflict, "there is a token %s already", token.Name)
+			err = model.Errorf(model.CodeConflict, "there is a token %s already", token.Name)
 			return
 		}
 		token.Created = Date
@@ -80,7 +80,7 @@ func (w *World) RevokeToken(_ context.Context, name string) (uint64, error) {
 	}
 	index := w.Change(func(f *Facts) {
 		if _, there := f.Tokens[name]; !there {
-			err = pgctl.Errorf(pgctl.CodeNotFound, "there is no token %s", name)
+			err = model.Errorf(model.CodeNotFound, "there is no token %s", name)
 		}
 		delete(f.Tokens, name)
 	})

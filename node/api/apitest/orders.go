@@ -13,9 +13,9 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // failing is what writes answer at present.
@@ -26,14 +26,14 @@ func (w *World) failing() error {
 }
 
 // PutCluster implements server.Writer.
-func (w *World) PutCluster(_ context.Context, cluster pgctl.Cluster) (uint64, error) {
+func (w *World) PutCluster(_ context.Context, cluster model.Cluster) (uint64, error) {
 	err := w.failing()
 	if err != nil {
 		return 0, err
 	}
 	index := w.Change(func(f *Facts) {
 		if old, ok := f.Clusters[cluster.Name]; ok && old.Revision != cluster.Revision {
-			err = pgctl.Errorf(pgctl.CodeConflict, "cluster %s was changed meanwhile", cluster.Name)
+			err = model.Errorf(model.CodeConflict, "cluster %s was changed meanwhile", cluster.Name)
 			return
 		}
 		if cluster.Port == 0 {
@@ -47,15 +47,15 @@ func (w *World) PutCluster(_ context.Context, cluster pgctl.Cluster) (uint64, er
 
 // DeleteCluster implements server.Writer.
 func (w *World) DeleteCluster(_ context.Context, name string, keep time.Duration) (uint64, error) {
-	return w.edit(name, func(c *pgctl.Cluster) { c.Deleted = &pgctl.Deletion{At: Date, Keep: keep} })
+	return w.edit(name, func(c *model.Cluster) { c.Deleted = &model.Deletion{At: Date, Keep: keep} })
 }
 
 // Undelete implements server.Writer.
 func (w *World) Undelete(_ context.Context, name string) (uint64, error) {
-	return w.edit(name, func(c *pgctl.Cluster) { c.Deleted = nil })
+	return w.edit(name, func(c *model.Cluster) { c.Deleted = nil })
 }
 
-func (w *World) edit(name string, edit func(*pgctl.Cluster)) (uint64, error) {
+func (w *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
 	if err := w.failing(); err != nil {
 		return 0, err
 	}
@@ -84,7 +84,7 @@ func (w *World) PutSetting(_ context.Context, key string, value json.RawMessage,
 	var err error
 	index := w.Change(func(f *Facts) {
 		if old := f.Settings[key].Revision; revision != nil && *revision != old {
-			err = pgctl.Errorf(pgctl.CodeConflict, "%s is at revision %d, not %d", key, old, *revision)
+			err = model.Errorf(model.CodeConflict, "%s is at revision %d, not %d", key, old, *revision)
 			return
 		}
 		f.Settings[key] = Value{Text: value, Revision: f.At}
@@ -105,13 +105,13 @@ type document struct {
 func (w *World) Parse(name string, body []byte) ([]server.Document, error) {
 	var list []document
 	if err := yaml.UnmarshalStrict(body, &list); err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s:1: this is no manifest", name).WithHint("write a list")
+		return nil, model.Errorf(model.CodeInvalid, "%s:1: this is no manifest", name).WithHint("write a list")
 	}
 	var out []server.Document
 	for _, d := range list {
-		parsed := server.Document{Cluster: pgctl.Cluster{Name: d.Name, Spec: pgctl.ClusterSpec{
+		parsed := server.Document{Cluster: model.Cluster{Name: d.Name, Spec: model.ClusterSpec{
 			Version: d.Version, Instances: d.Instances, Parameters: d.Parameters,
-			Durability: pgctl.Durability{Mode: pgctl.Quorum},
+			Durability: model.Durability{Mode: model.Quorum},
 		}}}
 		if d.Size != "" {
 			parsed.Warnings = []string{"size is recorded, not enforced"}
@@ -122,9 +122,9 @@ func (w *World) Parse(name string, body []byte) ([]server.Document, error) {
 }
 
 // Plan implements server.Manifests.
-func (w *World) Plan(_ context.Context, _ server.State, current, wanted *pgctl.Cluster) (server.Plan, error) {
+func (w *World) Plan(_ context.Context, _ server.State, current, wanted *model.Cluster) (server.Plan, error) {
 	if wanted.Spec.Version < 15 {
-		return server.Plan{}, pgctl.Errorf(pgctl.CodeInvalid, "version %d is not supported", wanted.Spec.Version).
+		return server.Plan{}, model.Errorf(model.CodeInvalid, "version %d is not supported", wanted.Spec.Version).
 			At("spec.postgresql.version").WithHint("15 to 18")
 	}
 	var plan server.Plan
@@ -133,7 +133,7 @@ func (w *World) Plan(_ context.Context, _ server.State, current, wanted *pgctl.C
 			plan.Changes = append(plan.Changes, api.Change{Path: path, From: from, To: to, Effect: effect})
 		}
 	}
-	var old pgctl.ClusterSpec
+	var old model.ClusterSpec
 	if current != nil {
 		old = current.Spec
 	}
@@ -191,8 +191,8 @@ func (w *World) lead(cluster, to string) uint64 {
 			}
 		}
 		l.Epoch++
-		f.Events = append(f.Events, pgctl.Event{
-			Index: f.At, At: Date, Severity: pgctl.Info, Cluster: cluster, Instance: to, Epoch: l.Epoch,
+		f.Events = append(f.Events, model.Event{
+			Index: f.At, At: Date, Severity: model.Info, Cluster: cluster, Instance: to, Epoch: l.Epoch,
 			Kind: "leader.steady", Message: "leads",
 		})
 	})
@@ -201,7 +201,7 @@ func (w *World) lead(cluster, to string) uint64 {
 // Failover implements server.Operator.
 func (w *World) Failover(_ context.Context, cluster string, move api.Move) (uint64, error) {
 	if !move.AllowDataLoss {
-		return 0, pgctl.Errorf(pgctl.CodeRefused, "the leader of %s is healthy", cluster).
+		return 0, model.Errorf(model.CodeRefused, "the leader of %s is healthy", cluster).
 			WithHint("pgctl switchover %s loses nothing", cluster)
 	}
 	return w.lead(cluster, move.To), nil
@@ -229,7 +229,7 @@ func (w *World) RemoveHost(_ context.Context, name string) (uint64, error) {
 		return 0, err
 	}
 	return w.Change(func(f *Facts) {
-		f.Hosts = slices.DeleteFunc(slices.Clone(f.Hosts), func(h *pgctl.Host) bool { return h.Name == name })
+		f.Hosts = slices.DeleteFunc(slices.Clone(f.Hosts), func(h *model.Host) bool { return h.Name == name })
 	}), nil
 }
 
@@ -242,8 +242,8 @@ func (w *World) Order(_ context.Context, cluster string, order api.Order) (uint6
 		if order.Do == api.OrderPause || order.Do == api.OrderResume {
 			f.Leaderships[cluster].Paused = order.Do == api.OrderPause
 		}
-		f.Events = append(f.Events, pgctl.Event{
-			Index: f.At, At: Date, Severity: pgctl.Info, Cluster: cluster, Instance: order.Instance, Kind: "order." + string(order.Do),
+		f.Events = append(f.Events, model.Event{
+			Index: f.At, At: Date, Severity: model.Info, Cluster: cluster, Instance: order.Instance, Kind: "order." + string(order.Do),
 			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", order.Rolling, order.Pending, order.At != nil),
 		})
 	}), nil
@@ -261,7 +261,7 @@ func (w *World) Password(_ context.Context, cluster, user string) (string, error
 	if text, ok := w.secrets[cluster+"/"+user]; ok {
 		return text, nil
 	}
-	return "", pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no user %q", cluster, user).WithHint("it has: app")
+	return "", model.Errorf(model.CodeNotFound, "cluster %s has no user %q", cluster, user).WithHint("it has: app")
 }
 
 // Rotate implements server.Passwords.
@@ -310,7 +310,7 @@ func (w *World) Servers(context.Context) (api.Servers, error) {
 // Recover implements server.Servers.
 func (w *World) Recover(_ context.Context, lost []string) (uint64, error) {
 	if !slices.Equal(lost, []string{"db2"}) {
-		return 0, pgctl.Errorf(pgctl.CodeConflict, "given up for good: db2").At("lost")
+		return 0, model.Errorf(model.CodeConflict, "given up for good: db2").At("lost")
 	}
 	return 8, w.failing()
 }
@@ -331,24 +331,24 @@ func (w *World) Restore(_ context.Context, from io.Reader) error {
 		return err
 	}
 	if string(text) != "snapshot of the world" {
-		return pgctl.Errorf(pgctl.CodeInvalid, "this is no snapshot of pgctl")
+		return model.Errorf(model.CodeInvalid, "this is no snapshot of pgctl")
 	}
 	w.Change(func(f *Facts) {
 		for _, l := range f.Leaderships {
-			l.Phase = pgctl.Unknown
+			l.Phase = model.Unknown
 		}
 	})
 	return nil
 }
 
 // Hide implements server.Manifests.
-func (w *World) Hide(c *pgctl.Cluster) *pgctl.Cluster {
+func (w *World) Hide(c *model.Cluster) *model.Cluster {
 	shown := *c
 	shown.Spec.HBA = nil
 	return &shown
 }
 
 // Encode implements server.Manifests: a list of one document.
-func (w *World) Encode(c *pgctl.Cluster) ([]byte, error) {
+func (w *World) Encode(c *model.Cluster) ([]byte, error) {
 	return yaml.Marshal([]document{{Name: c.Name, Version: c.Spec.Version, Instances: c.Spec.Instances, Parameters: c.Spec.Parameters}})
 }

@@ -16,21 +16,21 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Facts are what an installation consists of at one moment.
 type Facts struct {
-	Clusters    map[string]*pgctl.Cluster
-	Leaderships map[string]*pgctl.Leadership
-	Instances   []*pgctl.Instance
-	Hosts       []*pgctl.Host
-	Events      []pgctl.Event
+	Clusters    map[string]*model.Cluster
+	Leaderships map[string]*model.Leadership
+	Instances   []*model.Instance
+	Hosts       []*model.Host
+	Events      []model.Event
 	Settings    map[string]Value
-	Tokens      map[string]pgctl.Token
-	Deeds       []pgctl.Deed
+	Tokens      map[string]model.Token
+	Deeds       []model.Deed
 	At          uint64        // index of the last change
 	Age         time.Duration // of a picture that is not consistent
 }
@@ -60,27 +60,27 @@ func New() *World {
 	w := &World{
 		changed: make(chan struct{}), heard: map[string]time.Duration{}, secrets: map[string]string{"shop/app": "s3cret"},
 		facts: Facts{
-			Clusters: map[string]*pgctl.Cluster{}, Leaderships: map[string]*pgctl.Leadership{}, At: 7, Age: 40 * time.Millisecond,
-			Tokens:   map[string]pgctl.Token{},
+			Clusters: map[string]*model.Cluster{}, Leaderships: map[string]*model.Leadership{}, At: 7, Age: 40 * time.Millisecond,
+			Tokens:   map[string]model.Token{},
 			Settings: map[string]Value{"defaults": {Text: json.RawMessage(`{"version":15}`), Revision: 5}},
 		},
 	}
 	for n, name := range []string{"db1", "db2", "db3"} {
-		w.facts.Hosts = append(w.facts.Hosts, &pgctl.Host{
+		w.facts.Hosts = append(w.facts.Hosts, &model.Host{
 			Name: name, DataCenter: string(rune('a' + n)), Address: "10.0.0.1" + string(rune('1'+n)), Server: true,
 			API: "10.0.0.1" + string(rune('1'+n)) + ":7432", Version: "1.0", Revision: 1,
-			Postgres: []pgctl.PostgresVersion{{Major: 15, Version: "15.18", Bin: "/usr/lib/postgresql/15/bin"}},
+			Postgres: []model.PostgresVersion{{Major: 15, Version: "15.18", Bin: "/usr/lib/postgresql/15/bin"}},
 		})
 		w.heard[name] = 100 * time.Millisecond
 	}
 	w.Add("shop", 5432)
-	w.facts.Events = []pgctl.Event{
-		{Index: 3, Seq: 0, At: Date, Severity: pgctl.Info, Cluster: "shop", Kind: "cluster.created", Message: "declared"},
+	w.facts.Events = []model.Event{
+		{Index: 3, Seq: 0, At: Date, Severity: model.Info, Cluster: "shop", Kind: "cluster.created", Message: "declared"},
 		{
-			Index: 5, Seq: 0, At: Date, Severity: pgctl.Info, Cluster: "shop", Instance: "shop-1", Epoch: 1,
+			Index: 5, Seq: 0, At: Date, Severity: model.Info, Cluster: "shop", Instance: "shop-1", Epoch: 1,
 			Kind: "leader.steady", Message: "leads",
 		},
-		{Index: 5, Seq: 1, At: Date, Severity: pgctl.Warning, Host: "db3", Kind: "host.slow", Message: "disk is slow"},
+		{Index: 5, Seq: 1, At: Date, Severity: model.Warning, Host: "db3", Kind: "host.slow", Message: "disk is slow"},
 	}
 	return w
 }
@@ -89,21 +89,21 @@ func New() *World {
 func (w *World) Add(name string, port int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.facts.Clusters[name] = &pgctl.Cluster{
+	w.facts.Clusters[name] = &model.Cluster{
 		Name: name, Team: "acme", Port: port, Revision: 3,
-		Spec: pgctl.ClusterSpec{
+		Spec: model.ClusterSpec{
 			Version: 15, Instances: 3, Parameters: map[string]string{"work_mem": "8MB"},
 			Users: map[string][]string{"app": nil}, Databases: map[string]string{"orders": "app"},
-			Durability: pgctl.Durability{Mode: pgctl.Quorum},
+			Durability: model.Durability{Mode: model.Quorum},
 		},
 	}
-	var lives []pgctl.Life
+	var lives []model.Life
 	for n, host := range w.facts.Hosts {
-		life := pgctl.Life((name + "aaaaaaaa")[:7] + string(rune('1'+n)))
+		life := model.Life((name + "aaaaaaaa")[:7] + string(rune('1'+n)))
 		lives = append(lives, life)
-		instance := &pgctl.Instance{
+		instance := &model.Instance{
 			Name: name + "-" + string(rune('1'+n)), Cluster: name, Ordinal: n + 1, Host: host.Name, Life: life,
-			Wanted: pgctl.WantRunning, Revision: 4,
+			Wanted: model.WantRunning, Revision: 4,
 		}
 		w.facts.Instances = append(w.facts.Instances, instance)
 		lag := int64(n * 512)
@@ -116,9 +116,9 @@ func (w *World) Add(name string, port int) {
 		}
 		w.live = append(w.live, live)
 	}
-	w.facts.Leaderships[name] = &pgctl.Leadership{
-		Cluster: name, Mode: pgctl.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: pgctl.Steady, Leader: lives[0], Serving: true,
-		Rule: pgctl.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 2}, SystemID: "7300000000000000001",
+	w.facts.Leaderships[name] = &model.Leadership{
+		Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Leader: lives[0], Serving: true,
+		Rule: model.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 2}, SystemID: "7300000000000000001",
 		Revision: 5,
 	}
 }
@@ -181,11 +181,11 @@ func (w *World) Options() server.Options {
 }
 
 // bearer goes by the name in the certificate: "reader" may read, everybody else everything.
-func bearer(c *x509.Certificate) (pgctl.Caller, bool) {
+func bearer(c *x509.Certificate) (model.Caller, bool) {
 	if c.Subject.CommonName == "reader" {
-		return pgctl.Caller{Name: "reader", Role: pgctl.Viewer}, true
+		return model.Caller{Name: "reader", Role: model.Viewer}, true
 	}
-	return pgctl.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: pgctl.Admin}, true
+	return model.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: model.Admin}, true
 }
 
 // Changed implements server.Reader.
@@ -244,27 +244,27 @@ func (p *picture) Index() (uint64, time.Duration) {
 }
 
 // Cluster finds one.
-func (p *picture) Cluster(name string) (*pgctl.Cluster, bool) {
+func (p *picture) Cluster(name string) (*model.Cluster, bool) {
 	c, ok := p.Facts.Clusters[name]
 	return c, ok
 }
 
 // Clusters by name.
-func (p *picture) Clusters() iter.Seq[*pgctl.Cluster] {
-	return slices.Values(slices.SortedFunc(maps.Values(p.Facts.Clusters), func(a, b *pgctl.Cluster) int {
+func (p *picture) Clusters() iter.Seq[*model.Cluster] {
+	return slices.Values(slices.SortedFunc(maps.Values(p.Facts.Clusters), func(a, b *model.Cluster) int {
 		return cmp.Compare(a.Name, b.Name)
 	}))
 }
 
 // Leadership of a cluster.
-func (p *picture) Leadership(cluster string) (*pgctl.Leadership, bool) {
+func (p *picture) Leadership(cluster string) (*model.Leadership, bool) {
 	l, ok := p.Leaderships[cluster]
 	return l, ok
 }
 
 // Instances of a cluster, or all.
-func (p *picture) Instances(cluster string) []*pgctl.Instance {
-	var out []*pgctl.Instance
+func (p *picture) Instances(cluster string) []*model.Instance {
+	var out []*model.Instance
 	for _, i := range p.Facts.Instances {
 		if cluster == "" || i.Cluster == cluster {
 			out = append(out, i)
@@ -274,10 +274,10 @@ func (p *picture) Instances(cluster string) []*pgctl.Instance {
 }
 
 // Hosts by name.
-func (p *picture) Hosts() []*pgctl.Host { return p.Facts.Hosts }
+func (p *picture) Hosts() []*model.Host { return p.Facts.Hosts }
 
 // Host finds one.
-func (p *picture) Host(name string) (*pgctl.Host, bool) {
+func (p *picture) Host(name string) (*model.Host, bool) {
 	for _, h := range p.Facts.Hosts {
 		if h.Name == name {
 			return h, true
@@ -287,8 +287,8 @@ func (p *picture) Host(name string) (*pgctl.Host, bool) {
 }
 
 // Events as server.Records says.
-func (p *picture) Events(after uint64, cluster string, limit int) []pgctl.Event {
-	var out []pgctl.Event
+func (p *picture) Events(after uint64, cluster string, limit int) []model.Event {
+	var out []model.Event
 	for _, e := range p.Facts.Events {
 		if e.Index > after && (cluster == "" || e.Cluster == cluster) {
 			out = append(out, e)
@@ -315,7 +315,7 @@ func (p *picture) Settings() []api.SettingEntry {
 }
 
 // Tokens are all of them.
-func (p *picture) Tokens() (all []pgctl.Token) {
+func (p *picture) Tokens() (all []model.Token) {
 	for _, name := range slices.Sorted(maps.Keys(p.Facts.Tokens)) {
 		all = append(all, p.Facts.Tokens[name])
 	}
@@ -323,17 +323,17 @@ func (p *picture) Tokens() (all []pgctl.Token) {
 }
 
 // TokenOf finds the one with a hash.
-func (p *picture) TokenOf(hash []byte) (pgctl.Token, bool) {
+func (p *picture) TokenOf(hash []byte) (model.Token, bool) {
 	for _, t := range p.Facts.Tokens {
 		if bytes.Equal(t.Hash, hash) {
 			return t, true
 		}
 	}
-	return pgctl.Token{}, false
+	return model.Token{}, false
 }
 
 // Deeds are the newest.
-func (p *picture) Deeds(limit int) []pgctl.Deed {
+func (p *picture) Deeds(limit int) []model.Deed {
 	return p.Facts.Deeds[max(0, len(p.Facts.Deeds)-limit):]
 }
 

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // cluster is the path of something of a cluster.
@@ -40,7 +40,7 @@ func (c *Client) Cluster(ctx context.Context, name string, read Read) (api.Clust
 }
 
 // PutCluster creates or replaces a declaration; its Revision is the one to be replaced, 0 for a new one.
-func (c *Client) PutCluster(ctx context.Context, declared pgctl.Cluster) (api.ClusterDetail, error) {
+func (c *Client) PutCluster(ctx context.Context, declared model.Cluster) (api.ClusterDetail, error) {
 	var out api.ClusterDetail
 	body, err := json.Marshal(declared)
 	if err != nil {
@@ -207,13 +207,13 @@ func eventQuery(name string, after uint64) url.Values {
 
 // Follow calls each for every event newer than an index, until that returns an error, which it passes
 // on, or ctx ends. When a daemon goes away it goes on with another one, without gaps or repetitions.
-func (c *Client) Follow(ctx context.Context, name string, after uint64, each func(pgctl.Event) error) error {
-	last := pgctl.Event{Index: after, Seq: math.MaxInt}
+func (c *Client) Follow(ctx context.Context, name string, after uint64, each func(model.Event) error) error {
+	last := model.Event{Index: after, Seq: math.MaxInt}
 	for ctx.Err() == nil {
 		query := eventQuery(name, max(last.Index, 1)-1) // again from the index that may have been cut in its middle
 		query.Set("follow", "true")
 		response, err := c.do(ctx, request{method: http.MethodGet, path: "/events", query: query})
-		if err != nil && pgctl.CodeOf(err) != pgctl.CodeUnavailable {
+		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 			return err
 		}
 		if err == nil {
@@ -229,11 +229,11 @@ func (c *Client) Follow(ctx context.Context, name string, after uint64, each fun
 }
 
 // eachEvent reads a stream to its end and passes on the events after last.
-func eachEvent(stream io.Reader, last *pgctl.Event, each func(pgctl.Event) error) error {
+func eachEvent(stream io.Reader, last *model.Event, each func(model.Event) error) error {
 	lines := bufio.NewScanner(stream)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
-		var e pgctl.Event
+		var e model.Event
 		if json.Unmarshal(lines.Bytes(), &e) != nil || e.Index == 0 {
 			continue // an empty line says that the daemon is still there
 		}

@@ -18,8 +18,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Config says where the daemons are and who is asking.
@@ -66,7 +66,7 @@ func (r Read) query() url.Values {
 // New makes a client. It reads the files but does not connect.
 func New(config Config) (*Client, error) {
 	if len(config.Addresses) == 0 {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "there is no address of a daemon").At("addresses")
+		return nil, model.Errorf(model.CodeInvalid, "there is no address of a daemon").At("addresses")
 	}
 	c := &Client{userAgent: config.UserAgent}
 	for _, address := range config.Addresses {
@@ -76,7 +76,7 @@ func New(config Config) (*Client, error) {
 		}
 		u, err := url.Parse(base)
 		if err != nil || u.Host == "" {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is not an address such as 10.0.0.11:7432", address).
+			return nil, model.Errorf(model.CodeInvalid, "%q is not an address such as 10.0.0.11:7432", address).
 				At("addresses")
 		}
 		c.bases = append(c.bases, strings.TrimSuffix(base, "/"))
@@ -113,11 +113,11 @@ func (c Config) tls() (*tls.Config, error) {
 	if c.CA != "" {
 		pem, err := os.ReadFile(c.CA)
 		if err != nil {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "cannot read the certificate authority: %v", err).At("ca")
+			return nil, model.Errorf(model.CodeInvalid, "cannot read the certificate authority: %v", err).At("ca")
 		}
 		out.RootCAs = x509.NewCertPool()
 		if !out.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s holds no certificate in PEM form", c.CA).At("ca")
+			return nil, model.Errorf(model.CodeInvalid, "%s holds no certificate in PEM form", c.CA).At("ca")
 		}
 	}
 	if c.Cert == "" && c.Key == "" {
@@ -125,7 +125,7 @@ func (c Config) tls() (*tls.Config, error) {
 	}
 	pair, err := tls.LoadX509KeyPair(c.Cert, c.Key)
 	if err != nil {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "cannot use the client certificate %q with key %q: %v",
+		return nil, model.Errorf(model.CodeInvalid, "cannot use the client certificate %q with key %q: %v",
 			c.Cert, c.Key, err).At("cert")
 	}
 	out.Certificates = []tls.Certificate{pair}
@@ -139,15 +139,15 @@ func (c Config) readToken() (string, error) {
 	}
 	info, err := os.Stat(c.Token)
 	if err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
-		return "", pgctl.Errorf(pgctl.CodeInvalid, "others can read your token in %s", c.Token).At("token").WithHint("chmod 600 %s", c.Token)
+		return "", model.Errorf(model.CodeInvalid, "others can read your token in %s", c.Token).At("token").WithHint("chmod 600 %s", c.Token)
 	}
 	text, err := os.ReadFile(c.Token)
 	if err != nil {
-		return "", pgctl.Errorf(pgctl.CodeInvalid, "cannot read your token: %v", err).At("token").WithHint("pgctl login writes it")
+		return "", model.Errorf(model.CodeInvalid, "cannot read your token: %v", err).At("token").WithHint("pgctl login writes it")
 	}
 	token := strings.TrimSpace(string(text))
 	if token == "" { // without it a certificate would be asked with, which may allow more
-		return "", pgctl.Errorf(pgctl.CodeInvalid, "there is no token in %s", c.Token).At("token").WithHint("pgctl login writes it")
+		return "", model.Errorf(model.CodeInvalid, "there is no token in %s", c.Token).At("token").WithHint("pgctl login writes it")
 	}
 	return token, nil
 }
@@ -182,7 +182,7 @@ func (c *Client) call(ctx context.Context, r request, into any) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the answer of %s broke off: %v", response.Request.URL.Host, err)
+		return model.Errorf(model.CodeUnavailable, "the answer of %s broke off: %v", response.Request.URL.Host, err)
 	}
 	return nil
 }
@@ -242,9 +242,9 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 // errorOf reads the one shape that errors have; anything else did not come from a daemon.
 func errorOf(response *http.Response) error {
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10))
-	e := &pgctl.Error{}
+	e := &model.Error{}
 	if err := json.Unmarshal(body, e); err != nil || e.Message == "" {
-		return pgctl.Errorf(pgctl.CodeInternal, "%s answered %s, which is not an answer of pgctl",
+		return model.Errorf(model.CodeInternal, "%s answered %s, which is not an answer of pgctl",
 			response.Request.URL.Host, response.Status)
 	}
 	return e
@@ -252,8 +252,8 @@ func errorOf(response *http.Response) error {
 
 // answered says whether a daemon decided; only "nobody can do it now" is worth asking another one.
 func answered(err error) bool {
-	e, ok := errors.AsType[*pgctl.Error](err)
-	return ok && e.Code != pgctl.CodeUnavailable
+	e, ok := errors.AsType[*model.Error](err)
+	return ok && e.Code != model.CodeUnavailable
 }
 
 // neverSent says whether the request cannot have reached a daemon.
@@ -265,15 +265,15 @@ func neverSent(err error) bool {
 // explain makes one error of what each address said.
 func explain(bases []string, failures []error) error {
 	last := failures[len(failures)-1]
-	if e, ok := errors.AsType[*pgctl.Error](last); ok {
+	if e, ok := errors.AsType[*model.Error](last); ok {
 		return e
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](last); ok {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "the daemon's certificate is not accepted: %v", last).At("ca").
+		return model.Errorf(model.CodeUnauthorized, "the daemon's certificate is not accepted: %v", last).At("ca").
 			WithHint("the authority must be the one that signed the daemons' certificates")
 	}
 	if op, ok := errors.AsType[*net.OpError](last); ok && op.Op == "remote error" {
-		return pgctl.Errorf(pgctl.CodeUnauthorized, "the daemon does not accept your certificate: %v", op.Err).At("cert").
+		return model.Errorf(model.CodeUnauthorized, "the daemon does not accept your certificate: %v", op.Err).At("cert").
 			WithHint("it must be signed by the daemons' authority, and be neither expired nor revoked")
 	}
 	var lines []string
@@ -283,6 +283,6 @@ func explain(bases []string, failures []error) error {
 		}
 		lines = append(lines, err.Error())
 	}
-	return pgctl.Errorf(pgctl.CodeUnavailable, "no daemon answers: %s", strings.Join(lines, "; ")).
+	return model.Errorf(model.CodeUnavailable, "no daemon answers: %s", strings.Join(lines, "; ")).
 		WithHint("tried %s; is pgctl running there, and is the address right?", strings.Join(bases, ", "))
 }

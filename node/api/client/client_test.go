@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // dial makes a client that the test closes.
@@ -98,7 +98,7 @@ func TestCalls(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"..", ".", "a/b", "ä"} {
-		if _, err := c.Cluster(ctx, name, client.Read{}); pgctl.CodeOf(err) != pgctl.CodeNotFound ||
+		if _, err := c.Cluster(ctx, name, client.Read{}); model.CodeOf(err) != model.CodeNotFound ||
 			!strings.Contains(err.Error(), "no cluster") {
 			t.Errorf("cluster %q: %v", name, err)
 		}
@@ -114,12 +114,12 @@ func TestAddresses(t *testing.T) {
 	if _, err := c.Switchover(t.Context(), "shop", ""); err != nil {
 		t.Errorf("an order that cannot have arrived is given to the next: %v", err)
 	}
-	if _, err := c.Cluster(t.Context(), "none", client.Read{}); pgctl.CodeOf(err) != pgctl.CodeNotFound {
+	if _, err := c.Cluster(t.Context(), "none", client.Read{}); model.CodeOf(err) != model.CodeNotFound {
 		t.Errorf("%v", err)
 	}
 	config.Addresses = []string{closedPort(t), closedPort(t)}
 	_, err := dial(t, config).Clusters(t.Context(), client.Read{})
-	if pgctl.CodeOf(err) != pgctl.CodeUnavailable || !strings.Contains(err.Error(), config.Addresses[1]) {
+	if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), config.Addresses[1]) {
 		t.Errorf("%v", err)
 	}
 }
@@ -144,7 +144,7 @@ func TestOrdersAreGivenOnce(t *testing.T) {
 		_, _ = w.Write([]byte(`{}`))
 	}))
 	c := dial(t, client.Config{Addresses: []string{hangUp, second}, CA: filepath.Join(dir, "ca.pem")})
-	if _, err := c.Switchover(t.Context(), "shop", ""); pgctl.CodeOf(err) != pgctl.CodeUnavailable || orders.Load() != 1 {
+	if _, err := c.Switchover(t.Context(), "shop", ""); model.CodeOf(err) != model.CodeUnavailable || orders.Load() != 1 {
 		t.Errorf("%d orders: %v", orders.Load(), err)
 	}
 	if _, err := c.Apply(t.Context(), "x.yaml", nil, false); err != nil || orders.Load() != 3 {
@@ -194,10 +194,10 @@ func TestFollow(t *testing.T) {
 	})
 	var kinds []string
 	enough := errors.New("enough")
-	err := c.Follow(t.Context(), "", 0, func(e pgctl.Event) error {
+	err := c.Follow(t.Context(), "", 0, func(e model.Event) error {
 		kinds = append(kinds, e.Kind)
 		if len(kinds) == 3 {
-			w.Change(func(f *apitest.Facts) { f.Events = append(f.Events, pgctl.Event{Index: f.At, Kind: "new"}) })
+			w.Change(func(f *apitest.Facts) { f.Events = append(f.Events, model.Event{Index: f.At, Kind: "new"}) })
 		}
 		if len(kinds) == 4 {
 			return enough
@@ -241,7 +241,7 @@ func TestBadConfig(t *testing.T) {
 		config := good
 		change(&config)
 		_, err := client.New(config)
-		if e, ok := errors.AsType[*pgctl.Error](err); !ok || e.Field != field {
+		if e, ok := errors.AsType[*model.Error](err); !ok || e.Field != field {
 			t.Errorf("%s: %v", field, err)
 		}
 	}
@@ -253,17 +253,17 @@ func TestBadConfig(t *testing.T) {
 	bad = good
 	bad.CA = apitest.Start(t, apitest.New()).CA
 	_, err := dial(t, bad).Clusters(t.Context(), client.Read{})
-	if pgctl.CodeOf(err) != pgctl.CodeUnauthorized {
+	if model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("another authority: %v", err)
 	}
 	bad = good
 	bad.Cert, bad.Key = "", ""
-	if _, err := dial(t, bad).Clusters(t.Context(), client.Read{}); pgctl.CodeOf(err) != pgctl.CodeUnauthorized {
+	if _, err := dial(t, bad).Clusters(t.Context(), client.Read{}); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("no certificate: %v", err)
 	}
 	other := apitest.Start(t, apitest.New())
 	bad.Cert, bad.Key = other.Cert, other.Key
-	if _, err := dial(t, bad).Clusters(t.Context(), client.Read{}); pgctl.CodeOf(err) != pgctl.CodeUnauthorized {
+	if _, err := dial(t, bad).Clusters(t.Context(), client.Read{}); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("a certificate of another authority: %v", err)
 	}
 }

@@ -9,55 +9,55 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // anybody needs neither a certificate nor a token; what anybody may ask for is served on the discovery port, too.
-const anybody pgctl.Right = ""
+const anybody model.Right = ""
 
 // trustedAge is how old this daemon's state may be when a token does more than to read: it may have been revoked since.
 const trustedAge = 3 * time.Second
 
 // authenticate finds out who asks: by a token, or else by the certificate of the connection.
-func (s *server) authenticate(r *http.Request, needed pgctl.Right) (pgctl.Caller, error) {
+func (s *server) authenticate(r *http.Request, needed model.Right) (model.Caller, error) {
 	if scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " "); scheme != "" {
 		return s.bearer(r, needed, scheme, text)
 	}
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		return pgctl.Caller{}, pgctl.Errorf(pgctl.CodeUnauthorized, "this needs a token or a client certificate").
+		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "this needs a token or a client certificate").
 			WithHint("pgctl login makes a context with one; or name files: --token, or --cert and --key")
 	}
 	caller, ok := s.Bearer(r.TLS.VerifiedChains[0][0])
 	if !ok {
-		return caller, &statusError{http.StatusForbidden, pgctl.Errorf(pgctl.CodeUnauthorized,
+		return caller, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
 			"your certificate states no role").WithHint("an operator's or a client's does")}
 	}
 	return caller, nil
 }
 
 // bearer finds whose token it is.
-func (s *server) bearer(r *http.Request, needed pgctl.Right, scheme, text string) (pgctl.Caller, error) {
+func (s *server) bearer(r *http.Request, needed model.Right, scheme, text string) (model.Caller, error) {
 	state, err := s.State.State(r.Context(), false)
 	if err != nil {
-		return pgctl.Caller{}, err
+		return model.Caller{}, err
 	}
 	hash := sha256.Sum256([]byte(strings.TrimSpace(text)))
 	token, ok := state.TokenOf(hash[:])
 	if !ok || !strings.EqualFold(scheme, "Bearer") {
-		return pgctl.Caller{}, pgctl.Errorf(pgctl.CodeUnauthorized, "this token is not known here").
+		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "this token is not known here").
 			WithHint("it was revoked, or is of another installation: ask an admin for a new one, then pgctl login")
 	}
 	if time.Now().After(token.Expires) {
-		return pgctl.Caller{}, pgctl.Errorf(pgctl.CodeUnauthorized, "the token %s expired on %s", token.Name, token.Expires.UTC().Format(time.DateTime)).
+		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "the token %s expired on %s", token.Name, token.Expires.UTC().Format(time.DateTime)).
 			WithHint("ask an admin for a new one, then pgctl login")
 	}
 	alone := strings.HasSuffix(r.URL.Path, "/recover") // for when the majority that could be asked is gone for good
-	if _, age := state.Index(); age > trustedAge && !alone && (needed != pgctl.Viewer || r.Method != http.MethodGet) {
+	if _, age := state.Index(); age > trustedAge && !alone && (needed != model.Viewer || r.Method != http.MethodGet) {
 		if state, err = s.State.State(r.Context(), true); err != nil {
-			return pgctl.Caller{}, err
+			return model.Caller{}, err
 		}
 		if _, ok := state.TokenOf(hash[:]); !ok {
-			return pgctl.Caller{}, pgctl.Errorf(pgctl.CodeUnauthorized, "the token %s was revoked", token.Name)
+			return model.Caller{}, model.Errorf(model.CodeUnauthorized, "the token %s was revoked", token.Name)
 		}
 	}
 	return token.Caller, nil
@@ -65,23 +65,23 @@ func (s *server) bearer(r *http.Request, needed pgctl.Right, scheme, text string
 
 // allow says whether somebody may have what a route gives. Whoever is limited to a team changes nothing that is not of
 // a cluster; that it is one of the team's shows in the state that the handlers get (see picture).
-func allow(caller pgctl.Caller, needed pgctl.Right, ofCluster bool) error {
+func allow(caller model.Caller, needed model.Right, ofCluster bool) error {
 	if !caller.Role.Includes(needed) {
 		return forbidden("%s is a %s and may not do this: it needs the role %s", caller.Name, caller.Role, needed)
 	}
-	if caller.Team != "" && !ofCluster && needed != pgctl.Viewer {
+	if caller.Team != "" && !ofCluster && needed != model.Viewer {
 		return forbidden("%s may change clusters of team %s, and nothing else", caller.Name, caller.Team)
 	}
 	return nil
 }
 
 func forbidden(format string, args ...any) error {
-	return &statusError{http.StatusForbidden, pgctl.Errorf(pgctl.CodeUnauthorized, format, args...).
+	return &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized, format, args...).
 		WithHint("ask an admin: pgctl token create makes a token with a role")}
 }
 
 // ofTeam refuses to declare a cluster of another team than the caller's.
-func ofTeam(ctx context.Context, wanted *pgctl.Cluster) error {
+func ofTeam(ctx context.Context, wanted *model.Cluster) error {
 	if caller := callerOf(ctx); caller.Team != "" && wanted.Team != caller.Team {
 		return forbidden("%s may declare clusters of team %s, and %s is to be of team %q", caller.Name, caller.Team, wanted.Name, wanted.Team)
 	}
@@ -104,14 +104,14 @@ type teamState struct {
 }
 
 // Cluster finds one of the team's.
-func (s teamState) Cluster(name string) (*pgctl.Cluster, bool) {
+func (s teamState) Cluster(name string) (*model.Cluster, bool) {
 	c, ok := s.State.Cluster(name)
 	return c, ok && c.Team == s.team
 }
 
 // Clusters are the team's.
-func (s teamState) Clusters() iter.Seq[*pgctl.Cluster] {
-	return func(yield func(*pgctl.Cluster) bool) {
+func (s teamState) Clusters() iter.Seq[*model.Cluster] {
+	return func(yield func(*model.Cluster) bool) {
 		for c := range s.State.Clusters() {
 			if c.Team == s.team && !yield(c) {
 				return
@@ -121,7 +121,7 @@ func (s teamState) Clusters() iter.Seq[*pgctl.Cluster] {
 }
 
 // Leadership is that of a cluster of the team.
-func (s teamState) Leadership(cluster string) (*pgctl.Leadership, bool) {
+func (s teamState) Leadership(cluster string) (*model.Leadership, bool) {
 	if _, ok := s.Cluster(cluster); !ok {
 		return nil, false
 	}
@@ -129,8 +129,8 @@ func (s teamState) Leadership(cluster string) (*pgctl.Leadership, bool) {
 }
 
 // Instances are those of the team's clusters.
-func (s teamState) Instances(cluster string) []*pgctl.Instance {
-	var own []*pgctl.Instance
+func (s teamState) Instances(cluster string) []*model.Instance {
+	var own []*model.Instance
 	for _, i := range s.State.Instances(cluster) {
 		if _, ok := s.Cluster(i.Cluster); ok {
 			own = append(own, i)
@@ -140,8 +140,8 @@ func (s teamState) Instances(cluster string) []*pgctl.Instance {
 }
 
 // Events are those of the team's clusters, and of none.
-func (s teamState) Events(after uint64, cluster string, limit int) []pgctl.Event {
-	var own []pgctl.Event
+func (s teamState) Events(after uint64, cluster string, limit int) []model.Event {
+	var own []model.Event
 	for _, e := range s.State.Events(after, cluster, math.MaxInt) {
 		if _, ok := s.Cluster(e.Cluster); ok || e.Cluster == "" {
 			own = append(own, e)

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // everything yields each operation with a path that exists.
@@ -31,10 +31,10 @@ func everything(each func(method, path string)) {
 }
 
 // admit puts a token into a world; its text is its name.
-func admit(w *apitest.World, role pgctl.Right, name, team string, expires time.Time) {
+func admit(w *apitest.World, role model.Right, name, team string, expires time.Time) {
 	hash := sha256.Sum256([]byte(name))
 	w.Change(func(f *apitest.Facts) {
-		f.Tokens[name] = pgctl.Token{Caller: pgctl.Caller{Name: name, Role: role, Team: team}, Hash: hash[:], Expires: expires}
+		f.Tokens[name] = model.Token{Caller: model.Caller{Name: name, Role: role, Team: team}, Hash: hash[:], Expires: expires}
 	})
 }
 
@@ -52,8 +52,8 @@ func bear(h http.Handler, authorization, method, path, body string) *httptest.Re
 // TestNobodyGetsIn: who is not known gets discovery and what says nothing about anybody, whatever they show.
 func TestNobodyGetsIn(t *testing.T) {
 	world := apitest.New()
-	admit(world, pgctl.Admin, "late", "", time.Now().Add(-time.Second))
-	admit(world, pgctl.Admin, "good", "", time.Now().Add(time.Hour))
+	admit(world, model.Admin, "late", "", time.Now().Add(-time.Second))
+	admit(world, model.Admin, "good", "", time.Now().Add(time.Hour))
 	plain := server.Public(world.Options())
 	everything(func(method, path string) {
 		h := server.New(world.Options()) // whoever tries all of this at one is sent away
@@ -81,8 +81,8 @@ func TestRoles(t *testing.T) {
 	everything(func(method, path string) {
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") || strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || path == "/v1/apply"
-		for role, may := range map[pgctl.Right]bool{
-			pgctl.Viewer: method == "GET" && !secret, pgctl.Operator: !secret && (method == "GET" || ofCluster), pgctl.Admin: true,
+		for role, may := range map[model.Right]bool{
+			model.Viewer: method == "GET" && !secret, model.Operator: !secret && (method == "GET" || ofCluster), model.Admin: true,
 		} {
 			world := apitest.New()
 			admit(world, role, "me", "", time.Now().Add(time.Hour))
@@ -108,7 +108,7 @@ func TestRoles(t *testing.T) {
 // TestTeams: whoever is limited to a team finds no other clusters, and makes none for others.
 func TestTeams(t *testing.T) {
 	world := apitest.New() // shop is of acme
-	for _, role := range []pgctl.Right{pgctl.Viewer, pgctl.Operator, pgctl.Admin} {
+	for _, role := range []model.Right{model.Viewer, model.Operator, model.Admin} {
 		admit(world, role, "ours-"+string(role), "acme", time.Now().Add(time.Hour))
 		admit(world, role, "theirs-"+string(role), "ecom", time.Now().Add(time.Hour))
 	}
@@ -143,8 +143,8 @@ func TestTeams(t *testing.T) {
 // TestLimits: who asks too often waits, and who guesses tokens; others do not notice, nor does anybody who has a certificate.
 func TestLimits(t *testing.T) {
 	world := apitest.New()
-	admit(world, pgctl.Viewer, "busy", "", time.Now().Add(time.Hour))
-	admit(world, pgctl.Viewer, "calm", "", time.Now().Add(time.Hour))
+	admit(world, model.Viewer, "busy", "", time.Now().Add(time.Hour))
+	admit(world, model.Viewer, "calm", "", time.Now().Add(time.Hour))
 	options := world.Options()
 	options.Requests = 1
 	h := server.New(options)
@@ -178,7 +178,7 @@ func TestLimits(t *testing.T) {
 // TestAudit: what was asked stands in the log with who and from where, also what was refused; and no secret does.
 func TestAudit(t *testing.T) {
 	world := apitest.New()
-	admit(world, pgctl.Viewer, "eve", "", time.Now().Add(time.Hour))
+	admit(world, model.Viewer, "eve", "", time.Now().Add(time.Hour))
 	h := server.New(world.Options())
 	const same = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
 	ask(h, "POST", "/v1/apply", same)
@@ -218,9 +218,9 @@ func TestAudit(t *testing.T) {
 // TestCutOff: a daemon that hears nothing from the servers cannot know whether a token was revoked, and lets it only read.
 func TestCutOff(t *testing.T) {
 	world := apitest.New()
-	admit(world, pgctl.Admin, "me", "", time.Now().Add(time.Hour))
+	admit(world, model.Admin, "me", "", time.Now().Add(time.Hour))
 	world.Change(func(f *apitest.Facts) { f.Age = time.Minute })
-	world.Fail(pgctl.Errorf(pgctl.CodeUnavailable, "no leader"))
+	world.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
 	h := server.New(world.Options())
 	for path, status := range map[string]int{"/v1/clusters": 200, "/v1/clusters/shop/users/app/password": http.StatusServiceUnavailable} {
 		if w := bear(h, "Bearer me", "GET", path, ""); w.Code != status {
@@ -235,7 +235,7 @@ func TestCutOff(t *testing.T) {
 // stuckLog is an audit log that nothing can be written to before somebody has an answer.
 type stuckLog struct{ answered chan struct{} }
 
-func (l stuckLog) RecordDeed(ctx context.Context, _ pgctl.Deed, _ ...pgctl.Event) error {
+func (l stuckLog) RecordDeed(ctx context.Context, _ model.Deed, _ ...model.Event) error {
 	select {
 	case <-l.answered:
 		return nil

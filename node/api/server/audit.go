@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // What became of a request that did not fail; else the audit log has the code of the error.
@@ -27,8 +27,8 @@ const (
 
 // asking is a request whose bearer is known, in its context.
 type asking struct {
-	caller  pgctl.Caller
-	deed    pgctl.Deed
+	caller  model.Caller
+	deed    model.Deed
 	changes bool   // it belongs into the audit log
 	written bool   // it is there, with the change or before the order
 	order   string // what it orders of a cluster that exists; a refusal of that is an event
@@ -45,11 +45,11 @@ func askingOf(ctx context.Context) *asking {
 }
 
 // callerOf is who asks; nobody on routes for anybody.
-func callerOf(ctx context.Context) pgctl.Caller { return askingOf(ctx).caller }
+func callerOf(ctx context.Context) model.Caller { return askingOf(ctx).caller }
 
 // Audited is the entry for the audit log of a request, for whoever makes its change: both belong into one commit, and an
 // order's entry before it. What is not taken is recorded when the request is over. It is false outside of requests.
-func Audited(ctx context.Context, outcome string) (pgctl.Deed, bool) {
+func Audited(ctx context.Context, outcome string) (model.Deed, bool) {
 	a := askingOf(ctx)
 	a.written = true
 	deed := a.deed
@@ -58,13 +58,13 @@ func Audited(ctx context.Context, outcome string) (pgctl.Deed, bool) {
 }
 
 // begin makes what is known of a request. Reading is recorded only where it shows secrets.
-func (s *server) begin(r *http.Request, caller pgctl.Caller, asked route) *asking {
+func (s *server) begin(r *http.Request, caller model.Caller, asked route) *asking {
 	secret := strings.HasSuffix(asked.path, "/password") || strings.HasSuffix(asked.path, "/snapshot")
 	from, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
 		from = r.RemoteAddr
 	}
-	a := &asking{caller: caller, changes: r.Method != http.MethodGet || secret, deed: pgctl.Deed{
+	a := &asking{caller: caller, changes: r.Method != http.MethodGet || secret, deed: model.Deed{
 		Who: caller, From: from, Host: s.Host, Did: short(r.Method + " " + strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)),
 	}}
 	if asked.ofCluster() {
@@ -90,11 +90,11 @@ func (s *server) conclude(w http.ResponseWriter, a *asking, err error) {
 	_ = http.NewResponseController(w).Flush() // nobody waits for the log, least of all while there is no majority to write it
 	a.deed.Outcome = Done
 	if err != nil {
-		a.deed.Outcome = string(pgctl.CodeOf(err))
+		a.deed.Outcome = string(model.CodeOf(err))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), recordPatience)
 	defer cancel()
-	if pgctl.CodeOf(err) != pgctl.CodeUnavailable { // then nothing can be recorded, either
+	if model.CodeOf(err) != model.CodeUnavailable { // then nothing can be recorded, either
 		err = s.Audit.RecordDeed(ctx, a.deed, a.refusal(err)...)
 	}
 	if err != nil {
@@ -104,12 +104,12 @@ func (s *server) conclude(w http.ResponseWriter, a *asking, err error) {
 
 // refusal tells those who look at a cluster later why an order came to nothing: the audit log has the code only. Whoever hung
 // up, or met an error of ours, was not refused: the order may be under way.
-func (a *asking) refusal(err error) []pgctl.Event {
-	if err == nil || a.order == "" || pgctl.CodeOf(err) == pgctl.CodeInternal {
+func (a *asking) refusal(err error) []model.Event {
+	if err == nil || a.order == "" || model.CodeOf(err) == model.CodeInternal {
 		return nil
 	}
-	return []pgctl.Event{{
-		Severity: pgctl.Info, Cluster: a.deed.Cluster, Kind: "order.refused",
+	return []model.Event{{
+		Severity: model.Info, Cluster: a.deed.Cluster, Kind: "order.refused",
 		Message: short(a.order + ", ordered by " + a.caller.Name + ", is refused: " + err.Error()),
 	}}
 }
@@ -128,5 +128,5 @@ func (s *server) audit(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	m := meta(state)
-	return answer(w, m, api.Audit{Meta: m, Deeds: append([]pgctl.Deed{}, state.Deeds(int(min(limit, maxDeeds)))...)})
+	return answer(w, m, api.Audit{Meta: m, Deeds: append([]model.Deed{}, state.Deeds(int(min(limit, maxDeeds)))...)})
 }

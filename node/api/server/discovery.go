@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // freshLag is how long the lags in a ready answer may be used; heartbeats come at about this pace.
@@ -70,7 +70,7 @@ func (d *discovery) answer(w http.ResponseWriter, age time.Duration) error {
 }
 
 // discover makes the answer for a cluster.
-func (s *server) discover(state State, c *pgctl.Cluster, target api.Target) (*discovery, time.Duration, error) {
+func (s *server) discover(state State, c *model.Cluster, target api.Target) (*discovery, time.Duration, error) {
 	index, age := state.Index()
 	out := s.locate(state, c, target)
 	out.Meta = api.Meta{Index: index}
@@ -86,21 +86,21 @@ func (s *server) discover(state State, c *pgctl.Cluster, target api.Target) (*di
 
 // locate lists who takes connections. There is a leader only while it may acknowledge commits, and was
 // not heard to be closed.
-func (s *server) locate(state State, c *pgctl.Cluster, target api.Target) api.Endpoints {
+func (s *server) locate(state State, c *model.Cluster, target api.Target) api.Endpoints {
 	out := api.Endpoints{Cluster: c.Name, Standbys: []api.Endpoint{}}
 	leadership, ok := state.Leadership(c.Name)
 	if !ok || c.Deleted != nil {
 		return out
 	}
 	out.Epoch, out.Phase = leadership.Epoch, leadership.Phase
-	live := map[pgctl.Life]api.Live{}
+	live := map[model.Life]api.Live{}
 	for _, l := range s.Live.Instances(c.Name) {
 		live[l.Life] = l
 	}
 	var leader, standbys, readers []api.Endpoint // all are named in the strings, even if nobody may be written to now
 	for _, i := range state.Instances(c.Name) {
 		h, ok := state.Host(i.Host)
-		if !ok || i.Wanted != pgctl.WantRunning {
+		if !ok || i.Wanted != model.WantRunning {
 			continue
 		}
 		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: h.DataCenter, Address: h.Address, Port: c.Port}
@@ -113,7 +113,7 @@ func (s *server) locate(state State, c *pgctl.Cluster, target api.Target) api.En
 			continue
 		}
 		leader = append(leader, e)
-		if leadership.Phase == pgctl.Steady && leadership.Serving && (!heard || now.Open && !(now.Full && now.Role == api.RoleStandby)) {
+		if leadership.Phase == model.Steady && leadership.Serving && (!heard || now.Open && !(now.Full && now.Role == api.RoleStandby)) {
 			out.Leader = &e
 		}
 	}

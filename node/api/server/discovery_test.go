@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // discover asks where to write.
@@ -61,14 +61,14 @@ func TestDiscoveryFollows(t *testing.T) {
 	discover(t, h, "")
 	for _, c := range []struct {
 		name   string
-		change func(*pgctl.Leadership)
+		change func(*model.Leadership)
 		leader bool
 	}{
-		{"recruiting", func(l *pgctl.Leadership) { l.Phase, l.Leader, l.Epoch = pgctl.Recruiting, "", 2 }, false},
-		{"promoting", func(l *pgctl.Leadership) { l.Phase, l.Leader = pgctl.Promoting, "shopaaa2" }, false},
-		{"steady", func(l *pgctl.Leadership) { l.Phase, l.Rule.Leader = pgctl.Steady, "shopaaa2" }, true},
-		{"unknown", func(l *pgctl.Leadership) { l.Phase = pgctl.Unknown }, false},
-		{"new cluster", func(l *pgctl.Leadership) { l.Phase, l.Serving = pgctl.Steady, false }, false},
+		{"recruiting", func(l *model.Leadership) { l.Phase, l.Leader, l.Epoch = model.Recruiting, "", 2 }, false},
+		{"promoting", func(l *model.Leadership) { l.Phase, l.Leader = model.Promoting, "shopaaa2" }, false},
+		{"steady", func(l *model.Leadership) { l.Phase, l.Rule.Leader = model.Steady, "shopaaa2" }, true},
+		{"unknown", func(l *model.Leadership) { l.Phase = model.Unknown }, false},
+		{"new cluster", func(l *model.Leadership) { l.Phase, l.Serving = model.Steady, false }, false},
 	} {
 		index := w.Change(func(f *apitest.Facts) { c.change(f.Leaderships["shop"]) })
 		out := discover(t, h, "")

@@ -9,31 +9,31 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // statusError is an error whose status does not follow from its code.
 type statusError struct {
 	status int
-	cause  *pgctl.Error
+	cause  *model.Error
 }
 
 // Error is the cause's.
 func (e *statusError) Error() string { return e.cause.Error() }
 
-// Unwrap lets pgctl.CodeOf find the code.
+// Unwrap lets model.CodeOf find the code.
 func (e *statusError) Unwrap() error { return e.cause }
 
 // statuses of the codes; docs/rest.md has the same table.
-var statuses = map[pgctl.Code]int{
-	pgctl.CodeInvalid:      http.StatusBadRequest,
-	pgctl.CodeUnauthorized: http.StatusUnauthorized,
-	pgctl.CodeNotFound:     http.StatusNotFound,
-	pgctl.CodeConflict:     http.StatusConflict,
-	pgctl.CodeRefused:      http.StatusUnprocessableEntity,
-	pgctl.CodeUnavailable:  http.StatusServiceUnavailable,
-	pgctl.CodeInternal:     http.StatusInternalServerError,
+var statuses = map[model.Code]int{
+	model.CodeInvalid:      http.StatusBadRequest,
+	model.CodeUnauthorized: http.StatusUnauthorized,
+	model.CodeNotFound:     http.StatusNotFound,
+	model.CodeConflict:     http.StatusConflict,
+	model.CodeRefused:      http.StatusUnprocessableEntity,
+	model.CodeUnavailable:  http.StatusServiceUnavailable,
+	model.CodeInternal:     http.StatusInternalServerError,
 }
 
 // fail answers with an error in the one shape that they have.
@@ -45,24 +45,24 @@ func (s *server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		status = e.status
 	}
-	e, ok := errors.AsType[*pgctl.Error](err)
+	e, ok := errors.AsType[*model.Error](err)
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		e, ok = pgctl.Errorf(pgctl.CodeInvalid, "the body is larger than %d KiB", maxBody>>10).
+		e, ok = model.Errorf(model.CodeInvalid, "the body is larger than %d KiB", maxBody>>10).
 			WithHint("apply a large manifest in several parts"), true
 		status = http.StatusRequestEntityTooLarge
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		e, ok = pgctl.Errorf(pgctl.CodeUnavailable, "it took too long").
+		e, ok = model.Errorf(model.CodeUnavailable, "it took too long").
 			WithHint("try again; pgctl servers says whether the servers have a leader"), true
 	}
 	if !ok {
 		s.Log.Error("request failed", "method", r.Method, "path", r.URL.Path, "error", err)
-		e = pgctl.Errorf(pgctl.CodeInternal, "%v", err)
+		e = model.Errorf(model.CodeInternal, "%v", err)
 	}
 	if status == 0 {
 		status = statuses[e.Code]
 	}
-	if e.Code == pgctl.CodeUnavailable {
+	if e.Code == model.CodeUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}
 	body, _ := json.Marshal(e)
@@ -85,7 +85,7 @@ func readJSON(r *http.Request, into any) error {
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		e := pgctl.Errorf(pgctl.CodeInvalid, "the body is not the JSON that is expected here: %v", err).
+		e := model.Errorf(model.CodeInvalid, "the body is not the JSON that is expected here: %v", err).
 			WithHint("%s/openapi.yaml describes it", api.Prefix)
 		if t, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			_ = e.At(t.Field)
@@ -93,7 +93,7 @@ func readJSON(r *http.Request, into any) error {
 		return e
 	}
 	if decoder.More() {
-		return pgctl.Errorf(pgctl.CodeInvalid, "the body has more than one JSON value")
+		return model.Errorf(model.CodeInvalid, "the body has more than one JSON value")
 	}
 	return nil
 }
@@ -103,17 +103,17 @@ func badBody(err error) error {
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		return err
 	}
-	return pgctl.Errorf(pgctl.CodeInvalid, "the body broke off: %v", err)
+	return model.Errorf(model.CodeInvalid, "the body broke off: %v", err)
 }
 
 // notFound says that there is no such cluster, and which one was meant.
 func notFound(state State, name string) error {
-	e := pgctl.Errorf(pgctl.CodeNotFound, "there is no cluster %q", name)
+	e := model.Errorf(model.CodeNotFound, "there is no cluster %q", name)
 	var names []string
 	for c := range state.Clusters() {
 		names = append(names, c.Name)
 	}
-	if near := pgctl.Nearest(name, names); near != "" {
+	if near := model.Nearest(name, names); near != "" {
 		return e.WithHint("did you mean %s?", near)
 	}
 	return e.WithHint("pgctl list shows all clusters")

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // ask sends a request with a verified certificate.
@@ -150,18 +150,18 @@ func TestErrors(t *testing.T) {
 	for _, c := range []struct {
 		name, method, path, body string
 		status                   int
-		code                     pgctl.Code
+		code                     model.Code
 		has                      string
 	}{
-		{"method", "PATCH", "/v1/clusters/shop", "", 405, pgctl.CodeInvalid, "only"},
-		{"path", "GET", "/v1/cluster/shop", "", 404, pgctl.CodeNotFound, "did you mean /v1/clusters/shop?"},
-		{"far path", "GET", "/metrics", "", 404, pgctl.CodeNotFound, "openapi.yaml"},
-		{"large manifest", "POST", "/v1/apply", big, 413, pgctl.CodeInvalid, "larger than 1024 KiB"},
-		{"large body", "PUT", "/v1/clusters/shop", big, 413, pgctl.CodeInvalid, "larger"},
-		{"large setting", "PUT", "/v1/settings/x", big, 413, pgctl.CodeInvalid, "larger"},
+		{"method", "PATCH", "/v1/clusters/shop", "", 405, model.CodeInvalid, "only"},
+		{"path", "GET", "/v1/cluster/shop", "", 404, model.CodeNotFound, "did you mean /v1/clusters/shop?"},
+		{"far path", "GET", "/metrics", "", 404, model.CodeNotFound, "openapi.yaml"},
+		{"large manifest", "POST", "/v1/apply", big, 413, model.CodeInvalid, "larger than 1024 KiB"},
+		{"large body", "PUT", "/v1/clusters/shop", big, 413, model.CodeInvalid, "larger"},
+		{"large setting", "PUT", "/v1/settings/x", big, 413, model.CodeInvalid, "larger"},
 	} {
 		got := ask(h, c.method, c.path, c.body)
-		e := &pgctl.Error{}
+		e := &model.Error{}
 		if err := json.Unmarshal(got.Body.Bytes(), e); err != nil {
 			t.Fatalf("%s: %v in %s", c.name, err, got.Body)
 		}
@@ -170,7 +170,7 @@ func TestErrors(t *testing.T) {
 		}
 	}
 	for err, status := range map[error]int{
-		pgctl.Errorf(pgctl.CodeUnavailable, "no leader"): 503, errors.New("disk on fire"): 500,
+		model.Errorf(model.CodeUnavailable, "no leader"): 503, errors.New("disk on fire"): 500,
 	} {
 		w.Fail(err)
 		for _, path := range []string{"/v1/clusters?consistent=true", "/v1/clusters/shop/endpoints?consistent=1"} {

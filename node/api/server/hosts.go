@@ -4,15 +4,15 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // gone is the silence after which a host's daemon counts as stopped.
 const gone = 10 * time.Second
 
 // host is the one that a request names.
-func (s *server) host(r *http.Request) (*pgctl.Host, error) {
+func (s *server) host(r *http.Request) (*model.Host, error) {
 	state, err := s.picture(r.Context(), false)
 	if err != nil {
 		return nil, err
@@ -25,8 +25,8 @@ func (s *server) host(r *http.Request) (*pgctl.Host, error) {
 	for _, h := range state.Hosts() {
 		names = append(names, h.Name)
 	}
-	e := pgctl.Errorf(pgctl.CodeNotFound, "there is no host %q", name)
-	if near := pgctl.Nearest(name, names); near != "" {
+	e := model.Errorf(model.CodeNotFound, "there is no host %q", name)
+	if near := model.Nearest(name, names); near != "" {
 		_ = e.WithHint("did you mean %s?", near)
 	}
 	return nil, e
@@ -65,11 +65,11 @@ func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 	}
 	ages := s.Live.Hosts()
 	if len(ages) == 0 {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "nobody is heard here now, so nobody knows whether the daemon of %s has ended", h.Name).
+		return model.Errorf(model.CodeUnavailable, "nobody is heard here now, so nobody knows whether the daemon of %s has ended", h.Name).
 			WithHint("try again in some seconds")
 	}
 	if age, heard := ages[h.Name]; heard && age < gone {
-		return pgctl.Errorf(pgctl.CodeRefused, "the daemon of %s runs: the host would be back at once", h.Name).
+		return model.Errorf(model.CodeRefused, "the daemon of %s runs: the host would be back at once", h.Name).
 			WithHint("`systemctl disable --now pgctl pgctl-guard` there ends it; then remove the host")
 	}
 	index, err := s.Hosts.RemoveHost(r.Context(), h.Name)
@@ -115,7 +115,7 @@ func (s *server) replaceHost(w http.ResponseWriter, r *http.Request) error {
 // recoverGroup has this daemon go on alone, if it is the one that is named: no other can.
 func (s *server) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 	if name := r.PathValue("name"); name != s.Host {
-		return pgctl.Errorf(pgctl.CodeRefused, "this is %s, not %s", s.Host, name).WithHint("--address with the API of %s asks it", name)
+		return model.Errorf(model.CodeRefused, "this is %s, not %s", s.Host, name).WithHint("--address with the API of %s asks it", name)
 	}
 	var body api.Recovery
 	if err := readJSON(r, &body); err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -57,23 +57,23 @@ func (l *limits) limiter(key string) *rate.Limiter {
 // tooMany is the answer to whoever asks too often.
 func tooMany(w http.ResponseWriter, format string, args ...any) error {
 	w.Header().Set("Retry-After", "1")
-	return &statusError{http.StatusTooManyRequests, pgctl.Errorf(pgctl.CodeUnavailable, format, args...)}
+	return &statusError{http.StatusTooManyRequests, model.Errorf(model.CodeUnavailable, format, args...)}
 }
 
 // known finds out who asks, and lets nobody guess tokens, nor ask so much that others wait. Certificates cannot be guessed:
 // they are let in from any address.
-func (s *server) known(w http.ResponseWriter, r *http.Request, needed pgctl.Right) (pgctl.Caller, error) {
+func (s *server) known(w http.ResponseWriter, r *http.Request, needed model.Right) (model.Caller, error) {
 	address, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
 		address = r.RemoteAddr
 	}
 	guesses, shown := s.guesses.limiter(address), r.Header.Get("Authorization") != ""
 	if shown && guesses.Tokens() < 1 {
-		return pgctl.Caller{}, tooMany(w, "%s has shown too many wrong tokens", address)
+		return model.Caller{}, tooMany(w, "%s has shown too many wrong tokens", address)
 	}
 	caller, err := s.authenticate(r, needed)
 	if err != nil {
-		if shown && pgctl.CodeOf(err) == pgctl.CodeUnauthorized {
+		if shown && model.CodeOf(err) == model.CodeUnauthorized {
 			guesses.Allow()
 		}
 		return caller, err

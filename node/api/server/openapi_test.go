@@ -12,8 +12,8 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // openAPIDoc is the part of the document that is compared with the handlers.
@@ -147,7 +147,7 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.Endpoints{},
 		api.Statuses{},
 		api.Status{},
-		pgctl.Error{},
+		model.Error{},
 	} {
 		compareSchema(t, doc, reflect.TypeOf(v), seen)
 	}
@@ -202,7 +202,7 @@ func compareProperty(t *testing.T, doc openAPIDoc, name string, s schema, of ref
 	switch {
 	case of == reflect.TypeFor[json.RawMessage]():
 		return
-	case of == reflect.TypeFor[time.Time](), of == reflect.TypeFor[pgctl.LSN]():
+	case of == reflect.TypeFor[time.Time](), of == reflect.TypeFor[model.LSN]():
 		want = "string"
 	case of.Kind() == reflect.Pointer:
 		if len(s.OneOf) > 0 {

@@ -9,8 +9,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Options is all that the API needs. Every field but Requests is required.
@@ -21,7 +21,7 @@ type Options struct {
 	// Requests is how many one caller may make a second; twice as many at once. 0: any number.
 	Requests int
 	// Bearer says who the bearer of a verified certificate is; false when it states no role.
-	Bearer func(*x509.Certificate) (pgctl.Caller, bool)
+	Bearer func(*x509.Certificate) (model.Caller, bool)
 
 	State     Reader
 	Waiter    Waiter
@@ -50,7 +50,7 @@ type Reader interface {
 	// itself, or any host.
 	Changed(cluster string) uint64
 	// State is a picture of one moment. A consistent one has everything that was committed before the
-	// call; it can fail with pgctl.CodeUnavailable.
+	// call; it can fail with model.CodeUnavailable.
 	State(ctx context.Context, consistent bool) (State, error)
 }
 
@@ -65,16 +65,16 @@ type State interface {
 
 // Declarations are the clusters of a picture, deleted ones included.
 type Declarations interface {
-	Cluster(name string) (*pgctl.Cluster, bool)
-	Clusters() iter.Seq[*pgctl.Cluster]                  // by name
-	Leadership(cluster string) (*pgctl.Leadership, bool) // none until an instance was assigned
+	Cluster(name string) (*model.Cluster, bool)
+	Clusters() iter.Seq[*model.Cluster]                  // by name
+	Leadership(cluster string) (*model.Leadership, bool) // none until an instance was assigned
 }
 
 // Assignments are the hosts of a picture and what they carry.
 type Assignments interface {
-	Instances(cluster string) []*pgctl.Instance // by ordinal; of all clusters when cluster is empty
-	Hosts() []*pgctl.Host                       // by name
-	Host(name string) (*pgctl.Host, bool)
+	Instances(cluster string) []*model.Instance // by ordinal; of all clusters when cluster is empty
+	Hosts() []*model.Host                       // by name
+	Host(name string) (*model.Host, bool)
 }
 
 // Records are the logs, the operator configuration and the tokens of a picture.
@@ -82,14 +82,14 @@ type Records interface {
 	// Events newer than index after, oldest first, at most limit: the oldest of them when after is not 0,
 	// the newest otherwise. Events of one index are not cut apart: the answer may be longer for them. Of one
 	// cluster, or of all when cluster is empty.
-	Events(after uint64, cluster string, limit int) []pgctl.Event
+	Events(after uint64, cluster string, limit int) []model.Event
 	Setting(key string) (value []byte, revision uint64, found bool)
 	Settings() []api.SettingEntry // sorted by key
-	Tokens() []pgctl.Token        // sorted by name
+	Tokens() []model.Token        // sorted by name
 	// TokenOf finds the token whose text has a SHA-256 hash.
-	TokenOf(hash []byte) (pgctl.Token, bool)
+	TokenOf(hash []byte) (model.Token, bool)
 	// Deeds are the newest entries of the audit log, oldest first.
-	Deeds(limit int) []pgctl.Deed
+	Deeds(limit int) []model.Deed
 }
 
 // Waiter blocks until something about a cluster (about anything when cluster is empty; events count) is
@@ -99,10 +99,10 @@ type Waiter interface {
 }
 
 // Writer changes declarations. Every method returns the index of the change; those that find the state
-// changed meanwhile fail with pgctl.CodeConflict.
+// changed meanwhile fail with model.CodeConflict.
 type Writer interface {
 	// PutCluster creates a cluster (Revision 0) or replaces the one of that revision.
-	PutCluster(ctx context.Context, cluster pgctl.Cluster) (uint64, error)
+	PutCluster(ctx context.Context, cluster model.Cluster) (uint64, error)
 	// DeleteCluster stops it and keeps its data for a time.
 	DeleteCluster(ctx context.Context, name string, keep time.Duration) (uint64, error)
 	Undelete(ctx context.Context, name string) (uint64, error)
@@ -116,18 +116,18 @@ type SettingWriter interface {
 
 // TokenWriter makes and ends tokens.
 type TokenWriter interface {
-	CreateToken(ctx context.Context, token pgctl.Token) (uint64, error)
+	CreateToken(ctx context.Context, token model.Token) (uint64, error)
 	RevokeToken(ctx context.Context, name string) (uint64, error)
 }
 
 // AuditWriter records what was not recorded with a change (see Audited).
 type AuditWriter interface {
-	RecordDeed(ctx context.Context, deed pgctl.Deed, events ...pgctl.Event) error
+	RecordDeed(ctx context.Context, deed model.Deed, events ...model.Event) error
 }
 
 // Authority is what servers renew hosts' certificates with; texts are PEM.
 type Authority interface {
-	// Authority fails with pgctl.CodeNotFound when there is none.
+	// Authority fails with model.CodeNotFound when there is none.
 	Authority() (certificate string, err error)
 	SetAuthority(ctx context.Context, certificate, key string) (uint64, error)
 	// Revoke bars a certificate by its SHA-256, whoever has it.
@@ -140,16 +140,16 @@ type Manifests interface {
 	Parse(name string, body []byte) ([]Document, error)
 	// Plan checks a wanted cluster against the state (versions and parameters that exist, hosts enough) and
 	// says what would change. current is nil for a new cluster.
-	Plan(ctx context.Context, state State, current, wanted *pgctl.Cluster) (Plan, error)
+	Plan(ctx context.Context, state State, current, wanted *model.Cluster) (Plan, error)
 	// Encode writes a declaration as a manifest, YAML.
-	Encode(cluster *pgctl.Cluster) ([]byte, error)
+	Encode(cluster *model.Cluster) ([]byte, error)
 	// Hide leaves out of a declaration what only operators may see.
-	Hide(cluster *pgctl.Cluster) *pgctl.Cluster
+	Hide(cluster *model.Cluster) *model.Cluster
 }
 
 // Document is a cluster that a manifest declares.
 type Document struct {
-	Cluster  pgctl.Cluster
+	Cluster  model.Cluster
 	Warnings []string // fields that were read and mean nothing here
 }
 
@@ -180,7 +180,7 @@ type HostWriter interface {
 
 // Admission lets machines become hosts.
 type Admission interface {
-	// Admit signs the certificate of a new host. It fails with pgctl.CodeConflict when there is one of that name.
+	// Admit signs the certificate of a new host. It fails with model.CodeConflict when there is one of that name.
 	Admit(ctx context.Context, newcomer api.Newcomer) (api.Admission, error)
 }
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // done says in the answer what an order of a kind will lead to.
@@ -55,24 +55,24 @@ func checkOrder(o api.Order, cluster string, instances []string) error {
 	restart, switchover := o.Do == api.OrderRestart, o.Do == api.OrderSwitchover
 	switch {
 	case done[o.Do] == "":
-		return pgctl.Errorf(pgctl.CodeInvalid, "there is no order %q", o.Do).At("do")
+		return model.Errorf(model.CodeInvalid, "there is no order %q", o.Do).At("do")
 	case (o.Rolling || o.Pending) && !restart:
-		return pgctl.Errorf(pgctl.CodeInvalid, "only a restart is rolling, or of what is pending").At("rolling")
+		return model.Errorf(model.CodeInvalid, "only a restart is rolling, or of what is pending").At("rolling")
 	case o.At != nil && !restart && !switchover:
-		return pgctl.Errorf(pgctl.CodeInvalid, "a %s cannot be scheduled", o.Do).At("at")
+		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", o.Do).At("at")
 	case o.At == nil && switchover:
-		return pgctl.Errorf(pgctl.CodeInvalid, "a switchover now is POST …/switchover").At("at")
+		return model.Errorf(model.CodeInvalid, "a switchover now is POST …/switchover").At("at")
 	case o.At != nil && o.At.Before(time.Now()):
-		return pgctl.Errorf(pgctl.CodeInvalid, "%s is over", o.At.UTC().Format(time.RFC3339)).At("at").WithHint("leave it out to have it done at once")
+		return model.Errorf(model.CodeInvalid, "%s is over", o.At.UTC().Format(time.RFC3339)).At("at").WithHint("leave it out to have it done at once")
 	case o.Instance != "" && restart && o.At != nil:
-		return pgctl.Errorf(pgctl.CodeInvalid, "a restart of one instance cannot be scheduled").At("at")
+		return model.Errorf(model.CodeInvalid, "a restart of one instance cannot be scheduled").At("at")
 	case o.Instance == "" && o.Do == api.OrderReinit:
-		return pgctl.Errorf(pgctl.CodeInvalid, "which instance is to be copied anew?").At("instance")
+		return model.Errorf(model.CodeInvalid, "which instance is to be copied anew?").At("instance")
 	case o.Instance != "" && !restart && !switchover && o.Do != api.OrderReinit:
-		return pgctl.Errorf(pgctl.CodeInvalid, "%s is about the cluster", o.Do).At("instance")
+		return model.Errorf(model.CodeInvalid, "%s is about the cluster", o.Do).At("instance")
 	case o.Instance != "" && !slices.Contains(instances, o.Instance):
-		e := pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no instance %q", cluster, o.Instance).At("instance")
-		if near := pgctl.Nearest(o.Instance, instances); near != "" {
+		e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, o.Instance).At("instance")
+		if near := model.Nearest(o.Instance, instances); near != "" {
 			_ = e.WithHint("did you mean %s?", near)
 		}
 		return e

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // state takes the picture that the query asks for: a consistent one, or one newer than an index.
@@ -28,7 +28,7 @@ func (s *server) state(r *http.Request, cluster string) (State, error) {
 		}
 		d, err := time.ParseDuration(wait)
 		if err != nil || d < 0 {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a length of time such as 30s", wait).At("wait")
+			return nil, model.Errorf(model.CodeInvalid, "%q is not a length of time such as 30s", wait).At("wait")
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), min(d, maxWait))
 		defer cancel()
@@ -37,7 +37,7 @@ func (s *server) state(r *http.Request, cluster string) (State, error) {
 			return nil, err
 		}
 		if err := r.Context().Err(); err != nil { // whoever asked has gone, and must not take this for news
-			return nil, pgctl.Errorf(pgctl.CodeUnavailable, "the request was given up: %v", err)
+			return nil, model.Errorf(model.CodeUnavailable, "the request was given up: %v", err)
 		}
 	}
 	return s.picture(r.Context(), consistent)
@@ -50,7 +50,7 @@ func flag(text, name string) (bool, error) {
 	}
 	value, err := strconv.ParseBool(text)
 	if err != nil {
-		return false, pgctl.Errorf(pgctl.CodeInvalid, "%q is neither true nor false", text).At(name)
+		return false, model.Errorf(model.CodeInvalid, "%q is neither true nor false", text).At(name)
 	}
 	return value, nil
 }
@@ -62,7 +62,7 @@ func number(text, name string) (uint64, error) {
 	}
 	value, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a number", text).At(name)
+		return 0, model.Errorf(model.CodeInvalid, "%q is not a number", text).At(name)
 	}
 	return value, nil
 }
@@ -118,7 +118,7 @@ func (s *server) cluster(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if !callerOf(r.Context()).Role.Includes(pgctl.Operator) {
+	if !callerOf(r.Context()).Role.Includes(model.Operator) {
 		c = s.Manifests.Hide(c)
 	}
 	out, err := s.detail(state, c)
@@ -129,7 +129,7 @@ func (s *server) cluster(w http.ResponseWriter, r *http.Request) error {
 }
 
 // one takes the picture that the query asks for, and the cluster of the path.
-func (s *server) one(r *http.Request) (State, *pgctl.Cluster, error) {
+func (s *server) one(r *http.Request) (State, *model.Cluster, error) {
 	name := r.PathValue("name")
 	state, err := s.state(r, name)
 	if err != nil {
@@ -143,7 +143,7 @@ func (s *server) one(r *http.Request) (State, *pgctl.Cluster, error) {
 }
 
 // detail is all there is to know about a cluster.
-func (s *server) detail(state State, c *pgctl.Cluster) (api.ClusterDetail, error) {
+func (s *server) detail(state State, c *model.Cluster) (api.ClusterDetail, error) {
 	text, err := s.Manifests.Encode(c)
 	if err != nil {
 		return api.ClusterDetail{}, err
@@ -165,7 +165,7 @@ func (s *server) detail(state State, c *pgctl.Cluster) (api.ClusterDetail, error
 }
 
 // judge says how well a cluster is.
-func (s *server) judge(state State, c *pgctl.Cluster) api.ClusterStatus {
+func (s *server) judge(state State, c *model.Cluster) api.ClusterStatus {
 	leadership, _ := state.Leadership(c.Name)
 	var drained []string
 	for _, i := range state.Instances(c.Name) {
@@ -283,7 +283,7 @@ func (s *server) setting(w http.ResponseWriter, r *http.Request) error {
 	key := r.PathValue("key")
 	value, revision, ok := state.Setting(key)
 	if !ok {
-		return pgctl.Errorf(pgctl.CodeNotFound, "there is no setting %q", key)
+		return model.Errorf(model.CodeNotFound, "there is no setting %q", key)
 	}
 	m := meta(state)
 	return answer(w, m, api.Setting{Meta: m, Key: key, Value: value, Revision: revision})

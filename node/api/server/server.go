@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -33,7 +33,7 @@ type server struct {
 type route struct {
 	method string
 	path   string      // with the prefix, in the notation of http.ServeMux
-	needs  pgctl.Right // the least role; anybody: none
+	needs  model.Right // the least role; anybody: none
 	serve  func(*server, http.ResponseWriter, *http.Request) error
 }
 
@@ -44,42 +44,42 @@ func (r route) ofCluster() bool { return strings.HasPrefix(r.path, api.Prefix+"/
 func routes() []route {
 	const cluster = "/clusters/{name}"
 	list := []route{
-		{"GET", "/clusters", pgctl.Viewer, (*server).clusters},
-		{"GET", cluster, pgctl.Viewer, (*server).cluster},
-		{"PUT", cluster, pgctl.Operator, (*server).putCluster},
-		{"DELETE", cluster, pgctl.Operator, (*server).deleteCluster},
-		{"POST", cluster + "/undelete", pgctl.Operator, (*server).undelete},
+		{"GET", "/clusters", model.Viewer, (*server).clusters},
+		{"GET", cluster, model.Viewer, (*server).cluster},
+		{"PUT", cluster, model.Operator, (*server).putCluster},
+		{"DELETE", cluster, model.Operator, (*server).deleteCluster},
+		{"POST", cluster + "/undelete", model.Operator, (*server).undelete},
 		{"GET", cluster + "/endpoints", anybody, (*server).endpoints},
-		{"GET", cluster + "/status", pgctl.Viewer, (*server).status},
-		{"GET", "/status", pgctl.Viewer, (*server).statuses},
-		{"POST", cluster + "/switchover", pgctl.Operator, (*server).switchover},
-		{"POST", cluster + "/failover", pgctl.Operator, (*server).failover},
-		{"POST", cluster + "/orders", pgctl.Operator, (*server).orders},
-		{"GET", cluster + "/users/{user}/password", pgctl.Admin, (*server).password},
-		{"POST", cluster + "/users/{user}/password", pgctl.Admin, (*server).rotate},
-		{"GET", cluster + "/view", pgctl.Viewer, (*server).view},
-		{"POST", "/apply", pgctl.Viewer, (*server).apply}, // a dry run; else it asks for more
-		{"GET", "/hosts", pgctl.Viewer, (*server).hosts},
-		{"POST", "/hosts", pgctl.Admin, (*server).admit},
-		{"POST", "/hosts/{name}/drain", pgctl.Admin, (*server).drain},
-		{"POST", "/hosts/{name}/undrain", pgctl.Admin, (*server).undrain},
-		{"DELETE", "/hosts/{name}", pgctl.Admin, (*server).removeHost},
-		{"POST", "/hosts/{name}/replaced", pgctl.Admin, (*server).replaceHost},
-		{"GET", "/servers", pgctl.Viewer, (*server).servers},
-		{"POST", "/servers/{name}/recover", pgctl.Admin, (*server).recoverGroup},
-		{"GET", "/events", pgctl.Viewer, (*server).events},
-		{"GET", "/settings", pgctl.Viewer, (*server).settings},
-		{"GET", "/settings/{key}", pgctl.Viewer, (*server).setting},
-		{"PUT", "/settings/{key}", pgctl.Admin, (*server).putSetting},
-		{"GET", "/audit", pgctl.Admin, (*server).audit},
-		{"GET", "/authority", pgctl.Viewer, (*server).authority},
-		{"PUT", "/authority", pgctl.Admin, (*server).setAuthority},
-		{"DELETE", "/certificates/{fingerprint}", pgctl.Admin, (*server).revoke},
-		{"GET", "/tokens", pgctl.Admin, (*server).tokens},
-		{"POST", "/tokens", pgctl.Admin, (*server).createToken},
-		{"DELETE", "/tokens/{name}", pgctl.Admin, (*server).revokeToken},
-		{"GET", "/snapshot", pgctl.Admin, (*server).saveSnapshot},
-		{"PUT", "/snapshot", pgctl.Admin, (*server).restoreSnapshot},
+		{"GET", cluster + "/status", model.Viewer, (*server).status},
+		{"GET", "/status", model.Viewer, (*server).statuses},
+		{"POST", cluster + "/switchover", model.Operator, (*server).switchover},
+		{"POST", cluster + "/failover", model.Operator, (*server).failover},
+		{"POST", cluster + "/orders", model.Operator, (*server).orders},
+		{"GET", cluster + "/users/{user}/password", model.Admin, (*server).password},
+		{"POST", cluster + "/users/{user}/password", model.Admin, (*server).rotate},
+		{"GET", cluster + "/view", model.Viewer, (*server).view},
+		{"POST", "/apply", model.Viewer, (*server).apply}, // a dry run; else it asks for more
+		{"GET", "/hosts", model.Viewer, (*server).hosts},
+		{"POST", "/hosts", model.Admin, (*server).admit},
+		{"POST", "/hosts/{name}/drain", model.Admin, (*server).drain},
+		{"POST", "/hosts/{name}/undrain", model.Admin, (*server).undrain},
+		{"DELETE", "/hosts/{name}", model.Admin, (*server).removeHost},
+		{"POST", "/hosts/{name}/replaced", model.Admin, (*server).replaceHost},
+		{"GET", "/servers", model.Viewer, (*server).servers},
+		{"POST", "/servers/{name}/recover", model.Admin, (*server).recoverGroup},
+		{"GET", "/events", model.Viewer, (*server).events},
+		{"GET", "/settings", model.Viewer, (*server).settings},
+		{"GET", "/settings/{key}", model.Viewer, (*server).setting},
+		{"PUT", "/settings/{key}", model.Admin, (*server).putSetting},
+		{"GET", "/audit", model.Admin, (*server).audit},
+		{"GET", "/authority", model.Viewer, (*server).authority},
+		{"PUT", "/authority", model.Admin, (*server).setAuthority},
+		{"DELETE", "/certificates/{fingerprint}", model.Admin, (*server).revoke},
+		{"GET", "/tokens", model.Admin, (*server).tokens},
+		{"POST", "/tokens", model.Admin, (*server).createToken},
+		{"DELETE", "/tokens/{name}", model.Admin, (*server).revokeToken},
+		{"GET", "/snapshot", model.Admin, (*server).saveSnapshot},
+		{"PUT", "/snapshot", model.Admin, (*server).restoreSnapshot},
 		{"GET", "/version", anybody, (*server).version},
 		{"GET", "/health", anybody, (*server).health},
 		{"GET", "/openapi.yaml", anybody, (*server).openAPI},
@@ -117,12 +117,12 @@ func handler(options Options, list []route) http.Handler {
 	for path, methods := range allowed {
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Allow", strings.Join(methods, ", "))
-			s.fail(w, r, &statusError{http.StatusMethodNotAllowed, pgctl.Errorf(pgctl.CodeInvalid,
+			s.fail(w, r, &statusError{http.StatusMethodNotAllowed, model.Errorf(model.CodeInvalid,
 				"%s is not possible here, only %s", r.Method, strings.Join(methods, ", "))})
 		})
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		e := pgctl.Errorf(pgctl.CodeNotFound, "there is no %s", r.URL.Path)
+		e := model.Errorf(model.CodeNotFound, "there is no %s", r.URL.Path)
 		var paths []string
 		for path := range allowed {
 			paths = append(paths, path)
@@ -190,7 +190,7 @@ func nearestPath(path string, patterns []string) string {
 		}
 		candidates = append(candidates, strings.Join(of, "/"))
 	}
-	if near := pgctl.Nearest(path, candidates); near != path {
+	if near := model.Nearest(path, candidates); near != path {
 		return near
 	}
 	return ""

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -57,12 +57,12 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) error {
 		return s.follow(w, r, state, list, after)
 	}
 	m := meta(state)
-	return answer(w, m, api.Events{Meta: m, Events: append([]pgctl.Event{}, list...)})
+	return answer(w, m, api.Events{Meta: m, Events: append([]model.Event{}, list...)})
 }
 
 // follow writes events as they come, a line of JSON each, or as server-sent events, until the reader or
 // the daemon goes away.
-func (s *server) follow(w http.ResponseWriter, r *http.Request, state State, list []pgctl.Event, after uint64) error {
+func (s *server) follow(w http.ResponseWriter, r *http.Request, state State, list []model.Event, after uint64) error {
 	sse := strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 	m := meta(state)
 	w.Header().Set(api.HeaderIndex, fmt.Sprint(m.Index))
@@ -105,7 +105,7 @@ func (s *server) follow(w http.ResponseWriter, r *http.Request, state State, lis
 }
 
 // writeEvents writes them, or what keeps the connection alive when there are none.
-func writeEvents(w http.ResponseWriter, list []pgctl.Event, sse bool) error {
+func writeEvents(w http.ResponseWriter, list []model.Event, sse bool) error {
 	if len(list) == 0 {
 		_, err := w.Write([]byte("\n"))
 		return err

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // start serves a world and returns a function that asks it over TLS.
@@ -39,7 +39,7 @@ func start(t *testing.T, w *apitest.World) func(ctx context.Context, path, accep
 // report adds an event to a world.
 func report(w *apitest.World, cluster, kind string) {
 	w.Change(func(f *apitest.Facts) {
-		f.Events = append(f.Events, pgctl.Event{Index: f.At, At: apitest.Date, Cluster: cluster, Kind: kind})
+		f.Events = append(f.Events, model.Event{Index: f.At, At: apitest.Date, Cluster: cluster, Kind: kind})
 	})
 }
 
@@ -57,7 +57,7 @@ func TestFollow(t *testing.T) {
 			if len(lines.Bytes()) == 0 {
 				continue // still there
 			}
-			var e pgctl.Event
+			var e model.Event
 			if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
 				t.Fatalf("%v in %s", err, lines.Text())
 			}

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -44,11 +44,11 @@ func (s *server) createToken(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	if expires <= 0 || expires > longestExpiry {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a token is valid for ten years at most").At("expires")
+		return model.Errorf(model.CodeInvalid, "a token is valid for ten years at most").At("expires")
 	}
 	text := tokenPrefix + rand.Text() + rand.Text() // 256 bits
 	hash := sha256.Sum256([]byte(text))
-	token := pgctl.Token{Caller: wish.Caller, Hash: hash[:], Expires: time.Now().Add(expires).UTC().Truncate(time.Second)}
+	token := model.Token{Caller: wish.Caller, Hash: hash[:], Expires: time.Now().Add(expires).UTC().Truncate(time.Second)}
 	index, err := s.Tokens.CreateToken(r.Context(), token)
 	if err != nil {
 		return err

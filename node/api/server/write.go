@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // defaultKeep is how long the data of a deleted cluster stays.
@@ -24,7 +24,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 	}
 	asking := askingOf(r.Context())
 	if asking.changes = !dryRun; !dryRun {
-		if err := allow(asking.caller, pgctl.Operator, true); err != nil {
+		if err := allow(asking.caller, model.Operator, true); err != nil {
 			return err
 		}
 	}
@@ -37,18 +37,18 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if len(documents) == 0 {
-		return pgctl.Errorf(pgctl.CodeInvalid, "the manifest declares nothing")
+		return model.Errorf(model.CodeInvalid, "the manifest declares nothing")
 	}
 	state, err := s.picture(r.Context(), !dryRun)
 	if err != nil {
 		return err
 	}
 	out := api.ApplyResult{Meta: meta(state), DryRun: dryRun, Clusters: []api.ClusterPlan{}}
-	wanted := make([]pgctl.Cluster, len(documents))
+	wanted := make([]model.Cluster, len(documents))
 	seen := map[string]bool{}
 	for i, d := range documents {
 		if seen[d.Cluster.Name] {
-			return pgctl.Errorf(pgctl.CodeInvalid, "cluster %s is declared twice", d.Cluster.Name).At("metadata.name")
+			return model.Errorf(model.CodeInvalid, "cluster %s is declared twice", d.Cluster.Name).At("metadata.name")
 		}
 		seen[d.Cluster.Name] = true
 		plan, err := s.plan(r, state, &d.Cluster)
@@ -84,13 +84,13 @@ func fileName(name string) string {
 }
 
 // plan compares a wanted cluster with what there is, and gives it what the store gave that one.
-func (s *server) plan(r *http.Request, state State, wanted *pgctl.Cluster) (api.ClusterPlan, error) {
+func (s *server) plan(r *http.Request, state State, wanted *model.Cluster) (api.ClusterPlan, error) {
 	out := api.ClusterPlan{Name: wanted.Name, Action: api.ActionCreate}
 	current, exists := state.Cluster(wanted.Name)
 	wanted.Port, wanted.Revision = 0, 0
 	if exists {
 		if current.Deleted != nil {
-			return out, pgctl.Errorf(pgctl.CodeConflict, "cluster %s is deleted", wanted.Name).
+			return out, model.Errorf(model.CodeConflict, "cluster %s is deleted", wanted.Name).
 				WithHint("pgctl undelete %s brings it back; then apply again", wanted.Name)
 		}
 		out.Action, out.Revision = api.ActionChange, current.Revision
@@ -114,15 +114,15 @@ func (s *server) plan(r *http.Request, state State, wanted *pgctl.Cluster) (api.
 
 // putCluster replaces one declaration; the revision in the body is the one that is replaced.
 func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
-	var wanted pgctl.Cluster
+	var wanted model.Cluster
 	if err := readJSON(r, &wanted); err != nil {
 		return err
 	}
 	if name := r.PathValue("name"); wanted.Name != name {
-		return pgctl.Errorf(pgctl.CodeInvalid, "the body declares %q, the path says %q", wanted.Name, name).At("name")
+		return model.Errorf(model.CodeInvalid, "the body declares %q, the path says %q", wanted.Name, name).At("name")
 	}
 	if wanted.Deleted != nil {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a declaration cannot delete").At("deleted").WithHint("use DELETE")
+		return model.Errorf(model.CodeInvalid, "a declaration cannot delete").At("deleted").WithHint("use DELETE")
 	}
 	state, err := s.picture(r.Context(), true)
 	if err != nil {
@@ -133,7 +133,7 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if expected != wanted.Revision {
-		return pgctl.Errorf(pgctl.CodeConflict, "the cluster is at revision %d, not %d", wanted.Revision, expected).
+		return model.Errorf(model.CodeConflict, "the cluster is at revision %d, not %d", wanted.Revision, expected).
 			At("revision").WithHint("read it again and repeat the change; 0 is for a new cluster")
 	}
 	if _, err := s.Clusters.PutCluster(r.Context(), wanted); err != nil {
@@ -189,7 +189,7 @@ func (s *server) undelete(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if c.Deleted == nil {
-		return pgctl.Errorf(pgctl.CodeConflict, "cluster %s is not deleted", c.Name)
+		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
 	}
 	index, err := s.Clusters.Undelete(r.Context(), c.Name)
 	if err != nil {
@@ -205,7 +205,7 @@ func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if move.AllowDataLoss || move.OldLeaderIsDead {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a switchover loses nothing").At("allowDataLoss").WithHint("use failover")
+		return model.Errorf(model.CodeInvalid, "a switchover loses nothing").At("allowDataLoss").WithHint("use failover")
 	}
 	index, err := s.Operator.Switchover(r.Context(), c, move.To)
 	if err != nil {
@@ -221,7 +221,7 @@ func (s *server) failover(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if move.To == "" {
-		return pgctl.Errorf(pgctl.CodeInvalid, "a failover needs the instance that is to lead").At("to")
+		return model.Errorf(model.CodeInvalid, "a failover needs the instance that is to lead").At("to")
 	}
 	index, err := s.Operator.Failover(r.Context(), c, move)
 	if err != nil {
@@ -252,8 +252,8 @@ func (s *server) move(r *http.Request) (string, api.Move, error) {
 		}
 		names = append(names, i.Name)
 	}
-	e := pgctl.Errorf(pgctl.CodeNotFound, "cluster %s has no instance %q", c.Name, move.To).At("to")
-	if near := pgctl.Nearest(move.To, names); near != "" {
+	e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", c.Name, move.To).At("to")
+	if near := model.Nearest(move.To, names); near != "" {
 		_ = e.WithHint("did you mean %s?", near)
 	}
 	return "", move, e
@@ -311,7 +311,7 @@ func (s *server) putSetting(w http.ResponseWriter, r *http.Request) error {
 		return badBody(err)
 	}
 	if !json.Valid(body) {
-		return pgctl.Errorf(pgctl.CodeInvalid, "the body is not JSON").WithHint(`text stands in quotes: "value"`)
+		return model.Errorf(model.CodeInvalid, "the body is not JSON").WithHint(`text stands in quotes: "value"`)
 	}
 	var revision *uint64
 	if text := r.URL.Query().Get("revision"); text != "" {

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 // agent is the volatile memory of the daemon about its instance: node's agent and the local server.
 type agent struct {
 	employed bool
-	self     pgctl.Instance
+	self     model.Instance
 	turn     uint64 // the turn that was arranged last
 	reading  int    // the version of the state that the turn under way goes by
 	op       operation
@@ -115,7 +115,7 @@ func (w *World) onLook(h int, mark uint64) {
 	}
 	steps := ha.Act(v)
 	w.publish(h, v, seen)
-	busy := l.Phase != pgctl.Steady || a.op.active
+	busy := l.Phase != model.Steady || a.op.active
 	if len(steps) == 0 {
 		w.supersede(h, nil)
 		w.mayTend(h, l)
@@ -200,7 +200,7 @@ func (w *World) supersede(h int, steps []ha.Step) {
 	w.abandon(h)
 }
 
-func sameRule(a, b *pgctl.Rule) bool {
+func sameRule(a, b *model.Rule) bool {
 	return a == b || a != nil && b != nil && a.Version == b.Version && a.Leader == b.Leader && a.Acks == b.Acks &&
 		slices.Equal(a.Standbys, b.Standbys) && slices.Equal(a.Lost, b.Lost)
 }
@@ -213,7 +213,7 @@ func (w *World) publish(h int, v ha.InstanceView, seen ha.Observed) {
 		d.Step = &a.op.step
 	}
 	report := ha.Describe(v, seen, d)
-	news := !report.Same(&a.report) || v.Leadership.Phase != pgctl.Steady && (!report.SameAll(&a.report) || w.now-a.told >= ha.Tick)
+	news := !report.Same(&a.report) || v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || w.now-a.told >= ha.Tick)
 	if news {
 		a.told = w.now
 	}
@@ -270,19 +270,19 @@ func (w *World) onAsk(h int, at int32) {
 	}
 	answer := message{from: int8(h), number: m.number}
 	l := w.current(h).leadership
-	if ha.Followable(l, x.agent.self.Life, pgctl.Epoch(m.epoch), x.agent.observed, m.end) {
-		if o := w.observe(h); ha.Followable(l, x.agent.self.Life, pgctl.Epoch(m.epoch), o, m.end) {
-			if !o.Primary && l.Phase == pgctl.Promoting {
+	if ha.Followable(l, x.agent.self.Life, model.Epoch(m.epoch), x.agent.observed, m.end) {
+		if o := w.observe(h); ha.Followable(l, x.agent.self.Life, model.Epoch(m.epoch), o, m.end) {
+			if !o.Primary && l.Phase == model.Promoting {
 				w.count("followed before its promotion")
 			}
-			var streaming []pgctl.Life
+			var streaming []model.Life
 			for _, s := range o.Senders {
-				if s.Epoch == pgctl.Epoch(m.epoch) && s.Streaming {
+				if s.Epoch == model.Epoch(m.epoch) && s.Streaming {
 					streaming = append(streaming, s.Life)
 				}
 			}
 			answer.source = &ha.Source{
-				Life: x.agent.self.Life, Epoch: pgctl.Epoch(m.epoch), SystemID: o.Local.SystemID, Timeline: o.Position.Timeline,
+				Life: x.agent.self.Life, Epoch: model.Epoch(m.epoch), SystemID: o.Local.SystemID, Timeline: o.Position.Timeline,
 				History: slices.Clone(o.History), End: o.Position.LSN, Checkpoint: o.Checkpoint, Address: x.name, Port: 1, Streaming: streaming,
 			}
 		}

@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // archive copies the log of an open leader to where all can read it, a few records at a time. A standby, which can be open
@@ -15,7 +15,7 @@ func (w *World) archive(h int) {
 		return
 	}
 	if w.archived == nil {
-		w.archived = map[pgctl.Timeline][]record{}
+		w.archived = map[model.Timeline][]record{}
 	}
 	w.archived[p.timeline()] = slices.Clone(p.log.records[:p.flushed])
 }

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // message is a datagram or a call under way.
@@ -15,9 +15,9 @@ type message struct {
 	report     *ha.Report // shared, never changed
 	source     *ha.Source
 	epoch      uint64
-	end        pgctl.Position
+	end        model.Position
 	ask        *ha.VouchRequest
-	life       pgctl.Life
+	life       model.Life
 }
 
 // post keeps a message until it arrives.

@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // center is a host's data center; "" for no host.
@@ -27,9 +27,9 @@ func (w *World) loseCenter(center string) {
 }
 
 // far are the lives in other data centers than a host's for which commits may wait.
-func (w *World) far(now *state, from int) (lives []pgctl.Life) {
+func (w *World) far(now *state, from int) (lives []model.Life) {
 	for h := range now.instances {
-		if i := &now.instances[h]; w.center(h) != w.center(from) && i.Wanted != pgctl.WantRemoved && !w.Tags[h].Follows() {
+		if i := &now.instances[h]; w.center(h) != w.center(from) && i.Wanted != model.WantRemoved && !w.Tags[h].Follows() {
 			lives = append(lives, i.Life)
 		}
 	}
@@ -42,8 +42,8 @@ func (w *World) spannable(intact ha.Lives) bool {
 	for h := range w.Instances {
 		far := w.far(now, h)
 		needs := (len(far) + 1) / 2
-		far = slices.DeleteFunc(far, func(l pgctl.Life) bool { return !intact[l] })
-		leads := now.leadership.Phase != pgctl.Steady || now.leadership.Leader == now.life(h)
+		far = slices.DeleteFunc(far, func(l model.Life) bool { return !intact[l] })
+		leads := now.leadership.Phase != model.Steady || now.leadership.Leader == now.life(h)
 		if leads && intact[now.life(h)] && w.Barred != h+1 && len(far) >= max(1, needs) {
 			return true
 		}
@@ -54,19 +54,19 @@ func (w *World) spannable(intact ha.Lives) bool {
 // judgeCenters holds that commits never stop reaching another data center in silence, and those of a strict cluster not at all.
 // A restored store does not know what they waited for.
 func (w *World) judgeCenters(now *state, d *ha.Decision) {
-	spans := func(r pgctl.Rule) bool { return w.spans(now, r) }
-	if l := &now.leadership; !w.Across || w.Lease || l.Phase == pgctl.Unknown || !spans(l.Rule) || !spans(l.RuleInForce()) || spans(d.Next.RuleInForce()) {
+	spans := func(r model.Rule) bool { return w.spans(now, r) }
+	if l := &now.leadership; !w.Across || w.Lease || l.Phase == model.Unknown || !spans(l.Rule) || !spans(l.RuleInForce()) || spans(d.Next.RuleInForce()) {
 		return
 	}
 	w.count("commits stay in one data center")
-	told := slices.ContainsFunc(d.Events, func(e pgctl.Event) bool { return e.Kind == "durability.fallback" })
+	told := slices.ContainsFunc(d.Events, func(e model.Event) bool { return e.Kind == "durability.fallback" })
 	if !told || w.Strict && !w.Changes {
 		w.violate("I1: commits are to wait for %s, and so for no other data center; strict: %v, told: %v", ruleText(*d.Next), w.Strict, told)
 	}
 }
 
 // spans says whether no commit is acknowledged within the leader's data center alone.
-func (w *World) spans(now *state, r pgctl.Rule) bool {
+func (w *World) spans(now *state, r model.Rule) bool {
 	for _, life := range r.Standbys {
 		if w.center(now.hostOf(life)) == w.center(now.hostOf(r.Leader)) {
 			r.Acks--

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // stubborn is how long a WAL sender may neither follow the new names nor answer.
@@ -89,7 +89,7 @@ func (w *World) prove(h int, o *operation, wanted int) progress {
 }
 
 // namesOf is the number of the names of a rule.
-func (w *World) namesOf(r *pgctl.Rule, epoch pgctl.Epoch) int {
+func (w *World) namesOf(r *model.Rule, epoch model.Epoch) int {
 	switch {
 	case r.Acks == 0:
 		return namesEmpty
@@ -186,7 +186,7 @@ func (w *World) open(h int, o *operation) progress {
 			}
 			return fails("the store does not answer")
 		}
-		if l := w.raft.now().leadership; l.Leader != w.hosts[h].agent.self.Life || l.Epoch != o.step.Epoch || l.Phase != pgctl.Steady {
+		if l := w.raft.now().leadership; l.Leader != w.hosts[h].agent.self.Life || l.Epoch != o.step.Epoch || l.Phase != model.Steady {
 			return fails("the epoch is over")
 		}
 		return goOn

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // controller is what runs on the server that believes to lead: as node's, it makes a View, decides,
@@ -78,7 +78,7 @@ func (w *World) consider(s int) {
 	w.seen = v.Members
 	for i, instance := range now.instances {
 		report, age := x.hearing.Report(instance.Host, instance.Name, c.started)
-		v.Members[i] = ha.Member{Instance: instance.Name, Host: instance.Host, Life: instance.Life, Report: report, Age: age, Detect: w.detect[i], Leaving: instance.Wanted == pgctl.WantRemoved}
+		v.Members[i] = ha.Member{Instance: instance.Name, Host: instance.Host, Life: instance.Life, Report: report, Age: age, Detect: w.detect[i], Leaving: instance.Wanted == model.WantRemoved}
 		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.center(i)
 		v.Members[i].Tags.NoFailover = w.Barred == i+1
 	}
@@ -172,11 +172,11 @@ func (w *World) answer(s int, d ha.Decision) {
 }
 
 // phaseOf names what a change of leadership is, for the tally.
-func phaseOf(old, next pgctl.Leadership) string {
+func phaseOf(old, next model.Leadership) string {
 	switch {
 	case next.Phase == old.Phase && next.Epoch == old.Epoch:
 		return ""
-	case old.Phase == pgctl.Recruiting && next.Phase == pgctl.Steady:
+	case old.Phase == model.Recruiting && next.Phase == model.Steady:
 		return "resumed"
 	}
 	return string(next.Phase)

@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // redeclare changes one thing that the cluster's manifest says about its durability.
@@ -13,7 +13,7 @@ func (w *World) redeclare() bool {
 	case 0, 1:
 		w.Acks = w.n(w.Instances)
 	case 2:
-		w.Strict = !w.Strict && w.Tags == [len(w.Tags)]pgctl.Tags{} // see drawTags
+		w.Strict = !w.Strict && w.Tags == [len(w.Tags)]model.Tags{} // see drawTags
 	case 3:
 		w.Fenced = !w.Fenced
 	case 4:
@@ -29,12 +29,12 @@ func (w *World) redeclare() bool {
 // is declared again.
 func (w *World) remove(h int) bool {
 	now := w.raft.now()
-	if i := now.instances[h]; w.raft.leader < 0 || now.leadership.Phase != pgctl.Steady || now.leadership.Leader == i.Life || i.Wanted == pgctl.WantRemoved {
+	if i := now.instances[h]; w.raft.leader < 0 || now.leadership.Phase != model.Steady || now.leadership.Leader == i.Life || i.Wanted == model.WantRemoved {
 		return false
 	}
 	w.say(h, "its instance is to be removed")
 	instances := slices.Clone(now.instances)
-	instances[h].Wanted = pgctl.WantRemoved
+	instances[h].Wanted = model.WantRemoved
 	w.raft.amend(state{leadership: now.leadership, instances: instances})
 	w.spread(w.raft.leader)
 	return true
@@ -42,7 +42,7 @@ func (w *World) remove(h int) bool {
 
 // removable are leaving instances that no rule names any more and whose server is down, or whose host has been silent for
 // long. As node's.
-func removable(l pgctl.Leadership, members []ha.Member) (gone []pgctl.Life) {
+func removable(l model.Leadership, members []ha.Member) (gone []model.Life) {
 	for i := range members {
 		m := &members[i]
 		named := m.Life == l.Leader || m.Life == l.Rule.Leader || ha.Joint(ha.Binding(&l), l.RuleInForce()).Names(m.Life)
@@ -57,7 +57,7 @@ func removable(l pgctl.Leadership, members []ha.Member) (gone []pgctl.Life) {
 // staying is how many instances are declared.
 func (s *state) staying() (n int) {
 	for _, i := range s.instances {
-		if i.Wanted != pgctl.WantRemoved {
+		if i.Wanted != model.WantRemoved {
 			n++
 		}
 	}
@@ -65,18 +65,18 @@ func (s *state) staying() (n int) {
 }
 
 // mode is the declared one.
-func (w *World) mode() pgctl.Mode {
+func (w *World) mode() model.Mode {
 	if w.Lease {
-		return pgctl.Lease
+		return model.Lease
 	}
-	return pgctl.Quorum
+	return model.Quorum
 }
 
 // expires says whether leaders go by leases in this walk, at times.
 func (w *World) expires() bool { return w.Lease || w.Fenced || w.Changes }
 
 // held says whether a host has held a lease since the cluster went by leases, as node's.
-func (w *World) held(h int, l pgctl.Leadership) bool {
+func (w *World) held(h int, l model.Leadership) bool {
 	x := &w.hosts[h]
 	if !l.ByLease() {
 		x.lease = lease{}

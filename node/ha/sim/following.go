@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // detach makes sure that nothing streams into an instance, nor will after a restart.
@@ -218,7 +218,7 @@ func (w *World) promoteStep(h int, o *operation) progress {
 	}
 	x.agent.promoted = p.pid
 	if !w.assume(h, o, func(s *posture) {
-		s.promoted = &ha.Promotion{Epoch: o.step.Epoch, Timeline: p.timeline(), Record: pgctl.LSN(p.flushed)}
+		s.promoted = &ha.Promotion{Epoch: o.step.Epoch, Timeline: p.timeline(), Record: model.LSN(p.flushed)}
 		s.upstream = target{}
 	}) {
 		return again(0)
@@ -244,7 +244,7 @@ func (w *World) makeSlots(h int, step ha.Step) {
 
 // mayTend does the upkeep that is not about leadership, while there is nothing else to do, or a rule is being confirmed
 // for long.
-func (w *World) mayTend(h int, l pgctl.Leadership) {
+func (w *World) mayTend(h int, l model.Leadership) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
 	if a.op.active && (!a.op.step.Yields() || w.now-a.op.began < time.Second) || p.state != ha.Running || a.failed != 0 && w.now-a.failed < retryAfter || w.now-a.tended < time.Second {

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // host is a machine: a daemon, one instance, perhaps a vote in the group.
@@ -89,7 +89,7 @@ func namesClosed() int {
 }
 
 // named is the epoch in a member's name.
-func named(epoch pgctl.Epoch) pgctl.Epoch {
+func named(epoch model.Epoch) model.Epoch {
 	if planted.NameWithoutEpoch.On() {
 		return 0
 	}
@@ -97,7 +97,7 @@ func named(epoch pgctl.Epoch) pgctl.Epoch {
 }
 
 // epochOf is the epoch in the name of a connection, as the agent of its sender's host reads it.
-func (w *World) epochOf(h int, c *conn) pgctl.Epoch {
+func (w *World) epochOf(h int, c *conn) model.Epoch {
 	if planted.NameWithoutEpoch.On() {
 		return w.current(h).leadership.Epoch
 	}
@@ -108,13 +108,13 @@ func newHost(n int) host {
 	return host{number: n, name: fmt.Sprintf("host-%d", n), instance: fmt.Sprintf("%s-%d", cluster, n), pg: postgres{state: ha.Down}}
 }
 
-func (w *World) newLife(h int) pgctl.Life {
+func (w *World) newLife(h int) model.Life {
 	w.lives++
-	return pgctl.Life(fmt.Sprintf("%c%07d", 'a'+h, w.lives))
+	return model.Life(fmt.Sprintf("%c%07d", 'a'+h, w.lives))
 }
 
 // founded makes the instance's data part of a cluster that has one record.
-func (x *host) founded(i pgctl.Instance, first record, leads bool) {
+func (x *host) founded(i model.Instance, first record, leads bool) {
 	x.disk.local = ha.Local{Format: 1, Cluster: cluster, Instance: i.Name, Life: i.Life, SystemID: fmt.Sprint(first.id), Mark: 1}
 	x.disk.posture = posture{names: namesNobody}
 	p := &x.pg
@@ -217,7 +217,7 @@ func (w *World) manage(h int) {
 }
 
 // setAside stops what runs of a former life and keeps it where nobody starts it.
-func (w *World) setAside(h int, life pgctl.Life) {
+func (w *World) setAside(h int, life model.Life) {
 	x := &w.hosts[h]
 	if x.pg.state != ha.Down {
 		w.down(h, false, false)
@@ -233,7 +233,7 @@ func (w *World) setAside(h int, life pgctl.Life) {
 func (w *World) current(h int) *state { return &w.raft.versions[w.hosts[h].seen] }
 
 // members are the instances as an agent sees them.
-func (s *state) life(h int) pgctl.Life {
+func (s *state) life(h int) model.Life {
 	if h >= len(s.instances) {
 		return ""
 	}
@@ -241,6 +241,6 @@ func (s *state) life(h int) pgctl.Life {
 }
 
 // hostOf finds the host of a life in the present assignments, or -1.
-func (s *state) hostOf(life pgctl.Life) int {
-	return slices.IndexFunc(s.instances, func(i pgctl.Instance) bool { return i.Life == life && life != "" })
+func (s *state) hostOf(life model.Life) int {
+	return slices.IndexFunc(s.instances, func(i model.Instance) bool { return i.Life == life && life != "" })
 }

@@ -4,14 +4,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // lease is what a host may count on: until then, on its own clock. It outlives the daemon, not the host.
 type lease struct {
-	epoch pgctl.Epoch
+	epoch model.Epoch
 	until time.Duration
 }
 
@@ -24,10 +24,10 @@ type guard struct {
 // vouching is what an agent knows about who lets its leader go on; volatile.
 type vouching struct {
 	at        time.Duration // on the host's clock, when it last let a leader go on
-	renounced pgctl.Epoch
+	renounced model.Epoch
 	round     uint64
 	sent      time.Duration // of the round under way
-	missing   []pgctl.Life  // who has not agreed yet
+	missing   []model.Life  // who has not agreed yet
 }
 
 // clock is a host's clock: it runs fast or slow by a little.
@@ -43,7 +43,7 @@ func (w *World) drift(h int) {
 }
 
 // leaseLeft is what is left of the lease of a host's instance.
-func (w *World) leaseLeft(h int, epoch pgctl.Epoch) time.Duration {
+func (w *World) leaseLeft(h int, epoch model.Epoch) time.Duration {
 	if l := w.hosts[h].lease; l.epoch != 0 && l.epoch <= epoch {
 		return l.until - w.clock(h)
 	}
@@ -51,7 +51,7 @@ func (w *World) leaseLeft(h int, epoch pgctl.Epoch) time.Duration {
 }
 
 // renew moves the end of a lease, and the guard's deadline with it.
-func (w *World) renew(h int, epoch pgctl.Epoch, until time.Duration) {
+func (w *World) renew(h int, epoch model.Epoch, until time.Duration) {
 	x := &w.hosts[h]
 	if x.lease.epoch > epoch || x.lease.epoch == epoch && x.lease.until >= until {
 		return
@@ -77,7 +77,7 @@ func (w *World) onGrant(s int) {
 	x := &w.hosts[s]
 	w.after(ha.Heartbeat, evGrant, s, 0, x.generation)
 	l := w.current(s).leadership
-	leader, steady := l.Leader, l.Phase == pgctl.Steady
+	leader, steady := l.Leader, l.Phase == model.Steady
 	if planted.GrantedWhileRecruiting.On() && !steady {
 		leader, steady = l.Rule.Leader, true
 	}
@@ -99,7 +99,7 @@ func (w *World) onGranted(s int, at int32, term uint64) {
 	x := &w.hosts[s]
 	l := w.current(s).leadership
 	confirmed := w.raft.leader == s && w.majority(s) || planted.GrantedByDeposed.On()
-	same := l.Phase == pgctl.Steady && uint64(l.Epoch) == m.epoch
+	same := l.Phase == model.Steady && uint64(l.Epoch) == m.epoch
 	if !x.daemon || x.controller.term != term || !x.leads || !confirmed || !same && !planted.GrantedWhileRecruiting.On() {
 		return
 	}
@@ -121,7 +121,7 @@ func (w *World) onLease(h int, at int32) {
 	if planted.LeaseFromReceipt.On() {
 		from = w.clock(h)
 	}
-	w.renew(h, pgctl.Epoch(m.epoch), from+ha.LeaseTime)
+	w.renew(h, model.Epoch(m.epoch), from+ha.LeaseTime)
 }
 
 // onVouch: a leader by lease tells its members that they will be asked, and asks them when no renewal came.
@@ -130,7 +130,7 @@ func (w *World) onVouch(h int) {
 	w.after(ha.Heartbeat, evVouch, h, 0, x.generation)
 	now := w.current(h)
 	l := now.leadership
-	if !x.agent.employed || !l.ByLease() || l.Leader != x.agent.self.Life || l.Phase != pgctl.Steady && l.Phase != pgctl.Unknown {
+	if !x.agent.employed || !l.ByLease() || l.Leader != x.agent.self.Life || l.Phase != model.Steady && l.Phase != model.Unknown {
 		return
 	}
 	v := &x.agent.vouching
@@ -182,10 +182,10 @@ func (w *World) onVouched(h int, at int32) {
 	if !x.daemon || !x.agent.employed || v.round != m.number || w.clock(h)-v.sent > ha.VouchTimeout || len(v.missing) == 0 {
 		return
 	}
-	v.missing = slices.DeleteFunc(v.missing, func(l pgctl.Life) bool { return l == m.life })
+	v.missing = slices.DeleteFunc(v.missing, func(l model.Life) bool { return l == m.life })
 	if len(v.missing) == 0 {
 		w.count("members let a leader go on")
-		w.renew(h, pgctl.Epoch(m.epoch), v.sent+ha.LeaseTime)
+		w.renew(h, model.Epoch(m.epoch), v.sent+ha.LeaseTime)
 	}
 }
 

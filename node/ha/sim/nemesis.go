@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // relents are faults that end: which, and for whom.
@@ -87,7 +87,7 @@ func (w *World) onNemesis(chained bool) {
 // whole says whether all standbys are waited for, and stream.
 func (w *World) whole() bool {
 	l := &w.raft.now().leadership
-	return l.Phase == pgctl.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1 && w.alone(w.raft.now().hostOf(l.Leader), *l) < 0
+	return l.Phase == model.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1 && w.alone(w.raft.now().hostOf(l.Leader), *l) < 0
 }
 
 // inflict says whether the fault could happen.
@@ -131,7 +131,7 @@ func (w *World) inflict(f Fault, h int) bool {
 			return false
 		}
 		ordered := x.disk.local.Mark >= p.timeline() // who promotes by hand does not wait until its agent has ended the sessions
-		if l := &w.raft.now().leadership; l.Phase == pgctl.Promoting && l.Leader == p.life && p.primary && !p.conf.open && ordered {
+		if l := &w.raft.now().leadership; l.Phase == model.Promoting && l.Leader == p.life && p.primary && !p.conf.open && ordered {
 			w.violate("I2: %s, which is being promoted, tells an older session of commit %d", p.life, p.waiting[0].id)
 		}
 		p.waiting = append(p.waiting[:0:0], p.waiting[1:]...) // the client is told, with a warning (P9)

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const starvedFor = 3 * time.Second // as cmd's
@@ -66,7 +66,7 @@ func (w *World) observe(h int) ha.Observed {
 	o.Timeline = p.timeline()
 	o.History = p.log.history(p.replayed)
 	o.Parent = o.History.Parent()
-	o.Replayed = pgctl.LSN(p.replayed)
+	o.Replayed = model.LSN(p.replayed)
 	o.Senders = w.sendersOf(h)
 	if p.primary {
 		w.observePrimary(h, &o)
@@ -100,7 +100,7 @@ func (w *World) nameOf(h int, up target) string {
 func (w *World) observeStandby(h int, o *ha.Observed) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
-	o.End, o.LeaderEnd, o.Paused = p.log.position(p.flushed), pgctl.LSN(p.leaderEnd), p.paused
+	o.End, o.LeaderEnd, o.Paused = p.log.position(p.flushed), model.LSN(p.leaderEnd), p.paused
 	receiver := w.receiverOf(h)
 	if receiver >= 0 {
 		c := &w.conns[receiver]
@@ -138,7 +138,7 @@ func (w *World) observePrimary(h int, o *ha.Observed) {
 	o.Position = o.End
 	o.Progress = uint64(p.flushed)
 	o.Checkpoint = p.checkpoint
-	o.Names = pgctl.Rule{Standbys: w.rules[p.conf.names].members, Acks: w.rules[p.conf.names].acks}
+	o.Names = model.Rule{Standbys: w.rules[p.conf.names].members, Acks: w.rules[p.conf.names].acks}
 	if len(p.waiting) > 0 {
 		o.Waiting = time.Millisecond + w.longestWait(p)
 	}
@@ -152,7 +152,7 @@ func (w *World) observePrimary(h int, o *ha.Observed) {
 func (w *World) sendersOf(h int) (senders []ha.Sender) {
 	for i := range w.conns {
 		if c := &w.conns[i]; c.sending && int(c.up) == h {
-			senders = append(senders, ha.Sender{Life: c.life, Epoch: w.epochOf(h, c), Streaming: c.streaming, Flushed: pgctl.LSN(c.flushed), Replied: int64(c.replied)})
+			senders = append(senders, ha.Sender{Life: c.life, Epoch: w.epochOf(h, c), Streaming: c.streaming, Flushed: model.LSN(c.flushed), Replied: int64(c.replied)})
 		}
 	}
 	slices.SortFunc(senders, func(a, b ha.Sender) int {

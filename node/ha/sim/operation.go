@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // operation is a step under way. It goes on in small parts, each of which is one thing that is done
@@ -20,9 +20,9 @@ type operation struct {
 	began   time.Duration
 	own     ha.Local // what a stop or a pledge leaves of the mark
 	step    ha.Step
-	was     pgctl.Leadership
+	was     model.Leadership
 	source  *ha.Source
-	members []pgctl.Instance
+	members []model.Instance
 	restart uint64
 
 	part  int
@@ -166,7 +166,7 @@ func (w *World) initialize(h int, o *operation) progress {
 }
 
 // adopt notes what a directory that was just made is.
-func (w *World) adopt(h int, mark pgctl.Timeline, epoch pgctl.Epoch) {
+func (w *World) adopt(h int, mark model.Timeline, epoch model.Epoch) {
 	w.note(h, func(l *ha.Local) {
 		l.SystemID, l.Mark, l.Pledge = w.hosts[h].pg.log.system(), max(l.Mark, mark), max(l.Pledge, epoch)
 	})

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // acked is a commit that a client saw succeed.
@@ -13,17 +13,17 @@ type acked struct {
 	id       uint32
 	position int
 	host     int
-	epoch    pgctl.Epoch // under which its server acknowledged
+	epoch    model.Epoch // under which its server acknowledged
 }
 
 // oracle knows everything that was promised to clients. It sees the world as nobody in it does.
 type oracle struct {
 	acked     []acked
 	since     map[uint32]time.Duration // commits that wait
-	by        map[pgctl.Epoch]pgctl.Life
+	by        map[model.Epoch]model.Life
 	violation string
 	accepted  bool       // an operator accepted loss: what was acknowledged before may be missing
-	judged    pgctl.Life // who has everything, as an operator saw who decided after the store was restored
+	judged    model.Life // who has everything, as an operator saw who decided after the store was restored
 	last      time.Duration
 	lost      int // disks
 
@@ -59,7 +59,7 @@ func (w *World) acknowledge(h int, c waiter) {
 		return
 	}
 	p := &w.hosts[h].pg
-	epoch := pgctl.Epoch(0)
+	epoch := model.Epoch(0)
 	if mark := w.hosts[h].disk.local.Rule; mark != nil {
 		epoch = mark.Epoch
 	}
@@ -74,7 +74,7 @@ func (w *World) acknowledge(h int, c waiter) {
 		w.say(h, "acknowledges commit %d at %d of epoch %d", c.id, c.position, epoch)
 	}
 	if w.oracle.by == nil {
-		w.oracle.by = map[pgctl.Epoch]pgctl.Life{}
+		w.oracle.by = map[model.Epoch]model.Life{}
 	}
 	switch other, known := w.oracle.by[epoch]; {
 	case !known:
@@ -83,7 +83,7 @@ func (w *World) acknowledge(h int, c waiter) {
 		w.violate("I2: %s acknowledges commits in epoch %d, in which %s did", p.life, epoch, other)
 	}
 	l := w.raft.now().leadership
-	if l.Phase != pgctl.Steady && !(l.Mode == pgctl.Lease && l.Phase == pgctl.Promoting) || l.Leader == p.life {
+	if l.Phase != model.Steady && !(l.Mode == model.Lease && l.Phase == model.Promoting) || l.Leader == p.life {
 		return
 	}
 	if to := w.raft.now().hostOf(l.Leader); to >= 0 && !w.gone(to) && !w.hosts[to].pg.log.has(c.id, c.position) {
@@ -107,8 +107,8 @@ func (w *World) see(h int) {
 
 // judgePromotion holds a decision about a promotion against what was known: nobody loses redundancy because others are
 // slower, and a leader that is heard is not replaced while somebody is being rewound to follow it.
-func (w *World) judgePromotion(v *ha.View, next *pgctl.Leadership) {
-	if v.Leadership.Phase != pgctl.Promoting || v.Leadership.Mode == pgctl.Lease {
+func (w *World) judgePromotion(v *ha.View, next *model.Leadership) {
+	if v.Leadership.Phase != model.Promoting || v.Leadership.Mode == model.Lease {
 		return
 	}
 	well, rewound := 0, false
@@ -128,27 +128,27 @@ func (w *World) judgePromotion(v *ha.View, next *pgctl.Leadership) {
 		}
 	}
 	switch {
-	case next.Phase == pgctl.Steady && next.Rule.Acks < min(well, v.Declared.Acks) && v.PhaseAge < ha.PromotionStall:
+	case next.Phase == model.Steady && next.Rule.Acks < min(well, v.Declared.Acks) && v.PhaseAge < ha.PromotionStall:
 		w.violate("I1: %s leads with %d acknowledgements, although %d others are well", next.Leader, next.Rule.Acks, well)
-	case next.Phase == pgctl.Steady && w.Across && well > 0 && next.Rule.Acks > 0 && !w.spans(w.raft.now(), next.Rule) && v.PhaseAge < ha.PromotionStall:
+	case next.Phase == model.Steady && w.Across && well > 0 && next.Rule.Acks > 0 && !w.spans(w.raft.now(), next.Rule) && v.PhaseAge < ha.PromotionStall:
 		w.violate("I1: %s leads without waiting for other data centers, where %d are well", next.Leader, well)
-	case next.Phase == pgctl.Recruiting && rewound && leader != nil && leader.Failed == "" && leader.Promoted != nil &&
+	case next.Phase == model.Recruiting && rewound && leader != nil && leader.Failed == "" && leader.Promoted != nil &&
 		leader.Promoted.Epoch == v.Leadership.Epoch && leader.Promoted.Timeline == v.Leadership.History[len(v.Leadership.History)-1].Timeline:
 		w.violate("I3: epoch %d deposes %s while somebody is being rewound to follow it", next.Epoch, v.Leadership.Leader)
 	}
 }
 
 // observeLeadership looks at every change of the leadership when it is committed.
-func (w *World) observeLeadership(old, next pgctl.Leadership) {
+func (w *World) observeLeadership(old, next model.Leadership) {
 	phase := phaseOf(old, next)
-	w.regiven = w.regiven || w.restored && next.Phase == pgctl.Promoting
+	w.regiven = w.regiven || w.restored && next.Phase == model.Promoting
 	if phase != "" {
 		w.Tally.Phases[phase]++
 		if !w.Calm {
 			w.provoke()
 		}
 	}
-	if w.Calm && w.Faults != nil && old.Phase == pgctl.Steady && next.Epoch > old.Epoch {
+	if w.Calm && w.Faults != nil && old.Phase == model.Steady && next.Epoch > old.Epoch {
 		w.violate("I4: %s made the leader of epoch %d move", w.Faults[0], old.Epoch)
 	}
 	if !w.Calm && phase == "" && (old.NextRule == nil) != (next.NextRule == nil) {
@@ -163,7 +163,7 @@ func (w *World) observeLeadership(old, next pgctl.Leadership) {
 	if old.NextRule != nil && next.NextRule != nil && old.NextRule.Version != next.NextRule.Version {
 		w.count("rule replaced while pending")
 	}
-	if phase == string(pgctl.Recruiting) {
+	if phase == string(model.Recruiting) {
 		w.Tally.Elections++
 		if old.NextRule != nil {
 			w.count("election while a rule was pending")
@@ -175,8 +175,8 @@ func (w *World) observeLeadership(old, next pgctl.Leadership) {
 	if w.talks && phase != "" {
 		w.say(-1, "epoch %d, %s, leader %q, rule %s", next.Epoch, next.Phase, next.Leader, ruleText(next))
 	}
-	protects := old.Mode == pgctl.Lease && next.Mode == pgctl.Quorum // from now on: what was lost by then is forgotten
-	if next.Phase != pgctl.Steady || old.Phase == pgctl.Steady && !protects {
+	protects := old.Mode == model.Lease && next.Mode == model.Quorum // from now on: what was lost by then is forgotten
+	if next.Phase != model.Steady || old.Phase == model.Steady && !protects {
 		return
 	}
 	h := w.raft.now().hostOf(next.Leader)
@@ -205,7 +205,7 @@ func (w *World) judgeReads() {
 			x.pg.primary && x.pg.conf.open && x.pg.conf.names != namesNobody
 	}
 	leader := w.raft.now().hostOf(l.Leader)
-	if !w.Fenced || w.Changes || l.Phase != pgctl.Steady || leader < 0 || !reads(leader) {
+	if !w.Fenced || w.Changes || l.Phase != model.Steady || leader < 0 || !reads(leader) {
 		return
 	}
 	for h := range w.hosts {
@@ -216,8 +216,8 @@ func (w *World) judgeReads() {
 }
 
 // lacking holds I1 against a new leader's history.
-func (w *World) lacking(h int, l pgctl.Leadership) {
-	if w.gone(h) || l.Mode == pgctl.Lease {
+func (w *World) lacking(h int, l model.Leadership) {
+	if w.gone(h) || l.Mode == model.Lease {
 		return // the next leader is held against what was acknowledged
 	}
 	log := &w.hosts[h].pg.log
@@ -232,7 +232,7 @@ func (w *World) lacking(h int, l pgctl.Leadership) {
 
 // mixed holds that whoever follows a leader has its log and no other: two histories can have the same positions. Not where
 // somebody promoted by hand in the very moment of an ordered promotion, and the server was killed before that was seen.
-func (w *World) mixed(leader int, l pgctl.Leadership) {
+func (w *World) mixed(leader int, l model.Leadership) {
 	log := &w.hosts[leader].pg.log
 	for i := range w.conns {
 		c := &w.conns[i]
@@ -253,7 +253,7 @@ func (o *oracle) forget(which func(acked) bool) {
 	o.acked = kept
 }
 
-func ruleText(l pgctl.Leadership) string {
+func ruleText(l model.Leadership) string {
 	text := fmt.Sprintf("%d of %v", l.Rule.Acks, l.Rule.Standbys)
 	if len(l.Rule.Lost) > 0 {
 		text += fmt.Sprintf(" (lost %v)", l.Rule.Lost)

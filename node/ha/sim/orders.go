@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // ask puts an operator's wish before the server that leads.
@@ -13,7 +13,7 @@ func (w *World) ask(f Fault, h int) bool {
 	if f == LossyFailover && w.serving() { // an operator who accepts loss knows that the old leader is dead
 		return false
 	}
-	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil || w.raft.now().leadership.Phase == pgctl.Unknown { // see operate
+	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil || w.raft.now().leadership.Phase == model.Unknown { // see operate
 		return false
 	}
 	r := &ha.Request{To: w.raft.now().life(h), Failover: f != Switchover, Lossy: f == LossyFailover, OldDead: f == LossyFailover}
@@ -36,7 +36,7 @@ func (w *World) orderRestart(h int) bool {
 	if h >= len(now.instances) || w.raft.leader < 0 || now.leadership.Leader == now.instances[h].Life {
 		return false
 	}
-	instances := append([]pgctl.Instance(nil), now.instances...)
+	instances := append([]model.Instance(nil), now.instances...)
 	instances[h].Restart++
 	w.raft.amend(state{leadership: now.leadership, instances: instances})
 	w.spread(w.raft.leader)

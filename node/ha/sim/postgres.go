@@ -4,16 +4,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // rule is a value of synchronous_standby_names: ANY acks of the members of an epoch.
 type rule struct {
 	acks    int
-	epoch   pgctl.Epoch
-	members []pgctl.Life
+	epoch   model.Epoch
+	members []model.Life
 }
 
 // The values that every server knows; others are indexes of World.rules.
@@ -26,7 +26,7 @@ const (
 type target struct {
 	set   bool
 	host  int8
-	epoch pgctl.Epoch
+	epoch model.Epoch
 }
 
 // settings are the configuration that pgctl renders.
@@ -48,7 +48,7 @@ type waiter struct {
 // are modelled.
 type postgres struct {
 	exists     bool
-	life       pgctl.Life // the marker inside
+	life       model.Life // the marker inside
 	log        wal
 	flushed    int  // of the log: what survives a power loss
 	replayed   int  // of the log: what is applied
@@ -60,8 +60,8 @@ type postgres struct {
 	rewinding  bool      // a rewind was begun and not ended
 	rewound    bool      // it ended, and nobody has noted that
 	histories  timelines // of which a history file is in pg_wal
-	checkpoint pgctl.Timeline
-	slots      []pgctl.Life // sorted
+	checkpoint model.Timeline
+	slots      []model.Life // sorted
 	files      settings
 
 	state      ha.State // Down, Starting or Running
@@ -100,10 +100,10 @@ func (p *postgres) unready() bool {
 func (p *postgres) atEnd() bool { return p.replayed == p.flushed && !p.blocked && !p.paused }
 
 // timeline is that of the applied data.
-func (p *postgres) timeline() pgctl.Timeline { return p.log.at(p.replayed) }
+func (p *postgres) timeline() model.Timeline { return p.log.at(p.replayed) }
 
 // next is the timeline that PostgreSQL takes at a promotion: the first without a history file (P3).
-func (p *postgres) next() pgctl.Timeline {
+func (p *postgres) next() model.Timeline {
 	t := p.timeline() + 1
 	for p.histories.has(t) {
 		t++
@@ -111,7 +111,7 @@ func (p *postgres) next() pgctl.Timeline {
 	return t
 }
 
-func (w *World) newRecord(t pgctl.Timeline) record {
+func (w *World) newRecord(t model.Timeline) record {
 	w.records++
 	return record{w.records, t}
 }
@@ -274,7 +274,7 @@ func (w *World) onStartup(h int) {
 }
 
 // becomePrimary ends recovery with a record on the timeline.
-func (w *World) becomePrimary(h int, t pgctl.Timeline) {
+func (w *World) becomePrimary(h int, t model.Timeline) {
 	p := &w.hosts[h].pg
 	p.log.append(w.newRecord(t))
 	p.replayed = p.log.end()

@@ -4,15 +4,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const cluster = "shop"
 
 // state is one version of the replicated state. It is never changed.
 type state struct {
-	leadership pgctl.Leadership
-	instances  []pgctl.Instance // by host
+	leadership model.Leadership
+	instances  []model.Instance // by host
 }
 
 // raft is the group of servers as an abstraction: what is committed, and who leads. A server that was
@@ -197,9 +197,9 @@ func (w *World) linearize(h int) bool {
 
 // proposal is what a controller wants to have committed: a leadership, then new lives.
 type proposal struct {
-	next    *pgctl.Leadership
-	from    pgctl.Leadership
-	replace []pgctl.Life
+	next    *model.Leadership
+	from    model.Leadership
+	replace []model.Life
 }
 
 // onCommit: the proposal of a server has travelled.
@@ -250,12 +250,12 @@ func (w *World) commitLeadership(s int, p proposal) {
 }
 
 // commitInstances gives lost instances new lives.
-func (w *World) commitInstances(lost []pgctl.Life) {
+func (w *World) commitInstances(lost []model.Life) {
 	now := w.raft.now()
 	instances := slices.Clone(now.instances)
 	for i := range instances {
 		if slices.Contains(lost, instances[i].Life) {
-			instances[i].Life, instances[i].Wanted = w.newLife(i), pgctl.WantRunning
+			instances[i].Life, instances[i].Wanted = w.newLife(i), model.WantRunning
 			w.say(i, "gets a new life %s", instances[i].Life)
 			w.count("new life")
 		}

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // conn is a replication connection: a WAL sender on one host, a WAL receiver on another. Either end may
@@ -14,8 +14,8 @@ import (
 type conn struct {
 	id        uint64
 	up, down  int8
-	life      pgctl.Life // of the name and of the slot
-	epoch     pgctl.Epoch
+	life      model.Life // of the name and of the slot
+	epoch     model.Epoch
 	sending   bool // the sender is there
 	receiving bool // the receiver is there
 	streaming bool // it has caught up once
@@ -64,12 +64,12 @@ func (w *World) connect(h int) {
 	case own > theirs || own != theirs && !shared:
 		return // "requested timeline is not in this server's history"
 	case own == theirs:
-		left = pgctl.LSN(1 << 60)
+		left = model.LSN(1 << 60)
 	}
 	w.connections++
 	c := conn{
 		id: w.connections, up: to.host, down: int8(h), life: down.life, epoch: to.epoch, sending: true, receiving: true,
-		names: up.conf.names, stuck: pgctl.LSN(down.log.end()) > left,
+		names: up.conf.names, stuck: model.LSN(down.log.end()) > left,
 	}
 	for t := own + 1; t <= theirs; t++ {
 		if up.histories.has(t) {

@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Two timelines of one number that began at one place, and of which the store knows neither, nobody can tell apart. So in
@@ -24,7 +24,7 @@ func (w *World) restoreStore() bool {
 		return false
 	}
 	old := w.raft.now().leadership
-	was.leadership.Phase, was.leadership.CatchUp = pgctl.Unknown, nil
+	was.leadership.Phase, was.leadership.CatchUp = model.Unknown, nil
 	w.say(-1, "the store is restored: version %d of %d", max(0, last-back), last)
 	w.raft.commit(was)
 	w.observeLeadership(old, w.raft.now().leadership)
@@ -37,8 +37,8 @@ func (w *World) restoreStore() bool {
 }
 
 // newerThan says whether a life that runs may hold what the store has not heard of: then nobody stops it. As cmd's.
-func newerThan(was *ha.Local, l *pgctl.Leadership) bool {
-	return was.SystemID == l.SystemID && (was.Beyond(l) || l.Phase == pgctl.Unknown)
+func newerThan(was *ha.Local, l *model.Leadership) bool {
+	return was.SystemID == l.SystemID && (was.Beyond(l) || l.Phase == model.Unknown)
 }
 
 // operate is what a person does about a cluster whose store was restored, where its leader does not prove itself: see where
@@ -46,7 +46,7 @@ func newerThan(was *ha.Local, l *pgctl.Leadership) bool {
 // is silent accepts loss.
 func (w *World) operate() {
 	now := w.raft.now()
-	if now.leadership.Phase != pgctl.Unknown || w.n(40) > 0 && (w.Faults != nil || w.n(4) > 0) {
+	if now.leadership.Phase != model.Unknown || w.n(40) > 0 && (w.Faults != nil || w.n(4) > 0) {
 		return
 	}
 	s := w.raft.leader
@@ -91,7 +91,7 @@ func (w *World) operate() {
 }
 
 // shownEnd is where an operator sees a log end, once it has come to rest: a disk that is stalled for ever flushes no more of it.
-func (w *World) shownEnd(h int) pgctl.Position {
+func (w *World) shownEnd(h int) model.Position {
 	p := &w.hosts[h].pg
 	if w.Lasting == StalledDisk && w.broken == h+1 {
 		return p.log.position(p.flushed)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Strike is one fault of a history. Faults are drawn apart from all else, so a walk goes the same way when its
@@ -54,7 +54,7 @@ func (w *World) strike(s Strike) {
 	}
 	w.Struck = append(w.Struck, s)
 	w.Tally.Faults[s.Fault]++
-	if phase == pgctl.Recruiting || phase == pgctl.Promoting {
+	if phase == model.Recruiting || phase == model.Promoting {
 		w.Tally.InElection[s.Fault]++
 	}
 }

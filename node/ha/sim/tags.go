@@ -3,8 +3,8 @@ package sim
 import (
 	"math/rand/v2"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // drawTags declares something of one instance or two, but for what keeps it from leading (Barred).
@@ -30,7 +30,7 @@ func (w *World) declaredAcks(now *state) int {
 		lead = l.Rule.Leader
 	}
 	for h, i := range now.instances {
-		if i.Life != lead && i.Wanted != pgctl.WantRemoved && w.Tags[h].Follows() {
+		if i.Life != lead && i.Wanted != model.WantRemoved && w.Tags[h].Follows() {
 			n--
 		}
 	}

@@ -4,21 +4,21 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // record is one record of a write-ahead log. Its number is drawn when it is written, and a copy keeps
 // it, so that histories can be compared for what they are and not for their lengths.
 type record struct {
 	id       uint32
-	timeline pgctl.Timeline
+	timeline model.Timeline
 }
 
 // wal is the log that a data directory stands for: what is applied to its pages, then what follows. The
 // position of a record is its number in the log, from 1.
 type wal struct {
 	records  []record
-	switches []pgctl.Switch // never changed in place: views share it
+	switches []model.Switch // never changed in place: views share it
 }
 
 func (l *wal) end() int { return len(l.records) }
@@ -32,20 +32,20 @@ func (l *wal) system() string {
 }
 
 // at is the timeline of a position.
-func (l *wal) at(position int) pgctl.Timeline {
+func (l *wal) at(position int) model.Timeline {
 	if position == 0 {
 		return 1
 	}
 	return l.records[position-1].timeline
 }
 
-func (l *wal) position(at int) pgctl.Position {
-	return pgctl.Position{Timeline: l.at(at), LSN: pgctl.LSN(at)}
+func (l *wal) position(at int) model.Position {
+	return model.Position{Timeline: l.at(at), LSN: model.LSN(at)}
 }
 
 func (l *wal) append(r record) {
 	if n := l.end(); n > 0 && l.at(n) != r.timeline {
-		l.switches = append(slices.Clip(l.switches), pgctl.Switch{Timeline: l.at(n), End: pgctl.LSN(n)})
+		l.switches = append(slices.Clip(l.switches), model.Switch{Timeline: l.at(n), End: model.LSN(n)})
 	}
 	l.records = append(l.records, r)
 }
@@ -57,7 +57,7 @@ func (l *wal) cut(at int) {
 }
 
 // history is the ancestry of the timeline at a position.
-func (l *wal) history(at int) pgctl.LogHistory {
+func (l *wal) history(at int) model.LogHistory {
 	n := len(l.switches)
 	for n > 0 && int(l.switches[n-1].End) >= at {
 		n--
@@ -98,17 +98,17 @@ func (l *wal) copyOf(other *wal, upTo int) {
 // timelines is a set of numbers, a bit each; higher ones than it can hold are never in it.
 type timelines [16]uint64
 
-func (s *timelines) has(t pgctl.Timeline) bool { return int(t/64) < len(s) && s[t/64]&(1<<(t%64)) != 0 }
+func (s *timelines) has(t model.Timeline) bool { return int(t/64) < len(s) && s[t/64]&(1<<(t%64)) != 0 }
 
-func (s *timelines) add(t pgctl.Timeline) {
+func (s *timelines) add(t model.Timeline) {
 	if int(t/64) < len(s) {
 		s[t/64] |= 1 << (t % 64)
 	}
 }
 
-func (s timelines) upTo(last pgctl.Timeline) timelines {
+func (s timelines) upTo(last model.Timeline) timelines {
 	for i := range s {
-		switch from := pgctl.Timeline(i) * 64; {
+		switch from := model.Timeline(i) * 64; {
 		case from > last:
 			s[i] = 0
 		case last-from < 63:

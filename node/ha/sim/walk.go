@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Bound is within which time after everything healed a cluster has to take writes again: 30 s beyond
@@ -151,7 +151,7 @@ func Walk(o Options) *World {
 		}
 	}
 	l := w.raft.now().leadership
-	elected := l.Phase != pgctl.Promoting || w.hopeless() == "" // not only chosen, over and over, since nobody else is left
+	elected := l.Phase != model.Promoting || w.hopeless() == "" // not only chosen, over and over, since nobody else is left
 	if leader := w.raft.now().hostOf(l.Leader); w.oracle.last > healed && leader >= 0 && elected {
 		if h := w.alone(leader, l); h >= 0 {
 			w.violate("I3: %s after everything healed host %d does not follow host %d", bound, h, leader)
@@ -170,7 +170,7 @@ func Walk(o Options) *World {
 func (w *World) well() bool {
 	l := w.raft.now().leadership
 	h := w.raft.now().hostOf(l.Leader)
-	if l.Phase != pgctl.Steady || h < 0 || !w.hosts[h].pg.primary || l.NextRule != nil {
+	if l.Phase != model.Steady || h < 0 || !w.hosts[h].pg.primary || l.NextRule != nil {
 		return false
 	}
 	w.lacking(h, l)
@@ -179,7 +179,7 @@ func (w *World) well() bool {
 }
 
 // alone is a host that does not follow the leader although nothing keeps it from that, or -1.
-func (w *World) alone(leader int, l pgctl.Leadership) int {
+func (w *World) alone(leader int, l model.Leadership) int {
 	for h := range w.Instances {
 		if h == leader || w.useless(h) || w.Lasting == BusyReplay || w.Lasting == StuckPromotion && w.broken == h+1 || w.Lasting == Barren && w.broken == leader+1 || w.useless(leader) {
 			continue
@@ -198,13 +198,13 @@ func (w *World) alone(leader int, l pgctl.Leadership) int {
 func (w *World) hopeless() string {
 	now := w.raft.now()
 	l := now.leadership
-	if l.Phase == pgctl.Unknown {
+	if l.Phase == model.Unknown {
 		return "the store is behind"
 	}
 	if !l.Serving {
 		return "a new cluster waits for its members"
 	}
-	if why := w.leaderless(); why != "" && l.Phase != pgctl.Steady {
+	if why := w.leaderless(); why != "" && l.Phase != model.Steady {
 		return why
 	}
 	if p := l.Planned; p != nil && p.Lossy && now.hostOf(p.To) >= 0 && w.useless(now.hostOf(p.To)) {
@@ -215,7 +215,7 @@ func (w *World) hopeless() string {
 	for h := range w.Instances {
 		if w.intact(h) {
 			intact[now.life(h)] = true
-			if now.instances[h].Wanted != pgctl.WantRemoved && (!w.Tags[h].Follows() || now.life(h) == l.Leader) {
+			if now.instances[h].Wanted != model.WantRemoved && (!w.Tags[h].Follows() || now.life(h) == l.Leader) {
 				standing++
 			}
 		}
@@ -224,9 +224,9 @@ func (w *World) hopeless() string {
 	switch {
 	case w.oracle.relievable >= Bound/2:
 		return ""
-	case l.Mode == pgctl.Lease && !intact[l.Rule.Leader]:
+	case l.Mode == model.Lease && !intact[l.Rule.Leader]:
 		return "nobody knows how far the old leader was"
-	case l.Mode == pgctl.Lease:
+	case l.Mode == model.Lease:
 		return ""
 	case w.Strict && w.Lasting == Barren && leader+1 == w.broken:
 		return "strict, and nobody can follow the leader"
@@ -243,7 +243,7 @@ func (w *World) hopeless() string {
 // that can be promoted, since only a leader's history can be rewound to. Unless the others are enough without the broken one.
 func (w *World) leaderless() string {
 	l := w.raft.now().leadership
-	rank := func(h int) pgctl.Position {
+	rank := func(h int) model.Position {
 		log := &w.hosts[h].pg.log
 		return ha.Rank(&l, log.position(log.end()), log.history(log.end()).Parent())
 	}
@@ -286,7 +286,7 @@ func (w *World) leaderless() string {
 // intact says whether an instance could be recruited.
 func (w *World) intact(h int) bool {
 	x := &w.hosts[h]
-	consistent := x.disk.local.Rewinding == 0 || x.pg.starved() && w.raft.now().leadership.Phase == pgctl.Recruiting
+	consistent := x.disk.local.Rewinding == 0 || x.pg.starved() && w.raft.now().leadership.Phase == model.Recruiting
 	return x.pg.exists && x.pg.life == w.raft.now().life(h) && x.pg.log.end() >= x.disk.noted && !x.pg.rewinding && x.agent.lost == "" &&
 		!w.foreign(h) && !w.useless(h) && consistent
 }

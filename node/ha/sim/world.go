@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Options are what a walk is like.
@@ -33,7 +33,7 @@ type Options struct {
 	Lasting   Lasting                    // what does not heal
 	Barred    int                        // the instance of that number, from 1, may not lead
 	Rewind    time.Duration              // that a rewind takes at least
-	Tags      [8]pgctl.Tags              // what is declared of each instance
+	Tags      [8]model.Tags              // what is declared of each instance
 	Script    []Strike                   // unless nil, these happen instead of drawn faults
 	Trace     bool                       // keep a history that people can read
 	Watch     func(ha.View, ha.Decision) // is told of every decision that is about to be committed
@@ -56,7 +56,7 @@ type World struct {
 	conns    []conn
 	messages []message
 	free     []int32
-	archived map[pgctl.Timeline][]record
+	archived map[model.Timeline][]record
 	cut      [8][8]bool // from, to
 	slow     [8]time.Duration
 	detect   [8]time.Duration // by host: silence that means failure, as learned
@@ -111,29 +111,29 @@ func New(o Options) *World {
 
 // settle makes the cluster that the walk begins with: the first instance leads, the others follow it.
 func (w *World) settle() {
-	var instances []pgctl.Instance
-	var standbys []pgctl.Life
+	var instances []model.Instance
+	var standbys []model.Life
 	for h := range w.Instances {
-		i := pgctl.Instance{
-			Name: w.hosts[h].instance, Cluster: cluster, Ordinal: h, Host: w.hosts[h].name, Life: w.newLife(h), Wanted: pgctl.WantRunning,
+		i := model.Instance{
+			Name: w.hosts[h].instance, Cluster: cluster, Ordinal: h, Host: w.hosts[h].name, Life: w.newLife(h), Wanted: model.WantRunning,
 		}
 		instances = append(instances, i)
 		if h > 0 && len(standbys) < w.Instances-1 {
 			standbys = append(standbys, i.Life)
 		}
 	}
-	mode := pgctl.Quorum
+	mode := model.Quorum
 	if w.Lease {
-		mode = pgctl.Lease
+		mode = model.Lease
 	}
 	l := ha.Found(cluster, mode, instances[0].Life)
 	l.ReadFencing = w.Fenced
 	if w.n(8) > 0 {
 		first := w.newRecord(1)
-		l.Phase, l.SteadyEpoch, l.SystemID, l.Serving = pgctl.Steady, 1, fmt.Sprint(first.id), true
-		l.History = []pgctl.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: pgctl.TimelineSteady}}
+		l.Phase, l.SteadyEpoch, l.SystemID, l.Serving = model.Steady, 1, fmt.Sprint(first.id), true
+		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: model.TimelineSteady}}
 		if w.Acks > 0 && !w.Lease {
-			l.Rule = pgctl.Rule{Leader: l.Leader, Standbys: standbys, Acks: w.Acks, Version: 7}
+			l.Rule = model.Rule{Leader: l.Leader, Standbys: standbys, Acks: w.Acks, Version: 7}
 		}
 		for h := range w.Instances {
 			w.hosts[h].founded(instances[h], first, h == 0)

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Parameter is what the server says about one of its settings.
@@ -45,7 +45,7 @@ func (c Catalog) NeedsRestart(name string) bool {
 	return c[name].Context == "postmaster" || name == "log_destination" // the server's collector starts with it
 }
 
-// Validate says what is wrong with parameters of a user, sorted by name, a *pgctl.Error each. What only
+// Validate says what is wrong with parameters of a user, sorted by name, a *model.Error each. What only
 // the server knows (units, values of an enumeration) is left to control.Instance.CheckParameters.
 func (c Catalog) Validate(params map[string]string) []error {
 	var errs []error
@@ -78,8 +78,8 @@ func (c Catalog) validate(name, value string) error {
 	return nil
 }
 
-func refuse(name, format string, args ...any) *pgctl.Error {
-	return pgctl.Errorf(pgctl.CodeInvalid, format, args...).At("parameters." + name)
+func refuse(name, format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeInvalid, format, args...).At("parameters." + name)
 }
 
 // atLeast are settings that pgctl needs room in.
@@ -163,5 +163,5 @@ func isBool(value string) bool {
 // nearest is the name of the catalogue that is most like the wrong one; "" when none is like it.
 func (c Catalog) nearest(wrong string) string {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c)), func(name string) bool { return GuardedReason(name) != "" })
-	return pgctl.Nearest(wrong, names)
+	return model.Nearest(wrong, names)
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -49,7 +49,7 @@ func TestRender(t *testing.T) {
 	golden(t, "closed", closed)
 	s := settings()
 	s.Major, s.Open, s.AllowedSources = 18, true, []string{"192.168.0.9/16", "10.1.0.7/32"}
-	s.SyncNames = SyncNames(1, []string{pgctl.Life("abcdefgh").MemberName(3), pgctl.Life("ijklmnop").MemberName(3)})
+	s.SyncNames = SyncNames(1, []string{model.Life("abcdefgh").MemberName(3), model.Life("ijklmnop").MemberName(3)})
 	open, err := Render(s)
 	if err != nil {
 		t.Fatal(err)
@@ -118,8 +118,8 @@ func TestRenderRefuses(t *testing.T) {
 		s := settings()
 		change(&s)
 		_, err := Render(s)
-		e, ok := err.(*pgctl.Error)
-		if !ok || e.Code != pgctl.CodeInvalid || e.Field != field {
+		e, ok := err.(*model.Error)
+		if !ok || e.Code != model.CodeInvalid || e.Field != field {
 			t.Errorf("%s: %v", field, err)
 		}
 	}

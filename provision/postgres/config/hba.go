@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // identMap is the pg_ident map from the daemon's OS users to AgentRole.
@@ -57,7 +57,7 @@ func (s Settings) userLines(members []string) ([]string, error) {
 	if len(s.HBA) > 0 {
 		for i, line := range s.HBA {
 			if problem := checkHBA(line); problem != "" {
-				return nil, pgctl.Errorf(pgctl.CodeInvalid, "%s in %q", problem, line).At(fmt.Sprintf("hba[%d]", i))
+				return nil, model.Errorf(model.CodeInvalid, "%s in %q", problem, line).At(fmt.Sprintf("hba[%d]", i))
 			}
 		}
 		return s.HBA, nil
@@ -87,7 +87,7 @@ func networks(field string, addresses []string) ([]string, error) {
 			}
 		}
 		if err != nil {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is no address and no CIDR such as 10.0.0.0/8", text).
+			return nil, model.Errorf(model.CodeInvalid, "%q is no address and no CIDR such as 10.0.0.0/8", text).
 				At(fmt.Sprintf("%s[%d]", field, i))
 		}
 		cidrs = append(cidrs, prefix.Masked().String())

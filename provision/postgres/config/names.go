@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Nobody is the value of synchronous_standby_names under which every commit waits and nobody can
@@ -43,9 +43,9 @@ func Needed(names string) (acks int) {
 var namedMember = regexp.MustCompile(`"(pgctl\.[^"]+)"`)
 
 // Named are the members in a value that SyncNames made.
-func Named(names string) (lives []pgctl.Life) {
+func Named(names string) (lives []model.Life) {
 	for _, m := range namedMember.FindAllStringSubmatch(names, -1) {
-		if life, _, ok := pgctl.ParseMemberName(m[1]); ok {
+		if life, _, ok := model.ParseMemberName(m[1]); ok {
 			lives = append(lives, life)
 		}
 	}

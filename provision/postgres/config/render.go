@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // The major versions of PostgreSQL that pgctl runs.
@@ -42,7 +42,7 @@ const Header = "# Written by pgctl, from the cluster's manifest and state; chang
 // Render makes the three files. It fails when a parameter or a pg_hba line of the user is refused.
 func Render(s Settings) (Files, error) {
 	if s.Major < OldestMajor || s.Major > NewestMajor {
-		return Files{}, pgctl.Errorf(pgctl.CodeInvalid, "PostgreSQL %d is not supported", s.Major).At("version").
+		return Files{}, model.Errorf(model.CodeInvalid, "PostgreSQL %d is not supported", s.Major).At("version").
 			WithHint("supported are %d to %d", OldestMajor, NewestMajor)
 	}
 	values, err := s.parameters()

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // ControlData reads pg_control. While the server runs, and before recovery, it lags behind the data.
@@ -34,7 +34,7 @@ func ParseControlData(data []byte) (ControlData, error) {
 		return ControlData{}, fmt.Errorf("pg_control has %d bytes only", len(data))
 	}
 	number := func(at int) uint32 { return binary.NativeEndian.Uint32(data[at:]) }
-	lsn := func(at int) pgctl.LSN { return pgctl.LSN(binary.NativeEndian.Uint64(data[at:])) }
+	lsn := func(at int) model.LSN { return model.LSN(binary.NativeEndian.Uint64(data[at:])) }
 	if version := number(8); !controlVersions[version] {
 		return ControlData{}, fmt.Errorf("pg_control has the unknown version %d", version)
 	}
@@ -44,8 +44,8 @@ func ParseControlData(data []byte) (ControlData, error) {
 	}
 	return ControlData{
 		SystemID: fmt.Sprint(binary.NativeEndian.Uint64(data)), State: controlStates[state],
-		Timeline: pgctl.Timeline(number(48)), Checkpoint: lsn(32), Redo: lsn(40),
-		MinRecovery: pgctl.Position{LSN: lsn(136), Timeline: pgctl.Timeline(number(144))},
+		Timeline: model.Timeline(number(48)), Checkpoint: lsn(32), Redo: lsn(40),
+		MinRecovery: model.Position{LSN: lsn(136), Timeline: model.Timeline(number(144))},
 		Leader: map[string]int{
 			"max_connections": int(number(180)), "max_worker_processes": int(number(184)), "max_wal_senders": int(number(188)),
 			"max_prepared_transactions": int(number(192)), "max_locks_per_transaction": int(number(196)),

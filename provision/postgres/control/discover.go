@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -19,8 +19,8 @@ var versionPattern = regexp.MustCompile(`^postgres \(PostgreSQL\) (([0-9]+)\.([0
 
 // Discover finds the installations of supported versions in folders (globs), the newest of each major
 // version, sorted. What cannot be run there is left out.
-func Discover(ctx context.Context, globs []string) []pgctl.PostgresVersion {
-	newest, minors := map[int]pgctl.PostgresVersion{}, map[int]int{}
+func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
+	newest, minors := map[int]model.PostgresVersion{}, map[int]int{}
 	for _, glob := range globs {
 		found, err := filepath.Glob(filepath.Join(glob, "postgres"))
 		if err != nil {
@@ -33,7 +33,7 @@ func Discover(ctx context.Context, globs []string) []pgctl.PostgresVersion {
 			}
 		}
 	}
-	var all []pgctl.PostgresVersion
+	var all []model.PostgresVersion
 	for major := config.OldestMajor; major <= config.NewestMajor; major++ {
 		if v, ok := newest[major]; ok {
 			all = append(all, v)
@@ -42,7 +42,7 @@ func Discover(ctx context.Context, globs []string) []pgctl.PostgresVersion {
 	return all
 }
 
-func versionOf(ctx context.Context, path string) (v pgctl.PostgresVersion, minor int, err error) {
+func versionOf(ctx context.Context, path string) (v model.PostgresVersion, minor int, err error) {
 	out, err := exec.CommandContext(ctx, path, "--version").Output()
 	if err != nil {
 		return v, 0, err
@@ -51,7 +51,7 @@ func versionOf(ctx context.Context, path string) (v pgctl.PostgresVersion, minor
 	if m == nil {
 		return v, 0, fmt.Errorf("%s is of no released version: %s", path, out)
 	}
-	v = pgctl.PostgresVersion{Version: m[1], Bin: filepath.Dir(path)}
+	v = model.PostgresVersion{Version: m[1], Bin: filepath.Dir(path)}
 	if v.Major, err = strconv.Atoi(m[2]); err == nil {
 		minor, err = strconv.Atoi(m[3])
 	}

@@ -8,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // WriteDurable writes a file so that after a power loss it is there, either whole or as it was: into
@@ -120,7 +120,7 @@ func (i *Instance) WriteSecrets(s Secrets) (bool, error) {
 		return false, i.explain(fmt.Errorf("folders of %s: %w", i.Name, err))
 	}
 	if bytes.ContainsAny([]byte(s.Password), "\n\r\x00") {
-		return false, pgctl.Errorf(pgctl.CodeInvalid, "the replication password contains a line break")
+		return false, model.Errorf(model.CodeInvalid, "the replication password contains a line break")
 	}
 	tls, changed := i.TLS(), false
 	for path, data := range map[string][]byte{

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // explain adds what to do about an error whose cause lies in the instance's surroundings: nil for nil.
@@ -62,14 +62,14 @@ func (i *Instance) owner() string {
 func (i *Instance) program(name string) (string, error) {
 	path := filepath.Join(i.Version.Bin, name)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return "", pgctl.Errorf(pgctl.CodeUnavailable, "the program %s is gone", path).
+		return "", model.Errorf(model.CodeUnavailable, "the program %s is gone", path).
 			WithHint("install PostgreSQL %d again, or name its folder in postgres_paths", i.Version.Major)
 	}
 	return path, nil
 }
 
 // EndedError is that of a server which ended while it started.
-type EndedError struct{ said *pgctl.Error }
+type EndedError struct{ said *model.Error }
 
 // Error has the server's last words, and what to do.
 func (e *EndedError) Error() string { return e.said.Error() }
@@ -87,7 +87,7 @@ func (i *Instance) Ended() error {
 		time.Sleep(10 * time.Millisecond)
 		said = i.lastWords()
 	}
-	ended := pgctl.Errorf(pgctl.CodeUnavailable, "%s ended while it started: %s", i.Name, said)
+	ended := model.Errorf(model.CodeUnavailable, "%s ended while it started: %s", i.Name, said)
 	hint := i.hint(ended)
 	if hint == "" {
 		hint = "more is in " + i.ServerLog()

@@ -7,12 +7,12 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // ForgetRows has the slots of lives that follow somebody else keep no rows any more, only log. A server that led has them from then,
 // and as a standby with hot_standby_feedback it would keep its own leader from removing those rows for ever.
-func (i *Instance) ForgetRows(ctx context.Context, lives []pgctl.Life) error {
+func (i *Instance) ForgetRows(ctx context.Context, lives []model.Life) error {
 	var names []string
 	for _, life := range lives {
 		names = append(names, life.Slot())

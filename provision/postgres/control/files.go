@@ -16,7 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -57,7 +57,7 @@ func (i *Instance) absent(there bool) error {
 	if there {
 		return nil
 	}
-	return pgctl.Errorf(pgctl.CodeNotFound, "%s has no data directory", i.Name)
+	return model.Errorf(model.CodeNotFound, "%s has no data directory", i.Name)
 }
 
 func (i *Instance) has(f config.Files) bool {
@@ -96,7 +96,7 @@ func (i *Instance) checkConf(ctx context.Context, conf string) error {
 	err := i.tryConf(ctx, dir, conf)
 	var failed *toolError
 	if errors.As(err, &failed) && ctx.Err() == nil {
-		return pgctl.Errorf(pgctl.CodeInvalid, "the server refuses the configuration: %s", failed.complaint())
+		return model.Errorf(model.CodeInvalid, "the server refuses the configuration: %s", failed.complaint())
 	}
 	return err
 }
@@ -133,7 +133,7 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	old, changed := map[string][]byte{}, false
 	for name, text := range map[string]string{hbaName: f.HBA, identName: f.Ident} {
 		before, err := ReadPlain(i.file(name)) // it may be put back
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ELOOP) && pgctl.CodeOf(err) != pgctl.CodeRefused {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ELOOP) && model.CodeOf(err) != model.CodeRefused {
 			return err
 		}
 		old[name] = before
@@ -162,7 +162,7 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 			return err
 		}
 	}
-	return pgctl.Errorf(pgctl.CodeInvalid, "the server refuses the configuration: %s", problem).At("hba")
+	return model.Errorf(model.CodeInvalid, "the server refuses the configuration: %s", problem).At("hba")
 }
 
 // autoLine is a line that the server can read: blank, a comment, or a name with one value.
@@ -243,7 +243,7 @@ func openPlain(path string) (*os.File, error) {
 		return nil, err
 	}
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(err, file.Close(), pgctl.Errorf(pgctl.CodeRefused, "%s is no plain file", path))
+		return nil, errors.Join(err, file.Close(), model.Errorf(model.CodeRefused, "%s is no plain file", path))
 	}
 	return file, nil
 }
@@ -256,7 +256,7 @@ func (i *Instance) repaired(what string) {
 }
 
 // CheckParameters has the server program read each parameter of a user, units and values of
-// enumerations included; a *pgctl.Error for each that it refuses.
+// enumerations included; a *model.Error for each that it refuses.
 func (i *Instance) CheckParameters(ctx context.Context, params map[string]string) []error {
 	if len(params) == 0 {
 		return nil
@@ -281,7 +281,7 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 		err := i.tryConf(ctx, dir, config.Line(name, params[name]))
 		var failed *toolError
 		if errors.As(err, &failed) && ctx.Err() == nil {
-			err = pgctl.Errorf(pgctl.CodeInvalid, "%s", failed.complaint()).At("parameters." + name)
+			err = model.Errorf(model.CodeInvalid, "%s", failed.complaint()).At("parameters." + name)
 		}
 		if err != nil {
 			errs = append(errs, err)

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/postgres/roles"
@@ -31,7 +31,7 @@ import (
 const password = `p:a\ss 'word`
 
 // versions are the installed ones, and those in PGCTL_TEST_POSTGRES.
-func versions(t *testing.T) []pgctl.PostgresVersion {
+func versions(t *testing.T) []model.PostgresVersion {
 	t.Helper()
 	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinFolders...)
 	all := control.Discover(t.Context(), globs)
@@ -45,12 +45,12 @@ func versions(t *testing.T) []pgctl.PostgresVersion {
 type cluster struct {
 	t       *testing.T
 	ctx     context.Context
-	version pgctl.PostgresVersion
+	version model.PostgresVersion
 	dir     string
 	secrets control.Secrets
 }
 
-func newCluster(t *testing.T, version pgctl.PostgresVersion) *cluster {
+func newCluster(t *testing.T, version model.PostgresVersion) *cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp(quickFolder(), "pgctl")
 	if err == nil {
@@ -111,7 +111,7 @@ type node struct {
 
 func (c *cluster) options(n int) control.Options {
 	return control.Options{
-		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop", Life: pgctl.Life(fmt.Sprintf("life000%d", n)),
+		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop", Life: model.Life(fmt.Sprintf("life000%d", n)),
 		Version: c.version, SocketDir: filepath.Join(c.dir, fmt.Sprint(n)), Port: freePort(c.t),
 		Processes: process.Local{}, Log: slog.New(slog.DiscardHandler),
 	}
@@ -231,17 +231,17 @@ func (c *cluster) lead(n *node) {
 }
 
 // follow makes n stream from the leader under its member's name.
-func (n *node) follow(leader *node, e pgctl.Epoch) {
+func (n *node) follow(leader *node, e model.Epoch) {
 	n.conf.PrimaryConninfo = config.Conninfo(n.Upstream("127.0.0.1", leader.Port, n.Life.MemberName(e)))
 	n.conf.PrimarySlot = n.Life.Slot()
 	n.apply()
 }
 
 // standby is a copy of the leader that streams from it.
-func (c *cluster) standby(number int, leader *node, e pgctl.Epoch) *node {
+func (c *cluster) standby(number int, leader *node, e model.Epoch) *node {
 	c.t.Helper()
 	n := c.node(number)
-	leader.must(leader.EnsureSlots(c.ctx, []pgctl.Life{n.Life}))
+	leader.must(leader.EnsureSlots(c.ctx, []model.Life{n.Life}))
 	var done, total int64
 	from := n.Upstream("127.0.0.1", leader.Port, "")
 	n.must(n.BaseBackup(c.ctx, from, n.Life.Slot(), func(d, t int64) { done, total = d, t }))

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -50,7 +50,7 @@ func (i *Instance) PrepareStop(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	end, err := pgctl.ParseLSN(text)
+	end, err := model.ParseLSN(text)
 	if err != nil {
 		return err
 	}

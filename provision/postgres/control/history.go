@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 var (
@@ -19,29 +19,29 @@ var (
 
 // History is the ancestry of a timeline as its history file in pg_wal says; empty for the first
 // timeline and for a placeholder. CodeNotFound when the file is not there.
-func (i *Instance) History(t pgctl.Timeline) (pgctl.LogHistory, error) {
+func (i *Instance) History(t model.Timeline) (model.LogHistory, error) {
 	if t <= 1 {
 		return nil, nil
 	}
 	text, err := ReadPlain(i.historyFile(t))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, pgctl.Errorf(pgctl.CodeNotFound, "%s has no history of timeline %d", i.Name, t)
+		return nil, model.Errorf(model.CodeNotFound, "%s has no history of timeline %d", i.Name, t)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return pgctl.ParseHistory(string(text))
+	return model.ParseHistory(string(text))
 }
 
-func (i *Instance) historyFile(t pgctl.Timeline) string {
+func (i *Instance) historyFile(t model.Timeline) string {
 	return filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X.history", uint32(t)))
 }
 
 // pad fills the numbers between two timelines with empty history files, so that a promotion takes the
 // last one.
-func (i *Instance) pad(from, to pgctl.Timeline) error {
+func (i *Instance) pad(from, to model.Timeline) error {
 	if exists(i.historyFile(to)) {
-		return pgctl.Errorf(pgctl.CodeConflict, "%s knows timeline %d already", i.Name, to).
+		return model.Errorf(model.CodeConflict, "%s knows timeline %d already", i.Name, to).
 			WithHint("order a higher timeline")
 	}
 	for t := from + 1; t < to; t++ {
@@ -57,7 +57,7 @@ func (i *Instance) pad(from, to pgctl.Timeline) error {
 
 // removeHistoriesAbove removes the history files of timelines above t: a standby that is started with
 // them hangs without a word.
-func (i *Instance) removeHistoriesAbove(t pgctl.Timeline) error {
+func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return err
@@ -76,15 +76,15 @@ func (i *Instance) removeHistoriesAbove(t pgctl.Timeline) error {
 
 // highestSegment is the highest timeline of which a segment lies in pg_wal; with a segment number, of
 // which that segment does. 0 when there is none.
-func (i *Instance) highestSegment(covers func(high, low uint64) bool) (pgctl.Timeline, error) {
+func (i *Instance) highestSegment(covers func(high, low uint64) bool) (model.Timeline, error) {
 	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, err
 	}
-	var highest pgctl.Timeline
+	var highest model.Timeline
 	for _, e := range entries {
 		if m := segmentPattern.FindStringSubmatch(e.Name()); m != nil && covers(parseHex(m[2]), parseHex(m[3])) {
-			highest = max(highest, pgctl.Timeline(parseHex(m[1])))
+			highest = max(highest, model.Timeline(parseHex(m[1])))
 		}
 	}
 	return highest, nil
@@ -92,7 +92,7 @@ func (i *Instance) highestSegment(covers func(high, low uint64) bool) (pgctl.Tim
 
 // KeptLog is from where to where pg_wal has the log at most; 0 when that cannot be said. Segments that were made ready for
 // later count.
-func (i *Instance) KeptLog() (from, to pgctl.LSN) {
+func (i *Instance) KeptLog() (from, to model.LSN) {
 	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, 0
@@ -103,8 +103,8 @@ func (i *Instance) KeptLog() (from, to pgctl.LSN) {
 		if m == nil || m[4] != "" || err != nil { // no segment, or recycled meanwhile
 			continue
 		}
-		at := pgctl.LSN(parseHex(m[2])<<32 + parseHex(m[3])*uint64(info.Size()))
-		if to = max(to, at+pgctl.LSN(info.Size())); from == 0 || at < from {
+		at := model.LSN(parseHex(m[2])<<32 + parseHex(m[3])*uint64(info.Size()))
+		if to = max(to, at+model.LSN(info.Size())); from == 0 || at < from {
 			from = at
 		}
 	}
@@ -112,7 +112,7 @@ func (i *Instance) KeptLog() (from, to pgctl.LSN) {
 }
 
 // receivedTimeline is the timeline that the byte before an LSN was received on.
-func (i *Instance) receivedTimeline(end pgctl.LSN, segment uint64) (pgctl.Timeline, error) {
+func (i *Instance) receivedTimeline(end model.LSN, segment uint64) (model.Timeline, error) {
 	if segment == 0 || end == 0 {
 		return 0, nil
 	}

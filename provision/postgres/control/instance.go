@@ -16,7 +16,7 @@ import (
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -57,8 +57,8 @@ type Options struct {
 	Data      string // the daemon's data folder; the instance is in Data/instances/Name/Life
 	Name      string
 	Cluster   string
-	Life      pgctl.Life
-	Version   pgctl.PostgresVersion
+	Life      model.Life
+	Version   model.PostgresVersion
 	SocketDir string // of the Unix socket; short, since the kernel allows 107 bytes for the whole path
 	Port      int
 	OSUser    string // who runs Postgres when the daemon is root; "postgres" when empty
@@ -98,12 +98,12 @@ const maxSocketPath = 107
 // exist and a socket path that is too long.
 func New(o Options) (*Instance, error) {
 	if !o.Life.Valid() {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is not a life", o.Life)
+		return nil, model.Errorf(model.CodeInvalid, "%q is not a life", o.Life)
 	}
 	i := &Instance{Options: o, turn: make(chan struct{}, 1)}
 	i.turn <- struct{}{}
 	if path := i.socketPath(); len(path) > maxSocketPath {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the socket path %s has %d bytes; the system allows %d",
+		return nil, model.Errorf(model.CodeInvalid, "the socket path %s has %d bytes; the system allows %d",
 			path, len(path), maxSocketPath).WithHint("choose a shorter socket folder")
 	}
 	if err := i.setUser(); err != nil {
@@ -122,7 +122,7 @@ func (i *Instance) setUser() error {
 	}
 	u, err := user.Lookup(i.OSUser)
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeInvalid, "there is no OS user %q to run Postgres as", i.OSUser).
+		return model.Errorf(model.CodeInvalid, "there is no OS user %q to run Postgres as", i.OSUser).
 			WithHint("install PostgreSQL's package, or name another user")
 	}
 	groups, err := u.GroupIds()

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -32,7 +32,7 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		if !slices.Contains(initOptions, name) {
-			return pgctl.Errorf(pgctl.CodeInvalid, "initdb's option %s cannot be set", name).At("initdb."+name).
+			return model.Errorf(model.CodeInvalid, "initdb's option %s cannot be set", name).At("initdb."+name).
 				WithHint("possible are %v", initOptions)
 		}
 		args = append(args, "--"+name+"="+options[name])
@@ -86,7 +86,7 @@ func (i *Instance) BaseBackup(
 			if full(err) {
 				i.small.Store(&smallDisk{left: before})
 			}
-			if small, ok := errors.AsType[*pgctl.Error](context.Cause(ctx)); ok {
+			if small, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok {
 				return small
 			}
 			if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.output, "checksum") {
@@ -127,8 +127,8 @@ func (i *Instance) whileFits(stop context.CancelCauseFunc, before uint64, progre
 	}
 }
 
-func (i *Instance) tooSmall(left uint64) *pgctl.Error {
-	return pgctl.Errorf(pgctl.CodeUnavailable, "a copy needs more room than the %d MB that are left", left>>20).
+func (i *Instance) tooSmall(left uint64) *model.Error {
+	return model.Errorf(model.CodeUnavailable, "a copy needs more room than the %d MB that are left", left>>20).
 		WithHint("make room on the file system of %s: what former lives left there ends in .diverged-EPOCH, and is nobody's but yours", i.Data)
 }
 
@@ -143,7 +143,7 @@ func (i *Instance) make(ctx context.Context, fill func() error) error {
 	}
 	making := i.fresh() + ".ours"
 	if exists(i.fresh()) && !exists(making) {
-		return pgctl.Errorf(pgctl.CodeRefused, "%s was not made by pgctl", i.fresh()).WithHint("move it away")
+		return model.Errorf(model.CodeRefused, "%s was not made by pgctl", i.fresh()).WithHint("move it away")
 	}
 	if _, err := i.write(making, []byte(i.Life)); err != nil {
 		return err

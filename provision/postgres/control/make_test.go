@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A copy that will not fit is stopped before it takes the last room of everybody else on the disk. One that has room is not, whatever
@@ -30,7 +30,7 @@ func TestACopyThatDoesNotFitIsStopped(t *testing.T) {
 		if _, err := i.whileFits(stop, c.before, nil).Write([]byte(c.said)); err != nil {
 			t.Fatal(err)
 		}
-		if stopped := pgctl.CodeOf(context.Cause(ctx)) == pgctl.CodeUnavailable && ctx.Err() != nil; stopped != c.stopped || (i.small.Load() != nil) != c.stopped {
+		if stopped := model.CodeOf(context.Cause(ctx)) == model.CodeUnavailable && ctx.Err() != nil; stopped != c.stopped || (i.small.Load() != nil) != c.stopped {
 			t.Errorf("%q of %d: stopped: %v (%v)", c.said, c.before, stopped, context.Cause(ctx))
 		}
 		stop(nil)

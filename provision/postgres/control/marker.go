@@ -12,14 +12,14 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // marker is the file pgctl.life in the data directory: whose it is.
 type marker struct {
 	Version  int        `json:"version"`
-	Life     pgctl.Life `json:"life"`
+	Life     model.Life `json:"life"`
 	Instance string     `json:"instance"`
 	Cluster  string     `json:"cluster"`
 	SystemID string     `json:"systemID"`
@@ -72,8 +72,8 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 	return true, nil
 }
 
-func (i *Instance) refused(format string, args ...any) *pgctl.Error {
-	return pgctl.Errorf(pgctl.CodeRefused, "%s is not the data of life %s of %s: %s", i.PGData(), i.Life, i.Name,
+func (i *Instance) refused(format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeRefused, "%s is not the data of life %s of %s: %s", i.PGData(), i.Life, i.Name,
 		fmt.Sprintf(format, args...)).WithHint("it is left as it is; move it away, or have the instance made anew")
 }
 

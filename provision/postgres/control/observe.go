@@ -9,20 +9,20 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // Member is the life and epoch that the sender serves, if its name, role and slot are a member's.
-func (s Sender) Member() (pgctl.Life, pgctl.Epoch, bool) {
-	life, epoch, ok := pgctl.ParseMemberName(s.Name)
+func (s Sender) Member() (model.Life, model.Epoch, bool) {
+	life, epoch, ok := model.ParseMemberName(s.Name)
 	return life, epoch, ok && s.Role == config.ReplicationRole && s.Slot == life.Slot()
 }
 
 // Impostor says whether it streams under a member's name without being one: it could acknowledge.
 func (s Sender) Impostor() bool {
 	name := strings.ToLower(s.Name) // as PostgreSQL compares them, quoted or not
-	_, _, named := pgctl.ParseMemberName(name)
+	_, _, named := model.ParseMemberName(name)
 	_, _, member := s.Member()
 	return (named || name == config.NobodysName) && !member && s.State == "streaming"
 }
@@ -31,9 +31,9 @@ func (s Sender) Impostor() bool {
 type answer struct {
 	Recovery bool          `json:"recovery"`
 	Timeline string        `json:"timeline"` // of a primary, hexadecimal
-	Flushed  pgctl.LSN     `json:"flushed"`  // by a primary
-	Receive  pgctl.LSN     `json:"receive"`
-	Replay   pgctl.LSN     `json:"replay"`
+	Flushed  model.LSN     `json:"flushed"`  // by a primary
+	Receive  model.LSN     `json:"receive"`
+	Replay   model.LSN     `json:"replay"`
 	AtEnd    bool          `json:"at_end"`
 	Paused   bool          `json:"paused"`
 	Alone    bool          `json:"alone"`
@@ -117,8 +117,8 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		o.Why = "it is starting up or recovering"
 		return o, nil
 	}
-	var tli pgctl.Timeline
-	var lsn pgctl.LSN
+	var tli model.Timeline
+	var lsn model.LSN
 	var s answer
 	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
 		if i.prepared != c {
@@ -143,7 +143,7 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 			return err
 		}
 		number, err := strconv.ParseUint(s.Timeline, 16, 32)
-		tli, lsn = pgctl.Timeline(number), s.Flushed
+		tli, lsn = model.Timeline(number), s.Flushed
 		return err
 	})
 	if err != nil {
@@ -159,16 +159,16 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 
 // fill completes an observation. The server's own answer (tli, lsn) is the end of replay, or of what
 // was received on the same timeline; what was received on a later one is further.
-func (i *Instance) fill(o *Observation, s answer, tli pgctl.Timeline, lsn pgctl.LSN) error {
+func (i *Instance) fill(o *Observation, s answer, tli model.Timeline, lsn model.LSN) error {
 	o.State, o.InRecovery, o.Timeline = Running, s.Recovery, tli
-	o.End = pgctl.Position{Timeline: tli, LSN: lsn}
+	o.End = model.Position{Timeline: tli, LSN: lsn}
 	if s.Recovery && s.Receive > lsn {
 		received, err := i.receivedTimeline(s.Receive, s.Segment)
 		if err != nil {
 			return fmt.Errorf("observe %s: %w", i.Name, err)
 		}
 		if received > tli {
-			o.End = pgctl.Position{Timeline: received, LSN: s.Receive}
+			o.End = model.Position{Timeline: received, LSN: s.Receive}
 		}
 	}
 	o.Replay, o.Receive, o.Streamed = s.Replay, s.Receive, s.Receive != 0
@@ -181,7 +181,7 @@ func (i *Instance) fill(o *Observation, s answer, tli pgctl.Timeline, lsn pgctl.
 
 // identify asks for the system identifier, and for the timeline and end of WAL: flushed on a primary,
 // received or replayed on a standby.
-func identify(ctx context.Context, c *pgx.Conn) (string, pgctl.Timeline, pgctl.LSN, error) {
+func identify(ctx context.Context, c *pgx.Conn) (string, model.Timeline, model.LSN, error) {
 	results, err := c.PgConn().Exec(ctx, "IDENTIFY_SYSTEM").ReadAll()
 	if err != nil {
 		return "", 0, 0, err
@@ -194,6 +194,6 @@ func identify(ctx context.Context, c *pgx.Conn) (string, pgctl.Timeline, pgctl.L
 	if err != nil {
 		return "", 0, 0, fmt.Errorf("IDENTIFY_SYSTEM: %w", err)
 	}
-	lsn, err := pgctl.ParseLSN(string(row[2]))
-	return string(row[0]), pgctl.Timeline(tli), lsn, err
+	lsn, err := model.ParseLSN(string(row[2]))
+	return string(row[0]), model.Timeline(tli), lsn, err
 }

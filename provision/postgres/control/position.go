@@ -12,14 +12,14 @@ import (
 	"path/filepath"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // noted is the file position.json beside the data directory: the data held its log up to the end of a
 // record once. What was there before that end on the same page of WAL proves that it still does.
 type noted struct {
 	Version  int            `json:"version"`
-	Position pgctl.Position `json:"position"`
+	Position model.Position `json:"position"`
 	Sum      string         `json:"sum"`
 }
 
@@ -33,7 +33,7 @@ func (i *Instance) positionFile() string { return filepath.Join(i.Folder(), "pos
 
 // NotePosition notes durably that the data holds the log up to a position, which must be the end of a
 // record that is flushed. Nothing when the WAL of it is not there any more.
-func (i *Instance) NotePosition(p pgctl.Position) error {
+func (i *Instance) NotePosition(p model.Position) error {
 	p.LSN = recordEnd(p.LSN)
 	sums, err := i.pageSums(p)
 	if err != nil {
@@ -66,7 +66,7 @@ func (i *Instance) Behind() error {
 	}
 	var n noted
 	if err := json.Unmarshal(text, &n); err != nil || n.Version != notedVersion {
-		return pgctl.Errorf(pgctl.CodeRefused, "%s cannot be read", i.positionFile()).
+		return model.Errorf(model.CodeRefused, "%s cannot be read", i.positionFile()).
 			WithHint("remove it only if %s was not put in the place of other data", i.PGData())
 	}
 	control, err := i.ControlData(context.Background())
@@ -82,13 +82,13 @@ func (i *Instance) Behind() error {
 			return nil
 		}
 	}
-	return pgctl.Errorf(pgctl.CodeRefused, "%s held its log up to %s once and does not any more: an older state of it was put back",
+	return model.Errorf(model.CodeRefused, "%s held its log up to %s once and does not any more: an older state of it was put back",
 		i.PGData(), n.Position).
 		WithHint("bring the newer data back; or, if what is missing may be lost, remove %s", i.positionFile())
 }
 
 // recordEnd leaves out the page header that the server counts when it says where the next record begins.
-func recordEnd(lsn pgctl.LSN) pgctl.LSN {
+func recordEnd(lsn model.LSN) model.LSN {
 	if lsn%walPage <= walHeader {
 		return lsn - lsn%walPage
 	}
@@ -97,7 +97,7 @@ func recordEnd(lsn pgctl.LSN) pgctl.LSN {
 
 // pageSums are checksums of the page of WAL before a position, without the page's header, in the segments
 // of all timelines that have it.
-func (i *Instance) pageSums(p pgctl.Position) (map[pgctl.Timeline]string, error) {
+func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error) {
 	if p.LSN == 0 {
 		return nil, nil
 	}
@@ -107,7 +107,7 @@ func (i *Instance) pageSums(p pgctl.Position) (map[pgctl.Timeline]string, error)
 		return nil, err
 	}
 	last := uint64(p.LSN) - 1
-	sums := map[pgctl.Timeline]string{}
+	sums := map[model.Timeline]string{}
 	for _, e := range entries {
 		m := segmentPattern.FindStringSubmatch(e.Name())
 		if m == nil || parseHex(m[2]) != last>>32 {
@@ -129,7 +129,7 @@ func (i *Instance) pageSums(p pgctl.Position) (map[pgctl.Timeline]string, error)
 			return nil, err
 		}
 		if err == nil {
-			sums[pgctl.Timeline(parseHex(m[1]))] = sum
+			sums[model.Timeline(parseHex(m[1]))] = sum
 		}
 	}
 	return sums, nil
@@ -155,16 +155,16 @@ func pageSum(path string, last uint64) (string, error) {
 }
 
 // LogEnds says where the primary's next record begins, and up to where its log is flushed.
-func (i *Instance) LogEnds(ctx context.Context) (next, flushed pgctl.LSN, err error) {
+func (i *Instance) LogEnds(ctx context.Context) (next, flushed model.LSN, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		var a, b string
 		if err := c.QueryRow(ctx, `select pg_current_wal_insert_lsn()::text, pg_current_wal_flush_lsn()::text`).Scan(&a, &b); err != nil {
 			return err
 		}
-		if next, err = pgctl.ParseLSN(a); err != nil {
+		if next, err = model.ParseLSN(a); err != nil {
 			return err
 		}
-		flushed, err = pgctl.ParseLSN(b)
+		flushed, err = model.ParseLSN(b)
 		return err
 	})
 	return next, flushed, err

@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -18,7 +18,7 @@ type LeaderProbe struct {
 	Refused  bool      // its host answers, nothing listens
 	Open     bool      // it lets clients in
 	Closed   bool      // it said that it is not open
-	Written  pgctl.LSN // the end of a record that was flushed for this probe; 0 without one
+	Written  model.LSN // the end of a record that was flushed for this probe; 0 without one
 	Names    string    // for whom its commits wait, as new sessions show it
 }
 
@@ -52,7 +52,7 @@ func (i *Instance) ProbeLeader(ctx context.Context, leader config.Upstream) Lead
 		err = tx.Commit(ctx)
 	}
 	if err == nil && conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end) == nil {
-		found.Written, _ = pgctl.ParseLSN(end) // 0 says that nothing is known
+		found.Written, _ = model.ParseLSN(end) // 0 says that nothing is known
 	}
 	return found
 }

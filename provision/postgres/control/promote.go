@@ -9,13 +9,13 @@ import (
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Promote promotes a standby to exactly this timeline, by filling the numbers before it, and returns
 // when it is no longer in recovery. Nothing when it is there already; CodeConflict when the number
 // cannot be had, or another one was taken. Replay of what was received comes first: see ReplayUnblock.
-func (i *Instance) Promote(ctx context.Context, to pgctl.Timeline) error {
+func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 	recovering, at, err := i.recovery(ctx)
 	if startsYet(err) { // it takes no sessions before it has more log: see Startup
 		var control ControlData
@@ -29,7 +29,7 @@ func (i *Instance) Promote(ctx context.Context, to pgctl.Timeline) error {
 		return i.took(at, to)
 	}
 	if at >= to {
-		return pgctl.Errorf(pgctl.CodeConflict, "%s is on timeline %d already, and cannot be promoted to %d",
+		return model.Errorf(model.CodeConflict, "%s is on timeline %d already, and cannot be promoted to %d",
 			i.Name, at, to).WithHint("order a higher timeline")
 	}
 	if err := i.pad(at, to); err != nil {
@@ -75,14 +75,14 @@ func startsYet(err error) bool {
 	return refused && said.Code == "57P03"
 }
 
-func (i *Instance) took(at, to pgctl.Timeline) error {
+func (i *Instance) took(at, to model.Timeline) error {
 	if at == to {
 		return nil
 	}
-	return pgctl.Errorf(pgctl.CodeConflict, "%s is a primary on timeline %d, not on %d", i.Name, at, to)
+	return model.Errorf(model.CodeConflict, "%s is a primary on timeline %d, not on %d", i.Name, at, to)
 }
 
-func (i *Instance) recovery(ctx context.Context) (recovering bool, at pgctl.Timeline, err error) {
+func (i *Instance) recovery(ctx context.Context) (recovering bool, at model.Timeline, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		if err := c.QueryRow(ctx, "select pg_is_in_recovery()").Scan(&recovering); err != nil {
 			return err

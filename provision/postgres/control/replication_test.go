@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/postgres/sync"
@@ -54,7 +54,7 @@ func slotInUse(t *testing.T, a, d *node) {
 	if have, err := a.Slots(a.c.ctx); err != nil || have[d.Life] != 0 {
 		t.Errorf("its slot is there: %v, %v", have, err)
 	}
-	a.must(a.EnsureSlots(a.c.ctx, []pgctl.Life{d.Life}))
+	a.must(a.EnsureSlots(a.c.ctx, []model.Life{d.Life}))
 	d.until("stream again", streams)
 }
 
@@ -70,12 +70,12 @@ func (n *node) set(ctx context.Context, names string) error {
 func confirms(t *testing.T, a, b, d *node) {
 	t.Helper()
 	ctx := a.c.ctx
-	lives := []pgctl.Life{b.Life, d.Life}
+	lives := []model.Life{b.Life, d.Life}
 	members := []string{b.Life.MemberName(1), d.Life.MemberName(1)}
 	both := sync.Change{
 		Names: config.SyncNames(2, members), Acks: 2, Members: members, Joint: lives, FromNobody: true, Set: a.set,
 	}
-	confirm := func(c sync.Change) pgctl.LSN {
+	confirm := func(c sync.Change) model.LSN {
 		t.Helper()
 		p, err := sync.Confirm(ctx, a, c)
 		if err != nil || p == 0 {
@@ -97,7 +97,7 @@ func confirms(t *testing.T, a, b, d *node) {
 	one := sync.Change{Names: config.SyncNames(1, members[:1]), Acks: 1, Members: members[:1], Joint: lives, Set: a.set}
 	both.FromNobody = false
 	short, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-	if _, err := sync.Confirm(short, a, both); pgctl.CodeOf(err) != pgctl.CodeUnavailable {
+	if _, err := sync.Confirm(short, a, both); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("confirmed without d: %v", err)
 	}
 	cancel()
@@ -127,7 +127,7 @@ func freeze(t *testing.T, n *node, stop bool) {
 func slots(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
-	lives := []pgctl.Life{a.Life, "life0009"}
+	lives := []model.Life{a.Life, "life0009"}
 	b.must(b.EnsureSlots(ctx, lives))
 	b.must(b.EnsureSlots(ctx, lives))
 	before, err := b.Slots(ctx)
@@ -146,7 +146,7 @@ func slots(t *testing.T, a, b *node) {
 	if after, err = b.Slots(ctx); err != nil || len(after) != 1 {
 		t.Errorf("slots %v, %v", after, err)
 	}
-	if err := b.EnsureSlots(ctx, []pgctl.Life{"No Life"}); err == nil {
+	if err := b.EnsureSlots(ctx, []model.Life{"No Life"}); err == nil {
 		t.Error("a slot for what is no life")
 	}
 }
@@ -246,7 +246,7 @@ func promotes(t *testing.T, a, b, d *node) {
 	}
 	b.must(b.Promote(ctx, 5))
 	b.must(b.Promote(ctx, 5))
-	if err := b.Promote(ctx, 6); pgctl.CodeOf(err) != pgctl.CodeConflict {
+	if err := b.Promote(ctx, 6); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("promoted twice: %v", err)
 	}
 	o := b.until("lead", func(o control.Observation) bool { return !o.InRecovery })
@@ -257,10 +257,10 @@ func promotes(t *testing.T, a, b, d *node) {
 	if h, err := b.History(3); err != nil || len(h) != 0 {
 		t.Errorf("placeholder: %v, %v", h, err)
 	}
-	if _, err := b.History(6); pgctl.CodeOf(err) != pgctl.CodeNotFound {
+	if _, err := b.History(6); model.CodeOf(err) != model.CodeNotFound {
 		t.Errorf("no such timeline: %v", err)
 	}
-	b.must(b.EnsureSlots(ctx, []pgctl.Life{a.Life, d.Life}))
+	b.must(b.EnsureSlots(ctx, []model.Life{a.Life, d.Life}))
 	b.conf.SyncNames = ""
 	b.apply()
 	b.must(b.sql(ctx, "insert into public.t values (3)"))
@@ -278,7 +278,7 @@ func rewinds(t *testing.T, a, b *node) {
 	a.conf.PrimarySlot = a.Life.Slot()
 	source, begun := a.Upstream("127.0.0.1", b.Port, ""), 0
 	begins := func() error { begun++; return nil }
-	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), begins); pgctl.CodeOf(err) != pgctl.CodeUnavailable || begun > 0 {
+	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), begins); model.CodeOf(err) != model.CodeUnavailable || begun > 0 {
 		t.Errorf("from nobody: %v, begun %d times", err, begun)
 	}
 	b.must(b.Checkpoint(ctx))

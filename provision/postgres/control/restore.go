@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // RestorePermit is the file without which a standby takes nothing from an archive, whatever restore_command its
@@ -12,7 +12,7 @@ import (
 func (i *Instance) RestorePermit() string { return filepath.Join(i.Folder(), "restore.json") }
 
 // PermitRestore writes that file, or, for nil, removes it.
-func (i *Instance) PermitRestore(h pgctl.LogHistory) error {
+func (i *Instance) PermitRestore(h model.LogHistory) error {
 	if h == nil {
 		return remove(i.RestorePermit())
 	}

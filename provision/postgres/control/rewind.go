@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -37,7 +37,7 @@ func (i *Instance) ForgetRewound() error { return remove(i.rewound()) }
 // forgotten since. begins is called when all is ready, before data changes; its error ends the rewind.
 func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.Files, begins func() error) error {
 	if _, _, _, running := i.Processes.Find(i.PGData()); running {
-		return pgctl.Errorf(pgctl.CodeConflict, "%s runs", i.Name).WithHint("stop it first")
+		return model.Errorf(model.CodeConflict, "%s runs", i.Name).WithHint("stop it first")
 	}
 	if exists(i.rewinding()) {
 		return fmt.Errorf("%w: an earlier rewind of %s was interrupted", ErrCopyNeeded, i.Name)
@@ -89,14 +89,14 @@ func (i *Instance) lacksLog() string {
 	if err != nil {
 		return ""
 	}
-	var begin, checkpoint pgctl.LSN
+	var begin, checkpoint model.LSN
 	for line := range strings.Lines(string(label)) {
 		if text, found := strings.CutPrefix(line, "START WAL LOCATION: "); found {
 			text, _, _ = strings.Cut(text, " ")
-			begin, _ = pgctl.ParseLSN(text)
+			begin, _ = model.ParseLSN(text)
 		}
 		if text, found := strings.CutPrefix(line, "CHECKPOINT LOCATION: "); found {
-			checkpoint, _ = pgctl.ParseLSN(strings.TrimSpace(text))
+			checkpoint, _ = model.ParseLSN(strings.TrimSpace(text))
 		}
 	}
 	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal")}
@@ -153,17 +153,17 @@ func (i *Instance) settled(ctx context.Context, source config.Upstream) error {
 	defer cancel()
 	conn, err := dialUpstream(ctx, source, "")
 	if err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "%s cannot reach its source: %v", i.Name, err)
+		return model.Errorf(model.CodeUnavailable, "%s cannot reach its source: %v", i.Name, err)
 	}
 	var ready bool
 	err = conn.QueryRow(ctx, `select case when pg_is_in_recovery() then false else
 		lpad(upper(to_hex(timeline_id)), 8, '0') = substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) end
 		from pg_control_checkpoint()`).Scan(&ready)
 	if err := errors.Join(err, closeConn(conn)); err != nil {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "%s cannot ask its source: %v", i.Name, err)
+		return model.Errorf(model.CodeUnavailable, "%s cannot ask its source: %v", i.Name, err)
 	}
 	if !ready {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "the source of %s has no checkpoint on its timeline yet", i.Name)
+		return model.Errorf(model.CodeUnavailable, "the source of %s has no checkpoint on its timeline yet", i.Name)
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (i *Instance) recover(ctx context.Context) error {
 			return true, nil
 		}
 		if o.State == Down {
-			return false, pgctl.Errorf(pgctl.CodeInternal, "%s ended during its recovery: %s", i.Name, i.lastWords())
+			return false, model.Errorf(model.CodeInternal, "%s ended during its recovery: %s", i.Name, i.lastWords())
 		}
 		return err == nil && o.AtEnd, ctx.Err() // what cannot be observed yet is asked again
 	})
@@ -193,7 +193,7 @@ func (i *Instance) recover(ctx context.Context) error {
 	}
 	clean, err := i.Stop(ctx, time.Minute)
 	if err == nil && !clean {
-		err = pgctl.Errorf(pgctl.CodeUnavailable, "%s could not be shut down in order for its rewind", i.Name)
+		err = model.Errorf(model.CodeUnavailable, "%s could not be shut down in order for its rewind", i.Name)
 	}
 	return err
 }
@@ -221,7 +221,7 @@ func (i *Instance) rewindError(err error) error {
 		return err
 	}
 	if unreachable.MatchString(failed.output) {
-		return pgctl.Errorf(pgctl.CodeUnavailable, "%s cannot reach its source: %s", i.Name, failed.output)
+		return model.Errorf(model.CodeUnavailable, "%s cannot reach its source: %s", i.Name, failed.output)
 	}
 	return fmt.Errorf("%w: %w", ErrCopyNeeded, err)
 }

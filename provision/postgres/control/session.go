@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // patience bounds every exchange with the server, so that one that hangs does not hang us.
@@ -58,7 +58,7 @@ func (i *Instance) open(ctx context.Context, name, database string, more map[str
 	err = conn.QueryRow(ctx, "show data_directory").Scan(&dir)
 	if err == nil && dir != i.PGData() {
 		if real, e := filepath.EvalSymlinks(i.PGData()); e != nil || real != dir {
-			err = pgctl.Errorf(pgctl.CodeConflict, "the server at %s has the data directory %s, not %s",
+			err = model.Errorf(model.CodeConflict, "the server at %s has the data directory %s, not %s",
 				i.socketPath(), dir, i.PGData())
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/postgres/roles"
@@ -89,7 +89,7 @@ func refusesBadLines(t *testing.T, n *node) {
 		"pg_hba.con": {Conf: good.Conf, HBA: good.HBA + "nonsense\n", Ident: good.Ident},
 	} {
 		_, err := n.WriteFiles(n.c.ctx, bad)
-		if pgctl.CodeOf(err) != pgctl.CodeInvalid || !strings.Contains(err.Error(), name) {
+		if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if changed, err := n.WriteFiles(n.c.ctx, good); changed || err != nil {
@@ -280,7 +280,7 @@ func TestForeignIsRefused(t *testing.T) {
 			"BaseBackup": n.BaseBackup(c.ctx, config.Upstream{}, "", nil),
 			"Rewind":     n.Rewind(c.ctx, config.Upstream{}, config.Files{}, nil),
 		} {
-			if pgctl.CodeOf(err) != pgctl.CodeRefused {
+			if model.CodeOf(err) != model.CodeRefused {
 				t.Errorf("%s, %s: %v", what, name, err)
 			}
 		}
@@ -299,11 +299,11 @@ func TestForeignIsRefused(t *testing.T) {
 	if ok, err := n.Exists(id); !ok || err != nil {
 		t.Errorf("ours: %v, %v", ok, err)
 	}
-	if _, err := n.Exists("1"); pgctl.CodeOf(err) != pgctl.CodeRefused {
+	if _, err := n.Exists("1"); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("the cluster has another system identifier: %v", err)
 	}
 	n.must(os.WriteFile(filepath.Join(n.Folder(), "rewinding"), nil, 0o600))
-	if _, err := n.Exists(""); pgctl.CodeOf(err) != pgctl.CodeRefused {
+	if _, err := n.Exists(""); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("half rewound: %v", err)
 	}
 }
@@ -314,7 +314,7 @@ func madeAnew(t *testing.T, n *node) {
 	ctx, fresh := n.c.ctx, n.PGData()+".new"
 	n.must(os.Mkdir(fresh, 0o700))
 	n.must(os.WriteFile(filepath.Join(fresh, "precious"), nil, 0o600))
-	if err := n.Init(ctx, nil); pgctl.CodeOf(err) != pgctl.CodeRefused {
+	if err := n.Init(ctx, nil); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("a folder of somebody else: %v", err)
 	}
 	n.must(os.WriteFile(fresh+".ours", nil, 0o600))
@@ -323,14 +323,14 @@ func madeAnew(t *testing.T, n *node) {
 	if err := n.Init(canceled, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
-	if err := n.Init(ctx, map[string]string{"auth": "trust"}); pgctl.CodeOf(err) != pgctl.CodeInvalid {
+	if err := n.Init(ctx, map[string]string{"auth": "trust"}); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("an option that would open the instance: %v", err)
 	}
 	n.must(n.Init(ctx, map[string]string{"encoding": "UTF8", "wal-segsize": "1"}))
 	if ok, err := n.Exists(""); !ok || err != nil {
 		t.Errorf("made: %v, %v", ok, err)
 	}
-	if err := n.Start(ctx); pgctl.CodeOf(err) != pgctl.CodeConflict {
+	if err := n.Start(ctx); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("started without our configuration: %v", err)
 	}
 }

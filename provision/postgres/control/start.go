@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -39,7 +39,7 @@ func (i *Instance) Start(ctx context.Context) error {
 // say: until it is stopped and started again, reloads cannot change that. CodeConflict when it runs.
 func (i *Instance) StartRecruit(ctx context.Context) error {
 	if _, _, _, running := i.Processes.Find(i.PGData()); running {
-		return pgctl.Errorf(pgctl.CodeConflict, "%s runs", i.Name).WithHint("stop it first")
+		return model.Errorf(model.CodeConflict, "%s runs", i.Name).WithHint("stop it first")
 	}
 	if err := i.SetStandby(true); err != nil {
 		return err
@@ -91,7 +91,7 @@ func (i *Instance) ready(ctx context.Context) error {
 		return err
 	}
 	if !strings.HasPrefix(string(conf), config.Header) {
-		return pgctl.Errorf(pgctl.CodeConflict, "%s has no configuration of pgctl yet", i.Name)
+		return model.Errorf(model.CodeConflict, "%s has no configuration of pgctl yet", i.Name)
 	}
 	if _, err := i.stripAuto(); err != nil {
 		return err
@@ -198,7 +198,7 @@ func (i *Instance) signal(sig syscall.Signal) error {
 			return err
 		}
 	}
-	return pgctl.Errorf(pgctl.CodeConflict, "%s does not run", i.Name)
+	return model.Errorf(model.CodeConflict, "%s does not run", i.Name)
 }
 
 // Stop stops it within the budget: fast for a third of it, or two while it writes its last checkpoint, then immediate, then

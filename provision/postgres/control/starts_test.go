@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -118,7 +118,7 @@ func forgetsRows(t *testing.T, a, d *node) {
 	a.until("see it go", func(control.Observation) bool { return a.number("select count(*)"+slot+"active_pid is null") == 1 })
 	const kept = "(restart_lsn - '0/0')::bigint"
 	before := a.number("select " + kept + slot + "xmin is not null")
-	a.must(a.ForgetRows(a.c.ctx, []pgctl.Life{d.Life}))
+	a.must(a.ForgetRows(a.c.ctx, []model.Life{d.Life}))
 	if after := a.number("select coalesce(max(" + kept + "), 0)" + slot + "xmin is null"); after != before {
 		t.Errorf("the log is kept from %d instead of %d", after, before)
 	}

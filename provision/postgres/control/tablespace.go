@@ -8,7 +8,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // missingTablespace is what a startup process ends with, and what its postmaster says of that. Further lines of a client's
@@ -30,7 +30,7 @@ func (i *Instance) MakeTablespace(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	refused := func(why string) error {
-		return pgctl.Errorf(pgctl.CodeRefused, "%s cannot replay CREATE TABLESPACE: %s", i.Name, why).
+		return model.Errorf(model.CodeRefused, "%s cannot replay CREATE TABLESPACE: %s", i.Name, why).
 			WithHint("make the folder %s on its host, for the user %s", dir, i.owner())
 	}
 	above, err := filepath.EvalSymlinks(filepath.Dir(dir))

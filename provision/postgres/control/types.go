@@ -3,7 +3,7 @@ package control
 import (
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // State is what the processes and the connection of an instance say.
@@ -31,13 +31,13 @@ type Observation struct {
 	SystemID   string
 	InRecovery bool
 	// Timeline is the one that WAL is written to, or replayed from.
-	Timeline pgctl.Timeline
+	Timeline model.Timeline
 	// End is the end of the log that the data holds durably: of flushed WAL on a primary; on a standby
 	// of received or replayed WAL, whichever is further. On a standby it counts only if Streamed, or
 	// AtEnd in two observations in a row: before, local WAL may not have been read to its end.
-	End      pgctl.Position
-	Replay   pgctl.LSN // standby: replayed up to here
-	Receive  pgctl.LSN // standby: received and flushed since this postmaster started; 0 is unknown
+	End      model.Position
+	Replay   model.LSN // standby: replayed up to here
+	Receive  model.LSN // standby: received and flushed since this postmaster started; 0 is unknown
 	Streamed bool      // Receive is known: local WAL was read to its end and a receiver was started
 	AtEnd    bool      // the startup process waits for more WAL than there is
 	Paused   bool      // replay was paused
@@ -62,8 +62,8 @@ type Receiver struct {
 	Name      string         `json:"name"` // its application_name
 	Host      string         `json:"host"` // of the upstream
 	Port      int            `json:"port"`
-	Timeline  pgctl.Timeline `json:"timeline"`
-	LatestEnd pgctl.LSN      `json:"latest_end"` // the last end of WAL that the upstream told
+	Timeline  model.Timeline `json:"timeline"`
+	LatestEnd model.LSN      `json:"latest_end"` // the last end of WAL that the upstream told
 }
 
 // Sender is a WAL sender. Two senders with equal PID and Started are the same process.
@@ -75,8 +75,8 @@ type Sender struct {
 	Address  string    `json:"addr"`  // of the standby
 	State    string    `json:"state"` // startup, catchup, streaming, backup, stopping
 	Priority int       `json:"priority"`
-	Write    pgctl.LSN `json:"write"` // answered last; 0 when there was no answer
-	Flush    pgctl.LSN `json:"flush"`
+	Write    model.LSN `json:"write"` // answered last; 0 when there was no answer
+	Flush    model.LSN `json:"flush"`
 	Slot     string    `json:"slot"`    // the replication slot it holds
 	Replied  int64     `json:"replied"` // when it answered last, by the standby's clock, in microseconds; 0 without an answer
 }
@@ -95,10 +95,10 @@ type Health struct {
 type ControlData struct {
 	SystemID    string
 	State       string // "in production", "shut down", "shut down in recovery" …
-	Timeline    pgctl.Timeline
-	Checkpoint  pgctl.LSN
-	Redo        pgctl.LSN
-	MinRecovery pgctl.Position // end of the recovery that is needed at least; zero when none is
+	Timeline    model.Timeline
+	Checkpoint  model.LSN
+	Redo        model.LSN
+	MinRecovery model.Position // end of the recovery that is needed at least; zero when none is
 	// Leader is what the leader had of config.NotLower when it wrote what this standby replayed last.
 	Leader map[string]int
 }

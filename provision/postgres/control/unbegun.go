@@ -7,13 +7,13 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // forgetUnbegun removes what a promotion left that was cut off before its first record: a copy of the last segment under the
 // number of the next timeline, perhaps that timeline's history, and the placeholders below it. A server that finds them takes the
 // timeline for real, and asks everybody for a log that never was. above is the timeline that the data itself is on.
-func (i *Instance) forgetUnbegun(above pgctl.Timeline) error {
+func (i *Instance) forgetUnbegun(above model.Timeline) error {
 	for {
 		t, err := i.highestSegment(func(_, _ uint64) bool { return true })
 		if err != nil || t <= above {
@@ -37,9 +37,9 @@ func (i *Instance) forgetUnbegun(above pgctl.Timeline) error {
 }
 
 // begun says whether there is a record on a timeline: something where it left its parent, by its history.
-func (i *Instance) begun(t pgctl.Timeline) (bool, error) {
+func (i *Instance) begun(t model.Timeline) (bool, error) {
 	h, err := i.History(t)
-	if pgctl.CodeOf(err) == pgctl.CodeNotFound || err == nil && len(h) == 0 {
+	if model.CodeOf(err) == model.CodeNotFound || err == nil && len(h) == 0 {
 		return false, nil // it is written after the copy, and before the first record
 	}
 	if err != nil {

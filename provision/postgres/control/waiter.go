@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // writeSQL is a transaction that writes a WAL record of its own. One that only has a transaction id
@@ -14,7 +14,7 @@ const writeSQL = `select pg_logical_emit_message(true, 'pgctl', '')`
 
 // FlushedProbe writes a WAL record in a transaction of ours, without waiting for acknowledgement, and
 // returns a position at or behind its end, up to which WAL is flushed here.
-func (i *Instance) FlushedProbe(ctx context.Context) (lsn pgctl.LSN, err error) {
+func (i *Instance) FlushedProbe(ctx context.Context) (lsn model.LSN, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		if _, err := c.Exec(ctx, writeSQL); err != nil {
 			return err
@@ -23,7 +23,7 @@ func (i *Instance) FlushedProbe(ctx context.Context) (lsn pgctl.LSN, err error) 
 		if err := c.QueryRow(ctx, "select pg_current_wal_flush_lsn()::text").Scan(&text); err != nil {
 			return err
 		}
-		lsn, err = pgctl.ParseLSN(text)
+		lsn, err = model.ParseLSN(text)
 		return err
 	})
 	return lsn, err

@@ -11,47 +11,47 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // EndOfLog finds where the log of a server ends that takes no sessions: it reads the files from the last checkpoint on,
 // record by record, as a recovery does. Nothing may come to that log meanwhile. CodeUnavailable when the data needs more
 // log than there is to be consistent.
-func (i *Instance) EndOfLog(ctx context.Context) (pgctl.Position, error) {
+func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 	control, err := i.ControlData(ctx)
 	if err != nil {
-		return pgctl.Position{}, err
+		return model.Position{}, err
 	}
 	begun := max(control.Timeline, control.MinRecovery.Timeline)
 	newest := begun
 	for t := begun + 1; exists(i.historyFile(t)); t++ { // as a recovery looks for the latest; a placeholder has no ancestors
 		if h, err := i.History(t); err != nil {
-			return pgctl.Position{}, err
+			return model.Position{}, err
 		} else if _, from := h.EndOf(begun); from {
 			newest = t
 		}
 	}
 	history, err := i.History(newest)
 	if err != nil {
-		return pgctl.Position{}, err
+		return model.Position{}, err
 	}
 	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: newest, history: history}
 	defer w.close()
 	last, end, err := w.follow(ctx, control.Redo)
 	if err != nil {
-		return pgctl.Position{}, err
+		return model.Position{}, err
 	}
 	now, err := i.ControlData(ctx)
 	if err == nil && now.Redo != control.Redo { // and log that was read, or was about to be, may have been removed
-		err = pgctl.Errorf(pgctl.CodeUnavailable, "%s has replayed more meanwhile", i.Name)
+		err = model.Errorf(model.CodeUnavailable, "%s has replayed more meanwhile", i.Name)
 	}
 	if control = now; err == nil && end < control.MinRecovery.LSN {
-		err = pgctl.Errorf(pgctl.CodeUnavailable, "the log of %s ends at %s, and its data needs it up to %s", i.Name, end, control.MinRecovery.LSN)
+		err = model.Errorf(model.CodeUnavailable, "the log of %s ends at %s, and its data needs it up to %s", i.Name, end, control.MinRecovery.LSN)
 	}
 	if err != nil {
-		return pgctl.Position{}, err
+		return model.Position{}, err
 	}
-	return pgctl.Position{Timeline: w.timelineAt(last), LSN: end}, nil
+	return model.Position{Timeline: w.timelineAt(last), LSN: end}, nil
 }
 
 // What follows is PostgreSQL's access/xlog_internal.h and access/xlogrecord.h, the same in versions 15 to 18.
@@ -72,15 +72,15 @@ var walSum = crc32.MakeTable(crc32.Castagnoli)
 // walReader reads the log of a newest timeline and of those that it came from.
 type walReader struct {
 	dir     string
-	newest  pgctl.Timeline
-	history pgctl.LogHistory
+	newest  model.Timeline
+	history model.LogHistory
 
-	size    pgctl.LSN      // of a segment; 0 before the first was opened
+	size    model.LSN      // of a segment; 0 before the first was opened
 	file    *os.File       // the segment that is open; nil: none
-	number  pgctl.LSN      // of that segment
-	reached pgctl.Timeline // no older one comes after it
+	number  model.LSN      // of that segment
+	reached model.Timeline // no older one comes after it
 	read    [walPage]byte
-	at      pgctl.LSN // of the page in read; 0: none
+	at      model.LSN // of the page in read; 0: none
 	record  []byte
 }
 
@@ -92,7 +92,7 @@ func (w *walReader) close() {
 }
 
 // timelineAt is the one on which a record was written.
-func (w *walReader) timelineAt(lsn pgctl.LSN) pgctl.Timeline {
+func (w *walReader) timelineAt(lsn model.LSN) model.Timeline {
 	for _, s := range w.history {
 		if lsn < s.End {
 			return s.Timeline
@@ -102,7 +102,7 @@ func (w *walReader) timelineAt(lsn pgctl.LSN) pgctl.Timeline {
 }
 
 // follow returns where the last whole record begins, and where it ends.
-func (w *walReader) follow(ctx context.Context, at pgctl.LSN) (last, end pgctl.LSN, err error) {
+func (w *walReader) follow(ctx context.Context, at model.LSN) (last, end model.LSN, err error) {
 	for begin := at; ctx.Err() == nil; {
 		start, next, err := w.next(begin, last)
 		if err != nil {
@@ -121,7 +121,7 @@ func (w *walReader) follow(ctx context.Context, at pgctl.LSN) (last, end pgctl.L
 
 // next reads the record at a position: where it begins behind a page's header, and where the one after it may. Zero
 // when there is no whole one that follows the one at before.
-func (w *walReader) next(at, before pgctl.LSN) (start, end pgctl.LSN, err error) {
+func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error) {
 	page, info, err := w.page(at - at%walPage)
 	if page == nil || err != nil {
 		return 0, 0, err
@@ -165,14 +165,14 @@ func (w *walReader) next(at, before pgctl.LSN) (start, end pgctl.LSN, err error)
 }
 
 // whole says whether the record that was read is one, and comes after that at before; 0: whichever.
-func (w *walReader) whole(before pgctl.LSN) bool {
+func (w *walReader) whole(before model.LSN) bool {
 	sum := crc32.Update(crc32.Checksum(w.record[walRecord:], walSum), walSum, w.record[:20])
-	previous := pgctl.LSN(binary.NativeEndian.Uint64(w.record[8:]))
+	previous := model.LSN(binary.NativeEndian.Uint64(w.record[8:]))
 	return sum == binary.NativeEndian.Uint32(w.record[20:]) && (before == 0 || previous == before)
 }
 
 // page reads the page that begins at a position, and its flags; nil when there is none, or one of another use of its file.
-func (w *walReader) page(at pgctl.LSN) ([]byte, uint16, error) {
+func (w *walReader) page(at model.LSN) ([]byte, uint16, error) {
 	if w.file == nil || at/w.size != w.number {
 		if err := w.open(at); err != nil || w.file == nil {
 			return nil, 0, err
@@ -188,17 +188,17 @@ func (w *walReader) page(at pgctl.LSN) ([]byte, uint16, error) {
 		}
 		w.at = at
 	}
-	if pgctl.LSN(binary.NativeEndian.Uint64(w.read[8:])) != at {
+	if model.LSN(binary.NativeEndian.Uint64(w.read[8:])) != at {
 		return nil, 0, nil
 	}
 	return w.read[:], binary.NativeEndian.Uint16(w.read[2:]), nil
 }
 
 // open opens the segment that has a position, of the newest timeline that has it; none when none does.
-func (w *walReader) open(at pgctl.LSN) error {
+func (w *walReader) open(at model.LSN) error {
 	w.close()
 	w.at = 0
-	timelines := []pgctl.Timeline{w.newest}
+	timelines := []model.Timeline{w.newest}
 	for n := len(w.history) - 1; n >= 0; n-- {
 		timelines = append(timelines, w.history[n].Timeline)
 	}
@@ -226,8 +226,8 @@ func (w *walReader) open(at pgctl.LSN) error {
 }
 
 // nameOf is the name of the segment that has a position, without its timeline.
-func (w *walReader) nameOf(at pgctl.LSN) string {
-	number, each := at/w.size, (pgctl.LSN(1)<<32)/w.size
+func (w *walReader) nameOf(at model.LSN) string {
+	number, each := at/w.size, (model.LSN(1)<<32)/w.size
 	return fmt.Sprintf("%08X%08X", uint64(number/each), uint64(number%each))
 }
 
@@ -242,14 +242,14 @@ func (w *walReader) measure() error {
 			continue
 		}
 		if info, err := e.Info(); err == nil && info.Size() >= 1<<20 && info.Size()&(info.Size()-1) == 0 {
-			w.size = pgctl.LSN(info.Size())
+			w.size = model.LSN(info.Size())
 			return nil
 		}
 	}
 	return fmt.Errorf("there is no log in %s", w.dir)
 }
 
-func headerOf(info uint16) pgctl.LSN {
+func headerOf(info uint16) model.LSN {
 	if info&pageIsFirst != 0 {
 		return walLong
 	}
@@ -257,4 +257,4 @@ func headerOf(info uint16) pgctl.LSN {
 }
 
 // aligned is a length with what is left free before the next record.
-func aligned(n int) pgctl.LSN { return pgctl.LSN((n + 7) &^ 7) }
+func aligned(n int) model.LSN { return model.LSN((n + 7) &^ 7) }

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // FuzzWAL: a segment of a server that crashed may hold anything.
@@ -30,7 +30,7 @@ func FuzzWAL(f *testing.F) {
 		if err := os.Truncate(path, 1<<20); err != nil {
 			t.Fatal(err)
 		}
-		const begin = pgctl.LSN(1 << 20)
+		const begin = model.LSN(1 << 20)
 		last, end, err := w.follow(t.Context(), begin)
 		if err == nil && (last < begin || end <= last || end > 2*begin) {
 			t.Errorf("the last record goes from %s to %s", last, end)

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 }
 
 // installed are the versions found on this machine and in PGCTL_TEST_POSTGRES, oldest first.
-var installed = sync.OnceValue(func() []pgctl.PostgresVersion {
+var installed = sync.OnceValue(func() []model.PostgresVersion {
 	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinFolders...)
 	return control.Discover(context.Background(), globs)
 })

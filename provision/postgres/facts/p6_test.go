@@ -4,11 +4,11 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // segment is the first position of the segment of WAL that a position lies in.
-func segment(lsn pgctl.LSN) pgctl.LSN { return lsn >> 20 << 20 }
+func segment(lsn model.LSN) model.LSN { return lsn >> 20 << 20 }
 
 // P6. What a standby says that it received is unknown after a restart: NULL while nothing is streamed, then,
 // as soon as it asks an upstream (which need not even exist), the start of a segment, behind what it

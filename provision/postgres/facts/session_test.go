@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // session is a client's connection.
@@ -217,7 +217,7 @@ func (s *server) is(query, want string) {
 }
 
 // insert writes rows without waiting for standbys and returns the end of WAL behind them.
-func (s *server) insert(from, to int) pgctl.LSN {
+func (s *server) insert(from, to int) model.LSN {
 	s.Helper()
 	s.ask(fmt.Sprintf("insert into t select generate_series(%d, %d)", from, to))
 	return s.end()
@@ -230,34 +230,34 @@ func (s *server) row(x int) string {
 }
 
 // position reads a query's answer as a place in the WAL; NULL is 0.
-func (s *server) position(query string) pgctl.LSN {
+func (s *server) position(query string) model.LSN {
 	s.Helper()
 	answer := s.ask(query)
 	if answer == "" {
 		return 0
 	}
-	lsn, err := pgctl.ParseLSN(answer)
+	lsn, err := model.ParseLSN(answer)
 	s.must(err)
 	return lsn
 }
 
 // end is where a primary's flushed WAL ends.
-func (s *server) end() pgctl.LSN { s.Helper(); return s.position("select pg_current_wal_flush_lsn()") }
+func (s *server) end() model.LSN { s.Helper(); return s.position("select pg_current_wal_flush_lsn()") }
 
 // replayed is how far a standby has applied WAL.
-func (s *server) replayed() pgctl.LSN {
+func (s *server) replayed() model.LSN {
 	s.Helper()
 	return s.position("select pg_last_wal_replay_lsn()")
 }
 
 // received is how far a standby says that it has flushed WAL.
-func (s *server) received() pgctl.LSN {
+func (s *server) received() model.LSN {
 	s.Helper()
 	return s.position("select pg_last_wal_receive_lsn()")
 }
 
 // reaches waits until a standby has replayed a position.
-func (s *server) reaches(lsn pgctl.LSN) {
+func (s *server) reaches(lsn model.LSN) {
 	s.Helper()
 	s.until(fmt.Sprintf("%s replays %s", s.name, lsn), func() bool { return s.replayed() >= lsn })
 }

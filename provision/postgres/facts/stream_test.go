@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // receiver is a client that speaks the replication protocol: what pg_receivewal and pg_recvlogical are, or
@@ -20,7 +20,7 @@ type receiver struct {
 }
 
 // physical streams from the server under a name, beginning at a position; more is added to the command.
-func (s *server) physical(name, slot string, from pgctl.LSN) *receiver {
+func (s *server) physical(name, slot string, from model.LSN) *receiver {
 	s.Helper()
 	command := fmt.Sprintf("START_REPLICATION PHYSICAL %s", from)
 	if slot != "" {
@@ -79,13 +79,13 @@ func (r *receiver) read() {
 }
 
 // has waits until everything up to a position was received.
-func (r *receiver) has(lsn pgctl.LSN) {
+func (r *receiver) has(lsn model.LSN) {
 	r.Helper()
 	r.until("the stream brings "+lsn.String(), func() bool { return r.got.Load() >= uint64(lsn) })
 }
 
 // acknowledge reports a position as written, flushed and applied.
-func (r *receiver) acknowledge(lsn pgctl.LSN) {
+func (r *receiver) acknowledge(lsn model.LSN) {
 	r.Helper()
 	m := []byte{'r'}
 	for range 3 {
@@ -103,7 +103,7 @@ func (r *receiver) acknowledge(lsn pgctl.LSN) {
 func (r *receiver) release(w *call) {
 	r.Helper()
 	r.until(w.sqlText+" returns", func() bool {
-		r.acknowledge(pgctl.LSN(r.got.Load()))
+		r.acknowledge(model.LSN(r.got.Load()))
 		return w.over()
 	})
 	w.returns()

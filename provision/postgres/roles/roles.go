@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -32,7 +32,7 @@ var flags = map[string]string{
 func options(user string, words []string) (map[string]bool, error) {
 	field := "users." + user
 	if user == config.AgentRole || user == config.ReplicationRole || strings.HasPrefix(user, "pg_") || user == "" {
-		return nil, pgctl.Errorf(pgctl.CodeInvalid, "the role name %q is taken", user).At(field)
+		return nil, model.Errorf(model.CodeInvalid, "the role name %q is taken", user).At(field)
 	}
 	wanted := map[string]bool{}
 	for flag := range flags {
@@ -45,7 +45,7 @@ func options(user string, words []string) (map[string]bool, error) {
 			flag = strings.TrimPrefix(word, "NO")
 		}
 		if flags[flag] == "" {
-			return nil, pgctl.Errorf(pgctl.CodeInvalid, "%q is no flag of a role", word).At(field).
+			return nil, model.Errorf(model.CodeInvalid, "%q is no flag of a role", word).At(field).
 				WithHint("flags are %s, each also with NO in front", strings.Join(slices.Sorted(maps.Keys(flags)), ", "))
 		}
 		wanted[flag] = flag == word

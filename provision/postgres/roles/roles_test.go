@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // The example of RFC 7677, as PostgreSQL stores it.
@@ -38,7 +38,7 @@ func TestOptions(t *testing.T) {
 		{"pg_app", "LOGIN"},
 		{"", "LOGIN"},
 	} {
-		if _, err := options(bad.user, []string{bad.flag}); pgctl.CodeOf(err) != pgctl.CodeInvalid {
+		if _, err := options(bad.user, []string{bad.flag}); model.CodeOf(err) != model.CodeInvalid {
 			t.Errorf("%+v: %v", bad, err)
 		}
 	}

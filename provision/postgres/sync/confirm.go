@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -21,7 +21,7 @@ import (
 // Leader is what Confirm needs of the instance; control.Instance has it.
 type Leader interface {
 	Show(ctx context.Context, setting string) (string, error)
-	FlushedProbe(ctx context.Context) (pgctl.LSN, error)
+	FlushedProbe(ctx context.Context) (model.LSN, error)
 	Observe(ctx context.Context) (control.Observation, error)
 	TerminateSender(ctx context.Context, s control.Sender) (bool, error)
 	StartWaiter(ctx context.Context) (*control.Waiter, error)
@@ -32,7 +32,7 @@ type Change struct {
 	Names   string       // config.SyncNames of the new rule
 	Acks    int          // of the new rule
 	Members []string     // names of the new rule's standbys, Life.MemberName(epoch)
-	Joint   []pgctl.Life // standbys of the joint rule
+	Joint   []model.Life // standbys of the joint rule
 	// FromNobody: commits waited for nobody before; ToNobody: they will.
 	FromNobody, ToNobody bool
 	// Set writes the names into the instance's files, durably and never an older version, and reloads.
@@ -48,7 +48,7 @@ const (
 // Confirm sets the names and returns the position that proves them, or an error when the context ends
 // before; then it can be run again, from the start. The proof holds for the lives that are not lost
 // when it returns.
-func Confirm(ctx context.Context, leader Leader, c Change) (pgctl.LSN, error) {
+func Confirm(ctx context.Context, leader Leader, c Change) (model.LSN, error) {
 	if err := c.set(ctx, leader); err != nil {
 		return 0, err
 	}
@@ -104,11 +104,11 @@ type sender struct {
 // judge returns the WAL senders that may still go by the old names, or are no members under a member's
 // name, and how many members are missing that have flushed the probe.
 func (c Change) judge(
-	senders []control.Sender, older map[sender]bool, probe pgctl.LSN,
+	senders []control.Sender, older map[sender]bool, probe model.LSN,
 ) (follow []control.Sender, missing int) {
-	flushed := map[pgctl.Life]bool{}
+	flushed := map[model.Life]bool{}
 	for _, s := range senders {
-		life, _, named := pgctl.ParseMemberName(s.Name)
+		life, _, named := model.ParseMemberName(s.Name)
 		if !named || s.State == "backup" {
 			continue
 		}
@@ -133,7 +133,7 @@ func (c Change) judge(
 	return follow, max(0, c.Acks-len(flushed))
 }
 
-func unconfirmed(follow []control.Sender, missing int, probe pgctl.LSN) error {
+func unconfirmed(follow []control.Sender, missing int, probe model.LSN) error {
 	var why []string
 	if missing > 0 {
 		why = append(why, fmt.Sprintf("%d more members must have flushed %s", missing, probe))
@@ -141,7 +141,7 @@ func unconfirmed(follow []control.Sender, missing int, probe pgctl.LSN) error {
 	for _, s := range follow {
 		why = append(why, fmt.Sprintf("the WAL sender of %s (pid %d) does not follow", s.Name, s.PID))
 	}
-	return pgctl.Errorf(pgctl.CodeUnavailable, "the commit rule is not confirmed: %s", strings.Join(why, "; "))
+	return model.Errorf(model.CodeUnavailable, "the commit rule is not confirmed: %s", strings.Join(why, "; "))
 }
 
 // set has the names shown by a new session. Between nobody and somebody waiting the checkpointer must
@@ -212,7 +212,7 @@ func until(ctx context.Context, what string, done func() (bool, error)) error {
 		}
 		select {
 		case <-ctx.Done():
-			return pgctl.Errorf(pgctl.CodeUnavailable, "%s: %v", what, ctx.Err())
+			return model.Errorf(model.CodeUnavailable, "%s: %v", what, ctx.Err())
 		case <-time.After(poll):
 		}
 	}

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 const probe = 100
 
 func streams(name string, change func(*control.Sender)) control.Sender {
-	life, _, _ := pgctl.ParseMemberName(name)
+	life, _, _ := model.ParseMemberName(name)
 	s := control.Sender{
 		PID: 7, Started: "1.5", Role: "pgctl_replication", Name: name, State: "streaming", Priority: 1,
 		Write: probe, Flush: probe, Slot: life.Slot(),
@@ -26,7 +26,7 @@ func streams(name string, change func(*control.Sender)) control.Sender {
 // What one WAL sender that was there before the names changed proves, or holds up.
 func TestJudge(t *testing.T) {
 	const b, d = "pgctl.bbbbbbbb@3", "pgctl.dddddddd@3"
-	change := Change{Acks: 1, Members: []string{b}, Joint: []pgctl.Life{"bbbbbbbb", "dddddddd"}}
+	change := Change{Acks: 1, Members: []string{b}, Joint: []model.Life{"bbbbbbbb", "dddddddd"}}
 	for what, c := range map[string]struct {
 		sender          control.Sender
 		follow, missing int
@@ -66,7 +66,7 @@ type still struct {
 }
 
 func (still) Show(context.Context, string) (string, error)                  { return "new", nil }
-func (still) FlushedProbe(context.Context) (pgctl.LSN, error)               { return probe, nil }
+func (still) FlushedProbe(context.Context) (model.LSN, error)               { return probe, nil }
 func (still) TerminateSender(context.Context, control.Sender) (bool, error) { return false, nil }
 
 func (l still) Observe(context.Context) (control.Observation, error) {
@@ -77,7 +77,7 @@ func (l still) Observe(context.Context) (control.Observation, error) {
 func TestConfirmNeedsTheProbeAndEverySender(t *testing.T) {
 	const b, d = "pgctl.bbbbbbbb@3", "pgctl.dddddddd@3"
 	change := Change{
-		Names: "new", Acks: 1, Members: []string{b}, Joint: []pgctl.Life{"bbbbbbbb", "dddddddd"},
+		Names: "new", Acks: 1, Members: []string{b}, Joint: []model.Life{"bbbbbbbb", "dddddddd"},
 		Set: func(context.Context, string) error { return nil },
 	}
 	for what, senders := range map[string][]control.Sender{

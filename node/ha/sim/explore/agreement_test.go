@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/ha/sim"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestWalksAgree: every change of a leadership that walks decide through the functions that ship is a step
@@ -23,7 +23,7 @@ func TestWalksAgree(t *testing.T) {
 			continue
 		}
 		o.Faults = slices.DeleteFunc(o.Faults, func(f sim.Fault) bool { return f >= sim.StoreRestored }) // no small world has those
-		o.Changes, o.Across, o.Tags = false, false, [8]pgctl.Tags{}
+		o.Changes, o.Across, o.Tags = false, false, [8]model.Tags{}
 		if o.Lasting == sim.FullDisk {
 			o.Lasting = sim.Nothing
 		}
@@ -61,19 +61,19 @@ func TestWalksAgree(t *testing.T) {
 type projection struct {
 	*engine
 	state     state
-	lives     []pgctl.Life
-	positions []pgctl.LSN
-	timelines []pgctl.Timeline
-	epoch     pgctl.Epoch // that is 1
+	lives     []model.Life
+	positions []model.LSN
+	timelines []model.Timeline
+	epoch     model.Epoch // that is 1
 }
 
 // agrees finds the steps that lead to the next leadership, or says why that cannot be told.
-func (p *projection) agrees(v ha.View, next pgctl.Leadership) (how []deed, why string) {
+func (p *projection) agrees(v ha.View, next model.Leadership) (how []deed, why string) {
 	l := v.Leadership
 	switch {
-	case l.Mode != pgctl.Quorum || next.Mode != pgctl.Quorum:
+	case l.Mode != model.Quorum || next.Mode != model.Quorum:
 		return nil, "leases are not searched"
-	case l.Phase == pgctl.Bootstrapping || l.Phase == pgctl.Unknown || next.Phase == pgctl.Unknown:
+	case l.Phase == model.Bootstrapping || l.Phase == model.Unknown || next.Phase == model.Unknown:
 		return nil, "the phase is not searched"
 	}
 	if why := p.measure(v, next); why != "" {
@@ -126,16 +126,16 @@ func plain(s store) store {
 }
 
 // measure finds the small numbers.
-func (p *projection) measure(v ha.View, next pgctl.Leadership) string {
+func (p *projection) measure(v ha.View, next model.Leadership) string {
 	l := v.Leadership
 	p.epoch = max(l.SteadyEpoch, 1) - 1
 	for _, m := range v.Members {
 		p.lives = append(p.lives, m.Life)
 	}
-	for _, k := range []*pgctl.Leadership{&l, &next} {
-		for _, r := range []*pgctl.Rule{&k.Rule, k.NextRule, k.Joint} {
+	for _, k := range []*model.Leadership{&l, &next} {
+		for _, r := range []*model.Rule{&k.Rule, k.NextRule, k.Joint} {
 			if r != nil {
-				p.lives = append(p.lives, slices.Concat([]pgctl.Life{r.Leader}, r.Standbys, r.Lost)...)
+				p.lives = append(p.lives, slices.Concat([]model.Life{r.Leader}, r.Standbys, r.Lost)...)
 			}
 		}
 		for _, r := range k.History {
@@ -164,8 +164,8 @@ func (p *projection) measure(v ha.View, next pgctl.Leadership) string {
 			p.positions = append(p.positions, r.End.LSN)
 		}
 	}
-	seen := map[pgctl.Life]bool{"": true}
-	p.lives = slices.DeleteFunc(p.lives, func(l pgctl.Life) bool { twice := seen[l]; seen[l] = true; return twice })
+	seen := map[model.Life]bool{"": true}
+	p.lives = slices.DeleteFunc(p.lives, func(l model.Life) bool { twice := seen[l]; seen[l] = true; return twice })
 	p.positions, p.timelines = ranked(p.positions), ranked(p.timelines)
 	switch {
 	case len(p.lives) > 8:
@@ -184,20 +184,20 @@ func ranked[T cmp.Ordered](list []T) []T {
 	return slices.DeleteFunc(slices.Compact(list), func(x T) bool { return x == zero })
 }
 
-func (p *projection) life(l pgctl.Life) life { return life(slices.Index(p.lives, l) + 1) }
+func (p *projection) life(l model.Life) life { return life(slices.Index(p.lives, l) + 1) }
 
-func (p *projection) set(list []pgctl.Life) (s lives) {
+func (p *projection) set(list []model.Life) (s lives) {
 	for _, l := range list {
 		s |= p.life(l).set()
 	}
 	return s
 }
 
-func (p *projection) at(l pgctl.LSN) uint8 { return uint8(slices.Index(p.positions, l) + 1) }
+func (p *projection) at(l model.LSN) uint8 { return uint8(slices.Index(p.positions, l) + 1) }
 
-func (p *projection) number(t pgctl.Timeline) uint8 { return uint8(slices.Index(p.timelines, t) + 1) }
+func (p *projection) number(t model.Timeline) uint8 { return uint8(slices.Index(p.timelines, t) + 1) }
 
-func (p *projection) rule(r *pgctl.Rule) rule {
+func (p *projection) rule(r *model.Rule) rule {
 	if r == nil {
 		return rule{}
 	}
@@ -205,11 +205,11 @@ func (p *projection) rule(r *pgctl.Rule) rule {
 }
 
 // store is a leadership in small numbers.
-func (p *projection) store(l pgctl.Leadership) store {
+func (p *projection) store(l model.Leadership) store {
 	s := store{
 		rule: p.rule(&l.Rule), next: p.rule(l.NextRule), joint: p.rule(l.Joint), pending: l.NextRule != nil,
 		epoch: uint8(l.Epoch - p.epoch), steadyEpoch: uint8(l.SteadyEpoch - p.epoch), leader: p.life(l.Leader),
-		phase: map[pgctl.Phase]uint8{pgctl.Steady: steady, pgctl.Recruiting: recruiting, pgctl.Promoting: promoting}[l.Phase],
+		phase: map[model.Phase]uint8{model.Steady: steady, model.Recruiting: recruiting, model.Promoting: promoting}[l.Phase],
 	}
 	if k := l.Planned; k != nil {
 		s.plan = plan{on: true, from: p.life(k.From), to: p.life(k.To), released: k.Released, stopped: k.StoppedAt.Known(), lossy: k.Lossy}
@@ -220,7 +220,7 @@ func (p *projection) store(l pgctl.Leadership) store {
 		}
 		s.lines[i] = line{
 			number: p.number(r.Timeline), leader: p.life(r.Leader), parent: p.number(r.Parent), left: p.at(r.Switch),
-			state: map[pgctl.TimelineState]uint8{pgctl.TimelineGiven: given, pgctl.TimelineSteady: settled, pgctl.TimelineFailed: failed}[r.State],
+			state: map[model.TimelineState]uint8{model.TimelineGiven: given, model.TimelineSteady: settled, model.TimelineFailed: failed}[r.State],
 		}
 		if r.Epoch > p.epoch {
 			s.lines[i].epoch = uint8(r.Epoch - p.epoch)

@@ -1,8 +1,8 @@
 package explore
 
 import (
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // record is one record of a log: who wrote it on which timeline, and whether it is a client's. With its
@@ -62,11 +62,11 @@ func (n *node) common(o *node) uint8 {
 }
 
 // history is the ancestry of the timeline at a position.
-func history(log *[maxLog]record, at uint8) pgctl.LogHistory {
-	var h pgctl.LogHistory
+func history(log *[maxLog]record, at uint8) model.LogHistory {
+	var h model.LogHistory
 	for i := uint8(1); i < at; i++ {
 		if log[i].timeline() != log[i-1].timeline() {
-			h = append(h, pgctl.Switch{Timeline: pgctl.Timeline(log[i-1].timeline()), End: pgctl.LSN(i)})
+			h = append(h, model.Switch{Timeline: model.Timeline(log[i-1].timeline()), End: model.LSN(i)})
 		}
 	}
 	return h
@@ -128,10 +128,10 @@ func (e *engine) compare(c *store, n, source *node) ha.Fit {
 		return fit
 	}
 	server := ha.Server{
-		Timeline: pgctl.Timeline(n.timeline(n.end)), Replayed: pgctl.LSN(n.end), History: history(&n.log, n.end),
+		Timeline: model.Timeline(n.timeline(n.end)), Replayed: model.LSN(n.end), History: history(&n.log, n.end),
 	}
-	fit, _ := ha.Fitting(&pgctl.Leadership{}, ha.Local{Mark: pgctl.Timeline(key.mark)}, server, ha.Source{
-		Timeline: pgctl.Timeline(source.timeline(source.flushed)), End: pgctl.LSN(source.flushed),
+	fit, _ := ha.Fitting(&model.Leadership{}, ha.Local{Mark: model.Timeline(key.mark)}, server, ha.Source{
+		Timeline: model.Timeline(source.timeline(source.flushed)), End: model.LSN(source.flushed),
 		History: history(&source.log, source.flushed),
 	})
 	e.compared[key] = fit

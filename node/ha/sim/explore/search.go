@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Config is a small world: how many instances, what a commit waits for, and how often each thing happens at
@@ -74,7 +74,7 @@ type engine struct {
 	compared  map[pair]ha.Fit
 	recruited map[recruitment]bool
 	targets   map[change]rule
-	ranks     map[standing]pgctl.Position
+	ranks     map[standing]model.Position
 	commits   map[commit]string
 
 	out   []successor
@@ -91,7 +91,7 @@ type successor struct {
 func newEngine(c Config, seed maphash.Seed) *engine {
 	return &engine{
 		Config: c, seed: seed, permutations: permutations(c.Nodes), unchecked: sown(),
-		compared: map[pair]ha.Fit{}, recruited: map[recruitment]bool{}, targets: map[change]rule{}, ranks: map[standing]pgctl.Position{}, commits: map[commit]string{},
+		compared: map[pair]ha.Fit{}, recruited: map[recruitment]bool{}, targets: map[change]rule{}, ranks: map[standing]model.Position{}, commits: map[commit]string{},
 	}
 }
 

@@ -3,18 +3,18 @@ package explore
 import (
 	"fmt"
 
-	"github.com/pgctl/pgctl"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // What is decided by code that ships is asked of it with values of its own types. The answers are kept:
 // few different questions are asked in a search.
 
-// lifeNames are the lives as pgctl.Life.
-var lifeNames = [...]pgctl.Life{"", "alpha001", "bravo002", "charl003", "delta004", "echo0005", "foxtr006", "golf0007", "hotel008"}
+// lifeNames are the lives as model.Life.
+var lifeNames = [...]model.Life{"", "alpha001", "bravo002", "charl003", "delta004", "echo0005", "foxtr006", "golf0007", "hotel008"}
 
-func (s lives) list() []pgctl.Life {
-	var list []pgctl.Life
+func (s lives) list() []model.Life {
+	var list []model.Life
 	for l := life(1); l <= 8; l++ {
 		if s.has(l) {
 			list = append(list, lifeNames[l])
@@ -23,7 +23,7 @@ func (s lives) list() []pgctl.Life {
 	return list
 }
 
-func setOf(list []pgctl.Life) lives {
+func setOf(list []model.Life) lives {
 	var s lives
 	for _, name := range list {
 		for l, known := range lifeNames {
@@ -35,14 +35,14 @@ func setOf(list []pgctl.Life) lives {
 	return s
 }
 
-func (r rule) pgctl() pgctl.Rule {
-	return pgctl.Rule{
+func (r rule) pgctl() model.Rule {
+	return model.Rule{
 		Leader: lifeNames[r.leader], Standbys: r.standbys.list(), Lost: r.lost.list(), Acks: int(r.acks), Version: uint64(r.version),
 	}
 }
 
 // ruleOf is the reverse; the leader is the one that asked.
-func ruleOf(r pgctl.Rule, leader life) rule {
+func ruleOf(r model.Rule, leader life) rule {
 	return rule{leader: leader, standbys: setOf(r.Standbys), lost: setOf(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
 }
 
@@ -95,18 +95,18 @@ func (e *engine) target(from rule, wanted lives) rule {
 }
 
 // leadership is the store as the Leadership that it stands for.
-func (s *store) leadership() pgctl.Leadership {
-	l := pgctl.Leadership{
-		Cluster: "small", Mode: pgctl.Quorum, Epoch: pgctl.Epoch(s.epoch), Leader: lifeNames[s.leader],
-		Phase:       [...]pgctl.Phase{steady: pgctl.Steady, recruiting: pgctl.Recruiting, promoting: pgctl.Promoting}[s.phase],
-		SteadyEpoch: pgctl.Epoch(s.steadyEpoch), Serving: true, Rule: s.rule.pgctl(), SystemID: "1",
+func (s *store) leadership() model.Leadership {
+	l := model.Leadership{
+		Cluster: "small", Mode: model.Quorum, Epoch: model.Epoch(s.epoch), Leader: lifeNames[s.leader],
+		Phase:       [...]model.Phase{steady: model.Steady, recruiting: model.Recruiting, promoting: model.Promoting}[s.phase],
+		SteadyEpoch: model.Epoch(s.steadyEpoch), Serving: true, Rule: s.rule.pgctl(), SystemID: "1",
 	}
 	if s.pending {
 		next, joint := s.next.pgctl(), s.joint.pgctl()
 		l.NextRule, l.Joint = &next, &joint
 	}
 	if p := s.plan; p.on {
-		l.Planned = &pgctl.Planned{
+		l.Planned = &model.Planned{
 			From: lifeNames[p.from], To: lifeNames[p.to], Within: ha.SwitchoverWithin, Released: p.released, Lossy: p.lossy,
 		}
 	}
@@ -114,9 +114,9 @@ func (s *store) leadership() pgctl.Leadership {
 		if r.number == 0 {
 			break
 		}
-		l.History = append(l.History, pgctl.TimelineRecord{
-			Timeline: pgctl.Timeline(r.number), Epoch: pgctl.Epoch(r.epoch), Leader: lifeNames[r.leader], Parent: pgctl.Timeline(r.parent),
-			Switch: pgctl.LSN(r.left), State: [...]pgctl.TimelineState{pgctl.TimelineGiven, pgctl.TimelineSteady, pgctl.TimelineFailed}[r.state],
+		l.History = append(l.History, model.TimelineRecord{
+			Timeline: model.Timeline(r.number), Epoch: model.Epoch(r.epoch), Leader: lifeNames[r.leader], Parent: model.Timeline(r.parent),
+			Switch: model.LSN(r.left), State: [...]model.TimelineState{model.TimelineGiven, model.TimelineSteady, model.TimelineFailed}[r.state],
 		})
 	}
 	return l
@@ -129,7 +129,7 @@ type standing struct {
 }
 
 // rank is where the log of a node counts in an election.
-func (e *engine) rank(s *store, n *node) pgctl.Position {
+func (e *engine) rank(s *store, n *node) model.Position {
 	timeline, end := n.position()
 	parent, left := n.parent()
 	key := standing{s.lines, timeline, end, parent, left}
@@ -137,8 +137,8 @@ func (e *engine) rank(s *store, n *node) pgctl.Position {
 		return p
 	}
 	l := s.leadership()
-	own := pgctl.Position{Timeline: pgctl.Timeline(timeline), LSN: pgctl.LSN(end)}
-	p := ha.Rank(&l, own, pgctl.Switch{Timeline: pgctl.Timeline(parent), End: pgctl.LSN(left)})
+	own := model.Position{Timeline: model.Timeline(timeline), LSN: model.LSN(end)}
+	p := ha.Rank(&l, own, model.Switch{Timeline: model.Timeline(parent), End: model.LSN(left)})
 	e.ranks[key] = p
 	return p
 }

@@ -32,7 +32,7 @@ func (s lives) count() uint8 {
 	return n
 }
 
-// rule is a pgctl.Rule.
+// rule is a model.Rule.
 type rule struct {
 	leader   life
 	standbys lives
@@ -147,7 +147,7 @@ type conn struct {
 	fresh    bool  // it answered the probe
 }
 
-// line is a pgctl.TimelineRecord. Its number is its place, plus 1, in state.lines.
+// line is a model.TimelineRecord. Its number is its place, plus 1, in state.lines.
 type line struct {
 	number uint8
 	epoch  uint8
@@ -180,7 +180,7 @@ type plan struct {
 	lossy    bool
 }
 
-// store is a pgctl.Leadership.
+// store is a model.Leadership.
 type store struct {
 	rule, next, joint rule
 	lines             [maxLines]line

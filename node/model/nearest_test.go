@@ -1,9 +1,9 @@
-package pgctl_test
+package model_test
 
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func TestNearest(t *testing.T) {
@@ -12,7 +12,7 @@ func TestNearest(t *testing.T) {
 		"shpo": "shop", "shop": "shop", "biling": "billing", "stauts": "status", "lst": "list", "xyz": "", "": "",
 		"switch-over": "switchover", "STATUS": "status", "statuses of everything": "", "somethingelse": "",
 	} {
-		if got := pgctl.Nearest(name, names); got != want {
+		if got := model.Nearest(name, names); got != want {
 			t.Errorf("%q: %q, want %q", name, got, want)
 		}
 	}

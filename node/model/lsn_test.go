@@ -1,9 +1,9 @@
-package pgctl_test
+package model_test
 
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func TestHistoryFiles(t *testing.T) {
@@ -16,9 +16,9 @@ func TestHistoryFiles(t *testing.T) {
 		"x\t0/1\n":                                                       -1,
 		"1\tx\n":                                                         -1,
 	} {
-		h, err := pgctl.ParseHistory(text)
+		h, err := model.ParseHistory(text)
 		if err != nil {
-			h = make(pgctl.LogHistory, 0)
+			h = make(model.LogHistory, 0)
 		}
 		if (err != nil) != (want < 0) || err == nil && len(h) != want {
 			t.Errorf("%q: %v, %v", text, h, err)
@@ -29,7 +29,7 @@ func TestHistoryFiles(t *testing.T) {
 func FuzzHistory(f *testing.F) {
 	f.Add("1\t0/3000000\tno recovery target specified\n\n2\t1/F\treason\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		h, err := pgctl.ParseHistory(text)
+		h, err := model.ParseHistory(text)
 		for n := range h {
 			if err == nil && n > 0 && h[n].Timeline <= h[n-1].Timeline {
 				t.Errorf("%q: %v", text, h)

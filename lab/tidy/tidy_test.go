@@ -1,4 +1,4 @@
-package pgctl_test
+package tidy
 
 import (
 	"bytes"
@@ -95,7 +95,7 @@ func load(files fs.FS) (*tree, error) {
 }
 
 func TestTidy(t *testing.T) {
-	loaded, err := load(os.DirFS("."))
+	loaded, err := load(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}

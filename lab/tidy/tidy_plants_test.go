@@ -1,4 +1,4 @@
-package pgctl_test
+package tidy
 
 import "strings"
 
