@@ -19,7 +19,7 @@ func TestHowManyACommitWaitsFor(t *testing.T) {
 			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
 		{"and that one leaves", func(c *model.Cluster, i []model.Instance, _ *picture) {
-			c.Spec.Instances, i[2].Wanted = 2, model.WantRemoved
+			c.Spec.Instances, i[2].Desired = 2, model.DesiredRemoved
 			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
 		{"or is about to", func(c *model.Cluster, _ []model.Instance, _ *picture) {
@@ -31,13 +31,13 @@ func TestHowManyACommitWaitsFor(t *testing.T) {
 			c.Spec.Instances, c.Spec.Durability.Strict, p.hosts[1].Drained = 4, true, true
 			c.Spec.Tags = map[string]model.Tags{"shop-3": {Delay: time.Hour}}
 			for at, name := range []string{"shop-3", "shop-4"} {
-				p.instances = append(p.instances, model.Instance{Name: name, Cluster: "shop", Ordinal: 3 + at, Host: "of " + name, Life: model.Life(name), Wanted: model.WantRunning})
+				p.instances = append(p.instances, model.Instance{Name: name, Cluster: "shop", Ordinal: 3 + at, Host: "of " + name, Incarnation: model.Incarnation(name), Desired: model.DesiredRunning})
 			}
 		}, 1},
 		{"across data centers, one moves", func(c *model.Cluster, _ []model.Instance, p *picture) {
 			c.Spec.Durability.AcrossDataCenters, p.hosts[2].Drained = true, true
 			p.hosts = append(p.hosts, model.Host{Name: "four", DataCenter: "c"})
-			p.instances = append(p.instances, model.Instance{Name: "shop-3", Cluster: "shop", Ordinal: 3, Host: "four", Life: "dddddddd", Wanted: model.WantRunning})
+			p.instances = append(p.instances, model.Instance{Name: "shop-3", Cluster: "shop", Ordinal: 3, Host: "four", Incarnation: "dddddddd", Desired: model.DesiredRunning})
 		}, 1},
 	} {
 		p := &install(t).group.now

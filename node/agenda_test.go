@@ -78,7 +78,7 @@ func TestOnlyWhatIsDueIsLookedAt(t *testing.T) {
 	if !round()["c0007"] {
 		t.Error("a changed declaration waits for its turn")
 	}
-	n.Observer.hear("h", 1, []ha.Report{{Instance: "c0500-0", Life: "aaaaaaaa"}})
+	n.Observer.hear("h", 1, []ha.Report{{Instance: "c0500-0", Incarnation: "aaaaaaaa"}})
 	if !round()["c0500"] {
 		t.Error("news wait for their turn")
 	}

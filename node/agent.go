@@ -110,7 +110,7 @@ func (n *Node) retire(wanted map[string]model.Instance) {
 	n.mu.Lock()
 	var gone []*agent
 	for name, a := range n.agents {
-		if i, ok := wanted[name]; !ok || i.Life != a.self.Life {
+		if i, ok := wanted[name]; !ok || i.Incarnation != a.self.Incarnation {
 			gone = append(gone, a)
 			delete(n.agents, name)
 		}
@@ -132,7 +132,7 @@ func (n *Node) employ(ctx context.Context, i model.Instance, state State) {
 	if employed || !declared {
 		return
 	}
-	log := n.Log.With("instance", i.Name, "life", i.Life)
+	log := n.Log.With("instance", i.Name, "life", i.Incarnation)
 	server, err := n.NewServer(i, cluster)
 	if err != nil {
 		log.Error("cannot look after the instance", "error", err)
@@ -265,7 +265,7 @@ func (a *agent) view(state State, l model.Leadership, seen Observed) (ha.Instanc
 	hosts := map[string]model.Host{}
 	for i := range state.Instances(a.self.Cluster) {
 		v.Members = append(v.Members, i)
-		if i.Life == a.self.Life {
+		if i.Incarnation == a.self.Incarnation {
 			v.Self = i // else this agent is about to be retired, and what it sees is not the new life's
 		}
 		if host, ok := state.Host(i.Host); ok {

@@ -50,11 +50,11 @@ func (f *fake) Tend(context.Context, Task) error {
 	return nil
 }
 
-func (f *fake) Prove(context.Context) error                       { return nil }
-func (f *fake) ProbeLeader(context.Context, string, int) ha.Probe { return ha.Probe{} }
-func (f *fake) NoteListed(context.Context, model.Life) error      { return nil }
-func (f *fake) AwaitEnd(context.Context) bool                     { return false }
-func (f *fake) Close() error                                      { return nil }
+func (f *fake) Prove(context.Context) error                         { return nil }
+func (f *fake) ProbePrimary(context.Context, string, int) ha.Probe  { return ha.Probe{} }
+func (f *fake) NoteListed(context.Context, model.Incarnation) error { return nil }
+func (f *fake) AwaitEnd(context.Context) bool                       { return false }
+func (f *fake) Close() error                                        { return nil }
 func (f *fake) count(do ha.Action) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -100,7 +100,7 @@ func TestMembersAreHelpedWhileARuleIsConfirmed(t *testing.T) {
 			t.Fatalf("did %v, tended %d times", server.did, server.tended)
 		}
 		in.group.mu.Lock()
-		in.group.now.instances[2].Life = "dddddddd"
+		in.group.now.instances[2].Incarnation = "dddddddd"
 		in.group.mu.Unlock()
 		time.Sleep(2 * tendEvery)
 		if server.count(ha.MakeSlots) != 1 || server.count(ha.Confirm) != 1 {
@@ -118,10 +118,10 @@ func TestAFormerLifeDoesNotSpeakForTheNext(t *testing.T) {
 	in := install(t)
 	a := &agent{node: in.node, self: in.group.now.instances[1], running: t.Context()}
 	defer a.calls.Wait()
-	in.group.now.instances[1].Life = "dddddddd"
+	in.group.now.instances[1].Incarnation = "dddddddd"
 	v, _ := a.view(in.group.State(), in.group.now.leadership, Observed{})
-	if r := a.describe(v, Observed{}); r.Life != a.self.Life {
-		t.Errorf("the agent of %s reports about %s", a.self.Life, r.Life)
+	if r := a.describe(v, Observed{}); r.Incarnation != a.self.Incarnation {
+		t.Errorf("the agent of %s reports about %s", a.self.Incarnation, r.Incarnation)
 	}
 }
 
@@ -164,10 +164,10 @@ func TestAGrantIsSaidOnce(t *testing.T) {
 // TestAnotherClustersDataIsNotFollowed: the life was to found the cluster, and another one did.
 func TestAnotherClustersDataIsNotFollowed(t *testing.T) {
 	seen := Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"}}
-	if why := ha.LifeLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}, seen, ""); why == "" {
+	if why := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}, seen, ""); why == "" {
 		t.Error("it would be followed")
 	}
-	if why := ha.LifeLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "1"}}, seen, ""); why != "" {
+	if why := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "1"}}, seen, ""); why != "" {
 		t.Error(why)
 	}
 }
@@ -184,7 +184,7 @@ func (unsent) Send([][]byte, []netip.AddrPort) (uint64, error) { return 0, nil }
 // Who has just started, or stood still, has heard nothing yet: the leader of a daemon that counted that as silence
 // would close, or be replaced.
 func TestOnlyWhoListensIsDeaf(t *testing.T) {
-	for _, beatsFirst := range []bool{false, true} { // whichever wakes up first
+	for _, heartbeatsFirst := range []bool{false, true} { // whichever wakes up first
 		clock := boot
 		n := New(Config{Store: deaf{&group{}}, Clock: func() time.Duration { return clock }})
 		n.beats = unsent{}
@@ -196,7 +196,7 @@ func TestOnlyWhoListensIsDeaf(t *testing.T) {
 			{ha.Heartbeat, ha.Heartbeat},
 		} {
 			clock += step.passes
-			if beatsFirst {
+			if heartbeatsFirst {
 				n.send(clock, nil)
 			}
 			if age := n.unheard(); age != step.unheard {

@@ -44,12 +44,12 @@ func (c *controller) assign(
 		}
 	}
 	plan, short := placement.Place(placement.Request{
-		Cluster: cluster, Instances: instances, Leader: leaderName(l, instances), Hosts: c.candidates(state),
+		Cluster: cluster, Instances: instances, Primary: leaderName(l, instances), Hosts: c.candidates(state),
 	})
 	if said := fmt.Sprint(short); short != nil && len(plan.Add) == 0 && c.short[cluster.Name] != said { // they are placed as soon as that is over
 		c.short[cluster.Name] = said
 		return func(context.Context) error {
-			c.node.Note(model.Event{Severity: model.Warning, Cluster: cluster.Name, Kind: "instance.unplaced", Message: said})
+			c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: "instance.unplaced", Message: said})
 			return nil
 		}
 	}
@@ -58,7 +58,7 @@ func (c *controller) assign(
 		return nil
 	case len(plan.Add) > 0:
 		return c.add(cluster, plan, led)
-	case len(plan.Remove) > 0 && led && !c.leaderServes(l, instances):
+	case len(plan.Remove) > 0 && led && !c.primaryServes(l, instances):
 		return nil
 	case len(plan.Remove) > 0:
 		return c.leave(cluster.Name, instances, plan.Remove)
@@ -84,7 +84,7 @@ func (c *controller) tellUntagged(cluster model.Cluster, leave []string) {
 	for _, name := range leave {
 		if _, tagged := cluster.Spec.Tags[name]; tagged {
 			c.node.Note(model.Event{
-				Severity: model.Warning, Cluster: cluster.Name, Instance: name, Kind: "instance.untagged",
+				Severity: model.SeverityWarning, Cluster: cluster.Name, Instance: name, Kind: "instance.untagged",
 				Message: name + " leaves its host; what spec.pgctl.instances says of it does not hold for the one in its place: declare it for that one",
 			})
 		}
@@ -125,7 +125,7 @@ func census(state State, cluster model.Cluster, instances []model.Instance, led 
 	drained := false
 	for _, i := range instances {
 		drained = drained || onDrained(state, i)
-		if i.Wanted == model.WantRemoved {
+		if i.Desired == model.DesiredRemoved {
 			leaving = append(leaving, i)
 		}
 	}
@@ -137,9 +137,9 @@ func onDrained(state State, i model.Instance) bool {
 	return known && host.Drained
 }
 
-func (c *controller) leaderServes(l model.Leadership, instances []model.Instance) bool {
+func (c *controller) primaryServes(l model.Leadership, instances []model.Instance) bool {
 	return slices.ContainsFunc(instances, func(i model.Instance) bool {
-		return i.Life == l.Leader && serves(c.node.Observer.report(i.Host, i.Name, c.started))
+		return i.Incarnation == l.Primary && serves(c.node.Observer.report(i.Host, i.Name, c.started))
 	})
 }
 
@@ -148,17 +148,17 @@ func (c *controller) leaderServes(l model.Leadership, instances []model.Instance
 func joined(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]Heard) bool {
 	center := "" // of the leader
 	for _, i := range instances {
-		if i.Life == l.Leader {
+		if i.Incarnation == l.Primary {
 			center = centerOf(state, i.Host)
 		}
 	}
 	for _, i := range instances {
-		if i.Wanted == model.WantRemoved || onDrained(state, i) || i.Life == l.Leader || l.Rule.Names(i.Life) {
+		if i.Desired == model.DesiredRemoved || onDrained(state, i) || i.Incarnation == l.Primary || l.Rule.HasStandby(i.Incarnation) {
 			continue
 		}
 		heard := reports[i.Name]
-		streams := heard.Age <= ha.Fresh && heard.Report.Life == i.Life && heard.Report.Upstream != ""
-		waited := l.Rule.Acks > 0 && !cluster.Spec.Tags[i.Name].Follows() &&
+		streams := heard.Age <= ha.Fresh && heard.Report.Incarnation == i.Incarnation && heard.Report.Upstream != ""
+		waited := l.Rule.Acks > 0 && !cluster.Spec.Tags[i.Name].AsyncOnly() &&
 			!(cluster.Spec.Durability.AcrossDataCenters && centerOf(state, i.Host) == center)
 		if !streams || waited {
 			return false
@@ -174,13 +174,13 @@ func centerOf(state State, host string) string {
 
 // wanted are the instances whose wanted state has to follow the declaration.
 func (c *controller) wanted(cluster model.Cluster, instances []model.Instance) (put []model.Instance) {
-	want := model.WantRunning
+	want := model.DesiredRunning
 	if cluster.Deleted != nil || cluster.Spec.Instances == 0 {
-		want = model.WantStopped
+		want = model.DesiredStopped
 	}
 	for _, i := range instances {
-		if i.Wanted != want && i.Wanted != model.WantRemoved {
-			i.Wanted = want
+		if i.Desired != want && i.Desired != model.DesiredRemoved {
+			i.Desired = want
 			put = append(put, i)
 		}
 	}
@@ -191,9 +191,9 @@ func (c *controller) wanted(cluster model.Cluster, instances []model.Instance) (
 // has been silent for so long that nobody waits for it. What is left there is kept aside.
 func (c *controller) removable(l model.Leadership, leaving []model.Instance) (gone []string) {
 	for _, i := range leaving {
-		named := i.Life == l.Leader || i.Life == l.Rule.Leader || ha.Joint(ha.Binding(&l), l.RuleInForce()).Names(i.Life)
+		named := i.Incarnation == l.Primary || i.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(i.Incarnation)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.started) // a host that was never heard is silent since this observer began
-		stopped := report.Life == i.Life && age <= ha.Fresh && (report.State == ha.Down || report.State == ha.Absent)
+		stopped := report.Incarnation == i.Incarnation && age <= ha.Fresh && (report.State == ha.Down || report.State == ha.Absent)
 		if !named && (stopped || age > ha.DetectMost) {
 			gone = append(gone, i.Name)
 		}
@@ -218,7 +218,7 @@ func (c *controller) stranded(instances []model.Instance) (gone []string) {
 
 func leaderName(l model.Leadership, instances []model.Instance) string {
 	for _, i := range instances {
-		if i.Life == l.Leader && l.Leader != "" {
+		if i.Incarnation == l.Primary && l.Primary != "" {
 			return i.Name
 		}
 	}
@@ -253,11 +253,11 @@ func (c *controller) add(cluster model.Cluster, plan placement.Plan, led bool) f
 		for _, a := range plan.Add {
 			i := model.Instance{
 				Name: fmt.Sprintf("%s-%d", cluster.Name, a.Ordinal), Cluster: cluster.Name, Ordinal: a.Ordinal, Host: a.Host,
-				Life: c.node.NewLife(), Wanted: model.WantRunning,
+				Incarnation: c.node.NewIncarnation(), Desired: model.DesiredRunning,
 			}
 			put = append(put, i)
 			events = append(events, model.Event{
-				Severity: model.Info, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Kind: "instance.placed",
+				Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Kind: "instance.placed",
 				Message: i.Name + " is placed on " + i.Host,
 			})
 		}
@@ -271,7 +271,7 @@ func (c *controller) leave(cluster string, instances []model.Instance, remove []
 		var put []model.Instance
 		for _, i := range instances {
 			if slices.Contains(remove, i.Name) {
-				i.Wanted = model.WantRemoved
+				i.Desired = model.DesiredRemoved
 				put = append(put, i)
 			}
 		}
@@ -285,10 +285,10 @@ func (c *controller) found(cluster model.Cluster, instances []model.Instance) fu
 	ages := c.node.Observer.Hosts()
 	for _, i := range instances {
 		if age, heard := ages[i.Host]; heard && age <= ha.Fresh {
-			next := ha.Found(cluster.Name, cluster.Spec.Durability.Mode, i.Life)
+			next := ha.Found(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
 			return func(ctx context.Context) error {
 				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
-					Severity: model.Info, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Epoch: 1, Kind: "cluster.founded",
+					Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Epoch: 1, Kind: "cluster.founded",
 					Message: i.Name + " makes the first data directory",
 				}})
 			}

@@ -19,8 +19,8 @@ type answer struct {
 	Leases  map[string]model.Epoch `json:"leases,omitempty"`  // by cluster
 }
 
-// sentBeat remembers when a beat was sent: a lease holds from there.
-type sentBeat struct {
+// sentHeartbeat remembers when a beat was sent: a lease holds from there.
+type sentHeartbeat struct {
 	number uint64
 	at     model.Instant
 }
@@ -32,8 +32,8 @@ type lease struct {
 }
 
 const (
-	beatsRemembered = 64          // 19 s of beats; a lease is 5 s
-	stoodStill      = time.Second // without a beat; a busy host's come sooner
+	heartbeatsRemembered = 64          // 19 s of beats; a lease is 5 s
+	stoodStill           = time.Second // without a beat; a busy host's come sooner
 )
 
 // beat sends this host's heartbeat to all servers, every Heartbeat and at once when there is news.
@@ -41,7 +41,7 @@ func (n *Node) beat(ctx context.Context) {
 	const apart = 5 * time.Millisecond // news that come together are sent together
 	for {
 		n.beating.turn(soon)
-		n.sendBeat()
+		n.sendHeartbeat()
 		sent := n.Clock()
 		if !pause(ctx, n.until(ha.Heartbeat), n.wake) {
 			return
@@ -70,7 +70,7 @@ func (n *Node) remind(ctx context.Context) {
 	}
 }
 
-func (n *Node) sendBeat() {
+func (n *Node) sendHeartbeat() {
 	now := n.Clock()
 	n.mu.Lock()
 	payloads := make([][]byte, 0, len(n.agents)+1)
@@ -99,8 +99,8 @@ func (n *Node) send(now time.Duration, payloads [][]byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.listen(now)
-	n.sent = append(n.sent, sentBeat{number, model.Instant{Boot: n.Boot, Up: now}})
-	if len(n.sent) > beatsRemembered {
+	n.sent = append(n.sent, sentHeartbeat{number, model.Instant{Boot: n.Boot, Up: now}})
+	if len(n.sent) > heartbeatsRemembered {
 		n.sent = n.sent[1:]
 	}
 }
@@ -238,7 +238,7 @@ func (n *Node) heldLease(cluster string, l model.Leadership) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	held, known := n.leases[cluster]
-	if known && !l.ByLease() {
+	if known && !l.UsesLease() {
 		delete(n.leases, cluster)
 		n.keepLeases()
 		return false

@@ -124,8 +124,8 @@ func (c *controller) consider(ctx context.Context, state State, cluster model.Cl
 		c.node.Log.Error("a decision was refused", "error", err, "view", string(text))
 		return
 	}
-	for _, life := range decision.Ask {
-		if member := find(view.Members, life); member != nil {
+	for _, incarnation := range decision.Ask {
+		if member := find(view.Members, incarnation); member != nil {
 			c.ask(ctx, state, member)
 		}
 	}
@@ -177,7 +177,7 @@ func (c *controller) tellRefusal(cluster string, d *ha.Decision) {
 	if why := c.node.refused[cluster]; why != nil {
 		delete(c.node.refused, cluster)
 		d.Events = append(d.Events, model.Event{
-			Severity: model.Warning, Cluster: cluster, Kind: "schedule.refused", Message: "what was scheduled is refused: " + why.Error(),
+			Severity: model.SeverityWarning, Cluster: cluster, Kind: "schedule.refused", Message: "what was scheduled is refused: " + why.Error(),
 		})
 	}
 }
@@ -206,16 +206,16 @@ func (c *controller) within(ctx context.Context, limit time.Duration, cluster st
 }
 
 // replace gives instances whose data is lost new lives, to be copied anew.
-func (c *controller) replace(ctx context.Context, cluster string, lives []model.Life) error {
+func (c *controller) replace(ctx context.Context, cluster string, incarnations []model.Incarnation) error {
 	var put []model.Instance
 	var events []model.Event
 	for i := range c.node.Store.State().Instances(cluster) {
-		if slices.Contains(lives, i.Life) {
-			old := i.Life
-			i.Life, i.Reinit, i.Due, i.Restart = c.node.NewLife(), false, "", 0 // it begins with all settings in force
+		if slices.Contains(incarnations, i.Incarnation) {
+			old := i.Incarnation
+			i.Incarnation, i.Reinit, i.PendingRestart, i.Restart = c.node.NewIncarnation(), false, "", 0 // it begins with all settings in force
 			put = append(put, i)
 			events = append(events, model.Event{
-				Severity: model.Warning, Cluster: cluster, Instance: i.Name, Host: i.Host, Kind: "instance.replaced",
+				Severity: model.SeverityWarning, Cluster: cluster, Instance: i.Name, Host: i.Host, Kind: "instance.replaced",
 				Message: i.Name + " is copied anew; the old data directory (life " + string(old) + ") is kept beside",
 			})
 		}
@@ -232,28 +232,28 @@ func acksOf(state State, cluster model.Cluster, instances []model.Instance, l mo
 	d, wanted := cluster.Spec.Durability, cluster.Spec.Instances
 	stay := 0
 	for _, i := range instances {
-		if i.Wanted != model.WantRemoved {
+		if i.Desired != model.DesiredRemoved {
 			stay++
 		}
 	}
-	lead, center := l.Leader, ""
+	lead, center := l.Primary, ""
 	if lead == "" {
-		lead = l.Rule.Leader
+		lead = l.Rule.Primary
 	}
 	ordinary, moving, elsewhere, centers := 0, 0, 0, map[string]int{}
 	for _, i := range instances {
-		if i.Life != lead && (i.Wanted == model.WantRemoved || cluster.Spec.Tags[i.Name].Follows()) {
+		if i.Incarnation != lead && (i.Desired == model.DesiredRemoved || cluster.Spec.Tags[i.Name].AsyncOnly()) {
 			continue
 		}
 		ordinary++
 		if stay > wanted && onDrained(state, i) {
-			if moving++; i.Life != lead {
+			if moving++; i.Incarnation != lead {
 				continue // another one is there in its place
 			}
 		}
 		host, _ := state.Host(i.Host)
 		centers[host.DataCenter]++
-		if i.Life == lead {
+		if i.Incarnation == lead {
 			center = host.DataCenter
 		}
 	}
@@ -288,17 +288,17 @@ func (c *controller) view(
 		host, _ := state.Host(i.Host)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.started)
 		v.Members = append(v.Members, ha.Member{
-			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Life: i.Life, Leaving: i.Wanted == model.WantRemoved || i.Reinit,
-			Report: report, Age: age, Detect: host.Detect, Tags: cluster.Spec.Tags[i.Name], Misplaced: !cluster.Spec.Placement.Allows(host.DataCenter),
+			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Incarnation: i.Incarnation, Leaving: i.Desired == model.DesiredRemoved || i.Reinit,
+			Report: report, Age: age, Detect: host.DetectionTimeout, Tags: cluster.Spec.Tags[i.Name], Misplaced: !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
 	m.Complete(&v, c.node.Observer.punctual(), c.node.Observer.began())
 	return v
 }
 
-func find(members []ha.Member, life model.Life) *ha.Member {
+func find(members []ha.Member, incarnation model.Incarnation) *ha.Member {
 	for i := range members {
-		if members[i].Life == life {
+		if members[i].Incarnation == incarnation {
 			return &members[i]
 		}
 	}

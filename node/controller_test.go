@@ -71,7 +71,7 @@ func (g *group) LearnHost(_ context.Context, host string, detect time.Duration, 
 	defer g.mu.Unlock()
 	for at := range g.now.hosts {
 		if g.now.hosts[at].Name == host {
-			g.now.hosts[at].Detect = detect
+			g.now.hosts[at].DetectionTimeout = detect
 		}
 	}
 	return nil
@@ -118,20 +118,20 @@ func install(t *testing.T) *installation {
 	g := &group{now: picture{cluster: model.Cluster{Name: "shop", Spec: model.ClusterSpec{Instances: 3}}}}
 	g.now.cluster.Spec.Durability.Mode = model.Quorum
 	g.now.leadership = model.Leadership{
-		Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Leader: "aaaaaaaa", Serving: true, Revision: 1,
-		Rule:    model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 1},
-		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: "aaaaaaaa", State: model.TimelineSteady}},
+		Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: "aaaaaaaa", Serving: true, Revision: 1,
+		Rule:    model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 1},
+		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: "aaaaaaaa", State: model.TimelineSteady}},
 	}
 	for at, host := range []string{"one", "two", "three"} {
 		g.now.hosts = append(g.now.hosts, model.Host{Name: host})
 		g.now.instances = append(g.now.instances, model.Instance{
-			Name: "shop-" + string(rune('0'+at)), Cluster: "shop", Ordinal: at, Host: host, Wanted: model.WantRunning,
-			Life: model.Life(strings.Repeat(string(rune('a'+at)), 8)),
+			Name: "shop-" + string(rune('0'+at)), Cluster: "shop", Ordinal: at, Host: host, Desired: model.DesiredRunning,
+			Incarnation: model.Incarnation(strings.Repeat(string(rune('a'+at)), 8)),
 		})
 	}
 	n := New(Config{
 		Host: "two", Store: g, Quorum: g, Proposer: g, Peers: g, Log: slog.New(slog.DiscardHandler),
-		Clock: func() time.Duration { return boot }, Wall: time.Now, NewLife: func() model.Life { return "dddddddd" },
+		Clock: func() time.Duration { return boot }, Wall: time.Now, NewIncarnation: func() model.Incarnation { return "dddddddd" },
 		Note: func(model.Event) {},
 	})
 	n.Observer.tick(boot)
@@ -141,8 +141,8 @@ func install(t *testing.T) *installation {
 // hear takes a heartbeat of an instance and returns the answer.
 func (i *installation) hear(at int, r ha.Report) answer {
 	i.beat++
-	life := i.group.now.instances[at].Life
-	r.Instance, r.Life, r.Epoch = i.group.now.instances[at].Name, life, i.group.now.leadership.Epoch
+	incarnation := i.group.now.instances[at].Incarnation
+	r.Instance, r.Incarnation, r.Epoch = i.group.now.instances[at].Name, incarnation, i.group.now.leadership.Epoch
 	if r.State == "" {
 		r.State = ha.Running
 	}
@@ -168,7 +168,7 @@ func (i *installation) round() model.Leadership {
 }
 
 func (i *installation) everybody() {
-	senders := []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}, {Life: "cccccccc", Epoch: 1, Streaming: true}}
+	senders := []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true}}
 	i.hear(0, ha.Report{Primary: true, Open: true, Senders: senders})
 	i.hear(1, ha.Report{})
 	i.hear(2, ha.Report{})
@@ -188,13 +188,13 @@ func TestTheControllerReplacesASilentLeader(t *testing.T) {
 	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 || !slices.Contains(i.group.asked, "look shop-1") || !slices.Contains(i.group.asked, "look shop-2") {
 		t.Fatalf("asked the members: %v; %+v", i.group.asked, l)
 	}
-	pledge := &ha.Pledge{Epoch: 2, Position: model.Position{Timeline: 1, LSN: 0x500}}
-	i.hear(1, ha.Report{Pledge: pledge})
+	promise := &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: 0x500}}
+	i.hear(1, ha.Report{Promise: promise})
 	if l = i.round(); l.Phase != model.Recruiting {
 		t.Fatalf("one of two is not enough: %+v", l)
 	}
-	i.hear(2, ha.Report{Pledge: pledge})
-	if l = i.round(); l.Phase != model.Promoting || l.Leader != "bbbbbbbb" {
+	i.hear(2, ha.Report{Promise: promise})
+	if l = i.round(); l.Phase != model.Promoting || l.Primary != "bbbbbbbb" {
 		t.Fatalf("both pledged: %+v", l)
 	}
 }
@@ -232,11 +232,11 @@ func TestANewClusterIsFoundedAtOnce(t *testing.T) {
 // A host died for good, and the servers were started anew since: what it carried can be removed.
 func TestWhoIsGoneForGoodIsLetGo(t *testing.T) {
 	i := install(t)
-	i.group.now.leadership.Rule.Standbys = []model.Life{"bbbbbbbb"}
-	i.group.now.instances[2].Wanted = model.WantRemoved
+	i.group.now.leadership.Rule.Standbys = []model.Incarnation{"bbbbbbbb"}
+	i.group.now.instances[2].Desired = model.DesiredRemoved
 	i.group.now.cluster.Spec.Instances = 2
 	for range int(ha.DetectMost/ha.Tick) + 2 {
-		i.hear(0, ha.Report{Primary: true, Open: true, Senders: []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}}})
+		i.hear(0, ha.Report{Primary: true, Open: true, Senders: []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}}})
 		i.hear(1, ha.Report{})
 		i.round()
 	}
@@ -278,7 +278,7 @@ func TestRetentionIsCounted(t *testing.T) {
 	i.node.Clock, i.node.Wall = func() time.Duration { return now }, func() time.Time { return time.Now().AddDate(20, 0, 0) }
 	i.group.now.cluster.Revision, i.group.now.cluster.Deleted = 1, &model.Deletion{At: time.Now(), Keep: 12 * time.Hour}
 	for at := range i.group.now.instances {
-		i.group.now.instances[at].Wanted = model.WantStopped
+		i.group.now.instances[at].Desired = model.DesiredStopped
 	}
 	hours := 0
 	for ; !slices.Contains(i.group.asked, "purge") && hours < 50; hours++ {
@@ -322,7 +322,7 @@ func TestALeaderThatItsMembersSeeWorkingStays(t *testing.T) {
 	i := install(t)
 	i.everybody()
 	for range 50 {
-		sees := &ha.Probe{Leader: "aaaaaaaa", Epoch: 1, Progress: true}
+		sees := &ha.Probe{Primary: "aaaaaaaa", Epoch: 1, Progress: true}
 		i.hear(1, ha.Report{Probe: sees})
 		i.hear(2, ha.Report{})
 		if l := i.round(); l.Phase != model.Steady || l.Revision != 1 {
@@ -334,13 +334,13 @@ func TestALeaderThatItsMembersSeeWorkingStays(t *testing.T) {
 func TestALostLifeIsLetGoThenReplaced(t *testing.T) {
 	i := install(t)
 	i.everybody()
-	i.hear(2, ha.Report{State: ha.Absent, LifeLost: "its data directory is gone"})
+	i.hear(2, ha.Report{State: ha.Absent, IncarnationLost: "its data directory is gone"})
 	l := i.round()
-	if !slices.Equal(l.Rule.Lost, []model.Life{"cccccccc"}) || l.Rule.Names("cccccccc") {
+	if !slices.Equal(l.Rule.Lost, []model.Incarnation{"cccccccc"}) || l.Rule.HasStandby("cccccccc") {
 		t.Fatalf("the rule still names it: %+v", l.Rule)
 	}
-	if life := i.group.now.instances[2].Life; life != "dddddddd" {
-		t.Fatalf("its instance has the life %s", life)
+	if incarnation := i.group.now.instances[2].Incarnation; incarnation != "dddddddd" {
+		t.Fatalf("its instance has the life %s", incarnation)
 	}
 }
 
@@ -369,7 +369,7 @@ func TestARequestIsAnsweredWhenItIsCommitted(t *testing.T) {
 		t.Fatal("answered although nothing was committed")
 	}
 	i.group.refuse = false
-	if l := i.round(); l.Planned == nil || l.Planned.To != "bbbbbbbb" {
+	if l := i.round(); l.Switchover == nil || l.Switchover.To != "bbbbbbbb" {
 		t.Fatalf("the switchover did not begin: %+v", l)
 	}
 	if err := <-r.answer; err != nil {

@@ -20,9 +20,9 @@ const tellAgain = 5 * time.Second
 
 // vouching is what an agent knows about that. The agent's mu guards it.
 type vouching struct {
-	at        time.Duration                // on the node's clock: when a leader was last let go on; at first when the agent began
-	renounced model.Epoch                  // no leader of an older epoch may go on: a pledge is under way, or noted
-	told      map[model.Life]time.Duration // on the node's clock: when members were told last in this epoch
+	at        time.Duration                       // on the node's clock: when a leader was last let go on; at first when the agent began
+	renounced model.Epoch                         // no leader of an older epoch may go on: a pledge is under way, or noted
+	told      map[model.Incarnation]time.Duration // on the node's clock: when members were told last in this epoch
 	toldIn    model.Epoch
 	refusal   string // why the leader may not go on, as it was logged last; of the asking goroutine alone
 }
@@ -41,7 +41,7 @@ func (a *agent) askMembers(ctx context.Context) {
 	for pause(ctx, a.node.until(ha.Heartbeat), nil) {
 		state := a.node.Store.State()
 		l, _ := state.Leadership(a.self.Cluster)
-		leads := l.ByLease() && l.Leader == a.self.Life && (l.Phase == model.Steady || l.Phase == model.Unknown)
+		leads := l.UsesLease() && l.Primary == a.self.Incarnation && (l.Phase == model.Steady || l.Phase == model.Unknown)
 		if !leads {
 			continue
 		}
@@ -54,11 +54,11 @@ func (a *agent) askMembers(ctx context.Context) {
 // lease holds from the moment before they were asked.
 func (a *agent) askRound(ctx context.Context, state State, l model.Leadership, goOn bool) {
 	sent := model.Instant{Boot: a.node.Boot, Up: a.node.Clock()}
-	ask := ha.VouchRequest{Leader: a.self.Life, Epoch: l.Epoch, GoOn: goOn}
+	ask := ha.VouchRequest{Primary: a.self.Incarnation, Epoch: l.Epoch, GoOn: goOn}
 	var members []model.Instance
 	for i := range state.Instances(a.self.Cluster) {
-		if i.Life != a.self.Life {
-			members, ask.Members = append(members, i), append(ask.Members, i.Life)
+		if i.Incarnation != a.self.Incarnation {
+			members, ask.Members = append(members, i), append(ask.Members, i.Incarnation)
 		}
 	}
 	bounded, cancel := context.WithTimeout(ctx, ha.VouchTimeout)
@@ -68,7 +68,7 @@ func (a *agent) askRound(ctx context.Context, state State, l model.Leadership, g
 	for _, m := range members {
 		if host, known := state.Host(m.Host); !known {
 			refused <- model.Errorf(model.CodeNotFound, "the host of %s is not known", m.Name)
-		} else if goOn || !a.wasTold(m.Life, l.Epoch) {
+		} else if goOn || !a.wasTold(m.Incarnation, l.Epoch) {
 			asking.Go(func() {
 				if err := a.askOne(bounded, host.API, m, ask); err != nil {
 					refused <- err
@@ -100,16 +100,16 @@ func (a *agent) askOne(ctx context.Context, address string, m model.Instance, as
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.vouching.toldIn != ask.Epoch || a.vouching.told == nil {
-		a.vouching.told, a.vouching.toldIn = map[model.Life]time.Duration{}, ask.Epoch
+		a.vouching.told, a.vouching.toldIn = map[model.Incarnation]time.Duration{}, ask.Epoch
 	}
-	a.vouching.told[m.Life] = a.node.Clock()
+	a.vouching.told[m.Incarnation] = a.node.Clock()
 	return nil
 }
 
-func (a *agent) wasTold(life model.Life, epoch model.Epoch) bool {
+func (a *agent) wasTold(incarnation model.Incarnation, epoch model.Epoch) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	at, told := a.vouching.told[life]
+	at, told := a.vouching.told[incarnation]
 	return told && a.vouching.toldIn == epoch && a.node.Clock()-at < tellAgain
 }
 
@@ -132,7 +132,7 @@ func (n *Node) renew(cluster string, epoch model.Epoch, until model.Instant) boo
 	n.leases[cluster] = lease{epoch, until}
 	for _, a := range n.agents {
 		if a.self.Cluster == cluster && n.MoveDeadline != nil {
-			n.MoveDeadline(a.self.Life, epoch, until)
+			n.MoveDeadline(a.self.Incarnation, epoch, until)
 		}
 	}
 	return true
@@ -162,8 +162,8 @@ func (a *agent) vouch(ctx context.Context, ask ha.VouchRequest) (ha.VouchAnswer,
 	a.mu.Lock()
 	listed, blank := a.observed.Local.Listed, a.observed.Directory == ha.NoDirectory
 	a.mu.Unlock()
-	if listed != ask.Leader && !blank {
-		if err := a.server.NoteListed(ctx, ask.Leader); err != nil {
+	if listed != ask.Primary && !blank {
+		if err := a.server.NoteListed(ctx, ask.Primary); err != nil {
 			return ha.VouchAnswer{}, err
 		}
 		poke(a.wake) // so that it is seen and reported
@@ -180,11 +180,11 @@ func (a *agent) refusesVouch(ask ha.VouchRequest, goOn bool) error {
 	known, _ := a.node.Store.State().Leadership(a.self.Cluster)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.report.Life == "" {
+	if a.report.Incarnation == "" {
 		return model.Errorf(model.CodeUnavailable, "%s was not looked at yet", a.self.Name)
 	}
 	local := a.observed.Local
-	if err := ha.RefuseVouch(ask, a.self.Life, max(local.Pledge, a.vouching.renounced), known); err != nil {
+	if err := ha.RefuseVouch(ask, a.self.Incarnation, max(local.Promise, a.vouching.renounced), known); err != nil {
 		return err
 	}
 	if goOn {

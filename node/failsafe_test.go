@@ -18,11 +18,11 @@ import (
 // lister is a member's server that keeps what it is told, or cannot.
 type lister struct {
 	fake
-	listed []model.Life
+	listed []model.Incarnation
 	full   bool
 }
 
-func (l *lister) NoteListed(_ context.Context, leader model.Life) error {
+func (l *lister) NoteListed(_ context.Context, leader model.Incarnation) error {
 	if l.full {
 		return model.Errorf(model.CodeUnavailable, "the disk is full")
 	}
@@ -64,11 +64,11 @@ func newCircle(t *testing.T, hosts ...string) *circle {
 	c := &circle{agents: map[string]*agent{}, servers: map[string]*lister{}}
 	c.clock.Store(int64(boot))
 	p := picture{cluster: model.Cluster{Name: "shop"}}
-	p.leadership = model.Leadership{Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Leader: "aaaaaaaa"}
+	p.leadership = model.Leadership{Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Primary: "aaaaaaaa"}
 	for at, host := range hosts {
-		life := model.Life(slices.Repeat([]byte{byte('a' + at)}, 8))
+		incarnation := model.Incarnation(slices.Repeat([]byte{byte('a' + at)}, 8))
 		p.hosts = append(p.hosts, model.Host{Name: host, API: host})
-		p.instances = append(p.instances, model.Instance{Name: "shop-" + host, Cluster: "shop", Host: host, Life: life})
+		p.instances = append(p.instances, model.Instance{Name: "shop-" + host, Cluster: "shop", Host: host, Incarnation: incarnation})
 	}
 	c.state = &group{now: p}
 	for _, i := range p.instances {
@@ -77,12 +77,12 @@ func newCircle(t *testing.T, hosts ...string) *circle {
 			Host: i.Host, Boot: "boot-" + i.Host, Store: c.state, Peers: c, Log: slog.New(slog.DiscardHandler),
 			Clock:     func() time.Duration { return time.Duration(c.clock.Load()) },
 			LeaseFile: filepath.Join(t.TempDir(), "leases.json"),
-			MoveDeadline: func(_ model.Life, _ model.Epoch, until model.Instant) {
+			MoveDeadline: func(_ model.Incarnation, _ model.Epoch, until model.Instant) {
 				c.moved = append(c.moved, until)
 			},
 		})
 		a := &agent{node: n, self: i, server: server, log: n.Log, wake: make(chan struct{}, 1), vouching: vouching{at: n.lastVouch()}}
-		a.report.Life = i.Life // it was looked at
+		a.report.Incarnation = i.Incarnation // it was looked at
 		n.agents[i.Name] = a
 		c.agents[i.Host], c.servers[i.Host] = a, server
 	}
@@ -117,7 +117,7 @@ func TestAllMembersLetTheLeaderGoOn(t *testing.T) {
 		if r := c.agents[host].current(now + 300*time.Millisecond); r.Vouched != 300*time.Millisecond {
 			t.Errorf("%s says that it let the leader go on %s ago", host, r.Vouched)
 		}
-		if got := c.servers[host].listed; !slices.Equal(got, []model.Life{"aaaaaaaa"}) {
+		if got := c.servers[host].listed; !slices.Equal(got, []model.Incarnation{"aaaaaaaa"}) {
 			t.Errorf("%s noted %v", host, got)
 		}
 	}
@@ -131,20 +131,20 @@ func TestOneMemberEndsIt(t *testing.T) {
 	for name, spoil := range map[string]func(c *circle){
 		"it does not answer":    func(c *circle) { c.away = "three" },
 		"its host is not known": func(c *circle) { c.state.now.hosts = c.state.now.hosts[:2] },
-		"it pledged":            func(c *circle) { c.agents["three"].observed.Local.Pledge = 4 },
+		"it pledged":            func(c *circle) { c.agents["three"].observed.Local.Promise = 4 },
 		"it is about to pledge": func(c *circle) { c.agents["three"].renounce(4) },
 		"it runs no more":       func(c *circle) { delete(c.agents["three"].node.agents, "shop-three") },
-		"it was not looked at":  func(c *circle) { c.agents["three"].report.Life = "" },
+		"it was not looked at":  func(c *circle) { c.agents["three"].report.Incarnation = "" },
 		"it cannot note it":     func(c *circle) { c.servers["three"].full = true },
-		"it has a new life":     func(c *circle) { c.agents["three"].self.Life = "dddddddd" },
+		"it has a new life":     func(c *circle) { c.agents["three"].self.Incarnation = "dddddddd" },
 		"it knows of an election": func(c *circle) {
 			later := c.state.now
-			later.leadership.Epoch, later.leadership.Phase, later.leadership.Leader = 4, model.Recruiting, ""
+			later.leadership.Epoch, later.leadership.Phase, later.leadership.Primary = 4, model.Recruiting, ""
 			c.agents["three"].node.Store = &group{now: later}
 		},
 		"it knows of another leader": func(c *circle) {
 			other := c.state.now
-			other.leadership.Leader = "bbbbbbbb"
+			other.leadership.Primary = "bbbbbbbb"
 			c.agents["three"].node.Store = &group{now: other}
 		},
 	} {
@@ -204,7 +204,7 @@ func TestAStepRenounces(t *testing.T) {
 	c := newCircle(t, "one", "two")
 	a := c.agents["two"]
 	a.running = t.Context()
-	a.begin(t.Context(), Task{Step: ha.Step{Do: ha.PledgeTo, Epoch: 4}, View: ha.InstanceView{Leadership: model.Leadership{Epoch: 4}}})
+	a.begin(t.Context(), Task{Step: ha.Step{Do: ha.PromiseTo, Epoch: 4}, View: ha.InstanceView{Leadership: model.Leadership{Epoch: 4}}})
 	c.round(t, true)
 	<-a.doing.done
 	if c.left() != 0 {

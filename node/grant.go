@@ -38,11 +38,11 @@ func (o *Observer) renewals(state State) map[string]grant {
 	renewals := map[string]grant{}
 	for _, name := range o.leaseClusters(state) {
 		l, led := state.Leadership(name)
-		if !led || !l.ByLease() || l.Phase != model.Steady && !planted.GrantedWhileRecruiting.On() {
+		if !led || !l.UsesLease() || l.Phase != model.Steady && !planted.GrantedWhileRecruiting.On() {
 			continue
 		}
 		for i := range state.Instances(name) {
-			if i.Life == l.Leader || planted.GrantedWhileRecruiting.On() && i.Life == l.Rule.Leader {
+			if i.Incarnation == l.Primary || planted.GrantedWhileRecruiting.On() && i.Incarnation == l.Rule.Primary {
 				o.renew(renewals, i, l.Epoch)
 			}
 		}
@@ -58,7 +58,7 @@ func (o *Observer) leaseClusters(state State) []string {
 	if index := state.Index(); o.leasedAt == 0 || o.leasedAt != index {
 		o.leasedAt, o.leased = index, nil
 		for cluster := range state.Clusters() {
-			if l, led := state.Leadership(cluster.Name); led && l.ByLease() {
+			if l, led := state.Leadership(cluster.Name); led && l.UsesLease() {
 				o.leased = append(o.leased, cluster.Name)
 			}
 		}
@@ -70,7 +70,7 @@ func (o *Observer) renew(renewals map[string]grant, i model.Instance, epoch mode
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	h := o.heard.Hosts()[i.Host]
-	if h == nil || o.heard.Punctual()-h.Each[i.Name] > ha.Fresh || h.Reports[i.Name].Life != i.Life || h.Reports[i.Name].Epoch != epoch {
+	if h == nil || o.heard.Punctual()-h.Each[i.Name] > ha.Fresh || h.Reports[i.Name].Incarnation != i.Incarnation || h.Reports[i.Name].Epoch != epoch {
 		return
 	}
 	g := renewals[i.Host]

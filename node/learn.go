@@ -19,11 +19,11 @@ func (c *controller) learn(ctx context.Context, state State) {
 	}
 	c.forgot = c.node.Clock()
 	for host := range state.Hosts() {
-		detect := max(host.Detect, ha.DetectLeast)
+		detect := max(host.DetectionTimeout, ha.DetectLeast)
 		next, events := detect, []model.Event(nil)
 		if s, silent := ended[host.Name]; silent {
 			next, events = c.lesson(state, host, s)
-		} else if c.node.Wall().Sub(host.Learned) >= ha.DetectMemory {
+		} else if c.node.Wall().Sub(host.DetectionAdjustedAt) >= ha.DetectMemory {
 			next = ha.Forget(detect)
 		}
 		if key := "host " + host.Name; next != detect && c.claim(key) {
@@ -36,7 +36,7 @@ func (c *controller) learn(ctx context.Context, state State) {
 
 // lesson is what a silence of a host that leads, or led until that silence, teaches.
 func (c *controller) lesson(state State, host model.Host, silence time.Duration) (time.Duration, []model.Event) {
-	next, events := max(host.Detect, ha.DetectLeast), []model.Event(nil)
+	next, events := max(host.DetectionTimeout, ha.DetectLeast), []model.Event(nil)
 	for i := range state.InstancesOf(host.Name) {
 		l, led := state.Leadership(i.Cluster)
 		cluster, declared := state.Cluster(i.Cluster)
@@ -44,12 +44,12 @@ func (c *controller) lesson(state State, host model.Host, silence time.Duration)
 			continue
 		}
 		v := c.view(state, cluster, slices.Collect(state.Instances(i.Cluster)), l, ha.NewMemory(0))
-		m := find(v.Members, i.Life)
+		m := find(v.Members, i.Incarnation)
 		m.Detect = next
 		learned, falsely := ha.Learn(&v, m, silence)
 		if next = learned; falsely {
 			events = append(events, model.Event{
-				Severity: model.Warning, Cluster: i.Cluster, Instance: i.Name, Host: host.Name, Epoch: l.Epoch, Kind: "failover.false",
+				Severity: model.SeverityWarning, Cluster: i.Cluster, Instance: i.Name, Host: host.Name, Epoch: l.Epoch, Kind: "failover.false",
 				Message: fmt.Sprintf("%s served on while its host was not heard for %s; from now on %s of silence mean that %s has failed",
 					i.Name, silence.Round(ha.Tick), next.Round(ha.Tick), host.Name),
 			})

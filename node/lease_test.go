@@ -52,8 +52,8 @@ func (p picture) Index() uint64 { return p.leadership.Revision }
 func leased() picture {
 	return picture{
 		cluster:    model.Cluster{Name: "shop"},
-		leadership: model.Leadership{Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Leader: "aaaaaaaa"},
-		instances:  []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "one", Life: "aaaaaaaa", Wanted: model.WantRunning}},
+		leadership: model.Leadership{Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Primary: "aaaaaaaa"},
+		instances:  []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "one", Incarnation: "aaaaaaaa", Desired: model.DesiredRunning}},
 		hosts:      []model.Host{{Name: "one"}},
 	}
 }
@@ -66,11 +66,14 @@ func leaderWord() ha.Report {
 
 func TestOnlyTheSteadyLeaderRenews(t *testing.T) {
 	for name, spoil := range map[string]func(o *Observer, p *picture){
-		"a recruitment":          func(_ *Observer, p *picture) { p.leadership.Phase = model.Recruiting },
-		"a newer epoch":          func(_ *Observer, p *picture) { p.leadership.Epoch = 4 },
-		"another leader":         func(_ *Observer, p *picture) { p.leadership.Leader = "bbbbbbbb" },
-		"a quorum cluster":       func(_ *Observer, p *picture) { p.leadership.Mode = model.Quorum },
-		"another life's beat":    func(_ *Observer, p *picture) { p.instances[0].Life = "bbbbbbbb"; p.leadership.Leader = "bbbbbbbb" },
+		"a recruitment":    func(_ *Observer, p *picture) { p.leadership.Phase = model.Recruiting },
+		"a newer epoch":    func(_ *Observer, p *picture) { p.leadership.Epoch = 4 },
+		"another leader":   func(_ *Observer, p *picture) { p.leadership.Primary = "bbbbbbbb" },
+		"a quorum cluster": func(_ *Observer, p *picture) { p.leadership.Mode = model.Quorum },
+		"another life's beat": func(_ *Observer, p *picture) {
+			p.instances[0].Incarnation = "bbbbbbbb"
+			p.leadership.Primary = "bbbbbbbb"
+		},
 		"silence of the host":    func(o *Observer, _ *picture) { pass(o, time.Second) },
 		"silence about the life": func(o *Observer, _ *picture) { pass(o, time.Second); o.hear("one", 8, []ha.Report{word("till-0")}) },
 	} {
@@ -129,7 +132,7 @@ func TestALeaseHoldsFromSending(t *testing.T) {
 	clock.Store(int64(boot))
 	file := filepath.Join(t.TempDir(), "leases.json")
 	n := New(Config{Host: "one", Boot: "boot", LeaseFile: file, Clock: func() time.Duration { return time.Duration(clock.Load()) }, Log: slog.New(slog.DiscardHandler)})
-	n.sent = []sentBeat{{number: 7, at: model.Instant{Boot: "boot", Up: boot}}, {number: 8, at: model.Instant{Boot: "boot", Up: boot + time.Second}}}
+	n.sent = []sentHeartbeat{{number: 7, at: model.Instant{Boot: "boot", Up: boot}}, {number: 8, at: model.Instant{Boot: "boot", Up: boot + time.Second}}}
 	say := func(a answer) {
 		text, err := json.Marshal(a)
 		if err != nil {

@@ -72,8 +72,8 @@ type Server interface {
 
 // Prober looks for signs of life on paths of their own.
 type Prober interface {
-	Prove(ctx context.Context) error                                 // of the own server
-	ProbeLeader(ctx context.Context, host string, port int) ha.Probe // of the leader, as a member
+	Prove(ctx context.Context) error                                  // of the own server
+	ProbePrimary(ctx context.Context, host string, port int) ha.Probe // of the leader, as a member
 }
 
 // LocalServer is what one instance needs of its host.
@@ -81,7 +81,7 @@ type LocalServer interface {
 	Server
 	Prober
 	// NoteListed notes durably which leader said that it will ask this instance before it goes on by itself.
-	NoteListed(ctx context.Context, leader model.Life) error
+	NoteListed(ctx context.Context, leader model.Incarnation) error
 	// AwaitEnd waits for the end of the postmaster that runs; false when that cannot be waited for, or ctx ended.
 	AwaitEnd(ctx context.Context) bool
 	Close() error
@@ -92,8 +92,8 @@ type Peers interface {
 	Call(ctx context.Context, address, method string, in, out any) error
 }
 
-// Beats sends heartbeats.
-type Beats interface {
+// Heartbeats sends heartbeats.
+type Heartbeats interface {
 	Send(payloads [][]byte, targets []netip.AddrPort) (number uint64, err error)
 }
 
@@ -112,19 +112,19 @@ type Task struct {
 
 // Config wires a node.
 type Config struct {
-	Host      string
-	Store     Store
-	Quorum    Quorum   // nil on an agent
-	Group     Group    // nil on an agent, and where the servers stay as they are
-	Proposer  Proposer // nil on an agent
-	Peers     Peers
-	NewServer func(model.Instance, model.Cluster) (LocalServer, error)
-	NewLife   func() model.Life
-	Note      func(model.Event) // records an event; it may take its time
-	Boot      string            // id of this boot of the host
-	LeaseFile string            // where leases outlive the daemon, not the boot
+	Host           string
+	Store          Store
+	Quorum         Quorum   // nil on an agent
+	Group          Group    // nil on an agent, and where the servers stay as they are
+	Proposer       Proposer // nil on an agent
+	Peers          Peers
+	NewServer      func(model.Instance, model.Cluster) (LocalServer, error)
+	NewIncarnation func() model.Incarnation
+	Note           func(model.Event) // records an event; it may take its time
+	Boot           string            // id of this boot of the host
+	LeaseFile      string            // where leases outlive the daemon, not the boot
 	// MoveDeadline tells the guard that a lease was renewed; nil: there is none. It must not block.
-	MoveDeadline func(life model.Life, epoch model.Epoch, until model.Instant)
+	MoveDeadline func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant)
 	Clock        func() time.Duration // CLOCK_BOOTTIME of that boot
 	Wall         func() time.Time     // dates only: when a deletion is final
 	// Pulse is told every Heartbeat which loop of this daemon hangs, or "". It must not block.
@@ -136,7 +136,7 @@ type Config struct {
 type Node struct {
 	Config
 	Observer *Observer
-	beats    Beats
+	beats    Heartbeats
 	wake     chan struct{} // a report changed: beat at once
 	ticks    chan struct{} // something the controller should look at
 	writes   chan struct{} // the last beat said that a leader here is written to
@@ -149,7 +149,7 @@ type Node struct {
 
 	mu       sync.Mutex
 	agents   map[string]*agent // by instance
-	sent     []sentBeat        // the last beats, for leases
+	sent     []sentHeartbeat   // the last beats, for leases
 	leases   map[string]lease  // by cluster
 	requests map[string]*request
 	refused  map[string]error // by cluster: why something scheduled was refused, until that is an event
@@ -175,7 +175,7 @@ func New(c Config) *Node {
 }
 
 // Run works until ctx ends, then waits for everything it started. Postgres goes on.
-func (n *Node) Run(ctx context.Context, beats Beats) {
+func (n *Node) Run(ctx context.Context, beats Heartbeats) {
 	n.beats = beats
 	var running sync.WaitGroup
 	running.Go(func() { n.manageAgents(ctx) })

@@ -23,7 +23,7 @@ func observer() *Observer {
 }
 
 func word(instance string) ha.Report {
-	return ha.Report{Instance: instance, Life: "aaaaaaaa", State: ha.Running}
+	return ha.Report{Instance: instance, Incarnation: "aaaaaaaa", State: ha.Running}
 }
 
 func ageOf(o *Observer, host, instance string) time.Duration {
@@ -97,11 +97,11 @@ func TestNewsIsWhatDecisionsWaitFor(t *testing.T) {
 	}
 	for name, change := range map[string]func(*ha.Report){
 		"a failure":      func(r *ha.Report) { r.Failed = "its Postgres is gone" },
-		"a pledge":       func(r *ha.Report) { r.Pledge = &ha.Pledge{Epoch: 2} },
+		"a pledge":       func(r *ha.Report) { r.Promise = &ha.Promise{Epoch: 2} },
 		"a confirmation": func(r *ha.Report) { r.Confirmed = &ha.Confirmation{Epoch: 2, Version: 3} },
 		"a promotion":    func(r *ha.Report) { r.Promoted = &ha.Promotion{Epoch: 2} },
 		"a probe":        func(r *ha.Report) { r.Probe = &ha.Probe{Answered: true} },
-		"a sender":       func(r *ha.Report) { r.Senders = []ha.Sender{{Life: "bbbbbbbb"}} },
+		"a sender":       func(r *ha.Report) { r.Senders = []ha.Sender{{Incarnation: "bbbbbbbb"}} },
 	} {
 		o.hear("one", 3, []ha.Report{word("shop-0")})
 		r := word("shop-0")

@@ -41,17 +41,17 @@ func (n *Node) Order(ctx context.Context, o Order) error {
 	case o.Do == "pause" || o.Do == "resume":
 		ask.Pause = &paused
 	case o.Do == "cancel":
-		ask.Schedule = &model.Scheduled{}
+		ask.Schedule = &model.ScheduledTask{}
 		if l, _ := state.Leadership(o.Cluster); l.Scheduled == nil {
 			if taken, err := n.notDue(ctx, o.Cluster, instances); taken || err != nil {
 				return err
 			}
 		}
 	case !o.At.IsZero() && (o.Do == "switchover" || o.Do == "restart"):
-		ask.Schedule = &model.Scheduled{Do: model.Task(o.Do), Rolling: o.Rolling, Pending: o.Pending, At: o.At.UTC().Truncate(time.Second)}
+		ask.Schedule = &model.ScheduledTask{Task: model.Task(o.Do), Rolling: o.Rolling, Pending: o.Pending, At: o.At.UTC().Truncate(time.Second)}
 		for _, i := range instances {
 			if i.Name == o.Instance {
-				ask.Schedule.To = i.Life
+				ask.Schedule.To = i.Incarnation
 			}
 		}
 	case o.Do == "restart":
@@ -77,15 +77,15 @@ func (n *Node) serveOrder(ctx context.Context, _ string, body json.RawMessage) (
 // due notes which instances are to restart; the controller does it, one at a time.
 func (n *Node) due(ctx context.Context, o Order) error {
 	reports := n.Observer.Reports()
-	kind := model.DueInPlace
+	kind := model.RestartInPlace
 	if o.Rolling {
-		kind = model.DueRolling
+		kind = model.RestartRolling
 	}
 	var put []model.Instance
 	for i := range n.Store.State().Instances(o.Cluster) {
 		waits := len(reports[i.Name].Report.Pending) > 0
-		if i.Wanted == model.WantRunning && (o.Instance == "" || o.Instance == i.Name) && (waits || !o.Pending) {
-			i.Due = kind
+		if i.Desired == model.DesiredRunning && (o.Instance == "" || o.Instance == i.Name) && (waits || !o.Pending) {
+			i.PendingRestart = kind
 			put = append(put, i)
 		}
 	}
@@ -93,7 +93,7 @@ func (n *Node) due(ctx context.Context, o Order) error {
 		return model.Errorf(model.CodeConflict, "nothing of %s waits for a restart", o.Cluster)
 	}
 	return n.Proposer.SetInstances(ctx, o.Cluster, put, nil, []model.Event{{
-		Severity: model.Info, Cluster: o.Cluster, Instance: o.Instance, Kind: "restart.ordered",
+		Severity: model.SeverityInfo, Cluster: o.Cluster, Instance: o.Instance, Kind: "restart.ordered",
 		Message: fmt.Sprintf("an operator ordered a restart of %d instances, %s", len(put), kind),
 	}})
 }
@@ -102,8 +102,8 @@ func (n *Node) due(ctx context.Context, o Order) error {
 func (n *Node) notDue(ctx context.Context, cluster string, instances []model.Instance) (taken bool, err error) {
 	var put []model.Instance
 	for _, i := range instances {
-		if i.Due != "" {
-			i.Due = ""
+		if i.PendingRestart != "" {
+			i.PendingRestart = ""
 			put = append(put, i)
 		}
 	}
@@ -111,7 +111,7 @@ func (n *Node) notDue(ctx context.Context, cluster string, instances []model.Ins
 		return false, nil
 	}
 	return true, n.Proposer.SetInstances(ctx, cluster, put, nil, []model.Event{{
-		Severity: model.Info, Cluster: cluster, Kind: "restart.cancelled", Message: fmt.Sprintf("the restart of %d instances is cancelled", len(put)),
+		Severity: model.SeverityInfo, Cluster: cluster, Kind: "restart.cancelled", Message: fmt.Sprintf("the restart of %d instances is cancelled", len(put)),
 	}})
 }
 
@@ -123,7 +123,7 @@ func (n *Node) reinit(ctx context.Context, o Order) error {
 		switch {
 		case i.Name != o.Instance:
 			continue
-		case l.Leader == i.Life || l.Phase != model.Steady:
+		case l.Primary == i.Incarnation || l.Phase != model.Steady:
 			return model.Errorf(model.CodeConflict, "%s leads, or nobody does: its data is what the others are copied from", i.Name).
 				WithHint("pgctl switchover %s first", o.Cluster)
 		case i.Reinit:
@@ -131,7 +131,7 @@ func (n *Node) reinit(ctx context.Context, o Order) error {
 		}
 		i.Reinit = true
 		return n.Proposer.SetInstances(ctx, o.Cluster, []model.Instance{i}, nil, []model.Event{{
-			Severity: model.Warning, Cluster: o.Cluster, Instance: i.Name, Host: i.Host, Kind: "reinit.ordered",
+			Severity: model.SeverityWarning, Cluster: o.Cluster, Instance: i.Name, Host: i.Host, Kind: "reinit.ordered",
 			Message: "an operator ordered that " + i.Name + " is copied anew",
 		}})
 	}
@@ -143,7 +143,7 @@ func (n *Node) reload(ctx context.Context, state State, instances []model.Instan
 	var failed []error
 	for _, i := range instances {
 		host, known := state.Host(i.Host)
-		if !known || i.Wanted != model.WantRunning {
+		if !known || i.Desired != model.DesiredRunning {
 			continue
 		}
 		bounded, cancel := context.WithTimeout(ctx, sourceTimeout)
@@ -162,22 +162,22 @@ func (n *Node) serveReload(ctx context.Context, _ string, body json.RawMessage) 
 
 // serves says whether a leader has what others could be copied from: until then nobody's data is put aside.
 func serves(leader ha.Report, age time.Duration) bool {
-	return age <= ha.Fresh && leader.Primary && leader.State == ha.Running && leader.Failed == "" && leader.LifeLost == ""
+	return age <= ha.Fresh && leader.Primary && leader.State == ha.Running && leader.Failed == "" && leader.IncarnationLost == ""
 }
 
 // reinits are lives that an operator wants to go, and that nobody counts on any more.
-func reinits(l model.Leadership, v ha.View, instances []model.Instance) (lives []model.Life) {
-	leader := find(v.Members, l.Leader)
+func reinits(l model.Leadership, v ha.View, instances []model.Instance) (incarnations []model.Incarnation) {
+	leader := find(v.Members, l.Primary)
 	if l.Phase != model.Steady || leader == nil || !serves(leader.Report, leader.Age) {
 		return nil
 	}
 	for _, i := range instances {
-		named := i.Life == l.Leader || i.Life == l.Rule.Leader || ha.Joint(ha.Binding(&l), l.RuleInForce()).Names(i.Life)
+		named := i.Incarnation == l.Primary || i.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(i.Incarnation)
 		if i.Reinit && !named {
-			lives = append(lives, i.Life)
+			incarnations = append(incarnations, i.Incarnation)
 		}
 	}
-	return lives
+	return incarnations
 }
 
 // fire submits what is scheduled when its time has come; true when there was something to do. It is taken
@@ -191,15 +191,15 @@ func (c *controller) fire(ctx context.Context, name string, l model.Leadership, 
 	next.Scheduled = nil
 	c.propose(ctx, name, func(bounded context.Context) error {
 		err := c.node.Proposer.SetLeadership(bounded, l, next, []model.Event{{
-			Severity: model.Info, Cluster: name, Epoch: l.Epoch, Kind: "schedule.due", Message: fmt.Sprintf("the scheduled %s begins", s.Do),
+			Severity: model.SeverityInfo, Cluster: name, Epoch: l.Epoch, Kind: "schedule.due", Message: fmt.Sprintf("the scheduled %s begins", s.Task),
 		}})
 		if err != nil {
 			return err
 		}
-		if s.Do == model.TaskRestart {
+		if s.Task == model.TaskRestart {
 			err := c.node.due(bounded, Order{Cluster: name, Rolling: s.Rolling, Pending: s.Pending})
 			if err != nil {
-				c.node.Note(model.Event{Severity: model.Warning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled restart does not happen: " + err.Error()})
+				c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled restart does not happen: " + err.Error()})
 			}
 			return err
 		}
@@ -208,7 +208,7 @@ func (c *controller) fire(ctx context.Context, name string, l model.Leadership, 
 				why = model.Errorf(model.CodeConflict, "another order is being carried out")
 			}
 			if why != nil {
-				c.node.Note(model.Event{Severity: model.Warning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled switchover does not happen: " + why.Error()})
+				c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled switchover does not happen: " + why.Error()})
 			}
 		}
 		if c.claim(checkpointOf(name)) {

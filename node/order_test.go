@@ -11,11 +11,11 @@ import (
 func TestNobodysDataGoesWhileTheLeaderIsDown(t *testing.T) {
 	i := install(t)
 	l := &i.group.now.leadership
-	l.Mode, l.NextMode, l.Paused, l.Rule = model.Lease, model.Lease, true, model.Rule{Leader: "aaaaaaaa", Version: 1}
+	l.Mode, l.NextMode, l.Paused, l.Rule = model.Lease, model.Lease, true, model.SyncRule{Primary: "aaaaaaaa", Version: 1}
 	i.group.now.cluster.Spec.Durability.Mode, i.group.now.cluster.Spec.Instances = model.Lease, 2
 	i.group.now.instances[1].Reinit = true
 	goes := func() bool {
-		return i.group.now.instances[1].Life != "bbbbbbbb" || i.group.now.instances[2].Wanted == model.WantRemoved
+		return i.group.now.instances[1].Incarnation != "bbbbbbbb" || i.group.now.instances[2].Desired == model.DesiredRemoved
 	}
 	for range 10 {
 		i.hear(0, ha.Report{State: ha.Down, Failed: "its disk cannot be read"})

@@ -22,12 +22,12 @@ func (a *agent) pace(v ha.InstanceView) time.Duration {
 		return ha.Rest(&v, a.still())
 	case doing && (s.State == ha.Running || a.doing.task.Do == ha.Stop): // a stop tells when the log has its end
 		return slowLook
-	case l.Phase == model.Promoting && l.Leader == v.Self.Life && s.Primary:
+	case l.Phase == model.Promoting && l.Primary == v.Self.Incarnation && s.Primary:
 		return soonLook
 	case v.TakesOver(), // as soon as it has the end of the old leader's log
-		s.State == ha.Starting,                                // it recovers
-		l.Phase == model.Promoting && l.Leader == v.Self.Life, // its members connect and flush
-		!s.Primary && s.State == ha.Running && s.Receiver == "" && v.Local.Pledge < l.Epoch && !doing: // its end of log has to settle
+		s.State == ha.Starting, // it recovers
+		l.Phase == model.Promoting && l.Primary == v.Self.Incarnation,                                  // its members connect and flush
+		!s.Primary && s.State == ha.Running && s.Receiver == "" && v.Local.Promise < l.Epoch && !doing: // its end of log has to settle
 		return quickLook
 	}
 	return slowLook

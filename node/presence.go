@@ -55,7 +55,7 @@ func (p *presence) complete(v voters.View, state State) voters.View {
 	for i, m := range v.Members {
 		if _, known := state.Host(m.Name); !known {
 			now := p.hosts[m.Name]
-			v.Members[i].Gone = now.silent >= v.Patience
+			v.Members[i].Gone = now.silent >= v.Timeout
 			if !v.Members[i].Gone {
 				v.Hosts = append(v.Hosts, voters.Host{Name: m.Name, Alive: now.alive, Silent: now.silent})
 			}

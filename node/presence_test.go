@@ -26,7 +26,7 @@ func TestPresence(t *testing.T) {
 	if one, two := p.hosts["one"], p.hosts["two"]; one.alive != 2*lookEvery || one.silent != 0 || two.alive != 0 || two.silent < 2*lookEvery {
 		t.Errorf("one speaks and two does not: %+v", p.hosts)
 	}
-	view := voters.View{Patience: time.Minute, Members: members}
+	view := voters.View{Timeout: time.Minute, Members: members}
 	if v := p.complete(view, state); len(v.Hosts) != 3 || v.Members[1].Gone {
 		t.Errorf("a member whose host is not known yet: %+v", v)
 	}
@@ -46,7 +46,7 @@ func TestPresence(t *testing.T) {
 func TestAnOlderProgramBecomesNoServer(t *testing.T) {
 	state := picture{hosts: []model.Host{{Name: "server", Server: true, Level: 1}, {Name: "older"}, {Name: "newer", Level: 2}, {Name: "former", Server: true}}}
 	for _, h := range (&presence{}).complete(voters.View{}, state).Hosts {
-		if barred := h.Server == voters.Never; barred != (h.Name == "older") {
+		if revoked := h.Server == voters.Never; revoked != (h.Name == "older") {
 			t.Errorf("%s: %q", h.Name, h.Server)
 		}
 	}

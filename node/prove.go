@@ -59,7 +59,7 @@ func (a *agent) found(err error, asked bool) {
 func (n *Node) serveLook(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	a, err := n.agentOf(body)
 	if err == nil {
-		a.probeLeader(ctx)
+		a.probePrimary(ctx)
 	}
 	return struct{}{}, err
 }

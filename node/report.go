@@ -20,7 +20,7 @@ func (e CopyNeeded) Unwrap() error { return e.Err }
 // an election it is said again at every tick of the controllers: a beat that got lost must not delay them.
 func (a *agent) publish(v ha.InstanceView, seen Observed) {
 	report := a.describe(v, seen)
-	a.tellLoss(report.LifeLost)
+	a.tellLoss(report.IncarnationLost)
 	a.mu.Lock()
 	now := a.node.Clock()
 	if report.Progress != a.report.Progress {

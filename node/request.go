@@ -43,7 +43,7 @@ func (n *Node) Ask(ctx context.Context, w Wish) error {
 	}
 	for i := range state.Instances(w.Cluster) {
 		if i.Name == w.To {
-			r.ask.To = i.Life
+			r.ask.To = i.Incarnation
 		}
 	}
 	if w.To != "" && r.ask.To == "" {
@@ -71,7 +71,7 @@ func (n *Node) leads() error {
 func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []model.Instance) error {
 	for _, i := range instances {
 		host, known := n.Store.State().Host(i.Host)
-		if i.Life != l.Leader || !known {
+		if i.Incarnation != l.Primary || !known {
 			continue
 		}
 		bounded, cancel := context.WithTimeout(ctx, requestTimeout)

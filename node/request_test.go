@@ -45,7 +45,7 @@ func TestOperatorsAtOnce(t *testing.T) {
 		if err := <-answers; model.CodeOf(err) != model.CodeConflict {
 			t.Errorf("the second: %v", err)
 		}
-		if l, err := i.round(), <-answers; err != nil || l.Planned == nil {
+		if l, err := i.round(), <-answers; err != nil || l.Switchover == nil {
 			t.Errorf("the first: %v, %+v", err, l)
 		}
 		checkpointed()

@@ -15,16 +15,16 @@ func (c *controller) roll(ctx context.Context, cluster model.Cluster, instances 
 	if l.Phase != model.Steady || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
 		return
 	}
-	atNight := l.Scheduled != nil && l.Scheduled.Do == model.TaskRestart && l.Scheduled.Pending // then settings wait for that
+	atNight := l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending // then settings wait for that
 	var members []rollout.Member
 	for i, m := range v.Members {
 		r := m.Report
 		members = append(members, rollout.Member{
-			Instance: m.Instance, Leader: m.Life == l.Leader, Heir: !m.Tags.NoFailover && m.Tags.Delay == 0, Pending: len(r.Pending) > 0 && !atNight || instances[i].Due != "",
-			InPlace: r.InPlace || instances[i].Due == model.DueInPlace,
+			Instance: m.Instance, Primary: m.Incarnation == l.Primary, Heir: !m.Tags.NoFailover && m.Tags.Delay == 0, Pending: len(r.Pending) > 0 && !atNight || instances[i].PendingRestart != "",
+			InPlace: r.InPlace || instances[i].PendingRestart == model.RestartInPlace,
 			Well: m.Age <= ha.Fresh && r.State == ha.Running &&
-				(r.Applied == cluster.Revision || r.Refuses && instances[i].Due != "") && // it says what it waits for, or somebody says to try again
-				(m.Life == l.Leader && r.Open || r.Upstream == m.Life.MemberName(l.Epoch)),
+				(r.Applied == cluster.Revision || r.Refuses && instances[i].PendingRestart != "") && // it says what it waits for, or somebody says to try again
+				(m.Incarnation == l.Primary && r.Open || r.Upstream == m.Incarnation.MemberName(l.Epoch)),
 			Restarting: instances[i].Restart != r.Restarted,
 		})
 	}
@@ -73,12 +73,12 @@ func (c *controller) restart(ctx context.Context, instances []model.Instance, na
 			continue
 		}
 		why := "settings wait for it"
-		if i.Due != "" {
+		if i.PendingRestart != "" {
 			why = "an operator ordered it"
 		}
-		i.Restart, i.Due = i.Restart+1, ""
+		i.Restart, i.PendingRestart = i.Restart+1, ""
 		return c.node.Proposer.SetInstances(ctx, i.Cluster, []model.Instance{i}, nil, []model.Event{{
-			Severity: model.Info, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.restart",
+			Severity: model.SeverityInfo, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.restart",
 			Message: i.Name + " restarts: " + why,
 		}})
 	}

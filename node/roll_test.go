@@ -10,21 +10,21 @@ import (
 
 // A leader that waits for a restart hands over to a standby; where no standby may lead it restarts in place.
 func TestWhoeverIsDueRestarts(t *testing.T) {
-	for _, barred := range []bool{false, true} {
+	for _, revoked := range []bool{false, true} {
 		i := install(t)
-		i.group.now.cluster.Spec.Tags = map[string]model.Tags{"shop-1": {NoFailover: barred}, "shop-2": {NoFailover: barred}}
+		i.group.now.cluster.Spec.Tags = map[string]model.Tags{"shop-1": {NoFailover: revoked}, "shop-2": {NoFailover: revoked}}
 		everybody := func() {
-			senders := []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}, {Life: "cccccccc", Epoch: 1, Streaming: true}}
+			senders := []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true}}
 			i.hear(0, ha.Report{Primary: true, Open: true, Senders: senders, Pending: []string{"max_connections"}})
-			i.hear(1, ha.Report{Upstream: model.Life("bbbbbbbb").MemberName(1)})
-			i.hear(2, ha.Report{Upstream: model.Life("cccccccc").MemberName(1)})
+			i.hear(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1)})
+			i.hear(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
 		}
 		everybody()
 		i.round()
 		everybody()
 		l := i.round()
-		if restarted := i.group.now.instances[0].Restart > 0; restarted != barred || (l.Planned != nil) == barred {
-			t.Errorf("nobody else may lead: %v; restarted in place: %v; hands over: %+v", barred, restarted, l.Planned)
+		if restarted := i.group.now.instances[0].Restart > 0; restarted != revoked || (l.Switchover != nil) == revoked {
+			t.Errorf("nobody else may lead: %v; restarted in place: %v; hands over: %+v", revoked, restarted, l.Switchover)
 		}
 	}
 }
@@ -33,11 +33,11 @@ func TestWhoeverIsDueRestarts(t *testing.T) {
 func TestARollingRestartWaitsForTheCheckpoint(t *testing.T) {
 	i := install(t)
 	i.group.slow = make(chan struct{})
-	senders := []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}, {Life: "cccccccc", Epoch: 1, Streaming: true}}
+	senders := []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true}}
 	look := func() {
 		i.hear(0, ha.Report{Primary: true, Open: true, Senders: senders, Pending: []string{"max_connections"}})
-		i.hear(1, ha.Report{Upstream: model.Life("bbbbbbbb").MemberName(1)})
-		i.hear(2, ha.Report{Upstream: model.Life("cccccccc").MemberName(1)})
+		i.hear(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1)})
+		i.hear(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
 		i.node.Observer.tick(i.node.Observer.heard.Clock() + ha.Tick)
 		i.c.round(t.Context())
 	}
@@ -48,7 +48,7 @@ func TestARollingRestartWaitsForTheCheckpoint(t *testing.T) {
 	}
 	close(i.group.slow)
 	i.c.working.Wait()
-	if look(); i.node.requestOf("shop") == nil && i.group.State().(picture).leadership.Planned == nil {
+	if look(); i.node.requestOf("shop") == nil && i.group.State().(picture).leadership.Switchover == nil {
 		t.Error("it does not hand over after the checkpoint")
 	}
 	i.c.working.Wait()
@@ -57,19 +57,19 @@ func TestARollingRestartWaitsForTheCheckpoint(t *testing.T) {
 // What a scheduled restart is for waits for it; ordered restarts that did not happen can be taken back.
 func TestPendingSettingsWaitForTheNight(t *testing.T) {
 	i := install(t)
-	i.group.now.leadership.Scheduled = &model.Scheduled{Do: model.TaskRestart, Pending: true, At: time.Now().Add(time.Hour)}
-	senders := []ha.Sender{{Life: "bbbbbbbb", Epoch: 1, Streaming: true}, {Life: "cccccccc", Epoch: 1, Streaming: true}}
+	i.group.now.leadership.Scheduled = &model.ScheduledTask{Task: model.TaskRestart, Pending: true, At: time.Now().Add(time.Hour)}
+	senders := []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true}}
 	for range 3 {
 		i.hear(0, ha.Report{Primary: true, Open: true, Senders: senders})
-		i.hear(1, ha.Report{Upstream: model.Life("bbbbbbbb").MemberName(1), Pending: []string{"max_connections"}})
-		i.hear(2, ha.Report{Upstream: model.Life("cccccccc").MemberName(1)})
+		i.hear(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1), Pending: []string{"max_connections"}})
+		i.hear(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
 		i.round()
 	}
 	if i.group.now.instances[1].Restart > 0 {
 		t.Error("it restarts in the daytime")
 	}
-	i.group.now.instances[2].Due = model.DueRolling
-	if taken, err := i.node.notDue(t.Context(), "shop", i.group.now.instances); !taken || err != nil || i.group.now.instances[2].Due != "" {
+	i.group.now.instances[2].PendingRestart = model.RestartRolling
+	if taken, err := i.node.notDue(t.Context(), "shop", i.group.now.instances); !taken || err != nil || i.group.now.instances[2].PendingRestart != "" {
 		t.Errorf("taken back: %v, %v; %+v", taken, err, i.group.now.instances[2])
 	}
 }

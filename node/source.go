@@ -22,8 +22,8 @@ const (
 	sourceRetry   = 20 * time.Millisecond
 	sourceAgain   = time.Second // while nothing comes from a leader that said everything
 
-	sourcePatience = sourceTimeout / 2 // who asks early is answered at the end of the promotion
-	sourceLook     = 2 * time.Millisecond
+	sourceGracePeriod = sourceTimeout / 2 // who asks early is answered at the end of the promotion
+	sourceLook        = 2 * time.Millisecond
 )
 
 // sourceRequest asks for data that is to be followed in an epoch.
@@ -64,7 +64,7 @@ func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
 func (a *agent) head(next *ha.Source, v *ha.InstanceView, hosts map[string]model.Host) {
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
 	for _, m := range v.Members {
-		if host, known := hosts[m.Host]; known && m.Life == next.Life {
+		if host, known := hosts[m.Host]; known && m.Incarnation == next.Incarnation {
 			next.Address, next.Port = host.Address, cluster.Port
 			v.Source = next
 		}
@@ -72,10 +72,10 @@ func (a *agent) head(next *ha.Source, v *ha.InstanceView, hosts map[string]model
 }
 
 func (a *agent) askSource(v *ha.InstanceView, hosts map[string]model.Host) {
-	of, _ := ha.Upstream(&v.Leadership, v.Self.Life)
+	of, _ := ha.Upstream(&v.Leadership, v.Self.Incarnation)
 	for _, m := range v.Members {
 		host, known := hosts[m.Host]
-		if m.Life != of || !known {
+		if m.Incarnation != of || !known {
 			continue
 		}
 		answer := make(chan *ha.Source, 1)
@@ -100,12 +100,12 @@ func (a *agent) askSource(v *ha.InstanceView, hosts map[string]model.Host) {
 func (a *agent) asSource(ctx context.Context, ask sourceRequest) (ha.Source, error) {
 	epoch := ask.Epoch
 	var o Observed
-	for deadline := a.node.Clock() + sourcePatience; ; {
+	for deadline := a.node.Clock() + sourceGracePeriod; ; {
 		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
 		a.mu.Lock()
 		o = a.observed
 		a.mu.Unlock()
-		if ha.Followable(l, a.self.Life, epoch, o, ask.End) {
+		if ha.Followable(l, a.self.Incarnation, epoch, o, ask.End) {
 			break
 		}
 		if l.Epoch > epoch || a.node.Clock() > deadline || !pause(ctx, sourceLook, nil) {
@@ -121,21 +121,21 @@ func (a *agent) asSource(ctx context.Context, ask sourceRequest) (ha.Source, err
 	defer cancel()
 	o = a.server.Observe(ctx)
 	l, _ := state.Leadership(a.self.Cluster)
-	if !ha.Followable(l, a.self.Life, epoch, o, ask.End) {
+	if !ha.Followable(l, a.self.Incarnation, epoch, o, ask.End) {
 		return ha.Source{}, model.Errorf(model.CodeUnavailable, "%s does not answer", a.self.Name)
 	}
 	if l.Phase == model.Promoting && !o.Primary {
 		o.Oldest = 0 // or an archive would be read, which goes on where the leader is about to leave this timeline
 	}
-	var streaming []model.Life
+	var streaming []model.Incarnation
 	for _, s := range o.Senders {
 		if s.Epoch == epoch && s.Streaming {
-			streaming = append(streaming, s.Life)
+			streaming = append(streaming, s.Incarnation)
 		}
 	}
 	return ha.Source{
-		Streaming: streaming,
-		Life:      a.self.Life, Epoch: epoch, SystemID: o.Local.SystemID, Timeline: o.Position.Timeline, History: o.History,
+		Streaming:   streaming,
+		Incarnation: a.self.Incarnation, Epoch: epoch, SystemID: o.Local.SystemID, Timeline: o.Position.Timeline, History: o.History,
 		End: o.Position.LSN, Oldest: o.Oldest, Checkpoint: o.Checkpoint, Address: host.Address, Port: cluster.Port,
 	}, nil
 }
@@ -168,20 +168,20 @@ func (n *Node) agentOf(body json.RawMessage) (*agent, error) {
 	return nil, model.Errorf(model.CodeNotFound, "no instance %s here", name)
 }
 
-// probeLeader looks at the leader as a member does, when a server asked for it.
-func (a *agent) probeLeader(ctx context.Context) {
+// probePrimary looks at the leader as a member does, when a server asked for it.
+func (a *agent) probePrimary(ctx context.Context) {
 	state := a.node.Store.State()
 	l, _ := state.Leadership(a.self.Cluster)
 	cluster, _ := state.Cluster(a.self.Cluster)
 	for m := range state.Instances(a.self.Cluster) {
 		host, known := state.Host(m.Host)
-		if m.Life != l.Leader || m.Life == a.self.Life || !known {
+		if m.Incarnation != l.Primary || m.Incarnation == a.self.Incarnation || !known {
 			continue
 		}
 		bounded, cancel := context.WithTimeout(ctx, lookTimeout)
-		p := a.server.ProbeLeader(bounded, host.Address, cluster.Port)
+		p := a.server.ProbePrimary(bounded, host.Address, cluster.Port)
 		cancel()
-		p.Leader, p.Epoch = l.Leader, l.Epoch
+		p.Primary, p.Epoch = l.Primary, l.Epoch
 		a.mu.Lock()
 		a.probe, a.probed = &p, a.node.Clock()
 		a.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts map[string]model.Host, now time.Duration) {
 	own := tags[a.self.Name]
 	v.Server.Delayed, a.detours = own.Delay > 0, false
-	if v.Source == nil || v.Source.Life != v.Leadership.Leader {
+	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary {
 		return
 	}
 	from := own.From
@@ -22,17 +22,17 @@ func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts 
 		for _, m := range v.Members {
 			// One that does not stream may have been promoted by hand: its copy would pass for the leader's data. After
 			// a failure the leader's copy is taken.
-			if tags[m.Name].CloneFrom && slices.Contains(v.Source.Streaming, m.Life) && a.problem == "" {
+			if tags[m.Name].CloneFrom && slices.Contains(v.Source.Streaming, m.Incarnation) && a.problem == "" {
 				from = m.Name
 			}
 		}
 	}
 	for _, m := range v.Members {
 		host, known := hosts[m.Host]
-		if !known || m.Name != from || m.Life == v.Leadership.Leader {
+		if !known || m.Name != from || m.Incarnation == v.Leadership.Primary {
 			continue
 		}
-		if !a.cascade.Usable(v, m.Life, host.Address, now) {
+		if !a.cascade.Usable(v, m.Incarnation, host.Address, now) {
 			a.detours = true // it follows the leader until that one does
 			continue
 		}

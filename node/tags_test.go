@@ -11,22 +11,22 @@ import (
 func TestACascadeGoesRoundWhoIsAway(t *testing.T) {
 	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
 	members := []model.Instance{
-		{Name: "shop-0", Host: "one", Life: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Life: "bbbbbbbb"}, {Name: "shop-2", Life: "cccccccc"},
+		{Name: "shop-0", Host: "one", Incarnation: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Incarnation: "bbbbbbbb"}, {Name: "shop-2", Incarnation: "cccccccc"},
 	}
 	for what, c := range map[string]struct {
-		streaming []model.Life
+		streaming []model.Incarnation
 		receives  string // from which address
 		want      string
 	}{
-		"it streams":                      {streaming: []model.Life{"bbbbbbbb"}, want: "10.0.0.2"},
+		"it streams":                      {streaming: []model.Incarnation{"bbbbbbbb"}, want: "10.0.0.2"},
 		"it does not":                     {want: "10.0.0.1"},
-		"it came back":                    {streaming: []model.Life{"bbbbbbbb"}, receives: "10.0.0.1", want: "10.0.0.2"},
+		"it came back":                    {streaming: []model.Incarnation{"bbbbbbbb"}, receives: "10.0.0.1", want: "10.0.0.2"},
 		"it did not stream when asked of": {receives: "10.0.0.2", want: "10.0.0.2"},
 	} {
 		a := &agent{self: members[2]}
 		v := ha.InstanceView{
-			Leadership: model.Leadership{Leader: "aaaaaaaa"}, Members: members, Server: ha.Server{Address: c.receives},
-			Source: &ha.Source{Life: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
+			Leadership: model.Leadership{Primary: "aaaaaaaa"}, Members: members, Server: ha.Server{Address: c.receives},
+			Source: &ha.Source{Incarnation: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
 		}
 		if c.receives != "" {
 			v.Server.Receiver = "pgctl.cccccccc@1"
@@ -44,21 +44,21 @@ func TestCopiesComeFromWhoStreams(t *testing.T) {
 	tags := map[string]model.Tags{"shop-1": {CloneFrom: true}}
 	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
 	members := []model.Instance{
-		{Name: "shop-0", Host: "one", Life: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Life: "bbbbbbbb"}, {Name: "shop-2", Life: "cccccccc"},
+		{Name: "shop-0", Host: "one", Incarnation: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Incarnation: "bbbbbbbb"}, {Name: "shop-2", Incarnation: "cccccccc"},
 	}
 	for what, c := range map[string]struct {
-		streaming []model.Life
+		streaming []model.Incarnation
 		problem   string
 		want      string
 	}{
-		"it streams":             {streaming: []model.Life{"bbbbbbbb"}, want: "10.0.0.2"},
-		"it does not stream":     {streaming: []model.Life{"cccccccc"}, want: "10.0.0.1"},
-		"its copy failed before": {streaming: []model.Life{"bbbbbbbb"}, problem: "no", want: "10.0.0.1"},
+		"it streams":             {streaming: []model.Incarnation{"bbbbbbbb"}, want: "10.0.0.2"},
+		"it does not stream":     {streaming: []model.Incarnation{"cccccccc"}, want: "10.0.0.1"},
+		"its copy failed before": {streaming: []model.Incarnation{"bbbbbbbb"}, problem: "no", want: "10.0.0.1"},
 	} {
 		a := &agent{self: members[2], problem: c.problem}
 		v := ha.InstanceView{
-			Leadership: model.Leadership{Leader: "aaaaaaaa"}, Members: members,
-			Source: &ha.Source{Life: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
+			Leadership: model.Leadership{Primary: "aaaaaaaa"}, Members: members,
+			Source: &ha.Source{Incarnation: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
 		}
 		v.Server.Directory = ha.NoDirectory
 		a.applyTags(&v, tags, hosts, 0)

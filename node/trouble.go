@@ -28,7 +28,7 @@ const (
 // verbs say for people what an instance cannot do.
 var verbs = map[ha.Action]string{
 	ha.Initialize: "make its data directory", ha.CopyData: "copy the leader's data", ha.Start: "start", ha.Stop: "stop",
-	ha.Detach: "leave its former leader", ha.PledgeTo: "pledge", ha.Follow: "follow the leader", ha.Rewind: "be rewound",
+	ha.Detach: "leave its former leader", ha.PromiseTo: "pledge", ha.Follow: "follow the leader", ha.Rewind: "be rewound",
 	ha.Promote: "be promoted", ha.MakeSlots: "make its members' slots", ha.Confirm: "prove its rule", ha.Open: "open for clients",
 	ha.Close: "close for clients", ha.Restart: "restart", ha.Checkpoint: "make a checkpoint",
 }
@@ -57,9 +57,9 @@ func (a *agent) troubled(do ha.Action, err error) {
 	if errors.Is(err, context.Canceled) || !a.trouble.failedAgain(do, err) {
 		return
 	}
-	severity := model.Warning
+	severity := model.SeverityWarning
 	if do == ha.Start || do == ha.Initialize {
-		severity = model.Alarm
+		severity = model.SeverityError
 	}
 	a.note(severity, "step.failed", "%s cannot %s, which is tried again and again: %v", a.self.Name, verbs[do], err)
 }
@@ -70,7 +70,7 @@ func (a *agent) managed(do ha.Action) {
 		return
 	}
 	if len(a.trouble.told) > 0 {
-		a.note(model.Info, "step.succeeded", "%s could %s after %d failures", a.self.Name, verbs[do], a.trouble.times)
+		a.note(model.SeverityInfo, "step.succeeded", "%s could %s after %d failures", a.self.Name, verbs[do], a.trouble.times)
 	}
 	a.trouble = trouble{}
 }
@@ -78,7 +78,7 @@ func (a *agent) managed(do ha.Action) {
 // tellLoss makes an event of it when the life's data cannot be gone on with, once.
 func (a *agent) tellLoss(why string) {
 	if why != "" && !a.lossTold {
-		a.note(model.Alarm, "data.refused", "%s cannot go on with the data of its life %s: %s", a.self.Name, a.self.Life, why)
+		a.note(model.SeverityError, "data.refused", "%s cannot go on with the data of its life %s: %s", a.self.Name, a.self.Incarnation, why)
 	}
 	a.lossTold = why != ""
 }

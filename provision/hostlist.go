@@ -71,7 +71,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 			return nil, invalid(at+"address", "%s has the address of %s", h.Name, other)
 		}
 		names[h.Name], addresses[address] = true, h.Name
-		if h.DataDir != "" && !isFolder(h.DataDir) {
+		if h.DataDir != "" && !isDir(h.DataDir) {
 			return nil, invalid(at+"dataDir", "%q is no absolute path of a folder", h.DataDir)
 		}
 		for _, pool := range slices.Sorted(maps.Keys(h.Pools)) {
@@ -90,7 +90,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 	return &list, nil
 }
 
-func isFolder(path string) bool {
+func isDir(path string) bool {
 	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
 }
 
@@ -99,7 +99,7 @@ func PoolProblem(name, folder string) string {
 	switch {
 	case !model.PoolPattern.MatchString(name):
 		return fmt.Sprintf("%q is no name of a pool: 1 to 63 of a-z, 0-9, . and -", name)
-	case !isFolder(folder):
+	case !isDir(folder):
 		return fmt.Sprintf("%q is no absolute path of a folder", folder)
 	}
 	return ""

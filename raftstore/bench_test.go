@@ -65,14 +65,14 @@ func largeState(t testing.TB, clusters int) *machine {
 
 func largeCluster(i int) []Command {
 	name := fmt.Sprintf("cluster-%05d", i)
-	lives := []model.Life{
-		model.Life(fmt.Sprintf("a%07d", i)), model.Life(fmt.Sprintf("b%07d", i)), model.Life(fmt.Sprintf("c%07d", i)),
+	incarnations := []model.Incarnation{
+		model.Incarnation(fmt.Sprintf("a%07d", i)), model.Incarnation(fmt.Sprintf("b%07d", i)), model.Incarnation(fmt.Sprintf("c%07d", i)),
 	}
 	var instances []model.Instance
-	for n, life := range lives {
+	for n, incarnation := range incarnations {
 		instances = append(instances, model.Instance{
 			Name: fmt.Sprintf("%s-%d", name, n), Cluster: name, Ordinal: n, Host: fmt.Sprintf("host-%d", (i*3+n)%1000),
-			Life: life, Wanted: model.WantRunning,
+			Incarnation: incarnation, Desired: model.DesiredRunning,
 		})
 	}
 	return []Command{
@@ -89,13 +89,13 @@ func largeCluster(i int) []Command {
 		},
 		SetInstances{Cluster: name, Put: instances},
 		SetLeadership{Next: model.Leadership{
-			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Leader: lives[0], SteadyEpoch: 3, Serving: true,
-			Rule: model.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
+			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Primary: incarnations[0], SteadyEpoch: 3, Serving: true,
+			Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
 			History: []model.TimelineRecord{
-				{Timeline: 1, Epoch: 1, Leader: lives[1], State: model.TimelineSteady, Why: "bootstrap", At: testTime},
+				{Timeline: 1, Epoch: 1, Primary: incarnations[1], State: model.TimelineSteady, Reason: "bootstrap", At: testTime},
 				{
-					Timeline: 2, Epoch: 3, Leader: lives[0], Parent: 1, Switch: 1 << 30, State: model.TimelineSteady,
-					Why: "the leader's host was silent", At: testTime,
+					Timeline: 2, Epoch: 3, Primary: incarnations[0], Parent: 1, Switch: 1 << 30, State: model.TimelineSteady,
+					Reason: "the leader's host was silent", At: testTime,
 				},
 			},
 		}},

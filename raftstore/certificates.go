@@ -6,37 +6,37 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Authority is what the servers renew hosts' certificates with.
-type Authority struct {
+// CA is what the servers renew hosts' certificates with.
+type CA struct {
 	Certificate []byte `json:"certificate"` // PEM
 	Key         []byte `json:"key"`         // PEM, encrypted as secrets are
 }
 
-// authorityTable has one row, which agents do not get.
-var authorityTable = newTable("authority", func(*Authority) string { return "hosts" })
+// caTable has one row, which agents do not get.
+var caTable = newTable("authority", func(*CA) string { return "hosts" })
 
-// SetAuthority gives the servers another authority for hosts' certificates.
-type SetAuthority struct {
-	Authority Authority `json:"authority"`
+// SetCA gives the servers another authority for hosts' certificates.
+type SetCA struct {
+	CA CA `json:"authority"`
 }
 
-func (SetAuthority) kind() string { return "authority.set" }
+func (SetCA) kind() string { return "authority.set" }
 
-func (c SetAuthority) check() error {
-	if n := len(c.Authority.Key); n == 0 || n > maxSecret || len(c.Authority.Certificate) == 0 || len(c.Authority.Certificate) > maxSecret {
+func (c SetCA) check() error {
+	if n := len(c.CA.Key); n == 0 || n > maxSecret || len(c.CA.Certificate) == 0 || len(c.CA.Certificate) > maxSecret {
 		return model.Errorf(model.CodeInvalid, "an authority has a certificate and a key").At("authority")
 	}
 	return nil
 }
 
-func (c SetAuthority) apply(t *tx) error {
-	t.put(authorityTable, &c.Authority)
+func (c SetCA) apply(t *tx) error {
+	t.put(caTable, &c.CA)
 	return nil
 }
 
-// Authority is what hosts' certificates are renewed with; false where there is none, and on agents.
-func (s *State) Authority() (Authority, bool) {
-	return value[Authority](s.txn, authorityTable, "hosts")
+// CA is what hosts' certificates are renewed with; false where there is none, and on agents.
+func (s *State) CA() (CA, bool) {
+	return value[CA](s.txn, caTable, "hosts")
 }
 
 // Certificate is one that was shown by a host, or revoked. Barred ones open nothing, and are kept for good: a host may come
@@ -44,7 +44,7 @@ func (s *State) Authority() (Authority, bool) {
 type Certificate struct {
 	Fingerprint string `json:"fingerprint"` // SHA-256, hexadecimal
 	Host        string `json:"host"`        // "" for a person's
-	Barred      bool   `json:"barred,omitempty"`
+	Revoked     bool   `json:"barred,omitempty"`
 	Since       uint64 `json:"since"` // the store index at which it was known first
 }
 
@@ -83,7 +83,7 @@ func (c KnowCertificate) apply(t *tx) error {
 		known = &Certificate{Fingerprint: c.Fingerprint, Host: c.Host, Since: t.index}
 		t.put(certificatesTable, known)
 	}
-	if known.Barred {
+	if known.Revoked {
 		return model.Errorf(model.CodeUnauthorized, "this certificate of %s was revoked", c.Host)
 	}
 	if c.Renewed {
@@ -96,13 +96,13 @@ func (c KnowCertificate) apply(t *tx) error {
 func (t *tx) barHost(host string, before uint64) {
 	var found []*Certificate
 	for c := range rows[Certificate](t.txn, certificatesTable, "host", host) {
-		if !c.Barred && c.Since < before {
+		if !c.Revoked && c.Since < before {
 			found = append(found, c)
 		}
 	}
 	for _, c := range found {
 		next := *c
-		next.Barred = true
+		next.Revoked = true
 		t.put(certificatesTable, &next)
 		t.touch(CertificatesTopic)
 	}
@@ -122,7 +122,7 @@ func (c BarCertificate) apply(t *tx) error {
 	if known := find[Certificate](t, certificatesTable, c.Fingerprint); known != nil {
 		next = *known
 	}
-	next.Barred = true
+	next.Revoked = true
 	t.put(certificatesTable, &next)
 	t.touch(CertificatesTopic)
 	return nil

@@ -18,7 +18,7 @@ func print64(c string) string { return strings.Repeat(c, 64) }
 // TestCertificatesEnd: by removal of their host, by the second renewal after them, or because somebody revokes them.
 func TestCertificatesEnd(t *testing.T) {
 	m := newMachine(t)
-	barred := func(c string) bool { found, _ := m.state().Certificate(print64(c)); return found.Barred }
+	revoked := func(c string) bool { found, _ := m.state().Certificate(print64(c)); return found.Revoked }
 	show := func(host, c string, renewed bool) KnowCertificate {
 		return KnowCertificate{Host: host, Fingerprint: print64(c), Renewed: renewed}
 	}
@@ -26,29 +26,29 @@ func TestCertificatesEnd(t *testing.T) {
 	m.must(show("db-1", "a", false), show("db-2", "d", false))
 	m.must(show("db-1", "a", true)) // it gets b
 	m.must(show("db-1", "b", false))
-	if barred("a") || barred("b") {
+	if revoked("a") || revoked("b") {
 		t.Fatal("a certificate is barred before its successor has proved to work")
 	}
 	m.must(show("db-1", "a", true)) // a connection from before
-	if barred("b") {
+	if revoked("b") {
 		t.Fatal("an old certificate bars a newer one")
 	}
 	m.must(show("db-1", "b", true)) // it gets c
-	if !barred("a") || barred("b") || barred("d") {
+	if !revoked("a") || revoked("b") || revoked("d") {
 		t.Fatal("the second renewal does not end the certificate before it, or ends others")
 	}
 	m.fails(model.CodeUnauthorized, "", show("db-1", "a", true))
 	m.must(show("db-1", "c", false))
 	m.must(RemoveHost{Name: "db-1"})
-	if !barred("b") || !barred("c") || barred("d") {
+	if !revoked("b") || !revoked("c") || revoked("d") {
 		t.Error("the certificates of a removed host open something, or those of another one nothing")
 	}
 	m.must(PutHost{Host: model.Host{Name: "db-1"}}, show("db-1", "e", false))
-	if barred("e") {
+	if revoked("e") {
 		t.Error("a new machine of an old name is kept out")
 	}
 	m.must(BarCertificate{Fingerprint: print64("f")})
-	if !barred("f") {
+	if !revoked("f") {
 		t.Error("a person's certificate is not revoked")
 	}
 	m.fails(model.CodeInvalid, "fingerprint", BarCertificate{Fingerprint: "me.pem"})
@@ -96,7 +96,7 @@ func TestBarredConnectionsEnd(t *testing.T) {
 		c.Judge = func(_ string, state tls.ConnectionState) error {
 			sum := sha256.Sum256(state.PeerCertificates[0].Raw)
 			if s := opened.Load(); s != nil {
-				if known, _ := s.State().Certificate(hex.EncodeToString(sum[:])); known.Barred {
+				if known, _ := s.State().Certificate(hex.EncodeToString(sum[:])); known.Revoked {
 					return errors.New("revoked")
 				}
 			}

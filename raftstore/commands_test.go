@@ -255,14 +255,14 @@ func TestDrainedHostStaysDrained(t *testing.T) {
 func TestLearnedAboutHosts(t *testing.T) {
 	m := newMachine(t)
 	m.fails(model.CodeNotFound, "", LearnHost{Name: "one", Detect: time.Second})
-	m.must(PutHost{Host: model.Host{Name: "one", Detect: time.Hour}})
-	if h, _ := m.state().Host("one"); h.Detect != 0 {
-		t.Fatalf("a host says itself what its silence means: %s", h.Detect)
+	m.must(PutHost{Host: model.Host{Name: "one", DetectionTimeout: time.Hour}})
+	if h, _ := m.state().Host("one"); h.DetectionTimeout != 0 {
+		t.Fatalf("a host says itself what its silence means: %s", h.DetectionTimeout)
 	}
 	m.fails(model.CodeInvalid, "detect", LearnHost{Name: "one", Detect: -1})
 	m.must(LearnHost{Name: "one", Detect: 3 * time.Second})
 	m.must(PutHost{Host: model.Host{Name: "one", Address: "10.0.0.1"}})
-	if h, _ := m.state().Host("one"); h.Detect != 3*time.Second || h.Learned.IsZero() || h.Address != "10.0.0.1" {
+	if h, _ := m.state().Host("one"); h.DetectionTimeout != 3*time.Second || h.DetectionAdjustedAt.IsZero() || h.Address != "10.0.0.1" {
 		t.Fatalf("%+v", h)
 	}
 }

@@ -44,7 +44,7 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 		return nil, own, model.Errorf(model.CodeUnavailable, "the data folder cannot be made: %v", err).
 			WithHint("name one that the daemon may make and write to")
 	}
-	lock, err := LockFolder(dir)
+	lock, err := LockDir(dir)
 	if err != nil {
 		return nil, own, err
 	}
@@ -69,15 +69,15 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 		return nil, own, errors.Join(model.Errorf(model.CodeUnavailable, "the log in %s cannot be opened: %v", dir, err).
 			WithHint("where it is damaged, this server must not go on with it; the others have what it had"), values.Close(), lock.Close())
 	}
-	if err := durable.SyncFolders(dir, filepath.Dir(dir)); err != nil {
+	if err := durable.SyncDirs(dir, filepath.Dir(dir)); err != nil {
 		return nil, own, errors.Join(err, log.Close(), values.Close(), lock.Close())
 	}
 	return &disk{Log: log, values: values, lock: lock, fail: fail}, own, nil
 }
 
-// LockFolder makes sure that only one daemon uses a folder: CodeConflict when another one does. Closing
+// LockDir makes sure that only one daemon uses a folder: CodeConflict when another one does. Closing
 // what it returns gives the folder free; the kernel does so at the latest with the end of the process.
-func LockFolder(dir string) (*os.File, error) {
+func LockDir(dir string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "the data folder cannot be locked: %v", err).

@@ -92,8 +92,8 @@ func (s *Store) RoundTrip(address string) time.Duration {
 	return far.to[host]
 }
 
-// Patience is how long this server hears nothing of the leader before it wants another one; 0 for agents.
-func (s *Store) Patience() time.Duration {
+// Timeout is how long this server hears nothing of the leader before it wants another one; 0 for agents.
+func (s *Store) Timeout() time.Duration {
 	if s.raft == nil {
 		return 0
 	}

@@ -313,7 +313,7 @@ func TestHostTopicTellsAllThatAnAgentNeeds(t *testing.T) {
 // TestRestoredElectionCanGoOn: a state that was saved in the middle of an election is one that the store takes changes of.
 func TestRestoredElectionCanGoOn(t *testing.T) {
 	m, saving := newMachine(t), steady()
-	saving.Phase, saving.Leader, saving.CatchUp = model.Recruiting, "", &model.CatchUp{Life: "bbbbbbbb", From: "cccccccc"}
+	saving.Phase, saving.Primary, saving.CatchUp = model.Recruiting, "", &model.CatchUp{Incarnation: "bbbbbbbb", From: "cccccccc"}
 	m.must(named(saving.Cluster), SetLeadership{Next: saving})
 	var file bytes.Buffer
 	must(t, writeSnapshot(&file, m.state(), saved))
@@ -341,7 +341,7 @@ func TestRestoreMakesLeadershipsUnknown(t *testing.T) {
 	}
 	c, _ := s.Cluster("cluster-00001")
 	l, _ := s.Leadership("cluster-00001")
-	if c.Deleted != nil || c.Revision != m.index || l.Phase != model.Unknown || l.Leader == "" || len(l.History) != 2 {
+	if c.Deleted != nil || c.Revision != m.index || l.Phase != model.Unknown || l.Primary == "" || len(l.History) != 2 {
 		t.Fatalf("%+v %+v", c, l)
 	}
 	events := s.Events(EventFilter{})

@@ -289,7 +289,7 @@ func TestWrongCertificatesAreNamed(t *testing.T) {
 		must(t, s.Close())
 	}
 	try("expired", g.ca, time.Now().Add(-time.Hour), "has expired", "expired certificate")
-	try("foreign", newAuthority(t), time.Now().Add(time.Hour), "bad certificate", "unknown authority")
+	try("foreign", newCA(t), time.Now().Add(time.Hour), "bad certificate", "unknown authority")
 }
 
 // A lone write that nobody waits for in a failover: the followers must not learn of it only from Raft's
@@ -330,7 +330,7 @@ func TestPatienceGrowsWithDistance(t *testing.T) {
 		if i != leader {
 			eventually(t, "it knows how far the leader is", func() bool {
 				trip := g.stores[leader].RoundTrip(s.address)
-				return trip > 0 && trip < time.Second && s.Patience() == defaultTimeout
+				return trip > 0 && trip < time.Second && s.Timeout() == defaultTimeout
 			})
 		}
 		far := s.dialer.far

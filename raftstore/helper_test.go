@@ -28,7 +28,7 @@ type authority struct {
 	key  *ecdsa.PrivateKey
 }
 
-func newAuthority(t testing.TB) *authority {
+func newCA(t testing.TB) *authority {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
@@ -79,7 +79,7 @@ func newGroup(t testing.TB, n int, change func(*Config)) *group {
 	t.Helper()
 	identity, err := age.GenerateX25519Identity()
 	must(t, err)
-	g := &group{t: t, ca: newAuthority(t), stores: make([]*Store, n)}
+	g := &group{t: t, ca: newCA(t), stores: make([]*Store, n)}
 	var peers []Peer
 	for i := range n {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", i+1))

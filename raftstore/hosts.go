@@ -21,9 +21,9 @@ func (c PutHost) check() error { return checkName("name", c.Host.Name, maxHostNa
 
 func (c PutHost) apply(t *tx) error {
 	next := c.Host
-	next.Revision, next.Detect, next.Learned, next.Drained = t.index, 0, time.Time{}, false
+	next.Revision, next.DetectionTimeout, next.DetectionAdjustedAt, next.Drained = t.index, 0, time.Time{}, false
 	if old := find[model.Host](t, hostsTable, next.Name); old != nil {
-		next.Detect, next.Learned, next.Drained = old.Detect, old.Learned, old.Drained // of other commands alone
+		next.DetectionTimeout, next.DetectionAdjustedAt, next.Drained = old.DetectionTimeout, old.DetectionAdjustedAt, old.Drained // of other commands alone
 	}
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
@@ -57,7 +57,7 @@ func (c LearnHost) apply(t *tx) error {
 		return model.Errorf(model.CodeNotFound, "there is no host %s", c.Name)
 	}
 	next := *old
-	next.Detect, next.Learned, next.Revision = c.Detect, t.at, t.index
+	next.DetectionTimeout, next.DetectionAdjustedAt, next.Revision = c.Detect, t.at, t.index
 	t.put(hostsTable, &next)
 	t.touch(HostTopic(next.Name))
 	return RecordEvents{c.Events}.apply(t)
@@ -86,7 +86,7 @@ func (c DrainHost) apply(t *tx) error {
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
-	e := model.Event{Severity: model.Info, Host: c.Name, Kind: "host.drained", Message: c.Name + " is to carry no instances: they move to other hosts"}
+	e := model.Event{Severity: model.SeverityInfo, Host: c.Name, Kind: "host.drained", Message: c.Name + " is to carry no instances: they move to other hosts"}
 	if !c.Drained {
 		e.Kind, e.Message = "host.undrained", c.Name+" may carry instances again"
 	}

@@ -104,7 +104,7 @@ func Leave(dir string) (aside string, err error) {
 			return "", err
 		}
 	}
-	return aside, durable.SyncFolders(aside, dir) // the key without which no server starts is removed next, perhaps from another disk
+	return aside, durable.SyncDirs(aside, dir) // the key without which no server starts is removed next, perhaps from another disk
 }
 
 // OrderRecovery has the next Open of a folder make a new group of this server alone, out of its state.
@@ -195,7 +195,7 @@ func writeDurably(path string, text []byte) error {
 	if err := os.Rename(file.Name(), path); err != nil {
 		return err
 	}
-	return durable.SyncFolders(filepath.Dir(path))
+	return durable.SyncDirs(filepath.Dir(path))
 }
 
 // info is a member of a configuration of Raft's.

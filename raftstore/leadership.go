@@ -19,7 +19,7 @@ type LeadershipExpectation struct {
 
 // ExpectLeadership is the expectation that nothing changed since l was read.
 func ExpectLeadership(l model.Leadership) LeadershipExpectation {
-	return LeadershipExpectation{l.Epoch, l.Phase, l.RuleInForce().Version, l.Revision}
+	return LeadershipExpectation{l.Epoch, l.Phase, l.EffectiveRule().Version, l.Revision}
 }
 
 // SetLeadership replaces the leadership of a cluster, if it is still the expected one when the
@@ -70,19 +70,19 @@ func (c SetLeadership) apply(t *tx) error {
 	}
 	t.put(leadershipsTable, &next)
 	t.touchCluster(name)
-	if old != nil && old.Rule.Leader != next.Rule.Leader { // not when an election begins: it may go on leading
-		deposed(t, name, old.Rule.Leader)
+	if old != nil && old.Rule.Primary != next.Rule.Primary { // not when an election begins: it may go on leading
+		deposed(t, name, old.Rule.Primary)
 	}
 	return RecordEvents{c.Events}.apply(t)
 }
 
 // deposed takes back the restart that an operator ordered of a leader: it comes back as a standby, which it
 // does by a restart.
-func deposed(t *tx, cluster string, leader model.Life) {
+func deposed(t *tx, cluster string, leader model.Incarnation) {
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00") {
-		if i.Life == leader && i.Due != "" {
+		if i.Incarnation == leader && i.PendingRestart != "" {
 			next := *i
-			next.Due, next.Revision = "", t.index
+			next.PendingRestart, next.Revision = "", t.index
 			t.put(instancesTable, &next)
 			return
 		}

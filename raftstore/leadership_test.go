@@ -9,10 +9,10 @@ import (
 
 func steady() model.Leadership {
 	return model.Leadership{
-		Cluster: "shop", Mode: model.Quorum, Epoch: 2, Phase: model.Steady, Leader: "aaaaaaaa", SteadyEpoch: 2,
-		Rule: model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 5},
+		Cluster: "shop", Mode: model.Quorum, Epoch: 2, Phase: model.Steady, Primary: "aaaaaaaa", SteadyEpoch: 2,
+		Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 5},
 		History: []model.TimelineRecord{
-			{Timeline: 1, Epoch: 1, Leader: "bbbbbbbb"}, {Timeline: 2, Epoch: 2, Leader: "aaaaaaaa"},
+			{Timeline: 1, Epoch: 1, Primary: "bbbbbbbb"}, {Timeline: 2, Epoch: 2, Primary: "aaaaaaaa"},
 		},
 	}
 }
@@ -48,25 +48,25 @@ func TestSetLeadershipCompares(t *testing.T) {
 func TestADeposedLeaderIsNotDue(t *testing.T) {
 	m := newMachine(t)
 	m.must(named("shop"), SetLeadership{Next: steady()}, SetInstances{Cluster: "shop", Put: []model.Instance{
-		{Name: "shop-0", Cluster: "shop", Host: "h1", Life: "aaaaaaaa", Due: model.DueRolling},
-		{Name: "shop-1", Cluster: "shop", Host: "h2", Life: "bbbbbbbb", Due: model.DueRolling},
+		{Name: "shop-0", Cluster: "shop", Host: "h1", Incarnation: "aaaaaaaa", PendingRestart: model.RestartRolling},
+		{Name: "shop-1", Cluster: "shop", Host: "h2", Incarnation: "bbbbbbbb", PendingRestart: model.RestartRolling},
 	}})
-	due := func(instance string) bool { i, _ := m.state().Instance(instance); return i.Due != "" }
+	due := func(instance string) bool { i, _ := m.state().Instance(instance); return i.PendingRestart != "" }
 	for _, step := range []struct {
 		what    string
 		change  func(*model.Leadership)
 		deposed bool
 	}{
-		{"an election begins", func(l *model.Leadership) { l.Epoch, l.Phase, l.Leader = 3, model.Recruiting, "" }, false},
-		{"it goes on leading", func(l *model.Leadership) { l.Phase, l.Leader, l.SteadyEpoch = model.Steady, "aaaaaaaa", 3 }, false},
-		{"another election", func(l *model.Leadership) { l.Epoch, l.Phase, l.Leader = 4, model.Recruiting, "" }, false},
+		{"an election begins", func(l *model.Leadership) { l.Epoch, l.Phase, l.Primary = 3, model.Recruiting, "" }, false},
+		{"it goes on leading", func(l *model.Leadership) { l.Phase, l.Primary, l.SteadyEpoch = model.Steady, "aaaaaaaa", 3 }, false},
+		{"another election", func(l *model.Leadership) { l.Epoch, l.Phase, l.Primary = 4, model.Recruiting, "" }, false},
 		{"another one is chosen", func(l *model.Leadership) {
-			l.Phase, l.Leader = model.Promoting, "bbbbbbbb"
-			l.History = append(slices.Clone(l.History), model.TimelineRecord{Timeline: 3, Epoch: 4, Leader: "bbbbbbbb"})
+			l.Phase, l.Primary = model.Promoting, "bbbbbbbb"
+			l.History = append(slices.Clone(l.History), model.TimelineRecord{Timeline: 3, Epoch: 4, Primary: "bbbbbbbb"})
 		}, false},
 		{"and leads", func(l *model.Leadership) {
 			l.Phase, l.SteadyEpoch = model.Steady, 4
-			l.Rule = model.Rule{Leader: "bbbbbbbb", Standbys: []model.Life{"cccccccc"}, Acks: 1, Version: 6}
+			l.Rule = model.SyncRule{Primary: "bbbbbbbb", Standbys: []model.Incarnation{"cccccccc"}, Acks: 1, Version: 6}
 		}, true},
 	} {
 		now, _ := m.state().Leadership("shop")
@@ -90,27 +90,27 @@ func TestSetLeadershipRefusesWhatIsNeverRight(t *testing.T) {
 		"steady epoch beyond": {"steadyEpoch", func(l *model.Leadership) { l.SteadyEpoch = 3 }},
 		"mode":                {"mode", func(l *model.Leadership) { l.Mode = "x" }},
 		"phase":               {"phase", func(l *model.Leadership) { l.Phase = "x" }},
-		"steady, no leader":   {"leader", func(l *model.Leadership) { l.Leader = "" }},
+		"steady, no leader":   {"leader", func(l *model.Leadership) { l.Primary = "" }},
 		"recruiting, leader":  {"leader", func(l *model.Leadership) { l.Phase = model.Recruiting }},
 		"rule version":        {"rule.version", func(l *model.Leadership) { l.Rule.Version = 4 }},
 		"too many acks":       {"rule", func(l *model.Leadership) { l.Rule.Acks = 3 }},
 		"negative acks":       {"rule", func(l *model.Leadership) { l.Rule.Acks = -1 }},
 		"no acks of standbys": {"rule", func(l *model.Leadership) { l.Rule.Acks = 0 }},
-		"standby twice":       {"rule", func(l *model.Leadership) { l.Rule.Standbys = []model.Life{"bbbbbbbb", "bbbbbbbb"} }},
-		"leader as standby":   {"rule", func(l *model.Leadership) { l.Rule.Standbys = []model.Life{"aaaaaaaa"} }},
-		"lost standby":        {"rule", func(l *model.Leadership) { l.Rule.Lost = []model.Life{"bbbbbbbb"} }},
+		"standby twice":       {"rule", func(l *model.Leadership) { l.Rule.Standbys = []model.Incarnation{"bbbbbbbb", "bbbbbbbb"} }},
+		"leader as standby":   {"rule", func(l *model.Leadership) { l.Rule.Standbys = []model.Incarnation{"aaaaaaaa"} }},
+		"lost standby":        {"rule", func(l *model.Leadership) { l.Rule.Lost = []model.Incarnation{"bbbbbbbb"} }},
 		"next too many acks": {"nextRule", func(l *model.Leadership) {
-			l.NextRule = &model.Rule{Leader: "aaaaaaaa", Acks: 1, Version: 6}
+			l.NextRule = &model.SyncRule{Primary: "aaaaaaaa", Acks: 1, Version: 6}
 		}},
 		"next names a lost": {"rule", func(l *model.Leadership) {
-			l.Rule.Standbys, l.Rule.Lost = []model.Life{"bbbbbbbb"}, []model.Life{"cccccccc"}
-			l.NextRule = &model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"cccccccc"}, Acks: 1, Version: 6}
+			l.Rule.Standbys, l.Rule.Lost = []model.Incarnation{"bbbbbbbb"}, []model.Incarnation{"cccccccc"}
+			l.NextRule = &model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"cccccccc"}, Acks: 1, Version: 6}
 		}},
 		"timeline twice": {"history", func(l *model.Leadership) {
-			l.History = append(l.History[:2:2], model.TimelineRecord{Timeline: 2, Epoch: 3, Leader: "bbbbbbbb"})
+			l.History = append(l.History[:2:2], model.TimelineRecord{Timeline: 2, Epoch: 3, Primary: "bbbbbbbb"})
 		}},
 		"timeline of another": {"history", func(l *model.Leadership) {
-			l.History = []model.TimelineRecord{{Timeline: 2, Epoch: 2, Leader: "bbbbbbbb"}}
+			l.History = []model.TimelineRecord{{Timeline: 2, Epoch: 2, Primary: "bbbbbbbb"}}
 		}},
 		"timeline forgotten": {"history", func(l *model.Leadership) { l.History = l.History[:1] }},
 	} {
@@ -130,23 +130,23 @@ func TestSetLeadershipAllowsTheProtocol(t *testing.T) {
 	m.must(named("shop"), SetLeadership{Next: steady()})
 	for _, change := range []func(*model.Leadership){
 		func(l *model.Leadership) { // c is lost
-			l.Rule.Standbys, l.Rule.Lost, l.Rule.Version = []model.Life{"bbbbbbbb"}, []model.Life{"cccccccc"}, 6
+			l.Rule.Standbys, l.Rule.Lost, l.Rule.Version = []model.Incarnation{"bbbbbbbb"}, []model.Incarnation{"cccccccc"}, 6
 		},
 		func(l *model.Leadership) { // d joins
-			l.NextRule = &model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "dddddddd"}, Acks: 1, Version: 7}
-			l.Joint = &model.Rule{
-				Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "dddddddd"}, Acks: 1, Lost: []model.Life{"cccccccc"},
+			l.NextRule = &model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "dddddddd"}, Acks: 1, Version: 7}
+			l.Joint = &model.SyncRule{
+				Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "dddddddd"}, Acks: 1, Lost: []model.Incarnation{"cccccccc"},
 			}
 		},
 		func(l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil },
-		func(l *model.Leadership) { l.Epoch, l.Phase, l.Leader = 3, model.Recruiting, "" },
+		func(l *model.Leadership) { l.Epoch, l.Phase, l.Primary = 3, model.Recruiting, "" },
 		func(l *model.Leadership) {
-			l.Phase, l.Leader = model.Promoting, "bbbbbbbb"
-			l.History = append(l.History[:2:2], model.TimelineRecord{Timeline: 3, Epoch: 3, Leader: "bbbbbbbb"})
+			l.Phase, l.Primary = model.Promoting, "bbbbbbbb"
+			l.History = append(l.History[:2:2], model.TimelineRecord{Timeline: 3, Epoch: 3, Primary: "bbbbbbbb"})
 		},
 		func(l *model.Leadership) {
 			l.Phase, l.SteadyEpoch = model.Steady, 3
-			l.Rule = model.Rule{Leader: "bbbbbbbb", Version: 8}
+			l.Rule = model.SyncRule{Primary: "bbbbbbbb", Version: 8}
 		},
 		func(l *model.Leadership) { l.Phase = model.Unknown },
 		func(l *model.Leadership) { l.Phase, l.Epoch, l.Rule.Version = model.Steady, 12, 40 },

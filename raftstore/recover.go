@@ -56,7 +56,7 @@ func (r *recovering) Snapshot() (raft.FSMSnapshot, error) {
 	t := r.begin(state.index + recoveryGap)
 	t.at = time.Now()
 	err := t.restore(&have, model.Event{
-		Severity: model.Alarm, Kind: "store.recovered", Message: "The majority of the servers was given up, and the state of one was made the group's",
+		Severity: model.SeverityError, Kind: "store.recovered", Message: "The majority of the servers was given up, and the state of one was made the group's",
 	})
 	if err != nil {
 		return nil, fmt.Errorf("doubting the state: %w", err)

@@ -27,14 +27,14 @@ type chunk struct {
 var restoresTable = newTable("restores", func(c *chunk) string { return fmt.Sprintf("%08d", c.Seq) })
 
 // withheld are the tables that leave servers in no form: secrets, and staged snapshots with secrets.
-var withheld = []*table{secretsTable, restoresTable, authorityTable, sealedKeysTable}
+var withheld = []*table{secretsTable, restoresTable, caTable, sealedKeysTable}
 
 // published are the tables that agents get.
 var published = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool { return slices.Contains(withheld, t) })
 
 // kept are the tables that no restore touches, and no snapshot for people has: what was revoked stays revoked, and what
 // was done stays written down.
-var kept = []*table{tokensTable, deedsTable, authorityTable, certificatesTable, keyringTable, sealedKeysTable}
+var kept = []*table{tokensTable, auditEntriesTable, caTable, certificatesTable, keyringTable, sealedKeysTable}
 
 // saved are the tables that a snapshot for people has.
 var saved = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
@@ -148,7 +148,7 @@ func (c restoreCommit) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "%d of %d parts of the snapshot are there", len(parts), c.Chunks)
 	}
 	return t.restore(io.MultiReader(parts...), model.Event{
-		Severity: model.Warning, Kind: "store.restored", Message: "The state was restored from a snapshot",
+		Severity: model.SeverityWarning, Kind: "store.restored", Message: "The state was restored from a snapshot",
 	})
 }
 

@@ -13,8 +13,8 @@ import (
 
 // The settings about the servers. Their values are JSON.
 const (
-	SettingServersPatience = "servers.patience" // a duration, "5m": with a server that is silent
-	SettingServersCount    = "servers.count"    // 3, 5 or 7
+	SettingServersTimeout = "servers.patience" // a duration, "5m": with a server that is silent
+	SettingServersCount   = "servers.count"    // 3, 5 or 7
 )
 
 const (
@@ -69,7 +69,7 @@ func (c PutSetting) check() error {
 			return model.Errorf(model.CodeInvalid, "%.20q is not a port from 1024 to 65535", c.Value).At(c.Key)
 		}
 	}
-	if c.Key == SettingServersPatience {
+	if c.Key == SettingServersTimeout {
 		if patience, err := Duration(c.Value); err != nil || patience < time.Second {
 			return model.Errorf(model.CodeInvalid, "%.20s is no time of a second or more", c.Value).At(c.Key).WithHint(`as in "5m"`)
 		}

@@ -63,8 +63,8 @@ func (k keyIndexer[T]) PrefixFromArgs(args ...any) ([]byte, error) {
 // tables in the order of a snapshot. The position is a table's tag in snapshots and streams.
 var tables = []*table{
 	settingsTable, hostsTable, clustersTable, leadershipsTable, instancesTable, secretsTable, eventsTable,
-	touchesTable, restoresTable, purgedTable, tokensTable, deedsTable,
-	authorityTable, certificatesTable, keyringTable, sealedKeysTable,
+	touchesTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
+	caTable, certificatesTable, keyringTable, sealedKeysTable,
 }
 
 func newDB() *memdb.MemDB {
@@ -202,12 +202,12 @@ func (t *tx) touchCluster(name string) {
 // ports are given out, how many events there are, what each host carries. Only the goroutine that applies
 // entries uses it.
 type derived struct {
-	ports   [65536 / 64]uint64
-	events  map[string]int // cluster → events; "" of no cluster
-	total   int            // events
-	deeds   int            // entries of the audit log
-	carried carried
-	shared  bool // a published state has carried: it must not be changed any more
+	ports        [65536 / 64]uint64
+	events       map[string]int // cluster → events; "" of no cluster
+	total        int            // events
+	auditEntries int            // entries of the audit log
+	carried      carried
+	shared       bool // a published state has carried: it must not be changed any more
 }
 
 // carried are the assignments of each host, by cluster and name. An index of memdb would take a fifth of the
@@ -225,11 +225,11 @@ func (d *derived) follow(c change) {
 	case eventsTable:
 		d.event(c.before, -1)
 		d.event(c.after, +1)
-	case deedsTable:
+	case auditEntriesTable:
 		if c.before == nil {
-			d.deeds++
+			d.auditEntries++
 		} else if c.after == nil {
-			d.deeds--
+			d.auditEntries--
 		}
 	}
 }

@@ -65,7 +65,7 @@ func TestCommands(t *testing.T) {
 func happen(ts *testscript.TestScript, w *apitest.World, args []string) {
 	switch args[0] {
 	case "silent": // hosts
-		w.Beat(func(live []api.Live, heard map[string]time.Duration) {
+		w.Heartbeat(func(live []api.Live, heard map[string]time.Duration) {
 			for i := range live {
 				for _, host := range args[1:] {
 					if live[i].Host == host {
@@ -77,12 +77,12 @@ func happen(ts *testscript.TestScript, w *apitest.World, args []string) {
 	case "recruiting":
 		w.Change(func(f *apitest.Facts) {
 			l := f.Leaderships["shop"]
-			l.Phase, l.Leader, l.Epoch = model.Recruiting, "", l.Epoch+1
+			l.Phase, l.Primary, l.Epoch = model.Recruiting, "", l.Epoch+1
 		})
 	case "event": // of a cluster
 		w.Change(func(f *apitest.Facts) {
 			f.Events = append(f.Events, model.Event{
-				Index: f.At, At: apitest.Date, Severity: model.Info, Cluster: args[1], Kind: args[2], Message: args[2],
+				Index: f.At, At: apitest.Date, Severity: model.SeverityInfo, Cluster: args[1], Kind: args[2], Message: args[2],
 			})
 		})
 	case "ready": // a cluster that was declared becomes one that works

@@ -99,13 +99,13 @@ func workAs(ctx context.Context, config DaemonConfig, aside string) (err error) 
 	if !d.identity.Role.Host() || d.identity.Name != config.Name {
 		return invalid("tls.cert", "the certificate is of %s %q, not of host %q", d.identity.Role, d.identity.Name, config.Name)
 	}
-	d.identity.Barred = d.barred
+	d.identity.Revoked = d.revoked
 	for _, folder := range []struct{ path, field string }{{config.DataDir, "data_dir"}, {config.SocketDir, "socket_dir"}} {
 		if err := os.MkdirAll(folder.path, 0o755); err != nil {
 			return invalid(folder.field, "the folder cannot be used: %v", err).WithHint("name one that the daemon may make and write to")
 		}
 	}
-	lock, err := raftstore.LockFolder(config.DataDir) // before anything that others could notice
+	lock, err := raftstore.LockDir(config.DataDir) // before anything that others could notice
 	if err != nil {
 		return err
 	}
@@ -160,8 +160,8 @@ func (d *daemon) open() (closers []func() error, err error) {
 	d.node = d.newNode()
 	d.beats, err = peer.Listen(peer.Config{
 		Host: d.config.Name, Boot: bootID(), Listen: d.config.Listen.Heartbeat, Keys: d.held.Keys, Log: d.log,
-		OnBeat:   func(b peer.Beat) []byte { return d.node.Heard(b.Host, b.Number, b.Payloads) },
-		OnAnswer: func(a peer.Answer) { d.node.Answered(a.Payload) },
+		OnHeartbeat: func(b peer.Heartbeat) []byte { return d.node.Heard(b.Host, b.Number, b.Payloads) },
+		OnAnswer:    func(a peer.Answer) { d.node.Answered(a.Payload) },
 	})
 	if err != nil {
 		return closers, err
@@ -358,15 +358,15 @@ func bootTime() time.Duration {
 	return time.Duration(now.Nano())
 }
 
-// newLife draws the id of a life of a data directory.
-func newLife() model.Life {
+// newIncarnation draws the id of a life of a data directory.
+func newIncarnation() model.Incarnation {
 	const letters = "abcdefghijklmnopqrstuvwxyz0123456789"
 	raw := make([]byte, 8)
 	_, _ = rand.Read(raw) // never fails: documented
 	for i := range raw {
 		raw[i] = letters[int(raw[i])%len(letters)]
 	}
-	return model.Life(raw)
+	return model.Incarnation(raw)
 }
 
 // giveToPostgres makes the sockets' folder writable for whoever runs Postgres.

@@ -14,7 +14,7 @@ import (
 // bearer says who the bearer of a certificate is to the API. Operators' certificates are from before there were roles:
 // they are good for everything.
 func (d *daemon) bearer(c *x509.Certificate) (model.Caller, bool) {
-	if d.barred(c) { // since the connection began
+	if d.revoked(c) { // since the connection began
 		return model.Caller{}, false
 	}
 	role, name := pki.Subject(c)
@@ -45,8 +45,8 @@ func (s apiState) Tokens() []model.Token { return slices.Collect(s.State.Tokens(
 
 // audited adds the entry for the audit log to a change that the API asked for: the store has both or neither.
 func audited(ctx context.Context, outcome string, commands ...raftstore.Command) []raftstore.Command {
-	if deed, ok := server.Audited(ctx, outcome); ok {
-		commands = append(commands, raftstore.RecordDeed{Deed: deed})
+	if auditEntry, ok := server.Audited(ctx, outcome); ok {
+		commands = append(commands, raftstore.RecordAuditEntry{AuditEntry: auditEntry})
 	}
 	return commands
 }
@@ -61,9 +61,9 @@ func (a apiDaemon) announce(ctx context.Context) error {
 	return err
 }
 
-// RecordDeed writes what was not written with a change.
-func (a apiDaemon) RecordDeed(ctx context.Context, deed model.Deed, events ...model.Event) error {
-	commands := []raftstore.Command{raftstore.RecordDeed{Deed: deed}}
+// RecordAuditEntry writes what was not written with a change.
+func (a apiDaemon) RecordAuditEntry(ctx context.Context, auditEntry model.AuditEntry, events ...model.Event) error {
+	commands := []raftstore.Command{raftstore.RecordAuditEntry{AuditEntry: auditEntry}}
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
 	}

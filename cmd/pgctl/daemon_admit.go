@@ -60,7 +60,7 @@ func (a apiDaemon) Admit(ctx context.Context, n api.Newcomer) (out api.Admission
 	if err != nil {
 		return out, err
 	}
-	out.Certificate, out.Authority, out.GossipKey = string(certificate), string(ours), strings.TrimSpace(string(gossip))
+	out.Certificate, out.CA, out.GossipKey = string(certificate), string(ours), strings.TrimSpace(string(gossip))
 	for host := range state.Hosts() {
 		if host.Server {
 			out.Servers = append(out.Servers, api.HostAddress{Name: host.Name, Address: host.Address})

@@ -25,7 +25,7 @@ func (d *daemon) apiOptions() server.Options {
 	a := apiDaemon{d}
 	return server.Options{
 		Host: d.config.Name, Version: version(), Log: d.log, Bearer: d.bearer, Requests: d.config.RequestLimit,
-		State: a, Waiter: a, Clusters: a, Settings: a, Tokens: a, Audit: a, Authority: a, Manifests: a, Operator: a, Hosts: a, Admission: a, Passwords: a, Live: d.relay, Servers: a, Snapshots: a,
+		State: a, Waiter: a, Clusters: a, Settings: a, Tokens: a, Audit: a, CA: a, Manifests: a, Operator: a, Hosts: a, Admission: a, Passwords: a, Live: d.relay, Servers: a, Snapshots: a,
 	}
 }
 
@@ -132,7 +132,7 @@ func (a apiDaemon) Switchover(ctx context.Context, cluster, to string) (uint64, 
 // Failover gives the leadership to an instance although the leader is not there.
 func (a apiDaemon) Failover(ctx context.Context, cluster string, move api.Move) (uint64, error) {
 	return a.order(ctx, node.Wish{
-		Cluster: cluster, To: move.To, Failover: true, Lossy: move.AllowDataLoss, OldDead: move.OldLeaderIsDead,
+		Cluster: cluster, To: move.To, Failover: true, Lossy: move.AllowDataLoss, OldDead: move.OldPrimaryIsDead,
 	})
 }
 

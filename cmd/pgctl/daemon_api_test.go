@@ -10,7 +10,7 @@ import (
 
 // TestCertificatesHaveRoles: those that were issued before there were tokens go on being good for what they were.
 func TestCertificatesHaveRoles(t *testing.T) {
-	for role, want := range map[string]model.Right{
+	for role, want := range map[string]model.Role{
 		"operator": model.Admin, "server": model.Operator, "agent": model.Operator, "client": model.Viewer, "stranger": "",
 	} {
 		c := &x509.Certificate{URIs: []*url.URL{{Scheme: "pgctl", Host: role, Path: "/x"}}}

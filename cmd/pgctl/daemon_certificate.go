@@ -29,8 +29,8 @@ func fingerprintOf(c *x509.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// barred looks a certificate up at every handshake, and notes those of hosts that are new.
-func (d *daemon) barred(c *x509.Certificate) bool {
+// revoked looks a certificate up at every handshake, and notes those of hosts that are new.
+func (d *daemon) revoked(c *x509.Certificate) bool {
 	store := d.opened.Load()
 	for range 100 { // it lets others in some moments before it is handed over
 		if store != nil {
@@ -49,7 +49,7 @@ func (d *daemon) barred(c *x509.Certificate) bool {
 		default: // it will be shown again
 		}
 	}
-	return known.Barred
+	return known.Revoked
 }
 
 // groupTLS is for both directions of the store's connections, whose certificates judgePeer checks.
@@ -90,7 +90,7 @@ func (d *daemon) knowCertificates(ctx context.Context) {
 
 // hostOf is the host that a connection's certificate is of; "" when it is barred since the connection began.
 func (d *daemon) hostOf(c *x509.Certificate) string {
-	if d.barred(c) {
+	if d.revoked(c) {
 		return ""
 	}
 	return pki.HostOf(c)
@@ -128,7 +128,7 @@ func (d *daemon) serveRenewal(ctx context.Context, from string, body json.RawMes
 }
 
 // signing reads the public key that somebody wants a certificate for, and what signs it.
-func (d *daemon) signing(body json.RawMessage) (*pki.Authority, crypto.PublicKey, error) {
+func (d *daemon) signing(body json.RawMessage) (*pki.CA, crypto.PublicKey, error) {
 	var der []byte
 	if err := json.Unmarshal(body, &der); err != nil {
 		return nil, nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
@@ -142,8 +142,8 @@ func (d *daemon) signing(body json.RawMessage) (*pki.Authority, crypto.PublicKey
 }
 
 // authority signs hosts' certificates. Only servers can open it.
-func (d *daemon) authority() (*pki.Authority, error) {
-	have, ok := d.store.State().Authority()
+func (d *daemon) authority() (*pki.CA, error) {
+	have, ok := d.store.State().CA()
 	if !ok {
 		return nil, model.Errorf(model.CodeNotFound, "the servers have no authority for hosts' certificates").
 			WithHint("pgctl host authority gives them one")
@@ -220,9 +220,9 @@ func (d *daemon) keepCertificate(ctx context.Context) {
 // complainOfCertificate says that a certificate ends and why it is not renewed. The other hosts accept it all the same; people
 // and applications that check it do not.
 func (d *daemon) complainOfCertificate(leaf *x509.Certificate, left time.Duration, why error) {
-	severity, what := model.Warning, "expires on "
+	severity, what := model.SeverityWarning, "expires on "
 	if left <= 0 {
-		severity, what = model.Alarm, "expired on "
+		severity, what = model.SeverityError, "expired on "
 	}
 	message := fmt.Sprintf("the certificate of %s %s%s UTC and is not renewed: %v; or issue a new one, put it in %s and start the daemon again; "+
 		"the hosts go on together meanwhile, but clients that check it do not connect", d.config.Name, what, leaf.NotAfter.UTC().Format(time.DateTime), why, d.config.TLS.Cert)
@@ -230,20 +230,20 @@ func (d *daemon) complainOfCertificate(leaf *x509.Certificate, left time.Duratio
 	d.note(model.Event{Severity: severity, Host: d.config.Name, Kind: "certificate.expires", Message: message})
 }
 
-// Authority is what hosts' certificates are renewed with.
-func (a apiDaemon) Authority() (string, error) {
+// CA is what hosts' certificates are renewed with.
+func (a apiDaemon) CA() (string, error) {
 	if !a.config.Cluster.Server {
 		return "", model.Errorf(model.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
 	}
-	have, ok := a.store.State().Authority()
+	have, ok := a.store.State().CA()
 	if !ok {
 		return "", model.Errorf(model.CodeNotFound, "the servers have no authority to renew certificates with")
 	}
 	return string(have.Certificate), nil
 }
 
-// SetAuthority takes only one whose certificates all hosts accept.
-func (a apiDaemon) SetAuthority(ctx context.Context, certificate, key string) (uint64, error) {
+// SetCA takes only one whose certificates all hosts accept.
+func (a apiDaemon) SetCA(ctx context.Context, certificate, key string) (uint64, error) {
 	if err := a.identity.Accepts([]byte(certificate)); err != nil {
 		return 0, err
 	}
@@ -254,7 +254,7 @@ func (a apiDaemon) SetAuthority(ctx context.Context, certificate, key string) (u
 	if err != nil {
 		return 0, err
 	}
-	return a.commit(ctx, raftstore.SetAuthority{Authority: raftstore.Authority{Certificate: []byte(certificate), Key: sealed.Ciphertext}})
+	return a.commit(ctx, raftstore.SetCA{CA: raftstore.CA{Certificate: []byte(certificate), Key: sealed.Ciphertext}})
 }
 
 // Revoke bars a certificate.

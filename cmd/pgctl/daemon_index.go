@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// indexPatience is how long the list of servers waits for one of them to say how far it is.
-const indexPatience = 500 * time.Millisecond
+// indexTimeout is how long the list of servers waits for one of them to say how far it is.
+const indexTimeout = 500 * time.Millisecond
 
 // serveIndex says up to where this daemon has applied the log.
 func (d *daemon) serveIndex(context.Context, string, json.RawMessage) (any, error) {
@@ -19,7 +19,7 @@ func (d *daemon) serveIndex(context.Context, string, json.RawMessage) (any, erro
 
 // indexes asks all servers at once how far they are; one that does not answer in time is left out.
 func (d *daemon) indexes(ctx context.Context, members []raftstore.ServerInfo) map[string]uint64 {
-	ctx, cancel := context.WithTimeout(ctx, indexPatience)
+	ctx, cancel := context.WithTimeout(ctx, indexTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	all := map[string]uint64{}

@@ -143,7 +143,7 @@ func (d *daemon) allHold(step uint64) bool {
 	heard := d.node.Observer.Hosts()
 	for host := range d.store.State().Hosts() {
 		age, ok := heard[host.Name]
-		if lives := ok && age < lostAfter || host.Name == d.config.Name; lives && host.Keyring != step {
+		if incarnations := ok && age < lostAfter || host.Name == d.config.Name; incarnations && host.Keyring != step {
 			return false
 		}
 	}

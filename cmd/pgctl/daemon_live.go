@@ -14,8 +14,8 @@ import (
 
 // Heartbeats go to servers. An agent that is asked how things are asks a server.
 const (
-	relayPatience = 300 * time.Millisecond // for the first answer of any server
-	relayFresh    = ha.Heartbeat           // an answer, also that nobody answers, is good for so long
+	relayTimeout = 300 * time.Millisecond // for the first answer of any server
+	relayFresh   = ha.Heartbeat           // an answer, also that nobody answers, is good for so long
 )
 
 // relay is what heartbeats told this daemon or, on an agent, one of the servers.
@@ -87,7 +87,7 @@ func (r *relay) ask(cluster string) (map[string]time.Duration, []api.Live) {
 
 // first asks all servers at once, since those that are gone answer never.
 func (r *relay) first(cluster string) (map[string]time.Duration, []api.Live) {
-	ctx, cancel := context.WithTimeout(context.Background(), relayPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -123,24 +123,24 @@ func (d *daemon) heard(cluster string) []api.Live {
 	reports := d.node.Observer.Reports()
 	end := model.LSN(0)
 	for _, heard := range reports {
-		if heard.Report.Life == leadership.Leader && heard.Report.Primary {
+		if heard.Report.Incarnation == leadership.Primary && heard.Report.Primary {
 			end = heard.Report.End.LSN
 		}
 	}
 	var all []api.Live
 	for i := range state.Instances(cluster) {
-		if heard, ok := reports[i.Name]; ok && heard.Report.Life == i.Life {
+		if heard, ok := reports[i.Name]; ok && heard.Report.Incarnation == i.Incarnation {
 			all = append(all, liveOf(heard, end))
 		}
 	}
 	return all
 }
 
-func liveOf(heard node.Heard, leaderEnd model.LSN) api.Live {
+func liveOf(heard node.Heard, primaryEnd model.LSN) api.Live {
 	r := heard.Report
 	live := api.Live{
-		Instance: r.Instance, Host: heard.Host, Life: r.Life, Open: r.Open, Timeline: r.End.Timeline, LSN: r.End.LSN,
-		Streaming: r.Upstream != "", Problem: firstText(r.LifeLost, r.Failed), AgeMs: heard.Age.Milliseconds(),
+		Instance: r.Instance, Host: heard.Host, Incarnation: r.Incarnation, Open: r.Open, Timeline: r.End.Timeline, LSN: r.End.LSN,
+		Streaming: r.Upstream != "", Problem: firstText(r.IncarnationLost, r.Failed), AgeMs: heard.Age.Milliseconds(),
 		Pending: r.Pending, Restarted: r.Restarted, Applied: r.Applied, Armed: r.Armed, Unguarded: r.Unguarded, Listed: r.Listed,
 		Archived: r.Archived, Unarchived: r.Unarchived, Full: r.DiskFull, HoldsVacuum: r.HoldsVacuum,
 	}
@@ -162,8 +162,8 @@ func liveOf(heard node.Heard, leaderEnd model.LSN) api.Live {
 	if live.Problem != "" && live.State == api.StateStopped {
 		live.State = api.StateFailed
 	}
-	if !r.Primary && leaderEnd > 0 && r.End.LSN > 0 {
-		lag := max(int64(leaderEnd)-int64(r.End.LSN), 0)
+	if !r.Primary && primaryEnd > 0 && r.End.LSN > 0 {
+		lag := max(int64(primaryEnd)-int64(r.End.LSN), 0)
 		live.LagBytes = &lag
 	}
 	return live

@@ -107,7 +107,7 @@ func (d *daemon) askServerProgram(ctx context.Context, p parameters) []error {
 			continue
 		}
 		program, err := control.New(control.Options{
-			Data: d.config.DataDir, Name: "check", Cluster: "check", Life: "checking", Version: v, SocketDir: d.config.SocketDir,
+			Data: d.config.DataDir, Name: "check", Cluster: "check", Incarnation: "checking", Version: v, SocketDir: d.config.SocketDir,
 			OSUser: d.config.PostgresUser, Processes: process.Local{}, Log: d.log,
 		})
 		if err != nil {

@@ -79,7 +79,7 @@ func (s nodeStore) Purge(ctx context.Context, cluster string) error {
 func (d *daemon) newNode() *node.Node {
 	store := nodeStore{d.store, d.config.Name}
 	config := node.Config{
-		Host: d.config.Name, Store: store, Proposer: store, Peers: d.peers, NewLife: newLife, Boot: bootID(), LeaseFile: filepath.Join(d.config.SocketDir, "leases.json"), Clock: bootTime, Wall: time.Now, Note: d.note, Log: d.log,
+		Host: d.config.Name, Store: store, Proposer: store, Peers: d.peers, NewIncarnation: newIncarnation, Boot: bootID(), LeaseFile: filepath.Join(d.config.SocketDir, "leases.json"), Clock: bootTime, Wall: time.Now, Note: d.note, Log: d.log,
 		Pulse: tellSystemd(d.log),
 	}
 	if d.config.Cluster.Server {
@@ -95,7 +95,7 @@ func (d *daemon) newNode() *node.Node {
 		if text := fmt.Sprint(err); err != nil && refused[i.Name] != text {
 			refused[i.Name] = text
 			d.note(model.Event{
-				Severity: model.Alarm, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.refused", Message: text,
+				Severity: model.SeverityError, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.refused", Message: text,
 			})
 		}
 		return s, err
@@ -130,12 +130,12 @@ func (d *daemon) surroundings() surroundings {
 }
 
 // confirmEpoch asks the store, linearizably, whether a life still leads an epoch.
-func (d *daemon) confirmEpoch(ctx context.Context, cluster string, life model.Life, epoch model.Epoch) error {
+func (d *daemon) confirmEpoch(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error {
 	if err := d.store.Linearize(ctx); err != nil {
 		return err
 	}
 	l, ok := d.store.State().Leadership(cluster)
-	if !ok || l.Leader != life || l.Epoch != epoch || l.Phase != model.Steady {
+	if !ok || l.Primary != incarnation || l.Epoch != epoch || l.Phase != model.Steady {
 		return model.Errorf(model.CodeConflict, "epoch %d is over", epoch)
 	}
 	return nil
@@ -176,7 +176,7 @@ func (d *daemon) register(ctx context.Context) {
 			known = told
 		}
 		host.Keyring, host.Pools, host.Postgres = d.held.Step, d.poolsReady(known), d.versions.known()
-		host.Revision, host.Detect, host.Learned, host.Drained = known.Revision, known.Detect, known.Learned, known.Drained
+		host.Revision, host.DetectionTimeout, host.DetectionAdjustedAt, host.Drained = known.Revision, known.DetectionTimeout, known.DetectionAdjustedAt, known.Drained
 		if !sameJSON(known, host) {
 			bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
 			if _, err := d.store.Apply(bounded, raftstore.PutHost{Host: host}); err != nil {
@@ -209,7 +209,7 @@ func (d *daemon) poolsReady(known model.Host) []string {
 		why = err.Error()
 	}
 	if why != "" && why != d.noPool {
-		d.note(model.Event{Severity: model.Alarm, Host: d.config.Name, Kind: "pool.missing", Message: "a pool of disks cannot be used: " + why})
+		d.note(model.Event{Severity: model.SeverityError, Host: d.config.Name, Kind: "pool.missing", Message: "a pool of disks cannot be used: " + why})
 	}
 	d.noPool = why
 	if d.store.State().Level() < 1 && len(known.Pools) == 0 {

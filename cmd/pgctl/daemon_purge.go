@@ -32,7 +32,7 @@ func (d *daemon) removePurged(ctx context.Context) {
 }
 
 func (d *daemon) removePurgedOnce(ctx context.Context) {
-	folders, err := d.config.disks().lives("*")
+	folders, err := d.config.disks().incarnations("*")
 	if err != nil {
 		d.log.Warn("looking for purged data", "error", err)
 	}
@@ -42,12 +42,12 @@ func (d *daemon) removePurgedOnce(ctx context.Context) {
 		if !ok || ctx.Err() != nil {
 			continue
 		}
-		if err := d.removeFolder(ctx, folder); err != nil {
+		if err := d.removeDir(ctx, folder); err != nil {
 			d.log.Warn("the data of a purged cluster cannot be removed yet", "folder", folder, "error", err)
 			continue
 		}
 		d.note(model.Event{
-			Severity: model.Info, Cluster: was.Cluster, Instance: was.Instance, Host: d.config.Name, Kind: "data.removed",
+			Severity: model.SeverityInfo, Cluster: was.Cluster, Instance: was.Instance, Host: d.config.Name, Kind: "data.removed",
 			Message: "the data of the purged cluster " + was.Cluster + " was removed: " + folder,
 		})
 	}
@@ -64,8 +64,8 @@ func purgeable(state *raftstore.State, folder string) (was ha.Local, ok bool) {
 	if err != nil || json.Unmarshal(text, &was) != nil || was.Format != 1 || !state.IsPurged(was.Cluster, was.SystemID) {
 		return was, false
 	}
-	if was.Instance != filepath.Base(filepath.Dir(folder)) || len(filepath.Base(folder)) < len(was.Life) ||
-		filepath.Base(folder)[:len(was.Life)] != string(was.Life) {
+	if was.Instance != filepath.Base(filepath.Dir(folder)) || len(filepath.Base(folder)) < len(was.Incarnation) ||
+		filepath.Base(folder)[:len(was.Incarnation)] != string(was.Incarnation) {
 		return was, false
 	}
 	marker, err := os.ReadFile(filepath.Join(folder, "pgdata", "pgctl.life"))
@@ -77,9 +77,9 @@ func purgeable(state *raftstore.State, folder string) (was ha.Local, ok bool) {
 	return was, err == nil && json.Unmarshal(marker, &data) == nil && data.Cluster == was.Cluster && data.SystemID == was.SystemID
 }
 
-// removeFolder ends what still works there, and removes. The data goes under another name first, and our
+// removeDir ends what still works there, and removes. The data goes under another name first, and our
 // state file last, so that a removal that broke off is found again.
-func (d *daemon) removeFolder(ctx context.Context, folder string) error {
+func (d *daemon) removeDir(ctx context.Context, folder string) error {
 	data, gone := filepath.Join(folder, "pgdata"), filepath.Join(folder, "purged")
 	if err := (process.Local{}).KillAll(ctx, data); err != nil {
 		return err

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	agePatience = 2 * time.Second // with hosts that are asked when they heard of a leader
-	leaderLost  = 3 * time.Second // without any word of one
+	ageTimeout = 2 * time.Second // with hosts that are asked when they heard of a leader
+	leaderLost = 3 * time.Second // without any word of one
 )
 
 // serveAge says how long ago this daemon knew of a leader of the servers.
@@ -25,7 +25,7 @@ func (d *daemon) serveAge(context.Context, string, json.RawMessage) (any, error)
 
 // leaderHeard asks all other hosts at once, and names one that knew of a leader a moment ago.
 func (d *daemon) leaderHeard(ctx context.Context) (host string, ago time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, agePatience)
+	ctx, cancel := context.WithTimeout(ctx, ageTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup

@@ -149,7 +149,7 @@ func (d *daemon) tellAside(ctx context.Context, aside string) {
 	}
 	if aside != "" {
 		d.note(model.Event{
-			Severity: model.Info, Host: d.config.Name, Kind: "server.left",
+			Severity: model.SeverityInfo, Host: d.config.Name, Kind: "server.left",
 			Message: "the servers go on without " + d.config.Name + ", which is an agent now; its former part of the state is kept in " + aside,
 		})
 	}

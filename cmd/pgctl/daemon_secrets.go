@@ -88,14 +88,14 @@ func (d *daemon) askServer(ctx context.Context, method string, in, out any) erro
 	return err
 }
 
-// electionPatience is how long a request waits for a new leader of the Raft group.
-const electionPatience = 5 * time.Second
+// electionTimeout is how long a request waits for a new leader of the Raft group.
+const electionTimeout = 5 * time.Second
 
 // askLeader asks the leader of the Raft group, wherever it is. When that one does not answer, or there is none,
 // the next one is asked as soon as it is elected: an operator need not know of such a moment.
 func (d *daemon) askLeader(ctx context.Context, method string, in, out any) error {
 	err := error(model.Errorf(model.CodeUnavailable, "the Raft group has no leader now").WithHint("pgctl servers shows who is missing"))
-	asked, patience := "", time.Now().Add(electionPatience)
+	asked, patience := "", time.Now().Add(electionTimeout)
 	for {
 		servers, unknown := d.store.Servers()
 		if unknown != nil {

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	serversPatience = 5 * time.Minute // unless the operator says otherwise
-	inviteLimit     = 10 * time.Second
-	outlookPatience = 500 * time.Millisecond
+	serversTimeout = 5 * time.Minute // unless the operator says otherwise
+	inviteLimit    = 10 * time.Second
+	outlookTimeout = 500 * time.Millisecond
 )
 
 // serverGroup changes which daemons are servers, for the controller on the Raft leader.
@@ -25,9 +25,9 @@ type serverGroup struct{ *daemon }
 func (g serverGroup) Servers() (voters.View, error) {
 	members, err := g.store.Servers()
 	state := g.store.State()
-	view := voters.View{Patience: serversPatience}
-	if patience, ok := state.Setting(raftstore.SettingServersPatience); ok {
-		view.Patience, _ = raftstore.Duration(patience.Value) // was checked when it was set
+	view := voters.View{Timeout: serversTimeout}
+	if patience, ok := state.Setting(raftstore.SettingServersTimeout); ok {
+		view.Timeout, _ = raftstore.Duration(patience.Value) // was checked when it was set
 	}
 	if size, ok := state.Setting(raftstore.SettingServersCount); ok {
 		_ = json.Unmarshal([]byte(size.Value), &view.Size) // likewise
@@ -121,7 +121,7 @@ func (g serverGroup) remove(ctx context.Context, c voters.Change) error {
 }
 
 func (g serverGroup) tell(ctx context.Context, kind, host, message string) error {
-	_, err := g.store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{{Severity: model.Info, Host: host, Kind: kind, Message: message}}})
+	_, err := g.store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{{Severity: model.SeverityInfo, Host: host, Kind: kind, Message: message}}})
 	return err
 }
 
@@ -132,7 +132,7 @@ func (a apiDaemon) Servers(ctx context.Context) (api.Servers, error) {
 		return api.Servers{}, err
 	}
 	heard, indexes := a.relay.Hosts(), a.indexes(ctx, members)
-	out := api.Servers{Servers: []api.Server{}, PatienceMs: a.store.Patience().Milliseconds()}
+	out := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: a.store.Timeout().Milliseconds()}
 	var voting []voters.Host
 	leader := ""
 	for _, m := range members {
@@ -163,7 +163,7 @@ func (a apiDaemon) Servers(ctx context.Context) (api.Servers, error) {
 
 // outlook is what the leader of the group does about the servers; "" when there is nothing, or it does not answer.
 func (a apiDaemon) outlook(ctx context.Context, leader string) string {
-	ctx, cancel := context.WithTimeout(ctx, outlookPatience)
+	ctx, cancel := context.WithTimeout(ctx, outlookTimeout)
 	defer cancel()
 	var o voters.Change
 	if leader == "" || a.peers.Call(ctx, leader, "outlook", nil, &o) != nil {

@@ -33,7 +33,7 @@ func (d *daemon) connectionFailed(peer string, err error) error {
 	err = pki.Explain(err)
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		d.troubles.tell(model.Event{
-			Severity: model.Warning, Host: d.config.Name, Kind: "connection.refused",
+			Severity: model.SeverityWarning, Host: d.config.Name, Kind: "connection.refused",
 			Message: fmt.Sprintf("%s and this daemon (%s) refuse each other: %v", peer, d.config.Name, e),
 		})
 	}
@@ -45,7 +45,7 @@ func (d *daemon) gossipFailed(e *model.Error) {
 	if strings.Contains(e.Message, "another host") {
 		return
 	}
-	d.troubles.tell(model.Event{Severity: model.Warning, Host: d.config.Name, Kind: "gossip.refused", Message: e.Error()})
+	d.troubles.tell(model.Event{Severity: model.SeverityWarning, Host: d.config.Name, Kind: "gossip.refused", Message: e.Error()})
 }
 
 // recordTroubles records each trouble once an hour, on the daemon that leads the Raft group: all of them

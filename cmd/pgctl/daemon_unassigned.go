@@ -33,7 +33,7 @@ func (d *daemon) stopUnassigned(ctx context.Context) {
 }
 
 func (d *daemon) stopUnassignedOnce(ctx context.Context, left map[string]string) {
-	notes, err := d.config.disks().lives("????????")
+	notes, err := d.config.disks().incarnations("????????")
 	if err != nil {
 		d.log.Warn("looking for instances that are not assigned", "error", err)
 	}
@@ -48,10 +48,10 @@ func (d *daemon) stopUnassignedOnce(ctx context.Context, left map[string]string)
 		case !unassigned:
 			continue
 		case why == "":
-			d.stopLife(ctx, folder, was)
+			d.stopIncarnation(ctx, folder, was)
 		case left[folder] != why:
 			left[folder] = why
-			d.noteLife(model.Alarm, "instance.unassigned", was, "%s (life %s) is not assigned to this host, but its Postgres goes on: %s", was.Instance, was.Life, why)
+			d.noteIncarnation(model.SeverityError, "instance.unassigned", was, "%s (life %s) is not assigned to this host, but its Postgres goes on: %s", was.Instance, was.Incarnation, why)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func readLocal(folder string) (was ha.Local, ok bool) {
 	if err != nil || json.Unmarshal(text, &was) != nil {
 		return ha.Local{}, false
 	}
-	return was, was.Format == 1 && string(was.Life) == filepath.Base(folder)
+	return was, was.Format == 1 && string(was.Incarnation) == filepath.Base(folder)
 }
 
 func runsIn(folder string) bool {
@@ -101,23 +101,23 @@ func runsIn(folder string) bool {
 	return running
 }
 
-func (d *daemon) stopLife(ctx context.Context, folder string, was ha.Local) {
+func (d *daemon) stopIncarnation(ctx context.Context, folder string, was ha.Local) {
 	pg, err := control.New(control.Options{
-		Data: filepath.Join(folder, "../../.."), Name: was.Instance, Cluster: was.Cluster, Life: was.Life, SocketDir: d.config.SocketDir,
+		Data: filepath.Join(folder, "../../.."), Name: was.Instance, Cluster: was.Cluster, Incarnation: was.Incarnation, SocketDir: d.config.SocketDir,
 		OSUser: d.config.PostgresUser, Processes: process.Local{}, Log: d.log,
 	})
 	if err == nil {
 		_, err = pg.Stop(ctx, ha.StopPlanned)
 	}
 	if err != nil {
-		d.log.Warn("an instance that is not assigned cannot be stopped yet", "instance", was.Instance, "life", was.Life, "error", err)
+		d.log.Warn("an instance that is not assigned cannot be stopped yet", "instance", was.Instance, "life", was.Incarnation, "error", err)
 		return
 	}
-	d.noteLife(model.Warning, "instance.stopped", was,
-		"%s (life %s) is not assigned to this host any more: its Postgres was stopped, its data is kept in %s", was.Instance, was.Life, folder)
+	d.noteIncarnation(model.SeverityWarning, "instance.stopped", was,
+		"%s (life %s) is not assigned to this host any more: its Postgres was stopped, its data is kept in %s", was.Instance, was.Incarnation, folder)
 }
 
-func (d *daemon) noteLife(severity model.Severity, kind string, was ha.Local, format string, args ...any) {
+func (d *daemon) noteIncarnation(severity model.Severity, kind string, was ha.Local, format string, args ...any) {
 	d.note(model.Event{
 		Severity: severity, Cluster: was.Cluster, Instance: was.Instance, Host: d.config.Name, Kind: kind,
 		Message: fmt.Sprintf(format, args...),

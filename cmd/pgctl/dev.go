@@ -63,7 +63,7 @@ func devCommand() *cli.Command {
 	for _, c := range commands {
 		c.Flags = append(c.Flags, &cli.StringFlag{
 			Name: "dir", EnvVars: []string{"PGCTL_DEV_DIR"},
-			Usage: "`FOLDER` of the playground; without it " + devRootFolder +
+			Usage: "`FOLDER` of the playground; without it " + devRootDir +
 				", or ~/.local/share/pgctl-dev for users other than root",
 		})
 		c.HideHelpCommand = true
@@ -77,8 +77,8 @@ func sayTo(w io.Writer) sayFunc {
 	return func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 }
 
-// devFolder is the folder named or the usual one; suffix sets another apart from it.
-func devFolder(named, suffix string) (string, error) {
+// devDir is the folder named or the usual one; suffix sets another apart from it.
+func devDir(named, suffix string) (string, error) {
 	if named != "" {
 		return named, nil
 	}
@@ -93,7 +93,7 @@ func withPlayground(usage string, do func(*cli.Context, *playground, []string) e
 		if err := checkArguments(c.Command, usage, args); err != nil {
 			return err
 		}
-		dir, err := devFolder(c.String("dir"), "")
+		dir, err := devDir(c.String("dir"), "")
 		if err != nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func withPlayground(usage string, do func(*cli.Context, *playground, []string) e
 }
 
 func devUp(ctx context.Context, dir string, hosts int, say sayFunc) error {
-	dir, err := devFolder(dir, "")
+	dir, err := devDir(dir, "")
 	if err != nil {
 		return err
 	}

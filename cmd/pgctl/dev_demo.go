@@ -37,7 +37,7 @@ type demo struct {
 
 // devDemo shows what pgctl is for, on a playground of its own that is gone afterwards, however it ends.
 func devDemo(ctx context.Context, named string, say sayFunc) (err error) {
-	dir, err := devFolder(named, "-demo")
+	dir, err := devDir(named, "-demo")
 	if err != nil {
 		return err
 	}
@@ -250,7 +250,7 @@ func (d *demo) connection(ctx context.Context) (string, error) {
 			return false, "", err
 		}
 		password, err = d.api.Password(ctx, demoCluster, demoUser)
-		return endpoints.Leader != nil && len(endpoints.Standbys) == 2, "not all instances take connections", err
+		return endpoints.Primary != nil && len(endpoints.Standbys) == 2, "not all instances take connections", err
 	})
 	if err != nil {
 		return "", err
@@ -275,16 +275,16 @@ func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report,
 	if err != nil {
 		return writer.Report{}, devHost{}, err
 	}
-	if endpoints.Leader == nil {
+	if endpoints.Primary == nil {
 		return writer.Report{}, devHost{}, model.Errorf(model.CodeUnavailable, "the cluster lost its leader before its time")
 	}
-	h, err := d.p.host(endpoints.Leader.Host)
+	h, err := d.p.host(endpoints.Primary.Host)
 	if err != nil {
 		return writer.Report{}, devHost{}, err
 	}
 	before := w.Report()
 	d.say("==> %d rows are acknowledged; SIGKILL for everything on %s, the host of the leader %s",
-		before.Acknowledged, h.Name, endpoints.Leader.Instance)
+		before.Acknowledged, h.Name, endpoints.Primary.Instance)
 	if err := h.kill(ctx); err != nil {
 		return writer.Report{}, devHost{}, err
 	}

@@ -54,7 +54,7 @@ func (p *playground) fill(now time.Time) error {
 	}
 	for _, h := range p.hosts() {
 		for _, dir := range []string{h.Dir, h.data(), h.sockets()} {
-			if err := makeFolder(dir); err != nil {
+			if err := makeDir(dir); err != nil {
 				return err
 			}
 		}
@@ -92,7 +92,7 @@ func (p *playground) renew(now time.Time) error {
 	return nil
 }
 
-func makeFolder(dir string) error {
+func makeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	devMark       = ".pgctl-dev" // only a folder with this file is ever removed
-	devRootFolder = "/var/lib/pgctl-dev"
-	devHostsMost  = 9
-	devFirstPort  = 15432 // of Postgres: one that the machine has already may keep 5432
+	devMark      = ".pgctl-dev" // only a folder with this file is ever removed
+	devRootDir   = "/var/lib/pgctl-dev"
+	devHostsMost = 9
+	devFirstPort = 15432 // of Postgres: one that the machine has already may keep 5432
 )
 
 // playground is a folder with several hosts of one installation, each a daemon on an address of its own.
@@ -92,7 +92,7 @@ func (p *playground) addresses() []string {
 // defaultPlayground is where `pgctl dev` works when no folder is named.
 func defaultPlayground() (string, error) {
 	if os.Getuid() == 0 {
-		return devRootFolder, nil
+		return devRootDir, nil
 	}
 	if data := os.Getenv("XDG_DATA_HOME"); filepath.IsAbs(data) {
 		return filepath.Join(data, "pgctl-dev"), nil

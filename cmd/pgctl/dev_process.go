@@ -114,9 +114,9 @@ func poll(ctx context.Context, ok func() bool) bool {
 	return true
 }
 
-// workFolders are the folders below dir in which programs of PostgreSQL work: the data directories of
+// workDirs are the folders below dir in which programs of PostgreSQL work: the data directories of
 // servers that run or are being made.
-func workFolders(dir string) (map[string]bool, error) {
+func workDirs(dir string) (map[string]bool, error) {
 	real, err := filepath.EvalSymlinks(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -164,7 +164,7 @@ func (h devHost) kill(ctx context.Context) error {
 
 func (h devHost) killPostgres(ctx context.Context) error {
 	for {
-		folders, err := workFolders(h.data())
+		folders, err := workDirs(h.data())
 		if err != nil || len(folders) == 0 {
 			return err
 		}
@@ -181,7 +181,7 @@ func (h devHost) killPostgres(ctx context.Context) error {
 
 // postmasters are the Postgres servers of the host.
 func (h devHost) postmasters() ([]devProcess, error) {
-	folders, err := workFolders(h.data())
+	folders, err := workDirs(h.data())
 	if err != nil {
 		return nil, err
 	}

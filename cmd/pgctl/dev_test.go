@@ -22,8 +22,8 @@ import (
 
 func quiet(string, ...any) {}
 
-// openFolder is a temporary folder that every user may enter.
-func openFolder(t *testing.T) string {
+// openDir is a temporary folder that every user may enter.
+func openDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "pgctl-test-dev-")
 	if err != nil {
@@ -38,7 +38,7 @@ func openFolder(t *testing.T) string {
 
 func testPlayground(t *testing.T, hosts int) *playground {
 	t.Helper()
-	p, err := prepare(filepath.Join(openFolder(t), "play"), hosts, time.Now(), quiet)
+	p, err := prepare(filepath.Join(openDir(t), "play"), hosts, time.Now(), quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +144,7 @@ func TestDevPostgresMustReachTheFolder(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root runs Postgres as another user: run the tests as root too")
 	}
-	private := filepath.Join(openFolder(t), "private")
+	private := filepath.Join(openDir(t), "private")
 	if err := os.Mkdir(private, 0o700); err != nil {
 		t.Fatal(err)
 	}

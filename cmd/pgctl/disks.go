@@ -74,11 +74,11 @@ func (d disks) of(instance, pool string) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(d.link(instance)), 0o755); err != nil {
 		return "", err
 	}
-	return folder, errors.Join(os.Symlink(folder, d.link(instance)), durable.SyncFolders(filepath.Dir(d.link(instance))))
+	return folder, errors.Join(os.Symlink(folder, d.link(instance)), durable.SyncDirs(filepath.Dir(d.link(instance))))
 }
 
-// lives are the notes of all lives on the host whose folder has a name like this.
-func (d disks) lives(name string) (notes []string, err error) {
+// incarnations are the notes of all lives on the host whose folder has a name like this.
+func (d disks) incarnations(name string) (notes []string, err error) {
 	folders := append([]string{d.usual}, slices.Collect(maps.Values(d.pools))...)
 	links, err := filepath.Glob(d.link("*"))
 	for _, link := range links {

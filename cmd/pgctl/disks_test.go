@@ -49,13 +49,13 @@ func TestDisks(t *testing.T) {
 	lies("shop-0", "big", nvme)
 	d.pools = nil
 	lies("shop-0", "", nvme)
-	for _, life := range []string{nvme + "/instances/shop-0/aaaaaaaa", usual + "/instances/shop-1/bbbbbbbb"} {
-		made(life)
-		if err := os.WriteFile(filepath.Join(life, "state.json"), nil, 0o600); err != nil {
+	for _, incarnation := range []string{nvme + "/instances/shop-0/aaaaaaaa", usual + "/instances/shop-1/bbbbbbbb"} {
+		made(incarnation)
+		if err := os.WriteFile(filepath.Join(incarnation, "state.json"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if found, err := d.lives("????????"); err != nil || len(found) != 2 {
+	if found, err := d.incarnations("????????"); err != nil || len(found) != 2 {
 		t.Errorf("lives: %v, %v", found, err)
 	}
 	if err := os.Rename(nvme, nvme+".away"); err != nil {

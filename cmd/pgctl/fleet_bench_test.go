@@ -103,12 +103,12 @@ func fillFleet(b *testing.B, place string, clusters int) {
 // fleetCluster is a declared cluster with a leader and two standbys.
 func fleetCluster(i int) []raftstore.Command {
 	name := fmt.Sprintf("cluster-%05d", i)
-	lives, instances := []model.Life{}, []model.Instance{}
+	incarnations, instances := []model.Incarnation{}, []model.Instance{}
 	for n := range 3 {
-		lives = append(lives, model.Life(fmt.Sprintf("%c%07d", 'a'+n, i)))
+		incarnations = append(incarnations, model.Incarnation(fmt.Sprintf("%c%07d", 'a'+n, i)))
 		instances = append(instances, model.Instance{
 			Name: fmt.Sprintf("%s-%d", name, n), Cluster: name, Ordinal: n, Host: fmt.Sprintf("host-%d", (i*3+n)%1000),
-			Life: lives[n], Wanted: model.WantRunning,
+			Incarnation: incarnations[n], Desired: model.DesiredRunning,
 		})
 	}
 	return []raftstore.Command{
@@ -122,10 +122,10 @@ func fleetCluster(i int) []raftstore.Command {
 		}},
 		raftstore.SetInstances{Cluster: name, Put: instances},
 		raftstore.SetLeadership{Next: model.Leadership{
-			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Leader: lives[0], SteadyEpoch: 3, Serving: true,
-			Rule: model.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
+			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Primary: incarnations[0], SteadyEpoch: 3, Serving: true,
+			Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
 			History: []model.TimelineRecord{
-				{Timeline: 1, Epoch: 3, Leader: lives[0], State: model.TimelineSteady, Why: "the cluster was created", At: time.Now()},
+				{Timeline: 1, Epoch: 3, Primary: incarnations[0], State: model.TimelineSteady, Reason: "the cluster was created", At: time.Now()},
 			},
 		}},
 	}

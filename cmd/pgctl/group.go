@@ -152,7 +152,7 @@ func writeWhole(path string, write func(io.Writer) (int64, error)) (int64, error
 		err = os.Rename(file.Name(), path)
 	}
 	if err == nil {
-		err = durable.SyncFolders(filepath.Dir(path))
+		err = durable.SyncDirs(filepath.Dir(path))
 	}
 	return size, err
 }

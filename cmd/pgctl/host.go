@@ -118,8 +118,8 @@ func authority(ctx context.Context, s *session, _ []string) error {
 }
 
 // delegate gives the servers an authority for hosts' certificates, unless they have one of ours.
-func delegate(ctx context.Context, daemon *client.Client, root *pki.Authority) error {
-	have, err := daemon.Authority(ctx)
+func delegate(ctx context.Context, daemon *client.Client, root *pki.CA) error {
+	have, err := daemon.CA(ctx)
 	if err == nil && root.Signed([]byte(have.Certificate)) {
 		return nil
 	}
@@ -132,7 +132,7 @@ func delegate(ctx context.Context, daemon *client.Client, root *pki.Authority) e
 	}
 	certificate, key, err := next.PEM()
 	if err == nil {
-		_, err = daemon.SetAuthority(ctx, api.AuthorityKey{Certificate: string(certificate), Key: string(key)})
+		_, err = daemon.SetCA(ctx, api.CAKey{Certificate: string(certificate), Key: string(key)})
 	}
 	return err
 }

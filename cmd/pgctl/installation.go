@@ -37,7 +37,7 @@ type installation struct {
 	Servers      []firstServer `json:"servers"`
 	dir          string
 	passphrase   string
-	authority    *pki.Authority
+	authority    *pki.CA
 	operatorName string
 	packages     []host.File // of PostgreSQL, from a folder
 }

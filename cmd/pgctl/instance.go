@@ -39,7 +39,7 @@ type surroundings struct {
 	passwords func(ctx context.Context, cluster string) (map[string]string, error)
 	tls       func() (cert, key, ca []byte, err error)
 	// confirmEpoch fails unless the store, read linearizably, still has the life lead that epoch.
-	confirmEpoch func(ctx context.Context, cluster string, life model.Life, epoch model.Epoch) error
+	confirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
 	heard        func(cluster string) []api.Live // the last words about a cluster's instances
 	note         func(model.Event)
 	// changed is when the local copy of the store last learned of a change of a cluster, its passwords included.
@@ -53,9 +53,9 @@ type surroundings struct {
 	log        *slog.Logger
 }
 
-// posture is how an instance is configured at present, apart from its declaration. It is on disk
+// runtimeConfig is how an instance is configured at present, apart from its declaration. It is on disk
 // before it is in force, so that a restarted daemon knows.
-type posture struct {
+type runtimeConfig struct {
 	Names     string        `json:"names"`
 	Lax       bool          `json:"lax,omitempty"` // commits were not seen to wait since the names were empty
 	Upstream  *upstream     `json:"upstream,omitempty"`
@@ -73,7 +73,7 @@ type upstream struct {
 	Port int    `json:"port"`
 	Name string `json:"name"`
 	// Restore is the log that it may take from the archive meanwhile; nil: none.
-	Restore model.LogHistory `json:"restore,omitempty"`
+	Restore model.TimelineHistory `json:"restore,omitempty"`
 }
 
 // localServer carries the node's steps out on one PostgreSQL instance.
@@ -84,7 +84,7 @@ type localServer struct {
 	keep   string // how much log absent members may hold
 	log    *slog.Logger
 
-	inherited *folderSync // the last daemon may have been killed between a rename and the sync of its folder
+	inherited *dirSync // the last daemon may have been killed between a rename and the sync of its folder
 
 	begun    atomic.Bool                    // a standby was started and not seen running since
 	expelled atomic.Pointer[control.Sender] // who streamed under a member's name since the last upkeep
@@ -92,46 +92,46 @@ type localServer struct {
 	notes sync.Mutex // held while the agent's notes are written: none may be lost
 	files sync.Mutex // held from a look at the posture until the files show it: nobody writes an older one again
 
-	mu        sync.Mutex // guards what follows; never held while Postgres is asked
-	local     ha.Local
-	posture   posture
-	cluster   model.Cluster
-	accepted  *model.ClusterSpec // the last declaration that the server has read
-	whole     *model.ClusterSpec // the last one that was in force as a whole
-	trial     trial              // of the present one
-	members   []string           // addresses of the hosts of the cluster
-	ready     bool               // the data directory was checked
-	confirmed *ha.Confirmation
-	pid       int // the postmaster that confirmed
-	promoted  int // the postmaster that was promoted
-	stopped   *ha.Stopped
-	downSince time.Duration
-	leaderEnd model.LSN // of the upstream, as last heard
-	oldest    model.LSN // of a primary: it has its log from here on
-	oldestAt  time.Duration
-	copied    uint64 // bytes of a copy under way
-	copyBegan time.Duration
-	toCopy    uint64 // bytes that it will have; 0 when none is under way
-	moved     uint64 // bytes that a recovery or a rewind has moved
-	movedAt   time.Duration
-	waits     waits
-	startup   control.Startup
-	unasked   endOfLog
-	alone     int  // the postmaster that was started without upstream, and has got none since
-	atEnd     int  // looks in a row that saw the end of local WAL
-	inPlace   bool // what is pending only a restart in place brings about
-	senders   int  // at the last look
-	written   namesInFiles
-	repaired  []string // what was put right in the files since the last upkeep
-	settled   control.ControlData
-	archive   archiving
-	pending   []string
-	missorted []string // databases whose text this host sorts in another way than the one where their indexes were made
-	holds     string   // of a leader: the slot that keeps VACUUM from removing old rows
-	applied   uint64   // revision of the declaration that Tend has carried out
-	tended    tended
-	gated     string        // what the gate was told last
-	guardedAt time.Duration // when the guard last answered; 0: it was not looked for yet
+	mu            sync.Mutex // guards what follows; never held while Postgres is asked
+	local         ha.Local
+	runtimeConfig runtimeConfig
+	cluster       model.Cluster
+	accepted      *model.ClusterSpec // the last declaration that the server has read
+	whole         *model.ClusterSpec // the last one that was in force as a whole
+	trial         trial              // of the present one
+	members       []string           // addresses of the hosts of the cluster
+	ready         bool               // the data directory was checked
+	confirmed     *ha.Confirmation
+	pid           int // the postmaster that confirmed
+	promoted      int // the postmaster that was promoted
+	stopped       *ha.Stopped
+	downSince     time.Duration
+	primaryEnd    model.LSN // of the upstream, as last heard
+	oldest        model.LSN // of a primary: it has its log from here on
+	oldestAt      time.Duration
+	copied        uint64 // bytes of a copy under way
+	copyBegan     time.Duration
+	toCopy        uint64 // bytes that it will have; 0 when none is under way
+	moved         uint64 // bytes that a recovery or a rewind has moved
+	movedAt       time.Duration
+	waits         waits
+	startup       control.Startup
+	unasked       endOfLog
+	alone         int  // the postmaster that was started without upstream, and has got none since
+	atEnd         int  // looks in a row that saw the end of local WAL
+	inPlace       bool // what is pending only a restart in place brings about
+	senders       int  // at the last look
+	written       namesInFiles
+	repaired      []string // what was put right in the files since the last upkeep
+	settled       control.ControlData
+	archive       archiving
+	pending       []string
+	missorted     []string // databases whose text this host sorts in another way than the one where their indexes were made
+	holds         string   // of a leader: the slot that keeps VACUUM from removing old rows
+	applied       uint64   // revision of the declaration that Tend has carried out
+	tended        tended
+	gated         string        // what the gate was told last
+	guardedAt     time.Duration // when the guard last answered; 0: it was not looked for yet
 }
 
 // newLocalServer opens an assigned life. Other lives of the instance are stopped and kept beside.
@@ -146,10 +146,10 @@ func newLocalServer(around surroundings, i model.Instance, cluster model.Cluster
 	if err != nil {
 		return nil, err
 	}
-	log := around.log.With("instance", i.Name, "life", i.Life)
-	s := &localServer{around: around, self: i, keep: keptFor(data), log: log, cluster: cluster, posture: posture{Names: config.Nobody}}
+	log := around.log.With("instance", i.Name, "life", i.Incarnation)
+	s := &localServer{around: around, self: i, keep: keptFor(data), log: log, cluster: cluster, runtimeConfig: runtimeConfig{Names: config.Nobody}}
 	pg, err := control.New(control.Options{
-		Data: data, Name: i.Name, Cluster: i.Cluster, Life: i.Life, Version: versions[version],
+		Data: data, Name: i.Name, Cluster: i.Cluster, Incarnation: i.Incarnation, Version: versions[version],
 		SocketDir: around.socketDir, Port: cluster.Port, OSUser: around.osUser, Processes: s.processes(), Log: log,
 	})
 	if err != nil {
@@ -164,7 +164,7 @@ func newLocalServer(around surroundings, i model.Instance, cluster model.Cluster
 	if err := s.load("state.json", &s.local); err != nil {
 		return nil, err
 	}
-	if err := s.load("posture.json", &s.posture); err != nil {
+	if err := s.load("posture.json", &s.runtimeConfig); err != nil {
 		return nil, err
 	}
 	if err := s.load("declaration.json", &s.accepted); err != nil {
@@ -176,16 +176,16 @@ func newLocalServer(around surroundings, i model.Instance, cluster model.Cluster
 	if err := s.load("refused.json", &s.trial.refused); err != nil {
 		return nil, err
 	}
-	if s.local.Life != "" && s.local.Life != i.Life {
-		return nil, model.Errorf(model.CodeRefused, "%s belongs to life %s", pg.Folder(), s.local.Life)
+	if s.local.Incarnation != "" && s.local.Incarnation != i.Incarnation {
+		return nil, model.Errorf(model.CodeRefused, "%s belongs to life %s", pg.Dir(), s.local.Incarnation)
 	}
-	if planted.PledgeForgotten.On() {
-		s.local.Pledge = 0
+	if planted.PromiseForgotten.On() {
+		s.local.Promise = 0
 	}
 	if err := s.setAside(); err != nil {
 		return nil, err
 	}
-	s.inherited = beginSync(log, pg.Folder(), pg.PGData())
+	s.inherited = beginSync(log, pg.Dir(), pg.PGData())
 	return s, nil
 }
 
@@ -201,7 +201,7 @@ func keptFor(dir string) string {
 
 // load reads one of the life's files; nothing when it is not there.
 func (s *localServer) load(name string, into any) error {
-	path := filepath.Join(s.pg.Folder(), name)
+	path := filepath.Join(s.pg.Dir(), name)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -222,7 +222,7 @@ func (s *localServer) save(name string, value any) error {
 	if err != nil {
 		return err
 	}
-	return control.WriteDurable(filepath.Join(s.pg.Folder(), name), append(text, '\n'))
+	return control.WriteDurable(filepath.Join(s.pg.Dir(), name), append(text, '\n'))
 }
 
 // noteLocal changes what the agent keeps of this life; it is on disk when it returns.
@@ -233,7 +233,7 @@ func (s *localServer) noteLocal(change func(*ha.Local)) error {
 	was := s.local
 	s.mu.Unlock()
 	next := was
-	next.Format, next.Cluster, next.Instance, next.Life = 1, s.self.Cluster, s.self.Name, s.self.Life
+	next.Format, next.Cluster, next.Instance, next.Incarnation = 1, s.self.Cluster, s.self.Name, s.self.Incarnation
 	change(&next)
 	if reflect.DeepEqual(next, was) {
 		return nil
@@ -249,7 +249,7 @@ func (s *localServer) noteLocal(change func(*ha.Local)) error {
 
 // assume takes a posture: on disk, in the server's files, and in force when it runs. Without a change it only sees to the
 // latter two, which may have come to nothing when it was taken.
-func (s *localServer) assume(ctx context.Context, change func(*posture)) error {
+func (s *localServer) assume(ctx context.Context, change func(*runtimeConfig)) error {
 	s.files.Lock()
 	defer s.files.Unlock()
 	if change != nil {
@@ -271,17 +271,17 @@ func (s *localServer) assume(ctx context.Context, change func(*posture)) error {
 	return s.pg.Reload(ctx) // a former daemon wrote the files and was killed before it said so
 }
 
-// notePosture changes what a posture says that the files do not show.
-func (s *localServer) notePosture(change func(*posture)) error {
+// noteRuntimeConfig changes what a posture says that the files do not show.
+func (s *localServer) noteRuntimeConfig(change func(*runtimeConfig)) error {
 	s.files.Lock()
 	defer s.files.Unlock()
 	return s.resolve(change)
 }
 
 // resolve puts a posture on disk before it counts. The caller holds files.
-func (s *localServer) resolve(change func(*posture)) error {
+func (s *localServer) resolve(change func(*runtimeConfig)) error {
 	s.mu.Lock()
-	next := s.posture
+	next := s.runtimeConfig
 	s.mu.Unlock()
 	change(&next)
 	if err := s.save("posture.json", next); err != nil {
@@ -289,7 +289,7 @@ func (s *localServer) resolve(change func(*posture)) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.posture = next
+	s.runtimeConfig = next
 	return nil
 }
 
@@ -299,8 +299,8 @@ func (s *localServer) render(spec model.ClusterSpec) (config.Files, error) {
 	settings := config.Settings{
 		Major: spec.Version, Instance: s.self.Name, Listen: s.around.address, Port: s.cluster.Port,
 		SocketDir: s.around.socketDir, TLS: s.pg.TLS(), Parameters: spec.Parameters,
-		SyncNames: s.posture.Names, Open: s.posture.Open, ReplayNow: s.posture.ReplayNow, Hurry: s.posture.Hurry,
-		ReplayDelay: s.delay(spec), SlotWALKeep: s.keep, CopySlots: s.posture.CopySlots,
+		SyncNames: s.runtimeConfig.Names, Open: s.runtimeConfig.Open, ReplayNow: s.runtimeConfig.ReplayNow, Hurry: s.runtimeConfig.Hurry,
+		ReplayDelay: s.delay(spec), SlotWALKeep: s.keep, CopySlots: s.runtimeConfig.CopySlots,
 		Members: s.members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: s.around.daemonUser,
 	}
 	settings.Segment, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // what is no number, initdb refused
@@ -309,18 +309,18 @@ func (s *localServer) render(spec model.ClusterSpec) (config.Files, error) {
 		if err != nil {
 			return config.Files{}, err
 		}
-		settings.AtLeast = data.Leader // with less it would stop replaying
+		settings.AtLeast = data.Primary // with less it would stop replaying
 		if planted.StrayOpen.On() {
 			settings.SyncNames = ""
 		}
 	}
-	if err := s.archiveSettings(&settings, spec.Archive.Folder); err != nil {
+	if err := s.archiveSettings(&settings, spec.Archive.Dir); err != nil {
 		return config.Files{}, err
 	}
-	if up := s.posture.Upstream; up != nil {
+	if up := s.runtimeConfig.Upstream; up != nil {
 		settings.PrimaryConninfo = config.Conninfo(s.pg.Upstream(up.Host, up.Port, up.Name))
 		if !planted.MemberTwice.On() {
-			settings.PrimarySlot = s.self.Life.Slot()
+			settings.PrimarySlot = s.self.Incarnation.Slot()
 		}
 	}
 	return config.Render(settings)
@@ -328,7 +328,7 @@ func (s *localServer) render(spec model.ClusterSpec) (config.Files, error) {
 
 // delay is by how much this instance replays later. One that an operator has lead in spite of it does not.
 func (s *localServer) delay(spec model.ClusterSpec) time.Duration {
-	if s.posture.Promoted != nil || s.posture.Hurry {
+	if s.runtimeConfig.Promoted != nil || s.runtimeConfig.Hurry {
 		return 0
 	}
 	return spec.Tags[s.self.Name].Delay

@@ -30,13 +30,13 @@ const (
 type archiving struct {
 	// of a leader
 	backlog  archive.Backlog
-	moved    time.Duration // something was archived last, or nothing waited
-	clear    time.Duration // nothing waited last
-	trouble  string        // why its log is not archived, or not in time
-	soonFull bool          // and its disk will be full
-	hole     string        // what the archive may lack since it leads; told once
-	former   model.Life    // who led before, until it was looked how far that one had archived
-	oldest   model.LSN     // and from where on this one had its log then
+	moved    time.Duration     // something was archived last, or nothing waited
+	clear    time.Duration     // nothing waited last
+	trouble  string            // why its log is not archived, or not in time
+	soonFull bool              // and its disk will be full
+	hole     string            // what the archive may lack since it leads; told once
+	former   model.Incarnation // who led before, until it was looked how far that one had archived
+	oldest   model.LSN         // and from where on this one had its log then
 
 	// of a standby
 	until model.LSN     // up to here its leader has archived, as last heard; 0: unknown
@@ -56,10 +56,10 @@ func (s *localServer) archiveSettings(settings *config.Settings, folder string) 
 	}
 	folder = filepath.Join(folder, s.self.Cluster, s.local.SystemID)
 	settings.Archive = true
-	if s.posture.Open && s.posture.Leads {
+	if s.runtimeConfig.Open && s.runtimeConfig.Leads {
 		settings.ArchiveCommand = shell(program, "wal", "push", "--to", folder, "--complaint", s.complaint()) + " %p"
 	}
-	if up := s.posture.Upstream; up != nil && up.Restore != nil {
+	if up := s.runtimeConfig.Upstream; up != nil && up.Restore != nil {
 		settings.RestoreCommand = shell(program, "wal", "get", "--from", folder, "--permit", s.pg.RestorePermit()) + " %f %p"
 	}
 	return nil
@@ -76,7 +76,7 @@ func shell(words ...string) string {
 // permitRestore makes what a standby may take from the archive what the posture says, before the files say so.
 func (s *localServer) permitRestore() error {
 	s.mu.Lock()
-	up := s.posture.Upstream
+	up := s.runtimeConfig.Upstream
 	s.mu.Unlock()
 	if up == nil && planted.RestoreCommandOn.On() {
 		return nil
@@ -88,11 +88,11 @@ func (s *localServer) permitRestore() error {
 }
 
 // complaint is the file in which the archive command leaves what went wrong last.
-func (s *localServer) complaint() string { return filepath.Join(s.pg.Folder(), "archive.failed") }
+func (s *localServer) complaint() string { return filepath.Join(s.pg.Dir(), "archive.failed") }
 
 // lookAtBacklog looks how far a leader's archive is. The caller holds mu.
 func (s *localServer) lookAtBacklog(now time.Duration) {
-	if s.cluster.Spec.Archive.Folder == "" {
+	if s.cluster.Spec.Archive.Dir == "" {
 		s.archive = archiving{}
 		return
 	}
@@ -139,27 +139,27 @@ func (s *localServer) tendArchive() {
 	s.mu.Unlock()
 	if a.former != "" {
 		for _, live := range s.around.heard(s.self.Cluster) {
-			if live.Life == a.former && live.Archived > 0 && live.Archived < a.oldest {
+			if live.Incarnation == a.former && live.Archived > 0 && live.Archived < a.oldest {
 				a.hole = fmt.Sprintf("the log from %s to %s: %s had not archived it, and %s never had it", live.Archived, a.oldest, live.Instance, s.self.Name)
 			}
 		}
 	}
 	if a.hole != "" {
-		s.note(model.Alarm, "archive.hole", "the archive may lack %s; make a new base backup", a.hole)
+		s.note(model.SeverityError, "archive.hole", "the archive may lack %s; make a new base backup", a.hole)
 	}
 	now := model.Severity("")
 	switch {
 	case a.soonFull:
-		now = model.Alarm
+		now = model.SeverityError
 	case a.trouble != "":
-		now = model.Warning
+		now = model.SeverityWarning
 	}
-	if was := s.tended.archive; now == was || now != "" && was == model.Alarm {
+	if was := s.tended.archive; now == was || now != "" && was == model.SeverityError {
 		return
 	}
 	s.tended.archive = now
 	if now == "" {
-		s.note(model.Info, "archive.works", "the log of %s is archived again", s.self.Name)
+		s.note(model.SeverityInfo, "archive.works", "the log of %s is archived again", s.self.Name)
 		return
 	}
 	s.note(now, "archive.fails", "the log of %s is not archived: %s", s.self.Name, a.trouble)
@@ -168,7 +168,7 @@ func (s *localServer) tendArchive() {
 // archiveAgain has this instance archive, once it leads, what its former leader may not have archived. That fails
 // without keeping it from leading.
 func (s *localServer) archiveAgain(task node.Task) {
-	if task.Cluster.Spec.Archive.Folder == "" {
+	if task.Cluster.Spec.Archive.Dir == "" {
 		return
 	}
 	end := task.View.Server.Position
@@ -178,11 +178,11 @@ func (s *localServer) archiveAgain(task node.Task) {
 	s.mu.Lock()
 	until := s.archive.until
 	s.mu.Unlock()
-	next := archiving{former: task.View.Leadership.Rule.Leader}
+	next := archiving{former: task.View.Leadership.Rule.Primary}
 	next.oldest, _ = s.pg.KeptLog()
 	h, err := s.pg.History(end.Timeline)
 	if err == nil {
-		err = archive.Again(s.pg.PGData(), append(h, model.Switch{Timeline: end.Timeline, End: end.LSN}), until)
+		err = archive.Again(s.pg.PGData(), append(h, model.TimelineSwitch{Timeline: end.Timeline, End: end.LSN}), until)
 	}
 	if err != nil {
 		next.hole = fmt.Sprintf("log from %s on: %v", until, err)
@@ -198,7 +198,7 @@ func (s *localServer) mayRestore(replayed model.LSN, receives bool) bool {
 	if a := &s.archive; receives || replayed != a.at || a.since == 0 {
 		a.at, a.since = replayed, now
 	}
-	return s.cluster.Spec.Archive.Folder != "" && now-s.archive.since < restoreWithin
+	return s.cluster.Spec.Archive.Dir != "" && now-s.archive.since < restoreWithin
 }
 
 // restore permits a standby to take log from the archive: only after it was compared with its leader, whose history
@@ -207,22 +207,22 @@ func (s *localServer) mayRestore(replayed model.LSN, receives bool) bool {
 func (s *localServer) restore(ctx context.Context, task node.Task) error {
 	server, source := task.View.Server, task.View.Source
 	s.mu.Lock()
-	up := s.posture.Upstream
+	up := s.runtimeConfig.Upstream
 	s.mu.Unlock()
-	if task.Cluster.Spec.Archive.Folder == "" || up == nil || up.Name != server.Upstream {
+	if task.Cluster.Spec.Archive.Dir == "" || up == nil || up.Name != server.Upstream {
 		return nil
 	}
 	next := *up
 	switch {
 	case server.Receiver != "":
 		next.Restore = nil
-	case source != nil && source.Life == task.View.Leadership.Leader && server.Replayed < source.Oldest:
-		next.Restore = append(slices.Clone(source.History), model.Switch{Timeline: source.Timeline, End: archive.Open})
+	case source != nil && source.Incarnation == task.View.Leadership.Primary && server.Replayed < source.Oldest:
+		next.Restore = append(slices.Clone(source.History), model.TimelineSwitch{Timeline: source.Timeline, End: archive.Open})
 	}
 	if (next.Restore == nil) == (up.Restore == nil) {
 		return nil
 	}
-	return s.assume(ctx, func(p *posture) {
+	return s.assume(ctx, func(p *runtimeConfig) {
 		if p.Upstream == up { // or a step was sooner
 			p.Upstream = &next
 		}
@@ -238,14 +238,14 @@ func (s *localServer) advanceSlots(ctx context.Context, task node.Task) error {
 	}
 	for _, live := range s.around.heard(s.self.Cluster) {
 		to := min(live.LSN, task.View.Server.Replayed)
-		if live.Life == task.View.Leadership.Leader && task.Cluster.Spec.Archive.Folder != "" {
+		if live.Incarnation == task.View.Leadership.Primary && task.Cluster.Spec.Archive.Dir != "" {
 			to = min(to, live.Archived)
 			s.mu.Lock()
 			s.archive.until = live.Archived
 			s.mu.Unlock()
 		}
-		if kept, ours := have[live.Life]; ours && to > kept && task.View.Server.Directory == ha.ReadyDirectory {
-			if err := s.pg.AdvanceSlot(ctx, live.Life, to); err != nil {
+		if kept, ours := have[live.Incarnation]; ours && to > kept && task.View.Server.Directory == ha.ReadyDirectory {
+			if err := s.pg.AdvanceSlot(ctx, live.Incarnation, to); err != nil {
 				return err
 			}
 		}

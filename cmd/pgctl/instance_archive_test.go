@@ -45,7 +45,7 @@ func TestArchiveTrouble(t *testing.T) {
 // TestAHoleInTheArchiveIsTold: whoever is promoted without log that its leader had not archived either says so.
 func TestAHoleInTheArchiveIsTold(t *testing.T) {
 	b := newBench(t)
-	former := api.Live{Instance: "shop-1", Life: "bbbbbbbb"}
+	former := api.Live{Instance: "shop-1", Incarnation: "bbbbbbbb"}
 	told := 0
 	b.around.heard = func(string) []api.Live { return []api.Live{former} }
 	b.around.note = func(e model.Event) {
@@ -53,10 +53,10 @@ func TestAHoleInTheArchiveIsTold(t *testing.T) {
 			told++
 		}
 	}
-	b.task.Cluster.Spec.Archive.Folder = "/mnt/archive"
+	b.task.Cluster.Spec.Archive.Dir = "/mnt/archive"
 	s := b.started(true)
 	oldest, _ := s.pg.KeptLog()
-	b.task.View.Server.Timeline, b.task.View.Server.Replayed, b.task.View.Leadership.Rule.Leader = 1, oldest+1, former.Life
+	b.task.View.Server.Timeline, b.task.View.Server.Replayed, b.task.View.Leadership.Rule.Primary = 1, oldest+1, former.Incarnation
 	for until, holes := range map[model.LSN]int{0: 0, oldest: 0, oldest - 1: 1} {
 		former.Archived, told = until, 0
 		s.archiveAgain(b.task)

@@ -90,7 +90,7 @@ func (s *localServer) settle() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.whole, s.trial.refused = read, nil
-	if err := os.Remove(filepath.Join(s.pg.Folder(), "refused.json")); !os.IsNotExist(err) {
+	if err := os.Remove(filepath.Join(s.pg.Dir(), "refused.json")); !os.IsNotExist(err) {
 		return err
 	}
 	return nil
@@ -146,7 +146,7 @@ func (s *localServer) accept(spec *model.ClusterSpec) error {
 	_, _, _, running := s.pg.Processes.Find(s.pg.PGData())
 	s.mu.Lock()
 	s.trial.other = false
-	known := !running || !s.posture.Open || equal(spec, s.accepted)
+	known := !running || !s.runtimeConfig.Open || equal(spec, s.accepted)
 	s.mu.Unlock()
 	if known {
 		return nil
@@ -174,7 +174,7 @@ func (s *localServer) write(ctx context.Context, spec model.ClusterSpec, known *
 	if err == nil {
 		s.mu.Lock()
 		s.trial.wrote = known
-		s.written.checksum, s.written.names = files.Recorded(), s.posture.Names
+		s.written.checksum, s.written.names = files.Recorded(), s.runtimeConfig.Names
 		s.mu.Unlock()
 	}
 	switch _, _, _, running := s.pg.Processes.Find(s.pg.PGData()); {

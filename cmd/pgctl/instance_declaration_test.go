@@ -16,7 +16,7 @@ import (
 func TestARefusedDeclarationDoesNotHoldSteps(t *testing.T) {
 	b := newBench(t)
 	s := b.started(true)
-	if err := s.assume(b.ctx, func(p *posture) { p.Open = true }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
 		t.Fatal(err)
 	}
 	b.task.Cluster.Spec.HBA = []string{"hostssl all all 0.0.0.0/0 peer"}
@@ -25,14 +25,14 @@ func TestARefusedDeclarationDoesNotHoldSteps(t *testing.T) {
 		t.Fatalf("upkeep says %v, %v", refused, err)
 	}
 	s = b.employ()
-	if err := s.assume(b.ctx, func(p *posture) { p.Upstream = &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"} }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Upstream = &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"} }); err != nil {
 		t.Fatal(err)
 	}
 	b.do(s, ha.Step{Do: ha.Detach, Epoch: 4})
 	if s.accepted != nil && len(s.accepted.HBA) > 0 {
 		t.Error("a closed server is not shown the lines for users, and passes for having taken them")
 	}
-	if err := s.assume(b.ctx, func(p *posture) { p.Open = true }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
 		t.Errorf("it cannot be opened: %v", err)
 	}
 }
@@ -83,7 +83,7 @@ func TestADeclarationThatEndsTheServer(t *testing.T) {
 		b.task.Cluster.Spec.Parameters = parameters
 	}
 	none := fmt.Sprint(error(nil))
-	if err := s.assume(b.ctx, func(p *posture) { p.Open = true }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
 		t.Fatal(err)
 	}
 	if said := tend(); said != none {
@@ -114,7 +114,7 @@ func TestMembersComeFirst(t *testing.T) {
 	b := newBench(t)
 	b.task.Cluster.Spec.Parameters = map[string]string{"max_wal_senders": "10"}
 	s := b.started(false)
-	if err := s.assume(b.ctx, func(p *posture) { p.Names, p.Open = "", true }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Names, p.Open = "", true }); err != nil {
 		t.Fatal(err)
 	}
 	conn, err := s.pg.Connect(b.ctx, "postgres")

@@ -26,7 +26,7 @@ func (s *localServer) turnAway(ends bool) {
 	if len(s.members) == 0 {
 		return // not known yet
 	}
-	open := s.posture.Open && !ends
+	open := s.runtimeConfig.Open && !ends
 	if now := fmt.Sprint(open, s.cluster.Port, s.members); now != s.gated {
 		s.gated = now
 		if open {

@@ -22,11 +22,11 @@ func TestClientsAreTurnedAwayFromClosedServers(t *testing.T) {
 	var told heardAtGate
 	b.around.gate = &told
 	s := b.started(false)
-	if err := s.assume(b.ctx, func(p *posture) { p.Open = true }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
 		t.Fatal(err)
 	}
 	b.do(s, ha.Step{Do: ha.Close})
-	if err := s.assume(b.ctx, func(p *posture) { p.Open = true }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
 		t.Fatal(err)
 	}
 	b.do(s, ha.Step{Do: ha.Stop, Budget: ha.StopFailover})

@@ -60,7 +60,7 @@ func (s *localServer) observeGuard(o *node.Observed, server control.Observation)
 	if g == nil {
 		return
 	}
-	slot := g.deadlines.Look(s.self.Life)
+	slot := g.deadlines.Look(s.self.Incarnation)
 	seen := &ha.GuardState{Required: g.required(), Armed: slot.Armed}
 	seen.Stale = slot.Armed && server.PID != 0 && (slot.Postmaster != server.PID || slot.Started != server.Started)
 	clock := s.around.clock()
@@ -89,7 +89,7 @@ func (s *localServer) arm(task node.Task) error {
 		return model.Errorf(model.CodeUnavailable, "%s does not run", s.self.Name)
 	}
 	return g.deadlines.Arm(guard.Instance{
-		Name: s.self.Name, Cluster: s.self.Cluster, Life: s.self.Life, Directory: s.pg.PGData(), Postmaster: pid, Started: started,
+		Name: s.self.Name, Cluster: s.self.Cluster, Incarnation: s.self.Incarnation, Directory: s.pg.PGData(), Postmaster: pid, Started: started,
 	}, task.Epoch, task.Until)
 }
 
@@ -99,12 +99,12 @@ func (s *localServer) disarm() error {
 	if g == nil {
 		return nil
 	}
-	slot := g.deadlines.Look(s.self.Life)
-	if err := g.deadlines.Disarm(s.self.Life); err != nil {
+	slot := g.deadlines.Look(s.self.Incarnation)
+	if err := g.deadlines.Disarm(s.self.Incarnation); err != nil {
 		return err
 	}
 	if slot.Armed && slot.Killed > 0 {
-		s.note(model.Alarm, "guard.killed", "the guard killed %s (%d processes): its lease was over, and its daemon had not stopped it",
+		s.note(model.SeverityError, "guard.killed", "the guard killed %s (%d processes): its lease was over, and its daemon had not stopped it",
 			s.self.Name, slot.Killed)
 	}
 	return nil
@@ -114,7 +114,7 @@ func (s *localServer) disarm() error {
 // left to whom anything could be acknowledged: a planned stop writes its last checkpoint, which a kill would
 // cut off.
 func (s *localServer) releaseEarly(ctx context.Context, task node.Task) {
-	if g := s.around.guarding; g == nil || task.Budget <= ha.LeaseTime || !g.deadlines.Look(s.self.Life).Armed {
+	if g := s.around.guarding; g == nil || task.Budget <= ha.LeaseTime || !g.deadlines.Look(s.self.Incarnation).Armed {
 		return
 	}
 	closing, cancel := context.WithTimeout(ctx, ha.LeaseTime/2)
@@ -129,14 +129,14 @@ func (s *localServer) releaseEarly(ctx context.Context, task node.Task) {
 }
 
 // NoteListed notes durably which leader will ask this member before it goes on by itself.
-func (s *localServer) NoteListed(_ context.Context, leader model.Life) error {
+func (s *localServer) NoteListed(_ context.Context, leader model.Incarnation) error {
 	return s.noteLocal(func(l *ha.Local) { l.Listed = leader })
 }
 
 // moveDeadline tells the guard of a renewal.
-func (d *daemon) moveDeadline(life model.Life, epoch model.Epoch, until model.Instant) {
-	if err := d.guarding.deadlines.Extend(life, epoch, until); err != nil {
-		d.log.Warn("the guard was not told that a lease was renewed", "life", life, "error", err)
+func (d *daemon) moveDeadline(incarnation model.Incarnation, epoch model.Epoch, until model.Instant) {
+	if err := d.guarding.deadlines.Extend(incarnation, epoch, until); err != nil {
+		d.log.Warn("the guard was not told that a lease was renewed", "life", incarnation, "error", err)
 	}
 }
 

@@ -62,7 +62,7 @@ func TestALeaderByLeaseIsGuarded(t *testing.T) {
 	b.eventually("the guard answers", func() bool { return state().Trouble == "" })
 	b.lease(time.Hour)
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
-	slot := deadlines.Look(s.self.Life)
+	slot := deadlines.Look(s.self.Incarnation)
 	pid, started, _, _ := s.pg.Processes.Find(s.pg.PGData())
 	if !state().Armed || state().Stale || slot.Deadline != b.task.Until || slot.Postmaster != pid || slot.Started != started {
 		t.Errorf("opened: %+v, %+v", state(), slot)
@@ -75,7 +75,7 @@ func TestALeaderByLeaseIsGuarded(t *testing.T) {
 	b.lease(300 * time.Millisecond)
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
 	b.eventually("the guard kills it", func() bool { return s.Observe(b.ctx).State == ha.Down })
-	b.eventually("the guard says so", func() bool { return deadlines.Look(s.self.Life).Killed > 0 }) // others may follow their postmaster sooner
+	b.eventually("the guard says so", func() bool { return deadlines.Look(s.self.Incarnation).Killed > 0 }) // others may follow their postmaster sooner
 	b.do(s, ha.Step{Do: ha.Disarm})
 	if state().Armed || !strings.Contains(strings.Join(notes, "\n"), "guard.killed the guard killed shop-0") {
 		t.Errorf("%+v; told %q", state(), notes)

@@ -26,7 +26,7 @@ func (s *localServer) makeWay(ctx context.Context) error {
 	}
 	ended, err := s.pg.MakeWay(ctx, keptSenders)
 	if ended > 0 {
-		s.note(model.Warning, "sender.expelled", "%d readers of the log were ended, the newest ones: members come first; raise max_wal_senders", ended)
+		s.note(model.SeverityWarning, "sender.expelled", "%d readers of the log were ended, the newest ones: members come first; raise max_wal_senders", ended)
 	}
 	return err
 }
@@ -67,7 +67,7 @@ func (s *localServer) freeSlot(ctx context.Context, v *ha.InstanceView, port int
 func (s *localServer) keepDatabase(ctx context.Context) error {
 	repaired, err := s.pg.KeepDatabase(ctx)
 	if repaired {
-		s.note(model.Warning, "settings.guarded", "somebody dropped or closed the database postgres, which members need: it is there again, and open")
+		s.note(model.SeverityWarning, "settings.guarded", "somebody dropped or closed the database postgres, which members need: it is there again, and open")
 	}
 	return err
 }
@@ -75,7 +75,7 @@ func (s *localServer) keepDatabase(ctx context.Context) error {
 // noteExpelled tells of the last one. A tool that comes again is told of again.
 func (s *localServer) noteExpelled() {
 	if sender := s.expelled.Swap(nil); sender != nil {
-		s.note(model.Warning, "sender.expelled", "somebody streamed as %s from %q with role %s: the name is a member's, so it was ended",
+		s.note(model.SeverityWarning, "sender.expelled", "somebody streamed as %s from %q with role %s: the name is a member's, so it was ended",
 			sender.Name, sender.Address, sender.Role)
 	}
 }

@@ -23,14 +23,14 @@ func TestWhoIsToLeadHurries(t *testing.T) {
 		}
 		return strings.Contains(string(conf), "wal_retrieve_retry_interval = '10ms'")
 	}
-	if err := s.assume(b.ctx, func(p *posture) { p.Upstream = &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"} }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Upstream = &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"} }); err != nil {
 		t.Fatal(err)
 	}
 	b.do(s, ha.Step{Do: ha.Close, Epoch: 2})
 	if !soon() {
 		t.Error("closed, to lead: it does not hurry")
 	}
-	b.task.View.Source = &ha.Source{Life: "bbbbbbbb", Epoch: 2, Timeline: 1, Address: "127.0.0.1", Port: freePort(t)}
+	b.task.View.Source = &ha.Source{Incarnation: "bbbbbbbb", Epoch: 2, Timeline: 1, Address: "127.0.0.1", Port: freePort(t)}
 	b.do(s, ha.Step{Do: ha.Follow, Epoch: 2})
 	if soon() {
 		t.Error("it follows, and still hurries")
@@ -50,7 +50,7 @@ func TestTheFirstLeaderLetsMembersIn(t *testing.T) {
 	if _, err := conn.Exec(b.ctx, "set synchronous_commit = local; drop owned by "+config.ReplicationRole+"; drop role "+config.ReplicationRole); err != nil {
 		t.Fatal(err)
 	}
-	b.task.View.Leadership = model.Leadership{Phase: model.Steady, Epoch: 1, Leader: s.self.Life}
+	b.task.View.Leadership = model.Leadership{Phase: model.Steady, Epoch: 1, Primary: s.self.Incarnation}
 	b.task.View.Server = s.Observe(b.ctx).Server
 	if err := s.Tend(b.ctx, b.task); err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestTheFirstLeaderLetsMembersIn(t *testing.T) {
 func TestOverriddenNamesVoidTheProof(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	rule := model.Rule{Leader: b.self.Life, Version: 1}
+	rule := model.SyncRule{Primary: b.self.Incarnation, Version: 1}
 	confirm := ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule}
 	proven := func() bool { o := s.Observe(b.ctx); return o.Confirmed != nil && o.Overridden == 0 }
 	b.do(s, confirm)

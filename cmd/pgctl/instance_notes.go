@@ -15,7 +15,7 @@ func (s *localServer) compareSorting(epoch model.Epoch) {
 	s.mu.Unlock()
 	if len(names) > 0 && s.tended.sorted != epoch {
 		s.tended.sorted = epoch
-		s.note(model.Alarm, "data.sorting", "the system library of %s sorts text in another way than the one with which the indexes of %s were made: "+
+		s.note(model.SeverityError, "data.sorting", "the system library of %s sorts text in another way than the one with which the indexes of %s were made: "+
 			"in each of these databases run REINDEX DATABASE, then ALTER DATABASE ... REFRESH COLLATION VERSION; or let an instance lead whose host has the former library",
 			s.self.Host, strings.Join(names, ", "))
 	}
@@ -33,7 +33,7 @@ func (s *localServer) note(severity model.Severity, kind, format string, args ..
 func (s *localServer) complain(kind string, err error) error {
 	if text := kind + err.Error(); text != s.tended.reported {
 		s.tended.reported = text
-		s.note(model.Warning, kind, "%v", err)
+		s.note(model.SeverityWarning, kind, "%v", err)
 	}
 	return err
 }

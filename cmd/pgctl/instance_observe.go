@@ -45,11 +45,11 @@ func (s *localServer) Observe(ctx context.Context) node.Observed {
 	defer s.mu.Unlock()
 	o.Local, o.Version, o.Pending, o.InPlace, o.Slots = s.local, s.pg.Version.Version, s.pending, s.inPlace, seen.Slots
 	o.Applied, o.Refuses, o.SortsOtherwise = s.applied, s.trial.other, len(s.missorted) > 0
-	o.Open, o.Promoted, o.Stopped = s.posture.Open, s.posture.Promoted, s.stopped
+	o.Open, o.Promoted, o.Stopped = s.runtimeConfig.Open, s.runtimeConfig.Promoted, s.stopped
 	if s.stopped != nil {
 		o.Handed = s.stopped.Epoch
 	}
-	if up := s.posture.Upstream; up != nil {
+	if up := s.runtimeConfig.Upstream; up != nil {
 		o.Upstream, o.Address = up.Name, up.Host
 	}
 	_, err = os.Stat(filepath.Join(s.pg.PGData(), "standby.signal"))
@@ -107,7 +107,7 @@ func (s *localServer) checkDirectory(o *node.Observed) bool {
 		return true
 	}
 	exists, err := s.pg.Exists(systemID)
-	if !exists && err == nil && o.Local.Life != "" { // it was here: without the folder around it the disk is missing
+	if !exists && err == nil && o.Local.Incarnation != "" { // it was here: without the folder around it the disk is missing
 		around := s.pg.Data // of a pool it is on the disk, else it may be where that is mounted
 		if around == s.around.disks.usual {
 			around = filepath.Join(around, "instances")
@@ -163,7 +163,7 @@ func (s *localServer) noteDown(o *node.Observed) {
 	if s.downSince == 0 {
 		s.downSince = now
 	}
-	o.Crashed, o.DownFor = s.posture.Started, now-s.downSince
+	o.Crashed, o.DownFor = s.runtimeConfig.Started, now-s.downSince
 }
 
 // readControl reads pg_control while the server is down, and while a new leader's checkpoint does not
@@ -182,15 +182,15 @@ func (s *localServer) observeStandby(o *node.Observed, seen control.Observation)
 	o.History, _ = s.pg.History(seen.Timeline) // none for a first timeline
 	o.Parent = o.History.Parent()
 	if seen.Receiver != nil {
-		o.Receiver, s.leaderEnd = seen.Receiver.Name, seen.Receiver.LatestEnd
+		o.Receiver, s.primaryEnd = seen.Receiver.Name, seen.Receiver.LatestEnd
 	}
 	switch {
-	case s.posture.Upstream == nil:
+	case s.runtimeConfig.Upstream == nil:
 		o.Upstream = seen.Upstream // still in force: what was written last did not reach the server
 	case seen.Alone:
 		o.Upstream = "none before a restart"
 	}
-	o.LeaderEnd, o.Restores = s.leaderEnd, s.mayRestore(seen.Replay, seen.Receiver != nil)
+	o.PrimaryEnd, o.Restores = s.primaryEnd, s.mayRestore(seen.Replay, seen.Receiver != nil)
 	delayed := s.cluster.Spec.Tags[s.self.Name].Delay > 0 && seen.Streamed // what it received is known, replayed or not
 	if (seen.AtEnd || delayed) && seen.Receiver == nil {
 		s.atEnd++
@@ -283,22 +283,22 @@ func (s *localServer) observePrimary(ctx context.Context, o *node.Observed, seen
 	if s.confirmed != nil && s.pid == seen.PID {
 		o.Confirmed = s.confirmed
 	}
-	if seen.SyncNames == s.posture.Names {
-		o.Names = model.Rule{Standbys: config.Named(seen.SyncNames), Acks: config.Needed(seen.SyncNames)}
+	if seen.SyncNames == s.runtimeConfig.Names {
+		o.Names = model.SyncRule{Standbys: config.Named(seen.SyncNames), Acks: config.Needed(seen.SyncNames)}
 	}
-	o.Unbroken = s.promoted == seen.PID && !s.posture.Lax && s.written.doubts == s.written.dispelled
+	o.Unbroken = s.promoted == seen.PID && !s.runtimeConfig.Lax && s.written.doubts == s.written.dispelled
 }
 
 // sendersOf are the members that stream from a server, in the order of their lives.
 func sendersOf(seen control.Observation) (senders []ha.Sender) {
 	for _, sender := range seen.Senders {
-		if life, epoch, ok := sender.Member(); ok {
+		if incarnation, epoch, ok := sender.Member(); ok {
 			senders = append(senders, ha.Sender{
-				Life: life, Epoch: epoch, Streaming: sender.State == "streaming", Flushed: sender.Flush, Replied: sender.Replied,
+				Incarnation: incarnation, Epoch: epoch, Streaming: sender.State == "streaming", Flushed: sender.Flush, Replied: sender.Replied,
 			})
 		}
 	}
-	slices.SortFunc(senders, func(a, b ha.Sender) int { return strings.Compare(string(a.Life), string(b.Life)) })
+	slices.SortFunc(senders, func(a, b ha.Sender) int { return strings.Compare(string(a.Incarnation), string(b.Incarnation)) })
 	return senders
 }
 
@@ -319,12 +319,12 @@ func (s *localServer) Prove(ctx context.Context) error {
 	return model.Errorf(model.CodeUnavailable, "no sign of life: %v", h.Errors)
 }
 
-// ProbeLeader looks at the leader as its member does: whether it answers, is open, and whether a
+// ProbePrimary looks at the leader as its member does: whether it answers, is open, and whether a
 // record written there arrives here.
-func (s *localServer) ProbeLeader(ctx context.Context, host string, port int) ha.Probe {
-	found := s.pg.ProbeLeader(ctx, s.pg.Upstream(host, port, "pgctl-probe"))
+func (s *localServer) ProbePrimary(ctx context.Context, host string, port int) ha.Probe {
+	found := s.pg.ProbePrimary(ctx, s.pg.Upstream(host, port, "pgctl-probe"))
 	s.mu.Lock()
-	up := s.posture.Upstream // by its name, epoch and all: a leader may have lost its daemon before it heard that it resumes
+	up := s.runtimeConfig.Upstream // by its name, epoch and all: a leader may have lost its daemon before it heard that it resumes
 	s.mu.Unlock()
 	p := ha.Probe{
 		Answered: found.Answered, Refused: found.Refused, Closed: found.Closed,

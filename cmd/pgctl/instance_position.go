@@ -54,7 +54,7 @@ func (s *localServer) noteStop(ctx context.Context, epoch model.Epoch) error {
 	if err != nil {
 		return err
 	}
-	if err := s.noteLocal(func(l *ha.Local) { l.Pledge = max(l.Pledge, epoch) }); err != nil {
+	if err := s.noteLocal(func(l *ha.Local) { l.Promise = max(l.Promise, epoch) }); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -17,16 +17,16 @@ import (
 func TestAPledgeOutlastsRestarts(t *testing.T) {
 	b := newBench(t)
 	s := b.started(true)
-	up := &upstream{Host: "127.0.0.1", Port: 1, Name: b.self.Life.MemberName(3), Restore: model.LogHistory{{Timeline: 1, End: 1}}}
-	if err := errors.Join(s.assume(b.ctx, func(p *posture) { p.Upstream = up }), s.pg.AwaitRead(b.ctx)); err != nil {
+	up := &upstream{Host: "127.0.0.1", Port: 1, Name: b.self.Incarnation.MemberName(3), Restore: model.TimelineHistory{{Timeline: 1, End: 1}}}
+	if err := errors.Join(s.assume(b.ctx, func(p *runtimeConfig) { p.Upstream = up }), s.pg.AwaitRead(b.ctx)); err != nil {
 		t.Fatal(err)
 	}
 	_, err := os.Stat(s.pg.RestorePermit())
-	if slot := b.shows(s, "primary_slot_name"); err != nil || slot != b.self.Life.Slot() {
+	if slot := b.shows(s, "primary_slot_name"); err != nil || slot != b.self.Incarnation.Slot() {
 		t.Fatalf("a member streams through the slot %q; its permit to restore: %v", slot, err)
 	}
 	b.do(s, ha.Step{Do: ha.Detach, Epoch: 4})
-	b.do(s, ha.Step{Do: ha.PledgeTo, Epoch: 4})
+	b.do(s, ha.Step{Do: ha.PromiseTo, Epoch: 4})
 	if _, err := os.Stat(s.pg.RestorePermit()); err == nil {
 		t.Error("it has pledged, and may get more log from the archive")
 	}
@@ -34,8 +34,8 @@ func TestAPledgeOutlastsRestarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := b.employ()
-	if pledge, from := next.Observe(b.ctx).Local.Pledge, b.shows(next, "primary_conninfo"); pledge != 4 || from != "" {
-		t.Errorf("it has pledged to epoch %d, and streams from %q", pledge, from)
+	if promise, from := next.Observe(b.ctx).Local.Promise, b.shows(next, "primary_conninfo"); promise != 4 || from != "" {
+		t.Errorf("it has pledged to epoch %d, and streams from %q", promise, from)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestAPromotionByHandAcknowledgesNothing(t *testing.T) {
 func TestACrashedLeaderIsClosedAndRemembersItsRule(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	older, rule := model.Rule{Leader: b.self.Life, Version: 1}, model.Rule{Leader: b.self.Life, Version: 2}
+	older, rule := model.SyncRule{Primary: b.self.Incarnation, Version: 1}, model.SyncRule{Primary: b.self.Incarnation, Version: 2}
 	b.do(s, ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule})
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 1})
 	if err := s.pg.KillAll(b.ctx); err != nil {
@@ -91,7 +91,7 @@ func TestMembersMakeAnIdleLeaderWrite(t *testing.T) {
 	s := b.started(false)
 	before := model.LSN(0)
 	for range 4 {
-		seen := s.pg.ProbeLeader(b.ctx, s.pg.Upstream("127.0.0.1", s.pg.Port, "pgctl-probe"))
+		seen := s.pg.ProbePrimary(b.ctx, s.pg.Upstream("127.0.0.1", s.pg.Port, "pgctl-probe"))
 		if seen.Written <= before {
 			t.Fatalf("its log stays at %s: %+v", before, seen)
 		}
@@ -104,13 +104,13 @@ func TestMembersMakeAnIdleLeaderWrite(t *testing.T) {
 func TestAMemberCountsOnlyUnderTheNameThatCommitsWaitFor(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	names := config.SyncNames(1, []string{b.self.Life.MemberName(1)})
-	if err := errors.Join(s.assume(b.ctx, func(p *posture) { p.Names = names }), s.pg.AwaitRead(b.ctx)); err != nil {
+	names := config.SyncNames(1, []string{b.self.Incarnation.MemberName(1)})
+	if err := errors.Join(s.assume(b.ctx, func(p *runtimeConfig) { p.Names = names }), s.pg.AwaitRead(b.ctx)); err != nil {
 		t.Fatal(err)
 	}
 	for epoch, counts := range map[model.Epoch]bool{1: true, 2: false} {
-		s.posture.Upstream = &upstream{Name: b.self.Life.MemberName(epoch)}
-		if p := s.ProbeLeader(b.ctx, "127.0.0.1", s.pg.Port); p.Counts != counts || p.Needs != 1 {
+		s.runtimeConfig.Upstream = &upstream{Name: b.self.Incarnation.MemberName(epoch)}
+		if p := s.ProbePrimary(b.ctx, "127.0.0.1", s.pg.Port); p.Counts != counts || p.Needs != 1 {
 			t.Errorf("as a member of epoch %d: %+v", epoch, p)
 		}
 	}

@@ -24,9 +24,9 @@ func (s *localServer) rewind(ctx context.Context, task node.Task) error {
 		return err
 	}
 	s.mu.Lock()
-	s.posture.Names, s.posture.Upstream, s.posture.Open, s.posture.Promoted = config.Nobody, nil, false, nil
-	s.posture.Started, s.stopped, s.confirmed = false, nil, nil
-	left := s.posture
+	s.runtimeConfig.Names, s.runtimeConfig.Upstream, s.runtimeConfig.Open, s.runtimeConfig.Promoted = config.Nobody, nil, false, nil
+	s.runtimeConfig.Started, s.stopped, s.confirmed = false, nil, nil
+	left := s.runtimeConfig
 	s.mu.Unlock()
 	if err := s.save("posture.json", left); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (s *localServer) rewind(ctx context.Context, task node.Task) error {
 		if err := s.pg.ForgetPosition(); err != nil { // it will lose some of its log, as it should
 			return err
 		}
-		return s.noteLocal(func(l *ha.Local) { l.Rewinding, l.Rewound, l.Pledge = task.Epoch, false, max(l.Pledge, task.Epoch) })
+		return s.noteLocal(func(l *ha.Local) { l.Rewinding, l.Rewound, l.Promise = task.Epoch, false, max(l.Promise, task.Epoch) })
 	})
 	if errors.Is(err, control.ErrCopyNeeded) {
 		return node.CopyNeeded{Err: err}

@@ -13,7 +13,7 @@ func TestARewindIsNotedWhenItBegins(t *testing.T) {
 	s := b.started(false)
 	task := b.task
 	task.Step = ha.Step{Do: ha.Rewind, Epoch: 3, Timeline: 2}
-	task.View.Source = &ha.Source{Life: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: freePort(t)}
+	task.View.Source = &ha.Source{Incarnation: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: freePort(t)}
 	if err := s.Do(b.ctx, task); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("from nobody: %v", err)
 	}

@@ -16,7 +16,7 @@ import (
 func (s *localServer) confirm(ctx context.Context, task node.Task) error {
 	mark := ha.RuleMark{Epoch: task.Epoch, Version: task.Rule.Version}
 	s.mu.Lock()
-	written, names, lax := s.local.Rule, s.posture.Names, s.posture.Lax || s.written.doubts > s.written.dispelled
+	written, names, lax := s.local.Rule, s.runtimeConfig.Names, s.runtimeConfig.Lax || s.written.doubts > s.written.dispelled
 	doubts := s.written.doubts
 	s.mu.Unlock()
 	if written != nil && mark.Older(*written) && !planted.OlderVersionApplied.On() {
@@ -34,11 +34,11 @@ func (s *localServer) confirm(ctx context.Context, task node.Task) error {
 			if err := s.noteLocal(func(l *ha.Local) { l.Rule = &mark }); err != nil {
 				return err
 			}
-			return s.assume(ctx, func(p *posture) { p.Lax, p.Names = p.Lax || lax || p.Names == "" || names == "", names })
+			return s.assume(ctx, func(p *runtimeConfig) { p.Lax, p.Names = p.Lax || lax || p.Names == "" || names == "", names })
 		},
 	})
 	if err == nil && wanted != "" { // commits were seen to wait, if there was doubt
-		err = s.assume(ctx, func(p *posture) { p.Lax = false })
+		err = s.assume(ctx, func(p *runtimeConfig) { p.Lax = false })
 	}
 	if err != nil {
 		return err
@@ -53,8 +53,8 @@ func (s *localServer) confirm(ctx context.Context, task node.Task) error {
 
 // namesOf are the members of a step's rule, and the value of synchronous_standby_names that asks for them.
 func namesOf(step ha.Step) (members []string, value string) {
-	for _, life := range step.Rule.Standbys {
-		members = append(members, life.MemberName(step.Epoch))
+	for _, incarnation := range step.Rule.Standbys {
+		members = append(members, incarnation.MemberName(step.Epoch))
 	}
 	if step.Rule.Acks > len(members) {
 		return members, config.Nobody // after a loss: nobody is left who could acknowledge
@@ -66,7 +66,7 @@ func namesOf(step ha.Step) (members []string, value string) {
 // acknowledge, the store is asked first whether this epoch is still its own: nothing else would stop a deposed leader.
 func (s *localServer) open(ctx context.Context, task node.Task) error {
 	if task.Asks {
-		if err := s.around.confirmEpoch(ctx, s.self.Cluster, s.self.Life, task.Epoch); err != nil {
+		if err := s.around.confirmEpoch(ctx, s.self.Cluster, s.self.Incarnation, task.Epoch); err != nil {
 			return err
 		}
 	}
@@ -81,14 +81,14 @@ func (s *localServer) open(ctx context.Context, task node.Task) error {
 		}
 	}
 	if task.Rule == nil {
-		return s.assume(ctx, func(p *posture) { p.Open, p.Leads = true, true })
+		return s.assume(ctx, func(p *runtimeConfig) { p.Open, p.Leads = true, true })
 	}
 	mark := ha.RuleMark{Epoch: task.Epoch, Version: task.Rule.Version}
 	if err := s.noteLocal(func(l *ha.Local) { l.Rule = &mark }); err != nil {
 		return err
 	}
 	_, names := namesOf(task.Step)
-	if err := s.assume(ctx, func(p *posture) { p.Names, p.Open, p.Leads = names, true, true }); err != nil {
+	if err := s.assume(ctx, func(p *runtimeConfig) { p.Names, p.Open, p.Leads = names, true, true }); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -101,11 +101,11 @@ func (s *localServer) open(ctx context.Context, task node.Task) error {
 // closed before; that it still has an upstream configured matters to no primary.
 func (s *localServer) promote(ctx context.Context, task node.Task) error {
 	s.mu.Lock()
-	was, delayed := s.posture, s.delay(s.cluster.Spec) > 0
+	was, delayed := s.runtimeConfig, s.delay(s.cluster.Spec) > 0
 	s.mu.Unlock()
-	var closed func(*posture)
+	var closed func(*runtimeConfig)
 	if was.Open || was.Names != config.Nobody || was.Promoted != nil || delayed {
-		closed = func(p *posture) {
+		closed = func(p *runtimeConfig) {
 			p.Names, p.Upstream, p.Open, p.Promoted, p.Hurry = config.Nobody, nil, false, nil, true
 		}
 	}
@@ -125,7 +125,7 @@ func (s *localServer) promote(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
-	err := s.noteLocal(func(l *ha.Local) { l.Mark, l.Pledge = max(l.Mark, task.Timeline), max(l.Pledge, task.Epoch) })
+	err := s.noteLocal(func(l *ha.Local) { l.Mark, l.Promise = max(l.Mark, task.Timeline), max(l.Promise, task.Epoch) })
 	if err != nil {
 		return err
 	}
@@ -149,10 +149,10 @@ func (s *localServer) promote(ctx context.Context, task node.Task) error {
 	}
 	done := &ha.Promotion{Epoch: task.Epoch, Timeline: seen.Timeline, Record: seen.End.LSN}
 	s.mu.Lock()
-	s.promoted, s.posture.Promoted = seen.PID, done
+	s.promoted, s.runtimeConfig.Promoted = seen.PID, done
 	s.mu.Unlock()
 	if task.Tell != nil { // who is not told again after a crash finds the promotion done, and notes it then
 		task.Tell()
 	}
-	return s.notePosture(func(p *posture) { p.Promoted, p.Upstream = done, nil }) // the files have nothing of it
+	return s.noteRuntimeConfig(func(p *runtimeConfig) { p.Promoted, p.Upstream = done, nil }) // the files have nothing of it
 }

@@ -20,11 +20,11 @@ import (
 func (s *localServer) copySlots(ctx context.Context, task node.Task) error {
 	l, spec, tags := task.View.Leadership, task.Cluster.Spec, task.Cluster.Spec.Tags[s.self.Name]
 	s.mu.Lock()
-	up, copies := s.posture.Upstream, s.posture.CopySlots
+	up, copies := s.runtimeConfig.Upstream, s.runtimeConfig.CopySlots
 	s.mu.Unlock()
 	wanted := spec.Version >= config.FailoverSlots && config.Decodes(spec.Parameters) && !tags.NoFailover && tags.Delay == 0 && tags.From == ""
 	now := s.around.clock()
-	if !wanted && !copies || l.Phase != model.Steady || up == nil || task.View.Server.Receiver != s.self.Life.MemberName(l.Epoch) ||
+	if !wanted && !copies || l.Phase != model.Steady || up == nil || task.View.Server.Receiver != s.self.Incarnation.MemberName(l.Epoch) ||
 		s.tended.copied == l.Epoch && now-s.tended.copiedAt < advanceEvery {
 		return nil
 	}
@@ -38,7 +38,7 @@ func (s *localServer) copySlots(ctx context.Context, task node.Task) error {
 	if wanted == copies {
 		return nil
 	}
-	return s.assume(ctx, func(p *posture) { p.CopySlots = wanted })
+	return s.assume(ctx, func(p *runtimeConfig) { p.CopySlots = wanted })
 }
 
 // hasToCopy says whether the leader has failover slots, or this standby copies of former ones, which only what copies
@@ -69,7 +69,7 @@ func (s *localServer) hasToCopy(ctx context.Context, leader *upstream) (bool, er
 				return false, err
 			}
 			if dropped {
-				s.note(model.Info, "slot.replaced", "the logical slot %s, which %s made when it led, is replaced by a copy of the leader's", name, s.self.Name)
+				s.note(model.SeverityInfo, "slot.replaced", "the logical slot %s, which %s made when it led, is replaced by a copy of the leader's", name, s.self.Name)
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func (s *localServer) tellLeft(left []string) {
 	slices.Sort(left)
 	names := strings.Join(left, ", ")
 	if names != "" && names != s.tended.left {
-		s.note(model.Warning, "slot.left", "the leader has no logical slot %s: it was not copied before the leader changed, and is left on %s only; "+
+		s.note(model.SeverityWarning, "slot.left", "the leader has no logical slot %s: it was not copied before the leader changed, and is left on %s only; "+
 			"make it anew, and drop this one", names, s.self.Name)
 	}
 	s.tended.left = names
@@ -94,15 +94,15 @@ func (s *localServer) tendIdle(ctx context.Context, task node.Task, now time.Dur
 		return nil
 	}
 	s.tended.advanced = now
-	var elsewhere []model.Life
+	var elsewhere []model.Incarnation
 	for _, live := range s.around.heard(s.self.Cluster) {
 		if task.Cluster.Spec.Tags[live.Instance].From == "" || !live.Streaming || live.Timeline != task.View.Server.Timeline {
 			continue
 		}
 		if task.Cluster.Spec.Tags[live.Instance].From != s.self.Name {
-			elsewhere = append(elsewhere, live.Life)
+			elsewhere = append(elsewhere, live.Incarnation)
 		}
-		if err := s.pg.AdvanceSlot(ctx, live.Life, live.LSN); err != nil {
+		if err := s.pg.AdvanceSlot(ctx, live.Incarnation, live.LSN); err != nil {
 			return err
 		}
 	}
@@ -111,11 +111,11 @@ func (s *localServer) tendIdle(ctx context.Context, task node.Task, now time.Dur
 
 // forgetRows sees to a standby's slots of those who do not follow it.
 func (s *localServer) forgetRows(ctx context.Context, task node.Task) error {
-	var elsewhere []model.Life
+	var elsewhere []model.Incarnation
 	for _, i := range task.View.Members {
 		from := task.Cluster.Spec.Tags[i.Name].From
-		if i.Life != s.self.Life && (from != s.self.Name || i.Life == task.View.Leadership.Leader) { // a leader follows nobody
-			elsewhere = append(elsewhere, i.Life)
+		if i.Incarnation != s.self.Incarnation && (from != s.self.Name || i.Incarnation == task.View.Leadership.Primary) { // a leader follows nobody
+			elsewhere = append(elsewhere, i.Incarnation)
 		}
 	}
 	return s.pg.ForgetRows(ctx, elsewhere)

@@ -35,7 +35,7 @@ func TestAServerThatTakesNoSessionsTakesPart(t *testing.T) {
 	if now := b.task.View.Server; now.State != ha.Running || !now.Unasked || now.Primary || now.Upstream != "" {
 		t.Fatalf("%+v", now)
 	}
-	b.do(s, ha.Step{Do: ha.PledgeTo, Epoch: 2})
+	b.do(s, ha.Step{Do: ha.PromiseTo, Epoch: 2})
 	b.do(s, ha.Step{Do: ha.Promote, Epoch: 2, Timeline: 4})
 	if now := s.Observe(b.ctx); !now.Primary || now.Unasked || now.Timeline != 4 || now.Promoted == nil {
 		t.Errorf("%+v", now)

@@ -30,9 +30,9 @@ func (s *localServer) Do(ctx context.Context, task node.Task) error {
 		return s.detach(ctx, task)
 	case ha.ReadLog:
 		return s.readLog(ctx)
-	case ha.PledgeTo:
+	case ha.PromiseTo:
 		return s.noteLocal(func(l *ha.Local) { // whoever can pledge is consistent: a rewind before it is over
-			l.Pledge, l.Rewinding, l.Rewound = max(l.Pledge, task.Epoch), 0, false
+			l.Promise, l.Rewinding, l.Rewound = max(l.Promise, task.Epoch), 0, false
 			if own := task.View.Disowned(); own != task.View.Local {
 				l.Mark, l.Ahead = own.Mark, own.Ahead
 			}
@@ -121,7 +121,7 @@ func (s *localServer) adopt(ctx context.Context, mark model.Timeline, epoch mode
 		return err
 	}
 	return s.noteLocal(func(l *ha.Local) {
-		l.SystemID, l.Mark, l.Pledge = data.SystemID, max(l.Mark, mark), max(l.Pledge, epoch)
+		l.SystemID, l.Mark, l.Promise = data.SystemID, max(l.Mark, mark), max(l.Promise, epoch)
 	})
 }
 
@@ -153,10 +153,10 @@ func (s *localServer) copyData(ctx context.Context, task node.Task) error {
 		}
 		s.copied, s.toCopy = uint64(done), uint64(total)
 	}
-	err := s.pg.BaseBackup(ctx, s.pg.Upstream(source.From(), source.Port, "pgctl-copy"), s.self.Life.Slot(), progress)
+	err := s.pg.BaseBackup(ctx, s.pg.Upstream(source.From(), source.Port, "pgctl-copy"), s.self.Incarnation.Slot(), progress)
 	progress(int64(s.copied), 0)
 	if errors.Is(err, control.ErrDamaged) {
-		s.note(model.Alarm, "data.damaged", "pages of the leader on %s are damaged, and are copied as they are: look at its disk, and at what its log names (%v)", source.From(), err)
+		s.note(model.SeverityError, "data.damaged", "pages of the leader on %s are damaged, and are copied as they are: look at its disk, and at what its log names (%v)", source.From(), err)
 	}
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func (s *localServer) makeTablespace(ctx context.Context) {
 	case err != nil:
 		s.log.Warn("the folder of a tablespace was not made", "error", err)
 	case dir != "":
-		s.note(model.Warning, "tablespace.made", "%s lacked the folder %s of a new tablespace, which was made: see that it is on the right disk", s.self.Host, dir)
+		s.note(model.SeverityWarning, "tablespace.made", "%s lacked the folder %s of a new tablespace, which was made: see that it is on the right disk", s.self.Host, dir)
 	}
 }
 
@@ -211,7 +211,7 @@ func (s *localServer) startOnce(ctx context.Context, task node.Task) error {
 	if err := s.pg.SetStandby(task.Standby); err != nil { // before: the configuration of a standby differs
 		return err
 	}
-	err := s.assume(ctx, func(p *posture) {
+	err := s.assume(ctx, func(p *runtimeConfig) {
 		if planted.CrashedOpens.On() && p.Started {
 			return
 		}
@@ -302,13 +302,13 @@ func (s *localServer) dismissed(ctx context.Context) error {
 // detach makes sure that nothing streams into this instance, nor will after a restart. It goes on
 // serving reads, unless it is to lead: that it closes then is one thing less to wait for when it is promoted.
 func (s *localServer) detach(ctx context.Context, task node.Task) error {
-	planned := task.View.Leadership.Planned
-	err := s.assume(ctx, func(p *posture) {
-		if !planted.PledgeUndone.On() {
+	planned := task.View.Leadership.Switchover
+	err := s.assume(ctx, func(p *runtimeConfig) {
+		if !planted.PromiseUndone.On() {
 			p.Upstream = nil
 		}
 		p.ReplayNow, p.Names = true, config.Nobody
-		p.Open = p.Open && (planned == nil || planned.To != s.self.Life)
+		p.Open = p.Open && (planned == nil || planned.To != s.self.Incarnation)
 	})
 	if err != nil {
 		return err
@@ -356,7 +356,7 @@ func (s *localServer) follow(ctx context.Context, task node.Task) error {
 	s.mu.Lock()
 	s.alone = 0
 	s.mu.Unlock()
-	err = s.assume(ctx, func(p *posture) {
+	err = s.assume(ctx, func(p *runtimeConfig) {
 		p.Upstream = s.upstreamOf(task)
 		p.CopySlots = p.CopySlots && !p.Leads // its own would be in the way: see copySlots
 		p.Leads = false
@@ -378,6 +378,6 @@ func (s *localServer) follow(ctx context.Context, task node.Task) error {
 
 func (s *localServer) upstreamOf(task node.Task) *upstream {
 	source := task.View.Source
-	_, name := ha.Upstream(&task.View.Leadership, s.self.Life)
+	_, name := ha.Upstream(&task.View.Leadership, s.self.Incarnation)
 	return &upstream{Host: source.From(), Port: source.Port, Name: name}
 }

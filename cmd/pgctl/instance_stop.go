@@ -15,7 +15,7 @@ import (
 // lets nobody in.
 func (s *localServer) stop(ctx context.Context, task node.Task) error {
 	if task.View.Server.Stray {
-		s.note(model.Warning, "instance.stray", "somebody else started the Postgres of %s, which only pgctl may do: it is stopped, and started as it should be", s.self.Name)
+		s.note(model.SeverityWarning, "instance.stray", "somebody else started the Postgres of %s, which only pgctl may do: it is stopped, and started as it should be", s.self.Name)
 	}
 	if own := task.View.Disowned(); own != task.View.Local {
 		if err := s.noteLocal(func(l *ha.Local) { l.Disown(own) }); err != nil {
@@ -25,21 +25,21 @@ func (s *localServer) stop(ctx context.Context, task node.Task) error {
 	if task.Epoch != 0 || task.Do == ha.Restart {
 		s.flush(ctx)
 	}
-	if task.Epoch != 0 && planted.PledgedBeforeStop.On() {
+	if task.Epoch != 0 && planted.PromisedBeforeStop.On() {
 		_ = s.noteStop(ctx, task.Epoch)
 	}
 	if err := s.halt(ctx, task); err != nil {
 		return err
 	}
 	v := &task.View
-	if given, _ := v.Leadership.Record(v.Server.Timeline); v.Server.Primary && v.Server.Timeline > 1 && given.Leader != s.self.Life {
-		defer s.note(model.Warning, "timeline.foreign", "%s was a primary on timeline %d, which the store has not given to it, as after a promotion by hand: it is stopped",
+	if given, _ := v.Leadership.Record(v.Server.Timeline); v.Server.Primary && v.Server.Timeline > 1 && given.Primary != s.self.Incarnation {
+		defer s.note(model.SeverityWarning, "timeline.foreign", "%s was a primary on timeline %d, which the store has not given to it, as after a promotion by hand: it is stopped",
 			s.self.Name, v.Server.Timeline)
 	}
 	if err := s.disarm(); err != nil {
 		s.log.Warn("the guard's deadline was not taken back; it is tried again", "error", err)
 	}
-	return s.assume(ctx, func(p *posture) { p.Names, p.Upstream, p.Open = config.Nobody, nil, false })
+	return s.assume(ctx, func(p *runtimeConfig) { p.Names, p.Upstream, p.Open = config.Nobody, nil, false })
 }
 
 // halt is the stop itself. Sessions are not ended and the way in is not closed before, because a shutdown does
@@ -48,8 +48,8 @@ func (s *localServer) stop(ctx context.Context, task node.Task) error {
 func (s *localServer) halt(ctx context.Context, task node.Task) error {
 	const patience = time.Second
 	s.mu.Lock()
-	s.posture.Started, s.pending, s.applied, s.confirmed = false, nil, 0, nil
-	left := s.posture
+	s.runtimeConfig.Started, s.pending, s.applied, s.confirmed = false, nil, 0, nil
+	left := s.runtimeConfig
 	s.mu.Unlock()
 	noted := make(chan struct{})
 	go func() {
@@ -107,7 +107,7 @@ func (s *localServer) shut(ctx context.Context) error {
 	s.mu.Lock()
 	s.confirmed = nil // to open again it has to prove its rule again
 	s.mu.Unlock()
-	if err := s.assume(ctx, func(p *posture) { p.Open, p.Hurry = false, p.Upstream != nil }); err != nil { // a standby is to lead
+	if err := s.assume(ctx, func(p *runtimeConfig) { p.Open, p.Hurry = false, p.Upstream != nil }); err != nil { // a standby is to lead
 		return err
 	}
 	return s.emptied(ctx)

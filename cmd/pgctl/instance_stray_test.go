@@ -62,18 +62,18 @@ func TestWhoServesIsNotPutAside(t *testing.T) {
 	if err := s.noteLocal(func(l *ha.Local) { l.Rule = &ha.RuleMark{Epoch: 1, Version: 1} }); err != nil {
 		t.Fatal(err)
 	}
-	b.self.Life = "bbbbbbbb"
+	b.self.Incarnation = "bbbbbbbb"
 	if _, err := newLocalServer(b.around, b.self, b.task.Cluster); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("another life takes its place: %v", err)
 	}
-	if !runsIn(s.pg.Folder()) {
+	if !runsIn(s.pg.Dir()) {
 		t.Error("it was stopped")
 	}
 }
 
 // A restored store names an earlier life, and this one has pledged in an election that the store has forgotten.
 func TestWhoOnlyPledgedMakesWayOnceALeaderIsProven(t *testing.T) {
-	pledged, led := ha.Local{Pledge: 5}, ha.Local{Pledge: 5, Rule: &ha.RuleMark{Epoch: 5}}
+	pledged, led := ha.Local{Promise: 5}, ha.Local{Promise: 5, Rule: &ha.RuleMark{Epoch: 5}}
 	l := model.Leadership{Epoch: 4, Phase: model.Unknown}
 	if newerThan(pledged, l) == "" {
 		t.Error("it is put aside while nobody knows who leads")

@@ -12,21 +12,21 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 )
 
-// folderSync syncs folders beside all loops: a disk that stalls must hold up neither the agents of other disks nor the
+// dirSync syncs folders beside all loops: a disk that stalls must hold up neither the agents of other disks nor the
 // look at its own server, which may have to be stopped.
-type folderSync struct {
+type dirSync struct {
 	done    atomic.Bool
 	cancel  context.CancelFunc
 	working sync.WaitGroup
 }
 
 // beginSync tries every second until those of the folders that exist are synced, or end is called.
-func beginSync(log *slog.Logger, folders ...string) *folderSync {
+func beginSync(log *slog.Logger, folders ...string) *dirSync {
 	ctx, cancel := context.WithCancel(context.Background())
-	f := &folderSync{cancel: cancel}
+	f := &dirSync{cancel: cancel}
 	f.working.Go(func() {
 		for first := true; len(folders) > 0; {
-			err := durable.SyncFolders(folders[0])
+			err := durable.SyncDirs(folders[0])
 			if err == nil || errors.Is(err, fs.ErrNotExist) {
 				folders = folders[1:]
 				continue
@@ -43,7 +43,7 @@ func beginSync(log *slog.Logger, folders ...string) *folderSync {
 	return f
 }
 
-func (f *folderSync) end() {
+func (f *dirSync) end() {
 	f.cancel()
 	f.working.Wait()
 }

@@ -104,7 +104,7 @@ func (s *localServer) tend(ctx context.Context, task node.Task, whole bool) erro
 		s.took(task, read)
 		return s.tendStandby(ctx, task, now)
 	}
-	if l.Leader != s.self.Life || l.Phase != model.Steady {
+	if l.Primary != s.self.Incarnation || l.Phase != model.Steady {
 		return nil
 	}
 	if !task.View.Server.Open {
@@ -187,7 +187,7 @@ func (s *localServer) noteRepairs() {
 	for _, what := range repaired {
 		if now := s.around.clock(); what != s.tended.repaired || now-s.tended.repairedAt > repairQuiet {
 			s.tended.repaired, s.tended.repairedAt = what, now
-			s.note(model.Warning, "settings.guarded", "%s", what)
+			s.note(model.SeverityWarning, "settings.guarded", "%s", what)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func (s *localServer) noteRepairs() {
 func (s *localServer) took(task node.Task, read bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if read && s.posture.Started {
+	if read && s.runtimeConfig.Started {
 		s.applied = task.Cluster.Revision
 	}
 }
@@ -205,7 +205,7 @@ func (s *localServer) took(task node.Task, read bool) {
 func (s *localServer) electing() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.posture.ReplayNow
+	return s.runtimeConfig.ReplayNow
 }
 
 // unblock ends the sessions that hold up replay: during an election nobody may wait for their queries.
@@ -213,7 +213,7 @@ func (s *localServer) electing() bool {
 func (s *localServer) unblock(ctx context.Context) error {
 	ended, err := s.pg.ReplayUnblock(ctx)
 	if ended > 0 {
-		s.note(model.Warning, "replay.unblocked", "%d sessions that held up replay were ended", ended)
+		s.note(model.SeverityWarning, "replay.unblocked", "%d sessions that held up replay were ended", ended)
 	}
 	return err
 }
@@ -253,7 +253,7 @@ func (s *localServer) audit(ctx context.Context) error {
 	s.pending, s.inPlace, s.holds, s.missorted = pending, lower, slot, missorted
 	s.mu.Unlock()
 	if text := strings.Join(deviations, "; "); text != "" && text != s.tended.deviation {
-		s.note(model.Warning, "settings.guarded", "settings that belong to pgctl were changed and are put right: %s", text)
+		s.note(model.SeverityWarning, "settings.guarded", "settings that belong to pgctl were changed and are put right: %s", text)
 		s.tended.deviation = text
 	} else if text == "" {
 		s.tended.deviation = ""
@@ -285,7 +285,7 @@ func (s *localServer) declare(ctx context.Context, task node.Task) error {
 		err = closing
 	}
 	for _, what := range done {
-		s.note(model.Info, "declaration.applied", "%s", what)
+		s.note(model.SeverityInfo, "declaration.applied", "%s", what)
 	}
 	if err != nil {
 		return s.complain("declaration.failed", err)
@@ -315,30 +315,30 @@ func (s *localServer) ensureReplication(ctx context.Context) error {
 
 // makeSlots gives every other member its slot and drops those of lives that are gone.
 func (s *localServer) makeSlots(ctx context.Context, task node.Task) error {
-	var lives []model.Life
+	var incarnations []model.Incarnation
 	for _, m := range task.View.Members {
-		if slices.Contains(task.Slots, m.Life.Slot()) {
-			lives = append(lives, m.Life)
+		if slices.Contains(task.Slots, m.Incarnation.Slot()) {
+			incarnations = append(incarnations, m.Incarnation)
 		}
 	}
 	have, err := s.pg.Slots(ctx)
 	if err != nil {
 		return err
 	}
-	for life := range have {
-		if !slices.Contains(lives, life) {
-			if err := s.pg.DropSlot(ctx, life); err != nil {
+	for incarnation := range have {
+		if !slices.Contains(incarnations, incarnation) {
+			if err := s.pg.DropSlot(ctx, incarnation); err != nil {
 				return err
 			}
 		}
 	}
-	return s.pg.EnsureSlots(ctx, lives) // there may be room for one only now
+	return s.pg.EnsureSlots(ctx, incarnations) // there may be room for one only now
 }
 
 // setAside stops whatever former lives of this instance still run here, and keeps their folders under
 // a name that nobody starts.
 func (s *localServer) setAside() error {
-	parent := filepath.Dir(s.pg.Folder())
+	parent := filepath.Dir(s.pg.Dir())
 	entries, err := os.ReadDir(parent)
 	if os.IsNotExist(err) {
 		return nil
@@ -349,40 +349,40 @@ func (s *localServer) setAside() error {
 	ctx, cancel := context.WithTimeout(context.Background(), ha.StopPlanned)
 	defer cancel()
 	for _, e := range entries {
-		life := model.Life(e.Name())
-		if life == s.self.Life || !life.Valid() {
+		incarnation := model.Incarnation(e.Name())
+		if incarnation == s.self.Incarnation || !incarnation.Valid() {
 			continue
 		}
 		options := s.pg.Options
-		options.Life = life
+		options.Incarnation = incarnation
 		former, err := control.New(options)
 		if err != nil {
 			return err
 		}
 		if !madeByUs(former) {
-			return model.Errorf(model.CodeRefused, "%s stands where %s is to be, and pgctl did not make it", former.Folder(), s.self.Name).
+			return model.Errorf(model.CodeRefused, "%s stands where %s is to be, and pgctl did not make it", former.Dir(), s.self.Name).
 				WithHint("it is left as it is; move it away")
 		}
-		was, known := readLocal(former.Folder())
+		was, known := readLocal(former.Dir())
 		l, _ := s.around.leadership(s.self.Cluster) // none yet of a new cluster, and then of no use to a server that runs
-		if why := newerThan(was, l); known && why != "" && (was.SystemID == l.SystemID || runsIn(former.Folder())) {
-			return model.Errorf(model.CodeRefused, "life %s of %s is here, the store names life %s: %s", life, s.self.Name, s.self.Life, why)
+		if why := newerThan(was, l); known && why != "" && (was.SystemID == l.SystemID || runsIn(former.Dir())) {
+			return model.Errorf(model.CodeRefused, "life %s of %s is here, the store names life %s: %s", incarnation, s.self.Name, s.self.Incarnation, why)
 		}
 		if _, err := former.Stop(ctx, ha.StopFailover); err != nil {
 			return err
 		}
-		kept := filepath.Join(parent, fmt.Sprintf("%s.diverged-%d", life, was.Pledge))
+		kept := filepath.Join(parent, fmt.Sprintf("%s.diverged-%d", incarnation, was.Promise))
 		if err := os.Rename(filepath.Join(parent, e.Name()), kept); err != nil {
 			return err
 		}
-		s.note(model.Warning, "instance.kept", "a former data directory of %s is kept in %s", s.self.Name, kept)
+		s.note(model.SeverityWarning, "instance.kept", "a former data directory of %s is kept in %s", s.self.Name, kept)
 	}
 	return nil
 }
 
 // madeByUs says whether pgctl made a life's folder: it has files that are written before and after the data.
 func madeByUs(i *control.Instance) bool {
-	for _, path := range []string{filepath.Join(i.Folder(), "state.json"), i.Passfile()} {
+	for _, path := range []string{filepath.Join(i.Dir(), "state.json"), i.Passfile()} {
 		if _, err := os.Stat(path); err == nil {
 			return true
 		}

@@ -42,7 +42,7 @@ type bench struct {
 func newBench(t *testing.T) *bench {
 	t.Helper()
 	t.Parallel() // they mostly wait
-	versions := control.Discover(t.Context(), control.BinFolders)
+	versions := control.Discover(t.Context(), control.BinDirs)
 	if len(versions) == 0 {
 		t.Skip("no PostgreSQL is installed")
 	}
@@ -59,7 +59,7 @@ func newBench(t *testing.T) *bench {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	begun := time.Now()
-	b := &bench{t: t, ctx: ctx, self: model.Instance{Name: "shop-0", Cluster: "shop", Host: "one", Life: "aaaaaaaa"}}
+	b := &bench{t: t, ctx: ctx, self: model.Instance{Name: "shop-0", Cluster: "shop", Host: "one", Incarnation: "aaaaaaaa"}}
 	b.around = surroundings{
 		host: "one", address: "127.0.0.1", disks: disks{usual: dir}, socketDir: filepath.Join(dir, "run"), osUser: "postgres", daemonUser: ownName(),
 		clock: func() time.Duration { return time.Since(begun) },
@@ -67,7 +67,7 @@ func newBench(t *testing.T) *bench {
 			return map[string]string{config.ReplicationRole: "secret"}, nil
 		},
 		tls:          func() (c, k, ca []byte, err error) { return cert, key, cert, nil },
-		confirmEpoch: func(context.Context, string, model.Life, model.Epoch) error { return nil },
+		confirmEpoch: func(context.Context, string, model.Incarnation, model.Epoch) error { return nil },
 		heard:        func(string) []api.Live { return nil },
 		note:         func(model.Event) {},
 		changed:      func(string) uint64 { return 1 },
@@ -191,11 +191,11 @@ func TestUpkeepDoesNotBringAnOlderPostureBack(t *testing.T) {
 			refused, err := s.configure(b.ctx)
 			upkeep <- errors.Join(refused, err)
 		}()
-		names := config.SyncNames(1, []string{model.Life("bbbbbbbb").MemberName(model.Epoch(round + 1))})
+		names := config.SyncNames(1, []string{model.Incarnation("bbbbbbbb").MemberName(model.Epoch(round + 1))})
 		if err := sleep(b.ctx, time.Duration(round)*2*time.Millisecond); err != nil { // any moment of the upkeep
 			t.Fatal(err)
 		}
-		if err := s.assume(b.ctx, func(p *posture) { p.Names = names }); err != nil {
+		if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Names = names }); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-upkeep; err != nil {
@@ -213,15 +213,15 @@ func TestUpkeepDoesNotBringAnOlderPostureBack(t *testing.T) {
 func TestAReloadThatWasNotSentIsMadeUp(t *testing.T) {
 	b := newBench(t)
 	s := b.started(true)
-	up := &upstream{Host: "127.0.0.1", Port: 1, Name: b.self.Life.MemberName(3)}
-	if err := s.assume(b.ctx, func(p *posture) { p.Upstream = up }); err != nil {
+	up := &upstream{Host: "127.0.0.1", Port: 1, Name: b.self.Incarnation.MemberName(3)}
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Upstream = up }); err != nil {
 		t.Fatal(err)
 	}
 	b.eventually("the upstream is not in force", func() bool { return b.shows(s, "primary_conninfo") != "" })
-	s.posture.Upstream = nil
+	s.runtimeConfig.Upstream = nil
 	files, err := s.render(b.task.Cluster.Spec)
 	if err == nil {
-		err = s.save("posture.json", s.posture)
+		err = s.save("posture.json", s.runtimeConfig)
 	}
 	if err == nil {
 		_, err = s.pg.WriteFiles(b.ctx, files)
@@ -249,7 +249,7 @@ func TestAReloadThatWasNotSentIsMadeUp(t *testing.T) {
 func TestWaitingIsProvenAfterAnInterruptedProof(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	none, one := model.Rule{Leader: b.self.Life, Version: 1}, model.Rule{Leader: b.self.Life, Standbys: []model.Life{"bbbbbbbb"}, Acks: 1, Version: 2}
+	none, one := model.SyncRule{Primary: b.self.Incarnation, Version: 1}, model.SyncRule{Primary: b.self.Incarnation, Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 2}
 	b.do(s, ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &none, Joint: &none})
 	pid := b.pidOf(s, "checkpointer")
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
@@ -262,8 +262,8 @@ func TestWaitingIsProvenAfterAnInterruptedProof(t *testing.T) {
 		short, cancel := context.WithTimeout(b.ctx, 700*time.Millisecond)
 		err := s.Do(short, task)
 		cancel()
-		if err == nil || s.posture.Names != config.Nobody {
-			t.Fatalf("attempt %d: nothing waits, but the names are %s (%v)", attempt, s.posture.Names, err)
+		if err == nil || s.runtimeConfig.Names != config.Nobody {
+			t.Fatalf("attempt %d: nothing waits, but the names are %s (%v)", attempt, s.runtimeConfig.Names, err)
 		}
 		s = b.employ()
 	}
@@ -288,7 +288,7 @@ func TestADirectoryIsAdoptedAfterAKill(t *testing.T) {
 	b := newBench(t)
 	s := b.employ()
 	b.do(s, ha.Step{Do: ha.Initialize})
-	if err := os.Remove(filepath.Join(s.pg.Folder(), "state.json")); err != nil {
+	if err := os.Remove(filepath.Join(s.pg.Dir(), "state.json")); err != nil {
 		t.Fatal(err)
 	}
 	s = b.employ()
@@ -303,7 +303,7 @@ func TestADirectoryIsAdoptedAfterAKill(t *testing.T) {
 func TestAFullDiskHoldsUpNoStop(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	blocked := filepath.Join(s.pg.Folder(), "posture.json.tmp")
+	blocked := filepath.Join(s.pg.Dir(), "posture.json.tmp")
 	if err := os.MkdirAll(filepath.Join(blocked, "in the way"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -325,7 +325,7 @@ func TestAFullDiskHoldsUpNoStop(t *testing.T) {
 func TestSlotsAreSeenNotRemembered(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	b.task.View.Members = []model.Instance{{Name: "shop-1", Life: "bbbbbbbb"}}
+	b.task.View.Members = []model.Instance{{Name: "shop-1", Incarnation: "bbbbbbbb"}}
 	b.do(s, ha.Step{Do: ha.MakeSlots, Slots: []string{"pgctl_bbbbbbbb"}})
 	if o := s.Observe(b.ctx); len(o.Slots) != 1 || o.Slots[0] != "pgctl_bbbbbbbb" {
 		t.Fatalf("made, but seen are %v", o.Slots)
@@ -363,15 +363,15 @@ func TestOnlyALeaderThatStoppedPledges(t *testing.T) {
 	if err := s.Do(b.ctx, stop); err != nil {
 		t.Fatal(err)
 	}
-	if o := s.Observe(b.ctx); o.State != ha.Down || o.Local.Pledge != 0 || o.Stopped != nil {
-		t.Errorf("killed, it is %s, pledged to epoch %d, and says that it stopped at %v", o.State, o.Local.Pledge, o.Stopped)
+	if o := s.Observe(b.ctx); o.State != ha.Down || o.Local.Promise != 0 || o.Stopped != nil {
+		t.Errorf("killed, it is %s, pledged to epoch %d, and says that it stopped at %v", o.State, o.Local.Promise, o.Stopped)
 	}
 	b.do(s, ha.Step{Do: ha.Start})
 	stop.Budget = ha.StopPlanned
 	if err := s.Do(b.ctx, stop); err != nil {
 		t.Fatal(err)
 	}
-	if o := s.Observe(b.ctx); o.Stopped == nil || o.Stopped.Epoch != 4 || told.Pledge != 4 {
-		t.Errorf("it says that it stopped at %v; it had pledged to epoch %d", o.Stopped, told.Pledge)
+	if o := s.Observe(b.ctx); o.Stopped == nil || o.Stopped.Epoch != 4 || told.Promise != 4 {
+		t.Errorf("it says that it stopped at %v; it had pledged to epoch %d", o.Stopped, told.Promise)
 	}
 }

@@ -25,7 +25,7 @@ func (s *localServer) warn(ctx context.Context, waits bool, now time.Duration) {
 	w := &s.tended.warnings
 	if room, err := s.pg.Room(); err == nil {
 		if left, news := w.disk.look(room, now); news {
-			s.note(model.Warning, "disk.filling", "the disk of %s has %s left, and at the pace of the last minutes is full in %s: make room on %s, and never remove WAL by hand",
+			s.note(model.SeverityWarning, "disk.filling", "the disk of %s has %s left, and at the pace of the last minutes is full in %s: make room on %s, and never remove WAL by hand",
 				s.self.Name, bytesText(int64(room)), left.Round(time.Minute), s.self.Host)
 		}
 	}
@@ -33,7 +33,7 @@ func (s *localServer) warn(ctx context.Context, waits bool, now time.Duration) {
 		w.untold += n
 	}
 	if w.untold > 0 && now >= w.quiet {
-		s.note(model.Warning, "commits.cancelled", "commits that were cancelled while they waited for standbys: %d; "+
+		s.note(model.SeverityWarning, "commits.cancelled", "commits that were cancelled while they waited for standbys: %d; "+
 			"their clients were told of success, with a warning, and a failover at that time may have lost them", w.untold)
 		w.untold, w.quiet = 0, now+time.Minute
 	}
@@ -43,7 +43,7 @@ func (s *localServer) warn(ctx context.Context, waits bool, now time.Duration) {
 	found, err := s.pg.Unprotected(ctx)
 	if text := strings.Join(found, "; "); err == nil && text != w.unprotected {
 		if w.unprotected = text; text != "" {
-			s.note(model.Warning, "commits.unprotected", "a failover can lose commits made under %.1000s; set it to on unless that is wanted", text)
+			s.note(model.SeverityWarning, "commits.unprotected", "a failover can lose commits made under %.1000s; set it to on unless that is wanted", text)
 		}
 	}
 }

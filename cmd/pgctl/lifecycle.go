@@ -128,7 +128,7 @@ func failoverCommand() *cli.Command {
 			}
 			return s.move(ctx, args[0], func() (api.Changed, error) {
 				return s.api.Failover(ctx, args[0], api.Move{
-					To: s.String("to"), AllowDataLoss: s.Bool("allow-data-loss"), OldLeaderIsDead: s.Bool("old-leader-is-dead"),
+					To: s.String("to"), AllowDataLoss: s.Bool("allow-data-loss"), OldPrimaryIsDead: s.Bool("old-leader-is-dead"),
 				})
 			})
 		}),
@@ -149,7 +149,7 @@ func (s *session) awaitElection(ctx context.Context, name string) {
 			return
 		}
 		leads := func(i api.InstanceDetail) bool {
-			return i.Life == now.Leadership.Leader && (i.Live == nil || i.Live.Open && i.Live.AgeMs < 1000)
+			return i.Incarnation == now.Leadership.Primary && (i.Live == nil || i.Live.Open && i.Live.AgeMs < 1000)
 		}
 		if now.Leadership.Phase == model.Steady && slices.ContainsFunc(now.Instances, leads) {
 			return
@@ -183,7 +183,7 @@ func (s *session) move(ctx context.Context, name string, order func() (api.Chang
 			return false, "nothing has happened yet", err
 		}
 		l := now.Leadership
-		i := slices.IndexFunc(now.Instances, func(i api.InstanceDetail) bool { return i.Life == l.Leader })
+		i := slices.IndexFunc(now.Instances, func(i api.InstanceDetail) bool { return i.Incarnation == l.Primary })
 		if i < 0 {
 			return false, fmt.Sprintf("%s in epoch %d, nobody leads yet", l.Phase, l.Epoch), nil
 		}
@@ -271,7 +271,7 @@ func eventText(e model.Event) string {
 		who = e.Host
 	}
 	text := fmt.Sprintf("%-16s %s", who, e.Message)
-	if e.Severity != model.Info {
+	if e.Severity != model.SeverityInfo {
 		text = fmt.Sprintf("%-16s %s: %s", who, e.Severity, e.Message)
 	}
 	return text

@@ -96,7 +96,7 @@ func (s *session) trusted(ctx context.Context, address string) (*x509.Certificat
 		}
 		return x509.ParseCertificate(block.Bytes)
 	}
-	authority, err := authorityOf(ctx, address)
+	authority, err := caOf(ctx, address)
 	if err != nil {
 		return nil, err
 	}
@@ -115,8 +115,8 @@ func (s *session) trusted(ctx context.Context, address string) (*x509.Certificat
 		WithHint("its fingerprint is %s; if that is right: --ca-fingerprint with it, or --ca with the authority's file", found)
 }
 
-// authorityOf asks a daemon for the certificate of its authority. Nothing is believed but that this signed the daemon's own.
-func authorityOf(ctx context.Context, address string) (*x509.Certificate, error) {
+// caOf asks a daemon for the certificate of its authority. Nothing is believed but that this signed the daemon's own.
+func caOf(ctx context.Context, address string) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}} // whoever asks checks what comes

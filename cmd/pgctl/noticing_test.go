@@ -22,7 +22,7 @@ import (
 func TestClosingMeetsEveryConnection(t *testing.T) {
 	b := newBench(t)
 	s := b.started(false)
-	if err := s.assume(b.ctx, func(p *posture) { p.Open = true }); err != nil {
+	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.pg.AwaitRead(b.ctx); err != nil {
@@ -103,7 +103,7 @@ func TestWhoStreamsUnderAMembersNameIsExpelled(t *testing.T) {
 		told = append(told, e.Kind+" "+e.Message)
 	}
 	s := b.started(false)
-	name := strings.ToUpper(model.Life("bbbbbbbb").MemberName(1)) // which is the same to PostgreSQL
+	name := strings.ToUpper(model.Incarnation("bbbbbbbb").MemberName(1)) // which is the same to PostgreSQL
 	impostor := exec.CommandContext(b.ctx, tool, "--no-loop", "-D", t.TempDir(), "-d", fmt.Sprintf(
 		"host=127.0.0.1 port=%d user=pgctl_replication password=secret application_name=%s sslmode=require", b.task.Cluster.Port, name))
 	if err := impostor.Start(); err != nil {

@@ -143,27 +143,27 @@ func historyCommand() *cli.Command {
 
 // printHistory shows a cluster's timelines, the newest last, and then the foreign ones among its recent events.
 func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
-	names := map[model.Life]string{}
+	names := map[model.Incarnation]string{}
 	for _, i := range d.Instances {
-		names[i.Life] = i.Name
+		names[i.Incarnation] = i.Name
 	}
 	fmt.Fprintln(w, "TIMELINE\tAT\tEPOCH\tLEADER\tSTATE\tSWITCHED AT\tTOOK\tNOTICED\tRECRUITED\tPROMOTED\tOPENED\tWHY")
 	for _, r := range d.Leadership.History {
-		leader, at := names[r.Leader], "-"
+		leader, at := names[r.Primary], "-"
 		if leader == "" {
-			leader = "(life " + string(r.Leader) + ")"
+			leader = "(life " + string(r.Primary) + ")"
 		}
 		if r.Switch > 0 {
 			at = fmt.Sprintf("%d@%s", r.Parent, r.Switch)
 		}
 		took := []string{"-", "-", "-", "-", "-"}
-		if r.Took.Opened > 0 {
-			for i, t := range []time.Duration{r.Took.Total(), r.Took.Noticed, r.Took.Recruited, r.Took.Promoted, r.Took.Opened} {
+		if r.Durations.Opening > 0 {
+			for i, t := range []time.Duration{r.Durations.Total(), r.Durations.Detection, r.Durations.Election, r.Durations.Promotion, r.Durations.Opening} {
 				took[i] = t.Round(10 * time.Millisecond).String()
 			}
 		}
 		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Timeline, r.At.UTC().Format(time.RFC3339), r.Epoch, leader, r.State, at,
-			strings.Join(took, "\t"), r.Why)
+			strings.Join(took, "\t"), r.Reason)
 	}
 	for _, e := range events {
 		if e.Kind == "timeline.foreign" {

@@ -51,7 +51,7 @@ func TestAnOlderStateOfTheDataIsRefused(t *testing.T) {
 		t.Fatalf("started: %v", err)
 	}
 	o := b.employ().Observe(b.ctx)
-	if note := filepath.Join(s.pg.Folder(), "position.json"); !strings.Contains(o.Trouble, "an older state of it was put back") || !strings.Contains(o.Trouble, note) {
+	if note := filepath.Join(s.pg.Dir(), "position.json"); !strings.Contains(o.Trouble, "an older state of it was put back") || !strings.Contains(o.Trouble, note) {
 		t.Fatalf("says %q", o.Trouble)
 	}
 	if steps := ha.Act(ha.InstanceView{Self: b.self, Server: o.Server, Local: o.Local}); len(steps) > 0 {
@@ -63,7 +63,7 @@ func TestAnOlderStateOfTheDataIsRefused(t *testing.T) {
 func (b *bench) noted(s *localServer, now *time.Duration) {
 	b.t.Helper()
 	note := func() string {
-		text, _ := os.ReadFile(filepath.Join(s.pg.Folder(), "position.json"))
+		text, _ := os.ReadFile(filepath.Join(s.pg.Dir(), "position.json"))
 		return string(text)
 	}
 	before := note()

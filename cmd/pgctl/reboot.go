@@ -138,7 +138,7 @@ func (r *fleet) leaders(ctx context.Context) (map[string][]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		at := slices.IndexFunc(detail.Instances, func(i api.InstanceDetail) bool { return i.Name == c.Leader })
+		at := slices.IndexFunc(detail.Instances, func(i api.InstanceDetail) bool { return i.Name == c.Primary })
 		if at >= 0 {
 			on := detail.Instances[at].Host
 			leads[on] = append(leads[on], c.Name)

@@ -44,8 +44,8 @@ func (s *session) showServers(out api.Servers) error {
 		}
 	})
 	patience := ""
-	if out.PatienceMs > 0 {
-		patience = fmt.Sprintf("after %s without the leader they elect another one", time.Duration(out.PatienceMs)*time.Millisecond)
+	if out.DetectionTimeoutMs > 0 {
+		patience = fmt.Sprintf("after %s without the leader they elect another one", time.Duration(out.DetectionTimeoutMs)*time.Millisecond)
 	}
 	for _, more := range []string{patience, out.Change, out.Advice} {
 		if more != "" && s.format == "table" {

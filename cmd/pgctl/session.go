@@ -231,8 +231,8 @@ func (s *session) await(ctx context.Context, name string, after uint64, limit ti
 	}
 }
 
-// blindPatience is how long a server may hear no heartbeats because it has just started.
-const blindPatience = 5 * time.Second
+// blindTimeout is how long a server may hear no heartbeats because it has just started.
+const blindTimeout = 5 * time.Second
 
 // awaitHealthy waits until a cluster is well and as declared, or stopped because that was asked for.
 func (s *session) awaitHealthy(ctx context.Context, name string, after uint64, limit time.Duration) error {
@@ -246,7 +246,7 @@ func (s *session) awaitStatus(ctx context.Context, name string, after uint64, li
 	began := time.Now()
 	return s.await(ctx, name, after, limit, func(ctx context.Context) (bool, string, error) {
 		status, err := s.api.Status(ctx, name, client.Read{})
-		if err == nil && status.Blind && time.Since(began) > blindPatience {
+		if err == nil && status.Blind && time.Since(began) > blindTimeout {
 			return false, "", model.Errorf(model.CodeInvalid, "the daemon that answers hears no heartbeats, so it cannot tell").
 				At("address").WithHint("what was ordered goes on; ask a server: pgctl servers lists them")
 		}

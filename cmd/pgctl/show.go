@@ -28,7 +28,7 @@ func listCommand() *cli.Command {
 				fmt.Fprintln(w, "NAME\tHEALTH\tVERSION\tINSTANCES\tPORT\tLEADER\tSUMMARY")
 				for _, c := range out.Clusters {
 					fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\t%s\n",
-						c.Name, c.Health, c.Version, c.Instances, c.Port, dash(c.Leader), c.Summary)
+						c.Name, c.Health, c.Version, c.Instances, c.Port, dash(c.Primary), c.Summary)
 				}
 			})
 		}),
@@ -70,7 +70,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	}
 	if l := d.Leadership; l != nil {
 		fmt.Fprintf(w, "leadership\t%s, epoch %d, %s mode\n", l.Phase, l.Epoch, l.Mode)
-		rule := l.RuleInForce()
+		rule := l.EffectiveRule()
 		fmt.Fprintf(w, "a commit waits for\t%d of %d standbys (rule %d)\n", rule.Acks, len(rule.Standbys), rule.Version)
 	}
 	if config.Decodes(c.Spec.Parameters) {

@@ -82,7 +82,7 @@ func revokeCommand() *cli.Command {
 // createToken prints the token alone, so that it can be passed on, and tells people what to do with it.
 func createToken(ctx context.Context, s *session, args []string) error {
 	out, err := s.api.CreateToken(ctx, api.TokenWish{
-		Caller: model.Caller{Name: args[0], Role: model.Right(s.String("role")), Team: s.String("team")}, Expires: s.String("expires"),
+		Caller: model.Caller{Name: args[0], Role: model.Role(s.String("role")), Team: s.String("team")}, Expires: s.String("expires"),
 	})
 	if err != nil {
 		return err
@@ -116,13 +116,13 @@ func (s *session) audit(ctx context.Context, args []string) error {
 		return err
 	}
 	if len(args) == 1 {
-		out.Deeds = slices.DeleteFunc(out.Deeds, func(d model.Deed) bool { return d.Cluster != args[0] })
+		out.AuditEntries = slices.DeleteFunc(out.AuditEntries, func(d model.AuditEntry) bool { return d.Cluster != args[0] })
 	}
-	return s.print(out.Deeds, func(w io.Writer) {
+	return s.print(out.AuditEntries, func(w io.Writer) {
 		fmt.Fprintln(w, "TIME\tWHO\tROLE\tFROM\tOUTCOME\tCLUSTER\tDID")
-		for _, d := range out.Deeds {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", d.At.Local().Format(time.DateTime), d.Who.Name, d.Who.Role, d.From, d.Outcome, dash(d.Cluster),
-				strings.TrimSpace(d.Did+" "+d.Detail))
+		for _, d := range out.AuditEntries {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", d.At.Local().Format(time.DateTime), d.Caller.Name, d.Caller.Role, d.From, d.Outcome, dash(d.Cluster),
+				strings.TrimSpace(d.Request+" "+d.Detail))
 		}
 	})
 }

@@ -118,7 +118,7 @@ func (i *installation) wish(h provision.ListEntry, found *host.Facts, now time.T
 	if err != nil {
 		return nil, err
 	}
-	put(host.Authority, 0o644, []byte(i.Certificate), host.Daemon)
+	put(host.CA, 0o644, []byte(i.Certificate), host.Daemon)
 	put("/etc/pgctl/gossip.key", 0o600, []byte(i.GossipKey+"\n"), host.Daemon)
 	if i.server(h.Name) && (found == nil || !found.Units[host.Daemon].Active) { // later it is given, and taken away, by the others
 		put("/etc/pgctl/secret.key", 0o600, []byte(i.SecretKey+"\n"), host.Daemon)

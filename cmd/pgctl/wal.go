@@ -55,7 +55,7 @@ func pushLog(c *cli.Context) error {
 	if err := checkArguments(c.Command, "PATH", c.Args().Slice()); err != nil {
 		return err
 	}
-	err := bounded(c.Context, func() error { return archive.Push(archive.Folder(c.String("to")), c.Args().First()) })
+	err := bounded(c.Context, func() error { return archive.Push(archive.Dir(c.String("to")), c.Args().First()) })
 	switch complaint := c.String("complaint"); {
 	case complaint == "" || c.Context.Err() != nil: // PostgreSQL stops
 	case err == nil:
@@ -70,7 +70,7 @@ func getLog(c *cli.Context) error {
 	if err := checkArguments(c.Command, "NAME PATH", c.Args().Slice()); err != nil {
 		return err
 	}
-	name, path, store := c.Args().Get(0), c.Args().Get(1), archive.Folder(c.String("from"))
+	name, path, store := c.Args().Get(0), c.Args().Get(1), archive.Dir(c.String("from"))
 	if permit := c.String("permit"); permit != "" {
 		return getPermitted(c.Context, store, permit, name, path)
 	}
@@ -93,7 +93,7 @@ func getLog(c *cli.Context) error {
 // getPermitted gets a segment for a standby, if its permit is there from the beginning to the end. Histories come with
 // the stream. Nothing that fails may end the standby.
 func getPermitted(ctx context.Context, s archive.Store, permit, name, path string) error {
-	var h model.LogHistory
+	var h model.TimelineHistory
 	text, err := os.ReadFile(permit)
 	if err != nil || json.Unmarshal(text, &h) != nil || strings.HasSuffix(name, ".history") {
 		return exitError(exitFailed)
@@ -115,7 +115,7 @@ func getPermitted(ctx context.Context, s archive.Store, permit, name, path strin
 	return nil
 }
 
-func getInto(s archive.Store, h model.LogHistory, name, path string) error {
+func getInto(s archive.Store, h model.TimelineHistory, name, path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("the log cannot be written: %v", err) // which is not that there is none

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// SyncFolders returns when what was made, renamed or removed in them is on the disk: see fsync(2). A file system that has
+// SyncDirs returns when what was made, renamed or removed in them is on the disk: see fsync(2). A file system that has
 // nothing to sync there, as some of networks, is no error. What is no folder is one: a pipe in its place is not waited for.
-func SyncFolders(paths ...string) error {
+func SyncDirs(paths ...string) error {
 	for _, path := range paths {
 		folder, err := os.Open(path + "/.")
 		if err != nil {

@@ -17,7 +17,7 @@ func TestOnlyFoldersAreSynced(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]error{dir: nil, "/proc": nil, pipe: syscall.ENOTDIR, pipe + "-gone": syscall.ENOENT} {
-		if err := durable.SyncFolders(dir, path); !errors.Is(err, want) {
+		if err := durable.SyncDirs(dir, path); !errors.Is(err, want) {
 			t.Errorf("%s: %v, not %v", path, err, want)
 		}
 	}

@@ -16,9 +16,9 @@ func Sow(b Bug) { sown = b }
 // All are the bugs, in the order of the design.
 var All = []Bug{
 	HistoriesOfFormerLeaders, HistoriesOfNobody, NameWithoutEpoch, TimelineByPostgres, OrderByPosition,
-	OrderByTimeline, OrderByLateHistory, JoinerByPosition, LifeKept, StrayOpen, StrayRecruited, MemberTwice,
+	OrderByTimeline, OrderByLateHistory, JoinerByPosition, IncarnationKept, StrayOpen, StrayRecruited, MemberTwice,
 
-	PledgeWithReceiver, PledgeForgotten, PledgeUndone, PledgeFollowsOlder, PositionTooLow, RestoreCommandOn,
+	PromiseWithReceiver, PromiseForgotten, PromiseUndone, PromiseFollowsOlder, PositionTooLow, RestoreCommandOn,
 	ChosenBeforeCaughtUp, CatchUpUncompared, RecruitHalfRewound,
 
 	OneRecruitTooFew, OpensBeforeSteady, OlderSessionsLeft, SteadyUnproven, AcksLoweredSilently,
@@ -29,8 +29,8 @@ var All = []Bug{
 	OlderVersionApplied, NamesNotDurable,
 
 	GrantedByDeposed, GrantedWhileRecruiting, VouchForgotten, StrangerPromoted, LeaseFromReceipt,
-	LeaseWithoutMargin, PledgedBeforeStop,
+	LeaseWithoutMargin, PromisedBeforeStop,
 
-	NextRuleBlocks, DeposedStaysDown, FailedPromotionRepeats, ClosedLeaderVetoes, PledgeWaitsForReplay,
+	NextRuleBlocks, DeposedStaysDown, FailedPromotionRepeats, ClosedLeaderVetoes, PromiseWaitsForReplay,
 	HungLeaderVetoed, RewindingIsDeposed, IdleIsSilent, OwnPauseIsSilence, SilenceUnasked,
 }

@@ -22,7 +22,7 @@ const (
 	OrderByTimeline          Bug = "positions are ordered by PostgreSQL's timeline"
 	OrderByLateHistory       Bug = "a position is ordered through a history recorded late"
 	JoinerByPosition         Bug = "a joiner is proven by its LSN alone"
-	LifeKept                 Bug = "a member that was made anew keeps its life"
+	IncarnationKept          Bug = "a member that was made anew keeps its life"
 	StrayOpen                Bug = "a promotion by hand finds empty names"
 	StrayRecruited           Bug = "a promotion by hand counts as a recruit"
 	MemberTwice              Bug = "without slots one member is counted twice"
@@ -30,10 +30,10 @@ const (
 
 // Pledges.
 const (
-	PledgeWithReceiver   Bug = "a pledge is given before the receiver is gone"
-	PledgeForgotten      Bug = "a pledge is not durable"
-	PledgeUndone         Bug = "a restart restores primary_conninfo after a pledge"
-	PledgeFollowsOlder   Bug = "an older epoch's leader is followed after a pledge"
+	PromiseWithReceiver  Bug = "a pledge is given before the receiver is gone"
+	PromiseForgotten     Bug = "a pledge is not durable"
+	PromiseUndone        Bug = "a restart restores primary_conninfo after a pledge"
+	PromiseFollowsOlder  Bug = "an older epoch's leader is followed after a pledge"
 	PositionTooLow       Bug = "a position is reported too low after a restart"
 	RestoreCommandOn     Bug = "restore_command is left on under a pledge"
 	ChosenBeforeCaughtUp Bug = "a candidate is chosen before it caught up"
@@ -79,7 +79,7 @@ const (
 	StrangerPromoted       Bug = "a new member is promoted that the leader did not know"
 	LeaseFromReceipt       Bug = "a lease counts from its receipt"
 	LeaseWithoutMargin     Bug = "a lease has no margin for drifting clocks"
-	PledgedBeforeStop      Bug = "a leader that is told to stop pledges before it has stopped"
+	PromisedBeforeStop     Bug = "a leader that is told to stop pledges before it has stopped"
 )
 
 // Liveness and calm.
@@ -88,7 +88,7 @@ const (
 	DeposedStaysDown       Bug = "a deposed leader that nobody replaces stays down"
 	FailedPromotionRepeats Bug = "the leader of a failed promotion is chosen for ever"
 	ClosedLeaderVetoes     Bug = "a closed leader's progress vetoes"
-	PledgeWaitsForReplay   Bug = "a pledge waits for a blocked replay"
+	PromiseWaitsForReplay  Bug = "a pledge waits for a blocked replay"
 	HungLeaderVetoed       Bug = "a hung leader is vetoed for ever"
 	RewindingIsDeposed     Bug = "a new epoch deposes a leader whose members are still being rewound"
 	IdleIsSilent           Bug = "an idle leader without daemon is failed over"

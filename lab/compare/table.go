@@ -17,13 +17,13 @@ type result struct {
 	At            time.Time
 	Gap           time.Duration // the longest without an acknowledged row
 	GapBegan      time.Time
-	Took          model.Took    // of that, as pgctl history has it
-	Moved         bool          // another host leads afterwards
-	Ended         bool          // the fault was ended before writes were back
-	Whole         time.Duration // from the fault's end until both standbys were back
-	Rows, Lost    int           // acknowledged; of these not there afterwards
-	TwoWriters    []string      // servers that wrote side by side
-	Failure       string        // why nothing was measured, or not to the end
+	Took          model.FailoverDurations // of that, as pgctl history has it
+	Moved         bool                    // another host leads afterwards
+	Ended         bool                    // the fault was ended before writes were back
+	Whole         time.Duration           // from the fault's end until both standbys were back
+	Rows, Lost    int                     // acknowledged; of these not there afterwards
+	TwoWriters    []string                // servers that wrote side by side
+	Failure       string                  // why nothing was measured, or not to the end
 }
 
 func (r result) String() string {

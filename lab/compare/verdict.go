@@ -13,7 +13,7 @@ var partNames = [...]string{"noticed", "recruited", "promoted", "opened", "recon
 
 func (r result) parts() [len(partNames)]time.Duration {
 	t := r.Took
-	return [...]time.Duration{t.Noticed, t.Recruited, t.Promoted, t.Opened, max(0, r.Gap-t.Total())}
+	return [...]time.Duration{t.Detection, t.Election, t.Promotion, t.Opening, max(0, r.Gap-t.Total())}
 }
 
 // verdicts is a table in Markdown that holds pgctl's runs against its aims, and says where the time went: medians, in ms.

@@ -14,14 +14,14 @@ import (
 // The archive is away for a while, and meanwhile the leader's host dies. Back again, it has no hole: a recovery from a
 // base backup of a standby, across the change of leadership, finds every acknowledged row.
 func TestRecoveryAcrossAFailover(t *testing.T) {
-	folder := archiveFolder(t)
+	folder := archiveDir(t)
 	apply(t, manifest("kept", 2, "pgctl: {archive: {folder: "+folder+"}}"))
 	well(t, "kept", 1)
 	w := write(t, "kept")
 	more(t, w)
 	leads, host := leader(t, "kept")
 	standby := map[string]string{"kept-0": "kept-1", "kept-1": "kept-0"}[leads]
-	dir := archiveFolder(t)
+	dir := archiveDir(t)
 	backup, restored := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
 	sockets, port := local(t, "kept", standby)
 	documented(t, "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
@@ -66,8 +66,8 @@ func TestRecoveryAcrossAFailover(t *testing.T) {
 	remove(t, "kept")
 }
 
-// archiveFolder is one that Postgres may write to.
-func archiveFolder(t *testing.T) string {
+// archiveDir is one that Postgres may write to.
+func archiveDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp(filepath.Dir(world.dir), "archive-")
 	if err == nil {

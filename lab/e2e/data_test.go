@@ -17,14 +17,14 @@ import (
 // copied anew by itself, its old data is kept, and people are told why.
 func TestStandbyIsTooOld(t *testing.T) {
 	w, away := tooOld(t, "belated")
-	said(t, "belated", away.Name, "cannot go on with the data of its life "+string(away.Life), "the leader has its own only from")
+	said(t, "belated", away.Name, "cannot go on with the data of its life "+string(away.Incarnation), "the leader has its own only from")
 	well(t, "belated", 1)
 	for _, i := range get[api.ClusterDetail](t, "show", "belated").Instances {
-		if i.Name == away.Name && i.Life == away.Life {
+		if i.Name == away.Name && i.Incarnation == away.Incarnation {
 			t.Errorf("%s has its former life", i.Name)
 		}
 	}
-	kept := filepath.Join(world.dir, away.Host, "data/instances", away.Name, string(away.Life)+".*/pgdata/PG_VERSION")
+	kept := filepath.Join(world.dir, away.Host, "data/instances", away.Name, string(away.Incarnation)+".*/pgdata/PG_VERSION")
 	if matches(t, kept) != 1 {
 		t.Errorf("the old data is not kept: %s", kept)
 	}
@@ -34,10 +34,10 @@ func TestStandbyIsTooOld(t *testing.T) {
 
 // With an archive it gets from there what the leader has let go of, and goes on with its data.
 func TestStandbyCatchesUpFromTheArchive(t *testing.T) {
-	w, away := tooOld(t, "archived", "pgctl: {archive: {folder: "+archiveFolder(t)+"}}")
+	w, away := tooOld(t, "archived", "pgctl: {archive: {folder: "+archiveDir(t)+"}}")
 	well(t, "archived", 1)
 	for _, i := range get[api.ClusterDetail](t, "show", "archived").Instances {
-		if i.Name == away.Name && i.Life != away.Life {
+		if i.Name == away.Name && i.Incarnation != away.Incarnation {
 			t.Errorf("%s was copied anew", i.Name)
 		}
 	}
@@ -79,7 +79,7 @@ func letGo(t *testing.T, cluster, leads string, away api.InstanceDetail) {
 	}
 	// It is made anew each time, keeping what is there then; 128 MB are kept in any case.
 	drop := fmt.Sprintf(`select case when active_pid is null then pg_drop_replication_slot(slot_name)::text else pg_terminate_backend(active_pid)::text end
-		from pg_replication_slots where slot_name = '%s'`, away.Life.Slot()) // its sender may not know yet that nobody listens
+		from pg_replication_slots where slot_name = '%s'`, away.Incarnation.Slot()) // its sender may not know yet that nobody listens
 	var needs string
 	if err := conn.QueryRow(ctx, "select pg_walfile_name(pg_current_wal_lsn())").Scan(&needs); err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func meddle(t *testing.T, cluster, script string) string {
 	leads, _ := leader(t, cluster)
 	all := get[api.ClusterDetail](t, "show", cluster).Instances
 	standby := all[slices.IndexFunc(all, func(i api.InstanceDetail) bool { return i.Name != leads })]
-	folder := filepath.Join(world.dir, standby.Host, "data/instances", standby.Name, string(standby.Life))
+	folder := filepath.Join(world.dir, standby.Host, "data/instances", standby.Name, string(standby.Incarnation))
 	defer freeze(t, standby.Host)()
 	stopByHand(t, folder)
 	eventually(t, "it has stopped", func() (bool, string) { return matches(t, folder+"/pgdata/postmaster.pid") == 0, "it runs" })

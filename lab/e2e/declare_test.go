@@ -63,7 +63,7 @@ func instancesChange(t *testing.T, w *writer.Writer) {
 		if left[i.Name] {
 			continue
 		}
-		folder := filepath.Join(world.dir, i.Host, "data/instances", i.Name, string(i.Life))
+		folder := filepath.Join(world.dir, i.Host, "data/instances", i.Name, string(i.Incarnation))
 		if matches(t, folder+"/pgdata/PG_VERSION") != 1 {
 			t.Errorf("the data of %s is not in %s any more", i.Name, folder)
 		}

@@ -56,7 +56,7 @@ func TestUnassignedInstanceStops(t *testing.T) {
 		n := len(get[api.ClusterDetail](t, "show", "gone").Instances)
 		return n == 1, fmt.Sprint(n, " instances")
 	})
-	folder := filepath.Join(world.dir, left.Host, "data/instances", left.Name, string(left.Life))
+	folder := filepath.Join(world.dir, left.Host, "data/instances", left.Name, string(left.Incarnation))
 	if matches(t, folder+"/pgdata/postmaster.pid") != 1 {
 		t.Fatalf("%s does not run any more, although nobody could stop it", left.Name)
 	}

@@ -49,7 +49,7 @@ func TestHandsInFiles(t *testing.T) {
 	apply(t, manifest("hands", 1))
 	well(t, "hands", 0)
 	i := get[api.ClusterDetail](t, "show", "hands").Instances[0]
-	data := filepath.Join(world.dir, i.Host, "data/instances", i.Name, string(i.Life), "pgdata")
+	data := filepath.Join(world.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata")
 	target := dsn(t, "hands")
 	answers(t, target, "SELECT current_setting('data_checksums') || ' ' || current_setting('password_encryption')", "on scram-sha-256")
 	if out, err := ask(t, strings.Replace(target, "sslmode=require", "sslmode=disable", 1), "SELECT 1"); err == nil || !strings.Contains(err.Error(), "no encryption") {

@@ -165,7 +165,7 @@ func armed(t *testing.T, cluster string) {
 	eventually(t, "the leader is armed", func() (bool, string) {
 		detail := get[api.ClusterDetail](t, "show", cluster)
 		for _, i := range detail.Instances {
-			if detail.Leadership != nil && i.Life == detail.Leadership.Leader && i.Live != nil {
+			if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary && i.Live != nil {
 				return i.Live.Armed && i.Live.Open, i.Live.Unguarded
 			}
 		}

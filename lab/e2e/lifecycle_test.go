@@ -53,7 +53,7 @@ func TestClusterComesAndGoes(t *testing.T) {
 	}
 	do(t, "dev", "start", away)
 	for _, i := range old.Instances {
-		pattern := filepath.Join(world.dir, i.Host, "data/instances", i.Name, string(i.Life)+"*")
+		pattern := filepath.Join(world.dir, i.Host, "data/instances", i.Name, string(i.Incarnation)+"*")
 		eventually(t, "the data of "+i.Name+" is removed", func() (bool, string) {
 			return matches(t, pattern) == 0, pattern + " is there"
 		})

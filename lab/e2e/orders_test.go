@@ -68,7 +68,7 @@ func restartsAll(t *testing.T) {
 		t.Errorf("%s still leads", now)
 	}
 	for _, i := range get[api.ClusterDetail](t, "show", "ops").Instances {
-		if i.Due != "" || i.Live == nil || i.Live.Restarted != i.Restart {
+		if i.PendingRestart != "" || i.Live == nil || i.Live.Restarted != i.Restart {
 			t.Errorf("%s is due when the command has ended", i.Name)
 		}
 	}
@@ -84,18 +84,18 @@ func reinits(t *testing.T) {
 		t.Errorf("a new copy of the leader: %s", out)
 	}
 	one := standby(t)
-	life := lifeOf(t, one)
+	incarnation := incarnationOf(t, one)
 	do(t, "reinit", "ops", one, "--wait")
-	if lifeOf(t, one) == life {
+	if incarnationOf(t, one) == incarnation {
 		t.Errorf("%s has its former life when the command has ended", one)
 	}
 }
 
-func lifeOf(t *testing.T, instance string) model.Life {
+func incarnationOf(t *testing.T, instance string) model.Incarnation {
 	t.Helper()
 	for _, i := range get[api.ClusterDetail](t, "show", "ops").Instances {
 		if i.Name == instance {
-			return i.Life
+			return i.Incarnation
 		}
 	}
 	return ""
@@ -150,7 +150,7 @@ func tellsHistory(t *testing.T) {
 			return false, "too short"
 		}
 		last := history[len(history)-1]
-		return last.State == model.TimelineSteady && last.Took.Opened > 0 && last.Took.Promoted > 0 && !last.At.IsZero(), last.Took.Total().String()
+		return last.State == model.TimelineSteady && last.Durations.Opening > 0 && last.Durations.Promotion > 0 && !last.At.IsZero(), last.Durations.Total().String()
 	})
 }
 

@@ -188,7 +188,7 @@ func leader(t *testing.T, cluster string) (instance, host string) {
 	t.Helper()
 	detail := get[api.ClusterDetail](t, "show", cluster)
 	for _, i := range detail.Instances {
-		if detail.Leadership != nil && i.Life == detail.Leadership.Leader {
+		if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary {
 			return i.Name, i.Host
 		}
 	}

@@ -34,7 +34,7 @@ func TestStateIsRestored(t *testing.T) {
 		t.Errorf("a cluster that the old state does not know: %s", out)
 	}
 	folder := filepath.Join(world.dir, late.Host, "data/instances/late-0")
-	if matches(t, folder+"/"+string(late.Life)+"/pgdata/PG_VERSION") != 1 {
+	if matches(t, folder+"/"+string(late.Incarnation)+"/pgdata/PG_VERSION") != 1 {
 		t.Errorf("the data of a cluster that the restored state does not know is gone from %s", folder)
 	}
 	again := manifest("late", 1, "pgctl: {placement: {dataCenters: [b]}}")
@@ -42,9 +42,9 @@ func TestStateIsRestored(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	said(t, "late", "the store does not know", "take a dump")
-	stopByHand(t, filepath.Join(folder, string(late.Life)))
+	stopByHand(t, filepath.Join(folder, string(late.Incarnation)))
 	apply(t, again)
-	if matches(t, folder+"/"+string(late.Life)+".*/pgdata/PG_VERSION") != 1 {
+	if matches(t, folder+"/"+string(late.Incarnation)+".*/pgdata/PG_VERSION") != 1 {
 		t.Errorf("the data of the former cluster of the name is not kept aside in %s", folder)
 	}
 

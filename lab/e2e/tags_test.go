@@ -24,10 +24,10 @@ func TestTags(t *testing.T) {
 			detail := get[api.ClusterDetail](t, "show", "tags")
 			for _, i := range detail.Instances {
 				special := i.Name == "tags-2" || i.Name == "tags-3"
-				switch leads := i.Life == detail.Leadership.Leader; {
+				switch leads := i.Incarnation == detail.Leadership.Primary; {
 				case i.Live == nil || !leads && !i.Live.Streaming:
 					return false, i.Name + " does not stream"
-				case special && (leads || detail.Leadership.Rule.Names(i.Life)):
+				case special && (leads || detail.Leadership.Rule.HasStandby(i.Incarnation)):
 					return false, i.Name + " leads, or is waited for"
 				}
 			}
@@ -106,7 +106,7 @@ func holdBack(t *testing.T, cluster, leads string, behind api.InstanceDetail) {
 	t.Helper()
 	conn := asAgent(t, cluster, leads)
 	var sender int
-	if err := conn.QueryRow(t.Context(), "select active_pid from pg_replication_slots where slot_name = $1", behind.Life.Slot()).Scan(&sender); err != nil {
+	if err := conn.QueryRow(t.Context(), "select active_pid from pg_replication_slots where slot_name = $1", behind.Incarnation.Slot()).Scan(&sender); err != nil {
 		t.Fatal(err)
 	}
 	signal(t, sender, syscall.SIGSTOP)

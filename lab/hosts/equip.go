@@ -98,7 +98,7 @@ func (l *Lab) equip(now time.Time) error {
 	return nil
 }
 
-func (l *Lab) equipHost(h Host, ca *pki.Authority, gossip, secret string, now time.Time) error {
+func (l *Lab) equipHost(h Host, ca *pki.CA, gossip, secret string, now time.Time) error {
 	role := pki.Agent
 	if h.Server {
 		role = pki.Server

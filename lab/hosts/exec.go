@@ -70,7 +70,7 @@ func (l *Lab) Dial(ctx context.Context, network, address string) (net.Conn, erro
 
 // enterNet moves the thread of the caller, which has locked it, into a network namespace.
 func enterNet(namespace string) error {
-	fd, err := unix.Open(netnsFolder+namespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(netnsDir+namespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}

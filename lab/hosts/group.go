@@ -18,7 +18,7 @@ import (
 // whole. That works beside version 1 (a hybrid machine) too: only systemd inside wants its own group of
 // the named hierarchy there.
 
-const groupPatience = 10 * time.Second
+const groupTimeout = 10 * time.Second
 
 // groupMount is where the hierarchy of version 2 is mounted.
 func groupMount() (string, error) {
@@ -127,7 +127,7 @@ func (l *Lab) stopProcesses(ctx context.Context, h Host) error {
 	if err := l.control(h, "cgroup.freeze", "1"); err != nil {
 		return err
 	}
-	return await(ctx, groupPatience, h.Name+" does not freeze", func() bool {
+	return await(ctx, groupTimeout, h.Name+" does not freeze", func() bool {
 		frozen, err := l.event(h, "frozen")
 		return err == nil && frozen
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/packaging"
 )
 
-const netnsFolder = "/run/netns/"
+const netnsDir = "/run/netns/"
 
 // filter is what the bridges drop: whatever comes from a port that is mute or goes to one that is deaf,
 // both for a host that is frozen (else its kernel would go on acknowledging), and packets between two
@@ -42,7 +42,7 @@ const filter = `table bridge lab {
 
 // inNet is a command that runs in a network namespace. `ip netns exec` would hide the control groups.
 func inNet(namespace string, command ...string) []string {
-	return append([]string{"nsenter", "--net=" + netnsFolder + namespace}, command...)
+	return append([]string{"nsenter", "--net=" + netnsDir + namespace}, command...)
 }
 
 // links executes ip commands, one a line, in a namespace.
@@ -132,7 +132,7 @@ func (h Host) tuneNetwork(ctx context.Context) error {
 
 // unplug takes a host's cable away and then its network, so that nobody hears how its connections end.
 func (l *Lab) unplug(ctx context.Context, h Host) error {
-	if _, err := os.Stat(netnsFolder + h.namespace); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(netnsDir + h.namespace); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if _, err := run(ctx, "ip", "-netns", l.Name, "link", "show", "dev", h.Name); err == nil {
@@ -144,7 +144,7 @@ func (l *Lab) unplug(ctx context.Context, h Host) error {
 }
 
 func removeNetwork(ctx context.Context, namespace string) error {
-	if _, err := os.Stat(netnsFolder + namespace); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(netnsDir + namespace); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	_, err := run(ctx, "ip", "netns", "delete", namespace)

@@ -50,7 +50,7 @@ func newWire(t *testing.T, sites ...int) *wire {
 		}
 	})
 	go func() { ended <- Route(ctx, w.Lab) }()
-	if err := await(ctx, groupPatience, "no router", func() bool { return w.tell(ctx, request{Do: "ask"}) == nil }); err != nil {
+	if err := await(ctx, groupTimeout, "no router", func() bool { return w.tell(ctx, request{Do: "ask"}) == nil }); err != nil {
 		t.Fatal(err)
 	}
 	for _, h := range w.Hosts() {

@@ -131,7 +131,7 @@ func (l *Lab) startRouter(ctx context.Context, command []string) error {
 		return errors.Join(err, c.Process.Kill())
 	}
 	go func() { _ = c.Wait() }() // it goes on when we end
-	return await(ctx, groupPatience, "the router does not start, see "+log.Name(), func() bool {
+	return await(ctx, groupTimeout, "the router does not start, see "+log.Name(), func() bool {
 		return l.tell(ctx, request{Do: "ask"}) == nil
 	})
 }
@@ -153,7 +153,7 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 		if err := unix.Kill(pid, unix.SIGTERM); err != nil && !errors.Is(err, unix.ESRCH) {
 			return err
 		}
-		err = await(ctx, groupPatience, "the router does not end", func() bool { return l.tell(ctx, request{Do: "ask"}) != nil })
+		err = await(ctx, groupTimeout, "the router does not end", func() bool { return l.tell(ctx, request{Do: "ask"}) != nil })
 	}
 	return errors.Join(err, os.Remove(l.file("router.pid")))
 }

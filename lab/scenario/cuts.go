@@ -28,7 +28,7 @@ func isolated(direction hosts.Direction) fault {
 // closed says whether a former leader that nobody hears keeps clients out.
 func (r *run) closed(ctx context.Context, m member) error {
 	const open = `grep -Eq '"open": *true' /var/lib/pgctl/instances/"$0"/"$1"/posture.json && echo open || echo closed`
-	out, err := r.Lab.Exec(ctx, m.host, "sh", "-c", open, m.name, string(m.life))
+	out, err := r.Lab.Exec(ctx, m.host, "sh", "-c", open, m.name, string(m.incarnation))
 	if err == nil && strings.TrimSpace(out) != "closed" {
 		err = fmt.Errorf("%s is cut off, and after ten seconds still %s", m.name, strings.TrimSpace(out))
 	}

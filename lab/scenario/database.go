@@ -57,14 +57,14 @@ func backendKilled(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	if second.leader.life == r.before.leader.life {
+	if second.leader.incarnation == r.before.leader.incarnation {
 		return errors.New("the first crash was not handed over")
 	}
 	if err := errors.Join(r.well(ctx), kill(second.leader)); err != nil {
 		return err
 	}
 	third, err := r.look(ctx)
-	if err == nil && third.leader.life != second.leader.life {
+	if err == nil && third.leader.incarnation != second.leader.incarnation {
 		err = fmt.Errorf("the second crash moved the leader too, from %s to %s", second.leader.name, third.leader.name)
 	}
 	return err
@@ -94,7 +94,7 @@ func namesCleared(ctx context.Context, r *run) error {
 // promotedByHand makes a standby a second primary, as a stray hand or script does.
 func promotedByHand(ctx context.Context, r *run) error {
 	m := r.before.standbys()[0]
-	data := fmt.Sprintf("/var/lib/pgctl/instances/%s/%s/pgdata", m.name, m.life)
+	data := fmt.Sprintf("/var/lib/pgctl/instances/%s/%s/pgdata", m.name, m.incarnation)
 	if err := r.exec(ctx, m.host, "runuser", "-u", "postgres", "--", programs+"pg_ctl", "promote", "-D", data); err != nil {
 		return err
 	}

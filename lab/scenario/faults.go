@@ -119,7 +119,7 @@ func leadersLost(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	if now.leader.life == "" || now.leader.life == r.before.leader.life {
+	if now.leader.incarnation == "" || now.leader.incarnation == r.before.leader.incarnation {
 		return errors.New("nobody took over")
 	}
 	if err := r.lose(ctx, now.leader.host); err != nil {

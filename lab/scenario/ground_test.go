@@ -51,7 +51,7 @@ func (g labGround) Power(ctx context.Context, on bool, names ...string) error {
 // vagrantGround are the virtual machines of lab/Vagrantfile.
 type vagrantGround struct{ net.Dialer }
 
-const vagrantFolder = ".." // the one with the Vagrantfile
+const vagrantDir = ".." // the one with the Vagrantfile
 
 func (vagrantGround) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, args[0], args[1:]...)
@@ -63,7 +63,7 @@ func (vagrantGround) Power(ctx context.Context, on bool, names ...string) error 
 		args = []string{"up", "--no-provision"}
 	}
 	c := exec.CommandContext(ctx, "vagrant", append(args, names...)...)
-	c.Dir, c.Stdout, c.Stderr = vagrantFolder, os.Stderr, os.Stderr
+	c.Dir, c.Stdout, c.Stderr = vagrantDir, os.Stderr, os.Stderr
 	return c.Run()
 }
 
@@ -71,7 +71,7 @@ func (g vagrantGround) Dial(ctx context.Context, network, address string) (net.C
 	return g.DialContext(ctx, network, address)
 }
 
-func (vagrantGround) Key() string { return filepath.Join(vagrantFolder, ".vagrant", "ssh-key") }
+func (vagrantGround) Key() string { return filepath.Join(vagrantDir, ".vagrant", "ssh-key") }
 
 // sixHosts are those of the Vagrantfile, if PGCTL_LAB says so, and else containers.
 func sixHosts(t *testing.T) (g ground, program string) {

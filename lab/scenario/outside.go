@@ -41,8 +41,8 @@ func (w *World) Switchover(ctx context.Context) error {
 
 // Aftermath is what the daemons say of all that has happened to a cluster.
 type Aftermath struct {
-	Took    model.Took // by the last change of its leader
-	Learned bool       // about the silences of a host: the same fault would be met otherwise next time
+	Took    model.FailoverDurations // by the last change of its leader
+	Learned bool                    // about the silences of a host: the same fault would be met otherwise next time
 }
 
 // Aftermath asks for that.
@@ -54,10 +54,10 @@ func (w *World) Aftermath(ctx context.Context) (a Aftermath, err error) {
 			return err
 		}
 		if l := s.detail.Leadership; l != nil && l.Epoch > 1 {
-			a.Took = l.History[len(l.History)-1].Took
+			a.Took = l.History[len(l.History)-1].Durations
 		}
 		for _, h := range known.Hosts {
-			a.Learned = a.Learned || h.Detect != 0
+			a.Learned = a.Learned || h.DetectionTimeout != 0
 		}
 		return nil
 	})

@@ -72,11 +72,11 @@ func slotLost(ctx context.Context, r *run) error {
 		return err
 	}
 	for _, m := range now.members {
-		if m.life == away.life {
+		if m.incarnation == away.incarnation {
 			return fmt.Errorf("%s went on with its old data", m.name)
 		}
 	}
-	return r.happened(ctx, "data.refused", away.name+" cannot go on with the data of its life "+string(away.life))
+	return r.happened(ctx, "data.refused", away.name+" cannot go on with the data of its life "+string(away.incarnation))
 }
 
 // commitsCancelled ends the waiting of commits on a leader that is cut off, and then takes the leader. They

@@ -237,7 +237,7 @@ func (r *run) more(ctx context.Context) error {
 func (r *run) moved(ctx context.Context) (moved bool, err error) {
 	err = r.eventually(ctx, "somebody leads", func(ctx context.Context) error {
 		now, err := r.look(ctx)
-		if err == nil && now.leader.life == "" {
+		if err == nil && now.leader.incarnation == "" {
 			err = errors.New("nobody does")
 		}
 		moved = err == nil && len(now.detail.Leadership.History) != len(r.before.detail.Leadership.History)

@@ -28,7 +28,7 @@ type who func(context.Context, *run) ([]hosts.Host, error)
 
 func theLeader(ctx context.Context, r *run) ([]hosts.Host, error) {
 	now, err := r.look(ctx)
-	if err == nil && now.leader.life == "" {
+	if err == nil && now.leader.incarnation == "" {
 		err = errors.New("nobody leads")
 	}
 	return []hosts.Host{now.leader.host}, err

@@ -69,9 +69,9 @@ func (w *World) Close() { w.api.Close() }
 
 // member is an instance of the cluster, on its host.
 type member struct {
-	name string
-	life model.Life
-	host hosts.Host
+	name        string
+	incarnation model.Incarnation
+	host        hosts.Host
 }
 
 // state is what the daemons say about the cluster.
@@ -82,7 +82,7 @@ type state struct {
 }
 
 func (s state) standbys() []member {
-	return slices.DeleteFunc(slices.Clone(s.members), func(m member) bool { return m.life == s.leader.life })
+	return slices.DeleteFunc(slices.Clone(s.members), func(m member) bool { return m.incarnation == s.leader.incarnation })
 }
 
 func (w *World) look(ctx context.Context) (state, error) {
@@ -99,9 +99,9 @@ func (w *World) look(ctx context.Context) (state, error) {
 		if err != nil {
 			return s, err
 		}
-		m := member{name: i.Name, life: i.Life, host: h}
+		m := member{name: i.Name, incarnation: i.Incarnation, host: h}
 		s.members = append(s.members, m)
-		if detail.Leadership != nil && m.life != "" && m.life == detail.Leadership.Leader {
+		if detail.Leadership != nil && m.incarnation != "" && m.incarnation == detail.Leadership.Primary {
 			s.leader = m
 		}
 	}

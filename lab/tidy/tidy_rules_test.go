@@ -163,15 +163,15 @@ func libraries(t *tree) {
 }
 
 var (
-	pureFolders = []string{".", "node/ha", "node/placement", "node/rollout", "node/voters"}
-	pureFiles   = regexp.MustCompile(`^raftstore/(audit|certificates|clusters|command|events|fsm|hosts|instances|keyring|leadership|secrets|settings|state|tokens|tx)\.go$`)
-	impure      = regexp.MustCompile(`^(os|os/.*|net|net/(http|rpc|smtp).*|math/rand.*|crypto/rand|syscall|io/ioutil)$`)
-	clocks      = []string{"Now", "Since", "Until", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Sleep"}
+	pureDirs  = []string{".", "node/ha", "node/placement", "node/rollout", "node/voters"}
+	pureFiles = regexp.MustCompile(`^raftstore/(audit|certificates|clusters|command|events|fsm|hosts|instances|keyring|leadership|secrets|settings|state|tokens|tx)\.go$`)
+	impure    = regexp.MustCompile(`^(os|os/.*|net|net/(http|rpc|smtp).*|math/rand.*|crypto/rand|syscall|io/ioutil)$`)
+	clocks    = []string{"Now", "Since", "Until", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Sleep"}
 )
 
 func pure(t *tree) {
 	for _, s := range t.source(false) {
-		if !slices.Contains(pureFolders, s.dir()) && !pureFiles.MatchString(s.path) {
+		if !slices.Contains(pureDirs, s.dir()) && !pureFiles.MatchString(s.path) {
 			continue
 		}
 		for imported, at := range s.imports() {

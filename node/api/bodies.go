@@ -19,7 +19,7 @@ type ClusterSummary struct {
 	Version   int      `json:"version"`
 	Instances int      `json:"instances"` // as declared
 	Port      int      `json:"port"`
-	Leader    string   `json:"leader,omitempty"` // instance that may lead; empty while there is none
+	Primary   string   `json:"leader,omitempty"` // instance that may lead; empty while there is none
 	Health    Level    `json:"health"`
 	Summary   string   `json:"summary"` // one sentence
 	Hosts     []string `json:"hosts"`   // sorted
@@ -111,7 +111,7 @@ type Move struct {
 	To            string `json:"to,omitempty"`            // an instance; empty in a switchover: the best one
 	AllowDataLoss bool   `json:"allowDataLoss,omitempty"` // failover only
 
-	OldLeaderIsDead bool `json:"oldLeaderIsDead,omitempty"` // people know that it runs no more
+	OldPrimaryIsDead bool `json:"oldLeaderIsDead,omitempty"` // people know that it runs no more
 }
 
 // Password is the answer to GET and POST /v1/clusters/{name}/users/{user}/password.
@@ -141,9 +141,9 @@ type Servers struct {
 	Servers []Server `json:"servers"`
 	Change  string   `json:"change,omitempty"` // what is being changed about them, or waited for, and why
 	Advice  string   `json:"advice,omitempty"` // how they would bear more losses
-	// PatienceMs is for how long the answering server hears nothing of the leader before it wants another one. It grows
+	// DetectionTimeoutMs is for how long the answering server hears nothing of the leader before it wants another one. It grows
 	// with the longest round trip.
-	PatienceMs int64 `json:"patienceMs,omitempty"`
+	DetectionTimeoutMs int64 `json:"patienceMs,omitempty"`
 }
 
 // Server is a member of the Raft group as the answering daemon sees it.
@@ -208,26 +208,26 @@ type Alive struct {
 
 // Live is what an instance's agent said in its last heartbeat.
 type Live struct {
-	Instance  string         `json:"instance"`
-	Host      string         `json:"host"`
-	Life      model.Life     `json:"life"`
-	Role      Role           `json:"role"`
-	State     RunState       `json:"state"`
-	Open      bool           `json:"open"` // lets clients in
-	Timeline  model.Timeline `json:"timeline"`
-	LSN       model.LSN      `json:"lsn"`                 // flushed: written by a primary, received by a standby
-	LagBytes  *int64         `json:"lagBytes,omitempty"`  // behind the leader; missing when unknown
-	Streaming bool           `json:"streaming"`           // a standby receives from the leader
-	Doing     string         `json:"doing,omitempty"`     // slow work under way, with its progress
-	Problem   string         `json:"problem,omitempty"`   // what the agent cannot put right by itself
-	Full      bool           `json:"full,omitempty"`      // the disk of its data has no room
-	Pending   []string       `json:"pending,omitempty"`   // settings that wait for a restart
-	Restarted uint64         `json:"restarted,omitempty"` // the last ordered restart that was carried out
-	Applied   uint64         `json:"applied,omitempty"`   // revision of the declaration that it has taken over
-	Armed     bool           `json:"armed,omitempty"`     // a guard would stop it at the end of its lease
-	Unguarded string         `json:"unguarded,omitempty"` // of a leader by lease: why nobody would
-	Listed    model.Life     `json:"listed,omitempty"`    // the leader by lease whose place it may take
-	Archived  model.LSN      `json:"archived,omitempty"`  // of a leader: its log is archived up to here
+	Instance    string            `json:"instance"`
+	Host        string            `json:"host"`
+	Incarnation model.Incarnation `json:"life"`
+	Role        Role              `json:"role"`
+	State       RunState          `json:"state"`
+	Open        bool              `json:"open"` // lets clients in
+	Timeline    model.Timeline    `json:"timeline"`
+	LSN         model.LSN         `json:"lsn"`                 // flushed: written by a primary, received by a standby
+	LagBytes    *int64            `json:"lagBytes,omitempty"`  // behind the leader; missing when unknown
+	Streaming   bool              `json:"streaming"`           // a standby receives from the leader
+	Doing       string            `json:"doing,omitempty"`     // slow work under way, with its progress
+	Problem     string            `json:"problem,omitempty"`   // what the agent cannot put right by itself
+	Full        bool              `json:"full,omitempty"`      // the disk of its data has no room
+	Pending     []string          `json:"pending,omitempty"`   // settings that wait for a restart
+	Restarted   uint64            `json:"restarted,omitempty"` // the last ordered restart that was carried out
+	Applied     uint64            `json:"applied,omitempty"`   // revision of the declaration that it has taken over
+	Armed       bool              `json:"armed,omitempty"`     // a guard would stop it at the end of its lease
+	Unguarded   string            `json:"unguarded,omitempty"` // of a leader by lease: why nobody would
+	Listed      model.Incarnation `json:"listed,omitempty"`    // the leader by lease whose place it may take
+	Archived    model.LSN         `json:"archived,omitempty"`  // of a leader: its log is archived up to here
 	// Unarchived says of a leader why its log is not archived, or not in time.
 	Unarchived string `json:"unarchived,omitempty"`
 	// HoldsVacuum is of a leader: the slot that keeps VACUUM from removing old rows.

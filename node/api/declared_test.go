@@ -26,15 +26,15 @@ func TestHealthAsDeclared(t *testing.T) {
 			v.Leadership.Rule.Acks = 2
 		}, "a commit waits for 2 standbys instead of 1; why: the rule is being changed"},
 		"a rule under way": {func(v *api.HealthView) {
-			v.Leadership.NextRule = &model.Rule{Leader: life(1), Standbys: v.Leadership.Rule.Standbys, Acks: 1, Version: 9}
+			v.Leadership.NextRule = &model.SyncRule{Primary: incarnation(1), Standbys: v.Leadership.Rule.Standbys, Acks: 1, Version: 9}
 		}, "what a commit waits for is being changed"},
 		"another mode": {func(v *api.HealthView) { v.Cluster.Spec.Durability.Mode = model.Lease }, "quorum mode instead of lease mode"},
 		"a standby by lease": {func(v *api.HealthView) {
 			byLease(v)
-			v.Live[2].Listed = life(2)
+			v.Live[2].Listed = incarnation(2)
 		}, "shop-3 cannot take over yet"},
 		"one too many": {func(v *api.HealthView) { v.Cluster.Spec.Instances = 2 }, "it has 3 instances instead of 2"},
-		"one leaves":   {func(v *api.HealthView) { v.Instances[2].Wanted = model.WantRemoved }, "shop-3 is being removed"},
+		"one leaves":   {func(v *api.HealthView) { v.Instances[2].Desired = model.DesiredRemoved }, "shop-3 is being removed"},
 		"a standby waits for a restart": {func(v *api.HealthView) {
 			v.Live[1].Pending = []string{"max_connections", "shared_buffers"}
 		}, "shop-2 waits for a restart; why: it takes over max_connections, shared_buffers"},
@@ -42,7 +42,7 @@ func TestHealthAsDeclared(t *testing.T) {
 			v.Live[0].Pending, v.Leadership.Paused = []string{"shared_buffers"}, true
 		}, "it is restarted when automatic failover is resumed"},
 		"a new copy is ordered": {func(v *api.HealthView) { v.Instances[1].Reinit = true }, "shop-2 is to be copied anew; why: an operator ordered it"},
-		"a restart is ordered":  {func(v *api.HealthView) { v.Instances[1].Due = model.DueRolling }, "shop-2 is to restart; why: an operator ordered it"},
+		"a restart is ordered":  {func(v *api.HealthView) { v.Instances[1].PendingRestart = model.RestartRolling }, "shop-2 is to restart; why: an operator ordered it"},
 		"its host is drained":   {func(v *api.HealthView) { v.Drained = []string{"db2"} }, "shop-2 is to leave db2, which is drained"},
 		"a restart under way":   {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 restarts"},
 		"behind the declaration": {func(v *api.HealthView) {

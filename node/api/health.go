@@ -30,7 +30,7 @@ type ClusterStatus struct {
 	Name     string      `json:"name"`
 	Health   Level       `json:"health"`
 	Summary  string      `json:"summary"` // one sentence
-	Leader   string      `json:"leader,omitempty"`
+	Primary  string      `json:"leader,omitempty"`
 	Epoch    model.Epoch `json:"epoch,omitempty"`
 	Phase    model.Phase `json:"phase,omitempty"`
 	Problems []Problem   `json:"problems"`        // worst first

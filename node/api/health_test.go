@@ -19,31 +19,31 @@ func scene(n int) api.HealthView {
 			Version: 15, Instances: n, Durability: model.Durability{Mode: model.Quorum},
 		}},
 		Leadership: &model.Leadership{
-			Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Leader: life(1), Serving: true,
-			Rule: model.Rule{Leader: life(1), Acks: model.Durability{}.Acks(n), Version: 3},
+			Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Primary: incarnation(1), Serving: true,
+			Rule: model.SyncRule{Primary: incarnation(1), Acks: model.Durability{}.Acks(n), Version: 3},
 		},
 	}
 	for i := 1; i <= n; i++ {
 		if i > 1 {
-			v.Leadership.Rule.Standbys = append(v.Leadership.Rule.Standbys, life(i))
+			v.Leadership.Rule.Standbys = append(v.Leadership.Rule.Standbys, incarnation(i))
 		}
 		v.Instances = append(v.Instances, &model.Instance{
-			Name: fmt.Sprintf("shop-%d", i), Cluster: "shop", Ordinal: i, Host: fmt.Sprintf("db%d", i), Life: life(i),
-			Wanted: model.WantRunning,
+			Name: fmt.Sprintf("shop-%d", i), Cluster: "shop", Ordinal: i, Host: fmt.Sprintf("db%d", i), Incarnation: incarnation(i),
+			Desired: model.DesiredRunning,
 		})
 		role := api.RoleStandby
 		if i == 1 {
 			role = api.RolePrimary
 		}
 		v.Live = append(v.Live, api.Live{
-			Instance: fmt.Sprintf("shop-%d", i), Host: fmt.Sprintf("db%d", i), Life: life(i), Role: role,
+			Instance: fmt.Sprintf("shop-%d", i), Host: fmt.Sprintf("db%d", i), Incarnation: incarnation(i), Role: role,
 			State: api.StateRunning, Open: true, Timeline: 2, LSN: model.LSN(1000 - i), Streaming: i > 1, AgeMs: 150,
 		})
 	}
 	return v
 }
 
-func life(n int) model.Life { return model.Life(fmt.Sprintf("life000%d", n)) }
+func incarnation(n int) model.Incarnation { return model.Incarnation(fmt.Sprintf("life000%d", n)) }
 
 // silence makes hosts silent for nine seconds; what they said before stays.
 func silence(v *api.HealthView, hosts ...int) {
@@ -61,7 +61,7 @@ func stop(v *api.HealthView) {
 
 // recruit takes the leader away.
 func recruit(v *api.HealthView) {
-	v.Leadership.Phase, v.Leadership.Leader, v.Leadership.Epoch = model.Recruiting, "", 5
+	v.Leadership.Phase, v.Leadership.Primary, v.Leadership.Epoch = model.Recruiting, "", 5
 	for i := range v.Live {
 		v.Live[i].Streaming = false
 	}
@@ -71,7 +71,7 @@ func recruit(v *api.HealthView) {
 func byLease(v *api.HealthView) {
 	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = model.Lease, model.Lease
 	v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
-	v.Live[1].Listed = life(1)
+	v.Live[1].Listed = incarnation(1)
 }
 
 func TestHealth(t *testing.T) {
@@ -104,7 +104,7 @@ func TestHealth(t *testing.T) {
 			v.Live[1].Listed = ""
 		}, api.LevelDown, []string{"cannot elect one", "shop-1 may go on alone", "start db1"}, "shop-1 on host db1"},
 		{"not archived", 3, func(v *api.HealthView) {
-			v.Cluster.Spec.Archive.Folder, v.Live[0].Unarchived = "/mnt/archive", "nothing was archived for 2m0s"
+			v.Cluster.Spec.Archive.Dir, v.Live[0].Unarchived = "/mnt/archive", "nothing was archived for 2m0s"
 		}, api.LevelDegraded, []string{"the log of shop is not archived", "for 2m0s", "/mnt/archive is there on host db1"}, ""},
 		{"deleted", 3, func(v *api.HealthView) {
 			v.Cluster.Deleted = &model.Deletion{At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour}
@@ -186,7 +186,7 @@ func TestHealth(t *testing.T) {
 			"the disk of the leader shop-1 is full", "make room on host db1", "the disk of shop-2 is full", "make room on host db2",
 		}, "shop-1 on host db1"},
 		{
-			"leader assigned nowhere", 3, func(v *api.HealthView) { v.Leadership.Leader = "nowhere1" }, api.LevelDown,
+			"leader assigned nowhere", 3, func(v *api.HealthView) { v.Leadership.Primary = "nowhere1" }, api.LevelDown,
 			[]string{"the leader has no instance"},
 			"",
 		},
@@ -214,7 +214,7 @@ func TestHealth(t *testing.T) {
 		}, api.LevelDegraded, []string{"commits are on the leader alone", "only shop-1 can lead"}, "shop-2 on host db2"},
 		{
 			"fewer than wanted", 5, func(v *api.HealthView) {
-				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 1, []model.Life{life(2)}
+				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 1, []model.Incarnation{incarnation(2)}
 			}, api.LevelDegraded,
 			[]string{"a commit waits for 1 standby instead of 2"},
 			"shop-3 on host db3; shop-4 on host db4; shop-5 on host db5",
@@ -228,7 +228,7 @@ func TestHealth(t *testing.T) {
 			"recruiting, who may lead catches up", 3, func(v *api.HealthView) {
 				recruit(v)
 				silence(v, 1)
-				v.Leadership.CatchUp = &model.CatchUp{Life: life(3), From: life(2)}
+				v.Leadership.CatchUp = &model.CatchUp{Incarnation: incarnation(3), From: incarnation(2)}
 			}, api.LevelDown,
 			[]string{"it has no leader", "shop-3 may lead, and fetches first what shop-2 has"},
 			"shop-3 on host db3; shop-2 on host db2",
@@ -259,7 +259,7 @@ func TestHealth(t *testing.T) {
 			"a lost life counts", 3, func(v *api.HealthView) {
 				recruit(v)
 				silence(v, 1)
-				v.Leadership.Rule.Standbys, v.Leadership.Rule.Lost = []model.Life{life(2)}, []model.Life{life(3)}
+				v.Leadership.Rule.Standbys, v.Leadership.Rule.Lost = []model.Incarnation{incarnation(2)}, []model.Incarnation{incarnation(3)}
 			}, api.LevelDown,
 			[]string{"too many instances that may hold acknowledged commits are lost", "only shop-1"},
 			"shop-1 on host db1",
@@ -268,7 +268,7 @@ func TestHealth(t *testing.T) {
 			recruit(v)
 			silence(v, 1, 3)
 			joint := v.Leadership.Rule
-			v.Leadership.Rule.Standbys = []model.Life{life(2)}
+			v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
 			v.Leadership.Joint = &joint
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
 		{"a copy is no recruit", 3, func(v *api.HealthView) {
@@ -278,27 +278,27 @@ func TestHealth(t *testing.T) {
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
 		{"switchover", 3, func(v *api.HealthView) {
 			recruit(v)
-			v.Leadership.Planned = &model.Planned{From: life(1), To: life(2)}
+			v.Leadership.Switchover = &model.Switchover{From: incarnation(1), To: incarnation(2)}
 		}, api.LevelDown, []string{"a switchover to shop-2 is under way"}, "shop-2 on host db2"},
 		{
 			"promoting", 3, func(v *api.HealthView) {
 				recruit(v)
-				v.Leadership.Phase, v.Leadership.Leader = model.Promoting, life(2)
+				v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
 			}, api.LevelDown,
 			[]string{"shop-2 is being promoted", "1 standby has caught up with it"},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{"promoting, and it dies", 3, func(v *api.HealthView) {
 			recruit(v)
-			v.Leadership.Phase, v.Leadership.Leader = model.Promoting, life(2)
+			v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
 			silence(v, 2)
 		}, api.LevelDown, []string{"another one is chosen within seconds"}, "shop-2 on host db2; shop-1 on host db1; shop-3 on host db3"},
 		{
 			"promoting, for the second time", 3, func(v *api.HealthView) {
 				recruit(v)
-				v.Leadership.Phase, v.Leadership.Leader = model.Promoting, life(2)
+				v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
 				v.Leadership.History = []model.TimelineRecord{
-					{Timeline: 3, Leader: life(2), State: model.TimelineFailed}, {Timeline: 4, Leader: life(2), State: model.TimelineGiven},
+					{Timeline: 3, Primary: incarnation(2), State: model.TimelineFailed}, {Timeline: 4, Primary: incarnation(2), State: model.TimelineAllocated},
 				}
 			}, api.LevelDown,
 			[]string{"shop-2 could not be promoted, and is tried again", "look at its log on host db2", "--allow-data-loss"},
@@ -372,7 +372,7 @@ func TestHealthHolds(t *testing.T) {
 		v := scene(n)
 		l := v.Leadership
 		l.Phase = rapid.SampledFrom(phases).Draw(t, "phase")
-		l.Leader = life(rapid.IntRange(0, n).Draw(t, "leader"))
+		l.Primary = incarnation(rapid.IntRange(0, n).Draw(t, "leader"))
 		l.Serving, l.Paused, v.Blind = rapid.Bool().Draw(t, "s"), rapid.Bool().Draw(t, "p"), rapid.Bool().Draw(t, "b")
 		l.Rule.Acks = rapid.IntRange(0, n-1).Draw(t, "acks")
 		for i := range v.Live {

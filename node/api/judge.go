@@ -27,14 +27,14 @@ type HealthView struct {
 // Health says how well a cluster is, why, who would end what is not well, and what to do. It is a pure
 // function, so the same view gives the same answer on every daemon and in every test.
 func Health(v HealthView) ClusterStatus {
-	j := &judge{HealthView: v, live: map[model.Life]Live{}}
+	j := &judge{HealthView: v, live: map[model.Incarnation]Live{}}
 	for _, l := range v.Live {
-		j.live[l.Life] = l
+		j.live[l.Incarnation] = l
 	}
 	status := ClusterStatus{Name: v.Cluster.Name, Blind: v.Blind}
 	if l := v.Leadership; l != nil {
 		status.Epoch, status.Phase = l.Epoch, l.Phase
-		status.Leader = j.name(l.Leader)
+		status.Primary = j.name(l.Primary)
 	}
 	switch {
 	case v.Cluster.Deleted != nil:
@@ -61,7 +61,7 @@ func Health(v HealthView) ClusterStatus {
 // judge collects the problems of one cluster.
 type judge struct {
 	HealthView
-	live     map[model.Life]Live
+	live     map[model.Incarnation]Live
 	problems []Problem
 }
 
@@ -90,7 +90,7 @@ func (j *judge) all() {
 		j.unknown()
 	}
 	for _, i := range j.Instances {
-		if i.Life != l.Leader && i.Wanted == model.WantRunning {
+		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning {
 			j.member(i)
 		}
 	}
@@ -114,7 +114,7 @@ func (j *judge) all() {
 func (j *judge) running() int {
 	n := 0
 	for _, i := range j.Instances {
-		if i.Wanted == model.WantRunning {
+		if i.Desired == model.DesiredRunning {
 			n++
 		}
 	}
@@ -123,10 +123,10 @@ func (j *judge) running() int {
 
 // bootstrapping: the first instance is being made.
 func (j *judge) bootstrapping() {
-	p := Problem{Level: LevelDown, What: "it is being created", EndedBy: j.places(j.Leadership.Leader)}
-	if i, ok := j.instance(j.Leadership.Leader); ok {
+	p := Problem{Level: LevelDown, What: "it is being created", EndedBy: j.places(j.Leadership.Primary)}
+	if i, ok := j.instance(j.Leadership.Primary); ok {
 		p.Instance, p.Host, p.Why = i.Name, i.Host, "the first instance is not ready"
-		if live := j.live[i.Life]; live.Doing != "" {
+		if live := j.live[i.Incarnation]; live.Doing != "" {
 			p.Why = live.Doing
 		}
 		if text, bad := j.trouble(i); bad {
@@ -139,35 +139,35 @@ func (j *judge) bootstrapping() {
 // steady: there is a leader; does it serve, and can it commit?
 func (j *judge) steady() {
 	l := j.Leadership
-	leader, ok := j.instance(l.Leader)
+	leader, ok := j.instance(l.Primary)
 	if !ok {
 		j.add(Problem{
-			Level: LevelDown, What: "the leader has no instance", Why: "life " + string(l.Leader) + " is assigned to no host",
+			Level: LevelDown, What: "the leader has no instance", Why: "life " + string(l.Primary) + " is assigned to no host",
 			Do: "pgctl failover " + j.Cluster.Name + " --to INSTANCE",
 		})
 		return
 	}
 	if !j.Blind {
-		j.leaderServes(leader)
+		j.primaryServes(leader)
 		j.archive(leader)
 		j.vacuum(leader)
 	}
 	j.redundancy(leader)
 }
 
-// leaderServes looks at what is heard of a steady leader.
-func (j *judge) leaderServes(leader *model.Instance) {
-	live := j.live[leader.Life]
+// primaryServes looks at what is heard of a steady leader.
+func (j *judge) primaryServes(leader *model.Instance) {
+	live := j.live[leader.Incarnation]
 	text, bad := j.trouble(leader)
-	p := Problem{Level: LevelDown, Instance: leader.Name, Host: leader.Host, EndedBy: j.places(leader.Life)}
-	rule := j.Leadership.RuleInForce()
+	p := Problem{Level: LevelDown, Instance: leader.Name, Host: leader.Host, EndedBy: j.places(leader.Incarnation)}
+	rule := j.Leadership.EffectiveRule()
 	streaming := j.streaming(rule)
 	switch {
-	case bad && j.silent(leader.Life) && len(streaming) > 0 && len(streaming) >= rule.Acks:
+	case bad && j.silent(leader.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
 		// Its standbys still receive: Postgres lives, the daemon does not.
 		p.Level, p.What = LevelDegraded, "the daemon of the leader's host is silent, Postgres serves on"
 		p.Why, p.Do = text, "start pgctl on host "+leader.Host
-	case live.Full && !j.silent(leader.Life):
+	case live.Full && !j.silent(leader.Incarnation):
 		p.What, p.Why = "the disk of the leader "+leader.Name+" is full", "what needs room cannot be written, until another instance can take over"
 		p.Do = "make room on host " + leader.Host + ", where its data is; then writes go on by themselves"
 	case bad:
@@ -176,7 +176,7 @@ func (j *judge) leaderServes(leader *model.Instance) {
 	case !live.Open && !j.Leadership.Serving:
 		p.What = "it is new and waits for its members"
 		p.Why = fmt.Sprintf("it opens when %s", acknowledgers(j.Cluster.Spec.Acks()))
-		p.EndedBy = j.others(leader.Life)
+		p.EndedBy = j.others(leader.Incarnation)
 	case !live.Open:
 		p.What, p.Why = "the leader "+leader.Name+" lets no clients in", "it opens when its rule's members have proven "+
 			"that they follow it"
@@ -199,17 +199,17 @@ func (j *judge) leaderServes(leader *model.Instance) {
 
 // archive says when the log is not archived.
 func (j *judge) archive(leader *model.Instance) {
-	if why := j.live[leader.Life].Unarchived; why != "" {
+	if why := j.live[leader.Incarnation].Unarchived; why != "" {
 		j.add(Problem{
 			Level: LevelDegraded, Instance: leader.Name, Host: leader.Host, What: "the log of " + j.Cluster.Name + " is not archived",
-			Why: why, Do: "see that " + j.Cluster.Spec.Archive.Folder + " is there on host " + leader.Host + ", has room, and is open to the user of Postgres",
+			Why: why, Do: "see that " + j.Cluster.Spec.Archive.Dir + " is there on host " + leader.Host + ", has room, and is open to the user of Postgres",
 		})
 	}
 }
 
 // vacuum says when a slot keeps rows that were deleted long ago.
 func (j *judge) vacuum(leader *model.Instance) {
-	slot := j.live[leader.Life].HoldsVacuum
+	slot := j.live[leader.Incarnation].HoldsVacuum
 	if slot == "" {
 		return
 	}
@@ -218,7 +218,7 @@ func (j *judge) vacuum(leader *model.Instance) {
 		Why: "the slot " + slot + " keeps them for a reader that is far behind", Do: "have it go on, or drop the slot",
 	}
 	for _, i := range j.Instances {
-		if i.Life.Slot() == slot {
+		if i.Incarnation.Slot() == slot {
 			p.Why = "they are kept for " + i.Name + ", which is away, or has run a query for long"
 			p.Do = "bring it back, or end the query"
 		}
@@ -236,7 +236,7 @@ func (j *judge) redundancy(leader *model.Instance) {
 		return
 	}
 	p := Problem{
-		Level: LevelDegraded, Instance: leader.Name, Host: leader.Host, EndedBy: j.others(leader.Life, l.Rule.Standbys...),
+		Level: LevelDegraded, Instance: leader.Name, Host: leader.Host, EndedBy: j.others(leader.Incarnation, l.Rule.Standbys...),
 		What: fmt.Sprintf("a commit waits for %s instead of %d", instances(l.Rule.Acks), wanted),
 		Why:  "the other standbys are down, behind, or not ready yet",
 	}
@@ -255,8 +255,8 @@ func (j *judge) wellSummary() string {
 	if j.Leadership == nil {
 		return ""
 	}
-	rule := j.Leadership.RuleInForce()
-	text := j.name(j.Leadership.Leader) + " leads"
+	rule := j.Leadership.EffectiveRule()
+	text := j.name(j.Leadership.Primary) + " leads"
 	switch n := len(rule.Standbys); {
 	case rule.Acks > 0:
 		text += fmt.Sprintf("; a commit waits for %d of %d standby%s", rule.Acks, n, plural(n))
@@ -287,10 +287,10 @@ func plural(n int) string {
 }
 
 // names lists lives by their instances' names.
-func (j *judge) names(lives []model.Life) string {
+func (j *judge) names(incarnations []model.Incarnation) string {
 	var names []string
-	for _, life := range lives {
-		if name := j.name(life); name != "" {
+	for _, incarnation := range incarnations {
+		if name := j.name(incarnation); name != "" {
 			names = append(names, name)
 		}
 	}

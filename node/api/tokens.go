@@ -36,17 +36,17 @@ type NewToken struct {
 // Audit is the answer to GET /v1/audit.
 type Audit struct {
 	Meta
-	Deeds []model.Deed `json:"deeds"` // the newest, oldest first
+	AuditEntries []model.AuditEntry `json:"deeds"` // the newest, oldest first
 }
 
-// Authority is the answer to GET /v1/authority: what the servers renew hosts' certificates with.
-type Authority struct {
+// CA is the answer to GET /v1/authority: what the servers renew hosts' certificates with.
+type CA struct {
 	Meta
 	Certificate string `json:"certificate"` // PEM
 }
 
-// AuthorityKey is the body of PUT /v1/authority.
-type AuthorityKey struct {
+// CAKey is the body of PUT /v1/authority.
+type CAKey struct {
 	Certificate string `json:"certificate"` // PEM; signed by the installation's authority
 	Key         string `json:"key"`         // PEM; kept encrypted
 }

@@ -10,7 +10,7 @@ import (
 // Whoever keeps VACUUM from removing old rows is named: a reader by its slot, a member as the instance that it is.
 func TestVacuumIsHeldBack(t *testing.T) {
 	v := scene(3)
-	for slot, says := range map[string]string{"cdc": "the slot cdc", v.Live[1].Life.Slot(): "kept for shop-2"} {
+	for slot, says := range map[string]string{"cdc": "the slot cdc", v.Live[1].Incarnation.Slot(): "kept for shop-2"} {
 		v.Live[0].HoldsVacuum = slot
 		got := api.Health(v)
 		text := describe(got.Problems)

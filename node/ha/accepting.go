@@ -11,11 +11,11 @@ import (
 // acknowledges after another one leads is lost as well, and nobody accepted that.
 func endangered(v View) *model.Error {
 	l, r := v.Leadership, v.Request
-	life := cmp.Or(l.Leader, l.Rule.Leader)
-	if !r.Lossy || r.OldDead || r.To == life || stopped(v) {
+	incarnation := cmp.Or(l.Primary, l.Rule.Primary)
+	if !r.Lossy || r.OldDead || r.To == incarnation || stopped(v) {
 		return nil
 	}
-	old := v.member(life)
+	old := v.member(incarnation)
 	if old != nil && old.fresh() && (old.Report.State == Down || old.Report.State == Absent) {
 		return nil
 	}
@@ -23,6 +23,6 @@ func endangered(v View) *model.Error {
 		return nil
 	}
 	return model.Errorf(model.CodeRefused, "%s is not known to have stopped: it may go on acknowledging commits that nobody will see",
-		v.nameOf(life)).
+		v.nameOf(incarnation)).
 		WithHint("stop it; or, if it is dead for certain, its power off, say: --old-leader-is-dead")
 }

@@ -13,7 +13,7 @@ import (
 // that restarts, or missed ten changes, does the same as one that saw them all.
 func Act(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
-	leads := l.Leader == v.Self.Life
+	leads := l.Primary == v.Self.Incarnation
 	if s.Busy != "" {
 		return nil
 	}
@@ -22,7 +22,7 @@ func Act(v InstanceView) []Step {
 		return steps
 	}
 	switch {
-	case v.Self.Wanted == model.WantStopped, v.Self.Wanted == model.WantRemoved && !named(l, v.Self.Life):
+	case v.Self.Desired == model.DesiredStopped, v.Self.Desired == model.DesiredRemoved && !named(l, v.Self.Incarnation):
 		return stopIfRunning(v, StopPlanned, "it is not wanted to run")
 	case s.Trouble != "":
 		return nil
@@ -34,7 +34,7 @@ func Act(v InstanceView) []Step {
 		return []Step{{Do: ReadLog, Why: "it takes no sessions before it has more log"}}
 	case l.Phase == model.Unknown: // it may be older than what was pledged, or led
 		return actUnknown(v)
-	case v.Local.Pledge > l.Epoch && !planted.PledgeFollowsOlder.On() || v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
+	case v.Local.Promise > l.Epoch && !planted.PromiseFollowsOlder.On() || v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
 		return nil // the store's copy here is older than what was pledged, or led
 	}
 	if v.Self.Restart > v.Local.Restarted && l.Phase == model.Steady && s.State == Running && v.Local.Rewinding == 0 {
@@ -79,7 +79,7 @@ func Act(v InstanceView) []Step {
 func overdue(v InstanceView) bool {
 	l, s := v.Leadership, v.Server
 	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
-	return election && leaseOver(v) && l.Rule.Leader == v.Self.Life && l.Leader != v.Self.Life &&
+	return election && leaseOver(v) && l.Rule.Primary == v.Self.Incarnation && l.Primary != v.Self.Incarnation &&
 		s.Open && (s.Primary || s.State == Starting)
 }
 
@@ -87,7 +87,7 @@ func overdue(v InstanceView) bool {
 // one leads, and its clients would wait for ever, or read what gets older and older.
 func abandoned(v InstanceView) bool {
 	s := &v.Server
-	unacked := s.Waiting > FenceAfter || v.Leadership.RuleInForce().Acks > 0 && v.Unacked > FenceAfter
+	unacked := s.Waiting > FenceAfter || v.Leadership.EffectiveRule().Acks > 0 && v.Unacked > FenceAfter
 	return s.State == Running && s.Primary && s.Open && unacked && v.StoreAge > FenceAfter
 }
 
@@ -95,8 +95,8 @@ var fence = []Step{{Do: Close, Why: "nobody acknowledges its commits and no serv
 
 // Trouble says why a life whose directory is not there may not be made anew, or "": whoever may have
 // acknowledged commits under it is missed, not replaced in silence.
-func Trouble(l model.Leadership, life model.Life) string {
-	if l.Phase != model.Bootstrapping && named(l, life) && !planted.LifeKept.On() {
+func Trouble(l model.Leadership, incarnation model.Incarnation) string {
+	if l.Phase != model.Bootstrapping && named(l, incarnation) && !planted.IncarnationKept.On() {
 		return "its data directory is gone"
 	}
 	return ""
@@ -104,19 +104,19 @@ func Trouble(l model.Leadership, life model.Life) string {
 
 // named says whether a life leads, or is in a rule that may be in force: also as a lost one, until its
 // instance has a new life.
-func named(l model.Leadership, life model.Life) bool {
-	joint := Joint(Binding(&l), l.RuleInForce())
-	return l.Leader == life || l.Rule.Leader == life || joint.Names(life) || slices.Contains(joint.Lost, life)
+func named(l model.Leadership, incarnation model.Incarnation) bool {
+	joint := Joint(Binding(&l), l.EffectiveRule())
+	return l.Primary == incarnation || l.Rule.Primary == incarnation || joint.HasStandby(incarnation) || slices.Contains(joint.Lost, incarnation)
 }
 
 func makeDirectory(v InstanceView) []Step {
 	l := v.Leadership
 	switch {
-	case Trouble(l, v.Self.Life) != "":
+	case Trouble(l, v.Self.Incarnation) != "":
 		return nil
-	case l.Phase == model.Bootstrapping && l.Leader == v.Self.Life:
+	case l.Phase == model.Bootstrapping && l.Primary == v.Self.Incarnation:
 		return []Step{{Do: Initialize, Why: "it is to hold the cluster's first data directory"}}
-	case (l.Phase == model.Steady || l.Phase == model.Promoting) && v.Source != nil && v.Source.Life == l.Leader && v.Source.Epoch == l.Epoch:
+	case (l.Phase == model.Steady || l.Phase == model.Promoting) && v.Source != nil && v.Source.Incarnation == l.Primary && v.Source.Epoch == l.Epoch:
 		return []Step{{Do: CopyData, Epoch: l.Epoch, Why: "it has no data yet"}}
 	}
 	return nil
@@ -138,13 +138,13 @@ func actRecruiting(v InstanceView) []Step {
 	if handing(&l) {
 		return actHanding(v)
 	}
-	if p := l.Planned; p != nil && p.From == v.Self.Life && running && s.Primary {
+	if p := l.Switchover; p != nil && p.From == v.Self.Incarnation && running && s.Primary {
 		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "a switchover was ordered"}}
 	}
 	switch {
-	case l.Rule.Leader == v.Self.Life && s.Primary && s.State == Running && madeByHand(&l, v.Self.Life, s.Timeline):
+	case l.Rule.Primary == v.Self.Incarnation && s.Primary && s.State == Running && madeByHand(&l, v.Self.Incarnation, s.Timeline):
 		return []Step{{Do: Stop, Budget: StopFailover, Why: "somebody promoted it by hand"}}
-	case l.Rule.Leader == v.Self.Life && s.Primary && running && !chosen:
+	case l.Rule.Primary == v.Self.Incarnation && s.Primary && running && !chosen:
 		return nil // a healthy old leader resumes; it cannot acknowledge without its standbys
 	case s.Primary && running:
 		return []Step{{Do: Stop, Budget: StopFailover, Why: "another leader was chosen since"}}
@@ -152,29 +152,29 @@ func actRecruiting(v InstanceView) []Step {
 	if steps, busy := actCatchingUp(v); busy {
 		return steps
 	}
-	return withoutUpstream(v, Step{Do: PledgeTo, Epoch: l.Epoch, Why: "a recruitment began"})
+	return withoutUpstream(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "a recruitment began"})
 }
 
 // withoutUpstream brings a standby to the state in which it streams from nobody, then pledges.
-func withoutUpstream(v InstanceView, pledge Step) []Step {
+func withoutUpstream(v InstanceView, promise Step) []Step {
 	s := v.Server
 	switch {
 	case v.Local.halfRewound() && !planted.RecruitHalfRewound.On():
 		return nil // one that is rewound is no recruit until it is consistent: only then it takes sessions, or its log is read
-	case s.State == Down && planted.DeposedStaysDown.On() && v.Leadership.Rule.Leader == v.Self.Life:
+	case s.State == Down && planted.DeposedStaysDown.On() && v.Leadership.Rule.Primary == v.Self.Incarnation:
 		return nil
 	case s.State == Down && rests(v):
 		return nil
 	case s.State == Down:
 		return []Step{{Do: Start, Standby: true, Why: "it is to be recruited"}}
 	case s.Starved > 0 && s.Upstream != "": // from whom it waits for log in vain
-		return []Step{{Do: Detach, Epoch: pledge.Epoch, Why: pledge.Why}}
+		return []Step{{Do: Detach, Epoch: promise.Epoch, Why: promise.Why}}
 	case s.State != Running:
 		return nil
-	case s.Receiver != "" && !planted.PledgeWithReceiver.On() || s.Upstream != "":
-		return []Step{{Do: Detach, Epoch: pledge.Epoch, Why: pledge.Why}}
-	case v.Local.Pledge < pledge.Epoch && s.Position.Known() && (s.AtEnd || !planted.PledgeWaitsForReplay.On()):
-		return []Step{pledge}
+	case s.Receiver != "" && !planted.PromiseWithReceiver.On() || s.Upstream != "":
+		return []Step{{Do: Detach, Epoch: promise.Epoch, Why: promise.Why}}
+	case v.Local.Promise < promise.Epoch && s.Position.Known() && (s.AtEnd || !planted.PromiseWaitsForReplay.On()):
+		return []Step{promise}
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func actPromoting(v InstanceView) []Step {
 		return []Step{{Do: Stop, Budget: StopFailover, Why: fmt.Sprintf("it is a primary on timeline %d, not %d", s.Timeline, given)}}
 	}
 	if !handing(&l) {
-		if steps := withoutUpstream(v, Step{Do: PledgeTo, Epoch: l.Epoch, Why: "it was chosen"}); steps != nil || v.Local.Pledge < l.Epoch {
+		if steps := withoutUpstream(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "it was chosen"}); steps != nil || v.Local.Promise < l.Epoch {
 			return steps
 		}
 	}
@@ -217,9 +217,9 @@ func actPromoting(v InstanceView) []Step {
 // rule has been proven by this very postmaster.
 func actLeading(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
-	rule := l.RuleInForce()
+	rule := l.EffectiveRule()
 	if planted.ShrunkBeforeStore.On() && s.Waiting > StandbyTimeout {
-		rule = model.Rule{Leader: rule.Leader, Version: rule.Version + 1}
+		rule = model.SyncRule{Primary: rule.Primary, Version: rule.Version + 1}
 	}
 	switch {
 	case s.State == Down:
@@ -267,7 +267,7 @@ func firstRule(v InstanceView) bool {
 // actFollowing follows the leader of this epoch, after comparing histories with it.
 func actFollowing(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
-	name := v.Self.Life.MemberName(l.Epoch)
+	name := v.Self.Incarnation.MemberName(l.Epoch)
 	switch {
 	case s.Starved > 0 && v.Local.Rewinding == 0 && !s.Delayed && (s.Upstream != name || s.Starved > StarvedLong && s.Receiver == ""):
 		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "nobody sends the log that it waits for"}}
@@ -285,7 +285,7 @@ func actFollowing(v InstanceView) []Step {
 		return []Step{{Do: Start, Standby: true, Why: "it is to follow"}}
 	case s.Upstream != name && (s.Receiver != "" || s.Upstream != ""): // also one that was away while others pledged
 		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "another leader is to be followed"}}
-	case v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Life != l.Leader:
+	case v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary:
 		return nil
 	case s.Upstream == name && s.Address == v.Source.From():
 		own := max(s.Timeline, s.Position.Timeline)
@@ -322,15 +322,15 @@ func rests(v InstanceView) bool {
 	l, s, rule := v.Leadership, v.Server, v.Leadership.Rule
 	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
 	enough := !election || rule.Acks > 0 && len(rule.Standbys) > rule.Acks && len(rule.Lost) == 0
-	crashed := s.Crashed && (election && rule.Leader == v.Self.Life || !election && !l.RuleInForce().Names(v.Self.Life))
+	crashed := s.Crashed && (election && rule.Primary == v.Self.Incarnation || !election && !l.EffectiveRule().HasStandby(v.Self.Incarnation))
 	return (crashed || s.Handed == l.Epoch) && s.DownFor < ElectionRest && enough
 }
 
 // followed says whether an instance has compared histories with this leader before, and followed it: whatever
 // it received since is the leader's.
 func followed(v InstanceView) bool {
-	return v.Source != nil && v.Source.Epoch == v.Leadership.Epoch && v.Source.Life == v.Leadership.Leader && v.Leadership.Phase == model.Steady &&
-		v.Local.Mark == v.Source.Timeline && v.Server.Timeline <= v.Local.Mark && v.Local.Pledge >= v.Leadership.Epoch
+	return v.Source != nil && v.Source.Epoch == v.Leadership.Epoch && v.Source.Incarnation == v.Leadership.Primary && v.Leadership.Phase == model.Steady &&
+		v.Local.Mark == v.Source.Timeline && v.Server.Timeline <= v.Local.Mark && v.Local.Promise >= v.Leadership.Epoch
 }
 
 // afterRewind finishes a rewind in the epoch in which it was begun. A rewound server becomes consistent
@@ -338,7 +338,7 @@ func followed(v InstanceView) bool {
 // then. When the source was deposed meanwhile the directory is lost (see Unfinished).
 func afterRewind(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
-	if v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Life != l.Leader || v.Local.Rewinding != l.Epoch {
+	if v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary || v.Local.Rewinding != l.Epoch {
 		return nil
 	}
 	switch {
@@ -369,8 +369,8 @@ func Unfinished(l model.Leadership, local Local) string {
 func makeSlots(v InstanceView) []Step {
 	var slots []string
 	for _, m := range v.Members {
-		if m.Life != v.Self.Life && m.Life != "" && (m.Wanted != model.WantRemoved || named(v.Leadership, m.Life)) {
-			slots = append(slots, m.Life.Slot())
+		if m.Incarnation != v.Self.Incarnation && m.Incarnation != "" && (m.Desired != model.DesiredRemoved || named(v.Leadership, m.Incarnation)) {
+			slots = append(slots, m.Incarnation.Slot())
 		}
 	}
 	slices.Sort(slots)

@@ -11,7 +11,7 @@ import (
 // Answers is what the agent of a leader remembers of its members. Their receivers answer every second, also when
 // nothing is written; a WAL sender takes five to notice that they do not.
 type Answers struct {
-	last   map[model.Life]answer
+	last   map[model.Incarnation]answer
 	looked time.Duration // on the agent's clock
 	enough answer        // of the one with whom so many had answered that a commit could return
 }
@@ -26,25 +26,25 @@ type answer struct {
 // as far as the senders show that a look found now. Under a rule of nobody that says nothing.
 func (a *Answers) Missing(v *InstanceView, senders []Sender, now time.Duration) (least, most time.Duration) {
 	if a.last == nil {
-		a.last, a.enough = map[model.Life]answer{}, answer{by: now} // it may be long ago: this agent has just begun
+		a.last, a.enough = map[model.Incarnation]answer{}, answer{by: now} // it may be long ago: this agent has just begun
 	}
 	epoch := v.Leadership.Epoch
 	if v.Leadership.Phase == model.Recruiting {
 		epoch = v.Leadership.SteadyEpoch // who has not pledged yet goes on acknowledging
 	}
 	for _, s := range senders {
-		if s.Epoch == epoch && s.Streaming && s.Replied != a.last[s.Life].stamp {
-			a.last[s.Life] = answer{s.Replied, a.looked, now}
+		if s.Epoch == epoch && s.Streaming && s.Replied != a.last[s.Incarnation].stamp {
+			a.last[s.Incarnation] = answer{s.Replied, a.looked, now}
 		}
 	}
 	a.looked = now
-	rule := v.Leadership.RuleInForce()
+	rule := v.Leadership.EffectiveRule()
 	var heard []answer
-	for _, life := range rule.Standbys {
-		heard = append(heard, a.last[life])
+	for _, incarnation := range rule.Standbys {
+		heard = append(heard, a.last[incarnation])
 	}
 	slices.SortFunc(heard, func(a, b answer) int { return cmp.Compare(a.by, b.by) })
-	if n := len(heard) - rule.Acks; rule.Leader == v.Self.Life && rule.Acks > 0 && n >= 0 && heard[n].by > a.enough.by {
+	if n := len(heard) - rule.Acks; rule.Primary == v.Self.Incarnation && rule.Acks > 0 && n >= 0 && heard[n].by > a.enough.by {
 		a.enough = heard[n]
 	}
 	return now - a.enough.by, now - a.enough.after

@@ -11,12 +11,12 @@ import (
 // TestAnswers: a leader knows for how long its members have not answered, long before its WAL senders do, and
 // whatever the members' clocks show.
 func TestAnswers(t *testing.T) {
-	v := ha.InstanceView{Self: model.Instance{Life: "aaaaaaaa"}}
-	v.Leadership = model.Leadership{Epoch: 2, Rule: model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2}}
+	v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}}
+	v.Leadership = model.Leadership{Epoch: 2, Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2}}
 	senders := []ha.Sender{
-		{Life: "bbbbbbbb", Epoch: 2, Streaming: true, Replied: 7_000_000},
-		{Life: "cccccccc", Epoch: 2, Streaming: true, Replied: -5},
-		{Life: "dddddddd", Epoch: 1, Streaming: true, Replied: 1}, // under a name of the epoch before
+		{Incarnation: "bbbbbbbb", Epoch: 2, Streaming: true, Replied: 7_000_000},
+		{Incarnation: "cccccccc", Epoch: 2, Streaming: true, Replied: -5},
+		{Incarnation: "dddddddd", Epoch: 1, Streaming: true, Replied: 1}, // under a name of the epoch before
 	}
 	now, answers := time.Hour, ha.Answers{}
 	look := func(after time.Duration, stamps ...int64) (least, most time.Duration) {

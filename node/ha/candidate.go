@@ -11,7 +11,7 @@ import (
 // Rank is where a position counts in an election: a timeline that never became steady counts as the
 // point where it left its parent, since nothing on it was acknowledged, and the record of a failed
 // promotion must not win again for ever.
-func Rank(l *model.Leadership, p model.Position, parent model.Switch) model.Position {
+func Rank(l *model.Leadership, p model.Position, parent model.TimelineSwitch) model.Position {
 	for range l.History { // a failed promotion may have begun on the timeline of another
 		record, known := l.Record(p.Timeline)
 		if !known || record.State == model.TimelineSteady || parent.Timeline == 0 || planted.OrderByTimeline.On() {
@@ -19,7 +19,7 @@ func Rank(l *model.Leadership, p model.Position, parent model.Switch) model.Posi
 		}
 		p = model.Position{Timeline: parent.Timeline, LSN: min(parent.End, p.LSN)}
 		record, _ = l.Record(p.Timeline)
-		parent = model.Switch{Timeline: record.Parent, End: record.Switch}
+		parent = model.TimelineSwitch{Timeline: record.Parent, End: record.Switch}
 	}
 	return p
 }
@@ -28,31 +28,31 @@ func Rank(l *model.Leadership, p model.Position, parent model.Switch) model.Posi
 type election struct {
 	leadership model.Leadership
 	recruits   []*Member
-	wanted     model.Life // whom an operator asked for
-	failed     model.Life // who failed last
-	center     string     // the old leader's data center
-	version    string     // of its PostgreSQL; "": not known
+	wanted     model.Incarnation // whom an operator asked for
+	failed     model.Incarnation // who failed last
+	center     string            // the old leader's data center
+	version    string            // of its PostgreSQL; "": not known
 }
 
 func newElection(v View, recruits []*Member) *election {
-	e := &election{leadership: v.Leadership, recruits: recruits, failed: v.Leadership.Rule.Leader}
+	e := &election{leadership: v.Leadership, recruits: recruits, failed: v.Leadership.Rule.Primary}
 	if chosen, ok := e.leadership.Chosen(); ok {
 		e.failed = chosen
 	}
 	if planted.FailedPromotionRepeats.On() {
 		e.failed = ""
 	}
-	if p := e.leadership.Planned; p != nil {
+	if p := e.leadership.Switchover; p != nil {
 		e.wanted = p.To
 	}
-	if old := v.member(e.leadership.Rule.Leader); old != nil {
+	if old := v.member(e.leadership.Rule.Primary); old != nil {
 		e.center, e.version = old.DataCenter, old.Report.Version
 	}
 	return e
 }
 
 func (e *election) rank(m *Member) model.Position {
-	return Rank(&e.leadership, m.Report.Pledge.Position, m.Report.Parent)
+	return Rank(&e.leadership, m.Report.Promise.Position, m.Report.Parent)
 }
 
 // split tells the furthest recruits from the others. Positions are ordered by timeline and LSN from the data alone.
@@ -71,7 +71,7 @@ func (e *election) split() (furthest, others []*Member) {
 // able are those who may lead, the best first; why says what keeps one from it.
 func (e *election) able(members []*Member) (able []*Member, why string) {
 	for _, m := range members {
-		if bar := m.barred(); bar != "" && m.Life != e.wanted {
+		if bar := m.revoked(); bar != "" && m.Incarnation != e.wanted {
 			why = cmp.Or(why, m.Instance+" is the furthest and must not lead: "+bar)
 		} else {
 			able = append(able, m)
@@ -84,9 +84,9 @@ func (e *election) able(members []*Member) (able []*Member, why string) {
 // choose picks the furthest recruit; what breaks ties is only preference.
 func choose(v View, recruits []*Member) (best *Member, waiting string) {
 	l := v.Leadership
-	if p := l.Planned; p != nil && p.Lossy {
+	if p := l.Switchover; p != nil && p.Lossy {
 		for _, m := range recruits {
-			if m.Life == p.To {
+			if m.Incarnation == p.To {
 				return m, ""
 			}
 		}
@@ -115,13 +115,13 @@ func choose(v View, recruits []*Member) (best *Member, waiting string) {
 // a handicap, the least left to replay, and then by what is declared.
 func (e *election) prefer(a, b *Member) int {
 	left := func(m *Member) uint64 {
-		return uint64(max(m.Report.Pledge.Position.LSN, m.Report.Replayed) - m.Report.Replayed)
+		return uint64(max(m.Report.Promise.Position.LSN, m.Report.Replayed) - m.Report.Replayed)
 	}
 	return cmp.Or(
-		boolFirst(a.Life == e.wanted, b.Life == e.wanted),
-		boolFirst(a.Life != failedLast(&e.leadership), b.Life != failedLast(&e.leadership)),
+		boolFirst(a.Incarnation == e.wanted, b.Incarnation == e.wanted),
+		boolFirst(a.Incarnation != failedLast(&e.leadership), b.Incarnation != failedLast(&e.leadership)),
 		boolFirst(!a.Leaving, !b.Leaving),
-		boolFirst(a.Life != e.failed, b.Life != e.failed),
+		boolFirst(a.Incarnation != e.failed, b.Incarnation != e.failed),
 		boolFirst(a.handicap(e.version) == "", b.handicap(e.version) == ""),
 		cmp.Compare(left(a), left(b)),
 		e.byDeclaration(a, b),
@@ -144,7 +144,7 @@ func heirOf(v View, leader *Member) (heir *Member) {
 	e, rule := newElection(v, nil), v.Leadership.Rule
 	better := func(a, b *Member) bool {
 		return cmp.Or(
-			boolFirst(rule.Names(a.Life), rule.Names(b.Life)),
+			boolFirst(rule.HasStandby(a.Incarnation), rule.HasStandby(b.Incarnation)),
 			boolFirst(!a.Report.SortsOtherwise, !b.Report.SortsOtherwise),
 			e.byDeclaration(a, b),
 		) < 0
@@ -171,19 +171,19 @@ func boolFirst(a, b bool) int {
 // is too much. Whoever led, or stopped in an orderly way and was followed to its end, lags by nothing.
 func tooFarBehind(v View, m *Member) bool {
 	l := v.Leadership
-	if m.Life == l.Rule.Leader {
+	if m.Incarnation == l.Rule.Primary {
 		return false
 	}
-	end := m.Report.LeaderEnd
-	if p := l.Planned; p != nil && p.StoppedAt.Known() {
+	end := m.Report.PrimaryEnd
+	if p := l.Switchover; p != nil && p.StoppedAt.Known() {
 		end = p.StoppedAt.LSN
 	}
 	for i := range v.Members {
-		end = max(end, v.Members[i].Report.LeaderEnd)
+		end = max(end, v.Members[i].Report.PrimaryEnd)
 	}
-	if old := v.member(l.Rule.Leader); old != nil && old.Report.Pledge != nil && old.Report.Pledge.Epoch == l.Epoch {
-		end = max(end, old.Report.Pledge.Position.LSN) // it says itself how far it was
+	if old := v.member(l.Rule.Primary); old != nil && old.Report.Promise != nil && old.Report.Promise.Epoch == l.Epoch {
+		end = max(end, old.Report.Promise.Position.LSN) // it says itself how far it was
 	}
-	own := m.Report.Pledge.Position.LSN
+	own := m.Report.Promise.Position.LSN
 	return end == 0 || v.Declared.MaximumLag > 0 && end > own && int64(end-own) > v.Declared.MaximumLag
 }

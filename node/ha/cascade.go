@@ -21,10 +21,10 @@ type Cascade struct {
 
 // Usable says whether the standby of that life and address is to be streamed from now, and not the leader, which is v.Source.
 // That it streams itself is not enough: only its own daemon makes a slot there, and may be gone.
-func (c *Cascade) Usable(v *InstanceView, life model.Life, address string, now time.Duration) bool {
+func (c *Cascade) Usable(v *InstanceView, incarnation model.Incarnation, address string, now time.Duration) bool {
 	s := &v.Server
 	receives := s.Receiver != "" && s.Address == address
-	well := receives || slices.Contains(v.Source.Streaming, life)
+	well := receives || slices.Contains(v.Source.Streaming, incarnation)
 	switch {
 	case c.fed == 0 || !well || s.Address != address || receives && c.received: // a receiver that is refused is seen at times
 		c.fed = now

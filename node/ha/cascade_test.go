@@ -12,7 +12,7 @@ import (
 func TestACascadeGoesRoundWhoGivesNothing(t *testing.T) {
 	var c ha.Cascade
 	dry, fed, around := ha.Server{Address: "b", AtEnd: true}, ha.Server{Address: "b", Receiver: "c"}, ha.Server{Address: "a", Receiver: "c"}
-	v := ha.InstanceView{Source: &ha.Source{Streaming: []model.Life{life("b")}}}
+	v := ha.InstanceView{Source: &ha.Source{Streaming: []model.Incarnation{incarnation("b")}}}
 	for _, look := range []struct {
 		second int
 		server ha.Server
@@ -29,11 +29,11 @@ func TestACascadeGoesRoundWhoGivesNothing(t *testing.T) {
 		{301, dry, true},
 	} {
 		v.Server = look.server
-		if got := c.Usable(&v, life("b"), "b", time.Duration(look.second)*time.Second); got != look.usable {
+		if got := c.Usable(&v, incarnation("b"), "b", time.Duration(look.second)*time.Second); got != look.usable {
 			t.Errorf("second %d: usable is %t", look.second, got)
 		}
 	}
-	if v.Local.Rewinding = 2; c.Usable(&v, life("b"), "b", 302*time.Second) {
+	if v.Local.Rewinding = 2; c.Usable(&v, incarnation("b"), "b", 302*time.Second) {
 		t.Error("one that was rewound depends on a standby to become consistent")
 	}
 }

@@ -18,15 +18,15 @@ func catchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	for _, to := range behind {
 		for _, from := range furthest {
 			if continues(&l, to, from) && !from.Report.Unasked {
-				pairs = append(pairs, model.CatchUp{Life: to.Life, From: from.Life})
+				pairs = append(pairs, model.CatchUp{Incarnation: to.Incarnation, From: from.Incarnation})
 			}
 		}
 	}
 	turn, only := 0, best == nil // only: there is no other way
 	if last := l.CatchUp; last != nil {
-		at := slices.Index(pairs, model.CatchUp{Life: last.Life, From: last.From})
-		only = only && (last.Over || forerunner(v, recruits) == nil)
-		if at >= 0 && !last.Over && (v.member(last.Life).Idle < PromotionStall || len(pairs) == 1 && only) {
+		at := slices.Index(pairs, model.CatchUp{Incarnation: last.Incarnation, From: last.From})
+		only = only && (last.Abandoned || forerunner(v, recruits) == nil)
+		if at >= 0 && !last.Abandoned && (v.member(last.Incarnation).Idle < PromotionStall || len(pairs) == 1 && only) {
 			return Decision{Waiting: fetches(v)}, true
 		}
 		turn = at + 1
@@ -39,14 +39,14 @@ func catchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	}
 	next, pair := clone(l), pairs[turn]
 	next.CatchUp = &pair
-	return commit(v, next, model.Info, "recruit.behind", pair.Life, "%s may lead, and fetches first what %s has and it lacks",
-		v.nameOf(pair.Life), v.nameOf(pair.From)), true
+	return commit(v, next, model.SeverityInfo, "recruit.behind", pair.Incarnation, "%s may lead, and fetches first what %s has and it lacks",
+		v.nameOf(pair.Incarnation), v.nameOf(pair.From)), true
 }
 
 // apart tells the furthest recruits from those who may lead and lack something, the best first: nobody where an operator
 // said who leads, whatever it lacks.
 func apart(v View, recruits []*Member) (furthest, behind []*Member) {
-	if p := v.Leadership.Planned; len(recruits) == 0 || p != nil && p.Lossy {
+	if p := v.Leadership.Switchover; len(recruits) == 0 || p != nil && p.Lossy {
 		return nil, nil
 	}
 	e := newElection(v, recruits)
@@ -68,13 +68,13 @@ func forerunner(v View, recruits []*Member) *Member {
 
 // runsAhead says whether a chosen one is only to have others follow it.
 func runsAhead(l *model.Leadership, m *Member) bool {
-	return m.Tags.NoFailover && (l.Planned == nil || l.Planned.To != m.Life)
+	return m.Tags.NoFailover && (l.Switchover == nil || l.Switchover.To != m.Incarnation)
 }
 
 // relieve begins the next epoch when somebody who may lead has everything that a forerunner has, and nobody else is about
 // to follow it; or when nobody does for long: perhaps somebody has it all the same.
-func relieve(v View, leader *Member, proven []model.Life, waiting string) Decision {
-	heir := slices.IndexFunc(proven, func(l model.Life) bool { return v.member(l).barred() == "" })
+func relieve(v View, leader *Member, proven []model.Incarnation, waiting string) Decision {
+	heir := slices.IndexFunc(proven, func(l model.Incarnation) bool { return v.member(l).revoked() == "" })
 	made := slices.ContainsFunc(v.Members, func(m Member) bool { return m.fresh() && m.Report.State == Making })
 	switch {
 	case waiting != "":
@@ -84,7 +84,7 @@ func relieve(v View, leader *Member, proven []model.Life, waiting string) Decisi
 	case heir < 0:
 		return startOver(v, leader, "it must not lead, and nobody who may follows it")
 	}
-	return commit(v, electAgain(v.Leadership), model.Info, "leader.relieved", proven[heir],
+	return commit(v, electAgain(v.Leadership), model.SeverityInfo, "leader.relieved", proven[heir],
 		"%s has everything that %s has, which must not lead", v.nameOf(proven[heir]), leader.Instance)
 }
 
@@ -94,56 +94,56 @@ func continues(l *model.Leadership, to, from *Member) bool {
 	if planted.CatchUpUncompared.On() {
 		return true
 	}
-	own, at, parent := to.Report.Pledge.Position, from.Report.Pledge.Position, from.Report.Parent
+	own, at, parent := to.Report.Promise.Position, from.Report.Promise.Position, from.Report.Parent
 	for at.Timeline > own.Timeline && parent.Timeline < at.Timeline {
 		if parent.Timeline == 0 {
 			return true
 		}
 		at = model.Position{Timeline: parent.Timeline, LSN: parent.End}
 		record, _ := l.Record(at.Timeline)
-		parent = model.Switch{Timeline: record.Parent, End: record.Switch}
+		parent = model.TimelineSwitch{Timeline: record.Parent, End: record.Switch}
 	}
 	return at.Timeline == own.Timeline && own.LSN <= at.LSN
 }
 
 // fetching says whether a recruit streams what it lacks, so that its pledge is not heard, and has it pledge again when
 // nothing comes of that.
-func fetching(v View, lives Lives) Decision {
+func fetching(v View, incarnations Incarnations) Decision {
 	c := v.Leadership.CatchUp
-	if c == nil || lives[c.Life] {
+	if c == nil || incarnations[c.Incarnation] {
 		return Decision{}
 	}
-	to := v.member(c.Life)
+	to := v.member(c.Incarnation)
 	switch heard := to != nil && to.fresh(); {
-	case c.Over && heard && to.Idle < 2*PromotionStall: // without it nobody could tell whether the others are enough
+	case c.Abandoned && heard && to.Idle < 2*PromotionStall: // without it nobody could tell whether the others are enough
 		return Decision{Waiting: "waits for the pledge of " + to.Instance}
-	case c.Over:
+	case c.Abandoned:
 		return Decision{}
-	case heard && to.Idle < PromotionStall && lives[c.From]:
+	case heard && to.Idle < PromotionStall && incarnations[c.From]:
 		return Decision{Waiting: fetches(v)}
 	}
 	next := clone(v.Leadership)
-	next.CatchUp.Over = true
-	return commit(v, next, model.Warning, "recruit.alone", c.Life, "%s gets nothing from %s any more, and pledges again",
-		v.nameOf(c.Life), v.nameOf(c.From))
+	next.CatchUp.Abandoned = true
+	return commit(v, next, model.SeverityWarning, "recruit.alone", c.Incarnation, "%s gets nothing from %s any more, and pledges again",
+		v.nameOf(c.Incarnation), v.nameOf(c.From))
 }
 
 func fetches(v View) string {
 	c := v.Leadership.CatchUp
-	return fmt.Sprintf("%s fetches what %s has and it lacks; then it can lead", v.nameOf(c.Life), v.nameOf(c.From))
+	return fmt.Sprintf("%s fetches what %s has and it lacks; then it can lead", v.nameOf(c.Incarnation), v.nameOf(c.From))
 }
 
 // Upstream is whose data a life is to have in this phase, and the name under which it streams them; "" for nobody's. Who
 // catches up to lead does it under a name that is in no rule, so that nobody's commits are acknowledged by it.
-func Upstream(l *model.Leadership, self model.Life) (of model.Life, name string) {
+func Upstream(l *model.Leadership, self model.Incarnation) (of model.Incarnation, name string) {
 	c := l.CatchUp
 	switch {
-	case c != nil && !c.Over && c.Life == self:
+	case c != nil && !c.Abandoned && c.Incarnation == self:
 		return c.From, self.MemberName(0)
 	case l.Phase == model.Recruiting && handing(l) && early(l, self):
-		return l.Planned.To, self.MemberName(l.Epoch)
-	case (l.Phase == model.Promoting || l.Phase == model.Steady) && l.Leader != self:
-		return l.Leader, self.MemberName(l.Epoch)
+		return l.Switchover.To, self.MemberName(l.Epoch)
+	case (l.Phase == model.Promoting || l.Phase == model.Steady) && l.Primary != self:
+		return l.Primary, self.MemberName(l.Epoch)
 	}
 	return "", ""
 }
@@ -152,14 +152,14 @@ func Upstream(l *model.Leadership, self model.Life) (of model.Life, name string)
 // everybody else, and when it is over: then whoever streams lets go of its upstream, and its pledge is heard again.
 func actCatchingUp(v InstanceView) (steps []Step, busy bool) {
 	l, s := v.Leadership, v.Server
-	of, name := Upstream(&l, v.Self.Life)
+	of, name := Upstream(&l, v.Self.Incarnation)
 	switch {
-	case v.Local.Pledge < l.Epoch || s.State != Running || s.Primary:
+	case v.Local.Promise < l.Epoch || s.State != Running || s.Primary:
 		return nil, false
 	case of == "":
-		gives := l.CatchUp != nil && l.CatchUp.From == v.Self.Life && s.Upstream == "" && s.Receiver == ""
+		gives := l.CatchUp != nil && l.CatchUp.From == v.Self.Incarnation && s.Upstream == "" && s.Receiver == ""
 		return makeSlots(v), gives
-	case v.Source == nil || v.Source.Life != of || v.Source.Epoch != l.Epoch:
+	case v.Source == nil || v.Source.Incarnation != of || v.Source.Epoch != l.Epoch:
 		return nil, s.Upstream == name
 	case s.Position.Compare(model.Position{Timeline: v.Source.Timeline, LSN: v.Source.End}) >= 0:
 		return nil, false

@@ -23,8 +23,8 @@ func Check(v View, d Decision) error {
 		return wrong("the cluster changed")
 	case next.Epoch < old.Epoch || next.Epoch > old.Epoch+1 && old.Phase != model.Unknown:
 		return wrong("epoch %d follows %d", next.Epoch, old.Epoch)
-	case next.RuleInForce().Version < old.RuleInForce().Version:
-		return wrong("rule version %d follows %d", next.RuleInForce().Version, old.RuleInForce().Version)
+	case next.EffectiveRule().Version < old.EffectiveRule().Version:
+		return wrong("rule version %d follows %d", next.EffectiveRule().Version, old.EffectiveRule().Version)
 	case old.SystemID != "" && next.SystemID != old.SystemID:
 		return wrong("the system identifier changed")
 	case !successor(old, next):
@@ -52,36 +52,36 @@ func Check(v View, d Decision) error {
 func successor(old, next model.Leadership) bool {
 	same := next.Epoch == old.Epoch
 	if next.Phase == model.Unknown || next.Phase == old.Phase && same {
-		return same && next.Leader == old.Leader
+		return same && next.Primary == old.Primary
 	}
 	switch old.Phase {
 	case model.Bootstrapping:
-		return same && next.Phase == model.Steady && next.Leader == old.Leader || !same && next.Phase == model.Bootstrapping
+		return same && next.Phase == model.Steady && next.Primary == old.Primary || !same && next.Phase == model.Bootstrapping
 	case model.Steady:
-		return !same && next.Phase == model.Recruiting && next.Leader == ""
+		return !same && next.Phase == model.Recruiting && next.Primary == ""
 	case model.Recruiting:
 		if handing(&old) {
-			return same && next.Phase == model.Promoting || !same && next.Phase == model.Recruiting && next.Leader == ""
+			return same && next.Phase == model.Promoting || !same && next.Phase == model.Recruiting && next.Primary == ""
 		}
 		_, chosen := old.Chosen()
-		return same && (next.Phase == model.Promoting || next.Phase == model.Steady && next.Leader == old.Rule.Leader && !chosen)
+		return same && (next.Phase == model.Promoting || next.Phase == model.Steady && next.Primary == old.Rule.Primary && !chosen)
 	case model.Promoting:
-		return same && next.Leader == old.Leader && next.Phase == model.Steady || !same && next.Phase == model.Recruiting && next.Leader == ""
+		return same && next.Primary == old.Primary && next.Phase == model.Steady || !same && next.Phase == model.Recruiting && next.Primary == ""
 	}
-	return next.Phase == model.Recruiting && !same && next.Leader == "" || same && next.Phase == model.Steady && next.Leader == old.Leader
+	return next.Phase == model.Recruiting && !same && next.Primary == "" || same && next.Phase == model.Steady && next.Primary == old.Primary
 }
 
 func checkRules(v View, next model.Leadership) string {
 	old := v.Leadership
-	for _, rule := range []*model.Rule{&next.Rule, next.NextRule, next.Joint} {
+	for _, rule := range []*model.SyncRule{&next.Rule, next.NextRule, next.Joint} {
 		if rule == nil {
 			continue
 		}
 		if rule.Acks < 0 || rule.Acks > len(rule.Standbys)+len(rule.Lost) || rule.Acks == 0 && len(rule.Standbys) > 0 && rule != next.Joint {
 			return "a rule waits for as many as it does not name"
 		}
-		for _, life := range rule.Standbys {
-			if slices.Contains(rule.Lost, life) || life == rule.Leader {
+		for _, incarnation := range rule.Standbys {
+			if slices.Contains(rule.Lost, incarnation) || incarnation == rule.Primary {
 				return "a rule names its leader or a lost life as a standby"
 			}
 		}
@@ -89,7 +89,7 @@ func checkRules(v View, next model.Leadership) string {
 	if (next.NextRule == nil) != (next.Joint == nil) {
 		return "a change of rules without its joint rule"
 	}
-	inForce := old.RuleInForce()
+	inForce := old.EffectiveRule()
 	if v.Declared.Strict && next.NextRule != nil && next.NextRule.Acks < min(old.Rule.Acks, inForce.Acks, v.Declared.Acks) {
 		return "a strict cluster waits for fewer than declared"
 	}
@@ -101,7 +101,7 @@ func checkRules(v View, next model.Leadership) string {
 	case onlyLoses(old.Rule, next.Rule) && (old.Joint == nil || next.Joint != nil):
 		return checkJoint(old, next)
 	}
-	leader := v.member(old.Leader)
+	leader := v.member(old.Primary)
 	if leader == nil || leader.Report.Confirmed == nil || old.NextRule == nil || next.NextRule != nil {
 		return "a rule that its leader has not confirmed"
 	}
@@ -114,9 +114,9 @@ func checkRules(v View, next model.Leadership) string {
 }
 
 // onlyLoses says whether a rule is as before, but for lives that were lost and the version.
-func onlyLoses(old, next model.Rule) bool {
-	gone := slices.DeleteFunc(slices.Clone(old.Standbys), next.Names)
-	return next.Leader == old.Leader && next.Acks == old.Acks && firstNotIn(next.Standbys, old.Standbys) == "" &&
+func onlyLoses(old, next model.SyncRule) bool {
+	gone := slices.DeleteFunc(slices.Clone(old.Standbys), next.HasStandby)
+	return next.Primary == old.Primary && next.Acks == old.Acks && firstNotIn(next.Standbys, old.Standbys) == "" &&
 		slices.Equal(next.Lost, union(old.Lost, gone))
 }
 
@@ -125,15 +125,15 @@ func checkJoint(old, next model.Leadership) string {
 	if next.Joint == nil || planted.ResumingClearsJoint.On() || planted.NextRuleForgotten.On() {
 		return ""
 	}
-	for _, rule := range []model.Rule{Binding(&old), old.Rule, *next.NextRule} {
+	for _, rule := range []model.SyncRule{Binding(&old), old.Rule, *next.NextRule} {
 		if next.Joint.Acks > rule.Acks {
 			return "the joint rule waits for more than a rule that may be in force"
 		}
 		if firstNotIn(rule.Lost, next.Joint.Lost) != "" {
 			return "the joint rule forgets a lost life"
 		}
-		for _, life := range rule.Standbys {
-			if !next.Joint.Names(life) && !slices.Contains(next.Joint.Lost, life) {
+		for _, incarnation := range rule.Standbys {
+			if !next.Joint.HasStandby(incarnation) && !slices.Contains(next.Joint.Lost, incarnation) {
 				return "the joint rule leaves out a standby that may acknowledge"
 			}
 		}
@@ -148,7 +148,7 @@ func checkHistory(old, next model.Leadership) string {
 		if planted.TimelineByPostgres.On() {
 			break
 		}
-		if !known || after.Epoch != before.Epoch || after.Leader != before.Leader ||
+		if !known || after.Epoch != before.Epoch || after.Primary != before.Primary ||
 			before.State == model.TimelineSteady && after.State != model.TimelineSteady {
 			return "the history of timelines was rewritten"
 		}
@@ -162,10 +162,10 @@ func checkHistory(old, next model.Leadership) string {
 // checkCatchUp holds that nobody streams, and nobody is streamed from, who could still hear of an older leader's commits.
 func checkCatchUp(v View, next model.Leadership) string {
 	c := next.CatchUp
-	if c == nil || c.Over || v.Leadership.CatchUp != nil && *c == *v.Leadership.CatchUp {
+	if c == nil || c.Abandoned || v.Leadership.CatchUp != nil && *c == *v.Leadership.CatchUp {
 		return ""
 	}
-	if _, lives := recruitsOf(v); !lives[c.Life] || !lives[c.From] {
+	if _, incarnations := recruitsOf(v); !incarnations[c.Incarnation] || !incarnations[c.From] {
 		return "somebody is to catch up before both have pledged"
 	}
 	return ""
@@ -175,9 +175,9 @@ func checkCatchUp(v View, next model.Leadership) string {
 // further than the chosen one.
 func checkChoice(v View, next model.Leadership) string {
 	old := v.Leadership
-	recruits, lives := recruitsOf(v)
-	chosen := v.member(next.Leader)
-	if chosen == nil || !lives[next.Leader] && !handing(&old) {
+	recruits, incarnations := recruitsOf(v)
+	chosen := v.member(next.Primary)
+	if chosen == nil || !incarnations[next.Primary] && !handing(&old) {
 		return "the chosen one has not pledged"
 	}
 	if len(next.History) == 0 {
@@ -189,15 +189,15 @@ func checkChoice(v View, next model.Leadership) string {
 	if handing(&old) {
 		return checkTakeover(v, chosen)
 	}
-	if p := old.Planned; p != nil && p.Lossy && p.To == next.Leader {
+	if p := old.Switchover; p != nil && p.Lossy && p.To == next.Primary {
 		return ""
 	}
-	if old.Mode == model.Quorum && !recruited(&old, lives) {
+	if old.Mode == model.Quorum && !recruited(&old, incarnations) {
 		return "too few have pledged: an acknowledged commit could be lost"
 	}
-	own := Rank(&old, chosen.Report.Pledge.Position, chosen.Report.Parent)
+	own := Rank(&old, chosen.Report.Promise.Position, chosen.Report.Parent)
 	for _, m := range recruits {
-		if Rank(&old, m.Report.Pledge.Position, m.Report.Parent).Compare(own) > 0 && !planted.ChosenBeforeCaughtUp.On() {
+		if Rank(&old, m.Report.Promise.Position, m.Report.Parent).Compare(own) > 0 && !planted.ChosenBeforeCaughtUp.On() {
 			return m.Instance + " is further than the chosen one"
 		}
 	}
@@ -207,16 +207,16 @@ func checkChoice(v View, next model.Leadership) string {
 // checkTakeover holds I1 for a switchover without pledges: the old leader has stopped in this epoch, and the next one
 // is the one that was ordered and has the record of that shutdown.
 func checkTakeover(v View, chosen *Member) string {
-	p := v.Leadership.Planned
+	p := v.Leadership.Switchover
 	from := v.member(p.From)
 	if planted.ChosenBeforeStop.On() {
 		return ""
 	}
-	if from == nil || from.Report.StoppedAt == nil || from.Report.StoppedAt.Epoch != v.Leadership.Epoch || p.From != v.Leadership.Rule.Leader {
+	if from == nil || from.Report.StoppedAt == nil || from.Report.StoppedAt.Epoch != v.Leadership.Epoch || p.From != v.Leadership.Rule.Primary {
 		return "the old leader has not stopped"
 	}
 	at := from.Report.StoppedAt.At
-	if chosen.Life != p.To || chosen.Report.End.Timeline != at.Timeline || chosen.Report.Replayed <= at.LSN {
+	if chosen.Incarnation != p.To || chosen.Report.End.Timeline != at.Timeline || chosen.Report.Replayed <= at.LSN {
 		return "the chosen one lacks the end of the old leader's log"
 	}
 	return ""
@@ -225,22 +225,22 @@ func checkTakeover(v View, chosen *Member) string {
 // checkSteady holds that whoever becomes steady has proven its first record with the members that its
 // rule names.
 func checkSteady(v View, next model.Leadership) string {
-	leader := v.member(next.Leader)
+	leader := v.member(next.Primary)
 	if leader == nil || leader.Report.Promoted == nil || leader.Report.Promoted.Epoch != next.Epoch {
 		return "the leader has not been promoted in this epoch"
 	}
 	if !leader.fresh() {
 		return "the leader is not heard"
 	}
-	if next.Rule.Leader != next.Leader || next.NextRule != nil {
+	if next.Rule.Primary != next.Primary || next.NextRule != nil {
 		return "the new leader's rule is not its own"
 	}
-	for _, life := range next.Rule.Standbys {
+	for _, incarnation := range next.Rule.Standbys {
 		if planted.SteadyUnproven.On() || planted.JoinerByPosition.On() {
 			break
 		}
-		if s, ok := v.sender(leader, life); !ok || s.Flushed < leader.Report.Promoted.Record {
-			return v.nameOf(life) + " has not flushed the promotion"
+		if s, ok := v.sender(leader, incarnation); !ok || s.Flushed < leader.Report.Promoted.Record {
+			return v.nameOf(incarnation) + " has not flushed the promotion"
 		}
 	}
 	if v.Declared.Strict && next.Mode == model.Quorum && next.Rule.Acks < v.Declared.Acks {

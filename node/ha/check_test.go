@@ -50,22 +50,22 @@ func TestCheckCatchesWrongChoices(t *testing.T) {
 			[]string{"a:", "age=3s"}, []string{"b:", "pledge=2:1@500"}, []string{"c:", "pledge=2:1@480"})
 	}
 	holdPlants(t, recruited, []plant{
-		{"one recruit too few", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Pledge = nil }},
+		{"one recruit too few", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise = nil }},
 		{"a recruit that is silent", func(v *ha.View, _ *model.Leadership) { v.Members[2].Age = ha.StandbyTimeout }},
-		{"a recruit of an older epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Pledge.Epoch = 1 }},
-		{"a foreign recruit", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Pledge.Foreign = true }},
-		{"not the furthest", func(_ *ha.View, l *model.Leadership) { l.Leader = life("c") }},
-		{"chosen without a pledge", func(_ *ha.View, l *model.Leadership) { l.Leader = life("a") }},
+		{"a recruit of an older epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise.Epoch = 1 }},
+		{"a foreign recruit", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise.Foreign = true }},
+		{"not the furthest", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
+		{"chosen without a pledge", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("a") }},
 		{"the pending change forgotten", func(_ *ha.View, l *model.Leadership) { l.NextRule, l.Joint = nil, nil }},
 		{"half of the pending change forgotten", func(_ *ha.View, l *model.Leadership) { l.Joint = nil }},
 		{"Acks raised, so that fewer are enough", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks = 2 }},
-		{"a standby forgotten", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = lives("b") }},
-		{"the joint without a standby", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = lives("b") }},
+		{"a standby forgotten", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("b") }},
+		{"the joint without a standby", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = incarnations("b") }},
 		{"the joint waits for more", func(_ *ha.View, l *model.Leadership) { l.Joint.Acks = 2 }},
-		{"the rule of another leader", func(_ *ha.View, l *model.Leadership) { l.Rule.Leader = life("b") }},
+		{"the rule of another leader", func(_ *ha.View, l *model.Leadership) { l.Rule.Primary = incarnation("b") }},
 		{"a timeline number given twice", func(_ *ha.View, l *model.Leadership) { l.History[1].Timeline = 1 }},
 		{"no timeline number", func(_ *ha.View, l *model.Leadership) { l.History = nil }},
-		{"the history of another", func(_ *ha.View, l *model.Leadership) { l.History[0].Leader = life("b") }},
+		{"the history of another", func(_ *ha.View, l *model.Leadership) { l.History[0].Primary = incarnation("b") }},
 		{"an older epoch", func(_ *ha.View, l *model.Leadership) { l.Epoch = 1 }},
 		{"an epoch too far", func(_ *ha.View, l *model.Leadership) { l.Epoch = 4 }},
 		{"an older version", func(_ *ha.View, l *model.Leadership) { l.NextRule.Version = 3 }},
@@ -87,11 +87,11 @@ func TestCheckCatchesWrongTakeovers(t *testing.T) {
 	holdPlants(t, stopped, []plant{
 		{"the old leader serves yet", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt = nil }},
 		{"it stopped in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt.Epoch = 1 }},
-		{"another than the old leader stopped", func(v *ha.View, _ *model.Leadership) { v.Leadership.Rule.Leader = life("c") }},
+		{"another than the old leader stopped", func(v *ha.View, _ *model.Leadership) { v.Leadership.Rule.Primary = incarnation("c") }},
 		{"the last record was not replayed", func(v *ha.View, _ *model.Leadership) { v.Members[1].Report.Replayed = 0x560 }},
 		{"another timeline", func(v *ha.View, _ *model.Leadership) { v.Members[1].Report.End.Timeline = 2 }},
-		{"another than was ordered", func(_ *ha.View, l *model.Leadership) { l.Leader = life("c") }},
-		{"the old leader resumes", func(_ *ha.View, l *model.Leadership) { l.Phase, l.Leader = model.Steady, life("a") }},
+		{"another than was ordered", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
+		{"the old leader resumes", func(_ *ha.View, l *model.Leadership) { l.Phase, l.Primary = model.Steady, incarnation("a") }},
 	})
 }
 
@@ -109,10 +109,10 @@ func TestCheckCatchesWrongSteadiness(t *testing.T) {
 		{"not flushed", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Flushed-- }},
 		{"promoted in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promoted.Epoch = 1 }},
 		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks, l.Rule.Standbys = 0, nil }},
-		{"a member that proved nothing", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = lives("ac") }},
-		{"itself as a standby", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = lives("bc") }},
-		{"the rule of the old leader", func(_ *ha.View, l *model.Leadership) { l.Rule.Leader = life("a") }},
-		{"another leader than the one promoted", func(_ *ha.View, l *model.Leadership) { l.Leader = life("c") }},
+		{"a member that proved nothing", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("ac") }},
+		{"itself as a standby", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("bc") }},
+		{"the rule of the old leader", func(_ *ha.View, l *model.Leadership) { l.Rule.Primary = incarnation("a") }},
+		{"another leader than the one promoted", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
 		{"more acknowledgements than standbys", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks = 2 }},
 		{"an older version", func(_ *ha.View, l *model.Leadership) { l.Rule.Version = 2 }},
 		{"the next epoch at once", func(_ *ha.View, l *model.Leadership) { l.Epoch, l.SteadyEpoch = 3, 3 }},
@@ -130,9 +130,9 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 		{"not confirmed", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed = nil }},
 		{"an older version confirmed", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Version = 3 }},
 		{"confirmed in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Epoch = 2 }},
-		{"another rule than the confirmed one", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = lives("c") }},
+		{"another rule than the confirmed one", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("c") }},
 		{"an older rule", func(_ *ha.View, l *model.Leadership) { l.Rule.Version = 3 }},
-		{"another leader", func(_ *ha.View, l *model.Leadership) { l.Leader = life("b") }},
+		{"another leader", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("b") }},
 		{"the next epoch while steady", func(_ *ha.View, l *model.Leadership) { l.Epoch = 2 }},
 	})
 	strict := func() ha.View {
@@ -147,7 +147,7 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 		}},
 		{"steps without the store", func(_ *ha.View, l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil }},
 		{"a joint that waits for more than the old rule", func(_ *ha.View, l *model.Leadership) { l.Joint.Acks = 2 }},
-		{"a joint without the one who leaves", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = lives("b") }},
+		{"a joint without the one who leaves", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = incarnations("b") }},
 	})
 	resuming := func() ha.View {
 		return scene(t,
@@ -159,11 +159,11 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 	holdPlants(t, resuming, []plant{
 		{"resuming clears the joint", func(_ *ha.View, l *model.Leadership) { l.NextRule, l.Joint = nil, nil }},
 		{"resumed although somebody was chosen", func(v *ha.View, l *model.Leadership) {
-			chosen := model.TimelineRecord{Timeline: 2, Epoch: 2, Leader: life("b"), State: model.TimelineFailed}
+			chosen := model.TimelineRecord{Timeline: 2, Epoch: 2, Primary: incarnation("b"), State: model.TimelineFailed}
 			v.Leadership.History = append(v.Leadership.History, chosen)
 			l.History = append(l.History, chosen)
 		}},
-		{"another resumes", func(_ *ha.View, l *model.Leadership) { l.Leader = life("b") }},
-		{"a lost life forgotten", func(v *ha.View, _ *model.Leadership) { v.Leadership.Joint.Lost = lives("d") }},
+		{"another resumes", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("b") }},
+		{"a lost life forgotten", func(v *ha.View, _ *model.Leadership) { v.Leadership.Joint.Lost = incarnations("d") }},
 	})
 }

@@ -13,21 +13,21 @@ import (
 // Decision is what the Raft leader does about one cluster: at most one new leadership, committed by
 // compare-and-set against the one that the View showed.
 type Decision struct {
-	Next    *model.Leadership `json:"next,omitempty"`    // to commit; nil: nothing
-	Replace []model.Life      `json:"replace,omitempty"` // lives whose instances get a new one: their data is lost
-	Ask     []model.Life      `json:"ask,omitempty"`     // members that are to prove the leader themselves
-	Events  []model.Event     `json:"events,omitempty"`
-	Again   time.Duration     `json:"again,omitempty"`   // to look again after, if nothing is heard of before; 0: at the next tick
-	Waiting string            `json:"waiting,omitempty"` // why the cluster is not as it should be, and what would end that
-	Answer  *model.Error      `json:"answer,omitempty"`  // to the Request: why it is refused
-	Done    bool              `json:"done,omitempty"`    // the Request was taken up
+	Next    *model.Leadership   `json:"next,omitempty"`    // to commit; nil: nothing
+	Replace []model.Incarnation `json:"replace,omitempty"` // lives whose instances get a new one: their data is lost
+	Ask     []model.Incarnation `json:"ask,omitempty"`     // members that are to prove the leader themselves
+	Events  []model.Event       `json:"events,omitempty"`
+	Again   time.Duration       `json:"again,omitempty"`   // to look again after, if nothing is heard of before; 0: at the next tick
+	Waiting string              `json:"waiting,omitempty"` // why the cluster is not as it should be, and what would end that
+	Answer  *model.Error        `json:"answer,omitempty"`  // to the Request: why it is refused
+	Done    bool                `json:"done,omitempty"`    // the Request was taken up
 }
 
 // Found is the leadership of a new cluster: leader makes the first directory.
-func Found(cluster string, mode model.Mode, leader model.Life) model.Leadership {
+func Found(cluster string, mode model.Mode, leader model.Incarnation) model.Leadership {
 	return model.Leadership{
-		Cluster: cluster, Mode: mode, Epoch: 1, Phase: model.Bootstrapping, Leader: leader,
-		Rule: model.Rule{Leader: leader, Version: 1},
+		Cluster: cluster, Mode: mode, Epoch: 1, Phase: model.Bootstrapping, Primary: leader,
+		Rule: model.SyncRule{Primary: leader, Version: 1},
 	}
 }
 
@@ -42,10 +42,10 @@ func Decide(v View) Decision {
 	if l := v.Leadership; l.Phase != model.Unknown && highestEpoch(v) > l.Epoch {
 		next := clone(l)
 		next.Phase = model.Unknown
-		return commit(v, next, model.Alarm, "store.behind", "",
+		return commit(v, next, model.SeverityError, "store.behind", "",
 			"an instance knows of epoch %d, the store only of %d: it lost something", highestEpoch(v), l.Epoch)
 	}
-	if d, lost := loseLives(v); lost {
+	if d, lost := loseIncarnations(v); lost {
 		return d
 	}
 	switch v.Leadership.Phase {
@@ -61,16 +61,16 @@ func Decide(v View) Decision {
 	return decideUnknown(v)
 }
 
-// loseLives moves lives that exist no more to the lost ones of every rule that names them. It is a
+// loseIncarnations moves lives that exist no more to the lost ones of every rule that names them. It is a
 // new version: a confirmation made before is void, since the lost one may have acknowledged alone
 // what came after it.
-func loseLives(v View) (Decision, bool) {
-	gone, changed := Lives{}, false
-	for _, rule := range []model.Rule{Binding(&v.Leadership), v.Leadership.RuleInForce()} {
-		for _, life := range rule.Standbys {
-			m := v.member(life)
-			if m == nil || m.heard() && (m.Report.LifeLost != "" || m.Report.State == Absent && !planted.LifeKept.On()) {
-				gone[life] = true
+func loseIncarnations(v View) (Decision, bool) {
+	gone, changed := Incarnations{}, false
+	for _, rule := range []model.SyncRule{Binding(&v.Leadership), v.Leadership.EffectiveRule()} {
+		for _, incarnation := range rule.Standbys {
+			m := v.member(incarnation)
+			if m == nil || m.heard() && (m.Report.IncarnationLost != "" || m.Report.State == Absent && !planted.IncarnationKept.On()) {
+				gone[incarnation] = true
 			}
 		}
 	}
@@ -80,9 +80,9 @@ func loseLives(v View) (Decision, bool) {
 	next := clone(v.Leadership)
 	version := nextVersion(&next)
 	if planted.ConfirmedBeforeLoss.On() {
-		version = next.RuleInForce().Version
+		version = next.EffectiveRule().Version
 	}
-	for _, rule := range []*model.Rule{&next.Rule, next.NextRule, next.Joint} {
+	for _, rule := range []*model.SyncRule{&next.Rule, next.NextRule, next.Joint} {
 		if rule == nil {
 			continue
 		}
@@ -99,41 +99,41 @@ func loseLives(v View) (Decision, bool) {
 		next.Rule.Version = version
 	}
 	d := Decision{Next: &next}
-	for _, life := range slices.Sorted(maps.Keys(gone)) {
-		d.Replace = append(d.Replace, life)
-		d.Events = append(d.Events, event(v, model.Warning, "life.lost", life,
-			"the data of %s is lost; it no longer counts as a witness of commits", v.nameOf(life)))
+	for _, incarnation := range slices.Sorted(maps.Keys(gone)) {
+		d.Replace = append(d.Replace, incarnation)
+		d.Events = append(d.Events, event(v, model.SeverityWarning, "life.lost", incarnation,
+			"the data of %s is lost; it no longer counts as a witness of commits", v.nameOf(incarnation)))
 	}
 	return d, true
 }
 
 func decideBootstrapping(v View) Decision {
 	l := v.Leadership
-	leader := v.member(l.Leader)
+	leader := v.member(l.Primary)
 	switch {
 	case leader == nil || leader.Age > DetectMost && v.PhaseAge > DetectMost:
 		for _, m := range v.Members {
-			if m.Life != l.Leader && m.Age <= Fresh && m.Life != "" && !m.Leaving {
-				next := Found(l.Cluster, l.Mode, m.Life)
+			if m.Incarnation != l.Primary && m.Age <= Fresh && m.Incarnation != "" && !m.Leaving {
+				next := Found(l.Cluster, l.Mode, m.Incarnation)
 				next.Epoch, next.Rule.Version, next.Paused = l.Epoch+1, nextVersion(&l), l.Paused
-				d := commit(v, next, model.Warning, "bootstrap.moved", m.Life,
+				d := commit(v, next, model.SeverityWarning, "bootstrap.moved", m.Incarnation,
 					"the host of the first instance is silent; %s starts the cluster instead", m.Instance)
-				d.Replace = []model.Life{l.Leader}
+				d.Replace = []model.Incarnation{l.Primary}
 				return d
 			}
 		}
 		return Decision{Waiting: "the host that was to start the cluster is silent, and no other one is in contact"}
-	case leader.Report.LifeLost != "" && leader.fresh():
-		return Decision{Waiting: leader.Instance + " cannot make the first data directory: " + leader.Report.LifeLost}
+	case leader.Report.IncarnationLost != "" && leader.fresh():
+		return Decision{Waiting: leader.Instance + " cannot make the first data directory: " + leader.Report.IncarnationLost}
 	case leader.fresh() && leader.Report.Primary && leader.Report.State == Running && leader.Report.SystemID != "" &&
 		leader.Report.Epoch == l.Epoch:
 		next := clone(l)
 		next.Phase, next.SteadyEpoch, next.SystemID = model.Steady, l.Epoch, leader.Report.SystemID
 		next.History = []model.TimelineRecord{{
-			Timeline: leader.Report.End.Timeline, Epoch: l.Epoch, Leader: l.Leader,
-			State: model.TimelineSteady, Why: "the cluster was created",
+			Timeline: leader.Report.End.Timeline, Epoch: l.Epoch, Primary: l.Primary,
+			State: model.TimelineSteady, Reason: "the cluster was created",
 		}}
-		return commit(v, next, model.Info, "cluster.created", l.Leader, "%s holds the first data directory", leader.Instance)
+		return commit(v, next, model.SeverityInfo, "cluster.created", l.Primary, "%s holds the first data directory", leader.Instance)
 	}
 	return Decision{Waiting: fmt.Sprintf("%s makes the first data directory: %s", leader.Instance, leader.Report.Detail)}
 }
@@ -145,17 +145,17 @@ func decideUnknown(v View) Decision {
 		return failoverByHand(v)
 	}
 	l := v.Leadership
-	if m := v.member(l.Leader); m != nil && m.fresh() && m.Age < v.PhaseAge && m.Report.Primary && m.Report.Open && l.Rule.Leader == l.Leader &&
+	if m := v.member(l.Primary); m != nil && m.fresh() && m.Age < v.PhaseAge && m.Report.Primary && m.Report.Open && l.Rule.Primary == l.Primary &&
 		confirmedByMembers(v, m) && highestEpoch(v) <= l.Epoch {
 		next := clone(l)
 		next.Phase, next.SteadyEpoch = model.Steady, l.Epoch
-		trust(&next, l.Leader)
-		return commit(v, next, model.Info, "leader.proven", l.Leader,
+		trust(&next, l.Primary)
+		return commit(v, next, model.SeverityInfo, "leader.proven", l.Primary,
 			"%s proved with its members that it still leads; the restored state is current again", m.Instance)
 	}
 	for i := range v.Members {
 		if m := &v.Members[i]; provenAhead(&v, m) {
-			return commit(v, beyond(v, m), model.Info, "leader.proven", m.Life,
+			return commit(v, beyond(v, m), model.SeverityInfo, "leader.proven", m.Incarnation,
 				"%s proved with its members that it leads, by a rule of epoch %d that the restored state lacks; it resumes", m.Instance, m.Report.Promised)
 		}
 	}
@@ -170,10 +170,10 @@ func decideUnknown(v View) Decision {
 // from it now that nobody newer can have been recruited without them. They have answered since the store was restored: a
 // leader that stood still has connections whose other ends are long gone.
 func confirmedByMembers(v View, leader *Member) bool {
-	rule, c := v.Leadership.RuleInForce(), leader.Report.Confirmed
+	rule, c := v.Leadership.EffectiveRule(), leader.Report.Confirmed
 	with := 0
-	for _, life := range rule.Standbys {
-		if _, ok := v.sender(leader, life); ok {
+	for _, incarnation := range rule.Standbys {
+		if _, ok := v.sender(leader, incarnation); ok {
 			with++
 		}
 	}
@@ -188,15 +188,15 @@ func highestEpoch(v View) model.Epoch {
 			continue // of another life, perhaps of a cluster that was deleted
 		}
 		highest = max(highest, m.Report.Epoch, m.Report.Promised)
-		if m.Report.Pledge != nil {
-			highest = max(highest, m.Report.Pledge.Epoch)
+		if m.Report.Promise != nil {
+			highest = max(highest, m.Report.Promise.Epoch)
 		}
 	}
 	return highest
 }
 
 // commit is the decision for a new leadership and the one event that explains it.
-func commit(v View, next model.Leadership, s model.Severity, kind string, about model.Life, format string, args ...any) Decision {
+func commit(v View, next model.Leadership, s model.Severity, kind string, about model.Incarnation, format string, args ...any) Decision {
 	e := event(v, s, kind, about, format, args...)
 	e.Epoch = next.Epoch
 	if next.Phase != model.Recruiting || next.Epoch != v.Leadership.Epoch {
@@ -205,7 +205,7 @@ func commit(v View, next model.Leadership, s model.Severity, kind string, about 
 	return Decision{Next: &next, Events: []model.Event{e}}
 }
 
-func event(v View, s model.Severity, kind string, about model.Life, format string, args ...any) model.Event {
+func event(v View, s model.Severity, kind string, about model.Incarnation, format string, args ...any) model.Event {
 	e := model.Event{
 		Severity: s, Cluster: v.Leadership.Cluster, Epoch: v.Leadership.Epoch, Kind: kind,
 		Message: fmt.Sprintf(format, args...),
@@ -225,7 +225,7 @@ func refuse(r *Request, format string, args ...any) *model.Error {
 
 func nextVersion(l *model.Leadership) uint64 {
 	version := l.Rule.Version
-	for _, rule := range []*model.Rule{l.NextRule, l.Joint} {
+	for _, rule := range []*model.SyncRule{l.NextRule, l.Joint} {
 		if rule != nil {
 			version = max(version, rule.Version)
 		}
@@ -235,7 +235,7 @@ func nextVersion(l *model.Leadership) uint64 {
 
 // clone copies a leadership so deeply that changing the copy leaves the original alone.
 func clone(l model.Leadership) model.Leadership {
-	copyRule := func(r *model.Rule) *model.Rule {
+	copyRule := func(r *model.SyncRule) *model.SyncRule {
 		if r == nil {
 			return nil
 		}
@@ -245,9 +245,9 @@ func clone(l model.Leadership) model.Leadership {
 	}
 	l.Rule = *copyRule(&l.Rule)
 	l.NextRule, l.Joint = copyRule(l.NextRule), copyRule(l.Joint)
-	if l.Planned != nil {
-		planned := *l.Planned
-		l.Planned = &planned
+	if l.Switchover != nil {
+		planned := *l.Switchover
+		l.Switchover = &planned
 	}
 	if l.CatchUp != nil {
 		catchUp := *l.CatchUp

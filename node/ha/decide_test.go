@@ -46,21 +46,21 @@ func holdDecision(t *rapid.T, v ha.View, d ha.Decision) {
 	if len(d.Events) == 0 {
 		t.Fatalf("a step without a reason: %v", describe(v, d))
 	}
-	if next.Epoch < old.Epoch || next.RuleInForce().Version < old.RuleInForce().Version {
+	if next.Epoch < old.Epoch || next.EffectiveRule().Version < old.EffectiveRule().Version {
 		t.Fatalf("backwards: %v", describe(v, d))
 	}
 	if reflect.DeepEqual(old, next) {
 		t.Fatalf("a commit that changes nothing: %v", describe(v, d))
 	}
-	if v.Declared.Strict && old.Mode == model.Quorum && next.RuleInForce().Acks < min(old.Rule.Acks, old.RuleInForce().Acks, v.Declared.Acks) {
+	if v.Declared.Strict && old.Mode == model.Quorum && next.EffectiveRule().Acks < min(old.Rule.Acks, old.EffectiveRule().Acks, v.Declared.Acks) {
 		t.Fatalf("a strict cluster lowers Acks: %v", describe(v, d))
 	}
-	lossy := old.Planned != nil && old.Planned.Lossy
+	lossy := old.Switchover != nil && old.Switchover.Lossy
 	if old.Phase == model.Recruiting && next.Phase == model.Promoting && old.Mode == model.Quorum && !lossy {
-		pledged := ha.Lives{}
+		pledged := ha.Incarnations{}
 		for _, m := range v.Members {
-			if p := m.Report.Pledge; m.Age <= ha.Fresh && p != nil && p.Epoch == old.Epoch && !p.Foreign {
-				pledged[m.Life] = true
+			if p := m.Report.Promise; m.Age <= ha.Fresh && p != nil && p.Epoch == old.Epoch && !p.Foreign {
+				pledged[m.Incarnation] = true
 			}
 		}
 		if binding := ha.Binding(&old); !safe(binding, pledged) {
@@ -118,43 +118,43 @@ func garble(t *rapid.T, v *ha.View) {
 		l.Phase = rapid.SampledFrom([]model.Phase{"", "x", model.Bootstrapping, model.Promoting, model.Recruiting}).Draw(t, "phase")
 	}
 	if spoil("leader") {
-		l.Leader = rapid.SampledFrom([]model.Life{"", "x", life("z")}).Draw(t, "leader")
+		l.Primary = rapid.SampledFrom([]model.Incarnation{"", "x", incarnation("z")}).Draw(t, "leader")
 	}
 	if spoil("history") {
 		l.History = nil
 	}
 	if spoil("rule") {
-		l.Rule = model.Rule{Acks: rapid.IntRange(-2, 9).Draw(t, "acks"), Standbys: lives("aab"), Lost: lives("bq")}
+		l.Rule = model.SyncRule{Acks: rapid.IntRange(-2, 9).Draw(t, "acks"), Standbys: incarnations("aab"), Lost: incarnations("bq")}
 	}
 	if spoil("next") {
-		l.NextRule = &model.Rule{Acks: -1}
+		l.NextRule = &model.SyncRule{Acks: -1}
 	}
 	if spoil("joint") {
 		l.Joint = nil
 	}
 	if spoil("members") && len(v.Members) > 0 {
 		v.Members = append(v.Members, v.Members[0])
-		v.Members[0].Life = ""
+		v.Members[0].Incarnation = ""
 		v.Members[0].Age = -time.Second
 		v.Members[0].Removals = 1000
 	}
 	if spoil("planned") {
-		l.Planned = &model.Planned{}
+		l.Switchover = &model.Switchover{}
 	}
 }
 
 func drawInstanceView(t *rapid.T, v ha.View) ha.InstanceView {
 	states := []ha.State{ha.Running, ha.Absent, ha.Down, ha.Starting, ""}
 	view := ha.InstanceView{
-		Self: model.Instance{Life: rapid.SampledFrom(everybody).Draw(t, "self"), Wanted: model.WantRunning}, Leadership: v.Leadership,
+		Self: model.Instance{Incarnation: rapid.SampledFrom(everybody).Draw(t, "self"), Desired: model.DesiredRunning}, Leadership: v.Leadership,
 		Server: ha.Server{
 			Directory: ha.ReadyDirectory, State: rapid.SampledFrom(states).Draw(t, "own state"), Primary: rapid.Bool().Draw(t, "own primary"),
 			Open: rapid.Bool().Draw(t, "own open"), Position: drawPosition(t, "own"), AtEnd: rapid.Bool().Draw(t, "at end"),
 		},
-		Local: ha.Local{Pledge: model.Epoch(rapid.IntRange(0, 6).Draw(t, "own pledge"))},
+		Local: ha.Local{Promise: model.Epoch(rapid.IntRange(0, 6).Draw(t, "own pledge"))},
 	}
 	if rapid.Bool().Draw(t, "has source") {
-		view.Source = &ha.Source{Life: v.Leadership.Leader, Epoch: v.Leadership.Epoch, Timeline: 3, End: 0x600}
+		view.Source = &ha.Source{Incarnation: v.Leadership.Primary, Epoch: v.Leadership.Epoch, Timeline: 3, End: 0x600}
 	}
 	return view
 }

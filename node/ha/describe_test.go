@@ -52,11 +52,11 @@ func changes(old, next model.Leadership) (lines []string) {
 	}
 	changed("epoch", old.Epoch, next.Epoch, fmt.Sprint(next.Epoch))
 	changed("phase", old.Phase, next.Phase, string(next.Phase))
-	changed("leader", old.Leader, next.Leader, orNone(letters(next.Leader)))
+	changed("leader", old.Primary, next.Primary, orNone(letters(next.Primary)))
 	changed("rule", old.Rule, next.Rule, ruleText(&next.Rule))
 	changed("next rule", old.NextRule, next.NextRule, ruleText(next.NextRule))
 	changed("joint", old.Joint, next.Joint, ruleText(next.Joint))
-	changed("planned", old.Planned, next.Planned, plannedText(next.Planned))
+	changed("planned", old.Switchover, next.Switchover, plannedText(next.Switchover))
 	changed("catch up", old.CatchUp, next.CatchUp, catchUpText(next.CatchUp))
 	changed("serving", old.Serving, next.Serving, fmt.Sprint(next.Serving))
 	changed("steady epoch", old.SteadyEpoch, next.SteadyEpoch, fmt.Sprint(next.SteadyEpoch))
@@ -69,12 +69,12 @@ func changes(old, next model.Leadership) (lines []string) {
 		if r.Parent != 0 {
 			from = fmt.Sprintf(" from %d@%s", r.Parent, r.Switch)
 		}
-		lines = append(lines, fmt.Sprintf("  timeline %d %s, %s of epoch %d%s", r.Timeline, r.State, letters(r.Leader), r.Epoch, from))
+		lines = append(lines, fmt.Sprintf("  timeline %d %s, %s of epoch %d%s", r.Timeline, r.State, letters(r.Primary), r.Epoch, from))
 	}
 	return lines
 }
 
-func ruleText(r *model.Rule) string {
+func ruleText(r *model.SyncRule) string {
 	if r == nil {
 		return "none"
 	}
@@ -82,14 +82,14 @@ func ruleText(r *model.Rule) string {
 	if len(r.Lost) > 0 {
 		lost = " lost " + letters(r.Lost...)
 	}
-	return fmt.Sprintf("%s: %d of {%s}%s, version %d", letters(r.Leader), r.Acks, letters(r.Standbys...), lost, r.Version)
+	return fmt.Sprintf("%s: %d of {%s}%s, version %d", letters(r.Primary), r.Acks, letters(r.Standbys...), lost, r.Version)
 }
 
-func plannedText(p *model.Planned) string {
+func plannedText(p *model.Switchover) string {
 	if p == nil {
 		return "none"
 	}
-	text := fmt.Sprintf("from %s to %s within %s", orNone(letters(p.From)), orNone(letters(p.To)), p.Within)
+	text := fmt.Sprintf("from %s to %s within %s", orNone(letters(p.From)), orNone(letters(p.To)), p.Timeout)
 	if p.StoppedAt.Known() {
 		text += " stopped at " + p.StoppedAt.String()
 	}
@@ -109,8 +109,8 @@ func catchUpText(c *model.CatchUp) string {
 	if c == nil {
 		return "none"
 	}
-	text := fmt.Sprintf("%s from %s", letters(c.Life), letters(c.From))
-	if c.Over {
+	text := fmt.Sprintf("%s from %s", letters(c.Incarnation), letters(c.From))
+	if c.Abandoned {
 		text += " is over"
 	}
 	return text

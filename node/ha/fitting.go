@@ -18,8 +18,8 @@ const (
 )
 
 // before is the ancestry of a timeline in that of a later one.
-func before(h model.LogHistory, t model.Timeline) model.LogHistory {
-	at := slices.IndexFunc(h, func(s model.Switch) bool { return s.Timeline >= t })
+func before(h model.TimelineHistory, t model.Timeline) model.TimelineHistory {
+	at := slices.IndexFunc(h, func(s model.TimelineSwitch) bool { return s.Timeline >= t })
 	if at < 0 {
 		return h
 	}
@@ -85,8 +85,8 @@ func (v InstanceView) Disowned() Local {
 		own.Rewinding, own.Rewound = 0, false
 	}
 	record, known := v.Leadership.Record(v.Server.Timeline)
-	again := known && record.Epoch > max(own.Pledge, ruleEpoch(own))
-	if !again && (!v.Server.Primary || known && record.Leader == v.Self.Life) {
+	again := known && record.Epoch > max(own.Promise, ruleEpoch(own))
+	if !again && (!v.Server.Primary || known && record.Primary == v.Self.Incarnation) {
 		return own
 	}
 	if own.Ahead = 0; known && v.Server.Timeline > 1 {

@@ -13,24 +13,24 @@ import (
 // restored store gave it out again.
 // No number is the own of whoever was promoted by hand, either, that was to come from a leader which it followed early.
 func TestPromotedByHandIsDisowned(t *testing.T) {
-	history := []model.TimelineRecord{{Timeline: 1, Leader: "aaaaaaaa"}, {Timeline: 2, Leader: "bbbbbbbb"}, {Timeline: 3, Leader: "cccccccc", Epoch: 104}}
+	history := []model.TimelineRecord{{Timeline: 1, Primary: "aaaaaaaa"}, {Timeline: 2, Primary: "bbbbbbbb"}, {Timeline: 3, Primary: "cccccccc", Epoch: 104}}
 	for name, c := range map[string]struct {
-		life    model.Life
-		on      model.Timeline
-		standby bool
-		pledge  model.Epoch
-		mark    model.Timeline
-		ahead   model.Epoch
+		incarnation model.Incarnation
+		on          model.Timeline
+		standby     bool
+		promise     model.Epoch
+		mark        model.Timeline
+		ahead       model.Epoch
 	}{
-		"promoted by hand": {life: "aaaaaaaa", on: 2, mark: 1},
-		"it was given it":  {life: "bbbbbbbb", on: 2, mark: 3, ahead: 5},
-		"a standby":        {life: "aaaaaaaa", on: 2, standby: true, mark: 3, ahead: 5},
-		"unknown":          {life: "aaaaaaaa", on: 4, mark: 3},
-		"given out again":  {life: "aaaaaaaa", on: 3, standby: true, pledge: 5, mark: 2},
-		"it followed":      {life: "aaaaaaaa", on: 3, standby: true, pledge: 104, mark: 3, ahead: 5},
+		"promoted by hand": {incarnation: "aaaaaaaa", on: 2, mark: 1},
+		"it was given it":  {incarnation: "bbbbbbbb", on: 2, mark: 3, ahead: 5},
+		"a standby":        {incarnation: "aaaaaaaa", on: 2, standby: true, mark: 3, ahead: 5},
+		"unknown":          {incarnation: "aaaaaaaa", on: 4, mark: 3},
+		"given out again":  {incarnation: "aaaaaaaa", on: 3, standby: true, promise: 5, mark: 2},
+		"it followed":      {incarnation: "aaaaaaaa", on: 3, standby: true, promise: 104, mark: 3, ahead: 5},
 	} {
 		v := ha.InstanceView{
-			Self: model.Instance{Life: c.life}, Leadership: model.Leadership{History: history}, Local: ha.Local{Mark: 3, Ahead: 5, Pledge: c.pledge},
+			Self: model.Instance{Incarnation: c.incarnation}, Leadership: model.Leadership{History: history}, Local: ha.Local{Mark: 3, Ahead: 5, Promise: c.promise},
 			Server: ha.Server{Primary: !c.standby, Timeline: c.on},
 		}
 		local := v.Disowned()

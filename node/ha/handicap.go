@@ -32,7 +32,7 @@ func tellHandicaps(d *Decision, v *View, leader *Member) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		if why := m.handicap(leader.Report.Version); why != "" && m != leader && m.fresh() && !m.Told {
-			d.Events = append(d.Events, event(*v, model.Warning, handicapKind, m.Life,
+			d.Events = append(d.Events, event(*v, model.SeverityWarning, handicapKind, m.Incarnation,
 				"%s leads next only if nobody else has as much: %s", m.Instance, why))
 		}
 	}
@@ -40,14 +40,14 @@ func tellHandicaps(d *Decision, v *View, leader *Member) {
 
 // withoutPaused leaves out standbys whose replay is paused, since they could follow no other leader; but only where the others
 // protect commits as well. They do flush what they acknowledge, and a promotion ends the pause.
-func withoutPaused(v *View, leader *Member, lives []model.Life) []model.Life {
-	paused := func(life model.Life) bool { return v.member(life).Report.Paused }
-	if !slices.ContainsFunc(lives, paused) {
-		return lives
+func withoutPaused(v *View, leader *Member, incarnations []model.Incarnation) []model.Incarnation {
+	paused := func(incarnation model.Incarnation) bool { return v.member(incarnation).Report.Paused }
+	if !slices.ContainsFunc(incarnations, paused) {
+		return incarnations
 	}
-	others := slices.DeleteFunc(slices.Clone(lives), paused)
+	others := slices.DeleteFunc(slices.Clone(incarnations), paused)
 	if len(others) < v.Declared.Acks || v.Declared.Across && len(v.far(leader, others)) < v.Declared.Acks {
-		return lives
+		return incarnations
 	}
 	return others
 }

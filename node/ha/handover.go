@@ -15,9 +15,9 @@ import (
 // handOver takes a switchover one step further.
 func handOver(v View, from *Member) Decision {
 	l, next := v.Leadership, clone(v.Leadership)
-	p, to := next.Planned, v.member(l.Planned.To)
+	p, to := next.Switchover, v.member(l.Switchover.To)
 	ready := to != nil && to.fresh() && !v.lost(to) && to.Report.State == Running
-	elect := func(s model.Severity, kind string, about model.Life, format string, args ...any) Decision {
+	elect := func(s model.Severity, kind string, about model.Incarnation, format string, args ...any) Decision {
 		next.Epoch++
 		return commit(v, next, s, kind, about, format, args...)
 	}
@@ -25,27 +25,27 @@ func handOver(v View, from *Member) Decision {
 	case planted.ChosenBeforeStop.On() && ready:
 		return promote(v, to, "the leader will stop")
 	case from == nil || from.Age > from.detect() || from.fresh() && from.Report.Failed != "":
-		next.Planned = nil
-		return elect(model.Alarm, "leader.failed", p.From, "the leader failed during the switchover; its standbys are asked to pledge")
+		next.Switchover = nil
+		return elect(model.SeverityError, "leader.failed", p.From, "the leader failed during the switchover; its standbys are asked to pledge")
 	case from.Report.StoppedAt != nil && from.Report.StoppedAt.Epoch == l.Epoch:
 		p.StoppedAt = from.Report.StoppedAt.At
 		switch {
 		case ready && tookOver(&next, to):
 			return promote(v, to, from.Instance+" stopped, and "+to.Instance+" has all of its log")
-		case ready && v.PhaseAge < p.Within && (to.Report.Upstream != "" || to.Report.End.LSN > p.StoppedAt.LSN):
+		case ready && v.PhaseAge < p.Timeout && (to.Report.Upstream != "" || to.Report.End.LSN > p.StoppedAt.LSN):
 			return Decision{Waiting: to.Instance + " has yet to replay the end of the log"}
 		}
 		p.Released = true
-		return elect(model.Warning, "leader.stopped", p.From, "%s stopped at %s, which %s has not reached", from.Instance, p.StoppedAt, v.nameOf(p.To))
+		return elect(model.SeverityWarning, "leader.stopped", p.From, "%s stopped at %s, which %s has not reached", from.Instance, p.StoppedAt, v.nameOf(p.To))
 	case !ready:
-		next.Planned = nil
-		return elect(model.Warning, "switchover.failed", p.To, "%s cannot take over any more", v.nameOf(p.To))
-	case v.PhaseAge >= p.Within:
+		next.Switchover = nil
+		return elect(model.SeverityWarning, "switchover.failed", p.To, "%s cannot take over any more", v.nameOf(p.To))
+	case v.PhaseAge >= p.Timeout:
 		p.Released = true
-		return elect(model.Warning, "leader.slow", p.From, "%s did not stop within %s; its standbys are asked to pledge", from.Instance, p.Within)
+		return elect(model.SeverityWarning, "leader.slow", p.From, "%s did not stop within %s; its standbys are asked to pledge", from.Instance, p.Timeout)
 	case !p.Prepared && (prepared(&v, to) || v.PhaseAge >= PrepareWithin):
 		p.Prepared = true
-		return commit(v, next, model.Info, "switchover.prepared", p.To, "%s is ready to take over; %s stops", to.Instance, from.Instance)
+		return commit(v, next, model.SeverityInfo, "switchover.prepared", p.To, "%s is ready to take over; %s stops", to.Instance, from.Instance)
 	case !p.Prepared:
 		return Decision{Waiting: to.Instance + " gets ready to take over"}
 	}
@@ -55,15 +55,15 @@ func handOver(v View, from *Member) Decision {
 // tookOver says whether a standby has replayed all that the old leader of a switchover wrote, the record of its
 // shutdown too, which begins where it stopped.
 func tookOver(l *model.Leadership, to *Member) bool {
-	at, r := l.Planned.StoppedAt, to.Report
-	return r.End.Timeline == at.Timeline && r.Replayed > at.LSN && !madeByHand(l, l.Planned.From, at.Timeline)
+	at, r := l.Switchover.StoppedAt, to.Report
+	return r.End.Timeline == at.Timeline && r.Replayed > at.LSN && !madeByHand(l, l.Switchover.From, at.Timeline)
 }
 
 // prepared says whether the next leader is closed, and followed by all who are to follow it before it leads.
 func prepared(v *View, to *Member) bool {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if _, follows := v.sender(to, m.Life); !follows && m.fresh() && early(&v.Leadership, m.Life) {
+		if _, follows := v.sender(to, m.Incarnation); !follows && m.fresh() && early(&v.Leadership, m.Incarnation) {
 			return false
 		}
 	}
@@ -71,17 +71,17 @@ func prepared(v *View, to *Member) bool {
 }
 
 // handing says whether a switchover is under way in which nobody has to pledge.
-func handing(l *model.Leadership) bool { return l.Planned != nil && !l.Planned.Released }
+func handing(l *model.Leadership) bool { return l.Switchover != nil && !l.Switchover.Released }
 
 // early says whether a standby follows the next leader before that leads: one without which enough are left for the
 // commits of the old one.
-func early(l *model.Leadership, life model.Life) bool {
+func early(l *model.Leadership, incarnation model.Incarnation) bool {
 	spare := len(l.Rule.Standbys) - l.Rule.Acks
 	for _, s := range l.Rule.Standbys {
-		if s == l.Planned.To {
+		if s == l.Switchover.To {
 			continue
 		}
-		if s == life {
+		if s == incarnation {
 			return spare > 0
 		}
 		spare--
@@ -93,30 +93,30 @@ func early(l *model.Leadership, life model.Life) bool {
 // otherwise nil. Both have followed the same leader on the same timeline until now.
 func (v *InstanceView) Ahead() *Source {
 	l, s := &v.Leadership, &v.Server
-	if l.Phase != model.Recruiting || !handing(l) || !early(l, v.Self.Life) || s.State != Running || s.Primary ||
-		s.Upstream != v.Self.Life.MemberName(l.SteadyEpoch) || s.Receiver != s.Upstream || !v.Local.Ordered(l, s.Timeline) {
+	if l.Phase != model.Recruiting || !handing(l) || !early(l, v.Self.Incarnation) || s.State != Running || s.Primary ||
+		s.Upstream != v.Self.Incarnation.MemberName(l.SteadyEpoch) || s.Receiver != s.Upstream || !v.Local.Ordered(l, s.Timeline) {
 		return nil
 	}
-	return &Source{Life: l.Planned.To, Epoch: l.Epoch, Timeline: max(s.Timeline, s.Position.Timeline)}
+	return &Source{Incarnation: l.Switchover.To, Epoch: l.Epoch, Timeline: max(s.Timeline, s.Position.Timeline)}
 }
 
 // TakesOver says whether this instance leads as soon as it has the end of the old leader's log.
 func (v *InstanceView) TakesOver() bool {
 	l := &v.Leadership
-	return l.Phase == model.Recruiting && handing(l) && l.Planned.Prepared && l.Planned.To == v.Self.Life
+	return l.Phase == model.Recruiting && handing(l) && l.Switchover.Prepared && l.Switchover.To == v.Self.Incarnation
 }
 
 // actHanding is the part of each in a switchover before its next leader is chosen.
 func actHanding(v InstanceView) []Step {
-	l, s, p := v.Leadership, v.Server, v.Leadership.Planned
+	l, s, p := v.Leadership, v.Server, v.Leadership.Switchover
 	switch {
-	case p.From == v.Self.Life && s.Primary && s.State != Down && p.Prepared:
+	case p.From == v.Self.Incarnation && s.Primary && s.State != Down && p.Prepared:
 		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "a switchover was ordered"}}
-	case p.From != v.Self.Life && s.Primary && s.State == Running:
+	case p.From != v.Self.Incarnation && s.Primary && s.State == Running:
 		return []Step{{Do: Stop, Budget: StopFailover, Why: "somebody promoted it by hand"}}
-	case p.To == v.Self.Life && s.State == Running && s.Open:
+	case p.To == v.Self.Incarnation && s.State == Running && s.Open:
 		return []Step{{Do: Close, Epoch: l.Epoch, Why: "it is about to lead"}}
-	case v.Ahead() != nil && v.Source != nil && v.Source.Epoch == l.Epoch && v.Source.Life == p.To: // all others compare first
+	case v.Ahead() != nil && v.Source != nil && v.Source.Epoch == l.Epoch && v.Source.Incarnation == p.To: // all others compare first
 		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Ahead: true, Why: "it is about to lead, and has the same history"}}
 	}
 	return nil

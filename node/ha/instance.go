@@ -23,19 +23,19 @@ type InstanceView struct {
 // Local is what an agent keeps of one life on disk, beside the data directory. It is written, with
 // fsync, before whatever it announces is done.
 type Local struct {
-	Format    int            `json:"format"` // 1
-	Cluster   string         `json:"cluster"`
-	Instance  string         `json:"instance"`
-	Life      model.Life     `json:"life"`
-	SystemID  string         `json:"systemID,omitempty"`
-	Pledge    model.Epoch    `json:"pledge,omitempty"`    // nothing is acknowledged to leaders of older epochs
-	Mark      model.Timeline `json:"mark,omitempty"`      // the highest timeline that it was ordered to be on
-	Ahead     model.Epoch    `json:"ahead,omitempty"`     // the number given out in it may come, too: whom it follows was yet to be promoted
-	Rule      *RuleMark      `json:"rule,omitempty"`      // the names last written, of a leader
-	Rewinding model.Epoch    `json:"rewinding,omitempty"` // of the source of a rewind that has not finished
-	Rewound   bool           `json:"rewound,omitempty"`   // the rewind is done; to be consistent it still needs the source's log
-	Restarted uint64         `json:"restarted,omitempty"` // the last ordered restart that was carried out
-	Listed    model.Life     `json:"listed,omitempty"`    // the leader that said it would ask this life before it goes on by itself
+	Format      int               `json:"format"` // 1
+	Cluster     string            `json:"cluster"`
+	Instance    string            `json:"instance"`
+	Incarnation model.Incarnation `json:"life"`
+	SystemID    string            `json:"systemID,omitempty"`
+	Promise     model.Epoch       `json:"pledge,omitempty"`    // nothing is acknowledged to leaders of older epochs
+	Mark        model.Timeline    `json:"mark,omitempty"`      // the highest timeline that it was ordered to be on
+	Ahead       model.Epoch       `json:"ahead,omitempty"`     // the number given out in it may come, too: whom it follows was yet to be promoted
+	Rule        *RuleMark         `json:"rule,omitempty"`      // the names last written, of a leader
+	Rewinding   model.Epoch       `json:"rewinding,omitempty"` // of the source of a rewind that has not finished
+	Rewound     bool              `json:"rewound,omitempty"`   // the rewind is done; to be consistent it still needs the source's log
+	Restarted   uint64            `json:"restarted,omitempty"` // the last ordered restart that was carried out
+	Listed      model.Incarnation `json:"listed,omitempty"`    // the leader that said it would ask this life before it goes on by itself
 }
 
 // Ordered says whether a life was ever told to be on a timeline, as far as that is known.
@@ -50,7 +50,7 @@ func (l Local) halfRewound() bool { return l.Rewinding != 0 && !l.Rewound }
 
 // Follows notes whom a life is to follow, before it does.
 func (l *Local) Follows(s Step) {
-	l.Pledge, l.Rewinding, l.Rewound, l.Ahead = max(l.Pledge, s.Epoch), 0, false, 0
+	l.Promise, l.Rewinding, l.Rewound, l.Ahead = max(l.Promise, s.Epoch), 0, false, 0
 	if s.Ahead {
 		l.Ahead = s.Epoch
 	}
@@ -74,35 +74,35 @@ func (m RuleMark) Older(than RuleMark) bool {
 
 // Server is what was observed of the instance's PostgreSQL server and data directory.
 type Server struct {
-	Directory Directory        `json:"directory"`
-	Trouble   string           `json:"trouble,omitempty"` // why the directory cannot be used: foreign, another life's, behind
-	Busy      string           `json:"busy,omitempty"`    // slow work under way
-	State     State            `json:"state"`
-	Crashed   bool             `json:"crashed,omitempty"` // it went without being told to
-	DownFor   time.Duration    `json:"downFor,omitempty"`
-	Handed    model.Epoch      `json:"handed,omitempty"` // it stopped in order for this epoch's leader
-	Signal    bool             `json:"signal,omitempty"` // standby.signal is there
-	Primary   bool             `json:"primary,omitempty"`
-	Open      bool             `json:"open,omitempty"`
-	Timeline  model.Timeline   `json:"timeline,omitempty"` // of its log; of the control file while it is down
-	History   model.LogHistory `json:"history,omitempty"`
-	Position  model.Position   `json:"position"` // the honest end of its log; unknown until it can be said
-	Replayed  model.LSN        `json:"replayed"`
-	AtEnd     bool             `json:"atEnd,omitempty"`     // of a standby: everything local is replayed
-	Starved   time.Duration    `json:"starved,omitempty"`   // for how long it has waited for log: a standby that takes no sessions before it has more (P12)
-	Unasked   bool             `json:"unasked,omitempty"`   // the same, and where its log ends was read from its files
-	Receiver  string           `json:"receiver,omitempty"`  // the name of a running WAL receiver
-	Upstream  string           `json:"upstream,omitempty"`  // the configured name
-	Address   string           `json:"address,omitempty"`   // the configured upstream
-	Delayed   bool             `json:"delayed,omitempty"`   // it replays later, as declared
-	Stray     bool             `json:"stray,omitempty"`     // somebody else started it, perhaps with another configuration
-	Waiting   time.Duration    `json:"waiting,omitempty"`   // age of the oldest commit that waits
-	Confirmed *Confirmation    `json:"confirmed,omitempty"` // by this postmaster
-	Slots     []string         `json:"slots,omitempty"`
-	Promoted  *Promotion       `json:"promoted,omitempty"` // the last one that was carried out and noted
-	Unbroken  bool             `json:"unbroken,omitempty"` // the server has run since then
-	Guard     *GuardState      `json:"guard,omitempty"`    // nil: none is wanted
-	DiskFull  bool             `json:"diskFull,omitempty"` // of its data
+	Directory Directory             `json:"directory"`
+	Trouble   string                `json:"trouble,omitempty"` // why the directory cannot be used: foreign, another life's, behind
+	Busy      string                `json:"busy,omitempty"`    // slow work under way
+	State     State                 `json:"state"`
+	Crashed   bool                  `json:"crashed,omitempty"` // it went without being told to
+	DownFor   time.Duration         `json:"downFor,omitempty"`
+	Handed    model.Epoch           `json:"handed,omitempty"` // it stopped in order for this epoch's leader
+	Signal    bool                  `json:"signal,omitempty"` // standby.signal is there
+	Primary   bool                  `json:"primary,omitempty"`
+	Open      bool                  `json:"open,omitempty"`
+	Timeline  model.Timeline        `json:"timeline,omitempty"` // of its log; of the control file while it is down
+	History   model.TimelineHistory `json:"history,omitempty"`
+	Position  model.Position        `json:"position"` // the honest end of its log; unknown until it can be said
+	Replayed  model.LSN             `json:"replayed"`
+	AtEnd     bool                  `json:"atEnd,omitempty"`     // of a standby: everything local is replayed
+	Starved   time.Duration         `json:"starved,omitempty"`   // for how long it has waited for log: a standby that takes no sessions before it has more (P12)
+	Unasked   bool                  `json:"unasked,omitempty"`   // the same, and where its log ends was read from its files
+	Receiver  string                `json:"receiver,omitempty"`  // the name of a running WAL receiver
+	Upstream  string                `json:"upstream,omitempty"`  // the configured name
+	Address   string                `json:"address,omitempty"`   // the configured upstream
+	Delayed   bool                  `json:"delayed,omitempty"`   // it replays later, as declared
+	Stray     bool                  `json:"stray,omitempty"`     // somebody else started it, perhaps with another configuration
+	Waiting   time.Duration         `json:"waiting,omitempty"`   // age of the oldest commit that waits
+	Confirmed *Confirmation         `json:"confirmed,omitempty"` // by this postmaster
+	Slots     []string              `json:"slots,omitempty"`
+	Promoted  *Promotion            `json:"promoted,omitempty"` // the last one that was carried out and noted
+	Unbroken  bool                  `json:"unbroken,omitempty"` // the server has run since then
+	Guard     *GuardState           `json:"guard,omitempty"`    // nil: none is wanted
+	DiskFull  bool                  `json:"diskFull,omitempty"` // of its data
 
 	Overridden time.Duration `json:"overridden,omitempty"` // for how long a primary's commits have waited for other names than ours
 }
@@ -129,18 +129,18 @@ const (
 // Source is what a leader's agent says of its data, for those who are to follow it; or a recruit's, for one that is to
 // catch up from it.
 type Source struct {
-	Life       model.Life       `json:"life"`
-	Epoch      model.Epoch      `json:"epoch"`
-	SystemID   string           `json:"systemID"`
-	Timeline   model.Timeline   `json:"timeline"`
-	History    model.LogHistory `json:"history,omitempty"`
-	End        model.LSN        `json:"end"`
-	Oldest     model.LSN        `json:"oldest,omitempty"` // it has its log from here on
-	Checkpoint model.Timeline   `json:"checkpoint"`       // timeline of its last checkpoint: a rewind waits for it
-	Address    string           `json:"address"`
-	Via        string           `json:"via,omitempty"` // who is streamed from, or copied, instead: another standby of the leader
-	Port       int              `json:"port"`
-	Streaming  []model.Life     `json:"streaming,omitempty"` // who streams from it under this epoch's name
+	Incarnation model.Incarnation     `json:"life"`
+	Epoch       model.Epoch           `json:"epoch"`
+	SystemID    string                `json:"systemID"`
+	Timeline    model.Timeline        `json:"timeline"`
+	History     model.TimelineHistory `json:"history,omitempty"`
+	End         model.LSN             `json:"end"`
+	Oldest      model.LSN             `json:"oldest,omitempty"` // it has its log from here on
+	Checkpoint  model.Timeline        `json:"checkpoint"`       // timeline of its last checkpoint: a rewind waits for it
+	Address     string                `json:"address"`
+	Via         string                `json:"via,omitempty"` // who is streamed from, or copied, instead: another standby of the leader
+	Port        int                   `json:"port"`
+	Streaming   []model.Incarnation   `json:"streaming,omitempty"` // who streams from it under this epoch's name
 }
 
 // From is the address to stream from.
@@ -162,7 +162,7 @@ const (
 	Stop       Action = "stop"       // within Budget
 	Detach     Action = "detach"     // no upstream any more, on disk and running
 	ReadLog    Action = "readlog"    // find in its files where the log of a starved standby ends
-	PledgeTo   Action = "pledge"     // note durably that no older epoch is acknowledged
+	PromiseTo  Action = "pledge"     // note durably that no older epoch is acknowledged
 	Follow     Action = "follow"     // stream from Source under the epoch's name
 	CatchUp    Action = "catchup"    // stream from Source, another recruit, under a name that is in no rule
 	Rewind     Action = "rewind"     // make the log a point of Source's history
@@ -180,17 +180,17 @@ const (
 
 // Step is one thing for the agent to do.
 type Step struct {
-	Do       Action         `json:"do"`
-	Standby  bool           `json:"standby,omitempty"`
-	Upstream bool           `json:"upstream,omitempty"` // of Start: it streams from Source at once
-	Budget   time.Duration  `json:"budget,omitempty"`
-	Epoch    model.Epoch    `json:"epoch,omitempty"`
-	Timeline model.Timeline `json:"timeline,omitempty"`
-	Ahead    bool           `json:"ahead,omitempty"` // of Follow: whom it is to follow is on Timeline, and has yet to be promoted
-	Rule     *model.Rule    `json:"rule,omitempty"`  // of Open: it comes into force together with that
-	Joint    *model.Rule    `json:"joint,omitempty"`
-	Reads    bool           `json:"reads,omitempty"` // of Start: everybody may read, nobody writes
-	Asks     bool           `json:"asks,omitempty"`  // only after a linearizable read says that the epoch is still the store's
-	Slots    []string       `json:"slots,omitempty"`
-	Why      string         `json:"why"`
+	Do       Action          `json:"do"`
+	Standby  bool            `json:"standby,omitempty"`
+	Upstream bool            `json:"upstream,omitempty"` // of Start: it streams from Source at once
+	Budget   time.Duration   `json:"budget,omitempty"`
+	Epoch    model.Epoch     `json:"epoch,omitempty"`
+	Timeline model.Timeline  `json:"timeline,omitempty"`
+	Ahead    bool            `json:"ahead,omitempty"` // of Follow: whom it is to follow is on Timeline, and has yet to be promoted
+	Rule     *model.SyncRule `json:"rule,omitempty"`  // of Open: it comes into force together with that
+	Joint    *model.SyncRule `json:"joint,omitempty"`
+	Reads    bool            `json:"reads,omitempty"` // of Start: everybody may read, nobody writes
+	Asks     bool            `json:"asks,omitempty"`  // only after a linearizable read says that the epoch is still the store's
+	Slots    []string        `json:"slots,omitempty"`
+	Why      string          `json:"why"`
 }

@@ -15,7 +15,7 @@ const DetectMemory = 24 * time.Hour
 // it until they were taken from it. Whoever was cut off from them, or stood still, was replaced rightly.
 func Learn(v *View, m *Member, silence time.Duration) (_ time.Duration, falsely bool) {
 	l, r, detect := &v.Leadership, &m.Report, max(m.Detect, DetectLeast)
-	leads, moved := l.Phase == model.Steady && l.Leader == m.Life, l.Leader != "" && l.Leader != m.Life
+	leads, moved := l.Phase == model.Steady && l.Primary == m.Incarnation, l.Primary != "" && l.Primary != m.Incarnation
 	falsely = moved && m.fresh() && r.Primary && r.Open && r.State == Running && silence-r.Unacked > detect/2
 	if probes, _ := probesOf(v, m); falsely || leads && !probes.Progress {
 		return min(max(detect, silence*3/2), DetectMost), falsely

@@ -81,15 +81,15 @@ func TestLearnedPatienceIsBounded(t *testing.T) {
 			return time.Duration(rapid.Int64Range(0, int64(time.Minute)).Draw(t, what))
 		}
 		silence := length("silence")
-		m := ha.Member{Life: "aaaaaaaa", Detect: min(length("detect"), ha.DetectMost)}
-		m.Report = ha.Report{Life: m.Life, State: ha.Running, Primary: rapid.Bool().Draw(t, "primary"), Unacked: length("unacked")}
-		v := ha.View{Leadership: model.Leadership{Phase: model.Steady, Leader: rapid.SampledFrom([]model.Life{m.Life, "bbbbbbbb"}).Draw(t, "leader")}}
+		m := ha.Member{Incarnation: "aaaaaaaa", Detect: min(length("detect"), ha.DetectMost)}
+		m.Report = ha.Report{Incarnation: m.Incarnation, State: ha.Running, Primary: rapid.Bool().Draw(t, "primary"), Unacked: length("unacked")}
+		v := ha.View{Leadership: model.Leadership{Phase: model.Steady, Primary: rapid.SampledFrom([]model.Incarnation{m.Incarnation, "bbbbbbbb"}).Draw(t, "leader")}}
 		before := max(m.Detect, ha.DetectLeast)
 		after, falsely := ha.Learn(&v, &m, silence)
 		if after < before || after > ha.DetectMost || after > max(before, silence*3/2) {
 			t.Fatalf("%s after %s of %s", after, silence, before)
 		}
-		if moved := v.Leadership.Leader != m.Life; moved && !falsely && after != before {
+		if moved := v.Leadership.Primary != m.Incarnation; moved && !falsely && after != before {
 			t.Fatal("it learned from a host that was replaced rightly")
 		} else if falsely && (!moved || m.Report.Unacked+before/2 >= silence) {
 			t.Fatal("it calls a failover false that had to be")

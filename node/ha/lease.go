@@ -25,13 +25,13 @@ func guardSteps(v InstanceView) []Step {
 	if s.Guard == nil {
 		return nil
 	}
-	leads := l.Leader == v.Self.Life && l.Phase == model.Steady && v.Self.Wanted != model.WantStopped
+	leads := l.Primary == v.Self.Incarnation && l.Phase == model.Steady && v.Self.Desired != model.DesiredStopped
 	stopped := s.State == Down || s.State == Running && !s.Primary
-	quorum := leads && !l.ByLease() // from then on its rule protects: one of nobody lets nobody else lead
+	quorum := leads && !l.UsesLease() // from then on its rule protects: one of nobody lets nobody else lead
 	switch {
 	case s.Guard.Armed && (stopped || quorum):
 		return []Step{{Do: Disarm, Why: "it needs no lease"}}
-	case (!s.Guard.Armed || s.Guard.Stale) && leads && l.ByLease() && v.Lease > LeaseLead && s.Primary && s.State == Running &&
+	case (!s.Guard.Armed || s.Guard.Stale) && leads && l.UsesLease() && v.Lease > LeaseLead && s.Primary && s.State == Running &&
 		(s.Open || s.Guard.Required && l.Serving) && s.Guard.Trouble == "":
 		return []Step{{Do: Arm, Epoch: l.Epoch, Why: "it leads by a lease"}}
 	}
@@ -43,13 +43,13 @@ func guardSteps(v InstanceView) []Step {
 // serves when its reads are tied to a lease has yet to get one.
 func leaseOver(v InstanceView) bool {
 	l := v.Leadership
-	return (l.Mode == model.Lease || l.ByLease() && v.Held) && v.Lease <= LeaseLead
+	return (l.Mode == model.Lease || l.UsesLease() && v.Held) && v.Lease <= LeaseLead
 }
 
 // mayServe says whether a leader may let clients in: one that needs a lease with enough left of it, and
 // guarded where that is required.
 func mayServe(v InstanceView) bool {
-	if !v.Leadership.Expires() {
+	if !v.Leadership.RequiresLease() {
 		return true
 	}
 	g := v.Server.Guard
@@ -60,8 +60,8 @@ func mayServe(v InstanceView) bool {
 // need no guard, and where none is wanted.
 func (v InstanceView) Unguarded() string {
 	l, g := v.Leadership, v.Server.Guard
-	leads := l.Phase == model.Steady && l.Leader == v.Self.Life || l.Phase == model.Recruiting && l.Rule.Leader == v.Self.Life && v.Server.Open
-	if g == nil || !l.Expires() || !leads { // an old leader could go on leading
+	leads := l.Phase == model.Steady && l.Primary == v.Self.Incarnation || l.Phase == model.Recruiting && l.Rule.Primary == v.Self.Incarnation && v.Server.Open
+	if g == nil || !l.RequiresLease() || !leads { // an old leader could go on leading
 		return ""
 	}
 	return g.Trouble
@@ -70,11 +70,11 @@ func (v InstanceView) Unguarded() string {
 // VouchRequest is what the leader of a lease cluster asks a member: to note that it is one of those who
 // are asked, and, when the leader hears no server of the store, whether it may go on.
 type VouchRequest struct {
-	Instance string       `json:"instance"` // the member
-	Leader   model.Life   `json:"leader"`
-	Epoch    model.Epoch  `json:"epoch"`
-	Members  []model.Life `json:"members"` // all who are asked; a leader goes on only if all of them agree
-	GoOn     bool         `json:"goOn"`    // not only a note
+	Instance string              `json:"instance"` // the member
+	Primary  model.Incarnation   `json:"leader"`
+	Epoch    model.Epoch         `json:"epoch"`
+	Members  []model.Incarnation `json:"members"` // all who are asked; a leader goes on only if all of them agree
+	GoOn     bool                `json:"goOn"`    // not only a note
 }
 
 // VouchAnswer is a member's, when it agrees.
@@ -84,7 +84,7 @@ type VouchAnswer struct {
 
 // RefuseVouch says why a member does not agree, or nil. pledged is the highest epoch that it pledged to,
 // or is about to; known is the leadership as its host knows it.
-func RefuseVouch(ask VouchRequest, self model.Life, pledged model.Epoch, known model.Leadership) error {
+func RefuseVouch(ask VouchRequest, self model.Incarnation, pledged model.Epoch, known model.Leadership) error {
 	switch {
 	case !slices.Contains(ask.Members, self):
 		return model.Errorf(model.CodeConflict, "life %s is not among those who are asked", self)
@@ -92,8 +92,8 @@ func RefuseVouch(ask VouchRequest, self model.Life, pledged model.Epoch, known m
 		return model.Errorf(model.CodeRefused, "it pledged to epoch %d", pledged)
 	case known.Epoch > ask.Epoch:
 		return model.Errorf(model.CodeRefused, "epoch %d has begun", known.Epoch)
-	case known.Epoch == ask.Epoch && known.Leader != ask.Leader:
-		return model.Errorf(model.CodeRefused, "life %s does not lead epoch %d", ask.Leader, ask.Epoch)
+	case known.Epoch == ask.Epoch && known.Primary != ask.Primary:
+		return model.Errorf(model.CodeRefused, "life %s does not lead epoch %d", ask.Primary, ask.Epoch)
 	}
 	return nil
 }
@@ -102,21 +102,21 @@ func RefuseVouch(ask VouchRequest, self model.Life, pledged model.Epoch, known m
 // on without the servers, or needs nobody's leave any more.
 func eligible(v View, m *Member) bool {
 	l := v.Leadership
-	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Life == l.Rule.Leader || m.Report.Listed == l.Rule.Leader || stopped(v) ||
-		l.Planned != nil && l.Planned.Lossy && l.Planned.To == m.Life
+	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary || m.Report.Listed == l.Rule.Primary || stopped(v) ||
+		l.Switchover != nil && l.Switchover.Lossy && l.Switchover.To == m.Incarnation
 }
 
 // stopped says whether the old leader is known to have stopped since this epoch began.
 func stopped(v View) bool {
 	l := v.Leadership
-	old := v.member(l.Rule.Leader)
-	if p := l.Planned; p != nil && p.StoppedAt.Known() {
+	old := v.member(l.Rule.Primary)
+	if p := l.Switchover; p != nil && p.StoppedAt.Known() {
 		return true
 	}
-	if old == nil || !old.fresh() || l.Planned != nil && l.Planned.From == "" { // a restored store does not know who led
+	if old == nil || !old.fresh() || l.Switchover != nil && l.Switchover.From == "" { // a restored store does not know who led
 		return false
 	}
-	p := old.Report.Pledge
+	p := old.Report.Promise
 	return p != nil && p.Epoch == l.Epoch || old.Report.State == Down && old.Report.Epoch == l.Epoch
 }
 
@@ -138,14 +138,14 @@ func leaseHolds(v View, recruits []*Member) string {
 	for i := range v.Members {
 		// In quorum mode enough have pledged: they have every commit. Here it is a courtesy, and nobody waits for it for long,
 		// unless the store was restored: then any of them may be the old leader.
-		restored := l.Planned != nil && l.Planned.Lossy && l.Planned.From == ""
-		if l.Mode == model.Quorum || !restored && (v.PhaseAge > PromotionStall || l.Planned != nil && l.Planned.Lossy) {
+		restored := l.Switchover != nil && l.Switchover.Lossy && l.Switchover.From == ""
+		if l.Mode == model.Quorum || !restored && (v.PhaseAge > PromotionStall || l.Switchover != nil && l.Switchover.Lossy) {
 			break
 		}
 		m := &v.Members[i]
-		pledged := m.Report.Pledge != nil && m.Report.Pledge.Epoch == l.Epoch && m.fresh()
-		able := m.Report.State != Absent && m.Report.State != Making && m.Report.LifeLost == "" && m.Idle <= PromotionStall
-		if m.Life != l.Rule.Leader && m.heard() && m.Age <= m.detect() && able && !pledged && m.barred() == "" {
+		pledged := m.Report.Promise != nil && m.Report.Promise.Epoch == l.Epoch && m.fresh()
+		able := m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && m.Idle <= PromotionStall
+		if m.Incarnation != l.Rule.Primary && m.heard() && m.Age <= m.detect() && able && !pledged && m.revoked() == "" {
 			return m.Instance + " is not silent but has not pledged yet"
 		}
 	}
@@ -168,9 +168,9 @@ func vouched(recruits []*Member, mode model.Mode) (left time.Duration) {
 // unlisted names a member that pledged but may not lead, because the old leader would go on without it.
 func unlisted(v View) string {
 	for i := range v.Members {
-		if m := &v.Members[i]; m.Report.Pledge != nil && m.Report.Pledge.Epoch == v.Leadership.Epoch && !eligible(v, m) {
+		if m := &v.Members[i]; m.Report.Promise != nil && m.Report.Promise.Epoch == v.Leadership.Epoch && !eligible(v, m) {
 			return fmt.Sprintf("%s pledged, but the old leader never told it that it would be asked: it may not lead as long as %s is not known to have stopped",
-				m.Instance, v.nameOf(v.Leadership.Rule.Leader))
+				m.Instance, v.nameOf(v.Leadership.Rule.Primary))
 		}
 	}
 	return ""

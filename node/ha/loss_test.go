@@ -15,10 +15,10 @@ func TestWhoNeedsMoreThanTheLeaderHasIsLost(t *testing.T) {
 		Directory: ha.ReadyDirectory, State: ha.Running, Timeline: 1, Replayed: 0x300, AtEnd: true, Upstream: "pgctl.bbbbbbbb@2",
 	}}
 	view := ha.InstanceView{
-		Self: model.Instance{Life: "bbbbbbbb"}, Server: seen.Server,
-		Leadership: model.Leadership{Epoch: 2, Phase: model.Steady, Leader: "aaaaaaaa"},
+		Self: model.Instance{Incarnation: "bbbbbbbb"}, Server: seen.Server,
+		Leadership: model.Leadership{Epoch: 2, Phase: model.Steady, Primary: "aaaaaaaa"},
 	}
-	source := ha.Source{Life: "aaaaaaaa", Epoch: 2, Timeline: 1, Checkpoint: 1, End: 0x900}
+	source := ha.Source{Incarnation: "aaaaaaaa", Epoch: 2, Timeline: 1, Checkpoint: 1, End: 0x900}
 	var s ha.Sourcing
 	s.Take(&view, &source)
 	if ask, _ := s.Look(&view); !ask || view.Source == nil {
@@ -30,12 +30,12 @@ func TestWhoNeedsMoreThanTheLeaderHasIsLost(t *testing.T) {
 		lost             bool
 	}{{0, 0x300, "", false}, {0x300, 0x300, "", false}, {0x400, 0x300, "", true}, {0x400, 0x300, "b@2", false}, {0x400, 0, "", false}} {
 		source.Oldest, seen.Replayed, seen.Receiver = c.oldest, c.replayed, c.receiver
-		if why := ha.LifeLost(view, seen, ""); (why != "") != c.lost || c.lost && !strings.Contains(why, "0/400") {
+		if why := ha.IncarnationLost(view, seen, ""); (why != "") != c.lost || c.lost && !strings.Contains(why, "0/400") {
 			t.Errorf("%+v: %q", c, why)
 		}
 	}
 	source.Oldest, seen.Replayed, seen.Receiver, seen.Restores = 0x400, 0x300, "", true
-	if why := ha.LifeLost(view, seen, ""); why != "" {
+	if why := ha.IncarnationLost(view, seen, ""); why != "" {
 		t.Errorf("the archive was not asked for what the leader has let go of: %s", why)
 	}
 	view.Server.Receiver = "pgctl.bbbbbbbb@2"
@@ -48,8 +48,8 @@ func TestWhoNeedsMoreThanTheLeaderHasIsLost(t *testing.T) {
 func TestWhatIsRewoundMayNeedTooMuch(t *testing.T) {
 	for ends, lost := range map[model.LSN]bool{0: false, 0x300: true, 0x400: false, 0x500: false} {
 		seen := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Starting}, Ends: ends}
-		view := ha.InstanceView{Source: &ha.Source{Life: "aaaaaaaa", Oldest: 0x400}, Leadership: model.Leadership{Leader: "aaaaaaaa"}}
-		if why := ha.LifeLost(view, seen, ""); (why != "") != lost || lost && !strings.Contains(why, "0/300") {
+		view := ha.InstanceView{Source: &ha.Source{Incarnation: "aaaaaaaa", Oldest: 0x400}, Leadership: model.Leadership{Primary: "aaaaaaaa"}}
+		if why := ha.IncarnationLost(view, seen, ""); (why != "") != lost || lost && !strings.Contains(why, "0/300") {
 			t.Errorf("its log ends at %s: %q", ends, why)
 		}
 	}
@@ -129,23 +129,23 @@ func TestALogIsKnownAtItsEnd(t *testing.T) {
 func TestWhatWasGivenUpIsKept(t *testing.T) {
 	const why = "shop-b is the furthest"
 	led := func(number, parent model.Timeline, why string) model.TimelineRecord {
-		return model.TimelineRecord{Timeline: number, Epoch: 3, Leader: "bbbbbbbb", Parent: parent, Switch: 0x500, State: model.TimelineSteady, Why: why}
+		return model.TimelineRecord{Timeline: number, Epoch: 3, Primary: "bbbbbbbb", Parent: parent, Switch: 0x500, State: model.TimelineSteady, Reason: why}
 	}
-	fence := model.TimelineRecord{Timeline: 102, Epoch: 3, Leader: "bbbbbbbb", State: model.TimelineForeign}
+	fence := model.TimelineRecord{Timeline: 102, Epoch: 3, Primary: "bbbbbbbb", State: model.TimelineForeign}
 	for _, c := range []struct {
 		name    string
 		own     model.Timeline
 		leader  model.Timeline
-		history model.LogHistory
+		history model.TimelineHistory
 		after   []model.TimelineRecord
 		lost    bool
 	}{
-		{"an election", 1, 2, model.LogHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, why)}, false},
-		{"by hand", 1, 2, model.LogHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, model.GivenUp+": "+why)}, true},
+		{"an election", 1, 2, model.TimelineHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, why)}, false},
+		{"by hand", 1, 2, model.TimelineHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, model.ReasonDataLossAccepted+": "+why)}, true},
 		{
 			"somebody had promoted it before", 1, 3,
-			model.LogHistory{{Timeline: 1, End: 0x500}, {Timeline: 2, End: 0x600}},
-			[]model.TimelineRecord{led(3, 2, model.GivenUp+": "+why)},
+			model.TimelineHistory{{Timeline: 1, End: 0x500}, {Timeline: 2, End: 0x600}},
+			[]model.TimelineRecord{led(3, 2, model.ReasonDataLossAccepted+": "+why)},
 			true,
 		},
 		{"the store was restored", 2, 1, nil, []model.TimelineRecord{fence}, true},
@@ -153,14 +153,14 @@ func TestWhatWasGivenUpIsKept(t *testing.T) {
 		seen := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Timeline: c.own, Replayed: 0x900, AtEnd: true}}
 		seen.Local.Mark = c.own
 		view := ha.InstanceView{
-			Self: model.Instance{Life: "aaaaaaaa", Wanted: model.WantRunning}, Server: seen.Server, Local: seen.Local,
-			Source: &ha.Source{Life: "bbbbbbbb", Epoch: 3, Timeline: c.leader, Checkpoint: c.leader, End: 0xa00, History: c.history},
+			Self: model.Instance{Incarnation: "aaaaaaaa", Desired: model.DesiredRunning}, Server: seen.Server, Local: seen.Local,
+			Source: &ha.Source{Incarnation: "bbbbbbbb", Epoch: 3, Timeline: c.leader, Checkpoint: c.leader, End: 0xa00, History: c.history},
 			Leadership: model.Leadership{
-				Epoch: 3, Phase: model.Steady, Leader: "bbbbbbbb",
-				History: append([]model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: "aaaaaaaa", State: model.TimelineSteady}}, c.after...),
+				Epoch: 3, Phase: model.Steady, Primary: "bbbbbbbb",
+				History: append([]model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: "aaaaaaaa", State: model.TimelineSteady}}, c.after...),
 			},
 		}
-		got, rewound := ha.LifeLost(view, seen, ""), false
+		got, rewound := ha.IncarnationLost(view, seen, ""), false
 		for _, s := range ha.Act(view) {
 			rewound = rewound || s.Do == ha.Rewind
 		}
@@ -174,8 +174,8 @@ func TestWhatWasGivenUpIsKept(t *testing.T) {
 func TestOnlyWhatLastsIsPromised(t *testing.T) {
 	for _, unsynced := range []bool{false, true} {
 		server := ha.Server{State: ha.Running, Confirmed: &ha.Confirmation{}, Promoted: &ha.Promotion{}}
-		r := ha.Describe(ha.InstanceView{}, ha.Observed{Server: server, Local: ha.Local{Pledge: 2}, Unsynced: unsynced}, ha.Doing{})
-		if (r.Pledge == nil) != unsynced || (r.Confirmed == nil) != unsynced || (r.Promoted == nil) != unsynced || r.State != ha.Running {
+		r := ha.Describe(ha.InstanceView{}, ha.Observed{Server: server, Local: ha.Local{Promise: 2}, Unsynced: unsynced}, ha.Doing{})
+		if (r.Promise == nil) != unsynced || (r.Confirmed == nil) != unsynced || (r.Promoted == nil) != unsynced || r.State != ha.Running {
 			t.Errorf("unsynced: %v; %+v", unsynced, r)
 		}
 	}

@@ -15,7 +15,7 @@ type Memory struct {
 	ordered bool          // the old leader of a switchover was told to stop
 	since   time.Duration // of all that
 	now     time.Duration // of the last look
-	members map[model.Life]*past
+	members map[model.Incarnation]*past
 	behind  model.CatchUp // who was last told to catch up
 	crashes []time.Duration
 	crashed model.Epoch   // the epoch whose leader's crash was counted
@@ -43,7 +43,7 @@ type past struct {
 
 // NewMemory remembers nothing; now is punctual time.
 func NewMemory(now time.Duration) *Memory {
-	return &Memory{since: now, members: map[model.Life]*past{}}
+	return &Memory{since: now, members: map[model.Incarnation]*past{}}
 }
 
 // Complete adds to a view what is remembered, after noting what it shows.
@@ -51,12 +51,12 @@ func NewMemory(now time.Duration) *Memory {
 func (m *Memory) Complete(v *View, now, began time.Duration) {
 	l := v.Leadership
 	m.now = now
-	if ordered := l.Planned != nil && l.Planned.Prepared; m.epoch != l.Epoch || m.phase != l.Phase || m.ordered != ordered {
+	if ordered := l.Switchover != nil && l.Switchover.Prepared; m.epoch != l.Epoch || m.phase != l.Phase || m.ordered != ordered {
 		m.epoch, m.phase, m.ordered, m.since = l.Epoch, l.Phase, ordered, now
 		m.heeded, m.reached = now, now
 	}
 	v.PhaseAge = now - max(m.since, began)
-	leader := v.member(l.Leader)
+	leader := v.member(l.Primary)
 	if leader != nil && leader.crashed() && leader.Age <= Fresh && m.crashed != l.Epoch {
 		m.crashed = l.Epoch
 		m.crashes = append(m.crashes, now)
@@ -79,14 +79,14 @@ func (m *Memory) Complete(v *View, now, began time.Duration) {
 	}
 	for i := range v.Members {
 		member := &v.Members[i]
-		p := m.members[member.Life]
+		p := m.members[member.Incarnation]
 		if p == nil {
 			p = &past{moved: now, lively: now}
-			m.members[member.Life] = p
+			m.members[member.Incarnation] = p
 		}
 		p.note(member, leader, l.Epoch, now)
 		member.Had = p.witness(&l, member)
-		if behind != m.behind && behind.Life == member.Life {
+		if behind != m.behind && behind.Incarnation == member.Incarnation {
 			p.lively = now // it was told to move only now
 		}
 		p.removals = recent(p.removals, now, RemovalMemory)
@@ -101,7 +101,7 @@ func (m *Memory) Complete(v *View, now, began time.Duration) {
 	}
 	m.behind = behind
 	if leader != nil && l.Phase == model.Steady {
-		m.members[leader.Life].gave(v.Members)
+		m.members[leader.Incarnation].gave(v.Members)
 	}
 }
 
@@ -124,7 +124,7 @@ func (p *past) note(member, leader *Member, epoch model.Epoch, now time.Duration
 	}
 	streams := false
 	for _, s := range leader.Report.Senders {
-		if s.Life != member.Life || s.Epoch != epoch {
+		if s.Incarnation != member.Incarnation || s.Epoch != epoch {
 			continue
 		}
 		streams = streams || s.Streaming
@@ -192,7 +192,7 @@ func (m *Memory) Remember(v View, d Decision) {
 	for _, e := range d.Events {
 		m.told = m.told || e.Kind == WaitKind
 		for i := range v.Members {
-			if p := m.members[v.Members[i].Life]; p != nil && e.Kind == handicapKind && e.Instance == v.Members[i].Instance {
+			if p := m.members[v.Members[i].Incarnation]; p != nil && e.Kind == handicapKind && e.Instance == v.Members[i].Instance {
 				p.quiet = m.now + handicapQuiet
 			}
 		}
@@ -200,8 +200,8 @@ func (m *Memory) Remember(v View, d Decision) {
 	if d.Next == nil || d.Next.Phase != model.Steady || v.Leadership.Phase != model.Steady {
 		return
 	}
-	for _, life := range v.Leadership.RuleInForce().Standbys {
-		if p := m.members[life]; p != nil && !d.Next.RuleInForce().Names(life) {
+	for _, incarnation := range v.Leadership.EffectiveRule().Standbys {
+		if p := m.members[incarnation]; p != nil && !d.Next.EffectiveRule().HasStandby(incarnation) {
 			p.removals = append(p.removals, m.now)
 		}
 	}

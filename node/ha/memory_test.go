@@ -22,10 +22,10 @@ type remembered struct {
 
 func remember() *remembered {
 	r := &remembered{m: ha.NewMemory(began), now: began}
-	r.view.Leadership = model.Leadership{Epoch: 1, Phase: model.Steady, Leader: "aaaaaaaa"}
-	r.view.Leadership.Rule = model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb"}, Acks: 1}
-	for _, l := range []model.Life{"aaaaaaaa", "bbbbbbbb"} {
-		r.view.Members = append(r.view.Members, ha.Member{Life: l, Report: ha.Report{Life: l, State: ha.Running}})
+	r.view.Leadership = model.Leadership{Epoch: 1, Phase: model.Steady, Primary: "aaaaaaaa"}
+	r.view.Leadership.Rule = model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1}
+	for _, l := range []model.Incarnation{"aaaaaaaa", "bbbbbbbb"} {
+		r.view.Members = append(r.view.Members, ha.Member{Incarnation: l, Report: ha.Report{Incarnation: l, State: ha.Running}})
 	}
 	return r
 }
@@ -43,7 +43,7 @@ func (r *remembered) leader() *ha.Report { return &r.view.Members[0].Report }
 // streams lets the standby stream with its flush position, while the leader's log ends at end.
 func (r *remembered) streams(flushed, end model.LSN) {
 	r.leader().End.LSN = end
-	r.leader().Senders = []ha.Sender{{Life: "bbbbbbbb", Epoch: r.view.Leadership.Epoch, Streaming: true, Flushed: flushed}}
+	r.leader().Senders = []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: r.view.Leadership.Epoch, Streaming: true, Flushed: flushed}}
 }
 
 func TestStreamingIsCountedPerEpoch(t *testing.T) {
@@ -104,10 +104,10 @@ func TestARecruitmentIsNoStall(t *testing.T) {
 	r := remember()
 	r.streams(500, 600)
 	r.look(0)
-	r.view.Leadership.Phase, r.view.Leadership.Leader, r.view.Leadership.Epoch = model.Recruiting, "", 2
+	r.view.Leadership.Phase, r.view.Leadership.Primary, r.view.Leadership.Epoch = model.Recruiting, "", 2
 	r.leader().Senders = nil
 	r.look(30 * second)
-	r.view.Leadership.Phase, r.view.Leadership.Leader = model.Steady, "aaaaaaaa"
+	r.view.Leadership.Phase, r.view.Leadership.Primary = model.Steady, "aaaaaaaa"
 	if m := r.look(second); m.Stalled > second {
 		t.Errorf("whoever pledged and has yet to reconnect stalls for %s", m.Stalled)
 	}
@@ -163,7 +163,7 @@ func TestRemovalsAreRememberedForTenMinutes(t *testing.T) {
 	r := remember()
 	r.look(0)
 	next := r.view.Leadership
-	next.NextRule = &model.Rule{Leader: "aaaaaaaa"}
+	next.NextRule = &model.SyncRule{Primary: "aaaaaaaa"}
 	r.m.Remember(r.view, ha.Decision{Next: &next})
 	if m := r.look(second); m.Removals != 1 {
 		t.Errorf("it was removed once, not %d times", m.Removals)
@@ -210,7 +210,7 @@ func TestNoPhaseIsOlderThanTheClocks(t *testing.T) {
 // return is for those to say whom they wait for.
 func TestUnheededIsALeaderToWhichTooFewStream(t *testing.T) {
 	r := remember()
-	probe := &ha.Probe{Leader: "aaaaaaaa", Epoch: 1, Progress: true, Needs: 1, Counts: true}
+	probe := &ha.Probe{Primary: "aaaaaaaa", Epoch: 1, Progress: true, Needs: 1, Counts: true}
 	r.view.Members[1].Report.Probe = probe
 	r.look(0)
 	if r.look(time.Minute); r.view.Unheeded != 0 {
@@ -274,12 +274,12 @@ func TestAHostThatWasPutBackIsNoRecruit(t *testing.T) {
 		r := remember()
 		l, b := &r.view.Leadership, &r.view.Members[1].Report
 		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, model.Quorum, 1
-		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: model.TimelineSteady}}
+		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: l.Primary, State: model.TimelineSteady}}
 		r.streams(520, 520)
 		b.End, b.Replayed = model.Position{Timeline: 1, LSN: 520}, 500
 		r.look(second)
-		l.Epoch, l.SteadyEpoch, l.Phase, l.Leader = 3, 2, model.Recruiting, "" // it had resumed once
-		b.Pledge, b.Replayed = &ha.Pledge{Epoch: 3, Position: model.Position{Timeline: 1, LSN: has}}, has
+		l.Epoch, l.SteadyEpoch, l.Phase, l.Primary = 3, 2, model.Recruiting, "" // it had resumed once
+		b.Promise, b.Replayed = &ha.Promise{Epoch: 3, Position: model.Position{Timeline: 1, LSN: has}}, has
 		r.look(second)
 		if d := ha.Decide(r.view); d.Next != nil != leads {
 			t.Errorf("with its log up to %d: %+v", has, d)
@@ -293,12 +293,12 @@ func TestALeaderThatWasPutBackIsNoRecruit(t *testing.T) {
 		r := remember()
 		l, a, b := &r.view.Leadership, &r.view.Members[0].Report, &r.view.Members[1].Report
 		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, model.Quorum, 1
-		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: model.TimelineSteady}}
+		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: l.Primary, State: model.TimelineSteady}}
 		r.streams(520, 520)
 		b.End, b.Replayed = model.Position{Timeline: 1, LSN: 520}, 500
 		r.look(second)
-		l.Epoch, l.Phase, l.Leader, r.view.Members[1].Age = 2, model.Recruiting, "", 9*second
-		a.Primary, a.Pledge = false, &ha.Pledge{Epoch: 2, Position: model.Position{Timeline: 1, LSN: has}}
+		l.Epoch, l.Phase, l.Primary, r.view.Members[1].Age = 2, model.Recruiting, "", 9*second
+		a.Primary, a.Promise = false, &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: has}}
 		r.look(second)
 		if d := ha.Decide(r.view); d.Next != nil != leads {
 			t.Errorf("with its log up to %d: %+v", has, d)

@@ -17,29 +17,29 @@ func changeMode(v View, leader *Member) (Decision, bool) {
 	case v.Declared.ReadFencing != l.ReadFencing:
 		next.ReadFencing = v.Declared.ReadFencing
 		if !next.ReadFencing {
-			return commit(v, next, model.Info, "reads.free", l.Leader, "reads are no longer tied to a lease"), true
+			return commit(v, next, model.SeverityInfo, "reads.free", l.Primary, "reads are no longer tied to a lease"), true
 		}
-		return commit(v, next, model.Info, "reads.fenced", l.Leader, "reads are tied to a lease: %s serves only while it holds one", leader.Instance), true
+		return commit(v, next, model.SeverityInfo, "reads.fenced", l.Primary, "reads are tied to a lease: %s serves only while it holds one", leader.Instance), true
 	case wanted == "" || wanted == l.Mode && l.NextMode == "":
 		return Decision{}, false
 	case wanted == l.Mode:
 		next.NextMode = ""
-		return commit(v, next, model.Info, "mode.kept", l.Leader, "the cluster stays in %s mode", l.Mode), true
+		return commit(v, next, model.SeverityInfo, "mode.kept", l.Primary, "the cluster stays in %s mode", l.Mode), true
 	case !leader.fresh() || !r.Primary || r.Epoch != l.Epoch || (l.NextRule != nil || l.Rule.Acks > 0) && !planted.ModesInOtherOrder.On():
 		return Decision{}, false // the rule is taken back first
 	case wanted == model.Quorum:
 		next.Mode, next.NextMode = model.Quorum, ""
-		return commit(v, next, model.Info, "mode.changed", l.Leader, "commits are protected by standbys from now on, as soon as they have joined"), true
+		return commit(v, next, model.SeverityInfo, "mode.changed", l.Primary, "commits are protected by standbys from now on, as soon as they have joined"), true
 	case l.NextMode == "":
 		next.NextMode = model.Lease
-		return commit(v, next, model.Info, "mode.requested", l.Leader, "%s is to lead by a lease", leader.Instance), true
+		return commit(v, next, model.SeverityInfo, "mode.requested", l.Primary, "%s is to lead by a lease", leader.Instance), true
 	case !r.Leased:
 		return Decision{Waiting: leader.Instance + " has no lease yet; without one it keeps its mode"}, true
 	case r.Guarded && !r.Armed:
 		return Decision{Waiting: leader.Instance + " has a lease, and no guard that would stop it at its end"}, true
 	}
 	next.Mode, next.NextMode = model.Lease, ""
-	return commit(v, next, model.Warning, "mode.changed", l.Leader, "commits wait for nobody; %s leads by a lease", leader.Instance), true
+	return commit(v, next, model.SeverityWarning, "mode.changed", l.Primary, "commits wait for nobody; %s leads by a lease", leader.Instance), true
 }
 
 // checkMode holds that the mode changes only while nobody's acknowledgement is waited for, and to lease only
@@ -49,7 +49,7 @@ func checkMode(v View, next model.Leadership) string {
 	if next.Mode == old.Mode {
 		return ""
 	}
-	leader := v.member(old.Leader)
+	leader := v.member(old.Primary)
 	switch {
 	case old.Phase != model.Steady || next.Phase != model.Steady || next.Epoch != old.Epoch:
 		return "the mode changes during an election"
@@ -66,7 +66,7 @@ func checkMode(v View, next model.Leadership) string {
 // shape makes of those who could be waited for the ones that should be, and how many of them. Across data
 // centers that is half of those elsewhere, rounded up; when they are all gone anybody, or with strict nobody:
 // then commits wait.
-func shape(v View, leader *Member, able []model.Life) (wanted []model.Life, acks int) {
+func shape(v View, leader *Member, able []model.Incarnation) (wanted []model.Incarnation, acks int) {
 	wanted, acks = able, v.Declared.Acks
 	if far := v.far(leader, able); v.Declared.Across && (len(far) > 0 || v.Declared.Strict) {
 		wanted, acks = far, (len(far)+1)/2
@@ -78,22 +78,22 @@ func shape(v View, leader *Member, able []model.Life) (wanted []model.Life, acks
 }
 
 // far are those of the lives that are in another data center than the leader.
-func (v *View) far(leader *Member, lives []model.Life) []model.Life {
-	return slices.DeleteFunc(slices.Clone(lives), func(l model.Life) bool {
+func (v *View) far(leader *Member, incarnations []model.Incarnation) []model.Incarnation {
+	return slices.DeleteFunc(slices.Clone(incarnations), func(l model.Incarnation) bool {
 		m := v.member(l)
 		return m == nil || m.DataCenter == leader.DataCenter
 	})
 }
 
 // spans says whether the standbys in the leader's data center are too few for a commit by themselves.
-func (v *View) spans(leader *Member, r model.Rule) bool {
+func (v *View) spans(leader *Member, r model.SyncRule) bool {
 	return r.Acks > len(r.Standbys)-len(v.far(leader, r.Standbys))
 }
 
 // tellFallback says that no other data center is reached any more, although that was asked for.
-func tellFallback(d *Decision, v View, leader *Member, rule model.Rule) {
+func tellFallback(d *Decision, v View, leader *Member, rule model.SyncRule) {
 	if v.Declared.Across && !v.spans(leader, rule) && v.Leadership.Mode == model.Quorum {
-		d.Events = append(d.Events, event(v, model.Alarm, "durability.fallback", leader.Life,
+		d.Events = append(d.Events, event(v, model.SeverityError, "durability.fallback", leader.Incarnation,
 			"no standby in another data center is left to wait for: a disaster in that of %s would lose commits", leader.Instance))
 	}
 }

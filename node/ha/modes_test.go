@@ -15,20 +15,20 @@ import (
 // TestNobodyIsWaitedForOnlyWhenNobodyIsWanted: on its way from one rule to another a cluster that waits for
 // somebody, and is to wait for somebody, never waits for nobody; and the way has an end.
 func TestNobodyIsWaitedForOnlyWhenNobodyIsWanted(t *testing.T) {
-	all := []model.Life{"bbbbbbbb", "cccccccc", "dddddddd", "eeeeeeee", "ffffffff"}
+	all := []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd", "eeeeeeee", "ffffffff"}
 	rapid.Check(t, func(t *rapid.T) {
-		some := func(what string) (lives []model.Life) {
-			for _, life := range all {
-				if rapid.Bool().Draw(t, what+string(life)) {
-					lives = append(lives, life)
+		some := func(what string) (incarnations []model.Incarnation) {
+			for _, incarnation := range all {
+				if rapid.Bool().Draw(t, what+string(incarnation)) {
+					incarnations = append(incarnations, incarnation)
 				}
 			}
-			if len(lives) == 0 {
-				lives = all[:1]
+			if len(incarnations) == 0 {
+				incarnations = all[:1]
 			}
-			return lives
+			return incarnations
 		}
-		from := model.Rule{Leader: "aaaaaaaa", Standbys: some("from ")}
+		from := model.SyncRule{Primary: "aaaaaaaa", Standbys: some("from ")}
 		from.Acks = rapid.IntRange(1, len(from.Standbys)).Draw(t, "acks before")
 		wanted := some("wanted ")
 		acks := rapid.IntRange(1, len(wanted)).Draw(t, "acks wanted")
@@ -56,17 +56,17 @@ func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mode := rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease})
 		l := model.Leadership{
-			Cluster: "shop", Mode: mode.Draw(t, "mode"), Epoch: 3, SteadyEpoch: 3, Phase: model.Steady, Leader: "aaaaaaaa", Serving: true,
-			Rule: model.Rule{Leader: "aaaaaaaa", Version: 5},
+			Cluster: "shop", Mode: mode.Draw(t, "mode"), Epoch: 3, SteadyEpoch: 3, Phase: model.Steady, Primary: "aaaaaaaa", Serving: true,
+			Rule: model.SyncRule{Primary: "aaaaaaaa", Version: 5},
 		}
 		if l.Mode == model.Quorum && rapid.Bool().Draw(t, "rule") {
-			l.Rule.Standbys, l.Rule.Acks = []model.Life{"bbbbbbbb"}, 1
+			l.Rule.Standbys, l.Rule.Acks = []model.Incarnation{"bbbbbbbb"}, 1
 		}
 		if l.Mode == model.Quorum && rapid.Bool().Draw(t, "requested") {
 			l.NextMode = model.Lease
 		}
 		if l.Rule.Acks > 0 && rapid.Bool().Draw(t, "being taken back") {
-			next := model.Rule{Leader: "aaaaaaaa", Version: 6}
+			next := model.SyncRule{Primary: "aaaaaaaa", Version: 6}
 			joint := ha.Joint(l.Rule, next)
 			l.NextRule, l.Joint = &next, &joint
 		}
@@ -75,12 +75,12 @@ func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
 			v.Declared.Acks = 1
 		}
 		leader := ha.Report{
-			Life: "aaaaaaaa", State: ha.Running, Primary: true, Open: true, Epoch: 3, Leased: rapid.Bool().Draw(t, "leased"),
+			Incarnation: "aaaaaaaa", State: ha.Running, Primary: true, Open: true, Epoch: 3, Leased: rapid.Bool().Draw(t, "leased"),
 			Guarded: rapid.Bool().Draw(t, "guarded"), Armed: rapid.Bool().Draw(t, "armed"),
-			Senders: []ha.Sender{{Life: "bbbbbbbb", Epoch: 3, Streaming: true}},
+			Senders: []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 3, Streaming: true}},
 		}
 		v.Members = []ha.Member{
-			{Life: "aaaaaaaa", Report: leader}, {Life: "bbbbbbbb", Report: ha.Report{Life: "bbbbbbbb", State: ha.Running, Epoch: 3}},
+			{Incarnation: "aaaaaaaa", Report: leader}, {Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 3}},
 		}
 		d := ha.Decide(v)
 		if err := ha.Check(v, d); err != nil {
@@ -97,11 +97,11 @@ func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
 
 // TestWhoLeavesKeepsItsSlotWhileItIsNamed: commits may wait for it until the rule lets go of it, also when it has to connect again.
 func TestWhoLeavesKeepsItsSlotWhileItIsNamed(t *testing.T) {
-	rule := model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb"}, Acks: 1, Version: 3}
+	rule := model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 3}
 	v := ha.InstanceView{
-		Self:       model.Instance{Life: "aaaaaaaa"},
-		Leadership: model.Leadership{Epoch: 1, Phase: model.Steady, Leader: "aaaaaaaa", Rule: rule},
-		Members:    []model.Instance{{Life: "aaaaaaaa"}, {Life: "bbbbbbbb", Wanted: model.WantRemoved}, {Life: "cccccccc", Wanted: model.WantRemoved}},
+		Self:       model.Instance{Incarnation: "aaaaaaaa"},
+		Leadership: model.Leadership{Epoch: 1, Phase: model.Steady, Primary: "aaaaaaaa", Rule: rule},
+		Members:    []model.Instance{{Incarnation: "aaaaaaaa"}, {Incarnation: "bbbbbbbb", Desired: model.DesiredRemoved}, {Incarnation: "cccccccc", Desired: model.DesiredRemoved}},
 		Server: ha.Server{
 			Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Confirmed: &ha.Confirmation{Epoch: 1, Version: 3},
 		},
@@ -114,14 +114,14 @@ func TestWhoLeavesKeepsItsSlotWhileItIsNamed(t *testing.T) {
 // TestWithoutItsGuardNobodyGoesOnLeading: where one is required, a leader whose guard is gone is replaced, and does not resume in
 // that election: nothing would stop its server at the end of its lease.
 func TestWithoutItsGuardNobodyGoesOnLeading(t *testing.T) {
-	rule := model.Rule{Leader: "aaaaaaaa", Version: 1}
+	rule := model.SyncRule{Primary: "aaaaaaaa", Version: 1}
 	guard := &ha.GuardState{Required: true, Trouble: "it does not answer", Silent: ha.RequiredGuard + time.Second}
 	for _, l := range []model.Leadership{
-		{Mode: model.Lease, Phase: model.Steady, Epoch: 1, Leader: "aaaaaaaa", Rule: rule},
+		{Mode: model.Lease, Phase: model.Steady, Epoch: 1, Primary: "aaaaaaaa", Rule: rule},
 		{Mode: model.Lease, Phase: model.Recruiting, Epoch: 2, SteadyEpoch: 1, Rule: rule},
 	} {
 		server := ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Guard: guard}
-		v := ha.InstanceView{Self: model.Instance{Life: "aaaaaaaa"}, Leadership: l, Server: server}
+		v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}, Leadership: l, Server: server}
 		if r := ha.Describe(v, ha.Observed{Server: server}, ha.Doing{}); !strings.Contains(r.Failed, "guard") {
 			t.Errorf("%s: it seems able to lead: %q", l.Phase, r.Failed)
 		}

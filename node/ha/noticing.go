@@ -14,8 +14,8 @@ func leaderFailed(v *View, leader *Member) (why string, failed bool) {
 	switch {
 	case leader == nil:
 		return "the leader's instance exists no more", true
-	case leader.fresh() && (leader.Report.LifeLost != "" || leader.Report.State == Absent):
-		return leader.Instance + " lost its data: " + leader.Report.LifeLost, true
+	case leader.fresh() && (leader.Report.IncarnationLost != "" || leader.Report.State == Absent):
+		return leader.Instance + " lost its data: " + leader.Report.IncarnationLost, true
 	case leader.fresh() && leader.Report.Failed != "":
 		return leader.Instance + ": " + leader.Report.Failed, true
 	case leader.fresh() && leader.Report.DiskFull && heir(v, leader):
@@ -96,7 +96,7 @@ func (r *Report) was() bool { return r.State == Running || r.Mute }
 // reads is no loss.
 func heir(v *View, leader *Member) bool {
 	for i := range v.Members {
-		if m := &v.Members[i]; m != leader && m.fresh() && m.Report.State == Running && m.barred() == "" {
+		if m := &v.Members[i]; m != leader && m.fresh() && m.Report.State == Running && m.revoked() == "" {
 			return true
 		}
 	}
@@ -105,7 +105,7 @@ func heir(v *View, leader *Member) bool {
 
 // toAsk are those who are to prove the leader themselves: while its host is silent, or its server has not
 // proven its health for a while, or it says that nobody answers it.
-func toAsk(v View, leader *Member) []model.Life {
+func toAsk(v View, leader *Member) []model.Incarnation {
 	if !leader.quiet() && v.CutOff == 0 && (leader.Report.ProofAge <= AskUnproven || !leader.Report.was()) {
 		return nil
 	}
@@ -117,7 +117,7 @@ func looks(v *View, leader *Member) (found []*Probe) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		p := m.Report.Probe
-		if m != leader && p != nil && m.fresh() && p.Leader == leader.Life && p.Epoch == v.Leadership.Epoch && p.Age+m.Age <= DetectLeast {
+		if m != leader && p != nil && m.fresh() && p.Primary == leader.Incarnation && p.Epoch == v.Leadership.Epoch && p.Age+m.Age <= DetectLeast {
 			found = append(found, p)
 		}
 	}
@@ -150,11 +150,11 @@ func unheeded(v *View, leader *Member) bool {
 }
 
 // askable are the members in contact, but for those who have just looked.
-func askable(v View, leader *Member) (ask []model.Life) {
+func askable(v View, leader *Member) (ask []model.Incarnation) {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if p := m.Report.Probe; m != leader && m.fresh() && (p == nil || p.Leader != leader.Life || p.Age+m.Age >= Heartbeat) {
-			ask = append(ask, m.Life)
+		if p := m.Report.Probe; m != leader && m.fresh() && (p == nil || p.Primary != leader.Incarnation || p.Age+m.Age >= Heartbeat) {
+			ask = append(ask, m.Incarnation)
 		}
 	}
 	return ask
@@ -174,20 +174,20 @@ func tellWait(d *Decision, v View, leader *Member) {
 		d.Waiting = text
 	}
 	if !v.WaitTold {
-		d.Events = append(d.Events, event(v, model.Warning, WaitKind, leader.Life, "%s", text))
+		d.Events = append(d.Events, event(v, model.SeverityWarning, WaitKind, leader.Incarnation, "%s", text))
 	}
 }
 
 // awaited says whose acknowledgement is missing.
 func (v *View) awaited(leader *Member) string {
-	rule := v.Leadership.RuleInForce()
+	rule := v.Leadership.EffectiveRule()
 	missing := rule
 	missing.Standbys = nil
-	for _, life := range rule.Standbys {
-		if s, ok := v.sender(leader, life); ok && s.Flushed >= leader.Report.End.LSN {
+	for _, incarnation := range rule.Standbys {
+		if s, ok := v.sender(leader, incarnation); ok && s.Flushed >= leader.Report.End.LSN {
 			missing.Acks--
 		} else {
-			missing.Standbys = append(missing.Standbys, life)
+			missing.Standbys = append(missing.Standbys, incarnation)
 		}
 	}
 	if missing.Acks <= 0 {

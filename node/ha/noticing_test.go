@@ -20,21 +20,21 @@ func TestProgressVetoes(t *testing.T) {
 		state := rapid.SampledFrom([]ha.State{ha.Running, ha.Starting}).Draw(t, "state")
 		v := ha.View{
 			Declared:   ha.Declared{Acks: 1, Instances: 3},
-			Leadership: model.Leadership{Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Leader: "aaaaaaaa", Serving: true},
+			Leadership: model.Leadership{Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Primary: "aaaaaaaa", Serving: true},
 			PhaseAge:   time.Minute,
 		}
-		v.Leadership.Rule = model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 9}
-		for _, life := range []model.Life{"aaaaaaaa", "bbbbbbbb", "cccccccc"} {
-			v.Members = append(v.Members, ha.Member{Instance: string(life), Life: life, Report: ha.Report{Life: life, State: ha.Running, Epoch: 4}})
+		v.Leadership.Rule = model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 9}
+		for _, incarnation := range []model.Incarnation{"aaaaaaaa", "bbbbbbbb", "cccccccc"} {
+			v.Members = append(v.Members, ha.Member{Instance: string(incarnation), Incarnation: incarnation, Report: ha.Report{Incarnation: incarnation, State: ha.Running, Epoch: 4}})
 		}
 		leader := &v.Members[0]
 		leader.Age, leader.Idle = age("silence"), age("idle")
 		leader.Report.State, leader.Report.ProofAge, leader.Report.Waiting = state, age("proof"), age("waiting")
 		leader.Report.Mute, leader.Report.Frozen = rapid.Bool().Draw(t, "mute"), rapid.Bool().Draw(t, "frozen")
 		v.Members[1].Report.Probe = &ha.Probe{
-			Leader: "aaaaaaaa", Epoch: 4, Refused: rapid.Bool().Draw(t, "refused"), Answered: rapid.Bool().Draw(t, "answered"), Closed: rapid.Bool().Draw(t, "closed"),
+			Primary: "aaaaaaaa", Epoch: 4, Refused: rapid.Bool().Draw(t, "refused"), Answered: rapid.Bool().Draw(t, "answered"), Closed: rapid.Bool().Draw(t, "closed"),
 		}
-		v.Members[2].Report.Probe = &ha.Probe{Leader: "aaaaaaaa", Epoch: 4, Progress: true, Answered: true}
+		v.Members[2].Report.Probe = &ha.Probe{Primary: "aaaaaaaa", Epoch: 4, Progress: true, Answered: true}
 		if d := ha.Decide(v); d.Next != nil && d.Next.Epoch > 4 {
 			t.Fatalf("deposed a leader that works: %+v", d.Events)
 		}
@@ -49,12 +49,12 @@ func TestCommitsWaitIsSaidOnce(t *testing.T) {
 		v := ha.View{
 			Declared: ha.Declared{Acks: 1, Instances: 2},
 			Leadership: model.Leadership{
-				Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Leader: "aaaaaaaa", Serving: true,
-				Rule: model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb"}, Acks: 1, Version: 1},
+				Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: "aaaaaaaa", Serving: true,
+				Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 1},
 			},
 			Members: []ha.Member{
-				{Life: "aaaaaaaa", Report: ha.Report{Life: "aaaaaaaa", State: ha.Running, Primary: true, Open: true, Epoch: 1, Waiting: time.Duration(waiting) * time.Second}},
-				{Life: "bbbbbbbb", Report: ha.Report{Life: "bbbbbbbb", State: ha.Running, Epoch: 1}},
+				{Incarnation: "aaaaaaaa", Report: ha.Report{Incarnation: "aaaaaaaa", State: ha.Running, Primary: true, Open: true, Epoch: 1, Waiting: time.Duration(waiting) * time.Second}},
+				{Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 1}},
 			},
 		}
 		m.Complete(&v, time.Duration(second)*time.Second, 0)

@@ -20,25 +20,25 @@ func takeOrder(v View) Decision {
 		return Decision{Answer: model.Errorf(model.CodeConflict, "automatic failover is %s already", map[bool]string{true: "paused", false: "on"}[l.Paused])}
 	case r.Pause != nil:
 		next.Paused = *r.Pause
-		if d = commit(v, next, model.Info, "failover.resumed", "", "automatic failover is on again"); next.Paused {
-			d = commit(v, next, model.Warning, "failover.paused", "", "automatic failover is paused: a leader that is lost is not replaced")
+		if d = commit(v, next, model.SeverityInfo, "failover.resumed", "", "automatic failover is on again"); next.Paused {
+			d = commit(v, next, model.SeverityWarning, "failover.paused", "", "automatic failover is paused: a leader that is lost is not replaced")
 		}
-	case r.Schedule.Do == "" && l.Scheduled == nil:
+	case r.Schedule.Task == "" && l.Scheduled == nil:
 		return Decision{Answer: model.Errorf(model.CodeConflict, "nothing is scheduled")}
-	case r.Schedule.Do == "":
+	case r.Schedule.Task == "":
 		next.Scheduled = nil
-		d = commit(v, next, model.Info, "schedule.cancelled", "", "the %s of %s is cancelled", l.Scheduled.Do, l.Scheduled.At.UTC().Format(time.RFC3339))
-	case l.Scheduled != nil && l.Scheduled.Do != r.Schedule.Do: // another time for the same takes its place
-		return Decision{Answer: model.Errorf(model.CodeConflict, "a %s is scheduled for %s already", l.Scheduled.Do, l.Scheduled.At.UTC().Format(time.RFC3339)).
+		d = commit(v, next, model.SeverityInfo, "schedule.cancelled", "", "the %s of %s is cancelled", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339))
+	case l.Scheduled != nil && l.Scheduled.Task != r.Schedule.Task: // another time for the same takes its place
+		return Decision{Answer: model.Errorf(model.CodeConflict, "a %s is scheduled for %s already", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339)).
 			WithHint("cancel it first: --cancel")}
 	default:
 		scheduled := *r.Schedule
 		next.Scheduled = &scheduled
-		text := fmt.Sprintf("a %s is scheduled for %s", scheduled.Do, scheduled.At.UTC().Format(time.RFC3339))
+		text := fmt.Sprintf("a %s is scheduled for %s", scheduled.Task, scheduled.At.UTC().Format(time.RFC3339))
 		if l.Scheduled != nil {
 			text += ", no more for " + l.Scheduled.At.UTC().Format(time.RFC3339)
 		}
-		d = commit(v, next, model.Info, "schedule.set", "", "%s", text)
+		d = commit(v, next, model.SeverityInfo, "schedule.set", "", "%s", text)
 	}
 	d.Done = true
 	return d
@@ -48,24 +48,24 @@ func takeOrder(v View) Decision {
 func opened(v View, leader *Member) (Decision, bool) {
 	l := v.Leadership
 	at := len(l.History) - 1
-	if at < 1 || l.History[at].Epoch != l.Epoch || l.History[at].Took.Opened > 0 || !leader.fresh() || !leader.Report.Open || !leader.Report.Primary || leader.Report.Epoch != l.Epoch {
+	if at < 1 || l.History[at].Epoch != l.Epoch || l.History[at].Durations.Opening > 0 || !leader.fresh() || !leader.Report.Open || !leader.Report.Primary || leader.Report.Epoch != l.Epoch {
 		return Decision{}, false
 	}
 	next := clone(l)
-	took := &next.History[at].Took
+	took := &next.History[at].Durations
 	if planted.OrderByLateHistory.On() {
 		next.History[at].State = model.TimelineSteady
 	}
-	took.Opened = max(v.PhaseAge, time.Millisecond)
+	took.Opening = max(v.PhaseAge, time.Millisecond)
 	var parts []string
 	for _, part := range []struct {
 		what string
 		d    time.Duration
-	}{{"noticed", took.Noticed}, {"recruited", took.Recruited}, {"promoted", took.Promoted}, {"opened", took.Opened}} {
+	}{{"noticed", took.Detection}, {"recruited", took.Election}, {"promoted", took.Promotion}, {"opened", took.Opening}} {
 		if part.d > 0 {
 			parts = append(parts, fmt.Sprintf("%s in %s", part.what, part.d.Round(10*time.Millisecond)))
 		}
 	}
-	return commit(v, next, model.Info, "leader.serves", leader.Life, "%s serves after %s: %s", leader.Instance,
+	return commit(v, next, model.SeverityInfo, "leader.serves", leader.Incarnation, "%s serves after %s: %s", leader.Instance,
 		took.Total().Round(10*time.Millisecond), strings.Join(parts, ", ")), true
 }

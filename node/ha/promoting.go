@@ -11,8 +11,8 @@ import (
 
 // position is where a member's log ends: as it pledged, or as a standby that streams has it.
 func (m *Member) position() model.Position {
-	if m.Report.Pledge != nil {
-		return m.Report.Pledge.Position
+	if m.Report.Promise != nil {
+		return m.Report.Promise.Position
 	}
 	return m.Report.End
 }
@@ -22,15 +22,15 @@ func (m *Member) position() model.Position {
 func try(v View, m *Member, why string) Decision {
 	failed := 0
 	for _, r := range v.Leadership.History {
-		if r.State == model.TimelineFailed && r.Epoch > v.Leadership.SteadyEpoch && r.Leader == m.Life {
+		if r.State == model.TimelineFailed && r.Epoch > v.Leadership.SteadyEpoch && r.Primary == m.Incarnation {
 			failed++
 		}
 	}
-	wait, p := min(time.Duration(failed-3)*time.Second, PromotionPause), v.Leadership.Planned
+	wait, p := min(time.Duration(failed-3)*time.Second, PromotionPause), v.Leadership.Switchover
 	if failed > VainPromotions {
 		wait = LastPause
 	}
-	if v.PhaseAge < wait && (p == nil || p.To != m.Life) && !planted.FailedPromotionRepeats.On() {
+	if v.PhaseAge < wait && (p == nil || p.To != m.Incarnation) && !planted.FailedPromotionRepeats.On() {
 		return Decision{Waiting: fmt.Sprintf("%s could not be promoted %d times; the next attempt is %s after the last one, or at once with "+
 			"pgctl failover %s --to %s", m.Instance, failed, wait, v.Leadership.Cluster, m.Instance)}
 	}
@@ -40,28 +40,28 @@ func try(v View, m *Member, why string) Decision {
 // promote orders a member to lead, on a timeline number that was never given out or seen.
 func promote(v View, best *Member, why string) Decision {
 	next := clone(v.Leadership)
-	if p := next.Planned; p != nil && p.From == "" { // the store was restored, and may not know the timeline
+	if p := next.Switchover; p != nil && p.From == "" { // the store was restored, and may not know the timeline
 		enter(&next, best)
 	}
 	number := highestTimeline(v, next.History) + 1
-	if p := next.Planned; p != nil && p.Lossy {
-		why = model.GivenUp + ": " + why
+	if p := next.Switchover; p != nil && p.Lossy {
+		why = model.ReasonDataLossAccepted + ": " + why
 	}
-	next.Phase, next.Leader = model.Promoting, best.Life
+	next.Phase, next.Primary = model.Promoting, best.Incarnation
 	next.History = append(next.History, model.TimelineRecord{
-		Timeline: number, Epoch: next.Epoch, Leader: best.Life,
-		Parent: best.position().Timeline, State: model.TimelineGiven, Why: why,
-		Took: model.Took{Noticed: next.Noticed, Recruited: v.PhaseAge},
+		Timeline: number, Epoch: next.Epoch, Primary: best.Incarnation,
+		Parent: best.position().Timeline, State: model.TimelineAllocated, Reason: why,
+		Durations: model.FailoverDurations{Detection: next.DetectionTime, Election: v.PhaseAge},
 	})
 	for i := range next.History { // for Rank: where a promotion that failed had begun
 		if r := &next.History[i]; r.Timeline == best.position().Timeline && r.State != model.TimelineSteady {
 			r.Parent, r.Switch = best.Report.Parent.Timeline, best.Report.Parent.End
 		}
 	}
-	d := commit(v, next, model.Info, "leader.chosen", best.Life, "%s; it is promoted to timeline %d", why, number)
+	d := commit(v, next, model.SeverityInfo, "leader.chosen", best.Incarnation, "%s; it is promoted to timeline %d", why, number)
 	for i := range v.Members {
 		if m := &v.Members[i]; m != best && m.rolledBack() {
-			d.Events = append(d.Events, event(v, model.Warning, "pledge.refused", m.Life, "the election did without %s", m.asItWas()))
+			d.Events = append(d.Events, event(v, model.SeverityWarning, "pledge.refused", m.Incarnation, "the election did without %s", m.asItWas()))
 		}
 	}
 	return d
@@ -76,8 +76,8 @@ func highestTimeline(v View, history []model.TimelineRecord) model.Timeline {
 	for i := range v.Members {
 		r := &v.Members[i].Report
 		highest = max(highest, r.End.Timeline)
-		if r.Pledge != nil {
-			highest = max(highest, r.Pledge.Position.Timeline)
+		if r.Promise != nil {
+			highest = max(highest, r.Promise.Position.Timeline)
 		}
 	}
 	return highest
@@ -87,7 +87,7 @@ func highestTimeline(v View, history []model.TimelineRecord) model.Timeline {
 // starts over when it failed.
 func decidePromoting(v View) Decision {
 	l := v.Leadership
-	leader := v.member(l.Leader)
+	leader := v.member(l.Primary)
 	if len(l.History) == 0 {
 		return Decision{Waiting: "the history of its timelines is empty: nothing was ordered"}
 	}
@@ -130,8 +130,8 @@ func promotionFailed(v View, leader *Member) string {
 		return fmt.Sprintf("the host of %s has been silent for %s", leader.Instance, leader.Age.Round(Tick))
 	case !leader.fresh():
 		return ""
-	case leader.Report.Failed != "" || leader.Report.LifeLost != "":
-		return leader.Instance + ": " + leader.Report.Failed + leader.Report.LifeLost
+	case leader.Report.Failed != "" || leader.Report.IncarnationLost != "":
+		return leader.Instance + ": " + leader.Report.Failed + leader.Report.IncarnationLost
 	case still(v, leader) && leader.Report.State != Running: // also one that was promoted before it went down
 		return fmt.Sprintf("%s has not come up, without progress for %s", leader.Instance, PromotionStall)
 	}
@@ -157,7 +157,7 @@ func rivaled(v *View) bool {
 		}
 	}
 	return there > v.Declared.Acks && slices.ContainsFunc(v.Members, func(m Member) bool {
-		return m.Life != v.Leadership.Leader && m.fresh() && m.Report.State == Running && !m.Leaving && m.barred() == "" && !v.lost(&m)
+		return m.Incarnation != v.Leadership.Primary && m.fresh() && m.Report.State == Running && !m.Leaving && m.revoked() == "" && !v.lost(&m)
 	})
 }
 
@@ -167,26 +167,26 @@ func still(v View, m *Member) bool { return v.PhaseAge >= PromotionStall && m.Id
 
 // startOver begins the next epoch after a promotion that did not become steady.
 func startOver(v View, leader *Member, why string) Decision {
-	var about model.Life
+	var about model.Incarnation
 	earlier := v.Leadership
 	earlier.History = earlier.History[:len(earlier.History)-1]
 	if leader != nil {
-		about = leader.Life
+		about = leader.Incarnation
 	}
 	if about != "" && about == failedLast(&earlier) {
 		why += "; it is tried again, since nobody else is known to have every acknowledged commit: look at its log on " + leader.Host +
 			", or accept loss (pgctl failover NAME --to INSTANCE --allow-data-loss)"
 	}
-	return commit(v, electAgain(v.Leadership), model.Alarm, "promotion.failed", about, "the promotion failed: %s", why)
+	return commit(v, electAgain(v.Leadership), model.SeverityError, "promotion.failed", about, "the promotion failed: %s", why)
 }
 
 // electAgain is the next epoch after a promotion that did not become steady. Nothing on its timeline was acknowledged.
 func electAgain(l model.Leadership) model.Leadership {
 	next := clone(l)
 	next.History[len(next.History)-1].State = model.TimelineFailed
-	next.Epoch, next.Phase, next.Leader = next.Epoch+1, model.Recruiting, ""
-	if next.Planned != nil && !next.Planned.Lossy {
-		next.Planned = nil
+	next.Epoch, next.Phase, next.Primary = next.Epoch+1, model.Recruiting, ""
+	if next.Switchover != nil && !next.Switchover.Lossy {
+		next.Switchover = nil
 	}
 	return next
 }
@@ -194,21 +194,21 @@ func electAgain(l model.Leadership) model.Leadership {
 // awaited says whether a chosen one counts on a member to follow it; with leaving, also on one that is being removed. A
 // forerunner counts on whoever may lead and streams from it, whether commits may wait for that one or not.
 func awaited(v *View, leader, m *Member, leaving bool) bool {
-	heir := runsAhead(&v.Leadership, leader) && m.barred() == "" && m.Tags.From == ""
+	heir := runsAhead(&v.Leadership, leader) && m.revoked() == "" && m.Tags.From == ""
 	return (leaving || !m.Leaving) && (m.idler() == "" || heir)
 }
 
 // followers are the awaited members who have flushed a promoted leader's first record. waiting tells of one that
 // may still come, and distant whether such a one is in another data center.
-func followers(v View, leader *Member, p *Promotion, leaving bool) (proven []model.Life, waiting string, distant bool) {
+func followers(v View, leader *Member, p *Promotion, leaving bool) (proven []model.Incarnation, waiting string, distant bool) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		if m == leader || !awaited(&v, leader, m, leaving) {
 			continue
 		}
 		unproven := planted.SteadyUnproven.On() && m.fresh() || planted.JoinerByPosition.On() && m.Report.End.LSN >= p.Record
-		if s, ok := v.sender(leader, m.Life); (ok && s.Flushed >= p.Record || unproven) && !v.lost(m) {
-			proven = append(proven, m.Life)
+		if s, ok := v.sender(leader, m.Incarnation); (ok && s.Flushed >= p.Record || unproven) && !v.lost(m) {
+			proven = append(proven, m.Incarnation)
 		} else if copying := m.Report.State == Making && m.Report.SystemID == ""; !m.dead() && !copying && !m.Report.Paused && !still(v, m) {
 			distant = distant || m.DataCenter != leader.DataCenter
 			waiting = fmt.Sprintf("%s has yet to follow %s: %s", m.Instance, leader.Instance, m.situation())
@@ -219,7 +219,7 @@ func followers(v View, leader *Member, p *Promotion, leaving bool) (proven []mod
 }
 
 // firstStandbys are the followers for which a new leader's commits can wait.
-func firstStandbys(v View, leader *Member, p *Promotion, leaving bool) (proven []model.Life, waiting string) {
+func firstStandbys(v View, leader *Member, p *Promotion, leaving bool) (proven []model.Incarnation, waiting string) {
 	proven, waiting, distant := followers(v, leader, p, leaving)
 	proven = withoutPaused(&v, leader, proven)
 	if far := v.far(leader, proven); v.Declared.Across && (len(far) > 0 || distant || v.Declared.Strict) {
@@ -258,23 +258,23 @@ func settle(v View, leader *Member, p *Promotion) Decision {
 		proven = nil
 	}
 	next := clone(l)
-	next.Phase, next.SteadyEpoch, next.Serving, next.Planned = model.Steady, l.Epoch, true, nil
-	next.Rule = model.Rule{Leader: leader.Life, Standbys: proven, Acks: acks, Version: nextVersion(&l)}
+	next.Phase, next.SteadyEpoch, next.Serving, next.Switchover = model.Steady, l.Epoch, true, nil
+	next.Rule = model.SyncRule{Primary: leader.Incarnation, Standbys: proven, Acks: acks, Version: nextVersion(&l)}
 	next.NextRule, next.Joint = nil, nil
 	record := &next.History[len(next.History)-1]
 	record.State, record.Parent, record.Switch = model.TimelineSteady, leader.Report.Parent.Timeline, leader.Report.Parent.End
-	record.Took.Promoted = v.PhaseAge
+	record.Durations.Promotion = v.PhaseAge
 	if planted.OrderByLateHistory.On() {
-		record.State = model.TimelineGiven
+		record.State = model.TimelineAllocated
 	}
 	if planted.TimelineByPostgres.On() {
 		record.Timeline = p.Timeline
 	}
-	severity := model.Info
+	severity := model.SeverityInfo
 	if acks < v.Declared.Acks {
-		severity = model.Warning
+		severity = model.SeverityWarning
 	}
-	d := commit(v, next, severity, "leader.steady", leader.Life,
+	d := commit(v, next, severity, "leader.steady", leader.Incarnation,
 		"%s leads on timeline %d; a commit waits for %s", leader.Instance, record.Timeline, v.ruleText(next.Rule))
 	tellFallback(&d, v, leader, next.Rule)
 	return d

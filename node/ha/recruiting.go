@@ -13,7 +13,7 @@ import (
 // gives the leadership back to the old leader, if that turns out to be well and nobody was chosen.
 func decideRecruiting(v View) Decision {
 	l := v.Leadership
-	old := v.member(l.Rule.Leader)
+	old := v.member(l.Rule.Primary)
 	if v.Request != nil {
 		return failoverByHand(v)
 	}
@@ -22,39 +22,39 @@ func decideRecruiting(v View) Decision {
 	}
 	if why := overtaken(v); why != "" {
 		next := clone(l)
-		next.Planned = nil
-		return commit(v, next, model.Alarm, "failover.forgotten", l.Planned.To, "%s, which an operator wanted to lead, %s", v.nameOf(l.Planned.To), why)
+		next.Switchover = nil
+		return commit(v, next, model.SeverityError, "failover.forgotten", l.Switchover.To, "%s, which an operator wanted to lead, %s", v.nameOf(l.Switchover.To), why)
 	}
 	if resumable(v, old) {
 		return resume(v, old)
 	}
-	recruits, lives := recruitsOf(v)
-	fetch := fetching(v, lives)
+	recruits, incarnations := recruitsOf(v)
+	fetch := fetching(v, incarnations)
 	if fetch.Next != nil {
 		return fetch
 	}
-	if l.Mode == model.Quorum && !recruited(&l, lives) && (l.Planned == nil || !l.Planned.Lossy) {
-		return Decision{Waiting: cmp.Or(fetch.Waiting, missingFor(v, Binding(&l), lives))}
+	if l.Mode == model.Quorum && !recruited(&l, incarnations) && (l.Switchover == nil || !l.Switchover.Lossy) {
+		return Decision{Waiting: cmp.Or(fetch.Waiting, missingFor(v, Binding(&l), incarnations))}
 	}
-	if l.Expires() {
+	if l.RequiresLease() {
 		if waiting := leaseHolds(v, recruits); waiting != "" {
 			return Decision{Waiting: cmp.Or(fetch.Waiting, waiting)}
 		}
 	}
-	if p := l.Planned; p != nil && !lives[p.To] && v.PhaseAge < SwitchoverWithin {
+	if p := l.Switchover; p != nil && !incarnations[p.To] && v.PhaseAge < SwitchoverWithin {
 		if to := v.member(p.To); to != nil && to.fresh() {
 			return Decision{Waiting: "waits for the pledge of " + to.Instance}
 		}
 	}
-	return elect(v, recruits, lives, fetch)
+	return elect(v, recruits, incarnations, fetch)
 }
 
 // elect has the best of enough recruits promoted. Where nobody can lead who has everything, or the only one that may could
 // not be promoted, another one gets what it lacks first.
-func elect(v View, recruits []*Member, lives Lives, fetch Decision) Decision {
+func elect(v View, recruits []*Member, incarnations Incarnations, fetch Decision) Decision {
 	best, waiting := choose(v, recruits)
-	from, lacks := lacksEnd(v, lives, best)
-	again := best != nil && best.Life == failedLast(&v.Leadership)
+	from, lacks := lacksEnd(v, incarnations, best)
+	again := best != nil && best.Incarnation == failedLast(&v.Leadership)
 	if again {
 		waiting = best.Instance + " could not be promoted"
 	}
@@ -65,7 +65,7 @@ func elect(v View, recruits []*Member, lives Lives, fetch Decision) Decision {
 		return try(v, best, furthestOf(best, recruits))
 	case fetch.Waiting != "":
 		return fetch
-	case v.PhaseAge < ElectionRest && expected(v, lives):
+	case v.PhaseAge < ElectionRest && expected(v, incarnations):
 		return Decision{Waiting: waiting + "; the others have a moment to pledge"}
 	}
 	if d, behind := catchUp(v, recruits, best); behind {
@@ -81,24 +81,24 @@ func elect(v View, recruits []*Member, lives Lives, fetch Decision) Decision {
 }
 
 func furthestOf(m *Member, recruits []*Member) string {
-	return fmt.Sprintf("%s is the furthest of %d that pledged, at %s", m.Instance, len(recruits), m.Report.Pledge.Position)
+	return fmt.Sprintf("%s is the furthest of %d that pledged, at %s", m.Instance, len(recruits), m.Report.Promise.Position)
 }
 
 // lacksEnd says whether the leader that stopped for a switchover has more than the best recruit, and is about to pledge.
 // What it has more was acknowledged, where commits wait for nobody.
-func lacksEnd(v View, lives Lives, best *Member) (from *Member, lacks bool) {
-	p := v.Leadership.Planned
-	if p == nil || p.Lossy || best == nil || lives[p.From] || v.PhaseAge > SwitchoverWithin {
+func lacksEnd(v View, incarnations Incarnations, best *Member) (from *Member, lacks bool) {
+	p := v.Leadership.Switchover
+	if p == nil || p.Lossy || best == nil || incarnations[p.From] || v.PhaseAge > SwitchoverWithin {
 		return nil, false
 	}
 	from = v.member(p.From)
-	return from, from != nil && from.fresh() && best.Report.Pledge.Position.Compare(p.StoppedAt) < 0
+	return from, from != nil && from.fresh() && best.Report.Promise.Position.Compare(p.StoppedAt) < 0
 }
 
 // overtaken says why whom an operator wanted to lead, accepting loss, is not waited for any more, or "": its data is lost,
 // or it does not pledge or cannot be promoted, and enough others have pledged to lose nothing.
 func overtaken(v View) string {
-	p, to := v.Leadership.Planned, (*Member)(nil)
+	p, to := v.Leadership.Switchover, (*Member)(nil)
 	if p != nil {
 		to = v.member(p.To)
 	}
@@ -109,28 +109,28 @@ func overtaken(v View) string {
 	case !v.usable(p.To):
 		return "has lost its data"
 	case failedLast(&v.Leadership) == p.To:
-	case min(v.PhaseAge, to.Idle) >= PromotionStall && (to.Report.Pledge == nil || to.Report.Pledge.Epoch < v.Leadership.Epoch):
+	case min(v.PhaseAge, to.Idle) >= PromotionStall && (to.Report.Promise == nil || to.Report.Promise.Epoch < v.Leadership.Epoch):
 		why = "does not pledge"
 	default:
 		return ""
 	}
 	v.Leadership = clone(v.Leadership)
-	v.Leadership.Planned = nil
-	if _, lives := recruitsOf(v); !recruited(&v.Leadership, lives) {
+	v.Leadership.Switchover = nil
+	if _, incarnations := recruitsOf(v); !recruited(&v.Leadership, incarnations) {
 		return ""
 	}
 	return why + "; enough have pledged to choose without loss"
 }
 
 // expected says whether somebody in contact who may lead has not pledged yet.
-func expected(v View, lives Lives) bool {
+func expected(v View, incarnations Incarnations) bool {
 	return slices.ContainsFunc(v.Members, func(m Member) bool {
-		return m.fresh() && !lives[m.Life] && m.barred() == "" && m.Report.LifeLost == "" && (m.Report.State == Running || m.Report.State == Starting)
+		return m.fresh() && !incarnations[m.Incarnation] && m.revoked() == "" && m.Report.IncarnationLost == "" && (m.Report.State == Running || m.Report.State == Starting)
 	})
 }
 
 // failedLast is whose promotion was the last and failed, if that was since the last steady epoch.
-func failedLast(l *model.Leadership) model.Life {
+func failedLast(l *model.Leadership) model.Incarnation {
 	if len(l.History) == 0 || planted.FailedPromotionRepeats.On() {
 		return ""
 	}
@@ -138,7 +138,7 @@ func failedLast(l *model.Leadership) model.Life {
 	if last.State != model.TimelineFailed || last.Epoch <= l.SteadyEpoch {
 		return ""
 	}
-	return last.Leader
+	return last.Primary
 }
 
 // resumable says whether the old leader is heard healthy by a proof younger than this phase, and
@@ -153,7 +153,7 @@ func resumable(v View, old *Member) bool {
 	if _, chosen := v.Leadership.Chosen(); chosen {
 		return false
 	}
-	p := v.Leadership.Planned
+	p := v.Leadership.Switchover
 	if p != nil && p.StoppedAt.Known() {
 		return false
 	}
@@ -161,15 +161,15 @@ func resumable(v View, old *Member) bool {
 	if r.End.Compare(old.Had) < 0 { // its host was put back, memory and all
 		return false
 	}
-	return !madeByHand(&v.Leadership, old.Life, r.End.Timeline) && r.Primary && r.State == Running && r.Failed == "" && r.LifeLost == "" &&
+	return !madeByHand(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running && r.Failed == "" && r.IncarnationLost == "" &&
 		r.ProofAge+old.Age < min(v.PhaseAge, StillWell)
 }
 
 // madeByHand says whether a life that led is a primary on a timeline that was not given to it: somebody
 // promoted it after it had stopped, or the store was restored and does not know the timeline. It does not go on leading.
-func madeByHand(l *model.Leadership, life model.Life, t model.Timeline) bool {
+func madeByHand(l *model.Leadership, incarnation model.Incarnation, t model.Timeline) bool {
 	record, known := l.Record(t)
-	return t != 0 && len(l.History) > 0 && (!known || record.Leader != life)
+	return t != 0 && len(l.History) > 0 && (!known || record.Primary != incarnation)
 }
 
 // resume makes the old leader steady again in the new epoch, on the same timeline. What commits wait
@@ -182,72 +182,72 @@ func resume(v View, old *Member) Decision {
 		joint = l.Rule
 	}
 	again.Version = nextVersion(&l)
-	next.Phase, next.Leader, next.SteadyEpoch, next.Planned = model.Steady, old.Life, l.Epoch, nil
+	next.Phase, next.Primary, next.SteadyEpoch, next.Switchover = model.Steady, old.Incarnation, l.Epoch, nil
 	next.NextRule, next.Joint = &again, &joint
 	if l.Mode == model.Lease {
 		next.NextRule, next.Joint = nil, nil
 		next.Rule = again
 	}
-	return commit(v, next, model.Warning, "leader.resumed", old.Life,
+	return commit(v, next, model.SeverityWarning, "leader.resumed", old.Incarnation,
 		"%s was well all along and goes on leading", old.Instance)
 }
 
 // recruitsOf are the members whose pledge of this epoch was heard lately and can be trusted. Who could neither lead nor have
 // others fetch its log is one of them only where the others are not enough, or none of them may lead: what it has more was
 // not acknowledged. Who only could not be promoted last may be able to now, if it has to.
-func recruitsOf(v View) ([]*Member, Lives) {
+func recruitsOf(v View) ([]*Member, Incarnations) {
 	l := &v.Leadership
-	all, lives := pledged(v)
-	if l.Mode != model.Quorum || l.Planned != nil && l.Planned.Lossy {
-		return all, lives
+	all, incarnations := pledged(v)
+	if l.Mode != model.Quorum || l.Switchover != nil && l.Switchover.Lossy {
+		return all, incarnations
 	}
-	for _, failed := range []model.Life{failedLast(l), ""} {
+	for _, failed := range []model.Incarnation{failedLast(l), ""} {
 		var others []*Member
-		able, lead := Lives{}, false
+		able, lead := Incarnations{}, false
 		for _, m := range all {
-			if wanted := l.Planned != nil && l.Planned.To == m.Life; wanted || m.Life != failed && !hoards(l, m) {
-				others, able[m.Life], lead = append(others, m), true, lead || wanted || m.barred() == ""
+			if wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation; wanted || m.Incarnation != failed && !hoards(l, m) {
+				others, able[m.Incarnation], lead = append(others, m), true, lead || wanted || m.revoked() == ""
 			}
 		}
 		if lead && recruited(l, able) {
 			return others, able
 		}
 	}
-	return all, lives
+	return all, incarnations
 }
 
 // hoards says whether what a recruit has more than others may have to stay there: its disk is full, it may not lead and takes
 // no sessions, or somebody has tried in vain to fetch that.
 func hoards(l *model.Leadership, m *Member) bool {
-	return m.Report.DiskFull || m.Report.Unasked && m.barred() != "" || l.CatchUp != nil && l.CatchUp.Over && l.CatchUp.From == m.Life
+	return m.Report.DiskFull || m.Report.Unasked && m.revoked() != "" || l.CatchUp != nil && l.CatchUp.Abandoned && l.CatchUp.From == m.Incarnation
 }
 
 // pledged are the members whose pledge counts.
-func pledged(v View) ([]*Member, Lives) {
+func pledged(v View) ([]*Member, Incarnations) {
 	var recruits []*Member
-	lives := Lives{}
+	incarnations := Incarnations{}
 	for i := range v.Members {
 		m := &v.Members[i]
-		p := m.Report.Pledge
-		planned := v.Leadership.Planned
-		named := planned != nil && planned.Lossy && planned.To == m.Life // an operator knows what it is
+		p := m.Report.Promise
+		planned := v.Leadership.Switchover
+		named := planned != nil && planned.Lossy && planned.To == m.Incarnation // an operator knows what it is
 		if m.fresh() && p != nil && p.Epoch == v.Leadership.Epoch && p.Position.Known() && (named || !foreign(v.Leadership, m) && !m.rolledBack()) &&
-			m.Report.LifeLost == "" && m.Report.State != Making && m.Report.State != Absent &&
+			m.Report.IncarnationLost == "" && m.Report.State != Making && m.Report.State != Absent &&
 			(v.Leadership.SystemID == "" || m.Report.SystemID == v.Leadership.SystemID) && eligible(v, m) {
 			recruits = append(recruits, m)
-			lives[m.Life] = true
+			incarnations[m.Incarnation] = true
 		}
 	}
-	return recruits, lives
+	return recruits, incarnations
 }
 
 // foreign says whether the member's log is of a timeline that was never given out, or left its parent
 // elsewhere than the life that was given the number: somebody promoted by hand.
 func foreign(l model.Leadership, m *Member) bool {
-	if m.Report.Pledge.Foreign || planted.StrayRecruited.On() {
+	if m.Report.Promise.Foreign || planted.StrayRecruited.On() {
 		return !planted.StrayRecruited.On()
 	}
-	record, known := l.Record(m.Report.Pledge.Position.Timeline)
+	record, known := l.Record(m.Report.Promise.Position.Timeline)
 	if !known || record.State == model.TimelineForeign {
 		return true
 	}
@@ -262,7 +262,7 @@ func decideRequest(v View, leader *Member) Decision {
 	l, r := v.Leadership, v.Request
 	if r.Failover {
 		if why, failed := leaderFailed(&v, leader); !failed {
-			return Decision{Answer: model.Errorf(model.CodeRefused, "the leader %s is not known to have failed %s", v.nameOf(l.Leader), why).
+			return Decision{Answer: model.Errorf(model.CodeRefused, "the leader %s is not known to have failed %s", v.nameOf(l.Primary), why).
 				WithHint("use pgctl switchover")}
 		}
 		switch missing, enough := canRecruit(v); {
@@ -277,14 +277,14 @@ func decideRequest(v View, leader *Member) Decision {
 		case endangered(v) != nil:
 			return Decision{Answer: endangered(v)}
 		}
-		return startRecruiting(v, &model.Planned{From: l.Leader, To: r.To, Released: true, Lossy: r.Lossy}, "an operator ordered a failover")
+		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.Lossy}, "an operator ordered a failover")
 	}
 	_, failed := leaderFailed(&v, leader) // then an order that cannot be carried out must not hold up what ends that
 	switch to := v.member(r.To); {
 	case leader == nil || !leader.fresh() || failed && !cramped(leader):
 		return Decision{Answer: model.Errorf(model.CodeConflict, "the leader is not well; a switchover needs it to stop in an orderly way").
 			WithHint("if it is dead, pgctl failover NAME --to INSTANCE")}
-	case r.To == l.Leader && r.To != "":
+	case r.To == l.Primary && r.To != "":
 		return Decision{Answer: model.Errorf(model.CodeConflict, "%s is the leader already", to.Instance)}
 	case l.NextRule != nil && !wedged(&l, leader):
 		d := upkeep(v, leader)
@@ -310,8 +310,8 @@ func ordered(r *Request, to *Member) string {
 	return cmp.Or(r.Why, "an operator ordered a switchover") + " to " + to.Instance
 }
 
-func plan(from, to *Member) *model.Planned {
-	return &model.Planned{From: from.Life, To: to.Life, Within: SwitchoverWithin}
+func plan(from, to *Member) *model.Switchover {
+	return &model.Switchover{From: from.Incarnation, To: to.Incarnation, Timeout: SwitchoverWithin}
 }
 
 // ready says why a member cannot take over in a switchover, or "".
@@ -319,10 +319,10 @@ func ready(v View, leader, m *Member) string {
 	if !m.fresh() {
 		return "it is not in contact"
 	}
-	if why := m.barred(); why != "" { // first, since it does not pass
+	if why := m.revoked(); why != "" { // first, since it does not pass
 		return why
 	}
-	s, ok := v.sender(leader, m.Life)
+	s, ok := v.sender(leader, m.Incarnation)
 	if !ok {
 		return "it does not stream from the leader: " + m.situation()
 	}
@@ -335,10 +335,10 @@ func ready(v View, leader, m *Member) string {
 	return m.backlog()
 }
 
-func startRecruiting(v View, p *model.Planned, why string) Decision {
+func startRecruiting(v View, p *model.Switchover, why string) Decision {
 	next := clone(v.Leadership)
-	next.Epoch, next.Phase, next.Leader, next.Planned, next.Noticed = next.Epoch+1, model.Recruiting, "", p, 0
-	d := commit(v, next, model.Info, "switchover.started", p.From, "%s", why)
+	next.Epoch, next.Phase, next.Primary, next.Switchover, next.DetectionTime = next.Epoch+1, model.Recruiting, "", p, 0
+	d := commit(v, next, model.SeverityInfo, "switchover.started", p.From, "%s", why)
 	d.Done = true
 	return d
 }
@@ -357,11 +357,11 @@ func failoverByHand(v View) Decision {
 			return Decision{Answer: refused}
 		}
 		return leadRestored(v, to)
-	case l.Planned != nil && l.Planned.To == r.To && l.Planned.Lossy == r.Lossy:
+	case l.Switchover != nil && l.Switchover.To == r.To && l.Switchover.Lossy == r.Lossy:
 		return Decision{Done: true}
 	}
-	if _, lives := recruitsOf(v); !r.Lossy && l.Mode == model.Quorum && !recruited(&l, lives) {
-		return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missingFor(v, Binding(&l), lives)).
+	if _, incarnations := recruitsOf(v); !r.Lossy && l.Mode == model.Quorum && !recruited(&l, incarnations) {
+		return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missingFor(v, Binding(&l), incarnations)).
 			WithHint("--allow-data-loss accepts that")}
 	}
 	if refused := endangered(v); refused != nil {
@@ -371,8 +371,8 @@ func failoverByHand(v View) Decision {
 	if handing(&l) {
 		next.Epoch++
 	}
-	next.Planned, next.CatchUp = &model.Planned{From: l.Rule.Leader, To: r.To, Released: true, Lossy: r.Lossy}, nil
-	d := commit(v, next, model.Alarm, "failover.byhand", r.To, "an operator decided that %s leads", to.Instance)
+	next.Switchover, next.CatchUp = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.Lossy}, nil
+	d := commit(v, next, model.SeverityError, "failover.byhand", r.To, "an operator decided that %s leads", to.Instance)
 	d.Done = true
 	return d
 }

@@ -17,10 +17,10 @@ type Observed struct {
 	Unsynced   bool // what a former daemon noted may not outlast a power loss yet
 	Local      Local
 	End        model.Position // of the log, as far as it is flushed
-	Parent     model.Switch
-	LeaderEnd  model.LSN
+	Parent     model.TimelineSwitch
+	PrimaryEnd model.LSN
 	Senders    []Sender
-	Names      model.Rule // of a primary: the standbys and their number, as synchronous_standby_names has them
+	Names      model.SyncRule // of a primary: the standbys and their number, as synchronous_standby_names has them
 	Stopped    *Stopped
 	Failed     string
 	Detail     string
@@ -54,18 +54,18 @@ type Doing struct {
 func Describe(v InstanceView, seen Observed, d Doing) Report {
 	l := v.Leadership
 	r := Report{
-		Instance: v.Self.Name, Life: v.Self.Life, SystemID: seen.Local.SystemID, State: seen.State, Detail: seen.Detail,
+		Instance: v.Self.Name, Incarnation: v.Self.Incarnation, SystemID: seen.Local.SystemID, State: seen.State, Detail: seen.Detail,
 		Failed: seen.Failed, Primary: seen.Primary, Open: seen.Open, Epoch: l.Epoch, End: seen.End, Replayed: seen.Replayed,
-		Parent: seen.Parent, LeaderEnd: seen.LeaderEnd, Progress: seen.Progress, Version: seen.Version,
+		Parent: seen.Parent, PrimaryEnd: seen.PrimaryEnd, Progress: seen.Progress, Version: seen.Version,
 		StoppedAt: seen.Stopped, Senders: seen.Senders, Promoted: seen.Promoted, Confirmed: seen.Confirmed,
-		Promised: max(seen.Local.Pledge, ruleEpoch(seen.Local)), Waiting: seen.Waiting, Pending: seen.Pending, InPlace: seen.InPlace, Applied: seen.Applied, Refuses: seen.Refuses,
+		Promised: max(seen.Local.Promise, ruleEpoch(seen.Local)), Waiting: seen.Waiting, Pending: seen.Pending, InPlace: seen.InPlace, Applied: seen.Applied, Refuses: seen.Refuses,
 		Unasked: seen.Unasked, DiskFull: seen.DiskFull, Frozen: seen.Frozen, Mute: seen.Mute, StoreAge: v.StoreAge,
-		Restarted: seen.Local.Restarted, LifeLost: LifeLost(v, seen, d.Lost), Listed: seen.Local.Listed, Unguarded: v.Unguarded(),
+		Restarted: seen.Local.Restarted, IncarnationLost: IncarnationLost(v, seen, d.Lost), Listed: seen.Local.Listed, Unguarded: v.Unguarded(),
 		Archived: seen.Archived, Unarchived: seen.Unarchived, HoldsVacuum: seen.HoldsVacuum, Paused: seen.Paused, SortsOtherwise: seen.SortsOtherwise,
 		Guarded: seen.Guard != nil && (seen.Guard.Required || seen.Guard.Trouble == ""), Leased: v.Lease > LeaseLead, Armed: seen.Guard != nil && seen.Guard.Armed && seen.Guard.Trouble == "",
 	}
 	r.Ahead = ruleAhead(&l, &seen)
-	acked := seen.Waiting <= CommitWaits && (l.RuleInForce().Acks == 0 || v.Unacked <= AnswerWaits)
+	acked := seen.Waiting <= CommitWaits && (l.EffectiveRule().Acks == 0 || v.Unacked <= AnswerWaits)
 	r.CutOff = r.Primary && r.Open && v.StoreAge > StoreWaits && !acked
 	if g := seen.Guard; r.Unguarded != "" && g.Required && g.Silent > RequiredGuard && r.Failed == "" {
 		r.Failed = "it may not lead without a guard: " + g.Trouble
@@ -82,12 +82,12 @@ func Describe(v InstanceView, seen Observed, d Doing) Report {
 	if seen.Receiver != "" {
 		r.Upstream = seen.Receiver
 	}
-	if seen.Local.Pledge > 0 && (seen.Receiver == "" || planted.PledgeWithReceiver.On()) && seen.Upstream == "" && !seen.Primary {
+	if seen.Local.Promise > 0 && (seen.Receiver == "" || planted.PromiseWithReceiver.On()) && seen.Upstream == "" && !seen.Primary {
 		foreign := !seen.Local.Ordered(&v.Leadership, seen.Position.Timeline)
-		r.Pledge = &Pledge{Epoch: seen.Local.Pledge, Position: seen.Position, Foreign: foreign}
+		r.Promise = &Promise{Epoch: seen.Local.Promise, Position: seen.Position, Foreign: foreign}
 	}
 	if seen.Unsynced {
-		r.Pledge, r.Confirmed, r.Promoted = nil, nil, nil
+		r.Promise, r.Confirmed, r.Promoted = nil, nil, nil
 	}
 	switch step := d.Step; {
 	case step != nil && (step.Do == Initialize || step.Do == CopyData || step.Do == Rewind):
@@ -140,13 +140,13 @@ func ruleEpoch(l Local) model.Epoch {
 	return l.Rule.Epoch
 }
 
-// LifeLost says why a life cannot go on, or ""; found is what a step found out.
-func LifeLost(v InstanceView, seen Observed, found string) string {
+// IncarnationLost says why a life cannot go on, or ""; found is what a step found out.
+func IncarnationLost(v InstanceView, seen Observed, found string) string {
 	switch {
 	case found != "":
 		return found
-	case seen.Directory == NoDirectory && seen.Trouble == "" && Trouble(v.Leadership, v.Self.Life) != "":
-		return Trouble(v.Leadership, v.Self.Life)
+	case seen.Directory == NoDirectory && seen.Trouble == "" && Trouble(v.Leadership, v.Self.Incarnation) != "":
+		return Trouble(v.Leadership, v.Self.Incarnation)
 	case seen.Trouble != "":
 		return seen.Trouble
 	case seen.Local.SystemID != "" && v.Leadership.SystemID != "" && seen.Local.SystemID != v.Leadership.SystemID:
@@ -158,7 +158,7 @@ func LifeLost(v InstanceView, seen Observed, found string) string {
 	if ends, old := tooOld(seen, v.Source); old {
 		return fmt.Sprintf("its log ends at %s, and the leader has its own only from %s on", ends, v.Source.Oldest)
 	}
-	if v.Source != nil && v.Source.Life == v.Leadership.Leader && seen.AtEnd && seen.Upstream == "" && !seen.Primary && seen.State == Running {
+	if v.Source != nil && v.Source.Incarnation == v.Leadership.Primary && seen.AtEnd && seen.Upstream == "" && !seen.Primary && seen.State == Running {
 		local, own := seen.Local, v.Disowned()
 		local.Mark, local.Ahead = own.Mark, own.Ahead
 		switch fit, why := Fitting(&v.Leadership, local, seen.Server, *v.Source); {
@@ -174,8 +174,8 @@ func LifeLost(v InstanceView, seen Observed, found string) string {
 // givenUp says whether the leaders' history left a timeline when an operator accepted that commits on it are lost.
 func givenUp(l *model.Leadership, t model.Timeline) bool {
 	return slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool {
-		restored := r.State == model.TimelineForeign && r.Parent != t                  // on its parent its leader went on
-		return t < r.Timeline && (restored || strings.HasPrefix(r.Why, model.GivenUp)) // perhaps before its parent: somebody promoted by hand
+		restored := r.State == model.TimelineForeign && r.Parent != t                                    // on its parent its leader went on
+		return t < r.Timeline && (restored || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted)) // perhaps before its parent: somebody promoted by hand
 	})
 }
 

@@ -13,17 +13,17 @@ const unheard = 100
 // leadRestored has a member lead a cluster whose store was restored, because an operator says so.
 func leadRestored(v View, to *Member) Decision {
 	next := beyond(v, to)
-	next.Planned = &model.Planned{To: to.Life, Released: true, Lossy: true} // who led is not known
-	d := commit(v, next, model.Alarm, "failover.byhand", to.Life, "an operator decided that %s leads", to.Instance)
+	next.Switchover = &model.Switchover{To: to.Incarnation, Released: true, Lossy: true} // who led is not known
+	d := commit(v, next, model.SeverityError, "failover.byhand", to.Incarnation, "an operator decided that %s leads", to.Instance)
 	d.Done = true
 	return d
 }
 
 // ruleAhead is the rule of a leader that serves, if that is newer than what a restored store knows; otherwise nil.
-func ruleAhead(l *model.Leadership, seen *Observed) *model.Rule {
+func ruleAhead(l *model.Leadership, seen *Observed) *model.SyncRule {
 	own := seen.Local.Rule
-	if l.Phase != model.Unknown || !seen.Primary || !seen.Open || own == nil || seen.Local.Pledge > own.Epoch ||
-		!(RuleMark{Epoch: l.Epoch, Version: l.RuleInForce().Version}).Older(*own) {
+	if l.Phase != model.Unknown || !seen.Primary || !seen.Open || own == nil || seen.Local.Promise > own.Epoch ||
+		!(RuleMark{Epoch: l.Epoch, Version: l.EffectiveRule().Version}).Older(*own) {
 		return nil
 	}
 	return new(seen.Names)
@@ -35,12 +35,12 @@ func ruleAhead(l *model.Leadership, seen *Observed) *model.Rule {
 func provenAhead(v *View, leader *Member) bool {
 	since := func(m *Member) bool { return m != nil && m.fresh() && m.Age < v.PhaseAge && !v.lost(m) }
 	l, rule, epoch := &v.Leadership, leader.Report.Ahead, leader.Report.Promised
-	if rule == nil || rule.Acks == 0 || !since(leader) || highestEpoch(*v) > epoch || l.ByLease() || l.RuleInForce().Acks == 0 {
+	if rule == nil || rule.Acks == 0 || !since(leader) || highestEpoch(*v) > epoch || l.UsesLease() || l.EffectiveRule().Acks == 0 {
 		return false
 	}
 	with := 0
 	for _, s := range leader.Report.Senders {
-		if m := v.member(s.Life); s.Streaming && s.Epoch == epoch && rule.Names(s.Life) && since(m) && m.Report.Upstream == s.Life.MemberName(epoch) {
+		if m := v.member(s.Incarnation); s.Streaming && s.Epoch == epoch && rule.HasStandby(s.Incarnation) && since(m) && m.Report.Upstream == s.Incarnation.MemberName(epoch) {
 			with++
 		}
 	}
@@ -53,17 +53,17 @@ func beyond(v View, to *Member) model.Leadership {
 	l := v.Leadership
 	next := clone(l)
 	next.Epoch = max(max(l.Epoch, highestEpoch(v))+unheard, model.Epoch(l.Revision)*unheard)
-	next.Phase, next.Leader, next.SteadyEpoch = model.Recruiting, "", l.Epoch // whoever was chosen before
-	trust(&next, to.Life)
+	next.Phase, next.Primary, next.SteadyEpoch = model.Recruiting, "", l.Epoch // whoever was chosen before
+	trust(&next, to.Incarnation)
 	enter(&next, to)
 	fence := model.TimelineRecord{
-		Timeline: highestTimeline(v, next.History) + unheard, Epoch: next.SteadyEpoch, Leader: to.Life, State: model.TimelineForeign,
-		Why: "the store was restored, and may have given out any number below",
+		Timeline: highestTimeline(v, next.History) + unheard, Epoch: next.SteadyEpoch, Primary: to.Incarnation, State: model.TimelineForeign,
+		Reason: "the store was restored, and may have given out any number below",
 	}
 	if to.Report.Primary { // nobody else has more on that one
 		fence.Parent = to.Report.End.Timeline
 	}
-	next.History, next.Planned = append(next.History, fence), nil
+	next.History, next.Switchover = append(next.History, fence), nil
 	return next
 }
 
@@ -101,18 +101,18 @@ func rival(v View, to *Member) *model.Error {
 
 // holds says whether a member has data that could be led with, as far as is known.
 func holds(m *Member) bool {
-	return m.Report.LifeLost == "" && m.Report.State != Absent && m.Report.State != Making
+	return m.Report.IncarnationLost == "" && m.Report.State != Absent && m.Report.State != Making
 }
 
 // trust makes a life the only one that is known to have every acknowledged commit, until it has confirmed the saved rule
 // once more: what commits wait for may have changed since that was saved.
-func trust(l *model.Leadership, life model.Life) {
-	saved, itself := l.RuleInForce(), func(s model.Life) bool { return s == life }
-	rule := model.Rule{Leader: life, Acks: saved.Acks, Version: nextVersion(l) + unheard}
+func trust(l *model.Leadership, incarnation model.Incarnation) {
+	saved, itself := l.EffectiveRule(), func(s model.Incarnation) bool { return s == incarnation }
+	rule := model.SyncRule{Primary: incarnation, Acks: saved.Acks, Version: nextVersion(l) + unheard}
 	if l.Rule, l.NextRule, l.Joint = rule, nil, nil; saved.Acks == 0 {
 		return
 	}
-	rule.Standbys = slices.DeleteFunc(union(saved.Standbys, []model.Life{saved.Leader}), itself)
+	rule.Standbys = slices.DeleteFunc(union(saved.Standbys, []model.Incarnation{saved.Primary}), itself)
 	rule.Lost = slices.DeleteFunc(slices.Clone(saved.Lost), itself)
 	next, joint := rule, rule
 	joint.Acks = 0
@@ -125,7 +125,7 @@ func enter(l *model.Leadership, to *Member) {
 	at := slices.IndexFunc(l.History, func(r model.TimelineRecord) bool { return r.Timeline == t })
 	if at < 0 && to.Report.Primary && t > 0 {
 		at = len(l.History)
-		l.History = append(l.History, model.TimelineRecord{Timeline: t, Epoch: l.SteadyEpoch, Leader: to.Life, Why: "it led when the store was restored"})
+		l.History = append(l.History, model.TimelineRecord{Timeline: t, Epoch: l.SteadyEpoch, Primary: to.Incarnation, Reason: "it led when the store was restored"})
 	}
 	if at >= 0 {
 		r := &l.History[at]
@@ -140,9 +140,9 @@ func actUnknown(v InstanceView) []Step {
 	if s.State == Down && v.Local.Rewinding == 0 {
 		return []Step{{Do: Start, Standby: true, Why: "the store was restored, and where its log ends is to be seen"}}
 	}
-	if s.State == Running && s.Primary && s.Open && l.Leader == v.Self.Life && s.Confirmed == nil &&
-		v.Local.Rule != nil && v.Local.Rule.Epoch == l.Epoch && v.Local.Rule.Version <= l.RuleInForce().Version {
-		rule, joint := l.RuleInForce(), Joint(Binding(&l), l.RuleInForce())
+	if s.State == Running && s.Primary && s.Open && l.Primary == v.Self.Incarnation && s.Confirmed == nil &&
+		v.Local.Rule != nil && v.Local.Rule.Epoch == l.Epoch && v.Local.Rule.Version <= l.EffectiveRule().Version {
+		rule, joint := l.EffectiveRule(), Joint(Binding(&l), l.EffectiveRule())
 		return []Step{{Do: Confirm, Epoch: l.Epoch, Rule: &rule, Joint: &joint, Why: "the store was restored"}}
 	}
 	return nil
@@ -151,5 +151,5 @@ func actUnknown(v InstanceView) []Step {
 // Beyond says whether a life that the store does not name may be what applications work with, in an epoch that the store has
 // forgotten. A mere pledge does not count beside a steady leader: that has proven since that nothing came of the election.
 func (l Local) Beyond(of *model.Leadership) bool {
-	return l.Rule != nil && l.Rule.Epoch > of.Epoch || l.Pledge > of.Epoch && of.Phase != model.Steady
+	return l.Rule != nil && l.Rule.Epoch > of.Epoch || l.Promise > of.Epoch && of.Phase != model.Steady
 }

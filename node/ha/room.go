@@ -8,7 +8,7 @@ func cramped(leader *Member) bool {
 		return false
 	}
 	r := leader.Report
-	return r.DiskFull && r.Failed == "" && r.LifeLost == "" && r.Primary && r.State == Running
+	return r.DiskFull && r.Failed == "" && r.IncarnationLost == "" && r.Primary && r.State == Running
 }
 
 // wedged says whether a leader without room complains instead of confirming a change of its rule: it may never write the new
@@ -43,5 +43,5 @@ func relieved(v *View, old *Member) bool {
 // since its commits waited for nobody.
 func onlyReads(v *InstanceView) bool {
 	l := &v.Leadership
-	return v.Server.DiskFull && l.Serving && !l.ByLease() && l.Rule.Acks == 0 && l.RuleInForce().Acks == 0
+	return v.Server.DiskFull && l.Serving && !l.UsesLease() && l.Rule.Acks == 0 && l.EffectiveRule().Acks == 0
 }

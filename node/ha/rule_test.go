@@ -11,11 +11,11 @@ import (
 )
 
 // everybody is the small world of the rule properties; a leads.
-var everybody = lives("abcdef")
+var everybody = incarnations("abcdef")
 
 // acknowledges is the model of a commit: the leader lets it succeed when Acks standbys, who may be
 // lost by now, have flushed it and none of them had pledged before.
-func acknowledges(rule model.Rule, who map[model.Life]bool) bool {
+func acknowledges(rule model.SyncRule, who map[model.Incarnation]bool) bool {
 	n := 0
 	for _, l := range slices.Concat(rule.Standbys, rule.Lost) {
 		if who[l] {
@@ -27,12 +27,12 @@ func acknowledges(rule model.Rule, who map[model.Life]bool) bool {
 
 // safe is what Enough claims, over all subsets: without the leader, no set of acknowledging instances
 // avoids the recruits.
-func safe(rule model.Rule, recruits ha.Lives) bool {
-	if recruits[rule.Leader] {
+func safe(rule model.SyncRule, recruits ha.Incarnations) bool {
+	if recruits[rule.Primary] {
 		return true
 	}
 	for bits := range 1 << len(everybody) {
-		others := map[model.Life]bool{}
+		others := map[model.Incarnation]bool{}
 		for i, l := range everybody {
 			others[l] = bits>>i&1 == 1 && !recruits[l]
 		}
@@ -44,8 +44,8 @@ func safe(rule model.Rule, recruits ha.Lives) bool {
 }
 
 // drawRule draws a rule as it may stand: Acks ≤ |Standbys| + |Lost|, none of none.
-func drawRule(t *rapid.T, name string) model.Rule {
-	r := model.Rule{Leader: life("a"), Version: rapid.Uint64Range(1, 9).Draw(t, name+" version")}
+func drawRule(t *rapid.T, name string) model.SyncRule {
+	r := model.SyncRule{Primary: incarnation("a"), Version: rapid.Uint64Range(1, 9).Draw(t, name+" version")}
 	for _, l := range everybody[1:] {
 		switch rapid.SampledFrom([]string{"no", "standby", "standby", "lost"}).Draw(t, name+" "+letters(l)) {
 		case "standby":
@@ -60,8 +60,8 @@ func drawRule(t *rapid.T, name string) model.Rule {
 	return r
 }
 
-func drawLives(t *rapid.T, name string) ha.Lives {
-	set := ha.Lives{}
+func drawIncarnations(t *rapid.T, name string) ha.Incarnations {
+	set := ha.Incarnations{}
 	for _, l := range everybody {
 		if rapid.Bool().Draw(t, name+" "+letters(l)) {
 			set[l] = true
@@ -72,7 +72,7 @@ func drawLives(t *rapid.T, name string) ha.Lives {
 
 func TestEnoughIsExactlySafe(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		rule, recruits := drawRule(t, "rule"), drawLives(t, "recruit")
+		rule, recruits := drawRule(t, "rule"), drawIncarnations(t, "recruit")
 		for _, l := range rule.Lost {
 			delete(recruits, l)
 		}
@@ -85,7 +85,7 @@ func TestEnoughIsExactlySafe(t *testing.T) {
 // TestJointGuardsBoth: whoever is enough for the joint is enough for either rule.
 func TestJointGuardsBoth(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		a, b, recruits := drawRule(t, "a"), drawRule(t, "b"), drawLives(t, "recruit")
+		a, b, recruits := drawRule(t, "a"), drawRule(t, "b"), drawIncarnations(t, "recruit")
 		joint := ha.Joint(a, b)
 		for _, l := range joint.Lost {
 			delete(recruits, l)
@@ -93,7 +93,7 @@ func TestJointGuardsBoth(t *testing.T) {
 		if !ha.Enough(joint, recruits) {
 			return
 		}
-		for _, rule := range []model.Rule{a, b} {
+		for _, rule := range []model.SyncRule{a, b} {
 			if !safe(rule, recruits) {
 				t.Fatalf("%v is enough for %s but not safe for %s", recruits, ruleText(&joint), ruleText(&rule))
 			}
@@ -110,14 +110,14 @@ func TestJointGuardsBoth(t *testing.T) {
 func TestTargetWalks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rule := drawRule(t, "from")
-		var wanted []model.Life
+		var wanted []model.Incarnation
 		for _, l := range rule.Standbys {
 			if rapid.Bool().Draw(t, "keep "+letters(l)) {
 				wanted = append(wanted, l)
 			}
 		}
 		for _, l := range everybody[1:] {
-			if !rule.Names(l) && !slices.Contains(rule.Lost, l) && rapid.Bool().Draw(t, "add "+letters(l)) {
+			if !rule.HasStandby(l) && !slices.Contains(rule.Lost, l) && rapid.Bool().Draw(t, "add "+letters(l)) {
 				wanted = append(wanted, l)
 			}
 		}
@@ -145,8 +145,8 @@ func TestTargetWalks(t *testing.T) {
 	})
 }
 
-func holdStep(t *rapid.T, from, to model.Rule, acks int, strict bool) {
-	if to.Acks > len(to.Standbys) || (to.Acks == 0) != (len(to.Standbys) == 0) || len(to.Lost) > 0 || to.Leader != from.Leader {
+func holdStep(t *rapid.T, from, to model.SyncRule, acks int, strict bool) {
+	if to.Acks > len(to.Standbys) || (to.Acks == 0) != (len(to.Standbys) == 0) || len(to.Lost) > 0 || to.Primary != from.Primary {
 		t.Fatalf("%s leads to %s, which nobody may ask for", ruleText(&from), ruleText(&to))
 	}
 	if !slices.IsSorted(to.Standbys) {
@@ -157,7 +157,7 @@ func holdStep(t *rapid.T, from, to model.Rule, acks int, strict bool) {
 	}
 	moved := 0
 	for _, l := range everybody {
-		if from.Names(l) != to.Names(l) {
+		if from.HasStandby(l) != to.HasStandby(l) {
 			moved++
 		}
 	}

@@ -27,9 +27,9 @@ func TestSame(t *testing.T) {
 			t.Errorf("%s: not noticed by SameAll, or an age", name)
 		}
 	}
-	before := ha.Report{Senders: []ha.Sender{{Life: "b", Flushed: 1}}, Pledge: &ha.Pledge{Epoch: 1}, End: model.Position{Timeline: 1, LSN: 1}}
+	before := ha.Report{Senders: []ha.Sender{{Incarnation: "b", Flushed: 1}}, Promise: &ha.Promise{Epoch: 1}, End: model.Position{Timeline: 1, LSN: 1}}
 	after := before
-	after.Senders, after.Pledge, after.End.LSN = []ha.Sender{{Life: "b", Flushed: 2}}, &ha.Pledge{Epoch: 1}, 2
+	after.Senders, after.Promise, after.End.LSN = []ha.Sender{{Incarnation: "b", Flushed: 2}}, &ha.Promise{Epoch: 1}, 2
 	if !before.Same(&after) || before.SameAll(&after) {
 		t.Error("positions move all the time")
 	}

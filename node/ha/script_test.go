@@ -135,17 +135,17 @@ func (s *script) run(command string, words []string) []string {
 	case "timeline":
 		s.timeline(words)
 	case "planned":
-		s.view.Leadership.Planned = nil
+		s.view.Leadership.Switchover = nil
 		if words[0] != "none" {
-			s.view.Leadership.Planned = &model.Planned{}
-			s.set(words, plannedWords(s.view.Leadership.Planned))
+			s.view.Leadership.Switchover = &model.Switchover{}
+			s.set(words, plannedWords(s.view.Leadership.Switchover))
 		}
 	case "catchup":
 		s.view.Leadership.CatchUp = nil
 		if words[0] != "none" {
-			c := &model.CatchUp{Life: life(words[0])}
+			c := &model.CatchUp{Incarnation: incarnation(words[0])}
 			s.view.Leadership.CatchUp = c
-			s.set(words[1:], settings{"from": func(v string) { c.From = life(v) }, "over": boolean(&c.Over)})
+			s.set(words[1:], settings{"from": func(v string) { c.From = incarnation(v) }, "over": boolean(&c.Abandoned)})
 		}
 	case "phase":
 		s.view.PhaseAge = duration(words[0])
@@ -179,12 +179,12 @@ func (s *script) run(command string, words []string) []string {
 // settle fills in what a leadership in a script leaves out.
 func (s *script) settle() {
 	l := &s.view.Leadership
-	if l.Rule.Leader == "" {
-		l.Rule.Leader = l.Leader
+	if l.Rule.Primary == "" {
+		l.Rule.Primary = l.Primary
 	}
-	for _, r := range []*model.Rule{l.NextRule, l.Joint} {
+	for _, r := range []*model.SyncRule{l.NextRule, l.Joint} {
 		if r != nil {
-			r.Leader = l.Rule.Leader
+			r.Primary = l.Rule.Primary
 		}
 	}
 	if l.NextRule != nil {
@@ -203,10 +203,10 @@ func (s *script) runAct(command string, words []string) []string {
 	switch command {
 	case "self":
 		s.act = ha.InstanceView{
-			Self:   model.Instance{Name: "shop-" + words[0], Life: life(words[0]), Wanted: model.WantRunning},
+			Self:   model.Instance{Name: "shop-" + words[0], Incarnation: incarnation(words[0]), Desired: model.DesiredRunning},
 			Server: ha.Server{Directory: ha.ReadyDirectory},
 		}
-		s.set(words[1:], settings{"wanted": func(v string) { s.act.Self.Wanted = model.WantedState(v) }})
+		s.set(words[1:], settings{"wanted": func(v string) { s.act.Self.Desired = model.DesiredState(v) }})
 	case "local":
 		s.set(words, localWords(&s.act.Local))
 	case "server":
@@ -214,7 +214,7 @@ func (s *script) runAct(command string, words []string) []string {
 	case "source":
 		s.act.Source = nil
 		if words[0] != "none" {
-			s.act.Source = &ha.Source{Life: life(words[0]), Address: "host-" + words[0]}
+			s.act.Source = &ha.Source{Incarnation: incarnation(words[0]), Address: "host-" + words[0]}
 			s.set(words[1:], sourceWords(s.act.Source))
 		}
 	case "store":
@@ -235,7 +235,7 @@ func (s *script) runAct(command string, words []string) []string {
 
 func (s *script) timeline(words []string) {
 	r := model.TimelineRecord{
-		Timeline: model.Timeline(number(words[0])), State: model.TimelineState(words[1]), Leader: life(words[2]),
+		Timeline: model.Timeline(number(words[0])), State: model.TimelineState(words[1]), Primary: incarnation(words[2]),
 		Epoch: s.view.Leadership.Epoch,
 	}
 	s.set(words[3:], settings{
@@ -256,9 +256,9 @@ func (s *script) request(words []string) {
 		pause := words[0] == "pause"
 		s.view.Request.Pause = &pause
 	case "schedule":
-		s.view.Request.Schedule = &model.Scheduled{Do: model.TaskSwitchover, At: time.Unix(1800000000, 0)}
+		s.view.Request.Schedule = &model.ScheduledTask{Task: model.TaskSwitchover, At: time.Unix(1800000000, 0)}
 	case "cancel":
-		s.view.Request.Schedule = &model.Scheduled{}
+		s.view.Request.Schedule = &model.ScheduledTask{}
 	}
 	for _, w := range words[1:] {
 		switch w {
@@ -269,7 +269,7 @@ func (s *script) request(words []string) {
 		case "dead":
 			s.view.Request.OldDead = true
 		default:
-			s.view.Request.To = life(w)
+			s.view.Request.To = incarnation(w)
 		}
 	}
 }
@@ -278,22 +278,22 @@ func (s *script) request(words []string) {
 func (s *script) tell(name string, words []string) {
 	m := s.member(name)
 	if len(words) == 1 && words[0] == "none" {
-		*m = ha.Member{Instance: m.Instance, Host: m.Host, Life: m.Life, Age: time.Minute, Idle: time.Minute}
+		*m = ha.Member{Instance: m.Instance, Host: m.Host, Incarnation: m.Incarnation, Age: time.Minute, Idle: time.Minute}
 		return
 	}
-	s.set(words, memberWords(m, s.view.Leadership.Leader, s.view.Leadership.Epoch))
+	s.set(words, memberWords(m, s.view.Leadership.Primary, s.view.Leadership.Epoch))
 }
 
 func (s *script) member(name string) *ha.Member {
 	for i := range s.view.Members {
-		if s.view.Members[i].Life == life(name) {
+		if s.view.Members[i].Incarnation == incarnation(name) {
 			return &s.view.Members[i]
 		}
 	}
 	s.view.Members = append(s.view.Members, ha.Member{
-		Instance: "shop-" + name, Host: "host-" + name, Life: life(name), Age: 100 * time.Millisecond,
+		Instance: "shop-" + name, Host: "host-" + name, Incarnation: incarnation(name), Age: 100 * time.Millisecond,
 		Report: ha.Report{
-			Instance: "shop-" + name, Life: life(name), SystemID: "7", State: ha.Running,
+			Instance: "shop-" + name, Incarnation: incarnation(name), SystemID: "7", State: ha.Running,
 			Epoch: s.view.Leadership.Epoch, ProofAge: 500 * time.Millisecond,
 		},
 	})
@@ -303,7 +303,7 @@ func (s *script) member(name string) *ha.Member {
 func (s *script) drop(name string) {
 	kept := s.view.Members[:0]
 	for _, m := range s.view.Members {
-		if m.Life != life(name) {
+		if m.Incarnation != incarnation(name) {
 			kept = append(kept, m)
 		}
 	}
@@ -345,7 +345,7 @@ func (s *script) steps() []string {
 	s.act.Leadership = s.view.Leadership
 	s.act.Members = nil
 	for _, m := range s.view.Members {
-		s.act.Members = append(s.act.Members, model.Instance{Name: m.Instance, Host: m.Host, Life: m.Life, Wanted: model.WantRunning})
+		s.act.Members = append(s.act.Members, model.Instance{Name: m.Instance, Host: m.Host, Incarnation: m.Incarnation, Desired: model.DesiredRunning})
 	}
 	steps := ha.Act(s.act)
 	if len(steps) == 0 {

@@ -15,7 +15,7 @@ type Sourcing struct {
 func (s *Sourcing) Look(v *InstanceView) (ask, void bool) {
 	l, own := v.Leadership, v.Server
 	alone := own.Directory == NoDirectory || v.Local.Rewinding != 0 || own.Receiver == "" && own.Upstream == ""
-	of, name := Upstream(&l, v.Self.Life)
+	of, name := Upstream(&l, v.Self.Incarnation)
 	streaming := own.Upstream == name
 	if settled := alone && own.AtEnd; settled != s.settled {
 		s.settled, s.Source, void = settled, nil, true // an older answer knows less than what was received
@@ -44,8 +44,8 @@ func (s *Sourcing) Take(v *InstanceView, answer *Source) {
 }
 
 func (s *Sourcing) fits(v *InstanceView) bool {
-	of, _ := Upstream(&v.Leadership, v.Self.Life)
-	return s.Source != nil && s.Source.Epoch == v.Leadership.Epoch && s.Source.Life == of
+	of, _ := Upstream(&v.Leadership, v.Self.Incarnation)
+	return s.Source != nil && s.Source.Epoch == v.Leadership.Epoch && s.Source.Incarnation == of
 }
 
 // Followable says whether an instance leads the epoch and its data can be followed by a log that ends at follower: a
@@ -53,20 +53,20 @@ func (s *Sourcing) fits(v *InstanceView) bool {
 // since it has pledged, and nobody has promoted it by hand since: then another can catch up from it; and if it was chosen
 // to lead and has replayed everything, its next timeline begins there, and whoever has received no more can follow it
 // before it is promoted. Nobody can stream from a starved one.
-func Followable(l model.Leadership, self model.Life, epoch model.Epoch, seen Observed, follower model.Position) bool {
+func Followable(l model.Leadership, self model.Incarnation, epoch model.Epoch, seen Observed, follower model.Position) bool {
 	if l.Epoch != epoch || seen.State != Running || seen.Unasked {
 		return false
 	}
-	settled := !seen.Primary && seen.Local.Pledge >= epoch && seen.Upstream == "" && seen.Receiver == "" &&
+	settled := !seen.Primary && seen.Local.Promise >= epoch && seen.Upstream == "" && seen.Receiver == "" &&
 		seen.Position.Known() && seen.Position.Timeline == seen.Timeline && seen.Local.Ordered(&l, seen.Timeline)
 	if l.CatchUp != nil && l.CatchUp.From == self {
 		return settled
 	}
-	if l.Phase == model.Promoting && l.Leader == self && settled {
+	if l.Phase == model.Promoting && l.Primary == self && settled {
 		return seen.AtEnd && !strayed(&l, seen.Timeline) && follower.Timeline == seen.Timeline && follower.LSN <= seen.Replayed
 	}
 	promoted := l.Phase == model.Steady || seen.Promoted != nil && seen.Promoted.Epoch == l.Epoch
-	return l.Leader == self && seen.Primary && promoted
+	return l.Primary == self && seen.Primary && promoted
 }
 
 // strayed says whether somebody promoted the chosen one by hand since it was chosen.
@@ -86,7 +86,7 @@ func (s Step) Outdated(was, now model.Leadership) bool {
 	case Promote, Start, Follow, CatchUp, Detach, Close:
 		return now.Epoch > was.Epoch
 	case CopyData, Rewind:
-		return now.Leader != "" && now.Leader != was.Leader
+		return now.Primary != "" && now.Primary != was.Primary
 	}
 	return false
 }

@@ -11,10 +11,10 @@ import (
 // TestWhoCanBeFollowed: a leader that is promoted, and in an election a recruit from whom another is to catch up, as long
 // as nothing can come to its log but what was there when it pledged.
 func TestWhoCanBeFollowed(t *testing.T) {
-	leads := model.Leadership{Epoch: 3, Phase: model.Promoting, Leader: "bbbbbbbb"}
-	elects := model.Leadership{Epoch: 3, Phase: model.Recruiting, CatchUp: &model.CatchUp{Life: "cccccccc", From: "bbbbbbbb"}}
+	leads := model.Leadership{Epoch: 3, Phase: model.Promoting, Primary: "bbbbbbbb"}
+	elects := model.Leadership{Epoch: 3, Phase: model.Recruiting, CatchUp: &model.CatchUp{Incarnation: "cccccccc", From: "bbbbbbbb"}}
 	pledged := func(change func(*ha.Observed)) ha.Observed {
-		o := ha.Observed{Local: ha.Local{Pledge: 3, Mark: 2}}
+		o := ha.Observed{Local: ha.Local{Promise: 3, Mark: 2}}
 		o.State, o.Timeline, o.Position = ha.Running, 2, model.Position{Timeline: 2, LSN: 0x500}
 		change(&o)
 		return o
@@ -27,7 +27,7 @@ func TestWhoCanBeFollowed(t *testing.T) {
 		"a promotion under way":         {leads, pledged(func(o *ha.Observed) { o.Primary = true }), false},
 		"a promoted leader":             {leads, pledged(func(o *ha.Observed) { o.Primary, o.Promoted = true, &ha.Promotion{Epoch: 3} }), true},
 		"a recruit":                     {elects, pledged(func(*ha.Observed) {}), true},
-		"one that has not pledged":      {elects, pledged(func(o *ha.Observed) { o.Local.Pledge = 2 }), false},
+		"one that has not pledged":      {elects, pledged(func(o *ha.Observed) { o.Local.Promise = 2 }), false},
 		"one that still receives":       {elects, pledged(func(o *ha.Observed) { o.Receiver = "pgctl.bbbbbbbb@2" }), false},
 		"one that was promoted by hand": {elects, pledged(func(o *ha.Observed) { o.Primary = true }), false},
 		"one that was, and was stopped": {elects, pledged(func(o *ha.Observed) { o.Timeline, o.Position.Timeline = 3, 3 }), false},
@@ -45,10 +45,10 @@ func TestWhoCanBeFollowed(t *testing.T) {
 // so already, and who is not needed there goes on under the old name.
 func TestNamesOfStreams(t *testing.T) {
 	l := model.Leadership{
-		Epoch: 3, SteadyEpoch: 2, Phase: model.Recruiting, Planned: &model.Planned{From: "aaaaaaaa", To: "bbbbbbbb"},
-		Rule: model.Rule{Leader: "aaaaaaaa", Standbys: []model.Life{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2},
+		Epoch: 3, SteadyEpoch: 2, Phase: model.Recruiting, Switchover: &model.Switchover{From: "aaaaaaaa", To: "bbbbbbbb"},
+		Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2},
 	}
-	for self, want := range map[model.Life]string{"aaaaaaaa": "", "bbbbbbbb": "", "cccccccc": "bbbbbbbb pgctl.cccccccc@3", "dddddddd": ""} {
+	for self, want := range map[model.Incarnation]string{"aaaaaaaa": "", "bbbbbbbb": "", "cccccccc": "bbbbbbbb pgctl.cccccccc@3", "dddddddd": ""} {
 		if of, name := ha.Upstream(&l, self); strings.TrimSpace(string(of)+" "+name) != want {
 			t.Errorf("%s streams from %s as %s", self, of, name)
 		}
@@ -59,7 +59,7 @@ func TestNamesOfStreams(t *testing.T) {
 // on none that somebody made by hand meanwhile, although its number may have been given to another.
 func TestOrderedAhead(t *testing.T) {
 	l := model.Leadership{History: []model.TimelineRecord{{Timeline: 1, Epoch: 1}, {Timeline: 2, Epoch: 3}, {Timeline: 3, Epoch: 4}, {Timeline: 4, Epoch: 5}}}
-	local := ha.Local{Pledge: 3, Mark: 2}
+	local := ha.Local{Promise: 3, Mark: 2}
 	local.Follows(ha.Step{Do: ha.Follow, Epoch: 4, Timeline: 1, Ahead: true})
 	for timeline, want := range map[model.Timeline]bool{1: true, 2: false, 3: true, 4: false, 5: false} {
 		if local.Ordered(&l, timeline) != want {
@@ -67,7 +67,7 @@ func TestOrderedAhead(t *testing.T) {
 		}
 	}
 	local.Follows(ha.Step{Do: ha.Follow, Epoch: 4, Timeline: 3})
-	if local.Mark != 3 || local.Ahead != 0 || local.Pledge != 4 {
+	if local.Mark != 3 || local.Ahead != 0 || local.Promise != 4 {
 		t.Errorf("after its leader's promotion it notes %+v", local)
 	}
 }

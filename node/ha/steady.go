@@ -14,7 +14,7 @@ import (
 // acknowledge.
 func decideSteady(v View) Decision {
 	l := v.Leadership
-	leader := v.member(l.Leader)
+	leader := v.member(l.Primary)
 	if v.Request != nil {
 		return decideRequest(v, leader)
 	}
@@ -46,18 +46,18 @@ func decideSteady(v View) Decision {
 
 // unusable are lives that cannot go on, or were counted as lost, and that no rule names any more: their instances are
 // copied anew, under new lives.
-func unusable(v View) (lives []model.Life) {
+func unusable(v View) (incarnations []model.Incarnation) {
 	l := v.Leadership
 	for i := range v.Members {
 		m := &v.Members[i]
-		if !m.fresh() || !m.heard() || m.Report.LifeLost == "" && !slices.Contains(Binding(&l).Lost, m.Life) {
+		if !m.fresh() || !m.heard() || m.Report.IncarnationLost == "" && !slices.Contains(Binding(&l).Lost, m.Incarnation) {
 			continue
 		}
-		if m.Life != l.Leader && !Joint(Binding(&l), l.RuleInForce()).Names(m.Life) {
-			lives = append(lives, m.Life)
+		if m.Incarnation != l.Primary && !Joint(Binding(&l), l.EffectiveRule()).HasStandby(m.Incarnation) {
+			incarnations = append(incarnations, m.Incarnation)
 		}
 	}
-	return lives
+	return incarnations
 }
 
 // serve opens a new cluster for clients once its rule is as declared.
@@ -73,8 +73,8 @@ func serve(v View, complete bool, d Decision) Decision {
 	}
 	next := clone(v.Leadership)
 	next.Serving = true
-	return commit(v, next, model.Info, "cluster.opened", v.Leadership.Leader,
-		"%s opens for clients; a commit waits for %d of %d standbys", v.nameOf(next.Leader), next.Rule.Acks, len(next.Rule.Standbys))
+	return commit(v, next, model.SeverityInfo, "cluster.opened", v.Leadership.Primary,
+		"%s opens for clients; a commit waits for %d of %d standbys", v.nameOf(next.Primary), next.Rule.Acks, len(next.Rule.Standbys))
 }
 
 // replaceLeader starts a recruitment, if those in contact could finish one: otherwise it could only
@@ -95,25 +95,25 @@ func replaceLeader(v View, leader *Member, why string) Decision {
 		return Decision{Waiting: why + "; " + who}
 	}
 	next := clone(l)
-	next.Epoch, next.Phase, next.Leader, next.Planned = l.Epoch+1, model.Recruiting, "", nil
+	next.Epoch, next.Phase, next.Primary, next.Switchover = l.Epoch+1, model.Recruiting, "", nil
 	if leader != nil {
-		next.Noticed = leader.Age
+		next.DetectionTime = leader.Age
 		if leader.fresh() && leader.Report.Failed == "" { // it was there, and did nothing
-			next.Noticed = max(leader.Age, min(leader.Report.ProofAge, leader.Idle), min(leader.Report.Waiting, leader.Report.StoreAge))
+			next.DetectionTime = max(leader.Age, min(leader.Report.ProofAge, leader.Idle), min(leader.Report.Waiting, leader.Report.StoreAge))
 		}
 	}
-	return commit(v, next, model.Alarm, "leader.failed", l.Leader, "%s; its standbys are asked to pledge", why)
+	return commit(v, next, model.SeverityError, "leader.failed", l.Primary, "%s; its standbys are asked to pledge", why)
 }
 
 // canRecruit says whether the instances in fresh contact would be enough, or who is missing.
 func canRecruit(v View) (missing string, ok bool) {
-	contact := Lives{}
+	contact := Incarnations{}
 	others := 0
 	for i := range v.Members {
 		m := &v.Members[i]
 		rests := m.Report.DiskFull && m.Report.State == Running && !m.Report.Primary // a leader that can only be read
-		if m.fresh() && m.Report.State != Absent && m.Report.State != Making && m.Report.LifeLost == "" && (m.Life != v.Leadership.Rule.Leader || rests) {
-			contact[m.Life] = true
+		if m.fresh() && m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && (m.Incarnation != v.Leadership.Rule.Primary || rests) {
+			contact[m.Incarnation] = true
 			others++
 		}
 	}
@@ -127,21 +127,21 @@ func canRecruit(v View) (missing string, ok bool) {
 }
 
 // missingFor says which instances would end the wait of a recruitment.
-func missingFor(v View, rule model.Rule, r Lives) string {
+func missingFor(v View, rule model.SyncRule, r Incarnations) string {
 	var names []string
-	for _, life := range rule.Standbys {
-		if m := v.member(life); m != nil && m.rolledBack() {
+	for _, incarnation := range rule.Standbys {
+		if m := v.member(incarnation); m != nil && m.rolledBack() {
 			names = append(names, m.asItWas())
-		} else if !r[life] {
-			names = append(names, v.nameOf(life))
+		} else if !r[incarnation] {
+			names = append(names, v.nameOf(incarnation))
 		}
 	}
-	leader := v.nameOf(rule.Leader)
-	if m := v.member(rule.Leader); m != nil && m.fresh() && m.Report.Pledge != nil && m.Report.Pledge.Position.Known() && foreign(v.Leadership, m) {
+	leader := v.nameOf(rule.Primary)
+	if m := v.member(rule.Primary); m != nil && m.fresh() && m.Report.Promise != nil && m.Report.Promise.Position.Known() && foreign(v.Leadership, m) {
 		return fmt.Sprintf("somebody promoted %s by hand, and nobody else is known to have every acknowledged commit: look at "+
 			"its data, then say who leads (pgctl failover NAME --to INSTANCE --allow-data-loss)", leader)
 	}
-	if m := v.member(rule.Leader); m != nil && m.rolledBack() {
+	if m := v.member(rule.Primary); m != nil && m.rolledBack() {
 		leader = m.asItWas()
 	}
 	if rule.Acks == 0 || len(names) == 0 {
@@ -180,13 +180,13 @@ func upkeep(v View, leader *Member) Decision {
 
 // pendingChange commits a change that the leader confirmed, or replaces one that cannot be confirmed
 // any more because somebody it needs has failed since.
-func pendingChange(v View, leader *Member, wanted []model.Life, acks int) Decision {
+func pendingChange(v View, leader *Member, wanted []model.Incarnation, acks int) Decision {
 	l := v.Leadership
 	if c := leader.Report.Confirmed; c != nil && c.Epoch == l.Epoch && c.Version == l.NextRule.Version {
 		next := clone(l)
 		next.Rule, next.NextRule, next.Joint = *next.NextRule, nil, nil
 		next.Rule.Lost = nil // step 4 carried everything acknowledged before over to the new rule
-		d := commit(v, next, model.Info, "rule.confirmed", l.Leader, "a commit now waits for %s", v.ruleText(next.Rule))
+		d := commit(v, next, model.SeverityInfo, "rule.confirmed", l.Primary, "a commit now waits for %s", v.ruleText(next.Rule))
 		countRemovals(&d, v, l.Rule, next.Rule)
 		return d
 	}
@@ -201,7 +201,7 @@ func pendingChange(v View, leader *Member, wanted []model.Life, acks int) Decisi
 	return Decision{Waiting: fmt.Sprintf("%s confirms that commits wait for %s", leader.Instance, v.ruleText(*l.NextRule))}
 }
 
-func requestRule(v View, target model.Rule) Decision {
+func requestRule(v View, target model.SyncRule) Decision {
 	l := v.Leadership
 	next := clone(l)
 	target.Version = nextVersion(&l)
@@ -210,32 +210,32 @@ func requestRule(v View, target model.Rule) Decision {
 		joint = Joint(l.Rule, target)
 	}
 	next.NextRule, next.Joint = &target, &joint
-	severity := model.Info
-	if target.Acks < l.RuleInForce().Acks {
-		severity = model.Warning
+	severity := model.SeverityInfo
+	if target.Acks < l.EffectiveRule().Acks {
+		severity = model.SeverityWarning
 	}
-	d := commit(v, next, severity, "rule.requested", l.Leader, "commits are to wait for %s", v.ruleText(target))
-	if leader := v.member(l.Leader); leader != nil && v.spans(leader, l.RuleInForce()) {
+	d := commit(v, next, severity, "rule.requested", l.Primary, "commits are to wait for %s", v.ruleText(target))
+	if leader := v.member(l.Primary); leader != nil && v.spans(leader, l.EffectiveRule()) {
 		tellFallback(&d, v, leader, target)
 	}
 	return d
 }
 
-func countRemovals(d *Decision, v View, before, after model.Rule) {
-	for _, life := range before.Standbys {
-		if !after.Names(life) {
-			d.Events = append(d.Events, event(v, model.Warning, "standby.removed", life,
-				"%s is no longer waited for", v.nameOf(life)))
+func countRemovals(d *Decision, v View, before, after model.SyncRule) {
+	for _, incarnation := range before.Standbys {
+		if !after.HasStandby(incarnation) {
+			d.Events = append(d.Events, event(v, model.SeverityWarning, "standby.removed", incarnation,
+				"%s is no longer waited for", v.nameOf(incarnation)))
 		}
 	}
 }
 
 // wantedStandbys are those who are, or should be, waited for, and what the cluster still waits for.
-func wantedStandbys(v View, leader *Member) (wanted []model.Life, waiting string) {
+func wantedStandbys(v View, leader *Member) (wanted []model.Incarnation, waiting string) {
 	if v.Declared.Acks == 0 {
 		return nil, ""
 	}
-	inForce := v.Leadership.RuleInForce()
+	inForce := v.Leadership.EffectiveRule()
 	for i := range v.Members {
 		m := &v.Members[i]
 		if m == leader || m.Leaving {
@@ -244,16 +244,16 @@ func wantedStandbys(v View, leader *Member) (wanted []model.Life, waiting string
 		if m.idler() != "" {
 			continue
 		}
-		_, streaming := v.sender(leader, m.Life)
-		if inForce.Names(m.Life) {
+		_, streaming := v.sender(leader, m.Incarnation)
+		if inForce.HasStandby(m.Incarnation) {
 			if !m.dead() && !v.lost(m) && m.Stalled <= StallTimeout && (streaming || !m.Report.Paused) { // a paused one does not connect again
-				wanted = append(wanted, m.Life)
+				wanted = append(wanted, m.Incarnation)
 			}
 			continue
 		}
 		switch {
 		case m.fresh() && streaming && !v.lost(m) && m.Streaming >= joinAfter(m.Removals) && (m.Report.Paused || m.backlog() == ""):
-			wanted = append(wanted, m.Life)
+			wanted = append(wanted, m.Incarnation)
 		case waiting == "":
 			waiting = fmt.Sprintf("%s is not in the rule yet: %s", m.Instance, m.situation())
 		}
@@ -275,21 +275,21 @@ func (m *Member) situation() string {
 		return "its host was not heard yet"
 	case m.Age > Fresh:
 		return fmt.Sprintf("its host has been silent for %s", m.Age.Round(Tick))
-	case m.Report.LifeLost != "":
-		return m.Report.LifeLost
+	case m.Report.IncarnationLost != "":
+		return m.Report.IncarnationLost
 	case m.Report.Detail != "":
 		return m.Report.Detail
 	}
 	return string(m.Report.State)
 }
 
-func (v *View) ruleText(rule model.Rule) string {
+func (v *View) ruleText(rule model.SyncRule) string {
 	if len(rule.Standbys) == 0 {
 		return "no standby"
 	}
 	names := make([]string, len(rule.Standbys))
-	for i, life := range rule.Standbys {
-		names[i] = v.nameOf(life)
+	for i, incarnation := range rule.Standbys {
+		names[i] = v.nameOf(incarnation)
 	}
 	return fmt.Sprintf("%d of %v", rule.Acks, names)
 }

@@ -54,7 +54,7 @@ func Rest(v *InstanceView, still time.Duration) time.Duration {
 	switch {
 	case v.Server.Waiting > Tick:
 		return Tick
-	case still > Fresh && !v.Leadership.ByLease() && v.StoreAge <= StoreWaits:
+	case still > Fresh && !v.Leadership.UsesLease() && v.StoreAge <= StoreWaits:
 		return 2 * Heartbeat
 	}
 	return Heartbeat

@@ -11,7 +11,7 @@ import (
 // TestRest: a leader by lease has to see its end coming, whatever it does; others need not be looked at while they rest.
 func TestRest(t *testing.T) {
 	lease := model.Leadership{Mode: model.Lease}
-	if !lease.ByLease() {
+	if !lease.UsesLease() {
 		t.Fatal("it does not go by leases")
 	}
 	for name, c := range map[string]struct {

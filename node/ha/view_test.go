@@ -32,7 +32,7 @@ func drawView(t *rapid.T) ha.View {
 	}
 	if rapid.IntRange(0, 4).Draw(t, "request") == 0 {
 		v.Request = &ha.Request{
-			To: rapid.SampledFrom(slices.Concat(names, []model.Life{"", life("z")})).Draw(t, "to"), Failover: rapid.Bool().Draw(t, "failover"),
+			To: rapid.SampledFrom(slices.Concat(names, []model.Incarnation{"", incarnation("z")})).Draw(t, "to"), Failover: rapid.Bool().Draw(t, "failover"),
 			Lossy: rapid.Bool().Draw(t, "lossy"),
 		}
 	}
@@ -44,7 +44,7 @@ func drawAge(t *rapid.T, name string) time.Duration {
 	return rapid.SampledFrom(ages).Draw(t, name) * time.Millisecond
 }
 
-func drawSubset(t *rapid.T, name string, of []model.Life) (some []model.Life) {
+func drawSubset(t *rapid.T, name string, of []model.Incarnation) (some []model.Incarnation) {
 	for _, l := range of {
 		if rapid.Bool().Draw(t, name+" "+letters(l)) {
 			some = append(some, l)
@@ -54,22 +54,22 @@ func drawSubset(t *rapid.T, name string, of []model.Life) (some []model.Life) {
 }
 
 // drawAsked draws a rule that may be asked for.
-func drawAsked(t *rapid.T, name string, leader model.Life, of []model.Life, version uint64) model.Rule {
-	others := slices.DeleteFunc(slices.Clone(of), func(l model.Life) bool { return l == leader })
-	r := model.Rule{Leader: leader, Standbys: drawSubset(t, name, others), Version: version}
+func drawAsked(t *rapid.T, name string, leader model.Incarnation, of []model.Incarnation, version uint64) model.SyncRule {
+	others := slices.DeleteFunc(slices.Clone(of), func(l model.Incarnation) bool { return l == leader })
+	r := model.SyncRule{Primary: leader, Standbys: drawSubset(t, name, others), Version: version}
 	if len(r.Standbys) > 0 {
 		r.Acks = rapid.IntRange(1, len(r.Standbys)).Draw(t, name+" acks")
 	}
 	return r
 }
 
-func drawLeadership(t *rapid.T, names []model.Life) model.Leadership {
+func drawLeadership(t *rapid.T, names []model.Incarnation) model.Leadership {
 	phases := []model.Phase{model.Steady, model.Recruiting, model.Recruiting, model.Promoting, model.Unknown}
 	l := model.Leadership{
 		Cluster: "shop", Mode: rapid.SampledFrom([]model.Mode{model.Quorum, model.Quorum, model.Lease}).Draw(t, "mode"),
 		Epoch: 5, SteadyEpoch: 4, Phase: rapid.SampledFrom(phases).Draw(t, "phase"), SystemID: "7",
 		Paused: rapid.Bool().Draw(t, "paused"), Serving: rapid.Bool().Draw(t, "serving"),
-		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: names[0], State: model.TimelineSteady}},
+		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: names[0], State: model.TimelineSteady}},
 	}
 	old := rapid.SampledFrom(names).Draw(t, "rule's leader")
 	l.Rule = drawAsked(t, "rule", old, names, 8)
@@ -82,32 +82,32 @@ func drawLeadership(t *rapid.T, names []model.Life) model.Leadership {
 	}
 	if rapid.IntRange(0, 3).Draw(t, "failed before") == 0 && l.Phase != model.Steady {
 		l.History = append(l.History, model.TimelineRecord{
-			Timeline: 2, Epoch: 5, Leader: rapid.SampledFrom(names).Draw(t, "failed"), Parent: 1, State: model.TimelineFailed,
+			Timeline: 2, Epoch: 5, Primary: rapid.SampledFrom(names).Draw(t, "failed"), Parent: 1, State: model.TimelineFailed,
 		})
 		l.Epoch = 6
 	}
 	switch l.Phase {
 	case model.Steady:
-		l.Leader, l.SteadyEpoch = old, l.Epoch
+		l.Primary, l.SteadyEpoch = old, l.Epoch
 	case model.Unknown:
-		l.Leader = old
+		l.Primary = old
 	case model.Promoting:
-		l.Leader = rapid.SampledFrom(names).Draw(t, "chosen")
-		l.History = append(l.History, model.TimelineRecord{Timeline: 3, Epoch: l.Epoch, Leader: l.Leader, Parent: 1, State: model.TimelineGiven})
+		l.Primary = rapid.SampledFrom(names).Draw(t, "chosen")
+		l.History = append(l.History, model.TimelineRecord{Timeline: 3, Epoch: l.Epoch, Primary: l.Primary, Parent: 1, State: model.TimelineAllocated})
 	case model.Recruiting:
 		drawPlanned(t, &l, names)
 	}
 	return l
 }
 
-func drawPlanned(t *rapid.T, l *model.Leadership, names []model.Life) {
+func drawPlanned(t *rapid.T, l *model.Leadership, names []model.Incarnation) {
 	if rapid.IntRange(0, 2).Draw(t, "planned") > 0 {
 		return
 	}
-	l.Planned = &model.Planned{From: l.Rule.Leader, To: rapid.SampledFrom(names).Draw(t, "planned to"), Within: ha.SwitchoverWithin}
-	l.Planned.Released, l.Planned.Lossy = rapid.Bool().Draw(t, "released"), rapid.Bool().Draw(t, "planned lossy")
-	if l.Planned.Released && rapid.Bool().Draw(t, "stopped") {
-		l.Planned.StoppedAt = model.Position{Timeline: 1, LSN: 0x500}
+	l.Switchover = &model.Switchover{From: l.Rule.Primary, To: rapid.SampledFrom(names).Draw(t, "planned to"), Timeout: ha.SwitchoverWithin}
+	l.Switchover.Released, l.Switchover.Lossy = rapid.Bool().Draw(t, "released"), rapid.Bool().Draw(t, "planned lossy")
+	if l.Switchover.Released && rapid.Bool().Draw(t, "stopped") {
+		l.Switchover.StoppedAt = model.Position{Timeline: 1, LSN: 0x500}
 	}
 }
 
@@ -118,10 +118,10 @@ func drawPosition(t *rapid.T, name string) model.Position {
 	}
 }
 
-func drawMember(t *rapid.T, name model.Life, l model.Leadership, names []model.Life) ha.Member {
+func drawMember(t *rapid.T, name model.Incarnation, l model.Leadership, names []model.Incarnation) ha.Member {
 	n := letters(name) + " "
 	m := ha.Member{
-		Instance: "shop-" + letters(name), Host: "host-" + letters(name), Life: name, Leaving: rapid.IntRange(0, 7).Draw(t, n+"leaving") == 0,
+		Instance: "shop-" + letters(name), Host: "host-" + letters(name), Incarnation: name, Leaving: rapid.IntRange(0, 7).Draw(t, n+"leaving") == 0,
 		Age: drawAge(t, n+"age"), Idle: drawAge(t, n+"idle"), Stalled: drawAge(t, n+"stalled"), Streaming: drawAge(t, n+"streaming"),
 		Removals: rapid.IntRange(0, 9).Draw(t, n+"removals"),
 	}
@@ -130,27 +130,27 @@ func drawMember(t *rapid.T, name model.Life, l model.Leadership, names []model.L
 	}
 	states := []ha.State{ha.Running, ha.Running, ha.Running, ha.Absent, ha.Making, ha.Down, ha.Starting}
 	m.Report = ha.Report{
-		Instance: m.Instance, Life: name, SystemID: rapid.SampledFrom([]string{"7", "7", "7", "8"}).Draw(t, n+"system"),
+		Instance: m.Instance, Incarnation: name, SystemID: rapid.SampledFrom([]string{"7", "7", "7", "8"}).Draw(t, n+"system"),
 		State: rapid.SampledFrom(states).Draw(t, n+"state"), Primary: rapid.Bool().Draw(t, n+"primary"), Open: rapid.Bool().Draw(t, n+"open"),
-		Epoch: l.Epoch, End: drawPosition(t, n+"end"), Parent: model.Switch{Timeline: 1, End: 0x500}, ProofAge: drawAge(t, n+"proof"),
-		Waiting: drawAge(t, n+"waiting"), LeaderEnd: drawPosition(t, n+"leader end").LSN,
+		Epoch: l.Epoch, End: drawPosition(t, n+"end"), Parent: model.TimelineSwitch{Timeline: 1, End: 0x500}, ProofAge: drawAge(t, n+"proof"),
+		Waiting: drawAge(t, n+"waiting"), PrimaryEnd: drawPosition(t, n+"leader end").LSN,
 	}
 	drawClaims(t, n, &m.Report, l, names)
 	return m
 }
 
 // drawClaims adds what a report may say beyond the state of its server.
-func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []model.Life) {
+func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []model.Incarnation) {
 	claims := func(what string, rare int) bool { return rapid.IntRange(0, rare).Draw(t, n+what) == 0 }
 	if claims("failed", 5) {
 		r.Failed = "disk full"
 	}
 	if claims("lost", 7) {
-		r.LifeLost = "behind"
+		r.IncarnationLost = "behind"
 	}
 	if claims("pledge", 1) {
-		r.Pledge = &ha.Pledge{Epoch: l.Epoch - model.Epoch(rapid.IntRange(0, 1).Draw(t, n+"pledged")), Position: drawPosition(t, n+"position")}
-		r.Pledge.Foreign = claims("foreign", 5)
+		r.Promise = &ha.Promise{Epoch: l.Epoch - model.Epoch(rapid.IntRange(0, 1).Draw(t, n+"pledged")), Position: drawPosition(t, n+"position")}
+		r.Promise.Foreign = claims("foreign", 5)
 	}
 	if claims("promoted", 1) {
 		r.Promoted = &ha.Promotion{Epoch: l.Epoch, Timeline: 3, Record: 0x600}
@@ -162,9 +162,9 @@ func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []
 		r.StoppedAt = &ha.Stopped{Epoch: l.Epoch, At: model.Position{Timeline: 1, LSN: 0x500}}
 	}
 	if claims("probe", 2) {
-		r.Probe = &ha.Probe{Leader: l.Leader, Epoch: l.Epoch, Progress: claims("sees", 1), Answered: claims("answer", 1), Refused: claims("refused", 1)}
+		r.Probe = &ha.Probe{Primary: l.Primary, Epoch: l.Epoch, Progress: claims("sees", 1), Answered: claims("answer", 1), Refused: claims("refused", 1)}
 	}
 	for _, name := range drawSubset(t, n+"sender", names) {
-		r.Senders = append(r.Senders, ha.Sender{Life: name, Epoch: l.Epoch, Streaming: true, Flushed: drawPosition(t, n+"flushed").LSN})
+		r.Senders = append(r.Senders, ha.Sender{Incarnation: name, Epoch: l.Epoch, Streaming: true, Flushed: drawPosition(t, n+"flushed").LSN})
 	}
 }

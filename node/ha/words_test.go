@@ -45,14 +45,14 @@ func leadershipWords(l *model.Leadership) settings {
 		"epoch":  func(v string) { l.Epoch = model.Epoch(number(v)) },
 		"steady": func(v string) { l.SteadyEpoch = model.Epoch(number(v)) },
 		"phase":  func(v string) { l.Phase = model.Phase(v) },
-		"leader": func(v string) { l.Leader = life(v) },
-		"of":     func(v string) { l.Rule.Leader = life(v) },
+		"leader": func(v string) { l.Primary = incarnation(v) },
+		"of":     func(v string) { l.Rule.Primary = incarnation(v) },
 		"rule": func(v string) {
 			v1 := l.Rule
 			l.Rule = rule(v)
-			l.Rule.Leader, l.Rule.Lost, l.Rule.Version = v1.Leader, v1.Lost, v1.Version
+			l.Rule.Primary, l.Rule.Lost, l.Rule.Version = v1.Primary, v1.Lost, v1.Version
 		},
-		"lost":    func(v string) { l.Rule.Lost = lives(v) },
+		"lost":    func(v string) { l.Rule.Lost = incarnations(v) },
 		"version": func(v string) { l.Rule.Version = uint64(number(v)) },
 		"next":    func(v string) { r := rule(v); l.NextRule = &r },
 		"joint":   func(v string) { r := rule(v); l.Joint = &r },
@@ -62,56 +62,56 @@ func leadershipWords(l *model.Leadership) settings {
 	}
 }
 
-func plannedWords(p *model.Planned) settings {
+func plannedWords(p *model.Switchover) settings {
 	return settings{
-		"from": func(v string) { p.From = life(v) }, "to": func(v string) { p.To = life(v) },
-		"within": wait(&p.Within), "stopped": func(v string) { p.StoppedAt = position(v) },
+		"from": func(v string) { p.From = incarnation(v) }, "to": func(v string) { p.To = incarnation(v) },
+		"within": wait(&p.Timeout), "stopped": func(v string) { p.StoppedAt = position(v) },
 		"prepared": boolean(&p.Prepared), "released": boolean(&p.Released), "lossy": boolean(&p.Lossy),
 	}
 }
 
-func memberWords(m *ha.Member, leader model.Life, epoch model.Epoch) settings {
+func memberWords(m *ha.Member, leader model.Incarnation, epoch model.Epoch) settings {
 	r := &m.Report
 	known := settings{
 		"age": wait(&m.Age), "detect": wait(&m.Detect), "streaming": wait(&m.Streaming), "stalled": wait(&m.Stalled), "idle": wait(&m.Idle),
 		"removals": count(&m.Removals), "leaving": boolean(&m.Leaving), "dc": text(&m.DataCenter), "misplaced": boolean(&m.Misplaced),
 		"had":  func(v string) { m.Had = position(v) },
-		"life": func(v string) { r.Life = life(v) }, "system": text(&r.SystemID),
-		"state": func(v string) { r.State = ha.State(v) }, "failed": text(&r.Failed), "lost": text(&r.LifeLost),
+		"life": func(v string) { r.Incarnation = incarnation(v) }, "system": text(&r.SystemID),
+		"state": func(v string) { r.State = ha.State(v) }, "failed": text(&r.Failed), "lost": text(&r.IncarnationLost),
 		"detail": text(&r.Detail), "primary": boolean(&r.Primary), "open": boolean(&r.Open), "busy": boolean(&r.Busy),
 		"epoch": func(v string) { r.Epoch = model.Epoch(number(v)) }, "end": func(v string) { r.End = position(v) },
 		"promised": func(v string) { r.Promised = model.Epoch(number(v)) },
-		"replayed": lsn(&r.Replayed), "leaderend": lsn(&r.LeaderEnd), "parent": func(v string) { r.Parent = switchAt(v) },
+		"replayed": lsn(&r.Replayed), "leaderend": lsn(&r.PrimaryEnd), "parent": func(v string) { r.Parent = switchAt(v) },
 		"leased": boolean(&r.Leased), "guarded": boolean(&r.Guarded), "armed": boolean(&r.Armed),
 		"frozen": boolean(&r.Frozen), "mute": boolean(&r.Mute), "full": boolean(&r.DiskFull), "unasked": boolean(&r.Unasked), "store": wait(&r.StoreAge), "nofailover": boolean(&m.Tags.NoFailover),
 		"nosync": boolean(&m.Tags.NoSync), "priority": count(&m.Tags.Priority), "delay": wait(&m.Tags.Delay),
 		"follows": text(&m.Tags.From), "paused": boolean(&r.Paused), "sorts": boolean(&r.SortsOtherwise), "postgres": text(&r.Version), "told": boolean(&m.Told),
 		"proof": wait(&r.ProofAge), "waiting": wait(&r.Waiting), "unacked": wait(&r.Unacked),
-		"listed": func(v string) { r.Listed = life(v) }, "vouched": wait(&r.Vouched),
-		"foreign":  func(v string) { r.Pledge.Foreign = v != "" },
+		"listed": func(v string) { r.Listed = incarnation(v) }, "vouched": wait(&r.Vouched),
+		"foreign":  func(v string) { r.Promise.Foreign = v != "" },
 		"ahead":    func(v string) { r.Ahead = new(rule(v)) },
-		"upstream": func(v string) { r.Upstream = m.Life.MemberName(model.Epoch(number(v))) },
+		"upstream": func(v string) { r.Upstream = m.Incarnation.MemberName(model.Epoch(number(v))) },
 		"senders":  func(v string) { r.Senders = senders(v) },
 	}
 	known["pledge"] = func(v string) {
 		e, at := pair(v)
-		r.Pledge, r.Promised, r.End, r.Replayed = &ha.Pledge{Epoch: e, Position: position(at)}, e, position(at), position(at).LSN
+		r.Promise, r.Promised, r.End, r.Replayed = &ha.Promise{Epoch: e, Position: position(at)}, e, position(at), position(at).LSN
 		if v == "" {
-			r.Pledge = nil
+			r.Promise = nil
 		}
 	}
 	known["stopped"] = func(v string) { e, at := pair(v); r.StoppedAt = &ha.Stopped{Epoch: e, At: position(at)} }
 	known["promoted"] = func(v string) {
 		e, at := pair(v)
 		r.Promoted = &ha.Promotion{Epoch: e, Timeline: position(at).Timeline, Record: position(at).LSN}
-		r.Primary, r.End, r.Pledge = true, position(at), nil
+		r.Primary, r.End, r.Promise = true, position(at), nil
 	}
 	known["confirmed"] = func(v string) {
 		e, version := pair(v)
 		r.Confirmed = &ha.Confirmation{Epoch: e, Version: uint64(number(version))}
 	}
 	known["probe"] = func(v string) {
-		r.Probe = &ha.Probe{Leader: leader, Epoch: epoch, Progress: v == "progress", Answered: v == "answered", Refused: v == "refused"}
+		r.Probe = &ha.Probe{Primary: leader, Epoch: epoch, Progress: v == "progress", Answered: v == "answered", Refused: v == "refused"}
 		if v == "closed" {
 			r.Probe.Answered, r.Probe.Closed = true, true
 		}
@@ -121,7 +121,7 @@ func memberWords(m *ha.Member, leader model.Life, epoch model.Epoch) settings {
 
 func localWords(l *ha.Local) settings {
 	return settings{
-		"pledge":    func(v string) { l.Pledge = model.Epoch(number(v)) },
+		"pledge":    func(v string) { l.Promise = model.Epoch(number(v)) },
 		"mark":      func(v string) { l.Mark = model.Timeline(number(v)) },
 		"ahead":     func(v string) { l.Ahead = model.Epoch(number(v)) },
 		"rewinding": func(v string) { l.Rewinding = model.Epoch(number(v)) }, "rewound": boolean(&l.Rewound),
@@ -137,7 +137,7 @@ func serverWords(s *ha.Server) settings {
 		return func(v string) {
 			*to = ""
 			if who, e, ok := strings.Cut(v, "@"); ok {
-				*to = life(who).MemberName(model.Epoch(number(e)))
+				*to = incarnation(who).MemberName(model.Epoch(number(e)))
 			}
 		}
 	}
@@ -173,7 +173,7 @@ func serverWords(s *ha.Server) settings {
 		},
 		"slots": func(v string) {
 			s.Slots = nil
-			for _, l := range lives(v) {
+			for _, l := range incarnations(v) {
 				s.Slots = append(s.Slots, l.Slot())
 			}
 		},
@@ -212,23 +212,23 @@ func text(to *string) func(string)        { return func(v string) { *to = string
 func wait(to *time.Duration) func(string) { return func(v string) { *to = duration(v) } }
 func lsn(to *model.LSN) func(string)      { return func(v string) { *to = hexLSN(v) } }
 
-func life(letter string) model.Life {
+func incarnation(letter string) model.Incarnation {
 	if letter == "" || letter == "none" {
 		return ""
 	}
-	return model.Life(strings.Repeat(letter, 8))
+	return model.Incarnation(strings.Repeat(letter, 8))
 }
 
-func lives(letters string) (all []model.Life) {
+func incarnations(letters string) (all []model.Incarnation) {
 	for _, r := range letters {
-		all = append(all, life(string(r)))
+		all = append(all, incarnation(string(r)))
 	}
 	slices.Sort(all)
 	return all
 }
 
 // letters is the reverse of lives.
-func letters(all ...model.Life) string {
+func letters(all ...model.Incarnation) string {
 	text := ""
 	for _, l := range all {
 		text += string(l[:min(1, len(l))])
@@ -237,10 +237,10 @@ func letters(all ...model.Life) string {
 }
 
 // rule reads "1:bc+d": one of b and c; d is lost.
-func rule(text string) model.Rule {
+func rule(text string) model.SyncRule {
 	acks, names, _ := strings.Cut(text, ":")
 	names, lost, _ := strings.Cut(names, "+")
-	return model.Rule{Acks: int(number(acks)), Standbys: lives(names), Lost: lives(lost)}
+	return model.SyncRule{Acks: int(number(acks)), Standbys: incarnations(names), Lost: incarnations(lost)}
 }
 
 func position(text string) model.Position {
@@ -248,9 +248,9 @@ func position(text string) model.Position {
 	return model.Position{Timeline: model.Timeline(number(timeline)), LSN: hexLSN(at)}
 }
 
-func switchAt(text string) model.Switch {
+func switchAt(text string) model.TimelineSwitch {
 	p := position(text)
-	return model.Switch{Timeline: p.Timeline, End: p.LSN}
+	return model.TimelineSwitch{Timeline: p.Timeline, End: p.LSN}
 }
 
 // senders reads "b@2:500,c@2:500": streaming under epoch 2, flushed to 0/500.
@@ -261,7 +261,7 @@ func senders(text string) (all []ha.Sender) {
 		}
 		who, rest, _ := strings.Cut(part, "@")
 		e, at := pair(rest)
-		all = append(all, ha.Sender{Life: life(who), Epoch: e, Streaming: true, Flushed: hexLSN(at)})
+		all = append(all, ha.Sender{Incarnation: incarnation(who), Epoch: e, Streaming: true, Flushed: hexLSN(at)})
 	}
 	return all
 }

@@ -54,7 +54,7 @@ type Resources struct {
 
 // Archive says where the write-ahead log is kept outside of the hosts; the zero Archive is none.
 type Archive struct {
-	Folder string `json:"folder,omitempty"` // an absolute path, the same on all hosts: a file system that they share
+	Dir string `json:"folder,omitempty"` // an absolute path, the same on all hosts: a file system that they share
 }
 
 // Durability says what a commit waits for and what automatic failover may risk.
@@ -96,26 +96,26 @@ func (p Placement) Allows(dataCenter string) bool {
 // Instance is an assignment: one PostgreSQL server of a cluster on a host. Its life names the data
 // directory that belongs there; another life found on the host is kept aside, never used.
 type Instance struct {
-	Name     string      `json:"name"` // CLUSTER-N
-	Cluster  string      `json:"cluster"`
-	Ordinal  int         `json:"ordinal"`
-	Host     string      `json:"host"`
-	Life     Life        `json:"life"`
-	Wanted   WantedState `json:"wanted"`
-	Restart  uint64      `json:"restart,omitempty"` // grows when a restart is ordered
-	Due      Due         `json:"due,omitempty"`     // a restart that an operator asked for and that is not ordered yet
-	Reinit   bool        `json:"reinit,omitempty"`  // an operator wants it copied anew: rules let go of it first
-	Revision uint64      `json:"revision"`
+	Name           string       `json:"name"` // CLUSTER-N
+	Cluster        string       `json:"cluster"`
+	Ordinal        int          `json:"ordinal"`
+	Host           string       `json:"host"`
+	Incarnation    Incarnation  `json:"life"`
+	Desired        DesiredState `json:"wanted"`
+	Restart        uint64       `json:"restart,omitempty"` // grows when a restart is ordered
+	PendingRestart RestartMode  `json:"due,omitempty"`     // a restart that an operator asked for and that is not ordered yet
+	Reinit         bool         `json:"reinit,omitempty"`  // an operator wants it copied anew: rules let go of it first
+	Revision       uint64       `json:"revision"`
 }
 
-// WantedState is what an assignment asks of an instance.
-type WantedState string
+// DesiredState is what an assignment asks of an instance.
+type DesiredState string
 
 // The wanted states.
 const (
-	WantRunning WantedState = "running"
-	WantStopped WantedState = "stopped" // numberOfInstances 0, or a deleted cluster: data stays
-	WantRemoved WantedState = "removed" // data is kept beside until the deletion's time is over
+	DesiredRunning DesiredState = "running"
+	DesiredStopped DesiredState = "stopped" // numberOfInstances 0, or a deleted cluster: data stays
+	DesiredRemoved DesiredState = "removed" // data is kept beside until the deletion's time is over
 )
 
 // Secret is a password of a role, encrypted with a key that only servers hold.

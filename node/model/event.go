@@ -7,9 +7,9 @@ type Severity string
 
 // The severities: things that go as they should, things to look at, things that hurt.
 const (
-	Info    Severity = "info"
-	Warning Severity = "warning"
-	Alarm   Severity = "error"
+	SeverityInfo    Severity = "info"
+	SeverityWarning Severity = "warning"
+	SeverityError   Severity = "error"
 )
 
 // Event is one entry of the bounded event log: what happened to whom, and why. The wall clock dates

@@ -78,19 +78,19 @@ func (p Position) String() string {
 	return fmt.Sprintf("%d@%s", p.Timeline, p.LSN)
 }
 
-// Switch is one line of a PostgreSQL timeline history: Timeline ended at End, where the next began.
-type Switch struct {
+// TimelineSwitch is one line of a PostgreSQL timeline history: Timeline ended at End, where the next began.
+type TimelineSwitch struct {
 	Timeline Timeline `json:"timeline"`
 	End      LSN      `json:"end"`
 }
 
-// LogHistory is the ancestry of an instance's data, oldest first, without its own timeline: what the
+// TimelineHistory is the ancestry of an instance's data, oldest first, without its own timeline: what the
 // history file of its timeline says.
-type LogHistory []Switch
+type TimelineHistory []TimelineSwitch
 
 // ParseHistory reads a timeline history file of PostgreSQL. Its errors do not quote what may be another file.
-func ParseHistory(text string) (LogHistory, error) {
-	var h LogHistory
+func ParseHistory(text string) (TimelineHistory, error) {
+	var h TimelineHistory
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line)
 		if len(f) == 0 || strings.HasPrefix(f[0], "#") {
@@ -110,13 +110,13 @@ func ParseHistory(text string) (LogHistory, error) {
 		if p := h.Parent(); Timeline(t) <= p.Timeline {
 			return nil, errors.New("the timelines of a history do not grow")
 		}
-		h = append(h, Switch{Timeline: Timeline(t), End: end})
+		h = append(h, TimelineSwitch{Timeline: Timeline(t), End: end})
 	}
 	return h, nil
 }
 
 // EndOf returns where the ancestry left a timeline, and whether it ever was on it.
-func (h LogHistory) EndOf(t Timeline) (LSN, bool) {
+func (h TimelineHistory) EndOf(t Timeline) (LSN, bool) {
 	for _, s := range h {
 		if s.Timeline == t {
 			return s.End, true
@@ -126,9 +126,9 @@ func (h LogHistory) EndOf(t Timeline) (LSN, bool) {
 }
 
 // Parent returns the timeline the data came from and where it left it; zero for a first timeline.
-func (h LogHistory) Parent() Switch {
+func (h TimelineHistory) Parent() TimelineSwitch {
 	if len(h) == 0 {
-		return Switch{}
+		return TimelineSwitch{}
 	}
 	return h[len(h)-1]
 }

@@ -18,7 +18,7 @@ func TestHistoryFiles(t *testing.T) {
 	} {
 		h, err := model.ParseHistory(text)
 		if err != nil {
-			h = make(model.LogHistory, 0)
+			h = make(model.TimelineHistory, 0)
 		}
 		if (err != nil) != (want < 0) || err == nil && len(h) != want {
 			t.Errorf("%q: %v, %v", text, h, err)

@@ -11,15 +11,15 @@ func Nearest(name string, candidates []string) string {
 		return ""
 	}
 	for _, candidate := range candidates {
-		if d := edits(strings.ToLower(name), strings.ToLower(candidate)); d < distance {
+		if d := editDistance(strings.ToLower(name), strings.ToLower(candidate)); d < distance {
 			best, distance = candidate, d
 		}
 	}
 	return best
 }
 
-// edits is the number of insertions, deletions, substitutions and transpositions from a to b.
-func edits(a, b string) int {
+// editDistance is the number of insertions, deletions, substitutions and transpositions from a to b.
+func editDistance(a, b string) int {
 	rows := make([][]int, len(a)+1)
 	for i := range rows {
 		rows[i] = make([]int, len(b)+1)

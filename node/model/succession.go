@@ -6,8 +6,8 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// never refuses a leadership that no decision may lead to.
-func never(l *Leadership, field, format string, args ...any) *Error {
+// invalidLeadership refuses a leadership that no decision may lead to.
+func invalidLeadership(l *Leadership, field, format string, args ...any) *Error {
 	e := Errorf(CodeRefused, format, args...).At(field)
 	e.Message = "leadership of " + l.Cluster + ": " + e.Message
 	return e
@@ -18,21 +18,21 @@ func (l *Leadership) Check() error {
 	phases := []Phase{Bootstrapping, Steady, Recruiting, Promoting, Unknown}
 	switch {
 	case l.Mode != Quorum && l.Mode != Lease:
-		return never(l, "mode", "%.20q is no mode", l.Mode)
+		return invalidLeadership(l, "mode", "%.20q is no mode", l.Mode)
 	case !slices.Contains(phases, l.Phase):
-		return never(l, "phase", "%.20q is no phase", l.Phase)
+		return invalidLeadership(l, "phase", "%.20q is no phase", l.Phase)
 	case l.Epoch == 0:
-		return never(l, "epoch", "epochs begin at 1")
+		return invalidLeadership(l, "epoch", "epochs begin at 1")
 	case l.SteadyEpoch > l.Epoch:
-		return never(l, "steadyEpoch", "%d is beyond epoch %d", l.SteadyEpoch, l.Epoch)
-	case l.Leader == "" && (l.Phase == Steady || l.Phase == Promoting):
-		return never(l, "leader", "phase %s needs one", l.Phase)
-	case l.Leader != "" && l.Phase == Recruiting:
-		return never(l, "leader", "nobody leads while recruiting")
-	case l.CatchUp != nil && (l.Phase != Recruiting || l.CatchUp.Life == l.CatchUp.From):
-		return never(l, "catchUp", "nobody catches up in phase %s, or with itself", l.Phase)
+		return invalidLeadership(l, "steadyEpoch", "%d is beyond epoch %d", l.SteadyEpoch, l.Epoch)
+	case l.Primary == "" && (l.Phase == Steady || l.Phase == Promoting):
+		return invalidLeadership(l, "leader", "phase %s needs one", l.Phase)
+	case l.Primary != "" && l.Phase == Recruiting:
+		return invalidLeadership(l, "leader", "nobody leads while recruiting")
+	case l.CatchUp != nil && (l.Phase != Recruiting || l.CatchUp.Incarnation == l.CatchUp.From):
+		return invalidLeadership(l, "catchUp", "nobody catches up in phase %s, or with itself", l.Phase)
 	}
-	for i, r := range []*Rule{&l.Rule, l.NextRule, l.Joint} {
+	for i, r := range []*SyncRule{&l.Rule, l.NextRule, l.Joint} {
 		if r == nil {
 			continue
 		}
@@ -43,7 +43,7 @@ func (l *Leadership) Check() error {
 	for i, r := range l.History {
 		twice := slices.ContainsFunc(l.History[:i], func(o TimelineRecord) bool { return o.Timeline == r.Timeline })
 		if r.Timeline == 0 || twice && !planted.TimelineByPostgres.On() {
-			return never(l, "history", "timeline %d stands there twice, or is none", r.Timeline)
+			return invalidLeadership(l, "history", "timeline %d stands there twice, or is none", r.Timeline)
 		}
 	}
 	return nil
@@ -51,18 +51,18 @@ func (l *Leadership) Check() error {
 
 // checkRule refuses numbers of acknowledgements that nobody could give, and lives that count twice.
 // A joint rule asks for the smaller number of two, so it may ask for none of many.
-func (l *Leadership) checkRule(field string, r *Rule) error {
-	lives := slices.Concat([]Life{r.Leader}, r.Standbys)
-	slices.Sort(lives)
+func (l *Leadership) checkRule(field string, r *SyncRule) error {
+	incarnations := slices.Concat([]Incarnation{r.Primary}, r.Standbys)
+	slices.Sort(incarnations)
 	switch {
 	case r.Acks < 0 || r.Acks > len(r.Standbys)+len(r.Lost):
-		return never(l, field, "%d acknowledgements of %d standbys and %d lost ones", r.Acks, len(r.Standbys), len(r.Lost))
+		return invalidLeadership(l, field, "%d acknowledgements of %d standbys and %d lost ones", r.Acks, len(r.Standbys), len(r.Lost))
 	case r.Acks == 0 && len(r.Standbys) > 0 && field != "joint":
-		return never(l, field, "no acknowledgement of %d standbys", len(r.Standbys))
-	case len(slices.Compact(lives)) != len(r.Standbys)+1 && field != "joint":
-		return never(l, field, "a life is there twice")
-	case slices.ContainsFunc(r.Standbys, func(s Life) bool { return slices.Contains(r.Lost, s) }):
-		return never(l, field, "a standby is lost")
+		return invalidLeadership(l, field, "no acknowledgement of %d standbys", len(r.Standbys))
+	case len(slices.Compact(incarnations)) != len(r.Standbys)+1 && field != "joint":
+		return invalidLeadership(l, field, "a life is there twice")
+	case slices.ContainsFunc(r.Standbys, func(s Incarnation) bool { return slices.Contains(r.Lost, s) }):
+		return invalidLeadership(l, field, "a standby is lost")
 	}
 	return nil
 }
@@ -72,34 +72,34 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 	unknown := l.Phase == Unknown || next.Phase == Unknown
 	switch {
 	case next.Epoch < l.Epoch || next.Epoch > l.Epoch+1 && !unknown:
-		return never(next, "epoch", "%d cannot follow %d", next.Epoch, l.Epoch)
-	case next.RuleInForce().Version < l.RuleInForce().Version:
-		return never(next, "rule.version", "%d cannot follow %d", next.RuleInForce().Version, l.RuleInForce().Version)
+		return invalidLeadership(next, "epoch", "%d cannot follow %d", next.Epoch, l.Epoch)
+	case next.EffectiveRule().Version < l.EffectiveRule().Version:
+		return invalidLeadership(next, "rule.version", "%d cannot follow %d", next.EffectiveRule().Version, l.EffectiveRule().Version)
 	}
-	var lost []Life
+	var lost []Incarnation
 	for _, l := range []*Leadership{l, next} {
-		for _, r := range []*Rule{&l.Rule, l.NextRule, l.Joint} {
+		for _, r := range []*SyncRule{&l.Rule, l.NextRule, l.Joint} {
 			if r != nil {
 				lost = append(lost, r.Lost...)
 			}
 		}
 	}
-	for _, life := range lost {
-		if next.Rule.Names(life) || next.NextRule != nil && next.NextRule.Names(life) {
-			return never(next, "rule", "%s is lost and cannot be a standby", life)
+	for _, incarnation := range lost {
+		if next.Rule.HasStandby(incarnation) || next.NextRule != nil && next.NextRule.HasStandby(incarnation) {
+			return invalidLeadership(next, "rule", "%s is lost and cannot be a standby", incarnation)
 		}
 	}
 	highest := Timeline(0)
 	for _, r := range next.History {
 		highest = max(highest, r.Timeline)
 		before, given := l.Record(r.Timeline)
-		if given && !planted.TimelineByPostgres.On() && (before.Epoch != r.Epoch || before.Leader != r.Leader) {
-			return never(next, "history", "timeline %d belongs to %s of epoch %d", r.Timeline, before.Leader, before.Epoch)
+		if given && !planted.TimelineByPostgres.On() && (before.Epoch != r.Epoch || before.Primary != r.Primary) {
+			return invalidLeadership(next, "history", "timeline %d belongs to %s of epoch %d", r.Timeline, before.Primary, before.Epoch)
 		}
 	}
 	for _, r := range l.History {
 		if r.Timeline > highest {
-			return never(next, "history", "timeline %d is missing and could be given twice", r.Timeline)
+			return invalidLeadership(next, "history", "timeline %d is missing and could be given twice", r.Timeline)
 		}
 	}
 	return nil

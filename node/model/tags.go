@@ -2,14 +2,14 @@ package model
 
 import "time"
 
-// Follows says whether the instance is one for which no commit waits: it would delay, or acknowledges nothing.
-func (t Tags) Follows() bool { return t.NoSync || t.Delay > 0 || t.From != "" }
+// AsyncOnly says whether the instance is one for which no commit waits: it would delay, or acknowledges nothing.
+func (t Tags) AsyncOnly() bool { return t.NoSync || t.Delay > 0 || t.From != "" }
 
 // Acks is how many standbys a commit should wait for, wherever they are.
 func (s *ClusterSpec) Acks() int {
 	n := s.Instances
 	for _, t := range s.Tags {
-		if t.Follows() {
+		if t.AsyncOnly() {
 			n--
 		}
 	}

@@ -24,7 +24,7 @@ const (
 	fixedSize    = 1 + tokenSize + 4 + 8 + 2 + 2
 	nameLimit    = math.MaxUint8
 
-	kindBeat      = 1
+	kindHeartbeat = 1
 	kindChallenge = 2 // the receiver's: only beats that repeat its payload count
 	kindAnswer    = 3
 )
@@ -127,7 +127,7 @@ func decode(plain []byte, f *frame) error {
 	var ok1, ok2 bool
 	f.host, plain, ok1 = text(plain)
 	f.boot, plain, ok2 = text(plain)
-	if !ok1 || !ok2 || f.kind < kindBeat || f.kind > kindAnswer {
+	if !ok1 || !ok2 || f.kind < kindHeartbeat || f.kind > kindAnswer {
 		return errFrame
 	}
 	f.payloads = f.payloads[:0]

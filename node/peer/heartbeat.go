@@ -32,16 +32,16 @@ type Config struct {
 	Keys   [][]byte // shared by all daemons of the installation, the gossip keys: the one to send with, and others to accept
 	Log    *slog.Logger
 
-	// OnBeat takes what another host says, and may answer. It is called by the one reading goroutine,
+	// OnHeartbeat takes what another host says, and may answer. It is called by the one reading goroutine,
 	// so it must not block; the beat's payloads are valid only until it returns. Nil: not a receiver.
-	OnBeat func(Beat) (answer []byte)
+	OnHeartbeat func(Heartbeat) (answer []byte)
 	// OnAnswer takes answers to our beats, under the same conditions.
 	OnAnswer func(Answer)
 }
 
-// Beat is one datagram of another host. It is fresh: it was sent by the process that last proved to be
+// Heartbeat is one datagram of another host. It is fresh: it was sent by the process that last proved to be
 // that host's, after everything heard from it before, and not recorded and sent again by somebody.
-type Beat struct {
+type Heartbeat struct {
 	Host, Boot  string
 	Number      uint64 // of the beat; grows, and begins anew with every start of the sender
 	Part, Parts int    // which of the beat's datagrams this is, from 0
@@ -53,11 +53,11 @@ type Beat struct {
 // Answer is what a receiver said to one datagram of our beat of that number. Answers of one host come in
 // the order of what they answer; an older or repeated one is dropped.
 type Answer struct {
-	Host    string
-	Beat    uint64
-	Part    int // of the beat's datagrams, from 0
-	Payload []byte
-	From    netip.AddrPort
+	Host      string
+	Heartbeat uint64
+	Part      int // of the beat's datagrams, from 0
+	Payload   []byte
+	From      netip.AddrPort
 }
 
 // Heartbeats is a socket that sends beats and receives those of others.
@@ -229,7 +229,7 @@ func (h *Heartbeats) sendTo(l *lane) error {
 	var errs []error
 	for i, payloads := range h.packed {
 		errs = append(errs, h.write(l.target, &frame{
-			kind: kindBeat, token: l.challenge, lane: l.number, beat: h.beat,
+			kind: kindHeartbeat, token: l.challenge, lane: l.number, beat: h.beat,
 			part: uint16(i + 1), parts: uint16(len(h.packed)), payloads: payloads,
 		}))
 	}

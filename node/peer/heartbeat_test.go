@@ -108,7 +108,7 @@ func socket(t testing.TB, config Config, fate func(int) int) (*Heartbeats, *netw
 // server keeps "host boot first-payload" of each datagram and answers with the first payload.
 func server(t testing.TB) (*Heartbeats, *log, []netip.AddrPort) {
 	beats := &log{}
-	h, _ := socket(t, Config{Host: "server", Boot: "s", OnBeat: func(b Beat) []byte {
+	h, _ := socket(t, Config{Host: "server", Boot: "s", OnHeartbeat: func(b Heartbeat) []byte {
 		for _, p := range b.Payloads {
 			beats.add("%s %s %s", b.Host, b.Boot, p[:min(len(p), 20)])
 		}
@@ -138,7 +138,7 @@ func TestBeatsAndAnswers(t *testing.T) {
 	answers := &log{}
 	_, beats, to := server(t)
 	h, network := socket(t, Config{Host: "db-1", Boot: "b1", OnAnswer: func(a Answer) {
-		answers.add("%s %d.%d %s", a.Host, a.Beat, a.Part, a.Payload)
+		answers.add("%s %d.%d %s", a.Host, a.Heartbeat, a.Part, a.Payload)
 	}}, nil)
 	big := strings.Repeat("y", 50_000)
 	small := strings.Repeat("x", 600)
@@ -243,7 +243,7 @@ func TestAnotherKey(t *testing.T) {
 	beats := &log{}
 	h, _ := socket(t, Config{
 		Host: "server", Log: slog.New(slog.NewTextHandler(writer{warnings}, nil)),
-		OnBeat: func(b Beat) []byte { beats.add("%s", b.Host); return nil },
+		OnHeartbeat: func(b Heartbeat) []byte { beats.add("%s", b.Host); return nil },
 	}, nil)
 	to := []netip.AddrPort{h.Addr()}
 	stranger, _ := socket(t, Config{Host: "x", Keys: [][]byte{bytes.Repeat([]byte{2}, 32)}}, nil)
@@ -311,12 +311,12 @@ func TestListenRefuses(t *testing.T) {
 }
 
 func FuzzHandle(f *testing.F) {
-	h, _ := socket(f, Config{Host: "a", OnBeat: func(Beat) []byte { return nil }, OnAnswer: func(Answer) {}}, nil)
+	h, _ := socket(f, Config{Host: "a", OnHeartbeat: func(Heartbeat) []byte { return nil }, OnAnswer: func(Answer) {}}, nil)
 	aead, err := h.keys[0].session(token{9})
 	if err != nil {
 		f.Fatal(err)
 	}
-	good := seal(nil, aead, token{9}, 5, &frame{kind: kindBeat, host: []byte("b"), payloads: [][]byte{[]byte("x"), {}}})
+	good := seal(nil, aead, token{9}, 5, &frame{kind: kindHeartbeat, host: []byte("b"), payloads: [][]byte{[]byte("x"), {}}})
 	f.Add(good, false)
 	f.Add(slices.Clone(good[headerSize:len(good)-tagSize]), true)
 	f.Add([]byte{1, 0, 255}, true)
@@ -336,7 +336,7 @@ func FuzzHandle(f *testing.F) {
 
 // BenchmarkReceive is one datagram of a known host. 1,000 hosts × 3/s are 3,000 of them a second.
 func BenchmarkReceive(b *testing.B) {
-	h, _ := socket(b, Config{Host: "a", OnBeat: func(Beat) []byte { return nil }}, nil)
+	h, _ := socket(b, Config{Host: "a", OnHeartbeat: func(Heartbeat) []byte { return nil }}, nil)
 	id := token{9}
 	aead, err := h.keys[0].session(id)
 	if err != nil {
@@ -347,9 +347,9 @@ func BenchmarkReceive(b *testing.B) {
 	}}
 	own.receiver.byHost["db-1"] = &peerState{name: "db-1", active: own.receiver.bySession[id]}
 	payload := bytes.Repeat([]byte("p"), 300)
-	f := &frame{kind: kindBeat, token: token{1}, host: []byte("db-1"), boot: []byte("b"), payloads: [][]byte{payload, payload}}
+	f := &frame{kind: kindHeartbeat, token: token{1}, host: []byte("db-1"), boot: []byte("b"), payloads: [][]byte{payload, payload}}
 	counted := 0
-	own.config.OnBeat = func(Beat) []byte { counted++; return nil }
+	own.config.OnHeartbeat = func(Heartbeat) []byte { counted++; return nil }
 	var buf []byte
 	sequence := uint64(0)
 	b.ReportAllocs()

@@ -93,8 +93,8 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 		return err
 	}
 	switch {
-	case f.kind == kindBeat && h.config.OnBeat != nil:
-		h.handleBeat(s, f, sequence, from)
+	case f.kind == kindHeartbeat && h.config.OnHeartbeat != nil:
+		h.handleHeartbeat(s, f, sequence, from)
 	case f.token != own:
 		// For a former process on this address.
 	case f.kind == kindChallenge:
@@ -106,7 +106,7 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 		}
 		host := string(f.host)
 		r.answered[host] = answered{f.beat, f.part}
-		h.config.OnAnswer(Answer{Host: host, Beat: f.beat, Part: int(f.part) - 1, Payload: f.payloads[0], From: from})
+		h.config.OnAnswer(Answer{Host: host, Heartbeat: f.beat, Part: int(f.part) - 1, Payload: f.payloads[0], From: from})
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (r *receiver) meet(datagram []byte, id token, sequence uint64, known []shar
 	return nil, err
 }
 
-func (h *Heartbeats) handleBeat(s *session, f *frame, sequence uint64, from netip.AddrPort) {
+func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from netip.AddrPort) {
 	p, ok := h.receiver.byHost[string(f.host)]
 	if !ok {
 		p = &peerState{name: string(f.host)}
@@ -153,7 +153,7 @@ func (h *Heartbeats) handleBeat(s *session, f *frame, sequence uint64, from neti
 		p.active, p.candidate = s, nil
 	}
 	s.sequence = sequence
-	answer := h.config.OnBeat(Beat{
+	answer := h.config.OnHeartbeat(Heartbeat{
 		Host: p.name, Boot: s.boot, Number: f.beat, Part: int(f.part) - 1, Parts: int(f.parts),
 		Sequence: sequence, Payloads: f.payloads, From: from,
 	})

@@ -30,7 +30,7 @@ type authority struct {
 	pool *x509.CertPool
 }
 
-func newAuthority(t *testing.T) *authority {
+func newCA(t *testing.T) *authority {
 	a := &authority{t: t, pool: x509.NewCertPool()}
 	a.cert, a.key = a.sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
@@ -78,7 +78,7 @@ func hostOf(c *x509.Certificate) string { return strings.Join(c.Subject.Organiza
 
 func TestCalls(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := newCA(t)
 	methods := map[string]peer.Method{
 		"echo": func(_ context.Context, from string, body json.RawMessage) (any, error) {
 			return map[string]any{"from": from, "body": body}, nil
@@ -121,7 +121,7 @@ func TestCalls(t *testing.T) {
 	t.Cleanup(nobody.Close)
 	noHost := peer.NewClient(always(a.config("")), nil)
 	t.Cleanup(noHost.Close)
-	stranger := peer.NewClient(always(newAuthority(t).config("db-2")), func(error) error {
+	stranger := peer.NewClient(always(newCA(t).config("db-2")), func(error) error {
 		return model.Errorf(model.CodeUnauthorized, "explained")
 	})
 	t.Cleanup(stranger.Close)

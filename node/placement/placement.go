@@ -16,7 +16,7 @@ import (
 type Request struct {
 	Cluster   model.Cluster
 	Instances []model.Instance // that the cluster has; those to be removed still occupy their ordinal and host
-	Leader    string           // the name of the leading instance, never removed; "" when there is none
+	Primary   string           // the name of the leading instance, never removed; "" when there is none
 	Hosts     []Host
 }
 
@@ -51,7 +51,7 @@ type Plan struct {
 func Place(r Request) (Plan, error) {
 	var current []model.Instance
 	for _, i := range r.Instances {
-		if i.Wanted != model.WantRemoved {
+		if i.Desired != model.DesiredRemoved {
 			current = append(current, i)
 		}
 	}
@@ -67,7 +67,7 @@ func Place(r Request) (Plan, error) {
 		return additions(r, staying, want-len(staying))
 	}
 	leave := removals(moving, len(moving), r)
-	leads := func(i model.Instance) bool { return i.Name == r.Leader } // on a drained host, or elected although it was being removed
+	leads := func(i model.Instance) bool { return i.Name == r.Primary } // on a drained host, or elected although it was being removed
 	return Plan{Leave: leave, Yield: len(leave) == 0 && slices.ContainsFunc(r.Instances, leads) && !slices.ContainsFunc(staying, leads)}, nil
 }
 
@@ -96,7 +96,7 @@ func removals(current []model.Instance, n int, r Request) []string {
 	})
 	var names []string
 	for _, i := range sorted {
-		if len(names) < n && i.Name != r.Leader {
+		if len(names) < n && i.Name != r.Primary {
 			names = append(names, i.Name)
 		}
 	}
@@ -111,7 +111,7 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 	for _, i := range r.Instances {
 		ordinals[i.Ordinal] = true
 		taken[i.Host] = "has " + i.Name + " already"
-		if i.Wanted == model.WantRemoved {
+		if i.Desired == model.DesiredRemoved {
 			taken[i.Host] = "has not yet removed " + i.Name
 		}
 	}

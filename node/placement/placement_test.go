@@ -67,12 +67,12 @@ func tagged0(c model.Cluster) model.Cluster {
 func has(texts ...string) []model.Instance {
 	var list []model.Instance
 	for _, text := range texts {
-		i := model.Instance{Cluster: "shop", Wanted: model.WantRunning}
+		i := model.Instance{Cluster: "shop", Desired: model.DesiredRunning}
 		ordinal, where, _ := strings.Cut(text, "@")
 		_, _ = fmt.Sscan(ordinal, &i.Ordinal)
 		i.Host, i.Name = strings.TrimSuffix(where, "!"), "shop-"+ordinal
 		if strings.HasSuffix(where, "!") {
-			i.Wanted = model.WantRemoved
+			i.Desired = model.DesiredRemoved
 		}
 		list = append(list, i)
 	}
@@ -144,10 +144,10 @@ func TestPlace(t *testing.T) {
 			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+2@h3",
 		},
 		"and leaves": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Leader: "shop-1", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "leave shop-0",
+			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "leave shop-0",
 		},
 		"or hands over, if it leads": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Leader: "shop-0", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "yield",
+			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Primary: "shop-0", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "yield",
 		},
 		"on the disks that it wants": {
 			Request{Cluster: pooled(cluster(1), "nvme"), Hosts: hosts("h1 a", "h2 b pool=big", "h3 c pool=nvme")}, "+0@h3",
@@ -166,13 +166,13 @@ func TestPlace(t *testing.T) {
 		},
 		"shrink": {Request{Cluster: cluster(1), Instances: has("0@a", "2@b", "1@c")}, "-shop-2 -shop-1"},
 		"never the leader": {
-			Request{Cluster: cluster(1), Instances: has("0@a", "1@b", "2@c"), Leader: "shop-2"}, "-shop-1 -shop-0",
+			Request{Cluster: cluster(1), Instances: has("0@a", "1@b", "2@c"), Primary: "shop-2"}, "-shop-1 -shop-0",
 		},
 		"those on lost hosts first": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Leader: "shop-1", Hosts: hosts("h1 a dead", "h2 b", "h3 c")}, "-shop-0",
+			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a dead", "h2 b", "h3 c")}, "-shop-0",
 		},
 		"elected while it was being removed": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3!"), Leader: "shop-2", Hosts: hosts("h1 a", "h2 b", "h3 c")}, "yield",
+			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3!"), Primary: "shop-2", Hosts: hosts("h1 a", "h2 b", "h3 c")}, "yield",
 		},
 		"removal under way": {Request{Cluster: cluster(2), Instances: has("0@a", "1@b", "2@c!")}, ""},
 		"removed in the way": {
@@ -221,7 +221,7 @@ func requests() *rapid.Generator[Request] {
 			}
 		}
 		if len(r.Instances) > 0 && rapid.Bool().Draw(t, "led") {
-			r.Leader = rapid.SampledFrom(r.Instances).Draw(t, "leader").Name
+			r.Primary = rapid.SampledFrom(r.Instances).Draw(t, "leader").Name
 		}
 		return r
 	})
@@ -306,8 +306,8 @@ func TestRemovalsLeaveEnough(t *testing.T) {
 		if len(plan.Remove) != surplus {
 			t.Fatalf("removes %v to keep %d of %d", plan.Remove, want, len(r.Instances))
 		}
-		if slices.Contains(plan.Remove, r.Leader) || len(plan.Remove) > 0 && len(plan.Add) > 0 {
-			t.Fatalf("%+v, led by %s", plan, r.Leader)
+		if slices.Contains(plan.Remove, r.Primary) || len(plan.Remove) > 0 && len(plan.Add) > 0 {
+			t.Fatalf("%+v, led by %s", plan, r.Primary)
 		}
 	})
 }

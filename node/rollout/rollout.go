@@ -6,7 +6,7 @@ package rollout
 // Member is one instance of a cluster.
 type Member struct {
 	Instance   string
-	Leader     bool
+	Primary    bool
 	Heir       bool // of a standby: its declaration lets it lead
 	Well       bool // runs, and, as a standby, is waited for or caught up
 	Pending    bool // settings wait for its restart
@@ -40,7 +40,7 @@ func Decide(members []Member) Next {
 		switch {
 		case m.Restarting || !m.Well:
 			return Next{}
-		case m.Leader:
+		case m.Primary:
 			leader = m
 			continue
 		}

@@ -4,14 +4,14 @@ import "testing"
 
 func TestDecide(t *testing.T) {
 	well := func(name string, leader, pending bool) Member {
-		return Member{Instance: name, Leader: leader, Heir: !leader, Well: true, Pending: pending}
+		return Member{Instance: name, Primary: leader, Heir: !leader, Well: true, Pending: pending}
 	}
 	lowered := well("a", true, true)
 	lowered.InPlace = true
 	ill, busy := well("c", false, true), well("c", false, true)
 	ill.Well, busy.Restarting = false, true
-	barred := well("b", false, false)
-	barred.Heir = false
+	revoked := well("b", false, false)
+	revoked.Heir = false
 	for _, c := range []struct {
 		story   string
 		members []Member
@@ -24,7 +24,7 @@ func TestDecide(t *testing.T) {
 		{"then the leader hands over", []Member{well("a", true, true), well("b", false, false)}, Next{Switchover, "a"}},
 		{"what standbys must not have lower is lowered on the leader first", []Member{lowered, well("b", false, false)}, Next{Restart, "a"}},
 		{"a single instance restarts in place", []Member{well("a", true, true)}, Next{Restart, "a"}},
-		{"in place, too, where no standby may lead", []Member{well("a", true, true), barred}, Next{Restart, "a"}},
+		{"in place, too, where no standby may lead", []Member{well("a", true, true), revoked}, Next{Restart, "a"}},
 		{"nobody leads", []Member{well("b", false, true)}, Next{}},
 	} {
 		if got := Decide(c.members); got != c.want {

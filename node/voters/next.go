@@ -17,10 +17,10 @@ type Member struct {
 
 // View is what Next decides on.
 type View struct {
-	Hosts    []Host
-	Members  []Member
-	Patience time.Duration // with a silent server, and before a host that came back counts; a tenth where there are less than three
-	Size     int           // servers that are asked for: 3, 5 or 7; 0: as many as Choose would take
+	Hosts   []Host
+	Members []Member
+	Timeout time.Duration // with a silent server, and before a host that came back counts; a tenth where there are less than three
+	Size    int           // servers that are asked for: 3, 5 or 7; 0: as many as Choose would take
 }
 
 // Do is what a change does.
@@ -56,7 +56,7 @@ func Next(v View) Change {
 		case m.Voter:
 		case wanted && v.host(m.Name).Silent == 0:
 			return Change{Add, m.Name, "", "it joins"}
-		case wanted && v.host(m.Name).Silent < v.Patience:
+		case wanted && v.host(m.Name).Silent < v.Timeout:
 			return Change{Why: m.Name + " joins, but is silent now"}
 		default:
 			return Change{Remove, m.Name, m.Incarnation, "it did not join"}
@@ -98,7 +98,7 @@ func (v View) host(name string) Host {
 			return h
 		}
 	}
-	return Host{Name: name, Silent: v.Patience + 1}
+	return Host{Name: name, Silent: v.Timeout + 1}
 }
 
 // sits says whether a host has a vote that it can use again.
@@ -109,7 +109,7 @@ func (v View) sits(name string) bool {
 // seats are the hosts that should be servers. Nobody loses a seat to somebody who is not better.
 func (v View) seats() []string {
 	var fit, held []Host // held: they keep their seats as long as nobody else can take them
-	incumbents, proven := 0, v.Patience
+	incumbents, proven := 0, v.Timeout
 	if sitting, _ := v.voters(); sitting < 3 {
 		proven /= 10 // the next loss could be the end: nobody waits for long
 	}
@@ -118,9 +118,9 @@ func (v View) seats() []string {
 		joins := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == h.Name && !m.Voter && !m.Gone })
 		unwanted := h.Drained || h.Server == Never
 		switch {
-		case sits && (unwanted || h.Silent >= v.Patience):
+		case sits && (unwanted || h.Silent >= v.Timeout):
 			held = append(held, h)
-		case !unwanted && (sits || joins && h.Silent < v.Patience || h.Alive >= proven && h.Silent == 0):
+		case !unwanted && (sits || joins && h.Silent < v.Timeout || h.Alive >= proven && h.Silent == 0):
 			fit = append(fit, h)
 			if sits {
 				incumbents++
@@ -177,7 +177,7 @@ func (v View) order() []Host {
 		for _, m := range v.Members {
 			if m.Name == h.Name && !m.Gone {
 				switch {
-				case h.Silent >= v.Patience:
+				case h.Silent >= v.Timeout:
 					return 4
 				case m.Leader:
 					return 0
@@ -258,7 +258,7 @@ func (v View) fault(m Member) string {
 	switch {
 	case m.Gone:
 		return "its part of the state is lost, or its host was removed"
-	case h.Silent >= v.Patience:
+	case h.Silent >= v.Timeout:
 		return fmt.Sprintf("it has been silent for %v", h.Silent.Round(time.Second))
 	case h.Drained:
 		return "its host is drained"
@@ -281,10 +281,10 @@ func (v View) waits() string {
 	for _, m := range v.Members {
 		h := v.host(m.Name)
 		switch {
-		case h.Silent >= v.Patience || h.Drained || h.Server == Never:
+		case h.Silent >= v.Timeout || h.Drained || h.Server == Never:
 			return m.Name + " keeps its vote, although " + v.fault(m) + ": no other host can take its place"
 		case h.Silent > 0:
-			return fmt.Sprintf("%s has been silent for %v; after %v another host takes its place", m.Name, h.Silent.Round(time.Second), v.Patience)
+			return fmt.Sprintf("%s has been silent for %v; after %v another host takes its place", m.Name, h.Silent.Round(time.Second), v.Timeout)
 		}
 	}
 	return ""

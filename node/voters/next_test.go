@@ -17,7 +17,7 @@ const patience = 5 * time.Minute
 // group reads "a1** b1* c1*~~ a2": hosts, by data center and number. * has a vote, ** leads, ? joins; ~ is silent for a
 // moment, ~~ for too long, ^ is back for a minute; = is drained, % lost its folder; ! is always to be a server, - never.
 func group(text string) voters.View {
-	v := voters.View{Patience: patience}
+	v := voters.View{Timeout: patience}
 	for word := range strings.FieldsSeq(text) {
 		marks := strings.TrimLeft(word, "abcdefgh123456789")
 		has := func(mark string) bool { return strings.Contains(marks, mark) }
@@ -184,7 +184,7 @@ func (w *walk) happen() {
 // the loss of any data center is borne where the hosts allow it.
 func TestGroupIsNeverAtRisk(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := &walk{T: t, View: voters.View{Patience: patience}}
+		w := &walk{T: t, View: voters.View{Timeout: patience}}
 		for c, count := range rapid.SliceOfN(rapid.IntRange(1, 3), 1, 6).Draw(t, "hosts by data center") {
 			for n := range count {
 				w.Hosts = append(w.Hosts, voters.Host{Name: fmt.Sprintf("%c%d", 'a'+c, n), DataCenter: string(rune('a' + c)), Alive: time.Hour})

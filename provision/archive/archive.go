@@ -64,7 +64,7 @@ func Push(s Store, path string) error {
 
 // Newest is the history of the newest timeline in the store, with that timeline itself, which is Open: the log of the
 // last leader that archived.
-func Newest(s Store) (model.LogHistory, error) {
+func Newest(s Store) (model.TimelineHistory, error) {
 	folders, err := s.List("")
 	if err != nil {
 		return nil, err
@@ -87,13 +87,13 @@ func Newest(s Store) (model.LogHistory, error) {
 		}
 	}
 	h, err := model.ParseHistory(string(text))
-	return append(h, model.Switch{Timeline: timeline, End: Open}), err
+	return append(h, model.TimelineSwitch{Timeline: timeline, End: Open}), err
 }
 
 // Get writes a file of the log of a history (see Newest) to where a recovery wants it. fs.ErrNotExist when there is
 // none: it is not of that history, or the log ends before it; what was written does not count then. Any other error
 // means that a recovery which takes this for the end would lose rows.
-func Get(s Store, h model.LogHistory, name string, to io.Writer) error {
+func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 	wanted, err := parse(name)
 	if err != nil {
 		return fs.ErrNotExist
@@ -118,7 +118,7 @@ func Get(s Store, h model.LogHistory, name string, to io.Writer) error {
 }
 
 // missing says whether the log goes on behind a segment that is not there.
-func missing(s Store, h model.LogHistory, wanted file) error {
+func missing(s Store, h model.TimelineHistory, wanted file) error {
 	size, later := int64(0), wanted.timeline != h.Parent().Timeline
 	for _, t := range h {
 		names, err := s.List(fmt.Sprintf("%08X", uint32(t.Timeline)))

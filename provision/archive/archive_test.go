@@ -21,12 +21,12 @@ const size = 1 << 20 // of the segments here
 type world struct {
 	*testing.T
 	data    string
-	archive Folder
+	archive Dir
 }
 
 func newWorld(t *testing.T) *world {
 	w := &world{T: t, data: t.TempDir()}
-	w.archive = Folder(filepath.Join(t.TempDir(), "shop", "7512"))
+	w.archive = Dir(filepath.Join(t.TempDir(), "shop", "7512"))
 	w.must(os.MkdirAll(filepath.Join(w.data, "pg_wal", "archive_status"), 0o700))
 	return w
 }
@@ -61,7 +61,7 @@ func (w *world) push(file string, text []byte) error {
 }
 
 // get is what a recovery gets of a history; the newest in the archive, if it is nil.
-func (w *world) get(h model.LogHistory, file string) (string, error) {
+func (w *world) get(h model.TimelineHistory, file string) (string, error) {
 	w.Helper()
 	if h == nil {
 		var err error
@@ -104,7 +104,7 @@ func TestPush(t *testing.T) {
 	if left, _ := w.archive.List(partial); len(left) > 0 {
 		t.Errorf("left by somebody who was killed: %v", left)
 	}
-	w.archive = Folder(filepath.Join(t.TempDir(), "unmounted", "shop", "7512"))
+	w.archive = Dir(filepath.Join(t.TempDir(), "unmounted", "shop", "7512"))
 	if err := w.push(one, segment(1, 'a')); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the declared folder is not there: %v", err)
 	}
@@ -126,9 +126,9 @@ func TestNothingBeyondASwitchIsRestored(t *testing.T) {
 	w.must(w.push(name(3, 4), segment(4, 'c')))
 	w.must(w.push(name(3, 6), segment(6, 'c')))
 	const there, ends, hole = "there", "ends", "hole"
-	standby := model.LogHistory{{Timeline: 1, End: 0x480000}, {Timeline: 3, End: 0x600000}}
+	standby := model.TimelineHistory{{Timeline: 1, End: 0x480000}, {Timeline: 3, End: 0x600000}}
 	for _, c := range []struct {
-		h    model.LogHistory
+		h    model.TimelineHistory
 		file string
 		want string
 	}{
@@ -169,7 +169,7 @@ func TestNothingBeyondASwitchIsRestored(t *testing.T) {
 	if h, err := Newest(w.archive); err == nil {
 		t.Errorf("a timeline without its history: %v", h)
 	}
-	if h, err := Newest(Folder(t.TempDir())); err == nil {
+	if h, err := Newest(Dir(t.TempDir())); err == nil {
 		t.Errorf("an empty archive: %v", h)
 	}
 }
@@ -191,7 +191,7 @@ func TestNextLeaderArchivesWhatTheLastDidNot(t *testing.T) {
 	if b := Look(w.data); b.From != 6*size || b.Files != 0 || b.Free == 0 {
 		t.Errorf("all is archived: %+v", b)
 	}
-	h := model.LogHistory{{Timeline: 1, End: 4*size + 100}, {Timeline: 2, End: 6*size + 100}}
+	h := model.TimelineHistory{{Timeline: 1, End: 4*size + 100}, {Timeline: 2, End: 6*size + 100}}
 	w.must(Again(w.data, h, 3*size))
 	marks, _ := filepath.Glob(filepath.Join(w.data, "pg_wal/archive_status/*"+ready))
 	var got []string
@@ -221,7 +221,7 @@ func FuzzNames(f *testing.F) {
 		if strings.Count(file.key(), "/") != 1 || filepath.Base(file.key()) != name || !folder.MatchString(filepath.Dir(file.key())) {
 			t.Errorf("%q is stored as %q", name, file.key())
 		}
-		if file.within(model.LogHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {
+		if file.within(model.TimelineHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {
 			t.Errorf("%q is in a log that ends where it begins", name)
 		}
 		if err := file.check(bytes.NewReader(page)); err == nil && file.whole {

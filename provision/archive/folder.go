@@ -11,24 +11,24 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 )
 
-// Folder is a Store in a folder that all hosts of a cluster see. Up to two folders above it are made, not more: what
+// Dir is a Store in a folder that all hosts of a cluster see. Up to two folders above it are made, not more: what
 // was declared may be a file system that is not mounted. The file system needs hard links.
-type Folder string
+type Dir string
 
 // partial is the folder of files that are not complete.
 const partial = "partial"
 
 // Put stores a file under another name first; a link gives it its own, since that never replaces another one.
-func (d Folder) Put(name string, content io.Reader) error {
+func (d Dir) Put(name string, content io.Reader) error {
 	path, base := filepath.Join(string(d), name), filepath.Base(name)
 	if _, err := os.Lstat(path); err == nil {
-		if err := durable.SyncFolders(filepath.Dir(path)); err != nil { // whoever stored it may have been killed before
+		if err := durable.SyncDirs(filepath.Dir(path)); err != nil { // whoever stored it may have been killed before
 			return err
 		}
 		return fs.ErrExist
 	}
 	for _, dir := range []string{filepath.Dir(path), filepath.Join(string(d), partial)} {
-		if err := makeFolder(dir, 3); err != nil {
+		if err := makeDir(dir, 3); err != nil {
 			return err
 		}
 	}
@@ -50,16 +50,16 @@ func (d Folder) Put(name string, content io.Reader) error {
 	for _, name := range left {
 		_ = os.Remove(name) // it does no harm
 	}
-	return durable.SyncFolders(filepath.Dir(path))
+	return durable.SyncDirs(filepath.Dir(path))
 }
 
 // Get opens a file.
-func (d Folder) Get(name string) (io.ReadCloser, error) {
+func (d Dir) Get(name string) (io.ReadCloser, error) {
 	return os.Open(filepath.Join(string(d), name))
 }
 
 // List are the names in a folder; none when there is no such folder in an archive that is there.
-func (d Folder) List(folder string) ([]string, error) {
+func (d Dir) List(folder string) ([]string, error) {
 	entries, err := os.ReadDir(filepath.Join(string(d), folder))
 	if errors.Is(err, fs.ErrNotExist) && folder != "" {
 		return nil, nil
@@ -71,11 +71,11 @@ func (d Folder) List(folder string) ([]string, error) {
 	return names, err
 }
 
-// makeFolder makes a folder durably, and at most so many with those above it.
-func makeFolder(dir string, most int) error {
+// makeDir makes a folder durably, and at most so many with those above it.
+func makeDir(dir string, most int) error {
 	err := os.Mkdir(dir, 0o700)
 	if errors.Is(err, fs.ErrNotExist) && most > 1 {
-		if err := makeFolder(filepath.Dir(dir), most-1); err != nil {
+		if err := makeDir(filepath.Dir(dir), most-1); err != nil {
 			return err
 		}
 		err = os.Mkdir(dir, 0o700)
@@ -86,5 +86,5 @@ func makeFolder(dir string, most int) error {
 	if err != nil {
 		return err
 	}
-	return durable.SyncFolders(filepath.Dir(dir))
+	return durable.SyncDirs(filepath.Dir(dir))
 }

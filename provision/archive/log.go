@@ -68,7 +68,7 @@ func Look(data string) (b Backlog) {
 
 // Again has a standby archive, once it leads, the log that it received: it takes that for archived, whatever its leader
 // did. h is its history with the own timeline, up to the end of its log; what ends before from was archived.
-func Again(data string, h model.LogHistory, from model.LSN) error {
+func Again(data string, h model.TimelineHistory, from model.LSN) error {
 	status := filepath.Join(data, "pg_wal", "archive_status")
 	marks, err := os.ReadDir(status)
 	if err != nil {
@@ -94,5 +94,5 @@ func Again(data string, h model.LogHistory, from model.LSN) error {
 			}
 		}
 	}
-	return durable.SyncFolders(status)
+	return durable.SyncDirs(status)
 }

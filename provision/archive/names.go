@@ -51,7 +51,7 @@ func (f file) key() string { return f.name[:8] + "/" + f.name }
 func (f file) start(size int64) model.LSN { return model.LSN(f.high<<32 + f.low*uint64(size)) }
 
 // within says whether it is a segment of a history: complete before the next timeline began.
-func (f file) within(h model.LogHistory, size int64) bool {
+func (f file) within(h model.TimelineHistory, size int64) bool {
 	end, known := h.EndOf(f.timeline)
 	return known && f.whole && size > 0 && f.start(size)+model.LSN(size)-1 < end
 }

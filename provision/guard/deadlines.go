@@ -14,12 +14,12 @@ import (
 
 // Instance is what the guard must know about an instance to kill it, and nothing else.
 type Instance struct {
-	Name       string
-	Cluster    string
-	Life       model.Life
-	Directory  string // its data directory
-	Postmaster int    // process id
-	Started    uint64 // when it started, in clock ticks since the boot
+	Name        string
+	Cluster     string
+	Incarnation model.Incarnation
+	Directory   string // its data directory
+	Postmaster  int    // process id
+	Started     uint64 // when it started, in clock ticks since the boot
 }
 
 // Deadlines is the daemon's side of the shared file: it arms instances, moves their deadlines and takes
@@ -80,25 +80,25 @@ func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) erro
 	}
 	r.Device, r.Inode = stat.Dev, stat.Ino
 	name := copy(r.Instance[:], i.Name)
-	if name < len(i.Name) || !i.Life.Valid() {
-		return model.Errorf(model.CodeInvalid, "%q (life %q) cannot be guarded", i.Name, i.Life)
+	if name < len(i.Name) || !i.Incarnation.Valid() {
+		return model.Errorf(model.CodeInvalid, "%q (life %q) cannot be guarded", i.Name, i.Incarnation)
 	}
 	copy(r.Cluster[:], i.Cluster)
 	copy(r.Group[:len(r.Group)-1], groupOf(i.Postmaster, i.Name))
 	copy(r.Directory[:], i.Directory[max(0, len(i.Directory)-len(r.Directory)):])
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.put(i.Life, r)
+	return d.put(i.Incarnation, r)
 }
 
 // put writes a record into the slot of its life, or into one that nobody needs; the caller holds mu.
-func (d *Deadlines) put(life model.Life, r record) error {
+func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
 	if err := d.ready(); err != nil {
 		return err
 	}
-	copy(r.Life[:], life)
+	copy(r.Incarnation[:], incarnation)
 	copy(r.Boot[:], d.boot)
-	slot, _, found := d.find(life)
+	slot, _, found := d.find(incarnation)
 	if !found {
 		if slot = d.vacant(); slot < 0 {
 			return model.Errorf(model.CodeUnavailable, "the guard has room for %d instances", slotCount)
@@ -123,9 +123,9 @@ func (d *Deadlines) write(slot int, r record) {
 }
 
 // find looks for the slot of a life.
-func (d *Deadlines) find(life model.Life) (slot int, r *record, found bool) {
+func (d *Deadlines) find(incarnation model.Incarnation) (slot int, r *record, found bool) {
 	for slot = range slotCount {
-		if r, state := d.file.newest(slot, &d.scratch); state == slotGood && string(r.Life[:]) == string(life) {
+		if r, state := d.file.newest(slot, &d.scratch); state == slotGood && string(r.Incarnation[:]) == string(incarnation) {
 			return slot, r, true
 		}
 	}
@@ -150,7 +150,7 @@ func (d *Deadlines) vacant() int {
 }
 
 // Extend moves the deadline of an armed instance forward; it does nothing for others.
-func (d *Deadlines) Extend(life model.Life, epoch model.Epoch, until model.Instant) error {
+func (d *Deadlines) Extend(incarnation model.Incarnation, epoch model.Epoch, until model.Instant) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if until.Boot != d.boot || until.Up <= d.clock() || d.file == nil && !exists(d.path) {
@@ -159,7 +159,7 @@ func (d *Deadlines) Extend(life model.Life, epoch model.Epoch, until model.Insta
 	if err := d.ready(); err != nil {
 		return err
 	}
-	slot, r, found := d.find(life)
+	slot, r, found := d.find(incarnation)
 	if !found || r.State != stateArmed || !r.of(d.boot) || until.Up <= r.Deadline {
 		return nil
 	}
@@ -176,7 +176,7 @@ func exists(path string) bool {
 
 // Disarm takes an instance's deadline back. It is said even of a life that the file does not know: the
 // guard may remember it from a file that is gone.
-func (d *Deadlines) Disarm(life model.Life) error {
+func (d *Deadlines) Disarm(incarnation model.Incarnation) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.file == nil && !exists(d.path) {
@@ -185,10 +185,10 @@ func (d *Deadlines) Disarm(life model.Life) error {
 	if err := d.ready(); err != nil {
 		return err
 	}
-	if _, r, found := d.find(life); found && r.State == stateDisarmed {
+	if _, r, found := d.find(incarnation); found && r.State == stateDisarmed {
 		return nil
 	}
-	return d.put(life, record{State: stateDisarmed})
+	return d.put(incarnation, record{State: stateDisarmed})
 }
 
 // Slot is what the file says about one life.
@@ -201,13 +201,13 @@ type Slot struct {
 }
 
 // Look reads what the file says about a life: the zero Slot for nothing.
-func (d *Deadlines) Look(life model.Life) Slot {
+func (d *Deadlines) Look(incarnation model.Incarnation) Slot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.file == nil && !exists(d.path) || d.ready() != nil {
 		return Slot{}
 	}
-	slot, r, found := d.find(life)
+	slot, r, found := d.find(incarnation)
 	if !found || !r.of(d.boot) {
 		return Slot{}
 	}
@@ -224,7 +224,7 @@ func (d *Deadlines) Answers() error {
 	if err := d.ready(); err != nil {
 		return err
 	}
-	at, _ := d.file.lastBeat()
+	at, _ := d.file.lastHeartbeat()
 	switch age := d.clock() - at; {
 	case at == 0:
 		return model.Errorf(model.CodeUnavailable, "no guard has run since the boot").WithHint("systemctl start pgctl-guard")
@@ -242,6 +242,6 @@ func (d *Deadlines) Watchdog() WatchdogState {
 	if d.ready() != nil {
 		return WatchdogOff
 	}
-	_, state := d.file.lastBeat()
+	_, state := d.file.lastHeartbeat()
 	return state
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-func instance(t *testing.T, life model.Life) Instance {
-	return Instance{Name: "shop-0", Cluster: "shop", Life: life, Directory: t.TempDir(), Postmaster: 1 << 21, Started: 7}
+func instance(t *testing.T, incarnation model.Incarnation) Instance {
+	return Instance{Name: "shop-0", Cluster: "shop", Incarnation: incarnation, Directory: t.TempDir(), Postmaster: 1 << 21, Started: 7}
 }
 
 func deadlines(t *testing.T, path string) *Deadlines {
@@ -58,8 +58,8 @@ func TestDeadlinesMoveForward(t *testing.T) {
 	if d.Look("aaaaaaaa").Armed {
 		t.Error("a renewal armed it again")
 	}
-	if d.Arm(instance(t, "aaaaaaaa"), 3, model.Instant{Boot: "another", Up: 1}) == nil || d.Arm(Instance{Life: "aaaaaaaa"}, 3, first) == nil ||
-		d.Arm(Instance{Life: "no life", Directory: "/"}, 3, first) == nil {
+	if d.Arm(instance(t, "aaaaaaaa"), 3, model.Instant{Boot: "another", Up: 1}) == nil || d.Arm(Instance{Incarnation: "aaaaaaaa"}, 3, first) == nil ||
+		d.Arm(Instance{Incarnation: "no life", Directory: "/"}, 3, first) == nil {
 		t.Error("armed what cannot be")
 	}
 }
@@ -86,22 +86,22 @@ func TestDaemonStartsAgain(t *testing.T) {
 
 func TestRoomForAll(t *testing.T) {
 	d := deadlines(t, filepath.Join(t.TempDir(), "guard"))
-	life := func(n int) model.Life {
-		return model.Life("aaaaaa" + string(rune('a'+n/26)) + string(rune('a'+n%26)))
+	incarnation := func(n int) model.Incarnation {
+		return model.Incarnation("aaaaaa" + string(rune('a'+n/26)) + string(rune('a'+n%26)))
 	}
 	i := instance(t, "")
 	for n := range slotCount {
-		if i.Life = life(n); d.Arm(i, 3, in(time.Hour)) != nil {
+		if i.Incarnation = incarnation(n); d.Arm(i, 3, in(time.Hour)) != nil {
 			t.Fatal("no room for", n)
 		}
 	}
-	if i.Life = life(slotCount); model.CodeOf(d.Arm(i, 3, in(time.Hour))) != model.CodeUnavailable {
+	if i.Incarnation = incarnation(slotCount); model.CodeOf(d.Arm(i, 3, in(time.Hour))) != model.CodeUnavailable {
 		t.Error("one too many")
 	}
-	if err := d.Disarm(life(7)); err != nil {
+	if err := d.Disarm(incarnation(7)); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.Arm(i, 3, in(time.Hour)); err != nil || !d.Look(i.Life).Armed || d.Look(life(7)).Armed || !d.Look(life(8)).Armed {
+	if err := d.Arm(i, 3, in(time.Hour)); err != nil || !d.Look(i.Incarnation).Armed || d.Look(incarnation(7)).Armed || !d.Look(incarnation(8)).Armed {
 		t.Errorf("the slot that is free: %v", err)
 	}
 }
@@ -115,12 +115,12 @@ func TestTornWrite(t *testing.T) {
 	}
 	for round := range 3 { // into an empty record, and over old ones
 		before := bytes.Clone(d.file.mapped)
-		was := d.Look(i.Life)
-		if err := d.Extend(i.Life, 3, in(time.Duration(round+2)*time.Hour)); err != nil {
+		was := d.Look(i.Incarnation)
+		if err := d.Extend(i.Incarnation, 3, in(time.Duration(round+2)*time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 		after := bytes.Clone(d.file.mapped)
-		is := d.Look(i.Life)
+		is := d.Look(i.Incarnation)
 		for cut := 4; cut < recordSize; cut++ {
 			which := 0
 			if bytes.Equal(before[headerSize:headerSize+recordSize], after[headerSize:headerSize+recordSize]) {
@@ -130,12 +130,12 @@ func TestTornWrite(t *testing.T) {
 			copy(d.file.mapped, before)
 			clear(d.file.mapped[at : at+4]) // the checksum, first zero and then last
 			copy(d.file.mapped[at+4:at+cut], after[at+4:at+cut])
-			if got := d.Look(i.Life); got != was {
+			if got := d.Look(i.Incarnation); got != was {
 				t.Fatalf("cut after %d bytes: %+v", cut, got)
 			}
 		}
 		copy(d.file.mapped, after)
-		if d.Look(i.Life) != is || is == was {
+		if d.Look(i.Incarnation) != is || is == was {
 			t.Fatal("the new one is not read")
 		}
 	}

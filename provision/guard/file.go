@@ -222,21 +222,21 @@ func zero(place []byte) bool {
 func (f *file) word(at int) *uint64 { return (*uint64)(unsafe.Pointer(&f.mapped[at])) }
 
 const (
-	beatAt     = 64
-	beatTimeAt = 72
-	watchdogAt = 80
+	heartbeatAt     = 64
+	heartbeatTimeAt = 72
+	watchdogAt      = 80
 )
 
 // beat says that the guard looked at all deadlines.
 func (f *file) beat(now time.Duration, w WatchdogState) {
 	atomic.StoreUint64(f.word(watchdogAt), uint64(w))
-	atomic.StoreUint64(f.word(beatTimeAt), uint64(now))
-	atomic.AddUint64(f.word(beatAt), 1)
+	atomic.StoreUint64(f.word(heartbeatTimeAt), uint64(now))
+	atomic.AddUint64(f.word(heartbeatAt), 1)
 }
 
-// lastBeat is when the guard looked last, 0 for never, and what it said of the watchdog.
-func (f *file) lastBeat() (time.Duration, WatchdogState) {
-	return time.Duration(atomic.LoadUint64(f.word(beatTimeAt))), WatchdogState(atomic.LoadUint64(f.word(watchdogAt)))
+// lastHeartbeat is when the guard looked last, 0 for never, and what it said of the watchdog.
+func (f *file) lastHeartbeat() (time.Duration, WatchdogState) {
+	return time.Duration(atomic.LoadUint64(f.word(heartbeatTimeAt))), WatchdogState(atomic.LoadUint64(f.word(watchdogAt)))
 }
 
 func (f *file) firedAt(slot int) int { return headerSize + slot*slotSize + 2*recordSize }

@@ -186,8 +186,8 @@ func (g *Guard) read(i int) {
 		}
 	case state == slotEmpty:
 		*w = watched{}
-	case !w.known || w.Sequence != r.Sequence || w.Life != r.Life:
-		renewed := w.known && w.Life == r.Life && w.State == r.State && w.Deadline == r.Deadline
+	case !w.known || w.Sequence != r.Sequence || w.Incarnation != r.Incarnation:
+		renewed := w.known && w.Incarnation == r.Incarnation && w.State == r.State && w.Deadline == r.Deadline
 		if !renewed {
 			*w = watched{}
 		}
@@ -201,7 +201,7 @@ func (g *Guard) read(i int) {
 // found drops what a former file said of a life.
 func (g *Guard) found(r *record) {
 	for i := range g.orphans {
-		if g.orphans[i].known && g.orphans[i].Life == r.Life {
+		if g.orphans[i].known && g.orphans[i].Incarnation == r.Incarnation {
 			g.orphans[i] = watched{}
 		}
 	}
@@ -250,7 +250,7 @@ func (g *Guard) say(what string, about *record, n int) {
 	b := append(g.line[:0], what...)
 	if about != nil {
 		b = append(append(b, ' '), about.instance()...)
-		b = append(append(append(b, " (life "...), about.Life[:]...), ')')
+		b = append(append(append(b, " (life "...), about.Incarnation[:]...), ')')
 		b = append(appendNumber(append(b, ", processes: "...), uint64(n)), "; "...)
 		b = append(b, about.directory()...)
 	}

@@ -19,7 +19,7 @@ func TestKillsAtTheDeadline(t *testing.T) {
 	w.arm(t, late, time.Hour)
 	w.arm(t, well, time.Hour)
 	w.turn(t)
-	if err := w.daemon.Extend(late.Life, 4, in(2*time.Hour)); err != nil {
+	if err := w.daemon.Extend(late.Incarnation, 4, in(2*time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 	if late.living() != 4 {
@@ -31,7 +31,7 @@ func TestKillsAtTheDeadline(t *testing.T) {
 		t.Errorf("others were killed: %d and %d of 4 live", well.living(), quorum.living())
 	}
 	w.turn(t)
-	if slot := w.daemon.Look(late.Life); slot.Killed < 4 || !slot.Armed {
+	if slot := w.daemon.Look(late.Incarnation); slot.Killed < 4 || !slot.Armed {
 		t.Errorf("the daemon is not told: %+v", slot)
 	}
 	if !strings.Contains(w.said.String(), "late-0 (life aaaaaaaa)") {
@@ -71,7 +71,7 @@ func TestKillsOrphans(t *testing.T) {
 func TestRecycledPID(t *testing.T) {
 	w := newWorld(t)
 	s := startServer(t, "other-0", "bbbbbbbb")
-	stale := Instance{Name: "shop-0", Life: "aaaaaaaa", Directory: t.TempDir(), Postmaster: s.Postmaster, Started: s.Started - 1}
+	stale := Instance{Name: "shop-0", Incarnation: "aaaaaaaa", Directory: t.TempDir(), Postmaster: s.Postmaster, Started: s.Started - 1}
 	if err := w.daemon.Arm(stale, 3, in(-time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestRecycledPID(t *testing.T) {
 func TestLeftAlone(t *testing.T) {
 	for name, spoil := range map[string]func(t *testing.T, w *world, s *fake){
 		"disarmed": func(t *testing.T, w *world, s *fake) {
-			if err := w.daemon.Disarm(s.Life); err != nil {
+			if err := w.daemon.Disarm(s.Incarnation); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -241,7 +241,7 @@ func TestNoAllocation(t *testing.T) {
 	w.guard.options.Log = func([]byte) {}
 	s := startServer(t, "shop-0", "aaaaaaaa")
 	gone := s.Instance
-	gone.Life, gone.Directory, gone.Postmaster = "bbbbbbbb", t.TempDir(), 0
+	gone.Incarnation, gone.Directory, gone.Postmaster = "bbbbbbbb", t.TempDir(), 0
 	w.arm(t, s, time.Hour)
 	if err := w.daemon.Arm(gone, 3, in(-time.Second)); err != nil {
 		t.Fatal(err)

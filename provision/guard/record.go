@@ -32,7 +32,7 @@ type record struct {
 	PID           int32
 	Started       uint64 // clock ticks since the boot
 	Device, Inode uint64 // of the data directory
-	Life          [8]byte
+	Incarnation   [8]byte
 	Boot          [40]byte
 	Instance      [72]byte
 	Cluster       [64]byte
@@ -69,7 +69,7 @@ func (r *record) encode(to []byte) {
 	le.PutUint64(b[48:], r.Started)
 	le.PutUint64(b[56:], r.Device)
 	le.PutUint64(b[64:], r.Inode)
-	copy(b[72:], r.Life[:])
+	copy(b[72:], r.Incarnation[:])
 	copy(b[80:], r.Boot[:])
 	copy(b[120:], r.Instance[:])
 	copy(b[192:], r.Cluster[:])
@@ -92,7 +92,7 @@ func (r *record) decode(from []byte, b *[recordSize]byte) {
 	r.Deadline, r.Epoch = time.Duration(le.Uint64(b[24:])), le.Uint64(b[32:])
 	r.PID, r.Started = int32(le.Uint32(b[40:])), le.Uint64(b[48:])
 	r.Device, r.Inode = le.Uint64(b[56:]), le.Uint64(b[64:])
-	copy(r.Life[:], b[72:])
+	copy(r.Incarnation[:], b[72:])
 	copy(r.Boot[:], b[80:])
 	copy(r.Instance[:], b[120:])
 	copy(r.Cluster[:], b[192:])

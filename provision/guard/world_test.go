@@ -76,7 +76,7 @@ type fake struct {
 	family  []int
 }
 
-func startServer(t *testing.T, name string, life model.Life) *fake {
+func startServer(t *testing.T, name string, incarnation model.Incarnation) *fake {
 	t.Helper()
 	bin, dir := t.TempDir(), t.TempDir()
 	shell, err := filepath.EvalSymlinks("/bin/sh")
@@ -120,7 +120,7 @@ func startServer(t *testing.T, name string, life model.Life) *fake {
 		}
 		s.family = append(s.family, child)
 	}
-	s.Instance = Instance{Name: name, Cluster: "shop", Life: life, Directory: dir, Postmaster: pid, Started: startOf(t, pid)}
+	s.Instance = Instance{Name: name, Cluster: "shop", Incarnation: incarnation, Directory: dir, Postmaster: pid, Started: startOf(t, pid)}
 	return s
 }
 

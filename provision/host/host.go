@@ -27,8 +27,8 @@ const (
 	Kernel = "systemd-sysctl.service"
 	// Guard is the unit of the guard.
 	Guard = "pgctl-guard.service"
-	// Authority is the certificate that says to which installation a host belongs.
-	Authority = "/etc/pgctl/tls/ca.pem"
+	// CA is the certificate that says to which installation a host belongs.
+	CA = "/etc/pgctl/tls/ca.pem"
 	// Config is the daemon's configuration.
 	Config = "/etc/pgctl/pgctl.toml"
 	// DefaultData is the folder for data where the configuration names none.
@@ -100,7 +100,7 @@ type Facts struct {
 	Outdated    []string          `json:"outdated"`  // instances whose server runs a program that was replaced since
 	Boot        string            `json:"boot"`      // id of this boot
 	Files       map[string]string `json:"files"`     // SHA-256 by path, of those that are there
-	Authority   string            `json:"authority"` // PEM; empty: the host belongs to no installation
+	CA          string            `json:"authority"` // PEM; empty: the host belongs to no installation
 	Certificate string            `json:"certificate"`
 	Units       map[string]Unit   `json:"units"`
 	Packaged    bool              `json:"packaged"` // the units came with a package of pgctl
@@ -239,7 +239,7 @@ func (w *Wish) Problems(found *Facts, now time.Time, authority string) []*model.
 		refuse("install version 15 or newer there, without a cluster, and run this again",
 			"there is no PostgreSQL, and pgctl cannot install it on %s", found.OS)
 	}
-	if found.Authority != "" && found.Authority != authority {
+	if found.CA != "" && found.CA != authority {
 		refuse("if it does not any more: stop pgctl there and move /etc/pgctl and /var/lib/pgctl away", "it belongs to another installation")
 	}
 	if found.Data != "" && found.Data != w.Data {

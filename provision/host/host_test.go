@@ -72,7 +72,7 @@ func TestProblems(t *testing.T) {
 		"systemd does not run":                func(f *Facts) { f.Systemd = false },
 		"there is no PostgreSQL":              func(f *Facts) { f.Postgres, f.Packager = nil, "" },
 		"its data lies in /old, not in /data": func(f *Facts) { f.Data = "/old" },
-		"belongs to another installation":     func(f *Facts) { f.Authority = "theirs" },
+		"belongs to another installation":     func(f *Facts) { f.CA = "theirs" },
 		"its clock differs by -10m0s":         func(f *Facts) { f.Clock = now.Add(-10 * time.Minute) },
 		"there are 5 MB free for /data":       func(f *Facts) { f.FreeBytes = 5 << 20 },
 		"nothing can listen on tcp 10.0.0.1:7432: address already in use": func(f *Facts) {
@@ -81,7 +81,7 @@ func TestProblems(t *testing.T) {
 		},
 	} {
 		found := complete()
-		found.Clock, found.Authority = now, "ours"
+		found.Clock, found.CA = now, "ours"
 		change(found)
 		problems := wish().Problems(found, now, "ours")
 		if want == "" && len(problems) == 0 {

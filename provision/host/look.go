@@ -35,7 +35,7 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 		return nil, err
 	}
 	f := &Facts{
-		Clock: time.Now(), Own: own, Files: map[string]string{}, Units: map[string]Unit{}, Postgres: postgresFolders(ctx),
+		Clock: time.Now(), Own: own, Files: map[string]string{}, Units: map[string]Unit{}, Postgres: postgresDirs(ctx),
 		Data: data, Systemd: there("/run/systemd/system"), Packaged: there("/usr/lib/systemd/system/" + Daemon),
 	}
 	f.OS, f.Packager = distribution()
@@ -72,7 +72,7 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 		}
 		f.Outdated = outdated("/proc")
 	}
-	for path, into := range map[string]*string{Authority: &f.Authority, Certificate: &f.Certificate} {
+	for path, into := range map[string]*string{CA: &f.CA, Certificate: &f.Certificate} {
 		text, err := os.ReadFile(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -165,8 +165,8 @@ func parseRelease(text []byte) (name string, packager Packager) {
 	return strings.TrimSpace(values["ID"] + " " + values["VERSION_ID"]), packager
 }
 
-// postgresFolders finds servers that pgctl can run. Their own word counts, not the folder's name.
-func postgresFolders(ctx context.Context) []string {
+// postgresDirs finds servers that pgctl can run. Their own word counts, not the folder's name.
+func postgresDirs(ctx context.Context) []string {
 	var found []string
 	for _, pattern := range PostgresPaths {
 		folders, err := filepath.Glob(pattern)

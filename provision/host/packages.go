@@ -26,7 +26,7 @@ func installPostgres(ctx context.Context, packages []string) error {
 	if err := install(ctx, packages); err != nil {
 		return err
 	}
-	if len(postgresFolders(ctx)) == 0 {
+	if len(postgresDirs(ctx)) == 0 {
 		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than version %d", oldestPostgres).
 			WithHint("add the repository of https://www.postgresql.org/download to the host's sources, or have newer packages installed with --packages; then run this again")
 	}

@@ -83,7 +83,7 @@ func Diff(old, new *model.Cluster, restarts func(version int, parameter string) 
 	d.resources(o.Resources, n.Resources)
 	d.durability(o.Durability, n.Durability)
 	d.tags(o.Tags, n.Tags)
-	d.archive(o.Archive.Folder, n.Archive.Folder)
+	d.archive(o.Archive.Dir, n.Archive.Dir)
 	const stay = "instances that are placed stay where they are"
 	d.single("spec.pgctl.placement.dataCenters", strings.Join(o.Placement.DataCenters, ", "),
 		strings.Join(n.Placement.DataCenters, ", "), EffectNone, stay)

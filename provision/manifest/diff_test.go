@@ -68,7 +68,7 @@ func clusters() *rapid.Generator[model.Cluster] {
 			s.Placement.DataCenters = []string{"b", "a"}
 			s.Placement.HostLabels = map[string]string{"ssd": lines.Draw(t, "label")}
 		}
-		s.Archive.Folder = rapid.SampledFrom([]string{"", "/mnt/archive"}).Draw(t, "archive")
+		s.Archive.Dir = rapid.SampledFrom([]string{"", "/mnt/archive"}).Draw(t, "archive")
 		return c
 	})
 }
@@ -185,7 +185,7 @@ func TestDiff(t *testing.T) {
 		{"volume grows", func(c *model.Cluster) { c.Spec.VolumeSize = "0.1Ti" }, []string{
 			`spec.volume.size: "10Gi" -> "0.1Ti" none (recorded only; pgctl uses the disks that the host has)`,
 		}},
-		{"archive", func(c *model.Cluster) { c.Spec.Archive.Folder = "/mnt/archive" }, []string{
+		{"archive", func(c *model.Cluster) { c.Spec.Archive.Dir = "/mnt/archive" }, []string{
 			`spec.pgctl.archive.folder: "" -> "/mnt/archive" restart (servers begin to archive, or end it, when they start)`,
 		}},
 		{"durability", func(c *model.Cluster) {

@@ -80,7 +80,7 @@ type encodedPgctl struct {
 }
 
 type encodedArchive struct {
-	Folder string `yaml:"folder,omitempty"`
+	Dir string `yaml:"folder,omitempty"`
 }
 
 type encodedPlacement struct {

@@ -115,7 +115,7 @@ var fields = []field{
 	{path: "spec.pgctl.durability.readFencing", treatment: used, read: (*reader).readFencing},
 	{path: "spec.pgctl.instances", treatment: used, read: (*reader).tags},
 	{path: "spec.pgctl.archive", treatment: section},
-	{path: "spec.pgctl.archive.folder", treatment: used, read: (*reader).archiveFolder},
+	{path: "spec.pgctl.archive.folder", treatment: used, read: (*reader).archiveDir},
 
 	{
 		path: "spec.clone", treatment: refused,

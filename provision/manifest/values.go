@@ -303,9 +303,9 @@ func (r *reader) hostLabels(p *place) {
 	}
 }
 
-func (r *reader) archiveFolder(p *place) {
-	if s, ok := r.text(p); ok && r.matches(p, s, folderNames) {
-		r.cluster.Spec.Archive.Folder = s
+func (r *reader) archiveDir(p *place) {
+	if s, ok := r.text(p); ok && r.matches(p, s, dirNames) {
+		r.cluster.Spec.Archive.Dir = s
 	}
 }
 

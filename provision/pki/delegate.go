@@ -15,7 +15,7 @@ import (
 
 // Delegate makes an authority for the servers to renew hosts' certificates with. By its constraints it signs for hosts
 // only, whoever has its key; people's certificates stay with the authority itself. It ends with that.
-func (a *Authority) Delegate(now time.Time) (*Authority, error) {
+func (a *CA) Delegate(now time.Time) (*CA, error) {
 	if a.Certificate.MaxPathLenZero {
 		return nil, model.Errorf(model.CodeRefused, "the authority %s may not have others below it", a.Certificate.Subject.CommonName).
 			WithHint("hosts' certificates are renewed by pgctl up, once a year")
@@ -31,18 +31,18 @@ func (a *Authority) Delegate(now time.Time) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Authority{Pair: *pair}, nil
+	return &CA{Pair: *pair}, nil
 }
 
 // Signed says whether a certificate in PEM is signed by this authority.
-func (a *Authority) Signed(certificate []byte) bool {
+func (a *CA) Signed(certificate []byte) bool {
 	found, err := parseCertificates("", certificate)
 	return err == nil && found[0].CheckSignatureFrom(a.Certificate) == nil
 }
 
 // Renew signs a host's next certificate, in PEM with this authority's own behind it: of the same name, role, addresses and
 // length as the one that the host has shown, for a new key.
-func (a *Authority) Renew(shown *x509.Certificate, key crypto.PublicKey, now time.Time) ([]byte, error) {
+func (a *CA) Renew(shown *x509.Certificate, key crypto.PublicKey, now time.Time) ([]byte, error) {
 	next, err := a.next(shown, now)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (a *Authority) Renew(shown *x509.Certificate, key crypto.PublicKey, now tim
 
 // Serve signs a certificate for a server program on a host, in PEM as Renew does. Clients that look for the host's addresses
 // accept it, and it opens nothing.
-func (a *Authority) Serve(host *x509.Certificate, key crypto.PublicKey, now time.Time) ([]byte, error) {
+func (a *CA) Serve(host *x509.Certificate, key crypto.PublicKey, now time.Time) ([]byte, error) {
 	next, err := a.next(host, now)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (a *Authority) Serve(host *x509.Certificate, key crypto.PublicKey, now time
 }
 
 // next is a host's next certificate, without a key.
-func (a *Authority) next(shown *x509.Certificate, now time.Time) (*x509.Certificate, error) {
+func (a *CA) next(shown *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	role, name := Subject(shown)
 	if !role.Host() {
 		return nil, model.Errorf(model.CodeUnauthorized, "only hosts' certificates are renewed")
@@ -84,7 +84,7 @@ func (a *Authority) next(shown *x509.Certificate, now time.Time) (*x509.Certific
 }
 
 // Admit signs a certificate for a new host's key, in PEM with this authority's own behind it.
-func (a *Authority) Admit(r Request, key crypto.PublicKey, now time.Time) ([]byte, error) {
+func (a *CA) Admit(r Request, key crypto.PublicKey, now time.Time) ([]byte, error) {
 	template, err := a.template(r, now)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (a *Authority) Admit(r Request, key crypto.PublicKey, now time.Time) ([]byt
 	return a.chain(template, key)
 }
 
-func (a *Authority) chain(template *x509.Certificate, key crypto.PublicKey) ([]byte, error) {
+func (a *CA) chain(template *x509.Certificate, key crypto.PublicKey) ([]byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, a.Certificate, key, a.key)
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "no certificate can be made for this key: %v", err)

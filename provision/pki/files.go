@@ -58,7 +58,7 @@ func writeWhole(file string, text []byte, mode os.FileMode) error {
 }
 
 // LoadCA reads an authority with its key, to issue with.
-func LoadCA(certificateFile, keyFile string) (*Authority, error) {
+func LoadCA(certificateFile, keyFile string) (*CA, error) {
 	certificate, err := read(certificateFile)
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func LoadCA(certificateFile, keyFile string) (*Authority, error) {
 }
 
 // ParseCA does the same with texts; the names of the files are for errors.
-func ParseCA(certificateFile string, certificate []byte, keyFile string, secret []byte) (*Authority, error) {
+func ParseCA(certificateFile string, certificate []byte, keyFile string, secret []byte) (*CA, error) {
 	certificates, err := parseCertificates(certificateFile, certificate)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func ParseCA(certificateFile string, certificate []byte, keyFile string, secret 
 	if err := match(certificates[0], key, certificateFile, keyFile); err != nil {
 		return nil, err
 	}
-	return &Authority{Pair{Certificate: certificates[0], key: key}}, nil
+	return &CA{Pair{Certificate: certificates[0], key: key}}, nil
 }
 
 func readCertificates(file string) ([]*x509.Certificate, error) {

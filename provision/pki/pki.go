@@ -44,8 +44,8 @@ const (
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-// Authority signs certificates.
-type Authority struct {
+// CA signs certificates.
+type CA struct {
 	Pair
 }
 
@@ -56,7 +56,7 @@ type Pair struct {
 }
 
 // NewCA makes the authority of an installation, valid for ten years from now.
-func NewCA(name string, now time.Time) (*Authority, error) {
+func NewCA(name string, now time.Time) (*CA, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name, Organization: []string{scheme}},
 		NotBefore:             now.Add(-clockSlack),
@@ -70,7 +70,7 @@ func NewCA(name string, now time.Time) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Authority{Pair: *pair}, nil
+	return &CA{Pair: *pair}, nil
 }
 
 // Request says what a certificate shall state.
@@ -83,7 +83,7 @@ type Request struct {
 
 // Issue signs a certificate with a new key, valid from now (an hour's slack) for the asked validity,
 // but never longer than the authority itself.
-func (a *Authority) Issue(r Request, now time.Time) (*Pair, error) {
+func (a *CA) Issue(r Request, now time.Time) (*Pair, error) {
 	template, err := a.template(r, now)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (a *Authority) Issue(r Request, now time.Time) (*Pair, error) {
 }
 
 // template is a certificate that only lacks a key.
-func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error) {
+func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 	switch {
 	case !namePattern.MatchString(r.Name):
 		return nil, model.Errorf(model.CodeInvalid, "%q cannot stand in a certificate", r.Name).At("name").
@@ -132,7 +132,7 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 }
 
 // Issued says whether a certificate in PEM is one that Issue would give for the request, and still valid at that time.
-func (a *Authority) Issued(certificate []byte, r Request, at time.Time) bool {
+func (a *CA) Issued(certificate []byte, r Request, at time.Time) bool {
 	found, err := parseCertificates("", certificate)
 	if err != nil {
 		return false
@@ -153,7 +153,7 @@ func (a *Authority) Issued(certificate []byte, r Request, at time.Time) bool {
 	return role == r.Role && name == r.Name && err == nil
 }
 
-func sign(template *x509.Certificate, by *Authority) (*Pair, error) {
+func sign(template *x509.Certificate, by *CA) (*Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err

@@ -24,7 +24,7 @@ type fixture struct {
 
 func (f fixture) file(name string) string { return filepath.Join(f.dir, name) }
 
-func (f fixture) ca(name string) *pki.Authority {
+func (f fixture) ca(name string) *pki.CA {
 	f.t.Helper()
 	ca, err := pki.NewCA(name, f.now)
 	if err != nil {
@@ -36,7 +36,7 @@ func (f fixture) ca(name string) *pki.Authority {
 	return ca
 }
 
-func (f fixture) issue(ca *pki.Authority, name string, role pki.Role, validity time.Duration) {
+func (f fixture) issue(ca *pki.CA, name string, role pki.Role, validity time.Duration) {
 	f.t.Helper()
 	r := pki.Request{Name: name, Role: role, Addresses: []string{"127.0.0.1", "localhost"}, Validity: validity}
 	pair, err := ca.Issue(r, f.now)

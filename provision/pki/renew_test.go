@@ -14,7 +14,7 @@ import (
 )
 
 // renew has the servers' authority sign the next certificate of a host, and returns it as that host loads it.
-func (f fixture) renew(by *pki.Authority, name string, now time.Time) *pki.Identity {
+func (f fixture) renew(by *pki.CA, name string, now time.Time) *pki.Identity {
 	f.t.Helper()
 	old := f.mustLoad("ours", name)
 	key, err := pki.NewKey()
@@ -134,7 +134,7 @@ func TestBarredOpensNothing(t *testing.T) {
 	f.issue(ca, "db-1", pki.Server, 30*day)
 	f.issue(ca, "gone", pki.Agent, 30*day)
 	host, gone := f.mustLoad("ours", "db-1"), f.mustLoad("ours", "gone")
-	host.Barred = func(c *x509.Certificate) bool { return c.Equal(gone.Leaf()) }
+	host.Revoked = func(c *x509.Certificate) bool { return c.Equal(gone.Leaf()) }
 	if _, err, _ := handshake(t, host.ServerConfig(), gone.ClientConfig("127.0.0.1")); err == nil || !strings.Contains(err.Error(), "revoked") {
 		t.Errorf("it is let in: %v", err)
 	}

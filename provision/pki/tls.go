@@ -18,7 +18,7 @@ type Identity struct {
 	Role Role
 	// Barred, if set, says of a certificate that it opens nothing any more, whatever its dates are. It is asked at every
 	// handshake, and must not block.
-	Barred func(*x509.Certificate) bool
+	Revoked func(*x509.Certificate) bool
 
 	current     atomic.Pointer[tls.Certificate] // with its Leaf
 	authorities []*x509.Certificate
@@ -161,7 +161,7 @@ func (id *Identity) judge(chain []*x509.Certificate, options x509.VerifyOptions)
 	if err := id.verify(chain, options); err != nil {
 		return err
 	}
-	if id.Barred != nil && id.Barred(chain[0]) {
+	if id.Revoked != nil && id.Revoked(chain[0]) {
 		return model.Errorf(model.CodeUnauthorized, "the certificate of %s was revoked", chain[0].Subject.CommonName)
 	}
 	return nil

@@ -103,7 +103,7 @@ func (w *world) judge(ctx context.Context, before situation, report writer.Repor
 	}
 	r.leader = now.leader
 	if last := now.history[len(now.history)-1]; last.Epoch > before.epoch {
-		r.took = last.Took
+		r.took = last.Durations
 	}
 	r.rest = r.gap - r.took.Total()
 	return r, nil

@@ -13,8 +13,8 @@ type result struct {
 	gap    time.Duration // without an acknowledged row
 	began  time.Time     // when that was
 	rows   int
-	rest   time.Duration // the part of the gap that no change of leadership accounts for: the client's, mostly
-	took   model.Took    // what the cluster says about the change; zero when the leader stayed
+	rest   time.Duration           // the part of the gap that no change of leadership accounts for: the client's, mostly
+	took   model.FailoverDurations // what the cluster says about the change; zero when the leader stayed
 	leader string
 }
 
@@ -24,7 +24,7 @@ func ms(d time.Duration) string { return fmt.Sprintf("%d ms", d.Milliseconds()) 
 
 func (r result) row(n int) string {
 	return fmt.Sprintf("%3d  %8s  %8s  %8s  %8s  %8s  %8s  %5d  %s", n, ms(r.gap),
-		ms(r.took.Noticed), ms(r.took.Recruited), ms(r.took.Promoted), ms(r.took.Opened), ms(r.rest), r.rows, r.leader)
+		ms(r.took.Detection), ms(r.took.Election), ms(r.took.Promotion), ms(r.took.Opening), ms(r.rest), r.rows, r.leader)
 }
 
 // summary is the line for a table: medians of the parts, and the worst gap.
@@ -40,7 +40,7 @@ func summary(name string, all []result) string {
 	worst := slices.MaxFunc(all, func(a, b result) int { return int(a.gap - b.gap) })
 	return fmt.Sprintf("%s: %d runs, median %s, worst %s; medians: noticed %s, recruited %s, promoted %s, opened %s, rest %s; nothing lost, never two writers",
 		name, len(all), ms(middle(func(r result) time.Duration { return r.gap })), ms(worst.gap),
-		ms(middle(func(r result) time.Duration { return r.took.Noticed })), ms(middle(func(r result) time.Duration { return r.took.Recruited })),
-		ms(middle(func(r result) time.Duration { return r.took.Promoted })), ms(middle(func(r result) time.Duration { return r.took.Opened })),
+		ms(middle(func(r result) time.Duration { return r.took.Detection })), ms(middle(func(r result) time.Duration { return r.took.Election })),
+		ms(middle(func(r result) time.Duration { return r.took.Promotion })), ms(middle(func(r result) time.Duration { return r.took.Opening })),
 		ms(middle(func(r result) time.Duration { return r.rest })))
 }

@@ -128,7 +128,7 @@ func (w *world) look(ctx context.Context) (situation, error) {
 	s := situation{epoch: detail.Leadership.Epoch, history: detail.Leadership.History, instances: map[string]string{}}
 	for _, i := range detail.Instances {
 		s.instances[i.Host] = i.Name
-		if i.Life == detail.Leadership.Leader {
+		if i.Incarnation == detail.Leadership.Primary {
 			s.leader, s.host = i.Name, i.Host
 		}
 	}
@@ -180,7 +180,7 @@ func (w *world) declare(ctx context.Context) error {
 func (w *world) changed(ctx context.Context, before situation) error {
 	return eventually(ctx, "the leadership changes", func() error {
 		now, err := w.look(ctx)
-		if err == nil && (now.epoch == before.epoch || now.leader == "" || now.history[len(now.history)-1].Took.Opened == 0) {
+		if err == nil && (now.epoch == before.epoch || now.leader == "" || now.history[len(now.history)-1].Durations.Opening == 0) {
 			err = fmt.Errorf("epoch %d", now.epoch)
 		}
 		return err

@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Authority implements server.Authority.
-func (w *World) Authority() (string, error) {
+// CA implements server.Authority.
+func (w *World) CA() (string, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if value, ok := w.facts.Settings["authority"]; ok {
@@ -19,8 +19,8 @@ func (w *World) Authority() (string, error) {
 	return "", model.Errorf(model.CodeNotFound, "the servers have no authority")
 }
 
-// SetAuthority implements server.Authority.
-func (w *World) SetAuthority(ctx context.Context, certificate, _ string) (uint64, error) {
+// SetCA implements server.Authority.
+func (w *World) SetCA(ctx context.Context, certificate, _ string) (uint64, error) {
 	return w.PutSetting(ctx, "authority", json.RawMessage(certificate), nil)
 }
 
@@ -39,7 +39,7 @@ func (w *World) Admit(_ context.Context, newcomer api.Newcomer) (api.Admission, 
 	if slices.ContainsFunc(w.facts.Hosts, func(h *model.Host) bool { return h.Name == newcomer.Name }) {
 		return api.Admission{}, model.Errorf(model.CodeConflict, "there is a host %s already", newcomer.Name)
 	}
-	return api.Admission{Certificate: "its own", Authority: "ours", GossipKey: "a secret", Servers: []api.HostAddress{{Name: "db-1", Address: "10.0.0.11"}}}, nil
+	return api.Admission{Certificate: "its own", CA: "ours", GossipKey: "a secret", Servers: []api.HostAddress{{Name: "db-1", Address: "10.0.0.11"}}}, nil
 }
 
 // Revoke implements server.Authority.
@@ -47,11 +47,11 @@ func (w *World) Revoke(context.Context, string) (uint64, error) {
 	return w.Change(func(*Facts) {}), nil
 }
 
-// RecordDeed implements server.AuditWriter. Other tests count changes: this is none.
-func (w *World) RecordDeed(_ context.Context, deed model.Deed, _ ...model.Event) error {
+// RecordAuditEntry implements server.AuditWriter. Other tests count changes: this is none.
+func (w *World) RecordAuditEntry(_ context.Context, auditEntry model.AuditEntry, _ ...model.Event) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.facts.Deeds = append(slices.Clone(w.facts.Deeds), deed)
+	w.facts.AuditEntries = append(slices.Clone(w.facts.AuditEntries), auditEntry)
 	return nil
 }
 

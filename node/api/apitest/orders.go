@@ -69,7 +69,7 @@ func (w *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
 			state = api.StateStopped
 		}
 	})
-	w.Beat(func(live []api.Live, _ map[string]time.Duration) { // they obey at once
+	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { // they obey at once
 		for i := range live {
 			if strings.HasPrefix(live[i].Instance, name+"-") {
 				live[i].State, live[i].Applied = state, index
@@ -173,7 +173,7 @@ func (w *World) lead(cluster, to string) uint64 {
 	if to == "" {
 		to = cluster + "-2"
 	}
-	w.Beat(func(live []api.Live, _ map[string]time.Duration) {
+	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) {
 		for i := range live {
 			if strings.HasPrefix(live[i].Instance, cluster+"-") {
 				live[i].Role, live[i].Streaming = api.RoleStandby, live[i].Instance != to
@@ -187,12 +187,12 @@ func (w *World) lead(cluster, to string) uint64 {
 		l := f.Leaderships[cluster]
 		for _, i := range f.Instances {
 			if i.Name == to {
-				l.Leader = i.Life
+				l.Primary = i.Incarnation
 			}
 		}
 		l.Epoch++
 		f.Events = append(f.Events, model.Event{
-			Index: f.At, At: Date, Severity: model.Info, Cluster: cluster, Instance: to, Epoch: l.Epoch,
+			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: to, Epoch: l.Epoch,
 			Kind: "leader.steady", Message: "leads",
 		})
 	})
@@ -243,7 +243,7 @@ func (w *World) Order(_ context.Context, cluster string, order api.Order) (uint6
 			f.Leaderships[cluster].Paused = order.Do == api.OrderPause
 		}
 		f.Events = append(f.Events, model.Event{
-			Index: f.At, At: Date, Severity: model.Info, Cluster: cluster, Instance: order.Instance, Kind: "order." + string(order.Do),
+			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: order.Instance, Kind: "order." + string(order.Do),
 			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", order.Rolling, order.Pending, order.At != nil),
 		})
 	}), nil
@@ -283,7 +283,7 @@ func (w *World) Instances(cluster string) []api.Live {
 	var out []api.Live
 	for _, l := range w.live {
 		for _, i := range w.facts.Instances {
-			if i.Life == l.Life && i.Cluster == cluster {
+			if i.Incarnation == l.Incarnation && i.Cluster == cluster {
 				out = append(out, l)
 			}
 		}
@@ -301,7 +301,7 @@ func (w *World) Hosts() map[string]time.Duration {
 // Servers implements server.Servers.
 func (w *World) Servers(context.Context) (api.Servers, error) {
 	heard := int64(90)
-	return api.Servers{Change: "db3 joins", Advice: "have three", PatienceMs: 500, Servers: []api.Server{
+	return api.Servers{Change: "db3 joins", Advice: "have three", DetectionTimeoutMs: 500, Servers: []api.Server{
 		{Name: "db1", DataCenter: "a", Address: "10.0.0.11:7433", Role: "leader", Index: 7},
 		{Name: "db2", DataCenter: "b", Address: "10.0.0.12:7433", Role: "follower", Index: 7, HeardMs: &heard, RoundTripUs: 1240},
 	}}, nil

@@ -23,28 +23,28 @@ import (
 	"github.com/pgctl/pgctl/node/api/server"
 )
 
-// Authority signs certificates of a test.
-type Authority struct {
+// CA signs certificates of a test.
+type CA struct {
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// NewAuthority writes ca.pem into a folder.
-func NewAuthority(tb testing.TB, dir string) *Authority {
+// NewCA writes ca.pem into a folder.
+func NewCA(tb testing.TB, dir string) *CA {
 	tb.Helper()
-	a := &Authority{dir: dir}
+	a := &CA{dir: dir}
 	a.cert, a.key = a.issue(tb, "ca")
 	return a
 }
 
 // Issue writes NAME.pem and NAME-key.pem into the folder.
-func (a *Authority) Issue(tb testing.TB, name string) {
+func (a *CA) Issue(tb testing.TB, name string) {
 	tb.Helper()
 	a.issue(tb, name)
 }
 
-func (a *Authority) issue(tb testing.TB, name string) (*x509.Certificate, *ecdsa.PrivateKey) {
+func (a *CA) issue(tb testing.TB, name string) (*x509.Certificate, *ecdsa.PrivateKey) {
 	tb.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	check(tb, err)
@@ -71,7 +71,7 @@ func (a *Authority) issue(tb testing.TB, name string) (*x509.Certificate, *ecdsa
 	return cert, key
 }
 
-func (a *Authority) write(tb testing.TB, name, kind string, der []byte) {
+func (a *CA) write(tb testing.TB, name, kind string, der []byte) {
 	tb.Helper()
 	text := pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 	check(tb, os.WriteFile(filepath.Join(a.dir, name), text, 0o600))
@@ -85,7 +85,7 @@ func check(tb testing.TB, err error) {
 }
 
 // Serve answers the API over TLS as the daemon does, until the test ends, and returns the address.
-func (a *Authority) Serve(tb testing.TB, handler http.Handler) string {
+func (a *CA) Serve(tb testing.TB, handler http.Handler) string {
 	tb.Helper()
 	a.Issue(tb, "host")
 	pair, err := tls.LoadX509KeyPair(filepath.Join(a.dir, "host.pem"), filepath.Join(a.dir, "host-key.pem"))
@@ -108,7 +108,7 @@ func (a *Authority) Serve(tb testing.TB, handler http.Handler) string {
 func Start(tb testing.TB, w *World) client.Config {
 	tb.Helper()
 	dir := tb.TempDir()
-	a := NewAuthority(tb, dir)
+	a := NewCA(tb, dir)
 	a.Issue(tb, "me")
 	return client.Config{
 		Addresses: []string{a.Serve(tb, server.New(w.Options()))}, CA: filepath.Join(dir, "ca.pem"),

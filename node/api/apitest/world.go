@@ -23,16 +23,16 @@ import (
 
 // Facts are what an installation consists of at one moment.
 type Facts struct {
-	Clusters    map[string]*model.Cluster
-	Leaderships map[string]*model.Leadership
-	Instances   []*model.Instance
-	Hosts       []*model.Host
-	Events      []model.Event
-	Settings    map[string]Value
-	Tokens      map[string]model.Token
-	Deeds       []model.Deed
-	At          uint64        // index of the last change
-	Age         time.Duration // of a picture that is not consistent
+	Clusters     map[string]*model.Cluster
+	Leaderships  map[string]*model.Leadership
+	Instances    []*model.Instance
+	Hosts        []*model.Host
+	Events       []model.Event
+	Settings     map[string]Value
+	Tokens       map[string]model.Token
+	AuditEntries []model.AuditEntry
+	At           uint64        // index of the last change
+	Age          time.Duration // of a picture that is not consistent
 }
 
 // Value is one setting.
@@ -75,12 +75,12 @@ func New() *World {
 	}
 	w.Add("shop", 5432)
 	w.facts.Events = []model.Event{
-		{Index: 3, Seq: 0, At: Date, Severity: model.Info, Cluster: "shop", Kind: "cluster.created", Message: "declared"},
+		{Index: 3, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Kind: "cluster.created", Message: "declared"},
 		{
-			Index: 5, Seq: 0, At: Date, Severity: model.Info, Cluster: "shop", Instance: "shop-1", Epoch: 1,
+			Index: 5, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Instance: "shop-1", Epoch: 1,
 			Kind: "leader.steady", Message: "leads",
 		},
-		{Index: 5, Seq: 1, At: Date, Severity: model.Warning, Host: "db3", Kind: "host.slow", Message: "disk is slow"},
+		{Index: 5, Seq: 1, At: Date, Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow", Message: "disk is slow"},
 	}
 	return w
 }
@@ -97,18 +97,18 @@ func (w *World) Add(name string, port int) {
 			Durability: model.Durability{Mode: model.Quorum},
 		},
 	}
-	var lives []model.Life
+	var incarnations []model.Incarnation
 	for n, host := range w.facts.Hosts {
-		life := model.Life((name + "aaaaaaaa")[:7] + string(rune('1'+n)))
-		lives = append(lives, life)
+		incarnation := model.Incarnation((name + "aaaaaaaa")[:7] + string(rune('1'+n)))
+		incarnations = append(incarnations, incarnation)
 		instance := &model.Instance{
-			Name: name + "-" + string(rune('1'+n)), Cluster: name, Ordinal: n + 1, Host: host.Name, Life: life,
-			Wanted: model.WantRunning, Revision: 4,
+			Name: name + "-" + string(rune('1'+n)), Cluster: name, Ordinal: n + 1, Host: host.Name, Incarnation: incarnation,
+			Desired: model.DesiredRunning, Revision: 4,
 		}
 		w.facts.Instances = append(w.facts.Instances, instance)
 		lag := int64(n * 512)
 		live := api.Live{
-			Instance: instance.Name, Host: host.Name, Life: life, Role: api.RoleStandby, State: api.StateRunning, Open: true,
+			Instance: instance.Name, Host: host.Name, Incarnation: incarnation, Role: api.RoleStandby, State: api.StateRunning, Open: true,
 			Timeline: 1, LSN: 0x3000060, LagBytes: &lag, Streaming: true, Applied: 3, AgeMs: 120,
 		}
 		if n == 0 {
@@ -117,8 +117,8 @@ func (w *World) Add(name string, port int) {
 		w.live = append(w.live, live)
 	}
 	w.facts.Leaderships[name] = &model.Leadership{
-		Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Leader: lives[0], Serving: true,
-		Rule: model.Rule{Leader: lives[0], Standbys: lives[1:], Acks: 1, Version: 2}, SystemID: "7300000000000000001",
+		Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: incarnations[0], Serving: true,
+		Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 2}, SystemID: "7300000000000000001",
 		Revision: 5,
 	}
 }
@@ -145,12 +145,12 @@ func (f *Facts) copy() Facts {
 		next.Leaderships[name] = &clone
 	}
 	next.Settings, next.Tokens = maps.Clone(f.Settings), maps.Clone(f.Tokens)
-	next.Instances, next.Events, next.Deeds = slices.Clone(f.Instances), slices.Clone(f.Events), slices.Clone(f.Deeds)
+	next.Instances, next.Events, next.AuditEntries = slices.Clone(f.Instances), slices.Clone(f.Events), slices.Clone(f.AuditEntries)
 	return next
 }
 
-// Beat changes what heartbeats say.
-func (w *World) Beat(change func(live []api.Live, heard map[string]time.Duration)) {
+// Heartbeat changes what heartbeats say.
+func (w *World) Heartbeat(change func(live []api.Live, heard map[string]time.Duration)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.live, w.heard = slices.Clone(w.live), maps.Clone(w.heard)
@@ -175,7 +175,7 @@ func (w *World) Fail(err error) {
 func (w *World) Options() server.Options {
 	return server.Options{
 		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), Bearer: bearer,
-		State: w, Waiter: w, Clusters: w, Settings: w, Tokens: w, Audit: w, Authority: w, Manifests: w, Operator: w, Hosts: w, Admission: w, Passwords: w, Live: w, Servers: w,
+		State: w, Waiter: w, Clusters: w, Settings: w, Tokens: w, Audit: w, CA: w, Manifests: w, Operator: w, Hosts: w, Admission: w, Passwords: w, Live: w, Servers: w,
 		Snapshots: w,
 	}
 }
@@ -332,9 +332,9 @@ func (p *picture) TokenOf(hash []byte) (model.Token, bool) {
 	return model.Token{}, false
 }
 
-// Deeds are the newest.
-func (p *picture) Deeds(limit int) []model.Deed {
-	return p.Facts.Deeds[max(0, len(p.Facts.Deeds)-limit):]
+// AuditEntries are the newest.
+func (p *picture) AuditEntries(limit int) []model.AuditEntry {
+	return p.Facts.AuditEntries[max(0, len(p.Facts.AuditEntries)-limit):]
 }
 
 // Setting finds a value.

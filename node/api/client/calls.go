@@ -287,14 +287,14 @@ func (c *Client) Audit(ctx context.Context) (api.Audit, error) {
 	return out, c.get(ctx, "/audit", nil, &out)
 }
 
-// Authority is what the servers renew hosts' certificates with.
-func (c *Client) Authority(ctx context.Context) (api.Authority, error) {
-	var out api.Authority
+// CA is what the servers renew hosts' certificates with.
+func (c *Client) CA(ctx context.Context) (api.CA, error) {
+	var out api.CA
 	return out, c.get(ctx, "/authority", nil, &out)
 }
 
-// SetAuthority gives the servers another one.
-func (c *Client) SetAuthority(ctx context.Context, next api.AuthorityKey) (api.Changed, error) {
+// SetCA gives the servers another one.
+func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.Changed, error) {
 	var out api.Changed
 	body, err := json.Marshal(next)
 	if err != nil {

@@ -128,7 +128,7 @@ func TestAddresses(t *testing.T) {
 func TestOrdersAreGivenOnce(t *testing.T) {
 	var orders, reads atomic.Int32
 	dir := t.TempDir()
-	authority := apitest.NewAuthority(t, dir)
+	authority := apitest.NewCA(t, dir)
 	hangUp := authority.Serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			orders.Add(1)
@@ -178,7 +178,7 @@ func TestWatch(t *testing.T) {
 func TestFollow(t *testing.T) {
 	w := apitest.New()
 	dir := t.TempDir()
-	authority := apitest.NewAuthority(t, dir)
+	authority := apitest.NewCA(t, dir)
 	authority.Issue(t, "me")
 	whole := server.New(w.Options())
 	var streams atomic.Int32

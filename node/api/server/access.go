@@ -13,13 +13,13 @@ import (
 )
 
 // anybody needs neither a certificate nor a token; what anybody may ask for is served on the discovery port, too.
-const anybody model.Right = ""
+const anybody model.Role = ""
 
 // trustedAge is how old this daemon's state may be when a token does more than to read: it may have been revoked since.
 const trustedAge = 3 * time.Second
 
 // authenticate finds out who asks: by a token, or else by the certificate of the connection.
-func (s *server) authenticate(r *http.Request, needed model.Right) (model.Caller, error) {
+func (s *server) authenticate(r *http.Request, needed model.Role) (model.Caller, error) {
 	if scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " "); scheme != "" {
 		return s.bearer(r, needed, scheme, text)
 	}
@@ -36,7 +36,7 @@ func (s *server) authenticate(r *http.Request, needed model.Right) (model.Caller
 }
 
 // bearer finds whose token it is.
-func (s *server) bearer(r *http.Request, needed model.Right, scheme, text string) (model.Caller, error) {
+func (s *server) bearer(r *http.Request, needed model.Role, scheme, text string) (model.Caller, error) {
 	state, err := s.State.State(r.Context(), false)
 	if err != nil {
 		return model.Caller{}, err
@@ -65,7 +65,7 @@ func (s *server) bearer(r *http.Request, needed model.Right, scheme, text string
 
 // allow says whether somebody may have what a route gives. Whoever is limited to a team changes nothing that is not of
 // a cluster; that it is one of the team's shows in the state that the handlers get (see picture).
-func allow(caller model.Caller, needed model.Right, ofCluster bool) error {
+func allow(caller model.Caller, needed model.Role, ofCluster bool) error {
 	if !caller.Role.Includes(needed) {
 		return forbidden("%s is a %s and may not do this: it needs the role %s", caller.Name, caller.Role, needed)
 	}

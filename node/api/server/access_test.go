@@ -31,7 +31,7 @@ func everything(each func(method, path string)) {
 }
 
 // admit puts a token into a world; its text is its name.
-func admit(w *apitest.World, role model.Right, name, team string, expires time.Time) {
+func admit(w *apitest.World, role model.Role, name, team string, expires time.Time) {
 	hash := sha256.Sum256([]byte(name))
 	w.Change(func(f *apitest.Facts) {
 		f.Tokens[name] = model.Token{Caller: model.Caller{Name: name, Role: role, Team: team}, Hash: hash[:], Expires: expires}
@@ -81,7 +81,7 @@ func TestRoles(t *testing.T) {
 	everything(func(method, path string) {
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") || strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || path == "/v1/apply"
-		for role, may := range map[model.Right]bool{
+		for role, may := range map[model.Role]bool{
 			model.Viewer: method == "GET" && !secret, model.Operator: !secret && (method == "GET" || ofCluster), model.Admin: true,
 		} {
 			world := apitest.New()
@@ -108,7 +108,7 @@ func TestRoles(t *testing.T) {
 // TestTeams: whoever is limited to a team finds no other clusters, and makes none for others.
 func TestTeams(t *testing.T) {
 	world := apitest.New() // shop is of acme
-	for _, role := range []model.Right{model.Viewer, model.Operator, model.Admin} {
+	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
 		admit(world, role, "ours-"+string(role), "acme", time.Now().Add(time.Hour))
 		admit(world, role, "theirs-"+string(role), "ecom", time.Now().Add(time.Hour))
 	}
@@ -196,11 +196,11 @@ func TestAudit(t *testing.T) {
 		t.Fatalf("%v: %d bytes: %s", err, len(text), text)
 	}
 	var got []string
-	for _, d := range log.Deeds {
+	for _, d := range log.AuditEntries {
 		if d.From != "192.0.2.1" || d.Host != "db1" {
 			t.Errorf("from where: %+v", d)
 		}
-		got = append(got, strings.Join([]string{d.Who.Name, d.Did[:min(len(d.Did), 40)], d.Cluster[:min(len(d.Cluster), 4)], d.Detail, d.Outcome}, "|"))
+		got = append(got, strings.Join([]string{d.Caller.Name, d.Request[:min(len(d.Request), 40)], d.Cluster[:min(len(d.Cluster), 4)], d.Detail, d.Outcome}, "|"))
 	}
 	want := []string{
 		"me|POST /apply|new||done",
@@ -235,7 +235,7 @@ func TestCutOff(t *testing.T) {
 // stuckLog is an audit log that nothing can be written to before somebody has an answer.
 type stuckLog struct{ answered chan struct{} }
 
-func (l stuckLog) RecordDeed(ctx context.Context, _ model.Deed, _ ...model.Event) error {
+func (l stuckLog) RecordAuditEntry(ctx context.Context, _ model.AuditEntry, _ ...model.Event) error {
 	select {
 	case <-l.answered:
 		return nil

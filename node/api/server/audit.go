@@ -19,19 +19,19 @@ const (
 )
 
 const (
-	maxDetail      = 512         // bytes
-	recordPatience = time.Second // for the audit log, when the request is over
-	defaultDeeds   = 200
-	maxDeeds       = 10_000
+	maxDetail           = 512         // bytes
+	recordTimeout       = time.Second // for the audit log, when the request is over
+	defaultAuditEntries = 200
+	maxAuditEntries     = 10_000
 )
 
 // asking is a request whose bearer is known, in its context.
 type asking struct {
-	caller  model.Caller
-	deed    model.Deed
-	changes bool   // it belongs into the audit log
-	written bool   // it is there, with the change or before the order
-	order   string // what it orders of a cluster that exists; a refusal of that is an event
+	caller     model.Caller
+	auditEntry model.AuditEntry
+	changes    bool   // it belongs into the audit log
+	written    bool   // it is there, with the change or before the order
+	order      string // what it orders of a cluster that exists; a refusal of that is an event
 }
 
 // askingKey finds it.
@@ -49,12 +49,12 @@ func callerOf(ctx context.Context) model.Caller { return askingOf(ctx).caller }
 
 // Audited is the entry for the audit log of a request, for whoever makes its change: both belong into one commit, and an
 // order's entry before it. What is not taken is recorded when the request is over. It is false outside of requests.
-func Audited(ctx context.Context, outcome string) (model.Deed, bool) {
+func Audited(ctx context.Context, outcome string) (model.AuditEntry, bool) {
 	a := askingOf(ctx)
 	a.written = true
-	deed := a.deed
-	deed.Outcome = outcome
-	return deed, a.changes
+	auditEntry := a.auditEntry
+	auditEntry.Outcome = outcome
+	return auditEntry, a.changes
 }
 
 // begin makes what is known of a request. Reading is recorded only where it shows secrets.
@@ -64,11 +64,11 @@ func (s *server) begin(r *http.Request, caller model.Caller, asked route) *askin
 	if err != nil {
 		from = r.RemoteAddr
 	}
-	a := &asking{caller: caller, changes: r.Method != http.MethodGet || secret, deed: model.Deed{
-		Who: caller, From: from, Host: s.Host, Did: short(r.Method + " " + strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)),
+	a := &asking{caller: caller, changes: r.Method != http.MethodGet || secret, auditEntry: model.AuditEntry{
+		Caller: caller, From: from, Host: s.Host, Request: short(r.Method + " " + strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)),
 	}}
 	if asked.ofCluster() {
-		a.deed.Cluster = short(r.PathValue("name"))
+		a.auditEntry.Cluster = short(r.PathValue("name"))
 	}
 	return a
 }
@@ -76,7 +76,7 @@ func (s *server) begin(r *http.Request, caller model.Caller, asked route) *askin
 // remark adds to the entry what was asked for. It must not be or hold a secret.
 func remark(ctx context.Context, detail any) {
 	text, _ := json.Marshal(detail) // a body that was read from JSON
-	askingOf(ctx).deed.Detail = short(string(text))
+	askingOf(ctx).auditEntry.Detail = short(string(text))
 }
 
 // short cuts what a stranger may have made long.
@@ -88,17 +88,17 @@ func (s *server) conclude(w http.ResponseWriter, a *asking, err error) {
 		return
 	}
 	_ = http.NewResponseController(w).Flush() // nobody waits for the log, least of all while there is no majority to write it
-	a.deed.Outcome = Done
+	a.auditEntry.Outcome = Done
 	if err != nil {
-		a.deed.Outcome = string(model.CodeOf(err))
+		a.auditEntry.Outcome = string(model.CodeOf(err))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), recordPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
 	if model.CodeOf(err) != model.CodeUnavailable { // then nothing can be recorded, either
-		err = s.Audit.RecordDeed(ctx, a.deed, a.refusal(err)...)
+		err = s.Audit.RecordAuditEntry(ctx, a.auditEntry, a.refusal(err)...)
 	}
 	if err != nil {
-		s.Log.Warn("not in the audit log", "who", a.caller.Name, "from", a.deed.From, "did", a.deed.Did, "outcome", a.deed.Outcome, "error", err)
+		s.Log.Warn("not in the audit log", "who", a.caller.Name, "from", a.auditEntry.From, "did", a.auditEntry.Request, "outcome", a.auditEntry.Outcome, "error", err)
 	}
 }
 
@@ -109,7 +109,7 @@ func (a *asking) refusal(err error) []model.Event {
 		return nil
 	}
 	return []model.Event{{
-		Severity: model.Info, Cluster: a.deed.Cluster, Kind: "order.refused",
+		Severity: model.SeverityInfo, Cluster: a.auditEntry.Cluster, Kind: "order.refused",
 		Message: short(a.order + ", ordered by " + a.caller.Name + ", is refused: " + err.Error()),
 	}}
 }
@@ -121,12 +121,12 @@ func (s *server) audit(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if limit == 0 {
-		limit = defaultDeeds
+		limit = defaultAuditEntries
 	}
 	state, err := s.state(r, "")
 	if err != nil {
 		return err
 	}
 	m := meta(state)
-	return answer(w, m, api.Audit{Meta: m, Deeds: append([]model.Deed{}, state.Deeds(int(min(limit, maxDeeds)))...)})
+	return answer(w, m, api.Audit{Meta: m, AuditEntries: append([]model.AuditEntry{}, state.AuditEntries(int(min(limit, maxAuditEntries)))...)})
 }

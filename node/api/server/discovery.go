@@ -93,19 +93,19 @@ func (s *server) locate(state State, c *model.Cluster, target api.Target) api.En
 		return out
 	}
 	out.Epoch, out.Phase = leadership.Epoch, leadership.Phase
-	live := map[model.Life]api.Live{}
+	live := map[model.Incarnation]api.Live{}
 	for _, l := range s.Live.Instances(c.Name) {
-		live[l.Life] = l
+		live[l.Incarnation] = l
 	}
 	var leader, standbys, readers []api.Endpoint // all are named in the strings, even if nobody may be written to now
 	for _, i := range state.Instances(c.Name) {
 		h, ok := state.Host(i.Host)
-		if !ok || i.Wanted != model.WantRunning {
+		if !ok || i.Desired != model.DesiredRunning {
 			continue
 		}
 		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: h.DataCenter, Address: h.Address, Port: c.Port}
-		now, heard := live[i.Life]
-		if i.Life != leadership.Leader {
+		now, heard := live[i.Incarnation]
+		if i.Incarnation != leadership.Primary {
 			e.LagBytes = now.LagBytes
 			if standbys = append(standbys, e); !c.Spec.Tags[i.Name].NoLoadBalance {
 				readers = append(readers, e)
@@ -114,7 +114,7 @@ func (s *server) locate(state State, c *model.Cluster, target api.Target) api.En
 		}
 		leader = append(leader, e)
 		if leadership.Phase == model.Steady && leadership.Serving && (!heard || now.Open && !(now.Full && now.Role == api.RoleStandby)) {
-			out.Leader = &e
+			out.Primary = &e
 		}
 	}
 	out.Standbys = append(out.Standbys, readers...)

@@ -33,7 +33,7 @@ func TestDiscovery(t *testing.T) {
 	h := server.Public(w.Options())
 	for range 2 { // made, and kept
 		out := discover(t, h, "")
-		if out.Leader == nil || out.Leader.Address != "10.0.0.11" || out.Leader.Port != 5432 || len(out.Standbys) != 2 ||
+		if out.Primary == nil || out.Primary.Address != "10.0.0.11" || out.Primary.Port != 5432 || len(out.Standbys) != 2 ||
 			*out.Standbys[1].LagBytes != 1024 || out.Epoch != 1 || out.Index != 7 || out.AgeMs != 40 {
 			t.Fatalf("%+v", out)
 		}
@@ -64,22 +64,22 @@ func TestDiscoveryFollows(t *testing.T) {
 		change func(*model.Leadership)
 		leader bool
 	}{
-		{"recruiting", func(l *model.Leadership) { l.Phase, l.Leader, l.Epoch = model.Recruiting, "", 2 }, false},
-		{"promoting", func(l *model.Leadership) { l.Phase, l.Leader = model.Promoting, "shopaaa2" }, false},
-		{"steady", func(l *model.Leadership) { l.Phase, l.Rule.Leader = model.Steady, "shopaaa2" }, true},
+		{"recruiting", func(l *model.Leadership) { l.Phase, l.Primary, l.Epoch = model.Recruiting, "", 2 }, false},
+		{"promoting", func(l *model.Leadership) { l.Phase, l.Primary = model.Promoting, "shopaaa2" }, false},
+		{"steady", func(l *model.Leadership) { l.Phase, l.Rule.Primary = model.Steady, "shopaaa2" }, true},
 		{"unknown", func(l *model.Leadership) { l.Phase = model.Unknown }, false},
 		{"new cluster", func(l *model.Leadership) { l.Phase, l.Serving = model.Steady, false }, false},
 	} {
 		index := w.Change(func(f *apitest.Facts) { c.change(f.Leaderships["shop"]) })
 		out := discover(t, h, "")
-		if out.Index != index || (out.Leader != nil) != c.leader {
+		if out.Index != index || (out.Primary != nil) != c.leader {
 			t.Errorf("%s: %+v", c.name, out)
 		}
 		if n := strings.Count(out.ReadWrite.URI, ":5432"); n != 3 {
 			t.Errorf("%s: the string names %d instances: %s", c.name, n, out.ReadWrite.URI)
 		}
-		if c.leader && out.Leader.Instance != "shop-2" {
-			t.Errorf("%s: %s leads", c.name, out.Leader.Instance)
+		if c.leader && out.Primary.Instance != "shop-2" {
+			t.Errorf("%s: %s leads", c.name, out.Primary.Instance)
 		}
 	}
 }
@@ -87,13 +87,13 @@ func TestDiscoveryFollows(t *testing.T) {
 // TestDiscoveryOfAClosedLeader: nobody is sent to a leader that is known to let no clients in.
 func TestDiscoveryOfAClosedLeader(t *testing.T) {
 	w := apitest.New()
-	w.Beat(func(live []api.Live, _ map[string]time.Duration) { live[0].Open = false })
-	if out := discover(t, server.Public(w.Options()), ""); out.Leader != nil {
-		t.Errorf("leader %+v", out.Leader)
+	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { live[0].Open = false })
+	if out := discover(t, server.Public(w.Options()), ""); out.Primary != nil {
+		t.Errorf("leader %+v", out.Primary)
 	}
 	w = apitest.New()
 	w.Deaf()
-	if out := discover(t, server.Public(w.Options()), ""); out.Leader == nil {
+	if out := discover(t, server.Public(w.Options()), ""); out.Primary == nil {
 		t.Error("without heartbeats the state decides")
 	}
 }

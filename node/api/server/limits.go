@@ -62,7 +62,7 @@ func tooMany(w http.ResponseWriter, format string, args ...any) error {
 
 // known finds out who asks, and lets nobody guess tokens, nor ask so much that others wait. Certificates cannot be guessed:
 // they are let in from any address.
-func (s *server) known(w http.ResponseWriter, r *http.Request, needed model.Right) (model.Caller, error) {
+func (s *server) known(w http.ResponseWriter, r *http.Request, needed model.Role) (model.Caller, error) {
 	address, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
 		address = r.RemoteAddr

@@ -29,7 +29,7 @@ type Options struct {
 	Settings  SettingWriter
 	Tokens    TokenWriter
 	Audit     AuditWriter
-	Authority Authority
+	CA        CA
 	Manifests Manifests
 	Operator  Operator
 	Hosts     HostWriter
@@ -88,8 +88,8 @@ type Records interface {
 	Tokens() []model.Token        // sorted by name
 	// TokenOf finds the token whose text has a SHA-256 hash.
 	TokenOf(hash []byte) (model.Token, bool)
-	// Deeds are the newest entries of the audit log, oldest first.
-	Deeds(limit int) []model.Deed
+	// AuditEntries are the newest entries of the audit log, oldest first.
+	AuditEntries(limit int) []model.AuditEntry
 }
 
 // Waiter blocks until something about a cluster (about anything when cluster is empty; events count) is
@@ -122,14 +122,14 @@ type TokenWriter interface {
 
 // AuditWriter records what was not recorded with a change (see Audited).
 type AuditWriter interface {
-	RecordDeed(ctx context.Context, deed model.Deed, events ...model.Event) error
+	RecordAuditEntry(ctx context.Context, auditEntry model.AuditEntry, events ...model.Event) error
 }
 
-// Authority is what servers renew hosts' certificates with; texts are PEM.
-type Authority interface {
-	// Authority fails with model.CodeNotFound when there is none.
-	Authority() (certificate string, err error)
-	SetAuthority(ctx context.Context, certificate, key string) (uint64, error)
+// CA is what servers renew hosts' certificates with; texts are PEM.
+type CA interface {
+	// CA fails with model.CodeNotFound when there is none.
+	CA() (certificate string, err error)
+	SetCA(ctx context.Context, certificate, key string) (uint64, error)
 	// Revoke bars a certificate by its SHA-256, whoever has it.
 	Revoke(ctx context.Context, fingerprint string) (uint64, error)
 }

@@ -99,7 +99,7 @@ func (s *server) clusters(w http.ResponseWriter, r *http.Request) error {
 		status := s.judge(state, c)
 		line := api.ClusterSummary{
 			Name: c.Name, Team: c.Team, Version: c.Spec.Version, Instances: c.Spec.Instances, Port: c.Port,
-			Leader: status.Leader, Health: status.Health, Summary: status.Summary, Deleted: c.Deleted != nil,
+			Primary: status.Primary, Health: status.Health, Summary: status.Summary, Deleted: c.Deleted != nil,
 			Hosts: []string{},
 		}
 		for _, i := range state.Instances(c.Name) {
@@ -156,7 +156,7 @@ func (s *server) detail(state State, c *model.Cluster) (api.ClusterDetail, error
 		if h, ok := state.Host(i.Host); ok {
 			detail.DataCenter = h.DataCenter
 		}
-		if n := slices.IndexFunc(live, func(l api.Live) bool { return l.Life == i.Life }); n >= 0 {
+		if n := slices.IndexFunc(live, func(l api.Live) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
 			detail.Live = &live[n]
 		}
 		out.Instances = append(out.Instances, detail)

@@ -32,8 +32,8 @@ type server struct {
 // route is one operation of the API. openapi.yaml lists the same ones.
 type route struct {
 	method string
-	path   string      // with the prefix, in the notation of http.ServeMux
-	needs  model.Right // the least role; anybody: none
+	path   string     // with the prefix, in the notation of http.ServeMux
+	needs  model.Role // the least role; anybody: none
 	serve  func(*server, http.ResponseWriter, *http.Request) error
 }
 
@@ -73,7 +73,7 @@ func routes() []route {
 		{"PUT", "/settings/{key}", model.Admin, (*server).putSetting},
 		{"GET", "/audit", model.Admin, (*server).audit},
 		{"GET", "/authority", model.Viewer, (*server).authority},
-		{"PUT", "/authority", model.Admin, (*server).setAuthority},
+		{"PUT", "/authority", model.Admin, (*server).setCA},
 		{"DELETE", "/certificates/{fingerprint}", model.Admin, (*server).revoke},
 		{"GET", "/tokens", model.Admin, (*server).tokens},
 		{"POST", "/tokens", model.Admin, (*server).createToken},

@@ -17,7 +17,7 @@ const (
 	defaultEvents = 200
 	maxEvents     = 1000
 	keepAlive     = 15 * time.Second // an empty line this often says that the stream is alive
-	writePatience = 30 * time.Second // a reader that takes nothing for so long is dropped
+	writeTimeout  = 30 * time.Second // a reader that takes nothing for so long is dropped
 )
 
 // events lists or follows the event log.
@@ -74,7 +74,7 @@ func (s *server) follow(w http.ResponseWriter, r *http.Request, state State, lis
 	}
 	control, cluster := http.NewResponseController(w), r.URL.Query().Get("cluster")
 	for {
-		_ = control.SetWriteDeadline(time.Now().Add(writePatience)) // recorders in tests have none
+		_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // recorders in tests have none
 		if err := writeEvents(w, list, sse); err != nil {
 			return nil
 		}

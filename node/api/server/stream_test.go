@@ -96,7 +96,7 @@ func TestSnapshotBrokenOff(t *testing.T) {
 	options := apitest.New().Options()
 	options.Snapshots = halfway{}
 	dir := t.TempDir()
-	authority := apitest.NewAuthority(t, dir)
+	authority := apitest.NewCA(t, dir)
 	authority.Issue(t, "me")
 	c, err := client.New(client.Config{
 		Addresses: []string{authority.Serve(t, server.New(options))},

@@ -70,21 +70,21 @@ func (s *server) revokeToken(w http.ResponseWriter, r *http.Request) error {
 
 // authority shows what hosts' certificates are renewed with.
 func (s *server) authority(w http.ResponseWriter, _ *http.Request) error {
-	certificate, err := s.Authority.Authority()
+	certificate, err := s.CA.CA()
 	if err != nil {
 		return err
 	}
 	m := s.now()
-	return answer(w, m, api.Authority{Meta: m, Certificate: certificate})
+	return answer(w, m, api.CA{Meta: m, Certificate: certificate})
 }
 
-// setAuthority gives the servers another one.
-func (s *server) setAuthority(w http.ResponseWriter, r *http.Request) error {
-	var next api.AuthorityKey
+// setCA gives the servers another one.
+func (s *server) setCA(w http.ResponseWriter, r *http.Request) error {
+	var next api.CAKey
 	if err := readJSON(r, &next); err != nil {
 		return err
 	}
-	index, err := s.Authority.SetAuthority(r.Context(), next.Certificate, next.Key)
+	index, err := s.CA.SetCA(r.Context(), next.Certificate, next.Key)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (s *server) setAuthority(w http.ResponseWriter, r *http.Request) error {
 // revoke bars a certificate.
 func (s *server) revoke(w http.ResponseWriter, r *http.Request) error {
 	fingerprint := r.PathValue("fingerprint")
-	index, err := s.Authority.Revoke(r.Context(), fingerprint)
+	index, err := s.CA.Revoke(r.Context(), fingerprint)
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		if dryRun || out.Clusters[i].Action == api.ActionNone {
 			continue
 		}
-		asking.deed.Cluster, changes = wanted[i].Name, true
+		asking.auditEntry.Cluster, changes = wanted[i].Name, true
 		index, err := s.Clusters.PutCluster(r.Context(), wanted[i])
 		if err != nil {
 			return err // those before it are applied; applying all again is harmless
@@ -204,7 +204,7 @@ func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if move.AllowDataLoss || move.OldLeaderIsDead {
+	if move.AllowDataLoss || move.OldPrimaryIsDead {
 		return model.Errorf(model.CodeInvalid, "a switchover loses nothing").At("allowDataLoss").WithHint("use failover")
 	}
 	index, err := s.Operator.Switchover(r.Context(), c, move.To)

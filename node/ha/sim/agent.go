@@ -101,7 +101,7 @@ func (w *World) onLook(h int, mark uint64) {
 		Self: now.instances[h], Leadership: l, Members: now.instances, Local: seen.Local, Server: seen.Server,
 		StoreAge: w.now - x.contact, Lease: w.leaseLeft(h, l.Epoch), Held: w.held(h, l),
 	}
-	if a.self.Life != v.Self.Life { // manage comes soon
+	if a.self.Incarnation != v.Self.Incarnation { // manage comes soon
 		return
 	}
 	if a.op.active && !a.op.step.Yields() {
@@ -200,8 +200,8 @@ func (w *World) supersede(h int, steps []ha.Step) {
 	w.abandon(h)
 }
 
-func sameRule(a, b *model.Rule) bool {
-	return a == b || a != nil && b != nil && a.Version == b.Version && a.Leader == b.Leader && a.Acks == b.Acks &&
+func sameRule(a, b *model.SyncRule) bool {
+	return a == b || a != nil && b != nil && a.Version == b.Version && a.Primary == b.Primary && a.Acks == b.Acks &&
 		slices.Equal(a.Standbys, b.Standbys) && slices.Equal(a.Lost, b.Lost)
 }
 
@@ -222,7 +222,7 @@ func (w *World) publish(h int, v ha.InstanceView, seen ha.Observed) {
 	}
 	a.report, a.observed, a.acked = report, seen, w.now-a.lapse
 	if news {
-		w.onBeat(h, false)
+		w.onHeartbeat(h, false)
 	}
 }
 
@@ -234,7 +234,7 @@ func (w *World) source(h int, v *ha.InstanceView) {
 		a.asked, a.answered, a.answer, a.askNext = false, false, nil, 0
 	}
 	if next := v.Ahead(); next != nil {
-		if to := w.current(h).hostOf(next.Life); to >= 0 {
+		if to := w.current(h).hostOf(next.Incarnation); to >= 0 {
 			next.Address, next.Port, v.Source = w.hosts[to].name, 1, next
 		}
 		return
@@ -248,7 +248,7 @@ func (w *World) source(h int, v *ha.InstanceView) {
 	case a.asked && w.now-a.askedAt > sourceLimit:
 		a.asked, a.askNext = false, w.now+sourceRetry
 	case !a.asked && w.now >= a.askNext:
-		of, _ := ha.Upstream(&v.Leadership, v.Self.Life)
+		of, _ := ha.Upstream(&v.Leadership, v.Self.Incarnation)
 		to := w.current(h).hostOf(of)
 		if to < 0 {
 			return
@@ -270,19 +270,19 @@ func (w *World) onAsk(h int, at int32) {
 	}
 	answer := message{from: int8(h), number: m.number}
 	l := w.current(h).leadership
-	if ha.Followable(l, x.agent.self.Life, model.Epoch(m.epoch), x.agent.observed, m.end) {
-		if o := w.observe(h); ha.Followable(l, x.agent.self.Life, model.Epoch(m.epoch), o, m.end) {
+	if ha.Followable(l, x.agent.self.Incarnation, model.Epoch(m.epoch), x.agent.observed, m.end) {
+		if o := w.observe(h); ha.Followable(l, x.agent.self.Incarnation, model.Epoch(m.epoch), o, m.end) {
 			if !o.Primary && l.Phase == model.Promoting {
 				w.count("followed before its promotion")
 			}
-			var streaming []model.Life
+			var streaming []model.Incarnation
 			for _, s := range o.Senders {
 				if s.Epoch == model.Epoch(m.epoch) && s.Streaming {
-					streaming = append(streaming, s.Life)
+					streaming = append(streaming, s.Incarnation)
 				}
 			}
 			answer.source = &ha.Source{
-				Life: x.agent.self.Life, Epoch: model.Epoch(m.epoch), SystemID: o.Local.SystemID, Timeline: o.Position.Timeline,
+				Incarnation: x.agent.self.Incarnation, Epoch: model.Epoch(m.epoch), SystemID: o.Local.SystemID, Timeline: o.Position.Timeline,
 				History: slices.Clone(o.History), End: o.Position.LSN, Checkpoint: o.Checkpoint, Address: x.name, Port: 1, Streaming: streaming,
 			}
 		}
@@ -314,7 +314,7 @@ func (w *World) onProve(h int) {
 func (w *World) onProbe(h int) {
 	x := &w.hosts[h]
 	l := w.current(h).leadership
-	to := w.current(h).hostOf(l.Leader)
+	to := w.current(h).hostOf(l.Primary)
 	if to < 0 || to == h || !x.agent.employed || w.now < x.agent.probing {
 		return
 	}
@@ -346,11 +346,11 @@ func (w *World) onProbe(h int) {
 // lookAt is what a member sees at its leader before anything is written there: for whom commits wait.
 func (w *World) lookAt(h, to int) ha.Probe {
 	l := &w.current(h).leadership
-	p := ha.Probe{Leader: l.Leader, Epoch: l.Epoch}
+	p := ha.Probe{Primary: l.Primary, Epoch: l.Epoch}
 	if to >= 0 {
 		names := &w.rules[w.hosts[to].pg.conf.names]
-		up := w.hosts[h].disk.posture.upstream
-		p.Needs, p.Counts = names.acks, up.set && up.epoch == names.epoch && slices.Contains(names.members, w.hosts[h].agent.self.Life)
+		up := w.hosts[h].disk.runtimeConfig.upstream
+		p.Needs, p.Counts = names.acks, up.set && up.epoch == names.epoch && slices.Contains(names.members, w.hosts[h].agent.self.Incarnation)
 	}
 	return p
 }
@@ -365,7 +365,7 @@ func (w *World) onProbed(h int, written int) {
 		return
 	}
 	x.agent.probing = w.now
-	p := w.lookAt(h, w.current(h).hostOf(l.Leader))
+	p := w.lookAt(h, w.current(h).hostOf(l.Primary))
 	p.Answered, p.Progress = true, arrived
 	w.noteProbe(h, p)
 }
@@ -374,5 +374,5 @@ func (w *World) noteProbe(h int, p ha.Probe) {
 	a := &w.hosts[h].agent
 	a.probe, a.probed = &p, w.now
 	w.count("probe")
-	w.onBeat(h, false)
+	w.onHeartbeat(h, false)
 }

@@ -30,7 +30,7 @@ func (w *World) restore(h int) bool {
 	if !planted.RestoreCommandOn.On() {
 		// That the upstream is a leader is the permit; what the startup process still goes by does not count. An archive
 		// ends somewhere.
-		if !w.Archive || x.disk.posture.upstream.epoch == 0 || w.n(3) > 0 {
+		if !w.Archive || x.disk.runtimeConfig.upstream.epoch == 0 || w.n(3) > 0 {
 			return false
 		}
 		first = x.disk.local.Mark

@@ -9,15 +9,15 @@ import (
 
 // message is a datagram or a call under way.
 type message struct {
-	from, to   int8
-	generation uint64 // of the daemon that waits for an answer
-	number     uint64
-	report     *ha.Report // shared, never changed
-	source     *ha.Source
-	epoch      uint64
-	end        model.Position
-	ask        *ha.VouchRequest
-	life       model.Life
+	from, to    int8
+	generation  uint64 // of the daemon that waits for an answer
+	number      uint64
+	report      *ha.Report // shared, never changed
+	source      *ha.Source
+	epoch       uint64
+	end         model.Position
+	ask         *ha.VouchRequest
+	incarnation model.Incarnation
 }
 
 // post keeps a message until it arrives.
@@ -51,13 +51,13 @@ func (w *World) datagram(k kind, m message) {
 	}
 }
 
-// onBeat sends a heartbeat to every server; also at once when there is news.
-func (w *World) onBeat(h int, again bool) {
+// onHeartbeat sends a heartbeat to every server; also at once when there is news.
+func (w *World) onHeartbeat(h int, again bool) {
 	x := &w.hosts[h]
 	if again {
-		w.after(ha.Heartbeat+time.Duration(w.n(5))*time.Millisecond, evBeat, h, 0, x.generation)
+		w.after(ha.Heartbeat+time.Duration(w.n(5))*time.Millisecond, evHeartbeat, h, 0, x.generation)
 	}
-	m := w.nextBeat(h)
+	m := w.nextHeartbeat(h)
 	m.report = &ha.Report{}
 	if x.agent.employed {
 		report := x.agent.report
@@ -66,7 +66,7 @@ func (w *World) onBeat(h int, again bool) {
 		m.report.Unacked = w.now - x.agent.acked
 		m.report.Busy = report.Primary && report.Open && w.now-x.agent.moved <= ha.Fresh
 		if m.report.Busy && x.remind == 0 {
-			w.after(ha.Tick, evBeat, h, reminder, x.generation)
+			w.after(ha.Tick, evHeartbeat, h, reminder, x.generation)
 		}
 		if m.report.Busy {
 			x.remind = int(ha.Heartbeat/ha.Tick) - 1
@@ -87,12 +87,12 @@ const reminder = 1
 func (w *World) onReminder(h int) {
 	x := &w.hosts[h]
 	if x.remind--; x.remind > 0 {
-		w.after(ha.Tick, evBeat, h, reminder, x.generation)
+		w.after(ha.Tick, evHeartbeat, h, reminder, x.generation)
 	}
-	w.toServers(w.nextBeat(h))
+	w.toServers(w.nextHeartbeat(h))
 }
 
-func (w *World) nextBeat(h int) message {
+func (w *World) nextHeartbeat(h int) message {
 	x := &w.hosts[h]
 	x.beats++
 	x.sent[x.beats%uint64(len(x.sent))] = w.clock(h)
@@ -102,17 +102,17 @@ func (w *World) nextBeat(h int) message {
 func (w *World) toServers(m message) {
 	for s := range servers {
 		m.to = int8(s)
-		w.datagram(evBeatArrives, m)
+		w.datagram(evHeartbeatArrives, m)
 	}
 }
 
-func (w *World) onBeatArrives(h int, at int32) {
+func (w *World) onHeartbeatArrives(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
-	if !x.daemon || m.generation<<32|m.number <= x.heardBeat[m.from] {
+	if !x.daemon || m.generation<<32|m.number <= x.heardHeartbeat[m.from] {
 		return
 	}
-	x.heardBeat[m.from] = m.generation<<32 | m.number
+	x.heardHeartbeat[m.from] = m.generation<<32 | m.number
 	var reports []ha.Report
 	if m.report != nil {
 		w.heard[0] = *m.report

@@ -27,24 +27,24 @@ func (w *World) loseCenter(center string) {
 }
 
 // far are the lives in other data centers than a host's for which commits may wait.
-func (w *World) far(now *state, from int) (lives []model.Life) {
+func (w *World) far(now *state, from int) (incarnations []model.Incarnation) {
 	for h := range now.instances {
-		if i := &now.instances[h]; w.center(h) != w.center(from) && i.Wanted != model.WantRemoved && !w.Tags[h].Follows() {
-			lives = append(lives, i.Life)
+		if i := &now.instances[h]; w.center(h) != w.center(from) && i.Desired != model.DesiredRemoved && !w.Tags[h].AsyncOnly() {
+			incarnations = append(incarnations, i.Incarnation)
 		}
 	}
-	return lives
+	return incarnations
 }
 
 // spannable says whether the commits of who leads, or led last, could reach other data centers as declared.
-func (w *World) spannable(intact ha.Lives) bool {
+func (w *World) spannable(intact ha.Incarnations) bool {
 	now := w.raft.now()
 	for h := range w.Instances {
 		far := w.far(now, h)
 		needs := (len(far) + 1) / 2
-		far = slices.DeleteFunc(far, func(l model.Life) bool { return !intact[l] })
-		leads := now.leadership.Phase != model.Steady || now.leadership.Leader == now.life(h)
-		if leads && intact[now.life(h)] && w.Barred != h+1 && len(far) >= max(1, needs) {
+		far = slices.DeleteFunc(far, func(l model.Incarnation) bool { return !intact[l] })
+		leads := now.leadership.Phase != model.Steady || now.leadership.Primary == now.incarnation(h)
+		if leads && intact[now.incarnation(h)] && w.Revoked != h+1 && len(far) >= max(1, needs) {
 			return true
 		}
 	}
@@ -54,8 +54,8 @@ func (w *World) spannable(intact ha.Lives) bool {
 // judgeCenters holds that commits never stop reaching another data center in silence, and those of a strict cluster not at all.
 // A restored store does not know what they waited for.
 func (w *World) judgeCenters(now *state, d *ha.Decision) {
-	spans := func(r model.Rule) bool { return w.spans(now, r) }
-	if l := &now.leadership; !w.Across || w.Lease || l.Phase == model.Unknown || !spans(l.Rule) || !spans(l.RuleInForce()) || spans(d.Next.RuleInForce()) {
+	spans := func(r model.SyncRule) bool { return w.spans(now, r) }
+	if l := &now.leadership; !w.Across || w.Lease || l.Phase == model.Unknown || !spans(l.Rule) || !spans(l.EffectiveRule()) || spans(d.Next.EffectiveRule()) {
 		return
 	}
 	w.count("commits stay in one data center")
@@ -66,9 +66,9 @@ func (w *World) judgeCenters(now *state, d *ha.Decision) {
 }
 
 // spans says whether no commit is acknowledged within the leader's data center alone.
-func (w *World) spans(now *state, r model.Rule) bool {
-	for _, life := range r.Standbys {
-		if w.center(now.hostOf(life)) == w.center(now.hostOf(r.Leader)) {
+func (w *World) spans(now *state, r model.SyncRule) bool {
+	for _, incarnation := range r.Standbys {
+		if w.center(now.hostOf(incarnation)) == w.center(now.hostOf(r.Primary)) {
 			r.Acks--
 		}
 	}

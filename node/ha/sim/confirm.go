@@ -35,7 +35,7 @@ func (w *World) confirm(h int, o *operation) progress {
 		}
 		return goOn
 	case 1: // between nobody and somebody waiting, commits are seen to wait first (P4)
-		s := x.disk.posture
+		s := x.disk.runtimeConfig
 		fromNobody, toNobody := (s.names == namesEmpty || s.lax) && wanted != namesEmpty, s.names != namesEmpty && wanted == namesEmpty
 		if !fromNobody && !toNobody || planted.CheckpointerNotWaited.On() {
 			o.part = 5
@@ -80,7 +80,7 @@ func (w *World) prove(h int, o *operation, wanted int) progress {
 		}
 		return w.judge(h, o)
 	}
-	if wanted != namesEmpty && !w.assume(h, o, func(s *posture) { s.lax = false }) {
+	if wanted != namesEmpty && !w.assume(h, o, func(s *runtimeConfig) { s.lax = false }) {
 		return again(0)
 	}
 	x.agent.confirmed, x.agent.pid = &ha.Confirmation{Epoch: o.step.Epoch, Version: o.step.Rule.Version}, o.pid
@@ -89,7 +89,7 @@ func (w *World) prove(h int, o *operation, wanted int) progress {
 }
 
 // namesOf is the number of the names of a rule.
-func (w *World) namesOf(r *model.Rule, epoch model.Epoch) int {
+func (w *World) namesOf(r *model.SyncRule, epoch model.Epoch) int {
 	switch {
 	case r.Acks == 0:
 		return namesEmpty
@@ -108,7 +108,7 @@ func (w *World) namesOf(r *model.Rule, epoch model.Epoch) int {
 
 // setNames writes the names.
 func (w *World) setNames(h int, o *operation, names int) progress {
-	if !w.assume(h, o, func(s *posture) {
+	if !w.assume(h, o, func(s *runtimeConfig) {
 		s.former = s.names
 		s.lax, s.names = s.lax || s.names == namesEmpty || names == namesEmpty, names
 	}) {
@@ -156,9 +156,9 @@ func (w *World) judge(h int, o *operation) progress {
 		if !c.sending || int(c.up) != h {
 			continue
 		}
-		wanted := rule.Acks > 0 && (c.epoch == named(o.step.Epoch) || planted.JoinerByPosition.On()) && rule.Names(c.life)
+		wanted := rule.Acks > 0 && (c.epoch == named(o.step.Epoch) || planted.JoinerByPosition.On()) && rule.HasStandby(c.incarnation)
 		answered := !c.streaming || c.answered >= o.probe
-		if o.step.Joint.Names(c.life) && c.id <= o.older && (w.counts(c) != wanted || !answered) {
+		if o.step.Joint.HasStandby(c.incarnation) && c.id <= o.older && (w.counts(c) != wanted || !answered) {
 			stale = true
 			if impatient {
 				w.count("stubborn sender terminated")
@@ -186,14 +186,14 @@ func (w *World) open(h int, o *operation) progress {
 			}
 			return fails("the store does not answer")
 		}
-		if l := w.raft.now().leadership; l.Leader != w.hosts[h].agent.self.Life || l.Epoch != o.step.Epoch || l.Phase != model.Steady {
+		if l := w.raft.now().leadership; l.Primary != w.hosts[h].agent.self.Incarnation || l.Epoch != o.step.Epoch || l.Phase != model.Steady {
 			return fails("the epoch is over")
 		}
 		return goOn
 	case o.part == 0:
 		return goOn
 	case o.step.Rule == nil:
-		if !w.assume(h, o, func(s *posture) { s.open = true }) {
+		if !w.assume(h, o, func(s *runtimeConfig) { s.open = true }) {
 			return again(0)
 		}
 		return over
@@ -201,7 +201,7 @@ func (w *World) open(h int, o *operation) progress {
 		w.note(h, func(l *ha.Local) { l.Rule = &ha.RuleMark{Epoch: o.step.Epoch, Version: o.step.Rule.Version} })
 		return goOn
 	}
-	if !w.assume(h, o, func(s *posture) { s.names, s.open = w.namesOf(o.step.Rule, o.step.Epoch), true }) {
+	if !w.assume(h, o, func(s *runtimeConfig) { s.names, s.open = w.namesOf(o.step.Rule, o.step.Epoch), true }) {
 		return again(0)
 	}
 	a := &w.hosts[h].agent

@@ -78,9 +78,9 @@ func (w *World) consider(s int) {
 	w.seen = v.Members
 	for i, instance := range now.instances {
 		report, age := x.hearing.Report(instance.Host, instance.Name, c.started)
-		v.Members[i] = ha.Member{Instance: instance.Name, Host: instance.Host, Life: instance.Life, Report: report, Age: age, Detect: w.detect[i], Leaving: instance.Wanted == model.WantRemoved}
+		v.Members[i] = ha.Member{Instance: instance.Name, Host: instance.Host, Incarnation: instance.Incarnation, Report: report, Age: age, Detect: w.detect[i], Leaving: instance.Desired == model.DesiredRemoved}
 		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.center(i)
-		v.Members[i].Tags.NoFailover = w.Barred == i+1
+		v.Members[i].Tags.NoFailover = w.Revoked == i+1
 	}
 	c.memory.Complete(&v, x.hearing.Punctual(), x.hearing.Began())
 	if ended := x.hearing.Silences(); w.raft.leader == s { // nobody else could commit what it learns
@@ -101,8 +101,8 @@ func (w *World) consider(s int) {
 		w.violate("Check refuses a decision: %v", err)
 		return
 	}
-	for _, life := range d.Ask {
-		if h := now.hostOf(life); h >= 0 && w.reaches(s, h) && w.reaches(h, s) {
+	for _, incarnation := range d.Ask {
+		if h := now.hostOf(incarnation); h >= 0 && w.reaches(s, h) && w.reaches(h, s) {
 			w.after(w.latency()+w.soon(), evProbe, h, 0, w.hosts[h].generation)
 		}
 	}

@@ -29,12 +29,12 @@ func (w *World) redeclare() bool {
 // is declared again.
 func (w *World) remove(h int) bool {
 	now := w.raft.now()
-	if i := now.instances[h]; w.raft.leader < 0 || now.leadership.Phase != model.Steady || now.leadership.Leader == i.Life || i.Wanted == model.WantRemoved {
+	if i := now.instances[h]; w.raft.leader < 0 || now.leadership.Phase != model.Steady || now.leadership.Primary == i.Incarnation || i.Desired == model.DesiredRemoved {
 		return false
 	}
 	w.say(h, "its instance is to be removed")
 	instances := slices.Clone(now.instances)
-	instances[h].Wanted = model.WantRemoved
+	instances[h].Desired = model.DesiredRemoved
 	w.raft.amend(state{leadership: now.leadership, instances: instances})
 	w.spread(w.raft.leader)
 	return true
@@ -42,13 +42,13 @@ func (w *World) remove(h int) bool {
 
 // removable are leaving instances that no rule names any more and whose server is down, or whose host has been silent for
 // long. As node's.
-func removable(l model.Leadership, members []ha.Member) (gone []model.Life) {
+func removable(l model.Leadership, members []ha.Member) (gone []model.Incarnation) {
 	for i := range members {
 		m := &members[i]
-		named := m.Life == l.Leader || m.Life == l.Rule.Leader || ha.Joint(ha.Binding(&l), l.RuleInForce()).Names(m.Life)
-		stopped := m.Report.Life == m.Life && m.Age <= ha.Fresh && (m.Report.State == ha.Down || m.Report.State == ha.Absent)
+		named := m.Incarnation == l.Primary || m.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(m.Incarnation)
+		stopped := m.Report.Incarnation == m.Incarnation && m.Age <= ha.Fresh && (m.Report.State == ha.Down || m.Report.State == ha.Absent)
 		if m.Leaving && !named && (stopped || m.Age > ha.DetectMost) {
-			gone = append(gone, m.Life)
+			gone = append(gone, m.Incarnation)
 		}
 	}
 	return gone
@@ -57,7 +57,7 @@ func removable(l model.Leadership, members []ha.Member) (gone []model.Life) {
 // staying is how many instances are declared.
 func (s *state) staying() (n int) {
 	for _, i := range s.instances {
-		if i.Wanted != model.WantRemoved {
+		if i.Desired != model.DesiredRemoved {
 			n++
 		}
 	}
@@ -78,7 +78,7 @@ func (w *World) expires() bool { return w.Lease || w.Fenced || w.Changes }
 // held says whether a host has held a lease since the cluster went by leases, as node's.
 func (w *World) held(h int, l model.Leadership) bool {
 	x := &w.hosts[h]
-	if !l.ByLease() {
+	if !l.UsesLease() {
 		x.lease = lease{}
 	}
 	return x.lease.epoch > 0

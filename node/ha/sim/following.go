@@ -15,10 +15,10 @@ func (w *World) detach(h int, o *operation) progress {
 	p := &x.pg
 	switch o.part {
 	case 0:
-		planned := o.was.Planned
-		if !w.assume(h, o, func(s *posture) {
+		planned := o.was.Switchover
+		if !w.assume(h, o, func(s *runtimeConfig) {
 			s.upstream, s.replayNow, s.names = target{}, true, namesClosed()
-			s.open = s.open && (planned == nil || planned.To != x.agent.self.Life)
+			s.open = s.open && (planned == nil || planned.To != x.agent.self.Incarnation)
 		}) {
 			return again(0)
 		}
@@ -29,7 +29,7 @@ func (w *World) detach(h int, o *operation) progress {
 			return goOn
 		}
 		receiver := w.receiverOf(h)
-		if planted.PledgeWithReceiver.On() {
+		if planted.PromiseWithReceiver.On() {
 			receiver = -1
 		}
 		if receiver >= 0 {
@@ -51,7 +51,7 @@ func (w *World) detach(h int, o *operation) progress {
 
 // unblock ends the queries that hold up replay.
 func (w *World) unblock(h int) {
-	if p := &w.hosts[h].pg; p.blocked && !planted.PledgeWaitsForReplay.On() {
+	if p := &w.hosts[h].pg; p.blocked && !planted.PromiseWaitsForReplay.On() {
 		p.blocked = false
 		w.startup(h, w.soon())
 	}
@@ -65,7 +65,7 @@ func (w *World) followStep(h int, o *operation) progress {
 		w.note(h, func(l *ha.Local) { l.Follows(o.step) })
 		return goOn
 	case 1:
-		if !w.assume(h, o, func(s *posture) {
+		if !w.assume(h, o, func(s *runtimeConfig) {
 			s.upstream = w.targetOf(h, o)
 			if o.step.Do == ha.Follow {
 				s.replayNow, s.promoted, s.open = false, nil, true
@@ -89,7 +89,7 @@ func (w *World) followStep(h int, o *operation) progress {
 func (w *World) rewind(h int, o *operation) progress {
 	x := &w.hosts[h]
 	p := &x.pg
-	from := w.current(h).hostOf(o.source.Life)
+	from := w.current(h).hostOf(o.source.Incarnation)
 	switch o.part {
 	case 0:
 		if l := x.disk.local; l.Rewound || l.Rewinding != o.step.Epoch {
@@ -102,7 +102,7 @@ func (w *World) rewind(h int, o *operation) progress {
 		}
 		return goOn
 	case 2:
-		x.disk.posture = posture{names: namesClosed(), lax: x.disk.posture.lax}
+		x.disk.runtimeConfig = runtimeConfig{names: namesClosed(), lax: x.disk.runtimeConfig.lax}
 		x.agent.stopped, x.agent.confirmed = nil, nil
 		if p.rewinding {
 			return progress{lost: "an earlier rewind was interrupted"}
@@ -117,7 +117,9 @@ func (w *World) rewind(h int, o *operation) progress {
 		if from < 0 || !w.serves(h, from) || !w.hosts[from].pg.primary || w.hosts[from].pg.checkpoint != w.hosts[from].pg.timeline() {
 			return fails("the source cannot be asked")
 		}
-		w.note(h, func(l *ha.Local) { l.Rewinding, l.Rewound, l.Pledge = o.step.Epoch, false, max(l.Pledge, o.step.Epoch) })
+		w.note(h, func(l *ha.Local) {
+			l.Rewinding, l.Rewound, l.Promise = o.step.Epoch, false, max(l.Promise, o.step.Epoch)
+		})
 		return goOn
 	case 5:
 		if p.rewinding = true; from < 0 || !w.serves(h, from) {
@@ -135,7 +137,7 @@ func (w *World) rewind(h int, o *operation) progress {
 		p.log.copyOf(&src.log, max(1, min(src.flushed, left+w.n(src.flushed-left+1))))
 		p.flushed, p.replayed, p.consistent = p.log.end(), max(1, min(left, p.log.end())), src.flushed
 		p.histories, p.checkpoint, p.signal, p.clean, p.slots = src.histories, src.checkpoint, true, false, nil
-		p.files = x.disk.posture.render()
+		p.files = x.disk.runtimeConfig.render()
 		p.rewinding, p.rewound = false, true
 		return goOn
 	}
@@ -169,14 +171,14 @@ func (w *World) promoteStep(h int, o *operation) progress {
 	}
 	switch o.part {
 	case 0:
-		if was := x.disk.posture; o.sub == 0 && !was.open && was.names == namesNobody && was.promoted == nil {
+		if was := x.disk.runtimeConfig; o.sub == 0 && !was.open && was.names == namesNobody && was.promoted == nil {
 			if p.conf.open { // that came to nothing: its disk was full, or a daemon was killed before it said so
 				p.files = w.render(h)
 				w.reload(h)
 			}
 			return goOn // for a switchover it was closed before
 		}
-		if !w.assume(h, o, func(s *posture) { s.names, s.upstream, s.open, s.promoted = namesNobody, target{}, false, nil }) {
+		if !w.assume(h, o, func(s *runtimeConfig) { s.names, s.upstream, s.open, s.promoted = namesNobody, target{}, false, nil }) {
 			return again(0)
 		}
 		return goOn
@@ -189,7 +191,7 @@ func (w *World) promoteStep(h int, o *operation) progress {
 		}
 		return goOn
 	case 2:
-		w.note(h, func(l *ha.Local) { l.Mark, l.Pledge = max(l.Mark, o.step.Timeline), max(l.Pledge, o.step.Epoch) })
+		w.note(h, func(l *ha.Local) { l.Mark, l.Promise = max(l.Mark, o.step.Timeline), max(l.Promise, o.step.Epoch) })
 		return goOn
 	case 3:
 		switch {
@@ -217,7 +219,7 @@ func (w *World) promoteStep(h int, o *operation) progress {
 		return goOn
 	}
 	x.agent.promoted = p.pid
-	if !w.assume(h, o, func(s *posture) {
+	if !w.assume(h, o, func(s *runtimeConfig) {
 		s.promoted = &ha.Promotion{Epoch: o.step.Epoch, Timeline: p.timeline(), Record: model.LSN(p.flushed)}
 		s.upstream = target{}
 	}) {
@@ -235,8 +237,8 @@ func (w *World) makeSlots(h int, step ha.Step) {
 	w.Tally.Steps[ha.MakeSlots]++
 	p.slots = p.slots[:0:0]
 	for _, i := range w.current(h).instances {
-		if slices.Contains(step.Slots, i.Life.Slot()) {
-			p.slots = append(p.slots, i.Life)
+		if slices.Contains(step.Slots, i.Incarnation.Slot()) {
+			p.slots = append(p.slots, i.Incarnation)
 		}
 	}
 	slices.Sort(p.slots)
@@ -259,7 +261,7 @@ func (w *World) mayTend(h int, l model.Leadership) {
 	switch {
 	case p.primary && p.checkpoint != p.timeline():
 		w.after(w.soon()*4, evTend, h, 0, p.pid)
-	case !p.primary && a.observed.HeldUp(x.disk.posture.replayNow):
+	case !p.primary && a.observed.HeldUp(x.disk.runtimeConfig.replayNow):
 		w.unblock(h)
 	}
 }

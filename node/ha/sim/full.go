@@ -40,9 +40,9 @@ func (w *World) watchRoom() {
 	heir := slices.ContainsFunc(w.conns, func(c conn) bool {
 		x := &w.hosts[c.down]
 		return c.sending && c.receiving && c.streaming && int(c.up) == h && c.epoch == l.Epoch &&
-			now.instances[c.down].Wanted == model.WantRunning && !(x.disk.local.Rewound && x.pg.starved())
+			now.instances[c.down].Desired == model.DesiredRunning && !(x.disk.local.Rewound && x.pg.starved())
 	})
-	if w.oracle.relievable += glance; !heir || l.Phase != model.Steady || l.Leader != now.life(h) || !w.hosts[h].pg.primary {
+	if w.oracle.relievable += glance; !heir || l.Phase != model.Steady || l.Primary != now.incarnation(h) || !w.hosts[h].pg.primary {
 		w.oracle.relievable = 0
 	}
 	if w.hopeless() != "" {

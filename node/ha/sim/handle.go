@@ -54,7 +54,7 @@ func (w *World) ownPause(x *host, k kind) (until time.Duration) {
 // drop forgets an event, with the message that it brings.
 func (w *World) drop(e event) {
 	switch e.kind {
-	case evBeatArrives, evAsk, evSource, evGranted, evLease, evVouchAsk, evVouched:
+	case evHeartbeatArrives, evAsk, evSource, evGranted, evLease, evVouchAsk, evVouched:
 		w.take(e.what)
 	}
 }
@@ -62,8 +62,8 @@ func (w *World) drop(e event) {
 // brought says whether an event brings a message, and has a daemon take it.
 func (w *World) brought(h int, e event) bool {
 	switch e.kind {
-	case evBeatArrives:
-		w.onBeatArrives(h, e.what)
+	case evHeartbeatArrives:
+		w.onHeartbeatArrives(h, e.what)
 	case evAsk:
 		w.onAsk(h, e.what)
 	case evSource:
@@ -113,11 +113,11 @@ func (w *World) handleDaemon(h int, e event) {
 		return
 	}
 	switch e.kind {
-	case evBeat:
+	case evHeartbeat:
 		if e.what == reminder {
 			w.onReminder(h)
 		} else {
-			w.onBeat(h, true)
+			w.onHeartbeat(h, true)
 		}
 	case evSync:
 		if e.what == 1 {

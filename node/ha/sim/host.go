@@ -31,10 +31,10 @@ type host struct {
 	beats   uint64
 	remind  int // so often before the next beat it says that all is as before
 
-	leads      bool // as a server: believes that it leads the group
-	hearing    ha.Hearing
-	heardBeat  [8]uint64 // per host: beats come in order or not at all
-	controller controller
+	leads          bool // as a server: believes that it leads the group
+	hearing        ha.Hearing
+	heardHeartbeat [8]uint64 // per host: beats come in order or not at all
+	controller     controller
 
 	wall  time.Duration     // by how much its wall clock is wrong
 	drift int               // of its clock, in thousandths
@@ -50,13 +50,13 @@ type host struct {
 
 // disk is what an agent keeps of its life, durably.
 type disk struct {
-	local   ha.Local
-	posture posture
-	noted   int // a position up to which the log was held once
+	local         ha.Local
+	runtimeConfig runtimeConfig
+	noted         int // a position up to which the log was held once
 }
 
-// posture is how the instance is to be configured: on disk before it is in force.
-type posture struct {
+// runtimeConfig is how the instance is to be configured: on disk before it is in force.
+type runtimeConfig struct {
 	names     int
 	former    int  // the names before the last change
 	lax       bool // commits were not seen to wait since the names were empty
@@ -67,14 +67,14 @@ type posture struct {
 	promoted  *ha.Promotion
 }
 
-func (p posture) render() settings {
+func (p runtimeConfig) render() settings {
 	return settings{names: p.names, upstream: p.upstream, open: p.open, replayNow: p.replayNow}
 }
 
 // render writes the files of a posture.
 func (w *World) render(h int) settings {
-	s := w.hosts[h].disk.posture.render()
-	if planted.PledgeUndone.On() && !s.upstream.set {
+	s := w.hosts[h].disk.runtimeConfig.render()
+	if planted.PromiseUndone.On() && !s.upstream.set {
 		s.upstream = w.hosts[h].pg.files.upstream
 	}
 	return s
@@ -108,20 +108,20 @@ func newHost(n int) host {
 	return host{number: n, name: fmt.Sprintf("host-%d", n), instance: fmt.Sprintf("%s-%d", cluster, n), pg: postgres{state: ha.Down}}
 }
 
-func (w *World) newLife(h int) model.Life {
-	w.lives++
-	return model.Life(fmt.Sprintf("%c%07d", 'a'+h, w.lives))
+func (w *World) newIncarnation(h int) model.Incarnation {
+	w.incarnations++
+	return model.Incarnation(fmt.Sprintf("%c%07d", 'a'+h, w.incarnations))
 }
 
 // founded makes the instance's data part of a cluster that has one record.
 func (x *host) founded(i model.Instance, first record, leads bool) {
-	x.disk.local = ha.Local{Format: 1, Cluster: cluster, Instance: i.Name, Life: i.Life, SystemID: fmt.Sprint(first.id), Mark: 1}
-	x.disk.posture = posture{names: namesNobody}
+	x.disk.local = ha.Local{Format: 1, Cluster: cluster, Instance: i.Name, Incarnation: i.Incarnation, SystemID: fmt.Sprint(first.id), Mark: 1}
+	x.disk.runtimeConfig = runtimeConfig{names: namesNobody}
 	p := &x.pg
-	p.exists, p.life, p.signal, p.clean, p.checkpoint = true, i.Life, !leads, true, 1
+	p.exists, p.incarnation, p.signal, p.clean, p.checkpoint = true, i.Incarnation, !leads, true, 1
 	p.log.append(first)
 	p.flushed, p.replayed = 1, 1
-	p.files = x.disk.posture.render()
+	p.files = x.disk.runtimeConfig.render()
 }
 
 // boot starts a machine; its daemon comes with it.
@@ -143,11 +143,11 @@ func (w *World) startDaemon(h int) {
 	x.agent, x.hearing, x.controller = agent{}, ha.NewHearing(), controller{}
 	x.contact = w.now
 	x.seen = max(0, x.seen-w.n(8)) // what it holds is read again, and may be older than what it knew
-	if planted.PledgeForgotten.On() {
-		x.disk.local.Pledge = 0
+	if planted.PromiseForgotten.On() {
+		x.disk.local.Promise = 0
 	}
 	w.after(w.soon(), evSync, h, 0, x.generation)
-	w.after(w.soon(), evBeat, h, 0, x.generation)
+	w.after(w.soon(), evHeartbeat, h, 0, x.generation)
 	w.after(w.soon(), evProve, h, 0, x.generation)
 	w.after(w.soon(), evDaemon, h, 0, x.generation)
 	if w.expires() {
@@ -172,7 +172,7 @@ func (w *World) endDaemon(h int) {
 // powerOff ends everything on a machine at once.
 func (w *World) powerOff(h int) {
 	w.endDaemon(h)
-	if s := &w.hosts[h].disk.posture; planted.NamesNotDurable.On() {
+	if s := &w.hosts[h].disk.runtimeConfig; planted.NamesNotDurable.On() {
 		s.names = s.former
 	}
 	w.hosts[h].up, w.hosts[h].lease, w.hosts[h].guard = false, lease{}, guard{}
@@ -192,7 +192,7 @@ func (w *World) onDaemon(h int) {
 
 // unread says whether a daemon begins with whatever it holds.
 func unread() bool {
-	return planted.PledgeForgotten.On() || planted.PledgeFollowsOlder.On() || planted.OlderVersionApplied.On()
+	return planted.PromiseForgotten.On() || planted.PromiseFollowsOlder.On() || planted.OlderVersionApplied.On()
 }
 
 // manage keeps an agent for the life that is assigned to this host.
@@ -202,22 +202,22 @@ func (w *World) manage(h int) {
 		return
 	}
 	i := w.raft.versions[x.seen].instances[h]
-	if x.agent.employed && x.agent.self.Life == i.Life {
+	if x.agent.employed && x.agent.self.Incarnation == i.Incarnation {
 		return
 	}
-	if x.pg.state != ha.Down && x.pg.life != i.Life && newerThan(&x.disk.local, &w.raft.versions[x.seen].leadership) {
+	if x.pg.state != ha.Down && x.pg.incarnation != i.Incarnation && newerThan(&x.disk.local, &w.raft.versions[x.seen].leadership) {
 		x.agent = agent{turn: x.agent.turn}
 		return
 	}
 	x.agent, x.served = agent{employed: true, self: i, proven: w.now, turn: x.agent.turn, vouching: vouching{at: w.lastVouch(h)}}, w.now
-	if x.pg.life != i.Life || x.disk.local.Life != "" && x.disk.local.Life != i.Life {
-		w.setAside(h, i.Life)
+	if x.pg.incarnation != i.Incarnation || x.disk.local.Incarnation != "" && x.disk.local.Incarnation != i.Incarnation {
+		w.setAside(h, i.Incarnation)
 	}
 	w.wake(h, w.soon())
 }
 
 // setAside stops what runs of a former life and keeps it where nobody starts it.
-func (w *World) setAside(h int, life model.Life) {
+func (w *World) setAside(h int, incarnation model.Incarnation) {
 	x := &w.hosts[h]
 	if x.pg.state != ha.Down {
 		w.down(h, false, false)
@@ -225,22 +225,22 @@ func (w *World) setAside(h int, life model.Life) {
 	if x.pg.exists {
 		w.count("directory kept aside")
 	}
-	x.pg = postgres{state: ha.Down, life: life}
-	x.disk = disk{posture: posture{names: namesNobody}}
+	x.pg = postgres{state: ha.Down, incarnation: incarnation}
+	x.disk = disk{runtimeConfig: runtimeConfig{names: namesNobody}}
 }
 
 // current is a host's picture of the state.
 func (w *World) current(h int) *state { return &w.raft.versions[w.hosts[h].seen] }
 
 // members are the instances as an agent sees them.
-func (s *state) life(h int) model.Life {
+func (s *state) incarnation(h int) model.Incarnation {
 	if h >= len(s.instances) {
 		return ""
 	}
-	return s.instances[h].Life
+	return s.instances[h].Incarnation
 }
 
 // hostOf finds the host of a life in the present assignments, or -1.
-func (s *state) hostOf(life model.Life) int {
-	return slices.IndexFunc(s.instances, func(i model.Instance) bool { return i.Life == life && life != "" })
+func (s *state) hostOf(incarnation model.Incarnation) int {
+	return slices.IndexFunc(s.instances, func(i model.Instance) bool { return i.Incarnation == incarnation && incarnation != "" })
 }

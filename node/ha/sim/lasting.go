@@ -34,14 +34,14 @@ func (w *World) last() {
 	if w.Lasting == StuckPromotion || h >= w.Instances {
 		h = w.n(w.Instances)
 	}
-	if l := &w.raft.now().leadership; w.Lasting == Barren && h == w.raft.now().hostOf(l.Leader) {
+	if l := &w.raft.now().leadership; w.Lasting == Barren && h == w.raft.now().hostOf(l.Primary) {
 		h = (h + 1) % w.Instances // a strict leader that nobody can follow waits, and has not failed
 	}
 	w.broken = h + 1
 	w.say(h, "is broken for ever: %d", w.Lasting)
 	switch w.Lasting {
 	case StuckPromotion, Barren: // it is only seen when another one has to lead
-		leader := w.raft.now().hostOf(w.raft.now().leadership.Leader)
+		leader := w.raft.now().hostOf(w.raft.now().leadership.Primary)
 		if leader >= 0 && leader != h && w.Instances > 2 && w.hosts[leader].up {
 			w.powerOff(leader)
 			w.dark = leader + 1

@@ -26,8 +26,8 @@ type vouching struct {
 	at        time.Duration // on the host's clock, when it last let a leader go on
 	renounced model.Epoch
 	round     uint64
-	sent      time.Duration // of the round under way
-	missing   []model.Life  // who has not agreed yet
+	sent      time.Duration       // of the round under way
+	missing   []model.Incarnation // who has not agreed yet
 }
 
 // clock is a host's clock: it runs fast or slow by a little.
@@ -77,19 +77,19 @@ func (w *World) onGrant(s int) {
 	x := &w.hosts[s]
 	w.after(ha.Heartbeat, evGrant, s, 0, x.generation)
 	l := w.current(s).leadership
-	leader, steady := l.Leader, l.Phase == model.Steady
+	leader, steady := l.Primary, l.Phase == model.Steady
 	if planted.GrantedWhileRecruiting.On() && !steady {
-		leader, steady = l.Rule.Leader, true
+		leader, steady = l.Rule.Primary, true
 	}
 	h := w.current(s).hostOf(leader)
-	if !x.leads || !steady || h < 0 || !l.ByLease() {
+	if !x.leads || !steady || h < 0 || !l.UsesLease() {
 		return
 	}
 	r, age := x.hearing.Report(w.hosts[h].name, w.hosts[h].instance, x.controller.started)
-	if age > ha.Fresh || r.Life != leader || r.Epoch != l.Epoch && !planted.GrantedWhileRecruiting.On() {
+	if age > ha.Fresh || r.Incarnation != leader || r.Epoch != l.Epoch && !planted.GrantedWhileRecruiting.On() {
 		return
 	}
-	number := x.heardBeat[h]
+	number := x.heardHeartbeat[h]
 	w.after(w.latency()+w.latency(), evGranted, s, w.post(message{from: int8(s), to: int8(h), generation: number >> 32, number: number & (1<<32 - 1), epoch: uint64(r.Epoch)}), x.controller.term)
 }
 
@@ -130,24 +130,24 @@ func (w *World) onVouch(h int) {
 	w.after(ha.Heartbeat, evVouch, h, 0, x.generation)
 	now := w.current(h)
 	l := now.leadership
-	if !x.agent.employed || !l.ByLease() || l.Leader != x.agent.self.Life || l.Phase != model.Steady && l.Phase != model.Unknown {
+	if !x.agent.employed || !l.UsesLease() || l.Primary != x.agent.self.Incarnation || l.Phase != model.Steady && l.Phase != model.Unknown {
 		return
 	}
 	v := &x.agent.vouching
 	w.turns++
 	v.round, v.sent, v.missing = w.turns, w.clock(h), nil
 	goOn := w.leaseLeft(h, l.Epoch) < ha.LeaseTime-ha.VouchAfter
-	ask := ha.VouchRequest{Leader: l.Leader, Epoch: l.Epoch, GoOn: goOn}
+	ask := ha.VouchRequest{Primary: l.Primary, Epoch: l.Epoch, GoOn: goOn}
 	for _, i := range now.instances {
-		if i.Life != l.Leader {
-			ask.Members = append(ask.Members, i.Life)
+		if i.Incarnation != l.Primary {
+			ask.Members = append(ask.Members, i.Incarnation)
 		}
 	}
 	if goOn {
 		v.missing = slices.Clone(ask.Members)
 	}
-	for _, life := range ask.Members {
-		if to := now.hostOf(life); w.reaches(h, to) {
+	for _, incarnation := range ask.Members {
+		if to := now.hostOf(incarnation); w.reaches(h, to) {
 			w.after(w.latency(), evVouchAsk, to, w.post(message{from: int8(h), number: v.round, ask: &ask}), 0)
 		}
 	}
@@ -158,19 +158,19 @@ func (w *World) onVouchAsk(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
 	a := &x.agent
-	if !x.daemon || !a.employed || a.report.Life == "" ||
-		ha.RefuseVouch(*m.ask, a.self.Life, max(x.disk.local.Pledge, a.vouching.renounced), w.current(h).leadership) != nil {
+	if !x.daemon || !a.employed || a.report.Incarnation == "" ||
+		ha.RefuseVouch(*m.ask, a.self.Incarnation, max(x.disk.local.Promise, a.vouching.renounced), w.current(h).leadership) != nil {
 		return
 	}
-	if x.pg.exists && x.disk.local.Listed != m.ask.Leader {
-		w.note(h, func(l *ha.Local) { l.Listed = m.ask.Leader })
+	if x.pg.exists && x.disk.local.Listed != m.ask.Primary {
+		w.note(h, func(l *ha.Local) { l.Listed = m.ask.Primary })
 	}
 	if !m.ask.GoOn {
 		return
 	}
 	a.vouching.at = w.clock(h)
 	if w.reaches(h, int(m.from)) {
-		w.after(w.latency(), evVouched, int(m.from), w.post(message{from: int8(h), number: m.number, life: a.self.Life, epoch: uint64(m.ask.Epoch)}), 0)
+		w.after(w.latency(), evVouched, int(m.from), w.post(message{from: int8(h), number: m.number, incarnation: a.self.Incarnation, epoch: uint64(m.ask.Epoch)}), 0)
 	}
 }
 
@@ -182,7 +182,7 @@ func (w *World) onVouched(h int, at int32) {
 	if !x.daemon || !x.agent.employed || v.round != m.number || w.clock(h)-v.sent > ha.VouchTimeout || len(v.missing) == 0 {
 		return
 	}
-	v.missing = slices.DeleteFunc(v.missing, func(l model.Life) bool { return l == m.life })
+	v.missing = slices.DeleteFunc(v.missing, func(l model.Incarnation) bool { return l == m.incarnation })
 	if len(v.missing) == 0 {
 		w.count("members let a leader go on")
 		w.renew(h, model.Epoch(m.epoch), v.sent+ha.LeaseTime)

@@ -85,7 +85,7 @@ func (w *World) dropSlot(h int) bool {
 	}
 	at := w.n(len(p.slots))
 	for i, c := range w.conns {
-		if c.sending && int(c.up) == h && c.life == p.slots[at] {
+		if c.sending && int(c.up) == h && c.incarnation == p.slots[at] {
 			w.endSender(i)
 		}
 	}

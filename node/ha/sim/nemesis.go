@@ -42,16 +42,16 @@ func (w *World) provoke() {
 // victim is a host; the leader's, or the last one's, more often than chance would have it.
 func (w *World) victim() int {
 	l := &w.raft.now().leadership
-	if leader := w.raft.now().hostOf(l.Leader); w.Calm && w.Faults[0] == PowerLoss && leader >= 0 {
+	if leader := w.raft.now().hostOf(l.Primary); w.Calm && w.Faults[0] == PowerLoss && leader >= 0 {
 		return (leader + 1 + w.n(len(w.hosts)-1)) % len(w.hosts) // anybody else
 	}
 	switch w.n(5) {
 	case 0, 1:
-		if h := w.raft.now().hostOf(l.Leader); h >= 0 {
+		if h := w.raft.now().hostOf(l.Primary); h >= 0 {
 			return h
 		}
 	case 2:
-		if h := w.raft.now().hostOf(l.Rule.Leader); h >= 0 {
+		if h := w.raft.now().hostOf(l.Rule.Primary); h >= 0 {
 			return h
 		}
 	}
@@ -87,7 +87,7 @@ func (w *World) onNemesis(chained bool) {
 // whole says whether all standbys are waited for, and stream.
 func (w *World) whole() bool {
 	l := &w.raft.now().leadership
-	return l.Phase == model.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1 && w.alone(w.raft.now().hostOf(l.Leader), *l) < 0
+	return l.Phase == model.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1 && w.alone(w.raft.now().hostOf(l.Primary), *l) < 0
 }
 
 // inflict says whether the fault could happen.
@@ -131,8 +131,8 @@ func (w *World) inflict(f Fault, h int) bool {
 			return false
 		}
 		ordered := x.disk.local.Mark >= p.timeline() // who promotes by hand does not wait until its agent has ended the sessions
-		if l := &w.raft.now().leadership; l.Phase == model.Promoting && l.Leader == p.life && p.primary && !p.conf.open && ordered {
-			w.violate("I2: %s, which is being promoted, tells an older session of commit %d", p.life, p.waiting[0].id)
+		if l := &w.raft.now().leadership; l.Phase == model.Promoting && l.Primary == p.incarnation && p.primary && !p.conf.open && ordered {
+			w.violate("I2: %s, which is being promoted, tells an older session of commit %d", p.incarnation, p.waiting[0].id)
 		}
 		p.waiting = append(p.waiting[:0:0], p.waiting[1:]...) // the client is told, with a warning (P9)
 	case HandPromotion:
@@ -266,11 +266,11 @@ func (w *World) loseData(f Fault, h int) bool {
 	if f == DiskLoss {
 		w.powerOff(h)
 		w.emptyServer(h)
-		x.disk = disk{posture: posture{names: namesNobody}}
+		x.disk = disk{runtimeConfig: runtimeConfig{names: namesNobody}}
 		w.after(w.long(), evRelent, h, backPower, 0)
 	}
 	w.down(h, false, true)
-	x.pg = postgres{state: ha.Down, life: x.pg.life}
+	x.pg = postgres{state: ha.Down, incarnation: x.pg.incarnation}
 	return true
 }
 

@@ -23,11 +23,11 @@ func (w *World) observe(h int) ha.Observed {
 		return o
 	}
 	o.Directory, o.State = ha.ReadyDirectory, p.state
-	o.Open, o.Promoted, o.Stopped = d.posture.open, d.posture.promoted, a.stopped
+	o.Open, o.Promoted, o.Stopped = d.runtimeConfig.open, d.runtimeConfig.promoted, a.stopped
 	if a.stopped != nil {
 		o.Handed = a.stopped.Epoch
 	}
-	if up := d.posture.upstream; up.set {
+	if up := d.runtimeConfig.upstream; up.set {
 		o.Upstream, o.Address = w.nameOf(h, up), w.hosts[up.host].name
 	}
 	o.Signal = p.signal
@@ -35,7 +35,7 @@ func (w *World) observe(h int) ha.Observed {
 		if a.downSince == 0 {
 			a.downSince = w.now
 		}
-		o.Crashed, o.DownFor = d.posture.started, w.now-a.downSince
+		o.Crashed, o.DownFor = d.runtimeConfig.started, w.now-a.downSince
 	} else {
 		a.downSince = 0
 	}
@@ -53,14 +53,14 @@ func (w *World) observe(h int) ha.Observed {
 		if a.op.active && (a.op.step.Do == ha.Rewind || a.op.step.Do == ha.CopyData) && x.stalled <= w.now {
 			o.Progress += uint64(w.now / time.Second) // bytes that are read and written
 		}
-		if p.state == ha.Down && p.log.end() < d.noted && !planted.LifeKept.On() {
+		if p.state == ha.Down && p.log.end() < d.noted && !planted.IncarnationKept.On() {
 			o.Trouble = "an older state of it was put back"
 		}
 		o.Open = o.Open && o.State != ha.Down
 		return o
 	}
-	for _, life := range p.slots {
-		o.Slots = append(o.Slots, life.Slot())
+	for _, incarnation := range p.slots {
+		o.Slots = append(o.Slots, incarnation.Slot())
 	}
 	slices.Sort(o.Slots)
 	o.Timeline = p.timeline()
@@ -94,20 +94,20 @@ func (w *World) observeStarved(h int, o *ha.Observed) {
 }
 
 func (w *World) nameOf(h int, up target) string {
-	return w.hosts[h].agent.self.Life.MemberName(up.epoch)
+	return w.hosts[h].agent.self.Incarnation.MemberName(up.epoch)
 }
 
 func (w *World) observeStandby(h int, o *ha.Observed) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
-	o.End, o.LeaderEnd, o.Paused = p.log.position(p.flushed), model.LSN(p.leaderEnd), p.paused
+	o.End, o.PrimaryEnd, o.Paused = p.log.position(p.flushed), model.LSN(p.primaryEnd), p.paused
 	receiver := w.receiverOf(h)
 	if receiver >= 0 {
 		c := &w.conns[receiver]
-		o.Receiver = c.life.MemberName(c.epoch)
+		o.Receiver = c.incarnation.MemberName(c.epoch)
 	}
 	switch {
-	case !x.disk.posture.upstream.set:
+	case !x.disk.runtimeConfig.upstream.set:
 		o.Upstream = "" // what is in force counts: what was written last may not have reached the server
 		if p.conf.upstream.set {
 			o.Upstream = w.nameOf(h, p.conf.upstream)
@@ -138,25 +138,25 @@ func (w *World) observePrimary(h int, o *ha.Observed) {
 	o.Position = o.End
 	o.Progress = uint64(p.flushed)
 	o.Checkpoint = p.checkpoint
-	o.Names = model.Rule{Standbys: w.rules[p.conf.names].members, Acks: w.rules[p.conf.names].acks}
+	o.Names = model.SyncRule{Standbys: w.rules[p.conf.names].members, Acks: w.rules[p.conf.names].acks}
 	if len(p.waiting) > 0 {
 		o.Waiting = time.Millisecond + w.longestWait(p)
 	}
 	if a.confirmed != nil && a.pid == p.pid {
 		o.Confirmed = a.confirmed
 	}
-	o.Unbroken = a.promoted == p.pid && !x.disk.posture.lax
+	o.Unbroken = a.promoted == p.pid && !x.disk.runtimeConfig.lax
 }
 
 // sendersOf are the members that stream from a server.
 func (w *World) sendersOf(h int) (senders []ha.Sender) {
 	for i := range w.conns {
 		if c := &w.conns[i]; c.sending && int(c.up) == h {
-			senders = append(senders, ha.Sender{Life: c.life, Epoch: w.epochOf(h, c), Streaming: c.streaming, Flushed: model.LSN(c.flushed), Replied: int64(c.replied)})
+			senders = append(senders, ha.Sender{Incarnation: c.incarnation, Epoch: w.epochOf(h, c), Streaming: c.streaming, Flushed: model.LSN(c.flushed), Replied: int64(c.replied)})
 		}
 	}
 	slices.SortFunc(senders, func(a, b ha.Sender) int {
-		if a.Life < b.Life {
+		if a.Incarnation < b.Incarnation {
 			return -1
 		}
 		return 1

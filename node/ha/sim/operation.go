@@ -104,8 +104,8 @@ func (w *World) carryOut(h int, o *operation) progress {
 		}
 		w.hosts[h].agent.unasked = w.hosts[h].pg.pid
 		return over
-	case ha.PledgeTo:
-		return w.pledge(h, o)
+	case ha.PromiseTo:
+		return w.promise(h, o)
 	case ha.Follow, ha.CatchUp:
 		return w.followStep(h, o)
 	case ha.Rewind:
@@ -128,11 +128,11 @@ func (w *World) carryOut(h int, o *operation) progress {
 }
 
 // assume takes a posture: on disk, in the server's files, read by the server.
-func (w *World) assume(h int, o *operation, change func(*posture)) bool {
+func (w *World) assume(h int, o *operation, change func(*runtimeConfig)) bool {
 	x := &w.hosts[h]
 	switch o.sub {
 	case 0:
-		change(&x.disk.posture)
+		change(&x.disk.runtimeConfig)
 	case 1:
 		x.pg.files = w.render(h)
 	default:
@@ -155,7 +155,7 @@ func (w *World) initialize(h int, o *operation) progress {
 	x := &w.hosts[h]
 	if o.part == 0 {
 		if !x.pg.exists {
-			x.pg = postgres{exists: true, life: x.agent.self.Life, state: ha.Down, clean: true, checkpoint: 1}
+			x.pg = postgres{exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, clean: true, checkpoint: 1}
 			x.pg.log.append(w.newRecord(1))
 			x.pg.flushed, x.pg.replayed = 1, 1
 		}
@@ -168,7 +168,7 @@ func (w *World) initialize(h int, o *operation) progress {
 // adopt notes what a directory that was just made is.
 func (w *World) adopt(h int, mark model.Timeline, epoch model.Epoch) {
 	w.note(h, func(l *ha.Local) {
-		l.SystemID, l.Mark, l.Pledge = w.hosts[h].pg.log.system(), max(l.Mark, mark), max(l.Pledge, epoch)
+		l.SystemID, l.Mark, l.Promise = w.hosts[h].pg.log.system(), max(l.Mark, mark), max(l.Promise, epoch)
 	})
 }
 
@@ -176,13 +176,13 @@ func (w *World) adopt(h int, mark model.Timeline, epoch model.Epoch) {
 func (w *World) note(h int, change func(*ha.Local)) {
 	x := &w.hosts[h]
 	l := &x.disk.local
-	l.Format, l.Cluster, l.Instance, l.Life = 1, cluster, x.instance, x.agent.self.Life
+	l.Format, l.Cluster, l.Instance, l.Incarnation = 1, cluster, x.instance, x.agent.self.Incarnation
 	change(l)
 }
 
 func (w *World) copyData(h int, o *operation) progress {
 	x := &w.hosts[h]
-	from := w.current(h).hostOf(o.source.Life)
+	from := w.current(h).hostOf(o.source.Incarnation)
 	switch o.part {
 	case 0:
 		return progress{next: true, again: time.Duration(200+w.n(2000)) * time.Millisecond}
@@ -191,7 +191,7 @@ func (w *World) copyData(h int, o *operation) progress {
 			return fails("the source cannot be reached")
 		}
 		src := &w.hosts[from].pg
-		x.pg = postgres{exists: true, life: x.agent.self.Life, state: ha.Down, signal: true, checkpoint: src.checkpoint, histories: src.histories}
+		x.pg = postgres{exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, signal: true, checkpoint: src.checkpoint, histories: src.histories}
 		x.pg.log.copyOf(&src.log, src.flushed)
 		x.pg.flushed, x.pg.consistent, x.pg.replayed = src.flushed, src.flushed, max(1, src.flushed-3)
 		return goOn
@@ -217,9 +217,9 @@ func (w *World) start(h int, o *operation) progress {
 		p.signal = o.step.Standby
 		return goOn
 	case 1:
-		if !w.assume(h, o, func(s *posture) {
+		if !w.assume(h, o, func(s *runtimeConfig) {
 			former := *s
-			*s = posture{names: namesClosed(), open: o.step.Reads, replayNow: o.step.Standby, started: true, promoted: s.promoted}
+			*s = runtimeConfig{names: namesClosed(), open: o.step.Reads, replayNow: o.step.Standby, started: true, promoted: s.promoted}
 			if planted.NamesNotDurable.On() && !o.step.Standby {
 				s.names, s.former = former.names, former.former
 			}
@@ -254,7 +254,7 @@ func (w *World) start(h int, o *operation) progress {
 }
 
 func (w *World) targetOf(h int, o *operation) target {
-	from := w.current(h).hostOf(o.source.Life)
+	from := w.current(h).hostOf(o.source.Incarnation)
 	if o.source.Via != "" {
 		from = slices.IndexFunc(w.hosts, func(x host) bool { return x.name == o.source.Via })
 	}
@@ -272,11 +272,11 @@ func (w *World) stop(h int, o *operation) progress {
 	switch o.part {
 	case 0:
 		w.note(h, func(l *ha.Local) { l.Disown(o.own) })
-		if o.step.Epoch != 0 && planted.PledgedBeforeStop.On() {
-			w.note(h, func(l *ha.Local) { l.Pledge = max(l.Pledge, o.step.Epoch) })
+		if o.step.Epoch != 0 && planted.PromisedBeforeStop.On() {
+			w.note(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
 		}
 		x.agent.confirmed = nil
-		x.disk.posture.started = false
+		x.disk.runtimeConfig.started = false
 		return goOn
 	case 1:
 		w.terminateSessions(h)
@@ -289,7 +289,7 @@ func (w *World) stop(h int, o *operation) progress {
 		}
 		return goOn
 	}
-	if !w.assume(h, o, func(s *posture) { s.names, s.upstream, s.open = namesNobody, target{}, false }) {
+	if !w.assume(h, o, func(s *runtimeConfig) { s.names, s.upstream, s.open = namesNobody, target{}, false }) {
 		return again(0)
 	}
 	return over
@@ -328,7 +328,7 @@ func (w *World) noteStop(h int, o *operation) {
 	if o.step.Epoch == 0 || x.agent.stopped != nil && x.agent.stopped.Epoch == o.step.Epoch {
 		return
 	}
-	w.note(h, func(l *ha.Local) { l.Pledge = max(l.Pledge, o.step.Epoch) })
+	w.note(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
 	x.agent.stopped = &ha.Stopped{Epoch: o.step.Epoch, At: x.pg.log.position(x.pg.log.end() - 1)} // where the record of its shutdown begins
 }
 
@@ -358,9 +358,9 @@ func (w *World) restart(h int, o *operation) progress {
 	return r
 }
 
-func (w *World) pledge(h int, o *operation) progress {
+func (w *World) promise(h int, o *operation) progress {
 	w.note(h, func(l *ha.Local) {
-		l.Pledge, l.Mark, l.Ahead, l.Rewinding, l.Rewound = max(l.Pledge, o.step.Epoch), o.own.Mark, o.own.Ahead, 0, false
+		l.Promise, l.Mark, l.Ahead, l.Rewinding, l.Rewound = max(l.Promise, o.step.Epoch), o.own.Mark, o.own.Ahead, 0, false
 	})
 	w.count("pledge")
 	return over
@@ -371,7 +371,7 @@ func (w *World) closeStep(h int, o *operation) progress {
 	x := &w.hosts[h]
 	if o.part == 0 {
 		x.agent.confirmed = nil
-		if !w.assume(h, o, func(s *posture) { s.open = false }) {
+		if !w.assume(h, o, func(s *runtimeConfig) { s.open = false }) {
 			return again(0)
 		}
 		return goOn

@@ -20,10 +20,10 @@ type acked struct {
 type oracle struct {
 	acked     []acked
 	since     map[uint32]time.Duration // commits that wait
-	by        map[model.Epoch]model.Life
+	by        map[model.Epoch]model.Incarnation
 	violation string
-	accepted  bool       // an operator accepted loss: what was acknowledged before may be missing
-	judged    model.Life // who has everything, as an operator saw who decided after the store was restored
+	accepted  bool              // an operator accepted loss: what was acknowledged before may be missing
+	judged    model.Incarnation // who has everything, as an operator saw who decided after the store was restored
 	last      time.Duration
 	lost      int // disks
 
@@ -65,7 +65,7 @@ func (w *World) acknowledge(h int, c waiter) {
 	}
 	a := acked{id: c.id, position: c.position, host: h, epoch: epoch}
 	w.oracle.acked = append(w.oracle.acked, a)
-	if w.raft.now().leadership.Leader == p.life { // else an old leader heard at last what its members had before they pledged
+	if w.raft.now().leadership.Primary == p.incarnation { // else an old leader heard at last what its members had before they pledged
 		w.judgeWrites()
 		w.oracle.last, w.oracle.unserved = w.now, 0
 	}
@@ -74,21 +74,21 @@ func (w *World) acknowledge(h int, c waiter) {
 		w.say(h, "acknowledges commit %d at %d of epoch %d", c.id, c.position, epoch)
 	}
 	if w.oracle.by == nil {
-		w.oracle.by = map[model.Epoch]model.Life{}
+		w.oracle.by = map[model.Epoch]model.Incarnation{}
 	}
 	switch other, known := w.oracle.by[epoch]; {
 	case !known:
-		w.oracle.by[epoch] = p.life
-	case other != p.life:
-		w.violate("I2: %s acknowledges commits in epoch %d, in which %s did", p.life, epoch, other)
+		w.oracle.by[epoch] = p.incarnation
+	case other != p.incarnation:
+		w.violate("I2: %s acknowledges commits in epoch %d, in which %s did", p.incarnation, epoch, other)
 	}
 	l := w.raft.now().leadership
-	if l.Phase != model.Steady && !(l.Mode == model.Lease && l.Phase == model.Promoting) || l.Leader == p.life {
+	if l.Phase != model.Steady && !(l.Mode == model.Lease && l.Phase == model.Promoting) || l.Primary == p.incarnation {
 		return
 	}
-	if to := w.raft.now().hostOf(l.Leader); to >= 0 && !w.gone(to) && !w.hosts[to].pg.log.has(c.id, c.position) {
+	if to := w.raft.now().hostOf(l.Primary); to >= 0 && !w.gone(to) && !w.hosts[to].pg.log.has(c.id, c.position) {
 		w.violate("I2: %s of epoch %d acknowledges commit %d at %d, which is not in the history of %s, the leader of epoch %d",
-			p.life, epoch, c.id, c.position, l.Leader, l.Epoch)
+			p.incarnation, epoch, c.id, c.position, l.Primary, l.Epoch)
 	}
 }
 
@@ -99,7 +99,7 @@ func (w *World) see(h int) {
 		return
 	}
 	l := &w.raft.now().leadership
-	if record, known := l.Record(p.timeline()); known && record.Leader == p.life && l.Leader == p.life {
+	if record, known := l.Record(p.timeline()); known && record.Primary == p.incarnation && l.Primary == p.incarnation {
 		w.oracle.acked = append(w.oracle.acked, acked{id: p.log.records[p.recovered-1].id, position: p.recovered, host: h, epoch: l.Epoch})
 	}
 	p.recovered = 0
@@ -115,11 +115,11 @@ func (w *World) judgePromotion(v *ha.View, next *model.Leadership) {
 	var leader *ha.Report
 	for i := range v.Members {
 		m := &v.Members[i]
-		known := m.Age <= ha.Fresh && m.Report.Life == m.Life && m.Report.LifeLost == ""
-		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Report.Paused && !m.Tags.Follows()
-		near := w.Across && next.Rule.Acks > 0 && w.center(i) == w.center(w.raft.now().hostOf(v.Leadership.Leader)) // see judgeCenters
+		known := m.Age <= ha.Fresh && m.Report.Incarnation == m.Incarnation && m.Report.IncarnationLost == ""
+		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Report.Paused && !m.Tags.AsyncOnly()
+		near := w.Across && next.Rule.Acks > 0 && w.center(i) == w.center(w.raft.now().hostOf(v.Leadership.Primary)) // see judgeCenters
 		switch {
-		case m.Life == v.Leadership.Leader && known:
+		case m.Incarnation == v.Leadership.Primary && known:
 			leader = &m.Report
 		case waitedFor && !near && m.Report.State == ha.Running:
 			well++
@@ -129,12 +129,12 @@ func (w *World) judgePromotion(v *ha.View, next *model.Leadership) {
 	}
 	switch {
 	case next.Phase == model.Steady && next.Rule.Acks < min(well, v.Declared.Acks) && v.PhaseAge < ha.PromotionStall:
-		w.violate("I1: %s leads with %d acknowledgements, although %d others are well", next.Leader, next.Rule.Acks, well)
+		w.violate("I1: %s leads with %d acknowledgements, although %d others are well", next.Primary, next.Rule.Acks, well)
 	case next.Phase == model.Steady && w.Across && well > 0 && next.Rule.Acks > 0 && !w.spans(w.raft.now(), next.Rule) && v.PhaseAge < ha.PromotionStall:
-		w.violate("I1: %s leads without waiting for other data centers, where %d are well", next.Leader, well)
+		w.violate("I1: %s leads without waiting for other data centers, where %d are well", next.Primary, well)
 	case next.Phase == model.Recruiting && rewound && leader != nil && leader.Failed == "" && leader.Promoted != nil &&
 		leader.Promoted.Epoch == v.Leadership.Epoch && leader.Promoted.Timeline == v.Leadership.History[len(v.Leadership.History)-1].Timeline:
-		w.violate("I3: epoch %d deposes %s while somebody is being rewound to follow it", next.Epoch, v.Leadership.Leader)
+		w.violate("I3: epoch %d deposes %s while somebody is being rewound to follow it", next.Epoch, v.Leadership.Primary)
 	}
 }
 
@@ -169,17 +169,17 @@ func (w *World) observeLeadership(old, next model.Leadership) {
 			w.count("election while a rule was pending")
 		}
 	}
-	if next.Planned != nil && next.Planned.Lossy && next.Planned.To != w.oracle.judged {
+	if next.Switchover != nil && next.Switchover.Lossy && next.Switchover.To != w.oracle.judged {
 		w.oracle.accepted = true
 	}
 	if w.talks && phase != "" {
-		w.say(-1, "epoch %d, %s, leader %q, rule %s", next.Epoch, next.Phase, next.Leader, ruleText(next))
+		w.say(-1, "epoch %d, %s, leader %q, rule %s", next.Epoch, next.Phase, next.Primary, ruleText(next))
 	}
 	protects := old.Mode == model.Lease && next.Mode == model.Quorum // from now on: what was lost by then is forgotten
 	if next.Phase != model.Steady || old.Phase == model.Steady && !protects {
 		return
 	}
-	h := w.raft.now().hostOf(next.Leader)
+	h := w.raft.now().hostOf(next.Primary)
 	if h < 0 {
 		return
 	}
@@ -204,13 +204,13 @@ func (w *World) judgeReads() {
 		return x.up && x.frozen <= w.now && x.pg.state == ha.Running && (!x.pg.stopping || x.pg.lingers > w.now) &&
 			x.pg.primary && x.pg.conf.open && x.pg.conf.names != namesNobody
 	}
-	leader := w.raft.now().hostOf(l.Leader)
+	leader := w.raft.now().hostOf(l.Primary)
 	if !w.Fenced || w.Changes || l.Phase != model.Steady || leader < 0 || !reads(leader) {
 		return
 	}
 	for h := range w.hosts {
 		if w.guards(h); h != leader && reads(h) {
-			w.violate("R: %s of epoch %d still answers reads, and %s of epoch %d is open", w.hosts[h].pg.life, w.hosts[h].disk.local.Rule.Epoch, l.Leader, l.Epoch)
+			w.violate("R: %s of epoch %d still answers reads, and %s of epoch %d is open", w.hosts[h].pg.incarnation, w.hosts[h].disk.local.Rule.Epoch, l.Primary, l.Epoch)
 		}
 	}
 }
@@ -224,7 +224,7 @@ func (w *World) lacking(h int, l model.Leadership) {
 	for i := len(w.oracle.acked) - 1; i >= 0; i-- {
 		if a := w.oracle.acked[i]; !log.has(a.id, a.position) {
 			w.violate("I1: commit %d at %d, acknowledged by host %d in epoch %d, is not in the history of %s, the leader of epoch %d, which ends at %d",
-				a.id, a.position, a.host, a.epoch, l.Leader, l.Epoch, log.end())
+				a.id, a.position, a.host, a.epoch, l.Primary, l.Epoch, log.end())
 			return
 		}
 	}

@@ -16,7 +16,7 @@ func (w *World) ask(f Fault, h int) bool {
 	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil || w.raft.now().leadership.Phase == model.Unknown { // see operate
 		return false
 	}
-	r := &ha.Request{To: w.raft.now().life(h), Failover: f != Switchover, Lossy: f == LossyFailover, OldDead: f == LossyFailover}
+	r := &ha.Request{To: w.raft.now().incarnation(h), Failover: f != Switchover, Lossy: f == LossyFailover, OldDead: f == LossyFailover}
 	if f == Switchover && w.n(2) == 0 {
 		r.To = ""
 	}
@@ -33,7 +33,7 @@ func (w *World) serving() bool {
 // orderRestart changes an assignment, as a rolling restart does.
 func (w *World) orderRestart(h int) bool {
 	now := w.raft.now()
-	if h >= len(now.instances) || w.raft.leader < 0 || now.leadership.Leader == now.instances[h].Life {
+	if h >= len(now.instances) || w.raft.leader < 0 || now.leadership.Primary == now.instances[h].Incarnation {
 		return false
 	}
 	instances := append([]model.Instance(nil), now.instances...)

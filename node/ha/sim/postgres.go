@@ -13,7 +13,7 @@ import (
 type rule struct {
 	acks    int
 	epoch   model.Epoch
-	members []model.Life
+	members []model.Incarnation
 }
 
 // The values that every server knows; others are indexes of World.rules.
@@ -47,22 +47,22 @@ type waiter struct {
 // postgres is a data directory and the server on it. PostgreSQL's facts P1 to P12 are noted where they
 // are modelled.
 type postgres struct {
-	exists     bool
-	life       model.Life // the marker inside
-	log        wal
-	flushed    int  // of the log: what survives a power loss
-	replayed   int  // of the log: what is applied
-	consistent int  // a standby takes no sessions before this position is applied
-	needs      int  // nor before this one, of which it does not have the log yet (P12)
-	unread     bool // it crashed as a primary: whatever it becomes, it first reads to the end of its own log
-	signal     bool
-	clean      bool      // it was shut down in order
-	rewinding  bool      // a rewind was begun and not ended
-	rewound    bool      // it ended, and nobody has noted that
-	histories  timelines // of which a history file is in pg_wal
-	checkpoint model.Timeline
-	slots      []model.Life // sorted
-	files      settings
+	exists      bool
+	incarnation model.Incarnation // the marker inside
+	log         wal
+	flushed     int  // of the log: what survives a power loss
+	replayed    int  // of the log: what is applied
+	consistent  int  // a standby takes no sessions before this position is applied
+	needs       int  // nor before this one, of which it does not have the log yet (P12)
+	unread      bool // it crashed as a primary: whatever it becomes, it first reads to the end of its own log
+	signal      bool
+	clean       bool      // it was shut down in order
+	rewinding   bool      // a rewind was begun and not ended
+	rewound     bool      // it ended, and nobody has noted that
+	histories   timelines // of which a history file is in pg_wal
+	checkpoint  model.Timeline
+	slots       []model.Incarnation // sorted
+	files       settings
 
 	state      ha.State // Down, Starting or Running
 	pid        uint64
@@ -83,7 +83,7 @@ type postgres struct {
 	terminated int           // what was written up to here by clients is nobody's any more
 	waiting    []waiter
 	released   int // what was acknowledged to waiting commits so far
-	leaderEnd  int // of a standby: the end of its upstream's log, as it last heard
+	primaryEnd int // of a standby: the end of its upstream's log, as it last heard
 	recovered  int // where its recovery from a crash ended, until a client has seen that
 }
 
@@ -139,14 +139,14 @@ func (w *World) flush(h int) bool {
 // launch starts a postmaster on a directory, unless an older state was put in its place.
 func (w *World) launch(h int, alone bool) {
 	p := &w.hosts[h].pg
-	if p.log.end() < w.hosts[h].disk.noted && !planted.LifeKept.On() || w.cramped(h) {
+	if p.log.end() < w.hosts[h].disk.noted && !planted.IncarnationKept.On() || w.cramped(h) {
 		return
 	}
 	w.pids++
 	p.pid, p.state, p.primary = w.pids, ha.Starting, false
 	p.conf, p.alone, p.streamed, p.blocked, p.promote, p.stopping, p.sessions = p.files, alone, false, false, false, false, false
 	p.commits = p.conf.names != namesEmpty // names that are set before the start are obeyed from the first commit (P4)
-	p.upstream, p.read, p.released, p.terminated, p.recovered, p.leaderEnd, p.due = p.conf.upstream, 0, 0, 0, 0, 0, false
+	p.upstream, p.read, p.released, p.terminated, p.recovered, p.primaryEnd, p.due = p.conf.upstream, 0, 0, 0, 0, 0, false
 	if alone {
 		p.upstream, p.conf.upstream = target{}, target{}
 	}
@@ -295,8 +295,8 @@ func (w *World) onReload(h int) {
 	p := &w.hosts[h].pg
 	upstream := p.files.upstream
 	p.conf, p.read = p.files, p.log.end()
-	if planted.PledgeUndone.On() {
-		p.conf.upstream = w.hosts[h].disk.posture.upstream
+	if planted.PromiseUndone.On() {
+		p.conf.upstream = w.hosts[h].disk.runtimeConfig.upstream
 	}
 	if p.alone {
 		p.conf.upstream = target{}

@@ -6,41 +6,41 @@ import "time"
 type kind uint8
 
 const (
-	evTick         kind = iota // a server's controller looks
-	evBeat                     // a daemon sends its heartbeat
-	evBeatArrives              // at a server
-	evTurn                     // an agent begins a turn: it reads the state
-	evLook                     // and looks at its instance, decides and acts
-	evOp                       // a step under way goes on
-	evSync                     // a host's copy of the state follows
-	evRaft                     // the Raft group looks for its leader
-	evCommit                   // a proposal reaches its majority, or not
-	evAsk                      // a member asks the leader's agent about its data
-	evSource                   // the answer arrives
-	evProve                    // an agent proves its server's health
-	evProbe                    // a member looks at the leader itself
-	evProbed                   // and whether what it wrote there has arrived
-	evDaemon                   // a daemon starts
-	evGrant                    // a server looks for who asked for a lease
-	evGranted                  // and has heard whether it leads
-	evLease                    // a renewal arrives
-	evVouch                    // a leader asks its members whether it may go on
-	evVouchAsk                 // one of them is asked
-	evVouched                  // and agrees
-	evStartup                  // PostgreSQL's startup process goes on
-	evReload                   // the postmaster reads its files
-	evCheckpointer             // the checkpointer follows them
-	evSender                   // a WAL sender follows them
-	evStream                   // WAL travels
-	evReceived                 // a WAL receiver flushes and answers
-	evReply                    // the answer arrives
-	evBroken                   // one end of a connection gives up
-	evWrite                    // a client writes
-	evFlushed                  // its commit record is on disk
-	evTend                     // a checkpoint
-	evNemesis                  // something bad happens
-	evStrike                   // as a script says
-	evRelent                   // and ends
+	evTick             kind = iota // a server's controller looks
+	evHeartbeat                    // a daemon sends its heartbeat
+	evHeartbeatArrives             // at a server
+	evTurn                         // an agent begins a turn: it reads the state
+	evLook                         // and looks at its instance, decides and acts
+	evOp                           // a step under way goes on
+	evSync                         // a host's copy of the state follows
+	evRaft                         // the Raft group looks for its leader
+	evCommit                       // a proposal reaches its majority, or not
+	evAsk                          // a member asks the leader's agent about its data
+	evSource                       // the answer arrives
+	evProve                        // an agent proves its server's health
+	evProbe                        // a member looks at the leader itself
+	evProbed                       // and whether what it wrote there has arrived
+	evDaemon                       // a daemon starts
+	evGrant                        // a server looks for who asked for a lease
+	evGranted                      // and has heard whether it leads
+	evLease                        // a renewal arrives
+	evVouch                        // a leader asks its members whether it may go on
+	evVouchAsk                     // one of them is asked
+	evVouched                      // and agrees
+	evStartup                      // PostgreSQL's startup process goes on
+	evReload                       // the postmaster reads its files
+	evCheckpointer                 // the checkpointer follows them
+	evSender                       // a WAL sender follows them
+	evStream                       // WAL travels
+	evReceived                     // a WAL receiver flushes and answers
+	evReply                        // the answer arrives
+	evBroken                       // one end of a connection gives up
+	evWrite                        // a client writes
+	evFlushed                      // its commit record is on disk
+	evTend                         // a checkpoint
+	evNemesis                      // something bad happens
+	evStrike                       // as a script says
+	evRelent                       // and ends
 )
 
 // event is something that will happen. Where and what are host numbers or indexes, as the kind needs; mark

@@ -199,7 +199,7 @@ func (w *World) linearize(h int) bool {
 type proposal struct {
 	next    *model.Leadership
 	from    model.Leadership
-	replace []model.Life
+	replace []model.Incarnation
 }
 
 // onCommit: the proposal of a server has travelled.
@@ -230,7 +230,7 @@ func (w *World) commitLeadership(s int, p proposal) {
 	now := w.raft.now()
 	old := now.leadership
 	stale := old.Epoch != p.from.Epoch || old.Phase != p.from.Phase || old.Revision != p.from.Revision ||
-		old.RuleInForce().Version != p.from.RuleInForce().Version
+		old.EffectiveRule().Version != p.from.EffectiveRule().Version
 	if stale {
 		w.count("commit refused: stale")
 		return
@@ -250,13 +250,13 @@ func (w *World) commitLeadership(s int, p proposal) {
 }
 
 // commitInstances gives lost instances new lives.
-func (w *World) commitInstances(lost []model.Life) {
+func (w *World) commitInstances(lost []model.Incarnation) {
 	now := w.raft.now()
 	instances := slices.Clone(now.instances)
 	for i := range instances {
-		if slices.Contains(lost, instances[i].Life) {
-			instances[i].Life, instances[i].Wanted = w.newLife(i), model.WantRunning
-			w.say(i, "gets a new life %s", instances[i].Life)
+		if slices.Contains(lost, instances[i].Incarnation) {
+			instances[i].Incarnation, instances[i].Desired = w.newIncarnation(i), model.DesiredRunning
+			w.say(i, "gets a new life %s", instances[i].Incarnation)
 			w.count("new life")
 		}
 	}

@@ -12,15 +12,15 @@ import (
 // conn is a replication connection: a WAL sender on one host, a WAL receiver on another. Either end may
 // be gone without the other knowing.
 type conn struct {
-	id        uint64
-	up, down  int8
-	life      model.Life // of the name and of the slot
-	epoch     model.Epoch
-	sending   bool // the sender is there
-	receiving bool // the receiver is there
-	streaming bool // it has caught up once
-	stuck     bool // the receiver's data left the sender's history: nothing will be appended
-	due       bool // an event of the stream is under way
+	id          uint64
+	up, down    int8
+	incarnation model.Incarnation // of the name and of the slot
+	epoch       model.Epoch
+	sending     bool // the sender is there
+	receiving   bool // the receiver is there
+	streaming   bool // it has caught up once
+	stuck       bool // the receiver's data left the sender's history: nothing will be appended
+	due         bool // an event of the stream is under way
 
 	names    int // the sender's own copy of the settings (P4)
 	known    bool
@@ -51,8 +51,8 @@ func (w *World) connect(h int) {
 		return
 	}
 	if busy := slices.ContainsFunc(w.conns, func(c conn) bool {
-		return c.sending && c.up == to.host && c.life == down.life // a slot has one connection (P5)
-	}); (busy || !slices.Contains(up.slots, down.life)) && !planted.MemberTwice.On() {
+		return c.sending && c.up == to.host && c.incarnation == down.incarnation // a slot has one connection (P5)
+	}); (busy || !slices.Contains(up.slots, down.incarnation)) && !planted.MemberTwice.On() {
 		return
 	}
 	if down.log.system() != up.log.system() {
@@ -68,7 +68,7 @@ func (w *World) connect(h int) {
 	}
 	w.connections++
 	c := conn{
-		id: w.connections, up: to.host, down: int8(h), life: down.life, epoch: to.epoch, sending: true, receiving: true,
+		id: w.connections, up: to.host, down: int8(h), incarnation: down.incarnation, epoch: to.epoch, sending: true, receiving: true,
 		names: up.conf.names, stuck: model.LSN(down.log.end()) > left,
 	}
 	for t := own + 1; t <= theirs; t++ {
@@ -88,7 +88,7 @@ func (w *World) connect(h int) {
 	w.after(w.latency(), evReply, int(to.host), int32(down.replayed), c.id)
 	w.stream(free)
 	if w.talks {
-		w.say(h, "its receiver connects to host %d as %s@%d", to.host, down.life, to.epoch)
+		w.say(h, "its receiver connects to host %d as %s@%d", to.host, down.incarnation, to.epoch)
 	}
 }
 
@@ -120,7 +120,7 @@ func (w *World) onStream(i int) {
 		w.endReceiver(i)
 		return
 	}
-	down.leaderEnd = max(down.leaderEnd, up.flushed)
+	down.primaryEnd = max(down.primaryEnd, up.flushed)
 	if n := min(up.flushed, up.log.end()) - down.log.end(); n > 0 && !c.stuck {
 		if w.n(4) == 0 {
 			n = 1 + w.n(n)
@@ -179,7 +179,7 @@ func (w *World) onReply(id uint64, flushed int) {
 		c.streaming = true
 	}
 	if w.talks {
-		w.say(int(c.up), "hears that %s@%d has flushed %d (streaming %v)", c.life, c.epoch, flushed, c.streaming)
+		w.say(int(c.up), "hears that %s@%d has flushed %d (streaming %v)", c.incarnation, c.epoch, flushed, c.streaming)
 	}
 	p := &w.hosts[c.up].pg
 	if !p.primary || !c.streaming || !w.counts(c) {
@@ -203,7 +203,7 @@ func (w *World) onReply(id uint64, flushed int) {
 // counts says whether the sender believes that its answers count (P4).
 func (w *World) counts(c *conn) bool {
 	r := &w.rules[c.names]
-	return r.acks > 0 && r.epoch == c.epoch && slices.Contains(r.members, c.life)
+	return r.acks > 0 && r.epoch == c.epoch && slices.Contains(r.members, c.incarnation)
 }
 
 // release acknowledges commits up to what was released.

@@ -60,7 +60,7 @@ func (w *World) operate() {
 		if x.pg.primary && !knows {
 			return // nobody could say that it has stopped
 		}
-		if !knows || !x.pg.exists || x.pg.life != now.life(h) || x.agent.lost != "" || x.pg.rewinding || x.disk.local.Rewinding != 0 {
+		if !knows || !x.pg.exists || x.pg.incarnation != now.incarnation(h) || x.agent.lost != "" || x.pg.rewinding || x.disk.local.Rewinding != 0 {
 			all, unready = false, unready || x.disk.local.Rewound
 			continue
 		}
@@ -78,7 +78,7 @@ func (w *World) operate() {
 			w.down(h, false, false)
 		}
 	}
-	w.oracle.judged = now.life(best)
+	w.oracle.judged = now.incarnation(best)
 	for _, a := range w.oracle.acked {
 		if p := &w.hosts[best].pg; !p.log.has(a.id, a.position) || a.position > p.flushed { // what is not flushed can still go
 			w.oracle.judged = ""
@@ -87,7 +87,7 @@ func (w *World) operate() {
 	w.count("an operator says who leads")
 	w.say(best, "is to lead, says an operator, who knows where every log ends: %v", all)
 	c := &w.hosts[s].controller
-	c.request, c.asked = &ha.Request{To: now.life(best), Failover: true, Lossy: unready, OldDead: stops}, w.now // who has not stopped the others claims nothing
+	c.request, c.asked = &ha.Request{To: now.incarnation(best), Failover: true, Lossy: unready, OldDead: stops}, w.now // who has not stopped the others claims nothing
 }
 
 // shownEnd is where an operator sees a log end, once it has come to rest: a disk that is stalled for ever flushes no more of it.

@@ -52,7 +52,7 @@ func covered(t *testing.T, tally *sim.Tally) {
 		}
 	}
 	for _, step := range []ha.Action{
-		ha.Initialize, ha.CopyData, ha.Start, ha.Stop, ha.Detach, ha.PledgeTo, ha.Follow, ha.Rewind, ha.Promote,
+		ha.Initialize, ha.CopyData, ha.Start, ha.Stop, ha.Detach, ha.PromiseTo, ha.Follow, ha.Rewind, ha.Promote,
 		ha.MakeSlots, ha.Confirm, ha.Open, ha.Close, ha.Restart,
 	} {
 		if tally.Steps[step] == 0 {

@@ -18,7 +18,7 @@ func DrawFor(bug planted.Bug, seed uint64) Options {
 	}
 	o := draw(seed + (seed-1)/11) // not the calm ones
 	s := steering[bug]
-	o.Lasting, o.Lease, o.Barred = s.lasting, s.lease, 0
+	o.Lasting, o.Lease, o.Revoked = s.lasting, s.lease, 0
 	for _, f := range s.faults {
 		for range 1 + len(o.Faults)/(4*len(s.faults)) {
 			o.Faults = append(o.Faults, f)
@@ -49,7 +49,7 @@ type course struct {
 	replay    int
 	rewind    time.Duration
 	lasting   Lasting
-	barred    bool
+	revoked   bool
 	brief     bool // little time between faults
 	lease     bool
 	fenced    bool // reads are tied to a lease
@@ -85,8 +85,8 @@ func (s course) steer(o *Options, seed uint64) {
 	if s.lease {
 		o.Writes = min(o.Writes, 40*time.Millisecond)
 	}
-	if s.barred {
-		o.Barred = 1 + int(seed)%o.Instances
+	if s.revoked {
+		o.Revoked = 1 + int(seed)%o.Instances
 	}
 	o.Strict = o.Strict && s.lasting == Nothing || s.strict
 }
@@ -97,18 +97,18 @@ var steering = map[planted.Bug]course{
 	planted.OrderByPosition:          {faults: []Fault{Isolate, PowerLoss, Freeze}, instances: 3, busy: true},
 	planted.OrderByTimeline:          {faults: []Fault{PostgresKill, Switchover}, instances: 3, strict: true, lasting: Barren},
 	planted.JoinerByPosition:         {faults: []Fault{Isolate, PowerLoss, Freeze}, instances: 3, busy: true},
-	planted.LifeKept:                 {faults: []Fault{OldData, PowerLoss}},
+	planted.IncarnationKept:          {faults: []Fault{OldData, PowerLoss}},
 	planted.StrayOpen:                {faults: []Fault{HandPromotion}},
 	planted.StrayRecruited:           {faults: []Fault{HandPromotion, PowerLoss, PostgresKill}},
 	planted.MemberTwice:              {faults: []Fault{LostConnection, CutPair, PowerLoss}, instances: 4},
 
-	planted.PledgeWithReceiver:   {faults: []Fault{ReplayBlock, Secession, CutPair, Isolate}, busy: true},
-	planted.PledgeForgotten:      {faults: []Fault{Secession, Secession, Isolate, CutPair}, instances: 4, acks: 1, busy: true, brief: true},
-	planted.PledgeUndone:         {faults: []Fault{PostgresKill, Secession, CutPair, Isolate}, busy: true, brief: true},
-	planted.PledgeFollowsOlder:   {faults: []Fault{Secession, Secession, Isolate, CutPair}, instances: 4, acks: 1, busy: true, brief: true},
+	planted.PromiseWithReceiver:  {faults: []Fault{ReplayBlock, Secession, CutPair, Isolate}, busy: true},
+	planted.PromiseForgotten:     {faults: []Fault{Secession, Secession, Isolate, CutPair}, instances: 4, acks: 1, busy: true, brief: true},
+	planted.PromiseUndone:        {faults: []Fault{PostgresKill, Secession, CutPair, Isolate}, busy: true, brief: true},
+	planted.PromiseFollowsOlder:  {faults: []Fault{Secession, Secession, Isolate, CutPair}, instances: 4, acks: 1, busy: true, brief: true},
 	planted.PositionTooLow:       {faults: []Fault{DiskStall, CutPair, PowerLoss, PostgresKill}, instances: 3, busy: true, replay: 1, only: true, brief: true},
-	planted.ChosenBeforeCaughtUp: {faults: []Fault{PowerLoss}, barred: true},
-	planted.CatchUpUncompared:    {faults: []Fault{Isolate, PowerLoss}, instances: 3, busy: true, barred: true},
+	planted.ChosenBeforeCaughtUp: {faults: []Fault{PowerLoss}, revoked: true},
+	planted.CatchUpUncompared:    {faults: []Fault{Isolate, PowerLoss}, instances: 3, busy: true, revoked: true},
 	planted.RecruitHalfRewound:   {faults: []Fault{DaemonKill, PowerLoss, PostgresKill, Isolate}, busy: true, rewind: 3 * time.Second},
 
 	planted.OlderSessionsLeft:   {faults: []Fault{Cancel, Cancel, Switchover, PostgresKill}, busy: true},
@@ -135,13 +135,13 @@ var steering = map[planted.Bug]course{
 	planted.StrangerPromoted:       {faults: []Fault{DiskLoss, DataLoss, Split, Isolate}, lease: true},
 	planted.LeaseFromReceipt:       {faults: []Fault{SlowHost, CutOneWay, DaemonHang}, lease: true},
 	planted.LeaseWithoutMargin:     {faults: []Fault{Isolate, DaemonHang}, instances: 3, lease: true, only: true, brief: true},
-	planted.PledgedBeforeStop:      {faults: []Fault{DiskStall, Failover, Failover, Failover, Failover, Failover}, instances: 3, fenced: true, only: true, brief: true},
+	planted.PromisedBeforeStop:     {faults: []Fault{DiskStall, Failover, Failover, Failover, Failover, Failover}, instances: 3, fenced: true, only: true, brief: true},
 
 	planted.NextRuleBlocks:         {faults: []Fault{PowerLoss, LostConnection}, lasting: GoneHost},
 	planted.DeposedStaysDown:       {faults: []Fault{PowerLoss, PostgresKill}, lasting: GoneHost},
 	planted.FailedPromotionRepeats: {faults: []Fault{PostgresKill}, instances: 3, lasting: StuckPromotion},
 	planted.ClosedLeaderVetoes:     {faults: []Fault{Isolate, PostgresKill}, instances: 3, lasting: GoneDaemon},
-	planted.PledgeWaitsForReplay:   {faults: []Fault{ReplayBlock}, lasting: BusyReplay},
+	planted.PromiseWaitsForReplay:  {faults: []Fault{ReplayBlock}, lasting: BusyReplay},
 	planted.HungLeaderVetoed:       {faults: []Fault{DiskStall}, lasting: StalledDisk},
 	planted.RewindingIsDeposed:     {faults: []Fault{Isolate, Freeze}, instances: 2, busy: true, rewind: 15 * time.Second},
 }

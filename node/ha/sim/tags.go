@@ -25,12 +25,12 @@ func (o *Options) drawTags(r *rand.Rand) {
 // declaredAcks is how many standbys a commit should wait for: those for which none may wait do not count.
 func (w *World) declaredAcks(now *state) int {
 	l, n := &now.leadership, now.staying()
-	lead := l.Leader
+	lead := l.Primary
 	if lead == "" {
-		lead = l.Rule.Leader
+		lead = l.Rule.Primary
 	}
 	for h, i := range now.instances {
-		if i.Life != lead && i.Wanted != model.WantRemoved && w.Tags[h].Follows() {
+		if i.Incarnation != lead && i.Desired != model.DesiredRemoved && w.Tags[h].AsyncOnly() {
 			n--
 		}
 	}
@@ -49,14 +49,14 @@ func (w *World) declaredAcks(now *state) int {
 func (w *World) redirect(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	a.detours = false
-	if v.Source == nil || v.Source.Life != v.Leadership.Leader || w.Tags[h].From == "" || v.Server.Directory == ha.NoDirectory {
+	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary || w.Tags[h].From == "" || v.Server.Directory == ha.NoDirectory {
 		return
 	}
 	for _, m := range v.Members {
-		if m.Name != w.Tags[h].From || m.Life == v.Leadership.Leader {
+		if m.Name != w.Tags[h].From || m.Incarnation == v.Leadership.Primary {
 			continue
 		}
-		if !a.cascade.Usable(v, m.Life, m.Host, w.now) {
+		if !a.cascade.Usable(v, m.Incarnation, m.Host, w.now) {
 			a.detours = true
 			continue
 		}

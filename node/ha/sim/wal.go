@@ -18,7 +18,7 @@ type record struct {
 // position of a record is its number in the log, from 1.
 type wal struct {
 	records  []record
-	switches []model.Switch // never changed in place: views share it
+	switches []model.TimelineSwitch // never changed in place: views share it
 }
 
 func (l *wal) end() int { return len(l.records) }
@@ -45,7 +45,7 @@ func (l *wal) position(at int) model.Position {
 
 func (l *wal) append(r record) {
 	if n := l.end(); n > 0 && l.at(n) != r.timeline {
-		l.switches = append(slices.Clip(l.switches), model.Switch{Timeline: l.at(n), End: model.LSN(n)})
+		l.switches = append(slices.Clip(l.switches), model.TimelineSwitch{Timeline: l.at(n), End: model.LSN(n)})
 	}
 	l.records = append(l.records, r)
 }
@@ -57,7 +57,7 @@ func (l *wal) cut(at int) {
 }
 
 // history is the ancestry of the timeline at a position.
-func (l *wal) history(at int) model.LogHistory {
+func (l *wal) history(at int) model.TimelineHistory {
 	n := len(l.switches)
 	for n > 0 && int(l.switches[n-1].End) >= at {
 		n--

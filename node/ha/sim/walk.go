@@ -67,7 +67,7 @@ func draw(seed uint64) Options {
 	}
 	o.Fenced = seed%10 == 7
 	if r.IntN(12) == 0 {
-		o.Barred = 1 + r.IntN(o.Instances)
+		o.Revoked = 1 + r.IntN(o.Instances)
 	}
 	if r.IntN(12) == 0 {
 		o.Rewind = time.Duration(5+r.IntN(15)) * time.Second
@@ -118,7 +118,7 @@ func (o *Options) add(f Fault, part int) {
 func (o *Options) Consist() {
 	o.Changes = slices.Contains(o.Faults, Redeclared)
 	if o.Lasting == FullDisk {
-		o.Barred = 0 // or nobody might be left to lead
+		o.Revoked = 0 // or nobody might be left to lead
 	}
 	o.Faults = slices.DeleteFunc(o.Faults, func(f Fault) bool {
 		return f == HandPromotion && slices.Contains(o.Faults, StoreRestored) || // see restored.go
@@ -152,7 +152,7 @@ func Walk(o Options) *World {
 	}
 	l := w.raft.now().leadership
 	elected := l.Phase != model.Promoting || w.hopeless() == "" // not only chosen, over and over, since nobody else is left
-	if leader := w.raft.now().hostOf(l.Leader); w.oracle.last > healed && leader >= 0 && elected {
+	if leader := w.raft.now().hostOf(l.Primary); w.oracle.last > healed && leader >= 0 && elected {
 		if h := w.alone(leader, l); h >= 0 {
 			w.violate("I3: %s after everything healed host %d does not follow host %d", bound, h, leader)
 		}
@@ -169,7 +169,7 @@ func Walk(o Options) *World {
 // well says whether there is a leader that takes writes, with everything that was acknowledged.
 func (w *World) well() bool {
 	l := w.raft.now().leadership
-	h := w.raft.now().hostOf(l.Leader)
+	h := w.raft.now().hostOf(l.Primary)
 	if l.Phase != model.Steady || h < 0 || !w.hosts[h].pg.primary || l.NextRule != nil {
 		return false
 	}
@@ -207,24 +207,24 @@ func (w *World) hopeless() string {
 	if why := w.leaderless(); why != "" && l.Phase != model.Steady {
 		return why
 	}
-	if p := l.Planned; p != nil && p.Lossy && now.hostOf(p.To) >= 0 && w.useless(now.hostOf(p.To)) {
+	if p := l.Switchover; p != nil && p.Lossy && now.hostOf(p.To) >= 0 && w.useless(now.hostOf(p.To)) {
 		return "whom an operator wants to lead is gone"
 	}
-	intact := ha.Lives{}
+	intact := ha.Incarnations{}
 	standing := 0
 	for h := range w.Instances {
 		if w.intact(h) {
-			intact[now.life(h)] = true
-			if now.instances[h].Wanted != model.WantRemoved && (!w.Tags[h].Follows() || now.life(h) == l.Leader) {
+			intact[now.incarnation(h)] = true
+			if now.instances[h].Desired != model.DesiredRemoved && (!w.Tags[h].AsyncOnly() || now.incarnation(h) == l.Primary) {
 				standing++
 			}
 		}
 	}
-	leader := now.hostOf(l.Leader)
+	leader := now.hostOf(l.Primary)
 	switch {
 	case w.oracle.relievable >= Bound/2:
 		return ""
-	case l.Mode == model.Lease && !intact[l.Rule.Leader]:
+	case l.Mode == model.Lease && !intact[l.Rule.Primary]:
 		return "nobody knows how far the old leader was"
 	case l.Mode == model.Lease:
 		return ""
@@ -248,14 +248,14 @@ func (w *World) leaderless() string {
 		return ha.Rank(&l, log.position(log.end()), log.history(log.end()).Parent())
 	}
 	var able, furthest []int
-	others := ha.Lives{}
+	others := ha.Incarnations{}
 	for h := range w.Instances {
 		if !w.intact(h) {
 			continue
 		}
-		others[w.hosts[h].pg.life] = w.broken != h+1
+		others[w.hosts[h].pg.incarnation] = w.broken != h+1
 		stuck := w.Lasting == StuckPromotion || w.Lasting == Barren && w.Strict && w.Acks > 0 || w.Lasting == FullDisk && w.hosts[h].pg.starved()
-		if w.Barred != h+1 && !(stuck && w.broken == h+1) {
+		if w.Revoked != h+1 && !(stuck && w.broken == h+1) {
 			able = append(able, h)
 		}
 		if len(furthest) > 0 && rank(h).Compare(rank(furthest[0])) > 0 {
@@ -287,7 +287,7 @@ func (w *World) leaderless() string {
 func (w *World) intact(h int) bool {
 	x := &w.hosts[h]
 	consistent := x.disk.local.Rewinding == 0 || x.pg.starved() && w.raft.now().leadership.Phase == model.Recruiting
-	return x.pg.exists && x.pg.life == w.raft.now().life(h) && x.pg.log.end() >= x.disk.noted && !x.pg.rewinding && x.agent.lost == "" &&
+	return x.pg.exists && x.pg.incarnation == w.raft.now().incarnation(h) && x.pg.log.end() >= x.disk.noted && !x.pg.rewinding && x.agent.lost == "" &&
 		!w.foreign(h) && !w.useless(h) && consistent
 }
 

@@ -31,7 +31,7 @@ type Options struct {
 	Archive   bool                       // standbys may get from there what they lack
 	Batches   bool                       // long transactions are open: a standby that is started may let nobody in before it has more log (P12)
 	Lasting   Lasting                    // what does not heal
-	Barred    int                        // the instance of that number, from 1, may not lead
+	Revoked   int                        // the instance of that number, from 1, may not lead
 	Rewind    time.Duration              // that a rewind takes at least
 	Tags      [8]model.Tags              // what is declared of each instance
 	Script    []Strike                   // unless nil, these happen instead of drawn faults
@@ -62,22 +62,22 @@ type World struct {
 	detect   [8]time.Duration // by host: silence that means failure, as learned
 	rules    []rule
 
-	records     uint32
-	pids        uint64
-	connections uint64
-	lives       int
-	turns       uint64
-	replayPace  int
-	lazy        int
-	heard       [1]ha.Report // scratch
-	seen        []ha.Member  // scratch
-	dark        int          // the host without power for ever, from 1
-	broken      int          // the host that does not heal, from 1
-	walLoss     int
-	talks       bool
-	stray       bool // somebody promoted by hand
-	restored    bool // the store was
-	regiven     bool // it may have given out a timeline's number again since
+	records      uint32
+	pids         uint64
+	connections  uint64
+	incarnations int
+	turns        uint64
+	replayPace   int
+	lazy         int
+	heard        [1]ha.Report // scratch
+	seen         []ha.Member  // scratch
+	dark         int          // the host without power for ever, from 1
+	broken       int          // the host that does not heal, from 1
+	walLoss      int
+	talks        bool
+	stray        bool // somebody promoted by hand
+	restored     bool // the store was
+	regiven      bool // it may have given out a timeline's number again since
 
 	oracle  oracle
 	Struck  []Strike
@@ -112,28 +112,28 @@ func New(o Options) *World {
 // settle makes the cluster that the walk begins with: the first instance leads, the others follow it.
 func (w *World) settle() {
 	var instances []model.Instance
-	var standbys []model.Life
+	var standbys []model.Incarnation
 	for h := range w.Instances {
 		i := model.Instance{
-			Name: w.hosts[h].instance, Cluster: cluster, Ordinal: h, Host: w.hosts[h].name, Life: w.newLife(h), Wanted: model.WantRunning,
+			Name: w.hosts[h].instance, Cluster: cluster, Ordinal: h, Host: w.hosts[h].name, Incarnation: w.newIncarnation(h), Desired: model.DesiredRunning,
 		}
 		instances = append(instances, i)
 		if h > 0 && len(standbys) < w.Instances-1 {
-			standbys = append(standbys, i.Life)
+			standbys = append(standbys, i.Incarnation)
 		}
 	}
 	mode := model.Quorum
 	if w.Lease {
 		mode = model.Lease
 	}
-	l := ha.Found(cluster, mode, instances[0].Life)
+	l := ha.Found(cluster, mode, instances[0].Incarnation)
 	l.ReadFencing = w.Fenced
 	if w.n(8) > 0 {
 		first := w.newRecord(1)
 		l.Phase, l.SteadyEpoch, l.SystemID, l.Serving = model.Steady, 1, fmt.Sprint(first.id), true
-		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Leader: l.Leader, State: model.TimelineSteady}}
+		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: l.Primary, State: model.TimelineSteady}}
 		if w.Acks > 0 && !w.Lease {
-			l.Rule = model.Rule{Leader: l.Leader, Standbys: standbys, Acks: w.Acks, Version: 7}
+			l.Rule = model.SyncRule{Primary: l.Primary, Standbys: standbys, Acks: w.Acks, Version: 7}
 		}
 		for h := range w.Instances {
 			w.hosts[h].founded(instances[h], first, h == 0)

@@ -49,7 +49,7 @@ func TestRender(t *testing.T) {
 	golden(t, "closed", closed)
 	s := settings()
 	s.Major, s.Open, s.AllowedSources = 18, true, []string{"192.168.0.9/16", "10.1.0.7/32"}
-	s.SyncNames = SyncNames(1, []string{model.Life("abcdefgh").MemberName(3), model.Life("ijklmnop").MemberName(3)})
+	s.SyncNames = SyncNames(1, []string{model.Incarnation("abcdefgh").MemberName(3), model.Incarnation("ijklmnop").MemberName(3)})
 	open, err := Render(s)
 	if err != nil {
 		t.Fatal(err)

@@ -43,20 +43,20 @@ func Needed(names string) (acks int) {
 var namedMember = regexp.MustCompile(`"(pgctl\.[^"]+)"`)
 
 // Named are the members in a value that SyncNames made.
-func Named(names string) (lives []model.Life) {
+func Named(names string) (incarnations []model.Incarnation) {
 	for _, m := range namedMember.FindAllStringSubmatch(names, -1) {
-		if life, _, ok := model.ParseMemberName(m[1]); ok {
-			lives = append(lives, life)
+		if incarnation, _, ok := model.ParseMemberName(m[1]); ok {
+			incarnations = append(incarnations, incarnation)
 		}
 	}
-	return lives
+	return incarnations
 }
 
 // memberSlots lists their slots.
 func memberSlots(names string) string {
 	var slots []string
-	for _, life := range Named(names) {
-		slots = append(slots, life.Slot())
+	for _, incarnation := range Named(names) {
+		slots = append(slots, incarnation.Slot())
 	}
 	return strings.Join(slots, ", ")
 }

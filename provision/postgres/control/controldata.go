@@ -46,7 +46,7 @@ func ParseControlData(data []byte) (ControlData, error) {
 		SystemID: fmt.Sprint(binary.NativeEndian.Uint64(data)), State: controlStates[state],
 		Timeline: model.Timeline(number(48)), Checkpoint: lsn(32), Redo: lsn(40),
 		MinRecovery: model.Position{LSN: lsn(136), Timeline: model.Timeline(number(144))},
-		Leader: map[string]int{
+		Primary: map[string]int{
 			"max_connections": int(number(180)), "max_worker_processes": int(number(184)), "max_wal_senders": int(number(188)),
 			"max_prepared_transactions": int(number(192)), "max_locks_per_transaction": int(number(196)),
 		},

@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// BinFolders is where distributions install PostgreSQL, as globs.
-var BinFolders = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/local/pgsql/bin"}
+// BinDirs is where distributions install PostgreSQL, as globs.
+var BinDirs = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/local/pgsql/bin"}
 
 var versionPattern = regexp.MustCompile(`^postgres \(PostgreSQL\) (([0-9]+)\.([0-9]+))`)
 

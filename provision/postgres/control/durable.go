@@ -41,7 +41,7 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}
-	return durable.SyncFolders(filepath.Dir(path))
+	return durable.SyncDirs(filepath.Dir(path))
 }
 
 // write makes a durable file of the instance's OS user; false when it had that content already.
@@ -58,7 +58,7 @@ func remove(path string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, durable.SyncFolders(filepath.Dir(path)))
+	return errors.Join(err, durable.SyncDirs(filepath.Dir(path)))
 }
 
 func exists(path string) bool {
@@ -69,15 +69,15 @@ func exists(path string) bool {
 // prepare makes the instance's folders. The upper ones can be passed by everybody, since Postgres runs
 // as another user; its own one belongs to it.
 func (i *Instance) prepare() error {
-	own := []string{i.Folder(), filepath.Join(i.Folder(), "log"), filepath.Join(i.Folder(), "tls")}
+	own := []string{i.Dir(), filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
 	if !exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
 	}
-	upper := filepath.Dir(i.Folder())
+	upper := filepath.Dir(i.Dir())
 	for _, dir := range []string{filepath.Dir(upper), upper} { // not the one above: without its disk it is not there
 		err := os.Mkdir(dir, 0o755)
 		if err == nil {
-			err = durable.SyncFolders(filepath.Dir(dir))
+			err = durable.SyncDirs(filepath.Dir(dir))
 		}
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
@@ -94,7 +94,7 @@ func (i *Instance) prepare() error {
 			return err
 		}
 	}
-	return durable.SyncFolders(filepath.Dir(i.Folder()))
+	return durable.SyncDirs(filepath.Dir(i.Dir()))
 }
 
 // folder makes one folder that only the instance's OS user may enter.

@@ -38,7 +38,7 @@ func (i *Instance) hint(err error) string {
 	case errors.Is(err, syscall.EROFS), strings.Contains(text, "Read-only file system"):
 		return "the file system of " + i.Data + " is read-only: look at the kernel's messages"
 	case errors.Is(err, fs.ErrPermission), strings.Contains(text, "Permission denied"):
-		return fmt.Sprintf("%s and all folders above must let the user %s pass, and what is in %s must be its own", i.Data, i.owner(), i.Folder())
+		return fmt.Sprintf("%s and all folders above must let the user %s pass, and what is in %s must be its own", i.Data, i.owner(), i.Dir())
 	}
 	return ""
 }

@@ -12,10 +12,10 @@ import (
 
 // ForgetRows has the slots of lives that follow somebody else keep no rows any more, only log. A server that led has them from then,
 // and as a standby with hot_standby_feedback it would keep its own leader from removing those rows for ever.
-func (i *Instance) ForgetRows(ctx context.Context, lives []model.Life) error {
+func (i *Instance) ForgetRows(ctx context.Context, incarnations []model.Incarnation) error {
 	var names []string
-	for _, life := range lives {
-		names = append(names, life.Slot())
+	for _, incarnation := range incarnations {
+		names = append(names, incarnation.Slot())
 	}
 	idle, err := i.strings(ctx, `select slot_name::text from pg_replication_slots where slot_name = any ($1) and slot_type = 'physical'
 		and active_pid is null and wal_status <> 'lost' and (xmin is not null or catalog_xmin is not null)`, names)

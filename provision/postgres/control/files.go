@@ -89,7 +89,7 @@ func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 
 // checkConf lets the server program read a postgresql.conf.
 func (i *Instance) checkConf(ctx context.Context, conf string) error {
-	dir := filepath.Join(i.Folder(), "check")
+	dir := filepath.Join(i.Dir(), "check")
 	if err := i.folder(dir); err != nil {
 		return err
 	}

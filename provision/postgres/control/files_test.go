@@ -25,7 +25,7 @@ func TestAFailoverChecksNoConfiguration(t *testing.T) {
 			func() { s.Open, s.ReplayNow, s.RestoreCommand = true, false, "pgctl wal get" },
 			func() { s.Open, s.PrimaryConninfo, s.PrimarySlot, s.RestoreCommand = false, "", "", "" },
 			func() {
-				s.Open, s.ArchiveCommand, s.SyncNames = true, "pgctl wal push", config.SyncNames(1, []string{model.Life("abcdefgh").MemberName(3)})
+				s.Open, s.ArchiveCommand, s.SyncNames = true, "pgctl wal push", config.SyncNames(1, []string{model.Incarnation("abcdefgh").MemberName(3)})
 			},
 		} {
 			change()

@@ -33,7 +33,7 @@ const password = `p:a\ss 'word`
 // versions are the installed ones, and those in PGCTL_TEST_POSTGRES.
 func versions(t *testing.T) []model.PostgresVersion {
 	t.Helper()
-	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinFolders...)
+	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
 	all := control.Discover(t.Context(), globs)
 	if len(all) == 0 {
 		t.Fatal("no PostgreSQL from 15 to 18 is installed")
@@ -52,7 +52,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, version model.PostgresVersion) *cluster {
 	t.Helper()
-	dir, err := os.MkdirTemp(quickFolder(), "pgctl")
+	dir, err := os.MkdirTemp(quickDir(), "pgctl")
 	if err == nil {
 		err = os.Chmod(dir, 0o755)
 	}
@@ -65,8 +65,8 @@ func newCluster(t *testing.T, version model.PostgresVersion) *cluster {
 	return &cluster{t: t, ctx: ctx, version: version, dir: dir, secrets: certificates(t)}
 }
 
-// quickFolder is one in memory if there is room, since most of the time would go into fsync.
-func quickFolder() string {
+// quickDir is one in memory if there is room, since most of the time would go into fsync.
+func quickDir() string {
 	const memory, room = "/dev/shm", 4 << 30
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(memory, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < room {
@@ -111,7 +111,7 @@ type node struct {
 
 func (c *cluster) options(n int) control.Options {
 	return control.Options{
-		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop", Life: model.Life(fmt.Sprintf("life000%d", n)),
+		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop", Incarnation: model.Incarnation(fmt.Sprintf("life000%d", n)),
 		Version: c.version, SocketDir: filepath.Join(c.dir, fmt.Sprint(n)), Port: freePort(c.t),
 		Processes: process.Local{}, Log: slog.New(slog.DiscardHandler),
 	}
@@ -232,8 +232,8 @@ func (c *cluster) lead(n *node) {
 
 // follow makes n stream from the leader under its member's name.
 func (n *node) follow(leader *node, e model.Epoch) {
-	n.conf.PrimaryConninfo = config.Conninfo(n.Upstream("127.0.0.1", leader.Port, n.Life.MemberName(e)))
-	n.conf.PrimarySlot = n.Life.Slot()
+	n.conf.PrimaryConninfo = config.Conninfo(n.Upstream("127.0.0.1", leader.Port, n.Incarnation.MemberName(e)))
+	n.conf.PrimarySlot = n.Incarnation.Slot()
 	n.apply()
 }
 
@@ -241,10 +241,10 @@ func (n *node) follow(leader *node, e model.Epoch) {
 func (c *cluster) standby(number int, leader *node, e model.Epoch) *node {
 	c.t.Helper()
 	n := c.node(number)
-	leader.must(leader.EnsureSlots(c.ctx, []model.Life{n.Life}))
+	leader.must(leader.EnsureSlots(c.ctx, []model.Incarnation{n.Incarnation}))
 	var done, total int64
 	from := n.Upstream("127.0.0.1", leader.Port, "")
-	n.must(n.BaseBackup(c.ctx, from, n.Life.Slot(), func(d, t int64) { done, total = d, t }))
+	n.must(n.BaseBackup(c.ctx, from, n.Incarnation.Slot(), func(d, t int64) { done, total = d, t }))
 	if done == 0 || total == 0 {
 		c.t.Errorf("progress of the base backup: %d of %d bytes", done, total)
 	}

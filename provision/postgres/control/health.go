@@ -190,14 +190,14 @@ func (i *Instance) writeProbe(ctx context.Context) error {
 		done := make(chan error, 1)
 		i.disk = done
 		was := i.cramped
-		go func() { done <- errors.Join(touch(filepath.Join(i.Folder(), "probe")), roomy(i.Folder(), was)) }()
+		go func() { done <- errors.Join(touch(filepath.Join(i.Dir(), "probe")), roomy(i.Dir(), was)) }()
 	}
 	select {
 	case err := <-i.disk:
 		i.disk, i.cramped = nil, errors.Is(err, syscall.ENOSPC)
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("write and fsync in %s: %w", i.Folder(), ctx.Err())
+		return fmt.Errorf("write and fsync in %s: %w", i.Dir(), ctx.Err())
 	}
 }
 
@@ -223,7 +223,7 @@ func roomy(dir string, was bool) error {
 }
 
 // Room is how many bytes the server can still write to its disk; math.MaxUint64 where the file system does not say.
-func (i *Instance) Room() (uint64, error) { return room(i.Folder()) }
+func (i *Instance) Room() (uint64, error) { return room(i.Dir()) }
 
 // room is how many bytes an ordinary user can still write to a folder's file system: no end where that does not say, as some
 // in a network.

@@ -19,7 +19,7 @@ var (
 
 // History is the ancestry of a timeline as its history file in pg_wal says; empty for the first
 // timeline and for a placeholder. CodeNotFound when the file is not there.
-func (i *Instance) History(t model.Timeline) (model.LogHistory, error) {
+func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
 	if t <= 1 {
 		return nil, nil
 	}

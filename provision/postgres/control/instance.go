@@ -54,17 +54,17 @@ type Processes interface {
 
 // Options says which instance, and where it lives.
 type Options struct {
-	Data      string // the daemon's data folder; the instance is in Data/instances/Name/Life
-	Name      string
-	Cluster   string
-	Life      model.Life
-	Version   model.PostgresVersion
-	SocketDir string // of the Unix socket; short, since the kernel allows 107 bytes for the whole path
-	Port      int
-	OSUser    string // who runs Postgres when the daemon is root; "postgres" when empty
-	Processes Processes
-	Repaired  func(what string) // told what was put right in our files; may be nil, must not block
-	Log       *slog.Logger
+	Data        string // the daemon's data folder; the instance is in Data/instances/Name/Life
+	Name        string
+	Cluster     string
+	Incarnation model.Incarnation
+	Version     model.PostgresVersion
+	SocketDir   string // of the Unix socket; short, since the kernel allows 107 bytes for the whole path
+	Port        int
+	OSUser      string // who runs Postgres when the daemon is root; "postgres" when empty
+	Processes   Processes
+	Repaired    func(what string) // told what was put right in our files; may be nil, must not block
+	Log         *slog.Logger
 }
 
 // Instance is one PostgreSQL instance of this host. Its methods may be called from several goroutines.
@@ -97,8 +97,8 @@ const maxSocketPath = 107
 // New names an instance; nothing is touched. It fails for an invalid life, an OS user that does not
 // exist and a socket path that is too long.
 func New(o Options) (*Instance, error) {
-	if !o.Life.Valid() {
-		return nil, model.Errorf(model.CodeInvalid, "%q is not a life", o.Life)
+	if !o.Incarnation.Valid() {
+		return nil, model.Errorf(model.CodeInvalid, "%q is not a life", o.Incarnation)
 	}
 	i := &Instance{Options: o, turn: make(chan struct{}, 1)}
 	i.turn <- struct{}{}
@@ -142,23 +142,23 @@ func (i *Instance) setUser() error {
 	return nil
 }
 
-// Folder is the instance's own folder, one per life.
-func (i *Instance) Folder() string {
-	return filepath.Join(i.Data, "instances", i.Name, string(i.Life))
+// Dir is the instance's own folder, one per life.
+func (i *Instance) Dir() string {
+	return filepath.Join(i.Data, "instances", i.Name, string(i.Incarnation))
 }
 
 // PGData is the data directory.
-func (i *Instance) PGData() string { return filepath.Join(i.Folder(), "pgdata") }
+func (i *Instance) PGData() string { return filepath.Join(i.Dir(), "pgdata") }
 
 // Passfile is where the instance's replication password lies.
-func (i *Instance) Passfile() string { return filepath.Join(i.Folder(), "passfile") }
+func (i *Instance) Passfile() string { return filepath.Join(i.Dir(), "passfile") }
 
 // ServerLog is the file that Postgres writes its messages to.
-func (i *Instance) ServerLog() string { return filepath.Join(i.Folder(), "log", "postgresql.log") }
+func (i *Instance) ServerLog() string { return filepath.Join(i.Dir(), "log", "postgresql.log") }
 
 // TLS says where the instance's certificate, key and authority lie.
 func (i *Instance) TLS() config.TLS {
-	dir := filepath.Join(i.Folder(), "tls")
+	dir := filepath.Join(i.Dir(), "tls")
 	return config.TLS{
 		Cert: filepath.Join(dir, "server.crt"),
 		Key:  filepath.Join(dir, "server.key"),

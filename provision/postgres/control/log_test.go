@@ -10,7 +10,7 @@ import (
 // TestLogTurns: a server's log does not fill the disk, and what it says afterwards is in the same file. In a temporary
 // folder in memory the whole log is emptied, on a disk only what was copied.
 func TestLogTurns(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Life: "abcdefgh"}, uid: os.Getuid(), gid: os.Getgid()}
+	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}, uid: os.Getuid(), gid: os.Getgid()}
 	if err := os.MkdirAll(filepath.Dir(i.ServerLog()), 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -75,7 +75,7 @@ func (i *Instance) BaseBackup(
 		args = append(args, "--no-verify-checksums")
 	}
 	return i.make(ctx, func() error {
-		before, err := room(i.Folder())
+		before, err := room(i.Dir())
 		if small := i.small.Load(); small != nil && err == nil && before <= small.left+small.left/10 && small.refused < refusals {
 			i.small.Store(&smallDisk{small.left, small.refused + 1})
 			return i.tooSmall(before) // a copy begins with a checkpoint of the source: it is not asked in vain
@@ -117,7 +117,7 @@ func (i *Instance) whileFits(stop context.CancelCauseFunc, before uint64, progre
 	return func(done, total int64) {
 		next := 3 * uint64(max(done-last, 0)) // it speaks once a second, and may be faster in the next
 		last = done
-		if left, err := room(i.Folder()); err == nil && left < max(before/20, 1<<30, next) && left < uint64(max(total-done, 0)) {
+		if left, err := room(i.Dir()); err == nil && left < max(before/20, 1<<30, next) && left < uint64(max(total-done, 0)) {
 			i.small.Store(&smallDisk{left: before})
 			stop(i.tooSmall(before))
 		}
@@ -145,7 +145,7 @@ func (i *Instance) make(ctx context.Context, fill func() error) error {
 	if exists(i.fresh()) && !exists(making) {
 		return model.Errorf(model.CodeRefused, "%s was not made by pgctl", i.fresh()).WithHint("move it away")
 	}
-	if _, err := i.write(making, []byte(i.Life)); err != nil {
+	if _, err := i.write(making, []byte(i.Incarnation)); err != nil {
 		return err
 	}
 	if err := i.Processes.KillAll(ctx, i.fresh()); err != nil { // of an earlier attempt

@@ -24,7 +24,7 @@ func TestACopyThatDoesNotFitIsStopped(t *testing.T) {
 	} {
 		i := &Instance{Options: Options{Data: t.TempDir()}}
 		ctx, stop := context.WithCancelCause(t.Context())
-		if err := os.MkdirAll(i.Folder(), 0o755); err != nil {
+		if err := os.MkdirAll(i.Dir(), 0o755); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := i.whileFits(stop, c.before, nil).Write([]byte(c.said)); err != nil {

@@ -18,11 +18,11 @@ import (
 
 // marker is the file pgctl.life in the data directory: whose it is.
 type marker struct {
-	Version  int        `json:"version"`
-	Life     model.Life `json:"life"`
-	Instance string     `json:"instance"`
-	Cluster  string     `json:"cluster"`
-	SystemID string     `json:"systemID"`
+	Version     int               `json:"version"`
+	Incarnation model.Incarnation `json:"life"`
+	Instance    string            `json:"instance"`
+	Cluster     string            `json:"cluster"`
+	SystemID    string            `json:"systemID"`
 }
 
 const (
@@ -66,20 +66,20 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 		return false, i.refused("its marker is not readable")
 	}
 	if want := i.marker(found); m != want {
-		return false, i.refused("its marker names life %s of %s (%s), system identifier %s", m.Life, m.Instance,
+		return false, i.refused("its marker names life %s of %s (%s), system identifier %s", m.Incarnation, m.Instance,
 			m.Cluster, m.SystemID)
 	}
 	return true, nil
 }
 
 func (i *Instance) refused(format string, args ...any) *model.Error {
-	return model.Errorf(model.CodeRefused, "%s is not the data of life %s of %s: %s", i.PGData(), i.Life, i.Name,
+	return model.Errorf(model.CodeRefused, "%s is not the data of life %s of %s: %s", i.PGData(), i.Incarnation, i.Name,
 		fmt.Sprintf(format, args...)).WithHint("it is left as it is; move it away, or have the instance made anew")
 }
 
 func (i *Instance) marker(systemID string) marker {
 	return marker{
-		Version: markerVersion, Life: i.Life, Instance: i.Name, Cluster: i.Cluster, SystemID: systemID,
+		Version: markerVersion, Incarnation: i.Incarnation, Instance: i.Name, Cluster: i.Cluster, SystemID: systemID,
 	}
 }
 

@@ -14,9 +14,9 @@ import (
 )
 
 // Member is the life and epoch that the sender serves, if its name, role and slot are a member's.
-func (s Sender) Member() (model.Life, model.Epoch, bool) {
-	life, epoch, ok := model.ParseMemberName(s.Name)
-	return life, epoch, ok && s.Role == config.ReplicationRole && s.Slot == life.Slot()
+func (s Sender) Member() (model.Incarnation, model.Epoch, bool) {
+	incarnation, epoch, ok := model.ParseMemberName(s.Name)
+	return incarnation, epoch, ok && s.Role == config.ReplicationRole && s.Slot == incarnation.Slot()
 }
 
 // Impostor says whether it streams under a member's name without being one: it could acknowledge.

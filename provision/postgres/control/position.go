@@ -29,7 +29,7 @@ const (
 	walHeader    = 40 // of a page of WAL, at most; no record ends in it
 )
 
-func (i *Instance) positionFile() string { return filepath.Join(i.Folder(), "position.json") }
+func (i *Instance) positionFile() string { return filepath.Join(i.Dir(), "position.json") }
 
 // NotePosition notes durably that the data holds the log up to a position, which must be the end of a
 // record that is flushed. Nothing when the WAL of it is not there any more.

@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// LeaderProbe is what a member learns about its leader by connecting to it.
-type LeaderProbe struct {
+// PrimaryProbe is what a member learns about its leader by connecting to it.
+type PrimaryProbe struct {
 	Answered bool      // any answer of a living server, an error too
 	Refused  bool      // its host answers, nothing listens
 	Open     bool      // it lets clients in
@@ -24,18 +24,18 @@ type LeaderProbe struct {
 
 const openSQL = "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('" + config.OpenSetting + "', true), '')"
 
-// ProbeLeader connects to the leader as a member does and has it write and flush one record.
-func (i *Instance) ProbeLeader(ctx context.Context, leader config.Upstream) LeaderProbe {
+// ProbePrimary connects to the leader as a member does and has it write and flush one record.
+func (i *Instance) ProbePrimary(ctx context.Context, leader config.Upstream) PrimaryProbe {
 	conn, err := dialUpstream(ctx, leader, "")
 	if said, ok := serverSays(err); ok && said.Code == tooMany { // those of WAL senders are others
 		conn, err = dialUpstream(ctx, leader, "database")
 	}
 	if err != nil {
 		_, answered := errors.AsType[*pgconn.PgError](err)
-		return LeaderProbe{Answered: answered, Refused: errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)}
+		return PrimaryProbe{Answered: answered, Refused: errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)}
 	}
 	defer func() { _ = conn.Close(ctx) }() // it was only to be looked at
-	found := LeaderProbe{Answered: true}
+	found := PrimaryProbe{Answered: true}
 	var open, end string
 	if conn.QueryRow(ctx, openSQL).Scan(&found.Names, &open) == nil {
 		found.Open = found.Names != config.Nobody && open != "off"
@@ -69,6 +69,6 @@ func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (free
 	}
 	err = conn.QueryRow(ctx, `select count(pg_terminate_backend(a.pid)) > 0
 		from pg_replication_slots s join pg_stat_activity a on a.pid = s.active_pid
-		where s.slot_name = $1 and a.backend_start < current_timestamp - interval '1 s'`, i.Life.Slot()).Scan(&freed)
+		where s.slot_name = $1 and a.backend_start < current_timestamp - interval '1 s'`, i.Incarnation.Slot()).Scan(&freed)
 	return freed, errors.Join(err, closeConn(conn))
 }

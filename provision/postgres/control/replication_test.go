@@ -36,7 +36,7 @@ func TestReplication(t *testing.T) {
 			promotionCutOff(t, d)
 			pausesWithLess(t, a, b, d)
 			unblocks(t, a, b)
-			pledges(t, a, b)
+			promises(t, a, b)
 			promotes(t, a, b, d)
 			rewinds(t, a, b)
 			rewindsTheHasty(t, a, b)
@@ -50,11 +50,11 @@ func slotInUse(t *testing.T, a, d *node) {
 	t.Helper()
 	streams := func(o control.Observation) bool { return o.Receiver != nil }
 	d.until("stream", streams)
-	a.must(a.DropSlot(a.c.ctx, d.Life))
-	if have, err := a.Slots(a.c.ctx); err != nil || have[d.Life] != 0 {
+	a.must(a.DropSlot(a.c.ctx, d.Incarnation))
+	if have, err := a.Slots(a.c.ctx); err != nil || have[d.Incarnation] != 0 {
 		t.Errorf("its slot is there: %v, %v", have, err)
 	}
-	a.must(a.EnsureSlots(a.c.ctx, []model.Life{d.Life}))
+	a.must(a.EnsureSlots(a.c.ctx, []model.Incarnation{d.Incarnation}))
 	d.until("stream again", streams)
 }
 
@@ -70,10 +70,10 @@ func (n *node) set(ctx context.Context, names string) error {
 func confirms(t *testing.T, a, b, d *node) {
 	t.Helper()
 	ctx := a.c.ctx
-	lives := []model.Life{b.Life, d.Life}
-	members := []string{b.Life.MemberName(1), d.Life.MemberName(1)}
+	incarnations := []model.Incarnation{b.Incarnation, d.Incarnation}
+	members := []string{b.Incarnation.MemberName(1), d.Incarnation.MemberName(1)}
 	both := sync.Change{
-		Names: config.SyncNames(2, members), Acks: 2, Members: members, Joint: lives, FromNobody: true, Set: a.set,
+		Names: config.SyncNames(2, members), Acks: 2, Members: members, Joint: incarnations, FromNobody: true, Set: a.set,
 	}
 	confirm := func(c sync.Change) model.LSN {
 		t.Helper()
@@ -94,7 +94,7 @@ func confirms(t *testing.T, a, b, d *node) {
 	// d is frozen: a change that needs both is not confirmed, one that needs b alone is, and d's sender,
 	// which does not answer, is ended.
 	freeze(t, d, true)
-	one := sync.Change{Names: config.SyncNames(1, members[:1]), Acks: 1, Members: members[:1], Joint: lives, Set: a.set}
+	one := sync.Change{Names: config.SyncNames(1, members[:1]), Acks: 1, Members: members[:1], Joint: incarnations, Set: a.set}
 	both.FromNobody = false
 	short, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	if _, err := sync.Confirm(short, a, both); model.CodeOf(err) != model.CodeUnavailable {
@@ -107,7 +107,7 @@ func confirms(t *testing.T, a, b, d *node) {
 	}
 	freeze(t, d, false)
 	d.until("stream again", func(o control.Observation) bool { return o.Receiver != nil && o.Receiver.Status == "streaming" })
-	confirm(sync.Change{Names: "", Joint: lives[:1], ToNobody: true, Set: a.set})
+	confirm(sync.Change{Names: "", Joint: incarnations[:1], ToNobody: true, Set: a.set})
 	a.must(a.sql(ctx, "insert into public.t values (1)"))
 	both.FromNobody = true
 	confirm(both)
@@ -127,9 +127,9 @@ func freeze(t *testing.T, n *node, stop bool) {
 func slots(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
-	lives := []model.Life{a.Life, "life0009"}
-	b.must(b.EnsureSlots(ctx, lives))
-	b.must(b.EnsureSlots(ctx, lives))
+	incarnations := []model.Incarnation{a.Incarnation, "life0009"}
+	b.must(b.EnsureSlots(ctx, incarnations))
+	b.must(b.EnsureSlots(ctx, incarnations))
 	before, err := b.Slots(ctx)
 	b.must(err)
 	lsn, err := a.FlushedProbe(ctx)
@@ -138,7 +138,7 @@ func slots(t *testing.T, a, b *node) {
 	b.must(b.AdvanceSlot(ctx, "life0009", lsn))
 	b.must(b.AdvanceSlot(ctx, "life0009", lsn-1))
 	after, err := b.Slots(ctx)
-	if err != nil || after["life0009"] != lsn || after[a.Life] != before[a.Life] {
+	if err != nil || after["life0009"] != lsn || after[a.Incarnation] != before[a.Incarnation] {
 		t.Errorf("slots %v, before %v, wanted %s; %v", after, before, lsn, err)
 	}
 	b.must(b.DropSlot(ctx, "life0009"))
@@ -146,7 +146,7 @@ func slots(t *testing.T, a, b *node) {
 	if after, err = b.Slots(ctx); err != nil || len(after) != 1 {
 		t.Errorf("slots %v, %v", after, err)
 	}
-	if err := b.EnsureSlots(ctx, []model.Life{"No Life"}); err == nil {
+	if err := b.EnsureSlots(ctx, []model.Incarnation{"No Life"}); err == nil {
 		t.Error("a slot for what is no life")
 	}
 }
@@ -197,7 +197,7 @@ func unblocked(t *testing.T, a, b *node, conflict ...string) {
 }
 
 // b is cut off from a, also by a restart, and says how far it got; a waits for nobody any more.
-func pledges(t *testing.T, a, b *node) {
+func promises(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
 	a.writesMuch()
@@ -260,7 +260,7 @@ func promotes(t *testing.T, a, b, d *node) {
 	if _, err := b.History(6); model.CodeOf(err) != model.CodeNotFound {
 		t.Errorf("no such timeline: %v", err)
 	}
-	b.must(b.EnsureSlots(ctx, []model.Life{a.Life, d.Life}))
+	b.must(b.EnsureSlots(ctx, []model.Incarnation{a.Incarnation, d.Incarnation}))
 	b.conf.SyncNames = ""
 	b.apply()
 	b.must(b.sql(ctx, "insert into public.t values (3)"))
@@ -274,8 +274,8 @@ func rewinds(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
 	a.conf.SyncNames = config.Nobody
-	a.conf.PrimaryConninfo = config.Conninfo(a.Upstream("127.0.0.1", b.Port, a.Life.MemberName(2)))
-	a.conf.PrimarySlot = a.Life.Slot()
+	a.conf.PrimaryConninfo = config.Conninfo(a.Upstream("127.0.0.1", b.Port, a.Incarnation.MemberName(2)))
+	a.conf.PrimarySlot = a.Incarnation.Slot()
 	source, begun := a.Upstream("127.0.0.1", b.Port, ""), 0
 	begins := func() error { begun++; return nil }
 	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), begins); model.CodeOf(err) != model.CodeUnavailable || begun > 0 {
@@ -290,7 +290,7 @@ func rewinds(t *testing.T, a, b *node) {
 	a.must(a.ForgetRewound())
 	a.start()
 	a.until("follow", func(o control.Observation) bool {
-		return o.InRecovery && o.Timeline == 5 && o.Receiver != nil && o.Receiver.Name == a.Life.MemberName(2)
+		return o.InRecovery && o.Timeline == 5 && o.Receiver != nil && o.Receiver.Name == a.Incarnation.MemberName(2)
 	})
 	p, err := b.FlushedProbe(ctx)
 	b.must(err)

@@ -13,11 +13,11 @@ import (
 // when it cannot. So there is a file that only takes up room, to be removed when a server shall be read on a full disk.
 const reserved = 4 << 20
 
-func (i *Instance) reserve() string { return filepath.Join(i.Folder(), "reserve") }
+func (i *Instance) reserve() string { return filepath.Join(i.Dir(), "reserve") }
 
 // KeepReserve takes the room while there is plenty of it.
 func (i *Instance) KeepReserve() error {
-	if _, err := os.Stat(i.reserve()); err == nil || roomy(i.Folder(), true) != nil {
+	if _, err := os.Stat(i.reserve()); err == nil || roomy(i.Dir(), true) != nil {
 		return nil
 	}
 	f, err := os.OpenFile(i.reserve(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

@@ -9,10 +9,10 @@ import (
 
 // RestorePermit is the file without which a standby takes nothing from an archive, whatever restore_command its
 // startup process still goes by: the history of which it may have the log, as JSON.
-func (i *Instance) RestorePermit() string { return filepath.Join(i.Folder(), "restore.json") }
+func (i *Instance) RestorePermit() string { return filepath.Join(i.Dir(), "restore.json") }
 
 // PermitRestore writes that file, or, for nil, removes it.
-func (i *Instance) PermitRestore(h model.LogHistory) error {
+func (i *Instance) PermitRestore(h model.TimelineHistory) error {
 	if h == nil {
 		return remove(i.RestorePermit())
 	}

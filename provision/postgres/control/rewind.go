@@ -20,12 +20,12 @@ import (
 var ErrCopyNeeded = errors.New("a fresh copy is needed")
 
 // rewinding is the file that says that a rewind was begun and not completed.
-func (i *Instance) rewinding() string { return filepath.Join(i.Folder(), "rewinding") }
+func (i *Instance) rewinding() string { return filepath.Join(i.Dir(), "rewinding") }
 
 // rewound is the file that says that a rewind was completed: whoever asked for it may have been killed
 // before it noted that, and a second one would find neither a server that was shut down in order nor one
 // that can recover without the source.
-func (i *Instance) rewound() string { return filepath.Join(i.Folder(), "rewound") }
+func (i *Instance) rewound() string { return filepath.Join(i.Dir(), "rewound") }
 
 // ForgetRewound makes the next Rewind a new one; without it, it is the same as the last.
 func (i *Instance) ForgetRewound() error { return remove(i.rewound()) }
@@ -245,5 +245,5 @@ func (i *Instance) restore(ctx context.Context, f config.Files) error {
 	if err := os.Rename(i.rewinding(), i.rewound()); err != nil {
 		return err
 	}
-	return errors.Join(durable.SyncFolders(i.Folder()), ctx.Err())
+	return errors.Join(durable.SyncDirs(i.Dir()), ctx.Err())
 }

@@ -192,7 +192,7 @@ func opens(t *testing.T, n *node) {
 // seen holds what a member sees of a leader: also whether it lets clients in, whatever its commits wait for.
 func (n *node) seen(t *testing.T, open bool) {
 	t.Helper()
-	if p := n.ProbeLeader(n.c.ctx, n.Upstream("127.0.0.1", n.Port, "")); !p.Answered || p.Open != open || p.Closed == open || p.Written == 0 || p.Names != n.conf.SyncNames {
+	if p := n.ProbePrimary(n.c.ctx, n.Upstream("127.0.0.1", n.Port, "")); !p.Answered || p.Open != open || p.Closed == open || p.Written == 0 || p.Names != n.conf.SyncNames {
 		t.Errorf("a member sees %+v", p)
 	}
 }
@@ -302,7 +302,7 @@ func TestForeignIsRefused(t *testing.T) {
 	if _, err := n.Exists("1"); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("the cluster has another system identifier: %v", err)
 	}
-	n.must(os.WriteFile(filepath.Join(n.Folder(), "rewinding"), nil, 0o600))
+	n.must(os.WriteFile(filepath.Join(n.Dir(), "rewinding"), nil, 0o600))
 	if _, err := n.Exists(""); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("half rewound: %v", err)
 	}

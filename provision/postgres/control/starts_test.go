@@ -20,9 +20,9 @@ func findsNoRoom(t *testing.T, a *node) {
 		return // mounts need root
 	}
 	n := a.c.node(4)
-	a.must(os.MkdirAll(n.Folder(), 0o755))
-	a.must(syscall.Mount("tmpfs", n.Folder(), "tmpfs", 0, "size=16m,mode=755"))
-	t.Cleanup(func() { _ = syscall.Unmount(n.Folder(), syscall.MNT_DETACH) })
+	a.must(os.MkdirAll(n.Dir(), 0o755))
+	a.must(syscall.Mount("tmpfs", n.Dir(), "tmpfs", 0, "size=16m,mode=755"))
+	t.Cleanup(func() { _ = syscall.Unmount(n.Dir(), syscall.MNT_DETACH) })
 	_, err := n.WriteSecrets(a.c.secrets)
 	a.must(err)
 	from := n.Upstream("127.0.0.1", a.Port, "")
@@ -94,7 +94,7 @@ func pausesWithLess(t *testing.T, a *node, standbys ...*node) {
 		n.until("pause", func(o control.Observation) bool { return o.Paused })
 		data, err := n.ControlData(n.c.ctx)
 		n.must(err)
-		n.conf.AtLeast, a.conf.AtLeast = data.Leader, data.Leader
+		n.conf.AtLeast, a.conf.AtLeast = data.Primary, data.Primary
 		n.apply()
 		n.until("end", func(o control.Observation) bool {
 			_ = n.EndPause(n.c.ctx) // it may not have read its files yet, or be ending
@@ -110,7 +110,7 @@ func forgetsRows(t *testing.T, a, d *node) {
 	t.Helper()
 	d.conf.Parameters["hot_standby_feedback"] = "on"
 	d.apply()
-	slot := " from pg_replication_slots where slot_name = '" + d.Life.Slot() + "' and "
+	slot := " from pg_replication_slots where slot_name = '" + d.Incarnation.Slot() + "' and "
 	a.until("keep rows", func(control.Observation) bool { return a.number("select count(*)"+slot+"xmin is not null") == 1 })
 	delete(d.conf.Parameters, "hot_standby_feedback")
 	_, err := d.Stop(d.c.ctx, time.Minute)
@@ -118,7 +118,7 @@ func forgetsRows(t *testing.T, a, d *node) {
 	a.until("see it go", func(control.Observation) bool { return a.number("select count(*)"+slot+"active_pid is null") == 1 })
 	const kept = "(restart_lsn - '0/0')::bigint"
 	before := a.number("select " + kept + slot + "xmin is not null")
-	a.must(a.ForgetRows(a.c.ctx, []model.Life{d.Life}))
+	a.must(a.ForgetRows(a.c.ctx, []model.Incarnation{d.Incarnation}))
 	if after := a.number("select coalesce(max(" + kept + "), 0)" + slot + "xmin is null"); after != before {
 		t.Errorf("the log is kept from %d instead of %d", after, before)
 	}

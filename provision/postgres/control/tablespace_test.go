@@ -9,7 +9,7 @@ import (
 
 // Whoever can raise an error can write to the log. A folder named postmaster.pid would keep a server from ever starting.
 func TestTablespacesAreNotMadeForClients(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), SocketDir: t.TempDir(), Name: "shop-0", Life: "abcdefgh"}}
+	i := &Instance{Options: Options{Data: t.TempDir(), SocketDir: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}}
 	other := t.TempDir()
 	if err := errors.Join(os.MkdirAll(filepath.Dir(i.ServerLog()), 0o700), os.Mkdir(i.PGData(), 0o700), os.Symlink(i.PGData(), other+"/link")); err != nil {
 		t.Fatal(err)

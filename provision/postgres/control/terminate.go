@@ -120,7 +120,7 @@ func (i *Instance) EndPause(ctx context.Context) error {
 	}
 	values := make([]int, 0, len(config.NotLower))
 	for _, name := range config.NotLower {
-		values = append(values, data.Leader[name])
+		values = append(values, data.Primary[name])
 	}
 	return i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		_, err := c.Exec(ctx, `select pg_wal_replay_resume() where pg_get_wal_replay_pause_state() = 'paused' and exists (

@@ -23,7 +23,7 @@ func TestEssence(t *testing.T) {
 // A rewound server begins where the last common checkpoint did, long before its record, and its source has let go of that log:
 // nobody has it any more, and it would ask for ever.
 func TestARewoundServerLacksLog(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Life: "aaaaaaaa"}}
+	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "aaaaaaaa"}}
 	wal := filepath.Join(i.PGData(), "pg_wal")
 	label := "START WAL LOCATION: 0/2000028 (file 000000010000000000000002)\nCHECKPOINT LOCATION: 0/5000060\nBACKUP METHOD: pg_rewind\n"
 	if err := errors.Join(os.MkdirAll(wal, 0o700), os.WriteFile(i.file("backup_label"), []byte(label), 0o600)); err != nil {

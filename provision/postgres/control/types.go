@@ -99,6 +99,6 @@ type ControlData struct {
 	Checkpoint  model.LSN
 	Redo        model.LSN
 	MinRecovery model.Position // end of the recovery that is needed at least; zero when none is
-	// Leader is what the leader had of config.NotLower when it wrote what this standby replayed last.
-	Leader map[string]int
+	// Primary is what the leader had of config.NotLower when it wrote what this standby replayed last.
+	Primary map[string]int
 }

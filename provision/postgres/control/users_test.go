@@ -61,7 +61,7 @@ func TestTheMembersDatabaseComesBack(t *testing.T) {
 				n.must(errors.Join(err, conn.Close(c.ctx)))
 				repaired, err := n.KeepDatabase(c.ctx)
 				n.must(err)
-				if p := n.ProbeLeader(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 || repaired != (harm != "") {
+				if p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 || repaired != (harm != "") {
 					t.Errorf("after %q: repaired %t, a member sees %+v", harm, repaired, p)
 				}
 			}

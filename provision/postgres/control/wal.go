@@ -73,7 +73,7 @@ var walSum = crc32.MakeTable(crc32.Castagnoli)
 type walReader struct {
 	dir     string
 	newest  model.Timeline
-	history model.LogHistory
+	history model.TimelineHistory
 
 	size    model.LSN      // of a segment; 0 before the first was opened
 	file    *os.File       // the segment that is open; nil: none

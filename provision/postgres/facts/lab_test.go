@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 
 // installed are the versions found on this machine and in PGCTL_TEST_POSTGRES, oldest first.
 var installed = sync.OnceValue(func() []model.PostgresVersion {
-	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinFolders...)
+	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
 	return control.Discover(context.Background(), globs)
 })
 
@@ -72,7 +72,7 @@ func on(t *testing.T, fact string, experiment func(*lab)) {
 
 func folder(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(quickFolder(), "facts")
+	dir, err := os.MkdirTemp(quickDir(), "facts")
 	if err == nil {
 		err = own(dir)
 	}
@@ -83,8 +83,8 @@ func folder(t *testing.T) string {
 	return dir
 }
 
-// quickFolder is one in memory if there is room, since most of the time would go into fsync.
-func quickFolder() string {
+// quickDir is one in memory if there is room, since most of the time would go into fsync.
+func quickDir() string {
 	const memory, room = "/dev/shm", 4 << 30
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(memory, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < room {

@@ -69,7 +69,7 @@ func (f *folders) remove() {
 
 // template makes a data directory with an empty table t, and without the databases that nobody connects to.
 func template(bin string) (string, error) {
-	dir, err := os.MkdirTemp(quickFolder(), "facts")
+	dir, err := os.MkdirTemp(quickDir(), "facts")
 	if err != nil {
 		return "", err
 	}

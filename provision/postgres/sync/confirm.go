@@ -18,8 +18,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// Leader is what Confirm needs of the instance; control.Instance has it.
-type Leader interface {
+// Primary is what Confirm needs of the instance; control.Instance has it.
+type Primary interface {
 	Show(ctx context.Context, setting string) (string, error)
 	FlushedProbe(ctx context.Context) (model.LSN, error)
 	Observe(ctx context.Context) (control.Observation, error)
@@ -29,10 +29,10 @@ type Leader interface {
 
 // Change is a new value of synchronous_standby_names to be proven.
 type Change struct {
-	Names   string       // config.SyncNames of the new rule
-	Acks    int          // of the new rule
-	Members []string     // names of the new rule's standbys, Life.MemberName(epoch)
-	Joint   []model.Life // standbys of the joint rule
+	Names   string              // config.SyncNames of the new rule
+	Acks    int                 // of the new rule
+	Members []string            // names of the new rule's standbys, Life.MemberName(epoch)
+	Joint   []model.Incarnation // standbys of the joint rule
 	// FromNobody: commits waited for nobody before; ToNobody: they will.
 	FromNobody, ToNobody bool
 	// Set writes the names into the instance's files, durably and never an older version, and reloads.
@@ -48,7 +48,7 @@ const (
 // Confirm sets the names and returns the position that proves them, or an error when the context ends
 // before; then it can be run again, from the start. The proof holds for the lives that are not lost
 // when it returns.
-func Confirm(ctx context.Context, leader Leader, c Change) (model.LSN, error) {
+func Confirm(ctx context.Context, leader Primary, c Change) (model.LSN, error) {
 	if err := c.set(ctx, leader); err != nil {
 		return 0, err
 	}
@@ -106,9 +106,9 @@ type sender struct {
 func (c Change) judge(
 	senders []control.Sender, older map[sender]bool, probe model.LSN,
 ) (follow []control.Sender, missing int) {
-	flushed := map[model.Life]bool{}
+	flushed := map[model.Incarnation]bool{}
 	for _, s := range senders {
-		life, _, named := model.ParseMemberName(s.Name)
+		incarnation, _, named := model.ParseMemberName(s.Name)
 		if !named || s.State == "backup" {
 			continue
 		}
@@ -119,7 +119,7 @@ func (c Change) judge(
 		// A sender that still catches up takes no acknowledgements before it has read its configuration
 		// again; but others go by the priority that it shows.
 		answered := s.State != "streaming" && s.State != "stopping" || s.Write >= probe
-		stale := slices.Contains(c.Joint, life) && older[sender{s.PID, s.Started}] && (s.Priority != wanted || !answered)
+		stale := slices.Contains(c.Joint, incarnation) && older[sender{s.PID, s.Started}] && (s.Priority != wanted || !answered)
 		if stale || wanted > 0 && s.Impostor() {
 			follow = append(follow, s)
 		}
@@ -127,7 +127,7 @@ func (c Change) judge(
 			s.Flush = s.Write
 		}
 		if _, _, member := s.Member(); member && wanted > 0 && s.State == "streaming" && s.Flush >= probe {
-			flushed[life] = true
+			flushed[incarnation] = true
 		}
 	}
 	return follow, max(0, c.Acks-len(flushed))
@@ -146,7 +146,7 @@ func unconfirmed(follow []control.Sender, missing int, probe model.LSN) error {
 
 // set has the names shown by a new session. Between nobody and somebody waiting the checkpointer must
 // follow too, which only a commit that waits, and one that is released, can show.
-func (c Change) set(ctx context.Context, leader Leader) (err error) {
+func (c Change) set(ctx context.Context, leader Primary) (err error) {
 	if !c.FromNobody && !c.ToNobody || planted.CheckpointerNotWaited.On() {
 		return c.show(ctx, leader, c.Names)
 	}
@@ -174,7 +174,7 @@ func (c Change) set(ctx context.Context, leader Leader) (err error) {
 
 // seenWaiting returns a waiter that was seen waiting: one that returned before the checkpointer knew
 // that commits wait is replaced.
-func seenWaiting(ctx context.Context, leader Leader, w *control.Waiter) (*control.Waiter, error) {
+func seenWaiting(ctx context.Context, leader Primary, w *control.Waiter) (*control.Waiter, error) {
 	err := until(ctx, "commits do not wait", func() (bool, error) {
 		waits, err := w.Waits(ctx)
 		if waits || err != nil {
@@ -194,7 +194,7 @@ func seenWaiting(ctx context.Context, leader Leader, w *control.Waiter) (*contro
 }
 
 // show sets a value and waits until a new session shows it.
-func (c Change) show(ctx context.Context, leader Leader, names string) error {
+func (c Change) show(ctx context.Context, leader Primary, names string) error {
 	if err := c.Set(ctx, names); err != nil {
 		return err
 	}

@@ -12,10 +12,10 @@ import (
 const probe = 100
 
 func streams(name string, change func(*control.Sender)) control.Sender {
-	life, _, _ := model.ParseMemberName(name)
+	incarnation, _, _ := model.ParseMemberName(name)
 	s := control.Sender{
 		PID: 7, Started: "1.5", Role: "pgctl_replication", Name: name, State: "streaming", Priority: 1,
-		Write: probe, Flush: probe, Slot: life.Slot(),
+		Write: probe, Flush: probe, Slot: incarnation.Slot(),
 	}
 	if change != nil {
 		change(&s)
@@ -26,7 +26,7 @@ func streams(name string, change func(*control.Sender)) control.Sender {
 // What one WAL sender that was there before the names changed proves, or holds up.
 func TestJudge(t *testing.T) {
 	const b, d = "pgctl.bbbbbbbb@3", "pgctl.dddddddd@3"
-	change := Change{Acks: 1, Members: []string{b}, Joint: []model.Life{"bbbbbbbb", "dddddddd"}}
+	change := Change{Acks: 1, Members: []string{b}, Joint: []model.Incarnation{"bbbbbbbb", "dddddddd"}}
 	for what, c := range map[string]struct {
 		sender          control.Sender
 		follow, missing int
@@ -61,7 +61,7 @@ func TestJudge(t *testing.T) {
 
 // still is a leader whose WAL senders stay as they are: no real one can be held between two reloads.
 type still struct {
-	Leader
+	Primary
 	senders []control.Sender
 }
 
@@ -77,7 +77,7 @@ func (l still) Observe(context.Context) (control.Observation, error) {
 func TestConfirmNeedsTheProbeAndEverySender(t *testing.T) {
 	const b, d = "pgctl.bbbbbbbb@3", "pgctl.dddddddd@3"
 	change := Change{
-		Names: "new", Acks: 1, Members: []string{b}, Joint: []model.Life{"bbbbbbbb", "dddddddd"},
+		Names: "new", Acks: 1, Members: []string{b}, Joint: []model.Incarnation{"bbbbbbbb", "dddddddd"},
 		Set: func(context.Context, string) error { return nil },
 	}
 	for what, senders := range map[string][]control.Sender{

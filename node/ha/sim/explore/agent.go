@@ -21,7 +21,7 @@ func (e *engine) agentSteps(s *state) {
 			e.detach(s, i)
 			e.turn(s, i)
 			e.stopOld(s, i)
-			e.pledgeTo(s, i)
+			e.promiseTo(s, i)
 			e.follow(s, i)
 			e.catchUp(s, i)
 			e.promoteTo(s, i)
@@ -47,7 +47,7 @@ func (e *engine) start(s *state, i int) {
 	m.upNode, m.upEpoch = m.restored, m.restoredEpoch
 	e.add(&t, step{do: starts, a: uint8(i)})
 	epoch := s.store.steadyEpoch
-	if s.leaders[epoch] != n.life || n.pledge > epoch {
+	if s.leaders[epoch] != n.incarnation || n.promise > epoch {
 		return
 	}
 	t = *s
@@ -73,26 +73,26 @@ func (e *engine) detach(s *state, i int) {
 	}
 	t := *s
 	m := &t.nodes[i]
-	if planted.PledgeUndone.On() {
+	if planted.PromiseUndone.On() {
 		m.restored, m.restoredEpoch = n.upNode, n.upEpoch
 	}
 	m.upNode, m.upEpoch, m.seen = 0, 0, s.store.epoch
 	e.add(&t, step{do: detaches, a: uint8(i)})
 }
 
-// pledgeTo notes durably that no older epoch is acknowledged.
-func (e *engine) pledgeTo(s *state, i int) {
+// promiseTo notes durably that no older epoch is acknowledged.
+func (e *engine) promiseTo(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	alone := n.upNode == 0 && (s.receiver(i) < 0 || planted.PledgeWithReceiver.On())
-	given := n.pledge > c.epoch || n.pledge == c.epoch && s.heard.has(n.life)
+	alone := n.upNode == 0 && (s.receiver(i) < 0 || planted.PromiseWithReceiver.On())
+	given := n.promise > c.epoch || n.promise == c.epoch && s.heard.has(n.incarnation)
 	if c.phase != recruiting || c.plan.on && !c.plan.released && !planted.ChosenBeforeStop.On() || given || !alone ||
 		n.rewinding != 0 && !planted.RecruitHalfRewound.On() {
 		return
 	}
 	t := *s
-	t.nodes[i].pledge, t.nodes[i].seen = c.epoch, c.epoch
-	t.heard |= n.life.set()
-	e.add(&t, step{do: pledges, a: uint8(i)})
+	t.nodes[i].promise, t.nodes[i].seen = c.epoch, c.epoch
+	t.heard |= n.incarnation.set()
+	e.add(&t, step{do: promises, a: uint8(i)})
 }
 
 // follow streams from whom the store let lead, in the present epoch or in an older one that nobody has
@@ -102,8 +102,8 @@ func (e *engine) follow(s *state, i int) {
 	if n.upNode != 0 || s.receiver(i) >= 0 || n.rewinding != 0 {
 		return
 	}
-	least := max(n.pledge, n.seen)
-	if planted.PledgeFollowsOlder.On() {
+	least := max(n.promise, n.seen)
+	if planted.PromiseFollowsOlder.On() {
 		least = 1
 	}
 	for epoch := max(least, 1); epoch <= s.store.epoch; epoch++ {
@@ -125,7 +125,7 @@ func (e *engine) follow(s *state, i int) {
 		case ha.Fits:
 			t := *s
 			m := &t.nodes[i]
-			m.mark, m.pledge, m.ahead = max(m.mark, number), max(m.pledge, epoch), ahead
+			m.mark, m.promise, m.ahead = max(m.mark, number), max(m.promise, epoch), ahead
 			if ahead != 0 {
 				m.mark = number
 			}
@@ -147,7 +147,7 @@ func (e *engine) follow(s *state, i int) {
 func (e *engine) catchUp(s *state, i int) {
 	recruit := func(at int) bool {
 		n := &s.nodes[at]
-		return n.run == standby && n.upNode == 0 && s.receiver(at) < 0 && n.rewinding == 0 && s.heard.has(n.life)
+		return n.run == standby && n.upNode == 0 && s.receiver(at) < 0 && n.rewinding == 0 && s.heard.has(n.incarnation)
 	}
 	n := &s.nodes[i]
 	if s.store.phase != recruiting || s.used[fetches] >= e.Fetches || !recruit(i) {
@@ -162,7 +162,7 @@ func (e *engine) catchUp(s *state, i int) {
 		t.used[fetches]++
 		m := &t.nodes[i]
 		m.mark, m.ahead, m.upNode, m.upEpoch = source.timeline(source.flushed), 0, uint8(from+1), 0
-		t.heard &^= n.life.set()
+		t.heard &^= n.incarnation.set()
 		e.add(&t, step{do: catchesUp, a: uint8(i), b: uint8(from)})
 	}
 }
@@ -171,7 +171,7 @@ func (e *engine) catchUp(s *state, i int) {
 // nobody has promoted it by hand since it was chosen.
 func (s *state) settled(n *node, at int, epoch uint8) bool {
 	leader := &s.nodes[at]
-	if leader.run != standby || s.store.phase != promoting || epoch != s.store.epoch || leader.pledge != epoch || leader.upNode != 0 ||
+	if leader.run != standby || s.store.phase != promoting || epoch != s.store.epoch || leader.promise != epoch || leader.upNode != 0 ||
 		s.receiver(at) >= 0 || leader.unsure || leader.timeline(leader.end) > s.store.last().parent {
 		return false
 	}
@@ -186,7 +186,7 @@ func (e *engine) rewind(s *state, i, from int, epoch uint8) {
 	t := *s
 	m, source := &t.nodes[i], &t.nodes[from]
 	t.stop(e, i)
-	m.rewinding, m.pledge, m.seen = epoch, max(m.pledge, epoch), epoch
+	m.rewinding, m.promise, m.seen = epoch, max(m.promise, epoch), epoch
 	m.claim = source.timeline(source.flushed)<<4 | source.flushed
 	m.cut(m.common(source))
 	m.closed = min(m.closed, m.end)
@@ -218,24 +218,24 @@ func (e *engine) unfinished(s *state, i int) {
 // ruin: the directory cannot go on.
 func (s *state) ruin(e *engine, i int) {
 	s.stop(e, i)
-	s.nodes[i] = node{life: s.nodes[i].life}
+	s.nodes[i] = node{incarnation: s.nodes[i].incarnation}
 }
 
 // copyData makes the directory of a new life from the leader's, or from that of a standby that follows it.
 func (e *engine) copyData(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	if n.life == 0 || !n.unmade && !planted.LifeKept.On() || c.phase != steady {
+	if n.incarnation == 0 || !n.unmade && !planted.IncarnationKept.On() || c.phase != steady {
 		return
 	}
 	for from := range e.Nodes {
 		source := &s.nodes[from]
 		follows := source.run == standby && source.upEpoch == c.epoch
-		if leads := source.run == primary && source.life == c.leader; !follows && !leads {
+		if leads := source.run == primary && source.incarnation == c.leader; !follows && !leads {
 			continue
 		}
 		t := *s
 		m := &t.nodes[i]
-		m.data, m.unmade, m.pledge, m.mark = true, false, c.epoch, source.timeline(source.flushed)
+		m.data, m.unmade, m.promise, m.mark = true, false, c.epoch, source.timeline(source.flushed)
 		m.copyOf(source)
 		m.closed = m.end
 		e.add(&t, step{do: copies, a: uint8(i), b: uint8(from)})
@@ -246,7 +246,7 @@ func (e *engine) copyData(s *state, i int) {
 func (e *engine) promoteTo(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	takesOver := c.plan.on && !c.plan.released // it has all that it can get
-	if c.phase != promoting || c.leader != n.life || (n.upNode != 0 || s.receiver(i) >= 0) && !takesOver || n.pledge > c.epoch || n.end == maxLog {
+	if c.phase != promoting || c.leader != n.incarnation || (n.upNode != 0 || s.receiver(i) >= 0) && !takesOver || n.promise > c.epoch || n.end == maxLog {
 		return
 	}
 	r := c.last()
@@ -262,7 +262,7 @@ func (e *engine) promoteTo(s *state, i int) {
 		t.conn(up, i).receives = false
 	}
 	m := &t.nodes[i]
-	m.pledge, m.mark, m.ahead, m.upNode, m.upEpoch = c.epoch, max(m.mark, number), 0, 0, 0
+	m.promise, m.mark, m.ahead, m.upNode, m.upEpoch = c.epoch, max(m.mark, number), 0, 0, 0
 	m.becomePrimary(number)
 	m.seen = c.epoch
 	m.promoted, m.promotedAt, m.names, m.waits = c.epoch, m.end, namesNobody, true
@@ -273,7 +273,7 @@ func (e *engine) promoteTo(s *state, i int) {
 
 // becomePrimary ends recovery with a record on the timeline.
 func (n *node) becomePrimary(timeline uint8) {
-	n.append(newRecord(timeline, n.life, false))
+	n.append(newRecord(timeline, n.incarnation, false))
 	n.run, n.leads, n.release, n.closed = primary, true, 0, n.end
 }
 
@@ -281,12 +281,12 @@ func (n *node) becomePrimary(timeline uint8) {
 // runs as a standby, because it was started before it heard that it leads.
 func (e *engine) stopOld(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	asked := c.phase == recruiting && c.plan.on && c.plan.from == n.life
-	replaced := c.leader != n.life && (c.phase != recruiting || c.chosen())
+	asked := c.phase == recruiting && c.plan.on && c.plan.from == n.incarnation
+	replaced := c.leader != n.incarnation && (c.phase != recruiting || c.chosen())
 	r := c.line(n.timeline(n.end))
-	stray := r == nil || r.leader != n.life
+	stray := r == nil || r.leader != n.incarnation
 	if n.run == standby {
-		asked, replaced, stray = c.phase == steady && c.leader == n.life, false, false
+		asked, replaced, stray = c.phase == steady && c.leader == n.incarnation, false, false
 	}
 	if !asked && !replaced && !stray {
 		return
@@ -295,7 +295,7 @@ func (e *engine) stopOld(s *state, i int) {
 	t.stop(e, i)
 	t.nodes[i].seen = c.epoch
 	if asked && n.run == primary && !c.plan.released {
-		t.nodes[i].pledge, t.halted = c.epoch, n.end
+		t.nodes[i].promise, t.halted = c.epoch, n.end
 	}
 	e.add(&t, step{do: stops, a: uint8(i)})
 }
@@ -307,14 +307,14 @@ func (e *engine) turn(s *state, i int) {
 	if n.upNode == 0 || s.receiver(i) != int(n.upNode-1) {
 		return
 	}
-	for epoch := max(n.pledge, n.seen, n.upEpoch+1); epoch <= s.store.epoch; epoch++ {
+	for epoch := max(n.promise, n.seen, n.upEpoch+1); epoch <= s.store.epoch; epoch++ {
 		at := s.nodeOf(s.heirs[epoch])
 		if at < 0 || at == i || s.ruledBefore(epoch) != n.upEpoch || s.nodes[at].run == down || !s.store.ordered(n, n.timeline(n.end)) {
 			continue
 		}
 		t := *s
 		m := &t.nodes[i]
-		m.mark, m.ahead, m.pledge, m.seen = n.timeline(n.end), epoch, epoch, epoch
+		m.mark, m.ahead, m.promise, m.seen = n.timeline(n.end), epoch, epoch, epoch
 		m.upNode, m.upEpoch = uint8(at+1), epoch
 		e.add(&t, step{do: turns, a: uint8(i), b: uint8(at), c: epoch})
 	}

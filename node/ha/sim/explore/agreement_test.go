@@ -15,7 +15,7 @@ import (
 // that the searched world takes, in the same view. Otherwise the search would look at another protocol.
 func TestWalksAgree(t *testing.T) {
 	const walks = 1000
-	held := map[deed]int{}
+	held := map[auditEntry]int{}
 	unheld := map[string]int{}
 	for seed := uint64(1); seed <= walks && !t.Failed(); seed++ {
 		o := sim.Draw(seed)
@@ -50,7 +50,7 @@ func TestWalksAgree(t *testing.T) {
 		t.Logf("%7d %s", n, step{do: do}.text())
 	}
 	t.Log("not held against it:", unheld)
-	for _, do := range []deed{recruits, resumes, chooses, settles, startsOver, switches, takesOver, stopHeard, asks, confirms, loses} {
+	for _, do := range []auditEntry{recruits, resumes, chooses, settles, startsOver, switches, takesOver, stopHeard, asks, confirms, loses} {
 		if held[do] == 0 {
 			t.Errorf("no walk took the step %q", step{do: do}.text())
 		}
@@ -60,15 +60,15 @@ func TestWalksAgree(t *testing.T) {
 // projection makes a small state of a view. Positions and timelines get small numbers that keep their order.
 type projection struct {
 	*engine
-	state     state
-	lives     []model.Life
-	positions []model.LSN
-	timelines []model.Timeline
-	epoch     model.Epoch // that is 1
+	state        state
+	incarnations []model.Incarnation
+	positions    []model.LSN
+	timelines    []model.Timeline
+	epoch        model.Epoch // that is 1
 }
 
 // agrees finds the steps that lead to the next leadership, or says why that cannot be told.
-func (p *projection) agrees(v ha.View, next model.Leadership) (how []deed, why string) {
+func (p *projection) agrees(v ha.View, next model.Leadership) (how []auditEntry, why string) {
 	l := v.Leadership
 	switch {
 	case l.Mode != model.Quorum || next.Mode != model.Quorum:
@@ -82,32 +82,32 @@ func (p *projection) agrees(v ha.View, next model.Leadership) (how []deed, why s
 	p.state.store = p.store(l)
 	for i, m := range v.Members {
 		p.node(i, m, v)
-		if k := next.Planned; k != nil && k.Lossy && m.Life == k.From {
+		if k := next.Switchover; k != nil && k.Lossy && m.Incarnation == k.From {
 			p.state.nodes[i].run = down // as people know
 		}
 	}
 	wanted := p.store(next)
 	if wanted == p.state.store {
-		return []deed{begin}, "" // nothing that is searched changes
+		return []auditEntry{begin}, "" // nothing that is searched changes
 	}
 	return p.steps(&p.state, wanted, 3), ""
 }
 
 // steps are at most so many that lead to a store.
-func (p *projection) steps(s *state, wanted store, most int) []deed {
+func (p *projection) steps(s *state, wanted store, most int) []auditEntry {
 	p.out = nil
 	p.elections(s)
 	p.ruleSteps(s)
 	found := p.out
 	for i := range found {
 		if plain(found[i].state.store) == plain(wanted) {
-			return []deed{found[i].step.do}
+			return []auditEntry{found[i].step.do}
 		}
 	}
 	for i := range found {
 		if found[i].step.do == loses && most > 1 {
 			if how := p.steps(&found[i].state, wanted, most-1); how != nil {
-				return append([]deed{loses}, how...)
+				return append([]auditEntry{loses}, how...)
 			}
 		}
 	}
@@ -130,45 +130,45 @@ func (p *projection) measure(v ha.View, next model.Leadership) string {
 	l := v.Leadership
 	p.epoch = max(l.SteadyEpoch, 1) - 1
 	for _, m := range v.Members {
-		p.lives = append(p.lives, m.Life)
+		p.incarnations = append(p.incarnations, m.Incarnation)
 	}
 	for _, k := range []*model.Leadership{&l, &next} {
-		for _, r := range []*model.Rule{&k.Rule, k.NextRule, k.Joint} {
+		for _, r := range []*model.SyncRule{&k.Rule, k.NextRule, k.Joint} {
 			if r != nil {
-				p.lives = append(p.lives, slices.Concat([]model.Life{r.Leader}, r.Standbys, r.Lost)...)
+				p.incarnations = append(p.incarnations, slices.Concat([]model.Incarnation{r.Primary}, r.Standbys, r.Lost)...)
 			}
 		}
 		for _, r := range k.History {
 			p.timelines = append(p.timelines, r.Timeline, r.Parent)
 			p.positions = append(p.positions, r.Switch)
-			p.lives = append(p.lives, r.Leader)
+			p.incarnations = append(p.incarnations, r.Primary)
 		}
-		if k.Planned != nil {
-			p.lives = append(p.lives, k.Planned.From, k.Planned.To)
+		if k.Switchover != nil {
+			p.incarnations = append(p.incarnations, k.Switchover.From, k.Switchover.To)
 		}
 	}
 	for _, m := range v.Members {
 		r := m.Report
 		p.positions = append(p.positions, r.Parent.End)
 		p.timelines = append(p.timelines, r.Parent.Timeline, r.End.Timeline)
-		if r.Pledge != nil {
-			p.positions = append(p.positions, r.Pledge.Position.LSN)
-			p.timelines = append(p.timelines, r.Pledge.Position.Timeline)
+		if r.Promise != nil {
+			p.positions = append(p.positions, r.Promise.Position.LSN)
+			p.timelines = append(p.timelines, r.Promise.Position.Timeline)
 		}
 		if r.Promoted != nil {
 			p.positions = append(p.positions, r.Promoted.Record)
 		}
-		if k := l.Planned; k != nil && k.From == m.Life && r.StoppedAt != nil {
+		if k := l.Switchover; k != nil && k.From == m.Incarnation && r.StoppedAt != nil {
 			p.positions = append(p.positions, r.StoppedAt.At.LSN)
-		} else if k != nil && k.To == m.Life {
+		} else if k != nil && k.To == m.Incarnation {
 			p.positions = append(p.positions, r.End.LSN)
 		}
 	}
-	seen := map[model.Life]bool{"": true}
-	p.lives = slices.DeleteFunc(p.lives, func(l model.Life) bool { twice := seen[l]; seen[l] = true; return twice })
+	seen := map[model.Incarnation]bool{"": true}
+	p.incarnations = slices.DeleteFunc(p.incarnations, func(l model.Incarnation) bool { twice := seen[l]; seen[l] = true; return twice })
 	p.positions, p.timelines = ranked(p.positions), ranked(p.timelines)
 	switch {
-	case len(p.lives) > 8:
+	case len(p.incarnations) > 8:
 		return "more than eight lives"
 	case len(p.positions) > maxLog || len(p.timelines) > 7:
 		return "more positions than a small log has"
@@ -184,11 +184,13 @@ func ranked[T cmp.Ordered](list []T) []T {
 	return slices.DeleteFunc(slices.Compact(list), func(x T) bool { return x == zero })
 }
 
-func (p *projection) life(l model.Life) life { return life(slices.Index(p.lives, l) + 1) }
+func (p *projection) incarnation(l model.Incarnation) incarnation {
+	return incarnation(slices.Index(p.incarnations, l) + 1)
+}
 
-func (p *projection) set(list []model.Life) (s lives) {
+func (p *projection) set(list []model.Incarnation) (s incarnations) {
 	for _, l := range list {
-		s |= p.life(l).set()
+		s |= p.incarnation(l).set()
 	}
 	return s
 }
@@ -197,30 +199,30 @@ func (p *projection) at(l model.LSN) uint8 { return uint8(slices.Index(p.positio
 
 func (p *projection) number(t model.Timeline) uint8 { return uint8(slices.Index(p.timelines, t) + 1) }
 
-func (p *projection) rule(r *model.Rule) rule {
+func (p *projection) rule(r *model.SyncRule) rule {
 	if r == nil {
 		return rule{}
 	}
-	return rule{leader: p.life(r.Leader), standbys: p.set(r.Standbys), lost: p.set(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
+	return rule{leader: p.incarnation(r.Primary), standbys: p.set(r.Standbys), lost: p.set(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
 }
 
 // store is a leadership in small numbers.
 func (p *projection) store(l model.Leadership) store {
 	s := store{
 		rule: p.rule(&l.Rule), next: p.rule(l.NextRule), joint: p.rule(l.Joint), pending: l.NextRule != nil,
-		epoch: uint8(l.Epoch - p.epoch), steadyEpoch: uint8(l.SteadyEpoch - p.epoch), leader: p.life(l.Leader),
+		epoch: uint8(l.Epoch - p.epoch), steadyEpoch: uint8(l.SteadyEpoch - p.epoch), leader: p.incarnation(l.Primary),
 		phase: map[model.Phase]uint8{model.Steady: steady, model.Recruiting: recruiting, model.Promoting: promoting}[l.Phase],
 	}
-	if k := l.Planned; k != nil {
-		s.plan = plan{on: true, from: p.life(k.From), to: p.life(k.To), released: k.Released, stopped: k.StoppedAt.Known(), lossy: k.Lossy}
+	if k := l.Switchover; k != nil {
+		s.plan = plan{on: true, from: p.incarnation(k.From), to: p.incarnation(k.To), released: k.Released, stopped: k.StoppedAt.Known(), lossy: k.Lossy}
 	}
 	for i, r := range l.History {
 		if i == maxLines {
 			break
 		}
 		s.lines[i] = line{
-			number: p.number(r.Timeline), leader: p.life(r.Leader), parent: p.number(r.Parent), left: p.at(r.Switch),
-			state: map[model.TimelineState]uint8{model.TimelineGiven: given, model.TimelineSteady: settled, model.TimelineFailed: failed}[r.State],
+			number: p.number(r.Timeline), leader: p.incarnation(r.Primary), parent: p.number(r.Parent), left: p.at(r.Switch),
+			state: map[model.TimelineState]uint8{model.TimelineAllocated: given, model.TimelineSteady: settled, model.TimelineFailed: failed}[r.State],
 		}
 		if r.Epoch > p.epoch {
 			s.lines[i].epoch = uint8(r.Epoch - p.epoch)
@@ -232,20 +234,20 @@ func (p *projection) store(l model.Leadership) store {
 // node is a member as it was reported.
 func (p *projection) node(i int, m ha.Member, v ha.View) {
 	n, r := &p.state.nodes[i], m.Report
-	*n = node{life: p.life(m.Life), data: r.Life == m.Life && r.LifeLost == "" && r.State != ha.Absent, mark: 7}
-	if r.Life != m.Life {
+	*n = node{incarnation: p.incarnation(m.Incarnation), data: r.Incarnation == m.Incarnation && r.IncarnationLost == "" && r.State != ha.Absent, mark: 7}
+	if r.Incarnation != m.Incarnation {
 		n.data = true // it was not heard yet
 		return
 	}
 	position := r.End
 	n.run = standby
-	if r.Pledge != nil {
-		position, n.pledge = r.Pledge.Position, uint8(r.Pledge.Epoch-p.epoch)
-		if r.Pledge.Foreign {
+	if r.Promise != nil {
+		position, n.promise = r.Promise.Position, uint8(r.Promise.Epoch-p.epoch)
+		if r.Promise.Foreign {
 			n.mark = 0
 		}
-		if r.Pledge.Epoch == v.Leadership.Epoch && position.Known() && r.State != ha.Making {
-			p.state.heard |= n.life.set()
+		if r.Promise.Epoch == v.Leadership.Epoch && position.Known() && r.State != ha.Making {
+			p.state.heard |= n.incarnation.set()
 		}
 	}
 	switch {
@@ -271,7 +273,7 @@ func (p *projection) node(i int, m ha.Member, v ha.View) {
 // leader adds what only a leader reports.
 func (p *projection) leader(i int, m ha.Member, v ha.View) {
 	n, r := &p.state.nodes[i], m.Report
-	if k := v.Leadership.Planned; k != nil && k.From == m.Life && r.StoppedAt != nil && r.StoppedAt.Epoch == v.Leadership.Epoch {
+	if k := v.Leadership.Switchover; k != nil && k.From == m.Incarnation && r.StoppedAt != nil && r.StoppedAt.Epoch == v.Leadership.Epoch {
 		p.state.halted = p.at(r.StoppedAt.At.LSN) + 1
 		for n.end < min(p.state.halted, maxLog) { // it does not say where its log ends while it is down
 			n.append(newRecord(p.number(r.StoppedAt.At.Timeline), 0, false))
@@ -284,12 +286,12 @@ func (p *projection) leader(i int, m ha.Member, v ha.View) {
 		n.confirmEpoch, n.confirmVersion = uint8(c.Epoch-p.epoch), uint8(c.Version)
 	}
 	for _, k := range r.Senders {
-		down := slices.IndexFunc(v.Members, func(o ha.Member) bool { return o.Life == k.Life })
+		down := slices.IndexFunc(v.Members, func(o ha.Member) bool { return o.Incarnation == k.Incarnation })
 		if down < 0 || k.Epoch <= p.epoch || !k.Streaming {
 			continue
 		}
 		c := p.state.conn(i, down)
-		*c = conn{life: p.life(k.Life), epoch: uint8(k.Epoch - p.epoch), known: true, receives: true}
+		*c = conn{incarnation: p.incarnation(k.Incarnation), epoch: uint8(k.Epoch - p.epoch), known: true, receives: true}
 		if r.Promoted != nil && k.Flushed >= r.Promoted.Record {
 			c.taken = maxLog
 		}

@@ -41,19 +41,19 @@ func (e *engine) writeOlder(s *state, i int) {
 func (e *engine) begin(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	epoch, r := c.steadyEpoch, c.inForce()
-	if planted.OpensBeforeSteady.On() && c.phase == promoting && c.leader == n.life && n.promoted == c.epoch {
+	if planted.OpensBeforeSteady.On() && c.phase == promoting && c.leader == n.incarnation && n.promoted == c.epoch {
 		epoch = c.epoch
-		r = rule{leader: n.life, acks: uint8(e.Acks), version: r.version + 1}
+		r = rule{leader: n.incarnation, acks: uint8(e.Acks), version: r.version + 1}
 		for k := range e.Nodes {
 			if s.conn(i, k).epoch == epoch {
-				r.standbys |= s.nodes[k].life.set()
+				r.standbys |= s.nodes[k].incarnation.set()
 			}
 		}
 		r.acks = min(r.acks, r.standbys.count())
-	} else if s.leaders[epoch] != n.life {
+	} else if s.leaders[epoch] != n.incarnation {
 		return
 	}
-	if n.pledge > epoch {
+	if n.promise > epoch {
 		return
 	}
 	started := n.opEpoch == epoch && n.opVersion == r.version && n.op != idle || n.confirmEpoch == epoch && n.confirmVersion == r.version
@@ -131,7 +131,7 @@ func (s *state) probe(e *engine, i int) {
 	n.op, n.opProbe = probed, n.end
 	for k := range e.Nodes {
 		c := s.conn(i, k)
-		c.before, c.fresh = c.life != 0, false
+		c.before, c.fresh = c.incarnation != 0, false
 	}
 }
 
@@ -142,11 +142,11 @@ func (e *engine) judge(s *state, i int) {
 	flushed, stale := uint8(0), false
 	for k := range e.Nodes {
 		c := s.conn(i, k)
-		if c.life == 0 {
+		if c.incarnation == 0 {
 			continue
 		}
-		wanted := n.opNames.counts(c.life, n.opEpoch) && (named(c.epoch, n.opEpoch) || planted.JoinerByPosition.On())
-		if n.opJoint.has(c.life) && c.before && (c.names.counts(c.life, c.epoch) != wanted || c.known && !c.fresh) {
+		wanted := n.opNames.counts(c.incarnation, n.opEpoch) && (named(c.epoch, n.opEpoch) || planted.JoinerByPosition.On())
+		if n.opJoint.has(c.incarnation) && c.before && (c.names.counts(c.incarnation, c.epoch) != wanted || c.known && !c.fresh) {
 			stale = true
 			if c.receives && e.Stubborn { // it is terminated after a second
 				t := *s
@@ -194,7 +194,7 @@ func (e *engine) letIn(s *state, i int) {
 	if n.open || n.confirmEpoch == 0 && !early {
 		return
 	}
-	current := c.phase == steady && c.epoch == n.confirmEpoch && c.leader == n.life
+	current := c.phase == steady && c.epoch == n.confirmEpoch && c.leader == n.incarnation
 	if n.names == namesEmpty && !current && !early && !planted.CrashedOpensAlone.On() {
 		return
 	}
@@ -207,7 +207,7 @@ func (e *engine) letIn(s *state, i int) {
 // since it was promoted.
 func (e *engine) letInFirst(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	if !n.unbroken || n.promoted != c.steadyEpoch || c.rule.leader != n.life || n.ruleEpoch >= n.promoted || n.pledge > n.promoted ||
+	if !n.unbroken || n.promoted != c.steadyEpoch || c.rule.leader != n.incarnation || n.ruleEpoch >= n.promoted || n.promise > n.promoted ||
 		c.pending || c.rule.acks == 0 || c.rule.lost != 0 {
 		return
 	}

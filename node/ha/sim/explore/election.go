@@ -41,10 +41,10 @@ func (s *state) nextEpoch() {
 // recruit: the leader is believed to have failed. Time is not modelled, so that may be an error at any
 // moment; others in contact are those who run.
 func (e *engine) recruit(s *state) {
-	others := lives(0)
+	others := incarnations(0)
 	for i := range e.Nodes {
-		if n := &s.nodes[i]; n.data && n.life != s.store.leader {
-			others |= n.life.set()
+		if n := &s.nodes[i]; n.data && n.incarnation != s.store.leader {
+			others |= n.incarnation.set()
 		}
 	}
 	if !e.suffices(&s.store, others) {
@@ -57,7 +57,7 @@ func (e *engine) recruit(s *state) {
 }
 
 // suffices says whether a set of recruits is enough.
-func (e *engine) suffices(c *store, recruits lives) bool {
+func (e *engine) suffices(c *store, recruits incarnations) bool {
 	binding := c.binding()
 	switch {
 	case planted.NextRuleIgnored.On():
@@ -78,12 +78,12 @@ func (e *engine) switchover(s *state) {
 		return
 	}
 	for to := range e.Nodes {
-		if k := s.conn(from, to); to != from && k.known && named(k.epoch, c.epoch) && s.nodes[to].life == k.life {
+		if k := s.conn(from, to); to != from && k.known && named(k.epoch, c.epoch) && s.nodes[to].incarnation == k.incarnation {
 			t := *s
 			t.used[plans]++
 			t.nextEpoch()
-			t.store.plan = plan{on: true, from: c.leader, to: k.life}
-			t.heirs[t.store.epoch] = k.life
+			t.store.plan = plan{on: true, from: c.leader, to: k.incarnation}
+			t.heirs[t.store.epoch] = k.incarnation
 			e.commit(s, &t, step{do: switches, a: uint8(to)})
 		}
 	}
@@ -145,7 +145,7 @@ func (e *engine) resume(s *state) {
 		return
 	}
 	old := &s.nodes[at]
-	if r := c.line(old.timeline(old.end)); r == nil || r.leader != old.life {
+	if r := c.line(old.timeline(old.end)); r == nil || r.leader != old.incarnation {
 		return // promoted by hand
 	}
 	t := *s
@@ -157,8 +157,8 @@ func (e *engine) resume(s *state) {
 		n.joint = c.rule
 	}
 	n.joint.version = again.version
-	n.phase, n.leader, n.steadyEpoch, n.plan = steady, old.life, c.epoch, plan{}
-	t.leaders[c.epoch], t.ruled[c.epoch] = old.life, true
+	n.phase, n.leader, n.steadyEpoch, n.plan = steady, old.incarnation, c.epoch, plan{}
+	t.leaders[c.epoch], t.ruled[c.epoch] = old.incarnation, true
 	e.commit(s, &t, step{do: resumes, a: uint8(at)})
 }
 
@@ -175,13 +175,13 @@ func (n *node) position() (timeline, end uint8) {
 
 // recruitsOf are those whose pledge of this epoch was heard and can be trusted. Their servers may be gone
 // again: a pledge is durable.
-func (e *engine) recruitsOf(s *state) (set lives) {
+func (e *engine) recruitsOf(s *state) (set incarnations) {
 	p := s.store.plan
 	for i := range e.Nodes {
 		n := &s.nodes[i]
-		named := p.lossy && p.to == n.life // the operator knows what it is
-		if n.data && s.heard.has(n.life) && (named || !e.foreign(&s.store, n)) {
-			set |= n.life.set()
+		named := p.lossy && p.to == n.incarnation // the operator knows what it is
+		if n.data && s.heard.has(n.incarnation) && (named || !e.foreign(&s.store, n)) {
+			set |= n.incarnation.set()
 		}
 	}
 	return set
@@ -224,13 +224,13 @@ func (e *engine) choose(s *state) {
 	named := c.plan.lossy && set.has(c.plan.to)
 	for i := range e.Nodes {
 		n := &s.nodes[i]
-		if !set.has(n.life) || (named || c.plan.lossy) && n.life != c.plan.to {
+		if !set.has(n.incarnation) || (named || c.plan.lossy) && n.incarnation != c.plan.to {
 			continue
 		}
-		within := lives(0)
+		within := incarnations(0)
 		for j := range e.Nodes {
-			if o := &s.nodes[j]; set.has(o.life) && (e.further(c, o, n) <= 0 || planted.ChosenBeforeCaughtUp.On()) {
-				within |= o.life.set()
+			if o := &s.nodes[j]; set.has(o.incarnation) && (e.further(c, o, n) <= 0 || planted.ChosenBeforeCaughtUp.On()) {
+				within |= o.incarnation.set()
 			}
 		}
 		if named || e.suffices(c, within) {
@@ -241,14 +241,14 @@ func (e *engine) choose(s *state) {
 
 // promote gives out a timeline number, above all that were given out or seen. Whoever did not pledge may
 // not have been heard.
-func (e *engine) promote(s *state, i int, set lives) {
+func (e *engine) promote(s *state, i int, set incarnations) {
 	heard, all := uint8(0), uint8(0)
 	for _, r := range s.store.lines {
 		heard = max(heard, r.number)
 	}
 	for j := range e.Nodes {
 		o := &s.nodes[j]
-		if timeline := o.timeline(o.end); set.has(o.life) {
+		if timeline := o.timeline(o.end); set.has(o.incarnation) {
 			heard = max(heard, timeline)
 		} else if o.data {
 			all = max(all, timeline)
@@ -279,12 +279,12 @@ func (e *engine) choice(s *state, i int, number uint8) {
 	}
 	for k := range c.lines {
 		if c.lines[k].number == 0 {
-			c.lines[k] = line{number: number, epoch: c.epoch, leader: n.life, parent: timeline}
+			c.lines[k] = line{number: number, epoch: c.epoch, leader: n.incarnation, parent: timeline}
 			break
 		}
 	}
-	c.phase, c.leader = promoting, n.life
-	t.leaders[c.epoch] = n.life
+	c.phase, c.leader = promoting, n.incarnation
+	t.leaders[c.epoch] = n.incarnation
 	how := chooses
 	if c.plan.on && !c.plan.released {
 		how = takesOver
@@ -303,15 +303,15 @@ func (e *engine) settle(s *state) {
 	if leader.run != primary || leader.promoted != c.epoch || leader.timeline(leader.end) != r.number && !planted.TimelineByPostgres.On() {
 		return
 	}
-	proven := lives(0)
+	proven := incarnations(0)
 	for i := range e.Nodes {
 		n, k := &s.nodes[i], s.conn(at, i)
-		flushed := k.known && named(k.epoch, c.epoch) && k.life == n.life && k.taken >= leader.promotedAt
+		flushed := k.known && named(k.epoch, c.epoch) && k.incarnation == n.incarnation && k.taken >= leader.promotedAt
 		if planted.SteadyUnproven.On() || planted.JoinerByPosition.On() && n.end >= leader.promotedAt {
 			flushed = n.data
 		}
 		if i != at && flushed {
-			proven |= n.life.set()
+			proven |= n.incarnation.set()
 		}
 	}
 	acks := min(uint8(e.Acks), proven.count())
@@ -348,9 +348,9 @@ func (e *engine) byHand(s *state) {
 		return // it would begin another one
 	}
 	for i := -1; i < e.Nodes; i++ {
-		to := life(0) // whoever is best
+		to := incarnation(0) // whoever is best
 		if i >= 0 {
-			to = s.nodes[i].life
+			to = s.nodes[i].incarnation
 		}
 		ordered := plan{on: true, from: c.rule.leader, to: to, released: true}
 		if s.used[plans] < e.Plans && c.plan != ordered {

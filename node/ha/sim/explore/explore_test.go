@@ -84,7 +84,7 @@ func TestJudged(t *testing.T) {
 		t.Error("a commit that the leader lacks: ", got)
 	}
 	mixture := s
-	for i, by := range []life{1, 2} {
+	for i, by := range []incarnation{1, 2} {
 		mixture.nodes[i].mark = 2
 		mixture.nodes[i].append(newRecord(2, by, false))
 		mixture.nodes[i].append(newRecord(2, 1, false))

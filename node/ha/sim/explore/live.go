@@ -11,7 +11,7 @@ type edge struct {
 
 // fault says whether a step is something going wrong, or an operator's doing: neither may be needed for the
 // cluster to come back.
-func (d deed) fault() bool {
+func (d auditEntry) fault() bool {
 	switch d {
 	case crashed, diskLost, breaks, strayPromotes, switches, orders, accepts:
 		return true
@@ -45,7 +45,7 @@ func (e *engine) serves(s *state) bool {
 	}
 	with := uint8(0)
 	for i := range e.Nodes {
-		if k := s.conn(at, i); k.receives && !k.stuck && n.names.counts(k.life, k.epoch) {
+		if k := s.conn(at, i); k.receives && !k.stuck && n.names.counts(k.incarnation, k.epoch) {
 			with++
 		}
 	}

@@ -9,7 +9,7 @@ import (
 // position it is what was written: a primary writes nothing twice.
 type record uint8
 
-func newRecord(timeline uint8, by life, client bool) record {
+func newRecord(timeline uint8, by incarnation, client bool) record {
 	r := record(timeline<<5 | uint8(by)<<1)
 	if client {
 		r |= 1
@@ -62,11 +62,11 @@ func (n *node) common(o *node) uint8 {
 }
 
 // history is the ancestry of the timeline at a position.
-func history(log *[maxLog]record, at uint8) model.LogHistory {
-	var h model.LogHistory
+func history(log *[maxLog]record, at uint8) model.TimelineHistory {
+	var h model.TimelineHistory
 	for i := uint8(1); i < at; i++ {
 		if log[i].timeline() != log[i-1].timeline() {
-			h = append(h, model.Switch{Timeline: model.Timeline(log[i-1].timeline()), End: model.LSN(i)})
+			h = append(h, model.TimelineSwitch{Timeline: model.Timeline(log[i-1].timeline()), End: model.LSN(i)})
 		}
 	}
 	return h

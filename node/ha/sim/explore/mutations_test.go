@@ -20,7 +20,7 @@ var missed = map[planted.Bug]string{
 	planted.NamesNotDurable:    "a restarted leader is closed until it has confirmed the rule",
 	planted.NextRuleBlocks:     "time is needed to notice", planted.DeposedStaysDown: "the same",
 	planted.FailedPromotionRepeats: "the same", planted.ClosedLeaderVetoes: "the same",
-	planted.PledgeWaitsForReplay: "the same", planted.HungLeaderVetoed: "the same",
+	planted.PromiseWaitsForReplay: "the same", planted.HungLeaderVetoed: "the same",
 	planted.RewindingIsDeposed: "the same", planted.IdleIsSilent: "the same", planted.OwnPauseIsSilence: "the same",
 	planted.SilenceUnasked: "the same",
 }

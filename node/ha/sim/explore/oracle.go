@@ -27,8 +27,8 @@ func (s *state) acknowledge(i int, upTo uint8) {
 	for at := n.closed + 1; at <= min(upTo, n.end); at++ {
 		if r := n.log[at-1]; r.client() && s.note(acked{r, at}) {
 			switch by := &s.by[n.ruleEpoch]; *by {
-			case 0, n.life:
-				*by = n.life
+			case 0, n.incarnation:
+				*by = n.incarnation
 			default:
 				s.bad = twoAcknowledge
 			}

@@ -41,12 +41,12 @@ func (e *engine) request(s *state, at int) {
 	able := from.standbys
 	for i := range e.Nodes {
 		n, k := &s.nodes[i], s.conn(at, i)
-		streams := k.known && !k.stuck && named(k.epoch, c.epoch) && k.life == n.life
+		streams := k.known && !k.stuck && named(k.epoch, c.epoch) && k.incarnation == n.incarnation
 		if planted.JoinerByPosition.On() {
 			streams = n.data && n.end >= s.nodes[at].end
 		}
-		if i != at && streams && !c.binding().lost.has(n.life) {
-			able |= n.life.set()
+		if i != at && streams && !c.binding().lost.has(n.incarnation) {
+			able |= n.incarnation.set()
 		}
 	}
 	var asked [8]rule
@@ -96,17 +96,17 @@ func (e *engine) lose(s *state) {
 	}
 	for i := range e.Nodes {
 		n := &s.nodes[i]
-		if n.data || n.unmade || n.life == 0 || planted.LifeKept.On() {
+		if n.data || n.unmade || n.incarnation == 0 || planted.IncarnationKept.On() {
 			continue
 		}
 		t := *s
 		r := &t.store
 		switch {
-		case named.has(n.life):
+		case named.has(n.incarnation):
 			version := c.inForce().version + 1
 			for _, k := range []*rule{&r.rule, &r.next, &r.joint} {
-				if k.standbys.has(n.life) {
-					k.standbys, k.lost = k.standbys&^n.life.set(), k.lost|n.life.set()
+				if k.standbys.has(n.incarnation) {
+					k.standbys, k.lost = k.standbys&^n.incarnation.set(), k.lost|n.incarnation.set()
 				}
 			}
 			switch {
@@ -118,7 +118,7 @@ func (e *engine) lose(s *state) {
 			}
 			t.renew(e, i)
 			e.commit(s, &t, step{do: loses, a: uint8(i)})
-		case n.life == c.leader || n.life == c.rule.leader:
+		case n.incarnation == c.leader || n.incarnation == c.rule.leader:
 		default:
 			t.renew(e, i)
 			e.add(&t, step{do: renews, a: uint8(i)})
@@ -128,9 +128,9 @@ func (e *engine) lose(s *state) {
 
 // renew gives an instance without data a new life; the world has two for each.
 func (s *state) renew(e *engine, i int) {
-	if n := &s.nodes[i]; int(n.life) <= e.Nodes {
-		n.life, n.unmade = n.life+life(e.Nodes), true
+	if n := &s.nodes[i]; int(n.incarnation) <= e.Nodes {
+		n.incarnation, n.unmade = n.incarnation+incarnation(e.Nodes), true
 	} else {
-		n.life = 0
+		n.incarnation = 0
 	}
 }

@@ -136,18 +136,18 @@ func (e *engine) first() state {
 	c.lines[0] = line{number: 1, epoch: 1, leader: 1, state: settled}
 	c.rule = rule{leader: 1, version: 1}
 	for i := range e.Joined {
-		c.rule.standbys |= life(i + 2).set()
+		c.rule.standbys |= incarnation(i + 2).set()
 	}
 	c.rule.acks = uint8(min(e.Acks, e.Joined))
 	s.leaders[1], s.ruled[1] = 1, true
 	for i := range e.Nodes {
 		n := &s.nodes[i]
-		n.life, n.data, n.mark, n.pledge, n.names = life(i+1), true, 1, 1, namesNobody
+		n.incarnation, n.data, n.mark, n.promise, n.names = incarnation(i+1), true, 1, 1, namesNobody
 		n.append(newRecord(1, 1, false))
 		n.run, n.waits, n.closed = standby, true, 1
 		if i > 0 {
 			n.upNode, n.upEpoch, n.open = 1, 1, true
-			*s.conn(0, i) = conn{life: n.life, epoch: 1, reported: 1, taken: 1, receives: true, known: true}
+			*s.conn(0, i) = conn{incarnation: n.incarnation, epoch: 1, reported: 1, taken: 1, receives: true, known: true}
 		}
 	}
 	l := &s.nodes[0]

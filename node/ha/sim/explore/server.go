@@ -30,7 +30,7 @@ func (e *engine) byItself(s *state) {
 	}
 	for up := range e.Nodes {
 		for at := range e.Nodes {
-			if s.conn(up, at).life != 0 {
+			if s.conn(up, at).incarnation != 0 {
 				e.senderSteps(s, up, at)
 			}
 		}
@@ -99,7 +99,7 @@ func (e *engine) write(s *state, i int) {
 	t := *s
 	t.used[writes]++
 	w := &t.nodes[i]
-	w.append(newRecord(w.timeline(w.end), w.life, true))
+	w.append(newRecord(w.timeline(w.end), w.incarnation, true))
 	if !w.waits || w.end <= w.release {
 		t.acknowledge(i, w.end)
 	}
@@ -114,7 +114,7 @@ func (e *engine) connect(s *state, i int) {
 	}
 	up := int(n.upNode - 1)
 	k, source := s.conn(up, i), &s.nodes[up]
-	if source.run == down || k.life != 0 && !planted.MemberTwice.On() { // a slot has one connection (P5)
+	if source.run == down || k.incarnation != 0 && !planted.MemberTwice.On() { // a slot has one connection (P5)
 		return
 	}
 	own, theirs := n.timeline(n.end), source.timeline(source.end)
@@ -124,12 +124,12 @@ func (e *engine) connect(s *state, i int) {
 	}
 	t := *s
 	ghost := uint8(0)
-	if k.life == n.life && k.epoch == n.upEpoch {
+	if k.incarnation == n.incarnation && k.epoch == n.upEpoch {
 		ghost = max(k.taken, k.ghost)
 	}
 	// It begins by reporting what it has, whether or not the sender has that (P1).
 	*t.conn(up, i) = conn{
-		names: source.names, life: n.life, epoch: n.upEpoch, reported: n.flushed, receives: true, stuck: n.end > left, ghost: ghost,
+		names: source.names, incarnation: n.incarnation, epoch: n.upEpoch, reported: n.flushed, receives: true, stuck: n.end > left, ghost: ghost,
 	}
 	e.add(&t, step{do: connects, a: uint8(i), b: uint8(up)})
 }
@@ -170,7 +170,7 @@ func (e *engine) hear(s *state, up, at int) {
 	if n := &t.nodes[up]; n.op == probed && k.receives && k.reported >= n.opProbe {
 		k.fresh, k.names = true, n.names // a sender reloads before it reads replies to what it sent since
 	}
-	if source := &t.nodes[up]; source.run == primary && k.names.counts(k.life, k.epoch) {
+	if source := &t.nodes[up]; source.run == primary && k.names.counts(k.incarnation, k.epoch) {
 		if upTo := t.released(e, up, k.names); upTo > source.release {
 			source.release = upTo
 			t.acknowledge(up, upTo)
@@ -188,7 +188,7 @@ func (s *state) released(e *engine, up int, by names) uint8 {
 	n := 0
 	for i := range e.Nodes {
 		k := s.conn(up, i)
-		if k.life == 0 || !k.known || !k.names.counts(k.life, k.epoch) {
+		if k.incarnation == 0 || !k.known || !k.names.counts(k.incarnation, k.epoch) {
 			continue
 		}
 		answered[n] = k.taken
@@ -242,8 +242,8 @@ func (s *state) crash(e *engine, i int) {
 	if planted.NamesNotDurable.On() {
 		n.names, n.older = n.older, 0
 	}
-	if planted.PledgeForgotten.On() {
-		n.pledge, n.seen = 0, 0
+	if planted.PromiseForgotten.On() {
+		n.promise, n.seen = 0, 0
 	}
 }
 

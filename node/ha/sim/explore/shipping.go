@@ -10,55 +10,55 @@ import (
 // What is decided by code that ships is asked of it with values of its own types. The answers are kept:
 // few different questions are asked in a search.
 
-// lifeNames are the lives as model.Life.
-var lifeNames = [...]model.Life{"", "alpha001", "bravo002", "charl003", "delta004", "echo0005", "foxtr006", "golf0007", "hotel008"}
+// incarnationNames are the lives as model.Life.
+var incarnationNames = [...]model.Incarnation{"", "alpha001", "bravo002", "charl003", "delta004", "echo0005", "foxtr006", "golf0007", "hotel008"}
 
-func (s lives) list() []model.Life {
-	var list []model.Life
-	for l := life(1); l <= 8; l++ {
+func (s incarnations) list() []model.Incarnation {
+	var list []model.Incarnation
+	for l := incarnation(1); l <= 8; l++ {
 		if s.has(l) {
-			list = append(list, lifeNames[l])
+			list = append(list, incarnationNames[l])
 		}
 	}
 	return list
 }
 
-func setOf(list []model.Life) lives {
-	var s lives
+func setOf(list []model.Incarnation) incarnations {
+	var s incarnations
 	for _, name := range list {
-		for l, known := range lifeNames {
+		for l, known := range incarnationNames {
 			if known == name {
-				s |= life(l).set()
+				s |= incarnation(l).set()
 			}
 		}
 	}
 	return s
 }
 
-func (r rule) pgctl() model.Rule {
-	return model.Rule{
-		Leader: lifeNames[r.leader], Standbys: r.standbys.list(), Lost: r.lost.list(), Acks: int(r.acks), Version: uint64(r.version),
+func (r rule) pgctl() model.SyncRule {
+	return model.SyncRule{
+		Primary: incarnationNames[r.leader], Standbys: r.standbys.list(), Lost: r.lost.list(), Acks: int(r.acks), Version: uint64(r.version),
 	}
 }
 
 // ruleOf is the reverse; the leader is the one that asked.
-func ruleOf(r model.Rule, leader life) rule {
+func ruleOf(r model.SyncRule, leader incarnation) rule {
 	return rule{leader: leader, standbys: setOf(r.Standbys), lost: setOf(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
 }
 
 // recruitment is a question to ha.Enough.
 type recruitment struct {
 	rule     rule
-	recruits lives
+	recruits incarnations
 }
 
-func (e *engine) enough(r rule, recruits lives) bool {
+func (e *engine) enough(r rule, recruits incarnations) bool {
 	r.version = 0
 	key := recruitment{r, recruits}
 	if enough, known := e.recruited[key]; known {
 		return enough
 	}
-	set := ha.Lives{}
+	set := ha.Incarnations{}
 	for _, name := range recruits.list() {
 		set[name] = true
 	}
@@ -72,12 +72,12 @@ func joint(a, b rule) rule { return ruleOf(ha.Joint(a.pgctl(), b.pgctl()), a.lea
 // change is a question to ha.Target.
 type change struct {
 	from   rule
-	wanted lives
+	wanted incarnations
 }
 
 // target is the next step from a rule towards those wanted, with version 0; it is the rule itself where
 // there is none.
-func (e *engine) target(from rule, wanted lives) rule {
+func (e *engine) target(from rule, wanted incarnations) rule {
 	from.version = 0
 	key := change{from, wanted}
 	if to, known := e.targets[key]; known {
@@ -97,7 +97,7 @@ func (e *engine) target(from rule, wanted lives) rule {
 // leadership is the store as the Leadership that it stands for.
 func (s *store) leadership() model.Leadership {
 	l := model.Leadership{
-		Cluster: "small", Mode: model.Quorum, Epoch: model.Epoch(s.epoch), Leader: lifeNames[s.leader],
+		Cluster: "small", Mode: model.Quorum, Epoch: model.Epoch(s.epoch), Primary: incarnationNames[s.leader],
 		Phase:       [...]model.Phase{steady: model.Steady, recruiting: model.Recruiting, promoting: model.Promoting}[s.phase],
 		SteadyEpoch: model.Epoch(s.steadyEpoch), Serving: true, Rule: s.rule.pgctl(), SystemID: "1",
 	}
@@ -106,8 +106,8 @@ func (s *store) leadership() model.Leadership {
 		l.NextRule, l.Joint = &next, &joint
 	}
 	if p := s.plan; p.on {
-		l.Planned = &model.Planned{
-			From: lifeNames[p.from], To: lifeNames[p.to], Within: ha.SwitchoverWithin, Released: p.released, Lossy: p.lossy,
+		l.Switchover = &model.Switchover{
+			From: incarnationNames[p.from], To: incarnationNames[p.to], Timeout: ha.SwitchoverWithin, Released: p.released, Lossy: p.lossy,
 		}
 	}
 	for _, r := range s.lines {
@@ -115,8 +115,8 @@ func (s *store) leadership() model.Leadership {
 			break
 		}
 		l.History = append(l.History, model.TimelineRecord{
-			Timeline: model.Timeline(r.number), Epoch: model.Epoch(r.epoch), Leader: lifeNames[r.leader], Parent: model.Timeline(r.parent),
-			Switch: model.LSN(r.left), State: [...]model.TimelineState{model.TimelineGiven, model.TimelineSteady, model.TimelineFailed}[r.state],
+			Timeline: model.Timeline(r.number), Epoch: model.Epoch(r.epoch), Primary: incarnationNames[r.leader], Parent: model.Timeline(r.parent),
+			Switch: model.LSN(r.left), State: [...]model.TimelineState{model.TimelineAllocated, model.TimelineSteady, model.TimelineFailed}[r.state],
 		})
 	}
 	return l
@@ -138,7 +138,7 @@ func (e *engine) rank(s *store, n *node) model.Position {
 	}
 	l := s.leadership()
 	own := model.Position{Timeline: model.Timeline(timeline), LSN: model.LSN(end)}
-	p := ha.Rank(&l, own, model.Switch{Timeline: model.Timeline(parent), End: model.LSN(left)})
+	p := ha.Rank(&l, own, model.TimelineSwitch{Timeline: model.Timeline(parent), End: model.LSN(left)})
 	e.ranks[key] = p
 	return p
 }

@@ -13,18 +13,18 @@ const (
 	maxConns  = 16 // from every node to every node
 )
 
-// life is one life of one data directory: the first ones are 1, 2, …, one for each node; the next
+// incarnation is one life of one data directory: the first ones are 1, 2, …, one for each node; the next
 // generation follows. 0 is none.
-type life uint8
+type incarnation uint8
 
-// lives is a set of them.
-type lives uint8
+// incarnations is a set of them.
+type incarnations uint8
 
-func (l life) set() lives { return 1 << (l - 1) }
+func (l incarnation) set() incarnations { return 1 << (l - 1) }
 
-func (s lives) has(l life) bool { return l != 0 && s&l.set() != 0 }
+func (s incarnations) has(l incarnation) bool { return l != 0 && s&l.set() != 0 }
 
-func (s lives) count() uint8 {
+func (s incarnations) count() uint8 {
 	n := uint8(0)
 	for ; s != 0; s &= s - 1 {
 		n++
@@ -34,9 +34,9 @@ func (s lives) count() uint8 {
 
 // rule is a model.Rule.
 type rule struct {
-	leader   life
-	standbys lives
-	lost     lives
+	leader   incarnation
+	standbys incarnations
+	lost     incarnations
 	acks     uint8
 	version  uint8
 }
@@ -50,16 +50,16 @@ const (
 	namesNobody names = 0xffff // commits wait for one who does not exist
 )
 
-func namesOf(epoch, acks uint8, members lives) names {
+func namesOf(epoch, acks uint8, members incarnations) names {
 	return names(epoch)<<12 | names(acks)<<8 | names(members)
 }
 
-func (n names) epoch() uint8   { return uint8(n >> 12) }
-func (n names) acks() uint8    { return uint8(n>>8) & 15 }
-func (n names) members() lives { return lives(n) }
+func (n names) epoch() uint8          { return uint8(n >> 12) }
+func (n names) acks() uint8           { return uint8(n>>8) & 15 }
+func (n names) members() incarnations { return incarnations(n) }
 
 // counts says whether answers under an epoch's name of a life count.
-func (n names) counts(l life, epoch uint8) bool {
+func (n names) counts(l incarnation, epoch uint8) bool {
 	return n != namesEmpty && n != namesNobody && named(epoch, n.epoch()) && n.members().has(l)
 }
 
@@ -89,16 +89,16 @@ type node struct {
 	older   names // planted: what was written before, or not fsynced
 	log     [maxLog]record
 
-	life    life
-	end     uint8 // of the log
-	flushed uint8 // of that, what survives a power loss
-	run     uint8
-	data    bool // there is a directory
-	unmade  bool // there has not been one of this life yet
-	leads   bool // of the directory: it has no standby.signal
+	incarnation incarnation
+	end         uint8 // of the log
+	flushed     uint8 // of that, what survives a power loss
+	run         uint8
+	data        bool // there is a directory
+	unmade      bool // there has not been one of this life yet
+	leads       bool // of the directory: it has no standby.signal
 
 	// what the agent keeps of the life, durably
-	pledge      uint8 // nothing is acknowledged to leaders of older epochs
+	promise     uint8 // nothing is acknowledged to leaders of older epochs
 	mark        uint8 // the highest timeline that it was ordered to be on
 	ahead       uint8 // the number given out in this epoch may come, too: whom it follows was yet to be promoted
 	ruleEpoch   uint8 // the rule written last
@@ -123,7 +123,7 @@ type node struct {
 	op             uint8 // stage of the confirmation under way
 	opEpoch        uint8
 	opVersion      uint8
-	opJoint        lives
+	opJoint        incarnations
 	opProbe        uint8
 	confirmEpoch   uint8
 	confirmVersion uint8
@@ -134,24 +134,24 @@ type node struct {
 
 // conn is a replication connection as its upstream has it.
 type conn struct {
-	names    names // the WAL sender's own copy
-	life     life
-	epoch    uint8 // of its name, 0 with life 0: there is no sender
-	reported uint8 // the receiver's last word
-	taken    uint8 // what the sender knows of it
-	ghost    uint8 // planted: a second connection of the same member
-	receives bool  // the receiver is there
-	known    bool  // the sender has heard it
-	stuck    bool  // the receiver's log left the sender's: nothing will be appended
-	before   bool  // it may go by names older than the probe's
-	fresh    bool  // it answered the probe
+	names       names // the WAL sender's own copy
+	incarnation incarnation
+	epoch       uint8 // of its name, 0 with life 0: there is no sender
+	reported    uint8 // the receiver's last word
+	taken       uint8 // what the sender knows of it
+	ghost       uint8 // planted: a second connection of the same member
+	receives    bool  // the receiver is there
+	known       bool  // the sender has heard it
+	stuck       bool  // the receiver's log left the sender's: nothing will be appended
+	before      bool  // it may go by names older than the probe's
+	fresh       bool  // it answered the probe
 }
 
 // line is a model.TimelineRecord. Its number is its place, plus 1, in state.lines.
 type line struct {
 	number uint8
 	epoch  uint8
-	leader life
+	leader incarnation
 	parent uint8
 	left   uint8
 	state  uint8
@@ -173,7 +173,7 @@ const (
 
 // plan is a switchover under way.
 type plan struct {
-	from, to life
+	from, to incarnation
 	on       bool
 	stopped  bool
 	released bool
@@ -187,7 +187,7 @@ type store struct {
 	plan              plan
 	epoch             uint8
 	phase             uint8
-	leader            life
+	leader            incarnation
 	steadyEpoch       uint8
 	pending           bool // there is a next rule
 	late              bool // planted: the history is completed later
@@ -207,13 +207,13 @@ type state struct {
 
 	// what only the oracle knows
 	acked   [maxAcked]acked
-	by      [maxEpochs]life // who acknowledged in an epoch
-	leaders [maxEpochs]life // whom the store ever let lead
-	ruled   [maxEpochs]bool // and whether it was steady
+	by      [maxEpochs]incarnation // who acknowledged in an epoch
+	leaders [maxEpochs]incarnation // whom the store ever let lead
+	ruled   [maxEpochs]bool        // and whether it was steady
 
-	heirs [maxEpochs]life // who was to take over in an epoch that began with a switchover
+	heirs [maxEpochs]incarnation // who was to take over in an epoch that began with a switchover
 
-	heard  lives // whose pledge of this epoch was heard
+	heard  incarnations // whose pledge of this epoch was heard
 	used   [faults]uint8
 	halted uint8 // where the old leader of a switchover ended when it was stopped in this epoch
 	bad    wrong
@@ -236,9 +236,9 @@ const (
 func (s *state) conn(up, down int) *conn { return &s.conns[up*maxNodes+down] }
 
 // nodeOf finds the node that has a life now, or -1.
-func (s *state) nodeOf(l life) int {
+func (s *state) nodeOf(l incarnation) int {
 	for i := range s.nodes {
-		if l != 0 && s.nodes[i].life == l {
+		if l != 0 && s.nodes[i].incarnation == l {
 			return i
 		}
 	}

@@ -7,16 +7,16 @@ import (
 
 // step is what happened between two states: what, and to whom.
 type step struct {
-	do      deed
+	do      auditEntry
 	a, b, c uint8
 }
 
-// deed is a kind of step.
-type deed uint8
+// auditEntry is a kind of step.
+type auditEntry uint8
 
 // The steps.
 const (
-	begin deed = iota
+	begin auditEntry = iota
 	commits
 	checkpointerFollows
 	senderFollows
@@ -31,7 +31,7 @@ const (
 	stops
 	detaches
 	endsReceiver
-	pledges
+	promises
 	follows
 	catchesUp
 	turns
@@ -70,11 +70,11 @@ const (
 	diskLost
 	breaks
 	strayPromotes
-	deeds
+	auditEntries
 )
 
-// deedTexts say it; the arguments are names of nodes, or numbers where the text has %d.
-var deedTexts = [deeds]string{
+// auditEntryTexts say it; the arguments are names of nodes, or numbers where the text has %d.
+var auditEntryTexts = [auditEntries]string{
 	begin:               "the cluster runs",
 	commits:             "%[1]s: a client commits at %[2]d",
 	checkpointerFollows: "%[1]s: the checkpointer follows the new names",
@@ -90,7 +90,7 @@ var deedTexts = [deeds]string{
 	stops:               "%[1]s: is stopped",
 	detaches:            "%[1]s: has no upstream configured any more",
 	endsReceiver:        "%[1]s: its receiver is ended",
-	pledges:             "%[1]s: pledges",
+	promises:            "%[1]s: pledges",
 	follows:             "%[1]s: compared, is to follow %[3]s in epoch %[4]d",
 	catchesUp:           "%[1]s: compared, is to catch up from %[3]s",
 	turns:               "%[1]s: follows %[3]s, which is to lead epoch %[4]d",
@@ -134,8 +134,8 @@ var deedTexts = [deeds]string{
 // text is the step for people.
 func (t step) text() string {
 	name := func(i uint8) string { return string(rune('a' + i)) }
-	if !strings.Contains(deedTexts[t.do], "%") {
-		return deedTexts[t.do]
+	if !strings.Contains(auditEntryTexts[t.do], "%") {
+		return auditEntryTexts[t.do]
 	}
-	return fmt.Sprintf(deedTexts[t.do], name(t.a), t.b, name(t.b), t.c, lives(t.a).list())
+	return fmt.Sprintf(auditEntryTexts[t.do], name(t.a), t.b, name(t.b), t.c, incarnations(t.a).list())
 }

@@ -4,9 +4,9 @@ import "hash/maphash"
 
 // permutation gives nodes, and with them their lives, other numbers.
 type permutation struct {
-	nodes [maxNodes]uint8 // old to new
-	lives [9]life
-	sets  [256]lives
+	nodes        [maxNodes]uint8 // old to new
+	incarnations [9]incarnation
+	sets         [256]incarnations
 }
 
 // permutations are all of so many nodes.
@@ -16,12 +16,12 @@ func permutations(nodes int) []permutation {
 	build = func(p permutation, at int, taken uint8) {
 		if at == nodes {
 			for l := 1; l <= 2*nodes; l++ {
-				p.lives[l] = life(int(p.nodes[(l-1)%nodes]) + (l-1)/nodes*nodes + 1)
+				p.incarnations[l] = incarnation(int(p.nodes[(l-1)%nodes]) + (l-1)/nodes*nodes + 1)
 			}
 			for set := range p.sets {
-				for l := life(1); int(l) <= 2*nodes; l++ {
-					if lives(set).has(l) {
-						p.sets[set] |= p.lives[l].set()
+				for l := incarnation(1); int(l) <= 2*nodes; l++ {
+					if incarnations(set).has(l) {
+						p.sets[set] |= p.incarnations[l].set()
 					}
 				}
 			}
@@ -52,11 +52,11 @@ func (p *permutation) names(n names) names {
 }
 
 func (p *permutation) record(r record) record {
-	return r&^0x1e | record(p.lives[r>>1&15])<<1
+	return r&^0x1e | record(p.incarnations[r>>1&15])<<1
 }
 
 func (p *permutation) rule(r *rule) {
-	r.leader, r.standbys, r.lost = p.lives[r.leader], p.sets[r.standbys], p.sets[r.lost]
+	r.leader, r.standbys, r.lost = p.incarnations[r.leader], p.sets[r.standbys], p.sets[r.lost]
 }
 
 // apply writes a state with other numbers into t.
@@ -66,7 +66,7 @@ func (p *permutation) apply(s, t *state, nodes int) {
 		n := &t.nodes[p.nodes[i]]
 		*n = s.nodes[i]
 		n.names, n.opNames, n.older = p.names(n.names), p.names(n.opNames), p.names(n.older)
-		n.life, n.opJoint = p.lives[n.life], p.sets[n.opJoint]
+		n.incarnation, n.opJoint = p.incarnations[n.incarnation], p.sets[n.opJoint]
 		if n.upNode != 0 {
 			n.upNode = p.nodes[n.upNode-1] + 1
 		}
@@ -79,7 +79,7 @@ func (p *permutation) apply(s, t *state, nodes int) {
 		for k := range nodes {
 			c := t.conn(int(p.nodes[i]), int(p.nodes[k]))
 			*c = *s.conn(i, k)
-			c.names, c.life = p.names(c.names), p.lives[c.life]
+			c.names, c.incarnation = p.names(c.names), p.incarnations[c.incarnation]
 		}
 	}
 	t.heard = p.sets[s.heard]
@@ -87,12 +87,12 @@ func (p *permutation) apply(s, t *state, nodes int) {
 	p.rule(&c.rule)
 	p.rule(&c.next)
 	p.rule(&c.joint)
-	c.leader, c.plan.from, c.plan.to = p.lives[c.leader], p.lives[c.plan.from], p.lives[c.plan.to]
+	c.leader, c.plan.from, c.plan.to = p.incarnations[c.leader], p.incarnations[c.plan.from], p.incarnations[c.plan.to]
 	for k := range c.lines {
-		c.lines[k].leader = p.lives[c.lines[k].leader]
+		c.lines[k].leader = p.incarnations[c.lines[k].leader]
 	}
 	for k := range t.by {
-		t.by[k], t.leaders[k], t.heirs[k] = p.lives[t.by[k]], p.lives[t.leaders[k]], p.lives[t.heirs[k]]
+		t.by[k], t.leaders[k], t.heirs[k] = p.incarnations[t.by[k]], p.incarnations[t.leaders[k]], p.incarnations[t.heirs[k]]
 	}
 	t.acked = [maxAcked]acked{}
 	for _, a := range s.acked {
@@ -114,8 +114,8 @@ func (s *state) profile(i int) uint64 {
 		}
 		return x
 	}
-	key := bits(n.data, n.leads, n.open, n.waits, c.leader == n.life, c.rule.leader == n.life, c.rule.standbys.has(n.life), c.next.standbys.has(n.life), c.joint.standbys.has(n.life))
-	for _, x := range []uint8{n.run, n.end, n.pledge, n.mark, n.promoted, n.upEpoch, n.op} {
+	key := bits(n.data, n.leads, n.open, n.waits, c.leader == n.incarnation, c.rule.leader == n.incarnation, c.rule.standbys.has(n.incarnation), c.next.standbys.has(n.incarnation), c.joint.standbys.has(n.incarnation))
+	for _, x := range []uint8{n.run, n.end, n.promise, n.mark, n.promoted, n.upEpoch, n.op} {
 		key = key<<4 | uint64(x&15)
 	}
 	log := uint64(0)
