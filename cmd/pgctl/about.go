@@ -97,11 +97,11 @@ func manCommand() *cli.Command {
 // completeClusters lists the names of clusters, quickly or not at all, and the options.
 func completeClusters(c *cli.Context) {
 	cli.DefaultCompleteWithFlags(c.Command)(c)
-	config, err := settings(c)
+	cfg, err := settings(c)
 	if err != nil || c.NArg() > 0 {
 		return
 	}
-	connection, err := client.New(config)
+	connection, err := client.New(cfg)
 	if err != nil {
 		return
 	}

@@ -30,13 +30,13 @@ func TestCommands(t *testing.T) {
 		Dir: "testdata", UpdateScripts: *update, RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
 			w := apitest.New()
-			config := apitest.Start(t, w)
+			cfg := apitest.Start(t, w)
 			env.Values["world"] = w
-			env.Setenv("PGCTL_ADDRESS", config.Addresses[0])
-			env.Setenv("ADDRESS", config.Addresses[0])
-			env.Setenv("PGCTL_CA", config.CA)
-			env.Setenv("PGCTL_CERT", config.Cert)
-			env.Setenv("PGCTL_KEY", config.Key)
+			env.Setenv("PGCTL_ADDRESS", cfg.Addresses[0])
+			env.Setenv("ADDRESS", cfg.Addresses[0])
+			env.Setenv("PGCTL_CA", cfg.CA)
+			env.Setenv("PGCTL_CERT", cfg.Cert)
+			env.Setenv("PGCTL_KEY", cfg.Key)
 			env.Setenv("HOME", env.WorkDir)
 			env.Setenv("TZ", "UTC")
 			env.Setenv("GORACE", "atexit_sleep_ms=10") // every program would end a second later under -race

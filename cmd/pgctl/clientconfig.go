@@ -12,7 +12,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -111,20 +113,20 @@ func readContext(path, name string, named bool) (ClientContext, error) {
 	if err != nil {
 		return ClientContext{}, usageError("cannot read the configuration: %v", err)
 	}
-	config, err := parseClientConfig(path, text)
+	cfg, err := parseClientConfig(path, text)
 	if err != nil {
 		return ClientContext{}, err
 	}
 	if name == "" {
-		name = config.Current
+		name = cfg.Current
 	}
-	chosen, ok := config.Contexts[name]
+	chosen, ok := cfg.Contexts[name]
 	if !ok && name == "" {
 		return chosen, nil
 	}
 	if !ok {
 		e := model.Errorf(model.CodeNotFound, "%s has no context %q", path, name).At("context")
-		names := slices.Sorted(maps.Keys(config.Contexts))
+		names := slices.Sorted(maps.Keys(cfg.Contexts))
 		if near := model.Nearest(name, names); near != "" {
 			return chosen, e.WithHint("did you mean %s?", near)
 		}
@@ -150,37 +152,37 @@ func currentContext(path, named string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	config, err := parseClientConfig(path, text)
-	return config.Current, err
+	cfg, err := parseClientConfig(path, text)
+	return cfg.Current, err
 }
 
 // parseClientConfig reads a file strictly.
 func parseClientConfig(path string, text []byte) (ClientConfig, error) {
-	var config ClientConfig
-	return config, decodeTOML(path, text, &config)
+	var cfg ClientConfig
+	return cfg, config.DecodeTOML(path, text, &cfg)
 }
 
 // ownClientConfig reads a configuration that need not be there yet.
-func ownClientConfig(path string) (text []byte, config ClientConfig, err error) {
+func ownClientConfig(path string) (text []byte, cfg ClientConfig, err error) {
 	text, err = os.ReadFile(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, config, usageError("cannot read the configuration: %v", err)
+		return nil, cfg, usageError("cannot read the configuration: %v", err)
 	}
-	config, err = parseClientConfig(path, text)
-	return text, config, err
+	cfg, err = parseClientConfig(path, text)
+	return text, cfg, err
 }
 
 // addContext appends a context to a configuration, and makes it the current one when it is the
 // first. One that has the name already is left as it is. It returns what other commands need to choose the context.
 func addContext(path, name string, added ClientContext) (how string, err error) {
-	text, config, err := ownClientConfig(path)
+	text, cfg, err := ownClientConfig(path)
 	if err != nil {
 		return "", err
 	}
-	if _, there := config.Contexts[name]; !there {
-		if config.Current == "" && len(config.Contexts) == 0 {
+	if _, there := cfg.Contexts[name]; !there {
+		if cfg.Current == "" && len(cfg.Contexts) == 0 {
 			text = append([]byte(fmt.Sprintf("current = %q\n", name)), text...)
-			config.Current = name
+			cfg.Current = name
 		}
 		text = fmt.Appendf(text, "\n[contexts.%s]\naddresses = [\"%s\"]\n", name, strings.Join(added.Addresses, `", "`))
 		for _, f := range []struct{ key, file string }{{"ca", added.CA}, {"cert", added.Cert}, {"key", added.Key}, {"token", added.Token}} {
@@ -188,9 +190,9 @@ func addContext(path, name string, added ClientContext) (how string, err error) 
 				text = fmt.Appendf(text, "%s = %q\n", f.key, f.file)
 			}
 		}
-		err = writeText(path, text)
+		err = durable.WriteFile(path, text)
 	}
-	if config.Current == name {
+	if cfg.Current == name {
 		return "", err
 	}
 	return " --context " + name, err
@@ -198,10 +200,10 @@ func addContext(path, name string, added ClientContext) (how string, err error) 
 
 // moveContext gives a context that addContext wrote other addresses; the rest of the file stays as it is.
 func moveContext(path, name string, addresses []string) error {
-	text, config, err := ownClientConfig(path)
-	if err != nil || slices.Equal(config.Contexts[name].Addresses, addresses) {
+	text, cfg, err := ownClientConfig(path)
+	if err != nil || slices.Equal(cfg.Contexts[name].Addresses, addresses) {
 		return err
 	}
 	there := regexp.MustCompile(`(?m)^(\[contexts\.` + regexp.QuoteMeta(name) + `\]\naddresses = )\[.*\]$`)
-	return writeText(path, there.ReplaceAll(text, fmt.Appendf(nil, `${1}["%s"]`, strings.Join(addresses, `", "`))))
+	return durable.WriteFile(path, there.ReplaceAll(text, fmt.Appendf(nil, `${1}["%s"]`, strings.Join(addresses, `", "`))))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
 	declared "github.com/pgctl/pgctl/provision/manifest"
@@ -102,11 +103,11 @@ func bundle(ctx context.Context, s *session, args []string) error {
 		}
 		parts["views/"+c.Name+".json"] = func() (any, error) { return s.api.View(ctx, c.Name) }
 	}
-	size, err := writeWhole(path, func(w io.Writer) (int64, error) { return writeBundle(ctx, s, w, parts) })
+	size, err := durable.WriteFunc(path, func(w io.Writer) (int64, error) { return writeBundle(ctx, s, w, parts) })
 	if err != nil {
 		return err
 	}
-	s.say("%s: %d parts, %s", path, len(parts), bytesText(size))
+	s.say("%s: %d parts, %s", path, len(parts), model.FormatBytes(size))
 	return nil
 }
 
@@ -129,7 +130,7 @@ func writeBundle(ctx context.Context, s *session, w io.Writer, parts map[string]
 			return total, ctx.Err()
 		}
 		if err != nil {
-			value = map[string]string{"error": message(err)}
+			value = map[string]string{"error": model.Message(err)}
 		}
 		text, err := json.MarshalIndent(value, "", "  ")
 		if err != nil {

@@ -215,7 +215,7 @@ func devStatus(c *cli.Context, p *playground, _ []string) error {
 		return err
 	}
 	if apiErr != nil {
-		fmt.Fprintf(c.App.Writer, "\n%s\n", message(apiErr))
+		fmt.Fprintf(c.App.Writer, "\n%s\n", model.Message(apiErr))
 		return nil
 	}
 	statuses, err := api.Statuses(ctx, client.Read{})

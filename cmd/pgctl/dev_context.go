@@ -70,6 +70,6 @@ func ours(path string) bool {
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
-	config, err := parseClientConfig(path, text)
-	return err == nil && bytes.HasPrefix(text, []byte(devHeader)) && len(config.Contexts) <= 1
+	cfg, err := parseClientConfig(path, text)
+	return err == nil && bytes.HasPrefix(text, []byte(devHeader)) && len(cfg.Contexts) <= 1
 }

@@ -227,7 +227,7 @@ func (d *demo) await(ctx context.Context, what string, done func(context.Context
 		case ok && err == nil:
 			return nil
 		case err != nil:
-			now = message(err)
+			now = model.Message(err)
 		}
 		select {
 		case <-ctx.Done():

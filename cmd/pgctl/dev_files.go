@@ -11,6 +11,7 @@ import (
 	"filippo.io/age"
 	"github.com/BurntSushi/toml"
 
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
@@ -118,14 +119,14 @@ func (p *playground) writeKeys() error {
 }
 
 func (p *playground) writeConfig(h devHost) error {
-	c := DefaultDaemonConfig()
+	c := config.Default()
 	c.Name, c.DataCenter, c.Address = h.Name, h.DataCenter, h.Address
 	c.DataDir, c.SocketDir = h.data(), h.sockets()
-	c.Listen = ListenConfig{
+	c.Listen = config.ListenConfig{
 		API: h.listen(devAPIPort), Raft: h.listen(devRaftPort), Gossip: h.listen(devGossipPort),
 		Heartbeat: h.listen(devHeartbeatPort), Discovery: h.listen(devDiscoveryPort),
 	}
-	c.TLS = TLSConfig{CA: p.file("ca.pem"), Cert: h.Dir + "/host.pem", Key: h.Dir + "/host-key.pem"}
+	c.TLS = config.TLSConfig{CA: p.file("ca.pem"), Cert: h.Dir + "/host.pem", Key: h.Dir + "/host-key.pem"}
 	c.Cluster.GossipKeyFile, c.Cluster.SecretKeyFile = p.file("gossip.key"), ""
 	if c.Cluster.Server = h.Server; h.Server {
 		c.Cluster.SecretKeyFile = h.secretKey()
@@ -140,10 +141,10 @@ func (p *playground) writeConfig(h devHost) error {
 }
 
 // writeTOML writes a configuration for daemons or clients.
-func writeTOML(path string, config any) error {
+func writeTOML(path string, cfg any) error {
 	var text bytes.Buffer
 	text.WriteString(devHeader)
-	if err := toml.NewEncoder(&text).Encode(config); err != nil {
+	if err := toml.NewEncoder(&text).Encode(cfg); err != nil {
 		return err
 	}
 	return os.WriteFile(path, text.Bytes(), 0o644)

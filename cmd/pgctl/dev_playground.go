@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -180,7 +181,7 @@ func createPlayground(dir string, count int) (*playground, error) {
 
 // postgresUser is the user as which a daemon of root runs Postgres, with its groups.
 func postgresUser() (uid int, gids []int, err error) {
-	u, err := user.Lookup(DefaultDaemonConfig().PostgresUser)
+	u, err := user.Lookup(config.Default().PostgresUser)
 	if err != nil {
 		return 0, nil, model.Errorf(model.CodeInvalid, "%v", err).
 			WithHint("install PostgreSQL (its package makes the user), or run this as another user than root")

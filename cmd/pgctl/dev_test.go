@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/provision/process"
@@ -49,7 +50,7 @@ func TestDevPlaygroundIsComplete(t *testing.T) {
 	t.Parallel()
 	p := testPlayground(t, 4)
 	for i, h := range p.hosts() {
-		c, err := LoadDaemonConfig(h.config())
+		c, err := config.Load(h.config())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -98,15 +98,15 @@ func knownHostsFlag() cli.Flag {
 func (r *fleet) hosts() (text []byte, list *provision.HostList, err error) {
 	path := r.String("file")
 	if path == "" {
-		config, err := clientConfigPath()
+		cfg, err := clientConfigPath()
 		if err != nil {
 			return nil, nil, err
 		}
-		name, err := currentContext(config, r.String("context"))
+		name, err := currentContext(cfg, r.String("context"))
 		if err != nil {
 			return nil, nil, err
 		}
-		path = filepath.Join(filepath.Dir(config), name, knownHosts)
+		path = filepath.Join(filepath.Dir(cfg), name, knownHosts)
 		if _, err := os.Stat(path); name == "" || errors.Is(err, fs.ErrNotExist) {
 			return nil, nil, usageError("which hosts?").WithHint("-f hosts.yaml names them; examples/hosts.yaml shows how")
 		}
@@ -115,7 +115,7 @@ func (r *fleet) hosts() (text []byte, list *provision.HostList, err error) {
 		return nil, nil, err
 	}
 	if list, err = provision.ReadHostList(text); err != nil {
-		return nil, nil, within(path, err)
+		return nil, nil, model.InFile(path, err)
 	}
 	return text, list, nil
 }
@@ -131,11 +131,11 @@ func openFleet(c *cli.Context) (*fleet, error) {
 	if err != nil {
 		return nil, err
 	}
-	config, err := clientConfigPath()
+	cfg, err := clientConfigPath()
 	if err != nil {
 		return nil, err
 	}
-	r.enlist(list.Hosts, filepath.Join(filepath.Dir(config), list.Installation))
+	r.enlist(list.Hosts, filepath.Join(filepath.Dir(cfg), list.Installation))
 	return r, r.load()
 }
 

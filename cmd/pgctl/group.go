@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -126,35 +125,12 @@ func snapshotCommand() *cli.Command {
 
 // saveSnapshot puts a whole snapshot in place, or nothing.
 func saveSnapshot(ctx context.Context, s *session, args []string) error {
-	size, err := writeWhole(args[0], func(w io.Writer) (int64, error) { return s.api.SaveSnapshot(ctx, w) })
+	size, err := durable.WriteFunc(args[0], func(w io.Writer) (int64, error) { return s.api.SaveSnapshot(ctx, w) })
 	if err != nil {
 		return err
 	}
-	s.say("%s: %s", args[0], bytesText(size))
+	s.say("%s: %s", args[0], model.FormatBytes(size))
 	return nil
-}
-
-// writeWhole writes a file that only its owner can read, under another name until it is complete.
-func writeWhole(path string, write func(io.Writer) (int64, error)) (int64, error) {
-	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return 0, usageError("cannot write %s: %v", path, err)
-	}
-	defer os.Remove(file.Name()) // it has its final name if all went well
-	size, err := write(file)
-	if err == nil {
-		err = file.Sync()
-	}
-	if e := file.Close(); err == nil {
-		err = e
-	}
-	if err == nil {
-		err = os.Rename(file.Name(), path)
-	}
-	if err == nil {
-		err = durable.SyncDirs(filepath.Dir(path))
-	}
-	return size, err
 }
 
 // restoreSnapshot asks and restores.

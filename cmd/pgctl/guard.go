@@ -3,16 +3,14 @@ package main
 import (
 	"os"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/provision/guard"
 )
-
-// guardFile is where daemon and guard of a host meet.
-func guardFile(config DaemonConfig) string { return filepath.Join(config.SocketDir, "guard") }
 
 // guardCommand runs the guard in the foreground; systemd and pgctl dev start it.
 func guardCommand() *cli.Command {
@@ -23,13 +21,13 @@ func guardCommand() *cli.Command {
 		Description: "It kills an instance of a lease cluster when its lease is over, whatever state the daemon is in. It\n" +
 			"reads the daemon's configuration, and can be restarted at any time: what it has to know is in a file\n" +
 			"in socket_dir.",
-		Flags:  []cli.Flag{&cli.StringFlag{Name: "config", Value: defaultDaemonConfigPath, Usage: "the daemon's configuration"}},
+		Flags:  []cli.Flag{&cli.StringFlag{Name: "config", Value: config.DefaultPath, Usage: "the daemon's configuration"}},
 		Action: runGuard,
 	}
 }
 
 func runGuard(c *cli.Context) error {
-	config, err := LoadDaemonConfig(c.String("config"))
+	cfg, err := config.Load(c.String("config"))
 	if err != nil {
 		return err
 	}
@@ -41,11 +39,11 @@ func runGuard(c *cli.Context) error {
 		_, _ = os.Stderr.Write(line)
 		_, _ = os.Stderr.Write(end)
 	}
-	device := config.WatchdogDevice
-	if config.Watchdog == guardOff {
+	device := cfg.WatchdogDevice
+	if cfg.Watchdog == config.GuardOff {
 		device = ""
 	}
-	g, err := guard.New(guard.Options{Path: guardFile(config), Boot: bootID(), Watchdog: guard.NewWatchdog(device), Log: log})
+	g, err := guard.New(guard.Options{Path: config.GuardFile(cfg), Boot: clock.BootID(), Watchdog: guard.NewWatchdog(device), Log: log})
 	if err != nil {
 		return err
 	}

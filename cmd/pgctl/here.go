@@ -13,11 +13,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // The other way in than pgctl up: for people who log in to each machine.
@@ -53,7 +55,7 @@ func initCommand() *cli.Command {
 				return err
 			}
 			r.say("\nThe next machine: pgctl join %s --ca-fingerprint %s\nwith a token that is made here: pgctl token create join --role admin --expires 1h",
-				r.list.Hosts[0].Address, fingerprint([]byte(r.keys.Certificate)))
+				r.list.Hosts[0].Address, pki.Fingerprint([]byte(r.keys.Certificate)))
 			return nil
 		},
 	}
@@ -201,7 +203,7 @@ func (r *upRun) admin(address string) (server *client.Client, done func(), err e
 	}
 	forget := func() { _ = os.RemoveAll(folder) } // only root reads it
 	ca, token := filepath.Join(folder, "ca.pem"), filepath.Join(folder, "token")
-	if err = writeText(ca, []byte(r.keys.Certificate)); err == nil {
+	if err = durable.WriteFile(ca, []byte(r.keys.Certificate)); err == nil {
 		err = r.writeToken(token)
 	}
 	if err == nil {
@@ -216,7 +218,7 @@ func (r *upRun) admin(address string) (server *client.Client, done func(), err e
 
 // admit gets this machine's certificate, and plans what is to be done with it.
 func (r *upRun) admit(ctx context.Context, server *client.Client, w *crew) error {
-	key, public, err := newKey()
+	key, public, err := pki.NewKeyPair()
 	if err != nil {
 		return err
 	}

@@ -15,15 +15,15 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
 const (
-	certificateYears = 365 * 24 * time.Hour
-	renewBefore      = 120 * 24 * time.Hour // the end of a certificate
-	gossipKeySize    = 32
+	renewBefore   = 120 * 24 * time.Hour // the end of a certificate
+	gossipKeySize = 32
 )
 
 // installation is what makes hosts belong together: its authority, its keys and its first servers. It lies on the
@@ -156,7 +156,7 @@ func (i *installation) save() error {
 	if err != nil {
 		return err
 	}
-	_, err = writeWhole(i.keys(), func(w io.Writer) (int64, error) {
+	_, err = durable.WriteFunc(i.keys(), func(w io.Writer) (int64, error) {
 		sealed, err := age.Encrypt(w, recipient)
 		if err == nil {
 			err = errors.Join(json.NewEncoder(sealed).Encode(i), sealed.Close())
@@ -169,7 +169,7 @@ func (i *installation) save() error {
 // admit gives whoever runs this a certificate of an operator, unless there is one that lasts, and a context for all
 // other commands. It says how that is chosen when another one is in use.
 func (i *installation) admit(addresses []string, now time.Time) (how string, err error) {
-	request := pki.Request{Name: i.operatorName, Role: pki.Operator, Validity: certificateYears}
+	request := pki.Request{Name: i.operatorName, Role: pki.Operator, Validity: pki.HostCertificateValidity}
 	own, err := os.ReadFile(i.file("operator.pem"))
 	if err != nil || !i.authority.Issued(own, request, now.Add(renewBefore)) {
 		pair, err := i.authority.Issue(request, now)

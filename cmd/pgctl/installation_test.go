@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
@@ -102,7 +103,7 @@ func TestWrittenConfigIsRead(t *testing.T) {
 		if err := os.WriteFile(path, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		c, err := LoadDaemonConfig(path)
+		c, err := config.Load(path)
 		if err != nil || c.Name != h.Name || c.Cluster.Server != (h.Name != "db-4") || len(c.Cluster.Join) != 3 {
 			t.Errorf("%s: %v\n%s", h.Name, err, text)
 		}

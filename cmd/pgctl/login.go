@@ -17,9 +17,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // loginCommand makes a context out of an address and a token or certificate.
@@ -100,7 +102,7 @@ func (s *session) trusted(ctx context.Context, address string) (*x509.Certificat
 	if err != nil {
 		return nil, err
 	}
-	found := fingerprint(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority.Raw}))
+	found := pki.Fingerprint(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority.Raw}))
 	wanted := strings.ToLower(strings.ReplaceAll(s.String("ca-fingerprint"), ":", ""))
 	switch {
 	case wanted == found:
@@ -146,16 +148,16 @@ func caOf(ctx context.Context, address string) (*x509.Certificate, error) {
 
 // enter tries the credentials, and writes the context when they are accepted. Logging in again replaces the token.
 func (s *session) enter(ctx context.Context, path, name, address string, authority *x509.Certificate) error {
-	_, config, err := ownClientConfig(path)
+	_, cfg, err := ownClientConfig(path)
 	if err != nil {
 		return err
 	}
-	if old, there := config.Contexts[name]; there && old.Token != name+"/token" {
+	if old, there := cfg.Contexts[name]; there && old.Token != name+"/token" {
 		return model.Errorf(model.CodeConflict, "%s has a context %s already", path, name).WithHint("--context NAME gives this one another name")
 	}
 	dir := filepath.Join(filepath.Dir(path), name)
 	trusted := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority.Raw})
-	if before, err := os.ReadFile(filepath.Join(dir, "ca.pem")); err == nil && fingerprint(before) != fingerprint(trusted) {
+	if before, err := os.ReadFile(filepath.Join(dir, "ca.pem")); err == nil && pki.Fingerprint(before) != pki.Fingerprint(trusted) {
 		return model.Errorf(model.CodeConflict, "the context %s is for an installation with another authority", name).
 			WithHint("--context NAME gives this one another name; if the other one is gone, remove %s", dir)
 	}
@@ -165,7 +167,7 @@ func (s *session) enter(ctx context.Context, path, name, address string, authori
 	trying := filepath.Join(dir, "new-")
 	defer os.Remove(trying + "token") // they have their final names if all went well
 	defer os.Remove(trying + "ca.pem")
-	if err := writeText(trying+"ca.pem", trusted); err != nil {
+	if err := durable.WriteFile(trying+"ca.pem", trusted); err != nil {
 		return err
 	}
 	added := ClientContext{CA: name + "/ca.pem"}
@@ -212,20 +214,14 @@ func (s *session) enter(ctx context.Context, path, name, address string, authori
 }
 
 // hostsOf asks who is there, as whoever wants to log in.
-func hostsOf(ctx context.Context, config client.Config) ([]api.HostDetail, error) {
-	daemon, err := client.New(config)
+func hostsOf(ctx context.Context, cfg client.Config) ([]api.HostDetail, error) {
+	daemon, err := client.New(cfg)
 	if err != nil {
 		return nil, err
 	}
 	defer daemon.Close()
 	known, err := daemon.Hosts(ctx, client.Read{})
 	return known.Hosts, err
-}
-
-// writeText writes a file whole, and only for its owner.
-func writeText(path string, text []byte) error {
-	_, err := writeWhole(path, func(w io.Writer) (int64, error) { n, err := w.Write(text); return int64(n), err })
-	return err
 }
 
 // writeToken puts the token into a file. It is never an argument, which others on this machine could read.
@@ -237,7 +233,7 @@ func (s *session) writeToken(file string) error {
 	if err != nil {
 		return err
 	}
-	return writeText(file, []byte(text+"\n"))
+	return durable.WriteFile(file, []byte(text+"\n"))
 }
 
 // token comes from a file, from who is at the terminal, or from standard input.

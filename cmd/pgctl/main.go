@@ -14,11 +14,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/node/daemon"
 	"github.com/pgctl/pgctl/node/model"
 )
 
 func main() {
-	os.Exit(recoveryStatus(os.Args, run(newApp(replay, daemonCommand(), guardCommand(), devCommand()), os.Args, os.Stderr)))
+	os.Exit(recoveryStatus(os.Args, run(newApp(daemon.Replay, daemonCommand(), guardCommand(), devCommand()), os.Args, os.Stderr)))
 }
 
 // exitHelp stands in the help of pgctl and in docs/rest.md.
@@ -118,25 +119,9 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	if f, ok := errors.AsType[formatted](err); ok {
 		f.show(stderr)
 	} else {
-		fmt.Fprintf(stderr, "pgctl: %s\n", message(err))
+		fmt.Fprintf(stderr, "pgctl: %s\n", model.Message(err))
 	}
 	return exitOf[model.CodeOf(err)]
-}
-
-// message is what people see of an error, the hint on a line of its own.
-func message(err error) string {
-	e, ok := errors.AsType[*model.Error](err)
-	if !ok {
-		return err.Error()
-	}
-	text := e.Message
-	if e.Field != "" {
-		text = e.Field + ": " + text
-	}
-	if e.Hint != "" {
-		text += "\n  " + e.Hint
-	}
-	return text
 }
 
 // usageError is a command line that cannot be right.

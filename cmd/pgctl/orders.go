@@ -109,11 +109,11 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	if when, err := time.Parse(time.RFC3339, text); err == nil {
 		return when, nil
 	}
-	clock, err := time.ParseInLocation("15:04", text, now.Location())
+	uptime, err := time.ParseInLocation("15:04", text, now.Location())
 	if err != nil {
 		return time.Time{}, usageError("%q is no time", text).At("at").WithHint("write it like 2030-01-31T03:00:00Z or 03:00")
 	}
-	when := time.Date(now.Year(), now.Month(), now.Day(), clock.Hour(), clock.Minute(), 0, 0, now.Location())
+	when := time.Date(now.Year(), now.Month(), now.Day(), uptime.Hour(), uptime.Minute(), 0, 0, now.Location())
 	if !when.After(now) {
 		when = when.AddDate(0, 0, 1)
 	}

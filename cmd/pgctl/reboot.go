@@ -184,7 +184,7 @@ func (r *fleet) reboot(ctx context.Context, w *crew, before []api.ClusterStatus)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-limited.Done():
-			return model.Errorf(model.CodeUnavailable, "it is not back after %s: %s", bootWithin, message(err)).
+			return model.Errorf(model.CodeUnavailable, "it is not back after %s: %s", bootWithin, model.Message(err)).
 				WithHint("look at its console; its clusters go on without it")
 		case <-time.After(time.Second):
 		}

@@ -107,14 +107,14 @@ func recoverServers(ctx context.Context, s *session, args []string) error {
 
 // at is a connection to the daemon of one host; to whoever answers, where that host is not known now.
 func (s *session) at(ctx context.Context, name string) (*client.Client, error) {
-	config, err := settings(s.Context)
+	cfg, err := settings(s.Context)
 	if err != nil {
 		return nil, err
 	}
 	if known, err := s.api.Hosts(ctx, client.Read{}); err == nil {
 		if i := slices.IndexFunc(known.Hosts, func(h api.HostDetail) bool { return h.Name == name }); i >= 0 {
-			config.Addresses = []string{known.Hosts[i].API}
+			cfg.Addresses = []string{known.Hosts[i].API}
 		}
 	}
-	return client.New(config)
+	return client.New(cfg)
 }

@@ -44,17 +44,17 @@ func action(usage string, do func(context.Context, *session, []string) error) cl
 		if err != nil {
 			return err
 		}
-		config, err := settings(c)
+		cfg, err := settings(c)
 		if err != nil {
 			return err
 		}
-		connection, err := client.New(config)
+		connection, err := client.New(cfg)
 		if err != nil {
 			return err
 		}
 		defer connection.Close()
 		quiet := time.AfterFunc(patience, func() {
-			fmt.Fprintf(c.App.ErrWriter, "waiting for an answer of %s ...\n", strings.Join(config.Addresses, ", "))
+			fmt.Fprintf(c.App.ErrWriter, "waiting for an answer of %s ...\n", strings.Join(cfg.Addresses, ", "))
 		})
 		defer quiet.Stop()
 		err = do(c.Context, &session{Context: c, api: connection, format: format, quiet: quiet}, args)
@@ -206,7 +206,7 @@ func (s *session) await(ctx context.Context, name string, after uint64, limit ti
 			return nil
 		}
 		if err != nil {
-			text = message(err)
+			text = model.Message(err)
 		}
 		if ctx.Err() != nil {
 			text = now

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
@@ -91,7 +92,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 				timeline, lsn = fmt.Sprint(l.Timeline), l.LSN.String()
 			}
 			if l.LagBytes != nil {
-				lag = bytesText(*l.LagBytes)
+				lag = model.FormatBytes(*l.LagBytes)
 			}
 			heard = ago(l.AgeMs)
 			note = strings.Join(slices.DeleteFunc([]string{l.Doing, l.Problem}, func(t string) bool { return t == "" }), "; ")
@@ -168,9 +169,9 @@ func (s *session) lacksServers(ctx context.Context) (why string) {
 			return "" // who may not ask that is not told
 		}
 		if why = minority(out); err != nil {
-			why = "none answers, and nothing fails over before most of them do: " + message(err)
+			why = "none answers, and nothing fails over before most of them do: " + model.Message(err)
 		}
-		if why == "" || sleep(ctx, time.Second) != nil {
+		if why == "" || clock.Sleep(ctx, time.Second) != nil {
 			return ""
 		}
 	}
@@ -227,19 +228,6 @@ func dash(text string) string {
 		return "-"
 	}
 	return text
-}
-
-// bytesText is a number of bytes as people read it.
-func bytesText(n int64) string {
-	switch {
-	case n < 10<<10:
-		return fmt.Sprintf("%d B", n)
-	case n < 10<<20:
-		return fmt.Sprintf("%d KiB", n>>10)
-	case n < 10<<30:
-		return fmt.Sprintf("%d MiB", n>>20)
-	}
-	return fmt.Sprintf("%d GiB", n>>30)
 }
 
 // ago is an age as people read it.

@@ -2,9 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/pem"
 	"fmt"
 	"io"
 	"os"
@@ -16,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // tokenCommand gives people and programs the right to ask the API.
@@ -71,7 +69,7 @@ func revokeCommand() *cli.Command {
 		Action: action("FILE|SHA256", func(ctx context.Context, s *session, args []string) error {
 			what := strings.ToLower(strings.ReplaceAll(args[0], ":", ""))
 			if text, err := os.ReadFile(args[0]); err == nil {
-				what = fingerprint(text)
+				what = pki.Fingerprint(text)
 			}
 			out, err := s.api.Revoke(ctx, what)
 			return s.changed(out, err)
@@ -87,26 +85,15 @@ func createToken(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	if config, err := settings(s.Context); err == nil && s.format == "table" {
+	if cfg, err := settings(s.Context); err == nil && s.format == "table" {
 		trust := ""
-		if text, err := os.ReadFile(config.CA); err == nil {
-			trust = " --ca-fingerprint " + fingerprint(text)
+		if text, err := os.ReadFile(cfg.CA); err == nil {
+			trust = " --ca-fingerprint " + pki.Fingerprint(text)
 		}
 		s.say("%s may log in until %s with\n    pgctl login %s%s\nand this token, which is shown only now:", out.Name,
-			out.Expires.Local().Format(time.DateTime), config.Addresses[0], trust)
+			out.Expires.Local().Format(time.DateTime), cfg.Addresses[0], trust)
 	}
 	return s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Text) })
-}
-
-// fingerprint is the SHA-256 of the first certificate in a PEM text, as openssl x509 -fingerprint -sha256 has it without
-// colons; "" when there is none.
-func fingerprint(text []byte) string {
-	block, _ := pem.Decode(text)
-	if block == nil {
-		return ""
-	}
-	sum := sha256.Sum256(block.Bytes)
-	return hex.EncodeToString(sum[:])
 }
 
 // audit prints the audit log, or what of it names a cluster.

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // groupWithin is how long the daemons may take to find each other.
@@ -60,7 +61,7 @@ func (r *fleet) each(crews []*crew, do func(*crew) error) error {
 		return errors.Join(failed...)
 	}
 	for _, err := range failed {
-		r.say("%s", message(err))
+		r.say("%s", model.Message(err))
 	}
 	return model.Errorf(model.CodeOf(failed[0]), "%d of %d hosts failed", len(failed), len(crews)).
 		WithHint("run this again when that is put right: it does what is missing")
@@ -123,7 +124,7 @@ func (r *upRun) look(ctx context.Context, w *crew) error {
 	w.facts = answer.Facts
 	if problems := wish.Problems(w.facts, time.Now(), r.keys.Certificate); len(problems) > 0 {
 		for _, p := range problems[1:] {
-			r.say("%s: %s", w.entry.Name, message(p))
+			r.say("%s: %s", w.entry.Name, model.Message(p))
 		}
 		return problems[0]
 	}
@@ -194,7 +195,7 @@ func (r *upRun) disown(ctx context.Context) error {
 			certificate = step.File.Text
 		}
 	}
-	_, err := r.api.ReplacedHost(ctx, r.replaced, fingerprint(certificate))
+	_, err := r.api.ReplacedHost(ctx, r.replaced, pki.Fingerprint(certificate))
 	return err
 }
 
@@ -202,7 +203,7 @@ func (r *upRun) disown(ctx context.Context) error {
 func (r *upRun) delegate(ctx context.Context) error {
 	err := delegate(ctx, r.api, r.keys.authority)
 	if model.CodeOf(err) == model.CodeRefused { // an authority that may have none below it
-		r.say("%s", message(err))
+		r.say("%s", model.Message(err))
 		return nil
 	}
 	return err
@@ -234,7 +235,7 @@ func (r *fleet) known(ctx context.Context, daemon *client.Client) error {
 			if err == nil {
 				err = fmt.Errorf("it does not know %s", missing)
 			}
-			return model.Errorf(model.CodeUnavailable, "its daemon is not in the group after %s: %s", groupWithin, message(err)).
+			return model.Errorf(model.CodeUnavailable, "its daemon is not in the group after %s: %s", groupWithin, model.Message(err)).
 				WithHint("`journalctl -u pgctl` there says why")
 		case <-time.After(200 * time.Millisecond):
 		}

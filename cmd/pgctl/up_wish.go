@@ -12,6 +12,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/packaging"
@@ -114,7 +115,7 @@ func (i *installation) wish(h provision.ListEntry, found *host.Facts, now time.T
 	put := func(path string, mode fs.FileMode, text []byte, readers ...string) {
 		w.Files = append(w.Files, host.File{Path: path, Mode: mode, Text: text, For: readers})
 	}
-	config, err := i.config(h)
+	cfg, err := i.config(h)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +124,7 @@ func (i *installation) wish(h provision.ListEntry, found *host.Facts, now time.T
 	if i.server(h.Name) && (found == nil || !found.Units[host.Daemon].Active) { // later it is given, and taken away, by the others
 		put("/etc/pgctl/secret.key", 0o600, []byte(i.SecretKey+"\n"), host.Daemon)
 	}
-	request := pki.Request{Name: h.Name, Role: pki.Agent, Addresses: []string{h.Address}, Validity: certificateYears}
+	request := pki.Request{Name: h.Name, Role: pki.Agent, Addresses: []string{h.Address}, Validity: pki.HostCertificateValidity}
 	if i.server(h.Name) {
 		request.Role = pki.Server
 	}
@@ -138,7 +139,7 @@ func (i *installation) wish(h provision.ListEntry, found *host.Facts, now time.T
 		}
 		certify(w, certificate, key)
 	}
-	put(defaultDaemonConfigPath, 0o644, config, host.Daemon, host.Guard)
+	put(config.DefaultPath, 0o644, cfg, host.Daemon, host.Guard)
 	if !h.KeepKernel {
 		text, err := packaging.Files.ReadFile("sysctl.conf")
 		if err != nil {

@@ -61,7 +61,7 @@ func pushLog(c *cli.Context) error {
 	case err == nil:
 		_ = os.Remove(complaint) // mostly there is none
 	default:
-		_ = os.WriteFile(complaint, []byte(message(err)), 0o600) // PostgreSQL's log has it as well
+		_ = os.WriteFile(complaint, []byte(model.Message(err)), 0o600) // PostgreSQL's log has it as well
 	}
 	return err
 }

@@ -63,3 +63,32 @@ func CodeOf(err error) Code {
 	}
 	return CodeInternal
 }
+
+// InFile says in which file an error is.
+func InFile(path string, err error) error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		e.Message = path + ": " + e.Message
+	}
+	return err
+}
+
+// Invalid is an error about a key.
+func Invalid(key, format string, args ...any) *Error {
+	return Errorf(CodeInvalid, format, args...).At(key)
+}
+
+// Message is what people see of an error, the hint on a line of its own.
+func Message(err error) string {
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		return err.Error()
+	}
+	text := e.Message
+	if e.Field != "" {
+		text = e.Field + ": " + text
+	}
+	if e.Hint != "" {
+		text += "\n  " + e.Hint
+	}
+	return text
+}

@@ -8,8 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
 	"pgregory.net/rapid"
+
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // host writes a host as "dev-1 a": name, data center, then load=N, pg=N, pool=NAME, dead or labels.

@@ -9,8 +9,11 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/hex"
+	"encoding/pem"
 	"net"
 	"net/url"
 	"regexp"
@@ -196,4 +199,26 @@ func Subject(c *x509.Certificate) (role Role, name string) {
 		role, name = Role(uri.Host), uri.Path[1:]
 	}
 	return role, name
+}
+
+// NewKeyPair makes a key, and what a server is asked to sign for it.
+func NewKeyPair() (key *Key, public []byte, err error) {
+	if key, err = NewKey(); err == nil {
+		public, err = x509.MarshalPKIXPublicKey(key.Public())
+	}
+	return key, public, err
+}
+
+// HostCertificateValidity is the lifetime of the certificates issued to hosts and operators.
+const HostCertificateValidity = 365 * 24 * time.Hour
+
+// Fingerprint is the SHA-256 of the first certificate in a PEM text, as openssl x509 -fingerprint -sha256 has it without
+// colons; "" when there is none.
+func Fingerprint(text []byte) string {
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return ""
+	}
+	sum := sha256.Sum256(block.Bytes)
+	return hex.EncodeToString(sum[:])
 }

@@ -1,0 +1,20 @@
+package main
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// FuzzClientConfig is the same for people's own configuration.
+func FuzzClientConfig(f *testing.F) {
+	f.Add("current = \"a\"\n[contexts.a]\naddresses = [\"x:1\"]")
+	f.Add("[contexts.a]\nadresses = []")
+	f.Fuzz(func(t *testing.T, text string) {
+		_, err := parseClientConfig("config.toml", []byte(text))
+		if e, ok := errors.AsType[*model.Error](err); err != nil && (!ok || e.Message == "") {
+			t.Fatalf("not for people: %v", err)
+		}
+	})
+}
