@@ -29,6 +29,18 @@ const (
 // Errors other than *model.Error reach the caller as CodeInternal.
 type Method func(ctx context.Context, from string, body json.RawMessage) (any, error)
 
+// Handle returns a Method that decodes the JSON request into an In and passes it to handler. A request that cannot be
+// decoded fails with model.CodeInvalid. Use struct{} for a method without a request.
+func Handle[In, Out any](handler func(ctx context.Context, from string, request In) (Out, error)) Method {
+	return func(ctx context.Context, from string, body json.RawMessage) (any, error) {
+		var request In
+		if err := json.Unmarshal(body, &request); err != nil {
+			return nil, model.Errorf(model.CodeInvalid, "malformed request: %v", err)
+		}
+		return handler(ctx, from, request)
+	}
+}
+
 // Handler serves the methods under Path. HostOf names the host of a verified certificate ("" if it is
 // not a host's); requests without one are refused.
 func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) http.Handler {

@@ -157,3 +157,20 @@ func TestCalls(t *testing.T) {
 func always(config *tls.Config) func(string) *tls.Config {
 	return func(string) *tls.Config { return config }
 }
+
+func TestHandle(t *testing.T) {
+	repeat := peer.Handle(func(_ context.Context, from string, count int) (string, error) {
+		return strings.Repeat(from, count), nil
+	})
+	if got, err := repeat(t.Context(), "a", json.RawMessage(`3`)); err != nil || got != "aaa" {
+		t.Errorf("got %v, %v; want aaa", got, err)
+	}
+	if _, err := repeat(t.Context(), "a", json.RawMessage(`"three"`)); model.CodeOf(err) != model.CodeInvalid {
+		t.Errorf("malformed request: got %v, want CodeInvalid", err)
+	}
+	// Client.Call sends null for a nil request.
+	ping := peer.Handle(func(context.Context, string, struct{}) (bool, error) { return true, nil })
+	if _, err := ping(t.Context(), "a", json.RawMessage(`null`)); err != nil {
+		t.Errorf("empty request: %v", err)
+	}
+}
