@@ -41,6 +41,7 @@ type Store struct {
 	identity  *age.X25519Identity
 	lead      atomic.Uint64 // the term in which this server leads and knows everything before; 0: it does not
 	changes   chan struct{}
+	watchers  broadcast
 	waiting   chan *pending
 	proposed  chan *proposal
 	slots     chan struct{}
@@ -184,6 +185,7 @@ func (s *Store) setLead(term uint64) {
 	if s.lead.Swap(term) == term {
 		return
 	}
+	defer s.watchers.notify()
 	select {
 	case s.changes <- struct{}{}:
 	default: // nobody has read of the one before
