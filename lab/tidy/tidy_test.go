@@ -1,7 +1,7 @@
+// Package tidy checks the source rules that no linter covers. docs/CONTRIBUTING.md explains them.
 package tidy
 
 import (
-	"bytes"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -12,132 +12,86 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/fstest"
 )
 
-// The rules of docs/DESIGN.md that a machine can check. A rule that cannot fail is no rule: each has
-// planted mistakes in tidy_rules_test.go, and TestTidyRulesCatch shows that it finds them.
-
-const module = "github.com/pgctl/pgctl"
-
-// source is one file of the tree; syntax is nil for what is not Go.
-type source struct {
-	path   string // from the root, with slashes
-	text   string
-	syntax *ast.File
+// A rule inspects the syntax of the Go files that match paths and not except. A pattern has the syntax of path.Match,
+// or is a directory with a trailing slash, which matches everything below it.
+type rule struct {
+	name          string
+	paths, except []string
+	violates      func(ast.Node) bool
+	advice        string
+	good, bad     []string // declarations that the rule must accept and reject
 }
 
-func (s *source) dir() string  { return path.Dir(s.path) }
-func (s *source) test() bool   { return strings.HasSuffix(s.path, "_test.go") }
-func (s *source) lines() int   { return strings.Count(s.text, "\n") }
-func (s *source) parsed() bool { return s.syntax != nil }
-
-// imports are the paths that a Go file imports, with their positions.
-func (s *source) imports() map[string]token.Pos {
-	found := map[string]token.Pos{}
-	for _, spec := range s.syntax.Imports {
-		found[strings.Trim(spec.Path.Value, `"`)] = spec.Pos()
+func (r rule) check(t *testing.T, name, source string) (violations []string) {
+	t.Helper()
+	fset := token.NewFileSet()
+	file, err := parser.ParseFile(fset, name, source, parser.ParseComments|parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return found
+	for n := range ast.Preorder(file) {
+		if r.violates(n) {
+			violations = append(violations, fmt.Sprintf("%s: %s", fset.Position(n.Pos()), r.advice))
+		}
+	}
+	return violations
 }
 
-// tree is what the rules look at; findings collects what they say.
-type tree struct {
-	set      *token.FileSet
-	files    []*source
-	findings []string
-}
-
-// report adds a finding with the place it was found at and what to do.
-func (t *tree) report(at token.Pos, format string, args ...any) {
-	t.add(t.set.Position(at).Filename, t.set.Position(at).Line, fmt.Sprintf(format, args...))
-}
-
-func (t *tree) add(file string, line int, message string) {
-	t.findings = append(t.findings, fmt.Sprintf("%s:%d: %s", file, line, message))
-}
-
-// source yields the Go files; those of tests too where tests is set.
-func (t *tree) source(tests bool) []*source {
-	return slices.DeleteFunc(slices.Clone(t.files), func(s *source) bool {
-		return !s.parsed() || s.test() && !tests
+func matches(name string, patterns ...string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name) // a malformed pattern matches nothing, which TestRules reports
+		return ok || strings.HasSuffix(pattern, "/") && strings.HasPrefix(name, pattern)
 	})
 }
 
-// load reads a tree, without what .gitignore names.
-func load(files fs.FS) (*tree, error) {
-	t := &tree{set: token.NewFileSet()}
-	err := fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil {
-			return err
+func TestRules(t *testing.T) {
+	root := os.DirFS("../..")
+	var files []string
+	err := fs.WalkDir(root, ".", func(name string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {
+			files = append(files, name)
 		}
-		if entry.IsDir() {
-			if slices.Contains([]string{".git", "bin", "dist", "node_modules"}, name) {
-				return fs.SkipDir
-			}
-			return nil
-		}
-		if !entry.Type().IsRegular() || name == ".git" || strings.HasSuffix(name, ".test") || strings.HasSuffix(name, ".prof") {
-			return nil
-		}
-		text, err := fs.ReadFile(files, name)
-		if err != nil || bytes.IndexByte(text[:min(len(text), 8000)], 0) >= 0 { // a picture, or what somebody built
-			return err
-		}
-		s := &source{path: name, text: string(text)}
-		if strings.HasSuffix(name, ".go") && !strings.Contains(name, "testdata/") {
-			s.syntax, err = parser.ParseFile(t.set, name, text, parser.ParseComments|parser.SkipObjectResolution)
-		}
-		t.files = append(t.files, s)
 		return err
 	})
-	return t, err
-}
-
-func TestTidy(t *testing.T) {
-	loaded, err := load(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, r := range rules {
 		t.Run(r.name, func(t *testing.T) {
-			loaded.findings = nil
-			r.check(loaded)
-			for _, finding := range loaded.findings {
-				t.Error(finding)
+			// A renamed file must not escape its rule unnoticed.
+			for _, pattern := range slices.Concat(r.paths, r.except) {
+				if !slices.ContainsFunc(files, func(name string) bool { return matches(name, pattern) }) {
+					t.Errorf("pattern %s matches no file", pattern)
+				}
+			}
+			for _, name := range files {
+				if !matches(name, r.paths...) || matches(name, r.except...) {
+					continue
+				}
+				source, err := fs.ReadFile(root, name)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, violation := range r.check(t, name, string(source)) {
+					t.Error(violation)
+				}
 			}
 		})
 	}
 }
 
-// TestTidyRulesCatch plants mistakes in small trees: each rule finds every one of its own, and nothing
-// in what is right.
-func TestTidyRulesCatch(t *testing.T) {
+func TestRuleExamples(t *testing.T) {
 	for _, r := range rules {
-		for _, plant := range r.plants {
-			t.Run(r.name+"/"+plant.file, func(t *testing.T) {
-				files := fstest.MapFS{plant.file: {Data: []byte(plant.text)}}
-				if plant.and != "" {
-					files[path.Join(path.Dir(plant.file), "other.go")] = &fstest.MapFile{Data: []byte(plant.and)}
-				}
-				loaded, err := load(files)
-				if err != nil {
-					t.Fatal(err)
-				}
-				r.check(loaded)
-				if len(loaded.findings) != plant.found {
-					t.Errorf("found %d mistakes instead of %d in\n%s\n%s",
-						len(loaded.findings), plant.found, plant.text, strings.Join(loaded.findings, "\n"))
-				}
-				for _, finding := range loaded.findings {
-					if !strings.Contains(finding, plant.says) {
-						t.Errorf("%q does not say %q", finding, plant.says)
-					}
-				}
-			})
+		if len(r.bad) == 0 {
+			t.Errorf("rule %q has no example of a violation", r.name)
 		}
-		if !slices.ContainsFunc(r.plants, func(p plant) bool { return p.found > 0 }) {
-			t.Errorf("the rule %q has no planted mistake", r.name)
+		for _, example := range slices.Concat(r.good, r.bad) {
+			got := len(r.check(t, "example.go", "package p\n"+example)) > 0
+			if want := slices.Contains(r.bad, example); got != want {
+				t.Errorf("rule %q on %q: rejected = %t, want %t", r.name, example, got, want)
+			}
 		}
 	}
 }

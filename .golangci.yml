@@ -1,0 +1,86 @@
+# Checks that no linter covers are in lab/tidy.
+version: "2"
+
+formatters:
+  enable: [gofumpt]
+
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
+
+linters:
+  default: standard # errcheck, govet, ineffassign, staticcheck, unused
+  enable: [depguard, funlen, gochecknoinits, godox, gomoddirectives, gosec, lll, revive]
+  exclusions:
+    presets: [std-error-handling]
+    rules:
+      - path: _test\.go$
+        linters: [funlen, gosec]
+      - path: ^(lab|node/ha/sim)/ # test tools
+        linters: [gosec]
+  settings:
+    funlen: {lines: 70, statements: -1, ignore-comments: false}
+    lll: {line-length: 120}
+    staticcheck:
+      checks: [all, -QF*] # QF are editor refactorings, not defects
+    revive:
+      rules:
+        - name: exported
+        - name: package-comments
+        - name: file-length-limit
+          arguments: [{max: 600}]
+    gosec:
+      excludes:
+        - G104 # duplicates errcheck
+        - G115 # integer conversions: LSNs, sizes and PIDs are bounded by their sources
+        - G204 # pgctl's job is to run PostgreSQL's programs; it passes arguments without a shell
+        - G304 # paths come from the configuration
+      config: # the postgres user must traverse directories and read files that root creates
+        G301: "0755"
+        G302: "0755"
+        G306: "0644"
+
+    # Imports point down; see docs/DESIGN.md. The compiler already rejects cycles.
+    depguard:
+      rules:
+        model:
+          files: ["${base-path}/node/model/*.go", "!$test"]
+          allow: [$gostd]
+        pure:
+          files: ["${base-path}/node/{ha,placement,rollout,voters,api}/*.go", "!$test"]
+          allow: [$gostd, github.com/pgctl/pgctl/node/model]
+        failover-core: # imports no feature
+          files: ["${base-path}/node/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/pgctl/pgctl/internal
+            - github.com/pgctl/pgctl/node/ha$
+            - github.com/pgctl/pgctl/node/model
+            - github.com/pgctl/pgctl/node/peer
+            - github.com/pgctl/pgctl/node/placement
+            - github.com/pgctl/pgctl/node/rollout
+            - github.com/pgctl/pgctl/node/voters
+        lower-layers:
+          files: ["${base-path}/{raftstore,provision,internal,node/api}/**", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/pgctl/pgctl/node/api
+            - github.com/pgctl/pgctl/node/config
+            - github.com/pgctl/pgctl/node/model
+            - github.com/pgctl/pgctl/node/voters
+          deny:
+            - {pkg: github.com/pgctl/pgctl/node, desc: lower layers do not import the agent or features}
+        outside-cmd:
+          files: ["!${base-path}/cmd/**", "!$test"]
+          deny:
+            - {pkg: github.com/pgctl/pgctl/node/daemon, desc: only cmd imports the daemon}
+            - {pkg: github.com/urfave/cli, desc: flags belong in cmd}
+        outside-raftstore:
+          files: ["!${base-path}/raftstore/**"]
+          deny:
+            - {pkg: github.com/hashicorp/raft, desc: use package raftstore}
+        shipped:
+          files: ["!${base-path}/lab/**", "!${base-path}/node/ha/sim/**", "!$test"]
+          deny:
+            - {pkg: github.com/pgctl/pgctl/lab, desc: test tools are not shipped}
+            - {pkg: github.com/pgctl/pgctl/node/ha/sim, desc: test tools are not shipped}

@@ -1,0 +1,80 @@
+package tidy
+
+import (
+	"go/ast"
+	"regexp"
+	"slices"
+)
+
+// instanceControl is the code that decides about instances or acts on them.
+var instanceControl = []string{"node/*.go", "node/instance/", "provision/"}
+
+var rules = []rule{
+	{
+		name: "purity",
+		paths: []string{
+			"node/model/*.go", "node/ha/*.go", "node/placement/*.go", "node/rollout/*.go", "node/voters/*.go",
+			// The Raft state machine must give the same result on every server.
+			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",
+			"raftstore/events.go", "raftstore/fsm.go", "raftstore/hosts.go", "raftstore/instances.go",
+			"raftstore/keyring.go", "raftstore/leadership.go", "raftstore/secrets.go", "raftstore/settings.go",
+			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go",
+		},
+		violates: impure,
+		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",
+		good:     []string{`import "net/netip"`, "var _ = time.Second"},
+		bad: []string{
+			`import "os"`, `import "net"`, `import "math/rand/v2"`, `import "github.com/pgctl/pgctl/internal/clock"`,
+			"var _ = time.Now()", "func f() { go f() }",
+		},
+	},
+	{
+		name:  "system clock",
+		paths: instanceControl,
+		// Host setup compares clocks and issues certificates.
+		except:   []string{"provision/host/", "provision/fleet/"},
+		violates: func(n ast.Node) bool { return selectsTime(n, "Now", "Since", "Until") },
+		advice:   "use the injected clock, which cannot be set and includes suspended time",
+		good:     []string{"var _ = time.NewTimer(d)"},
+		bad:      []string{"var _ = time.Now()", "var _ = time.Until(t)"},
+	},
+	{
+		name:  "wall clock",
+		paths: instanceControl,
+		except: []string{
+			"node/assign.go", // retention of deleted clusters
+			"node/learn.go",  // daily decay of detection timeouts
+			"node/order.go",  // scheduled tasks
+		},
+		violates: func(n ast.Node) bool {
+			selector, ok := n.(*ast.SelectorExpr)
+			return ok && selector.Sel.Name == "Wall"
+		},
+		advice: "decisions about instances must not depend on the wall clock",
+		good:   []string{"var _ = n.Clock()"},
+		bad:    []string{"var _ = n.Wall()"},
+	},
+}
+
+var impureImport = regexp.MustCompile(
+	`^"(os|os/.*|net|net/(http|rpc|smtp).*|math/rand.*|crypto/rand|syscall|io/ioutil|.*/internal/(clock|durable))"$`)
+
+func impure(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.ImportSpec:
+		return impureImport.MatchString(n.Path.Value)
+	case *ast.GoStmt:
+		return true
+	}
+	return selectsTime(n, "Now", "Since", "Until", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Sleep")
+}
+
+// selectsTime reports whether n refers to one of the named functions of package time.
+func selectsTime(n ast.Node, names ...string) bool {
+	selector, ok := n.(*ast.SelectorExpr)
+	if !ok {
+		return false
+	}
+	pkg, ok := selector.X.(*ast.Ident)
+	return ok && pkg.Name == "time" && slices.Contains(names, selector.Sel.Name)
+}
