@@ -1,50 +1,56 @@
 # `make` lists the targets. On a fresh Debian 12 with Go, make and apt, `make demo` and `make test`
-# install what else they need.
+# install their other dependencies.
 
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 FUZZTIME ?= 10s
 SEEDS   ?= 2000
 FROM    ?= 1
+TOOL    := CGO_ENABLED=0 $(GO) tool -modfile=scripts/tools/go.mod
 
 export GO
-# The same for all builds, those of tests too: so nothing is compiled twice.
+# All builds use the same flags, so that they share the build cache.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build bin/pgctl, one static binary
 	CGO_ENABLED=0 $(GO) build -ldflags '-s -w -X main.release=$(VERSION)' -o bin/pgctl ./cmd/pgctl
 
 .PHONY: demo
-demo: ## show it: three hosts on this machine, one dies, no row is lost
+demo: ## start three hosts on this machine, kill the primary, verify that no row is lost
 	@scripts/install-postgres
 	@$(MAKE) --no-print-directory build
 	bin/pgctl dev demo
 
-.PHONY: test
-test: ## install what tests need, then static checks, then all tests
-	@deps=$$(scripts/install-test-deps) && export PGCTL_TEST_POSTGRES="$$deps" && \
-		$(MAKE) --no-print-directory -j3 lint facts $$([ "$$(id -u)" != 0 ] || echo lab-root) && scripts/test
+.PHONY: check
+check: ## run the static checks and the tests that need no server
+	@scripts/test lint pure unit
 
-.PHONY: lab-root
-lab-root: # what the lab needs; beside the static checks, since it mostly waits for a Debian mirror
-	@scripts/install-lab
+.PHONY: test
+test: ## install the test dependencies, then run check and the tests with real servers
+	@[ "$$(id -u)" != 0 ] || scripts/install-lab
+	@bins=$$(scripts/install-test-deps) && PGCTL_TEST_POSTGRES="$$bins" \
+		scripts/test lint pure unit mutations facts integration e2e hosts
+
+.PHONY: test-fresh
+test-fresh: ## run demo and test on a clone of HEAD in a minimal Debian 12 container
+	@scripts/test-fresh
 
 .PHONY: facts
-facts: ## try on every PostgreSQL here what the protocol takes for true; prints a table
+facts: ## test the PostgreSQL behavior that the protocol relies on; prints a table
 	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" scripts/facts
 
 .PHONY: lint
-lint: ## static checks only
+lint: ## run the static checks
 	@nice scripts/lint
 
 .PHONY: format
-format: ## put the formatting of all Go files right
-	@$(GO) tool -modfile=tools/go.mod gofumpt -w .
+format: ## format all Go files
+	@$(TOOL) golangci-lint fmt
 
 .PHONY: bench
 bench: ## measure the store beside etcd (see docs/benchmarks.md)
@@ -57,15 +63,15 @@ lab: build ## boot several real hosts on this machine (root; see lab/DESIGN.md)
 	@scripts/install-lab && bin/lab up && bin/lab status
 
 .PHONY: lab-test
-lab-test: ## play all fault scenarios on such hosts, half an hour; PGCTL_LAB chooses
+lab-test: ## run all fault scenarios on lab hosts (about 40 minutes); PGCTL_LAB selects some
 	@scripts/install-lab clients && PGCTL_LAB="$${PGCTL_LAB:-all}" $(GO) test ./lab/scenario -count=1 -v -timeout 3h
 
 .PHONY: vagrant-test
-vagrant-test: ## the whole journey of an installation on six virtual machines (lab/Vagrantfile)
+vagrant-test: ## run TestJourney on six virtual machines (lab/Vagrantfile)
 	@cd lab && vagrant validate && vagrant up && PGCTL_LAB=vagrant $(GO) test ./scenario -run TestJourney -count=1 -v -timeout 1h
 
 .PHONY: bench-failover
-bench-failover: build ## the same faults under pgctl, Patroni and pg_auto_failover (docs/benchmarks.md); hours
+bench-failover: build ## compare failover times with Patroni and pg_auto_failover (hours; docs/benchmarks.md)
 	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare
 	@scripts/install-lab && bin/compare $(BENCHFLAGS)
 
@@ -74,21 +80,32 @@ fuzz: ## run every fuzz target for FUZZTIME (10s)
 	@scripts/fuzz $(FUZZTIME)
 
 .PHONY: sim
-sim: ## take random walks through the failover simulator: SEEDS=2000 FROM=1
+sim: ## run the failover simulator with random faults: SEEDS=2000 FROM=1
 	@$(GO) run ./node/ha/sim/cmd -seeds $(SEEDS) -from $(FROM)
 
 .PHONY: explore
-explore: ## search small worlds of the failover protocol exhaustively
+explore: ## model-check small configurations of the failover protocol
 	@$(GO) run ./node/ha/sim/explore/cmd
 
 .PHONY: mutations
-mutations: ## plant one bug after the other into the failover protocol, and see each of them found
+mutations: ## inject known bugs into the failover protocol and verify that each is caught
 	@$(GO) run -tags mutations ./node/ha/sim/mutations
 
 .PHONY: packages
 packages: ## build dist/*.deb and dist/*.rpm: ARCHS="amd64 arm64"
 	@VERSION="$(VERSION)" scripts/packages
 
+.PHONY: release
+release: ## build the binaries and packages in an empty dist/, with SHA256SUMS
+	@[ -z "$$(git status --porcelain)" ] || { echo "error: commit your changes before a release" >&2; exit 1; }
+	rm -rf dist
+	@$(MAKE) --no-print-directory packages
+	cd dist && sha256sum pgctl* >SHA256SUMS
+
+.PHONY: vulncheck
+vulncheck: ## check the dependencies against the Go vulnerability database (needs the internet)
+	@$(TOOL) govulncheck ./cmd/...
+
 .PHONY: clean
-clean: ## remove what was built
+clean: ## remove the build output
 	rm -rf bin dist
