@@ -154,18 +154,29 @@ func pageSum(path string, last uint64) (string, error) {
 	return hex.EncodeToString(sum[:16]), nil
 }
 
-// LogEnds says where the primary's next record begins, and up to where its log is flushed.
-func (i *Instance) LogEnds(ctx context.Context) (next, flushed model.LSN, err error) {
+// WALPositions returns the end of the last record that a primary has inserted, and its flush position. They are
+// equal when all WAL is flushed.
+func (i *Instance) LogEnds(ctx context.Context) (inserted, flushed model.LSN, err error) {
+	var next, flush, segmentSize uint64
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		var a, b string
-		if err := c.QueryRow(ctx, `select pg_current_wal_insert_lsn()::text, pg_current_wal_flush_lsn()::text`).Scan(&a, &b); err != nil {
-			return err
-		}
-		if next, err = model.ParseLSN(a); err != nil {
-			return err
-		}
-		flushed, err = model.ParseLSN(b)
-		return err
+		return c.QueryRow(ctx, `select pg_current_wal_insert_lsn() - '0/0', pg_current_wal_flush_lsn() - '0/0',
+			pg_size_bytes(current_setting('wal_segment_size'))`).Scan(&next, &flush, &segmentSize)
 	})
-	return next, flushed, err
+	if err != nil {
+		return 0, 0, err
+	}
+	return LastRecordEnd(model.LSN(next), segmentSize), model.LSN(flush), nil
+}
+
+// LastRecordEnd converts the result of pg_current_wal_insert_lsn(), which is the start of the next record, to the
+// end of the previous one. segmentSize is wal_segment_size in bytes.
+//
+// The two differ when a record ends exactly at a page boundary: the next one starts after the page header, which is
+// not flushed until that record exists. Only the end is comparable with a flush or replay position. See
+// XLogBytePosToEndRecPtr in PostgreSQL's xlog.c, and findings/wal-insert-lsn-page-boundary.sh.
+func LastRecordEnd(next model.LSN, segmentSize uint64) model.LSN {
+	if next%walPage == walShort || uint64(next)%segmentSize == walLong {
+		return next - next%walPage
+	}
+	return next
 }

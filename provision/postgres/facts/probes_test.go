@@ -2,6 +2,8 @@ package facts
 
 import (
 	"testing"
+
+	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 // unaided is a primary without a WAL writer: what is flushed, a session flushed.
@@ -11,10 +13,11 @@ func unaided(l *lab) *server {
 	return a
 }
 
-// flushed says whether everything that was inserted is flushed.
-func (s *server) flushed() string {
+// flushed reports whether all inserted WAL is flushed.
+func (s *server) flushed() bool {
 	s.Helper()
-	return s.ask("select pg_current_wal_insert_lsn() <= pg_current_wal_flush_lsn()")
+	const segmentSize = 1 << 20
+	return control.LastRecordEnd(s.position("select pg_current_wal_insert_lsn()"), segmentSize) <= s.end()
 }
 
 // A transaction that only took an xid writes a commit record, but neither flushes it nor waits for standbys:
@@ -26,7 +29,7 @@ func TestXidAloneIsNotFlushed(t *testing.T) {
 		w := a.commit(1)
 		w.waits()
 		a.connect("").begin("select pg_current_xact_id()").returns()
-		equal(l, "flushed", a.flushed(), "f")
+		equal(l, "flushed", a.flushed(), false)
 	})
 }
 
@@ -35,7 +38,7 @@ func TestTransactionalMessageIsFlushed(t *testing.T) {
 	on(t, "a transactional pg_logical_emit_message is flushed and waited for", func(l *lab) {
 		a := unaided(l)
 		a.ask("select pg_logical_emit_message(true, 'pgctl', '')") // synchronous_commit is local here
-		equal(l, "flushed", a.flushed(), "t")
+		equal(l, "flushed", a.flushed(), true)
 		a.names(nobody)
 		a.connect("").begin("select pg_logical_emit_message(true, 'pgctl', '')").waits()
 	})
@@ -46,10 +49,10 @@ func TestMessageOutsideTransactionIsNotFlushed(t *testing.T) {
 	on(t, "a non-transactional pg_logical_emit_message is left to the WAL writer", func(l *lab) {
 		a := unaided(l)
 		a.insert(1, 1)
-		equal(l, "flushed before", a.flushed(), "t")
+		equal(l, "flushed before", a.flushed(), true)
 		a.ask("select pg_logical_emit_message(false, 'pgctl', '')")
-		equal(l, "flushed", a.flushed(), "f")
+		equal(l, "flushed", a.flushed(), false)
 		a.thaw(a.child("walwriter"))
-		l.until("the WAL writer has flushed it", func() bool { return a.flushed() == "t" })
+		l.until("the WAL writer has flushed it", a.flushed)
 	})
 }
