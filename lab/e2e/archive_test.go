@@ -89,7 +89,8 @@ func local(t *testing.T, cluster, instance string) (sockets, port string) {
 func switchSegment(t *testing.T, cluster, instance string) string {
 	t.Helper()
 	sockets, port := local(t, cluster, instance)
-	name, err := ask(t, "host="+sockets+" port="+port+" user=pgctl dbname=postgres", "pg_walfile_name(pg_switch_wal())")
+	// Minus 1: at a segment boundary, pg_walfile_name returns the next segment since PostgreSQL 17.
+	name, err := ask(t, "host="+sockets+" port="+port+" user=pgctl dbname=postgres", "pg_walfile_name(pg_switch_wal() - 1)")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,8 @@ func archiveAway(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	last, err := r.sql(ctx, now.leader, "select pg_walfile_name(pg_switch_wal())")
+	// Minus 1: at a segment boundary, pg_walfile_name returns the next segment since PostgreSQL 17.
+	last, err := r.sql(ctx, now.leader, "select pg_walfile_name(pg_switch_wal() - 1)")
 	if err != nil {
 		return err
 	}
