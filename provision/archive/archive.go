@@ -23,7 +23,7 @@ type Store interface {
 	// Get is fs.ErrNotExist when there is none.
 	Get(name string) (io.ReadCloser, error)
 	// List are the files of a folder, sorted; for "" the folders.
-	List(folder string) ([]string, error)
+	List(dir string) ([]string, error)
 }
 
 // Open is the end of a timeline that goes on.
@@ -33,8 +33,8 @@ const Open = ^model.LSN(0)
 // another one stays, and is an error (model.CodeRefused). What a recovery never asks for is not stored: the unfinished last
 // segment of a timeline, which the next one begins with as well, could differ after a failover that lost data.
 func Push(s Store, path string) error {
-	named, err := parse(filepath.Base(path))
-	if err != nil || !named.whole && !named.history {
+	file, err := parseName(filepath.Base(path))
+	if err != nil || !file.segment && !file.history {
 		return err
 	}
 	f, err := os.Open(path)
@@ -42,11 +42,11 @@ func Push(s Store, path string) error {
 		return err
 	}
 	defer func() { _ = f.Close() }() // only read
-	err = s.Put(named.key(), io.MultiReader(f, atEnd(func() error { return named.check(f) })))
+	err = s.Put(file.key(), io.MultiReader(f, checkAtEOF(func() error { return file.verify(f) })))
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	stored, err := s.Get(named.key())
+	stored, err := s.Get(file.key())
 	if err != nil {
 		return err
 	}
@@ -54,9 +54,9 @@ func Push(s Store, path string) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	same, err := equal(f, stored)
+	same, err := sameContent(f, stored)
 	if err == nil && !same {
-		err = model.Errorf(model.CodeRefused, "the archive has another %s; it stays as it is", named.name).
+		err = model.Errorf(model.CodeRefused, "the archive has another %s; it stays as it is", file.name).
 			WithHint("name another folder in spec.pgctl.archive, and make a new base backup")
 	}
 	return err
@@ -65,17 +65,17 @@ func Push(s Store, path string) error {
 // Newest is the history of the newest timeline in the store, with that timeline itself, which is Open: the log of the
 // last leader that archived.
 func Newest(s Store) (model.TimelineHistory, error) {
-	folders, err := s.List("")
+	dirs, err := s.List("")
 	if err != nil {
 		return nil, err
 	}
-	folders = slices.DeleteFunc(folders, func(name string) bool { return !folder.MatchString(name) })
-	if len(folders) == 0 {
+	dirs = slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) })
+	if len(dirs) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "there is no log in this archive")
 	}
-	newest := folders[len(folders)-1]
+	newest := dirs[len(dirs)-1]
 	var text []byte
-	timeline := model.Timeline(hex(newest))
+	timeline := model.Timeline(parseHex(newest))
 	if timeline > 1 {
 		f, err := s.Get(newest + "/" + newest + ".history")
 		if err != nil {
@@ -94,7 +94,7 @@ func Newest(s Store) (model.TimelineHistory, error) {
 // none: it is not of that history, or the log ends before it; what was written does not count then. Any other error
 // means that a recovery which takes this for the end would lose rows.
 func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
-	wanted, err := parse(name)
+	wanted, err := parseName(name)
 	if err != nil {
 		return fs.ErrNotExist
 	}
@@ -103,7 +103,7 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 	case errors.Is(err, fs.ErrNotExist) && wanted.history && wanted.timeline < h.Parent().Timeline:
 		return nil // no leader archived under this number: empty, or a recovery would not look for those above it
 	case errors.Is(err, fs.ErrNotExist) && !wanted.history:
-		return missing(s, h, wanted)
+		return missingSegmentError(s, h, wanted)
 	case err != nil:
 		return err
 	}
@@ -111,14 +111,14 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if !wanted.history && !wanted.within(h, size) {
+	if !wanted.history && !wanted.inHistory(h, size) {
 		return fs.ErrNotExist
 	}
 	return nil
 }
 
-// missing says whether the log goes on behind a segment that is not there.
-func missing(s Store, h model.TimelineHistory, wanted file) error {
+// missingSegmentError says whether the log goes on behind a segment that is not there.
+func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error {
 	size, later := int64(0), wanted.timeline != h.Parent().Timeline
 	for _, t := range h {
 		names, err := s.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
@@ -126,8 +126,8 @@ func missing(s Store, h model.TimelineHistory, wanted file) error {
 			return err
 		}
 		for _, name := range names {
-			f, err := parse(name)
-			if err != nil || !f.whole {
+			f, err := parseName(name)
+			if err != nil || !f.segment {
 				continue
 			}
 			if size == 0 {
@@ -138,35 +138,35 @@ func missing(s Store, h model.TimelineHistory, wanted file) error {
 			later = later || f.timeline == wanted.timeline && name > wanted.name
 		}
 	}
-	if size == 0 || !later || !wanted.within(h, size) {
+	if size == 0 || !later || !wanted.inHistory(h, size) {
 		return fs.ErrNotExist
 	}
 	return model.Errorf(model.CodeNotFound, "the archive has a hole: %s is missing, and the log goes on behind it", wanted.name)
 }
 
-// atEnd is the end of what is read, or an error instead.
-type atEnd func() error
+// checkAtEOF is the end of what is read, or an error instead.
+type checkAtEOF func() error
 
 // Read has nothing.
-func (a atEnd) Read([]byte) (int, error) {
+func (a checkAtEOF) Read([]byte) (int, error) {
 	if err := a(); err != nil {
 		return 0, err
 	}
 	return 0, io.EOF
 }
 
-func equal(a, b io.Reader) (bool, error) {
+func sameContent(a, b io.Reader) (bool, error) {
 	left, right := make([]byte, 1<<16), make([]byte, 1<<16)
 	for {
 		n, err := io.ReadFull(a, left)
-		m, other := io.ReadFull(b, right)
-		ends := func(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
+		m, errB := io.ReadFull(b, right)
+		isEOF := func(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 		same := bytes.Equal(left[:n], right[:m])
 		switch {
-		case err != nil && !ends(err):
+		case err != nil && !isEOF(err):
 			return false, err
-		case other != nil && !ends(other):
-			return false, other
+		case errB != nil && !isEOF(errB):
+			return false, errB
 		case err != nil || !same:
 			return same, nil
 		}

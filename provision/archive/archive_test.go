@@ -17,21 +17,21 @@ import (
 
 const size = 1 << 20 // of the segments here
 
-// world is a server's log, and an archive in a folder that is there.
-type world struct {
+// fixture is a server's log, and an archive in a folder that is there.
+type fixture struct {
 	*testing.T
 	data    string
 	archive Dir
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{T: t, data: t.TempDir()}
+func newFixture(t *testing.T) *fixture {
+	w := &fixture{T: t, data: t.TempDir()}
 	w.archive = Dir(filepath.Join(t.TempDir(), "shop", "7512"))
 	w.must(os.MkdirAll(filepath.Join(w.data, "pg_wal", "archive_status"), 0o700))
 	return w
 }
 
-func (w *world) must(err error) {
+func (w *fixture) must(err error) {
 	w.Helper()
 	if err != nil {
 		w.Fatal(err)
@@ -48,20 +48,20 @@ func segment(number int, fill byte) []byte {
 	return text
 }
 
-func (w *world) write(file string, text []byte) string {
+func (w *fixture) write(file string, text []byte) string {
 	w.Helper()
 	path := filepath.Join(w.data, "pg_wal", file)
 	w.must(os.WriteFile(path, text, 0o600))
 	return path
 }
 
-func (w *world) push(file string, text []byte) error {
+func (w *fixture) push(file string, text []byte) error {
 	w.Helper()
 	return Push(w.archive, w.write(file, text))
 }
 
 // get is what a recovery gets of a history; the newest in the archive, if it is nil.
-func (w *world) get(h model.TimelineHistory, file string) (string, error) {
+func (w *fixture) get(h model.TimelineHistory, file string) (string, error) {
 	w.Helper()
 	if h == nil {
 		var err error
@@ -75,7 +75,7 @@ func (w *world) get(h model.TimelineHistory, file string) (string, error) {
 
 // TestPush: a file is stored whole or not at all, once, whoever stores it; nothing is replaced.
 func TestPush(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	one := name(1, 1)
 	for range 2 {
 		w.must(w.push(one, segment(1, 'a')))
@@ -96,12 +96,12 @@ func TestPush(t *testing.T) {
 	if err := w.push("postgresql.conf", nil); err == nil {
 		t.Error("what is no log was stored")
 	}
-	if left, err := w.archive.List(partial); err != nil || len(left) > 0 {
+	if left, err := w.archive.List(partialDir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
-	w.must(os.WriteFile(filepath.Join(string(w.archive), partial, name(1, 2)+".killed"), nil, 0o600))
+	w.must(os.WriteFile(filepath.Join(string(w.archive), partialDir, name(1, 2)+".killed"), nil, 0o600))
 	w.must(w.push(name(1, 2), segment(2, 'a')))
-	if left, _ := w.archive.List(partial); len(left) > 0 {
+	if left, _ := w.archive.List(partialDir); len(left) > 0 {
 		t.Errorf("left by somebody who was killed: %v", left)
 	}
 	w.archive = Dir(filepath.Join(t.TempDir(), "unmounted", "shop", "7512"))
@@ -110,10 +110,10 @@ func TestPush(t *testing.T) {
 	}
 }
 
-// TestNothingBeyondASwitchIsRestored: a recovery gets the log of the last leader across changes of leadership, nothing that a deposed one wrote
+// TestGetFollowsTimelineHistory: a recovery gets the log of the last leader across changes of leadership, nothing that a deposed one wrote
 // beyond them, and an error instead of a hole.
-func TestNothingBeyondASwitchIsRestored(t *testing.T) {
-	w := newWorld(t)
+func TestGetFollowsTimelineHistory(t *testing.T) {
+	w := newFixture(t)
 	for n := 1; n <= 6; n++ {
 		if n != 2 {
 			w.must(w.push(name(1, n), segment(n, 'a'))) // 4 to 6 when another one led
@@ -125,7 +125,7 @@ func TestNothingBeyondASwitchIsRestored(t *testing.T) {
 	w.must(w.push("00000003.history", []byte("1\t0/480000\tno recovery target specified\n"))) // nobody archived on 2
 	w.must(w.push(name(3, 4), segment(4, 'c')))
 	w.must(w.push(name(3, 6), segment(6, 'c')))
-	const there, ends, hole = "there", "ends", "hole"
+	const there, isEOF, hole = "there", "ends", "hole"
 	standby := model.TimelineHistory{{Timeline: 1, End: 0x480000}, {Timeline: 3, End: 0x600000}}
 	for _, c := range []struct {
 		h    model.TimelineHistory
@@ -135,29 +135,29 @@ func TestNothingBeyondASwitchIsRestored(t *testing.T) {
 		{nil, name(1, 1), there},
 		{nil, name(1, 2), hole},
 		{nil, name(1, 3), there},
-		{nil, name(1, 4), ends},
-		{nil, name(1, 5), ends},
-		{nil, name(1, 7), ends},
-		{nil, name(1, 4) + ".partial", ends},
+		{nil, name(1, 4), isEOF},
+		{nil, name(1, 5), isEOF},
+		{nil, name(1, 7), isEOF},
+		{nil, name(1, 4) + ".partial", isEOF},
 		{nil, name(3, 4), there},
 		{nil, name(3, 5), hole},
 		{nil, name(3, 6), there},
-		{nil, name(3, 7), ends},
-		{nil, name(4, 1), ends},
+		{nil, name(3, 7), isEOF},
+		{nil, name(4, 1), isEOF},
 		{nil, "00000001.history", there},
 		{nil, "00000002.history", there},
 		{nil, "00000003.history", there},
-		{nil, "00000004.history", ends},
-		{nil, "RECOVERYXLOG", ends},
+		{nil, "00000004.history", isEOF},
+		{nil, "RECOVERYXLOG", isEOF},
 		{standby, name(1, 3), there},
-		{standby, name(1, 4), ends},
+		{standby, name(1, 4), isEOF},
 		{standby, name(3, 4), there},
-		{standby, name(3, 6), ends},
+		{standby, name(3, 6), isEOF},
 	} {
 		got, err := w.get(c.h, c.file)
 		found := there
 		if errors.Is(err, fs.ErrNotExist) {
-			found = ends
+			found = isEOF
 		} else if err != nil {
 			found = hole
 		}
@@ -174,29 +174,29 @@ func TestNothingBeyondASwitchIsRestored(t *testing.T) {
 	}
 }
 
-// TestNextLeaderArchivesWhatTheLastDidNot: whoever leads next archives all complete log of its history that its leader may not have archived.
-func TestNextLeaderArchivesWhatTheLastDidNot(t *testing.T) {
-	w := newWorld(t)
+// TestRequeue: whoever leads next archives all complete log of its history that its leader may not have archived.
+func TestRequeue(t *testing.T) {
+	w := newFixture(t)
 	mark := func(file, state string) {
 		w.must(os.WriteFile(filepath.Join(w.data, "pg_wal/archive_status", file+state), nil, 0o600))
 	}
 	for _, file := range []string{name(1, 2), name(1, 3), name(1, 4), name(2, 4), name(2, 5), name(2, 6)} { // 1/4 ended within, 2/6 is being written
 		w.write(file, make([]byte, size))
-		mark(file, done)
+		mark(file, doneSuffix)
 	}
-	w.must(os.Remove(filepath.Join(w.data, "pg_wal/archive_status", name(2, 6)+done)))
+	w.must(os.Remove(filepath.Join(w.data, "pg_wal/archive_status", name(2, 6)+doneSuffix)))
 	w.write("00000002.history", nil)
-	mark("00000002.history", done)
-	mark(name(1, 1), done) // gone
+	mark("00000002.history", doneSuffix)
+	mark(name(1, 1), doneSuffix) // gone
 	if b := Look(w.data); b.From != 6*size || b.Files != 0 || b.Free == 0 {
 		t.Errorf("all is archived: %+v", b)
 	}
 	h := model.TimelineHistory{{Timeline: 1, End: 4*size + 100}, {Timeline: 2, End: 6*size + 100}}
 	w.must(Again(w.data, h, 3*size))
-	marks, _ := filepath.Glob(filepath.Join(w.data, "pg_wal/archive_status/*"+ready))
+	statuses, _ := filepath.Glob(filepath.Join(w.data, "pg_wal/archive_status/*"+readySuffix))
 	var got []string
-	for _, m := range marks {
-		got = append(got, strings.TrimSuffix(filepath.Base(m), ready))
+	for _, m := range statuses {
+		got = append(got, strings.TrimSuffix(filepath.Base(m), readySuffix))
 	}
 	if want := []string{name(1, 3), "00000002.history", name(2, 4), name(2, 5)}; !slices.Equal(got, want) {
 		t.Errorf("to be archived are %v, not %s", got, want)
@@ -214,17 +214,17 @@ func FuzzNames(f *testing.F) {
 	f.Add("0000000A.history", []byte{}, int64(0))
 	f.Add("00000001000000000000000F.00000028.backup", []byte{1}, int64(-1))
 	f.Fuzz(func(t *testing.T, name string, page []byte, size int64) {
-		file, err := parse(name)
+		file, err := parseName(name)
 		if err != nil {
 			return
 		}
-		if strings.Count(file.key(), "/") != 1 || filepath.Base(file.key()) != name || !folder.MatchString(filepath.Dir(file.key())) {
+		if strings.Count(file.key(), "/") != 1 || filepath.Base(file.key()) != name || !timelineDirPattern.MatchString(filepath.Dir(file.key())) {
 			t.Errorf("%q is stored as %q", name, file.key())
 		}
-		if file.within(model.TimelineHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {
+		if file.inHistory(model.TimelineHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {
 			t.Errorf("%q is in a log that ends where it begins", name)
 		}
-		if err := file.check(bytes.NewReader(page)); err == nil && file.whole {
+		if err := file.verify(bytes.NewReader(page)); err == nil && file.segment {
 			t.Errorf("%q is a segment of %d bytes", name, len(page))
 		}
 	})

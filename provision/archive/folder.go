@@ -15,8 +15,8 @@ import (
 // was declared may be a file system that is not mounted. The file system needs hard links.
 type Dir string
 
-// partial is the folder of files that are not complete.
-const partial = "partial"
+// partialDir is the folder of files that are not complete.
+const partialDir = "partial"
 
 // Put stores a file under another name first; a link gives it its own, since that never replaces another one.
 func (d Dir) Put(name string, content io.Reader) error {
@@ -27,12 +27,12 @@ func (d Dir) Put(name string, content io.Reader) error {
 		}
 		return fs.ErrExist
 	}
-	for _, dir := range []string{filepath.Dir(path), filepath.Join(string(d), partial)} {
+	for _, dir := range []string{filepath.Dir(path), filepath.Join(string(d), partialDir)} {
 		if err := makeDir(dir, 3); err != nil {
 			return err
 		}
 	}
-	f, err := os.CreateTemp(filepath.Join(string(d), partial), base+".*")
+	f, err := os.CreateTemp(filepath.Join(string(d), partialDir), base+".*")
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (d Dir) Put(name string, content io.Reader) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("store %s: %w", path, err), os.Remove(f.Name()))
 	}
-	left, _ := filepath.Glob(filepath.Join(string(d), partial, base+".*")) // of attempts that were killed, and this one
+	left, _ := filepath.Glob(filepath.Join(string(d), partialDir, base+".*")) // of attempts that were killed, and this one
 	for _, name := range left {
 		_ = os.Remove(name) // it does no harm
 	}
@@ -59,9 +59,9 @@ func (d Dir) Get(name string) (io.ReadCloser, error) {
 }
 
 // List are the names in a folder; none when there is no such folder in an archive that is there.
-func (d Dir) List(folder string) ([]string, error) {
-	entries, err := os.ReadDir(filepath.Join(string(d), folder))
-	if errors.Is(err, fs.ErrNotExist) && folder != "" {
+func (d Dir) List(dir string) ([]string, error) {
+	entries, err := os.ReadDir(filepath.Join(string(d), dir))
+	if errors.Is(err, fs.ErrNotExist) && dir != "" {
 		return nil, nil
 	}
 	names := make([]string, len(entries))
@@ -72,10 +72,10 @@ func (d Dir) List(folder string) ([]string, error) {
 }
 
 // makeDir makes a folder durably, and at most so many with those above it.
-func makeDir(dir string, most int) error {
+func makeDir(dir string, depth int) error {
 	err := os.Mkdir(dir, 0o700)
-	if errors.Is(err, fs.ErrNotExist) && most > 1 {
-		if err := makeDir(filepath.Dir(dir), most-1); err != nil {
+	if errors.Is(err, fs.ErrNotExist) && depth > 1 {
+		if err := makeDir(filepath.Dir(dir), depth-1); err != nil {
 			return err
 		}
 		err = os.Mkdir(dir, 0o700)

@@ -15,8 +15,8 @@ import (
 // PostgreSQL notes beside its log what became of a file: NAME.ready is to be archived, NAME.done was, or came from
 // somebody else.
 const (
-	ready = ".ready"
-	done  = ".done"
+	readySuffix = ".ready"
+	doneSuffix  = ".done"
 )
 
 // Backlog is what a primary has not archived yet.
@@ -30,23 +30,23 @@ type Backlog struct {
 // Look finds the backlog of a data directory.
 func Look(data string) (b Backlog) {
 	wal := filepath.Join(data, "pg_wal")
-	marks, err := os.ReadDir(filepath.Join(wal, "archive_status")) // first: what is archived meanwhile still counts as waiting
+	statuses, err := os.ReadDir(filepath.Join(wal, "archive_status")) // first: what is archived meanwhile still counts as waiting
 	if err != nil {
 		return b
 	}
 	archived := map[string]bool{}
-	for _, m := range marks {
-		if name, ok := strings.CutSuffix(m.Name(), done); ok {
+	for _, m := range statuses {
+		if name, ok := strings.CutSuffix(m.Name(), doneSuffix); ok {
 			archived[name] = true
-		} else if strings.HasSuffix(m.Name(), ready) {
+		} else if strings.HasSuffix(m.Name(), readySuffix) {
 			b.Files++
 		}
 	}
 	entries, _ := os.ReadDir(wal) // none: nothing is known
 	size := int64(0)
 	for _, e := range entries {
-		f, err := parse(e.Name())
-		if err != nil || !f.whole || archived[f.name] {
+		f, err := parseName(e.Name())
+		if err != nil || !f.segment || archived[f.name] {
 			continue
 		}
 		info, err := e.Info()
@@ -70,13 +70,13 @@ func Look(data string) (b Backlog) {
 // did. h is its history with the own timeline, up to the end of its log; what ends before from was archived.
 func Again(data string, h model.TimelineHistory, from model.LSN) error {
 	status := filepath.Join(data, "pg_wal", "archive_status")
-	marks, err := os.ReadDir(status)
+	statuses, err := os.ReadDir(status)
 	if err != nil {
 		return err
 	}
-	for _, m := range marks {
-		name, ok := strings.CutSuffix(m.Name(), done)
-		f, err := parse(name)
+	for _, m := range statuses {
+		name, ok := strings.CutSuffix(m.Name(), doneSuffix)
+		f, err := parseName(name)
 		if !ok || err != nil {
 			continue
 		}
@@ -87,9 +87,9 @@ func Again(data string, h model.TimelineHistory, from model.LSN) error {
 		if err != nil {
 			return err
 		}
-		_, ours := h.EndOf(f.timeline)
-		if f.history && ours || f.within(h, info.Size()) && f.start(info.Size())+model.LSN(info.Size()) > from {
-			if err := os.Rename(filepath.Join(status, m.Name()), filepath.Join(status, name+ready)); err != nil {
+		_, known := h.EndOf(f.timeline)
+		if f.history && known || f.inHistory(h, info.Size()) && f.start(info.Size())+model.LSN(info.Size()) > from {
+			if err := os.Rename(filepath.Join(status, m.Name()), filepath.Join(status, name+readySuffix)); err != nil {
 				return err
 			}
 		}

@@ -12,31 +12,31 @@ import (
 )
 
 var (
-	folder = regexp.MustCompile(`^[0-9A-F]{8}$`)
-	names  = regexp.MustCompile(`^([0-9A-F]{8})(?:\.history|([0-9A-F]{8})([0-9A-F]{8})(\.partial|\.[0-9A-F]{8}\.backup)?)$`)
+	timelineDirPattern = regexp.MustCompile(`^[0-9A-F]{8}$`)
+	walFilePattern     = regexp.MustCompile(`^([0-9A-F]{8})(?:\.history|([0-9A-F]{8})([0-9A-F]{8})(\.partial|\.[0-9A-F]{8}\.backup)?)$`)
 )
 
-// file is a part of the log, as PostgreSQL names it.
-type file struct {
+// walFile is a part of the log, as PostgreSQL names it.
+type walFile struct {
 	name      string
 	timeline  model.Timeline
 	history   bool   // of a timeline
-	whole     bool   // a complete segment
+	segment   bool   // a complete segment
 	high, low uint64 // the two halves of a segment's number
 }
 
-func parse(name string) (file, error) {
-	m := names.FindStringSubmatch(name)
+func parseName(name string) (walFile, error) {
+	m := walFilePattern.FindStringSubmatch(name)
 	if m == nil {
-		return file{}, model.Errorf(model.CodeInvalid, "%q is no file of a write-ahead log", name)
+		return walFile{}, model.Errorf(model.CodeInvalid, "%q is no file of a write-ahead log", name)
 	}
-	f := file{name: name, timeline: model.Timeline(hex(m[1])), history: m[2] == "", whole: m[2] != "" && m[4] == ""}
-	f.high, f.low = hex(m[2]), hex(m[3])
+	f := walFile{name: name, timeline: model.Timeline(parseHex(m[1])), history: m[2] == "", segment: m[2] != "" && m[4] == ""}
+	f.high, f.low = parseHex(m[2]), parseHex(m[3])
 	return f, nil
 }
 
-// hex reads what a pattern has matched as at most eight digits; "" is 0.
-func hex(digits string) uint64 {
+// parseHex reads what a pattern has matched as at most eight digits; "" is 0.
+func parseHex(digits string) uint64 {
 	n, err := strconv.ParseUint(digits, 16, 32)
 	if err != nil {
 		return 0
@@ -45,24 +45,24 @@ func hex(digits string) uint64 {
 }
 
 // key is its name in a Store: a folder for each timeline keeps lists short.
-func (f file) key() string { return f.name[:8] + "/" + f.name }
+func (f walFile) key() string { return f.name[:8] + "/" + f.name }
 
 // start is where a segment of so many bytes begins.
-func (f file) start(size int64) model.LSN { return model.LSN(f.high<<32 + f.low*uint64(size)) }
+func (f walFile) start(size int64) model.LSN { return model.LSN(f.high<<32 + f.low*uint64(size)) }
 
-// within says whether it is a segment of a history: complete before the next timeline began.
-func (f file) within(h model.TimelineHistory, size int64) bool {
+// inHistory says whether it is a segment of a history: complete before the next timeline began.
+func (f walFile) inHistory(h model.TimelineHistory, size int64) bool {
 	end, known := h.EndOf(f.timeline)
-	return known && f.whole && size > 0 && f.start(size)+model.LSN(size)-1 < end
+	return known && f.segment && size > 0 && f.start(size)+model.LSN(size)-1 < end
 }
 
-// check holds a segment that was read to its end against its name. A server uses files again for later log, and writes
+// verify holds a segment that was read to its end against its name. A server uses files again for later log, and writes
 // them from the first page on: as long as that is right, so was everything behind it.
-func (f file) check(r io.ReaderAt) error {
+func (f walFile) verify(r io.ReaderAt) error {
 	if f.history {
 		return nil
 	}
-	address, size, err := header(io.NewSectionReader(r, 0, headerSize))
+	address, size, err := readHeader(io.NewSectionReader(r, 0, headerSize))
 	if err != nil || address != f.start(size) {
 		return errors.Join(err, model.Errorf(model.CodeConflict, "%s does not hold that segment any more", f.name))
 	}
@@ -74,8 +74,8 @@ func (f file) check(r io.ReaderAt) error {
 
 const headerSize = 40 // XLogLongPageHeaderData, the same in all versions
 
-// header reads from a segment's first page where it begins, and how long segments are.
-func header(r io.Reader) (address model.LSN, size int64, err error) {
+// readHeader reads from a segment's first page where it begins, and how long segments are.
+func readHeader(r io.Reader) (address model.LSN, size int64, err error) {
 	var page [headerSize]byte
 	if _, err := io.ReadFull(r, page[:]); err != nil {
 		return 0, 0, err
@@ -88,11 +88,11 @@ func header(r io.Reader) (address model.LSN, size int64, err error) {
 	return address, size, nil
 }
 
-func segmentSize(s Store, of file) (int64, error) {
-	f, err := s.Get(of.key())
+func segmentSize(s Store, file walFile) (int64, error) {
+	f, err := s.Get(file.key())
 	if err != nil {
 		return 0, err
 	}
-	_, size, err := header(f)
+	_, size, err := readHeader(f)
 	return size, errors.Join(err, f.Close())
 }

@@ -66,24 +66,24 @@ func (c Catalog) validate(name, value string) error {
 		return nil
 	}
 	if !known {
-		e := refuse(name, "there is no such setting")
+		e := invalidParameter(name, "there is no such setting")
 		if near := c.nearest(name); near != "" {
 			return e.WithHint("did you mean %s?", near)
 		}
 		return e
 	}
 	if problem := p.check(value); problem != "" {
-		return refuse(name, "%s", problem)
+		return invalidParameter(name, "%s", problem)
 	}
 	return nil
 }
 
-func refuse(name, format string, args ...any) *model.Error {
+func invalidParameter(name, format string, args ...any) *model.Error {
 	return model.Errorf(model.CodeInvalid, format, args...).At("parameters." + name)
 }
 
-// atLeast are settings that pgctl needs room in.
-var atLeast = map[string]int64{
+// minimums are settings that pgctl needs room in.
+var minimums = map[string]int64{
 	"superuser_reserved_connections": 5,
 	"max_wal_senders":                10,
 	"max_replication_slots":          10,
@@ -96,21 +96,21 @@ func Unfit(name, value string) bool { return checkValue(name, value) != nil }
 // checkValue refuses what no version allows: guarded names, and values that pgctl cannot work with.
 func checkValue(name, value string) error {
 	if name == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_.$") != "" {
-		return refuse(name, "%q is no name of a setting", name)
+		return invalidParameter(name, "%q is no name of a setting", name)
 	}
 	if reason := GuardedReason(name); reason != "" {
-		return refuse(name, "only pgctl sets this: %s", reason)
+		return invalidParameter(name, "only pgctl sets this: %s", reason)
 	}
 	if strings.ContainsRune(value, 0) {
-		return refuse(name, "the value contains a zero byte")
+		return invalidParameter(name, "the value contains a zero byte")
 	}
-	if least, ok := atLeast[name]; ok {
-		if n, err := strconv.ParseInt(strings.TrimSpace(value), 0, 64); err != nil || n < least {
-			return refuse(name, "%q is not a number from %d on, which pgctl needs", value, least)
+	if minimum, ok := minimums[name]; ok {
+		if n, err := strconv.ParseInt(strings.TrimSpace(value), 0, 64); err != nil || n < minimum {
+			return invalidParameter(name, "%q is not a number from %d on, which pgctl needs", value, minimum)
 		}
 	}
 	if name == "wal_level" && strings.EqualFold(value, "minimal") {
-		return refuse(name, "standbys need more than minimal").WithHint("replica or logical")
+		return invalidParameter(name, "standbys need more than minimal").WithHint("replica or logical")
 	}
 	return nil
 }
@@ -124,12 +124,12 @@ func (p Parameter) check(value string) string {
 			return fmt.Sprintf("%q is neither on nor off", value)
 		}
 	case "INTEGER", "REAL":
-		n, bare := number(value)
-		if _, ok := number(strings.TrimSpace(strings.TrimRight(value, "BkMGTsmhdinu"))); !bare && !ok {
+		n, bare := parseNumber(value)
+		if _, ok := parseNumber(strings.TrimSpace(strings.TrimRight(value, "BkMGTsmhdinu"))); !bare && !ok {
 			return fmt.Sprintf("%q is not a number", value)
 		}
-		low, bounded := number(p.Min)
-		high, _ := number(p.Max)
+		low, bounded := parseNumber(p.Min)
+		high, _ := parseNumber(p.Max)
 		if bare && bounded && (n < low || n > high) {
 			return fmt.Sprintf("%s is outside of %s to %s", value, p.Min, p.Max)
 		}
@@ -137,8 +137,8 @@ func (p Parameter) check(value string) string {
 	return ""
 }
 
-// number reads a number as the server does, with 0x and 0 in front meaning other bases.
-func number(s string) (float64, bool) {
+// parseNumber reads a number as the server does, with 0x and 0 in front meaning other bases.
+func parseNumber(s string) (float64, bool) {
 	if n, err := strconv.ParseInt(s, 0, 64); err == nil {
 		return float64(n), true
 	}
@@ -161,7 +161,7 @@ func isBool(value string) bool {
 }
 
 // nearest is the name of the catalogue that is most like the wrong one; "" when none is like it.
-func (c Catalog) nearest(wrong string) string {
+func (c Catalog) nearest(unknown string) string {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c)), func(name string) bool { return GuardedReason(name) != "" })
-	return model.Nearest(wrong, names)
+	return model.Nearest(unknown, names)
 }

@@ -77,7 +77,7 @@ func TestRender(t *testing.T) {
 }
 
 // A standby copies slots only while it is open, follows somebody, and can: what copies them would hold up its promotion.
-func TestCopiesOfSlots(t *testing.T) {
+func TestRenderSlotSync(t *testing.T) {
 	const feedback, copies = "hot_standby_feedback = 'on'", "sync_replication_slots = 'on'"
 	for name, c := range map[string]struct {
 		change           func(*Settings)
@@ -101,7 +101,7 @@ func TestCopiesOfSlots(t *testing.T) {
 	}
 }
 
-func TestRenderRefuses(t *testing.T) {
+func TestRenderInvalid(t *testing.T) {
 	for field, change := range map[string]func(*Settings){
 		"version":                    func(s *Settings) { s.Major = 14 },
 		"parameters.fsync":           func(s *Settings) { s.Parameters["FSYNC"] = "off" },
@@ -173,9 +173,9 @@ func TestSyncNames(t *testing.T) {
 // catalogs are those of the installed versions and of the folders in PGCTL_TEST_POSTGRES.
 func catalogs(t *testing.T) map[string]Catalog {
 	t.Helper()
-	folders, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
+	dirs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	all := map[string]Catalog{}
-	for _, bin := range append(folders, filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES"))...) {
+	for _, bin := range append(dirs, filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES"))...) {
 		out, err := exec.CommandContext(context.Background(), filepath.Join(bin, "postgres"), "--describe-config").Output()
 		if err != nil {
 			t.Fatalf("%s: %v", bin, err)
@@ -263,7 +263,7 @@ func FuzzCatalog(f *testing.F) {
 	})
 }
 
-func TestNotLowerThanTheLeader(t *testing.T) {
+func TestRenderPrimaryLimits(t *testing.T) {
 	s := settings() // with max_connections 200
 	s.AtLeast = map[string]int{"max_connections": 300, "max_wal_senders": 5, "max_worker_processes": 9}
 	f, err := Render(s)

@@ -73,15 +73,17 @@ var guardedPrefixes = map[string]string{
 	"pgctl.":          "it is pgctl's own",
 }
 
-// throughUs are the settings that users can change in the manifest only: pgctl adds to them, or raises and lowers them on all
+// manifestOnly are the settings that users can change in the manifest only: pgctl adds to them, or raises and lowers them on all
 // members in the order that keeps standbys running.
-var throughUs = append([]string{"log_destination"}, NotLower...)
+var manifestOnly = append([]string{"log_destination"}, NotLower...)
 
 // OnlyOurs says whether a setting may stand in the files that pgctl renders alone, and not in what ALTER SYSTEM writes.
-func OnlyOurs(name string) bool { return slices.Contains(throughUs, name) || GuardedReason(name) != "" }
+func OnlyOurs(name string) bool {
+	return slices.Contains(manifestOnly, name) || GuardedReason(name) != ""
+}
 
 // AllOurs names the settings of OnlyOurs, but for those that are known by how they begin.
-func AllOurs() []string { return slices.Concat(throughUs, slices.Collect(maps.Keys(Guarded))) }
+func AllOurs() []string { return slices.Concat(manifestOnly, slices.Collect(maps.Keys(Guarded))) }
 
 // GuardedReason says why users may not set the setting (in lower case); "" when they may.
 func GuardedReason(name string) string {

@@ -40,11 +40,11 @@ func Needed(names string) (acks int) {
 	return acks
 }
 
-var namedMember = regexp.MustCompile(`"(pgctl\.[^"]+)"`)
+var memberNamePattern = regexp.MustCompile(`"(pgctl\.[^"]+)"`)
 
 // Named are the members in a value that SyncNames made.
 func Named(names string) (incarnations []model.Incarnation) {
-	for _, m := range namedMember.FindAllStringSubmatch(names, -1) {
+	for _, m := range memberNamePattern.FindAllStringSubmatch(names, -1) {
 		if incarnation, _, ok := model.ParseMemberName(m[1]); ok {
 			incarnations = append(incarnations, incarnation)
 		}

@@ -87,13 +87,13 @@ func (s Settings) parameters() (map[string]string, error) {
 	}
 	for _, name := range NotLower {
 		value, set := values[name]
-		n, err := strconv.ParseInt(strings.TrimSpace(or(value, strconv.Itoa(serverDefaults[name]))), 0, 32)
+		n, err := strconv.ParseInt(strings.TrimSpace(or(value, strconv.Itoa(builtinLimits[name]))), 0, 32)
 		if err == nil && (set || int(n) < s.AtLeast[name]) { // what is no plain number was for the server to judge
 			values[name] = strconv.Itoa(max(int(n), s.AtLeast[name]))
 		}
 	}
-	maps.Copy(values, s.ours())
-	maps.Copy(values, logging(values["log_destination"]))
+	maps.Copy(values, s.managedSettings())
+	maps.Copy(values, logSettings(values["log_destination"]))
 	if !s.Open {
 		// pg_rewind reads a former leader's log from the last checkpoint that both have, and the one at its shutdown, or
 		// after its recovery, removes what lies before. About so much can lie between two. Servers that are open keep
@@ -101,16 +101,16 @@ func (s Settings) parameters() (map[string]string, error) {
 		values["wal_keep_size"] = or(values["max_wal_size"], "1GB")
 	}
 	if s.Major >= FailoverSlots {
-		maps.Copy(values, s.slots(values["wal_level"]))
+		maps.Copy(values, s.slotSettings(values["wal_level"]))
 	}
 	return values, nil
 }
 
-// slots are the settings about logical slots that survive a failover. The leader gives out by them only what all
+// slotSettings are the settings about logical slots that survive a failover. The leader gives out by them only what all
 // members of its rule have: whoever leads next has it, too. What copies them must not run when its server is promoted:
 // before 17.10 and 18.4 that waits for an answer of the lost leader. Nor while wal_level is lower, or older minor versions
 // shut down.
-func (s Settings) slots(level string) map[string]string {
+func (s Settings) slotSettings(level string) map[string]string {
 	slots := map[string]string{"sync_replication_slots": "off", "synchronized_standby_slots": memberSlots(s.SyncNames)}
 	if s.CopySlots && strings.EqualFold(level, "logical") {
 		slots["hot_standby_feedback"] = "on" // or the leader removes what the copies need
@@ -121,9 +121,9 @@ func (s Settings) slots(level string) map[string]string {
 	return slots
 }
 
-// logging adds what the user wants of the server's messages to the one file that pgctl reads. Other formats come from a
+// logSettings adds what the user wants of the server's messages to the one file that pgctl reads. Other formats come from a
 // process of the server's own, which then writes that file, too, and others of its name beside it.
-func logging(wanted string) map[string]string {
+func logSettings(wanted string) map[string]string {
 	to, collected := []string{"stderr"}, false
 	for one := range strings.SplitSeq(strings.ToLower(wanted), ",") {
 		if one = strings.TrimSpace(one); one != "" && !slices.Contains(to, one) {
@@ -141,10 +141,10 @@ func logging(wanted string) map[string]string {
 	}
 }
 
-// serverDefaults are those of NotLower which defaults does not set; without one it is 0.
-var serverDefaults = map[string]int{"max_worker_processes": 8, "max_locks_per_transaction": 64}
+// builtinLimits are those of NotLower which defaults does not set; without one it is 0.
+var builtinLimits = map[string]int{"max_worker_processes": 8, "max_locks_per_transaction": 64}
 
-func (s Settings) ours() map[string]string {
+func (s Settings) managedSettings() map[string]string {
 	open, archives := "off", "off" // without an archive a server would keep all its WAL for ever
 	if s.Open {
 		open = "on"
@@ -152,7 +152,7 @@ func (s Settings) ours() map[string]string {
 	if s.Archive {
 		archives = "on"
 	}
-	ours := map[string]string{
+	managed := map[string]string{
 		OpenSetting: open,
 
 		"cluster_name":            s.Instance,
@@ -192,26 +192,26 @@ func (s Settings) ours() map[string]string {
 		"lc_messages": "C",
 	}
 	if s.ReplayDelay > 0 {
-		ours["recovery_min_apply_delay"] = strconv.FormatInt(s.ReplayDelay.Milliseconds(), 10) + "ms"
+		managed["recovery_min_apply_delay"] = strconv.FormatInt(s.ReplayDelay.Milliseconds(), 10) + "ms"
 	}
 	if s.Hurry { // a promotion waits until this time is over since the upstream ended
-		ours["wal_retrieve_retry_interval"] = "10ms"
+		managed["wal_retrieve_retry_interval"] = "10ms"
 	}
 	if s.ReplayNow {
-		ours["max_standby_streaming_delay"], ours["max_standby_archive_delay"] = "0", "0"
+		managed["max_standby_streaming_delay"], managed["max_standby_archive_delay"] = "0", "0"
 	}
 	if s.Major >= 17 {
-		ours["allow_alter_system"] = "off"
+		managed["allow_alter_system"] = "off"
 	}
 	if s.Major >= 18 {
-		ours["idle_replication_slot_timeout"] = "0"
+		managed["idle_replication_slot_timeout"] = "0"
 	}
-	return ours
+	return managed
 }
 
-func or(value, otherwise string) string {
+func or(value, fallback string) string {
 	if value == "" {
-		return otherwise
+		return fallback
 	}
 	return value
 }

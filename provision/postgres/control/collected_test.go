@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// TestMessagesInOtherFormats: a server whose messages are wanted as CSV, too, goes on to say everything in the one file
+// TestCSVLogKeepsTextLog: a server whose messages are wanted as CSV, too, goes on to say everything in the one file
 // that pgctl reads, also why it does not start.
-func TestMessagesInOtherFormats(t *testing.T) {
+func TestCSVLogKeepsTextLog(t *testing.T) {
 	c := newCluster(t, versions(t)[0])
 	n := c.node(1)
 	n.conf.Parameters["log_destination"] = "csvlog"
 	n.must(n.Init(c.ctx, nil))
-	c.lead(n)
+	c.startPrimary(n)
 	n.until("rest", running)
 	n.must(n.sql(c.ctx, "do $$ begin raise log 'a word'; end $$"))
 	csv := filepath.Join(filepath.Dir(n.ServerLog()), "postgresql.csv")

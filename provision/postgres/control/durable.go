@@ -66,9 +66,9 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// prepare makes the instance's folders. The upper ones can be passed by everybody, since Postgres runs
+// ensureDirs makes the instance's folders. The upper ones can be passed by everybody, since Postgres runs
 // as another user; its own one belongs to it.
-func (i *Instance) prepare() error {
+func (i *Instance) ensureDirs() error {
 	own := []string{i.Dir(), filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
 	if !exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
@@ -84,12 +84,12 @@ func (i *Instance) prepare() error {
 		}
 	}
 	for _, dir := range own {
-		if err := i.folder(dir); err != nil {
+		if err := i.mkdirOwned(dir); err != nil {
 			return err
 		}
 	}
-	const passable = 0o005 // clients reach the socket; a folder that others use, too, stays as it is
-	if info, err := os.Stat(i.SocketDir); err != nil || info.Mode()&passable != passable {
+	const worldAccess = 0o005 // clients reach the socket; a folder that others use, too, stays as it is
+	if info, err := os.Stat(i.SocketDir); err != nil || info.Mode()&worldAccess != worldAccess {
 		if err := os.Chmod(i.SocketDir, 0o755); err != nil && os.Getuid() == 0 {
 			return err
 		}
@@ -97,8 +97,8 @@ func (i *Instance) prepare() error {
 	return durable.SyncDirs(filepath.Dir(i.Dir()))
 }
 
-// folder makes one folder that only the instance's OS user may enter.
-func (i *Instance) folder(dir string) error {
+// mkdirOwned makes one folder that only the instance's OS user may enter.
+func (i *Instance) mkdirOwned(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -116,8 +116,8 @@ type Secrets struct {
 // WriteSecrets puts password, certificate, key and authority in place, before the first start or base
 // backup; true when something changed, which a running server is to be told by Reload.
 func (i *Instance) WriteSecrets(s Secrets) (bool, error) {
-	if err := i.prepare(); err != nil {
-		return false, i.explain(fmt.Errorf("folders of %s: %w", i.Name, err))
+	if err := i.ensureDirs(); err != nil {
+		return false, i.withHint(fmt.Errorf("folders of %s: %w", i.Name, err))
 	}
 	if bytes.ContainsAny([]byte(s.Password), "\n\r\x00") {
 		return false, model.Errorf(model.CodeInvalid, "the replication password contains a line break")
@@ -128,7 +128,7 @@ func (i *Instance) WriteSecrets(s Secrets) (bool, error) {
 	} {
 		wrote, err := i.write(path, data)
 		if err != nil {
-			return changed, i.explain(fmt.Errorf("secrets of %s: %w", i.Name, err))
+			return changed, i.withHint(fmt.Errorf("secrets of %s: %w", i.Name, err))
 		}
 		changed = changed || wrote
 	}

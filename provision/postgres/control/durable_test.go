@@ -10,7 +10,7 @@ import (
 )
 
 // Names, pledges and marks are written so. The power of a real file system is cut: it takes nothing more to its disk.
-func TestDurableFilesOutlastAPowerLoss(t *testing.T) {
+func TestWriteDurableSurvivesPowerLoss(t *testing.T) {
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH
 	image, dir := t.TempDir()+"/disk", t.TempDir()
 	shell := func(script string) error { return exec.Command("sh", "-ec", script, "sh", image, dir).Run() }

@@ -13,9 +13,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// explain adds what to do about an error whose cause lies in the instance's surroundings: nil for nil.
+// withHint adds what to do about an error whose cause lies in the instance's surroundings: nil for nil.
 // Programs of PostgreSQL tell only by their messages.
-func (i *Instance) explain(err error) error {
+func (i *Instance) withHint(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (i *Instance) hint(err error) string {
 	switch {
 	case strings.Contains(text, "Address already in use"):
 		return fmt.Sprintf("another program has port %d: find it with ss -ltnp 'sport = :%d' and end it", i.Port, i.Port)
-	case full(err):
+	case isDiskFull(err):
 		return "make room on the file system of " + i.Data
 	case errors.Is(err, syscall.EROFS), strings.Contains(text, "Read-only file system"):
 		return "the file system of " + i.Data + " is read-only: look at the kernel's messages"
@@ -43,8 +43,8 @@ func (i *Instance) hint(err error) string {
 	return ""
 }
 
-// full says whether a disk, or a quota, is used up.
-func full(err error) bool {
+// isDiskFull says whether a disk, or a quota, is used up.
+func isDiskFull(err error) bool {
 	text := err.Error()
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || strings.Contains(text, syscall.ENOSPC.Error()) ||
 		strings.Contains(text, "No space left on device")
@@ -52,14 +52,14 @@ func full(err error) bool {
 
 // owner is the user that runs Postgres, for people.
 func (i *Instance) owner() string {
-	if i.as != nil {
+	if i.credential != nil {
 		return i.OSUser
 	}
 	return fmt.Sprintf("with the id %d", i.uid)
 }
 
-// program is the path of a program of the installation; CodeUnavailable when it is gone.
-func (i *Instance) program(name string) (string, error) {
+// binaryPath is the path of a program of the installation; CodeUnavailable when it is gone.
+func (i *Instance) binaryPath(name string) (string, error) {
 	path := filepath.Join(i.Version.Bin, name)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return "", model.Errorf(model.CodeUnavailable, "the program %s is gone", path).
@@ -69,28 +69,28 @@ func (i *Instance) program(name string) (string, error) {
 }
 
 // EndedError is that of a server which ended while it started.
-type EndedError struct{ said *model.Error }
+type EndedError struct{ err *model.Error }
 
 // Error has the server's last words, and what to do.
-func (e *EndedError) Error() string { return e.said.Error() }
+func (e *EndedError) Error() string { return e.err.Error() }
 
 // Unwrap has its code.
-func (e *EndedError) Unwrap() error { return e.said }
+func (e *EndedError) Unwrap() error { return e.err }
 
 // Ended is the error of a server that ended while it started: with its last words, and what to do.
 func (i *Instance) Ended() error {
-	said := i.lastWords()
+	messages := i.lastMessages()
 	for range 20 { // with more formats than one, a process of its own writes the log, and ends after the server
-		if strings.Contains(said, "FATAL") || strings.Contains(said, "PANIC") {
+		if strings.Contains(messages, "FATAL") || strings.Contains(messages, "PANIC") {
 			break
 		}
 		time.Sleep(10 * time.Millisecond)
-		said = i.lastWords()
+		messages = i.lastMessages()
 	}
-	ended := model.Errorf(model.CodeUnavailable, "%s ended while it started: %s", i.Name, said)
-	hint := i.hint(ended)
+	err := model.Errorf(model.CodeUnavailable, "%s ended while it started: %s", i.Name, messages)
+	hint := i.hint(err)
 	if hint == "" {
 		hint = "more is in " + i.ServerLog()
 	}
-	return &EndedError{ended.WithHint("%s", hint)}
+	return &EndedError{err.WithHint("%s", hint)}
 }

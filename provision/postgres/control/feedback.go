@@ -17,20 +17,20 @@ func (i *Instance) ForgetRows(ctx context.Context, incarnations []model.Incarnat
 	for _, incarnation := range incarnations {
 		names = append(names, incarnation.Slot())
 	}
-	idle, err := i.strings(ctx, `select slot_name::text from pg_replication_slots where slot_name = any ($1) and slot_type = 'physical'
+	idle, err := i.queryStrings(ctx, `select slot_name::text from pg_replication_slots where slot_name = any ($1) and slot_type = 'physical'
 		and active_pid is null and wal_status <> 'lost' and (xmin is not null or catalog_xmin is not null)`, names)
 	for _, slot := range idle {
 		if err == nil {
-			err = i.forgetRows(ctx, slot)
+			err = i.clearSlotXmin(ctx, slot)
 		}
 	}
 	return err
 }
 
-// forgetRows streams through a slot for a moment, as a standby that has no queries: no function of PostgreSQL takes old rows out of a
+// clearSlotXmin streams through a slot for a moment, as a standby that has no queries: no function of PostgreSQL takes old rows out of a
 // slot. The messages are described in "Streaming Replication Protocol" of its documentation.
-func (i *Instance) forgetRows(ctx context.Context, slot string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (i *Instance) clearSlotXmin(ctx context.Context, slot string) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	settings := i.sessionSettings("pgctl-agent")
 	settings["replication"] = "database"
@@ -50,7 +50,7 @@ func (i *Instance) forgetRows(ctx context.Context, slot string) error {
 		return err
 	}
 	const feedback = 1 + 8 + 4*4 // kind, time, and two transaction ids with their epochs: 0 is none
-	for said := false; ; {
+	for sent := false; ; {
 		message, err := conn.PgConn().ReceiveMessage(ctx)
 		if err != nil {
 			return fmt.Errorf("slot %s keeps old rows: %w", slot, err)
@@ -61,12 +61,12 @@ func (i *Instance) forgetRows(ctx context.Context, slot string) error {
 		case *pgproto3.CopyBothResponse:
 			wire.Send(&pgproto3.CopyData{Data: append([]byte{'h'}, make([]byte, feedback-1)...)})
 			wire.Send(&pgproto3.CopyDone{})
-			said = true
+			sent = true
 			if err := wire.Flush(); err != nil {
 				return err
 			}
 		case *pgproto3.ReadyForQuery:
-			if !said {
+			if !sent {
 				err = errors.New("nothing was streamed")
 			}
 			return err

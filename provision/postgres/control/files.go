@@ -33,14 +33,14 @@ const (
 // (CodeInvalid) says which.
 func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error) {
 	if ok, err := i.Exists(""); err != nil || !ok {
-		return false, errors.Join(err, i.absent(ok))
+		return false, errors.Join(err, i.errIfAbsent(ok))
 	}
 	stripped, err := i.stripAuto()
-	if err != nil || i.has(f) {
+	if err != nil || i.hasFiles(f) {
 		return stripped, err
 	}
-	i.read.Store(nil)
-	i.noteEdits(f)
+	i.loadedConf.Store(nil)
+	i.reportEdits(f)
 	if err := i.checkOnce(ctx, f.Conf); err != nil {
 		return stripped, err
 	}
@@ -53,14 +53,14 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 
 func (i *Instance) file(name string) string { return filepath.Join(i.PGData(), name) }
 
-func (i *Instance) absent(there bool) error {
-	if there {
+func (i *Instance) errIfAbsent(present bool) error {
+	if present {
 		return nil
 	}
 	return model.Errorf(model.CodeNotFound, "%s has no data directory", i.Name)
 }
 
-func (i *Instance) has(f config.Files) bool {
+func (i *Instance) hasFiles(f config.Files) bool {
 	for name, want := range map[string]string{confName: f.Conf, hbaName: f.HBA, identName: f.Ident} {
 		if text, err := ReadPlain(i.file(name)); err != nil || string(text) != want {
 			return false
@@ -69,20 +69,20 @@ func (i *Instance) has(f config.Files) bool {
 	return true
 }
 
-// ours are settings whose values only this product makes. A file that differs from one that was
+// generatedSettings are settings whose values only this product makes. A file that differs from one that was
 // checked in these alone is not checked again: a failover changes them several times, and every start
 // of the server program would cost it tens of milliseconds.
-var ours = regexp.MustCompile(`(?m)^(synchronous_standby_names|primary_conninfo|primary_slot_name|restore_command|archive_command|` +
+var generatedSettings = regexp.MustCompile(`(?m)^(synchronous_standby_names|primary_conninfo|primary_slot_name|restore_command|archive_command|` +
 	`sync_replication_slots|synchronized_standby_slots|max_standby_\w+_delay|wal_init_zero|wal_keep_size|wal_retrieve_retry_interval|pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n`)
 
 func (i *Instance) checkOnce(ctx context.Context, conf string) error {
-	rest := ours.ReplaceAllString(conf, "")
-	if checked := i.checked.Load(); checked != nil && *checked == rest {
+	rest := generatedSettings.ReplaceAllString(conf, "")
+	if checked := i.validConf.Load(); checked != nil && *checked == rest {
 		return nil
 	}
 	err := i.checkConf(ctx, conf)
 	if err == nil {
-		i.checked.Store(&rest)
+		i.validConf.Store(&rest)
 	}
 	return err
 }
@@ -90,13 +90,13 @@ func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 // checkConf lets the server program read a postgresql.conf.
 func (i *Instance) checkConf(ctx context.Context, conf string) error {
 	dir := filepath.Join(i.Dir(), "check")
-	if err := i.folder(dir); err != nil {
+	if err := i.mkdirOwned(dir); err != nil {
 		return err
 	}
 	err := i.tryConf(ctx, dir, conf)
 	var failed *toolError
 	if errors.As(err, &failed) && ctx.Err() == nil {
-		return model.Errorf(model.CodeInvalid, "the server refuses the configuration: %s", failed.complaint())
+		return model.Errorf(model.CodeInvalid, "the server refuses the configuration: %s", failed.message())
 	}
 	return err
 }
@@ -107,16 +107,16 @@ func (i *Instance) tryConf(ctx context.Context, dir, conf string) error {
 	if _, err := i.write(path, []byte(conf)); err != nil {
 		return err
 	}
-	_, err := i.tool(ctx, dir, nil, "postgres", "-C", "port", "-D", dir)
+	_, err := i.runTool(ctx, dir, nil, "postgres", "-C", "port", "-D", dir)
 	return err
 }
 
-var complaintPattern = regexp.MustCompile(`(?:LOG|ERROR|FATAL|HINT|DETAIL|WARNING): +([^;]*)`)
+var messagePattern = regexp.MustCompile(`(?:LOG|ERROR|FATAL|HINT|DETAIL|WARNING): +([^;]*)`)
 
-// complaint is what the server said, without dates, and without what always stands there.
-func (e *toolError) complaint() string {
+// message is what the server said, without dates, and without what always stands there.
+func (e *toolError) message() string {
 	var parts []string
-	for _, m := range complaintPattern.FindAllStringSubmatch(e.output, -1) {
+	for _, m := range messagePattern.FindAllStringSubmatch(e.output, -1) {
 		if !strings.HasPrefix(m[1], "skipping missing") && !strings.HasPrefix(m[1], "configuration file") {
 			parts = append(parts, m[1])
 		}
@@ -181,7 +181,7 @@ func (i *Instance) stripAuto() (bool, error) {
 	if len(stripped) == 0 {
 		return false, nil
 	}
-	i.repaired("removed from " + autoName + ", which ALTER SYSTEM writes: " + strings.Join(stripped, ", "))
+	i.reportRepair("removed from " + autoName + ", which ALTER SYSTEM writes: " + strings.Join(stripped, ", "))
 	_, err = i.write(i.file(autoName), []byte(kept))
 	return true, err
 }
@@ -193,7 +193,7 @@ func stripGuarded(text string) (kept string, stripped []string) {
 		switch {
 		case m == nil:
 			stripped = append(stripped, "a line that no server can read") // not shown: it may be a secret
-		case m[1] != "" && (config.OnlyOurs(strings.ToLower(m[1])) || unfit(strings.ToLower(m[1]), line)):
+		case m[1] != "" && (config.OnlyOurs(strings.ToLower(m[1])) || forbiddenLine(strings.ToLower(m[1]), line)):
 			stripped = append(stripped, m[1])
 		default:
 			kept += line
@@ -202,33 +202,33 @@ func stripGuarded(text string) (kept string, stripped []string) {
 	return kept, stripped
 }
 
-// unfit says whether a line has a value that no server of pgctl may have.
-func unfit(name, line string) bool {
+// forbiddenLine says whether a line has a value that no server of pgctl may have.
+func forbiddenLine(name, line string) bool {
 	_, value, _ := strings.Cut(line, "=")
 	return config.Unfit(name, strings.Trim(strings.TrimSpace(value), "'"))
 }
 
-// noteEdits says which of our files somebody else changed: their checksum is not that of their contents.
-func (i *Instance) noteEdits(f config.Files) {
+// reportEdits says which of our files somebody else changed: their checksum is not that of their contents.
+func (i *Instance) reportEdits(f config.Files) {
 	var text [3]string
-	var other []string
+	var changed []string
 	for n, file := range []struct{ name, want string }{{confName, f.Conf}, {hbaName, f.HBA}, {identName, f.Ident}} {
 		found, _ := ReadPlain(i.file(file.name)) // one that is gone was changed, too
 		if text[n] = string(found); text[n] != file.want {
-			other = append(other, file.name)
+			changed = append(changed, file.name)
 		}
 	}
-	there := config.Files{Conf: text[0], HBA: text[1], Ident: text[2]}
+	present := config.Files{Conf: text[0], HBA: text[1], Ident: text[2]}
 	_, _, _, running := i.Processes.Find(i.PGData())
-	if ours := strings.HasPrefix(there.Conf, config.Header); ours && there.Intact() || !ours && !running {
+	if rendered := strings.HasPrefix(present.Conf, config.Header); rendered && present.Intact() || !rendered && !running {
 		return // one that was just made, or copied, has no files of ours yet
 	}
-	i.repaired("written anew, because they were changed by hand or broken: " + strings.Join(other, ", "))
+	i.reportRepair("written anew, because they were changed by hand or broken: " + strings.Join(changed, ", "))
 }
 
 // ReadPlain reads a file in a folder that belongs to the user of PostgreSQL.
 func ReadPlain(path string) ([]byte, error) {
-	file, err := openPlain(path)
+	file, err := openRegularFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -236,8 +236,8 @@ func ReadPlain(path string) ([]byte, error) {
 	return io.ReadAll(file)
 }
 
-// openPlain opens one to be read: no link, through which that user would see what only root may read, and no pipe.
-func openPlain(path string) (*os.File, error) {
+// openRegularFile opens one to be read: no link, through which that user would see what only root may read, and no pipe.
+func openRegularFile(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -248,7 +248,7 @@ func openPlain(path string) (*os.File, error) {
 	return file, nil
 }
 
-func (i *Instance) repaired(what string) {
+func (i *Instance) reportRepair(what string) {
 	i.Log.Warn("the configuration was put right", "instance", i.Name, "what", what)
 	if i.Repaired != nil {
 		i.Repaired(what)
@@ -264,7 +264,7 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 	dir, err := os.MkdirTemp("", "pgctl-parameters-") // files: whoever sees the processes sees their arguments
 	if err == nil {
 		defer os.RemoveAll(dir)
-		err = i.folder(dir)
+		err = i.mkdirOwned(dir)
 	}
 	if err != nil {
 		return []error{err}
@@ -281,7 +281,7 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 		err := i.tryConf(ctx, dir, config.Line(name, params[name]))
 		var failed *toolError
 		if errors.As(err, &failed) && ctx.Err() == nil {
-			err = model.Errorf(model.CodeInvalid, "%s", failed.complaint()).At("parameters." + name)
+			err = model.Errorf(model.CodeInvalid, "%s", failed.message()).At("parameters." + name)
 		}
 		if err != nil {
 			errs = append(errs, err)
@@ -291,7 +291,7 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 }
 
 // Reload tells the postmaster to read its files again.
-func (i *Instance) Reload(_ context.Context) error { return i.signal(hangup) }
+func (i *Instance) Reload(_ context.Context) error { return i.signal(sigReload) }
 
 // AwaitRead returns when the postmaster goes by the configuration that is in place: a session that begins
 // then shows its checksum, and every later one is let in or refused by its pg_hba.conf.
@@ -303,7 +303,7 @@ func (i *Instance) AwaitRead(ctx context.Context) error {
 	wanted := config.Files{Conf: string(conf)}.Recorded()
 	pid, _, _, _ := i.Processes.Find(i.PGData())
 	seen := fmt.Sprint(pid, " ", wanted)
-	if known := i.read.Load(); known != nil && *known == seen {
+	if known := i.loadedConf.Load(); known != nil && *known == seen {
 		return nil // and no others were put in place since
 	}
 	err = i.wait(ctx, func() (bool, error) {
@@ -313,7 +313,7 @@ func (i *Instance) AwaitRead(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%s has not read its configuration: %w", i.Name, err)
 	}
-	i.read.Store(&seen)
+	i.loadedConf.Store(&seen)
 	return nil
 }
 
@@ -346,14 +346,14 @@ func (i *Instance) PendingLower(ctx context.Context) (lower bool, err error) {
 // PendingRestart are the settings whose new values wait for a restart. Not those for which the file says that the server is to
 // find a value: it puts that in the place of the file's, and would wait for ever.
 func (i *Instance) PendingRestart(ctx context.Context) ([]string, error) {
-	return i.strings(ctx, `select name from pg_settings s where pending_restart and not (source = 'override' and exists (
+	return i.queryStrings(ctx, `select name from pg_settings s where pending_restart and not (source = 'override' and exists (
 		select from pg_file_settings f where f.name = s.name and f.setting in ('0', '-1'))) order by 1`)
 }
 
 // AuditSettings says what deviates from our files or weakens them: lines that the server could not
 // apply, guarded settings from elsewhere, and unsafe ones.
 func (i *Instance) AuditSettings(ctx context.Context) ([]string, error) {
-	return i.strings(ctx, fmt.Sprintf(`
+	return i.queryStrings(ctx, fmt.Sprintf(`
 		select format('%%s line %%s is not applied: %%s', sourcefile, sourceline, error)
 			from pg_file_settings where error is not null and coalesce(name, '') not in
 				(select name from pg_settings where context = 'postmaster')
@@ -363,10 +363,10 @@ func (i *Instance) AuditSettings(ctx context.Context) ([]string, error) {
 		union all
 		select format('%%s is off', name) from pg_settings
 			where name in ('fsync', 'full_page_writes') and setting = 'off'
-		order by 1`, guardedList()))
+		order by 1`, managedNamesSQL()))
 }
 
-func guardedList() string {
+func managedNamesSQL() string {
 	var names []string
 	for _, name := range config.AllOurs() {
 		names = append(names, "'"+name+"'")

@@ -7,9 +7,9 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// TestAFailoverChecksNoConfiguration: each check starts the server program, while nobody can write. What an instance goes
+// TestFailoverSkipsConfigValidation: each check starts the server program, while nobody can write. What an instance goes
 // through when it closes, follows, leads and opens differs in settings of ours alone.
-func TestAFailoverChecksNoConfiguration(t *testing.T) {
+func TestFailoverSkipsConfigValidation(t *testing.T) {
 	for major := config.OldestMajor; major <= config.NewestMajor; major++ {
 		s := config.Settings{
 			Major: major, Instance: "shop-1", Listen: "10.1.0.7", Port: 5432, SocketDir: "/run/pgctl", Archive: true, SyncNames: config.Nobody,
@@ -33,7 +33,7 @@ func TestAFailoverChecksNoConfiguration(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			rest := ours.ReplaceAllString(files.Conf, "")
+			rest := generatedSettings.ReplaceAllString(files.Conf, "")
 			if checked != "" && rest != checked {
 				t.Errorf("version %d, step %d is checked anew:\n%s\nafter\n%s", major, step, rest, checked)
 			}

@@ -52,7 +52,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, version model.PostgresVersion) *cluster {
 	t.Helper()
-	dir, err := os.MkdirTemp(quickDir(), "pgctl")
+	dir, err := os.MkdirTemp(fastTempDir(), "pgctl")
 	if err == nil {
 		err = os.Chmod(dir, 0o755)
 	}
@@ -65,8 +65,8 @@ func newCluster(t *testing.T, version model.PostgresVersion) *cluster {
 	return &cluster{t: t, ctx: ctx, version: version, dir: dir, secrets: certificates(t)}
 }
 
-// quickDir is one in memory if there is room, since most of the time would go into fsync.
-func quickDir() string {
+// fastTempDir is one in memory if there is room, since most of the time would go into fsync.
+func fastTempDir() string {
 	const memory, room = "/dev/shm", 4 << 30
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(memory, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < room {
@@ -212,8 +212,8 @@ func (n *node) start() control.Observation {
 	return o
 }
 
-// lead makes n a new primary, closed, at which commits wait for nobody.
-func (c *cluster) lead(n *node) {
+// startPrimary makes n a new primary, closed, at which commits wait for nobody.
+func (c *cluster) startPrimary(n *node) {
 	c.t.Helper()
 	n.must(n.Init(c.ctx, nil))
 	n.conf.SyncNames = ""
@@ -231,24 +231,24 @@ func (c *cluster) lead(n *node) {
 }
 
 // follow makes n stream from the leader under its member's name.
-func (n *node) follow(leader *node, e model.Epoch) {
-	n.conf.PrimaryConninfo = config.Conninfo(n.Upstream("127.0.0.1", leader.Port, n.Incarnation.MemberName(e)))
+func (n *node) follow(primary *node, e model.Epoch) {
+	n.conf.PrimaryConninfo = config.Conninfo(n.Upstream("127.0.0.1", primary.Port, n.Incarnation.MemberName(e)))
 	n.conf.PrimarySlot = n.Incarnation.Slot()
 	n.apply()
 }
 
 // standby is a copy of the leader that streams from it.
-func (c *cluster) standby(number int, leader *node, e model.Epoch) *node {
+func (c *cluster) standby(number int, primary *node, e model.Epoch) *node {
 	c.t.Helper()
 	n := c.node(number)
-	leader.must(leader.EnsureSlots(c.ctx, []model.Incarnation{n.Incarnation}))
+	primary.must(primary.EnsureSlots(c.ctx, []model.Incarnation{n.Incarnation}))
 	var done, total int64
-	from := n.Upstream("127.0.0.1", leader.Port, "")
+	from := n.Upstream("127.0.0.1", primary.Port, "")
 	n.must(n.BaseBackup(c.ctx, from, n.Incarnation.Slot(), func(d, t int64) { done, total = d, t }))
 	if done == 0 || total == 0 {
 		c.t.Errorf("progress of the base backup: %d of %d bytes", done, total)
 	}
-	n.follow(leader, e)
+	n.follow(primary, e)
 	n.start()
 	n.until("stream", func(o control.Observation) bool { return o.Receiver != nil && o.Receiver.Status == "streaming" })
 	return n
@@ -265,7 +265,7 @@ func (n *node) sql(ctx context.Context, statement string) error {
 	return err
 }
 
-func (n *node) number(query string) (number int) {
+func (n *node) queryInt(query string) (number int) {
 	n.c.t.Helper()
 	conn, err := n.Connect(n.c.ctx, "postgres")
 	n.must(err)
@@ -280,7 +280,7 @@ func (n *node) connect(user, pass string) (*pgx.Conn, error) {
 		"sslmode=require connect_timeout=5", n.Port, user, strings.ReplaceAll(pass, `'`, `\'`)))
 }
 
-func (n *node) client(user, pass string) error {
+func (n *node) tryLogin(user, pass string) error {
 	conn, err := n.connect(user, pass)
 	if err != nil {
 		return err

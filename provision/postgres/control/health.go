@@ -19,15 +19,15 @@ import (
 
 // Checkpoint runs CHECKPOINT, for as long as the context allows.
 func (i *Instance) Checkpoint(ctx context.Context) error {
-	return i.alone(ctx, map[string]string{"statement_timeout": "0"}, func(ctx context.Context, c *pgx.Conn) error {
+	return i.newSession(ctx, map[string]string{"statement_timeout": "0"}, func(ctx context.Context, c *pgx.Conn) error {
 		_, err := c.Exec(ctx, "checkpoint")
 		return err
 	})
 }
 
-// worthSwitching is how many bytes a segment must hold for a new one to be begun before a switchover. The rest of it is
+// walSwitchThreshold is how many bytes a segment must hold for a new one to be begun before a switchover. The rest of it is
 // filled up and sent to every standby, and commits wait behind that.
-const worthSwitching = 512 << 10
+const walSwitchThreshold = 512 << 10
 
 // PrepareStop makes a stop, and what the next leader has to do after it, short: a checkpoint, and a new segment of
 // WAL, of which a promotion's followers stream all that there is once more. It returns when the standbys that
@@ -38,7 +38,7 @@ func (i *Instance) PrepareStop(ctx context.Context) error {
 	if err == nil {
 		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 			const sql = "select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_flush_lsn()) where file_offset > $1"
-			if _, err := c.Exec(ctx, sql, worthSwitching); err != nil {
+			if _, err := c.Exec(ctx, sql, walSwitchThreshold); err != nil {
 				return err
 			}
 			return c.QueryRow(ctx, "select pg_current_wal_flush_lsn()::text").Scan(&text)
@@ -54,7 +54,7 @@ func (i *Instance) PrepareStop(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	bounded, cancel := context.WithTimeout(ctx, patience/2)
+	bounded, cancel := context.WithTimeout(ctx, queryTimeout/2)
 	defer cancel()
 	err = i.wait(bounded, func() (bool, error) {
 		seen, err := i.Observe(bounded)
@@ -74,39 +74,39 @@ func (i *Instance) PrepareStop(ctx context.Context) error {
 // HealthProbe asks for signs of life on paths of its own: a new session, where that has no answer soon a replication
 // connection, and a small write with fsync beside the data directory, all within a second. Sessions that wait for a
 // lock on a catalog are life too.
-func (i *Instance) HealthProbe(whole context.Context) Health {
-	ctx, cancel := context.WithTimeout(whole, patience)
+func (i *Instance) HealthProbe(parent context.Context) Health {
+	ctx, cancel := context.WithTimeout(parent, queryTimeout)
 	defer cancel()
 	var h Health
 	var session, replication, disk error
 	var all sync.WaitGroup
-	asked := make(chan struct{})
+	sessionDone := make(chan struct{})
 	all.Go(func() {
-		defer close(asked)
-		h.Session, session = answers(i.alone(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
+		defer close(sessionDone)
+		h.Session, session = responded(i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
 			_, err := c.Exec(ctx, "select 1")
 			return err
 		}))
 	})
 	all.Go(func() {
 		select {
-		case <-asked:
+		case <-sessionDone:
 			if h.Session {
 				return
 			}
-		case <-time.After(patience / 4):
+		case <-time.After(queryTimeout / 4):
 		}
-		h.Replication, replication = answers(i.identifyAlone(ctx))
+		h.Replication, replication = responded(i.probeReplication(ctx))
 	})
 	all.Go(func() {
-		disk = i.writeProbe(ctx)
+		disk = i.probeDisk(ctx)
 		h.Disk, h.Full = disk == nil, errors.Is(disk, syscall.ENOSPC) || errors.Is(disk, syscall.EDQUOT)
 	})
 
 	all.Wait()
 	h.Frozen = i.Processes.Frozen(i.PGData())
 	if !h.Session && !h.Replication && !h.Frozen {
-		h.Session = i.catalogLocked(whole)
+		h.Session = i.catalogLocked(parent)
 	}
 	for _, probe := range []struct {
 		what string
@@ -122,21 +122,21 @@ func (i *Instance) HealthProbe(whole context.Context) Health {
 // catalogLocked says whether somebody waits for a lock on a catalog, as every new session does while pg_authid is
 // locked. The agent's own session is older, and can tell.
 func (i *Instance) catalogLocked(ctx context.Context) (locked bool) {
-	const firstOfUsers = 16384 // object identifiers below are the catalogs'
+	const firstNormalOID = 16384 // object identifiers below are the catalogs'
 	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, "select exists (select from pg_locks where not granted and relation < $1)", firstOfUsers).Scan(&locked)
+		return c.QueryRow(ctx, "select exists (select from pg_locks where not granted and relation < $1)", firstNormalOID).Scan(&locked)
 	})
 	return err == nil && locked
 }
 
-// answers says whether there was an answer: success, or an error of the server itself.
-func answers(err error) (bool, error) {
-	_, said := serverSays(err)
-	return err == nil || said, err
+// responded says whether there was an answer: success, or an error of the server itself.
+func responded(err error) (bool, error) {
+	_, isPgErr := asPgError(err)
+	return err == nil || isPgErr, err
 }
 
-// identifyAlone asks over a replication connection, which needs no database and takes no locks.
-func (i *Instance) identifyAlone(ctx context.Context) error {
+// probeReplication asks over a replication connection, which needs no database and takes no locks.
+func (i *Instance) probeReplication(ctx context.Context) error {
 	conn, err := i.dial(ctx, "", map[string]string{"replication": "true", "application_name": "pgctl-probe"})
 	if err != nil {
 		return err
@@ -181,20 +181,22 @@ func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*
 	return pgx.ConnectConfig(ctx, cfg)
 }
 
-// writeProbe writes and syncs a small file. A disk that hangs keeps the goroutine; there is never more
+// probeDisk writes and syncs a small file. A disk that hangs keeps the goroutine; there is never more
 // than one, and the next probe waits for it instead of starting another.
-func (i *Instance) writeProbe(ctx context.Context) error {
-	i.probing.Lock()
-	defer i.probing.Unlock()
-	if i.disk == nil {
+func (i *Instance) probeDisk(ctx context.Context) error {
+	i.probeMu.Lock()
+	defer i.probeMu.Unlock()
+	if i.diskProbe == nil {
 		done := make(chan error, 1)
-		i.disk = done
-		was := i.cramped
-		go func() { done <- errors.Join(touch(filepath.Join(i.Dir(), "probe")), roomy(i.Dir(), was)) }()
+		i.diskProbe = done
+		wasFull := i.diskFull
+		go func() {
+			done <- errors.Join(writeProbeFile(filepath.Join(i.Dir(), "probe")), checkFreeSpace(i.Dir(), wasFull))
+		}()
 	}
 	select {
-	case err := <-i.disk:
-		i.disk, i.cramped = nil, errors.Is(err, syscall.ENOSPC)
+	case err := <-i.diskProbe:
+		i.diskProbe, i.diskFull = nil, errors.Is(err, syscall.ENOSPC)
 		return err
 	case <-ctx.Done():
 		return fmt.Errorf("write and fsync in %s: %w", i.Dir(), ctx.Err())
@@ -204,30 +206,30 @@ func (i *Instance) writeProbe(ctx context.Context) error {
 // A server that needs the next segment of its log and gets none ends at once, so a disk without room for one is full. It
 // is so until there is more: one at the border would be taken for full again and again.
 const (
-	leastRoom  = 16 << 20
-	enoughRoom = 4 * leastRoom
+	lowSpace       = 16 << 20
+	recoveredSpace = 4 * lowSpace
 )
 
-// roomy is syscall.ENOSPC when a folder's file system has less than that left for an ordinary user: root, as whom the
+// checkFreeSpace is syscall.ENOSPC when a folder's file system has less than that left for an ordinary user: root, as whom the
 // daemon may run, can write to what is reserved when a server no longer can.
-func roomy(dir string, was bool) error {
-	least := uint64(leastRoom)
-	if was {
-		least = enoughRoom
+func checkFreeSpace(dir string, wasFull bool) error {
+	minimum := uint64(lowSpace)
+	if wasFull {
+		minimum = recoveredSpace
 	}
-	left, err := room(dir)
-	if err == nil && left < least {
-		err = fmt.Errorf("%d MB are left: %w", left>>20, syscall.ENOSPC)
+	free, err := freeSpace(dir)
+	if err == nil && free < minimum {
+		err = fmt.Errorf("%d MB are left: %w", free>>20, syscall.ENOSPC)
 	}
 	return err
 }
 
 // Room is how many bytes the server can still write to its disk; math.MaxUint64 where the file system does not say.
-func (i *Instance) Room() (uint64, error) { return room(i.Dir()) }
+func (i *Instance) Room() (uint64, error) { return freeSpace(i.Dir()) }
 
-// room is how many bytes an ordinary user can still write to a folder's file system: no end where that does not say, as some
+// freeSpace is how many bytes an ordinary user can still write to a folder's file system: no end where that does not say, as some
 // in a network.
-func room(dir string) (uint64, error) {
+func freeSpace(dir string) (uint64, error) {
 	var disk syscall.Statfs_t
 	if err := syscall.Statfs(dir, &disk); err != nil || disk.Blocks == 0 {
 		return math.MaxUint64, err
@@ -235,9 +237,9 @@ func room(dir string) (uint64, error) {
 	return disk.Bavail * uint64(disk.Bsize), nil
 }
 
-// touch replaces a file by a new one of the size of a page, so that a full disk shows: what is written
+// writeProbeFile replaces a file by a new one of the size of a page, so that a full disk shows: what is written
 // over again needs no room.
-func touch(path string) error {
+func writeProbeFile(path string) error {
 	const page = 8192
 	next := path + ".new"
 	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|syscall.O_NOFOLLOW, 0o600)

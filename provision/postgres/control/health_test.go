@@ -9,7 +9,7 @@ import (
 )
 
 // A probe that only writes over what it wrote before finds room on a full disk.
-func TestTheProbeNoticesAFullDisk(t *testing.T) {
+func TestProbeDetectsFullDisk(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
 	}
@@ -24,7 +24,7 @@ func TestTheProbeNoticesAFullDisk(t *testing.T) {
 	})
 	probe, filler := filepath.Join(dir, "probe"), filepath.Join(dir, "filler")
 	for range 2 {
-		if err := touch(probe); err != nil {
+		if err := writeProbeFile(probe); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -32,21 +32,21 @@ func TestTheProbeNoticesAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if err := touch(probe); !errors.Is(err, syscall.ENOSPC) {
+		if err := writeProbeFile(probe); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("on a full disk: %v", err)
 		}
 	}
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
-	if err := touch(probe); err != nil {
+	if err := writeProbeFile(probe); err != nil {
 		t.Errorf("with room again: %v", err)
 	}
 }
 
 // A server ends when there is no room for the next segment of its log, while smaller files still fit; and root, as whom a
 // daemon may run, has room when nobody else has.
-func TestADiskIsFullBeforeNothingFits(t *testing.T) {
+func TestCheckFreeSpace(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
 	}
@@ -61,15 +61,15 @@ func TestADiskIsFullBeforeNothingFits(t *testing.T) {
 	})
 	filler := filepath.Join(dir, "filler")
 	for _, c := range []struct {
-		left      int64 // MB
-		was, full bool
+		left          int64 // MB
+		wasFull, full bool
 	}{{100, false, false}, {30, false, false}, {10, false, true}, {30, true, true}, {70, true, false}} {
 		_ = os.Remove(filler)
 		if f, err := os.Create(filler); err != nil || syscall.Fallocate(int(f.Fd()), 0, 0, max(1, 100-c.left)<<20) != nil || f.Close() != nil {
 			t.Fatal("the file system cannot be filled", err)
 		}
-		if err := roomy(dir, c.was); errors.Is(err, syscall.ENOSPC) != c.full {
-			t.Errorf("%d MB are left, it was full before: %v: %v", c.left, c.was, err)
+		if err := checkFreeSpace(dir, c.wasFull); errors.Is(err, syscall.ENOSPC) != c.full {
+			t.Errorf("%d MB are left, it was full before: %v: %v", c.left, c.wasFull, err)
 		}
 	}
 }

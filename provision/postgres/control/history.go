@@ -37,9 +37,9 @@ func (i *Instance) historyFile(t model.Timeline) string {
 	return filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X.history", uint32(t)))
 }
 
-// pad fills the numbers between two timelines with empty history files, so that a promotion takes the
+// writePlaceholders fills the numbers between two timelines with empty history files, so that a promotion takes the
 // last one.
-func (i *Instance) pad(from, to model.Timeline) error {
+func (i *Instance) writePlaceholders(from, to model.Timeline) error {
 	if exists(i.historyFile(to)) {
 		return model.Errorf(model.CodeConflict, "%s knows timeline %d already", i.Name, to).
 			WithHint("order a higher timeline")
@@ -74,9 +74,9 @@ func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 	return nil
 }
 
-// highestSegment is the highest timeline of which a segment lies in pg_wal; with a segment number, of
+// highestTimeline is the highest timeline of which a segment lies in pg_wal; with a segment number, of
 // which that segment does. 0 when there is none.
-func (i *Instance) highestSegment(covers func(high, low uint64) bool) (model.Timeline, error) {
+func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Timeline, error) {
 	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, err
@@ -117,7 +117,7 @@ func (i *Instance) receivedTimeline(end model.LSN, segment uint64) (model.Timeli
 		return 0, nil
 	}
 	last := uint64(end) - 1
-	return i.highestSegment(func(high, low uint64) bool {
+	return i.highestTimeline(func(high, low uint64) bool {
 		return high == last>>32 && low == last&0xFFFFFFFF/segment
 	})
 }

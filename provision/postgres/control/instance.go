@@ -41,7 +41,7 @@ type Processes interface {
 	EndReceiver(dir string) map[int]uint64
 	// Recovering is the segment that a startup process has read last or waits for, how much it has worked, and whether there
 	// is a WAL receiver that brings nothing yet; empty while one brings it more.
-	Recovering(dir string) (segment string, worked uint64, asks bool)
+	Recovering(dir string) (segment string, ticks uint64, hasReceiver bool)
 	// EndArchiver asks the archiver to end, and the command that it runs.
 	EndArchiver(dir string)
 	// AwaitEnd waits for the end of a process; false when that is not possible here, or the context ended.
@@ -70,25 +70,25 @@ type Options struct {
 // Instance is one PostgreSQL instance of this host. Its methods may be called from several goroutines.
 type Instance struct {
 	Options
-	uid, gid int                 // of the files and processes
-	as       *syscall.Credential // whom programs run as; nil without a switch
+	uid, gid   int                 // of the files and processes
+	credential *syscall.Credential // whom programs run as; nil without a switch
 
-	turn chan struct{} // holds one token: the right to use conn
-	conn *pgx.Conn     // the agent's own session, kept open between observations
+	connLock chan struct{} // holds one token: the right to use conn
+	conn     *pgx.Conn     // the agent's own session, kept open between observations
 
 	prepared *pgx.Conn // the session that observeSQL was prepared in; guarded by turn
-	system   string    // the identifier that it gave
+	systemID string    // the identifier that it gave
 
-	checked atomic.Pointer[string] // the configuration that the server program accepted last, without ours
+	validConf atomic.Pointer[string] // the configuration that the server program accepted last, without ours
 
-	read atomic.Pointer[string] // the postmaster and the checksum of the configuration that it was seen to go by; nil: not known
+	loadedConf atomic.Pointer[string] // the postmaster and the checksum of the configuration that it was seen to go by; nil: not known
 
-	small   atomic.Pointer[smallDisk] // nil: no copy was tried in vain
-	damaged atomic.Bool               // what was copied last had wrong checksums
+	noSpace       atomic.Pointer[spaceFailure] // nil: no copy was tried in vain
+	skipChecksums atomic.Bool                  // what was copied last had wrong checksums
 
-	disk    chan error // the outstanding write of HealthProbe, if any; guarded by probing
-	cramped bool       // that write, when there was one last, found the disk full
-	probing sync.Mutex
+	diskProbe chan error // the outstanding write of HealthProbe, if any; guarded by probing
+	diskFull  bool       // that write, when there was one last, found the disk full
+	probeMu   sync.Mutex
 }
 
 // maxSocketPath is sun_path of the kernel without its final zero.
@@ -100,8 +100,8 @@ func New(o Options) (*Instance, error) {
 	if !o.Incarnation.Valid() {
 		return nil, model.Errorf(model.CodeInvalid, "%q is not a life", o.Incarnation)
 	}
-	i := &Instance{Options: o, turn: make(chan struct{}, 1)}
-	i.turn <- struct{}{}
+	i := &Instance{Options: o, connLock: make(chan struct{}, 1)}
+	i.connLock <- struct{}{}
 	if path := i.socketPath(); len(path) > maxSocketPath {
 		return nil, model.Errorf(model.CodeInvalid, "the socket path %s has %d bytes; the system allows %d",
 			path, len(path), maxSocketPath).WithHint("choose a shorter socket folder")
@@ -138,7 +138,7 @@ func (i *Instance) setUser() error {
 		ids[n] = uint32(id)
 	}
 	i.uid, i.gid = int(ids[0]), int(ids[1])
-	i.as = &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}
+	i.credential = &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}
 	return nil
 }
 
@@ -170,7 +170,7 @@ func (i *Instance) socketPath() string {
 	return filepath.Join(i.SocketDir, fmt.Sprintf(".s.PGSQL.%d", i.Port))
 }
 
-func (i *Instance) fresh() string { return i.PGData() + ".new" }
+func (i *Instance) stagingDir() string { return i.PGData() + ".new" }
 
 // Upstream is a source to stream from, copy or rewind, with the instance's own credentials.
 func (i *Instance) Upstream(host string, port int, name string) config.Upstream {

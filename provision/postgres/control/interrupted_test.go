@@ -13,9 +13,9 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// rewindIsKilled: pg_rewind is killed while it writes into the data directory of a, which nobody can use any more. That is
+// testRewindKilled: pg_rewind is killed while it writes into the data directory of a, which nobody can use any more. That is
 // known from then on, also to an agent that was killed together with it.
-func rewindIsKilled(t *testing.T, a, b *node) {
+func testRewindKilled(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
 	a.must(a.sql(ctx, "select pg_promote()"))
@@ -23,34 +23,34 @@ func rewindIsKilled(t *testing.T, a, b *node) {
 		t.Error(err)
 	}
 	var begun atomic.Bool
-	begins := func() error {
+	onStart := func() error {
 		begun.Store(true)
 		return nil
 	}
-	const most = 4 << 20 // more than the list of files, less than the first segment of the log
-	port, before, stuck := dripping(t, b.Port, &begun, most)
+	const limit = 4 << 20 // more than the list of files, less than the first segment of the log
+	port, before, stuck := stallingProxy(t, b.Port, &begun, limit)
 	done := make(chan error, 1)
-	go func() { done <- a.Rewind(ctx, a.Upstream("127.0.0.1", port, ""), a.files(), begins) }()
+	go func() { done <- a.Rewind(ctx, a.Upstream("127.0.0.1", port, ""), a.files(), onStart) }()
 	select {
 	case <-stuck:
 	case err := <-done:
 		t.Fatalf("it was over before it could be killed: %v", err)
 	}
-	if n := before.Load(); n > most {
+	if n := before.Load(); n > limit {
 		t.Errorf("%d bytes came before it began: the log, too", n)
 	}
 	a.must(a.KillAll(ctx))
 	if err := <-done; !errors.Is(err, control.ErrCopyNeeded) {
 		t.Errorf("killed: %v", err)
 	}
-	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", b.Port, ""), a.files(), begins); !errors.Is(err, control.ErrCopyNeeded) {
+	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", b.Port, ""), a.files(), onStart); !errors.Is(err, control.ErrCopyNeeded) {
 		t.Errorf("once more: %v", err)
 	}
 }
 
-// dripping gives a port behind which another one is. Once begun, only so many bytes come back from there; then stuck is
+// stallingProxy gives a port behind which another one is. Once begun, only so many bytes come back from there; then stuck is
 // closed, and nothing comes any more. How many came before is counted.
-func dripping(t *testing.T, port int, begun *atomic.Bool, most int) (own int, before *atomic.Int64, stuck chan struct{}) {
+func stallingProxy(t *testing.T, port int, begun *atomic.Bool, limit int) (own int, before *atomic.Int64, stuck chan struct{}) {
 	t.Helper()
 	before = new(atomic.Int64)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -85,7 +85,7 @@ func dripping(t *testing.T, port int, begun *atomic.Bool, most int) (own int, be
 			} else {
 				before.Add(int64(n))
 			}
-			if sent > most {
+			if sent > limit {
 				close(stuck)
 				_, _ = io.Copy(io.Discard, server) // until the client is killed
 				return

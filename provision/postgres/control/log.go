@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	logMost  = 64 << 20 // bytes of a server's log, from which on it begins anew
-	logBlock = 64 << 10 // a file loses whole blocks of its file system, none of which are larger
+	maxLogSize = 64 << 20 // bytes of a server's log, from which on it begins anew
+	logBlock   = 64 << 10 // a file loses whole blocks of its file system, none of which are larger
 )
 
 // TurnLogs keeps a server's logs, of each format, from filling the disk: a large one moves to a file beside it, in place of
@@ -22,21 +22,21 @@ const (
 func (i *Instance) TurnLogs() error {
 	var errs []error
 	for _, format := range []string{".log", ".csv", ".json"} {
-		errs = append(errs, i.turnLog(strings.TrimSuffix(i.ServerLog(), ".log")+format))
+		errs = append(errs, i.rotateLog(strings.TrimSuffix(i.ServerLog(), ".log")+format))
 	}
 	return errors.Join(errs...)
 }
 
-func (i *Instance) turnLog(path string) error {
+func (i *Instance) rotateLog(path string) error {
 	info, err := os.Stat(path)
-	if err != nil || info.Size() < logMost {
+	if err != nil || info.Size() < maxLogSize {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		return err
 	}
-	before := path + ".1"
-	if err := os.Remove(before); err != nil && !errors.Is(err, fs.ErrNotExist) { // first: the disk may be full
+	rotated := path + ".1"
+	if err := os.Remove(rotated); err != nil && !errors.Is(err, fs.ErrNotExist) { // first: the disk may be full
 		return err
 	}
 	from, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW, 0)
@@ -44,17 +44,17 @@ func (i *Instance) turnLog(path string) error {
 		return err
 	}
 	defer from.Close()
-	to, err := os.OpenFile(before, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	to, err := os.OpenFile(rotated, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
 	if err != nil {
 		return err
 	}
-	whole := (info.Size() - 1) / logBlock * logBlock
-	_, err = io.CopyN(to, from, whole)
+	size := (info.Size() - 1) / logBlock * logBlock
+	_, err = io.CopyN(to, from, size)
 	err = errors.Join(err, to.Chown(i.uid, i.gid), to.Close())
 	if err != nil {
-		return errors.Join(fmt.Errorf("keep the log of %s: %w", i.Name, err), os.Remove(before))
+		return errors.Join(fmt.Errorf("keep the log of %s: %w", i.Name, err), os.Remove(rotated))
 	}
-	if unix.Fallocate(int(from.Fd()), unix.FALLOC_FL_COLLAPSE_RANGE, 0, whole) == nil {
+	if unix.Fallocate(int(from.Fd()), unix.FALLOC_FL_COLLAPSE_RANGE, 0, size) == nil {
 		return nil
 	}
 	return from.Truncate(0)

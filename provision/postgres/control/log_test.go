@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestLogTurns: a server's log does not fill the disk, and what it says afterwards is in the same file. In a temporary
+// TestRotateLogs: a server's log does not fill the disk, and what it says afterwards is in the same file. In a temporary
 // folder in memory the whole log is emptied, on a disk only what was copied.
-func TestLogTurns(t *testing.T) {
+func TestRotateLogs(t *testing.T) {
 	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}, uid: os.Getuid(), gid: os.Getgid()}
 	if err := os.MkdirAll(filepath.Dir(i.ServerLog()), 0o755); err != nil {
 		t.Fatal(err)
@@ -19,35 +19,35 @@ func TestLogTurns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	says := func(text string) {
+	write := func(text string) {
 		t.Helper()
 		if _, err := log.WriteString(text + "\n"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for round := range 3 {
-		says("first")
-		if err := i.TurnLogs(); err != nil || round == 0 && len(matches(t, i)) != 1 {
-			t.Fatalf("a short log: %v, %v", err, matches(t, i))
+		write("first")
+		if err := i.TurnLogs(); err != nil || round == 0 && len(logFiles(t, i)) != 1 {
+			t.Fatalf("a short log: %v, %v", err, logFiles(t, i))
 		}
-		if err := log.Truncate(logMost + 5); err != nil {
+		if err := log.Truncate(maxLogSize + 5); err != nil {
 			t.Fatal(err)
 		}
 		if err := i.TurnLogs(); err != nil {
 			t.Fatal(err)
 		}
-		says("last")
+		write("last")
 		text, err := os.ReadFile(i.ServerLog())
 		if err != nil || len(text) > 2*logBlock || !strings.HasSuffix(string(text), "last\n") {
 			t.Errorf("%d bytes are left: %v", len(text), err)
 		}
 	}
-	if found := matches(t, i); len(found) != 2 {
+	if found := logFiles(t, i); len(found) != 2 {
 		t.Errorf("there are %v", found)
 	}
 }
 
-func matches(t *testing.T, i *Instance) []string {
+func logFiles(t *testing.T, i *Instance) []string {
 	t.Helper()
 	found, err := filepath.Glob(i.ServerLog() + "*")
 	if err != nil {

@@ -27,7 +27,7 @@ var initOptions = []string{
 // when it exists. What a crash left halfway is made anew.
 func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	args := []string{
-		"-D", i.fresh(), "-U", config.AgentRole, "--data-checksums",
+		"-D", i.stagingDir(), "-U", config.AgentRole, "--data-checksums",
 		"--auth-local=peer", "--auth-host=scram-sha-256", "--no-instructions",
 	}
 	for _, name := range slices.Sorted(maps.Keys(options)) {
@@ -46,8 +46,8 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	if options["wal-segsize"] == "" { // a promotion copies a whole segment and syncs it while nobody can write: not the usual 16 MB
 		args = append(args, "--wal-segsize=4")
 	}
-	return i.make(ctx, func() error {
-		_, err := i.tool(ctx, i.fresh(), nil, "initdb", args...)
+	return i.createDataDir(ctx, func() error {
+		_, err := i.runTool(ctx, i.stagingDir(), nil, "initdb", args...)
 		return err
 	})
 }
@@ -65,61 +65,61 @@ func (i *Instance) BaseBackup(
 ) error {
 	from.Name, from.Bulk = "pgctl-copy", true
 	args := []string{
-		"-D", i.fresh(), "-d", config.Conninfo(from), "--wal-method=stream", "--checkpoint=fast",
+		"-D", i.stagingDir(), "-d", config.Conninfo(from), "--wal-method=stream", "--checkpoint=fast",
 		"--no-password", "--progress",
 	}
 	if slot != "" {
 		args = append(args, "--slot="+slot)
 	}
-	if i.damaged.Load() { // a copy with them is better than none
+	if i.skipChecksums.Load() { // a copy with them is better than none
 		args = append(args, "--no-verify-checksums")
 	}
-	return i.make(ctx, func() error {
-		before, err := room(i.Dir())
-		if small := i.small.Load(); small != nil && err == nil && before <= small.left+small.left/10 && small.refused < refusals {
-			i.small.Store(&smallDisk{small.left, small.refused + 1})
-			return i.tooSmall(before) // a copy begins with a checkpoint of the source: it is not asked in vain
+	return i.createDataDir(ctx, func() error {
+		before, err := freeSpace(i.Dir())
+		if failure := i.noSpace.Load(); failure != nil && err == nil && before <= failure.free+failure.free/10 && failure.skipped < maxSkippedBackups {
+			i.noSpace.Store(&spaceFailure{failure.free, failure.skipped + 1})
+			return i.noSpaceError(before) // a copy begins with a checkpoint of the source: it is not asked in vain
 		}
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
-		if _, err := i.tool(ctx, i.fresh(), i.whileFits(stop, before, progress), "pg_basebackup", args...); err != nil {
-			if full(err) {
-				i.small.Store(&smallDisk{left: before})
+		if _, err := i.runTool(ctx, i.stagingDir(), i.watchSpace(stop, before, progress), "pg_basebackup", args...); err != nil {
+			if isDiskFull(err) {
+				i.noSpace.Store(&spaceFailure{free: before})
 			}
-			if small, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok {
-				return small
+			if failure, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok {
+				return failure
 			}
 			if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.output, "checksum") {
-				i.damaged.Store(true)
+				i.skipChecksums.Store(true)
 				err = fmt.Errorf("%w: %w", ErrDamaged, err)
 			}
 			return err
 		}
-		i.small.Store(nil)
-		_, err = i.write(filepath.Join(i.fresh(), standbySignal), nil)
+		i.noSpace.Store(nil)
+		_, err = i.write(filepath.Join(i.stagingDir(), standbySignal), nil)
 		return err
 	})
 }
 
-// smallDisk is one on which a copy did not fit, with so many bytes left when it began, and how often none was begun since.
-type smallDisk struct {
-	left    uint64
-	refused int
+// spaceFailure is one on which a copy did not fit, with so many bytes left when it began, and how often none was begun since.
+type spaceFailure struct {
+	free    uint64
+	skipped int
 }
 
-// refusals come one a second; then a copy is tried again, since what fills a disk may pass.
-const refusals = 300
+// maxSkippedBackups come one a second; then a copy is tried again, since what fills a disk may pass.
+const maxSkippedBackups = 300
 
-// whileFits hears of a copy's progress, and stops it when the disk is nearly full and too small for the rest: the others there need
+// watchSpace hears of a copy's progress, and stops it when the disk is nearly full and too small for the rest: the others there need
 // room for their logs. Only then, since the server does not know how much a file system compresses, or where tablespaces lie.
-func (i *Instance) whileFits(stop context.CancelCauseFunc, before uint64, progress func(done, total int64)) progressWriter {
+func (i *Instance) watchSpace(stop context.CancelCauseFunc, before uint64, progress func(done, total int64)) progressWriter {
 	last := int64(0)
 	return func(done, total int64) {
 		next := 3 * uint64(max(done-last, 0)) // it speaks once a second, and may be faster in the next
 		last = done
-		if left, err := room(i.Dir()); err == nil && left < max(before/20, 1<<30, next) && left < uint64(max(total-done, 0)) {
-			i.small.Store(&smallDisk{left: before})
-			stop(i.tooSmall(before))
+		if free, err := freeSpace(i.Dir()); err == nil && free < max(before/20, 1<<30, next) && free < uint64(max(total-done, 0)) {
+			i.noSpace.Store(&spaceFailure{free: before})
+			stop(i.noSpaceError(before))
 		}
 		if progress != nil {
 			progress(done, total)
@@ -127,49 +127,49 @@ func (i *Instance) whileFits(stop context.CancelCauseFunc, before uint64, progre
 	}
 }
 
-func (i *Instance) tooSmall(left uint64) *model.Error {
-	return model.Errorf(model.CodeUnavailable, "a copy needs more room than the %d MB that are left", left>>20).
+func (i *Instance) noSpaceError(free uint64) *model.Error {
+	return model.Errorf(model.CodeUnavailable, "a copy needs more room than the %d MB that are left", free>>20).
 		WithHint("make room on the file system of %s: what former lives left there ends in .diverged-EPOCH, and is nobody's but yours", i.Data)
 }
 
-// make has the data directory filled under another name, and gives it its own when it is complete and
+// createDataDir has the data directory filled under another name, and gives it its own when it is complete and
 // marked. A file beside it says that what lies there is ours to remove.
-func (i *Instance) make(ctx context.Context, fill func() error) error {
+func (i *Instance) createDataDir(ctx context.Context, fill func() error) error {
 	if done, err := i.Exists(""); done || err != nil {
 		return err
 	}
-	if err := i.prepare(); err != nil {
-		return i.explain(fmt.Errorf("folders of %s: %w", i.Name, err))
+	if err := i.ensureDirs(); err != nil {
+		return i.withHint(fmt.Errorf("folders of %s: %w", i.Name, err))
 	}
-	making := i.fresh() + ".ours"
-	if exists(i.fresh()) && !exists(making) {
-		return model.Errorf(model.CodeRefused, "%s was not made by pgctl", i.fresh()).WithHint("move it away")
+	ownerFile := i.stagingDir() + ".ours"
+	if exists(i.stagingDir()) && !exists(ownerFile) {
+		return model.Errorf(model.CodeRefused, "%s was not made by pgctl", i.stagingDir()).WithHint("move it away")
 	}
-	if _, err := i.write(making, []byte(i.Incarnation)); err != nil {
+	if _, err := i.write(ownerFile, []byte(i.Incarnation)); err != nil {
 		return err
 	}
-	if err := i.Processes.KillAll(ctx, i.fresh()); err != nil { // of an earlier attempt
+	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // of an earlier attempt
 		return err
 	}
-	if err := os.RemoveAll(i.fresh()); err != nil {
+	if err := os.RemoveAll(i.stagingDir()); err != nil {
 		return err
 	}
-	if err := i.folder(i.fresh()); err != nil {
+	if err := i.mkdirOwned(i.stagingDir()); err != nil {
 		return err
 	}
 	if err := fill(); err != nil {
-		if os.RemoveAll(i.fresh()) == nil { // what cannot be removed yet is removed by the next attempt
-			_ = remove(making)
+		if os.RemoveAll(i.stagingDir()) == nil { // what cannot be removed yet is removed by the next attempt
+			_ = remove(ownerFile)
 		}
-		return i.explain(fmt.Errorf("make the data directory of %s: %w", i.Name, err))
+		return i.withHint(fmt.Errorf("make the data directory of %s: %w", i.Name, err))
 	}
-	if err := i.mark(i.fresh()); err != nil {
+	if err := i.writeMarker(i.stagingDir()); err != nil {
 		return err
 	}
-	if err := os.Rename(i.fresh(), i.PGData()); err != nil {
+	if err := os.Rename(i.stagingDir(), i.PGData()); err != nil {
 		return err
 	}
-	return remove(making) // and fsync of the folder
+	return remove(ownerFile) // and fsync of the folder
 }
 
 var progressPattern = regexp.MustCompile(`([0-9]+)/([0-9]+) kB`)

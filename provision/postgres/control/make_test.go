@@ -10,10 +10,10 @@ import (
 
 // A copy that will not fit is stopped before it takes the last room of everybody else on the disk. One that has room is not, whatever
 // is said of its size: the server does not know how files are compressed, or on which disks they lie.
-func TestACopyThatDoesNotFitIsStopped(t *testing.T) {
+func TestWatchSpace(t *testing.T) {
 	const plenty = 1 << 62
 	for _, c := range []struct {
-		said    string
+		output  string
 		before  uint64
 		stopped bool
 	}{
@@ -27,11 +27,11 @@ func TestACopyThatDoesNotFitIsStopped(t *testing.T) {
 		if err := os.MkdirAll(i.Dir(), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := i.whileFits(stop, c.before, nil).Write([]byte(c.said)); err != nil {
+		if _, err := i.watchSpace(stop, c.before, nil).Write([]byte(c.output)); err != nil {
 			t.Fatal(err)
 		}
-		if stopped := model.CodeOf(context.Cause(ctx)) == model.CodeUnavailable && ctx.Err() != nil; stopped != c.stopped || (i.small.Load() != nil) != c.stopped {
-			t.Errorf("%q of %d: stopped: %v (%v)", c.said, c.before, stopped, context.Cause(ctx))
+		if stopped := model.CodeOf(context.Cause(ctx)) == model.CodeUnavailable && ctx.Err() != nil; stopped != c.stopped || (i.noSpace.Load() != nil) != c.stopped {
+			t.Errorf("%q of %d: stopped: %v (%v)", c.output, c.before, stopped, context.Cause(ctx))
 		}
 		stop(nil)
 	}

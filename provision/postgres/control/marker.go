@@ -40,39 +40,39 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 	} else if err != nil {
 		return false, err // a disk that answers with errors has lost nothing yet
 	}
-	if exists(i.rewinding()) {
-		return false, i.refused("a rewind was interrupted in it").
+	if exists(i.rewindingFile()) {
+		return false, i.foreignDataError("a rewind was interrupted in it").
 			WithHint("the instance needs a fresh copy under a new life")
 	}
 	found, err := systemIdentifier(i.PGData())
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return false, i.refused("%v", err)
+		return false, i.foreignDataError("%v", err)
 	}
 	if err != nil {
 		return false, err // it could not be looked at, which says nothing about it
 	}
 	if systemID != "" && found != systemID {
-		return false, i.refused("it has the system identifier %s, the cluster %s", found, systemID)
+		return false, i.foreignDataError("it has the system identifier %s, the cluster %s", found, systemID)
 	}
 	text, err := ReadPlain(filepath.Join(i.PGData(), markerName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, i.refused("it has no marker of pgctl")
+		return false, i.foreignDataError("it has no marker of pgctl")
 	}
 	if err != nil {
 		return false, err
 	}
 	var m marker
 	if err := json.Unmarshal(text, &m); err != nil || m.Version != markerVersion {
-		return false, i.refused("its marker is not readable")
+		return false, i.foreignDataError("its marker is not readable")
 	}
 	if want := i.marker(found); m != want {
-		return false, i.refused("its marker names life %s of %s (%s), system identifier %s", m.Incarnation, m.Instance,
+		return false, i.foreignDataError("its marker names life %s of %s (%s), system identifier %s", m.Incarnation, m.Instance,
 			m.Cluster, m.SystemID)
 	}
 	return true, nil
 }
 
-func (i *Instance) refused(format string, args ...any) *model.Error {
+func (i *Instance) foreignDataError(format string, args ...any) *model.Error {
 	return model.Errorf(model.CodeRefused, "%s is not the data of life %s of %s: %s", i.PGData(), i.Incarnation, i.Name,
 		fmt.Sprintf(format, args...)).WithHint("it is left as it is; move it away, or have the instance made anew")
 }
@@ -83,8 +83,8 @@ func (i *Instance) marker(systemID string) marker {
 	}
 }
 
-// mark writes the marker into a data directory.
-func (i *Instance) mark(dir string) error {
+// writeMarker writes the marker into a data directory.
+func (i *Instance) writeMarker(dir string) error {
 	id, err := systemIdentifier(dir)
 	if err != nil {
 		return err

@@ -27,8 +27,8 @@ func (s Sender) Impostor() bool {
 	return (named || name == config.NobodysName) && !member && s.State == "streaming"
 }
 
-// answer is what observeSQL gives.
-type answer struct {
+// observeResult is what observeSQL gives.
+type observeResult struct {
 	Recovery bool          `json:"recovery"`
 	Timeline string        `json:"timeline"` // of a primary, hexadecimal
 	Flushed  model.LSN     `json:"flushed"`  // by a primary
@@ -36,7 +36,7 @@ type answer struct {
 	Replay   model.LSN     `json:"replay"`
 	AtEnd    bool          `json:"at_end"`
 	Paused   bool          `json:"paused"`
-	Alone    bool          `json:"alone"`
+	Detached bool          `json:"alone"`
 	Segment  uint64        `json:"segment"`
 	Receiver *Receiver     `json:"receiver"`
 	Upstream string        `json:"upstream"`
@@ -52,24 +52,24 @@ type answer struct {
 // What is observed is asked of the server's functions, never of views or catalogs: a plan over those alone
 // takes no lock, so a session that locks pg_authid or pg_class does not make the instance look dead. Prepared
 // once in a session it costs a tenth of what parsing and planning it each time does.
-const activity = `pg_stat_get_activity(null)`
+const activitySQL = `pg_stat_get_activity(null)`
 
 const sendersSQL = `select a.pid, extract(epoch from a.backend_start)::text started,
 	pg_get_userbyid(a.usesysid) "role", a.application_name "name", coalesce(host(a.client_addr), '') addr,
 	w.state, w.sync_priority priority, w.write_lsn "write", w.flush_lsn "flush",
 	coalesce((select s.slot_name from pg_get_replication_slots() s where s.active_pid = a.pid), '') slot,
 	coalesce((extract(epoch from w.reply_time) * 1e6)::bigint, 0) replied
-	from pg_stat_get_wal_senders() w join ` + activity + ` a on a.pid = w.pid
+	from pg_stat_get_wal_senders() w join ` + activitySQL + ` a on a.pid = w.pid
 	where pg_get_userbyid(a.usesysid) <> 'pgctl'`
 
-// others are sessions and workers in a database that are neither ours nor the members', and others'
+// clientFilterSQL are sessions and workers in a database that are neither ours nor the members', and others'
 // WAL senders.
-const others = `pid <> pg_backend_pid() and pg_get_userbyid(usesysid) is distinct from 'pgctl'
+const clientFilterSQL = `pid <> pg_backend_pid() and pg_get_userbyid(usesysid) is distinct from 'pgctl'
 	and pg_get_userbyid(usesysid) is distinct from 'pgctl_replication' and backend_type <> 'autovacuum worker'
 	and (datid is not null or backend_type = 'walsender')`
 
 // The receiver comes first: where there is none, the positions after it are final.
-const observeSQL = `with a as materialized (select * from ` + activity + `),
+const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 	s as materialized (select * from pg_get_replication_slots())
 	select json_build_object(
 	'receiver', (select row_to_json(x) from (select pid, status, sender_host host, sender_port port,
@@ -83,7 +83,7 @@ const observeSQL = `with a as materialized (select * from ` + activity + `),
 	'at_end', exists (select from a where backend_type = 'startup'
 		and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')),
 	'paused', case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end,
-	'alone', pg_is_in_recovery() and coalesce(current_setting('` + aloneSetting + `', true), '') = 'on',
+	'alone', pg_is_in_recovery() and coalesce(current_setting('` + detachedSetting + `', true), '') = 'on',
 	'segment', pg_size_bytes(current_setting('wal_segment_size')),
 	'upstream', coalesce(substring(current_setting('primary_conninfo') from 'application_name=''?([^ '']+)'), ''),
 	'slots', (select coalesce(json_agg(slot_name order by slot_name), '[]') from s
@@ -92,7 +92,7 @@ const observeSQL = `with a as materialized (select * from ` + activity + `),
 	'waiting', (select coalesce(json_agg(pid || ' ' || coalesce(backend_xid::text, '')), '[]') from a where wait_event = 'SyncRep'),
 	'oldest', (select coalesce(extract(epoch from max(clock_timestamp() - query_start)) * 1e9, 0)::bigint
 		from a where wait_event = 'SyncRep'),
-	'sessions', (select count(*) from a where ` + others + `),
+	'sessions', (select count(*) from a where ` + clientFilterSQL + `),
 	'names', current_setting('synchronous_standby_names'),
 	'config', coalesce(current_setting('pgctl.config', true), ''))::text`
 
@@ -108,7 +108,7 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		o.State = Down
 		return o, nil
 	}
-	o.PID, o.Started, o.State, o.Stray = pid, started, Starting, i.stray(pid)
+	o.PID, o.Started, o.State, o.Stray = pid, started, Starting, i.startedExternally(pid)
 	switch status {
 	case "stopping":
 		o.State, o.Why = Stopping, "it is shutting down"
@@ -119,10 +119,10 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	}
 	var tli model.Timeline
 	var lsn model.LSN
-	var s answer
+	var s observeResult
 	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
 		if i.prepared != c {
-			if i.system, _, _, err = identify(ctx, c); err != nil {
+			if i.systemID, _, _, err = identify(ctx, c); err != nil {
 				return err
 			}
 			if _, err = c.Exec(ctx, "prepare pgctl_observe as "+observeSQL); err != nil {
@@ -134,11 +134,11 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		if err = c.QueryRow(ctx, "execute pgctl_observe").Scan(&text); err != nil {
 			return err
 		}
-		s = answer{}
+		s = observeResult{}
 		if err = json.Unmarshal([]byte(text), &s); err != nil {
 			return err
 		}
-		if o.SystemID = i.system; s.Recovery { // no function tells the timeline of a standby
+		if o.SystemID = i.systemID; s.Recovery { // no function tells the timeline of a standby
 			_, tli, lsn, err = identify(ctx, c)
 			return err
 		}
@@ -147,8 +147,8 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		return err
 	})
 	if err != nil {
-		if said, ok := serverSays(err); ok && said.Code == "57P03" { // starting up, or shutting down
-			o.Why = said.Message
+		if pgErr, ok := asPgError(err); ok && pgErr.Code == "57P03" { // starting up, or shutting down
+			o.Why = pgErr.Message
 			return o, nil
 		}
 		o.Why = err.Error()
@@ -159,7 +159,7 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 
 // fill completes an observation. The server's own answer (tli, lsn) is the end of replay, or of what
 // was received on the same timeline; what was received on a later one is further.
-func (i *Instance) fill(o *Observation, s answer, tli model.Timeline, lsn model.LSN) error {
+func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn model.LSN) error {
 	o.State, o.InRecovery, o.Timeline = Running, s.Recovery, tli
 	o.End = model.Position{Timeline: tli, LSN: lsn}
 	if s.Recovery && s.Receive > lsn {
@@ -172,7 +172,7 @@ func (i *Instance) fill(o *Observation, s answer, tli model.Timeline, lsn model.
 		}
 	}
 	o.Replay, o.Receive, o.Streamed = s.Replay, s.Receive, s.Receive != 0
-	o.AtEnd, o.Paused, o.Alone, o.Receiver = s.AtEnd, s.Paused, s.Alone, s.Receiver
+	o.AtEnd, o.Paused, o.Alone, o.Receiver = s.AtEnd, s.Paused, s.Detached, s.Receiver
 	o.Upstream, o.Slots = s.Upstream, s.Slots
 	o.Senders, o.Waiting, o.OldestWait = s.Senders, s.Waiting, s.Oldest
 	o.Sessions, o.SyncNames, o.Config = s.Sessions, s.Names, s.Config

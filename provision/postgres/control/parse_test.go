@@ -7,9 +7,9 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// readsControlData compares with what the server itself says, as a standby that follows nobody, since
+// testControlData compares with what the server itself says, as a standby that follows nobody, since
 // only then all of it is set.
-func readsControlData(t *testing.T, n *node) {
+func testControlData(t *testing.T, n *node) {
 	t.Helper()
 	c, err := n.ControlData(n.c.ctx)
 	if err != nil || c.State != "shut down" || !c.Clean() || c.MinRecovery.Known() {

@@ -12,13 +12,13 @@ import (
 
 // Before a leader is stopped for a switchover it begins a new segment of WAL. Its stop says that its log has ended as
 // soon as that is so and nobody reads there any more. Its standby gets all of it, the shutdown checkpoint too.
-func TestPlannedStop(t *testing.T) {
+func TestSwitchoverStop(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			a := c.node(1)
-			c.lead(a)
+			c.startPrimary(a)
 			b := c.standby(2, a, 1)
 			const segment = 4 << 20
 			for bytes, switched := range map[string]bool{"10": false, "1000000": true} {
@@ -31,10 +31,10 @@ func TestPlannedStop(t *testing.T) {
 			}
 			reader, err := a.Connect(c.ctx, "postgres")
 			a.must(err)
-			told := 0
+			notified := 0
 			var data control.ControlData
 			clean, err := a.StopTelling(c.ctx, time.Minute, func() {
-				told++
+				notified++
 				var err error
 				if data, err = a.ControlData(c.ctx); err != nil || !data.Clean() {
 					t.Errorf("told that the log ended: %+v, %v", data, err)
@@ -43,8 +43,8 @@ func TestPlannedStop(t *testing.T) {
 					t.Error("told that the log ended while a session goes on")
 				}
 			})
-			if err != nil || !clean || told != 1 {
-				t.Fatalf("stopped in order: %v, %v; told %d times", clean, err, told)
+			if err != nil || !clean || notified != 1 {
+				t.Fatalf("stopped in order: %v, %v; told %d times", clean, err, notified)
 			}
 			if o := b.until("rest", running); o.End.LSN <= data.Checkpoint {
 				t.Errorf("the standby ends at %s, before the shutdown checkpoint at %s has ended", o.End, data.Checkpoint)
@@ -54,7 +54,7 @@ func TestPlannedStop(t *testing.T) {
 }
 
 // An archive command that hangs, or has much to do, holds up no stop, and ends with its server.
-func TestArchivingHoldsUpNoStop(t *testing.T) {
+func TestStopWithHungArchiver(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
@@ -65,7 +65,7 @@ func TestArchivingHoldsUpNoStop(t *testing.T) {
 			if err := os.Chmod(c.dir, 0o777); err != nil {
 				t.Fatal(err)
 			}
-			c.lead(n)
+			c.startPrimary(n)
 			n.must(n.sql(c.ctx, "create table public.t (x int); select pg_switch_wal()"))
 			var command []byte
 			n.until("archive", func(control.Observation) bool {

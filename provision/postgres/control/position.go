@@ -15,18 +15,18 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// noted is the file position.json beside the data directory: the data held its log up to the end of a
+// positionRecord is the file position.json beside the data directory: the data held its log up to the end of a
 // record once. What was there before that end on the same page of WAL proves that it still does.
-type noted struct {
+type positionRecord struct {
 	Version  int            `json:"version"`
 	Position model.Position `json:"position"`
 	Sum      string         `json:"sum"`
 }
 
 const (
-	notedVersion = 1
-	walPage      = 8192
-	walHeader    = 40 // of a page of WAL, at most; no record ends in it
+	positionVersion = 1
+	walPageSize     = 8192
+	checksumOffset  = 40 // of a page of WAL, at most; no record ends in it
 )
 
 func (i *Instance) positionFile() string { return filepath.Join(i.Dir(), "position.json") }
@@ -34,16 +34,16 @@ func (i *Instance) positionFile() string { return filepath.Join(i.Dir(), "positi
 // NotePosition notes durably that the data holds the log up to a position, which must be the end of a
 // record that is flushed. Nothing when the WAL of it is not there any more.
 func (i *Instance) NotePosition(p model.Position) error {
-	p.LSN = recordEnd(p.LSN)
+	p.LSN = checksumEnd(p.LSN)
 	sums, err := i.pageSums(p)
 	if err != nil {
 		return err
 	}
-	sum, there := sums[p.Timeline]
-	if !there {
+	sum, ok := sums[p.Timeline]
+	if !ok {
 		return nil
 	}
-	text, err := json.Marshal(noted{Version: notedVersion, Position: p, Sum: sum})
+	text, err := json.Marshal(positionRecord{Version: positionVersion, Position: p, Sum: sum})
 	if err != nil {
 		return err
 	}
@@ -64,8 +64,8 @@ func (i *Instance) Behind() error {
 	if err != nil {
 		return err
 	}
-	var n noted
-	if err := json.Unmarshal(text, &n); err != nil || n.Version != notedVersion {
+	var n positionRecord
+	if err := json.Unmarshal(text, &n); err != nil || n.Version != positionVersion {
 		return model.Errorf(model.CodeRefused, "%s cannot be read", i.positionFile()).
 			WithHint("remove it only if %s was not put in the place of other data", i.PGData())
 	}
@@ -87,10 +87,10 @@ func (i *Instance) Behind() error {
 		WithHint("bring the newer data back; or, if what is missing may be lost, remove %s", i.positionFile())
 }
 
-// recordEnd leaves out the page header that the server counts when it says where the next record begins.
-func recordEnd(lsn model.LSN) model.LSN {
-	if lsn%walPage <= walHeader {
-		return lsn - lsn%walPage
+// checksumEnd leaves out the page header that the server counts when it says where the next record begins.
+func checksumEnd(lsn model.LSN) model.LSN {
+	if lsn%walPageSize <= checksumOffset {
+		return lsn - lsn%walPageSize
 	}
 	return lsn
 }
@@ -121,7 +121,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 			return nil, err
 		}
 		size := uint64(info.Size())
-		if size < walPage || parseHex(m[3]) != last&0xFFFFFFFF/size {
+		if size < walPageSize || parseHex(m[3]) != last&0xFFFFFFFF/size {
 			continue
 		}
 		sum, err := pageSum(filepath.Join(dir, e.Name()), last%size)
@@ -142,7 +142,7 @@ func pageSum(path string, last uint64) (string, error) {
 		return "", err
 	}
 	defer func() { _ = f.Close() }() // only read
-	begin := last - last%walPage + walHeader
+	begin := last - last%walPageSize + checksumOffset
 	if last < begin {
 		return "", fs.ErrNotExist
 	}
@@ -175,8 +175,8 @@ func (i *Instance) LogEnds(ctx context.Context) (inserted, flushed model.LSN, er
 // not flushed until that record exists. Only the end is comparable with a flush or replay position. See
 // XLogBytePosToEndRecPtr in PostgreSQL's xlog.c, and findings/wal-insert-lsn-page-boundary.sh.
 func LastRecordEnd(next model.LSN, segmentSize uint64) model.LSN {
-	if next%walPage == walShort || uint64(next)%segmentSize == walLong {
-		return next - next%walPage
+	if next%walPageSize == shortHeaderSize || uint64(next)%segmentSize == longHeaderSize {
+		return next - next%walPageSize
 	}
 	return next
 }

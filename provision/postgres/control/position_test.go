@@ -40,7 +40,7 @@ func TestWALPositionsAtBoundary(t *testing.T) {
 			c := newCluster(t, v)
 			n := c.node(1)
 			n.conf.Parameters["wal_writer_delay"] = "1ms"
-			c.lead(n)
+			c.startPrimary(n)
 			n.must(n.sql(c.ctx, padSQL))
 			for _, tc := range []struct {
 				name                       string
@@ -74,7 +74,7 @@ func (n *node) padWAL(boundary, overhang, offset int) (end, inserted, flushed mo
 	n.c.t.Helper()
 	const minRecord = 48 // a running-transactions record is longer, a page header shorter
 	for range 5 {
-		end = model.LSN(n.number(fmt.Sprintf("select public.pad(%d, %d)", boundary, overhang)))
+		end = model.LSN(n.queryInt(fmt.Sprintf("select public.pad(%d, %d)", boundary, overhang)))
 		for flushed = 0; flushed < end-end%pageSize; time.Sleep(time.Millisecond) {
 			var err error
 			inserted, flushed, err = n.LogEnds(n.c.ctx)

@@ -25,10 +25,10 @@ type PrimaryProbe struct {
 const openSQL = "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('" + config.OpenSetting + "', true), '')"
 
 // ProbePrimary connects to the leader as a member does and has it write and flush one record.
-func (i *Instance) ProbePrimary(ctx context.Context, leader config.Upstream) PrimaryProbe {
-	conn, err := dialUpstream(ctx, leader, "")
-	if said, ok := serverSays(err); ok && said.Code == tooMany { // those of WAL senders are others
-		conn, err = dialUpstream(ctx, leader, "database")
+func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) PrimaryProbe {
+	conn, err := dialUpstream(ctx, primary, "")
+	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeTooManyConnections { // those of WAL senders are others
+		conn, err = dialUpstream(ctx, primary, "database")
 	}
 	if err != nil {
 		_, answered := errors.AsType[*pgconn.PgError](err)
@@ -61,7 +61,7 @@ func (i *Instance) ProbePrimary(ctx context.Context, leader config.Upstream) Pri
 // It is for a standby without a receiver: the end of the last one was not heard there, and the next ones are refused until
 // wal_sender_timeout.
 func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (freed bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	conn, err := dialUpstream(ctx, upstream, "")
 	if err != nil {

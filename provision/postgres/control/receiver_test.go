@@ -14,7 +14,7 @@ func TestTerminateReceiverOfBusyStandby(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			a := c.node(1)
-			c.lead(a)
+			c.startPrimary(a)
 			b := c.standby(2, a, 1)
 			b.must(b.sql(c.ctx, "select pg_wal_replay_pause()"))
 			b.until("have paused", func(o control.Observation) bool { return o.Paused })
@@ -32,16 +32,16 @@ func TestTerminateReceiverOfBusyStandby(t *testing.T) {
 }
 
 // A standby ends the WAL sender that has its slot, with no more rights than a member's, and leaves that of another one alone.
-func TestAStandbyFreesItsSlot(t *testing.T) {
+func TestFreeSlot(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			a := c.node(1)
-			c.lead(a)
+			c.startPrimary(a)
 			b, other := c.standby(2, a, 1), c.node(3)
 			holder := "select coalesce(active_pid, 0) from pg_replication_slots"
-			was := a.number(holder)
+			oldPID := a.queryInt(holder)
 			frees := func(n *node) bool {
 				freed, err := n.FreeSlot(c.ctx, b.Upstream("127.0.0.1", a.Port, "pgctl-probe"))
 				return freed && err == nil
@@ -51,7 +51,7 @@ func TestAStandbyFreesItsSlot(t *testing.T) {
 				t.Fatal("it ended the sender of another slot")
 			}
 			b.until("free its slot", func(control.Observation) bool { return frees(b) })
-			a.until("have a new sender", func(o control.Observation) bool { return len(o.Senders) == 1 && o.Senders[0].PID != was })
+			a.until("have a new sender", func(o control.Observation) bool { return len(o.Senders) == 1 && o.Senders[0].PID != oldPID })
 		})
 	}
 }

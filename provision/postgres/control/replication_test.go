@@ -23,30 +23,30 @@ func TestReplication(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			a := c.node(1)
-			c.lead(a)
+			c.startPrimary(a)
 			a.must(a.sql(c.ctx, "create table public.t (x int); revoke connect on database postgres from public")) // as who hardens a server
 			b := c.standby(2, a, 1)
 			d := c.standby(3, a, 1)
-			confirms(t, a, b, d)
-			slots(t, a, b)
-			findsNoRoom(t, a)
-			slotInUse(t, a, d)
-			forgetsRows(t, a, d)
-			startsWithLess(t, d)
-			promotionCutOff(t, d)
-			pausesWithLess(t, a, b, d)
-			unblocks(t, a, b)
-			promises(t, a, b)
-			promotes(t, a, b, d)
-			rewinds(t, a, b)
-			rewindsTheHasty(t, a, b)
-			rewindIsKilled(t, a, b)
+			testConfirm(t, a, b, d)
+			testSlots(t, a, b)
+			testBaseBackupDiskFull(t, a)
+			testDropActiveSlot(t, a, d)
+			testClearSlotXmins(t, a, d)
+			testStartWithLowerLimits(t, d)
+			testInterruptedPromotion(t, d)
+			testPauseOnLowerLimits(t, a, b, d)
+			testUnblockReplay(t, a, b)
+			testDetach(t, a, b)
+			testPromote(t, a, b, d)
+			testRewind(t, a, b)
+			testRewindWithoutCheckpoint(t, a, b)
+			testRewindKilled(t, a, b)
 		})
 	}
 }
 
-// slotInUse drops the slot of a member that was removed, although its server still streams.
-func slotInUse(t *testing.T, a, d *node) {
+// testDropActiveSlot drops the slot of a member that was removed, although its server still streams.
+func testDropActiveSlot(t *testing.T, a, d *node) {
 	t.Helper()
 	streams := func(o control.Observation) bool { return o.Receiver != nil }
 	d.until("stream", streams)
@@ -67,7 +67,7 @@ func (n *node) set(ctx context.Context, names string) error {
 	return n.Reload(ctx)
 }
 
-func confirms(t *testing.T, a, b, d *node) {
+func testConfirm(t *testing.T, a, b, d *node) {
 	t.Helper()
 	ctx := a.c.ctx
 	incarnations := []model.Incarnation{b.Incarnation, d.Incarnation}
@@ -124,7 +124,7 @@ func freeze(t *testing.T, n *node, stop bool) {
 	n.must(err)
 }
 
-func slots(t *testing.T, a, b *node) {
+func testSlots(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
 	incarnations := []model.Incarnation{a.Incarnation, "life0009"}
@@ -152,20 +152,20 @@ func slots(t *testing.T, a, b *node) {
 }
 
 // A query on b keeps it from replaying what a has removed, or a lock; it is ended.
-func unblocks(t *testing.T, a, b *node) {
+func testUnblockReplay(t *testing.T, a, b *node) {
 	t.Helper()
 	a.must(a.sql(a.c.ctx, "create role reader login superuser password 'x'"))
 	a.must(a.sql(a.c.ctx, "create table public.v as select generate_series(1, 1000) x"))
 	b.conf.Open = true
 	b.apply()
-	unblocked(t, a, b, "delete from public.v", "vacuum public.v")
-	unblocked(t, a, b, "begin; lock table public.v; commit")
+	checkUnblockReplay(t, a, b, "delete from public.v", "vacuum public.v")
+	checkUnblockReplay(t, a, b, "begin; lock table public.v; commit")
 	b.conf.Open = false
 	b.apply()
 }
 
-// unblocked has b read a table, and a do something that cannot be replayed meanwhile.
-func unblocked(t *testing.T, a, b *node, conflict ...string) {
+// checkUnblockReplay has b read a table, and a do something that cannot be replayed meanwhile.
+func checkUnblockReplay(t *testing.T, a, b *node, conflict ...string) {
 	t.Helper()
 	ctx := a.c.ctx
 	lsn, err := a.FlushedProbe(ctx)
@@ -197,10 +197,10 @@ func unblocked(t *testing.T, a, b *node, conflict ...string) {
 }
 
 // b is cut off from a, also by a restart, and says how far it got; a waits for nobody any more.
-func promises(t *testing.T, a, b *node) {
+func testDetach(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
-	a.writesMuch()
+	a.fillSegments()
 	b.conf.PrimaryConninfo, b.conf.ReplayNow = "", true
 	b.apply()
 	gone, err := b.TerminateReceiver(ctx)
@@ -228,14 +228,14 @@ func promises(t *testing.T, a, b *node) {
 	a.must(a.Checkpoint(ctx))                             // and removes what it thinks nobody needs, as at a shutdown
 }
 
-// writesMuch lets more than a few segments lie between the last checkpoint and what comes next.
-func (n *node) writesMuch() {
+// fillSegments lets more than a few segments lie between the last checkpoint and what comes next.
+func (n *node) fillSegments() {
 	for range 12 {
 		n.must(n.sql(n.c.ctx, "insert into public.t values (0); select pg_switch_wal()"))
 	}
 }
 
-func promotes(t *testing.T, a, b, d *node) {
+func testPromote(t *testing.T, a, b, d *node) {
 	t.Helper()
 	ctx := a.c.ctx
 	if _, err := d.Stop(ctx, time.Minute); err != nil {
@@ -270,20 +270,20 @@ func promotes(t *testing.T, a, b, d *node) {
 	}
 }
 
-func rewinds(t *testing.T, a, b *node) {
+func testRewind(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
 	a.conf.SyncNames = config.Nobody
 	a.conf.PrimaryConninfo = config.Conninfo(a.Upstream("127.0.0.1", b.Port, a.Incarnation.MemberName(2)))
 	a.conf.PrimarySlot = a.Incarnation.Slot()
 	source, begun := a.Upstream("127.0.0.1", b.Port, ""), 0
-	begins := func() error { begun++; return nil }
-	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), begins); model.CodeOf(err) != model.CodeUnavailable || begun > 0 {
+	onStart := func() error { begun++; return nil }
+	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), onStart); model.CodeOf(err) != model.CodeUnavailable || begun > 0 {
 		t.Errorf("from nobody: %v, begun %d times", err, begun)
 	}
 	b.must(b.Checkpoint(ctx))
-	a.must(a.Rewind(ctx, source, a.files(), begins))
-	a.must(a.Rewind(ctx, source, a.files(), begins)) // by somebody who was killed before the first one was noted
+	a.must(a.Rewind(ctx, source, a.files(), onStart))
+	a.must(a.Rewind(ctx, source, a.files(), onStart)) // by somebody who was killed before the first one was noted
 	if begun != 1 {
 		t.Errorf("begun %d times", begun)
 	}
@@ -298,10 +298,10 @@ func rewinds(t *testing.T, a, b *node) {
 	if o.End.Timeline != 5 || !o.Streamed || o.Receiver.Timeline != 5 || o.Alone {
 		t.Errorf("follows: %+v", o)
 	}
-	if n := a.number("select count(*) from public.t where x = 2"); n != 0 {
+	if n := a.queryInt("select count(*) from public.t where x = 2"); n != 0 {
 		t.Error("the diverged row is still there")
 	}
-	if n := a.number("select count(*) from public.t where x = 3"); n != 1 {
+	if n := a.queryInt("select count(*) from public.t where x = 3"); n != 1 {
 		t.Error("the new leader's row is not there")
 	}
 	if read, err := a.HasRead(ctx); err != nil || !read {
@@ -313,10 +313,10 @@ func rewinds(t *testing.T, a, b *node) {
 }
 
 // Somebody promotes a by hand, and it ends before it has made a checkpoint.
-func rewindsTheHasty(t *testing.T, a, b *node) {
+func testRewindWithoutCheckpoint(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
-	checkpointer := a.number("select pid from pg_stat_activity where backend_type = 'checkpointer'")
+	checkpointer := a.queryInt("select pid from pg_stat_activity where backend_type = 'checkpointer'")
 	a.must(syscall.Kill(checkpointer, syscall.SIGSTOP))
 	a.must(a.sql(ctx, "select pg_promote(false)"))
 	a.until("be promoted", func(o control.Observation) bool { return !o.InRecovery })

@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// patience bounds every exchange with the server, so that one that hangs does not hang us.
-const patience = time.Second
+// queryTimeout bounds every exchange with the server, so that one that hangs does not hang us.
+const queryTimeout = time.Second
 
 // sessionSettings keep users' defaults from changing what our sessions do.
 func (i *Instance) sessionSettings(name string) map[string]string {
@@ -44,11 +44,11 @@ func (i *Instance) sessionSettings(name string) map[string]string {
 
 // open opens a session of the agent over the local socket. The server must be the one of our data
 // directory.
-func (i *Instance) open(ctx context.Context, name, database string, more map[string]string) (*pgx.Conn, error) {
+func (i *Instance) open(ctx context.Context, name, database string, extra map[string]string) (*pgx.Conn, error) {
 	settings := i.sessionSettings(name)
-	maps.Copy(settings, more)
+	maps.Copy(settings, extra)
 	conn, err := i.dial(ctx, database, settings)
-	if said, _ := serverSays(err); said != nil && database == "postgres" && (said.Code == noDatabase || said.Code == takesNobody) {
+	if pgErr, _ := asPgError(err); pgErr != nil && database == "postgres" && (pgErr.Code == codeNoDatabase || pgErr.Code == codeConnectionsDisabled) {
 		conn, err = i.dial(ctx, "template1", settings) // somebody dropped or closed it; nothing could fail over otherwise
 	}
 	if err != nil {
@@ -94,7 +94,7 @@ func (i *Instance) KeepDatabase(ctx context.Context) (bool, error) {
 }
 
 func closeConn(c *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience/10)
+	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout/10)
 	defer cancel()
 	return c.Close(ctx)
 }
@@ -103,11 +103,11 @@ func closeConn(c *pgx.Conn) error {
 // sender, since only that can be asked for the timeline of replay, and takes SQL as well. When the
 // session turns out to be stale, f runs again on a new one.
 func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	select {
-	case <-i.turn:
-		defer func() { i.turn <- struct{}{} }()
+	case <-i.connLock:
+		defer func() { i.connLock <- struct{}{} }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -134,16 +134,16 @@ func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Con
 
 // Codes of the server.
 const (
-	tooMany     = "53300" // too_many_connections
-	noDatabase  = "3D000" // invalid_catalog_name
-	takesNobody = "55000" // object_not_in_prerequisite_state: its datallowconn is false
+	codeTooManyConnections  = "53300" // too_many_connections
+	codeNoDatabase          = "3D000" // invalid_catalog_name
+	codeConnectionsDisabled = "55000" // object_not_in_prerequisite_state: its datallowconn is false
 )
 
 // openSender opens a session of a WAL sender. PostgreSQL keeps no places for ours among those.
 func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 	for range 10 {
 		conn, err = i.open(ctx, "pgctl-agent", "postgres", map[string]string{"replication": "database"})
-		if said, ok := serverSays(err); !ok || said.Code != tooMany {
+		if pgErr, ok := asPgError(err); !ok || pgErr.Code != codeTooManyConnections {
 			return conn, err
 		}
 		if _, failed := i.MakeWay(ctx, 1); failed != nil {
@@ -153,21 +153,21 @@ func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 	return nil, err
 }
 
-// alone runs f on a new session, within the context only.
-func (i *Instance) alone(
-	ctx context.Context, more map[string]string, f func(context.Context, *pgx.Conn) error,
+// newSession runs f on a new session, within the context only.
+func (i *Instance) newSession(
+	ctx context.Context, extra map[string]string, f func(context.Context, *pgx.Conn) error,
 ) error {
-	conn, err := i.open(ctx, "pgctl-probe", "postgres", more)
+	conn, err := i.open(ctx, "pgctl-probe", "postgres", extra)
 	if err != nil {
 		return err
 	}
 	return errors.Join(f(ctx, conn), closeConn(conn))
 }
 
-// hangUp closes the agent's own session.
-func (i *Instance) hangUp(ctx context.Context) {
+// closeSession closes the agent's own session.
+func (i *Instance) closeSession(ctx context.Context) {
 	select {
-	case <-i.turn:
+	case <-i.connLock:
 	case <-ctx.Done():
 		return
 	}
@@ -175,11 +175,11 @@ func (i *Instance) hangUp(ctx context.Context) {
 		_ = closeConn(i.conn) // it may be broken, which is why it is closed
 		i.conn = nil
 	}
-	i.turn <- struct{}{}
+	i.connLock <- struct{}{}
 }
 
-// strings are the rows of a query with one column of text.
-func (i *Instance) strings(ctx context.Context, sql string, args ...any) (rows []string, err error) {
+// queryStrings are the rows of a query with one column of text.
+func (i *Instance) queryStrings(ctx context.Context, sql string, args ...any) (rows []string, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		got, err := c.Query(ctx, sql, args...)
 		if err != nil {
@@ -201,9 +201,9 @@ func (i *Instance) exec(ctx context.Context, sql string, args ...any) error {
 
 // Show is the value of a setting as a new session sees it.
 func (i *Instance) Show(ctx context.Context, setting string) (value string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	err = i.alone(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
+	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, "select current_setting($1)", setting).Scan(&value)
 	})
 	return value, err
@@ -212,21 +212,21 @@ func (i *Instance) Show(ctx context.Context, setting string) (value string, err 
 // Close ends the agent's session and waits for a write of HealthProbe, a second at most: a hung disk
 // does not hang us. Postgres goes on.
 func (i *Instance) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
-	i.hangUp(ctx)
-	i.probing.Lock()
-	defer i.probing.Unlock()
-	if i.disk != nil {
+	i.closeSession(ctx)
+	i.probeMu.Lock()
+	defer i.probeMu.Unlock()
+	if i.diskProbe != nil {
 		select {
-		case <-i.disk:
+		case <-i.diskProbe:
 		case <-ctx.Done():
 		}
 	}
 	return nil
 }
 
-// serverSays is the server's answer if an error is one.
-func serverSays(err error) (*pgconn.PgError, bool) {
+// asPgError is the server's answer if an error is one.
+func asPgError(err error) (*pgconn.PgError, bool) {
 	return errors.AsType[*pgconn.PgError](err)
 }

@@ -28,8 +28,8 @@ func TestSingleInstance(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			n := c.node(1)
-			madeAnew(t, n)
-			c.lead(n)
+			testInit(t, n)
+			c.startPrimary(n)
 			o := n.until("rest", running)
 			if o.InRecovery || o.Timeline != 1 || !o.End.Known() || o.SyncNames != "" || o.SystemID == "" {
 				t.Errorf("a new primary: %+v", o)
@@ -47,25 +47,25 @@ func TestSingleInstance(t *testing.T) {
 			if err := n.Init(c.ctx, nil); err != nil {
 				t.Errorf("made twice: %v", err)
 			}
-			livesBehindALock(t, n)
-			refusesBadLines(t, n)
-			stripsAlterSystem(t, n)
-			opens(t, n)
-			closes(t, n)
-			survivesTheDaemon(t, n)
+			testHealthWithLockedCatalog(t, n)
+			testInvalidConfig(t, n)
+			testStripAlterSystem(t, n)
+			testOpen(t, n)
+			testClose(t, n)
+			testDaemonRestart(t, n)
 			if clean, err := n.Stop(c.ctx, time.Minute); err != nil || !clean {
 				t.Errorf("stopped in order: %v, %v", clean, err)
 			}
 			if h := n.HealthProbe(c.ctx); h.Session || h.Replication || !h.Disk {
 				t.Errorf("health of what is stopped: %+v", h)
 			}
-			readsControlData(t, n)
+			testControlData(t, n)
 		})
 	}
 }
 
 // While somebody has locked pg_authid nobody can log in, but the server lives.
-func livesBehindALock(t *testing.T, n *node) {
+func testHealthWithLockedCatalog(t *testing.T, n *node) {
 	t.Helper()
 	conn, err := n.Connect(n.c.ctx, "postgres")
 	n.must(err)
@@ -79,7 +79,7 @@ func livesBehindALock(t *testing.T, n *node) {
 	n.must(err)
 }
 
-func refusesBadLines(t *testing.T, n *node) {
+func testInvalidConfig(t *testing.T, n *node) {
 	t.Helper()
 	good := n.files()
 	for name, bad := range map[string]config.Files{
@@ -103,7 +103,7 @@ func refusesBadLines(t *testing.T, n *node) {
 }
 
 // Guarded settings are stripped, others stay; where ALTER SYSTEM is refused, the file is written by hand.
-func stripsAlterSystem(t *testing.T, n *node) {
+func testStripAlterSystem(t *testing.T, n *node) {
 	t.Helper()
 	auto := filepath.Join(n.PGData(), "postgresql.auto.conf")
 	text := "# comment\nsynchronous_standby_names = '*'\n  Fsync = off\nwork_mem = '5MB'\nssl_ciphers = 'x'\nwal_level = 'minimal'\nmax_wal_senders = 0\nmax_prepared_transactions = 7\n"
@@ -140,7 +140,7 @@ func stripsAlterSystem(t *testing.T, n *node) {
 	n.must(n.sql(n.c.ctx, "drop role hasty, sure; drop subscription feed"))
 }
 
-func opens(t *testing.T, n *node) {
+func testOpen(t *testing.T, n *node) {
 	t.Helper()
 	ctx := n.c.ctx
 	conn, err := n.Connect(ctx, "postgres")
@@ -151,35 +151,35 @@ func opens(t *testing.T, n *node) {
 		Passwords: map[string]string{"app": "geheim's"},
 		Databases: map[string]string{`sh"op`: `o"wner`},
 	}
-	did, err := roles.Apply(ctx, conn, spec)
+	applied, err := roles.Apply(ctx, conn, spec)
 	want := []string{
 		"role app created", "role locked created", `role o"wner created`, `database sh"op created, owner o"wner`,
 	}
-	if err != nil || !slices.Equal(did, want) {
-		t.Errorf("first: %q, %v", did, err)
+	if err != nil || !slices.Equal(applied, want) {
+		t.Errorf("first: %q, %v", applied, err)
 	}
-	if did, err = roles.Apply(ctx, conn, spec); err != nil || len(did) > 0 {
-		t.Errorf("again: %q, %v", did, err)
+	if applied, err = roles.Apply(ctx, conn, spec); err != nil || len(applied) > 0 {
+		t.Errorf("again: %q, %v", applied, err)
 	}
 	spec.Users["app"], spec.Passwords["app"], spec.Databases[`sh"op`] = []string{"CREATEROLE"}, "neu", "app"
 	want = []string{"role app: CREATEROLE", "role app: password set", `database sh"op: owner app instead of o"wner`}
-	if did, err = roles.Apply(ctx, conn, spec); err != nil || !slices.Equal(did, want) {
-		t.Errorf("changed: %q, %v", did, err)
+	if applied, err = roles.Apply(ctx, conn, spec); err != nil || !slices.Equal(applied, want) {
+		t.Errorf("changed: %q, %v", applied, err)
 	}
-	if err := n.client("app", "neu"); err == nil || !strings.Contains(err.Error(), "28000") {
+	if err := n.tryLogin("app", "neu"); err == nil || !strings.Contains(err.Error(), "28000") {
 		t.Errorf("a client of a closed instance: %v", err)
 	}
-	n.seen(t, false)
+	n.checkProbe(t, false)
 	n.conf.Open = true
 	n.apply()
-	n.seen(t, true)
-	if err := n.client("app", "neu"); err != nil {
+	n.checkProbe(t, true)
+	if err := n.tryLogin("app", "neu"); err != nil {
 		t.Errorf("a client of an open instance: %v", err)
 	}
-	if err := n.client("app", "geheim's"); err == nil {
+	if err := n.tryLogin("app", "geheim's"); err == nil {
 		t.Error("the old password works")
 	}
-	if err := n.client("pgctl", "x"); err == nil || !strings.Contains(err.Error(), "28000") {
+	if err := n.tryLogin("pgctl", "x"); err == nil || !strings.Contains(err.Error(), "28000") {
 		t.Errorf("as pgctl over the network: %v", err)
 	}
 	log, err := os.ReadFile(n.ServerLog())
@@ -189,8 +189,8 @@ func opens(t *testing.T, n *node) {
 	}
 }
 
-// seen holds what a member sees of a leader: also whether it lets clients in, whatever its commits wait for.
-func (n *node) seen(t *testing.T, open bool) {
+// checkProbe holds what a member sees of a leader: also whether it lets clients in, whatever its commits wait for.
+func (n *node) checkProbe(t *testing.T, open bool) {
 	t.Helper()
 	if p := n.ProbePrimary(n.c.ctx, n.Upstream("127.0.0.1", n.Port, "")); !p.Answered || p.Open != open || p.Closed == open || p.Written == 0 || p.Names != n.conf.SyncNames {
 		t.Errorf("a member sees %+v", p)
@@ -198,7 +198,7 @@ func (n *node) seen(t *testing.T, open bool) {
 }
 
 // Closed again, the sessions of others are ended, ours stay.
-func closes(t *testing.T, n *node) {
+func testClose(t *testing.T, n *node) {
 	t.Helper()
 	ctx := n.c.ctx
 	conn, err := n.connect("app", "neu")
@@ -206,7 +206,7 @@ func closes(t *testing.T, n *node) {
 	defer conn.Close(ctx)
 	n.conf.Open = false
 	n.apply()
-	if err := n.client("app", "neu"); err == nil {
+	if err := n.tryLogin("app", "neu"); err == nil {
 		t.Error("closed, and lets a client in")
 	}
 	if left, err := n.TerminateSessions(ctx); err != nil || left != 0 {
@@ -221,7 +221,7 @@ func closes(t *testing.T, n *node) {
 }
 
 // Another object, as after a restart of the daemon, finds the same server; killed, it starts again.
-func survivesTheDaemon(t *testing.T, n *node) {
+func testDaemonRestart(t *testing.T, n *node) {
 	t.Helper()
 	ctx := n.c.ctx
 	before := n.until("rest", running)
@@ -238,35 +238,35 @@ func survivesTheDaemon(t *testing.T, n *node) {
 		t.Errorf("killed: %+v, %v", o, err)
 	}
 	n.must(again.Close())
-	takePID(t, n)
+	simulatePIDReuse(t, n)
 	if o := n.start(); o.PID == before.PID || o.InRecovery {
 		t.Errorf("started again: %+v", o)
 	}
 }
 
-// takePID has a stranger of the same user get the process number that a killed server left in the lock file of its socket.
-func takePID(t *testing.T, n *node) {
+// simulatePIDReuse has a stranger of the same user get the process number that a killed server left in the lock file of its socket.
+func simulatePIDReuse(t *testing.T, n *node) {
 	t.Helper()
-	stranger := exec.Command("/bin/sleep", "60")
+	other := exec.Command("/bin/sleep", "60")
 	if os.Getuid() == 0 {
 		u, err := user.Lookup(n.OSUser)
 		n.must(err)
 		uid, _ := strconv.Atoi(u.Uid)
-		stranger.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid)}}
+		other.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid)}}
 	}
-	n.must(stranger.Start())
+	n.must(other.Start())
 	t.Cleanup(func() {
-		_ = stranger.Process.Kill()
-		_ = stranger.Wait()
+		_ = other.Process.Kill()
+		_ = other.Wait()
 	})
 	lock := filepath.Join(n.SocketDir, fmt.Sprintf(".s.PGSQL.%d.lock", n.Port))
 	text, err := os.ReadFile(lock)
 	n.must(err)
 	_, rest, _ := strings.Cut(string(text), "\n")
-	n.must(os.WriteFile(lock, fmt.Appendf(nil, "%d\n%s", stranger.Process.Pid, rest), 0o600))
+	n.must(os.WriteFile(lock, fmt.Appendf(nil, "%d\n%s", other.Process.Pid, rest), 0o600))
 }
 
-func TestForeignIsRefused(t *testing.T) {
+func TestForeignDataDirIsRefused(t *testing.T) {
 	c := newCluster(t, versions(t)[0])
 	n := c.node(1)
 	marker := filepath.Join(n.PGData(), "pgctl.life")
@@ -309,7 +309,7 @@ func TestForeignIsRefused(t *testing.T) {
 }
 
 // What a crash left halfway is made anew, what is not ours stays.
-func madeAnew(t *testing.T, n *node) {
+func testInit(t *testing.T, n *node) {
 	t.Helper()
 	ctx, fresh := n.c.ctx, n.PGData()+".new"
 	n.must(os.Mkdir(fresh, 0o700))
@@ -354,13 +354,13 @@ func TestLinksAreNotFollowed(t *testing.T) {
 		n.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.Symlink(secret, path)))
 	}
 	_, err := n.History(0x63)
-	if said := fmt.Sprint(err, n.Ended()); err == nil || strings.Contains(said, "geheim") {
-		t.Errorf("users are told: %s", said)
+	if msg := fmt.Sprint(err, n.Ended()); err == nil || strings.Contains(msg, "geheim") {
+		t.Errorf("users are told: %s", msg)
 	}
 }
 
-// TestOnlyTheLastStartIsQuoted: a server that refuses its settings ends before it says that it starts.
-func TestOnlyTheLastStartIsQuoted(t *testing.T) {
+// TestStartupFailureQuotesLastStart: a server that refuses its settings ends before it says that it starts.
+func TestStartupFailureQuotesLastStart(t *testing.T) {
 	n := newCluster(t, versions(t)[0]).node(1)
 	const log = `2026-12-20 03:00:00.000 UTC [7] LOG:  starting PostgreSQL 15.18
 2026-12-20 04:00:00.000 UTC [7] LOG:  received fast shutdown request
@@ -369,7 +369,7 @@ func TestOnlyTheLastStartIsQuoted(t *testing.T) {
 2026-12-20 04:00:01.001 UTC [9] LOG:  database system is shut down
 `
 	n.must(errors.Join(os.MkdirAll(filepath.Dir(n.ServerLog()), 0o755), os.WriteFile(n.ServerLog(), []byte(log), 0o600)))
-	if said := n.Ended().Error(); !strings.Contains(said, `started: FATAL:  could not access file "missing"`) || strings.Contains(said, "shut") {
-		t.Error(said)
+	if msg := n.Ended().Error(); !strings.Contains(msg, `started: FATAL:  could not access file "missing"`) || strings.Contains(msg, "shut") {
+		t.Error(msg)
 	}
 }

@@ -41,7 +41,7 @@ func checkIncarnation(incarnation model.Incarnation) error {
 
 // Slots maps the lives that have a slot here to where its WAL is kept from; 0 for a lost one.
 func (i *Instance) Slots(ctx context.Context) (map[model.Incarnation]model.LSN, error) {
-	rows, err := i.strings(ctx, `select slot_name || ' ' || coalesce(restart_lsn, '0/0') from pg_replication_slots
+	rows, err := i.queryStrings(ctx, `select slot_name || ' ' || coalesce(restart_lsn, '0/0') from pg_replication_slots
 		where slot_type = 'physical' and slot_name ~ '^pgctl_[a-z0-9]{8}$'`)
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ end $$`
 // FailoverSlots are the logical slots here that are to survive a failover, from PostgreSQL 17 on: true for a copy of the
 // leader's, false for one that was made here.
 func (i *Instance) FailoverSlots(ctx context.Context) (map[string]bool, error) {
-	rows, err := i.strings(ctx, `select slot_name || ' ' || synced from pg_replication_slots where failover`)
+	rows, err := i.queryStrings(ctx, `select slot_name || ' ' || synced from pg_replication_slots where failover`)
 	slots := map[string]bool{}
 	for _, row := range rows {
 		name, synced, _ := strings.Cut(row, " ")
@@ -101,13 +101,13 @@ func (i *Instance) FailoverSlots(ctx context.Context) (map[string]bool, error) {
 
 // Decodes says whether the server runs with the wal_level that logical slots need.
 func (i *Instance) Decodes(ctx context.Context) (bool, error) {
-	level, err := i.strings(ctx, "select current_setting('wal_level')")
+	level, err := i.queryStrings(ctx, "select current_setting('wal_level')")
 	return slices.Contains(level, "logical"), err
 }
 
 // UpstreamSlots are the names of such slots at another instance, as far as they outlive their session.
 func (i *Instance) UpstreamSlots(ctx context.Context, of config.Upstream) (names []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*patience)
+	ctx, cancel := context.WithTimeout(ctx, 2*queryTimeout)
 	defer cancel()
 	of.Name = "pgctl-slots"
 	conn, err := dialUpstream(ctx, of, "")
@@ -124,7 +124,7 @@ func (i *Instance) UpstreamSlots(ctx context.Context, of config.Upstream) (names
 // DropFormer drops a failover slot that this standby made when it led, and that keeps all of the leader's from being
 // copied. False when there is none, or somebody reads from it.
 func (i *Instance) DropFormer(ctx context.Context, name string) (bool, error) {
-	dropped, err := i.strings(ctx, `select pg_drop_replication_slot(slot_name)::text from pg_replication_slots
+	dropped, err := i.queryStrings(ctx, `select pg_drop_replication_slot(slot_name)::text from pg_replication_slots
 		where slot_name = $1 and failover and not synced and active_pid is null and pg_is_in_recovery()`, name)
 	return len(dropped) > 0, err
 }
@@ -132,7 +132,7 @@ func (i *Instance) DropFormer(ctx context.Context, name string) (bool, error) {
 // HoldsVacuum names the slot that keeps VACUUM from removing the oldest rows, if these were removed more than so many
 // transactions ago; "" when none does.
 func (i *Instance) HoldsVacuum(ctx context.Context, transactions int) (string, error) {
-	slots, err := i.strings(ctx, `select slot_name::text from pg_replication_slots, greatest(age(xmin), age(catalog_xmin)) old
+	slots, err := i.queryStrings(ctx, `select slot_name::text from pg_replication_slots, greatest(age(xmin), age(catalog_xmin)) old
 		where old > $1 order by old desc limit 1`, transactions)
 	return strings.Join(slots, ""), err
 }

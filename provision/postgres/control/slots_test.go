@@ -13,7 +13,7 @@ import (
 
 // Somebody reads changes, and stops reading with the connection open. The slot is named as what keeps old rows, and the
 // WAL sender, which has no time limit by its client's wish, does not hold up a stop.
-func TestReaderOfChangesHangs(t *testing.T) {
+func TestStalledLogicalConsumer(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
@@ -21,7 +21,7 @@ func TestReaderOfChangesHangs(t *testing.T) {
 			a := c.node(1)
 			a.conf.Parameters["wal_level"] = "logical"
 			a.conf.Open = true
-			c.lead(a)
+			c.startPrimary(a)
 			a.must(a.sql(c.ctx, "create role cdc login replication password 'x'"))
 			a.must(a.sql(c.ctx, "select pg_create_logical_replication_slot('cdc', 'test_decoding')"))
 			a.must(a.sql(c.ctx, "create table public.t as select repeat('x', 1000) from generate_series(1, 20000)"))
@@ -31,7 +31,7 @@ func TestReaderOfChangesHangs(t *testing.T) {
 					t.Errorf("old rows are kept by %q for more than %d transactions, %v", slot, over, err)
 				}
 			}
-			deaf(t, a)
+			startStalledConsumer(t, a)
 			if left, err := a.DismissSenders(c.ctx); err != nil || left > 0 {
 				t.Errorf("%d WAL senders are left, %v", left, err)
 			}
@@ -42,8 +42,8 @@ func TestReaderOfChangesHangs(t *testing.T) {
 	}
 }
 
-// deaf has a client ask for the changes in the slot cdc and not read what it gets, until its WAL sender waits for it.
-func deaf(t *testing.T, a *node) {
+// startStalledConsumer has a client ask for the changes in the slot cdc and not read what it gets, until its WAL sender waits for it.
+func startStalledConsumer(t *testing.T, a *node) {
 	t.Helper()
 	conn, err := pgconn.Connect(a.c.ctx, fmt.Sprintf("host=127.0.0.1 port=%d user=cdc password=x dbname=postgres sslmode=require "+
 		"replication=database options='-c wal_sender_timeout=0'", a.Port))
@@ -52,6 +52,6 @@ func deaf(t *testing.T, a *node) {
 	conn.Frontend().Send(&pgproto3.Query{String: "START_REPLICATION SLOT cdc LOGICAL 0/0"})
 	a.must(conn.Frontend().Flush())
 	a.until("wait for its reader", func(control.Observation) bool {
-		return a.number("select count(*) from pg_stat_activity where wait_event = 'WalSenderWriteData'") == 1
+		return a.queryInt("select count(*) from pg_stat_activity where wait_event = 'WalSenderWriteData'") == 1
 	})
 }

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	hangup    = syscall.SIGHUP
-	fast      = syscall.SIGINT
-	immediate = syscall.SIGQUIT
+	sigReload    = syscall.SIGHUP
+	sigFast      = syscall.SIGINT
+	sigImmediate = syscall.SIGQUIT
 )
 
-// poll is the pause between two looks while a method waits.
-const poll = 2 * time.Millisecond
+// pollInterval is the pause between two looks while a method waits.
+const pollInterval = 2 * time.Millisecond
 
 // Start starts the postmaster with the files in place (WriteFiles before), and returns when it has
 // locked its data directory; whether it takes sessions is seen by Observe. Nothing when it runs.
@@ -44,27 +44,27 @@ func (i *Instance) StartRecruit(ctx context.Context) error {
 	if err := i.SetStandby(true); err != nil {
 		return err
 	}
-	return i.start(ctx, "-c", "primary_conninfo=", "-c", "restore_command=", "-c", aloneSetting+"=on")
+	return i.start(ctx, "-c", "primary_conninfo=", "-c", "restore_command=", "-c", detachedSetting+"=on")
 }
 
-// aloneSetting says of a running server that StartRecruit started it.
-const aloneSetting = "pgctl.alone"
+// detachedSetting says of a running server that StartRecruit started it.
+const detachedSetting = "pgctl.alone"
 
 func (i *Instance) start(ctx context.Context, args ...string) error {
-	program, err := i.program("postgres")
+	binary, err := i.binaryPath("postgres")
 	if err != nil {
 		return err
 	}
-	if err := i.ready(ctx); err != nil {
-		return i.explain(err)
+	if err := i.prepareStart(ctx); err != nil {
+		return i.withHint(err)
 	}
 	if err := i.Behind(); err != nil { // it may have been replaced since somebody looked
 		return err
 	}
-	pid, started, err := i.Processes.Start(ctx, program,
-		append([]string{"-D", i.PGData()}, args...), i.environment(), i.PGData(), i.ServerLog(), i.as)
+	pid, started, err := i.Processes.Start(ctx, binary,
+		append([]string{"-D", i.PGData()}, args...), i.environment(), i.PGData(), i.ServerLog(), i.credential)
 	if err != nil {
-		return i.explain(err)
+		return i.withHint(err)
 	}
 	err = i.wait(ctx, func() (bool, error) {
 		if found, _, _, ok := i.Processes.Find(i.PGData()); ok && found == pid {
@@ -81,10 +81,10 @@ func (i *Instance) start(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// ready makes sure that the directory may be started: ours, rendered by us, nobody at work in it.
-func (i *Instance) ready(ctx context.Context) error {
+// prepareStart makes sure that the directory may be started: ours, rendered by us, nobody at work in it.
+func (i *Instance) prepareStart(ctx context.Context) error {
 	if ok, err := i.Exists(""); err != nil || !ok {
-		return errors.Join(err, i.absent(ok))
+		return errors.Join(err, i.errIfAbsent(ok))
 	}
 	conf, err := ReadPlain(i.file(confName))
 	if err != nil {
@@ -96,7 +96,7 @@ func (i *Instance) ready(ctx context.Context) error {
 	if _, err := i.stripAuto(); err != nil {
 		return err
 	}
-	if err := i.prepare(); err != nil { // the socket's folder is gone after a reboot
+	if err := i.ensureDirs(); err != nil { // the socket's folder is gone after a reboot
 		return err
 	}
 	// Without a postmaster what is left at work are orphans; a pid file is stale then, and its pid may
@@ -118,28 +118,28 @@ func (i *Instance) ready(ctx context.Context) error {
 		return err
 	}
 	data := max(control.Timeline, control.MinRecovery.Timeline)
-	if err := i.forgetUnbegun(data); err != nil {
+	if err := i.removeEmptyTimelines(data); err != nil {
 		return err
 	}
-	segments, err := i.highestSegment(func(_, _ uint64) bool { return true })
+	segments, err := i.highestTimeline(func(_, _ uint64) bool { return true })
 	if err != nil {
 		return err
 	}
 	return i.removeHistoriesAbove(max(data, segments))
 }
 
-// lastWords is what the server said last.
-func (i *Instance) lastWords() string {
+// lastMessages is what the server said last.
+func (i *Instance) lastMessages() string {
 	text, err := i.logTail()
 	if err != nil {
 		return err.Error()
 	}
-	return sinceStart(text)
+	return messagesSinceStart(text)
 }
 
 // logTail is the end of the server's log.
 func (i *Instance) logTail() (string, error) {
-	f, err := openPlain(i.ServerLog())
+	f, err := openRegularFile(i.ServerLog())
 	if err != nil {
 		return "", err
 	}
@@ -156,9 +156,9 @@ func (i *Instance) logTail() (string, error) {
 // linePrefix is what the server puts before each message: the time and its process.
 var linePrefix = regexp.MustCompile(`(?m)^\S+ \S+ \S+ \[\d+\] `)
 
-// sinceStart leaves of a server's log what it said since it was started last, at most six messages and
+// messagesSinceStart leaves of a server's log what it said since it was started last, at most six messages and
 // without what every start and stop says.
-func sinceStart(text string) string {
+func messagesSinceStart(text string) string {
 	const started, ended = "LOG:  starting PostgreSQL ", "LOG:  database system is shut down\n"
 	if at := strings.LastIndex(strings.TrimSuffix(text, ended), ended); at >= 0 { // who refuses its settings does not say that it starts
 		text = text[at+len(ended):]
@@ -166,13 +166,13 @@ func sinceStart(text string) string {
 	if at := strings.LastIndex(text, started); at >= 0 {
 		text = text[at:]
 	}
-	var said []string
+	var messages []string
 	for line := range strings.Lines(linePrefix.ReplaceAllString(text, "")) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, started) && !strings.HasSuffix(line, "LOG:  database system is shut down") {
-			said = append(said, line)
+			messages = append(messages, line)
 		}
 	}
-	return strings.Join(said[max(0, len(said)-6):], "; ")
+	return strings.Join(messages[max(0, len(messages)-6):], "; ")
 }
 
 // wait polls until done or the context ends.
@@ -184,7 +184,7 @@ func (i *Instance) wait(ctx context.Context, done func() (bool, error)) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(poll):
+		case <-time.After(pollInterval):
 		}
 	}
 }
@@ -204,30 +204,30 @@ func (i *Instance) signal(sig syscall.Signal) error {
 // Stop stops it within the budget: fast for a third of it, or two while it writes its last checkpoint, then immediate, then
 // SIGKILL. True when
 // it was shut down in order. Clients are to be kept out before: see TerminateSessions.
-func (i *Instance) Stop(ctx context.Context, budget time.Duration) (bool, error) {
-	return i.StopTelling(ctx, budget, func() {})
+func (i *Instance) Stop(ctx context.Context, timeout time.Duration) (bool, error) {
+	return i.StopTelling(ctx, timeout, func() {})
 }
 
 // StopTelling is Stop, and calls ended at most once, as soon as the log of a server that shuts down in order has its
 // end: nobody is left then who could write or be acknowledged. Its WAL senders still deliver that end, and the
 // postmaster waits for them, which takes several times as long where the end of a process is slow.
-func (i *Instance) StopTelling(ctx context.Context, budget time.Duration, ended func()) (bool, error) {
-	i.hangUp(ctx)
-	told, looks := false, 0
-	settled := func() {
+func (i *Instance) StopTelling(ctx context.Context, timeout time.Duration, ended func()) (bool, error) {
+	i.closeSession(ctx)
+	notified, polls := false, 0
+	checkShutdown := func() {
 		if control, err := i.ControlData(ctx); err != nil || !control.Clean() {
 			return
 		}
-		if !told {
-			told = true
+		if !notified {
+			notified = true
 			ended()
 		}
-		if looks++; looks%10 == 1 { // it takes the processor that the next leader needs
+		if polls++; polls%10 == 1 { // it takes the processor that the next leader needs
 			i.Processes.EndArriving(i.PGData())
 			i.Processes.EndArchiver(i.PGData()) // or the server would wait until everything is archived
 		}
 	}
-	for _, sig := range []syscall.Signal{fast, immediate} {
+	for _, sig := range []syscall.Signal{sigFast, sigImmediate} {
 		pid, started, _, running := i.Processes.Find(i.PGData())
 		if !running {
 			break
@@ -235,17 +235,17 @@ func (i *Instance) StopTelling(ctx context.Context, budget time.Duration, ended 
 		if err := i.Processes.Signal(pid, started, sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
 			return false, err
 		}
-		gone := func() error {
-			third, cancel := context.WithTimeout(ctx, budget/3)
+		awaitExit := func() error {
+			stepCtx, cancel := context.WithTimeout(ctx, timeout/3)
 			defer cancel()
-			return i.wait(third, func() (bool, error) {
-				settled()
+			return i.wait(stepCtx, func() (bool, error) {
+				checkShutdown()
 				return !i.Processes.Alive(pid, started), nil
 			})
 		}
-		err := gone()
-		if control, _ := i.ControlData(ctx); err != nil && sig == fast && control.State == "shutting down" {
-			err = gone() // it writes its last checkpoint, and would have to recover otherwise
+		err := awaitExit()
+		if control, _ := i.ControlData(ctx); err != nil && sig == sigFast && control.State == "shutting down" {
+			err = awaitExit() // it writes its last checkpoint, and would have to recover otherwise
 		}
 		if err == nil {
 			break

@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// findsNoRoom copies to a disk that is too small: the next time it knows, and leaves leader and disk in peace.
-func findsNoRoom(t *testing.T, a *node) {
+// testBaseBackupDiskFull copies to a disk that is too small: the next time it knows, and leaves leader and disk in peace.
+func testBaseBackupDiskFull(t *testing.T, a *node) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		return // mounts need root
@@ -26,15 +26,15 @@ func findsNoRoom(t *testing.T, a *node) {
 	_, err := n.WriteSecrets(a.c.secrets)
 	a.must(err)
 	from := n.Upstream("127.0.0.1", a.Port, "")
-	for _, says := range []string{"No space left on device", "a copy needs more room"} {
-		if err := n.BaseBackup(a.c.ctx, from, "", nil); err == nil || !strings.Contains(err.Error(), says) {
+	for _, want := range []string{"No space left on device", "a copy needs more room"} {
+		if err := n.BaseBackup(a.c.ctx, from, "", nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("a copy without room for it: %v", err)
 		}
 	}
 }
 
-// startsWithLess starts a standby for which somebody set less by ALTER SYSTEM, when it led, than its leader has now.
-func startsWithLess(t *testing.T, d *node) {
+// testStartWithLowerLimits starts a standby for which somebody set less by ALTER SYSTEM, when it led, than its leader has now.
+func testStartWithLowerLimits(t *testing.T, d *node) {
 	t.Helper()
 	_, err := d.Stop(d.c.ctx, time.Minute)
 	d.must(err)
@@ -47,9 +47,9 @@ func startsWithLess(t *testing.T, d *node) {
 	}
 }
 
-// promotionCutOff starts a standby that was being promoted, and lost its power after PostgreSQL had copied the segment and written
+// testInterruptedPromotion starts a standby that was being promoted, and lost its power after PostgreSQL had copied the segment and written
 // the history, and before the first record.
-func promotionCutOff(t *testing.T, d *node) {
+func testInterruptedPromotion(t *testing.T, d *node) {
 	t.Helper()
 	o := d.until("know its end", func(o control.Observation) bool { return o.Receiver != nil && o.AtEnd })
 	_, err := d.Stop(d.c.ctx, time.Minute)
@@ -81,9 +81,9 @@ func ownerOf(t *testing.T, path string) int {
 	return int(info.Sys().(*syscall.Stat_t).Uid)
 }
 
-// pausesWithLess has a leader restart with more than its standbys have, which stop replaying: they end, and go on after their next
+// testPauseOnLowerLimits has a leader restart with more than its standbys have, which stop replaying: they end, and go on after their next
 // start.
-func pausesWithLess(t *testing.T, a *node, standbys ...*node) {
+func testPauseOnLowerLimits(t *testing.T, a *node, standbys ...*node) {
 	t.Helper()
 	_, err := a.Stop(a.c.ctx, time.Minute)
 	a.must(err)
@@ -105,21 +105,21 @@ func pausesWithLess(t *testing.T, a *node, standbys ...*node) {
 	}
 }
 
-// forgetsRows: a standby with feedback makes its slot keep rows, also after it has gone. What log is kept for it stays.
-func forgetsRows(t *testing.T, a, d *node) {
+// testClearSlotXmins: a standby with feedback makes its slot keep rows, also after it has gone. What log is kept for it stays.
+func testClearSlotXmins(t *testing.T, a, d *node) {
 	t.Helper()
 	d.conf.Parameters["hot_standby_feedback"] = "on"
 	d.apply()
 	slot := " from pg_replication_slots where slot_name = '" + d.Incarnation.Slot() + "' and "
-	a.until("keep rows", func(control.Observation) bool { return a.number("select count(*)"+slot+"xmin is not null") == 1 })
+	a.until("keep rows", func(control.Observation) bool { return a.queryInt("select count(*)"+slot+"xmin is not null") == 1 })
 	delete(d.conf.Parameters, "hot_standby_feedback")
 	_, err := d.Stop(d.c.ctx, time.Minute)
 	d.must(err)
-	a.until("see it go", func(control.Observation) bool { return a.number("select count(*)"+slot+"active_pid is null") == 1 })
+	a.until("see it go", func(control.Observation) bool { return a.queryInt("select count(*)"+slot+"active_pid is null") == 1 })
 	const kept = "(restart_lsn - '0/0')::bigint"
-	before := a.number("select " + kept + slot + "xmin is not null")
+	before := a.queryInt("select " + kept + slot + "xmin is not null")
 	a.must(a.ForgetRows(a.c.ctx, []model.Incarnation{d.Incarnation}))
-	if after := a.number("select coalesce(max(" + kept + "), 0)" + slot + "xmin is null"); after != before {
+	if after := a.queryInt("select coalesce(max(" + kept + "), 0)" + slot + "xmin is null"); after != before {
 		t.Errorf("the log is kept from %d instead of %d", after, before)
 	}
 	d.apply()

@@ -6,21 +6,21 @@ import (
 )
 
 const (
-	starvedAfter = 3 * time.Second
-	lookEvery    = time.Second // through the processes
-	idleTicks    = 15          // of a processor in that time, a hundredth of a second each: it looks a hundred times for more log
+	stallThreshold = 3 * time.Second
+	sampleInterval = time.Second // through the processes
+	idleTicks      = 15          // of a processor in that time, a hundredth of a second each: it looks a hundred times for more log
 )
 
 // Startup is what was seen of a server that starts.
 type Startup struct {
 	Asks bool // a WAL receiver is there
 
-	pid    int
-	read   string // the segment of WAL that it has read last, or waits for
-	worked uint64
-	looked time.Duration
-	since  time.Duration // it has only waited
-	bad    int           // looks in a row at which it seemed to do something
+	pid         int
+	segment     string // the segment of WAL that it has read last, or waits for
+	ticks       uint64
+	sampledAt   time.Duration
+	idleSince   time.Duration // it has only waited
+	busySamples int           // looks in a row at which it seemed to do something
 }
 
 // Starved is for how long a standby that starts has waited for more log; 0 below three seconds, and when it does not. It takes
@@ -35,32 +35,32 @@ func (s *Startup) Starved(i *Instance, now time.Duration) time.Duration {
 		return 0
 	}
 	if pid != s.pid {
-		*s = Startup{pid: pid, since: now, looked: now - lookEvery}
+		*s = Startup{pid: pid, idleSince: now, sampledAt: now - sampleInterval}
 	}
-	if now-s.looked >= lookEvery {
-		s.look(i, now)
+	if now-s.sampledAt >= sampleInterval {
+		s.sample(i, now)
 	}
-	if waited := now - s.since; waited >= starvedAfter {
+	if waited := now - s.idleSince; waited >= stallThreshold {
 		return waited
 	}
 	return 0
 }
 
-// look takes note of a change at once, and of work only when it is seen twice: a processor may be short for a moment.
-func (s *Startup) look(i *Instance, now time.Duration) {
-	read, worked, asks := i.Processes.Recovering(i.PGData())
+// sample takes note of a change at once, and of work only when it is seen twice: a processor may be short for a moment.
+func (s *Startup) sample(i *Instance, now time.Duration) {
+	read, ticks, hasReceiver := i.Processes.Recovering(i.PGData())
 	control, err := i.ControlData(context.Background())
 	switch {
-	case err != nil || control.State != "in archive recovery" || read != "" && read != s.read:
-		s.since, s.bad = now, 0
-	case read == "" || worked > s.worked+idleTicks:
-		if s.bad++; s.bad > 1 {
-			s.since = now
+	case err != nil || control.State != "in archive recovery" || read != "" && read != s.segment:
+		s.idleSince, s.busySamples = now, 0
+	case read == "" || ticks > s.ticks+idleTicks:
+		if s.busySamples++; s.busySamples > 1 {
+			s.idleSince = now
 		}
 	default:
-		s.bad = 0
+		s.busySamples = 0
 	}
-	if s.looked, s.Asks = now, asks; read != "" {
-		s.read, s.worked = read, worked
+	if s.sampledAt, s.Asks = now, hasReceiver; read != "" {
+		s.segment, s.ticks = read, ticks
 	}
 }

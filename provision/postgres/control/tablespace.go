@@ -20,8 +20,8 @@ var missingTablespace = regexp.MustCompile(`FATAL: .*directory "(/.*)" does not 
 // it did. Clients can put words into a server's log: so it is to be called only for one that has ended by itself, makes one
 // folder with the rights of the server's user, and none among the files of instances. CodeRefused where that is not enough.
 func (i *Instance) MakeTablespace(ctx context.Context) (string, error) {
-	said, _ := i.logTail() // there is none before the first start
-	found := missingTablespace.FindAllStringSubmatch(said, -1)
+	tail, _ := i.logTail() // there is none before the first start
+	found := missingTablespace.FindAllStringSubmatch(tail, -1)
 	if found == nil {
 		return "", nil
 	}
@@ -29,19 +29,19 @@ func (i *Instance) MakeTablespace(ctx context.Context) (string, error) {
 	if exists(dir) {
 		return "", nil
 	}
-	refused := func(why string) error {
-		return model.Errorf(model.CodeRefused, "%s cannot replay CREATE TABLESPACE: %s", i.Name, why).
+	refused := func(reason string) error {
+		return model.Errorf(model.CodeRefused, "%s cannot replay CREATE TABLESPACE: %s", i.Name, reason).
 			WithHint("make the folder %s on its host, for the user %s", dir, i.owner())
 	}
-	above, err := filepath.EvalSymlinks(filepath.Dir(dir))
+	parent, err := filepath.EvalSymlinks(filepath.Dir(dir))
 	if err != nil {
 		return "", refused(err.Error())
 	}
-	if sockets, _ := filepath.EvalSymlinks(i.SocketDir); above == sockets || strings.Contains(above+"/", "/instances/") { // of any pool
+	if sockets, _ := filepath.EvalSymlinks(i.SocketDir); parent == sockets || strings.Contains(parent+"/", "/instances/") { // of any pool
 		return "", refused("its folder would lie among those of pgctl")
 	}
-	mkdir := exec.CommandContext(ctx, "mkdir", "-m", "700", filepath.Join(above, filepath.Base(dir)))
-	mkdir.Env, mkdir.SysProcAttr = i.environment(), &syscall.SysProcAttr{Credential: i.as}
+	mkdir := exec.CommandContext(ctx, "mkdir", "-m", "700", filepath.Join(parent, filepath.Base(dir)))
+	mkdir.Env, mkdir.SysProcAttr = i.environment(), &syscall.SysProcAttr{Credential: i.credential}
 	if out, err := mkdir.CombinedOutput(); err != nil {
 		return "", refused(strings.TrimSpace(string(out)))
 	}

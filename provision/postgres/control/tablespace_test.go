@@ -8,7 +8,7 @@ import (
 )
 
 // Whoever can raise an error can write to the log. A folder named postmaster.pid would keep a server from ever starting.
-func TestTablespacesAreNotMadeForClients(t *testing.T) {
+func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 	i := &Instance{Options: Options{Data: t.TempDir(), SocketDir: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}}
 	other := t.TempDir()
 	if err := errors.Join(os.MkdirAll(filepath.Dir(i.ServerLog()), 0o700), os.Mkdir(i.PGData(), 0o700), os.Symlink(i.PGData(), other+"/link")); err != nil {
@@ -26,8 +26,8 @@ func TestTablespacesAreNotMadeForClients(t *testing.T) {
 		{other + "/link/backup_label", ended, false},
 		{i.SocketDir + "/guard", ended, false},
 	} {
-		said := `[7] FATAL:  directory "` + c.dir + "\" does not exist\n[7] HINT:  Create this directory for the tablespace before restarting the server.\n"
-		if err := os.WriteFile(i.ServerLog(), []byte(said+c.then), 0o600); err != nil {
+		log := `[7] FATAL:  directory "` + c.dir + "\" does not exist\n[7] HINT:  Create this directory for the tablespace before restarting the server.\n"
+		if err := os.WriteFile(i.ServerLog(), []byte(log+c.then), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := i.MakeTablespace(t.Context()); exists(c.dir) != c.made {

@@ -9,23 +9,23 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// gone bounds how long the methods that terminate sessions wait to see them gone.
-const gone = 300 * time.Millisecond
+// terminateTimeout bounds how long the methods that terminate sessions wait to see them gone.
+const terminateTimeout = 300 * time.Millisecond
 
-// until repeats a query that terminates something and counts what is left, and also what does the same
+// terminateAll repeats a query that terminates something and counts what is left, and also what does the same
 // to what no query shows, until nothing is left.
-func (i *Instance) until(ctx context.Context, also func() int, sql string, args ...any) (left int, err error) {
-	bounded, cancel := context.WithTimeout(ctx, gone)
+func (i *Instance) terminateAll(ctx context.Context, countHidden func() int, sql string, args ...any) (left int, err error) {
+	bounded, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
-	look := func() (bool, error) {
-		others := also()
+	poll := func() (bool, error) {
+		others := countHidden()
 		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 			return c.QueryRow(ctx, sql, args...).Scan(&left)
 		})
 		left += others
 		return left == 0, err
 	}
-	if waited := i.wait(bounded, look); waited != nil && bounded.Err() == nil {
+	if waited := i.wait(bounded, poll); waited != nil && bounded.Err() == nil {
 		return left, waited
 	}
 	if err != nil { // of the last look: nobody knows who is left
@@ -34,20 +34,20 @@ func (i *Instance) until(ctx context.Context, also func() int, sql string, args 
 	return left, ctx.Err()
 }
 
-func none() int { return 0 }
+func noProcesses() int { return 0 }
 
 // TerminateReceiver ends the WAL receiver by pid, since a busy startup process does not look at its
 // configuration; true when none is seen any more, for which it waits up to 300 ms. As long as
 // primary_conninfo is set, a new one may come. It takes a signal: pg_terminate_backend refuses what is no
 // backend.
 func (i *Instance) TerminateReceiver(ctx context.Context) (bool, error) {
-	receiving := func() int { return i.alive(i.Processes.EndReceiver(i.PGData())) }
-	left, err := i.until(ctx, receiving, `select count(*) from `+activity+` where backend_type = 'walreceiver'`)
+	receiving := func() int { return i.countAlive(i.Processes.EndReceiver(i.PGData())) }
+	left, err := i.terminateAll(ctx, receiving, `select count(*) from `+activitySQL+` where backend_type = 'walreceiver'`)
 	return err == nil && left == 0, err
 }
 
-// alive counts the processes that still run.
-func (i *Instance) alive(processes map[int]uint64) (n int) {
+// countAlive counts the processes that still run.
+func (i *Instance) countAlive(processes map[int]uint64) (n int) {
 	for pid, started := range processes {
 		if i.Processes.Alive(pid, started) {
 			n++
@@ -62,19 +62,19 @@ func (i *Instance) alive(processes map[int]uint64) (n int) {
 // for: after AwaitRead they meet the new one, and clients that try again and again must not stretch a closing.
 func (i *Instance) TerminateSessions(ctx context.Context) (int, error) {
 	arriving := i.Processes.EndArriving(i.PGData())
-	alive := func() int { return i.alive(arriving) }
-	return i.until(ctx, alive, `select count(pg_terminate_backend(pid)) from `+activity+` where `+others)
+	alive := func() int { return i.countAlive(arriving) }
+	return i.terminateAll(ctx, alive, `select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+clientFilterSQL)
 }
 
 // DismissSenders ends others' WAL senders, for which a shutdown would wait, and says how many are left after up to 300 ms.
 // Once is not enough: one whose client does not read waits to tell it of the end, until it is told again.
 func (i *Instance) DismissSenders(ctx context.Context) (int, error) {
-	return i.until(ctx, none, `select count(pg_terminate_backend(pid)) from `+activity+` where backend_type = 'walsender' and `+others)
+	return i.terminateAll(ctx, noProcesses, `select count(pg_terminate_backend(pid)) from `+activitySQL+` where backend_type = 'walsender' and `+clientFilterSQL)
 }
 
 // TerminateSender ends one WAL sender, and says whether it is gone after up to 300 ms.
 func (i *Instance) TerminateSender(ctx context.Context, s Sender) (bool, error) {
-	left, err := i.until(ctx, none, `select count(pg_terminate_backend(pid)) from `+activity+`
+	left, err := i.terminateAll(ctx, noProcesses, `select count(pg_terminate_backend(pid)) from `+activitySQL+`
 		where pid = $1 and extract(epoch from backend_start)::text = $2`, s.PID, s.Started)
 	return err == nil && left == 0, err
 }
@@ -98,7 +98,7 @@ func (i *Instance) ReplayUnblock(ctx context.Context) (ended int, err error) {
 // MakeWay ends the newest WAL senders that are neither ours nor members', until so many places are free: members come first. It
 // returns how many it ended.
 func (i *Instance) MakeWay(ctx context.Context, free int) (ended int, err error) {
-	err = i.alone(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
+	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `with senders as materialized (select pid, usename, backend_start from pg_stat_activity where backend_type = 'walsender')
 			select count(pg_terminate_backend(pid, 100)) from (
 				select pid from senders where usename is distinct from 'pgctl' and usename is distinct from 'pgctl_replication'

@@ -8,13 +8,13 @@ import (
 )
 
 // What a program says last may be the statement that failed, of many lines: what was wrong with it stands before.
-func TestEssence(t *testing.T) {
+func TestSummarizeOutput(t *testing.T) {
 	for text, want := range map[string]string{
 		"creating\nPANIC:  could not write to file \"pg_wal/xlogtemp.1\": No space left on device\nSTATEMENT:  select\n  a,\n  b,\n  c,\n  d\n\nAborted\ninitdb: removing contents\n": "PANIC:  could not write to file \"pg_wal/xlogtemp.1\": No space left on device",
 		"pg_rewind: error: could not connect\npg_rewind: hint: is it there?\n":                                                                                                        "pg_rewind: error: could not connect; pg_rewind: hint: is it there?",
 		"1\n2\n3\n4\n5\n6\n": "2; 3; 4; 5; 6",
 	} {
-		if got := essence(text); got != want {
+		if got := summarizeOutput(text); got != want {
 			t.Errorf("%q: %q", text, got)
 		}
 	}
@@ -22,7 +22,7 @@ func TestEssence(t *testing.T) {
 
 // A rewound server begins where the last common checkpoint did, long before its record, and its source has let go of that log:
 // nobody has it any more, and it would ask for ever.
-func TestARewoundServerLacksLog(t *testing.T) {
+func TestMissingSegmentAfterRewind(t *testing.T) {
 	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "aaaaaaaa"}}
 	wal := filepath.Join(i.PGData(), "pg_wal")
 	label := "START WAL LOCATION: 0/2000028 (file 000000010000000000000002)\nCHECKPOINT LOCATION: 0/5000060\nBACKUP METHOD: pg_rewind\n"
@@ -34,13 +34,13 @@ func TestARewoundServerLacksLog(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if missing := i.lacksLog(); missing != "0000000000000004" {
+	if missing := i.missingSegment(); missing != "0000000000000004" {
 		t.Errorf("it lacks %q", missing)
 	}
 	if err := os.Rename(filepath.Join(wal, "000000010000000000000003"), filepath.Join(wal, "000000010000000000000004")); err != nil {
 		t.Fatal(err)
 	}
-	if missing := i.lacksLog(); missing != "0000000000000003" {
+	if missing := i.missingSegment(); missing != "0000000000000003" {
 		t.Errorf("it lacks %q", missing)
 	}
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// forgetUnbegun removes what a promotion left that was cut off before its first record: a copy of the last segment under the
+// removeEmptyTimelines removes what a promotion left that was cut off before its first record: a copy of the last segment under the
 // number of the next timeline, perhaps that timeline's history, and the placeholders below it. A server that finds them takes the
 // timeline for real, and asks everybody for a log that never was. above is the timeline that the data itself is on.
-func (i *Instance) forgetUnbegun(above model.Timeline) error {
+func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 	for {
-		t, err := i.highestSegment(func(_, _ uint64) bool { return true })
+		t, err := i.highestTimeline(func(_, _ uint64) bool { return true })
 		if err != nil || t <= above {
 			return err
 		}
-		begun, err := i.begun(t)
+		begun, err := i.hasRecords(t)
 		if err != nil || begun {
 			return err
 		}
@@ -36,8 +36,8 @@ func (i *Instance) forgetUnbegun(above model.Timeline) error {
 	}
 }
 
-// begun says whether there is a record on a timeline: something where it left its parent, by its history.
-func (i *Instance) begun(t model.Timeline) (bool, error) {
+// hasRecords says whether there is a record on a timeline: something where it left its parent, by its history.
+func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	h, err := i.History(t)
 	if model.CodeOf(err) == model.CodeNotFound || err == nil && len(h) == 0 {
 		return false, nil // it is written after the copy, and before the first record
@@ -54,7 +54,7 @@ func (i *Instance) begun(t model.Timeline) (bool, error) {
 		return true, err // nothing is known
 	}
 	end, size := int64(h.Parent().End), info.Size()
-	file, err := openPlain(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)))
+	file, err := openRegularFile(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)))
 	if errors.Is(err, os.ErrNotExist) {
 		return true, nil // it was begun long ago
 	}

@@ -11,13 +11,13 @@ import (
 )
 
 // What people declare for everybody does not keep the agent out.
-func TestUsersDefaultsAreNotOurs(t *testing.T) {
+func TestSessionIgnoresUserDefaults(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			n := c.node(1)
-			c.lead(n)
+			c.startPrimary(n)
 			n.must(n.sql(c.ctx, "create role poor"))
 			for _, setting := range []string{"alter database postgres set role = poor", "alter role all set session_preload_libraries = 'missing'"} {
 				n.must(n.sql(c.ctx, setting))
@@ -47,22 +47,22 @@ func TestUsersDefaultsAreNotOurs(t *testing.T) {
 }
 
 // Members cannot do without the database postgres.
-func TestTheMembersDatabaseComesBack(t *testing.T) {
+func TestEnsurePostgresDatabase(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			n := c.node(1)
-			c.lead(n)
-			for _, harm := range []string{"alter database postgres allow_connections false", "drop database postgres (force)", ""} {
+			c.startPrimary(n)
+			for _, stmt := range []string{"alter database postgres allow_connections false", "drop database postgres (force)", ""} {
 				conn, err := n.Connect(c.ctx, "template1")
 				n.must(err)
-				_, err = conn.Exec(c.ctx, harm)
+				_, err = conn.Exec(c.ctx, stmt)
 				n.must(errors.Join(err, conn.Close(c.ctx)))
 				repaired, err := n.KeepDatabase(c.ctx)
 				n.must(err)
-				if p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 || repaired != (harm != "") {
-					t.Errorf("after %q: repaired %t, a member sees %+v", harm, repaired, p)
+				if p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 || repaired != (stmt != "") {
+					t.Errorf("after %q: repaired %t, a member sees %+v", stmt, repaired, p)
 				}
 			}
 		})
@@ -70,11 +70,11 @@ func TestTheMembersDatabaseComesBack(t *testing.T) {
 }
 
 // A page of the leader is damaged. That is said, and the next copy takes it as it is.
-func TestDamagedPagesAreCopied(t *testing.T) {
+func TestBaseBackupWithCorruptPage(t *testing.T) {
 	v := versions(t)[0]
 	c := newCluster(t, v)
 	a, b := c.node(1), c.node(2)
-	c.lead(a)
+	c.startPrimary(a)
 	a.must(a.sql(c.ctx, "create table public.t as select generate_series(1, 5000) x"))
 	var path string
 	conn, err := a.Connect(c.ctx, "postgres")

@@ -22,12 +22,12 @@ func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 	if err != nil {
 		return model.Position{}, err
 	}
-	begun := max(control.Timeline, control.MinRecovery.Timeline)
-	newest := begun
-	for t := begun + 1; exists(i.historyFile(t)); t++ { // as a recovery looks for the latest; a placeholder has no ancestors
+	current := max(control.Timeline, control.MinRecovery.Timeline)
+	newest := current
+	for t := current + 1; exists(i.historyFile(t)); t++ { // as a recovery looks for the latest; a placeholder has no ancestors
 		if h, err := i.History(t); err != nil {
 			return model.Position{}, err
-		} else if _, from := h.EndOf(begun); from {
+		} else if _, from := h.EndOf(current); from {
 			newest = t
 		}
 	}
@@ -37,7 +37,7 @@ func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 	}
 	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: newest, history: history}
 	defer w.close()
-	last, end, err := w.follow(ctx, control.Redo)
+	last, end, err := w.scan(ctx, control.Redo)
 	if err != nil {
 		return model.Position{}, err
 	}
@@ -56,18 +56,18 @@ func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 
 // What follows is PostgreSQL's access/xlog_internal.h and access/xlogrecord.h, the same in versions 15 to 18.
 const (
-	walShort  = 24 // bytes of a page's header
-	walLong   = 40 // of that of a segment's first page
-	walRecord = 24 // of a record's header
+	shortHeaderSize  = 24 // bytes of a page's header
+	longHeaderSize   = 40 // of that of a segment's first page
+	recordHeaderSize = 24 // of a record's header
 
 	pageContinues  = 1 // it begins with the rest of a record
 	pageIsFirst    = 2 // of its segment
 	pageOverwrites = 8 // the record before was never finished
 
-	managerLog, switchSegment = 0, 0x40 // the record after which the rest of a segment is empty
+	rmXLOG, xlogSwitch = 0, 0x40 // the record after which the rest of a segment is empty
 )
 
-var walSum = crc32.MakeTable(crc32.Castagnoli)
+var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
 // walReader reads the log of a newest timeline and of those that it came from.
 type walReader struct {
@@ -79,8 +79,8 @@ type walReader struct {
 	file    *os.File       // the segment that is open; nil: none
 	number  model.LSN      // of that segment
 	reached model.Timeline // no older one comes after it
-	read    [walPage]byte
-	at      model.LSN // of the page in read; 0: none
+	buf     [walPageSize]byte
+	bufLSN  model.LSN // of the page in read; 0: none
 	record  []byte
 }
 
@@ -101,8 +101,8 @@ func (w *walReader) timelineAt(lsn model.LSN) model.Timeline {
 	return w.newest
 }
 
-// follow returns where the last whole record begins, and where it ends.
-func (w *walReader) follow(ctx context.Context, at model.LSN) (last, end model.LSN, err error) {
+// scan returns where the last whole record begins, and where it ends.
+func (w *walReader) scan(ctx context.Context, at model.LSN) (last, end model.LSN, err error) {
 	for begin := at; ctx.Err() == nil; {
 		start, next, err := w.next(begin, last)
 		if err != nil {
@@ -122,25 +122,25 @@ func (w *walReader) follow(ctx context.Context, at model.LSN) (last, end model.L
 // next reads the record at a position: where it begins behind a page's header, and where the one after it may. Zero
 // when there is no whole one that follows the one at before.
 func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error) {
-	page, info, err := w.page(at - at%walPage)
+	page, info, err := w.page(at - at%walPageSize)
 	if page == nil || err != nil {
 		return 0, 0, err
 	}
-	if at%walPage == 0 {
+	if at%walPageSize == 0 {
 		if info&pageContinues != 0 {
 			return 0, 0, nil
 		}
-		at += headerOf(info)
+		at += pageHeaderSize(info)
 	}
-	rest := page[at%walPage:]
+	rest := page[at%walPageSize:]
 	total := int(binary.NativeEndian.Uint32(rest))
-	if total < walRecord {
+	if total < recordHeaderSize {
 		return 0, 0, nil
 	}
 	w.record = append(w.record[:0], rest[:min(len(rest), total)]...)
-	end = at + aligned(total)
-	for from := at - at%walPage; len(w.record) < total; {
-		from += walPage
+	end = at + maxAlign(total)
+	for from := at - at%walPageSize; len(w.record) < total; {
+		from += walPageSize
 		if page, info, err = w.page(from); page == nil || err != nil {
 			return 0, 0, err
 		}
@@ -151,22 +151,22 @@ func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error)
 		if info&pageContinues == 0 || int(binary.NativeEndian.Uint32(page[16:])) != left {
 			return 0, 0, nil
 		}
-		rest = page[headerOf(info):]
+		rest = page[pageHeaderSize(info):]
 		w.record = append(w.record, rest[:min(len(rest), left)]...)
-		end = from + headerOf(info) + aligned(left)
+		end = from + pageHeaderSize(info) + maxAlign(left)
 	}
-	if !w.whole(before) {
+	if !w.validRecord(before) {
 		return 0, 0, nil
 	}
-	if w.record[17] == managerLog && w.record[16]&0xF0 == switchSegment && end%w.size != 0 {
+	if w.record[17] == rmXLOG && w.record[16]&0xF0 == xlogSwitch && end%w.size != 0 {
 		end += w.size - end%w.size
 	}
 	return at, end, nil
 }
 
-// whole says whether the record that was read is one, and comes after that at before; 0: whichever.
-func (w *walReader) whole(before model.LSN) bool {
-	sum := crc32.Update(crc32.Checksum(w.record[walRecord:], walSum), walSum, w.record[:20])
+// validRecord says whether the record that was read is one, and comes after that at before; 0: whichever.
+func (w *walReader) validRecord(before model.LSN) bool {
+	sum := crc32.Update(crc32.Checksum(w.record[recordHeaderSize:], crcTable), crcTable, w.record[:20])
 	previous := model.LSN(binary.NativeEndian.Uint64(w.record[8:]))
 	return sum == binary.NativeEndian.Uint32(w.record[20:]) && (before == 0 || previous == before)
 }
@@ -178,32 +178,32 @@ func (w *walReader) page(at model.LSN) ([]byte, uint16, error) {
 			return nil, 0, err
 		}
 	}
-	if w.at != at || at == 0 {
-		w.at = 0
-		if _, err := w.file.ReadAt(w.read[:], int64(at%w.size)); err != nil {
+	if w.bufLSN != at || at == 0 {
+		w.bufLSN = 0
+		if _, err := w.file.ReadAt(w.buf[:], int64(at%w.size)); err != nil {
 			if errors.Is(err, io.EOF) {
 				err = nil
 			}
 			return nil, 0, err
 		}
-		w.at = at
+		w.bufLSN = at
 	}
-	if model.LSN(binary.NativeEndian.Uint64(w.read[8:])) != at {
+	if model.LSN(binary.NativeEndian.Uint64(w.buf[8:])) != at {
 		return nil, 0, nil
 	}
-	return w.read[:], binary.NativeEndian.Uint16(w.read[2:]), nil
+	return w.buf[:], binary.NativeEndian.Uint16(w.buf[2:]), nil
 }
 
 // open opens the segment that has a position, of the newest timeline that has it; none when none does.
 func (w *walReader) open(at model.LSN) error {
 	w.close()
-	w.at = 0
+	w.bufLSN = 0
 	timelines := []model.Timeline{w.newest}
 	for n := len(w.history) - 1; n >= 0; n-- {
 		timelines = append(timelines, w.history[n].Timeline)
 	}
 	if w.size == 0 {
-		if err := w.measure(); err != nil {
+		if err := w.detectSegmentSize(); err != nil {
 			return err
 		}
 	}
@@ -212,8 +212,8 @@ func (w *walReader) open(at model.LSN) error {
 		if t < w.reached {
 			break
 		}
-		name := fmt.Sprintf("%08X", uint32(t)) + w.nameOf(at)
-		file, err := openPlain(filepath.Join(w.dir, name))
+		name := fmt.Sprintf("%08X", uint32(t)) + w.segmentName(at)
+		file, err := openRegularFile(filepath.Join(w.dir, name))
 		if err == nil {
 			w.file, w.reached = file, t
 			return nil
@@ -225,14 +225,14 @@ func (w *walReader) open(at model.LSN) error {
 	return nil
 }
 
-// nameOf is the name of the segment that has a position, without its timeline.
-func (w *walReader) nameOf(at model.LSN) string {
-	number, each := at/w.size, (model.LSN(1)<<32)/w.size
-	return fmt.Sprintf("%08X%08X", uint64(number/each), uint64(number%each))
+// segmentName is the name of the segment that has a position, without its timeline.
+func (w *walReader) segmentName(at model.LSN) string {
+	number, perID := at/w.size, (model.LSN(1)<<32)/w.size
+	return fmt.Sprintf("%08X%08X", uint64(number/perID), uint64(number%perID))
 }
 
-// measure finds out how large segments are.
-func (w *walReader) measure() error {
+// detectSegmentSize finds out how large segments are.
+func (w *walReader) detectSegmentSize() error {
 	entries, err := os.ReadDir(w.dir)
 	if err != nil {
 		return err
@@ -249,12 +249,12 @@ func (w *walReader) measure() error {
 	return fmt.Errorf("there is no log in %s", w.dir)
 }
 
-func headerOf(info uint16) model.LSN {
+func pageHeaderSize(info uint16) model.LSN {
 	if info&pageIsFirst != 0 {
-		return walLong
+		return longHeaderSize
 	}
-	return walShort
+	return shortHeaderSize
 }
 
-// aligned is a length with what is left free before the next record.
-func aligned(n int) model.LSN { return model.LSN((n + 7) &^ 7) }
+// maxAlign is a length with what is left free before the next record.
+func maxAlign(n int) model.LSN { return model.LSN((n + 7) &^ 7) }

@@ -12,12 +12,12 @@ import (
 
 // FuzzWAL: a segment of a server that crashed may hold anything.
 func FuzzWAL(f *testing.F) {
-	page := make([]byte, 3*walPage)
+	page := make([]byte, 3*walPageSize)
 	binary.NativeEndian.PutUint16(page[2:], pageIsFirst)
 	binary.NativeEndian.PutUint64(page[8:], 1<<20)
-	record := page[walLong:][:100]
+	record := page[longHeaderSize:][:100]
 	binary.NativeEndian.PutUint32(record, 100)
-	sum := crc32.Update(crc32.Checksum(record[walRecord:], walSum), walSum, record[:20])
+	sum := crc32.Update(crc32.Checksum(record[recordHeaderSize:], crcTable), crcTable, record[:20])
 	binary.NativeEndian.PutUint32(record[20:], sum)
 	f.Add(page)
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -31,7 +31,7 @@ func FuzzWAL(f *testing.F) {
 			t.Fatal(err)
 		}
 		const begin = model.LSN(1 << 20)
-		last, end, err := w.follow(t.Context(), begin)
+		last, end, err := w.scan(t.Context(), begin)
 		if err == nil && (last < begin || end <= last || end > 2*begin) {
 			t.Errorf("the last record goes from %s to %s", last, end)
 		}

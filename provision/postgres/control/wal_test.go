@@ -11,13 +11,13 @@ import (
 )
 
 // What is read from the files is where a recovery ends, whatever was written last, and how it was broken off.
-func TestEndOfLog(t *testing.T) {
+func TestEndOfWAL(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			n := c.node(1)
-			c.lead(n)
+			c.startPrimary(n)
 			n.must(n.sql(c.ctx, "create table public.t (x text)"))
 			for round := range 6 {
 				for range 1 + rand.IntN(3) {
@@ -47,13 +47,13 @@ func TestEndOfLog(t *testing.T) {
 
 // A transaction with more than 64 subtransactions was open at the last checkpoint. Started as a standby without upstream
 // a server then never takes sessions: where its log ends is in its files, and it can be promoted.
-func TestStarvedStandby(t *testing.T) {
+func TestStalledStartup(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			n := c.node(1)
-			c.lead(n)
+			c.startPrimary(n)
 			n.must(n.sql(c.ctx, "create table public.t (x int)"))
 			batch, err := n.Connect(c.ctx, "postgres")
 			n.must(err)
@@ -74,7 +74,7 @@ func TestStarvedStandby(t *testing.T) {
 				t.Errorf("its log ends at %s, and went to %s", found, end)
 			}
 			n.must(n.Promote(c.ctx, 5))
-			if rows := n.number("select count(*) from public.t"); rows != 1 {
+			if rows := n.queryInt("select count(*) from public.t"); rows != 1 {
 				t.Errorf("%d rows", rows)
 			}
 		})

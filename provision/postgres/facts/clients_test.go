@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// refusing is a folder whose socket refuses connections: a file is there, as that of a killed server.
-func (l *lab) refusing() string {
+// refusingSocket is a folder whose socket refuses connections: a file is there, as that of a killed server.
+func (l *lab) refusingSocket() string {
 	l.Helper()
-	folder := filepath.Join(l.dir, "refused")
-	l.must(os.Mkdir(folder, 0o755))
-	listener, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: filepath.Join(folder, socketFile)})
+	dir := filepath.Join(l.dir, "refused")
+	l.must(os.Mkdir(dir, 0o755))
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: filepath.Join(dir, socketFile)})
 	l.must(err)
-	l.must(os.Chmod(filepath.Join(folder, socketFile), 0o777))
+	l.must(os.Chmod(filepath.Join(dir, socketFile), 0o777))
 	listener.SetUnlinkOnClose(false)
 	l.must(listener.Close())
-	return folder
+	return dir
 }
 
-// resetting is a port of 127.0.0.1 that accepts connections and resets them when the client says something.
-func (l *lab) resetting() string {
+// resettingPort is a port of 127.0.0.1 that accepts connections and resets them when the client says something.
+func (l *lab) resettingPort() string {
 	l.Helper()
 	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	l.must(err)
@@ -54,32 +54,32 @@ func (l *lab) resetting() string {
 // instance refuses connections where it can. Resetting them when they were accepted is no better than
 // refusing the authentication.
 func TestClientStopsAtRefusedAuthentication(t *testing.T) {
-	on(t, "libpq stops at a host that refuses authentication, passes over refused connections and 57P03", func(l *lab) {
+	testFact(t, "libpq stops at a host that refuses authentication, passes over refused connections and 57P03", func(l *lab) {
 		open := l.primary("open")
-		open.ask("create role app login")
-		open.ask("create extension dblink")
-		closed := l.server("closed")
+		open.query("create role app login")
+		open.query("create extension dblink")
+		closed := l.newInstance("closed")
 		closed.write("pg_hba.conf", "local all postgres trust\nlocal all all reject\n")
 		closed.start()
-		closed.ask("create role app login")
-		starting := l.server("starting")
+		closed.query("create role app login")
+		starting := l.newInstance("starting")
 		starting.write("standby.signal", "")
 		starting.conf["hot_standby"] = "off"
 		starting.launch()
-		l.until("it says what it is", func() bool { _, err := starting.dial(""); return code(err) == "57P03" })
+		l.eventually("it says what it is", func() bool { _, err := starting.dial(""); return sqlState(err) == "57P03" })
 		// The client is this version's own libpq, inside a server.
 		client := func(host, port string) string {
-			answer, err := open.try(fmt.Sprintf("select pid <> pg_backend_pid() from dblink('host=%s,%s port=%s,5432 user=app "+
+			answer, err := open.tryQuery(fmt.Sprintf("select pid <> pg_backend_pid() from dblink('host=%s,%s port=%s,5432 user=app "+
 				"dbname=postgres target_session_attrs=read-write', 'select pg_backend_pid()') as t (pid int)",
 				host, open.socket(), port))
 			return answer + detail(err)
 		}
 		for what, c := range map[string]struct{ host, port, got string }{
 			"no socket":              {"/nowhere", "5432", "t"},
-			"refused":                {l.refusing(), "5432", "t"},
+			"refused":                {l.refusingSocket(), "5432", "t"},
 			"57P03":                  {starting.socket(), "5432", "t"},
 			"28000":                  {closed.socket(), "5432", "pg_hba.conf rejects connection"},
-			"reset after acceptance": {"127.0.0.1", l.resetting(), `connection to server at "127.0.0.1"`},
+			"reset after acceptance": {"127.0.0.1", l.resettingPort(), `connection to server at "127.0.0.1"`},
 		} {
 			if got := client(c.host, c.port); !strings.Contains(got, c.got) {
 				l.Errorf("%s: %q does not contain %q", what, got, c.got)
@@ -90,7 +90,7 @@ func TestClientStopsAtRefusedAuthentication(t *testing.T) {
 
 // A healthy server can refuse new sessions. A replication connection is answered then.
 func TestFullServerAnswersReplication(t *testing.T) {
-	on(t, "with all slots full (53300) a replication connection answers", func(l *lab) {
+	testFact(t, "with all slots full (53300) a replication connection answers", func(l *lab) {
 		a := l.primary("a")
 		var err error
 		for n := 0; err == nil; n++ {
@@ -99,7 +99,7 @@ func TestFullServerAnswersReplication(t *testing.T) {
 			}
 			_, err = a.dial("")
 		}
-		equal(l, "SQLSTATE", code(err), "53300")
+		equal(l, "SQLSTATE", sqlState(err), "53300")
 		c := a.connect("replication=true")
 		if c.sql("IDENTIFY_SYSTEM") == "" {
 			l.Error("no system identifier")
@@ -107,11 +107,11 @@ func TestFullServerAnswersReplication(t *testing.T) {
 	})
 }
 
-// hanging is a session that is being opened.
-func (s *server) hanging(more string) chan error {
+// dialAsync is a session that is being opened.
+func (s *instance) dialAsync(options string) chan error {
 	opened := make(chan error, 1)
 	go func() {
-		_, err := s.dial(more)
+		_, err := s.dial(options)
 		opened <- err
 	}()
 	return opened
@@ -120,13 +120,13 @@ func (s *server) hanging(more string) chan error {
 // It can also let them hang, for as long as somebody locks a catalog that opening a session reads, or
 // rewrites it by VACUUM FULL.
 func TestLockedCatalogHangsSessions(t *testing.T) {
-	on(t, "with pg_class or pg_database locked sessions hang, a replication connection answers", func(l *lab) {
+	testFact(t, "with pg_class or pg_database locked sessions hang, a replication connection answers", func(l *lab) {
 		a := l.primary("a")
 		lock := a.connect("")
 		for _, catalog := range []string{"pg_class", "pg_database"} {
 			lock.sql("begin; lock " + catalog + " in access exclusive mode")
-			session := a.hanging("")
-			l.stays("the session hangs", func() bool { return len(session) == 0 })
+			session := a.dialAsync("")
+			l.consistently("the session hangs", func() bool { return len(session) == 0 })
 			c := a.connect("replication=true")
 			if c.sql("IDENTIFY_SYSTEM") == "" {
 				l.Error("no system identifier")
@@ -140,16 +140,16 @@ func TestLockedCatalogHangsSessions(t *testing.T) {
 // With pg_authid, replication connections hang as well, since they have a role, and even who would be rejected.
 // All that is still answered is what comes before any role: here the question for TLS.
 func TestLockedRolesHangReplication(t *testing.T) {
-	on(t, "with pg_authid locked replication connections hang too; the question for TLS is answered", func(l *lab) {
+	testFact(t, "with pg_authid locked replication connections hang too; the question for TLS is answered", func(l *lab) {
 		a := l.primary("a")
 		lock := a.connect("")
 		lock.sql("begin; lock pg_authid in access exclusive mode")
-		session, replication, unknown := a.hanging(""), a.hanging("replication=true"), a.hanging("user=unknown")
-		l.stays("all hang", func() bool { return len(session)+len(replication)+len(unknown) == 0 })
+		session, replication, unknown := a.dialAsync(""), a.dialAsync("replication=true"), a.dialAsync("user=unknown")
+		l.consistently("all hang", func() bool { return len(session)+len(replication)+len(unknown) == 0 })
 		c, err := net.Dial("unix", filepath.Join(a.socket(), socketFile))
 		l.must(err)
 		defer c.Close()
-		l.must(c.SetDeadline(time.Now().Add(patience)))
+		l.must(c.SetDeadline(time.Now().Add(waitTimeout)))
 		_, err = c.Write([]byte{0, 0, 0, 8, 4, 210, 22, 47}) // SSLRequest
 		l.must(err)
 		answer := []byte{0}
@@ -160,6 +160,6 @@ func TestLockedRolesHangReplication(t *testing.T) {
 		lock.sql("rollback")
 		l.must(<-session)
 		l.must(<-replication)
-		equal(l, "SQLSTATE of an unknown role", code(<-unknown), "28000")
+		equal(l, "SQLSTATE of an unknown role", sqlState(<-unknown), "28000")
 	})
 }

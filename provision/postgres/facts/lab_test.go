@@ -17,12 +17,12 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// patience bounds every wait for something that must happen: far beyond what a loaded machine needs.
-const patience = 60 * time.Second
+// waitTimeout bounds every wait for something that must happen: far beyond what a loaded machine needs.
+const waitTimeout = 60 * time.Second
 
-// calm is how long something must not happen before a test believes that it never does. Too short a time
+// quietPeriod is how long something must not happen before a test believes that it never does. Too short a time
 // would let a fact pass that does not hold; it cannot make one fail that does.
-const calm = 250 * time.Millisecond
+const quietPeriod = 250 * time.Millisecond
 
 func TestMain(m *testing.M) {
 	status := m.Run()
@@ -40,27 +40,27 @@ var installed = sync.OnceValue(func() []model.PostgresVersion {
 // lab is where one experiment on one version happens; its servers end with the test.
 type lab struct {
 	*testing.T
-	major   int
-	bin     string
-	dir     string
-	servers []*server
-	outcome *row
-	version string
+	major     int
+	bin       string
+	dir       string
+	instances []*instance
+	outcome   *row
+	version   string
 }
 
-// on runs an experiment on every version that is here, and enters the outcomes in the table under the
+// testFact runs an experiment on every version that is here, and enters the outcomes in the table under the
 // fact's name.
-func on(t *testing.T, fact string, experiment func(*lab)) {
+func testFact(t *testing.T, fact string, experiment func(*lab)) {
 	t.Helper()
 	if len(installed()) == 0 {
 		t.Fatal("no PostgreSQL from 15 to 18 is installed")
 	}
-	r := results.enter(fact)
+	r := results.rowFor(fact)
 	t.Parallel()
 	for _, v := range installed() {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
-			l := &lab{T: t, major: v.Major, version: v.Version, bin: v.Bin, outcome: r, dir: folder(t)}
+			l := &lab{T: t, major: v.Major, version: v.Version, bin: v.Bin, outcome: r, dir: tempDir(t)}
 			t.Cleanup(func() {
 				l.close()
 				r.finish(v.Version, t)
@@ -70,11 +70,11 @@ func on(t *testing.T, fact string, experiment func(*lab)) {
 	}
 }
 
-func folder(t *testing.T) string {
+func tempDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(quickDir(), "facts")
+	dir, err := os.MkdirTemp(fastTempDir(), "facts")
 	if err == nil {
-		err = own(dir)
+		err = chownPostgres(dir)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -83,8 +83,8 @@ func folder(t *testing.T) string {
 	return dir
 }
 
-// quickDir is one in memory if there is room, since most of the time would go into fsync.
-func quickDir() string {
+// fastTempDir is one in memory if there is room, since most of the time would go into fsync.
+func fastTempDir() string {
 	const memory, room = "/dev/shm", 4 << 30
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(memory, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < room {
@@ -110,8 +110,8 @@ var credential = sync.OnceValues(func() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 })
 
-// own gives a file or folder to whoever runs the servers, who must be able to reach it.
-func own(path string) error {
+// chownPostgres gives a file or folder to whoever runs the servers, who must be able to reach it.
+func chownPostgres(path string) error {
 	c, err := credential()
 	if err != nil || c == nil {
 		return err
@@ -123,25 +123,25 @@ func own(path string) error {
 }
 
 // run runs a program as whoever runs the servers, and returns what it printed.
-func run(ctx context.Context, program string, args ...string) (string, error) {
+func run(ctx context.Context, binary string, args ...string) (string, error) {
 	c, err := credential()
 	if err != nil {
 		return "", err
 	}
-	cmd := exec.CommandContext(ctx, program, args...)
+	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c, Pdeathsig: syscall.SIGKILL}
 	cmd.Env = append(os.Environ(), "LC_ALL=C", "PGCONNECT_TIMEOUT=10")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		err = fmt.Errorf("%s %v: %w\n%s", program, args, err, out)
+		err = fmt.Errorf("%s %v: %w\n%s", binary, args, err, out)
 	}
 	return string(out), err
 }
 
-func (l *lab) run(program string, args ...string) string {
+func (l *lab) run(binary string, args ...string) string {
 	l.Helper()
-	out, err := run(l.Context(), program, args...)
+	out, err := run(l.Context(), binary, args...)
 	l.must(err)
 	return out
 }
@@ -152,25 +152,25 @@ func (l *lab) tool(name string) string {
 	l.Helper()
 	path := filepath.Join(l.bin, name)
 	if _, err := os.Stat(path); err != nil {
-		l.untried("no " + name)
+		l.unsupported("no " + name)
 	}
 	return path
 }
 
-// untried ends the test where the version lacks what the fact is about.
-func (l *lab) untried(why string) {
+// unsupported ends the test where the version lacks what the fact is about.
+func (l *lab) unsupported(reason string) {
 	l.Helper()
-	l.outcome.say(l.version, "-", why)
-	l.Skipf("not possible with PostgreSQL %s: %s", l.version, why)
+	l.outcome.record(l.version, "-", reason)
+	l.Skipf("not possible with PostgreSQL %s: %s", l.version, reason)
 }
 
 // differs notes that this version does something else than the fact's name says. The test holds it to
 // that from here on.
-func (l *lab) differs(what string) { l.outcome.say(l.version, "differs", what) }
+func (l *lab) differs(what string) { l.outcome.record(l.version, "differs", what) }
 
 // measured notes a figure of this run for the table; nothing is asserted about it.
 func (l *lab) measured(format string, args ...any) {
-	l.outcome.say(l.version, "", fmt.Sprintf(format, args...))
+	l.outcome.record(l.version, "", fmt.Sprintf(format, args...))
 }
 
 // glob are the files of a folder whose names match.
@@ -188,22 +188,22 @@ func (l *lab) must(err error) {
 	}
 }
 
-// until polls for something that must come true.
-func (l *lab) until(what string, holds func() bool) {
+// eventually polls for something that must come true.
+func (l *lab) eventually(what string, holds func() bool) {
 	l.Helper()
 	pause := 2 * time.Millisecond
 	for begin := time.Now(); !holds(); pause = min(pause*3/2, 25*time.Millisecond) {
-		if time.Since(begin) > patience {
+		if time.Since(begin) > waitTimeout {
 			l.Fatalf("never seen: %s", what)
 		}
 		time.Sleep(pause)
 	}
 }
 
-// stays watches for a while that something remains true.
-func (l *lab) stays(what string, holds func() bool) {
+// consistently watches for a while that something remains true.
+func (l *lab) consistently(what string, holds func() bool) {
 	l.Helper()
-	for begin := time.Now(); time.Since(begin) < calm; time.Sleep(10 * time.Millisecond) {
+	for begin := time.Now(); time.Since(begin) < quietPeriod; time.Sleep(10 * time.Millisecond) {
 		if !holds() {
 			l.Fatalf("no longer so: %s", what)
 		}
@@ -220,7 +220,7 @@ func equal[V comparable](l *lab, what string, got, want V) {
 
 // close stops all servers, and shows their logs if the test failed.
 func (l *lab) close() {
-	for _, s := range l.servers {
+	for _, s := range l.instances {
 		s.discard()
 		if l.Failed() {
 			l.Logf("%s:\n%s", s.name, s.log())

@@ -8,29 +8,29 @@ import (
 	"sync"
 )
 
-// link is a way to a server that can be cut in one direction: what the server has of a host that lost its
+// proxy is a way to a server that can be cut in one direction: what the server has of a host that lost its
 // power is a connection that nobody ends.
-type link struct {
-	folder string // a socket folder for connection strings
-	to     string
+type proxy struct {
+	socketDir string // a socket folder for connection strings
+	target    string
 
-	guard sync.Mutex
-	ways  []way
+	mu    sync.Mutex
+	conns []proxyConn
 }
 
-// way is one connection through the link.
-type way struct{ client, server net.Conn }
+// proxyConn is one connection through the link.
+type proxyConn struct{ client, server net.Conn }
 
 const socketFile = ".s.PGSQL.5432"
 
-// link makes a way to the server.
-func (s *server) link() *link {
+// newProxy makes a way to the server.
+func (s *instance) newProxy() *proxy {
 	s.Helper()
-	k := &link{folder: filepath.Join(s.dir, s.name+".l"), to: filepath.Join(s.socket(), socketFile)}
-	s.must(os.Mkdir(k.folder, 0o755))
-	l, err := net.Listen("unix", filepath.Join(k.folder, socketFile))
+	k := &proxy{socketDir: filepath.Join(s.dir, s.name+".l"), target: filepath.Join(s.socket(), socketFile)}
+	s.must(os.Mkdir(k.socketDir, 0o755))
+	l, err := net.Listen("unix", filepath.Join(k.socketDir, socketFile))
 	s.must(err)
-	s.must(os.Chmod(filepath.Join(k.folder, socketFile), 0o777))
+	s.must(os.Chmod(filepath.Join(k.socketDir, socketFile), 0o777))
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -40,28 +40,28 @@ func (s *server) link() *link {
 	s.Cleanup(func() {
 		_ = l.Close()
 		<-done
-		k.guard.Lock()
-		defer k.guard.Unlock()
-		for _, w := range k.ways {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		for _, w := range k.conns {
 			_, _ = w.client.Close(), w.server.Close()
 		}
 	})
 	return k
 }
 
-func (k *link) accept(l net.Listener) bool {
+func (k *proxy) accept(l net.Listener) bool {
 	client, err := l.Accept()
 	if err != nil {
 		return false
 	}
-	server, err := net.Dial("unix", k.to)
+	server, err := net.Dial("unix", k.target)
 	if err != nil {
 		_ = client.Close()
 		return true
 	}
-	k.guard.Lock()
-	defer k.guard.Unlock()
-	k.ways = append(k.ways, way{client, server})
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.conns = append(k.conns, proxyConn{client, server})
 	go func() {
 		_, _ = io.Copy(client, server)
 		_ = client.Close()
@@ -71,11 +71,11 @@ func (k *link) accept(l net.Listener) bool {
 	return true
 }
 
-// halve ends all connections at the client's end; the server does not learn of it.
-func (k *link) halve() {
-	k.guard.Lock()
-	defer k.guard.Unlock()
-	for _, w := range k.ways {
+// closeClients ends all connections at the client's end; the server does not learn of it.
+func (k *proxy) closeClients() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, w := range k.conns {
 		_ = w.client.Close()
 	}
 }

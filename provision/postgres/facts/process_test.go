@@ -9,7 +9,7 @@ import (
 )
 
 // children are the pids and titles of the postmaster's processes.
-func (s *server) children() map[int]string {
+func (s *instance) children() map[int]string {
 	found := map[int]string{}
 	proc, err := os.Open("/proc")
 	s.must(err)
@@ -45,7 +45,7 @@ func status(pid int) (parent int, state string) {
 }
 
 // find is the pid of the child whose title begins with "postgres: " and the kind given, 0 without one.
-func (s *server) find(kind string) int {
+func (s *instance) find(kind string) int {
 	for pid, title := range s.children() {
 		if strings.HasPrefix(title, "postgres: "+kind) {
 			return pid
@@ -55,9 +55,9 @@ func (s *server) find(kind string) int {
 }
 
 // child waits for a process of a kind.
-func (s *server) child(kind string) (pid int) {
+func (s *instance) child(kind string) (pid int) {
 	s.Helper()
-	s.until(s.name+" has a "+kind, func() bool {
+	s.eventually(s.name+" has a "+kind, func() bool {
 		pid = s.find(kind)
 		return pid != 0
 	})
@@ -65,43 +65,43 @@ func (s *server) child(kind string) (pid int) {
 }
 
 // sender waits for the WAL sender that serves an application name.
-func (s *server) sender(name string) (pid int) {
+func (s *instance) sender(name string) (pid int) {
 	s.Helper()
-	s.until(s.name+" has a WAL sender for "+name, func() bool {
-		pid, _ = strconv.Atoi(s.ask("select max(pid) from pg_stat_replication where application_name = '" + name + "'"))
+	s.eventually(s.name+" has a WAL sender for "+name, func() bool {
+		pid, _ = strconv.Atoi(s.query("select max(pid) from pg_stat_replication where application_name = '" + name + "'"))
 		return pid != 0
 	})
 	return pid
 }
 
 // freeze stops a process, as a hung host or a stalled disk would, and sees it stopped.
-func (s *server) freeze(pid int) {
+func (s *instance) freeze(pid int) {
 	s.Helper()
 	s.frozen = append(s.frozen, pid)
 	s.must(syscall.Kill(pid, syscall.SIGSTOP))
-	s.until("the process stands still", func() bool {
+	s.eventually("the process stands still", func() bool {
 		_, state := status(pid)
 		return state == "T"
 	})
 }
 
-// quiet freezes the background writer, the only process that writes WAL unasked: a record now and then,
+// freezeBgwriter freezes the background writer, the only process that writes WAL unasked: a record now and then,
 // which would let two standbys end at different places.
-func (s *server) quiet() *server {
+func (s *instance) freezeBgwriter() *instance {
 	s.Helper()
 	s.freeze(s.child("background writer"))
 	return s
 }
 
 // thaw lets a frozen process go on.
-func (s *server) thaw(pid int) {
+func (s *instance) thaw(pid int) {
 	s.Helper()
 	s.frozen = slices.DeleteFunc(s.frozen, func(f int) bool { return f == pid })
 	s.must(syscall.Kill(pid, syscall.SIGCONT))
 }
 
 // thawAll lets all frozen processes go on, after the server was told to end: they see that first.
-func (s *server) thawAll() {
+func (s *instance) thawAll() {
 	for _, pid := range s.frozen {
 		_ = syscall.Kill(pid, syscall.SIGCONT) // it may be gone
 	}

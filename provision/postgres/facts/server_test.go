@@ -16,8 +16,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// server is one instance: a copy of its version's template, with settings of its own.
-type server struct {
+// instance is one instance: a copy of its version's template, with settings of its own.
+type instance struct {
 	*lab
 	name   string
 	data   string
@@ -25,7 +25,7 @@ type server struct {
 	exited chan struct{} // closed when the postmaster is gone; nil before the first start
 	pid    int
 	frozen []int
-	own    *session // answers ask
+	admin  *session // answers ask
 }
 
 // defaults are the settings of every server. Quick and quiet: nothing writes WAL unasked, and no timeout
@@ -38,29 +38,29 @@ var defaults = map[string]string{
 	"wal_retrieve_retry_interval": "100ms", "wal_receiver_status_interval": "1s",
 }
 
-// folders is one stopped data directory a version, made when it is first needed.
-type folders struct {
+// templateCache is one stopped data directory a version, made when it is first needed.
+type templateCache struct {
 	sync.Mutex
-	made map[string]func() (string, error)
+	dirs map[string]func() (string, error)
 }
 
-var templates folders
+var templates templateCache
 
-func (f *folders) of(bin string) (string, error) {
+func (f *templateCache) get(bin string) (string, error) {
 	f.Lock()
-	if f.made == nil {
-		f.made = map[string]func() (string, error){}
+	if f.dirs == nil {
+		f.dirs = map[string]func() (string, error){}
 	}
-	if f.made[bin] == nil {
-		f.made[bin] = sync.OnceValues(func() (string, error) { return template(bin) })
+	if f.dirs[bin] == nil {
+		f.dirs[bin] = sync.OnceValues(func() (string, error) { return template(bin) })
 	}
-	get := f.made[bin]
+	get := f.dirs[bin]
 	f.Unlock()
 	return get()
 }
 
-func (f *folders) remove() {
-	for _, get := range f.made {
+func (f *templateCache) remove() {
+	for _, get := range f.dirs {
 		if dir, err := get(); err == nil {
 			_ = os.RemoveAll(filepath.Dir(dir))
 		}
@@ -69,11 +69,11 @@ func (f *folders) remove() {
 
 // template makes a data directory with an empty table t, and without the databases that nobody connects to.
 func template(bin string) (string, error) {
-	dir, err := os.MkdirTemp(quickDir(), "facts")
+	dir, err := os.MkdirTemp(fastTempDir(), "facts")
 	if err != nil {
 		return "", err
 	}
-	if err := own(dir); err != nil {
+	if err := chownPostgres(dir); err != nil {
 		return "", err
 	}
 	data := filepath.Join(dir, "data")
@@ -104,92 +104,92 @@ drop database template1
 	return data, nil
 }
 
-// server makes an instance that does not run yet.
-func (l *lab) server(name string) *server {
+// newInstance makes an instance that does not run yet.
+func (l *lab) newInstance(name string) *instance {
 	l.Helper()
-	from, err := templates.of(l.bin)
+	from, err := templates.get(l.bin)
 	l.must(err)
-	s := &server{lab: l, name: name, data: filepath.Join(l.dir, name), conf: maps.Clone(defaults)}
+	s := &instance{lab: l, name: name, data: filepath.Join(l.dir, name), conf: maps.Clone(defaults)}
 	l.must(exec.Command("cp", "-a", from, s.data).Run())
 	s.conf["unix_socket_directories"] = "'" + s.socket() + "'"
 	l.must(os.Mkdir(s.socket(), 0o755))
-	l.must(own(s.socket()))
-	l.servers = append(l.servers, s)
+	l.must(chownPostgres(s.socket()))
+	l.instances = append(l.instances, s)
 	return s
 }
 
 // primary makes an instance and starts it.
-func (l *lab) primary(name string) *server {
+func (l *lab) primary(name string) *instance {
 	l.Helper()
-	s := l.server(name)
+	s := l.newInstance(name)
 	s.start()
 	return s
 }
 
 // standby makes a standby of a server that was not written to yet, and waits for it to stream.
-func (l *lab) standby(name string, of *server) *server {
+func (l *lab) standby(name string, upstream *instance) *instance {
 	l.Helper()
-	s := l.server(name)
+	s := l.newInstance(name)
 	s.write("standby.signal", "")
-	s.conf["primary_conninfo"] = of.conninfo(name)
+	s.conf["primary_conninfo"] = upstream.conninfo(name)
 	s.start()
-	of.streams(s)
+	upstream.awaitStreaming(s)
 	return s
 }
 
 // conninfo is what a standby of this name has in primary_conninfo, quoted.
-func (s *server) conninfo(name string) string {
+func (s *instance) conninfo(name string) string {
 	return fmt.Sprintf("'host=%s port=5432 user=postgres application_name=%s'", s.socket(), name)
 }
 
 // socket is the folder of the server's socket. It is short: the kernel allows 107 bytes for the path.
-func (s *server) socket() string { return s.data + ".s" }
+func (s *instance) socket() string { return s.data + ".s" }
 
-func (s *server) path(name string) string { return filepath.Join(s.data, name) }
+func (s *instance) path(name string) string { return filepath.Join(s.data, name) }
 
 // write puts a file into the data directory.
-func (s *server) write(name, text string) {
+func (s *instance) write(name, text string) {
 	s.Helper()
-	folder := filepath.Dir(s.path(name))
-	if folder != s.data && os.Mkdir(folder, 0o700) == nil {
-		s.must(own(folder))
+	dir := filepath.Dir(s.path(name))
+	if dir != s.data && os.Mkdir(dir, 0o700) == nil {
+		s.must(chownPostgres(dir))
 	}
-	made := s.data + ".new" // in its place at once, since servers look at signal files when they like
-	s.must(os.WriteFile(made, []byte(text), 0o600))
-	s.must(own(made))
-	s.must(os.Rename(made, s.path(name)))
+	tmp := s.data + ".new" // in its place at once, since servers look at signal files when they like
+	s.must(os.WriteFile(tmp, []byte(text), 0o600))
+	s.must(chownPostgres(tmp))
+	s.must(os.Rename(tmp, s.path(name)))
 }
 
-func (s *server) has(name string) bool {
+func (s *instance) has(name string) bool {
 	_, err := os.Stat(s.path(name))
 	return err == nil
 }
 
-func (s *server) read(name string) string {
+func (s *instance) read(name string) string {
 	s.Helper()
 	text, err := os.ReadFile(s.path(name))
 	s.must(err)
 	return string(text)
 }
 
-func (s *server) remove(name string) {
+func (s *instance) remove(name string) {
 	s.Helper()
 	s.must(os.Remove(s.path(name)))
 }
 
-func (s *server) log() string {
+func (s *instance) log() string {
 	text, _ := os.ReadFile(s.data + ".log")
 	return string(text)
 }
 
-// logs waits for a line in the server's log.
-func (s *server) logs(line string) {
+// awaitLog waits for a line in the server's log.
+func (s *instance) awaitLog(line string) {
 	s.Helper()
-	s.until(fmt.Sprintf("%q in the log of %s", line, s.name), func() bool { return strings.Contains(s.log(), line) })
+	s.eventually(fmt.Sprintf("%q in the log of %s", line, s.name), func() bool { return strings.Contains(s.log(), line) })
 }
 
 // launch starts the postmaster without waiting for it to accept anybody.
-func (s *server) launch() {
+func (s *instance) launch() {
 	s.Helper()
 	c, err := credential()
 	s.must(err)
@@ -211,16 +211,16 @@ func (s *server) launch() {
 }
 
 // start starts the server and waits until it accepts sessions.
-func (s *server) start() {
+func (s *instance) start() {
 	s.Helper()
 	s.launch()
-	s.ready()
+	s.awaitReady()
 }
 
-// ready waits until the server accepts sessions.
-func (s *server) ready() {
+// awaitReady waits until the server accepts sessions.
+func (s *instance) awaitReady() {
 	s.Helper()
-	s.until(s.name+" accepts sessions", func() bool {
+	s.eventually(s.name+" accepts sessions", func() bool {
 		if !s.running() {
 			s.Fatalf("%s is gone", s.name)
 		}
@@ -230,7 +230,7 @@ func (s *server) ready() {
 	})
 }
 
-func (s *server) running() bool {
+func (s *instance) running() bool {
 	if s.exited == nil {
 		return false
 	}
@@ -244,30 +244,30 @@ func (s *server) running() bool {
 
 // stop ends the server by one of PostgreSQL's signals: SIGINT is fast, SIGQUIT immediate. What was frozen
 // is not waited for.
-func (s *server) stop(sig syscall.Signal) {
+func (s *instance) stop(sig syscall.Signal) {
 	s.Helper()
 	s.signal(sig)
 	s.thawAll()
-	s.gone()
+	s.awaitExit()
 }
 
-// gone waits until the postmaster has exited.
-func (s *server) gone() {
+// awaitExit waits until the postmaster has exited.
+func (s *instance) awaitExit() {
 	s.Helper()
 	select {
 	case <-s.exited:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		s.Fatalf("%s does not stop", s.name)
 	}
 }
 
-func (s *server) signal(sig syscall.Signal) {
+func (s *instance) signal(sig syscall.Signal) {
 	s.Helper()
 	s.must(syscall.Kill(s.pid, sig))
 }
 
 // discard ends the server at the end of a test, whatever state it is in.
-func (s *server) discard() {
+func (s *instance) discard() {
 	if s.exited == nil {
 		return
 	}
@@ -277,14 +277,14 @@ func (s *server) discard() {
 	s.thawAll()
 	select {
 	case <-s.exited:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		_ = syscall.Kill(s.pid, syscall.SIGKILL)
 		s.Errorf("%s did not stop at once", s.name)
 	}
 }
 
 // configure writes the settings.
-func (s *server) configure() {
+func (s *instance) configure() {
 	s.Helper()
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(s.conf)) {
@@ -294,40 +294,40 @@ func (s *server) configure() {
 }
 
 // set changes a setting's text, quoted as the file has it, and has it read.
-func (s *server) set(name, value string) {
+func (s *instance) set(name, value string) {
 	s.Helper()
 	s.conf[name] = value
 	s.reload()
 }
 
 // reload has the settings read, and waits until new sessions have them. Other processes may be later.
-func (s *server) reload() {
+func (s *instance) reload() {
 	s.Helper()
 	const loaded = "select pg_conf_load_time()"
-	before := s.fresh(loaded)
+	before := s.queryFresh(loaded)
 	s.configure()
 	s.signal(syscall.SIGHUP)
-	s.until("new settings", func() bool { return s.fresh(loaded) != before })
+	s.eventually("new settings", func() bool { return s.queryFresh(loaded) != before })
 }
 
-// names changes synchronous_standby_names, and sees to it that the checkpointer has read them: it does so
+// setSyncNames changes synchronous_standby_names, and sees to it that the checkpointer has read them: it does so
 // before it makes another checkpoint. From then on sessions wait by them.
-func (s *server) names(value string) {
+func (s *instance) setSyncNames(value string) {
 	s.Helper()
 	s.set("synchronous_standby_names", value)
-	s.ask("checkpoint")
+	s.query("checkpoint")
 }
 
 // promote makes a standby a primary the way pgctl does: a file, a signal, own polling.
-func (s *server) promote() {
+func (s *instance) promote() {
 	s.Helper()
 	s.write("promote", "")
 	s.signal(syscall.SIGUSR1)
-	s.is("select pg_is_in_recovery()", "f")
+	s.awaitResult("select pg_is_in_recovery()", "f")
 }
 
 // control reads pg_control.
-func (s *server) control() control.ControlData {
+func (s *instance) control() control.ControlData {
 	s.Helper()
 	data, err := os.ReadFile(s.path("global/pg_control"))
 	s.must(err)

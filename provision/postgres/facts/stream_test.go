@@ -20,7 +20,7 @@ type receiver struct {
 }
 
 // physical streams from the server under a name, beginning at a position; more is added to the command.
-func (s *server) physical(name, slot string, from model.LSN) *receiver {
+func (s *instance) physical(name, slot string, from model.LSN) *receiver {
 	s.Helper()
 	command := fmt.Sprintf("START_REPLICATION PHYSICAL %s", from)
 	if slot != "" {
@@ -32,8 +32,8 @@ func (s *server) physical(name, slot string, from model.LSN) *receiver {
 }
 
 // stream opens a connection and starts a stream in it. An error is the server's answer to either.
-func (s *server) stream(more, command string) (*receiver, error) {
-	c, err := s.dial(more)
+func (s *instance) stream(options, command string) (*receiver, error) {
+	c, err := s.dial(options)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (s *server) stream(more, command string) (*receiver, error) {
 	if err := f.Flush(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(s.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.Context(), waitTimeout)
 	defer cancel()
 	for {
 		message, err := c.conn.ReceiveMessage(ctx)
@@ -78,10 +78,10 @@ func (r *receiver) read() {
 	}
 }
 
-// has waits until everything up to a position was received.
-func (r *receiver) has(lsn model.LSN) {
+// awaitReceived waits until everything up to a position was received.
+func (r *receiver) awaitReceived(lsn model.LSN) {
 	r.Helper()
-	r.until("the stream brings "+lsn.String(), func() bool { return r.got.Load() >= uint64(lsn) })
+	r.eventually("the stream brings "+lsn.String(), func() bool { return r.got.Load() >= uint64(lsn) })
 }
 
 // acknowledge reports a position as written, flushed and applied.
@@ -102,15 +102,15 @@ func (r *receiver) acknowledge(lsn model.LSN) {
 // since an answer counts only when its sender has nothing left to send.
 func (r *receiver) release(w *call) {
 	r.Helper()
-	r.until(w.sqlText+" returns", func() bool {
+	r.eventually(w.sqlText+" returns", func() bool {
 		r.acknowledge(model.LSN(r.got.Load()))
-		return w.over()
+		return w.finished()
 	})
-	w.returns()
+	w.mustSucceed()
 }
 
-// hang sends a command of the replication protocol and reads nothing of what the server answers.
-func (c *session) hang(command string) {
+// sendOnly sends a command of the replication protocol and reads nothing of what the server answers.
+func (c *session) sendOnly(command string) {
 	c.Helper()
 	f := c.conn.Frontend()
 	f.Send(&pgproto3.Query{String: command})

@@ -26,8 +26,8 @@ type row struct {
 	notes map[string][]string
 }
 
-// enter is the row of a fact.
-func (t *table) enter(fact string) *row {
+// rowFor is the row of a fact.
+func (t *table) rowFor(fact string) *row {
 	t.Lock()
 	defer t.Unlock()
 	for _, r := range t.rows {
@@ -40,8 +40,8 @@ func (t *table) enter(fact string) *row {
 	return r
 }
 
-// say enters an outcome, unless it is empty, and a note.
-func (r *row) say(version, outcome, note string) {
+// record enters an outcome, unless it is empty, and a note.
+func (r *row) record(version, outcome, note string) {
 	r.Lock()
 	defer r.Unlock()
 	if outcome != "" && r.seen[version] != failed {

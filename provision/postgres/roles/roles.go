@@ -22,31 +22,31 @@ type Spec struct {
 	Databases map[string]string   // database → owner
 }
 
-// flags are what a manifest may say about a role, and the column of pg_roles that shows it.
-var flags = map[string]string{
+// flagColumns are what a manifest may say about a role, and the column of pg_roles that shows it.
+var flagColumns = map[string]string{
 	"SUPERUSER": "rolsuper", "CREATEDB": "rolcreatedb", "CREATEROLE": "rolcreaterole", "INHERIT": "rolinherit",
 	"LOGIN": "rolcanlogin", "REPLICATION": "rolreplication", "BYPASSRLS": "rolbypassrls",
 }
 
-// options are the wanted values by flag: LOGIN and INHERIT unless told otherwise, the rest not.
-func options(user string, words []string) (map[string]bool, error) {
+// parseFlags are the wanted values by flag: LOGIN and INHERIT unless told otherwise, the rest not.
+func parseFlags(user string, words []string) (map[string]bool, error) {
 	field := "users." + user
 	if user == config.AgentRole || user == config.ReplicationRole || strings.HasPrefix(user, "pg_") || user == "" {
 		return nil, model.Errorf(model.CodeInvalid, "the role name %q is taken", user).At(field)
 	}
 	wanted := map[string]bool{}
-	for flag := range flags {
+	for flag := range flagColumns {
 		wanted[flag] = flag == "LOGIN" || flag == "INHERIT"
 	}
 	for _, word := range words {
 		word = strings.ToUpper(word)
 		flag := word
-		if flags[flag] == "" {
+		if flagColumns[flag] == "" {
 			flag = strings.TrimPrefix(word, "NO")
 		}
-		if flags[flag] == "" {
+		if flagColumns[flag] == "" {
 			return nil, model.Errorf(model.CodeInvalid, "%q is no flag of a role", word).At(field).
-				WithHint("flags are %s, each also with NO in front", strings.Join(slices.Sorted(maps.Keys(flags)), ", "))
+				WithHint("flags are %s, each also with NO in front", strings.Join(slices.Sorted(maps.Keys(flagColumns)), ", "))
 		}
 		wanted[flag] = flag == word
 	}
@@ -55,37 +55,37 @@ func options(user string, words []string) (map[string]bool, error) {
 
 // Apply makes roles and databases as declared and says what it did, also when it fails midway. The
 // session is control.Instance.Connect's, in database postgres.
-func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (did []string, err error) {
+func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (applied []string, err error) {
 	for _, user := range slices.Sorted(maps.Keys(s.Users)) {
 		done, err := applyRole(ctx, conn, user, s.Users[user], s.Passwords[user])
-		did = append(did, done...)
+		applied = append(applied, done...)
 		if err != nil {
-			return did, fmt.Errorf("role %s: %w", user, err)
+			return applied, fmt.Errorf("role %s: %w", user, err)
 		}
 	}
 	for _, database := range slices.Sorted(maps.Keys(s.Databases)) {
 		done, err := applyDatabase(ctx, conn, database, s.Databases[database])
-		did = append(did, done...)
+		applied = append(applied, done...)
 		if err != nil {
-			return did, fmt.Errorf("database %s: %w", database, err)
+			return applied, fmt.Errorf("database %s: %w", database, err)
 		}
 	}
-	return did, nil
+	return applied, nil
 }
 
 // role is what the server has of a role.
 type role struct {
-	has      map[string]bool // by flag
+	flags    map[string]bool // by flag
 	verifier string
 }
 
-func find(ctx context.Context, conn *pgx.Conn, name string) (role, bool, error) {
-	r := role{has: map[string]bool{}}
-	columns, names := []string{"coalesce(rolpassword, '')"}, slices.Sorted(maps.Keys(flags))
+func findRole(ctx context.Context, conn *pgx.Conn, name string) (role, bool, error) {
+	r := role{flags: map[string]bool{}}
+	columns, names := []string{"coalesce(rolpassword, '')"}, slices.Sorted(maps.Keys(flagColumns))
 	values := make([]bool, len(names))
 	targets := []any{&r.verifier}
 	for n, flag := range names {
-		columns = append(columns, flags[flag])
+		columns = append(columns, flagColumns[flag])
 		targets = append(targets, &values[n])
 	}
 	err := conn.QueryRow(ctx, "select "+strings.Join(columns, ", ")+" from pg_authid where rolname = $1", name).
@@ -94,41 +94,41 @@ func find(ctx context.Context, conn *pgx.Conn, name string) (role, bool, error) 
 		return r, false, nil
 	}
 	for n, flag := range names {
-		r.has[flag] = values[n]
+		r.flags[flag] = values[n]
 	}
 	return r, err == nil, err
 }
 
 func applyRole(ctx context.Context, conn *pgx.Conn, name string, words []string, password string) ([]string, error) {
-	wanted, err := options(name, words)
+	wanted, err := parseFlags(name, words)
 	if err != nil {
 		return nil, err
 	}
-	is, found, err := find(ctx, conn, name)
+	current, found, err := findRole(ctx, conn, name)
 	if err != nil {
 		return nil, err
 	}
-	var did []string
+	var applied []string
 	var changes []string
 	for _, flag := range slices.Sorted(maps.Keys(wanted)) {
-		if !found || is.has[flag] != wanted[flag] {
+		if !found || current.flags[flag] != wanted[flag] {
 			changes = append(changes, map[bool]string{true: flag, false: "NO" + flag}[wanted[flag]])
 		}
 	}
 	if found && len(changes) > 0 {
-		did = append(did, fmt.Sprintf("role %s: %s", name, strings.Join(changes, " ")))
+		applied = append(applied, fmt.Sprintf("role %s: %s", name, strings.Join(changes, " ")))
 	}
-	if password != "" && !matches(is.verifier, password) {
+	if password != "" && !matches(current.verifier, password) {
 		v, err := verifier(password)
 		if err != nil {
 			return nil, err
 		}
 		changes = append(changes, "PASSWORD '"+v+"'") // has no character to be escaped
-		did = append(did, "role "+name+": password set")
+		applied = append(applied, "role "+name+": password set")
 	}
 	verb := "alter"
 	if !found {
-		verb, did = "create", []string{"role " + name + " created"}
+		verb, applied = "create", []string{"role " + name + " created"}
 	}
 	if len(changes) == 0 {
 		return nil, nil
@@ -137,24 +137,24 @@ func applyRole(ctx context.Context, conn *pgx.Conn, name string, words []string,
 	if err != nil {
 		return nil, err
 	}
-	return did, nil
+	return applied, nil
 }
 
 func applyDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) ([]string, error) {
-	var is string
-	err := conn.QueryRow(ctx, `select pg_get_userbyid(datdba) from pg_database where datname = $1`, name).Scan(&is)
+	var current string
+	err := conn.QueryRow(ctx, `select pg_get_userbyid(datdba) from pg_database where datname = $1`, name).Scan(&current)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		_, err = conn.Exec(ctx, "create database "+quote(name)+" owner "+quote(owner))
-		return said(err, "database %s created, owner %s", name, owner)
-	case err != nil || is == owner:
+		return changeIfOK(err, "database %s created, owner %s", name, owner)
+	case err != nil || current == owner:
 		return nil, err
 	}
 	_, err = conn.Exec(ctx, "alter database "+quote(name)+" owner to "+quote(owner))
-	return said(err, "database %s: owner %s instead of %s", name, owner, is)
+	return changeIfOK(err, "database %s: owner %s instead of %s", name, owner, current)
 }
 
-func said(err error, format string, args ...any) ([]string, error) {
+func changeIfOK(err error, format string, args ...any) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -173,14 +173,14 @@ var rewindFunctions = []string{
 // more rights than that takes; true when something changed. On a primary, also a closed one.
 func EnsureReplication(ctx context.Context, conn *pgx.Conn, password string) (bool, error) {
 	name := config.ReplicationRole
-	is, found, err := find(ctx, conn, name)
+	current, found, err := findRole(ctx, conn, name)
 	if err != nil {
 		return false, err
 	}
 	wanted := map[string]bool{"LOGIN": true, "REPLICATION": true, "INHERIT": true}
-	same := found && matches(is.verifier, password)
-	for flag := range flags {
-		same = same && is.has[flag] == wanted[flag]
+	same := found && matches(current.verifier, password)
+	for flag := range flagColumns {
+		same = same && current.flags[flag] == wanted[flag]
 	}
 	if same { // whoever hardens a server takes the right to connect from everybody; members look at their leader there
 		err = conn.QueryRow(ctx, `select has_database_privilege($1, 'postgres', 'connect')`, name).Scan(&same)

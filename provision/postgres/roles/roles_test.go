@@ -24,8 +24,8 @@ func TestVerifier(t *testing.T) {
 	}
 }
 
-func TestOptions(t *testing.T) {
-	wanted, err := options("app", []string{"superuser", "NOINHERIT", "nologin", "NOCREATEDB"})
+func TestParseFlags(t *testing.T) {
+	wanted, err := parseFlags("app", []string{"superuser", "NOINHERIT", "nologin", "NOCREATEDB"})
 	if err != nil || !wanted["SUPERUSER"] || wanted["INHERIT"] || wanted["LOGIN"] || wanted["CREATEDB"] {
 		t.Errorf("%v, %v", wanted, err)
 	}
@@ -38,7 +38,7 @@ func TestOptions(t *testing.T) {
 		{"pg_app", "LOGIN"},
 		{"", "LOGIN"},
 	} {
-		if _, err := options(bad.user, []string{bad.flag}); model.CodeOf(err) != model.CodeInvalid {
+		if _, err := parseFlags(bad.user, []string{bad.flag}); model.CodeOf(err) != model.CodeInvalid {
 			t.Errorf("%+v: %v", bad, err)
 		}
 	}

@@ -62,6 +62,6 @@ func matches(stored, password string) bool {
 	if err != nil {
 		return false
 	}
-	again, err := scram(password, salt, rounds)
-	return err == nil && hmac.Equal([]byte(again), []byte(stored))
+	computed, err := scram(password, salt, rounds)
+	return err == nil && hmac.Equal([]byte(computed), []byte(stored))
 }

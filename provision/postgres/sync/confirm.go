@@ -40,72 +40,72 @@ type Change struct {
 }
 
 const (
-	// stubborn is how long a WAL sender may neither follow the new names nor answer.
-	stubborn = time.Second
-	poll     = 5 * time.Millisecond
+	// staleSenderTimeout is how long a WAL sender may neither follow the new names nor answer.
+	staleSenderTimeout = time.Second
+	pollInterval       = 5 * time.Millisecond
 )
 
 // Confirm sets the names and returns the position that proves them, or an error when the context ends
 // before; then it can be run again, from the start. The proof holds for the lives that are not lost
 // when it returns.
-func Confirm(ctx context.Context, leader Primary, c Change) (model.LSN, error) {
-	if err := c.set(ctx, leader); err != nil {
+func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) {
+	if err := c.apply(ctx, primary); err != nil {
 		return 0, err
 	}
-	seen, err := leader.Observe(ctx)
+	obs, err := primary.Observe(ctx)
 	if err != nil {
 		return 0, err
 	}
-	older := map[sender]bool{} // those that may have started with other names
-	for _, s := range seen.Senders {
-		older[sender{s.PID, s.Started}] = true
+	existing := map[senderID]bool{} // those that may have started with other names
+	for _, s := range obs.Senders {
+		existing[senderID{s.PID, s.Started}] = true
 	}
-	probe, err := leader.FlushedProbe(ctx)
+	probe, err := primary.FlushedProbe(ctx)
 	if err != nil {
 		return 0, err
 	}
 	if planted.ConfirmedUnprobed.On() {
 		probe = 0
 	}
-	patience := time.After(stubborn)
-	var impatient bool
+	timeout := time.After(staleSenderTimeout)
+	var timedOut bool
 	for {
-		seen, err := leader.Observe(ctx)
+		obs, err := primary.Observe(ctx)
 		if err != nil && ctx.Err() == nil {
 			return 0, err
 		}
-		follow, missing := c.judge(seen.Senders, older, probe)
-		if err == nil && (len(follow) == 0 || planted.ConfirmedByReturned.On()) && missing == 0 {
+		blockers, missing := c.checkSenders(obs.Senders, existing, probe)
+		if err == nil && (len(blockers) == 0 || planted.ConfirmedByReturned.On()) && missing == 0 {
 			return probe, nil
 		}
-		for _, s := range follow {
-			if impatient || s.Impostor() {
-				if _, err := leader.TerminateSender(ctx, s); err != nil {
+		for _, s := range blockers {
+			if timedOut || s.Impostor() {
+				if _, err := primary.TerminateSender(ctx, s); err != nil {
 					return 0, err
 				}
 			}
 		}
 		select {
 		case <-ctx.Done():
-			return 0, unconfirmed(follow, missing, probe)
-		case <-patience:
-			impatient = true
-		case <-time.After(poll):
+			return 0, unconfirmedError(blockers, missing, probe)
+		case <-timeout:
+			timedOut = true
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// sender names a WAL sender process.
-type sender struct {
+// senderID names a WAL sender process.
+type senderID struct {
 	pid     int
 	started string
 }
 
-// judge returns the WAL senders that may still go by the old names, or are no members under a member's
+// checkSenders returns the WAL senders that may still go by the old names, or are no members under a member's
 // name, and how many members are missing that have flushed the probe.
-func (c Change) judge(
-	senders []control.Sender, older map[sender]bool, probe model.LSN,
-) (follow []control.Sender, missing int) {
+func (c Change) checkSenders(
+	senders []control.Sender, existing map[senderID]bool, probe model.LSN,
+) (blockers []control.Sender, missing int) {
 	flushed := map[model.Incarnation]bool{}
 	for _, s := range senders {
 		incarnation, _, named := model.ParseMemberName(s.Name)
@@ -119,9 +119,9 @@ func (c Change) judge(
 		// A sender that still catches up takes no acknowledgements before it has read its configuration
 		// again; but others go by the priority that it shows.
 		answered := s.State != "streaming" && s.State != "stopping" || s.Write >= probe
-		stale := slices.Contains(c.Joint, incarnation) && older[sender{s.PID, s.Started}] && (s.Priority != wanted || !answered)
+		stale := slices.Contains(c.Joint, incarnation) && existing[senderID{s.PID, s.Started}] && (s.Priority != wanted || !answered)
 		if stale || wanted > 0 && s.Impostor() {
-			follow = append(follow, s)
+			blockers = append(blockers, s)
 		}
 		if planted.WrittenIsFlushed.On() {
 			s.Flush = s.Write
@@ -130,30 +130,30 @@ func (c Change) judge(
 			flushed[incarnation] = true
 		}
 	}
-	return follow, max(0, c.Acks-len(flushed))
+	return blockers, max(0, c.Acks-len(flushed))
 }
 
-func unconfirmed(follow []control.Sender, missing int, probe model.LSN) error {
-	var why []string
+func unconfirmedError(blockers []control.Sender, missing int, probe model.LSN) error {
+	var reasons []string
 	if missing > 0 {
-		why = append(why, fmt.Sprintf("%d more members must have flushed %s", missing, probe))
+		reasons = append(reasons, fmt.Sprintf("%d more members must have flushed %s", missing, probe))
 	}
-	for _, s := range follow {
-		why = append(why, fmt.Sprintf("the WAL sender of %s (pid %d) does not follow", s.Name, s.PID))
+	for _, s := range blockers {
+		reasons = append(reasons, fmt.Sprintf("the WAL sender of %s (pid %d) does not follow", s.Name, s.PID))
 	}
-	return model.Errorf(model.CodeUnavailable, "the commit rule is not confirmed: %s", strings.Join(why, "; "))
+	return model.Errorf(model.CodeUnavailable, "the commit rule is not confirmed: %s", strings.Join(reasons, "; "))
 }
 
-// set has the names shown by a new session. Between nobody and somebody waiting the checkpointer must
+// apply has the names shown by a new session. Between nobody and somebody waiting the checkpointer must
 // follow too, which only a commit that waits, and one that is released, can show.
-func (c Change) set(ctx context.Context, leader Primary) (err error) {
+func (c Change) apply(ctx context.Context, primary Primary) (err error) {
 	if !c.FromNobody && !c.ToNobody || planted.CheckpointerNotWaited.On() {
-		return c.show(ctx, leader, c.Names)
+		return c.setAndVerify(ctx, primary, c.Names)
 	}
-	if err := c.show(ctx, leader, config.Nobody); err != nil {
+	if err := c.setAndVerify(ctx, primary, config.Nobody); err != nil {
 		return err
 	}
-	w, err := leader.StartWaiter(ctx)
+	w, err := primary.StartWaiter(ctx)
 	if err != nil {
 		return err
 	}
@@ -162,20 +162,20 @@ func (c Change) set(ctx context.Context, leader Primary) (err error) {
 			err = errors.Join(err, w.Close())
 		}
 	}()
-	w, err = seenWaiting(ctx, leader, w)
+	w, err = awaitBlockedCommit(ctx, primary, w)
 	if err != nil {
 		return err
 	}
-	if err := c.show(ctx, leader, c.Names); err != nil || c.FromNobody {
+	if err := c.setAndVerify(ctx, primary, c.Names); err != nil || c.FromNobody {
 		return err
 	}
-	return until(ctx, "a waiting commit is not released", func() (bool, error) { return w.Returned() })
+	return pollUntil(ctx, "a waiting commit is not released", func() (bool, error) { return w.Returned() })
 }
 
-// seenWaiting returns a waiter that was seen waiting: one that returned before the checkpointer knew
+// awaitBlockedCommit returns a waiter that was seen waiting: one that returned before the checkpointer knew
 // that commits wait is replaced.
-func seenWaiting(ctx context.Context, leader Primary, w *control.Waiter) (*control.Waiter, error) {
-	err := until(ctx, "commits do not wait", func() (bool, error) {
+func awaitBlockedCommit(ctx context.Context, primary Primary, w *control.Waiter) (*control.Waiter, error) {
+	err := pollUntil(ctx, "commits do not wait", func() (bool, error) {
 		waits, err := w.Waits(ctx)
 		if waits || err != nil {
 			return waits, err
@@ -187,24 +187,24 @@ func seenWaiting(ctx context.Context, leader Primary, w *control.Waiter) (*contr
 		if err := w.Close(); err != nil {
 			return false, err
 		}
-		w, err = leader.StartWaiter(ctx)
+		w, err = primary.StartWaiter(ctx)
 		return false, err
 	})
 	return w, err
 }
 
-// show sets a value and waits until a new session shows it.
-func (c Change) show(ctx context.Context, leader Primary, names string) error {
+// setAndVerify sets a value and waits until a new session shows it.
+func (c Change) setAndVerify(ctx context.Context, primary Primary, names string) error {
 	if err := c.Set(ctx, names); err != nil {
 		return err
 	}
-	return until(ctx, "the server does not show the new synchronous_standby_names", func() (bool, error) {
-		shown, err := leader.Show(ctx, "synchronous_standby_names")
+	return pollUntil(ctx, "the server does not show the new synchronous_standby_names", func() (bool, error) {
+		shown, err := primary.Show(ctx, "synchronous_standby_names")
 		return shown == names, err
 	})
 }
 
-func until(ctx context.Context, what string, done func() (bool, error)) error {
+func pollUntil(ctx context.Context, what string, done func() (bool, error)) error {
 	for {
 		ok, err := done()
 		if ok || err != nil && ctx.Err() == nil {
@@ -213,7 +213,7 @@ func until(ctx context.Context, what string, done func() (bool, error)) error {
 		select {
 		case <-ctx.Done():
 			return model.Errorf(model.CodeUnavailable, "%s: %v", what, ctx.Err())
-		case <-time.After(poll):
+		case <-time.After(pollInterval):
 		}
 	}
 }
