@@ -61,7 +61,7 @@ linters:
             - github.com/pgctl/pgctl/node/rollout
             - github.com/pgctl/pgctl/node/voters
         lower-layers:
-          files: ["${base-path}/{raftstore,provision,internal,node/api}/**", "!$test"]
+          files: ["${base-path}/{raftstore,provision,internal,node/api}/**", "!**/apitest/*", "!$test"]
           list-mode: lax
           allow:
             - github.com/pgctl/pgctl/node/api

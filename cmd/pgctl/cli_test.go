@@ -29,7 +29,7 @@ func TestCommands(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata", UpdateScripts: *update, RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
-			w := apitest.New()
+			w := apitest.New().MountFeatures(apitest.NewStore(t))
 			cfg := apitest.Start(t, w)
 			env.Values["world"] = w
 			env.Setenv("PGCTL_ADDRESS", cfg.Addresses[0])

@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"crypto/x509"
-	"slices"
 
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/model"
@@ -29,19 +28,6 @@ func (d *daemon) bearer(c *x509.Certificate) (model.Caller, bool) {
 	}
 	return caller, caller.Role != ""
 }
-
-// CreateToken stores a token, of which only the hash is known here.
-func (a apiDaemon) CreateToken(ctx context.Context, token model.Token) (uint64, error) {
-	return a.commit(ctx, raftstore.CreateToken{Token: token})
-}
-
-// RevokeToken ends one, on every daemon that hears of it.
-func (a apiDaemon) RevokeToken(ctx context.Context, name string) (uint64, error) {
-	return a.commit(ctx, raftstore.RevokeToken{Name: name})
-}
-
-// Tokens are all of them, by name.
-func (s apiState) Tokens() []model.Token { return slices.Collect(s.State.Tokens()) }
 
 // audited adds the entry for the audit log to a change that the API asked for: the store has both or neither.
 func audited(ctx context.Context, outcome string, commands ...raftstore.Command) []raftstore.Command {

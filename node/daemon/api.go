@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -26,7 +27,8 @@ func (d *daemon) apiOptions() server.Options {
 	a := apiDaemon{d}
 	return server.Options{
 		Host: d.config.Name, Version: d.version, Log: d.log, Bearer: d.bearer, Requests: d.config.RequestLimit,
-		State: a, Waiter: a, Clusters: a, Settings: a, Tokens: a, Audit: a, CA: a, Manifests: a, Operator: a, Hosts: a, Admission: a, Passwords: a, Live: d.relay, Servers: a, Snapshots: a,
+		Routes: features.Routes(d.store),
+		State:  a, Waiter: a, Clusters: a, Settings: a, Audit: a, CA: a, Manifests: a, Operator: a, Hosts: a, Admission: a, Passwords: a, Live: d.relay, Servers: a, Snapshots: a,
 	}
 }
 

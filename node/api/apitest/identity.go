@@ -54,35 +54,3 @@ func (w *World) RecordAuditEntry(_ context.Context, auditEntry model.AuditEntry,
 	w.facts.AuditEntries = append(slices.Clone(w.facts.AuditEntries), auditEntry)
 	return nil
 }
-
-// CreateToken implements server.TokenWriter.
-func (w *World) CreateToken(_ context.Context, token model.Token) (uint64, error) {
-	err := w.failing()
-	if err != nil {
-		return 0, err
-	}
-	index := w.Change(func(f *Facts) {
-		if _, there := f.Tokens[token.Name]; there {
-			err = model.Errorf(model.CodeConflict, "there is a token %s already", token.Name)
-			return
-		}
-		token.Created = Date
-		f.Tokens[token.Name] = token
-	})
-	return index, err
-}
-
-// RevokeToken implements server.TokenWriter.
-func (w *World) RevokeToken(_ context.Context, name string) (uint64, error) {
-	err := w.failing()
-	if err != nil {
-		return 0, err
-	}
-	index := w.Change(func(f *Facts) {
-		if _, there := f.Tokens[name]; !there {
-			err = model.Errorf(model.CodeNotFound, "there is no token %s", name)
-		}
-		delete(f.Tokens, name)
-	})
-	return index, err
-}

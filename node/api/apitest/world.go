@@ -4,7 +4,6 @@
 package apitest
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
@@ -18,7 +17,9 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // Facts are what an installation consists of at one moment.
@@ -29,7 +30,6 @@ type Facts struct {
 	Hosts        []*model.Host
 	Events       []model.Event
 	Settings     map[string]Value
-	Tokens       map[string]model.Token
 	AuditEntries []model.AuditEntry
 	At           uint64        // index of the last change
 	Age          time.Duration // of a picture that is not consistent
@@ -49,7 +49,8 @@ type World struct {
 	live    []api.Live
 	heard   map[string]time.Duration
 	secrets map[string]string // "cluster/user" → password
-	fail    error             // what every consistent read and every write answers, if set
+	fail    error
+	store   *raftstore.Store // backs the feature routes; nil until MountFeatures
 }
 
 // Date is that of everything that happens in a world.
@@ -61,7 +62,6 @@ func New() *World {
 		changed: make(chan struct{}), heard: map[string]time.Duration{}, secrets: map[string]string{"shop/app": "s3cret"},
 		facts: Facts{
 			Clusters: map[string]*model.Cluster{}, Leaderships: map[string]*model.Leadership{}, At: 7, Age: 40 * time.Millisecond,
-			Tokens:   map[string]model.Token{},
 			Settings: map[string]Value{"defaults": {Text: json.RawMessage(`{"version":15}`), Revision: 5}},
 		},
 	}
@@ -144,7 +144,7 @@ func (f *Facts) copy() Facts {
 		clone := *l
 		next.Leaderships[name] = &clone
 	}
-	next.Settings, next.Tokens = maps.Clone(f.Settings), maps.Clone(f.Tokens)
+	next.Settings = maps.Clone(f.Settings)
 	next.Instances, next.Events, next.AuditEntries = slices.Clone(f.Instances), slices.Clone(f.Events), slices.Clone(f.AuditEntries)
 	return next
 }
@@ -173,11 +173,22 @@ func (w *World) Fail(err error) {
 
 // Options hands the world to the handlers.
 func (w *World) Options() server.Options {
-	return server.Options{
+	options := server.Options{
 		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), Bearer: bearer,
-		State: w, Waiter: w, Clusters: w, Settings: w, Tokens: w, Audit: w, CA: w, Manifests: w, Operator: w, Hosts: w, Admission: w, Passwords: w, Live: w, Servers: w,
-		Snapshots: w,
+		State: w, Waiter: w, Clusters: w, Settings: w, Audit: w, CA: w, Manifests: w, Operator: w, Hosts: w,
+		Admission: w, Passwords: w, Live: w, Servers: w, Snapshots: w,
 	}
+	if w.store != nil {
+		options.Routes = features.Routes(w.store)
+	}
+	return options
+}
+
+// MountFeatures adds the real feature routes to Options, backed by store, and authenticates tokens against store.
+// It returns its receiver and must be called before any request is served.
+func (w *World) MountFeatures(store *raftstore.Store) *World {
+	w.store = store
+	return w
 }
 
 // bearer goes by the name in the certificate: "reader" may read, everybody else everything.
@@ -209,7 +220,7 @@ func (w *World) State(_ context.Context, consistent bool) (server.State, error) 
 	if consistent && w.fail != nil {
 		return nil, w.fail
 	}
-	return &picture{Facts: w.facts, consistent: consistent}, nil
+	return &picture{Facts: w.facts, consistent: consistent, store: w.store}, nil
 }
 
 // Wait implements server.Waiter.
@@ -233,6 +244,7 @@ func (w *World) Wait(ctx context.Context, _ string, index uint64) error {
 type picture struct {
 	Facts
 	consistent bool
+	store      *raftstore.Store
 }
 
 // Index of the picture.
@@ -314,22 +326,12 @@ func (p *picture) Settings() []api.SettingEntry {
 	return all
 }
 
-// Tokens are all of them.
-func (p *picture) Tokens() (all []model.Token) {
-	for _, name := range slices.Sorted(maps.Keys(p.Facts.Tokens)) {
-		all = append(all, p.Facts.Tokens[name])
-	}
-	return all
-}
-
 // TokenOf finds the one with a hash.
 func (p *picture) TokenOf(hash []byte) (model.Token, bool) {
-	for _, t := range p.Facts.Tokens {
-		if bytes.Equal(t.Hash, hash) {
-			return t, true
-		}
+	if p.store == nil {
+		return model.Token{}, false
 	}
-	return model.Token{}, false
+	return p.store.State().TokenOf(hash)
 }
 
 // AuditEntries are the newest.

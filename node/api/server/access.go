@@ -12,16 +12,13 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// anybody needs neither a certificate nor a token; what anybody may ask for is served on the discovery port, too.
-const anybody model.Role = ""
-
-// trustedAge is how old this daemon's state may be when a token does more than to read: it may have been revoked since.
-const trustedAge = 3 * time.Second
+// maxTokenStateAge is how old this daemon's state may be when a token does more than to read: it may have been revoked since.
+const maxTokenStateAge = 3 * time.Second
 
 // authenticate finds out who asks: by a token, or else by the certificate of the connection.
-func (s *server) authenticate(r *http.Request, needed model.Role) (model.Caller, error) {
+func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error) {
 	if scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " "); scheme != "" {
-		return s.bearer(r, needed, scheme, text)
+		return s.authenticateToken(r, route, scheme, text)
 	}
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
 		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "this needs a token or a client certificate").
@@ -35,8 +32,8 @@ func (s *server) authenticate(r *http.Request, needed model.Role) (model.Caller,
 	return caller, nil
 }
 
-// bearer finds whose token it is.
-func (s *server) bearer(r *http.Request, needed model.Role, scheme, text string) (model.Caller, error) {
+// authenticateToken finds whose token it is.
+func (s *server) authenticateToken(r *http.Request, route Route, scheme, text string) (model.Caller, error) {
 	state, err := s.State.State(r.Context(), false)
 	if err != nil {
 		return model.Caller{}, err
@@ -51,8 +48,8 @@ func (s *server) bearer(r *http.Request, needed model.Role, scheme, text string)
 		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "the token %s expired on %s", token.Name, token.Expires.UTC().Format(time.DateTime)).
 			WithHint("ask an admin for a new one, then pgctl login")
 	}
-	alone := strings.HasSuffix(r.URL.Path, "/recover") // for when the majority that could be asked is gone for good
-	if _, age := state.Index(); age > trustedAge && !alone && (needed != model.Viewer || r.Method != http.MethodGet) {
+	privileged := route.Role != model.Viewer || r.Method != http.MethodGet
+	if _, age := state.Index(); age > maxTokenStateAge && privileged && !route.WithoutQuorum {
 		if state, err = s.State.State(r.Context(), true); err != nil {
 			return model.Caller{}, err
 		}
@@ -63,13 +60,13 @@ func (s *server) bearer(r *http.Request, needed model.Role, scheme, text string)
 	return token.Caller, nil
 }
 
-// allow says whether somebody may have what a route gives. Whoever is limited to a team changes nothing that is not of
+// authorize says whether somebody may have what a route gives. Whoever is limited to a team changes nothing that is not of
 // a cluster; that it is one of the team's shows in the state that the handlers get (see picture).
-func allow(caller model.Caller, needed model.Role, ofCluster bool) error {
+func authorize(caller model.Caller, needed model.Role, scope Scope) error {
 	if !caller.Role.Includes(needed) {
 		return forbidden("%s is a %s and may not do this: it needs the role %s", caller.Name, caller.Role, needed)
 	}
-	if caller.Team != "" && !ofCluster && needed != model.Viewer {
+	if caller.Team != "" && scope == ScopeInstallation && needed != model.Viewer {
 		return forbidden("%s may change clusters of team %s, and nothing else", caller.Name, caller.Team)
 	}
 	return nil
@@ -80,18 +77,18 @@ func forbidden(format string, args ...any) error {
 		WithHint("ask an admin: pgctl token create makes a token with a role")}
 }
 
-// ofTeam refuses to declare a cluster of another team than the caller's.
-func ofTeam(ctx context.Context, wanted *model.Cluster) error {
-	if caller := callerOf(ctx); caller.Team != "" && wanted.Team != caller.Team {
+// checkTeam refuses to declare a cluster of another team than the caller's.
+func checkTeam(ctx context.Context, wanted *model.Cluster) error {
+	if caller := CallerFrom(ctx); caller.Team != "" && wanted.Team != caller.Team {
 		return forbidden("%s may declare clusters of team %s, and %s is to be of team %q", caller.Name, caller.Team, wanted.Name, wanted.Team)
 	}
 	return nil
 }
 
-// picture is the state as the caller may see it.
-func (s *server) picture(ctx context.Context, consistent bool) (State, error) {
+// visibleState is the state as the caller may see it.
+func (s *server) visibleState(ctx context.Context, consistent bool) (State, error) {
 	state, err := s.State.State(ctx, consistent)
-	if caller := callerOf(ctx); err == nil && caller.Team != "" {
+	if caller := CallerFrom(ctx); err == nil && caller.Team != "" {
 		return teamState{state, caller.Team}, nil
 	}
 	return state, err

@@ -18,48 +18,49 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
-// everything yields each operation with a path that exists.
-func everything(each func(method, path string)) {
-	for pattern, path := range server.Patterns() {
-		method, _, _ := strings.Cut(pattern, " ")
-		each(method, strings.NewReplacer("/tokens/{name}", "/tokens/old", "/hosts/{name}", "/hosts/db1",
-			"{name}", "shop", "{user}", "app", "{key}", "defaults").Replace(path))
+// allRoutes returns the routes that a daemon serves, including those of features.
+func allRoutes() []server.Route {
+	return server.AllRoutes(server.Options{Routes: features.Routes(nil)})
+}
+
+// forEachRoute calls f for every route, with the names of existing objects as path parameters.
+func forEachRoute(f func(method, path string)) {
+	names := strings.NewReplacer("/tokens/{name}", "/tokens/old", "/hosts/{name}", "/hosts/db1",
+		"{name}", "shop", "{user}", "app", "{key}", "defaults")
+	for _, route := range allRoutes() {
+		f(route.Method, api.Prefix+names.Replace(route.Path))
 	}
 }
 
-// admit puts a token into a world; its text is its name.
-func admit(w *apitest.World, role model.Role, name, team string, expires time.Time) {
+// addToken stores a token whose text is its name.
+func addToken(t *testing.T, store *raftstore.Store, role model.Role, name, team string, validity time.Duration) {
+	t.Helper()
 	hash := sha256.Sum256([]byte(name))
-	w.Change(func(f *apitest.Facts) {
-		f.Tokens[name] = model.Token{Caller: model.Caller{Name: name, Role: role, Team: team}, Hash: hash[:], Expires: expires}
-	})
-}
-
-// bear sends a request with a token.
-func bear(h http.Handler, authorization, method, path, body string) *httptest.ResponseRecorder {
-	r := httptest.NewRequest(method, path, strings.NewReader(body))
-	if authorization != "" {
-		r.Header.Set("Authorization", authorization)
+	token := model.Token{
+		Caller: model.Caller{Name: name, Role: role, Team: team}, Hash: hash[:], Expires: time.Now().Add(validity),
 	}
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
-	return w
+	if _, err := server.Commit(t.Context(), store, raftstore.CreateToken{Token: token}); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestNobodyGetsIn: who is not known gets discovery and what says nothing about anybody, whatever they show.
 func TestNobodyGetsIn(t *testing.T) {
-	world := apitest.New()
-	admit(world, model.Admin, "late", "", time.Now().Add(-time.Second))
-	admit(world, model.Admin, "good", "", time.Now().Add(time.Hour))
+	store := apitest.NewStore(t)
+	world := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Admin, "late", "", -time.Second)
+	addToken(t, store, model.Admin, "good", "", time.Hour)
 	plain := server.Public(world.Options())
-	everything(func(method, path string) {
+	forEachRoute(func(method, path string) {
 		h := server.New(world.Options()) // whoever tries all of this at one is sent away
 		public := strings.HasSuffix(path, "/endpoints") || path == "/v1/version" || path == "/v1/health" || path == "/v1/openapi.yaml"
 		for _, shown := range []string{"", "Bearer ", "Bearer wrong", "Bearer late", "Basic good", "good"} {
-			if w := bear(h, shown, method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
+			if w := apitest.DoWithAuth(h, shown, method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
 				t.Errorf("%s %s with %q: %d %s", method, path, shown, w.Code, w.Body)
 			}
 		}
@@ -69,7 +70,7 @@ func TestNobodyGetsIn(t *testing.T) {
 		if h.ServeHTTP(w, r); !public && w.Code != http.StatusUnauthorized {
 			t.Errorf("%s %s with any certificate: %d", method, path, w.Code)
 		}
-		if w := bear(plain, "Bearer good", method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusNotFound && w.Code != http.StatusMethodNotAllowed {
+		if w := apitest.DoWithAuth(plain, "Bearer good", method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusNotFound && w.Code != http.StatusMethodNotAllowed {
 			t.Errorf("%s %s on the discovery port: %d", method, path, w.Code)
 		}
 	})
@@ -77,17 +78,20 @@ func TestNobodyGetsIn(t *testing.T) {
 
 // TestRoles: a viewer reads, an operator changes clusters, an admin does the rest.
 func TestRoles(t *testing.T) {
+	store := apitest.NewStore(t)
+	addToken(t, store, model.Viewer, "old", "", time.Hour)
+	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
+		addToken(t, store, role, string(role), "", time.Hour)
+	}
 	most := map[string]bool{}
-	everything(func(method, path string) {
+	forEachRoute(func(method, path string) {
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") || strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || path == "/v1/apply"
 		for role, may := range map[model.Role]bool{
 			model.Viewer: method == "GET" && !secret, model.Operator: !secret && (method == "GET" || ofCluster), model.Admin: true,
 		} {
-			world := apitest.New()
-			admit(world, role, "me", "", time.Now().Add(time.Hour))
-			admit(world, role, "old", "", time.Now().Add(time.Hour))
-			w := bear(server.New(world.Options()), "Bearer me", method, path, "")
+			h := server.New(apitest.New().MountFeatures(store).Options())
+			w := apitest.DoWithAuth(h, "Bearer "+string(role), method, path, "")
 			if refused := w.Code == http.StatusForbidden || w.Code == http.StatusUnauthorized; refused == may {
 				t.Errorf("%s %s by a %s: %d %s", method, path, role, w.Code, w.Body)
 			}
@@ -107,10 +111,11 @@ func TestRoles(t *testing.T) {
 
 // TestTeams: whoever is limited to a team finds no other clusters, and makes none for others.
 func TestTeams(t *testing.T) {
-	world := apitest.New() // shop is of acme
+	store := apitest.NewStore(t)
+	world := apitest.New().MountFeatures(store) // shop is of acme
 	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
-		admit(world, role, "ours-"+string(role), "acme", time.Now().Add(time.Hour))
-		admit(world, role, "theirs-"+string(role), "ecom", time.Now().Add(time.Hour))
+		addToken(t, store, role, "ours-"+string(role), "acme", time.Hour)
+		addToken(t, store, role, "theirs-"+string(role), "ecom", time.Hour)
 	}
 	h := server.New(world.Options())
 	for _, c := range []struct {
@@ -134,7 +139,7 @@ func TestTeams(t *testing.T) {
 		{"ours-admin", "GET", "/v1/snapshot", "", 403, "nothing else"},
 		{"ours-operator", "POST", "/v1/clusters/shop/switchover", "", 200, "ordered"},
 	} {
-		if w := bear(h, "Bearer "+c.who, c.method, c.path, c.body); w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
+		if w := apitest.DoWithAuth(h, "Bearer "+c.who, c.method, c.path, c.body); w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
 			t.Errorf("%s %s by %s: %d %s", c.method, c.path, c.who, w.Code, w.Body)
 		}
 	}
@@ -142,55 +147,57 @@ func TestTeams(t *testing.T) {
 
 // TestLimits: who asks too often waits, and who guesses tokens; others do not notice, nor does anybody who has a certificate.
 func TestLimits(t *testing.T) {
-	world := apitest.New()
-	admit(world, model.Viewer, "busy", "", time.Now().Add(time.Hour))
-	admit(world, model.Viewer, "calm", "", time.Now().Add(time.Hour))
+	store := apitest.NewStore(t)
+	world := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Viewer, "busy", "", time.Hour)
+	addToken(t, store, model.Viewer, "calm", "", time.Hour)
 	options := world.Options()
 	options.Requests = 1
 	h := server.New(options)
 	codes := map[int]int{}
 	for range 50 {
-		codes[bear(h, "Bearer busy", "GET", "/v1/clusters", "").Code]++
+		codes[apitest.DoWithAuth(h, "Bearer busy", "GET", "/v1/clusters", "").Code]++
 	}
 	if codes[200] < 2 || codes[200] > 20 || codes[200]+codes[http.StatusTooManyRequests] != 50 {
 		t.Errorf("a busy caller: %v", codes)
 	}
-	if w := bear(h, "Bearer calm", "GET", "/v1/clusters", ""); w.Code != 200 {
+	if w := apitest.DoWithAuth(h, "Bearer calm", "GET", "/v1/clusters", ""); w.Code != 200 {
 		t.Errorf("another caller: %d %s", w.Code, w.Body)
 	}
 	clear(codes)
 	for range 50 {
-		codes[bear(h, "Bearer guess", "GET", "/v1/clusters", "").Code]++
+		codes[apitest.DoWithAuth(h, "Bearer guess", "GET", "/v1/clusters", "").Code]++
 	}
 	if codes[http.StatusUnauthorized] < 20 || codes[http.StatusTooManyRequests] < 5 {
 		t.Errorf("who guesses: %v", codes)
 	}
 	for range 50 {
-		if w := bear(h, "", "GET", "/v1/health", ""); w.Code != 200 {
+		if w := apitest.DoWithAuth(h, "", "GET", "/v1/health", ""); w.Code != 200 {
 			t.Fatalf("health: %d", w.Code)
 		}
 	}
-	if w := ask(h, "GET", "/v1/clusters", ""); w.Code != 200 {
+	if w := apitest.Do(h, "GET", "/v1/clusters", ""); w.Code != 200 {
 		t.Errorf("a certificate from the same address: %d %s", w.Code, w.Body)
 	}
 }
 
 // TestAudit: what was asked stands in the log with who and from where, also what was refused; and no secret does.
 func TestAudit(t *testing.T) {
-	world := apitest.New()
-	admit(world, model.Viewer, "eve", "", time.Now().Add(time.Hour))
+	store := apitest.NewStore(t)
+	world := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Viewer, "eve", "", time.Hour)
 	h := server.New(world.Options())
 	const same = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
-	ask(h, "POST", "/v1/apply", same)
-	ask(h, "POST", "/v1/apply?dryRun=true", `[{name: new, version: 15}]`)
-	ask(h, "GET", "/v1/clusters", "")
-	ask(h, "POST", "/v1/apply", `[{name: new, version: 15}]`)
-	ask(h, "PUT", "/v1/settings/key", `"s3cret"`)
-	ask(h, "GET", "/v1/clusters/shop/users/app/password", "")
-	ask(h, "POST", "/v1/clusters/shop/failover", `{"to":"shop-2","allowDataLoss":true}`)
-	bear(h, "Bearer eve", "DELETE", "/v1/clusters/shop", "")
-	ask(h, "DELETE", "/v1/clusters/"+strings.Repeat("a", 5000), "")
-	text := ask(h, "GET", "/v1/audit", "").Body.String()
+	apitest.Do(h, "POST", "/v1/apply", same)
+	apitest.Do(h, "POST", "/v1/apply?dryRun=true", `[{name: new, version: 15}]`)
+	apitest.Do(h, "GET", "/v1/clusters", "")
+	apitest.Do(h, "POST", "/v1/apply", `[{name: new, version: 15}]`)
+	apitest.Do(h, "PUT", "/v1/settings/key", `"s3cret"`)
+	apitest.Do(h, "GET", "/v1/clusters/shop/users/app/password", "")
+	apitest.Do(h, "POST", "/v1/clusters/shop/failover", `{"to":"shop-2","allowDataLoss":true}`)
+	apitest.DoWithAuth(h, "Bearer eve", "DELETE", "/v1/clusters/shop", "")
+	apitest.Do(h, "DELETE", "/v1/clusters/"+strings.Repeat("a", 5000), "")
+	text := apitest.Do(h, "GET", "/v1/audit", "").Body.String()
 	var log api.Audit
 	if err := json.Unmarshal([]byte(text), &log); err != nil || strings.Contains(text, "s3cret") || len(text) > 5000 {
 		t.Fatalf("%v: %d bytes: %s", err, len(text), text)
@@ -217,17 +224,18 @@ func TestAudit(t *testing.T) {
 
 // TestCutOff: a daemon that hears nothing from the servers cannot know whether a token was revoked, and lets it only read.
 func TestCutOff(t *testing.T) {
-	world := apitest.New()
-	admit(world, model.Admin, "me", "", time.Now().Add(time.Hour))
+	store := apitest.NewStore(t)
+	world := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Admin, "me", "", time.Hour)
 	world.Change(func(f *apitest.Facts) { f.Age = time.Minute })
 	world.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
 	h := server.New(world.Options())
 	for path, status := range map[string]int{"/v1/clusters": 200, "/v1/clusters/shop/users/app/password": http.StatusServiceUnavailable} {
-		if w := bear(h, "Bearer me", "GET", path, ""); w.Code != status {
+		if w := apitest.DoWithAuth(h, "Bearer me", "GET", path, ""); w.Code != status {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
 	}
-	if w := ask(h, "GET", "/v1/clusters/shop/users/app/password", ""); w.Code != 200 {
+	if w := apitest.Do(h, "GET", "/v1/clusters/shop/users/app/password", ""); w.Code != 200 {
 		t.Errorf("with a certificate: %d %s", w.Code, w.Body)
 	}
 }
@@ -271,24 +279,4 @@ func TestNobodyWaitsForTheLog(t *testing.T) {
 	default:
 	}
 	close(log.answered)
-}
-
-// TestTokenOpensUntilItIsRevoked follows a token from its making to its end.
-func TestTokenOpensUntilItIsRevoked(t *testing.T) {
-	h := server.New(apitest.New().Options())
-	made := ask(h, "POST", "/v1/tokens", `{"name":"ci","role":"operator"}`).Body.String()
-	_, text, _ := strings.Cut(made, `"text":"`)
-	text, _, _ = strings.Cut(text, `"`)
-	if w := bear(h, "Bearer "+text, "DELETE", "/v1/clusters/shop", ""); w.Code != 200 {
-		t.Fatalf("%d %s", w.Code, w.Body)
-	}
-	if list := ask(h, "GET", "/v1/tokens", "").Body.String(); strings.Contains(list, text) || !strings.Contains(list, `"name":"ci"`) {
-		t.Errorf("the list: %s", list)
-	}
-	if w := ask(h, "DELETE", "/v1/tokens/ci", ""); w.Code != 200 {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
-	if w := bear(h, "Bearer "+text, "GET", "/v1/clusters", ""); w.Code != http.StatusUnauthorized {
-		t.Errorf("revoked: %d %s", w.Code, w.Body)
-	}
 }

@@ -36,8 +36,8 @@ var statuses = map[model.Code]int{
 	model.CodeInternal:     http.StatusInternalServerError,
 }
 
-// fail answers with an error in the one shape that they have.
-func (s *server) fail(w http.ResponseWriter, r *http.Request, err error) {
+// writeError answers with an error in the one shape that they have.
+func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() == context.Canceled {
 		return // nobody reads the answer
 	}
@@ -46,8 +46,8 @@ func (s *server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		status = e.status
 	}
 	e, ok := errors.AsType[*model.Error](err)
-	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		e, ok = model.Errorf(model.CodeInvalid, "the body is larger than %d KiB", maxBody>>10).
+	if tooLarge, is := errors.AsType[*http.MaxBytesError](err); is {
+		e, ok = model.Errorf(model.CodeInvalid, "request body is larger than %d KiB", tooLarge.Limit>>10).
 			WithHint("apply a large manifest in several parts"), true
 		status = http.StatusRequestEntityTooLarge
 	}
@@ -73,8 +73,8 @@ func (s *server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	_, _ = w.Write(body) // a client that is gone needs no answer
 }
 
-// readJSON reads a body strictly: one value, known fields only. An empty body leaves the value as it is.
-func readJSON(r *http.Request, into any) error {
+// ReadJSON reads a body strictly: one value, known fields only. An empty body leaves the value as it is.
+func ReadJSON(r *http.Request, into any) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return badBody(err)

@@ -1,18 +1,10 @@
 package server
 
-import "testing"
+// Exported for tests.
+var (
+	OpenAPIDocument = openAPIDocument
+	StatusByCode    = statuses
+)
 
-// Patterns are all routes, in the mux's notation, and their paths.
-func Patterns() map[string]string {
-	out := map[string]string{}
-	for _, r := range routes() {
-		out[r.method+" "+r.path] = r.path
-	}
-	return out
-}
-
-// Described holds an answer against the OpenAPI document.
-func Described(t *testing.T, method, pattern string, status int, contentType string, body []byte) {
-	t.Helper()
-	checkAnswer(t, readOpenAPI(t), method, pattern, status, contentType, body)
-}
+// AllRoutes returns the routes that New(options) serves.
+func AllRoutes(options Options) []Route { return newServer(options).routes() }

@@ -1,8 +1,6 @@
 package server_test
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -17,25 +15,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// ask sends a request with a verified certificate.
-func ask(h http.Handler, method, path, body string) *httptest.ResponseRecorder {
-	r := httptest.NewRequest(method, path, strings.NewReader(body))
-	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
-	return w
-}
-
 // pattern finds the route of a path, by trying the mux's own rules.
 func pattern(t *testing.T, method, path string) string {
 	t.Helper()
 	mux := http.NewServeMux()
-	for p := range server.Patterns() {
-		mux.Handle(p, http.NotFoundHandler())
+	for _, route := range allRoutes() {
+		mux.Handle(route.Method+" "+api.Prefix+route.Path, http.NotFoundHandler())
 	}
 	path, _, _ = strings.Cut(path, "?")
 	_, p := mux.Handler(httptest.NewRequest(method, path, nil))
-	return server.Patterns()[p]
+	return strings.TrimPrefix(p, method+" ")
 }
 
 func TestAnswers(t *testing.T) {
@@ -45,6 +34,7 @@ func TestAnswers(t *testing.T) {
 		change = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 9MB}, size: 1Gi}]`
 		same   = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
 	)
+	store := apitest.NewStore(t)
 	for _, c := range []struct {
 		name, method, path, body string
 		status                   int
@@ -119,7 +109,7 @@ func TestAnswers(t *testing.T) {
 		{"replaced", "POST", "/v1/hosts/db1/replaced", `{"fingerprint":"00"}`, 200, `what db1 was before`},
 		{"admit", "POST", "/v1/hosts", `{"name":"db9","address":"10.0.0.19","key":"AAAA"}`, 200, `"servers":[{"name":"db-1"`},
 		{"admit another of that name", "POST", "/v1/hosts", `{"name":"db1","address":"10.0.0.19","key":"AAAA"}`, 409, `a host db1 already`},
-		{"revoke nobody", "DELETE", "/v1/tokens/ci", "", 404, `no token ci`},
+		{"revoke unknown token", "DELETE", "/v1/tokens/other", "", 404, `"code":"not_found"`},
 		{"put bad setting", "PUT", "/v1/settings/x", `text`, 400, `not JSON`},
 		{"snapshot", "GET", "/v1/snapshot", "", 200, `snapshot of the world`},
 		{"restore", "PUT", "/v1/snapshot", `snapshot of the world`, 200, `unknown`},
@@ -129,15 +119,16 @@ func TestAnswers(t *testing.T) {
 		{"openapi", "GET", "/v1/openapi.yaml", "", 200, `openapi: 3.1.0`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := server.New(apitest.New().Options())
-			w := ask(h, c.method, c.path, c.body)
+			h := server.New(apitest.New().MountFeatures(store).Options())
+			w := apitest.Do(h, c.method, c.path, c.body)
 			if w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
 				t.Fatalf("%d %s\nwanted %d with %s", w.Code, w.Body, c.status, c.has)
 			}
 			if c.status == 200 && (w.Header().Get(api.HeaderIndex) == "" || w.Header().Get(api.HeaderAge) == "") {
 				t.Errorf("index or age is missing in %v", w.Header())
 			}
-			server.Described(t, c.method, pattern(t, c.method, c.path), w.Code, w.Header().Get("Content-Type"), w.Body.Bytes())
+			contentType := w.Header().Get("Content-Type")
+			checkAnswer(t, readOpenAPI(t), c.method, pattern(t, c.method, c.path), w.Code, contentType, w.Body.Bytes())
 		})
 	}
 }
@@ -160,7 +151,7 @@ func TestErrors(t *testing.T) {
 		{"large body", "PUT", "/v1/clusters/shop", big, 413, model.CodeInvalid, "larger"},
 		{"large setting", "PUT", "/v1/settings/x", big, 413, model.CodeInvalid, "larger"},
 	} {
-		got := ask(h, c.method, c.path, c.body)
+		got := apitest.Do(h, c.method, c.path, c.body)
 		e := &model.Error{}
 		if err := json.Unmarshal(got.Body.Bytes(), e); err != nil {
 			t.Fatalf("%s: %v in %s", c.name, err, got.Body)
@@ -174,11 +165,11 @@ func TestErrors(t *testing.T) {
 	} {
 		w.Fail(err)
 		for _, path := range []string{"/v1/clusters?consistent=true", "/v1/clusters/shop/endpoints?consistent=1"} {
-			if got := ask(h, "GET", path, ""); got.Code != status {
+			if got := apitest.Do(h, "GET", path, ""); got.Code != status {
 				t.Errorf("%v: %d %s", err, got.Code, got.Body)
 			}
 		}
-		if got := ask(h, "GET", "/v1/clusters/shop", ""); got.Code != 200 {
+		if got := apitest.Do(h, "GET", "/v1/clusters/shop", ""); got.Code != 200 {
 			t.Errorf("local reads must go on: %d %s", got.Code, got.Body)
 		}
 	}
@@ -197,7 +188,7 @@ func TestDeletedCluster(t *testing.T) {
 		{"POST", "/v1/clusters/shop/undelete", "", 200},
 		{"POST", "/v1/apply", `[{name: shop, version: 15, instances: 3}]`, 200},
 	} {
-		if w := ask(h, c.method, c.path, c.body); w.Code != c.status {
+		if w := apitest.Do(h, c.method, c.path, c.body); w.Code != c.status {
 			t.Fatalf("%s %s: %d %s", c.method, c.path, w.Code, w.Body)
 		}
 	}
@@ -206,12 +197,12 @@ func TestDeletedCluster(t *testing.T) {
 func TestWait(t *testing.T) {
 	w := apitest.New()
 	h := server.New(w.Options())
-	if got := ask(h, "GET", "/v1/clusters/shop?index=7&wait=1ms", ""); got.Code != 200 {
+	if got := apitest.Do(h, "GET", "/v1/clusters/shop?index=7&wait=1ms", ""); got.Code != 200 {
 		t.Fatalf("nothing happened in time: %d %s", got.Code, got.Body)
 	}
 	answered := make(chan string)
 	go func() {
-		answered <- ask(h, "GET", "/v1/clusters/shop/endpoints?index=7&wait=30s", "").Header().Get(api.HeaderIndex)
+		answered <- apitest.Do(h, "GET", "/v1/clusters/shop/endpoints?index=7&wait=30s", "").Header().Get(api.HeaderIndex)
 	}()
 	select {
 	case index := <-answered:

@@ -13,7 +13,7 @@ const gone = 10 * time.Second
 
 // host is the one that a request names.
 func (s *server) host(r *http.Request) (*model.Host, error) {
-	state, err := s.picture(r.Context(), false)
+	state, err := s.visibleState(r.Context(), false)
 	if err != nil {
 		return nil, err
 	}
@@ -52,9 +52,9 @@ func (s *server) setDrained(w http.ResponseWriter, r *http.Request, drained bool
 		if h.Server {
 			what += ", and its part of the replicated state,"
 		}
-		return changed(w, index, what+" move to other hosts")
+		return WriteChanged(w, index, what+" move to other hosts")
 	}
-	return changed(w, index, h.Name+" may carry instances again")
+	return WriteChanged(w, index, h.Name+" may carry instances again")
 }
 
 // removeHost refuses what would come back by itself, or be missed.
@@ -76,29 +76,29 @@ func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return changed(w, index, "host "+h.Name+" is removed")
+	return WriteChanged(w, index, "host "+h.Name+" is removed")
 }
 
 // admit gives a new host its certificate, and what it needs to find the others.
 func (s *server) admit(w http.ResponseWriter, r *http.Request) error {
 	var newcomer api.Newcomer
-	if err := readJSON(r, &newcomer); err != nil {
+	if err := ReadJSON(r, &newcomer); err != nil {
 		return err
 	}
-	remark(r.Context(), api.HostAddress{Name: newcomer.Name, Address: newcomer.Address})
+	SetAuditDetail(r.Context(), api.HostAddress{Name: newcomer.Name, Address: newcomer.Address})
 	out, err := s.Admission.Admit(r.Context(), newcomer)
 	if err != nil {
 		return err
 	}
 	out.Meta = s.now()
 	w.Header().Set("Cache-Control", "no-store")
-	return answer(w, out.Meta, out)
+	return WriteJSON(w, out.Meta, out)
 }
 
 // replaceHost lets the machine that a host was before open nothing any more.
 func (s *server) replaceHost(w http.ResponseWriter, r *http.Request) error {
 	var body api.Replaced
-	if err := readJSON(r, &body); err != nil {
+	if err := ReadJSON(r, &body); err != nil {
 		return err
 	}
 	h, err := s.host(r)
@@ -109,7 +109,7 @@ func (s *server) replaceHost(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return changed(w, index, "what "+h.Name+" was before opens nothing any more")
+	return WriteChanged(w, index, "what "+h.Name+" was before opens nothing any more")
 }
 
 // recoverGroup has this daemon go on alone, if it is the one that is named: no other can.
@@ -118,12 +118,12 @@ func (s *server) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeRefused, "this is %s, not %s", s.Host, name).WithHint("--address with the API of %s asks it", name)
 	}
 	var body api.Recovery
-	if err := readJSON(r, &body); err != nil {
+	if err := ReadJSON(r, &body); err != nil {
 		return err
 	}
 	index, err := s.Servers.Recover(r.Context(), body.Lost)
 	if err != nil {
 		return err
 	}
-	return changed(w, index, s.Host+" begins a new group with the state that it has; others join when they are heard")
+	return WriteChanged(w, index, s.Host+" begins a new group with the state that it has; others join when they are heard")
 }

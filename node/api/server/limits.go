@@ -1,7 +1,6 @@
 package server
 
 import (
-	"net"
 	"net/http"
 	"sync"
 
@@ -60,18 +59,15 @@ func tooMany(w http.ResponseWriter, format string, args ...any) error {
 	return &statusError{http.StatusTooManyRequests, model.Errorf(model.CodeUnavailable, format, args...)}
 }
 
-// known finds out who asks, and lets nobody guess tokens, nor ask so much that others wait. Certificates cannot be guessed:
+// authenticateWithLimits finds out who asks, and lets nobody guess tokens, nor ask so much that others wait. Certificates cannot be guessed:
 // they are let in from any address.
-func (s *server) known(w http.ResponseWriter, r *http.Request, needed model.Role) (model.Caller, error) {
-	address, _, err := net.SplitHostPort(r.RemoteAddr)
-	if err != nil {
-		address = r.RemoteAddr
-	}
+func (s *server) authenticateWithLimits(w http.ResponseWriter, r *http.Request, route Route) (model.Caller, error) {
+	address := clientAddress(r)
 	guesses, shown := s.guesses.limiter(address), r.Header.Get("Authorization") != ""
 	if shown && guesses.Tokens() < 1 {
 		return model.Caller{}, tooMany(w, "%s has shown too many wrong tokens", address)
 	}
-	caller, err := s.authenticate(r, needed)
+	caller, err := s.authenticate(r, route)
 	if err != nil {
 		if shown && model.CodeOf(err) == model.CodeUnauthorized {
 			guesses.Allow()

@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"encoding/json"
@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -49,7 +50,7 @@ type schema struct {
 
 // parseOpenAPI reads the document once; it is large.
 var parseOpenAPI = sync.OnceValues(func() (doc openAPIDoc, err error) {
-	err = yaml.Unmarshal(openAPIDocument, &doc)
+	err = yaml.Unmarshal(server.OpenAPIDocument, &doc)
 	return doc, err
 })
 
@@ -65,16 +66,16 @@ func readOpenAPI(t *testing.T) openAPIDoc {
 func TestOpenAPIHasExactlyTheRoutes(t *testing.T) {
 	doc := readOpenAPI(t)
 	var served, described []string
-	for _, r := range routes() {
-		path := strings.TrimPrefix(r.path, api.Prefix)
-		served = append(served, r.method+" "+path)
-		o := doc.Paths[path][strings.ToLower(r.method)]
-		if public := o.Security != nil && len(*o.Security) == 0; public != (r.needs == anybody) {
-			t.Errorf("%s %s: served to anybody: %v, described so: %v", r.method, path, !public, public)
+	for _, r := range allRoutes() {
+		path := r.Path
+		served = append(served, r.Method+" "+path)
+		o := doc.Paths[path][strings.ToLower(r.Method)]
+		if public := o.Security != nil && len(*o.Security) == 0; public != (r.Role == server.Anonymous) {
+			t.Errorf("%s %s: served to anybody: %v, described so: %v", r.Method, path, !public, public)
 		}
 		for _, status := range []string{"401", "403", "429", "500", "503"} {
-			if _, ok := o.Responses[status]; !ok && r.needs != anybody {
-				t.Errorf("%s %s: status %s is not described", r.method, path, status)
+			if _, ok := o.Responses[status]; !ok && r.Role != server.Anonymous {
+				t.Errorf("%s %s: status %s is not described", r.Method, path, status)
 			}
 		}
 	}
@@ -93,7 +94,7 @@ func TestOpenAPIHasExactlyTheRoutes(t *testing.T) {
 func TestOpenAPIStatuses(t *testing.T) {
 	doc := readOpenAPI(t)
 	known := []string{"200", "403", "413", "429"}
-	for _, status := range statuses {
+	for _, status := range server.StatusByCode {
 		known = append(known, jsonText(t, status))
 	}
 	for path, operations := range doc.Paths {

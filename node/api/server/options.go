@@ -22,12 +22,13 @@ type Options struct {
 	Requests int
 	// Bearer says who the bearer of a verified certificate is; false when it states no role.
 	Bearer func(*x509.Certificate) (model.Caller, bool)
+	// Routes are the routes of feature packages.
+	Routes []Route
 
 	State     Reader
 	Waiter    Waiter
 	Clusters  Writer
 	Settings  SettingWriter
-	Tokens    TokenWriter
 	Audit     AuditWriter
 	CA        CA
 	Manifests Manifests
@@ -54,42 +55,27 @@ type Reader interface {
 	State(ctx context.Context, consistent bool) (State, error)
 }
 
-// State is one unchanging picture of the replicated state. What it returns must not be modified.
+// State is an immutable snapshot of the replicated state. Callers must not modify the values it returns.
 type State interface {
-	Declarations
-	Assignments
-	Records
-	// Index of the picture, and how old it is; 0 when it was read consistently.
+	// Index returns the index and age of the snapshot. The age of a consistent snapshot is 0.
 	Index() (uint64, time.Duration)
-}
 
-// Declarations are the clusters of a picture, deleted ones included.
-type Declarations interface {
 	Cluster(name string) (*model.Cluster, bool)
-	Clusters() iter.Seq[*model.Cluster]                  // by name
-	Leadership(cluster string) (*model.Leadership, bool) // none until an instance was assigned
-}
-
-// Assignments are the hosts of a picture and what they carry.
-type Assignments interface {
-	Instances(cluster string) []*model.Instance // by ordinal; of all clusters when cluster is empty
-	Hosts() []*model.Host                       // by name
+	Clusters() iter.Seq[*model.Cluster]                  // sorted by name; includes deleted clusters
+	Leadership(cluster string) (*model.Leadership, bool) // not found until an instance has been placed
+	Instances(cluster string) []*model.Instance          // sorted by ordinal; "" selects all clusters
 	Host(name string) (*model.Host, bool)
-}
-
-// Records are the logs, the operator configuration and the tokens of a picture.
-type Records interface {
-	// Events newer than index after, oldest first, at most limit: the oldest of them when after is not 0,
-	// the newest otherwise. Events of one index are not cut apart: the answer may be longer for them. Of one
-	// cluster, or of all when cluster is empty.
-	Events(after uint64, cluster string, limit int) []model.Event
+	Hosts() []*model.Host // sorted by name
 	Setting(key string) (value []byte, revision uint64, found bool)
 	Settings() []api.SettingEntry // sorted by key
-	Tokens() []model.Token        // sorted by name
-	// TokenOf finds the token whose text has a SHA-256 hash.
-	TokenOf(hash []byte) (model.Token, bool)
-	// AuditEntries are the newest entries of the audit log, oldest first.
+
+	// Events returns the first limit events with an index greater than after, or the last limit events if after is 0,
+	// oldest first. It may exceed limit to keep the events of one index together. An empty cluster selects all.
+	Events(after uint64, cluster string, limit int) []model.Event
+	// AuditEntries returns the last limit entries of the audit log, oldest first.
 	AuditEntries(limit int) []model.AuditEntry
+	// TokenOf returns the token with the given SHA-256 hash, for authentication.
+	TokenOf(hash []byte) (model.Token, bool)
 }
 
 // Waiter blocks until something about a cluster (about anything when cluster is empty; events count) is
@@ -112,12 +98,6 @@ type Writer interface {
 // a new one, nil for whatever there is.
 type SettingWriter interface {
 	PutSetting(ctx context.Context, key string, value json.RawMessage, revision *uint64) (uint64, error)
-}
-
-// TokenWriter makes and ends tokens.
-type TokenWriter interface {
-	CreateToken(ctx context.Context, token model.Token) (uint64, error)
-	RevokeToken(ctx context.Context, name string) (uint64, error)
 }
 
 // AuditWriter records what was not recorded with a change (see Audited).

@@ -21,16 +21,16 @@ var done = map[api.OrderKind]string{
 // orders takes an order that is no change of the declaration.
 func (s *server) orders(w http.ResponseWriter, r *http.Request) error {
 	var o api.Order
-	if err := readJSON(r, &o); err != nil {
+	if err := ReadJSON(r, &o); err != nil {
 		return err
 	}
-	remark(r.Context(), o)
+	SetAuditDetail(r.Context(), o)
 	state, c, err := s.one(r)
 	if err != nil {
 		return err
 	}
 	if done[o.Do] != "" {
-		askingOf(r.Context()).order = string(o.Do)
+		requestInfoFrom(r.Context()).operation = string(o.Do)
 	}
 	var names []string
 	for _, i := range state.Instances(c.Name) {
@@ -47,7 +47,7 @@ func (s *server) orders(w http.ResponseWriter, r *http.Request) error {
 	if o.Do == api.OrderRestart && o.At != nil {
 		text = "a restart of " + c.Name + " is scheduled"
 	}
-	return changed(w, index, text)
+	return WriteChanged(w, index, text)
 }
 
 // checkOrder refuses what cannot mean anything.

@@ -40,7 +40,7 @@ func (s *server) state(r *http.Request, cluster string) (State, error) {
 			return nil, model.Errorf(model.CodeUnavailable, "the request was given up: %v", err)
 		}
 	}
-	return s.picture(r.Context(), consistent)
+	return s.visibleState(r.Context(), consistent)
 }
 
 // flag reads a query parameter that is true or false; missing is false.
@@ -73,8 +73,8 @@ func meta(state State) api.Meta {
 	return api.Meta{Index: index, AgeMs: age.Milliseconds()}
 }
 
-// answer writes JSON with the headers that every answer has.
-func answer(w http.ResponseWriter, m api.Meta, body any) error {
+// WriteJSON writes JSON with the headers that every answer has.
+func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
 	var buffer bytes.Buffer
 	if err := json.NewEncoder(&buffer).Encode(body); err != nil {
 		return err
@@ -109,7 +109,7 @@ func (s *server) clusters(w http.ResponseWriter, r *http.Request) error {
 		line.Hosts = slices.Compact(line.Hosts)
 		out.Clusters = append(out.Clusters, line)
 	}
-	return answer(w, out.Meta, out)
+	return WriteJSON(w, out.Meta, out)
 }
 
 // cluster shows one.
@@ -118,14 +118,14 @@ func (s *server) cluster(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if !callerOf(r.Context()).Role.Includes(model.Operator) {
+	if !CallerFrom(r.Context()).Role.Includes(model.Operator) {
 		c = s.Manifests.Hide(c)
 	}
 	out, err := s.detail(state, c)
 	if err != nil {
 		return err
 	}
-	return answer(w, out.Meta, out)
+	return WriteJSON(w, out.Meta, out)
 }
 
 // one takes the picture that the query asks for, and the cluster of the path.
@@ -187,7 +187,7 @@ func (s *server) status(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	m := meta(state)
-	return answer(w, m, api.Status{Meta: m, ClusterStatus: s.judge(state, c)})
+	return WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: s.judge(state, c)})
 }
 
 // statuses judges all, the worst first.
@@ -209,7 +209,7 @@ func (s *server) statuses(w http.ResponseWriter, r *http.Request) error {
 		}
 		return 0
 	})
-	return answer(w, out.Meta, out)
+	return WriteJSON(w, out.Meta, out)
 }
 
 // hosts lists them with what they carry.
@@ -233,7 +233,7 @@ func (s *server) hosts(w http.ResponseWriter, r *http.Request) error {
 		}
 		out.Hosts = append(out.Hosts, detail)
 	}
-	return answer(w, out.Meta, out)
+	return WriteJSON(w, out.Meta, out)
 }
 
 // servers lists the Raft group.
@@ -243,7 +243,7 @@ func (s *server) servers(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	out.Meta = s.now()
-	return answer(w, out.Meta, out)
+	return WriteJSON(w, out.Meta, out)
 }
 
 // now is the meta of answers that are not made from a picture.
@@ -255,13 +255,13 @@ func (s *server) now() api.Meta {
 // version of this daemon.
 func (s *server) version(w http.ResponseWriter, _ *http.Request) error {
 	m := s.now()
-	return answer(w, m, api.Version{Meta: m, Version: s.Version, Go: runtime.Version(), Host: s.Host})
+	return WriteJSON(w, m, api.Version{Meta: m, Version: s.Version, Go: runtime.Version(), Host: s.Host})
 }
 
 // health answers as long as the daemon does.
 func (s *server) health(w http.ResponseWriter, _ *http.Request) error {
 	m := s.now()
-	return answer(w, m, api.Alive{Meta: m, Status: "ok", Host: s.Host})
+	return WriteJSON(w, m, api.Alive{Meta: m, Status: "ok", Host: s.Host})
 }
 
 // settings lists the operator configuration.
@@ -271,7 +271,7 @@ func (s *server) settings(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	m := meta(state)
-	return answer(w, m, api.Settings{Meta: m, Settings: state.Settings()})
+	return WriteJSON(w, m, api.Settings{Meta: m, Settings: state.Settings()})
 }
 
 // setting reads a value of the operator configuration.
@@ -286,5 +286,5 @@ func (s *server) setting(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeNotFound, "there is no setting %q", key)
 	}
 	m := meta(state)
-	return answer(w, m, api.Setting{Meta: m, Key: key, Value: value, Revision: revision})
+	return WriteJSON(w, m, api.Setting{Meta: m, Key: key, Value: value, Revision: revision})
 }

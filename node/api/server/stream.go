@@ -57,7 +57,7 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) error {
 		return s.follow(w, r, state, list, after)
 	}
 	m := meta(state)
-	return answer(w, m, api.Events{Meta: m, Events: append([]model.Event{}, list...)})
+	return WriteJSON(w, m, api.Events{Meta: m, Events: append([]model.Event{}, list...)})
 }
 
 // follow writes events as they come, a line of JSON each, or as server-sent events, until the reader or
@@ -97,7 +97,7 @@ func (s *server) follow(w http.ResponseWriter, r *http.Request, state State, lis
 			after = max(after, 1)
 		}
 		var err error
-		if state, err = s.picture(r.Context(), false); err != nil {
+		if state, err = s.visibleState(r.Context(), false); err != nil {
 			return nil
 		}
 		list = state.Events(after, cluster, maxEvents)
@@ -163,6 +163,6 @@ func (s *server) restoreSnapshot(w http.ResponseWriter, r *http.Request) error {
 	if err := s.Snapshots.Restore(r.Context(), r.Body); err != nil {
 		return err
 	}
-	return changed(w, s.now().Index, "the state is restored; the leadership of every cluster is unknown until its "+
+	return WriteChanged(w, s.now().Index, "the state is restored; the leadership of every cluster is unknown until its "+
 		"leader confirms it or an operator names one")
 }

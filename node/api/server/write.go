@@ -22,9 +22,9 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	asking := askingOf(r.Context())
-	if asking.changes = !dryRun; !dryRun {
-		if err := allow(asking.caller, model.Operator, true); err != nil {
+	info := requestInfoFrom(r.Context())
+	if info.audited = !dryRun; !dryRun {
+		if err := authorize(info.caller, model.Operator, ScopeHandler); err != nil {
 			return err
 		}
 	}
@@ -39,7 +39,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 	if len(documents) == 0 {
 		return model.Errorf(model.CodeInvalid, "the manifest declares nothing")
 	}
-	state, err := s.picture(r.Context(), !dryRun)
+	state, err := s.visibleState(r.Context(), !dryRun)
 	if err != nil {
 		return err
 	}
@@ -64,15 +64,15 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		if dryRun || out.Clusters[i].Action == api.ActionNone {
 			continue
 		}
-		asking.auditEntry.Cluster, changes = wanted[i].Name, true
+		info.entry.Cluster, changes = wanted[i].Name, true
 		index, err := s.Clusters.PutCluster(r.Context(), wanted[i])
 		if err != nil {
 			return err // those before it are applied; applying all again is harmless
 		}
 		out.Clusters[i].Revision, out.Meta = index, api.Meta{Index: index}
 	}
-	asking.changes = changes // what is as it was wanted is no news
-	return answer(w, out.Meta, out)
+	info.audited = changes // what is as it was wanted is no news
+	return WriteJSON(w, out.Meta, out)
 }
 
 // fileName is what messages call a manifest: what whoever sends it calls it, unless that is no name.
@@ -98,7 +98,7 @@ func (s *server) plan(r *http.Request, state State, wanted *model.Cluster) (api.
 	} else {
 		current = nil
 	}
-	if err := ofTeam(r.Context(), wanted); err != nil {
+	if err := checkTeam(r.Context(), wanted); err != nil {
 		return out, err
 	}
 	plan, err := s.Manifests.Plan(r.Context(), state, current, wanted)
@@ -115,7 +115,7 @@ func (s *server) plan(r *http.Request, state State, wanted *model.Cluster) (api.
 // putCluster replaces one declaration; the revision in the body is the one that is replaced.
 func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 	var wanted model.Cluster
-	if err := readJSON(r, &wanted); err != nil {
+	if err := ReadJSON(r, &wanted); err != nil {
 		return err
 	}
 	if name := r.PathValue("name"); wanted.Name != name {
@@ -124,7 +124,7 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 	if wanted.Deleted != nil {
 		return model.Errorf(model.CodeInvalid, "a declaration cannot delete").At("deleted").WithHint("use DELETE")
 	}
-	state, err := s.picture(r.Context(), true)
+	state, err := s.visibleState(r.Context(), true)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 	if _, err := s.Clusters.PutCluster(r.Context(), wanted); err != nil {
 		return err
 	}
-	if state, err = s.picture(r.Context(), true); err != nil {
+	if state, err = s.visibleState(r.Context(), true); err != nil {
 		return err
 	}
 	c, ok := state.Cluster(wanted.Name)
@@ -150,7 +150,7 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, out.Meta, out)
+	return WriteJSON(w, out.Meta, out)
 }
 
 // deleteCluster stops a cluster and keeps its data. Deleting it again changes how long.
@@ -167,19 +167,19 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if c.Deleted != nil && !r.URL.Query().Has("keep") { // the answer may have been lost
-		return changed(w, c.Revision, "cluster "+c.Name+" is deleted already; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
+		return WriteChanged(w, c.Revision, "cluster "+c.Name+" is deleted already; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
 	}
 	index, err := s.Clusters.DeleteCluster(r.Context(), c.Name, keep)
 	if err != nil {
 		return err
 	}
-	return changed(w, index, "cluster "+c.Name+" is deleted; its data is kept for "+api.FormatDuration(keep))
+	return WriteChanged(w, index, "cluster "+c.Name+" is deleted; its data is kept for "+api.FormatDuration(keep))
 }
 
-// changed answers an order.
-func changed(w http.ResponseWriter, index uint64, message string) error {
+// WriteChanged answers an order.
+func WriteChanged(w http.ResponseWriter, index uint64, message string) error {
 	m := api.Meta{Index: index}
-	return answer(w, m, api.Changed{Meta: m, Message: message})
+	return WriteJSON(w, m, api.Changed{Meta: m, Message: message})
 }
 
 // undelete takes a deletion back.
@@ -195,7 +195,7 @@ func (s *server) undelete(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return changed(w, index, "cluster "+c.Name+" is back")
+	return WriteChanged(w, index, "cluster "+c.Name+" is back")
 }
 
 // switchover orders a planned change of the leader.
@@ -211,7 +211,7 @@ func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return changed(w, index, "switchover of "+c+" is ordered")
+	return WriteChanged(w, index, "switchover of "+c+" is ordered")
 }
 
 // failover orders that an instance leads.
@@ -227,21 +227,21 @@ func (s *server) failover(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return changed(w, index, "failover of "+c+" to "+move.To+" is ordered")
+	return WriteChanged(w, index, "failover of "+c+" to "+move.To+" is ordered")
 }
 
 // move reads who is to lead, and checks that there is such an instance.
 func (s *server) move(r *http.Request) (string, api.Move, error) {
 	var move api.Move
-	if err := readJSON(r, &move); err != nil {
+	if err := ReadJSON(r, &move); err != nil {
 		return "", move, err
 	}
-	remark(r.Context(), move)
+	SetAuditDetail(r.Context(), move)
 	state, c, err := s.one(r)
 	if err != nil {
 		return "", move, err
 	}
-	askingOf(r.Context()).order = path.Base(r.URL.Path)
+	requestInfoFrom(r.Context()).operation = path.Base(r.URL.Path)
 	if move.To == "" {
 		return c.Name, move, nil
 	}
@@ -272,7 +272,7 @@ func (s *server) password(w http.ResponseWriter, r *http.Request) error {
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	m := meta(state)
-	return answer(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
+	return WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
 }
 
 // rotate gives a role a new password.
@@ -288,7 +288,7 @@ func (s *server) rotate(w http.ResponseWriter, r *http.Request) error {
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	m := api.Meta{Index: index}
-	return answer(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
+	return WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
 }
 
 // view dumps the struct that leadership is decided on.
@@ -301,7 +301,7 @@ func (s *server) view(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, meta(state), view)
+	return WriteJSON(w, meta(state), view)
 }
 
 // putSetting writes a value of the operator configuration; the body is the value.
@@ -327,5 +327,5 @@ func (s *server) putSetting(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	m := api.Meta{Index: index}
-	return answer(w, m, api.Setting{Meta: m, Key: key, Value: body, Revision: index})
+	return WriteJSON(w, m, api.Setting{Meta: m, Key: key, Value: body, Revision: index})
 }

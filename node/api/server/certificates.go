@@ -1,0 +1,40 @@
+package server
+
+import (
+	"net/http"
+
+	"github.com/pgctl/pgctl/node/api"
+)
+
+// authority shows what hosts' certificates are renewed with.
+func (s *server) authority(w http.ResponseWriter, _ *http.Request) error {
+	certificate, err := s.CA.CA()
+	if err != nil {
+		return err
+	}
+	m := s.now()
+	return WriteJSON(w, m, api.CA{Meta: m, Certificate: certificate})
+}
+
+// setCA gives the servers another one.
+func (s *server) setCA(w http.ResponseWriter, r *http.Request) error {
+	var next api.CAKey
+	if err := ReadJSON(r, &next); err != nil {
+		return err
+	}
+	index, err := s.CA.SetCA(r.Context(), next.Certificate, next.Key)
+	if err != nil {
+		return err
+	}
+	return WriteChanged(w, index, "the servers renew the hosts' certificates")
+}
+
+// revoke bars a certificate.
+func (s *server) revoke(w http.ResponseWriter, r *http.Request) error {
+	fingerprint := r.PathValue("fingerprint")
+	index, err := s.CA.Revoke(r.Context(), fingerprint)
+	if err != nil {
+		return err
+	}
+	return WriteChanged(w, index, "the certificate "+fingerprint+" opens nothing any more")
+}

@@ -1,0 +1,126 @@
+package server
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Anonymous is the Role of a route that needs no credentials. Such routes are also served by [NewPublic]. They are
+// not rate limited or audited, and their Timeout and MaxBody are ignored.
+const Anonymous model.Role = "anonymous"
+
+// NoTimeout is the Timeout of a route that streams for as long as the client stays connected.
+const NoTimeout time.Duration = -1
+
+const (
+	maxWait         = 60 * time.Second // upper limit of ?wait=
+	defaultTimeout  = maxWait + 30*time.Second
+	defaultMaxBody  = 1 << 20
+	maxSnapshotBody = 1 << 30
+)
+
+// Scope determines whether a caller that is restricted to a team may use a route.
+type Scope int
+
+const (
+	// ScopeInstallation routes are open to team callers only if they require no more than the viewer role.
+	ScopeInstallation Scope = iota
+	// ScopeCluster routes act on the cluster in the path parameter {name}. Another team's cluster is not found.
+	ScopeCluster
+	// ScopeHandler routes leave the team check to the handler; see [CallerFrom].
+	ScopeHandler
+)
+
+// A HandlerFunc either writes a response or returns an error. The code of a [model.Error] determines the HTTP
+// status; other errors are logged and yield 500.
+type HandlerFunc func(http.ResponseWriter, *http.Request) error
+
+// A Route is one operation of the API. Every route must be described in openapi.yaml.
+type Route struct {
+	Method  string
+	Path    string     // http.ServeMux pattern, relative to api.Prefix
+	Role    model.Role // minimum role, or Anonymous; required
+	Handler HandlerFunc
+
+	Scope   Scope
+	Timeout time.Duration // 0 means 90 seconds
+	MaxBody int64         // in bytes; 0 means 1 MiB
+
+	// AuditReads records GET requests in the audit log, for responses that contain secrets. Other methods are always
+	// recorded.
+	AuditReads bool
+	// WithoutQuorum accepts a token even if the Raft leader cannot confirm that it has not been revoked.
+	WithoutQuorum bool
+}
+
+// routes returns the built-in routes, followed by those of feature packages.
+func (s *server) routes() []Route {
+	routes := append(s.clusterRoutes(), s.installationRoutes()...)
+	for _, route := range s.Routes {
+		route.Handler = s.featureHandler(route)
+		routes = append(routes, route)
+	}
+	return routes
+}
+
+func (s *server) clusterRoutes() []Route {
+	routes := []Route{
+		{Method: "GET", Path: "", Role: model.Viewer, Handler: s.cluster},
+		{Method: "PUT", Path: "", Role: model.Operator, Handler: s.putCluster},
+		{Method: "DELETE", Path: "", Role: model.Operator, Handler: s.deleteCluster},
+		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: s.undelete},
+		{Method: "GET", Path: "/endpoints", Role: Anonymous, Handler: s.endpoints},
+		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.status},
+		{Method: "POST", Path: "/switchover", Role: model.Operator, Handler: s.switchover},
+		{Method: "POST", Path: "/failover", Role: model.Operator, Handler: s.failover},
+		{Method: "POST", Path: "/orders", Role: model.Operator, Handler: s.orders},
+		{Method: "GET", Path: "/users/{user}/password", Role: model.Admin, Handler: s.password, AuditReads: true},
+		{Method: "POST", Path: "/users/{user}/password", Role: model.Admin, Handler: s.rotate},
+		{Method: "GET", Path: "/view", Role: model.Viewer, Handler: s.view},
+	}
+	for i := range routes {
+		routes[i].Path, routes[i].Scope = "/clusters/{name}"+routes[i].Path, ScopeCluster
+	}
+	return routes
+}
+
+func (s *server) installationRoutes() []Route {
+	return []Route{
+		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: s.clusters},
+		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.statuses},
+		// Viewers may only do a dry run; the handler checks that.
+		{Method: "POST", Path: "/apply", Role: model.Viewer, Handler: s.apply, Scope: ScopeHandler},
+		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: s.hosts},
+		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: s.admit},
+		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: s.drain},
+		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: s.undrain},
+		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: s.removeHost},
+		{Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: s.replaceHost},
+		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: s.servers},
+		{
+			Method: "POST", Path: "/servers/{name}/recover", Role: model.Admin, Handler: s.recoverGroup,
+			WithoutQuorum: true,
+		},
+		{Method: "GET", Path: "/events", Role: model.Viewer, Handler: s.events, Timeout: NoTimeout},
+		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: s.settings},
+		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: s.setting},
+		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: s.putSetting},
+		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: s.audit},
+		{Method: "GET", Path: "/authority", Role: model.Viewer, Handler: s.authority},
+		{Method: "PUT", Path: "/authority", Role: model.Admin, Handler: s.setCA},
+		{Method: "DELETE", Path: "/certificates/{fingerprint}", Role: model.Admin, Handler: s.revoke},
+		{
+			Method: "GET", Path: "/snapshot", Role: model.Admin, Handler: s.saveSnapshot,
+			Timeout: NoTimeout, AuditReads: true,
+		},
+		{
+			Method: "PUT", Path: "/snapshot", Role: model.Admin, Handler: s.restoreSnapshot,
+			Timeout: NoTimeout, MaxBody: maxSnapshotBody,
+		},
+		{Method: "GET", Path: "/version", Role: Anonymous, Handler: s.version},
+		{Method: "GET", Path: "/health", Role: Anonymous, Handler: s.health},
+		{Method: "GET", Path: "/openapi.yaml", Role: Anonymous, Handler: s.openAPI},
+	}
+}

@@ -1,0 +1,62 @@
+package tokens_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/api/server"
+)
+
+func TestTokenIsValidUntilRevoked(t *testing.T) {
+	h := server.New(apitest.New().MountFeatures(apitest.NewStore(t)).Options())
+	w := apitest.Do(h, "POST", "/v1/tokens", `{"name":"ci","role":"operator"}`)
+	var token api.NewToken
+	if err := json.Unmarshal(w.Body.Bytes(), &token); err != nil || w.Code != http.StatusOK {
+		t.Fatalf("create: %d %s (%v)", w.Code, w.Body, err)
+	}
+	auth := "Bearer " + token.Text
+	if w := apitest.DoWithAuth(h, auth, "DELETE", "/v1/clusters/shop", ""); w.Code != http.StatusOK {
+		t.Fatalf("request with new token: %d %s", w.Code, w.Body)
+	}
+	list := apitest.Do(h, "GET", "/v1/tokens", "").Body.String()
+	if strings.Contains(list, token.Text) || !strings.Contains(list, `"name":"ci"`) {
+		t.Errorf("list = %s, want the token's name but not its text", list)
+	}
+	if w := apitest.Do(h, "DELETE", "/v1/tokens/ci", ""); w.Code != http.StatusOK {
+		t.Errorf("revoke: %d %s", w.Code, w.Body)
+	}
+	if w := apitest.DoWithAuth(h, auth, "GET", "/v1/clusters", ""); w.Code != http.StatusUnauthorized {
+		t.Errorf("request with revoked token: %d %s", w.Code, w.Body)
+	}
+}
+
+func TestCreate(t *testing.T) {
+	const valid = `{"name":"ci","role":"viewer"}`
+	store := apitest.NewStore(t)
+	h := server.New(apitest.New().MountFeatures(store).Options())
+	for _, c := range []struct {
+		body   string
+		status int
+	}{
+		{`{"name":"ci","role":"root"}`, http.StatusBadRequest},
+		{`{"name":"ci","role":"viewer","expires":"0s"}`, http.StatusBadRequest},
+		{`{"name":"ci","role":"viewer","expires":"9999w"}`, http.StatusBadRequest},
+		{valid, http.StatusOK},
+		{valid, http.StatusConflict},
+	} {
+		if w := apitest.Do(h, "POST", "/v1/tokens", c.body); w.Code != c.status {
+			t.Errorf("%s: got %d %s, want %d", c.body, w.Code, w.Body, c.status)
+		}
+	}
+	if stored := slices.Collect(store.State().Tokens()); len(stored) != 1 {
+		t.Errorf("stored tokens = %v, want one", stored)
+	}
+	if entries := store.State().AuditEntries(10); len(entries) != 1 || entries[0].Detail != valid {
+		t.Errorf("audit entries = %+v, want the one committed with the token", entries)
+	}
+}
