@@ -61,7 +61,7 @@ func (n *Node) Order(ctx context.Context, o Order) error {
 	case o.Do == "reload":
 		return n.reload(ctx, state, instances)
 	default:
-		return model.Errorf(model.CodeInvalid, "there is no order %q", o.Do).At("do")
+		return model.Errorf(model.CodeInvalid, "there is no order %q", o.Do).At("action")
 	}
 	return n.submit(ctx, o.Cluster, &request{ask: ask, answer: make(chan error, 1)})
 }

@@ -11,7 +11,7 @@ type Newcomer struct {
 type Admission struct {
 	Meta
 	Certificate string        `json:"certificate"` // the host's, PEM
-	CA          string        `json:"authority"`   // the installation's, PEM
+	CA          string        `json:"ca"`          // the installation's, PEM
 	GossipKey   string        `json:"gossipKey"`   // secret
 	Servers     []HostAddress `json:"servers"`     // through whom it finds the others
 }

@@ -19,7 +19,7 @@ type ClusterSummary struct {
 	Version   int      `json:"version"`
 	Instances int      `json:"instances"` // as declared
 	Port      int      `json:"port"`
-	Primary   string   `json:"leader,omitempty"` // instance that may lead; empty while there is none
+	Primary   string   `json:"primary,omitempty"` // instance that may lead; empty while there is none
 	Health    Level    `json:"health"`
 	Summary   string   `json:"summary"` // one sentence
 	Hosts     []string `json:"hosts"`   // sorted
@@ -80,7 +80,7 @@ type Change struct {
 	From   string `json:"from,omitempty"`
 	To     string `json:"to,omitempty"`
 	Effect Effect `json:"effect"`
-	Why    string `json:"why,omitempty"` // what may surprise
+	Why    string `json:"reason,omitempty"` // what may surprise
 }
 
 // Effect is what a change does to those who are connected.
@@ -111,7 +111,7 @@ type Move struct {
 	To            string `json:"to,omitempty"`            // an instance; empty in a switchover: the best one
 	AllowDataLoss bool   `json:"allowDataLoss,omitempty"` // failover only
 
-	OldPrimaryIsDead bool `json:"oldLeaderIsDead,omitempty"` // people know that it runs no more
+	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"` // people know that it runs no more
 }
 
 // Password is the answer to GET and POST /v1/clusters/{name}/users/{user}/password.
@@ -131,8 +131,8 @@ type Hosts struct {
 // HostDetail is a host, what it carries, and when it was last heard.
 type HostDetail struct {
 	model.Host
-	Instances []string `json:"instances,omitempty"` // sorted
-	HeardMs   *int64   `json:"heardMs,omitempty"`   // since its last heartbeat; missing when there was none
+	Instances []string `json:"instances,omitempty"`      // sorted
+	HeardMs   *int64   `json:"heartbeatAgeMs,omitempty"` // since its last heartbeat; missing when there was none
 }
 
 // Servers is the answer to GET /v1/servers.
@@ -143,7 +143,7 @@ type Servers struct {
 	Advice  string   `json:"advice,omitempty"` // how they would bear more losses
 	// DetectionTimeoutMs is for how long the answering server hears nothing of the leader before it wants another one. It grows
 	// with the longest round trip.
-	DetectionTimeoutMs int64 `json:"patienceMs,omitempty"`
+	DetectionTimeoutMs int64 `json:"detectionTimeoutMs,omitempty"`
 }
 
 // Server is a member of the Raft group as the answering daemon sees it.
@@ -153,7 +153,7 @@ type Server struct {
 	Address    string `json:"address"`
 	Role       string `json:"role"`            // leader, follower or joining (it has no vote yet)
 	Index      uint64 `json:"index,omitempty"` // last one it is known to have
-	HeardMs    *int64 `json:"heardMs,omitempty"`
+	HeardMs    *int64 `json:"lastContactMs,omitempty"`
 	// RoundTripUs is the time to it and back in microseconds, as the answering server measured it.
 	RoundTripUs int64 `json:"roundTripUs,omitempty"`
 }
@@ -210,28 +210,28 @@ type Alive struct {
 type Live struct {
 	Instance    string            `json:"instance"`
 	Host        string            `json:"host"`
-	Incarnation model.Incarnation `json:"life"`
+	Incarnation model.Incarnation `json:"incarnation"`
 	Role        Role              `json:"role"`
 	State       RunState          `json:"state"`
 	Open        bool              `json:"open"` // lets clients in
 	Timeline    model.Timeline    `json:"timeline"`
-	LSN         model.LSN         `json:"lsn"`                 // flushed: written by a primary, received by a standby
-	LagBytes    *int64            `json:"lagBytes,omitempty"`  // behind the leader; missing when unknown
-	Streaming   bool              `json:"streaming"`           // a standby receives from the leader
-	Doing       string            `json:"doing,omitempty"`     // slow work under way, with its progress
-	Problem     string            `json:"problem,omitempty"`   // what the agent cannot put right by itself
-	Full        bool              `json:"full,omitempty"`      // the disk of its data has no room
-	Pending     []string          `json:"pending,omitempty"`   // settings that wait for a restart
-	Restarted   uint64            `json:"restarted,omitempty"` // the last ordered restart that was carried out
-	Applied     uint64            `json:"applied,omitempty"`   // revision of the declaration that it has taken over
-	Armed       bool              `json:"armed,omitempty"`     // a guard would stop it at the end of its lease
-	Unguarded   string            `json:"unguarded,omitempty"` // of a leader by lease: why nobody would
-	Listed      model.Incarnation `json:"listed,omitempty"`    // the leader by lease whose place it may take
-	Archived    model.LSN         `json:"archived,omitempty"`  // of a leader: its log is archived up to here
+	LSN         model.LSN         `json:"lsn"`                       // flushed: written by a primary, received by a standby
+	LagBytes    *int64            `json:"lagBytes,omitempty"`        // behind the leader; missing when unknown
+	Streaming   bool              `json:"streaming"`                 // a standby receives from the leader
+	Doing       string            `json:"activity,omitempty"`        // slow work under way, with its progress
+	Problem     string            `json:"problem,omitempty"`         // what the agent cannot put right by itself
+	Full        bool              `json:"diskFull,omitempty"`        // the disk of its data has no room
+	Pending     []string          `json:"pendingRestart,omitempty"`  // settings that wait for a restart
+	Restarted   uint64            `json:"restarted,omitempty"`       // the last ordered restart that was carried out
+	Applied     uint64            `json:"appliedRevision,omitempty"` // revision of the declaration that it has taken over
+	Armed       bool              `json:"guardArmed,omitempty"`      // a guard would stop it at the end of its lease
+	Unguarded   string            `json:"guardError,omitempty"`      // of a leader by lease: why nobody would
+	Listed      model.Incarnation `json:"failsafePrimary,omitempty"` // the leader by lease whose place it may take
+	Archived    model.LSN         `json:"archived,omitempty"`        // of a leader: its log is archived up to here
 	// Unarchived says of a leader why its log is not archived, or not in time.
-	Unarchived string `json:"unarchived,omitempty"`
+	Unarchived string `json:"archiveError,omitempty"`
 	// HoldsVacuum is of a leader: the slot that keeps VACUUM from removing old rows.
-	HoldsVacuum string `json:"holdsVacuum,omitempty"`
+	HoldsVacuum string `json:"vacuumBlocker,omitempty"`
 	AgeMs       int64  `json:"ageMs"` // since the heartbeat
 }
 

@@ -14,7 +14,7 @@ type Endpoints struct {
 	Cluster   string      `json:"cluster"`
 	Epoch     model.Epoch `json:"epoch"`
 	Phase     model.Phase `json:"phase"`
-	Primary   *Endpoint   `json:"leader"` // null while nobody may be written to
+	Primary   *Endpoint   `json:"primary"` // null while nobody may be written to
 	Standbys  []Endpoint  `json:"standbys"`
 	ReadWrite Strings     `json:"readWrite"`
 	ReadOnly  Strings     `json:"readOnly"`

@@ -7,7 +7,7 @@ type Level string
 
 // The levels.
 const (
-	LevelWell     Level = "well"
+	LevelWell     Level = "healthy"
 	LevelDegraded Level = "degraded" // it works, with less redundancy or something to look at
 	LevelDown     Level = "down"     // it cannot be written to
 	LevelStopped  Level = "stopped"  // on purpose: no instances are wanted, or it is deleted
@@ -30,22 +30,22 @@ type ClusterStatus struct {
 	Name     string      `json:"name"`
 	Health   Level       `json:"health"`
 	Summary  string      `json:"summary"` // one sentence
-	Primary  string      `json:"leader,omitempty"`
+	Primary  string      `json:"primary,omitempty"`
 	Epoch    model.Epoch `json:"epoch,omitempty"`
 	Phase    model.Phase `json:"phase,omitempty"`
-	Problems []Problem   `json:"problems"`        // worst first
-	Blind    bool        `json:"blind,omitempty"` // the daemon hears no heartbeats: only the replicated state was judged
+	Problems []Problem   `json:"problems"`               // worst first
+	Blind    bool        `json:"noHeartbeats,omitempty"` // the daemon hears no heartbeats: only the replicated state was judged
 }
 
 // Problem is one thing that is not well.
 type Problem struct {
 	Level    Level   `json:"level"` // what it makes of the cluster: degraded or down
-	What     string  `json:"what"`
-	Why      string  `json:"why,omitempty"`
+	What     string  `json:"message"`
+	Why      string  `json:"reason,omitempty"`
 	Instance string  `json:"instance,omitempty"` // where it is
 	Host     string  `json:"host,omitempty"`
-	EndedBy  []Place `json:"endedBy,omitempty"` // who would end it by coming back or by going on
-	Do       string  `json:"do,omitempty"`      // what an operator can do
+	EndedBy  []Place `json:"waitingFor,omitempty"` // who would end it by coming back or by going on
+	Do       string  `json:"hint,omitempty"`       // what an operator can do
 }
 
 // Place is an instance on its host.

@@ -18,7 +18,7 @@ const (
 
 // Order is the body of POST /v1/clusters/{name}/orders.
 type Order struct {
-	Do       OrderKind  `json:"do"`
+	Do       OrderKind  `json:"action"`
 	Instance string     `json:"instance,omitempty"` // restart, reinit: which; switchover: who is to lead
 	Rolling  bool       `json:"rolling,omitempty"`  // restart: the leader hands over instead of restarting where it is
 	Pending  bool       `json:"pending,omitempty"`  // restart: only those whose settings wait for it

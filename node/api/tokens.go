@@ -36,7 +36,7 @@ type NewToken struct {
 // Audit is the answer to GET /v1/audit.
 type Audit struct {
 	Meta
-	AuditEntries []model.AuditEntry `json:"deeds"` // the newest, oldest first
+	AuditEntries []model.AuditEntry `json:"entries"` // the newest, oldest first
 }
 
 // CA is the answer to GET /v1/authority: what the servers renew hosts' certificates with.

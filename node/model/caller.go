@@ -42,10 +42,10 @@ type AuditEntry struct {
 	Index   uint64    `json:"index"` // of the store when it was written; unique together with Seq
 	Seq     int       `json:"seq"`
 	At      time.Time `json:"at"`
-	Caller  Caller    `json:"who"`
-	From    string    `json:"from"` // the address that asked
-	Host    string    `json:"host"` // that was asked
-	Request string    `json:"did"`  // method and path
+	Caller  Caller    `json:"caller"`
+	From    string    `json:"from"`    // the address that asked
+	Host    string    `json:"host"`    // that was asked
+	Request string    `json:"request"` // method and path
 	Cluster string    `json:"cluster,omitempty"`
 	Detail  string    `json:"detail,omitempty"`
 	Outcome string    `json:"outcome"` // done; ordered, when others carry it out; or the code of the error

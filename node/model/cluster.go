@@ -100,11 +100,11 @@ type Instance struct {
 	Cluster        string       `json:"cluster"`
 	Ordinal        int          `json:"ordinal"`
 	Host           string       `json:"host"`
-	Incarnation    Incarnation  `json:"life"`
-	Desired        DesiredState `json:"wanted"`
-	Restart        uint64       `json:"restart,omitempty"` // grows when a restart is ordered
-	PendingRestart RestartMode  `json:"due,omitempty"`     // a restart that an operator asked for and that is not ordered yet
-	Reinit         bool         `json:"reinit,omitempty"`  // an operator wants it copied anew: rules let go of it first
+	Incarnation    Incarnation  `json:"incarnation"`
+	Desired        DesiredState `json:"desired"`
+	Restart        uint64       `json:"restart,omitempty"`        // grows when a restart is ordered
+	PendingRestart RestartMode  `json:"pendingRestart,omitempty"` // a restart that an operator asked for and that is not ordered yet
+	Reinit         bool         `json:"reinit,omitempty"`         // an operator wants it copied anew: rules let go of it first
 	Revision       uint64       `json:"revision"`
 }
 

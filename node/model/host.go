@@ -24,10 +24,10 @@ type Host struct {
 	Level               int               `json:"level,omitempty"`       // what that version knows of the replicated state
 	Pools               []string          `json:"pools,omitempty"`       // of disks beside the usual folder, by name
 	Postgres            []PostgresVersion `json:"postgres,omitempty"`
-	Drained             bool              `json:"drained,omitempty"` // by an order: it is to carry no instances, and no vote
-	DetectionTimeout    time.Duration     `json:"detect,omitempty"`  // silence that means failure, as learned; 0: the least
-	DetectionAdjustedAt time.Time         `json:"learned"`           // when
-	Keyring             uint64            `json:"keyring,omitempty"` // step of the rotation of gossip keys that it has taken
+	Drained             bool              `json:"drained,omitempty"`          // by an order: it is to carry no instances, and no vote
+	DetectionTimeout    time.Duration     `json:"detectionTimeout,omitempty"` // silence that means failure, as learned; 0: the least
+	DetectionAdjustedAt time.Time         `json:"detectionAdjustedAt"`        // when
+	Keyring             uint64            `json:"keyring,omitempty"`          // step of the rotation of gossip keys that it has taken
 	Revision            uint64            `json:"revision"`
 }
 

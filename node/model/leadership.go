@@ -70,7 +70,7 @@ const (
 // it and exist no more. Acks ≤ |Standbys| + |Lost|; as asked for, Acks ≤ |Standbys|, and 0 only
 // without standbys.
 type SyncRule struct {
-	Primary  Incarnation   `json:"leader"`
+	Primary  Incarnation   `json:"primary"`
 	Standbys []Incarnation `json:"standbys,omitempty"` // sorted
 	Acks     int           `json:"acks"`
 	Lost     []Incarnation `json:"lost,omitempty"` // sorted
@@ -86,7 +86,7 @@ func (r SyncRule) HasStandby(incarnation Incarnation) bool {
 type Switchover struct {
 	From      Incarnation   `json:"from"`
 	To        Incarnation   `json:"to,omitempty"`       // none: whoever is best
-	Timeout   time.Duration `json:"within"`             // 0 for a failover by hand: From is not waited for
+	Timeout   time.Duration `json:"timeout"`            // 0 for a failover by hand: From is not waited for
 	StoppedAt Position      `json:"stoppedAt"`          // the end of From's log, once it has reported it
 	Prepared  bool          `json:"prepared,omitempty"` // From is to stop: To is ready to take over
 	Released  bool          `json:"released,omitempty"` // To cannot simply take over: the members pledge, as in any election
@@ -95,9 +95,9 @@ type Switchover struct {
 
 // CatchUp has a recruit stream what it lacks from another one, which has it and may not lead.
 type CatchUp struct {
-	Incarnation Incarnation `json:"life"`
+	Incarnation Incarnation `json:"incarnation"`
 	From        Incarnation `json:"from"`
-	Abandoned   bool        `json:"over,omitempty"` // nothing came of it: the recruit pledges again
+	Abandoned   bool        `json:"abandoned,omitempty"` // nothing came of it: the recruit pledges again
 }
 
 // TimelineState is what became of a timeline number.
@@ -116,13 +116,13 @@ const (
 type TimelineRecord struct {
 	Timeline  Timeline          `json:"timeline"`
 	Epoch     Epoch             `json:"epoch"`
-	Primary   Incarnation       `json:"leader"`
+	Primary   Incarnation       `json:"primary"`
 	Parent    Timeline          `json:"parent,omitempty"`
 	Switch    LSN               `json:"switch,omitempty"` // where it left its parent; 0 until steady
 	State     TimelineState     `json:"state"`
-	Reason    string            `json:"why"`
-	At        time.Time         `json:"at"`   // when the number was given out
-	Durations FailoverDurations `json:"took"` // until its leader served
+	Reason    string            `json:"reason"`
+	At        time.Time         `json:"at"`        // when the number was given out
+	Durations FailoverDurations `json:"durations"` // until its leader served
 }
 
 // ReasonDataLossAccepted begins TimelineRecord.Why where an operator had somebody lead although others may have acknowledged more: what those
@@ -132,10 +132,10 @@ const ReasonDataLossAccepted = "an operator accepted a loss"
 // FailoverDurations says where the time of a change of leadership went, as the observer counts it: all zero while it is
 // under way, Opened when the leader served.
 type FailoverDurations struct {
-	Detection time.Duration `json:"noticed,omitempty"`   // from the last sign of the old leader to the election
-	Election  time.Duration `json:"recruited,omitempty"` // until one was chosen
-	Promotion time.Duration `json:"promoted,omitempty"`  // until it was proven to have followers
-	Opening   time.Duration `json:"opened,omitempty"`    // until it let clients in
+	Detection time.Duration `json:"detection,omitempty"` // from the last sign of the old leader to the election
+	Election  time.Duration `json:"election,omitempty"`  // until one was chosen
+	Promotion time.Duration `json:"promotion,omitempty"` // until it was proven to have followers
+	Opening   time.Duration `json:"opening,omitempty"`   // until it let clients in
 }
 
 // Total is all of it.
@@ -153,17 +153,17 @@ type Leadership struct {
 	Paused        bool             `json:"paused,omitempty"`      // no automatic change of leadership
 	Epoch         Epoch            `json:"epoch"`
 	Phase         Phase            `json:"phase"`
-	Primary       Incarnation      `json:"leader,omitempty"`      // who may lead in this epoch; none while recruiting
+	Primary       Incarnation      `json:"primary,omitempty"`     // who may lead in this epoch; none while recruiting
 	SteadyEpoch   Epoch            `json:"steadyEpoch,omitempty"` // the epoch that Rule is of: the last steady one
 	Serving       bool             `json:"serving,omitempty"`     // clients were let in once; a new cluster first gathers its members
 	Rule          SyncRule         `json:"rule"`
 	NextRule      *SyncRule        `json:"nextRule,omitempty"` // a change under way
 	Joint         *SyncRule        `json:"joint,omitempty"`    // of Rule and every NextRule since Rule was confirmed
-	Switchover    *Switchover      `json:"planned,omitempty"`
+	Switchover    *Switchover      `json:"switchover,omitempty"`
 	CatchUp       *CatchUp         `json:"catchUp,omitempty"` // only while recruiting
 	Scheduled     *ScheduledTask   `json:"scheduled,omitempty"`
-	DetectionTime time.Duration    `json:"noticed,omitempty"` // how long the last leader's failure took to be noticed
-	History       []TimelineRecord `json:"history,omitempty"` // oldest first
+	DetectionTime time.Duration    `json:"detectionTime,omitempty"` // how long the last leader's failure took to be noticed
+	History       []TimelineRecord `json:"history,omitempty"`       // oldest first
 	SystemID      string           `json:"systemID,omitempty"`
 	Revision      uint64           `json:"revision"` // the store index of the last change
 }

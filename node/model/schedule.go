@@ -5,7 +5,7 @@ import "time"
 // ScheduledTask is an order that waits for its time. Whoever decides then submits it, nothing more: it can be
 // refused as one that is given by hand.
 type ScheduledTask struct {
-	Task    Task        `json:"do"`
+	Task    Task        `json:"task"`
 	To      Incarnation `json:"to,omitempty"` // of a switchover; none: whoever is best
 	Rolling bool        `json:"rolling,omitempty"`
 	Pending bool        `json:"pending,omitempty"`

@@ -26,9 +26,9 @@ func (l *Leadership) Check() error {
 	case l.SteadyEpoch > l.Epoch:
 		return invalidLeadership(l, "steadyEpoch", "%d is beyond epoch %d", l.SteadyEpoch, l.Epoch)
 	case l.Primary == "" && (l.Phase == Steady || l.Phase == Promoting):
-		return invalidLeadership(l, "leader", "phase %s needs one", l.Phase)
+		return invalidLeadership(l, "primary", "phase %s needs one", l.Phase)
 	case l.Primary != "" && l.Phase == Recruiting:
-		return invalidLeadership(l, "leader", "nobody leads while recruiting")
+		return invalidLeadership(l, "primary", "nobody leads while recruiting")
 	case l.CatchUp != nil && (l.Phase != Recruiting || l.CatchUp.Incarnation == l.CatchUp.From):
 		return invalidLeadership(l, "catchUp", "nobody catches up in phase %s, or with itself", l.Phase)
 	}

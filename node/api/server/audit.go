@@ -15,7 +15,7 @@ import (
 // What became of a request that did not fail; else the audit log has the code of the error.
 const (
 	Done    = "done"
-	Ordered = "ordered" // others carry it out; when they refuse, another entry says so
+	Ordered = "requested" // others carry it out; when they refuse, another entry says so
 )
 
 const (

@@ -40,7 +40,7 @@ func TestAnswers(t *testing.T) {
 		status                   int
 		has                      string
 	}{
-		{"list", "GET", "/v1/clusters", "", 200, `"health":"well"`},
+		{"list", "GET", "/v1/clusters", "", 200, `"health":"healthy"`},
 		{"consistent", "GET", "/v1/clusters?consistent=true", "", 200, `"ageMs":0`},
 		{"bad flag", "GET", "/v1/clusters?consistent=maybe", "", 400, `"field":"consistent"`},
 		{"bad wait", "GET", "/v1/clusters?wait=soon", "", 400, `"field":"wait"`},
@@ -50,8 +50,8 @@ func TestAnswers(t *testing.T) {
 		{"path in a name", "GET", "/v1/clusters/..%2F..%2Fetc", "", 404, `no cluster`},
 		{"status", "GET", "/v1/clusters/shop/status", "", 200, `"problems":[]`},
 		{"all statuses", "GET", "/v1/status", "", 200, `"clusters":[{`},
-		{"endpoints", "GET", "/v1/clusters/shop/endpoints", "", 200, `"leader":{"instance":"shop-1"`},
-		{"hosts", "GET", "/v1/hosts", "", 200, `"instances":["shop-1"],"heardMs":100`},
+		{"endpoints", "GET", "/v1/clusters/shop/endpoints", "", 200, `"primary":{"instance":"shop-1"`},
+		{"hosts", "GET", "/v1/hosts", "", 200, `"instances":["shop-1"],"heartbeatAgeMs":100`},
 		{"drain", "POST", "/v1/hosts/db1/drain", "", 200, `move to other hosts`},
 		{"undrain", "POST", "/v1/hosts/db1/undrain", "", 200, `may carry instances again`},
 		{"drain nobody", "POST", "/v1/hosts/db0/drain", "", 404, `did you mean db1?`},

@@ -92,7 +92,7 @@ paths:
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -111,7 +111,7 @@ paths:
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/TooMany'}
@@ -192,13 +192,13 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {$ref: '#/components/schemas/Order'}}
+          application/json: {schema: {$ref: '#/components/schemas/MaintenanceRequest'}}
       responses:
         '200':
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -218,13 +218,13 @@ paths:
       requestBody:
         required: false
         content:
-          application/json: {schema: {$ref: '#/components/schemas/Move'}}
+          application/json: {schema: {$ref: '#/components/schemas/PromotionRequest'}}
       responses:
         '200':
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -244,13 +244,13 @@ paths:
       requestBody:
         required: false
         content:
-          application/json: {schema: {$ref: '#/components/schemas/Move'}}
+          application/json: {schema: {$ref: '#/components/schemas/PromotionRequest'}}
       responses:
         '200':
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -377,13 +377,13 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {$ref: '#/components/schemas/Newcomer'}}
+          application/json: {schema: {$ref: '#/components/schemas/JoinRequest'}}
       responses:
         '200':
           description: the answer
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Admission'}}
+            application/json: {schema: {$ref: '#/components/schemas/JoinResponse'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -403,7 +403,7 @@ paths:
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/TooMany'}
@@ -422,7 +422,7 @@ paths:
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/TooMany'}
@@ -439,13 +439,13 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {$ref: '#/components/schemas/Replaced'}}
+          application/json: {schema: {$ref: '#/components/schemas/ReplaceHostRequest'}}
       responses:
         '200':
           description: the answer
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -464,7 +464,7 @@ paths:
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/TooMany'}
@@ -498,13 +498,13 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {$ref: '#/components/schemas/Recovery'}}
+          application/json: {schema: {$ref: '#/components/schemas/RecoverRequest'}}
       responses:
         '200':
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -618,7 +618,7 @@ paths:
           description: the answer
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Audit'}}
+            application/json: {schema: {$ref: '#/components/schemas/AuditLog'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -634,7 +634,7 @@ paths:
           description: the answer
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Authority'}}
+            application/json: {schema: {$ref: '#/components/schemas/CA'}}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
@@ -647,13 +647,13 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {$ref: '#/components/schemas/AuthorityKey'}}
+          application/json: {schema: {$ref: '#/components/schemas/CAKey'}}
       responses:
         '200':
           description: the answer
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -671,7 +671,7 @@ paths:
           description: the answer
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -701,7 +701,7 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {$ref: '#/components/schemas/TokenWish'}}
+          application/json: {schema: {$ref: '#/components/schemas/TokenRequest'}}
       responses:
         '200':
           description: the answer
@@ -727,7 +727,7 @@ paths:
           description: the answer
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -762,7 +762,7 @@ paths:
           description: done
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Changed'}}
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -791,7 +791,7 @@ paths:
           description: the answer
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Alive'}}
+            application/json: {schema: {$ref: '#/components/schemas/DaemonHealth'}}
   /openapi.yaml:
     get:
       operationId: getOpenAPI
@@ -846,7 +846,7 @@ components:
       description: 'nobody can do it now; try again (unavailable)'
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
   schemas:
-    Alive:
+    DaemonHealth:
       type: object
       required: [index, ageMs, status, host]
       properties:
@@ -869,11 +869,11 @@ components:
         folder: {type: string}
     CatchUp:
       type: object
-      required: [life, from]
+      required: [incarnation, from]
       properties:
-        life: {type: string}
+        incarnation: {type: string}
         from: {type: string}
-        over: {type: boolean}
+        abandoned: {type: boolean}
     Change:
       type: object
       required: [path, effect]
@@ -884,8 +884,8 @@ components:
         effect:
           type: string
           enum: [none, create, reload, sql, commit rule, add instance, start, restart, remove instance, stop, limit memory]
-        why: {type: string}
-    Changed:
+        reason: {type: string}
+    ChangeResult:
       type: object
       required: [index, ageMs, message]
       properties:
@@ -948,13 +948,13 @@ components:
       required: [name, health, summary, problems]
       properties:
         name: {type: string}
-        health: {type: string, enum: [well, degraded, down, stopped]}
+        health: {type: string, enum: [healthy, degraded, down, stopped]}
         summary: {type: string}
-        leader: {type: string}
+        primary: {type: string}
         epoch: {type: integer}
         phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
-        blind: {type: boolean}
+        noHeartbeats: {type: boolean}
     ClusterSummary:
       type: object
       required: [name, version, instances, port, health, summary, hosts]
@@ -964,8 +964,8 @@ components:
         version: {type: integer}
         instances: {type: integer}
         port: {type: integer}
-        leader: {type: string}
-        health: {type: string, enum: [well, degraded, down, stopped]}
+        primary: {type: string}
+        health: {type: string, enum: [healthy, degraded, down, stopped]}
         summary: {type: string}
         hosts: {type: array, items: {type: string}}
         deleted: {type: boolean}
@@ -1005,15 +1005,15 @@ components:
         lagBytes: {type: integer}
     Endpoints:
       type: object
-      required: [cluster, epoch, phase, leader, standbys, readWrite, readOnly, index, ageMs]
+      required: [cluster, epoch, phase, primary, standbys, readWrite, readOnly, index, ageMs]
       properties:
         cluster: {type: string}
         epoch: {type: integer}
         phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
-        leader: {oneOf: [{$ref: '#/components/schemas/Endpoint'}, {type: 'null'}]}
+        primary: {oneOf: [{$ref: '#/components/schemas/Endpoint'}, {type: 'null'}]}
         standbys: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
-        readWrite: {$ref: '#/components/schemas/Strings'}
-        readOnly: {$ref: '#/components/schemas/Strings'}
+        readWrite: {$ref: '#/components/schemas/ConnStrings'}
+        readOnly: {$ref: '#/components/schemas/ConnStrings'}
         index: {type: integer}
         ageMs: {type: integer}
     Error:
@@ -1047,7 +1047,7 @@ components:
         events: {type: array, items: {$ref: '#/components/schemas/Event'}}
     HostDetail:
       type: object
-      required: [name, dataCenter, address, api, heartbeat, server, version, learned, revision]
+      required: [name, dataCenter, address, api, heartbeat, server, version, detectionAdjustedAt, revision]
       properties:
         name: {type: string}
         dataCenter: {type: string}
@@ -1064,12 +1064,12 @@ components:
         pools: {type: array, items: {type: string}, description: 'of disks beside the usual folder, by name'}
         postgres: {type: array, items: {$ref: '#/components/schemas/PostgresVersion'}}
         drained: {type: boolean}
-        detect: {type: integer, description: nanoseconds}
-        learned: {type: string, format: date-time}
+        detectionTimeout: {type: integer, description: nanoseconds}
+        detectionAdjustedAt: {type: string, format: date-time}
         keyring: {type: integer}
         revision: {type: integer}
         instances: {type: array, items: {type: string}}
-        heardMs: {type: integer}
+        heartbeatAgeMs: {type: integer}
     Hosts:
       type: object
       required: [index, ageMs, hosts]
@@ -1079,20 +1079,20 @@ components:
         hosts: {type: array, items: {$ref: '#/components/schemas/HostDetail'}}
     InstanceDetail:
       type: object
-      required: [name, cluster, ordinal, host, life, wanted, revision]
+      required: [name, cluster, ordinal, host, incarnation, desired, revision]
       properties:
         name: {type: string}
         cluster: {type: string}
         ordinal: {type: integer}
         host: {type: string}
-        life: {type: string}
-        wanted: {type: string}
+        incarnation: {type: string}
+        desired: {type: string}
         restart: {type: integer}
-        due: {type: string}
+        pendingRestart: {type: string}
         reinit: {type: boolean}
         revision: {type: integer}
         dataCenter: {type: string}
-        live: {$ref: '#/components/schemas/Live'}
+        live: {$ref: '#/components/schemas/LiveStatus'}
     Leadership:
       type: object
       required: [cluster, mode, epoch, phase, rule, revision]
@@ -1104,26 +1104,26 @@ components:
         paused: {type: boolean}
         epoch: {type: integer}
         phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
-        leader: {type: string}
+        primary: {type: string}
         steadyEpoch: {type: integer}
         serving: {type: boolean}
-        rule: {$ref: '#/components/schemas/Rule'}
-        nextRule: {$ref: '#/components/schemas/Rule'}
-        joint: {$ref: '#/components/schemas/Rule'}
-        planned: {$ref: '#/components/schemas/Planned'}
+        rule: {$ref: '#/components/schemas/SyncRule'}
+        nextRule: {$ref: '#/components/schemas/SyncRule'}
+        joint: {$ref: '#/components/schemas/SyncRule'}
+        switchover: {$ref: '#/components/schemas/Switchover'}
         catchUp: {$ref: '#/components/schemas/CatchUp'}
-        scheduled: {$ref: '#/components/schemas/Scheduled'}
-        noticed: {type: integer, description: nanoseconds}
+        scheduled: {$ref: '#/components/schemas/ScheduledTask'}
+        detectionTime: {type: integer, description: nanoseconds}
         history: {type: array, items: {$ref: '#/components/schemas/TimelineRecord'}}
         systemID: {type: string}
         revision: {type: integer}
-    Live:
+    LiveStatus:
       type: object
-      required: [instance, host, life, role, state, open, timeline, lsn, streaming, ageMs]
+      required: [instance, host, incarnation, role, state, open, timeline, lsn, streaming, ageMs]
       properties:
         instance: {type: string}
         host: {type: string}
-        life: {type: string}
+        incarnation: {type: string}
         role: {type: string}
         state: {type: string}
         open: {type: boolean}
@@ -1131,31 +1131,31 @@ components:
         lsn: {type: string, examples: [16/B374D848]}
         lagBytes: {type: integer}
         streaming: {type: boolean}
-        doing: {type: string}
+        activity: {type: string}
         problem: {type: string}
-        pending: {type: array, items: {type: string}}
+        pendingRestart: {type: array, items: {type: string}}
         restarted: {type: integer}
-        applied: {type: integer}
-        armed: {type: boolean}
-        full: {type: boolean}
-        unguarded: {type: string}
-        listed: {type: string}
+        appliedRevision: {type: integer}
+        guardArmed: {type: boolean}
+        diskFull: {type: boolean}
+        guardError: {type: string}
+        failsafePrimary: {type: string}
         archived: {type: string, examples: [16/B3000000]}
-        unarchived: {type: string}
-        holdsVacuum: {type: string}
+        archiveError: {type: string}
+        vacuumBlocker: {type: string}
         ageMs: {type: integer}
-    Move:
+    PromotionRequest:
       type: object
       required: []
       properties:
         to: {type: string}
         allowDataLoss: {type: boolean}
-        oldLeaderIsDead: {type: boolean}
-    Order:
+        oldPrimaryIsDead: {type: boolean}
+    MaintenanceRequest:
       type: object
-      required: [do]
+      required: [action]
       properties:
-        do: {type: string, enum: [pause, resume, reload, restart, reinit, switchover, cancel]}
+        action: {type: string, enum: [pause, resume, reload, restart, reinit, switchover, cancel]}
         instance: {type: string}
         rolling: {type: boolean}
         pending: {type: boolean}
@@ -1169,7 +1169,7 @@ components:
         cluster: {type: string}
         user: {type: string}
         password: {type: string}
-    Place:
+    InstanceRef:
       type: object
       required: [instance, host]
       properties:
@@ -1181,13 +1181,13 @@ components:
       properties:
         dataCenters: {type: array, items: {type: string}}
         hostLabels: {type: object, additionalProperties: {type: string}}
-    Planned:
+    Switchover:
       type: object
-      required: [from, within, stoppedAt]
+      required: [from, timeout, stoppedAt]
       properties:
         from: {type: string}
         to: {type: string}
-        within: {type: integer, description: nanoseconds}
+        timeout: {type: integer, description: nanoseconds}
         stoppedAt: {$ref: '#/components/schemas/Position'}
         released: {type: boolean}
         lossy: {type: boolean}
@@ -1207,34 +1207,34 @@ components:
         bin: {type: string}
     Problem:
       type: object
-      required: [level, what]
+      required: [level, message]
       properties:
         level: {type: string}
-        what: {type: string}
-        why: {type: string}
+        message: {type: string}
+        reason: {type: string}
         instance: {type: string}
         host: {type: string}
-        endedBy: {type: array, items: {$ref: '#/components/schemas/Place'}}
-        do: {type: string}
-    Recovery:
+        waitingFor: {type: array, items: {$ref: '#/components/schemas/InstanceRef'}}
+        hint: {type: string}
+    RecoverRequest:
       type: object
       required: [lost]
       properties:
         lost: {type: array, description: 'the servers that are given up: all others', items: {type: string}}
-    Rule:
+    SyncRule:
       type: object
-      required: [leader, acks, version]
+      required: [primary, acks, version]
       properties:
-        leader: {type: string}
+        primary: {type: string}
         standbys: {type: array, items: {type: string}}
         acks: {type: integer}
         lost: {type: array, items: {type: string}}
         version: {type: integer}
-    Scheduled:
+    ScheduledTask:
       type: object
-      required: [do, at]
+      required: [task, at]
       properties:
-        do: {type: string}
+        task: {type: string}
         to: {type: string}
         rolling: {type: boolean}
         pending: {type: boolean}
@@ -1248,7 +1248,7 @@ components:
         address: {type: string}
         role: {type: string, enum: [leader, follower, joining]}
         index: {type: integer}
-        heardMs: {type: integer}
+        lastContactMs: {type: integer}
         roundTripUs: {type: integer, description: 'the time to it and back in microseconds, as the answering server measured it'}
     Servers:
       type: object
@@ -1259,7 +1259,7 @@ components:
         servers: {type: array, items: {$ref: '#/components/schemas/Server'}}
         change: {type: string, description: 'what is being changed about them, or waited for, and why'}
         advice: {type: string, description: how they would bear more losses}
-        patienceMs: {type: integer, description: 'for how long the answering server hears nothing of the leader before it wants another one'}
+        detectionTimeoutMs: {type: integer, description: 'for how long the answering server hears nothing of the leader before it wants another one'}
     Settings:
       type: object
       required: [index, ageMs, settings]
@@ -1290,13 +1290,13 @@ components:
         index: {type: integer}
         ageMs: {type: integer}
         name: {type: string}
-        health: {type: string, enum: [well, degraded, down, stopped]}
+        health: {type: string, enum: [healthy, degraded, down, stopped]}
         summary: {type: string}
-        leader: {type: string}
+        primary: {type: string}
         epoch: {type: integer}
         phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
-        blind: {type: boolean}
+        noHeartbeats: {type: boolean}
     Statuses:
       type: object
       required: [index, ageMs, clusters]
@@ -1304,7 +1304,7 @@ components:
         index: {type: integer}
         ageMs: {type: integer}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterStatus'}}
-    Strings:
+    ConnStrings:
       type: object
       required: [uri, keywords, jdbc]
       properties:
@@ -1313,25 +1313,25 @@ components:
         jdbc: {type: string}
     TimelineRecord:
       type: object
-      required: [timeline, epoch, leader, state, why, at, took]
+      required: [timeline, epoch, primary, state, reason, at, durations]
       properties:
         timeline: {type: integer}
         epoch: {type: integer}
-        leader: {type: string}
+        primary: {type: string}
         parent: {type: integer}
         switch: {type: string, examples: [16/B374D848]}
         state: {type: string}
-        why: {type: string}
+        reason: {type: string}
         at: {type: string, format: date-time}
-        took: {$ref: '#/components/schemas/Took'}
-    Took:
+        durations: {$ref: '#/components/schemas/FailoverDurations'}
+    FailoverDurations:
       type: object
       required: []
       properties:
-        noticed: {type: integer, description: nanoseconds}
-        recruited: {type: integer, description: nanoseconds}
-        promoted: {type: integer, description: nanoseconds}
-        opened: {type: integer, description: nanoseconds}
+        detection: {type: integer, description: nanoseconds}
+        election: {type: integer, description: nanoseconds}
+        promotion: {type: integer, description: nanoseconds}
+        opening: {type: integer, description: nanoseconds}
     Version:
       type: object
       required: [index, ageMs, version, go, host]
@@ -1361,7 +1361,7 @@ components:
         team: {type: string}
         created: {type: string, format: date-time}
         expires: {type: string, format: date-time}
-    TokenWish:
+    TokenRequest:
       type: object
       required: [name, role]
       properties:
@@ -1376,13 +1376,13 @@ components:
         index: {type: integer}
         ageMs: {type: integer}
         tokens: {type: array, items: {$ref: '#/components/schemas/TokenEntry'}}
-    Audit:
+    AuditLog:
       type: object
-      required: [index, ageMs, deeds]
+      required: [index, ageMs, entries]
       properties:
         index: {type: integer}
         ageMs: {type: integer}
-        deeds: {type: array, items: {$ref: '#/components/schemas/Deed'}}
+        entries: {type: array, items: {$ref: '#/components/schemas/AuditEntry'}}
     Caller:
       type: object
       required: [name, role]
@@ -1390,48 +1390,48 @@ components:
         name: {type: string}
         role: {type: string, enum: [viewer, operator, admin]}
         team: {type: string}
-    Deed:
+    AuditEntry:
       type: object
-      required: [index, seq, at, who, from, host, did, outcome]
+      required: [index, seq, at, caller, from, host, request, outcome]
       properties:
         index: {type: integer}
         seq: {type: integer}
         at: {type: string, format: date-time}
-        who: {$ref: '#/components/schemas/Caller'}
+        caller: {$ref: '#/components/schemas/Caller'}
         from: {type: string}
         host: {type: string}
-        did: {type: string}
+        request: {type: string}
         cluster: {type: string}
         detail: {type: string}
         outcome: {type: string, description: 'done, ordered, or the code of the error'}
-    Authority:
+    CA:
       type: object
       required: [index, ageMs, certificate]
       properties:
         index: {type: integer}
         ageMs: {type: integer}
         certificate: {type: string, description: PEM}
-    AuthorityKey:
+    CAKey:
       type: object
       required: [certificate, key]
       properties:
         certificate: {type: string, description: 'PEM, signed by the authority of the installation'}
         key: {type: string, description: 'PEM; kept encrypted'}
-    Newcomer:
+    JoinRequest:
       type: object
       required: [name, address, key]
       properties:
         name: {type: string}
         address: {type: string, description: the IP where applications and other hosts reach it}
         key: {type: string, description: 'its public key, PEM'}
-    Admission:
+    JoinResponse:
       type: object
-      required: [index, ageMs, certificate, authority, gossipKey, servers]
+      required: [index, ageMs, certificate, ca, gossipKey, servers]
       properties:
         index: {type: integer}
         ageMs: {type: integer}
         certificate: {type: string, description: 'of the host, PEM'}
-        authority: {type: string, description: 'of the installation, PEM'}
+        ca: {type: string, description: 'of the installation, PEM'}
         gossipKey: {type: string, description: a secret}
         servers: {type: array, items: {$ref: '#/components/schemas/HostAddress'}}
     HostAddress:
@@ -1440,7 +1440,7 @@ components:
       properties:
         name: {type: string}
         address: {type: string, description: an IP}
-    Replaced:
+    ReplaceHostRequest:
       type: object
       required: [fingerprint]
       properties:

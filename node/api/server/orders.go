@@ -55,7 +55,7 @@ func checkOrder(o api.Order, cluster string, instances []string) error {
 	restart, switchover := o.Do == api.OrderRestart, o.Do == api.OrderSwitchover
 	switch {
 	case done[o.Do] == "":
-		return model.Errorf(model.CodeInvalid, "there is no order %q", o.Do).At("do")
+		return model.Errorf(model.CodeInvalid, "there is no order %q", o.Do).At("action")
 	case (o.Rolling || o.Pending) && !restart:
 		return model.Errorf(model.CodeInvalid, "only a restart is rolling, or of what is pending").At("rolling")
 	case o.At != nil && !restart && !switchover:
