@@ -109,8 +109,8 @@ func Default() Daemon {
 	}
 }
 
-// localConfig is beside the file that pgctl up writes, and has what this host has of its own.
-const localConfig = "local.toml"
+// localFile is beside the file that pgctl up writes, and has what this host has of its own.
+const localFile = "local.toml"
 
 // Load reads, completes (host name, address of listeners) and checks a file, and what local.toml beside it says. Errors are
 // model.CodeInvalid and name file, line or key, and what to write instead.
@@ -123,11 +123,11 @@ func Load(path string) (Daemon, error) {
 	if err != nil {
 		return Daemon{}, model.Errorf(model.CodeInvalid, "cannot read the configuration: %v", err)
 	}
-	cfg, err := parseDaemonConfig(path, text)
+	cfg, err := parse(path, text)
 	if err != nil {
 		return Daemon{}, err
 	}
-	local := filepath.Join(filepath.Dir(path), localConfig)
+	local := filepath.Join(filepath.Dir(path), localFile)
 	if text, err = os.ReadFile(local); err == nil {
 		err = DecodeTOML(local, text, &cfg)
 	}
@@ -147,14 +147,14 @@ func Load(path string) (Daemon, error) {
 	return cfg, nil
 }
 
-// parseDaemonConfig reads a file over the defaults, without checking how values relate.
-func parseDaemonConfig(path string, text []byte) (Daemon, error) {
+// parse reads a file over the defaults, without checking how values relate.
+func parse(path string, text []byte) (Daemon, error) {
 	cfg := Default()
 	return cfg, DecodeTOML(path, text, &cfg)
 }
 
-// wrongType is what the TOML library says of a value of another type: line, key, type found and wanted.
-var wrongType = regexp.MustCompile(`^line (\d+) \(last key "(.*)"\): incompatible types: TOML value has type (\S+); ` +
+// typeErrorPattern is what the TOML library says of a value of another type: line, key, type found and wanted.
+var typeErrorPattern = regexp.MustCompile(`^line (\d+) \(last key "(.*)"\): incompatible types: TOML value has type (\S+); ` +
 	`destination has type (\S+)$`)
 
 // DecodeTOML reads TOML strictly: syntax, types and unknown keys are errors that name file and place.
@@ -169,7 +169,7 @@ func DecodeTOML(path string, text []byte, into any) error {
 	}
 	if err != nil {
 		text := strings.TrimPrefix(err.Error(), "toml: ")
-		if m := wrongType.FindStringSubmatch(text); m != nil {
+		if m := typeErrorPattern.FindStringSubmatch(text); m != nil {
 			return model.Errorf(model.CodeInvalid, "%s, line %s: it must be %s, not %s", path, m[1], m[4], m[3]).At(m[2])
 		}
 		return model.Errorf(model.CodeInvalid, "%s: %s", path, text)
@@ -187,19 +187,19 @@ func DecodeTOML(path string, text []byte, into any) error {
 }
 
 // tomlKeys lists the dotted keys of a struct. A map stands for whatever name the wrong key has there.
-func tomlKeys(t reflect.Type, prefix string, wrong toml.Key) []string {
+func tomlKeys(t reflect.Type, prefix string, unknown toml.Key) []string {
 	var keys []string
 	for field := range t.Fields() {
 		if !field.IsExported() {
 			continue
 		}
-		key, of := prefix+field.Tag.Get("toml"), field.Type
-		if of.Kind() == reflect.Map && of.Elem().Kind() == reflect.Struct && len(wrong) > 1 {
-			key, of = key+"."+wrong[1], of.Elem()
+		key, fieldType := prefix+field.Tag.Get("toml"), field.Type
+		if fieldType.Kind() == reflect.Map && fieldType.Elem().Kind() == reflect.Struct && len(unknown) > 1 {
+			key, fieldType = key+"."+unknown[1], fieldType.Elem()
 		}
 		keys = append(keys, key)
-		if of.Kind() == reflect.Struct {
-			keys = append(keys, tomlKeys(of, key+".", wrong)...)
+		if fieldType.Kind() == reflect.Struct {
+			keys = append(keys, tomlKeys(fieldType, key+".", unknown)...)
 		}
 	}
 	return keys
@@ -256,10 +256,10 @@ func (c *Daemon) complete() error {
 	if err := c.completeListeners(); err != nil {
 		return err
 	}
-	if err := c.checkGuard(); err != nil {
+	if err := c.validateGuard(); err != nil {
 		return err
 	}
-	return c.checkGroup()
+	return c.validateCluster()
 }
 
 // completeListeners gives every listener a host, and refuses two on one port.
@@ -301,9 +301,9 @@ func (c *Daemon) completeListeners() error {
 	return nil
 }
 
-// checkGroup holds what makes a daemon able to find the others.
-func (c *Daemon) checkGroup() error {
-	first, err := c.Voters()
+// validateCluster holds what makes a daemon able to find the others.
+func (c *Daemon) validateCluster() error {
+	initial, err := c.Voters()
 	if err != nil {
 		return err
 	}
@@ -312,8 +312,8 @@ func (c *Daemon) checkGroup() error {
 			return model.Invalid(fmt.Sprintf("cluster.join[%d]", i), "%q is not an address such as 10.0.0.12:7434", address)
 		}
 	}
-	names := make([]string, 0, len(first))
-	for _, v := range first {
+	names := make([]string, 0, len(initial))
+	for _, v := range initial {
 		names = append(names, v.Name)
 	}
 	switch {
@@ -321,19 +321,19 @@ func (c *Daemon) checkGroup() error {
 		return model.Invalid("cluster.may_serve", "%q is none of auto, always, never", c.Cluster.MayServe)
 	case c.Cluster.Server && !strings.HasPrefix(c.Cluster.SecretKeyFile, "/"):
 		return model.Invalid("cluster.secret_key_file", "%q is not an absolute path", c.Cluster.SecretKeyFile)
-	case c.Cluster.Server && len(first) == 0 && len(c.Cluster.Join) == 0:
+	case c.Cluster.Server && len(initial) == 0 && len(c.Cluster.Join) == 0:
 		return model.Invalid("cluster.servers", "a server needs the list of the first servers, itself among them").
 			WithHint(`servers = ["%s=%s"]; or join = ["any-daemon:7434"] for a later one`, c.Name, c.Listen.Raft)
-	case c.Cluster.Server && len(first) > 0 && len(c.Cluster.Join) == 0 && !slices.Contains(names, c.Name):
+	case c.Cluster.Server && len(initial) > 0 && len(c.Cluster.Join) == 0 && !slices.Contains(names, c.Name):
 		return model.Invalid("cluster.servers", "this server, %q, is not among %s", c.Name, strings.Join(names, ", ")).
 			WithHint("set name to one of them, or join a running group with cluster.join")
 	case !c.Cluster.Server && slices.Contains(names, c.Name):
 		return model.Invalid("cluster.server", "%q is one of cluster.servers, but server is false", c.Name)
-	case !c.Cluster.Server && len(first) == 0 && len(c.Cluster.Join) == 0:
+	case !c.Cluster.Server && len(initial) == 0 && len(c.Cluster.Join) == 0:
 		return model.Invalid("cluster.join", "there is nobody to join").
 			WithHint(`join = ["10.0.0.11:7434"], the gossip address of any daemon; or server = true for a first server`)
-	case c.Cluster.Server && len(first) > 0 && (len(first)%2 == 0 || len(first) > 7): // an agent takes the group as it is
-		return model.Invalid("cluster.servers", "%d servers", len(first)).
+	case c.Cluster.Server && len(initial) > 0 && (len(initial)%2 == 0 || len(initial) > 7): // an agent takes the group as it is
+		return model.Invalid("cluster.servers", "%d servers", len(initial)).
 			WithHint("1, 3, 5 or 7: an even number tolerates no more failures than one less")
 	}
 	return nil

@@ -23,10 +23,10 @@ func example(t testing.TB) string {
 	return string(text)
 }
 
-// TestExampleIsTheDefaults: it parses, says what holds without it, and shows every key.
-func TestExampleIsTheDefaults(t *testing.T) {
+// TestExampleMatchesDefaults: it parses, says what holds without it, and shows every key.
+func TestExampleMatchesDefaults(t *testing.T) {
 	text := example(t)
-	got, err := parseDaemonConfig("pgctl.toml", []byte(text))
+	got, err := parse("pgctl.toml", []byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ server = true
 servers = ["db1=10.0.0.11:7433", "db2=10.0.0.12:7433", "db3=10.0.0.13:7433"]
 `
 
-func TestLoadDaemonConfig(t *testing.T) {
+func TestLoad(t *testing.T) {
 	got, err := load(t, validServer+"[listen]\ndiscovery = \":7436\"\nraft = \"10.9.9.9:7433\"")
 	if err != nil {
 		t.Fatal(err)
@@ -87,25 +87,25 @@ func TestLoadDaemonConfig(t *testing.T) {
 	}
 }
 
-// TestAHostsOwnSettings: pgctl up writes the one file anew each time, and never touches the other.
-func TestAHostsOwnSettings(t *testing.T) {
+// TestLoadLocalOverrides: pgctl up writes the one file anew each time, and never touches the other.
+func TestLoadLocalOverrides(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "pgctl.toml")
-	local := filepath.Join(filepath.Dir(path), localConfig)
-	for text, says := range map[string]string{"[listen]\ndiscovery = \":7436\"\n": "", "discovery = 7436\n": localConfig} {
+	local := filepath.Join(filepath.Dir(path), localFile)
+	for text, wantErr := range map[string]string{"[listen]\ndiscovery = \":7436\"\n": "", "discovery = 7436\n": localFile} {
 		if err := errors.Join(os.WriteFile(path, []byte(validServer), 0o600), os.WriteFile(local, []byte(text), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		c, err := Load(path)
 		switch {
-		case says != "" && (err == nil || !strings.Contains(err.Error(), says)):
+		case wantErr != "" && (err == nil || !strings.Contains(err.Error(), wantErr)):
 			t.Errorf("%q: %v", text, err)
-		case says == "" && (err != nil || c.Name != "db1" || !strings.HasSuffix(c.Listen.Discovery, ":7436")):
+		case wantErr == "" && (err != nil || c.Name != "db1" || !strings.HasSuffix(c.Listen.Discovery, ":7436")):
 			t.Errorf("%q: %+v, %v", text, c, err)
 		}
 	}
 }
 
-func TestWrongDaemonConfig(t *testing.T) {
+func TestLoadErrors(t *testing.T) {
 	edit := func(old, with string) string { return strings.Replace(validServer, old, with, 1) }
 	for _, c := range []struct{ name, text, field, has string }{
 		{"syntax", "name = ", "name", "line 1"},
@@ -164,7 +164,7 @@ func FuzzDaemonConfig(f *testing.F) {
 	f.Add("[cluster]\nservers = [\"=:\"]")
 	f.Add("[labels]\na = 1")
 	f.Fuzz(func(t *testing.T, text string) {
-		cfg, err := parseDaemonConfig("pgctl.toml", []byte(text))
+		cfg, err := parse("pgctl.toml", []byte(text))
 		if err == nil {
 			err = cfg.complete()
 		}

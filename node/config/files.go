@@ -33,11 +33,11 @@ func (c *Daemon) GenerationFile() string { return filepath.Join(c.DataDir, "gene
 
 // KeyFiles are where the key for secrets may be: where it was configured, and where an invited server puts it.
 func (c *Daemon) KeyFiles() []string {
-	own := filepath.Join(c.DataDir, "secret.key")
+	received := filepath.Join(c.DataDir, "secret.key")
 	if c.Cluster.SecretKeyFile == "" {
-		return []string{own}
+		return []string{received}
 	}
-	return []string{own, c.Cluster.SecretKeyFile}
+	return []string{received, c.Cluster.SecretKeyFile}
 }
 
 // ReadSecretKey reads the key that only servers hold.

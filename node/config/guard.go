@@ -16,8 +16,8 @@ const (
 	GuardRequired = "required"
 )
 
-// checkGuard holds what the settings of guard and watchdog may be.
-func (c *Daemon) checkGuard() error {
+// validateGuard holds what the settings of guard and watchdog may be.
+func (c *Daemon) validateGuard() error {
 	for _, setting := range []struct{ key, value string }{{"guard", c.Guard}, {"watchdog", c.Watchdog}} {
 		switch setting.value {
 		case GuardOff, GuardAuto, GuardRequired:

@@ -46,7 +46,7 @@ func (a apiDaemon) Admit(ctx context.Context, n api.Newcomer) (out api.Admission
 		return out, err
 	}
 	request := pki.Request{Name: n.Name, Role: pki.Agent, Addresses: []string{n.Address}, Validity: pki.HostCertificateValidity}
-	certificate, err := authority.Admit(request, key, time.Now())
+	certificate, err := authority.Sign(request, key, time.Now())
 	if err == nil {
 		_, err = a.store.Apply(ctx, raftstore.KnowCertificate{Host: n.Name, Fingerprint: pki.Fingerprint(certificate)})
 	}

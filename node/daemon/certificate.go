@@ -63,12 +63,12 @@ func (d *daemon) groupTLS() *tls.Config {
 // judgePeer checks whom the store talks to: people and programs have the API.
 func (d *daemon) judgePeer(address string, state tls.ConnectionState) error {
 	if address != "" {
-		return d.identity.JudgeHost(address, state)
+		return d.identity.VerifyHost(address, state)
 	}
 	if len(state.PeerCertificates) == 0 || pki.HostOf(state.PeerCertificates[0]) == "" {
 		return model.Errorf(model.CodeUnauthorized, "only hosts of this installation speak with the store")
 	}
-	return d.identity.JudgeCaller(state)
+	return d.identity.VerifyClient(state)
 }
 
 // knowCertificates records what hosts show, so that it can be barred when one of them is removed.
@@ -111,7 +111,7 @@ func verified(next http.Handler) http.Handler {
 
 // serveRenewal signs the next certificate of the host that asks: of its own name and role, whatever it wants.
 func (d *daemon) serveRenewal(ctx context.Context, from string, body json.RawMessage) (any, error) {
-	shown := peer.Shown(ctx)
+	shown := peer.CallerCertificate(ctx)
 	authority, key, err := d.signing(body)
 	if err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (d *daemon) renew(ctx context.Context) error {
 	if err := d.askServer(ctx, "renew", public, &chain); err != nil {
 		return err
 	}
-	if err := d.identity.Accepts(chain); err != nil { // the others would not, either
+	if err := d.identity.VerifyPEM(chain); err != nil { // the others would not, either
 		return err
 	}
 	if err := key.Replace(chain, d.config.TLS.Cert, d.config.TLS.Key); err != nil {
@@ -177,7 +177,7 @@ func (d *daemon) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.identity.Adopt(next)
+	d.identity.UseCertificateOf(next)
 	d.peers.Close()
 	d.log.Info("the certificate is renewed", "until", next.Leaf().NotAfter.UTC())
 	return nil
@@ -237,7 +237,7 @@ func (a apiDaemon) CA() (string, error) {
 
 // SetCA takes only one whose certificates all hosts accept.
 func (a apiDaemon) SetCA(ctx context.Context, certificate, key string) (uint64, error) {
-	if err := a.identity.Accepts([]byte(certificate)); err != nil {
+	if err := a.identity.VerifyPEM([]byte(certificate)); err != nil {
 		return 0, err
 	}
 	if _, err := pki.ParseCA("the certificate", []byte(certificate), "the key", []byte(key)); err != nil {

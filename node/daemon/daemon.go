@@ -116,7 +116,7 @@ func (d *daemon) open() (closers []func() error, err error) {
 	d.peers = peer.NewClient(d.identity.ClientConfig, pki.Explain)
 	later(func() error { d.peers.Close(); return nil })
 	d.gossip, err = gossip.Open(gossip.Config{
-		Name: d.config.Name, Bind: d.config.Listen.Gossip, Keys: d.held.Keys, Join: slices.Concat(d.config.Cluster.Join, d.before.Gossip), Log: d.log, OnTrouble: d.gossipFailed,
+		Name: d.config.Name, Bind: d.config.Listen.Gossip, Keys: d.held.Keys, Join: slices.Concat(d.config.Cluster.Join, d.before.Gossip), Log: d.log, OnError: d.gossipFailed,
 		Tags: gossip.Tags{
 			DataCenter: d.config.DataCenter, API: d.config.Listen.API, Heartbeat: d.config.Listen.Heartbeat,
 			Raft: d.config.Listen.Raft, Version: d.version, Server: d.config.Cluster.Server,

@@ -73,7 +73,7 @@ func readPair(path string) (cert, key []byte) {
 // good is the first certificate of a chain; nil when that is no good for this host.
 func (d *daemon) good(chain []byte) *x509.Certificate {
 	block, _ := pem.Decode(chain)
-	if block == nil || d.identity.Accepts(chain) != nil {
+	if block == nil || d.identity.VerifyPEM(chain) != nil {
 		return nil
 	}
 	leaf, err := x509.ParseCertificate(block.Bytes)
@@ -113,5 +113,5 @@ func (d *daemon) servePostgresCertificate(ctx context.Context, _ string, body js
 	if err != nil {
 		return nil, err
 	}
-	return authority.Serve(peer.Shown(ctx), key, time.Now())
+	return authority.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now())
 }

@@ -35,66 +35,66 @@ func (d *delegate) LocalState(bool) []byte { return nil }
 func (d *delegate) MergeRemoteState([]byte, bool) {}
 
 // NotifyJoin notes a host that came.
-func (d *delegate) NotifyJoin(n *memberlist.Node) { d.note(n, true) }
+func (d *delegate) NotifyJoin(n *memberlist.Node) { d.updateMember(n, true) }
 
 // NotifyUpdate notes new tags.
-func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.note(n, true) }
+func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.updateMember(n, true) }
 
 // NotifyLeave notes a host that left or died.
-func (d *delegate) NotifyLeave(n *memberlist.Node) { d.note(n, false) }
+func (d *delegate) NotifyLeave(n *memberlist.Node) { d.updateMember(n, false) }
 
 // NotifyConflict reports that two hosts use one name.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
-	d.trouble.report("name "+existing.Name, model.Errorf(model.CodeConflict,
+	d.errors.report("name "+existing.Name, model.Errorf(model.CodeConflict,
 		"two hosts call themselves %s: %s and %s", existing.Name, existing.Address(), other.Address()).
 		WithHint("give one of them another name in its configuration"))
 }
 
-const sayAgainAfter = time.Minute
+const reportInterval = time.Minute
 
-// troubles tells each trouble once a minute.
-type troubles struct {
-	tell func(*model.Error)
-	log  *slog.Logger
+// errorReporter tells each trouble once a minute.
+type errorReporter struct {
+	onError func(*model.Error)
+	log     *slog.Logger
 
-	mu   sync.Mutex
-	said map[string]time.Time
+	mu           sync.Mutex
+	lastReported map[string]time.Time
 }
 
-func (t *troubles) report(key string, e *model.Error) {
+func (t *errorReporter) report(key string, e *model.Error) {
 	now := time.Now()
 	t.mu.Lock()
 	// Addresses of strangers must not fill the memory.
-	for k, at := range t.said {
-		if now.Sub(at) >= sayAgainAfter {
-			delete(t.said, k)
+	for k, at := range t.lastReported {
+		if now.Sub(at) >= reportInterval {
+			delete(t.lastReported, k)
 		}
 	}
-	_, quiet := t.said[key]
-	if !quiet {
-		t.said[key] = now
+	_, suppressed := t.lastReported[key]
+	if !suppressed {
+		t.lastReported[key] = now
 	}
 	t.mu.Unlock()
-	if quiet {
+	if suppressed {
 		return
 	}
 	t.log.Warn("gossip: " + e.Error())
-	if t.tell != nil {
-		t.tell(e)
+	if t.onError != nil {
+		t.onError(e)
 	}
 }
 
-// undecipherable is how memberlist words, in lower case, that two keys differ.
-var undecipherable = []string{
+// keyMismatchMessages is how memberlist words, in lower case, that two keys differ.
+var keyMismatchMessages = []string{
 	"no installed keys could decrypt", "decrypt packet failed",
 	"encryption is configured but remote state is not encrypted",
 	"remote state is encrypted and encryption is not configured",
 }
 
-// wrongKey recognizes and reports it.
-func (t *troubles) wrongKey(text, from string) bool {
+// reportKeyMismatch recognizes and reports it.
+func (t *errorReporter) reportKeyMismatch(text, from string) bool {
 	text = strings.ToLower(text)
-	for _, part := range undecipherable {
+	for _, part := range keyMismatchMessages {
 		if strings.Contains(text, part) {
 			t.report("key "+from, model.Errorf(model.CodeUnauthorized, "the gossip key of %s differs from ours", from).
 				WithHint("all hosts of an installation share one key: compare their configurations"))
@@ -106,14 +106,14 @@ func (t *troubles) wrongKey(text, from string) bool {
 
 // logWriter takes memberlist's log lines. Nearly all are of interest to its developers only.
 type logWriter struct {
-	log     *slog.Logger
-	trouble *troubles
+	log    *slog.Logger
+	errors *errorReporter
 }
 
 // Write takes one line.
 func (w *logWriter) Write(line []byte) (int, error) {
 	text := string(bytes.TrimSpace(line))
-	if !w.trouble.wrongKey(text, sender(text)) {
+	if !w.errors.reportKeyMismatch(text, sender(text)) {
 		w.log.Debug("gossip: " + text)
 	}
 	return len(line), nil

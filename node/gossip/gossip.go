@@ -24,10 +24,10 @@ import (
 
 const (
 	// KeySize is the length of the key in bytes: AES-256.
-	KeySize     = 32
-	joinFirst   = 200 * time.Millisecond
-	joinSlowest = 10 * time.Second
-	rejoinEvery = 30 * time.Second
+	KeySize        = 32
+	minJoinBackoff = 200 * time.Millisecond
+	maxJoinBackoff = 10 * time.Second
+	rejoinInterval = 30 * time.Second
 )
 
 // Tags is what a host says about itself. Encoded it must stay below 512 bytes.
@@ -57,9 +57,9 @@ type Config struct {
 	Join      []string // any known addresses of the group; our own among them is harmless
 	Tags      Tags
 	Log       *slog.Logger
-	// OnTrouble, if set, takes what an operator must see: another key, two hosts of one name. It gets
+	// OnError, if set, takes what an operator must see: another key, two hosts of one name. It gets
 	// each of them at most once a minute.
-	OnTrouble func(*model.Error)
+	OnError func(*model.Error)
 }
 
 // Gossip is our part in the group.
@@ -69,7 +69,7 @@ type Gossip struct {
 	keys    *memberlist.Keyring
 	stop    context.CancelFunc
 	joining sync.WaitGroup
-	trouble *troubles
+	errors  *errorReporter
 
 	mu      sync.Mutex
 	tags    []byte // encoded
@@ -79,20 +79,20 @@ type Gossip struct {
 // Open begins to take part: it listens at once and joins in the background, again and again until
 // somebody was reached, and later whenever we are alone.
 func Open(config Config) (*Gossip, error) {
-	settings, err := settingsOf(config)
+	settings, err := memberlistConfig(config)
 	if err != nil {
 		return nil, err
 	}
 	g := &Gossip{
 		config: config, members: map[string]Member{},
-		trouble: &troubles{said: map[string]time.Time{}, tell: config.OnTrouble, log: config.Log},
+		errors: &errorReporter{lastReported: map[string]time.Time{}, onError: config.OnError, log: config.Log},
 	}
-	if err := g.encode(config.Tags); err != nil {
+	if err := g.setTags(config.Tags); err != nil {
 		return nil, err
 	}
 	events := &delegate{g}
 	settings.Delegate, settings.Events, settings.Conflict = events, events, events
-	settings.Logger = log.New(&logWriter{log: config.Log, trouble: g.trouble}, "", 0)
+	settings.Logger = log.New(&logWriter{log: config.Log, errors: g.errors}, "", 0)
 	g.keys = settings.Keyring
 	if g.list, err = memberlist.Create(settings); err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "gossip: %v", err).
@@ -100,11 +100,11 @@ func Open(config Config) (*Gossip, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	g.stop = cancel
-	g.joining.Go(func() { g.join(ctx) })
+	g.joining.Go(func() { g.joinLoop(ctx) })
 	return g, nil
 }
 
-func settingsOf(config Config) (*memberlist.Config, error) {
+func memberlistConfig(config Config) (*memberlist.Config, error) {
 	if err := checkKeys(config.Keys); err != nil {
 		return nil, err
 	}
@@ -115,8 +115,8 @@ func settingsOf(config Config) (*memberlist.Config, error) {
 	if advertise == "" {
 		advertise = config.Bind
 	}
-	bindIP, bindPort, err1 := split(config.Bind)
-	ip, port, err2 := split(advertise)
+	bindIP, bindPort, err1 := splitIPPort(config.Bind)
+	ip, port, err2 := splitIPPort(advertise)
 	if err1 != nil || err2 != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%q or %q is not an address ip:port", config.Bind, advertise).
 			At("gossip address")
@@ -173,7 +173,7 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-func split(address string) (ip string, port int, err error) {
+func splitIPPort(address string) (ip string, port int, err error) {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", 0, err
@@ -185,10 +185,10 @@ func split(address string) (ip string, port int, err error) {
 	return host, port, err
 }
 
-// join reaches out to every known address that is not a living member's, those of servers that were seen among them: often
+// joinLoop reaches out to every known address that is not a living member's, those of servers that were seen among them: often
 // until somebody was reached, seldom later, which heals a group whose halves have given each other up.
-func (g *Gossip) join(ctx context.Context) {
-	wait := joinFirst
+func (g *Gossip) joinLoop(ctx context.Context) {
+	wait := minJoinBackoff
 	for {
 		known := slices.Clone(g.config.Join)
 		for _, m := range g.Members() {
@@ -200,14 +200,14 @@ func (g *Gossip) join(ctx context.Context) {
 			if ctx.Err() != nil || g.alive(address) {
 				continue
 			}
-			if _, err := g.list.Join([]string{address}); err != nil && !g.trouble.wrongKey(err.Error(), withoutPort(address)) {
+			if _, err := g.list.Join([]string{address}); err != nil && !g.errors.reportKeyMismatch(err.Error(), withoutPort(address)) {
 				text := strings.Join(strings.Fields(err.Error()), " ") // it comes in several lines
 				g.config.Log.Debug("gossip: not reached", "address", address, "error", text)
 			}
 		}
-		wait = min(2*wait, joinSlowest)
+		wait = min(2*wait, maxJoinBackoff)
 		if g.list.NumMembers() > 1 {
-			wait = rejoinEvery
+			wait = rejoinInterval
 		}
 		select {
 		case <-ctx.Done():
@@ -244,7 +244,7 @@ func (g *Gossip) Members() []Member {
 	return all
 }
 
-func (g *Gossip) encode(tags Tags) error {
+func (g *Gossip) setTags(tags Tags) error {
 	encoded, err := json.Marshal(tags)
 	if err == nil && len(encoded) > memberlist.MetaMaxSize {
 		err = model.Errorf(model.CodeInvalid, "the host's tags have %d bytes, the limit is %d",
@@ -266,7 +266,7 @@ func (g *Gossip) Close() error {
 	return err
 }
 
-func (g *Gossip) note(n *memberlist.Node, alive bool) {
+func (g *Gossip) updateMember(n *memberlist.Node, alive bool) {
 	m := Member{Name: n.Name, Address: n.Address(), Alive: alive}
 	if err := json.Unmarshal(n.Meta, &m.Tags); err != nil && len(n.Meta) > 0 {
 		g.config.Log.Warn("gossip: a host's tags cannot be read", "host", n.Name, "error", err)

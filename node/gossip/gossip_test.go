@@ -61,9 +61,9 @@ func (r *recorder) count() int {
 
 func open(t *testing.T, name, bind string, change func(*gossip.Config)) (*gossip.Gossip, *recorder) {
 	t.Helper()
-	troubles := &recorder{}
+	reported := &recorder{}
 	config := gossip.Config{
-		Name: name, Bind: bind, Keys: [][]byte{key}, Log: slog.New(slog.DiscardHandler), OnTrouble: troubles.add,
+		Name: name, Bind: bind, Keys: [][]byte{key}, Log: slog.New(slog.DiscardHandler), OnError: reported.add,
 		Tags: gossip.Tags{DataCenter: "dc-" + name, API: bind, Heartbeat: bind, Version: "1", Server: true},
 	}
 	if change != nil {
@@ -74,7 +74,7 @@ func open(t *testing.T, name, bind string, change func(*gossip.Config)) (*gossip
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = g.Close() })
-	return g, troubles
+	return g, reported
 }
 
 // eventually polls; its bound is far beyond what is ever needed.
@@ -97,14 +97,14 @@ func find(g *gossip.Gossip, name string) gossip.Member {
 	return gossip.Member{}
 }
 
-func TestHostsFindEachOtherAndTellTheirTags(t *testing.T) {
+func TestJoinAndExchangeTags(t *testing.T) {
 	t.Parallel()
 	first, second, third := freeAddress(t, "127.0.0.1"), freeAddress(t, "127.0.0.2"), freeAddress(t, "127.0.0.3")
 	joinFirst := func(c *gossip.Config) { c.Join = []string{first} }
 	// The others come first: they must go on trying.
 	b, _ := open(t, "b", second, joinFirst)
 	c, _ := open(t, "c", third, joinFirst)
-	a, troubles := open(t, "a", first, joinFirst)
+	a, reported := open(t, "a", first, joinFirst)
 	for _, g := range []*gossip.Gossip{a, b, c} {
 		eventually(t, "three members", func() bool {
 			return len(slices.DeleteFunc(g.Members(), func(m gossip.Member) bool { return !m.Alive })) == 3
@@ -113,38 +113,38 @@ func TestHostsFindEachOtherAndTellTheirTags(t *testing.T) {
 	if m := find(c, "b"); m.Address != second || m.Tags.DataCenter != "dc-b" || !m.Tags.Server || m.Tags.API != second {
 		t.Errorf("%+v", m)
 	}
-	if n := troubles.count(); n != 0 {
-		t.Error(troubles.found)
+	if n := reported.count(); n != 0 {
+		t.Error(reported.found)
 	}
 }
 
-func TestAnotherKeyIsRefusedAndSaid(t *testing.T) {
+func TestKeyMismatchIsReported(t *testing.T) {
 	t.Parallel()
 	first := freeAddress(t, "127.0.0.1")
-	a, troubles := open(t, "a", first, nil)
+	a, reported := open(t, "a", first, nil)
 	b, theirs := open(t, "b", freeAddress(t, "127.0.0.2"), func(c *gossip.Config) {
 		c.Join, c.Keys = []string{first}, [][]byte{bytes.Repeat([]byte{8}, gossip.KeySize)}
 	})
 	eventually(t, "both say it", func() bool {
-		return troubles.has("the gossip key of 127.0.0.") && theirs.has("the gossip key of 127.0.0.1 differs from ours")
+		return reported.has("the gossip key of 127.0.0.") && theirs.has("the gossip key of 127.0.0.1 differs from ours")
 	})
 	if len(a.Members()) != 1 || len(b.Members()) != 1 {
 		t.Error(a.Members(), b.Members())
 	}
 }
 
-func TestTwoHostsOfOneName(t *testing.T) {
+func TestDuplicateHostName(t *testing.T) {
 	t.Parallel()
 	first := freeAddress(t, "127.0.0.1")
-	_, troubles := open(t, "same", first, nil)
+	_, reported := open(t, "same", first, nil)
 	open(t, "same", freeAddress(t, "127.0.0.2"), func(c *gossip.Config) { c.Join = []string{first} })
-	eventually(t, "conflict", func() bool { return troubles.has("two hosts call themselves same") })
-	if n := troubles.count(); n != 1 {
+	eventually(t, "conflict", func() bool { return reported.has("two hosts call themselves same") })
+	if n := reported.count(); n != 1 {
 		t.Errorf("said %d times", n)
 	}
 }
 
-func TestWrongConfigurationIsRefused(t *testing.T) {
+func TestOpenErrors(t *testing.T) {
 	t.Parallel()
 	good := gossip.Config{Name: "a", Bind: "127.0.0.1:0", Keys: [][]byte{key}, Log: slog.New(slog.DiscardHandler)}
 	for what, change := range map[string]func(*gossip.Config){
@@ -169,13 +169,13 @@ func TestWrongConfigurationIsRefused(t *testing.T) {
 	}
 }
 
-// TestKeysRotate: hosts that take the steps one after the other stay together; who has only the old key is alone then.
-func TestKeysRotate(t *testing.T) {
+// TestKeyRotation: hosts that take the steps one after the other stay together; who has only the old key is alone then.
+func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	fresh := bytes.Repeat([]byte{9}, gossip.KeySize)
 	first, second, third := freeAddress(t, "127.0.0.1"), freeAddress(t, "127.0.0.2"), freeAddress(t, "127.0.0.3")
 	joinFirst := func(c *gossip.Config) { c.Join = []string{first} }
-	a, troubles := open(t, "a", first, nil)
+	a, reported := open(t, "a", first, nil)
 	b, _ := open(t, "b", second, joinFirst)
 	eventually(t, "b is there", func() bool { return find(a, "b").Alive })
 	for _, step := range [][][]byte{{key, fresh}, {fresh, key}, {fresh}} {
@@ -188,7 +188,7 @@ func TestKeysRotate(t *testing.T) {
 	open(t, "d", freeAddress(t, "127.0.0.4"), func(c *gossip.Config) { c.Join, c.Keys = []string{second}, [][]byte{fresh} })
 	eventually(t, "b's news arrive", func() bool { return find(a, "d").Alive })
 	_, _ = open(t, "c", third, joinFirst)
-	eventually(t, "c is refused", func() bool { return troubles.has("differs from ours") })
+	eventually(t, "c is refused", func() bool { return reported.has("differs from ours") })
 	if find(a, "c").Alive {
 		t.Error("the old key is still accepted")
 	}

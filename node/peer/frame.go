@@ -17,12 +17,12 @@ import (
 // and text), then the payloads (length as uvarint, bytes). Numbers are big-endian. Each session, which
 // is one open socket, encrypts with a key of its own, so that the sequence can serve as nonce.
 const (
-	frameVersion = 1
-	headerSize   = 1 + tokenSize + 8
-	tokenSize    = 16
-	tagSize      = 16
-	fixedSize    = 1 + tokenSize + 4 + 8 + 2 + 2
-	nameLimit    = math.MaxUint8
+	frameVersion  = 1
+	headerSize    = 1 + tokenSize + 8
+	tokenSize     = 16
+	tagSize       = 16
+	fixedSize     = 1 + tokenSize + 4 + 8 + 2 + 2
+	maxNameLength = math.MaxUint8
 
 	kindHeartbeat = 1
 	kindChallenge = 2 // the receiver's: only beats that repeat its payload count
@@ -37,26 +37,26 @@ type frame struct {
 	kind        byte
 	token       token  // beat: the challenge, zero if none is known; otherwise the session it is for
 	lane        uint32 // by which the sender of a beat knows whom it sent it to
-	beat        uint64
+	heartbeat   uint64
 	part, parts uint16 // part counts from 1
 	host, boot  []byte
 	payloads    [][]byte
 }
 
 var (
-	errFrame   = errors.New("not a heartbeat of this version")
-	errForeign = errors.New("not encrypted with our key")
+	errMalformed  = errors.New("not a heartbeat of this version")
+	errUnknownKey = errors.New("not encrypted with our key")
 )
 
 // sharedKey makes the ciphers of sessions from a key that all daemons share.
 type sharedKey struct{ root []byte }
 
-func newKey(shared []byte) (sharedKey, error) {
+func newSharedKey(shared []byte) (sharedKey, error) {
 	root, err := hkdf.Extract(sha256.New, shared, []byte("pgctl heartbeats 1"))
 	return sharedKey{root}, err
 }
 
-func (k sharedKey) session(id token) (cipher.AEAD, error) {
+func (k sharedKey) sessionCipher(id token) (cipher.AEAD, error) {
 	key, err := hkdf.Expand(sha256.New, k.root, string(id[:]), 32)
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func seal(buf []byte, aead cipher.AEAD, session token, sequence uint64, f *frame
 	buf = append(buf, f.kind)
 	buf = append(buf, f.token[:]...)
 	buf = binary.BigEndian.AppendUint32(buf, f.lane)
-	buf = binary.BigEndian.AppendUint64(buf, f.beat)
+	buf = binary.BigEndian.AppendUint64(buf, f.heartbeat)
 	buf = binary.BigEndian.AppendUint16(buf, f.part)
 	buf = binary.BigEndian.AppendUint16(buf, f.parts)
 	buf = append(append(buf, byte(len(f.host))), f.host...)
@@ -93,10 +93,10 @@ func seal(buf []byte, aead cipher.AEAD, session token, sequence uint64, f *frame
 	return aead.Seal(buf[:headerSize], n[:], buf[headerSize:], buf[:headerSize])
 }
 
-// header reads the part of a datagram that is not encrypted.
-func header(datagram []byte) (session token, sequence uint64, err error) {
+// parseHeader reads the part of a datagram that is not encrypted.
+func parseHeader(datagram []byte) (session token, sequence uint64, err error) {
 	if len(datagram) < headerSize+fixedSize+2+tagSize || datagram[0] != frameVersion {
-		return session, 0, errFrame
+		return session, 0, errMalformed
 	}
 	copy(session[:], datagram[1:])
 	return session, binary.BigEndian.Uint64(datagram[1+tokenSize:]), nil
@@ -107,34 +107,34 @@ func open(datagram []byte, aead cipher.AEAD, sequence uint64, f *frame) error {
 	n := nonce(sequence)
 	plain, err := aead.Open(datagram[headerSize:headerSize], n[:], datagram[headerSize:], datagram[:headerSize])
 	if err != nil {
-		return errForeign
+		return errUnknownKey
 	}
 	return decode(plain, f)
 }
 
 func decode(plain []byte, f *frame) error {
 	if len(plain) < fixedSize+2 {
-		return errFrame
+		return errMalformed
 	}
 	f.kind = plain[0]
 	plain = plain[1:]
 	plain = plain[copy(f.token[:], plain):]
 	f.lane = binary.BigEndian.Uint32(plain)
-	f.beat = binary.BigEndian.Uint64(plain[4:])
+	f.heartbeat = binary.BigEndian.Uint64(plain[4:])
 	f.part = binary.BigEndian.Uint16(plain[12:])
 	f.parts = binary.BigEndian.Uint16(plain[14:])
 	plain = plain[16:]
 	var ok1, ok2 bool
-	f.host, plain, ok1 = text(plain)
-	f.boot, plain, ok2 = text(plain)
+	f.host, plain, ok1 = cutString(plain)
+	f.boot, plain, ok2 = cutString(plain)
 	if !ok1 || !ok2 || f.kind < kindHeartbeat || f.kind > kindAnswer {
-		return errFrame
+		return errMalformed
 	}
 	f.payloads = f.payloads[:0]
 	for len(plain) > 0 {
 		size, used := binary.Uvarint(plain)
 		if used <= 0 || size > uint64(len(plain)-used) {
-			return errFrame
+			return errMalformed
 		}
 		end := used + int(size)
 		f.payloads = append(f.payloads, plain[used:end:end])
@@ -143,7 +143,7 @@ func decode(plain []byte, f *frame) error {
 	return nil
 }
 
-func text(plain []byte) (value, rest []byte, ok bool) {
+func cutString(plain []byte) (value, rest []byte, ok bool) {
 	if len(plain) == 0 || len(plain) < 1+int(plain[0]) {
 		return nil, nil, false
 	}

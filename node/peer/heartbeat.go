@@ -18,10 +18,10 @@ const (
 	// datagramSize is what passes every usual network in one piece, tunnels included.
 	datagramSize = 1350
 	// PayloadLimit bounds one payload or answer, in bytes: it must fit into one datagram.
-	PayloadLimit = 60_000
-	bufferSize   = 1 << 16
-	socketBuffer = 4 << 20
-	complainOnce = time.Minute
+	PayloadLimit       = 60_000
+	bufferSize         = 1 << 16
+	socketBuffer       = 4 << 20
+	keyWarningInterval = time.Minute
 )
 
 // Config says how heartbeats are sent and received.
@@ -62,22 +62,22 @@ type Answer struct {
 
 // Heartbeats is a socket that sends beats and receives those of others.
 type Heartbeats struct {
-	config  Config
-	conn    packetConn
-	done    chan struct{}
-	reader  sync.WaitGroup
-	closing sync.Once
+	config    Config
+	conn      packetConn
+	done      chan struct{}
+	reader    sync.WaitGroup
+	closeOnce sync.Once
 
-	mu       sync.Mutex
-	keys     []sharedKey // the first is sent with
-	session  token       // another one with each key that is sent with
-	aead     cipher.AEAD
-	sequence uint64 // of the last datagram sent
-	beat     uint64 // number of the last beat
-	packed   [][][]byte
-	lanes    []*lane // index: lane number
-	byTarget map[netip.AddrPort]*lane
-	scratch  []byte
+	mu        sync.Mutex
+	keys      []sharedKey // the first is sent with
+	session   token       // another one with each key that is sent with
+	aead      cipher.AEAD
+	sequence  uint64 // of the last datagram sent
+	heartbeat uint64 // number of the last beat
+	packed    [][][]byte
+	lanes     []*lane // index: lane number
+	byTarget  map[netip.AddrPort]*lane
+	scratch   []byte
 
 	receiver receiver // belongs to the reading goroutine
 }
@@ -116,7 +116,7 @@ func Listen(config Config) (*Heartbeats, error) {
 }
 
 func start(config Config, conn packetConn) (*Heartbeats, error) {
-	if len(config.Host) == 0 || len(config.Host) > nameLimit || len(config.Boot) > nameLimit {
+	if len(config.Host) == 0 || len(config.Host) > maxNameLength || len(config.Boot) > maxNameLength {
 		return nil, errors.Join(conn.Close(),
 			model.Errorf(model.CodeInvalid, "heartbeats need a host name and a boot id"))
 	}
@@ -124,8 +124,8 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 	if err := h.SetKeys(config.Keys); err != nil {
 		return nil, errors.Join(conn.Close(), err)
 	}
-	h.receiver = receiver{bySession: map[token]*session{}, byHost: map[string]*peerState{}, answered: map[string]answered{}}
-	h.reader.Go(h.read)
+	h.receiver = receiver{bySession: map[token]*session{}, byHost: map[string]*peerState{}, answered: map[string]answerPosition{}}
+	h.reader.Go(h.readLoop)
 	return h, nil
 }
 
@@ -134,11 +134,11 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	var next []sharedKey
 	for _, key := range shared {
-		made, err := newKey(key)
+		derived, err := newSharedKey(key)
 		if err != nil || len(key) < 16 {
 			return errors.Join(err, model.Errorf(model.CodeInvalid, "heartbeats need keys of 16 bytes or more"))
 		}
-		next = append(next, made)
+		next = append(next, derived)
 	}
 	if len(next) == 0 {
 		return model.Errorf(model.CodeInvalid, "heartbeats need a key of 16 bytes or more")
@@ -148,7 +148,7 @@ func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	if len(h.keys) == 0 || !bytes.Equal(h.keys[0].root, next[0].root) {
 		var session token
 		_, _ = rand.Read(session[:]) // never fails: documented
-		aead, err := next[0].session(session)
+		aead, err := next[0].sessionCipher(session)
 		if err != nil {
 			return err
 		}
@@ -158,8 +158,8 @@ func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	return nil
 }
 
-// known are the keys that are accepted, and our own session.
-func (h *Heartbeats) known() ([]sharedKey, token) {
+// keysAndSession are the keys that are accepted, and our own session.
+func (h *Heartbeats) keysAndSession() ([]sharedKey, token) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.keys, h.session
@@ -171,7 +171,7 @@ func (h *Heartbeats) Addr() netip.AddrPort { return h.conn.LocalAddr().(*net.UDP
 // Close closes the socket and waits until nothing is being handled any more. Only the first call counts.
 func (h *Heartbeats) Close() error {
 	var err error
-	h.closing.Do(func() {
+	h.closeOnce.Do(func() {
 		close(h.done)
 		err = h.conn.Close()
 		h.reader.Wait()
@@ -187,22 +187,22 @@ func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var errs []error
-	h.beat++
+	h.heartbeat++
 	h.packed = h.packed[:0]
-	room := 0
+	remaining := 0
 	for i, p := range payloads {
 		need := len(p) + 3 // length of its length, as far as it fits into a datagram with others
 		switch {
 		case len(p) > PayloadLimit:
 			errs = append(errs, model.Errorf(model.CodeInvalid, "heartbeat payload %d has %d bytes, the limit is %d",
 				i, len(p), PayloadLimit))
-		case len(h.packed) > 0 && need <= room:
+		case len(h.packed) > 0 && need <= remaining:
 			last := len(h.packed) - 1
 			h.packed[last] = append(h.packed[last], p)
-			room -= need
+			remaining -= need
 		default:
 			h.packed = append(h.packed, [][]byte{p})
-			room = datagramSize - headerSize - fixedSize - tagSize - 2 - len(h.config.Host) - len(h.config.Boot) - need
+			remaining = datagramSize - headerSize - fixedSize - tagSize - 2 - len(h.config.Host) - len(h.config.Boot) - need
 		}
 	}
 	if len(h.packed) == 0 {
@@ -211,7 +211,7 @@ func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, 
 	for _, t := range targets {
 		errs = append(errs, h.sendTo(h.laneTo(t)))
 	}
-	return h.beat, errors.Join(errs...)
+	return h.heartbeat, errors.Join(errs...)
 }
 
 func (h *Heartbeats) laneTo(target netip.AddrPort) *lane {
@@ -229,7 +229,7 @@ func (h *Heartbeats) sendTo(l *lane) error {
 	var errs []error
 	for i, payloads := range h.packed {
 		errs = append(errs, h.write(l.target, &frame{
-			kind: kindHeartbeat, token: l.challenge, lane: l.number, beat: h.beat,
+			kind: kindHeartbeat, token: l.challenge, lane: l.number, heartbeat: h.heartbeat,
 			part: uint16(i + 1), parts: uint16(len(h.packed)), payloads: payloads,
 		}))
 	}
@@ -245,11 +245,11 @@ func (h *Heartbeats) write(to netip.AddrPort, f *frame) error {
 }
 
 // reply answers a datagram of another session.
-func (h *Heartbeats) reply(to netip.AddrPort, of token, kind byte, beat *frame, payload []byte) {
+func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, request *frame, payload []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	err := h.write(to, &frame{
-		kind: kind, token: of, lane: beat.lane, beat: beat.beat, part: beat.part, parts: beat.parts,
+		kind: kind, token: sessionID, lane: request.lane, heartbeat: request.heartbeat, part: request.part, parts: request.parts,
 		payloads: [][]byte{payload},
 	})
 	if err != nil {
@@ -257,8 +257,8 @@ func (h *Heartbeats) reply(to netip.AddrPort, of token, kind byte, beat *frame, 
 	}
 }
 
-// challenged takes a receiver's challenge: the last beat goes out again with it.
-func (h *Heartbeats) challenged(f *frame) {
+// handleChallenge takes a receiver's challenge: the last beat goes out again with it.
+func (h *Heartbeats) handleChallenge(f *frame) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if int(f.lane) >= len(h.lanes) || len(f.payloads) != 1 || len(f.payloads[0]) != tokenSize {
@@ -266,10 +266,10 @@ func (h *Heartbeats) challenged(f *frame) {
 	}
 	l := h.lanes[f.lane]
 	challenge := token(f.payloads[0])
-	if f.beat > h.beat || f.beat < l.challenged || challenge == l.challenge {
+	if f.heartbeat > h.heartbeat || f.heartbeat < l.challenged || challenge == l.challenge {
 		return // an old challenge, or one already heeded (each datagram of a beat is challenged)
 	}
-	l.challenge, l.challenged = challenge, f.beat
+	l.challenge, l.challenged = challenge, f.heartbeat
 	if err := h.sendTo(l); err != nil {
 		h.config.Log.Debug("heartbeats: a beat was not sent again", "to", l.target, "error", err)
 	}

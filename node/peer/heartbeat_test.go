@@ -18,16 +18,16 @@ var shared = bytes.Repeat([]byte{1}, 32)
 // network is the real socket with a bad network behind it that may lose or repeat what is sent.
 type network struct {
 	packetConn
-	mu   sync.Mutex
-	sent [][]byte                 // copies of what went out, in order
-	fate func(n int) (copies int) // of the n-th datagram, from 0; nil: one copy of each
+	mu     sync.Mutex
+	sent   [][]byte                 // copies of what went out, in order
+	copies func(n int) (copies int) // of the n-th datagram, from 0; nil: one copy of each
 }
 
 func (n *network) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
 	n.mu.Lock()
 	copies := 1
-	if n.fate != nil {
-		copies = n.fate(len(n.sent))
+	if n.copies != nil {
+		copies = n.copies(len(n.sent))
 	}
 	n.sent = append(n.sent, bytes.Clone(b))
 	n.mu.Unlock()
@@ -84,7 +84,7 @@ func (l *log) wait(t testing.TB, line string) {
 	}
 }
 
-func socket(t testing.TB, config Config, fate func(int) int) (*Heartbeats, *network) {
+func socket(t testing.TB, config Config, copies func(int) int) (*Heartbeats, *network) {
 	t.Helper()
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -96,7 +96,7 @@ func socket(t testing.TB, config Config, fate func(int) int) (*Heartbeats, *netw
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
 	}
-	n := &network{packetConn: conn, fate: fate}
+	n := &network{packetConn: conn, copies: copies}
 	h, err := start(config, n)
 	if err != nil {
 		t.Fatal(err)
@@ -107,17 +107,17 @@ func socket(t testing.TB, config Config, fate func(int) int) (*Heartbeats, *netw
 
 // server keeps "host boot first-payload" of each datagram and answers with the first payload.
 func server(t testing.TB) (*Heartbeats, *log, []netip.AddrPort) {
-	beats := &log{}
+	heartbeats := &log{}
 	h, _ := socket(t, Config{Host: "server", Boot: "s", OnHeartbeat: func(b Heartbeat) []byte {
 		for _, p := range b.Payloads {
-			beats.add("%s %s %s", b.Host, b.Boot, p[:min(len(p), 20)])
+			heartbeats.add("%s %s %s", b.Host, b.Boot, p[:min(len(p), 20)])
 		}
 		if len(b.Payloads) == 0 {
 			return nil
 		}
 		return append([]byte("re "), b.Payloads[0][:min(len(b.Payloads[0]), 20)]...)
 	}}, nil)
-	return h, beats, []netip.AddrPort{h.Addr()}
+	return h, heartbeats, []netip.AddrPort{h.Addr()}
 }
 
 func send(t testing.TB, h *Heartbeats, to []netip.AddrPort, payloads ...string) uint64 {
@@ -133,27 +133,27 @@ func send(t testing.TB, h *Heartbeats, to []netip.AddrPort, payloads ...string) 
 	return n
 }
 
-func TestBeatsAndAnswers(t *testing.T) {
+func TestHeartbeatsAndAnswers(t *testing.T) {
 	t.Parallel()
 	answers := &log{}
-	_, beats, to := server(t)
+	_, heartbeats, to := server(t)
 	h, network := socket(t, Config{Host: "db-1", Boot: "b1", OnAnswer: func(a Answer) {
 		answers.add("%s %d.%d %s", a.Host, a.Heartbeat, a.Part, a.Payload)
 	}}, nil)
 	big := strings.Repeat("y", 50_000)
 	small := strings.Repeat("x", 600)
 	send(t, h, to, "first")
-	beats.wait(t, "db-1 b1 first") // the very first counts: it is sent again after the challenge
+	heartbeats.wait(t, "db-1 b1 first") // the very first counts: it is sent again after the challenge
 	answers.wait(t, "server 1.0 re first")
 	before := len(network.sent)
 	if n := send(t, h, to, "a"+small, "b"+small, "c"+small, big, "d"); n != 2 {
 		t.Errorf("beat %d", n)
 	}
 	for _, first := range []string{"a", "b", "c"} {
-		beats.wait(t, "db-1 b1 "+first+small[:19])
+		heartbeats.wait(t, "db-1 b1 "+first+small[:19])
 	}
-	beats.wait(t, "db-1 b1 "+big[:20])
-	beats.wait(t, "db-1 b1 d")
+	heartbeats.wait(t, "db-1 b1 "+big[:20])
+	heartbeats.wait(t, "db-1 b1 d")
 	answers.wait(t, "server 2.3 re d")
 	sizes := []int{}
 	for _, d := range network.sent[before:] {
@@ -165,42 +165,42 @@ func TestBeatsAndAnswers(t *testing.T) {
 	if _, err := h.Send([][]byte{make([]byte, PayloadLimit+1), []byte("rest")}, to); err == nil {
 		t.Error("a payload beyond the limit was accepted")
 	}
-	beats.wait(t, "db-1 b1 rest")
+	heartbeats.wait(t, "db-1 b1 rest")
 }
 
-func TestNothingReplayedCounts(t *testing.T) {
+func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	t.Parallel()
-	_, beats, to := server(t)
+	_, heartbeats, to := server(t)
 	old, recorded := socket(t, Config{Host: "db-1", Boot: "b1"}, nil)
 	for _, p := range []string{"1", "2", "3"} {
 		send(t, old, to, p)
-		beats.wait(t, "db-1 b1 "+p)
+		heartbeats.wait(t, "db-1 b1 "+p)
 	}
 	recorded.replay(t, to[0])
 	// The same socket, later: had the replay counted, it would have come before this.
 	send(t, old, to, "4")
-	beats.wait(t, "db-1 b1 4")
+	heartbeats.wait(t, "db-1 b1 4")
 
 	// Another process of the host takes over; what the former one said is old for ever.
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
-	young, _ := socket(t, Config{Host: "db-1", Boot: "b2"}, nil)
-	send(t, young, to, "5")
-	beats.wait(t, "db-1 b2 5")
+	restarted, _ := socket(t, Config{Host: "db-1", Boot: "b2"}, nil)
+	send(t, restarted, to, "5")
+	heartbeats.wait(t, "db-1 b2 5")
 	recorded.replay(t, to[0])
-	send(t, young, to, "6")
-	beats.wait(t, "db-1 b2 6")
+	send(t, restarted, to, "6")
+	heartbeats.wait(t, "db-1 b2 6")
 
 	want := []string{"db-1 b1 1", "db-1 b1 2", "db-1 b1 3", "db-1 b1 4", "db-1 b2 5", "db-1 b2 6"}
-	if got := beats.all(); !slices.Equal(got, want) {
+	if got := heartbeats.all(); !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}
 
 	// A receiver without memory (it was started again) is not deceived either.
 	_, fresh, address := server(t)
 	recorded.replay(t, address[0])
-	send(t, young, address, "7")
+	send(t, restarted, address, "7")
 	fresh.wait(t, "db-1 b2 7")
 	if got := fresh.all(); len(got) != 1 {
 		t.Errorf("%q", got)
@@ -209,7 +209,7 @@ func TestNothingReplayedCounts(t *testing.T) {
 
 func TestLossAndDuplication(t *testing.T) {
 	t.Parallel()
-	_, beats, to := server(t)
+	_, heartbeats, to := server(t)
 	answers := &log{}
 	// Every third datagram is lost, every third comes twice.
 	h, _ := socket(t, Config{Host: "db-1", Boot: "b", OnAnswer: func(a Answer) { answers.add("%s", a.Payload) }},
@@ -220,13 +220,13 @@ func TestLossAndDuplication(t *testing.T) {
 		send(t, h, to, payload)
 		time.Sleep(time.Millisecond)
 	}
-	for arrived == 0 || !slices.Contains(beats.all(), "db-1 b last") {
+	for arrived == 0 || !slices.Contains(heartbeats.all(), "db-1 b last") {
 		send(t, h, to, "last")
 		arrived++
 		time.Sleep(time.Millisecond)
 	}
 	seen := map[string]int{}
-	for _, l := range beats.all() {
+	for _, l := range heartbeats.all() {
 		if seen[l]++; seen[l] > 1 && l != "db-1 b last" {
 			t.Errorf("%s counted %d times", l, seen[l])
 		}
@@ -237,13 +237,13 @@ func TestLossAndDuplication(t *testing.T) {
 	answers.wait(t, "re last")
 }
 
-func TestAnotherKey(t *testing.T) {
+func TestUnknownKeyIsRejected(t *testing.T) {
 	t.Parallel()
 	warnings := &log{}
-	beats := &log{}
+	heartbeats := &log{}
 	h, _ := socket(t, Config{
 		Host: "server", Log: slog.New(slog.NewTextHandler(writer{warnings}, nil)),
-		OnHeartbeat: func(b Heartbeat) []byte { beats.add("%s", b.Host); return nil },
+		OnHeartbeat: func(b Heartbeat) []byte { heartbeats.add("%s", b.Host); return nil },
 	}, nil)
 	to := []netip.AddrPort{h.Addr()}
 	stranger, _ := socket(t, Config{Host: "x", Keys: [][]byte{bytes.Repeat([]byte{2}, 32)}}, nil)
@@ -251,10 +251,10 @@ func TestAnotherKey(t *testing.T) {
 	send(t, stranger, to, "1")
 	send(t, stranger, to, "2")
 	send(t, friend, to, "1")
-	beats.wait(t, "y")
+	heartbeats.wait(t, "y")
 	lines := warnings.all()
-	if len(lines) != 1 || !strings.Contains(lines[0], "encrypted with another key") || len(beats.all()) != 1 {
-		t.Errorf("%q %q", lines, beats.all())
+	if len(lines) != 1 || !strings.Contains(lines[0], "encrypted with another key") || len(heartbeats.all()) != 1 {
+		t.Errorf("%q %q", lines, heartbeats.all())
 	}
 }
 
@@ -262,17 +262,17 @@ type writer struct{ log *log }
 
 func (w writer) Write(b []byte) (int, error) { w.log.add("%s", b); return len(b), nil }
 
-// TestKeysRotate: in the order new key accepted, sent with, old one dropped no beat is lost, and then who has only the old
+// TestKeyRotation: in the order new key accepted, sent with, old one dropped no beat is lost, and then who has only the old
 // key is not heard any more, although it was.
-func TestKeysRotate(t *testing.T) {
+func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	fresh := bytes.Repeat([]byte{9}, 32)
 	answers := &log{}
-	s, beats, to := server(t)
+	s, heartbeats, to := server(t)
 	h, _ := socket(t, Config{Host: "db-1", Boot: "b1", OnAnswer: func(a Answer) { answers.add("%s", a.Payload) }}, nil)
 	gone, _ := socket(t, Config{Host: "gone", Boot: "b2"}, nil)
 	send(t, gone, to, "hello")
-	beats.wait(t, "gone b2 hello")
+	heartbeats.wait(t, "gone b2 hello")
 	for n, step := range [][][]byte{{shared}, {shared, fresh}, {fresh, shared}, {fresh}} {
 		for _, side := range []*Heartbeats{s, h} {
 			if err := side.SetKeys(step); err != nil {
@@ -280,14 +280,14 @@ func TestKeysRotate(t *testing.T) {
 			}
 			text := fmt.Sprintf("%d of %s", n, side.config.Host) // also between the two
 			send(t, h, to, text)
-			beats.wait(t, "db-1 b1 "+text)
+			heartbeats.wait(t, "db-1 b1 "+text)
 			answers.wait(t, "re "+text)
 		}
 	}
 	send(t, gone, to, "again")
 	send(t, h, to, "last")
-	beats.wait(t, "db-1 b1 last")
-	if slices.Contains(beats.all(), "gone b2 again") {
+	heartbeats.wait(t, "db-1 b1 last")
+	if slices.Contains(heartbeats.all(), "gone b2 again") {
 		t.Error("the old key is still accepted")
 	}
 	if err := h.SetKeys(nil); err == nil {
@@ -295,7 +295,7 @@ func TestKeysRotate(t *testing.T) {
 	}
 }
 
-func TestListenRefuses(t *testing.T) {
+func TestListenErrors(t *testing.T) {
 	t.Parallel()
 	h, _ := socket(t, Config{Host: "a"}, nil)
 	for what, config := range map[string]Config{
@@ -312,7 +312,7 @@ func TestListenRefuses(t *testing.T) {
 
 func FuzzHandle(f *testing.F) {
 	h, _ := socket(f, Config{Host: "a", OnHeartbeat: func(Heartbeat) []byte { return nil }, OnAnswer: func(Answer) {}}, nil)
-	aead, err := h.keys[0].session(token{9})
+	aead, err := h.keys[0].sessionCipher(token{9})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -326,9 +326,9 @@ func FuzzHandle(f *testing.F) {
 			_ = decode(data, &frame{})
 			return
 		}
-		nobody := &network{packetConn: h.conn, fate: func(int) int { return 0 }}
-		other := Heartbeats{config: h.config, conn: nobody, keys: h.keys, aead: h.aead, receiver: receiver{
-			bySession: map[token]*session{}, byHost: map[string]*peerState{}, answered: map[string]answered{},
+		blackhole := &network{packetConn: h.conn, copies: func(int) int { return 0 }}
+		other := Heartbeats{config: h.config, conn: blackhole, keys: h.keys, aead: h.aead, receiver: receiver{
+			bySession: map[token]*session{}, byHost: map[string]*peerState{}, answered: map[string]answerPosition{},
 		}}
 		_ = other.handle(slices.Clone(data), netip.AddrPort{})
 	})
@@ -338,7 +338,7 @@ func FuzzHandle(f *testing.F) {
 func BenchmarkReceive(b *testing.B) {
 	h, _ := socket(b, Config{Host: "a", OnHeartbeat: func(Heartbeat) []byte { return nil }}, nil)
 	id := token{9}
-	aead, err := h.keys[0].session(id)
+	aead, err := h.keys[0].sessionCipher(id)
 	if err != nil {
 		b.Fatal(err)
 	}

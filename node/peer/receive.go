@@ -19,16 +19,16 @@ import (
 type receiver struct {
 	bySession map[token]*session
 	byHost    map[string]*peerState
-	answered  map[string]answered // by host
+	answered  map[string]answerPosition // by host
 
-	complained time.Time // when a datagram of another key was last logged
-	frame      frame
+	lastKeyWarning time.Time // when a datagram of another key was last logged
+	frame          frame
 }
 
-// answered is the last of our datagrams that somebody answered.
-type answered struct {
-	beat uint64
-	part uint16
+// answerPosition is the last of our datagrams that somebody answered.
+type answerPosition struct {
+	heartbeat uint64
+	part      uint16
 }
 
 // session is one open socket of another host.
@@ -47,7 +47,7 @@ type peerState struct {
 	active, candidate *session
 }
 
-func (h *Heartbeats) read() {
+func (h *Heartbeats) readLoop() {
 	buf := make([]byte, bufferSize)
 	for {
 		n, from, err := h.conn.ReadFromUDPAddrPort(buf)
@@ -64,8 +64,8 @@ func (h *Heartbeats) read() {
 			continue
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-		if err := h.handle(buf[:n], from); errors.Is(err, errForeign) && time.Since(h.receiver.complained) > complainOnce {
-			h.receiver.complained = time.Now()
+		if err := h.handle(buf[:n], from); errors.Is(err, errUnknownKey) && time.Since(h.receiver.lastKeyWarning) > keyWarningInterval {
+			h.receiver.lastKeyWarning = time.Now()
 			h.config.Log.Warn("heartbeats from " + from.String() + " are encrypted with another key: " +
 				"compare the gossip keys of the two hosts")
 		}
@@ -74,20 +74,20 @@ func (h *Heartbeats) read() {
 
 // handle takes one datagram. It decrypts in place.
 func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
-	id, sequence, err := header(datagram)
+	id, sequence, err := parseHeader(datagram)
 	if err != nil {
 		return err
 	}
 	r := &h.receiver
-	accepted, own := h.known()
+	accepted, own := h.keysAndSession()
 	s, f := r.bySession[id], &r.frame
 	if s != nil && !slices.ContainsFunc(accepted, func(k sharedKey) bool { return bytes.Equal(k.root, s.root) }) {
-		return errForeign // it was accepted once
+		return errUnknownKey // it was accepted once
 	}
 	if s != nil {
 		err = open(datagram, s.aead, sequence, f)
 	} else {
-		s, err = r.meet(datagram, id, sequence, accepted)
+		s, err = r.openNewSession(datagram, id, sequence, accepted)
 	}
 	if err != nil {
 		return err
@@ -98,26 +98,26 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	case f.token != own:
 		// For a former process on this address.
 	case f.kind == kindChallenge:
-		h.challenged(f)
+		h.handleChallenge(f)
 	case f.kind == kindAnswer && h.config.OnAnswer != nil && len(f.payloads) == 1:
 		last := r.answered[string(f.host)]
-		if f.beat < last.beat || f.beat == last.beat && f.part <= last.part {
+		if f.heartbeat < last.heartbeat || f.heartbeat == last.heartbeat && f.part <= last.part {
 			return nil
 		}
 		host := string(f.host)
-		r.answered[host] = answered{f.beat, f.part}
-		h.config.OnAnswer(Answer{Host: host, Heartbeat: f.beat, Part: int(f.part) - 1, Payload: f.payloads[0], From: from})
+		r.answered[host] = answerPosition{f.heartbeat, f.part}
+		h.config.OnAnswer(Answer{Host: host, Heartbeat: f.heartbeat, Part: int(f.part) - 1, Payload: f.payloads[0], From: from})
 	}
 	return nil
 }
 
-// meet finds the key of a session that is new here, and reads its first datagram.
-func (r *receiver) meet(datagram []byte, id token, sequence uint64, known []sharedKey) (*session, error) {
-	err := errForeign
-	for _, k := range known {
-		aead, wrong := k.session(id)
-		if wrong != nil {
-			return nil, wrong
+// openNewSession finds the key of a session that is new here, and reads its first datagram.
+func (r *receiver) openNewSession(datagram []byte, id token, sequence uint64, keys []sharedKey) (*session, error) {
+	err := errUnknownKey
+	for _, k := range keys {
+		aead, cipherErr := k.sessionCipher(id)
+		if cipherErr != nil {
+			return nil, cipherErr
 		}
 		if err = open(slices.Clone(datagram), aead, sequence, &r.frame); err == nil { // a wrong key destroys what it reads
 			return &session{id: id, aead: aead, root: k.root}, nil
@@ -154,7 +154,7 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 	}
 	s.sequence = sequence
 	answer := h.config.OnHeartbeat(Heartbeat{
-		Host: p.name, Boot: s.boot, Number: f.beat, Part: int(f.part) - 1, Parts: int(f.parts),
+		Host: p.name, Boot: s.boot, Number: f.heartbeat, Part: int(f.part) - 1, Parts: int(f.parts),
 		Sequence: sequence, Payloads: f.payloads, From: from,
 	})
 	if answer == nil {

@@ -60,7 +60,7 @@ func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) h
 				e = model.Errorf(model.CodeInternal, "%v", err)
 			}
 			body, _ = json.Marshal(e) // strings only: cannot fail
-			w.WriteHeader(status(e.Code))
+			w.WriteHeader(httpStatus(e.Code))
 		}
 		_, _ = w.Write(body) // the caller is gone if it fails
 	})
@@ -89,19 +89,19 @@ func serve(w http.ResponseWriter, r *http.Request, methods map[string]Method,
 	if !json.Valid(body) {
 		return nil, model.Errorf(model.CodeInvalid, "the request is not JSON")
 	}
-	return method(context.WithValue(r.Context(), shownKey{}, r.TLS.VerifiedChains[0][0]), from, body)
+	return method(context.WithValue(r.Context(), certificateKey{}, r.TLS.VerifiedChains[0][0]), from, body)
 }
 
-// shownKey finds the certificate that a caller has shown.
-type shownKey struct{}
+// certificateKey finds the certificate that a caller has shown.
+type certificateKey struct{}
 
-// Shown is the verified certificate of the host that calls a method, in the method's context.
-func Shown(ctx context.Context) *x509.Certificate {
-	c, _ := ctx.Value(shownKey{}).(*x509.Certificate)
+// CallerCertificate is the verified certificate of the host that calls a method, in the method's context.
+func CallerCertificate(ctx context.Context) *x509.Certificate {
+	c, _ := ctx.Value(certificateKey{}).(*x509.Certificate)
 	return c
 }
 
-func status(code model.Code) int {
+func httpStatus(code model.Code) int {
 	switch code {
 	case model.CodeInvalid:
 		return http.StatusBadRequest
@@ -155,7 +155,7 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
-		return c.unreachable(address, method, err)
+		return c.transportError(address, method, err)
 	}
 	answer, err := io.ReadAll(io.LimitReader(response.Body, BodyLimit+1))
 	if closeErr := response.Body.Close(); err == nil {
@@ -163,7 +163,7 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	}
 	switch {
 	case err != nil:
-		return c.unreachable(address, method, err)
+		return c.transportError(address, method, err)
 	case len(answer) > BodyLimit:
 		return model.Errorf(model.CodeInternal, "%s of %s: the answer is longer than %d bytes", method, address, BodyLimit)
 	case response.StatusCode != http.StatusOK:
@@ -181,7 +181,7 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	return nil
 }
 
-func (c *Client) unreachable(address, method string, err error) error {
+func (c *Client) transportError(address, method string, err error) error {
 	if c.explain != nil {
 		err = c.explain(err)
 	}

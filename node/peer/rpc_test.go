@@ -23,15 +23,15 @@ import (
 	"github.com/pgctl/pgctl/node/peer"
 )
 
-type authority struct {
+type testCA struct {
 	t    *testing.T
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 	pool *x509.CertPool
 }
 
-func newCA(t *testing.T) *authority {
-	a := &authority{t: t, pool: x509.NewCertPool()}
+func newCA(t *testing.T) *testCA {
+	a := &testCA{t: t, pool: x509.NewCertPool()}
 	a.cert, a.key = a.sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	})
@@ -39,7 +39,7 @@ func newCA(t *testing.T) *authority {
 	return a
 }
 
-func (a *authority) sign(template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
+func (a *testCA) sign(template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -63,7 +63,7 @@ func (a *authority) sign(template *x509.Certificate) (*x509.Certificate, *ecdsa.
 }
 
 // config is a host's: its name is the organization, as far as these tests are concerned.
-func (a *authority) config(host string) *tls.Config {
+func (a *testCA) config(host string) *tls.Config {
 	cert, key := a.sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "x", Organization: []string{host}}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
@@ -101,7 +101,7 @@ func TestCalls(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	address := server.Listener.Addr().String()
-	client := peer.NewClient(always(a.config("db-2")), nil)
+	client := peer.NewClient(staticTLS(a.config("db-2")), nil)
 	t.Cleanup(client.Close)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -117,11 +117,11 @@ func TestCalls(t *testing.T) {
 	}
 	short, stop := context.WithTimeout(ctx, 20*time.Millisecond)
 	defer stop()
-	nobody := peer.NewClient(always(&tls.Config{RootCAs: a.pool}), nil)
-	t.Cleanup(nobody.Close)
-	noHost := peer.NewClient(always(a.config("")), nil)
+	anonymous := peer.NewClient(staticTLS(&tls.Config{RootCAs: a.pool}), nil)
+	t.Cleanup(anonymous.Close)
+	noHost := peer.NewClient(staticTLS(a.config("")), nil)
 	t.Cleanup(noHost.Close)
-	stranger := peer.NewClient(always(newCA(t).config("db-2")), func(error) error {
+	stranger := peer.NewClient(staticTLS(newCA(t).config("db-2")), func(error) error {
 		return model.Errorf(model.CodeUnauthorized, "explained")
 	})
 	t.Cleanup(stranger.Close)
@@ -137,7 +137,7 @@ func TestCalls(t *testing.T) {
 		{"long request", client.Call(ctx, address, "echo", strings.Repeat("x", peer.BodyLimit), nil), model.CodeInvalid, "too large"},
 		{"long answer", client.Call(ctx, address, "long", nil, nil), model.CodeInternal, "the limit is"},
 		{"nobody there", client.Call(ctx, "127.0.0.1:1", "echo", nil, nil), model.CodeUnavailable, "refused"},
-		{"no certificate", nobody.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "is needed"},
+		{"no certificate", anonymous.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "is needed"},
 		{"not a host's", noHost.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "not a host's"},
 		{"another authority", stranger.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "explained"},
 	} {
@@ -153,8 +153,8 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// always is one configuration for all hosts.
-func always(config *tls.Config) func(string) *tls.Config {
+// staticTLS is one configuration for all hosts.
+func staticTLS(config *tls.Config) func(string) *tls.Config {
 	return func(string) *tls.Config { return config }
 }
 

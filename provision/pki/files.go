@@ -35,13 +35,13 @@ func (p *Pair) Save(certificateFile, keyFile string) error {
 		return err
 	}
 	// The key first: a certificate without its key would look complete.
-	if err := writeWhole(keyFile, key, 0o600); err != nil {
+	if err := writeAtomic(keyFile, key, 0o600); err != nil {
 		return err
 	}
-	return writeWhole(certificateFile, certificate, 0o644)
+	return writeAtomic(certificateFile, certificate, 0o644)
 }
 
-func writeWhole(file string, text []byte, mode os.FileMode) error {
+func writeAtomic(file string, text []byte, mode os.FileMode) error {
 	f, err := os.CreateTemp(filepath.Dir(file), ".pki-*")
 	if err != nil {
 		return err
@@ -59,11 +59,11 @@ func writeWhole(file string, text []byte, mode os.FileMode) error {
 
 // LoadCA reads an authority with its key, to issue with.
 func LoadCA(certificateFile, keyFile string) (*CA, error) {
-	certificate, err := read(certificateFile)
+	certificate, err := readFile(certificateFile)
 	if err != nil {
 		return nil, err
 	}
-	key, err := read(keyFile)
+	key, err := readFile(keyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -71,26 +71,26 @@ func LoadCA(certificateFile, keyFile string) (*CA, error) {
 }
 
 // ParseCA does the same with texts; the names of the files are for errors.
-func ParseCA(certificateFile string, certificate []byte, keyFile string, secret []byte) (*CA, error) {
+func ParseCA(certificateFile string, certificate []byte, keyFile string, keyPEM []byte) (*CA, error) {
 	certificates, err := parseCertificates(certificateFile, certificate)
 	if err != nil {
 		return nil, err
 	}
-	key, err := parseKey(keyFile, secret)
+	key, err := parseKey(keyFile, keyPEM)
 	if err != nil {
 		return nil, err
 	}
 	if !certificates[0].IsCA {
 		return nil, model.Errorf(model.CodeInvalid, "%s is not the certificate of an authority", certificateFile)
 	}
-	if err := match(certificates[0], key, certificateFile, keyFile); err != nil {
+	if err := checkKeyMatches(certificates[0], key, certificateFile, keyFile); err != nil {
 		return nil, err
 	}
 	return &CA{Pair{Certificate: certificates[0], key: key}}, nil
 }
 
 func readCertificates(file string) ([]*x509.Certificate, error) {
-	text, err := read(file)
+	text, err := readFile(file)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func parseCertificates(file string, text []byte) ([]*x509.Certificate, error) {
 }
 
 func readKey(file string) (crypto.Signer, error) {
-	text, err := read(file)
+	text, err := readFile(file)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func parseKey(file string, text []byte) (crypto.Signer, error) {
 	return key, nil
 }
 
-func read(file string) ([]byte, error) {
+func readFile(file string) ([]byte, error) {
 	text, err := os.ReadFile(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -150,7 +150,7 @@ func read(file string) ([]byte, error) {
 	return text, err
 }
 
-func match(c *x509.Certificate, key crypto.Signer, certificateFile, keyFile string) error {
+func checkKeyMatches(c *x509.Certificate, key crypto.Signer, certificateFile, keyFile string) error {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !public.Equal(c.PublicKey) {
 		return model.Errorf(model.CodeInvalid, "the key in %s does not belong to the certificate in %s",

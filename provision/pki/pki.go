@@ -42,7 +42,7 @@ const (
 	scheme     = "pgctl"
 	caValidity = 10 * 365 * 24 * time.Hour
 	// Hosts whose clocks are behind the issuer's accept a new certificate all the same.
-	clockSlack = time.Hour
+	clockSkew = time.Hour
 )
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
@@ -62,7 +62,7 @@ type Pair struct {
 func NewCA(name string, now time.Time) (*CA, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name, Organization: []string{scheme}},
-		NotBefore:             now.Add(-clockSlack),
+		NotBefore:             now.Add(-clockSkew),
 		NotAfter:              now.Add(caValidity),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,
@@ -112,7 +112,7 @@ func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 		Subject: pkix.Name{
 			CommonName: r.Name, Organization: []string{scheme}, OrganizationalUnit: []string{string(r.Role)},
 		},
-		NotBefore:   now.Add(-clockSlack),
+		NotBefore:   now.Add(-clockSkew),
 		NotAfter:    now.Add(r.Validity),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
@@ -147,23 +147,23 @@ func (a *CA) Issued(certificate []byte, r Request, at time.Time) bool {
 			return false
 		}
 	}
-	roots, between := x509.NewCertPool(), x509.NewCertPool()
+	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
 	roots.AddCert(a.Certificate)
 	for _, c := range found[1:] {
-		between.AddCert(c) // of the servers, which renew hosts' certificates
+		intermediates.AddCert(c) // of the servers, which renew hosts' certificates
 	}
-	_, err = leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	_, err = leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	return role == r.Role && name == r.Name && err == nil
 }
 
-func sign(template *x509.Certificate, by *CA) (*Pair, error) {
+func sign(template *x509.Certificate, issuer *CA) (*Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
 	}
 	parent, signer := template, crypto.Signer(key)
-	if by != nil {
-		parent, signer = by.Certificate, by.key
+	if issuer != nil {
+		parent, signer = issuer.Certificate, issuer.key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), signer)
 	if err != nil {

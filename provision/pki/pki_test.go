@@ -66,7 +66,7 @@ func newFixture(t *testing.T) fixture {
 	return fixture{t: t, dir: t.TempDir(), now: time.Now()}
 }
 
-func TestFilesOfOthersAreRefusedClearly(t *testing.T) {
+func TestLoadErrors(t *testing.T) {
 	f := newFixture(t)
 	ours, theirs := f.ca("ours"), f.ca("theirs")
 	f.issue(ours, "db-1", pki.Server, 30*day)
@@ -105,7 +105,7 @@ func TestFilesOfOthersAreRefusedClearly(t *testing.T) {
 	}
 }
 
-func TestAReloadedAuthorityIssues(t *testing.T) {
+func TestIssueWithLoadedCA(t *testing.T) {
 	f := newFixture(t)
 	f.ca("ours")
 	again, err := pki.LoadCA(f.file("ours.crt"), f.file("ours.key"))

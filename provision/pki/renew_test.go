@@ -14,14 +14,14 @@ import (
 )
 
 // renew has the servers' authority sign the next certificate of a host, and returns it as that host loads it.
-func (f fixture) renew(by *pki.CA, name string, now time.Time) *pki.Identity {
+func (f fixture) renew(issuer *pki.CA, name string, now time.Time) *pki.Identity {
 	f.t.Helper()
 	old := f.mustLoad("ours", name)
 	key, err := pki.NewKey()
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	chain, err := by.Renew(old.Leaf(), key.Public(), now)
+	chain, err := issuer.Renew(old.Leaf(), key.Public(), now)
 	if err == nil {
 		err = key.Replace(chain, f.file(name+".crt"), f.file(name+".key"))
 	}
@@ -31,8 +31,8 @@ func (f fixture) renew(by *pki.CA, name string, now time.Time) *pki.Identity {
 	return f.mustLoad("ours", name)
 }
 
-// TestHostsRenew: the servers' authority issues what a host had, for a new key, and nothing for people.
-func TestHostsRenew(t *testing.T) {
+// TestIntermediateCA: the servers' authority issues what a host had, for a new key, and nothing for people.
+func TestIntermediateCA(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
 	f.issue(ca, "db-1", pki.Server, 30*day)
@@ -58,16 +58,16 @@ func TestHostsRenew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served, err := hosts.Serve(agent.Leaf(), key.Public(), f.now)
-	if err != nil || agent.Accepts(served) != nil {
-		t.Fatalf("for a server program: %v, %v", err, agent.Accepts(served))
+	served, err := hosts.SignServingCertificate(agent.Leaf(), key.Public(), f.now)
+	if err != nil || agent.VerifyPEM(served) != nil {
+		t.Fatalf("for a server program: %v, %v", err, agent.VerifyPEM(served))
 	}
 	block, _ := pem.Decode(served)
 	leaf, err := x509.ParseCertificate(block.Bytes)
-	if err != nil || leaf.VerifyHostname("127.0.0.1") != nil || pki.HostOf(leaf) != "" || agent.JudgeCaller(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}) == nil {
+	if err != nil || leaf.VerifyHostname("127.0.0.1") != nil || pki.HostOf(leaf) != "" || agent.VerifyClient(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}) == nil {
 		t.Errorf("a server program's certificate opens something: %v", err)
 	}
-	chain, err := hosts.Admit(pki.Request{Name: "db-3", Role: pki.Agent, Addresses: []string{"127.0.0.1"}, Validity: day}, key.Public(), f.now)
+	chain, err := hosts.Sign(pki.Request{Name: "db-3", Role: pki.Agent, Addresses: []string{"127.0.0.1"}, Validity: day}, key.Public(), f.now)
 	if err == nil {
 		err = key.Replace(chain, f.file("db-3.crt"), f.file("db-3.key"))
 	}
@@ -81,11 +81,11 @@ func TestHostsRenew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	between := x509.NewCertPool()
-	between.AddCert(hosts.Certificate)
+	intermediates := x509.NewCertPool()
+	intermediates.AddCert(hosts.Certificate)
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Certificate)
-	_, err = forged.Certificate.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	_, err = forged.Certificate.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	if err == nil || !strings.Contains(err.Error(), "not permitted") {
 		t.Errorf("who has the servers' authority makes operators: %v", err)
 	}
@@ -95,9 +95,9 @@ func TestHostsRenew(t *testing.T) {
 	}
 }
 
-// TestClocksDoNotPartHosts: hosts accept each other when the wall clocks of one or of all of them are years off, also
+// TestHostCertificatesIgnoreClock: hosts accept each other when the wall clocks of one or of all of them are years off, also
 // with certificates that were issued by such a clock. People's certificates go by the clock.
-func TestClocksDoNotPartHosts(t *testing.T) {
+func TestHostCertificatesIgnoreClock(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
 	hosts, err := ca.Delegate(f.now)
@@ -127,8 +127,8 @@ func TestClocksDoNotPartHosts(t *testing.T) {
 	t.Error("an operator's certificate does not expire")
 }
 
-// TestBarredOpensNothing: neither as a caller nor as the one who is called.
-func TestBarredOpensNothing(t *testing.T) {
+// TestRevokedCertificateIsRejected: neither as a caller nor as the one who is called.
+func TestRevokedCertificateIsRejected(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
 	f.issue(ca, "db-1", pki.Server, 30*day)

@@ -30,33 +30,33 @@ func (k *Key) PEM() ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), err
 }
 
-// next is where a certificate waits for its key to be in place.
-const next = ".next"
+// pendingSuffix is where a certificate waits for its key to be in place.
+const pendingSuffix = ".next"
 
 // Replace puts a new certificate (PEM) and its key in place of the old ones. FinishReplacing ends it after a crash in its
 // middle.
 func (k *Key) Replace(certificate []byte, certificateFile, keyFile string) error {
-	secret, err := k.PEM()
+	keyPEM, err := k.PEM()
 	if err != nil {
 		return err
 	}
-	if err := writeWhole(certificateFile+next, certificate, 0o644); err != nil {
+	if err := writeAtomic(certificateFile+pendingSuffix, certificate, 0o644); err != nil {
 		return err
 	}
-	if err := writeWhole(keyFile, secret, 0o600); err != nil {
+	if err := writeAtomic(keyFile, keyPEM, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(certificateFile+next, certificateFile)
+	return os.Rename(certificateFile+pendingSuffix, certificateFile)
 }
 
 // FinishReplacing puts a certificate in place that waits and fits the key. One that does not fit is of a key that was never
 // written, and removed.
 func FinishReplacing(certificateFile, keyFile string) error {
-	waiting := certificateFile + next
-	if _, err := os.Stat(waiting); errors.Is(err, fs.ErrNotExist) {
+	pending := certificateFile + pendingSuffix
+	if _, err := os.Stat(pending); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	chain, err := readCertificates(waiting)
+	chain, err := readCertificates(pending)
 	if err != nil {
 		return err
 	}
@@ -64,8 +64,8 @@ func FinishReplacing(certificateFile, keyFile string) error {
 	if err != nil {
 		return err
 	}
-	if match(chain[0], key, waiting, keyFile) != nil {
-		return os.Remove(waiting)
+	if checkKeyMatches(chain[0], key, pending, keyFile) != nil {
+		return os.Remove(pending)
 	}
-	return os.Rename(waiting, certificateFile)
+	return os.Rename(pending, certificateFile)
 }

@@ -20,21 +20,21 @@ type Identity struct {
 	// handshake, and must not block.
 	Revoked func(*x509.Certificate) bool
 
-	current     atomic.Pointer[tls.Certificate] // with its Leaf
-	authorities []*x509.Certificate
-	roots       *x509.CertPool
+	current atomic.Pointer[tls.Certificate] // with its Leaf
+	caCerts []*x509.Certificate
+	roots   *x509.CertPool
 }
 
 // Leaf is the certificate that is shown now.
 func (id *Identity) Leaf() *x509.Certificate { return id.current.Load().Leaf }
 
-// Adopt goes on with the certificate of another identity of the same name: new connections show it.
-func (id *Identity) Adopt(next *Identity) { id.current.Store(next.current.Load()) }
+// UseCertificateOf goes on with the certificate of another identity of the same name: new connections show it.
+func (id *Identity) UseCertificateOf(next *Identity) { id.current.Store(next.current.Load()) }
 
 // Load reads an identity from PEM files and checks everything that can be wrong with it before the
 // first connection: a key of another certificate, another authority, validity at now, a missing role.
 func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, error) {
-	authorities, err := readCertificates(caFile)
+	caCerts, err := readCertificates(caFile)
 	if err != nil {
 		return nil, err
 	}
@@ -47,18 +47,18 @@ func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, er
 		return nil, err
 	}
 	leaf := chain[0]
-	if err := match(leaf, key, certificateFile, keyFile); err != nil {
+	if err := checkKeyMatches(leaf, key, certificateFile, keyFile); err != nil {
 		return nil, err
 	}
-	id := &Identity{authorities: authorities, roots: x509.NewCertPool()}
-	for _, a := range authorities {
+	id := &Identity{caCerts: caCerts, roots: x509.NewCertPool()}
+	for _, a := range caCerts {
 		id.roots.AddCert(a)
 	}
-	shown := &tls.Certificate{PrivateKey: key, Leaf: leaf}
+	presented := &tls.Certificate{PrivateKey: key, Leaf: leaf}
 	for _, c := range chain {
-		shown.Certificate = append(shown.Certificate, c.Raw)
+		presented.Certificate = append(presented.Certificate, c.Raw)
 	}
-	id.current.Store(shown)
+	id.current.Store(presented)
 	if id.Role, id.Name = Subject(leaf); id.Role == "" {
 		return nil, model.Errorf(model.CodeInvalid, "%s was not issued by pgctl: it states no role", certificateFile)
 	}
@@ -69,7 +69,7 @@ func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, er
 }
 
 func checkIdentity(id *Identity, chain []*x509.Certificate, caFile, certificateFile string, now time.Time) error {
-	err := id.verify(chain, x509.VerifyOptions{CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	err := id.verifyChain(chain, x509.VerifyOptions{CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	_, isUnknown := errors.AsType[x509.UnknownAuthorityError](err)
 	switch {
@@ -88,13 +88,13 @@ func checkIdentity(id *Identity, chain []*x509.Certificate, caFile, certificateF
 	return model.Errorf(model.CodeInvalid, "%s: %v", certificateFile, err)
 }
 
-// Accepts checks that a certificate in PEM, with others behind it, leads to the authority that this installation trusts.
-func (id *Identity) Accepts(certificate []byte) error {
+// VerifyPEM checks that a certificate in PEM, with others behind it, leads to the authority that this installation trusts.
+func (id *Identity) VerifyPEM(certificate []byte) error {
 	chain, err := parseCertificates("the certificate", certificate)
 	if err != nil {
 		return err
 	}
-	if err := id.verify(chain, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
+	if err := id.verifyChain(chain, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
 		return model.Errorf(model.CodeInvalid, "this certificate is not of the installation's authority: %v", err)
 	}
 	return nil
@@ -105,7 +105,7 @@ func (id *Identity) ServerConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ClientCAs: id.roots, ClientAuth: tls.RequireAnyClientCert,
 		GetCertificate:   func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.current.Load(), nil },
-		VerifyConnection: func(state tls.ConnectionState) error { return id.JudgeCaller(state) },
+		VerifyConnection: func(state tls.ConnectionState) error { return id.VerifyClient(state) },
 	}
 }
 
@@ -119,15 +119,15 @@ func (id *Identity) APIConfig() *tls.Config {
 		if len(state.PeerCertificates) == 0 {
 			return nil
 		}
-		return id.JudgeCaller(state)
+		return id.VerifyClient(state)
 	}
 	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		shown := *id.current.Load()
-		shown.Certificate = slices.Clone(shown.Certificate)
-		for _, a := range id.authorities {
-			shown.Certificate = append(shown.Certificate, a.Raw)
+		presented := *id.current.Load()
+		presented.Certificate = slices.Clone(presented.Certificate)
+		for _, a := range id.caCerts {
+			presented.Certificate = append(presented.Certificate, a.Raw)
 		}
-		return &shown, nil
+		return &presented, nil
 	}
 	return config
 }
@@ -137,28 +137,28 @@ func (id *Identity) APIConfig() *tls.Config {
 func (id *Identity) ClientConfig(address string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ServerName: address, RootCAs: id.roots,
-		InsecureSkipVerify:   true, // JudgeHost does it: crypto/tls would go by the wall clock
+		InsecureSkipVerify:   true, // VerifyHost does it: crypto/tls would go by the wall clock
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.current.Load(), nil },
-		VerifyConnection:     func(state tls.ConnectionState) error { return id.JudgeHost(address, state) },
+		VerifyConnection:     func(state tls.ConnectionState) error { return id.VerifyHost(address, state) },
 	}
 }
 
-// JudgeHost checks the certificate of whom we dialled at an address: it must be a host's.
-func (id *Identity) JudgeHost(address string, state tls.ConnectionState) error {
+// VerifyHost checks the certificate of whom we dialled at an address: it must be a host's.
+func (id *Identity) VerifyHost(address string, state tls.ConnectionState) error {
 	chain := state.PeerCertificates
 	if len(chain) == 0 || HostOf(chain[0]) == "" {
 		return errors.New("the other side's certificate is not a pgctl host's")
 	}
-	return id.judge(chain, x509.VerifyOptions{DNSName: address, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+	return id.verifyPeer(chain, x509.VerifyOptions{DNSName: address, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 }
 
-// JudgeCaller checks the certificate of whoever dialled us.
-func (id *Identity) JudgeCaller(state tls.ConnectionState) error {
-	return id.judge(state.PeerCertificates, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+// VerifyClient checks the certificate of whoever dialled us.
+func (id *Identity) VerifyClient(state tls.ConnectionState) error {
+	return id.verifyPeer(state.PeerCertificates, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 }
 
-func (id *Identity) judge(chain []*x509.Certificate, options x509.VerifyOptions) error {
-	if err := id.verify(chain, options); err != nil {
+func (id *Identity) verifyPeer(chain []*x509.Certificate, options x509.VerifyOptions) error {
+	if err := id.verifyChain(chain, options); err != nil {
 		return err
 	}
 	if id.Revoked != nil && id.Revoked(chain[0]) {
@@ -167,9 +167,9 @@ func (id *Identity) judge(chain []*x509.Certificate, options x509.VerifyOptions)
 	return nil
 }
 
-// verify checks signatures, names and, for people, dates. A host's certificate counts if it ever did: a clock that somebody
+// verifyChain checks signatures, names and, for people, dates. A host's certificate counts if it ever did: a clock that somebody
 // sets, on one host or on all, must not keep hosts from each other. What ends it is that it is barred.
-func (id *Identity) verify(chain []*x509.Certificate, options x509.VerifyOptions) error {
+func (id *Identity) verifyChain(chain []*x509.Certificate, options x509.VerifyOptions) error {
 	options.Roots, options.Intermediates = id.roots, x509.NewCertPool()
 	for _, c := range chain[1:] {
 		options.Intermediates.AddCert(c)
@@ -179,9 +179,9 @@ func (id *Identity) verify(chain []*x509.Certificate, options x509.VerifyOptions
 		return err
 	}
 	// If there is a moment at which all certificates up to the root are valid, the latest beginning is one.
-	for _, c := range slices.Concat(chain[:min(len(chain), 3)], id.authorities) {
+	for _, c := range slices.Concat(chain[:min(len(chain), 3)], id.caCerts) {
 		options.CurrentTime = c.NotBefore
-		if _, once := chain[0].Verify(options); once == nil {
+		if _, retryErr := chain[0].Verify(options); retryErr == nil {
 			return nil
 		}
 	}
