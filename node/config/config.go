@@ -1,3 +1,5 @@
+// Package config loads and validates the daemon's configuration file, pgctl.toml, and derives the paths of
+// the daemon's files from it.
 package config
 
 import (
@@ -21,69 +23,70 @@ import (
 	"github.com/pgctl/pgctl/provision"
 )
 
-// DefaultPath is where the packages put the daemon's configuration.
+// DefaultPath is the location of the configuration file in a packaged installation.
 const DefaultPath = "/etc/pgctl/pgctl.toml"
 
-// Daemon is the daemon's configuration file. packaging/pgctl.toml explains every key; a test holds
-// it equal to Default.
+// Daemon is the daemon's configuration. packaging/pgctl.toml documents every key; a test verifies that it
+// matches Default.
 type Daemon struct {
-	Name           string            `toml:"name"`           // of this host, unique; empty in the file: the host name
-	DataCenter     string            `toml:"data_center"`    // two instances of a cluster are put into different ones
-	Labels         map[string]string `toml:"labels"`         // for placement
-	Address        string            `toml:"address"`        // IP of Postgres, and of listeners that name none
-	DataDir        string            `toml:"data_dir"`       // instances and the store
-	Pools          map[string]string `toml:"pools"`          // folders for data on other disks, by name
-	SocketDir      string            `toml:"socket_dir"`     // Unix sockets of Postgres; lost at a reboot
-	PostgresUser   string            `toml:"postgres_user"`  // runs Postgres when the daemon is root
-	PostgresPaths  []string          `toml:"postgres_paths"` // patterns of folders with postgres and initdb
-	Guard          string            `toml:"guard"`          // off, auto, required: whether leaders by lease need a guard
-	Watchdog       string            `toml:"watchdog"`       // off, auto, required: whether the guard arms a watchdog device
+	Name           string            `toml:"name"`           // unique host name; defaults to the OS host name
+	DataCenter     string            `toml:"data_center"`    // failure domain; instances are spread across them
+	Labels         map[string]string `toml:"labels"`         // matched by placement constraints
+	Address        string            `toml:"address"`        // IP address of PostgreSQL; default for listeners
+	DataDir        string            `toml:"data_dir"`       // holds instance data and the Raft store
+	Pools          map[string]string `toml:"pools"`          // storage pool name to directory
+	SocketDir      string            `toml:"socket_dir"`     // Unix sockets and runtime files; cleared on reboot
+	PostgresUser   string            `toml:"postgres_user"`  // OS user for PostgreSQL if the daemon runs as root
+	PostgresPaths  []string          `toml:"postgres_paths"` // glob patterns of PostgreSQL bin directories
+	Guard          string            `toml:"guard"`          // off, auto, required: guard for lease-based primaries
+	Watchdog       string            `toml:"watchdog"`       // off, auto, required: guard arms WatchdogDevice
 	WatchdogDevice string            `toml:"watchdog_device"`
-	RequestLimit   int               `toml:"request_limit"` // of the API: a second and caller; 0: none
+	RequestLimit   int               `toml:"request_limit"` // API requests per second and caller; 0 is unlimited
 	Listen         ListenConfig      `toml:"listen"`
 	TLS            TLSConfig         `toml:"tls"`
 	Cluster        GroupConfig       `toml:"cluster"`
 	Log            LogConfig         `toml:"log"`
 
-	Path string // of the file
+	Path string `toml:"-"` // file from which the configuration was loaded
 }
 
-// ListenConfig are the daemon's listeners, host:port. An empty host is filled with the address.
+// Listen is the [listen] section. Addresses have the form host:port; an empty host means Daemon.Address.
 type ListenConfig struct {
 	API       string `toml:"api"`       // HTTPS
 	Raft      string `toml:"raft"`      // TLS; servers only
 	Gossip    string `toml:"gossip"`    // TCP and UDP
 	Heartbeat string `toml:"heartbeat"` // UDP
-	Discovery string `toml:"discovery"` // plain HTTP, read-only; empty: none
+	Discovery string `toml:"discovery"` // plain HTTP, read-only; disabled if empty
 }
 
-// TLSConfig are files in PEM form.
+// TLS is the [tls] section: the paths of the CA certificate, host certificate and host key, all PEM-encoded.
 type TLSConfig struct {
 	CA   string `toml:"ca"`
 	Cert string `toml:"cert"`
 	Key  string `toml:"key"`
 }
 
-// GroupConfig says how this daemon finds the others.
+// Cluster is the [cluster] section, which describes how the daemon joins the other daemons. It is unrelated
+// to PostgreSQL clusters.
 type GroupConfig struct {
-	Server        bool     `toml:"server"`          // it is one of the first servers
-	MayServe      string   `toml:"may_serve"`       // auto, always, never: whether it may become one
-	Servers       []string `toml:"servers"`         // name=host:port of the first voters; the same on all of them
-	Join          []string `toml:"join"`            // host:port of gossip; any daemon that is known
-	GossipKeyFile string   `toml:"gossip_key_file"` // the same on all hosts
-	SecretKeyFile string   `toml:"secret_key_file"` // the same on all servers, and only there
+	Server        bool     `toml:"server"`          // start as one of the initial Raft servers
+	MayServe      string   `toml:"may_serve"`       // auto, always, never: eligibility to become a server
+	Servers       []string `toml:"servers"`         // initial servers as name=host:port; identical on all of them
+	Join          []string `toml:"join"`            // gossip addresses (host:port) of existing daemons
+	GossipKeyFile string   `toml:"gossip_key_file"` // key shared by all hosts
+	SecretKeyFile string   `toml:"secret_key_file"` // key that encrypts secrets; held only by servers
 }
 
-// LogConfig is about what the daemon writes to standard error.
+// Log is the [log] section. The daemon logs to standard error.
 type LogConfig struct {
 	Level  string `toml:"level"`  // debug, info, warn, error
 	Format string `toml:"format"` // text, json
 }
 
-// Voter is one entry of GroupConfig.Servers.
+// Voter is a parsed entry of Cluster.Servers.
 type Voter struct{ Name, Address string }
 
-// Default is what holds where the file says nothing.
+// Default returns the values used for keys that the file does not set.
 func Default() Daemon {
 	return Daemon{
 		DataCenter:     "default",
@@ -109,16 +112,17 @@ func Default() Daemon {
 	}
 }
 
-// localFile is beside the file that pgctl up writes, and has what this host has of its own.
+// localFile holds host-specific overrides. It is next to the main file, which pgctl up overwrites.
 const localFile = "local.toml"
 
-// Load reads, completes (host name, address of listeners) and checks a file, and what local.toml beside it says. Errors are
-// model.CodeInvalid and name file, line or key, and what to write instead.
+// Load reads the file at path, applies local.toml from the same directory if present, fills in the host name
+// and listen addresses, and validates the result. An invalid configuration yields a model.CodeInvalid error
+// that names the file and the line or key.
 func Load(path string) (Daemon, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return Daemon{}, model.Errorf(model.CodeInvalid, "there is no configuration at %s", path).
-			WithHint("copy the commented example pgctl.toml there, or name another file with --config")
+		return Daemon{}, model.Errorf(model.CodeInvalid, "configuration file %s does not exist", path).
+			WithHint("copy the commented example pgctl.toml there, or specify a file with --config")
 	}
 	if err != nil {
 		return Daemon{}, model.Errorf(model.CodeInvalid, "cannot read the configuration: %v", err)
@@ -136,7 +140,7 @@ func Load(path string) (Daemon, error) {
 	}
 	if cfg.Name == "" {
 		if cfg.Name, err = os.Hostname(); err != nil {
-			return Daemon{}, model.Errorf(model.CodeInvalid, "cannot find the host's name: %v", err).At("name")
+			return Daemon{}, model.Errorf(model.CodeInvalid, "cannot determine the host name: %v", err).At("name")
 		}
 		cfg.Name, _, _ = strings.Cut(cfg.Name, ".")
 	}
@@ -147,17 +151,18 @@ func Load(path string) (Daemon, error) {
 	return cfg, nil
 }
 
-// parse reads a file over the defaults, without checking how values relate.
+// parse decodes a file over the defaults without validating it.
 func parse(path string, text []byte) (Daemon, error) {
 	cfg := Default()
 	return cfg, DecodeTOML(path, text, &cfg)
 }
 
-// typeErrorPattern is what the TOML library says of a value of another type: line, key, type found and wanted.
-var typeErrorPattern = regexp.MustCompile(`^line (\d+) \(last key "(.*)"\): incompatible types: TOML value has type (\S+); ` +
-	`destination has type (\S+)$`)
+// typeErrorPattern extracts the line, key, actual type and expected type from the TOML library's type mismatch error.
+var typeErrorPattern = regexp.MustCompile(
+	`^line (\d+) \(last key "(.*)"\): incompatible types: TOML value has type (\S+); destination has type (\S+)$`)
 
-// DecodeTOML reads TOML strictly: syntax, types and unknown keys are errors that name file and place.
+// DecodeTOML decodes text into the struct that into points to. Syntax errors, type mismatches and unknown
+// keys yield a model.CodeInvalid error that names path and the position.
 func DecodeTOML(path string, text []byte, into any) error {
 	meta, err := toml.NewDecoder(bytes.NewReader(text)).Decode(into)
 	if parse, ok := errors.AsType[toml.ParseError](err); ok {
@@ -170,7 +175,7 @@ func DecodeTOML(path string, text []byte, into any) error {
 	if err != nil {
 		text := strings.TrimPrefix(err.Error(), "toml: ")
 		if m := typeErrorPattern.FindStringSubmatch(text); m != nil {
-			return model.Errorf(model.CodeInvalid, "%s, line %s: it must be %s, not %s", path, m[1], m[4], m[3]).At(m[2])
+			return model.Errorf(model.CodeInvalid, "%s, line %s: must be %s, not %s", path, m[1], m[4], m[3]).At(m[2])
 		}
 		return model.Errorf(model.CodeInvalid, "%s: %s", path, text)
 	}
@@ -179,18 +184,19 @@ func DecodeTOML(path string, text []byte, into any) error {
 		return nil
 	}
 	key := unknown[0].String()
-	e := model.Errorf(model.CodeInvalid, "%s: there is no such key", path).At(key)
+	e := model.Errorf(model.CodeInvalid, "%s: unknown key", path).At(key)
 	if near := model.Nearest(key, tomlKeys(reflect.TypeOf(into).Elem(), "", unknown[0])); near != "" {
 		_ = e.WithHint("did you mean %s?", near)
 	}
 	return e
 }
 
-// tomlKeys lists the dotted keys of a struct. A map stands for whatever name the wrong key has there.
+// tomlKeys lists the dotted keys of a struct type, as suggestions for an unknown key. For a map of structs it
+// borrows the map key from unknown.
 func tomlKeys(t reflect.Type, prefix string, unknown toml.Key) []string {
 	var keys []string
 	for field := range t.Fields() {
-		if !field.IsExported() {
+		if !field.IsExported() || field.Tag.Get("toml") == "-" {
 			continue
 		}
 		key, fieldType := prefix+field.Tag.Get("toml"), field.Type
@@ -205,21 +211,22 @@ func tomlKeys(t reflect.Type, prefix string, unknown toml.Key) []string {
 	return keys
 }
 
-// HostNamePattern: what also works as a DNS label, as member of a file name and on every line we print.
+// HostNamePattern matches valid host names: lower-case DNS labels, which are also safe in file names and
+// output.
 var HostNamePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-// complete fills in what follows from the address and checks how the values relate.
+// complete fills in the listen addresses and validates the configuration.
 func (c *Daemon) complete() error {
 	if !HostNamePattern.MatchString(c.Name) {
-		return model.Invalid("name", "%q is not a name of a host", c.Name).
-			WithHint("1 to 63 of a-z, 0-9 and -, not at the ends")
+		return model.Invalid("name", "%q is not a valid host name", c.Name).
+			WithHint("use 1 to 63 lower-case letters, digits and hyphens, with no leading or trailing hyphen")
 	}
 	if c.DataCenter == "" {
-		return model.Invalid("data_center", "it must not be empty").WithHint(`leave it out for "default"`)
+		return model.Invalid("data_center", "must not be empty").WithHint(`omit the key to use "default"`)
 	}
 	if ip := net.ParseIP(c.Address); ip == nil || ip.IsUnspecified() {
 		return model.Invalid("address", "%q is not the IP address of this host", c.Address).
-			WithHint(`the one where applications reach Postgres: address = "10.0.0.11"`)
+			WithHint(`set the address at which applications reach PostgreSQL, for example address = "10.0.0.11"`)
 	}
 	for _, pool := range slices.Sorted(maps.Keys(c.Pools)) {
 		if problem := provision.PoolProblem(pool, c.Pools[pool]); problem != "" {
@@ -239,19 +246,19 @@ func (c *Daemon) complete() error {
 		}
 	}
 	if len(c.SocketDir) > 80 {
-		return model.Invalid("socket_dir", "it is longer than 80 characters, too long for a Unix socket below it")
+		return model.Invalid("socket_dir", "path is too long for Unix sockets (at most 80 characters)")
 	}
 	if c.RequestLimit < 0 {
-		return model.Invalid("request_limit", "%d is no limit", c.RequestLimit).WithHint("0 is none")
+		return model.Invalid("request_limit", "%d is negative", c.RequestLimit).WithHint("use 0 to disable the limit")
 	}
 	if len(c.PostgresPaths) == 0 {
-		return model.Invalid("postgres_paths", "it names no folder with Postgres")
+		return model.Invalid("postgres_paths", "must list at least one PostgreSQL bin directory")
 	}
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.Log.Level) {
-		return model.Invalid("log.level", "%q is none of debug, info, warn, error", c.Log.Level)
+		return model.Invalid("log.level", "%q is not one of debug, info, warn, error", c.Log.Level)
 	}
 	if !slices.Contains([]string{"text", "json"}, c.Log.Format) {
-		return model.Invalid("log.format", "%q is none of text, json", c.Log.Format)
+		return model.Invalid("log.format", "%q is not one of text, json", c.Log.Format)
 	}
 	if err := c.completeListeners(); err != nil {
 		return err
@@ -262,7 +269,7 @@ func (c *Daemon) complete() error {
 	return c.validateCluster()
 }
 
-// completeListeners gives every listener a host, and refuses two on one port.
+// completeListeners defaults the host of each listen address and rejects duplicate addresses.
 func (c *Daemon) completeListeners() error {
 	tcp := map[string]string{}
 	for _, l := range []struct {
@@ -289,19 +296,19 @@ func (c *Daemon) completeListeners() error {
 			return model.Invalid(l.key, "%q is not an IP address", host)
 		}
 		*l.value = net.JoinHostPort(host, port)
-		// UDP heartbeats may share a number with TCP, but not with gossip, which has both.
+		// Heartbeats use UDP, so they can conflict only with gossip, which uses both UDP and TCP.
 		if l.key == "listen.heartbeat" && *l.value != c.Listen.Gossip {
 			continue
 		}
 		if other := tcp[*l.value]; other != "" {
-			return model.Invalid(l.key, "%s is also %s", *l.value, other)
+			return model.Invalid(l.key, "%s is already used by %s", *l.value, other)
 		}
 		tcp[*l.value] = l.key
 	}
 	return nil
 }
 
-// validateCluster holds what makes a daemon able to find the others.
+// validateCluster checks that the [cluster] section lets the daemon form or join a Raft group.
 func (c *Daemon) validateCluster() error {
 	initial, err := c.Voters()
 	if err != nil {
@@ -309,37 +316,39 @@ func (c *Daemon) validateCluster() error {
 	}
 	for i, address := range c.Cluster.Join {
 		if host, _, err := splitAddress(address); err != nil || host == "" {
-			return model.Invalid(fmt.Sprintf("cluster.join[%d]", i), "%q is not an address such as 10.0.0.12:7434", address)
+			key := fmt.Sprintf("cluster.join[%d]", i)
+			return model.Invalid(key, "%q is not an address such as 10.0.0.12:7434", address)
 		}
 	}
 	names := make([]string, 0, len(initial))
 	for _, v := range initial {
 		names = append(names, v.Name)
 	}
+	policies := []string{string(voters.Auto), string(voters.Always), string(voters.Never)}
 	switch {
-	case !slices.Contains([]string{string(voters.Auto), string(voters.Always), string(voters.Never)}, c.Cluster.MayServe):
-		return model.Invalid("cluster.may_serve", "%q is none of auto, always, never", c.Cluster.MayServe)
+	case !slices.Contains(policies, c.Cluster.MayServe):
+		return model.Invalid("cluster.may_serve", "%q is not one of auto, always, never", c.Cluster.MayServe)
 	case c.Cluster.Server && !strings.HasPrefix(c.Cluster.SecretKeyFile, "/"):
 		return model.Invalid("cluster.secret_key_file", "%q is not an absolute path", c.Cluster.SecretKeyFile)
 	case c.Cluster.Server && len(initial) == 0 && len(c.Cluster.Join) == 0:
-		return model.Invalid("cluster.servers", "a server needs the list of the first servers, itself among them").
-			WithHint(`servers = ["%s=%s"]; or join = ["any-daemon:7434"] for a later one`, c.Name, c.Listen.Raft)
+		return model.Invalid("cluster.servers", "must list the initial servers, including this one").
+			WithHint(`set servers = ["%s=%s"], or join = ["HOST:7434"] to join an existing group`, c.Name, c.Listen.Raft)
 	case c.Cluster.Server && len(initial) > 0 && len(c.Cluster.Join) == 0 && !slices.Contains(names, c.Name):
 		return model.Invalid("cluster.servers", "this server, %q, is not among %s", c.Name, strings.Join(names, ", ")).
 			WithHint("set name to one of them, or join a running group with cluster.join")
 	case !c.Cluster.Server && slices.Contains(names, c.Name):
 		return model.Invalid("cluster.server", "%q is one of cluster.servers, but server is false", c.Name)
 	case !c.Cluster.Server && len(initial) == 0 && len(c.Cluster.Join) == 0:
-		return model.Invalid("cluster.join", "there is nobody to join").
-			WithHint(`join = ["10.0.0.11:7434"], the gossip address of any daemon; or server = true for a first server`)
-	case c.Cluster.Server && len(initial) > 0 && (len(initial)%2 == 0 || len(initial) > 7): // an agent takes the group as it is
-		return model.Invalid("cluster.servers", "%d servers", len(initial)).
-			WithHint("1, 3, 5 or 7: an even number tolerates no more failures than one less")
+		return model.Invalid("cluster.join", "no daemon to join is configured").
+			WithHint(`set join = ["HOST:7434"] (any daemon's gossip address), or server = true for an initial server`)
+	case c.Cluster.Server && len(initial) > 0 && (len(initial)%2 == 0 || len(initial) > 7):
+		return model.Invalid("cluster.servers", "cannot start a Raft group with %d servers", len(initial)).
+			WithHint("list 1, 3, 5 or 7 servers; an even number adds no fault tolerance")
 	}
 	return nil
 }
 
-// Voters reads the list of the first voters.
+// Voters parses Cluster.Servers. It does not fail for a configuration returned by Load.
 func (c *Daemon) Voters() ([]Voter, error) {
 	var voters []Voter
 	for i, entry := range c.Cluster.Servers {
@@ -358,7 +367,7 @@ func (c *Daemon) Voters() ([]Voter, error) {
 	return voters, nil
 }
 
-// splitAddress takes host:port apart; the host may be empty, the port must be one.
+// splitAddress splits host:port and validates the port. The host may be empty.
 func splitAddress(address string) (host, port string, err error) {
 	host, port, err = net.SplitHostPort(address)
 	if err != nil {

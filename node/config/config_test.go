@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/packaging"
 )
 
-// example is the configuration that ships.
+// example returns the packaged pgctl.toml.
 func example(t testing.TB) string {
 	t.Helper()
 	text, err := packaging.Files.ReadFile("pgctl.toml")
@@ -23,7 +23,7 @@ func example(t testing.TB) string {
 	return string(text)
 }
 
-// TestExampleMatchesDefaults: it parses, says what holds without it, and shows every key.
+// The packaged example must list every key with its default value.
 func TestExampleMatchesDefaults(t *testing.T) {
 	text := example(t)
 	got, err := parse("pgctl.toml", []byte(text))
@@ -78,8 +78,10 @@ func TestLoad(t *testing.T) {
 	if _, err := load(t, "name = \"a\"\naddress = \"fd00::1\"\n[cluster]\njoin = [\"[fd00::2]:7434\"]"); err != nil {
 		t.Errorf("an agent with IPv6: %v", err)
 	}
-	if _, err := load(t, "name = \"c\"\naddress = \"10.0.0.3\"\n[cluster]\nservers = [\"a=10.0.0.1:7433\", \"b=10.0.0.2:7433\"]"); err != nil {
-		t.Errorf("an agent that joins two servers, since the third was lost: %v", err)
+	_, err = load(t, "name = \"c\"\naddress = \"10.0.0.3\"\n"+
+		"[cluster]\nservers = [\"a=10.0.0.1:7433\", \"b=10.0.0.2:7433\"]")
+	if err != nil {
+		t.Errorf("an agent must accept an even number of servers: %v", err)
 	}
 	unnamed, err := load(t, "address = \"10.0.0.1\"\n[cluster]\njoin = [\"10.0.0.2:7434\"]")
 	if host, _ := os.Hostname(); err == nil && !strings.HasPrefix(host, unnamed.Name) {
@@ -87,12 +89,15 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// TestLoadLocalOverrides: pgctl up writes the one file anew each time, and never touches the other.
 func TestLoadLocalOverrides(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "pgctl.toml")
 	local := filepath.Join(filepath.Dir(path), localFile)
-	for text, wantErr := range map[string]string{"[listen]\ndiscovery = \":7436\"\n": "", "discovery = 7436\n": localFile} {
-		if err := errors.Join(os.WriteFile(path, []byte(validServer), 0o600), os.WriteFile(local, []byte(text), 0o600)); err != nil {
+	for text, wantErr := range map[string]string{
+		"[listen]\ndiscovery = \":7436\"\n": "",
+		"discovery = 7436\n":                localFile,
+	} {
+		err := errors.Join(os.WriteFile(path, []byte(validServer), 0o600), os.WriteFile(local, []byte(text), 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 		c, err := Load(path)
@@ -113,29 +118,33 @@ func TestLoadErrors(t *testing.T) {
 		{"unknown key below", "[cluster]\njion = []", "cluster.jion", "did you mean cluster.join?"},
 		{"unknown table", "[tsl]\nca = \"/x\"", "tsl", "did you mean tls?"},
 		{"key twice", "name = \"a\"\nname = \"b\"", "name", "line 2"},
-		{"type", "[cluster]\nserver = \"yes\"", "cluster.server", "line 2: it must be boolean, not string"},
-		{"name", edit(`"db1"`, `"DB_1"`), "name", "not a name of a host"},
-		{"path in the name", edit(`"db1"`, `"../db1"`), "name", "not a name of a host"},
+		{"type", "[cluster]\nserver = \"yes\"", "cluster.server", "line 2: must be boolean, not string"},
+		{"name", edit(`"db1"`, `"DB_1"`), "name", "not a valid host name"},
+		{"path in the name", edit(`"db1"`, `"../db1"`), "name", "not a valid host name"},
 		{"no address", edit(`address = "10.0.0.11"`, ""), "address", "not the IP address"},
 		{"every address", edit(`"10.0.0.11"`, `"0.0.0.0"`), "address", "not the IP address"},
-		{"relative folder", "data_dir = \"data\"" + validServer, "data_dir", "not an absolute path"},
-		{"long socket folder", "socket_dir = \"/" + strings.Repeat("x", 80) + "\"" + validServer, "socket_dir", "too long"},
-		{"no Postgres", "postgres_paths = []" + validServer, "postgres_paths", "no folder"},
+		{"relative data_dir", "data_dir = \"data\"" + validServer, "data_dir", "not an absolute path"},
+		{"long socket_dir", "socket_dir = \"/" + strings.Repeat("x", 80) + "\"" + validServer,
+			"socket_dir", "too long"},
+		{"no PostgreSQL", "postgres_paths = []" + validServer, "postgres_paths", "at least one"},
 		{"no data center", "data_center = \"\"" + validServer, "data_center", "empty"},
-		{"guard", "guard = \"yes\"" + validServer, "guard", "none of off, auto, required"},
-		{"watchdog", "watchdog = \"on\"" + validServer, "watchdog", "none of off, auto, required"},
+		{"guard", "guard = \"yes\"" + validServer, "guard", "not one of off, auto, required"},
+		{"watchdog", "watchdog = \"on\"" + validServer, "watchdog", "not one of off, auto, required"},
 		{"watchdog without guard", "guard = \"off\"\nwatchdog = \"auto\"" + validServer, "watchdog", "guard is off"},
-		{"watchdog device", "watchdog = \"auto\"\nwatchdog_device = \"dog\"" + validServer, "watchdog_device", "not an absolute path"},
-		{"log level", validServer + "[log]\nlevel = \"loud\"", "log.level", "none of debug"},
-		{"log format", validServer + "[log]\nformat = \"xml\"", "log.format", "none of text"},
+		{"watchdog device", "watchdog = \"auto\"\nwatchdog_device = \"dog\"" + validServer,
+			"watchdog_device", "not an absolute path"},
+		{"log level", validServer + "[log]\nlevel = \"loud\"", "log.level", "not one of debug"},
+		{"log format", validServer + "[log]\nformat = \"xml\"", "log.format", "not one of text"},
 		{"no port", validServer + "[listen]\napi = \"10.0.0.1\"", "listen.api", "host:port"},
 		{"port", validServer + "[listen]\napi = \":70000\"", "listen.api", "between 1 and 65535"},
 		{"host for an IP", validServer + "[listen]\napi = \"db1:7432\"", "listen.api", "not an IP address"},
-		{"one port twice", validServer + "[listen]\napi = \":7433\"", "listen.raft", "is also listen.api"},
-		{"heartbeats on gossip", validServer + "[listen]\nheartbeat = \":7434\"", "listen.heartbeat", "is also listen.gossip"},
+		{"one port twice", validServer + "[listen]\napi = \":7433\"", "listen.raft", "already used by listen.api"},
+		{"heartbeats on gossip", validServer + "[listen]\nheartbeat = \":7434\"",
+			"listen.heartbeat", "already used by listen.gossip"},
 		{"list twice", edit("server = true", "server = false\nservers = []\n#"), "cluster.servers", ""},
-		{"agent alone", "name = \"a\"\naddress = \"10.0.0.1\"", "cluster.join", "nobody to join"},
-		{"server alone", "name = \"a\"\naddress = \"10.0.0.1\"\n[cluster]\nserver = true", "cluster.servers", "itself among them"},
+		{"agent alone", "name = \"a\"\naddress = \"10.0.0.1\"", "cluster.join", "no daemon to join"},
+		{"server alone", "name = \"a\"\naddress = \"10.0.0.1\"\n[cluster]\nserver = true",
+			"cluster.servers", "including this one"},
 		{"not among the servers", edit(`"db1"`, `"db9"`), "cluster.servers", "is not among db1, db2, db3"},
 		{"agent among the servers", edit("server = true", "server = false"), "cluster.server", "server is false"},
 		{"two servers", edit(`, "db3=10.0.0.13:7433"`, ""), "cluster.servers", "2 servers"},
@@ -156,8 +165,7 @@ func TestLoadErrors(t *testing.T) {
 	}
 }
 
-// FuzzDaemonConfig: whatever stands in a file, it is read or refused with an error for people, and what
-// was accepted can be used.
+// FuzzDaemonConfig checks that any input yields either a usable configuration or a CodeInvalid error.
 func FuzzDaemonConfig(f *testing.F) {
 	f.Add(example(f))
 	f.Add(validServer)
@@ -170,7 +178,7 @@ func FuzzDaemonConfig(f *testing.F) {
 		}
 		if err != nil {
 			if e, ok := errors.AsType[*model.Error](err); !ok || e.Code != model.CodeInvalid || e.Message == "" {
-				t.Fatalf("not for people: %v", err)
+				t.Fatalf("got %v, want a CodeInvalid error with a message", err)
 			}
 			return
 		}

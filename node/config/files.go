@@ -8,14 +8,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// ReadKeyFile reads a key that only root, or the daemon's user, may read.
+// ReadKeyFile returns the contents of a key file without surrounding white space. It fails if the file has
+// group or world access. field is the configuration key to name in errors.
 func ReadKeyFile(path, field string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, model.Invalid(field, "cannot read the key: %v", err)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return nil, model.Invalid(field, "%s can be read by others", path).WithHint("chmod 600 %s", path)
+		return nil, model.Invalid(field, "key file %s has group or world access", path).WithHint("chmod 600 %s", path)
 	}
 	key, err := os.ReadFile(path)
 	if err != nil {
@@ -24,14 +25,17 @@ func ReadKeyFile(path, field string) ([]byte, error) {
 	return bytes.TrimSpace(key), nil
 }
 
+// ServersFile returns the path of the file that caches the addresses of the last known servers.
 func (c *Daemon) ServersFile() string { return filepath.Join(c.DataDir, "servers.json") }
 
+// RaftDir returns the directory of the Raft log and snapshots.
 func (c *Daemon) RaftDir() string { return filepath.Join(c.DataDir, "raft") }
 
-// GenerationFile is the file that remembers the newest generation of the group.
+// GenerationFile returns the path of the file that records the latest known generation of the Raft group.
 func (c *Daemon) GenerationFile() string { return filepath.Join(c.DataDir, "generation") }
 
-// KeyFiles are where the key for secrets may be: where it was configured, and where an invited server puts it.
+// SecretKeyFiles returns the possible locations of the secret key in order of precedence: the file written
+// when an agent becomes a server, then the configured file.
 func (c *Daemon) KeyFiles() []string {
 	received := filepath.Join(c.DataDir, "secret.key")
 	if c.Cluster.SecretKeyFile == "" {
@@ -40,14 +44,14 @@ func (c *Daemon) KeyFiles() []string {
 	return []string{received, c.Cluster.SecretKeyFile}
 }
 
-// ReadSecretKey reads the key that only servers hold.
+// ReadSecretKey reads the key that encrypts secrets in the store. Only servers have it.
 func (c *Daemon) ReadSecretKey() ([]byte, error) {
 	files := c.KeyFiles()
 	if _, err := os.Stat(files[0]); err != nil {
 		files = files[1:]
 	}
 	if len(files) == 0 {
-		return nil, model.Invalid("cluster.secret_key_file", "a server needs the key for secrets")
+		return nil, model.Invalid("cluster.secret_key_file", "a server requires the secret key")
 	}
 	return ReadKeyFile(files[0], "cluster.secret_key_file")
 }

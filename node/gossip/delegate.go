@@ -12,47 +12,40 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// delegate is what memberlist calls.
+// delegate implements memberlist's Delegate, EventDelegate and ConflictDelegate.
 type delegate struct{ *Gossip }
 
-// NodeMeta is what others get to know about us.
+// NodeMeta returns the encoded tags of the local host.
 func (d *delegate) NodeMeta(int) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.tags
 }
 
-// NotifyMsg, GetBroadcasts, LocalState and MergeRemoteState carry messages of applications: none here.
-func (d *delegate) NotifyMsg([]byte) {}
+// pgctl sends no application data over gossip.
 
-// GetBroadcasts has nothing to send.
+func (d *delegate) NotifyMsg([]byte)                {}
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
+func (d *delegate) LocalState(bool) []byte          { return nil }
+func (d *delegate) MergeRemoteState([]byte, bool)   {}
 
-// LocalState has nothing to say.
-func (d *delegate) LocalState(bool) []byte { return nil }
-
-// MergeRemoteState expects nothing.
-func (d *delegate) MergeRemoteState([]byte, bool) {}
-
-// NotifyJoin notes a host that came.
-func (d *delegate) NotifyJoin(n *memberlist.Node) { d.updateMember(n, true) }
-
-// NotifyUpdate notes new tags.
+func (d *delegate) NotifyJoin(n *memberlist.Node)   { d.updateMember(n, true) }
 func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.updateMember(n, true) }
+func (d *delegate) NotifyLeave(n *memberlist.Node)  { d.updateMember(n, false) }
 
-// NotifyLeave notes a host that left or died.
-func (d *delegate) NotifyLeave(n *memberlist.Node) { d.updateMember(n, false) }
-
-// NotifyConflict reports that two hosts use one name.
+// NotifyConflict reports two hosts with the same name.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	d.errors.report("name "+existing.Name, model.Errorf(model.CodeConflict,
-		"two hosts call themselves %s: %s and %s", existing.Name, existing.Address(), other.Address()).
-		WithHint("give one of them another name in its configuration"))
+		"duplicate host name %s: used by %s and %s", existing.Name, existing.Address(), other.Address()).
+		WithHint("change the name in the configuration of one of them"))
 }
+
+// UnknownSender replaces the address in a key mismatch error when memberlist does not log one.
+const UnknownSender = "another host"
 
 const reportInterval = time.Minute
 
-// errorReporter tells each trouble once a minute.
+// errorReporter reports each distinct error at most once per reportInterval.
 type errorReporter struct {
 	onError func(*model.Error)
 	log     *slog.Logger
@@ -64,7 +57,7 @@ type errorReporter struct {
 func (t *errorReporter) report(key string, e *model.Error) {
 	now := time.Now()
 	t.mu.Lock()
-	// Addresses of strangers must not fill the memory.
+	// Expire entries so that traffic from arbitrary addresses cannot grow the map without bound.
 	for k, at := range t.lastReported {
 		if now.Sub(at) >= reportInterval {
 			delete(t.lastReported, k)
@@ -84,33 +77,34 @@ func (t *errorReporter) report(key string, e *model.Error) {
 	}
 }
 
-// keyMismatchMessages is how memberlist words, in lower case, that two keys differ.
+// keyMismatchMessages are memberlist's messages, in lower case, for a peer with a different key.
 var keyMismatchMessages = []string{
 	"no installed keys could decrypt", "decrypt packet failed",
 	"encryption is configured but remote state is not encrypted",
 	"remote state is encrypted and encryption is not configured",
 }
 
-// reportKeyMismatch recognizes and reports it.
+// reportKeyMismatch reports an error and returns true if text is a memberlist message about a key mismatch.
 func (t *errorReporter) reportKeyMismatch(text, from string) bool {
 	text = strings.ToLower(text)
 	for _, part := range keyMismatchMessages {
 		if strings.Contains(text, part) {
-			t.report("key "+from, model.Errorf(model.CodeUnauthorized, "the gossip key of %s differs from ours", from).
-				WithHint("all hosts of an installation share one key: compare their configurations"))
+			t.report("key "+from, model.Errorf(model.CodeUnauthorized,
+				"the gossip key of %s differs from the local key", from).
+				WithHint("all hosts must use the same key; compare their cluster.gossip_key_file"))
 			return true
 		}
 	}
 	return false
 }
 
-// logWriter takes memberlist's log lines. Nearly all are of interest to its developers only.
+// logWriter receives memberlist's log. It reports key mismatches and logs everything else at debug level.
 type logWriter struct {
 	log    *slog.Logger
 	errors *errorReporter
 }
 
-// Write takes one line.
+// Write handles one log line.
 func (w *logWriter) Write(line []byte) (int, error) {
 	text := string(bytes.TrimSpace(line))
 	if !w.errors.reportKeyMismatch(text, sender(text)) {
@@ -119,12 +113,11 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// sender finds "from=IP:PORT" as memberlist logs it, and keeps the IP: the port of a connection is
-// another one each time.
+// sender returns the IP address from the "from=IP:PORT" field of a memberlist log line.
 func sender(text string) string {
 	_, after, found := strings.Cut(text, "from=")
 	if !found {
-		return "another host"
+		return UnknownSender
 	}
 	address, _, _ := strings.Cut(after, " ")
 	return withoutPort(address)

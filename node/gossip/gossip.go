@@ -1,6 +1,5 @@
-// Package gossip lets daemons find each other: every host spreads who and where it is, and who is
-// alive, over an encrypted memberlist. What it says is a hint for connecting, never a reason to
-// change leadership.
+// Package gossip lets daemons discover each other's addresses and liveness, using hashicorp/memberlist with
+// encryption. Its information only guides where to connect; failover decisions never depend on it.
 package gossip
 
 import (
@@ -23,46 +22,46 @@ import (
 )
 
 const (
-	// KeySize is the length of the key in bytes: AES-256.
+	// KeySize is the length of a gossip key in bytes (AES-256).
 	KeySize        = 32
 	minJoinBackoff = 200 * time.Millisecond
 	maxJoinBackoff = 10 * time.Second
 	rejoinInterval = 30 * time.Second
 )
 
-// Tags is what a host says about itself. Encoded it must stay below 512 bytes.
+// Tags is the metadata that a host publishes. Its JSON encoding must not exceed 512 bytes.
 type Tags struct {
 	DataCenter string `json:"d"`
 	API        string `json:"a"`           // host:port
 	Heartbeat  string `json:"h"`           // host:port (UDP)
 	Raft       string `json:"r,omitempty"` // host:port; servers only
-	Version    string `json:"v"`           // of pgctl
+	Version    string `json:"v"`           // pgctl version
 	Server     bool   `json:"s,omitempty"`
 }
 
-// Member is a host of the group, ourselves included.
+// Member is a host in the gossip pool.
 type Member struct {
 	Name    string
-	Address string // host:port of its gossip
-	Alive   bool   // false: it left, or could not be reached
+	Address string // gossip address, host:port
+	Alive   bool   // false if the host has left or is unreachable
 	Tags    Tags
 }
 
-// Config says how to take part.
+// Config configures the local member.
 type Config struct {
-	Name      string   // of our host; unique in the group
+	Name      string   // unique name of the local host
 	Bind      string   // ip:port, TCP and UDP
-	Advertise string   // ip:port under which others reach us; empty: Bind
-	Keys      [][]byte // KeySize bytes each, the same on every host: the one to send with, and others to accept
-	Join      []string // any known addresses of the group; our own among them is harmless
+	Advertise string   // ip:port at which other hosts connect; defaults to Bind
+	Keys      [][]byte // shared keys of KeySize bytes; the first encrypts, all are accepted
+	Join      []string // gossip addresses of known hosts; may include the local address
 	Tags      Tags
 	Log       *slog.Logger
-	// OnError, if set, takes what an operator must see: another key, two hosts of one name. It gets
-	// each of them at most once a minute.
+	// OnError, if set, is called for errors that need an operator's attention: key mismatches and duplicate
+	// host names. Each error is reported at most once a minute.
 	OnError func(*model.Error)
 }
 
-// Gossip is our part in the group.
+// Gossip is the local member of the gossip pool. It is safe for concurrent use.
 type Gossip struct {
 	config  Config
 	list    *memberlist.Memberlist
@@ -76,8 +75,7 @@ type Gossip struct {
 	members map[string]Member
 }
 
-// Open begins to take part: it listens at once and joins in the background, again and again until
-// somebody was reached, and later whenever we are alone.
+// Open starts listening and joins the pool in the background, retrying until Close is called.
 func Open(config Config) (*Gossip, error) {
 	settings, err := memberlistConfig(config)
 	if err != nil {
@@ -95,8 +93,8 @@ func Open(config Config) (*Gossip, error) {
 	settings.Logger = log.New(&logWriter{log: config.Log, errors: g.errors}, "", 0)
 	g.keys = settings.Keyring
 	if g.list, err = memberlist.Create(settings); err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "gossip: %v", err).
-			WithHint("another daemon on this address, or an address that is not this host's?")
+		return nil, model.Errorf(model.CodeUnavailable, "cannot start gossip: %v", err).
+			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	g.stop = cancel
@@ -109,7 +107,7 @@ func memberlistConfig(config Config) (*memberlist.Config, error) {
 		return nil, err
 	}
 	if config.Name == "" {
-		return nil, model.Errorf(model.CodeInvalid, "gossip needs the host's name").At("name")
+		return nil, model.Errorf(model.CodeInvalid, "gossip requires a host name").At("name")
 	}
 	advertise := config.Advertise
 	if advertise == "" {
@@ -118,8 +116,8 @@ func memberlistConfig(config Config) (*memberlist.Config, error) {
 	bindIP, bindPort, err1 := splitIPPort(config.Bind)
 	ip, port, err2 := splitIPPort(advertise)
 	if err1 != nil || err2 != nil {
-		return nil, model.Errorf(model.CodeInvalid, "%q or %q is not an address ip:port", config.Bind, advertise).
-			At("gossip address")
+		return nil, model.Invalid("gossip address",
+			"%q or %q is not an address of the form ip:port", config.Bind, advertise)
 	}
 	settings := memberlist.DefaultLANConfig()
 	settings.Name = config.Name
@@ -130,27 +128,27 @@ func memberlistConfig(config Config) (*memberlist.Config, error) {
 		return nil, err
 	}
 	settings.Keyring = keyring
-	settings.EnableCompression = false // of some hundred bytes; it costs more than all the rest
+	settings.EnableCompression = false // messages are small, and compressing them dominates CPU usage
 	settings.TCPTimeout = 3 * time.Second
-	settings.GossipInterval = time.Second // not more often: news are rare, and idle daemons should sleep
+	settings.GossipInterval = time.Second // changes are rare; keep idle daemons asleep
 	settings.ProbeInterval = 3 * time.Second
-	settings.DeadNodeReclaimTime = time.Second // a host may come back under another address
+	settings.DeadNodeReclaimTime = time.Second // a host may rejoin with a different address
 	return settings, nil
 }
 
 func checkKeys(keys [][]byte) error {
 	for _, key := range keys {
 		if len(key) != KeySize {
-			return model.Errorf(model.CodeInvalid, "the gossip key has %d bytes instead of %d", len(key), KeySize).At("gossip key")
+			return model.Invalid("gossip key", "the gossip key has %d bytes instead of %d", len(key), KeySize)
 		}
 	}
 	if len(keys) == 0 {
-		return model.Errorf(model.CodeInvalid, "gossip needs a key").At("gossip key")
+		return model.Errorf(model.CodeInvalid, "gossip requires a key").At("gossip key")
 	}
 	return nil
 }
 
-// SetKeys replaces the keys: the first is sent with, all are accepted.
+// SetKeys replaces the keys. The first encrypts outgoing messages; all are accepted.
 func (g *Gossip) SetKeys(keys [][]byte) error {
 	if err := checkKeys(keys); err != nil {
 		return err
@@ -179,14 +177,15 @@ func splitIPPort(address string) (ip string, port int, err error) {
 		return "", 0, err
 	}
 	if net.ParseIP(host) == nil {
-		return "", 0, fmt.Errorf("%q is not an IP", host)
+		return "", 0, fmt.Errorf("%q is not an IP address", host)
 	}
 	port, err = strconv.Atoi(text)
 	return host, port, err
 }
 
-// joinLoop reaches out to every known address that is not a living member's, those of servers that were seen among them: often
-// until somebody was reached, seldom later, which heals a group whose halves have given each other up.
+// joinLoop contacts every configured address and previously seen server that is not a live member. It retries
+// with backoff while this host is alone, and every rejoinInterval otherwise, which reunites the pool after a
+// partition in which both sides declared each other dead.
 func (g *Gossip) joinLoop(ctx context.Context) {
 	wait := minJoinBackoff
 	for {
@@ -200,9 +199,10 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 			if ctx.Err() != nil || g.alive(address) {
 				continue
 			}
-			if _, err := g.list.Join([]string{address}); err != nil && !g.errors.reportKeyMismatch(err.Error(), withoutPort(address)) {
-				text := strings.Join(strings.Fields(err.Error()), " ") // it comes in several lines
-				g.config.Log.Debug("gossip: not reached", "address", address, "error", text)
+			_, err := g.list.Join([]string{address})
+			if err != nil && !g.errors.reportKeyMismatch(err.Error(), withoutPort(address)) {
+				text := strings.Join(strings.Fields(err.Error()), " ") // flatten a multi-line error
+				g.config.Log.Debug("failed to join gossip peer", "address", address, "error", text)
 			}
 		}
 		wait = min(2*wait, maxJoinBackoff)
@@ -217,7 +217,8 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 	}
 }
 
-// withoutPort is how a host is named in messages: the port that it comes from differs each time.
+// withoutPort strips the port from an address. Source ports vary, which would defeat the deduplication of
+// errors.
 func withoutPort(address string) string {
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		return host
@@ -229,10 +230,10 @@ func (g *Gossip) alive(address string) bool {
 	return slices.ContainsFunc(g.Members(), func(m Member) bool { return m.Alive && m.Address == address })
 }
 
-// Address is ours, as others know it.
+// Address returns the advertised gossip address of the local host.
 func (g *Gossip) Address() string { return g.list.LocalNode().Address() }
 
-// Members lists everybody who was ever seen since we started, sorted by name.
+// Members returns all hosts seen since Open, including the local host and dead ones, sorted by name.
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -258,7 +259,7 @@ func (g *Gossip) setTags(tags Tags) error {
 	return err
 }
 
-// Close stops without a word to the others and waits for everything that runs.
+// Close shuts down without announcing a leave, and waits for background work to finish.
 func (g *Gossip) Close() error {
 	g.stop()
 	err := g.list.Shutdown()
@@ -269,7 +270,7 @@ func (g *Gossip) Close() error {
 func (g *Gossip) updateMember(n *memberlist.Node, alive bool) {
 	m := Member{Name: n.Name, Address: n.Address(), Alive: alive}
 	if err := json.Unmarshal(n.Meta, &m.Tags); err != nil && len(n.Meta) > 0 {
-		g.config.Log.Warn("gossip: a host's tags cannot be read", "host", n.Name, "error", err)
+		g.config.Log.Warn("failed to decode gossip tags", "host", n.Name, "error", err)
 	}
 	g.mu.Lock()
 	if known, ok := g.members[n.Name]; ok && len(n.Meta) == 0 {

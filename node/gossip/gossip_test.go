@@ -77,7 +77,7 @@ func open(t *testing.T, name, bind string, change func(*gossip.Config)) (*gossip
 	return g, reported
 }
 
-// eventually polls; its bound is far beyond what is ever needed.
+// eventually polls until ok returns true, and fails the test after a generous timeout.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); !ok(); {
@@ -101,7 +101,7 @@ func TestJoinAndExchangeTags(t *testing.T) {
 	t.Parallel()
 	first, second, third := freeAddress(t, "127.0.0.1"), freeAddress(t, "127.0.0.2"), freeAddress(t, "127.0.0.3")
 	joinFirst := func(c *gossip.Config) { c.Join = []string{first} }
-	// The others come first: they must go on trying.
+	// Start b and c before their seed, so that they have to retry.
 	b, _ := open(t, "b", second, joinFirst)
 	c, _ := open(t, "c", third, joinFirst)
 	a, reported := open(t, "a", first, joinFirst)
@@ -125,8 +125,9 @@ func TestKeyMismatchIsReported(t *testing.T) {
 	b, theirs := open(t, "b", freeAddress(t, "127.0.0.2"), func(c *gossip.Config) {
 		c.Join, c.Keys = []string{first}, [][]byte{bytes.Repeat([]byte{8}, gossip.KeySize)}
 	})
-	eventually(t, "both say it", func() bool {
-		return reported.has("the gossip key of 127.0.0.") && theirs.has("the gossip key of 127.0.0.1 differs from ours")
+	eventually(t, "both hosts report the key mismatch", func() bool {
+		return reported.has("the gossip key of 127.0.0.") &&
+			theirs.has("the gossip key of 127.0.0.1 differs from the local key")
 	})
 	if len(a.Members()) != 1 || len(b.Members()) != 1 {
 		t.Error(a.Members(), b.Members())
@@ -138,9 +139,9 @@ func TestDuplicateHostName(t *testing.T) {
 	first := freeAddress(t, "127.0.0.1")
 	_, reported := open(t, "same", first, nil)
 	open(t, "same", freeAddress(t, "127.0.0.2"), func(c *gossip.Config) { c.Join = []string{first} })
-	eventually(t, "conflict", func() bool { return reported.has("two hosts call themselves same") })
+	eventually(t, "conflict", func() bool { return reported.has("duplicate host name same") })
 	if n := reported.count(); n != 1 {
-		t.Errorf("said %d times", n)
+		t.Errorf("conflict reported %d times, want 1", n)
 	}
 }
 
@@ -149,10 +150,10 @@ func TestOpenErrors(t *testing.T) {
 	good := gossip.Config{Name: "a", Bind: "127.0.0.1:0", Keys: [][]byte{key}, Log: slog.New(slog.DiscardHandler)}
 	for what, change := range map[string]func(*gossip.Config){
 		"gossip key has 3 bytes": func(c *gossip.Config) { c.Keys = [][]byte{[]byte("abc")} },
-		"needs the host's name":  func(c *gossip.Config) { c.Name = "" },
+		"requires a host name":   func(c *gossip.Config) { c.Name = "" },
 		"not an address":         func(c *gossip.Config) { c.Bind = "localhost:1" },
 		"tags have":              func(c *gossip.Config) { c.Tags.DataCenter = strings.Repeat("x", 600) },
-		"another daemon on this": func(c *gossip.Config) {
+		"in use by another": func(c *gossip.Config) {
 			held, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				t.Fatal(err)
@@ -169,7 +170,7 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
-// TestKeyRotation: hosts that take the steps one after the other stay together; who has only the old key is alone then.
+// Hosts stay connected while they rotate keys one at a time. Afterwards the old key is rejected.
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	fresh := bytes.Repeat([]byte{9}, gossip.KeySize)
@@ -177,7 +178,7 @@ func TestKeyRotation(t *testing.T) {
 	joinFirst := func(c *gossip.Config) { c.Join = []string{first} }
 	a, reported := open(t, "a", first, nil)
 	b, _ := open(t, "b", second, joinFirst)
-	eventually(t, "b is there", func() bool { return find(a, "b").Alive })
+	eventually(t, "b joins", func() bool { return find(a, "b").Alive })
 	for _, step := range [][][]byte{{key, fresh}, {fresh, key}, {fresh}} {
 		for _, g := range []*gossip.Gossip{a, b} {
 			if err := g.SetKeys(step); err != nil {
@@ -185,10 +186,12 @@ func TestKeyRotation(t *testing.T) {
 			}
 		}
 	}
-	open(t, "d", freeAddress(t, "127.0.0.4"), func(c *gossip.Config) { c.Join, c.Keys = []string{second}, [][]byte{fresh} })
-	eventually(t, "b's news arrive", func() bool { return find(a, "d").Alive })
+	open(t, "d", freeAddress(t, "127.0.0.4"), func(c *gossip.Config) {
+		c.Join, c.Keys = []string{second}, [][]byte{fresh}
+	})
+	eventually(t, "a learns of d through b", func() bool { return find(a, "d").Alive })
 	_, _ = open(t, "c", third, joinFirst)
-	eventually(t, "c is refused", func() bool { return reported.has("differs from ours") })
+	eventually(t, "c is refused", func() bool { return reported.has("differs from the local key") })
 	if find(a, "c").Alive {
 		t.Error("the old key is still accepted")
 	}

@@ -1,5 +1,5 @@
-// Package peer is how daemons talk to each other: heartbeats and their answers in encrypted datagrams,
-// and calls of methods over HTTPS with host certificates.
+// Package peer implements communication between daemons: heartbeats and their answers in encrypted UDP
+// datagrams, and RPC over HTTPS, authenticated by host certificates.
 package peer
 
 import (
@@ -12,10 +12,14 @@ import (
 	"math"
 )
 
-// A datagram is: version (1 byte), session (16), sequence (8), and encrypted with authentication of
-// these: kind (1), token (16), lane (4), beat (8), part (2), parts (2), host and boot (1 byte of length
-// and text), then the payloads (length as uvarint, bytes). Numbers are big-endian. Each session, which
-// is one open socket, encrypts with a key of its own, so that the sequence can serve as nonce.
+// A datagram has the following layout. Sizes are in bytes and integers are big-endian.
+//
+//	header (authenticated): version (1), session (16), sequence (8)
+//	body (AES-256-GCM):     kind (1), token (16), lane (4), heartbeat (8), part (2), parts (2),
+//	                        host and boot ID (each prefixed by a 1-byte length),
+//	                        payloads (each prefixed by a uvarint length)
+//
+// Every session derives its own key, which makes the sequence number safe to use as the nonce.
 const (
 	frameVersion  = 1
 	headerSize    = 1 + tokenSize + 8
@@ -25,30 +29,30 @@ const (
 	maxNameLength = math.MaxUint8
 
 	kindHeartbeat = 1
-	kindChallenge = 2 // the receiver's: only beats that repeat its payload count
+	kindChallenge = 2 // sent by a receiver, which accepts only heartbeats that echo the payload
 	kindAnswer    = 3
 )
 
-// token is a random number that nobody draws twice: of a session, or a challenge.
+// token is a random, unique value: a session ID or a challenge.
 type token [tokenSize]byte
 
-// frame is the encrypted part of a datagram. Its slices point into the datagram.
+// frame is the decrypted body of a datagram. Its slices alias the datagram.
 type frame struct {
 	kind        byte
-	token       token  // beat: the challenge, zero if none is known; otherwise the session it is for
-	lane        uint32 // by which the sender of a beat knows whom it sent it to
+	token       token  // heartbeats: the challenge, or zero if none is known; replies: the addressed session
+	lane        uint32 // the sender's number for the receiver, echoed in replies
 	heartbeat   uint64
-	part, parts uint16 // part counts from 1
+	part, parts uint16 // part is 1-based
 	host, boot  []byte
 	payloads    [][]byte
 }
 
 var (
-	errMalformed  = errors.New("not a heartbeat of this version")
-	errUnknownKey = errors.New("not encrypted with our key")
+	errMalformed  = errors.New("malformed heartbeat or unsupported version")
+	errUnknownKey = errors.New("heartbeat encrypted with an unknown key")
 )
 
-// sharedKey makes the ciphers of sessions from a key that all daemons share.
+// sharedKey derives session ciphers (HKDF-SHA256) from a key that all daemons share.
 type sharedKey struct{ root []byte }
 
 func newSharedKey(shared []byte) (sharedKey, error) {
@@ -73,7 +77,7 @@ func nonce(sequence uint64) (n [12]byte) {
 	return n
 }
 
-// seal appends a datagram to buf[:0] and returns it.
+// seal encodes and encrypts f, reusing buf, and returns the datagram.
 func seal(buf []byte, aead cipher.AEAD, session token, sequence uint64, f *frame) []byte {
 	buf = append(buf[:0], frameVersion)
 	buf = append(buf, session[:]...)
@@ -93,7 +97,7 @@ func seal(buf []byte, aead cipher.AEAD, session token, sequence uint64, f *frame
 	return aead.Seal(buf[:headerSize], n[:], buf[headerSize:], buf[:headerSize])
 }
 
-// parseHeader reads the part of a datagram that is not encrypted.
+// parseHeader decodes the unencrypted header of a datagram.
 func parseHeader(datagram []byte) (session token, sequence uint64, err error) {
 	if len(datagram) < headerSize+fixedSize+2+tagSize || datagram[0] != frameVersion {
 		return session, 0, errMalformed
@@ -102,7 +106,7 @@ func parseHeader(datagram []byte) (session token, sequence uint64, err error) {
 	return session, binary.BigEndian.Uint64(datagram[1+tokenSize:]), nil
 }
 
-// open decrypts a datagram in place and reads it into f, whose payload slice it uses again.
+// open decrypts a datagram in place and decodes it into f, reusing f.payloads.
 func open(datagram []byte, aead cipher.AEAD, sequence uint64, f *frame) error {
 	n := nonce(sequence)
 	plain, err := aead.Open(datagram[headerSize:headerSize], n[:], datagram[headerSize:], datagram[:headerSize])

@@ -15,52 +15,54 @@ import (
 )
 
 const (
-	// datagramSize is what passes every usual network in one piece, tunnels included.
+	// datagramSize avoids IP fragmentation on common networks, including tunnels.
 	datagramSize = 1350
-	// PayloadLimit bounds one payload or answer, in bytes: it must fit into one datagram.
+	// PayloadLimit is the maximum size in bytes of a payload or answer, which must fit in one datagram.
 	PayloadLimit       = 60_000
 	bufferSize         = 1 << 16
 	socketBuffer       = 4 << 20
 	keyWarningInterval = time.Minute
 )
 
-// Config says how heartbeats are sent and received.
+// Config configures a heartbeat socket.
 type Config struct {
-	Host   string   // our name
-	Boot   string   // id of this boot of our host
+	Host   string   // name of the local host
+	Boot   string   // boot ID of the local host
 	Listen string   // ip:port (UDP) to receive on and send from
-	Keys   [][]byte // shared by all daemons of the installation, the gossip keys: the one to send with, and others to accept
+	Keys   [][]byte // gossip keys; the first encrypts, all are accepted
 	Log    *slog.Logger
 
-	// OnHeartbeat takes what another host says, and may answer. It is called by the one reading goroutine,
-	// so it must not block; the beat's payloads are valid only until it returns. Nil: not a receiver.
+	// OnHeartbeat is called for every accepted datagram and may return an answer. It runs on the socket's
+	// only reading goroutine, so it must not block. The payloads are valid only until it returns. If it is
+	// nil, incoming heartbeats are ignored.
 	OnHeartbeat func(Heartbeat) (answer []byte)
-	// OnAnswer takes answers to our beats, under the same conditions.
+	// OnAnswer is called for answers to this socket's heartbeats, under the same conditions.
 	OnAnswer func(Answer)
 }
 
-// Heartbeat is one datagram of another host. It is fresh: it was sent by the process that last proved to be
-// that host's, after everything heard from it before, and not recorded and sent again by somebody.
+// Heartbeat is one datagram received from another host. It is never a replay: it comes from the process of
+// that host that most recently passed a challenge, and was sent after all datagrams previously accepted from
+// it.
 type Heartbeat struct {
 	Host, Boot  string
-	Number      uint64 // of the beat; grows, and begins anew with every start of the sender
-	Part, Parts int    // which of the beat's datagrams this is, from 0
-	Sequence    uint64 // of the datagram
+	Number      uint64 // increases with every heartbeat; resets when the sender restarts
+	Part, Parts int    // 0-based index of this datagram, and number of datagrams in the heartbeat
+	Sequence    uint64 // sequence number of the datagram
 	Payloads    [][]byte
 	From        netip.AddrPort
 }
 
-// Answer is what a receiver said to one datagram of our beat of that number. Answers of one host come in
-// the order of what they answer; an older or repeated one is dropped.
+// Answer is a receiver's reply to one datagram of a heartbeat. Answers from one host are delivered in the
+// order of the datagrams they refer to; late and duplicate answers are dropped.
 type Answer struct {
 	Host      string
-	Heartbeat uint64
-	Part      int // of the beat's datagrams, from 0
+	Heartbeat uint64 // number returned by Send
+	Part      int    // 0-based index of the answered datagram
 	Payload   []byte
 	From      netip.AddrPort
 }
 
-// Heartbeats is a socket that sends beats and receives those of others.
+// Heartbeats is a UDP socket that sends and receives heartbeats. It is safe for concurrent use.
 type Heartbeats struct {
 	config    Config
 	conn      packetConn
@@ -69,28 +71,28 @@ type Heartbeats struct {
 	closeOnce sync.Once
 
 	mu        sync.Mutex
-	keys      []sharedKey // the first is sent with
-	session   token       // another one with each key that is sent with
+	keys      []sharedKey // the first encrypts outgoing datagrams
+	session   token       // changes whenever the first key does
 	aead      cipher.AEAD
 	sequence  uint64 // of the last datagram sent
-	heartbeat uint64 // number of the last beat
+	heartbeat uint64 // number of the last heartbeat sent
 	packed    [][][]byte
-	lanes     []*lane // index: lane number
+	lanes     []*lane // indexed by lane number
 	byTarget  map[netip.AddrPort]*lane
 	scratch   []byte
 
-	receiver receiver // belongs to the reading goroutine
+	receiver receiver // owned by the reading goroutine
 }
 
-// lane is what a sender knows about one receiver.
+// lane is the sender's state for one receiver.
 type lane struct {
 	number     uint32
 	target     netip.AddrPort
 	challenge  token
-	challenged uint64 // the beat that was challenged last
+	challenged uint64 // number of the most recently challenged heartbeat
 }
 
-// packetConn is what is used of *net.UDPConn; tests put a lossy network in between.
+// packetConn is the subset of *net.UDPConn in use. Tests substitute a lossy network.
 type packetConn interface {
 	ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error)
 	WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error)
@@ -98,19 +100,19 @@ type packetConn interface {
 	Close() error
 }
 
-// Listen opens the socket and begins to receive.
+// Listen opens the socket and starts receiving.
 func Listen(config Config) (*Heartbeats, error) {
 	address, err := netip.ParseAddrPort(config.Listen)
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "%q is not an address ip:port", config.Listen).At("heartbeat address")
+		return nil, model.Invalid("heartbeat address", "%q is not an address of the form ip:port", config.Listen)
 	}
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "heartbeats: %v", err).
-			WithHint("another daemon on this address, or an address that is not this host's?")
+		return nil, model.Errorf(model.CodeUnavailable, "cannot listen for heartbeats: %v", err).
+			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}
 	if err := conn.SetReadBuffer(socketBuffer); err != nil {
-		config.Log.Debug("heartbeats: the socket keeps its buffer", "error", err)
+		config.Log.Debug("failed to enlarge the receive buffer of the heartbeat socket", "error", err)
 	}
 	return start(config, conn)
 }
@@ -118,7 +120,7 @@ func Listen(config Config) (*Heartbeats, error) {
 func start(config Config, conn packetConn) (*Heartbeats, error) {
 	if len(config.Host) == 0 || len(config.Host) > maxNameLength || len(config.Boot) > maxNameLength {
 		return nil, errors.Join(conn.Close(),
-			model.Errorf(model.CodeInvalid, "heartbeats need a host name and a boot id"))
+			model.Errorf(model.CodeInvalid, "heartbeats require a host name and a boot ID"))
 	}
 	h := &Heartbeats{config: config, conn: conn, done: make(chan struct{}), byTarget: map[netip.AddrPort]*lane{}}
 	if err := h.SetKeys(config.Keys); err != nil {
@@ -129,25 +131,26 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 	return h, nil
 }
 
-// SetKeys replaces the keys: the first is sent with, all are accepted. Receivers take another one to send with for a start of
-// this process: they challenge it, which takes a moment and no beat.
+// SetKeys replaces the keys. The first encrypts outgoing datagrams; all are accepted. Changing the first key
+// starts a new session, which receivers challenge as after a restart. That costs a round trip but loses no
+// heartbeat.
 func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	var next []sharedKey
 	for _, key := range shared {
 		derived, err := newSharedKey(key)
 		if err != nil || len(key) < 16 {
-			return errors.Join(err, model.Errorf(model.CodeInvalid, "heartbeats need keys of 16 bytes or more"))
+			return errors.Join(err, model.Errorf(model.CodeInvalid, "heartbeat keys must be at least 16 bytes long"))
 		}
 		next = append(next, derived)
 	}
 	if len(next) == 0 {
-		return model.Errorf(model.CodeInvalid, "heartbeats need a key of 16 bytes or more")
+		return model.Errorf(model.CodeInvalid, "heartbeats require a key of 16 bytes or more")
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.keys) == 0 || !bytes.Equal(h.keys[0].root, next[0].root) {
 		var session token
-		_, _ = rand.Read(session[:]) // never fails: documented
+		_, _ = rand.Read(session[:]) // documented never to fail
 		aead, err := next[0].sessionCipher(session)
 		if err != nil {
 			return err
@@ -158,17 +161,17 @@ func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	return nil
 }
 
-// keysAndSession are the keys that are accepted, and our own session.
+// keysAndSession returns the accepted keys and the ID of the local session.
 func (h *Heartbeats) keysAndSession() ([]sharedKey, token) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.keys, h.session
 }
 
-// Addr is the address that the socket listens on.
+// Addr returns the local address of the socket.
 func (h *Heartbeats) Addr() netip.AddrPort { return h.conn.LocalAddr().(*net.UDPAddr).AddrPort() }
 
-// Close closes the socket and waits until nothing is being handled any more. Only the first call counts.
+// Close closes the socket and waits for running callbacks to return. Further calls do nothing.
 func (h *Heartbeats) Close() error {
 	var err error
 	h.closeOnce.Do(func() {
@@ -179,10 +182,10 @@ func (h *Heartbeats) Close() error {
 	return err
 }
 
-// Send sends one beat with all payloads to every target, in as few datagrams as they fit into, and
-// returns the beat's number, by which answers name it. The payloads must not be changed until the next
-// Send: a receiver that does not know this process yet is sent them again at once. Errors do not
-// keep the rest from being sent.
+// Send sends one heartbeat to every target, packing the payloads into datagrams in order, and returns the
+// heartbeat's number. The caller must not modify the payloads before the next Send, because they are
+// retransmitted if a receiver replies with a challenge. An error for one payload or target does not affect
+// the others.
 func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -191,7 +194,7 @@ func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, 
 	h.packed = h.packed[:0]
 	remaining := 0
 	for i, p := range payloads {
-		need := len(p) + 3 // length of its length, as far as it fits into a datagram with others
+		need := len(p) + 3 // the uvarint length prefix takes at most 3 bytes
 		switch {
 		case len(p) > PayloadLimit:
 			errs = append(errs, model.Errorf(model.CodeInvalid, "heartbeat payload %d has %d bytes, the limit is %d",
@@ -206,7 +209,7 @@ func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, 
 		}
 	}
 	if len(h.packed) == 0 {
-		h.packed = append(h.packed, nil) // a beat without payloads still says that we live
+		h.packed = append(h.packed, nil) // an empty heartbeat still signals liveness
 	}
 	for _, t := range targets {
 		errs = append(errs, h.sendTo(h.laneTo(t)))
@@ -224,7 +227,7 @@ func (h *Heartbeats) laneTo(target netip.AddrPort) *lane {
 	return l
 }
 
-// sendTo sends the last beat.
+// sendTo sends the latest heartbeat on l. The caller must hold h.mu.
 func (h *Heartbeats) sendTo(l *lane) error {
 	var errs []error
 	for i, payloads := range h.packed {
@@ -244,7 +247,7 @@ func (h *Heartbeats) write(to netip.AddrPort, f *frame) error {
 	return err
 }
 
-// reply answers a datagram of another session.
+// reply sends a challenge or an answer for a datagram of a remote session.
 func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, request *frame, payload []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -253,11 +256,11 @@ func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, reques
 		payloads: [][]byte{payload},
 	})
 	if err != nil {
-		h.config.Log.Debug("heartbeats: an answer was not sent", "to", to, "error", err)
+		h.config.Log.Debug("failed to send heartbeat reply", "to", to, "error", err)
 	}
 }
 
-// handleChallenge takes a receiver's challenge: the last beat goes out again with it.
+// handleChallenge records a receiver's challenge and retransmits the latest heartbeat with it.
 func (h *Heartbeats) handleChallenge(f *frame) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -267,10 +270,10 @@ func (h *Heartbeats) handleChallenge(f *frame) {
 	l := h.lanes[f.lane]
 	challenge := token(f.payloads[0])
 	if f.heartbeat > h.heartbeat || f.heartbeat < l.challenged || challenge == l.challenge {
-		return // an old challenge, or one already heeded (each datagram of a beat is challenged)
+		return // stale or duplicate: every datagram of a heartbeat is challenged
 	}
 	l.challenge, l.challenged = challenge, f.heartbeat
 	if err := h.sendTo(l); err != nil {
-		h.config.Log.Debug("heartbeats: a beat was not sent again", "to", l.target, "error", err)
+		h.config.Log.Debug("failed to retransmit heartbeat after a challenge", "to", l.target, "error", err)
 	}
 }

@@ -15,12 +15,12 @@ import (
 
 var shared = bytes.Repeat([]byte{1}, 32)
 
-// network is the real socket with a bad network behind it that may lose or repeat what is sent.
+// network wraps a real socket and can drop or duplicate outgoing datagrams.
 type network struct {
 	packetConn
 	mu     sync.Mutex
-	sent   [][]byte                 // copies of what went out, in order
-	copies func(n int) (copies int) // of the n-th datagram, from 0; nil: one copy of each
+	sent   [][]byte                 // all outgoing datagrams, in order
+	copies func(n int) (copies int) // how often to deliver datagram n (0-based); nil means once
 }
 
 func (n *network) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
@@ -39,7 +39,7 @@ func (n *network) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
 	return len(b), nil
 }
 
-// replay sends everything that ever went out once more, from elsewhere, byte by byte the same.
+// replay resends all recorded datagrams unchanged from a different socket.
 func (n *network) replay(t *testing.T, to netip.AddrPort) {
 	t.Helper()
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
@@ -56,7 +56,7 @@ func (n *network) replay(t *testing.T, to netip.AddrPort) {
 	}
 }
 
-// log keeps what arrived as text.
+// log collects received messages.
 type log struct {
 	mu    sync.Mutex
 	lines []string
@@ -78,7 +78,7 @@ func (l *log) wait(t testing.TB, line string) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !slices.Contains(l.all(), line); {
 		if time.Now().After(deadline) {
-			t.Fatalf("%q did not arrive, but %q", line, l.all())
+			t.Fatalf("timed out waiting for %q; received %q", line, l.all())
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -105,7 +105,7 @@ func socket(t testing.TB, config Config, copies func(int) int) (*Heartbeats, *ne
 	return h, n
 }
 
-// server keeps "host boot first-payload" of each datagram and answers with the first payload.
+// server starts a receiver that logs "host boot payload" for each payload and echoes the first one.
 func server(t testing.TB) (*Heartbeats, *log, []netip.AddrPort) {
 	heartbeats := &log{}
 	h, _ := socket(t, Config{Host: "server", Boot: "s", OnHeartbeat: func(b Heartbeat) []byte {
@@ -143,11 +143,11 @@ func TestHeartbeatsAndAnswers(t *testing.T) {
 	big := strings.Repeat("y", 50_000)
 	small := strings.Repeat("x", 600)
 	send(t, h, to, "first")
-	heartbeats.wait(t, "db-1 b1 first") // the very first counts: it is sent again after the challenge
+	heartbeats.wait(t, "db-1 b1 first") // retransmitted after the challenge, so not lost
 	answers.wait(t, "server 1.0 re first")
 	before := len(network.sent)
 	if n := send(t, h, to, "a"+small, "b"+small, "c"+small, big, "d"); n != 2 {
-		t.Errorf("beat %d", n)
+		t.Errorf("heartbeat number = %d, want 2", n)
 	}
 	for _, first := range []string{"a", "b", "c"} {
 		heartbeats.wait(t, "db-1 b1 "+first+small[:19])
@@ -177,11 +177,11 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 		heartbeats.wait(t, "db-1 b1 "+p)
 	}
 	recorded.replay(t, to[0])
-	// The same socket, later: had the replay counted, it would have come before this.
+	// An accepted replay would be logged before this heartbeat.
 	send(t, old, to, "4")
 	heartbeats.wait(t, "db-1 b1 4")
 
-	// Another process of the host takes over; what the former one said is old for ever.
+	// After the sender restarts, datagrams of its old session remain invalid.
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 
-	// A receiver without memory (it was started again) is not deceived either.
+	// A restarted receiver rejects replays too.
 	_, fresh, address := server(t)
 	recorded.replay(t, address[0])
 	send(t, restarted, address, "7")
@@ -211,7 +211,7 @@ func TestLossAndDuplication(t *testing.T) {
 	t.Parallel()
 	_, heartbeats, to := server(t)
 	answers := &log{}
-	// Every third datagram is lost, every third comes twice.
+	// Drop a third of the datagrams and duplicate another third.
 	h, _ := socket(t, Config{Host: "db-1", Boot: "b", OnAnswer: func(a Answer) { answers.add("%s", a.Payload) }},
 		func(n int) int { return n % 3 })
 	arrived := 0
@@ -262,8 +262,8 @@ type writer struct{ log *log }
 
 func (w writer) Write(b []byte) (int, error) { w.log.add("%s", b); return len(b), nil }
 
-// TestKeyRotation: in the order new key accepted, sent with, old one dropped no beat is lost, and then who has only the old
-// key is not heard any more, although it was.
+// No heartbeat is lost while a new key is added, made primary and the old key removed. Afterwards, even an
+// established session is rejected if it uses the old key.
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	fresh := bytes.Repeat([]byte{9}, 32)
@@ -278,7 +278,7 @@ func TestKeyRotation(t *testing.T) {
 			if err := side.SetKeys(step); err != nil {
 				t.Fatal(err)
 			}
-			text := fmt.Sprintf("%d of %s", n, side.config.Host) // also between the two
+			text := fmt.Sprintf("%d of %s", n, side.config.Host) // also covers the time when only one side has switched
 			send(t, h, to, text)
 			heartbeats.wait(t, "db-1 b1 "+text)
 			answers.wait(t, "re "+text)
@@ -291,7 +291,7 @@ func TestKeyRotation(t *testing.T) {
 		t.Error("the old key is still accepted")
 	}
 	if err := h.SetKeys(nil); err == nil {
-		t.Error("heartbeats go on without a key")
+		t.Error("SetKeys accepted an empty key list")
 	}
 }
 
@@ -299,9 +299,9 @@ func TestListenErrors(t *testing.T) {
 	t.Parallel()
 	h, _ := socket(t, Config{Host: "a"}, nil)
 	for what, config := range map[string]Config{
-		"is not an address":      {Host: "a", Keys: [][]byte{shared}, Listen: "nowhere"},
-		"another daemon on this": {Host: "a", Keys: [][]byte{shared}, Listen: h.Addr().String()},
-		"a key of 16 bytes":      {Host: "a", Listen: "127.0.0.1:0"},
+		"is not an address": {Host: "a", Keys: [][]byte{shared}, Listen: "nowhere"},
+		"in use by another": {Host: "a", Keys: [][]byte{shared}, Listen: h.Addr().String()},
+		"a key of 16 bytes": {Host: "a", Listen: "127.0.0.1:0"},
 	} {
 		config.Log = slog.New(slog.DiscardHandler)
 		if _, err := Listen(config); err == nil || !strings.Contains(err.Error(), what) {
@@ -311,17 +311,21 @@ func TestListenErrors(t *testing.T) {
 }
 
 func FuzzHandle(f *testing.F) {
-	h, _ := socket(f, Config{Host: "a", OnHeartbeat: func(Heartbeat) []byte { return nil }, OnAnswer: func(Answer) {}}, nil)
+	h, _ := socket(f, Config{
+		Host: "a", OnHeartbeat: func(Heartbeat) []byte { return nil }, OnAnswer: func(Answer) {},
+	}, nil)
 	aead, err := h.keys[0].sessionCipher(token{9})
 	if err != nil {
 		f.Fatal(err)
 	}
-	good := seal(nil, aead, token{9}, 5, &frame{kind: kindHeartbeat, host: []byte("b"), payloads: [][]byte{[]byte("x"), {}}})
+	good := seal(nil, aead, token{9}, 5, &frame{
+		kind: kindHeartbeat, host: []byte("b"), payloads: [][]byte{[]byte("x"), {}},
+	})
 	f.Add(good, false)
 	f.Add(slices.Clone(good[headerSize:len(good)-tagSize]), true)
 	f.Add([]byte{1, 0, 255}, true)
 	f.Fuzz(func(_ *testing.T, data []byte, inside bool) {
-		// From outside nothing is authentic; inside, anything may have been encrypted by a member.
+		// Random datagrams fail authentication, so fuzz the plaintext decoder separately.
 		if inside {
 			_ = decode(data, &frame{})
 			return
@@ -334,7 +338,7 @@ func FuzzHandle(f *testing.F) {
 	})
 }
 
-// BenchmarkReceive is one datagram of a known host. 1,000 hosts × 3/s are 3,000 of them a second.
+// BenchmarkReceive measures one datagram from a known host. 1,000 hosts send about 3,000 per second.
 func BenchmarkReceive(b *testing.B) {
 	h, _ := socket(b, Config{Host: "a", OnHeartbeat: func(Heartbeat) []byte { return nil }}, nil)
 	id := token{9}
@@ -343,11 +347,15 @@ func BenchmarkReceive(b *testing.B) {
 		b.Fatal(err)
 	}
 	own := &Heartbeats{config: h.config, keys: h.keys, receiver: receiver{
-		bySession: map[token]*session{id: {id: id, aead: aead, root: h.keys[0].root, challenge: token{1}}}, byHost: map[string]*peerState{},
+		bySession: map[token]*session{id: {id: id, aead: aead, root: h.keys[0].root, challenge: token{1}}},
+		byHost:    map[string]*peerState{},
 	}}
 	own.receiver.byHost["db-1"] = &peerState{name: "db-1", active: own.receiver.bySession[id]}
 	payload := bytes.Repeat([]byte("p"), 300)
-	f := &frame{kind: kindHeartbeat, token: token{1}, host: []byte("db-1"), boot: []byte("b"), payloads: [][]byte{payload, payload}}
+	f := &frame{
+		kind: kindHeartbeat, token: token{1}, host: []byte("db-1"), boot: []byte("b"),
+		payloads: [][]byte{payload, payload},
+	}
 	counted := 0
 	own.config.OnHeartbeat = func(Heartbeat) []byte { counted++; return nil }
 	var buf []byte

@@ -11,37 +11,37 @@ import (
 	"time"
 )
 
-// receiver is what the reading goroutine remembers.
+// receiver is the state of the reading goroutine.
 //
-// That a datagram is fresh, and not one that somebody recorded, follows from two things: it repeats a
-// challenge that was drawn for its session when the session was first heard after another one (or
-// after our own start), and its sequence is higher than any before. No clock is involved.
+// Replay protection does not depend on clocks. A datagram is accepted only if it echoes the random challenge
+// generated when its session was first seen (after another session of that host, or after this process
+// started), and its sequence number exceeds all previous ones.
 type receiver struct {
 	bySession map[token]*session
 	byHost    map[string]*peerState
 	answered  map[string]answerPosition // by host
 
-	lastKeyWarning time.Time // when a datagram of another key was last logged
+	lastKeyWarning time.Time // rate-limits warnings about unknown keys
 	frame          frame
 }
 
-// answerPosition is the last of our datagrams that somebody answered.
+// answerPosition identifies the latest datagram that a host has answered.
 type answerPosition struct {
 	heartbeat uint64
 	part      uint16
 }
 
-// session is one open socket of another host.
+// session is the receiver's state for a remote socket.
 type session struct {
 	id        token
 	aead      cipher.AEAD
-	root      []byte // of its key
+	root      []byte // identifies the shared key that aead is derived from
 	challenge token
-	sequence  uint64 // the highest that counted
+	sequence  uint64 // highest sequence number accepted
 	boot      string
 }
 
-// peerState is one host with the session that counts and one that has not proved yet to be alive.
+// peerState holds a host's active session, and a candidate that has yet to pass its challenge.
 type peerState struct {
 	name              string
 	active, candidate *session
@@ -55,8 +55,8 @@ func (h *Heartbeats) readLoop() {
 			return
 		}
 		if err != nil {
-			h.config.Log.Warn("heartbeats: receiving failed", "error", err)
-			select { // a network that is down would let this loop spin
+			h.config.Log.Warn("failed to receive heartbeat", "error", err)
+			select { // avoid spinning while the network is down
 			case <-h.done:
 				return
 			case <-time.After(100 * time.Millisecond):
@@ -64,15 +64,16 @@ func (h *Heartbeats) readLoop() {
 			continue
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-		if err := h.handle(buf[:n], from); errors.Is(err, errUnknownKey) && time.Since(h.receiver.lastKeyWarning) > keyWarningInterval {
+		err = h.handle(buf[:n], from)
+		if errors.Is(err, errUnknownKey) && time.Since(h.receiver.lastKeyWarning) > keyWarningInterval {
 			h.receiver.lastKeyWarning = time.Now()
-			h.config.Log.Warn("heartbeats from " + from.String() + " are encrypted with another key: " +
-				"compare the gossip keys of the two hosts")
+			h.config.Log.Warn("received heartbeat encrypted with another key",
+				"from", from, "hint", "compare the gossip keys of the two hosts")
 		}
 	}
 }
 
-// handle takes one datagram. It decrypts in place.
+// handle processes one datagram, decrypting it in place.
 func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	id, sequence, err := parseHeader(datagram)
 	if err != nil {
@@ -82,7 +83,7 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	accepted, own := h.keysAndSession()
 	s, f := r.bySession[id], &r.frame
 	if s != nil && !slices.ContainsFunc(accepted, func(k sharedKey) bool { return bytes.Equal(k.root, s.root) }) {
-		return errUnknownKey // it was accepted once
+		return errUnknownKey // the session's key has been retired
 	}
 	if s != nil {
 		err = open(datagram, s.aead, sequence, f)
@@ -96,7 +97,7 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	case f.kind == kindHeartbeat && h.config.OnHeartbeat != nil:
 		h.handleHeartbeat(s, f, sequence, from)
 	case f.token != own:
-		// For a former process on this address.
+		// Addressed to an earlier session on this address.
 	case f.kind == kindChallenge:
 		h.handleChallenge(f)
 	case f.kind == kindAnswer && h.config.OnAnswer != nil && len(f.payloads) == 1:
@@ -106,12 +107,14 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 		}
 		host := string(f.host)
 		r.answered[host] = answerPosition{f.heartbeat, f.part}
-		h.config.OnAnswer(Answer{Host: host, Heartbeat: f.heartbeat, Part: int(f.part) - 1, Payload: f.payloads[0], From: from})
+		h.config.OnAnswer(Answer{
+			Host: host, Heartbeat: f.heartbeat, Part: int(f.part) - 1, Payload: f.payloads[0], From: from,
+		})
 	}
 	return nil
 }
 
-// openNewSession finds the key of a session that is new here, and reads its first datagram.
+// openNewSession tries each key on a datagram of an unknown session and decodes it into r.frame.
 func (r *receiver) openNewSession(datagram []byte, id token, sequence uint64, keys []sharedKey) (*session, error) {
 	err := errUnknownKey
 	for _, k := range keys {
@@ -119,7 +122,8 @@ func (r *receiver) openNewSession(datagram []byte, id token, sequence uint64, ke
 		if cipherErr != nil {
 			return nil, cipherErr
 		}
-		if err = open(slices.Clone(datagram), aead, sequence, &r.frame); err == nil { // a wrong key destroys what it reads
+		// Decrypt a copy, because a failed attempt overwrites its input.
+		if err = open(slices.Clone(datagram), aead, sequence, &r.frame); err == nil {
 			return &session{id: id, aead: aead, root: k.root}, nil
 		}
 	}
@@ -134,7 +138,7 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 	}
 	switch {
 	case s != p.active && s != p.candidate:
-		// One place for a newcomer is enough: two processes of one name are a mistake anyway.
+		// One candidate per host suffices: two processes with the same name are a misconfiguration.
 		h.receiver.forget(p.candidate)
 		_, _ = rand.Read(s.challenge[:])
 		s.boot, s.sequence = string(f.boot), 0
@@ -161,7 +165,7 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 		return
 	}
 	if len(answer) > PayloadLimit {
-		h.config.Log.Error("heartbeats: an answer is too long", "host", p.name, "bytes", len(answer))
+		h.config.Log.Error("dropped heartbeat answer that exceeds the size limit", "host", p.name, "bytes", len(answer))
 		return
 	}
 	h.reply(from, s.id, kindAnswer, f, answer)

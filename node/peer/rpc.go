@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	// Path is where Handler is mounted: the method's name follows.
+	// Path is the URL prefix at which Handler must be mounted. The method name follows it.
 	Path = "/peer/v1/"
-	// BodyLimit bounds requests and answers, in bytes.
+	// BodyLimit is the maximum size in bytes of a request or response body.
 	BodyLimit   = 1 << 20
 	dialTimeout = 2 * time.Second
 	idleTimeout = time.Minute
 )
 
-// Method is what a daemon can be asked by another host. From is the name in that host's certificate.
-// Errors other than *model.Error reach the caller as CodeInternal.
+// Method handles an RPC from another daemon; from is the host name in the caller's certificate. Errors other
+// than *model.Error reach the caller as model.CodeInternal. Use Handle to create one.
 type Method func(ctx context.Context, from string, body json.RawMessage) (any, error)
 
 // Handle returns a Method that decodes the JSON request into an In and passes it to handler. A request that cannot be
@@ -41,8 +41,8 @@ func Handle[In, Out any](handler func(ctx context.Context, from string, request 
 	}
 }
 
-// Handler serves the methods under Path. HostOf names the host of a verified certificate ("" if it is
-// not a host's); requests without one are refused.
+// Handler serves methods under Path. hostOf returns the host name in a verified certificate, or "" if it is
+// not a host certificate. Requests without a host certificate are rejected.
 func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer, err := serve(w, r, methods, hostOf)
@@ -51,7 +51,7 @@ func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) h
 			body, err = json.Marshal(answer)
 		}
 		if err == nil && len(body) > BodyLimit {
-			err = model.Errorf(model.CodeInternal, "the answer has %d bytes, the limit is %d", len(body), BodyLimit)
+			err = model.Errorf(model.CodeInternal, "response has %d bytes, the limit is %d", len(body), BodyLimit)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		if err != nil {
@@ -62,7 +62,7 @@ func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) h
 			body, _ = json.Marshal(e) // strings only: cannot fail
 			w.WriteHeader(httpStatus(e.Code))
 		}
-		_, _ = w.Write(body) // the caller is gone if it fails
+		_, _ = w.Write(body) // fails only if the caller has disconnected
 	})
 }
 
@@ -70,32 +70,32 @@ func serve(w http.ResponseWriter, r *http.Request, methods map[string]Method,
 	hostOf func(*x509.Certificate) string,
 ) (any, error) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		return nil, model.Errorf(model.CodeUnauthorized, "a host's certificate is needed here")
+		return nil, model.Errorf(model.CodeUnauthorized, "a host certificate is required")
 	}
 	from := hostOf(r.TLS.VerifiedChains[0][0])
 	if from == "" {
-		return nil, model.Errorf(model.CodeUnauthorized, "the certificate is not a host's")
+		return nil, model.Errorf(model.CodeUnauthorized, "the client certificate is not a host certificate")
 	}
 	name, found := strings.CutPrefix(r.URL.Path, Path)
 	method := methods[name]
 	if !found || method == nil || r.Method != http.MethodPost {
-		return nil, model.Errorf(model.CodeNotFound, "there is no method %s %s", r.Method, r.URL.Path).
-			WithHint("do the two hosts run different versions of pgctl?")
+		return nil, model.Errorf(model.CodeNotFound, "unknown RPC method %s %s", r.Method, r.URL.Path).
+			WithHint("check whether the two hosts run different versions of pgctl")
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, BodyLimit))
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "the request cannot be read: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "cannot read request: %v", err)
 	}
 	if !json.Valid(body) {
-		return nil, model.Errorf(model.CodeInvalid, "the request is not JSON")
+		return nil, model.Errorf(model.CodeInvalid, "request is not valid JSON")
 	}
 	return method(context.WithValue(r.Context(), certificateKey{}, r.TLS.VerifiedChains[0][0]), from, body)
 }
 
-// certificateKey finds the certificate that a caller has shown.
+// certificateKey is the context key of the caller's certificate.
 type certificateKey struct{}
 
-// CallerCertificate is the verified certificate of the host that calls a method, in the method's context.
+// CallerCertificate returns the verified certificate of the calling host from the context passed to a Method.
 func CallerCertificate(ctx context.Context) *x509.Certificate {
 	c, _ := ctx.Value(certificateKey{}).(*x509.Certificate)
 	return c
@@ -117,14 +117,15 @@ func httpStatus(code model.Code) int {
 	return http.StatusInternalServerError
 }
 
-// Client calls methods of other daemons. It keeps connections.
+// Client calls methods on other daemons, reusing connections. It is safe for concurrent use.
 type Client struct {
 	http    *http.Client
 	explain func(error) error
 }
 
-// NewClient makes a client. The configuration for the TLS connection with a host (an address without port) shows our host
-// certificate and checks the other one. Explain may turn errors of TLS handshakes into clearer ones.
+// NewClient returns a client. config returns the TLS configuration for a host (an address without port); it
+// must present the local host certificate and verify the remote one. explain, if not nil, translates
+// connection errors into messages for operators.
 func NewClient(config func(host string) *tls.Config, explain func(error) error) *Client {
 	return &Client{explain: explain, http: &http.Client{Transport: &http.Transport{
 		DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -136,20 +137,23 @@ func NewClient(config func(host string) *tls.Config, explain func(error) error) 
 		},
 		MaxIdleConnsPerHost: 4,
 		IdleConnTimeout:     idleTimeout,
-		// HTTP/1.1 on purpose: a call that hangs takes no other down with its connection.
+		// Disable HTTP/2, so that a stalled connection affects only one call.
 		TLSNextProto: map[string]func(string, *tls.Conn) http.RoundTripper{},
 	}}}
 }
 
-// Call asks the daemon at host:port and reads its answer into out, unless that is nil. The context
-// bounds it. Errors are *model.Error: those of the method as it made them, CodeUnavailable when nobody
-// answers (the method may have run then), CodeUnauthorized when certificates do not fit.
+// Call invokes a method on the daemon at address (host:port) and decodes the response into out, unless out is
+// nil.
+//
+// Errors are of type *model.Error: the method's own error, CodeUnauthorized if a certificate is rejected, or
+// CodeUnavailable if no response arrives, in which case the method may or may not have run.
 func (c *Client) Call(ctx context.Context, address, method string, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
 		return model.Errorf(model.CodeInternal, "%s: %v", method, err)
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+Path+method, bytes.NewReader(body))
+	url := "https://" + address + Path + method
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%s: %v", method, err)
 	}
@@ -165,18 +169,18 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	case err != nil:
 		return c.transportError(address, method, err)
 	case len(answer) > BodyLimit:
-		return model.Errorf(model.CodeInternal, "%s of %s: the answer is longer than %d bytes", method, address, BodyLimit)
+		return model.Errorf(model.CodeInternal, "RPC %s to %s: response exceeds %d bytes", method, address, BodyLimit)
 	case response.StatusCode != http.StatusOK:
 		var e model.Error
 		if json.Unmarshal(answer, &e) != nil || e.Code == "" {
-			return model.Errorf(model.CodeUnavailable, "%s of %s: %s", method, address, response.Status)
+			return model.Errorf(model.CodeUnavailable, "RPC %s to %s: %s", method, address, response.Status)
 		}
 		return &e
 	case out == nil:
 		return nil
 	}
 	if err := json.Unmarshal(answer, out); err != nil {
-		return model.Errorf(model.CodeInternal, "%s of %s: the answer cannot be read: %v", method, address, err)
+		return model.Errorf(model.CodeInternal, "RPC %s to %s: malformed response: %v", method, address, err)
 	}
 	return nil
 }
@@ -188,8 +192,8 @@ func (c *Client) transportError(address, method string, err error) error {
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		return model.Errorf(e.Code, "%s: %s", address, e.Message).WithHint("%s", e.Hint)
 	}
-	return model.Errorf(model.CodeUnavailable, "%s of %s: %v", method, address, err)
+	return model.Errorf(model.CodeUnavailable, "RPC %s to %s: %v", method, address, err)
 }
 
-// Close closes connections that are not in use.
+// Close closes idle connections. The client remains usable.
 func (c *Client) Close() { c.http.CloseIdleConnections() }

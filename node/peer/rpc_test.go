@@ -62,10 +62,11 @@ func (a *testCA) sign(template *x509.Certificate) (*x509.Certificate, *ecdsa.Pri
 	return cert, key
 }
 
-// config is a host's: its name is the organization, as far as these tests are concerned.
+// config returns the TLS configuration of a host. These tests store the host name as the organization.
 func (a *testCA) config(host string) *tls.Config {
 	cert, key := a.sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: "x", Organization: []string{host}}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		Subject:     pkix.Name{CommonName: "x", Organization: []string{host}},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 	})
 	return &tls.Config{
@@ -107,7 +108,8 @@ func TestCalls(t *testing.T) {
 	defer cancel()
 
 	var out struct{ From, Body string }
-	if err := client.Call(ctx, address, "echo", "hello", &out); err != nil || out.From != "db-2" || out.Body != "hello" {
+	err := client.Call(ctx, address, "echo", "hello", &out)
+	if err != nil || out.From != "db-2" || out.Body != "hello" {
 		t.Fatal(out, err)
 	}
 	var e *model.Error
@@ -125,6 +127,7 @@ func TestCalls(t *testing.T) {
 		return model.Errorf(model.CodeUnauthorized, "explained")
 	})
 	t.Cleanup(stranger.Close)
+	oversized := strings.Repeat("x", peer.BodyLimit)
 	for _, tc := range []struct {
 		what string
 		err  error
@@ -132,14 +135,14 @@ func TestCalls(t *testing.T) {
 		text string
 	}{
 		{"method's own error", client.Call(ctx, address, "break", nil, nil), model.CodeInternal, "boom"},
-		{"no method", client.Call(ctx, address, "sing", nil, nil), model.CodeNotFound, "no method"},
+		{"unknown method", client.Call(ctx, address, "sing", nil, nil), model.CodeNotFound, "unknown RPC method"},
 		{"deadline", client.Call(short, address, "hang", nil, nil), model.CodeUnavailable, "deadline"},
-		{"long request", client.Call(ctx, address, "echo", strings.Repeat("x", peer.BodyLimit), nil), model.CodeInvalid, "too large"},
+		{"long request", client.Call(ctx, address, "echo", oversized, nil), model.CodeInvalid, "too large"},
 		{"long answer", client.Call(ctx, address, "long", nil, nil), model.CodeInternal, "the limit is"},
-		{"nobody there", client.Call(ctx, "127.0.0.1:1", "echo", nil, nil), model.CodeUnavailable, "refused"},
-		{"no certificate", anonymous.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "is needed"},
-		{"not a host's", noHost.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "not a host's"},
-		{"another authority", stranger.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "explained"},
+		{"unreachable", client.Call(ctx, "127.0.0.1:1", "echo", nil, nil), model.CodeUnavailable, "refused"},
+		{"no certificate", anonymous.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "is required"},
+		{"not a host", noHost.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "not a host certificate"},
+		{"different CA", stranger.Call(ctx, address, "echo", nil, nil), model.CodeUnauthorized, "explained"},
 	} {
 		if model.CodeOf(tc.err) != tc.code || !strings.Contains(tc.err.Error(), tc.text) {
 			t.Errorf("%s: %v", tc.what, tc.err)
@@ -153,7 +156,7 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// staticTLS is one configuration for all hosts.
+// staticTLS uses the same configuration for every host.
 func staticTLS(config *tls.Config) func(string) *tls.Config {
 	return func(string) *tls.Config { return config }
 }

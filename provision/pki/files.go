@@ -18,7 +18,7 @@ const (
 	keyBlock         = "PRIVATE KEY"
 )
 
-// PEM gives certificate and key as they are written to files.
+// PEM returns the PEM encodings of the certificate and the PKCS #8 private key.
 func (p *Pair) PEM() (certificate, key []byte, err error) {
 	der, err := x509.MarshalPKCS8PrivateKey(p.key)
 	if err != nil {
@@ -28,13 +28,13 @@ func (p *Pair) PEM() (certificate, key []byte, err error) {
 		pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), nil
 }
 
-// Save writes certificate (mode 0644) and key (mode 0600) as PEM, each whole or not at all.
+// Save writes the certificate (mode 0644) and the key (mode 0600) as PEM. Each file is replaced atomically.
 func (p *Pair) Save(certificateFile, keyFile string) error {
 	certificate, key, err := p.PEM()
 	if err != nil {
 		return err
 	}
-	// The key first: a certificate without its key would look complete.
+	// Write the key first, because callers take an existing certificate to mean that both files are there.
 	if err := writeAtomic(keyFile, key, 0o600); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func writeAtomic(file string, text []byte, mode os.FileMode) error {
 	return nil
 }
 
-// LoadCA reads an authority with its key, to issue with.
+// LoadCA reads a CA certificate and its private key from PEM files.
 func LoadCA(certificateFile, keyFile string) (*CA, error) {
 	certificate, err := readFile(certificateFile)
 	if err != nil {
@@ -70,7 +70,7 @@ func LoadCA(certificateFile, keyFile string) (*CA, error) {
 	return ParseCA(certificateFile, certificate, keyFile, key)
 }
 
-// ParseCA does the same with texts; the names of the files are for errors.
+// ParseCA parses a PEM-encoded CA certificate and its private key. The file names are used only in errors.
 func ParseCA(certificateFile string, certificate []byte, keyFile string, keyPEM []byte) (*CA, error) {
 	certificates, err := parseCertificates(certificateFile, certificate)
 	if err != nil {
@@ -81,7 +81,7 @@ func ParseCA(certificateFile string, certificate []byte, keyFile string, keyPEM 
 		return nil, err
 	}
 	if !certificates[0].IsCA {
-		return nil, model.Errorf(model.CodeInvalid, "%s is not the certificate of an authority", certificateFile)
+		return nil, model.Errorf(model.CodeInvalid, "%s is not a CA certificate", certificateFile)
 	}
 	if err := checkKeyMatches(certificates[0], key, certificateFile, keyFile); err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func parseCertificates(file string, text []byte) ([]*x509.Certificate, error) {
 		found = append(found, c)
 	}
 	if len(found) == 0 {
-		return nil, model.Errorf(model.CodeInvalid, "%s holds no PEM certificate", file)
+		return nil, model.Errorf(model.CodeInvalid, "%s contains no PEM certificate", file)
 	}
 	return found, nil
 }
@@ -126,7 +126,7 @@ func readKey(file string) (crypto.Signer, error) {
 func parseKey(file string, text []byte) (crypto.Signer, error) {
 	block, _ := pem.Decode(bytes.TrimSpace(text))
 	if block == nil || block.Type != keyBlock {
-		return nil, model.Errorf(model.CodeInvalid, "%s holds no PEM private key (PKCS #8)", file)
+		return nil, model.Errorf(model.CodeInvalid, "%s contains no PEM private key (PKCS #8)", file)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -145,7 +145,7 @@ func readFile(file string) ([]byte, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, model.Errorf(model.CodeInvalid, "%s does not exist", file)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, model.Errorf(model.CodeInvalid, "%s may not be read by this user", file)
+		return nil, model.Errorf(model.CodeInvalid, "cannot read %s: permission denied", file)
 	}
 	return text, err
 }
@@ -153,7 +153,7 @@ func readFile(file string) ([]byte, error) {
 func checkKeyMatches(c *x509.Certificate, key crypto.Signer, certificateFile, keyFile string) error {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !public.Equal(c.PublicKey) {
-		return model.Errorf(model.CodeInvalid, "the key in %s does not belong to the certificate in %s",
+		return model.Errorf(model.CodeInvalid, "the key in %s does not match the certificate in %s",
 			keyFile, certificateFile).WithHint("use the two files that were issued together")
 	}
 	return nil

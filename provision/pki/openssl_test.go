@@ -7,10 +7,10 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// TestOpenSSLAccepts: PostgreSQL's clients check renewed certificates with OpenSSL.
+// libpq verifies certificates with OpenSSL, which must accept the name constraints of the intermediate CA.
 func TestOpenSSLAccepts(t *testing.T) {
 	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("needs openssl, which is not here")
+		t.Skip("openssl is not installed")
 	}
 	f := newFixture(t)
 	ca := f.ca("ours")
@@ -20,8 +20,8 @@ func TestOpenSSLAccepts(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.renew(hosts, "db-1", f.now)
-	out, err := exec.Command("openssl", "verify", "-purpose", "sslserver", "-verify_ip", "127.0.0.1", "-CAfile", f.file("ours.crt"),
-		"-untrusted", f.file("db-1.crt"), f.file("db-1.crt")).CombinedOutput()
+	out, err := exec.Command("openssl", "verify", "-purpose", "sslserver", "-verify_ip", "127.0.0.1",
+		"-CAfile", f.file("ours.crt"), "-untrusted", f.file("db-1.crt"), f.file("db-1.crt")).CombinedOutput()
 	if err != nil {
 		t.Errorf("%v: %s", err, out)
 	}

@@ -1,7 +1,7 @@
-// Package pki makes and checks the certificates by which daemons, clients and operators know each
-// other: one certificate authority an installation, TLS 1.3 on every connection. A certificate names
-// its bearer and its role in a URI ("pgctl://server/db-1"), so that a client's certificate can never
-// pass for a host's. It uses nothing but the standard library.
+// Package pki issues and verifies the certificates that authenticate daemons, clients and operators. Each
+// installation has one root CA, and all connections use TLS 1.3. A certificate carries its holder's role and
+// name in a URI SAN such as "pgctl://server/db-1", so a client certificate cannot be used to impersonate a
+// host.
 package pki
 
 import (
@@ -22,18 +22,19 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Role is what the bearer of a certificate may be.
+// Role is the kind of principal that a certificate identifies.
 type Role string
 
-// The roles. Server and Agent are hosts: one that began as a server, and any other. Both may hold a vote later.
+// Certificate roles. Server and Agent both identify hosts and only record how the host was first set up;
+// either may be a Raft server later.
 const (
 	Server   Role = "server"
 	Agent    Role = "agent"
-	Client   Role = "client"   // reads: applications, monitoring
-	Operator Role = "operator" // changes things
+	Client   Role = "client"   // read-only access, for applications and monitoring
+	Operator Role = "operator" // administrative access
 )
 
-// Host says whether certificates of this role belong to daemons.
+// IsHost reports whether certificates with this role identify a daemon.
 func (r Role) Host() bool { return r == Server || r == Agent }
 
 func (r Role) valid() bool { return r.Host() || r == Client || r == Operator }
@@ -41,24 +42,24 @@ func (r Role) valid() bool { return r.Host() || r == Client || r == Operator }
 const (
 	scheme     = "pgctl"
 	caValidity = 10 * 365 * 24 * time.Hour
-	// Hosts whose clocks are behind the issuer's accept a new certificate all the same.
+	// clockSkew backdates new certificates for verifiers whose clocks are behind the issuer's.
 	clockSkew = time.Hour
 )
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-// CA signs certificates.
+// CA is a root or intermediate certificate authority with its signing key.
 type CA struct {
 	Pair
 }
 
-// Pair is a certificate with its private key.
+// KeyPair is a certificate with its private key.
 type Pair struct {
 	Certificate *x509.Certificate
 	key         crypto.Signer
 }
 
-// NewCA makes the authority of an installation, valid for ten years from now.
+// NewCA creates the self-signed root CA of an installation, valid for ten years from now.
 func NewCA(name string, now time.Time) (*CA, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name, Organization: []string{scheme}},
@@ -67,7 +68,7 @@ func NewCA(name string, now time.Time) (*CA, error) {
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,
 		IsCA:                  true,
-		MaxPathLen:            1, // one for the servers: see Delegate
+		MaxPathLen:            1, // see NewIntermediate
 	}
 	pair, err := sign(template, nil)
 	if err != nil {
@@ -76,16 +77,16 @@ func NewCA(name string, now time.Time) (*CA, error) {
 	return &CA{Pair: *pair}, nil
 }
 
-// Request says what a certificate shall state.
+// Request describes a certificate to issue.
 type Request struct {
 	Name      string // of the host, client or operator
 	Role      Role
-	Addresses []string // IPs and DNS names under which a host is reached; hosts need at least one
+	Addresses []string // IP addresses and DNS names; hosts require at least one
 	Validity  time.Duration
 }
 
-// Issue signs a certificate with a new key, valid from now (an hour's slack) for the asked validity,
-// but never longer than the authority itself.
+// Issue generates a P-256 key and signs a certificate for it. The certificate is backdated by one hour and
+// expires after r.Validity or with the CA, whichever comes first.
 func (a *CA) Issue(r Request, now time.Time) (*Pair, error) {
 	template, err := a.template(r, now)
 	if err != nil {
@@ -94,19 +95,19 @@ func (a *CA) Issue(r Request, now time.Time) (*Pair, error) {
 	return sign(template, a)
 }
 
-// template is a certificate that only lacks a key.
+// template validates r and converts it to a certificate template.
 func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 	switch {
 	case !namePattern.MatchString(r.Name):
-		return nil, model.Errorf(model.CodeInvalid, "%q cannot stand in a certificate", r.Name).At("name").
-			WithHint("letters, digits, '.', '-' and '_', at most 63")
+		return nil, model.Errorf(model.CodeInvalid, "%q is not a valid certificate name", r.Name).At("name").
+			WithHint("use at most 63 letters, digits, '.', '-' and '_'")
 	case !r.Role.valid():
-		return nil, model.Errorf(model.CodeInvalid, "%q is not a role", r.Role).At("role").
-			WithHint("server, agent, client or operator")
+		return nil, model.Errorf(model.CodeInvalid, "unknown certificate role %q", r.Role).At("role").
+			WithHint("use server, agent, client or operator")
 	case r.Role.Host() && len(r.Addresses) == 0:
-		return nil, model.Errorf(model.CodeInvalid, "a host's certificate needs an address").At("addresses")
+		return nil, model.Errorf(model.CodeInvalid, "a host certificate requires an address").At("addresses")
 	case r.Validity <= 0:
-		return nil, model.Errorf(model.CodeInvalid, "the validity is not positive").At("validity")
+		return nil, model.Errorf(model.CodeInvalid, "must be positive").At("validity")
 	}
 	template := &x509.Certificate{
 		Subject: pkix.Name{
@@ -134,7 +135,8 @@ func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 	return template, nil
 }
 
-// Issued says whether a certificate in PEM is one that Issue would give for the request, and still valid at that time.
+// HasIssued reports whether a PEM chain leads to this CA, matches the name, role and addresses of r, and is
+// valid at the given time.
 func (a *CA) Issued(certificate []byte, r Request, at time.Time) bool {
 	found, err := parseCertificates("", certificate)
 	if err != nil {
@@ -150,9 +152,12 @@ func (a *CA) Issued(certificate []byte, r Request, at time.Time) bool {
 	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
 	roots.AddCert(a.Certificate)
 	for _, c := range found[1:] {
-		intermediates.AddCert(c) // of the servers, which renew hosts' certificates
+		intermediates.AddCert(c) // renewed certificates are signed by the intermediate CA
 	}
-	_, err = leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	_, err = leaf.Verify(x509.VerifyOptions{
+		Roots: roots, Intermediates: intermediates, CurrentTime: at,
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	})
 	return role == r.Role && name == r.Name && err == nil
 }
 
@@ -176,8 +181,7 @@ func sign(template *x509.Certificate, issuer *CA) (*Pair, error) {
 	return &Pair{Certificate: certificate, key: key}, nil
 }
 
-// HostOf is the name of the host whose certificate it is; empty for certificates of clients and
-// operators. The certificate must have been verified before.
+// HostOf returns the host name in c, or "" if c is not a host certificate. It does not verify c.
 func HostOf(c *x509.Certificate) string {
 	role, name := Subject(c)
 	if !role.Host() {
@@ -186,8 +190,8 @@ func HostOf(c *x509.Certificate) string {
 	return name
 }
 
-// Subject is the role and the name that a certificate states in the one URI of ours; both are empty when it states none,
-// or two. The certificate must have been verified before.
+// Subject returns the role and name in the pgctl URI of c. Both are empty unless c has exactly one such URI
+// and it is well-formed. Subject does not verify c.
 func Subject(c *x509.Certificate) (role Role, name string) {
 	for _, uri := range c.URIs {
 		if uri.Scheme != scheme {
@@ -201,7 +205,7 @@ func Subject(c *x509.Certificate) (role Role, name string) {
 	return role, name
 }
 
-// NewKeyPair makes a key, and what a server is asked to sign for it.
+// NewKeyForSigning generates a private key and returns it with the PKIX DER public key to send to the signer.
 func NewKeyPair() (key *Key, public []byte, err error) {
 	if key, err = NewKey(); err == nil {
 		public, err = x509.MarshalPKIXPublicKey(key.Public())
@@ -212,8 +216,8 @@ func NewKeyPair() (key *Key, public []byte, err error) {
 // HostCertificateValidity is the lifetime of the certificates issued to hosts and operators.
 const HostCertificateValidity = 365 * 24 * time.Hour
 
-// Fingerprint is the SHA-256 of the first certificate in a PEM text, as openssl x509 -fingerprint -sha256 has it without
-// colons; "" when there is none.
+// FingerprintPEM returns the SHA-256 digest of the first certificate in text as lower-case hex, or "" if
+// there is none. It is the digest that "openssl x509 -fingerprint -sha256" prints.
 func Fingerprint(text []byte) string {
 	block, _ := pem.Decode(text)
 	if block == nil {

@@ -73,30 +73,34 @@ func TestLoadErrors(t *testing.T) {
 	f.issue(theirs, "foreign", pki.Server, 30*day)
 	f.issue(ours, "alice", pki.Operator, 30*day)
 	f.issue(ours, "db-2", pki.Agent, 30*day)
+	loadAt := func(name string, at time.Time) func() error {
+		return func() error { _, err := f.load("ours", name, at); return err }
+	}
 	for _, tc := range []struct {
 		name string
 		load func() error
 		want string
 	}{
-		{"wrong CA", func() error { _, err := f.load("ours", "foreign", f.now); return err }, "was not signed by the authority"},
-		{"expired", func() error { _, err := f.load("ours", "alice", f.now.Add(31*day)); return err }, "expired on"},
-		{"too early", func() error { _, err := f.load("ours", "alice", f.now.Add(-2*day)); return err }, "valid only from"},
+		{"wrong CA", loadAt("foreign", f.now), "was not signed by the CA"},
+		{"expired", loadAt("alice", f.now.Add(31*day)), "expired on"},
+		{"too early", loadAt("alice", f.now.Add(-2*day)), "valid only from"},
 		{"other key", func() error {
 			_, err := pki.Load(f.file("ours.crt"), f.file("db-1.crt"), f.file("db-2.key"), f.now)
 			return err
-		}, "does not belong to the certificate"},
+		}, "does not match the certificate"},
 		{"swapped", func() error {
 			_, err := pki.Load(f.file("ours.crt"), f.file("db-1.key"), f.file("db-1.crt"), f.now)
 			return err
-		}, "holds no PEM certificate"},
-		{"no file", func() error { _, err := f.load("ours", "db-9", f.now); return err }, "does not exist"},
-		{"authority as host", func() error { _, err := f.load("ours", "ours", f.now); return err }, "states no role"},
-		{"host as authority", func() error {
+		}, "contains no PEM certificate"},
+		{"no file", loadAt("db-9", f.now), "does not exist"},
+		{"CA as host", loadAt("ours", f.now), "has no role"},
+		{"host as CA", func() error {
 			_, err := pki.LoadCA(f.file("db-1.crt"), f.file("db-1.key"))
 			return err
-		}, "not the certificate of an authority"},
+		}, "not a CA certificate"},
 	} {
-		if err := tc.load(); err == nil || !strings.Contains(err.Error(), tc.want) || model.CodeOf(err) != model.CodeInvalid {
+		err := tc.load()
+		if err == nil || !strings.Contains(err.Error(), tc.want) || model.CodeOf(err) != model.CodeInvalid {
 			t.Errorf("%s: %v", tc.name, err)
 		}
 	}
@@ -128,7 +132,7 @@ func TestIssueWithLoadedCA(t *testing.T) {
 	}
 }
 
-// handshake connects the two sides and returns what each of them says about it.
+// handshake connects client to server and returns the server's connection state and the errors of both sides.
 func handshake(t *testing.T, server, client *tls.Config) (state tls.ConnectionState, serverErr, clientErr error) {
 	t.Helper()
 	listener, err := tls.Listen("tcp", "127.0.0.1:0", server)
@@ -150,7 +154,7 @@ func handshake(t *testing.T, server, client *tls.Config) (state tls.ConnectionSt
 	}()
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 10 * time.Second}, "tcp", listener.Addr().String(), client)
 	if err == nil {
-		// With TLS 1.3 the client hears only now whether its certificate was accepted.
+		// In TLS 1.3 the client learns only on its first read whether its certificate was accepted.
 		_, err = conn.Read(make([]byte, 1))
 		_ = conn.Close()
 	}
@@ -192,13 +196,13 @@ func TestHandshakes(t *testing.T) {
 			t.Errorf("%s: %v", what, pki.Explain(err))
 		}
 	}
-	refused("no certificate", server.ServerConfig(), anonymous, "wants a certificate")
-	refused("server of another CA", foreign.ServerConfig(), agent.ClientConfig("127.0.0.1"), "of another authority")
+	refused("no certificate", server.ServerConfig(), anonymous, "requires a certificate")
+	refused("server of another CA", foreign.ServerConfig(), agent.ClientConfig("127.0.0.1"), "a different CA")
 	trusting := foreign.ClientConfig("127.0.0.1")
 	trusting.VerifyConnection = nil
-	refused("client of another CA", server.ServerConfig(), trusting, "one installation")
-	refused("a client's certificate as server", app.ServerConfig(), agent.ClientConfig("127.0.0.1"), "not a pgctl host's")
-	refused("other address", server.ServerConfig(), agent.ClientConfig("127.0.0.9"), "not for the address")
+	refused("client of another CA", server.ServerConfig(), trusting, "the same installation")
+	refused("client certificate as server", app.ServerConfig(), agent.ClientConfig("127.0.0.1"), "not a pgctl host")
+	refused("other address", server.ServerConfig(), agent.ClientConfig("127.0.0.9"), "not valid for address")
 }
 
 func roleOf(c *x509.Certificate) pki.Role {

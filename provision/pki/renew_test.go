@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// renew has the servers' authority sign the next certificate of a host, and returns it as that host loads it.
+// renew replaces a host's certificate with one signed by issuer and returns the reloaded identity.
 func (f fixture) renew(issuer *pki.CA, name string, now time.Time) *pki.Identity {
 	f.t.Helper()
 	old := f.mustLoad("ours", name)
@@ -31,7 +31,7 @@ func (f fixture) renew(issuer *pki.CA, name string, now time.Time) *pki.Identity
 	return f.mustLoad("ours", name)
 }
 
-// TestIntermediateCA: the servers' authority issues what a host had, for a new key, and nothing for people.
+// The intermediate CA renews and signs host certificates, but cannot create operator certificates.
 func TestIntermediateCA(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
@@ -44,15 +44,17 @@ func TestIntermediateCA(t *testing.T) {
 	}
 	old := f.mustLoad("ours", "db-2").Leaf()
 	agent := f.renew(hosts, "db-2", f.now.Add(25*day))
-	if next := agent.Leaf(); agent.Name != "db-2" || agent.Role != pki.Agent || !next.NotAfter.Equal(f.now.Add(55*day).Truncate(time.Second)) ||
+	if next := agent.Leaf(); agent.Name != "db-2" || agent.Role != pki.Agent ||
+		!next.NotAfter.Equal(f.now.Add(55*day).Truncate(time.Second)) ||
 		next.VerifyHostname("127.0.0.1") != nil || next.PublicKey.(*ecdsa.PublicKey).Equal(old.PublicKey) {
 		t.Errorf("%s %s until %s", agent.Role, agent.Name, next.NotAfter)
 	}
-	if _, err1, err2 := handshake(t, f.mustLoad("ours", "db-1").ServerConfig(), agent.ClientConfig("127.0.0.1")); err1 != nil || err2 != nil {
+	server := f.mustLoad("ours", "db-1").ServerConfig()
+	if _, err1, err2 := handshake(t, server, agent.ClientConfig("127.0.0.1")); err1 != nil || err2 != nil {
 		t.Errorf("a renewed certificate is refused: %v, %v", err1, err2)
 	}
 	if _, err := hosts.Renew(f.mustLoad("ours", "alice").Leaf(), agent.Leaf().PublicKey, f.now); err == nil {
-		t.Error("a person's certificate is renewed")
+		t.Error("an operator certificate was renewed")
 	}
 	key, err := pki.NewKey()
 	if err != nil {
@@ -60,21 +62,24 @@ func TestIntermediateCA(t *testing.T) {
 	}
 	served, err := hosts.SignServingCertificate(agent.Leaf(), key.Public(), f.now)
 	if err != nil || agent.VerifyPEM(served) != nil {
-		t.Fatalf("for a server program: %v, %v", err, agent.VerifyPEM(served))
+		t.Fatalf("serving certificate: %v, %v", err, agent.VerifyPEM(served))
 	}
 	block, _ := pem.Decode(served)
 	leaf, err := x509.ParseCertificate(block.Bytes)
-	if err != nil || leaf.VerifyHostname("127.0.0.1") != nil || pki.HostOf(leaf) != "" || agent.VerifyClient(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}) == nil {
-		t.Errorf("a server program's certificate opens something: %v", err)
+	if err != nil || leaf.VerifyHostname("127.0.0.1") != nil || pki.HostOf(leaf) != "" ||
+		agent.VerifyClient(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}) == nil {
+		t.Errorf("a serving certificate must be valid for the address and grant no access: %v", err)
 	}
-	chain, err := hosts.Sign(pki.Request{Name: "db-3", Role: pki.Agent, Addresses: []string{"127.0.0.1"}, Validity: day}, key.Public(), f.now)
+	newHost := pki.Request{Name: "db-3", Role: pki.Agent, Addresses: []string{"127.0.0.1"}, Validity: day}
+	chain, err := hosts.Sign(newHost, key.Public(), f.now)
 	if err == nil {
 		err = key.Replace(chain, f.file("db-3.crt"), f.file("db-3.key"))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err1, err2 := handshake(t, f.mustLoad("ours", "db-1").ServerConfig(), f.mustLoad("ours", "db-3").ClientConfig("127.0.0.1")); err1 != nil || err2 != nil {
+	client := f.mustLoad("ours", "db-3").ClientConfig("127.0.0.1")
+	if _, err1, err2 := handshake(t, server, client); err1 != nil || err2 != nil {
 		t.Errorf("a new host's certificate is refused: %v, %v", err1, err2)
 	}
 	forged, err := hosts.Issue(pki.Request{Name: "mallory", Role: pki.Operator, Validity: day}, f.now)
@@ -85,18 +90,20 @@ func TestIntermediateCA(t *testing.T) {
 	intermediates.AddCert(hosts.Certificate)
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Certificate)
-	_, err = forged.Certificate.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	_, err = forged.Certificate.Verify(x509.VerifyOptions{
+		Roots: roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	})
 	if err == nil || !strings.Contains(err.Error(), "not permitted") {
-		t.Errorf("who has the servers' authority makes operators: %v", err)
+		t.Errorf("operator certificate from the intermediate CA: got %v, want a name constraint violation", err)
 	}
 	request := pki.Request{Name: "db-2", Role: pki.Agent, Addresses: []string{"127.0.0.1"}}
 	if text, err := os.ReadFile(f.file("db-2.crt")); err != nil || !ca.Issued(text, request, f.now.Add(40*day)) {
-		t.Errorf("pgctl up would issue another one: %v", err)
+		t.Errorf("the root CA does not recognize the renewed certificate: %v", err)
 	}
 }
 
-// TestHostCertificatesIgnoreClock: hosts accept each other when the wall clocks of one or of all of them are years off, also
-// with certificates that were issued by such a clock. People's certificates go by the clock.
+// Hosts accept each other even if their clocks, or the issuer's, are off by years. Operator certificates do
+// expire.
 func TestHostCertificatesIgnoreClock(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
@@ -104,15 +111,19 @@ func TestHostCertificatesIgnoreClock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, at := range map[string]time.Time{"past": f.now.Add(-20 * 365 * day), "now": f.now, "soon": f.now.Add(300 * day), "2040": f.now.Add(14 * 365 * day)} {
+	for name, at := range map[string]time.Time{
+		"past": f.now.Add(-20 * 365 * day), "now": f.now,
+		"soon": f.now.Add(300 * day), "2040": f.now.Add(14 * 365 * day),
+	} {
 		f.issue(ca, name, pki.Agent, 30*day)
 		f.renew(hosts, name, at)
 	}
-	f.issue(ca, "late", pki.Agent, time.Nanosecond) // it has expired
+	f.issue(ca, "late", pki.Agent, time.Nanosecond) // already expired
 	names := []string{"past", "now", "soon", "2040", "late"}
 	for _, from := range names {
 		for _, to := range names {
-			if _, err1, err2 := handshake(t, f.mustLoad("ours", to).ServerConfig(), f.mustLoad("ours", from).ClientConfig("127.0.0.1")); err1 != nil || err2 != nil {
+			server, client := f.mustLoad("ours", to).ServerConfig(), f.mustLoad("ours", from).ClientConfig("127.0.0.1")
+			if _, err1, err2 := handshake(t, server, client); err1 != nil || err2 != nil {
 				t.Errorf("%s to %s: %v, %v", from, to, err1, err2)
 			}
 		}
@@ -120,14 +131,14 @@ func TestHostCertificatesIgnoreClock(t *testing.T) {
 	f.issue(ca, "alice", pki.Operator, 2*time.Second)
 	alice := f.mustLoad("ours", "alice")
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if _, err1, _ := handshake(t, f.mustLoad("ours", "now").APIConfig(), alice.ClientConfig("127.0.0.1")); err1 != nil {
+		_, err, _ := handshake(t, f.mustLoad("ours", "now").APIConfig(), alice.ClientConfig("127.0.0.1"))
+		if err != nil {
 			return
 		}
 	}
 	t.Error("an operator's certificate does not expire")
 }
 
-// TestRevokedCertificateIsRejected: neither as a caller nor as the one who is called.
 func TestRevokedCertificateIsRejected(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
@@ -135,18 +146,19 @@ func TestRevokedCertificateIsRejected(t *testing.T) {
 	f.issue(ca, "gone", pki.Agent, 30*day)
 	host, gone := f.mustLoad("ours", "db-1"), f.mustLoad("ours", "gone")
 	host.Revoked = func(c *x509.Certificate) bool { return c.Equal(gone.Leaf()) }
-	if _, err, _ := handshake(t, host.ServerConfig(), gone.ClientConfig("127.0.0.1")); err == nil || !strings.Contains(err.Error(), "revoked") {
-		t.Errorf("it is let in: %v", err)
+	_, err, _ := handshake(t, host.ServerConfig(), gone.ClientConfig("127.0.0.1"))
+	if err == nil || !strings.Contains(err.Error(), "revoked") {
+		t.Errorf("incoming connection: got %v, want a revocation error", err)
 	}
 	if _, err, _ := handshake(t, host.APIConfig(), gone.ClientConfig("127.0.0.1")); err == nil {
-		t.Error("the API lets it in")
+		t.Error("the API accepted a revoked certificate")
 	}
-	if _, _, err := handshake(t, gone.ServerConfig(), host.ClientConfig("127.0.0.1")); err == nil || !strings.Contains(err.Error(), "revoked") {
-		t.Errorf("it is called: %v", err)
+	_, _, err = handshake(t, gone.ServerConfig(), host.ClientConfig("127.0.0.1"))
+	if err == nil || !strings.Contains(err.Error(), "revoked") {
+		t.Errorf("outgoing connection: got %v, want a revocation error", err)
 	}
 }
 
-// TestInterruptedReplacement: whatever a crash leaves, a host has a certificate with its key.
 func TestInterruptedReplacement(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
@@ -164,13 +176,14 @@ func TestInterruptedReplacement(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for path, text := range map[string][]byte{"db-1.crt": oldCertificate, "db-1.crt.next": next} { // the new key is in place
+	// Simulate a crash after the new key was installed.
+	for path, text := range map[string][]byte{"db-1.crt": oldCertificate, "db-1.crt.next": next} {
 		if err := os.WriteFile(f.file(path), text, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if _, err := f.load("ours", "db-1", f.now); err == nil {
-		t.Fatal("this is no interrupted replacement")
+		t.Fatal("the old certificate unexpectedly matches the new key")
 	}
 	if err := pki.FinishReplacing(f.file("db-1.crt"), f.file("db-1.key")); err != nil {
 		t.Fatal(err)
@@ -181,7 +194,7 @@ func TestInterruptedReplacement(t *testing.T) {
 	}
 }
 
-// TestRenewalTime: in the first half of the last third, at a moment of its own for each certificate.
+// Renewal times are spread between 2/3 and 5/6 of the validity period.
 func TestRenewalTime(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
@@ -195,6 +208,6 @@ func TestRenewalTime(t *testing.T) {
 		moments[at] = true
 	}
 	if len(moments) < 15 {
-		t.Errorf("%d moments of 20 certificates", len(moments))
+		t.Errorf("only %d distinct renewal times for 20 certificates", len(moments))
 	}
 }

@@ -12,29 +12,29 @@ import (
 	"os"
 )
 
-// Key is a private key whose certificate is still to come.
+// Key is a private key that has no certificate yet.
 type Key struct{ signer crypto.Signer }
 
-// NewKey makes one.
+// NewKey generates an ECDSA P-256 key.
 func NewKey() (*Key, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	return &Key{key}, err
 }
 
-// Public is what the certificate is to be for.
+// Public returns the public key.
 func (k *Key) Public() crypto.PublicKey { return k.signer.Public() }
 
-// PEM is the key as it is written to a file.
+// PEM returns the private key in PEM-encoded PKCS #8 form.
 func (k *Key) PEM() ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(k.signer)
 	return pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), err
 }
 
-// pendingSuffix is where a certificate waits for its key to be in place.
+// pendingSuffix marks a new certificate file whose key may not be installed yet.
 const pendingSuffix = ".next"
 
-// Replace puts a new certificate (PEM) and its key in place of the old ones. FinishReplacing ends it after a crash in its
-// middle.
+// Replace installs k and its PEM certificate over the existing files. If it is interrupted, FinishReplacing
+// restores a matching pair.
 func (k *Key) Replace(certificate []byte, certificateFile, keyFile string) error {
 	keyPEM, err := k.PEM()
 	if err != nil {
@@ -49,8 +49,8 @@ func (k *Key) Replace(certificate []byte, certificateFile, keyFile string) error
 	return os.Rename(certificateFile+pendingSuffix, certificateFile)
 }
 
-// FinishReplacing puts a certificate in place that waits and fits the key. One that does not fit is of a key that was never
-// written, and removed.
+// FinishReplacing recovers from an interrupted Replace. It installs a pending certificate that matches the
+// key file, and removes one that does not, since its key was never written.
 func FinishReplacing(certificateFile, keyFile string) error {
 	pending := certificateFile + pendingSuffix
 	if _, err := os.Stat(pending); errors.Is(err, fs.ErrNotExist) {

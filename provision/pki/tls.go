@@ -12,27 +12,28 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Identity is who a process is on the network: its certificate, and the authority it trusts.
+// Identity is the TLS identity of a process: its certificate and key, and the CAs it trusts.
 type Identity struct {
 	Name string
 	Role Role
-	// Barred, if set, says of a certificate that it opens nothing any more, whatever its dates are. It is asked at every
-	// handshake, and must not block.
+	// Revoked, if set, reports whether a peer's certificate has been revoked. It is called in every handshake
+	// and must not block.
 	Revoked func(*x509.Certificate) bool
 
-	current atomic.Pointer[tls.Certificate] // with its Leaf
+	current atomic.Pointer[tls.Certificate] // Leaf is always set
 	caCerts []*x509.Certificate
 	roots   *x509.CertPool
 }
 
-// Leaf is the certificate that is shown now.
+// Leaf returns the certificate that is currently presented to peers.
 func (id *Identity) Leaf() *x509.Certificate { return id.current.Load().Leaf }
 
-// UseCertificateOf goes on with the certificate of another identity of the same name: new connections show it.
+// UseCertificateOf makes new connections present the certificate of next, which must have the same name.
 func (id *Identity) UseCertificateOf(next *Identity) { id.current.Store(next.current.Load()) }
 
-// Load reads an identity from PEM files and checks everything that can be wrong with it before the
-// first connection: a key of another certificate, another authority, validity at now, a missing role.
+// Load reads an identity from PEM files. To report mistakes before the first connection, it checks that the
+// certificate matches the key, has a role and chains to the CA. Certificates other than host certificates
+// must also be valid at now.
 func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, error) {
 	caCerts, err := readCertificates(caFile)
 	if err != nil {
@@ -60,7 +61,7 @@ func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, er
 	}
 	id.current.Store(presented)
 	if id.Role, id.Name = Subject(leaf); id.Role == "" {
-		return nil, model.Errorf(model.CodeInvalid, "%s was not issued by pgctl: it states no role", certificateFile)
+		return nil, model.Errorf(model.CodeInvalid, "%s was not issued by pgctl: it has no role", certificateFile)
 	}
 	if err := checkIdentity(id, chain, caFile, certificateFile, now); err != nil {
 		return nil, err
@@ -69,38 +70,42 @@ func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, er
 }
 
 func checkIdentity(id *Identity, chain []*x509.Certificate, caFile, certificateFile string, now time.Time) error {
-	err := id.verifyChain(chain, x509.VerifyOptions{CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	err := id.verifyChain(chain, x509.VerifyOptions{
+		CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	})
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	_, isUnknown := errors.AsType[x509.UnknownAuthorityError](err)
 	switch {
 	case err == nil:
 		return nil
 	case isUnknown:
-		return model.Errorf(model.CodeInvalid, "%s was not signed by the authority in %s", certificateFile, caFile).
-			WithHint("both must come from one installation")
+		return model.Errorf(model.CodeInvalid, "%s was not signed by the CA in %s", certificateFile, caFile).
+			WithHint("both files must come from the same installation")
 	case isInvalid && invalid.Reason == x509.Expired && now.Before(invalid.Cert.NotBefore):
 		return model.Errorf(model.CodeInvalid, "the certificate in %s is valid only from %s",
 			certificateFile, invalid.Cert.NotBefore.Format(time.RFC3339)).WithHint("check this machine's clock")
 	case isInvalid && invalid.Reason == x509.Expired:
 		return model.Errorf(model.CodeInvalid, "the certificate in %s expired on %s",
-			certificateFile, invalid.Cert.NotAfter.Format(time.RFC3339)).WithHint("issue a new one")
+			certificateFile, invalid.Cert.NotAfter.Format(time.RFC3339)).WithHint("issue a new certificate")
 	}
 	return model.Errorf(model.CodeInvalid, "%s: %v", certificateFile, err)
 }
 
-// VerifyPEM checks that a certificate in PEM, with others behind it, leads to the authority that this installation trusts.
+// VerifyPEM checks that a PEM chain, leaf first, leads to a trusted CA. It does not check for revocation.
 func (id *Identity) VerifyPEM(certificate []byte) error {
 	chain, err := parseCertificates("the certificate", certificate)
 	if err != nil {
 		return err
 	}
-	if err := id.verifyChain(chain, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
-		return model.Errorf(model.CodeInvalid, "this certificate is not of the installation's authority: %v", err)
+	options := x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	if err := id.verifyChain(chain, options); err != nil {
+		return model.Errorf(model.CodeInvalid, "certificate was not issued by this installation's CA: %v", err)
 	}
 	return nil
 }
 
-// ServerConfig is for what only holders of a certificate may talk to: Raft, daemon to daemon.
+// ServerConfig returns the TLS configuration for a listener that requires client certificates, such as
+// Raft's.
 func (id *Identity) ServerConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ClientCAs: id.roots, ClientAuth: tls.RequireAnyClientCert,
@@ -109,9 +114,9 @@ func (id *Identity) ServerConfig() *tls.Config {
 	}
 }
 
-// APIConfig is for the REST API: a client's certificate is checked when there is one, so that others may come with a token
-// or read what is public. Every certificate of a connection that comes about was checked. The authority's certificate is
-// shown as well: who logs in for the first time compares its fingerprint.
+// APIConfig returns the TLS configuration for the REST API. A client certificate is optional, which allows
+// token and anonymous access, but is always verified if presented. The served chain includes the CA
+// certificate so that users can compare its fingerprint at first login.
 func (id *Identity) APIConfig() *tls.Config {
 	config := id.ServerConfig()
 	config.ClientAuth = tls.RequestClientCert
@@ -132,29 +137,36 @@ func (id *Identity) APIConfig() *tls.Config {
 	return config
 }
 
-// ClientConfig is for dialling a daemon at an address, without its port: it shows the certificate and accepts only hosts of
-// the same installation, under this address.
+// ClientConfig returns the TLS configuration for connecting to the daemon at address, given without a port.
+// It accepts only a host certificate of this installation that is valid for that address.
 func (id *Identity) ClientConfig(address string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ServerName: address, RootCAs: id.roots,
-		InsecureSkipVerify:   true, // VerifyHost does it: crypto/tls would go by the wall clock
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.current.Load(), nil },
-		VerifyConnection:     func(state tls.ConnectionState) error { return id.VerifyHost(address, state) },
+		InsecureSkipVerify: true, // replaced by VerifyHost, which does not depend on the wall clock
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return id.current.Load(), nil
+		},
+		VerifyConnection: func(state tls.ConnectionState) error { return id.VerifyHost(address, state) },
 	}
 }
 
-// VerifyHost checks the certificate of whom we dialled at an address: it must be a host's.
+// VerifyHost checks that the peer of an outgoing connection presented a trusted, unrevoked host certificate
+// for address.
 func (id *Identity) VerifyHost(address string, state tls.ConnectionState) error {
 	chain := state.PeerCertificates
 	if len(chain) == 0 || HostOf(chain[0]) == "" {
-		return errors.New("the other side's certificate is not a pgctl host's")
+		return errors.New("the peer's certificate is not a pgctl host certificate")
 	}
-	return id.verifyPeer(chain, x509.VerifyOptions{DNSName: address, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+	return id.verifyPeer(chain, x509.VerifyOptions{
+		DNSName: address, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	})
 }
 
-// VerifyClient checks the certificate of whoever dialled us.
+// VerifyClient checks that the certificate of an incoming connection is trusted and not revoked. The client
+// must have presented one.
 func (id *Identity) VerifyClient(state tls.ConnectionState) error {
-	return id.verifyPeer(state.PeerCertificates, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	options := x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	return id.verifyPeer(state.PeerCertificates, options)
 }
 
 func (id *Identity) verifyPeer(chain []*x509.Certificate, options x509.VerifyOptions) error {
@@ -167,8 +179,9 @@ func (id *Identity) verifyPeer(chain []*x509.Certificate, options x509.VerifyOpt
 	return nil
 }
 
-// verifyChain checks signatures, names and, for people, dates. A host's certificate counts if it ever did: a clock that somebody
-// sets, on one host or on all, must not keep hosts from each other. What ends it is that it is barred.
+// verifyChain checks signatures, names and validity periods. A host certificate is accepted if its chain is
+// valid at any point in time, because a wrong clock on one or all hosts must not partition them. Only
+// revocation invalidates a host certificate.
 func (id *Identity) verifyChain(chain []*x509.Certificate, options x509.VerifyOptions) error {
 	options.Roots, options.Intermediates = id.roots, x509.NewCertPool()
 	for _, c := range chain[1:] {
@@ -178,7 +191,7 @@ func (id *Identity) verifyChain(chain []*x509.Certificate, options x509.VerifyOp
 	if err == nil || HostOf(chain[0]) == "" {
 		return err
 	}
-	// If there is a moment at which all certificates up to the root are valid, the latest beginning is one.
+	// If the validity periods in the chain overlap at all, the latest NotBefore lies in the overlap.
 	for _, c := range slices.Concat(chain[:min(len(chain), 3)], id.caCerts) {
 		options.CurrentTime = c.NotBefore
 		if _, retryErr := chain[0].Verify(options); retryErr == nil {
@@ -188,45 +201,45 @@ func (id *Identity) verifyChain(chain []*x509.Certificate, options x509.VerifyOp
 	return err
 }
 
-// alerts is what crypto/tls says when the other side refuses us. A certificate of another authority
-// is not even shown: then, too, one is "required".
+// alerts translates the TLS alerts with which a peer rejects the local certificate. "certificate required"
+// can also mean a different CA, since clients may withhold a certificate that the peer would not accept.
 var alerts = []struct{ text, message, hint string }{
 	{
-		"remote error: tls: unknown certificate authority", "the other side does not know our authority",
-		"both must belong to one installation",
+		"remote error: tls: unknown certificate authority", "the peer does not trust the local CA",
+		"both sides must belong to the same installation",
 	},
 	{
-		"remote error: tls: bad certificate", "the other side refused our certificate",
-		"both must belong to one installation, and ours may have expired or been revoked",
+		"remote error: tls: bad certificate", "the peer rejected the local certificate",
+		"check that it belongs to the same installation and has not expired or been revoked",
 	},
 	{
-		"remote error: tls: expired certificate", "the other side says that our certificate expired",
-		"issue a new one, or check the clocks",
+		"remote error: tls: expired certificate", "the peer reports that the local certificate has expired",
+		"issue a new certificate, or check the clocks",
 	},
 	{
-		"remote error: tls: certificate required", "the other side wants a certificate of its own authority",
-		"give certificate and key of this installation in the configuration",
+		"remote error: tls: certificate required", "the peer requires a certificate issued by its CA",
+		"configure a certificate and key from this installation",
 	},
 }
 
-// Explain turns what a failed TLS handshake says into an Error with a hint; other errors it returns as
-// they are.
+// Explain converts a certificate error from a TLS handshake into a *model.Error with a hint. It returns other
+// errors unchanged.
 func Explain(err error) error {
 	if err == nil {
 		return nil
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return model.Errorf(model.CodeUnauthorized, "the other side's certificate is of another authority").
-			WithHint("both must belong to one installation: compare the authorities' files")
+		return model.Errorf(model.CodeUnauthorized, "the peer's certificate was issued by a different CA").
+			WithHint("both sides must belong to the same installation; compare their CA files")
 	}
 	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {
-		return model.Errorf(model.CodeUnauthorized, "the other side's certificate is valid from %s to %s only",
+		return model.Errorf(model.CodeUnauthorized, "the peer's certificate is valid only from %s to %s",
 			e.Cert.NotBefore.Format(time.RFC3339), e.Cert.NotAfter.Format(time.RFC3339)).
-			WithHint("issue a new one, or check the clocks")
+			WithHint("issue a new certificate, or check the clocks")
 	}
 	if e, ok := errors.AsType[x509.HostnameError](err); ok {
-		return model.Errorf(model.CodeUnauthorized, "the certificate of %s is not for the address %s",
-			e.Certificate.Subject.CommonName, e.Host).WithHint("issue it with this address, or use one of its own")
+		return model.Errorf(model.CodeUnauthorized, "the certificate of %s is not valid for address %s",
+			e.Certificate.Subject.CommonName, e.Host).WithHint("reissue it for this address, or use one that it lists")
 	}
 	for _, a := range alerts {
 		if strings.Contains(err.Error(), a.text) {

@@ -13,15 +13,17 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Delegate makes an authority for the servers to renew hosts' certificates with. By its constraints it signs for hosts
-// only, whoever has its key; people's certificates stay with the authority itself. It ends with that.
+// NewIntermediate creates the intermediate CA with which servers sign host certificates. Name constraints
+// limit it to the server and agent roles, so its key cannot be used to create operator or client
+// certificates. It expires together with its parent.
 func (a *CA) Delegate(now time.Time) (*CA, error) {
+	name := a.Certificate.Subject.CommonName
 	if a.Certificate.MaxPathLenZero {
-		return nil, model.Errorf(model.CodeRefused, "the authority %s may not have others below it", a.Certificate.Subject.CommonName).
-			WithHint("hosts' certificates are renewed by pgctl up, once a year")
+		return nil, model.Errorf(model.CodeRefused, "CA %s does not permit intermediate CAs", name).
+			WithHint("run pgctl up once a year to renew host certificates")
 	}
 	pair, err := sign(&x509.Certificate{
-		Subject:               pkix.Name{CommonName: a.Certificate.Subject.CommonName + " hosts", Organization: []string{scheme}},
+		Subject:               pkix.Name{CommonName: name + " hosts", Organization: []string{scheme}},
 		NotBefore:             now.Add(-clockSkew),
 		NotAfter:              a.Certificate.NotAfter,
 		KeyUsage:              x509.KeyUsageCertSign,
@@ -34,14 +36,14 @@ func (a *CA) Delegate(now time.Time) (*CA, error) {
 	return &CA{Pair: *pair}, nil
 }
 
-// Signed says whether a certificate in PEM is signed by this authority.
+// HasSigned reports whether the first certificate in a PEM chain was signed directly by this CA.
 func (a *CA) Signed(certificate []byte) bool {
 	found, err := parseCertificates("", certificate)
 	return err == nil && found[0].CheckSignatureFrom(a.Certificate) == nil
 }
 
-// Renew signs a host's next certificate, in PEM with this authority's own behind it: of the same name, role, addresses and
-// length as the one that the host has shown, for a new key.
+// Renew signs a host certificate for a new key, with the name, role, addresses and validity period of the
+// presented one. It returns a PEM chain: the new certificate followed by this CA's.
 func (a *CA) Renew(presented *x509.Certificate, key crypto.PublicKey, now time.Time) ([]byte, error) {
 	next, err := a.renewalTemplate(presented, now)
 	if err != nil {
@@ -50,31 +52,35 @@ func (a *CA) Renew(presented *x509.Certificate, key crypto.PublicKey, now time.T
 	return a.signChain(next, key)
 }
 
-// SignServingCertificate signs a certificate for a server program on a host, in PEM as Renew does. Clients that look for the host's addresses
-// accept it, and it opens nothing.
+// SignServingCertificate signs a certificate for a TLS service on a host, such as PostgreSQL, and returns a
+// PEM chain as Renew does. The certificate is valid for the host's addresses but has no role, so it grants no
+// access to pgctl.
 func (a *CA) SignServingCertificate(host *x509.Certificate, key crypto.PublicKey, now time.Time) ([]byte, error) {
 	next, err := a.renewalTemplate(host, now)
 	if err != nil {
 		return nil, err
 	}
 	next.URIs, next.ExtKeyUsage = nil, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
-	next.NotBefore, next.NotAfter = a.Certificate.NotBefore, a.Certificate.NotAfter // members check dates: no clock is to part them
+	// Standbys do check the validity period. Make it as long as possible, so that clock errors do not break
+	// replication.
+	next.NotBefore, next.NotAfter = a.Certificate.NotBefore, a.Certificate.NotAfter
 	return a.signChain(next, key)
 }
 
-// renewalTemplate is a host's next certificate, without a key.
+// renewalTemplate returns the template for the successor of a host certificate.
 func (a *CA) renewalTemplate(presented *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	role, name := Subject(presented)
 	if !role.Host() {
-		return nil, model.Errorf(model.CodeUnauthorized, "only hosts' certificates are renewed")
+		return nil, model.Errorf(model.CodeUnauthorized, "only host certificates can be renewed")
 	}
-	// A clock that jumped: what is issued outside of the authority's own time would never be valid.
+	// Tolerate a wrong clock: a certificate dated outside the CA's validity period would never be valid.
 	if now.Before(a.Certificate.NotBefore) || !now.Before(a.Certificate.NotAfter) {
 		now = a.Certificate.NotBefore.Add(clockSkew)
 	}
 	next := &x509.Certificate{
 		Subject: presented.Subject, URIs: []*url.URL{{Scheme: scheme, Host: string(role), Path: "/" + name}},
-		DNSNames: presented.DNSNames, IPAddresses: presented.IPAddresses, KeyUsage: presented.KeyUsage, ExtKeyUsage: presented.ExtKeyUsage,
+		DNSNames: presented.DNSNames, IPAddresses: presented.IPAddresses,
+		KeyUsage: presented.KeyUsage, ExtKeyUsage: presented.ExtKeyUsage,
 		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(validityPeriod(presented)),
 	}
 	if next.NotAfter.After(a.Certificate.NotAfter) {
@@ -83,7 +89,7 @@ func (a *CA) renewalTemplate(presented *x509.Certificate, now time.Time) (*x509.
 	return next, nil
 }
 
-// Sign signs a certificate for a new host's key, in PEM with this authority's own behind it.
+// Sign is like Issue, but certifies an existing public key. It returns a PEM chain as Renew does.
 func (a *CA) Sign(r Request, key crypto.PublicKey, now time.Time) ([]byte, error) {
 	template, err := a.template(r, now)
 	if err != nil {
@@ -95,19 +101,19 @@ func (a *CA) Sign(r Request, key crypto.PublicKey, now time.Time) ([]byte, error
 func (a *CA) signChain(template *x509.Certificate, key crypto.PublicKey) ([]byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, a.Certificate, key, a.key)
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "no certificate can be made for this key: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "cannot sign a certificate for this key: %v", err)
 	}
 	text := pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: der})
 	return append(text, pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: a.Certificate.Raw})...), nil
 }
 
-// validityPeriod is how long a certificate was issued for.
+// validityPeriod returns the validity that was requested for c, without the allowance for clock skew.
 func validityPeriod(c *x509.Certificate) time.Duration {
 	return max(c.NotAfter.Sub(c.NotBefore)-clockSkew, time.Second)
 }
 
-// RenewAt is when a certificate is to be renewed: in the first half of its last third, at another moment for each
-// certificate, so that the hosts of an installation do not all come at once.
+// RenewAt returns the time at which c is due for renewal, between 2/3 and 5/6 of its validity period. The
+// offset is derived from a hash of the certificate, so that hosts do not all renew at once.
 func RenewAt(c *x509.Certificate) time.Time {
 	sum := fnv.New32a()
 	_, _ = sum.Write(c.Raw)
