@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestHealthAsDeclared: whatever is not yet as declared makes a cluster degraded, and is said.
-func TestHealthAsDeclared(t *testing.T) {
+// TestHealthPendingChanges: whatever is not yet as declared makes a cluster degraded, and is said.
+func TestHealthPendingChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*api.HealthView)
 		has    string
@@ -30,7 +30,7 @@ func TestHealthAsDeclared(t *testing.T) {
 		}, "what a commit waits for is being changed"},
 		"another mode": {func(v *api.HealthView) { v.Cluster.Spec.Durability.Mode = model.Lease }, "quorum mode instead of lease mode"},
 		"a standby by lease": {func(v *api.HealthView) {
-			byLease(v)
+			useLeaseMode(v)
 			v.Live[2].Listed = incarnation(2)
 		}, "shop-3 cannot take over yet"},
 		"one too many": {func(v *api.HealthView) { v.Cluster.Spec.Instances = 2 }, "it has 3 instances instead of 2"},
@@ -51,7 +51,7 @@ func TestHealthAsDeclared(t *testing.T) {
 		}, "shop-3 has not taken over the declaration yet"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := scene(3)
+			v := healthyView(3)
 			c.change(&v)
 			got := api.Health(v)
 			if text := describe(got.Problems); got.Health != api.LevelDegraded || !strings.Contains(text, c.has) {
@@ -61,9 +61,9 @@ func TestHealthAsDeclared(t *testing.T) {
 	}
 }
 
-// TestOutsideTheRuleByDeclaration: nothing is missing of a standby for which no commit is to wait.
-func TestOutsideTheRuleByDeclaration(t *testing.T) {
-	v := scene(3)
+// TestNoSyncStandbyIsHealthy: nothing is missing of a standby for which no commit is to wait.
+func TestNoSyncStandbyIsHealthy(t *testing.T) {
+	v := healthyView(3)
 	v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]
 	v.Cluster.Spec.Tags = map[string]model.Tags{"shop-3": {NoSync: true}}
 	if got := api.Health(v); got.Health != api.LevelWell {

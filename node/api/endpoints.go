@@ -46,8 +46,8 @@ type Target struct {
 	Replica  bool   // reads only; a standby where there is one
 }
 
-// patience is after how many seconds a driver goes on to the next host: without it a dead one costs minutes.
-const patience = "3"
+// connectTimeout is after how many seconds a driver goes on to the next host: without it a dead one costs minutes.
+const connectTimeout = "3"
 
 // ConnectionStrings makes the strings for a target. The endpoints are tried in their order.
 func ConnectionStrings(endpoints []Endpoint, target Target) Strings {
@@ -76,11 +76,11 @@ func ConnectionStrings(endpoints []Endpoint, target Target) Strings {
 	}
 	path := url.PathEscape(database)
 	return Strings{
-		URI: "postgresql://" + user + list + "/" + path + "?target_session_attrs=" + attrs + "&sslmode=require&connect_timeout=" + patience,
+		URI: "postgresql://" + user + list + "/" + path + "?target_session_attrs=" + attrs + "&sslmode=require&connect_timeout=" + connectTimeout,
 		Keywords: "host=" + strings.Join(hosts, ",") + " port=" + strings.Join(ports, ",") + keyword +
-			" dbname=" + quoteKeyword(database) + " target_session_attrs=" + attrs + " sslmode=require connect_timeout=" + patience,
+			" dbname=" + quoteKeyword(database) + " target_session_attrs=" + attrs + " sslmode=require connect_timeout=" + connectTimeout,
 		JDBC: "jdbc:postgresql://" + list + "/" + path + "?targetServerType=" + serverType +
-			"&sslmode=require&connectTimeout=" + patience + jdbcUser,
+			"&sslmode=require&connectTimeout=" + connectTimeout + jdbcUser,
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// scene is a healthy cluster of three, whose first instance leads; tests break it.
-func scene(n int) api.HealthView {
+// healthyView is a healthy cluster of three, whose first instance leads; tests break it.
+func healthyView(n int) api.HealthView {
 	v := api.HealthView{
 		Cluster: &model.Cluster{Name: "shop", Spec: model.ClusterSpec{
 			Version: 15, Instances: n, Durability: model.Durability{Mode: model.Quorum},
@@ -45,8 +45,8 @@ func scene(n int) api.HealthView {
 
 func incarnation(n int) model.Incarnation { return model.Incarnation(fmt.Sprintf("life000%d", n)) }
 
-// silence makes hosts silent for nine seconds; what they said before stays.
-func silence(v *api.HealthView, hosts ...int) {
+// stopHeartbeats makes hosts silent for nine seconds; what they said before stays.
+func stopHeartbeats(v *api.HealthView, hosts ...int) {
 	for _, n := range hosts {
 		v.Live[n-1].AgeMs = 9000
 	}
@@ -67,8 +67,8 @@ func recruit(v *api.HealthView) {
 	}
 }
 
-// byLease makes commits wait for nobody.
-func byLease(v *api.HealthView) {
+// useLeaseMode makes commits wait for nobody.
+func useLeaseMode(v *api.HealthView) {
 	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = model.Lease, model.Lease
 	v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
 	v.Live[1].Listed = incarnation(1)
@@ -76,31 +76,31 @@ func byLease(v *api.HealthView) {
 
 func TestHealth(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		n      int
-		change func(*api.HealthView)
-		health api.Level
-		has    []string // in the text of summary and problems
-		ended  string   // by whom the first problem is ended
+		name       string
+		n          int
+		change     func(*api.HealthView)
+		health     api.Level
+		has        []string // in the text of summary and problems
+		waitingFor string   // by whom the first problem is ended
 	}{
 		{"well", 3, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 leads; a commit waits for 1 of 2 standbys"}, ""},
 		{"one instance", 1, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 leads"}, ""},
 		{"asynchronous", 2, func(v *api.HealthView) {
-			byLease(v)
+			useLeaseMode(v)
 		}, api.LevelWell, []string{"commits wait for nobody"}, ""},
 		{"asynchronous, without a guard", 2, func(v *api.HealthView) {
-			byLease(v)
+			useLeaseMode(v)
 			v.Live[0].Unguarded = "the guard has been silent for 7s"
 		}, api.LevelDegraded, []string{"no guard watches the leader shop-1", "silent for 7s", "start pgctl-guard on host db1"}, "shop-1 on host db1"},
 		{"asynchronous, the leader is lost", 2, func(v *api.HealthView) {
-			byLease(v)
+			useLeaseMode(v)
 			recruit(v)
-			silence(v, 1)
+			stopHeartbeats(v, 1)
 		}, api.LevelDown, []string{"a new one is being elected"}, ""},
 		{"asynchronous, lost before anybody may take over", 2, func(v *api.HealthView) {
-			byLease(v)
+			useLeaseMode(v)
 			recruit(v)
-			silence(v, 1)
+			stopHeartbeats(v, 1)
 			v.Live[1].Listed = ""
 		}, api.LevelDown, []string{"cannot elect one", "shop-1 may go on alone", "start db1"}, "shop-1 on host db1"},
 		{"not archived", 3, func(v *api.HealthView) {
@@ -112,7 +112,7 @@ func TestHealth(t *testing.T) {
 		}, api.LevelStopped, []string{"kept for", "pgctl undelete shop"}, ""},
 		{"being deleted", 3, func(v *api.HealthView) {
 			v.Cluster.Deleted = &model.Deletion{}
-			silence(v, 1)
+			stopHeartbeats(v, 1)
 			v.Live[2].State = api.StateStopped
 		}, api.LevelDegraded, []string{"shop-2 is being stopped", "shop-1 is not known to have stopped"}, "shop-2 on host db2"},
 		{"stopped", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 0; stop(v) }, api.LevelStopped, []string{"numberOfInstances is 0"}, ""},
@@ -132,7 +132,7 @@ func TestHealth(t *testing.T) {
 		}, api.LevelDown, []string{"it is being created", "initdb"}, "shop-1 on host db1"},
 		{"bootstrapping on a dead host", 3, func(v *api.HealthView) {
 			v.Leadership.Phase = model.Bootstrapping
-			silence(v, 1)
+			stopHeartbeats(v, 1)
 		}, api.LevelDown, []string{"host db1 was last heard 9s ago"}, "shop-1 on host db1"},
 		{
 			"gathers members", 3, func(v *api.HealthView) { v.Leadership.Serving, v.Live[0].Open = false, false }, api.LevelDown,
@@ -150,13 +150,13 @@ func TestHealth(t *testing.T) {
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"daemon of the leader dead", 3, func(v *api.HealthView) { silence(v, 1) }, api.LevelDegraded,
+			"daemon of the leader dead", 3, func(v *api.HealthView) { stopHeartbeats(v, 1) }, api.LevelDegraded,
 			[]string{"Postgres serves on", "start pgctl on host db1"},
 			"shop-1 on host db1",
 		},
 		{
 			"leader dead, just so", 3, func(v *api.HealthView) {
-				silence(v, 1)
+				stopHeartbeats(v, 1)
 				v.Live[1].Streaming, v.Live[2].Streaming = false, false
 			}, api.LevelDown,
 			[]string{"the leader shop-1 does not serve", "wait: another instance is made the leader"},
@@ -170,7 +170,7 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1",
 		},
 		{
-			"leader and a standby dead", 3, func(v *api.HealthView) { silence(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
+			"leader and a standby dead", 3, func(v *api.HealthView) { stopHeartbeats(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
 			[]string{"no other can lead: acknowledged commits may be on instances that are not heard: needed are shop-1, or 1 " +
 				"more of shop-2", "start db1 or db2", "--to shop-3 --allow-data-loss"},
 			"shop-1 on host db1; shop-2 on host db2",
@@ -191,7 +191,7 @@ func TestHealth(t *testing.T) {
 			"",
 		},
 		{
-			"standby silent", 3, func(v *api.HealthView) { silence(v, 3) }, api.LevelDegraded,
+			"standby silent", 3, func(v *api.HealthView) { stopHeartbeats(v, 3) }, api.LevelDegraded,
 			[]string{"shop-3 is no standby at present", "host db3 was last heard 9s ago", "start host db3"},
 			"shop-3 on host db3",
 		},
@@ -210,7 +210,7 @@ func TestHealth(t *testing.T) {
 		},
 		{"alone", 2, func(v *api.HealthView) {
 			v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
-			silence(v, 2)
+			stopHeartbeats(v, 2)
 		}, api.LevelDegraded, []string{"commits are on the leader alone", "only shop-1 can lead"}, "shop-2 on host db2"},
 		{
 			"fewer than wanted", 5, func(v *api.HealthView) {
@@ -220,21 +220,21 @@ func TestHealth(t *testing.T) {
 			"shop-3 on host db3; shop-4 on host db4; shop-5 on host db5",
 		},
 		{
-			"recruiting", 3, func(v *api.HealthView) { recruit(v); silence(v, 1) }, api.LevelDown,
+			"recruiting", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 1) }, api.LevelDown,
 			[]string{"it has no leader", "a new one is being elected"},
 			"",
 		},
 		{
 			"recruiting, who may lead catches up", 3, func(v *api.HealthView) {
 				recruit(v)
-				silence(v, 1)
+				stopHeartbeats(v, 1)
 				v.Leadership.CatchUp = &model.CatchUp{Incarnation: incarnation(3), From: incarnation(2)}
 			}, api.LevelDown,
 			[]string{"it has no leader", "shop-3 may lead, and fetches first what shop-2 has"},
 			"shop-3 on host db3; shop-2 on host db2",
 		},
 		{
-			"recruiting, too few", 3, func(v *api.HealthView) { recruit(v); silence(v, 1, 3) }, api.LevelDown,
+			"recruiting, too few", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 1, 3) }, api.LevelDown,
 			[]string{
 				"cannot elect one", "needed are shop-1, or 1 more of shop-3", "start db1 or db3",
 				"pgctl failover shop --to shop-2 --allow-data-loss",
@@ -242,7 +242,7 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"recruiting, the leader alone is enough", 3, func(v *api.HealthView) { recruit(v); silence(v, 2, 3) }, api.LevelDown,
+			"recruiting, the leader alone is enough", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 2, 3) }, api.LevelDown,
 			[]string{"a new one is being elected"},
 			"",
 		},
@@ -250,7 +250,7 @@ func TestHealth(t *testing.T) {
 			"led alone and died", 2, func(v *api.HealthView) {
 				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
 				recruit(v)
-				silence(v, 1)
+				stopHeartbeats(v, 1)
 			}, api.LevelDown,
 			[]string{"only shop-1 has every acknowledged commit", "start db1", "--to shop-2 --allow-data-loss"},
 			"shop-1 on host db1",
@@ -258,7 +258,7 @@ func TestHealth(t *testing.T) {
 		{
 			"a lost life counts", 3, func(v *api.HealthView) {
 				recruit(v)
-				silence(v, 1)
+				stopHeartbeats(v, 1)
 				v.Leadership.Rule.Standbys, v.Leadership.Rule.Lost = []model.Incarnation{incarnation(2)}, []model.Incarnation{incarnation(3)}
 			}, api.LevelDown,
 			[]string{"too many instances that may hold acknowledged commits are lost", "only shop-1"},
@@ -266,14 +266,14 @@ func TestHealth(t *testing.T) {
 		},
 		{"the joint rule counts", 3, func(v *api.HealthView) {
 			recruit(v)
-			silence(v, 1, 3)
+			stopHeartbeats(v, 1, 3)
 			joint := v.Leadership.Rule
 			v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
 			v.Leadership.Joint = &joint
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
 		{"a copy is no recruit", 3, func(v *api.HealthView) {
 			recruit(v)
-			silence(v, 1)
+			stopHeartbeats(v, 1)
 			v.Live[2].State = api.StateCreating
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
 		{"switchover", 3, func(v *api.HealthView) {
@@ -291,7 +291,7 @@ func TestHealth(t *testing.T) {
 		{"promoting, and it dies", 3, func(v *api.HealthView) {
 			recruit(v)
 			v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
-			silence(v, 2)
+			stopHeartbeats(v, 2)
 		}, api.LevelDown, []string{"another one is chosen within seconds"}, "shop-2 on host db2; shop-1 on host db1; shop-3 on host db3"},
 		{
 			"promoting, for the second time", 3, func(v *api.HealthView) {
@@ -328,7 +328,7 @@ func TestHealth(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			v := scene(c.n)
+			v := healthyView(c.n)
 			c.change(&v)
 			got := api.Health(v)
 			text := got.Summary + "\n" + describe(got.Problems)
@@ -340,8 +340,8 @@ func TestHealth(t *testing.T) {
 					t.Errorf("missing: %s\n%s", part, text)
 				}
 			}
-			if len(got.Problems) > 0 && places(got.Problems[0].EndedBy) != c.ended {
-				t.Errorf("ended by %q, want %q", places(got.Problems[0].EndedBy), c.ended)
+			if len(got.Problems) > 0 && formatRefs(got.Problems[0].EndedBy) != c.waitingFor {
+				t.Errorf("ended by %q, want %q", formatRefs(got.Problems[0].EndedBy), c.waitingFor)
 			}
 		})
 	}
@@ -350,12 +350,12 @@ func TestHealth(t *testing.T) {
 func describe(problems []api.Problem) string {
 	var b strings.Builder
 	for _, p := range problems {
-		fmt.Fprintf(&b, "%s: %s; why: %s; ended by: %s; do: %s\n", p.Level, p.What, p.Why, places(p.EndedBy), p.Do)
+		fmt.Fprintf(&b, "%s: %s; why: %s; ended by: %s; do: %s\n", p.Level, p.What, p.Why, formatRefs(p.EndedBy), p.Do)
 	}
 	return b.String()
 }
 
-func places(list []api.Place) string {
+func formatRefs(list []api.Place) string {
 	var out []string
 	for _, p := range list {
 		out = append(out, p.String())
@@ -363,13 +363,13 @@ func places(list []api.Place) string {
 	return strings.Join(out, "; ")
 }
 
-// TestHealthHolds: whatever is the case, the judgement is consistent, and the same when asked again.
-func TestHealthHolds(t *testing.T) {
+// TestHealthInvariants: whatever is the case, the judgement is consistent, and the same when asked again.
+func TestHealthInvariants(t *testing.T) {
 	phases := []model.Phase{model.Bootstrapping, model.Steady, model.Recruiting, model.Promoting, model.Unknown}
 	states := []api.RunState{api.StateRunning, api.StateStarting, api.StateStopped, api.StateCreating, api.StateFailed}
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 5).Draw(t, "instances")
-		v := scene(n)
+		v := healthyView(n)
 		l := v.Leadership
 		l.Phase = rapid.SampledFrom(phases).Draw(t, "phase")
 		l.Primary = incarnation(rapid.IntRange(0, n).Draw(t, "leader"))

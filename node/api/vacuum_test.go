@@ -8,14 +8,14 @@ import (
 )
 
 // Whoever keeps VACUUM from removing old rows is named: a reader by its slot, a member as the instance that it is.
-func TestVacuumIsHeldBack(t *testing.T) {
-	v := scene(3)
-	for slot, says := range map[string]string{"cdc": "the slot cdc", v.Live[1].Incarnation.Slot(): "kept for shop-2"} {
+func TestHealthNamesVacuumBlocker(t *testing.T) {
+	v := healthyView(3)
+	for slot, want := range map[string]string{"cdc": "the slot cdc", v.Live[1].Incarnation.Slot(): "kept for shop-2"} {
 		v.Live[0].HoldsVacuum = slot
 		got := api.Health(v)
 		text := describe(got.Problems)
-		if got.Health != api.LevelDegraded || !strings.Contains(text, "VACUUM cannot remove old rows") || !strings.Contains(text, says) {
-			t.Errorf("%s, without %q: %s", got.Health, says, text)
+		if got.Health != api.LevelDegraded || !strings.Contains(text, "VACUUM cannot remove old rows") || !strings.Contains(text, want) {
+			t.Errorf("%s, without %q: %s", got.Health, want, text)
 		}
 	}
 }

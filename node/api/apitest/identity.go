@@ -13,7 +13,7 @@ import (
 func (w *World) CA() (string, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if value, ok := w.facts.Settings["authority"]; ok {
+	if value, ok := w.state.Settings["authority"]; ok {
 		return string(value.Text), nil
 	}
 	return "", model.Errorf(model.CodeNotFound, "the servers have no authority")
@@ -30,14 +30,14 @@ func (w *World) ReplaceHost(context.Context, string, string) (uint64, error) {
 }
 
 // Admit implements server.Admission.
-func (w *World) Admit(_ context.Context, newcomer api.Newcomer) (api.Admission, error) {
-	if err := w.failing(); err != nil {
+func (w *World) Admit(_ context.Context, request api.Newcomer) (api.Admission, error) {
+	if err := w.injectedError(); err != nil {
 		return api.Admission{}, err
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if slices.ContainsFunc(w.facts.Hosts, func(h *model.Host) bool { return h.Name == newcomer.Name }) {
-		return api.Admission{}, model.Errorf(model.CodeConflict, "there is a host %s already", newcomer.Name)
+	if slices.ContainsFunc(w.state.Hosts, func(h *model.Host) bool { return h.Name == request.Name }) {
+		return api.Admission{}, model.Errorf(model.CodeConflict, "there is a host %s already", request.Name)
 	}
 	return api.Admission{Certificate: "its own", CA: "ours", GossipKey: "a secret", Servers: []api.HostAddress{{Name: "db-1", Address: "10.0.0.11"}}}, nil
 }
@@ -51,6 +51,6 @@ func (w *World) Revoke(context.Context, string) (uint64, error) {
 func (w *World) RecordAuditEntry(_ context.Context, auditEntry model.AuditEntry, _ ...model.Event) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.facts.AuditEntries = append(slices.Clone(w.facts.AuditEntries), auditEntry)
+	w.state.AuditEntries = append(slices.Clone(w.state.AuditEntries), auditEntry)
 	return nil
 }

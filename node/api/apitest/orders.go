@@ -18,8 +18,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// failing is what writes answer at present.
-func (w *World) failing() error {
+// injectedError is what writes answer at present.
+func (w *World) injectedError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.fail
@@ -27,7 +27,7 @@ func (w *World) failing() error {
 
 // PutCluster implements server.Writer.
 func (w *World) PutCluster(_ context.Context, cluster model.Cluster) (uint64, error) {
-	err := w.failing()
+	err := w.injectedError()
 	if err != nil {
 		return 0, err
 	}
@@ -56,7 +56,7 @@ func (w *World) Undelete(_ context.Context, name string) (uint64, error) {
 }
 
 func (w *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
-	if err := w.failing(); err != nil {
+	if err := w.injectedError(); err != nil {
 		return 0, err
 	}
 	state := api.StateRunning
@@ -122,9 +122,9 @@ func (w *World) Parse(name string, body []byte) ([]server.Document, error) {
 }
 
 // Plan implements server.Manifests.
-func (w *World) Plan(_ context.Context, _ server.State, current, wanted *model.Cluster) (server.Plan, error) {
-	if wanted.Spec.Version < 15 {
-		return server.Plan{}, model.Errorf(model.CodeInvalid, "version %d is not supported", wanted.Spec.Version).
+func (w *World) Plan(_ context.Context, _ server.State, current, desired *model.Cluster) (server.Plan, error) {
+	if desired.Spec.Version < 15 {
+		return server.Plan{}, model.Errorf(model.CodeInvalid, "version %d is not supported", desired.Spec.Version).
 			At("spec.postgresql.version").WithHint("15 to 18")
 	}
 	var plan server.Plan
@@ -144,32 +144,32 @@ func (w *World) Plan(_ context.Context, _ server.State, current, wanted *model.C
 		return strconv.Itoa(n)
 	}
 	effect := api.EffectNone
-	if wanted.Spec.Instances < old.Instances {
+	if desired.Spec.Instances < old.Instances {
 		effect = api.EffectRemove
 	}
-	compare("spec.numberOfInstances", number(old.Instances), number(wanted.Spec.Instances), effect)
-	compare("spec.postgresql.version", number(old.Version), number(wanted.Spec.Version), api.EffectRestart)
+	compare("spec.numberOfInstances", number(old.Instances), number(desired.Spec.Instances), effect)
+	compare("spec.postgresql.version", number(old.Version), number(desired.Spec.Version), api.EffectRestart)
 	names := maps.Clone(old.Parameters)
 	if names == nil {
 		names = map[string]string{}
 	}
-	maps.Copy(names, wanted.Spec.Parameters)
+	maps.Copy(names, desired.Spec.Parameters)
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		compare("spec.postgresql.parameters."+name, old.Parameters[name], wanted.Spec.Parameters[name], api.EffectReload)
+		compare("spec.postgresql.parameters."+name, old.Parameters[name], desired.Spec.Parameters[name], api.EffectReload)
 	}
 	return plan, nil
 }
 
 // Switchover implements server.Operator: it is done at once.
 func (w *World) Switchover(_ context.Context, cluster, to string) (uint64, error) {
-	if err := w.failing(); err != nil {
+	if err := w.injectedError(); err != nil {
 		return 0, err
 	}
-	return w.lead(cluster, to), nil
+	return w.promote(cluster, to), nil
 }
 
-// lead makes an instance, or the second one, the leader of the next epoch.
-func (w *World) lead(cluster, to string) uint64 {
+// promote makes an instance, or the second one, the leader of the next epoch.
+func (w *World) promote(cluster, to string) uint64 {
 	if to == "" {
 		to = cluster + "-2"
 	}
@@ -199,17 +199,17 @@ func (w *World) lead(cluster, to string) uint64 {
 }
 
 // Failover implements server.Operator.
-func (w *World) Failover(_ context.Context, cluster string, move api.Move) (uint64, error) {
-	if !move.AllowDataLoss {
+func (w *World) Failover(_ context.Context, cluster string, request api.Move) (uint64, error) {
+	if !request.AllowDataLoss {
 		return 0, model.Errorf(model.CodeRefused, "the leader of %s is healthy", cluster).
 			WithHint("pgctl switchover %s loses nothing", cluster)
 	}
-	return w.lead(cluster, move.To), nil
+	return w.promote(cluster, request.To), nil
 }
 
 // DrainHost implements server.HostWriter: nothing moves.
 func (w *World) DrainHost(_ context.Context, name string, drained bool) (uint64, error) {
-	if err := w.failing(); err != nil {
+	if err := w.injectedError(); err != nil {
 		return 0, err
 	}
 	return w.Change(func(f *Facts) {
@@ -225,7 +225,7 @@ func (w *World) DrainHost(_ context.Context, name string, drained bool) (uint64,
 
 // RemoveHost implements server.HostWriter.
 func (w *World) RemoveHost(_ context.Context, name string) (uint64, error) {
-	if err := w.failing(); err != nil {
+	if err := w.injectedError(); err != nil {
 		return 0, err
 	}
 	return w.Change(func(f *Facts) {
@@ -234,17 +234,17 @@ func (w *World) RemoveHost(_ context.Context, name string) (uint64, error) {
 }
 
 // Order implements server.Operator: pauses are done at once, other orders are only remembered.
-func (w *World) Order(_ context.Context, cluster string, order api.Order) (uint64, error) {
-	if err := w.failing(); err != nil {
+func (w *World) Order(_ context.Context, cluster string, request api.Order) (uint64, error) {
+	if err := w.injectedError(); err != nil {
 		return 0, err
 	}
 	return w.Change(func(f *Facts) {
-		if order.Do == api.OrderPause || order.Do == api.OrderResume {
-			f.Leaderships[cluster].Paused = order.Do == api.OrderPause
+		if request.Do == api.OrderPause || request.Do == api.OrderResume {
+			f.Leaderships[cluster].Paused = request.Do == api.OrderPause
 		}
 		f.Events = append(f.Events, model.Event{
-			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: order.Instance, Kind: "order." + string(order.Do),
-			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", order.Rolling, order.Pending, order.At != nil),
+			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: request.Instance, Kind: "order." + string(request.Do),
+			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", request.Rolling, request.Pending, request.At != nil),
 		})
 	}), nil
 }
@@ -282,7 +282,7 @@ func (w *World) Instances(cluster string) []api.Live {
 	defer w.mu.Unlock()
 	var out []api.Live
 	for _, l := range w.live {
-		for _, i := range w.facts.Instances {
+		for _, i := range w.state.Instances {
 			if i.Incarnation == l.Incarnation && i.Cluster == cluster {
 				out = append(out, l)
 			}
@@ -295,15 +295,15 @@ func (w *World) Instances(cluster string) []api.Live {
 func (w *World) Hosts() map[string]time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return maps.Clone(w.heard)
+	return maps.Clone(w.heartbeatAges)
 }
 
 // Servers implements server.Servers.
 func (w *World) Servers(context.Context) (api.Servers, error) {
-	heard := int64(90)
+	ages := int64(90)
 	return api.Servers{Change: "db3 joins", Advice: "have three", DetectionTimeoutMs: 500, Servers: []api.Server{
 		{Name: "db1", DataCenter: "a", Address: "10.0.0.11:7433", Role: "leader", Index: 7},
-		{Name: "db2", DataCenter: "b", Address: "10.0.0.12:7433", Role: "follower", Index: 7, HeardMs: &heard, RoundTripUs: 1240},
+		{Name: "db2", DataCenter: "b", Address: "10.0.0.12:7433", Role: "follower", Index: 7, HeardMs: &ages, RoundTripUs: 1240},
 	}}, nil
 }
 
@@ -312,12 +312,12 @@ func (w *World) Recover(_ context.Context, lost []string) (uint64, error) {
 	if !slices.Equal(lost, []string{"db2"}) {
 		return 0, model.Errorf(model.CodeConflict, "given up for good: db2").At("lost")
 	}
-	return 8, w.failing()
+	return 8, w.injectedError()
 }
 
 // Save implements server.Snapshots.
 func (w *World) Save(_ context.Context, to io.Writer) error {
-	if err := w.failing(); err != nil {
+	if err := w.injectedError(); err != nil {
 		return err
 	}
 	_, err := io.WriteString(to, "snapshot of the world")

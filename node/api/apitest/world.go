@@ -43,14 +43,14 @@ type Value struct {
 
 // World is an installation.
 type World struct {
-	mu      sync.Mutex
-	facts   Facts
-	changed chan struct{} // closed and replaced with every change
-	live    []api.Live
-	heard   map[string]time.Duration
-	secrets map[string]string // "cluster/user" → password
-	fail    error
-	store   *raftstore.Store // backs the feature routes; nil until MountFeatures
+	mu            sync.Mutex
+	state         Facts
+	changed       chan struct{} // closed and replaced with every change
+	live          []api.Live
+	heartbeatAges map[string]time.Duration
+	secrets       map[string]string // "cluster/user" → password
+	fail          error
+	store         *raftstore.Store // backs the feature routes; nil until MountFeatures
 }
 
 // Date is that of everything that happens in a world.
@@ -59,22 +59,22 @@ var Date = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 // New is a world with three hosts and one healthy cluster, shop.
 func New() *World {
 	w := &World{
-		changed: make(chan struct{}), heard: map[string]time.Duration{}, secrets: map[string]string{"shop/app": "s3cret"},
-		facts: Facts{
+		changed: make(chan struct{}), heartbeatAges: map[string]time.Duration{}, secrets: map[string]string{"shop/app": "s3cret"},
+		state: Facts{
 			Clusters: map[string]*model.Cluster{}, Leaderships: map[string]*model.Leadership{}, At: 7, Age: 40 * time.Millisecond,
 			Settings: map[string]Value{"defaults": {Text: json.RawMessage(`{"version":15}`), Revision: 5}},
 		},
 	}
 	for n, name := range []string{"db1", "db2", "db3"} {
-		w.facts.Hosts = append(w.facts.Hosts, &model.Host{
+		w.state.Hosts = append(w.state.Hosts, &model.Host{
 			Name: name, DataCenter: string(rune('a' + n)), Address: "10.0.0.1" + string(rune('1'+n)), Server: true,
 			API: "10.0.0.1" + string(rune('1'+n)) + ":7432", Version: "1.0", Revision: 1,
 			Postgres: []model.PostgresVersion{{Major: 15, Version: "15.18", Bin: "/usr/lib/postgresql/15/bin"}},
 		})
-		w.heard[name] = 100 * time.Millisecond
+		w.heartbeatAges[name] = 100 * time.Millisecond
 	}
 	w.Add("shop", 5432)
-	w.facts.Events = []model.Event{
+	w.state.Events = []model.Event{
 		{Index: 3, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Kind: "cluster.created", Message: "declared"},
 		{
 			Index: 5, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Instance: "shop-1", Epoch: 1,
@@ -89,7 +89,7 @@ func New() *World {
 func (w *World) Add(name string, port int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.facts.Clusters[name] = &model.Cluster{
+	w.state.Clusters[name] = &model.Cluster{
 		Name: name, Team: "acme", Port: port, Revision: 3,
 		Spec: model.ClusterSpec{
 			Version: 15, Instances: 3, Parameters: map[string]string{"work_mem": "8MB"},
@@ -98,14 +98,14 @@ func (w *World) Add(name string, port int) {
 		},
 	}
 	var incarnations []model.Incarnation
-	for n, host := range w.facts.Hosts {
+	for n, host := range w.state.Hosts {
 		incarnation := model.Incarnation((name + "aaaaaaaa")[:7] + string(rune('1'+n)))
 		incarnations = append(incarnations, incarnation)
 		instance := &model.Instance{
 			Name: name + "-" + string(rune('1'+n)), Cluster: name, Ordinal: n + 1, Host: host.Name, Incarnation: incarnation,
 			Desired: model.DesiredRunning, Revision: 4,
 		}
-		w.facts.Instances = append(w.facts.Instances, instance)
+		w.state.Instances = append(w.state.Instances, instance)
 		lag := int64(n * 512)
 		live := api.Live{
 			Instance: instance.Name, Host: host.Name, Incarnation: incarnation, Role: api.RoleStandby, State: api.StateRunning, Open: true,
@@ -116,7 +116,7 @@ func (w *World) Add(name string, port int) {
 		}
 		w.live = append(w.live, live)
 	}
-	w.facts.Leaderships[name] = &model.Leadership{
+	w.state.Leaderships[name] = &model.Leadership{
 		Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: incarnations[0], Serving: true,
 		Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 2}, SystemID: "7300000000000000001",
 		Revision: 5,
@@ -127,17 +127,17 @@ func (w *World) Add(name string, port int) {
 func (w *World) Change(change func(*Facts)) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	next := w.facts.copy()
+	next := w.state.clone()
 	next.At++
 	change(&next)
-	w.facts = next
+	w.state = next
 	close(w.changed)
 	w.changed = make(chan struct{})
 	return next.At
 }
 
-// copy lets pictures that were taken stay as they are.
-func (f *Facts) copy() Facts {
+// clone lets pictures that were taken stay as they are.
+func (f *Facts) clone() Facts {
 	next := *f
 	next.Clusters, next.Leaderships = maps.Clone(f.Clusters), maps.Clone(f.Leaderships)
 	for name, l := range next.Leaderships {
@@ -150,18 +150,18 @@ func (f *Facts) copy() Facts {
 }
 
 // Heartbeat changes what heartbeats say.
-func (w *World) Heartbeat(change func(live []api.Live, heard map[string]time.Duration)) {
+func (w *World) Heartbeat(change func(live []api.Live, ages map[string]time.Duration)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.live, w.heard = slices.Clone(w.live), maps.Clone(w.heard)
-	change(w.live, w.heard)
+	w.live, w.heartbeatAges = slices.Clone(w.live), maps.Clone(w.heartbeatAges)
+	change(w.live, w.heartbeatAges)
 }
 
 // Deaf takes all heartbeats away, as on a daemon that is no server.
 func (w *World) Deaf() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.live, w.heard = nil, nil
+	w.live, w.heartbeatAges = nil, nil
 }
 
 // Fail makes every consistent read and every write fail; nil ends it.
@@ -174,7 +174,7 @@ func (w *World) Fail(err error) {
 // Options hands the world to the handlers.
 func (w *World) Options() server.Options {
 	options := server.Options{
-		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), Bearer: bearer,
+		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), Bearer: identifyCertificate,
 		State: w, Waiter: w, Clusters: w, Settings: w, Audit: w, CA: w, Manifests: w, Operator: w, Hosts: w,
 		Admission: w, Passwords: w, Live: w, Servers: w, Snapshots: w,
 	}
@@ -191,8 +191,8 @@ func (w *World) MountFeatures(store *raftstore.Store) *World {
 	return w
 }
 
-// bearer goes by the name in the certificate: "reader" may read, everybody else everything.
-func bearer(c *x509.Certificate) (model.Caller, bool) {
+// identifyCertificate goes by the name in the certificate: "reader" may read, everybody else everything.
+func identifyCertificate(c *x509.Certificate) (model.Caller, bool) {
 	if c.Subject.CommonName == "reader" {
 		return model.Caller{Name: "reader", Role: model.Viewer}, true
 	}
@@ -203,14 +203,14 @@ func bearer(c *x509.Certificate) (model.Caller, bool) {
 func (w *World) Changed(string) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.facts.At
+	return w.state.At
 }
 
 // Index implements server.Reader.
 func (w *World) Index() (uint64, time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.facts.At, w.facts.Age
+	return w.state.At, w.state.Age
 }
 
 // State implements server.Reader.
@@ -220,14 +220,14 @@ func (w *World) State(_ context.Context, consistent bool) (server.State, error) 
 	if consistent && w.fail != nil {
 		return nil, w.fail
 	}
-	return &picture{Facts: w.facts, consistent: consistent, store: w.store}, nil
+	return &snapshot{Facts: w.state, consistent: consistent, store: w.store}, nil
 }
 
 // Wait implements server.Waiter.
 func (w *World) Wait(ctx context.Context, _ string, index uint64) error {
 	for {
 		w.mu.Lock()
-		at, changed := w.facts.At, w.changed
+		at, changed := w.state.At, w.changed
 		w.mu.Unlock()
 		if at > index {
 			return nil
@@ -240,15 +240,15 @@ func (w *World) Wait(ctx context.Context, _ string, index uint64) error {
 	}
 }
 
-// picture implements server.State.
-type picture struct {
+// snapshot implements server.State.
+type snapshot struct {
 	Facts
 	consistent bool
 	store      *raftstore.Store
 }
 
 // Index of the picture.
-func (p *picture) Index() (uint64, time.Duration) {
+func (p *snapshot) Index() (uint64, time.Duration) {
 	if p.consistent {
 		return p.At, 0
 	}
@@ -256,26 +256,26 @@ func (p *picture) Index() (uint64, time.Duration) {
 }
 
 // Cluster finds one.
-func (p *picture) Cluster(name string) (*model.Cluster, bool) {
+func (p *snapshot) Cluster(name string) (*model.Cluster, bool) {
 	c, ok := p.Facts.Clusters[name]
 	return c, ok
 }
 
 // Clusters by name.
-func (p *picture) Clusters() iter.Seq[*model.Cluster] {
+func (p *snapshot) Clusters() iter.Seq[*model.Cluster] {
 	return slices.Values(slices.SortedFunc(maps.Values(p.Facts.Clusters), func(a, b *model.Cluster) int {
 		return cmp.Compare(a.Name, b.Name)
 	}))
 }
 
 // Leadership of a cluster.
-func (p *picture) Leadership(cluster string) (*model.Leadership, bool) {
+func (p *snapshot) Leadership(cluster string) (*model.Leadership, bool) {
 	l, ok := p.Leaderships[cluster]
 	return l, ok
 }
 
 // Instances of a cluster, or all.
-func (p *picture) Instances(cluster string) []*model.Instance {
+func (p *snapshot) Instances(cluster string) []*model.Instance {
 	var out []*model.Instance
 	for _, i := range p.Facts.Instances {
 		if cluster == "" || i.Cluster == cluster {
@@ -286,10 +286,10 @@ func (p *picture) Instances(cluster string) []*model.Instance {
 }
 
 // Hosts by name.
-func (p *picture) Hosts() []*model.Host { return p.Facts.Hosts }
+func (p *snapshot) Hosts() []*model.Host { return p.Facts.Hosts }
 
 // Host finds one.
-func (p *picture) Host(name string) (*model.Host, bool) {
+func (p *snapshot) Host(name string) (*model.Host, bool) {
 	for _, h := range p.Facts.Hosts {
 		if h.Name == name {
 			return h, true
@@ -299,7 +299,7 @@ func (p *picture) Host(name string) (*model.Host, bool) {
 }
 
 // Events as server.Records says.
-func (p *picture) Events(after uint64, cluster string, limit int) []model.Event {
+func (p *snapshot) Events(after uint64, cluster string, limit int) []model.Event {
 	var out []model.Event
 	for _, e := range p.Facts.Events {
 		if e.Index > after && (cluster == "" || e.Cluster == cluster) {
@@ -318,7 +318,7 @@ func (p *picture) Events(after uint64, cluster string, limit int) []model.Event 
 }
 
 // Settings are all values.
-func (p *picture) Settings() []api.SettingEntry {
+func (p *snapshot) Settings() []api.SettingEntry {
 	all := []api.SettingEntry{}
 	for _, key := range slices.Sorted(maps.Keys(p.Facts.Settings)) {
 		all = append(all, api.SettingEntry{Key: key, Value: p.Facts.Settings[key].Text, Revision: p.Facts.Settings[key].Revision})
@@ -327,7 +327,7 @@ func (p *picture) Settings() []api.SettingEntry {
 }
 
 // TokenOf finds the one with a hash.
-func (p *picture) TokenOf(hash []byte) (model.Token, bool) {
+func (p *snapshot) TokenOf(hash []byte) (model.Token, bool) {
 	if p.store == nil {
 		return model.Token{}, false
 	}
@@ -335,12 +335,12 @@ func (p *picture) TokenOf(hash []byte) (model.Token, bool) {
 }
 
 // AuditEntries are the newest.
-func (p *picture) AuditEntries(limit int) []model.AuditEntry {
+func (p *snapshot) AuditEntries(limit int) []model.AuditEntry {
 	return p.Facts.AuditEntries[max(0, len(p.Facts.AuditEntries)-limit):]
 }
 
 // Setting finds a value.
-func (p *picture) Setting(key string) ([]byte, uint64, bool) {
+func (p *snapshot) Setting(key string) ([]byte, uint64, bool) {
 	v, ok := p.Facts.Settings[key]
 	return v.Text, v.Revision, ok
 }

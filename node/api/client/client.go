@@ -36,7 +36,7 @@ type Config struct {
 
 // Client is safe for concurrent use.
 type Client struct {
-	bases     []string
+	baseURLs  []string
 	http      *http.Client
 	userAgent string
 	token     string       // or ""
@@ -79,9 +79,9 @@ func New(config Config) (*Client, error) {
 			return nil, model.Errorf(model.CodeInvalid, "%q is not an address such as 10.0.0.11:7432", address).
 				At("addresses")
 		}
-		c.bases = append(c.bases, strings.TrimSuffix(base, "/"))
+		c.baseURLs = append(c.baseURLs, strings.TrimSuffix(base, "/"))
 	}
-	tlsConfig, err := config.tls()
+	tlsConfig, err := config.tlsConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +107,8 @@ func New(config Config) (*Client, error) {
 // Close ends idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// tls reads the files; each that is missing is named.
-func (c Config) tls() (*tls.Config, error) {
+// tlsConfig reads the files; each that is missing is named.
+func (c Config) tlsConfig() (*tls.Config, error) {
 	out := &tls.Config{MinVersion: tls.VersionTLS13}
 	if c.CA != "" {
 		pem, err := os.ReadFile(c.CA)
@@ -154,12 +154,12 @@ func (c Config) readToken() (string, error) {
 
 // request is one call.
 type request struct {
-	method string
-	path   string // escaped, without the prefix
-	query  url.Values
-	body   []byte
-	stream io.Reader // instead of body; never sent twice
-	again  bool      // sending it twice is the same as once
+	method     string
+	path       string // escaped, without the prefix
+	query      url.Values
+	body       []byte
+	stream     io.Reader // instead of body; never sent twice
+	idempotent bool      // sending it twice is the same as once
 }
 
 // get asks for JSON.
@@ -192,9 +192,9 @@ func (c *Client) call(ctx context.Context, r request, into any) error {
 func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 	first := int(c.preferred.Load())
 	var failures []error
-	for i := range c.bases {
-		n := (first + i) % len(c.bases)
-		response, err := c.send(ctx, c.bases[n], r)
+	for i := range c.baseURLs {
+		n := (first + i) % len(c.baseURLs)
+		response, err := c.send(ctx, c.baseURLs[n], r)
 		if err == nil {
 			c.preferred.Store(int32(n))
 			return response, nil
@@ -203,11 +203,11 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 			return nil, ctx.Err()
 		}
 		failures = append(failures, err)
-		if answered(err) || r.stream != nil || !r.again && r.method != http.MethodGet && !neverSent(err) {
+		if isFinal(err) || r.stream != nil || !r.idempotent && r.method != http.MethodGet && !neverSent(err) {
 			break
 		}
 	}
-	return nil, explain(c.bases, failures)
+	return nil, summarizeFailures(c.baseURLs, failures)
 }
 
 // send makes one attempt at one address.
@@ -236,11 +236,11 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 		return response, nil
 	}
 	defer response.Body.Close()
-	return nil, errorOf(response)
+	return nil, decodeError(response)
 }
 
-// errorOf reads the one shape that errors have; anything else did not come from a daemon.
-func errorOf(response *http.Response) error {
+// decodeError reads the one shape that errors have; anything else did not come from a daemon.
+func decodeError(response *http.Response) error {
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10))
 	e := &model.Error{}
 	if err := json.Unmarshal(body, e); err != nil || e.Message == "" {
@@ -250,8 +250,8 @@ func errorOf(response *http.Response) error {
 	return e
 }
 
-// answered says whether a daemon decided; only "nobody can do it now" is worth asking another one.
-func answered(err error) bool {
+// isFinal says whether a daemon decided; only "nobody can do it now" is worth asking another one.
+func isFinal(err error) bool {
 	e, ok := errors.AsType[*model.Error](err)
 	return ok && e.Code != model.CodeUnavailable
 }
@@ -262,8 +262,8 @@ func neverSent(err error) bool {
 	return ok && op.Op == "dial"
 }
 
-// explain makes one error of what each address said.
-func explain(bases []string, failures []error) error {
+// summarizeFailures makes one error of what each address said.
+func summarizeFailures(bases []string, failures []error) error {
 	last := failures[len(failures)-1]
 	if e, ok := errors.AsType[*model.Error](last); ok {
 		return e

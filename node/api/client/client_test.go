@@ -124,14 +124,14 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// TestOrdersAreGivenOnce: a daemon that takes an order and hangs up may have carried it out.
-func TestOrdersAreGivenOnce(t *testing.T) {
-	var orders, reads atomic.Int32
+// TestNonIdempotentRequestIsNotRetried: a daemon that takes an order and hangs up may have carried it out.
+func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
+	var requests, reads atomic.Int32
 	dir := t.TempDir()
 	authority := apitest.NewCA(t, dir)
 	hangUp := authority.Serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
-			orders.Add(1)
+			requests.Add(1)
 		} else {
 			reads.Add(1)
 		}
@@ -139,16 +139,16 @@ func TestOrdersAreGivenOnce(t *testing.T) {
 	}))
 	second := authority.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
-			orders.Add(1)
+			requests.Add(1)
 		}
 		_, _ = w.Write([]byte(`{}`))
 	}))
 	c := dial(t, client.Config{Addresses: []string{hangUp, second}, CA: filepath.Join(dir, "ca.pem")})
-	if _, err := c.Switchover(t.Context(), "shop", ""); model.CodeOf(err) != model.CodeUnavailable || orders.Load() != 1 {
-		t.Errorf("%d orders: %v", orders.Load(), err)
+	if _, err := c.Switchover(t.Context(), "shop", ""); model.CodeOf(err) != model.CodeUnavailable || requests.Load() != 1 {
+		t.Errorf("%d orders: %v", requests.Load(), err)
 	}
-	if _, err := c.Apply(t.Context(), "x.yaml", nil, false); err != nil || orders.Load() != 3 {
-		t.Errorf("apply can be repeated: %d, %v", orders.Load(), err)
+	if _, err := c.Apply(t.Context(), "x.yaml", nil, false); err != nil || requests.Load() != 3 {
+		t.Errorf("apply can be repeated: %d, %v", requests.Load(), err)
 	}
 	if _, err := c.Clusters(t.Context(), client.Read{}); err != nil {
 		t.Errorf("reads can be repeated: %v", err)
@@ -184,7 +184,7 @@ func TestFollow(t *testing.T) {
 	var streams atomic.Int32
 	address := authority.Serve(t, http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if streams.Add(1) <= 2 { // the first two break off after one event
-			rw = &cut{ResponseWriter: rw, left: 1}
+			rw = &abortingWriter{ResponseWriter: rw, left: 1}
 		}
 		whole.ServeHTTP(rw, r)
 	}))
@@ -212,13 +212,13 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// cut breaks the connection after some writes.
-type cut struct {
+// abortingWriter breaks the connection after some writes.
+type abortingWriter struct {
 	http.ResponseWriter
 	left int
 }
 
-func (c *cut) Write(p []byte) (int, error) {
+func (c *abortingWriter) Write(p []byte) (int, error) {
 	if c.left--; c.left < 0 {
 		panic(http.ErrAbortHandler)
 	}

@@ -78,9 +78,9 @@ func forbidden(format string, args ...any) error {
 }
 
 // checkTeam refuses to declare a cluster of another team than the caller's.
-func checkTeam(ctx context.Context, wanted *model.Cluster) error {
-	if caller := CallerFrom(ctx); caller.Team != "" && wanted.Team != caller.Team {
-		return forbidden("%s may declare clusters of team %s, and %s is to be of team %q", caller.Name, caller.Team, wanted.Name, wanted.Team)
+func checkTeam(ctx context.Context, desired *model.Cluster) error {
+	if caller := CallerFrom(ctx); caller.Team != "" && desired.Team != caller.Team {
+		return forbidden("%s may declare clusters of team %s, and %s is to be of team %q", caller.Name, caller.Team, desired.Name, desired.Team)
 	}
 	return nil
 }
@@ -127,30 +127,30 @@ func (s teamState) Leadership(cluster string) (*model.Leadership, bool) {
 
 // Instances are those of the team's clusters.
 func (s teamState) Instances(cluster string) []*model.Instance {
-	var own []*model.Instance
+	var visible []*model.Instance
 	for _, i := range s.State.Instances(cluster) {
 		if _, ok := s.Cluster(i.Cluster); ok {
-			own = append(own, i)
+			visible = append(visible, i)
 		}
 	}
-	return own
+	return visible
 }
 
 // Events are those of the team's clusters, and of none.
 func (s teamState) Events(after uint64, cluster string, limit int) []model.Event {
-	var own []model.Event
+	var visible []model.Event
 	for _, e := range s.State.Events(after, cluster, math.MaxInt) {
 		if _, ok := s.Cluster(e.Cluster); ok || e.Cluster == "" {
-			own = append(own, e)
+			visible = append(visible, e)
 		}
 	}
 	if after == 0 {
-		return own[max(0, len(own)-limit):]
+		return visible[max(0, len(visible)-limit):]
 	}
-	for n := limit; n < len(own); n++ {
-		if own[n].Index != own[n-1].Index {
-			return own[:n]
+	for n := limit; n < len(visible); n++ {
+		if visible[n].Index != visible[n-1].Index {
+			return visible[:n]
 		}
 	}
-	return own
+	return visible
 }

@@ -49,19 +49,19 @@ func addToken(t *testing.T, store *raftstore.Store, role model.Role, name, team 
 	}
 }
 
-// TestNobodyGetsIn: who is not known gets discovery and what says nothing about anybody, whatever they show.
-func TestNobodyGetsIn(t *testing.T) {
+// TestUnauthenticatedAccess: who is not known gets discovery and what says nothing about anybody, whatever they show.
+func TestUnauthenticatedAccess(t *testing.T) {
 	store := apitest.NewStore(t)
-	world := apitest.New().MountFeatures(store)
+	backend := apitest.New().MountFeatures(store)
 	addToken(t, store, model.Admin, "late", "", -time.Second)
 	addToken(t, store, model.Admin, "good", "", time.Hour)
-	plain := server.Public(world.Options())
+	plain := server.Public(backend.Options())
 	forEachRoute(func(method, path string) {
-		h := server.New(world.Options()) // whoever tries all of this at one is sent away
+		h := server.New(backend.Options()) // whoever tries all of this at one is sent away
 		public := strings.HasSuffix(path, "/endpoints") || path == "/v1/version" || path == "/v1/health" || path == "/v1/openapi.yaml"
-		for _, shown := range []string{"", "Bearer ", "Bearer wrong", "Bearer late", "Basic good", "good"} {
-			if w := apitest.DoWithAuth(h, shown, method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
-				t.Errorf("%s %s with %q: %d %s", method, path, shown, w.Code, w.Body)
+		for _, auth := range []string{"", "Bearer ", "Bearer wrong", "Bearer late", "Basic good", "good"} {
+			if w := apitest.DoWithAuth(h, auth, method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
+				t.Errorf("%s %s with %q: %d %s", method, path, auth, w.Code, w.Body)
 			}
 		}
 		r := httptest.NewRequest(method, path, nil)
@@ -83,23 +83,23 @@ func TestRoles(t *testing.T) {
 	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
 		addToken(t, store, role, string(role), "", time.Hour)
 	}
-	most := map[string]bool{}
+	tested := map[string]bool{}
 	forEachRoute(func(method, path string) {
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") || strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || path == "/v1/apply"
-		for role, may := range map[model.Role]bool{
+		for role, allowed := range map[model.Role]bool{
 			model.Viewer: method == "GET" && !secret, model.Operator: !secret && (method == "GET" || ofCluster), model.Admin: true,
 		} {
 			h := server.New(apitest.New().MountFeatures(store).Options())
 			w := apitest.DoWithAuth(h, "Bearer "+string(role), method, path, "")
-			if refused := w.Code == http.StatusForbidden || w.Code == http.StatusUnauthorized; refused == may {
+			if refused := w.Code == http.StatusForbidden || w.Code == http.StatusUnauthorized; refused == allowed {
 				t.Errorf("%s %s by a %s: %d %s", method, path, role, w.Code, w.Body)
 			}
-			most[string(role)] = most[string(role)] || may
+			tested[string(role)] = tested[string(role)] || allowed
 		}
 	})
-	if len(most) != 3 {
-		t.Errorf("tried: %v", most)
+	if len(tested) != 3 {
+		t.Errorf("tried: %v", tested)
 	}
 	r := httptest.NewRequest("PUT", "/v1/settings/x", strings.NewReader("1"))
 	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: "reader"}}}}}
@@ -112,12 +112,12 @@ func TestRoles(t *testing.T) {
 // TestTeams: whoever is limited to a team finds no other clusters, and makes none for others.
 func TestTeams(t *testing.T) {
 	store := apitest.NewStore(t)
-	world := apitest.New().MountFeatures(store) // shop is of acme
+	backend := apitest.New().MountFeatures(store) // shop is of acme
 	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
 		addToken(t, store, role, "ours-"+string(role), "acme", time.Hour)
 		addToken(t, store, role, "theirs-"+string(role), "ecom", time.Hour)
 	}
-	h := server.New(world.Options())
+	h := server.New(backend.Options())
 	for _, c := range []struct {
 		who, method, path, body string
 		status                  int
@@ -148,10 +148,10 @@ func TestTeams(t *testing.T) {
 // TestLimits: who asks too often waits, and who guesses tokens; others do not notice, nor does anybody who has a certificate.
 func TestLimits(t *testing.T) {
 	store := apitest.NewStore(t)
-	world := apitest.New().MountFeatures(store)
+	backend := apitest.New().MountFeatures(store)
 	addToken(t, store, model.Viewer, "busy", "", time.Hour)
 	addToken(t, store, model.Viewer, "calm", "", time.Hour)
-	options := world.Options()
+	options := backend.Options()
 	options.Requests = 1
 	h := server.New(options)
 	codes := map[int]int{}
@@ -184,9 +184,9 @@ func TestLimits(t *testing.T) {
 // TestAudit: what was asked stands in the log with who and from where, also what was refused; and no secret does.
 func TestAudit(t *testing.T) {
 	store := apitest.NewStore(t)
-	world := apitest.New().MountFeatures(store)
+	backend := apitest.New().MountFeatures(store)
 	addToken(t, store, model.Viewer, "eve", "", time.Hour)
-	h := server.New(world.Options())
+	h := server.New(backend.Options())
 	const same = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
 	apitest.Do(h, "POST", "/v1/apply", same)
 	apitest.Do(h, "POST", "/v1/apply?dryRun=true", `[{name: new, version: 15}]`)
@@ -222,14 +222,14 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-// TestCutOff: a daemon that hears nothing from the servers cannot know whether a token was revoked, and lets it only read.
-func TestCutOff(t *testing.T) {
+// TestStaleDaemonLimitsTokensToReads: a daemon that hears nothing from the servers cannot know whether a token was revoked, and lets it only read.
+func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
 	store := apitest.NewStore(t)
-	world := apitest.New().MountFeatures(store)
+	backend := apitest.New().MountFeatures(store)
 	addToken(t, store, model.Admin, "me", "", time.Hour)
-	world.Change(func(f *apitest.Facts) { f.Age = time.Minute })
-	world.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
-	h := server.New(world.Options())
+	backend.Change(func(f *apitest.Facts) { f.Age = time.Minute })
+	backend.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
+	h := server.New(backend.Options())
 	for path, status := range map[string]int{"/v1/clusters": 200, "/v1/clusters/shop/users/app/password": http.StatusServiceUnavailable} {
 		if w := apitest.DoWithAuth(h, "Bearer me", "GET", path, ""); w.Code != status {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
@@ -252,8 +252,8 @@ func (l stuckLog) RecordAuditEntry(ctx context.Context, _ model.AuditEntry, _ ..
 	}
 }
 
-// TestNobodyWaitsForTheLog: the whole answer is there before what is recorded after it.
-func TestNobodyWaitsForTheLog(t *testing.T) {
+// TestResponseDoesNotWaitForAuditLog: the whole answer is there before what is recorded after it.
+func TestResponseDoesNotWaitForAuditLog(t *testing.T) {
 	options := apitest.New().Options()
 	log := stuckLog{make(chan struct{})}
 	options.Audit = log

@@ -38,8 +38,8 @@ type requestInfo struct {
 type requestInfoKey struct{}
 
 func requestInfoFrom(ctx context.Context) *requestInfo {
-	if a, ok := ctx.Value(requestInfoKey{}).(*requestInfo); ok {
-		return a
+	if info, ok := ctx.Value(requestInfoKey{}).(*requestInfo); ok {
+		return info
 	}
 	return &requestInfo{}
 }
@@ -50,11 +50,11 @@ func CallerFrom(ctx context.Context) model.Caller { return requestInfoFrom(ctx).
 // Audited is the entry for the audit log of a request, for whoever makes its change: both belong into one commit, and an
 // order's entry before it. What is not taken is recorded when the request is over. It is false outside of requests.
 func Audited(ctx context.Context, outcome string) (model.AuditEntry, bool) {
-	a := requestInfoFrom(ctx)
-	a.recorded = true
-	auditEntry := a.entry
+	info := requestInfoFrom(ctx)
+	info.recorded = true
+	auditEntry := info.entry
 	auditEntry.Outcome = outcome
-	return auditEntry, a.audited
+	return auditEntry, info.audited
 }
 
 // newRequestInfo makes what is known of a request. Reading is recorded only where it shows secrets.
@@ -88,50 +88,50 @@ func SetAuditDetail(ctx context.Context, detail any) {
 func truncate(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxDetail)], "") }
 
 // finishAudit records what was not recorded with its change: what failed, and secrets that were read.
-func (s *server) finishAudit(w http.ResponseWriter, a *requestInfo, err error) {
-	if !a.audited || err == nil && a.recorded {
+func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error) {
+	if !info.audited || err == nil && info.recorded {
 		return
 	}
 	_ = http.NewResponseController(w).Flush() // nobody waits for the log, least of all while there is no majority to write it
-	a.entry.Outcome = Done
+	info.entry.Outcome = Done
 	if err != nil {
-		a.entry.Outcome = string(model.CodeOf(err))
+		info.entry.Outcome = string(model.CodeOf(err))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
 	if model.CodeOf(err) != model.CodeUnavailable { // then nothing can be recorded, either
-		err = s.Audit.RecordAuditEntry(ctx, a.entry, a.rejectionEvents(err)...)
+		err = s.Audit.RecordAuditEntry(ctx, info.entry, info.rejectionEvents(err)...)
 	}
 	if err != nil {
-		s.Log.Warn("not in the audit log", "who", a.caller.Name, "from", a.entry.From, "did", a.entry.Request, "outcome", a.entry.Outcome, "error", err)
+		s.Log.Warn("not in the audit log", "who", info.caller.Name, "from", info.entry.From, "did", info.entry.Request, "outcome", info.entry.Outcome, "error", err)
 	}
 }
 
 // rejectionEvents tells those who look at a cluster later why an order came to nothing: the audit log has the code only. Whoever hung
 // up, or met an error of ours, was not refused: the order may be under way.
-func (a *requestInfo) rejectionEvents(err error) []model.Event {
-	if err == nil || a.operation == "" || model.CodeOf(err) == model.CodeInternal {
+func (info *requestInfo) rejectionEvents(err error) []model.Event {
+	if err == nil || info.operation == "" || model.CodeOf(err) == model.CodeInternal {
 		return nil
 	}
 	return []model.Event{{
-		Severity: model.SeverityInfo, Cluster: a.entry.Cluster, Kind: "order.refused",
-		Message: truncate(a.operation + ", ordered by " + a.caller.Name + ", is refused: " + err.Error()),
+		Severity: model.SeverityInfo, Cluster: info.entry.Cluster, Kind: "order.refused",
+		Message: truncate(info.operation + ", ordered by " + info.caller.Name + ", is refused: " + err.Error()),
 	}}
 }
 
-// audit lists the newest entries.
-func (s *server) audit(w http.ResponseWriter, r *http.Request) error {
-	limit, err := number(r.URL.Query().Get("limit"), "limit")
+// listAuditEntries lists the newest entries.
+func (s *server) listAuditEntries(w http.ResponseWriter, r *http.Request) error {
+	limit, err := parseUint(r.URL.Query().Get("limit"), "limit")
 	if err != nil {
 		return err
 	}
 	if limit == 0 {
 		limit = defaultAuditEntries
 	}
-	state, err := s.state(r, "")
+	state, err := s.requestedState(r, "")
 	if err != nil {
 		return err
 	}
-	m := meta(state)
+	m := metaOf(state)
 	return WriteJSON(w, m, api.Audit{Meta: m, AuditEntries: append([]model.AuditEntry{}, state.AuditEntries(int(min(limit, maxAuditEntries)))...)})
 }

@@ -6,13 +6,13 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// authority shows what hosts' certificates are renewed with.
-func (s *server) authority(w http.ResponseWriter, _ *http.Request) error {
+// getCA shows what hosts' certificates are renewed with.
+func (s *server) getCA(w http.ResponseWriter, _ *http.Request) error {
 	certificate, err := s.CA.CA()
 	if err != nil {
 		return err
 	}
-	m := s.now()
+	m := s.currentMeta()
 	return WriteJSON(w, m, api.CA{Meta: m, Certificate: certificate})
 }
 
@@ -29,8 +29,8 @@ func (s *server) setCA(w http.ResponseWriter, r *http.Request) error {
 	return WriteChanged(w, index, "the servers renew the hosts' certificates")
 }
 
-// revoke bars a certificate.
-func (s *server) revoke(w http.ResponseWriter, r *http.Request) error {
+// revokeCertificate bars a certificate.
+func (s *server) revokeCertificate(w http.ResponseWriter, r *http.Request) error {
 	fingerprint := r.PathValue("fingerprint")
 	index, err := s.CA.Revoke(r.Context(), fingerprint)
 	if err != nil {

@@ -10,13 +10,13 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// freshLag is how long the lags in a ready answer may be used; heartbeats come at about this pace.
-const freshLag = 250 * time.Millisecond
+// endpointsTTL is how long the lags in a ready answer may be used; heartbeats come at about this pace.
+const endpointsTTL = 250 * time.Millisecond
 
-// discovery is an answer kept ready: all but the age, which is appended to it.
-type discovery struct {
+// cachedEndpoints is an answer kept ready: all but the age, which is appended to it.
+type cachedEndpoints struct {
 	changed uint64 // when the cluster or a host had changed last
-	made    time.Time
+	created time.Time
 	body    []byte   // ends with "ageMs":
 	header  []string // the index
 }
@@ -31,33 +31,33 @@ func (s *server) endpoints(w http.ResponseWriter, r *http.Request) error {
 	_, age := s.State.Index()
 	changed := s.State.Changed(name) // before the picture is taken: that may be newer, never older
 	if r.URL.RawQuery == "" {
-		if kept, ok := s.ready.Load(name); ok {
-			d := kept.(*discovery)
-			if d.changed == changed && time.Since(d.made) < freshLag {
-				return d.answer(w, age)
+		if cached, ok := s.endpointCache.Load(name); ok {
+			d := cached.(*cachedEndpoints)
+			if d.changed == changed && time.Since(d.created) < endpointsTTL {
+				return d.write(w, age)
 			}
 		}
 	}
-	state, c, err := s.one(r)
+	state, c, err := s.requestedCluster(r)
 	if err != nil {
-		s.ready.Delete(name)
+		s.endpointCache.Delete(name)
 		return err
 	}
 	query := r.URL.Query()
 	target := api.Target{User: query.Get("user"), Database: query.Get("database")}
-	d, age, err := s.discover(state, c, target)
+	d, age, err := s.encodeEndpoints(state, c, target)
 	if err != nil {
 		return err
 	}
 	if target == (api.Target{}) {
 		d.changed = changed
-		s.ready.Store(name, d)
+		s.endpointCache.Store(name, d)
 	}
-	return d.answer(w, age)
+	return d.write(w, age)
 }
 
-// answer completes a ready answer with its age.
-func (d *discovery) answer(w http.ResponseWriter, age time.Duration) error {
+// write completes a ready answer with its age.
+func (d *cachedEndpoints) write(w http.ResponseWriter, age time.Duration) error {
 	ms := strconv.FormatInt(age.Milliseconds(), 10)
 	h := w.Header()
 	h["Content-Type"] = contentJSON
@@ -69,24 +69,24 @@ func (d *discovery) answer(w http.ResponseWriter, age time.Duration) error {
 	return nil
 }
 
-// discover makes the answer for a cluster.
-func (s *server) discover(state State, c *model.Cluster, target api.Target) (*discovery, time.Duration, error) {
+// encodeEndpoints makes the answer for a cluster.
+func (s *server) encodeEndpoints(state State, c *model.Cluster, target api.Target) (*cachedEndpoints, time.Duration, error) {
 	index, age := state.Index()
-	out := s.locate(state, c, target)
+	out := s.findEndpoints(state, c, target)
 	out.Meta = api.Meta{Index: index}
 	body, err := json.Marshal(out)
 	if err != nil {
 		return nil, 0, err
 	}
-	return &discovery{
-		made: time.Now(), header: []string{strconv.FormatUint(index, 10)},
+	return &cachedEndpoints{
+		created: time.Now(), header: []string{strconv.FormatUint(index, 10)},
 		body: body[:len(body)-len("0}")],
 	}, age, nil
 }
 
-// locate lists who takes connections. There is a leader only while it may acknowledge commits, and was
+// findEndpoints lists who takes connections. There is a leader only while it may acknowledge commits, and was
 // not heard to be closed.
-func (s *server) locate(state State, c *model.Cluster, target api.Target) api.Endpoints {
+func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target) api.Endpoints {
 	out := api.Endpoints{Cluster: c.Name, Standbys: []api.Endpoint{}}
 	leadership, ok := state.Leadership(c.Name)
 	if !ok || c.Deleted != nil {
@@ -97,29 +97,29 @@ func (s *server) locate(state State, c *model.Cluster, target api.Target) api.En
 	for _, l := range s.Live.Instances(c.Name) {
 		live[l.Incarnation] = l
 	}
-	var leader, standbys, readers []api.Endpoint // all are named in the strings, even if nobody may be written to now
+	var primary, standbys, readers []api.Endpoint // all are named in the strings, even if nobody may be written to now
 	for _, i := range state.Instances(c.Name) {
 		h, ok := state.Host(i.Host)
 		if !ok || i.Desired != model.DesiredRunning {
 			continue
 		}
 		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: h.DataCenter, Address: h.Address, Port: c.Port}
-		now, heard := live[i.Incarnation]
+		status, reported := live[i.Incarnation]
 		if i.Incarnation != leadership.Primary {
-			e.LagBytes = now.LagBytes
+			e.LagBytes = status.LagBytes
 			if standbys = append(standbys, e); !c.Spec.Tags[i.Name].NoLoadBalance {
 				readers = append(readers, e)
 			}
 			continue
 		}
-		leader = append(leader, e)
-		if leadership.Phase == model.Steady && leadership.Serving && (!heard || now.Open && !(now.Full && now.Role == api.RoleStandby)) {
+		primary = append(primary, e)
+		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !(status.Full && status.Role == api.RoleStandby)) {
 			out.Primary = &e
 		}
 	}
 	out.Standbys = append(out.Standbys, readers...)
-	out.ReadWrite = api.ConnectionStrings(append(leader[:len(leader):len(leader)], standbys...), target)
+	out.ReadWrite = api.ConnectionStrings(append(primary[:len(primary):len(primary)], standbys...), target)
 	target.Replica = true
-	out.ReadOnly = api.ConnectionStrings(append(readers, leader...), target)
+	out.ReadOnly = api.ConnectionStrings(append(readers, primary...), target)
 	return out
 }

@@ -54,15 +54,15 @@ func TestDiscovery(t *testing.T) {
 	}
 }
 
-// TestDiscoveryFollows: an answer that was kept is not given once the state moved on.
-func TestDiscoveryFollows(t *testing.T) {
+// TestDiscoveryCacheIsInvalidated: an answer that was kept is not given once the state moved on.
+func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 	w := apitest.New()
 	h := server.Public(w.Options())
 	discover(t, h, "")
 	for _, c := range []struct {
-		name   string
-		change func(*model.Leadership)
-		leader bool
+		name    string
+		change  func(*model.Leadership)
+		primary bool
 	}{
 		{"recruiting", func(l *model.Leadership) { l.Phase, l.Primary, l.Epoch = model.Recruiting, "", 2 }, false},
 		{"promoting", func(l *model.Leadership) { l.Phase, l.Primary = model.Promoting, "shopaaa2" }, false},
@@ -72,20 +72,20 @@ func TestDiscoveryFollows(t *testing.T) {
 	} {
 		index := w.Change(func(f *apitest.Facts) { c.change(f.Leaderships["shop"]) })
 		out := discover(t, h, "")
-		if out.Index != index || (out.Primary != nil) != c.leader {
+		if out.Index != index || (out.Primary != nil) != c.primary {
 			t.Errorf("%s: %+v", c.name, out)
 		}
 		if n := strings.Count(out.ReadWrite.URI, ":5432"); n != 3 {
 			t.Errorf("%s: the string names %d instances: %s", c.name, n, out.ReadWrite.URI)
 		}
-		if c.leader && out.Primary.Instance != "shop-2" {
+		if c.primary && out.Primary.Instance != "shop-2" {
 			t.Errorf("%s: %s leads", c.name, out.Primary.Instance)
 		}
 	}
 }
 
-// TestDiscoveryOfAClosedLeader: nobody is sent to a leader that is known to let no clients in.
-func TestDiscoveryOfAClosedLeader(t *testing.T) {
+// TestDiscoveryOmitsClosedPrimary: nobody is sent to a leader that is known to let no clients in.
+func TestDiscoveryOmitsClosedPrimary(t *testing.T) {
 	w := apitest.New()
 	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { live[0].Open = false })
 	if out := discover(t, server.Public(w.Options()), ""); out.Primary != nil {
@@ -152,17 +152,17 @@ func (d *discard) Header() http.Header         { return d.header }
 func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
 
-// unmoved is a world in which nothing about clusters or hosts ever changes.
-type unmoved struct{ *apitest.World }
+// unchangedReader is a world in which nothing about clusters or hosts ever changes.
+type unchangedReader struct{ *apitest.World }
 
 // Changed implements server.Reader.
-func (unmoved) Changed(string) uint64 { return 1 }
+func (unchangedReader) Changed(string) uint64 { return 1 }
 
-// TestDiscoveryIsKept: what does not concern the cluster does not make its answer anew.
-func TestDiscoveryIsKept(t *testing.T) {
+// TestDiscoveryIsCached: what does not concern the cluster does not make its answer anew.
+func TestDiscoveryIsCached(t *testing.T) {
 	w := apitest.New()
 	options := w.Options()
-	options.State = unmoved{w}
+	options.State = unchangedReader{w}
 	h := server.Public(options)
 	first, began := discover(t, h, ""), time.Now()
 	w.Change(func(*apitest.Facts) {})

@@ -25,8 +25,8 @@ func (e *statusError) Error() string { return e.cause.Error() }
 // Unwrap lets model.CodeOf find the code.
 func (e *statusError) Unwrap() error { return e.cause }
 
-// statuses of the codes; docs/rest.md has the same table.
-var statuses = map[model.Code]int{
+// statusByCode of the codes; docs/rest.md has the same table.
+var statusByCode = map[model.Code]int{
 	model.CodeInvalid:      http.StatusBadRequest,
 	model.CodeUnauthorized: http.StatusUnauthorized,
 	model.CodeNotFound:     http.StatusNotFound,
@@ -60,7 +60,7 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		e = model.Errorf(model.CodeInternal, "%v", err)
 	}
 	if status == 0 {
-		status = statuses[e.Code]
+		status = statusByCode[e.Code]
 	}
 	if e.Code == model.CodeUnavailable {
 		w.Header().Set("Retry-After", "1")
@@ -77,7 +77,7 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 func ReadJSON(r *http.Request, into any) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return badBody(err)
+		return bodyError(err)
 	}
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil
@@ -98,16 +98,16 @@ func ReadJSON(r *http.Request, into any) error {
 	return nil
 }
 
-// badBody tells a body that is too large, or broke off, from our own faults.
-func badBody(err error) error {
+// bodyError tells a body that is too large, or broke off, from our own faults.
+func bodyError(err error) error {
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		return err
 	}
 	return model.Errorf(model.CodeInvalid, "the body broke off: %v", err)
 }
 
-// notFound says that there is no such cluster, and which one was meant.
-func notFound(state State, name string) error {
+// clusterNotFound says that there is no such cluster, and which one was meant.
+func clusterNotFound(state State, name string) error {
 	e := model.Errorf(model.CodeNotFound, "there is no cluster %q", name)
 	var names []string
 	for c := range state.Clusters() {

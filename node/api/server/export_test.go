@@ -3,7 +3,7 @@ package server
 // Exported for tests.
 var (
 	OpenAPIDocument = openAPIDocument
-	StatusByCode    = statuses
+	StatusByCode    = statusByCode
 )
 
 // AllRoutes returns the routes that New(options) serves.

@@ -36,7 +36,7 @@ func Commit(ctx context.Context, store Store, commands ...raftstore.Command) (ui
 // for the response. The snapshot is not filtered by team. Only handlers of [Options.Routes] may call it.
 func ReadState(r *http.Request, store Store) (*raftstore.State, api.Meta, error) {
 	s := r.Context().Value(serverKey{}).(*server)
-	awaited, err := s.state(r, "")
+	awaited, err := s.requestedState(r, "")
 	if err != nil {
 		return nil, api.Meta{}, err
 	}
@@ -58,7 +58,7 @@ func (s *server) featureHandler(route Route) HandlerFunc {
 				return err
 			}
 			if _, ok := state.Cluster(r.PathValue("name")); !ok {
-				return notFound(state, r.PathValue("name"))
+				return clusterNotFound(state, r.PathValue("name"))
 			}
 		}
 		return route.Handler(w, r.WithContext(context.WithValue(r.Context(), serverKey{}, s)))

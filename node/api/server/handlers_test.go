@@ -27,7 +27,7 @@ func pattern(t *testing.T, method, path string) string {
 	return strings.TrimPrefix(p, method+" ")
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	const (
 		put    = `{"name":"shop","spec":{"version":15,"instances":5,"durability":{"mode":"quorum"}},"port":0,"revision":3}`
 		fresh  = `{"name":"new","spec":{"version":15,"instances":1,"durability":{"mode":"quorum"}},"port":0,"revision":0}`
@@ -128,7 +128,7 @@ func TestAnswers(t *testing.T) {
 				t.Errorf("index or age is missing in %v", w.Header())
 			}
 			contentType := w.Header().Get("Content-Type")
-			checkAnswer(t, readOpenAPI(t), c.method, pattern(t, c.method, c.path), w.Code, contentType, w.Body.Bytes())
+			checkResponse(t, readOpenAPI(t), c.method, pattern(t, c.method, c.path), w.Code, contentType, w.Body.Bytes())
 		})
 	}
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// gone is the silence after which a host's daemon counts as stopped.
-const gone = 10 * time.Second
+// daemonStoppedAfter is the silence after which a host's daemon counts as stopped.
+const daemonStoppedAfter = 10 * time.Second
 
-// host is the one that a request names.
-func (s *server) host(r *http.Request) (*model.Host, error) {
+// requestedHost is the one that a request names.
+func (s *server) requestedHost(r *http.Request) (*model.Host, error) {
 	state, err := s.visibleState(r.Context(), false)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (s *server) undrain(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *server) setDrained(w http.ResponseWriter, r *http.Request, drained bool) error {
-	h, err := s.host(r)
+	h, err := s.requestedHost(r)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (s *server) setDrained(w http.ResponseWriter, r *http.Request, drained bool
 
 // removeHost refuses what would come back by itself, or be missed.
 func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
-	h, err := s.host(r)
+	h, err := s.requestedHost(r)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeUnavailable, "nobody is heard here now, so nobody knows whether the daemon of %s has ended", h.Name).
 			WithHint("try again in some seconds")
 	}
-	if age, heard := ages[h.Name]; heard && age < gone {
+	if age, ok := ages[h.Name]; ok && age < daemonStoppedAfter {
 		return model.Errorf(model.CodeRefused, "the daemon of %s runs: the host would be back at once", h.Name).
 			WithHint("`systemctl disable --now pgctl pgctl-guard` there ends it; then remove the host")
 	}
@@ -79,18 +79,18 @@ func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 	return WriteChanged(w, index, "host "+h.Name+" is removed")
 }
 
-// admit gives a new host its certificate, and what it needs to find the others.
-func (s *server) admit(w http.ResponseWriter, r *http.Request) error {
-	var newcomer api.Newcomer
-	if err := ReadJSON(r, &newcomer); err != nil {
+// admitHost gives a new host its certificate, and what it needs to find the others.
+func (s *server) admitHost(w http.ResponseWriter, r *http.Request) error {
+	var request api.Newcomer
+	if err := ReadJSON(r, &request); err != nil {
 		return err
 	}
-	SetAuditDetail(r.Context(), api.HostAddress{Name: newcomer.Name, Address: newcomer.Address})
-	out, err := s.Admission.Admit(r.Context(), newcomer)
+	SetAuditDetail(r.Context(), api.HostAddress{Name: request.Name, Address: request.Address})
+	out, err := s.Admission.Admit(r.Context(), request)
 	if err != nil {
 		return err
 	}
-	out.Meta = s.now()
+	out.Meta = s.currentMeta()
 	w.Header().Set("Cache-Control", "no-store")
 	return WriteJSON(w, out.Meta, out)
 }
@@ -101,7 +101,7 @@ func (s *server) replaceHost(w http.ResponseWriter, r *http.Request) error {
 	if err := ReadJSON(r, &body); err != nil {
 		return err
 	}
-	h, err := s.host(r)
+	h, err := s.requestedHost(r)
 	if err != nil {
 		return err
 	}

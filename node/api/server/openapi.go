@@ -13,7 +13,7 @@ var openAPIDocument []byte
 
 // openAPI serves the description of this API.
 func (s *server) openAPI(w http.ResponseWriter, _ *http.Request) error {
-	m := s.now()
+	m := s.currentMeta()
 	w.Header().Set("Content-Type", "application/yaml")
 	w.Header().Set(api.HeaderIndex, strconv.FormatUint(m.Index, 10))
 	w.Header().Set(api.HeaderAge, strconv.FormatInt(m.AgeMs, 10))

@@ -160,20 +160,20 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 }
 
 // compareSchema holds a type's fields and the schema of its name together, and all types below.
-func compareSchema(t *testing.T, doc openAPIDoc, of reflect.Type, seen map[string]bool) {
+func compareSchema(t *testing.T, doc openAPIDoc, typ reflect.Type, seen map[string]bool) {
 	t.Helper()
-	if seen[of.Name()] {
+	if seen[typ.Name()] {
 		return
 	}
-	seen[of.Name()] = true
-	s, ok := doc.Components.Schemas[of.Name()]
+	seen[typ.Name()] = true
+	s, ok := doc.Components.Schemas[typ.Name()]
 	if !ok {
-		t.Errorf("there is no schema %s", of.Name())
+		t.Errorf("there is no schema %s", typ.Name())
 		return
 	}
 	required := []string{}
 	properties := map[string]bool{}
-	for _, f := range reflect.VisibleFields(of) {
+	for _, f := range reflect.VisibleFields(typ) {
 		name, option, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if name == "" {
 			continue // embedded: its fields are visible too
@@ -182,49 +182,49 @@ func compareSchema(t *testing.T, doc openAPIDoc, of reflect.Type, seen map[strin
 		if option != "omitempty" {
 			required = append(required, name)
 		}
-		compareProperty(t, doc, of.Name()+"."+name, s.Properties[name], f.Type, seen)
+		compareProperty(t, doc, typ.Name()+"."+name, s.Properties[name], f.Type, seen)
 	}
 	slices.Sort(required)
 	slices.Sort(s.Required)
 	if !slices.Equal(required, s.Required) {
-		t.Errorf("%s: required are %v, the schema says %v", of.Name(), required, s.Required)
+		t.Errorf("%s: required are %v, the schema says %v", typ.Name(), required, s.Required)
 	}
 	for name := range s.Properties {
 		if !properties[name] {
-			t.Errorf("%s has no field %s", of.Name(), name)
+			t.Errorf("%s has no field %s", typ.Name(), name)
 		}
 	}
 }
 
 // compareProperty compares one field's type.
-func compareProperty(t *testing.T, doc openAPIDoc, name string, s schema, of reflect.Type, seen map[string]bool) {
+func compareProperty(t *testing.T, doc openAPIDoc, name string, s schema, typ reflect.Type, seen map[string]bool) {
 	t.Helper()
 	want := ""
 	switch {
-	case of == reflect.TypeFor[json.RawMessage]():
+	case typ == reflect.TypeFor[json.RawMessage]():
 		return
-	case of == reflect.TypeFor[time.Time](), of == reflect.TypeFor[model.LSN]():
+	case typ == reflect.TypeFor[time.Time](), typ == reflect.TypeFor[model.LSN]():
 		want = "string"
-	case of.Kind() == reflect.Pointer:
+	case typ.Kind() == reflect.Pointer:
 		if len(s.OneOf) > 0 {
 			s = s.OneOf[0]
 		}
-		compareProperty(t, doc, name, s, of.Elem(), seen)
+		compareProperty(t, doc, name, s, typ.Elem(), seen)
 		return
-	case of.Kind() == reflect.Struct:
-		if s.Ref != "#/components/schemas/"+of.Name() {
-			t.Errorf("%s is a %s, the schema says %q", name, of.Name(), s.Ref)
+	case typ.Kind() == reflect.Struct:
+		if s.Ref != "#/components/schemas/"+typ.Name() {
+			t.Errorf("%s is a %s, the schema says %q", name, typ.Name(), s.Ref)
 		}
-		compareSchema(t, doc, of, seen)
+		compareSchema(t, doc, typ, seen)
 		return
-	case of.Kind() == reflect.Slice && s.Items != nil:
-		compareProperty(t, doc, name+"[]", *s.Items, of.Elem(), seen)
+	case typ.Kind() == reflect.Slice && s.Items != nil:
+		compareProperty(t, doc, name+"[]", *s.Items, typ.Elem(), seen)
 		want = "array"
-	case of.Kind() == reflect.Map:
+	case typ.Kind() == reflect.Map:
 		want = "object"
-	case of.Kind() == reflect.String:
+	case typ.Kind() == reflect.String:
 		want = "string"
-	case of.Kind() == reflect.Bool:
+	case typ.Kind() == reflect.Bool:
 		want = "boolean"
 	default:
 		want = "integer"
@@ -234,8 +234,8 @@ func compareProperty(t *testing.T, doc openAPIDoc, name string, s schema, of ref
 	}
 }
 
-// checkAnswer holds one answer against what the document says of its operation.
-func checkAnswer(t *testing.T, doc openAPIDoc, method, pattern string, status int, contentType string, body []byte) {
+// checkResponse holds one answer against what the document says of its operation.
+func checkResponse(t *testing.T, doc openAPIDoc, method, pattern string, status int, contentType string, body []byte) {
 	t.Helper()
 	o := doc.Paths[strings.TrimPrefix(pattern, api.Prefix)][strings.ToLower(method)]
 	described, ok := o.Responses[jsonText(t, status)]

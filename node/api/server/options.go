@@ -120,7 +120,7 @@ type Manifests interface {
 	Parse(name string, body []byte) ([]Document, error)
 	// Plan checks a wanted cluster against the state (versions and parameters that exist, hosts enough) and
 	// says what would change. current is nil for a new cluster.
-	Plan(ctx context.Context, state State, current, wanted *model.Cluster) (Plan, error)
+	Plan(ctx context.Context, state State, current, desired *model.Cluster) (Plan, error)
 	// Encode writes a declaration as a manifest, YAML.
 	Encode(cluster *model.Cluster) ([]byte, error)
 	// Hide leaves out of a declaration what only operators may see.
@@ -142,7 +142,7 @@ type Plan struct {
 // Operator is what people order. The methods return when the order is committed, not when it is done.
 type Operator interface {
 	Switchover(ctx context.Context, cluster, to string) (uint64, error) // to empty: the best standby
-	Failover(ctx context.Context, cluster string, move api.Move) (uint64, error)
+	Failover(ctx context.Context, cluster string, request api.Move) (uint64, error)
 	Order(ctx context.Context, cluster string, order api.Order) (uint64, error)
 	// View is the struct that leadership is decided on at present.
 	View(ctx context.Context, cluster string) (json.RawMessage, error)
@@ -161,7 +161,7 @@ type HostWriter interface {
 // Admission lets machines become hosts.
 type Admission interface {
 	// Admit signs the certificate of a new host. It fails with model.CodeConflict when there is one of that name.
-	Admit(ctx context.Context, newcomer api.Newcomer) (api.Admission, error)
+	Admit(ctx context.Context, request api.Newcomer) (api.Admission, error)
 }
 
 // Passwords shows and changes those of the roles that pgctl manages. Rotate returns the new one when it

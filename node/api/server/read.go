@@ -14,15 +14,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// state takes the picture that the query asks for: a consistent one, or one newer than an index.
-func (s *server) state(r *http.Request, cluster string) (State, error) {
+// requestedState takes the picture that the query asks for: a consistent one, or one newer than an index.
+func (s *server) requestedState(r *http.Request, cluster string) (State, error) {
 	query := r.URL.Query()
-	consistent, err := flag(query.Get("consistent"), "consistent")
+	consistent, err := parseBool(query.Get("consistent"), "consistent")
 	if err != nil {
 		return nil, err
 	}
 	if wait := query.Get("wait"); wait != "" {
-		index, err := number(query.Get("index"), "index")
+		index, err := parseUint(query.Get("index"), "index")
 		if err != nil {
 			return nil, err
 		}
@@ -43,8 +43,8 @@ func (s *server) state(r *http.Request, cluster string) (State, error) {
 	return s.visibleState(r.Context(), consistent)
 }
 
-// flag reads a query parameter that is true or false; missing is false.
-func flag(text, name string) (bool, error) {
+// parseBool reads a query parameter that is true or false; missing is false.
+func parseBool(text, name string) (bool, error) {
 	if text == "" {
 		return false, nil
 	}
@@ -55,8 +55,8 @@ func flag(text, name string) (bool, error) {
 	return value, nil
 }
 
-// number reads a query parameter that is an index or revision; missing is 0.
-func number(text, name string) (uint64, error) {
+// parseUint reads a query parameter that is an index or revision; missing is 0.
+func parseUint(text, name string) (uint64, error) {
 	if text == "" {
 		return 0, nil
 	}
@@ -67,8 +67,8 @@ func number(text, name string) (uint64, error) {
 	return value, nil
 }
 
-// meta says which picture an answer is made from.
-func meta(state State) api.Meta {
+// metaOf says which picture an answer is made from.
+func metaOf(state State) api.Meta {
 	index, age := state.Index()
 	return api.Meta{Index: index, AgeMs: age.Milliseconds()}
 }
@@ -88,67 +88,67 @@ func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
 	return nil
 }
 
-// clusters lists all.
-func (s *server) clusters(w http.ResponseWriter, r *http.Request) error {
-	state, err := s.state(r, "")
+// listClusters lists all.
+func (s *server) listClusters(w http.ResponseWriter, r *http.Request) error {
+	state, err := s.requestedState(r, "")
 	if err != nil {
 		return err
 	}
-	out := api.Clusters{Meta: meta(state), Clusters: []api.ClusterSummary{}}
+	out := api.Clusters{Meta: metaOf(state), Clusters: []api.ClusterSummary{}}
 	for c := range state.Clusters() {
-		status := s.judge(state, c)
-		line := api.ClusterSummary{
+		status := s.clusterStatus(state, c)
+		summary := api.ClusterSummary{
 			Name: c.Name, Team: c.Team, Version: c.Spec.Version, Instances: c.Spec.Instances, Port: c.Port,
 			Primary: status.Primary, Health: status.Health, Summary: status.Summary, Deleted: c.Deleted != nil,
 			Hosts: []string{},
 		}
 		for _, i := range state.Instances(c.Name) {
-			line.Hosts = append(line.Hosts, i.Host)
+			summary.Hosts = append(summary.Hosts, i.Host)
 		}
-		slices.Sort(line.Hosts)
-		line.Hosts = slices.Compact(line.Hosts)
-		out.Clusters = append(out.Clusters, line)
+		slices.Sort(summary.Hosts)
+		summary.Hosts = slices.Compact(summary.Hosts)
+		out.Clusters = append(out.Clusters, summary)
 	}
 	return WriteJSON(w, out.Meta, out)
 }
 
-// cluster shows one.
-func (s *server) cluster(w http.ResponseWriter, r *http.Request) error {
-	state, c, err := s.one(r)
+// getCluster shows one.
+func (s *server) getCluster(w http.ResponseWriter, r *http.Request) error {
+	state, c, err := s.requestedCluster(r)
 	if err != nil {
 		return err
 	}
 	if !CallerFrom(r.Context()).Role.Includes(model.Operator) {
 		c = s.Manifests.Hide(c)
 	}
-	out, err := s.detail(state, c)
+	out, err := s.clusterDetail(state, c)
 	if err != nil {
 		return err
 	}
 	return WriteJSON(w, out.Meta, out)
 }
 
-// one takes the picture that the query asks for, and the cluster of the path.
-func (s *server) one(r *http.Request) (State, *model.Cluster, error) {
+// requestedCluster takes the picture that the query asks for, and the cluster of the path.
+func (s *server) requestedCluster(r *http.Request) (State, *model.Cluster, error) {
 	name := r.PathValue("name")
-	state, err := s.state(r, name)
+	state, err := s.requestedState(r, name)
 	if err != nil {
 		return nil, nil, err
 	}
 	c, ok := state.Cluster(name)
 	if !ok {
-		return nil, nil, notFound(state, name)
+		return nil, nil, clusterNotFound(state, name)
 	}
 	return state, c, nil
 }
 
-// detail is all there is to know about a cluster.
-func (s *server) detail(state State, c *model.Cluster) (api.ClusterDetail, error) {
+// clusterDetail is all there is to know about a cluster.
+func (s *server) clusterDetail(state State, c *model.Cluster) (api.ClusterDetail, error) {
 	text, err := s.Manifests.Encode(c)
 	if err != nil {
 		return api.ClusterDetail{}, err
 	}
-	out := api.ClusterDetail{Meta: meta(state), Cluster: *c, Instances: []api.InstanceDetail{}, Manifest: string(text)}
+	out := api.ClusterDetail{Meta: metaOf(state), Cluster: *c, Instances: []api.InstanceDetail{}, Manifest: string(text)}
 	out.Leadership, _ = state.Leadership(c.Name)
 	live := s.Live.Instances(c.Name)
 	for _, i := range state.Instances(c.Name) {
@@ -164,8 +164,8 @@ func (s *server) detail(state State, c *model.Cluster) (api.ClusterDetail, error
 	return out, nil
 }
 
-// judge says how well a cluster is.
-func (s *server) judge(state State, c *model.Cluster) api.ClusterStatus {
+// clusterStatus says how well a cluster is.
+func (s *server) clusterStatus(state State, c *model.Cluster) api.ClusterStatus {
 	leadership, _ := state.Leadership(c.Name)
 	var drained []string
 	for _, i := range state.Instances(c.Name) {
@@ -180,25 +180,25 @@ func (s *server) judge(state State, c *model.Cluster) api.ClusterStatus {
 	})
 }
 
-// status judges one cluster.
-func (s *server) status(w http.ResponseWriter, r *http.Request) error {
-	state, c, err := s.one(r)
+// getStatus judges one cluster.
+func (s *server) getStatus(w http.ResponseWriter, r *http.Request) error {
+	state, c, err := s.requestedCluster(r)
 	if err != nil {
 		return err
 	}
-	m := meta(state)
-	return WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: s.judge(state, c)})
+	m := metaOf(state)
+	return WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: s.clusterStatus(state, c)})
 }
 
-// statuses judges all, the worst first.
-func (s *server) statuses(w http.ResponseWriter, r *http.Request) error {
-	state, err := s.state(r, "")
+// listStatuses judges all, the worst first.
+func (s *server) listStatuses(w http.ResponseWriter, r *http.Request) error {
+	state, err := s.requestedState(r, "")
 	if err != nil {
 		return err
 	}
-	out := api.Statuses{Meta: meta(state), Clusters: []api.ClusterStatus{}}
+	out := api.Statuses{Meta: metaOf(state), Clusters: []api.ClusterStatus{}}
 	for c := range state.Clusters() {
-		out.Clusters = append(out.Clusters, s.judge(state, c))
+		out.Clusters = append(out.Clusters, s.clusterStatus(state, c))
 	}
 	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {
 		switch {
@@ -212,22 +212,22 @@ func (s *server) statuses(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// hosts lists them with what they carry.
-func (s *server) hosts(w http.ResponseWriter, r *http.Request) error {
-	state, err := s.state(r, "")
+// listHosts lists them with what they carry.
+func (s *server) listHosts(w http.ResponseWriter, r *http.Request) error {
+	state, err := s.requestedState(r, "")
 	if err != nil {
 		return err
 	}
-	carried := map[string][]string{}
+	instancesByHost := map[string][]string{}
 	for _, i := range state.Instances("") {
-		carried[i.Host] = append(carried[i.Host], i.Name)
+		instancesByHost[i.Host] = append(instancesByHost[i.Host], i.Name)
 	}
-	heard := s.Live.Hosts()
-	out := api.Hosts{Meta: meta(state), Hosts: []api.HostDetail{}}
+	ages := s.Live.Hosts()
+	out := api.Hosts{Meta: metaOf(state), Hosts: []api.HostDetail{}}
 	for _, h := range state.Hosts() {
-		detail := api.HostDetail{Host: *h, Instances: carried[h.Name]}
+		detail := api.HostDetail{Host: *h, Instances: instancesByHost[h.Name]}
 		slices.Sort(detail.Instances)
-		if age, ok := heard[h.Name]; ok {
+		if age, ok := ages[h.Name]; ok {
 			ms := age.Milliseconds()
 			detail.HeardMs = &ms
 		}
@@ -236,47 +236,47 @@ func (s *server) hosts(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// servers lists the Raft group.
-func (s *server) servers(w http.ResponseWriter, r *http.Request) error {
+// listServers lists the Raft group.
+func (s *server) listServers(w http.ResponseWriter, r *http.Request) error {
 	out, err := s.Servers.Servers(r.Context())
 	if err != nil {
 		return err
 	}
-	out.Meta = s.now()
+	out.Meta = s.currentMeta()
 	return WriteJSON(w, out.Meta, out)
 }
 
-// now is the meta of answers that are not made from a picture.
-func (s *server) now() api.Meta {
+// currentMeta is the meta of answers that are not made from a picture.
+func (s *server) currentMeta() api.Meta {
 	index, age := s.State.Index()
 	return api.Meta{Index: index, AgeMs: age.Milliseconds()}
 }
 
 // version of this daemon.
 func (s *server) version(w http.ResponseWriter, _ *http.Request) error {
-	m := s.now()
+	m := s.currentMeta()
 	return WriteJSON(w, m, api.Version{Meta: m, Version: s.Version, Go: runtime.Version(), Host: s.Host})
 }
 
 // health answers as long as the daemon does.
 func (s *server) health(w http.ResponseWriter, _ *http.Request) error {
-	m := s.now()
+	m := s.currentMeta()
 	return WriteJSON(w, m, api.Alive{Meta: m, Status: "ok", Host: s.Host})
 }
 
-// settings lists the operator configuration.
-func (s *server) settings(w http.ResponseWriter, r *http.Request) error {
-	state, err := s.state(r, "")
+// listSettings lists the operator configuration.
+func (s *server) listSettings(w http.ResponseWriter, r *http.Request) error {
+	state, err := s.requestedState(r, "")
 	if err != nil {
 		return err
 	}
-	m := meta(state)
+	m := metaOf(state)
 	return WriteJSON(w, m, api.Settings{Meta: m, Settings: state.Settings()})
 }
 
-// setting reads a value of the operator configuration.
-func (s *server) setting(w http.ResponseWriter, r *http.Request) error {
-	state, err := s.state(r, "")
+// getSetting reads a value of the operator configuration.
+func (s *server) getSetting(w http.ResponseWriter, r *http.Request) error {
+	state, err := s.requestedState(r, "")
 	if err != nil {
 		return err
 	}
@@ -285,6 +285,6 @@ func (s *server) setting(w http.ResponseWriter, r *http.Request) error {
 	if !ok {
 		return model.Errorf(model.CodeNotFound, "there is no setting %q", key)
 	}
-	m := meta(state)
+	m := metaOf(state)
 	return WriteJSON(w, m, api.Setting{Meta: m, Key: key, Value: value, Revision: revision})
 }

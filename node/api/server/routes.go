@@ -67,17 +67,17 @@ func (s *server) routes() []Route {
 
 func (s *server) clusterRoutes() []Route {
 	routes := []Route{
-		{Method: "GET", Path: "", Role: model.Viewer, Handler: s.cluster},
+		{Method: "GET", Path: "", Role: model.Viewer, Handler: s.getCluster},
 		{Method: "PUT", Path: "", Role: model.Operator, Handler: s.putCluster},
 		{Method: "DELETE", Path: "", Role: model.Operator, Handler: s.deleteCluster},
 		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: s.undelete},
 		{Method: "GET", Path: "/endpoints", Role: Anonymous, Handler: s.endpoints},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.status},
+		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.getStatus},
 		{Method: "POST", Path: "/switchover", Role: model.Operator, Handler: s.switchover},
 		{Method: "POST", Path: "/failover", Role: model.Operator, Handler: s.failover},
-		{Method: "POST", Path: "/orders", Role: model.Operator, Handler: s.orders},
+		{Method: "POST", Path: "/orders", Role: model.Operator, Handler: s.requestMaintenance},
 		{Method: "GET", Path: "/users/{user}/password", Role: model.Admin, Handler: s.password, AuditReads: true},
-		{Method: "POST", Path: "/users/{user}/password", Role: model.Admin, Handler: s.rotate},
+		{Method: "POST", Path: "/users/{user}/password", Role: model.Admin, Handler: s.rotatePassword},
 		{Method: "GET", Path: "/view", Role: model.Viewer, Handler: s.view},
 	}
 	for i := range routes {
@@ -88,29 +88,29 @@ func (s *server) clusterRoutes() []Route {
 
 func (s *server) installationRoutes() []Route {
 	return []Route{
-		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: s.clusters},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.statuses},
+		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: s.listClusters},
+		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.listStatuses},
 		// Viewers may only do a dry run; the handler checks that.
 		{Method: "POST", Path: "/apply", Role: model.Viewer, Handler: s.apply, Scope: ScopeHandler},
-		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: s.hosts},
-		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: s.admit},
+		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: s.listHosts},
+		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: s.admitHost},
 		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: s.drain},
 		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: s.undrain},
 		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: s.removeHost},
 		{Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: s.replaceHost},
-		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: s.servers},
+		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: s.listServers},
 		{
 			Method: "POST", Path: "/servers/{name}/recover", Role: model.Admin, Handler: s.recoverGroup,
 			WithoutQuorum: true,
 		},
-		{Method: "GET", Path: "/events", Role: model.Viewer, Handler: s.events, Timeout: NoTimeout},
-		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: s.settings},
-		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: s.setting},
+		{Method: "GET", Path: "/events", Role: model.Viewer, Handler: s.listEvents, Timeout: NoTimeout},
+		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: s.listSettings},
+		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: s.getSetting},
 		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: s.putSetting},
-		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: s.audit},
-		{Method: "GET", Path: "/authority", Role: model.Viewer, Handler: s.authority},
+		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: s.listAuditEntries},
+		{Method: "GET", Path: "/authority", Role: model.Viewer, Handler: s.getCA},
 		{Method: "PUT", Path: "/authority", Role: model.Admin, Handler: s.setCA},
-		{Method: "DELETE", Path: "/certificates/{fingerprint}", Role: model.Admin, Handler: s.revoke},
+		{Method: "DELETE", Path: "/certificates/{fingerprint}", Role: model.Admin, Handler: s.revokeCertificate},
 		{
 			Method: "GET", Path: "/snapshot", Role: model.Admin, Handler: s.saveSnapshot,
 			Timeout: NoTimeout, AuditReads: true,

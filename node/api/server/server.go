@@ -16,17 +16,17 @@ import (
 
 type server struct {
 	Options
-	ready sync.Map // cluster name → *cachedEndpoints
+	endpointCache sync.Map // cluster name → *cachedEndpoints
 
-	callers *limits // requests, by caller
-	guesses *limits // invalid tokens, by client address
+	callers      *limiterSet // requests, by caller
+	authFailures *limiterSet // invalid tokens, by client address
 }
 
 func newServer(options Options) *server {
 	return &server{
-		Options: options,
-		callers: newLimits(rate.Limit(options.Requests), 2*options.Requests),
-		guesses: newLimits(wrongTokenRate, wrongTokens),
+		Options:      options,
+		callers:      newLimiterSet(rate.Limit(options.Requests), 2*options.Requests),
+		authFailures: newLimiterSet(invalidTokenRate, invalidTokenBurst),
 	}
 }
 
@@ -119,16 +119,16 @@ func nearestPath(path string, patterns []string) string {
 	parts := strings.Split(path, "/")
 	var candidates []string
 	for _, pattern := range patterns {
-		of := strings.Split(pattern, "/")
-		if len(of) != len(parts) {
+		segments := strings.Split(pattern, "/")
+		if len(segments) != len(parts) {
 			continue
 		}
-		for i := range of {
-			if strings.HasPrefix(of[i], "{") {
-				of[i] = parts[i]
+		for i := range segments {
+			if strings.HasPrefix(segments[i], "{") {
+				segments[i] = parts[i]
 			}
 		}
-		candidates = append(candidates, strings.Join(of, "/"))
+		candidates = append(candidates, strings.Join(segments, "/"))
 	}
 	if near := model.Nearest(path, candidates); near != path {
 		return near

@@ -20,51 +20,51 @@ const (
 	writeTimeout  = 30 * time.Second // a reader that takes nothing for so long is dropped
 )
 
-// events lists or follows the event log.
-func (s *server) events(w http.ResponseWriter, r *http.Request) error {
+// listEvents lists or follows the event log.
+func (s *server) listEvents(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
-	after, err := number(query.Get("after"), "after")
+	after, err := parseUint(query.Get("after"), "after")
 	if err != nil {
 		return err
 	}
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
-		if after, err = number(last, "Last-Event-ID"); err != nil {
+		if after, err = parseUint(last, "Last-Event-ID"); err != nil {
 			return err
 		}
 	}
-	limit, err := number(query.Get("limit"), "limit")
+	limit, err := parseUint(query.Get("limit"), "limit")
 	if err != nil {
 		return err
 	}
 	if limit == 0 {
 		limit = defaultEvents
 	}
-	follow, err := flag(query.Get("follow"), "follow")
+	follow, err := parseBool(query.Get("follow"), "follow")
 	if err != nil {
 		return err
 	}
 	cluster := query.Get("cluster")
-	state, err := s.state(r, cluster)
+	state, err := s.requestedState(r, cluster)
 	if err != nil {
 		return err
 	}
 	// Events outlive their cluster, so a name is wrong only if there is nothing at all about it.
 	list := state.Events(after, cluster, int(min(limit, maxEvents)))
 	if _, ok := state.Cluster(cluster); cluster != "" && !ok && len(state.Events(0, cluster, 1)) == 0 {
-		return notFound(state, cluster)
+		return clusterNotFound(state, cluster)
 	}
 	if follow {
-		return s.follow(w, r, state, list, after)
+		return s.streamEvents(w, r, state, list, after)
 	}
-	m := meta(state)
+	m := metaOf(state)
 	return WriteJSON(w, m, api.Events{Meta: m, Events: append([]model.Event{}, list...)})
 }
 
-// follow writes events as they come, a line of JSON each, or as server-sent events, until the reader or
+// streamEvents writes events as they come, a line of JSON each, or as server-sent events, until the reader or
 // the daemon goes away.
-func (s *server) follow(w http.ResponseWriter, r *http.Request, state State, list []model.Event, after uint64) error {
+func (s *server) streamEvents(w http.ResponseWriter, r *http.Request, state State, list []model.Event, after uint64) error {
 	sse := strings.Contains(r.Header.Get("Accept"), "text/event-stream")
-	m := meta(state)
+	m := metaOf(state)
 	w.Header().Set(api.HeaderIndex, fmt.Sprint(m.Index))
 	w.Header().Set(api.HeaderAge, fmt.Sprint(m.AgeMs))
 	w.Header().Set("Cache-Control", "no-store")
@@ -129,11 +129,11 @@ func writeEvents(w http.ResponseWriter, list []model.Event, sse bool) error {
 
 // saveSnapshot streams the whole state.
 func (s *server) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
-	m := s.now()
+	m := s.currentMeta()
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set(api.HeaderIndex, fmt.Sprint(m.Index))
 	w.Header().Set(api.HeaderAge, fmt.Sprint(m.AgeMs))
-	counted := &counter{ResponseWriter: w}
+	counted := &countingWriter{ResponseWriter: w}
 	err := s.Snapshots.Save(r.Context(), counted)
 	if err != nil && counted.written > 0 {
 		s.Log.Error("snapshot broke off", "error", err)
@@ -142,14 +142,14 @@ func (s *server) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// counter knows whether an answer has begun.
-type counter struct {
+// countingWriter knows whether an answer has begun.
+type countingWriter struct {
 	http.ResponseWriter
 	written int64
 }
 
 // Write counts.
-func (c *counter) Write(p []byte) (int, error) {
+func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.ResponseWriter.Write(p)
 	c.written += int64(n)
 	return n, err
@@ -163,6 +163,6 @@ func (s *server) restoreSnapshot(w http.ResponseWriter, r *http.Request) error {
 	if err := s.Snapshots.Restore(r.Context(), r.Body); err != nil {
 		return err
 	}
-	return WriteChanged(w, s.now().Index, "the state is restored; the leadership of every cluster is unknown until its "+
+	return WriteChanged(w, s.currentMeta().Index, "the state is restored; the leadership of every cluster is unknown until its "+
 		"leader confirms it or an operator names one")
 }

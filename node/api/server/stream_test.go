@@ -36,8 +36,8 @@ func start(t *testing.T, w *apitest.World) func(ctx context.Context, path, accep
 	}
 }
 
-// report adds an event to a world.
-func report(w *apitest.World, cluster, kind string) {
+// addEvent adds an event to a world.
+func addEvent(w *apitest.World, cluster, kind string) {
 	w.Change(func(f *apitest.Facts) {
 		f.Events = append(f.Events, model.Event{Index: f.At, At: apitest.Date, Cluster: cluster, Kind: kind})
 	})
@@ -69,9 +69,9 @@ func TestFollow(t *testing.T) {
 	if a, b := next(), next(); a != "cluster.created" || b != "leader.steady" {
 		t.Fatalf("old events: %s, %s", a, b)
 	}
-	report(w, "other", "not.ours")
-	report(w, "shop", "one")
-	report(w, "shop", "two")
+	addEvent(w, "other", "not.ours")
+	addEvent(w, "shop", "one")
+	addEvent(w, "shop", "two")
 	if a, b := next(), next(); a != "one" || b != "two" {
 		t.Fatalf("new events: %s, %s", a, b)
 	}
@@ -91,10 +91,10 @@ func TestServerSentEvents(t *testing.T) {
 	}
 }
 
-// TestSnapshotBrokenOff: half a snapshot must not look like a whole one.
-func TestSnapshotBrokenOff(t *testing.T) {
+// TestTruncatedSnapshotFails: half a snapshot must not look like a whole one.
+func TestTruncatedSnapshotFails(t *testing.T) {
 	options := apitest.New().Options()
-	options.Snapshots = halfway{}
+	options.Snapshots = failingSnapshots{}
 	dir := t.TempDir()
 	authority := apitest.NewCA(t, dir)
 	authority.Issue(t, "me")
@@ -111,14 +111,14 @@ func TestSnapshotBrokenOff(t *testing.T) {
 	}
 }
 
-// halfway breaks off in the middle of a snapshot.
-type halfway struct{}
+// failingSnapshots breaks off in the middle of a snapshot.
+type failingSnapshots struct{}
 
-func (halfway) Save(_ context.Context, to io.Writer) error {
+func (failingSnapshots) Save(_ context.Context, to io.Writer) error {
 	if _, err := to.Write(make([]byte, 1<<16)); err != nil {
 		return err
 	}
 	return io.ErrUnexpectedEOF
 }
 
-func (halfway) Restore(context.Context, io.Reader) error { return nil }
+func (failingSnapshots) Restore(context.Context, io.Reader) error { return nil }

@@ -18,7 +18,7 @@ const defaultKeep = 7 * 24 * time.Hour
 
 // apply plans every document first, so that nothing is written when one of them is wrong.
 func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
-	dryRun, err := flag(r.URL.Query().Get("dryRun"), "dryRun")
+	dryRun, err := parseBool(r.URL.Query().Get("dryRun"), "dryRun")
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return badBody(err)
+		return bodyError(err)
 	}
 	documents, err := s.Manifests.Parse(fileName(r.URL.Query().Get("file")), body)
 	if err != nil {
@@ -43,8 +43,8 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := api.ApplyResult{Meta: meta(state), DryRun: dryRun, Clusters: []api.ClusterPlan{}}
-	wanted := make([]model.Cluster, len(documents))
+	out := api.ApplyResult{Meta: metaOf(state), DryRun: dryRun, Clusters: []api.ClusterPlan{}}
+	desired := make([]model.Cluster, len(documents))
 	seen := map[string]bool{}
 	for i, d := range documents {
 		if seen[d.Cluster.Name] {
@@ -56,7 +56,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		plan.Warnings = append(d.Warnings, plan.Warnings...)
-		wanted[i] = d.Cluster
+		desired[i] = d.Cluster
 		out.Clusters = append(out.Clusters, plan)
 	}
 	changes := false
@@ -64,8 +64,8 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		if dryRun || out.Clusters[i].Action == api.ActionNone {
 			continue
 		}
-		info.entry.Cluster, changes = wanted[i].Name, true
-		index, err := s.Clusters.PutCluster(r.Context(), wanted[i])
+		info.entry.Cluster, changes = desired[i].Name, true
+		index, err := s.Clusters.PutCluster(r.Context(), desired[i])
 		if err != nil {
 			return err // those before it are applied; applying all again is harmless
 		}
@@ -84,24 +84,24 @@ func fileName(name string) string {
 }
 
 // plan compares a wanted cluster with what there is, and gives it what the store gave that one.
-func (s *server) plan(r *http.Request, state State, wanted *model.Cluster) (api.ClusterPlan, error) {
-	out := api.ClusterPlan{Name: wanted.Name, Action: api.ActionCreate}
-	current, exists := state.Cluster(wanted.Name)
-	wanted.Port, wanted.Revision = 0, 0
+func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api.ClusterPlan, error) {
+	out := api.ClusterPlan{Name: desired.Name, Action: api.ActionCreate}
+	current, exists := state.Cluster(desired.Name)
+	desired.Port, desired.Revision = 0, 0
 	if exists {
 		if current.Deleted != nil {
-			return out, model.Errorf(model.CodeConflict, "cluster %s is deleted", wanted.Name).
-				WithHint("pgctl undelete %s brings it back; then apply again", wanted.Name)
+			return out, model.Errorf(model.CodeConflict, "cluster %s is deleted", desired.Name).
+				WithHint("pgctl undelete %s brings it back; then apply again", desired.Name)
 		}
 		out.Action, out.Revision = api.ActionChange, current.Revision
-		wanted.Port, wanted.Revision = current.Port, current.Revision
+		desired.Port, desired.Revision = current.Port, current.Revision
 	} else {
 		current = nil
 	}
-	if err := checkTeam(r.Context(), wanted); err != nil {
+	if err := checkTeam(r.Context(), desired); err != nil {
 		return out, err
 	}
-	plan, err := s.Manifests.Plan(r.Context(), state, current, wanted)
+	plan, err := s.Manifests.Plan(r.Context(), state, current, desired)
 	if err != nil {
 		return out, err
 	}
@@ -114,39 +114,39 @@ func (s *server) plan(r *http.Request, state State, wanted *model.Cluster) (api.
 
 // putCluster replaces one declaration; the revision in the body is the one that is replaced.
 func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
-	var wanted model.Cluster
-	if err := ReadJSON(r, &wanted); err != nil {
+	var desired model.Cluster
+	if err := ReadJSON(r, &desired); err != nil {
 		return err
 	}
-	if name := r.PathValue("name"); wanted.Name != name {
-		return model.Errorf(model.CodeInvalid, "the body declares %q, the path says %q", wanted.Name, name).At("name")
+	if name := r.PathValue("name"); desired.Name != name {
+		return model.Errorf(model.CodeInvalid, "the body declares %q, the path says %q", desired.Name, name).At("name")
 	}
-	if wanted.Deleted != nil {
+	if desired.Deleted != nil {
 		return model.Errorf(model.CodeInvalid, "a declaration cannot delete").At("deleted").WithHint("use DELETE")
 	}
 	state, err := s.visibleState(r.Context(), true)
 	if err != nil {
 		return err
 	}
-	expected := wanted.Revision
-	if _, err := s.plan(r, state, &wanted); err != nil {
+	expected := desired.Revision
+	if _, err := s.plan(r, state, &desired); err != nil {
 		return err
 	}
-	if expected != wanted.Revision {
-		return model.Errorf(model.CodeConflict, "the cluster is at revision %d, not %d", wanted.Revision, expected).
+	if expected != desired.Revision {
+		return model.Errorf(model.CodeConflict, "the cluster is at revision %d, not %d", desired.Revision, expected).
 			At("revision").WithHint("read it again and repeat the change; 0 is for a new cluster")
 	}
-	if _, err := s.Clusters.PutCluster(r.Context(), wanted); err != nil {
+	if _, err := s.Clusters.PutCluster(r.Context(), desired); err != nil {
 		return err
 	}
 	if state, err = s.visibleState(r.Context(), true); err != nil {
 		return err
 	}
-	c, ok := state.Cluster(wanted.Name)
+	c, ok := state.Cluster(desired.Name)
 	if !ok {
-		return notFound(state, wanted.Name)
+		return clusterNotFound(state, desired.Name)
 	}
-	out, err := s.detail(state, c)
+	out, err := s.clusterDetail(state, c)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	_, c, err := s.one(r)
+	_, c, err := s.requestedCluster(r)
 	if err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func WriteChanged(w http.ResponseWriter, index uint64, message string) error {
 
 // undelete takes a deletion back.
 func (s *server) undelete(w http.ResponseWriter, r *http.Request) error {
-	_, c, err := s.one(r)
+	_, c, err := s.requestedCluster(r)
 	if err != nil {
 		return err
 	}
@@ -200,14 +200,14 @@ func (s *server) undelete(w http.ResponseWriter, r *http.Request) error {
 
 // switchover orders a planned change of the leader.
 func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {
-	c, move, err := s.move(r)
+	c, request, err := s.readPromotion(r)
 	if err != nil {
 		return err
 	}
-	if move.AllowDataLoss || move.OldPrimaryIsDead {
+	if request.AllowDataLoss || request.OldPrimaryIsDead {
 		return model.Errorf(model.CodeInvalid, "a switchover loses nothing").At("allowDataLoss").WithHint("use failover")
 	}
-	index, err := s.Operator.Switchover(r.Context(), c, move.To)
+	index, err := s.Operator.Switchover(r.Context(), c, request.To)
 	if err != nil {
 		return err
 	}
@@ -216,52 +216,52 @@ func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {
 
 // failover orders that an instance leads.
 func (s *server) failover(w http.ResponseWriter, r *http.Request) error {
-	c, move, err := s.move(r)
+	c, request, err := s.readPromotion(r)
 	if err != nil {
 		return err
 	}
-	if move.To == "" {
+	if request.To == "" {
 		return model.Errorf(model.CodeInvalid, "a failover needs the instance that is to lead").At("to")
 	}
-	index, err := s.Operator.Failover(r.Context(), c, move)
+	index, err := s.Operator.Failover(r.Context(), c, request)
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "failover of "+c+" to "+move.To+" is ordered")
+	return WriteChanged(w, index, "failover of "+c+" to "+request.To+" is ordered")
 }
 
-// move reads who is to lead, and checks that there is such an instance.
-func (s *server) move(r *http.Request) (string, api.Move, error) {
-	var move api.Move
-	if err := ReadJSON(r, &move); err != nil {
-		return "", move, err
+// readPromotion reads who is to lead, and checks that there is such an instance.
+func (s *server) readPromotion(r *http.Request) (string, api.Move, error) {
+	var request api.Move
+	if err := ReadJSON(r, &request); err != nil {
+		return "", request, err
 	}
-	SetAuditDetail(r.Context(), move)
-	state, c, err := s.one(r)
+	SetAuditDetail(r.Context(), request)
+	state, c, err := s.requestedCluster(r)
 	if err != nil {
-		return "", move, err
+		return "", request, err
 	}
 	requestInfoFrom(r.Context()).operation = path.Base(r.URL.Path)
-	if move.To == "" {
-		return c.Name, move, nil
+	if request.To == "" {
+		return c.Name, request, nil
 	}
 	var names []string
 	for _, i := range state.Instances(c.Name) {
-		if i.Name == move.To {
-			return c.Name, move, nil
+		if i.Name == request.To {
+			return c.Name, request, nil
 		}
 		names = append(names, i.Name)
 	}
-	e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", c.Name, move.To).At("to")
-	if near := model.Nearest(move.To, names); near != "" {
+	e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", c.Name, request.To).At("to")
+	if near := model.Nearest(request.To, names); near != "" {
 		_ = e.WithHint("did you mean %s?", near)
 	}
-	return "", move, e
+	return "", request, e
 }
 
 // password shows that of a role.
 func (s *server) password(w http.ResponseWriter, r *http.Request) error {
-	state, c, err := s.one(r)
+	state, c, err := s.requestedCluster(r)
 	if err != nil {
 		return err
 	}
@@ -271,13 +271,13 @@ func (s *server) password(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	m := meta(state)
+	m := metaOf(state)
 	return WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
 }
 
-// rotate gives a role a new password.
-func (s *server) rotate(w http.ResponseWriter, r *http.Request) error {
-	_, c, err := s.one(r)
+// rotatePassword gives a role a new password.
+func (s *server) rotatePassword(w http.ResponseWriter, r *http.Request) error {
+	_, c, err := s.requestedCluster(r)
 	if err != nil {
 		return err
 	}
@@ -293,7 +293,7 @@ func (s *server) rotate(w http.ResponseWriter, r *http.Request) error {
 
 // view dumps the struct that leadership is decided on.
 func (s *server) view(w http.ResponseWriter, r *http.Request) error {
-	state, c, err := s.one(r)
+	state, c, err := s.requestedCluster(r)
 	if err != nil {
 		return err
 	}
@@ -301,21 +301,21 @@ func (s *server) view(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return WriteJSON(w, meta(state), view)
+	return WriteJSON(w, metaOf(state), view)
 }
 
 // putSetting writes a value of the operator configuration; the body is the value.
 func (s *server) putSetting(w http.ResponseWriter, r *http.Request) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return badBody(err)
+		return bodyError(err)
 	}
 	if !json.Valid(body) {
 		return model.Errorf(model.CodeInvalid, "the body is not JSON").WithHint(`text stands in quotes: "value"`)
 	}
 	var revision *uint64
 	if text := r.URL.Query().Get("revision"); text != "" {
-		n, err := number(text, "revision")
+		n, err := parseUint(text, "revision")
 		if err != nil {
 			return err
 		}
