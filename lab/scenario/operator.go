@@ -51,7 +51,7 @@ func ordersRefused(ctx context.Context, r *run) error {
 		if refusal == nil {
 			return fmt.Errorf("an order was taken that should be refused with %q", why)
 		}
-		if err := r.happened(ctx, "order.refused", why); err != nil {
+		if err := r.happened(ctx, "request.refused", why); err != nil {
 			return err
 		}
 	}

@@ -1,23 +1,23 @@
 package api
 
-// Newcomer is the body of POST /v1/hosts: a machine that is to become a host.
+// JoinRequest is the body of POST /v1/hosts. It describes a new host.
 type Newcomer struct {
 	Name    string `json:"name"`
-	Address string `json:"address"` // the IP where applications and other hosts reach it
-	Key     string `json:"key"`     // its public key, PEM
+	Address string `json:"address"` // IP address for applications and other hosts
+	Key     string `json:"key"`     // public key, PEM
 }
 
-// Admission is the answer: what a host needs to find the others, and to be believed by them.
+// JoinResponse has the credentials and addresses that a new host needs to join the installation.
 type Admission struct {
 	Meta
-	Certificate string        `json:"certificate"` // the host's, PEM
-	CA          string        `json:"ca"`          // the installation's, PEM
+	Certificate string        `json:"certificate"` // host certificate, PEM
+	CA          string        `json:"ca"`          // root CA certificate, PEM
 	GossipKey   string        `json:"gossipKey"`   // secret
-	Servers     []HostAddress `json:"servers"`     // through whom it finds the others
+	Servers     []HostAddress `json:"servers"`     // initial gossip contacts
 }
 
-// HostAddress is where a host is reached.
+// HostAddress is the name and IP address of a host.
 type HostAddress struct {
 	Name    string `json:"name"`
-	Address string `json:"address"` // an IP
+	Address string `json:"address"`
 }

@@ -6,115 +6,117 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Clusters is the answer to GET /v1/clusters.
+// Clusters is the response to GET /v1/clusters.
 type Clusters struct {
 	Meta
 	Clusters []ClusterSummary `json:"clusters"` // sorted by name
 }
 
-// ClusterSummary is one line of the list.
+// ClusterSummary is an entry of the cluster list.
 type ClusterSummary struct {
 	Name      string   `json:"name"`
 	Team      string   `json:"team,omitempty"`
 	Version   int      `json:"version"`
-	Instances int      `json:"instances"` // as declared
+	Instances int      `json:"instances"` // desired number
 	Port      int      `json:"port"`
-	Primary   string   `json:"primary,omitempty"` // instance that may lead; empty while there is none
+	Primary   string   `json:"primary,omitempty"` // instance name; empty during an election
 	Health    Level    `json:"health"`
 	Summary   string   `json:"summary"` // one sentence
 	Hosts     []string `json:"hosts"`   // sorted
 	Deleted   bool     `json:"deleted,omitempty"`
 }
 
-// ClusterDetail is the answer to GET and PUT /v1/clusters/{name}.
+// ClusterDetail is the response to GET and PUT /v1/clusters/{name}.
 type ClusterDetail struct {
 	Meta
 	Cluster    model.Cluster     `json:"cluster"`
 	Leadership *model.Leadership `json:"leadership,omitempty"`
 	Instances  []InstanceDetail  `json:"instances"` // by ordinal
-	Manifest   string            `json:"manifest"`  // the declaration as a manifest, YAML
+	Manifest   string            `json:"manifest"`  // the spec as YAML
 }
 
-// InstanceDetail is an assignment and what was last heard of it.
+// InstanceDetail is an instance with its last reported status.
 type InstanceDetail struct {
 	model.Instance
 	DataCenter string `json:"dataCenter,omitempty"`
-	Live       *Live  `json:"live,omitempty"` // nothing was heard of it when missing
+	Live       *Live  `json:"live,omitempty"` // nil if no heartbeat was received
 }
 
-// Changed is the answer to whatever changes the state and has nothing more to say.
+// ChangeResult is the response to a write that returns no resource. Its Index is that of the change.
 type Changed struct {
 	Meta
 	Message string `json:"message"`
 }
 
-// ApplyResult is the answer to POST /v1/apply.
+// ApplyResult is the response to POST /v1/apply.
 type ApplyResult struct {
 	Meta
 	DryRun   bool          `json:"dryRun"`
 	Clusters []ClusterPlan `json:"clusters"` // in the order of the manifest
 }
 
-// ClusterPlan is what applying a manifest does, or did, to one cluster.
+// ClusterPlan describes the effect of a manifest on one cluster.
 type ClusterPlan struct {
 	Name     string   `json:"name"`
 	Action   Action   `json:"action"`
 	Changes  []Change `json:"changes,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
-	Revision uint64   `json:"revision,omitempty"` // after it was applied; of the present state in a dry run
+	Revision uint64   `json:"revision,omitempty"` // new revision; the current one in a dry run
 }
 
-// Action is what happens to a cluster as a whole.
+// Action tells whether applying a manifest creates or changes a cluster.
 type Action string
 
-// The actions.
+// Values of Action.
 const (
 	ActionCreate Action = "create"
 	ActionChange Action = "change"
-	ActionNone   Action = "none" // the cluster already is as the manifest says
+	ActionNone   Action = "none" // the cluster already matches the manifest
 )
 
-// Change is one difference between the cluster that is and the one that the manifest asks for.
+// Change is one difference between the stored spec and a manifest.
 type Change struct {
-	Path   string `json:"path"` // in the manifest: "spec.postgresql.parameters.work_mem"
+	Path   string `json:"path"` // such as "spec.postgresql.parameters.work_mem"
 	From   string `json:"from,omitempty"`
 	To     string `json:"to,omitempty"`
 	Effect Effect `json:"effect"`
-	Why    string `json:"reason,omitempty"` // what may surprise
+	Why    string `json:"reason,omitempty"` // explains an effect that is not obvious
 }
 
-// Effect is what a change does to those who are connected.
+// Effect is the operation needed to carry out a Change.
 type Effect string
 
-// The effects.
+// Values of Effect.
 const (
-	EffectNone       Effect = "none" // recorded; nothing runs
+	EffectNone       Effect = "none" // the value is only stored
 	EffectCreate     Effect = "create"
-	EffectReload     Effect = "reload"      // servers read their files again; sessions go on
+	EffectReload     Effect = "reload"      // configuration reload; sessions are unaffected
 	EffectSQL        Effect = "sql"         // roles and databases are created or altered
-	EffectCommitRule Effect = "commit rule" // commits wait for others than before
+	EffectCommitRule Effect = "commit rule" // synchronous_standby_names changes
 	EffectAdd        Effect = "add instance"
-	EffectStart      Effect = "start"           // of a cluster that had 0 instances
+	EffectStart      Effect = "start"           // the cluster had 0 instances
 	EffectRestart    Effect = "restart"         // standbys one by one, then a switchover
-	EffectRemove     Effect = "remove instance" // if it leads, a switchover first
+	EffectRemove     Effect = "remove instance" // preceded by a switchover if it is the primary
 	EffectStop       Effect = "stop"            // the cluster stops
-	EffectLimit      Effect = "limit memory"    // a server that needs more is killed
+	EffectLimit      Effect = "limit memory"    // PostgreSQL is killed if it exceeds the limit
 )
 
-// Disruptive says whether somebody who is connected notices: then people are asked first.
+// Disruptive reports whether the effect can disconnect clients. The CLI asks for confirmation of such
+// changes.
 func (e Effect) Disruptive() bool {
 	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit
 }
 
-// Move is the body of POST /v1/clusters/{name}/switchover and /failover.
+// PromotionRequest is the body of POST /v1/clusters/{name}/switchover and /failover.
 type Move struct {
-	To            string `json:"to,omitempty"`            // an instance; empty in a switchover: the best one
+	To            string `json:"to,omitempty"`            // instance name; a switchover defaults to the best standby
 	AllowDataLoss bool   `json:"allowDataLoss,omitempty"` // failover only
 
-	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"` // people know that it runs no more
+	// OldPrimaryIsDead is the operator's assertion that the old primary is no longer running. Failover only.
+	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"`
 }
 
-// Password is the answer to GET and POST /v1/clusters/{name}/users/{user}/password.
+// Password is the response to GET and POST /v1/clusters/{name}/users/{user}/password.
 type Password struct {
 	Meta
 	Cluster  string `json:"cluster"`
@@ -122,76 +124,76 @@ type Password struct {
 	Password string `json:"password"`
 }
 
-// Hosts is the answer to GET /v1/hosts.
+// Hosts is the response to GET /v1/hosts.
 type Hosts struct {
 	Meta
 	Hosts []HostDetail `json:"hosts"` // sorted by name
 }
 
-// HostDetail is a host, what it carries, and when it was last heard.
+// HostDetail is a host with the names of its instances and the age of its last heartbeat.
 type HostDetail struct {
 	model.Host
 	Instances []string `json:"instances,omitempty"`      // sorted
-	HeardMs   *int64   `json:"heartbeatAgeMs,omitempty"` // since its last heartbeat; missing when there was none
+	HeardMs   *int64   `json:"heartbeatAgeMs,omitempty"` // nil if no heartbeat was received
 }
 
-// Servers is the answer to GET /v1/servers.
+// Servers is the response to GET /v1/servers.
 type Servers struct {
 	Meta
 	Servers []Server `json:"servers"`
-	Change  string   `json:"change,omitempty"` // what is being changed about them, or waited for, and why
-	Advice  string   `json:"advice,omitempty"` // how they would bear more losses
-	// DetectionTimeoutMs is for how long the answering server hears nothing of the leader before it wants another one. It grows
-	// with the longest round trip.
+	Change  string   `json:"change,omitempty"` // membership change that is pending or in progress
+	Advice  string   `json:"advice,omitempty"` // how to improve fault tolerance
+	// DetectionTimeoutMs is how long the responding server waits for the Raft leader before it starts an
+	// election. It grows with the longest round-trip time.
 	DetectionTimeoutMs int64 `json:"detectionTimeoutMs,omitempty"`
 }
 
-// Server is a member of the Raft group as the answering daemon sees it.
+// Server is a member of the Raft group, as seen by the responding daemon.
 type Server struct {
 	Name       string `json:"name"`
 	DataCenter string `json:"dataCenter,omitempty"`
 	Address    string `json:"address"`
-	Role       string `json:"role"`            // leader, follower or joining (it has no vote yet)
-	Index      uint64 `json:"index,omitempty"` // last one it is known to have
+	Role       string `json:"role"`            // leader, follower or joining (not yet a voter)
+	Index      uint64 `json:"index,omitempty"` // last index it is known to have
 	HeardMs    *int64 `json:"lastContactMs,omitempty"`
-	// RoundTripUs is the time to it and back in microseconds, as the answering server measured it.
+	// RoundTripUs is the round-trip time from the responding server, in microseconds.
 	RoundTripUs int64 `json:"roundTripUs,omitempty"`
 }
 
-// Recovery is the body of POST /v1/servers/{name}/recover.
+// RecoverRequest is the body of POST /v1/servers/{name}/recover.
 type Recovery struct {
-	Lost []string `json:"lost"` // the servers that are given up: all others
+	Lost []string `json:"lost"` // must name all other servers, which are removed permanently
 }
 
-// Events is the answer to GET /v1/events; the stream has one model.Event a line instead.
+// Events is the response to GET /v1/events. With ?follow=true the response is one model.Event per line
+// instead.
 type Events struct {
 	Meta
 	Events []model.Event `json:"events"` // oldest first
 }
 
-// Setting is the answer to GET and PUT /v1/settings/{key}, and the body of PUT: one value of the
-// operator configuration.
+// Setting is the response to GET and PUT /v1/settings/{key}.
 type Setting struct {
 	Meta
 	Key      string          `json:"key"`
 	Value    json.RawMessage `json:"value"`
-	Revision uint64          `json:"revision"` // of the last change; pass it as ?revision= to PUT
+	Revision uint64          `json:"revision"` // pass as ?revision= for a conditional PUT
 }
 
-// Settings is the answer to GET /v1/settings.
+// Settings is the response to GET /v1/settings.
 type Settings struct {
 	Meta
 	Settings []SettingEntry `json:"settings"` // sorted by key
 }
 
-// SettingEntry is one of them.
+// SettingEntry is an installation-wide setting with the index of its last change.
 type SettingEntry struct {
 	Key      string          `json:"key"`
 	Value    json.RawMessage `json:"value"`
 	Revision uint64          `json:"revision"`
 }
 
-// Version is the answer to GET /v1/version.
+// Version is the response to GET /v1/version.
 type Version struct {
 	Meta
 	Version string `json:"version"`
@@ -199,56 +201,56 @@ type Version struct {
 	Host    string `json:"host"`
 }
 
-// Alive is the answer to GET /v1/health: the daemon answers, which says nothing about clusters.
+// DaemonHealth is the response to GET /v1/health. It shows only that the daemon is running.
 type Alive struct {
 	Meta
 	Status string `json:"status"` // "ok"
 	Host   string `json:"host"`
 }
 
-// Live is what an instance's agent said in its last heartbeat.
+// LiveStatus is the status of an instance according to its last heartbeat.
 type Live struct {
 	Instance    string            `json:"instance"`
 	Host        string            `json:"host"`
 	Incarnation model.Incarnation `json:"incarnation"`
 	Role        Role              `json:"role"`
 	State       RunState          `json:"state"`
-	Open        bool              `json:"open"` // lets clients in
+	Open        bool              `json:"open"` // accepts client connections
 	Timeline    model.Timeline    `json:"timeline"`
-	LSN         model.LSN         `json:"lsn"`                       // flushed: written by a primary, received by a standby
-	LagBytes    *int64            `json:"lagBytes,omitempty"`        // behind the leader; missing when unknown
-	Streaming   bool              `json:"streaming"`                 // a standby receives from the leader
-	Doing       string            `json:"activity,omitempty"`        // slow work under way, with its progress
-	Problem     string            `json:"problem,omitempty"`         // what the agent cannot put right by itself
-	Full        bool              `json:"diskFull,omitempty"`        // the disk of its data has no room
-	Pending     []string          `json:"pendingRestart,omitempty"`  // settings that wait for a restart
-	Restarted   uint64            `json:"restarted,omitempty"`       // the last ordered restart that was carried out
-	Applied     uint64            `json:"appliedRevision,omitempty"` // revision of the declaration that it has taken over
-	Armed       bool              `json:"guardArmed,omitempty"`      // a guard would stop it at the end of its lease
-	Unguarded   string            `json:"guardError,omitempty"`      // of a leader by lease: why nobody would
-	Listed      model.Incarnation `json:"failsafePrimary,omitempty"` // the leader by lease whose place it may take
-	Archived    model.LSN         `json:"archived,omitempty"`        // of a leader: its log is archived up to here
-	// Unarchived says of a leader why its log is not archived, or not in time.
+	LSN         model.LSN         `json:"lsn"`                       // WAL flush position
+	LagBytes    *int64            `json:"lagBytes,omitempty"`        // behind the primary; nil if unknown
+	Streaming   bool              `json:"streaming"`                 // the WAL receiver is streaming
+	Doing       string            `json:"activity,omitempty"`        // long-running operation and its progress
+	Problem     string            `json:"problem,omitempty"`         // failure that needs an operator
+	Full        bool              `json:"diskFull,omitempty"`        // on the data directory's file system
+	Pending     []string          `json:"pendingRestart,omitempty"`  // parameters that need a restart
+	Restarted   uint64            `json:"restarted,omitempty"`       // last model.Instance.Restart carried out
+	Applied     uint64            `json:"appliedRevision,omitempty"` // spec revision in effect
+	Armed       bool              `json:"guardArmed,omitempty"`      // the guard stops it when its lease expires
+	Unguarded   string            `json:"guardError,omitempty"`      // why no guard enforces the primary's lease
+	Listed      model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
+	Archived    model.LSN         `json:"archived,omitempty"`        // end of the primary's archived WAL
+	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
 	Unarchived string `json:"archiveError,omitempty"`
-	// HoldsVacuum is of a leader: the slot that keeps VACUUM from removing old rows.
+	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
 	HoldsVacuum string `json:"vacuumBlocker,omitempty"`
-	AgeMs       int64  `json:"ageMs"` // since the heartbeat
+	AgeMs       int64  `json:"ageMs"` // age of the heartbeat
 }
 
-// Role is what a Postgres server is at present.
+// Role is the current replication role of a PostgreSQL instance.
 type Role string
 
-// The roles.
+// Values of Role.
 const (
 	RolePrimary Role = "primary"
 	RoleStandby Role = "standby"
-	RoleUnknown Role = "" // it does not run
+	RoleUnknown Role = "" // PostgreSQL is not running
 )
 
-// RunState is how far an instance has come.
+// RunState is the lifecycle state of an instance.
 type RunState string
 
-// The states of an instance.
+// Values of RunState.
 const (
 	StateRunning  RunState = "running"
 	StateStarting RunState = "starting"

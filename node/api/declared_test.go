@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestHealthPendingChanges: whatever is not yet as declared makes a cluster degraded, and is said.
+// A cluster that does not match its spec yet is degraded.
 func TestHealthPendingChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*api.HealthView)
@@ -18,37 +18,37 @@ func TestHealthPendingChanges(t *testing.T) {
 	}{
 		"a standby outside the rule": {func(v *api.HealthView) {
 			v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]
-		}, "commits cannot wait for shop-3 yet; why: it has not streamed well for long enough; ended by: shop-3 on host db3"},
-		"the same, blind": {func(v *api.HealthView) {
+		}, "shop-3 is not a synchronous standby yet; reason: it has not been streaming long enough; waiting for: shop-3 on host db3"},
+		"the same, no heartbeats": {func(v *api.HealthView) {
 			v.Leadership.Rule.Standbys, v.Blind, v.Live = v.Leadership.Rule.Standbys[:1], true, nil
-		}, "commits cannot wait for shop-3 yet"},
+		}, "shop-3 is not a synchronous standby yet"},
 		"more acknowledgements than wanted": {func(v *api.HealthView) {
 			v.Leadership.Rule.Acks = 2
-		}, "a commit waits for 2 standbys instead of 1; why: the rule is being changed"},
+		}, "commits wait for 2 standbys instead of 1; reason: the sync rule is changing"},
 		"a rule under way": {func(v *api.HealthView) {
 			v.Leadership.NextRule = &model.SyncRule{Primary: incarnation(1), Standbys: v.Leadership.Rule.Standbys, Acks: 1, Version: 9}
-		}, "what a commit waits for is being changed"},
+		}, "the sync rule is changing"},
 		"another mode": {func(v *api.HealthView) { v.Cluster.Spec.Durability.Mode = model.Lease }, "quorum mode instead of lease mode"},
 		"a standby by lease": {func(v *api.HealthView) {
 			useLeaseMode(v)
 			v.Live[2].Listed = incarnation(2)
-		}, "shop-3 cannot take over yet"},
-		"one too many": {func(v *api.HealthView) { v.Cluster.Spec.Instances = 2 }, "it has 3 instances instead of 2"},
+		}, "shop-3 is not a failover candidate yet"},
+		"one too many": {func(v *api.HealthView) { v.Cluster.Spec.Instances = 2 }, "the cluster has 3 instances instead of 2"},
 		"one leaves":   {func(v *api.HealthView) { v.Instances[2].Desired = model.DesiredRemoved }, "shop-3 is being removed"},
-		"a standby waits for a restart": {func(v *api.HealthView) {
+		"a standby has a pending restart": {func(v *api.HealthView) {
 			v.Live[1].Pending = []string{"max_connections", "shared_buffers"}
-		}, "shop-2 waits for a restart; why: it takes over max_connections, shared_buffers"},
-		"the leader, paused": {func(v *api.HealthView) {
+		}, "shop-2 has a pending restart; reason: changed parameters: max_connections, shared_buffers"},
+		"the primary, paused": {func(v *api.HealthView) {
 			v.Live[0].Pending, v.Leadership.Paused = []string{"shared_buffers"}, true
-		}, "it is restarted when automatic failover is resumed"},
-		"a new copy is ordered": {func(v *api.HealthView) { v.Instances[1].Reinit = true }, "shop-2 is to be copied anew; why: an operator ordered it"},
-		"a restart is ordered":  {func(v *api.HealthView) { v.Instances[1].PendingRestart = model.RestartRolling }, "shop-2 is to restart; why: an operator ordered it"},
-		"its host is drained":   {func(v *api.HealthView) { v.Drained = []string{"db2"} }, "shop-2 is to leave db2, which is drained"},
-		"a restart under way":   {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 restarts"},
-		"behind the declaration": {func(v *api.HealthView) {
+		}, "the instance restarts when automatic failover is resumed"},
+		"reinit requested": {func(v *api.HealthView) { v.Instances[1].Reinit = true }, "shop-2 will be reinitialized; reason: requested by an operator"},
+		"restart requested":  {func(v *api.HealthView) { v.Instances[1].PendingRestart = model.RestartRolling }, "shop-2 will be restarted; reason: requested by an operator"},
+		"its host is drained":   {func(v *api.HealthView) { v.Drained = []string{"db2"} }, "shop-2 will move off db2, which is drained"},
+		"a restart under way":   {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 is restarting"},
+		"behind the spec": {func(v *api.HealthView) {
 			v.Cluster.Revision = 7
 			v.Live[0].Applied, v.Live[1].Applied, v.Live[2].Applied = 7, 8, 6
-		}, "shop-3 has not taken over the declaration yet"},
+		}, "shop-3 has not applied the current spec yet"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := healthyView(3)
@@ -61,7 +61,6 @@ func TestHealthPendingChanges(t *testing.T) {
 	}
 }
 
-// TestNoSyncStandbyIsHealthy: nothing is missing of a standby for which no commit is to wait.
 func TestNoSyncStandbyIsHealthy(t *testing.T) {
 	v := healthyView(3)
 	v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]
@@ -85,7 +84,7 @@ func TestDuration(t *testing.T) {
 	}
 	for _, text := range []string{"", "7", "-1d", "1d-12h", "-3h", "7days", "99999999d"} {
 		if got, err := api.ParseDuration(text, "keep"); err == nil {
-			t.Errorf("%q passes as %s", text, got)
+			t.Errorf("ParseDuration(%q) = %s, want an error", text, got)
 		}
 	}
 }
@@ -105,7 +104,7 @@ func TestConnectionStrings(t *testing.T) {
 		t.Errorf("%+v\nwant %+v", got, want)
 	}
 	if got := api.ConnectionStrings(nil, api.Target{}); got != (api.Strings{}) {
-		t.Errorf("of nothing: %+v", got)
+		t.Errorf("without endpoints: %+v", got)
 	}
 	levels := []api.Level{api.LevelStopped, api.LevelDown, api.LevelWell, api.LevelDegraded}
 	slices.SortFunc(levels, func(a, b api.Level) int {

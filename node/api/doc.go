@@ -1,22 +1,22 @@
-// Package api holds what the REST API of pgctl says: the bodies of requests and answers, the judgement of
-// a cluster's health, and connection strings. The handlers are in server, the typed client in client;
-// openapi.yaml in server describes the same for others, and a test holds the two together.
+// Package api defines the request and response bodies of the pgctl REST API, and computes cluster health and
+// connection strings. Package server has the handlers and the OpenAPI document; package client has the Go
+// client.
 //
-// Bodies are JSON. Lengths of time are milliseconds in fields that end in Ms, positions in the log are
-// PostgreSQL's notation ("16/B374D848"), and times of day are RFC 3339.
+// Bodies are JSON. Fields ending in Ms are milliseconds, LSNs use PostgreSQL's notation ("16/B374D848"), and
+// timestamps are RFC 3339.
 package api
 
-// Prefix of every path of this version of the API.
+// Prefix is the path prefix of this API version.
 const Prefix = "/v1"
 
-// The headers that every answer carries.
+// Headers of every successful response.
 const (
-	HeaderIndex = "Pgctl-Index"  // of the state that the answer was made from
-	HeaderAge   = "Pgctl-Age-Ms" // how old that state may be; 0 for linearizable answers
+	HeaderIndex = "Pgctl-Index"  // see Meta.Index
+	HeaderAge   = "Pgctl-Age-Ms" // see Meta.AgeMs
 )
 
-// Meta says which state an answer was made from. It stands in every answer's body.
+// Meta identifies the state that a response was built from. Response bodies embed it.
 type Meta struct {
-	Index uint64 `json:"index"` // of the state; pass it as ?index= to wait for something newer
-	AgeMs int64  `json:"ageMs"` // how long ago the answering daemon last heard from the servers
+	Index uint64 `json:"index"` // pass as ?index= to wait for a newer state
+	AgeMs int64  `json:"ageMs"` // time since the state was known to be current; 0 for consistent reads
 }

@@ -9,47 +9,49 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Endpoints is the answer to GET /v1/clusters/{name}/endpoints: where to read and to write now.
+// Endpoints is the response to GET /v1/clusters/{name}/endpoints.
 type Endpoints struct {
 	Cluster   string      `json:"cluster"`
 	Epoch     model.Epoch `json:"epoch"`
 	Phase     model.Phase `json:"phase"`
-	Primary   *Endpoint   `json:"primary"` // null while nobody may be written to
+	Primary   *Endpoint   `json:"primary"` // nil while no instance accepts writes
 	Standbys  []Endpoint  `json:"standbys"`
 	ReadWrite Strings     `json:"readWrite"`
 	ReadOnly  Strings     `json:"readOnly"`
-	Meta                  // last: the server appends it to the rest, which it keeps ready
+	Meta                  // must be last: the server appends ageMs to a cached encoding
 }
 
-// Endpoint is one instance that takes connections.
+// Endpoint is the address of an instance.
 type Endpoint struct {
 	Instance   string `json:"instance"`
 	Host       string `json:"host"`
 	DataCenter string `json:"dataCenter,omitempty"`
 	Address    string `json:"address"`
 	Port       int    `json:"port"`
-	LagBytes   *int64 `json:"lagBytes,omitempty"` // of standbys; missing when unknown
+	LagBytes   *int64 `json:"lagBytes,omitempty"` // standbys only; nil if unknown
 }
 
-// Strings are connection strings without user and password. They name all instances and let the driver
-// find the right one, so that they stay right through a failover.
+// ConnStrings are multi-host connection strings without a password. The driver selects the instance, so they
+// remain valid after a failover.
 type Strings struct {
 	URI      string `json:"uri"`      // libpq
 	Keywords string `json:"keywords"` // libpq
 	JDBC     string `json:"jdbc"`
 }
 
-// Target is what a connection is wanted for.
+// Target selects the user, database and kind of instance for a connection string.
 type Target struct {
 	User     string // empty: the driver's default
 	Database string // empty: postgres
-	Replica  bool   // reads only; a standby where there is one
+	Replica  bool   // prefer a standby
 }
 
-// connectTimeout is after how many seconds a driver goes on to the next host: without it a dead one costs minutes.
+// connectTimeout is the number of seconds after which a driver tries the next host. Without it, an
+// unreachable host blocks for minutes.
 const connectTimeout = "3"
 
-// ConnectionStrings makes the strings for a target. The endpoints are tried in their order.
+// ConnectionStrings returns connection strings that try endpoints in order, or the zero value if there are
+// none.
 func ConnectionStrings(endpoints []Endpoint, target Target) Strings {
 	if len(endpoints) == 0 {
 		return Strings{}
@@ -84,7 +86,7 @@ func ConnectionStrings(endpoints []Endpoint, target Target) Strings {
 	}
 }
 
-// quoteKeyword writes a value as libpq's keyword strings want it.
+// quoteKeyword quotes a value for a libpq keyword/value string, if needed.
 func quoteKeyword(value string) string {
 	if value != "" && !strings.ContainsAny(value, ` '\`) {
 		return value

@@ -2,30 +2,30 @@ package api
 
 import "github.com/pgctl/pgctl/node/model"
 
-// Level is how well a cluster is.
+// Level is the health of a cluster.
 type Level string
 
-// The levels.
+// Values of Level.
 const (
 	LevelWell     Level = "healthy"
-	LevelDegraded Level = "degraded" // it works, with less redundancy or something to look at
-	LevelDown     Level = "down"     // it cannot be written to
-	LevelStopped  Level = "stopped"  // on purpose: no instances are wanted, or it is deleted
+	LevelDegraded Level = "degraded" // writable, but with reduced redundancy or not matching its spec
+	LevelDown     Level = "down"     // not writable
+	LevelStopped  Level = "stopped"  // deleted or scaled to zero
 )
 
-// Statuses is the answer to GET /v1/status.
+// Statuses is the response to GET /v1/status.
 type Statuses struct {
 	Meta
 	Clusters []ClusterStatus `json:"clusters"` // worst first, then by name
 }
 
-// Status is the answer to GET /v1/clusters/{name}/status.
+// Status is the response to GET /v1/clusters/{name}/status.
 type Status struct {
 	Meta
 	ClusterStatus
 }
 
-// ClusterStatus is the judgement of one cluster.
+// ClusterStatus is the health of a cluster, as computed by [Health].
 type ClusterStatus struct {
 	Name     string      `json:"name"`
 	Health   Level       `json:"health"`
@@ -34,27 +34,27 @@ type ClusterStatus struct {
 	Epoch    model.Epoch `json:"epoch,omitempty"`
 	Phase    model.Phase `json:"phase,omitempty"`
 	Problems []Problem   `json:"problems"`               // worst first
-	Blind    bool        `json:"noHeartbeats,omitempty"` // the daemon hears no heartbeats: only the replicated state was judged
+	Blind    bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
 }
 
-// Problem is one thing that is not well.
+// Problem is one reason why a cluster is not healthy.
 type Problem struct {
-	Level    Level   `json:"level"` // what it makes of the cluster: degraded or down
+	Level    Level   `json:"level"` // resulting health of the cluster
 	What     string  `json:"message"`
 	Why      string  `json:"reason,omitempty"`
-	Instance string  `json:"instance,omitempty"` // where it is
+	Instance string  `json:"instance,omitempty"` // affected instance
 	Host     string  `json:"host,omitempty"`
-	EndedBy  []Place `json:"waitingFor,omitempty"` // who would end it by coming back or by going on
-	Do       string  `json:"hint,omitempty"`       // what an operator can do
+	EndedBy  []Place `json:"waitingFor,omitempty"` // instances whose return or progress would resolve it
+	Do       string  `json:"hint,omitempty"`       // suggested action
 }
 
-// Place is an instance on its host.
+// InstanceRef names an instance and its host.
 type Place struct {
 	Instance string `json:"instance"`
 	Host     string `json:"host"`
 }
 
-// String is "shop-1 on host db1".
+// String returns text such as "shop-1 on host db1".
 func (p Place) String() string { return p.Instance + " on host " + p.Host }
 
 // severity orders levels; higher is worse.
@@ -70,5 +70,5 @@ func (l Level) severity() int {
 	return 0
 }
 
-// Worse says whether l is a worse level than other.
+// Worse reports whether l is more severe than other. The order is stopped, healthy, degraded, down.
 func (l Level) Worse(other Level) bool { return l.severity() > other.severity() }

@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// healthyView is a healthy cluster of three, whose first instance leads; tests break it.
+// healthyView returns a healthy cluster of n instances, with the first as primary.
 func healthyView(n int) api.HealthView {
 	v := api.HealthView{
 		Cluster: &model.Cluster{Name: "shop", Spec: model.ClusterSpec{
@@ -43,23 +43,23 @@ func healthyView(n int) api.HealthView {
 	return v
 }
 
-func incarnation(n int) model.Incarnation { return model.Incarnation(fmt.Sprintf("life000%d", n)) }
+func incarnation(n int) model.Incarnation { return model.Incarnation(fmt.Sprintf("inca000%d", n)) }
 
-// stopHeartbeats makes hosts silent for nine seconds; what they said before stays.
+// stopHeartbeats makes the last heartbeats of the hosts nine seconds old.
 func stopHeartbeats(v *api.HealthView, hosts ...int) {
 	for _, n := range hosts {
 		v.Live[n-1].AgeMs = 9000
 	}
 }
 
-// stop stops every server.
+// stop stops all instances.
 func stop(v *api.HealthView) {
 	for i := range v.Live {
 		v.Live[i].State = api.StateStopped
 	}
 }
 
-// recruit takes the leader away.
+// recruit starts an election.
 func recruit(v *api.HealthView) {
 	v.Leadership.Phase, v.Leadership.Primary, v.Leadership.Epoch = model.Recruiting, "", 5
 	for i := range v.Live {
@@ -67,7 +67,7 @@ func recruit(v *api.HealthView) {
 	}
 }
 
-// useLeaseMode makes commits wait for nobody.
+// useLeaseMode switches to asynchronous replication.
 func useLeaseMode(v *api.HealthView) {
 	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = model.Lease, model.Lease
 	v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
@@ -81,31 +81,31 @@ func TestHealth(t *testing.T) {
 		change     func(*api.HealthView)
 		health     api.Level
 		has        []string // in the text of summary and problems
-		waitingFor string   // by whom the first problem is ended
+		waitingFor string   // instances that the first problem is waiting for
 	}{
-		{"well", 3, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 leads; a commit waits for 1 of 2 standbys"}, ""},
-		{"one instance", 1, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 leads"}, ""},
+		{"healthy", 3, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 is primary; commits wait for 1 of 2 standbys"}, ""},
+		{"one instance", 1, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 is primary"}, ""},
 		{"asynchronous", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
-		}, api.LevelWell, []string{"commits wait for nobody"}, ""},
+		}, api.LevelWell, []string{"replication is asynchronous"}, ""},
 		{"asynchronous, without a guard", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
 			v.Live[0].Unguarded = "the guard has been silent for 7s"
-		}, api.LevelDegraded, []string{"no guard watches the leader shop-1", "silent for 7s", "start pgctl-guard on host db1"}, "shop-1 on host db1"},
-		{"asynchronous, the leader is lost", 2, func(v *api.HealthView) {
+		}, api.LevelDegraded, []string{"no guard is watching primary shop-1", "silent for 7s", "start pgctl-guard on host db1"}, "shop-1 on host db1"},
+		{"asynchronous, the primary is lost", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
 			recruit(v)
 			stopHeartbeats(v, 1)
-		}, api.LevelDown, []string{"a new one is being elected"}, ""},
-		{"asynchronous, lost before anybody may take over", 2, func(v *api.HealthView) {
+		}, api.LevelDown, []string{"an election is in progress"}, ""},
+		{"asynchronous, lost before the first failsafe check", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
 			recruit(v)
 			stopHeartbeats(v, 1)
 			v.Live[1].Listed = ""
-		}, api.LevelDown, []string{"cannot elect one", "shop-1 may go on alone", "start db1"}, "shop-1 on host db1"},
+		}, api.LevelDown, []string{"cannot elect one", "shop-1 may still accept writes", "start db1"}, "shop-1 on host db1"},
 		{"not archived", 3, func(v *api.HealthView) {
 			v.Cluster.Spec.Archive.Dir, v.Live[0].Unarchived = "/mnt/archive", "nothing was archived for 2m0s"
-		}, api.LevelDegraded, []string{"the log of shop is not archived", "for 2m0s", "/mnt/archive is there on host db1"}, ""},
+		}, api.LevelDegraded, []string{"WAL of shop is not being archived", "for 2m0s", "/mnt/archive exists on host db1"}, ""},
 		{"deleted", 3, func(v *api.HealthView) {
 			v.Cluster.Deleted = &model.Deletion{At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour}
 			stop(v)
@@ -118,136 +118,136 @@ func TestHealth(t *testing.T) {
 		{"stopped", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 0; stop(v) }, api.LevelStopped, []string{"numberOfInstances is 0"}, ""},
 		{
 			"nothing placed", 3, func(v *api.HealthView) { v.Leadership, v.Instances = nil, nil }, api.LevelDown,
-			[]string{"no instance has a host yet", "pgctl events shop"},
+			[]string{"no instance has been placed on a host yet", "pgctl events shop"},
 			"",
 		},
 		{
 			"some not placed", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 4 }, api.LevelDegraded,
-			[]string{"3 of 4 instances have a host"},
+			[]string{"3 of 4 instances are placed"},
 			"",
 		},
 		{"bootstrapping", 3, func(v *api.HealthView) {
 			v.Leadership.Phase = model.Bootstrapping
 			v.Live[0].State, v.Live[0].Doing = api.StateCreating, "initdb"
-		}, api.LevelDown, []string{"it is being created", "initdb"}, "shop-1 on host db1"},
+		}, api.LevelDown, []string{"the cluster is being created", "initdb"}, "shop-1 on host db1"},
 		{"bootstrapping on a dead host", 3, func(v *api.HealthView) {
 			v.Leadership.Phase = model.Bootstrapping
 			stopHeartbeats(v, 1)
-		}, api.LevelDown, []string{"host db1 was last heard 9s ago"}, "shop-1 on host db1"},
+		}, api.LevelDown, []string{"host db1 sent its last heartbeat 9s ago"}, "shop-1 on host db1"},
 		{
 			"gathers members", 3, func(v *api.HealthView) { v.Leadership.Serving, v.Live[0].Open = false, false }, api.LevelDown,
-			[]string{"waits for its members", "opens when 1 standby has caught up"},
+			[]string{"waiting for its standbys", "once 1 standby has caught up"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
 			"closed", 3, func(v *api.HealthView) { v.Live[0].Open = false }, api.LevelDown,
-			[]string{"the leader shop-1 lets no clients in"},
+			[]string{"primary shop-1 is not accepting connections"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"commits wait", 3, func(v *api.HealthView) { v.Live[1].Streaming, v.Live[2].Streaming = false, false }, api.LevelDown,
-			[]string{"commits wait", "1 standby must acknowledge, and 0 of shop-2, shop-3 stream"},
+			"commits are blocked", 3, func(v *api.HealthView) { v.Live[1].Streaming, v.Live[2].Streaming = false, false }, api.LevelDown,
+			[]string{"commits are blocked", "1 standby must acknowledge, and 0 of shop-2, shop-3 are streaming"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"daemon of the leader dead", 3, func(v *api.HealthView) { stopHeartbeats(v, 1) }, api.LevelDegraded,
-			[]string{"Postgres serves on", "start pgctl on host db1"},
+			"daemon of the primary dead", 3, func(v *api.HealthView) { stopHeartbeats(v, 1) }, api.LevelDegraded,
+			[]string{"but PostgreSQL is still running", "start pgctl on host db1"},
 			"shop-1 on host db1",
 		},
 		{
-			"leader dead, just so", 3, func(v *api.HealthView) {
+			"primary dead", 3, func(v *api.HealthView) {
 				stopHeartbeats(v, 1)
 				v.Live[1].Streaming, v.Live[2].Streaming = false, false
 			}, api.LevelDown,
-			[]string{"the leader shop-1 does not serve", "wait: another instance is made the leader"},
+			[]string{"primary shop-1 is unavailable", "wait for automatic failover"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"leader failed, paused", 3, func(v *api.HealthView) {
+			"primary failed, paused", 3, func(v *api.HealthView) {
 				v.Live[0].State, v.Leadership.Paused = api.StateFailed, true
 			}, api.LevelDown,
-			[]string{"its Postgres is failed", "pgctl failover shop --to shop-2", "automatic failover is paused"},
+			[]string{"PostgreSQL state: failed", "pgctl failover shop --to shop-2", "automatic failover is paused"},
 			"shop-1 on host db1",
 		},
 		{
-			"leader and a standby dead", 3, func(v *api.HealthView) { stopHeartbeats(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
-			[]string{"no other can lead: acknowledged commits may be on instances that are not heard: needed are shop-1, or 1 " +
+			"primary and a standby dead", 3, func(v *api.HealthView) { stopHeartbeats(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
+			[]string{"no standby can be promoted: acknowledged commits may be on unreachable instances: the election needs shop-1, or 1 " +
 				"more of shop-2", "start db1 or db2", "--to shop-3 --allow-data-loss"},
 			"shop-1 on host db1; shop-2 on host db2",
 		},
 		{
-			"leader's disk", 3, func(v *api.HealthView) { v.Live[0].Problem = "no space left on /var/lib/pgctl" }, api.LevelDown,
+			"primary's disk", 3, func(v *api.HealthView) { v.Live[0].Problem = "no space left on /var/lib/pgctl" }, api.LevelDown,
 			[]string{"no space left on /var/lib/pgctl"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{"all disks", 2, func(v *api.HealthView) {
 			v.Live[0].Full, v.Live[1].Full = true, true
 		}, api.LevelDown, []string{
-			"the disk of the leader shop-1 is full", "make room on host db1", "the disk of shop-2 is full", "make room on host db2",
+			"the disk of primary shop-1 is full", "free disk space on host db1", "the disk of shop-2 is full", "free disk space on host db2",
 		}, "shop-1 on host db1"},
 		{
-			"leader assigned nowhere", 3, func(v *api.HealthView) { v.Leadership.Primary = "nowhere1" }, api.LevelDown,
-			[]string{"the leader has no instance"},
+			"primary assigned nowhere", 3, func(v *api.HealthView) { v.Leadership.Primary = "nowhere1" }, api.LevelDown,
+			[]string{"the primary has no instance"},
 			"",
 		},
 		{
 			"standby silent", 3, func(v *api.HealthView) { stopHeartbeats(v, 3) }, api.LevelDegraded,
-			[]string{"shop-3 is no standby at present", "host db3 was last heard 9s ago", "start host db3"},
+			[]string{"shop-3 is unavailable", "host db3 sent its last heartbeat 9s ago", "start host db3"},
 			"shop-3 on host db3",
 		},
 		{
-			"standby never heard", 3, func(v *api.HealthView) { v.Live = v.Live[:2] }, api.LevelDegraded,
-			[]string{"nothing was heard of it yet from host db3"},
+			"standby never reported", 3, func(v *api.HealthView) { v.Live = v.Live[:2] }, api.LevelDegraded,
+			[]string{"no status received yet from host db3"},
 			"shop-3 on host db3",
 		},
-		{"standby copies", 3, func(v *api.HealthView) {
+		{"standby cloning", 3, func(v *api.HealthView) {
 			v.Live[2].State, v.Live[2].Doing, v.Live[2].Streaming = api.StateCreating, "base backup 43 %", false
 		}, api.LevelDegraded, []string{"shop-3 is not ready yet", "base backup 43 %"}, "shop-3 on host db3"},
 		{
 			"standby does not follow", 3, func(v *api.HealthView) { v.Live[2].Streaming = false }, api.LevelDegraded,
-			[]string{"shop-3 does not follow the leader"},
+			[]string{"shop-3 is not streaming from the primary"},
 			"shop-3 on host db3",
 		},
 		{"alone", 2, func(v *api.HealthView) {
 			v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
 			stopHeartbeats(v, 2)
-		}, api.LevelDegraded, []string{"commits are on the leader alone", "only shop-1 can lead"}, "shop-2 on host db2"},
+		}, api.LevelDegraded, []string{"there is no synchronous standby", "only shop-1 is sure to have all commits"}, "shop-2 on host db2"},
 		{
 			"fewer than wanted", 5, func(v *api.HealthView) {
 				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 1, []model.Incarnation{incarnation(2)}
 			}, api.LevelDegraded,
-			[]string{"a commit waits for 1 standby instead of 2"},
+			[]string{"commits wait for 1 standby instead of 2"},
 			"shop-3 on host db3; shop-4 on host db4; shop-5 on host db5",
 		},
 		{
 			"recruiting", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 1) }, api.LevelDown,
-			[]string{"it has no leader", "a new one is being elected"},
+			[]string{"the cluster has no primary", "an election is in progress"},
 			"",
 		},
 		{
-			"recruiting, who may lead catches up", 3, func(v *api.HealthView) {
+			"recruiting, candidate catches up", 3, func(v *api.HealthView) {
 				recruit(v)
 				stopHeartbeats(v, 1)
 				v.Leadership.CatchUp = &model.CatchUp{Incarnation: incarnation(3), From: incarnation(2)}
 			}, api.LevelDown,
-			[]string{"it has no leader", "shop-3 may lead, and fetches first what shop-2 has"},
+			[]string{"the cluster has no primary", "shop-3 is fetching WAL from shop-2 before promotion"},
 			"shop-3 on host db3; shop-2 on host db2",
 		},
 		{
 			"recruiting, too few", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 1, 3) }, api.LevelDown,
 			[]string{
-				"cannot elect one", "needed are shop-1, or 1 more of shop-3", "start db1 or db3",
+				"cannot elect one", "the election needs shop-1, or 1 more of shop-3", "start db1 or db3",
 				"pgctl failover shop --to shop-2 --allow-data-loss",
 			},
 			"shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"recruiting, the leader alone is enough", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 2, 3) }, api.LevelDown,
-			[]string{"a new one is being elected"},
+			"recruiting, the primary alone is enough", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 2, 3) }, api.LevelDown,
+			[]string{"an election is in progress"},
 			"",
 		},
 		{
-			"led alone and died", 2, func(v *api.HealthView) {
+			"primary without sync standby died", 2, func(v *api.HealthView) {
 				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
 				recruit(v)
 				stopHeartbeats(v, 1)
@@ -256,7 +256,7 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1",
 		},
 		{
-			"a lost life counts", 3, func(v *api.HealthView) {
+			"a lost incarnation counts", 3, func(v *api.HealthView) {
 				recruit(v)
 				stopHeartbeats(v, 1)
 				v.Leadership.Rule.Standbys, v.Leadership.Rule.Lost = []model.Incarnation{incarnation(2)}, []model.Incarnation{incarnation(3)}
@@ -271,7 +271,7 @@ func TestHealth(t *testing.T) {
 			v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
 			v.Leadership.Joint = &joint
 		}, api.LevelDown, []string{"cannot elect one"}, "shop-1 on host db1; shop-3 on host db3"},
-		{"a copy is no recruit", 3, func(v *api.HealthView) {
+		{"a cloning standby cannot vote", 3, func(v *api.HealthView) {
 			recruit(v)
 			stopHeartbeats(v, 1)
 			v.Live[2].State = api.StateCreating
@@ -279,7 +279,7 @@ func TestHealth(t *testing.T) {
 		{"switchover", 3, func(v *api.HealthView) {
 			recruit(v)
 			v.Leadership.Switchover = &model.Switchover{From: incarnation(1), To: incarnation(2)}
-		}, api.LevelDown, []string{"a switchover to shop-2 is under way"}, "shop-2 on host db2"},
+		}, api.LevelDown, []string{"a switchover to shop-2 is in progress"}, "shop-2 on host db2"},
 		{
 			"promoting", 3, func(v *api.HealthView) {
 				recruit(v)
@@ -292,7 +292,7 @@ func TestHealth(t *testing.T) {
 			recruit(v)
 			v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
 			stopHeartbeats(v, 2)
-		}, api.LevelDown, []string{"another one is chosen within seconds"}, "shop-2 on host db2; shop-1 on host db1; shop-3 on host db3"},
+		}, api.LevelDown, []string{"another instance is elected within seconds"}, "shop-2 on host db2; shop-1 on host db1; shop-3 on host db3"},
 		{
 			"promoting, for the second time", 3, func(v *api.HealthView) {
 				recruit(v)
@@ -301,29 +301,29 @@ func TestHealth(t *testing.T) {
 					{Timeline: 3, Primary: incarnation(2), State: model.TimelineFailed}, {Timeline: 4, Primary: incarnation(2), State: model.TimelineAllocated},
 				}
 			}, api.LevelDown,
-			[]string{"shop-2 could not be promoted, and is tried again", "look at its log on host db2", "--allow-data-loss"},
+			[]string{"shop-2 could not be promoted; retrying", "check the PostgreSQL log on host db2", "--allow-data-loss"},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"restored, and it serves on", 3, func(v *api.HealthView) { v.Leadership.Phase = model.Unknown }, api.LevelDegraded,
-			[]string{"shop-1 serves, but its leadership is not confirmed"},
+			"restored, primary still running", 3, func(v *api.HealthView) { v.Leadership.Phase = model.Unknown }, api.LevelDegraded,
+			[]string{"shop-1 is running as primary, but its primaryship is not confirmed"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"restored, nobody serves", 3, func(v *api.HealthView) {
+			"restored, no primary", 3, func(v *api.HealthView) {
 				recruit(v)
 				v.Leadership.Phase = model.Unknown
 				v.Live[0].Role = api.RoleStandby
 				v.Live[1].LSN = 5000
 			}, api.LevelDown,
-			[]string{"nobody knows who leads", "pgctl failover shop --to shop-2"},
+			[]string{"the primary is unknown", "pgctl failover shop --to shop-2"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{"paused", 3, func(v *api.HealthView) { v.Leadership.Paused = true }, api.LevelDegraded, []string{"failover is paused"}, ""},
-		{"blind", 3, func(v *api.HealthView) { v.Blind, v.Live = true, nil }, api.LevelWell, []string{"hears no heartbeats"}, ""},
+		{"no heartbeats", 3, func(v *api.HealthView) { v.Blind, v.Live = true, nil }, api.LevelWell, []string{"no heartbeat data"}, ""},
 		{
-			"blind, recruiting", 3, func(v *api.HealthView) { recruit(v); v.Blind, v.Live = true, nil }, api.LevelDown,
-			[]string{"it has no leader"},
+			"no heartbeats, recruiting", 3, func(v *api.HealthView) { recruit(v); v.Blind, v.Live = true, nil }, api.LevelDown,
+			[]string{"the cluster has no primary"},
 			"",
 		},
 	} {
@@ -341,7 +341,7 @@ func TestHealth(t *testing.T) {
 				}
 			}
 			if len(got.Problems) > 0 && formatRefs(got.Problems[0].EndedBy) != c.waitingFor {
-				t.Errorf("ended by %q, want %q", formatRefs(got.Problems[0].EndedBy), c.waitingFor)
+				t.Errorf("waiting for %q, want %q", formatRefs(got.Problems[0].EndedBy), c.waitingFor)
 			}
 		})
 	}
@@ -350,7 +350,7 @@ func TestHealth(t *testing.T) {
 func describe(problems []api.Problem) string {
 	var b strings.Builder
 	for _, p := range problems {
-		fmt.Fprintf(&b, "%s: %s; why: %s; ended by: %s; do: %s\n", p.Level, p.What, p.Why, formatRefs(p.EndedBy), p.Do)
+		fmt.Fprintf(&b, "%s: %s; reason: %s; waiting for: %s; hint: %s\n", p.Level, p.What, p.Why, formatRefs(p.EndedBy), p.Do)
 	}
 	return b.String()
 }
@@ -363,7 +363,6 @@ func formatRefs(list []api.Place) string {
 	return strings.Join(out, "; ")
 }
 
-// TestHealthInvariants: whatever is the case, the judgement is consistent, and the same when asked again.
 func TestHealthInvariants(t *testing.T) {
 	phases := []model.Phase{model.Bootstrapping, model.Steady, model.Recruiting, model.Promoting, model.Unknown}
 	states := []api.RunState{api.StateRunning, api.StateStarting, api.StateStopped, api.StateCreating, api.StateFailed}
@@ -372,7 +371,7 @@ func TestHealthInvariants(t *testing.T) {
 		v := healthyView(n)
 		l := v.Leadership
 		l.Phase = rapid.SampledFrom(phases).Draw(t, "phase")
-		l.Primary = incarnation(rapid.IntRange(0, n).Draw(t, "leader"))
+		l.Primary = incarnation(rapid.IntRange(0, n).Draw(t, "primary"))
 		l.Serving, l.Paused, v.Blind = rapid.Bool().Draw(t, "s"), rapid.Bool().Draw(t, "p"), rapid.Bool().Draw(t, "b")
 		l.Rule.Acks = rapid.IntRange(0, n-1).Draw(t, "acks")
 		for i := range v.Live {
@@ -383,7 +382,7 @@ func TestHealthInvariants(t *testing.T) {
 		v.Live = v.Live[:rapid.IntRange(0, n).Draw(t, "heard")]
 		got, again := api.Health(v), api.Health(v)
 		if describe(got.Problems) != describe(again.Problems) {
-			t.Fatalf("asked again it says something else")
+			t.Fatalf("Health is not deterministic")
 		}
 		if (got.Health == api.LevelWell) != (len(got.Problems) == 0) || got.Summary == "" {
 			t.Fatalf("%s with %d problems: %q", got.Health, len(got.Problems), got.Summary)

@@ -2,25 +2,25 @@ package api
 
 import "time"
 
-// OrderKind says what an Order asks for.
+// MaintenanceAction is the operation of a MaintenanceRequest.
 type OrderKind string
 
-// The kinds of orders.
+// Values of MaintenanceAction.
 const (
-	OrderPause      OrderKind = "pause"      // a leader that is lost is not replaced
-	OrderResume     OrderKind = "resume"     // it is again
-	OrderReload     OrderKind = "reload"     // all servers read their files again
-	OrderRestart    OrderKind = "restart"    // one server after the other, standbys first
-	OrderReinit     OrderKind = "reinit"     // an instance is copied anew
-	OrderSwitchover OrderKind = "switchover" // at a time
-	OrderCancel     OrderKind = "cancel"     // what is scheduled
+	OrderPause      OrderKind = "pause"      // disable automatic failover
+	OrderResume     OrderKind = "resume"     // enable automatic failover
+	OrderReload     OrderKind = "reload"     // reload the configuration of all instances
+	OrderRestart    OrderKind = "restart"    // restart instances one at a time, standbys first
+	OrderReinit     OrderKind = "reinit"     // reinitialize a standby from a base backup
+	OrderSwitchover OrderKind = "switchover" // schedule a switchover
+	OrderCancel     OrderKind = "cancel"     // cancel the scheduled task or pending restarts
 )
 
-// Order is the body of POST /v1/clusters/{name}/orders.
+// MaintenanceRequest is the body of POST /v1/clusters/{name}/orders.
 type Order struct {
 	Do       OrderKind  `json:"action"`
-	Instance string     `json:"instance,omitempty"` // restart, reinit: which; switchover: who is to lead
-	Rolling  bool       `json:"rolling,omitempty"`  // restart: the leader hands over instead of restarting where it is
-	Pending  bool       `json:"pending,omitempty"`  // restart: only those whose settings wait for it
-	At       *time.Time `json:"at,omitempty"`       // restart, switchover: then, instead of now
+	Instance string     `json:"instance,omitempty"` // instance to restart, reinitialize or promote
+	Rolling  bool       `json:"rolling,omitempty"`  // switch over before restarting the primary
+	Pending  bool       `json:"pending,omitempty"`  // restart only instances with pending_restart parameters
+	At       *time.Time `json:"at,omitempty"`       // schedules a restart or switchover
 }

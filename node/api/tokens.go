@@ -6,26 +6,26 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Tokens is the answer to GET /v1/tokens.
+// Tokens is the response to GET /v1/tokens.
 type Tokens struct {
 	Meta
 	Tokens []TokenEntry `json:"tokens"` // sorted by name
 }
 
-// TokenEntry is a token without its text, which nobody knows any more.
+// TokenEntry describes a token. Its secret text is not stored.
 type TokenEntry struct {
 	model.Caller
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"`
 }
 
-// TokenWish is the body of POST /v1/tokens.
+// TokenRequest is the body of POST /v1/tokens.
 type TokenWish struct {
 	model.Caller
-	Expires string `json:"expires,omitempty"` // how long it is valid, such as 720h or 30d; 90d by default
+	Expires string `json:"expires,omitempty"` // validity, such as 720h or 30d; default 90d
 }
 
-// NewToken is the answer to that: the only time that the text is shown.
+// NewToken is the response to POST /v1/tokens, the only one that contains the token's text.
 type NewToken struct {
 	Meta
 	model.Caller
@@ -33,13 +33,13 @@ type NewToken struct {
 	Text    string    `json:"text"`
 }
 
-// Audit is the answer to GET /v1/audit.
+// AuditLog is the response to GET /v1/audit.
 type Audit struct {
 	Meta
-	AuditEntries []model.AuditEntry `json:"entries"` // the newest, oldest first
+	AuditEntries []model.AuditEntry `json:"entries"` // most recent entries, oldest first
 }
 
-// CA is the answer to GET /v1/authority: what the servers renew hosts' certificates with.
+// CA is the response to GET /v1/authority: the intermediate CA that signs host certificates.
 type CA struct {
 	Meta
 	Certificate string `json:"certificate"` // PEM
@@ -47,11 +47,11 @@ type CA struct {
 
 // CAKey is the body of PUT /v1/authority.
 type CAKey struct {
-	Certificate string `json:"certificate"` // PEM; signed by the installation's authority
-	Key         string `json:"key"`         // PEM; kept encrypted
+	Certificate string `json:"certificate"` // PEM; signed by the root CA
+	Key         string `json:"key"`         // PEM; stored encrypted
 }
 
-// Replaced is the body of POST /v1/hosts/{name}/replaced.
+// ReplaceHostRequest is the body of POST /v1/hosts/{name}/replaced.
 type Replaced struct {
 	Fingerprint string `json:"fingerprint"` // SHA-256 of the new machine's certificate, hexadecimal
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// CA implements server.Authority.
+// CA implements server.CA.
 func (w *World) CA() (string, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if value, ok := w.state.Settings["authority"]; ok {
 		return string(value.Text), nil
 	}
-	return "", model.Errorf(model.CodeNotFound, "the servers have no authority")
+	return "", model.Errorf(model.CodeNotFound, "no host CA is configured")
 }
 
-// SetCA implements server.Authority.
+// SetCA implements server.CA.
 func (w *World) SetCA(ctx context.Context, certificate, _ string) (uint64, error) {
 	return w.PutSetting(ctx, "authority", json.RawMessage(certificate), nil)
 }
@@ -37,17 +37,20 @@ func (w *World) Admit(_ context.Context, request api.Newcomer) (api.Admission, e
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if slices.ContainsFunc(w.state.Hosts, func(h *model.Host) bool { return h.Name == request.Name }) {
-		return api.Admission{}, model.Errorf(model.CodeConflict, "there is a host %s already", request.Name)
+		return api.Admission{}, model.Errorf(model.CodeConflict, "host %s already exists", request.Name)
 	}
-	return api.Admission{Certificate: "its own", CA: "ours", GossipKey: "a secret", Servers: []api.HostAddress{{Name: "db-1", Address: "10.0.0.11"}}}, nil
+	return api.Admission{
+		Certificate: "host certificate", CA: "CA certificate", GossipKey: "gossip key",
+		Servers: []api.HostAddress{{Name: "db-1", Address: "10.0.0.11"}},
+	}, nil
 }
 
-// Revoke implements server.Authority.
+// Revoke implements server.CA.
 func (w *World) Revoke(context.Context, string) (uint64, error) {
 	return w.Change(func(*Facts) {}), nil
 }
 
-// RecordAuditEntry implements server.AuditWriter. Other tests count changes: this is none.
+// RecordAuditEntry implements server.AuditWriter. It does not advance the index, which tests compare.
 func (w *World) RecordAuditEntry(_ context.Context, auditEntry model.AuditEntry, _ ...model.Event) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// injectedError is what writes answer at present.
+// injectedError returns the error set by Fail.
 func (w *World) injectedError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -33,7 +33,7 @@ func (w *World) PutCluster(_ context.Context, cluster model.Cluster) (uint64, er
 	}
 	index := w.Change(func(f *Facts) {
 		if old, ok := f.Clusters[cluster.Name]; ok && old.Revision != cluster.Revision {
-			err = model.Errorf(model.CodeConflict, "cluster %s was changed meanwhile", cluster.Name)
+			err = model.Errorf(model.CodeConflict, "cluster %s was modified concurrently", cluster.Name)
 			return
 		}
 		if cluster.Port == 0 {
@@ -69,7 +69,7 @@ func (w *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
 			state = api.StateStopped
 		}
 	})
-	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { // they obey at once
+	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { // takes effect immediately
 		for i := range live {
 			if strings.HasPrefix(live[i].Instance, name+"-") {
 				live[i].State, live[i].Applied = state, index
@@ -92,20 +92,20 @@ func (w *World) PutSetting(_ context.Context, key string, value json.RawMessage,
 	return index, err
 }
 
-// document is the little language of manifests here; the real one is not the API's business.
+// document is a simplified manifest, which keeps API tests independent of the real format.
 type document struct {
 	Name       string            `json:"name"`
 	Version    int               `json:"version"`
 	Instances  int               `json:"instances"`
 	Parameters map[string]string `json:"parameters"`
-	Size       string            `json:"size"` // means nothing: a warning
+	Size       string            `json:"size"` // ignored with a warning
 }
 
 // Parse implements server.Manifests: documents are a YAML list.
 func (w *World) Parse(name string, body []byte) ([]server.Document, error) {
 	var list []document
 	if err := yaml.UnmarshalStrict(body, &list); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "%s:1: this is no manifest", name).WithHint("write a list")
+		return nil, model.Errorf(model.CodeInvalid, "%s:1: invalid manifest", name).WithHint("write a list")
 	}
 	var out []server.Document
 	for _, d := range list {
@@ -160,7 +160,7 @@ func (w *World) Plan(_ context.Context, _ server.State, current, desired *model.
 	return plan, nil
 }
 
-// Switchover implements server.Operator: it is done at once.
+// Switchover implements server.Operator. It completes immediately.
 func (w *World) Switchover(_ context.Context, cluster, to string) (uint64, error) {
 	if err := w.injectedError(); err != nil {
 		return 0, err
@@ -168,7 +168,7 @@ func (w *World) Switchover(_ context.Context, cluster, to string) (uint64, error
 	return w.promote(cluster, to), nil
 }
 
-// promote makes an instance, or the second one, the leader of the next epoch.
+// promote starts a new epoch with the instance to as primary. The default is the second instance.
 func (w *World) promote(cluster, to string) uint64 {
 	if to == "" {
 		to = cluster + "-2"
@@ -193,7 +193,7 @@ func (w *World) promote(cluster, to string) uint64 {
 		l.Epoch++
 		f.Events = append(f.Events, model.Event{
 			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: to, Epoch: l.Epoch,
-			Kind: "leader.steady", Message: "leads",
+			Kind: "primary.steady", Message: "is primary",
 		})
 	})
 }
@@ -201,13 +201,13 @@ func (w *World) promote(cluster, to string) uint64 {
 // Failover implements server.Operator.
 func (w *World) Failover(_ context.Context, cluster string, request api.Move) (uint64, error) {
 	if !request.AllowDataLoss {
-		return 0, model.Errorf(model.CodeRefused, "the leader of %s is healthy", cluster).
-			WithHint("pgctl switchover %s loses nothing", cluster)
+		return 0, model.Errorf(model.CodeRefused, "the primary of %s is healthy", cluster).
+			WithHint("use pgctl switchover %s", cluster)
 	}
 	return w.promote(cluster, request.To), nil
 }
 
-// DrainHost implements server.HostWriter: nothing moves.
+// DrainHost implements server.HostWriter. It does not move instances.
 func (w *World) DrainHost(_ context.Context, name string, drained bool) (uint64, error) {
 	if err := w.injectedError(); err != nil {
 		return 0, err
@@ -233,7 +233,7 @@ func (w *World) RemoveHost(_ context.Context, name string) (uint64, error) {
 	}), nil
 }
 
-// Order implements server.Operator: pauses are done at once, other orders are only remembered.
+// RequestMaintenance implements server.Operator. It records an event; only pause and resume take effect.
 func (w *World) Order(_ context.Context, cluster string, request api.Order) (uint64, error) {
 	if err := w.injectedError(); err != nil {
 		return 0, err
@@ -310,7 +310,7 @@ func (w *World) Servers(context.Context) (api.Servers, error) {
 // Recover implements server.Servers.
 func (w *World) Recover(_ context.Context, lost []string) (uint64, error) {
 	if !slices.Equal(lost, []string{"db2"}) {
-		return 0, model.Errorf(model.CodeConflict, "given up for good: db2").At("lost")
+		return 0, model.Errorf(model.CodeConflict, "lost servers must be named: db2").At("lost")
 	}
 	return 8, w.injectedError()
 }
@@ -331,7 +331,7 @@ func (w *World) Restore(_ context.Context, from io.Reader) error {
 		return err
 	}
 	if string(text) != "snapshot of the world" {
-		return model.Errorf(model.CodeInvalid, "this is no snapshot of pgctl")
+		return model.Errorf(model.CodeInvalid, "not a pgctl snapshot")
 	}
 	w.Change(func(f *Facts) {
 		for _, l := range f.Leaderships {

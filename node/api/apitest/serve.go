@@ -23,14 +23,14 @@ import (
 	"github.com/pgctl/pgctl/node/api/server"
 )
 
-// CA signs certificates of a test.
+// CA issues certificates for a test.
 type CA struct {
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// NewCA writes ca.pem into a folder.
+// NewCA creates a CA and writes ca.pem to dir.
 func NewCA(tb testing.TB, dir string) *CA {
 	tb.Helper()
 	a := &CA{dir: dir}
@@ -38,7 +38,7 @@ func NewCA(tb testing.TB, dir string) *CA {
 	return a
 }
 
-// Issue writes NAME.pem and NAME-key.pem into the folder.
+// Issue writes NAME.pem and NAME-key.pem to the CA's directory.
 func (a *CA) Issue(tb testing.TB, name string) {
 	tb.Helper()
 	a.issue(tb, name)
@@ -84,7 +84,7 @@ func check(tb testing.TB, err error) {
 	}
 }
 
-// Serve answers the API over TLS as the daemon does, until the test ends, and returns the address.
+// Serve serves handler with the daemon's TLS settings until the test ends, and returns the address.
 func (a *CA) Serve(tb testing.TB, handler http.Handler) string {
 	tb.Helper()
 	a.Issue(tb, "host")
@@ -104,7 +104,7 @@ func (a *CA) Serve(tb testing.TB, handler http.Handler) string {
 	return s.Listener.Addr().String()
 }
 
-// Start serves a world and returns how an operator reaches it.
+// Start serves the API over TLS and returns the client configuration of an admin.
 func Start(tb testing.TB, w *World) client.Config {
 	tb.Helper()
 	dir := tb.TempDir()
@@ -116,7 +116,7 @@ func Start(tb testing.TB, w *World) client.Config {
 	}
 }
 
-// TLS is what a configuration means to a plain HTTP client.
+// TLS returns the TLS settings of config, for use with a plain HTTP client.
 func TLS(tb testing.TB, config client.Config) *tls.Config {
 	tb.Helper()
 	pair, err := tls.LoadX509KeyPair(config.Cert, config.Key)

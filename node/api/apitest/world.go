@@ -1,6 +1,5 @@
-// Package apitest is an installation in memory behind the real handlers, for tests of the API, its client
-// and the command line: the replicated state, Postgres and the servers are simple fakes, everything from
-// the handlers on is real.
+// Package apitest runs the real API handlers on an in-memory fake of the daemon, for tests of the server, the
+// client and the command line. Feature packages are not faked: see [NewStore] and [Backend.MountFeatures].
 package apitest
 
 import (
@@ -22,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Facts are what an installation consists of at one moment.
+// State is the fake replicated state.
 type Facts struct {
 	Clusters     map[string]*model.Cluster
 	Leaderships  map[string]*model.Leadership
@@ -32,16 +31,16 @@ type Facts struct {
 	Settings     map[string]Value
 	AuditEntries []model.AuditEntry
 	At           uint64        // index of the last change
-	Age          time.Duration // of a picture that is not consistent
+	Age          time.Duration // reported by snapshots that are not consistent
 }
 
-// Value is one setting.
+// Setting is a stored value and its revision.
 type Value struct {
 	Text     json.RawMessage
 	Revision uint64
 }
 
-// World is an installation.
+// Backend implements the interfaces of [server.Options] in memory. It is safe for concurrent use.
 type World struct {
 	mu            sync.Mutex
 	state         Facts
@@ -53,10 +52,10 @@ type World struct {
 	store         *raftstore.Store // backs the feature routes; nil until MountFeatures
 }
 
-// Date is that of everything that happens in a world.
+// FixedTime is the timestamp of all events and deletions.
 var Date = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 
-// New is a world with three hosts and one healthy cluster, shop.
+// New returns a Backend with the hosts db1 to db3 and the healthy cluster "shop" of team "acme".
 func New() *World {
 	w := &World{
 		changed: make(chan struct{}), heartbeatAges: map[string]time.Duration{}, secrets: map[string]string{"shop/app": "s3cret"},
@@ -78,14 +77,14 @@ func New() *World {
 		{Index: 3, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Kind: "cluster.created", Message: "declared"},
 		{
 			Index: 5, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Instance: "shop-1", Epoch: 1,
-			Kind: "leader.steady", Message: "leads",
+			Kind: "primary.steady", Message: "is primary",
 		},
 		{Index: 5, Seq: 1, At: Date, Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow", Message: "disk is slow"},
 	}
 	return w
 }
 
-// Add puts a healthy cluster with an instance on every host into the world.
+// AddCluster adds a healthy cluster with one instance on each host.
 func (w *World) Add(name string, port int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -123,7 +122,7 @@ func (w *World) Add(name string, port int) {
 	}
 }
 
-// Change changes the facts, as a committed command would; it returns the new index.
+// Update applies change as one commit and returns its index.
 func (w *World) Change(change func(*Facts)) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -136,7 +135,7 @@ func (w *World) Change(change func(*Facts)) uint64 {
 	return next.At
 }
 
-// clone lets pictures that were taken stay as they are.
+// clone copies the state so that an update does not affect existing snapshots.
 func (f *Facts) clone() Facts {
 	next := *f
 	next.Clusters, next.Leaderships = maps.Clone(f.Clusters), maps.Clone(f.Leaderships)
@@ -149,7 +148,7 @@ func (f *Facts) clone() Facts {
 	return next
 }
 
-// Heartbeat changes what heartbeats say.
+// UpdateHeartbeats lets change modify the instances' status and the hosts' heartbeat ages.
 func (w *World) Heartbeat(change func(live []api.Live, ages map[string]time.Duration)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -157,21 +156,21 @@ func (w *World) Heartbeat(change func(live []api.Live, ages map[string]time.Dura
 	change(w.live, w.heartbeatAges)
 }
 
-// Deaf takes all heartbeats away, as on a daemon that is no server.
+// DropHeartbeats discards all heartbeat data.
 func (w *World) Deaf() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.live, w.heartbeatAges = nil, nil
 }
 
-// Fail makes every consistent read and every write fail; nil ends it.
+// Fail makes consistent reads and writes return err, until it is called with nil.
 func (w *World) Fail(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.fail = err
 }
 
-// Options hands the world to the handlers.
+// Options returns server options that use the fake.
 func (w *World) Options() server.Options {
 	options := server.Options{
 		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), Bearer: identifyCertificate,
@@ -191,7 +190,7 @@ func (w *World) MountFeatures(store *raftstore.Store) *World {
 	return w
 }
 
-// identifyCertificate goes by the name in the certificate: "reader" may read, everybody else everything.
+// identifyCertificate makes the common name "reader" a viewer and any other an admin.
 func identifyCertificate(c *x509.Certificate) (model.Caller, bool) {
 	if c.Subject.CommonName == "reader" {
 		return model.Caller{Name: "reader", Role: model.Viewer}, true
@@ -247,7 +246,6 @@ type snapshot struct {
 	store      *raftstore.Store
 }
 
-// Index of the picture.
 func (p *snapshot) Index() (uint64, time.Duration) {
 	if p.consistent {
 		return p.At, 0
@@ -255,26 +253,22 @@ func (p *snapshot) Index() (uint64, time.Duration) {
 	return p.At, p.Facts.Age
 }
 
-// Cluster finds one.
 func (p *snapshot) Cluster(name string) (*model.Cluster, bool) {
 	c, ok := p.Facts.Clusters[name]
 	return c, ok
 }
 
-// Clusters by name.
 func (p *snapshot) Clusters() iter.Seq[*model.Cluster] {
 	return slices.Values(slices.SortedFunc(maps.Values(p.Facts.Clusters), func(a, b *model.Cluster) int {
 		return cmp.Compare(a.Name, b.Name)
 	}))
 }
 
-// Leadership of a cluster.
 func (p *snapshot) Leadership(cluster string) (*model.Leadership, bool) {
 	l, ok := p.Leaderships[cluster]
 	return l, ok
 }
 
-// Instances of a cluster, or all.
 func (p *snapshot) Instances(cluster string) []*model.Instance {
 	var out []*model.Instance
 	for _, i := range p.Facts.Instances {
@@ -285,10 +279,8 @@ func (p *snapshot) Instances(cluster string) []*model.Instance {
 	return out
 }
 
-// Hosts by name.
 func (p *snapshot) Hosts() []*model.Host { return p.Facts.Hosts }
 
-// Host finds one.
 func (p *snapshot) Host(name string) (*model.Host, bool) {
 	for _, h := range p.Facts.Hosts {
 		if h.Name == name {
@@ -298,7 +290,6 @@ func (p *snapshot) Host(name string) (*model.Host, bool) {
 	return nil, false
 }
 
-// Events as server.Records says.
 func (p *snapshot) Events(after uint64, cluster string, limit int) []model.Event {
 	var out []model.Event
 	for _, e := range p.Facts.Events {
@@ -317,7 +308,6 @@ func (p *snapshot) Events(after uint64, cluster string, limit int) []model.Event
 	return out
 }
 
-// Settings are all values.
 func (p *snapshot) Settings() []api.SettingEntry {
 	all := []api.SettingEntry{}
 	for _, key := range slices.Sorted(maps.Keys(p.Facts.Settings)) {
@@ -326,7 +316,6 @@ func (p *snapshot) Settings() []api.SettingEntry {
 	return all
 }
 
-// TokenOf finds the one with a hash.
 func (p *snapshot) TokenOf(hash []byte) (model.Token, bool) {
 	if p.store == nil {
 		return model.Token{}, false
@@ -334,12 +323,10 @@ func (p *snapshot) TokenOf(hash []byte) (model.Token, bool) {
 	return p.store.State().TokenOf(hash)
 }
 
-// AuditEntries are the newest.
 func (p *snapshot) AuditEntries(limit int) []model.AuditEntry {
 	return p.Facts.AuditEntries[max(0, len(p.Facts.AuditEntries)-limit):]
 }
 
-// Setting finds a value.
 func (p *snapshot) Setting(key string) ([]byte, uint64, bool) {
 	v, ok := p.Facts.Settings[key]
 	return v.Text, v.Revision, ok

@@ -16,10 +16,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// clusterPath is the path of something of a cluster.
 func clusterPath(name, rest string) string { return "/clusters/" + escapeSegment(name) + rest }
 
-// escapeSegment writes a name so that it stays one part of a path, whatever it is: dots alone would move about.
+// escapeSegment escapes name as one path segment. Unlike url.PathEscape, it also escapes "." and "..".
 func escapeSegment(name string) string {
 	if strings.Trim(name, ".") == "" {
 		return strings.ReplaceAll(name, ".", "%2E")
@@ -33,13 +32,14 @@ func (c *Client) Clusters(ctx context.Context, options Read) (api.Clusters, erro
 	return out, c.get(ctx, "/clusters", options.query(), &out)
 }
 
-// Cluster shows one: its declaration, leadership and instances.
+// Cluster returns the spec, leadership and instances of a cluster.
 func (c *Client) Cluster(ctx context.Context, name string, options Read) (api.ClusterDetail, error) {
 	var out api.ClusterDetail
 	return out, c.get(ctx, clusterPath(name, ""), options.query(), &out)
 }
 
-// PutCluster creates or replaces a declaration; its Revision is the one to be replaced, 0 for a new one.
+// PutCluster creates a cluster if desired.Revision is 0, and otherwise replaces that revision. It fails with
+// model.CodeConflict if the revision is not current.
 func (c *Client) PutCluster(ctx context.Context, desired model.Cluster) (api.ClusterDetail, error) {
 	var out api.ClusterDetail
 	body, err := json.Marshal(desired)
@@ -49,15 +49,15 @@ func (c *Client) PutCluster(ctx context.Context, desired model.Cluster) (api.Clu
 	return out, c.call(ctx, request{method: http.MethodPut, path: clusterPath(desired.Name, ""), body: body}, &out)
 }
 
-// Apply sends a manifest, YAML or JSON; file is what messages call it. With dryRun it only says what would
-// change.
+// Apply applies a YAML or JSON manifest, or with dryRun only returns the plan. Errors refer to the manifest
+// as file.
 func (c *Client) Apply(ctx context.Context, file string, manifest []byte, dryRun bool) (api.ApplyResult, error) {
 	var out api.ApplyResult
 	query := url.Values{"dryRun": {strconv.FormatBool(dryRun)}, "file": {file}}
 	return out, c.call(ctx, request{method: http.MethodPost, path: "/apply", query: query, body: manifest, idempotent: true}, &out)
 }
 
-// Delete stops a cluster and keeps its data for a time.
+// Delete stops a cluster and retains its data for keep.
 func (c *Client) Delete(ctx context.Context, name string, keep time.Duration) (api.Changed, error) {
 	var out api.Changed
 	query := url.Values{"keep": {keep.String()}}
@@ -65,12 +65,12 @@ func (c *Client) Delete(ctx context.Context, name string, keep time.Duration) (a
 	return out, c.call(ctx, r, &out)
 }
 
-// Undelete takes a deletion back while the data is there.
+// Undelete restores a deleted cluster whose data is still retained.
 func (c *Client) Undelete(ctx context.Context, name string) (api.Changed, error) {
 	return c.post(ctx, clusterPath(name, "/undelete"), nil)
 }
 
-// post posts a body to which the answer is api.Changed.
+// post sends a write that is not safe to repeat.
 func (c *Client) post(ctx context.Context, path string, body any) (api.Changed, error) {
 	var out api.Changed
 	encoded, err := json.Marshal(body)
@@ -80,8 +80,8 @@ func (c *Client) post(ctx context.Context, path string, body any) (api.Changed, 
 	return out, c.call(ctx, request{method: http.MethodPost, path: path, body: encoded}, &out)
 }
 
-// Endpoints says where to read and to write, with connection strings for a user and database; the
-// driver's defaults where target has none.
+// Endpoints returns the primary and standbys of a cluster, and connection strings for the user and database
+// of target.
 func (c *Client) Endpoints(ctx context.Context, name string, target api.Target, options Read) (api.Endpoints, error) {
 	var out api.Endpoints
 	query := options.query()
@@ -94,47 +94,50 @@ func (c *Client) Endpoints(ctx context.Context, name string, target api.Target, 
 	return out, c.get(ctx, clusterPath(name, "/endpoints"), query, &out)
 }
 
-// Statuses judges every cluster, the worst first.
+// Statuses returns the health of all clusters, worst first.
 func (c *Client) Statuses(ctx context.Context, options Read) (api.Statuses, error) {
 	var out api.Statuses
 	return out, c.get(ctx, "/status", options.query(), &out)
 }
 
-// Status judges one cluster.
+// Status returns the health of a cluster.
 func (c *Client) Status(ctx context.Context, name string, options Read) (api.Status, error) {
 	var out api.Status
 	return out, c.get(ctx, clusterPath(name, "/status"), options.query(), &out)
 }
 
-// Switchover orders a planned change of the leader; to may be empty.
+// Switchover requests a switchover to an instance, or to the best standby if to is empty. It does not wait
+// for completion.
 func (c *Client) Switchover(ctx context.Context, name, to string) (api.Changed, error) {
 	return c.post(ctx, clusterPath(name, "/switchover"), api.Move{To: to})
 }
 
-// Failover orders that an instance leads although the leader is gone.
+// Failover requests the promotion of an instance without the old primary's cooperation. It does not wait for
+// completion.
 func (c *Client) Failover(ctx context.Context, name string, promotion api.Move) (api.Changed, error) {
 	return c.post(ctx, clusterPath(name, "/failover"), promotion)
 }
 
-// Order asks for what is no change of the declaration or of the leader: pause, restart, …
+// RequestMaintenance requests an action such as a pause or restart. It does not wait for completion.
 func (c *Client) Order(ctx context.Context, name string, maintenance api.Order) (api.Changed, error) {
 	return c.post(ctx, clusterPath(name, "/orders"), maintenance)
 }
 
-// Password shows the password of a role.
+// Password returns the password of a managed PostgreSQL role.
 func (c *Client) Password(ctx context.Context, name, user string) (api.Password, error) {
 	var out api.Password
 	return out, c.get(ctx, clusterPath(name, "/users/"+escapeSegment(user)+"/password"), nil, &out)
 }
 
-// Rotate gives a role a new password and shows it.
+// RotatePassword generates and returns a new password for a managed PostgreSQL role.
 func (c *Client) Rotate(ctx context.Context, name, user string) (api.Password, error) {
 	var out api.Password
 	path := clusterPath(name, "/users/"+escapeSegment(user)+"/password")
 	return out, c.call(ctx, request{method: http.MethodPost, path: path}, &out)
 }
 
-// View is the struct that leadership is decided on, as JSON.
+// View returns the input of the failover controller's latest decision. Its format may change between
+// versions.
 func (c *Client) View(ctx context.Context, name string) (json.RawMessage, error) {
 	var out json.RawMessage
 	return out, c.get(ctx, clusterPath(name, "/view"), nil, &out)
@@ -146,7 +149,7 @@ func (c *Client) Hosts(ctx context.Context, options Read) (api.Hosts, error) {
 	return out, c.get(ctx, "/hosts", options.query(), &out)
 }
 
-// Admit lets a machine become a host.
+// AdmitHost obtains the credentials for a new host.
 func (c *Client) Admit(ctx context.Context, host api.Newcomer) (api.Admission, error) {
 	var out api.Admission
 	body, err := json.Marshal(host)
@@ -156,23 +159,23 @@ func (c *Client) Admit(ctx context.Context, host api.Newcomer) (api.Admission, e
 	return out, c.call(ctx, request{method: http.MethodPost, path: "/hosts", body: body, idempotent: true}, &out)
 }
 
-// Drain has the instances of a host moved to others; Undrain lets it carry some again.
+// Drain starts moving the instances of a host to other hosts.
 func (c *Client) Drain(ctx context.Context, host string) (api.Changed, error) {
 	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/drain", nil)
 }
 
-// Undrain takes back a Drain.
+// Undrain allows instances to be placed on a drained host again.
 func (c *Client) Undrain(ctx context.Context, host string) (api.Changed, error) {
 	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/undrain", nil)
 }
 
-// RemoveHost forgets a host that carries nothing and whose daemon has ended.
+// RemoveHost removes a host. The host must have no instances, and its daemon must be stopped.
 func (c *Client) RemoveHost(ctx context.Context, host string) (api.Changed, error) {
 	var out api.Changed
 	return out, c.call(ctx, request{method: http.MethodDelete, path: "/hosts/" + url.PathEscape(host)}, &out)
 }
 
-// ReplacedHost says which certificate a host has since it is another machine: those before it open nothing any more.
+// ReplaceHost revokes the host's certificates that precede the one with the given fingerprint.
 func (c *Client) ReplacedHost(ctx context.Context, host, fingerprint string) (api.Changed, error) {
 	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/replaced", api.Replaced{Fingerprint: fingerprint})
 }
@@ -183,12 +186,13 @@ func (c *Client) Servers(ctx context.Context) (api.Servers, error) {
 	return out, c.get(ctx, "/servers", nil, &out)
 }
 
-// Recover has a server go on as a group of its own, when the majority is gone for good. lost are all others.
+// Recover makes server the only member of a new Raft group, after a permanent loss of quorum. The client must
+// be connected to that server, and lost must name all others.
 func (c *Client) Recover(ctx context.Context, server string, lost []string) (api.Changed, error) {
 	return c.post(ctx, "/servers/"+escapeSegment(server)+"/recover", api.Recovery{Lost: lost})
 }
 
-// Events newer than an index, of one cluster or of all when cluster is empty.
+// Events returns events with an index greater than after. An empty name selects all clusters.
 func (c *Client) Events(ctx context.Context, name string, after uint64) (api.Events, error) {
 	var out api.Events
 	return out, c.get(ctx, "/events", eventQuery(name, after), &out)
@@ -205,12 +209,12 @@ func eventQuery(name string, after uint64) url.Values {
 	return q
 }
 
-// Follow calls each for every event newer than an index, until that returns an error, which it passes
-// on, or ctx ends. When a daemon goes away it goes on with another one, without gaps or repetitions.
+// FollowEvents calls handle for every event with an index greater than after, until handle returns an error
+// or ctx is done. After a disconnect it resumes on any daemon, without gaps or duplicates.
 func (c *Client) Follow(ctx context.Context, name string, after uint64, handle func(model.Event) error) error {
 	last := model.Event{Index: after, Seq: math.MaxInt}
 	for ctx.Err() == nil {
-		query := eventQuery(name, max(last.Index, 1)-1) // again from the index that may have been cut in its middle
+		query := eventQuery(name, max(last.Index, 1)-1) // the last index may have been received only in part
 		query.Set("follow", "true")
 		response, err := c.do(ctx, request{method: http.MethodGet, path: "/events", query: query})
 		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
@@ -228,14 +232,14 @@ func (c *Client) Follow(ctx context.Context, name string, after uint64, handle f
 	return ctx.Err()
 }
 
-// readEvents reads a stream to its end and passes on the events after last.
+// readEvents calls handle for each event in stream that follows last, and advances last.
 func readEvents(stream io.Reader, last *model.Event, handle func(model.Event) error) error {
 	lines := bufio.NewScanner(stream)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
 		var e model.Event
 		if json.Unmarshal(lines.Bytes(), &e) != nil || e.Index == 0 {
-			continue // an empty line says that the daemon is still there
+			continue // keep-alive or truncated line
 		}
 		if e.Index < last.Index || e.Index == last.Index && e.Seq <= last.Seq {
 			continue
@@ -248,7 +252,7 @@ func readEvents(stream io.Reader, last *model.Event, handle func(model.Event) er
 	return nil
 }
 
-// sleep waits, unless ctx ends.
+// sleep waits for d or until ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -258,19 +262,20 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Settings lists the operator configuration.
+// Settings lists the installation-wide settings.
 func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
 	var out api.Settings
 	return out, c.get(ctx, "/settings", nil, &out)
 }
 
-// Setting reads a value of the operator configuration.
+// Setting returns one installation-wide setting.
 func (c *Client) Setting(ctx context.Context, key string) (api.Setting, error) {
 	var out api.Setting
 	return out, c.get(ctx, "/settings/"+escapeSegment(key), nil, &out)
 }
 
-// PutSetting writes a value if the present one has the revision; nil: whatever it has, 0: none.
+// PutSetting stores a setting. If revision is not nil, it must match the current value; 0 requires that none
+// exists.
 func (c *Client) PutSetting(ctx context.Context, key string, value json.RawMessage, revision *uint64) (api.Setting, error) {
 	var out api.Setting
 	query := url.Values{}
@@ -287,13 +292,13 @@ func (c *Client) Audit(ctx context.Context) (api.Audit, error) {
 	return out, c.get(ctx, "/audit", nil, &out)
 }
 
-// CA is what the servers renew hosts' certificates with.
+// CA returns the certificate of the intermediate CA that signs host certificates.
 func (c *Client) CA(ctx context.Context) (api.CA, error) {
 	var out api.CA
 	return out, c.get(ctx, "/authority", nil, &out)
 }
 
-// SetCA gives the servers another one.
+// SetCA replaces the intermediate CA that signs host certificates.
 func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.Changed, error) {
 	var out api.Changed
 	body, err := json.Marshal(next)
@@ -303,19 +308,19 @@ func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.Changed, error)
 	return out, c.call(ctx, request{method: http.MethodPut, path: "/authority", body: body, idempotent: true}, &out)
 }
 
-// Revoke bars the certificate with a SHA-256, in hexadecimal.
+// RevokeCertificate revokes the certificate with the given hexadecimal SHA-256 fingerprint.
 func (c *Client) Revoke(ctx context.Context, fingerprint string) (api.Changed, error) {
 	var out api.Changed
 	return out, c.call(ctx, request{method: http.MethodDelete, path: "/certificates/" + escapeSegment(fingerprint), idempotent: true}, &out)
 }
 
-// Tokens lists who may ask with one.
+// Tokens lists the API tokens, without their secret text.
 func (c *Client) Tokens(ctx context.Context) (api.Tokens, error) {
 	var out api.Tokens
 	return out, c.get(ctx, "/tokens", nil, &out)
 }
 
-// CreateToken makes a token; the answer has its text.
+// CreateToken creates an API token. Its text cannot be retrieved later.
 func (c *Client) CreateToken(ctx context.Context, token api.TokenWish) (api.NewToken, error) {
 	var out api.NewToken
 	body, err := json.Marshal(token)
@@ -325,13 +330,13 @@ func (c *Client) CreateToken(ctx context.Context, token api.TokenWish) (api.NewT
 	return out, c.call(ctx, request{method: http.MethodPost, path: "/tokens", body: body}, &out)
 }
 
-// RevokeToken ends a token.
+// RevokeToken revokes the named API token.
 func (c *Client) RevokeToken(ctx context.Context, name string) (api.Changed, error) {
 	var out api.Changed
 	return out, c.call(ctx, request{method: http.MethodDelete, path: "/tokens/" + escapeSegment(name)}, &out)
 }
 
-// SaveSnapshot copies the whole replicated state.
+// SaveSnapshot writes a snapshot of the replicated state and returns its size in bytes.
 func (c *Client) SaveSnapshot(ctx context.Context, to io.Writer) (int64, error) {
 	response, err := c.do(ctx, request{method: http.MethodGet, path: "/snapshot"})
 	if err != nil {
@@ -341,13 +346,13 @@ func (c *Client) SaveSnapshot(ctx context.Context, to io.Writer) (int64, error) 
 	return io.Copy(to, response.Body)
 }
 
-// RestoreSnapshot replaces the whole replicated state; the leadership of every cluster is unknown then.
+// RestoreSnapshot replaces the replicated state. Every cluster is in phase model.Unknown afterwards.
 func (c *Client) RestoreSnapshot(ctx context.Context, from io.Reader) (api.Changed, error) {
 	var out api.Changed
 	return out, c.call(ctx, request{method: http.MethodPut, path: "/snapshot", stream: from}, &out)
 }
 
-// Version of the daemon that answers.
+// Version returns the version of the responding daemon.
 func (c *Client) Version(ctx context.Context) (api.Version, error) {
 	var out api.Version
 	return out, c.get(ctx, "/version", nil, &out)

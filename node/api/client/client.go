@@ -1,4 +1,5 @@
-// Package client speaks to the REST API of pgctl: for the command line, other programs and tests.
+// Package client is the Go client of the pgctl REST API. It fails over between daemons and returns API errors
+// as *model.Error.
 package client
 
 import (
@@ -22,35 +23,34 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Config says where the daemons are and who is asking.
+// Config holds the addresses of the daemons and the client's credentials.
 type Config struct {
-	Addresses []string // host:port or URL, tried in turn; any daemon will do
-	CA        string   // file: the certificate authority of the daemons
-	Cert      string   // file: the certificate of who is asking
-	Key       string   // file: its key
-	Token     string   // file: a token, instead of a certificate
+	Addresses []string // host:port or URL of any daemons, tried in order
+	CA        string   // path of the CA certificate
+	Cert      string   // path of the client certificate
+	Key       string   // path of its private key
+	Token     string   // path of a token file; takes precedence over Cert
 	UserAgent string
-	// Dial connects to an address; nil: as everybody does, giving up after two seconds.
+	// Dial opens connections. If nil, a net.Dialer with a two-second timeout is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Client is safe for concurrent use.
+// A Client calls the REST API. It is safe for concurrent use.
 type Client struct {
 	baseURLs  []string
 	http      *http.Client
 	userAgent string
-	token     string       // or ""
-	preferred atomic.Int32 // the address that answered last
+	token     string
+	preferred atomic.Int32 // index of the base URL that responded last
 }
 
-// Read says how an answer is wanted. The zero value is the fastest: whatever the daemon knows.
+// ReadOptions controls the freshness of a read. The zero value returns the daemon's local state immediately.
 type Read struct {
-	Index      uint64        // with Wait: answer when something is newer than this
-	Wait       time.Duration // at most this long; 0 answers at once
-	Consistent bool          // everything committed before the call is seen
+	Index      uint64        // with Wait, block until there is a change after this index
+	Wait       time.Duration // maximum time to block
+	Consistent bool          // include everything committed before the call
 }
 
-// query puts the wishes into the query string.
 func (r Read) query() url.Values {
 	q := url.Values{}
 	if r.Wait > 0 {
@@ -63,10 +63,10 @@ func (r Read) query() url.Values {
 	return q
 }
 
-// New makes a client. It reads the files but does not connect.
+// New returns a client. It reads the credential files but does not connect.
 func New(config Config) (*Client, error) {
 	if len(config.Addresses) == 0 {
-		return nil, model.Errorf(model.CodeInvalid, "there is no address of a daemon").At("addresses")
+		return nil, model.Errorf(model.CodeInvalid, "no daemon address is configured").At("addresses")
 	}
 	c := &Client{userAgent: config.UserAgent}
 	for _, address := range config.Addresses {
@@ -96,7 +96,7 @@ func New(config Config) (*Client, error) {
 		TLSClientConfig:       tlsConfig,
 		DialContext:           dial,
 		TLSHandshakeTimeout:   5 * time.Second,
-		ResponseHeaderTimeout: 75 * time.Second, // longer than any wait that the server grants
+		ResponseHeaderTimeout: 75 * time.Second, // exceeds the server's limit on ?wait=
 		MaxIdleConnsPerHost:   256,
 		IdleConnTimeout:       time.Minute,
 		ForceAttemptHTTP2:     false,
@@ -104,20 +104,19 @@ func New(config Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends idle connections.
+// Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// tlsConfig reads the files; each that is missing is named.
 func (c Config) tlsConfig() (*tls.Config, error) {
 	out := &tls.Config{MinVersion: tls.VersionTLS13}
 	if c.CA != "" {
 		pem, err := os.ReadFile(c.CA)
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "cannot read the certificate authority: %v", err).At("ca")
+			return nil, model.Errorf(model.CodeInvalid, "cannot read the CA certificate: %v", err).At("ca")
 		}
 		out.RootCAs = x509.NewCertPool()
 		if !out.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, model.Errorf(model.CodeInvalid, "%s holds no certificate in PEM form", c.CA).At("ca")
+			return nil, model.Errorf(model.CodeInvalid, "%s contains no PEM certificate", c.CA).At("ca")
 		}
 	}
 	if c.Cert == "" && c.Key == "" {
@@ -132,42 +131,42 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	return out, nil
 }
 
-// readToken reads the file of the token, which others must not be able to.
+// readToken reads the token file, which must be accessible only to its owner.
 func (c Config) readToken() (string, error) {
 	if c.Token == "" {
 		return "", nil
 	}
 	info, err := os.Stat(c.Token)
 	if err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
-		return "", model.Errorf(model.CodeInvalid, "others can read your token in %s", c.Token).At("token").WithHint("chmod 600 %s", c.Token)
+		return "", model.Errorf(model.CodeInvalid, "token file %s is accessible to other users", c.Token).At("token").WithHint("chmod 600 %s", c.Token)
 	}
 	text, err := os.ReadFile(c.Token)
 	if err != nil {
-		return "", model.Errorf(model.CodeInvalid, "cannot read your token: %v", err).At("token").WithHint("pgctl login writes it")
+		return "", model.Errorf(model.CodeInvalid, "cannot read token file: %v", err).
+			At("token").WithHint("run pgctl login")
 	}
 	token := strings.TrimSpace(string(text))
-	if token == "" { // without it a certificate would be asked with, which may allow more
-		return "", model.Errorf(model.CodeInvalid, "there is no token in %s", c.Token).At("token").WithHint("pgctl login writes it")
+	if token == "" { // do not fall back to a certificate, which may grant more
+		return "", model.Errorf(model.CodeInvalid, "token file %s is empty", c.Token).
+			At("token").WithHint("run pgctl login")
 	}
 	return token, nil
 }
 
-// request is one call.
 type request struct {
 	method     string
 	path       string // escaped, without the prefix
 	query      url.Values
 	body       []byte
 	stream     io.Reader // instead of body; never sent twice
-	idempotent bool      // sending it twice is the same as once
+	idempotent bool      // safe to retry on another daemon
 }
 
-// get asks for JSON.
 func (c *Client) get(ctx context.Context, path string, query url.Values, into any) error {
 	return c.call(ctx, request{method: http.MethodGet, path: path, query: query}, into)
 }
 
-// call sends a request and reads JSON into the value, unless that is nil.
+// call sends r and decodes the JSON response, or discards it if into is nil.
 func (c *Client) call(ctx context.Context, r request, into any) error {
 	response, err := c.do(ctx, r)
 	if err != nil {
@@ -182,13 +181,13 @@ func (c *Client) call(ctx context.Context, r request, into any) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return model.Errorf(model.CodeUnavailable, "the answer of %s broke off: %v", response.Request.URL.Host, err)
+		return model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %v", response.Request.URL.Host, err)
 	}
 	return nil
 }
 
-// do tries the addresses in turn, beginning with the one that answered last. A call that changes
-// something is tried elsewhere only if it cannot have arrived.
+// do tries each address, starting with the one that responded last. A request that is not idempotent is
+// retried only if it cannot have reached a daemon.
 func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 	first := int(c.preferred.Load())
 	var failures []error
@@ -239,42 +238,43 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 	return nil, decodeError(response)
 }
 
-// decodeError reads the one shape that errors have; anything else did not come from a daemon.
+// decodeError returns the model.Error in response. Any other body, such as a proxy's, yields an internal
+// error.
 func decodeError(response *http.Response) error {
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10))
 	e := &model.Error{}
 	if err := json.Unmarshal(body, e); err != nil || e.Message == "" {
-		return model.Errorf(model.CodeInternal, "%s answered %s, which is not an answer of pgctl",
+		return model.Errorf(model.CodeInternal, "unexpected response from %s: %s; is it a pgctl daemon?",
 			response.Request.URL.Host, response.Status)
 	}
 	return e
 }
 
-// isFinal says whether a daemon decided; only "nobody can do it now" is worth asking another one.
+// isFinal reports whether err is an API error that another daemon would return as well.
 func isFinal(err error) bool {
 	e, ok := errors.AsType[*model.Error](err)
 	return ok && e.Code != model.CodeUnavailable
 }
 
-// neverSent says whether the request cannot have reached a daemon.
+// neverSent reports whether the request failed before a connection was established.
 func neverSent(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "dial"
 }
 
-// summarizeFailures makes one error of what each address said.
+// summarizeFailures combines the errors of all attempts into one, with a hint.
 func summarizeFailures(bases []string, failures []error) error {
 	last := failures[len(failures)-1]
 	if e, ok := errors.AsType[*model.Error](last); ok {
 		return e
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](last); ok {
-		return model.Errorf(model.CodeUnauthorized, "the daemon's certificate is not accepted: %v", last).At("ca").
-			WithHint("the authority must be the one that signed the daemons' certificates")
+		return model.Errorf(model.CodeUnauthorized, "cannot verify the daemon's certificate: %v", last).At("ca").
+			WithHint("use the CA certificate of this installation")
 	}
 	if op, ok := errors.AsType[*net.OpError](last); ok && op.Op == "remote error" {
-		return model.Errorf(model.CodeUnauthorized, "the daemon does not accept your certificate: %v", op.Err).At("cert").
-			WithHint("it must be signed by the daemons' authority, and be neither expired nor revoked")
+		return model.Errorf(model.CodeUnauthorized, "the daemon rejected the client certificate: %v", op.Err).At("cert").
+			WithHint("it must be signed by the installation's CA and be neither expired nor revoked")
 	}
 	var lines []string
 	for _, err := range failures {
@@ -283,6 +283,6 @@ func summarizeFailures(bases []string, failures []error) error {
 		}
 		lines = append(lines, err.Error())
 	}
-	return model.Errorf(model.CodeUnavailable, "no daemon answers: %s", strings.Join(lines, "; ")).
-		WithHint("tried %s; is pgctl running there, and is the address right?", strings.Join(bases, ", "))
+	return model.Errorf(model.CodeUnavailable, "cannot reach any daemon: %s", strings.Join(lines, "; ")).
+		WithHint("tried %s; check the address and that pgctl is running there", strings.Join(bases, ", "))
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// dial makes a client that the test closes.
+// dial returns a client that is closed when the test ends.
 func dial(t *testing.T, config client.Config) *client.Client {
 	t.Helper()
 	c, err := client.New(config)
@@ -32,7 +32,7 @@ func dial(t *testing.T, config client.Config) *client.Client {
 	return c
 }
 
-// closedPort is an address where nobody listens.
+// closedPort returns an address that refuses connections.
 func closedPort(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -43,7 +43,6 @@ func closedPort(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// TestCalls: every call reaches its handler and comes back.
 func TestCalls(t *testing.T) {
 	w := apitest.New()
 	c := dial(t, apitest.Start(t, w))
@@ -105,14 +104,14 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// TestAddresses: those that do not answer are passed over, and a refusal is not asked for twice.
+// Unreachable addresses are skipped, but an API error is final.
 func TestAddresses(t *testing.T) {
 	w := apitest.New()
 	config := apitest.Start(t, w)
 	config.Addresses = []string{closedPort(t), config.Addresses[0]}
 	c := dial(t, config)
 	if _, err := c.Switchover(t.Context(), "shop", ""); err != nil {
-		t.Errorf("an order that cannot have arrived is given to the next: %v", err)
+		t.Errorf("unsent request was not retried on the next address: %v", err)
 	}
 	if _, err := c.Cluster(t.Context(), "none", client.Read{}); model.CodeOf(err) != model.CodeNotFound {
 		t.Errorf("%v", err)
@@ -124,7 +123,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// TestNonIdempotentRequestIsNotRetried: a daemon that takes an order and hangs up may have carried it out.
+// A daemon that disconnects after receiving a request may have executed it.
 func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 	var requests, reads atomic.Int32
 	dir := t.TempDir()
@@ -145,7 +144,7 @@ func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 	}))
 	c := dial(t, client.Config{Addresses: []string{hangUp, second}, CA: filepath.Join(dir, "ca.pem")})
 	if _, err := c.Switchover(t.Context(), "shop", ""); model.CodeOf(err) != model.CodeUnavailable || requests.Load() != 1 {
-		t.Errorf("%d orders: %v", requests.Load(), err)
+		t.Errorf("%d requests: %v", requests.Load(), err)
 	}
 	if _, err := c.Apply(t.Context(), "x.yaml", nil, false); err != nil || requests.Load() != 3 {
 		t.Errorf("apply can be repeated: %d, %v", requests.Load(), err)
@@ -174,7 +173,7 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// TestFollow: a stream that breaks goes on, elsewhere, with nothing missing and nothing twice.
+// An interrupted stream resumes without gaps or duplicates.
 func TestFollow(t *testing.T) {
 	w := apitest.New()
 	dir := t.TempDir()
@@ -183,7 +182,7 @@ func TestFollow(t *testing.T) {
 	whole := server.New(w.Options())
 	var streams atomic.Int32
 	address := authority.Serve(t, http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		if streams.Add(1) <= 2 { // the first two break off after one event
+		if streams.Add(1) <= 2 { // abort the first two streams after one event
 			rw = &abortingWriter{ResponseWriter: rw, left: 1}
 		}
 		whole.ServeHTTP(rw, r)
@@ -204,7 +203,7 @@ func TestFollow(t *testing.T) {
 		}
 		return nil
 	})
-	if got := strings.Join(kinds, " "); !errors.Is(err, enough) || got != "cluster.created leader.steady host.slow new" {
+	if got := strings.Join(kinds, " "); !errors.Is(err, enough) || got != "cluster.created primary.steady host.slow new" {
 		t.Errorf("%s: %v", got, err)
 	}
 	if streams.Load() != 3 {
@@ -212,7 +211,7 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// abortingWriter breaks the connection after some writes.
+// abortingWriter drops the connection after a number of writes.
 type abortingWriter struct {
 	http.ResponseWriter
 	left int
@@ -254,7 +253,7 @@ func TestBadConfig(t *testing.T) {
 	bad.CA = apitest.Start(t, apitest.New()).CA
 	_, err := dial(t, bad).Clusters(t.Context(), client.Read{})
 	if model.CodeOf(err) != model.CodeUnauthorized {
-		t.Errorf("another authority: %v", err)
+		t.Errorf("wrong CA: %v", err)
 	}
 	bad = good
 	bad.Cert, bad.Key = "", ""
@@ -264,6 +263,6 @@ func TestBadConfig(t *testing.T) {
 	other := apitest.Start(t, apitest.New())
 	bad.Cert, bad.Key = other.Cert, other.Key
 	if _, err := dial(t, bad).Clusters(t.Context(), client.Read{}); model.CodeOf(err) != model.CodeUnauthorized {
-		t.Errorf("a certificate of another authority: %v", err)
+		t.Errorf("client certificate from another CA: %v", err)
 	}
 }

@@ -12,27 +12,28 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// maxTokenStateAge is how old this daemon's state may be when a token does more than to read: it may have been revoked since.
+// maxTokenStateAge is how stale the local state may be when a token authorizes more than a viewer's read.
+// Beyond it, a consistent read must confirm that the token has not been revoked.
 const maxTokenStateAge = 3 * time.Second
 
-// authenticate finds out who asks: by a token, or else by the certificate of the connection.
+// authenticate identifies the caller by the Authorization header or, if there is none, by the client
+// certificate.
 func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error) {
 	if scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " "); scheme != "" {
 		return s.authenticateToken(r, route, scheme, text)
 	}
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "this needs a token or a client certificate").
-			WithHint("pgctl login makes a context with one; or name files: --token, or --cert and --key")
+		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "a token or client certificate is required").
+			WithHint("run pgctl login, or pass --token, or --cert and --key")
 	}
 	caller, ok := s.Bearer(r.TLS.VerifiedChains[0][0])
 	if !ok {
 		return caller, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
-			"your certificate states no role").WithHint("an operator's or a client's does")}
+			"the client certificate grants no role").WithHint("use an operator or client certificate")}
 	}
 	return caller, nil
 }
 
-// authenticateToken finds whose token it is.
 func (s *server) authenticateToken(r *http.Request, route Route, scheme, text string) (model.Caller, error) {
 	state, err := s.State.State(r.Context(), false)
 	if err != nil {
@@ -41,12 +42,12 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 	hash := sha256.Sum256([]byte(strings.TrimSpace(text)))
 	token, ok := state.TokenOf(hash[:])
 	if !ok || !strings.EqualFold(scheme, "Bearer") {
-		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "this token is not known here").
-			WithHint("it was revoked, or is of another installation: ask an admin for a new one, then pgctl login")
+		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "unknown token").
+			WithHint("it was revoked or belongs to another installation; get a new one from an admin and run pgctl login")
 	}
 	if time.Now().After(token.Expires) {
-		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "the token %s expired on %s", token.Name, token.Expires.UTC().Format(time.DateTime)).
-			WithHint("ask an admin for a new one, then pgctl login")
+		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "token %s expired on %s", token.Name, token.Expires.UTC().Format(time.DateTime)).
+			WithHint("get a new token from an admin and run pgctl login")
 	}
 	privileged := route.Role != model.Viewer || r.Method != http.MethodGet
 	if _, age := state.Index(); age > maxTokenStateAge && privileged && !route.WithoutQuorum {
@@ -54,38 +55,38 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 			return model.Caller{}, err
 		}
 		if _, ok := state.TokenOf(hash[:]); !ok {
-			return model.Caller{}, model.Errorf(model.CodeUnauthorized, "the token %s was revoked", token.Name)
+			return model.Caller{}, model.Errorf(model.CodeUnauthorized, "token %s was revoked", token.Name)
 		}
 	}
 	return token.Caller, nil
 }
 
-// authorize says whether somebody may have what a route gives. Whoever is limited to a team changes nothing that is not of
-// a cluster; that it is one of the team's shows in the state that the handlers get (see picture).
+// authorize checks the caller's role and team restriction. Whether a particular cluster belongs to the team
+// is enforced by visibleState.
 func authorize(caller model.Caller, needed model.Role, scope Scope) error {
 	if !caller.Role.Includes(needed) {
-		return forbidden("%s is a %s and may not do this: it needs the role %s", caller.Name, caller.Role, needed)
+		return forbidden("permission denied: %s has role %s, but role %s is required", caller.Name, caller.Role, needed)
 	}
 	if caller.Team != "" && scope == ScopeInstallation && needed != model.Viewer {
-		return forbidden("%s may change clusters of team %s, and nothing else", caller.Name, caller.Team)
+		return forbidden("permission denied: %s is restricted to the clusters of team %s", caller.Name, caller.Team)
 	}
 	return nil
 }
 
 func forbidden(format string, args ...any) error {
 	return &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized, format, args...).
-		WithHint("ask an admin: pgctl token create makes a token with a role")}
+		WithHint("an admin can issue a suitable token with pgctl token create")}
 }
 
-// checkTeam refuses to declare a cluster of another team than the caller's.
+// checkTeam returns an error if the caller is restricted to a team and desired belongs to another.
 func checkTeam(ctx context.Context, desired *model.Cluster) error {
 	if caller := CallerFrom(ctx); caller.Team != "" && desired.Team != caller.Team {
-		return forbidden("%s may declare clusters of team %s, and %s is to be of team %q", caller.Name, caller.Team, desired.Name, desired.Team)
+		return forbidden("permission denied: %s is restricted to the clusters of team %s, but cluster %s specifies team %q", caller.Name, caller.Team, desired.Name, desired.Team)
 	}
 	return nil
 }
 
-// visibleState is the state as the caller may see it.
+// visibleState returns a snapshot of the state, filtered by the caller's team.
 func (s *server) visibleState(ctx context.Context, consistent bool) (State, error) {
 	state, err := s.State.State(ctx, consistent)
 	if caller := CallerFrom(ctx); err == nil && caller.Team != "" {
@@ -94,19 +95,17 @@ func (s *server) visibleState(ctx context.Context, consistent bool) (State, erro
 	return state, err
 }
 
-// teamState shows the clusters of one team, as if there were no others; hosts and settings are everybody's.
+// teamState hides the clusters of other teams. Hosts, settings and events without a cluster remain visible.
 type teamState struct {
 	State
 	team string
 }
 
-// Cluster finds one of the team's.
 func (s teamState) Cluster(name string) (*model.Cluster, bool) {
 	c, ok := s.State.Cluster(name)
 	return c, ok && c.Team == s.team
 }
 
-// Clusters are the team's.
 func (s teamState) Clusters() iter.Seq[*model.Cluster] {
 	return func(yield func(*model.Cluster) bool) {
 		for c := range s.State.Clusters() {
@@ -117,7 +116,6 @@ func (s teamState) Clusters() iter.Seq[*model.Cluster] {
 	}
 }
 
-// Leadership is that of a cluster of the team.
 func (s teamState) Leadership(cluster string) (*model.Leadership, bool) {
 	if _, ok := s.Cluster(cluster); !ok {
 		return nil, false
@@ -125,7 +123,6 @@ func (s teamState) Leadership(cluster string) (*model.Leadership, bool) {
 	return s.State.Leadership(cluster)
 }
 
-// Instances are those of the team's clusters.
 func (s teamState) Instances(cluster string) []*model.Instance {
 	var visible []*model.Instance
 	for _, i := range s.State.Instances(cluster) {
@@ -136,7 +133,7 @@ func (s teamState) Instances(cluster string) []*model.Instance {
 	return visible
 }
 
-// Events are those of the team's clusters, and of none.
+// Events applies limit after filtering.
 func (s teamState) Events(after uint64, cluster string, limit int) []model.Event {
 	var visible []model.Event
 	for _, e := range s.State.Events(after, cluster, math.MaxInt) {

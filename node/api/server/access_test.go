@@ -49,7 +49,7 @@ func addToken(t *testing.T, store *raftstore.Store, role model.Role, name, team 
 	}
 }
 
-// TestUnauthenticatedAccess: who is not known gets discovery and what says nothing about anybody, whatever they show.
+// Without valid credentials, only the anonymous routes are accessible.
 func TestUnauthenticatedAccess(t *testing.T) {
 	store := apitest.NewStore(t)
 	backend := apitest.New().MountFeatures(store)
@@ -57,7 +57,7 @@ func TestUnauthenticatedAccess(t *testing.T) {
 	addToken(t, store, model.Admin, "good", "", time.Hour)
 	plain := server.Public(backend.Options())
 	forEachRoute(func(method, path string) {
-		h := server.New(backend.Options()) // whoever tries all of this at one is sent away
+		h := server.New(backend.Options()) // a new handler resets the limit on invalid tokens
 		public := strings.HasSuffix(path, "/endpoints") || path == "/v1/version" || path == "/v1/health" || path == "/v1/openapi.yaml"
 		for _, auth := range []string{"", "Bearer ", "Bearer wrong", "Bearer late", "Basic good", "good"} {
 			if w := apitest.DoWithAuth(h, auth, method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
@@ -65,7 +65,7 @@ func TestUnauthenticatedAccess(t *testing.T) {
 			}
 		}
 		r := httptest.NewRequest(method, path, nil)
-		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}} // shown, and not verified
+		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}} // presented but not verified
 		w := httptest.NewRecorder()
 		if h.ServeHTTP(w, r); !public && w.Code != http.StatusUnauthorized {
 			t.Errorf("%s %s with any certificate: %d", method, path, w.Code)
@@ -76,7 +76,7 @@ func TestUnauthenticatedAccess(t *testing.T) {
 	})
 }
 
-// TestRoles: a viewer reads, an operator changes clusters, an admin does the rest.
+// A viewer reads, an operator changes clusters, and an admin may do everything.
 func TestRoles(t *testing.T) {
 	store := apitest.NewStore(t)
 	addToken(t, store, model.Viewer, "old", "", time.Hour)
@@ -105,14 +105,14 @@ func TestRoles(t *testing.T) {
 	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: "reader"}}}}}
 	w := httptest.NewRecorder()
 	if server.New(apitest.New().Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
-		t.Errorf("a certificate counts as little as a token: %d", w.Code)
+		t.Errorf("write with a viewer certificate: got %d, want 403", w.Code)
 	}
 }
 
-// TestTeams: whoever is limited to a team finds no other clusters, and makes none for others.
+// A caller restricted to a team can neither see nor create the clusters of other teams.
 func TestTeams(t *testing.T) {
 	store := apitest.NewStore(t)
-	backend := apitest.New().MountFeatures(store) // shop is of acme
+	backend := apitest.New().MountFeatures(store) // shop belongs to acme
 	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
 		addToken(t, store, role, "ours-"+string(role), "acme", time.Hour)
 		addToken(t, store, role, "theirs-"+string(role), "ecom", time.Hour)
@@ -134,10 +134,10 @@ func TestTeams(t *testing.T) {
 		{"theirs-operator", "POST", "/v1/apply", `[{name: new, version: 15}]`, 403, "of team ecom"},
 		{"theirs-admin", "GET", "/v1/clusters/shop/users/app/password", "", 404, "no cluster"},
 		{"ours-admin", "GET", "/v1/clusters/shop/users/app/password", "", 200, "s3cret"},
-		{"ours-admin", "POST", "/v1/hosts/db1/drain", "", 403, "nothing else"},
-		{"ours-admin", "POST", "/v1/tokens", `{"name":"x","role":"admin"}`, 403, "nothing else"},
-		{"ours-admin", "GET", "/v1/snapshot", "", 403, "nothing else"},
-		{"ours-operator", "POST", "/v1/clusters/shop/switchover", "", 200, "ordered"},
+		{"ours-admin", "POST", "/v1/hosts/db1/drain", "", 403, "restricted to"},
+		{"ours-admin", "POST", "/v1/tokens", `{"name":"x","role":"admin"}`, 403, "restricted to"},
+		{"ours-admin", "GET", "/v1/snapshot", "", 403, "restricted to"},
+		{"ours-operator", "POST", "/v1/clusters/shop/switchover", "", 200, "requested"},
 	} {
 		if w := apitest.DoWithAuth(h, "Bearer "+c.who, c.method, c.path, c.body); w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
 			t.Errorf("%s %s by %s: %d %s", c.method, c.path, c.who, w.Code, w.Body)
@@ -145,7 +145,7 @@ func TestTeams(t *testing.T) {
 	}
 }
 
-// TestLimits: who asks too often waits, and who guesses tokens; others do not notice, nor does anybody who has a certificate.
+// Rate limits affect neither other callers nor certificates from the same address.
 func TestLimits(t *testing.T) {
 	store := apitest.NewStore(t)
 	backend := apitest.New().MountFeatures(store)
@@ -169,7 +169,7 @@ func TestLimits(t *testing.T) {
 		codes[apitest.DoWithAuth(h, "Bearer guess", "GET", "/v1/clusters", "").Code]++
 	}
 	if codes[http.StatusUnauthorized] < 20 || codes[http.StatusTooManyRequests] < 5 {
-		t.Errorf("who guesses: %v", codes)
+		t.Errorf("statuses for invalid tokens: %v", codes)
 	}
 	for range 50 {
 		if w := apitest.DoWithAuth(h, "", "GET", "/v1/health", ""); w.Code != 200 {
@@ -181,7 +181,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// TestAudit: what was asked stands in the log with who and from where, also what was refused; and no secret does.
+// The audit log records accepted and denied requests with their origin, and no secrets.
 func TestAudit(t *testing.T) {
 	store := apitest.NewStore(t)
 	backend := apitest.New().MountFeatures(store)
@@ -205,7 +205,7 @@ func TestAudit(t *testing.T) {
 	var got []string
 	for _, d := range log.AuditEntries {
 		if d.From != "192.0.2.1" || d.Host != "db1" {
-			t.Errorf("from where: %+v", d)
+			t.Errorf("wrong origin: %+v", d)
 		}
 		got = append(got, strings.Join([]string{d.Caller.Name, d.Request[:min(len(d.Request), 40)], d.Cluster[:min(len(d.Cluster), 4)], d.Detail, d.Outcome}, "|"))
 	}
@@ -222,7 +222,7 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-// TestStaleDaemonLimitsTokensToReads: a daemon that hears nothing from the servers cannot know whether a token was revoked, and lets it only read.
+// A daemon that is cut off from the servers cannot know whether a token was revoked.
 func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
 	store := apitest.NewStore(t)
 	backend := apitest.New().MountFeatures(store)
@@ -240,7 +240,7 @@ func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
 	}
 }
 
-// stuckLog is an audit log that nothing can be written to before somebody has an answer.
+// stuckLog is an audit log that blocks until answered is closed.
 type stuckLog struct{ answered chan struct{} }
 
 func (l stuckLog) RecordAuditEntry(ctx context.Context, _ model.AuditEntry, _ ...model.Event) error {
@@ -252,7 +252,6 @@ func (l stuckLog) RecordAuditEntry(ctx context.Context, _ model.AuditEntry, _ ..
 	}
 }
 
-// TestResponseDoesNotWaitForAuditLog: the whole answer is there before what is recorded after it.
 func TestResponseDoesNotWaitForAuditLog(t *testing.T) {
 	options := apitest.New().Options()
 	log := stuckLog{make(chan struct{})}
@@ -275,7 +274,7 @@ func TestResponseDoesNotWaitForAuditLog(t *testing.T) {
 	}
 	select {
 	case <-finished:
-		t.Error("the answer came when the log had given up")
+		t.Error("the response arrived only after the audit write timed out")
 	default:
 	}
 	close(log.answered)

@@ -12,29 +12,28 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// What became of a request that did not fail; else the audit log has the code of the error.
+// Audit outcomes of successful requests. The outcome of a failed request is its error code.
 const (
 	Done    = "done"
-	Ordered = "requested" // others carry it out; when they refuse, another entry says so
+	Ordered = "requested" // passed to the Raft leader; a rejection adds a second entry
 )
 
 const (
 	maxDetail           = 512         // bytes
-	recordTimeout       = time.Second // for the audit log, when the request is over
+	recordTimeout       = time.Second // for writing an entry after the response
 	defaultAuditEntries = 200
 	maxAuditEntries     = 10_000
 )
 
-// requestInfo is a request whose bearer is known, in its context.
+// requestInfo is stored in the context of every authenticated request.
 type requestInfo struct {
 	caller    model.Caller
 	entry     model.AuditEntry
-	audited   bool   // it belongs into the audit log
-	recorded  bool   // it is there, with the change or before the order
-	operation string // what it orders of a cluster that exists; a refusal of that is an event
+	audited   bool   // the request belongs in the audit log
+	recorded  bool   // the handler has claimed the entry
+	operation string // requested on an existing cluster, such as "switchover"; a rejection is recorded as an event
 }
 
-// requestInfoKey finds it.
 type requestInfoKey struct{}
 
 func requestInfoFrom(ctx context.Context) *requestInfo {
@@ -44,11 +43,12 @@ func requestInfoFrom(ctx context.Context) *requestInfo {
 	return &requestInfo{}
 }
 
-// CallerFrom is who asks; nobody on routes for anybody.
+// CallerFrom returns the caller of the request in ctx, or the zero Caller on an [Anonymous] route.
 func CallerFrom(ctx context.Context) model.Caller { return requestInfoFrom(ctx).caller }
 
-// Audited is the entry for the audit log of a request, for whoever makes its change: both belong into one commit, and an
-// order's entry before it. What is not taken is recorded when the request is over. It is false outside of requests.
+// ClaimAuditEntry returns the audit entry of the request in ctx, or false if ctx has no audited request. The
+// caller must store it in the same commit as the change, or before it passes the request to the Raft leader.
+// An unclaimed entry is stored after the response.
 func Audited(ctx context.Context, outcome string) (model.AuditEntry, bool) {
 	info := requestInfoFrom(ctx)
 	info.recorded = true
@@ -57,7 +57,6 @@ func Audited(ctx context.Context, outcome string) (model.AuditEntry, bool) {
 	return auditEntry, info.audited
 }
 
-// newRequestInfo makes what is known of a request. Reading is recorded only where it shows secrets.
 func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Route) *requestInfo {
 	entry := model.AuditEntry{
 		Caller: caller, From: clientAddress(r), Host: s.Host,
@@ -78,48 +77,50 @@ func clientAddress(r *http.Request) string {
 	return host
 }
 
-// SetAuditDetail adds to the entry what was asked for. It must not be or hold a secret.
+// SetAuditDetail adds detail, as JSON, to the audit entry of the request in ctx. It must not contain secrets.
 func SetAuditDetail(ctx context.Context, detail any) {
-	text, _ := json.Marshal(detail) // a body that was read from JSON
+	text, _ := json.Marshal(detail) // detail was decoded from JSON
 	requestInfoFrom(ctx).entry.Detail = truncate(string(text))
 }
 
-// truncate cuts what a stranger may have made long.
+// truncate limits client-supplied text to maxDetail bytes.
 func truncate(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxDetail)], "") }
 
-// finishAudit records what was not recorded with its change: what failed, and secrets that were read.
+// finishAudit records an audited request that failed or whose entry was not claimed.
 func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error) {
 	if !info.audited || err == nil && info.recorded {
 		return
 	}
-	_ = http.NewResponseController(w).Flush() // nobody waits for the log, least of all while there is no majority to write it
+	// Do not make the client wait for the audit log, which blocks while Raft has no quorum.
+	_ = http.NewResponseController(w).Flush()
 	info.entry.Outcome = Done
 	if err != nil {
 		info.entry.Outcome = string(model.CodeOf(err))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
-	if model.CodeOf(err) != model.CodeUnavailable { // then nothing can be recorded, either
+	if model.CodeOf(err) != model.CodeUnavailable { // otherwise this write would fail too
 		err = s.Audit.RecordAuditEntry(ctx, info.entry, info.rejectionEvents(err)...)
 	}
 	if err != nil {
-		s.Log.Warn("not in the audit log", "who", info.caller.Name, "from", info.entry.From, "did", info.entry.Request, "outcome", info.entry.Outcome, "error", err)
+		s.Log.Warn("failed to write audit entry", "caller", info.caller.Name, "from", info.entry.From,
+			"request", info.entry.Request, "outcome", info.entry.Outcome, "error", err)
 	}
 }
 
-// rejectionEvents tells those who look at a cluster later why an order came to nothing: the audit log has the code only. Whoever hung
-// up, or met an error of ours, was not refused: the order may be under way.
+// rejectionEvents returns an event with the reason why a cluster operation was rejected; the audit log has
+// only the error code. A disconnect or an internal error is not a rejection, since the operation may be in
+// progress.
 func (info *requestInfo) rejectionEvents(err error) []model.Event {
 	if err == nil || info.operation == "" || model.CodeOf(err) == model.CodeInternal {
 		return nil
 	}
 	return []model.Event{{
-		Severity: model.SeverityInfo, Cluster: info.entry.Cluster, Kind: "order.refused",
-		Message: truncate(info.operation + ", ordered by " + info.caller.Name + ", is refused: " + err.Error()),
+		Severity: model.SeverityInfo, Cluster: info.entry.Cluster, Kind: "request.refused",
+		Message: truncate(info.operation + " requested by " + info.caller.Name + " was refused: " + err.Error()),
 	}}
 }
 
-// listAuditEntries lists the newest entries.
 func (s *server) listAuditEntries(w http.ResponseWriter, r *http.Request) error {
 	limit, err := parseUint(r.URL.Query().Get("limit"), "limit")
 	if err != nil {

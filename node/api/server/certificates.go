@@ -6,7 +6,7 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// getCA shows what hosts' certificates are renewed with.
+// getCA returns the certificate of the intermediate CA that signs host certificates.
 func (s *server) getCA(w http.ResponseWriter, _ *http.Request) error {
 	certificate, err := s.CA.CA()
 	if err != nil {
@@ -16,7 +16,6 @@ func (s *server) getCA(w http.ResponseWriter, _ *http.Request) error {
 	return WriteJSON(w, m, api.CA{Meta: m, Certificate: certificate})
 }
 
-// setCA gives the servers another one.
 func (s *server) setCA(w http.ResponseWriter, r *http.Request) error {
 	var next api.CAKey
 	if err := ReadJSON(r, &next); err != nil {
@@ -26,15 +25,14 @@ func (s *server) setCA(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "the servers renew the hosts' certificates")
+	return WriteChanged(w, index, "host CA stored; the servers now renew host certificates")
 }
 
-// revokeCertificate bars a certificate.
 func (s *server) revokeCertificate(w http.ResponseWriter, r *http.Request) error {
 	fingerprint := r.PathValue("fingerprint")
 	index, err := s.CA.Revoke(r.Context(), fingerprint)
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "the certificate "+fingerprint+" opens nothing any more")
+	return WriteChanged(w, index, "certificate "+fingerprint+" is revoked")
 }

@@ -10,26 +10,27 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// endpointsTTL is how long the lags in a ready answer may be used; heartbeats come at about this pace.
+// endpointsTTL limits the age of the replication lag in a cached response. It is about one heartbeat
+// interval.
 const endpointsTTL = 250 * time.Millisecond
 
-// cachedEndpoints is an answer kept ready: all but the age, which is appended to it.
+// cachedEndpoints is an encoded discovery response, complete except for its age.
 type cachedEndpoints struct {
-	changed uint64 // when the cluster or a host had changed last
+	changed uint64 // value of Reader.Changed when it was built
 	created time.Time
 	body    []byte   // ends with "ageMs":
-	header  []string // the index
+	header  []string // value of api.HeaderIndex
 }
 
-// contentJSON is shared by all answers, which never change it.
+// contentJSON is shared between responses to save an allocation. It must not be modified.
 var contentJSON = []string{"application/json"}
 
-// endpoints says where to read and to write. Applications ask this often, so answers are kept ready and
-// made anew when the cluster or a host changed, or the lags are old.
+// endpoints serves discovery. Applications poll it, so the response is cached until the cluster or a host
+// changes or endpointsTTL expires.
 func (s *server) endpoints(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("name")
 	_, age := s.State.Index()
-	changed := s.State.Changed(name) // before the picture is taken: that may be newer, never older
+	changed := s.State.Changed(name) // read first: the snapshot may be newer than this, never older
 	if r.URL.RawQuery == "" {
 		if cached, ok := s.endpointCache.Load(name); ok {
 			d := cached.(*cachedEndpoints)
@@ -56,7 +57,7 @@ func (s *server) endpoints(w http.ResponseWriter, r *http.Request) error {
 	return d.write(w, age)
 }
 
-// write completes a ready answer with its age.
+// write sends the cached response with age appended.
 func (d *cachedEndpoints) write(w http.ResponseWriter, age time.Duration) error {
 	ms := strconv.FormatInt(age.Milliseconds(), 10)
 	h := w.Header()
@@ -65,11 +66,11 @@ func (d *cachedEndpoints) write(w http.ResponseWriter, age time.Duration) error 
 	h[api.HeaderAge] = []string{ms}
 	body := make([]byte, 0, len(d.body)+len(ms)+2)
 	body = append(append(append(body, d.body...), ms...), "}\n"...)
-	_, _ = w.Write(body) // a client that is gone needs no answer
+	_, _ = w.Write(body) // fails only if the client has disconnected
 	return nil
 }
 
-// encodeEndpoints makes the answer for a cluster.
+// encodeEndpoints builds the response for c, and also returns the age of state.
 func (s *server) encodeEndpoints(state State, c *model.Cluster, target api.Target) (*cachedEndpoints, time.Duration, error) {
 	index, age := state.Index()
 	out := s.findEndpoints(state, c, target)
@@ -84,8 +85,8 @@ func (s *server) encodeEndpoints(state State, c *model.Cluster, target api.Targe
 	}, age, nil
 }
 
-// findEndpoints lists who takes connections. There is a leader only while it may acknowledge commits, and was
-// not heard to be closed.
+// findEndpoints lists the instances that clients can connect to. It reports a primary only if that may
+// acknowledge commits and its heartbeat does not show it closed or read-only.
 func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target) api.Endpoints {
 	out := api.Endpoints{Cluster: c.Name, Standbys: []api.Endpoint{}}
 	leadership, ok := state.Leadership(c.Name)
@@ -97,7 +98,7 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 	for _, l := range s.Live.Instances(c.Name) {
 		live[l.Incarnation] = l
 	}
-	var primary, standbys, readers []api.Endpoint // all are named in the strings, even if nobody may be written to now
+	var primary, standbys, readers []api.Endpoint // connection strings include a primary that is not writable
 	for _, i := range state.Instances(c.Name) {
 		h, ok := state.Host(i.Host)
 		if !ok || i.Desired != model.DesiredRunning {

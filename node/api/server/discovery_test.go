@@ -16,7 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// discover asks where to write.
+// discover returns the endpoints of the cluster shop.
 func discover(t *testing.T, h http.Handler, query string) api.Endpoints {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -31,7 +31,7 @@ func discover(t *testing.T, h http.Handler, query string) api.Endpoints {
 func TestDiscovery(t *testing.T) {
 	w := apitest.New()
 	h := server.Public(w.Options())
-	for range 2 { // made, and kept
+	for range 2 { // the second response is cached
 		out := discover(t, h, "")
 		if out.Primary == nil || out.Primary.Address != "10.0.0.11" || out.Primary.Port != 5432 || len(out.Standbys) != 2 ||
 			*out.Standbys[1].LagBytes != 1024 || out.Epoch != 1 || out.Index != 7 || out.AgeMs != 40 {
@@ -50,11 +50,10 @@ func TestDiscovery(t *testing.T) {
 		t.Errorf("for a user: %s", out.ReadWrite.URI)
 	}
 	if out := discover(t, h, ""); strings.Contains(out.ReadWrite.URI, "app") {
-		t.Errorf("one user's answer was kept for all: %s", out.ReadWrite.URI)
+		t.Errorf("user-specific response was cached: %s", out.ReadWrite.URI)
 	}
 }
 
-// TestDiscoveryCacheIsInvalidated: an answer that was kept is not given once the state moved on.
 func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 	w := apitest.New()
 	h := server.Public(w.Options())
@@ -79,26 +78,25 @@ func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 			t.Errorf("%s: the string names %d instances: %s", c.name, n, out.ReadWrite.URI)
 		}
 		if c.primary && out.Primary.Instance != "shop-2" {
-			t.Errorf("%s: %s leads", c.name, out.Primary.Instance)
+			t.Errorf("%s: primary is %s", c.name, out.Primary.Instance)
 		}
 	}
 }
 
-// TestDiscoveryOmitsClosedPrimary: nobody is sent to a leader that is known to let no clients in.
 func TestDiscoveryOmitsClosedPrimary(t *testing.T) {
 	w := apitest.New()
 	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { live[0].Open = false })
 	if out := discover(t, server.Public(w.Options()), ""); out.Primary != nil {
-		t.Errorf("leader %+v", out.Primary)
+		t.Errorf("primary = %+v, want none", out.Primary)
 	}
 	w = apitest.New()
 	w.Deaf()
 	if out := discover(t, server.Public(w.Options()), ""); out.Primary == nil {
-		t.Error("without heartbeats the state decides")
+		t.Error("no primary reported without heartbeat data")
 	}
 }
 
-// BenchmarkDiscovery is one request over a kept connection, beside the least that net/http can do.
+// BenchmarkDiscovery compares a request on a persistent connection with a minimal net/http handler.
 func BenchmarkDiscovery(b *testing.B) {
 	bare := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1100)) })
 	for name, h := range map[string]http.Handler{
@@ -152,13 +150,13 @@ func (d *discard) Header() http.Header         { return d.header }
 func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
 
-// unchangedReader is a world in which nothing about clusters or hosts ever changes.
+// unchangedReader never reports a change to a cluster or host.
 type unchangedReader struct{ *apitest.World }
 
 // Changed implements server.Reader.
 func (unchangedReader) Changed(string) uint64 { return 1 }
 
-// TestDiscoveryIsCached: what does not concern the cluster does not make its answer anew.
+// An unrelated change does not invalidate the cached response.
 func TestDiscoveryIsCached(t *testing.T) {
 	w := apitest.New()
 	options := w.Options()
@@ -167,6 +165,6 @@ func TestDiscoveryIsCached(t *testing.T) {
 	first, began := discover(t, h, ""), time.Now()
 	w.Change(func(*apitest.Facts) {})
 	if again := discover(t, h, ""); again.Index != first.Index && time.Since(began) < 100*time.Millisecond {
-		t.Errorf("made anew: index %d, was %d", again.Index, first.Index)
+		t.Errorf("response was rebuilt: index %d, want %d", again.Index, first.Index)
 	}
 }

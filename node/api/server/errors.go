@@ -13,19 +13,17 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// statusError is an error whose status does not follow from its code.
+// statusError overrides the HTTP status that the code of cause would map to.
 type statusError struct {
 	status int
 	cause  *model.Error
 }
 
-// Error is the cause's.
 func (e *statusError) Error() string { return e.cause.Error() }
 
-// Unwrap lets model.CodeOf find the code.
 func (e *statusError) Unwrap() error { return e.cause }
 
-// statusByCode of the codes; docs/rest.md has the same table.
+// statusByCode is documented in docs/rest.md.
 var statusByCode = map[model.Code]int{
 	model.CodeInvalid:      http.StatusBadRequest,
 	model.CodeUnauthorized: http.StatusUnauthorized,
@@ -36,10 +34,10 @@ var statusByCode = map[model.Code]int{
 	model.CodeInternal:     http.StatusInternalServerError,
 }
 
-// writeError answers with an error in the one shape that they have.
+// writeError sends err as a JSON-encoded model.Error.
 func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() == context.Canceled {
-		return // nobody reads the answer
+		return // the client has disconnected
 	}
 	status := 0
 	if e, ok := errors.AsType[*statusError](err); ok {
@@ -52,8 +50,8 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		status = http.StatusRequestEntityTooLarge
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		e, ok = model.Errorf(model.CodeUnavailable, "it took too long").
-			WithHint("try again; pgctl servers says whether the servers have a leader"), true
+		e, ok = model.Errorf(model.CodeUnavailable, "request timed out").
+			WithHint("try again; pgctl servers shows whether there is a Raft leader"), true
 	}
 	if !ok {
 		s.Log.Error("request failed", "method", r.Method, "path", r.URL.Path, "error", err)
@@ -70,10 +68,11 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // a client that is gone needs no answer
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
-// ReadJSON reads a body strictly: one value, known fields only. An empty body leaves the value as it is.
+// ReadJSON decodes the request body, which must be a single JSON value without unknown fields. An empty body
+// leaves into unchanged. Handlers should return its error as is.
 func ReadJSON(r *http.Request, into any) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -85,28 +84,28 @@ func ReadJSON(r *http.Request, into any) error {
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		e := model.Errorf(model.CodeInvalid, "the body is not the JSON that is expected here: %v", err).
-			WithHint("%s/openapi.yaml describes it", api.Prefix)
+		e := model.Errorf(model.CodeInvalid, "invalid JSON in request body: %v", err).
+			WithHint("see %s/openapi.yaml for the schema", api.Prefix)
 		if t, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			_ = e.At(t.Field)
 		}
 		return e
 	}
 	if decoder.More() {
-		return model.Errorf(model.CodeInvalid, "the body has more than one JSON value")
+		return model.Errorf(model.CodeInvalid, "request body contains more than one JSON value")
 	}
 	return nil
 }
 
-// bodyError tells a body that is too large, or broke off, from our own faults.
+// bodyError classifies a failure to read the request body as a client error.
 func bodyError(err error) error {
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		return err
 	}
-	return model.Errorf(model.CodeInvalid, "the body broke off: %v", err)
+	return model.Errorf(model.CodeInvalid, "cannot read request body: %v", err)
 }
 
-// clusterNotFound says that there is no such cluster, and which one was meant.
+// clusterNotFound returns an error that suggests a similar cluster name, if there is one.
 func clusterNotFound(state State, name string) error {
 	e := model.Errorf(model.CodeNotFound, "there is no cluster %q", name)
 	var names []string

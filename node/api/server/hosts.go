@@ -8,10 +8,10 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// daemonStoppedAfter is the silence after which a host's daemon counts as stopped.
+// daemonStoppedAfter is the time without a heartbeat after which a host's daemon is considered stopped.
 const daemonStoppedAfter = 10 * time.Second
 
-// requestedHost is the one that a request names.
+// requestedHost returns the host named in the path.
 func (s *server) requestedHost(r *http.Request) (*model.Host, error) {
 	state, err := s.visibleState(r.Context(), false)
 	if err != nil {
@@ -50,14 +50,14 @@ func (s *server) setDrained(w http.ResponseWriter, r *http.Request, drained bool
 	if drained {
 		what := "the instances of " + h.Name
 		if h.Server {
-			what += ", and its part of the replicated state,"
+			what += ", and its Raft membership,"
 		}
-		return WriteChanged(w, index, what+" move to other hosts")
+		return WriteChanged(w, index, what+" will move to other hosts")
 	}
-	return WriteChanged(w, index, h.Name+" may carry instances again")
+	return WriteChanged(w, index, h.Name+" accepts instances again")
 }
 
-// removeHost refuses what would come back by itself, or be missed.
+// removeHost refuses while the host's daemon may be running, since it would register again.
 func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 	h, err := s.requestedHost(r)
 	if err != nil {
@@ -65,12 +65,12 @@ func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 	}
 	ages := s.Live.Hosts()
 	if len(ages) == 0 {
-		return model.Errorf(model.CodeUnavailable, "nobody is heard here now, so nobody knows whether the daemon of %s has ended", h.Name).
-			WithHint("try again in some seconds")
+		return model.Errorf(model.CodeUnavailable, "cannot confirm that the daemon on %s has stopped: no heartbeat data available", h.Name).
+			WithHint("try again in a few seconds")
 	}
 	if age, ok := ages[h.Name]; ok && age < daemonStoppedAfter {
-		return model.Errorf(model.CodeRefused, "the daemon of %s runs: the host would be back at once", h.Name).
-			WithHint("`systemctl disable --now pgctl pgctl-guard` there ends it; then remove the host")
+		return model.Errorf(model.CodeRefused, "the daemon on %s is still running and would register the host again", h.Name).
+			WithHint("run `systemctl disable --now pgctl pgctl-guard` on the host first")
 	}
 	index, err := s.Hosts.RemoveHost(r.Context(), h.Name)
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 	return WriteChanged(w, index, "host "+h.Name+" is removed")
 }
 
-// admitHost gives a new host its certificate, and what it needs to find the others.
+// admitHost returns the certificate and the gossip configuration for a new host.
 func (s *server) admitHost(w http.ResponseWriter, r *http.Request) error {
 	var request api.Newcomer
 	if err := ReadJSON(r, &request); err != nil {
@@ -95,7 +95,7 @@ func (s *server) admitHost(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// replaceHost lets the machine that a host was before open nothing any more.
+// replaceHost revokes the certificates of the machine that previously had the host's name.
 func (s *server) replaceHost(w http.ResponseWriter, r *http.Request) error {
 	var body api.Replaced
 	if err := ReadJSON(r, &body); err != nil {
@@ -109,13 +109,13 @@ func (s *server) replaceHost(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "what "+h.Name+" was before opens nothing any more")
+	return WriteChanged(w, index, "previous certificates of "+h.Name+" are revoked")
 }
 
-// recoverGroup has this daemon go on alone, if it is the one that is named: no other can.
+// recoverGroup forms a new Raft group of the local server. The request cannot be forwarded to another one.
 func (s *server) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 	if name := r.PathValue("name"); name != s.Host {
-		return model.Errorf(model.CodeRefused, "this is %s, not %s", s.Host, name).WithHint("--address with the API of %s asks it", name)
+		return model.Errorf(model.CodeRefused, "request reached %s, not %s", s.Host, name).WithHint("use --address to connect to %s", name)
 	}
 	var body api.Recovery
 	if err := ReadJSON(r, &body); err != nil {
@@ -125,5 +125,5 @@ func (s *server) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, s.Host+" begins a new group with the state that it has; others join when they are heard")
+	return WriteChanged(w, index, s.Host+" is starting a new Raft group from its local state; other hosts will join when reachable")
 }

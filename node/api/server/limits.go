@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	invalidTokenBurst = 20 // that an address may show in a row, and then one every few seconds
+	invalidTokenBurst = 20 // per client address
 	invalidTokenRate  = rate.Limit(0.2)
-	maxLimiters       = 10_000 // beyond it, those that nobody has used up are forgotten
+	maxLimiters       = 10_000 // idle limiters are evicted at this size
 )
 
-// limiterSet are how much each caller, or each address, may still ask for.
+// limiterSet holds one token bucket per key.
 type limiterSet struct {
 	limit rate.Limit
 	burst int
@@ -28,7 +28,7 @@ func newLimiterSet(limit rate.Limit, burst int) *limiterSet {
 	return &limiterSet{limit: limit, burst: burst, byKey: map[string]*rate.Limiter{}}
 }
 
-// limiter is that of a caller or address.
+// limiter returns the bucket of key, creating it if needed.
 func (l *limiterSet) limiter(key string) *rate.Limiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,7 +42,7 @@ func (l *limiterSet) limiter(key string) *rate.Limiter {
 			}
 		}
 	}
-	if len(l.byKey) >= maxLimiters { // all of them are busy: whoever is new shares one
+	if len(l.byKey) >= maxLimiters { // none is idle: new keys share one bucket
 		key = ""
 	}
 	limiter := l.byKey[key]
@@ -53,19 +53,18 @@ func (l *limiterSet) limiter(key string) *rate.Limiter {
 	return limiter
 }
 
-// tooManyRequests is the answer to whoever asks too often.
 func tooManyRequests(w http.ResponseWriter, format string, args ...any) error {
 	w.Header().Set("Retry-After", "1")
 	return &statusError{http.StatusTooManyRequests, model.Errorf(model.CodeUnavailable, format, args...)}
 }
 
-// authenticateWithLimits finds out who asks, and lets nobody guess tokens, nor ask so much that others wait. Certificates cannot be guessed:
-// they are let in from any address.
+// authenticateWithLimits authenticates r, limiting invalid tokens per address and requests per caller.
+// Certificates cannot be guessed, so they are accepted even from a throttled address.
 func (s *server) authenticateWithLimits(w http.ResponseWriter, r *http.Request, route Route) (model.Caller, error) {
 	address := clientAddress(r)
 	failures, hasToken := s.authFailures.limiter(address), r.Header.Get("Authorization") != ""
 	if hasToken && failures.Tokens() < 1 {
-		return model.Caller{}, tooManyRequests(w, "%s has shown too many wrong tokens", address)
+		return model.Caller{}, tooManyRequests(w, "too many invalid tokens from %s", address)
 	}
 	caller, err := s.authenticate(r, route)
 	if err != nil {
@@ -75,7 +74,7 @@ func (s *server) authenticateWithLimits(w http.ResponseWriter, r *http.Request, 
 		return caller, err
 	}
 	if s.Requests > 0 && !s.callers.limiter(string(caller.Role)+" "+caller.Name).Allow() {
-		return caller, tooManyRequests(w, "%s asks more than %d times a second", caller.Name, s.Requests)
+		return caller, tooManyRequests(w, "%s exceeded the limit of %d requests per second", caller.Name, s.Requests)
 	}
 	return caller, nil
 }

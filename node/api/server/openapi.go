@@ -11,12 +11,11 @@ import (
 //go:embed openapi.yaml
 var openAPIDocument []byte
 
-// openAPI serves the description of this API.
 func (s *server) openAPI(w http.ResponseWriter, _ *http.Request) error {
 	m := s.currentMeta()
 	w.Header().Set("Content-Type", "application/yaml")
 	w.Header().Set(api.HeaderIndex, strconv.FormatUint(m.Index, 10))
 	w.Header().Set(api.HeaderAge, strconv.FormatInt(m.AgeMs, 10))
-	_, _ = w.Write(openAPIDocument) // a client that is gone needs no answer
+	_, _ = w.Write(openAPIDocument) // fails only if the client has disconnected
 	return nil
 }

@@ -5,10 +5,10 @@ info:
   version: '1'
   summary: PostgreSQL clusters on plain servers
   description: >-
-    Any daemon answers every request. Answers carry the index of the state that they were made from and its
-    age in milliseconds, in the body and in the headers Pgctl-Index and Pgctl-Age-Ms. Everything but the
-    operations without security needs a token or a client certificate signed by the daemons' authority. A viewer reads, an
-    operator changes clusters, an admin does everything.
+    Requests can be sent to any daemon. Responses carry the index and age of the state they were built from,
+    in the body and in the headers Pgctl-Index and Pgctl-Age-Ms. Unless noted otherwise, operations require a
+    token or a client certificate signed by the installation's CA. A viewer can read, an operator can also
+    change clusters, and an admin can do everything.
 servers:
   - url: https://localhost:7432/v1
 security:
@@ -18,14 +18,14 @@ paths:
   /clusters:
     get:
       operationId: listClusters
-      summary: All clusters with their health
+      summary: List clusters with their health
       parameters:
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Clusters'}}
@@ -38,15 +38,15 @@ paths:
   /clusters/{name}:
     get:
       operationId: getCluster
-      summary: Declaration, leadership and instances of a cluster
+      summary: Get the spec, leadership and instances of a cluster
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ClusterDetail'}}
@@ -59,16 +59,16 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     put:
       operationId: putCluster
-      summary: Create (revision 0) or replace (its revision) a declaration
+      summary: Create a cluster (revision 0) or replace the given revision
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: '#/components/schemas/Cluster'}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ClusterDetail'}}
@@ -83,13 +83,13 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     delete:
       operationId: deleteCluster
-      summary: Stop a cluster and keep its data for a time
+      summary: Stop a cluster and retain its data for a limited time
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
-        - {name: keep, in: query, description: 'length of time, 7d by default', schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+        - {name: keep, in: query, description: data retention; default 7d, schema: {type: string}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -103,12 +103,12 @@ paths:
   /clusters/{name}/undelete:
     post:
       operationId: undeleteCluster
-      summary: Take a deletion back
+      summary: Restore a deleted cluster
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -122,18 +122,18 @@ paths:
   /clusters/{name}/endpoints:
     get:
       operationId: getEndpoints
-      summary: Where to read and to write now; connection strings
+      summary: Get the primary, standbys and connection strings
       security: []
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
-        - {name: user, in: query, description: 'put into the connection strings', schema: {type: string}}
-        - {name: database, in: query, description: 'put into the connection strings; postgres by default', schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+        - {name: user, in: query, description: user for the connection strings, schema: {type: string}}
+        - {name: database, in: query, description: database name; default postgres, schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Endpoints'}}
@@ -144,15 +144,15 @@ paths:
   /clusters/{name}/status:
     get:
       operationId: getClusterStatus
-      summary: What is not well with a cluster, why, and what to do
+      summary: Get the health of a cluster, with problems and suggested fixes
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Status'}}
@@ -166,14 +166,14 @@ paths:
   /status:
     get:
       operationId: getStatus
-      summary: The same for all clusters, the worst first
+      summary: List the health of all clusters, worst first
       parameters:
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Statuses'}}
@@ -185,17 +185,17 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /clusters/{name}/orders:
     post:
-      operationId: orders
-      summary: Pause or resume failover, reload, restart, copy anew, schedule
+      operationId: requestMaintenance
+      summary: Request maintenance (pause, resume, reload, restart, reinit, scheduled switchover, cancel)
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: '#/components/schemas/MaintenanceRequest'}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -212,16 +212,16 @@ paths:
   /clusters/{name}/switchover:
     post:
       operationId: switchover
-      summary: Let another instance lead, as planned
+      summary: Request a switchover
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
       requestBody:
         required: false
         content:
           application/json: {schema: {$ref: '#/components/schemas/PromotionRequest'}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -238,16 +238,16 @@ paths:
   /clusters/{name}/failover:
     post:
       operationId: failover
-      summary: Let an instance lead although the leader is gone
+      summary: Promote an instance when the primary is unavailable
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
       requestBody:
         required: false
         content:
           application/json: {schema: {$ref: '#/components/schemas/PromotionRequest'}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -264,16 +264,16 @@ paths:
   /clusters/{name}/users/{user}/password:
     get:
       operationId: getPassword
-      summary: The password of a role
+      summary: Get the password of a managed role
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
-        - {name: user, in: path, required: true, description: a role, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+        - {name: user, in: path, required: true, description: role name, schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Password'}}
@@ -286,13 +286,13 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     post:
       operationId: rotatePassword
-      summary: Give a role a new password
+      summary: Rotate the password of a managed role
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
-        - {name: user, in: path, required: true, description: a role, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+        - {name: user, in: path, required: true, description: role name, schema: {type: string}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Password'}}
@@ -305,15 +305,15 @@ paths:
   /clusters/{name}/view:
     get:
       operationId: getView
-      summary: What the leadership of a cluster is decided on (for debugging; changes between versions)
+      summary: Get the input of the latest failover decision (for debugging; the format is unstable)
       parameters:
-        - {name: name, in: path, required: true, description: of a cluster, schema: {type: string}}
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {type: object}}
@@ -327,10 +327,10 @@ paths:
   /apply:
     post:
       operationId: apply
-      summary: Make clusters as a manifest declares them; repeating it changes nothing
+      summary: Create or update clusters from a manifest (idempotent)
       parameters:
-        - {name: dryRun, in: query, description: 'only say what would change', schema: {type: boolean}}
-        - {name: file, in: query, description: 'what messages call the manifest', schema: {type: string}}
+        - {name: dryRun, in: query, description: return the plan without applying it, schema: {type: boolean}}
+        - {name: file, in: query, description: file name for error messages, schema: {type: string}}
       requestBody:
         required: true
         content:
@@ -338,7 +338,7 @@ paths:
           application/json: {schema: {type: object}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ApplyResult'}}
@@ -354,14 +354,14 @@ paths:
   /hosts:
     get:
       operationId: listHosts
-      summary: All hosts
+      summary: List hosts
       parameters:
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Hosts'}}
@@ -373,14 +373,14 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     post:
       operationId: admitHost
-      summary: Sign the certificate of a new host, and tell it what it needs to find the others
+      summary: Issue the certificate and gossip configuration for a new host
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: '#/components/schemas/JoinRequest'}}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/JoinResponse'}}
@@ -395,12 +395,12 @@ paths:
   /hosts/{name}/drain:
     post:
       operationId: drainHost
-      summary: Move the instances of a host to others
+      summary: Move the instances of a host to other hosts
       parameters:
-        - {name: name, in: path, required: true, description: of a host, schema: {type: string}}
+        - {name: name, in: path, required: true, description: host name, schema: {type: string}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -414,12 +414,12 @@ paths:
   /hosts/{name}/undrain:
     post:
       operationId: undrainHost
-      summary: Let a host carry instances again
+      summary: Allow instances on a drained host again
       parameters:
-        - {name: name, in: path, required: true, description: of a host, schema: {type: string}}
+        - {name: name, in: path, required: true, description: host name, schema: {type: string}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -433,16 +433,16 @@ paths:
   /hosts/{name}/replaced:
     post:
       operationId: replaceHost
-      summary: Let the machine that a host was before open nothing any more
+      summary: Revoke the previous certificates of a replaced host
       parameters:
-        - {name: name, in: path, required: true, description: of a host, schema: {type: string}}
+        - {name: name, in: path, required: true, description: host name, schema: {type: string}}
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: '#/components/schemas/ReplaceHostRequest'}}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -456,12 +456,12 @@ paths:
   /hosts/{name}:
     delete:
       operationId: removeHost
-      summary: Forget a host that carries nothing and whose daemon has ended
+      summary: Remove a host that has no instances and whose daemon is stopped
       parameters:
-        - {name: name, in: path, required: true, description: of a host, schema: {type: string}}
+        - {name: name, in: path, required: true, description: host name, schema: {type: string}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -476,10 +476,10 @@ paths:
   /servers:
     get:
       operationId: listServers
-      summary: The daemons that hold the replicated state
+      summary: List the members of the Raft group
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Servers'}}
@@ -491,17 +491,17 @@ paths:
   /servers/{name}/recover:
     post:
       operationId: recoverServers
-      summary: Go on with one server, when the majority is gone for good
-      description: Only the named server itself takes this. It begins a new group with the state that it has.
+      summary: Recover from a permanent loss of Raft quorum
+      description: Must be sent to the named server, which starts a new Raft group from its local state.
       parameters:
-        - {name: name, in: path, required: true, description: of the server that is left, schema: {type: string}}
+        - {name: name, in: path, required: true, description: name of the surviving server, schema: {type: string}}
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: '#/components/schemas/RecoverRequest'}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -517,18 +517,18 @@ paths:
   /events:
     get:
       operationId: listEvents
-      summary: What happened, and why; or a stream of it
+      summary: List or stream events
       parameters:
         - {name: after, in: query, description: 'only events with a higher index', schema: {type: integer}}
         - {name: cluster, in: query, description: 'only events of this cluster', schema: {type: string}}
-        - {name: limit, in: query, description: 'at most so many, 200 by default, 1000 at most', schema: {type: integer}}
-        - {name: follow, in: query, description: 'do not end; a line of JSON an event, or server-sent events if Accept asks for them', schema: {type: boolean}}
+        - {name: limit, in: query, description: 'default 200, maximum 1000', schema: {type: integer}}
+        - {name: follow, in: query, description: 'stream JSON lines or, by Accept, SSE', schema: {type: boolean}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Events'}}
@@ -544,14 +544,14 @@ paths:
   /settings:
     get:
       operationId: listSettings
-      summary: The operator configuration
+      summary: List installation-wide settings
       parameters:
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Settings'}}
@@ -564,7 +564,7 @@ paths:
   /settings/{key}:
     get:
       operationId: getSetting
-      summary: A value of the operator configuration
+      summary: Get a setting
       parameters:
         - {name: key, in: path, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
@@ -572,7 +572,7 @@ paths:
         - {$ref: '#/components/parameters/consistent'}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Setting'}}
@@ -585,17 +585,17 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     put:
       operationId: putSetting
-      summary: Write a value of the operator configuration
+      summary: Store a setting
       parameters:
         - {name: key, in: path, required: true, schema: {type: string}}
-        - {name: revision, in: query, description: 'only if the present value has it; 0: only if there is none', schema: {type: integer}}
+        - {name: revision, in: query, description: expected revision; 0 for a new setting, schema: {type: integer}}
       requestBody:
         required: true
         content:
           application/json: {schema: {description: the value}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Setting'}}
@@ -609,13 +609,13 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /audit:
     get:
-      operationId: listDeeds
-      summary: Who asked for what, from where, and what became of it
+      operationId: listAuditEntries
+      summary: List the most recent audit entries
       parameters:
-        - {name: limit, in: query, description: 'how many of the newest; 200 by default, 10000 at most', schema: {type: integer}}
+        - {name: limit, in: query, description: 'default 200, maximum 10000', schema: {type: integer}}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/AuditLog'}}
@@ -627,11 +627,11 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /authority:
     get:
-      operationId: getAuthority
-      summary: What the servers renew hosts' certificates with
+      operationId: getCA
+      summary: Get the intermediate CA that signs host certificates
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/CA'}}
@@ -642,15 +642,15 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
     put:
-      operationId: setAuthority
-      summary: Give the servers another authority for hosts' certificates
+      operationId: setCA
+      summary: Replace the intermediate CA that signs host certificates
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: '#/components/schemas/CAKey'}}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -663,12 +663,12 @@ paths:
   /certificates/{fingerprint}:
     delete:
       operationId: revokeCertificate
-      summary: Revoke a certificate, whoever has it
+      summary: Revoke a certificate
       parameters:
-        - {name: fingerprint, in: path, required: true, description: 'SHA-256 of the certificate, hexadecimal', schema: {type: string}}
+        - {name: fingerprint, in: path, required: true, description: hexadecimal SHA-256, schema: {type: string}}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -681,10 +681,10 @@ paths:
   /tokens:
     get:
       operationId: listTokens
-      summary: Who may ask with a token
+      summary: List API tokens
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Tokens'}}
@@ -697,14 +697,14 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     post:
       operationId: createToken
-      summary: Make a token; its text is only in this answer
+      summary: Create an API token; its text is returned only once
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: '#/components/schemas/TokenRequest'}}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/NewToken'}}
@@ -719,12 +719,12 @@ paths:
   /tokens/{name}:
     delete:
       operationId: revokeToken
-      summary: End a token
+      summary: Revoke an API token
       parameters:
-        - {name: name, in: path, required: true, description: of a token, schema: {type: string}}
+        - {name: name, in: path, required: true, description: token name, schema: {type: string}}
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -738,10 +738,10 @@ paths:
   /snapshot:
     get:
       operationId: saveSnapshot
-      summary: The whole replicated state
+      summary: Download a snapshot of the replicated state
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/octet-stream: {schema: {description: opaque}}
@@ -752,14 +752,14 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     put:
       operationId: restoreSnapshot
-      summary: Replace the whole replicated state
+      summary: Restore the replicated state from a snapshot
       requestBody:
         required: true
         content:
-          application/octet-stream: {schema: {description: what GET gave}}
+          application/octet-stream: {schema: {description: a snapshot from GET /snapshot}}
       responses:
         '200':
-          description: done
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
@@ -773,77 +773,77 @@ paths:
   /version:
     get:
       operationId: getVersion
-      summary: The version of the daemon that answers
+      summary: Get the version of the responding daemon
       security: []
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Version'}}
   /health:
     get:
       operationId: getHealth
-      summary: Answers as long as the daemon does
+      summary: Check that the daemon is running
       security: []
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/DaemonHealth'}}
   /openapi.yaml:
     get:
       operationId: getOpenAPI
-      summary: This document
+      summary: Get this document
       security: []
       responses:
         '200':
-          description: the answer
+          description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/yaml: {schema: {type: string}}
 components:
   securitySchemes:
-    certificate: {type: mutualTLS, description: a client certificate of the daemons' authority}
+    certificate: {type: mutualTLS, description: client certificate signed by the CA of the installation}
     token: {type: http, scheme: bearer, description: from pgctl token create}
   headers:
-    Pgctl-Index: {description: index of the state that the answer was made from, schema: {type: integer}}
-    Pgctl-Age-Ms: {description: 'how old that state may be, in milliseconds', schema: {type: integer}}
+    Pgctl-Index: {description: index of the state that the response was built from, schema: {type: integer}}
+    Pgctl-Age-Ms: {description: maximum staleness of that state in milliseconds, schema: {type: integer}}
   parameters:
-    index: {name: index, in: query, description: 'with wait, answer when something is newer than this', schema: {type: integer}}
-    wait: {name: wait, in: query, description: 'how long to wait for it, such as 30s; 60s at most', schema: {type: string}}
-    consistent: {name: consistent, in: query, description: everything committed before the request is seen, schema: {type: boolean}}
+    index: {name: index, in: query, description: wait for a change after this index, schema: {type: integer}}
+    wait: {name: wait, in: query, description: 'maximum wait, such as 30s; at most 60s', schema: {type: string}}
+    consistent: {name: consistent, in: query, description: perform a linearizable read, schema: {type: boolean}}
   responses:
     Invalid:
-      description: 'the request is wrong; repeating it cannot help (invalid)'
+      description: The request is invalid; do not retry (invalid)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Unauthorized:
-      description: 'a token or a client certificate is needed (unauthorized)'
+      description: A valid token or client certificate is required (unauthorized)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Forbidden:
-      description: 'whoever asks is known, but may not do this (unauthorized)'
+      description: The role or team of the caller does not permit this (unauthorized)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     NotFound:
-      description: 'there is no such thing; the hint names the nearest (not_found)'
+      description: The object does not exist; the hint may suggest a similar name (not_found)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Conflict:
-      description: 'the state is not the one that the request assumed (conflict)'
+      description: The request conflicts with the current state (conflict)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     TooLarge:
-      description: 'the body is too large (invalid)'
+      description: The request body is too large (invalid)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Refused:
-      description: 'possible, but it would endanger data; the hint says what would allow it (refused)'
+      description: The operation would put data at risk; the hint explains how to proceed (refused)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     TooMany:
-      description: 'whoever asks does so too often, or has shown too many wrong tokens; wait (unavailable)'
+      description: Too many requests or invalid tokens; retry later (unavailable)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Internal:
-      description: 'a fault of pgctl (internal)'
+      description: Internal error (internal)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Unavailable:
-      description: 'nobody can do it now; try again (unavailable)'
+      description: Temporarily unavailable, for example without a Raft quorum; retry (unavailable)
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
   schemas:
     DaemonHealth:
@@ -937,7 +937,7 @@ components:
         users: {type: object, additionalProperties: {type: array, items: {type: string}}}
         databases: {type: object, additionalProperties: {type: string}}
         volumeSize: {type: string}
-        pool: {type: string, description: 'of disks, for new instances; empty: the hosts'' usual folders'}
+        pool: {type: string, description: storage pool for new instances; empty selects the default directory}
         durability: {$ref: '#/components/schemas/Durability'}
         placement: {$ref: '#/components/schemas/Placement'}
         tags: {type: object, additionalProperties: {type: object}}
@@ -982,7 +982,7 @@ components:
       properties:
         at: {type: string, format: date-time}
         keep: {type: integer, description: nanoseconds}
-        kept: {type: integer, description: 'nanoseconds of that, as the servers counted them'}
+        kept: {type: integer, description: elapsed part of keep in nanoseconds}
     Durability:
       type: object
       required: [mode]
@@ -1057,11 +1057,11 @@ components:
         heartbeat: {type: string}
         raft: {type: string}
         server: {type: boolean}
-        mayServe: {type: string, description: 'whether it may be a server: auto, always or never'}
-        incarnation: {type: string, description: of its part of the replicated state}
+        mayServe: {type: string, description: 'eligibility for the Raft group: auto, always or never'}
+        incarnation: {type: string, description: identifies the Raft data directory of a server}
         version: {type: string}
-        level: {type: integer, description: what that version knows of the replicated state}
-        pools: {type: array, items: {type: string}, description: 'of disks beside the usual folder, by name'}
+        level: {type: integer, description: highest store feature level that the host supports}
+        pools: {type: array, items: {type: string}, description: names of additional storage pools}
         postgres: {type: array, items: {$ref: '#/components/schemas/PostgresVersion'}}
         drained: {type: boolean}
         detectionTimeout: {type: integer, description: nanoseconds}
@@ -1220,7 +1220,7 @@ components:
       type: object
       required: [lost]
       properties:
-        lost: {type: array, description: 'the servers that are given up: all others', items: {type: string}}
+        lost: {type: array, description: names of all other servers, items: {type: string}}
     SyncRule:
       type: object
       required: [primary, acks, version]
@@ -1249,7 +1249,7 @@ components:
         role: {type: string, enum: [leader, follower, joining]}
         index: {type: integer}
         lastContactMs: {type: integer}
-        roundTripUs: {type: integer, description: 'the time to it and back in microseconds, as the answering server measured it'}
+        roundTripUs: {type: integer, description: round-trip time from the responding server in microseconds}
     Servers:
       type: object
       required: [index, ageMs, servers]
@@ -1257,9 +1257,9 @@ components:
         index: {type: integer}
         ageMs: {type: integer}
         servers: {type: array, items: {$ref: '#/components/schemas/Server'}}
-        change: {type: string, description: 'what is being changed about them, or waited for, and why'}
-        advice: {type: string, description: how they would bear more losses}
-        detectionTimeoutMs: {type: integer, description: 'for how long the answering server hears nothing of the leader before it wants another one'}
+        change: {type: string, description: membership change that is pending or in progress}
+        advice: {type: string, description: how to improve fault tolerance}
+        detectionTimeoutMs: {type: integer, description: time without contact with the Raft leader before an election}
     Settings:
       type: object
       required: [index, ageMs, settings]
@@ -1368,7 +1368,7 @@ components:
         name: {type: string}
         role: {type: string, enum: [viewer, operator, admin]}
         team: {type: string}
-        expires: {type: string, description: 'how long it is valid, such as 30d; 90d by default'}
+        expires: {type: string, description: 'validity, such as 30d; default 90d'}
     Tokens:
       type: object
       required: [index, ageMs, tokens]
@@ -1403,7 +1403,7 @@ components:
         request: {type: string}
         cluster: {type: string}
         detail: {type: string}
-        outcome: {type: string, description: 'done, ordered, or the code of the error'}
+        outcome: {type: string, description: 'done, requested, or an error code'}
     CA:
       type: object
       required: [index, ageMs, certificate]
@@ -1415,31 +1415,31 @@ components:
       type: object
       required: [certificate, key]
       properties:
-        certificate: {type: string, description: 'PEM, signed by the authority of the installation'}
-        key: {type: string, description: 'PEM; kept encrypted'}
+        certificate: {type: string, description: PEM; signed by the root CA}
+        key: {type: string, description: PEM; stored encrypted}
     JoinRequest:
       type: object
       required: [name, address, key]
       properties:
         name: {type: string}
-        address: {type: string, description: the IP where applications and other hosts reach it}
-        key: {type: string, description: 'its public key, PEM'}
+        address: {type: string, description: IP address for applications and other hosts}
+        key: {type: string, description: 'public key, PEM'}
     JoinResponse:
       type: object
       required: [index, ageMs, certificate, ca, gossipKey, servers]
       properties:
         index: {type: integer}
         ageMs: {type: integer}
-        certificate: {type: string, description: 'of the host, PEM'}
-        ca: {type: string, description: 'of the installation, PEM'}
-        gossipKey: {type: string, description: a secret}
+        certificate: {type: string, description: 'host certificate, PEM'}
+        ca: {type: string, description: 'root CA certificate, PEM'}
+        gossipKey: {type: string, description: secret key that encrypts gossip}
         servers: {type: array, items: {$ref: '#/components/schemas/HostAddress'}}
     HostAddress:
       type: object
       required: [name, address]
       properties:
         name: {type: string}
-        address: {type: string, description: an IP}
+        address: {type: string, description: IP address}
     ReplaceHostRequest:
       type: object
       required: [fingerprint]
@@ -1449,6 +1449,6 @@ components:
       type: object
       required: []
       properties:
-        cpuRequest: {type: integer, description: thousandths of a processor}
-        cpuLimit: {type: integer, description: thousandths of a processor}
+        cpuRequest: {type: integer, description: millicores}
+        cpuLimit: {type: integer, description: millicores}
         memoryLimit: {type: integer, description: bytes}

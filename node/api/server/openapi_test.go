@@ -71,7 +71,7 @@ func TestOpenAPIHasExactlyTheRoutes(t *testing.T) {
 		served = append(served, r.Method+" "+path)
 		o := doc.Paths[path][strings.ToLower(r.Method)]
 		if public := o.Security != nil && len(*o.Security) == 0; public != (r.Role == server.Anonymous) {
-			t.Errorf("%s %s: served to anybody: %v, described so: %v", r.Method, path, !public, public)
+			t.Errorf("%s %s: anonymous is %v in the route, %v in the document", r.Method, path, !public, public)
 		}
 		for _, status := range []string{"401", "403", "429", "500", "503"} {
 			if _, ok := o.Responses[status]; !ok && r.Role != server.Anonymous {
@@ -154,12 +154,12 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 	}
 	for name := range doc.Components.Schemas {
 		if !seen[name] {
-			t.Errorf("schema %s describes nothing that is sent", name)
+			t.Errorf("schema %s is unused", name)
 		}
 	}
 }
 
-// compareSchema holds a type's fields and the schema of its name together, and all types below.
+// compareSchema recursively compares a struct type with the schema of the same name.
 func compareSchema(t *testing.T, doc openAPIDoc, typ reflect.Type, seen map[string]bool) {
 	t.Helper()
 	if seen[typ.Name()] {
@@ -234,7 +234,7 @@ func compareProperty(t *testing.T, doc openAPIDoc, name string, s schema, typ re
 	}
 }
 
-// checkResponse holds one answer against what the document says of its operation.
+// checkResponse checks a response against the documented operation.
 func checkResponse(t *testing.T, doc openAPIDoc, method, pattern string, status int, contentType string, body []byte) {
 	t.Helper()
 	o := doc.Paths[strings.TrimPrefix(pattern, api.Prefix)][strings.ToLower(method)]
@@ -261,7 +261,7 @@ func checkResponse(t *testing.T, doc openAPIDoc, method, pattern string, status 
 	}
 	for _, name := range doc.Components.Schemas[strings.TrimPrefix(s.Ref, "#/components/schemas/")].Required {
 		if _, ok := fields[name]; !ok {
-			t.Errorf("%s %s: the answer lacks %s: %s", method, pattern, name, body)
+			t.Errorf("%s %s: response lacks %s: %s", method, pattern, name, body)
 		}
 	}
 }

@@ -13,14 +13,19 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Options is all that the API needs. Every field but Requests is required.
+// Options connects the API to the daemon. All fields except RateLimit and Routes are required. Methods that
+// change the state return the index of the change.
+//
+// Do not add fields for new resources; use Routes.
 type Options struct {
-	Host    string // name of this daemon
-	Version string // of pgctl
+	Host    string // name of the local host
+	Version string // pgctl version
 	Log     *slog.Logger
-	// Requests is how many one caller may make a second; twice as many at once. 0: any number.
+	// RateLimit is the number of requests per second allowed to each caller, with bursts of twice as many.
+	// Zero disables the limit.
 	Requests int
-	// Bearer says who the bearer of a verified certificate is; false when it states no role.
+	// IdentifyCertificate maps a verified client certificate to a caller, or returns false if it grants no
+	// role.
 	Bearer func(*x509.Certificate) (model.Caller, bool)
 	// Routes are the routes of feature packages.
 	Routes []Route
@@ -41,17 +46,14 @@ type Options struct {
 	Snapshots Snapshots
 }
 
-// Reader gives pictures of the replicated state. Its methods are called with every request and must
-// not block unless a consistent picture is asked for.
+// Reader provides snapshots of the replicated state. It is used by every request and must be fast.
 type Reader interface {
-	// Index is that of the newest change that State would show, and how long ago this daemon last heard
-	// that nothing is newer.
+	// Index returns the index of the local state and the time since that state was last known to be current.
 	Index() (index uint64, age time.Duration)
-	// Changed is the index at which what discovery says of a cluster may have changed last: the cluster
-	// itself, or any host.
+	// Changed returns the index of the last change to the cluster or to any host.
 	Changed(cluster string) uint64
-	// State is a picture of one moment. A consistent one has everything that was committed before the
-	// call; it can fail with model.CodeUnavailable.
+	// State returns a snapshot. A consistent one includes everything committed before the call, and fails
+	// with model.CodeUnavailable without a Raft quorum.
 	State(ctx context.Context, consistent bool) (State, error)
 }
 
@@ -78,114 +80,115 @@ type State interface {
 	TokenOf(hash []byte) (model.Token, bool)
 }
 
-// Waiter blocks until something about a cluster (about anything when cluster is empty; events count) is
-// newer than index, or ctx ends; it returns ctx's error then.
+// Waiter blocks until the cluster has a change or event newer than index, or ctx is done. An empty cluster
+// matches any change.
 type Waiter interface {
 	Wait(ctx context.Context, cluster string, index uint64) error
 }
 
-// Writer changes declarations. Every method returns the index of the change; those that find the state
-// changed meanwhile fail with model.CodeConflict.
+// Writer creates, updates and deletes clusters. A concurrent modification fails with model.CodeConflict.
 type Writer interface {
-	// PutCluster creates a cluster (Revision 0) or replaces the one of that revision.
+	// PutCluster creates the cluster if its Revision is 0, and otherwise replaces that revision.
 	PutCluster(ctx context.Context, cluster model.Cluster) (uint64, error)
-	// DeleteCluster stops it and keeps its data for a time.
+	// DeleteCluster stops the cluster and retains its data for keep.
 	DeleteCluster(ctx context.Context, name string, keep time.Duration) (uint64, error)
 	Undelete(ctx context.Context, name string) (uint64, error)
 }
 
-// SettingWriter changes the operator configuration. revision is that of the value to be replaced, 0 for
-// a new one, nil for whatever there is.
+// SettingWriter stores installation-wide settings. If revision is not nil, it must match the current value; 0
+// requires that none exists.
 type SettingWriter interface {
 	PutSetting(ctx context.Context, key string, value json.RawMessage, revision *uint64) (uint64, error)
 }
 
-// AuditWriter records what was not recorded with a change (see Audited).
+// AuditWriter stores audit entries that were not committed with a change; see [ClaimAuditEntry].
 type AuditWriter interface {
 	RecordAuditEntry(ctx context.Context, auditEntry model.AuditEntry, events ...model.Event) error
 }
 
-// CA is what servers renew hosts' certificates with; texts are PEM.
+// CA manages the intermediate CA that signs host certificates. Certificates and keys are PEM.
 type CA interface {
-	// CA fails with model.CodeNotFound when there is none.
+	// CA fails with model.CodeNotFound if none is set.
 	CA() (certificate string, err error)
 	SetCA(ctx context.Context, certificate, key string) (uint64, error)
-	// Revoke bars a certificate by its SHA-256, whoever has it.
+	// Revoke revokes the certificate with the given SHA-256 fingerprint.
 	Revoke(ctx context.Context, fingerprint string) (uint64, error)
 }
 
-// Manifests reads and compares declarations.
+// Manifests parses, compares and encodes cluster manifests.
 type Manifests interface {
-	// Parse reads one or more documents, YAML or JSON; name is the file's, for messages.
+	// Parse reads one or more YAML or JSON documents. Errors refer to the file as name.
 	Parse(name string, body []byte) ([]Document, error)
-	// Plan checks a wanted cluster against the state (versions and parameters that exist, hosts enough) and
-	// says what would change. current is nil for a new cluster.
+	// Plan validates desired against the available hosts, PostgreSQL versions and parameters, and returns the
+	// changes from current, which is nil for a new cluster.
 	Plan(ctx context.Context, state State, current, desired *model.Cluster) (Plan, error)
-	// Encode writes a declaration as a manifest, YAML.
+	// Encode returns the cluster as a YAML manifest.
 	Encode(cluster *model.Cluster) ([]byte, error)
-	// Hide leaves out of a declaration what only operators may see.
+	// Redact returns a copy of cluster without the values that viewers may not see.
 	Hide(cluster *model.Cluster) *model.Cluster
 }
 
-// Document is a cluster that a manifest declares.
+// Document is one cluster of a manifest.
 type Document struct {
 	Cluster  model.Cluster
-	Warnings []string // fields that were read and mean nothing here
+	Warnings []string // about fields that pgctl ignores
 }
 
-// Plan is what a declaration would change; nothing when Changes is empty.
+// Plan describes the effect of applying a spec. Changes is empty if the spec is already current.
 type Plan struct {
 	Changes  []api.Change
 	Warnings []string
 }
 
-// Operator is what people order. The methods return when the order is committed, not when it is done.
+// Operator passes requests to the failover controller. Its methods return once the request is accepted,
+// without waiting for it to complete.
 type Operator interface {
-	Switchover(ctx context.Context, cluster, to string) (uint64, error) // to empty: the best standby
+	Switchover(ctx context.Context, cluster, to string) (uint64, error) // an empty to selects the best standby
 	Failover(ctx context.Context, cluster string, request api.Move) (uint64, error)
 	Order(ctx context.Context, cluster string, order api.Order) (uint64, error)
-	// View is the struct that leadership is decided on at present.
+	// View returns the input of the controller's latest decision.
 	View(ctx context.Context, cluster string) (json.RawMessage, error)
 }
 
-// HostWriter changes what hosts are for.
+// HostWriter drains, removes and replaces hosts.
 type HostWriter interface {
-	// DrainHost has a host's instances moved to others, or lets it carry some again.
+	// DrainHost sets whether the host's instances are moved to other hosts.
 	DrainHost(ctx context.Context, name string, drained bool) (uint64, error)
-	// RemoveHost forgets a host that carries nothing.
+	// RemoveHost removes a host that has no instances.
 	RemoveHost(ctx context.Context, name string) (uint64, error)
-	// ReplaceHost bars all certificates that a host had before the one with a fingerprint.
+	// ReplaceHost revokes the host's certificates that precede the one with the given fingerprint.
 	ReplaceHost(ctx context.Context, name, fingerprint string) (uint64, error)
 }
 
-// Admission lets machines become hosts.
+// Admission adds hosts to the installation.
 type Admission interface {
-	// Admit signs the certificate of a new host. It fails with model.CodeConflict when there is one of that name.
+	// Admit signs the certificate of a new host. It fails with model.CodeConflict if the name is taken.
 	Admit(ctx context.Context, request api.Newcomer) (api.Admission, error)
 }
 
-// Passwords shows and changes those of the roles that pgctl manages. Rotate returns the new one when it
-// is committed; Postgres takes it shortly after.
+// Passwords reads and rotates the passwords of managed PostgreSQL roles. Rotate returns once the new password
+// is committed; it takes effect in PostgreSQL shortly afterwards.
 type Passwords interface {
 	Password(ctx context.Context, cluster, user string) (string, error)
 	Rotate(ctx context.Context, cluster, user string) (string, uint64, error)
 }
 
-// Live is what heartbeats say. Daemons that get none return nothing.
+// Live provides data from heartbeats. Its results are empty on a daemon that has none.
 type Live interface {
 	Instances(cluster string) []api.Live
-	Hosts() map[string]time.Duration // since the last heartbeat of each host that was heard
+	Hosts() map[string]time.Duration // age of each host's last heartbeat
 }
 
-// Servers is the Raft group.
+// Servers inspects and recovers the Raft group.
 type Servers interface {
-	// Servers lists it; the meta is left out.
+	// Servers lists the members. It leaves Meta unset.
 	Servers(ctx context.Context) (api.Servers, error)
-	// Recover makes a new group of this daemon alone. lost are all others: the operator gives them up.
+	// Recover forms a new group of only the local server. As a confirmation, lost must name all other
+	// members.
 	Recover(ctx context.Context, lost []string) (uint64, error)
 }
 
-// Snapshots of the whole replicated state. Restore makes the leadership of every cluster unknown.
+// Snapshots saves and restores the replicated state. Restore puts every cluster into phase model.Unknown.
 type Snapshots interface {
 	Save(ctx context.Context, to io.Writer) error
 	Restore(ctx context.Context, from io.Reader) error

@@ -10,15 +10,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// maintenanceMessages says in the answer what an order of a kind will lead to.
+// maintenanceMessages has the response for each valid action. The argument is the cluster name.
 var maintenanceMessages = map[api.OrderKind]string{
-	api.OrderPause: "automatic failover of %s is paused", api.OrderResume: "automatic failover of %s is on again",
-	api.OrderReload: "the servers of %s read their files again", api.OrderRestart: "a restart of %s is ordered",
-	api.OrderReinit: "a new copy is ordered for %s", api.OrderSwitchover: "a switchover of %s is scheduled",
-	api.OrderCancel: "nothing is scheduled for %s any more",
+	api.OrderPause: "automatic failover of %s is paused", api.OrderResume: "automatic failover of %s is resumed",
+	api.OrderReload: "configuration reload of %s requested", api.OrderRestart: "restart of %s requested",
+	api.OrderReinit: "reinitialization requested in cluster %s", api.OrderSwitchover: "a switchover of %s is scheduled",
+	api.OrderCancel: "scheduled maintenance of %s is canceled",
 }
 
-// requestMaintenance takes an order that is no change of the declaration.
 func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) error {
 	var req api.Order
 	if err := ReadJSON(r, &req); err != nil {
@@ -50,26 +49,26 @@ func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) erro
 	return WriteChanged(w, index, text)
 }
 
-// validateMaintenance refuses what cannot mean anything.
+// validateMaintenance rejects unknown actions and instances, and options that do not apply to the action.
 func validateMaintenance(req api.Order, cluster string, instances []string) error {
 	restart, switchover := req.Do == api.OrderRestart, req.Do == api.OrderSwitchover
 	switch {
 	case maintenanceMessages[req.Do] == "":
-		return model.Errorf(model.CodeInvalid, "there is no order %q", req.Do).At("action")
+		return model.Errorf(model.CodeInvalid, "unknown action %q", req.Do).At("action")
 	case (req.Rolling || req.Pending) && !restart:
-		return model.Errorf(model.CodeInvalid, "only a restart is rolling, or of what is pending").At("rolling")
+		return model.Errorf(model.CodeInvalid, "rolling and pending apply only to a restart").At("rolling")
 	case req.At != nil && !restart && !switchover:
 		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", req.Do).At("at")
 	case req.At == nil && switchover:
-		return model.Errorf(model.CodeInvalid, "a switchover now is POST …/switchover").At("at")
+		return model.Errorf(model.CodeInvalid, "a time is required; for an immediate switchover use POST …/switchover").At("at")
 	case req.At != nil && req.At.Before(time.Now()):
-		return model.Errorf(model.CodeInvalid, "%s is over", req.At.UTC().Format(time.RFC3339)).At("at").WithHint("leave it out to have it done at once")
+		return model.Errorf(model.CodeInvalid, "%s is in the past", req.At.UTC().Format(time.RFC3339)).At("at").WithHint("omit the time to run the action immediately")
 	case req.Instance != "" && restart && req.At != nil:
 		return model.Errorf(model.CodeInvalid, "a restart of one instance cannot be scheduled").At("at")
 	case req.Instance == "" && req.Do == api.OrderReinit:
-		return model.Errorf(model.CodeInvalid, "which instance is to be copied anew?").At("instance")
+		return model.Errorf(model.CodeInvalid, "reinit requires an instance").At("instance")
 	case req.Instance != "" && !restart && !switchover && req.Do != api.OrderReinit:
-		return model.Errorf(model.CodeInvalid, "%s is about the cluster", req.Do).At("instance")
+		return model.Errorf(model.CodeInvalid, "%s applies to the whole cluster, not to an instance", req.Do).At("instance")
 	case req.Instance != "" && !slices.Contains(instances, req.Instance):
 		e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, req.Instance).At("instance")
 		if near := model.Nearest(req.Instance, instances); near != "" {

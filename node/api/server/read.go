@@ -14,7 +14,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// requestedState takes the picture that the query asks for: a consistent one, or one newer than an index.
+// requestedState returns a snapshot that honors the query parameters consistent, index and wait. It waits for
+// a change to cluster, or for any change if cluster is empty.
 func (s *server) requestedState(r *http.Request, cluster string) (State, error) {
 	query := r.URL.Query()
 	consistent, err := parseBool(query.Get("consistent"), "consistent")
@@ -28,22 +29,22 @@ func (s *server) requestedState(r *http.Request, cluster string) (State, error) 
 		}
 		d, err := time.ParseDuration(wait)
 		if err != nil || d < 0 {
-			return nil, model.Errorf(model.CodeInvalid, "%q is not a length of time such as 30s", wait).At("wait")
+			return nil, model.Errorf(model.CodeInvalid, "%q is not a duration such as 30s", wait).At("wait")
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), min(d, maxWait))
 		defer cancel()
-		// When nothing happens in time the answer is the state as it is, which is no error.
+		// An expired wait is not an error: the response shows the current state.
 		if err := s.Waiter.Wait(ctx, cluster, index); err != nil && ctx.Err() == nil {
 			return nil, err
 		}
-		if err := r.Context().Err(); err != nil { // whoever asked has gone, and must not take this for news
-			return nil, model.Errorf(model.CodeUnavailable, "the request was given up: %v", err)
+		if err := r.Context().Err(); err != nil { // a canceled wait must not look like a change
+			return nil, model.Errorf(model.CodeUnavailable, "request canceled: %v", err)
 		}
 	}
 	return s.visibleState(r.Context(), consistent)
 }
 
-// parseBool reads a query parameter that is true or false; missing is false.
+// parseBool parses the value of the query parameter name. Empty means false.
 func parseBool(text, name string) (bool, error) {
 	if text == "" {
 		return false, nil
@@ -55,7 +56,7 @@ func parseBool(text, name string) (bool, error) {
 	return value, nil
 }
 
-// parseUint reads a query parameter that is an index or revision; missing is 0.
+// parseUint parses the value of the query parameter name. Empty means 0.
 func parseUint(text, name string) (uint64, error) {
 	if text == "" {
 		return 0, nil
@@ -67,13 +68,12 @@ func parseUint(text, name string) (uint64, error) {
 	return value, nil
 }
 
-// metaOf says which picture an answer is made from.
 func metaOf(state State) api.Meta {
 	index, age := state.Index()
 	return api.Meta{Index: index, AgeMs: age.Milliseconds()}
 }
 
-// WriteJSON writes JSON with the headers that every answer has.
+// WriteJSON sends body with status 200, and m in the response headers.
 func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
 	var buffer bytes.Buffer
 	if err := json.NewEncoder(&buffer).Encode(body); err != nil {
@@ -84,11 +84,10 @@ func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
 	h.Set("Content-Length", strconv.Itoa(buffer.Len()))
 	h.Set(api.HeaderIndex, strconv.FormatUint(m.Index, 10))
 	h.Set(api.HeaderAge, strconv.FormatInt(m.AgeMs, 10))
-	_, _ = w.Write(buffer.Bytes()) // a client that is gone needs no answer
+	_, _ = w.Write(buffer.Bytes()) // fails only if the client has disconnected
 	return nil
 }
 
-// listClusters lists all.
 func (s *server) listClusters(w http.ResponseWriter, r *http.Request) error {
 	state, err := s.requestedState(r, "")
 	if err != nil {
@@ -112,7 +111,6 @@ func (s *server) listClusters(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// getCluster shows one.
 func (s *server) getCluster(w http.ResponseWriter, r *http.Request) error {
 	state, c, err := s.requestedCluster(r)
 	if err != nil {
@@ -128,7 +126,7 @@ func (s *server) getCluster(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// requestedCluster takes the picture that the query asks for, and the cluster of the path.
+// requestedCluster returns the requested snapshot and the cluster named in the path.
 func (s *server) requestedCluster(r *http.Request) (State, *model.Cluster, error) {
 	name := r.PathValue("name")
 	state, err := s.requestedState(r, name)
@@ -142,7 +140,7 @@ func (s *server) requestedCluster(r *http.Request) (State, *model.Cluster, error
 	return state, c, nil
 }
 
-// clusterDetail is all there is to know about a cluster.
+// clusterDetail combines the spec, leadership and instances of c with heartbeat data.
 func (s *server) clusterDetail(state State, c *model.Cluster) (api.ClusterDetail, error) {
 	text, err := s.Manifests.Encode(c)
 	if err != nil {
@@ -164,7 +162,6 @@ func (s *server) clusterDetail(state State, c *model.Cluster) (api.ClusterDetail
 	return out, nil
 }
 
-// clusterStatus says how well a cluster is.
 func (s *server) clusterStatus(state State, c *model.Cluster) api.ClusterStatus {
 	leadership, _ := state.Leadership(c.Name)
 	var drained []string
@@ -180,7 +177,6 @@ func (s *server) clusterStatus(state State, c *model.Cluster) api.ClusterStatus 
 	})
 }
 
-// getStatus judges one cluster.
 func (s *server) getStatus(w http.ResponseWriter, r *http.Request) error {
 	state, c, err := s.requestedCluster(r)
 	if err != nil {
@@ -190,7 +186,7 @@ func (s *server) getStatus(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: s.clusterStatus(state, c)})
 }
 
-// listStatuses judges all, the worst first.
+// listStatuses sends the health of all clusters, worst first.
 func (s *server) listStatuses(w http.ResponseWriter, r *http.Request) error {
 	state, err := s.requestedState(r, "")
 	if err != nil {
@@ -212,7 +208,6 @@ func (s *server) listStatuses(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// listHosts lists them with what they carry.
 func (s *server) listHosts(w http.ResponseWriter, r *http.Request) error {
 	state, err := s.requestedState(r, "")
 	if err != nil {
@@ -236,7 +231,6 @@ func (s *server) listHosts(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// listServers lists the Raft group.
 func (s *server) listServers(w http.ResponseWriter, r *http.Request) error {
 	out, err := s.Servers.Servers(r.Context())
 	if err != nil {
@@ -246,25 +240,23 @@ func (s *server) listServers(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// currentMeta is the meta of answers that are not made from a picture.
+// currentMeta returns the Meta of a response that is not built from a snapshot.
 func (s *server) currentMeta() api.Meta {
 	index, age := s.State.Index()
 	return api.Meta{Index: index, AgeMs: age.Milliseconds()}
 }
 
-// version of this daemon.
 func (s *server) version(w http.ResponseWriter, _ *http.Request) error {
 	m := s.currentMeta()
 	return WriteJSON(w, m, api.Version{Meta: m, Version: s.Version, Go: runtime.Version(), Host: s.Host})
 }
 
-// health answers as long as the daemon does.
+// health is the daemon's liveness check. It does not depend on Raft or on any cluster.
 func (s *server) health(w http.ResponseWriter, _ *http.Request) error {
 	m := s.currentMeta()
 	return WriteJSON(w, m, api.Alive{Meta: m, Status: "ok", Host: s.Host})
 }
 
-// listSettings lists the operator configuration.
 func (s *server) listSettings(w http.ResponseWriter, r *http.Request) error {
 	state, err := s.requestedState(r, "")
 	if err != nil {
@@ -274,7 +266,6 @@ func (s *server) listSettings(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, m, api.Settings{Meta: m, Settings: state.Settings()})
 }
 
-// getSetting reads a value of the operator configuration.
 func (s *server) getSetting(w http.ResponseWriter, r *http.Request) error {
 	state, err := s.requestedState(r, "")
 	if err != nil {

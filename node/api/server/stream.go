@@ -16,11 +16,10 @@ import (
 const (
 	defaultEvents = 200
 	maxEvents     = 1000
-	keepAlive     = 15 * time.Second // an empty line this often says that the stream is alive
-	writeTimeout  = 30 * time.Second // a reader that takes nothing for so long is dropped
+	keepAlive     = 15 * time.Second // interval of empty lines on an idle stream
+	writeTimeout  = 30 * time.Second // a client that stops reading is dropped after this
 )
 
-// listEvents lists or follows the event log.
 func (s *server) listEvents(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
 	after, err := parseUint(query.Get("after"), "after")
@@ -48,7 +47,7 @@ func (s *server) listEvents(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	// Events outlive their cluster, so a name is wrong only if there is nothing at all about it.
+	// Events outlive their cluster, so a name is unknown only if it has no events either.
 	list := state.Events(after, cluster, int(min(limit, maxEvents)))
 	if _, ok := state.Cluster(cluster); cluster != "" && !ok && len(state.Events(0, cluster, 1)) == 0 {
 		return clusterNotFound(state, cluster)
@@ -60,8 +59,8 @@ func (s *server) listEvents(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, m, api.Events{Meta: m, Events: append([]model.Event{}, list...)})
 }
 
-// streamEvents writes events as they come, a line of JSON each, or as server-sent events, until the reader or
-// the daemon goes away.
+// streamEvents sends list and all later events, as JSON lines or server-sent events, until the client
+// disconnects or the daemon stops. Errors only end the stream, because the status has already been sent.
 func (s *server) streamEvents(w http.ResponseWriter, r *http.Request, state State, list []model.Event, after uint64) error {
 	sse := strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 	m := metaOf(state)
@@ -74,7 +73,7 @@ func (s *server) streamEvents(w http.ResponseWriter, r *http.Request, state Stat
 	}
 	control, cluster := http.NewResponseController(w), r.URL.Query().Get("cluster")
 	for {
-		_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // recorders in tests have none
+		_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // not supported by httptest.ResponseRecorder
 		if err := writeEvents(w, list, sse); err != nil {
 			return nil
 		}
@@ -92,7 +91,7 @@ func (s *server) streamEvents(w http.ResponseWriter, r *http.Request, state Stat
 				return nil
 			}
 			if err != nil && ctx.Err() == nil {
-				return nil // the daemon stops
+				return nil // the daemon is shutting down
 			}
 			after = max(after, 1)
 		}
@@ -104,7 +103,7 @@ func (s *server) streamEvents(w http.ResponseWriter, r *http.Request, state Stat
 	}
 }
 
-// writeEvents writes them, or what keeps the connection alive when there are none.
+// writeEvents writes list, or a keep-alive line if list is empty.
 func writeEvents(w http.ResponseWriter, list []model.Event, sse bool) error {
 	if len(list) == 0 {
 		_, err := w.Write([]byte("\n"))
@@ -127,7 +126,6 @@ func writeEvents(w http.ResponseWriter, list []model.Event, sse bool) error {
 	return nil
 }
 
-// saveSnapshot streams the whole state.
 func (s *server) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
 	m := s.currentMeta()
 	w.Header().Set("Content-Type", "application/octet-stream")
@@ -136,33 +134,33 @@ func (s *server) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
 	counted := &countingWriter{ResponseWriter: w}
 	err := s.Snapshots.Save(r.Context(), counted)
 	if err != nil && counted.written > 0 {
-		s.Log.Error("snapshot broke off", "error", err)
-		panic(http.ErrAbortHandler) // the reader must not take half of it for the whole
+		s.Log.Error("failed to send snapshot", "error", err)
+		panic(http.ErrAbortHandler) // so that the client cannot mistake a partial snapshot for a complete one
 	}
 	return err
 }
 
-// countingWriter knows whether an answer has begun.
+// countingWriter counts the bytes of a response body.
 type countingWriter struct {
 	http.ResponseWriter
 	written int64
 }
 
-// Write counts.
 func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.ResponseWriter.Write(p)
 	c.written += int64(n)
 	return n, err
 }
 
-// restoreSnapshot replaces the whole state.
 func (s *server) restoreSnapshot(w http.ResponseWriter, r *http.Request) error {
-	if err := http.NewResponseController(w).SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return err // a large one takes longer to arrive than other requests may
+	// Uploading a large snapshot can exceed the HTTP server's read timeout.
+	err := http.NewResponseController(w).SetReadDeadline(time.Time{})
+	if err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
 	}
 	if err := s.Snapshots.Restore(r.Context(), r.Body); err != nil {
 		return err
 	}
-	return WriteChanged(w, s.currentMeta().Index, "the state is restored; the leadership of every cluster is unknown until its "+
-		"leader confirms it or an operator names one")
+	return WriteChanged(w, s.currentMeta().Index, "state restored; the leadership of every cluster is unknown "+
+		"until its primary confirms it or an operator runs pgctl failover")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// start serves a world and returns a function that asks it over TLS.
+// start serves the API and returns a function that sends a GET request over TLS.
 func start(t *testing.T, w *apitest.World) func(ctx context.Context, path, accept string) *http.Response {
 	t.Helper()
 	config := apitest.Start(t, w)
@@ -36,7 +36,6 @@ func start(t *testing.T, w *apitest.World) func(ctx context.Context, path, accep
 	}
 }
 
-// addEvent adds an event to a world.
 func addEvent(w *apitest.World, cluster, kind string) {
 	w.Change(func(f *apitest.Facts) {
 		f.Events = append(f.Events, model.Event{Index: f.At, At: apitest.Date, Cluster: cluster, Kind: kind})
@@ -55,7 +54,7 @@ func TestFollow(t *testing.T) {
 	next := func() string {
 		for lines.Scan() {
 			if len(lines.Bytes()) == 0 {
-				continue // still there
+				continue // keep-alive
 			}
 			var e model.Event
 			if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
@@ -66,7 +65,7 @@ func TestFollow(t *testing.T) {
 		t.Fatal(lines.Err())
 		return ""
 	}
-	if a, b := next(), next(); a != "cluster.created" || b != "leader.steady" {
+	if a, b := next(), next(); a != "cluster.created" || b != "primary.steady" {
 		t.Fatalf("old events: %s, %s", a, b)
 	}
 	addEvent(w, "other", "not.ours")
@@ -84,14 +83,13 @@ func TestServerSentEvents(t *testing.T) {
 		t.Errorf("content type %s", got)
 	}
 	lines := bufio.NewScanner(response.Body)
-	for _, want := range []string{"id: 5", "event: leader.steady", "data: {", "", "id: 5", "event: host.slow"} {
+	for _, want := range []string{"id: 5", "event: primary.steady", "data: {", "", "id: 5", "event: host.slow"} {
 		if !lines.Scan() || !strings.HasPrefix(lines.Text(), want) {
 			t.Fatalf("%q, want %q", lines.Text(), want)
 		}
 	}
 }
 
-// TestTruncatedSnapshotFails: half a snapshot must not look like a whole one.
 func TestTruncatedSnapshotFails(t *testing.T) {
 	options := apitest.New().Options()
 	options.Snapshots = failingSnapshots{}
@@ -111,7 +109,7 @@ func TestTruncatedSnapshotFails(t *testing.T) {
 	}
 }
 
-// failingSnapshots breaks off in the middle of a snapshot.
+// failingSnapshots fails in the middle of Save.
 type failingSnapshots struct{}
 
 func (failingSnapshots) Save(_ context.Context, to io.Writer) error {

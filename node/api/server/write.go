@@ -13,10 +13,10 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// defaultKeep is how long the data of a deleted cluster stays.
+// defaultKeep is the default retention of a deleted cluster's data.
 const defaultKeep = 7 * 24 * time.Hour
 
-// apply plans every document first, so that nothing is written when one of them is wrong.
+// apply plans all documents before it writes any, so that an invalid manifest changes nothing.
 func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 	dryRun, err := parseBool(r.URL.Query().Get("dryRun"), "dryRun")
 	if err != nil {
@@ -37,7 +37,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if len(documents) == 0 {
-		return model.Errorf(model.CodeInvalid, "the manifest declares nothing")
+		return model.Errorf(model.CodeInvalid, "the manifest contains no clusters")
 	}
 	state, err := s.visibleState(r.Context(), !dryRun)
 	if err != nil {
@@ -48,7 +48,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 	seen := map[string]bool{}
 	for i, d := range documents {
 		if seen[d.Cluster.Name] {
-			return model.Errorf(model.CodeInvalid, "cluster %s is declared twice", d.Cluster.Name).At("metadata.name")
+			return model.Errorf(model.CodeInvalid, "cluster %s is defined twice", d.Cluster.Name).At("metadata.name")
 		}
 		seen[d.Cluster.Name] = true
 		plan, err := s.plan(r, state, &d.Cluster)
@@ -67,15 +67,15 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		info.entry.Cluster, changes = desired[i].Name, true
 		index, err := s.Clusters.PutCluster(r.Context(), desired[i])
 		if err != nil {
-			return err // those before it are applied; applying all again is harmless
+			return err // earlier clusters stay applied; a retry is safe
 		}
 		out.Clusters[i].Revision, out.Meta = index, api.Meta{Index: index}
 	}
-	info.audited = changes // what is as it was wanted is no news
+	info.audited = changes // a no-op is not audited
 	return WriteJSON(w, out.Meta, out)
 }
 
-// fileName is what messages call a manifest: what whoever sends it calls it, unless that is no name.
+// fileName returns the client's name for a manifest, or "manifest" if that name is unsafe to print.
 func fileName(name string) string {
 	if name == "" || len(name) > 1024 || !strings.ContainsFunc(name, unicode.IsPrint) || strings.ContainsFunc(name, unicode.IsControl) {
 		return "manifest"
@@ -83,7 +83,7 @@ func fileName(name string) string {
 	return name
 }
 
-// plan compares a wanted cluster with what there is, and gives it what the store gave that one.
+// plan compares desired with the stored cluster, and copies the stored port and revision into it.
 func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api.ClusterPlan, error) {
 	out := api.ClusterPlan{Name: desired.Name, Action: api.ActionCreate}
 	current, exists := state.Cluster(desired.Name)
@@ -91,7 +91,7 @@ func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api
 	if exists {
 		if current.Deleted != nil {
 			return out, model.Errorf(model.CodeConflict, "cluster %s is deleted", desired.Name).
-				WithHint("pgctl undelete %s brings it back; then apply again", desired.Name)
+				WithHint("run pgctl undelete %s, then apply again", desired.Name)
 		}
 		out.Action, out.Revision = api.ActionChange, current.Revision
 		desired.Port, desired.Revision = current.Port, current.Revision
@@ -112,17 +112,17 @@ func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api
 	return out, nil
 }
 
-// putCluster replaces one declaration; the revision in the body is the one that is replaced.
+// putCluster creates or replaces a cluster, provided that the revision in the body is current.
 func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 	var desired model.Cluster
 	if err := ReadJSON(r, &desired); err != nil {
 		return err
 	}
 	if name := r.PathValue("name"); desired.Name != name {
-		return model.Errorf(model.CodeInvalid, "the body declares %q, the path says %q", desired.Name, name).At("name")
+		return model.Errorf(model.CodeInvalid, "cluster name %q in the body does not match %q in the path", desired.Name, name).At("name")
 	}
 	if desired.Deleted != nil {
-		return model.Errorf(model.CodeInvalid, "a declaration cannot delete").At("deleted").WithHint("use DELETE")
+		return model.Errorf(model.CodeInvalid, "this field is read-only").At("deleted").WithHint("use DELETE")
 	}
 	state, err := s.visibleState(r.Context(), true)
 	if err != nil {
@@ -134,7 +134,7 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 	}
 	if expected != desired.Revision {
 		return model.Errorf(model.CodeConflict, "the cluster is at revision %d, not %d", desired.Revision, expected).
-			At("revision").WithHint("read it again and repeat the change; 0 is for a new cluster")
+			At("revision").WithHint("fetch the cluster again and retry; use revision 0 to create one")
 	}
 	if _, err := s.Clusters.PutCluster(r.Context(), desired); err != nil {
 		return err
@@ -153,7 +153,7 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, out.Meta, out)
 }
 
-// deleteCluster stops a cluster and keeps its data. Deleting it again changes how long.
+// deleteCluster stops a cluster and retains its data. Deleting it again with ?keep= changes the retention.
 func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	keep := defaultKeep
 	if text := r.URL.Query().Get("keep"); text != "" {
@@ -166,8 +166,8 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if c.Deleted != nil && !r.URL.Query().Has("keep") { // the answer may have been lost
-		return WriteChanged(w, c.Revision, "cluster "+c.Name+" is deleted already; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
+	if c.Deleted != nil && !r.URL.Query().Has("keep") { // probably a retry
+		return WriteChanged(w, c.Revision, "cluster "+c.Name+" is already deleted; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
 	}
 	index, err := s.Clusters.DeleteCluster(r.Context(), c.Name, keep)
 	if err != nil {
@@ -176,13 +176,12 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	return WriteChanged(w, index, "cluster "+c.Name+" is deleted; its data is kept for "+api.FormatDuration(keep))
 }
 
-// WriteChanged answers an order.
+// WriteChanged sends an [api.ChangeResult] for the change committed at index.
 func WriteChanged(w http.ResponseWriter, index uint64, message string) error {
 	m := api.Meta{Index: index}
 	return WriteJSON(w, m, api.Changed{Meta: m, Message: message})
 }
 
-// undelete takes a deletion back.
 func (s *server) undelete(w http.ResponseWriter, r *http.Request) error {
 	_, c, err := s.requestedCluster(r)
 	if err != nil {
@@ -195,42 +194,41 @@ func (s *server) undelete(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "cluster "+c.Name+" is back")
+	return WriteChanged(w, index, "cluster "+c.Name+" is restored")
 }
 
-// switchover orders a planned change of the leader.
 func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {
 	c, request, err := s.readPromotion(r)
 	if err != nil {
 		return err
 	}
 	if request.AllowDataLoss || request.OldPrimaryIsDead {
-		return model.Errorf(model.CodeInvalid, "a switchover loses nothing").At("allowDataLoss").WithHint("use failover")
+		return model.Errorf(model.CodeInvalid, "allowDataLoss and oldPrimaryIsDead do not apply to a switchover").At("allowDataLoss").WithHint("use failover")
 	}
 	index, err := s.Operator.Switchover(r.Context(), c, request.To)
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "switchover of "+c+" is ordered")
+	return WriteChanged(w, index, "switchover of "+c+" requested")
 }
 
-// failover orders that an instance leads.
 func (s *server) failover(w http.ResponseWriter, r *http.Request) error {
 	c, request, err := s.readPromotion(r)
 	if err != nil {
 		return err
 	}
 	if request.To == "" {
-		return model.Errorf(model.CodeInvalid, "a failover needs the instance that is to lead").At("to")
+		return model.Errorf(model.CodeInvalid, "a failover requires the instance to promote").At("to")
 	}
 	index, err := s.Operator.Failover(r.Context(), c, request)
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "failover of "+c+" to "+request.To+" is ordered")
+	return WriteChanged(w, index, "failover of "+c+" to "+request.To+" requested")
 }
 
-// readPromotion reads who is to lead, and checks that there is such an instance.
+// readPromotion returns the cluster name and body of a switchover or failover request. It checks that the
+// target instance exists.
 func (s *server) readPromotion(r *http.Request) (string, api.Move, error) {
 	var request api.Move
 	if err := ReadJSON(r, &request); err != nil {
@@ -259,7 +257,6 @@ func (s *server) readPromotion(r *http.Request) (string, api.Move, error) {
 	return "", request, e
 }
 
-// password shows that of a role.
 func (s *server) password(w http.ResponseWriter, r *http.Request) error {
 	state, c, err := s.requestedCluster(r)
 	if err != nil {
@@ -275,7 +272,6 @@ func (s *server) password(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
 }
 
-// rotatePassword gives a role a new password.
 func (s *server) rotatePassword(w http.ResponseWriter, r *http.Request) error {
 	_, c, err := s.requestedCluster(r)
 	if err != nil {
@@ -291,7 +287,7 @@ func (s *server) rotatePassword(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
 }
 
-// view dumps the struct that leadership is decided on.
+// view sends the input of the failover controller's latest decision, for debugging.
 func (s *server) view(w http.ResponseWriter, r *http.Request) error {
 	state, c, err := s.requestedCluster(r)
 	if err != nil {
@@ -304,14 +300,14 @@ func (s *server) view(w http.ResponseWriter, r *http.Request) error {
 	return WriteJSON(w, metaOf(state), view)
 }
 
-// putSetting writes a value of the operator configuration; the body is the value.
+// putSetting stores the request body as the value of a setting.
 func (s *server) putSetting(w http.ResponseWriter, r *http.Request) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return bodyError(err)
 	}
 	if !json.Valid(body) {
-		return model.Errorf(model.CodeInvalid, "the body is not JSON").WithHint(`text stands in quotes: "value"`)
+		return model.Errorf(model.CodeInvalid, "the body is not JSON").WithHint(`strings must be quoted: "value"`)
 	}
 	var revision *uint64
 	if text := r.URL.Query().Get("revision"); text != "" {
