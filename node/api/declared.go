@@ -32,11 +32,15 @@ func (h *healthChecker) checkSpec() {
 	desired := h.Cluster.Spec.Durability
 	switch running := h.desiredRunning(); {
 	case l.Mode != desired.Mode && desired.Mode != "":
-		h.add(Problem{Level: LevelDegraded, What: fmt.Sprintf("the cluster is in %s mode instead of %s mode", l.Mode, desired.Mode)})
+		h.add(Problem{
+			Level: LevelDegraded,
+			What:  fmt.Sprintf("the cluster is in %s mode instead of %s mode", l.Mode, desired.Mode),
+		})
 	case running > h.Cluster.Spec.Instances:
 		h.add(Problem{
-			Level: LevelDegraded, What: fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
-			Why: "instances are removed one at a time",
+			Level: LevelDegraded,
+			What:  fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
+			Why:   "instances are removed one at a time",
 		})
 	case l.NextRule != nil && len(h.problems) == 0:
 		h.add(Problem{
@@ -54,29 +58,47 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 	case reachable && i.Restart != live.Restarted:
 		return Problem{What: i.Name + " is restarting", Why: "a restart was requested"}, true
 	case i.Reinit:
-		return Problem{What: i.Name + " will be reinitialized", Why: "requested by an operator; it must leave the sync rule first"}, true
+		return Problem{
+			What: i.Name + " will be reinitialized",
+			Why:  "requested by an operator; it must leave the sync rule first",
+		}, true
 	case slices.Contains(h.Drained, i.Host):
 		return Problem{
-			What: i.Name + " will move off " + i.Host + ", which is drained", Why: "its replacement on another host must join first",
-			Do: "if this persists, no other host is eligible: add one, or run pgctl host undrain " + i.Host,
+			What: i.Name + " will move off " + i.Host + ", which is drained",
+			Why:  "its replacement on another host must join first",
+			Do:   "if this persists, no other host is eligible: add one, or run pgctl host undrain " + i.Host,
 		}, true
 	case i.PendingRestart != "":
-		return Problem{What: i.Name + " will be restarted", Why: "requested by an operator", Do: "instances restart when the cluster is otherwise healthy, standbys first"}, true
+		return Problem{
+			What: i.Name + " will be restarted", Why: "requested by an operator",
+			Do: "instances restart when the cluster is otherwise healthy, standbys first",
+		}, true
 	case reachable && len(live.Pending) > 0:
-		p := Problem{What: i.Name + " has a pending restart", Why: "changed parameters: " + strings.Join(live.Pending, ", ")}
+		p := Problem{
+			What: i.Name + " has a pending restart",
+			Why:  "changed parameters: " + strings.Join(live.Pending, ", "),
+		}
 		if p.Do = "instances restart when the cluster is otherwise healthy, standbys first"; l.Paused {
 			p.Do = "the instance restarts when automatic failover is resumed"
 		}
 		return p, true
 	case reachable && live.Applied < h.Cluster.Revision:
 		return Problem{
-			What: i.Name + " has not applied the current spec yet", Do: "if this persists, see pgctl events " + h.Cluster.Name,
+			What: i.Name + " has not applied the current spec yet",
+			Do:   "if this persists, see pgctl events " + h.Cluster.Name,
 		}, true
 	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.Listed != l.Primary:
-		return Problem{What: i.Name + " is not a failover candidate yet", Why: "the primary has not included it in its failsafe check yet"}, true
-	case l.Mode == model.Quorum && i.Incarnation != l.Primary && i.Desired == model.DesiredRunning && !l.Rule.HasStandby(i.Incarnation) &&
-		h.Cluster.Spec.Acks() > 0 && !h.Cluster.Spec.Tags[i.Name].AsyncOnly() && !h.Cluster.Spec.Durability.AcrossDataCenters:
-		return Problem{What: i.Name + " is not a synchronous standby yet", Why: "it has not been streaming long enough"}, true
+		return Problem{
+			What: i.Name + " is not a failover candidate yet",
+			Why:  "the primary has not included it in its failsafe check yet",
+		}, true
+	case l.Mode == model.Quorum && i.Incarnation != l.Primary && i.Desired == model.DesiredRunning &&
+		!l.Rule.HasStandby(i.Incarnation) &&
+		h.Cluster.Spec.Acks() > 0 && !h.Cluster.Spec.Tags[i.Name].AsyncOnly() &&
+		!h.Cluster.Spec.Durability.AcrossDataCenters:
+		return Problem{
+			What: i.Name + " is not a synchronous standby yet", Why: "it has not been streaming long enough",
+		}, true
 	}
 	return Problem{}, false
 }
@@ -90,12 +112,14 @@ func (h *healthChecker) checkStopped() {
 		}
 		if h.unreachable(i.Incarnation) {
 			h.add(Problem{
-				Level: LevelStopped, What: i.Name + " is not known to have stopped", Why: "no heartbeat from its host", Instance: i.Name, Host: i.Host,
+				Level: LevelStopped, What: i.Name + " is not known to have stopped",
+				Why: "no heartbeat from its host", Instance: i.Name, Host: i.Host,
 				EndedBy: h.refs(i.Incarnation),
 			})
 		} else {
 			h.add(Problem{
-				Level: LevelDegraded, What: i.Name + " is being stopped", Instance: i.Name, Host: i.Host, EndedBy: h.refs(i.Incarnation),
+				Level: LevelDegraded, What: i.Name + " is being stopped", Instance: i.Name, Host: i.Host,
+				EndedBy: h.refs(i.Incarnation),
 			})
 		}
 	}

@@ -18,7 +18,8 @@ func TestHealthPendingChanges(t *testing.T) {
 	}{
 		"a standby outside the rule": {func(v *api.HealthView) {
 			v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]
-		}, "shop-3 is not a synchronous standby yet; reason: it has not been streaming long enough; waiting for: shop-3 on host db3"},
+		}, "shop-3 is not a synchronous standby yet; reason: it has not been streaming long enough; " +
+			"waiting for: shop-3 on host db3"},
 		"the same, no heartbeats": {func(v *api.HealthView) {
 			v.Leadership.Rule.Standbys, v.Blind, v.Live = v.Leadership.Rule.Standbys[:1], true, nil
 		}, "shop-3 is not a synchronous standby yet"},
@@ -26,25 +27,42 @@ func TestHealthPendingChanges(t *testing.T) {
 			v.Leadership.Rule.Acks = 2
 		}, "commits wait for 2 standbys instead of 1; reason: the sync rule is changing"},
 		"a rule under way": {func(v *api.HealthView) {
-			v.Leadership.NextRule = &model.SyncRule{Primary: incarnation(1), Standbys: v.Leadership.Rule.Standbys, Acks: 1, Version: 9}
+			v.Leadership.NextRule = &model.SyncRule{
+				Primary: incarnation(1), Standbys: v.Leadership.Rule.Standbys, Acks: 1, Version: 9,
+			}
 		}, "the sync rule is changing"},
-		"another mode": {func(v *api.HealthView) { v.Cluster.Spec.Durability.Mode = model.Lease }, "quorum mode instead of lease mode"},
+		"another mode": {
+			func(v *api.HealthView) { v.Cluster.Spec.Durability.Mode = model.Lease },
+			"quorum mode instead of lease mode",
+		},
 		"a standby by lease": {func(v *api.HealthView) {
 			useLeaseMode(v)
 			v.Live[2].Listed = incarnation(2)
 		}, "shop-3 is not a failover candidate yet"},
-		"one too many": {func(v *api.HealthView) { v.Cluster.Spec.Instances = 2 }, "the cluster has 3 instances instead of 2"},
-		"one leaves":   {func(v *api.HealthView) { v.Instances[2].Desired = model.DesiredRemoved }, "shop-3 is being removed"},
+		"one too many": {
+			func(v *api.HealthView) { v.Cluster.Spec.Instances = 2 }, "the cluster has 3 instances instead of 2",
+		},
+		"one leaves": {
+			func(v *api.HealthView) { v.Instances[2].Desired = model.DesiredRemoved }, "shop-3 is being removed",
+		},
 		"a standby has a pending restart": {func(v *api.HealthView) {
 			v.Live[1].Pending = []string{"max_connections", "shared_buffers"}
 		}, "shop-2 has a pending restart; reason: changed parameters: max_connections, shared_buffers"},
 		"the primary, paused": {func(v *api.HealthView) {
 			v.Live[0].Pending, v.Leadership.Paused = []string{"shared_buffers"}, true
 		}, "the instance restarts when automatic failover is resumed"},
-		"reinit requested": {func(v *api.HealthView) { v.Instances[1].Reinit = true }, "shop-2 will be reinitialized; reason: requested by an operator"},
-		"restart requested":  {func(v *api.HealthView) { v.Instances[1].PendingRestart = model.RestartRolling }, "shop-2 will be restarted; reason: requested by an operator"},
-		"its host is drained":   {func(v *api.HealthView) { v.Drained = []string{"db2"} }, "shop-2 will move off db2, which is drained"},
-		"a restart under way":   {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 is restarting"},
+		"reinit requested": {
+			func(v *api.HealthView) { v.Instances[1].Reinit = true },
+			"shop-2 will be reinitialized; reason: requested by an operator",
+		},
+		"restart requested": {
+			func(v *api.HealthView) { v.Instances[1].PendingRestart = model.RestartRolling },
+			"shop-2 will be restarted; reason: requested by an operator",
+		},
+		"its host is drained": {
+			func(v *api.HealthView) { v.Drained = []string{"db2"} }, "shop-2 will move off db2, which is drained",
+		},
+		"a restart under way": {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 is restarting"},
 		"behind the spec": {func(v *api.HealthView) {
 			v.Cluster.Revision = 7
 			v.Live[0].Applied, v.Live[1].Applied, v.Live[2].Applied = 7, 8, 6

@@ -17,7 +17,8 @@ func (h *healthChecker) checkRecruiting() {
 		p.What, p.EndedBy = "a switchover to "+h.name(l.Switchover.To)+" is in progress", h.refs(l.Switchover.To)
 	}
 	if c := l.CatchUp; c != nil && !c.Abandoned {
-		p.Why, p.EndedBy = h.name(c.Incarnation)+" is fetching WAL from "+h.name(c.From)+" before promotion", h.refsOf([]model.Incarnation{c.Incarnation, c.From})
+		p.Why = h.name(c.Incarnation) + " is fetching WAL from " + h.name(c.From) + " before promotion"
+		p.EndedBy = h.refsOf([]model.Incarnation{c.Incarnation, c.From})
 	}
 	if h.Blind {
 		h.add(p)
@@ -50,10 +51,11 @@ func (h *healthChecker) checkPromoting() {
 	if text, failed := h.failure(i); failed {
 		p.Why, p.Do = text, "another instance is elected within seconds if enough are reachable"
 	}
-	if history := h.Leadership.History; len(history) > 1 && history[len(history)-2].State == model.TimelineFailed && history[len(history)-2].Primary == i.Incarnation {
+	history := h.Leadership.History
+	if n := len(history); n > 1 && history[n-2].State == model.TimelineFailed && history[n-2].Primary == i.Incarnation {
 		p.What = i.Name + " could not be promoted; retrying"
 		p.Do = fmt.Sprintf("check the PostgreSQL log on host %s; no other instance is known to have every "+
-"acknowledged commit; if it cannot be repaired, run "+
+			"acknowledged commit; if it cannot be repaired, run "+
 			"pgctl failover %s --to INSTANCE --allow-data-loss", i.Host, h.Cluster.Name)
 	}
 	h.add(p)
@@ -70,7 +72,7 @@ func (h *healthChecker) checkUnknown() {
 			p.Level, p.Instance, p.Host = LevelDegraded, h.name(incarnation), live.Host
 			p.What = p.Instance + " is running as primary, but its leadership is not confirmed"
 			p.Do = fmt.Sprintf("it is confirmed automatically once its standbys respond, "+
-"unless it has seen changes that the restored state lacks; "+
+				"unless it has seen changes that the restored state lacks; "+
 				"in that case run pgctl failover %s --to %s", h.Cluster.Name, p.Instance)
 		}
 	}
@@ -86,7 +88,8 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 		return
 	}
 	p := Problem{
-		Level: LevelDegraded, Instance: i.Name, Host: i.Host, EndedBy: []Place{{Instance: i.Name, Host: i.Host}},
+		Level: LevelDegraded, Instance: i.Name, Host: i.Host,
+		EndedBy: []Place{{Instance: i.Name, Host: i.Host}},
 	}
 	live := h.live[i.Incarnation]
 	text, failed := h.failure(i)
@@ -98,7 +101,9 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 			p.Do = "start host " + i.Host + " or its pgctl daemon"
 		}
 	case live.Full:
-		p.What, p.Why, p.Do = "the disk of "+i.Name+" is full", "it cannot be a synchronous standby or be promoted", "free disk space on host "+i.Host
+		p.What = "the disk of " + i.Name + " is full"
+		p.Why = "it cannot be a synchronous standby or be promoted"
+		p.Do = "free disk space on host " + i.Host
 	case live.State == StateCreating || live.State == StateStarting:
 		p.What, p.Why = i.Name+" is not ready yet", live.Doing
 	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.unreachable(h.Leadership.Primary):
@@ -167,7 +172,8 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 		rule = *h.Leadership.Joint
 	}
 	registered := func(incarnation model.Incarnation) bool { return h.live[incarnation].Listed == rule.Primary }
-	if slices.Contains(reachable, rule.Primary) || h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered) {
+	if slices.Contains(reachable, rule.Primary) ||
+		h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered) {
 		return "", nil
 	}
 	primary := "the last primary"
@@ -175,7 +181,8 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 		primary = name
 	}
 	if h.Leadership.Mode == model.Lease {
-		return primary + " may still accept writes: its failsafe check includes no reachable standby", h.refs(rule.Primary)
+		return primary + " may still accept writes: its failsafe check includes no reachable standby",
+			h.refs(rule.Primary)
 	}
 	if rule.Acks == 0 {
 		return "only " + primary + " has every acknowledged commit", h.refs(rule.Primary)
@@ -202,12 +209,14 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 // failoverAdvice returns the instances that can resolve a failure of the primary, and a hint.
 func (h *healthChecker) failoverAdvice(primary *model.Instance) ([]Place, string) {
 	if reason, waitingFor := h.electionBlocker(h.available(primary.Incarnation)); reason != "" {
-		return append(h.refs(primary.Incarnation), without(waitingFor, h.refs(primary.Incarnation))...), "no standby can be promoted: " + reason +
+		refs := h.refs(primary.Incarnation)
+		return append(refs, without(waitingFor, refs)...), "no standby can be promoted: " + reason +
 			"; " + h.recoveryHint(waitingFor)
 	}
 	if h.Leadership.Paused {
-		return h.refs(primary.Incarnation), "automatic failover is paused: pgctl failover " + h.Cluster.Name + " --to " +
-			h.mostAdvanced()
+		return h.refs(primary.Incarnation),
+			"automatic failover is paused: pgctl failover " + h.Cluster.Name + " --to " +
+				h.mostAdvanced()
 	}
 	return h.refsExcept(""), "wait for automatic failover"
 }

@@ -78,9 +78,11 @@ func ConnectionStrings(endpoints []Endpoint, target Target) Strings {
 	}
 	path := url.PathEscape(database)
 	return Strings{
-		URI: "postgresql://" + user + list + "/" + path + "?target_session_attrs=" + attrs + "&sslmode=require&connect_timeout=" + connectTimeout,
+		URI: "postgresql://" + user + list + "/" + path + "?target_session_attrs=" + attrs +
+			"&sslmode=require&connect_timeout=" + connectTimeout,
 		Keywords: "host=" + strings.Join(hosts, ",") + " port=" + strings.Join(ports, ",") + keyword +
-			" dbname=" + quoteKeyword(database) + " target_session_attrs=" + attrs + " sslmode=require connect_timeout=" + connectTimeout,
+			" dbname=" + quoteKeyword(database) + " target_session_attrs=" + attrs +
+			" sslmode=require connect_timeout=" + connectTimeout,
 		JDBC: "jdbc:postgresql://" + list + "/" + path + "?targetServerType=" + serverType +
 			"&sslmode=require&connectTimeout=" + connectTimeout + jdbcUser,
 	}

@@ -19,8 +19,9 @@ func healthyView(n int) api.HealthView {
 			Version: 15, Instances: n, Durability: model.Durability{Mode: model.Quorum},
 		}},
 		Leadership: &model.Leadership{
-			Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Primary: incarnation(1), Serving: true,
-			Rule: model.SyncRule{Primary: incarnation(1), Acks: model.Durability{}.Acks(n), Version: 3},
+			Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Primary: incarnation(1),
+			Serving: true,
+			Rule:    model.SyncRule{Primary: incarnation(1), Acks: model.Durability{}.Acks(n), Version: 3},
 		},
 	}
 	for i := 1; i <= n; i++ {
@@ -28,8 +29,9 @@ func healthyView(n int) api.HealthView {
 			v.Leadership.Rule.Standbys = append(v.Leadership.Rule.Standbys, incarnation(i))
 		}
 		v.Instances = append(v.Instances, &model.Instance{
-			Name: fmt.Sprintf("shop-%d", i), Cluster: "shop", Ordinal: i, Host: fmt.Sprintf("db%d", i), Incarnation: incarnation(i),
-			Desired: model.DesiredRunning,
+			Name: fmt.Sprintf("shop-%d", i), Cluster: "shop", Ordinal: i, Host: fmt.Sprintf("db%d", i),
+			Incarnation: incarnation(i),
+			Desired:     model.DesiredRunning,
 		})
 		role := api.RoleStandby
 		if i == 1 {
@@ -83,7 +85,10 @@ func TestHealth(t *testing.T) {
 		has        []string // in the text of summary and problems
 		waitingFor string   // instances that the first problem is waiting for
 	}{
-		{"healthy", 3, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 is primary; commits wait for 1 of 2 standbys"}, ""},
+		{
+			"healthy", 3, func(*api.HealthView) {}, api.LevelWell,
+			[]string{"shop-1 is primary; commits wait for 1 of 2 standbys"}, "",
+		},
 		{"one instance", 1, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 is primary"}, ""},
 		{"asynchronous", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
@@ -91,7 +96,9 @@ func TestHealth(t *testing.T) {
 		{"asynchronous, without a guard", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
 			v.Live[0].Unguarded = "the guard has been silent for 7s"
-		}, api.LevelDegraded, []string{"no guard is watching primary shop-1", "silent for 7s", "start pgctl-guard on host db1"}, "shop-1 on host db1"},
+		}, api.LevelDegraded, []string{
+			"no guard is watching primary shop-1", "silent for 7s", "start pgctl-guard on host db1",
+		}, "shop-1 on host db1"},
 		{"asynchronous, the primary is lost", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
 			recruit(v)
@@ -102,20 +109,31 @@ func TestHealth(t *testing.T) {
 			recruit(v)
 			stopHeartbeats(v, 1)
 			v.Live[1].Listed = ""
-		}, api.LevelDown, []string{"cannot elect one", "shop-1 may still accept writes", "start db1"}, "shop-1 on host db1"},
+		}, api.LevelDown, []string{
+			"cannot elect one", "shop-1 may still accept writes", "start db1",
+		}, "shop-1 on host db1"},
 		{"not archived", 3, func(v *api.HealthView) {
 			v.Cluster.Spec.Archive.Dir, v.Live[0].Unarchived = "/mnt/archive", "nothing was archived for 2m0s"
-		}, api.LevelDegraded, []string{"WAL of shop is not being archived", "for 2m0s", "/mnt/archive exists on host db1"}, ""},
+		}, api.LevelDegraded, []string{
+			"WAL of shop is not being archived", "for 2m0s", "/mnt/archive exists on host db1",
+		}, ""},
 		{"deleted", 3, func(v *api.HealthView) {
-			v.Cluster.Deleted = &model.Deletion{At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour}
+			v.Cluster.Deleted = &model.Deletion{
+				At: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), Keep: 24 * time.Hour,
+			}
 			stop(v)
 		}, api.LevelStopped, []string{"kept for", "pgctl undelete shop"}, ""},
 		{"being deleted", 3, func(v *api.HealthView) {
 			v.Cluster.Deleted = &model.Deletion{}
 			stopHeartbeats(v, 1)
 			v.Live[2].State = api.StateStopped
-		}, api.LevelDegraded, []string{"shop-2 is being stopped", "shop-1 is not known to have stopped"}, "shop-2 on host db2"},
-		{"stopped", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 0; stop(v) }, api.LevelStopped, []string{"numberOfInstances is 0"}, ""},
+		}, api.LevelDegraded, []string{
+			"shop-2 is being stopped", "shop-1 is not known to have stopped",
+		}, "shop-2 on host db2"},
+		{
+			"stopped", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 0; stop(v) }, api.LevelStopped,
+			[]string{"numberOfInstances is 0"}, "",
+		},
 		{
 			"nothing placed", 3, func(v *api.HealthView) { v.Leadership, v.Instances = nil, nil }, api.LevelDown,
 			[]string{"no instance has been placed on a host yet", "pgctl events shop"},
@@ -135,7 +153,8 @@ func TestHealth(t *testing.T) {
 			stopHeartbeats(v, 1)
 		}, api.LevelDown, []string{"host db1 sent its last heartbeat 9s ago"}, "shop-1 on host db1"},
 		{
-			"gathers members", 3, func(v *api.HealthView) { v.Leadership.Serving, v.Live[0].Open = false, false }, api.LevelDown,
+			"gathers members", 3, func(v *api.HealthView) { v.Leadership.Serving, v.Live[0].Open = false, false },
+			api.LevelDown,
 			[]string{"waiting for its standbys", "once 1 standby has caught up"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
@@ -145,7 +164,8 @@ func TestHealth(t *testing.T) {
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
-			"commits are blocked", 3, func(v *api.HealthView) { v.Live[1].Streaming, v.Live[2].Streaming = false, false }, api.LevelDown,
+			"commits are blocked", 3,
+			func(v *api.HealthView) { v.Live[1].Streaming, v.Live[2].Streaming = false, false }, api.LevelDown,
 			[]string{"commits are blocked", "1 standby must acknowledge, and 0 of shop-2, shop-3 are streaming"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
@@ -170,20 +190,24 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1",
 		},
 		{
-			"primary and a standby dead", 3, func(v *api.HealthView) { stopHeartbeats(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
-			[]string{"no standby can be promoted: acknowledged commits may be on unreachable instances: the election needs shop-1, or 1 " +
+			"primary and a standby dead", 3,
+			func(v *api.HealthView) { stopHeartbeats(v, 1, 2); v.Live[2].Streaming = false }, api.LevelDown,
+			[]string{"no standby can be promoted: acknowledged commits may be on unreachable instances: " +
+				"the election needs shop-1, or 1 " +
 				"more of shop-2", "start db1 or db2", "--to shop-3 --allow-data-loss"},
 			"shop-1 on host db1; shop-2 on host db2",
 		},
 		{
-			"primary's disk", 3, func(v *api.HealthView) { v.Live[0].Problem = "no space left on /var/lib/pgctl" }, api.LevelDown,
+			"primary's disk", 3, func(v *api.HealthView) { v.Live[0].Problem = "no space left on /var/lib/pgctl" },
+			api.LevelDown,
 			[]string{"no space left on /var/lib/pgctl"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{"all disks", 2, func(v *api.HealthView) {
 			v.Live[0].Full, v.Live[1].Full = true, true
 		}, api.LevelDown, []string{
-			"the disk of primary shop-1 is full", "free disk space on host db1", "the disk of shop-2 is full", "free disk space on host db2",
+			"the disk of primary shop-1 is full", "free disk space on host db1", "the disk of shop-2 is full",
+			"free disk space on host db2",
 		}, "shop-1 on host db1"},
 		{
 			"primary assigned nowhere", 3, func(v *api.HealthView) { v.Leadership.Primary = "nowhere1" }, api.LevelDown,
@@ -211,7 +235,9 @@ func TestHealth(t *testing.T) {
 		{"alone", 2, func(v *api.HealthView) {
 			v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
 			stopHeartbeats(v, 2)
-		}, api.LevelDegraded, []string{"there is no synchronous standby", "only shop-1 is sure to have all commits"}, "shop-2 on host db2"},
+		}, api.LevelDegraded, []string{
+			"there is no synchronous standby", "only shop-1 is sure to have all commits",
+		}, "shop-2 on host db2"},
 		{
 			"fewer than wanted", 5, func(v *api.HealthView) {
 				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 1, []model.Incarnation{incarnation(2)}
@@ -242,7 +268,8 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"recruiting, the primary alone is enough", 3, func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 2, 3) }, api.LevelDown,
+			"recruiting, the primary alone is enough", 3,
+			func(v *api.HealthView) { recruit(v); stopHeartbeats(v, 2, 3) }, api.LevelDown,
 			[]string{"an election is in progress"},
 			"",
 		},
@@ -259,7 +286,8 @@ func TestHealth(t *testing.T) {
 			"a lost incarnation counts", 3, func(v *api.HealthView) {
 				recruit(v)
 				stopHeartbeats(v, 1)
-				v.Leadership.Rule.Standbys, v.Leadership.Rule.Lost = []model.Incarnation{incarnation(2)}, []model.Incarnation{incarnation(3)}
+				v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
+				v.Leadership.Rule.Lost = []model.Incarnation{incarnation(3)}
 			}, api.LevelDown,
 			[]string{"too many instances that may hold acknowledged commits are lost", "only shop-1"},
 			"shop-1 on host db1",
@@ -292,20 +320,26 @@ func TestHealth(t *testing.T) {
 			recruit(v)
 			v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
 			stopHeartbeats(v, 2)
-		}, api.LevelDown, []string{"another instance is elected within seconds"}, "shop-2 on host db2; shop-1 on host db1; shop-3 on host db3"},
+		}, api.LevelDown, []string{"another instance is elected within seconds"},
+			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3"},
 		{
 			"promoting, for the second time", 3, func(v *api.HealthView) {
 				recruit(v)
 				v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
 				v.Leadership.History = []model.TimelineRecord{
-					{Timeline: 3, Primary: incarnation(2), State: model.TimelineFailed}, {Timeline: 4, Primary: incarnation(2), State: model.TimelineAllocated},
+					{Timeline: 3, Primary: incarnation(2), State: model.TimelineFailed}, {
+						Timeline: 4, Primary: incarnation(2), State: model.TimelineAllocated,
+					},
 				}
 			}, api.LevelDown,
-			[]string{"shop-2 could not be promoted; retrying", "check the PostgreSQL log on host db2", "--allow-data-loss"},
+			[]string{
+				"shop-2 could not be promoted; retrying", "check the PostgreSQL log on host db2", "--allow-data-loss",
+			},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
 		{
-			"restored, primary still running", 3, func(v *api.HealthView) { v.Leadership.Phase = model.Unknown }, api.LevelDegraded,
+			"restored, primary still running", 3, func(v *api.HealthView) { v.Leadership.Phase = model.Unknown },
+			api.LevelDegraded,
 			[]string{"shop-1 is running as primary, but its primaryship is not confirmed"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
@@ -319,10 +353,17 @@ func TestHealth(t *testing.T) {
 			[]string{"the primary is unknown", "pgctl failover shop --to shop-2"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
-		{"paused", 3, func(v *api.HealthView) { v.Leadership.Paused = true }, api.LevelDegraded, []string{"failover is paused"}, ""},
-		{"no heartbeats", 3, func(v *api.HealthView) { v.Blind, v.Live = true, nil }, api.LevelWell, []string{"no heartbeat data"}, ""},
 		{
-			"no heartbeats, recruiting", 3, func(v *api.HealthView) { recruit(v); v.Blind, v.Live = true, nil }, api.LevelDown,
+			"paused", 3, func(v *api.HealthView) { v.Leadership.Paused = true }, api.LevelDegraded,
+			[]string{"failover is paused"}, "",
+		},
+		{
+			"no heartbeats", 3, func(v *api.HealthView) { v.Blind, v.Live = true, nil }, api.LevelWell,
+			[]string{"no heartbeat data"}, "",
+		},
+		{
+			"no heartbeats, recruiting", 3, func(v *api.HealthView) { recruit(v); v.Blind, v.Live = true, nil },
+			api.LevelDown,
 			[]string{"the cluster has no primary"},
 			"",
 		},
@@ -350,7 +391,8 @@ func TestHealth(t *testing.T) {
 func describe(problems []api.Problem) string {
 	var b strings.Builder
 	for _, p := range problems {
-		fmt.Fprintf(&b, "%s: %s; reason: %s; waiting for: %s; hint: %s\n", p.Level, p.What, p.Why, formatRefs(p.EndedBy), p.Do)
+		fmt.Fprintf(&b, "%s: %s; reason: %s; waiting for: %s; hint: %s\n", p.Level, p.What, p.Why,
+			formatRefs(p.EndedBy), p.Do)
 	}
 	return b.String()
 }
@@ -372,7 +414,9 @@ func TestHealthInvariants(t *testing.T) {
 		l := v.Leadership
 		l.Phase = rapid.SampledFrom(phases).Draw(t, "phase")
 		l.Primary = incarnation(rapid.IntRange(0, n).Draw(t, "primary"))
-		l.Serving, l.Paused, v.Blind = rapid.Bool().Draw(t, "s"), rapid.Bool().Draw(t, "p"), rapid.Bool().Draw(t, "b")
+		l.Serving = rapid.Bool().Draw(t, "s")
+		l.Paused = rapid.Bool().Draw(t, "p")
+		v.Blind = rapid.Bool().Draw(t, "b")
 		l.Rule.Acks = rapid.IntRange(0, n-1).Draw(t, "acks")
 		for i := range v.Live {
 			v.Live[i].AgeMs = rapid.Int64Range(0, 5000).Draw(t, "age")

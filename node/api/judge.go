@@ -38,7 +38,9 @@ func Health(v HealthView) ClusterStatus {
 	switch {
 	case v.Cluster.Deleted != nil:
 		left := FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
-		status.Health, status.Summary = LevelStopped, "deleted; the data is kept for "+left+" more; pgctl undelete "+v.Cluster.Name+" restores it"
+		status.Health = LevelStopped
+		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +
+			" restores it"
 		h.checkStopped()
 	case v.Cluster.Spec.Instances == 0:
 		status.Health, status.Summary = LevelStopped, "stopped: numberOfInstances is 0; the data is kept"
@@ -139,8 +141,9 @@ func (h *healthChecker) checkSteady() {
 	primary, ok := h.instance(l.Primary)
 	if !ok {
 		h.add(Problem{
-			Level: LevelDown, What: "the primary has no instance", Why: "incarnation " + string(l.Primary) + " is not assigned to a host",
-			Do: "pgctl failover " + h.Cluster.Name + " --to INSTANCE",
+			Level: LevelDown, What: "the primary has no instance",
+			Why: "incarnation " + string(l.Primary) + " is not assigned to a host",
+			Do:  "pgctl failover " + h.Cluster.Name + " --to INSTANCE",
 		})
 		return
 	}
@@ -165,7 +168,8 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.Level, p.What = LevelDegraded, "the primary's daemon is unreachable, but PostgreSQL is still running"
 		p.Why, p.Do = text, "start pgctl on host "+primary.Host
 	case live.Full && !h.unreachable(primary.Incarnation):
-		p.What, p.Why = "the disk of primary "+primary.Name+" is full", "writes that need disk space fail until another instance can take over"
+		p.What = "the disk of primary " + primary.Name + " is full"
+		p.Why = "writes that need disk space fail until another instance can take over"
 		p.Do = "free disk space on host " + primary.Host + "; writes then resume automatically"
 	case failed:
 		p.What, p.Why = "primary "+primary.Name+" is unavailable", text
@@ -175,12 +179,13 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.Why = fmt.Sprintf("connections are allowed once %s", standbysCaughtUp(h.Cluster.Spec.Acks()))
 		p.EndedBy = h.refsExcept(primary.Incarnation)
 	case !live.Open:
-		p.What, p.Why = "primary "+primary.Name+" is not accepting connections", "connections are allowed once the standbys in the sync rule confirm "+
-			"that they follow it"
+		p.What = "primary " + primary.Name + " is not accepting connections"
+		p.Why = "connections are allowed once the standbys in the sync rule confirm that they follow it"
 		p.EndedBy = h.refsOf(rule.Standbys)
 	case rule.Acks > len(streaming):
 		p.What = "commits are blocked"
-		p.Why = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming", countStandbys(rule.Acks), len(streaming),
+		p.Why = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming", countStandbys(rule.Acks),
+			len(streaming),
 			h.names(rule.Standbys))
 		p.EndedBy = h.refsOf(without(rule.Standbys, streaming))
 		p.Do = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
@@ -197,8 +202,11 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 func (h *healthChecker) checkArchive(primary *model.Instance) {
 	if reason := h.live[primary.Incarnation].Unarchived; reason != "" {
 		h.add(Problem{
-			Level: LevelDegraded, Instance: primary.Name, Host: primary.Host, What: "WAL of " + h.Cluster.Name + " is not being archived",
-			Why: reason, Do: "check that " + h.Cluster.Spec.Archive.Dir + " exists on host " + primary.Host + ", has free space, and is writable by the PostgreSQL user",
+			Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
+			What: "WAL of " + h.Cluster.Name + " is not being archived",
+			Why:  reason,
+			Do: "check that " + h.Cluster.Spec.Archive.Dir + " exists on host " + primary.Host +
+				", has free space, and is writable by the PostgreSQL user",
 		})
 	}
 }
@@ -211,7 +219,8 @@ func (h *healthChecker) checkVacuum(primary *model.Instance) {
 	}
 	p := Problem{
 		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host, What: "VACUUM cannot remove dead rows",
-		Why: "replication slot " + slot + " retains them for a lagging consumer", Do: "resume the consumer, or drop the slot",
+		Why: "replication slot " + slot + " retains them for a lagging consumer",
+		Do:  "resume the consumer, or drop the slot",
 	}
 	for _, i := range h.Instances {
 		if i.Incarnation.Slot() == slot {
@@ -232,9 +241,10 @@ func (h *healthChecker) checkRedundancy(primary *model.Instance) {
 		return
 	}
 	p := Problem{
-		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host, EndedBy: h.refsExcept(primary.Incarnation, l.Rule.Standbys...),
-		What: fmt.Sprintf("commits wait for %s instead of %d", countStandbys(l.Rule.Acks), desired),
-		Why:  "the other standbys are down, behind, or not ready yet",
+		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
+		EndedBy: h.refsExcept(primary.Incarnation, l.Rule.Standbys...),
+		What:    fmt.Sprintf("commits wait for %s instead of %d", countStandbys(l.Rule.Acks), desired),
+		Why:     "the other standbys are down, behind, or not ready yet",
 	}
 	switch {
 	case l.Rule.Acks > desired:

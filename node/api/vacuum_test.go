@@ -10,11 +10,14 @@ import (
 // A member's slot is reported by instance name, any other slot by its own name.
 func TestHealthNamesVacuumBlocker(t *testing.T) {
 	v := healthyView(3)
-	for slot, want := range map[string]string{"cdc": "replication slot cdc", v.Live[1].Incarnation.Slot(): "kept for shop-2"} {
+	for slot, want := range map[string]string{
+		"cdc": "replication slot cdc", v.Live[1].Incarnation.Slot(): "kept for shop-2",
+	} {
 		v.Live[0].HoldsVacuum = slot
 		got := api.Health(v)
 		text := describe(got.Problems)
-		if got.Health != api.LevelDegraded || !strings.Contains(text, "VACUUM cannot remove dead rows") || !strings.Contains(text, want) {
+		if got.Health != api.LevelDegraded || !strings.Contains(text, "VACUUM cannot remove dead rows") ||
+			!strings.Contains(text, want) {
 			t.Errorf("%s, without %q: %s", got.Health, want, text)
 		}
 	}

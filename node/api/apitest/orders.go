@@ -155,7 +155,8 @@ func (w *World) Plan(_ context.Context, _ server.State, current, desired *model.
 	}
 	maps.Copy(names, desired.Spec.Parameters)
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		compare("spec.postgresql.parameters."+name, old.Parameters[name], desired.Spec.Parameters[name], api.EffectReload)
+		compare("spec.postgresql.parameters."+name, old.Parameters[name], desired.Spec.Parameters[name],
+			api.EffectReload)
 	}
 	return plan, nil
 }
@@ -192,8 +193,9 @@ func (w *World) promote(cluster, to string) uint64 {
 		}
 		l.Epoch++
 		f.Events = append(f.Events, model.Event{
-			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: to, Epoch: l.Epoch,
-			Kind: "primary.steady", Message: "is primary",
+			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: to,
+			Epoch: l.Epoch,
+			Kind:  "primary.steady", Message: "is primary",
 		})
 	})
 }
@@ -234,7 +236,9 @@ func (w *World) RemoveHost(_ context.Context, name string) (uint64, error) {
 }
 
 // RequestMaintenance implements server.Operator. It records an event; only pause and resume take effect.
-func (w *World) Order(_ context.Context, cluster string, request api.Order) (uint64, error) {
+func (w *World) Order(
+	_ context.Context, cluster string, request api.Order,
+) (uint64, error) {
 	if err := w.injectedError(); err != nil {
 		return 0, err
 	}
@@ -243,8 +247,10 @@ func (w *World) Order(_ context.Context, cluster string, request api.Order) (uin
 			f.Leaderships[cluster].Paused = request.Do == api.OrderPause
 		}
 		f.Events = append(f.Events, model.Event{
-			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: request.Instance, Kind: "order." + string(request.Do),
-			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", request.Rolling, request.Pending, request.At != nil),
+			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster,
+			Instance: request.Instance, Kind: "order." + string(request.Do),
+			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", request.Rolling, request.Pending,
+				request.At != nil),
 		})
 	}), nil
 }
@@ -300,10 +306,13 @@ func (w *World) Hosts() map[string]time.Duration {
 
 // Servers implements server.Servers.
 func (w *World) Servers(context.Context) (api.Servers, error) {
-	ages := int64(90)
+	lastContact := int64(90)
 	return api.Servers{Change: "db3 joins", Advice: "have three", DetectionTimeoutMs: 500, Servers: []api.Server{
 		{Name: "db1", DataCenter: "a", Address: "10.0.0.11:7433", Role: "leader", Index: 7},
-		{Name: "db2", DataCenter: "b", Address: "10.0.0.12:7433", Role: "follower", Index: 7, HeardMs: &ages, RoundTripUs: 1240},
+		{
+			Name: "db2", DataCenter: "b", Address: "10.0.0.12:7433", Role: "follower", Index: 7,
+			HeardMs: &lastContact, RoundTripUs: 1240,
+		},
 	}}, nil
 }
 
@@ -350,5 +359,7 @@ func (w *World) Hide(c *model.Cluster) *model.Cluster {
 
 // Encode implements server.Manifests: a list of one document.
 func (w *World) Encode(c *model.Cluster) ([]byte, error) {
-	return yaml.Marshal([]document{{Name: c.Name, Version: c.Spec.Version, Instances: c.Spec.Instances, Parameters: c.Spec.Parameters}})
+	return yaml.Marshal([]document{{
+		Name: c.Name, Version: c.Spec.Version, Instances: c.Spec.Instances, Parameters: c.Spec.Parameters,
+	}})
 }

@@ -58,9 +58,11 @@ var Date = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 // New returns a Backend with the hosts db1 to db3 and the healthy cluster "shop" of team "acme".
 func New() *World {
 	w := &World{
-		changed: make(chan struct{}), heartbeatAges: map[string]time.Duration{}, secrets: map[string]string{"shop/app": "s3cret"},
+		changed: make(chan struct{}), heartbeatAges: map[string]time.Duration{},
+		secrets: map[string]string{"shop/app": "s3cret"},
 		state: Facts{
-			Clusters: map[string]*model.Cluster{}, Leaderships: map[string]*model.Leadership{}, At: 7, Age: 40 * time.Millisecond,
+			Clusters: map[string]*model.Cluster{}, Leaderships: map[string]*model.Leadership{}, At: 7,
+			Age:      40 * time.Millisecond,
 			Settings: map[string]Value{"defaults": {Text: json.RawMessage(`{"version":15}`), Revision: 5}},
 		},
 	}
@@ -74,12 +76,19 @@ func New() *World {
 	}
 	w.Add("shop", 5432)
 	w.state.Events = []model.Event{
-		{Index: 3, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Kind: "cluster.created", Message: "declared"},
 		{
-			Index: 5, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Instance: "shop-1", Epoch: 1,
-			Kind: "primary.steady", Message: "is primary",
+			Index: 3, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Kind: "cluster.created",
+			Message: "declared",
 		},
-		{Index: 5, Seq: 1, At: Date, Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow", Message: "disk is slow"},
+		{
+			Index: 5, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Instance: "shop-1",
+			Epoch: 1,
+			Kind:  "primary.steady", Message: "is primary",
+		},
+		{
+			Index: 5, Seq: 1, At: Date, Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow",
+			Message: "disk is slow",
+		},
 	}
 	return w
 }
@@ -101,13 +110,15 @@ func (w *World) Add(name string, port int) {
 		incarnation := model.Incarnation((name + "aaaaaaaa")[:7] + string(rune('1'+n)))
 		incarnations = append(incarnations, incarnation)
 		instance := &model.Instance{
-			Name: name + "-" + string(rune('1'+n)), Cluster: name, Ordinal: n + 1, Host: host.Name, Incarnation: incarnation,
-			Desired: model.DesiredRunning, Revision: 4,
+			Name: name + "-" + string(rune('1'+n)), Cluster: name, Ordinal: n + 1, Host: host.Name,
+			Incarnation: incarnation,
+			Desired:     model.DesiredRunning, Revision: 4,
 		}
 		w.state.Instances = append(w.state.Instances, instance)
 		lag := int64(n * 512)
 		live := api.Live{
-			Instance: instance.Name, Host: host.Name, Incarnation: incarnation, Role: api.RoleStandby, State: api.StateRunning, Open: true,
+			Instance: instance.Name, Host: host.Name, Incarnation: incarnation, Role: api.RoleStandby,
+			State: api.StateRunning, Open: true,
 			Timeline: 1, LSN: 0x3000060, LagBytes: &lag, Streaming: true, Applied: 3, AgeMs: 120,
 		}
 		if n == 0 {
@@ -116,8 +127,10 @@ func (w *World) Add(name string, port int) {
 		w.live = append(w.live, live)
 	}
 	w.state.Leaderships[name] = &model.Leadership{
-		Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: incarnations[0], Serving: true,
-		Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 2}, SystemID: "7300000000000000001",
+		Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: incarnations[0],
+		Serving:  true,
+		Rule:     model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 2},
+		SystemID: "7300000000000000001",
 		Revision: 5,
 	}
 }
@@ -144,7 +157,9 @@ func (f *Facts) clone() Facts {
 		next.Leaderships[name] = &clone
 	}
 	next.Settings = maps.Clone(f.Settings)
-	next.Instances, next.Events, next.AuditEntries = slices.Clone(f.Instances), slices.Clone(f.Events), slices.Clone(f.AuditEntries)
+	next.Instances = slices.Clone(f.Instances)
+	next.Events = slices.Clone(f.Events)
+	next.AuditEntries = slices.Clone(f.AuditEntries)
 	return next
 }
 
@@ -311,7 +326,9 @@ func (p *snapshot) Events(after uint64, cluster string, limit int) []model.Event
 func (p *snapshot) Settings() []api.SettingEntry {
 	all := []api.SettingEntry{}
 	for _, key := range slices.Sorted(maps.Keys(p.Facts.Settings)) {
-		all = append(all, api.SettingEntry{Key: key, Value: p.Facts.Settings[key].Text, Revision: p.Facts.Settings[key].Revision})
+		all = append(all, api.SettingEntry{
+			Key: key, Value: p.Facts.Settings[key].Text, Revision: p.Facts.Settings[key].Revision,
+		})
 	}
 	return all
 }

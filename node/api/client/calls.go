@@ -54,7 +54,8 @@ func (c *Client) PutCluster(ctx context.Context, desired model.Cluster) (api.Clu
 func (c *Client) Apply(ctx context.Context, file string, manifest []byte, dryRun bool) (api.ApplyResult, error) {
 	var out api.ApplyResult
 	query := url.Values{"dryRun": {strconv.FormatBool(dryRun)}, "file": {file}}
-	return out, c.call(ctx, request{method: http.MethodPost, path: "/apply", query: query, body: manifest, idempotent: true}, &out)
+	r := request{method: http.MethodPost, path: "/apply", query: query, body: manifest, idempotent: true}
+	return out, c.call(ctx, r, &out)
 }
 
 // Delete stops a cluster and retains its data for keep.
@@ -82,7 +83,9 @@ func (c *Client) post(ctx context.Context, path string, body any) (api.Changed, 
 
 // Endpoints returns the primary and standbys of a cluster, and connection strings for the user and database
 // of target.
-func (c *Client) Endpoints(ctx context.Context, name string, target api.Target, options Read) (api.Endpoints, error) {
+func (c *Client) Endpoints(
+	ctx context.Context, name string, target api.Target, options Read,
+) (api.Endpoints, error) {
 	var out api.Endpoints
 	query := options.query()
 	if target.User != "" {
@@ -119,7 +122,9 @@ func (c *Client) Failover(ctx context.Context, name string, promotion api.Move) 
 }
 
 // RequestMaintenance requests an action such as a pause or restart. It does not wait for completion.
-func (c *Client) Order(ctx context.Context, name string, maintenance api.Order) (api.Changed, error) {
+func (c *Client) Order(
+	ctx context.Context, name string, maintenance api.Order,
+) (api.Changed, error) {
 	return c.post(ctx, clusterPath(name, "/orders"), maintenance)
 }
 
@@ -276,7 +281,9 @@ func (c *Client) Setting(ctx context.Context, key string) (api.Setting, error) {
 
 // PutSetting stores a setting. If revision is not nil, it must match the current value; 0 requires that none
 // exists.
-func (c *Client) PutSetting(ctx context.Context, key string, value json.RawMessage, revision *uint64) (api.Setting, error) {
+func (c *Client) PutSetting(
+	ctx context.Context, key string, value json.RawMessage, revision *uint64,
+) (api.Setting, error) {
 	var out api.Setting
 	query := url.Values{}
 	if revision != nil {
@@ -311,7 +318,8 @@ func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.Changed, error)
 // RevokeCertificate revokes the certificate with the given hexadecimal SHA-256 fingerprint.
 func (c *Client) Revoke(ctx context.Context, fingerprint string) (api.Changed, error) {
 	var out api.Changed
-	return out, c.call(ctx, request{method: http.MethodDelete, path: "/certificates/" + escapeSegment(fingerprint), idempotent: true}, &out)
+	r := request{method: http.MethodDelete, path: "/certificates/" + escapeSegment(fingerprint), idempotent: true}
+	return out, c.call(ctx, r, &out)
 }
 
 // Tokens lists the API tokens, without their secret text.

@@ -138,7 +138,8 @@ func (c Config) readToken() (string, error) {
 	}
 	info, err := os.Stat(c.Token)
 	if err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
-		return "", model.Errorf(model.CodeInvalid, "token file %s is accessible to other users", c.Token).At("token").WithHint("chmod 600 %s", c.Token)
+		return "", model.Errorf(model.CodeInvalid, "token file %s is accessible to other users", c.Token).At("token").
+			WithHint("chmod 600 %s", c.Token)
 	}
 	text, err := os.ReadFile(c.Token)
 	if err != nil {
@@ -181,7 +182,8 @@ func (c *Client) call(ctx context.Context, r request, into any) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %v", response.Request.URL.Host, err)
+		return model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %v", response.Request.URL.Host,
+			err)
 	}
 	return nil
 }
@@ -273,7 +275,8 @@ func summarizeFailures(bases []string, failures []error) error {
 			WithHint("use the CA certificate of this installation")
 	}
 	if op, ok := errors.AsType[*net.OpError](last); ok && op.Op == "remote error" {
-		return model.Errorf(model.CodeUnauthorized, "the daemon rejected the client certificate: %v", op.Err).At("cert").
+		return model.Errorf(model.CodeUnauthorized, "the daemon rejected the client certificate: %v", op.Err).
+			At("cert").
 			WithHint("it must be signed by the installation's CA and be neither expired nor revoked")
 	}
 	var lines []string

@@ -57,14 +57,17 @@ func TestCalls(t *testing.T) {
 			_, err = c.PutCluster(ctx, d.Cluster)
 			return err
 		},
-		"endpoints": func() error { _, err := c.Endpoints(ctx, "shop", api.Target{User: "a"}, client.Read{}); return err },
-		"statuses":  func() error { _, err := c.Statuses(ctx, client.Read{}); return err },
-		"hosts":     func() error { _, err := c.Hosts(ctx, client.Read{}); return err },
-		"servers":   func() error { _, err := c.Servers(ctx); return err },
-		"recover":   func() error { _, err := c.Recover(ctx, "db1", []string{"db2"}); return err },
-		"version":   func() error { _, err := c.Version(ctx); return err },
-		"view":      func() error { _, err := c.View(ctx, "shop"); return err },
-		"rotate":    func() error { _, err := c.Rotate(ctx, "shop", "app"); return err },
+		"endpoints": func() error {
+			_, err := c.Endpoints(ctx, "shop", api.Target{User: "a"}, client.Read{})
+			return err
+		},
+		"statuses": func() error { _, err := c.Statuses(ctx, client.Read{}); return err },
+		"hosts":    func() error { _, err := c.Hosts(ctx, client.Read{}); return err },
+		"servers":  func() error { _, err := c.Servers(ctx); return err },
+		"recover":  func() error { _, err := c.Recover(ctx, "db1", []string{"db2"}); return err },
+		"version":  func() error { _, err := c.Version(ctx); return err },
+		"view":     func() error { _, err := c.View(ctx, "shop"); return err },
+		"rotate":   func() error { _, err := c.Rotate(ctx, "shop", "app"); return err },
 		"apply": func() error {
 			_, err := c.Apply(ctx, "new.yaml", []byte(`[{name: new, version: 15}]`), false)
 			return err
@@ -143,7 +146,8 @@ func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 		_, _ = w.Write([]byte(`{}`))
 	}))
 	c := dial(t, client.Config{Addresses: []string{hangUp, second}, CA: filepath.Join(dir, "ca.pem")})
-	if _, err := c.Switchover(t.Context(), "shop", ""); model.CodeOf(err) != model.CodeUnavailable || requests.Load() != 1 {
+	_, err := c.Switchover(t.Context(), "shop", "")
+	if model.CodeOf(err) != model.CodeUnavailable || requests.Load() != 1 {
 		t.Errorf("%d requests: %v", requests.Load(), err)
 	}
 	if _, err := c.Apply(t.Context(), "x.yaml", nil, false); err != nil || requests.Load() != 3 {
@@ -168,7 +172,8 @@ func TestWatch(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
 	defer cancel()
-	if _, err := c.Cluster(ctx, "shop", client.Read{Index: 99, Wait: 30 * time.Second}); !errors.Is(err, context.DeadlineExceeded) {
+	options := client.Read{Index: 99, Wait: 30 * time.Second}
+	if _, err := c.Cluster(ctx, "shop", options); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%v", err)
 	}
 }
@@ -196,14 +201,18 @@ func TestFollow(t *testing.T) {
 	err := c.Follow(t.Context(), "", 0, func(e model.Event) error {
 		kinds = append(kinds, e.Kind)
 		if len(kinds) == 3 {
-			w.Change(func(f *apitest.Facts) { f.Events = append(f.Events, model.Event{Index: f.At, Kind: "new"}) })
+			w.Change(func(f *apitest.Facts) {
+				f.Events = append(f.Events,
+					model.Event{Index: f.At, Kind: "new"})
+			})
 		}
 		if len(kinds) == 4 {
 			return enough
 		}
 		return nil
 	})
-	if got := strings.Join(kinds, " "); !errors.Is(err, enough) || got != "cluster.created primary.steady host.slow new" {
+	got := strings.Join(kinds, " ")
+	if !errors.Is(err, enough) || got != "cluster.created primary.steady host.slow new" {
 		t.Errorf("%s: %v", got, err)
 	}
 	if streams.Load() != 3 {

@@ -43,10 +43,11 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 	token, ok := state.TokenOf(hash[:])
 	if !ok || !strings.EqualFold(scheme, "Bearer") {
 		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "unknown token").
-			WithHint("it was revoked or belongs to another installation; get a new one from an admin and run pgctl login")
+			WithHint("it was revoked or belongs to another installation; get a new one and run pgctl login")
 	}
 	if time.Now().After(token.Expires) {
-		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "token %s expired on %s", token.Name, token.Expires.UTC().Format(time.DateTime)).
+		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "token %s expired on %s", token.Name,
+			token.Expires.UTC().Format(time.DateTime)).
 			WithHint("get a new token from an admin and run pgctl login")
 	}
 	privileged := route.Role != model.Viewer || r.Method != http.MethodGet
@@ -81,7 +82,8 @@ func forbidden(format string, args ...any) error {
 // checkTeam returns an error if the caller is restricted to a team and desired belongs to another.
 func checkTeam(ctx context.Context, desired *model.Cluster) error {
 	if caller := CallerFrom(ctx); caller.Team != "" && desired.Team != caller.Team {
-		return forbidden("permission denied: %s is restricted to the clusters of team %s, but cluster %s specifies team %q", caller.Name, caller.Team, desired.Name, desired.Team)
+		return forbidden("permission denied: %s is restricted to the clusters of team %s, but %s has team %q",
+			caller.Name, caller.Team, desired.Name, desired.Team)
 	}
 	return nil
 }

@@ -58,9 +58,13 @@ func TestUnauthenticatedAccess(t *testing.T) {
 	plain := server.Public(backend.Options())
 	forEachRoute(func(method, path string) {
 		h := server.New(backend.Options()) // a new handler resets the limit on invalid tokens
-		public := strings.HasSuffix(path, "/endpoints") || path == "/v1/version" || path == "/v1/health" || path == "/v1/openapi.yaml"
-		for _, auth := range []string{"", "Bearer ", "Bearer wrong", "Bearer late", "Basic good", "good"} {
-			if w := apitest.DoWithAuth(h, auth, method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
+		public := strings.HasSuffix(path, "/endpoints") || path == "/v1/version" || path == "/v1/health" ||
+			path == "/v1/openapi.yaml"
+		for _, auth := range []string{
+			"", "Bearer ", "Bearer wrong", "Bearer late", "Basic good", "good",
+		} {
+			w := apitest.DoWithAuth(h, auth, method, path, "")
+			if public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
 				t.Errorf("%s %s with %q: %d %s", method, path, auth, w.Code, w.Body)
 			}
 		}
@@ -70,7 +74,9 @@ func TestUnauthenticatedAccess(t *testing.T) {
 		if h.ServeHTTP(w, r); !public && w.Code != http.StatusUnauthorized {
 			t.Errorf("%s %s with any certificate: %d", method, path, w.Code)
 		}
-		if w := apitest.DoWithAuth(plain, "Bearer good", method, path, ""); public != (w.Code == 200) || !public && w.Code != http.StatusNotFound && w.Code != http.StatusMethodNotAllowed {
+		w = apitest.DoWithAuth(plain, "Bearer good", method, path, "")
+		missing := w.Code == http.StatusNotFound || w.Code == http.StatusMethodNotAllowed
+		if public != (w.Code == 200) || !public && !missing {
 			t.Errorf("%s %s on the discovery port: %d", method, path, w.Code)
 		}
 	})
@@ -85,10 +91,12 @@ func TestRoles(t *testing.T) {
 	}
 	tested := map[string]bool{}
 	forEachRoute(func(method, path string) {
-		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") || strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit"
+		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
+			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || path == "/v1/apply"
 		for role, allowed := range map[model.Role]bool{
-			model.Viewer: method == "GET" && !secret, model.Operator: !secret && (method == "GET" || ofCluster), model.Admin: true,
+			model.Viewer: method == "GET" && !secret, model.Operator: !secret && (method == "GET" || ofCluster),
+			model.Admin: true,
 		} {
 			h := server.New(apitest.New().MountFeatures(store).Options())
 			w := apitest.DoWithAuth(h, "Bearer "+string(role), method, path, "")
@@ -139,7 +147,8 @@ func TestTeams(t *testing.T) {
 		{"ours-admin", "GET", "/v1/snapshot", "", 403, "restricted to"},
 		{"ours-operator", "POST", "/v1/clusters/shop/switchover", "", 200, "requested"},
 	} {
-		if w := apitest.DoWithAuth(h, "Bearer "+c.who, c.method, c.path, c.body); w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
+		w := apitest.DoWithAuth(h, "Bearer "+c.who, c.method, c.path, c.body)
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
 			t.Errorf("%s %s by %s: %d %s", c.method, c.path, c.who, w.Code, w.Body)
 		}
 	}
@@ -207,7 +216,9 @@ func TestAudit(t *testing.T) {
 		if d.From != "192.0.2.1" || d.Host != "db1" {
 			t.Errorf("wrong origin: %+v", d)
 		}
-		got = append(got, strings.Join([]string{d.Caller.Name, d.Request[:min(len(d.Request), 40)], d.Cluster[:min(len(d.Cluster), 4)], d.Detail, d.Outcome}, "|"))
+		got = append(got, strings.Join([]string{
+			d.Caller.Name, d.Request[:min(len(d.Request), 40)], d.Cluster[:min(len(d.Cluster), 4)], d.Detail, d.Outcome,
+		}, "|"))
 	}
 	want := []string{
 		"me|POST /apply|new||done",
@@ -230,7 +241,9 @@ func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
 	backend.Change(func(f *apitest.Facts) { f.Age = time.Minute })
 	backend.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
 	h := server.New(backend.Options())
-	for path, status := range map[string]int{"/v1/clusters": 200, "/v1/clusters/shop/users/app/password": http.StatusServiceUnavailable} {
+	for path, status := range map[string]int{
+		"/v1/clusters": 200, "/v1/clusters/shop/users/app/password": http.StatusServiceUnavailable,
+	} {
 		if w := apitest.DoWithAuth(h, "Bearer me", "GET", path, ""); w.Code != status {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}

@@ -134,5 +134,6 @@ func (s *server) listAuditEntries(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	m := metaOf(state)
-	return WriteJSON(w, m, api.Audit{Meta: m, AuditEntries: append([]model.AuditEntry{}, state.AuditEntries(int(min(limit, maxAuditEntries)))...)})
+	entries := append([]model.AuditEntry{}, state.AuditEntries(int(min(limit, maxAuditEntries)))...)
+	return WriteJSON(w, m, api.Audit{Meta: m, AuditEntries: entries})
 }

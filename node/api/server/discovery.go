@@ -71,7 +71,9 @@ func (d *cachedEndpoints) write(w http.ResponseWriter, age time.Duration) error 
 }
 
 // encodeEndpoints builds the response for c, and also returns the age of state.
-func (s *server) encodeEndpoints(state State, c *model.Cluster, target api.Target) (*cachedEndpoints, time.Duration, error) {
+func (s *server) encodeEndpoints(
+	state State, c *model.Cluster, target api.Target,
+) (*cachedEndpoints, time.Duration, error) {
 	index, age := state.Index()
 	out := s.findEndpoints(state, c, target)
 	out.Meta = api.Meta{Index: index}
@@ -114,7 +116,8 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 			continue
 		}
 		primary = append(primary, e)
-		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !(status.Full && status.Role == api.RoleStandby)) {
+		readOnly := status.Full && status.Role == api.RoleStandby
+		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !readOnly) {
 			out.Primary = &e
 		}
 	}

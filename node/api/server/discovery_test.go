@@ -33,7 +33,8 @@ func TestDiscovery(t *testing.T) {
 	h := server.Public(w.Options())
 	for range 2 { // the second response is cached
 		out := discover(t, h, "")
-		if out.Primary == nil || out.Primary.Address != "10.0.0.11" || out.Primary.Port != 5432 || len(out.Standbys) != 2 ||
+		if out.Primary == nil || out.Primary.Address != "10.0.0.11" || out.Primary.Port != 5432 ||
+			len(out.Standbys) != 2 ||
 			*out.Standbys[1].LagBytes != 1024 || out.Epoch != 1 || out.Index != 7 || out.AgeMs != 40 {
 			t.Fatalf("%+v", out)
 		}
@@ -46,7 +47,8 @@ func TestDiscovery(t *testing.T) {
 			t.Errorf("%s\nwant %s", out.ReadOnly.JDBC, want)
 		}
 	}
-	if out := discover(t, h, "?user=app&database=orders"); !strings.HasPrefix(out.ReadWrite.URI, "postgresql://app@10.0.0.11") {
+	out := discover(t, h, "?user=app&database=orders")
+	if !strings.HasPrefix(out.ReadWrite.URI, "postgresql://app@10.0.0.11") {
 		t.Errorf("for a user: %s", out.ReadWrite.URI)
 	}
 	if out := discover(t, h, ""); strings.Contains(out.ReadWrite.URI, "app") {

@@ -29,8 +29,9 @@ func pattern(t *testing.T, method, path string) string {
 
 func TestResponses(t *testing.T) {
 	const (
-		put    = `{"name":"shop","spec":{"version":15,"instances":5,"durability":{"mode":"quorum"}},"port":0,"revision":3}`
-		fresh  = `{"name":"new","spec":{"version":15,"instances":1,"durability":{"mode":"quorum"}},"port":0,"revision":0}`
+		mode   = `"durability":{"mode":"quorum"}`
+		put    = `{"name":"shop","spec":{"version":15,"instances":5,` + mode + `},"port":0,"revision":3}`
+		fresh  = `{"name":"new","spec":{"version":15,"instances":1,` + mode + `},"port":0,"revision":0}`
 		change = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 9MB}, size: 1Gi}]`
 		same   = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
 	)
@@ -58,7 +59,10 @@ func TestResponses(t *testing.T) {
 		{"remove running host", "DELETE", "/v1/hosts/db1", "", 422, `the daemon on db1 is still running`},
 		{"servers", "GET", "/v1/servers", "", 200, `"role":"leader"`},
 		{"recover", "POST", "/v1/servers/db1/recover", `{"lost": ["db2"]}`, 200, `is starting a new Raft group`},
-		{"recover without names", "POST", "/v1/servers/db1/recover", `{"lost": []}`, 409, `lost servers must be named: db2`},
+		{
+			"recover without names", "POST", "/v1/servers/db1/recover", `{"lost": []}`, 409,
+			`lost servers must be named: db2`,
+		},
 		{"recover another one", "POST", "/v1/servers/db2/recover", `{"lost": ["db1"]}`, 422, `request reached db1`},
 		{"events", "GET", "/v1/events", "", 200, `"kind":"host.slow"`},
 		{"events after", "GET", "/v1/events?after=5", "", 200, `"events":[]`},
@@ -67,17 +71,32 @@ func TestResponses(t *testing.T) {
 		{"put", "PUT", "/v1/clusters/shop", put, 200, `"instances":5`},
 		{"put new", "PUT", "/v1/clusters/new", fresh, 200, `"port":5433`},
 		{"put another name", "PUT", "/v1/clusters/other", put, 400, `"field":"name"`},
-		{"put old revision", "PUT", "/v1/clusters/shop", strings.Replace(put, "revision\":3", "revision\":2", 1), 409, `revision 3`},
+		{
+			"put old revision", "PUT", "/v1/clusters/shop", strings.Replace(put, "revision\":3", "revision\":2", 1),
+			409, `revision 3`,
+		},
 		{"put nonsense", "PUT", "/v1/clusters/shop", `{"name":"shop","sped":{}}`, 400, `sped`},
 		{"put half", "PUT", "/v1/clusters/shop", `{"name":`, 400, `invalid JSON`},
-		{"put wrong type", "PUT", "/v1/clusters/shop", `{"name":"shop","spec":{"version":"15"}}`, 400, `"field":"spec.version"`},
+		{
+			"put wrong type", "PUT", "/v1/clusters/shop", `{"name":"shop","spec":{"version":"15"}}`, 400,
+			`"field":"spec.version"`,
+		},
 		{"put two values", "PUT", "/v1/clusters/shop", put + put, 400, `more than one`},
-		{"put deleted", "PUT", "/v1/clusters/shop", `{"name":"shop","deleted":{"at":"2026-01-01T00:00:00Z","keep":1}}`, 400, "deleted"},
+		{
+			"put deleted", "PUT", "/v1/clusters/shop",
+			`{"name":"shop","deleted":{"at":"2026-01-01T00:00:00Z","keep":1}}`, 400, "deleted",
+		},
 		{"dry run", "POST", "/v1/apply?dryRun=true", change, 200, `"from":"8MB","to":"9MB","effect":"reload"`},
 		{"apply", "POST", "/v1/apply", change, 200, `"warnings":["size is recorded, not enforced"],"revision":8`},
 		{"apply the same", "POST", "/v1/apply", same, 200, `"action":"none"`},
-		{"apply two", "POST", "/v1/apply", `[{name: a, version: 15}, {name: b, version: 16}]`, 200, `"name":"b","action":"create"`},
-		{"apply twice the same", "POST", "/v1/apply", `[{name: a, version: 15}, {name: a, version: 16}]`, 400, `defined twice`},
+		{
+			"apply two", "POST", "/v1/apply", `[{name: a, version: 15}, {name: b, version: 16}]`, 200,
+			`"name":"b","action":"create"`,
+		},
+		{
+			"apply twice the same", "POST", "/v1/apply", `[{name: a, version: 15}, {name: a, version: 16}]`, 400,
+			`defined twice`,
+		},
 		{"apply names the file", "POST", "/v1/apply?file=shop.yaml", `{`, 400, `"message":"shop.yaml:1: `},
 		{"apply bad file name", "POST", "/v1/apply?file=a%0Ab", `{`, 400, `"message":"manifest:1: `},
 		{"apply nothing", "POST", "/v1/apply", `[]`, 400, `contains no clusters`},
@@ -89,7 +108,10 @@ func TestResponses(t *testing.T) {
 		{"undelete what is there", "POST", "/v1/clusters/shop/undelete", "", 409, `not deleted`},
 		{"switchover", "POST", "/v1/clusters/shop/switchover", `{"to":"shop-3"}`, 200, `requested`},
 		{"switchover to any", "POST", "/v1/clusters/shop/switchover", ``, 200, `requested`},
-		{"switchover to unknown name", "POST", "/v1/clusters/shop/switchover", `{"to":"shop-33"}`, 404, `did you mean shop-3?`},
+		{
+			"switchover to unknown name", "POST", "/v1/clusters/shop/switchover", `{"to":"shop-33"}`, 404,
+			`did you mean shop-3?`,
+		},
 		{"lossy switchover", "POST", "/v1/clusters/shop/switchover", `{"allowDataLoss":true}`, 400, `use failover`},
 		{"failover", "POST", "/v1/clusters/shop/failover", `{"to":"shop-2","allowDataLoss":true}`, 200, `requested`},
 		{"failover refused", "POST", "/v1/clusters/shop/failover", `{"to":"shop-2"}`, 422, `"code":"refused"`},
@@ -105,10 +127,19 @@ func TestResponses(t *testing.T) {
 		{"put new setting", "PUT", "/v1/settings/x?revision=0", `1`, 200, `"value":1`},
 		{"tokens", "GET", "/v1/tokens", "", 200, `"tokens":[]`},
 		{"new token", "POST", "/v1/tokens", `{"name":"ci","role":"viewer","expires":"1d"}`, 200, `"text":"pgctl_`},
-		{"endless token", "POST", "/v1/tokens", `{"name":"ci","role":"viewer","expires":"9999w"}`, 400, `"field":"expires"`},
+		{
+			"endless token", "POST", "/v1/tokens", `{"name":"ci","role":"viewer","expires":"9999w"}`, 400,
+			`"field":"expires"`,
+		},
 		{"replaced", "POST", "/v1/hosts/db1/replaced", `{"fingerprint":"00"}`, 200, `previous certificates of db1`},
-		{"admit", "POST", "/v1/hosts", `{"name":"db9","address":"10.0.0.19","key":"AAAA"}`, 200, `"servers":[{"name":"db-1"`},
-		{"admit another of that name", "POST", "/v1/hosts", `{"name":"db1","address":"10.0.0.19","key":"AAAA"}`, 409, `host db1 already exists`},
+		{
+			"admit", "POST", "/v1/hosts", `{"name":"db9","address":"10.0.0.19","key":"AAAA"}`, 200,
+			`"servers":[{"name":"db-1"`,
+		},
+		{
+			"admit another of that name", "POST", "/v1/hosts", `{"name":"db1","address":"10.0.0.19","key":"AAAA"}`, 409,
+			`host db1 already exists`,
+		},
 		{"revoke unknown token", "DELETE", "/v1/tokens/other", "", 404, `"code":"not_found"`},
 		{"put bad setting", "PUT", "/v1/settings/x", `text`, 400, `not JSON`},
 		{"snapshot", "GET", "/v1/snapshot", "", 200, `snapshot of the world`},
@@ -128,7 +159,8 @@ func TestResponses(t *testing.T) {
 				t.Errorf("index or age is missing in %v", w.Header())
 			}
 			contentType := w.Header().Get("Content-Type")
-			checkResponse(t, readOpenAPI(t), c.method, pattern(t, c.method, c.path), w.Code, contentType, w.Body.Bytes())
+			checkResponse(t, readOpenAPI(t), c.method, pattern(t, c.method, c.path), w.Code, contentType,
+				w.Body.Bytes())
 		})
 	}
 }
@@ -202,7 +234,8 @@ func TestWait(t *testing.T) {
 	}
 	answered := make(chan string)
 	go func() {
-		answered <- apitest.Do(h, "GET", "/v1/clusters/shop/endpoints?index=7&wait=30s", "").Header().Get(api.HeaderIndex)
+		answered <- apitest.Do(h, "GET", "/v1/clusters/shop/endpoints?index=7&wait=30s", "").Header().
+			Get(api.HeaderIndex)
 	}()
 	select {
 	case index := <-answered:

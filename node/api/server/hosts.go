@@ -65,11 +65,13 @@ func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 	}
 	ages := s.Live.Hosts()
 	if len(ages) == 0 {
-		return model.Errorf(model.CodeUnavailable, "cannot confirm that the daemon on %s has stopped: no heartbeat data available", h.Name).
+		return model.Errorf(model.CodeUnavailable,
+			"cannot confirm that the daemon on %s has stopped: no heartbeat data available", h.Name).
 			WithHint("try again in a few seconds")
 	}
 	if age, ok := ages[h.Name]; ok && age < daemonStoppedAfter {
-		return model.Errorf(model.CodeRefused, "the daemon on %s is still running and would register the host again", h.Name).
+		return model.Errorf(model.CodeRefused, "the daemon on %s is still running and would register the host again",
+			h.Name).
 			WithHint("run `systemctl disable --now pgctl pgctl-guard` on the host first")
 	}
 	index, err := s.Hosts.RemoveHost(r.Context(), h.Name)
@@ -115,7 +117,8 @@ func (s *server) replaceHost(w http.ResponseWriter, r *http.Request) error {
 // recoverGroup forms a new Raft group of the local server. The request cannot be forwarded to another one.
 func (s *server) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 	if name := r.PathValue("name"); name != s.Host {
-		return model.Errorf(model.CodeRefused, "request reached %s, not %s", s.Host, name).WithHint("use --address to connect to %s", name)
+		return model.Errorf(model.CodeRefused, "request reached %s, not %s", s.Host, name).
+			WithHint("use --address to connect to %s", name)
 	}
 	var body api.Recovery
 	if err := ReadJSON(r, &body); err != nil {
@@ -125,5 +128,6 @@ func (s *server) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, s.Host+" is starting a new Raft group from its local state; other hosts will join when reachable")
+	return WriteChanged(w, index,
+		s.Host+" is starting a new Raft group from its local state; other hosts will join when reachable")
 }

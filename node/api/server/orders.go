@@ -12,10 +12,12 @@ import (
 
 // maintenanceMessages has the response for each valid action. The argument is the cluster name.
 var maintenanceMessages = map[api.OrderKind]string{
-	api.OrderPause: "automatic failover of %s is paused", api.OrderResume: "automatic failover of %s is resumed",
+	api.OrderPause:  "automatic failover of %s is paused",
+	api.OrderResume: "automatic failover of %s is resumed",
 	api.OrderReload: "configuration reload of %s requested", api.OrderRestart: "restart of %s requested",
-	api.OrderReinit: "reinitialization requested in cluster %s", api.OrderSwitchover: "a switchover of %s is scheduled",
-	api.OrderCancel: "scheduled maintenance of %s is canceled",
+	api.OrderReinit:     "reinitialization requested in cluster %s",
+	api.OrderSwitchover: "a switchover of %s is scheduled",
+	api.OrderCancel:     "scheduled maintenance of %s is canceled",
 }
 
 func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) error {
@@ -60,15 +62,18 @@ func validateMaintenance(req api.Order, cluster string, instances []string) erro
 	case req.At != nil && !restart && !switchover:
 		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", req.Do).At("at")
 	case req.At == nil && switchover:
-		return model.Errorf(model.CodeInvalid, "a time is required; for an immediate switchover use POST …/switchover").At("at")
+		return model.Errorf(model.CodeInvalid, "a time is required; for an immediate switchover use POST …/switchover").
+			At("at")
 	case req.At != nil && req.At.Before(time.Now()):
-		return model.Errorf(model.CodeInvalid, "%s is in the past", req.At.UTC().Format(time.RFC3339)).At("at").WithHint("omit the time to run the action immediately")
+		return model.Errorf(model.CodeInvalid, "%s is in the past", req.At.UTC().Format(time.RFC3339)).At("at").
+			WithHint("omit the time to run the action immediately")
 	case req.Instance != "" && restart && req.At != nil:
 		return model.Errorf(model.CodeInvalid, "a restart of one instance cannot be scheduled").At("at")
 	case req.Instance == "" && req.Do == api.OrderReinit:
 		return model.Errorf(model.CodeInvalid, "reinit requires an instance").At("instance")
 	case req.Instance != "" && !restart && !switchover && req.Do != api.OrderReinit:
-		return model.Errorf(model.CodeInvalid, "%s applies to the whole cluster, not to an instance", req.Do).At("instance")
+		return model.Errorf(model.CodeInvalid, "%s applies to the whole cluster, not to an instance", req.Do).
+			At("instance")
 	case req.Instance != "" && !slices.Contains(instances, req.Instance):
 		e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, req.Instance).At("instance")
 		if near := model.Nearest(req.Instance, instances); near != "" {

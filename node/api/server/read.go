@@ -146,7 +146,9 @@ func (s *server) clusterDetail(state State, c *model.Cluster) (api.ClusterDetail
 	if err != nil {
 		return api.ClusterDetail{}, err
 	}
-	out := api.ClusterDetail{Meta: metaOf(state), Cluster: *c, Instances: []api.InstanceDetail{}, Manifest: string(text)}
+	out := api.ClusterDetail{
+		Meta: metaOf(state), Cluster: *c, Instances: []api.InstanceDetail{}, Manifest: string(text),
+	}
 	out.Leadership, _ = state.Leadership(c.Name)
 	live := s.Live.Instances(c.Name)
 	for _, i := range state.Instances(c.Name) {

@@ -61,7 +61,9 @@ func (s *server) listEvents(w http.ResponseWriter, r *http.Request) error {
 
 // streamEvents sends list and all later events, as JSON lines or server-sent events, until the client
 // disconnects or the daemon stops. Errors only end the stream, because the status has already been sent.
-func (s *server) streamEvents(w http.ResponseWriter, r *http.Request, state State, list []model.Event, after uint64) error {
+func (s *server) streamEvents(
+	w http.ResponseWriter, r *http.Request, state State, list []model.Event, after uint64,
+) error {
 	sse := strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 	m := metaOf(state)
 	w.Header().Set(api.HeaderIndex, fmt.Sprint(m.Index))

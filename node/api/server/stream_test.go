@@ -38,7 +38,9 @@ func start(t *testing.T, w *apitest.World) func(ctx context.Context, path, accep
 
 func addEvent(w *apitest.World, cluster, kind string) {
 	w.Change(func(f *apitest.Facts) {
-		f.Events = append(f.Events, model.Event{Index: f.At, At: apitest.Date, Cluster: cluster, Kind: kind})
+		f.Events = append(f.Events, model.Event{
+			Index: f.At, At: apitest.Date, Cluster: cluster, Kind: kind,
+		})
 	})
 }
 

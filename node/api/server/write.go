@@ -77,7 +77,8 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 
 // fileName returns the client's name for a manifest, or "manifest" if that name is unsafe to print.
 func fileName(name string) string {
-	if name == "" || len(name) > 1024 || !strings.ContainsFunc(name, unicode.IsPrint) || strings.ContainsFunc(name, unicode.IsControl) {
+	if name == "" || len(name) > 1024 || !strings.ContainsFunc(name, unicode.IsPrint) ||
+		strings.ContainsFunc(name, unicode.IsControl) {
 		return "manifest"
 	}
 	return name
@@ -119,7 +120,8 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if name := r.PathValue("name"); desired.Name != name {
-		return model.Errorf(model.CodeInvalid, "cluster name %q in the body does not match %q in the path", desired.Name, name).At("name")
+		return model.Errorf(model.CodeInvalid, "cluster name %q in the body does not match %q in the path",
+			desired.Name, name).At("name")
 	}
 	if desired.Deleted != nil {
 		return model.Errorf(model.CodeInvalid, "this field is read-only").At("deleted").WithHint("use DELETE")
@@ -167,7 +169,8 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if c.Deleted != nil && !r.URL.Query().Has("keep") { // probably a retry
-		return WriteChanged(w, c.Revision, "cluster "+c.Name+" is already deleted; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
+		return WriteChanged(w, c.Revision,
+			"cluster "+c.Name+" is already deleted; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
 	}
 	index, err := s.Clusters.DeleteCluster(r.Context(), c.Name, keep)
 	if err != nil {
@@ -203,7 +206,8 @@ func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if request.AllowDataLoss || request.OldPrimaryIsDead {
-		return model.Errorf(model.CodeInvalid, "allowDataLoss and oldPrimaryIsDead do not apply to a switchover").At("allowDataLoss").WithHint("use failover")
+		return model.Errorf(model.CodeInvalid, "allowDataLoss and oldPrimaryIsDead do not apply to a switchover").
+			At("allowDataLoss").WithHint("use failover")
 	}
 	index, err := s.Operator.Switchover(r.Context(), c, request.To)
 	if err != nil {
