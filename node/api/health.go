@@ -1,74 +1,302 @@
 package api
 
-import "github.com/pgctl/pgctl/node/model"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
 
-// Level is the health of a cluster.
-type Level string
-
-// Values of Level.
-const (
-	LevelWell     Level = "healthy"
-	LevelDegraded Level = "degraded" // writable, but with reduced redundancy or not matching its spec
-	LevelDown     Level = "down"     // not writable
-	LevelStopped  Level = "stopped"  // deleted or scaled to zero
+	"github.com/pgctl/pgctl/node/model"
 )
 
-// Statuses is the response to GET /v1/status.
-type Statuses struct {
-	Meta
-	Clusters []ClusterStatus `json:"clusters"` // worst first, then by name
+// heartbeatTimeout is the heartbeat age at which an instance is reported as unreachable. By then several
+// heartbeats are missing and the failover controller has had time to react.
+const heartbeatTimeout = 2 * time.Second
+
+// HealthView is the input of [Health].
+type HealthView struct {
+	Cluster    *model.Cluster
+	Leadership *model.Leadership // nil until an instance is placed
+	Instances  []*model.Instance
+	Live       []Live
+	Drained    []string // names of drained hosts
+	Blind      bool     // the daemon has no heartbeat data; only the replicated state is checked
 }
 
-// Status is the response to GET /v1/clusters/{name}/status.
-type Status struct {
-	Meta
-	ClusterStatus
-}
-
-// ClusterStatus is the health of a cluster, as computed by [Health].
-type ClusterStatus struct {
-	Name     string      `json:"name"`
-	Health   Level       `json:"health"`
-	Summary  string      `json:"summary"` // one sentence
-	Primary  string      `json:"primary,omitempty"`
-	Epoch    model.Epoch `json:"epoch,omitempty"`
-	Phase    model.Phase `json:"phase,omitempty"`
-	Problems []Problem   `json:"problems"`               // worst first
-	Blind    bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
-}
-
-// Problem is one reason why a cluster is not healthy.
-type Problem struct {
-	Level    Level   `json:"level"` // resulting health of the cluster
-	What     string  `json:"message"`
-	Why      string  `json:"reason,omitempty"`
-	Instance string  `json:"instance,omitempty"` // affected instance
-	Host     string  `json:"host,omitempty"`
-	EndedBy  []Place `json:"waitingFor,omitempty"` // instances whose return or progress would resolve it
-	Do       string  `json:"hint,omitempty"`       // suggested action
-}
-
-// InstanceRef names an instance and its host.
-type Place struct {
-	Instance string `json:"instance"`
-	Host     string `json:"host"`
-}
-
-// String returns text such as "shop-1 on host db1".
-func (p Place) String() string { return p.Instance + " on host " + p.Host }
-
-// severity orders levels; higher is worse.
-func (l Level) severity() int {
-	switch l {
-	case LevelDown:
-		return 3
-	case LevelDegraded:
-		return 2
-	case LevelWell:
-		return 1
+// Health returns the health of a cluster, with its problems and suggested fixes. It is a pure function of v.
+func Health(v HealthView) ClusterStatus {
+	h := &healthChecker{HealthView: v, live: map[model.Incarnation]Live{}}
+	for _, l := range v.Live {
+		h.live[l.Incarnation] = l
 	}
-	return 0
+	status := ClusterStatus{Name: v.Cluster.Name, Blind: v.Blind}
+	if l := v.Leadership; l != nil {
+		status.Epoch, status.Phase = l.Epoch, l.Phase
+		status.Primary = h.name(l.Primary)
+	}
+	switch {
+	case v.Cluster.Deleted != nil:
+		left := FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
+		status.Health = LevelStopped
+		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +
+			" restores it"
+		h.checkStopped()
+	case v.Cluster.Spec.Instances == 0:
+		status.Health, status.Summary = LevelStopped, "stopped: numberOfInstances is 0; the data is kept"
+		h.checkStopped()
+	default:
+		h.checkAll()
+		status.Health, status.Summary = LevelWell, h.healthySummary()
+	}
+	slices.SortStableFunc(h.problems, func(a, b Problem) int {
+		return cmp.Compare(b.Level.severity(), a.Level.severity())
+	})
+	status.Problems = append([]Problem{}, h.problems...)
+	if len(h.problems) > 0 {
+		status.Health, status.Summary = h.problems[0].Level, h.problems[0].What
+	}
+	return status
 }
 
-// Worse reports whether l is more severe than other. The order is stopped, healthy, degraded, down.
-func (l Level) Worse(other Level) bool { return l.severity() > other.severity() }
+// healthChecker collects the problems of one cluster.
+type healthChecker struct {
+	HealthView
+	live     map[model.Incarnation]Live
+	problems []Problem
+}
+
+func (h *healthChecker) add(p Problem) { h.problems = append(h.problems, p) }
+
+// checkAll checks availability first, then redundancy and conformance to the spec.
+func (h *healthChecker) checkAll() {
+	name, l := h.Cluster.Name, h.Leadership
+	if l == nil || len(h.Instances) == 0 {
+		h.add(Problem{
+			Level: LevelDown, What: "no instance has been placed on a host yet",
+			Do: "wait, or check pgctl events " + name + " for why hosts were rejected",
+		})
+		return
+	}
+	switch l.Phase {
+	case model.Bootstrapping:
+		h.checkBootstrapping()
+	case model.Steady:
+		h.checkSteady()
+	case model.Recruiting:
+		h.checkRecruiting()
+	case model.Promoting:
+		h.checkPromoting()
+	default:
+		h.checkUnknown()
+	}
+	for _, i := range h.Instances {
+		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning {
+			h.checkStandby(i)
+		}
+	}
+	if running := h.desiredRunning(); running < h.Cluster.Spec.Instances {
+		h.add(Problem{
+			Level: LevelDegraded,
+			What:  fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
+			Do:    "check pgctl events " + name + " for why the others could not be placed",
+		})
+	}
+	h.checkSpec()
+	if l.Paused {
+		h.add(Problem{
+			Level: LevelDegraded, What: "automatic failover is paused",
+			Why: "paused by an operator; a failed primary is not replaced until pgctl resume",
+		})
+	}
+}
+
+// desiredRunning returns the number of instances that should be running.
+func (h *healthChecker) desiredRunning() int {
+	n := 0
+	for _, i := range h.Instances {
+		if i.Desired == model.DesiredRunning {
+			n++
+		}
+	}
+	return n
+}
+
+func (h *healthChecker) checkBootstrapping() {
+	p := Problem{Level: LevelDown, What: "the cluster is being created", EndedBy: h.refs(h.Leadership.Primary)}
+	if i, ok := h.instance(h.Leadership.Primary); ok {
+		p.Instance, p.Host, p.Why = i.Name, i.Host, "the first instance is not ready"
+		if live := h.live[i.Incarnation]; live.Doing != "" {
+			p.Why = live.Doing
+		}
+		if text, failed := h.failure(i); failed {
+			p.Why, p.Do = text, "check host "+i.Host+"; another host is chosen if it stays down"
+		}
+	}
+	h.add(p)
+}
+
+func (h *healthChecker) checkSteady() {
+	l := h.Leadership
+	primary, ok := h.instance(l.Primary)
+	if !ok {
+		h.add(Problem{
+			Level: LevelDown, What: "the primary has no instance",
+			Why: "incarnation " + string(l.Primary) + " is not assigned to a host",
+			Do:  "pgctl failover " + h.Cluster.Name + " --to INSTANCE",
+		})
+		return
+	}
+	if !h.Blind {
+		h.checkPrimary(primary)
+		h.checkArchive(primary)
+		h.checkVacuum(primary)
+	}
+	h.checkRedundancy(primary)
+}
+
+// checkPrimary checks that a steady primary accepts connections and can commit.
+func (h *healthChecker) checkPrimary(primary *model.Instance) {
+	live := h.live[primary.Incarnation]
+	text, failed := h.failure(primary)
+	p := Problem{Level: LevelDown, Instance: primary.Name, Host: primary.Host, EndedBy: h.refs(primary.Incarnation)}
+	rule := h.Leadership.EffectiveRule()
+	streaming := h.streaming(rule)
+	switch {
+	case failed && h.unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
+		// Standbys are still streaming, so only the daemon is down.
+		p.Level, p.What = LevelDegraded, "the primary's daemon is unreachable, but PostgreSQL is still running"
+		p.Why, p.Do = text, "start pgctl on host "+primary.Host
+	case live.Full && !h.unreachable(primary.Incarnation):
+		p.What = "the disk of primary " + primary.Name + " is full"
+		p.Why = "writes that need disk space fail until another instance can take over"
+		p.Do = "free disk space on host " + primary.Host + "; writes then resume automatically"
+	case failed:
+		p.What, p.Why = "primary "+primary.Name+" is unavailable", text
+		p.EndedBy, p.Do = h.failoverAdvice(primary)
+	case !live.Open && !h.Leadership.Serving:
+		p.What = "the new cluster is waiting for its standbys"
+		p.Why = fmt.Sprintf("connections are allowed once %s", standbysCaughtUp(h.Cluster.Spec.Acks()))
+		p.EndedBy = h.refsExcept(primary.Incarnation)
+	case !live.Open:
+		p.What = "primary " + primary.Name + " is not accepting connections"
+		p.Why = "connections are allowed once the standbys in the sync rule confirm that they follow it"
+		p.EndedBy = h.refsOf(rule.Standbys)
+	case rule.Acks > len(streaming):
+		p.What = "commits are blocked"
+		p.Why = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming", countStandbys(rule.Acks),
+			len(streaming),
+			h.names(rule.Standbys))
+		p.EndedBy = h.refsOf(without(rule.Standbys, streaming))
+		p.Do = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
+	case live.Unguarded != "":
+		p.Level, p.What = LevelDegraded, "no guard is watching primary "+primary.Name
+		p.Why = live.Unguarded + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
+		p.Do = "start pgctl-guard on host " + primary.Host
+	default:
+		return
+	}
+	h.add(p)
+}
+
+func (h *healthChecker) checkArchive(primary *model.Instance) {
+	if reason := h.live[primary.Incarnation].Unarchived; reason != "" {
+		h.add(Problem{
+			Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
+			What: "WAL of " + h.Cluster.Name + " is not being archived",
+			Why:  reason,
+			Do: "check that " + h.Cluster.Spec.Archive.Dir + " exists on host " + primary.Host +
+				", has free space, and is writable by the PostgreSQL user",
+		})
+	}
+}
+
+// checkVacuum reports a replication slot that holds back the xmin horizon.
+func (h *healthChecker) checkVacuum(primary *model.Instance) {
+	slot := h.live[primary.Incarnation].HoldsVacuum
+	if slot == "" {
+		return
+	}
+	p := Problem{
+		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host, What: "VACUUM cannot remove dead rows",
+		Why: "replication slot " + slot + " retains them for a lagging consumer",
+		Do:  "resume the consumer, or drop the slot",
+	}
+	for _, i := range h.Instances {
+		if i.Incarnation.Slot() == slot {
+			p.Why = "they are kept for " + i.Name + ", which is down or has a long-running query"
+			p.Do = "start the standby, or cancel the query"
+		}
+	}
+	h.add(p)
+}
+
+// checkRedundancy compares the number of synchronous standbys with the spec.
+func (h *healthChecker) checkRedundancy(primary *model.Instance) {
+	l, desired := h.Leadership, h.Cluster.Spec.Acks()
+	if h.Cluster.Spec.Durability.AcrossDataCenters {
+		desired = max(l.Rule.Acks, min(desired, 1)) // the exact number depends on the primary's data center
+	}
+	if l.Mode != model.Quorum || l.Rule.Acks == desired || !l.Serving {
+		return
+	}
+	p := Problem{
+		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
+		EndedBy: h.refsExcept(primary.Incarnation, l.Rule.Standbys...),
+		What:    fmt.Sprintf("commits wait for %s instead of %d", countStandbys(l.Rule.Acks), desired),
+		Why:     "the other standbys are down, behind, or not ready yet",
+	}
+	switch {
+	case l.Rule.Acks > desired:
+		p.Why = "the sync rule is changing one step at a time"
+	case l.Rule.Acks == 0:
+		p.What = "there is no synchronous standby"
+		p.Why = "only " + primary.Name + " is sure to have all commits; losing its disk loses data"
+	}
+	h.add(p)
+}
+
+func (h *healthChecker) healthySummary() string {
+	if h.Leadership == nil {
+		return ""
+	}
+	rule := h.Leadership.EffectiveRule()
+	text := h.name(h.Leadership.Primary) + " is primary"
+	switch n := len(rule.Standbys); {
+	case rule.Acks > 0:
+		text += fmt.Sprintf("; commits wait for %d of %d standby%s", rule.Acks, n, plural(n))
+	case h.Leadership.Mode == model.Lease && h.desiredRunning() > 1:
+		text += "; replication is asynchronous"
+	}
+	if h.Blind {
+		text += "; unverified: this daemon has no heartbeat data"
+	}
+	return text
+}
+
+func standbysCaughtUp(n int) string {
+	if n == 1 {
+		return "1 standby has caught up"
+	}
+	return fmt.Sprintf("%d standbys have caught up", n)
+}
+
+func countStandbys(n int) string { return fmt.Sprintf("%d standby%s", n, plural(n)) }
+
+func plural(n int) string {
+	if n == 1 {
+		return ""
+	}
+	return "s"
+}
+
+// names returns the comma-separated instance names of incarnations.
+func (h *healthChecker) names(incarnations []model.Incarnation) string {
+	var names []string
+	for _, incarnation := range incarnations {
+		if name := h.name(incarnation); name != "" {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
