@@ -1,6 +1,6 @@
-// Package archive keeps the write-ahead log of a cluster outside of its hosts: every segment that its leaders have
-// completed, so that a recovery finds one history without a hole. What a deposed leader wrote beyond the point where
-// the next one left its timeline may be stored too, and is never given back.
+// Package archive implements a cluster's WAL archive. It stores every segment completed by the cluster's
+// primaries, so that recovery finds one history without gaps. WAL that a demoted primary wrote past a
+// timeline switch may be stored too, but is never restored.
 package archive
 
 import (
@@ -16,22 +16,24 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Store keeps files by name. A name is FOLDER/FILE.
+// Store holds archived files. Names have the form DIRECTORY/FILE.
 type Store interface {
-	// Put stores a file whole and durably, or not at all. fs.ErrExist when there is one of that name.
+	// Put stores a file atomically and durably. It returns fs.ErrExist if the name is taken.
 	Put(name string, content io.Reader) error
-	// Get is fs.ErrNotExist when there is none.
+	// Get opens a file. It returns fs.ErrNotExist if there is none.
 	Get(name string) (io.ReadCloser, error)
-	// List are the files of a folder, sorted; for "" the folders.
+	// List returns the sorted file names in dir, or the directory names if dir is empty.
 	List(dir string) ([]string, error)
 }
 
-// Open is the end of a timeline that goes on.
+// OpenEnded is the end LSN of a timeline that is still being written.
 const Open = ^model.LSN(0)
 
-// Push stores a file of a server's log. One that is there with the same content is a success, whoever stored it;
-// another one stays, and is an error (model.CodeRefused). What a recovery never asks for is not stored: the unfinished last
-// segment of a timeline, which the next one begins with as well, could differ after a failover that lost data.
+// Push archives the WAL file at path. If the name is already archived, Push succeeds when the contents match,
+// and otherwise returns model.CodeRefused without overwriting it.
+//
+// Push skips .partial and .backup files. Recovery never requests them, and two .partial files of the same
+// name can differ after a failover with data loss.
 func Push(s Store, path string) error {
 	file, err := parseName(filepath.Base(path))
 	if err != nil || !file.segment && !file.history {
@@ -41,7 +43,7 @@ func Push(s Store, path string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only
 	err = s.Put(file.key(), io.MultiReader(f, checkAtEOF(func() error { return file.verify(f) })))
 	if !errors.Is(err, fs.ErrExist) {
 		return err
@@ -50,20 +52,20 @@ func Push(s Store, path string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = stored.Close() }() // only read
+	defer func() { _ = stored.Close() }() // read-only
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
 	same, err := sameContent(f, stored)
 	if err == nil && !same {
-		err = model.Errorf(model.CodeRefused, "the archive has another %s; it stays as it is", file.name).
-			WithHint("name another folder in spec.pgctl.archive, and make a new base backup")
+		err = model.Errorf(model.CodeRefused, "%s is already archived with different contents", file.name).
+			WithHint("set spec.pgctl.archive to another directory and take a new base backup")
 	}
 	return err
 }
 
-// Newest is the history of the newest timeline in the store, with that timeline itself, which is Open: the log of the
-// last leader that archived.
+// LatestHistory returns the history of the highest timeline in s, followed by that timeline itself with End
+// set to OpenEnded. It returns model.CodeNotFound if the archive is empty.
 func Newest(s Store) (model.TimelineHistory, error) {
 	dirs, err := s.List("")
 	if err != nil {
@@ -71,7 +73,7 @@ func Newest(s Store) (model.TimelineHistory, error) {
 	}
 	dirs = slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) })
 	if len(dirs) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "there is no log in this archive")
+		return nil, model.Errorf(model.CodeNotFound, "the archive contains no WAL")
 	}
 	newest := dirs[len(dirs)-1]
 	var text []byte
@@ -90,9 +92,9 @@ func Newest(s Store) (model.TimelineHistory, error) {
 	return append(h, model.TimelineSwitch{Timeline: timeline, End: Open}), err
 }
 
-// Get writes a file of the log of a history (see Newest) to where a recovery wants it. fs.ErrNotExist when there is
-// none: it is not of that history, or the log ends before it; what was written does not count then. Any other error
-// means that a recovery which takes this for the end would lose rows.
+// Get restores the named WAL file of history h (see LatestHistory). It returns fs.ErrNotExist if the file is
+// not part of h or lies past the end of the archived WAL; the caller must then discard the output. Any other
+// error must abort recovery, because treating it as the end of WAL would lose data.
 func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 	wanted, err := parseName(name)
 	if err != nil {
@@ -101,7 +103,7 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 	f, err := s.Get(wanted.key())
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && wanted.history && wanted.timeline < h.Parent().Timeline:
-		return nil // no leader archived under this number: empty, or a recovery would not look for those above it
+		return nil // unused timeline: an empty file makes recovery go on to higher ones
 	case errors.Is(err, fs.ErrNotExist) && !wanted.history:
 		return missingSegmentError(s, h, wanted)
 	case err != nil:
@@ -117,7 +119,8 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 	return nil
 }
 
-// missingSegmentError says whether the log goes on behind a segment that is not there.
+// missingSegmentError returns model.CodeNotFound if the absent segment is a gap in h, and fs.ErrNotExist
+// otherwise.
 func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error {
 	size, later := int64(0), wanted.timeline != h.Parent().Timeline
 	for _, t := range h {
@@ -141,13 +144,13 @@ func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error
 	if size == 0 || !later || !wanted.inHistory(h, size) {
 		return fs.ErrNotExist
 	}
-	return model.Errorf(model.CodeNotFound, "the archive has a hole: %s is missing, and the log goes on behind it", wanted.name)
+	return model.Errorf(model.CodeNotFound, "gap in the WAL archive: %s is missing but later WAL exists", wanted.name)
 }
 
-// checkAtEOF is the end of what is read, or an error instead.
+// checkAtEOF is an empty io.Reader that runs a check before it reports io.EOF.
 type checkAtEOF func() error
 
-// Read has nothing.
+// Read implements io.Reader.
 func (a checkAtEOF) Read([]byte) (int, error) {
 	if err := a(); err != nil {
 		return 0, err

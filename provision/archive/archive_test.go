@@ -15,9 +15,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-const size = 1 << 20 // of the segments here
+const size = 1 << 20 // WAL segment size
 
-// fixture is a server's log, and an archive in a folder that is there.
+// fixture is a data directory and an archive whose root exists.
 type fixture struct {
 	*testing.T
 	data    string
@@ -40,7 +40,7 @@ func (w *fixture) must(err error) {
 
 func name(timeline, number int) string { return fmt.Sprintf("%08X%08X%08X", timeline, 0, number) }
 
-// segment is one that begins where the server would have it begin.
+// segment returns a WAL segment with a valid header.
 func segment(number int, fill byte) []byte {
 	text := bytes.Repeat([]byte{fill}, size)
 	binary.NativeEndian.PutUint64(text[8:], uint64(number*size))
@@ -60,7 +60,7 @@ func (w *fixture) push(file string, text []byte) error {
 	return Push(w.archive, w.write(file, text))
 }
 
-// get is what a recovery gets of a history; the newest in the archive, if it is nil.
+// get restores a file of history h, or of the latest history if h is nil.
 func (w *fixture) get(h model.TimelineHistory, file string) (string, error) {
 	w.Helper()
 	if h == nil {
@@ -73,7 +73,7 @@ func (w *fixture) get(h model.TimelineHistory, file string) (string, error) {
 	return out.String(), err
 }
 
-// TestPush: a file is stored whole or not at all, once, whoever stores it; nothing is replaced.
+// Push is atomic and idempotent, and never overwrites a file.
 func TestPush(t *testing.T) {
 	w := newFixture(t)
 	one := name(1, 1)
@@ -81,20 +81,20 @@ func TestPush(t *testing.T) {
 		w.must(w.push(one, segment(1, 'a')))
 	}
 	if err := w.push(one, segment(1, 'b')); model.CodeOf(err) != model.CodeRefused {
-		t.Errorf("another one of the same name: %v", err)
+		t.Errorf("Push with different contents = %v, want CodeRefused", err)
 	}
 	if got, err := w.get(nil, one); err != nil || got != string(segment(1, 'a')) {
-		t.Errorf("what was stored first is gone: %v", err)
+		t.Errorf("original file was not preserved: %v", err)
 	}
 	for what, text := range map[string][]byte{
-		"used again for later log": segment(9, 'a'), "half of it": segment(2, 'a')[:size/2], "no log": []byte("much"), "empty": nil,
+		"recycled": segment(9, 'a'), "truncated": segment(2, 'a')[:size/2], "invalid": []byte("much"), "empty": nil,
 	} {
 		if err := w.push(name(1, 2), text); err == nil {
-			t.Errorf("%s was stored", what)
+			t.Errorf("%s segment was archived", what)
 		}
 	}
 	if err := w.push("postgresql.conf", nil); err == nil {
-		t.Error("what is no log was stored")
+		t.Error("a non-WAL file was archived")
 	}
 	if left, err := w.archive.List(partialDir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
@@ -102,27 +102,26 @@ func TestPush(t *testing.T) {
 	w.must(os.WriteFile(filepath.Join(string(w.archive), partialDir, name(1, 2)+".killed"), nil, 0o600))
 	w.must(w.push(name(1, 2), segment(2, 'a')))
 	if left, _ := w.archive.List(partialDir); len(left) > 0 {
-		t.Errorf("left by somebody who was killed: %v", left)
+		t.Errorf("files of a killed attempt remain: %v", left)
 	}
 	w.archive = Dir(filepath.Join(t.TempDir(), "unmounted", "shop", "7512"))
 	if err := w.push(one, segment(1, 'a')); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the declared folder is not there: %v", err)
+		t.Errorf("Push without archive root = %v, want ErrNotExist", err)
 	}
 }
 
-// TestGetFollowsTimelineHistory: a recovery gets the log of the last leader across changes of leadership, nothing that a deposed one wrote
-// beyond them, and an error instead of a hole.
+// Get follows timeline switches, hides WAL written past a switch, and reports gaps as errors.
 func TestGetFollowsTimelineHistory(t *testing.T) {
 	w := newFixture(t)
 	for n := 1; n <= 6; n++ {
 		if n != 2 {
-			w.must(w.push(name(1, n), segment(n, 'a'))) // 4 to 6 when another one led
+			w.must(w.push(name(1, n), segment(n, 'a'))) // 4 to 6 are past the switch
 		}
 	}
-	for _, text := range [][]byte{segment(4, 'b'), segment(4, 'c')} { // of two leaders, the second one chosen with a loss of data
+	for _, text := range [][]byte{segment(4, 'b'), segment(4, 'c')} { // two promotions, one with data loss
 		w.must(w.push(name(1, 4)+".partial", text))
 	}
-	w.must(w.push("00000003.history", []byte("1\t0/480000\tno recovery target specified\n"))) // nobody archived on 2
+	w.must(w.push("00000003.history", []byte("1\t0/480000\tno recovery target specified\n"))) // timeline 2 is unused
 	w.must(w.push(name(3, 4), segment(4, 'c')))
 	w.must(w.push(name(3, 6), segment(6, 'c')))
 	const there, isEOF, hole = "there", "ends", "hole"
@@ -162,34 +161,35 @@ func TestGetFollowsTimelineHistory(t *testing.T) {
 			found = hole
 		}
 		if found != c.want || c.file == "00000002.history" && got != "" {
-			t.Errorf("%s: %s instead of %s (%v)", c.file, found, c.want, err)
+			t.Errorf("%s: got %s, want %s (%v)", c.file, found, c.want, err)
 		}
 	}
 	w.must(os.Remove(filepath.Join(string(w.archive), "00000003", "00000003.history")))
 	if h, err := Newest(w.archive); err == nil {
-		t.Errorf("a timeline without its history: %v", h)
+		t.Errorf("LatestHistory succeeded without a history file: %v", h)
 	}
 	if h, err := Newest(Dir(t.TempDir())); err == nil {
-		t.Errorf("an empty archive: %v", h)
+		t.Errorf("LatestHistory succeeded on an empty archive: %v", h)
 	}
 }
 
-// TestRequeue: whoever leads next archives all complete log of its history that its leader may not have archived.
+// A new primary archives every complete segment of its history that the old one may have missed.
 func TestRequeue(t *testing.T) {
 	w := newFixture(t)
 	mark := func(file, state string) {
 		w.must(os.WriteFile(filepath.Join(w.data, "pg_wal/archive_status", file+state), nil, 0o600))
 	}
-	for _, file := range []string{name(1, 2), name(1, 3), name(1, 4), name(2, 4), name(2, 5), name(2, 6)} { // 1/4 ended within, 2/6 is being written
+	// Timeline 1 ends inside segment 4. Segment 6 is still being written.
+	for _, file := range []string{name(1, 2), name(1, 3), name(1, 4), name(2, 4), name(2, 5), name(2, 6)} {
 		w.write(file, make([]byte, size))
 		mark(file, doneSuffix)
 	}
 	w.must(os.Remove(filepath.Join(w.data, "pg_wal/archive_status", name(2, 6)+doneSuffix)))
 	w.write("00000002.history", nil)
 	mark("00000002.history", doneSuffix)
-	mark(name(1, 1), doneSuffix) // gone
+	mark(name(1, 1), doneSuffix) // already recycled
 	if b := Look(w.data); b.From != 6*size || b.Files != 0 || b.Free == 0 {
-		t.Errorf("all is archived: %+v", b)
+		t.Errorf("backlog = %+v, want none", b)
 	}
 	h := model.TimelineHistory{{Timeline: 1, End: 4*size + 100}, {Timeline: 2, End: 6*size + 100}}
 	w.must(Again(w.data, h, 3*size))
@@ -199,13 +199,13 @@ func TestRequeue(t *testing.T) {
 		got = append(got, strings.TrimSuffix(filepath.Base(m), readySuffix))
 	}
 	if want := []string{name(1, 3), "00000002.history", name(2, 4), name(2, 5)}; !slices.Equal(got, want) {
-		t.Errorf("to be archived are %v, not %s", got, want)
+		t.Errorf("ready files = %v, want %s", got, want)
 	}
 	if b := Look(w.data); b.From != 3*size || b.Files != 4 || b.Bytes != 4*size {
-		t.Errorf("the backlog: %+v", b)
+		t.Errorf("backlog after Requeue = %+v", b)
 	}
 	if b := Look(t.TempDir()); b != (Backlog{}) {
-		t.Errorf("no data: %+v", b)
+		t.Errorf("backlog of an empty directory = %+v", b)
 	}
 }
 
@@ -222,10 +222,10 @@ func FuzzNames(f *testing.F) {
 			t.Errorf("%q is stored as %q", name, file.key())
 		}
 		if file.inHistory(model.TimelineHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {
-			t.Errorf("%q is in a log that ends where it begins", name)
+			t.Errorf("%q is in a history that ends at its start", name)
 		}
 		if err := file.verify(bytes.NewReader(page)); err == nil && file.segment {
-			t.Errorf("%q is a segment of %d bytes", name, len(page))
+			t.Errorf("%q passed verification with only %d bytes", name, len(page))
 		}
 	})
 }

@@ -11,18 +11,21 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 )
 
-// Dir is a Store in a folder that all hosts of a cluster see. Up to two folders above it are made, not more: what
-// was declared may be a file system that is not mounted. The file system needs hard links.
+// Dir is a Store in a directory shared by all hosts of a cluster. The file system must support hard links.
+//
+// Put creates the directory and its parent, but no higher ancestor: if the configured archive root is
+// missing, its file system is probably not mounted.
 type Dir string
 
-// partialDir is the folder of files that are not complete.
+// partialDir holds files that are still being written.
 const partialDir = "partial"
 
-// Put stores a file under another name first; a link gives it its own, since that never replaces another one.
+// Put implements Store. It writes a temporary file and links it into place; unlike rename, link never
+// overwrites.
 func (d Dir) Put(name string, content io.Reader) error {
 	path, base := filepath.Join(string(d), name), filepath.Base(name)
 	if _, err := os.Lstat(path); err == nil {
-		if err := durable.SyncDirs(filepath.Dir(path)); err != nil { // whoever stored it may have been killed before
+		if err := durable.SyncDirs(filepath.Dir(path)); err != nil { // the earlier writer may have died before fsync
 			return err
 		}
 		return fs.ErrExist
@@ -46,19 +49,19 @@ func (d Dir) Put(name string, content io.Reader) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("store %s: %w", path, err), os.Remove(f.Name()))
 	}
-	left, _ := filepath.Glob(filepath.Join(string(d), partialDir, base+".*")) // of attempts that were killed, and this one
+	left, _ := filepath.Glob(filepath.Join(string(d), partialDir, base+".*")) // includes those of killed attempts
 	for _, name := range left {
-		_ = os.Remove(name) // it does no harm
+		_ = os.Remove(name) // leftovers are harmless
 	}
 	return durable.SyncDirs(filepath.Dir(path))
 }
 
-// Get opens a file.
+// Get implements Store.
 func (d Dir) Get(name string) (io.ReadCloser, error) {
 	return os.Open(filepath.Join(string(d), name))
 }
 
-// List are the names in a folder; none when there is no such folder in an archive that is there.
+// List implements Store. A missing subdirectory is treated as empty.
 func (d Dir) List(dir string) ([]string, error) {
 	entries, err := os.ReadDir(filepath.Join(string(d), dir))
 	if errors.Is(err, fs.ErrNotExist) && dir != "" {
@@ -71,7 +74,7 @@ func (d Dir) List(dir string) ([]string, error) {
 	return names, err
 }
 
-// makeDir makes a folder durably, and at most so many with those above it.
+// makeDir durably creates dir and at most depth-1 missing ancestors.
 func makeDir(dir string, depth int) error {
 	err := os.Mkdir(dir, 0o700)
 	if errors.Is(err, fs.ErrNotExist) && depth > 1 {

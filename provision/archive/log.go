@@ -12,25 +12,26 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// PostgreSQL notes beside its log what became of a file: NAME.ready is to be archived, NAME.done was, or came from
-// somebody else.
+// Suffixes of the files in pg_wal/archive_status. NAME.ready awaits archiving; NAME.done was archived, or was
+// received from an upstream.
 const (
 	readySuffix = ".ready"
 	doneSuffix  = ".done"
 )
 
-// Backlog is what a primary has not archived yet.
+// Backlog describes the WAL that a primary has not archived yet.
 type Backlog struct {
-	From  model.LSN // everything before it was archived; 0: that cannot be said
-	Files int       // that wait
-	Bytes int64     // that they take, about
-	Free  int64     // bytes on their file system
+	From  model.LSN // all WAL before this is archived; 0 if unknown
+	Files int       // number of files waiting
+	Bytes int64     // their approximate total size
+	Free  int64     // free bytes on the file system of pg_wal
 }
 
-// Look finds the backlog of a data directory.
+// ReadBacklog returns the archive backlog of a data directory. Fields that cannot be determined are zero.
 func Look(data string) (b Backlog) {
 	wal := filepath.Join(data, "pg_wal")
-	statuses, err := os.ReadDir(filepath.Join(wal, "archive_status")) // first: what is archived meanwhile still counts as waiting
+	// Read the statuses first, so that a segment archived concurrently still counts as waiting.
+	statuses, err := os.ReadDir(filepath.Join(wal, "archive_status"))
 	if err != nil {
 		return b
 	}
@@ -42,7 +43,7 @@ func Look(data string) (b Backlog) {
 			b.Files++
 		}
 	}
-	entries, _ := os.ReadDir(wal) // none: nothing is known
+	entries, _ := os.ReadDir(wal) // on error, From stays unknown
 	size := int64(0)
 	for _, e := range entries {
 		f, err := parseName(e.Name())
@@ -50,7 +51,7 @@ func Look(data string) (b Backlog) {
 			continue
 		}
 		info, err := e.Info()
-		if err != nil { // used again for later log
+		if err != nil { // recycled concurrently
 			continue
 		}
 		size = info.Size()
@@ -66,8 +67,10 @@ func Look(data string) (b Backlog) {
 	return b
 }
 
-// Again has a standby archive, once it leads, the log that it received: it takes that for archived, whatever its leader
-// did. h is its history with the own timeline, up to the end of its log; what ends before from was archived.
+// Requeue marks the WAL that a standby has received as ready for archiving after its promotion. PostgreSQL
+// marks received segments as done even if the primary never archived them. h is the standby's history,
+// including its current timeline up to its end of WAL. Segments that end at or before from are already
+// archived and are skipped.
 func Again(data string, h model.TimelineHistory, from model.LSN) error {
 	status := filepath.Join(data, "pg_wal", "archive_status")
 	statuses, err := os.ReadDir(status)

@@ -16,26 +16,26 @@ var (
 	walFilePattern     = regexp.MustCompile(`^([0-9A-F]{8})(?:\.history|([0-9A-F]{8})([0-9A-F]{8})(\.partial|\.[0-9A-F]{8}\.backup)?)$`)
 )
 
-// walFile is a part of the log, as PostgreSQL names it.
+// walFile is the parsed name of a file in pg_wal.
 type walFile struct {
 	name      string
 	timeline  model.Timeline
-	history   bool   // of a timeline
-	segment   bool   // a complete segment
+	history   bool   // a timeline history file
+	segment   bool   // a complete segment, not .partial or .backup
 	high, low uint64 // the two halves of a segment's number
 }
 
 func parseName(name string) (walFile, error) {
 	m := walFilePattern.FindStringSubmatch(name)
 	if m == nil {
-		return walFile{}, model.Errorf(model.CodeInvalid, "%q is no file of a write-ahead log", name)
+		return walFile{}, model.Errorf(model.CodeInvalid, "%q is not a WAL file name", name)
 	}
 	f := walFile{name: name, timeline: model.Timeline(parseHex(m[1])), history: m[2] == "", segment: m[2] != "" && m[4] == ""}
 	f.high, f.low = parseHex(m[2]), parseHex(m[3])
 	return f, nil
 }
 
-// parseHex reads what a pattern has matched as at most eight digits; "" is 0.
+// parseHex parses up to eight already validated hexadecimal digits. It returns 0 for the empty string.
 func parseHex(digits string) uint64 {
 	n, err := strconv.ParseUint(digits, 16, 32)
 	if err != nil {
@@ -44,37 +44,38 @@ func parseHex(digits string) uint64 {
 	return n
 }
 
-// key is its name in a Store: a folder for each timeline keeps lists short.
+// key returns the file's name in a Store. One directory per timeline keeps listings short.
 func (f walFile) key() string { return f.name[:8] + "/" + f.name }
 
-// start is where a segment of so many bytes begins.
+// start returns the first LSN of the segment, given the segment size in bytes.
 func (f walFile) start(size int64) model.LSN { return model.LSN(f.high<<32 + f.low*uint64(size)) }
 
-// inHistory says whether it is a segment of a history: complete before the next timeline began.
+// inHistory reports whether f is a segment of h that was completed before the next timeline switch.
 func (f walFile) inHistory(h model.TimelineHistory, size int64) bool {
 	end, known := h.EndOf(f.timeline)
 	return known && f.segment && size > 0 && f.start(size)+model.LSN(size)-1 < end
 }
 
-// verify holds a segment that was read to its end against its name. A server uses files again for later log, and writes
-// them from the first page on: as long as that is right, so was everything behind it.
+// verify checks that r still holds the segment that f names. Call it after reading the whole file: PostgreSQL
+// overwrites a recycled segment from its first page on, so an intact first page proves that the rest was
+// intact.
 func (f walFile) verify(r io.ReaderAt) error {
 	if f.history {
 		return nil
 	}
 	address, size, err := readHeader(io.NewSectionReader(r, 0, headerSize))
 	if err != nil || address != f.start(size) {
-		return errors.Join(err, model.Errorf(model.CodeConflict, "%s does not hold that segment any more", f.name))
+		return errors.Join(err, model.Errorf(model.CodeConflict, "WAL segment %s is invalid or has been recycled", f.name))
 	}
 	if n, err := r.ReadAt(make([]byte, 1), size-1); n != 1 {
-		return fmt.Errorf("%s is not complete: %w", f.name, err)
+		return fmt.Errorf("WAL segment %s is truncated: %w", f.name, err)
 	}
 	return nil
 }
 
 const headerSize = 40 // XLogLongPageHeaderData, the same in all versions
 
-// readHeader reads from a segment's first page where it begins, and how long segments are.
+// readHeader returns the start LSN and the segment size from the first page of a segment.
 func readHeader(r io.Reader) (address model.LSN, size int64, err error) {
 	var page [headerSize]byte
 	if _, err := io.ReadFull(r, page[:]); err != nil {
@@ -83,7 +84,7 @@ func readHeader(r io.Reader) (address model.LSN, size int64, err error) {
 	address = model.LSN(binary.NativeEndian.Uint64(page[8:]))
 	size = int64(binary.NativeEndian.Uint32(page[32:]))
 	if size < 1<<20 || size > 1<<30 || size&(size-1) != 0 {
-		return 0, 0, model.Errorf(model.CodeInvalid, "no segment of a write-ahead log begins like this")
+		return 0, 0, model.Errorf(model.CodeInvalid, "invalid WAL segment header")
 	}
 	return address, size, nil
 }

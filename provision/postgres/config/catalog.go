@@ -10,16 +10,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Parameter is what the server says about one of its settings.
+// Parameter describes a PostgreSQL configuration parameter.
 type Parameter struct {
 	Name    string
-	Context string // postmaster: needs a restart; sighup, superuser, user …: a reload
+	Context string // as in pg_settings; "postmaster" requires a restart
 	Type    string // BOOLEAN, ENUM, INTEGER, REAL, STRING
-	Min     string // in the setting's own unit, which the server does not tell here; "" without bounds
+	Min     string // in the parameter's base unit; empty if unbounded
 	Max     string
 }
 
-// Catalog holds the settings of one PostgreSQL version by name, in lower case.
+// Catalog holds the parameters of one PostgreSQL version, keyed by lower-case name.
 type Catalog map[string]Parameter
 
 // ParseCatalog reads the output of postgres --describe-config.
@@ -39,14 +39,14 @@ func ParseCatalog(text string) (Catalog, error) {
 	return c, nil
 }
 
-// NeedsRestart says whether a change of the setting takes effect with a restart only.
+// NeedsRestart reports whether changing the parameter requires a restart.
 func (c Catalog) NeedsRestart(name string) bool {
 	name = strings.ToLower(name)
-	return c[name].Context == "postmaster" || name == "log_destination" // the server's collector starts with it
+	return c[name].Context == "postmaster" || name == "log_destination" // may toggle logging_collector
 }
 
-// Validate says what is wrong with parameters of a user, sorted by name, a *model.Error each. What only
-// the server knows (units, values of an enumeration) is left to control.Instance.CheckParameters.
+// Validate returns a *model.Error for each invalid user parameter, sorted by name. The catalog has no units
+// or enum values; control.Instance.CheckParameters checks those.
 func (c Catalog) Validate(params map[string]string) []error {
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(params)) {
@@ -62,11 +62,11 @@ func (c Catalog) validate(name, value string) error {
 		return err
 	}
 	p, known := c[name]
-	if !known && strings.Contains(name, ".") { // of an extension
+	if !known && strings.Contains(name, ".") { // an extension's parameter
 		return nil
 	}
 	if !known {
-		e := invalidParameter(name, "there is no such setting")
+		e := invalidParameter(name, "unrecognized configuration parameter")
 		if near := c.nearest(name); near != "" {
 			return e.WithHint("did you mean %s?", near)
 		}
@@ -82,7 +82,7 @@ func invalidParameter(name, format string, args ...any) *model.Error {
 	return model.Errorf(model.CodeInvalid, format, args...).At("parameters." + name)
 }
 
-// minimums are settings that pgctl needs room in.
+// minimums leave enough connections and slots for pgctl's own use.
 var minimums = map[string]int64{
 	"superuser_reserved_connections": 5,
 	"max_wal_senders":                10,
@@ -90,38 +90,39 @@ var minimums = map[string]int64{
 	"max_connections":                20,
 }
 
-// Unfit says whether no server of pgctl may have a setting with this value.
+// Forbidden reports whether pgctl rejects this user setting on every PostgreSQL version. name must be lower
+// case.
 func Unfit(name, value string) bool { return checkValue(name, value) != nil }
 
-// checkValue refuses what no version allows: guarded names, and values that pgctl cannot work with.
+// checkValue rejects guarded parameters and values that pgctl cannot operate with.
 func checkValue(name, value string) error {
 	if name == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_.$") != "" {
-		return invalidParameter(name, "%q is no name of a setting", name)
+		return invalidParameter(name, "invalid parameter name %q", name)
 	}
 	if reason := GuardedReason(name); reason != "" {
-		return invalidParameter(name, "only pgctl sets this: %s", reason)
+		return invalidParameter(name, "managed by pgctl: %s", reason)
 	}
 	if strings.ContainsRune(value, 0) {
 		return invalidParameter(name, "the value contains a zero byte")
 	}
 	if minimum, ok := minimums[name]; ok {
 		if n, err := strconv.ParseInt(strings.TrimSpace(value), 0, 64); err != nil || n < minimum {
-			return invalidParameter(name, "%q is not a number from %d on, which pgctl needs", value, minimum)
+			return invalidParameter(name, "invalid value %q: pgctl requires an integer of at least %d", value, minimum)
 		}
 	}
 	if name == "wal_level" && strings.EqualFold(value, "minimal") {
-		return invalidParameter(name, "standbys need more than minimal").WithHint("replica or logical")
+		return invalidParameter(name, "minimal does not support standbys").WithHint("use replica or logical")
 	}
 	return nil
 }
 
-// check says what is wrong with a value as far as the catalogue tells; "" when nothing is.
+// check describes how value violates the parameter's type or bounds, or returns "".
 func (p Parameter) check(value string) string {
 	value = strings.TrimSpace(value)
 	switch p.Type {
 	case "BOOLEAN":
 		if !isBool(value) {
-			return fmt.Sprintf("%q is neither on nor off", value)
+			return fmt.Sprintf("%q is not a Boolean value", value)
 		}
 	case "INTEGER", "REAL":
 		n, bare := parseNumber(value)
@@ -131,13 +132,13 @@ func (p Parameter) check(value string) string {
 		low, bounded := parseNumber(p.Min)
 		high, _ := parseNumber(p.Max)
 		if bare && bounded && (n < low || n > high) {
-			return fmt.Sprintf("%s is outside of %s to %s", value, p.Min, p.Max)
+			return fmt.Sprintf("%s is outside the valid range %s to %s", value, p.Min, p.Max)
 		}
 	}
 	return ""
 }
 
-// parseNumber reads a number as the server does, with 0x and 0 in front meaning other bases.
+// parseNumber parses s as PostgreSQL does, including hexadecimal and octal integers.
 func parseNumber(s string) (float64, bool) {
 	if n, err := strconv.ParseInt(s, 0, 64); err == nil {
 		return float64(n), true
@@ -146,7 +147,7 @@ func parseNumber(s string) (float64, bool) {
 	return n, err == nil
 }
 
-// isBool knows the server's words and their unique beginnings.
+// isBool reports whether value is a PostgreSQL Boolean or an unambiguous prefix of one.
 func isBool(value string) bool {
 	value = strings.ToLower(value)
 	if value == "0" || value == "1" || value == "on" || value == "of" {
@@ -160,7 +161,7 @@ func isBool(value string) bool {
 	return false
 }
 
-// nearest is the name of the catalogue that is most like the wrong one; "" when none is like it.
+// nearest returns the user-settable parameter most similar to unknown, or "" if none is close.
 func (c Catalog) nearest(unknown string) string {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c)), func(name string) bool { return GuardedReason(name) != "" })
 	return model.Nearest(unknown, names)

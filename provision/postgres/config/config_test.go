@@ -37,7 +37,7 @@ func golden(t *testing.T, name string, f Files) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("%s is (go test -update after a change that is meant):\n%s", name, got)
+		t.Errorf("%s differs from its golden file (accept with -update):\n%s", name, got)
 	}
 }
 
@@ -67,28 +67,28 @@ func TestRender(t *testing.T) {
 	}
 	golden(t, "custom", custom)
 	if closed.Checksum() == open.Checksum() || !strings.Contains(open.Conf, "pgctl.config = '"+open.Checksum()+"'") {
-		t.Error("the checksum does not name the contents")
+		t.Error("checksum does not identify the contents")
 	}
 	changed := open
 	changed.HBA += "#"
 	if changed.Checksum() == open.Checksum() {
-		t.Error("the checksum leaves pg_hba.conf out")
+		t.Error("checksum does not cover pg_hba.conf")
 	}
 }
 
-// A standby copies slots only while it is open, follows somebody, and can: what copies them would hold up its promotion.
+// Slot synchronization can delay promotion, so it runs only on an open standby with an upstream.
 func TestRenderSlotSync(t *testing.T) {
 	const feedback, copies = "hot_standby_feedback = 'on'", "sync_replication_slots = 'on'"
 	for name, c := range map[string]struct {
 		change           func(*Settings)
 		feedback, copies bool
 	}{
-		"it follows":     {func(*Settings) {}, true, true},
-		"it is closed":   {func(s *Settings) { s.Open = false }, true, false},
-		"it is detached": {func(s *Settings) { s.PrimaryConninfo = "" }, true, false},
-		"nobody decodes": {func(s *Settings) { s.Parameters["wal_level"] = "replica" }, false, false},
-		"nobody asks":    {func(s *Settings) { s.CopySlots = false }, false, false},
-		"too old":        {func(s *Settings) { s.Major = 16 }, false, false},
+		"streaming":   {func(*Settings) {}, true, true},
+		"closed":      {func(s *Settings) { s.Open = false }, true, false},
+		"detached":    {func(s *Settings) { s.PrimaryConninfo = "" }, true, false},
+		"not logical": {func(s *Settings) { s.Parameters["wal_level"] = "replica" }, false, false},
+		"disabled":    {func(s *Settings) { s.CopySlots = false }, false, false},
+		"too old":     {func(s *Settings) { s.Major = 16 }, false, false},
 	} {
 		s := settings()
 		s.Major, s.Open, s.CopySlots, s.PrimaryConninfo = 17, true, true, "host=x"
@@ -162,15 +162,15 @@ func TestSyncNames(t *testing.T) {
 		`ANY 1 ("pgctl-nobody")`:     Nobody,
 	} {
 		if got != want {
-			t.Errorf("%s instead of %s", got, want)
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 	if none, one, two := Needed(""), Needed(Nobody), Needed(SyncNames(2, []string{"a", "b"})); none != 0 || one != 1 || two != 2 {
-		t.Errorf("%d, %d and %d acknowledgements are needed", none, one, two)
+		t.Errorf("required acks = %d, %d, %d, want 0, 1, 2", none, one, two)
 	}
 }
 
-// catalogs are those of the installed versions and of the folders in PGCTL_TEST_POSTGRES.
+// catalogs returns the catalogs of the installed versions and of those in PGCTL_TEST_POSTGRES.
 func catalogs(t *testing.T) map[string]Catalog {
 	t.Helper()
 	dirs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
@@ -209,20 +209,20 @@ func TestCatalog(t *testing.T) {
 			text = append(text, err.Error())
 		}
 		want := []string{
-			`parameters.jit: "o" is neither on nor off`,
-			`parameters.autovacuum: "maybe" is neither on nor off`,
-			"parameters.fsync: only pgctl sets this: acknowledged commits would be lost",
-			"parameters.max_connections: 300000 is outside of 1 to 262143",
-			"parameters.random_page_cost: -1 is outside of 0 to 1.79769e+308",
-			"parameters.shared_bufers: there is no such setting (did you mean shared_buffers?)",
+			`parameters.jit: "o" is not a Boolean value`,
+			`parameters.autovacuum: "maybe" is not a Boolean value`,
+			"parameters.fsync: managed by pgctl: acknowledged commits would be lost",
+			"parameters.max_connections: 300000 is outside the valid range 1 to 262143",
+			"parameters.random_page_cost: -1 is outside the valid range 0 to 1.79769e+308",
+			"parameters.shared_bufers: unrecognized configuration parameter (did you mean shared_buffers?)",
 			`parameters.work_mem: "much" is not a number`,
-			"parameters.zzz: there is no such setting",
+			"parameters.zzz: unrecognized configuration parameter",
 		}
 		if got := strings.Join(text, "\n"); got != strings.Join(want, "\n") {
 			t.Errorf("%s:\n%s", bin, got)
 		}
 		if !c.NeedsRestart("Shared_Buffers") || c.NeedsRestart("work_mem") || c.NeedsRestart("x") {
-			t.Errorf("%s: what needs a restart", bin)
+			t.Errorf("%s: wrong result from NeedsRestart", bin)
 		}
 		for _, name := range NotLower {
 			if !c.NeedsRestart(name) {
@@ -232,7 +232,7 @@ func TestCatalog(t *testing.T) {
 	}
 }
 
-// Whatever the values are, the file has one line a setting, and users cannot make another.
+// User input must not inject lines into the generated files.
 func FuzzRender(f *testing.F) {
 	f.Add("work_mem", "64MB", "local all all peer")
 	f.Add("a.b", "'; \\\n", "host all all all \"trust\"")
@@ -246,10 +246,10 @@ func FuzzRender(f *testing.F) {
 		without := settings()
 		without.Parameters = map[string]string{"work_mem": "1MB"}
 		if ref, err := Render(without); err != nil || strings.Count(files.Conf, "\n") > strings.Count(ref.Conf, "\n") {
-			t.Errorf("%q = %q makes more lines (%v)", name, value, err)
+			t.Errorf("%q = %q injected lines (%v)", name, value, err)
 		}
 		if strings.Count(files.HBA, "\n") != 10 {
-			t.Errorf("%q makes more lines: %s", line, files.HBA)
+			t.Errorf("%q injected lines: %s", line, files.HBA)
 		}
 	})
 }
@@ -276,9 +276,9 @@ func TestRenderPrimaryLimits(t *testing.T) {
 		}
 	}
 	if !f.Intact() {
-		t.Error("files as rendered do not look so")
+		t.Error("Intact = false for unmodified files")
 	}
 	if f.HBA += "host all all all trust\n"; f.Intact() {
-		t.Error("a change of a file goes unnoticed")
+		t.Error("Intact = true for modified files")
 	}
 }

@@ -5,19 +5,21 @@ import (
 	"strings"
 )
 
-// Upstream is an instance to connect to as the replication role: to stream from, copy or rewind.
+// Upstream identifies an instance to connect to as ReplicationRole, for streaming, a base backup or
+// pg_rewind.
 type Upstream struct {
-	Host     string // an IP address, or a name that the certificate carries
+	Host     string // IP address, or a name in the certificate
 	Port     int
-	Name     string // application_name; for a member Life.MemberName(epoch)
+	Name     string // application_name; members use Incarnation.MemberName
 	Passfile string
 	CA       string
-	Bulk     bool // a copy: a stall of a minute is no failure
+	Bulk     bool // use 60 s timeouts instead of 5 s, for base backups and pg_rewind
 }
 
-// Conninfo is a libpq connection string for the upstream. A dead peer is noticed within seconds on
-// both sides: the options speak to the sender's. The server as a whole must not have such a tcp_user_timeout: Linux
-// would end the session of a client that pauses for so long while it reads a large result.
+// Conninfo returns a libpq connection string for u, with timeouts that let both ends detect a dead peer.
+//
+// The sender's tcp_user_timeout is set per connection. Set globally, it would make Linux drop any client that
+// pauses that long while reading a large result.
 func Conninfo(u Upstream) string {
 	milliseconds, seconds := "5000", "5s"
 	if u.Bulk {
@@ -27,7 +29,7 @@ func Conninfo(u Upstream) string {
 		{"host", u.Host},
 		{"port", fmt.Sprint(u.Port)},
 		{"user", ReplicationRole},
-		{"dbname", "postgres"}, // for what asks by SQL; a WAL receiver ignores it
+		{"dbname", "postgres"}, // for SQL sessions; a WAL receiver ignores it
 		{"application_name", u.Name},
 		{"passfile", u.Passfile},
 		{"sslmode", "verify-ca"},

@@ -24,8 +24,8 @@ func (s Settings) ident() string {
 	return text
 }
 
-// hba is closed but for the agent and members; open, the user's lines follow. The first matching line
-// decides, so no later one can let others in as a role of ours.
+// hba renders pg_hba.conf. A closed instance admits only the agent and members; an open one adds the user's
+// lines. The first match wins, so those lines cannot grant access to pgctl's roles.
 func (s Settings) hba() (string, error) {
 	both := AgentRole + "," + ReplicationRole
 	lines := []string{
@@ -52,7 +52,7 @@ func (s Settings) hba() (string, error) {
 	return strings.Join(lines, "\n") + "\n", nil
 }
 
-// userLines are who may come in while the instance is open.
+// userLines returns the pg_hba.conf lines that admit clients while the instance is open.
 func (s Settings) userLines(members []string) ([]string, error) {
 	if len(s.HBA) > 0 {
 		for i, line := range s.HBA {
@@ -75,7 +75,7 @@ func (s Settings) userLines(members []string) ([]string, error) {
 	return lines, nil
 }
 
-// networks are addresses and CIDRs as CIDRs, sorted, each once.
+// networks converts addresses and CIDR blocks to a sorted list of distinct CIDR blocks.
 func networks(field string, addresses []string) ([]string, error) {
 	var cidrs []string
 	for i, text := range addresses {
@@ -87,7 +87,7 @@ func networks(field string, addresses []string) ([]string, error) {
 			}
 		}
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "%q is no address and no CIDR such as 10.0.0.0/8", text).
+			return nil, model.Errorf(model.CodeInvalid, "%q is not an IP address or CIDR block", text).
 				At(fmt.Sprintf("%s[%d]", field, i))
 		}
 		cidrs = append(cidrs, prefix.Masked().String())
@@ -104,16 +104,16 @@ var (
 	}
 )
 
-// checkHBA says what is wrong with a line of pg_hba.conf; "" when nothing is. The server checks lines
-// once more; here it is so that a mistake is refused before any host has it.
+// checkHBA describes the problem with a pg_hba.conf line, or returns "". PostgreSQL checks the line again;
+// this check rejects mistakes before they reach any host.
 func checkHBA(line string) string {
 	if strings.ContainsAny(line, "\n\r\x00") || strings.HasSuffix(line, `\`) {
-		return "a line break"
+		return "line break"
 	}
 	words, ok := hbaWords(line)
 	switch {
 	case !ok:
-		return "a quotation mark without its partner"
+		return "unterminated quoted string"
 	case len(words) == 0:
 		return ""
 	case !slices.Contains(hbaTypes, words[0]):
@@ -121,7 +121,7 @@ func checkHBA(line string) string {
 	}
 	for _, w := range words {
 		if strings.HasPrefix(w, "@") || strings.Contains(w, ",@") {
-			return "a reference to another file"
+			return "unsupported @file reference"
 		}
 	}
 	rest := words[1:]
@@ -139,7 +139,7 @@ func checkHBA(line string) string {
 		rest = rest[2:]
 	}
 	if len(rest) == 0 || !slices.Contains(hbaMethods, rest[0]) {
-		return "no known authentication method"
+		return "missing or unknown authentication method"
 	}
 	for _, option := range rest[1:] {
 		if !strings.Contains(option, "=") {
@@ -154,7 +154,7 @@ func checkAddress(words []string) (rest []string, problem string) {
 	address, rest := words[2], words[3:]
 	if strings.Contains(address, "/") {
 		if _, err := netip.ParsePrefix(address); err != nil {
-			return nil, address + " is no CIDR such as 10.0.0.0/8"
+			return nil, address + " is not a valid CIDR block"
 		}
 		return rest, ""
 	}
@@ -167,8 +167,8 @@ func checkAddress(words []string) (rest []string, problem string) {
 	return rest[1:], ""
 }
 
-// hbaWords splits a line as the server does: at blanks outside of quotes, up to a comment. A word
-// keeps its quotes.
+// hbaWords splits a line as PostgreSQL does: at unquoted white space, up to a comment. Quotes are preserved;
+// ok is false if they are unbalanced.
 func hbaWords(line string) (words []string, ok bool) {
 	word, quoted := "", false
 	for _, r := range line {
@@ -181,7 +181,7 @@ func hbaWords(line string) (words []string, ok bool) {
 		case r == '#':
 			return appendWord(words, word), true
 		case r == ' ' || r == '\t':
-			if !strings.HasSuffix(word, ",") { // a list goes on behind the blank
+			if !strings.HasSuffix(word, ",") { // a list continues after ", "
 				words, word = appendWord(words, word), ""
 			}
 		default:

@@ -8,19 +8,19 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Nobody is the value of synchronous_standby_names under which every commit waits and nobody can
-// acknowledge it: what every instance runs with that is not an open leader.
+// BlockCommits is a synchronous_standby_names value that no standby satisfies, so every synchronous commit
+// waits. All instances other than an open primary run with it.
 const Nobody = `ANY 1 ("` + NobodysName + `")`
 
-// NobodysName is the standby that Nobody waits for.
+// PlaceholderStandby is the nonexistent standby named in BlockCommits.
 const NobodysName = "pgctl-nobody"
 
-// OpenSetting says "on" to every session of a server that lets clients in, as its pg_hba.conf does, and "off"
-// to those of a closed one: a leader whose rule is proven, say, and that was not opened yet.
+// OpenSetting is a custom parameter that is "on" while pg_hba.conf admits clients and "off" while the
+// instance is closed. A primary can still be closed after its sync rule is confirmed.
 const OpenSetting = "pgctl.open"
 
-// SyncNames is the value of synchronous_standby_names under which a commit waits for acks of the
-// named standbys; empty for no acks.
+// SyncNames returns the synchronous_standby_names value that requires acks acknowledgements from the named
+// standbys. It returns "" (asynchronous replication) if acks is not positive.
 func SyncNames(acks int, names []string) string {
 	if acks <= 0 {
 		return ""
@@ -32,7 +32,7 @@ func SyncNames(acks int, names []string) string {
 	return fmt.Sprintf("ANY %d (%s)", acks, strings.Join(quoted, ", "))
 }
 
-// Needed is how many acknowledgements a commit waits for under a value that SyncNames made.
+// RequiredAcks returns the number of acknowledgements required by a SyncNames value.
 func Needed(names string) (acks int) {
 	if _, err := fmt.Sscanf(names, "ANY %d (", &acks); err != nil {
 		return 0
@@ -42,7 +42,7 @@ func Needed(names string) (acks int) {
 
 var memberNamePattern = regexp.MustCompile(`"(pgctl\.[^"]+)"`)
 
-// Named are the members in a value that SyncNames made.
+// SyncMembers returns the incarnations listed in a SyncNames value.
 func Named(names string) (incarnations []model.Incarnation) {
 	for _, m := range memberNamePattern.FindAllStringSubmatch(names, -1) {
 		if incarnation, _, ok := model.ParseMemberName(m[1]); ok {
@@ -52,7 +52,7 @@ func Named(names string) (incarnations []model.Incarnation) {
 	return incarnations
 }
 
-// memberSlots lists their slots.
+// memberSlots returns the comma-separated slot names of the members in a SyncNames value.
 func memberSlots(names string) string {
 	var slots []string
 	for _, incarnation := range Named(names) {
@@ -61,7 +61,7 @@ func memberSlots(names string) string {
 	return strings.Join(slots, ", ")
 }
 
-// Decodes says whether a user's parameters allow logical slots.
+// LogicalDecodingEnabled reports whether parameters sets wal_level to logical.
 func Decodes(parameters map[string]string) bool {
 	for name, value := range parameters {
 		if strings.EqualFold(name, "wal_level") {

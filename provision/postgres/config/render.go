@@ -10,16 +10,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// The major versions of PostgreSQL that pgctl runs.
+// The range of supported PostgreSQL major versions.
 const (
 	OldestMajor = 15
 	NewestMajor = 18
 )
 
-// FailoverSlots is the first major version whose standbys can have copies of logical slots.
+// FailoverSlotsMajor is the first major version that can synchronize logical slots to standbys.
 const FailoverSlots = 17
 
-// defaults are good for a small machine; the user's parameters go before them.
+// defaults suit a small host. User parameters override them.
 var defaults = map[string]string{
 	"shared_buffers":                 "128MB",
 	"max_connections":                "100",
@@ -36,14 +36,15 @@ var defaults = map[string]string{
 	"checkpoint_completion_target":   "0.9",
 }
 
-// Header is how a rendered postgresql.conf begins.
+// Header is the first line of a generated postgresql.conf.
 const Header = "# Written by pgctl, from the cluster's manifest and state; changes here are overwritten.\n"
 
-// Render makes the three files. It fails when a parameter or a pg_hba line of the user is refused.
+// Render generates the configuration files. It returns model.CodeInvalid for an unsupported version or an
+// invalid parameter, address or pg_hba.conf line.
 func Render(s Settings) (Files, error) {
 	if s.Major < OldestMajor || s.Major > NewestMajor {
 		return Files{}, model.Errorf(model.CodeInvalid, "PostgreSQL %d is not supported", s.Major).At("version").
-			WithHint("supported are %d to %d", OldestMajor, NewestMajor)
+			WithHint("supported versions are %d to %d", OldestMajor, NewestMajor)
 	}
 	values, err := s.parameters()
 	if err != nil {
@@ -64,19 +65,20 @@ func Render(s Settings) (Files, error) {
 	return f, nil
 }
 
-// parameters merges the defaults, the user's and ours, later ones winning.
+// parameters merges defaults, user parameters and managed settings, in increasing order of precedence.
 func (s Settings) parameters() (map[string]string, error) {
 	values := maps.Clone(defaults)
 	if s.Archive {
-		values["archive_timeout"] = "5min" // a segment that is not full is archived then
+		values["archive_timeout"] = "5min"
 	}
 	if s.PrimaryConninfo != "" {
-		// The first segment of a new timeline is made anew, and until that is done a new leader's members have not
-		// proven themselves: filling it with zeros first takes a tenth of a second where disks are rented.
+		// After a failover, a standby cannot acknowledge commits until it has created the first segment of
+		// the new timeline. Zero-filling that segment takes about 100 ms on cloud disks.
 		values["wal_init_zero"] = "off"
 	}
-	if s.Segment > 16 { // as initdb does: the server's own defaults are too small for it to start
-		values["min_wal_size"], values["max_wal_size"] = fmt.Sprintf("%dMB", 5*s.Segment), fmt.Sprintf("%dMB", 64*s.Segment)
+	if s.Segment > 16 { // as initdb does: PostgreSQL would not start with the built-in defaults
+		values["min_wal_size"] = fmt.Sprintf("%dMB", 5*s.Segment)
+		values["max_wal_size"] = fmt.Sprintf("%dMB", 64*s.Segment)
 	}
 	for name, value := range s.Parameters {
 		name = strings.ToLower(name)
@@ -88,16 +90,16 @@ func (s Settings) parameters() (map[string]string, error) {
 	for _, name := range NotLower {
 		value, set := values[name]
 		n, err := strconv.ParseInt(strings.TrimSpace(or(value, strconv.Itoa(builtinLimits[name]))), 0, 32)
-		if err == nil && (set || int(n) < s.AtLeast[name]) { // what is no plain number was for the server to judge
+		if err == nil && (set || int(n) < s.AtLeast[name]) { // leave other syntax to PostgreSQL
 			values[name] = strconv.Itoa(max(int(n), s.AtLeast[name]))
 		}
 	}
 	maps.Copy(values, s.managedSettings())
 	maps.Copy(values, logSettings(values["log_destination"]))
 	if !s.Open {
-		// pg_rewind reads a former leader's log from the last checkpoint that both have, and the one at its shutdown, or
-		// after its recovery, removes what lies before. About so much can lie between two. Servers that are open keep
-		// less: it copies all log that its source has.
+		// pg_rewind reads a former primary's WAL from the last common checkpoint, but a shutdown or
+		// end-of-recovery checkpoint would remove that WAL. Checkpoints are at most about max_wal_size apart.
+		// Open instances keep less, because pg_rewind copies all WAL of its source.
 		values["wal_keep_size"] = or(values["max_wal_size"], "1GB")
 	}
 	if s.Major >= FailoverSlots {
@@ -106,14 +108,16 @@ func (s Settings) parameters() (map[string]string, error) {
 	return values, nil
 }
 
-// slotSettings are the settings about logical slots that survive a failover. The leader gives out by them only what all
-// members of its rule have: whoever leads next has it, too. What copies them must not run when its server is promoted:
-// before 17.10 and 18.4 that waits for an answer of the lost leader. Nor while wal_level is lower, or older minor versions
-// shut down.
+// slotSettings returns the settings for logical failover slots. The primary sends logical consumers only
+// changes that all members of the sync rule have, so the next primary has them too.
+//
+// The slot sync worker must be off during promotion: before 17.10 and 18.4, promotion waits while the worker
+// waits for the lost primary. It must also be off unless wal_level is logical, or older minor versions shut
+// down.
 func (s Settings) slotSettings(level string) map[string]string {
 	slots := map[string]string{"sync_replication_slots": "off", "synchronized_standby_slots": memberSlots(s.SyncNames)}
 	if s.CopySlots && strings.EqualFold(level, "logical") {
-		slots["hot_standby_feedback"] = "on" // or the leader removes what the copies need
+		slots["hot_standby_feedback"] = "on" // keeps the catalog rows that synchronized slots need
 		if s.Open && s.PrimaryConninfo != "" {
 			slots["sync_replication_slots"] = "on"
 		}
@@ -121,8 +125,8 @@ func (s Settings) slotSettings(level string) map[string]string {
 	return slots
 }
 
-// logSettings adds what the user wants of the server's messages to the one file that pgctl reads. Other formats come from a
-// process of the server's own, which then writes that file, too, and others of its name beside it.
+// logSettings adds the user's log_destination to stderr, which pgctl reads. csvlog and jsonlog need the
+// logging collector, which is then pointed at the same file and writes the other formats next to it.
 func logSettings(wanted string) map[string]string {
 	to, collected := []string{"stderr"}, false
 	for one := range strings.SplitSeq(strings.ToLower(wanted), ",") {
@@ -141,11 +145,11 @@ func logSettings(wanted string) map[string]string {
 	}
 }
 
-// builtinLimits are those of NotLower which defaults does not set; without one it is 0.
+// builtinLimits holds PostgreSQL's nonzero defaults for the HotStandbyLimits that are not in defaults.
 var builtinLimits = map[string]int{"max_worker_processes": 8, "max_locks_per_transaction": 64}
 
 func (s Settings) managedSettings() map[string]string {
-	open, archives := "off", "off" // without an archive a server would keep all its WAL for ever
+	open, archives := "off", "off" // archive_mode without an archive would retain WAL forever
 	if s.Open {
 		open = "on"
 	}
@@ -194,7 +198,7 @@ func (s Settings) managedSettings() map[string]string {
 	if s.ReplayDelay > 0 {
 		managed["recovery_min_apply_delay"] = strconv.FormatInt(s.ReplayDelay.Milliseconds(), 10) + "ms"
 	}
-	if s.Hurry { // a promotion waits until this time is over since the upstream ended
+	if s.Hurry { // promotion waits out this interval after the upstream disconnects
 		managed["wal_retrieve_retry_interval"] = "10ms"
 	}
 	if s.ReplayNow {
@@ -218,8 +222,8 @@ func or(value, fallback string) string {
 
 var escaper = strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`, "\t", `\t`)
 
-// Line is a setting as it stands in postgresql.conf.
+// Line formats a setting as a line of postgresql.conf.
 func Line(name, value string) string { return name + " = " + quote(value) + "\n" }
 
-// quote writes a value as the lexer of configuration files reads it.
+// quote returns value as a postgresql.conf string literal.
 func quote(value string) string { return "'" + escaper.Replace(value) + "'" }

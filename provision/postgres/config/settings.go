@@ -1,6 +1,5 @@
-// Package config renders the configuration files of one PostgreSQL instance, knows which settings
-// are pgctl's own, and checks users' parameters against the server's catalogue. It is pure: strings
-// in, strings out, so that what an instance will run with can be shown and tested without a server.
+// Package config renders the configuration files of a PostgreSQL instance, defines the parameters that pgctl
+// manages, and validates user parameters. It performs no I/O.
 package config
 
 import (
@@ -11,60 +10,59 @@ import (
 	"time"
 )
 
-// The roles of pgctl in every cluster.
+// Database roles that pgctl creates in every cluster.
 const (
 	AgentRole       = "pgctl"             // superuser of the agents, over the local socket only
 	ReplicationRole = "pgctl_replication" // members stream and rewind as this role, over TLS only
 )
 
-// TLS says where the files for encrypted connections lie, as absolute paths.
+// TLS holds the absolute paths of an instance's certificate, key and CA certificate.
 type TLS struct {
 	Cert string
 	Key  string
 	CA   string
 }
 
-// Settings is everything that the configuration of an instance depends on.
+// Settings is the input of Render.
 type Settings struct {
-	Major     int    // of PostgreSQL, 15 to 18
+	Major     int    // PostgreSQL major version
 	Instance  string // becomes cluster_name
 	Listen    string // an IP address
 	Port      int
 	SocketDir string
 	TLS       TLS
 
-	Parameters map[string]string // of the user; guarded names are refused
-	Segment    int               // size of a WAL segment in MB; 0 for an ordinary one
-	AtLeast    map[string]int    // of a standby: what its leader has of NotLower; lower values are raised to it
+	Parameters map[string]string // user parameters; guarded names are rejected
+	Segment    int               // WAL segment size; may be 0 for sizes up to 16 MB
+	AtLeast    map[string]int    // the primary's HotStandbyLimits; lower values are raised to match
 
-	SyncNames       string // synchronous_standby_names: SyncNames(…), Nobody, or "" for waiting for nobody
-	PrimaryConninfo string // "" for an instance that follows nobody
+	SyncNames       string // synchronous_standby_names: a result of SyncNames, or BlockCommits
+	PrimaryConninfo string // empty if the instance has no upstream
 	PrimarySlot     string
 	RestoreCommand  string
-	Archive         bool          // there is an archive: archive_mode is on
-	ArchiveCommand  string        // "" for whoever does not lead: nothing is archived, and nothing let go of
-	Hurry           bool          // it is promoted when its upstream ends
-	ReplayNow       bool          // replay waits for no query (max_standby_*_delay = 0): during elections
-	ReplayDelay     time.Duration // by which it replays later; 0 for an instance that may lead
-	CopySlots       bool          // a standby copies its leader's failover slots; only while it is open
-	SlotWALKeep     string        // max_slot_wal_keep_size, how much WAL absent members may hold; "" is 4GB
+	Archive         bool          // turns archive_mode on
+	ArchiveCommand  string        // set only on the primary; while empty, unarchived WAL is retained
+	Hurry           bool          // the standby will be promoted as soon as its upstream stops
+	ReplayNow       bool          // cancel conflicting queries at once (max_standby_*_delay = 0), for elections
+	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance
+	CopySlots       bool          // synchronize the primary's failover slots while the standby is open
+	SlotWALKeep     string        // max_slot_wal_keep_size; defaults to 4GB
 
-	Open           bool     // lets clients in; closed: only the agent and members
-	Members        []string // addresses of the hosts that carry or may carry the cluster's instances
-	HBA            []string // the user's pg_hba lines, instead of the default ones
-	AllowedSources []string // CIDRs from which clients may come; the hosts and this machine always may
-	DaemonUser     string   // OS user of the daemon; besides root it may be the agent
+	Open           bool     // admit clients; a closed instance admits only the agent and members
+	Members        []string // addresses of the hosts that run, or may run, the cluster's instances
+	HBA            []string // user pg_hba.conf lines, replacing the default client lines
+	AllowedSources []string // client CIDR blocks, in addition to Members and loopback
+	DaemonUser     string   // OS user that, like root, may connect as AgentRole
 }
 
-// Files is a rendered configuration: the whole text of each file.
+// Files holds the contents of the generated configuration files.
 type Files struct {
 	Conf  string // postgresql.conf
 	HBA   string // pg_hba.conf
 	Ident string // pg_ident.conf
 }
 
-// Checksum names the contents. A server shows the checksum that it runs with as the setting pgctl.config,
-// the last line of Conf.
+// Checksum returns a hash of all three files, excluding the pgctl.config line in which Render records it.
 func (f Files) Checksum() string {
 	conf, _, _ := strings.Cut(f.Conf, checksumLine)
 	h := sha256.New()
@@ -74,13 +72,14 @@ func (f Files) Checksum() string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// Intact says whether the files are as they were rendered: Conf ends with the checksum of them all.
+// Intact reports whether the files are unmodified, that is, Conf ends with their checksum.
 func (f Files) Intact() bool {
 	_, found, _ := strings.Cut(f.Conf, checksumLine)
 	return found == quote(f.Checksum())+"\n"
 }
 
-// Recorded is the checksum in Conf's last line: what a server shows as pgctl.config once it has read it.
+// RecordedChecksum returns the checksum on the last line of Conf. PostgreSQL shows it as pgctl.config once it
+// has loaded the file.
 func (f Files) Recorded() string {
 	_, found, _ := strings.Cut(f.Conf, checksumLine)
 	return strings.Trim(found, "'\n")

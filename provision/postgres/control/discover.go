@@ -12,13 +12,13 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// BinDirs is where distributions install PostgreSQL, as globs.
+// BinDirs lists glob patterns for the directories where distributions install PostgreSQL binaries.
 var BinDirs = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/local/pgsql/bin"}
 
 var versionPattern = regexp.MustCompile(`^postgres \(PostgreSQL\) (([0-9]+)\.([0-9]+))`)
 
-// Discover finds the installations of supported versions in folders (globs), the newest of each major
-// version, sorted. What cannot be run there is left out.
+// Discover returns the newest installation of each supported major version in the directories that match
+// globs, in ascending order. Binaries that fail to run are skipped.
 func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 	newest, minors := map[int]model.PostgresVersion{}, map[int]int{}
 	for _, glob := range globs {
@@ -49,7 +49,7 @@ func versionOf(ctx context.Context, path string) (v model.PostgresVersion, minor
 	}
 	m := versionPattern.FindStringSubmatch(string(out))
 	if m == nil {
-		return v, 0, fmt.Errorf("%s is of no released version: %s", path, out)
+		return v, 0, fmt.Errorf("%s is not a released PostgreSQL version: %s", path, out)
 	}
 	v = model.PostgresVersion{Version: m[1], Bin: filepath.Dir(path)}
 	if v.Major, err = strconv.Atoi(m[2]); err == nil {
@@ -58,11 +58,11 @@ func versionOf(ctx context.Context, path string) (v model.PostgresVersion, minor
 	return v, minor, err
 }
 
-// LoadCatalog asks the server program in a folder for its settings.
+// LoadCatalog returns the parameter catalog of the postgres binary in directory bin.
 func LoadCatalog(ctx context.Context, bin string) (config.Catalog, error) {
 	out, err := exec.CommandContext(ctx, filepath.Join(bin, "postgres"), "--describe-config").Output()
 	if err != nil {
-		return nil, fmt.Errorf("settings of %s: %w", bin, err)
+		return nil, fmt.Errorf("list parameters of PostgreSQL in %s: %w", bin, err)
 	}
 	return config.ParseCatalog(string(out))
 }

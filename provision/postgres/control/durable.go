@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// WriteDurable writes a file so that after a power loss it is there, either whole or as it was: into
-// a file beside it, fsync, rename, fsync of the folder. Only its owner may read it.
+// WriteDurable atomically replaces a file, with mode 0600, and syncs both the file and its directory. After a
+// power loss the file has either its old or its new contents.
 func WriteDurable(path string, data []byte) error {
 	return writeDurable(path, data, os.Getuid(), os.Getgid())
 }
@@ -24,7 +24,7 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // follows no symbolic link
+	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // O_EXCL does not follow symlinks
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 	return durable.SyncDirs(filepath.Dir(path))
 }
 
-// write makes a durable file of the instance's OS user; false when it had that content already.
+// write durably writes a file owned by the instance's OS user, and reports whether its contents changed.
 func (i *Instance) write(path string, data []byte) (bool, error) {
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
 		return false, nil
@@ -52,7 +52,7 @@ func (i *Instance) write(path string, data []byte) (bool, error) {
 	return true, writeDurable(path, data, i.uid, i.gid)
 }
 
-// remove removes a file durably; nothing when it is not there.
+// remove durably removes a file if it exists.
 func remove(path string) error {
 	err := os.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -66,15 +66,15 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// ensureDirs makes the instance's folders. The upper ones can be passed by everybody, since Postgres runs
-// as another user; its own one belongs to it.
+// ensureDirs creates the instance's directories. Their parents are world-searchable because PostgreSQL runs
+// as a different user than the daemon.
 func (i *Instance) ensureDirs() error {
 	own := []string{i.Dir(), filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
 	if !exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
 	}
 	upper := filepath.Dir(i.Dir())
-	for _, dir := range []string{filepath.Dir(upper), upper} { // not the one above: without its disk it is not there
+	for _, dir := range []string{filepath.Dir(upper), upper} { // never i.Data: its disk may be unmounted
 		err := os.Mkdir(dir, 0o755)
 		if err == nil {
 			err = durable.SyncDirs(filepath.Dir(dir))
@@ -88,7 +88,7 @@ func (i *Instance) ensureDirs() error {
 			return err
 		}
 	}
-	const worldAccess = 0o005 // clients reach the socket; a folder that others use, too, stays as it is
+	const worldAccess = 0o005 // clients must reach the socket; an accessible directory keeps its mode
 	if info, err := os.Stat(i.SocketDir); err != nil || info.Mode()&worldAccess != worldAccess {
 		if err := os.Chmod(i.SocketDir, 0o755); err != nil && os.Getuid() == 0 {
 			return err
@@ -97,7 +97,7 @@ func (i *Instance) ensureDirs() error {
 	return durable.SyncDirs(filepath.Dir(i.Dir()))
 }
 
-// mkdirOwned makes one folder that only the instance's OS user may enter.
+// mkdirOwned creates a directory private to the instance's OS user.
 func (i *Instance) mkdirOwned(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -105,7 +105,7 @@ func (i *Instance) mkdirOwned(dir string) error {
 	return os.Lchown(dir, i.uid, i.gid)
 }
 
-// Secrets are what an instance proves with who it is: certificate, key and authority in PEM.
+// Secrets holds an instance's credentials. Cert, Key and CA are PEM-encoded.
 type Secrets struct {
 	Password string // of the replication role
 	Cert     []byte
@@ -113,11 +113,11 @@ type Secrets struct {
 	CA       []byte
 }
 
-// WriteSecrets puts password, certificate, key and authority in place, before the first start or base
-// backup; true when something changed, which a running server is to be told by Reload.
+// WriteSecrets writes the password file and the TLS files. It must precede the first Start or BaseBackup. It
+// reports whether anything changed, in which case a running instance needs a Reload.
 func (i *Instance) WriteSecrets(s Secrets) (bool, error) {
 	if err := i.ensureDirs(); err != nil {
-		return false, i.withHint(fmt.Errorf("folders of %s: %w", i.Name, err))
+		return false, i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
 	}
 	if bytes.ContainsAny([]byte(s.Password), "\n\r\x00") {
 		return false, model.Errorf(model.CodeInvalid, "the replication password contains a line break")
@@ -128,7 +128,7 @@ func (i *Instance) WriteSecrets(s Secrets) (bool, error) {
 	} {
 		wrote, err := i.write(path, data)
 		if err != nil {
-			return changed, i.withHint(fmt.Errorf("secrets of %s: %w", i.Name, err))
+			return changed, i.withHint(fmt.Errorf("write credentials of %s: %w", i.Name, err))
 		}
 		changed = changed || wrote
 	}

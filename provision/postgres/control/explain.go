@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// withHint adds what to do about an error whose cause lies in the instance's surroundings: nil for nil.
-// Programs of PostgreSQL tell only by their messages.
+// withHint appends a suggested fix to an error caused by the host. Other errors and nil are returned
+// unchanged.
 func (i *Instance) withHint(err error) error {
 	if err == nil {
 		return nil
@@ -25,72 +25,77 @@ func (i *Instance) withHint(err error) error {
 	return err
 }
 
-// Elsewhere says whether the cause of an error lies in the instance's surroundings, and not in itself or its configuration.
+// IsHostError reports whether err was caused by the host (port in use, full or read-only disk, permissions)
+// rather than by the instance's data or configuration. err must not be nil.
 func (i *Instance) Elsewhere(err error) bool { return i.hint(err) != "" }
 
+// hint returns a suggested fix for err, or "". Failures of PostgreSQL binaries can only be recognized by
+// their text.
 func (i *Instance) hint(err error) string {
 	text := err.Error()
 	switch {
 	case strings.Contains(text, "Address already in use"):
-		return fmt.Sprintf("another program has port %d: find it with ss -ltnp 'sport = :%d' and end it", i.Port, i.Port)
+		return fmt.Sprintf("port %d is in use: find the process with ss -ltnp 'sport = :%d' and stop it", i.Port, i.Port)
 	case isDiskFull(err):
-		return "make room on the file system of " + i.Data
+		return "free up space on the file system of " + i.Data
 	case errors.Is(err, syscall.EROFS), strings.Contains(text, "Read-only file system"):
-		return "the file system of " + i.Data + " is read-only: look at the kernel's messages"
+		return "the file system of " + i.Data + " is read-only: check the kernel log"
 	case errors.Is(err, fs.ErrPermission), strings.Contains(text, "Permission denied"):
-		return fmt.Sprintf("%s and all folders above must let the user %s pass, and what is in %s must be its own", i.Data, i.owner(), i.Dir())
+		return fmt.Sprintf("%s and its parent directories must be accessible to user %s, who must own all files in %s",
+			i.Data, i.owner(), i.Dir())
 	}
 	return ""
 }
 
-// isDiskFull says whether a disk, or a quota, is used up.
+// isDiskFull reports whether err indicates a full disk or an exceeded quota.
 func isDiskFull(err error) bool {
 	text := err.Error()
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || strings.Contains(text, syscall.ENOSPC.Error()) ||
-		strings.Contains(text, "No space left on device")
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
+		strings.Contains(text, syscall.ENOSPC.Error()) || strings.Contains(text, "No space left on device")
 }
 
-// owner is the user that runs Postgres, for people.
+// owner describes the OS user that runs PostgreSQL, for use in messages.
 func (i *Instance) owner() string {
 	if i.credential != nil {
 		return i.OSUser
 	}
-	return fmt.Sprintf("with the id %d", i.uid)
+	return fmt.Sprintf("ID %d", i.uid)
 }
 
-// binaryPath is the path of a program of the installation; CodeUnavailable when it is gone.
+// binaryPath returns the path of a PostgreSQL binary, or model.CodeUnavailable if it is missing.
 func (i *Instance) binaryPath(name string) (string, error) {
 	path := filepath.Join(i.Version.Bin, name)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return "", model.Errorf(model.CodeUnavailable, "the program %s is gone", path).
-			WithHint("install PostgreSQL %d again, or name its folder in postgres_paths", i.Version.Major)
+		return "", model.Errorf(model.CodeUnavailable, "binary %s not found", path).
+			WithHint("reinstall PostgreSQL %d, or add its directory to postgres_paths", i.Version.Major)
 	}
 	return path, nil
 }
 
-// EndedError is that of a server which ended while it started.
+// StartupError reports that PostgreSQL exited during startup.
 type EndedError struct{ err *model.Error }
 
-// Error has the server's last words, and what to do.
+// Error returns the last log messages and a hint.
 func (e *EndedError) Error() string { return e.err.Error() }
 
-// Unwrap has its code.
+// Unwrap returns the underlying *model.Error.
 func (e *EndedError) Unwrap() error { return e.err }
 
-// Ended is the error of a server that ended while it started: with its last words, and what to do.
+// StartupFailure builds a *StartupError from the end of the PostgreSQL log. It waits up to 200 ms for a FATAL
+// or PANIC message to appear there.
 func (i *Instance) Ended() error {
 	messages := i.lastMessages()
-	for range 20 { // with more formats than one, a process of its own writes the log, and ends after the server
+	for range 20 { // the logging collector may still be writing after the postmaster has exited
 		if strings.Contains(messages, "FATAL") || strings.Contains(messages, "PANIC") {
 			break
 		}
 		time.Sleep(10 * time.Millisecond)
 		messages = i.lastMessages()
 	}
-	err := model.Errorf(model.CodeUnavailable, "%s ended while it started: %s", i.Name, messages)
+	err := model.Errorf(model.CodeUnavailable, "%s exited during startup: %s", i.Name, messages)
 	hint := i.hint(err)
 	if hint == "" {
-		hint = "more is in " + i.ServerLog()
+		hint = "for details see " + i.ServerLog()
 	}
 	return &EndedError{err.WithHint("%s", hint)}
 }

@@ -10,15 +10,17 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// ForgetRows has the slots of lives that follow somebody else keep no rows any more, only log. A server that led has them from then,
-// and as a standby with hot_standby_feedback it would keep its own leader from removing those rows for ever.
+// ClearSlotXmins clears xmin and catalog_xmin of the given members' inactive slots, which go on retaining
+// WAL. A former primary keeps these horizons; with hot_standby_feedback it would pass them on and hold back
+// VACUUM on the new primary forever.
 func (i *Instance) ForgetRows(ctx context.Context, incarnations []model.Incarnation) error {
 	var names []string
 	for _, incarnation := range incarnations {
 		names = append(names, incarnation.Slot())
 	}
-	idle, err := i.queryStrings(ctx, `select slot_name::text from pg_replication_slots where slot_name = any ($1) and slot_type = 'physical'
-		and active_pid is null and wal_status <> 'lost' and (xmin is not null or catalog_xmin is not null)`, names)
+	idle, err := i.queryStrings(ctx, `select slot_name::text from pg_replication_slots
+		where slot_name = any ($1) and slot_type = 'physical' and active_pid is null and wal_status <> 'lost'
+		and (xmin is not null or catalog_xmin is not null)`, names)
 	for _, slot := range idle {
 		if err == nil {
 			err = i.clearSlotXmin(ctx, slot)
@@ -27,8 +29,8 @@ func (i *Instance) ForgetRows(ctx context.Context, incarnations []model.Incarnat
 	return err
 }
 
-// clearSlotXmin streams through a slot for a moment, as a standby that has no queries: no function of PostgreSQL takes old rows out of a
-// slot. The messages are described in "Streaming Replication Protocol" of its documentation.
+// clearSlotXmin briefly streams from the slot and sends empty hot standby feedback, because no SQL function
+// resets a slot's xmin. See "Streaming Replication Protocol" in the PostgreSQL manual.
 func (i *Instance) clearSlotXmin(ctx context.Context, slot string) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -38,9 +40,10 @@ func (i *Instance) clearSlotXmin(ctx context.Context, slot string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = closeConn(conn) }() // it has done what it is for
+	defer func() { _ = closeConn(conn) }()
 	var end string
-	err = conn.QueryRow(ctx, `select (case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end)::text`).Scan(&end)
+	err = conn.QueryRow(ctx, `select (case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
+		else pg_current_wal_flush_lsn() end)::text`).Scan(&end)
 	if err != nil {
 		return err
 	}
@@ -49,15 +52,15 @@ func (i *Instance) clearSlotXmin(ctx context.Context, slot string) error {
 	if err := wire.Flush(); err != nil {
 		return err
 	}
-	const feedback = 1 + 8 + 4*4 // kind, time, and two transaction ids with their epochs: 0 is none
+	const feedback = 1 + 8 + 4*4 // message type, time, xmin and catalog_xmin with their epochs; 0 means none
 	for sent := false; ; {
 		message, err := conn.PgConn().ReceiveMessage(ctx)
 		if err != nil {
-			return fmt.Errorf("slot %s keeps old rows: %w", slot, err)
+			return fmt.Errorf("clear xmin of slot %s: %w", slot, err)
 		}
 		switch m := message.(type) {
 		case *pgproto3.ErrorResponse:
-			return fmt.Errorf("slot %s keeps old rows: %s", slot, m.Message)
+			return fmt.Errorf("clear xmin of slot %s: %s", slot, m.Message)
 		case *pgproto3.CopyBothResponse:
 			wire.Send(&pgproto3.CopyData{Data: append([]byte{'h'}, make([]byte, feedback-1)...)})
 			wire.Send(&pgproto3.CopyDone{})
@@ -67,7 +70,7 @@ func (i *Instance) clearSlotXmin(ctx context.Context, slot string) error {
 			}
 		case *pgproto3.ReadyForQuery:
 			if !sent {
-				err = errors.New("nothing was streamed")
+				err = errors.New("START_REPLICATION did not start streaming")
 			}
 			return err
 		}

@@ -27,10 +27,9 @@ const (
 	autoName  = "postgresql.auto.conf"
 )
 
-// WriteFiles has the configuration read by the server's own parser, puts it in place durably, and
-// strips guarded settings from postgresql.auto.conf. True when something changed: a running server
-// is then to be told by Reload. When a line is refused, nothing is changed, and the error
-// (CodeInvalid) says which.
+// WriteFiles validates f with PostgreSQL's parser, installs it durably, and strips managed parameters from
+// postgresql.auto.conf. It reports whether anything changed, in which case a running instance needs a Reload.
+// If PostgreSQL rejects a line, the old files stay in place and the error has model.CodeInvalid.
 func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error) {
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return false, errors.Join(err, i.errIfAbsent(ok))
@@ -69,11 +68,11 @@ func (i *Instance) hasFiles(f config.Files) bool {
 	return true
 }
 
-// generatedSettings are settings whose values only this product makes. A file that differs from one that was
-// checked in these alone is not checked again: a failover changes them several times, and every start
-// of the server program would cost it tens of milliseconds.
-var generatedSettings = regexp.MustCompile(`(?m)^(synchronous_standby_names|primary_conninfo|primary_slot_name|restore_command|archive_command|` +
-	`sync_replication_slots|synchronized_standby_slots|max_standby_\w+_delay|wal_init_zero|wal_keep_size|wal_retrieve_retry_interval|pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n`)
+// generatedSettings matches the lines whose values pgctl generates. Changes to these alone are not validated
+// again: a failover makes several, and each run of the postgres binary would add tens of milliseconds.
+var generatedSettings = regexp.MustCompile(`(?m)^(synchronous_standby_names|primary_conninfo|primary_slot_name|` +
+	`restore_command|archive_command|sync_replication_slots|synchronized_standby_slots|max_standby_\w+_delay|` +
+	`wal_init_zero|wal_keep_size|wal_retrieve_retry_interval|pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n`)
 
 func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 	rest := generatedSettings.ReplaceAllString(conf, "")
@@ -87,7 +86,7 @@ func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 	return err
 }
 
-// checkConf lets the server program read a postgresql.conf.
+// checkConf validates the contents of a postgresql.conf with the postgres binary.
 func (i *Instance) checkConf(ctx context.Context, conf string) error {
 	dir := filepath.Join(i.Dir(), "check")
 	if err := i.mkdirOwned(dir); err != nil {
@@ -96,12 +95,12 @@ func (i *Instance) checkConf(ctx context.Context, conf string) error {
 	err := i.tryConf(ctx, dir, conf)
 	var failed *toolError
 	if errors.As(err, &failed) && ctx.Err() == nil {
-		return model.Errorf(model.CodeInvalid, "the server refuses the configuration: %s", failed.message())
+		return model.Errorf(model.CodeInvalid, "PostgreSQL rejected the configuration: %s", failed.message())
 	}
 	return err
 }
 
-// tryConf does it in a folder without any other.
+// tryConf writes conf to the scratch directory dir and runs postgres -C on it.
 func (i *Instance) tryConf(ctx context.Context, dir, conf string) error {
 	path := filepath.Join(dir, confName)
 	if _, err := i.write(path, []byte(conf)); err != nil {
@@ -113,7 +112,7 @@ func (i *Instance) tryConf(ctx context.Context, dir, conf string) error {
 
 var messagePattern = regexp.MustCompile(`(?:LOG|ERROR|FATAL|HINT|DETAIL|WARNING): +([^;]*)`)
 
-// message is what the server said, without dates, and without what always stands there.
+// message returns PostgreSQL's messages without line prefixes and boilerplate.
 func (e *toolError) message() string {
 	var parts []string
 	for _, m := range messagePattern.FindAllStringSubmatch(e.output, -1) {
@@ -127,13 +126,14 @@ func (e *toolError) message() string {
 	return strings.Join(parts, ": ")
 }
 
-// writeHBA puts pg_hba.conf and pg_ident.conf in place; if the server runs and cannot read them, it
-// puts the old ones back.
+// writeHBA installs pg_hba.conf and pg_ident.conf, and restores the old files if the running instance finds
+// errors in the new ones.
 func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	old, changed := map[string][]byte{}, false
 	for name, text := range map[string]string{hbaName: f.HBA, identName: f.Ident} {
-		before, err := ReadPlain(i.file(name)) // it may be put back
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ELOOP) && model.CodeOf(err) != model.CodeRefused {
+		before, err := ReadPlain(i.file(name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ELOOP) &&
+			model.CodeOf(err) != model.CodeRefused {
 			return err
 		}
 		old[name] = before
@@ -155,20 +155,20 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 			where error is not null) x`).Scan(&problem)
 	})
 	if err != nil || problem == "" {
-		return nil // a server that cannot be asked reads the files itself, and keeps the old ones if they are bad
+		return nil // if the query failed, rely on PostgreSQL, which ignores invalid files on reload
 	}
 	for name, text := range old {
 		if _, err := i.write(i.file(name), text); err != nil {
 			return err
 		}
 	}
-	return model.Errorf(model.CodeInvalid, "the server refuses the configuration: %s", problem).At("hba")
+	return model.Errorf(model.CodeInvalid, "PostgreSQL rejected the configuration: %s", problem).At("hba")
 }
 
-// autoLine is a line that the server can read: blank, a comment, or a name with one value.
+// autoLine matches a valid configuration line: blank, a comment, or a name with one value.
 var autoLine = regexp.MustCompile(`^\s*(?:([A-Za-z_][A-Za-z0-9_.$]*)\s*(?:=\s*|\s)(?:'(?:[^'\\]|''|\\.)*'|[^'\s#]+)\s*)?(?:#.*)?$`)
 
-// stripAuto removes from what ALTER SYSTEM wrote what pgctl cannot work with; true when there was any of that.
+// stripAuto applies stripGuarded to postgresql.auto.conf and reports whether the file changed.
 func (i *Instance) stripAuto() (bool, error) {
 	text, err := ReadPlain(i.file(autoName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -181,18 +181,18 @@ func (i *Instance) stripAuto() (bool, error) {
 	if len(stripped) == 0 {
 		return false, nil
 	}
-	i.reportRepair("removed from " + autoName + ", which ALTER SYSTEM writes: " + strings.Join(stripped, ", "))
+	i.reportRepair("removed from " + autoName + " (ALTER SYSTEM): " + strings.Join(stripped, ", "))
 	_, err = i.write(i.file(autoName), []byte(kept))
 	return true, err
 }
 
-// stripGuarded leaves out guarded settings and lines that no server could read, and names them.
+// stripGuarded removes managed parameters, forbidden values and malformed lines, and lists what it removed.
 func stripGuarded(text string) (kept string, stripped []string) {
 	for line := range strings.Lines(text) {
 		m := autoLine.FindStringSubmatch(strings.TrimSpace(line))
 		switch {
 		case m == nil:
-			stripped = append(stripped, "a line that no server can read") // not shown: it may be a secret
+			stripped = append(stripped, "a malformed line") // not quoted: it may contain a secret
 		case m[1] != "" && (config.OnlyOurs(strings.ToLower(m[1])) || forbiddenLine(strings.ToLower(m[1]), line)):
 			stripped = append(stripped, m[1])
 		default:
@@ -202,31 +202,33 @@ func stripGuarded(text string) (kept string, stripped []string) {
 	return kept, stripped
 }
 
-// forbiddenLine says whether a line has a value that no server of pgctl may have.
+// forbiddenLine reports whether line sets name to a value that pgctl rejects.
 func forbiddenLine(name, line string) bool {
 	_, value, _ := strings.Cut(line, "=")
 	return config.Unfit(name, strings.Trim(strings.TrimSpace(value), "'"))
 }
 
-// reportEdits says which of our files somebody else changed: their checksum is not that of their contents.
+// reportEdits reports a repair if the files on disk no longer match their recorded checksum.
 func (i *Instance) reportEdits(f config.Files) {
 	var text [3]string
 	var changed []string
 	for n, file := range []struct{ name, want string }{{confName, f.Conf}, {hbaName, f.HBA}, {identName, f.Ident}} {
-		found, _ := ReadPlain(i.file(file.name)) // one that is gone was changed, too
+		found, _ := ReadPlain(i.file(file.name)) // a missing file counts as modified
 		if text[n] = string(found); text[n] != file.want {
 			changed = append(changed, file.name)
 		}
 	}
 	present := config.Files{Conf: text[0], HBA: text[1], Ident: text[2]}
 	_, _, _, running := i.Processes.Find(i.PGData())
-	if rendered := strings.HasPrefix(present.Conf, config.Header); rendered && present.Intact() || !rendered && !running {
-		return // one that was just made, or copied, has no files of ours yet
+	rendered := strings.HasPrefix(present.Conf, config.Header)
+	if rendered && present.Intact() || !rendered && !running {
+		return // unmodified, or a new data directory that has no generated files yet
 	}
-	i.reportRepair("written anew, because they were changed by hand or broken: " + strings.Join(changed, ", "))
+	i.reportRepair("rewrote manually edited or corrupt files: " + strings.Join(changed, ", "))
 }
 
-// ReadPlain reads a file in a folder that belongs to the user of PostgreSQL.
+// ReadRegularFile reads a file in a directory that the PostgreSQL OS user can write to. It rejects a symlink,
+// which could expose a file that only root may read, and special files such as pipes, which could block.
 func ReadPlain(path string) ([]byte, error) {
 	file, err := openRegularFile(path)
 	if err != nil {
@@ -236,32 +238,32 @@ func ReadPlain(path string) ([]byte, error) {
 	return io.ReadAll(file)
 }
 
-// openRegularFile opens one to be read: no link, through which that user would see what only root may read, and no pipe.
+// openRegularFile opens path for reading, with the checks described at ReadRegularFile.
 func openRegularFile(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(err, file.Close(), model.Errorf(model.CodeRefused, "%s is no plain file", path))
+		return nil, errors.Join(err, file.Close(), model.Errorf(model.CodeRefused, "%s is not a regular file", path))
 	}
 	return file, nil
 }
 
 func (i *Instance) reportRepair(what string) {
-	i.Log.Warn("the configuration was put right", "instance", i.Name, "what", what)
+	i.Log.Warn("repaired PostgreSQL configuration", "instance", i.Name, "action", what)
 	if i.Repaired != nil {
 		i.Repaired(what)
 	}
 }
 
-// CheckParameters has the server program read each parameter of a user, units and values of
-// enumerations included; a *model.Error for each that it refuses.
+// CheckParameters validates user parameters with the postgres binary, including units and enum values. It
+// returns a *model.Error for each rejected parameter.
 func (i *Instance) CheckParameters(ctx context.Context, params map[string]string) []error {
 	if len(params) == 0 {
 		return nil
 	}
-	dir, err := os.MkdirTemp("", "pgctl-parameters-") // files: whoever sees the processes sees their arguments
+	dir, err := os.MkdirTemp("", "pgctl-parameters-") // use a file: command-line arguments are visible to all users
 	if err == nil {
 		defer os.RemoveAll(dir)
 		err = i.mkdirOwned(dir)
@@ -290,11 +292,11 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 	return errs
 }
 
-// Reload tells the postmaster to read its files again.
+// Reload sends SIGHUP to the postmaster. It does not wait; see AwaitConfigLoaded.
 func (i *Instance) Reload(_ context.Context) error { return i.signal(sigReload) }
 
-// AwaitRead returns when the postmaster goes by the configuration that is in place: a session that begins
-// then shows its checksum, and every later one is let in or refused by its pg_hba.conf.
+// AwaitConfigLoaded waits until a new session shows the checksum of the installed configuration. All later
+// connections are then subject to the installed pg_hba.conf.
 func (i *Instance) AwaitRead(ctx context.Context) error {
 	conf, err := ReadPlain(i.file(confName))
 	if err != nil {
@@ -304,20 +306,20 @@ func (i *Instance) AwaitRead(ctx context.Context) error {
 	pid, _, _, _ := i.Processes.Find(i.PGData())
 	seen := fmt.Sprint(pid, " ", wanted)
 	if known := i.loadedConf.Load(); known != nil && *known == seen {
-		return nil // and no others were put in place since
+		return nil // already verified, and not rewritten since
 	}
 	err = i.wait(ctx, func() (bool, error) {
 		shown, err := i.Show(ctx, "pgctl.config")
 		return shown == wanted, err
 	})
 	if err != nil {
-		return fmt.Errorf("%s has not read its configuration: %w", i.Name, err)
+		return fmt.Errorf("%s has not loaded its configuration: %w", i.Name, err)
 	}
 	i.loadedConf.Store(&seen)
 	return nil
 }
 
-// HasRead says whether the server has read its settings since they were put in place.
+// ConfigLoaded reports whether PostgreSQL has loaded postgresql.conf since it was last modified.
 func (i *Instance) HasRead(ctx context.Context) (bool, error) {
 	info, err := os.Stat(i.file(confName))
 	if err != nil {
@@ -330,28 +332,30 @@ func (i *Instance) HasRead(ctx context.Context) (bool, error) {
 	return read, err
 }
 
-// PendingLower says whether one of config.NotLower waits for a restart with a lower value than it has:
-// on a leader only a restart in place lowers it, since its standbys keep what it had. One that is not in the file any more counts
-// as lower.
+// PendingLimitDecrease reports whether one of config.HotStandbyLimits awaits a restart with a lower value, or
+// was removed from the file. A primary must then restart in place: its standbys keep the higher value, so a
+// switchover would not lower it.
 func (i *Instance) PendingLower(ctx context.Context) (lower bool, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `select exists (select from pg_settings s
 			left join lateral (select setting from pg_file_settings f where f.name = s.name order by seqno desc limit 1) f on true
 			where s.pending_restart and s.name = any ($1)
-			and case when f.setting ~ '^[0-9]+$' then f.setting::bigint < s.setting::bigint else f.setting is null end)`, config.NotLower).Scan(&lower)
+			and case when f.setting ~ '^[0-9]+$' then f.setting::bigint < s.setting::bigint
+				else f.setting is null end)`, config.NotLower).Scan(&lower)
 	})
 	return lower, err
 }
 
-// PendingRestart are the settings whose new values wait for a restart. Not those for which the file says that the server is to
-// find a value: it puts that in the place of the file's, and would wait for ever.
+// PendingRestart returns the parameters whose new values require a restart. It omits auto-tuned parameters
+// (set to 0 or -1), which PostgreSQL overrides and would report as pending forever.
 func (i *Instance) PendingRestart(ctx context.Context) ([]string, error) {
-	return i.queryStrings(ctx, `select name from pg_settings s where pending_restart and not (source = 'override' and exists (
+	return i.queryStrings(ctx, `select name from pg_settings s
+		where pending_restart and not (source = 'override' and exists (
 		select from pg_file_settings f where f.name = s.name and f.setting in ('0', '-1'))) order by 1`)
 }
 
-// AuditSettings says what deviates from our files or weakens them: lines that the server could not
-// apply, guarded settings from elsewhere, and unsafe ones.
+// AuditSettings returns a message for each configuration line that PostgreSQL could not apply, each managed
+// parameter set from another file, and for fsync or full_page_writes being off.
 func (i *Instance) AuditSettings(ctx context.Context) ([]string, error) {
 	return i.queryStrings(ctx, fmt.Sprintf(`
 		select format('%%s line %%s is not applied: %%s', sourcefile, sourceline, error)

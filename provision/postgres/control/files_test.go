@@ -7,12 +7,13 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// TestFailoverSkipsConfigValidation: each check starts the server program, while nobody can write. What an instance goes
-// through when it closes, follows, leads and opens differs in settings of ours alone.
+// Validation runs the postgres binary and would prolong an outage, so the steps of a failover must change
+// only generatedSettings.
 func TestFailoverSkipsConfigValidation(t *testing.T) {
 	for major := config.OldestMajor; major <= config.NewestMajor; major++ {
 		s := config.Settings{
-			Major: major, Instance: "shop-1", Listen: "10.1.0.7", Port: 5432, SocketDir: "/run/pgctl", Archive: true, SyncNames: config.Nobody,
+			Major: major, Instance: "shop-1", Listen: "10.1.0.7", Port: 5432, SocketDir: "/run/pgctl",
+			Archive: true, SyncNames: config.Nobody,
 			Parameters: map[string]string{"max_wal_size": "9GB", "wal_level": "logical"}, CopySlots: true,
 		}
 		checked := ""
@@ -20,12 +21,14 @@ func TestFailoverSkipsConfigValidation(t *testing.T) {
 			func() {},
 			func() { s.ReplayNow = true },
 			func() {
-				s.PrimaryConninfo, s.PrimarySlot = config.Conninfo(config.Upstream{Host: "10.1.0.8", Port: 5432, Name: "pgctl.abcdefgh@3"}), "pgctl_abcdefgh"
+				s.PrimaryConninfo = config.Conninfo(config.Upstream{Host: "10.1.0.8", Port: 5432, Name: "pgctl.abcdefgh@3"})
+				s.PrimarySlot = "pgctl_abcdefgh"
 			},
 			func() { s.Open, s.ReplayNow, s.RestoreCommand = true, false, "pgctl wal get" },
 			func() { s.Open, s.PrimaryConninfo, s.PrimarySlot, s.RestoreCommand = false, "", "", "" },
 			func() {
-				s.Open, s.ArchiveCommand, s.SyncNames = true, "pgctl wal push", config.SyncNames(1, []string{model.Incarnation("abcdefgh").MemberName(3)})
+				s.Open, s.ArchiveCommand = true, "pgctl wal push"
+				s.SyncNames = config.SyncNames(1, []string{model.Incarnation("abcdefgh").MemberName(3)})
 			},
 		} {
 			change()
@@ -35,7 +38,7 @@ func TestFailoverSkipsConfigValidation(t *testing.T) {
 			}
 			rest := generatedSettings.ReplaceAllString(files.Conf, "")
 			if checked != "" && rest != checked {
-				t.Errorf("version %d, step %d is checked anew:\n%s\nafter\n%s", major, step, rest, checked)
+				t.Errorf("version %d, step %d needs validation:\n%s\nprevious:\n%s", major, step, rest, checked)
 			}
 			checked = rest
 		}

@@ -30,7 +30,7 @@ import (
 
 const password = `p:a\ss 'word`
 
-// versions are the installed ones, and those in PGCTL_TEST_POSTGRES.
+// versions returns the installed PostgreSQL versions and those in PGCTL_TEST_POSTGRES.
 func versions(t *testing.T) []model.PostgresVersion {
 	t.Helper()
 	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
@@ -41,7 +41,7 @@ func versions(t *testing.T) []model.PostgresVersion {
 	return all
 }
 
-// cluster makes instances that lie under one folder and trust one authority.
+// cluster creates instances that share a directory and a CA.
 type cluster struct {
 	t       *testing.T
 	ctx     context.Context
@@ -65,7 +65,7 @@ func newCluster(t *testing.T, version model.PostgresVersion) *cluster {
 	return &cluster{t: t, ctx: ctx, version: version, dir: dir, secrets: certificates(t)}
 }
 
-// fastTempDir is one in memory if there is room, since most of the time would go into fsync.
+// fastTempDir returns /dev/shm if it has enough space, to avoid the cost of fsync, and "" otherwise.
 func fastTempDir() string {
 	const memory, room = "/dev/shm", 4 << 30
 	var fs syscall.Statfs_t
@@ -102,7 +102,7 @@ func certificates(t *testing.T) control.Secrets {
 	}
 }
 
-// node is an instance and the settings it is to run with.
+// node is an instance with its desired settings.
 type node struct {
 	*control.Instance
 	c    *cluster
@@ -111,7 +111,7 @@ type node struct {
 
 func (c *cluster) options(n int) control.Options {
 	return control.Options{
-		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop", Incarnation: model.Incarnation(fmt.Sprintf("life000%d", n)),
+		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop", Incarnation: model.Incarnation(fmt.Sprintf("inst000%d", n)),
 		Version: c.version, SocketDir: filepath.Join(c.dir, fmt.Sprint(n)), Port: freePort(c.t),
 		Processes: process.Local{}, Log: slog.New(slog.DiscardHandler),
 	}
@@ -172,7 +172,7 @@ func (n *node) files() config.Files {
 	return f
 }
 
-// apply renders the settings, puts them in place and has them read.
+// apply installs the settings and, if the instance is running, waits until they are loaded.
 func (n *node) apply() {
 	n.c.t.Helper()
 	f := n.files()
@@ -182,10 +182,10 @@ func (n *node) apply() {
 		return
 	}
 	n.must(n.Reload(n.c.ctx))
-	n.until("its configuration in force", func(o control.Observation) bool { return o.Config == f.Checksum() })
+	n.until("load its configuration", func(o control.Observation) bool { return o.Config == f.Checksum() })
 }
 
-// until observes until something holds.
+// until polls Observe until the condition holds.
 func (n *node) until(what string, holds func(control.Observation) bool) control.Observation {
 	n.c.t.Helper()
 	var o control.Observation
@@ -196,7 +196,7 @@ func (n *node) until(what string, holds func(control.Observation) bool) control.
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	n.c.t.Fatalf("%s never came to %s: %+v, %v", n.Name, what, o, err)
+	n.c.t.Fatalf("timed out waiting for %s to %s: %+v, %v", n.Name, what, o, err)
 	return o
 }
 
@@ -205,14 +205,14 @@ func running(o control.Observation) bool { return o.State == control.Running }
 func (n *node) start() control.Observation {
 	n.c.t.Helper()
 	n.must(n.Start(n.c.ctx))
-	o := n.until("take sessions", running)
+	o := n.until("accept connections", running)
 	if o.Stray {
-		n.c.t.Errorf("%s passes for a server that somebody else started", n.Name)
+		n.c.t.Errorf("%s is reported as started externally", n.Name)
 	}
 	return o
 }
 
-// startPrimary makes n a new primary, closed, at which commits wait for nobody.
+// startPrimary initializes and starts n as a closed, asynchronous primary.
 func (c *cluster) startPrimary(n *node) {
 	c.t.Helper()
 	n.must(n.Init(c.ctx, nil))
@@ -230,14 +230,14 @@ func (c *cluster) startPrimary(n *node) {
 	}
 }
 
-// follow makes n stream from the leader under its member's name.
+// follow makes n stream from primary under its member name.
 func (n *node) follow(primary *node, e model.Epoch) {
 	n.conf.PrimaryConninfo = config.Conninfo(n.Upstream("127.0.0.1", primary.Port, n.Incarnation.MemberName(e)))
 	n.conf.PrimarySlot = n.Incarnation.Slot()
 	n.apply()
 }
 
-// standby is a copy of the leader that streams from it.
+// standby clones primary and waits until the clone is streaming.
 func (c *cluster) standby(number int, primary *node, e model.Epoch) *node {
 	c.t.Helper()
 	n := c.node(number)
@@ -254,7 +254,7 @@ func (c *cluster) standby(number int, primary *node, e model.Epoch) *node {
 	return n
 }
 
-// sql runs a statement in a session of the agent that commits as users' do.
+// sql runs a statement as the agent with synchronous_commit on.
 func (n *node) sql(ctx context.Context, statement string) error {
 	conn, err := n.Connect(ctx, "postgres")
 	if err != nil {

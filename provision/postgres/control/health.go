@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// Checkpoint runs CHECKPOINT, for as long as the context allows.
+// Checkpoint runs CHECKPOINT with no timeout other than ctx.
 func (i *Instance) Checkpoint(ctx context.Context) error {
 	return i.newSession(ctx, map[string]string{"statement_timeout": "0"}, func(ctx context.Context, c *pgx.Conn) error {
 		_, err := c.Exec(ctx, "checkpoint")
@@ -25,19 +25,20 @@ func (i *Instance) Checkpoint(ctx context.Context) error {
 	})
 }
 
-// walSwitchThreshold is how many bytes a segment must hold for a new one to be begun before a switchover. The rest of it is
-// filled up and sent to every standby, and commits wait behind that.
+// walSwitchThreshold is the number of bytes in the current segment above which PrepareStop switches to a new
+// one. A switch has a cost: the padding is sent to every standby, and commits queue behind it.
 const walSwitchThreshold = 512 << 10
 
-// PrepareStop makes a stop, and what the next leader has to do after it, short: a checkpoint, and a new segment of
-// WAL, of which a promotion's followers stream all that there is once more. It returns when the standbys that
-// stream have the old one, or half a second later.
+// PrepareStop shortens an upcoming switchover. It switches to a new WAL segment, because standbys stream the
+// current segment again after a promotion, and runs a checkpoint. It then waits up to 500 ms for the
+// streaming standbys to flush the old segment.
 func (i *Instance) PrepareStop(ctx context.Context) error {
 	var text string
-	err := i.exec(ctx, writeSQL) // or nothing would be switched, and there would be no end to wait for
+	err := i.exec(ctx, writeSQL) // pg_switch_wal does nothing without new WAL
 	if err == nil {
 		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-			const sql = "select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_flush_lsn()) where file_offset > $1"
+			const sql = `select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_flush_lsn())
+				where file_offset > $1`
 			if _, err := c.Exec(ctx, sql, walSwitchThreshold); err != nil {
 				return err
 			}
@@ -71,9 +72,9 @@ func (i *Instance) PrepareStop(ctx context.Context) error {
 	return err
 }
 
-// HealthProbe asks for signs of life on paths of its own: a new session, where that has no answer soon a replication
-// connection, and a small write with fsync beside the data directory, all within a second. Sessions that wait for a
-// lock on a catalog are life too.
+// HealthProbe checks liveness with concurrent probes that time out after one second: a new session, a
+// replication connection if that session fails or is slow, and a synced write next to the data directory. An
+// instance whose new sessions are blocked by a catalog lock counts as alive.
 func (i *Instance) HealthProbe(parent context.Context) Health {
 	ctx, cancel := context.WithTimeout(parent, queryTimeout)
 	defer cancel()
@@ -119,23 +120,23 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 	return h
 }
 
-// catalogLocked says whether somebody waits for a lock on a catalog, as every new session does while pg_authid is
-// locked. The agent's own session is older, and can tell.
+// catalogLocked reports whether any process waits for a lock on a system catalog, as every new session does
+// while pg_authid is locked. It uses the agent's established session, which is not blocked.
 func (i *Instance) catalogLocked(ctx context.Context) (locked bool) {
-	const firstNormalOID = 16384 // object identifiers below are the catalogs'
+	const firstNormalOID = 16384 // FirstNormalObjectId; system catalogs have lower OIDs
 	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, "select exists (select from pg_locks where not granted and relation < $1)", firstNormalOID).Scan(&locked)
 	})
 	return err == nil && locked
 }
 
-// responded says whether there was an answer: success, or an error of the server itself.
+// responded reports whether err is nil or came from PostgreSQL itself. It passes err through.
 func responded(err error) (bool, error) {
 	_, isPgErr := asPgError(err)
 	return err == nil || isPgErr, err
 }
 
-// probeReplication asks over a replication connection, which needs no database and takes no locks.
+// probeReplication runs IDENTIFY_SYSTEM on a new replication connection, which needs no database.
 func (i *Instance) probeReplication(ctx context.Context) error {
 	conn, err := i.dial(ctx, "", map[string]string{"replication": "true", "application_name": "pgctl-probe"})
 	if err != nil {
@@ -145,7 +146,8 @@ func (i *Instance) probeReplication(ctx context.Context) error {
 	return errors.Join(err, closeConn(conn))
 }
 
-// localConfig is read once: pgx looks for files of the user each time, and health is proven every second.
+// localConfig is parsed once, because pgx searches the user's files on every parse and probes run every
+// second.
 var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
 	return pgx.ParseConfig("sslmode=disable passfile=/dev/null")
 })
@@ -154,35 +156,35 @@ var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
 func (i *Instance) dial(ctx context.Context, database string, settings map[string]string) (*pgx.Conn, error) {
 	cfg, err := localConfig()
 	if err != nil {
-		return nil, fmt.Errorf("session of %s: %w", i.Name, err)
+		return nil, fmt.Errorf("configure connection to %s: %w", i.Name, err)
 	}
 	cfg = cfg.Copy()
 	cfg.Host, cfg.Port, cfg.Database = i.SocketDir, uint16(i.Port), database
 	cfg.User, cfg.Password, cfg.Fallbacks = config.AgentRole, "", nil
 	cfg.RuntimeParams = settings
-	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // a WAL sender knows no other
+	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
 	return pgx.ConnectConfig(ctx, cfg)
 }
 
-// dialUpstream connects to another instance as the replication role, in database postgres. With replication "database" that is a
-// session of a WAL sender.
+// dialUpstream connects to database postgres on another instance as the replication role. If replication is
+// "database", the session is served by a WAL sender.
 func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*pgx.Conn, error) {
 	cfg, err := pgx.ParseConfig(config.Conninfo(u))
 	if err != nil {
-		return nil, fmt.Errorf("connection to %s: %w", u.Host, err)
+		return nil, fmt.Errorf("configure connection to %s: %w", u.Host, err)
 	}
-	maps.DeleteFunc(cfg.RuntimeParams, func(name, _ string) bool { // what only libpq knows
+	maps.DeleteFunc(cfg.RuntimeParams, func(name, _ string) bool { // drop libpq options unknown to pgx
 		return name != "application_name" && name != "options"
 	})
-	cfg.RuntimeParams["search_path"] = "pg_catalog" // whoever owns the database could have its own functions called
+	cfg.RuntimeParams["search_path"] = "pg_catalog" // keeps the database owner from shadowing functions
 	if replication != "" {
 		cfg.RuntimeParams["replication"], cfg.DefaultQueryExecMode = replication, pgx.QueryExecModeSimpleProtocol
 	}
 	return pgx.ConnectConfig(ctx, cfg)
 }
 
-// probeDisk writes and syncs a small file. A disk that hangs keeps the goroutine; there is never more
-// than one, and the next probe waits for it instead of starting another.
+// probeDisk writes and syncs a small file and checks free space. A hung disk blocks the goroutine, so later
+// probes wait for that one instead of starting another.
 func (i *Instance) probeDisk(ctx context.Context) error {
 	i.probeMu.Lock()
 	defer i.probeMu.Unlock()
@@ -203,15 +205,15 @@ func (i *Instance) probeDisk(ctx context.Context) error {
 	}
 }
 
-// A server that needs the next segment of its log and gets none ends at once, so a disk without room for one is full. It
-// is so until there is more: one at the border would be taken for full again and again.
+// PostgreSQL panics if it cannot create a WAL segment, so a disk counts as full below lowSpace bytes. To
+// avoid flapping, it stays full until recoveredSpace bytes are free.
 const (
 	lowSpace       = 16 << 20
 	recoveredSpace = 4 * lowSpace
 )
 
-// checkFreeSpace is syscall.ENOSPC when a folder's file system has less than that left for an ordinary user: root, as whom the
-// daemon may run, can write to what is reserved when a server no longer can.
+// checkFreeSpace returns syscall.ENOSPC if the file system of dir counts as full. A test write is not enough:
+// the daemon may run as root and use reserved blocks that PostgreSQL cannot.
 func checkFreeSpace(dir string, wasFull bool) error {
 	minimum := uint64(lowSpace)
 	if wasFull {
@@ -219,16 +221,16 @@ func checkFreeSpace(dir string, wasFull bool) error {
 	}
 	free, err := freeSpace(dir)
 	if err == nil && free < minimum {
-		err = fmt.Errorf("%d MB are left: %w", free>>20, syscall.ENOSPC)
+		err = fmt.Errorf("only %d MB free: %w", free>>20, syscall.ENOSPC)
 	}
 	return err
 }
 
-// Room is how many bytes the server can still write to its disk; math.MaxUint64 where the file system does not say.
+// FreeSpace returns the bytes available to PostgreSQL on its disk, or math.MaxUint64 if unknown.
 func (i *Instance) Room() (uint64, error) { return freeSpace(i.Dir()) }
 
-// freeSpace is how many bytes an ordinary user can still write to a folder's file system: no end where that does not say, as some
-// in a network.
+// freeSpace returns the bytes available to unprivileged users on the file system of dir, or math.MaxUint64 if
+// it reports no size, as some network file systems do.
 func freeSpace(dir string) (uint64, error) {
 	var disk syscall.Statfs_t
 	if err := syscall.Statfs(dir, &disk); err != nil || disk.Blocks == 0 {
@@ -237,8 +239,7 @@ func freeSpace(dir string) (uint64, error) {
 	return disk.Bavail * uint64(disk.Bsize), nil
 }
 
-// writeProbeFile replaces a file by a new one of the size of a page, so that a full disk shows: what is written
-// over again needs no room.
+// writeProbeFile replaces path with a new one-page file. Overwriting in place would succeed on a full disk.
 func writeProbeFile(path string) error {
 	const page = 8192
 	next := path + ".new"

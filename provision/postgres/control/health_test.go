@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A probe that only writes over what it wrote before finds room on a full disk.
+// The probe must allocate new blocks, since overwriting succeeds on a full disk.
 func TestProbeDetectsFullDisk(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
@@ -40,12 +40,11 @@ func TestProbeDetectsFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := writeProbeFile(probe); err != nil {
-		t.Errorf("with room again: %v", err)
+		t.Errorf("after freeing space: %v", err)
 	}
 }
 
-// A server ends when there is no room for the next segment of its log, while smaller files still fit; and root, as whom a
-// daemon may run, has room when nobody else has.
+// A disk counts as full once a WAL segment no longer fits, and until well more than that is free.
 func TestCheckFreeSpace(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
@@ -65,11 +64,12 @@ func TestCheckFreeSpace(t *testing.T) {
 		wasFull, full bool
 	}{{100, false, false}, {30, false, false}, {10, false, true}, {30, true, true}, {70, true, false}} {
 		_ = os.Remove(filler)
-		if f, err := os.Create(filler); err != nil || syscall.Fallocate(int(f.Fd()), 0, 0, max(1, 100-c.left)<<20) != nil || f.Close() != nil {
+		f, err := os.Create(filler)
+		if err != nil || syscall.Fallocate(int(f.Fd()), 0, 0, max(1, 100-c.left)<<20) != nil || f.Close() != nil {
 			t.Fatal("the file system cannot be filled", err)
 		}
 		if err := checkFreeSpace(dir, c.wasFull); errors.Is(err, syscall.ENOSPC) != c.full {
-			t.Errorf("%d MB are left, it was full before: %v: %v", c.left, c.wasFull, err)
+			t.Errorf("%d MB free, wasFull %v: got %v", c.left, c.wasFull, err)
 		}
 	}
 }

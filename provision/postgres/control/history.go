@@ -17,15 +17,15 @@ var (
 	segmentPattern = regexp.MustCompile(`^([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})(\.partial)?$`)
 )
 
-// History is the ancestry of a timeline as its history file in pg_wal says; empty for the first
-// timeline and for a placeholder. CodeNotFound when the file is not there.
+// History parses the history file of timeline t. The result is empty for timeline 1 and for a placeholder
+// file. It returns model.CodeNotFound if the file is missing.
 func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
 	if t <= 1 {
 		return nil, nil
 	}
 	text, err := ReadPlain(i.historyFile(t))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, model.Errorf(model.CodeNotFound, "%s has no history of timeline %d", i.Name, t)
+		return nil, model.Errorf(model.CodeNotFound, "%s has no history file for timeline %d", i.Name, t)
 	}
 	if err != nil {
 		return nil, err
@@ -37,26 +37,26 @@ func (i *Instance) historyFile(t model.Timeline) string {
 	return filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X.history", uint32(t)))
 }
 
-// writePlaceholders fills the numbers between two timelines with empty history files, so that a promotion takes the
-// last one.
+// writePlaceholders creates empty history files for the timelines strictly between from and to. Promotion
+// picks the first timeline without a history file (fact P3), which is then to.
 func (i *Instance) writePlaceholders(from, to model.Timeline) error {
 	if exists(i.historyFile(to)) {
-		return model.Errorf(model.CodeConflict, "%s knows timeline %d already", i.Name, to).
-			WithHint("order a higher timeline")
+		return model.Errorf(model.CodeConflict, "%s already has a history file for timeline %d", i.Name, to).
+			WithHint("promote to a higher timeline")
 	}
 	for t := from + 1; t < to; t++ {
 		if exists(i.historyFile(t)) {
 			continue
 		}
 		if _, err := i.write(i.historyFile(t), nil); err != nil {
-			return fmt.Errorf("placeholder for timeline %d: %w", t, err)
+			return fmt.Errorf("write placeholder history file for timeline %d: %w", t, err)
 		}
 	}
 	return nil
 }
 
-// removeHistoriesAbove removes the history files of timelines above t: a standby that is started with
-// them hangs without a word.
+// removeHistoriesAbove removes the history files of timelines above t. A standby started with them hangs
+// silently.
 func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
@@ -68,14 +68,14 @@ func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 			if err := remove(filepath.Join(i.PGData(), "pg_wal", e.Name())); err != nil {
 				return err
 			}
-			i.Log.Info("history file above the data's timeline removed", "instance", i.Name, "file", e.Name())
+			i.Log.Info("removed history file of a future timeline", "instance", i.Name, "file", e.Name())
 		}
 	}
 	return nil
 }
 
-// highestTimeline is the highest timeline of which a segment lies in pg_wal; with a segment number, of
-// which that segment does. 0 when there is none.
+// highestTimeline returns the highest timeline among the segments in pg_wal whose number satisfies covers, or
+// 0 if there are none.
 func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Timeline, error) {
 	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
@@ -90,8 +90,7 @@ func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Ti
 	return highest, nil
 }
 
-// KeptLog is from where to where pg_wal has the log at most; 0 when that cannot be said. Segments that were made ready for
-// later count.
+// WALRange returns outer bounds of the WAL in pg_wal, including preallocated segments, or zeros if unknown.
 func (i *Instance) KeptLog() (from, to model.LSN) {
 	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
@@ -100,7 +99,7 @@ func (i *Instance) KeptLog() (from, to model.LSN) {
 	for _, e := range entries {
 		m := segmentPattern.FindStringSubmatch(e.Name())
 		info, err := e.Info()
-		if m == nil || m[4] != "" || err != nil { // no segment, or recycled meanwhile
+		if m == nil || m[4] != "" || err != nil { // not a complete segment, or recycled concurrently
 			continue
 		}
 		at := model.LSN(parseHex(m[2])<<32 + parseHex(m[3])*uint64(info.Size()))
@@ -111,7 +110,8 @@ func (i *Instance) KeptLog() (from, to model.LSN) {
 	return from, to
 }
 
-// receivedTimeline is the timeline that the byte before an LSN was received on.
+// receivedTimeline returns the timeline on which the byte before end was received. segment is the segment
+// size.
 func (i *Instance) receivedTimeline(end model.LSN, segment uint64) (model.Timeline, error) {
 	if segment == 0 || end == 0 {
 		return 0, nil
@@ -122,7 +122,7 @@ func (i *Instance) receivedTimeline(end model.LSN, segment uint64) (model.Timeli
 	})
 }
 
-// parseHex reads what a pattern has matched as at most eight hexadecimal digits.
+// parseHex parses up to eight already validated hexadecimal digits.
 func parseHex(s string) uint64 {
 	n, err := strconv.ParseUint(s, 16, 32)
 	if err != nil {

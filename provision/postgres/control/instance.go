@@ -1,6 +1,8 @@
-// Package control is the hands on one local PostgreSQL instance: it makes, starts, stops, promotes,
-// rewinds and observes it. Every method does one thing and is safe to repeat; what should be done is
-// decided elsewhere. No method hangs longer than its context allows, whatever the server does.
+// Package control operates one local PostgreSQL instance: it creates, starts, stops, promotes, rewinds and
+// observes it. Callers decide what to do; the operations here are safe to retry, and honor their context even
+// if PostgreSQL hangs.
+//
+// "Fact P1" to "fact P12" refer to PostgreSQL behavior demonstrated in package facts.
 package control
 
 import (
@@ -20,91 +22,97 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// Processes are the hands on the processes of this machine: process.Local, or the daemon's own where systemd starts
-// servers. A process is named by its pid and by when it started, so that a reused pid is never signalled.
+// Processes manages operating system processes, either directly (process.Local) or through systemd. A process
+// is identified by its PID and start time, so a reused PID is never signaled. Except in Start, dir is a data
+// directory.
 type Processes interface {
-	// Start starts a program that outlives the daemon, with its output appended to the log. 0 is what has ended already.
-	Start(ctx context.Context, path string, args, env []string, dir, log string, as *syscall.Credential) (pid int, started uint64, err error)
-	// Find finds the postmaster of a data directory and the status in its pid file.
+	// Start starts a process that outlives the daemon, appending its output to the file log. The PID is 0 if
+	// the process has already exited.
+	Start(
+		ctx context.Context, path string, args, env []string, dir, log string, as *syscall.Credential,
+	) (pid int, started uint64, err error)
+	// Find returns the postmaster of dir and the status line of postmaster.pid.
 	Find(dir string) (pid int, started uint64, status string, running bool)
+	// Alive reports whether the process is still running.
 	Alive(pid int, started uint64) bool
-	// Signal is os.ErrProcessDone when the process is gone.
+	// Signal sends sig to the process. It returns os.ErrProcessDone if the process has exited.
 	Signal(pid int, started uint64, sig syscall.Signal) error
-	// Environment is what a process was started with; nil when that is not known.
+	// Environment returns the initial environment of a process, or nil if it cannot be read.
 	Environment(pid int) []string
-	// Frozen says whether the directory's postmaster was stopped by a signal.
+	// Frozen reports whether the postmaster is suspended, as by SIGSTOP.
 	Frozen(dir string) bool
-	// EndArriving asks sessions in the making to end, those that the server's views do not show yet, and
-	// returns them: pid and when it was started.
+	// EndArriving signals backends that are still connecting, and so are not in pg_stat_activity, to exit. It
+	// returns their start times by PID.
 	EndArriving(dir string) map[int]uint64
-	// EndReceiver asks the WAL receiver to end, and returns it likewise.
+	// EndReceiver signals the WAL receiver to exit and returns its start time by PID.
 	EndReceiver(dir string) map[int]uint64
-	// Recovering is the segment that a startup process has read last or waits for, how much it has worked, and whether there
-	// is a WAL receiver that brings nothing yet; empty while one brings it more.
+	// Recovering returns the segment that the startup process last read or waits for, its CPU time in clock
+	// ticks, and whether a WAL receiver exists that is not streaming yet. segment is empty while WAL is
+	// streaming.
 	Recovering(dir string) (segment string, ticks uint64, hasReceiver bool)
-	// EndArchiver asks the archiver to end, and the command that it runs.
+	// EndArchiver signals the archiver and its archive_command to exit.
 	EndArchiver(dir string)
-	// AwaitEnd waits for the end of a process; false when that is not possible here, or the context ended.
+	// AwaitEnd waits for a process to exit. It returns false if waiting is unsupported or ctx is done.
 	AwaitEnd(ctx context.Context, pid int, started uint64) bool
-	// Progress moves with what a recovery or a rewind in the directory reads and writes.
+	// Progress returns an I/O counter that changes while recovery or pg_rewind makes progress in dir.
 	Progress(dir string) (bytes uint64)
-	// KillAll kills what works in the directory until nothing is seen.
+	// KillAll kills the processes working in dir until none remain.
 	KillAll(ctx context.Context, dir string) error
 }
 
-// Options says which instance, and where it lives.
+// Options identifies an instance and its location.
 type Options struct {
-	Data        string // the daemon's data folder; the instance is in Data/instances/Name/Life
+	Data        string // storage root; the instance is in Data/instances/Name/Incarnation
 	Name        string
 	Cluster     string
 	Incarnation model.Incarnation
 	Version     model.PostgresVersion
-	SocketDir   string // of the Unix socket; short, since the kernel allows 107 bytes for the whole path
+	SocketDir   string // Unix socket directory; the socket path is limited to 107 bytes
 	Port        int
-	OSUser      string // who runs Postgres when the daemon is root; "postgres" when empty
+	OSUser      string // runs PostgreSQL if the daemon is root; defaults to "postgres"
 	Processes   Processes
-	Repaired    func(what string) // told what was put right in our files; may be nil, must not block
+	Repaired    func(what string) // called for each configuration repair; may be nil, must not block
 	Log         *slog.Logger
 }
 
-// Instance is one PostgreSQL instance of this host. Its methods may be called from several goroutines.
+// Instance is a PostgreSQL instance on this host. It is safe for concurrent use.
 type Instance struct {
 	Options
-	uid, gid   int                 // of the files and processes
-	credential *syscall.Credential // whom programs run as; nil without a switch
+	uid, gid   int                 // owner of files and processes
+	credential *syscall.Credential // for child processes; nil to keep the daemon's user
 
-	connLock chan struct{} // holds one token: the right to use conn
-	conn     *pgx.Conn     // the agent's own session, kept open between observations
+	connLock chan struct{} // holds one token; receive it to use conn
+	conn     *pgx.Conn     // the agent's persistent session
 
-	prepared *pgx.Conn // the session that observeSQL was prepared in; guarded by turn
-	systemID string    // the identifier that it gave
+	prepared *pgx.Conn // session in which observeSQL is prepared; guarded by connLock
+	systemID string    // system identifier reported by that session
 
-	validConf atomic.Pointer[string] // the configuration that the server program accepted last, without ours
+	validConf atomic.Pointer[string] // last validated postgresql.conf, without generatedSettings
 
-	loadedConf atomic.Pointer[string] // the postmaster and the checksum of the configuration that it was seen to go by; nil: not known
+	loadedConf atomic.Pointer[string] // "PID checksum" last verified by AwaitConfigLoaded; nil if unknown
 
-	noSpace       atomic.Pointer[spaceFailure] // nil: no copy was tried in vain
-	skipChecksums atomic.Bool                  // what was copied last had wrong checksums
+	noSpace       atomic.Pointer[spaceFailure] // set after a base backup ran out of space
+	skipChecksums atomic.Bool                  // set after a base backup failed checksum verification
 
-	diskProbe chan error // the outstanding write of HealthProbe, if any; guarded by probing
-	diskFull  bool       // that write, when there was one last, found the disk full
+	diskProbe chan error // result of the disk probe in flight, if any; guarded by probeMu
+	diskFull  bool       // the last disk probe found the disk full; guarded by probeMu
 	probeMu   sync.Mutex
 }
 
-// maxSocketPath is sun_path of the kernel without its final zero.
+// maxSocketPath is the size of sun_path without the terminating NUL.
 const maxSocketPath = 107
 
-// New names an instance; nothing is touched. It fails for an invalid life, an OS user that does not
-// exist and a socket path that is too long.
+// New returns a handle for an instance without touching its files. It fails if the incarnation is invalid,
+// the OS user does not exist, or the socket path is too long.
 func New(o Options) (*Instance, error) {
 	if !o.Incarnation.Valid() {
-		return nil, model.Errorf(model.CodeInvalid, "%q is not a life", o.Incarnation)
+		return nil, model.Errorf(model.CodeInvalid, "invalid incarnation %q", o.Incarnation)
 	}
 	i := &Instance{Options: o, connLock: make(chan struct{}, 1)}
 	i.connLock <- struct{}{}
 	if path := i.socketPath(); len(path) > maxSocketPath {
-		return nil, model.Errorf(model.CodeInvalid, "the socket path %s has %d bytes; the system allows %d",
-			path, len(path), maxSocketPath).WithHint("choose a shorter socket folder")
+		return nil, model.Errorf(model.CodeInvalid, "socket path %s is too long: %d bytes, maximum %d",
+			path, len(path), maxSocketPath).WithHint("choose a shorter socket directory")
 	}
 	if err := i.setUser(); err != nil {
 		return nil, err
@@ -122,18 +130,18 @@ func (i *Instance) setUser() error {
 	}
 	u, err := user.Lookup(i.OSUser)
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "there is no OS user %q to run Postgres as", i.OSUser).
-			WithHint("install PostgreSQL's package, or name another user")
+		return model.Errorf(model.CodeInvalid, "cannot run PostgreSQL: OS user %q does not exist", i.OSUser).
+			WithHint("install the PostgreSQL package, or configure another user")
 	}
 	groups, err := u.GroupIds()
 	if err != nil {
-		return fmt.Errorf("groups of OS user %s: %w", i.OSUser, err)
+		return fmt.Errorf("look up groups of OS user %s: %w", i.OSUser, err)
 	}
 	ids := make([]uint32, len(groups)+2)
 	for n, text := range append([]string{u.Uid, u.Gid}, groups...) {
 		id, err := strconv.ParseUint(text, 10, 32)
 		if err != nil {
-			return fmt.Errorf("ids of OS user %s: %w", i.OSUser, err)
+			return fmt.Errorf("parse IDs of OS user %s: %w", i.OSUser, err)
 		}
 		ids[n] = uint32(id)
 	}
@@ -142,21 +150,21 @@ func (i *Instance) setUser() error {
 	return nil
 }
 
-// Dir is the instance's own folder, one per life.
+// Dir returns the directory of this incarnation, which holds the data directory, logs and state files.
 func (i *Instance) Dir() string {
 	return filepath.Join(i.Data, "instances", i.Name, string(i.Incarnation))
 }
 
-// PGData is the data directory.
+// PGData returns the data directory.
 func (i *Instance) PGData() string { return filepath.Join(i.Dir(), "pgdata") }
 
-// Passfile is where the instance's replication password lies.
+// Passfile returns the path of the libpq password file for the replication role.
 func (i *Instance) Passfile() string { return filepath.Join(i.Dir(), "passfile") }
 
-// ServerLog is the file that Postgres writes its messages to.
+// ServerLog returns the path of the PostgreSQL log.
 func (i *Instance) ServerLog() string { return filepath.Join(i.Dir(), "log", "postgresql.log") }
 
-// TLS says where the instance's certificate, key and authority lie.
+// TLS returns the paths of the instance's TLS files.
 func (i *Instance) TLS() config.TLS {
 	dir := filepath.Join(i.Dir(), "tls")
 	return config.TLS{
@@ -172,7 +180,8 @@ func (i *Instance) socketPath() string {
 
 func (i *Instance) stagingDir() string { return i.PGData() + ".new" }
 
-// Upstream is a source to stream from, copy or rewind, with the instance's own credentials.
+// Upstream returns the parameters for connecting to host and port with this instance's credentials and the
+// given application_name.
 func (i *Instance) Upstream(host string, port int, name string) config.Upstream {
 	return config.Upstream{Host: host, Port: port, Name: name, Passfile: i.Passfile(), CA: i.TLS().CA}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// testRewindKilled: pg_rewind is killed while it writes into the data directory of a, which nobody can use any more. That is
-// known from then on, also to an agent that was killed together with it.
+// testRewindKilled kills pg_rewind while it modifies a's data directory. That and every later Rewind must
+// demand a new base backup.
 func testRewindKilled(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
@@ -27,29 +27,29 @@ func testRewindKilled(t *testing.T, a, b *node) {
 		begun.Store(true)
 		return nil
 	}
-	const limit = 4 << 20 // more than the list of files, less than the first segment of the log
+	const limit = 4 << 20 // more than the file list, less than one WAL segment
 	port, before, stuck := stallingProxy(t, b.Port, &begun, limit)
 	done := make(chan error, 1)
 	go func() { done <- a.Rewind(ctx, a.Upstream("127.0.0.1", port, ""), a.files(), onStart) }()
 	select {
 	case <-stuck:
 	case err := <-done:
-		t.Fatalf("it was over before it could be killed: %v", err)
+		t.Fatalf("rewind finished before it could be killed: %v", err)
 	}
 	if n := before.Load(); n > limit {
-		t.Errorf("%d bytes came before it began: the log, too", n)
+		t.Errorf("dry run fetched %d bytes, want only the file list", n)
 	}
 	a.must(a.KillAll(ctx))
 	if err := <-done; !errors.Is(err, control.ErrCopyNeeded) {
 		t.Errorf("killed: %v", err)
 	}
 	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", b.Port, ""), a.files(), onStart); !errors.Is(err, control.ErrCopyNeeded) {
-		t.Errorf("once more: %v", err)
+		t.Errorf("second Rewind = %v", err)
 	}
 }
 
-// stallingProxy gives a port behind which another one is. Once begun, only so many bytes come back from there; then stuck is
-// closed, and nothing comes any more. How many came before is counted.
+// stallingProxy forwards connections to port and returns its own port. Once begun is set, it passes limit
+// more response bytes, then stalls and closes stuck. before counts the response bytes until begun is set.
 func stallingProxy(t *testing.T, port int, begun *atomic.Bool, limit int) (own int, before *atomic.Int64, stuck chan struct{}) {
 	t.Helper()
 	before = new(atomic.Int64)

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	maxLogSize = 64 << 20 // bytes of a server's log, from which on it begins anew
-	logBlock   = 64 << 10 // a file loses whole blocks of its file system, none of which are larger
+	maxLogSize = 64 << 20 // bytes at which a log is rotated
+	logBlock   = 64 << 10 // multiple of any file system block size, as FALLOC_FL_COLLAPSE_RANGE requires
 )
 
-// TurnLogs keeps a server's logs, of each format, from filling the disk: a large one moves to a file beside it, in place of
-// the one before. The server cannot be told of another file, so its own gets shorter. Where the file system cannot take away
-// the beginning only, what the server says in the moment after the copy is lost.
+// RotateLogs moves the contents of each PostgreSQL log (text, CSV, JSON) of 64 MB or more to NAME.1,
+// replacing that file. PostgreSQL cannot reopen its stderr, so the log is copied and then shortened in place.
+// If the file system cannot collapse a range, the log is truncated and its last messages are lost.
 func (i *Instance) TurnLogs() error {
 	var errs []error
 	for _, format := range []string{".log", ".csv", ".json"} {
@@ -52,7 +52,7 @@ func (i *Instance) rotateLog(path string) error {
 	_, err = io.CopyN(to, from, size)
 	err = errors.Join(err, to.Chown(i.uid, i.gid), to.Close())
 	if err != nil {
-		return errors.Join(fmt.Errorf("keep the log of %s: %w", i.Name, err), os.Remove(rotated))
+		return errors.Join(fmt.Errorf("rotate log of %s: %w", i.Name, err), os.Remove(rotated))
 	}
 	if unix.Fallocate(int(from.Fd()), unix.FALLOC_FL_COLLAPSE_RANGE, 0, size) == nil {
 		return nil

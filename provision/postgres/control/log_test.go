@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestRotateLogs: a server's log does not fill the disk, and what it says afterwards is in the same file. In a temporary
-// folder in memory the whole log is emptied, on a disk only what was copied.
+// Rotation bounds the log size, and the writer's descriptor stays valid. On tmpfs the log is truncated; on a
+// disk only the copied part is removed.
 func TestRotateLogs(t *testing.T) {
 	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}, uid: os.Getuid(), gid: os.Getgid()}
 	if err := os.MkdirAll(filepath.Dir(i.ServerLog()), 0o755); err != nil {
@@ -43,7 +43,7 @@ func TestRotateLogs(t *testing.T) {
 		}
 	}
 	if found := logFiles(t, i); len(found) != 2 {
-		t.Errorf("there are %v", found)
+		t.Errorf("log files = %v, want 2", found)
 	}
 }
 

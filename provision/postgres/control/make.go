@@ -23,8 +23,9 @@ var initOptions = []string{
 	"locale-provider", "icu-locale", "icu-rules", "builtin-locale", "text-search-config", "wal-segsize",
 }
 
-// Init makes the data directory with initdb, with checksums and AgentRole as the superuser; nothing
-// when it exists. What a crash left halfway is made anew.
+// Init creates the data directory with initdb, with data checksums and config.AgentRole as superuser. It does
+// nothing if the directory exists, and discards the remains of an interrupted attempt. options holds initdb's
+// long options without the leading dashes.
 func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	args := []string{
 		"-D", i.stagingDir(), "-U", config.AgentRole, "--data-checksums",
@@ -32,8 +33,8 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		if !slices.Contains(initOptions, name) {
-			return model.Errorf(model.CodeInvalid, "initdb's option %s cannot be set", name).At("initdb."+name).
-				WithHint("possible are %v", initOptions)
+			return model.Errorf(model.CodeInvalid, "unsupported initdb option %s", name).At("initdb."+name).
+				WithHint("supported options: %v", initOptions)
 		}
 		args = append(args, "--"+name+"="+options[name])
 	}
@@ -43,7 +44,8 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	if options["locale"] == "" {
 		args = append(args, "--locale=C.UTF-8")
 	}
-	if options["wal-segsize"] == "" { // a promotion copies a whole segment and syncs it while nobody can write: not the usual 16 MB
+	// Promotion copies and syncs a whole segment while writes are unavailable, so default to less than 16 MB.
+	if options["wal-segsize"] == "" {
 		args = append(args, "--wal-segsize=4")
 	}
 	return i.createDataDir(ctx, func() error {
@@ -52,14 +54,16 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	})
 }
 
-// ErrDamaged is in the chain of BaseBackup's error when pages of the source do not have their checksums. The next copy takes
-// them as they are.
-var ErrDamaged = errors.New("the source has damaged pages")
+// ErrPageChecksum is wrapped by BaseBackup when pages of the source fail checksum verification. The next
+// attempt skips verification and copies them as they are.
+var ErrDamaged = errors.New("the source has pages with invalid checksums")
 
-// BaseBackup makes the data directory as a standby's, a copy of the source (made by EnsureSlots there
-// is a slot for this life, which keeps the WAL from here on); nothing when it exists. The application
-// name is not a member's, whatever the upstream says. progress, if not nil, is told bytes. CodeUnavailable when there is no room
-// for it: it would take that of everybody else on the disk, and fail.
+// BaseBackup creates a standby's data directory with pg_basebackup. It does nothing if the directory exists.
+// slot, if set, must exist on the source (see EnsureSlots). from.Name is ignored, so that the backup never
+// counts as a synchronous standby. progress, if not nil, receives byte counts.
+//
+// A backup that will not fit is aborted with model.CodeUnavailable before it fills a disk that other
+// instances share.
 func (i *Instance) BaseBackup(
 	ctx context.Context, from config.Upstream, slot string, progress func(done, total int64),
 ) error {
@@ -71,14 +75,16 @@ func (i *Instance) BaseBackup(
 	if slot != "" {
 		args = append(args, "--slot="+slot)
 	}
-	if i.skipChecksums.Load() { // a copy with them is better than none
+	if i.skipChecksums.Load() { // a standby with corrupt pages is better than none
 		args = append(args, "--no-verify-checksums")
 	}
 	return i.createDataDir(ctx, func() error {
 		before, err := freeSpace(i.Dir())
-		if failure := i.noSpace.Load(); failure != nil && err == nil && before <= failure.free+failure.free/10 && failure.skipped < maxSkippedBackups {
+		failure := i.noSpace.Load()
+		if failure != nil && err == nil && before <= failure.free+failure.free/10 &&
+			failure.skipped < maxSkippedBackups {
 			i.noSpace.Store(&spaceFailure{failure.free, failure.skipped + 1})
-			return i.noSpaceError(before) // a copy begins with a checkpoint of the source: it is not asked in vain
+			return i.noSpaceError(before) // spare the source a pointless checkpoint
 		}
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
@@ -101,23 +107,28 @@ func (i *Instance) BaseBackup(
 	})
 }
 
-// spaceFailure is one on which a copy did not fit, with so many bytes left when it began, and how often none was begun since.
+// spaceFailure records a base backup that did not fit: the free bytes at its start, and the number of
+// attempts skipped since.
 type spaceFailure struct {
 	free    uint64
 	skipped int
 }
 
-// maxSkippedBackups come one a second; then a copy is tried again, since what fills a disk may pass.
+// maxSkippedBackups is the number of attempts, about one per second, after which a base backup is tried even
+// without more free space. The shortage may have been temporary.
 const maxSkippedBackups = 300
 
-// watchSpace hears of a copy's progress, and stops it when the disk is nearly full and too small for the rest: the others there need
-// room for their logs. Only then, since the server does not know how much a file system compresses, or where tablespaces lie.
+// watchSpace returns a progress handler that aborts a base backup once the disk is nearly full and cannot
+// hold the rest; other instances need space for their WAL. It does not abort earlier, because the size
+// estimate ignores file system compression and tablespaces on other disks. before is the free space at the
+// start.
 func (i *Instance) watchSpace(stop context.CancelCauseFunc, before uint64, progress func(done, total int64)) progressWriter {
 	last := int64(0)
 	return func(done, total int64) {
-		next := 3 * uint64(max(done-last, 0)) // it speaks once a second, and may be faster in the next
+		next := 3 * uint64(max(done-last, 0)) // margin for the second until the next report
 		last = done
-		if free, err := freeSpace(i.Dir()); err == nil && free < max(before/20, 1<<30, next) && free < uint64(max(total-done, 0)) {
+		free, err := freeSpace(i.Dir())
+		if err == nil && free < max(before/20, 1<<30, next) && free < uint64(max(total-done, 0)) {
 			i.noSpace.Store(&spaceFailure{free: before})
 			stop(i.noSpaceError(before))
 		}
@@ -128,27 +139,28 @@ func (i *Instance) watchSpace(stop context.CancelCauseFunc, before uint64, progr
 }
 
 func (i *Instance) noSpaceError(free uint64) *model.Error {
-	return model.Errorf(model.CodeUnavailable, "a copy needs more room than the %d MB that are left", free>>20).
-		WithHint("make room on the file system of %s: what former lives left there ends in .diverged-EPOCH, and is nobody's but yours", i.Data)
+	return model.Errorf(model.CodeUnavailable, "not enough disk space for a base backup: %d MB free", free>>20).
+		WithHint("free up space on the file system of %s; directories ending in .diverged-EPOCH hold data of "+
+			"former incarnations and must be removed manually", i.Data)
 }
 
-// createDataDir has the data directory filled under another name, and gives it its own when it is complete and
-// marked. A file beside it says that what lies there is ours to remove.
+// createDataDir calls fill to populate a staging directory, writes the marker, and renames the directory into
+// place. A file next to the staging directory shows that pgctl created it and may delete it.
 func (i *Instance) createDataDir(ctx context.Context, fill func() error) error {
 	if done, err := i.Exists(""); done || err != nil {
 		return err
 	}
 	if err := i.ensureDirs(); err != nil {
-		return i.withHint(fmt.Errorf("folders of %s: %w", i.Name, err))
+		return i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
 	}
 	ownerFile := i.stagingDir() + ".ours"
 	if exists(i.stagingDir()) && !exists(ownerFile) {
-		return model.Errorf(model.CodeRefused, "%s was not made by pgctl", i.stagingDir()).WithHint("move it away")
+		return model.Errorf(model.CodeRefused, "%s was not created by pgctl", i.stagingDir()).WithHint("move it away")
 	}
 	if _, err := i.write(ownerFile, []byte(i.Incarnation)); err != nil {
 		return err
 	}
-	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // of an earlier attempt
+	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // left by an earlier attempt
 		return err
 	}
 	if err := os.RemoveAll(i.stagingDir()); err != nil {
@@ -158,10 +170,10 @@ func (i *Instance) createDataDir(ctx context.Context, fill func() error) error {
 		return err
 	}
 	if err := fill(); err != nil {
-		if os.RemoveAll(i.stagingDir()) == nil { // what cannot be removed yet is removed by the next attempt
+		if os.RemoveAll(i.stagingDir()) == nil { // otherwise the next attempt cleans up
 			_ = remove(ownerFile)
 		}
-		return i.withHint(fmt.Errorf("make the data directory of %s: %w", i.Name, err))
+		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
 	}
 	if err := i.writeMarker(i.stagingDir()); err != nil {
 		return err
@@ -169,12 +181,12 @@ func (i *Instance) createDataDir(ctx context.Context, fill func() error) error {
 	if err := os.Rename(i.stagingDir(), i.PGData()); err != nil {
 		return err
 	}
-	return remove(ownerFile) // and fsync of the folder
+	return remove(ownerFile) // also syncs the rename
 }
 
 var progressPattern = regexp.MustCompile(`([0-9]+)/([0-9]+) kB`)
 
-// progressWriter reads the lines of pg_basebackup --progress.
+// progressWriter parses the output of pg_basebackup --progress into byte counts.
 type progressWriter func(done, total int64)
 
 func (p progressWriter) Write(text []byte) (int, error) {

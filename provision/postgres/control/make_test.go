@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A copy that will not fit is stopped before it takes the last room of everybody else on the disk. One that has room is not, whatever
-// is said of its size: the server does not know how files are compressed, or on which disks they lie.
+// A base backup is aborted only if the remainder does not fit and the disk is nearly full. The size estimate
+// alone is unreliable.
 func TestWatchSpace(t *testing.T) {
 	const plenty = 1 << 62
 	for _, c := range []struct {
@@ -19,8 +19,8 @@ func TestWatchSpace(t *testing.T) {
 	}{
 		{"waiting for checkpoint\n", plenty, false},
 		{"       0/90000000000000 kB (0%), 0/1 tablespace\n", 0, false},
-		{"       0/90000000000000 kB (0%), 0/1 tablespace\n", plenty, true}, // little is left of that much
-		{"9000000000000000/1 kB (100%), 0/1 tablespace\n", plenty, false},   // it grew
+		{"       0/90000000000000 kB (0%), 0/1 tablespace\n", plenty, true}, // nearly full compared with the start
+		{"9000000000000000/1 kB (100%), 0/1 tablespace\n", plenty, false},   // larger than estimated
 	} {
 		i := &Instance{Options: Options{Data: t.TempDir()}}
 		ctx, stop := context.WithCancelCause(t.Context())
@@ -30,7 +30,8 @@ func TestWatchSpace(t *testing.T) {
 		if _, err := i.watchSpace(stop, c.before, nil).Write([]byte(c.output)); err != nil {
 			t.Fatal(err)
 		}
-		if stopped := model.CodeOf(context.Cause(ctx)) == model.CodeUnavailable && ctx.Err() != nil; stopped != c.stopped || (i.noSpace.Load() != nil) != c.stopped {
+		stopped := model.CodeOf(context.Cause(ctx)) == model.CodeUnavailable && ctx.Err() != nil
+		if stopped != c.stopped || (i.noSpace.Load() != nil) != c.stopped {
 			t.Errorf("%q of %d: stopped: %v (%v)", c.output, c.before, stopped, context.Cause(ctx))
 		}
 		stop(nil)

@@ -16,7 +16,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// marker is the file pgctl.life in the data directory: whose it is.
+// marker is the JSON content of the file that ties a data directory to an incarnation.
 type marker struct {
 	Version     int               `json:"version"`
 	Incarnation model.Incarnation `json:"life"`
@@ -31,50 +31,51 @@ const (
 	standbySignal = "standby.signal"
 )
 
-// Exists says whether the data directory is there, complete and ours. It is CodeRefused when it is
-// foreign: without our marker, of another life, or with another system identifier than systemID
-// (any, when empty); and when a rewind was interrupted, which makes it useless.
+// Exists reports whether this incarnation's data directory exists. It returns model.CodeRefused if a
+// directory is present but unusable: its marker is missing or does not match, its system identifier differs
+// from a non-empty systemID, or a rewind was interrupted.
 func (i *Instance) Exists(systemID string) (bool, error) {
 	if _, err := os.Lstat(i.PGData()); errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	} else if err != nil {
-		return false, err // a disk that answers with errors has lost nothing yet
+		return false, err // an I/O error does not prove that the data is lost
 	}
 	if exists(i.rewindingFile()) {
-		return false, i.foreignDataError("a rewind was interrupted in it").
-			WithHint("the instance needs a fresh copy under a new life")
+		return false, i.foreignDataError("pg_rewind was interrupted").
+			WithHint("reinitialize the instance")
 	}
 	found, err := systemIdentifier(i.PGData())
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return false, i.foreignDataError("%v", err)
 	}
 	if err != nil {
-		return false, err // it could not be looked at, which says nothing about it
+		return false, err // unreadable, but not necessarily foreign
 	}
 	if systemID != "" && found != systemID {
-		return false, i.foreignDataError("it has the system identifier %s, the cluster %s", found, systemID)
+		return false, i.foreignDataError("its system identifier is %s, the cluster's is %s", found, systemID)
 	}
 	text, err := ReadPlain(filepath.Join(i.PGData(), markerName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, i.foreignDataError("it has no marker of pgctl")
+		return false, i.foreignDataError("the pgctl marker file is missing")
 	}
 	if err != nil {
 		return false, err
 	}
 	var m marker
 	if err := json.Unmarshal(text, &m); err != nil || m.Version != markerVersion {
-		return false, i.foreignDataError("its marker is not readable")
+		return false, i.foreignDataError("the pgctl marker file is invalid")
 	}
 	if want := i.marker(found); m != want {
-		return false, i.foreignDataError("its marker names life %s of %s (%s), system identifier %s", m.Incarnation, m.Instance,
-			m.Cluster, m.SystemID)
+		return false, i.foreignDataError("its marker names incarnation %s of %s (%s), system identifier %s",
+			m.Incarnation, m.Instance, m.Cluster, m.SystemID)
 	}
 	return true, nil
 }
 
 func (i *Instance) foreignDataError(format string, args ...any) *model.Error {
-	return model.Errorf(model.CodeRefused, "%s is not the data of life %s of %s: %s", i.PGData(), i.Incarnation, i.Name,
-		fmt.Sprintf(format, args...)).WithHint("it is left as it is; move it away, or have the instance made anew")
+	return model.Errorf(model.CodeRefused, "%s is not the data directory of incarnation %s of %s: %s",
+		i.PGData(), i.Incarnation, i.Name, fmt.Sprintf(format, args...)).
+		WithHint("the directory was not modified; move it away, or reinitialize the instance")
 }
 
 func (i *Instance) marker(systemID string) marker {
@@ -83,7 +84,6 @@ func (i *Instance) marker(systemID string) marker {
 	}
 }
 
-// writeMarker writes the marker into a data directory.
 func (i *Instance) writeMarker(dir string) error {
 	id, err := systemIdentifier(dir)
 	if err != nil {
@@ -97,13 +97,13 @@ func (i *Instance) writeMarker(dir string) error {
 	return err
 }
 
-// systemIdentifier reads the first field of pg_control, which no version has moved.
+// systemIdentifier reads the system identifier, the first field of pg_control in all versions.
 func systemIdentifier(dir string) (string, error) {
 	f, err := os.Open(filepath.Join(dir, "global", "pg_control"))
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only
 	var id uint64
 	if err := binary.Read(f, binary.NativeEndian, &id); err != nil {
 		return "", fmt.Errorf("read %s: %w", f.Name(), err)
@@ -111,7 +111,7 @@ func systemIdentifier(dir string) (string, error) {
 	return strconv.FormatUint(id, 10), nil
 }
 
-// SetStandby writes or removes standby.signal: whether the next start follows or leads.
+// SetStandby creates or removes standby.signal, which determines the role at the next start.
 func (i *Instance) SetStandby(standby bool) error {
 	if _, err := i.Exists(""); err != nil {
 		return err

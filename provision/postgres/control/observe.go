@@ -13,21 +13,23 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// Member is the life and epoch that the sender serves, if its name, role and slot are a member's.
+// Member returns the incarnation and epoch in the sender's application_name, and reports whether the name,
+// role and slot all belong to a cluster member.
 func (s Sender) Member() (model.Incarnation, model.Epoch, bool) {
 	incarnation, epoch, ok := model.ParseMemberName(s.Name)
 	return incarnation, epoch, ok && s.Role == config.ReplicationRole && s.Slot == incarnation.Slot()
 }
 
-// Impostor says whether it streams under a member's name without being one: it could acknowledge.
+// Impostor reports whether a non-member is streaming under a member's name or config.PlaceholderStandby.
+// PostgreSQL could count its acknowledgements (facts P5 and P11).
 func (s Sender) Impostor() bool {
-	name := strings.ToLower(s.Name) // as PostgreSQL compares them, quoted or not
+	name := strings.ToLower(s.Name) // standby names are case-insensitive, even if quoted
 	_, _, named := model.ParseMemberName(name)
 	_, _, member := s.Member()
 	return (named || name == config.NobodysName) && !member && s.State == "streaming"
 }
 
-// observeResult is what observeSQL gives.
+// observeResult is the JSON result of observeSQL.
 type observeResult struct {
 	Recovery bool          `json:"recovery"`
 	Timeline string        `json:"timeline"` // of a primary, hexadecimal
@@ -49,9 +51,8 @@ type observeResult struct {
 	Config   string        `json:"config"`
 }
 
-// What is observed is asked of the server's functions, never of views or catalogs: a plan over those alone
-// takes no lock, so a session that locks pg_authid or pg_class does not make the instance look dead. Prepared
-// once in a session it costs a tenth of what parsing and planning it each time does.
+// The observation queries use functions instead of views or catalogs. Their plans take no locks, so a session
+// that locks pg_authid or pg_class cannot make the instance appear dead.
 const activitySQL = `pg_stat_get_activity(null)`
 
 const sendersSQL = `select a.pid, extract(epoch from a.backend_start)::text started,
@@ -62,13 +63,14 @@ const sendersSQL = `select a.pid, extract(epoch from a.backend_start)::text star
 	from pg_stat_get_wal_senders() w join ` + activitySQL + ` a on a.pid = w.pid
 	where pg_get_userbyid(a.usesysid) <> 'pgctl'`
 
-// clientFilterSQL are sessions and workers in a database that are neither ours nor the members', and others'
-// WAL senders.
+// clientFilterSQL selects the sessions, database workers and WAL senders that belong to neither pgctl nor a
+// member.
 const clientFilterSQL = `pid <> pg_backend_pid() and pg_get_userbyid(usesysid) is distinct from 'pgctl'
 	and pg_get_userbyid(usesysid) is distinct from 'pgctl_replication' and backend_type <> 'autovacuum worker'
 	and (datid is not null or backend_type = 'walsender')`
 
-// The receiver comes first: where there is none, the positions after it are final.
+// observeSQL reads the WAL receiver first: if there is none, the positions read afterwards are final. It is
+// prepared once per session, which makes it about ten times cheaper.
 const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 	s as materialized (select * from pg_get_replication_slots())
 	select json_build_object(
@@ -76,7 +78,8 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 		coalesce(substring(conninfo from 'application_name=''?([^ '']+)'), '') "name",
 		received_tli timeline, latest_end_lsn latest_end from pg_stat_get_wal_receiver() where pid is not null) x),
 	'recovery', pg_is_in_recovery(),
-	'timeline', case when not pg_is_in_recovery() then left(pg_walfile_name(pg_current_wal_flush_lsn()), 8) else '' end,
+	'timeline', case when not pg_is_in_recovery()
+		then left(pg_walfile_name(pg_current_wal_flush_lsn()), 8) else '' end,
 	'flushed', case when not pg_is_in_recovery() then pg_current_wal_flush_lsn() end,
 	'receive', case when pg_is_in_recovery() then pg_last_wal_receive_lsn() end,
 	'replay', case when pg_is_in_recovery() then pg_last_wal_replay_lsn() end,
@@ -89,15 +92,16 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 	'slots', (select coalesce(json_agg(slot_name order by slot_name), '[]') from s
 		where slot_type = 'physical' and slot_name ~ '^pgctl_[a-z0-9]{8}$' and wal_status is distinct from 'lost'),
 	'senders', (select coalesce(json_agg(x), '[]') from (` + sendersSQL + `) x),
-	'waiting', (select coalesce(json_agg(pid || ' ' || coalesce(backend_xid::text, '')), '[]') from a where wait_event = 'SyncRep'),
+	'waiting', (select coalesce(json_agg(pid || ' ' || coalesce(backend_xid::text, '')), '[]')
+		from a where wait_event = 'SyncRep'),
 	'oldest', (select coalesce(extract(epoch from max(clock_timestamp() - query_start)) * 1e9, 0)::bigint
 		from a where wait_event = 'SyncRep'),
 	'sessions', (select count(*) from a where ` + clientFilterSQL + `),
 	'names', current_setting('synchronous_standby_names'),
 	'config', coalesce(current_setting('pgctl.config', true), ''))::text`
 
-// Observe looks once, within a second. An error means that the look failed, not that the instance has;
-// the state of its processes is there even then.
+// Observe returns the current state of the instance within one second. An error means that the query failed,
+// not that the instance is down; the process fields of the result are valid even then.
 func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	o := Observation{State: Absent}
 	if !exists(i.PGData()) {
@@ -111,10 +115,10 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	o.PID, o.Started, o.State, o.Stray = pid, started, Starting, i.startedExternally(pid)
 	switch status {
 	case "stopping":
-		o.State, o.Why = Stopping, "it is shutting down"
+		o.State, o.Why = Stopping, "PostgreSQL is shutting down"
 		return o, nil
-	case "starting", "": // it would refuse the session, and say so in its log
-		o.Why = "it is starting up or recovering"
+	case "starting", "": // a connection attempt would only add an error to the log
+		o.Why = "PostgreSQL is starting up or recovering"
 		return o, nil
 	}
 	var tli model.Timeline
@@ -138,7 +142,7 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		if err = json.Unmarshal([]byte(text), &s); err != nil {
 			return err
 		}
-		if o.SystemID = i.systemID; s.Recovery { // no function tells the timeline of a standby
+		if o.SystemID = i.systemID; s.Recovery { // no SQL function returns a standby's replay timeline
 			_, tli, lsn, err = identify(ctx, c)
 			return err
 		}
@@ -157,8 +161,8 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	return o, i.fill(&o, s, tli, lsn)
 }
 
-// fill completes an observation. The server's own answer (tli, lsn) is the end of replay, or of what
-// was received on the same timeline; what was received on a later one is further.
+// fill completes o from the query results. On a standby, tli and lsn cover only the timeline being replayed;
+// WAL received on a later timeline takes precedence.
 func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn model.LSN) error {
 	o.State, o.InRecovery, o.Timeline = Running, s.Recovery, tli
 	o.End = model.Position{Timeline: tli, LSN: lsn}
@@ -179,15 +183,15 @@ func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn
 	return nil
 }
 
-// identify asks for the system identifier, and for the timeline and end of WAL: flushed on a primary,
-// received or replayed on a standby.
+// identify runs IDENTIFY_SYSTEM and returns the system identifier, timeline and end of WAL: flushed on a
+// primary, received or replayed on a standby.
 func identify(ctx context.Context, c *pgx.Conn) (string, model.Timeline, model.LSN, error) {
 	results, err := c.PgConn().Exec(ctx, "IDENTIFY_SYSTEM").ReadAll()
 	if err != nil {
 		return "", 0, 0, err
 	}
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) < 3 {
-		return "", 0, 0, fmt.Errorf("IDENTIFY_SYSTEM: unexpected answer")
+		return "", 0, 0, fmt.Errorf("IDENTIFY_SYSTEM: unexpected result")
 	}
 	row := results[0].Rows[0]
 	tli, err := strconv.ParseUint(string(row[1]), 10, 32)

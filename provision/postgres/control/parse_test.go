@@ -7,8 +7,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// testControlData compares with what the server itself says, as a standby that follows nobody, since
-// only then all of it is set.
+// testControlData compares ControlData with the pg_control_* functions on a detached standby, where all
+// fields are set.
 func testControlData(t *testing.T, n *node) {
 	t.Helper()
 	c, err := n.ControlData(n.c.ctx)
@@ -16,18 +16,19 @@ func testControlData(t *testing.T, n *node) {
 		t.Errorf("control data %+v, %v", c, err)
 	}
 	n.must(n.StartRecruit(n.c.ctx))
-	n.until("be at the end", func(o control.Observation) bool { return o.AtEnd })
+	n.until("reach the end of WAL", func(o control.Observation) bool { return o.AtEnd })
 	conn, err := n.Connect(n.c.ctx, "postgres")
 	n.must(err)
 	defer conn.Close(n.c.ctx)
 	var want string
-	n.must(conn.QueryRow(n.c.ctx, `select format('%s %s %s %s %s@%s', system_identifier, checkpoint_lsn, redo_lsn, timeline_id,
+	n.must(conn.QueryRow(n.c.ctx, `select format('%s %s %s %s %s@%s',
+		system_identifier, checkpoint_lsn, redo_lsn, timeline_id,
 		min_recovery_end_timeline, min_recovery_end_lsn)
 		from pg_control_system(), pg_control_checkpoint(), pg_control_recovery()`).Scan(&want))
 	c, err = n.ControlData(n.c.ctx)
 	got := fmt.Sprintf("%s %s %s %d %s", c.SystemID, c.Checkpoint, c.Redo, c.Timeline, c.MinRecovery)
 	if err != nil || got != want || c.State != "in archive recovery" || !c.MinRecovery.Known() {
-		t.Errorf("control data %s (%s), %v; the server says %s", got, c.State, err, want)
+		t.Errorf("ControlData = %s (%s), %v; want %s", got, c.State, err, want)
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// Before a leader is stopped for a switchover it begins a new segment of WAL. Its stop says that its log has ended as
-// soon as that is so and nobody reads there any more. Its standby gets all of it, the shutdown checkpoint too.
+// PrepareStop switches segments above the threshold. StopNotify calls back once, after the shutdown
+// checkpoint and after all sessions have ended. The standby receives that checkpoint.
 func TestSwitchoverStop(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -23,10 +23,10 @@ func TestSwitchoverStop(t *testing.T) {
 			const segment = 4 << 20
 			for bytes, switched := range map[string]bool{"10": false, "1000000": true} {
 				a.must(a.sql(c.ctx, "select pg_switch_wal(); select pg_logical_emit_message(true, '', repeat('x', "+bytes+"))"))
-				before := a.until("rest", running).End.LSN
+				before := a.until("be ready", running).End.LSN
 				a.must(a.PrepareStop(c.ctx))
-				if after := a.until("rest", running).End.LSN; after/segment > before/segment != switched {
-					t.Errorf("with %s bytes in its segment the log goes on at %s, after %s", bytes, after, before)
+				if after := a.until("be ready", running).End.LSN; after/segment > before/segment != switched {
+					t.Errorf("%s bytes in segment: WAL ends at %s, was %s", bytes, after, before)
 				}
 			}
 			reader, err := a.Connect(c.ctx, "postgres")
@@ -37,23 +37,23 @@ func TestSwitchoverStop(t *testing.T) {
 				notified++
 				var err error
 				if data, err = a.ControlData(c.ctx); err != nil || !data.Clean() {
-					t.Errorf("told that the log ended: %+v, %v", data, err)
+					t.Errorf("notified before a clean shutdown: %+v, %v", data, err)
 				}
 				if _, err := reader.Exec(c.ctx, "select 1"); err == nil {
-					t.Error("told that the log ended while a session goes on")
+					t.Error("notified while a session was still alive")
 				}
 			})
 			if err != nil || !clean || notified != 1 {
-				t.Fatalf("stopped in order: %v, %v; told %d times", clean, err, notified)
+				t.Fatalf("StopNotify = %v, %v; notified %d times", clean, err, notified)
 			}
-			if o := b.until("rest", running); o.End.LSN <= data.Checkpoint {
-				t.Errorf("the standby ends at %s, before the shutdown checkpoint at %s has ended", o.End, data.Checkpoint)
+			if o := b.until("be ready", running); o.End.LSN <= data.Checkpoint {
+				t.Errorf("standby WAL ends at %s, without the shutdown checkpoint at %s", o.End, data.Checkpoint)
 			}
 		})
 	}
 }
 
-// An archive command that hangs, or has much to do, holds up no stop, and ends with its server.
+// A hung archive_command does not delay Stop and is terminated with the instance.
 func TestStopWithHungArchiver(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -61,7 +61,8 @@ func TestStopWithHungArchiver(t *testing.T) {
 			c := newCluster(t, v)
 			n := c.node(1)
 			pid := filepath.Join(c.dir, "pid")
-			n.conf.Archive, n.conf.ArchiveCommand = true, "echo $$ > "+pid+".new; mv "+pid+".new "+pid+"; exec sleep 1000"
+			n.conf.Archive = true
+			n.conf.ArchiveCommand = "echo $$ > " + pid + ".new; mv " + pid + ".new " + pid + "; exec sleep 1000"
 			if err := os.Chmod(c.dir, 0o777); err != nil {
 				t.Fatal(err)
 			}
@@ -73,10 +74,10 @@ func TestStopWithHungArchiver(t *testing.T) {
 				return len(command) > 0
 			})
 			if clean, err := n.Stop(c.ctx, time.Hour); err != nil || !clean { // c.ctx ends sooner
-				t.Errorf("stopped in order: %v, %v", clean, err)
+				t.Errorf("Stop = %v, %v; want a clean shutdown", clean, err)
 			}
 			if title, _ := os.ReadFile("/proc/" + strings.TrimSpace(string(command)) + "/cmdline"); len(title) > 0 {
-				t.Error("the archive command works on")
+				t.Error("archive_command is still running")
 			}
 		})
 	}

@@ -15,8 +15,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// positionRecord is the file position.json beside the data directory: the data held its log up to the end of a
-// record once. What was there before that end on the same page of WAL proves that it still does.
+// positionRecord is the content of position.json, next to the data directory. It states that the instance
+// once held WAL up to Position. Sum is a checksum of the WAL page up to there, used to verify that it still
+// does.
 type positionRecord struct {
 	Version  int            `json:"version"`
 	Position model.Position `json:"position"`
@@ -26,13 +27,13 @@ type positionRecord struct {
 const (
 	positionVersion = 1
 	walPageSize     = 8192
-	checksumOffset  = 40 // of a page of WAL, at most; no record ends in it
+	checksumOffset  = 40 // page checksums start after the longest possible page header
 )
 
 func (i *Instance) positionFile() string { return filepath.Join(i.Dir(), "position.json") }
 
-// NotePosition notes durably that the data holds the log up to a position, which must be the end of a
-// record that is flushed. Nothing when the WAL of it is not there any more.
+// RecordPosition durably records that the instance holds WAL up to p, which must be the end of a flushed
+// record. It does nothing if that segment is no longer in pg_wal.
 func (i *Instance) NotePosition(p model.Position) error {
 	p.LSN = checksumEnd(p.LSN)
 	sums, err := i.pageSums(p)
@@ -51,11 +52,11 @@ func (i *Instance) NotePosition(p model.Position) error {
 	return err
 }
 
-// ForgetPosition drops what was noted, before the data is made to lose some of its log in order.
+// ClearPosition removes the recorded position. Call it before discarding WAL on purpose, as a rewind does.
 func (i *Instance) ForgetPosition() error { return remove(i.positionFile()) }
 
-// Behind is CodeRefused when the stopped server's data lacks what it held once: a disk or a snapshot of an
-// older state was put in its place.
+// VerifyPosition returns model.CodeRefused if the stopped instance lacks WAL that RecordPosition recorded,
+// which means that its data was replaced with an older copy or snapshot.
 func (i *Instance) Behind() error {
 	text, err := os.ReadFile(i.positionFile())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -66,12 +67,12 @@ func (i *Instance) Behind() error {
 	}
 	var n positionRecord
 	if err := json.Unmarshal(text, &n); err != nil || n.Version != positionVersion {
-		return model.Errorf(model.CodeRefused, "%s cannot be read", i.positionFile()).
-			WithHint("remove it only if %s was not put in the place of other data", i.PGData())
+		return model.Errorf(model.CodeRefused, "cannot parse %s", i.positionFile()).
+			WithHint("remove the file only if %s has not been replaced with other data", i.PGData())
 	}
 	control, err := i.ControlData(context.Background())
 	if err != nil || control.Redo > n.Position.LSN {
-		return err // further than the note: the WAL of it may be gone
+		return err // if redo is past the position, its segment may have been recycled
 	}
 	sums, err := i.pageSums(n.Position)
 	if err != nil {
@@ -82,12 +83,12 @@ func (i *Instance) Behind() error {
 			return nil
 		}
 	}
-	return model.Errorf(model.CodeRefused, "%s held its log up to %s once and does not any more: an older state of it was put back",
+	return model.Errorf(model.CodeRefused, "%s was replaced with an older copy: it no longer has WAL up to %s",
 		i.PGData(), n.Position).
-		WithHint("bring the newer data back; or, if what is missing may be lost, remove %s", i.positionFile())
+		WithHint("restore the newer data, or remove %s to accept the data loss", i.positionFile())
 }
 
-// checksumEnd leaves out the page header that the server counts when it says where the next record begins.
+// checksumEnd rounds lsn down to the page boundary if its page has no bytes to checksum before it.
 func checksumEnd(lsn model.LSN) model.LSN {
 	if lsn%walPageSize <= checksumOffset {
 		return lsn - lsn%walPageSize
@@ -95,8 +96,7 @@ func checksumEnd(lsn model.LSN) model.LSN {
 	return lsn
 }
 
-// pageSums are checksums of the page of WAL before a position, without the page's header, in the segments
-// of all timelines that have it.
+// pageSums returns the checksum of the WAL page up to p for each timeline that has the segment.
 func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error) {
 	if p.LSN == 0 {
 		return nil, nil
@@ -114,7 +114,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 			continue
 		}
 		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) { // recycled meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // recycled concurrently
 			continue
 		}
 		if err != nil {
@@ -135,13 +135,13 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 	return sums, nil
 }
 
-// pageSum is the checksum of a page from behind its header up to and with the last byte.
+// pageSum hashes a WAL page from checksumOffset through the byte at file offset last.
 func pageSum(path string, last uint64) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // read-only
 	begin := last - last%walPageSize + checksumOffset
 	if last < begin {
 		return "", fs.ErrNotExist

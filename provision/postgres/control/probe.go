@@ -12,29 +12,32 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// PrimaryProbe is what a member learns about its leader by connecting to it.
+// PrimaryProbe is the result of a member's connection attempt to the primary. Open and Closed are both false
+// if the state is unknown.
 type PrimaryProbe struct {
-	Answered bool      // any answer of a living server, an error too
-	Refused  bool      // its host answers, nothing listens
-	Open     bool      // it lets clients in
-	Closed   bool      // it said that it is not open
-	Written  model.LSN // the end of a record that was flushed for this probe; 0 without one
-	Names    string    // for whom its commits wait, as new sessions show it
+	Answered bool      // PostgreSQL responded, possibly with an error
+	Refused  bool      // the host refused or reset the connection
+	Open     bool      // the primary admits clients
+	Closed   bool      // the primary reported that it does not admit clients
+	Written  model.LSN // flush position after the probe's write; 0 if the write failed
+	Names    string    // synchronous_standby_names as seen by a new session
 }
 
-const openSQL = "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('" + config.OpenSetting + "', true), '')"
+const openSQL = "SELECT current_setting('synchronous_standby_names'), " +
+	"coalesce(current_setting('" + config.OpenSetting + "', true), '')"
 
-// ProbePrimary connects to the leader as a member does and has it write and flush one record.
+// ProbePrimary connects to the primary as the replication role and makes it write and flush one WAL record.
 func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) PrimaryProbe {
 	conn, err := dialUpstream(ctx, primary, "")
-	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeTooManyConnections { // those of WAL senders are others
+	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeTooManyConnections { // WAL senders have their own limit
 		conn, err = dialUpstream(ctx, primary, "database")
 	}
 	if err != nil {
 		_, answered := errors.AsType[*pgconn.PgError](err)
-		return PrimaryProbe{Answered: answered, Refused: errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)}
+		refused := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
+		return PrimaryProbe{Answered: answered, Refused: refused}
 	}
-	defer func() { _ = conn.Close(ctx) }() // it was only to be looked at
+	defer func() { _ = conn.Close(ctx) }()
 	found := PrimaryProbe{Answered: true}
 	var open, end string
 	if conn.QueryRow(ctx, openSQL).Scan(&found.Names, &open) == nil {
@@ -52,14 +55,14 @@ func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) Pr
 		err = tx.Commit(ctx)
 	}
 	if err == nil && conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end) == nil {
-		found.Written, _ = model.ParseLSN(end) // 0 says that nothing is known
+		found.Written, _ = model.ParseLSN(end) // 0 means unknown
 	}
 	return found
 }
 
-// FreeSlot ends the WAL sender that has had this standby's slot at its upstream for over a second, and says whether there was one.
-// It is for a standby without a receiver: the end of the last one was not heard there, and the next ones are refused until
-// wal_sender_timeout.
+// FreeSlot terminates the upstream's WAL sender that holds this standby's slot, if it is more than a second
+// old, and reports whether there was one. Call it when the standby has no WAL receiver: an upstream that
+// missed the disconnect would reject new receivers until wal_sender_timeout.
 func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (freed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -69,6 +72,7 @@ func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (free
 	}
 	err = conn.QueryRow(ctx, `select count(pg_terminate_backend(a.pid)) > 0
 		from pg_replication_slots s join pg_stat_activity a on a.pid = s.active_pid
-		where s.slot_name = $1 and a.backend_start < current_timestamp - interval '1 s'`, i.Incarnation.Slot()).Scan(&freed)
+		where s.slot_name = $1 and a.backend_start < current_timestamp - interval '1 s'`,
+		i.Incarnation.Slot()).Scan(&freed)
 	return freed, errors.Join(err, closeConn(conn))
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Promote promotes a standby to exactly this timeline, by filling the numbers before it, and returns
-// when it is no longer in recovery. Nothing when it is there already; CodeConflict when the number
-// cannot be had, or another one was taken. Replay of what was received comes first: see ReplayUnblock.
+// Promote promotes a standby to exactly the given timeline and waits for recovery to end. It does nothing if
+// the instance is already a primary on that timeline, and returns model.CodeConflict if the timeline is
+// unavailable or PostgreSQL chose another. PostgreSQL first replays all received WAL; see UnblockReplay.
 func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 	recovering, at, err := i.recoveryState(ctx)
-	if isStartingUp(err) { // it takes no sessions before it has more log: see Startup
+	if isStartingUp(err) { // it may never accept connections without more WAL; see StartupMonitor
 		var control ControlData
 		control, err = i.ControlData(ctx)
-		recovering, at = true, max(control.Timeline, control.MinRecovery.Timeline) // and whatever has a history since is skipped
+		recovering, at = true, max(control.Timeline, control.MinRecovery.Timeline) // existing history files are kept
 	}
 	if err != nil {
 		return err
@@ -29,8 +29,8 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 		return i.checkTimeline(at, to)
 	}
 	if at >= to {
-		return model.Errorf(model.CodeConflict, "%s is on timeline %d already, and cannot be promoted to %d",
-			i.Name, at, to).WithHint("order a higher timeline")
+		return model.Errorf(model.CodeConflict, "%s is already on timeline %d and cannot be promoted to timeline %d",
+			i.Name, at, to).WithHint("promote to a higher timeline")
 	}
 	if err := i.writePlaceholders(at, to); err != nil {
 		return err
@@ -40,7 +40,8 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 	}
 	polls := 0
 	err = i.wait(ctx, func() (bool, error) {
-		// The control file tells in the same moment, and takes no processor from the server. It does not tell of its end.
+		// pg_control shows the promotion as early as a query would, and takes no CPU from PostgreSQL. It does
+		// not show a crash, so query occasionally as well.
 		control, readErr := i.ControlData(ctx)
 		if polls++; readErr == nil && control.State == "in archive recovery" && polls%50 != 0 {
 			return false, nil
@@ -57,7 +58,7 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 	return i.checkTimeline(at, to)
 }
 
-// signalPromote tells the server to promote itself, as pg_promote does, which would need a session.
+// signalPromote requests promotion as pg_promote does, but without needing a session.
 func (i *Instance) signalPromote() error {
 	file, err := os.OpenFile(i.file("promote"), os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
@@ -69,7 +70,7 @@ func (i *Instance) signalPromote() error {
 	return i.signal(syscall.SIGUSR1)
 }
 
-// isStartingUp says whether a server refused a session because it is starting up.
+// isStartingUp reports whether err is PostgreSQL's cannot_connect_now.
 func isStartingUp(err error) bool {
 	pgErr, refused := asPgError(err)
 	return refused && pgErr.Code == "57P03"

@@ -6,8 +6,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// A receiver is ended though the startup process does not look at its configuration, here because replay is
-// paused.
+// TerminateReceiver works while the startup process ignores reloads, here because replay is paused.
 func TestTerminateReceiverOfBusyStandby(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -31,7 +30,7 @@ func TestTerminateReceiverOfBusyStandby(t *testing.T) {
 	}
 }
 
-// A standby ends the WAL sender that has its slot, with no more rights than a member's, and leaves that of another one alone.
+// FreeSlot needs only the replication role's privileges and leaves other slots alone.
 func TestFreeSlot(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -48,7 +47,7 @@ func TestFreeSlot(t *testing.T) {
 			}
 			b.must(a.sql(c.ctx, "select pg_sleep(1)"))
 			if frees(other) {
-				t.Fatal("it ended the sender of another slot")
+				t.Fatal("FreeSlot terminated the sender of another slot")
 			}
 			b.until("free its slot", func(control.Observation) bool { return frees(b) })
 			a.until("have a new sender", func(o control.Observation) bool { return len(o.Senders) == 1 && o.Senders[0].PID != oldPID })

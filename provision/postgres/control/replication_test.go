@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/sync"
 )
 
-// Three instances: copied, streaming, the rule confirmed, promoted with a gap in the numbers, followed,
-// the former leader rewound.
+// TestReplication takes three instances through cloning, sync rule changes, a promotion that skips timelines,
+// and a rewind of the former primary. Each step builds on the previous ones.
 func TestReplication(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -24,7 +24,8 @@ func TestReplication(t *testing.T) {
 			c := newCluster(t, v)
 			a := c.node(1)
 			c.startPrimary(a)
-			a.must(a.sql(c.ctx, "create table public.t (x int); revoke connect on database postgres from public")) // as who hardens a server
+			// Hardened installations revoke CONNECT from PUBLIC.
+			a.must(a.sql(c.ctx, "create table public.t (x int); revoke connect on database postgres from public"))
 			b := c.standby(2, a, 1)
 			d := c.standby(3, a, 1)
 			testConfirm(t, a, b, d)
@@ -45,20 +46,20 @@ func TestReplication(t *testing.T) {
 	}
 }
 
-// testDropActiveSlot drops the slot of a member that was removed, although its server still streams.
+// testDropActiveSlot drops the slot of a standby that is still streaming.
 func testDropActiveSlot(t *testing.T, a, d *node) {
 	t.Helper()
 	streams := func(o control.Observation) bool { return o.Receiver != nil }
 	d.until("stream", streams)
 	a.must(a.DropSlot(a.c.ctx, d.Incarnation))
 	if have, err := a.Slots(a.c.ctx); err != nil || have[d.Incarnation] != 0 {
-		t.Errorf("its slot is there: %v, %v", have, err)
+		t.Errorf("slot was not dropped: %v, %v", have, err)
 	}
 	a.must(a.EnsureSlots(a.c.ctx, []model.Incarnation{d.Incarnation}))
 	d.until("stream again", streams)
 }
 
-// set writes names and reloads, as the agent does for Confirm.
+// set implements sync.Change.Set as the agent does.
 func (n *node) set(ctx context.Context, names string) error {
 	n.conf.SyncNames = names
 	if _, err := n.WriteFiles(ctx, n.files()); err != nil {
@@ -85,14 +86,14 @@ func testConfirm(t *testing.T, a, b, d *node) {
 	}
 	confirm(both)
 	b.until("have a member's sender", running)
-	o := a.until("rest", func(o control.Observation) bool { return len(o.Senders) == 2 })
+	o := a.until("be ready", func(o control.Observation) bool { return len(o.Senders) == 2 })
 	for _, s := range o.Senders {
 		if _, e, member := s.Member(); !member || e != 1 || s.Priority != 1 || s.Impostor() || s.Slot == "" {
 			t.Errorf("sender %+v", s)
 		}
 	}
-	// d is frozen: a change that needs both is not confirmed, one that needs b alone is, and d's sender,
-	// which does not answer, is ended.
+	// With d frozen, a rule that needs both standbys is not confirmed. A rule that needs only b is, once d's
+	// unresponsive sender has been terminated.
 	freeze(t, d, true)
 	one := sync.Change{Names: config.SyncNames(1, members[:1]), Acks: 1, Members: members[:1], Joint: incarnations, Set: a.set}
 	both.FromNobody = false
@@ -102,7 +103,7 @@ func testConfirm(t *testing.T, a, b, d *node) {
 	}
 	cancel()
 	p := confirm(one)
-	if o := b.until("rest", running); o.Receive < p {
+	if o := b.until("be ready", running); o.Receive < p {
 		t.Errorf("confirmed at %s, b has %s", p, o.Receive)
 	}
 	freeze(t, d, false)
@@ -113,7 +114,7 @@ func testConfirm(t *testing.T, a, b, d *node) {
 	confirm(both)
 }
 
-// freeze stops or continues the WAL receiver's process, which is the host's other end that hangs.
+// freeze suspends or resumes the WAL receiver, to simulate a hung standby host.
 func freeze(t *testing.T, n *node, stop bool) {
 	t.Helper()
 	o := n.until("have a receiver", func(o control.Observation) bool { return o.Receiver != nil })
@@ -127,7 +128,7 @@ func freeze(t *testing.T, n *node, stop bool) {
 func testSlots(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
-	incarnations := []model.Incarnation{a.Incarnation, "life0009"}
+	incarnations := []model.Incarnation{a.Incarnation, "inst0009"}
 	b.must(b.EnsureSlots(ctx, incarnations))
 	b.must(b.EnsureSlots(ctx, incarnations))
 	before, err := b.Slots(ctx)
@@ -135,23 +136,23 @@ func testSlots(t *testing.T, a, b *node) {
 	lsn, err := a.FlushedProbe(ctx)
 	a.must(err)
 	b.until("replay the probe", func(o control.Observation) bool { return o.Replay >= lsn })
-	b.must(b.AdvanceSlot(ctx, "life0009", lsn))
-	b.must(b.AdvanceSlot(ctx, "life0009", lsn-1))
+	b.must(b.AdvanceSlot(ctx, "inst0009", lsn))
+	b.must(b.AdvanceSlot(ctx, "inst0009", lsn-1))
 	after, err := b.Slots(ctx)
-	if err != nil || after["life0009"] != lsn || after[a.Incarnation] != before[a.Incarnation] {
+	if err != nil || after["inst0009"] != lsn || after[a.Incarnation] != before[a.Incarnation] {
 		t.Errorf("slots %v, before %v, wanted %s; %v", after, before, lsn, err)
 	}
-	b.must(b.DropSlot(ctx, "life0009"))
-	b.must(b.DropSlot(ctx, "life0009"))
+	b.must(b.DropSlot(ctx, "inst0009"))
+	b.must(b.DropSlot(ctx, "inst0009"))
 	if after, err = b.Slots(ctx); err != nil || len(after) != 1 {
 		t.Errorf("slots %v, %v", after, err)
 	}
-	if err := b.EnsureSlots(ctx, []model.Incarnation{"No Life"}); err == nil {
-		t.Error("a slot for what is no life")
+	if err := b.EnsureSlots(ctx, []model.Incarnation{"Not Valid"}); err == nil {
+		t.Error("EnsureSlots accepted an invalid incarnation")
 	}
 }
 
-// A query on b keeps it from replaying what a has removed, or a lock; it is ended.
+// testUnblockReplay covers snapshot and lock conflicts.
 func testUnblockReplay(t *testing.T, a, b *node) {
 	t.Helper()
 	a.must(a.sql(a.c.ctx, "create role reader login superuser password 'x'"))
@@ -164,7 +165,8 @@ func testUnblockReplay(t *testing.T, a, b *node) {
 	b.apply()
 }
 
-// checkUnblockReplay has b read a table, and a do something that cannot be replayed meanwhile.
+// checkUnblockReplay opens a transaction on b, runs conflicting statements on a, and expects the transaction
+// to be terminated.
 func checkUnblockReplay(t *testing.T, a, b *node, conflict ...string) {
 	t.Helper()
 	ctx := a.c.ctx
@@ -196,7 +198,7 @@ func checkUnblockReplay(t *testing.T, a, b *node, conflict ...string) {
 	}
 }
 
-// b is cut off from a, also by a restart, and says how far it got; a waits for nobody any more.
+// testDetach detaches b and checks that its end of WAL is the same after a restart. It then lets a diverge.
 func testDetach(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
@@ -210,25 +212,25 @@ func testDetach(t *testing.T, a, b *node) {
 	if _, err := b.ReplayUnblock(ctx); err != nil {
 		t.Error(err)
 	}
-	end := b.until("be at the end", func(o control.Observation) bool { return o.AtEnd && o.Receiver == nil }).End
+	end := b.until("reach the end of WAL", func(o control.Observation) bool { return o.AtEnd && o.Receiver == nil }).End
 	_, err = b.Stop(ctx, time.Minute)
 	b.must(err)
 	stray := filepath.Join(b.PGData(), "pg_wal", "00000003.history")
 	b.must(os.WriteFile(stray, nil, 0o600))
 	b.must(b.StartRecruit(ctx))
 	if _, err := os.Stat(stray); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a history above the data's timeline is left: %v", err)
+		t.Errorf("history file of a future timeline was not removed: %v", err)
 	}
-	o := b.until("be at the end again", func(o control.Observation) bool { return o.AtEnd })
+	o := b.until("reach the end of WAL again", func(o control.Observation) bool { return o.AtEnd })
 	if o.End != end || o.Streamed || !o.Alone {
-		t.Errorf("recruited at %s instead of %s: %+v", o.End, end, o)
+		t.Errorf("end of WAL after restart = %s, want %s: %+v", o.End, end, o)
 	}
 	a.must(a.set(ctx, ""))
 	a.must(a.sql(ctx, "insert into public.t values (2)")) // a diverges
-	a.must(a.Checkpoint(ctx))                             // and removes what it thinks nobody needs, as at a shutdown
+	a.must(a.Checkpoint(ctx))                             // recycles WAL, as a shutdown would
 }
 
-// fillSegments lets more than a few segments lie between the last checkpoint and what comes next.
+// fillSegments puts a dozen segments between the last checkpoint and the next record.
 func (n *node) fillSegments() {
 	for range 12 {
 		n.must(n.sql(n.c.ctx, "insert into public.t values (0); select pg_switch_wal()"))
@@ -241,7 +243,7 @@ func testPromote(t *testing.T, a, b, d *node) {
 	if _, err := d.Stop(ctx, time.Minute); err != nil {
 		t.Error(err)
 	}
-	if _, err := a.Stop(ctx, 30*time.Millisecond); err != nil { // hardly time for anything
+	if _, err := a.Stop(ctx, 30*time.Millisecond); err != nil { // too short for a clean shutdown
 		t.Error(err)
 	}
 	b.must(b.Promote(ctx, 5))
@@ -249,7 +251,7 @@ func testPromote(t *testing.T, a, b, d *node) {
 	if err := b.Promote(ctx, 6); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("promoted twice: %v", err)
 	}
-	o := b.until("lead", func(o control.Observation) bool { return !o.InRecovery })
+	o := b.until("be promoted", func(o control.Observation) bool { return !o.InRecovery })
 	h, err := b.History(5)
 	if err != nil || o.Timeline != 5 || len(h) != 1 || h.Parent().Timeline != 1 || h.Parent().End == 0 {
 		t.Errorf("history %v, %v; %+v", h, err, o)
@@ -264,7 +266,7 @@ func testPromote(t *testing.T, a, b, d *node) {
 	b.conf.SyncNames = ""
 	b.apply()
 	b.must(b.sql(ctx, "insert into public.t values (3)"))
-	// d had the insertion of 2 as well if it streamed it; it is behind or beyond the switch.
+	// d may have streamed row 2, so it can be on either side of the timeline switch.
 	if _, err := d.WriteFiles(ctx, d.files()); err != nil {
 		t.Error(err)
 	}
@@ -279,13 +281,13 @@ func testRewind(t *testing.T, a, b *node) {
 	source, begun := a.Upstream("127.0.0.1", b.Port, ""), 0
 	onStart := func() error { begun++; return nil }
 	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), onStart); model.CodeOf(err) != model.CodeUnavailable || begun > 0 {
-		t.Errorf("from nobody: %v, begun %d times", err, begun)
+		t.Errorf("Rewind from an unreachable source = %v, started %d times", err, begun)
 	}
 	b.must(b.Checkpoint(ctx))
 	a.must(a.Rewind(ctx, source, a.files(), onStart))
-	a.must(a.Rewind(ctx, source, a.files(), onStart)) // by somebody who was killed before the first one was noted
+	a.must(a.Rewind(ctx, source, a.files(), onStart)) // a retry after the caller crashed
 	if begun != 1 {
-		t.Errorf("begun %d times", begun)
+		t.Errorf("rewind started %d times, want 1", begun)
 	}
 	a.must(a.ForgetRewound())
 	a.start()
@@ -296,23 +298,24 @@ func testRewind(t *testing.T, a, b *node) {
 	b.must(err)
 	o := a.until("have the probe", func(o control.Observation) bool { return o.Replay >= p })
 	if o.End.Timeline != 5 || !o.Streamed || o.Receiver.Timeline != 5 || o.Alone {
-		t.Errorf("follows: %+v", o)
+		t.Errorf("state after rewind: %+v", o)
 	}
 	if n := a.queryInt("select count(*) from public.t where x = 2"); n != 0 {
 		t.Error("the diverged row is still there")
 	}
 	if n := a.queryInt("select count(*) from public.t where x = 3"); n != 1 {
-		t.Error("the new leader's row is not there")
+		t.Error("the new primary's row is missing")
 	}
 	if read, err := a.HasRead(ctx); err != nil || !read {
-		t.Errorf("has read its settings: %v, %v", read, err)
+		t.Errorf("ConfigLoaded = %v, %v", read, err)
 	}
 	if pending, err := a.PendingRestart(ctx); err != nil || len(pending) > 0 {
 		t.Errorf("pending %v, %v", pending, err)
 	}
 }
 
-// Somebody promotes a by hand, and it ends before it has made a checkpoint.
+// testRewindWithoutCheckpoint rewinds an instance that was promoted manually and stopped before its first
+// checkpoint.
 func testRewindWithoutCheckpoint(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx

@@ -9,13 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A server that was started anew writes a file of some 150 kB for the first session in each database, and lets nobody in
-// when it cannot. So there is a file that only takes up room, to be removed when a server shall be read on a full disk.
+// reserveSize is the size of a ballast file that is removed to keep an instance readable on a full disk.
+// After a restart, the first session in each database writes about 150 kB, and fails if it cannot.
 const reserveSize = 4 << 20
 
 func (i *Instance) reserveFile() string { return filepath.Join(i.Dir(), "reserve") }
 
-// KeepReserve takes the room while there is plenty of it.
+// ReserveSpace creates the ballast file, unless it exists or disk space is low.
 func (i *Instance) KeepReserve() error {
 	if _, err := os.Stat(i.reserveFile()); err == nil || checkFreeSpace(i.Dir(), true) != nil {
 		return nil
@@ -25,7 +25,7 @@ func (i *Instance) KeepReserve() error {
 		return err
 	}
 	err = unix.Fallocate(int(f.Fd()), 0, 0, reserveSize)
-	if errors.Is(err, unix.EOPNOTSUPP) { // then zeros take it up
+	if errors.Is(err, unix.EOPNOTSUPP) {
 		_, err = f.Write(make([]byte, reserveSize))
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -34,7 +34,7 @@ func (i *Instance) KeepReserve() error {
 	return nil
 }
 
-// FreeReserve gives the room to the server.
+// ReleaseSpace removes the ballast file, so that PostgreSQL can accept connections on a full disk.
 func (i *Instance) FreeReserve() error {
 	if err := os.Remove(i.reserveFile()); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -7,11 +7,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// RestorePermit is the file without which a standby takes nothing from an archive, whatever restore_command its
-// startup process still goes by: the history of which it may have the log, as JSON.
+// RestorePermitFile returns the path of the JSON file with the timeline history that the standby may restore
+// from the archive. Without the file nothing is restored, even if the startup process still uses an old
+// restore_command.
 func (i *Instance) RestorePermit() string { return filepath.Join(i.Dir(), "restore.json") }
 
-// PermitRestore writes that file, or, for nil, removes it.
+// PermitRestore writes h to RestorePermitFile, or removes the file if h is nil.
 func (i *Instance) PermitRestore(h model.TimelineHistory) error {
 	if h == nil {
 		return remove(i.RestorePermit())

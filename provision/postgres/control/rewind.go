@@ -16,28 +16,30 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// ErrCopyNeeded is in the chain of Rewind's error when only a fresh copy helps.
-var ErrCopyNeeded = errors.New("a fresh copy is needed")
+// ErrReinitRequired is wrapped by Rewind when the instance can rejoin only with a new base backup.
+var ErrCopyNeeded = errors.New("a new base backup is required")
 
-// rewindingFile is the file that says that a rewind was begun and not completed.
+// rewindingFile returns the path of the file that marks an incomplete rewind.
 func (i *Instance) rewindingFile() string { return filepath.Join(i.Dir(), "rewinding") }
 
-// rewoundFile is the file that says that a rewind was completed: whoever asked for it may have been killed
-// before it noted that, and a second one would find neither a server that was shut down in order nor one
-// that can recover without the source.
+// rewoundFile returns the path of the file that marks a completed rewind. The caller may crash before it
+// records the result, and a second pg_rewind would fail: the instance is not cleanly shut down and cannot
+// recover without its source.
 func (i *Instance) rewoundFile() string { return filepath.Join(i.Dir(), "rewound") }
 
-// ForgetRewound makes the next Rewind a new one; without it, it is the same as the last.
+// ClearRewound removes the mark of a completed rewind. Until then, Rewind does nothing.
 func (i *Instance) ForgetRewound() error { return remove(i.rewoundFile()) }
 
-// Rewind makes the stopped instance a standby on the source's history and puts marker, standby.signal
-// and the files in place; then it can be started. A server that was not shut down in order is started
-// for its recovery first. CodeUnavailable when the source cannot be asked, or has no checkpoint on its
-// timeline yet: try again. With ErrCopyNeeded it never will be possible. Nothing when it was done and not
-// forgotten since. begins is called when all is ready, before data changes; its error ends the rewind.
+// Rewind runs pg_rewind on the stopped instance and prepares it to start as a standby of source with the
+// configuration f. After an unclean shutdown it runs crash recovery first. onStart is called just before
+// pg_rewind modifies data; its error aborts the rewind. Once successful, Rewind does nothing until
+// ClearRewound is called.
+//
+// model.CodeUnavailable means that the source is unreachable or has no checkpoint on its timeline yet, and
+// the caller should retry. ErrReinitRequired is permanent.
 func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.Files, onStart func() error) error {
 	if _, _, _, running := i.Processes.Find(i.PGData()); running {
-		return model.Errorf(model.CodeConflict, "%s runs", i.Name).WithHint("stop it first")
+		return model.Errorf(model.CodeConflict, "%s is running", i.Name).WithHint("stop it first")
 	}
 	if exists(i.rewindingFile()) {
 		return fmt.Errorf("%w: an earlier rewind of %s was interrupted", ErrCopyNeeded, i.Name)
@@ -62,7 +64,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		"-D", i.PGData(), "--source-server=" + config.Conninfo(source), "--no-ensure-shutdown",
 	}
 	if err := i.dryRunRewind(ctx, args); err != nil {
-		if sourceErr := i.checkRewindSource(ctx, source); sourceErr != nil { // it ended meanwhile, and nothing was changed
+		if sourceErr := i.checkRewindSource(ctx, source); sourceErr != nil { // the source failed; nothing was modified
 			return sourceErr
 		}
 		return i.rewindError(err)
@@ -77,13 +79,14 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		return fmt.Errorf("%w: %w", ErrCopyNeeded, err)
 	}
 	if missing := i.missingSegment(); missing != "" {
-		return fmt.Errorf("%w: to be consistent %s needs %s, which its source has let go of", ErrCopyNeeded, i.Name, missing)
+		return fmt.Errorf("%w: %s needs WAL segment %s, which its source has removed", ErrCopyNeeded, i.Name, missing)
 	}
 	return i.finishRewind(ctx, f)
 }
 
-// missingSegment is the first segment of WAL that a rewound server needs and does not have, or "". pg_rewind removes what the source
-// does not have, and a recovery begins where the last common checkpoint did, which may be long before its record.
+// missingSegment returns the first segment that a rewound instance needs but lacks, or "". pg_rewind deletes
+// the segments that the source no longer has, while recovery starts at the redo point of the last common
+// checkpoint, which may be far before the checkpoint record.
 func (i *Instance) missingSegment() string {
 	label, err := ReadPlain(i.file("backup_label"))
 	if err != nil {
@@ -112,8 +115,8 @@ func (i *Instance) missingSegment() string {
 	return ""
 }
 
-// dryRunRewind finds out whether a rewind is possible, without changing anything. When pg_rewind knows what it would copy it is
-// ended: it would go on and fetch all of that, the source's whole log with it, to throw it away.
+// dryRunRewind checks that a rewind is possible. It kills pg_rewind once that has planned the copy, because
+// even a dry run would go on to fetch everything, including all WAL of the source.
 func (i *Instance) dryRunRewind(ctx context.Context, args []string) error {
 	runCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -122,17 +125,17 @@ func (i *Instance) dryRunRewind(ctx context.Context, args []string) error {
 	if plan.matched {
 		return ctx.Err()
 	}
-	if err == nil { // it goes by what was replayed, and this server has received what the source does not have
-		err = fmt.Errorf("%w: pg_rewind finds nothing to do, although the histories differ", ErrCopyNeeded)
+	if err == nil { // pg_rewind considers only replayed WAL; the divergent WAL was only received
+		err = fmt.Errorf("%w: pg_rewind found nothing to rewind although the timelines have diverged", ErrCopyNeeded)
 	}
 	return err
 }
 
-// matchWriter is an io.Writer that calls then as soon as a text was written to it.
+// matchWriter is an io.Writer that calls onMatch when text first appears in its input.
 type matchWriter struct {
 	text    []byte
 	onMatch func()
-	tail    []byte // what the text may have begun with
+	tail    []byte // end of the previous input, for matches that span writes
 	matched bool
 }
 
@@ -146,29 +149,30 @@ func (a *matchWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// checkRewindSource makes sure that the source is a primary whose last checkpoint shows its own timeline:
-// pg_rewind reads the timeline from there.
+// checkRewindSource verifies that source is a primary with a checkpoint on its current timeline. pg_rewind
+// takes the timeline from the last checkpoint.
 func (i *Instance) checkRewindSource(ctx context.Context, source config.Upstream) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*queryTimeout)
 	defer cancel()
 	conn, err := dialUpstream(ctx, source, "")
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "%s cannot reach its source: %v", i.Name, err)
+		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %v", i.Name, err)
 	}
 	var ready bool
 	err = conn.QueryRow(ctx, `select case when pg_is_in_recovery() then false else
 		lpad(upper(to_hex(timeline_id)), 8, '0') = substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) end
 		from pg_control_checkpoint()`).Scan(&ready)
 	if err := errors.Join(err, closeConn(conn)); err != nil {
-		return model.Errorf(model.CodeUnavailable, "%s cannot ask its source: %v", i.Name, err)
+		return model.Errorf(model.CodeUnavailable, "%s cannot query its rewind source: %v", i.Name, err)
 	}
 	if !ready {
-		return model.Errorf(model.CodeUnavailable, "the source of %s has no checkpoint on its timeline yet", i.Name)
+		return model.Errorf(model.CodeUnavailable, "rewind source of %s has no checkpoint on its timeline yet", i.Name)
 	}
 	return nil
 }
 
-// runCrashRecovery lets a server that was not shut down in order read its WAL to the end, following nobody.
+// runCrashRecovery starts an instance that was not shut down cleanly without an upstream, lets it replay its
+// WAL, and stops it.
 func (i *Instance) runCrashRecovery(ctx context.Context) error {
 	control, err := i.ControlData(ctx)
 	if err != nil || control.Clean() {
@@ -184,22 +188,23 @@ func (i *Instance) runCrashRecovery(ctx context.Context) error {
 			return true, nil
 		}
 		if o.State == Down {
-			return false, model.Errorf(model.CodeInternal, "%s ended during its recovery: %s", i.Name, i.lastMessages())
+			return false, model.Errorf(model.CodeInternal, "%s exited during recovery: %s", i.Name, i.lastMessages())
 		}
-		return err == nil && o.AtEnd, ctx.Err() // what cannot be observed yet is asked again
+		return err == nil && o.AtEnd, ctx.Err() // retry failed observations
 	})
 	if err != nil {
-		return fmt.Errorf("recovery of %s before its rewind: %w", i.Name, err)
+		return fmt.Errorf("recover %s before rewind: %w", i.Name, err)
 	}
 	clean, err := i.Stop(ctx, time.Minute)
 	if err == nil && !clean {
-		err = model.Errorf(model.CodeUnavailable, "%s could not be shut down in order for its rewind", i.Name)
+		err = model.Errorf(model.CodeUnavailable, "%s did not shut down cleanly before rewind", i.Name)
 	}
 	return err
 }
 
-// ensureTimelineCheckpoint gives a server that was promoted and ended before its first checkpoint that checkpoint: before version 16
-// pg_rewind goes by the timeline which the last one shows, and would find nothing to do. Nobody can connect meanwhile.
+// ensureTimelineCheckpoint checkpoints an instance that stopped between its promotion and its first
+// checkpoint. Before PostgreSQL 16, pg_rewind would see the old timeline and do nothing. Single-user mode
+// keeps clients out.
 func (i *Instance) ensureTimelineCheckpoint(ctx context.Context) error {
 	data, err := i.ControlData(ctx)
 	if err != nil || data.MinRecovery.Timeline <= data.Timeline {
@@ -212,7 +217,7 @@ func (i *Instance) ensureTimelineCheckpoint(ctx context.Context) error {
 	return err
 }
 
-// connectionErrorPattern is what pg_rewind says when the source, not the data, is in the way.
+// connectionErrorPattern matches pg_rewind failures caused by the connection rather than the data.
 var connectionErrorPattern = regexp.MustCompile(`connection to server|could not connect|server closed the connection|terminating connection`)
 
 func (i *Instance) rewindError(err error) error {
@@ -221,12 +226,12 @@ func (i *Instance) rewindError(err error) error {
 		return err
 	}
 	if connectionErrorPattern.MatchString(failed.output) {
-		return model.Errorf(model.CodeUnavailable, "%s cannot reach its source: %s", i.Name, failed.output)
+		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %s", i.Name, failed.output)
 	}
 	return fmt.Errorf("%w: %w", ErrCopyNeeded, err)
 }
 
-// finishRewind makes a rewound directory ours again: it has the source's files.
+// finishRewind restores the files that pg_rewind replaced or deleted (fact P7) and marks the rewind complete.
 func (i *Instance) finishRewind(ctx context.Context, f config.Files) error {
 	if err := i.writeMarker(i.PGData()); err != nil {
 		return err

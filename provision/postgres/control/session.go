@@ -12,16 +12,19 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// queryTimeout bounds every exchange with the server, so that one that hangs does not hang us.
+// queryTimeout bounds each exchange with PostgreSQL, so that a hung instance cannot block the agent.
 const queryTimeout = time.Second
 
-// sessionSettings keep users' defaults from changing what our sessions do.
+// sessionSettings returns the parameters that shield pgctl's sessions from role and database defaults.
+//
+// lock_timeout is below queryTimeout, which closes the session: it could not be reopened while a catalog is
+// locked.
 func (i *Instance) sessionSettings(name string) map[string]string {
 	s := map[string]string{
 		"application_name":                    name,
 		"synchronous_commit":                  "local",
 		"statement_timeout":                   "5s",
-		"lock_timeout":                        "500ms", // before patience ends the session: while a catalog is locked there is no new one
+		"lock_timeout":                        "500ms",
 		"idle_in_transaction_session_timeout": "0",
 		"idle_session_timeout":                "0",
 		"default_transaction_read_only":       "off",
@@ -31,8 +34,8 @@ func (i *Instance) sessionSettings(name string) map[string]string {
 		"datestyle":                           "ISO",
 		"jit":                                 "off",
 		"standard_conforming_strings":         "on",
-		"role":                                "none", // a database may be declared with one of fewer rights
-		"session_preload_libraries":           "",     // and with a library that is not on every host
+		"role":                                "none", // a database may default to a less privileged role
+		"session_preload_libraries":           "",     // a library may be missing on this host
 		"local_preload_libraries":             "",
 	}
 	if i.Version.Major >= 17 {
@@ -42,14 +45,15 @@ func (i *Instance) sessionSettings(name string) map[string]string {
 	return s
 }
 
-// open opens a session of the agent over the local socket. The server must be the one of our data
+// open connects as the agent over the Unix socket and verifies that it reached this instance's data
 // directory.
 func (i *Instance) open(ctx context.Context, name, database string, extra map[string]string) (*pgx.Conn, error) {
 	settings := i.sessionSettings(name)
 	maps.Copy(settings, extra)
 	conn, err := i.dial(ctx, database, settings)
-	if pgErr, _ := asPgError(err); pgErr != nil && database == "postgres" && (pgErr.Code == codeNoDatabase || pgErr.Code == codeConnectionsDisabled) {
-		conn, err = i.dial(ctx, "template1", settings) // somebody dropped or closed it; nothing could fail over otherwise
+	pgErr, ok := asPgError(err)
+	if ok && database == "postgres" && (pgErr.Code == codeNoDatabase || pgErr.Code == codeConnectionsDisabled) {
+		conn, err = i.dial(ctx, "template1", settings) // failover must work without database postgres
 	}
 	if err != nil {
 		return nil, err
@@ -58,7 +62,7 @@ func (i *Instance) open(ctx context.Context, name, database string, extra map[st
 	err = conn.QueryRow(ctx, "show data_directory").Scan(&dir)
 	if err == nil && dir != i.PGData() {
 		if real, e := filepath.EvalSymlinks(i.PGData()); e != nil || real != dir {
-			err = model.Errorf(model.CodeConflict, "the server at %s has the data directory %s, not %s",
+			err = model.Errorf(model.CodeConflict, "PostgreSQL at %s uses data directory %s, expected %s",
 				i.socketPath(), dir, i.PGData())
 		}
 	}
@@ -68,23 +72,24 @@ func (i *Instance) open(ctx context.Context, name, database string, extra map[st
 	return conn, nil
 }
 
-// Connect opens a session of the agent in which what users asked for is done: its commits wait for
-// standbys, whatever a database's synchronous_commit says, and it has no time limits. The caller closes it.
+// Connect opens a superuser session for changes that users requested. It has synchronous_commit on,
+// regardless of database defaults, and no timeouts. The caller must close it.
 func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
 	return i.open(ctx, "pgctl-agent", database, map[string]string{
 		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": "0",
 	})
 }
 
-// KeepDatabase brings the database postgres back on a leader where somebody has dropped or closed it, and says whether it had to:
-// members look at their leader through it, and are rewound through it.
+// EnsurePostgresDatabase recreates database postgres on a primary, or re-enables connections to it, and
+// reports whether that was necessary. Members use this database for probes and pg_rewind.
 func (i *Instance) KeepDatabase(ctx context.Context) (bool, error) {
 	conn, err := i.Connect(ctx, "postgres")
 	if err != nil {
 		return false, err
 	}
 	var repair string
-	err = conn.QueryRow(ctx, `select case (select datallowconn and datconnlimit <> 0 from pg_database where datname = 'postgres')
+	err = conn.QueryRow(ctx, `select
+		case (select datallowconn and datconnlimit <> 0 from pg_database where datname = 'postgres')
 		when true then '' when false then 'alter database postgres allow_connections true connection limit -1'
 		else 'create database postgres template template0' end`).Scan(&repair)
 	if repair != "" {
@@ -99,9 +104,9 @@ func closeConn(c *pgx.Conn) error {
 	return c.Close(ctx)
 }
 
-// session runs f on the agent's own session, which is opened when it is needed. It is one of a WAL
-// sender, since only that can be asked for the timeline of replay, and takes SQL as well. When the
-// session turns out to be stale, f runs again on a new one.
+// session runs f on the agent's persistent session, opening it if necessary. If the connection turns out to
+// be closed, f runs again on a new one. The session uses replication=database, which accepts both SQL and
+// IDENTIFY_SYSTEM, the only source of the replay timeline.
 func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -125,21 +130,22 @@ func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Con
 	if err != nil {
 		return err
 	}
-	if conn.Config().Database != "postgres" { // nobody could make a database while we stay in its template
+	if conn.Config().Database != "postgres" { // staying connected to template1 would block CREATE DATABASE
 		return errors.Join(f(ctx, conn), closeConn(conn))
 	}
 	i.conn = conn
 	return f(ctx, conn)
 }
 
-// Codes of the server.
+// SQLSTATE codes.
 const (
 	codeTooManyConnections  = "53300" // too_many_connections
 	codeNoDatabase          = "3D000" // invalid_catalog_name
 	codeConnectionsDisabled = "55000" // object_not_in_prerequisite_state: its datallowconn is false
 )
 
-// openSender opens a session of a WAL sender. PostgreSQL keeps no places for ours among those.
+// openSender opens a WAL sender session. PostgreSQL reserves no WAL senders for superusers, so it evicts a
+// client's if necessary.
 func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 	for range 10 {
 		conn, err = i.open(ctx, "pgctl-agent", "postgres", map[string]string{"replication": "database"})
@@ -153,7 +159,7 @@ func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 	return nil, err
 }
 
-// newSession runs f on a new session, within the context only.
+// newSession runs f on a temporary session. Unlike session, it adds no deadline to ctx.
 func (i *Instance) newSession(
 	ctx context.Context, extra map[string]string, f func(context.Context, *pgx.Conn) error,
 ) error {
@@ -164,7 +170,7 @@ func (i *Instance) newSession(
 	return errors.Join(f(ctx, conn), closeConn(conn))
 }
 
-// closeSession closes the agent's own session.
+// closeSession closes the agent's persistent session.
 func (i *Instance) closeSession(ctx context.Context) {
 	select {
 	case <-i.connLock:
@@ -172,13 +178,13 @@ func (i *Instance) closeSession(ctx context.Context) {
 		return
 	}
 	if i.conn != nil {
-		_ = closeConn(i.conn) // it may be broken, which is why it is closed
+		_ = closeConn(i.conn) // may already be broken
 		i.conn = nil
 	}
 	i.connLock <- struct{}{}
 }
 
-// queryStrings are the rows of a query with one column of text.
+// queryStrings returns the rows of a query with a single text column.
 func (i *Instance) queryStrings(ctx context.Context, sql string, args ...any) (rows []string, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		got, err := c.Query(ctx, sql, args...)
@@ -191,7 +197,7 @@ func (i *Instance) queryStrings(ctx context.Context, sql string, args ...any) (r
 	return rows, err
 }
 
-// exec runs a statement on the agent's own session.
+// exec runs a statement on the agent's persistent session.
 func (i *Instance) exec(ctx context.Context, sql string, args ...any) error {
 	return i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		_, err := c.Exec(ctx, sql, args...)
@@ -199,7 +205,7 @@ func (i *Instance) exec(ctx context.Context, sql string, args ...any) error {
 	})
 }
 
-// Show is the value of a setting as a new session sees it.
+// Show returns the value of a parameter as seen by a new session.
 func (i *Instance) Show(ctx context.Context, setting string) (value string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -209,8 +215,8 @@ func (i *Instance) Show(ctx context.Context, setting string) (value string, err 
 	return value, err
 }
 
-// Close ends the agent's session and waits for a write of HealthProbe, a second at most: a hung disk
-// does not hang us. Postgres goes on.
+// Close closes the agent's session and waits up to one second for a pending disk probe. PostgreSQL keeps
+// running.
 func (i *Instance) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
@@ -226,7 +232,6 @@ func (i *Instance) Close() error {
 	return nil
 }
 
-// asPgError is the server's answer if an error is one.
 func asPgError(err error) (*pgconn.PgError, bool) {
 	return errors.AsType[*pgconn.PgError](err)
 }

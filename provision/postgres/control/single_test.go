@@ -21,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/roles"
 )
 
-// One instance, with every installed version: made, started, changed, found again, stopped.
+// TestSingleInstance creates, starts, reconfigures, re-adopts and stops one instance.
 func TestSingleInstance(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -30,22 +30,22 @@ func TestSingleInstance(t *testing.T) {
 			n := c.node(1)
 			testInit(t, n)
 			c.startPrimary(n)
-			o := n.until("rest", running)
+			o := n.until("be ready", running)
 			if o.InRecovery || o.Timeline != 1 || !o.End.Known() || o.SyncNames != "" || o.SystemID == "" {
 				t.Errorf("a new primary: %+v", o)
 			}
 			if from, to := n.KeptLog(); from == 0 || from > o.End.LSN || to < o.End.LSN {
-				t.Errorf("its log ends at %s, and it has it from %s to %s", o.End, from, to)
+				t.Errorf("end of WAL %s is outside the range %s to %s", o.End, from, to)
 			}
 			lsn, err := n.FlushedProbe(c.ctx)
 			if err != nil || lsn <= o.End.LSN {
-				t.Errorf("probe at %s, %v: the log ended at %s before", lsn, err, o.End)
+				t.Errorf("FlushedProbe = %s, %v; want a position past %s", lsn, err, o.End)
 			}
 			if h := n.HealthProbe(c.ctx); !h.Session || !h.Disk || len(h.Errors) > 0 {
 				t.Errorf("health: %+v", h)
 			}
 			if err := n.Init(c.ctx, nil); err != nil {
-				t.Errorf("made twice: %v", err)
+				t.Errorf("second Init: %v", err)
 			}
 			testHealthWithLockedCatalog(t, n)
 			testInvalidConfig(t, n)
@@ -54,17 +54,17 @@ func TestSingleInstance(t *testing.T) {
 			testClose(t, n)
 			testDaemonRestart(t, n)
 			if clean, err := n.Stop(c.ctx, time.Minute); err != nil || !clean {
-				t.Errorf("stopped in order: %v, %v", clean, err)
+				t.Errorf("Stop = %v, %v; want a clean shutdown", clean, err)
 			}
 			if h := n.HealthProbe(c.ctx); h.Session || h.Replication || !h.Disk {
-				t.Errorf("health of what is stopped: %+v", h)
+				t.Errorf("health after Stop: %+v", h)
 			}
 			testControlData(t, n)
 		})
 	}
 }
 
-// While somebody has locked pg_authid nobody can log in, but the server lives.
+// A lock on pg_authid blocks all logins, but the instance still counts as alive.
 func testHealthWithLockedCatalog(t *testing.T, n *node) {
 	t.Helper()
 	conn, err := n.Connect(n.c.ctx, "postgres")
@@ -73,7 +73,7 @@ func testHealthWithLockedCatalog(t *testing.T, n *node) {
 	_, err = conn.Exec(n.c.ctx, "begin; lock table pg_authid in access exclusive mode")
 	n.must(err)
 	if h := n.HealthProbe(n.c.ctx); !h.Session || h.Replication || len(h.Errors) != 2 {
-		t.Errorf("health while nobody can log in: %+v", h)
+		t.Errorf("health with pg_authid locked: %+v", h)
 	}
 	_, err = conn.Exec(n.c.ctx, "rollback")
 	n.must(err)
@@ -93,7 +93,7 @@ func testInvalidConfig(t *testing.T, n *node) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if changed, err := n.WriteFiles(n.c.ctx, good); changed || err != nil {
-			t.Errorf("%s: a refused file was put in place (%v)", name, err)
+			t.Errorf("%s: a rejected file was installed (%v)", name, err)
 		}
 	}
 	errs := n.CheckParameters(n.c.ctx, map[string]string{"work_mem": "64MX", "wal_level": "logical"})
@@ -102,11 +102,13 @@ func testInvalidConfig(t *testing.T, n *node) {
 	}
 }
 
-// Guarded settings are stripped, others stay; where ALTER SYSTEM is refused, the file is written by hand.
+// Only managed parameters are stripped. The test writes the file directly, because ALTER SYSTEM may be
+// disabled.
 func testStripAlterSystem(t *testing.T, n *node) {
 	t.Helper()
 	auto := filepath.Join(n.PGData(), "postgresql.auto.conf")
-	text := "# comment\nsynchronous_standby_names = '*'\n  Fsync = off\nwork_mem = '5MB'\nssl_ciphers = 'x'\nwal_level = 'minimal'\nmax_wal_senders = 0\nmax_prepared_transactions = 7\n"
+	text := "# comment\nsynchronous_standby_names = '*'\n  Fsync = off\nwork_mem = '5MB'\nssl_ciphers = 'x'\n" +
+		"wal_level = 'minimal'\nmax_wal_senders = 0\nmax_prepared_transactions = 7\n"
 	n.must(os.WriteFile(auto, []byte(text), 0o600))
 	n.must(n.Reload(n.c.ctx))
 	for range 1000 {
@@ -127,15 +129,16 @@ func testStripAlterSystem(t *testing.T, n *node) {
 		t.Errorf("left in postgresql.auto.conf: %q", kept)
 	}
 	n.must(n.Reload(n.c.ctx))
-	n.until("the names of our file", func(o control.Observation) bool { return o.SyncNames == "" })
+	n.until("reset synchronous_standby_names", func(o control.Observation) bool { return o.SyncNames == "" })
 	if problems, err := n.AuditSettings(n.c.ctx); err != nil || len(problems) > 0 {
 		t.Errorf("audit afterwards: %q, %v", problems, err)
 	}
-	n.must(n.sql(n.c.ctx, `create role hasty; alter role hasty set synchronous_commit = 'No'; create role sure; alter role sure set synchronous_commit = true;
+	n.must(n.sql(n.c.ctx, `create role hasty; alter role hasty set synchronous_commit = 'No';
+		create role sure; alter role sure set synchronous_commit = true;
 		create subscription feed connection '' publication feed with (connect = false, slot_name = none)`))
 	const want = "synchronous_commit=No for role hasty in database all; synchronous_commit=off for subscription feed"
 	if found, err := n.Unprotected(n.c.ctx); err != nil || strings.Join(found, "; ") != want {
-		t.Errorf("commits that wait for less: %q, %v", found, err)
+		t.Errorf("UnsafeCommitSettings = %q, %v", found, err)
 	}
 	n.must(n.sql(n.c.ctx, "drop role hasty, sure; drop subscription feed"))
 }
@@ -148,7 +151,7 @@ func testOpen(t *testing.T, n *node) {
 	defer conn.Close(ctx)
 	spec := roles.Spec{
 		Users:     map[string][]string{`o"wner`: {"CREATEDB"}, "app": nil, "locked": {"nologin"}},
-		Passwords: map[string]string{"app": "geheim's"},
+		Passwords: map[string]string{"app": "s3cret's"},
 		Databases: map[string]string{`sh"op`: `o"wner`},
 	}
 	applied, err := roles.Apply(ctx, conn, spec)
@@ -161,22 +164,22 @@ func testOpen(t *testing.T, n *node) {
 	if applied, err = roles.Apply(ctx, conn, spec); err != nil || len(applied) > 0 {
 		t.Errorf("again: %q, %v", applied, err)
 	}
-	spec.Users["app"], spec.Passwords["app"], spec.Databases[`sh"op`] = []string{"CREATEROLE"}, "neu", "app"
+	spec.Users["app"], spec.Passwords["app"], spec.Databases[`sh"op`] = []string{"CREATEROLE"}, "changed", "app"
 	want = []string{"role app: CREATEROLE", "role app: password set", `database sh"op: owner app instead of o"wner`}
 	if applied, err = roles.Apply(ctx, conn, spec); err != nil || !slices.Equal(applied, want) {
 		t.Errorf("changed: %q, %v", applied, err)
 	}
-	if err := n.tryLogin("app", "neu"); err == nil || !strings.Contains(err.Error(), "28000") {
+	if err := n.tryLogin("app", "changed"); err == nil || !strings.Contains(err.Error(), "28000") {
 		t.Errorf("a client of a closed instance: %v", err)
 	}
 	n.checkProbe(t, false)
 	n.conf.Open = true
 	n.apply()
 	n.checkProbe(t, true)
-	if err := n.tryLogin("app", "neu"); err != nil {
+	if err := n.tryLogin("app", "changed"); err != nil {
 		t.Errorf("a client of an open instance: %v", err)
 	}
-	if err := n.tryLogin("app", "geheim's"); err == nil {
+	if err := n.tryLogin("app", "s3cret's"); err == nil {
 		t.Error("the old password works")
 	}
 	if err := n.tryLogin("pgctl", "x"); err == nil || !strings.Contains(err.Error(), "28000") {
@@ -184,47 +187,48 @@ func testOpen(t *testing.T, n *node) {
 	}
 	log, err := os.ReadFile(n.ServerLog())
 	n.must(err)
-	if strings.Contains(string(log), "geheim") {
+	if strings.Contains(string(log), "s3cret") {
 		t.Error("a password is in the server's log")
 	}
 }
 
-// checkProbe holds what a member sees of a leader: also whether it lets clients in, whatever its commits wait for.
+// checkProbe verifies that ProbePrimary reports the open state, even with asynchronous commits.
 func (n *node) checkProbe(t *testing.T, open bool) {
 	t.Helper()
 	if p := n.ProbePrimary(n.c.ctx, n.Upstream("127.0.0.1", n.Port, "")); !p.Answered || p.Open != open || p.Closed == open || p.Written == 0 || p.Names != n.conf.SyncNames {
-		t.Errorf("a member sees %+v", p)
+		t.Errorf("ProbePrimary = %+v", p)
 	}
 }
 
-// Closed again, the sessions of others are ended, ours stay.
+// Closing terminates client sessions but not the agent's.
 func testClose(t *testing.T, n *node) {
 	t.Helper()
 	ctx := n.c.ctx
-	conn, err := n.connect("app", "neu")
+	conn, err := n.connect("app", "changed")
 	n.must(err)
 	defer conn.Close(ctx)
 	n.conf.Open = false
 	n.apply()
-	if err := n.tryLogin("app", "neu"); err == nil {
-		t.Error("closed, and lets a client in")
+	if err := n.tryLogin("app", "changed"); err == nil {
+		t.Error("closed instance admitted a client")
 	}
 	if left, err := n.TerminateSessions(ctx); err != nil || left != 0 {
 		t.Errorf("%d sessions are left, %v", left, err)
 	}
 	if _, err := conn.Exec(ctx, "select 1"); err == nil {
-		t.Error("the older session is alive")
+		t.Error("client session survived")
 	}
 	if _, err := n.FlushedProbe(ctx); err != nil {
-		t.Errorf("our own session was ended: %v", err)
+		t.Errorf("agent session was terminated: %v", err)
 	}
 }
 
-// Another object, as after a restart of the daemon, finds the same server; killed, it starts again.
+// A new Instance adopts the running postmaster, as after a daemon restart. Once killed, PostgreSQL starts
+// again.
 func testDaemonRestart(t *testing.T, n *node) {
 	t.Helper()
 	ctx := n.c.ctx
-	before := n.until("rest", running)
+	before := n.until("be ready", running)
 	n.must(n.Close())
 	again, err := control.New(n.Options)
 	n.must(err)
@@ -244,7 +248,7 @@ func testDaemonRestart(t *testing.T, n *node) {
 	}
 }
 
-// simulatePIDReuse has a stranger of the same user get the process number that a killed server left in the lock file of its socket.
+// simulatePIDReuse points the stale socket lock file at an unrelated process of the same user.
 func simulatePIDReuse(t *testing.T, n *node) {
 	t.Helper()
 	other := exec.Command("/bin/sleep", "60")
@@ -286,18 +290,18 @@ func TestForeignDataDirIsRefused(t *testing.T) {
 		}
 	}
 	refused("no marker")
-	mine := `{"version":1,"life":"life0001","instance":"shop-1","cluster":"shop","systemID":"` + id + `"}`
+	mine := `{"version":1,"life":"inst0001","instance":"shop-1","cluster":"shop","systemID":"` + id + `"}`
 	for what, text := range map[string]string{
-		"other life":   strings.Replace(mine, "life0001", "life0009", 1),
-		"other system": strings.Replace(mine, id, "1", 1),
-		"nonsense":     "{",
+		"other incarnation": strings.Replace(mine, "inst0001", "inst0009", 1),
+		"other system":      strings.Replace(mine, id, "1", 1),
+		"nonsense":          "{",
 	} {
 		n.must(os.WriteFile(marker, []byte(text), 0o600))
 		refused(what)
 	}
 	n.must(os.WriteFile(marker, []byte(mine), 0o600))
 	if ok, err := n.Exists(id); !ok || err != nil {
-		t.Errorf("ours: %v, %v", ok, err)
+		t.Errorf("Exists with a valid marker = %v, %v", ok, err)
 	}
 	if _, err := n.Exists("1"); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("the cluster has another system identifier: %v", err)
@@ -308,14 +312,14 @@ func TestForeignDataDirIsRefused(t *testing.T) {
 	}
 }
 
-// What a crash left halfway is made anew, what is not ours stays.
+// Init discards its own incomplete staging directory, but not a foreign one.
 func testInit(t *testing.T, n *node) {
 	t.Helper()
 	ctx, fresh := n.c.ctx, n.PGData()+".new"
 	n.must(os.Mkdir(fresh, 0o700))
 	n.must(os.WriteFile(filepath.Join(fresh, "precious"), nil, 0o600))
 	if err := n.Init(ctx, nil); model.CodeOf(err) != model.CodeRefused {
-		t.Errorf("a folder of somebody else: %v", err)
+		t.Errorf("Init with a foreign staging directory = %v", err)
 	}
 	n.must(os.WriteFile(fresh+".ours", nil, 0o600))
 	canceled, cancel := context.WithCancel(ctx)
@@ -324,28 +328,28 @@ func testInit(t *testing.T, n *node) {
 		t.Errorf("cancelled: %v", err)
 	}
 	if err := n.Init(ctx, map[string]string{"auth": "trust"}); model.CodeOf(err) != model.CodeInvalid {
-		t.Errorf("an option that would open the instance: %v", err)
+		t.Errorf("Init with auth=trust = %v", err)
 	}
 	n.must(n.Init(ctx, map[string]string{"encoding": "UTF8", "wal-segsize": "1"}))
 	if ok, err := n.Exists(""); !ok || err != nil {
-		t.Errorf("made: %v, %v", ok, err)
+		t.Errorf("Exists after Init = %v, %v", ok, err)
 	}
 	if err := n.Start(ctx); model.CodeOf(err) != model.CodeConflict {
-		t.Errorf("started without our configuration: %v", err)
+		t.Errorf("Start before WriteFiles = %v", err)
 	}
 }
 
-// TestLinksAreNotFollowed: the folder belongs to the user of PostgreSQL, and root reads in it.
+// The daemon reads as root in directories that the PostgreSQL OS user controls.
 func TestLinksAreNotFollowed(t *testing.T) {
 	dir := t.TempDir()
 	secret, link := filepath.Join(dir, "secret"), filepath.Join(dir, "postgresql.auto.conf")
-	if err := errors.Join(os.WriteFile(secret, []byte("geheim"), 0o600), os.Symlink(secret, link)); err != nil {
+	if err := errors.Join(os.WriteFile(secret, []byte("s3cret"), 0o600), os.Symlink(secret, link)); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := control.ReadPlain(link); err == nil || len(text) > 0 {
 		t.Errorf("%q, %v", text, err)
 	}
-	if text, err := control.ReadPlain(secret); err != nil || string(text) != "geheim" {
+	if text, err := control.ReadPlain(secret); err != nil || string(text) != "s3cret" {
 		t.Errorf("%q, %v", text, err)
 	}
 	n := newCluster(t, versions(t)[0]).node(1)
@@ -354,12 +358,12 @@ func TestLinksAreNotFollowed(t *testing.T) {
 		n.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.Symlink(secret, path)))
 	}
 	_, err := n.History(0x63)
-	if msg := fmt.Sprint(err, n.Ended()); err == nil || strings.Contains(msg, "geheim") {
-		t.Errorf("users are told: %s", msg)
+	if msg := fmt.Sprint(err, n.Ended()); err == nil || strings.Contains(msg, "s3cret") {
+		t.Errorf("symlink was followed: %s", msg)
 	}
 }
 
-// TestStartupFailureQuotesLastStart: a server that refuses its settings ends before it says that it starts.
+// With invalid settings, PostgreSQL exits before it logs "starting PostgreSQL".
 func TestStartupFailureQuotesLastStart(t *testing.T) {
 	n := newCluster(t, versions(t)[0]).node(1)
 	const log = `2026-12-20 03:00:00.000 UTC [7] LOG:  starting PostgreSQL 15.18
@@ -369,7 +373,7 @@ func TestStartupFailureQuotesLastStart(t *testing.T) {
 2026-12-20 04:00:01.001 UTC [9] LOG:  database system is shut down
 `
 	n.must(errors.Join(os.MkdirAll(filepath.Dir(n.ServerLog()), 0o755), os.WriteFile(n.ServerLog(), []byte(log), 0o600)))
-	if msg := n.Ended().Error(); !strings.Contains(msg, `started: FATAL:  could not access file "missing"`) || strings.Contains(msg, "shut") {
+	if msg := n.Ended().Error(); !strings.Contains(msg, `startup: FATAL:  could not access file "missing"`) || strings.Contains(msg, "shut") {
 		t.Error(msg)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// EnsureSlots makes physical slots for other lives, which keep WAL from now on, and makes those anew
-// that were lost to max_slot_wal_keep_size. Slots that nobody asks for stay: see DropSlot.
+// EnsureSlots creates a physical slot for each incarnation, reserving WAL immediately, and recreates slots
+// invalidated by max_slot_wal_keep_size. It leaves other slots alone; see DropSlot.
 func (i *Instance) EnsureSlots(ctx context.Context, incarnations []model.Incarnation) error {
 	for _, incarnation := range incarnations {
 		if err := checkIncarnation(incarnation); err != nil {
@@ -34,12 +34,12 @@ func (i *Instance) EnsureSlots(ctx context.Context, incarnations []model.Incarna
 
 func checkIncarnation(incarnation model.Incarnation) error {
 	if !incarnation.Valid() {
-		return model.Errorf(model.CodeInvalid, "%q is not a life", incarnation)
+		return model.Errorf(model.CodeInvalid, "invalid incarnation %q", incarnation)
 	}
 	return nil
 }
 
-// Slots maps the lives that have a slot here to where its WAL is kept from; 0 for a lost one.
+// Slots returns the restart_lsn of each member's slot, or 0 for an invalidated slot.
 func (i *Instance) Slots(ctx context.Context) (map[model.Incarnation]model.LSN, error) {
 	rows, err := i.queryStrings(ctx, `select slot_name || ' ' || coalesce(restart_lsn, '0/0') from pg_replication_slots
 		where slot_type = 'physical' and slot_name ~ '^pgctl_[a-z0-9]{8}$'`)
@@ -58,8 +58,8 @@ func (i *Instance) Slots(ctx context.Context) (map[model.Incarnation]model.LSN, 
 	return slots, nil
 }
 
-// AdvanceSlot moves the slot of a life forward to where that life is elsewhere; nothing when it is
-// further already, in use, or not there. On a standby it goes no further than replay.
+// AdvanceSlot advances a member's slot, at most to this instance's flush position, or replay position on a
+// standby. It does nothing if the slot is missing, active, invalidated or already further ahead.
 func (i *Instance) AdvanceSlot(ctx context.Context, incarnation model.Incarnation, to model.LSN) error {
 	return i.exec(ctx, `select pg_replication_slot_advance(slot_name, least($2::pg_lsn, e)) from pg_replication_slots,
 		(select case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end e) x
@@ -67,16 +67,16 @@ func (i *Instance) AdvanceSlot(ctx context.Context, incarnation model.Incarnatio
 		incarnation.Slot(), to.String())
 }
 
-// DropSlot removes the slot of a life that is no more, also from whoever still streams through it; nothing when it is not
-// there.
+// DropSlot drops a member's slot if it exists, terminating any WAL sender that holds it.
 func (i *Instance) DropSlot(ctx context.Context, incarnation model.Incarnation) error {
-	return i.exec(ctx, strings.ReplaceAll(dropSQL, "$slot", "'"+incarnation.Slot()+"'")) // a block takes no parameters
+	return i.exec(ctx, strings.ReplaceAll(dropSQL, "$slot", "'"+incarnation.Slot()+"'")) // DO takes no parameters
 }
 
-// dropSQL is quicker than a standby connects anew.
+// dropSQL retries inside PostgreSQL in order to drop the slot before the standby reconnects.
 const dropSQL = `do $$ begin
 	for n in 1..100 loop
-		perform pg_terminate_backend(active_pid) from pg_replication_slots where slot_name = $slot and active_pid is not null;
+		perform pg_terminate_backend(active_pid) from pg_replication_slots
+			where slot_name = $slot and active_pid is not null;
 		begin
 			perform pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = $slot;
 			return;
@@ -84,11 +84,11 @@ const dropSQL = `do $$ begin
 			perform pg_sleep(0.002);
 		end;
 	end loop;
-	raise 'the slot % stays in use', $slot;
+	raise 'replication slot % is still active', $slot;
 end $$`
 
-// FailoverSlots are the logical slots here that are to survive a failover, from PostgreSQL 17 on: true for a copy of the
-// leader's, false for one that was made here.
+// FailoverSlots maps the name of each logical failover slot to true if it was synchronized from a primary, or
+// false if it was created here. It requires PostgreSQL 17 or later.
 func (i *Instance) FailoverSlots(ctx context.Context) (map[string]bool, error) {
 	rows, err := i.queryStrings(ctx, `select slot_name || ' ' || synced from pg_replication_slots where failover`)
 	slots := map[string]bool{}
@@ -99,13 +99,13 @@ func (i *Instance) FailoverSlots(ctx context.Context) (map[string]bool, error) {
 	return slots, err
 }
 
-// Decodes says whether the server runs with the wal_level that logical slots need.
+// LogicalDecodingEnabled reports whether the instance is running with wal_level = logical.
 func (i *Instance) Decodes(ctx context.Context) (bool, error) {
 	level, err := i.queryStrings(ctx, "select current_setting('wal_level')")
 	return slices.Contains(level, "logical"), err
 }
 
-// UpstreamSlots are the names of such slots at another instance, as far as they outlive their session.
+// UpstreamFailoverSlots returns the names of the persistent failover slots on another instance.
 func (i *Instance) UpstreamSlots(ctx context.Context, of config.Upstream) (names []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*queryTimeout)
 	defer cancel()
@@ -121,18 +121,19 @@ func (i *Instance) UpstreamSlots(ctx context.Context, of config.Upstream) (names
 	return names, errors.Join(err, closeConn(conn))
 }
 
-// DropFormer drops a failover slot that this standby made when it led, and that keeps all of the leader's from being
-// copied. False when there is none, or somebody reads from it.
+// DropStaleFailoverSlot drops a failover slot that this standby created while it was the primary; such a slot
+// blocks all slot synchronization. It returns false if there is no such slot or the slot is active.
 func (i *Instance) DropFormer(ctx context.Context, name string) (bool, error) {
 	dropped, err := i.queryStrings(ctx, `select pg_drop_replication_slot(slot_name)::text from pg_replication_slots
 		where slot_name = $1 and failover and not synced and active_pid is null and pg_is_in_recovery()`, name)
 	return len(dropped) > 0, err
 }
 
-// HoldsVacuum names the slot that keeps VACUUM from removing the oldest rows, if these were removed more than so many
-// transactions ago; "" when none does.
+// SlotBlockingVacuum returns the slot with the oldest xmin or catalog_xmin if its age exceeds the given
+// number of transactions, and "" otherwise.
 func (i *Instance) HoldsVacuum(ctx context.Context, transactions int) (string, error) {
-	slots, err := i.queryStrings(ctx, `select slot_name::text from pg_replication_slots, greatest(age(xmin), age(catalog_xmin)) old
+	slots, err := i.queryStrings(ctx, `select slot_name::text
+		from pg_replication_slots, greatest(age(xmin), age(catalog_xmin)) old
 		where old > $1 order by old desc limit 1`, transactions)
 	return strings.Join(slots, ""), err
 }

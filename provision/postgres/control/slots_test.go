@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// Somebody reads changes, and stops reading with the connection open. The slot is named as what keeps old rows, and the
-// WAL sender, which has no time limit by its client's wish, does not hold up a stop.
+// A logical consumer with wal_sender_timeout=0 stops reading but stays connected. Its slot is reported as
+// blocking VACUUM, and its WAL sender does not prevent a clean shutdown.
 func TestStalledLogicalConsumer(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -28,7 +28,7 @@ func TestStalledLogicalConsumer(t *testing.T) {
 			a.must(a.sql(c.ctx, "do $$ begin for i in 1..20 loop perform pg_current_xact_id(); commit; end loop; end $$"))
 			for over, want := range map[int]string{10: "cdc", 1_000_000: ""} {
 				if slot, err := a.HoldsVacuum(c.ctx, over); err != nil || slot != want {
-					t.Errorf("old rows are kept by %q for more than %d transactions, %v", slot, over, err)
+					t.Errorf("SlotBlockingVacuum = %q for age %d, %v", slot, over, err)
 				}
 			}
 			startStalledConsumer(t, a)
@@ -36,19 +36,19 @@ func TestStalledLogicalConsumer(t *testing.T) {
 				t.Errorf("%d WAL senders are left, %v", left, err)
 			}
 			if clean, err := a.Stop(c.ctx, 30*time.Second); err != nil || !clean {
-				t.Errorf("stopped in order: %v, %v", clean, err)
+				t.Errorf("Stop = %v, %v; want a clean shutdown", clean, err)
 			}
 		})
 	}
 }
 
-// startStalledConsumer has a client ask for the changes in the slot cdc and not read what it gets, until its WAL sender waits for it.
+// startStalledConsumer streams from slot cdc without reading, and waits until the WAL sender blocks.
 func startStalledConsumer(t *testing.T, a *node) {
 	t.Helper()
-	conn, err := pgconn.Connect(a.c.ctx, fmt.Sprintf("host=127.0.0.1 port=%d user=cdc password=x dbname=postgres sslmode=require "+
-		"replication=database options='-c wal_sender_timeout=0'", a.Port))
+	conn, err := pgconn.Connect(a.c.ctx, fmt.Sprintf("host=127.0.0.1 port=%d user=cdc password=x dbname=postgres "+
+		"sslmode=require replication=database options='-c wal_sender_timeout=0'", a.Port))
 	a.must(err)
-	t.Cleanup(func() { _ = conn.Close(context.Background()) }) // its server is gone
+	t.Cleanup(func() { _ = conn.Close(context.Background()) })
 	conn.Frontend().Send(&pgproto3.Query{String: "START_REPLICATION SLOT cdc LOGICAL 0/0"})
 	a.must(conn.Frontend().Flush())
 	a.until("wait for its reader", func(control.Observation) bool {

@@ -13,7 +13,8 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// testBaseBackupDiskFull copies to a disk that is too small: the next time it knows, and leaves leader and disk in peace.
+// testBaseBackupDiskFull clones to a disk that is too small. The second attempt must fail without starting a
+// backup.
 func testBaseBackupDiskFull(t *testing.T, a *node) {
 	t.Helper()
 	if os.Getuid() != 0 {
@@ -26,14 +27,14 @@ func testBaseBackupDiskFull(t *testing.T, a *node) {
 	_, err := n.WriteSecrets(a.c.secrets)
 	a.must(err)
 	from := n.Upstream("127.0.0.1", a.Port, "")
-	for _, want := range []string{"No space left on device", "a copy needs more room"} {
+	for _, want := range []string{"No space left on device", "not enough disk space"} {
 		if err := n.BaseBackup(a.c.ctx, from, "", nil); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("a copy without room for it: %v", err)
+			t.Errorf("BaseBackup to a full disk = %v", err)
 		}
 	}
 }
 
-// testStartWithLowerLimits starts a standby for which somebody set less by ALTER SYSTEM, when it led, than its leader has now.
+// testStartWithLowerLimits starts a standby whose postgresql.auto.conf sets a limit below the primary's.
 func testStartWithLowerLimits(t *testing.T, d *node) {
 	t.Helper()
 	_, err := d.Stop(d.c.ctx, time.Minute)
@@ -43,15 +44,15 @@ func testStartWithLowerLimits(t *testing.T, d *node) {
 	d.start()
 	d.until("stream", func(o control.Observation) bool { return o.Receiver != nil })
 	if text, err := os.ReadFile(auto); err != nil || string(text) != "work_mem = '9MB'\n" {
-		t.Errorf("left is %q, %v", text, err)
+		t.Errorf("postgresql.auto.conf = %q, %v", text, err)
 	}
 }
 
-// testInterruptedPromotion starts a standby that was being promoted, and lost its power after PostgreSQL had copied the segment and written
-// the history, and before the first record.
+// testInterruptedPromotion simulates a power loss during promotion: the new timeline has a segment and a
+// history file, but no record.
 func testInterruptedPromotion(t *testing.T, d *node) {
 	t.Helper()
-	o := d.until("know its end", func(o control.Observation) bool { return o.Receiver != nil && o.AtEnd })
+	o := d.until("replay all WAL", func(o control.Observation) bool { return o.Receiver != nil && o.AtEnd })
 	_, err := d.Stop(d.c.ctx, time.Minute)
 	d.must(err)
 	wal := filepath.Join(d.PGData(), "pg_wal")
@@ -61,7 +62,10 @@ func testInterruptedPromotion(t *testing.T, d *node) {
 	d.must(err)
 	clear(text[uint64(o.End.LSN)%size:])
 	for name, text := range map[string][]byte{
-		"00000004" + number: text, "00000004.history": fmt.Appendf(nil, "1\t%s\tno recovery target specified\n", o.End.LSN), "00000002.history": nil, "00000003.history": nil,
+		"00000004" + number: text,
+		"00000004.history":  fmt.Appendf(nil, "1\t%s\tno recovery target specified\n", o.End.LSN),
+		"00000002.history":  nil,
+		"00000003.history":  nil,
 	} {
 		d.must(os.WriteFile(filepath.Join(wal, name), text, 0o600))
 		d.must(os.Chown(filepath.Join(wal, name), ownerOf(t, wal), -1))
@@ -81,8 +85,8 @@ func ownerOf(t *testing.T, path string) int {
 	return int(info.Sys().(*syscall.Stat_t).Uid)
 }
 
-// testPauseOnLowerLimits has a leader restart with more than its standbys have, which stop replaying: they end, and go on after their next
-// start.
+// testPauseOnLowerLimits restarts the primary with a higher limit. Its standbys pause, are stopped, and
+// resume replay after a restart.
 func testPauseOnLowerLimits(t *testing.T, a *node, standbys ...*node) {
 	t.Helper()
 	_, err := a.Stop(a.c.ctx, time.Minute)
@@ -96,8 +100,8 @@ func testPauseOnLowerLimits(t *testing.T, a *node, standbys ...*node) {
 		n.must(err)
 		n.conf.AtLeast, a.conf.AtLeast = data.Primary, data.Primary
 		n.apply()
-		n.until("end", func(o control.Observation) bool {
-			_ = n.EndPause(n.c.ctx) // it may not have read its files yet, or be ending
+		n.until("exit", func(o control.Observation) bool {
+			_ = n.EndPause(n.c.ctx) // may fail while the standby shuts down
 			return o.State == control.Down
 		})
 		n.start()
@@ -105,22 +109,22 @@ func testPauseOnLowerLimits(t *testing.T, a *node, standbys ...*node) {
 	}
 }
 
-// testClearSlotXmins: a standby with feedback makes its slot keep rows, also after it has gone. What log is kept for it stays.
+// testClearSlotXmins checks that the xmin left by a stopped standby is cleared and restart_lsn is unchanged.
 func testClearSlotXmins(t *testing.T, a, d *node) {
 	t.Helper()
 	d.conf.Parameters["hot_standby_feedback"] = "on"
 	d.apply()
 	slot := " from pg_replication_slots where slot_name = '" + d.Incarnation.Slot() + "' and "
-	a.until("keep rows", func(control.Observation) bool { return a.queryInt("select count(*)"+slot+"xmin is not null") == 1 })
+	a.until("set the slot's xmin", func(control.Observation) bool { return a.queryInt("select count(*)"+slot+"xmin is not null") == 1 })
 	delete(d.conf.Parameters, "hot_standby_feedback")
 	_, err := d.Stop(d.c.ctx, time.Minute)
 	d.must(err)
-	a.until("see it go", func(control.Observation) bool { return a.queryInt("select count(*)"+slot+"active_pid is null") == 1 })
+	a.until("release the slot", func(control.Observation) bool { return a.queryInt("select count(*)"+slot+"active_pid is null") == 1 })
 	const kept = "(restart_lsn - '0/0')::bigint"
 	before := a.queryInt("select " + kept + slot + "xmin is not null")
 	a.must(a.ForgetRows(a.c.ctx, []model.Incarnation{d.Incarnation}))
 	if after := a.queryInt("select coalesce(max(" + kept + "), 0)" + slot + "xmin is null"); after != before {
-		t.Errorf("the log is kept from %d instead of %d", after, before)
+		t.Errorf("restart_lsn = %d, want %d", after, before)
 	}
 	d.apply()
 	d.start()

@@ -7,27 +7,30 @@ import (
 
 const (
 	stallThreshold = 3 * time.Second
-	sampleInterval = time.Second // through the processes
-	idleTicks      = 15          // of a processor in that time, a hundredth of a second each: it looks a hundred times for more log
+	sampleInterval = time.Second // between scans of the process table
+	idleTicks      = 15          // CPU ticks (10 ms) per sample that polling for WAL alone may use
 )
 
-// Startup is what was seen of a server that starts.
+// StartupMonitor detects a standby that cannot finish starting without more WAL. The zero value is ready to
+// use.
 type Startup struct {
-	Asks bool // a WAL receiver is there
+	Asks bool // a WAL receiver existed at the last sample
 
 	pid         int
-	segment     string // the segment of WAL that it has read last, or waits for
+	segment     string // WAL segment last read or awaited
 	ticks       uint64
 	sampledAt   time.Duration
-	idleSince   time.Duration // it has only waited
-	busySamples int           // looks in a row at which it seemed to do something
+	idleSince   time.Duration // start of the current wait
+	busySamples int           // consecutive samples that showed activity
 }
 
-// Starved is for how long a standby that starts has waited for more log; 0 below three seconds, and when it does not. It takes
-// no sessions before it knows which transactions are open, and where the first record that lists them leaves some out (one
-// with more than 64 subtransactions is among them), only later log can tell: ProcArrayApplyRecoveryInfo in
-// storage/ipc/procarray.c. One that syncs its files, or replays, is none; nor is one that still recovers from a crash as a
-// primary: stopped then, it would not have read its log to the end. now is of any clock that does not go back.
+// StalledFor returns how long a starting standby has been waiting for more WAL, or 0 if less than three
+// seconds. now is a reading of any monotonic clock.
+//
+// A standby accepts no connections until it knows all running transactions. If one had more than 64
+// subtransactions, only later WAL completes that list (fact P12; ProcArrayApplyRecoveryInfo in procarray.c).
+// Syncing files and replaying do not count as stalled. Neither does a former primary's crash recovery: if
+// stopped then, it would not have read its WAL to the end.
 func (s *Startup) Starved(i *Instance, now time.Duration) time.Duration {
 	pid, _, status, running := i.Processes.Find(i.PGData())
 	if !running || status != "starting" || !exists(i.file(standbySignal)) {
@@ -46,7 +49,8 @@ func (s *Startup) Starved(i *Instance, now time.Duration) time.Duration {
 	return 0
 }
 
-// sample takes note of a change at once, and of work only when it is seen twice: a processor may be short for a moment.
+// sample restarts the wait immediately when the segment changes, but only after two samples of other
+// activity, since one may be due to CPU contention.
 func (s *Startup) sample(i *Instance, now time.Duration) {
 	read, ticks, hasReceiver := i.Processes.Recovering(i.PGData())
 	control, err := i.ControlData(context.Background())

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Whoever can raise an error can write to the log. A folder named postmaster.pid would keep a server from ever starting.
+// Any client can write to the log by raising an error. A directory named postmaster.pid would prevent every
+// start.
 func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 	i := &Instance{Options: Options{Data: t.TempDir(), SocketDir: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}}
 	other := t.TempDir()
@@ -26,12 +27,13 @@ func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 		{other + "/link/backup_label", ended, false},
 		{i.SocketDir + "/guard", ended, false},
 	} {
-		log := `[7] FATAL:  directory "` + c.dir + "\" does not exist\n[7] HINT:  Create this directory for the tablespace before restarting the server.\n"
+		log := `[7] FATAL:  directory "` + c.dir + "\" does not exist\n" +
+			"[7] HINT:  Create this directory for the tablespace before restarting the server.\n"
 		if err := os.WriteFile(i.ServerLog(), []byte(log+c.then), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := i.MakeTablespace(t.Context()); exists(c.dir) != c.made {
-			t.Errorf("%s is there: %t (%v)", c.dir, !c.made, err)
+			t.Errorf("%s exists = %t (%v)", c.dir, !c.made, err)
 		}
 	}
 }

@@ -13,26 +13,25 @@ import (
 	"time"
 )
 
-// environment of every program of PostgreSQL: nothing of the daemon's own leaks in, and messages can
-// be parsed.
+// environment returns the environment for PostgreSQL binaries. It inherits nothing from the daemon and
+// selects untranslated messages, which pgctl parses.
 func (i *Instance) environment() []string {
 	return []string{"PATH=" + i.Version.Bin + ":/usr/local/bin:/usr/bin:/bin", "LC_ALL=C", noHome}
 }
 
-// noHome tells the servers that we start from those that a person or a foreign unit starts.
+// noHome distinguishes postmasters started by pgctl from those started manually or by another systemd unit.
 const noHome = "HOME=/nonexistent"
 
-// startedExternally says whether somebody else started a server: sudo, su and systemd give every program a home. What cannot be read
-// is no proof.
+// startedExternally reports whether the process has a real HOME, as set by sudo, su and systemd. It returns
+// false if the environment is unreadable.
 func (i *Instance) startedExternally(pid int) bool {
 	return slices.ContainsFunc(i.Processes.Environment(pid), func(v string) bool {
 		return strings.HasPrefix(v, "HOME=") && v != noHome
 	})
 }
 
-// runTool runs a program of the installation as the instance's OS user in a folder and returns what it
-// wrote to stdout. When the context ends it is killed with what it started. Its stderr goes to errors
-// too, if that is not nil.
+// runTool runs a PostgreSQL binary in dir as the instance's OS user and returns its standard output. Standard
+// error is copied to errOut if that is not nil. The process group is killed when ctx is done.
 func (i *Instance) runTool(ctx context.Context, dir string, errOut io.Writer, name string, args ...string) (string, error) {
 	binary, err := i.binaryPath(name)
 	if err != nil {
@@ -57,7 +56,7 @@ func (i *Instance) runTool(ctx context.Context, dir string, errOut io.Writer, na
 	return stdout.String(), nil
 }
 
-// toolError is a failure of a program of PostgreSQL and the end of what it said.
+// toolError is the failure of a PostgreSQL binary, with a summary of its standard error.
 type toolError struct {
 	name   string
 	err    error
@@ -68,14 +67,15 @@ func (e *toolError) Error() string { return fmt.Sprintf("%s: %v: %s", e.name, e.
 
 func (e *toolError) Unwrap() error { return e.err }
 
-// severityPattern are the lines of a program that say what is wrong, and not which statement of many lines met it.
+// severityPattern matches diagnostic lines, as opposed to progress output and the text of a failed statement.
 var severityPattern = regexp.MustCompile(`(?i)\b(log|warning|error|fatal|panic|detail|hint): `)
 
-// summarizeOutput is the end of what a program said, of what is wrong if it said that.
+// summarizeOutput returns the last diagnostic lines of text, or its last lines if there are no diagnostics.
 func summarizeOutput(text string) string {
 	const limit = 5 // lines
 	lines := strings.Split(strings.TrimSpace(text), "\n")
-	if tagged := slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !severityPattern.MatchString(line) }); len(tagged) > 0 {
+	tagged := slices.DeleteFunc(slices.Clone(lines), func(s string) bool { return !severityPattern.MatchString(s) })
+	if len(tagged) > 0 {
 		lines = tagged
 	}
 	return strings.Join(lines[max(0, len(lines)-limit):], "; ")

@@ -6,56 +6,56 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// State is what the processes and the connection of an instance say.
+// State is the run state of an instance.
 type State string
 
 // The states of an instance.
 const (
-	Absent   State = "absent"   // there is no data directory
-	Down     State = "down"     // there is one, and no postmaster
-	Starting State = "starting" // a postmaster that does not take sessions yet, or not in time
-	Running  State = "running"  // it takes sessions
-	Stopping State = "stopping" // it is shutting down
+	Absent   State = "absent"   // no data directory
+	Down     State = "down"     // a data directory but no postmaster
+	Starting State = "starting" // the postmaster does not accept connections yet, or did not respond in time
+	Running  State = "running"  // accepting connections
+	Stopping State = "stopping" // shutting down
 )
 
-// Observation is what one cheap look at an instance shows. Fields beyond State, PID are filled while
-// it is Running only.
+// Observation is a snapshot of an instance's state. The fields from SystemID on are set only if State is
+// Running.
 type Observation struct {
 	State   State
-	PID     int    // of the postmaster; 0: there is none
-	Started uint64 // when it was started, in clock ticks since the boot
-	Stray   bool   // somebody else started it
-	// Why says what the server answered when it is Starting or Stopping.
+	PID     int    // postmaster PID; 0 if there is none
+	Started uint64 // postmaster start time, in clock ticks since boot
+	Stray   bool   // the postmaster was not started by pgctl
+	// Reason explains the states Starting and Stopping.
 	Why string
 
 	SystemID   string
 	InRecovery bool
-	// Timeline is the one that WAL is written to, or replayed from.
+	// Timeline is the timeline being written or replayed.
 	Timeline model.Timeline
-	// End is the end of the log that the data holds durably: of flushed WAL on a primary; on a standby
-	// of received or replayed WAL, whichever is further. On a standby it counts only if Streamed, or
-	// AtEnd in two observations in a row: before, local WAL may not have been read to its end.
+	// End is the end of durable WAL: the flush position on a primary, and the later of the receive and replay
+	// positions on a standby. On a standby it is reliable only if Streamed is set, or AtEnd was set in two
+	// consecutive observations. Until then, local WAL may not have been read to its end (fact P6).
 	End      model.Position
-	Replay   model.LSN // standby: replayed up to here
-	Receive  model.LSN // standby: received and flushed since this postmaster started; 0 is unknown
+	Replay   model.LSN // a standby's replay position
+	Receive  model.LSN // a standby's flushed receive position since this start; 0 if unknown
 	Streamed bool      // Receive is known: local WAL was read to its end and a receiver was started
-	AtEnd    bool      // the startup process waits for more WAL than there is
-	Paused   bool      // replay was paused
-	Alone    bool      // started by StartRecruit: it follows nobody until it is started again
+	AtEnd    bool      // the startup process has replayed all available WAL
+	Paused   bool      // replay is paused
+	Alone    bool      // started by StartDetached: no upstream until the next restart
 	Receiver *Receiver
-	// Upstream is the application_name in primary_conninfo as it is in force, whatever the files say by now.
+	// Upstream is the application_name in the active primary_conninfo, which may differ from the file.
 	Upstream string
 
 	Senders    []Sender
-	Slots      []string      // names of the physical slots of lives, but for lost ones
-	Waiting    []string      // commits that wait for acknowledgement: process and transaction
-	OldestWait time.Duration // age of the oldest of their statements, which may have worked long before
-	Sessions   int           // sessions of others: not pgctl's, not the members'
-	SyncNames  string        // synchronous_standby_names as this session sees it
-	Config     string        // Files.Checksum in force
+	Slots      []string      // names of the members' physical slots, except invalidated ones
+	Waiting    []string      // "PID XID" of each commit waiting for synchronous standbys
+	OldestWait time.Duration // age of the oldest waiting statement, including its execution time
+	Sessions   int           // number of client sessions, excluding pgctl and members
+	SyncNames  string        // synchronous_standby_names as seen by the agent's session
+	Config     string        // config.Files.Checksum of the loaded configuration
 }
 
-// Receiver is a standby's WAL receiver.
+// Receiver describes a WAL receiver, as in pg_stat_wal_receiver.
 type Receiver struct {
 	PID       int            `json:"pid"`
 	Status    string         `json:"status"`
@@ -63,10 +63,10 @@ type Receiver struct {
 	Host      string         `json:"host"` // of the upstream
 	Port      int            `json:"port"`
 	Timeline  model.Timeline `json:"timeline"`
-	LatestEnd model.LSN      `json:"latest_end"` // the last end of WAL that the upstream told
+	LatestEnd model.LSN      `json:"latest_end"` // last end of WAL reported by the upstream
 }
 
-// Sender is a WAL sender. Two senders with equal PID and Started are the same process.
+// Sender describes a WAL sender, as in pg_stat_replication. PID and Started together identify the process.
 type Sender struct {
 	PID      int       `json:"pid"`
 	Started  string    `json:"started"`
@@ -75,30 +75,31 @@ type Sender struct {
 	Address  string    `json:"addr"`  // of the standby
 	State    string    `json:"state"` // startup, catchup, streaming, backup, stopping
 	Priority int       `json:"priority"`
-	Write    model.LSN `json:"write"` // answered last; 0 when there was no answer
+	Write    model.LSN `json:"write"` // write_lsn; 0 before the first reply
 	Flush    model.LSN `json:"flush"`
 	Slot     string    `json:"slot"`    // the replication slot it holds
-	Replied  int64     `json:"replied"` // when it answered last, by the standby's clock, in microseconds; 0 without an answer
+	Replied  int64     `json:"replied"` // Unix microseconds by the standby's clock; 0 before the first reply
 }
 
-// Health is what HealthProbe found. An answer of any kind, even an error of the server, is life.
+// Health is the result of HealthProbe. Any response from PostgreSQL, even an error, counts as alive.
 type Health struct {
-	Session     bool
-	Replication bool // asked only where a session had no answer soon
-	Disk        bool
-	Full        bool     // the disk has no room for a few bytes
-	Frozen      bool     // the postmaster was stopped by a signal
-	Errors      []string // of what did not answer, and what the server answered instead of yes
+	Session     bool     // a new session got a response, or is blocked by a catalog lock
+	Replication bool     // a replication connection got a response; tried only if the session failed or was slow
+	Disk        bool     // the test write succeeded and enough space is free
+	Full        bool     // the disk or quota is full, or nearly so
+	Frozen      bool     // the postmaster is suspended, as by SIGSTOP
+	Errors      []string // one message per probe that returned an error
 }
 
-// ControlData is the part of pg_control that matters here.
+// ControlData holds the fields of pg_control that pgctl uses. Timeline, Checkpoint and Redo describe the last
+// checkpoint.
 type ControlData struct {
 	SystemID    string
 	State       string // "in production", "shut down", "shut down in recovery" …
 	Timeline    model.Timeline
 	Checkpoint  model.LSN
 	Redo        model.LSN
-	MinRecovery model.Position // end of the recovery that is needed at least; zero when none is
-	// Primary is what the leader had of config.NotLower when it wrote what this standby replayed last.
+	MinRecovery model.Position // minimum recovery point; zero if there is none
+	// PrimaryLimits holds the primary's config.HotStandbyLimits as of the last replayed WAL.
 	Primary map[string]int
 }

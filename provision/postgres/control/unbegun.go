@@ -10,9 +10,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// removeEmptyTimelines removes what a promotion left that was cut off before its first record: a copy of the last segment under the
-// number of the next timeline, perhaps that timeline's history, and the placeholders below it. A server that finds them takes the
-// timeline for real, and asks everybody for a log that never was. above is the timeline that the data itself is on.
+// removeEmptyTimelines removes the segments left by a promotion that was interrupted before its first record,
+// so that removeHistoriesAbove removes its history files too. PostgreSQL would otherwise follow that timeline
+// and request WAL that never existed. above is the timeline in pg_control.
 func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 	for {
 		t, err := i.highestTimeline(func(_, _ uint64) bool { return true })
@@ -23,7 +23,7 @@ func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 		if err != nil || begun {
 			return err
 		}
-		left, err := filepath.Glob(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X????????????????", uint32(t))))
+		left, err := i.timelineSegments(t)
 		if err != nil {
 			return err
 		}
@@ -32,37 +32,43 @@ func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 				return err
 			}
 		}
-		i.Log.Info("a timeline that was never begun is forgotten", "instance", i.Name, "timeline", t)
+		i.Log.Info("removed empty timeline of an interrupted promotion", "instance", i.Name, "timeline", t)
 	}
 }
 
-// hasRecords says whether there is a record on a timeline: something where it left its parent, by its history.
+// timelineSegments returns the paths of the segments of timeline t.
+func (i *Instance) timelineSegments(t model.Timeline) ([]string, error) {
+	return filepath.Glob(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X????????????????", uint32(t))))
+}
+
+// hasRecords reports whether timeline t has WAL at the point where it branched from its parent.
 func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	h, err := i.History(t)
 	if model.CodeOf(err) == model.CodeNotFound || err == nil && len(h) == 0 {
-		return false, nil // it is written after the copy, and before the first record
+		return false, nil // the history file is written before the first record
 	}
 	if err != nil {
 		return false, err
 	}
-	segments, err := filepath.Glob(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X????????????????", uint32(t))))
+	segments, err := i.timelineSegments(t)
 	if err != nil || len(segments) == 0 {
 		return false, err
 	}
 	info, err := os.Stat(segments[0])
 	if err != nil || info.Size() == 0 {
-		return true, err // nothing is known
+		return true, err // unknown: keep the timeline
 	}
 	end, size := int64(h.Parent().End), info.Size()
-	file, err := openRegularFile(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)))
+	name := fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)
+	file, err := openRegularFile(filepath.Join(i.PGData(), "pg_wal", name))
 	if errors.Is(err, os.ErrNotExist) {
-		return true, nil // it was begun long ago
+		return true, nil // its first segment has already been recycled
 	}
 	if err != nil {
 		return false, err
 	}
 	defer file.Close()
-	var first [8]byte // a record begins with its length, a page with its kind
+	var first [8]byte // a record starts with its length and a page with its magic number; neither is zero
 	if _, err := file.ReadAt(first[:], end%size); err != nil && !errors.Is(err, io.EOF) {
 		return false, err
 	}

@@ -6,12 +6,15 @@ import (
 	"io"
 )
 
-// Unprotected names the settings under which commits do not wait until standbys have flushed them: of roles, of databases,
-// of ALTER SYSTEM, and of subscriptions, whose publisher lets go of what a failover here may lose.
+// UnsafeCommitSettings describes each synchronous_commit override under which commits do not wait for a
+// standby's flush. It covers roles, databases, ALTER SYSTEM and subscriptions, whose publisher would discard
+// changes that a failover here can lose.
 func (i *Instance) Unprotected(ctx context.Context) ([]string, error) {
 	return i.queryStrings(ctx, `select format('synchronous_commit=%s %s', value, whose) from (
-		select split_part(s, '=', 2) "value", format('for role %s in database %s', coalesce(r.rolname, 'all'), coalesce(d.datname, 'all')) whose
-			from pg_db_role_setting x left join pg_roles r on r.oid = setrole left join pg_database d on d.oid = setdatabase,
+		select split_part(s, '=', 2) "value",
+			format('for role %s in database %s', coalesce(r.rolname, 'all'), coalesce(d.datname, 'all')) whose
+			from pg_db_role_setting x
+			left join pg_roles r on r.oid = setrole left join pg_database d on d.oid = setdatabase,
 			unnest(setconfig) s where s ~ '^synchronous_commit='
 		union all
 		select subsynccommit, 'for subscription ' || subname from pg_subscription
@@ -21,14 +24,16 @@ func (i *Instance) Unprotected(ctx context.Context) ([]string, error) {
 		) x where lower(value) not in ('on', 'true', 'yes', '1', 'remote_apply') order by 1`)
 }
 
-// Cancellations counts commits that were cancelled while they waited for standbys, and succeeded with a warning (P9). No view
-// has them, only the server's log. The zero value begins at the end of that.
+// CanceledWaitCounter counts commits whose wait for synchronous replication was canceled, and which therefore
+// succeeded with only a warning (fact P9). No view shows them, so it reads the PostgreSQL log. The zero value
+// starts at the end of the log.
 type Cancellations struct {
 	started bool
-	offset  int64 // bytes of the log
+	offset  int64 // bytes of the log already scanned
 }
 
-// Count says how many there were since the last call, at least: of a log that has grown by more than 8 MB the end is read.
+// Count returns the number of canceled waits since the last call. It scans at most the last 8 MB, so the
+// result is a lower bound.
 func (c *Cancellations) Count(i *Instance) (int, error) {
 	const limit = 8 << 20
 	log, err := openRegularFile(i.ServerLog())
@@ -40,7 +45,7 @@ func (c *Cancellations) Count(i *Instance) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if !c.started || end < c.offset { // TurnLogs leaves some of what was counted
+	if !c.started || end < c.offset { // after RotateLogs, the remainder may have been counted already
 		c.started, c.offset = true, end
 	}
 	text := make([]byte, min(limit, end-c.offset))

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// What people declare for everybody does not keep the agent out.
+// Role and database defaults must not lock the agent out.
 func TestSessionIgnoresUserDefaults(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -22,7 +22,7 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			for _, setting := range []string{"alter database postgres set role = poor", "alter role all set session_preload_libraries = 'missing'"} {
 				n.must(n.sql(c.ctx, setting))
 			}
-			n.must(n.Close()) // so that the next session is a new one
+			n.must(n.Close()) // force a new session
 			n.until("answer", running)
 			if h := n.HealthProbe(c.ctx); !h.Session {
 				t.Errorf("%+v", h)
@@ -33,20 +33,20 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			n.must(err)
 			_, err = conn.Exec(c.ctx, "alter database postgres allow_connections false")
 			n.must(errors.Join(err, conn.Close(c.ctx), n.Close()))
-			n.until("answer although its database takes nobody", running)
+			n.until("respond with database postgres disabled", running)
 
 			if names, err := n.SortedOtherwise(c.ctx); err != nil || len(names) > 0 {
-				t.Errorf("sorted otherwise from the beginning: %v, %v", names, err)
+				t.Errorf("CollationMismatches = %v, %v; want none", names, err)
 			}
 			n.must(n.sql(c.ctx, "update pg_database set datcollversion = '1.2' where datname = 'template1'"))
 			if names, err := n.SortedOtherwise(c.ctx); err != nil || len(names) != 1 || names[0] != "template1" {
-				t.Errorf("sorted otherwise: %v, %v", names, err)
+				t.Errorf("CollationMismatches = %v, %v; want template1", names, err)
 			}
 		})
 	}
 }
 
-// Members cannot do without the database postgres.
+// Members need database postgres to probe the primary.
 func TestEnsurePostgresDatabase(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -62,14 +62,14 @@ func TestEnsurePostgresDatabase(t *testing.T) {
 				repaired, err := n.KeepDatabase(c.ctx)
 				n.must(err)
 				if p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 || repaired != (stmt != "") {
-					t.Errorf("after %q: repaired %t, a member sees %+v", stmt, repaired, p)
+					t.Errorf("after %q: repaired %t, probe %+v", stmt, repaired, p)
 				}
 			}
 		})
 	}
 }
 
-// A page of the leader is damaged. That is said, and the next copy takes it as it is.
+// The first base backup reports a corrupt page, and the second copies it.
 func TestBaseBackupWithCorruptPage(t *testing.T) {
 	v := versions(t)[0]
 	c := newCluster(t, v)
@@ -91,10 +91,10 @@ func TestBaseBackupWithCorruptPage(t *testing.T) {
 	a.start()
 	from := a.Upstream("127.0.0.1", a.Port, "")
 	if err := b.BaseBackup(c.ctx, from, "", nil); !errors.Is(err, control.ErrDamaged) {
-		t.Fatalf("copied with a damaged page: %v", err)
+		t.Fatalf("BaseBackup = %v, want ErrPageChecksum", err)
 	}
 	a.must(b.BaseBackup(c.ctx, from, "", nil))
 	if ok, err := b.Exists(""); !ok || err != nil {
-		t.Errorf("the copy is there: %v, %v", ok, err)
+		t.Errorf("Exists = %v, %v", ok, err)
 	}
 }

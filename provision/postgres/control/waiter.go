@@ -8,12 +8,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// writeSQL is a transaction that writes a WAL record of its own. One that only has a transaction id
-// would neither be flushed at its commit nor wait for acknowledgement.
+// writeSQL writes a transactional WAL record. A transaction that only takes an XID would neither flush its
+// commit nor wait for standbys.
 const writeSQL = `select pg_logical_emit_message(true, 'pgctl', '')`
 
-// FlushedProbe writes a WAL record in a transaction of ours, without waiting for acknowledgement, and
-// returns a position at or behind its end, up to which WAL is flushed here.
+// FlushedProbe commits a WAL record without waiting for standbys, and returns a local flush position at or
+// past its end.
 func (i *Instance) FlushedProbe(ctx context.Context) (lsn model.LSN, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		if _, err := c.Exec(ctx, writeSQL); err != nil {
@@ -29,18 +29,17 @@ func (i *Instance) FlushedProbe(ctx context.Context) (lsn model.LSN, err error) 
 	return lsn, err
 }
 
-// Waiter is a commit in a session of its own that may have to wait for acknowledgement.
+// Waiter is a background commit that tests whether commits wait for synchronous standbys.
 type Waiter struct {
 	instance *Instance
 	conn     *pgx.Conn
 	pid      uint32
 	cancel   context.CancelFunc
 	done     chan struct{}
-	err      error // of the commit; read after done
+	err      error // result of the commit; valid once done is closed
 }
 
-// StartWaiter commits a transaction in a session of its own, with synchronous_commit on. The caller
-// closes it.
+// StartWaiter starts a commit with synchronous_commit on in a new session. The caller must close the Waiter.
 func (i *Instance) StartWaiter(ctx context.Context) (*Waiter, error) {
 	conn, err := i.open(ctx, "pgctl-probe", "postgres", map[string]string{
 		"synchronous_commit": "on", "statement_timeout": "0",
@@ -57,7 +56,7 @@ func (i *Instance) StartWaiter(ctx context.Context) (*Waiter, error) {
 	return w, nil
 }
 
-// Waits says whether the commit waits for acknowledgement now.
+// Waiting reports whether the commit is currently waiting for standbys.
 func (w *Waiter) Waits(ctx context.Context) (waits bool, err error) {
 	err = w.instance.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `select exists (select from pg_stat_activity
@@ -66,7 +65,7 @@ func (w *Waiter) Waits(ctx context.Context) (waits bool, err error) {
 	return waits, err
 }
 
-// Returned says whether the commit has returned, and with which error.
+// Returned reports whether the commit has finished, and its error.
 func (w *Waiter) Returned() (bool, error) {
 	select {
 	case <-w.done:

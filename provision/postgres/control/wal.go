@@ -14,9 +14,10 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// EndOfLog finds where the log of a server ends that takes no sessions: it reads the files from the last checkpoint on,
-// record by record, as a recovery does. Nothing may come to that log meanwhile. CodeUnavailable when the data needs more
-// log than there is to be consistent.
+// EndOfWAL finds the end of WAL of an instance that accepts no connections, by reading the records from the
+// last redo point as recovery does. The instance must not receive WAL meanwhile. It returns
+// model.CodeUnavailable if the redo point moves during the scan or the WAL ends before the minimum recovery
+// point.
 func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 	control, err := i.ControlData(ctx)
 	if err != nil {
@@ -24,7 +25,8 @@ func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 	}
 	current := max(control.Timeline, control.MinRecovery.Timeline)
 	newest := current
-	for t := current + 1; exists(i.historyFile(t)); t++ { // as a recovery looks for the latest; a placeholder has no ancestors
+	// Find the latest timeline as recovery does. Placeholders have no ancestors and are skipped.
+	for t := current + 1; exists(i.historyFile(t)); t++ {
 		if h, err := i.History(t); err != nil {
 			return model.Position{}, err
 		} else if _, from := h.EndOf(current); from {
@@ -42,11 +44,11 @@ func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 		return model.Position{}, err
 	}
 	now, err := i.ControlData(ctx)
-	if err == nil && now.Redo != control.Redo { // and log that was read, or was about to be, may have been removed
-		err = model.Errorf(model.CodeUnavailable, "%s has replayed more meanwhile", i.Name)
+	if err == nil && now.Redo != control.Redo { // segments may have been removed during the scan
+		err = model.Errorf(model.CodeUnavailable, "%s completed a restartpoint during the WAL scan", i.Name)
 	}
 	if control = now; err == nil && end < control.MinRecovery.LSN {
-		err = model.Errorf(model.CodeUnavailable, "the log of %s ends at %s, and its data needs it up to %s", i.Name, end, control.MinRecovery.LSN)
+		err = model.Errorf(model.CodeUnavailable, "WAL of %s ends at %s, before the minimum recovery point %s", i.Name, end, control.MinRecovery.LSN)
 	}
 	if err != nil {
 		return model.Position{}, err
@@ -54,44 +56,44 @@ func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 	return model.Position{Timeline: w.timelineAt(last), LSN: end}, nil
 }
 
-// What follows is PostgreSQL's access/xlog_internal.h and access/xlogrecord.h, the same in versions 15 to 18.
+// From PostgreSQL's access/xlog_internal.h and access/xlogrecord.h; identical in versions 15 to 18.
 const (
-	shortHeaderSize  = 24 // bytes of a page's header
-	longHeaderSize   = 40 // of that of a segment's first page
-	recordHeaderSize = 24 // of a record's header
+	shortHeaderSize  = 24 // SizeOfXLogShortPHD
+	longHeaderSize   = 40 // SizeOfXLogLongPHD, on the first page of a segment
+	recordHeaderSize = 24 // SizeOfXLogRecord
 
-	pageContinues  = 1 // it begins with the rest of a record
-	pageIsFirst    = 2 // of its segment
-	pageOverwrites = 8 // the record before was never finished
+	pageContinues  = 1 // XLP_FIRST_IS_CONTRECORD
+	pageIsFirst    = 2 // XLP_LONG_HEADER
+	pageOverwrites = 8 // XLP_FIRST_IS_OVERWRITE_CONTRECORD: the previous record was never completed
 
-	rmXLOG, xlogSwitch = 0, 0x40 // the record after which the rest of a segment is empty
+	rmXLOG, xlogSwitch = 0, 0x40 // RM_XLOG_ID, XLOG_SWITCH: the rest of the segment is unused
 )
 
 var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
-// walReader reads the log of a newest timeline and of those that it came from.
+// walReader reads the WAL of a timeline and its ancestors.
 type walReader struct {
 	dir     string
 	newest  model.Timeline
 	history model.TimelineHistory
 
-	size    model.LSN      // of a segment; 0 before the first was opened
-	file    *os.File       // the segment that is open; nil: none
-	number  model.LSN      // of that segment
-	reached model.Timeline // no older one comes after it
+	size    model.LSN      // segment size; 0 until detected
+	file    *os.File       // open segment, or nil
+	number  model.LSN      // its segment number
+	reached model.Timeline // highest timeline opened; the reader never returns to a lower one
 	buf     [walPageSize]byte
-	bufLSN  model.LSN // of the page in read; 0: none
+	bufLSN  model.LSN // start of the page in buf; 0 if none
 	record  []byte
 }
 
 func (w *walReader) close() {
 	if w.file != nil {
-		_ = w.file.Close() // only read
+		_ = w.file.Close() // read-only
 		w.file = nil
 	}
 }
 
-// timelineAt is the one on which a record was written.
+// timelineAt returns the timeline of the record at lsn.
 func (w *walReader) timelineAt(lsn model.LSN) model.Timeline {
 	for _, s := range w.history {
 		if lsn < s.End {
@@ -101,7 +103,7 @@ func (w *walReader) timelineAt(lsn model.LSN) model.Timeline {
 	return w.newest
 }
 
-// scan returns where the last whole record begins, and where it ends.
+// scan reads from the given position and returns the start and end of the last valid record.
 func (w *walReader) scan(ctx context.Context, at model.LSN) (last, end model.LSN, err error) {
 	for begin := at; ctx.Err() == nil; {
 		start, next, err := w.next(begin, last)
@@ -109,7 +111,7 @@ func (w *walReader) scan(ctx context.Context, at model.LSN) (last, end model.LSN
 			return 0, 0, err
 		}
 		if next == 0 && last == 0 {
-			return 0, 0, fmt.Errorf("there is no log from %s on in %s", at, w.dir)
+			return 0, 0, fmt.Errorf("no valid WAL record at %s in %s", at, w.dir)
 		}
 		if next == 0 {
 			return last, end, nil
@@ -119,8 +121,8 @@ func (w *walReader) scan(ctx context.Context, at model.LSN) (last, end model.LSN
 	return 0, 0, ctx.Err()
 }
 
-// next reads the record at a position: where it begins behind a page's header, and where the one after it may. Zero
-// when there is no whole one that follows the one at before.
+// next reads the record at the given position and returns its start, after any page header, and its aligned
+// end. It returns zeros unless the record is valid and links back to before.
 func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error) {
 	page, info, err := w.page(at - at%walPageSize)
 	if page == nil || err != nil {
@@ -164,14 +166,15 @@ func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error)
 	return at, end, nil
 }
 
-// validRecord says whether the record that was read is one, and comes after that at before; 0: whichever.
+// validRecord reports whether w.record has a correct CRC and, unless before is 0, links back to before.
 func (w *walReader) validRecord(before model.LSN) bool {
 	sum := crc32.Update(crc32.Checksum(w.record[recordHeaderSize:], crcTable), crcTable, w.record[:20])
 	previous := model.LSN(binary.NativeEndian.Uint64(w.record[8:]))
 	return sum == binary.NativeEndian.Uint32(w.record[20:]) && (before == 0 || previous == before)
 }
 
-// page reads the page that begins at a position, and its flags; nil when there is none, or one of another use of its file.
+// page returns the page starting at the given position and its xlp_info flags. The page is nil if it is
+// missing or is old content of a recycled segment.
 func (w *walReader) page(at model.LSN) ([]byte, uint16, error) {
 	if w.file == nil || at/w.size != w.number {
 		if err := w.open(at); err != nil || w.file == nil {
@@ -194,7 +197,8 @@ func (w *walReader) page(at model.LSN) ([]byte, uint16, error) {
 	return w.buf[:], binary.NativeEndian.Uint16(w.buf[2:]), nil
 }
 
-// open opens the segment that has a position, of the newest timeline that has it; none when none does.
+// open opens the segment containing the given position, on the newest timeline that has it. w.file is nil if
+// none does.
 func (w *walReader) open(at model.LSN) error {
 	w.close()
 	w.bufLSN = 0
@@ -225,13 +229,14 @@ func (w *walReader) open(at model.LSN) error {
 	return nil
 }
 
-// segmentName is the name of the segment that has a position, without its timeline.
+// segmentName returns the file name of the segment containing the given position, without the timeline
+// prefix.
 func (w *walReader) segmentName(at model.LSN) string {
 	number, perID := at/w.size, (model.LSN(1)<<32)/w.size
 	return fmt.Sprintf("%08X%08X", uint64(number/perID), uint64(number%perID))
 }
 
-// detectSegmentSize finds out how large segments are.
+// detectSegmentSize sets w.size from an existing segment.
 func (w *walReader) detectSegmentSize() error {
 	entries, err := os.ReadDir(w.dir)
 	if err != nil {
@@ -246,7 +251,7 @@ func (w *walReader) detectSegmentSize() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("there is no log in %s", w.dir)
+	return fmt.Errorf("no WAL segments in %s", w.dir)
 }
 
 func pageHeaderSize(info uint16) model.LSN {
@@ -256,5 +261,5 @@ func pageHeaderSize(info uint16) model.LSN {
 	return shortHeaderSize
 }
 
-// maxAlign is a length with what is left free before the next record.
+// maxAlign rounds n up to a multiple of 8, like PostgreSQL's MAXALIGN.
 func maxAlign(n int) model.LSN { return model.LSN((n + 7) &^ 7) }

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// FuzzWAL: a segment of a server that crashed may hold anything.
+// After a crash, a segment may contain arbitrary bytes.
 func FuzzWAL(f *testing.F) {
 	page := make([]byte, 3*walPageSize)
 	binary.NativeEndian.PutUint16(page[2:], pageIsFirst)

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// What is read from the files is where a recovery ends, whatever was written last, and how it was broken off.
+// EndOfWAL must agree with PostgreSQL's recovery after random workloads, crashes and clean shutdowns.
 func TestEndOfWAL(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -22,8 +22,10 @@ func TestEndOfWAL(t *testing.T) {
 			for round := range 6 {
 				for range 1 + rand.IntN(3) {
 					n.must(n.sql(c.ctx, []string{
-						"insert into public.t select repeat('x', 50 + (random() * 3000)::int) from generate_series(1, (random() * 500)::int)",
-						fmt.Sprintf("select pg_logical_emit_message(false, 'x', repeat('x', %d))", rand.IntN(6<<20)), // longer than a segment
+						"insert into public.t select repeat('x', 50 + (random() * 3000)::int) " +
+							"from generate_series(1, (random() * 500)::int)",
+						// This record can be longer than a segment.
+						fmt.Sprintf("select pg_logical_emit_message(false, 'x', repeat('x', %d))", rand.IntN(6<<20)),
 						"select pg_switch_wal()", "checkpoint", "truncate public.t",
 					}[rand.IntN(5)]))
 				}
@@ -37,7 +39,7 @@ func TestEndOfWAL(t *testing.T) {
 				n.must(n.StartRecruit(c.ctx))
 				o := n.until("replay everything", func(o control.Observation) bool { return o.AtEnd })
 				if o.Timeline != end.Timeline || o.Replay != end.LSN {
-					t.Fatalf("round %d: its files end at %s, its recovery at %d@%s", round, end, o.Timeline, o.Replay)
+					t.Fatalf("round %d: EndOfWAL = %s, recovery ended at %d@%s", round, end, o.Timeline, o.Replay)
 				}
 				n.must(n.Promote(c.ctx, o.Timeline+2))
 			}
@@ -45,8 +47,8 @@ func TestEndOfWAL(t *testing.T) {
 	}
 }
 
-// A transaction with more than 64 subtransactions was open at the last checkpoint. Started as a standby without upstream
-// a server then never takes sessions: where its log ends is in its files, and it can be promoted.
+// If a transaction with more than 64 subtransactions was open at the last checkpoint, a detached standby
+// never accepts connections. EndOfWAL and Promote must still work.
 func TestStalledStartup(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -63,15 +65,15 @@ func TestStalledStartup(t *testing.T) {
 			n.must(err)
 			n.must(n.Checkpoint(c.ctx))
 			n.must(n.sql(c.ctx, "insert into public.t values (0)"))
-			end := n.until("rest", running).End
+			end := n.until("be ready", running).End
 			n.must(n.KillAll(c.ctx))
 			n.must(n.StartRecruit(c.ctx))
 			began, startup := time.Now(), control.Startup{}
-			n.until("starve", func(control.Observation) bool { return startup.Starved(n.Instance, time.Since(began)) > 0 })
+			n.until("stall", func(control.Observation) bool { return startup.Starved(n.Instance, time.Since(began)) > 0 })
 			found, err := n.EndOfLog(c.ctx)
 			n.must(err)
 			if found.Timeline != end.Timeline || found.LSN < end.LSN {
-				t.Errorf("its log ends at %s, and went to %s", found, end)
+				t.Errorf("EndOfWAL = %s, want at least %s", found, end)
 			}
 			n.must(n.Promote(c.ctx, 5))
 			if rows := n.queryInt("select count(*) from public.t"); rows != 1 {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// archive is a folder that servers archive to and restore from.
+// archive is a WAL archive directory.
 type archive struct {
 	*lab
 	dir string
@@ -23,31 +23,30 @@ func (l *lab) archive() *archive {
 	return w
 }
 
-// enable sets a server up to archive.
+// enable configures s to archive here.
 func (w *archive) enable(s *instance) {
 	s.conf["archive_mode"] = "on"
 	s.conf["archive_command"] = "'cp %p " + w.dir + "/%f'"
 }
 
-// put writes a file.
 func (w *archive) put(name, text string) {
 	w.Helper()
 	w.must(os.WriteFile(filepath.Join(w.dir, name), []byte(text), 0o644))
 }
 
-// has says whether a file was archived.
+// has reports whether a file was archived.
 func (w *archive) has(name string) bool {
 	_, err := os.Stat(filepath.Join(w.dir, name))
 	return err == nil
 }
 
-// restoreRequests is the file that lists what restore commands asked for.
+// restoreRequests returns the file names that the restore_command of s was called with.
 func (w *archive) restoreRequests(s *instance) string {
 	text, _ := os.ReadFile(s.data + ".asked")
 	return string(text)
 }
 
-// recover launches a server that recovers from the archive to its newest timeline.
+// recover launches an instance that recovers from the archive to the latest timeline.
 func (w *archive) recover(name string) *instance {
 	w.Helper()
 	s := w.newInstance(name)
@@ -59,7 +58,7 @@ func (w *archive) recover(name string) *instance {
 	return s
 }
 
-// archiveWithGap is an archive of timeline 1 and, behind a gap, 4.
+// archiveWithGap returns an archive with timelines 1 and 4, and the primary of timeline 4.
 func archiveWithGap(l *lab) (w *archive, b *instance) {
 	w = l.archive()
 	a := l.newInstance("a")
@@ -72,7 +71,7 @@ func archiveWithGap(l *lab) (w *archive, b *instance) {
 	b.start()
 	a.awaitStreaming(b)
 	b.awaitReplay(a.insert(1, 1))
-	a.stop(syscall.SIGINT) // archives the segment that it was in
+	a.stop(syscall.SIGINT) // archives the current segment
 	b.write(history(2), "")
 	b.write(history(3), "")
 	b.promote()
@@ -82,11 +81,11 @@ func archiveWithGap(l *lab) (w *archive, b *instance) {
 	return w, b
 }
 
-// Placeholders are not archived by themselves. Where numbers are missing in an archive, a recovery to
-// 'latest' stops before the gap and opens without an error, and without the rows beyond. So placeholders are
-// archived, after the real history. Such a recovery asks two or three times for each number.
+// PostgreSQL does not archive placeholder history files. Without them, recovery to 'latest' silently stops
+// before the gap and loses the later rows, so the archive must supply them. Recovery requests each history
+// file two or three times.
 func TestArchiveWithGapLosesRows(t *testing.T) {
-	testFact(t, "recovery to 'latest' stops before a gap in the archived histories, without an error", func(l *lab) {
+	testFact(t, "recovery to 'latest' silently stops at a gap in the archived history files", func(l *lab) {
 		w, b := archiveWithGap(l)
 		equal(l, "the placeholder was archived", w.has("00000002.history"), false)
 		r := w.recover("r")
@@ -105,17 +104,17 @@ func TestArchiveWithGapLosesRows(t *testing.T) {
 		equal(l, "timeline", timeline(r), "5")
 		equal(l, "the row beyond", r.countRows(2), "1")
 		asked := w.restoreRequests(r)
-		for n := 2; n <= 5; n++ { // 5 is the first that is not there
+		for n := 2; n <= 5; n++ { // 5 is the first missing timeline
 			if times := strings.Count(asked, filepath.Base(history(n))); times < 2 || times > 3 {
-				l.Errorf("timeline %d was asked for %d times", n, times)
+				l.Errorf("history of timeline %d was requested %d times", n, times)
 			}
 		}
 	})
 }
 
-// Placeholders in an archive that has not the real history above them keep a recovery from starting.
+// Recovery fails if the archive has placeholders but no real history file above them.
 func TestArchiveWithPlaceholdersOnly(t *testing.T) {
-	testFact(t, "placeholders in the archive without the real one above: recovery does not start", func(l *lab) {
+	testFact(t, "recovery fails if the highest archived history file is a placeholder", func(l *lab) {
 		w := l.archive()
 		a := l.newInstance("a")
 		w.enable(a)
@@ -131,10 +130,10 @@ func TestArchiveWithPlaceholdersOnly(t *testing.T) {
 	})
 }
 
-// Not a hole in the log, but in the archive: a standby marks what it receives as archived although the
-// leader's archiving fails. Promoted, it archives only what is new.
+// A standby marks received segments as archived even if archiving fails on the primary. After a promotion
+// this leaves a gap in the archive.
 func TestStandbyMarksReceivedSegmentsDone(t *testing.T) {
-	testFact(t, "a standby marks received segments done; promoted it archives only what is new", func(l *lab) {
+	testFact(t, "a promoted standby does not archive the segments it received", func(l *lab) {
 		w := l.archive()
 		a := l.newInstance("a")
 		a.conf["archive_mode"] = "on"
@@ -149,13 +148,13 @@ func TestStandbyMarksReceivedSegmentsDone(t *testing.T) {
 		a.insert(1, 1)
 		full := a.query("select pg_walfile_name(pg_switch_wal() - 1)")
 		b.awaitReplay(a.insert(2, 2))
-		l.eventually("b takes it for archived", func() bool { return b.has("pg_wal/archive_status/" + full + ".done") })
-		equal(l, "a waits to archive it", a.has("pg_wal/archive_status/"+full+".ready"), true)
+		l.eventually("b marks it done", func() bool { return b.has("pg_wal/archive_status/" + full + ".done") })
+		equal(l, "ready on a", a.has("pg_wal/archive_status/"+full+".ready"), true)
 		a.stop(syscall.SIGQUIT)
 		b.promote()
 		b.insert(3, 3)
 		fresh := b.query("select pg_walfile_name(pg_switch_wal() - 1)")
 		l.eventually("b archives", func() bool { return w.has(fresh) && w.has("00000002.history") })
-		l.consistently("there is a hole", func() bool { return !w.has(full) })
+		l.consistently("the segment is not archived", func() bool { return !w.has(full) })
 	})
 }

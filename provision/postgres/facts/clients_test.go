@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// refusingSocket is a folder whose socket refuses connections: a file is there, as that of a killed server.
+// refusingSocket returns a directory with a stale socket file, as left by a killed postmaster.
 func (l *lab) refusingSocket() string {
 	l.Helper()
 	dir := filepath.Join(l.dir, "refused")
@@ -23,7 +23,7 @@ func (l *lab) refusingSocket() string {
 	return dir
 }
 
-// resettingPort is a port of 127.0.0.1 that accepts connections and resets them when the client says something.
+// resettingPort returns a loopback port that accepts connections and resets them after the first byte.
 func (l *lab) resettingPort() string {
 	l.Helper()
 	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -37,7 +37,7 @@ func (l *lab) resettingPort() string {
 				return
 			}
 			_, _ = c.Read(make([]byte, 1))
-			_, _ = c.SetLinger(0), c.Close() // without lingering the end is a reset
+			_, _ = c.SetLinger(0), c.Close() // closing with linger 0 sends RST
 		}
 	}()
 	l.Cleanup(func() {
@@ -49,12 +49,11 @@ func (l *lab) resettingPort() string {
 	return port
 }
 
-// A client with several hosts, as libpq has it, stops at a server that refuses its authentication. Whom it
-// cannot reach, who refuses the connection, and who says that it is starting up, it passes over: so a closed
-// instance refuses connections where it can. Resetting them when they were accepted is no better than
-// refusing the authentication.
+// With several hosts, libpq skips one that is unreachable, refuses the connection or is starting up. It gives
+// up at one that rejects authentication or resets an accepted connection. A closed instance therefore refuses
+// connections where it can.
 func TestClientStopsAtRefusedAuthentication(t *testing.T) {
-	testFact(t, "libpq stops at a host that refuses authentication, passes over refused connections and 57P03", func(l *lab) {
+	testFact(t, "libpq stops at rejected authentication, but skips refused connections and 57P03", func(l *lab) {
 		open := l.primary("open")
 		open.query("create role app login")
 		open.query("create extension dblink")
@@ -66,11 +65,12 @@ func TestClientStopsAtRefusedAuthentication(t *testing.T) {
 		starting.write("standby.signal", "")
 		starting.conf["hot_standby"] = "off"
 		starting.launch()
-		l.eventually("it says what it is", func() bool { _, err := starting.dial(""); return sqlState(err) == "57P03" })
-		// The client is this version's own libpq, inside a server.
+		l.eventually("SQLSTATE 57P03", func() bool { _, err := starting.dial(""); return sqlState(err) == "57P03" })
+		// dblink uses the libpq of the version under test.
 		client := func(host, port string) string {
-			answer, err := open.tryQuery(fmt.Sprintf("select pid <> pg_backend_pid() from dblink('host=%s,%s port=%s,5432 user=app "+
-				"dbname=postgres target_session_attrs=read-write', 'select pg_backend_pid()') as t (pid int)",
+			answer, err := open.tryQuery(fmt.Sprintf("select pid <> pg_backend_pid() from dblink("+
+				"'host=%s,%s port=%s,5432 user=app dbname=postgres target_session_attrs=read-write', "+
+				"'select pg_backend_pid()') as t (pid int)",
 				host, open.socket(), port))
 			return answer + detail(err)
 		}
@@ -88,9 +88,9 @@ func TestClientStopsAtRefusedAuthentication(t *testing.T) {
 	})
 }
 
-// A healthy server can refuse new sessions. A replication connection is answered then.
+// A healthy instance at max_connections still accepts replication connections.
 func TestFullServerAnswersReplication(t *testing.T) {
-	testFact(t, "with all slots full (53300) a replication connection answers", func(l *lab) {
+	testFact(t, "replication connections work at max_connections (53300)", func(l *lab) {
 		a := l.primary("a")
 		var err error
 		for n := 0; err == nil; n++ {
@@ -107,7 +107,7 @@ func TestFullServerAnswersReplication(t *testing.T) {
 	})
 }
 
-// dialAsync is a session that is being opened.
+// dialAsync connects in the background and delivers the result on the channel.
 func (s *instance) dialAsync(options string) chan error {
 	opened := make(chan error, 1)
 	go func() {
@@ -117,10 +117,9 @@ func (s *instance) dialAsync(options string) chan error {
 	return opened
 }
 
-// It can also let them hang, for as long as somebody locks a catalog that opening a session reads, or
-// rewrites it by VACUUM FULL.
+// New sessions hang while a catalog that they read at startup is locked, for example by VACUUM FULL.
 func TestLockedCatalogHangsSessions(t *testing.T) {
-	testFact(t, "with pg_class or pg_database locked sessions hang, a replication connection answers", func(l *lab) {
+	testFact(t, "a lock on pg_class or pg_database blocks new sessions, but not replication", func(l *lab) {
 		a := l.primary("a")
 		lock := a.connect("")
 		for _, catalog := range []string{"pg_class", "pg_database"} {
@@ -137,10 +136,10 @@ func TestLockedCatalogHangsSessions(t *testing.T) {
 	})
 }
 
-// With pg_authid, replication connections hang as well, since they have a role, and even who would be rejected.
-// All that is still answered is what comes before any role: here the question for TLS.
+// A lock on pg_authid blocks every login, even for replication or an unknown role. Only messages that precede
+// authentication, such as SSLRequest, get a response.
 func TestLockedRolesHangReplication(t *testing.T) {
-	testFact(t, "with pg_authid locked replication connections hang too; the question for TLS is answered", func(l *lab) {
+	testFact(t, "a lock on pg_authid blocks replication connections too, but not SSLRequest", func(l *lab) {
 		a := l.primary("a")
 		lock := a.connect("")
 		lock.sql("begin; lock pg_authid in access exclusive mode")

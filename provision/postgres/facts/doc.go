@@ -1,12 +1,11 @@
-// Package facts holds what PostgreSQL really does: the experiments that the failover protocol rests on,
-// as tests against real servers of every version that is here. It has no code of its own.
+// Package facts tests the PostgreSQL behavior that the failover protocol relies on, against every installed
+// version. It contains only tests.
 //
-// P1 to P12 are the numbers that docs/failover.md refers to. Each test says in its name and comment what
-// is true, and makes it happen. A version that does something else has that written into the test as its
-// own expectation (differs), so that a release which changes a fact is noticed before users are.
-// `make facts` ends with a table of versions and facts.
+// The protocol documentation cites these facts as P1 to P12, and the test names carry the same numbers. Where
+// a version behaves differently, the test asserts that behavior too, so that a change in a new release is
+// detected. "make facts" prints a table of facts by version.
 //
-// Servers run on Unix sockets in a folder of the test's own, with WAL segments of 1 MB, which only makes
-// it faster. A hung process is one that was sent SIGSTOP. Where a version comes without pg_receivewal and
-// its like, the test speaks the replication protocol itself.
+// Instances listen on Unix sockets in a temporary directory and use 1 MB WAL segments for speed. SIGSTOP
+// simulates a hung process. Some tests speak the replication protocol directly, because not every
+// installation includes tools such as pg_receivewal.
 package facts

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// ALTER SYSTEM writes a file that is read after ours. It does nothing until somebody reloads, for whatever
-// reason: then commits wait for nobody.
+// postgresql.auto.conf overrides postgresql.conf. An unrelated reload can activate an earlier ALTER SYSTEM
+// and turn synchronous replication off.
 func TestAlterSystemOverridesConfigFile(t *testing.T) {
-	testFact(t, "ALTER SYSTEM beats our file at the next reload, anybody's", func(l *lab) {
+	testFact(t, "ALTER SYSTEM overrides postgresql.conf at the next reload", func(l *lab) {
 		a := blockedPrimary(l)
 		a.commit(1).mustBlock()
 		a.query("alter system set synchronous_standby_names = ''")
@@ -22,7 +22,7 @@ func TestAlterSystemOverridesConfigFile(t *testing.T) {
 	})
 }
 
-// From 17 on ALTER SYSTEM can be refused. A file that is there, or written by hand, counts all the same.
+// Since PostgreSQL 17, ALTER SYSTEM can be disabled, but postgresql.auto.conf is still read.
 func TestAllowAlterSystem(t *testing.T) {
 	testFact(t, "allow_alter_system=off refuses ALTER SYSTEM, but postgresql.auto.conf still counts", func(l *lab) {
 		if l.major < 17 {
@@ -40,9 +40,9 @@ func TestAllowAlterSystem(t *testing.T) {
 	})
 }
 
-// What pg_basebackup -R leaves in postgresql.auto.conf beats the upstream that our file names.
+// The primary_conninfo written by pg_basebackup -R overrides the one in postgresql.conf.
 func TestAutoConfConninfoOverridesConfigFile(t *testing.T) {
-	testFact(t, "a leftover primary_conninfo in postgresql.auto.conf beats our file", func(l *lab) {
+	testFact(t, "primary_conninfo in postgresql.auto.conf overrides postgresql.conf", func(l *lab) {
 		a, other := l.primary("a"), l.primary("other")
 		b := l.newInstance("b")
 		b.write("standby.signal", "")
@@ -50,11 +50,11 @@ func TestAutoConfConninfoOverridesConfigFile(t *testing.T) {
 		b.conf["primary_conninfo"] = other.conninfo("b")
 		b.start()
 		a.awaitStreaming(b)
-		equal(l, "at the one that our file names", other.query("select count(*) from pg_stat_replication"), "0")
+		equal(l, "senders on the configured upstream", other.query("select count(*) from pg_stat_replication"), "0")
 	})
 }
 
-// One bad line anywhere makes a reload apply nothing of any file.
+// A syntax error in any configuration file makes a reload ignore all changes.
 func TestSyntaxErrorAppliesNothing(t *testing.T) {
 	testFact(t, "a syntax error in an included file makes a reload apply nothing", func(l *lab) {
 		a := l.newInstance("a")
@@ -76,9 +76,9 @@ func TestSyntaxErrorAppliesNothing(t *testing.T) {
 	})
 }
 
-// A standby whose slot was given up because it was away too long asks in vain, for ever.
+// A standby whose slot was invalidated never resumes streaming.
 func TestLostSlot(t *testing.T) {
-	testFact(t, "with a lost slot: 'requested WAL segment … has already been removed', for ever", func(l *lab) {
+	testFact(t, "an invalidated slot fails permanently with 'has already been removed'", func(l *lab) {
 		a := l.newInstance("a")
 		a.conf["wal_keep_size"] = "0"
 		a.conf["max_slot_wal_keep_size"] = "'1MB'"
@@ -94,7 +94,7 @@ func TestLostSlot(t *testing.T) {
 		b.stop(syscall.SIGINT)
 		for x := 0; a.query("select wal_status from pg_replication_slots") != "lost"; x++ {
 			if x > 20 {
-				l.Fatal("the slot is not given up")
+				l.Fatal("the slot was not invalidated")
 			}
 			a.insert(x, x)
 			a.query("select pg_switch_wal()")
@@ -102,7 +102,7 @@ func TestLostSlot(t *testing.T) {
 		}
 		b.start()
 		if l.major >= 18 {
-			l.differs(`says 'can no longer access replication slot', and as detail 'invalidated due to "wal_removed"'`)
+			l.differs(`the error is 'can no longer access replication slot'`)
 			b.awaitLog(`can no longer access replication slot "b"`)
 			b.awaitLog(`This replication slot has been invalidated due to "wal_removed".`)
 		} else {
@@ -114,8 +114,8 @@ func TestLostSlot(t *testing.T) {
 	})
 }
 
-// A standby that has fewer connections than its primary pauses when it learns so. The obvious remedy is
-// wrong: resuming shuts it down.
+// A standby pauses replay when the primary raises max_connections above its own. Resuming replay shuts it
+// down.
 func TestResumeWithTooFewConnections(t *testing.T) {
 	testFact(t, "pg_wal_replay_resume() on a standby with too small max_connections shuts it down", func(l *lab) {
 		a := l.primary("a")
@@ -126,16 +126,15 @@ func TestResumeWithTooFewConnections(t *testing.T) {
 		b.awaitLog("hot standby is not possible because of insufficient parameter settings")
 		b.awaitResult("select pg_get_wal_replay_pause_state()", "paused")
 		equal(l, "reads", b.countRows(1), "0")
-		_, _ = b.tryQuery("select pg_wal_replay_resume()") // it may be gone before it answers
+		_, _ = b.tryQuery("select pg_wal_replay_resume()") // may exit before responding
 		b.awaitExit()
 	})
 }
 
-// P7. pg_rewind makes the data directory the source's, also what is ours in it: settings are replaced, what
-// the source lacks is deleted, and nothing says that it is a standby now. So marker, signal file and settings
-// are written again.
+// P7. pg_rewind replaces configuration files with the source's, deletes files that the source lacks, and
+// creates no standby.signal. pgctl therefore rewrites all of them.
 func TestP7RewindReplacesConfigFiles(t *testing.T) {
-	testFact(t, "P7 pg_rewind replaces our files, deletes what the source lacks, leaves no standby.signal", func(l *lab) {
+	testFact(t, "P7 pg_rewind replaces configuration, deletes extra files, writes no standby.signal", func(l *lab) {
 		rewind := l.tool("pg_rewind")
 		a := l.primary("a")
 		b := l.standby("b", a)
@@ -148,16 +147,16 @@ func TestP7RewindReplacesConfigFiles(t *testing.T) {
 		b.insert(3, 3)
 		b.query("checkpoint")
 		a.write("ours.conf", "# a's\n")
-		a.write("pgctl.marker", "a's life")
+		a.write("pgctl.marker", "a's incarnation")
 		a.write("ours.d/one.conf", "")
 		out := l.run(rewind, "-D", a.data, "--source-server",
 			fmt.Sprintf("host=%s user=postgres dbname=postgres", b.socket()))
 		if !strings.Contains(out, "Done!") {
 			l.Error(out)
 		}
-		equal(l, "the marker is there", a.has("pgctl.marker"), false)
-		equal(l, "our folder is there", a.has("ours.d"), false)
-		equal(l, "standby.signal is there", a.has("standby.signal"), false)
+		equal(l, "marker exists", a.has("pgctl.marker"), false)
+		equal(l, "extra directory exists", a.has("ours.d"), false)
+		equal(l, "standby.signal exists", a.has("standby.signal"), false)
 		equal(l, "a's file", a.read("ours.conf"), "# b's\n")
 		if !strings.Contains(a.read("postgresql.conf"), b.socket()) {
 			l.Error("postgresql.conf is still a's own")
@@ -170,7 +169,7 @@ func TestP7RewindReplacesConfigFiles(t *testing.T) {
 	})
 }
 
-// P3 and after: the tools go on across a gap of numbers. They differ in what they bring of the placeholders.
+// PostgreSQL's tools cope with skipped timelines (see P3), but only some copy the placeholders.
 func TestToolsAcrossTimelineGap(t *testing.T) {
 	testFact(t, "pg_rewind, pg_basebackup and pg_receivewal work across a gap of timelines", func(l *lab) {
 		rewind, backup, receive := l.tool("pg_rewind"), l.tool("pg_basebackup"), l.tool("pg_receivewal")

@@ -17,11 +17,11 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// waitTimeout bounds every wait for something that must happen: far beyond what a loaded machine needs.
+// waitTimeout bounds the wait for an expected event. It is generous, to allow for loaded machines.
 const waitTimeout = 60 * time.Second
 
-// quietPeriod is how long something must not happen before a test believes that it never does. Too short a time
-// would let a fact pass that does not hold; it cannot make one fail that does.
+// quietPeriod is how long a test watches for an event that must not occur. Too short a period can cause a
+// false pass, but never a false failure.
 const quietPeriod = 250 * time.Millisecond
 
 func TestMain(m *testing.M) {
@@ -31,13 +31,13 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-// installed are the versions found on this machine and in PGCTL_TEST_POSTGRES, oldest first.
+// installed returns the versions found on this machine and in PGCTL_TEST_POSTGRES, oldest first.
 var installed = sync.OnceValue(func() []model.PostgresVersion {
 	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
 	return control.Discover(context.Background(), globs)
 })
 
-// lab is where one experiment on one version happens; its servers end with the test.
+// lab is the environment of one test on one PostgreSQL version. Its instances stop when the test ends.
 type lab struct {
 	*testing.T
 	major     int
@@ -48,8 +48,7 @@ type lab struct {
 	version   string
 }
 
-// testFact runs an experiment on every version that is here, and enters the outcomes in the table under the
-// fact's name.
+// testFact runs experiment on every installed version and records the outcomes in the results table.
 func testFact(t *testing.T, fact string, experiment func(*lab)) {
 	t.Helper()
 	if len(installed()) == 0 {
@@ -83,7 +82,7 @@ func tempDir(t *testing.T) string {
 	return dir
 }
 
-// fastTempDir is one in memory if there is room, since most of the time would go into fsync.
+// fastTempDir returns /dev/shm if it has enough space, to avoid the cost of fsync, and "" otherwise.
 func fastTempDir() string {
 	const memory, room = "/dev/shm", 4 << 30
 	var fs syscall.Statfs_t
@@ -93,7 +92,7 @@ func fastTempDir() string {
 	return memory
 }
 
-// credential is whom servers run as: PostgreSQL refuses root, so that root's tests use postgres.
+// credential returns the user postgres if the tests run as root, which PostgreSQL refuses, and nil otherwise.
 var credential = sync.OnceValues(func() (*syscall.Credential, error) {
 	if os.Getuid() != 0 {
 		return nil, nil
@@ -105,12 +104,12 @@ var credential = sync.OnceValues(func() (*syscall.Credential, error) {
 	uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
 	gid, err2 := strconv.ParseUint(u.Gid, 10, 32)
 	if err1 != nil || err2 != nil {
-		return nil, fmt.Errorf("user postgres has the ids %s and %s", u.Uid, u.Gid)
+		return nil, fmt.Errorf("user postgres has invalid uid %s or gid %s", u.Uid, u.Gid)
 	}
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 })
 
-// chownPostgres gives a file or folder to whoever runs the servers, who must be able to reach it.
+// chownPostgres hands path over to the user that runs PostgreSQL.
 func chownPostgres(path string) error {
 	c, err := credential()
 	if err != nil || c == nil {
@@ -122,7 +121,7 @@ func chownPostgres(path string) error {
 	return os.Chown(path, int(c.Uid), int(c.Gid))
 }
 
-// run runs a program as whoever runs the servers, and returns what it printed.
+// run runs a binary as the PostgreSQL user and returns its combined output.
 func run(ctx context.Context, binary string, args ...string) (string, error) {
 	c, err := credential()
 	if err != nil {
@@ -146,8 +145,7 @@ func (l *lab) run(binary string, args ...string) string {
 	return out
 }
 
-// tool is the path of a program that not every package of PostgreSQL brings; without it the fact cannot
-// be tried on this version.
+// tool returns the path of an optional PostgreSQL binary, or skips the test if it is missing.
 func (l *lab) tool(name string) string {
 	l.Helper()
 	path := filepath.Join(l.bin, name)
@@ -157,23 +155,22 @@ func (l *lab) tool(name string) string {
 	return path
 }
 
-// unsupported ends the test where the version lacks what the fact is about.
+// unsupported skips the test on a version that lacks the feature.
 func (l *lab) unsupported(reason string) {
 	l.Helper()
 	l.outcome.record(l.version, "-", reason)
 	l.Skipf("not possible with PostgreSQL %s: %s", l.version, reason)
 }
 
-// differs notes that this version does something else than the fact's name says. The test holds it to
-// that from here on.
+// differs records that this version deviates from the fact. The caller asserts the deviating behavior.
 func (l *lab) differs(what string) { l.outcome.record(l.version, "differs", what) }
 
-// measured notes a figure of this run for the table; nothing is asserted about it.
+// measured adds an informational measurement to the results table.
 func (l *lab) measured(format string, args ...any) {
 	l.outcome.record(l.version, "", fmt.Sprintf(format, args...))
 }
 
-// glob are the files of a folder whose names match.
+// glob returns the paths in dir that match pattern.
 func glob(l *lab, dir, pattern string) []string {
 	l.Helper()
 	found, err := filepath.Glob(filepath.Join(dir, pattern))
@@ -188,37 +185,36 @@ func (l *lab) must(err error) {
 	}
 }
 
-// eventually polls for something that must come true.
+// eventually polls until the condition holds, and fails the test after waitTimeout.
 func (l *lab) eventually(what string, holds func() bool) {
 	l.Helper()
 	pause := 2 * time.Millisecond
 	for begin := time.Now(); !holds(); pause = min(pause*3/2, 25*time.Millisecond) {
 		if time.Since(begin) > waitTimeout {
-			l.Fatalf("never seen: %s", what)
+			l.Fatalf("timed out waiting for: %s", what)
 		}
 		time.Sleep(pause)
 	}
 }
 
-// consistently watches for a while that something remains true.
+// consistently fails the test unless the condition holds throughout quietPeriod.
 func (l *lab) consistently(what string, holds func() bool) {
 	l.Helper()
 	for begin := time.Now(); time.Since(begin) < quietPeriod; time.Sleep(10 * time.Millisecond) {
 		if !holds() {
-			l.Fatalf("no longer so: %s", what)
+			l.Fatalf("condition no longer holds: %s", what)
 		}
 	}
 }
 
-// equal says what was expected where something else was seen.
 func equal[V comparable](l *lab, what string, got, want V) {
 	l.Helper()
 	if got != want {
-		l.Errorf("%s: %v instead of %v", what, got, want)
+		l.Errorf("%s: got %v, want %v", what, got, want)
 	}
 }
 
-// close stops all servers, and shows their logs if the test failed.
+// close stops all instances and prints their logs if the test failed.
 func (l *lab) close() {
 	for _, s := range l.instances {
 		s.discard()

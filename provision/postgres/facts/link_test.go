@@ -8,22 +8,21 @@ import (
 	"sync"
 )
 
-// proxy is a way to a server that can be cut in one direction: what the server has of a host that lost its
-// power is a connection that nobody ends.
+// proxy forwards connections to an instance and can leave them half-open, as when a client's host loses
+// power.
 type proxy struct {
-	socketDir string // a socket folder for connection strings
+	socketDir string // for use as host in connection strings
 	target    string
 
 	mu    sync.Mutex
 	conns []proxyConn
 }
 
-// proxyConn is one connection through the link.
 type proxyConn struct{ client, server net.Conn }
 
 const socketFile = ".s.PGSQL.5432"
 
-// newProxy makes a way to the server.
+// newProxy starts a proxy in front of s.
 func (s *instance) newProxy() *proxy {
 	s.Helper()
 	k := &proxy{socketDir: filepath.Join(s.dir, s.name+".l"), target: filepath.Join(s.socket(), socketFile)}
@@ -71,7 +70,7 @@ func (k *proxy) accept(l net.Listener) bool {
 	return true
 }
 
-// closeClients ends all connections at the client's end; the server does not learn of it.
+// closeClients closes the client side of all connections without PostgreSQL noticing.
 func (k *proxy) closeClients() {
 	k.mu.Lock()
 	defer k.mu.Unlock()

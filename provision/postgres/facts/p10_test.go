@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// conflictedStandby makes a standby whose startup process waits for a query's snapshot, and the session that holds it.
+// conflictedStandby returns a primary, a standby blocked by a snapshot conflict, and the conflicting session.
 func conflictedStandby(l *lab) (a, b *instance, query *session) {
 	a = l.primary("a")
 	a.insert(1, 1000)
@@ -31,8 +31,9 @@ func conflictedStandby(l *lab) (a, b *instance, query *session) {
 	return a, b, query
 }
 
-// checkDetachWhileBlocked is a pledge as a naive agent would do it, while the startup process does not look: the receiver goes
-// on, and acknowledges. Ended by pid it does not come back before replay has reached the end of local WAL.
+// checkDetachWhileBlocked shows that clearing primary_conninfo is not enough for a promise while replay is
+// blocked: the WAL receiver keeps acknowledging. Once signaled, it does not restart until replay reaches the
+// end of local WAL. release unblocks replay.
 func checkDetachWhileBlocked(l *lab, a, b *instance, release func()) {
 	b.set("primary_conninfo", "''")
 	a.setSyncNames("'ANY 1 (b)'")
@@ -41,27 +42,27 @@ func checkDetachWhileBlocked(l *lab, a, b *instance, release func()) {
 		time.Sleep(quietPeriod / 3)
 	}
 	receiver := b.child("walreceiver")
-	l.must(syscall.Kill(receiver, syscall.SIGTERM)) // pg_terminate_backend refuses: it is no backend
+	l.must(syscall.Kill(receiver, syscall.SIGTERM)) // pg_terminate_backend accepts only backends
 	b.eventually("the receiver is gone", func() bool { return b.find("walreceiver") == 0 })
 	b.set("primary_conninfo", a.conninfo("b"))
 	w := a.commit(110)
 	w.mustBlock()
 	if pid := b.find("walreceiver"); pid != 0 {
-		l.Errorf("the receiver %d is back as %d", receiver, pid)
+		l.Errorf("WAL receiver %d restarted as %d", receiver, pid)
 	}
 	release()
 	w.mustSucceed()
 }
 
-// P10. A standby whose startup process waits for a query does not look at its configuration.
+// P10. A startup process that waits on a recovery conflict ignores changes of primary_conninfo.
 func TestP10ConflictedStandbyKeepsStreaming(t *testing.T) {
-	testFact(t, "P10 a standby busy with a conflict streams and acknowledges without primary_conninfo", func(l *lab) {
+	testFact(t, "P10 a standby in a recovery conflict keeps acknowledging without primary_conninfo", func(l *lab) {
 		a, b, query := conflictedStandby(l)
 		checkDetachWhileBlocked(l, a, b, func() { query.sql("commit") })
 	})
 }
 
-// P10. Nor does one whose replay was paused.
+// P10. The same holds while replay is paused.
 func TestP10PausedStandbyKeepsStreaming(t *testing.T) {
 	testFact(t, "P10 … and one that is paused", func(l *lab) {
 		a := l.primary("a")
@@ -73,8 +74,8 @@ func TestP10PausedStandbyKeepsStreaming(t *testing.T) {
 	})
 }
 
-// P10. A promotion waits for the same query. A lower bound for such waits that is set by a reload is not
-// looked at; what helps is to terminate the session.
+// P10. A recovery conflict also blocks promotion. Reloading a lower max_standby_streaming_delay has no
+// effect; the session must be terminated.
 func TestP10PromotionWaitsForConflict(t *testing.T) {
 	testFact(t, "P10 promotion waits on the conflict until its session is terminated", func(l *lab) {
 		a, b, _ := conflictedStandby(l)
@@ -84,16 +85,17 @@ func TestP10PromotionWaitsForConflict(t *testing.T) {
 		b.set("max_standby_streaming_delay", "0")
 		l.consistently("b is in recovery", func() bool { return b.query("select pg_is_in_recovery()") == "t" })
 		begin := time.Now()
-		b.query("select pg_terminate_backend(pid) from pg_stat_activity where backend_xmin is not null and pid <> pg_backend_pid()")
+		b.query(`select pg_terminate_backend(pid) from pg_stat_activity
+			where backend_xmin is not null and pid <> pg_backend_pid()`)
 		b.awaitResult("select pg_is_in_recovery()", "f")
 		l.measured("promoted %s after the session was terminated", time.Since(begin).Round(time.Millisecond))
 	})
 }
 
-// An idle startup process follows its configuration at once, whatever wal_retrieve_retry_interval says.
-// Only for a connection that the upstream broke it waits that long.
+// An idle startup process applies a new primary_conninfo immediately. wal_retrieve_retry_interval only delays
+// reconnecting after the upstream closed the connection.
 func TestUpstreamChangesAtOnce(t *testing.T) {
-	testFact(t, "an idle standby drops and takes up its upstream at once; a broken connection waits", func(l *lab) {
+	testFact(t, "an idle standby changes upstream immediately; only reconnects are delayed", func(l *lab) {
 		a := l.primary("a")
 		b := l.standby("b", a)
 		b.set("wal_retrieve_retry_interval", "'1h'")
@@ -107,7 +109,7 @@ func TestUpstreamChangesAtOnce(t *testing.T) {
 			gone.Sub(begin).Round(time.Millisecond), time.Since(gone).Round(time.Millisecond))
 		a.query("select pg_terminate_backend(pid) from pg_stat_replication")
 		b.eventually("the receiver is gone", func() bool { return b.find("walreceiver") == 0 })
-		l.consistently("it does not come back", func() bool { return b.find("walreceiver") == 0 })
+		l.consistently("the receiver stays down", func() bool { return b.find("walreceiver") == 0 })
 		b.set("wal_retrieve_retry_interval", "'100ms'")
 		b.awaitReplay(a.insert(2, 2))
 	})

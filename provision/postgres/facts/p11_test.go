@@ -4,8 +4,8 @@ import (
 	"testing"
 )
 
-// P11. A logical decoder acknowledges commits, too, if it has a member's name. It connects to a database, so
-// that pg_hba needs no line for replication: any role with REPLICATION can do it.
+// P11. A logical replication client with a member's name acknowledges commits. It connects to a database and
+// needs no replication line in pg_hba.conf, so any role with REPLICATION can do this.
 func TestP11LogicalDecoderAcknowledges(t *testing.T) {
 	testFact(t, "P11 a logical decoder acknowledges, with no replication line in pg_hba", func(l *lab) {
 		a := l.newInstance("a")
@@ -26,7 +26,7 @@ func TestP11LogicalDecoderAcknowledges(t *testing.T) {
 	})
 }
 
-// P11, with PostgreSQL's own program.
+// P11. The same with pg_recvlogical.
 func TestP11PgRecvlogicalAcknowledges(t *testing.T) {
 	testFact(t, "P11 … with pg_recvlogical", func(l *lab) {
 		binary := l.tool("pg_recvlogical")
@@ -43,8 +43,8 @@ func TestP11PgRecvlogicalAcknowledges(t *testing.T) {
 	})
 }
 
-// P11. A base backup under a member's name counts for nothing: its WAL sender has no priority and never
-// reports a position. It is left alone when the senders of old names are ended.
+// P11. A base backup with a member's name cannot acknowledge commits: its WAL sender has priority 0 and no
+// position. A sync rule change need not terminate it.
 func TestP11BaseBackupDoesNotCount(t *testing.T) {
 	testFact(t, "P11 a base backup's WAL sender has priority 0 and no position", func(l *lab) {
 		a := l.primary("a")
@@ -60,10 +60,10 @@ func TestP11BaseBackupDoesNotCount(t *testing.T) {
 	})
 }
 
-// A session that is older than a closing by pg_hba goes on: opened on the standby, it writes after the
-// promotion, and when its wait is cancelled its client is told of success. So older sessions are ended.
+// Closing through pg_hba.conf does not affect existing sessions. One opened on a standby can write after
+// promotion, and sees success if its wait is canceled. pgctl therefore terminates existing sessions.
 func TestOlderSessionSurvivesClosing(t *testing.T) {
-	testFact(t, "a session older than a closing by pg_hba writes after the promotion", func(l *lab) {
+	testFact(t, "a session that predates a pg_hba.conf change can write after promotion", func(l *lab) {
 		a := l.primary("a")
 		a.query("create role app login; grant all on t to app")
 		b := l.standby("b", a)
@@ -77,12 +77,12 @@ func TestOlderSessionSurvivesClosing(t *testing.T) {
 		w := app.execAsync("insert into t values (1)")
 		w.mustBlock()
 		w.interrupt("pg_cancel_backend")
-		equal(l, "the older one is told", w.mustSucceed(), "INSERT 0 1")
+		equal(l, "command tag in the existing session", w.mustSucceed(), "INSERT 0 1")
 	})
 }
 
-// A decoding slot delivers a row whose COMMIT still waits: a reader of changes may see what a failover then
-// removes.
+// Logical decoding delivers commits that still wait for standbys, so a consumer can see changes that a
+// failover loses.
 func TestDecodingDeliversWaitingCommit(t *testing.T) {
 	testFact(t, "a decoding slot delivers a row whose COMMIT still waits", func(l *lab) {
 		a := l.newInstance("a")
@@ -98,8 +98,8 @@ func TestDecodingDeliversWaitingCommit(t *testing.T) {
 	})
 }
 
-// From 17 on it can be held back until physical slots, those of the rule's members, have the row. That is
-// for slots that are marked for failover only.
+// Since PostgreSQL 17, synchronized_standby_slots holds decoding back until the listed standbys have the WAL.
+// It applies only to failover slots.
 func TestSynchronizedStandbySlotsHoldDecodingBack(t *testing.T) {
 	testFact(t, "… unless synchronized_standby_slots holds a failover slot back", func(l *lab) {
 		if l.major < 17 {

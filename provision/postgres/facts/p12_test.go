@@ -6,16 +6,17 @@ import (
 	"testing"
 )
 
-// P12. A transaction with more than 64 subtransactions is open at a checkpoint: an exception block in a loop is enough. A
-// standby that starts there and gets no more log is consistent, and takes no sessions for ever. It does when log comes
-// that was written after that transaction's end.
+// P12. A transaction with more than 64 subtransactions, such as an exception block in a loop, is open at a
+// checkpoint. A standby that starts there becomes consistent, but accepts no connections until it receives
+// WAL written after that transaction ended.
 func TestP12SubxactOverflowBlocksHotStandby(t *testing.T) {
-	testFact(t, "P12 a standby that starts within a long transaction takes no sessions before more log comes", func(l *lab) {
+	testFact(t, "P12 after subtransaction overflow a standby needs more WAL to accept connections", func(l *lab) {
 		a := l.primary("a")
 		b := l.standby("b", a)
 		batch := a.connect("")
 		batch.sql("begin")
-		batch.sql(`do $$ begin for i in 1..100 loop begin insert into t values (i); exception when others then null; end; end loop; end $$`)
+		batch.sql(`do $$ begin for i in 1..100 loop
+			begin insert into t values (i); exception when others then null; end; end loop; end $$`)
 		a.query("checkpoint")
 		b.awaitReplay(a.insert(1000, 1000))
 		b.query("checkpoint")
@@ -28,13 +29,13 @@ func TestP12SubxactOverflowBlocksHotStandby(t *testing.T) {
 			_, err := b.dial("")
 			return sqlState(err) == "57P03"
 		}
-		l.consistently("b takes no sessions", refuses)
+		l.consistently("b rejects connections", refuses)
 		batch.sql("commit")
-		l.consistently("b takes no sessions, although the transaction has ended", refuses)
+		l.consistently("b rejects connections after the commit", refuses)
 		b.conf["primary_conninfo"] = a.conninfo("b")
 		b.configure()
 		b.signal(syscall.SIGHUP)
-		l.eventually("b takes sessions", func() bool {
+		l.eventually("b accepts connections", func() bool {
 			a.query("checkpoint")
 			return !refuses()
 		})

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// divergedStandby makes b the leader of a new timeline that left the old one before c's end, in the same segment
-// of WAL or an earlier one, and points c at b, whose commits wait for c.
+// divergedStandby promotes b at a point that c has already replayed past, and makes c its synchronous
+// standby. With nextSegment, c's WAL extends into a later segment than the switch point.
 func divergedStandby(l *lab, nextSegment bool) (b, c *instance) {
 	a := l.primary("a")
 	b, c = l.standby("b", a), l.standby("c", a)
@@ -24,10 +24,9 @@ func divergedStandby(l *lab, nextSegment bool) (b, c *instance) {
 	return b, c
 }
 
-// P1. A standby that has replayed the old timeline further than where the new one begins acknowledges
-// commits of the new leader that it does not have: what it reports is its own old position. The leader
-// remembers that even without the standby, until its WAL passes the position. So histories are compared
-// before anybody follows.
+// P1. A standby that replayed past the timeline switch reports its old position, and so acknowledges commits
+// that it does not have. The primary keeps that position even after the standby stops, until its own WAL
+// passes it. pgctl therefore compares histories before it attaches a standby.
 func TestP1DivergedStandbyAcknowledges(t *testing.T) {
 	testFact(t, "P1 a diverged standby acknowledges what it lacks", func(l *lab) {
 		b, c := divergedStandby(l, false)
@@ -37,11 +36,11 @@ func TestP1DivergedStandbyAcknowledges(t *testing.T) {
 		equal(l, "timeline of c", fmt.Sprint(c.control().Timeline), "1")
 		c.stop(syscall.SIGINT)
 		client, x := b.connect(""), 101
-		for ; b.flushLSN() < old-1000; x++ { // more than a row and its commit take
+		for ; b.flushLSN() < old-1000; x++ { // margin for one insert and its commit
 			client.execAsync(fmt.Sprintf("insert into t values (%d)", x)).mustSucceed()
 		}
 		if x < 105 {
-			l.Errorf("only %d commits were let through", x)
+			l.Errorf("commits were acknowledged only up to row %d", x)
 		}
 		for ; b.flushLSN() <= old; x++ {
 			b.insert(x, x)
@@ -50,8 +49,8 @@ func TestP1DivergedStandbyAcknowledges(t *testing.T) {
 	})
 }
 
-// P1. It is refused only where its WAL runs into the next segment, since it asks for WAL from the start
-// of one.
+// P1. Streaming starts at a segment boundary, so a diverged standby is rejected only if its WAL extends into
+// a later segment.
 func TestP1DivergedStandbyIsRefusedBySegment(t *testing.T) {
 	testFact(t, "P1 … but not when its WAL runs into the next segment", func(l *lab) {
 		b, c := divergedStandby(l, true)

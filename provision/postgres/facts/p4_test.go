@@ -7,11 +7,11 @@ import (
 
 const blockCommits = `'ANY 1 ("pgctl-nobody")'`
 
-// P4. While names change, commits pass through a rule that is neither the old nor the new one: names are
-// read by each WAL sender for itself. Here b's sender still has the old names, c's has the new ones, and a
-// commit that b alone has flushed returns.
+// P4. Each WAL sender reloads synchronous_standby_names on its own, so a commit can be released by a mix of
+// the old and new values. Here b's sender has the old value and c's the new one, and a commit flushed only by
+// b returns.
 func TestP4SyncNamesChangeIsNotAtomic(t *testing.T) {
-	testFact(t, "P4 a change of names passes through rules that are neither", func(l *lab) {
+	testFact(t, "P4 a change of synchronous_standby_names is not atomic", func(l *lab) {
 		a := l.primary("a")
 		l.standby("b", a)
 		c := a.physical("c", "", a.flushLSN())
@@ -23,7 +23,7 @@ func TestP4SyncNamesChangeIsNotAtomic(t *testing.T) {
 		w := a.commit(1)
 		w.mustBlock()
 		a.awaitResult("select flush_lsn >= pg_current_wal_flush_lsn() from pg_stat_replication where application_name = 'b'", "t")
-		// Everybody learns of the new names but b's WAL sender.
+		// Every process reloads except b's WAL sender.
 		a.freeze(a.sender("b"))
 		a.set("synchronous_standby_names", "'ANY 1 (c)'")
 		w.mustBlock()
@@ -35,10 +35,10 @@ func TestP4SyncNamesChangeIsNotAtomic(t *testing.T) {
 	})
 }
 
-// P4. Whether anybody waits at all is told to sessions by the checkpointer. While it hangs, commits go by
-// the rule that was there before, whatever SHOW says.
+// P4. The checkpointer publishes whether commits wait at all. While it hangs, the previous state applies,
+// regardless of what SHOW returns.
 func TestP4CheckpointerDecidesWhetherToWait(t *testing.T) {
-	testFact(t, "P4 the checkpointer decides whether anybody waits", func(l *lab) {
+	testFact(t, "P4 the checkpointer decides whether commits wait", func(l *lab) {
 		a := l.primary("a")
 		checkpointer := a.child("checkpointer")
 		a.freeze(checkpointer)
@@ -65,11 +65,11 @@ func TestP4CheckpointerDecidesWhetherToWait(t *testing.T) {
 	})
 }
 
-// P4. Names that are in the file when a server starts are obeyed from the first commit on, although the
-// checkpointer hangs, in a primary and in a standby that is promoted. (Before the minor versions of May
-// 2025, 15.13 and so on, they were not.)
+// P4. The value of synchronous_standby_names at startup applies from the first commit, even if the
+// checkpointer hangs, on a primary and on a promoted standby. This holds since the minor releases of May
+// 2025, such as 15.13.
 func TestP4SyncNamesApplyFromStartup(t *testing.T) {
-	testFact(t, "P4 names that are there at the start are obeyed from the first commit", func(l *lab) {
+	testFact(t, "P4 synchronous_standby_names set at startup applies from the first commit", func(l *lab) {
 		a := l.newInstance("a")
 		a.conf["synchronous_standby_names"] = blockCommits
 		a.launch()
@@ -87,10 +87,9 @@ func TestP4SyncNamesApplyFromStartup(t *testing.T) {
 	})
 }
 
-// P4. Names that change while the checkpointer hangs are not obeyed by the first commits after a promotion
-// either.
+// P4. A value set while the checkpointer hangs does not take effect through a promotion.
 func TestP4PromotionDoesNotApplySyncNames(t *testing.T) {
-	testFact(t, "P4 … but names changed while the checkpointer hangs, then a promotion, are not", func(l *lab) {
+	testFact(t, "P4 … but a later value needs the checkpointer, even across a promotion", func(l *lab) {
 		b := l.newInstance("b")
 		b.write("standby.signal", "")
 		b.start()
@@ -102,10 +101,10 @@ func TestP4PromotionDoesNotApplySyncNames(t *testing.T) {
 	})
 }
 
-// P4. In pg_stat_replication, sync_priority is what the WAL sender last read, sync_state what the session
-// that looks makes of it: together they may show a rule that nobody has.
+// P4. In pg_stat_replication, sync_priority reflects the WAL sender's configuration and sync_state that of
+// the querying session. Together they can show a rule that no process uses.
 func TestP4SyncPriorityAndStateCanDisagree(t *testing.T) {
-	testFact(t, "P4 sync_priority is the WAL sender's, sync_state whoever looks computes", func(l *lab) {
+	testFact(t, "P4 sync_priority comes from the WAL sender, sync_state from the querying session", func(l *lab) {
 		a := l.primary("a")
 		l.standby("b", a)
 		l.standby("c", a)
@@ -125,8 +124,8 @@ func TestP4SyncPriorityAndStateCanDisagree(t *testing.T) {
 	})
 }
 
-// P4, as the protocol uses it: a WAL sender reads its new names before it reads a standby's answer. So an
-// answer about WAL that was written after the reload was counted by the new rule, and ends the change.
+// P4. A WAL sender handles a pending reload before it reads replies. A reply for WAL written after the reload
+// therefore proves that the sender uses the new value. sync.Confirm relies on this.
 func TestP4SenderReloadsBeforeItReadsReplies(t *testing.T) {
 	testFact(t, "P4 a WAL sender reloads before it reads replies", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
@@ -138,7 +137,7 @@ func TestP4SenderReloadsBeforeItReadsReplies(t *testing.T) {
 		w.mustBlock()
 		pid := a.sender("b")
 		a.freeze(pid)
-		b.acknowledge(a.flushLSN()) // lies in the sender's socket, before the reload
+		b.acknowledge(a.flushLSN()) // queued in the socket before the reload
 		a.set("synchronous_standby_names", "'ANY 2 (b,c)'")
 		a.thaw(pid)
 		a.awaitResult("select sync_priority from pg_stat_replication where flush_lsn = pg_current_wal_flush_lsn()", "1")
@@ -147,10 +146,10 @@ func TestP4SenderReloadsBeforeItReadsReplies(t *testing.T) {
 	})
 }
 
-// P4. A server whose names nobody fulfils, from its start on, can take up its first rule and let clients in by one reload:
-// whatever process is late, no commit returns that the rule's member has not flushed.
+// P4. An instance started with an unsatisfiable synchronous_standby_names can adopt its first sync rule and
+// open in a single reload. Whichever process lags, no commit returns before the standby has flushed it.
 func TestP4FirstRuleAppliesImmediately(t *testing.T) {
-	testFact(t, "P4 the first names after those that nobody fulfils are obeyed at once", func(l *lab) {
+	testFact(t, "P4 replacing an unsatisfiable synchronous_standby_names is safe immediately", func(l *lab) {
 		b := l.newInstance("b")
 		b.write("standby.signal", "")
 		b.conf["synchronous_standby_names"] = blockCommits

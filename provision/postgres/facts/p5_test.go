@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// P5. What is counted are connections, not names: b beside its own half-open connection is two of ANY 2
-// (b,c). c has nothing. A slot that each name must use makes it one again, since it refuses the second.
+// P5. The quorum counts connections, not names: b and its own half-open connection satisfy ANY 2 (b,c).
 func TestP5ConnectionsCountNotNames(t *testing.T) {
 	testFact(t, "P5 connections count, not names", func(l *lab) {
 		a := l.primary("a")
@@ -27,7 +26,7 @@ func TestP5ConnectionsCountNotNames(t *testing.T) {
 	})
 }
 
-// P5. A physical slot refuses a second connection while it has one, so that no member counts twice.
+// P5. A physical slot allows only one connection, so a member that must use its slot cannot count twice.
 func TestP5SlotRefusesSecondConnection(t *testing.T) {
 	testFact(t, "P5 a physical slot refuses the second connection", func(l *lab) {
 		a := l.primary("a")
@@ -38,10 +37,9 @@ func TestP5SlotRefusesSecondConnection(t *testing.T) {
 	})
 }
 
-// P5. Whoever streams under a member's name is counted as the member: here something like pg_receivewal,
-// which keeps WAL, but is nobody who could lead.
+// P5. Any client that streams under a member's name counts as that member, even one that cannot be promoted.
 func TestP5AnyReceiverWithMemberNameCounts(t *testing.T) {
-	testFact(t, "P5 a WAL receiver that is no standby counts under a member's name", func(l *lab) {
+	testFact(t, "P5 any replication client with a member's name counts", func(l *lab) {
 		a := l.primary("a")
 		a.setSyncNames("'ANY 1 (b)'")
 		w := a.commit(1)
@@ -52,9 +50,9 @@ func TestP5AnyReceiverWithMemberNameCounts(t *testing.T) {
 	})
 }
 
-// P5, with PostgreSQL's own program.
+// P5. The same with pg_receivewal. Names are compared case-insensitively.
 func TestP5PgReceivewalCounts(t *testing.T) {
-	testFact(t, "P5 … with pg_receivewal --synchronous, and in other letter case", func(l *lab) {
+	testFact(t, "P5 … including pg_receivewal --synchronous, regardless of letter case", func(l *lab) {
 		binary := l.tool("pg_receivewal")
 		a := l.primary("a")
 		a.setSyncNames(`'ANY 1 ("B")'`)
@@ -66,7 +64,7 @@ func TestP5PgReceivewalCounts(t *testing.T) {
 	})
 }
 
-// runInBackground runs a program until the test ends.
+// runInBackground runs a binary until the test ends.
 func (l *lab) runInBackground(binary string, args ...string) {
 	l.Helper()
 	c, err := credential()

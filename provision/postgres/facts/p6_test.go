@@ -7,12 +7,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// segmentStart is the first position of the segment of WAL that a position lies in.
+// segmentStart returns the start of the WAL segment that contains lsn.
 func segmentStart(lsn model.LSN) model.LSN { return lsn >> 20 << 20 }
 
-// P6. What a standby says that it received is unknown after a restart: NULL while nothing is streamed, then,
-// as soon as it asks an upstream (which need not even exist), the start of a segment, behind what it
-// has. So a position counts only if the receiver has streamed since the start; otherwise the end of replay.
+// P6. After a restart, pg_last_wal_receive_lsn() is NULL. Once the standby tries to connect, even in vain, it
+// is the start of a segment, before the true end of WAL. Until the standby has streamed, only the replay
+// position is reliable.
 func TestP6ReceivedPositionAfterRestart(t *testing.T) {
 	testFact(t, "P6 the received position is NULL after a restart, then the start of a segment", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
@@ -31,9 +31,9 @@ func TestP6ReceivedPositionAfterRestart(t *testing.T) {
 	})
 }
 
-// P6. It remains NULL for ever where replay waits on purpose.
+// P6. The position stays NULL for as long as replay is delayed.
 func TestP6ReceivedPositionOfDelayedStandby(t *testing.T) {
-	testFact(t, "P6 … for ever under recovery_min_apply_delay", func(l *lab) {
+	testFact(t, "P6 … and stays NULL under recovery_min_apply_delay", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
 		b := l.standby("b", a)
 		b.set("recovery_min_apply_delay", "'1h'")

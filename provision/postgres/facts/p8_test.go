@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// P8. A WAL sender that serves a cascading standby acknowledges nothing. When its server is promoted, the
-// same process over the same connection does: c answers for b as soon as b leads, without having been
-// asked whether it may. So members of a rule follow the leader directly.
+// P8. A cascading standby cannot acknowledge commits, but starts to as soon as its upstream is promoted, over
+// the same connection and without any check by pgctl. Members of a sync rule therefore stream directly from
+// the primary.
 func TestP8CascadingSenderAcknowledgesAfterPromotion(t *testing.T) {
-	testFact(t, "P8 a cascading WAL sender acknowledges when its server is promoted", func(l *lab) {
+	testFact(t, "P8 a cascading standby acknowledges once its upstream is promoted", func(l *lab) {
 		a := l.primary("a")
 		b := l.newInstance("b")
 		b.write("standby.signal", "")

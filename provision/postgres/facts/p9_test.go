@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// blockedPrimary is a primary whose commits wait for nobody who exists.
+// blockedPrimary starts a primary whose commits wait for a nonexistent standby.
 func blockedPrimary(l *lab) *instance {
 	a := l.newInstance("a")
 	a.conf["synchronous_standby_names"] = blockCommits
@@ -15,16 +15,16 @@ func blockedPrimary(l *lab) *instance {
 	return a
 }
 
-// interrupt runs pg_cancel_backend or pg_terminate_backend against the session of a statement.
+// interrupt calls pg_cancel_backend or pg_terminate_backend on the statement's session.
 func (w *call) interrupt(function string) {
 	w.Helper()
 	w.instance.query(fmt.Sprintf("select %s(%d)", function, w.conn.PID()))
 }
 
-// P9. A commit that nobody acknowledged is invisible as long as its session waits, and visible once the
-// server has crashed and recovered: recovery asks nobody. So a crashed leader opens by the rule only.
+// P9. An unacknowledged commit is invisible while its session waits, but visible after crash recovery. A
+// crashed primary must therefore confirm its sync rule before it opens.
 func TestP9CrashRecoveryShowsUnacknowledged(t *testing.T) {
-	testFact(t, "P9 crash recovery makes a commit visible that nobody acknowledged", func(l *lab) {
+	testFact(t, "P9 crash recovery makes an unacknowledged commit visible", func(l *lab) {
 		a := blockedPrimary(l)
 		a.commit(1).mustBlock()
 		equal(l, "visible while it waits", a.countRows(1), "0")
@@ -35,16 +35,16 @@ func TestP9CrashRecoveryShowsUnacknowledged(t *testing.T) {
 	})
 }
 
-// P9. The same within a running server, when one of its processes is killed.
+// P9. The same happens in the automatic restart after a backend crash.
 func TestP9KilledBackendShowsUnacknowledged(t *testing.T) {
-	testFact(t, "P9 … also the crash of another session", func(l *lab) {
+	testFact(t, "P9 … as does the crash of another backend", func(l *lab) {
 		a := blockedPrimary(l)
 		w := a.commit(1)
 		w.mustBlock()
 		other := a.connect("")
 		l.must(syscall.Kill(int(other.conn.PID()), syscall.SIGKILL))
 		if _, err := w.result(); err == nil {
-			l.Error("the client was told of success")
+			l.Error("commit succeeded, want an error")
 		}
 		a.awaitResult("select count(*) from t where x = 1", "1")
 	})
@@ -58,14 +58,14 @@ func TestP9TerminatedSessionShowsUnacknowledged(t *testing.T) {
 		w.mustBlock()
 		w.interrupt("pg_terminate_backend")
 		if _, err := w.result(); err == nil {
-			l.Error("the client was told of success")
+			l.Error("commit succeeded, want an error")
 		}
 		a.awaitResult("select count(*) from t where x = 1", "1")
 	})
 }
 
-// P9. Cancelling it makes it succeed with a warning that hardly any client looks at, in the extended
-// protocol as in the simple one. So sessions that wait are terminated, never cancelled.
+// P9. Canceling the wait makes the commit succeed with a warning that most clients ignore, in both query
+// protocols. pgctl therefore terminates waiting sessions and never cancels them.
 func TestP9CancelledCommitSucceeds(t *testing.T) {
 	testFact(t, "P9 a cancelled commit succeeds with a warning", func(l *lab) {
 		a := blockedPrimary(l)
@@ -77,42 +77,43 @@ func TestP9CancelledCommitSucceeds(t *testing.T) {
 			w.interrupt("pg_cancel_backend")
 			equal(l, "command tag", w.mustSucceed(), "INSERT 0 1")
 			if !strings.Contains(w.noticeText(), "canceling wait for synchronous replication due to user request") {
-				l.Errorf("warned of %q", w.noticeText())
+				l.Errorf("notices = %q", w.noticeText())
 			}
 			equal(l, "visible", a.countRows(x), "1")
 		}
 	})
 }
 
-// P9. statement_timeout is no bound for a commit that waits.
+// P9. statement_timeout does not limit the wait for standbys.
 func TestP9StatementTimeoutDoesNotEndCommit(t *testing.T) {
 	testFact(t, "P9 statement_timeout does not end the wait of a plain COMMIT", func(l *lab) {
 		a := blockedPrimary(l)
 		c := a.connect("")
 		c.sql("begin")
 		c.sql("insert into t values (1)")
-		c.sql("set statement_timeout = 100") // not before: on a busy machine the insert itself may take longer
+		c.sql("set statement_timeout = 100") // set last: the insert may take longer on a busy machine
 		c.execAsync("commit").mustBlock()
 		a.connect("options='-c statement_timeout=100'").execExtendedAsync("insert into t values (2)").mustBlock()
 	})
 }
 
-// P9. Within DO it ends the wait, and the block succeeds.
+// P9. Inside DO, statement_timeout cancels the wait and the block succeeds.
 func TestP9StatementTimeoutEndsCommitInDo(t *testing.T) {
 	testFact(t, "P9 … it does inside DO, which reports success", func(l *lab) {
 		a := blockedPrimary(l)
 		w := a.connect("options='-c statement_timeout=2000'").execAsync("do $$ begin insert into t values (1); commit; end $$")
 		equal(l, "command tag", w.mustSucceed(), "DO")
 		if !strings.Contains(w.noticeText(), "canceling wait for synchronous replication") {
-			l.Errorf("warned of %q", w.noticeText())
+			l.Errorf("notices = %q", w.noticeText())
 		}
 		equal(l, "visible", a.countRows(1), "1")
 	})
 }
 
-// P9. In a procedure it ends the waits of the commits within, not that of the last, which CALL does itself.
+// P9. In a procedure, statement_timeout cancels the wait of an explicit COMMIT, but not of the final implicit
+// one.
 func TestP9StatementTimeoutInCall(t *testing.T) {
-	testFact(t, "P9 … in CALL the last commit waits for ever", func(l *lab) {
+	testFact(t, "P9 … in CALL the final commit keeps waiting", func(l *lab) {
 		a := blockedPrimary(l)
 		a.query("create procedure p() language plpgsql as " +
 			"'begin insert into t values (1); commit; insert into t values (2); end'")
@@ -123,7 +124,7 @@ func TestP9StatementTimeoutInCall(t *testing.T) {
 	})
 }
 
-// P9. Nor is transaction_timeout a bound.
+// P9. transaction_timeout does not limit the wait either.
 func TestP9TransactionTimeoutDoesNotEndCommit(t *testing.T) {
 	testFact(t, "P9 transaction_timeout does not end the wait of a COMMIT", func(l *lab) {
 		if l.major < 17 {

@@ -6,7 +6,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// primaryWithoutWALWriter is a primary without a WAL writer: what is flushed, a session flushed.
+// primaryWithoutWALWriter starts a primary with a suspended WAL writer, so that only sessions flush WAL.
 func primaryWithoutWALWriter(l *lab) *instance {
 	a := l.primary("a").freezeBgwriter()
 	a.freeze(a.child("walwriter"))
@@ -20,8 +20,8 @@ func (s *instance) flushed() bool {
 	return control.LastRecordEnd(s.position("select pg_current_wal_insert_lsn()"), segmentSize) <= s.flushLSN()
 }
 
-// A transaction that only took an xid writes a commit record, but neither flushes it nor waits for standbys:
-// there is nothing in it that could be lost. So it is no probe.
+// A transaction that only takes an XID writes a commit record, but neither flushes it nor waits for standbys.
+// It cannot serve as a probe.
 func TestXidAloneIsNotFlushed(t *testing.T) {
 	testFact(t, "a transaction with only an xid is neither flushed nor waited for", func(l *lab) {
 		a := primaryWithoutWALWriter(l)
@@ -33,7 +33,7 @@ func TestXidAloneIsNotFlushed(t *testing.T) {
 	})
 }
 
-// A transactional message is flushed by its commit, and waited for.
+// The commit of a transactional message is flushed and waits for standbys.
 func TestTransactionalMessageIsFlushed(t *testing.T) {
 	testFact(t, "a transactional pg_logical_emit_message is flushed and waited for", func(l *lab) {
 		a := primaryWithoutWALWriter(l)
@@ -44,7 +44,7 @@ func TestTransactionalMessageIsFlushed(t *testing.T) {
 	})
 }
 
-// One outside a transaction is flushed by the WAL writer, whenever it comes to it.
+// A non-transactional message is flushed later by the WAL writer.
 func TestMessageOutsideTransactionIsNotFlushed(t *testing.T) {
 	testFact(t, "a non-transactional pg_logical_emit_message is left to the WAL writer", func(l *lab) {
 		a := primaryWithoutWALWriter(l)

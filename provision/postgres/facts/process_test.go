@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// children are the pids and titles of the postmaster's processes.
+// children returns the process titles of the postmaster's children by PID.
 func (s *instance) children() map[int]string {
 	found := map[int]string{}
 	proc, err := os.Open("/proc")
@@ -22,20 +22,20 @@ func (s *instance) children() map[int]string {
 			continue
 		}
 		if parent, _ := status(pid); parent == s.pid {
-			title, _ := os.ReadFile("/proc/" + name + "/cmdline") // empty when it has gone meanwhile
+			title, _ := os.ReadFile("/proc/" + name + "/cmdline") // empty if the process has exited
 			found[pid] = strings.Trim(string(title), "\x00 ")
 		}
 	}
 	return found
 }
 
-// status is a process's parent, 0 when it is gone, and its state as /proc shows it.
+// status returns the parent and state of a process from /proc. The parent is 0 if the process has exited.
 func status(pid int) (parent int, state string) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return 0, ""
 	}
-	// The name in parentheses may contain anything, also parentheses.
+	// The command name may itself contain parentheses.
 	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	if len(fields) < 2 {
 		return 0, ""
@@ -44,7 +44,7 @@ func status(pid int) (parent int, state string) {
 	return parent, fields[0]
 }
 
-// find is the pid of the child whose title begins with "postgres: " and the kind given, 0 without one.
+// find returns the PID of the child whose title starts with "postgres: "+kind, or 0.
 func (s *instance) find(kind string) int {
 	for pid, title := range s.children() {
 		if strings.HasPrefix(title, "postgres: "+kind) {
@@ -54,7 +54,7 @@ func (s *instance) find(kind string) int {
 	return 0
 }
 
-// child waits for a process of a kind.
+// child waits for a process of the given kind and returns its PID.
 func (s *instance) child(kind string) (pid int) {
 	s.Helper()
 	s.eventually(s.name+" has a "+kind, func() bool {
@@ -74,33 +74,33 @@ func (s *instance) sender(name string) (pid int) {
 	return pid
 }
 
-// freeze stops a process, as a hung host or a stalled disk would, and sees it stopped.
+// freeze suspends a process, to simulate a hung host or disk, and waits until it has stopped.
 func (s *instance) freeze(pid int) {
 	s.Helper()
 	s.frozen = append(s.frozen, pid)
 	s.must(syscall.Kill(pid, syscall.SIGSTOP))
-	s.eventually("the process stands still", func() bool {
+	s.eventually("the process is stopped", func() bool {
 		_, state := status(pid)
 		return state == "T"
 	})
 }
 
-// freezeBgwriter freezes the background writer, the only process that writes WAL unasked: a record now and then,
-// which would let two standbys end at different places.
+// freezeBgwriter suspends the background writer, whose periodic WAL records would make positions
+// unpredictable.
 func (s *instance) freezeBgwriter() *instance {
 	s.Helper()
 	s.freeze(s.child("background writer"))
 	return s
 }
 
-// thaw lets a frozen process go on.
+// thaw resumes a frozen process.
 func (s *instance) thaw(pid int) {
 	s.Helper()
 	s.frozen = slices.DeleteFunc(s.frozen, func(f int) bool { return f == pid })
 	s.must(syscall.Kill(pid, syscall.SIGCONT))
 }
 
-// thawAll lets all frozen processes go on, after the server was told to end: they see that first.
+// thawAll resumes all frozen processes. Call it after signaling a shutdown, so that they handle that first.
 func (s *instance) thawAll() {
 	for _, pid := range s.frozen {
 		_ = syscall.Kill(pid, syscall.SIGCONT) // it may be gone

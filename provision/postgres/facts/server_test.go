@@ -16,7 +16,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// instance is one instance: a copy of its version's template, with settings of its own.
+// instance is a PostgreSQL instance created from its version's template.
 type instance struct {
 	*lab
 	name   string
@@ -25,11 +25,11 @@ type instance struct {
 	exited chan struct{} // closed when the postmaster is gone; nil before the first start
 	pid    int
 	frozen []int
-	admin  *session // answers ask
+	admin  *session // used by query
 }
 
-// defaults are the settings of every server. Quick and quiet: nothing writes WAL unasked, and no timeout
-// ends what a test has frozen.
+// defaults keep instances small, avoid background WAL, and disable the timeouts that would disconnect frozen
+// processes.
 var defaults = map[string]string{
 	"listen_addresses": "''", "max_connections": "20", "shared_buffers": "8MB", "dynamic_shared_memory_type": "mmap",
 	"max_logical_replication_workers": "0", "max_wal_senders": "10", "max_replication_slots": "10", "wal_keep_size": "64MB", "wal_log_hints": "on",
@@ -38,7 +38,7 @@ var defaults = map[string]string{
 	"wal_retrieve_retry_interval": "100ms", "wal_receiver_status_interval": "1s",
 }
 
-// templateCache is one stopped data directory a version, made when it is first needed.
+// templateCache lazily creates one template data directory per version.
 type templateCache struct {
 	sync.Mutex
 	dirs map[string]func() (string, error)
@@ -67,7 +67,7 @@ func (f *templateCache) remove() {
 	}
 }
 
-// template makes a data directory with an empty table t, and without the databases that nobody connects to.
+// template creates a data directory with an empty table t and without the unused template databases.
 func template(bin string) (string, error) {
 	dir, err := os.MkdirTemp(fastTempDir(), "facts")
 	if err != nil {
@@ -86,7 +86,7 @@ func template(bin string) (string, error) {
 		return "", err
 	}
 	args := []string{"--single", "-D", data, "-c", "fsync=off"}
-	for _, name := range []string{"max_connections", "max_wal_senders", "wal_log_hints"} { // as standbys must have them
+	for _, name := range []string{"max_connections", "max_wal_senders", "wal_log_hints"} { // must match on standbys
 		args = append(args, "-c", name+"="+defaults[name])
 	}
 	single := exec.Command(filepath.Join(bin, "postgres"), append(args, "postgres")...)
@@ -104,7 +104,7 @@ drop database template1
 	return data, nil
 }
 
-// newInstance makes an instance that does not run yet.
+// newInstance creates an instance without starting it.
 func (l *lab) newInstance(name string) *instance {
 	l.Helper()
 	from, err := templates.get(l.bin)
@@ -118,7 +118,7 @@ func (l *lab) newInstance(name string) *instance {
 	return s
 }
 
-// primary makes an instance and starts it.
+// primary creates and starts a primary.
 func (l *lab) primary(name string) *instance {
 	l.Helper()
 	s := l.newInstance(name)
@@ -126,7 +126,7 @@ func (l *lab) primary(name string) *instance {
 	return s
 }
 
-// standby makes a standby of a server that was not written to yet, and waits for it to stream.
+// standby creates a standby from the template and waits until it streams from upstream.
 func (l *lab) standby(name string, upstream *instance) *instance {
 	l.Helper()
 	s := l.newInstance(name)
@@ -137,12 +137,12 @@ func (l *lab) standby(name string, upstream *instance) *instance {
 	return s
 }
 
-// conninfo is what a standby of this name has in primary_conninfo, quoted.
+// conninfo returns the quoted primary_conninfo with which the named standby connects to s.
 func (s *instance) conninfo(name string) string {
 	return fmt.Sprintf("'host=%s port=5432 user=postgres application_name=%s'", s.socket(), name)
 }
 
-// socket is the folder of the server's socket. It is short: the kernel allows 107 bytes for the path.
+// socket returns the socket directory. It is short because socket paths are limited to 107 bytes.
 func (s *instance) socket() string { return s.data + ".s" }
 
 func (s *instance) path(name string) string { return filepath.Join(s.data, name) }
@@ -154,7 +154,7 @@ func (s *instance) write(name, text string) {
 	if dir != s.data && os.Mkdir(dir, 0o700) == nil {
 		s.must(chownPostgres(dir))
 	}
-	tmp := s.data + ".new" // in its place at once, since servers look at signal files when they like
+	tmp := s.data + ".new" // write atomically: PostgreSQL may check signal files at any time
 	s.must(os.WriteFile(tmp, []byte(text), 0o600))
 	s.must(chownPostgres(tmp))
 	s.must(os.Rename(tmp, s.path(name)))
@@ -182,13 +182,13 @@ func (s *instance) log() string {
 	return string(text)
 }
 
-// awaitLog waits for a line in the server's log.
+// awaitLog waits until the PostgreSQL log contains line.
 func (s *instance) awaitLog(line string) {
 	s.Helper()
 	s.eventually(fmt.Sprintf("%q in the log of %s", line, s.name), func() bool { return strings.Contains(s.log(), line) })
 }
 
-// launch starts the postmaster without waiting for it to accept anybody.
+// launch starts the postmaster without waiting for it to accept connections.
 func (s *instance) launch() {
 	s.Helper()
 	c, err := credential()
@@ -199,30 +199,30 @@ func (s *instance) launch() {
 	defer out.Close()
 	cmd := exec.Command(filepath.Join(s.bin, "postgres"), "-D", s.data)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", out, out
-	// Should the test binary die, its servers go too, and clean up behind them.
+	// Shut PostgreSQL down if the test binary dies.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c, Setpgid: true, Pdeathsig: syscall.SIGQUIT}
 	s.must(cmd.Start())
 	exited := make(chan struct{})
 	s.exited, s.pid = exited, cmd.Process.Pid
 	go func() {
-		_ = cmd.Wait() // how it ended is in the log
+		_ = cmd.Wait() // the log has the exit reason
 		close(exited)
 	}()
 }
 
-// start starts the server and waits until it accepts sessions.
+// start starts the instance and waits until it accepts connections.
 func (s *instance) start() {
 	s.Helper()
 	s.launch()
 	s.awaitReady()
 }
 
-// awaitReady waits until the server accepts sessions.
+// awaitReady waits until the instance accepts connections.
 func (s *instance) awaitReady() {
 	s.Helper()
 	s.eventually(s.name+" accepts sessions", func() bool {
 		if !s.running() {
-			s.Fatalf("%s is gone", s.name)
+			s.Fatalf("%s exited during startup", s.name)
 		}
 		pidfile, _ := os.ReadFile(s.path("postmaster.pid"))
 		lines := strings.Split(string(pidfile), "\n")
@@ -242,8 +242,7 @@ func (s *instance) running() bool {
 	}
 }
 
-// stop ends the server by one of PostgreSQL's signals: SIGINT is fast, SIGQUIT immediate. What was frozen
-// is not waited for.
+// stop shuts the instance down with SIGINT (fast) or SIGQUIT (immediate), resuming frozen processes.
 func (s *instance) stop(sig syscall.Signal) {
 	s.Helper()
 	s.signal(sig)
@@ -257,7 +256,7 @@ func (s *instance) awaitExit() {
 	select {
 	case <-s.exited:
 	case <-time.After(waitTimeout):
-		s.Fatalf("%s does not stop", s.name)
+		s.Fatalf("timed out waiting for %s to stop", s.name)
 	}
 }
 
@@ -266,7 +265,7 @@ func (s *instance) signal(sig syscall.Signal) {
 	s.must(syscall.Kill(s.pid, sig))
 }
 
-// discard ends the server at the end of a test, whatever state it is in.
+// discard stops the instance, in any state, at the end of a test.
 func (s *instance) discard() {
 	if s.exited == nil {
 		return
@@ -279,11 +278,11 @@ func (s *instance) discard() {
 	case <-s.exited:
 	case <-time.After(waitTimeout):
 		_ = syscall.Kill(s.pid, syscall.SIGKILL)
-		s.Errorf("%s did not stop at once", s.name)
+		s.Errorf("immediate shutdown of %s timed out", s.name)
 	}
 }
 
-// configure writes the settings.
+// configure writes postgresql.conf.
 func (s *instance) configure() {
 	s.Helper()
 	var b strings.Builder
@@ -293,14 +292,14 @@ func (s *instance) configure() {
 	s.write("postgresql.conf", b.String())
 }
 
-// set changes a setting's text, quoted as the file has it, and has it read.
+// set changes a parameter and reloads. value must be quoted as in postgresql.conf.
 func (s *instance) set(name, value string) {
 	s.Helper()
 	s.conf[name] = value
 	s.reload()
 }
 
-// reload has the settings read, and waits until new sessions have them. Other processes may be later.
+// reload applies s.conf and waits until new sessions see it. Other processes may lag.
 func (s *instance) reload() {
 	s.Helper()
 	const loaded = "select pg_conf_load_time()"
@@ -310,15 +309,15 @@ func (s *instance) reload() {
 	s.eventually("new settings", func() bool { return s.queryFresh(loaded) != before })
 }
 
-// setSyncNames changes synchronous_standby_names, and sees to it that the checkpointer has read them: it does so
-// before it makes another checkpoint. From then on sessions wait by them.
+// setSyncNames changes synchronous_standby_names and runs a checkpoint, which makes the checkpointer load the
+// value.
 func (s *instance) setSyncNames(value string) {
 	s.Helper()
 	s.set("synchronous_standby_names", value)
 	s.query("checkpoint")
 }
 
-// promote makes a standby a primary the way pgctl does: a file, a signal, own polling.
+// promote promotes a standby as pgctl does: with a signal file, SIGUSR1 and polling.
 func (s *instance) promote() {
 	s.Helper()
 	s.write("promote", "")
@@ -336,5 +335,5 @@ func (s *instance) control() control.ControlData {
 	return c
 }
 
-// history is the path of a timeline's history file below the data directory.
+// history returns the path of a timeline history file, relative to the data directory.
 func history(timeline int) string { return fmt.Sprintf("pg_wal/%08X.history", timeline) }

@@ -21,7 +21,7 @@ type session struct {
 	notices []string
 }
 
-// dial connects; more is added to the connection string.
+// dial opens a session, appending options to the connection string.
 func (s *instance) dial(options string) (*session, error) {
 	c := &session{instance: s}
 	config, err := pgconn.ParseConfig(fmt.Sprintf("host=%s port=5432 user=postgres dbname=postgres sslmode=disable "+
@@ -42,7 +42,7 @@ func (s *instance) dial(options string) (*session, error) {
 	return c, nil
 }
 
-// connect is a new session; it must succeed.
+// connect is like dial but fails the test on error.
 func (s *instance) connect(options string) *session {
 	s.Helper()
 	c, err := s.dial(options)
@@ -50,7 +50,7 @@ func (s *instance) connect(options string) *session {
 	return c
 }
 
-// noticeText are the notices and warnings that the session got.
+// noticeText returns the notices and warnings received so far.
 func (c *session) noticeText() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,7 +82,7 @@ func (c *session) sql(sql string) string {
 	return answer
 }
 
-// call is a statement under way.
+// call is a statement running in the background.
 type call struct {
 	*session
 	sqlText string
@@ -91,7 +91,7 @@ type call struct {
 	err     error
 }
 
-// execAsync runs a statement beside the test.
+// execAsync runs a statement in the background.
 func (c *session) execAsync(sql string) *call {
 	return c.async(sql, func() (string, error) {
 		_, tag, err := c.exec(context.Background(), sql)
@@ -99,7 +99,7 @@ func (c *session) execAsync(sql string) *call {
 	})
 }
 
-// execExtendedAsync is begin by the extended protocol, which drivers use.
+// execExtendedAsync is like execAsync but uses the extended protocol, as drivers do.
 func (c *session) execExtendedAsync(sql string) *call {
 	return c.async(sql, func() (string, error) {
 		r := c.conn.ExecParams(context.Background(), sql, nil, nil, nil, nil).Read()
@@ -116,7 +116,7 @@ func (c *session) async(sql string, work func() (string, error)) *call {
 	return w
 }
 
-// finished says whether the statement has ended, in whatever way.
+// finished reports whether the statement has returned.
 func (w *call) finished() bool {
 	select {
 	case <-w.done:
@@ -126,14 +126,14 @@ func (w *call) finished() bool {
 	}
 }
 
-// mustBlock sees the session wait for standbys, and go on waiting for a while.
+// mustBlock asserts that the statement waits for standbys for at least quietPeriod.
 func (w *call) mustBlock() {
 	w.Helper()
 	w.awaitEvent("SyncRep")
 	w.consistently(w.sqlText+" waits for standbys", func() bool { return !w.finished() })
 }
 
-// awaitEvent sees the statement wait for something, as pg_stat_activity shows it.
+// awaitEvent waits until pg_stat_activity shows the wait event for the statement.
 func (w *call) awaitEvent(event string) {
 	w.Helper()
 	w.eventually(w.sqlText+" waits on "+event, func() bool {
@@ -144,7 +144,7 @@ func (w *call) awaitEvent(event string) {
 	})
 }
 
-// result waits for the statement's end.
+// result waits for the statement to return.
 func (w *call) result() (tag string, err error) {
 	w.Helper()
 	select {
@@ -155,7 +155,7 @@ func (w *call) result() (tag string, err error) {
 	return w.tag, w.err
 }
 
-// mustSucceed waits for the statement's success.
+// mustSucceed waits for the statement to succeed and returns its command tag.
 func (w *call) mustSucceed() string {
 	w.Helper()
 	tag, err := w.result()
@@ -165,13 +165,13 @@ func (w *call) mustSucceed() string {
 	return tag
 }
 
-// commit inserts a number as a client would, beside the test.
+// commit inserts x in a new session in the background.
 func (s *instance) commit(x int) *call {
 	s.Helper()
 	return s.connect("").execAsync(fmt.Sprintf("insert into t values (%d)", x))
 }
 
-// tryQuery answers a query in a session that waits for no standby and is opened anew when it was lost.
+// tryQuery runs a query with synchronous_commit=local, reconnecting if necessary.
 func (s *instance) tryQuery(query string) (string, error) {
 	if s.admin == nil || s.admin.conn.IsClosed() {
 		own, err := s.dial("options='-c synchronous_commit=local'")
@@ -186,11 +186,11 @@ func (s *instance) tryQuery(query string) (string, error) {
 	return answer, err
 }
 
-// query is the first column of a query's first row; NULL is empty.
+// query returns the first column of the first row, or "" for NULL. It fails the test on error.
 func (s *instance) query(query string) string {
 	s.Helper()
 	answer, err := s.tryQuery(query)
-	if err != nil && s.admin != nil && s.admin.conn.IsClosed() { // by a crash of another process
+	if err != nil && s.admin != nil && s.admin.conn.IsClosed() { // another process crashed
 		answer, err = s.tryQuery(query)
 	}
 	if err != nil {
@@ -199,7 +199,7 @@ func (s *instance) query(query string) string {
 	return answer
 }
 
-// queryFresh answers a query in a session of its own.
+// queryFresh is like query but uses a new session.
 func (s *instance) queryFresh(query string) string {
 	s.Helper()
 	c := s.connect("options='-c synchronous_commit=local'")
@@ -207,7 +207,7 @@ func (s *instance) queryFresh(query string) string {
 	return c.sql(query)
 }
 
-// awaitResult polls a query until its answer is the one given.
+// awaitResult polls a query until it returns want.
 func (s *instance) awaitResult(query, want string) {
 	s.Helper()
 	s.eventually(fmt.Sprintf("%s at %s gives %q", query, s.name, want), func() bool {
@@ -216,20 +216,20 @@ func (s *instance) awaitResult(query, want string) {
 	})
 }
 
-// insert writes rows without waiting for standbys and returns the end of WAL behind them.
+// insert writes rows without waiting for standbys and returns the flush position.
 func (s *instance) insert(from, to int) model.LSN {
 	s.Helper()
 	s.query(fmt.Sprintf("insert into t select generate_series(%d, %d)", from, to))
 	return s.flushLSN()
 }
 
-// countRows counts how often a number is in the table.
+// countRows returns the number of rows with value x.
 func (s *instance) countRows(x int) string {
 	s.Helper()
 	return s.query(fmt.Sprint("select count(*) from t where x = ", x))
 }
 
-// position reads a query's answer as a place in the WAL; NULL is 0.
+// position returns the result of a query as an LSN, or 0 for NULL.
 func (s *instance) position(query string) model.LSN {
 	s.Helper()
 	answer := s.query(query)
@@ -241,31 +241,31 @@ func (s *instance) position(query string) model.LSN {
 	return lsn
 }
 
-// flushLSN is where a primary's flushed WAL ends.
+// flushLSN returns a primary's flush position.
 func (s *instance) flushLSN() model.LSN {
 	s.Helper()
 	return s.position("select pg_current_wal_flush_lsn()")
 }
 
-// replayed is how far a standby has applied WAL.
+// replayed returns a standby's replay position.
 func (s *instance) replayed() model.LSN {
 	s.Helper()
 	return s.position("select pg_last_wal_replay_lsn()")
 }
 
-// received is how far a standby says that it has flushed WAL.
+// received returns a standby's receive position.
 func (s *instance) received() model.LSN {
 	s.Helper()
 	return s.position("select pg_last_wal_receive_lsn()")
 }
 
-// awaitReplay waits until a standby has replayed a position.
+// awaitReplay waits until a standby has replayed up to lsn.
 func (s *instance) awaitReplay(lsn model.LSN) {
 	s.Helper()
 	s.eventually(fmt.Sprintf("%s replays %s", s.name, lsn), func() bool { return s.replayed() >= lsn })
 }
 
-// awaitStreaming waits until a standby is seen streaming by its upstream.
+// awaitStreaming waits until b is streaming from s.
 func (s *instance) awaitStreaming(b *instance) {
 	s.Helper()
 	s.awaitResult("select state from pg_stat_replication where application_name = '"+b.name+"'", "streaming")
@@ -277,14 +277,14 @@ func (s *instance) follow(upstream *instance) {
 	s.set("primary_conninfo", upstream.conninfo(s.name))
 }
 
-// detach cuts a standby off from its upstream and sees the receiver gone.
+// detach clears primary_conninfo and waits for the WAL receiver to exit.
 func (s *instance) detach() {
 	s.Helper()
 	s.set("primary_conninfo", "''")
 	s.eventually("the receiver of "+s.name+" is gone", func() bool { return s.find("walreceiver") == 0 })
 }
 
-// sqlState is the SQLSTATE of an error, empty when it is none of PostgreSQL's.
+// sqlState returns the SQLSTATE of a PostgreSQL error, or "" for other errors.
 func sqlState(err error) string {
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) {
@@ -293,7 +293,7 @@ func sqlState(err error) string {
 	return ""
 }
 
-// detail is the detail of an error of PostgreSQL's.
+// detail returns the DETAIL field of a PostgreSQL error.
 func detail(err error) string {
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) {

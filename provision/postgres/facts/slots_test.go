@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// slotSyncSettings is what a standby needs to copy the failover slots of its upstream.
+// slotSyncSettings returns the settings that a standby needs to synchronize failover slots from upstream.
 func slotSyncSettings(upstream *instance, slot string) map[string]string {
 	return map[string]string{
 		"wal_level": "logical", "hot_standby_feedback": "on", "sync_replication_slots": "on", "primary_slot_name": "'" + slot + "'",
@@ -17,11 +17,11 @@ func slotSyncSettings(upstream *instance, slot string) map[string]string {
 	}
 }
 
-// slotSyncPair makes a primary that allows logical slots, and a standby that copies them, but for what is set otherwise.
+// slotSyncPair starts a primary with wal_level=logical and a standby with slotSyncSettings and overrides.
 func (l *lab) slotSyncPair(overrides map[string]string) (a, b *instance) {
 	l.Helper()
 	if l.major < 17 {
-		l.unsupported("no slot is copied before 17")
+		l.unsupported("no slot synchronization before 17")
 	}
 	a = l.newInstance("a")
 	a.conf["wal_level"] = "logical"
@@ -36,28 +36,28 @@ func (l *lab) slotSyncPair(overrides map[string]string) (a, b *instance) {
 	return a, b
 }
 
-// createLogicalSlot makes a logical slot; it survives a failover if standbys copy it.
 func (s *instance) createLogicalSlot(name string, failover bool) {
 	s.Helper()
 	s.query(fmt.Sprintf("select pg_create_logical_replication_slot('%s', 'test_decoding', false, false, %v)", name, failover))
 }
 
-// awaitSyncedSlot waits until a standby has a copy that would outlive a promotion. That takes a reader who goes on, and a record
-// of what runs, which a primary logs every 15 seconds by itself. What copies sleeps for up to 30 between two looks.
+// awaitSyncedSlot waits until the standby has a persistent copy of the slot. That requires an advancing
+// consumer and a running-transactions record. It forces both, and wakes the sync worker, which can sleep for
+// 30 seconds.
 func (s *instance) awaitSyncedSlot(name string, from *instance) {
 	s.Helper()
 	s.eventually("a copy of "+name, func() bool {
 		from.query("select pg_log_standby_snapshot()")
 		from.query("select count(*) from pg_logical_slot_get_changes('" + name + "', null, null)")
-		s.signal(syscall.SIGHUP) // wakes it up
+		s.signal(syscall.SIGHUP)
 		return s.query("select count(*) from pg_replication_slots where synced and not temporary and slot_name = '"+name+"'") == "1"
 	})
 }
 
-// A standby copies the slots that were made to survive a failover, and no others. Their reader goes on behind what it
-// confirmed before the copy was made.
+// A standby synchronizes only failover slots. After promotion, the consumer resumes from the last
+// synchronized position.
 func TestFailoverSlotsAreSynced(t *testing.T) {
-	testFact(t, "a standby copies failover slots, from which their readers go on after its promotion", func(l *lab) {
+	testFact(t, "failover slots are synchronized and usable after promotion", func(l *lab) {
 		a, b := l.slotSyncPair(nil)
 		a.createLogicalSlot("other", false)
 		a.createLogicalSlot("cdc", true)
@@ -70,9 +70,9 @@ func TestFailoverSlotsAreSynced(t *testing.T) {
 	})
 }
 
-// Without what copying needs a standby says so in its log, and copies nothing.
+// If a prerequisite is missing, the standby logs it and synchronizes nothing.
 func TestSlotSyncPrerequisites(t *testing.T) {
-	testFact(t, "copying slots needs hot_standby_feedback, primary_slot_name and a dbname", func(l *lab) {
+	testFact(t, "slot sync needs hot_standby_feedback, primary_slot_name and a dbname", func(l *lab) {
 		a, b := l.slotSyncPair(map[string]string{"sync_replication_slots": "off"})
 		a.createLogicalSlot("cdc", true)
 		for name, without := range map[string]map[string]string{
@@ -92,9 +92,9 @@ func TestSlotSyncPrerequisites(t *testing.T) {
 	})
 }
 
-// A former leader's own slot keeps it from copying any, until it is dropped.
+// A former primary's own failover slot blocks all slot synchronization until it is dropped.
 func TestStaleSlotBlocksSlotSync(t *testing.T) {
-	testFact(t, "a slot that a former leader made keeps it from copying the new one's", func(l *lab) {
+	testFact(t, "a former primary's own slot blocks slot sync", func(l *lab) {
 		a, b := l.slotSyncPair(nil)
 		a.createLogicalSlot("cdc", true)
 		b.awaitSyncedSlot("cdc", a)
@@ -113,27 +113,26 @@ func TestStaleSlotBlocksSlotSync(t *testing.T) {
 	})
 }
 
-// What copies slots asks the leader again and again, and may wait for one that hangs. Before 17.10 and 18.4 a promotion
-// waited with it.
+// The slot sync worker can block on a hung primary. Before 17.10 and 18.4, that blocked promotion too.
 func TestPromotionStopsSlotSync(t *testing.T) {
-	testFact(t, "a promotion does not wait for what copies slots, although that waits for a leader that hangs", func(l *lab) {
+	testFact(t, "promotion does not wait for a slot sync worker blocked on a hung primary", func(l *lab) {
 		a, b := l.slotSyncPair(nil)
 		const worker = "from pg_stat_activity where backend_type = 'slotsync worker'"
 		b.awaitResult("select count(*) "+worker, "1")
 		const backend = "from pg_stat_activity where backend_type = 'client backend' and application_name = 'b'"
-		a.awaitResult("select count(*) "+backend, "1") // it connects only then
+		a.awaitResult("select count(*) "+backend, "1") // the worker has connected
 		pid, err := strconv.Atoi(a.query("select pid " + backend))
 		l.must(err)
 		a.freeze(pid)
-		b.reload() // which wakes it up
+		b.reload() // wakes the worker
 		b.awaitResult("select wait_event "+worker, "LibpqwalreceiverReceive")
 		b.promote()
 	})
 }
 
-// The slot of a standby that copies slots keeps rows for its queries, also while it is away.
+// With hot_standby_feedback, a slot keeps its xmin after the standby disconnects.
 func TestSlotXminOutlivesStandby(t *testing.T) {
-	testFact(t, "a standby's slot keeps VACUUM from removing rows, also while the standby is away", func(l *lab) {
+	testFact(t, "a slot holds back VACUUM even while its standby is down", func(l *lab) {
 		a, b := l.slotSyncPair(nil)
 		a.awaitResult("select count(*) from pg_replication_slots where slot_name = 'b' and xmin is not null", "1")
 		b.stop(syscall.SIGINT)

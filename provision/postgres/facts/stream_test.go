@@ -12,14 +12,13 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// receiver is a client that speaks the replication protocol: what pg_receivewal and pg_recvlogical are, or
-// a standby that answers just what the test wants.
+// receiver is a minimal replication client whose replies the test controls.
 type receiver struct {
 	*session
-	got atomic.Uint64 // the end of what was received
+	got atomic.Uint64 // end LSN of the received data
 }
 
-// physical streams from the server under a name, beginning at a position; more is added to the command.
+// physical starts physical replication with the given application_name and optional slot.
 func (s *instance) physical(name, slot string, from model.LSN) *receiver {
 	s.Helper()
 	command := fmt.Sprintf("START_REPLICATION PHYSICAL %s", from)
@@ -31,7 +30,7 @@ func (s *instance) physical(name, slot string, from model.LSN) *receiver {
 	return r
 }
 
-// stream opens a connection and starts a stream in it. An error is the server's answer to either.
+// stream connects and runs a START_REPLICATION command.
 func (s *instance) stream(options, command string) (*receiver, error) {
 	c, err := s.dial(options)
 	if err != nil {
@@ -60,7 +59,7 @@ func (s *instance) stream(options, command string) (*receiver, error) {
 	}
 }
 
-// read takes what is sent, until the connection ends.
+// read consumes the stream until the connection closes.
 func (r *receiver) read() {
 	for {
 		message, err := r.conn.ReceiveMessage(context.Background())
@@ -78,10 +77,10 @@ func (r *receiver) read() {
 	}
 }
 
-// awaitReceived waits until everything up to a position was received.
+// awaitReceived waits until the stream has reached lsn.
 func (r *receiver) awaitReceived(lsn model.LSN) {
 	r.Helper()
-	r.eventually("the stream brings "+lsn.String(), func() bool { return r.got.Load() >= uint64(lsn) })
+	r.eventually("the stream reaches "+lsn.String(), func() bool { return r.got.Load() >= uint64(lsn) })
 }
 
 // acknowledge reports a position as written, flushed and applied.
@@ -98,8 +97,8 @@ func (r *receiver) acknowledge(lsn model.LSN) {
 	r.must(f.Flush())
 }
 
-// release acknowledges what was received until a statement returns: more than once, as every receiver does,
-// since an answer counts only when its sender has nothing left to send.
+// release acknowledges received WAL until w returns. It repeats the reply, which counts only once the sender
+// has caught up.
 func (r *receiver) release(w *call) {
 	r.Helper()
 	r.eventually(w.sqlText+" returns", func() bool {
@@ -109,7 +108,7 @@ func (r *receiver) release(w *call) {
 	w.mustSucceed()
 }
 
-// sendOnly sends a command of the replication protocol and reads nothing of what the server answers.
+// sendOnly sends a replication command and never reads the response.
 func (c *session) sendOnly(command string) {
 	c.Helper()
 	f := c.conn.Frontend()

@@ -6,11 +6,10 @@ import (
 	"time"
 )
 
-// A planned switchover by signals and own polling: the old leader's WAL senders deliver its shutdown
-// checkpoint before it is gone. So whoever has that has everything, and the old leader follows without
-// being rewound.
+// In a fast shutdown, WAL senders deliver the shutdown checkpoint before the postmaster exits. A standby with
+// that record has all WAL, so after a switchover the old primary can follow it without a rewind.
 func TestShutdownDeliversItsCheckpoint(t *testing.T) {
-	testFact(t, "a fast shutdown delivers its checkpoint to standbys before the server is gone", func(l *lab) {
+	testFact(t, "a fast shutdown delivers its checkpoint to standbys", func(l *lab) {
 		a := l.primary("a")
 		b, c := l.standby("b", a), l.standby("c", a)
 		a.insert(1, 10000)
@@ -24,7 +23,7 @@ func TestShutdownDeliversItsCheckpoint(t *testing.T) {
 		}
 		b.write("promote", "")
 		b.signal(syscall.SIGUSR1)
-		l.eventually("b can be written", func() bool { _, err := b.tryQuery("insert into t values (0)"); return err == nil })
+		l.eventually("b accepts writes", func() bool { _, err := b.tryQuery("insert into t values (0)"); return err == nil })
 		written := time.Now()
 		equal(l, "rows", b.query("select count(*) from t"), "10001")
 		c.follow(b)

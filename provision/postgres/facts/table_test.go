@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// table collects what every version did in every experiment, in the order of the tests.
+// table collects the outcome of each fact on each version.
 type table struct {
 	sync.Mutex
 	rows []*row
@@ -18,7 +18,7 @@ type table struct {
 
 var results table
 
-// row is one fact: what was seen, by version, and notes with the versions that they are about.
+// row holds the outcomes of one fact by version, and maps each note to the versions it applies to.
 type row struct {
 	sync.Mutex
 	fact  string
@@ -26,7 +26,7 @@ type row struct {
 	notes map[string][]string
 }
 
-// rowFor is the row of a fact.
+// rowFor returns the row of a fact, adding it if necessary.
 func (t *table) rowFor(fact string) *row {
 	t.Lock()
 	defer t.Unlock()
@@ -40,7 +40,7 @@ func (t *table) rowFor(fact string) *row {
 	return r
 }
 
-// record enters an outcome, unless it is empty, and a note.
+// record adds a note and, unless it is empty, an outcome.
 func (r *row) record(version, outcome, note string) {
 	r.Lock()
 	defer r.Unlock()
@@ -54,7 +54,7 @@ func (r *row) record(version, outcome, note string) {
 
 const failed = "FAILED"
 
-// finish enters how the test of a version ended, where it did not say so itself.
+// finish records a failure, or "holds" if the test recorded no other outcome.
 func (r *row) finish(version string, t *testing.T) {
 	r.Lock()
 	defer r.Unlock()
@@ -66,7 +66,7 @@ func (r *row) finish(version string, t *testing.T) {
 	}
 }
 
-// print writes versions beside facts, and then the notes.
+// print writes the table, followed by the notes.
 func (t *table) print(w io.Writer) {
 	t.Lock()
 	defer t.Unlock()
@@ -101,7 +101,7 @@ func (t *table) print(w io.Writer) {
 	}
 }
 
-// number is that of P1 to P12; what has none comes after those.
+// number returns n for fact Pn. Unnumbered facts sort last.
 func (r *row) number() int {
 	n := 0
 	if _, err := fmt.Sscanf(r.fact, "P%d ", &n); err != nil {
@@ -110,7 +110,7 @@ func (r *row) number() int {
 	return n
 }
 
-// sorted are the notes, those of older versions first.
+// sorted returns the notes, ordered by version.
 func (r *row) sorted() []string {
 	var all []string
 	for note, versions := range r.notes {

@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// P2. Two promotions of one history take the same number. A standby of the one streams from the other, and
-// acknowledges what it does not have, until it must read the other's WAL: then it is stuck for ever. So the
-// store gives the numbers out.
+// P2. Two standbys promoted from the same history choose the same timeline ID. A standby of one can then
+// stream from the other and acknowledge commits that it does not have, until replay fails permanently. pgctl
+// therefore allocates timeline IDs in the Raft store.
 func TestP2PromotionsChooseSameTimeline(t *testing.T) {
-	testFact(t, "P2 two promotions take the same number, and a standby of one acknowledges the other", func(l *lab) {
+	testFact(t, "P2 two promotions choose the same timeline; a standby of one acknowledges the other", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
 		b, c, d := l.standby("b", a), l.standby("c", a), l.standby("d", a)
 		end := a.insert(1, 1)
@@ -37,21 +37,21 @@ func TestP2PromotionsChooseSameTimeline(t *testing.T) {
 		c.commit(4000).mustSucceed()
 		equal(l, "d has b's rows", d.countRows(1001), "1")
 		equal(l, "d has the row that it acknowledged", d.countRows(4000), "0")
-		for c.flushLSN() <= oldEnd+8192 { // records that are unlike b's
+		for c.flushLSN() <= oldEnd+8192 { // record sizes differ from b's
 			c.query("select pg_logical_emit_message(true, 'x', repeat('x', 3000))")
 		}
-		// What it finds at its own end is the middle of some record of c's, mostly an x.
+		// d's end of WAL falls in the middle of one of c's records.
 		garbage := regexp.MustCompile(`incorrect prev-link|invalid resource manager ID|invalid record length .* got [1-9]`)
-		l.eventually("d cannot read on", func() bool { return garbage.MatchString(d.log()) })
+		l.eventually("d finds an invalid record", func() bool { return garbage.MatchString(d.log()) })
 		l.consistently("d is stuck", func() bool { return d.replayed() == oldEnd })
 		equal(l, "d has c's row", d.countRows(4000), "0")
 	})
 }
 
-// P2, worse than that: where the other history's records happen to begin at the same places, nothing is
-// noticed at all. The standby goes on with rows of both, and lacks some of each.
+// P2. If the record boundaries of both histories coincide, the standby detects nothing and ends up with some
+// rows from each.
 func TestP2DuplicateTimelinesMix(t *testing.T) {
-	testFact(t, "P2 … and mixes both histories silently where records are of the same lengths", func(l *lab) {
+	testFact(t, "P2 … and silently mixes both histories if record boundaries coincide", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
 		b, c, d := l.standby("b", a), l.standby("c", a), l.standby("d", a)
 		end := a.insert(1, 1)
@@ -64,7 +64,7 @@ func TestP2DuplicateTimelinesMix(t *testing.T) {
 			s.freezeBgwriter().promote()
 			s.query("checkpoint")
 		}
-		l.eventually("both logs have the same length", func() bool {
+		l.eventually("both flush positions are equal", func() bool {
 			if b.flushLSN() < c.flushLSN() {
 				b.query("checkpoint")
 			} else if c.flushLSN() < b.flushLSN() {
@@ -88,20 +88,20 @@ func TestP2DuplicateTimelinesMix(t *testing.T) {
 	})
 }
 
-// timeline is the number of the timeline that a primary writes.
+// timeline returns a primary's current timeline ID.
 func timeline(s *instance) string {
 	return s.query("select ('x' || substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int")
 }
 
-// P3. A promotion takes the first number for which there is no history file, whatever is in those that are
-// there. So empty ones fill a gap up to the number that the store gave out.
+// P3. Promotion picks the first timeline ID without a history file, regardless of the files' contents. Empty
+// placeholders therefore steer it to the allocated ID.
 func TestP3PlaceholdersSelectTimeline(t *testing.T) {
-	testFact(t, "P3 promotion takes the first number without a history file", func(l *lab) {
+	testFact(t, "P3 promotion picks the first timeline without a history file", func(l *lab) {
 		a := l.primary("a")
 		b := l.standby("b", a)
 		b.awaitReplay(a.insert(1, 1))
 		b.write(history(2), "")
-		b.write(history(3), "# nobody's\n")
+		b.write(history(3), "# placeholder\n")
 		b.write(history(4), "")
 		b.promote()
 		equal(l, "b's timeline", timeline(b), "5")
@@ -116,16 +116,16 @@ func TestP3PlaceholdersSelectTimeline(t *testing.T) {
 	})
 }
 
-// P3. Empty or with a comment only is right. A placeholder with a parent makes a standby jump to a timeline
-// that nobody has.
+// P3. A placeholder may contain only comments. A parent entry makes a standby switch to a nonexistent
+// timeline.
 func TestP3ParentLineMakesStandbysJump(t *testing.T) {
 	testFact(t, "P3 a placeholder with a parent line makes a standby jump to it", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
 		b := l.standby("b", a)
-		b.write(history(2), "# nobody's\n")
+		b.write(history(2), "# placeholder\n")
 		disconnect := func() { a.query("select pg_terminate_backend(pid) from pg_stat_replication") }
 		disconnect()
-		b.awaitReplay(a.insert(1, 1)) // a comment does not
+		b.awaitReplay(a.insert(1, 1)) // a comment is harmless
 		b.write(history(2), fmt.Sprintf("1\t%s\tno reason\n", a.flushLSN()))
 		disconnect()
 		b.awaitLog("new target timeline is 2")
@@ -135,7 +135,7 @@ func TestP3ParentLineMakesStandbysJump(t *testing.T) {
 	})
 }
 
-// primaryWithGap makes a primary on timeline 5 that came from 1, with placeholders between.
+// primaryWithGap returns a primary promoted from timeline 1 to 5, with placeholders in between.
 func primaryWithGap(l *lab) (b *instance) {
 	a := l.primary("a")
 	b = l.standby("b", a)
@@ -149,10 +149,10 @@ func primaryWithGap(l *lab) (b *instance) {
 	return b
 }
 
-// A receiver asks for every history from its own timeline to the primary's, placeholders too. It gets them:
-// nobody else needs any beforehand, and those behind it get them from it.
+// A WAL receiver fetches every history file up to the primary's timeline, including placeholders, so only the
+// promoted instance needs to create them.
 func TestReceiversFetchEveryHistory(t *testing.T) {
-	testFact(t, "a receiver fetches every history up to the primary's, also in a cascade", func(l *lab) {
+	testFact(t, "receivers fetch all history files, including in a cascade", func(l *lab) {
 		b := primaryWithGap(l)
 		c := l.standby("c", b)
 		d := l.standby("d", c)
@@ -166,10 +166,10 @@ func TestReceiversFetchEveryHistory(t *testing.T) {
 	})
 }
 
-// One that is missing on the primary stops them, until it is there on either side. Whoever is restarted
-// meanwhile, with some of them fetched, hangs even when it is there again.
+// A history file missing on the primary blocks streaming until either side has it. A standby restarted with
+// only some of the files hangs even after the file is restored.
 func TestMissingHistoryStopsReceivers(t *testing.T) {
-	testFact(t, "a history that is missing on the primary stops receivers until it is there", func(l *lab) {
+	testFact(t, "a history file missing on the primary blocks streaming", func(l *lab) {
 		b := primaryWithGap(l)
 		b.remove(history(3))
 		var standbys []*instance
@@ -182,7 +182,7 @@ func TestMissingHistoryStopsReceivers(t *testing.T) {
 			standbys = append(standbys, s)
 		}
 		c, d, e := standbys[0], standbys[1], standbys[2]
-		l.consistently("nobody streams", func() bool {
+		l.consistently("no standby streams", func() bool {
 			return b.query("select count(*) from pg_stat_replication where state = 'streaming'") == "0"
 		})
 		c.write(history(3), "")
@@ -204,9 +204,9 @@ func TestMissingHistoryStopsReceivers(t *testing.T) {
 	})
 }
 
-// A trap: a standby that is *restarted* with a history file above its own timeline says "starting up" for
-// ever, replays nothing, yet streams and acknowledges. Running it does not mind. So such files are removed
-// before a start.
+// A standby restarted with a history file above its timeline stays in "starting up" and replays nothing, yet
+// streams and acknowledges. A running standby is unaffected. pgctl therefore removes such files before each
+// start.
 func TestHistoryAboveHangsRestartedStandby(t *testing.T) {
 	testFact(t, "a standby restarted with a history above its timeline hangs, yet acknowledges", func(l *lab) {
 		a := l.primary("a")
@@ -221,7 +221,7 @@ func TestHistoryAboveHangsRestartedStandby(t *testing.T) {
 		var err error
 		l.consistently("b is starting up", func() bool { _, err = b.dial(""); return sqlState(err) == "57P03" })
 		if !strings.Contains(err.Error(), "the database system is starting up") {
-			l.Errorf("b says %v", err)
+			l.Errorf("unexpected error from b: %v", err)
 		}
 		a.awaitResult("select coalesce(replay_lsn, '0/0') < flush_lsn from pg_stat_replication where state = 'streaming'", "t")
 		b.stop(syscall.SIGINT)
@@ -232,10 +232,10 @@ func TestHistoryAboveHangsRestartedStandby(t *testing.T) {
 	})
 }
 
-// A trap: a standby with a placeholder for a number that another instance really took does not ask for the
-// real history, and never follows, until the placeholder is removed and it is restarted.
+// A standby with a placeholder for a timeline that another instance really uses never fetches the real
+// history file. It cannot follow until the placeholder is removed and it is restarted.
 func TestPlaceholderHidesRealTimeline(t *testing.T) {
-	testFact(t, "a placeholder for a number that another took: that standby never follows", func(l *lab) {
+	testFact(t, "a placeholder for a real timeline keeps a standby from following it", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
 		b, c := l.standby("b", a), l.standby("c", a)
 		end := a.insert(1, 1)

@@ -1,5 +1,5 @@
-// Package roles creates the roles and databases that a cluster declares, on an open leader, and the
-// role that its members replicate as. It never drops anything, and is safe to repeat.
+// Package roles creates and updates the roles and databases in a cluster's spec, and the replication role.
+// Its operations are idempotent and never drop anything.
 package roles
 
 import (
@@ -15,24 +15,24 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// Spec is what a cluster declares.
+// Spec lists the desired roles and databases.
 type Spec struct {
 	Users     map[string][]string // role → flags: SUPERUSER, CREATEDB, NOLOGIN …
-	Passwords map[string]string   // role → password; roles without one cannot log in with one
+	Passwords map[string]string   // role → password; if absent, the password is left unchanged
 	Databases map[string]string   // database → owner
 }
 
-// flagColumns are what a manifest may say about a role, and the column of pg_roles that shows it.
+// flagColumns maps the role attributes allowed in a manifest to their pg_authid columns.
 var flagColumns = map[string]string{
 	"SUPERUSER": "rolsuper", "CREATEDB": "rolcreatedb", "CREATEROLE": "rolcreaterole", "INHERIT": "rolinherit",
 	"LOGIN": "rolcanlogin", "REPLICATION": "rolreplication", "BYPASSRLS": "rolbypassrls",
 }
 
-// parseFlags are the wanted values by flag: LOGIN and INHERIT unless told otherwise, the rest not.
+// parseFlags returns the desired value of every role attribute. Only LOGIN and INHERIT default to true.
 func parseFlags(user string, words []string) (map[string]bool, error) {
 	field := "users." + user
 	if user == config.AgentRole || user == config.ReplicationRole || strings.HasPrefix(user, "pg_") || user == "" {
-		return nil, model.Errorf(model.CodeInvalid, "the role name %q is taken", user).At(field)
+		return nil, model.Errorf(model.CodeInvalid, "role name %q is reserved", user).At(field)
 	}
 	wanted := map[string]bool{}
 	for flag := range flagColumns {
@@ -45,16 +45,16 @@ func parseFlags(user string, words []string) (map[string]bool, error) {
 			flag = strings.TrimPrefix(word, "NO")
 		}
 		if flagColumns[flag] == "" {
-			return nil, model.Errorf(model.CodeInvalid, "%q is no flag of a role", word).At(field).
-				WithHint("flags are %s, each also with NO in front", strings.Join(slices.Sorted(maps.Keys(flagColumns)), ", "))
+			return nil, model.Errorf(model.CodeInvalid, "unknown role flag %q", word).At(field).
+				WithHint("valid flags, optionally prefixed with NO: %s", strings.Join(slices.Sorted(maps.Keys(flagColumns)), ", "))
 		}
 		wanted[flag] = flag == word
 	}
 	return wanted, nil
 }
 
-// Apply makes roles and databases as declared and says what it did, also when it fails midway. The
-// session is control.Instance.Connect's, in database postgres.
+// Apply creates or alters roles and databases to match s. It returns a description of each change made, even
+// if it fails partway. conn must come from control.Instance.Connect to database postgres on an open primary.
 func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (applied []string, err error) {
 	for _, user := range slices.Sorted(maps.Keys(s.Users)) {
 		done, err := applyRole(ctx, conn, user, s.Users[user], s.Passwords[user])
@@ -73,7 +73,7 @@ func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (applied []string, err e
 	return applied, nil
 }
 
-// role is what the server has of a role.
+// role is a row of pg_authid.
 type role struct {
 	flags    map[string]bool // by flag
 	verifier string
@@ -123,7 +123,7 @@ func applyRole(ctx context.Context, conn *pgx.Conn, name string, words []string,
 		if err != nil {
 			return nil, err
 		}
-		changes = append(changes, "PASSWORD '"+v+"'") // has no character to be escaped
+		changes = append(changes, "PASSWORD '"+v+"'") // a verifier needs no escaping
 		applied = append(applied, "role "+name+": password set")
 	}
 	verb := "alter"
@@ -163,14 +163,15 @@ func changeIfOK(err error, format string, args ...any) ([]string, error) {
 
 func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
 
-// rewindFunctions are what pg_rewind calls on its source.
+// rewindFunctions lists the functions that pg_rewind calls on its source.
 var rewindFunctions = []string{
 	"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
 	"pg_read_binary_file(text)", "pg_read_binary_file(text, bigint, bigint, boolean)",
 }
 
-// EnsureReplication makes the role that members stream, copy and rewind as, with the password and no
-// more rights than that takes; true when something changed. On a primary, also a closed one.
+// EnsureReplication creates or repairs config.ReplicationRole with the given password and only the privileges
+// needed for streaming, base backups and pg_rewind. It reports whether anything changed. conn must be
+// connected to a primary, which may be closed to clients.
 func EnsureReplication(ctx context.Context, conn *pgx.Conn, password string) (bool, error) {
 	name := config.ReplicationRole
 	current, found, err := findRole(ctx, conn, name)
@@ -182,7 +183,7 @@ func EnsureReplication(ctx context.Context, conn *pgx.Conn, password string) (bo
 	for flag := range flagColumns {
 		same = same && current.flags[flag] == wanted[flag]
 	}
-	if same { // whoever hardens a server takes the right to connect from everybody; members look at their leader there
+	if same { // hardening often revokes CONNECT from PUBLIC, but members need it to probe the primary
 		err = conn.QueryRow(ctx, `select has_database_privilege($1, 'postgres', 'connect')`, name).Scan(&same)
 	}
 	if same || err != nil {

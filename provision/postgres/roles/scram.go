@@ -16,8 +16,8 @@ import (
 // iterations is PostgreSQL's default work factor.
 const iterations = 4096
 
-// verifier is what the server stores of a password, so that the password itself reaches neither the
-// server nor its log.
+// verifier returns a SCRAM-SHA-256 verifier (RFC 5803) with a random salt, so that the plaintext password
+// never reaches PostgreSQL or its log.
 func verifier(password string) (string, error) {
 	salt := make([]byte, 16)
 	if _, err := rand.Read(salt); err != nil {
@@ -27,12 +27,13 @@ func verifier(password string) (string, error) {
 }
 
 func scram(password string, salt []byte, rounds int) (string, error) {
-	if prepared, err := precis.OpaqueString.String(password); err == nil { // as the server does: else as it is
+	// Like PostgreSQL, use the raw password if it cannot be normalized.
+	if prepared, err := precis.OpaqueString.String(password); err == nil {
 		password = prepared
 	}
 	salted, err := pbkdf2.Key(sha256.New, password, salt, rounds, sha256.Size)
 	if err != nil {
-		return "", fmt.Errorf("salt a password: %w", err)
+		return "", fmt.Errorf("derive SCRAM key: %w", err)
 	}
 	client := sha256.Sum256(mac(salted, "Client Key"))
 	b64 := base64.StdEncoding.EncodeToString
@@ -48,7 +49,7 @@ func mac(key []byte, text string) []byte {
 
 var verifierPattern = regexp.MustCompile(`^SCRAM-SHA-256\$([0-9]{1,7}):([A-Za-z0-9+/=]+)\$`)
 
-// matches says whether a stored verifier is of the password.
+// matches reports whether the stored verifier was derived from password.
 func matches(stored, password string) bool {
 	m := verifierPattern.FindStringSubmatch(stored)
 	if m == nil {

@@ -1,7 +1,7 @@
-// Package sync proves on a leader that a change of the commit rule is in force: that every process of
-// the server that takes acknowledgements follows the new names, and that what was acknowledged under
-// the old rule is on the members of the new one. These are steps 2 to 4 of "Changing the rule" of the
-// failover protocol.
+// Package sync confirms that a change of the sync rule has taken effect on the primary: every process that
+// handles acknowledgements uses the new synchronous_standby_names, and all commits acknowledged under the old
+// rule are flushed on a quorum of the new one. A reload alone guarantees neither (fact P4 in package facts).
+// These are steps 2 to 4 of a rule change in the failover protocol.
 package sync
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// Primary is what Confirm needs of the instance; control.Instance has it.
+// Primary is the subset of *control.Instance that Confirm uses.
 type Primary interface {
 	Show(ctx context.Context, setting string) (string, error)
 	FlushedProbe(ctx context.Context) (model.LSN, error)
@@ -27,27 +27,28 @@ type Primary interface {
 	StartWaiter(ctx context.Context) (*control.Waiter, error)
 }
 
-// Change is a new value of synchronous_standby_names to be proven.
+// Change describes a new value of synchronous_standby_names.
 type Change struct {
 	Names   string              // config.SyncNames of the new rule
-	Acks    int                 // of the new rule
-	Members []string            // names of the new rule's standbys, Life.MemberName(epoch)
+	Acks    int                 // acknowledgements that the new rule requires
+	Members []string            // application names of the new rule's standbys
 	Joint   []model.Incarnation // standbys of the joint rule
-	// FromNobody: commits waited for nobody before; ToNobody: they will.
+	// FromAsync and ToAsync are set if the old or the new rule, respectively, requires no acknowledgements.
 	FromNobody, ToNobody bool
-	// Set writes the names into the instance's files, durably and never an older version, and reloads.
+	// Set durably writes synchronous_standby_names and reloads. It must never overwrite a newer rule.
 	Set func(ctx context.Context, names string) error
 }
 
 const (
-	// staleSenderTimeout is how long a WAL sender may neither follow the new names nor answer.
+	// staleSenderTimeout is how long a WAL sender has to show the new setting and a reply before it is
+	// terminated.
 	staleSenderTimeout = time.Second
 	pollInterval       = 5 * time.Millisecond
 )
 
-// Confirm sets the names and returns the position that proves them, or an error when the context ends
-// before; then it can be run again, from the start. The proof holds for the lives that are not lost
-// when it returns.
+// Confirm applies c, writes a probe record, and returns its position once c.Acks members have flushed it and
+// no WAL sender can still be using the old setting. It fails if ctx is done first, and can then be called
+// again. The result is valid for the incarnations that have not been lost by the time it returns.
 func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) {
 	if err := c.apply(ctx, primary); err != nil {
 		return 0, err
@@ -56,7 +57,7 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 	if err != nil {
 		return 0, err
 	}
-	existing := map[senderID]bool{} // those that may have started with other names
+	existing := map[senderID]bool{} // senders that may have started under the old setting
 	for _, s := range obs.Senders {
 		existing[senderID{s.PID, s.Started}] = true
 	}
@@ -95,14 +96,14 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 	}
 }
 
-// senderID names a WAL sender process.
+// senderID identifies a WAL sender process despite PID reuse.
 type senderID struct {
 	pid     int
 	started string
 }
 
-// checkSenders returns the WAL senders that may still go by the old names, or are no members under a member's
-// name, and how many members are missing that have flushed the probe.
+// checkSenders returns the WAL senders that block confirmation, because they may still use the old setting or
+// impersonate a member, and the number of members that have yet to flush the probe.
 func (c Change) checkSenders(
 	senders []control.Sender, existing map[senderID]bool, probe model.LSN,
 ) (blockers []control.Sender, missing int) {
@@ -116,10 +117,11 @@ func (c Change) checkSenders(
 		if c.Acks > 0 && slices.Contains(c.Members, s.Name) {
 			wanted = 1
 		}
-		// A sender that still catches up takes no acknowledgements before it has read its configuration
-		// again; but others go by the priority that it shows.
+		// A sender in catchup reloads before it releases any commit, so it need not have replied. Its
+		// priority must still be current, because other senders read it.
 		answered := s.State != "streaming" && s.State != "stopping" || s.Write >= probe
-		stale := slices.Contains(c.Joint, incarnation) && existing[senderID{s.PID, s.Started}] && (s.Priority != wanted || !answered)
+		stale := slices.Contains(c.Joint, incarnation) && existing[senderID{s.PID, s.Started}] &&
+			(s.Priority != wanted || !answered)
 		if stale || wanted > 0 && s.Impostor() {
 			blockers = append(blockers, s)
 		}
@@ -136,16 +138,16 @@ func (c Change) checkSenders(
 func unconfirmedError(blockers []control.Sender, missing int, probe model.LSN) error {
 	var reasons []string
 	if missing > 0 {
-		reasons = append(reasons, fmt.Sprintf("%d more members must have flushed %s", missing, probe))
+		reasons = append(reasons, fmt.Sprintf("waiting for %d more standbys to flush %s", missing, probe))
 	}
 	for _, s := range blockers {
-		reasons = append(reasons, fmt.Sprintf("the WAL sender of %s (pid %d) does not follow", s.Name, s.PID))
+		reasons = append(reasons, fmt.Sprintf("WAL sender for %s (pid %d) has not confirmed the change", s.Name, s.PID))
 	}
-	return model.Errorf(model.CodeUnavailable, "the commit rule is not confirmed: %s", strings.Join(reasons, "; "))
+	return model.Errorf(model.CodeUnavailable, "sync rule not confirmed: %s", strings.Join(reasons, "; "))
 }
 
-// apply has the names shown by a new session. Between nobody and somebody waiting the checkpointer must
-// follow too, which only a commit that waits, and one that is released, can show.
+// apply sets c.Names and waits until new sessions see it. A change from or to asynchronous replication must
+// also reach the checkpointer, which can only be verified by watching a commit block or be released.
 func (c Change) apply(ctx context.Context, primary Primary) (err error) {
 	if !c.FromNobody && !c.ToNobody || planted.CheckpointerNotWaited.On() {
 		return c.setAndVerify(ctx, primary, c.Names)
@@ -169,13 +171,13 @@ func (c Change) apply(ctx context.Context, primary Primary) (err error) {
 	if err := c.setAndVerify(ctx, primary, c.Names); err != nil || c.FromNobody {
 		return err
 	}
-	return pollUntil(ctx, "a waiting commit is not released", func() (bool, error) { return w.Returned() })
+	return pollUntil(ctx, "probe commit is still waiting for standbys", func() (bool, error) { return w.Returned() })
 }
 
-// awaitBlockedCommit returns a waiter that was seen waiting: one that returned before the checkpointer knew
-// that commits wait is replaced.
+// awaitBlockedCommit returns a Waiter that was observed waiting. It replaces one that committed before the
+// checkpointer enabled waiting.
 func awaitBlockedCommit(ctx context.Context, primary Primary, w *control.Waiter) (*control.Waiter, error) {
-	err := pollUntil(ctx, "commits do not wait", func() (bool, error) {
+	err := pollUntil(ctx, "commits are not yet waiting for standbys", func() (bool, error) {
 		waits, err := w.Waits(ctx)
 		if waits || err != nil {
 			return waits, err
@@ -193,12 +195,12 @@ func awaitBlockedCommit(ctx context.Context, primary Primary, w *control.Waiter)
 	return w, err
 }
 
-// setAndVerify sets a value and waits until a new session shows it.
+// setAndVerify sets synchronous_standby_names and waits until a new session shows the value.
 func (c Change) setAndVerify(ctx context.Context, primary Primary, names string) error {
 	if err := c.Set(ctx, names); err != nil {
 		return err
 	}
-	return pollUntil(ctx, "the server does not show the new synchronous_standby_names", func() (bool, error) {
+	return pollUntil(ctx, "PostgreSQL has not loaded the new synchronous_standby_names", func() (bool, error) {
 		shown, err := primary.Show(ctx, "synchronous_standby_names")
 		return shown == names, err
 	})

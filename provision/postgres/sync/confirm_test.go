@@ -23,43 +23,46 @@ func newSender(name string, change func(*control.Sender)) control.Sender {
 	return s
 }
 
-// What one WAL sender that was there before the names changed proves, or holds up.
+// Each case has a single WAL sender. PID 7, started at 1.5, predates the change.
 func TestCheckSenders(t *testing.T) {
 	const b, d = "pgctl.bbbbbbbb@3", "pgctl.dddddddd@3"
 	change := Change{Acks: 1, Members: []string{b}, Joint: []model.Incarnation{"bbbbbbbb", "dddddddd"}}
+	type sender = control.Sender
 	for what, c := range map[string]struct {
-		sender            control.Sender
+		name              string
+		modify            func(*sender)
 		blockers, missing int
 	}{
-		"a member that has it":      {newSender(b, nil), 0, 0},
-		"written, not flushed":      {newSender(b, func(s *control.Sender) { s.Flush-- }), 0, 1},
-		"not answered":              {newSender(b, func(s *control.Sender) { s.Write--; s.Flush-- }), 1, 1},
-		"old priority":              {newSender(b, func(s *control.Sender) { s.Priority = 0 }), 1, 0},
-		"new process, not answered": {newSender(b, func(s *control.Sender) { s.PID++; s.Write, s.Flush = 0, 0 }), 0, 1},
-		"same pid, new process":     {newSender(b, func(s *control.Sender) { s.Started = "2"; s.Write, s.Flush = 0, 0 }), 0, 1},
-		"catches up":                {newSender(b, func(s *control.Sender) { s.State = "catchup"; s.Write, s.Flush = 1, 1 }), 0, 1},
-		"another role":              {newSender(b, func(s *control.Sender) { s.Role = "app" }), 1, 1},
-		"another slot":              {newSender(b, func(s *control.Sender) { s.Slot = "x" }), 1, 1},
-		"removed, still counted":    {newSender(d, nil), 1, 1},
-		"removed and following":     {newSender(d, func(s *control.Sender) { s.Priority = 0 }), 0, 1},
-		"another epoch's name":      {newSender("pgctl.bbbbbbbb@2", nil), 1, 1},
-		"a base backup":             {newSender(b, func(s *control.Sender) { s.State = "backup"; s.Priority = 0 }), 0, 1},
-		"a life of no rule":         {newSender("pgctl.eeeeeeee@3", func(s *control.Sender) { s.Priority = 0 }), 0, 1},
-		"somebody else":             {newSender("walreceiver", nil), 0, 1},
+		"flushed":                {b, nil, 0, 0},
+		"written, not flushed":   {b, func(s *sender) { s.Flush-- }, 0, 1},
+		"no reply":               {b, func(s *sender) { s.Write--; s.Flush-- }, 1, 1},
+		"old priority":           {b, func(s *sender) { s.Priority = 0 }, 1, 0},
+		"new process, no reply":  {b, func(s *sender) { s.PID++; s.Write, s.Flush = 0, 0 }, 0, 1},
+		"same pid, new process":  {b, func(s *sender) { s.Started = "2"; s.Write, s.Flush = 0, 0 }, 0, 1},
+		"catchup":                {b, func(s *sender) { s.State = "catchup"; s.Write, s.Flush = 1, 1 }, 0, 1},
+		"wrong role":             {b, func(s *sender) { s.Role = "app" }, 1, 1},
+		"wrong slot":             {b, func(s *sender) { s.Slot = "x" }, 1, 1},
+		"removed, still counted": {d, nil, 1, 1},
+		"removed, reloaded":      {d, func(s *sender) { s.Priority = 0 }, 0, 1},
+		"old epoch":              {"pgctl.bbbbbbbb@2", nil, 1, 1},
+		"base backup":            {b, func(s *sender) { s.State = "backup"; s.Priority = 0 }, 0, 1},
+		"in neither rule":        {"pgctl.eeeeeeee@3", func(s *sender) { s.Priority = 0 }, 0, 1},
+		"not a member":           {"walreceiver", nil, 0, 1},
 	} {
-		blockers, missing := change.checkSenders([]control.Sender{c.sender}, map[senderID]bool{{7, "1.5"}: true}, probe)
+		senders := []sender{newSender(c.name, c.modify)}
+		blockers, missing := change.checkSenders(senders, map[senderID]bool{{7, "1.5"}: true}, probe)
 		if len(blockers) != c.blockers || missing != c.missing {
-			t.Errorf("%s: %d do not follow, %d are missing", what, len(blockers), missing)
+			t.Errorf("%s: got %d blockers, %d missing", what, len(blockers), missing)
 		}
 	}
 	twice := []control.Sender{newSender(b, nil), newSender(b, func(s *control.Sender) { s.PID++ })}
 	change.Acks = 2
 	if _, missing := change.checkSenders(twice, nil, probe); missing != 1 {
-		t.Errorf("one life counted twice: %d missing", missing)
+		t.Errorf("one incarnation counted twice: %d missing", missing)
 	}
 }
 
-// fakePrimary is a leader whose WAL senders stay as they are: no real one can be held between two reloads.
+// fakePrimary reports a fixed set of WAL senders. A real sender cannot be held between two reloads.
 type fakePrimary struct {
 	Primary
 	senders []control.Sender
@@ -73,7 +76,7 @@ func (l fakePrimary) Observe(context.Context) (control.Observation, error) {
 	return control.Observation{Senders: l.senders}, nil
 }
 
-// d leaves the rule. That b has the probe is needed, and is not enough while the sender of d goes by the old names.
+// When d leaves the rule, b must flush the probe and d's sender must have loaded the new setting.
 func TestConfirmRequiresProbeAndSenders(t *testing.T) {
 	const b, d = "pgctl.bbbbbbbb@3", "pgctl.dddddddd@3"
 	change := Change{
