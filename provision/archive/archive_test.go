@@ -218,7 +218,8 @@ func FuzzNames(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if strings.Count(file.key(), "/") != 1 || filepath.Base(file.key()) != name || !timelineDirPattern.MatchString(filepath.Dir(file.key())) {
+		if strings.Count(file.key(), "/") != 1 || filepath.Base(file.key()) != name ||
+			!timelineDirPattern.MatchString(filepath.Dir(file.key())) {
 			t.Errorf("%q is stored as %q", name, file.key())
 		}
 		if file.inHistory(model.TimelineHistory{{Timeline: file.timeline, End: file.start(size)}}, size) {

@@ -13,7 +13,8 @@ import (
 
 var (
 	timelineDirPattern = regexp.MustCompile(`^[0-9A-F]{8}$`)
-	walFilePattern     = regexp.MustCompile(`^([0-9A-F]{8})(?:\.history|([0-9A-F]{8})([0-9A-F]{8})(\.partial|\.[0-9A-F]{8}\.backup)?)$`)
+	walFilePattern     = regexp.MustCompile(
+		`^([0-9A-F]{8})(?:\.history|([0-9A-F]{8})([0-9A-F]{8})(\.partial|\.[0-9A-F]{8}\.backup)?)$`)
 )
 
 // walFile is the parsed name of a file in pg_wal.
@@ -30,7 +31,10 @@ func parseName(name string) (walFile, error) {
 	if m == nil {
 		return walFile{}, model.Errorf(model.CodeInvalid, "%q is not a WAL file name", name)
 	}
-	f := walFile{name: name, timeline: model.Timeline(parseHex(m[1])), history: m[2] == "", segment: m[2] != "" && m[4] == ""}
+	f := walFile{
+		name: name, timeline: model.Timeline(parseHex(m[1])),
+		history: m[2] == "", segment: m[2] != "" && m[4] == "",
+	}
 	f.high, f.low = parseHex(m[2]), parseHex(m[3])
 	return f, nil
 }
@@ -65,7 +69,8 @@ func (f walFile) verify(r io.ReaderAt) error {
 	}
 	address, size, err := readHeader(io.NewSectionReader(r, 0, headerSize))
 	if err != nil || address != f.start(size) {
-		return errors.Join(err, model.Errorf(model.CodeConflict, "WAL segment %s is invalid or has been recycled", f.name))
+		return errors.Join(err,
+			model.Errorf(model.CodeConflict, "WAL segment %s is invalid or has been recycled", f.name))
 	}
 	if n, err := r.ReadAt(make([]byte, 1), size-1); n != 1 {
 		return fmt.Errorf("WAL segment %s is truncated: %w", f.name, err)

@@ -49,7 +49,9 @@ func TestRender(t *testing.T) {
 	golden(t, "closed", closed)
 	s := settings()
 	s.Major, s.Open, s.AllowedSources = 18, true, []string{"192.168.0.9/16", "10.1.0.7/32"}
-	s.SyncNames = SyncNames(1, []string{model.Incarnation("abcdefgh").MemberName(3), model.Incarnation("ijklmnop").MemberName(3)})
+	s.SyncNames = SyncNames(1, []string{
+		model.Incarnation("abcdefgh").MemberName(3), model.Incarnation("ijklmnop").MemberName(3),
+	})
 	open, err := Render(s)
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +60,9 @@ func TestRender(t *testing.T) {
 	s.Archive, s.ArchiveCommand, s.RestoreCommand = true, "push '%p'", "get %f"
 	s.HBA, s.ReplayNow, s.SlotWALKeep = []string{"host all app 10.0.0.0 255.0.0.0 md5"}, true, "9GB"
 	s.Hurry = true
-	s.PrimaryConninfo = Conninfo(Upstream{Host: "10.1.0.8", Port: 5433, Name: "pgctl.abcdefgh@3", Passfile: `/it's`, CA: "/ca"})
+	s.PrimaryConninfo = Conninfo(Upstream{
+		Host: "10.1.0.8", Port: 5433, Name: "pgctl.abcdefgh@3", Passfile: `/it's`, CA: "/ca",
+	})
 	s.PrimarySlot = "pgctl_abcdefgh"
 	s.Parameters["log_destination"] = "csvlog, syslog"
 	custom, err := Render(s)
@@ -95,7 +99,8 @@ func TestRenderSlotSync(t *testing.T) {
 		s.Parameters["wal_level"] = "logical"
 		c.change(&s)
 		f, err := Render(s)
-		if err != nil || strings.Contains(f.Conf, feedback) != c.feedback || strings.Contains(f.Conf, copies) != c.copies {
+		if err != nil || strings.Contains(f.Conf, feedback) != c.feedback ||
+			strings.Contains(f.Conf, copies) != c.copies {
 			t.Errorf("%s: %v\n%s", name, err, f.Conf)
 		}
 	}
@@ -165,7 +170,8 @@ func TestSyncNames(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	if none, one, two := Needed(""), Needed(Nobody), Needed(SyncNames(2, []string{"a", "b"})); none != 0 || one != 1 || two != 2 {
+	none, one, two := Needed(""), Needed(Nobody), Needed(SyncNames(2, []string{"a", "b"}))
+	if none != 0 || one != 1 || two != 2 {
 		t.Errorf("required acks = %d, %d, %d, want 0, 1, 2", none, one, two)
 	}
 }
@@ -176,7 +182,8 @@ func catalogs(t *testing.T) map[string]Catalog {
 	dirs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	all := map[string]Catalog{}
 	for _, bin := range append(dirs, filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES"))...) {
-		out, err := exec.CommandContext(context.Background(), filepath.Join(bin, "postgres"), "--describe-config").Output()
+		binary := filepath.Join(bin, "postgres")
+		out, err := exec.CommandContext(context.Background(), binary, "--describe-config").Output()
 		if err != nil {
 			t.Fatalf("%s: %v", bin, err)
 		}

@@ -39,7 +39,8 @@ func Conninfo(u Upstream) string {
 		{"keepalives_idle", "2"},
 		{"keepalives_interval", "1"},
 		{"keepalives_count", "3"},
-		{"options", "-c wal_sender_timeout=" + seconds + " -c tcp_user_timeout=" + seconds + " -c idle_session_timeout=0"},
+		{"options", "-c wal_sender_timeout=" + seconds + " -c tcp_user_timeout=" + seconds +
+			" -c idle_session_timeout=0"},
 	}
 	words := make([]string, len(pairs))
 	for i, p := range pairs {

@@ -149,7 +149,8 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	var problem string
 	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `select coalesce(string_agg(p, '; '), '') from (
-			select format('pg_hba.conf line %s: %s', line_number, error) p from pg_hba_file_rules where error is not null
+			select format('pg_hba.conf line %s: %s', line_number, error) p
+				from pg_hba_file_rules where error is not null
 			union all
 			select format('pg_ident.conf line %s: %s', line_number, error) from pg_ident_file_mappings
 			where error is not null) x`).Scan(&problem)
@@ -166,7 +167,8 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 }
 
 // autoLine matches a valid configuration line: blank, a comment, or a name with one value.
-var autoLine = regexp.MustCompile(`^\s*(?:([A-Za-z_][A-Za-z0-9_.$]*)\s*(?:=\s*|\s)(?:'(?:[^'\\]|''|\\.)*'|[^'\s#]+)\s*)?(?:#.*)?$`)
+var autoLine = regexp.MustCompile(
+	`^\s*(?:([A-Za-z_][A-Za-z0-9_.$]*)\s*(?:=\s*|\s)(?:'(?:[^'\\]|''|\\.)*'|[^'\s#]+)\s*)?(?:#.*)?$`)
 
 // stripAuto applies stripGuarded to postgresql.auto.conf and reports whether the file changed.
 func (i *Instance) stripAuto() (bool, error) {
@@ -338,7 +340,8 @@ func (i *Instance) HasRead(ctx context.Context) (bool, error) {
 func (i *Instance) PendingLower(ctx context.Context) (lower bool, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `select exists (select from pg_settings s
-			left join lateral (select setting from pg_file_settings f where f.name = s.name order by seqno desc limit 1) f on true
+			left join lateral (select setting from pg_file_settings f where f.name = s.name
+				order by seqno desc limit 1) f on true
 			where s.pending_restart and s.name = any ($1)
 			and case when f.setting ~ '^[0-9]+$' then f.setting::bigint < s.setting::bigint
 				else f.setting is null end)`, config.NotLower).Scan(&lower)

@@ -21,7 +21,9 @@ func TestFailoverSkipsConfigValidation(t *testing.T) {
 			func() {},
 			func() { s.ReplayNow = true },
 			func() {
-				s.PrimaryConninfo = config.Conninfo(config.Upstream{Host: "10.1.0.8", Port: 5432, Name: "pgctl.abcdefgh@3"})
+				s.PrimaryConninfo = config.Conninfo(config.Upstream{
+					Host: "10.1.0.8", Port: 5432, Name: "pgctl.abcdefgh@3",
+				})
 				s.PrimarySlot = "pgctl_abcdefgh"
 			},
 			func() { s.Open, s.ReplayNow, s.RestoreCommand = true, false, "pgctl wal get" },

@@ -88,7 +88,8 @@ func (i *Instance) BaseBackup(
 		}
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
-		if _, err := i.runTool(ctx, i.stagingDir(), i.watchSpace(stop, before, progress), "pg_basebackup", args...); err != nil {
+		_, err = i.runTool(ctx, i.stagingDir(), i.watchSpace(stop, before, progress), "pg_basebackup", args...)
+		if err != nil {
 			if isDiskFull(err) {
 				i.noSpace.Store(&spaceFailure{free: before})
 			}
@@ -122,7 +123,9 @@ const maxSkippedBackups = 300
 // hold the rest; other instances need space for their WAL. It does not abort earlier, because the size
 // estimate ignores file system compression and tablespaces on other disks. before is the free space at the
 // start.
-func (i *Instance) watchSpace(stop context.CancelCauseFunc, before uint64, progress func(done, total int64)) progressWriter {
+func (i *Instance) watchSpace(
+	stop context.CancelCauseFunc, before uint64, progress func(done, total int64),
+) progressWriter {
 	last := int64(0)
 	return func(done, total int64) {
 		next := 3 * uint64(max(done-last, 0)) // margin for the second until the next report

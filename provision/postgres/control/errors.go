@@ -35,7 +35,8 @@ func (i *Instance) hint(err error) string {
 	text := err.Error()
 	switch {
 	case strings.Contains(text, "Address already in use"):
-		return fmt.Sprintf("port %d is in use: find the process with ss -ltnp 'sport = :%d' and stop it", i.Port, i.Port)
+		return fmt.Sprintf("port %d is in use: find the process with ss -ltnp 'sport = :%d' and stop it",
+			i.Port, i.Port)
 	case isDiskFull(err):
 		return "free up space on the file system of " + i.Data
 	case errors.Is(err, syscall.EROFS), strings.Contains(text, "Read-only file system"):

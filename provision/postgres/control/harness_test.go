@@ -111,8 +111,9 @@ type node struct {
 
 func (c *cluster) options(n int) control.Options {
 	return control.Options{
-		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop", Incarnation: model.Incarnation(fmt.Sprintf("inst000%d", n)),
-		Version: c.version, SocketDir: filepath.Join(c.dir, fmt.Sprint(n)), Port: freePort(c.t),
+		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop",
+		Incarnation: model.Incarnation(fmt.Sprintf("inst000%d", n)),
+		Version:     c.version, SocketDir: filepath.Join(c.dir, fmt.Sprint(n)), Port: freePort(c.t),
 		Processes: process.Local{}, Log: slog.New(slog.DiscardHandler),
 	}
 }

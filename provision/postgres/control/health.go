@@ -125,7 +125,8 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 func (i *Instance) catalogLocked(ctx context.Context) (locked bool) {
 	const firstNormalOID = 16384 // FirstNormalObjectId; system catalogs have lower OIDs
 	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, "select exists (select from pg_locks where not granted and relation < $1)", firstNormalOID).Scan(&locked)
+		sql := "select exists (select from pg_locks where not granted and relation < $1)"
+		return c.QueryRow(ctx, sql, firstNormalOID).Scan(&locked)
 	})
 	return err == nil && locked
 }

@@ -195,7 +195,8 @@ func testOpen(t *testing.T, n *node) {
 // checkProbe verifies that ProbePrimary reports the open state, even with asynchronous commits.
 func (n *node) checkProbe(t *testing.T, open bool) {
 	t.Helper()
-	if p := n.ProbePrimary(n.c.ctx, n.Upstream("127.0.0.1", n.Port, "")); !p.Answered || p.Open != open || p.Closed == open || p.Written == 0 || p.Names != n.conf.SyncNames {
+	p := n.ProbePrimary(n.c.ctx, n.Upstream("127.0.0.1", n.Port, ""))
+	if !p.Answered || p.Open != open || p.Closed == open || p.Written == 0 || p.Names != n.conf.SyncNames {
 		t.Errorf("ProbePrimary = %+v", p)
 	}
 }
@@ -372,8 +373,10 @@ func TestStartupFailureQuotesLastStart(t *testing.T) {
 2026-12-20 04:00:01.000 UTC [9] FATAL:  could not access file "missing": No such file or directory
 2026-12-20 04:00:01.001 UTC [9] LOG:  database system is shut down
 `
-	n.must(errors.Join(os.MkdirAll(filepath.Dir(n.ServerLog()), 0o755), os.WriteFile(n.ServerLog(), []byte(log), 0o600)))
-	if msg := n.Ended().Error(); !strings.Contains(msg, `startup: FATAL:  could not access file "missing"`) || strings.Contains(msg, "shut") {
+	n.must(errors.Join(os.MkdirAll(filepath.Dir(n.ServerLog()), 0o755),
+		os.WriteFile(n.ServerLog(), []byte(log), 0o600)))
+	msg := n.Ended().Error()
+	if !strings.Contains(msg, `startup: FATAL:  could not access file "missing"`) || strings.Contains(msg, "shut") {
 		t.Error(msg)
 	}
 }

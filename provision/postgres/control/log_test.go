@@ -10,7 +10,10 @@ import (
 // Rotation bounds the log size, and the writer's descriptor stays valid. On tmpfs the log is truncated; on a
 // disk only the copied part is removed.
 func TestRotateLogs(t *testing.T) {
-	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}, uid: os.Getuid(), gid: os.Getgid()}
+	i := &Instance{
+		Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"},
+		uid:     os.Getuid(), gid: os.Getgid(),
+	}
 	if err := os.MkdirAll(filepath.Dir(i.ServerLog()), 0o755); err != nil {
 		t.Fatal(err)
 	}

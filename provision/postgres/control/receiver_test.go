@@ -50,7 +50,9 @@ func TestFreeSlot(t *testing.T) {
 				t.Fatal("FreeSlot terminated the sender of another slot")
 			}
 			b.until("free its slot", func(control.Observation) bool { return frees(b) })
-			a.until("have a new sender", func(o control.Observation) bool { return len(o.Senders) == 1 && o.Senders[0].PID != oldPID })
+			a.until("have a new sender", func(o control.Observation) bool {
+				return len(o.Senders) == 1 && o.Senders[0].PID != oldPID
+			})
 		})
 	}
 }

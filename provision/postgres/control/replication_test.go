@@ -74,7 +74,8 @@ func testConfirm(t *testing.T, a, b, d *node) {
 	incarnations := []model.Incarnation{b.Incarnation, d.Incarnation}
 	members := []string{b.Incarnation.MemberName(1), d.Incarnation.MemberName(1)}
 	both := sync.Change{
-		Names: config.SyncNames(2, members), Acks: 2, Members: members, Joint: incarnations, FromNobody: true, Set: a.set,
+		Names: config.SyncNames(2, members), Acks: 2, Members: members, Joint: incarnations,
+		FromNobody: true, Set: a.set,
 	}
 	confirm := func(c sync.Change) model.LSN {
 		t.Helper()
@@ -95,7 +96,9 @@ func testConfirm(t *testing.T, a, b, d *node) {
 	// With d frozen, a rule that needs both standbys is not confirmed. A rule that needs only b is, once d's
 	// unresponsive sender has been terminated.
 	freeze(t, d, true)
-	one := sync.Change{Names: config.SyncNames(1, members[:1]), Acks: 1, Members: members[:1], Joint: incarnations, Set: a.set}
+	one := sync.Change{
+		Names: config.SyncNames(1, members[:1]), Acks: 1, Members: members[:1], Joint: incarnations, Set: a.set,
+	}
 	both.FromNobody = false
 	short, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	if _, err := sync.Confirm(short, a, both); model.CodeOf(err) != model.CodeUnavailable {
@@ -107,7 +110,9 @@ func testConfirm(t *testing.T, a, b, d *node) {
 		t.Errorf("confirmed at %s, b has %s", p, o.Receive)
 	}
 	freeze(t, d, false)
-	d.until("stream again", func(o control.Observation) bool { return o.Receiver != nil && o.Receiver.Status == "streaming" })
+	d.until("stream again", func(o control.Observation) bool {
+		return o.Receiver != nil && o.Receiver.Status == "streaming"
+	})
 	confirm(sync.Change{Names: "", Joint: incarnations[:1], ToNobody: true, Set: a.set})
 	a.must(a.sql(ctx, "insert into public.t values (1)"))
 	both.FromNobody = true
@@ -280,7 +285,8 @@ func testRewind(t *testing.T, a, b *node) {
 	a.conf.PrimarySlot = a.Incarnation.Slot()
 	source, begun := a.Upstream("127.0.0.1", b.Port, ""), 0
 	onStart := func() error { begun++; return nil }
-	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), onStart); model.CodeOf(err) != model.CodeUnavailable || begun > 0 {
+	err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), onStart)
+	if model.CodeOf(err) != model.CodeUnavailable || begun > 0 {
 		t.Errorf("Rewind from an unreachable source = %v, started %d times", err, begun)
 	}
 	b.must(b.Checkpoint(ctx))
@@ -331,5 +337,7 @@ func testRewindWithoutCheckpoint(t *testing.T, a, b *node) {
 	a.start()
 	p, err := b.FlushedProbe(ctx)
 	b.must(err)
-	a.until("follow again", func(o control.Observation) bool { return o.Replay >= p && o.Timeline == 5 && o.Receiver != nil })
+	a.until("follow again", func(o control.Observation) bool {
+		return o.Replay >= p && o.Timeline == 5 && o.Receiver != nil
+	})
 }

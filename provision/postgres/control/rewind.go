@@ -79,7 +79,8 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		return fmt.Errorf("%w: %w", ErrCopyNeeded, err)
 	}
 	if missing := i.missingSegment(); missing != "" {
-		return fmt.Errorf("%w: %s needs WAL segment %s, which its source has removed", ErrCopyNeeded, i.Name, missing)
+		return fmt.Errorf("%w: %s needs WAL segment %s, which its source has removed",
+			ErrCopyNeeded, i.Name, missing)
 	}
 	return i.finishRewind(ctx, f)
 }
@@ -126,7 +127,8 @@ func (i *Instance) dryRunRewind(ctx context.Context, args []string) error {
 		return ctx.Err()
 	}
 	if err == nil { // pg_rewind considers only replayed WAL; the divergent WAL was only received
-		err = fmt.Errorf("%w: pg_rewind found nothing to rewind although the timelines have diverged", ErrCopyNeeded)
+		err = fmt.Errorf("%w: pg_rewind found nothing to rewind although the timelines have diverged",
+			ErrCopyNeeded)
 	}
 	return err
 }
@@ -218,7 +220,8 @@ func (i *Instance) ensureTimelineCheckpoint(ctx context.Context) error {
 }
 
 // connectionErrorPattern matches pg_rewind failures caused by the connection rather than the data.
-var connectionErrorPattern = regexp.MustCompile(`connection to server|could not connect|server closed the connection|terminating connection`)
+var connectionErrorPattern = regexp.MustCompile(
+	`connection to server|could not connect|server closed the connection|terminating connection`)
 
 func (i *Instance) rewindError(err error) error {
 	var failed *toolError

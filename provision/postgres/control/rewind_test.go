@@ -43,14 +43,17 @@ func testRewindKilled(t *testing.T, a, b *node) {
 	if err := <-done; !errors.Is(err, control.ErrCopyNeeded) {
 		t.Errorf("killed: %v", err)
 	}
-	if err := a.Rewind(ctx, a.Upstream("127.0.0.1", b.Port, ""), a.files(), onStart); !errors.Is(err, control.ErrCopyNeeded) {
+	err := a.Rewind(ctx, a.Upstream("127.0.0.1", b.Port, ""), a.files(), onStart)
+	if !errors.Is(err, control.ErrCopyNeeded) {
 		t.Errorf("second Rewind = %v", err)
 	}
 }
 
 // stallingProxy forwards connections to port and returns its own port. Once begun is set, it passes limit
 // more response bytes, then stalls and closes stuck. before counts the response bytes until begun is set.
-func stallingProxy(t *testing.T, port int, begun *atomic.Bool, limit int) (own int, before *atomic.Int64, stuck chan struct{}) {
+func stallingProxy(
+	t *testing.T, port int, begun *atomic.Bool, limit int,
+) (own int, before *atomic.Int64, stuck chan struct{}) {
 	t.Helper()
 	before = new(atomic.Int64)
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -19,7 +19,9 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			n := c.node(1)
 			c.startPrimary(n)
 			n.must(n.sql(c.ctx, "create role poor"))
-			for _, setting := range []string{"alter database postgres set role = poor", "alter role all set session_preload_libraries = 'missing'"} {
+			for _, setting := range []string{
+				"alter database postgres set role = poor", "alter role all set session_preload_libraries = 'missing'",
+			} {
 				n.must(n.sql(c.ctx, setting))
 			}
 			n.must(n.Close()) // force a new session
@@ -54,14 +56,17 @@ func TestEnsurePostgresDatabase(t *testing.T) {
 			c := newCluster(t, v)
 			n := c.node(1)
 			c.startPrimary(n)
-			for _, stmt := range []string{"alter database postgres allow_connections false", "drop database postgres (force)", ""} {
+			for _, stmt := range []string{
+				"alter database postgres allow_connections false", "drop database postgres (force)", "",
+			} {
 				conn, err := n.Connect(c.ctx, "template1")
 				n.must(err)
 				_, err = conn.Exec(c.ctx, stmt)
 				n.must(errors.Join(err, conn.Close(c.ctx)))
 				repaired, err := n.KeepDatabase(c.ctx)
 				n.must(err)
-				if p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 || repaired != (stmt != "") {
+				p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe"))
+				if p.Written == 0 || repaired != (stmt != "") {
 					t.Errorf("after %q: repaired %t, probe %+v", stmt, repaired, p)
 				}
 			}

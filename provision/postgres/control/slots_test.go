@@ -25,7 +25,8 @@ func TestStalledLogicalConsumer(t *testing.T) {
 			a.must(a.sql(c.ctx, "create role cdc login replication password 'x'"))
 			a.must(a.sql(c.ctx, "select pg_create_logical_replication_slot('cdc', 'test_decoding')"))
 			a.must(a.sql(c.ctx, "create table public.t as select repeat('x', 1000) from generate_series(1, 20000)"))
-			a.must(a.sql(c.ctx, "do $$ begin for i in 1..20 loop perform pg_current_xact_id(); commit; end loop; end $$"))
+			a.must(a.sql(c.ctx,
+				"do $$ begin for i in 1..20 loop perform pg_current_xact_id(); commit; end loop; end $$"))
 			for over, want := range map[int]string{10: "cdc", 1_000_000: ""} {
 				if slot, err := a.HoldsVacuum(c.ctx, over); err != nil || slot != want {
 					t.Errorf("SlotBlockingVacuum = %q for age %d, %v", slot, over, err)

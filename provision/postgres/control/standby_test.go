@@ -115,11 +115,15 @@ func testClearSlotXmins(t *testing.T, a, d *node) {
 	d.conf.Parameters["hot_standby_feedback"] = "on"
 	d.apply()
 	slot := " from pg_replication_slots where slot_name = '" + d.Incarnation.Slot() + "' and "
-	a.until("set the slot's xmin", func(control.Observation) bool { return a.queryInt("select count(*)"+slot+"xmin is not null") == 1 })
+	a.until("set the slot's xmin", func(control.Observation) bool {
+		return a.queryInt("select count(*)"+slot+"xmin is not null") == 1
+	})
 	delete(d.conf.Parameters, "hot_standby_feedback")
 	_, err := d.Stop(d.c.ctx, time.Minute)
 	d.must(err)
-	a.until("release the slot", func(control.Observation) bool { return a.queryInt("select count(*)"+slot+"active_pid is null") == 1 })
+	a.until("release the slot", func(control.Observation) bool {
+		return a.queryInt("select count(*)"+slot+"active_pid is null") == 1
+	})
 	const kept = "(restart_lsn - '0/0')::bigint"
 	before := a.queryInt("select " + kept + slot + "xmin is not null")
 	a.must(a.ForgetRows(a.c.ctx, []model.Incarnation{d.Incarnation}))
@@ -128,5 +132,7 @@ func testClearSlotXmins(t *testing.T, a, d *node) {
 	}
 	d.apply()
 	d.start()
-	d.until("stream again", func(o control.Observation) bool { return o.Receiver != nil && o.Receiver.Status == "streaming" })
+	d.until("stream again", func(o control.Observation) bool {
+		return o.Receiver != nil && o.Receiver.Status == "streaming"
+	})
 }

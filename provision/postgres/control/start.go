@@ -259,7 +259,7 @@ func (i *Instance) StopTelling(ctx context.Context, timeout time.Duration, ended
 		}
 	}
 	if _, _, _, running := i.Processes.Find(i.PGData()); !running {
-		if control, err := i.ControlData(ctx); err == nil && control.Clean() { // all children exited before the postmaster
+		if control, err := i.ControlData(ctx); err == nil && control.Clean() { // no children can remain
 			return true, nil
 		}
 	}

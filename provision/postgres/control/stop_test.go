@@ -22,7 +22,8 @@ func TestSwitchoverStop(t *testing.T) {
 			b := c.standby(2, a, 1)
 			const segment = 4 << 20
 			for bytes, switched := range map[string]bool{"10": false, "1000000": true} {
-				a.must(a.sql(c.ctx, "select pg_switch_wal(); select pg_logical_emit_message(true, '', repeat('x', "+bytes+"))"))
+				a.must(a.sql(c.ctx, "select pg_switch_wal(); "+
+					"select pg_logical_emit_message(true, '', repeat('x', "+bytes+"))"))
 				before := a.until("be ready", running).End.LSN
 				a.must(a.PrepareStop(c.ctx))
 				if after := a.until("be ready", running).End.LSN; after/segment > before/segment != switched {

@@ -12,7 +12,8 @@ import (
 func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 	i := &Instance{Options: Options{Data: t.TempDir(), SocketDir: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}}
 	other := t.TempDir()
-	if err := errors.Join(os.MkdirAll(filepath.Dir(i.ServerLog()), 0o700), os.Mkdir(i.PGData(), 0o700), os.Symlink(i.PGData(), other+"/link")); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(i.ServerLog()), 0o700), os.Mkdir(i.PGData(), 0o700),
+		os.Symlink(i.PGData(), other+"/link")); err != nil {
 		t.Fatal(err)
 	}
 	const ended = "[1] LOG:  startup process (PID 7) exited with exit code 1\n"

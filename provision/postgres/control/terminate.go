@@ -14,7 +14,9 @@ const terminateTimeout = 300 * time.Millisecond
 
 // terminateAll repeats sql, which terminates and counts processes, until none remain or terminateTimeout
 // expires. countHidden counts the processes that SQL cannot reach.
-func (i *Instance) terminateAll(ctx context.Context, countHidden func() int, sql string, args ...any) (left int, err error) {
+func (i *Instance) terminateAll(
+	ctx context.Context, countHidden func() int, sql string, args ...any,
+) (left int, err error) {
 	bounded, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
 	poll := func() (bool, error) {
@@ -43,7 +45,8 @@ func noProcesses() int { return 0 }
 // accepts only backends.
 func (i *Instance) TerminateReceiver(ctx context.Context) (bool, error) {
 	receiving := func() int { return i.countAlive(i.Processes.EndReceiver(i.PGData())) }
-	left, err := i.terminateAll(ctx, receiving, `select count(*) from `+activitySQL+` where backend_type = 'walreceiver'`)
+	left, err := i.terminateAll(ctx, receiving,
+		`select count(*) from `+activitySQL+` where backend_type = 'walreceiver'`)
 	return err == nil && left == 0, err
 }
 
@@ -64,7 +67,8 @@ func (i *Instance) countAlive(processes map[int]uint64) (n int) {
 func (i *Instance) TerminateSessions(ctx context.Context) (int, error) {
 	arriving := i.Processes.EndArriving(i.PGData())
 	alive := func() int { return i.countAlive(arriving) }
-	return i.terminateAll(ctx, alive, `select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+clientFilterSQL)
+	return i.terminateAll(ctx, alive,
+		`select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+clientFilterSQL)
 }
 
 // TerminateClientSenders terminates the WAL senders of non-members, which would delay a shutdown, and returns

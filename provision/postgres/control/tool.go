@@ -32,7 +32,9 @@ func (i *Instance) startedExternally(pid int) bool {
 
 // runTool runs a PostgreSQL binary in dir as the instance's OS user and returns its standard output. Standard
 // error is copied to errOut if that is not nil. The process group is killed when ctx is done.
-func (i *Instance) runTool(ctx context.Context, dir string, errOut io.Writer, name string, args ...string) (string, error) {
+func (i *Instance) runTool(
+	ctx context.Context, dir string, errOut io.Writer, name string, args ...string,
+) (string, error) {
 	binary, err := i.binaryPath(name)
 	if err != nil {
 		return "", err

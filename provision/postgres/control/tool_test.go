@@ -32,7 +32,8 @@ func TestMissingSegmentAfterRewind(t *testing.T) {
 	wal := filepath.Join(i.PGData(), "pg_wal")
 	label := "START WAL LOCATION: 0/2000028 (file 000000010000000000000002)\n" +
 		"CHECKPOINT LOCATION: 0/5000060\nBACKUP METHOD: pg_rewind\n"
-	if err := errors.Join(os.MkdirAll(wal, 0o700), os.WriteFile(i.file("backup_label"), []byte(label), 0o600)); err != nil {
+	err := errors.Join(os.MkdirAll(wal, 0o700), os.WriteFile(i.file("backup_label"), []byte(label), 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"000000010000000000000002", "000000010000000000000003", "000000020000000000000005"} {
@@ -44,7 +45,8 @@ func TestMissingSegmentAfterRewind(t *testing.T) {
 	if missing := i.missingSegment(); missing != "0000000000000004" {
 		t.Errorf("missingSegment = %q, want segment 4", missing)
 	}
-	if err := os.Rename(filepath.Join(wal, "000000010000000000000003"), filepath.Join(wal, "000000010000000000000004")); err != nil {
+	third := filepath.Join(wal, "000000010000000000000003")
+	if err := os.Rename(third, filepath.Join(wal, "000000010000000000000004")); err != nil {
 		t.Fatal(err)
 	}
 	if missing := i.missingSegment(); missing != "0000000000000003" {

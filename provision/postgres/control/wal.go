@@ -48,7 +48,8 @@ func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
 		err = model.Errorf(model.CodeUnavailable, "%s completed a restartpoint during the WAL scan", i.Name)
 	}
 	if control = now; err == nil && end < control.MinRecovery.LSN {
-		err = model.Errorf(model.CodeUnavailable, "WAL of %s ends at %s, before the minimum recovery point %s", i.Name, end, control.MinRecovery.LSN)
+		err = model.Errorf(model.CodeUnavailable, "WAL of %s ends at %s, before the minimum recovery point %s",
+			i.Name, end, control.MinRecovery.LSN)
 	}
 	if err != nil {
 		return model.Position{}, err

@@ -69,7 +69,9 @@ func TestStalledStartup(t *testing.T) {
 			n.must(n.KillAll(c.ctx))
 			n.must(n.StartRecruit(c.ctx))
 			began, startup := time.Now(), control.Startup{}
-			n.until("stall", func(control.Observation) bool { return startup.Starved(n.Instance, time.Since(began)) > 0 })
+			n.until("stall", func(control.Observation) bool {
+				return startup.Starved(n.Instance, time.Since(began)) > 0
+			})
 			found, err := n.EndOfLog(c.ctx)
 			n.must(err)
 			if found.Timeline != end.Timeline || found.LSN < end.LSN {

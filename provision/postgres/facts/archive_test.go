@@ -98,7 +98,9 @@ func TestArchiveWithGapLosesRows(t *testing.T) {
 		}
 		b.insert(3, 3) // without a record there is no switch, and the archiver sleeps for a minute
 		b.query("select pg_switch_wal()")
-		l.eventually("placeholders are archived", func() bool { return w.has("00000002.history") && w.has("00000003.history") })
+		l.eventually("placeholders are archived", func() bool {
+			return w.has("00000002.history") && w.has("00000003.history")
+		})
 		r = w.recover("q")
 		r.awaitResult("select pg_is_in_recovery()", "f")
 		equal(l, "timeline", timeline(r), "5")

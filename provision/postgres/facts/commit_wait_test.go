@@ -101,7 +101,8 @@ func TestP9StatementTimeoutDoesNotEndCommit(t *testing.T) {
 func TestP9StatementTimeoutEndsCommitInDo(t *testing.T) {
 	testFact(t, "P9 … it does inside DO, which reports success", func(l *lab) {
 		a := blockedPrimary(l)
-		w := a.connect("options='-c statement_timeout=2000'").execAsync("do $$ begin insert into t values (1); commit; end $$")
+		w := a.connect("options='-c statement_timeout=2000'").
+			execAsync("do $$ begin insert into t values (1); commit; end $$")
 		equal(l, "command tag", w.mustSucceed(), "DO")
 		if !strings.Contains(w.noticeText(), "canceling wait for synchronous replication") {
 			l.Errorf("notices = %q", w.noticeText())

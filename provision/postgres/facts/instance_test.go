@@ -32,7 +32,8 @@ type instance struct {
 // processes.
 var defaults = map[string]string{
 	"listen_addresses": "''", "max_connections": "20", "shared_buffers": "8MB", "dynamic_shared_memory_type": "mmap",
-	"max_logical_replication_workers": "0", "max_wal_senders": "10", "max_replication_slots": "10", "wal_keep_size": "64MB", "wal_log_hints": "on",
+	"max_logical_replication_workers": "0", "max_wal_senders": "10", "max_replication_slots": "10",
+	"wal_keep_size": "64MB", "wal_log_hints": "on",
 	"autovacuum": "off", "jit": "off", "lc_messages": "C", "log_line_prefix": "'%m [%p] '",
 	"wal_sender_timeout": "0", "wal_receiver_timeout": "0",
 	"wal_retrieve_retry_interval": "100ms", "wal_receiver_status_interval": "1s",
@@ -185,7 +186,9 @@ func (s *instance) log() string {
 // awaitLog waits until the PostgreSQL log contains line.
 func (s *instance) awaitLog(line string) {
 	s.Helper()
-	s.eventually(fmt.Sprintf("%q in the log of %s", line, s.name), func() bool { return strings.Contains(s.log(), line) })
+	s.eventually(fmt.Sprintf("%q in the log of %s", line, s.name), func() bool {
+		return strings.Contains(s.log(), line)
+	})
 }
 
 // launch starts the postmaster without waiting for it to accept connections.

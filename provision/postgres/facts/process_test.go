@@ -68,7 +68,8 @@ func (s *instance) child(kind string) (pid int) {
 func (s *instance) sender(name string) (pid int) {
 	s.Helper()
 	s.eventually(s.name+" has a WAL sender for "+name, func() bool {
-		pid, _ = strconv.Atoi(s.query("select max(pid) from pg_stat_replication where application_name = '" + name + "'"))
+		sql := "select max(pid) from pg_stat_replication where application_name = '" + name + "'"
+		pid, _ = strconv.Atoi(s.query(sql))
 		return pid != 0
 	})
 	return pid

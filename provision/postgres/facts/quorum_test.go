@@ -22,7 +22,8 @@ func TestP5ConnectionsCountNotNames(t *testing.T) {
 		w.mustBlock()
 		k.closeClients()
 		w.mustSucceed()
-		equal(l, "connections of b", a.query("select count(*) from pg_stat_replication where application_name = 'b'"), "2")
+		equal(l, "connections of b",
+			a.query("select count(*) from pg_stat_replication where application_name = 'b'"), "2")
 	})
 }
 
@@ -32,7 +33,8 @@ func TestP5SlotRefusesSecondConnection(t *testing.T) {
 		a := l.primary("a")
 		a.query("select pg_create_physical_replication_slot('b', true)")
 		a.physical("b", "b", a.flushLSN())
-		_, err := a.stream("replication=true application_name=b", "START_REPLICATION SLOT b PHYSICAL "+a.flushLSN().String())
+		_, err := a.stream("replication=true application_name=b",
+			"START_REPLICATION SLOT b PHYSICAL "+a.flushLSN().String())
 		equal(l, "SQLSTATE", sqlState(err), "55006")
 	})
 }

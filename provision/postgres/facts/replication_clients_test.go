@@ -14,7 +14,8 @@ func TestP11LogicalDecoderAcknowledges(t *testing.T) {
 		a.start()
 		a.query("create role cdc login replication")
 		a.query("select pg_create_logical_replication_slot('cdc', 'test_decoding')")
-		_, err := a.stream("user=cdc replication=true application_name=b", "START_REPLICATION PHYSICAL "+a.flushLSN().String())
+		_, err := a.stream("user=cdc replication=true application_name=b",
+			"START_REPLICATION PHYSICAL "+a.flushLSN().String())
 		equal(l, "physical replication is refused with", sqlState(err), "28000")
 		a.setSyncNames("'ANY 1 (b)'")
 		w := a.commit(1)
@@ -37,7 +38,8 @@ func TestP11PgRecvlogicalAcknowledges(t *testing.T) {
 		a.setSyncNames("'ANY 1 (b)'")
 		w := a.commit(1)
 		w.mustBlock()
-		l.runInBackground(binary, "-d", "host="+a.socket()+" user=postgres dbname=postgres application_name=b", "-S", "cdc",
+		l.runInBackground(binary, "-d", "host="+a.socket()+" user=postgres dbname=postgres application_name=b",
+			"-S", "cdc",
 			"--start", "-f", "/dev/null", "--status-interval=1", "--fsync-interval=1")
 		w.mustSucceed()
 	})
@@ -92,7 +94,8 @@ func TestDecodingDeliversWaitingCommit(t *testing.T) {
 		a.setSyncNames(blockCommits)
 		w := a.commit(1)
 		w.mustBlock()
-		a.awaitResult("select count(*) from pg_logical_slot_peek_changes('cdc', null, null) where data like '%INSERT%'", "1")
+		a.awaitResult("select count(*) from pg_logical_slot_peek_changes('cdc', null, null) "+
+			"where data like '%INSERT%'", "1")
 		equal(l, "visible", a.countRows(1), "0")
 		w.mustBlock()
 	})

@@ -140,7 +140,8 @@ func (w *call) awaitEvent(event string) {
 		if w.finished() {
 			w.Fatalf("%s did not wait: %q, %v", w.sqlText, w.tag, w.err)
 		}
-		return w.instance.query(fmt.Sprint("select wait_event from pg_stat_activity where pid = ", w.conn.PID())) == event
+		sql := fmt.Sprint("select wait_event from pg_stat_activity where pid = ", w.conn.PID())
+		return w.instance.query(sql) == event
 	})
 }
 

@@ -12,8 +12,9 @@ import (
 // slotSyncSettings returns the settings that a standby needs to synchronize failover slots from upstream.
 func slotSyncSettings(upstream *instance, slot string) map[string]string {
 	return map[string]string{
-		"wal_level": "logical", "hot_standby_feedback": "on", "sync_replication_slots": "on", "primary_slot_name": "'" + slot + "'",
-		"primary_conninfo": strings.TrimSuffix(upstream.conninfo(slot), "'") + " dbname=postgres'",
+		"wal_level": "logical", "hot_standby_feedback": "on", "sync_replication_slots": "on",
+		"primary_slot_name": "'" + slot + "'",
+		"primary_conninfo":  strings.TrimSuffix(upstream.conninfo(slot), "'") + " dbname=postgres'",
 	}
 }
 
@@ -38,7 +39,8 @@ func (l *lab) slotSyncPair(overrides map[string]string) (a, b *instance) {
 
 func (s *instance) createLogicalSlot(name string, failover bool) {
 	s.Helper()
-	s.query(fmt.Sprintf("select pg_create_logical_replication_slot('%s', 'test_decoding', false, false, %v)", name, failover))
+	s.query(fmt.Sprintf("select pg_create_logical_replication_slot('%s', 'test_decoding', false, false, %v)",
+		name, failover))
 }
 
 // awaitSyncedSlot waits until the standby has a persistent copy of the slot. That requires an advancing
@@ -50,7 +52,8 @@ func (s *instance) awaitSyncedSlot(name string, from *instance) {
 		from.query("select pg_log_standby_snapshot()")
 		from.query("select count(*) from pg_logical_slot_get_changes('" + name + "', null, null)")
 		s.signal(syscall.SIGHUP)
-		return s.query("select count(*) from pg_replication_slots where synced and not temporary and slot_name = '"+name+"'") == "1"
+		return s.query("select count(*) from pg_replication_slots "+
+			"where synced and not temporary and slot_name = '"+name+"'") == "1"
 	})
 }
 
@@ -66,7 +69,8 @@ func TestFailoverSlotsAreSynced(t *testing.T) {
 		b.awaitReplay(a.insert(1, 1))
 		a.stop(syscall.SIGQUIT)
 		b.promote()
-		equal(l, "changes", b.query("select count(*) from pg_logical_slot_get_changes('cdc', null, null) where data like '%INSERT%:1'"), "1")
+		equal(l, "changes", b.query("select count(*) from pg_logical_slot_get_changes('cdc', null, null) "+
+			"where data like '%INSERT%:1'"), "1")
 	})
 }
 

@@ -24,7 +24,9 @@ func TestP12SubxactOverflowBlocksHotStandby(t *testing.T) {
 		b.conf["primary_conninfo"] = "''"
 		b.configure()
 		b.launch()
-		l.eventually("b is consistent again", func() bool { return strings.Count(b.log(), "consistent recovery state reached") == 2 })
+		l.eventually("b is consistent again", func() bool {
+			return strings.Count(b.log(), "consistent recovery state reached") == 2
+		})
 		refuses := func() bool {
 			_, err := b.dial("")
 			return sqlState(err) == "57P03"

@@ -23,7 +23,10 @@ func TestShutdownDeliversItsCheckpoint(t *testing.T) {
 		}
 		b.write("promote", "")
 		b.signal(syscall.SIGUSR1)
-		l.eventually("b accepts writes", func() bool { _, err := b.tryQuery("insert into t values (0)"); return err == nil })
+		l.eventually("b accepts writes", func() bool {
+			_, err := b.tryQuery("insert into t values (0)")
+			return err == nil
+		})
 		written := time.Now()
 		equal(l, "rows", b.query("select count(*) from t"), "10001")
 		c.follow(b)

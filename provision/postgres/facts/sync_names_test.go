@@ -22,7 +22,8 @@ func TestP4SyncNamesChangeIsNotAtomic(t *testing.T) {
 		c.acknowledge(before)
 		w := a.commit(1)
 		w.mustBlock()
-		a.awaitResult("select flush_lsn >= pg_current_wal_flush_lsn() from pg_stat_replication where application_name = 'b'", "t")
+		a.awaitResult("select flush_lsn >= pg_current_wal_flush_lsn() from pg_stat_replication "+
+			"where application_name = 'b'", "t")
 		// Every process reloads except b's WAL sender.
 		a.freeze(a.sender("b"))
 		a.set("synchronous_standby_names", "'ANY 1 (c)'")
@@ -50,7 +51,8 @@ func TestP4CheckpointerDecidesWhetherToWait(t *testing.T) {
 		a.eventually("commits wait", func() bool {
 			w := client.execAsync("insert into t values (2)")
 			l.eventually("an outcome", func() bool {
-				return w.finished() || a.query("select count(*) from pg_stat_activity where wait_event = 'SyncRep'") != "0"
+				return w.finished() ||
+					a.query("select count(*) from pg_stat_activity where wait_event = 'SyncRep'") != "0"
 			})
 			return !w.finished()
 		})

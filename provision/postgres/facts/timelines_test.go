@@ -41,7 +41,8 @@ func TestP2PromotionsChooseSameTimeline(t *testing.T) {
 			c.query("select pg_logical_emit_message(true, 'x', repeat('x', 3000))")
 		}
 		// d's end of WAL falls in the middle of one of c's records.
-		garbage := regexp.MustCompile(`incorrect prev-link|invalid resource manager ID|invalid record length .* got [1-9]`)
+		garbage := regexp.MustCompile(
+			`incorrect prev-link|invalid resource manager ID|invalid record length .* got [1-9]`)
 		l.eventually("d finds an invalid record", func() bool { return garbage.MatchString(d.log()) })
 		l.consistently("d is stuck", func() bool { return d.replayed() == oldEnd })
 		equal(l, "d has c's row", d.countRows(4000), "0")
@@ -223,7 +224,8 @@ func TestHistoryAboveHangsRestartedStandby(t *testing.T) {
 		if !strings.Contains(err.Error(), "the database system is starting up") {
 			l.Errorf("unexpected error from b: %v", err)
 		}
-		a.awaitResult("select coalesce(replay_lsn, '0/0') < flush_lsn from pg_stat_replication where state = 'streaming'", "t")
+		a.awaitResult("select coalesce(replay_lsn, '0/0') < flush_lsn from pg_stat_replication "+
+			"where state = 'streaming'", "t")
 		b.stop(syscall.SIGINT)
 		b.remove(history(2))
 		b.start()

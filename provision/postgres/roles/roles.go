@@ -46,7 +46,8 @@ func parseFlags(user string, words []string) (map[string]bool, error) {
 		}
 		if flagColumns[flag] == "" {
 			return nil, model.Errorf(model.CodeInvalid, "unknown role flag %q", word).At(field).
-				WithHint("valid flags, optionally prefixed with NO: %s", strings.Join(slices.Sorted(maps.Keys(flagColumns)), ", "))
+				WithHint("valid flags, optionally prefixed with NO: %s",
+					strings.Join(slices.Sorted(maps.Keys(flagColumns)), ", "))
 		}
 		wanted[flag] = flag == word
 	}
