@@ -51,7 +51,7 @@ func TestAnOlderStateOfTheDataIsRefused(t *testing.T) {
 		t.Fatalf("started: %v", err)
 	}
 	o := b.employ().Observe(b.ctx)
-	if note := filepath.Join(s.pg.Dir(), "position.json"); !strings.Contains(o.Trouble, "an older state of it was put back") || !strings.Contains(o.Trouble, note) {
+	if note := filepath.Join(s.pg.Dir(), "position.json"); !strings.Contains(o.Trouble, "was replaced with an older copy") || !strings.Contains(o.Trouble, note) {
 		t.Fatalf("says %q", o.Trouble)
 	}
 	if steps := ha.Act(ha.InstanceView{Self: b.self, Server: o.Server, Local: o.Local}); len(steps) > 0 {
