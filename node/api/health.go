@@ -184,9 +184,8 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.EndedBy = h.refsOf(rule.Standbys)
 	case rule.Acks > len(streaming):
 		p.What = "commits are blocked"
-		p.Why = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming", countStandbys(rule.Acks),
-			len(streaming),
-			h.names(rule.Standbys))
+		p.Why = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
+			countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
 		p.EndedBy = h.refsOf(without(rule.Standbys, streaming))
 		p.Do = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
 	case live.Unguarded != "":

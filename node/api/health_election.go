@@ -215,8 +215,7 @@ func (h *healthChecker) failoverAdvice(primary *model.Instance) ([]Place, string
 	}
 	if h.Leadership.Paused {
 		return h.refs(primary.Incarnation),
-			"automatic failover is paused: pgctl failover " + h.Cluster.Name + " --to " +
-				h.mostAdvanced()
+			"automatic failover is paused: pgctl failover " + h.Cluster.Name + " --to " + h.mostAdvanced()
 	}
 	return h.refsExcept(""), "wait for automatic failover"
 }

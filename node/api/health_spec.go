@@ -93,8 +93,7 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 			Why:  "the primary has not included it in its failsafe check yet",
 		}, true
 	case l.Mode == model.Quorum && i.Incarnation != l.Primary && i.Desired == model.DesiredRunning &&
-		!l.Rule.HasStandby(i.Incarnation) &&
-		h.Cluster.Spec.Acks() > 0 && !h.Cluster.Spec.Tags[i.Name].AsyncOnly() &&
+		!l.Rule.HasStandby(i.Incarnation) && h.Cluster.Spec.Acks() > 0 && !h.Cluster.Spec.Tags[i.Name].AsyncOnly() &&
 		!h.Cluster.Spec.Durability.AcrossDataCenters:
 		return Problem{
 			What: i.Name + " is not a synchronous standby yet", Why: "it has not been streaming long enough",

@@ -327,9 +327,8 @@ func TestHealth(t *testing.T) {
 				recruit(v)
 				v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
 				v.Leadership.History = []model.TimelineRecord{
-					{Timeline: 3, Primary: incarnation(2), State: model.TimelineFailed}, {
-						Timeline: 4, Primary: incarnation(2), State: model.TimelineAllocated,
-					},
+					{Timeline: 3, Primary: incarnation(2), State: model.TimelineFailed},
+					{Timeline: 4, Primary: incarnation(2), State: model.TimelineAllocated},
 				}
 			}, api.LevelDown,
 			[]string{

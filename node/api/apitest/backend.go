@@ -57,7 +57,7 @@ var Date = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 
 // New returns a Backend with the hosts db1 to db3 and the healthy cluster "shop" of team "acme".
 func New() *World {
-	w := &World{
+	b := &World{
 		changed: make(chan struct{}), heartbeatAges: map[string]time.Duration{},
 		secrets: map[string]string{"shop/app": "s3cret"},
 		state: Facts{
@@ -67,37 +67,36 @@ func New() *World {
 		},
 	}
 	for n, name := range []string{"db1", "db2", "db3"} {
-		w.state.Hosts = append(w.state.Hosts, &model.Host{
+		b.state.Hosts = append(b.state.Hosts, &model.Host{
 			Name: name, DataCenter: string(rune('a' + n)), Address: "10.0.0.1" + string(rune('1'+n)), Server: true,
 			API: "10.0.0.1" + string(rune('1'+n)) + ":7432", Version: "1.0", Revision: 1,
 			Postgres: []model.PostgresVersion{{Major: 15, Version: "15.18", Bin: "/usr/lib/postgresql/15/bin"}},
 		})
-		w.heartbeatAges[name] = 100 * time.Millisecond
+		b.heartbeatAges[name] = 100 * time.Millisecond
 	}
-	w.Add("shop", 5432)
-	w.state.Events = []model.Event{
+	b.Add("shop", 5432)
+	b.state.Events = []model.Event{
 		{
 			Index: 3, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Kind: "cluster.created",
-			Message: "declared",
+			Message: "cluster created",
 		},
 		{
 			Index: 5, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Instance: "shop-1",
-			Epoch: 1,
-			Kind:  "primary.steady", Message: "is primary",
+			Epoch: 1, Kind: "primary.steady", Message: "is primary",
 		},
 		{
 			Index: 5, Seq: 1, At: Date, Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow",
 			Message: "disk is slow",
 		},
 	}
-	return w
+	return b
 }
 
 // AddCluster adds a healthy cluster with one instance on each host.
-func (w *World) Add(name string, port int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.state.Clusters[name] = &model.Cluster{
+func (b *World) Add(name string, port int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.state.Clusters[name] = &model.Cluster{
 		Name: name, Team: "acme", Port: port, Revision: 3,
 		Spec: model.ClusterSpec{
 			Version: 15, Instances: 3, Parameters: map[string]string{"work_mem": "8MB"},
@@ -106,15 +105,14 @@ func (w *World) Add(name string, port int) {
 		},
 	}
 	var incarnations []model.Incarnation
-	for n, host := range w.state.Hosts {
+	for n, host := range b.state.Hosts {
 		incarnation := model.Incarnation((name + "aaaaaaaa")[:7] + string(rune('1'+n)))
 		incarnations = append(incarnations, incarnation)
 		instance := &model.Instance{
 			Name: name + "-" + string(rune('1'+n)), Cluster: name, Ordinal: n + 1, Host: host.Name,
-			Incarnation: incarnation,
-			Desired:     model.DesiredRunning, Revision: 4,
+			Incarnation: incarnation, Desired: model.DesiredRunning, Revision: 4,
 		}
-		w.state.Instances = append(w.state.Instances, instance)
+		b.state.Instances = append(b.state.Instances, instance)
 		lag := int64(n * 512)
 		live := api.Live{
 			Instance: instance.Name, Host: host.Name, Incarnation: incarnation, Role: api.RoleStandby,
@@ -124,9 +122,9 @@ func (w *World) Add(name string, port int) {
 		if n == 0 {
 			live.Role, live.Streaming, live.LagBytes = api.RolePrimary, false, nil
 		}
-		w.live = append(w.live, live)
+		b.live = append(b.live, live)
 	}
-	w.state.Leaderships[name] = &model.Leadership{
+	b.state.Leaderships[name] = &model.Leadership{
 		Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: incarnations[0],
 		Serving:  true,
 		Rule:     model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 2},
@@ -136,73 +134,73 @@ func (w *World) Add(name string, port int) {
 }
 
 // Update applies change as one commit and returns its index.
-func (w *World) Change(change func(*Facts)) uint64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	next := w.state.clone()
+func (b *World) Change(change func(*Facts)) uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	next := b.state.clone()
 	next.At++
 	change(&next)
-	w.state = next
-	close(w.changed)
-	w.changed = make(chan struct{})
+	b.state = next
+	close(b.changed)
+	b.changed = make(chan struct{})
 	return next.At
 }
 
 // clone copies the state so that an update does not affect existing snapshots.
-func (f *Facts) clone() Facts {
-	next := *f
-	next.Clusters, next.Leaderships = maps.Clone(f.Clusters), maps.Clone(f.Leaderships)
+func (s *Facts) clone() Facts {
+	next := *s
+	next.Clusters, next.Leaderships = maps.Clone(s.Clusters), maps.Clone(s.Leaderships)
 	for name, l := range next.Leaderships {
 		clone := *l
 		next.Leaderships[name] = &clone
 	}
-	next.Settings = maps.Clone(f.Settings)
-	next.Instances = slices.Clone(f.Instances)
-	next.Events = slices.Clone(f.Events)
-	next.AuditEntries = slices.Clone(f.AuditEntries)
+	next.Settings = maps.Clone(s.Settings)
+	next.Instances = slices.Clone(s.Instances)
+	next.Events = slices.Clone(s.Events)
+	next.AuditEntries = slices.Clone(s.AuditEntries)
 	return next
 }
 
 // UpdateHeartbeats lets change modify the instances' status and the hosts' heartbeat ages.
-func (w *World) Heartbeat(change func(live []api.Live, ages map[string]time.Duration)) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.live, w.heartbeatAges = slices.Clone(w.live), maps.Clone(w.heartbeatAges)
-	change(w.live, w.heartbeatAges)
+func (b *World) Heartbeat(change func(live []api.Live, ages map[string]time.Duration)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.live, b.heartbeatAges = slices.Clone(b.live), maps.Clone(b.heartbeatAges)
+	change(b.live, b.heartbeatAges)
 }
 
 // DropHeartbeats discards all heartbeat data.
-func (w *World) Deaf() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.live, w.heartbeatAges = nil, nil
+func (b *World) Deaf() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.live, b.heartbeatAges = nil, nil
 }
 
 // Fail makes consistent reads and writes return err, until it is called with nil.
-func (w *World) Fail(err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.fail = err
+func (b *World) Fail(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.fail = err
 }
 
 // Options returns server options that use the fake.
-func (w *World) Options() server.Options {
+func (b *World) Options() server.Options {
 	options := server.Options{
 		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), Bearer: identifyCertificate,
-		State: w, Waiter: w, Clusters: w, Settings: w, Audit: w, CA: w, Manifests: w, Operator: w, Hosts: w,
-		Admission: w, Passwords: w, Live: w, Servers: w, Snapshots: w,
+		State: b, Waiter: b, Clusters: b, Settings: b, Audit: b, CA: b, Manifests: b, Operator: b, Hosts: b,
+		Admission: b, Passwords: b, Live: b, Servers: b, Snapshots: b,
 	}
-	if w.store != nil {
-		options.Routes = features.Routes(w.store)
+	if b.store != nil {
+		options.Routes = features.Routes(b.store)
 	}
 	return options
 }
 
 // MountFeatures adds the real feature routes to Options, backed by store, and authenticates tokens against store.
 // It returns its receiver and must be called before any request is served.
-func (w *World) MountFeatures(store *raftstore.Store) *World {
-	w.store = store
-	return w
+func (b *World) MountFeatures(store *raftstore.Store) *World {
+	b.store = store
+	return b
 }
 
 // identifyCertificate makes the common name "reader" a viewer and any other an admin.
@@ -214,35 +212,35 @@ func identifyCertificate(c *x509.Certificate) (model.Caller, bool) {
 }
 
 // Changed implements server.Reader.
-func (w *World) Changed(string) uint64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.state.At
+func (b *World) Changed(string) uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.state.At
 }
 
 // Index implements server.Reader.
-func (w *World) Index() (uint64, time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.state.At, w.state.Age
+func (b *World) Index() (uint64, time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.state.At, b.state.Age
 }
 
 // State implements server.Reader.
-func (w *World) State(_ context.Context, consistent bool) (server.State, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if consistent && w.fail != nil {
-		return nil, w.fail
+func (b *World) State(_ context.Context, consistent bool) (server.State, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if consistent && b.fail != nil {
+		return nil, b.fail
 	}
-	return &snapshot{Facts: w.state, consistent: consistent, store: w.store}, nil
+	return &snapshot{Facts: b.state, consistent: consistent, store: b.store}, nil
 }
 
 // Wait implements server.Waiter.
-func (w *World) Wait(ctx context.Context, _ string, index uint64) error {
+func (b *World) Wait(ctx context.Context, _ string, index uint64) error {
 	for {
-		w.mu.Lock()
-		at, changed := w.state.At, w.changed
-		w.mu.Unlock()
+		b.mu.Lock()
+		at, changed := b.state.At, b.changed
+		b.mu.Unlock()
 		if at > index {
 			return nil
 		}
@@ -261,32 +259,32 @@ type snapshot struct {
 	store      *raftstore.Store
 }
 
-func (p *snapshot) Index() (uint64, time.Duration) {
-	if p.consistent {
-		return p.At, 0
+func (s *snapshot) Index() (uint64, time.Duration) {
+	if s.consistent {
+		return s.At, 0
 	}
-	return p.At, p.Facts.Age
+	return s.At, s.Facts.Age
 }
 
-func (p *snapshot) Cluster(name string) (*model.Cluster, bool) {
-	c, ok := p.Facts.Clusters[name]
+func (s *snapshot) Cluster(name string) (*model.Cluster, bool) {
+	c, ok := s.Facts.Clusters[name]
 	return c, ok
 }
 
-func (p *snapshot) Clusters() iter.Seq[*model.Cluster] {
-	return slices.Values(slices.SortedFunc(maps.Values(p.Facts.Clusters), func(a, b *model.Cluster) int {
+func (s *snapshot) Clusters() iter.Seq[*model.Cluster] {
+	return slices.Values(slices.SortedFunc(maps.Values(s.Facts.Clusters), func(a, b *model.Cluster) int {
 		return cmp.Compare(a.Name, b.Name)
 	}))
 }
 
-func (p *snapshot) Leadership(cluster string) (*model.Leadership, bool) {
-	l, ok := p.Leaderships[cluster]
+func (s *snapshot) Leadership(cluster string) (*model.Leadership, bool) {
+	l, ok := s.Leaderships[cluster]
 	return l, ok
 }
 
-func (p *snapshot) Instances(cluster string) []*model.Instance {
+func (s *snapshot) Instances(cluster string) []*model.Instance {
 	var out []*model.Instance
-	for _, i := range p.Facts.Instances {
+	for _, i := range s.Facts.Instances {
 		if cluster == "" || i.Cluster == cluster {
 			out = append(out, i)
 		}
@@ -294,10 +292,10 @@ func (p *snapshot) Instances(cluster string) []*model.Instance {
 	return out
 }
 
-func (p *snapshot) Hosts() []*model.Host { return p.Facts.Hosts }
+func (s *snapshot) Hosts() []*model.Host { return s.Facts.Hosts }
 
-func (p *snapshot) Host(name string) (*model.Host, bool) {
-	for _, h := range p.Facts.Hosts {
+func (s *snapshot) Host(name string) (*model.Host, bool) {
+	for _, h := range s.Facts.Hosts {
 		if h.Name == name {
 			return h, true
 		}
@@ -305,9 +303,9 @@ func (p *snapshot) Host(name string) (*model.Host, bool) {
 	return nil, false
 }
 
-func (p *snapshot) Events(after uint64, cluster string, limit int) []model.Event {
+func (s *snapshot) Events(after uint64, cluster string, limit int) []model.Event {
 	var out []model.Event
-	for _, e := range p.Facts.Events {
+	for _, e := range s.Facts.Events {
 		if e.Index > after && (cluster == "" || e.Cluster == cluster) {
 			out = append(out, e)
 		}
@@ -323,28 +321,28 @@ func (p *snapshot) Events(after uint64, cluster string, limit int) []model.Event
 	return out
 }
 
-func (p *snapshot) Settings() []api.SettingEntry {
+func (s *snapshot) Settings() []api.SettingEntry {
 	all := []api.SettingEntry{}
-	for _, key := range slices.Sorted(maps.Keys(p.Facts.Settings)) {
+	for _, key := range slices.Sorted(maps.Keys(s.Facts.Settings)) {
 		all = append(all, api.SettingEntry{
-			Key: key, Value: p.Facts.Settings[key].Text, Revision: p.Facts.Settings[key].Revision,
+			Key: key, Value: s.Facts.Settings[key].Text, Revision: s.Facts.Settings[key].Revision,
 		})
 	}
 	return all
 }
 
-func (p *snapshot) TokenOf(hash []byte) (model.Token, bool) {
-	if p.store == nil {
+func (s *snapshot) TokenOf(hash []byte) (model.Token, bool) {
+	if s.store == nil {
 		return model.Token{}, false
 	}
-	return p.store.State().TokenOf(hash)
+	return s.store.State().TokenOf(hash)
 }
 
-func (p *snapshot) AuditEntries(limit int) []model.AuditEntry {
-	return p.Facts.AuditEntries[max(0, len(p.Facts.AuditEntries)-limit):]
+func (s *snapshot) AuditEntries(limit int) []model.AuditEntry {
+	return s.Facts.AuditEntries[max(0, len(s.Facts.AuditEntries)-limit):]
 }
 
-func (p *snapshot) Setting(key string) ([]byte, uint64, bool) {
-	v, ok := p.Facts.Settings[key]
+func (s *snapshot) Setting(key string) ([]byte, uint64, bool) {
+	v, ok := s.Facts.Settings[key]
 	return v.Text, v.Revision, ok
 }

@@ -19,57 +19,57 @@ import (
 )
 
 // injectedError returns the error set by Fail.
-func (w *World) injectedError() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.fail
+func (b *World) injectedError() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.fail
 }
 
 // PutCluster implements server.Writer.
-func (w *World) PutCluster(_ context.Context, cluster model.Cluster) (uint64, error) {
-	err := w.injectedError()
+func (b *World) PutCluster(_ context.Context, cluster model.Cluster) (uint64, error) {
+	err := b.injectedError()
 	if err != nil {
 		return 0, err
 	}
-	index := w.Change(func(f *Facts) {
-		if old, ok := f.Clusters[cluster.Name]; ok && old.Revision != cluster.Revision {
+	index := b.Change(func(s *Facts) {
+		if old, ok := s.Clusters[cluster.Name]; ok && old.Revision != cluster.Revision {
 			err = model.Errorf(model.CodeConflict, "cluster %s was modified concurrently", cluster.Name)
 			return
 		}
 		if cluster.Port == 0 {
-			cluster.Port = 5432 + len(f.Clusters)
+			cluster.Port = 5432 + len(s.Clusters)
 		}
-		cluster.Revision = f.At
-		f.Clusters[cluster.Name] = &cluster
+		cluster.Revision = s.At
+		s.Clusters[cluster.Name] = &cluster
 	})
 	return index, err
 }
 
 // DeleteCluster implements server.Writer.
-func (w *World) DeleteCluster(_ context.Context, name string, keep time.Duration) (uint64, error) {
-	return w.edit(name, func(c *model.Cluster) { c.Deleted = &model.Deletion{At: Date, Keep: keep} })
+func (b *World) DeleteCluster(_ context.Context, name string, keep time.Duration) (uint64, error) {
+	return b.edit(name, func(c *model.Cluster) { c.Deleted = &model.Deletion{At: Date, Keep: keep} })
 }
 
 // Undelete implements server.Writer.
-func (w *World) Undelete(_ context.Context, name string) (uint64, error) {
-	return w.edit(name, func(c *model.Cluster) { c.Deleted = nil })
+func (b *World) Undelete(_ context.Context, name string) (uint64, error) {
+	return b.edit(name, func(c *model.Cluster) { c.Deleted = nil })
 }
 
-func (w *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
-	if err := w.injectedError(); err != nil {
+func (b *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
+	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
 	state := api.StateRunning
-	index := w.Change(func(f *Facts) {
-		c := *f.Clusters[name]
+	index := b.Change(func(s *Facts) {
+		c := *s.Clusters[name]
 		edit(&c)
-		c.Revision = f.At
-		f.Clusters[name] = &c
+		c.Revision = s.At
+		s.Clusters[name] = &c
 		if c.Deleted != nil {
 			state = api.StateStopped
 		}
 	})
-	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { // takes effect immediately
+	b.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { // takes effect immediately
 		for i := range live {
 			if strings.HasPrefix(live[i].Instance, name+"-") {
 				live[i].State, live[i].Applied = state, index
@@ -80,14 +80,14 @@ func (w *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
 }
 
 // PutSetting implements server.SettingWriter.
-func (w *World) PutSetting(_ context.Context, key string, value json.RawMessage, revision *uint64) (uint64, error) {
+func (b *World) PutSetting(_ context.Context, key string, value json.RawMessage, revision *uint64) (uint64, error) {
 	var err error
-	index := w.Change(func(f *Facts) {
-		if old := f.Settings[key].Revision; revision != nil && *revision != old {
+	index := b.Change(func(s *Facts) {
+		if old := s.Settings[key].Revision; revision != nil && *revision != old {
 			err = model.Errorf(model.CodeConflict, "%s is at revision %d, not %d", key, old, *revision)
 			return
 		}
-		f.Settings[key] = Value{Text: value, Revision: f.At}
+		s.Settings[key] = Value{Text: value, Revision: s.At}
 	})
 	return index, err
 }
@@ -102,7 +102,7 @@ type document struct {
 }
 
 // Parse implements server.Manifests: documents are a YAML list.
-func (w *World) Parse(name string, body []byte) ([]server.Document, error) {
+func (b *World) Parse(name string, body []byte) ([]server.Document, error) {
 	var list []document
 	if err := yaml.UnmarshalStrict(body, &list); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%s:1: invalid manifest", name).WithHint("write a list")
@@ -122,7 +122,7 @@ func (w *World) Parse(name string, body []byte) ([]server.Document, error) {
 }
 
 // Plan implements server.Manifests.
-func (w *World) Plan(_ context.Context, _ server.State, current, desired *model.Cluster) (server.Plan, error) {
+func (b *World) Plan(_ context.Context, _ server.State, current, desired *model.Cluster) (server.Plan, error) {
 	if desired.Spec.Version < 15 {
 		return server.Plan{}, model.Errorf(model.CodeInvalid, "version %d is not supported", desired.Spec.Version).
 			At("spec.postgresql.version").WithHint("15 to 18")
@@ -162,19 +162,19 @@ func (w *World) Plan(_ context.Context, _ server.State, current, desired *model.
 }
 
 // Switchover implements server.Operator. It completes immediately.
-func (w *World) Switchover(_ context.Context, cluster, to string) (uint64, error) {
-	if err := w.injectedError(); err != nil {
+func (b *World) Switchover(_ context.Context, cluster, to string) (uint64, error) {
+	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
-	return w.promote(cluster, to), nil
+	return b.promote(cluster, to), nil
 }
 
 // promote starts a new epoch with the instance to as primary. The default is the second instance.
-func (w *World) promote(cluster, to string) uint64 {
+func (b *World) promote(cluster, to string) uint64 {
 	if to == "" {
 		to = cluster + "-2"
 	}
-	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) {
+	b.Heartbeat(func(live []api.Live, _ map[string]time.Duration) {
 		for i := range live {
 			if strings.HasPrefix(live[i].Instance, cluster+"-") {
 				live[i].Role, live[i].Streaming = api.RoleStandby, live[i].Instance != to
@@ -184,70 +184,69 @@ func (w *World) promote(cluster, to string) uint64 {
 			}
 		}
 	})
-	return w.Change(func(f *Facts) {
-		l := f.Leaderships[cluster]
-		for _, i := range f.Instances {
+	return b.Change(func(s *Facts) {
+		l := s.Leaderships[cluster]
+		for _, i := range s.Instances {
 			if i.Name == to {
 				l.Primary = i.Incarnation
 			}
 		}
 		l.Epoch++
-		f.Events = append(f.Events, model.Event{
-			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: to,
-			Epoch: l.Epoch,
-			Kind:  "primary.steady", Message: "is primary",
+		s.Events = append(s.Events, model.Event{
+			Index: s.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: to,
+			Epoch: l.Epoch, Kind: "primary.steady", Message: "is primary",
 		})
 	})
 }
 
 // Failover implements server.Operator.
-func (w *World) Failover(_ context.Context, cluster string, request api.Move) (uint64, error) {
+func (b *World) Failover(_ context.Context, cluster string, request api.Move) (uint64, error) {
 	if !request.AllowDataLoss {
 		return 0, model.Errorf(model.CodeRefused, "the primary of %s is healthy", cluster).
 			WithHint("use pgctl switchover %s", cluster)
 	}
-	return w.promote(cluster, request.To), nil
+	return b.promote(cluster, request.To), nil
 }
 
 // DrainHost implements server.HostWriter. It does not move instances.
-func (w *World) DrainHost(_ context.Context, name string, drained bool) (uint64, error) {
-	if err := w.injectedError(); err != nil {
+func (b *World) DrainHost(_ context.Context, name string, drained bool) (uint64, error) {
+	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
-	return w.Change(func(f *Facts) {
-		for at, h := range f.Hosts {
+	return b.Change(func(s *Facts) {
+		for at, h := range s.Hosts {
 			if h.Name == name {
 				next := *h
 				next.Drained = drained
-				f.Hosts[at] = &next
+				s.Hosts[at] = &next
 			}
 		}
 	}), nil
 }
 
 // RemoveHost implements server.HostWriter.
-func (w *World) RemoveHost(_ context.Context, name string) (uint64, error) {
-	if err := w.injectedError(); err != nil {
+func (b *World) RemoveHost(_ context.Context, name string) (uint64, error) {
+	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
-	return w.Change(func(f *Facts) {
-		f.Hosts = slices.DeleteFunc(slices.Clone(f.Hosts), func(h *model.Host) bool { return h.Name == name })
+	return b.Change(func(s *Facts) {
+		s.Hosts = slices.DeleteFunc(slices.Clone(s.Hosts), func(h *model.Host) bool { return h.Name == name })
 	}), nil
 }
 
 // RequestMaintenance implements server.Operator. It records an event; only pause and resume take effect.
-func (w *World) Order(
+func (b *World) Order(
 	_ context.Context, cluster string, request api.Order,
 ) (uint64, error) {
-	if err := w.injectedError(); err != nil {
+	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
-	return w.Change(func(f *Facts) {
+	return b.Change(func(s *Facts) {
 		if request.Do == api.OrderPause || request.Do == api.OrderResume {
-			f.Leaderships[cluster].Paused = request.Do == api.OrderPause
+			s.Leaderships[cluster].Paused = request.Do == api.OrderPause
 		}
-		f.Events = append(f.Events, model.Event{
-			Index: f.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster,
+		s.Events = append(s.Events, model.Event{
+			Index: s.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster,
 			Instance: request.Instance, Kind: "order." + string(request.Do),
 			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", request.Rolling, request.Pending,
 				request.At != nil),
@@ -256,39 +255,39 @@ func (w *World) Order(
 }
 
 // View implements server.Operator.
-func (w *World) View(_ context.Context, cluster string) (json.RawMessage, error) {
+func (b *World) View(_ context.Context, cluster string) (json.RawMessage, error) {
 	return json.RawMessage(fmt.Sprintf(`{"cluster":%q,"epoch":1}`, cluster)), nil
 }
 
 // Password implements server.Passwords.
-func (w *World) Password(_ context.Context, cluster, user string) (string, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if text, ok := w.secrets[cluster+"/"+user]; ok {
+func (b *World) Password(_ context.Context, cluster, user string) (string, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if text, ok := b.secrets[cluster+"/"+user]; ok {
 		return text, nil
 	}
 	return "", model.Errorf(model.CodeNotFound, "cluster %s has no user %q", cluster, user).WithHint("it has: app")
 }
 
 // Rotate implements server.Passwords.
-func (w *World) Rotate(ctx context.Context, cluster, user string) (string, uint64, error) {
-	if _, err := w.Password(ctx, cluster, user); err != nil {
+func (b *World) Rotate(ctx context.Context, cluster, user string) (string, uint64, error) {
+	if _, err := b.Password(ctx, cluster, user); err != nil {
 		return "", 0, err
 	}
-	w.mu.Lock()
-	w.secrets[cluster+"/"+user] += "-new"
-	text := w.secrets[cluster+"/"+user]
-	w.mu.Unlock()
-	return text, w.Change(func(*Facts) {}), nil
+	b.mu.Lock()
+	b.secrets[cluster+"/"+user] += "-new"
+	text := b.secrets[cluster+"/"+user]
+	b.mu.Unlock()
+	return text, b.Change(func(*Facts) {}), nil
 }
 
 // Instances implements server.Live.
-func (w *World) Instances(cluster string) []api.Live {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (b *World) Instances(cluster string) []api.Live {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	var out []api.Live
-	for _, l := range w.live {
-		for _, i := range w.state.Instances {
+	for _, l := range b.live {
+		for _, i := range b.state.Instances {
 			if i.Incarnation == l.Incarnation && i.Cluster == cluster {
 				out = append(out, l)
 			}
@@ -298,14 +297,14 @@ func (w *World) Instances(cluster string) []api.Live {
 }
 
 // Hosts implements server.Live.
-func (w *World) Hosts() map[string]time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return maps.Clone(w.heartbeatAges)
+func (b *World) Hosts() map[string]time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return maps.Clone(b.heartbeatAges)
 }
 
 // Servers implements server.Servers.
-func (w *World) Servers(context.Context) (api.Servers, error) {
+func (b *World) Servers(context.Context) (api.Servers, error) {
 	lastContact := int64(90)
 	return api.Servers{Change: "db3 joins", Advice: "have three", DetectionTimeoutMs: 500, Servers: []api.Server{
 		{Name: "db1", DataCenter: "a", Address: "10.0.0.11:7433", Role: "leader", Index: 7},
@@ -317,16 +316,16 @@ func (w *World) Servers(context.Context) (api.Servers, error) {
 }
 
 // Recover implements server.Servers.
-func (w *World) Recover(_ context.Context, lost []string) (uint64, error) {
+func (b *World) Recover(_ context.Context, lost []string) (uint64, error) {
 	if !slices.Equal(lost, []string{"db2"}) {
 		return 0, model.Errorf(model.CodeConflict, "lost servers must be named: db2").At("lost")
 	}
-	return 8, w.injectedError()
+	return 8, b.injectedError()
 }
 
 // Save implements server.Snapshots.
-func (w *World) Save(_ context.Context, to io.Writer) error {
-	if err := w.injectedError(); err != nil {
+func (b *World) Save(_ context.Context, to io.Writer) error {
+	if err := b.injectedError(); err != nil {
 		return err
 	}
 	_, err := io.WriteString(to, "snapshot of the world")
@@ -334,7 +333,7 @@ func (w *World) Save(_ context.Context, to io.Writer) error {
 }
 
 // Restore implements server.Snapshots.
-func (w *World) Restore(_ context.Context, from io.Reader) error {
+func (b *World) Restore(_ context.Context, from io.Reader) error {
 	text, err := io.ReadAll(from)
 	if err != nil {
 		return err
@@ -342,8 +341,8 @@ func (w *World) Restore(_ context.Context, from io.Reader) error {
 	if string(text) != "snapshot of the world" {
 		return model.Errorf(model.CodeInvalid, "not a pgctl snapshot")
 	}
-	w.Change(func(f *Facts) {
-		for _, l := range f.Leaderships {
+	b.Change(func(s *Facts) {
+		for _, l := range s.Leaderships {
 			l.Phase = model.Unknown
 		}
 	})
@@ -351,14 +350,14 @@ func (w *World) Restore(_ context.Context, from io.Reader) error {
 }
 
 // Hide implements server.Manifests.
-func (w *World) Hide(c *model.Cluster) *model.Cluster {
+func (b *World) Hide(c *model.Cluster) *model.Cluster {
 	shown := *c
 	shown.Spec.HBA = nil
 	return &shown
 }
 
 // Encode implements server.Manifests: a list of one document.
-func (w *World) Encode(c *model.Cluster) ([]byte, error) {
+func (b *World) Encode(c *model.Cluster) ([]byte, error) {
 	return yaml.Marshal([]document{{
 		Name: c.Name, Version: c.Spec.Version, Instances: c.Spec.Instances, Parameters: c.Spec.Parameters,
 	}})

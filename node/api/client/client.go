@@ -182,8 +182,8 @@ func (c *Client) call(ctx context.Context, r request, into any) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %v", response.Request.URL.Host,
-			err)
+		return model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %v",
+			response.Request.URL.Host, err)
 	}
 	return nil
 }

@@ -202,8 +202,7 @@ func TestFollow(t *testing.T) {
 		kinds = append(kinds, e.Kind)
 		if len(kinds) == 3 {
 			w.Change(func(f *apitest.Facts) {
-				f.Events = append(f.Events,
-					model.Event{Index: f.At, Kind: "new"})
+				f.Events = append(f.Events, model.Event{Index: f.At, Kind: "new"})
 			})
 		}
 		if len(kinds) == 4 {

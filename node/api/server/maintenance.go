@@ -12,9 +12,10 @@ import (
 
 // maintenanceMessages has the response for each valid action. The argument is the cluster name.
 var maintenanceMessages = map[api.OrderKind]string{
-	api.OrderPause:  "automatic failover of %s is paused",
-	api.OrderResume: "automatic failover of %s is resumed",
-	api.OrderReload: "configuration reload of %s requested", api.OrderRestart: "restart of %s requested",
+	api.OrderPause:      "automatic failover of %s is paused",
+	api.OrderResume:     "automatic failover of %s is resumed",
+	api.OrderReload:     "configuration reload of %s requested",
+	api.OrderRestart:    "restart of %s requested",
 	api.OrderReinit:     "reinitialization requested in cluster %s",
 	api.OrderSwitchover: "a switchover of %s is scheduled",
 	api.OrderCancel:     "scheduled maintenance of %s is canceled",
