@@ -339,7 +339,7 @@ func TestHealth(t *testing.T) {
 		{
 			"restored, primary still running", 3, func(v *api.HealthView) { v.Leadership.Phase = model.Unknown },
 			api.LevelDegraded,
-			[]string{"shop-1 is running as primary, but its primaryship is not confirmed"},
+			[]string{"shop-1 is running as primary, but its leadership is not confirmed"},
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{

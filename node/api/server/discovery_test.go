@@ -34,7 +34,8 @@ func TestDiscovery(t *testing.T) {
 	for range 2 { // the second response is cached
 		out := discover(t, h, "")
 		if out.Primary == nil || out.Primary.Address != "10.0.0.11" || out.Primary.Port != 5432 ||
-			len(out.Standbys) != 2 || *out.Standbys[1].LagBytes != 1024 || out.Epoch != 1 || out.Index != 7 || out.AgeMs != 40 {
+			len(out.Standbys) != 2 || *out.Standbys[1].LagBytes != 1024 ||
+			out.Epoch != 1 || out.Index != 7 || out.AgeMs != 40 {
 			t.Fatalf("%+v", out)
 		}
 		if want := "postgresql://10.0.0.11:5432,10.0.0.12:5432,10.0.0.13:5432/postgres" +
