@@ -5,47 +5,47 @@ import (
 	"time"
 )
 
-// Role is the role of somebody who asks the REST API. Each may do what those before it may.
+// Role is the access level of a REST API caller. Each role includes the permissions of the lower ones.
 type Role string
 
-// The roles. The table of routes says what each is needed for.
+// Roles, from lowest to highest. Every API route names the role it requires.
 const (
-	Viewer   Role = "viewer"   // reads
-	Operator Role = "operator" // changes clusters
-	Admin    Role = "admin"    // hosts, tokens, settings, passwords, snapshots
+	Viewer   Role = "viewer"   // read-only access
+	Operator Role = "operator" // may also change clusters
+	Admin    Role = "admin"    // may also manage hosts, tokens, settings, passwords and snapshots
 )
 
 var roles = []Role{Viewer, Operator, Admin}
 
-// Includes says whether a role may do what needs another one. One that is unknown may do nothing.
+// Includes reports whether r has the permissions of needed. An unknown role has no permissions.
 func (r Role) Includes(needed Role) bool {
 	return slices.Contains(roles, r) && slices.Index(roles, r) >= slices.Index(roles, needed)
 }
 
-// Caller is who asks the REST API.
+// Caller is an authenticated user of the REST API.
 type Caller struct {
 	Name string `json:"name"`
 	Role Role   `json:"role"`
-	Team string `json:"team,omitempty"` // sees and changes only clusters of this team; "": of all
+	Team string `json:"team,omitempty"` // restricts access to this team's clusters; empty means all teams
 }
 
-// Token lets whoever has its text ask the REST API. Only a hash of the text is kept.
+// Token is a bearer token of the REST API. Only a hash of its secret is stored.
 type Token struct {
 	Caller
-	Hash    []byte    `json:"hash"` // SHA-256 of the text, which is too random to be guessed from it
+	Hash    []byte    `json:"hash"` // SHA-256 of the secret, which is random and needs no salt
 	Created time.Time `json:"created"`
-	Expires time.Time `json:"expires"` // by the clock of the daemon that is asked
+	Expires time.Time `json:"expires"` // compared with the wall clock of the daemon serving the request
 }
 
-// AuditEntry is an entry of the audit log: what somebody asked of the REST API, and what became of it. It has no secrets.
+// AuditEntry records one REST API request and its outcome. It never contains secrets.
 type AuditEntry struct {
-	Index   uint64    `json:"index"` // of the store when it was written; unique together with Seq
+	Index   uint64    `json:"index"` // store index of the write; unique together with Seq
 	Seq     int       `json:"seq"`
 	At      time.Time `json:"at"`
 	Caller  Caller    `json:"caller"`
-	From    string    `json:"from"`    // the address that asked
-	Host    string    `json:"host"`    // that was asked
-	Request string    `json:"request"` // method and path
+	From    string    `json:"from"`    // client address
+	Host    string    `json:"host"`    // host that served the request
+	Request string    `json:"request"` // HTTP method and path
 	Cluster string    `json:"cluster,omitempty"`
 	Detail  string    `json:"detail,omitempty"`
 	Outcome string    `json:"outcome"` // done; ordered, when others carry it out; or the code of the error

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Cluster is a declaration: what somebody wants, and what the store gave it (port, revision).
+// Cluster is a user's cluster definition together with the fields that the store assigns.
 type Cluster struct {
 	Name        string            `json:"name"` // unique in the installation
 	Namespace   string            `json:"namespace,omitempty"`
@@ -14,64 +14,66 @@ type Cluster struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 	Spec        ClusterSpec       `json:"spec"`
 
-	Port     int       `json:"port"`              // of Postgres on every host; given out by the store
-	Revision uint64    `json:"revision"`          // the store index of the last change; for compare-and-set
-	Deleted  *Deletion `json:"deleted,omitempty"` // set: stopped, and removed for good later
+	Port     int       `json:"port"`              // PostgreSQL port on every host; allocated by the store
+	Revision uint64    `json:"revision"`          // store index of the last change, for compare-and-set
+	Deleted  *Deletion `json:"deleted,omitempty"` // non-nil while the cluster is stopped and waits to be purged
 }
 
-// Deletion is a delete that can still be taken back.
+// Deletion marks a deleted cluster that can still be restored with "pgctl undelete".
 type Deletion struct {
 	At   time.Time     `json:"at"`
-	Keep time.Duration `json:"keep"`           // how long the data folders stay
-	Kept time.Duration `json:"kept,omitempty"` // of that, as the servers counted it: wall clocks decide nothing
+	Keep time.Duration `json:"keep"`           // retention period of the data directories
+	Kept time.Duration `json:"kept,omitempty"` // elapsed part of Keep, measured with monotonic clocks
 }
 
-// ClusterSpec is the part of a declaration that users write.
+// ClusterSpec is the desired configuration of a cluster, as read from the spec of its manifest. Its JSON form
+// is also stored beside each data directory, so the keys must remain stable.
 type ClusterSpec struct {
 	Version        int                 `json:"version"`   // PostgreSQL major version
 	Instances      int                 `json:"instances"` // 0 stops the cluster and keeps its data
 	Parameters     map[string]string   `json:"parameters,omitempty"`
-	InitDB         map[string]string   `json:"initdb,omitempty"`         // options of initdb, without dashes
-	HBA            []string            `json:"hba,omitempty"`            // replaces the default pg_hba lines for users
-	AllowedSources []string            `json:"allowedSources,omitempty"` // CIDRs; empty: this machine and the hosts
+	InitDB         map[string]string   `json:"initdb,omitempty"`         // initdb options, without leading dashes
+	HBA            []string            `json:"hba,omitempty"`            // replaces the default pg_hba.conf client rules
+	AllowedSources []string            `json:"allowedSources,omitempty"` // CIDRs; empty allows loopback and pgctl hosts
 	Users          map[string][]string `json:"users,omitempty"`          // role → flags (SUPERUSER, NOLOGIN …)
 	Databases      map[string]string   `json:"databases,omitempty"`      // database → owner
 	VolumeSize     string              `json:"volumeSize,omitempty"`
-	Pool           string              `json:"pool,omitempty"` // of disks, for new instances; empty: the hosts' usual folders
+	Pool           string              `json:"pool,omitempty"` // storage pool of new instances; empty: data_dir
 	Resources      Resources           `json:"resources,omitzero"`
 	Durability     Durability          `json:"durability"`
 	Placement      Placement           `json:"placement"`
-	Tags           map[string]Tags     `json:"tags,omitempty"` // by instance
+	Tags           map[string]Tags     `json:"tags,omitempty"` // keyed by instance name
 	Archive        Archive             `json:"archive"`
 }
 
-// Resources are what each instance may use of its host; 0: as much as it likes.
+// Resources are the cgroup limits of each instance. Zero means unlimited.
 type Resources struct {
-	CPURequest  int64 `json:"cpuRequest,omitempty"`  // thousandths of a processor: its share when there are not enough for all
-	CPULimit    int64 `json:"cpuLimit,omitempty"`    // thousandths of a processor
+	CPURequest  int64 `json:"cpuRequest,omitempty"`  // millicores; sets the CPU weight under contention
+	CPULimit    int64 `json:"cpuLimit,omitempty"`    // millicores
 	MemoryLimit int64 `json:"memoryLimit,omitempty"` // bytes
 }
 
-// Archive says where the write-ahead log is kept outside of the hosts; the zero Archive is none.
+// Archive configures WAL archiving. The zero value disables it.
 type Archive struct {
-	Dir string `json:"folder,omitempty"` // an absolute path, the same on all hosts: a file system that they share
+	Dir string `json:"folder,omitempty"` // absolute path on a file system shared by all hosts
 }
 
-// Durability says what a commit waits for and what automatic failover may risk.
+// Durability configures synchronous replication and the data loss that automatic failover may accept.
 type Durability struct {
 	Mode       Mode  `json:"mode"`
-	SyncNodes  int   `json:"syncNodes,omitempty"`  // standbys a commit waits for; 0: half the instances, rounded down
-	Strict     bool  `json:"strict,omitempty"`     // wait rather than lower the number
-	MaximumLag int64 `json:"maximumLag,omitempty"` // bytes; only in lease mode
+	SyncNodes  int   `json:"syncNodes,omitempty"`  // standbys that must acknowledge a commit; 0 selects the default
+	Strict     bool  `json:"strict,omitempty"`     // block commits instead of lowering SyncNodes when standbys fail
+	MaximumLag int64 `json:"maximumLag,omitempty"` // largest lag of a failover candidate in bytes; lease mode only
 
-	// AcrossDataCenters has commits wait for standbys in other data centers than the leader's.
+	// AcrossDataCenters makes commits wait for standbys outside the primary's data center.
 	AcrossDataCenters bool `json:"acrossDataCenters,omitempty"`
-	// ReadFencing has a leader in quorum mode serve only while it holds a lease: what it answers is never stale.
+	// ReadFencing makes a primary in quorum mode accept clients only while it holds a lease, which prevents
+	// stale reads from an isolated primary.
 	ReadFencing bool `json:"readFencing,omitempty"`
 }
 
-// Acks is how many standbys a commit of a cluster of n instances waits for: half of them, rounded
-// down, so that any minority may fail together with nothing lost and no waiting.
+// Acks returns the number of standbys that must acknowledge a commit in a cluster of n instances. The default
+// is n/2, so that the failure of any minority neither loses nor blocks commits.
 func (d Durability) Acks(n int) int {
 	switch {
 	case d.Mode == Lease || n <= 1:
@@ -82,19 +84,19 @@ func (d Durability) Acks(n int) int {
 	return n / 2
 }
 
-// Placement restricts which hosts may carry instances.
+// Placement restricts the hosts on which instances may run.
 type Placement struct {
 	DataCenters []string          `json:"dataCenters,omitempty"`
 	HostLabels  map[string]string `json:"hostLabels,omitempty"`
 }
 
-// Allows says whether instances may be in a data center.
+// Allows reports whether instances may run in dataCenter.
 func (p Placement) Allows(dataCenter string) bool {
 	return len(p.DataCenters) == 0 || slices.Contains(p.DataCenters, dataCenter)
 }
 
-// Instance is an assignment: one PostgreSQL server of a cluster on a host. Its life names the data
-// directory that belongs there; another life found on the host is kept aside, never used.
+// Instance assigns one PostgreSQL instance of a cluster to a host. Incarnation identifies its data directory;
+// a directory of any other incarnation is moved aside and never used.
 type Instance struct {
 	Name           string       `json:"name"` // CLUSTER-N
 	Cluster        string       `json:"cluster"`
@@ -102,23 +104,23 @@ type Instance struct {
 	Host           string       `json:"host"`
 	Incarnation    Incarnation  `json:"incarnation"`
 	Desired        DesiredState `json:"desired"`
-	Restart        uint64       `json:"restart,omitempty"`        // grows when a restart is ordered
-	PendingRestart RestartMode  `json:"pendingRestart,omitempty"` // a restart that an operator asked for and that is not ordered yet
-	Reinit         bool         `json:"reinit,omitempty"`         // an operator wants it copied anew: rules let go of it first
+	Restart        uint64       `json:"restart,omitempty"`        // incremented to make the agent restart PostgreSQL
+	PendingRestart RestartMode  `json:"pendingRestart,omitempty"` // requested restart that has not begun
+	Reinit         bool         `json:"reinit,omitempty"`         // reinitialize once it has left the sync rule
 	Revision       uint64       `json:"revision"`
 }
 
-// DesiredState is what an assignment asks of an instance.
+// DesiredState is the state to which the agent brings an instance.
 type DesiredState string
 
-// The wanted states.
+// Desired states.
 const (
 	DesiredRunning DesiredState = "running"
-	DesiredStopped DesiredState = "stopped" // numberOfInstances 0, or a deleted cluster: data stays
-	DesiredRemoved DesiredState = "removed" // data is kept beside until the deletion's time is over
+	DesiredStopped DesiredState = "stopped" // scaled to zero or deleted; the data is kept
+	DesiredRemoved DesiredState = "removed" // the data is moved aside until the retention period ends
 )
 
-// Secret is a password of a role, encrypted with a key that only servers hold.
+// Secret is the password of a PostgreSQL role, encrypted with a key that only Raft servers hold.
 type Secret struct {
 	Cluster    string `json:"cluster"`
 	User       string `json:"user"`

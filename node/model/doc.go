@@ -1,6 +1,5 @@
-// Package model is the vocabulary of the product: clusters, hosts, instances, leadership, positions
-// in the write-ahead log, instants, events and errors. It holds nouns only, imports nothing but the
-// standard library, and does no I/O, so that every other package can speak in its terms.
+// Package model defines the types that all parts of pgctl share: clusters, hosts, instances, leadership, WAL
+// positions, events and errors. It imports only the standard library and performs no I/O.
 //
-// docs/DESIGN.md says where everything else lives and who may import whom.
+// docs/glossary.md defines the terms.
 package model

@@ -5,21 +5,21 @@ import (
 	"fmt"
 )
 
-// Code tells machines what went wrong; it decides HTTP status and exit status.
+// Code classifies an error. It determines the HTTP status and the exit status of the CLI.
 type Code string
 
-// The codes. What is not one of them reaches users as CodeInternal.
+// Error codes. An error without a code is reported as CodeInternal.
 const (
-	CodeInvalid      Code = "invalid"      // the request is wrong; repeating it cannot help
-	CodeNotFound     Code = "not_found"    // no such cluster, instance, host, user …
-	CodeConflict     Code = "conflict"     // the state is not the one the request assumed
-	CodeUnavailable  Code = "unavailable"  // nobody can do it now (no leader, no quorum); try again
-	CodeUnauthorized Code = "unauthorized" // who asks is unknown, or may not
-	CodeRefused      Code = "refused"      // possible, but it would endanger data; the hint says what would allow it
-	CodeInternal     Code = "internal"     // our fault
+	CodeInvalid      Code = "invalid"      // the request is malformed; a retry cannot succeed
+	CodeNotFound     Code = "not_found"    // the named object does not exist
+	CodeConflict     Code = "conflict"     // the state differs from what the request expected
+	CodeUnavailable  Code = "unavailable"  // temporary failure, such as a lost Raft quorum; retry
+	CodeUnauthorized Code = "unauthorized" // the caller is unauthenticated or lacks permission
+	CodeRefused      Code = "refused"      // the request would endanger data; see the hint
+	CodeInternal     Code = "internal"     // unexpected failure
 )
 
-// Error is what users see: which field, what is wrong with it, what to do about it.
+// Error is an error for users. Field optionally names the offending input, and Hint suggests a fix.
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
@@ -27,7 +27,7 @@ type Error struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
-// Error is the message with its field in front and the hint behind.
+// Error formats e as "field: message (hint)".
 func (e *Error) Error() string {
 	text := e.Message
 	if e.Field != "" {
@@ -39,21 +39,22 @@ func (e *Error) Error() string {
 	return text
 }
 
-// Errorf makes an Error of a code.
+// Errorf returns an Error with the given code and a formatted message.
 func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// At names the field that is wrong.
+// At sets the offending field and returns e.
 func (e *Error) At(field string) *Error { e.Field = field; return e }
 
-// WithHint says what to do.
+// WithHint sets the suggested fix and returns e.
 func (e *Error) WithHint(format string, args ...any) *Error {
 	e.Hint = fmt.Sprintf(format, args...)
 	return e
 }
 
-// CodeOf is the code of the first Error in the chain; CodeInternal for other errors, "" for nil.
+// CodeOf returns the code of the first Error in err's chain, CodeInternal if there is none, and "" if err is
+// nil.
 func CodeOf(err error) Code {
 	if err == nil {
 		return ""
@@ -64,7 +65,7 @@ func CodeOf(err error) Code {
 	return CodeInternal
 }
 
-// InFile says in which file an error is.
+// InFile prefixes the message of the first Error in err's chain with path. It returns err.
 func InFile(path string, err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		e.Message = path + ": " + e.Message
@@ -72,12 +73,12 @@ func InFile(path string, err error) error {
 	return err
 }
 
-// Invalid is an error about a key.
+// Invalid returns a CodeInvalid error about the field or configuration key named key.
 func Invalid(key, format string, args ...any) *Error {
 	return Errorf(CodeInvalid, format, args...).At(key)
 }
 
-// Message is what people see of an error, the hint on a line of its own.
+// Message formats err for a terminal, with the hint on a second, indented line.
 func Message(err error) string {
 	e, ok := errors.AsType[*Error](err)
 	if !ok {

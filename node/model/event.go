@@ -2,20 +2,19 @@ package model
 
 import "time"
 
-// Severity of an event.
+// Severity is the importance of an event.
 type Severity string
 
-// The severities: things that go as they should, things to look at, things that hurt.
+// Severities, from lowest to highest.
 const (
 	SeverityInfo    Severity = "info"
 	SeverityWarning Severity = "warning"
 	SeverityError   Severity = "error"
 )
 
-// Event is one entry of the bounded event log: what happened to whom, and why. The wall clock dates
-// it for people; nothing decides on that.
+// Event is an entry of the bounded event log. At is wall-clock time and is for display only.
 type Event struct {
-	Index    uint64    `json:"index"` // of the store when it was written; unique together with Seq
+	Index    uint64    `json:"index"` // store index of the write; unique together with Seq
 	Seq      int       `json:"seq"`   // order within one index
 	At       time.Time `json:"at"`
 	Severity Severity  `json:"severity"`
@@ -23,6 +22,6 @@ type Event struct {
 	Instance string    `json:"instance,omitempty"`
 	Host     string    `json:"host,omitempty"`
 	Epoch    Epoch     `json:"epoch,omitempty"`
-	Kind     string    `json:"kind"` // short and stable ("leader.failed"), for filters
+	Kind     string    `json:"kind"` // stable identifier for filters, such as "primary.failed"
 	Message  string    `json:"message"`
 }

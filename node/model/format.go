@@ -2,7 +2,7 @@ package model
 
 import "fmt"
 
-// FormatBytes is a number of bytes as people read it.
+// FormatBytes formats n in the largest binary unit, up to GiB, that leaves at least two digits.
 func FormatBytes(n int64) string {
 	switch {
 	case n < 10<<10:

@@ -2,15 +2,15 @@ package model
 
 import "time"
 
-// Instant is a moment of one boot of one host: CLOCK_BOOTTIME, which counts sleep and never jumps,
-// and the boot it belongs to. Instants of two boots or hosts cannot be compared, and Since says so
-// instead of answering nonsense.
+// Instant is a reading of CLOCK_BOOTTIME, which is monotonic and includes suspended time, together with the
+// kernel's boot ID. Instants of different boots or hosts are not comparable.
 type Instant struct {
 	Boot string        `json:"boot"`
 	Up   time.Duration `json:"up"`
 }
 
-// Since is the time from earlier to i; false when the two are not of one boot, or earlier is later.
+// Since returns the time elapsed from earlier to i. The result is false if the two belong to different boots
+// or earlier is after i.
 func (i Instant) Since(earlier Instant) (time.Duration, bool) {
 	if i.Boot != earlier.Boot || i.Boot == "" || i.Up < earlier.Up {
 		return 0, false
@@ -18,5 +18,5 @@ func (i Instant) Since(earlier Instant) (time.Duration, bool) {
 	return i.Up - earlier.Up, true
 }
 
-// Add moves an instant within its boot.
+// Add returns i+d in the same boot.
 func (i Instant) Add(d time.Duration) Instant { return Instant{Boot: i.Boot, Up: i.Up + d} }

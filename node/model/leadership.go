@@ -9,30 +9,31 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// Incarnation is one life of one data directory: 8 characters (a–z, 0–9), drawn when the directory is made.
-// Rules, pledges and orders name lives, so that a re-created instance never passes for its former self.
+// Incarnation identifies one data directory from its creation to its removal. It consists of 8 random
+// characters (a–z, 0–9). Sync rules and promises refer to incarnations, so a reinitialized instance is never
+// credited with commits that its previous data directory acknowledged.
 type Incarnation string
 
 var incarnationPattern = regexp.MustCompile(`^[a-z0-9]{8}$`)
 
-// Valid says whether it has the form of a life.
-func (l Incarnation) Valid() bool { return incarnationPattern.MatchString(string(l)) }
+// Valid reports whether the incarnation is well formed.
+func (i Incarnation) Valid() bool { return incarnationPattern.MatchString(string(i)) }
 
-// MemberName is the application_name under which a standby streams. It carries the epoch because the
-// name is a statement: histories were compared with that epoch's leader.
-func (l Incarnation) MemberName(e Epoch) string {
+// MemberName returns the application_name with which a standby streams in epoch e: "pgctl.INCARNATION@EPOCH".
+// A standby uses it only after comparing its timeline history with that epoch's primary.
+func (i Incarnation) MemberName(e Epoch) string {
 	if planted.NameWithoutEpoch.On() {
 		e = 0
 	}
-	return "pgctl." + string(l) + "@" + strconv.FormatUint(uint64(e), 10)
+	return "pgctl." + string(i) + "@" + strconv.FormatUint(uint64(e), 10)
 }
 
-// Slot is the name of the life's physical replication slot on every other instance.
-func (l Incarnation) Slot() string { return "pgctl_" + string(l) }
+// Slot returns the name of the physical replication slot that the other instances keep for the incarnation.
+func (i Incarnation) Slot() string { return "pgctl_" + string(i) }
 
 var memberPattern = regexp.MustCompile(`^pgctl\.([a-z0-9]{8})@([0-9]{1,19})$`)
 
-// ParseMemberName is the reverse of MemberName; false for names that are not ours.
+// ParseMemberName is the inverse of MemberName. The result is false for any other application_name.
 func ParseMemberName(name string) (Incarnation, Epoch, bool) {
 	m := memberPattern.FindStringSubmatch(name)
 	if m == nil {
@@ -42,133 +43,139 @@ func ParseMemberName(name string) (Incarnation, Epoch, bool) {
 	return Incarnation(m[1]), Epoch(e), err == nil
 }
 
-// Epoch is one attempt at leadership. It grows by one and is committed before anybody acts on it.
+// Epoch numbers the attempts to establish a primary, like a term in Raft. A new epoch is committed to the
+// store before any host acts on it.
 type Epoch uint64
 
-// Mode is what protects a cluster.
+// Mode is the mechanism that fences a former primary.
 type Mode string
 
-// The modes.
+// Fencing modes.
 const (
-	Quorum Mode = "quorum" // the commit rule: nobody acknowledges what a later leader could lack
-	Lease  Mode = "lease"  // time: commits wait for nobody, the leader must renew
+	Quorum Mode = "quorum" // synchronous replication: a former primary cannot collect enough acknowledgements
+	Lease  Mode = "lease"  // asynchronous replication: a primary stops when its lease expires
 )
 
-// Phase of a leadership.
+// Phase is the state of a cluster in the failover protocol.
 type Phase string
 
-// The phases, as in docs/failover.md.
+// Phases, as described in docs/protocol.md.
 const (
-	Bootstrapping Phase = "bootstrapping" // the first leader's directory is being made
-	Steady        Phase = "steady"        // the leader may acknowledge commits
-	Recruiting    Phase = "recruiting"    // standbys pledge, so that the old leader cannot commit any more
-	Promoting     Phase = "promoting"     // the chosen one is promoted, closed
-	Unknown       Phase = "unknown"       // the store may be behind (recovery, restore): nothing automatic
+	Bootstrapping Phase = "bootstrapping" // the first primary is running initdb
+	Steady        Phase = "steady"        // the primary may acknowledge commits
+	Recruiting    Phase = "recruiting"    // standbys promise not to acknowledge the former primary
+	Promoting     Phase = "promoting"     // the chosen standby is being promoted and is closed to clients
+	Unknown       Phase = "unknown"       // the store was restored and may be stale; no automatic failover
 )
 
-// SyncRule is what a commit waits for: Acks of Standbys. Lost are lives that may have acknowledged under
-// it and exist no more. Acks ≤ |Standbys| + |Lost|; as asked for, Acks ≤ |Standbys|, and 0 only
-// without standbys.
+// SyncRule is the condition for acknowledging a commit: any Acks of Standbys must have flushed it. It
+// corresponds to synchronous_standby_names on Primary. Lost lists the incarnations that may have acknowledged
+// commits under the rule and whose data no longer exists.
+//
+// Acks ≤ len(Standbys)+len(Lost) always holds. A newly requested rule has Acks ≤ len(Standbys), and Acks is 0
+// only if there are no standbys.
 type SyncRule struct {
 	Primary  Incarnation   `json:"primary"`
 	Standbys []Incarnation `json:"standbys,omitempty"` // sorted
 	Acks     int           `json:"acks"`
 	Lost     []Incarnation `json:"lost,omitempty"` // sorted
-	Version  uint64        `json:"version"`        // grows with every request and every loss
+	Version  uint64        `json:"version"`        // incremented by every requested change and every loss
 }
 
-// HasStandby says whether life is among the standbys.
+// HasStandby reports whether incarnation is in Standbys.
 func (r SyncRule) HasStandby(incarnation Incarnation) bool {
 	return slices.Contains(r.Standbys, incarnation)
 }
 
-// Switchover is a switchover under way. Within is counted anew by every new Raft leader.
+// Switchover is an operator-requested change of primary that is in progress. A new Raft leader restarts its
+// timeout.
 type Switchover struct {
 	From      Incarnation   `json:"from"`
-	To        Incarnation   `json:"to,omitempty"`       // none: whoever is best
-	Timeout   time.Duration `json:"timeout"`            // 0 for a failover by hand: From is not waited for
-	StoppedAt Position      `json:"stoppedAt"`          // the end of From's log, once it has reported it
-	Prepared  bool          `json:"prepared,omitempty"` // From is to stop: To is ready to take over
-	Released  bool          `json:"released,omitempty"` // To cannot simply take over: the members pledge, as in any election
-	Lossy     bool          `json:"lossy,omitempty"`    // an operator accepted the loss of acknowledged commits
+	To        Incarnation   `json:"to,omitempty"`       // empty selects the best candidate
+	Timeout   time.Duration `json:"timeout"`            // time for From to stop; 0 for a manual failover
+	StoppedAt Position      `json:"stoppedAt"`          // end of From's WAL, once reported
+	Prepared  bool          `json:"prepared,omitempty"` // To is ready, so From may stop
+	Released  bool          `json:"released,omitempty"` // To cannot take over directly; a normal election follows
+	Lossy     bool          `json:"lossy,omitempty"`    // the operator accepted the loss of acknowledged commits
 }
 
-// CatchUp has a recruit stream what it lacks from another one, which has it and may not lead.
+// CatchUp makes the recruit Incarnation stream missing WAL from the recruit From, which is ahead but is not
+// eligible for promotion.
 type CatchUp struct {
 	Incarnation Incarnation `json:"incarnation"`
 	From        Incarnation `json:"from"`
-	Abandoned   bool        `json:"abandoned,omitempty"` // nothing came of it: the recruit pledges again
+	Abandoned   bool        `json:"abandoned,omitempty"` // the catch-up failed; the recruit renews its promise
 }
 
-// TimelineState is what became of a timeline number.
+// TimelineState is the outcome of the promotion that created a timeline.
 type TimelineState string
 
-// The states of a timeline number.
+// Timeline states.
 const (
-	TimelineAllocated TimelineState = "given"   // ordered; nothing on it was acknowledged
-	TimelineSteady    TimelineState = "steady"  // its leader became steady
-	TimelineFailed    TimelineState = "failed"  // its promotion did not become steady
-	TimelineForeign   TimelineState = "foreign" // somebody promoted by hand
+	TimelineAllocated TimelineState = "given"   // promotion in progress; no commit acknowledged yet
+	TimelineSteady    TimelineState = "steady"  // the primary reached the Steady phase
+	TimelineFailed    TimelineState = "failed"  // the promotion was abandoned
+	TimelineForeign   TimelineState = "foreign" // created by a promotion outside pgctl
 )
 
-// TimelineRecord is one entry of a cluster's history: written when the number is given out, completed
-// when its leader is steady.
+// TimelineRecord is an entry of a cluster's failover history. It is created when the timeline ID is allocated
+// and completed when the primary reaches the Steady phase.
 type TimelineRecord struct {
 	Timeline  Timeline          `json:"timeline"`
 	Epoch     Epoch             `json:"epoch"`
 	Primary   Incarnation       `json:"primary"`
 	Parent    Timeline          `json:"parent,omitempty"`
-	Switch    LSN               `json:"switch,omitempty"` // where it left its parent; 0 until steady
+	Switch    LSN               `json:"switch,omitempty"` // switch point on Parent; 0 until steady
 	State     TimelineState     `json:"state"`
 	Reason    string            `json:"reason"`
-	At        time.Time         `json:"at"`        // when the number was given out
-	Durations FailoverDurations `json:"durations"` // until its leader served
+	At        time.Time         `json:"at"` // time of allocation
+	Durations FailoverDurations `json:"durations"`
 }
 
-// ReasonDataLossAccepted begins TimelineRecord.Why where an operator had somebody lead although others may have acknowledged more: what those
-// have is kept as it is.
+// ReasonDataLossAccepted is the prefix of TimelineRecord.Reason after a failover with --allow-data-loss.
+// Instances that may hold later commits keep their data instead of being rewound.
 const ReasonDataLossAccepted = "an operator accepted a loss"
 
-// FailoverDurations says where the time of a change of leadership went, as the observer counts it: all zero while it is
-// under way, Opened when the leader served.
+// FailoverDurations breaks down the duration of a change of primary, as measured by the Raft leader. It is
+// zero while the change is in progress.
 type FailoverDurations struct {
-	Detection time.Duration `json:"detection,omitempty"` // from the last sign of the old leader to the election
-	Election  time.Duration `json:"election,omitempty"`  // until one was chosen
-	Promotion time.Duration `json:"promotion,omitempty"` // until it was proven to have followers
-	Opening   time.Duration `json:"opening,omitempty"`   // until it let clients in
+	Detection time.Duration `json:"detection,omitempty"` // last sign of the former primary to start of election
+	Election  time.Duration `json:"election,omitempty"`  // until a candidate was chosen
+	Promotion time.Duration `json:"promotion,omitempty"` // until it was promoted and had enough standbys
+	Opening   time.Duration `json:"opening,omitempty"`   // until it accepted clients
 }
 
-// Total is all of it.
+// Total returns the sum of all stages.
 func (t FailoverDurations) Total() time.Duration {
 	return t.Detection + t.Election + t.Promotion + t.Opening
 }
 
-// Leadership is the replicated state of one cluster's leadership. Everybody's orders are a pure
-// function of it and of what they are themselves.
+// Leadership is a cluster's leader lock and the replicated state of its failover protocol. Each agent derives
+// its actions from this record and its local state alone.
 type Leadership struct {
 	Cluster       string           `json:"cluster"`
 	Mode          Mode             `json:"mode"`
-	NextMode      Mode             `json:"nextMode,omitempty"`    // a change under way: a leader that is to lead by a lease gets one first
-	ReadFencing   bool             `json:"readFencing,omitempty"` // reads are tied to a lease, whatever the mode
-	Paused        bool             `json:"paused,omitempty"`      // no automatic change of leadership
+	NextMode      Mode             `json:"nextMode,omitempty"`    // target of a mode change in progress
+	ReadFencing   bool             `json:"readFencing,omitempty"` // the primary needs a lease in either mode
+	Paused        bool             `json:"paused,omitempty"`      // automatic failover is disabled
 	Epoch         Epoch            `json:"epoch"`
 	Phase         Phase            `json:"phase"`
-	Primary       Incarnation      `json:"primary,omitempty"`     // who may lead in this epoch; none while recruiting
-	SteadyEpoch   Epoch            `json:"steadyEpoch,omitempty"` // the epoch that Rule is of: the last steady one
-	Serving       bool             `json:"serving,omitempty"`     // clients were let in once; a new cluster first gathers its members
+	Primary       Incarnation      `json:"primary,omitempty"`     // holder of the lock; empty while recruiting
+	SteadyEpoch   Epoch            `json:"steadyEpoch,omitempty"` // last steady epoch, to which Rule belongs
+	Serving       bool             `json:"serving,omitempty"`     // the cluster has accepted clients at least once
 	Rule          SyncRule         `json:"rule"`
-	NextRule      *SyncRule        `json:"nextRule,omitempty"` // a change under way
-	Joint         *SyncRule        `json:"joint,omitempty"`    // of Rule and every NextRule since Rule was confirmed
+	NextRule      *SyncRule        `json:"nextRule,omitempty"` // requested, but not yet confirmed by the primary
+	Joint         *SyncRule        `json:"joint,omitempty"`    // covers Rule and every NextRule requested since
 	Switchover    *Switchover      `json:"switchover,omitempty"`
 	CatchUp       *CatchUp         `json:"catchUp,omitempty"` // only while recruiting
 	Scheduled     *ScheduledTask   `json:"scheduled,omitempty"`
-	DetectionTime time.Duration    `json:"detectionTime,omitempty"` // how long the last leader's failure took to be noticed
+	DetectionTime time.Duration    `json:"detectionTime,omitempty"` // time taken to detect the last failure
 	History       []TimelineRecord `json:"history,omitempty"`       // oldest first
 	SystemID      string           `json:"systemID,omitempty"`
-	Revision      uint64           `json:"revision"` // the store index of the last change
+	Revision      uint64           `json:"revision"` // store index of the last change
 }
 
-// EffectiveRule is the rule that the leader's names follow: the one asked for last.
+// EffectiveRule returns the rule that the primary must configure: NextRule if there is one, otherwise Rule.
 func (l *Leadership) EffectiveRule() SyncRule {
 	if l.NextRule != nil {
 		return *l.NextRule
@@ -176,13 +183,14 @@ func (l *Leadership) EffectiveRule() SyncRule {
 	return l.Rule
 }
 
-// RequiresLease says whether a leader may let clients in only while it holds a lease.
+// RequiresLease reports whether the primary may accept clients only while it holds a lease.
 func (l *Leadership) RequiresLease() bool { return l.Mode == Lease || l.ReadFencing }
 
-// UsesLease says whether a leader is to hold a lease: also before a cluster changes to lease mode.
+// UsesLease reports whether the primary is granted leases. That begins before a change to lease mode
+// completes.
 func (l *Leadership) UsesLease() bool { return l.RequiresLease() || l.NextMode == Lease }
 
-// Record finds a timeline in the history.
+// Record returns the history entry of timeline t.
 func (l *Leadership) Record(t Timeline) (TimelineRecord, bool) {
 	for _, r := range l.History {
 		if r.Timeline == t {
@@ -192,8 +200,8 @@ func (l *Leadership) Record(t Timeline) (TimelineRecord, bool) {
 	return TimelineRecord{}, false
 }
 
-// Chosen returns the life that was chosen to lead since the last steady epoch, if any: from then on
-// the rule's old leader may not simply resume.
+// Chosen returns the incarnation most recently chosen for promotion since the last steady epoch. Once there
+// is one, the former primary may no longer resume.
 func (l *Leadership) Chosen() (Incarnation, bool) {
 	for _, r := range slices.Backward(l.History) {
 		if r.Epoch > l.SteadyEpoch && r.State != TimelineForeign && !planted.ResumedAfterChoice.On() {

@@ -9,28 +9,27 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// LSN is a byte position in the write-ahead log. Zero is "unknown", never a real position: the first
-// segment of every PostgreSQL log begins above it.
+// LSN is a byte position in the WAL. Zero means unknown, like PostgreSQL's InvalidXLogRecPtr.
 type LSN uint64
 
-// ParseLSN reads PostgreSQL's notation, two hexadecimal halves ("16/B374D848").
+// ParseLSN parses the text form of pg_lsn, such as "16/B374D848". Errors have CodeInvalid.
 func ParseLSN(s string) (LSN, error) {
 	high, low, ok := strings.Cut(s, "/")
 	h, err1 := strconv.ParseUint(high, 16, 32)
 	l, err2 := strconv.ParseUint(low, 16, 32)
 	if !ok || err1 != nil || err2 != nil {
-		return 0, Errorf(CodeInvalid, "%q is not a position in the write-ahead log such as 16/B374D848", s)
+		return 0, Errorf(CodeInvalid, "invalid LSN %q: expected a value such as 16/B374D848", s)
 	}
 	return LSN(h<<32 | l), nil
 }
 
-// String is PostgreSQL's notation.
+// String returns the text form of pg_lsn.
 func (l LSN) String() string { return fmt.Sprintf("%X/%X", uint32(l>>32), uint32(l)) }
 
-// MarshalText lets positions stand readable in JSON.
+// MarshalText implements encoding.TextMarshaler.
 func (l LSN) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (l *LSN) UnmarshalText(text []byte) error {
 	parsed, err := ParseLSN(string(text))
 	if err == nil {
@@ -39,20 +38,21 @@ func (l *LSN) UnmarshalText(text []byte) error {
 	return err
 }
 
-// Timeline is PostgreSQL's timeline number; 0 is "unknown". Numbers beyond the first are given out by
-// the store, so that one number never names two histories.
+// Timeline is a PostgreSQL timeline ID; zero means unknown. The store allocates all IDs after the first, so
+// that two promotions never use the same one.
 type Timeline uint32
 
-// Position orders the ends of logs: by timeline first, then by LSN. The zero Position is unknown.
+// Position is a point in a cluster's WAL. Positions are ordered by timeline, then by LSN. The zero value
+// means unknown.
 type Position struct {
 	Timeline Timeline `json:"timeline,omitempty"`
 	LSN      LSN      `json:"lsn"`
 }
 
-// Known says whether the position was really read from data.
+// Known reports whether both the timeline and the LSN are set.
 func (p Position) Known() bool { return p.Timeline != 0 && p.LSN != 0 }
 
-// Compare is negative, zero or positive as p lies before, at or after q.
+// Compare returns -1, 0 or +1 if p is before, equal to or after q.
 func (p Position) Compare(q Position) int {
 	if planted.OrderByPosition.On() {
 		p.Timeline = q.Timeline
@@ -70,7 +70,7 @@ func (p Position) Compare(q Position) int {
 	return 0
 }
 
-// String shows timeline and LSN ("3@16/B374D848").
+// String formats p as "3@16/B374D848", or as "unknown".
 func (p Position) String() string {
 	if !p.Known() {
 		return "unknown"
@@ -78,17 +78,18 @@ func (p Position) String() string {
 	return fmt.Sprintf("%d@%s", p.Timeline, p.LSN)
 }
 
-// TimelineSwitch is one line of a PostgreSQL timeline history: Timeline ended at End, where the next began.
+// TimelineSwitch is one line of a timeline history file: Timeline ended at End, where its child began.
 type TimelineSwitch struct {
 	Timeline Timeline `json:"timeline"`
 	End      LSN      `json:"end"`
 }
 
-// TimelineHistory is the ancestry of an instance's data, oldest first, without its own timeline: what the
-// history file of its timeline says.
+// TimelineHistory is the content of a timeline history file: the ancestors of a timeline, oldest first.
 type TimelineHistory []TimelineSwitch
 
-// ParseHistory reads a timeline history file of PostgreSQL. Its errors do not quote what may be another file.
+// ParseHistory parses a timeline history file, whose format is defined in PostgreSQL's
+// src/backend/access/transam/timeline.c. Errors never quote the input, which could be the target of a
+// symbolic link that the daemon followed as root.
 func ParseHistory(text string) (TimelineHistory, error) {
 	var h TimelineHistory
 	for line := range strings.Lines(text) {
@@ -97,25 +98,25 @@ func ParseHistory(text string) (TimelineHistory, error) {
 			continue
 		}
 		if len(f) < 2 {
-			return nil, errors.New("a line of a timeline history has no position")
+			return nil, errors.New("invalid timeline history: missing switch point")
 		}
 		t, err := strconv.ParseUint(f[0], 10, 32)
 		if err != nil {
-			return nil, errors.New("a line of a timeline history cannot be read")
+			return nil, errors.New("invalid timeline history: malformed timeline ID")
 		}
 		end, err := ParseLSN(f[1])
 		if err != nil {
-			return nil, errors.New("a line of a timeline history cannot be read")
+			return nil, errors.New("invalid timeline history: malformed switch point")
 		}
 		if p := h.Parent(); Timeline(t) <= p.Timeline {
-			return nil, errors.New("the timelines of a history do not grow")
+			return nil, errors.New("invalid timeline history: timeline IDs are not increasing")
 		}
 		h = append(h, TimelineSwitch{Timeline: Timeline(t), End: end})
 	}
 	return h, nil
 }
 
-// EndOf returns where the ancestry left a timeline, and whether it ever was on it.
+// EndOf returns the switch point of timeline t and whether t is an ancestor.
 func (h TimelineHistory) EndOf(t Timeline) (LSN, bool) {
 	for _, s := range h {
 		if s.Timeline == t {
@@ -125,7 +126,7 @@ func (h TimelineHistory) EndOf(t Timeline) (LSN, bool) {
 	return 0, false
 }
 
-// Parent returns the timeline the data came from and where it left it; zero for a first timeline.
+// Parent returns the last entry, or the zero value if the history is empty.
 func (h TimelineHistory) Parent() TimelineSwitch {
 	if len(h) == 0 {
 		return TimelineSwitch{}

@@ -2,9 +2,8 @@ package model
 
 import "strings"
 
-// Nearest is the candidate that name was probably meant to be, or "" when none is near: at most a third
-// of its letters may be wrong. A transposition of neighbours is one mistake, the case none. Names longer
-// than 64 bytes, which nobody could have meant to type, are not compared.
+// Nearest returns the candidate most similar to name, for "did you mean" hints. It ignores case. It returns
+// "" if name is longer than 64 bytes or every candidate differs in more than a third of its characters.
 func Nearest(name string, candidates []string) string {
 	best, distance := "", max(1, len(name)/3)+1
 	if len(name) > 64 {
@@ -18,7 +17,7 @@ func Nearest(name string, candidates []string) string {
 	return best
 }
 
-// editDistance is the number of insertions, deletions, substitutions and transpositions from a to b.
+// editDistance returns the optimal string alignment distance (restricted Damerau-Levenshtein) of a and b.
 func editDistance(a, b string) int {
 	rows := make([][]int, len(a)+1)
 	for i := range rows {

@@ -2,30 +2,30 @@ package model
 
 import "time"
 
-// ScheduledTask is an order that waits for its time. Whoever decides then submits it, nothing more: it can be
-// refused as one that is given by hand.
+// ScheduledTask is a switchover or restart that the Raft leader requests at the time At. It is validated
+// then, and can be refused like a request from an operator.
 type ScheduledTask struct {
 	Task    Task        `json:"task"`
-	To      Incarnation `json:"to,omitempty"` // of a switchover; none: whoever is best
+	To      Incarnation `json:"to,omitempty"` // switchover target; empty selects the best candidate
 	Rolling bool        `json:"rolling,omitempty"`
 	Pending bool        `json:"pending,omitempty"`
 	At      time.Time   `json:"at"`
 }
 
-// Task is what can be scheduled.
+// Task is the kind of a ScheduledTask.
 type Task string
 
-// The tasks.
+// Tasks that can be scheduled.
 const (
 	TaskSwitchover Task = "switchover"
 	TaskRestart    Task = "restart"
 )
 
-// RestartMode says how a restart that was ordered is to be carried out.
+// RestartMode determines how a primary is restarted.
 type RestartMode string
 
-// The kinds of a restart.
+// Restart modes.
 const (
-	RestartInPlace RestartMode = "in place" // where it is, also if it leads
-	RestartRolling RestartMode = "rolling"  // if it leads, it hands over first
+	RestartInPlace RestartMode = "in place" // restart without a switchover
+	RestartRolling RestartMode = "rolling"  // switch over first
 )

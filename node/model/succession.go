@@ -6,31 +6,31 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// invalidLeadership refuses a leadership that no decision may lead to.
+// invalidLeadership returns a CodeRefused error about a field of l.
 func invalidLeadership(l *Leadership, field, format string, args ...any) *Error {
 	e := Errorf(CodeRefused, format, args...).At(field)
 	e.Message = "leadership of " + l.Cluster + ": " + e.Message
 	return e
 }
 
-// Check refuses, with CodeRefused, a leadership that is wrong in itself.
+// Check returns a CodeRefused error if l is inconsistent.
 func (l *Leadership) Check() error {
 	phases := []Phase{Bootstrapping, Steady, Recruiting, Promoting, Unknown}
 	switch {
 	case l.Mode != Quorum && l.Mode != Lease:
-		return invalidLeadership(l, "mode", "%.20q is no mode", l.Mode)
+		return invalidLeadership(l, "mode", "unknown mode %.20q", l.Mode)
 	case !slices.Contains(phases, l.Phase):
-		return invalidLeadership(l, "phase", "%.20q is no phase", l.Phase)
+		return invalidLeadership(l, "phase", "unknown phase %.20q", l.Phase)
 	case l.Epoch == 0:
-		return invalidLeadership(l, "epoch", "epochs begin at 1")
+		return invalidLeadership(l, "epoch", "must be at least 1")
 	case l.SteadyEpoch > l.Epoch:
-		return invalidLeadership(l, "steadyEpoch", "%d is beyond epoch %d", l.SteadyEpoch, l.Epoch)
+		return invalidLeadership(l, "steadyEpoch", "%d is greater than epoch %d", l.SteadyEpoch, l.Epoch)
 	case l.Primary == "" && (l.Phase == Steady || l.Phase == Promoting):
-		return invalidLeadership(l, "primary", "phase %s needs one", l.Phase)
+		return invalidLeadership(l, "primary", "required in phase %s", l.Phase)
 	case l.Primary != "" && l.Phase == Recruiting:
-		return invalidLeadership(l, "primary", "nobody leads while recruiting")
+		return invalidLeadership(l, "primary", "must be empty while recruiting")
 	case l.CatchUp != nil && (l.Phase != Recruiting || l.CatchUp.Incarnation == l.CatchUp.From):
-		return invalidLeadership(l, "catchUp", "nobody catches up in phase %s, or with itself", l.Phase)
+		return invalidLeadership(l, "catchUp", "requires phase recruiting (is %s) and two different instances", l.Phase)
 	}
 	for i, r := range []*SyncRule{&l.Rule, l.NextRule, l.Joint} {
 		if r == nil {
@@ -43,31 +43,31 @@ func (l *Leadership) Check() error {
 	for i, r := range l.History {
 		twice := slices.ContainsFunc(l.History[:i], func(o TimelineRecord) bool { return o.Timeline == r.Timeline })
 		if r.Timeline == 0 || twice && !planted.TimelineByPostgres.On() {
-			return invalidLeadership(l, "history", "timeline %d stands there twice, or is none", r.Timeline)
+			return invalidLeadership(l, "history", "timeline %d is invalid or listed twice", r.Timeline)
 		}
 	}
 	return nil
 }
 
-// checkRule refuses numbers of acknowledgements that nobody could give, and lives that count twice.
-// A joint rule asks for the smaller number of two, so it may ask for none of many.
+// checkRule rejects unsatisfiable rules and duplicate members. A joint rule takes the smaller Acks of two
+// rules, so it may have standbys and still require no acknowledgement.
 func (l *Leadership) checkRule(field string, r *SyncRule) error {
 	incarnations := slices.Concat([]Incarnation{r.Primary}, r.Standbys)
 	slices.Sort(incarnations)
 	switch {
 	case r.Acks < 0 || r.Acks > len(r.Standbys)+len(r.Lost):
-		return invalidLeadership(l, field, "%d acknowledgements of %d standbys and %d lost ones", r.Acks, len(r.Standbys), len(r.Lost))
+		return invalidLeadership(l, field, "cannot require %d acknowledgements from %d standbys and %d lost standbys", r.Acks, len(r.Standbys), len(r.Lost))
 	case r.Acks == 0 && len(r.Standbys) > 0 && field != "joint":
-		return invalidLeadership(l, field, "no acknowledgement of %d standbys", len(r.Standbys))
+		return invalidLeadership(l, field, "lists %d standbys but requires no acknowledgement", len(r.Standbys))
 	case len(slices.Compact(incarnations)) != len(r.Standbys)+1 && field != "joint":
-		return invalidLeadership(l, field, "a life is there twice")
+		return invalidLeadership(l, field, "an incarnation is listed twice")
 	case slices.ContainsFunc(r.Standbys, func(s Incarnation) bool { return slices.Contains(r.Lost, s) }):
-		return invalidLeadership(l, field, "a standby is lost")
+		return invalidLeadership(l, field, "a standby is also listed as lost")
 	}
 	return nil
 }
 
-// CheckSuccessor refuses, with CodeRefused, a next leadership that cannot follow l.
+// CheckSuccessor returns a CodeRefused error if next is not a valid transition from l.
 func (l *Leadership) CheckSuccessor(next *Leadership) error {
 	unknown := l.Phase == Unknown || next.Phase == Unknown
 	switch {
@@ -99,7 +99,7 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 	}
 	for _, r := range l.History {
 		if r.Timeline > highest {
-			return invalidLeadership(next, "history", "timeline %d is missing and could be given twice", r.Timeline)
+			return invalidLeadership(next, "history", "timeline %d is missing and could be allocated twice", r.Timeline)
 		}
 	}
 	return nil

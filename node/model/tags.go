@@ -2,10 +2,11 @@ package model
 
 import "time"
 
-// AsyncOnly says whether the instance is one for which no commit waits: it would delay, or acknowledges nothing.
+// AsyncOnly reports whether the instance is excluded from synchronous replication because it is tagged
+// noSync, delayed or cascaded.
 func (t Tags) AsyncOnly() bool { return t.NoSync || t.Delay > 0 || t.From != "" }
 
-// Acks is how many standbys a commit should wait for, wherever they are.
+// Acks returns the number of standbys that must acknowledge a commit. AsyncOnly instances are not counted.
 func (s *ClusterSpec) Acks() int {
 	n := s.Instances
 	for _, t := range s.Tags {
@@ -16,13 +17,13 @@ func (s *ClusterSpec) Acks() int {
 	return s.Durability.Acks(n)
 }
 
-// Tags are what a declaration says of one instance. The zero value says nothing.
+// Tags are per-instance options, modeled on Patroni's tags.
 type Tags struct {
-	NoFailover    bool          `json:"noFailover,omitempty"`    // it never leads
-	Priority      int           `json:"priority,omitempty"`      // among equals the highest leads
-	NoSync        bool          `json:"noSync,omitempty"`        // no commit waits for it
-	NoLoadBalance bool          `json:"noLoadBalance,omitempty"` // reads are not sent to it
-	CloneFrom     bool          `json:"cloneFrom,omitempty"`     // new instances are copied from it, if it is well
-	From          string        `json:"from,omitempty"`          // the instance that it follows instead of the leader
-	Delay         time.Duration `json:"delay,omitempty"`         // by which it replays later
+	NoFailover    bool          `json:"noFailover,omitempty"`    // never promote this instance
+	Priority      int           `json:"priority,omitempty"`      // among equal candidates the highest is promoted
+	NoSync        bool          `json:"noSync,omitempty"`        // never use as a synchronous standby
+	NoLoadBalance bool          `json:"noLoadBalance,omitempty"` // omit from the read-only endpoints
+	CloneFrom     bool          `json:"cloneFrom,omitempty"`     // preferred source of base backups while healthy
+	From          string        `json:"from,omitempty"`          // upstream instance for cascading replication
+	Delay         time.Duration `json:"delay,omitempty"`         // recovery_min_apply_delay
 }
