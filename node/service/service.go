@@ -1,0 +1,98 @@
+// Package service supervises the daemon's background tasks.
+//
+// A feature that works in the background exports a Run method and is added to the list of services in package daemon.
+// Wrapping it in [WhileLeader] makes it a controller that runs only on the Raft leader.
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+)
+
+// The delay before a restart doubles from minBackoff to maxBackoff. A run that lasts longer than maxBackoff resets it.
+const (
+	minBackoff = time.Second
+	maxBackoff = time.Minute
+)
+
+// Service is a background task of the daemon.
+type Service struct {
+	// Name identifies the service in the log.
+	Name string
+
+	// Run does the work and must return soon after ctx is canceled. If it returns nil, the service has finished. If
+	// it returns an error or panics, it is called again after a delay, so it must release locks and other resources
+	// with defer. Panics in goroutines that it starts are not recovered.
+	Run func(ctx context.Context) error
+
+	// Critical marks a service that the safety of failover depends on. It is never restarted within the process,
+	// because its state may be inconsistent: an error stops all services and a panic crashes the daemon.
+	Critical bool
+}
+
+// Loop adapts a function that handles its own errors to [Service.Run].
+func Loop(run func(context.Context)) func(context.Context) error {
+	return func(ctx context.Context) error {
+		run(ctx)
+		return nil
+	}
+}
+
+// Run runs the services concurrently and waits until all of them have returned. If a critical service fails, Run
+// cancels the others and returns its error. Errors after ctx is canceled are ignored.
+func Run(ctx context.Context, log *slog.Logger, services ...Service) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	errs := make([]error, len(services))
+	var wg sync.WaitGroup
+	for i, s := range services {
+		wg.Go(func() {
+			if errs[i] = s.supervise(ctx, log); errs[i] != nil {
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// supervise runs s until it finishes or ctx is canceled. It returns an error only for a critical service.
+func (s Service) supervise(ctx context.Context, log *slog.Logger) error {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		started := time.Now()
+		err := s.runOnce(ctx, log)
+		if err == nil || ctx.Err() != nil {
+			return nil
+		}
+		if s.Critical {
+			return fmt.Errorf("service %s failed: %w", s.Name, err)
+		}
+		if time.Since(started) > maxBackoff {
+			backoff = minBackoff
+		}
+		log.Error("service failed; will restart", "service", s.Name, "error", err, "delay", backoff)
+		if clock.Sleep(ctx, backoff) != nil {
+			return nil
+		}
+	}
+}
+
+// runOnce calls s.Run and, unless s is critical, converts a panic to an error.
+func (s Service) runOnce(ctx context.Context, log *slog.Logger) (err error) {
+	if !s.Critical {
+		defer func() {
+			if p := recover(); p != nil {
+				log.Error("service panicked", "service", s.Name, "panic", p, "stack", string(debug.Stack()))
+				err = fmt.Errorf("panic: %v", p)
+			}
+		}()
+	}
+	return s.Run(ctx)
+}
