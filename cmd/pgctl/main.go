@@ -14,12 +14,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/node/daemon"
+	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/model"
 )
 
 func main() {
-	os.Exit(recoveryStatus(os.Args, run(newApp(daemon.Replay, daemonCommand(), guardCommand(), devCommand()), os.Args, os.Stderr)))
+	os.Exit(recoveryStatus(os.Args, run(newApp(backend.Replay, daemonCommand(), guardCommand(), devCommand()), os.Args, os.Stderr)))
 }
 
 // exitHelp stands in the help of pgctl and in docs/rest.md.

@@ -13,26 +13,26 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// installed are the PostgreSQL versions of this host. They are looked for again now and then: one may have been installed,
-// and one that is being upgraded, or a host that is short of memory, does not run a program for a moment.
-type installed struct {
-	globs []string
+// postgresVersions tracks the PostgreSQL versions installed on the host.
+type postgresVersions struct {
+	globs []string // patterns of bin directories
 
-	mu  sync.Mutex
-	all []model.PostgresVersion
+	mu       sync.Mutex
+	versions []model.PostgresVersion
 }
 
-// watch looks again each minute until ctx ends. Where their disk hangs it hangs, too.
-func (i *installed) watch(ctx context.Context) {
+// run rescans every minute until ctx is canceled. A hung file system blocks run, but not list.
+func (p *postgresVersions) run(ctx context.Context) {
 	for clock.Sleep(ctx, time.Minute) == nil {
-		i.look(ctx)
+		p.scan(ctx)
 	}
 }
 
-// look looks again. What is still there, and cannot be run now, stays as it was known.
-func (i *installed) look(ctx context.Context) {
-	found := control.Discover(ctx, i.globs)
-	for _, old := range i.known() {
+// scan updates the list. It keeps a known version whose binary exists but cannot be run at the moment, as happens
+// during a package upgrade or under memory pressure.
+func (p *postgresVersions) scan(ctx context.Context) {
+	found := control.Discover(ctx, p.globs)
+	for _, old := range p.list() {
 		if slices.ContainsFunc(found, func(v model.PostgresVersion) bool { return v.Major == old.Major }) {
 			continue
 		}
@@ -41,14 +41,14 @@ func (i *installed) look(ctx context.Context) {
 		}
 	}
 	slices.SortFunc(found, func(a, b model.PostgresVersion) int { return a.Major - b.Major })
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.all = found
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.versions = found
 }
 
-// known are those of the last look.
-func (i *installed) known() []model.PostgresVersion {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return i.all
+// list returns the result of the last scan, oldest version first. The caller must not modify it.
+func (p *postgresVersions) list() []model.PostgresVersion {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.versions
 }

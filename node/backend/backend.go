@@ -1,0 +1,95 @@
+// Package backend implements the interfaces of the REST server on top of the Raft store and the failover controller.
+// Each type holds only the dependencies of the interface that it implements; the contracts of the methods are
+// documented in package server.
+//
+// New API resources do not belong here. They have a package of their own that returns its routes.
+package backend
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Deps are the parts of a daemon that the API uses. All fields are required.
+type Deps struct {
+	Config  config.Daemon
+	Version string // pgctl version
+	Log     *slog.Logger
+
+	Store    *raftstore.Store
+	Started  time.Time   // when the daemon started
+	CaughtUp func() bool // reports whether the local state includes everything committed before Started
+
+	Node       *node.Node
+	Peers      *peer.Client
+	Servers    *membership.Client
+	Group      *membership.Group
+	Identity   *pki.Identity
+	Verifier   *identity.Verifier
+	Secrets    *identity.Secrets
+	Live       *Live
+	Parameters *ParameterValidator
+}
+
+// Options returns the options for a REST server backed by d.
+func Options(d Deps) server.Options {
+	isServer := d.Config.Cluster.Server
+	reader := &stateReader{store: d.Store, started: d.Started, caughtUp: d.CaughtUp}
+	hosts := &hosts{config: d.Config, store: d.Store, secrets: d.Secrets}
+	return server.Options{
+		Host:     d.Config.Name,
+		Version:  d.Version,
+		Log:      d.Log,
+		Requests: d.Config.RequestLimit,
+		Bearer:   d.Verifier.Caller,
+
+		State:     reader,
+		Waiter:    reader,
+		Live:      d.Live,
+		Hosts:     hosts,
+		Admission: hosts,
+		Clusters:  &clusters{store: d.Store, secrets: d.Secrets},
+		Settings:  &settings{store: d.Store},
+		Audit:     &auditLog{store: d.Store},
+		Manifests: &manifests{parameters: d.Parameters},
+		Operator:  &operator{store: d.Store, node: d.Node, servers: d.Servers},
+		Passwords: &passwords{isServer: isServer, store: d.Store, secrets: d.Secrets},
+		CA:        &certificates{isServer: isServer, store: d.Store, identity: d.Identity, secrets: d.Secrets},
+		Snapshots: &snapshots{isServer: isServer, store: d.Store},
+		Servers:   &servers{store: d.Store, peers: d.Peers, group: d.Group, live: d.Live, log: d.Log},
+	}
+}
+
+const (
+	methodIndex      = "index"
+	methodLive       = "live"
+	methodParameters = "parameters"
+)
+
+// Methods returns the peer RPCs that the backends of other daemons call.
+func Methods(d Deps) map[string]peer.Method {
+	return map[string]peer.Method{
+		methodLive:       peer.Handle(d.Live.serve),
+		methodParameters: peer.Handle(d.Parameters.serve),
+		methodIndex: peer.Handle(func(context.Context, string, struct{}) (uint64, error) {
+			return d.Store.State().Index(), nil
+		}),
+	}
+}
+
+// notServerError is the response of an agent to a request that needs data held only by servers.
+func notServerError() error {
+	return model.Errorf(model.CodeUnavailable, "this daemon is an agent, but the request requires a server").
+		WithHint("connect to one of the hosts listed by pgctl servers")
+}

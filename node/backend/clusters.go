@@ -1,0 +1,40 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// clusters implements [server.Writer].
+type clusters struct {
+	store   *raftstore.Store
+	secrets *identity.Secrets
+}
+
+// PutCluster stores a cluster together with generated passwords for its new roles.
+func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster) (uint64, error) {
+	secrets, err := c.secrets.GenerateMissing(ctx, cluster)
+	if err != nil {
+		return 0, err
+	}
+	put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: secrets}
+	return server.Commit(ctx, c.store, put)
+}
+
+// DeleteCluster marks a cluster as deleted. Deleting it again restarts the retention period.
+func (c *clusters) DeleteCluster(ctx context.Context, name string, keep time.Duration) (uint64, error) {
+	deletion := raftstore.DeleteCluster{Name: name, Keep: keep}
+	if cluster, ok := c.store.State().Cluster(name); ok && cluster.Deleted != nil {
+		return server.Commit(ctx, c.store, raftstore.UndeleteCluster{Name: name}, deletion)
+	}
+	return server.Commit(ctx, c.store, deletion)
+}
+
+func (c *clusters) Undelete(ctx context.Context, name string) (uint64, error) {
+	return server.Commit(ctx, c.store, raftstore.UndeleteCluster{Name: name})
+}

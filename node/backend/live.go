@@ -1,0 +1,188 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	liveTimeout   = 300 * time.Millisecond // for the first response from any server
+	liveCacheTTL  = ha.Heartbeat           // also applies if no server responded
+	liveCacheSize = 1000
+)
+
+// Live provides the status that hosts report in their heartbeats. Only servers receive heartbeats, so on an agent Live
+// queries the servers and briefly caches the response. It is safe for concurrent use.
+type Live struct {
+	IsServer bool
+	Store    *raftstore.Store
+	Peers    *peer.Client
+	Observer *node.Observer
+
+	mu    sync.Mutex
+	cache map[string]*liveCacheEntry // by cluster; "" for queries about hosts
+}
+
+type liveResponse struct {
+	Hosts     map[string]time.Duration `json:"hosts"`
+	Instances []api.Live               `json:"instances"`
+}
+
+type liveCacheEntry struct {
+	mu       sync.Mutex    // held during a query, so that concurrent callers share it
+	fetched  time.Duration // since boot; 0 if never
+	response liveResponse
+}
+
+// Hosts returns the time since each host's last heartbeat. It returns nil if no server is reachable.
+func (l *Live) Hosts() map[string]time.Duration {
+	if l.IsServer {
+		return l.Observer.Hosts()
+	}
+	return l.cached("").Hosts
+}
+
+// Instances returns the last reported status of a cluster's instances. It returns nil if no server is reachable.
+func (l *Live) Instances(cluster string) []api.Live {
+	if l.IsServer {
+		return l.observed(cluster)
+	}
+	return l.cached(cluster).Instances
+}
+
+func (l *Live) serve(_ context.Context, _, cluster string) (liveResponse, error) {
+	if !l.IsServer {
+		return liveResponse{}, notServerError()
+	}
+	return liveResponse{Hosts: l.Observer.Hosts(), Instances: l.observed(cluster)}, nil
+}
+
+func (l *Live) cached(cluster string) liveResponse {
+	l.mu.Lock()
+	if l.cache == nil || len(l.cache) > liveCacheSize {
+		l.cache = map[string]*liveCacheEntry{}
+	}
+	entry := l.cache[cluster]
+	if entry == nil {
+		entry = &liveCacheEntry{}
+		l.cache[cluster] = entry
+	}
+	l.mu.Unlock()
+
+	entry.mu.Lock()
+	defer entry.mu.Unlock()
+	if entry.fetched == 0 || clock.SinceBoot()-entry.fetched > liveCacheTTL {
+		entry.response = l.queryServers(cluster)
+		entry.fetched = clock.SinceBoot()
+	}
+	return entry.response
+}
+
+// queryServers calls all servers concurrently, so that a dead one costs no time, and returns the first response.
+func (l *Live) queryServers(cluster string) liveResponse {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), liveTimeout)
+	defer cancel()
+	responses := make(chan liveResponse)
+	for host := range l.Store.State().Hosts() {
+		if !host.Server {
+			continue
+		}
+		wg.Go(func() {
+			var response liveResponse
+			if err := l.Peers.Call(ctx, host.API, methodLive, cluster, &response); err != nil {
+				return
+			}
+			select {
+			case responses <- response:
+			case <-ctx.Done():
+			}
+		})
+	}
+	select {
+	case response := <-responses:
+		return response
+	case <-ctx.Done():
+		return liveResponse{}
+	}
+}
+
+// observed returns the reports that this server has received from the current incarnations of a cluster's instances.
+func (l *Live) observed(cluster string) []api.Live {
+	state := l.Store.State()
+	leadership, _ := state.Leadership(cluster)
+	reports := l.Observer.Reports()
+	var primaryLSN model.LSN
+	for _, r := range reports {
+		if r.Report.Incarnation == leadership.Primary && r.Report.Primary {
+			primaryLSN = r.Report.End.LSN
+		}
+	}
+	var all []api.Live
+	for i := range state.Instances(cluster) {
+		if r, ok := reports[i.Name]; ok && r.Report.Incarnation == i.Incarnation {
+			all = append(all, liveStatus(r, primaryLSN))
+		}
+	}
+	return all
+}
+
+// liveStatus converts a report to its API form. primaryLSN is the end of the primary's WAL, or 0 if unknown.
+func liveStatus(received node.Heard, primaryLSN model.LSN) api.Live {
+	r := received.Report
+	live := api.Live{
+		Instance:    r.Instance,
+		Host:        received.Host,
+		Incarnation: r.Incarnation,
+		AgeMs:       received.Age.Milliseconds(),
+		Open:        r.Open,
+		Timeline:    r.End.Timeline,
+		LSN:         r.End.LSN,
+		Streaming:   r.Upstream != "",
+		Problem:     cmp.Or(r.IncarnationLost, r.Failed),
+		Pending:     r.Pending,
+		Restarted:   r.Restarted,
+		Applied:     r.Applied,
+		Armed:       r.Armed,
+		Unguarded:   r.Unguarded,
+		Listed:      r.Listed,
+		Archived:    r.Archived,
+		Unarchived:  r.Unarchived,
+		Full:        r.DiskFull,
+		HoldsVacuum: r.HoldsVacuum,
+	}
+	switch r.State {
+	case ha.Running:
+		live.State, live.Role = api.StateRunning, api.RoleStandby
+		if r.Primary {
+			live.Role = api.RolePrimary
+		}
+	case ha.Starting:
+		live.State, live.Doing = api.StateStarting, r.Detail
+	case ha.Making:
+		live.State, live.Doing = api.StateCreating, r.Detail
+	case ha.Absent:
+		live.State, live.Doing = api.StateStopped, "has no data yet"
+	default:
+		live.State = api.StateStopped
+	}
+	if live.Problem != "" && live.State == api.StateStopped {
+		live.State = api.StateFailed
+	}
+	if !r.Primary && primaryLSN > 0 && r.End.LSN > 0 {
+		lag := max(int64(primaryLSN)-int64(r.End.LSN), 0)
+		live.LagBytes = &lag
+	}
+	return live
+}

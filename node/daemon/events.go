@@ -1,0 +1,100 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	eventTimeout      = 2 * time.Second
+	peerErrorInterval = time.Hour // minimum time between identical events about a peer
+)
+
+// eventRecorder writes to the event log in the store.
+type eventRecorder struct {
+	store *raftstore.Store
+	log   *slog.Logger
+}
+
+// record stores an event. If that takes longer than eventTimeout, it logs the event rather than delay the caller.
+func (r eventRecorder) record(e model.Event) {
+	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
+	defer cancel()
+	if _, err := r.store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{e}}); err != nil {
+		r.log.Warn("failed to record event", "kind", e.Kind, "message", e.Message, "error", err)
+	}
+}
+
+// recordDeparture records that host has left the Raft group. It does nothing if retiredRaftDir is empty.
+func (r eventRecorder) recordDeparture(host, retiredRaftDir string) {
+	if retiredRaftDir == "" {
+		return
+	}
+	r.record(model.Event{
+		Severity: model.SeverityInfo, Host: host, Kind: "server.left",
+		Message: host + " left the Raft group and is now an agent; its former Raft data is kept in " + retiredRaftDir,
+	})
+}
+
+// peerErrors turns misconfigurations between daemons, such as mismatched CAs or gossip keys, into events. They are
+// queued because they can occur before the store is open, and on paths that must not block.
+type peerErrors struct {
+	host  string
+	queue chan model.Event
+}
+
+func newPeerErrors(host string) *peerErrors {
+	return &peerErrors{host: host, queue: make(chan model.Event, 32)}
+}
+
+func (p *peerErrors) enqueue(kind, message string) {
+	select {
+	case p.queue <- model.Event{Severity: model.SeverityWarning, Host: p.host, Kind: kind, Message: message}:
+	default: // the error still appears in the log
+	}
+}
+
+// connectionFailed explains a failed store connection, and queues an event if a certificate was the cause.
+func (p *peerErrors) connectionFailed(remote string, err error) error {
+	err = pki.Explain(err)
+	if e, ok := errors.AsType[*model.Error](err); ok {
+		p.enqueue("connection.refused", fmt.Sprintf("connection between %s and %s was refused: %v", remote, p.host, e))
+	}
+	return err
+}
+
+// gossipFailed queues an event for a gossip error. An error without a sender is skipped, because memberlist also
+// reports the same failure with one.
+func (p *peerErrors) gossipFailed(e *model.Error) {
+	if !strings.Contains(e.Message, gossip.UnknownSender) {
+		p.enqueue("gossip.refused", e.Error())
+	}
+}
+
+// run drains the queue until ctx is canceled. All daemons see the same errors, so only the Raft leader records them.
+func (p *peerErrors) run(ctx context.Context, isLeader func() bool, record func(model.Event)) {
+	recorded := map[string]time.Time{}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case e := <-p.queue:
+			now := time.Now()
+			maps.DeleteFunc(recorded, func(_ string, at time.Time) bool { return now.Sub(at) >= peerErrorInterval })
+			if _, duplicate := recorded[e.Message]; !duplicate && isLeader() {
+				recorded[e.Message] = now
+				record(e)
+			}
+		}
+	}
+}

@@ -1,0 +1,114 @@
+package daemon
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"golang.org/x/net/netutil"
+
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+)
+
+const (
+	// maxConnections limits each listener, so that clients cannot use up the daemon's file descriptors. Without
+	// any, it could not observe its instances and would consider them down.
+	maxConnections  = 16 << 10
+	shutdownTimeout = time.Second
+)
+
+// httpServers returns the HTTPS server for the REST API and peer RPC and, if configured, the discovery server.
+func (d *daemon) httpServers() []*http.Server {
+	deps := backend.Deps{
+		Config: d.config, Version: d.version, Log: d.log,
+		Store: d.store, Started: d.started, CaughtUp: d.catchUp.isDone,
+		Node: d.node, Peers: d.peers, Servers: d.servers, Group: d.group, Live: d.live,
+		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets,
+		Parameters: &backend.ParameterValidator{
+			Config: d.config, Store: d.store, Peers: d.peers, Versions: d.versions.list, Log: d.log,
+		},
+	}
+	options := backend.Options(deps)
+	options.Routes = features.Routes(d.store)
+	mux := http.NewServeMux()
+	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))
+	mux.Handle("/", server.New(options))
+
+	errorLog := slog.NewLogLogger(d.log.Handler(), slog.LevelDebug)
+	servers := []*http.Server{{
+		Addr:              d.config.Listen.API,
+		Handler:           markVerified(mux),
+		TLSConfig:         d.identity.APIConfig(),
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       30 * time.Second,
+		IdleTimeout:       time.Minute,
+		ErrorLog:          errorLog,
+	}}
+	if d.config.Listen.Discovery != "" {
+		servers = append(servers, &http.Server{
+			Addr:              d.config.Listen.Discovery,
+			Handler:           server.Public(options),
+			ReadHeaderTimeout: 5 * time.Second,
+			ReadTimeout:       10 * time.Second,
+			WriteTimeout:      100 * time.Second, // a blocking query may take 60 s
+			IdleTimeout:       time.Minute,
+			ErrorLog:          errorLog,
+		})
+	}
+	return servers
+}
+
+// markVerified fills in VerifiedChains, which crypto/tls leaves empty because package pki does the verification. It is
+// safe only on a listener that uses [pki.Identity.APIConfig].
+func markVerified(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+			state := *r.TLS
+			state.VerifiedChains = [][]*x509.Certificate{state.PeerCertificates}
+			r.TLS = &state
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// startHTTP listens on s.Addr and serves in goroutines of wg until ctx is canceled, after which pending requests get
+// shutdownTimeout to finish. It calls fail if the server stops for another reason.
+func startHTTP(ctx context.Context, wg *sync.WaitGroup, s *http.Server, fail func(error)) error {
+	listener, err := net.Listen("tcp", s.Addr)
+	if err != nil {
+		return model.Errorf(model.CodeUnavailable, "cannot listen on %s: %v", s.Addr, err).
+			WithHint("check that the address belongs to this host and is not in use by another daemon")
+	}
+	listener = netutil.LimitListener(listener, maxConnections)
+	s.BaseContext = func(net.Listener) context.Context { return ctx }
+	wg.Go(func() {
+		var err error
+		if s.TLSConfig != nil {
+			err = s.ServeTLS(listener, "", "")
+		} else {
+			err = s.Serve(listener)
+		}
+		if !errors.Is(err, http.ErrServerClosed) {
+			fail(fmt.Errorf("serve %s: %w", s.Addr, err))
+		}
+	})
+	wg.Go(func() {
+		<-ctx.Done()
+		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+		defer cancel()
+		if s.Shutdown(shutdownCtx) != nil {
+			_ = s.Close() // abort the remaining requests
+		}
+	})
+	return nil
+}

@@ -1,0 +1,180 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/user"
+	"slices"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/provision/gate"
+	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// prepareHost sets up the directories and local resources that the other components rely on.
+func (d *daemon) prepareHost(ctx context.Context) error {
+	cfg := d.config
+	for _, dir := range []struct{ path, key string }{{cfg.DataDir, "data_dir"}, {cfg.SocketDir, "socket_dir"}} {
+		if err := os.MkdirAll(dir.path, 0o755); err != nil {
+			return model.Invalid(dir.key, "cannot create the directory: %v", err).
+				WithHint("choose a directory that the daemon can create and write to")
+		}
+	}
+	lock, err := raftstore.LockDir(cfg.DataDir) // a second daemon must fail before other hosts can notice it
+	if err != nil {
+		return err
+	}
+	d.onClose(lock.Close)
+	membership.RemoveStaleSecretKey(cfg, d.log)
+	if err := chownSocketDir(cfg.SocketDir, cfg.PostgresUser); err != nil {
+		return err
+	}
+	d.versions = &postgresVersions{globs: cfg.PostgresPaths}
+	d.versions.scan(ctx)
+	if instance.IsService() { // otherwise other daemons may share the network namespace
+		d.gate = gate.Open(d.log)
+	}
+	return nil
+}
+
+// open creates the components in dependency order.
+func (d *daemon) open() error {
+	cfg := d.config
+	keys, err := identity.LoadKeys(cfg)
+	if err != nil {
+		return err
+	}
+	d.verifier = identity.NewVerifier(d.identity, cfg.Cluster.Server, d.log)
+	d.peerErrors = newPeerErrors(cfg.Name)
+	d.peers = peer.NewClient(d.identity.ClientConfig, pki.Explain)
+	d.onClose(func() error { d.peers.Close(); return nil })
+
+	seeds := membership.LoadSeeds(cfg, d.log)
+	if d.gossip, err = d.openGossip(keys, seeds); err != nil {
+		return err
+	}
+	d.onClose(d.gossip.Close)
+	d.locator = &membership.Locator{Config: cfg, Gossip: d.gossip, Seeds: seeds, Log: d.log}
+
+	if d.store, err = d.openStore(); err != nil {
+		return err
+	}
+	d.onClose(d.store.Close)
+	d.verifier.SetStore(d.store)
+	d.catchUp = newCatchUp(d.store)
+	d.events = eventRecorder{store: d.store, log: d.log}
+	d.servers = &membership.Client{Store: d.store, Gossip: d.gossip, Peers: d.peers}
+	d.group = &membership.Group{Config: cfg, Store: d.store, Peers: d.peers, Log: d.log, Restart: d.requestRestart}
+	d.secrets = &identity.Secrets{IsServer: cfg.Cluster.Server, Store: d.store, Servers: d.servers}
+
+	if d.guard = instance.NewGuard(cfg); d.guard != nil {
+		d.onClose(d.guard.Close)
+	}
+	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
+	deps := d.instanceDeps()
+	d.janitor = &instance.Janitor{Deps: deps, Store: d.store, CaughtUp: d.catchUp.isDone}
+	d.node = d.newNode(deps)
+	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
+
+	d.heartbeats, err = peer.Listen(peer.Config{
+		Host: cfg.Name, Boot: clock.BootID(), Listen: cfg.Listen.Heartbeat, Keys: keys.Keys, Log: d.log,
+		OnHeartbeat: func(h peer.Heartbeat) []byte { return d.node.Heard(h.Host, h.Number, h.Payloads) },
+		OnAnswer:    func(a peer.Answer) { d.node.Answered(a.Payload) },
+	})
+	if err != nil {
+		return err
+	}
+	d.onClose(d.heartbeats.Close)
+	d.keyring = &identity.Keyring{
+		Config: cfg, Store: d.store, Servers: d.servers, Gossip: d.gossip, Heartbeats: d.heartbeats,
+		CaughtUp: d.catchUp.isDone, Log: d.log, Step: keys.Step,
+	}
+	return nil
+}
+
+func (d *daemon) openGossip(keys identity.KeySet, seeds membership.Seeds) (*gossip.Gossip, error) {
+	cfg := d.config
+	return gossip.Open(gossip.Config{
+		Name:    cfg.Name,
+		Bind:    cfg.Listen.Gossip,
+		Keys:    keys.Keys,
+		Join:    slices.Concat(cfg.Cluster.Join, seeds.Gossip),
+		Log:     d.log,
+		OnError: d.peerErrors.gossipFailed,
+		Tags: gossip.Tags{
+			DataCenter: cfg.DataCenter, Version: d.version, Server: cfg.Cluster.Server,
+			API: cfg.Listen.API, Heartbeat: cfg.Listen.Heartbeat, Raft: cfg.Listen.Raft,
+		},
+	})
+}
+
+// openStore opens the Raft store on a server, or a replica that follows the servers on an agent.
+func (d *daemon) openStore() (*raftstore.Store, error) {
+	cfg := d.config
+	if !cfg.Cluster.Server {
+		return raftstore.Follow(raftstore.FollowConfig{
+			Name:      cfg.Name,
+			Known:     cfg.GenerationFile(),
+			Addresses: d.locator.RaftAddresses,
+			TLS:       d.verifier.StoreTLS(),
+			Judge:     d.verifier.VerifyStorePeer,
+			Explain:   d.peerErrors.connectionFailed,
+			Log:       d.log,
+		})
+	}
+	voters, err := cfg.Voters()
+	if err != nil {
+		return nil, err
+	}
+	secretKey, err := cfg.ReadSecretKey()
+	if err != nil {
+		return nil, err
+	}
+	var initial []raftstore.Peer
+	for _, v := range voters {
+		initial = append(initial, raftstore.Peer(v))
+	}
+	return raftstore.Open(raftstore.Config{
+		Name:      cfg.Name,
+		Dir:       cfg.RaftDir(),
+		Listen:    cfg.Listen.Raft,
+		Servers:   initial,
+		SecretKey: string(secretKey),
+		Known:     cfg.GenerationFile(),
+		Around:    d.locator.RaftAddresses,
+		TLS:       d.verifier.StoreTLS(),
+		Judge:     d.verifier.VerifyStorePeer,
+		Explain:   d.peerErrors.connectionFailed,
+		Log:       d.log,
+	})
+}
+
+// chownSocketDir gives the socket directory to the PostgreSQL OS user if the daemon runs as root. It leaves a
+// world-writable directory such as /tmp unchanged.
+func chownSocketDir(dir, username string) error {
+	if os.Getuid() != 0 {
+		return nil
+	}
+	owner, err := user.Lookup(username)
+	if err != nil {
+		return model.Invalid("postgres_user", "OS user %q does not exist", username).
+			WithHint("install the PostgreSQL package, or configure another user")
+	}
+	var uid, gid int
+	if _, err := fmt.Sscan(owner.Uid+" "+owner.Gid, &uid, &gid); err != nil {
+		return err
+	}
+	if info, err := os.Stat(dir); err != nil || info.Mode()&0o002 != 0 {
+		return err
+	}
+	return os.Chown(dir, uid, gid)
+}

@@ -1,0 +1,69 @@
+package daemon
+
+import (
+	"context"
+	"maps"
+
+	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/service"
+)
+
+// services lists the daemon's background tasks. They start concurrently, after all components are open.
+func (d *daemon) services() []service.Service {
+	registrar := &membership.Registrar{
+		Config: d.config, Version: d.version, Store: d.store, Log: d.log, RecordEvent: d.events.record,
+		PostgresVersions: d.versions.list, ReadyPools: instance.NewDisks(d.config).Ready, SyncKeys: d.keyring.Sync,
+	}
+	renewer := &identity.Renewer{
+		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,
+		CaughtUp: d.catchUp.isDone, RecordEvent: d.events.record, Log: d.log,
+	}
+	rotator := &identity.KeyRotator{
+		Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.Hosts, Log: d.log,
+	}
+	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
+	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }
+	recordDeparture := func(context.Context) { d.events.recordDeparture(d.config.Name, d.retiredRaftDir) }
+
+	return []service.Service{
+		// Failover and fencing depend on these.
+		{Name: "failover", Critical: true, Run: service.Loop(failover)},
+		{Name: "connection-gate", Critical: true, Run: service.Loop(d.gate.Run)},
+		{Name: "stop-unassigned", Critical: true, Run: service.Loop(d.janitor.StopUnassigned)},
+		{Name: "catch-up", Critical: true, Run: service.Loop(d.catchUp.run)},
+
+		// Host services.
+		{Name: "host-registration", Run: service.Loop(registrar.Run)},
+		{Name: "postgres-versions", Run: service.Loop(d.versions.run)},
+		{Name: "remove-purged", Run: service.Loop(d.janitor.RemovePurged)},
+		{Name: "server-addresses", Run: service.Loop(d.locator.SaveSeeds)},
+		{Name: "certificate-renewal", Run: service.Loop(renewer.Run)},
+		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
+		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
+		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
+		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
+
+		// Leader controllers.
+		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
+	}
+}
+
+// peerMethods lists the RPCs that other daemons can call.
+func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
+	methods := map[string]peer.Method{}
+	for name, method := range d.node.Methods() {
+		methods[name] = method
+	}
+	maps.Copy(methods, d.group.Methods())
+	maps.Copy(methods, backend.Methods(deps))
+	if d.config.Cluster.Server { // these need the secret key
+		maps.Copy(methods, d.secrets.Methods())
+		maps.Copy(methods, d.keyring.Methods())
+		maps.Copy(methods, identity.Issuer{Store: d.store}.Methods())
+	}
+	return methods
+}

@@ -1,0 +1,90 @@
+package daemon
+
+import (
+	"context"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// nodeStore adapts the Raft store to node.Store, node.Proposer and node.Quorum, and to the callbacks in instance.Deps.
+type nodeStore struct {
+	*raftstore.Store
+	host string
+}
+
+func (s nodeStore) State() node.State { return s.Store.State() }
+
+// Wait blocks until the cluster has changed after index. If cluster is empty, it waits for a change to this host, the
+// list of hosts or any cluster spec.
+func (s nodeStore) Wait(ctx context.Context, cluster string, index uint64) error {
+	topics := []raftstore.Topic{raftstore.HostTopic(s.host), raftstore.HostsTopic, raftstore.ClustersTopic}
+	if cluster != "" {
+		topics = []raftstore.Topic{raftstore.ClusterTopic(cluster)}
+	}
+	_, err := s.Store.Wait(ctx, index, topics...)
+	return err
+}
+
+func (s nodeStore) Verify(ctx context.Context) error { return s.VerifyLeader(ctx) }
+
+// SetLeadership commits next, provided that the stored record is still old.
+func (s nodeStore) SetLeadership(ctx context.Context, old, next model.Leadership, events []model.Event) error {
+	expect := raftstore.LeadershipExpectation{}
+	if old.Revision != 0 {
+		expect = raftstore.ExpectLeadership(old)
+	}
+	_, err := s.Apply(ctx, raftstore.SetLeadership{Expect: expect, Next: next, Events: events})
+	return err
+}
+
+func (s nodeStore) SetInstances(
+	ctx context.Context, cluster string, put []model.Instance, remove []string, events []model.Event,
+) error {
+	commands := []raftstore.Command{raftstore.SetInstances{Cluster: cluster, Put: put, Remove: remove}}
+	if len(events) > 0 {
+		commands = append(commands, raftstore.RecordEvents{Events: events})
+	}
+	_, err := s.Apply(ctx, commands...)
+	return err
+}
+
+func (s nodeStore) LearnHost(ctx context.Context, host string, d time.Duration, events []model.Event) error {
+	_, err := s.Apply(ctx, raftstore.LearnHost{Name: host, Detect: d, Events: events})
+	return err
+}
+
+func (s nodeStore) NoteKept(ctx context.Context, cluster string, revision uint64, elapsed time.Duration) error {
+	_, err := s.Apply(ctx, raftstore.AgeCluster{Name: cluster, By: elapsed, Expect: revision})
+	return err
+}
+
+func (s nodeStore) Purge(ctx context.Context, cluster string) error {
+	_, err := s.Apply(ctx, raftstore.PurgeCluster{Name: cluster})
+	return err
+}
+
+// clusterIndex returns the index of the last change to a cluster.
+func (s nodeStore) clusterIndex(cluster string) uint64 {
+	return s.Store.State().Changed(raftstore.ClusterTopic(cluster))
+}
+
+func (s nodeStore) leadership(cluster string) (model.Leadership, bool) {
+	return s.Store.State().Leadership(cluster)
+}
+
+// confirmEpoch checks with a linearizable read that primary still holds the leader lock in epoch.
+func (s nodeStore) confirmEpoch(
+	ctx context.Context, cluster string, primary model.Incarnation, epoch model.Epoch,
+) error {
+	if err := s.Linearize(ctx); err != nil {
+		return err
+	}
+	l, ok := s.leadership(cluster)
+	if !ok || l.Primary != primary || l.Epoch != epoch || l.Phase != model.Steady {
+		return model.Errorf(model.CodeConflict, "epoch %d has ended", epoch)
+	}
+	return nil
+}

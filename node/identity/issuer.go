@@ -1,0 +1,103 @@
+package identity
+
+import (
+	"context"
+	"crypto"
+	"crypto/x509"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	methodRenew               = "renew"
+	methodPostgresCertificate = "postgres-certificate"
+)
+
+// Issuer signs certificates with the intermediate CA in the store. It works only on servers.
+type Issuer struct {
+	Store *raftstore.Store
+}
+
+// Methods returns the peer RPCs with which hosts request certificates from a server. Each takes a PKIX DER public key
+// and returns a PEM chain. The subject is always taken from the caller's certificate.
+func (i Issuer) Methods() map[string]peer.Method {
+	return map[string]peer.Method{
+		methodRenew:               peer.Handle(i.serveRenewal),
+		methodPostgresCertificate: peer.Handle(i.servePostgresCertificate),
+	}
+}
+
+// SignNewHost signs the first certificate of an agent, records it in the store and returns its PEM chain.
+func (i Issuer) SignNewHost(ctx context.Context, name, address string, key crypto.PublicKey) ([]byte, error) {
+	ca, err := i.loadCA()
+	if err != nil {
+		return nil, err
+	}
+	chain, err := ca.Sign(pki.Request{
+		Name: name, Role: pki.Agent, Addresses: []string{address}, Validity: pki.HostCertificateValidity,
+	}, key, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return chain, i.record(ctx, name, chain)
+}
+
+func (i Issuer) serveRenewal(ctx context.Context, from string, publicKey []byte) ([]byte, error) {
+	ca, key, err := i.prepare(publicKey)
+	if err != nil {
+		return nil, err
+	}
+	// The host evidently holds this certificate, so its earlier ones can be revoked.
+	current := peer.CallerCertificate(ctx)
+	inUse := raftstore.KnowCertificate{Host: from, Fingerprint: fingerprint(current), Renewed: true}
+	if _, err := i.Store.Apply(ctx, inUse); err != nil {
+		return nil, err
+	}
+	chain, err := ca.Renew(current, key, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return chain, i.record(ctx, from, chain)
+}
+
+func (i Issuer) servePostgresCertificate(ctx context.Context, _ string, publicKey []byte) ([]byte, error) {
+	ca, key, err := i.prepare(publicKey)
+	if err != nil {
+		return nil, err
+	}
+	return ca.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now())
+}
+
+// record stores the fingerprint of a new certificate. It must succeed before the certificate is handed out, so that
+// removing the host revokes the certificate even if it was never used.
+func (i Issuer) record(ctx context.Context, host string, chain []byte) error {
+	_, err := i.Store.Apply(ctx, raftstore.KnowCertificate{Host: host, Fingerprint: pki.Fingerprint(chain)})
+	return err
+}
+
+// prepare parses the public key of a signing request and loads the CA.
+func (i Issuer) prepare(publicKey []byte) (*pki.CA, crypto.PublicKey, error) {
+	key, err := x509.ParsePKIXPublicKey(publicKey)
+	if err != nil {
+		return nil, nil, model.Errorf(model.CodeInvalid, "invalid public key: %v", err)
+	}
+	ca, err := i.loadCA()
+	return ca, key, err
+}
+
+func (i Issuer) loadCA() (*pki.CA, error) {
+	stored, ok := i.Store.State().CA()
+	if !ok {
+		return nil, model.Errorf(model.CodeNotFound, "the servers have no intermediate CA to sign host certificates").
+			WithHint("install one with pgctl host authority")
+	}
+	key, err := i.Store.Decrypt(stored.Key)
+	if err != nil {
+		return nil, err
+	}
+	return pki.ParseCA("the intermediate CA certificate", stored.Certificate, "the intermediate CA key", key)
+}

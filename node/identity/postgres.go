@@ -1,0 +1,117 @@
+package identity
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/provision/pki"
+)
+
+const (
+	postgresCertTimeout = 2 * time.Second  // short, because starting an instance waits for it
+	postgresCertRetry   = 10 * time.Second // while there is no certificate
+	postgresRenewRetry  = time.Hour        // while there is one; it may only seem due because the clock is wrong
+)
+
+// PostgresTLS provides the TLS credentials of the host's PostgreSQL instances.
+//
+// A database superuser can read PostgreSQL's key, and must not be able to impersonate the host. PostgreSQL therefore
+// has its own certificate, which is valid for the host's addresses but grants no access to pgctl. The key and the
+// chain share one file so that they are replaced atomically.
+type PostgresTLS struct {
+	Config   config.Daemon
+	Identity *pki.Identity
+	Servers  *membership.Client
+	Log      *slog.Logger
+
+	mu          sync.Mutex
+	lastAttempt time.Duration // time since boot of the last signing request; 0 if none
+}
+
+// Credentials returns the PEM-encoded certificate chain, key and CA for PostgreSQL. It requests a new certificate if
+// the current one is missing, invalid or due for renewal. As long as none has been obtained, for example because the
+// servers have no intermediate CA, it falls back to the host's certificate and key.
+func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if ca, err = os.ReadFile(p.Config.TLS.CA); err != nil {
+		return nil, nil, nil, err
+	}
+	path, retry := filepath.Join(p.Config.DataDir, "postgres.pem"), postgresCertRetry
+	cert, key = readBundle(path)
+	if key != nil {
+		retry = postgresRenewRetry
+	}
+	current := p.validLeaf(cert)
+	due := current == nil || !time.Now().Before(pki.RenewAt(current))
+	if now := clock.SinceBoot(); due && (p.lastAttempt == 0 || now-p.lastAttempt > retry) {
+		p.lastAttempt = now
+		if err := p.request(path, current); err != nil {
+			p.Log.Debug("failed to obtain a certificate for PostgreSQL", "error", err)
+		}
+		cert, key = readBundle(path)
+	}
+	if key != nil {
+		return cert, key, ca, nil
+	}
+	if cert, err = os.ReadFile(p.Config.TLS.Cert); err == nil {
+		key, err = os.ReadFile(p.Config.TLS.Key)
+	}
+	return cert, key, ca, err
+}
+
+// request has a server sign a new key and writes the result to path. current may be nil.
+func (p *PostgresTLS) request(path string, current *x509.Certificate) error {
+	ctx, cancel := context.WithTimeout(context.Background(), postgresCertTimeout)
+	defer cancel()
+	key, publicKey, err := pki.NewKeyPair()
+	if err != nil {
+		return err
+	}
+	var chain []byte
+	if err := p.Servers.CallAny(ctx, methodPostgresCertificate, publicKey, &chain); err != nil {
+		return err
+	}
+	// These certificates expire with the CA. One that lasts no longer is not worth reloading every instance.
+	if next := p.validLeaf(chain); current != nil && (next == nil || !next.NotAfter.After(current.NotAfter)) {
+		return nil
+	}
+	keyPEM, err := key.PEM()
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(path, append(keyPEM, chain...))
+}
+
+// validLeaf returns the first certificate of a PEM chain, or nil if it is untrusted or not for this host's address.
+func (p *PostgresTLS) validLeaf(chain []byte) *x509.Certificate {
+	block, _ := pem.Decode(chain)
+	if block == nil || p.Identity.VerifyPEM(chain) != nil {
+		return nil
+	}
+	leaf, err := x509.ParseCertificate(block.Bytes)
+	if err != nil || leaf.VerifyHostname(p.Config.Address) != nil {
+		return nil
+	}
+	return leaf
+}
+
+// readBundle reads a PEM file that holds a key followed by its chain. Both are nil if it is missing or malformed.
+func readBundle(path string) (chain, key []byte) {
+	data, err := os.ReadFile(path)
+	block, rest := pem.Decode(data)
+	if err != nil || block == nil || block.Type != "PRIVATE KEY" {
+		return nil, nil
+	}
+	return rest, pem.EncodeToMemory(block)
+}

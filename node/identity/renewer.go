@@ -1,0 +1,101 @@
+package identity
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pki"
+)
+
+const (
+	renewTimeout          = 30 * time.Second
+	expiryWarningPeriod   = 30 * 24 * time.Hour // failed renewals are reported from this long before expiry
+	expiryWarningInterval = 24 * time.Hour
+)
+
+// Renewer renews the host certificate before it expires.
+type Renewer struct {
+	Identity    *pki.Identity
+	Files       config.TLSConfig
+	Servers     *membership.Client
+	CaughtUp    func() bool // reports whether the local state has caught up since startup
+	RecordEvent func(model.Event)
+	Log         *slog.Logger
+}
+
+// Run renews the certificate whenever it is due (see [pki.RenewAt]) or not yet valid, until ctx is canceled.
+func (r *Renewer) Run(ctx context.Context) {
+	for !r.CaughtUp() { // the servers' addresses come from the store
+		if clock.Sleep(ctx, time.Second) != nil {
+			return
+		}
+	}
+	var lastWarning time.Duration // since boot
+	for {
+		leaf, now := r.Identity.Leaf(), time.Now()
+		delay := pki.RenewAt(leaf).Sub(now)
+		if now.Before(leaf.NotBefore) || delay <= 0 {
+			err := r.renew(ctx)
+			delay = leaf.NotAfter.Sub(leaf.NotBefore) / 1000 // short-lived certificates are retried sooner
+			remaining := leaf.NotAfter.Sub(now)
+			warningDue := lastWarning == 0 || clock.SinceBoot()-lastWarning > expiryWarningInterval
+			if err != nil && remaining < expiryWarningPeriod && warningDue {
+				lastWarning = clock.SinceBoot()
+				r.warnExpiry(leaf, remaining, err)
+			}
+		}
+		// Wake at least hourly, in case the wall clock is stepped.
+		if clock.Sleep(ctx, min(max(delay, time.Second), time.Hour)) != nil {
+			return
+		}
+	}
+}
+
+// renew obtains and installs a certificate for a new key. Connections that are in use are not affected.
+func (r *Renewer) renew(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+	defer cancel()
+	key, publicKey, err := pki.NewKeyPair()
+	if err != nil {
+		return err
+	}
+	r.Servers.Peers.Close() // an idle connection may have been authenticated with the previous certificate
+	var chain []byte
+	if err := r.Servers.CallAny(ctx, methodRenew, publicKey, &chain); err != nil {
+		return err
+	}
+	if err := r.Identity.VerifyPEM(chain); err != nil { // never install what other hosts would reject
+		return err
+	}
+	if err := key.Replace(chain, r.Files.Cert, r.Files.Key); err != nil {
+		return err
+	}
+	next, err := pki.Load(r.Files.CA, r.Files.Cert, r.Files.Key, time.Now())
+	if err != nil {
+		return err
+	}
+	r.Identity.UseCertificateOf(next)
+	r.Servers.Peers.Close()
+	r.Log.Info("renewed the host certificate", "expires", next.Leaf().NotAfter.UTC())
+	return nil
+}
+
+func (r *Renewer) warnExpiry(leaf *x509.Certificate, remaining time.Duration, cause error) {
+	severity, verb := model.SeverityWarning, "expires"
+	if remaining <= 0 {
+		severity, verb = model.SeverityError, "expired"
+	}
+	message := fmt.Sprintf("the certificate of %s %s on %s UTC and could not be renewed: %v; "+
+		"to renew it manually, install a new one as %s and restart the daemon; "+
+		"other hosts accept an expired certificate, but clients that verify it cannot connect",
+		r.Identity.Name, verb, leaf.NotAfter.UTC().Format(time.DateTime), cause, r.Files.Cert)
+	r.Log.Warn(message)
+	r.RecordEvent(model.Event{Severity: severity, Host: r.Identity.Name, Kind: "certificate.expires", Message: message})
+}

@@ -1,0 +1,71 @@
+package identity
+
+import (
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	rotationPollInterval = time.Second
+	rotationHostTimeout  = 10 * time.Second // a rotation does not wait for hosts that have been silent this long
+)
+
+// NewKeyRotation generates a gossip key and returns the store command that starts a rotation to it. Keys are rotated
+// whenever a host that knows them is removed or replaced.
+func NewKeyRotation(ctx context.Context, secrets *Secrets) (raftstore.Command, error) {
+	key := make([]byte, gossip.KeySize)
+	_, _ = rand.Read(key) // documented never to fail
+	sealed, err := secrets.Encrypt(ctx, key)
+	return raftstore.RotateKeys{Sealed: sealed}, err
+}
+
+// KeyRotator is the leader controller that drives gossip key rotations. Hosts first accept the new key, then encrypt
+// with it, then drop the old one. Each step begins only when all live hosts have completed the previous one, so that
+// no heartbeat is lost.
+type KeyRotator struct {
+	Host          string // name of the local host
+	Store         *raftstore.Store
+	HeartbeatAges func() map[string]time.Duration // time since each host's last heartbeat
+	Log           *slog.Logger
+}
+
+// Run advances rotations until ctx is canceled. It should run only on the Raft leader.
+func (r *KeyRotator) Run(ctx context.Context) error {
+	for {
+		state := r.Store.State()
+		ring := state.Keyring()
+		if !ring.Turning() {
+			if _, err := r.Store.Wait(ctx, state.Index(), raftstore.KeyringTopic); err != nil {
+				return err
+			}
+			continue
+		}
+		if r.allLiveHostsAt(ring.Step) {
+			_, err := r.Store.Apply(ctx, raftstore.TurnKeys{Step: ring.Step})
+			if err != nil && ctx.Err() == nil {
+				r.Log.Info("failed to advance gossip key rotation; will retry", "error", err)
+			}
+		}
+		if err := clock.Sleep(ctx, rotationPollInterval); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *KeyRotator) allLiveHostsAt(step uint64) bool {
+	ages := r.HeartbeatAges()
+	for host := range r.Store.State().Hosts() {
+		age, ok := ages[host.Name]
+		alive := ok && age < rotationHostTimeout || host.Name == r.Host
+		if alive && host.Keyring != step {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,123 @@
+package identity
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"math/big"
+	"slices"
+
+	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	methodPasswords = "secrets"
+	methodEncrypt   = "seal"
+)
+
+// Secrets encrypts and decrypts the secrets in the store. Only servers hold the key, so on an agent it calls a server.
+type Secrets struct {
+	IsServer bool
+	Store    *raftstore.Store
+	Servers  *membership.Client
+}
+
+// Methods returns the peer RPCs that a server offers to agents.
+func (s *Secrets) Methods() map[string]peer.Method {
+	return map[string]peer.Method{
+		methodPasswords: peer.Handle(s.servePasswords),
+		methodEncrypt:   peer.Handle(s.serveEncrypt),
+	}
+}
+
+func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[string]string, error) {
+	for i := range s.Store.State().InstancesOf(from) {
+		if i.Cluster == cluster {
+			return s.decryptPasswords(cluster)
+		}
+	}
+	return nil, model.Errorf(model.CodeUnauthorized, "host %s has no instance of cluster %s", from, cluster)
+}
+
+func (s *Secrets) serveEncrypt(_ context.Context, _ string, plaintext []byte) ([]byte, error) {
+	return s.Store.Encrypt(plaintext)
+}
+
+// Encrypt encrypts a secret so that only servers can read it.
+func (s *Secrets) Encrypt(ctx context.Context, plaintext []byte) ([]byte, error) {
+	if s.IsServer {
+		return s.Store.Encrypt(plaintext)
+	}
+	var ciphertext []byte
+	err := s.Servers.CallAny(ctx, methodEncrypt, plaintext, &ciphertext)
+	return ciphertext, err
+}
+
+// Passwords returns the passwords of a cluster's managed roles, by role name. On an agent it fails with
+// model.CodeUnauthorized unless an instance of the cluster is assigned to the host.
+func (s *Secrets) Passwords(ctx context.Context, cluster string) (map[string]string, error) {
+	if s.IsServer {
+		return s.decryptPasswords(cluster)
+	}
+	passwords := map[string]string{}
+	err := s.Servers.CallAny(ctx, methodPasswords, cluster, &passwords)
+	return passwords, err
+}
+
+func (s *Secrets) decryptPasswords(cluster string) (map[string]string, error) {
+	passwords := map[string]string{}
+	for secret := range s.Store.State().Secrets(cluster) {
+		plaintext, err := s.Store.Decrypt(secret.Ciphertext)
+		if err != nil {
+			return nil, err
+		}
+		passwords[secret.User] = string(plaintext)
+	}
+	if passwords[pgconfig.ReplicationRole] == "" {
+		return nil, model.Errorf(model.CodeNotFound, "cluster %s has no replication password yet", cluster)
+	}
+	return passwords, nil
+}
+
+// NewPassword generates a password for a role and returns it with its encrypted form, which the caller must store.
+func (s *Secrets) NewPassword(ctx context.Context, cluster, role string) (string, model.Secret, error) {
+	password := randomPassword()
+	ciphertext, err := s.Encrypt(ctx, []byte(password))
+	return password, model.Secret{Cluster: cluster, User: role, Ciphertext: ciphertext}, err
+}
+
+// GenerateMissing generates passwords for the roles of a cluster that have none in the local state, including the
+// replication role. The caller must store them.
+func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([]model.Secret, error) {
+	exists := map[string]bool{}
+	for secret := range s.Store.State().Secrets(cluster.Name) {
+		exists[secret.User] = true
+	}
+	var secrets []model.Secret
+	for _, role := range append([]string{pgconfig.ReplicationRole}, slices.Sorted(maps.Keys(cluster.Spec.Users))...) {
+		if exists[role] {
+			continue
+		}
+		_, secret, err := s.NewPassword(ctx, cluster.Name, role)
+		if err != nil {
+			return nil, err
+		}
+		secrets = append(secrets, secret)
+	}
+	return secrets, nil
+}
+
+// randomPassword returns 32 letters and digits: 190 bits of entropy, and nothing to escape in a URL or password file.
+func randomPassword() string {
+	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+	password := make([]byte, 32)
+	for i := range password {
+		n, _ := rand.Int(rand.Reader, big.NewInt(int64(len(alphabet)))) // rand.Reader never fails
+		password[i] = alphabet[n.Int64()]
+	}
+	return string(password)
+}

@@ -1,0 +1,107 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	methodLastContact  = "age"
+	lastContactTimeout = 2 * time.Second // for the RPC
+	recentContact      = 3 * time.Second // contact with a Raft leader within this time shows that a quorum exists
+)
+
+// Recover restarts this server as the only member of a new Raft group, after quorum has been lost permanently. It
+// returns the last applied index. As confirmation, lost must name all other members.
+//
+// Recover refuses if a reachable server has newer state, if a majority of the voters is reachable, or if any host has
+// recently been in contact with a Raft leader.
+func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
+	local, err := g.Store.Standing()
+	if err != nil {
+		return 0, err
+	}
+	if local.Blank || !local.Has(local.Name, local.Incarnation) {
+		return 0, model.Errorf(model.CodeRefused, "%s is not a member of a Raft group", local.Name)
+	}
+	var others []string
+	votes, reachable := 0, []string{local.Name}
+	for _, m := range local.Members {
+		if m.Voter {
+			votes++
+		}
+		if m.Name == local.Name && m.Incarnation == local.Incarnation {
+			continue
+		}
+		others = append(others, m.Name)
+		remote, err := g.Store.Ask(ctx, m.Address)
+		if err != nil || remote.Incarnation != m.Incarnation {
+			continue
+		}
+		if local.Behind(remote) {
+			return 0, model.Errorf(model.CodeRefused, "%s is running and has newer state than %s", m.Name, local.Name).
+				WithHint("recover from that server instead: pgctl raft recover %s", m.Name)
+		}
+		if m.Voter {
+			reachable = append(reachable, m.Name)
+		}
+	}
+	if len(reachable) > votes/2 {
+		return 0, model.Errorf(model.CodeRefused, "recovery is not needed: %d of %d servers (%s) form a majority",
+			len(reachable), votes, strings.Join(reachable, ", ")).
+			WithHint("they will elect a leader once they can reach each other; check with pgctl servers")
+	}
+	slices.Sort(others)
+	slices.Sort(lost)
+	if !slices.Equal(others, lost) {
+		return 0, model.Errorf(model.CodeConflict, "recovery would make %s the only server and permanently remove %s",
+			local.Name, strings.Join(others, ", ")).At("lost").
+			WithHint("Raft entries that only they hold will be lost, but no PostgreSQL data; list them to confirm")
+	}
+	if host, ago := g.findLeaderContact(ctx); host != "" {
+		return 0, model.Errorf(model.CodeRefused,
+			"%s was in contact with a Raft leader %v ago: a majority is running and %s is cut off from it",
+			host, ago.Round(time.Millisecond), local.Name).WithHint("if quorum was lost just now, try again")
+	}
+	if err := raftstore.OrderRecovery(g.Config.RaftDir()); err != nil {
+		return 0, err
+	}
+	g.Log.Warn("restarting as the only server of a new Raft group", "removed", others)
+	g.Restart()
+	return local.Applied, nil
+}
+
+// findLeaderContact queries all other hosts and returns one that recently heard from a Raft leader, or "".
+func (g *Group) findLeaderContact(ctx context.Context) (host string, ago time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, lastContactTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for h := range g.Store.State().Hosts() {
+		if h.Name == g.Config.Name {
+			continue
+		}
+		wg.Go(func() {
+			var age time.Duration
+			if g.Peers.Call(ctx, h.API, methodLastContact, nil, &age) != nil || age > recentContact {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			host, ago = h.Name, age
+		})
+	}
+	wg.Wait()
+	return host, ago
+}
+
+// serveLastContact returns the time since this daemon last heard from a Raft leader.
+func (g *Group) serveLastContact(context.Context, string, struct{}) (time.Duration, error) {
+	return g.Store.Age(), nil
+}

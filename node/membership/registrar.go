@@ -1,0 +1,134 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	minRegisterBackoff = 200 * time.Millisecond
+	maxRegisterBackoff = 10 * time.Second
+	registerTimeout    = 5 * time.Second
+)
+
+// Registrar keeps the local host's record in the store up to date.
+type Registrar struct {
+	Config      config.Daemon
+	Version     string // pgctl version
+	Store       *raftstore.Store
+	Log         *slog.Logger
+	RecordEvent func(model.Event)
+
+	// PostgresVersions returns the installed PostgreSQL versions.
+	PostgresVersions func() []model.PostgresVersion
+	// ReadyPools returns the usable storage pools, along with an error that describes the unusable ones.
+	ReadyPools func() ([]string, error)
+	// SyncKeys installs the current gossip keys. It returns the rotation step in effect, even if it fails.
+	SyncKeys func(context.Context) (step uint64, err error)
+
+	lastPoolError string // suppresses repeated events
+}
+
+// Run writes the host record whenever it differs from the store's, until ctx is canceled.
+func (r *Registrar) Run(ctx context.Context) {
+	host := r.staticRecord()
+	var submitted model.Host
+	for backoff := minRegisterBackoff; ctx.Err() == nil; {
+		index, pollInterval := r.Store.State().Index(), time.Minute
+		step, err := r.SyncKeys(ctx)
+		if err != nil {
+			r.Log.Debug("failed to update gossip keys; will retry", "error", err)
+			pollInterval = time.Second
+		}
+		stored, _ := r.Store.State().Host(host.Name)
+		// While new servers await a restore, an agent keeps the state of the previous ones and does not see its own
+		// writes. Compare with what it last submitted instead.
+		awaitingRestore := r.Store.Estranged()
+		if awaitingRestore {
+			stored = submitted
+		}
+		host.Keyring, host.Pools, host.Postgres = step, r.pools(stored), r.PostgresVersions()
+		// These fields are maintained by the Raft leader and by operators.
+		host.Revision, host.Drained = stored.Revision, stored.Drained
+		host.DetectionTimeout, host.DetectionAdjustedAt = stored.DetectionTimeout, stored.DetectionAdjustedAt
+		if !equalJSON(stored, host) {
+			if err := r.put(ctx, host); err != nil {
+				r.Log.Info("host registration failed; will retry", "error", err)
+			} else if awaitingRestore {
+				submitted = host
+			}
+			// Back off after a success too: an older server drops unknown fields, so the records may never match.
+			if clock.Sleep(ctx, backoff) != nil {
+				return
+			}
+			backoff = min(2*backoff, maxRegisterBackoff)
+			continue
+		}
+		backoff = minRegisterBackoff
+		// The timeout is not an error; it picks up local changes such as a new PostgreSQL version.
+		waitCtx, cancel := context.WithTimeout(ctx, pollInterval)
+		_, _ = r.Store.Wait(waitCtx, index, raftstore.HostTopic(host.Name), raftstore.KeyringTopic)
+		cancel()
+	}
+}
+
+// staticRecord returns the part of the host record that does not change while the daemon runs.
+func (r *Registrar) staticRecord() model.Host {
+	cfg := r.Config
+	host := model.Host{
+		Name: cfg.Name, DataCenter: cfg.DataCenter, Labels: cfg.Labels,
+		Address: cfg.Address, API: cfg.Listen.API, Heartbeat: cfg.Listen.Heartbeat,
+		Server: cfg.Cluster.Server, MayServe: cfg.Cluster.MayServe,
+		Version: r.Version, Level: raftstore.Level,
+	}
+	if host.Server {
+		host.Raft = cfg.Listen.Raft
+		if status, err := r.Store.Standing(); err == nil {
+			host.Incarnation = status.Incarnation
+		}
+	}
+	return host
+}
+
+func (r *Registrar) put(ctx context.Context, host model.Host) error {
+	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
+	defer cancel()
+	_, err := r.Store.Apply(ctx, raftstore.PutHost{Host: host})
+	return err
+}
+
+// pools returns the storage pools to advertise, and records an event when one becomes unusable.
+func (r *Registrar) pools(stored model.Host) []string {
+	if len(r.Config.Pools) == 0 {
+		return nil
+	}
+	names, err := r.ReadyPools()
+	if err == nil {
+		r.lastPoolError = ""
+	} else if reason := err.Error(); reason != r.lastPoolError {
+		r.lastPoolError = reason
+		r.RecordEvent(model.Event{
+			Severity: model.SeverityError, Host: r.Config.Name, Kind: "pool.missing",
+			Message: "storage pool is unavailable: " + reason,
+		})
+	}
+	if r.Store.State().Level() < 1 && len(stored.Pools) == 0 { // some hosts do not support pools yet
+		return nil
+	}
+	return names
+}
+
+// equalJSON reports whether two records have the same stored form.
+func equalJSON(a, b model.Host) bool {
+	x, errA := json.Marshal(a)
+	y, errB := json.Marshal(b)
+	return errA == nil && errB == nil && slices.Equal(x, y)
+}
