@@ -10,7 +10,7 @@ import (
 
 // TestAnswers: a leader knows for how long its members have not answered, long before its WAL senders do, and
 // whatever the members' clocks show.
-func TestAnswers(t *testing.T) {
+func TestReplyTracker(t *testing.T) {
 	v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}}
 	v.Leadership = model.Leadership{Epoch: 2, Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2}}
 	senders := []ha.Sender{
@@ -19,7 +19,7 @@ func TestAnswers(t *testing.T) {
 		{Incarnation: "dddddddd", Epoch: 1, Streaming: true, Replied: 1}, // under a name of the epoch before
 	}
 	now, answers := time.Hour, ha.Answers{}
-	look := func(after time.Duration, stamps ...int64) (least, most time.Duration) {
+	observe := func(after time.Duration, stamps ...int64) (least, most time.Duration) {
 		now += after
 		for i, stamp := range stamps {
 			senders[i].Replied = stamp
@@ -40,7 +40,7 @@ func TestAnswers(t *testing.T) {
 		{"this host stood still: they may have answered before or until now", 20 * time.Second, []int64{7_000_900, 901}, 0, 20 * time.Second},
 		{"nobody has", time.Second, nil, time.Second, 21 * time.Second},
 	} {
-		if least, most := look(step.after, step.heard...); least != step.least || most != step.most {
+		if least, most := observe(step.after, step.heard...); least != step.least || most != step.most {
 			t.Errorf("%s: %s to %s, not %s to %s", step.what, least, most, step.least, step.most)
 		}
 	}

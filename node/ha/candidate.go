@@ -28,9 +28,9 @@ func Rank(l *model.Leadership, p model.Position, parent model.TimelineSwitch) mo
 type election struct {
 	leadership model.Leadership
 	recruits   []*Member
-	wanted     model.Incarnation // whom an operator asked for
+	requested  model.Incarnation // whom an operator asked for
 	failed     model.Incarnation // who failed last
-	center     string            // the old leader's data center
+	dataCenter string            // the old leader's data center
 	version    string            // of its PostgreSQL; "": not known
 }
 
@@ -43,10 +43,10 @@ func newElection(v View, recruits []*Member) *election {
 		e.failed = ""
 	}
 	if p := e.leadership.Switchover; p != nil {
-		e.wanted = p.To
+		e.requested = p.To
 	}
 	if old := v.member(e.leadership.Rule.Primary); old != nil {
-		e.center, e.version = old.DataCenter, old.Report.Version
+		e.dataCenter, e.version = old.DataCenter, old.Report.Version
 	}
 	return e
 }
@@ -68,21 +68,21 @@ func (e *election) split() (furthest, others []*Member) {
 	return furthest, others
 }
 
-// able are those who may lead, the best first; why says what keeps one from it.
-func (e *election) able(members []*Member) (able []*Member, why string) {
+// candidates are those who may lead, the best first; why says what keeps one from it.
+func (e *election) candidates(members []*Member) (eligible []*Member, reason string) {
 	for _, m := range members {
-		if bar := m.revoked(); bar != "" && m.Incarnation != e.wanted {
-			why = cmp.Or(why, m.Instance+" is the furthest and must not lead: "+bar)
+		if blocker := m.promotionBlocker(); blocker != "" && m.Incarnation != e.requested {
+			reason = cmp.Or(reason, m.Instance+" is the furthest and must not lead: "+blocker)
 		} else {
-			able = append(able, m)
+			eligible = append(eligible, m)
 		}
 	}
-	slices.SortFunc(able, e.prefer)
-	return able, why
+	slices.SortFunc(eligible, e.compare)
+	return eligible, reason
 }
 
-// choose picks the furthest recruit; what breaks ties is only preference.
-func choose(v View, recruits []*Member) (best *Member, waiting string) {
+// chooseCandidate picks the furthest recruit; what breaks ties is only preference.
+func chooseCandidate(v View, recruits []*Member) (best *Member, waiting string) {
 	l := v.Leadership
 	if p := l.Switchover; p != nil && p.Lossy {
 		for _, m := range recruits {
@@ -96,68 +96,68 @@ func choose(v View, recruits []*Member) (best *Member, waiting string) {
 		if at := slices.IndexFunc(v.Members, func(m Member) bool { return m.rolledBack() }); at >= 0 {
 			return nil, "an older state of " + v.Members[at].Instance + " was put back; pgctl failover NAME --to INSTANCE --allow-data-loss accepts that"
 		}
-		return nil, cmp.Or(unlisted(v), "nobody has pledged yet")
+		return nil, cmp.Or(unregisteredReason(v), "nobody has pledged yet")
 	}
 	e := newElection(v, recruits)
 	furthest, _ := e.split()
-	able, why := e.able(furthest)
+	eligible, reason := e.candidates(furthest)
 	switch {
-	case len(able) == 0:
-		return nil, why + "; another that has as much, or pgctl failover NAME --to INSTANCE, would end that"
-	case l.Mode == model.Lease && tooFarBehind(v, able[0]):
-		return nil, able[0].Instance + " lags behind the old leader by more than maximum_lag_on_failover, or by an unknown amount"
+	case len(eligible) == 0:
+		return nil, reason + "; another that has as much, or pgctl failover NAME --to INSTANCE, would end that"
+	case l.Mode == model.Lease && exceedsMaximumLag(v, eligible[0]):
+		return nil, eligible[0].Instance + " lags behind the old leader by more than maximum_lag_on_failover, or by an unknown amount"
 	}
-	return able[0], ""
+	return eligible[0], ""
 }
 
-// prefer orders members of equal rank: the one a switchover asked for, not one whose promotion just failed, not one that is
+// compare orders members of equal rank: the one a switchover asked for, not one whose promotion just failed, not one that is
 // being removed (it leads only when nobody else has its log and can be promoted), not the leader that just failed, one without
 // a handicap, the least left to replay, and then by what is declared.
-func (e *election) prefer(a, b *Member) int {
+func (e *election) compare(a, b *Member) int {
 	left := func(m *Member) uint64 {
 		return uint64(max(m.Report.Promise.Position.LSN, m.Report.Replayed) - m.Report.Replayed)
 	}
 	return cmp.Or(
-		boolFirst(a.Incarnation == e.wanted, b.Incarnation == e.wanted),
-		boolFirst(a.Incarnation != failedLast(&e.leadership), b.Incarnation != failedLast(&e.leadership)),
-		boolFirst(!a.Leaving, !b.Leaving),
-		boolFirst(a.Incarnation != e.failed, b.Incarnation != e.failed),
-		boolFirst(a.handicap(e.version) == "", b.handicap(e.version) == ""),
+		trueFirst(a.Incarnation == e.requested, b.Incarnation == e.requested),
+		trueFirst(a.Incarnation != lastFailedCandidate(&e.leadership), b.Incarnation != lastFailedCandidate(&e.leadership)),
+		trueFirst(!a.Leaving, !b.Leaving),
+		trueFirst(a.Incarnation != e.failed, b.Incarnation != e.failed),
+		trueFirst(a.impairment(e.version) == "", b.impairment(e.version) == ""),
 		cmp.Compare(left(a), left(b)),
-		e.byDeclaration(a, b),
+		e.compareBySpec(a, b),
 	)
 }
 
-// byDeclaration orders by the declared priority, a declared data center, that of the old leader, the name.
-func (e *election) byDeclaration(a, b *Member) int {
+// compareBySpec orders by the declared priority, a declared data center, that of the old leader, the name.
+func (e *election) compareBySpec(a, b *Member) int {
 	return cmp.Or(
 		cmp.Compare(b.Tags.Priority, a.Tags.Priority),
-		boolFirst(!a.Misplaced, !b.Misplaced),
-		boolFirst(a.DataCenter == e.center, b.DataCenter == e.center),
+		trueFirst(!a.Misplaced, !b.Misplaced),
+		trueFirst(a.DataCenter == e.dataCenter, b.DataCenter == e.dataCenter),
 		cmp.Compare(a.Instance, b.Instance),
 	)
 }
 
-// heirOf is who takes over in a switchover that names nobody, or nil: one that commits wait for, if possible. Another minor
+// switchoverCandidate is who takes over in a switchover that names nobody, or nil: one that commits wait for, if possible. Another minor
 // version is no handicap here: that is how an upgrade rolls.
-func heirOf(v View, leader *Member) (heir *Member) {
+func switchoverCandidate(v View, primary *Member) (candidate *Member) {
 	e, rule := newElection(v, nil), v.Leadership.Rule
 	better := func(a, b *Member) bool {
 		return cmp.Or(
-			boolFirst(rule.HasStandby(a.Incarnation), rule.HasStandby(b.Incarnation)),
-			boolFirst(!a.Report.SortsOtherwise, !b.Report.SortsOtherwise),
-			e.byDeclaration(a, b),
+			trueFirst(rule.HasStandby(a.Incarnation), rule.HasStandby(b.Incarnation)),
+			trueFirst(!a.Report.SortsOtherwise, !b.Report.SortsOtherwise),
+			e.compareBySpec(a, b),
 		) < 0
 	}
 	for i := range v.Members {
-		if m := &v.Members[i]; m != leader && ready(v, leader, m) == "" && (heir == nil || better(m, heir)) {
-			heir = m
+		if m := &v.Members[i]; m != primary && switchoverBlocker(v, primary, m) == "" && (candidate == nil || better(m, candidate)) {
+			candidate = m
 		}
 	}
-	return heir
+	return candidate
 }
 
-func boolFirst(a, b bool) int {
+func trueFirst(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -167,9 +167,9 @@ func boolFirst(a, b bool) int {
 	return 1
 }
 
-// tooFarBehind holds a candidate of a lease cluster against maximum_lag_on_failover; an unknown lag
+// exceedsMaximumLag holds a candidate of a lease cluster against maximum_lag_on_failover; an unknown lag
 // is too much. Whoever led, or stopped in an orderly way and was followed to its end, lags by nothing.
-func tooFarBehind(v View, m *Member) bool {
+func exceedsMaximumLag(v View, m *Member) bool {
 	l := v.Leadership
 	if m.Incarnation == l.Rule.Primary {
 		return false

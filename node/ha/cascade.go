@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	cascadeDry   = 10 * time.Second // nothing streams from a standby that is said to be well
-	cascadeRetry = time.Minute      // then the leader is followed for so long
+	cascadeTimeout = 10 * time.Second // nothing streams from a standby that is said to be well
+	cascadeRetry   = time.Minute      // then the leader is followed for so long
 )
 
 // Cascade is what an agent remembers of the standby from which its instance is declared to stream.
 type Cascade struct {
-	fed      time.Duration // on the agent's clock: when its instance last did not wait for that standby in vain
-	shunned  time.Duration // until then
-	received bool          // at the last look
+	lastOK       time.Duration // on the agent's clock: when its instance last did not wait for that standby in vain
+	retryAt      time.Duration // until then
+	wasReceiving bool          // at the last look
 }
 
 // Usable says whether the standby of that life and address is to be streamed from now, and not the leader, which is v.Source.
@@ -24,13 +24,13 @@ type Cascade struct {
 func (c *Cascade) Usable(v *InstanceView, incarnation model.Incarnation, address string, now time.Duration) bool {
 	s := &v.Server
 	receives := s.Receiver != "" && s.Address == address
-	well := receives || slices.Contains(v.Source.Streaming, incarnation)
+	healthy := receives || slices.Contains(v.Source.Streaming, incarnation)
 	switch {
-	case c.fed == 0 || !well || s.Address != address || receives && c.received: // a receiver that is refused is seen at times
-		c.fed = now
-	case (s.AtEnd || s.Starved > 0) && now-c.fed > cascadeDry:
-		c.shunned = now + cascadeRetry
+	case c.lastOK == 0 || !healthy || s.Address != address || receives && c.wasReceiving: // a receiver that is refused is seen at times
+		c.lastOK = now
+	case (s.AtEnd || s.Starved > 0) && now-c.lastOK > cascadeTimeout:
+		c.retryAt = now + cascadeRetry
 	}
-	c.received = receives
-	return well && now >= c.shunned && v.Local.Rewinding == 0 // one that was rewound cannot turn elsewhere before it has got log
+	c.wasReceiving = receives
+	return healthy && now >= c.retryAt && v.Local.Rewinding == 0 // one that was rewound cannot turn elsewhere before it has got log
 }

@@ -15,41 +15,41 @@ func Check(v View, d Decision) error {
 		return nil
 	}
 	old, next := v.Leadership, *d.Next
-	wrong := func(format string, args ...any) error {
+	violation := func(format string, args ...any) error {
 		return model.Errorf(model.CodeInternal, "refused to commit a leadership of %s: "+format, append([]any{old.Cluster}, args...)...)
 	}
 	switch {
 	case next.Cluster != old.Cluster:
-		return wrong("the cluster changed")
+		return violation("the cluster changed")
 	case next.Epoch < old.Epoch || next.Epoch > old.Epoch+1 && old.Phase != model.Unknown:
-		return wrong("epoch %d follows %d", next.Epoch, old.Epoch)
+		return violation("epoch %d follows %d", next.Epoch, old.Epoch)
 	case next.EffectiveRule().Version < old.EffectiveRule().Version:
-		return wrong("rule version %d follows %d", next.EffectiveRule().Version, old.EffectiveRule().Version)
+		return violation("rule version %d follows %d", next.EffectiveRule().Version, old.EffectiveRule().Version)
 	case old.SystemID != "" && next.SystemID != old.SystemID:
-		return wrong("the system identifier changed")
-	case !successor(old, next):
-		return wrong("%s in epoch %d cannot follow %s in epoch %d", next.Phase, next.Epoch, old.Phase, old.Epoch)
+		return violation("the system identifier changed")
+	case !validTransition(old, next):
+		return violation("%s in epoch %d cannot follow %s in epoch %d", next.Phase, next.Epoch, old.Phase, old.Epoch)
 	case next.Epoch > old.Epoch && next.Phase == model.Steady:
-		return wrong("a new epoch begins with its leader steady")
+		return violation("a new epoch begins with its leader steady")
 	}
-	if why := cmp.Or(checkMode(v, next), checkRules(v, next), checkHistory(old, next), checkCatchUp(v, next)); why != "" {
-		return wrong("%s", why)
+	if reason := cmp.Or(checkMode(v, next), checkRules(v, next), checkHistory(old, next), checkCatchUp(v, next)); reason != "" {
+		return violation("%s", reason)
 	}
 	if next.Phase == model.Promoting && old.Phase == model.Recruiting {
-		if why := checkChoice(v, next); why != "" {
-			return wrong("%s", why)
+		if reason := checkChoice(v, next); reason != "" {
+			return violation("%s", reason)
 		}
 	}
 	if next.Phase == model.Steady && old.Phase == model.Promoting {
-		if why := checkSteady(v, next); why != "" {
-			return wrong("%s", why)
+		if reason := checkSteady(v, next); reason != "" {
+			return violation("%s", reason)
 		}
 	}
 	return nil
 }
 
-// successor is the table of phases.
-func successor(old, next model.Leadership) bool {
+// validTransition is the table of phases.
+func validTransition(old, next model.Leadership) bool {
 	same := next.Epoch == old.Epoch
 	if next.Phase == model.Unknown || next.Phase == old.Phase && same {
 		return same && next.Primary == old.Primary
@@ -60,7 +60,7 @@ func successor(old, next model.Leadership) bool {
 	case model.Steady:
 		return !same && next.Phase == model.Recruiting && next.Primary == ""
 	case model.Recruiting:
-		if handing(&old) {
+		if directSwitchover(&old) {
 			return same && next.Phase == model.Promoting || !same && next.Phase == model.Recruiting && next.Primary == ""
 		}
 		_, chosen := old.Chosen()
@@ -89,8 +89,8 @@ func checkRules(v View, next model.Leadership) string {
 	if (next.NextRule == nil) != (next.Joint == nil) {
 		return "a change of rules without its joint rule"
 	}
-	inForce := old.EffectiveRule()
-	if v.Declared.Strict && next.NextRule != nil && next.NextRule.Acks < min(old.Rule.Acks, inForce.Acks, v.Declared.Acks) {
+	effective := old.EffectiveRule()
+	if v.Declared.Strict && next.NextRule != nil && next.NextRule.Acks < min(old.Rule.Acks, effective.Acks, v.Declared.Acks) {
 		return "a strict cluster waits for fewer than declared"
 	}
 	switch {
@@ -98,14 +98,14 @@ func checkRules(v View, next model.Leadership) string {
 		return "" // a new rule: of checkSteady, or of a cluster without data
 	case old.Phase == model.Unknown && Binding(&next).Acks == 0:
 		return "" // whatever the rule was: only its leader is enough
-	case onlyLoses(old.Rule, next.Rule) && (old.Joint == nil || next.Joint != nil):
+	case sameExceptLost(old.Rule, next.Rule) && (old.Joint == nil || next.Joint != nil):
 		return checkJoint(old, next)
 	}
-	leader := v.member(old.Primary)
-	if leader == nil || leader.Report.Confirmed == nil || old.NextRule == nil || next.NextRule != nil {
+	primary := v.member(old.Primary)
+	if primary == nil || primary.Report.Confirmed == nil || old.NextRule == nil || next.NextRule != nil {
 		return "a rule that its leader has not confirmed"
 	}
-	c := leader.Report.Confirmed
+	c := primary.Report.Confirmed
 	if old.Phase != model.Steady || next.Phase != model.Steady || !sameRule(*old.NextRule, next.Rule) ||
 		c.Epoch != old.Epoch || c.Version != old.NextRule.Version {
 		return "a rule that its leader has not confirmed"
@@ -113,8 +113,8 @@ func checkRules(v View, next model.Leadership) string {
 	return ""
 }
 
-// onlyLoses says whether a rule is as before, but for lives that were lost and the version.
-func onlyLoses(old, next model.SyncRule) bool {
+// sameExceptLost says whether a rule is as before, but for lives that were lost and the version.
+func sameExceptLost(old, next model.SyncRule) bool {
 	gone := slices.DeleteFunc(slices.Clone(old.Standbys), next.HasStandby)
 	return next.Primary == old.Primary && next.Acks == old.Acks && firstNotIn(next.Standbys, old.Standbys) == "" &&
 		slices.Equal(next.Lost, union(old.Lost, gone))
@@ -177,7 +177,7 @@ func checkChoice(v View, next model.Leadership) string {
 	old := v.Leadership
 	recruits, incarnations := recruitsOf(v)
 	chosen := v.member(next.Primary)
-	if chosen == nil || !incarnations[next.Primary] && !handing(&old) {
+	if chosen == nil || !incarnations[next.Primary] && !directSwitchover(&old) {
 		return "the chosen one has not pledged"
 	}
 	if len(next.History) == 0 {
@@ -186,13 +186,13 @@ func checkChoice(v View, next model.Leadership) string {
 	if number := next.History[len(next.History)-1].Timeline; slices.ContainsFunc(old.History, func(r model.TimelineRecord) bool { return r.Timeline >= number }) {
 		return "a timeline number was given twice"
 	}
-	if handing(&old) {
-		return checkTakeover(v, chosen)
+	if directSwitchover(&old) {
+		return checkSwitchover(v, chosen)
 	}
 	if p := old.Switchover; p != nil && p.Lossy && p.To == next.Primary {
 		return ""
 	}
-	if old.Mode == model.Quorum && !recruited(&old, incarnations) {
+	if old.Mode == model.Quorum && !hasElectionQuorum(&old, incarnations) {
 		return "too few have pledged: an acknowledged commit could be lost"
 	}
 	own := Rank(&old, chosen.Report.Promise.Position, chosen.Report.Parent)
@@ -204,9 +204,9 @@ func checkChoice(v View, next model.Leadership) string {
 	return ""
 }
 
-// checkTakeover holds I1 for a switchover without pledges: the old leader has stopped in this epoch, and the next one
+// checkSwitchover holds I1 for a switchover without pledges: the old leader has stopped in this epoch, and the next one
 // is the one that was ordered and has the record of that shutdown.
-func checkTakeover(v View, chosen *Member) string {
+func checkSwitchover(v View, chosen *Member) string {
 	p := v.Leadership.Switchover
 	from := v.member(p.From)
 	if planted.ChosenBeforeStop.On() {
@@ -225,11 +225,11 @@ func checkTakeover(v View, chosen *Member) string {
 // checkSteady holds that whoever becomes steady has proven its first record with the members that its
 // rule names.
 func checkSteady(v View, next model.Leadership) string {
-	leader := v.member(next.Primary)
-	if leader == nil || leader.Report.Promoted == nil || leader.Report.Promoted.Epoch != next.Epoch {
+	primary := v.member(next.Primary)
+	if primary == nil || primary.Report.Promoted == nil || primary.Report.Promoted.Epoch != next.Epoch {
 		return "the leader has not been promoted in this epoch"
 	}
-	if !leader.fresh() {
+	if !primary.inContact() {
 		return "the leader is not heard"
 	}
 	if next.Rule.Primary != next.Primary || next.NextRule != nil {
@@ -239,7 +239,7 @@ func checkSteady(v View, next model.Leadership) string {
 		if planted.SteadyUnproven.On() || planted.JoinerByPosition.On() {
 			break
 		}
-		if s, ok := v.sender(leader, incarnation); !ok || s.Flushed < leader.Report.Promoted.Record {
+		if s, ok := v.sender(primary, incarnation); !ok || s.Flushed < primary.Report.Promoted.Record {
 			return v.nameOf(incarnation) + " has not flushed the promotion"
 		}
 	}

@@ -7,14 +7,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// plant is a wrong decision: a good one with one mistake, or a View in which it is wrong.
-type plant struct {
-	name  string
-	spoil func(v *ha.View, next *model.Leadership)
+// fault is a wrong decision: a good one with one mistake, or a View in which it is wrong.
+type fault struct {
+	name   string
+	inject func(v *ha.View, next *model.Leadership)
 }
 
-// scene runs commands of the script language and returns the View that they make.
-func scene(t *testing.T, commands ...[]string) ha.View {
+// buildView runs commands of the script language and returns the View that they make.
+func buildView(t *testing.T, commands ...[]string) ha.View {
 	s := &script{t: t}
 	s.reset()
 	for _, c := range commands {
@@ -23,18 +23,18 @@ func scene(t *testing.T, commands ...[]string) ha.View {
 	return s.view
 }
 
-// holdPlants requires that Check passes the decision, and refuses it with each mistake.
-func holdPlants(t *testing.T, view func() ha.View, plants []plant) {
+// checkRejects requires that Check passes the decision, and refuses it with each mistake.
+func checkRejects(t *testing.T, view func() ha.View, faults []fault) {
 	t.Helper()
 	v := view()
 	d := ha.Decide(v)
 	if err := ha.Check(v, d); err != nil || d.Next == nil {
 		t.Fatalf("the good decision: %v, %v", describe(v, d), err)
 	}
-	for _, p := range plants {
+	for _, p := range faults {
 		v := view()
 		d := ha.Decide(v)
-		p.spoil(&v, d.Next)
+		p.inject(&v, d.Next)
 		if ha.Check(v, d) == nil {
 			t.Errorf("Check passes a decision with this mistake: %s", p.name)
 		}
@@ -43,13 +43,13 @@ func holdPlants(t *testing.T, view func() ha.View, plants []plant) {
 
 func TestCheckCatchesWrongChoices(t *testing.T) {
 	recruited := func() ha.View {
-		return scene(t,
+		return buildView(t,
 			[]string{"declare", "acks=1", "instances=3"},
 			[]string{"lead", "epoch=2", "phase=recruiting", "of=a", "rule=1:bc", "next=1:b", "version=3", "steady=1"},
 			[]string{"timeline", "1", "steady", "a", "epoch=1"},
 			[]string{"a:", "age=3s"}, []string{"b:", "pledge=2:1@500"}, []string{"c:", "pledge=2:1@480"})
 	}
-	holdPlants(t, recruited, []plant{
+	checkRejects(t, recruited, []fault{
 		{"one recruit too few", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise = nil }},
 		{"a recruit that is silent", func(v *ha.View, _ *model.Leadership) { v.Members[2].Age = ha.StandbyTimeout }},
 		{"a recruit of an older epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise.Epoch = 1 }},
@@ -76,15 +76,15 @@ func TestCheckCatchesWrongChoices(t *testing.T) {
 	})
 }
 
-func TestCheckCatchesWrongTakeovers(t *testing.T) {
+func TestCheckCatchesWrongSwitchovers(t *testing.T) {
 	stopped := func() ha.View {
-		return scene(t,
+		return buildView(t,
 			[]string{"declare", "acks=1", "instances=3"},
 			[]string{"lead", "epoch=2", "phase=recruiting", "of=a", "rule=1:bc", "version=3", "steady=1"},
 			[]string{"timeline", "1", "steady", "a", "epoch=1"}, []string{"planned", "from=a", "to=b", "within=10s", "prepared"},
 			[]string{"a:", "state=down", "stopped=2:1@560"}, []string{"b:", "end=1@5d8", "replayed=5d8"}, []string{"c:", "end=1@5d8", "replayed=5d8"})
 	}
-	holdPlants(t, stopped, []plant{
+	checkRejects(t, stopped, []fault{
 		{"the old leader serves yet", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt = nil }},
 		{"it stopped in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt.Epoch = 1 }},
 		{"another than the old leader stopped", func(v *ha.View, _ *model.Leadership) { v.Leadership.Rule.Primary = incarnation("c") }},
@@ -95,15 +95,15 @@ func TestCheckCatchesWrongTakeovers(t *testing.T) {
 	})
 }
 
-func TestCheckCatchesWrongSteadiness(t *testing.T) {
+func TestCheckCatchesWrongPromotions(t *testing.T) {
 	promoted := func() ha.View {
-		return scene(t,
+		return buildView(t,
 			[]string{"declare", "acks=1", "instances=3", "strict"},
 			[]string{"lead", "epoch=2", "phase=promoting", "leader=b", "of=a", "rule=1:bc", "version=3", "steady=1"},
 			[]string{"timeline", "1", "steady", "a", "epoch=1"}, []string{"timeline", "2", "given", "b", "epoch=2", "parent=1@0"},
 			[]string{"a:", "age=3s"}, []string{"c:"}, []string{"b:", "promoted=2:2@600", "parent=1@500", "senders=c@2:600"})
 	}
-	holdPlants(t, promoted, []plant{
+	checkRejects(t, promoted, []fault{
 		{"nobody proved it", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders = nil }},
 		{"proved under another epoch's name", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Epoch = 1 }},
 		{"not flushed", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Flushed-- }},
@@ -121,12 +121,12 @@ func TestCheckCatchesWrongSteadiness(t *testing.T) {
 
 func TestCheckCatchesWrongRules(t *testing.T) {
 	changing := func() ha.View {
-		return scene(t,
+		return buildView(t,
 			[]string{"declare", "acks=1", "instances=3"},
 			[]string{"lead", "epoch=1", "phase=steady", "leader=a", "rule=1:bc", "next=1:b", "version=3"},
 			[]string{"a:", "primary", "open", "confirmed=1:4", "senders=b@1:500"}, []string{"b:"}, []string{"c:", "age=3s"})
 	}
-	holdPlants(t, changing, []plant{
+	checkRejects(t, changing, []fault{
 		{"not confirmed", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed = nil }},
 		{"an older version confirmed", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Version = 3 }},
 		{"confirmed in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Epoch = 2 }},
@@ -136,12 +136,12 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 		{"the next epoch while steady", func(_ *ha.View, l *model.Leadership) { l.Epoch = 2 }},
 	})
 	strict := func() ha.View {
-		return scene(t,
+		return buildView(t,
 			[]string{"declare", "acks=1", "instances=4", "strict"},
 			[]string{"lead", "epoch=1", "phase=steady", "leader=a", "rule=1:bc", "version=3"},
 			[]string{"a:", "primary", "open", "senders=b@1:500"}, []string{"b:"}, []string{"c:", "age=3s"})
 	}
-	holdPlants(t, strict, []plant{
+	checkRejects(t, strict, []fault{
 		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) {
 			l.NextRule.Acks, l.NextRule.Standbys, l.Joint.Acks = 0, nil, 0
 		}},
@@ -150,13 +150,13 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 		{"a joint without the one who leaves", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = incarnations("b") }},
 	})
 	resuming := func() ha.View {
-		return scene(t,
+		return buildView(t,
 			[]string{"declare", "acks=1", "instances=3"},
 			[]string{"lead", "epoch=2", "phase=recruiting", "of=a", "rule=1:bc", "next=1:b", "version=3", "steady=1"},
 			[]string{"timeline", "1", "steady", "a", "epoch=1"},
 			[]string{"a:", "primary", "open"}, []string{"b:"}, []string{"c:"})
 	}
-	holdPlants(t, resuming, []plant{
+	checkRejects(t, resuming, []fault{
 		{"resuming clears the joint", func(_ *ha.View, l *model.Leadership) { l.NextRule, l.Joint = nil, nil }},
 		{"resumed although somebody was chosen", func(v *ha.View, l *model.Leadership) {
 			chosen := model.TimelineRecord{Timeline: 2, Epoch: 2, Primary: incarnation("b"), State: model.TimelineFailed}

@@ -24,10 +24,10 @@ type Decision struct {
 }
 
 // Found is the leadership of a new cluster: leader makes the first directory.
-func Found(cluster string, mode model.Mode, leader model.Incarnation) model.Leadership {
+func Found(cluster string, mode model.Mode, primary model.Incarnation) model.Leadership {
 	return model.Leadership{
-		Cluster: cluster, Mode: mode, Epoch: 1, Phase: model.Bootstrapping, Primary: leader,
-		Rule: model.SyncRule{Primary: leader, Version: 1},
+		Cluster: cluster, Mode: mode, Epoch: 1, Phase: model.Bootstrapping, Primary: primary,
+		Rule: model.SyncRule{Primary: primary, Version: 1},
 	}
 }
 
@@ -36,8 +36,8 @@ func Decide(v View) Decision {
 	if v.Declared.Instances == 0 {
 		return Decision{Waiting: "stopped by its declaration (numberOfInstances 0)", Answer: refuse(v.Request, "the cluster is stopped")}
 	}
-	if v.Request != nil && v.Request.order() {
-		return takeOrder(v)
+	if v.Request != nil && v.Request.isMaintenance() {
+		return decideMaintenance(v)
 	}
 	if l := v.Leadership; l.Phase != model.Unknown && highestEpoch(v) > l.Epoch {
 		next := clone(l)
@@ -45,7 +45,7 @@ func Decide(v View) Decision {
 		return commit(v, next, model.SeverityError, "store.behind", "",
 			"an instance knows of epoch %d, the store only of %d: it lost something", highestEpoch(v), l.Epoch)
 	}
-	if d, lost := loseIncarnations(v); lost {
+	if d, lost := markLostIncarnations(v); lost {
 		return d
 	}
 	switch v.Leadership.Phase {
@@ -61,15 +61,15 @@ func Decide(v View) Decision {
 	return decideUnknown(v)
 }
 
-// loseIncarnations moves lives that exist no more to the lost ones of every rule that names them. It is a
+// markLostIncarnations moves lives that exist no more to the lost ones of every rule that names them. It is a
 // new version: a confirmation made before is void, since the lost one may have acknowledged alone
 // what came after it.
-func loseIncarnations(v View) (Decision, bool) {
+func markLostIncarnations(v View) (Decision, bool) {
 	gone, changed := Incarnations{}, false
 	for _, rule := range []model.SyncRule{Binding(&v.Leadership), v.Leadership.EffectiveRule()} {
 		for _, incarnation := range rule.Standbys {
 			m := v.member(incarnation)
-			if m == nil || m.heard() && (m.Report.IncarnationLost != "" || m.Report.State == Absent && !planted.IncarnationKept.On()) {
+			if m == nil || m.hasReport() && (m.Report.IncarnationLost != "" || m.Report.State == Absent && !planted.IncarnationKept.On()) {
 				gone[incarnation] = true
 			}
 		}
@@ -109,9 +109,9 @@ func loseIncarnations(v View) (Decision, bool) {
 
 func decideBootstrapping(v View) Decision {
 	l := v.Leadership
-	leader := v.member(l.Primary)
+	primary := v.member(l.Primary)
 	switch {
-	case leader == nil || leader.Age > DetectMost && v.PhaseAge > DetectMost:
+	case primary == nil || primary.Age > DetectMost && v.PhaseAge > DetectMost:
 		for _, m := range v.Members {
 			if m.Incarnation != l.Primary && m.Age <= Fresh && m.Incarnation != "" && !m.Leaving {
 				next := Found(l.Cluster, l.Mode, m.Incarnation)
@@ -123,39 +123,39 @@ func decideBootstrapping(v View) Decision {
 			}
 		}
 		return Decision{Waiting: "the host that was to start the cluster is silent, and no other one is in contact"}
-	case leader.Report.IncarnationLost != "" && leader.fresh():
-		return Decision{Waiting: leader.Instance + " cannot make the first data directory: " + leader.Report.IncarnationLost}
-	case leader.fresh() && leader.Report.Primary && leader.Report.State == Running && leader.Report.SystemID != "" &&
-		leader.Report.Epoch == l.Epoch:
+	case primary.Report.IncarnationLost != "" && primary.inContact():
+		return Decision{Waiting: primary.Instance + " cannot make the first data directory: " + primary.Report.IncarnationLost}
+	case primary.inContact() && primary.Report.Primary && primary.Report.State == Running && primary.Report.SystemID != "" &&
+		primary.Report.Epoch == l.Epoch:
 		next := clone(l)
-		next.Phase, next.SteadyEpoch, next.SystemID = model.Steady, l.Epoch, leader.Report.SystemID
+		next.Phase, next.SteadyEpoch, next.SystemID = model.Steady, l.Epoch, primary.Report.SystemID
 		next.History = []model.TimelineRecord{{
-			Timeline: leader.Report.End.Timeline, Epoch: l.Epoch, Primary: l.Primary,
+			Timeline: primary.Report.End.Timeline, Epoch: l.Epoch, Primary: l.Primary,
 			State: model.TimelineSteady, Reason: "the cluster was created",
 		}}
-		return commit(v, next, model.SeverityInfo, "cluster.created", l.Primary, "%s holds the first data directory", leader.Instance)
+		return commit(v, next, model.SeverityInfo, "cluster.created", l.Primary, "%s holds the first data directory", primary.Instance)
 	}
-	return Decision{Waiting: fmt.Sprintf("%s makes the first data directory: %s", leader.Instance, leader.Report.Detail)}
+	return Decision{Waiting: fmt.Sprintf("%s makes the first data directory: %s", primary.Instance, primary.Report.Detail)}
 }
 
 // decideUnknown decides nothing on its own but the one case that proves itself: an open leader whose
 // members acknowledge under its own durable rule. Everything else is an operator's decision.
 func decideUnknown(v View) Decision {
 	if r := v.Request; r != nil && r.Failover {
-		return failoverByHand(v)
+		return manualFailover(v)
 	}
 	l := v.Leadership
-	if m := v.member(l.Primary); m != nil && m.fresh() && m.Age < v.PhaseAge && m.Report.Primary && m.Report.Open && l.Rule.Primary == l.Primary &&
+	if m := v.member(l.Primary); m != nil && m.inContact() && m.Age < v.PhaseAge && m.Report.Primary && m.Report.Open && l.Rule.Primary == l.Primary &&
 		confirmedByMembers(v, m) && highestEpoch(v) <= l.Epoch {
 		next := clone(l)
 		next.Phase, next.SteadyEpoch = model.Steady, l.Epoch
-		trust(&next, l.Primary)
+		trustOnly(&next, l.Primary)
 		return commit(v, next, model.SeverityInfo, "leader.proven", l.Primary,
 			"%s proved with its members that it still leads; the restored state is current again", m.Instance)
 	}
 	for i := range v.Members {
-		if m := &v.Members[i]; provenAhead(&v, m) {
-			return commit(v, beyond(v, m), model.SeverityInfo, "leader.proven", m.Incarnation,
+		if m := &v.Members[i]; provesNewerRule(&v, m) {
+			return commit(v, electionAfterRestore(v, m), model.SeverityInfo, "leader.proven", m.Incarnation,
 				"%s proved with its members that it leads, by a rule of epoch %d that the restored state lacks; it resumes", m.Instance, m.Report.Promised)
 		}
 	}
@@ -169,22 +169,22 @@ func decideUnknown(v View) Decision {
 // confirmedByMembers says whether a leader's last rule is the store's, and so many of its members stream
 // from it now that nobody newer can have been recruited without them. They have answered since the store was restored: a
 // leader that stood still has connections whose other ends are long gone.
-func confirmedByMembers(v View, leader *Member) bool {
-	rule, c := v.Leadership.EffectiveRule(), leader.Report.Confirmed
-	with := 0
+func confirmedByMembers(v View, primary *Member) bool {
+	rule, c := v.Leadership.EffectiveRule(), primary.Report.Confirmed
+	streaming := 0
 	for _, incarnation := range rule.Standbys {
-		if _, ok := v.sender(leader, incarnation); ok {
-			with++
+		if _, ok := v.sender(primary, incarnation); ok {
+			streaming++
 		}
 	}
-	return c != nil && leader.Age+leader.Report.Unacked < v.PhaseAge && c.Epoch == v.Leadership.Epoch && c.Version == rule.Version && rule.Acks > 0 && with >= rule.Acks
+	return c != nil && primary.Age+primary.Report.Unacked < v.PhaseAge && c.Epoch == v.Leadership.Epoch && c.Version == rule.Version && rule.Acks > 0 && streaming >= rule.Acks
 }
 
 // highestEpoch is the highest that any instance acted on or durably promised something to.
 func highestEpoch(v View) model.Epoch {
 	highest := model.Epoch(0)
 	for _, m := range v.Members {
-		if !m.heard() {
+		if !m.hasReport() {
 			continue // of another life, perhaps of a cluster that was deleted
 		}
 		highest = max(highest, m.Report.Epoch, m.Report.Promised)
@@ -196,8 +196,8 @@ func highestEpoch(v View) model.Epoch {
 }
 
 // commit is the decision for a new leadership and the one event that explains it.
-func commit(v View, next model.Leadership, s model.Severity, kind string, about model.Incarnation, format string, args ...any) Decision {
-	e := event(v, s, kind, about, format, args...)
+func commit(v View, next model.Leadership, s model.Severity, kind string, subject model.Incarnation, format string, args ...any) Decision {
+	e := event(v, s, kind, subject, format, args...)
 	e.Epoch = next.Epoch
 	if next.Phase != model.Recruiting || next.Epoch != v.Leadership.Epoch {
 		next.CatchUp = nil
@@ -205,12 +205,12 @@ func commit(v View, next model.Leadership, s model.Severity, kind string, about 
 	return Decision{Next: &next, Events: []model.Event{e}}
 }
 
-func event(v View, s model.Severity, kind string, about model.Incarnation, format string, args ...any) model.Event {
+func event(v View, s model.Severity, kind string, subject model.Incarnation, format string, args ...any) model.Event {
 	e := model.Event{
 		Severity: s, Cluster: v.Leadership.Cluster, Epoch: v.Leadership.Epoch, Kind: kind,
 		Message: fmt.Sprintf(format, args...),
 	}
-	if m := v.member(about); m != nil {
+	if m := v.member(subject); m != nil {
 		e.Instance, e.Host = m.Instance, m.Host
 	}
 	return e
@@ -246,8 +246,8 @@ func clone(l model.Leadership) model.Leadership {
 	l.Rule = *copyRule(&l.Rule)
 	l.NextRule, l.Joint = copyRule(l.NextRule), copyRule(l.Joint)
 	if l.Switchover != nil {
-		planned := *l.Switchover
-		l.Switchover = &planned
+		switchover := *l.Switchover
+		l.Switchover = &switchover
 	}
 	if l.CatchUp != nil {
 		catchUp := *l.CatchUp

@@ -36,12 +36,12 @@ func TestDecisions(t *testing.T) {
 			t.Fatalf("%v: %v", err, describe(v, d))
 		}
 		if d.Next != nil {
-			holdDecision(t, v, d)
+			checkDecision(t, v, d)
 		}
 	})
 }
 
-func holdDecision(t *rapid.T, v ha.View, d ha.Decision) {
+func checkDecision(t *rapid.T, v ha.View, d ha.Decision) {
 	old, next := v.Leadership, *d.Next
 	if len(d.Events) == 0 {
 		t.Fatalf("a step without a reason: %v", describe(v, d))
@@ -57,13 +57,13 @@ func holdDecision(t *rapid.T, v ha.View, d ha.Decision) {
 	}
 	lossy := old.Switchover != nil && old.Switchover.Lossy
 	if old.Phase == model.Recruiting && next.Phase == model.Promoting && old.Mode == model.Quorum && !lossy {
-		pledged := ha.Incarnations{}
+		promised := ha.Incarnations{}
 		for _, m := range v.Members {
 			if p := m.Report.Promise; m.Age <= ha.Fresh && p != nil && p.Epoch == old.Epoch && !p.Foreign {
-				pledged[m.Incarnation] = true
+				promised[m.Incarnation] = true
 			}
 		}
-		if binding := ha.Binding(&old); !safe(binding, pledged) {
+		if binding := ha.Binding(&old); !safe(binding, promised) {
 			t.Fatalf("%s may have acknowledged without those who pledged: %v", ruleText(&binding), describe(v, d))
 		}
 	}
@@ -72,8 +72,8 @@ func holdDecision(t *rapid.T, v ha.View, d ha.Decision) {
 	}
 }
 
-// TestDecisionsSettle: with the same reports, decisions come to rest; nothing swings to and fro.
-func TestDecisionsSettle(t *testing.T) {
+// TestDecisionsConverge: with the same reports, decisions come to rest; nothing swings to and fro.
+func TestDecisionsConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)
 		var past []string
@@ -96,8 +96,8 @@ func TestDecisionsSettle(t *testing.T) {
 	})
 }
 
-// TestGarbage: nothing that a broken agent or a torn store could say makes Decide, Check or Act panic.
-func TestGarbage(t *testing.T) {
+// TestInvalidInputDoesNotPanic: nothing that a broken agent or a torn store could say makes Decide, Check or Act panic.
+func TestInvalidInputDoesNotPanic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)
 		garble(t, &v)
@@ -113,32 +113,32 @@ func TestGarbage(t *testing.T) {
 
 func garble(t *rapid.T, v *ha.View) {
 	l := &v.Leadership
-	spoil := func(what string) bool { return rapid.IntRange(0, 2).Draw(t, "spoil "+what) == 0 }
-	if spoil("phase") {
+	corrupt := func(what string) bool { return rapid.IntRange(0, 2).Draw(t, "spoil "+what) == 0 }
+	if corrupt("phase") {
 		l.Phase = rapid.SampledFrom([]model.Phase{"", "x", model.Bootstrapping, model.Promoting, model.Recruiting}).Draw(t, "phase")
 	}
-	if spoil("leader") {
+	if corrupt("leader") {
 		l.Primary = rapid.SampledFrom([]model.Incarnation{"", "x", incarnation("z")}).Draw(t, "leader")
 	}
-	if spoil("history") {
+	if corrupt("history") {
 		l.History = nil
 	}
-	if spoil("rule") {
+	if corrupt("rule") {
 		l.Rule = model.SyncRule{Acks: rapid.IntRange(-2, 9).Draw(t, "acks"), Standbys: incarnations("aab"), Lost: incarnations("bq")}
 	}
-	if spoil("next") {
+	if corrupt("next") {
 		l.NextRule = &model.SyncRule{Acks: -1}
 	}
-	if spoil("joint") {
+	if corrupt("joint") {
 		l.Joint = nil
 	}
-	if spoil("members") && len(v.Members) > 0 {
+	if corrupt("members") && len(v.Members) > 0 {
 		v.Members = append(v.Members, v.Members[0])
 		v.Members[0].Incarnation = ""
 		v.Members[0].Age = -time.Second
 		v.Members[0].Removals = 1000
 	}
-	if spoil("planned") {
+	if corrupt("planned") {
 		l.Switchover = &model.Switchover{}
 	}
 }
@@ -146,7 +146,7 @@ func garble(t *rapid.T, v *ha.View) {
 func drawInstanceView(t *rapid.T, v ha.View) ha.InstanceView {
 	states := []ha.State{ha.Running, ha.Absent, ha.Down, ha.Starting, ""}
 	view := ha.InstanceView{
-		Self: model.Instance{Incarnation: rapid.SampledFrom(everybody).Draw(t, "self"), Desired: model.DesiredRunning}, Leadership: v.Leadership,
+		Self: model.Instance{Incarnation: rapid.SampledFrom(allIncarnations).Draw(t, "self"), Desired: model.DesiredRunning}, Leadership: v.Leadership,
 		Server: ha.Server{
 			Directory: ha.ReadyDirectory, State: rapid.SampledFrom(states).Draw(t, "own state"), Primary: rapid.Bool().Draw(t, "own primary"),
 			Open: rapid.Bool().Draw(t, "own open"), Position: drawPosition(t, "own"), AtEnd: rapid.Bool().Draw(t, "at end"),

@@ -56,7 +56,7 @@ func changes(old, next model.Leadership) (lines []string) {
 	changed("rule", old.Rule, next.Rule, ruleText(&next.Rule))
 	changed("next rule", old.NextRule, next.NextRule, ruleText(next.NextRule))
 	changed("joint", old.Joint, next.Joint, ruleText(next.Joint))
-	changed("planned", old.Switchover, next.Switchover, plannedText(next.Switchover))
+	changed("planned", old.Switchover, next.Switchover, switchoverText(next.Switchover))
 	changed("catch up", old.CatchUp, next.CatchUp, catchUpText(next.CatchUp))
 	changed("serving", old.Serving, next.Serving, fmt.Sprint(next.Serving))
 	changed("steady epoch", old.SteadyEpoch, next.SteadyEpoch, fmt.Sprint(next.SteadyEpoch))
@@ -85,7 +85,7 @@ func ruleText(r *model.SyncRule) string {
 	return fmt.Sprintf("%s: %d of {%s}%s, version %d", letters(r.Primary), r.Acks, letters(r.Standbys...), lost, r.Version)
 }
 
-func plannedText(p *model.Switchover) string {
+func switchoverText(p *model.Switchover) string {
 	if p == nil {
 		return "none"
 	}

@@ -17,8 +17,8 @@ const (
 	Beyond              // it has what the leader lost, on the same timeline
 )
 
-// before is the ancestry of a timeline in that of a later one.
-func before(h model.TimelineHistory, t model.Timeline) model.TimelineHistory {
+// historyBefore is the ancestry of a timeline in that of a later one.
+func historyBefore(h model.TimelineHistory, t model.Timeline) model.TimelineHistory {
 	at := slices.IndexFunc(h, func(s model.TimelineSwitch) bool { return s.Timeline >= t })
 	if at < 0 {
 		return h
@@ -26,14 +26,14 @@ func before(h model.TimelineHistory, t model.Timeline) model.TimelineHistory {
 	return h[:at]
 }
 
-// Compare holds an instance's log, replayed to its end and with no receiver, against a leader's.
-func Compare(s Server, source Source) (Fit, string) {
+// compareHistories holds an instance's log, replayed to its end and with no receiver, against a leader's.
+func compareHistories(s Server, source Source) (Fit, string) {
 	own := model.Position{Timeline: s.Timeline, LSN: s.Replayed}
 	if s.Delayed && s.Position.Compare(own) > 0 { // received, and not replayed for a long time yet
 		own = s.Position
 	}
 	end, shared := source.History.EndOf(own.Timeline)
-	former := before(source.History, own.Timeline)
+	former := historyBefore(source.History, own.Timeline)
 	if (shared || own.Timeline == source.Timeline) && len(s.History) > 0 && len(former) > 0 && !slices.Equal(s.History, former) {
 		return Beyond, fmt.Sprintf("its timeline %d is not the leader's: somebody promoted by hand", own.Timeline)
 	}
@@ -65,7 +65,7 @@ func Fitting(l *model.Leadership, local Local, s Server, source Source) (Fit, st
 	if !local.Ordered(l, own) && (shared || own == source.Timeline) {
 		return Beyond, fmt.Sprintf("its timeline %d was given to another: somebody promoted it by hand", own)
 	}
-	return Compare(s, source)
+	return compareHistories(s, source)
 }
 
 // Disown takes over what Disowned has changed.

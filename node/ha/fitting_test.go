@@ -7,12 +7,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestPromotedByHandIsDisowned: a standby was already told to follow timeline 3 when somebody promoted it, and took the
+// TestCorrectedLocal: a standby was already told to follow timeline 3 when somebody promoted it, and took the
 // number 2 at the very place where the real one begins. Whoever was given its timeline, and whom the store does not know,
 // stays what it was. So does who followed the one that was given it; but not who was on a timeline of that number before a
 // restored store gave it out again.
 // No number is the own of whoever was promoted by hand, either, that was to come from a leader which it followed early.
-func TestPromotedByHandIsDisowned(t *testing.T) {
+func TestCorrectedLocal(t *testing.T) {
 	history := []model.TimelineRecord{{Timeline: 1, Primary: "aaaaaaaa"}, {Timeline: 2, Primary: "bbbbbbbb"}, {Timeline: 3, Primary: "cccccccc", Epoch: 104}}
 	for name, c := range map[string]struct {
 		incarnation model.Incarnation
@@ -40,8 +40,8 @@ func TestPromotedByHandIsDisowned(t *testing.T) {
 	}
 }
 
-// TestPromotionEndsARewind: seed 675015. Started again as one that was rewound, it would wait for its source's log for ever.
-func TestPromotionEndsARewind(t *testing.T) {
+// TestPromotionEndsRewind: seed 675015. Started again as one that was rewound, it would wait for its source's log for ever.
+func TestPromotionEndsRewind(t *testing.T) {
 	for _, primary := range []bool{false, true} {
 		v := ha.InstanceView{Local: ha.Local{Mark: 3, Rewinding: 3, Rewound: true}, Server: ha.Server{State: ha.Running, Primary: primary, Timeline: 4}}
 		if v.Local.Disown(v.Disowned()); (v.Local == ha.Local{Mark: 3}) != primary {

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	handicapKind = "standby.handicapped"
-	// handicapQuiet is for how long a standby has to be without a handicap before the next one is an event: a backlog may come
+	eventStandbyImpaired = "standby.handicapped"
+	// impairmentQuietPeriod is for how long a standby has to be without a handicap before the next one is an event: a backlog may come
 	// and go with every batch.
-	handicapQuiet = time.Minute
+	impairmentQuietPeriod = time.Minute
 )
 
-// handicap says why a standby would be a worse leader than another one with as much of the log, or "". version is the leader's.
-func (m *Member) handicap(version string) string {
+// impairment says why a standby would be a worse leader than another one with as much of the log, or "". version is the leader's.
+func (m *Member) impairment(version string) string {
 	switch r := &m.Report; {
 	case r.SortsOtherwise:
 		return "its host sorts text in another way than the one where the indexes were made"
@@ -27,26 +27,26 @@ func (m *Member) handicap(version string) string {
 	return ""
 }
 
-// tellHandicaps says so, once while it lasts: in a failover it is too late to do something about it.
-func tellHandicaps(d *Decision, v *View, leader *Member) {
+// warnImpairments says so, once while it lasts: in a failover it is too late to do something about it.
+func warnImpairments(d *Decision, v *View, primary *Member) {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if why := m.handicap(leader.Report.Version); why != "" && m != leader && m.fresh() && !m.Told {
-			d.Events = append(d.Events, event(*v, model.SeverityWarning, handicapKind, m.Incarnation,
-				"%s leads next only if nobody else has as much: %s", m.Instance, why))
+		if reason := m.impairment(primary.Report.Version); reason != "" && m != primary && m.inContact() && !m.ImpairmentWarned {
+			d.Events = append(d.Events, event(*v, model.SeverityWarning, eventStandbyImpaired, m.Incarnation,
+				"%s leads next only if nobody else has as much: %s", m.Instance, reason))
 		}
 	}
 }
 
 // withoutPaused leaves out standbys whose replay is paused, since they could follow no other leader; but only where the others
 // protect commits as well. They do flush what they acknowledge, and a promotion ends the pause.
-func withoutPaused(v *View, leader *Member, incarnations []model.Incarnation) []model.Incarnation {
+func withoutPaused(v *View, primary *Member, incarnations []model.Incarnation) []model.Incarnation {
 	paused := func(incarnation model.Incarnation) bool { return v.member(incarnation).Report.Paused }
 	if !slices.ContainsFunc(incarnations, paused) {
 		return incarnations
 	}
 	others := slices.DeleteFunc(slices.Clone(incarnations), paused)
-	if len(others) < v.Declared.Acks || v.Declared.Across && len(v.far(leader, others)) < v.Declared.Acks {
+	if len(others) < v.Declared.Acks || v.Declared.Across && len(v.remote(primary, others)) < v.Declared.Acks {
 		return incarnations
 	}
 	return others

@@ -12,25 +12,25 @@ import (
 // The names under which the others follow the next one say that they have its history. That is so only if it takes over
 // everything. If it does not come to that, the next epoch begins, in which nobody has such a name yet.
 
-// handOver takes a switchover one step further.
-func handOver(v View, from *Member) Decision {
+// decideSwitchover takes a switchover one step further.
+func decideSwitchover(v View, from *Member) Decision {
 	l, next := v.Leadership, clone(v.Leadership)
 	p, to := next.Switchover, v.member(l.Switchover.To)
-	ready := to != nil && to.fresh() && !v.lost(to) && to.Report.State == Running
-	elect := func(s model.Severity, kind string, about model.Incarnation, format string, args ...any) Decision {
+	ready := to != nil && to.inContact() && !v.lost(to) && to.Report.State == Running
+	elect := func(s model.Severity, kind string, subject model.Incarnation, format string, args ...any) Decision {
 		next.Epoch++
-		return commit(v, next, s, kind, about, format, args...)
+		return commit(v, next, s, kind, subject, format, args...)
 	}
 	switch {
 	case planted.ChosenBeforeStop.On() && ready:
 		return promote(v, to, "the leader will stop")
-	case from == nil || from.Age > from.detect() || from.fresh() && from.Report.Failed != "":
+	case from == nil || from.Age > from.detectionTimeout() || from.inContact() && from.Report.Failed != "":
 		next.Switchover = nil
 		return elect(model.SeverityError, "leader.failed", p.From, "the leader failed during the switchover; its standbys are asked to pledge")
 	case from.Report.StoppedAt != nil && from.Report.StoppedAt.Epoch == l.Epoch:
 		p.StoppedAt = from.Report.StoppedAt.At
 		switch {
-		case ready && tookOver(&next, to):
+		case ready && replayedShutdown(&next, to):
 			return promote(v, to, from.Instance+" stopped, and "+to.Instance+" has all of its log")
 		case ready && v.PhaseAge < p.Timeout && (to.Report.Upstream != "" || to.Report.End.LSN > p.StoppedAt.LSN):
 			return Decision{Waiting: to.Instance + " has yet to replay the end of the log"}
@@ -43,7 +43,7 @@ func handOver(v View, from *Member) Decision {
 	case v.PhaseAge >= p.Timeout:
 		p.Released = true
 		return elect(model.SeverityWarning, "leader.slow", p.From, "%s did not stop within %s; its standbys are asked to pledge", from.Instance, p.Timeout)
-	case !p.Prepared && (prepared(&v, to) || v.PhaseAge >= PrepareWithin):
+	case !p.Prepared && (switchoverPrepared(&v, to) || v.PhaseAge >= PrepareTimeout):
 		p.Prepared = true
 		return commit(v, next, model.SeverityInfo, "switchover.prepared", p.To, "%s is ready to take over; %s stops", to.Instance, from.Instance)
 	case !p.Prepared:
@@ -52,30 +52,30 @@ func handOver(v View, from *Member) Decision {
 	return Decision{Waiting: from.Instance + " stops for the switchover"}
 }
 
-// tookOver says whether a standby has replayed all that the old leader of a switchover wrote, the record of its
+// replayedShutdown says whether a standby has replayed all that the old leader of a switchover wrote, the record of its
 // shutdown too, which begins where it stopped.
-func tookOver(l *model.Leadership, to *Member) bool {
+func replayedShutdown(l *model.Leadership, to *Member) bool {
 	at, r := l.Switchover.StoppedAt, to.Report
-	return r.End.Timeline == at.Timeline && r.Replayed > at.LSN && !madeByHand(l, l.Switchover.From, at.Timeline)
+	return r.End.Timeline == at.Timeline && r.Replayed > at.LSN && !promotedExternally(l, l.Switchover.From, at.Timeline)
 }
 
-// prepared says whether the next leader is closed, and followed by all who are to follow it before it leads.
-func prepared(v *View, to *Member) bool {
+// switchoverPrepared says whether the next leader is closed, and followed by all who are to follow it before it leads.
+func switchoverPrepared(v *View, to *Member) bool {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if _, follows := v.sender(to, m.Incarnation); !follows && m.fresh() && early(&v.Leadership, m.Incarnation) {
+		if _, follows := v.sender(to, m.Incarnation); !follows && m.inContact() && followsEarly(&v.Leadership, m.Incarnation) {
 			return false
 		}
 	}
 	return to.Report.Epoch == v.Leadership.Epoch && !to.Report.Open
 }
 
-// handing says whether a switchover is under way in which nobody has to pledge.
-func handing(l *model.Leadership) bool { return l.Switchover != nil && !l.Switchover.Released }
+// directSwitchover says whether a switchover is under way in which nobody has to pledge.
+func directSwitchover(l *model.Leadership) bool { return l.Switchover != nil && !l.Switchover.Released }
 
-// early says whether a standby follows the next leader before that leads: one without which enough are left for the
+// followsEarly says whether a standby follows the next leader before that leads: one without which enough are left for the
 // commits of the old one.
-func early(l *model.Leadership, incarnation model.Incarnation) bool {
+func followsEarly(l *model.Leadership, incarnation model.Incarnation) bool {
 	spare := len(l.Rule.Standbys) - l.Rule.Acks
 	for _, s := range l.Rule.Standbys {
 		if s == l.Switchover.To {
@@ -93,7 +93,7 @@ func early(l *model.Leadership, incarnation model.Incarnation) bool {
 // otherwise nil. Both have followed the same leader on the same timeline until now.
 func (v *InstanceView) Ahead() *Source {
 	l, s := &v.Leadership, &v.Server
-	if l.Phase != model.Recruiting || !handing(l) || !early(l, v.Self.Incarnation) || s.State != Running || s.Primary ||
+	if l.Phase != model.Recruiting || !directSwitchover(l) || !followsEarly(l, v.Self.Incarnation) || s.State != Running || s.Primary ||
 		s.Upstream != v.Self.Incarnation.MemberName(l.SteadyEpoch) || s.Receiver != s.Upstream || !v.Local.Ordered(l, s.Timeline) {
 		return nil
 	}
@@ -103,11 +103,11 @@ func (v *InstanceView) Ahead() *Source {
 // TakesOver says whether this instance leads as soon as it has the end of the old leader's log.
 func (v *InstanceView) TakesOver() bool {
 	l := &v.Leadership
-	return l.Phase == model.Recruiting && handing(l) && l.Switchover.Prepared && l.Switchover.To == v.Self.Incarnation
+	return l.Phase == model.Recruiting && directSwitchover(l) && l.Switchover.Prepared && l.Switchover.To == v.Self.Incarnation
 }
 
-// actHanding is the part of each in a switchover before its next leader is chosen.
-func actHanding(v InstanceView) []Step {
+// actSwitchover is the part of each in a switchover before its next leader is chosen.
+func actSwitchover(v InstanceView) []Step {
 	l, s, p := v.Leadership, v.Server, v.Leadership.Switchover
 	switch {
 	case p.From == v.Self.Incarnation && s.Primary && s.State != Down && p.Prepared:

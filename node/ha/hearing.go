@@ -15,10 +15,10 @@ const LateTick = 150 * time.Millisecond
 type Hearing struct {
 	Every time.Duration // between two ticks
 
-	now       time.Duration // punctual time
-	last      time.Duration // the host's clock at the last tick; 0 before the first
-	restarted time.Duration // punctual time at which all silences began anew
-	hosts     map[string]*Heard
+	now      time.Duration // punctual time
+	lastTick time.Duration // the host's clock at the last tick; 0 before the first
+	resetAt  time.Duration // punctual time at which all silences began anew
+	hosts    map[string]*Heard
 }
 
 // Heard is the last word of one host. Times are punctual ones.
@@ -37,15 +37,15 @@ func NewHearing() Hearing { return Hearing{Every: Tick, hosts: map[string]*Heard
 // Tick advances the punctual clock; clock is the host's. A late tick restarts every silence, and says so. What is
 // heard is a tick, too.
 func (h *Hearing) Tick(clock time.Duration) (late bool) {
-	elapsed := clock - h.last
+	elapsed := clock - h.lastTick
 	if elapsed <= 0 {
 		return false
 	}
-	if late = h.last == 0 || elapsed > h.Every+LateTick && !planted.OwnPauseIsSilence.On(); late {
-		h.restart(0)
+	if late = h.lastTick == 0 || elapsed > h.Every+LateTick && !planted.OwnPauseIsSilence.On(); late {
+		h.reset(0)
 		elapsed = h.Every
 	}
-	h.last = clock
+	h.lastTick = clock
 	h.now += elapsed
 	return late
 }
@@ -58,12 +58,12 @@ func (h *Hearing) Decide() {
 	if planted.SilenceUnasked.On() {
 		longest = DetectMost
 	}
-	h.restart(longest)
+	h.reset(longest)
 }
 
-// restart lets no silence be longer than this by now.
-func (h *Hearing) restart(longest time.Duration) {
-	h.restarted = h.now
+// reset lets no silence be longer than this by now.
+func (h *Hearing) reset(longest time.Duration) {
+	h.resetAt = h.now
 	since := h.now - longest
 	for _, host := range h.hosts {
 		host.At, host.Silent, host.Ended = max(host.At, since), 0, 0
@@ -76,35 +76,35 @@ func (h *Hearing) restart(longest time.Duration) {
 // Hear notes a beat. Without reports (nil) it says that all is as in the beat before it, if that was heard. News are
 // the instances about which it brings something that a controller should look at now, strange that the host was never
 // heard before.
-func (h *Hearing) Hear(host string, number uint64, reports []Report) (news []string, strange bool) {
+func (h *Hearing) Hear(host string, sequence uint64, reports []Report) (changed []string, newHost bool) {
 	from := h.hosts[host]
-	if strange = from == nil; strange {
+	if newHost = from == nil; newHost {
 		from = &Heard{Reports: map[string]Report{}, Each: map[string]time.Duration{}}
 		h.hosts[host] = from
 	}
 	gap := h.now - from.At
-	if !strange && number > from.Number && gap > Fresh { // a daemon that was started anew counts from one
+	if !newHost && sequence > from.Number && gap > Fresh { // a daemon that was started anew counts from one
 		from.Silent = max(from.Silent, gap)
 	}
 	if reports != nil {
 		from.Ended, from.Silent = max(from.Ended, from.Silent), 0
 	}
-	if reports == nil && number == from.Number+1 && gap <= Fresh {
+	if reports == nil && sequence == from.Number+1 && gap <= Fresh {
 		for instance, at := range from.Each {
 			if from.At-at < Tick { // it was spoken of; a beat may have several parts
 				from.Each[instance] = h.now
 			}
 		}
 	}
-	from.At, from.Number = h.now, number
+	from.At, from.Number = h.now, sequence
 	for _, r := range reports {
 		old, known := from.Reports[r.Instance]
 		if !known || !old.Same(&r) || len(r.Senders) > 0 && (r.Promoted != nil || !r.Primary) || r.Probe != nil {
-			news = append(news, r.Instance)
+			changed = append(changed, r.Instance)
 		}
 		from.Reports[r.Instance], from.Each[r.Instance] = r, h.now
 	}
-	return news, strange
+	return changed, newHost
 }
 
 // Report is the last word about an instance, and for how long its host has been silent about it. What
@@ -115,17 +115,17 @@ func (h *Hearing) Report(host, instance string, since time.Duration) (Report, ti
 			return from.Reports[instance], h.now - at
 		}
 	}
-	return Report{}, h.now - max(since, h.restarted)
+	return Report{}, h.now - max(since, h.resetAt)
 }
 
 // Hosts are the hosts that were heard of.
 func (h *Hearing) Hosts() map[string]*Heard { return h.hosts }
 
 // Began is when all silences last began anew.
-func (h *Hearing) Began() time.Duration { return h.restarted }
+func (h *Hearing) Began() time.Duration { return h.resetAt }
 
 // Punctual is the time that the observer's clock shows.
 func (h *Hearing) Punctual() time.Duration { return h.now }
 
 // Clock is the host's clock at the last tick.
-func (h *Hearing) Clock() time.Duration { return h.last }
+func (h *Hearing) Clock() time.Duration { return h.lastTick }

@@ -40,8 +40,8 @@ type Local struct {
 
 // Ordered says whether a life was ever told to be on a timeline, as far as that is known.
 func (l Local) Ordered(of *model.Leadership, t model.Timeline) bool {
-	record, given := of.Record(t)
-	return l.Mark == 0 || t <= l.Mark || given && record.Epoch == l.Ahead
+	record, allocated := of.Record(t)
+	return l.Mark == 0 || t <= l.Mark || allocated && record.Epoch == l.Ahead
 }
 
 // halfRewound says whether its files are of no use as they are. Once they are rewound it streams, and may acknowledge commits
@@ -68,8 +68,8 @@ type RuleMark struct {
 }
 
 // Older says whether m is of an earlier epoch, or of an earlier version within one.
-func (m RuleMark) Older(than RuleMark) bool {
-	return m.Epoch < than.Epoch || m.Epoch == than.Epoch && m.Version < than.Version
+func (m RuleMark) Older(other RuleMark) bool {
+	return m.Epoch < other.Epoch || m.Epoch == other.Epoch && m.Version < other.Version
 }
 
 // Server is what was observed of the instance's PostgreSQL server and data directory.

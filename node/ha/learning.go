@@ -13,18 +13,18 @@ const DetectMemory = 24 * time.Hour
 // leads was left alone, since nobody noticed or nobody else could have led: more patience would spare it, unless
 // its members vouched for it, which they will do again. One that led is a false failover if its members answered
 // it until they were taken from it. Whoever was cut off from them, or stood still, was replaced rightly.
-func Learn(v *View, m *Member, silence time.Duration) (_ time.Duration, falsely bool) {
-	l, r, detect := &v.Leadership, &m.Report, max(m.Detect, DetectLeast)
-	leads, moved := l.Phase == model.Steady && l.Primary == m.Incarnation, l.Primary != "" && l.Primary != m.Incarnation
-	falsely = moved && m.fresh() && r.Primary && r.Open && r.State == Running && silence-r.Unacked > detect/2
-	if probes, _ := probesOf(v, m); falsely || leads && !probes.Progress {
-		return min(max(detect, silence*3/2), DetectMost), falsely
+func Learn(v *View, m *Member, silence time.Duration) (_ time.Duration, falseFailover bool) {
+	l, r, timeout := &v.Leadership, &m.Report, max(m.Detect, DetectLeast)
+	isPrimary, moved := l.Phase == model.Steady && l.Primary == m.Incarnation, l.Primary != "" && l.Primary != m.Incarnation
+	falseFailover = moved && m.inContact() && r.Primary && r.Open && r.State == Running && silence-r.Unacked > timeout/2
+	if probes, _ := mergeProbes(v, m); falseFailover || isPrimary && !probes.Progress {
+		return min(max(timeout, silence*3/2), DetectMost), falseFailover
 	}
-	return detect, false
+	return timeout, false
 }
 
 // Forget is what is left of that a day later.
-func Forget(detect time.Duration) time.Duration { return max(detect/2, DetectLeast) }
+func Forget(timeout time.Duration) time.Duration { return max(timeout/2, DetectLeast) }
 
 // Silences are those that ended by themselves since the last call, the longest of each host, in punctual time.
 func (h *Hearing) Silences() map[string]time.Duration {

@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestSilencesAreLearned: what a host's stun teaches, and what its restart, its pause or an election do not.
-func TestSilencesAreLearned(t *testing.T) {
+// TestHeartbeatGaps: what a host's stun teaches, and what its restart, its pause or an election do not.
+func TestHeartbeatGaps(t *testing.T) {
 	h := ha.NewHearing()
 	clock := time.Hour
 	pass := func(d time.Duration) {
@@ -46,9 +46,9 @@ func TestSilencesAreLearned(t *testing.T) {
 	}
 }
 
-// TestAReminderRefreshesWhatWasHeard: a bare beat says that all is as in the one before it; when that was lost, only
+// TestKeepaliveRefreshesReports: a bare beat says that all is as in the one before it; when that was lost, only
 // the host is known to live.
-func TestAReminderRefreshesWhatWasHeard(t *testing.T) {
+func TestKeepaliveRefreshesReports(t *testing.T) {
 	h := ha.NewHearing()
 	h.Tick(time.Hour)
 	age := func() time.Duration {
@@ -73,9 +73,9 @@ func TestAReminderRefreshesWhatWasHeard(t *testing.T) {
 	}
 }
 
-// TestLearnedPatienceIsBounded: never below the least, never above the most, never less than before but by
+// TestDetectionTimeoutIsBounded: never below the least, never above the most, never less than before but by
 // forgetting; and a failover was false only if the old leader's members answered it while it was not heard.
-func TestLearnedPatienceIsBounded(t *testing.T) {
+func TestDetectionTimeoutIsBounded(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		length := func(what string) time.Duration {
 			return time.Duration(rapid.Int64Range(0, int64(time.Minute)).Draw(t, what))
@@ -85,13 +85,13 @@ func TestLearnedPatienceIsBounded(t *testing.T) {
 		m.Report = ha.Report{Incarnation: m.Incarnation, State: ha.Running, Primary: rapid.Bool().Draw(t, "primary"), Unacked: length("unacked")}
 		v := ha.View{Leadership: model.Leadership{Phase: model.Steady, Primary: rapid.SampledFrom([]model.Incarnation{m.Incarnation, "bbbbbbbb"}).Draw(t, "leader")}}
 		before := max(m.Detect, ha.DetectLeast)
-		after, falsely := ha.Learn(&v, &m, silence)
+		after, falseFailover := ha.Learn(&v, &m, silence)
 		if after < before || after > ha.DetectMost || after > max(before, silence*3/2) {
 			t.Fatalf("%s after %s of %s", after, silence, before)
 		}
-		if moved := v.Leadership.Primary != m.Incarnation; moved && !falsely && after != before {
+		if moved := v.Leadership.Primary != m.Incarnation; moved && !falseFailover && after != before {
 			t.Fatal("it learned from a host that was replaced rightly")
-		} else if falsely && (!moved || m.Report.Unacked+before/2 >= silence) {
+		} else if falseFailover && (!moved || m.Report.Unacked+before/2 >= silence) {
 			t.Fatal("it calls a failover false that had to be")
 		}
 		if left := ha.Forget(after); left > after || left < ha.DetectLeast {

@@ -25,25 +25,25 @@ func guardSteps(v InstanceView) []Step {
 	if s.Guard == nil {
 		return nil
 	}
-	leads := l.Primary == v.Self.Incarnation && l.Phase == model.Steady && v.Self.Desired != model.DesiredStopped
+	isPrimary := l.Primary == v.Self.Incarnation && l.Phase == model.Steady && v.Self.Desired != model.DesiredStopped
 	stopped := s.State == Down || s.State == Running && !s.Primary
-	quorum := leads && !l.UsesLease() // from then on its rule protects: one of nobody lets nobody else lead
+	quorum := isPrimary && !l.UsesLease() // from then on its rule protects: one of nobody lets nobody else lead
 	switch {
 	case s.Guard.Armed && (stopped || quorum):
 		return []Step{{Do: Disarm, Why: "it needs no lease"}}
-	case (!s.Guard.Armed || s.Guard.Stale) && leads && l.UsesLease() && v.Lease > LeaseLead && s.Primary && s.State == Running &&
+	case (!s.Guard.Armed || s.Guard.Stale) && isPrimary && l.UsesLease() && v.Lease > LeaseStopMargin && s.Primary && s.State == Running &&
 		(s.Open || s.Guard.Required && l.Serving) && s.Guard.Trouble == "":
 		return []Step{{Do: Arm, Epoch: l.Epoch, Why: "it leads by a lease"}}
 	}
 	return nil
 }
 
-// leaseOver says whether a lease ends now that protects what the leader does. Before a cluster changes to
+// leaseExpiring says whether a lease ends now that protects what the leader does. Before a cluster changes to
 // lease mode that is so from its first lease on: the change may be committed and not be known here. A leader that
 // serves when its reads are tied to a lease has yet to get one.
-func leaseOver(v InstanceView) bool {
+func leaseExpiring(v InstanceView) bool {
 	l := v.Leadership
-	return (l.Mode == model.Lease || l.UsesLease() && v.Held) && v.Lease <= LeaseLead
+	return (l.Mode == model.Lease || l.UsesLease() && v.Held) && v.Lease <= LeaseStopMargin
 }
 
 // mayServe says whether a leader may let clients in: one that needs a lease with enough left of it, and
@@ -53,15 +53,15 @@ func mayServe(v InstanceView) bool {
 		return true
 	}
 	g := v.Server.Guard
-	return v.Lease > LeaseLead && (g == nil || !g.Required || g.Armed && g.Trouble == "")
+	return v.Lease > LeaseStopMargin && (g == nil || !g.Required || g.Armed && g.Trouble == "")
 }
 
 // Unguarded says why nobody would stop an instance that leads by a lease, or "": also for instances that
 // need no guard, and where none is wanted.
 func (v InstanceView) Unguarded() string {
 	l, g := v.Leadership, v.Server.Guard
-	leads := l.Phase == model.Steady && l.Primary == v.Self.Incarnation || l.Phase == model.Recruiting && l.Rule.Primary == v.Self.Incarnation && v.Server.Open
-	if g == nil || !l.RequiresLease() || !leads { // an old leader could go on leading
+	isPrimary := l.Phase == model.Steady && l.Primary == v.Self.Incarnation || l.Phase == model.Recruiting && l.Rule.Primary == v.Self.Incarnation && v.Server.Open
+	if g == nil || !l.RequiresLease() || !isPrimary { // an old leader could go on leading
 		return ""
 	}
 	return g.Trouble
@@ -84,46 +84,46 @@ type VouchAnswer struct {
 
 // RefuseVouch says why a member does not agree, or nil. pledged is the highest epoch that it pledged to,
 // or is about to; known is the leadership as its host knows it.
-func RefuseVouch(ask VouchRequest, self model.Incarnation, pledged model.Epoch, known model.Leadership) error {
+func RefuseVouch(req VouchRequest, self model.Incarnation, promised model.Epoch, known model.Leadership) error {
 	switch {
-	case !slices.Contains(ask.Members, self):
+	case !slices.Contains(req.Members, self):
 		return model.Errorf(model.CodeConflict, "life %s is not among those who are asked", self)
-	case pledged > ask.Epoch:
-		return model.Errorf(model.CodeRefused, "it pledged to epoch %d", pledged)
-	case known.Epoch > ask.Epoch:
+	case promised > req.Epoch:
+		return model.Errorf(model.CodeRefused, "it pledged to epoch %d", promised)
+	case known.Epoch > req.Epoch:
 		return model.Errorf(model.CodeRefused, "epoch %d has begun", known.Epoch)
-	case known.Epoch == ask.Epoch && known.Primary != ask.Primary:
-		return model.Errorf(model.CodeRefused, "life %s does not lead epoch %d", ask.Primary, ask.Epoch)
+	case known.Epoch == req.Epoch && known.Primary != req.Primary:
+		return model.Errorf(model.CodeRefused, "life %s does not lead epoch %d", req.Primary, req.Epoch)
 	}
 	return nil
 }
 
-// eligible says whether a member of a lease cluster may lead: only if the old leader asks it before it goes
+// failsafeEligible says whether a member of a lease cluster may lead: only if the old leader asks it before it goes
 // on without the servers, or needs nobody's leave any more.
-func eligible(v View, m *Member) bool {
+func failsafeEligible(v View, m *Member) bool {
 	l := v.Leadership
-	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary || m.Report.Listed == l.Rule.Primary || stopped(v) ||
+	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary || m.Report.Listed == l.Rule.Primary || oldPrimaryStopped(v) ||
 		l.Switchover != nil && l.Switchover.Lossy && l.Switchover.To == m.Incarnation
 }
 
-// stopped says whether the old leader is known to have stopped since this epoch began.
-func stopped(v View) bool {
+// oldPrimaryStopped says whether the old leader is known to have stopped since this epoch began.
+func oldPrimaryStopped(v View) bool {
 	l := v.Leadership
 	old := v.member(l.Rule.Primary)
 	if p := l.Switchover; p != nil && p.StoppedAt.Known() {
 		return true
 	}
-	if old == nil || !old.fresh() || l.Switchover != nil && l.Switchover.From == "" { // a restored store does not know who led
+	if old == nil || !old.inContact() || l.Switchover != nil && l.Switchover.From == "" { // a restored store does not know who led
 		return false
 	}
 	p := old.Report.Promise
 	return p != nil && p.Epoch == l.Epoch || old.Report.State == Down && old.Report.Epoch == l.Epoch
 }
 
-// leaseHolds says why a cluster whose old leader went by a lease cannot choose yet, or "".
-func leaseHolds(v View, recruits []*Member) string {
+// leaseWaitReason says why a cluster whose old leader went by a lease cannot choose yet, or "".
+func leaseWaitReason(v View, recruits []*Member) string {
 	l := v.Leadership
-	if !stopped(v) {
+	if !oldPrimaryStopped(v) {
 		margin := LeaseMargin
 		if planted.LeaseWithoutMargin.On() {
 			margin = 0
@@ -131,7 +131,7 @@ func leaseHolds(v View, recruits []*Member) string {
 		if left := LeaseTime + margin - v.LeaseAge; left > 0 {
 			return fmt.Sprintf("the old leader's lease may hold for %s more", left.Round(Tick))
 		}
-		if left := vouched(recruits, l.Mode); left > 0 {
+		if left := failsafeRemaining(recruits, l.Mode); left > 0 {
 			return fmt.Sprintf("the old leader may go on for %s more: its members vouched for it", left.Round(Tick))
 		}
 	}
@@ -143,19 +143,19 @@ func leaseHolds(v View, recruits []*Member) string {
 			break
 		}
 		m := &v.Members[i]
-		pledged := m.Report.Promise != nil && m.Report.Promise.Epoch == l.Epoch && m.fresh()
-		able := m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && m.Idle <= PromotionStall
-		if m.Incarnation != l.Rule.Primary && m.heard() && m.Age <= m.detect() && able && !pledged && m.revoked() == "" {
+		promised := m.Report.Promise != nil && m.Report.Promise.Epoch == l.Epoch && m.inContact()
+		eligible := m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && m.Idle <= PromotionStall
+		if m.Incarnation != l.Rule.Primary && m.hasReport() && m.Age <= m.detectionTimeout() && eligible && !promised && m.promotionBlocker() == "" {
 			return m.Instance + " is not silent but has not pledged yet"
 		}
 	}
 	return ""
 }
 
-// vouched is how long the old leader may go on because members agreed to it. It needs all of them, and who
+// failsafeRemaining is how long the old leader may go on because members agreed to it. It needs all of them, and who
 // pledged agrees no more: the one that agreed least lately counts. In quorum mode some recruit was asked, and the
 // others may be new to the old leader: there the one that agreed last counts.
-func vouched(recruits []*Member, mode model.Mode) (left time.Duration) {
+func failsafeRemaining(recruits []*Member, mode model.Mode) (left time.Duration) {
 	for i, m := range recruits {
 		own := LeaseTime + LeaseMargin - m.Report.Vouched - m.Age
 		if i == 0 || (own < left) == (mode == model.Lease) {
@@ -165,10 +165,10 @@ func vouched(recruits []*Member, mode model.Mode) (left time.Duration) {
 	return left
 }
 
-// unlisted names a member that pledged but may not lead, because the old leader would go on without it.
-func unlisted(v View) string {
+// unregisteredReason names a member that pledged but may not lead, because the old leader would go on without it.
+func unregisteredReason(v View) string {
 	for i := range v.Members {
-		if m := &v.Members[i]; m.Report.Promise != nil && m.Report.Promise.Epoch == v.Leadership.Epoch && !eligible(v, m) {
+		if m := &v.Members[i]; m.Report.Promise != nil && m.Report.Promise.Epoch == v.Leadership.Epoch && !failsafeEligible(v, m) {
 			return fmt.Sprintf("%s pledged, but the old leader never told it that it would be asked: it may not lead as long as %s is not known to have stopped",
 				m.Instance, v.nameOf(v.Leadership.Rule.Primary))
 		}

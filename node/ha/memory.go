@@ -10,144 +10,144 @@ import (
 // Memory is what a controller remembers about a cluster between two looks: durations that no single
 // report shows. All times are punctual ones of the observer.
 type Memory struct {
-	epoch   model.Epoch
-	phase   model.Phase
-	ordered bool          // the old leader of a switchover was told to stop
-	since   time.Duration // of all that
-	now     time.Duration // of the last look
-	members map[model.Incarnation]*past
-	behind  model.CatchUp // who was last told to catch up
-	crashes []time.Duration
-	crashed model.Epoch   // the epoch whose leader's crash was counted
-	told    bool          // that commits wait
-	heeded  time.Duration // when members last saw no silent leader whose commits cannot return
-	reached time.Duration // when the leader was last not cut off, or nobody else could have led
+	epoch            model.Epoch
+	phase            model.Phase
+	prepared         bool          // the old leader of a switchover was told to stop
+	since            time.Duration // of all that
+	now              time.Duration // of the last look
+	members          map[model.Incarnation]*memberTracker
+	catchUp          model.CatchUp // who was last told to catch up
+	crashes          []time.Duration
+	crashEpoch       model.Epoch   // the epoch whose leader's crash was counted
+	commitWaitWarned bool          // that commits wait
+	unblockedAt      time.Duration // when members last saw no silent leader whose commits cannot return
+	reachableAt      time.Duration // when the leader was last not cut off, or nobody else could have led
 }
 
-// past is what is remembered about a member.
-type past struct {
-	streaming time.Duration // since; 0 when it does not
-	epoch     model.Epoch   // in which it was looked at last
-	flushed   model.LSN
-	moved     time.Duration // its flush position, or it was owed nothing
-	progress  uint64
-	state     State
-	since     time.Duration // it is in that state
-	ends      int           // how often its server, or a copy, ended since it last ran for a while
-	furthest  [2]uint64     // its progress since then: bytes read before it runs, and its log when it does
-	lively    time.Duration // its progress last moved
-	removals  []time.Duration
-	had       model.Position // what it has replayed of the last steady timeline
-	quiet     time.Duration  // until then no handicap of its is an event
+// memberTracker is what is remembered about a member.
+type memberTracker struct {
+	streamingSince time.Duration // since; 0 when it does not
+	epoch          model.Epoch   // in which it was looked at last
+	flushed        model.LSN
+	flushedAt      time.Duration // its flush position, or it was owed nothing
+	progress       uint64
+	state          State
+	stateSince     time.Duration // it is in that state
+	exits          int           // how often its server, or a copy, ended since it last ran for a while
+	maxProgress    [2]uint64     // its progress since then: bytes read before it runs, and its log when it does
+	progressAt     time.Duration // its progress last moved
+	removals       []time.Duration
+	highWater      model.Position // what it has replayed of the last steady timeline
+	quietUntil     time.Duration  // until then no handicap of its is an event
 }
 
 // NewMemory remembers nothing; now is punctual time.
 func NewMemory(now time.Duration) *Memory {
-	return &Memory{since: now, members: map[model.Incarnation]*past{}}
+	return &Memory{since: now, members: map[model.Incarnation]*memberTracker{}}
 }
 
 // Complete adds to a view what is remembered, after noting what it shows.
 // Reports from before the observer's clocks began anew look young, so no phase may look older than that.
-func (m *Memory) Complete(v *View, now, began time.Duration) {
+func (m *Memory) Complete(v *View, now, resetAt time.Duration) {
 	l := v.Leadership
 	m.now = now
-	if ordered := l.Switchover != nil && l.Switchover.Prepared; m.epoch != l.Epoch || m.phase != l.Phase || m.ordered != ordered {
-		m.epoch, m.phase, m.ordered, m.since = l.Epoch, l.Phase, ordered, now
-		m.heeded, m.reached = now, now
+	if prepared := l.Switchover != nil && l.Switchover.Prepared; m.epoch != l.Epoch || m.phase != l.Phase || m.prepared != prepared {
+		m.epoch, m.phase, m.prepared, m.since = l.Epoch, l.Phase, prepared, now
+		m.unblockedAt, m.reachableAt = now, now
 	}
-	v.PhaseAge = now - max(m.since, began)
-	leader := v.member(l.Primary)
-	if leader != nil && leader.crashed() && leader.Age <= Fresh && m.crashed != l.Epoch {
-		m.crashed = l.Epoch
+	v.PhaseAge = now - max(m.since, resetAt)
+	primary := v.member(l.Primary)
+	if primary != nil && primary.crashed() && primary.Age <= Fresh && m.crashEpoch != l.Epoch {
+		m.crashEpoch = l.Epoch
 		m.crashes = append(m.crashes, now)
 	}
-	if leader == nil || !unheeded(v, leader) {
-		m.heeded = now
+	if primary == nil || !commitsBlocked(v, primary) {
+		m.unblockedAt = now
 	}
-	v.Unheeded = now - m.heeded
-	if !cutOff(v, leader) {
-		m.reached = now
+	v.CommitsBlockedFor = now - m.unblockedAt
+	if !cutOff(v, primary) {
+		m.reachableAt = now
 	}
-	v.CutOff = now - max(m.reached, began)
-	m.told = m.told && leader != nil && leader.Report.Waiting >= WaitTold
-	v.WaitTold = m.told
-	m.crashes = recent(m.crashes, now, CrashMemory)
+	v.CutOffFor = now - max(m.reachableAt, resetAt)
+	m.commitWaitWarned = m.commitWaitWarned && primary != nil && primary.Report.Waiting >= CommitWaitWarning
+	v.CommitWaitWarned = m.commitWaitWarned
+	m.crashes = recent(m.crashes, now, CrashWindow)
 	v.Crashes = len(m.crashes)
-	behind := model.CatchUp{}
+	catchUp := model.CatchUp{}
 	if l.CatchUp != nil {
-		behind = *l.CatchUp
+		catchUp = *l.CatchUp
 	}
 	for i := range v.Members {
 		member := &v.Members[i]
 		p := m.members[member.Incarnation]
 		if p == nil {
-			p = &past{moved: now, lively: now}
+			p = &memberTracker{flushedAt: now, progressAt: now}
 			m.members[member.Incarnation] = p
 		}
-		p.note(member, leader, l.Epoch, now)
-		member.Had = p.witness(&l, member)
-		if behind != m.behind && behind.Incarnation == member.Incarnation {
-			p.lively = now // it was told to move only now
+		p.observe(member, primary, l.Epoch, now)
+		member.HighWater = p.updateHighWater(&l, member)
+		if catchUp != m.catchUp && catchUp.Incarnation == member.Incarnation {
+			p.progressAt = now // it was told to move only now
 		}
-		p.removals = recent(p.removals, now, RemovalMemory)
+		p.removals = recent(p.removals, now, RemovalWindow)
 		member.Removals = len(p.removals)
-		if member.Told = now < p.quiet; member.Told && leader != nil && member.handicap(leader.Report.Version) != "" {
-			p.quiet = now + handicapQuiet
+		if member.ImpairmentWarned = now < p.quietUntil; member.ImpairmentWarned && primary != nil && member.impairment(primary.Report.Version) != "" {
+			p.quietUntil = now + impairmentQuietPeriod
 		}
-		member.Stalled, member.Idle = now-p.moved, now-p.lively
-		if p.streaming > 0 {
-			member.Streaming = now - p.streaming
+		member.StalledFor, member.Idle = now-p.flushedAt, now-p.progressAt
+		if p.streamingSince > 0 {
+			member.StreamingFor = now - p.streamingSince
 		}
 	}
-	m.behind = behind
-	if leader != nil && l.Phase == model.Steady {
-		m.members[leader.Incarnation].gave(v.Members)
+	m.catchUp = catchUp
+	if primary != nil && l.Phase == model.Steady {
+		m.members[primary.Incarnation].inheritHighWater(v.Members)
 	}
 }
 
-// gave remembers that a leader had whatever its members have of its log.
-func (p *past) gave(members []Member) {
+// inheritHighWater remembers that a leader had whatever its members have of its log.
+func (p *memberTracker) inheritHighWater(members []Member) {
 	for i := range members {
-		if had := members[i].Had; had.Compare(p.had) > 0 {
-			p.had = had
+		if highWater := members[i].HighWater; highWater.Compare(p.highWater) > 0 {
+			p.highWater = highWater
 		}
 	}
 }
 
-func (p *past) note(member, leader *Member, epoch model.Epoch, now time.Duration) {
-	p.live(member.Report, now)
-	if leader == nil || leader == member || p.epoch != epoch {
-		p.epoch, p.streaming, p.moved = epoch, 0, now
+func (p *memberTracker) observe(member, primary *Member, epoch model.Epoch, now time.Duration) {
+	p.observeProgress(member.Report, now)
+	if primary == nil || primary == member || p.epoch != epoch {
+		p.epoch, p.streamingSince, p.flushedAt = epoch, 0, now
 	}
-	if leader == nil || leader == member {
+	if primary == nil || primary == member {
 		return
 	}
 	streams := false
-	for _, s := range leader.Report.Senders {
+	for _, s := range primary.Report.Senders {
 		if s.Incarnation != member.Incarnation || s.Epoch != epoch {
 			continue
 		}
 		streams = streams || s.Streaming
 		// One that catches up moves too; when it has just connected it may say less than it has.
 		moves := s.Flushed > p.flushed || s.Streaming && s.Flushed != p.flushed
-		if moves || s.Flushed >= leader.Report.End.LSN {
-			p.flushed, p.moved = s.Flushed, now
+		if moves || s.Flushed >= primary.Report.End.LSN {
+			p.flushed, p.flushedAt = s.Flushed, now
 		}
 	}
 	switch {
 	case !streams: // whoever is not even connected is owed what the leader writes
-		p.streaming = 0
-		if p.flushed >= leader.Report.End.LSN {
-			p.moved = now
+		p.streamingSince = 0
+		if p.flushed >= primary.Report.End.LSN {
+			p.flushedAt = now
 		}
-	case p.streaming == 0:
-		p.streaming = now
+	case p.streamingSince == 0:
+		p.streamingSince = now
 	}
 }
 
-// witness remembers how much a standby has of the steady leader's log. A host that is put back to an older snapshot as a whole
+// updateHighWater remembers how much a standby has of the steady leader's log. A host that is put back to an older snapshot as a whole
 // takes its own notes along, and cannot know what it lacks. Only what was replayed counts: that is flushed, and ends with a record.
-func (p *past) witness(l *model.Leadership, m *Member) model.Position {
+func (p *memberTracker) updateHighWater(l *model.Leadership, m *Member) model.Position {
 	r := &m.Report
 	var steady model.TimelineRecord // a leader that resumes stays on it
 	for _, steady = range slices.Backward(l.History) {
@@ -155,34 +155,34 @@ func (p *past) witness(l *model.Leadership, m *Member) model.Position {
 			break
 		}
 	}
-	if p.had.Timeline != steady.Timeline || l.Phase == model.Unknown || r.State == Making {
-		p.had = model.Position{}
+	if p.highWater.Timeline != steady.Timeline || l.Phase == model.Unknown || r.State == Making {
+		p.highWater = model.Position{}
 	}
-	follows := l.Phase == model.Steady && p.streaming > 0 && m.heard() && !r.Primary && r.End.Timeline == steady.Timeline
-	if follows && r.Replayed > max(steady.Switch, p.had.LSN) {
-		p.had = model.Position{Timeline: steady.Timeline, LSN: r.Replayed}
+	follows := l.Phase == model.Steady && p.streamingSince > 0 && m.hasReport() && !r.Primary && r.End.Timeline == steady.Timeline
+	if follows && r.Replayed > max(steady.Switch, p.highWater.LSN) {
+		p.highWater = model.Position{Timeline: steady.Timeline, LSN: r.Replayed}
 	}
-	return p.had
+	return p.highWater
 }
 
-// live notes progress. Of a server that is started again and again, and ends each time, only what gets further than before is any.
-func (p *past) live(r Report, now time.Duration) {
+// observeProgress notes progress. Of a server that is started again and again, and ends each time, only what gets further than before is any.
+func (p *memberTracker) observeProgress(r Report, now time.Duration) {
 	moved := r.Progress != p.progress || r.State != p.state
 	if r.State != p.state {
 		if r.State == Down || r.State == Absent {
-			p.ends++
+			p.exits++
 		}
-		p.since = now
+		p.stateSince = now
 	}
-	if r.State == Running && now-p.since >= PromotionStall {
-		p.ends, p.furthest = 0, [2]uint64{}
+	if r.State == Running && now-p.stateSince >= PromotionStall {
+		p.exits, p.maxProgress = 0, [2]uint64{}
 	}
-	furthest := &p.furthest[0]
+	furthest := &p.maxProgress[0]
 	if r.State == Running {
-		furthest = &p.furthest[1]
+		furthest = &p.maxProgress[1]
 	}
-	if moved && (p.ends < VainStarts || r.Progress > *furthest) {
-		p.lively = now
+	if moved && (p.exits < CrashLoopThreshold || r.Progress > *furthest) {
+		p.progressAt = now
 	}
 	p.progress, p.state, *furthest = r.Progress, r.State, max(*furthest, r.Progress)
 }
@@ -190,10 +190,10 @@ func (p *past) live(r Report, now time.Duration) {
 // Remember notes what a decision does that later ones depend on.
 func (m *Memory) Remember(v View, d Decision) {
 	for _, e := range d.Events {
-		m.told = m.told || e.Kind == WaitKind
+		m.commitWaitWarned = m.commitWaitWarned || e.Kind == EventCommitsWait
 		for i := range v.Members {
-			if p := m.members[v.Members[i].Incarnation]; p != nil && e.Kind == handicapKind && e.Instance == v.Members[i].Instance {
-				p.quiet = m.now + handicapQuiet
+			if p := m.members[v.Members[i].Incarnation]; p != nil && e.Kind == eventStandbyImpaired && e.Instance == v.Members[i].Instance {
+				p.quietUntil = m.now + impairmentQuietPeriod
 			}
 		}
 	}

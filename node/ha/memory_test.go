@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	second = time.Second
-	began  = 100 * time.Second // the observer's clock when a test begins
+	second    = time.Second
+	startTime = 100 * time.Second // the observer's clock when a test begins
 )
 
-// remembered is a cluster of a leader and one standby that a memory looks at.
-type remembered struct {
-	m    *ha.Memory
-	view ha.View
-	now  time.Duration
+// trackerFixture is a cluster of a leader and one standby that a memory looks at.
+type trackerFixture struct {
+	tracker *ha.Memory
+	view    ha.View
+	now     time.Duration
 }
 
-func remember() *remembered {
-	r := &remembered{m: ha.NewMemory(began), now: began}
+func newTrackerFixture() *trackerFixture {
+	r := &trackerFixture{tracker: ha.NewMemory(startTime), now: startTime}
 	r.view.Leadership = model.Leadership{Epoch: 1, Phase: model.Steady, Primary: "aaaaaaaa"}
 	r.view.Leadership.Rule = model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1}
 	for _, l := range []model.Incarnation{"aaaaaaaa", "bbbbbbbb"} {
@@ -30,112 +30,112 @@ func remember() *remembered {
 	return r
 }
 
-// look lets time pass, then looks once.
-func (r *remembered) look(after time.Duration) *ha.Member {
+// observe lets time pass, then looks once.
+func (r *trackerFixture) observe(after time.Duration) *ha.Member {
 	r.now += after
-	r.view.Members[1].Streaming = 0
-	r.m.Complete(&r.view, r.now, 0)
+	r.view.Members[1].StreamingFor = 0
+	r.tracker.Complete(&r.view, r.now, 0)
 	return &r.view.Members[1]
 }
 
-func (r *remembered) leader() *ha.Report { return &r.view.Members[0].Report }
+func (r *trackerFixture) primary() *ha.Report { return &r.view.Members[0].Report }
 
 // streams lets the standby stream with its flush position, while the leader's log ends at end.
-func (r *remembered) streams(flushed, end model.LSN) {
-	r.leader().End.LSN = end
-	r.leader().Senders = []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: r.view.Leadership.Epoch, Streaming: true, Flushed: flushed}}
+func (r *trackerFixture) streams(flushed, end model.LSN) {
+	r.primary().End.LSN = end
+	r.primary().Senders = []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: r.view.Leadership.Epoch, Streaming: true, Flushed: flushed}}
 }
 
 func TestStreamingIsCountedPerEpoch(t *testing.T) {
-	r := remember()
+	r := newTrackerFixture()
 	r.streams(500, 500)
-	r.look(0)
-	if m := r.look(3 * second); m.Streaming != 3*second {
-		t.Errorf("it has streamed for 3 s, not %s", m.Streaming)
+	r.observe(0)
+	if m := r.observe(3 * second); m.StreamingFor != 3*second {
+		t.Errorf("it has streamed for 3 s, not %s", m.StreamingFor)
 	}
-	r.leader().Senders = nil
-	r.look(second)
+	r.primary().Senders = nil
+	r.observe(second)
 	r.streams(500, 500)
-	if m := r.look(second); m.Streaming != 0 {
-		t.Errorf("streaming did not begin anew: %s", m.Streaming)
+	if m := r.observe(second); m.StreamingFor != 0 {
+		t.Errorf("streaming did not begin anew: %s", m.StreamingFor)
 	}
-	r.look(5 * second)
+	r.observe(5 * second)
 	r.view.Leadership.Epoch = 2
-	if m := r.look(0); m.Streaming != 0 {
-		t.Errorf("a sender of the last epoch's name streams: %s", m.Streaming)
+	if m := r.observe(0); m.StreamingFor != 0 {
+		t.Errorf("a sender of the last epoch's name streams: %s", m.StreamingFor)
 	}
 }
 
-func TestStalledIsWhoDoesNotMoveAndIsOwed(t *testing.T) {
-	r := remember()
+func TestStalledFor(t *testing.T) {
+	r := newTrackerFixture()
 	r.streams(500, 500)
-	r.look(0)
-	if m := r.look(time.Minute); m.Stalled != 0 {
-		t.Errorf("nothing is owed to it, but it stalls for %s", m.Stalled)
+	r.observe(0)
+	if m := r.observe(time.Minute); m.StalledFor != 0 {
+		t.Errorf("nothing is owed to it, but it stalls for %s", m.StalledFor)
 	}
 	r.streams(500, 600)
-	if m := r.look(4 * second); m.Stalled != 4*second {
-		t.Errorf("it stalls for 4 s, not %s", m.Stalled)
+	if m := r.observe(4 * second); m.StalledFor != 4*second {
+		t.Errorf("it stalls for 4 s, not %s", m.StalledFor)
 	}
 	r.streams(501, 600)
-	if m := r.look(second); m.Stalled != 0 {
-		t.Errorf("slow but moving: %s", m.Stalled)
+	if m := r.observe(second); m.StalledFor != 0 {
+		t.Errorf("slow but moving: %s", m.StalledFor)
 	}
 	// It had to connect again while it was far behind, and catches up: it does not stream yet, but it moves.
 	for _, flushed := range []model.LSN{400, 520, 540} {
 		r.streams(flushed, 600)
-		r.leader().Senders[0].Streaming = false
-		r.look(6 * second)
+		r.primary().Senders[0].Streaming = false
+		r.observe(6 * second)
 	}
-	if m := r.look(second); m.Stalled != second || m.Streaming != 0 {
-		t.Errorf("catching up: it stalls for %s, not 1 s, and has streamed for %s", m.Stalled, m.Streaming)
+	if m := r.observe(second); m.StalledFor != second || m.StreamingFor != 0 {
+		t.Errorf("catching up: it stalls for %s, not 1 s, and has streamed for %s", m.StalledFor, m.StreamingFor)
 	}
 	r.streams(541, 600)
-	r.look(0)
+	r.observe(0)
 	// Its link to the leader alone is cut: its host is heard, and commits wait for it.
-	r.leader().Senders = nil
-	r.look(5 * second)
-	if m := r.look(6 * second); m.Stalled != 11*second {
-		t.Errorf("alive but not connected, it stalls for %s, not 11 s", m.Stalled)
+	r.primary().Senders = nil
+	r.observe(5 * second)
+	if m := r.observe(6 * second); m.StalledFor != 11*second {
+		t.Errorf("alive but not connected, it stalls for %s, not 11 s", m.StalledFor)
 	}
 }
 
-func TestARecruitmentIsNoStall(t *testing.T) {
-	r := remember()
+func TestElectionIsNotStall(t *testing.T) {
+	r := newTrackerFixture()
 	r.streams(500, 600)
-	r.look(0)
+	r.observe(0)
 	r.view.Leadership.Phase, r.view.Leadership.Primary, r.view.Leadership.Epoch = model.Recruiting, "", 2
-	r.leader().Senders = nil
-	r.look(30 * second)
+	r.primary().Senders = nil
+	r.observe(30 * second)
 	r.view.Leadership.Phase, r.view.Leadership.Primary = model.Steady, "aaaaaaaa"
-	if m := r.look(second); m.Stalled > second {
-		t.Errorf("whoever pledged and has yet to reconnect stalls for %s", m.Stalled)
+	if m := r.observe(second); m.StalledFor > second {
+		t.Errorf("whoever pledged and has yet to reconnect stalls for %s", m.StalledFor)
 	}
 }
 
-func TestIdleIsWithoutProgress(t *testing.T) {
-	r := remember()
-	r.look(0)
-	if m := r.look(5 * second); m.Idle != 5*second {
+func TestIdleFor(t *testing.T) {
+	r := newTrackerFixture()
+	r.observe(0)
+	if m := r.observe(5 * second); m.Idle != 5*second {
 		t.Errorf("idle for 5 s, not %s", m.Idle)
 	}
 	r.view.Members[1].Report.Progress = 7
-	if m := r.look(second); m.Idle != 0 {
+	if m := r.observe(second); m.Idle != 0 {
 		t.Errorf("it made progress, but is idle for %s", m.Idle)
 	}
 	r.view.Members[1].Report.State = ha.Down
-	r.look(second)
-	if m := r.look(second); m.Idle != second {
+	r.observe(second)
+	if m := r.observe(second); m.Idle != second {
 		t.Errorf("down for a second, idle for %s", m.Idle)
 	}
 }
 
-// TestACrashLoopIsNoProgress: a server that is started again and again, and ends each time, holds nobody up for long. One that
+// TestCrashLoopIsNotProgress: a server that is started again and again, and ends each time, holds nobody up for long. One that
 // replays a long log in several attempts gets further each time.
-func TestACrashLoopIsNoProgress(t *testing.T) {
+func TestCrashLoopIsNotProgress(t *testing.T) {
 	for _, further := range []uint64{0, 10} {
-		r := remember()
-		r.look(20 * second)
+		r := newTrackerFixture()
+		r.observe(20 * second)
 		at := uint64(0)
 		for range 30 {
 			m := &r.view.Members[1].Report
@@ -145,123 +145,123 @@ func TestACrashLoopIsNoProgress(t *testing.T) {
 					at += further
 					m.Progress = 1000 + at
 				}
-				r.look(second / 4)
+				r.observe(second / 4)
 			}
 		}
-		if m := r.look(0); (m.Idle >= ha.PromotionStall) != (further == 0) {
+		if m := r.observe(0); (m.Idle >= ha.PromotionStall) != (further == 0) {
 			t.Errorf("further by %d each time: idle for %s", further, m.Idle)
 		}
-		r.look(ha.PromotionStall) // it stays up at last
+		r.observe(ha.PromotionStall) // it stays up at last
 		r.view.Members[1].Report.Progress++
-		if m := r.look(second); m.Idle != 0 {
+		if m := r.observe(second); m.Idle != 0 {
 			t.Errorf("up again: idle for %s", m.Idle)
 		}
 	}
 }
 
-func TestRemovalsAreRememberedForTenMinutes(t *testing.T) {
-	r := remember()
-	r.look(0)
+func TestRemovalWindow(t *testing.T) {
+	r := newTrackerFixture()
+	r.observe(0)
 	next := r.view.Leadership
 	next.NextRule = &model.SyncRule{Primary: "aaaaaaaa"}
-	r.m.Remember(r.view, ha.Decision{Next: &next})
-	if m := r.look(second); m.Removals != 1 {
+	r.tracker.Remember(r.view, ha.Decision{Next: &next})
+	if m := r.observe(second); m.Removals != 1 {
 		t.Errorf("it was removed once, not %d times", m.Removals)
 	}
-	if m := r.look(ha.RemovalMemory); m.Removals != 0 {
+	if m := r.observe(ha.RemovalWindow); m.Removals != 0 {
 		t.Errorf("forgotten after ten minutes, but %d", m.Removals)
 	}
 }
 
-func TestCrashesAreCountedOncePerEpochForTenMinutes(t *testing.T) {
-	r := remember()
-	r.leader().Failed, r.leader().State = "its Postgres is gone", ha.Down
-	r.look(0)
-	r.look(second)
+func TestCrashWindow(t *testing.T) {
+	r := newTrackerFixture()
+	r.primary().Failed, r.primary().State = "its Postgres is gone", ha.Down
+	r.observe(0)
+	r.observe(second)
 	if r.view.Crashes != 1 {
 		t.Errorf("one crash, counted %d times", r.view.Crashes)
 	}
 	r.view.Leadership.Epoch = 2
-	if r.look(second); r.view.Crashes != 2 {
+	if r.observe(second); r.view.Crashes != 2 {
 		t.Errorf("the next leader crashed too: %d", r.view.Crashes)
 	}
-	r.leader().Failed = ""
-	if r.look(ha.CrashMemory); r.view.Crashes != 1 {
+	r.primary().Failed = ""
+	if r.observe(ha.CrashWindow); r.view.Crashes != 1 {
 		t.Errorf("the first was more than ten minutes ago: %d", r.view.Crashes)
 	}
 }
 
-// TestNoPhaseIsOlderThanTheClocks: after a pause of the observer an old report looks young; a proof of
+// TestPhaseAgeAfterClockReset: after a pause of the observer an old report looks young; a proof of
 // health in it must not look younger than the phase.
-func TestNoPhaseIsOlderThanTheClocks(t *testing.T) {
-	r := remember()
-	r.look(0)
-	r.look(20 * second)
+func TestPhaseAgeAfterClockReset(t *testing.T) {
+	r := newTrackerFixture()
+	r.observe(0)
+	r.observe(20 * second)
 	if r.view.PhaseAge != 20*second {
 		t.Fatalf("the phase is 20 s old, not %s", r.view.PhaseAge)
 	}
-	r.m.Complete(&r.view, r.now+second, r.now)
+	r.tracker.Complete(&r.view, r.now+second, r.now)
 	if r.view.PhaseAge != second {
 		t.Errorf("the clocks began anew a second ago, the phase is %s old", r.view.PhaseAge)
 	}
 }
 
-// TestUnheededIsALeaderToWhichTooFewStream: its daemon is silent, and a member sees it work. Whether its commits can
+// TestCommitsBlockedFor: its daemon is silent, and a member sees it work. Whether its commits can
 // return is for those to say whom they wait for.
-func TestUnheededIsALeaderToWhichTooFewStream(t *testing.T) {
-	r := remember()
+func TestCommitsBlockedFor(t *testing.T) {
+	r := newTrackerFixture()
 	probe := &ha.Probe{Primary: "aaaaaaaa", Epoch: 1, Progress: true, Needs: 1, Counts: true}
 	r.view.Members[1].Report.Probe = probe
-	r.look(0)
-	if r.look(time.Minute); r.view.Unheeded != 0 {
-		t.Errorf("the one that it waits for streams, and it is unheeded for %s", r.view.Unheeded)
+	r.observe(0)
+	if r.observe(time.Minute); r.view.CommitsBlockedFor != 0 {
+		t.Errorf("the one that it waits for streams, and it is unheeded for %s", r.view.CommitsBlockedFor)
 	}
 	probe.Counts = false
-	if r.look(4 * second); r.view.Unheeded != 4*second {
-		t.Errorf("it is unheeded for 4 s, not %s", r.view.Unheeded)
+	if r.observe(4 * second); r.view.CommitsBlockedFor != 4*second {
+		t.Errorf("it is unheeded for 4 s, not %s", r.view.CommitsBlockedFor)
 	}
 	probe.Needs = 0
-	if r.look(second); r.view.Unheeded != 0 {
-		t.Errorf("it waits for nobody, and is unheeded for %s", r.view.Unheeded)
+	if r.observe(second); r.view.CommitsBlockedFor != 0 {
+		t.Errorf("it waits for nobody, and is unheeded for %s", r.view.CommitsBlockedFor)
 	}
 }
 
-// TestCutOffIsALeaderThatHearsNobody: that others are heard, who could lead, is part of it. A memory that begins only
+// TestCutOffFor: that others are heard, who could lead, is part of it. A memory that begins only
 // then, as after an election of the servers, leaves time to ask the members.
-func TestCutOffIsALeaderThatHearsNobody(t *testing.T) {
-	r := remember()
-	leader := r.leader()
-	leader.CutOff = true
-	if r.look(0); r.view.CutOff != 0 {
-		t.Errorf("seen for the first time, and cut off for %s", r.view.CutOff)
+func TestCutOffFor(t *testing.T) {
+	r := newTrackerFixture()
+	primary := r.primary()
+	primary.CutOff = true
+	if r.observe(0); r.view.CutOffFor != 0 {
+		t.Errorf("seen for the first time, and cut off for %s", r.view.CutOffFor)
 	}
-	if r.look(second); r.view.CutOff != second {
-		t.Errorf("cut off for 1 s, not %s", r.view.CutOff)
+	if r.observe(second); r.view.CutOffFor != second {
+		t.Errorf("cut off for 1 s, not %s", r.view.CutOffFor)
 	}
 	for name, change := range map[string]func(){
-		"it is reached":        func() { leader.CutOff = false },
+		"it is reached":        func() { primary.CutOff = false },
 		"nobody else is heard": func() { r.view.Members[1].Age = second },
 	} {
-		before, age := *leader, r.view.Members[1].Age
+		before, age := *primary, r.view.Members[1].Age
 		change()
-		if r.look(second); r.view.CutOff != 0 {
-			t.Errorf("%s, and it is cut off for %s", name, r.view.CutOff)
+		if r.observe(second); r.view.CutOffFor != 0 {
+			t.Errorf("%s, and it is cut off for %s", name, r.view.CutOffFor)
 		}
-		*leader, r.view.Members[1].Age = before, age
+		*primary, r.view.Members[1].Age = before, age
 	}
 }
 
 // A backlog that comes and goes is one event, until the standby has kept up for a while.
-func TestAHandicapIsToldOnce(t *testing.T) {
-	r := remember()
+func TestImpairmentWarnsOnce(t *testing.T) {
+	r := newTrackerFixture()
 	r.view.Declared, r.view.Leadership.Serving = ha.Declared{Instances: 2}, true
 	r.view.Members[1].Instance = "shop-b"
-	for n, turn := range []struct{ paused, told bool }{{true, true}, {true, false}, {true, false}, {false, false}, {true, false}, {}, {}, {true, true}} {
+	for n, turn := range []struct{ paused, warned bool }{{true, true}, {true, false}, {true, false}, {false, false}, {true, false}, {}, {}, {true, true}} {
 		r.view.Members[1].Report.Paused = turn.paused
-		r.look(25 * second)
+		r.observe(25 * second)
 		d := ha.Decide(r.view)
-		r.m.Remember(r.view, d)
-		if told := len(d.Events) > 0; told != turn.told {
+		r.tracker.Remember(r.view, d)
+		if warned := len(d.Events) > 0; warned != turn.warned {
 			t.Errorf("look %d: %v", n, d.Events)
 		}
 	}
@@ -269,38 +269,38 @@ func TestAHandicapIsToldOnce(t *testing.T) {
 
 // The host of the only standby is put back to a snapshot, its notes too, and the leader is lost. The standby pledges in good
 // faith, without commits that it has acknowledged.
-func TestAHostThatWasPutBackIsNoRecruit(t *testing.T) {
-	for has, leads := range map[model.LSN]bool{499: false, 500: true} {
-		r := remember()
+func TestRolledBackStandbyIsNotRecruited(t *testing.T) {
+	for has, isPrimary := range map[model.LSN]bool{499: false, 500: true} {
+		r := newTrackerFixture()
 		l, b := &r.view.Leadership, &r.view.Members[1].Report
 		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, model.Quorum, 1
 		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: l.Primary, State: model.TimelineSteady}}
 		r.streams(520, 520)
 		b.End, b.Replayed = model.Position{Timeline: 1, LSN: 520}, 500
-		r.look(second)
+		r.observe(second)
 		l.Epoch, l.SteadyEpoch, l.Phase, l.Primary = 3, 2, model.Recruiting, "" // it had resumed once
 		b.Promise, b.Replayed = &ha.Promise{Epoch: 3, Position: model.Position{Timeline: 1, LSN: has}}, has
-		r.look(second)
-		if d := ha.Decide(r.view); d.Next != nil != leads {
+		r.observe(second)
+		if d := ha.Decide(r.view); d.Next != nil != isPrimary {
 			t.Errorf("with its log up to %d: %+v", has, d)
 		}
 	}
 }
 
 // The lost leader's host is brought back from a snapshot while its standby is silent. Its pledge alone would be enough.
-func TestALeaderThatWasPutBackIsNoRecruit(t *testing.T) {
-	for has, leads := range map[model.LSN]bool{499: false, 500: true} {
-		r := remember()
+func TestRolledBackPrimaryIsNotRecruited(t *testing.T) {
+	for has, isPrimary := range map[model.LSN]bool{499: false, 500: true} {
+		r := newTrackerFixture()
 		l, a, b := &r.view.Leadership, &r.view.Members[0].Report, &r.view.Members[1].Report
 		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, model.Quorum, 1
 		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: l.Primary, State: model.TimelineSteady}}
 		r.streams(520, 520)
 		b.End, b.Replayed = model.Position{Timeline: 1, LSN: 520}, 500
-		r.look(second)
+		r.observe(second)
 		l.Epoch, l.Phase, l.Primary, r.view.Members[1].Age = 2, model.Recruiting, "", 9*second
 		a.Primary, a.Promise = false, &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: has}}
-		r.look(second)
-		if d := ha.Decide(r.view); d.Next != nil != leads {
+		r.observe(second)
+		if d := ha.Decide(r.view); d.Next != nil != isPrimary {
 			t.Errorf("with its log up to %d: %+v", has, d)
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestNobodyIsWaitedForOnlyWhenNobodyIsWanted: on its way from one rule to another a cluster that waits for
+// TestRuleChangeStaysSynchronous: on its way from one rule to another a cluster that waits for
 // somebody, and is to wait for somebody, never waits for nobody; and the way has an end.
-func TestNobodyIsWaitedForOnlyWhenNobodyIsWanted(t *testing.T) {
+func TestRuleChangeStaysSynchronous(t *testing.T) {
 	all := []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd", "eeeeeeee", "ffffffff"}
 	rapid.Check(t, func(t *rapid.T) {
 		some := func(what string) (incarnations []model.Incarnation) {
@@ -50,9 +50,9 @@ func TestNobodyIsWaitedForOnlyWhenNobodyIsWanted(t *testing.T) {
 	})
 }
 
-// TestTheModeChangesOnlyWithoutARule: whatever a leader reports, no decision changes the mode while commits
+// TestModeChangeRequiresEmptyRule: whatever a leader reports, no decision changes the mode while commits
 // may wait for somebody, nor to lease without a lease.
-func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
+func TestModeChangeRequiresEmptyRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mode := rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease})
 		l := model.Leadership{
@@ -74,13 +74,13 @@ func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
 		if v.Declared.Mode == model.Quorum {
 			v.Declared.Acks = 1
 		}
-		leader := ha.Report{
+		primary := ha.Report{
 			Incarnation: "aaaaaaaa", State: ha.Running, Primary: true, Open: true, Epoch: 3, Leased: rapid.Bool().Draw(t, "leased"),
 			Guarded: rapid.Bool().Draw(t, "guarded"), Armed: rapid.Bool().Draw(t, "armed"),
 			Senders: []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 3, Streaming: true}},
 		}
 		v.Members = []ha.Member{
-			{Incarnation: "aaaaaaaa", Report: leader}, {Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 3}},
+			{Incarnation: "aaaaaaaa", Report: primary}, {Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 3}},
 		}
 		d := ha.Decide(v)
 		if err := ha.Check(v, d); err != nil {
@@ -89,14 +89,14 @@ func TestTheModeChangesOnlyWithoutARule(t *testing.T) {
 		if d.Next == nil || d.Next.Mode == l.Mode {
 			return
 		}
-		if l.Rule.Acks > 0 || d.Next.NextRule != nil || d.Next.Mode == model.Lease && (!leader.Leased || leader.Guarded && !leader.Armed) {
-			t.Fatalf("%s mode although %+v", d.Next.Mode, leader)
+		if l.Rule.Acks > 0 || d.Next.NextRule != nil || d.Next.Mode == model.Lease && (!primary.Leased || primary.Guarded && !primary.Armed) {
+			t.Fatalf("%s mode although %+v", d.Next.Mode, primary)
 		}
 	})
 }
 
-// TestWhoLeavesKeepsItsSlotWhileItIsNamed: commits may wait for it until the rule lets go of it, also when it has to connect again.
-func TestWhoLeavesKeepsItsSlotWhileItIsNamed(t *testing.T) {
+// TestLeavingSyncStandbyKeepsSlot: commits may wait for it until the rule lets go of it, also when it has to connect again.
+func TestLeavingSyncStandbyKeepsSlot(t *testing.T) {
 	rule := model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 3}
 	v := ha.InstanceView{
 		Self:       model.Instance{Incarnation: "aaaaaaaa"},
@@ -111,18 +111,18 @@ func TestWhoLeavesKeepsItsSlotWhileItIsNamed(t *testing.T) {
 	}
 }
 
-// TestWithoutItsGuardNobodyGoesOnLeading: where one is required, a leader whose guard is gone is replaced, and does not resume in
+// TestPrimaryFailsWithoutRequiredGuard: where one is required, a leader whose guard is gone is replaced, and does not resume in
 // that election: nothing would stop its server at the end of its lease.
-func TestWithoutItsGuardNobodyGoesOnLeading(t *testing.T) {
+func TestPrimaryFailsWithoutRequiredGuard(t *testing.T) {
 	rule := model.SyncRule{Primary: "aaaaaaaa", Version: 1}
-	guard := &ha.GuardState{Required: true, Trouble: "it does not answer", Silent: ha.RequiredGuard + time.Second}
+	guard := &ha.GuardState{Required: true, Trouble: "it does not answer", Silent: ha.GuardTimeout + time.Second}
 	for _, l := range []model.Leadership{
 		{Mode: model.Lease, Phase: model.Steady, Epoch: 1, Primary: "aaaaaaaa", Rule: rule},
 		{Mode: model.Lease, Phase: model.Recruiting, Epoch: 2, SteadyEpoch: 1, Rule: rule},
 	} {
-		server := ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Guard: guard}
-		v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}, Leadership: l, Server: server}
-		if r := ha.Describe(v, ha.Observed{Server: server}, ha.Doing{}); !strings.Contains(r.Failed, "guard") {
+		pg := ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Guard: guard}
+		v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}, Leadership: l, Server: pg}
+		if r := ha.Describe(v, ha.Observed{Server: pg}, ha.Doing{}); !strings.Contains(r.Failed, "guard") {
 			t.Errorf("%s: it seems able to lead: %q", l.Phase, r.Failed)
 		}
 	}

@@ -27,10 +27,10 @@ func TestProgressVetoes(t *testing.T) {
 		for _, incarnation := range []model.Incarnation{"aaaaaaaa", "bbbbbbbb", "cccccccc"} {
 			v.Members = append(v.Members, ha.Member{Instance: string(incarnation), Incarnation: incarnation, Report: ha.Report{Incarnation: incarnation, State: ha.Running, Epoch: 4}})
 		}
-		leader := &v.Members[0]
-		leader.Age, leader.Idle = age("silence"), age("idle")
-		leader.Report.State, leader.Report.ProofAge, leader.Report.Waiting = state, age("proof"), age("waiting")
-		leader.Report.Mute, leader.Report.Frozen = rapid.Bool().Draw(t, "mute"), rapid.Bool().Draw(t, "frozen")
+		primary := &v.Members[0]
+		primary.Age, primary.Idle = age("silence"), age("idle")
+		primary.Report.State, primary.Report.ProofAge, primary.Report.Waiting = state, age("proof"), age("waiting")
+		primary.Report.Mute, primary.Report.Frozen = rapid.Bool().Draw(t, "mute"), rapid.Bool().Draw(t, "frozen")
 		v.Members[1].Report.Probe = &ha.Probe{
 			Primary: "aaaaaaaa", Epoch: 4, Refused: rapid.Bool().Draw(t, "refused"), Answered: rapid.Bool().Draw(t, "answered"), Closed: rapid.Bool().Draw(t, "closed"),
 		}
@@ -41,10 +41,10 @@ func TestProgressVetoes(t *testing.T) {
 	})
 }
 
-// TestCommitsWaitIsSaidOnce: while it lasts, and again when it comes back.
-func TestCommitsWaitIsSaidOnce(t *testing.T) {
+// TestCommitWaitWarnsOnce: while it lasts, and again when it comes back.
+func TestCommitWaitWarnsOnce(t *testing.T) {
 	m := ha.NewMemory(0)
-	said := 0
+	warnings := 0
 	for second, waiting := range []int{0, 6, 7, 8, 0, 6, 7} {
 		v := ha.View{
 			Declared: ha.Declared{Acks: 1, Instances: 2},
@@ -60,57 +60,57 @@ func TestCommitsWaitIsSaidOnce(t *testing.T) {
 		m.Complete(&v, time.Duration(second)*time.Second, 0)
 		d := ha.Decide(v)
 		for _, e := range d.Events {
-			if e.Kind == ha.WaitKind {
-				said++
+			if e.Kind == ha.EventCommitsWait {
+				warnings++
 			}
 		}
 		m.Remember(v, d)
 	}
-	if said != 2 {
-		t.Errorf("said %d times", said)
+	if warnings != 2 {
+		t.Errorf("said %d times", warnings)
 	}
 }
 
-// TestQueriesHoldUpReplay only where nobody needs the instance: not in an election, and not when it has to find its
+// TestShouldUnblockReplay only where nobody needs the instance: not in an election, and not when it has to find its
 // leader again, which its startup process does between two records.
-func TestQueriesHoldUpReplay(t *testing.T) {
+func TestShouldUnblockReplay(t *testing.T) {
 	for _, c := range []struct {
-		server   ha.Server
+		pg       ha.Server
 		electing bool
 		ended    bool
 	}{
-		{server: ha.Server{Upstream: "b@2", Receiver: "b@2"}},
-		{server: ha.Server{Upstream: "b@2"}, ended: true},
-		{server: ha.Server{Upstream: "b@2", AtEnd: true}},
-		{server: ha.Server{}, ended: true}, // it recovers before a rewind that came to nothing
-		{server: ha.Server{Receiver: "b@2"}, electing: true, ended: true},
-		{server: ha.Server{AtEnd: true}, electing: true},
+		{pg: ha.Server{Upstream: "b@2", Receiver: "b@2"}},
+		{pg: ha.Server{Upstream: "b@2"}, ended: true},
+		{pg: ha.Server{Upstream: "b@2", AtEnd: true}},
+		{pg: ha.Server{}, ended: true}, // it recovers before a rewind that came to nothing
+		{pg: ha.Server{Receiver: "b@2"}, electing: true, ended: true},
+		{pg: ha.Server{AtEnd: true}, electing: true},
 	} {
-		if c.server.HeldUp(c.electing) != c.ended {
-			t.Errorf("%+v, electing %v: its queries are ended: %v", c.server, c.electing, !c.ended)
+		if c.pg.HeldUp(c.electing) != c.ended {
+			t.Errorf("%+v, electing %v: its queries are ended: %v", c.pg, c.electing, !c.ended)
 		}
 	}
 }
 
-// TestWhoHearsNobodySaysSo: a leader, and only when neither servers nor members reach it. One whose members answer stays,
+// TestReportCutOff: a leader, and only when neither servers nor members reach it. One whose members answer stays,
 // written to or not, and so does one for whose commits nobody is asked.
-func TestWhoHearsNobodySaysSo(t *testing.T) {
+func TestReportCutOff(t *testing.T) {
 	long, now := 3*time.Second, 600*time.Millisecond
 	for _, c := range []struct {
 		store, unacked, waiting time.Duration
 		acks                    int
-		says                    bool
+		cutOff                  bool
 	}{
-		{store: long, unacked: long, acks: 1, says: true},
-		{store: long, unacked: now, waiting: now, acks: 1, says: true},
+		{store: long, unacked: long, acks: 1, cutOff: true},
+		{store: long, unacked: now, waiting: now, acks: 1, cutOff: true},
 		{store: long, unacked: time.Second, acks: 1},
 		{store: long, unacked: long},
 		{store: now, unacked: long, waiting: long, acks: 1},
 	} {
 		v := ha.InstanceView{StoreAge: c.store, Unacked: c.unacked}
 		v.Leadership.Rule.Acks = c.acks
-		seen := ha.Observed{Server: ha.Server{State: ha.Running, Primary: true, Open: true, Waiting: c.waiting}}
-		if r := ha.Describe(v, seen, ha.Doing{}); r.CutOff != c.says {
+		obs := ha.Observed{Server: ha.Server{State: ha.Running, Primary: true, Open: true, Waiting: c.waiting}}
+		if r := ha.Describe(v, obs, ha.Doing{}); r.CutOff != c.cutOff {
 			t.Errorf("%+v: it says %v", c, r.CutOff)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// takeOrder carries out what an operator asked for besides a change of leadership. It holds in every phase;
+// decideMaintenance carries out what an operator asked for besides a change of leadership. It holds in every phase;
 // an election that is under way is finished first.
-func takeOrder(v View) Decision {
+func decideMaintenance(v View) Decision {
 	l, r := v.Leadership, v.Request
 	next := clone(l)
 	var d Decision
@@ -44,28 +44,28 @@ func takeOrder(v View) Decision {
 	return d
 }
 
-// opened completes the history of a change of leadership when its leader serves: where the time went.
-func opened(v View, leader *Member) (Decision, bool) {
+// recordOpening completes the history of a change of leadership when its leader serves: where the time went.
+func recordOpening(v View, primary *Member) (Decision, bool) {
 	l := v.Leadership
 	at := len(l.History) - 1
-	if at < 1 || l.History[at].Epoch != l.Epoch || l.History[at].Durations.Opening > 0 || !leader.fresh() || !leader.Report.Open || !leader.Report.Primary || leader.Report.Epoch != l.Epoch {
+	if at < 1 || l.History[at].Epoch != l.Epoch || l.History[at].Durations.Opening > 0 || !primary.inContact() || !primary.Report.Open || !primary.Report.Primary || primary.Report.Epoch != l.Epoch {
 		return Decision{}, false
 	}
 	next := clone(l)
-	took := &next.History[at].Durations
+	durations := &next.History[at].Durations
 	if planted.OrderByLateHistory.On() {
 		next.History[at].State = model.TimelineSteady
 	}
-	took.Opening = max(v.PhaseAge, time.Millisecond)
+	durations.Opening = max(v.PhaseAge, time.Millisecond)
 	var parts []string
 	for _, part := range []struct {
 		what string
 		d    time.Duration
-	}{{"noticed", took.Detection}, {"recruited", took.Election}, {"promoted", took.Promotion}, {"opened", took.Opening}} {
+	}{{"noticed", durations.Detection}, {"recruited", durations.Election}, {"promoted", durations.Promotion}, {"opened", durations.Opening}} {
 		if part.d > 0 {
 			parts = append(parts, fmt.Sprintf("%s in %s", part.what, part.d.Round(10*time.Millisecond)))
 		}
 	}
-	return commit(v, next, model.SeverityInfo, "leader.serves", leader.Incarnation, "%s serves after %s: %s", leader.Instance,
-		took.Total().Round(10*time.Millisecond), strings.Join(parts, ", ")), true
+	return commit(v, next, model.SeverityInfo, "leader.serves", primary.Incarnation, "%s serves after %s: %s", primary.Instance,
+		durations.Total().Round(10*time.Millisecond), strings.Join(parts, ", ")), true
 }

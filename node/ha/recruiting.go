@@ -15,46 +15,46 @@ func decideRecruiting(v View) Decision {
 	l := v.Leadership
 	old := v.member(l.Rule.Primary)
 	if v.Request != nil {
-		return failoverByHand(v)
+		return manualFailover(v)
 	}
-	if handing(&l) {
-		return handOver(v, old)
+	if directSwitchover(&l) {
+		return decideSwitchover(v, old)
 	}
-	if why := overtaken(v); why != "" {
+	if reason := cancelFailoverReason(v); reason != "" {
 		next := clone(l)
 		next.Switchover = nil
-		return commit(v, next, model.SeverityError, "failover.forgotten", l.Switchover.To, "%s, which an operator wanted to lead, %s", v.nameOf(l.Switchover.To), why)
+		return commit(v, next, model.SeverityError, "failover.forgotten", l.Switchover.To, "%s, which an operator wanted to lead, %s", v.nameOf(l.Switchover.To), reason)
 	}
 	if resumable(v, old) {
 		return resume(v, old)
 	}
 	recruits, incarnations := recruitsOf(v)
-	fetch := fetching(v, incarnations)
-	if fetch.Next != nil {
-		return fetch
+	catchUp := monitorCatchUp(v, incarnations)
+	if catchUp.Next != nil {
+		return catchUp
 	}
-	if l.Mode == model.Quorum && !recruited(&l, incarnations) && (l.Switchover == nil || !l.Switchover.Lossy) {
-		return Decision{Waiting: cmp.Or(fetch.Waiting, missingFor(v, Binding(&l), incarnations))}
+	if l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) && (l.Switchover == nil || !l.Switchover.Lossy) {
+		return Decision{Waiting: cmp.Or(catchUp.Waiting, missingQuorumReason(v, Binding(&l), incarnations))}
 	}
 	if l.RequiresLease() {
-		if waiting := leaseHolds(v, recruits); waiting != "" {
-			return Decision{Waiting: cmp.Or(fetch.Waiting, waiting)}
+		if waiting := leaseWaitReason(v, recruits); waiting != "" {
+			return Decision{Waiting: cmp.Or(catchUp.Waiting, waiting)}
 		}
 	}
 	if p := l.Switchover; p != nil && !incarnations[p.To] && v.PhaseAge < SwitchoverWithin {
-		if to := v.member(p.To); to != nil && to.fresh() {
+		if to := v.member(p.To); to != nil && to.inContact() {
 			return Decision{Waiting: "waits for the pledge of " + to.Instance}
 		}
 	}
-	return elect(v, recruits, incarnations, fetch)
+	return elect(v, recruits, incarnations, catchUp)
 }
 
 // elect has the best of enough recruits promoted. Where nobody can lead who has everything, or the only one that may could
 // not be promoted, another one gets what it lacks first.
-func elect(v View, recruits []*Member, incarnations Incarnations, fetch Decision) Decision {
-	best, waiting := choose(v, recruits)
-	from, lacks := lacksEnd(v, incarnations, best)
-	again := best != nil && best.Incarnation == failedLast(&v.Leadership)
+func elect(v View, recruits []*Member, incarnations Incarnations, catchUp Decision) Decision {
+	best, waiting := chooseCandidate(v, recruits)
+	from, lacks := missesFinalWAL(v, incarnations, best)
+	again := best != nil && best.Incarnation == lastFailedCandidate(&v.Leadership)
 	if again {
 		waiting = best.Instance + " could not be promoted"
 	}
@@ -62,75 +62,75 @@ func elect(v View, recruits []*Member, incarnations Incarnations, fetch Decision
 	case lacks:
 		return Decision{Waiting: "nobody else has the end of the log of " + from.Instance + ": waits for its pledge"}
 	case best != nil && !again:
-		return try(v, best, furthestOf(best, recruits))
-	case fetch.Waiting != "":
-		return fetch
-	case v.PhaseAge < ElectionRest && expected(v, incarnations):
+		return promoteWithBackoff(v, best, choiceReason(best, recruits))
+	case catchUp.Waiting != "":
+		return catchUp
+	case v.PhaseAge < ElectionGracePeriod && candidatePending(v, incarnations):
 		return Decision{Waiting: waiting + "; the others have a moment to pledge"}
 	}
-	if d, behind := catchUp(v, recruits, best); behind {
+	if d, behind := planCatchUp(v, recruits, best); behind {
 		return d
 	}
-	if ahead := forerunner(v, recruits); ahead != nil {
-		return try(v, ahead, furthestOf(ahead, recruits)+", must not lead, and is to be followed by those who may")
+	if ahead := interimPrimary(v, recruits); ahead != nil {
+		return promoteWithBackoff(v, ahead, choiceReason(ahead, recruits)+", must not lead, and is to be followed by those who may")
 	}
 	if best == nil {
 		return Decision{Waiting: waiting}
 	}
-	return try(v, best, furthestOf(best, recruits))
+	return promoteWithBackoff(v, best, choiceReason(best, recruits))
 }
 
-func furthestOf(m *Member, recruits []*Member) string {
+func choiceReason(m *Member, recruits []*Member) string {
 	return fmt.Sprintf("%s is the furthest of %d that pledged, at %s", m.Instance, len(recruits), m.Report.Promise.Position)
 }
 
-// lacksEnd says whether the leader that stopped for a switchover has more than the best recruit, and is about to pledge.
+// missesFinalWAL says whether the leader that stopped for a switchover has more than the best recruit, and is about to pledge.
 // What it has more was acknowledged, where commits wait for nobody.
-func lacksEnd(v View, incarnations Incarnations, best *Member) (from *Member, lacks bool) {
+func missesFinalWAL(v View, incarnations Incarnations, best *Member) (from *Member, lacks bool) {
 	p := v.Leadership.Switchover
 	if p == nil || p.Lossy || best == nil || incarnations[p.From] || v.PhaseAge > SwitchoverWithin {
 		return nil, false
 	}
 	from = v.member(p.From)
-	return from, from != nil && from.fresh() && best.Report.Promise.Position.Compare(p.StoppedAt) < 0
+	return from, from != nil && from.inContact() && best.Report.Promise.Position.Compare(p.StoppedAt) < 0
 }
 
-// overtaken says why whom an operator wanted to lead, accepting loss, is not waited for any more, or "": its data is lost,
+// cancelFailoverReason says why whom an operator wanted to lead, accepting loss, is not waited for any more, or "": its data is lost,
 // or it does not pledge or cannot be promoted, and enough others have pledged to lose nothing.
-func overtaken(v View) string {
+func cancelFailoverReason(v View) string {
 	p, to := v.Leadership.Switchover, (*Member)(nil)
 	if p != nil {
 		to = v.member(p.To)
 	}
-	why := "could not be promoted"
+	reason := "could not be promoted"
 	switch {
 	case p == nil || !p.Lossy:
 		return ""
 	case !v.usable(p.To):
 		return "has lost its data"
-	case failedLast(&v.Leadership) == p.To:
+	case lastFailedCandidate(&v.Leadership) == p.To:
 	case min(v.PhaseAge, to.Idle) >= PromotionStall && (to.Report.Promise == nil || to.Report.Promise.Epoch < v.Leadership.Epoch):
-		why = "does not pledge"
+		reason = "does not pledge"
 	default:
 		return ""
 	}
 	v.Leadership = clone(v.Leadership)
 	v.Leadership.Switchover = nil
-	if _, incarnations := recruitsOf(v); !recruited(&v.Leadership, incarnations) {
+	if _, incarnations := recruitsOf(v); !hasElectionQuorum(&v.Leadership, incarnations) {
 		return ""
 	}
-	return why + "; enough have pledged to choose without loss"
+	return reason + "; enough have pledged to choose without loss"
 }
 
-// expected says whether somebody in contact who may lead has not pledged yet.
-func expected(v View, incarnations Incarnations) bool {
+// candidatePending says whether somebody in contact who may lead has not pledged yet.
+func candidatePending(v View, incarnations Incarnations) bool {
 	return slices.ContainsFunc(v.Members, func(m Member) bool {
-		return m.fresh() && !incarnations[m.Incarnation] && m.revoked() == "" && m.Report.IncarnationLost == "" && (m.Report.State == Running || m.Report.State == Starting)
+		return m.inContact() && !incarnations[m.Incarnation] && m.promotionBlocker() == "" && m.Report.IncarnationLost == "" && (m.Report.State == Running || m.Report.State == Starting)
 	})
 }
 
-// failedLast is whose promotion was the last and failed, if that was since the last steady epoch.
-func failedLast(l *model.Leadership) model.Incarnation {
+// lastFailedCandidate is whose promotion was the last and failed, if that was since the last steady epoch.
+func lastFailedCandidate(l *model.Leadership) model.Incarnation {
 	if len(l.History) == 0 || planted.FailedPromotionRepeats.On() {
 		return ""
 	}
@@ -144,7 +144,7 @@ func failedLast(l *model.Leadership) model.Incarnation {
 // resumable says whether the old leader is heard healthy by a proof younger than this phase, and
 // nobody was chosen since its epoch.
 func resumable(v View, old *Member) bool {
-	if old == nil || !old.fresh() || relieved(&v, old) {
+	if old == nil || !old.inContact() || diskFullFailoverPending(&v, old) {
 		return false
 	}
 	if old.Report.StoreAge+old.Age >= v.PhaseAge { // it has heard no server since then, and would not hear that it leads on
@@ -158,16 +158,16 @@ func resumable(v View, old *Member) bool {
 		return false
 	}
 	r := old.Report
-	if r.End.Compare(old.Had) < 0 { // its host was put back, memory and all
+	if r.End.Compare(old.HighWater) < 0 { // its host was put back, memory and all
 		return false
 	}
-	return !madeByHand(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running && r.Failed == "" && r.IncarnationLost == "" &&
-		r.ProofAge+old.Age < min(v.PhaseAge, StillWell)
+	return !promotedExternally(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running && r.Failed == "" && r.IncarnationLost == "" &&
+		r.ProofAge+old.Age < min(v.PhaseAge, MaxHealthCheckAge)
 }
 
-// madeByHand says whether a life that led is a primary on a timeline that was not given to it: somebody
+// promotedExternally says whether a life that led is a primary on a timeline that was not given to it: somebody
 // promoted it after it had stopped, or the store was restored and does not know the timeline. It does not go on leading.
-func madeByHand(l *model.Leadership, incarnation model.Incarnation, t model.Timeline) bool {
+func promotedExternally(l *model.Leadership, incarnation model.Incarnation, t model.Timeline) bool {
 	record, known := l.Record(t)
 	return t != 0 && len(l.History) > 0 && (!known || record.Primary != incarnation)
 }
@@ -197,43 +197,43 @@ func resume(v View, old *Member) Decision {
 // not acknowledged. Who only could not be promoted last may be able to now, if it has to.
 func recruitsOf(v View) ([]*Member, Incarnations) {
 	l := &v.Leadership
-	all, incarnations := pledged(v)
+	all, incarnations := promisedMembers(v)
 	if l.Mode != model.Quorum || l.Switchover != nil && l.Switchover.Lossy {
 		return all, incarnations
 	}
-	for _, failed := range []model.Incarnation{failedLast(l), ""} {
+	for _, failed := range []model.Incarnation{lastFailedCandidate(l), ""} {
 		var others []*Member
-		able, lead := Incarnations{}, false
+		eligible, lead := Incarnations{}, false
 		for _, m := range all {
-			if wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation; wanted || m.Incarnation != failed && !hoards(l, m) {
-				others, able[m.Incarnation], lead = append(others, m), true, lead || wanted || m.revoked() == ""
+			if wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation; wanted || m.Incarnation != failed && !cannotShareWAL(l, m) {
+				others, eligible[m.Incarnation], lead = append(others, m), true, lead || wanted || m.promotionBlocker() == ""
 			}
 		}
-		if lead && recruited(l, able) {
-			return others, able
+		if lead && hasElectionQuorum(l, eligible) {
+			return others, eligible
 		}
 	}
 	return all, incarnations
 }
 
-// hoards says whether what a recruit has more than others may have to stay there: its disk is full, it may not lead and takes
+// cannotShareWAL says whether what a recruit has more than others may have to stay there: its disk is full, it may not lead and takes
 // no sessions, or somebody has tried in vain to fetch that.
-func hoards(l *model.Leadership, m *Member) bool {
-	return m.Report.DiskFull || m.Report.Unasked && m.revoked() != "" || l.CatchUp != nil && l.CatchUp.Abandoned && l.CatchUp.From == m.Incarnation
+func cannotShareWAL(l *model.Leadership, m *Member) bool {
+	return m.Report.DiskFull || m.Report.Unasked && m.promotionBlocker() != "" || l.CatchUp != nil && l.CatchUp.Abandoned && l.CatchUp.From == m.Incarnation
 }
 
-// pledged are the members whose pledge counts.
-func pledged(v View) ([]*Member, Incarnations) {
+// promisedMembers are the members whose pledge counts.
+func promisedMembers(v View) ([]*Member, Incarnations) {
 	var recruits []*Member
 	incarnations := Incarnations{}
 	for i := range v.Members {
 		m := &v.Members[i]
 		p := m.Report.Promise
-		planned := v.Leadership.Switchover
-		named := planned != nil && planned.Lossy && planned.To == m.Incarnation // an operator knows what it is
-		if m.fresh() && p != nil && p.Epoch == v.Leadership.Epoch && p.Position.Known() && (named || !foreign(v.Leadership, m) && !m.rolledBack()) &&
+		switchover := v.Leadership.Switchover
+		named := switchover != nil && switchover.Lossy && switchover.To == m.Incarnation // an operator knows what it is
+		if m.inContact() && p != nil && p.Epoch == v.Leadership.Epoch && p.Position.Known() && (named || !onForeignTimeline(v.Leadership, m) && !m.rolledBack()) &&
 			m.Report.IncarnationLost == "" && m.Report.State != Making && m.Report.State != Absent &&
-			(v.Leadership.SystemID == "" || m.Report.SystemID == v.Leadership.SystemID) && eligible(v, m) {
+			(v.Leadership.SystemID == "" || m.Report.SystemID == v.Leadership.SystemID) && failsafeEligible(v, m) {
 			recruits = append(recruits, m)
 			incarnations[m.Incarnation] = true
 		}
@@ -241,9 +241,9 @@ func pledged(v View) ([]*Member, Incarnations) {
 	return recruits, incarnations
 }
 
-// foreign says whether the member's log is of a timeline that was never given out, or left its parent
+// onForeignTimeline says whether the member's log is of a timeline that was never given out, or left its parent
 // elsewhere than the life that was given the number: somebody promoted by hand.
-func foreign(l model.Leadership, m *Member) bool {
+func onForeignTimeline(l model.Leadership, m *Member) bool {
 	if m.Report.Promise.Foreign || planted.StrayRecruited.On() {
 		return !planted.StrayRecruited.On()
 	}
@@ -258,11 +258,11 @@ func foreign(l model.Leadership, m *Member) bool {
 }
 
 // decideRequest takes up what an operator asked of a steady cluster.
-func decideRequest(v View, leader *Member) Decision {
+func decideRequest(v View, primary *Member) Decision {
 	l, r := v.Leadership, v.Request
 	if r.Failover {
-		if why, failed := leaderFailed(&v, leader); !failed {
-			return Decision{Answer: model.Errorf(model.CodeRefused, "the leader %s is not known to have failed %s", v.nameOf(l.Primary), why).
+		if reason, failed := primaryFailed(&v, primary); !failed {
+			return Decision{Answer: model.Errorf(model.CodeRefused, "the leader %s is not known to have failed %s", v.nameOf(l.Primary), reason).
 				WithHint("use pgctl switchover")}
 		}
 		switch missing, enough := canRecruit(v); {
@@ -274,59 +274,59 @@ func decideRequest(v View, leader *Member) Decision {
 			return Decision{Answer: model.Errorf(model.CodeInvalid, "a failover that accepts loss needs the instance that is to lead").At("to")}
 		case !r.Lossy && !enough:
 			return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missing)}
-		case endangered(v) != nil:
-			return Decision{Answer: endangered(v)}
+		case checkOldPrimaryFenced(v) != nil:
+			return Decision{Answer: checkOldPrimaryFenced(v)}
 		}
 		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.Lossy}, "an operator ordered a failover")
 	}
-	_, failed := leaderFailed(&v, leader) // then an order that cannot be carried out must not hold up what ends that
+	_, failed := primaryFailed(&v, primary) // then an order that cannot be carried out must not hold up what ends that
 	switch to := v.member(r.To); {
-	case leader == nil || !leader.fresh() || failed && !cramped(leader):
+	case primary == nil || !primary.inContact() || failed && !runningDiskFull(primary):
 		return Decision{Answer: model.Errorf(model.CodeConflict, "the leader is not well; a switchover needs it to stop in an orderly way").
 			WithHint("if it is dead, pgctl failover NAME --to INSTANCE")}
 	case r.To == l.Primary && r.To != "":
 		return Decision{Answer: model.Errorf(model.CodeConflict, "%s is the leader already", to.Instance)}
-	case l.NextRule != nil && !wedged(&l, leader):
-		d := upkeep(v, leader)
+	case l.NextRule != nil && !ruleChangeStuck(&l, primary):
+		d := reconcileRule(v, primary)
 		d.Waiting = "a switchover begins when the rule change under way is confirmed"
 		return d
 	case r.To == "":
-		if heir := heirOf(v, leader); heir != nil {
-			return startRecruiting(v, plan(leader, heir), ordered(r, heir))
+		if candidate := switchoverCandidate(v, primary); candidate != nil {
+			return startRecruiting(v, newSwitchover(primary, candidate), switchoverReason(r, candidate))
 		}
 		return Decision{Answer: model.Errorf(model.CodeConflict, "no standby can take over now").WithHint("see pgctl status %s", l.Cluster)}
 	case to == nil:
 		return Decision{Answer: model.Errorf(model.CodeNotFound, "there is no such instance").At("to")}
 	default:
-		if why := ready(v, leader, to); why != "" {
-			return Decision{Answer: model.Errorf(model.CodeConflict, "%s cannot take over now: %s", to.Instance, why)}
+		if reason := switchoverBlocker(v, primary, to); reason != "" {
+			return Decision{Answer: model.Errorf(model.CodeConflict, "%s cannot take over now: %s", to.Instance, reason)}
 		}
-		return startRecruiting(v, plan(leader, to), ordered(r, to))
+		return startRecruiting(v, newSwitchover(primary, to), switchoverReason(r, to))
 	}
 }
 
-// ordered says for people who wants a switchover.
-func ordered(r *Request, to *Member) string {
+// switchoverReason says for people who wants a switchover.
+func switchoverReason(r *Request, to *Member) string {
 	return cmp.Or(r.Why, "an operator ordered a switchover") + " to " + to.Instance
 }
 
-func plan(from, to *Member) *model.Switchover {
+func newSwitchover(from, to *Member) *model.Switchover {
 	return &model.Switchover{From: from.Incarnation, To: to.Incarnation, Timeout: SwitchoverWithin}
 }
 
-// ready says why a member cannot take over in a switchover, or "".
-func ready(v View, leader, m *Member) string {
-	if !m.fresh() {
+// switchoverBlocker says why a member cannot take over in a switchover, or "".
+func switchoverBlocker(v View, primary, m *Member) string {
+	if !m.inContact() {
 		return "it is not in contact"
 	}
-	if why := m.revoked(); why != "" { // first, since it does not pass
-		return why
+	if reason := m.promotionBlocker(); reason != "" { // first, since it does not pass
+		return reason
 	}
-	s, ok := v.sender(leader, m.Incarnation)
+	s, ok := v.sender(primary, m.Incarnation)
 	if !ok {
-		return "it does not stream from the leader: " + m.situation()
+		return "it does not stream from the leader: " + m.status()
 	}
-	if s.Flushed > 0 && s.Flushed+backlogMost < leader.Report.End.LSN {
+	if s.Flushed > 0 && s.Flushed+maxBacklog < primary.Report.End.LSN {
 		return "it has more than 64 MB left to receive"
 	}
 	if m.Leaving {
@@ -335,16 +335,16 @@ func ready(v View, leader, m *Member) string {
 	return m.backlog()
 }
 
-func startRecruiting(v View, p *model.Switchover, why string) Decision {
+func startRecruiting(v View, p *model.Switchover, reason string) Decision {
 	next := clone(v.Leadership)
 	next.Epoch, next.Phase, next.Primary, next.Switchover, next.DetectionTime = next.Epoch+1, model.Recruiting, "", p, 0
-	d := commit(v, next, model.SeverityInfo, "switchover.started", p.From, "%s", why)
+	d := commit(v, next, model.SeverityInfo, "switchover.started", p.From, "%s", reason)
 	d.Done = true
 	return d
 }
 
-// failoverByHand is the way out of a state that nothing automatic may end.
-func failoverByHand(v View) Decision {
+// manualFailover is the way out of a state that nothing automatic may end.
+func manualFailover(v View) Decision {
 	l, r := v.Leadership, v.Request
 	to := v.member(r.To)
 	switch {
@@ -353,22 +353,22 @@ func failoverByHand(v View) Decision {
 	case to == nil:
 		return Decision{Answer: model.Errorf(model.CodeInvalid, "a failover by hand needs the instance that is to lead").At("to")}
 	case l.Phase == model.Unknown:
-		if refused := rival(v, to); refused != nil {
+		if refused := checkRestoreTarget(v, to); refused != nil {
 			return Decision{Answer: refused}
 		}
-		return leadRestored(v, to)
+		return failoverAfterRestore(v, to)
 	case l.Switchover != nil && l.Switchover.To == r.To && l.Switchover.Lossy == r.Lossy:
 		return Decision{Done: true}
 	}
-	if _, incarnations := recruitsOf(v); !r.Lossy && l.Mode == model.Quorum && !recruited(&l, incarnations) {
-		return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missingFor(v, Binding(&l), incarnations)).
+	if _, incarnations := recruitsOf(v); !r.Lossy && l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) {
+		return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missingQuorumReason(v, Binding(&l), incarnations)).
 			WithHint("--allow-data-loss accepts that")}
 	}
-	if refused := endangered(v); refused != nil {
+	if refused := checkOldPrimaryFenced(v); refused != nil {
 		return Decision{Answer: refused}
 	}
 	next := clone(l)
-	if handing(&l) {
+	if directSwitchover(&l) {
 		next.Epoch++
 	}
 	next.Switchover, next.CatchUp = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.Lossy}, nil

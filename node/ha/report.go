@@ -51,42 +51,42 @@ type Doing struct {
 }
 
 // Describe is the report about an instance, but for what is sent with the age that it has by then.
-func Describe(v InstanceView, seen Observed, d Doing) Report {
+func Describe(v InstanceView, obs Observed, d Doing) Report {
 	l := v.Leadership
 	r := Report{
-		Instance: v.Self.Name, Incarnation: v.Self.Incarnation, SystemID: seen.Local.SystemID, State: seen.State, Detail: seen.Detail,
-		Failed: seen.Failed, Primary: seen.Primary, Open: seen.Open, Epoch: l.Epoch, End: seen.End, Replayed: seen.Replayed,
-		Parent: seen.Parent, PrimaryEnd: seen.PrimaryEnd, Progress: seen.Progress, Version: seen.Version,
-		StoppedAt: seen.Stopped, Senders: seen.Senders, Promoted: seen.Promoted, Confirmed: seen.Confirmed,
-		Promised: max(seen.Local.Promise, ruleEpoch(seen.Local)), Waiting: seen.Waiting, Pending: seen.Pending, InPlace: seen.InPlace, Applied: seen.Applied, Refuses: seen.Refuses,
-		Unasked: seen.Unasked, DiskFull: seen.DiskFull, Frozen: seen.Frozen, Mute: seen.Mute, StoreAge: v.StoreAge,
-		Restarted: seen.Local.Restarted, IncarnationLost: IncarnationLost(v, seen, d.Lost), Listed: seen.Local.Listed, Unguarded: v.Unguarded(),
-		Archived: seen.Archived, Unarchived: seen.Unarchived, HoldsVacuum: seen.HoldsVacuum, Paused: seen.Paused, SortsOtherwise: seen.SortsOtherwise,
-		Guarded: seen.Guard != nil && (seen.Guard.Required || seen.Guard.Trouble == ""), Leased: v.Lease > LeaseLead, Armed: seen.Guard != nil && seen.Guard.Armed && seen.Guard.Trouble == "",
+		Instance: v.Self.Name, Incarnation: v.Self.Incarnation, SystemID: obs.Local.SystemID, State: obs.State, Detail: obs.Detail,
+		Failed: obs.Failed, Primary: obs.Primary, Open: obs.Open, Epoch: l.Epoch, End: obs.End, Replayed: obs.Replayed,
+		Parent: obs.Parent, PrimaryEnd: obs.PrimaryEnd, Progress: obs.Progress, Version: obs.Version,
+		StoppedAt: obs.Stopped, Senders: obs.Senders, Promoted: obs.Promoted, Confirmed: obs.Confirmed,
+		Promised: max(obs.Local.Promise, ruleEpoch(obs.Local)), Waiting: obs.Waiting, Pending: obs.Pending, InPlace: obs.InPlace, Applied: obs.Applied, Refuses: obs.Refuses,
+		Unasked: obs.Unasked, DiskFull: obs.DiskFull, Frozen: obs.Frozen, Mute: obs.Mute, StoreAge: v.StoreAge,
+		Restarted: obs.Local.Restarted, IncarnationLost: IncarnationLost(v, obs, d.Lost), Listed: obs.Local.Listed, Unguarded: v.Unguarded(),
+		Archived: obs.Archived, Unarchived: obs.Unarchived, HoldsVacuum: obs.HoldsVacuum, Paused: obs.Paused, SortsOtherwise: obs.SortsOtherwise,
+		Guarded: obs.Guard != nil && (obs.Guard.Required || obs.Guard.Trouble == ""), Leased: v.Lease > LeaseStopMargin, Armed: obs.Guard != nil && obs.Guard.Armed && obs.Guard.Trouble == "",
 	}
-	r.Ahead = ruleAhead(&l, &seen)
-	acked := seen.Waiting <= CommitWaits && (l.EffectiveRule().Acks == 0 || v.Unacked <= AnswerWaits)
-	r.CutOff = r.Primary && r.Open && v.StoreAge > StoreWaits && !acked
-	if g := seen.Guard; r.Unguarded != "" && g.Required && g.Silent > RequiredGuard && r.Failed == "" {
+	r.Ahead = newerRule(&l, &obs)
+	acked := obs.Waiting <= CutOffCommitWait && (l.EffectiveRule().Acks == 0 || v.Unacked <= CutOffReplyAge)
+	r.CutOff = r.Primary && r.Open && v.StoreAge > CutOffStoreAge && !acked
+	if g := obs.Guard; r.Unguarded != "" && g.Required && g.Silent > GuardTimeout && r.Failed == "" {
 		r.Failed = "it may not lead without a guard: " + g.Trouble
 	}
-	if c, written := seen.Confirmed, seen.Local.Rule; c != nil && written != nil && (RuleMark{Epoch: c.Epoch, Version: c.Version}).Older(*written) {
+	if c, written := obs.Confirmed, obs.Local.Rule; c != nil && written != nil && (RuleMark{Epoch: c.Epoch, Version: c.Version}).Older(*written) {
 		r.Confirmed = nil // other names are in force by now
 	}
 	if v.Server.Busy != "" {
 		r.Restarted = d.Restarted // until what was seen is what came of the restart
 	}
-	if l.Phase == model.Unknown && !seen.Primary && !seen.Position.Known() {
+	if l.Phase == model.Unknown && !obs.Primary && !obs.Position.Known() {
 		r.End = model.Position{} // it still replays, and who is to lead depends on what it has in the end
 	}
-	if seen.Receiver != "" {
-		r.Upstream = seen.Receiver
+	if obs.Receiver != "" {
+		r.Upstream = obs.Receiver
 	}
-	if seen.Local.Promise > 0 && (seen.Receiver == "" || planted.PromiseWithReceiver.On()) && seen.Upstream == "" && !seen.Primary {
-		foreign := !seen.Local.Ordered(&v.Leadership, seen.Position.Timeline)
-		r.Promise = &Promise{Epoch: seen.Local.Promise, Position: seen.Position, Foreign: foreign}
+	if obs.Local.Promise > 0 && (obs.Receiver == "" || planted.PromiseWithReceiver.On()) && obs.Upstream == "" && !obs.Primary {
+		foreign := !obs.Local.Ordered(&v.Leadership, obs.Position.Timeline)
+		r.Promise = &Promise{Epoch: obs.Local.Promise, Position: obs.Position, Foreign: foreign}
 	}
-	if seen.Unsynced {
+	if obs.Unsynced {
 		r.Promise, r.Confirmed, r.Promoted = nil, nil, nil
 	}
 	switch step := d.Step; {
@@ -99,14 +99,14 @@ func Describe(v InstanceView, seen Observed, d Doing) Report {
 		if !step.Standby {
 			r.State = Starting // members could not connect before the step's end
 		} else {
-			r.explain(d.Problem)
+			r.setError(d.Problem)
 		}
-	case l.Phase == model.Unknown && seen.State == Down && seen.Local.halfRewound():
+	case l.Phase == model.Unknown && obs.State == Down && obs.Local.halfRewound():
 		r.State, r.Detail = Making, "its rewind was interrupted, and goes on or gives way to a copy when somebody leads"
 	default:
-		r.explain(d.Problem)
+		r.setError(d.Problem)
 	}
-	if seen.State == Down && seen.Crashed && !restarting(v, d) && r.Failed == "" {
+	if obs.State == Down && obs.Crashed && !restarting(v, d) && r.Failed == "" {
 		r.Failed = "its Postgres is gone"
 	}
 	return r
@@ -121,8 +121,8 @@ func restarting(v InstanceView, d Doing) bool {
 	return d.Step.Do == Start || d.Step.Do == Detach || d.Step.Do == Follow
 }
 
-// explain says what a step failed with; a server that is down because of it has failed.
-func (r *Report) explain(problem string) {
+// setError says what a step failed with; a server that is down because of it has failed.
+func (r *Report) setError(problem string) {
 	if problem == "" {
 		return
 	}
@@ -141,56 +141,56 @@ func ruleEpoch(l Local) model.Epoch {
 }
 
 // IncarnationLost says why a life cannot go on, or ""; found is what a step found out.
-func IncarnationLost(v InstanceView, seen Observed, found string) string {
+func IncarnationLost(v InstanceView, obs Observed, found string) string {
 	switch {
 	case found != "":
 		return found
-	case seen.Directory == NoDirectory && seen.Trouble == "" && Trouble(v.Leadership, v.Self.Incarnation) != "":
-		return Trouble(v.Leadership, v.Self.Incarnation)
-	case seen.Trouble != "":
-		return seen.Trouble
-	case seen.Local.SystemID != "" && v.Leadership.SystemID != "" && seen.Local.SystemID != v.Leadership.SystemID:
-		return "its data has the system identifier " + seen.Local.SystemID + ", the cluster " + v.Leadership.SystemID
-	case Unfinished(v.Leadership, seen.Local) != "":
-		return Unfinished(v.Leadership, seen.Local)
+	case obs.Directory == NoDirectory && obs.Trouble == "" && missingDataReason(v.Leadership, v.Self.Incarnation) != "":
+		return missingDataReason(v.Leadership, v.Self.Incarnation)
+	case obs.Trouble != "":
+		return obs.Trouble
+	case obs.Local.SystemID != "" && v.Leadership.SystemID != "" && obs.Local.SystemID != v.Leadership.SystemID:
+		return "its data has the system identifier " + obs.Local.SystemID + ", the cluster " + v.Leadership.SystemID
+	case UnfinishedRewind(v.Leadership, obs.Local) != "":
+		return UnfinishedRewind(v.Leadership, obs.Local)
 	}
-	seen.Delayed = v.Server.Delayed
-	if ends, old := tooOld(seen, v.Source); old {
+	obs.Delayed = v.Server.Delayed
+	if ends, old := needsRemovedWAL(obs, v.Source); old {
 		return fmt.Sprintf("its log ends at %s, and the leader has its own only from %s on", ends, v.Source.Oldest)
 	}
-	if v.Source != nil && v.Source.Incarnation == v.Leadership.Primary && seen.AtEnd && seen.Upstream == "" && !seen.Primary && seen.State == Running {
-		local, own := seen.Local, v.Disowned()
+	if v.Source != nil && v.Source.Incarnation == v.Leadership.Primary && obs.AtEnd && obs.Upstream == "" && !obs.Primary && obs.State == Running {
+		local, own := obs.Local, v.Disowned()
 		local.Mark, local.Ahead = own.Mark, own.Ahead
-		switch fit, why := Fitting(&v.Leadership, local, seen.Server, *v.Source); {
-		case fit == Beyond && !planted.HistoriesOfNobody.On():
-			return why
-		case fit == Diverged && givenUp(&v.Leadership, seen.Timeline):
+		switch divergence, reason := Fitting(&v.Leadership, local, obs.Server, *v.Source); {
+		case divergence == Beyond && !planted.HistoriesOfNobody.On():
+			return reason
+		case divergence == Diverged && dataLossAccepted(&v.Leadership, obs.Timeline):
 			return "it may have the only copy of commits that an operator gave up; its data is kept, and not rewound"
 		}
 	}
 	return ""
 }
 
-// givenUp says whether the leaders' history left a timeline when an operator accepted that commits on it are lost.
-func givenUp(l *model.Leadership, t model.Timeline) bool {
+// dataLossAccepted says whether the leaders' history left a timeline when an operator accepted that commits on it are lost.
+func dataLossAccepted(l *model.Leadership, t model.Timeline) bool {
 	return slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool {
 		restored := r.State == model.TimelineForeign && r.Parent != t                                    // on its parent its leader went on
 		return t < r.Timeline && (restored || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted)) // perhaps before its parent: somebody promoted by hand
 	})
 }
 
-// tooOld says whether the leader has let go of log that an instance, which receives nothing, would need
+// needsRemovedWAL says whether the leader has let go of log that an instance, which receives nothing, would need
 // to follow it, and where its own ends.
-func tooOld(seen Observed, source *Source) (ends model.LSN, old bool) {
+func needsRemovedWAL(obs Observed, source *Source) (ends model.LSN, old bool) {
 	switch {
 	case source == nil:
 		return 0, false
-	case seen.Ends > 0: // it takes no sessions, and restores nothing
-		return seen.Ends, seen.Ends < source.Oldest
+	case obs.Ends > 0: // it takes no sessions, and restores nothing
+		return obs.Ends, obs.Ends < source.Oldest
 	}
-	ends = seen.Replayed
-	if seen.Delayed { // it has received more
-		ends = max(ends, seen.Position.LSN)
+	ends = obs.Replayed
+	if obs.Delayed { // it has received more
+		ends = max(ends, obs.Position.LSN)
 	}
-	return ends, seen.State == Running && !seen.Primary && seen.AtEnd && seen.Receiver == "" && ends > 0 && ends < source.Oldest && !seen.Restores
+	return ends, obs.State == Running && !obs.Primary && obs.AtEnd && obs.Receiver == "" && ends > 0 && ends < source.Oldest && !obs.Restores
 }

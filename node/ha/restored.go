@@ -6,58 +6,58 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// unheard is how many epochs, versions of a rule and timelines a restored store leaves out: there may have been some since it was
+// restoreGap is how many epochs, versions of a rule and timelines a restored store leaves out: there may have been some since it was
 // saved, and who knows of them may be silent now.
-const unheard = 100
+const restoreGap = 100
 
-// leadRestored has a member lead a cluster whose store was restored, because an operator says so.
-func leadRestored(v View, to *Member) Decision {
-	next := beyond(v, to)
+// failoverAfterRestore has a member lead a cluster whose store was restored, because an operator says so.
+func failoverAfterRestore(v View, to *Member) Decision {
+	next := electionAfterRestore(v, to)
 	next.Switchover = &model.Switchover{To: to.Incarnation, Released: true, Lossy: true} // who led is not known
 	d := commit(v, next, model.SeverityError, "failover.byhand", to.Incarnation, "an operator decided that %s leads", to.Instance)
 	d.Done = true
 	return d
 }
 
-// ruleAhead is the rule of a leader that serves, if that is newer than what a restored store knows; otherwise nil.
-func ruleAhead(l *model.Leadership, seen *Observed) *model.SyncRule {
-	own := seen.Local.Rule
-	if l.Phase != model.Unknown || !seen.Primary || !seen.Open || own == nil || seen.Local.Promise > own.Epoch ||
+// newerRule is the rule of a leader that serves, if that is newer than what a restored store knows; otherwise nil.
+func newerRule(l *model.Leadership, obs *Observed) *model.SyncRule {
+	own := obs.Local.Rule
+	if l.Phase != model.Unknown || !obs.Primary || !obs.Open || own == nil || obs.Local.Promise > own.Epoch ||
 		!(RuleMark{Epoch: l.Epoch, Version: l.EffectiveRule().Version}).Older(*own) {
 		return nil
 	}
-	return new(seen.Names)
+	return new(obs.Names)
 }
 
-// provenAhead says whether such a leader is the newest. Every later election would have taken so many members from it that too
+// provesNewerRule says whether such a leader is the newest. Every later election would have taken so many members from it that too
 // few were left for its commits, and enough of them have said since the restore that they stream under its epoch's name. Its
 // commits are to wait by the saved rule at first, so that has to ask for somebody.
-func provenAhead(v *View, leader *Member) bool {
-	since := func(m *Member) bool { return m != nil && m.fresh() && m.Age < v.PhaseAge && !v.lost(m) }
-	l, rule, epoch := &v.Leadership, leader.Report.Ahead, leader.Report.Promised
-	if rule == nil || rule.Acks == 0 || !since(leader) || highestEpoch(*v) > epoch || l.UsesLease() || l.EffectiveRule().Acks == 0 {
+func provesNewerRule(v *View, primary *Member) bool {
+	since := func(m *Member) bool { return m != nil && m.inContact() && m.Age < v.PhaseAge && !v.lost(m) }
+	l, rule, epoch := &v.Leadership, primary.Report.Ahead, primary.Report.Promised
+	if rule == nil || rule.Acks == 0 || !since(primary) || highestEpoch(*v) > epoch || l.UsesLease() || l.EffectiveRule().Acks == 0 {
 		return false
 	}
-	with := 0
-	for _, s := range leader.Report.Senders {
+	streaming := 0
+	for _, s := range primary.Report.Senders {
 		if m := v.member(s.Incarnation); s.Streaming && s.Epoch == epoch && rule.HasStandby(s.Incarnation) && since(m) && m.Report.Upstream == s.Incarnation.MemberName(epoch) {
-			with++
+			streaming++
 		}
 	}
-	return with >= rule.Acks
+	return streaming >= rule.Acks
 }
 
-// beyond is an election of a restored cluster in which only this member is enough; if it serves, it resumes. Its epoch is above all
+// electionAfterRestore is an election of a restored cluster in which only this member is enough; if it serves, it resumes. Its epoch is above all
 // that this store ever gave out, not only above those that somebody in contact has heard of.
-func beyond(v View, to *Member) model.Leadership {
+func electionAfterRestore(v View, to *Member) model.Leadership {
 	l := v.Leadership
 	next := clone(l)
-	next.Epoch = max(max(l.Epoch, highestEpoch(v))+unheard, model.Epoch(l.Revision)*unheard)
+	next.Epoch = max(max(l.Epoch, highestEpoch(v))+restoreGap, model.Epoch(l.Revision)*restoreGap)
 	next.Phase, next.Primary, next.SteadyEpoch = model.Recruiting, "", l.Epoch // whoever was chosen before
-	trust(&next, to.Incarnation)
-	enter(&next, to)
+	trustOnly(&next, to.Incarnation)
+	adoptTimeline(&next, to)
 	fence := model.TimelineRecord{
-		Timeline: highestTimeline(v, next.History) + unheard, Epoch: next.SteadyEpoch, Primary: to.Incarnation, State: model.TimelineForeign,
+		Timeline: highestTimeline(v, next.History) + restoreGap, Epoch: next.SteadyEpoch, Primary: to.Incarnation, State: model.TimelineForeign,
 		Reason: "the store was restored, and may have given out any number below",
 	}
 	if to.Report.Primary { // nobody else has more on that one
@@ -67,22 +67,22 @@ func beyond(v View, to *Member) model.Leadership {
 	return next
 }
 
-// rival says why an instance may not be made the leader of a restored cluster, or nil. The store does not know who led
+// checkRestoreTarget says why an instance may not be made the leader of a restored cluster, or nil. The store does not know who led
 // last: whoever does, and is not heard, or does not hear in time that another one was chosen, would go on acknowledging commits
 // that nobody will see.
-func rival(v View, to *Member) *model.Error {
-	if !to.fresh() || !holds(to) || !to.Report.End.Known() {
-		return model.Errorf(model.CodeRefused, "where the log of %s ends is not known: %s", to.Instance, to.situation()).
+func checkRestoreTarget(v View, to *Member) *model.Error {
+	if !to.inContact() || !hasData(to) || !to.Report.End.Known() {
+		return model.Errorf(model.CodeRefused, "where the log of %s ends is not known: %s", to.Instance, to.status()).
 			WithHint("it is started for that, if it has data: try again")
 	}
 	for i := range v.Members {
 		m := &v.Members[i]
-		data := holds(m)
+		data := hasData(m)
 		serves := m.Report.Primary && m.Report.Open && m.Report.State == Running && m.Report.End.Timeline >= to.Report.End.Timeline
 		follows := to.Report.Primary && to.Report.State == Running && m.Report.End.Timeline == to.Report.End.Timeline // and was heard later
 		switch further := data && !follows && m.Report.End.Compare(to.Report.End) > 0; {
-		case m == to || !m.fresh() && v.Request.OldDead:
-		case !m.fresh():
+		case m == to || !m.inContact() && v.Request.OldDead:
+		case !m.inContact():
 			return model.Errorf(model.CodeRefused, "%s is not heard, and may be the leader: it may go on acknowledging commits that nobody will see", m.Instance).
 				WithHint("wait for its host; or, if it is dead for certain, its power off, say: --old-leader-is-dead. Commits that only it has are missing then")
 		case serves:
@@ -99,16 +99,16 @@ func rival(v View, to *Member) *model.Error {
 	return nil
 }
 
-// holds says whether a member has data that could be led with, as far as is known.
-func holds(m *Member) bool {
+// hasData says whether a member has data that could be led with, as far as is known.
+func hasData(m *Member) bool {
 	return m.Report.IncarnationLost == "" && m.Report.State != Absent && m.Report.State != Making
 }
 
-// trust makes a life the only one that is known to have every acknowledged commit, until it has confirmed the saved rule
+// trustOnly makes a life the only one that is known to have every acknowledged commit, until it has confirmed the saved rule
 // once more: what commits wait for may have changed since that was saved.
-func trust(l *model.Leadership, incarnation model.Incarnation) {
+func trustOnly(l *model.Leadership, incarnation model.Incarnation) {
 	saved, itself := l.EffectiveRule(), func(s model.Incarnation) bool { return s == incarnation }
-	rule := model.SyncRule{Primary: incarnation, Acks: saved.Acks, Version: nextVersion(l) + unheard}
+	rule := model.SyncRule{Primary: incarnation, Acks: saved.Acks, Version: nextVersion(l) + restoreGap}
 	if l.Rule, l.NextRule, l.Joint = rule, nil, nil; saved.Acks == 0 {
 		return
 	}
@@ -119,8 +119,8 @@ func trust(l *model.Leadership, incarnation model.Incarnation) {
 	l.Rule, l.NextRule, l.Joint = rule, &next, &joint
 }
 
-// enter makes the timeline of whoever is to lead right in a restored history, whatever it was when that was saved.
-func enter(l *model.Leadership, to *Member) {
+// adoptTimeline makes the timeline of whoever is to lead right in a restored history, whatever it was when that was saved.
+func adoptTimeline(l *model.Leadership, to *Member) {
 	t := to.Report.End.Timeline
 	at := slices.IndexFunc(l.History, func(r model.TimelineRecord) bool { return r.Timeline == t })
 	if at < 0 && to.Report.Primary && t > 0 {

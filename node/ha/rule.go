@@ -18,17 +18,17 @@ func Enough(rule model.SyncRule, r Incarnations) bool {
 	if r[rule.Primary] {
 		return true
 	}
-	pledged := 0
+	promised := 0
 	for _, incarnation := range rule.Standbys {
 		if r[incarnation] {
-			pledged++
+			promised++
 		}
 	}
 	needed := len(rule.Standbys) + len(rule.Lost) - rule.Acks + 1
 	if planted.OneRecruitTooFew.On() {
 		needed--
 	}
-	return rule.Acks > 0 && pledged >= needed
+	return rule.Acks > 0 && promised >= needed
 }
 
 // Joint is what holds while a rule gives way to another: the fewer acknowledgements of either, by
@@ -51,8 +51,8 @@ func Binding(l *model.Leadership) model.SyncRule {
 	return l.Rule
 }
 
-// recruited says whether the pledged set r suffices for every rule that may be in force.
-func recruited(l *model.Leadership, r Incarnations) bool {
+// hasElectionQuorum says whether the pledged set r suffices for every rule that may be in force.
+func hasElectionQuorum(l *model.Leadership, r Incarnations) bool {
 	if planted.RulesEachForItself.On() {
 		return Enough(l.Rule, r) && Enough(l.EffectiveRule(), r)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// everybody is the small world of the rule properties; a leads.
-var everybody = incarnations("abcdef")
+// allIncarnations is the small world of the rule properties; a leads.
+var allIncarnations = incarnations("abcdef")
 
 // acknowledges is the model of a commit: the leader lets it succeed when Acks standbys, who may be
 // lost by now, have flushed it and none of them had pledged before.
@@ -31,9 +31,9 @@ func safe(rule model.SyncRule, recruits ha.Incarnations) bool {
 	if recruits[rule.Primary] {
 		return true
 	}
-	for bits := range 1 << len(everybody) {
+	for bits := range 1 << len(allIncarnations) {
 		others := map[model.Incarnation]bool{}
-		for i, l := range everybody {
+		for i, l := range allIncarnations {
 			others[l] = bits>>i&1 == 1 && !recruits[l]
 		}
 		if acknowledges(rule, others) {
@@ -46,7 +46,7 @@ func safe(rule model.SyncRule, recruits ha.Incarnations) bool {
 // drawRule draws a rule as it may stand: Acks ≤ |Standbys| + |Lost|, none of none.
 func drawRule(t *rapid.T, name string) model.SyncRule {
 	r := model.SyncRule{Primary: incarnation("a"), Version: rapid.Uint64Range(1, 9).Draw(t, name+" version")}
-	for _, l := range everybody[1:] {
+	for _, l := range allIncarnations[1:] {
 		switch rapid.SampledFrom([]string{"no", "standby", "standby", "lost"}).Draw(t, name+" "+letters(l)) {
 		case "standby":
 			r.Standbys = append(r.Standbys, l)
@@ -62,7 +62,7 @@ func drawRule(t *rapid.T, name string) model.SyncRule {
 
 func drawIncarnations(t *rapid.T, name string) ha.Incarnations {
 	set := ha.Incarnations{}
-	for _, l := range everybody {
+	for _, l := range allIncarnations {
 		if rapid.Bool().Draw(t, name+" "+letters(l)) {
 			set[l] = true
 		}
@@ -70,7 +70,7 @@ func drawIncarnations(t *rapid.T, name string) ha.Incarnations {
 	return set
 }
 
-func TestEnoughIsExactlySafe(t *testing.T) {
+func TestHasQuorumMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rule, recruits := drawRule(t, "rule"), drawIncarnations(t, "recruit")
 		for _, l := range rule.Lost {
@@ -82,8 +82,8 @@ func TestEnoughIsExactlySafe(t *testing.T) {
 	})
 }
 
-// TestJointGuardsBoth: whoever is enough for the joint is enough for either rule.
-func TestJointGuardsBoth(t *testing.T) {
+// TestJointRuleCoversBoth: whoever is enough for the joint is enough for either rule.
+func TestJointRuleCoversBoth(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, recruits := drawRule(t, "a"), drawRule(t, "b"), drawIncarnations(t, "recruit")
 		joint := ha.Joint(a, b)
@@ -104,10 +104,10 @@ func TestJointGuardsBoth(t *testing.T) {
 	})
 }
 
-// TestTargetWalks: every walk ends, each step is a rule that may be asked for and changes as little as
+// TestNextRuleStep: every walk ends, each step is a rule that may be asked for and changes as little as
 // possible, a strict one never lowers Acks below what is declared, and unless strictness forbids it
 // the walk ends at the wanted rule.
-func TestTargetWalks(t *testing.T) {
+func TestNextRuleStep(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rule := drawRule(t, "from")
 		var wanted []model.Incarnation
@@ -116,7 +116,7 @@ func TestTargetWalks(t *testing.T) {
 				wanted = append(wanted, l)
 			}
 		}
-		for _, l := range everybody[1:] {
+		for _, l := range allIncarnations[1:] {
 			if !rule.HasStandby(l) && !slices.Contains(rule.Lost, l) && rapid.Bool().Draw(t, "add "+letters(l)) {
 				wanted = append(wanted, l)
 			}
@@ -132,7 +132,7 @@ func TestTargetWalks(t *testing.T) {
 			if !change {
 				break
 			}
-			holdStep(t, rule, next, acks, strict)
+			checkRuleStep(t, rule, next, acks, strict)
 			next.Version = rule.Version + 1
 			if rule = next; step > 20 {
 				t.Fatalf("the walk does not end: %s", ruleText(&rule))
@@ -145,7 +145,7 @@ func TestTargetWalks(t *testing.T) {
 	})
 }
 
-func holdStep(t *rapid.T, from, to model.SyncRule, acks int, strict bool) {
+func checkRuleStep(t *rapid.T, from, to model.SyncRule, acks int, strict bool) {
 	if to.Acks > len(to.Standbys) || (to.Acks == 0) != (len(to.Standbys) == 0) || len(to.Lost) > 0 || to.Primary != from.Primary {
 		t.Fatalf("%s leads to %s, which nobody may ask for", ruleText(&from), ruleText(&to))
 	}
@@ -156,7 +156,7 @@ func holdStep(t *rapid.T, from, to model.SyncRule, acks int, strict bool) {
 		t.Fatalf("a strict cluster goes from %s to %s", ruleText(&from), ruleText(&to))
 	}
 	moved := 0
-	for _, l := range everybody {
+	for _, l := range allIncarnations {
 		if from.HasStandby(l) != to.HasStandby(l) {
 			moved++
 		}

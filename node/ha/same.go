@@ -9,8 +9,8 @@ func (r *Report) Same(o *Report) bool {
 		r.Detail == o.Detail && r.Failed == o.Failed && r.Unasked == o.Unasked && r.DiskFull == o.DiskFull && r.Mute == o.Mute && r.Frozen == o.Frozen &&
 		(r.StoreAge > FenceAfter) == (o.StoreAge > FenceAfter) && r.CutOff == o.CutOff && r.IncarnationLost == o.IncarnationLost && r.Primary == o.Primary && r.Open == o.Open && r.Epoch == o.Epoch &&
 		r.End.Timeline == o.End.Timeline && r.Parent == o.Parent && r.Upstream == o.Upstream && r.Version == o.Version &&
-		r.Promised == o.Promised && same(r.Promise, o.Promise) && same(r.StoppedAt, o.StoppedAt) &&
-		slices.EqualFunc(r.Senders, o.Senders, sameSender) && same(r.Promoted, o.Promoted) && same(r.Confirmed, o.Confirmed) &&
+		r.Promised == o.Promised && equalPointees(r.Promise, o.Promise) && equalPointees(r.StoppedAt, o.StoppedAt) &&
+		slices.EqualFunc(r.Senders, o.Senders, sameSender) && equalPointees(r.Promoted, o.Promoted) && equalPointees(r.Confirmed, o.Confirmed) &&
 		slices.Equal(r.Pending, o.Pending) && r.InPlace == o.InPlace && r.Restarted == o.Restarted && r.Applied == o.Applied && r.Refuses == o.Refuses &&
 		r.Leased == o.Leased && r.Guarded == o.Guarded && r.Armed == o.Armed && r.Unguarded == o.Unguarded && r.Listed == o.Listed &&
 		r.HoldsVacuum == o.HoldsVacuum && r.Paused == o.Paused && r.SortsOtherwise == o.SortsOtherwise && (r.Ahead == nil) == (o.Ahead == nil)
@@ -23,7 +23,7 @@ func (r *Report) SameAll(o *Report) bool {
 		slices.EqualFunc(r.Senders, o.Senders, func(a, b Sender) bool { return a.Flushed == b.Flushed })
 }
 
-func same[T comparable](a, b *T) bool {
+func equalPointees[T comparable](a, b *T) bool {
 	return a == b || a != nil && b != nil && *a == *b
 }
 

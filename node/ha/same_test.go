@@ -10,14 +10,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestSame: whatever a report says is news when it changes, but for what changes all the time.
-func TestSame(t *testing.T) {
-	restless := []string{"Replayed", "LeaderEnd", "ProofAge", "Progress", "Waiting", "Unacked", "Busy", "Probe", "Vouched", "Archived", "Unarchived"}
+// TestSameState: whatever a report says is news when it changes, but for what changes all the time.
+func TestSameState(t *testing.T) {
+	volatile := []string{"Replayed", "LeaderEnd", "ProofAge", "Progress", "Waiting", "Unacked", "Busy", "Probe", "Vouched", "Archived", "Unarchived"}
 	for i := range reflect.TypeFor[ha.Report]().NumField() {
 		name := reflect.TypeFor[ha.Report]().Field(i).Name
 		var before, after ha.Report
-		alter(t, reflect.ValueOf(&after).Elem().Field(i))
-		if same := before.Same(&after); same != slices.Contains(restless, name) {
+		setNonZero(t, reflect.ValueOf(&after).Elem().Field(i))
+		if same := before.Same(&after); same != slices.Contains(volatile, name) {
 			t.Errorf("%s: the same is %v", name, same)
 		}
 		if !after.Same(&after) || !after.SameAll(&after) {
@@ -35,8 +35,8 @@ func TestSame(t *testing.T) {
 	}
 }
 
-// alter gives a field another value than its zero.
-func alter(t *testing.T, f reflect.Value) {
+// setNonZero gives a field another value than its zero.
+func setNonZero(t *testing.T, f reflect.Value) {
 	t.Helper()
 	switch f.Kind() {
 	case reflect.String:
@@ -52,7 +52,7 @@ func alter(t *testing.T, f reflect.Value) {
 	case reflect.Slice:
 		f.Set(reflect.MakeSlice(f.Type(), 1, 1))
 	case reflect.Struct:
-		alter(t, f.Field(0))
+		setNonZero(t, f.Field(0))
 	default:
 		t.Fatalf("no other value is known of a %s", f.Kind())
 	}

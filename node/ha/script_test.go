@@ -72,7 +72,7 @@ func replay(t *testing.T, text string) string {
 		if strings.HasPrefix(line, "> ") {
 			continue
 		}
-		s.number = number + 1
+		s.line = number + 1
 		out = append(out, line)
 		words := strings.Fields(line)
 		if len(words) == 0 || strings.HasPrefix(line, "#") {
@@ -98,7 +98,7 @@ func difference(want, got string) string {
 // script is the state of a script being replayed.
 type script struct {
 	t       *testing.T
-	number  int // of the line
+	line    int // of the line
 	view    ha.View
 	act     ha.InstanceView
 	decided ha.Decision
@@ -113,13 +113,13 @@ func (s *script) reset() {
 
 func (s *script) fatal(format string, args ...any) {
 	s.t.Helper()
-	s.t.Fatalf("line %d: "+format, append([]any{s.number}, args...)...)
+	s.t.Fatalf("line %d: "+format, append([]any{s.line}, args...)...)
 }
 
 // run carries out one command and returns what it prints.
 func (s *script) run(command string, words []string) []string {
 	if name, ok := strings.CutSuffix(command, ":"); ok {
-		s.tell(name, words)
+		s.updateMember(name, words)
 		return nil
 	}
 	switch command {
@@ -127,18 +127,18 @@ func (s *script) run(command string, words []string) []string {
 		s.reset()
 	case "declare":
 		s.view.Declared = ha.Declared{}
-		s.set(words, declaredWords(&s.view.Declared))
+		s.set(words, specSettings(&s.view.Declared))
 	case "lead":
 		s.view.Leadership = model.Leadership{Cluster: "shop", Mode: model.Quorum, Serving: true, SystemID: "7"}
-		s.set(words, leadershipWords(&s.view.Leadership))
-		s.settle()
+		s.set(words, leadershipSettings(&s.view.Leadership))
+		s.applyDefaults()
 	case "timeline":
 		s.timeline(words)
 	case "planned":
 		s.view.Leadership.Switchover = nil
 		if words[0] != "none" {
 			s.view.Leadership.Switchover = &model.Switchover{}
-			s.set(words, plannedWords(s.view.Leadership.Switchover))
+			s.set(words, switchoverSettings(s.view.Leadership.Switchover))
 		}
 	case "catchup":
 		s.view.Leadership.CatchUp = nil
@@ -152,11 +152,11 @@ func (s *script) run(command string, words []string) []string {
 	case "leased":
 		s.view.LeaseAge = duration(words[0])
 	case "unheeded":
-		s.view.Unheeded = duration(words[0])
+		s.view.CommitsBlockedFor = duration(words[0])
 	case "cutoff":
-		s.view.CutOff = duration(words[0])
+		s.view.CutOffFor = duration(words[0])
 	case "told":
-		s.view.WaitTold = true
+		s.view.CommitWaitWarned = true
 	case "crashes":
 		s.view.Crashes = int(number(words[0]))
 	case "request":
@@ -168,16 +168,16 @@ func (s *script) run(command string, words []string) []string {
 	case "commit":
 		return s.commit()
 	case "back":
-		detect, falsely := ha.Learn(&s.view, s.member(words[0]), duration(words[1]))
-		return []string{fmt.Sprintf("%s of silence mean failure; a false failover: %v", detect, falsely)}
+		timeout, falseFailover := ha.Learn(&s.view, s.member(words[0]), duration(words[1]))
+		return []string{fmt.Sprintf("%s of silence mean failure; a false failover: %v", timeout, falseFailover)}
 	default:
 		return s.runAct(command, words)
 	}
 	return nil
 }
 
-// settle fills in what a leadership in a script leaves out.
-func (s *script) settle() {
+// applyDefaults fills in what a leadership in a script leaves out.
+func (s *script) applyDefaults() {
 	l := &s.view.Leadership
 	if l.Rule.Primary == "" {
 		l.Rule.Primary = l.Primary
@@ -208,14 +208,14 @@ func (s *script) runAct(command string, words []string) []string {
 		}
 		s.set(words[1:], settings{"wanted": func(v string) { s.act.Self.Desired = model.DesiredState(v) }})
 	case "local":
-		s.set(words, localWords(&s.act.Local))
+		s.set(words, localSettings(&s.act.Local))
 	case "server":
-		s.set(words, serverWords(&s.act.Server))
+		s.set(words, postgresSettings(&s.act.Server))
 	case "source":
 		s.act.Source = nil
 		if words[0] != "none" {
 			s.act.Source = &ha.Source{Incarnation: incarnation(words[0]), Address: "host-" + words[0]}
-			s.set(words[1:], sourceWords(s.act.Source))
+			s.set(words[1:], sourceSettings(s.act.Source))
 		}
 	case "store":
 		s.act.StoreAge = duration(words[0])
@@ -274,14 +274,14 @@ func (s *script) request(words []string) {
 	}
 }
 
-// tell adds to what is known of a member; the first word about it makes it known and well.
-func (s *script) tell(name string, words []string) {
+// updateMember adds to what is known of a member; the first word about it makes it known and well.
+func (s *script) updateMember(name string, words []string) {
 	m := s.member(name)
 	if len(words) == 1 && words[0] == "none" {
 		*m = ha.Member{Instance: m.Instance, Host: m.Host, Incarnation: m.Incarnation, Age: time.Minute, Idle: time.Minute}
 		return
 	}
-	s.set(words, memberWords(m, s.view.Leadership.Primary, s.view.Leadership.Epoch))
+	s.set(words, memberSettings(m, s.view.Leadership.Primary, s.view.Leadership.Epoch))
 }
 
 func (s *script) member(name string) *ha.Member {

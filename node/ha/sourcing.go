@@ -12,40 +12,40 @@ type Sourcing struct {
 
 // Look takes a view into account and puts the source into it that may be relied on. ask says that an
 // answer is needed; void that one that is under way must not count.
-func (s *Sourcing) Look(v *InstanceView) (ask, void bool) {
+func (s *Sourcing) Look(v *InstanceView) (refresh, discard bool) {
 	l, own := v.Leadership, v.Server
-	alone := own.Directory == NoDirectory || v.Local.Rewinding != 0 || own.Receiver == "" && own.Upstream == ""
-	of, name := Upstream(&l, v.Self.Incarnation)
+	detached := own.Directory == NoDirectory || v.Local.Rewinding != 0 || own.Receiver == "" && own.Upstream == ""
+	upstream, name := Upstream(&l, v.Self.Incarnation)
 	streaming := own.Upstream == name
-	if settled := alone && own.AtEnd; settled != s.settled {
-		s.settled, s.Source, void = settled, nil, true // an older answer knows less than what was received
+	if settled := detached && own.AtEnd; settled != s.settled {
+		s.settled, s.Source, discard = settled, nil, true // an older answer knows less than what was received
 	}
-	if of == "" || !alone && !streaming {
+	if upstream == "" || !detached && !streaming {
 		s.Source = nil
-		return false, void
+		return false, discard
 	}
-	if stuck := streaming && own.AtEnd && own.Receiver == ""; stuck && s.fits(v) {
+	if stuck := streaming && own.AtEnd && own.Receiver == ""; stuck && s.matches(v) {
 		v.Source = s.Source
-		return true, void // the leader may have let go meanwhile of what it needs
+		return true, discard // the leader may have let go meanwhile of what it needs
 	}
-	if s.fits(v) && (streaming || s.Source.Checkpoint == s.Source.Timeline || l.Phase == model.Recruiting) {
+	if s.matches(v) && (streaming || s.Source.Checkpoint == s.Source.Timeline || l.Phase == model.Recruiting) {
 		v.Source = s.Source
-		return false, void
+		return false, discard
 	}
-	return true, void
+	return true, discard
 }
 
 // Take notes an answer, nil for none, and puts it into the view if it is of whom this instance is to stream from.
-func (s *Sourcing) Take(v *InstanceView, answer *Source) {
-	s.Source = answer
-	if s.fits(v) {
-		v.Source = answer
+func (s *Sourcing) Take(v *InstanceView, source *Source) {
+	s.Source = source
+	if s.matches(v) {
+		v.Source = source
 	}
 }
 
-func (s *Sourcing) fits(v *InstanceView) bool {
-	of, _ := Upstream(&v.Leadership, v.Self.Incarnation)
-	return s.Source != nil && s.Source.Epoch == v.Leadership.Epoch && s.Source.Incarnation == of
+func (s *Sourcing) matches(v *InstanceView) bool {
+	upstream, _ := Upstream(&v.Leadership, v.Self.Incarnation)
+	return s.Source != nil && s.Source.Epoch == v.Leadership.Epoch && s.Source.Incarnation == upstream
 }
 
 // Followable says whether an instance leads the epoch and its data can be followed by a log that ends at follower: a
@@ -53,24 +53,24 @@ func (s *Sourcing) fits(v *InstanceView) bool {
 // since it has pledged, and nobody has promoted it by hand since: then another can catch up from it; and if it was chosen
 // to lead and has replayed everything, its next timeline begins there, and whoever has received no more can follow it
 // before it is promoted. Nobody can stream from a starved one.
-func Followable(l model.Leadership, self model.Incarnation, epoch model.Epoch, seen Observed, follower model.Position) bool {
-	if l.Epoch != epoch || seen.State != Running || seen.Unasked {
+func Followable(l model.Leadership, self model.Incarnation, epoch model.Epoch, obs Observed, follower model.Position) bool {
+	if l.Epoch != epoch || obs.State != Running || obs.Unasked {
 		return false
 	}
-	settled := !seen.Primary && seen.Local.Promise >= epoch && seen.Upstream == "" && seen.Receiver == "" &&
-		seen.Position.Known() && seen.Position.Timeline == seen.Timeline && seen.Local.Ordered(&l, seen.Timeline)
+	settled := !obs.Primary && obs.Local.Promise >= epoch && obs.Upstream == "" && obs.Receiver == "" &&
+		obs.Position.Known() && obs.Position.Timeline == obs.Timeline && obs.Local.Ordered(&l, obs.Timeline)
 	if l.CatchUp != nil && l.CatchUp.From == self {
 		return settled
 	}
 	if l.Phase == model.Promoting && l.Primary == self && settled {
-		return seen.AtEnd && !strayed(&l, seen.Timeline) && follower.Timeline == seen.Timeline && follower.LSN <= seen.Replayed
+		return obs.AtEnd && !leftParentTimeline(&l, obs.Timeline) && follower.Timeline == obs.Timeline && follower.LSN <= obs.Replayed
 	}
-	promoted := l.Phase == model.Steady || seen.Promoted != nil && seen.Promoted.Epoch == l.Epoch
-	return l.Primary == self && seen.Primary && promoted
+	promoted := l.Phase == model.Steady || obs.Promoted != nil && obs.Promoted.Epoch == l.Epoch
+	return l.Primary == self && obs.Primary && promoted
 }
 
-// strayed says whether somebody promoted the chosen one by hand since it was chosen.
-func strayed(l *model.Leadership, timeline model.Timeline) bool {
+// leftParentTimeline says whether somebody promoted the chosen one by hand since it was chosen.
+func leftParentTimeline(l *model.Leadership, timeline model.Timeline) bool {
 	last := len(l.History) - 1
 	return last >= 0 && l.History[last].Parent != 0 && timeline > l.History[last].Parent
 }
@@ -81,12 +81,12 @@ func (s Step) Yields() bool { return s.Do == Confirm }
 // Outdated says whether a step that was begun under an older leadership is to end because its epoch is
 // over and it could hold up the next one for ever: a promotion or a recovery that does not come to its
 // end, a copy from a leader that was replaced.
-func (s Step) Outdated(was, now model.Leadership) bool {
+func (s Step) Outdated(old, now model.Leadership) bool {
 	switch s.Do {
 	case Promote, Start, Follow, CatchUp, Detach, Close:
-		return now.Epoch > was.Epoch
+		return now.Epoch > old.Epoch
 	case CopyData, Rewind:
-		return now.Primary != "" && now.Primary != was.Primary
+		return now.Primary != "" && now.Primary != old.Primary
 	}
 	return false
 }

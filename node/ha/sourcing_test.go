@@ -8,42 +8,42 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestWhoCanBeFollowed: a leader that is promoted, and in an election a recruit from whom another is to catch up, as long
+// TestFollowable: a leader that is promoted, and in an election a recruit from whom another is to catch up, as long
 // as nothing can come to its log but what was there when it pledged.
-func TestWhoCanBeFollowed(t *testing.T) {
-	leads := model.Leadership{Epoch: 3, Phase: model.Promoting, Primary: "bbbbbbbb"}
+func TestFollowable(t *testing.T) {
+	isPrimary := model.Leadership{Epoch: 3, Phase: model.Promoting, Primary: "bbbbbbbb"}
 	elects := model.Leadership{Epoch: 3, Phase: model.Recruiting, CatchUp: &model.CatchUp{Incarnation: "cccccccc", From: "bbbbbbbb"}}
-	pledged := func(change func(*ha.Observed)) ha.Observed {
+	promised := func(change func(*ha.Observed)) ha.Observed {
 		o := ha.Observed{Local: ha.Local{Promise: 3, Mark: 2}}
 		o.State, o.Timeline, o.Position = ha.Running, 2, model.Position{Timeline: 2, LSN: 0x500}
 		change(&o)
 		return o
 	}
 	for name, c := range map[string]struct {
-		l    model.Leadership
-		seen ha.Observed
-		can  bool
+		l   model.Leadership
+		obs ha.Observed
+		can bool
 	}{
-		"a promotion under way":         {leads, pledged(func(o *ha.Observed) { o.Primary = true }), false},
-		"a promoted leader":             {leads, pledged(func(o *ha.Observed) { o.Primary, o.Promoted = true, &ha.Promotion{Epoch: 3} }), true},
-		"a recruit":                     {elects, pledged(func(*ha.Observed) {}), true},
-		"one that has not pledged":      {elects, pledged(func(o *ha.Observed) { o.Local.Promise = 2 }), false},
-		"one that still receives":       {elects, pledged(func(o *ha.Observed) { o.Receiver = "pgctl.bbbbbbbb@2" }), false},
-		"one that was promoted by hand": {elects, pledged(func(o *ha.Observed) { o.Primary = true }), false},
-		"one that was, and was stopped": {elects, pledged(func(o *ha.Observed) { o.Timeline, o.Position.Timeline = 3, 3 }), false},
-		"a chosen one, at rest":         {leads, pledged(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x500 }), true},
-		"one with half a record more":   {leads, pledged(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x4f8 }), false},
-		"one that has yet to replay":    {elects, pledged(func(o *ha.Observed) { o.Timeline = 1 }), false},
+		"a promotion under way":         {isPrimary, promised(func(o *ha.Observed) { o.Primary = true }), false},
+		"a promoted leader":             {isPrimary, promised(func(o *ha.Observed) { o.Primary, o.Promoted = true, &ha.Promotion{Epoch: 3} }), true},
+		"a recruit":                     {elects, promised(func(*ha.Observed) {}), true},
+		"one that has not pledged":      {elects, promised(func(o *ha.Observed) { o.Local.Promise = 2 }), false},
+		"one that still receives":       {elects, promised(func(o *ha.Observed) { o.Receiver = "pgctl.bbbbbbbb@2" }), false},
+		"one that was promoted by hand": {elects, promised(func(o *ha.Observed) { o.Primary = true }), false},
+		"one that was, and was stopped": {elects, promised(func(o *ha.Observed) { o.Timeline, o.Position.Timeline = 3, 3 }), false},
+		"a chosen one, at rest":         {isPrimary, promised(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x500 }), true},
+		"one with half a record more":   {isPrimary, promised(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x4f8 }), false},
+		"one that has yet to replay":    {elects, promised(func(o *ha.Observed) { o.Timeline = 1 }), false},
 	} {
-		if ha.Followable(c.l, "bbbbbbbb", 3, c.seen, model.Position{Timeline: 2, LSN: 0x500}) != c.can {
+		if ha.Followable(c.l, "bbbbbbbb", 3, c.obs, model.Position{Timeline: 2, LSN: 0x500}) != c.can {
 			t.Errorf("%s can be followed: %v", name, !c.can)
 		}
 	}
 }
 
-// TestNamesOfStreams: a member's name says whose history it has. In a switchover those who turn to the next leader say
+// TestUpstreamDuringSwitchover: a member's name says whose history it has. In a switchover those who turn to the next leader say
 // so already, and who is not needed there goes on under the old name.
-func TestNamesOfStreams(t *testing.T) {
+func TestUpstreamDuringSwitchover(t *testing.T) {
 	l := model.Leadership{
 		Epoch: 3, SteadyEpoch: 2, Phase: model.Recruiting, Switchover: &model.Switchover{From: "aaaaaaaa", To: "bbbbbbbb"},
 		Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2},
@@ -55,9 +55,9 @@ func TestNamesOfStreams(t *testing.T) {
 	}
 }
 
-// TestOrderedAhead: who follows a leader that is yet to be promoted may be on the timeline that was given to that one, and
+// TestAcceptsPendingTimeline: who follows a leader that is yet to be promoted may be on the timeline that was given to that one, and
 // on none that somebody made by hand meanwhile, although its number may have been given to another.
-func TestOrderedAhead(t *testing.T) {
+func TestAcceptsPendingTimeline(t *testing.T) {
 	l := model.Leadership{History: []model.TimelineRecord{{Timeline: 1, Epoch: 1}, {Timeline: 2, Epoch: 3}, {Timeline: 3, Epoch: 4}, {Timeline: 4, Epoch: 5}}}
 	local := ha.Local{Promise: 3, Mark: 2}
 	local.Follows(ha.Step{Do: ha.Follow, Epoch: 4, Timeline: 1, Ahead: true})

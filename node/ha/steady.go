@@ -14,43 +14,43 @@ import (
 // acknowledge.
 func decideSteady(v View) Decision {
 	l := v.Leadership
-	leader := v.member(l.Primary)
+	primary := v.member(l.Primary)
 	if v.Request != nil {
-		return decideRequest(v, leader)
+		return decideRequest(v, primary)
 	}
-	why, failed := leaderFailed(&v, leader)
+	reason, failed := primaryFailed(&v, primary)
 	switch {
 	case failed:
-		d := replaceLeader(v, leader, why)
-		if d.Next != nil || !cramped(leader) {
+		d := startFailover(v, primary, reason)
+		if d.Next != nil || !runningDiskFull(primary) {
 			return d
 		}
-		why = d.Waiting // its rule is kept all the same: without who is gone, the others may be enough
-	case why != "":
-		return Decision{Waiting: why, Ask: toAsk(v, leader), Again: max(0, leader.detect()-leader.Age)}
+		reason = d.Waiting // its rule is kept all the same: without who is gone, the others may be enough
+	case reason != "":
+		return Decision{Waiting: reason, Ask: probers(v, primary), Again: max(0, primary.detectionTimeout()-primary.Age)}
 	}
-	d := serve(v, l.NextRule == nil && l.Rule.Acks >= v.Declared.Acks, upkeep(v, leader))
-	d.Waiting = cmp.Or(d.Waiting, why)
-	if changed, due := changeMode(v, leader); due && d.Next == nil {
+	d := openNewCluster(v, l.NextRule == nil && l.Rule.Acks >= v.Declared.Acks, reconcileRule(v, primary))
+	d.Waiting = cmp.Or(d.Waiting, reason)
+	if changed, due := changeMode(v, primary); due && d.Next == nil {
 		d = changed
 	}
-	if served, due := opened(v, leader); due && d.Next == nil {
+	if served, due := recordOpening(v, primary); due && d.Next == nil {
 		d = served
 	}
-	d.Replace = append(d.Replace, unusable(v)...)
-	d.Ask = append(d.Ask, toAsk(v, leader)...)
-	tellWait(&d, v, leader)
-	tellHandicaps(&d, &v, leader)
+	d.Replace = append(d.Replace, incarnationsToReplace(v)...)
+	d.Ask = append(d.Ask, probers(v, primary)...)
+	warnCommitWait(&d, v, primary)
+	warnImpairments(&d, &v, primary)
 	return d
 }
 
-// unusable are lives that cannot go on, or were counted as lost, and that no rule names any more: their instances are
+// incarnationsToReplace are lives that cannot go on, or were counted as lost, and that no rule names any more: their instances are
 // copied anew, under new lives.
-func unusable(v View) (incarnations []model.Incarnation) {
+func incarnationsToReplace(v View) (incarnations []model.Incarnation) {
 	l := v.Leadership
 	for i := range v.Members {
 		m := &v.Members[i]
-		if !m.fresh() || !m.heard() || m.Report.IncarnationLost == "" && !slices.Contains(Binding(&l).Lost, m.Incarnation) {
+		if !m.inContact() || !m.hasReport() || m.Report.IncarnationLost == "" && !slices.Contains(Binding(&l).Lost, m.Incarnation) {
 			continue
 		}
 		if m.Incarnation != l.Primary && !Joint(Binding(&l), l.EffectiveRule()).HasStandby(m.Incarnation) {
@@ -60,8 +60,8 @@ func unusable(v View) (incarnations []model.Incarnation) {
 	return incarnations
 }
 
-// serve opens a new cluster for clients once its rule is as declared.
-func serve(v View, complete bool, d Decision) Decision {
+// openNewCluster opens a new cluster for clients once its rule is as declared.
+func openNewCluster(v View, complete bool, d Decision) Decision {
 	if v.Leadership.Serving || d.Next != nil {
 		return d
 	}
@@ -77,32 +77,32 @@ func serve(v View, complete bool, d Decision) Decision {
 		"%s opens for clients; a commit waits for %d of %d standbys", v.nameOf(next.Primary), next.Rule.Acks, len(next.Rule.Standbys))
 }
 
-// replaceLeader starts a recruitment, if those in contact could finish one: otherwise it could only
+// startFailover starts a recruitment, if those in contact could finish one: otherwise it could only
 // harm a leader that still works on the other side of a partition.
-func replaceLeader(v View, leader *Member, why string) Decision {
+func startFailover(v View, primary *Member, reason string) Decision {
 	l := v.Leadership
 	if l.Paused {
-		return Decision{Waiting: why + "; automatic failover is paused (pgctl resume)"}
+		return Decision{Waiting: reason + "; automatic failover is paused (pgctl resume)"}
 	}
-	if leader != nil && leader.fresh() && leader.crashed() && v.Crashes > 1 && leader.Idle <= PromotionStall {
-		return Decision{Waiting: why + "; the second crash within ten minutes is restarted in place"}
+	if primary != nil && primary.inContact() && primary.crashed() && v.Crashes > 1 && primary.Idle <= PromotionStall {
+		return Decision{Waiting: reason + "; the second crash within ten minutes is restarted in place"}
 	}
-	who, enough := canRecruit(v)
-	if cramped(leader) && (l.Rule.Acks == 0 || !enough && wedged(&l, leader)) {
-		return handOff(v, leader, why)
+	missing, enough := canRecruit(v)
+	if runningDiskFull(primary) && (l.Rule.Acks == 0 || !enough && ruleChangeStuck(&l, primary)) {
+		return diskFullSwitchover(v, primary, reason)
 	}
 	if !enough {
-		return Decision{Waiting: why + "; " + who}
+		return Decision{Waiting: reason + "; " + missing}
 	}
 	next := clone(l)
 	next.Epoch, next.Phase, next.Primary, next.Switchover = l.Epoch+1, model.Recruiting, "", nil
-	if leader != nil {
-		next.DetectionTime = leader.Age
-		if leader.fresh() && leader.Report.Failed == "" { // it was there, and did nothing
-			next.DetectionTime = max(leader.Age, min(leader.Report.ProofAge, leader.Idle), min(leader.Report.Waiting, leader.Report.StoreAge))
+	if primary != nil {
+		next.DetectionTime = primary.Age
+		if primary.inContact() && primary.Report.Failed == "" { // it was there, and did nothing
+			next.DetectionTime = max(primary.Age, min(primary.Report.ProofAge, primary.Idle), min(primary.Report.Waiting, primary.Report.StoreAge))
 		}
 	}
-	return commit(v, next, model.SeverityError, "leader.failed", l.Primary, "%s; its standbys are asked to pledge", why)
+	return commit(v, next, model.SeverityError, "leader.failed", l.Primary, "%s; its standbys are asked to pledge", reason)
 }
 
 // canRecruit says whether the instances in fresh contact would be enough, or who is missing.
@@ -111,8 +111,8 @@ func canRecruit(v View) (missing string, ok bool) {
 	others := 0
 	for i := range v.Members {
 		m := &v.Members[i]
-		rests := m.Report.DiskFull && m.Report.State == Running && !m.Report.Primary // a leader that can only be read
-		if m.fresh() && m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && (m.Incarnation != v.Leadership.Rule.Primary || rests) {
+		readOnly := m.Report.DiskFull && m.Report.State == Running && !m.Report.Primary // a leader that can only be read
+		if m.inContact() && m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && (m.Incarnation != v.Leadership.Rule.Primary || readOnly) {
 			contact[m.Incarnation] = true
 			others++
 		}
@@ -120,56 +120,56 @@ func canRecruit(v View) (missing string, ok bool) {
 	if v.Leadership.Mode == model.Lease {
 		return "no standby is in contact", others > 0
 	}
-	if !recruited(&v.Leadership, contact) {
-		return missingFor(v, Binding(&v.Leadership), contact), false
+	if !hasElectionQuorum(&v.Leadership, contact) {
+		return missingQuorumReason(v, Binding(&v.Leadership), contact), false
 	}
 	return "", true
 }
 
-// missingFor says which instances would end the wait of a recruitment.
-func missingFor(v View, rule model.SyncRule, r Incarnations) string {
+// missingQuorumReason says which instances would end the wait of a recruitment.
+func missingQuorumReason(v View, rule model.SyncRule, r Incarnations) string {
 	var names []string
 	for _, incarnation := range rule.Standbys {
 		if m := v.member(incarnation); m != nil && m.rolledBack() {
-			names = append(names, m.asItWas())
+			names = append(names, m.describeRollback())
 		} else if !r[incarnation] {
 			names = append(names, v.nameOf(incarnation))
 		}
 	}
-	leader := v.nameOf(rule.Primary)
-	if m := v.member(rule.Primary); m != nil && m.fresh() && m.Report.Promise != nil && m.Report.Promise.Position.Known() && foreign(v.Leadership, m) {
+	primary := v.nameOf(rule.Primary)
+	if m := v.member(rule.Primary); m != nil && m.inContact() && m.Report.Promise != nil && m.Report.Promise.Position.Known() && onForeignTimeline(v.Leadership, m) {
 		return fmt.Sprintf("somebody promoted %s by hand, and nobody else is known to have every acknowledged commit: look at "+
-			"its data, then say who leads (pgctl failover NAME --to INSTANCE --allow-data-loss)", leader)
+			"its data, then say who leads (pgctl failover NAME --to INSTANCE --allow-data-loss)", primary)
 	}
 	if m := v.member(rule.Primary); m != nil && m.rolledBack() {
-		leader = m.asItWas()
+		primary = m.describeRollback()
 	}
 	if rule.Acks == 0 || len(names) == 0 {
 		return fmt.Sprintf("only %s has every acknowledged commit: bring it back, or accept loss "+
-			"(pgctl failover NAME --to INSTANCE --allow-data-loss)", leader)
+			"(pgctl failover NAME --to INSTANCE --allow-data-loss)", primary)
 	}
 	return fmt.Sprintf("needs %s, or enough of %v, for every acknowledged commit to be safe; "+
-		"or accept loss (pgctl failover NAME --to INSTANCE --allow-data-loss)", leader, names)
+		"or accept loss (pgctl failover NAME --to INSTANCE --allow-data-loss)", primary, names)
 }
 
-func (m *Member) asItWas() string {
-	return fmt.Sprintf("%s (with the log up to %s, which it had: an older state of it was put back)", m.Instance, m.Had)
+func (m *Member) describeRollback() string {
+	return fmt.Sprintf("%s (with the log up to %s, which it had: an older state of it was put back)", m.Instance, m.HighWater)
 }
 
-// upkeep confirms a rule change under way, or starts the next single step towards the rule that the
+// reconcileRule confirms a rule change under way, or starts the next single step towards the rule that the
 // declaration and the health of the standbys ask for.
-func upkeep(v View, leader *Member) Decision {
+func reconcileRule(v View, primary *Member) Decision {
 	l := v.Leadership
-	if !leader.fresh() || !leader.Report.Primary || leader.Report.Epoch != l.Epoch {
+	if !primary.inContact() || !primary.Report.Primary || primary.Report.Epoch != l.Epoch {
 		return Decision{}
 	}
-	able, waiting := wantedStandbys(v, leader)
-	wanted, acks := shape(v, leader, able)
+	eligible, waiting := syncCandidates(v, primary)
+	wanted, acks := desiredRule(v, primary, eligible)
 	if l.Mode == model.Lease {
 		wanted, acks = nil, 0
 	}
 	if l.NextRule != nil {
-		return pendingChange(v, leader, wanted, acks)
+		return advanceRuleChange(v, primary, wanted, acks)
 	}
 	target, change := Target(l.Rule, wanted, acks, v.Declared.Strict)
 	if !change {
@@ -178,16 +178,16 @@ func upkeep(v View, leader *Member) Decision {
 	return requestRule(v, target)
 }
 
-// pendingChange commits a change that the leader confirmed, or replaces one that cannot be confirmed
+// advanceRuleChange commits a change that the leader confirmed, or replaces one that cannot be confirmed
 // any more because somebody it needs has failed since.
-func pendingChange(v View, leader *Member, wanted []model.Incarnation, acks int) Decision {
+func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks int) Decision {
 	l := v.Leadership
-	if c := leader.Report.Confirmed; c != nil && c.Epoch == l.Epoch && c.Version == l.NextRule.Version {
+	if c := primary.Report.Confirmed; c != nil && c.Epoch == l.Epoch && c.Version == l.NextRule.Version {
 		next := clone(l)
 		next.Rule, next.NextRule, next.Joint = *next.NextRule, nil, nil
 		next.Rule.Lost = nil // step 4 carried everything acknowledged before over to the new rule
-		d := commit(v, next, model.SeverityInfo, "rule.confirmed", l.Primary, "a commit now waits for %s", v.ruleText(next.Rule))
-		countRemovals(&d, v, l.Rule, next.Rule)
+		d := commit(v, next, model.SeverityInfo, "rule.confirmed", l.Primary, "a commit now waits for %s", v.formatRule(next.Rule))
+		warnRemovals(&d, v, l.Rule, next.Rule)
 		return d
 	}
 	if planted.NextRuleBlocks.On() {
@@ -198,7 +198,7 @@ func pendingChange(v View, leader *Member, wanted []model.Incarnation, acks int)
 			return requestRule(v, target)
 		}
 	}
-	return Decision{Waiting: fmt.Sprintf("%s confirms that commits wait for %s", leader.Instance, v.ruleText(*l.NextRule))}
+	return Decision{Waiting: fmt.Sprintf("%s confirms that commits wait for %s", primary.Instance, v.formatRule(*l.NextRule))}
 }
 
 func requestRule(v View, target model.SyncRule) Decision {
@@ -214,14 +214,14 @@ func requestRule(v View, target model.SyncRule) Decision {
 	if target.Acks < l.EffectiveRule().Acks {
 		severity = model.SeverityWarning
 	}
-	d := commit(v, next, severity, "rule.requested", l.Primary, "commits are to wait for %s", v.ruleText(target))
-	if leader := v.member(l.Primary); leader != nil && v.spans(leader, l.EffectiveRule()) {
-		tellFallback(&d, v, leader, target)
+	d := commit(v, next, severity, "rule.requested", l.Primary, "commits are to wait for %s", v.formatRule(target))
+	if primary := v.member(l.Primary); primary != nil && v.spansDataCenters(primary, l.EffectiveRule()) {
+		warnFallback(&d, v, primary, target)
 	}
 	return d
 }
 
-func countRemovals(d *Decision, v View, before, after model.SyncRule) {
+func warnRemovals(d *Decision, v View, before, after model.SyncRule) {
 	for _, incarnation := range before.Standbys {
 		if !after.HasStandby(incarnation) {
 			d.Events = append(d.Events, event(v, model.SeverityWarning, "standby.removed", incarnation,
@@ -230,48 +230,48 @@ func countRemovals(d *Decision, v View, before, after model.SyncRule) {
 	}
 }
 
-// wantedStandbys are those who are, or should be, waited for, and what the cluster still waits for.
-func wantedStandbys(v View, leader *Member) (wanted []model.Incarnation, waiting string) {
+// syncCandidates are those who are, or should be, waited for, and what the cluster still waits for.
+func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waiting string) {
 	if v.Declared.Acks == 0 {
 		return nil, ""
 	}
-	inForce := v.Leadership.EffectiveRule()
+	effective := v.Leadership.EffectiveRule()
 	for i := range v.Members {
 		m := &v.Members[i]
-		if m == leader || m.Leaving {
+		if m == primary || m.Leaving {
 			continue
 		}
-		if m.idler() != "" {
+		if m.syncBlocker() != "" {
 			continue
 		}
-		_, streaming := v.sender(leader, m.Incarnation)
-		if inForce.HasStandby(m.Incarnation) {
-			if !m.dead() && !v.lost(m) && m.Stalled <= StallTimeout && (streaming || !m.Report.Paused) { // a paused one does not connect again
+		_, streaming := v.sender(primary, m.Incarnation)
+		if effective.HasStandby(m.Incarnation) {
+			if !m.dead() && !v.lost(m) && m.StalledFor <= StallTimeout && (streaming || !m.Report.Paused) { // a paused one does not connect again
 				wanted = append(wanted, m.Incarnation)
 			}
 			continue
 		}
 		switch {
-		case m.fresh() && streaming && !v.lost(m) && m.Streaming >= joinAfter(m.Removals) && (m.Report.Paused || m.backlog() == ""):
+		case m.inContact() && streaming && !v.lost(m) && m.StreamingFor >= joinDelay(m.Removals) && (m.Report.Paused || m.backlog() == ""):
 			wanted = append(wanted, m.Incarnation)
 		case waiting == "":
-			waiting = fmt.Sprintf("%s is not in the rule yet: %s", m.Instance, m.situation())
+			waiting = fmt.Sprintf("%s is not in the rule yet: %s", m.Instance, m.status())
 		}
 	}
 	slices.Sort(wanted)
-	return withoutPaused(&v, leader, wanted), waiting
+	return withoutPaused(&v, primary, wanted), waiting
 }
 
-// joinAfter is how long a standby must have streamed well; it doubles with every recent removal, so
+// joinDelay is how long a standby must have streamed well; it doubles with every recent removal, so
 // that one that comes and goes does not stop commits each time.
-func joinAfter(removals int) time.Duration {
-	return min(JoinAfter<<min(removals, 6), JoinAfterMost)
+func joinDelay(removals int) time.Duration {
+	return min(MinJoinDelay<<min(removals, 6), MaxJoinDelay)
 }
 
-// situation says for people what a member is doing.
-func (m *Member) situation() string {
+// status says for people what a member is doing.
+func (m *Member) status() string {
 	switch {
-	case !m.heard():
+	case !m.hasReport():
 		return "its host was not heard yet"
 	case m.Age > Fresh:
 		return fmt.Sprintf("its host has been silent for %s", m.Age.Round(Tick))
@@ -283,7 +283,7 @@ func (m *Member) situation() string {
 	return string(m.Report.State)
 }
 
-func (v *View) ruleText(rule model.SyncRule) string {
+func (v *View) formatRule(rule model.SyncRule) string {
 	if len(rule.Standbys) == 0 {
 		return "no standby"
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestRest: a leader by lease has to see its end coming, whatever it does; others need not be looked at while they rest.
-func TestRest(t *testing.T) {
+// TestPollInterval: a leader by lease has to see its end coming, whatever it does; others need not be looked at while they rest.
+func TestPollInterval(t *testing.T) {
 	lease := model.Leadership{Mode: model.Lease}
 	if !lease.UsesLease() {
 		t.Fatal("it does not go by leases")
@@ -17,16 +17,16 @@ func TestRest(t *testing.T) {
 	for name, c := range map[string]struct {
 		l       model.Leadership
 		waiting time.Duration
-		still   time.Duration
+		idle    time.Duration
 		most    time.Duration
 	}{
 		"written to":     {model.Leadership{}, 0, 0, ha.Heartbeat},
 		"at rest":        {model.Leadership{}, 0, time.Hour, ha.Fresh},
-		"by lease":       {lease, 0, time.Hour, ha.LeaseLead},
+		"by lease":       {lease, 0, time.Hour, ha.LeaseStopMargin},
 		"a commit waits": {model.Leadership{}, time.Second, time.Second, ha.Tick},
 		"that, by lease": {lease, time.Second, time.Second, ha.Tick},
 	} {
-		if rest := ha.Rest(&ha.InstanceView{Leadership: c.l, Server: ha.Server{Waiting: c.waiting}}, c.still); rest > c.most || rest < ha.Tick {
+		if rest := ha.Rest(&ha.InstanceView{Leadership: c.l, Server: ha.Server{Waiting: c.waiting}}, c.idle); rest > c.most || rest < ha.Tick {
 			t.Errorf("%s: it is looked at after %s, not %s at most", name, rest, c.most)
 		}
 	}

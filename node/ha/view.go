@@ -14,16 +14,16 @@ import (
 // View is everything on which Decide decides about one cluster. It is plain JSON, so that any View of
 // production can be replayed as a test.
 type View struct {
-	Declared   Declared         `json:"declared"`
-	Leadership model.Leadership `json:"leadership"`
-	Members    []Member         `json:"members"` // the assigned instances, by name
-	Request    *Request         `json:"request,omitempty"`
-	PhaseAge   time.Duration    `json:"phaseAge"`           // for how long this observer has seen this epoch and phase
-	Crashes    int              `json:"crashes"`            // of the cluster's leaders within CrashMemory, this one included
-	WaitTold   bool             `json:"waitTold,omitempty"` // that commits wait was said, and they still do
-	Unheeded   time.Duration    `json:"unheeded,omitempty"` // for how long members have seen a silent leader at work whose commits cannot return
-	CutOff     time.Duration    `json:"cutOff,omitempty"`   // for how long a leader that is heard has said that nobody reaches it, while others could lead
-	LeaseAge   time.Duration    `json:"leaseAge"`           // since the last renewal was granted, or this observer's election
+	Declared          Declared         `json:"declared"`
+	Leadership        model.Leadership `json:"leadership"`
+	Members           []Member         `json:"members"` // the assigned instances, by name
+	Request           *Request         `json:"request,omitempty"`
+	PhaseAge          time.Duration    `json:"phaseAge"`           // for how long this observer has seen this epoch and phase
+	Crashes           int              `json:"crashes"`            // of the cluster's leaders within CrashWindow, this one included
+	CommitWaitWarned  bool             `json:"waitTold,omitempty"` // that commits wait was said, and they still do
+	CommitsBlockedFor time.Duration    `json:"unheeded,omitempty"` // for how long members have seen a silent leader at work whose commits cannot return
+	CutOffFor         time.Duration    `json:"cutOff,omitempty"`   // for how long a leader that is heard has said that nobody reaches it, while others could lead
+	LeaseAge          time.Duration    `json:"leaseAge"`           // since the last renewal was granted, or this observer's election
 }
 
 // Declared is what the declaration says about leadership.
@@ -49,27 +49,27 @@ type Request struct {
 }
 
 // An order is what a Request may carry besides a change of leadership: it only changes the state.
-func (r *Request) order() bool { return r.Pause != nil || r.Schedule != nil }
+func (r *Request) isMaintenance() bool { return r.Pause != nil || r.Schedule != nil }
 
 // Member is one assigned instance as the observer knows it. Ages count only the observer's punctual
 // time: its own pauses are nobody's silence.
 type Member struct {
-	Instance    string            `json:"instance"`
-	Host        string            `json:"host"`
-	DataCenter  string            `json:"dataCenter,omitempty"`
-	Incarnation model.Incarnation `json:"life"`
-	Leaving     bool              `json:"leaving,omitempty"`   // to be removed: not to be in any rule
-	Misplaced   bool              `json:"misplaced,omitempty"` // the declaration does not name its data center any more
-	Tags        model.Tags        `json:"tags,omitzero"`       // what its declaration says of it
-	Report      Report            `json:"report"`              // the last one; empty when never heard
-	Age         time.Duration     `json:"age"`                 // since the last heartbeat
-	Detect      time.Duration     `json:"detect,omitempty"`    // silence that means failure; 0: DetectLeast
-	Streaming   time.Duration     `json:"streaming,omitempty"` // for how long it has streamed well in this epoch
-	Stalled     time.Duration     `json:"stalled,omitempty"`   // for how long its flush position stood still while owed WAL
-	Idle        time.Duration     `json:"idle,omitempty"`      // since its Report.Progress last moved
-	Removals    int               `json:"removals,omitempty"`  // from the rule within RemovalMemory
-	Told        bool              `json:"told,omitempty"`      // that it would lose ties was said, and it still would
-	Had         model.Position    `json:"had,omitzero"`        // what it said that it had replayed, while it followed the last steady leader; of that one, the most of them
+	Instance         string            `json:"instance"`
+	Host             string            `json:"host"`
+	DataCenter       string            `json:"dataCenter,omitempty"`
+	Incarnation      model.Incarnation `json:"life"`
+	Leaving          bool              `json:"leaving,omitempty"`   // to be removed: not to be in any rule
+	Misplaced        bool              `json:"misplaced,omitempty"` // the declaration does not name its data center any more
+	Tags             model.Tags        `json:"tags,omitzero"`       // what its declaration says of it
+	Report           Report            `json:"report"`              // the last one; empty when never heard
+	Age              time.Duration     `json:"age"`                 // since the last heartbeat
+	Detect           time.Duration     `json:"detect,omitempty"`    // silence that means failure; 0: DetectLeast
+	StreamingFor     time.Duration     `json:"streaming,omitempty"` // for how long it has streamed well in this epoch
+	StalledFor       time.Duration     `json:"stalled,omitempty"`   // for how long its flush position stood still while owed WAL
+	Idle             time.Duration     `json:"idle,omitempty"`      // since its Report.Progress last moved
+	Removals         int               `json:"removals,omitempty"`  // from the rule within RemovalWindow
+	ImpairmentWarned bool              `json:"told,omitempty"`      // that it would lose ties was said, and it still would
+	HighWater        model.Position    `json:"had,omitzero"`        // what it said that it had replayed, while it followed the last steady leader; of that one, the most of them
 }
 
 // State is what an instance's server is doing.
@@ -192,8 +192,8 @@ type Probe struct {
 	Age      time.Duration     `json:"age"`
 }
 
-// revoked says why a member may not lead, whatever its log has, or "".
-func (m *Member) revoked() string {
+// promotionBlocker says why a member may not lead, whatever its log has, or "".
+func (m *Member) promotionBlocker() string {
 	switch {
 	case m.Tags.NoFailover:
 		return "its declaration says noFailover"
@@ -205,8 +205,8 @@ func (m *Member) revoked() string {
 	return ""
 }
 
-// idler says why no commit may wait for a member, or "".
-func (m *Member) idler() string {
+// syncBlocker says why no commit may wait for a member, or "".
+func (m *Member) syncBlocker() string {
 	switch {
 	case m.Tags.NoSync:
 		return "its declaration says noSync"
@@ -220,7 +220,7 @@ func (m *Member) idler() string {
 	return ""
 }
 
-const backlogMost = 64 << 20
+const maxBacklog = 64 << 20
 
 // backlog says that a member has too much left to replay to lead, or to be waited for, or "". The bytes are
 // what a server replays in a few seconds at most.
@@ -228,22 +228,26 @@ func (m *Member) backlog() string {
 	if m.Report.Paused {
 		return "its replay is paused (pg_wal_replay_resume ends that)"
 	}
-	if m.Report.Replayed > 0 && m.Report.Replayed+backlogMost < m.Report.End.LSN {
+	if m.Report.Replayed > 0 && m.Report.Replayed+maxBacklog < m.Report.End.LSN {
 		return "it has more than 64 MB left to replay"
 	}
 	return ""
 }
 
-// fresh says whether the member's host is in contact.
-func (m *Member) fresh() bool { return m.heard() && m.Age <= Fresh }
+// inContact says whether the member's host is in contact.
+func (m *Member) inContact() bool { return m.hasReport() && m.Age <= Fresh }
 
-// heard says whether there is a report of the assigned life.
-func (m *Member) heard() bool { return m.Report.Incarnation == m.Incarnation && m.Incarnation != "" }
+// hasReport says whether there is a report of the assigned life.
+func (m *Member) hasReport() bool {
+	return m.Report.Incarnation == m.Incarnation && m.Incarnation != ""
+}
 
-func (m *Member) detect() time.Duration { return max(m.Detect, DetectLeast) - m.sooner() }
+func (m *Member) detectionTimeout() time.Duration {
+	return max(m.Detect, DetectLeast) - m.writingDiscount()
+}
 
-// sooner is how much earlier than a Heartbeat after the last one the next word of its host is due.
-func (m *Member) sooner() time.Duration {
+// writingDiscount is how much earlier than a Heartbeat after the last one the next word of its host is due.
+func (m *Member) writingDiscount() time.Duration {
 	if m.Report.Busy {
 		return Heartbeat - Tick
 	}
@@ -253,7 +257,7 @@ func (m *Member) sooner() time.Duration {
 // rolledBack says whether it pledges with less than it had: it may have acknowledged what it lacks.
 func (m *Member) rolledBack() bool {
 	p := m.Report.Promise
-	return p != nil && p.Position.Known() && p.Position.Compare(m.Had) < 0
+	return p != nil && p.Position.Known() && p.Position.Compare(m.HighWater) < 0
 }
 
 // crashed says whether its server is gone, as opposed to one that runs and may not lead.
@@ -261,7 +265,7 @@ func (m *Member) crashed() bool { return m.Report.Failed != "" && m.Report.State
 
 // dead says whether a standby has been silent, or not running, for too long to be waited for.
 func (m *Member) dead() bool {
-	if !m.heard() { // a newly elected observer has to listen first
+	if !m.hasReport() { // a newly elected observer has to listen first
 		return m.Idle > StandbyTimeout
 	}
 	return m.Age > StandbyTimeout || m.Report.IncarnationLost != "" || m.Report.State == Absent ||
@@ -277,7 +281,7 @@ func (v *View) lost(m *Member) bool {
 // usable says whether a life is assigned and, as far as is known, has its data.
 func (v *View) usable(incarnation model.Incarnation) bool {
 	m := v.member(incarnation)
-	return m != nil && (!m.heard() || !v.lost(m))
+	return m != nil && (!m.hasReport() || !v.lost(m))
 }
 
 // member finds a life among the assigned instances.
@@ -299,8 +303,8 @@ func (v *View) nameOf(incarnation model.Incarnation) string {
 }
 
 // sender finds a member among those who stream from the leader in this epoch.
-func (v *View) sender(leader *Member, incarnation model.Incarnation) (Sender, bool) {
-	for _, s := range leader.Report.Senders {
+func (v *View) sender(primary *Member, incarnation model.Incarnation) (Sender, bool) {
+	for _, s := range primary.Report.Senders {
 		if s.Incarnation == incarnation && s.Epoch == v.Leadership.Epoch && s.Streaming {
 			return s, true
 		}

@@ -14,7 +14,7 @@ import (
 // say anything.
 func drawView(t *rapid.T) ha.View {
 	n := rapid.IntRange(1, 4).Draw(t, "instances")
-	names := everybody[:n]
+	names := allIncarnations[:n]
 	l := drawLeadership(t, names)
 	v := ha.View{
 		Leadership: l,
@@ -53,10 +53,10 @@ func drawSubset(t *rapid.T, name string, of []model.Incarnation) (some []model.I
 	return some
 }
 
-// drawAsked draws a rule that may be asked for.
-func drawAsked(t *rapid.T, name string, leader model.Incarnation, of []model.Incarnation, version uint64) model.SyncRule {
-	others := slices.DeleteFunc(slices.Clone(of), func(l model.Incarnation) bool { return l == leader })
-	r := model.SyncRule{Primary: leader, Standbys: drawSubset(t, name, others), Version: version}
+// drawValidRule draws a rule that may be asked for.
+func drawValidRule(t *rapid.T, name string, primary model.Incarnation, of []model.Incarnation, version uint64) model.SyncRule {
+	others := slices.DeleteFunc(slices.Clone(of), func(l model.Incarnation) bool { return l == primary })
+	r := model.SyncRule{Primary: primary, Standbys: drawSubset(t, name, others), Version: version}
 	if len(r.Standbys) > 0 {
 		r.Acks = rapid.IntRange(1, len(r.Standbys)).Draw(t, name+" acks")
 	}
@@ -72,11 +72,11 @@ func drawLeadership(t *rapid.T, names []model.Incarnation) model.Leadership {
 		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: names[0], State: model.TimelineSteady}},
 	}
 	old := rapid.SampledFrom(names).Draw(t, "rule's leader")
-	l.Rule = drawAsked(t, "rule", old, names, 8)
+	l.Rule = drawValidRule(t, "rule", old, names, 8)
 	if l.Mode == model.Lease {
 		l.Rule.Standbys, l.Rule.Acks = nil, 0
 	} else if rapid.Bool().Draw(t, "pending") {
-		next := drawAsked(t, "next", old, names, 9)
+		next := drawValidRule(t, "next", old, names, 9)
 		joint := ha.Joint(l.Rule, next)
 		l.NextRule, l.Joint = &next, &joint
 	}
@@ -95,12 +95,12 @@ func drawLeadership(t *rapid.T, names []model.Incarnation) model.Leadership {
 		l.Primary = rapid.SampledFrom(names).Draw(t, "chosen")
 		l.History = append(l.History, model.TimelineRecord{Timeline: 3, Epoch: l.Epoch, Primary: l.Primary, Parent: 1, State: model.TimelineAllocated})
 	case model.Recruiting:
-		drawPlanned(t, &l, names)
+		drawSwitchover(t, &l, names)
 	}
 	return l
 }
 
-func drawPlanned(t *rapid.T, l *model.Leadership, names []model.Incarnation) {
+func drawSwitchover(t *rapid.T, l *model.Leadership, names []model.Incarnation) {
 	if rapid.IntRange(0, 2).Draw(t, "planned") > 0 {
 		return
 	}
@@ -122,7 +122,7 @@ func drawMember(t *rapid.T, name model.Incarnation, l model.Leadership, names []
 	n := letters(name) + " "
 	m := ha.Member{
 		Instance: "shop-" + letters(name), Host: "host-" + letters(name), Incarnation: name, Leaving: rapid.IntRange(0, 7).Draw(t, n+"leaving") == 0,
-		Age: drawAge(t, n+"age"), Idle: drawAge(t, n+"idle"), Stalled: drawAge(t, n+"stalled"), Streaming: drawAge(t, n+"streaming"),
+		Age: drawAge(t, n+"age"), Idle: drawAge(t, n+"idle"), StalledFor: drawAge(t, n+"stalled"), StreamingFor: drawAge(t, n+"streaming"),
 		Removals: rapid.IntRange(0, 9).Draw(t, n+"removals"),
 	}
 	if rapid.IntRange(0, 5).Draw(t, n+"heard") == 0 {

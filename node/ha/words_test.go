@@ -31,7 +31,7 @@ func (s *script) set(words []string, known settings) {
 	}
 }
 
-func declaredWords(d *ha.Declared) settings {
+func specSettings(d *ha.Declared) settings {
 	return settings{
 		"acks": count(&d.Acks), "instances": count(&d.Instances), "strict": boolean(&d.Strict), "across": boolean(&d.Across),
 		"fencing": boolean(&d.ReadFencing),
@@ -40,7 +40,7 @@ func declaredWords(d *ha.Declared) settings {
 	}
 }
 
-func leadershipWords(l *model.Leadership) settings {
+func leadershipSettings(l *model.Leadership) settings {
 	return settings{
 		"epoch":  func(v string) { l.Epoch = model.Epoch(number(v)) },
 		"steady": func(v string) { l.SteadyEpoch = model.Epoch(number(v)) },
@@ -62,7 +62,7 @@ func leadershipWords(l *model.Leadership) settings {
 	}
 }
 
-func plannedWords(p *model.Switchover) settings {
+func switchoverSettings(p *model.Switchover) settings {
 	return settings{
 		"from": func(v string) { p.From = incarnation(v) }, "to": func(v string) { p.To = incarnation(v) },
 		"within": wait(&p.Timeout), "stopped": func(v string) { p.StoppedAt = position(v) },
@@ -70,12 +70,12 @@ func plannedWords(p *model.Switchover) settings {
 	}
 }
 
-func memberWords(m *ha.Member, leader model.Incarnation, epoch model.Epoch) settings {
+func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) settings {
 	r := &m.Report
 	known := settings{
-		"age": wait(&m.Age), "detect": wait(&m.Detect), "streaming": wait(&m.Streaming), "stalled": wait(&m.Stalled), "idle": wait(&m.Idle),
+		"age": wait(&m.Age), "detect": wait(&m.Detect), "streaming": wait(&m.StreamingFor), "stalled": wait(&m.StalledFor), "idle": wait(&m.Idle),
 		"removals": count(&m.Removals), "leaving": boolean(&m.Leaving), "dc": text(&m.DataCenter), "misplaced": boolean(&m.Misplaced),
-		"had":  func(v string) { m.Had = position(v) },
+		"had":  func(v string) { m.HighWater = position(v) },
 		"life": func(v string) { r.Incarnation = incarnation(v) }, "system": text(&r.SystemID),
 		"state": func(v string) { r.State = ha.State(v) }, "failed": text(&r.Failed), "lost": text(&r.IncarnationLost),
 		"detail": text(&r.Detail), "primary": boolean(&r.Primary), "open": boolean(&r.Open), "busy": boolean(&r.Busy),
@@ -85,7 +85,7 @@ func memberWords(m *ha.Member, leader model.Incarnation, epoch model.Epoch) sett
 		"leased": boolean(&r.Leased), "guarded": boolean(&r.Guarded), "armed": boolean(&r.Armed),
 		"frozen": boolean(&r.Frozen), "mute": boolean(&r.Mute), "full": boolean(&r.DiskFull), "unasked": boolean(&r.Unasked), "store": wait(&r.StoreAge), "nofailover": boolean(&m.Tags.NoFailover),
 		"nosync": boolean(&m.Tags.NoSync), "priority": count(&m.Tags.Priority), "delay": wait(&m.Tags.Delay),
-		"follows": text(&m.Tags.From), "paused": boolean(&r.Paused), "sorts": boolean(&r.SortsOtherwise), "postgres": text(&r.Version), "told": boolean(&m.Told),
+		"follows": text(&m.Tags.From), "paused": boolean(&r.Paused), "sorts": boolean(&r.SortsOtherwise), "postgres": text(&r.Version), "told": boolean(&m.ImpairmentWarned),
 		"proof": wait(&r.ProofAge), "waiting": wait(&r.Waiting), "unacked": wait(&r.Unacked),
 		"listed": func(v string) { r.Listed = incarnation(v) }, "vouched": wait(&r.Vouched),
 		"foreign":  func(v string) { r.Promise.Foreign = v != "" },
@@ -111,7 +111,7 @@ func memberWords(m *ha.Member, leader model.Incarnation, epoch model.Epoch) sett
 		r.Confirmed = &ha.Confirmation{Epoch: e, Version: uint64(number(version))}
 	}
 	known["probe"] = func(v string) {
-		r.Probe = &ha.Probe{Primary: leader, Epoch: epoch, Progress: v == "progress", Answered: v == "answered", Refused: v == "refused"}
+		r.Probe = &ha.Probe{Primary: primary, Epoch: epoch, Progress: v == "progress", Answered: v == "answered", Refused: v == "refused"}
 		if v == "closed" {
 			r.Probe.Answered, r.Probe.Closed = true, true
 		}
@@ -119,7 +119,7 @@ func memberWords(m *ha.Member, leader model.Incarnation, epoch model.Epoch) sett
 	return known
 }
 
-func localWords(l *ha.Local) settings {
+func localSettings(l *ha.Local) settings {
 	return settings{
 		"pledge":    func(v string) { l.Promise = model.Epoch(number(v)) },
 		"mark":      func(v string) { l.Mark = model.Timeline(number(v)) },
@@ -132,7 +132,7 @@ func localWords(l *ha.Local) settings {
 	}
 }
 
-func serverWords(s *ha.Server) settings {
+func postgresSettings(s *ha.Server) settings {
 	name := func(to *string) func(string) {
 		return func(v string) {
 			*to = ""
@@ -191,7 +191,7 @@ func serverWords(s *ha.Server) settings {
 	}
 }
 
-func sourceWords(s *ha.Source) settings {
+func sourceSettings(s *ha.Source) settings {
 	return settings{
 		"epoch":      func(v string) { s.Epoch = model.Epoch(number(v)) },
 		"end":        func(v string) { s.Timeline, s.End = position(v).Timeline, position(v).LSN; s.Checkpoint = s.Timeline },
