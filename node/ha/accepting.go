@@ -6,9 +6,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// checkOldPrimaryFenced says why a failover that accepts loss may not begin, or nil. Without the pledges of enough
-// members nothing keeps the old leader from acknowledging, so it must be known to have stopped: what it
-// acknowledges after another one leads is lost as well, and nobody accepted that.
+// checkOldPrimaryFenced rejects a failover with data loss unless the old primary is known to have stopped.
+// Without a quorum of promises nothing keeps it from acknowledging commits, and the operator accepted the
+// loss of past commits, not of future ones.
 func checkOldPrimaryFenced(v View) *model.Error {
 	l, r := v.Leadership, v.Request
 	incarnation := cmp.Or(l.Primary, l.Rule.Primary)
@@ -22,7 +22,7 @@ func checkOldPrimaryFenced(v View) *model.Error {
 	if recruits, _ := recruitsOf(v); l.Mode == model.Lease && v.LeaseAge > LeaseTime+LeaseMargin && failsafeRemaining(recruits, l.Mode) <= 0 {
 		return nil
 	}
-	return model.Errorf(model.CodeRefused, "%s is not known to have stopped: it may go on acknowledging commits that nobody will see",
+	return model.Errorf(model.CodeRefused, "cannot confirm that %s has stopped: it may keep acknowledging commits that would be lost",
 		v.nameOf(incarnation)).
-		WithHint("stop it; or, if it is dead for certain, its power off, say: --old-leader-is-dead")
+		WithHint("stop it, or pass --old-leader-is-dead if you are certain that its host is powered off")
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Act says what the agent has to do about its instance now, in order. It is level-triggered: an agent
-// that restarts, or missed ten changes, does the same as one that saw them all.
+// Act returns the steps that the agent should perform next, in order. It is level-triggered: an agent that
+// has restarted or missed updates does the same as one that saw them all.
 func Act(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	isPrimary := l.Primary == v.Self.Incarnation
@@ -23,36 +23,36 @@ func Act(v InstanceView) []Step {
 	}
 	switch {
 	case v.Self.Desired == model.DesiredStopped, v.Self.Desired == model.DesiredRemoved && !referenced(l, v.Self.Incarnation):
-		return stopIfRunning(v, StopPlanned, "it is not wanted to run")
+		return stopIfRunning(v, StopPlanned, "instance is marked as stopped or removed")
 	case s.Trouble != "":
 		return nil
 	case s.Directory == NoDirectory:
 		return createDataDirectory(v)
 	case s.Starved > 0 && s.Upstream == Unsure && !v.Local.halfRewound():
-		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "it takes no sessions, and log may come to it"}}
+		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "standby accepts no connections and may still have an upstream"}}
 	case s.Starved > 0 && s.Upstream == "" && !v.Local.halfRewound():
-		return []Step{{Do: ReadLog, Why: "it takes no sessions before it has more log"}}
-	case l.Phase == model.Unknown: // it may be older than what was pledged, or led
+		return []Step{{Do: ReadLog, Why: "standby accepts no connections until it receives more WAL"}}
+	case l.Phase == model.Unknown: // before the next case: a restored store may be behind Local
 		return actUnknown(v)
 	case v.Local.Promise > l.Epoch && !planted.PromiseFollowsOlder.On() || v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
-		return nil // the store's copy here is older than what was pledged, or led
+		return nil // this host's copy of the store is stale
 	}
 	if v.Self.Restart > v.Local.Restarted && l.Phase == model.Steady && s.State == Running && v.Local.Rewinding == 0 {
-		return []Step{{Do: Restart, Budget: StopPlanned, Why: "a restart was ordered"}}
+		return []Step{{Do: Restart, Budget: StopPlanned, Why: "restart requested"}}
 	}
-	if s.Stray { // its commits may wait for nobody, or it may let clients in before it should
-		return stopIfRunning(v, StopFailover, "somebody else started its Postgres")
+	if s.Stray { // it may commit without standbys or admit clients too early
+		return stopIfRunning(v, StopFailover, "PostgreSQL was started outside pgctl")
 	}
-	if s.Overridden > FenceAfter { // to close it takes the same files that could not be put right
-		return stopIfRunning(v, StopFailover, "somebody has changed what its commits wait for, and that could not be put right")
+	if s.Overridden > FenceAfter { // closing would need the same configuration files
+		return stopIfRunning(v, StopFailover, "synchronous_standby_names was overridden and could not be restored")
 	}
 	if leaseExpiredInElection(v) {
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "its lease is over"}}
+		return []Step{{Do: Stop, Budget: StopFailover, Why: "lease expired"}}
 	}
 	switch l.Phase {
 	case model.Bootstrapping:
 		if isPrimary && s.State == Down {
-			return []Step{{Do: Start, Why: "the cluster's first start"}}
+			return []Step{{Do: Start, Why: "first start of the cluster"}}
 		}
 		return nil
 	case model.Recruiting:
@@ -74,8 +74,8 @@ func Act(v InstanceView) []Step {
 	return nil
 }
 
-// leaseExpiredInElection says whether the old leader of a lease cluster has to stop during an election: nothing but its
-// lease keeps it from acknowledging, so the next one may begin without it from then on.
+// leaseExpiredInElection reports whether the old primary must stop during an election. Only the lease fences
+// it, so its successor may be promoted as soon as the lease has expired.
 func leaseExpiredInElection(v InstanceView) bool {
 	l, s := v.Leadership, v.Server
 	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
@@ -83,27 +83,27 @@ func leaseExpiredInElection(v InstanceView) bool {
 		s.Open && (s.Primary || s.State == Starting)
 }
 
-// isolated says whether an open leader has lost both its members and the servers: it would not learn that another
-// one leads, and its clients would wait for ever, or read what gets older and older.
+// isolated reports whether an open primary has lost both its standbys and the Raft servers. It would never
+// learn of a failover, so its clients would block forever or read increasingly stale data.
 func isolated(v InstanceView) bool {
 	s := &v.Server
 	unacked := s.Waiting > FenceAfter || v.Leadership.EffectiveRule().Acks > 0 && v.Unacked > FenceAfter
 	return s.State == Running && s.Primary && s.Open && unacked && v.StoreAge > FenceAfter
 }
 
-var selfFence = []Step{{Do: Close, Why: "nobody acknowledges its commits and no server of the store is heard"}}
+var selfFence = []Step{{Do: Close, Why: "lost contact with the synchronous standbys and all Raft servers"}}
 
-// missingDataReason says why a life whose directory is not there may not be made anew, or "": whoever may have
-// acknowledged commits under it is missed, not replaced in silence.
+// missingDataReason returns why a missing data directory must not be recreated under the same incarnation, or
+// "". An incarnation that may have acknowledged commits must be reported as lost instead.
 func missingDataReason(l model.Leadership, incarnation model.Incarnation) string {
 	if l.Phase != model.Bootstrapping && referenced(l, incarnation) && !planted.IncarnationKept.On() {
-		return "its data directory is gone"
+		return "data directory is missing"
 	}
 	return ""
 }
 
-// referenced says whether a life leads, or is in a rule that may be in force: also as a lost one, until its
-// instance has a new life.
+// referenced reports whether the incarnation is the primary or appears, even as lost, in any sync rule that
+// may be in effect.
 func referenced(l model.Leadership, incarnation model.Incarnation) bool {
 	joint := Joint(Binding(&l), l.EffectiveRule())
 	return l.Primary == incarnation || l.Rule.Primary == incarnation || joint.HasStandby(incarnation) || slices.Contains(joint.Lost, incarnation)
@@ -115,9 +115,9 @@ func createDataDirectory(v InstanceView) []Step {
 	case missingDataReason(l, v.Self.Incarnation) != "":
 		return nil
 	case l.Phase == model.Bootstrapping && l.Primary == v.Self.Incarnation:
-		return []Step{{Do: Initialize, Why: "it is to hold the cluster's first data directory"}}
+		return []Step{{Do: Initialize, Why: "first instance of a new cluster"}}
 	case (l.Phase == model.Steady || l.Phase == model.Promoting) && v.Source != nil && v.Source.Incarnation == l.Primary && v.Source.Epoch == l.Epoch:
-		return []Step{{Do: CopyData, Epoch: l.Epoch, Why: "it has no data yet"}}
+		return []Step{{Do: CopyData, Epoch: l.Epoch, Why: "instance has no data directory"}}
 	}
 	return nil
 }
@@ -129,8 +129,8 @@ func stopIfRunning(v InstanceView, timeout time.Duration, reason string) []Step 
 	return []Step{{Do: Stop, Budget: timeout, Why: reason}}
 }
 
-// actRecruiting pledges: it makes sure that nothing can be acknowledged to an older leader, and only
-// then says where its log ends.
+// actRecruiting takes part in an election. The instance first ensures that it cannot acknowledge WAL to an
+// earlier primary, and only then reports its WAL position.
 func actRecruiting(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	running := s.State == Running || s.State == Starting
@@ -139,35 +139,35 @@ func actRecruiting(v InstanceView) []Step {
 		return actSwitchover(v)
 	}
 	if p := l.Switchover; p != nil && p.From == v.Self.Incarnation && running && s.Primary {
-		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "a switchover was ordered"}}
+		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "switchover requested"}}
 	}
 	switch {
 	case l.Rule.Primary == v.Self.Incarnation && s.Primary && s.State == Running && promotedExternally(&l, v.Self.Incarnation, s.Timeline):
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "somebody promoted it by hand"}}
+		return []Step{{Do: Stop, Budget: StopFailover, Why: "instance was promoted outside pgctl"}}
 	case l.Rule.Primary == v.Self.Incarnation && s.Primary && running && !chosen:
-		return nil // a healthy old leader resumes; it cannot acknowledge without its standbys
+		return nil // it may yet resume, and cannot commit without its standbys
 	case s.Primary && running:
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "another leader was chosen since"}}
+		return []Step{{Do: Stop, Budget: StopFailover, Why: "another primary has been elected"}}
 	}
 	if steps, busy := actCatchUp(v); busy {
 		return steps
 	}
-	return detachAndPromise(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "a recruitment began"})
+	return detachAndPromise(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "election started"})
 }
 
-// detachAndPromise brings a standby to the state in which it streams from nobody, then pledges.
+// detachAndPromise returns the next step towards a running standby without an upstream, and finally promise.
 func detachAndPromise(v InstanceView, promise Step) []Step {
 	s := v.Server
 	switch {
 	case v.Local.halfRewound() && !planted.RecruitHalfRewound.On():
-		return nil // one that is rewound is no recruit until it is consistent: only then it takes sessions, or its log is read
+		return nil // the data directory is unusable until pg_rewind completes
 	case s.State == Down && planted.DeposedStaysDown.On() && v.Leadership.Rule.Primary == v.Self.Incarnation:
 		return nil
 	case s.State == Down && shouldDelayStart(v):
 		return nil
 	case s.State == Down:
-		return []Step{{Do: Start, Standby: true, Why: "it is to be recruited"}}
-	case s.Starved > 0 && s.Upstream != "": // from whom it waits for log in vain
+		return []Step{{Do: Start, Standby: true, Why: "instance is needed for the election"}}
+	case s.Starved > 0 && s.Upstream != "": // the upstream is not sending the WAL it needs
 		return []Step{{Do: Detach, Epoch: promise.Epoch, Why: promise.Why}}
 	case s.State != Running:
 		return nil
@@ -179,42 +179,42 @@ func detachAndPromise(v InstanceView, promise Step) []Step {
 	return nil
 }
 
-// actPromoting promotes, closed, once nothing else can reach the own log any more.
+// actPromoting promotes the elected instance, closed to clients, once it can receive no more WAL.
 func actPromoting(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	if len(l.History) == 0 {
-		return nil // no number was given out
+		return nil // no timeline was allocated
 	}
 	record := l.History[len(l.History)-1]
 	allocated := record.Timeline
 	switch {
 	case s.State == Down:
-		promoted := s.Promoted != nil && s.Promoted.Epoch == l.Epoch // the control file shows that only after a checkpoint
-		return []Step{{Do: Start, Standby: s.Signal || s.Timeline != allocated && !promoted, Why: "it is to be promoted"}}
+		promoted := s.Promoted != nil && s.Promoted.Epoch == l.Epoch // pg_control lags until the next checkpoint
+		return []Step{{Do: Start, Standby: s.Signal || s.Timeline != allocated && !promoted, Why: "instance is about to be promoted"}}
 	case s.State != Running:
 		return nil
 	case s.Primary && s.Promoted != nil && s.Promoted.Epoch == l.Epoch && planted.OpensBeforeSteady.On():
 		return actPrimary(v)
 	case s.Primary && s.Timeline == allocated && s.Promoted != nil && s.Promoted.Epoch == l.Epoch:
 		return reconcileSlots(v)
-	case s.Primary && s.Timeline == allocated: // promoted, but a crash came before it was noted
-		return []Step{{Do: Promote, Epoch: l.Epoch, Timeline: allocated, Why: "its promotion is noted"}}
+	case s.Primary && s.Timeline == allocated: // the agent crashed before recording the promotion
+		return []Step{{Do: Promote, Epoch: l.Epoch, Timeline: allocated, Why: "recording a completed promotion"}}
 	case s.Primary:
-		return []Step{{Do: Stop, Budget: StopFailover, Why: fmt.Sprintf("it is a primary on timeline %d, not %d", s.Timeline, allocated)}}
+		return []Step{{Do: Stop, Budget: StopFailover, Why: fmt.Sprintf("running as a primary on timeline %d, expected %d", s.Timeline, allocated)}}
 	}
 	if !directSwitchover(&l) {
-		if steps := detachAndPromise(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "it was chosen"}); steps != nil || v.Local.Promise < l.Epoch {
+		if steps := detachAndPromise(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "elected as primary"}); steps != nil || v.Local.Promise < l.Epoch {
 			return steps
 		}
 	}
 	if leftParentTimeline(&l, s.Timeline) {
-		return nil // nobody could tell that timeline from one that was given
+		return nil // promoting would make the foreign timeline look legitimate
 	}
-	return []Step{{Do: Promote, Epoch: l.Epoch, Timeline: allocated, Why: "it was chosen to lead epoch " + fmt.Sprint(l.Epoch)}}
+	return []Step{{Do: Promote, Epoch: l.Epoch, Timeline: allocated, Why: "elected as primary for epoch " + fmt.Sprint(l.Epoch)}}
 }
 
-// actPrimary keeps a steady leader running, its names those of the rule, and opens it only when the
-// rule has been proven by this very postmaster.
+// actPrimary keeps the primary running and synchronous_standby_names in line with the sync rule. It opens the
+// primary only after the rule has been confirmed for the current postmaster.
 func actPrimary(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	rule := l.EffectiveRule()
@@ -224,18 +224,18 @@ func actPrimary(v InstanceView) []Step {
 	switch {
 	case s.State == Down:
 		if s.Crashed && s.DownFor < CrashRestartDelay && l.Rule.Acks > 0 {
-			return nil // a standby takes over sooner than this recovers
+			return nil // a failover is faster than crash recovery
 		}
 		if readOnlyFallback(&v) {
-			return []Step{{Do: Start, Standby: true, Reads: true, Why: "it leads without room, and can only be read"}}
+			return []Step{{Do: Start, Standby: true, Reads: true, Why: "primary's disk is full; serving reads only"}}
 		}
-		return []Step{{Do: Start, Why: "it leads; it opens when its members have its last record"}}
-	case leaseExpiring(v) && s.Open: // also when it does not answer
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "its lease is over"}}
+		return []Step{{Do: Start, Why: "primary is down; will open once its standbys have caught up"}}
+	case leaseExpiring(v) && s.Open: // even if PostgreSQL is unresponsive
+		return []Step{{Do: Stop, Budget: StopFailover, Why: "lease expired"}}
 	case s.State == Running && !s.Primary && readOnlyFallback(&v):
 		return nil
-	case s.State == Running && !s.Primary: // what made it lead was heard before it became a standby
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "it leads, and runs as a standby"}}
+	case s.State == Running && !s.Primary: // it was resumed on a report that predates its demotion
+		return []Step{{Do: Stop, Budget: StopFailover, Why: "instance should be the primary but is running as a standby"}}
 	case s.State != Running:
 		return nil
 	case isolated(v):
@@ -245,59 +245,60 @@ func actPrimary(v InstanceView) []Step {
 	proven := s.Confirmed != nil && s.Confirmed.Epoch == l.Epoch && s.Confirmed.Version == rule.Version
 	switch {
 	case !proven && l.Serving && mayServe(v) && canOpenWithFirstRule(v):
-		steps = append(steps, Step{Do: Open, Epoch: l.Epoch, Rule: &rule, Why: fmt.Sprintf("it leads; rule %d is its first", rule.Version)})
+		steps = append(steps, Step{Do: Open, Epoch: l.Epoch, Rule: &rule, Why: fmt.Sprintf("new primary with initial sync rule %d", rule.Version)})
 	case !proven:
 		joint := Joint(Binding(&l), rule)
-		steps = append(steps, Step{Do: Confirm, Epoch: l.Epoch, Rule: &rule, Joint: &joint, Why: fmt.Sprintf("rule %d of epoch %d", rule.Version, l.Epoch)})
+		steps = append(steps, Step{Do: Confirm, Epoch: l.Epoch, Rule: &rule, Joint: &joint, Why: fmt.Sprintf("sync rule %d of epoch %d", rule.Version, l.Epoch)})
 	case l.Serving && !s.Open && mayServe(v):
-		steps = append(steps, Step{Do: Open, Epoch: l.Epoch, Asks: rule.Acks == 0 && !planted.CrashedOpensAlone.On(), Why: "it leads and its rule is proven"})
+		steps = append(steps, Step{Do: Open, Epoch: l.Epoch, Asks: rule.Acks == 0 && !planted.CrashedOpensAlone.On(), Why: "sync rule confirmed"})
 	}
 	return steps
 }
 
-// canOpenWithFirstRule says whether a new leader may let clients in together with the names of its rule. Its members proved
-// themselves when it became steady, and until now nobody could acknowledge anything there: whoever comes with these
-// names waits for them, and whoever acknowledges goes by them.
+// canOpenWithFirstRule reports whether a new primary may apply its sync rule and open in one step, without
+// Confirm. Its standbys were verified when the phase became steady, and no commit could be acknowledged since
+// the promotion, so no session or WAL sender can still be using a weaker rule.
 func canOpenWithFirstRule(v InstanceView) bool {
 	l, s, written := v.Leadership, v.Server, v.Local.Rule
 	return s.Unbroken && s.Promoted != nil && s.Promoted.Epoch == l.Epoch && !s.Open && (written == nil || written.Epoch < l.Epoch) &&
 		l.NextRule == nil && l.Rule.Acks > 0 && len(l.Rule.Lost) == 0
 }
 
-// actStandby follows the leader of this epoch, after comparing histories with it.
+// actStandby makes the instance follow the primary of this epoch, after comparing their timeline histories.
 func actStandby(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	name := v.Self.Incarnation.MemberName(l.Epoch)
 	switch {
 	case s.Starved > 0 && v.Local.Rewinding == 0 && !s.Delayed && (s.Upstream != name || s.Starved > WALWaitTimeout && s.Receiver == ""):
-		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "nobody sends the log that it waits for"}}
+		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "upstream is not sending the required WAL"}}
 	case s.State == Starting:
 		return nil
 	case s.Primary && s.State == Running:
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "another instance leads"}}
+		return []Step{{Do: Stop, Budget: StopFailover, Why: "another instance is the primary"}}
 	case v.Local.Rewinding != 0:
 		return finishRewind(v)
 	case s.State == Down && s.Delayed && alreadyFollowed(v):
-		return []Step{{Do: Start, Standby: true, Upstream: true, Epoch: l.Epoch, Why: "it followed this leader, and its end is not known before its delay is over"}}
+		return []Step{{Do: Start, Standby: true, Upstream: true, Epoch: l.Epoch, Why: "delayed standby resumes following the same primary"}}
 	case s.State == Down && shouldDelayStart(v):
 		return nil
 	case s.State == Down:
-		return []Step{{Do: Start, Standby: true, Why: "it is to follow"}}
-	case s.Upstream != name && (s.Receiver != "" || s.Upstream != ""): // also one that was away while others pledged
-		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "another leader is to be followed"}}
+		return []Step{{Do: Start, Standby: true, Why: "standby is down"}}
+	case s.Upstream != name && (s.Receiver != "" || s.Upstream != ""): // it may have missed the election
+		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "a new epoch has started"}}
 	case v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary:
 		return nil
 	case s.Upstream == name && s.Address == v.Source.From():
 		own := max(s.Timeline, s.Position.Timeline)
 		if r, _ := l.Record(own); v.Local.Ahead != 0 && v.Local.Ahead == r.Epoch && l.Phase == model.Steady {
-			return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: own, Why: "its leader was promoted to timeline " + fmt.Sprint(own)}}
+			return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: own, Why: "upstream was promoted to timeline " + fmt.Sprint(own)}}
 		}
-		if s.AtEnd && s.Receiver == "" && !v.Local.Ordered(&l, own) { // who was rewound since has no more of that, and it would ask for ever
-			return []Step{{Do: Detach, Epoch: l.Epoch, Why: fmt.Sprintf("whom it streams from was promoted to timeline %d by hand", own)}}
+		// If the upstream has since been rewound, the standby would request that timeline forever.
+		if s.AtEnd && s.Receiver == "" && !v.Local.Ordered(&l, own) {
+			return []Step{{Do: Detach, Epoch: l.Epoch, Why: fmt.Sprintf("upstream was promoted to timeline %d outside pgctl", own)}}
 		}
 		return reconcileSlots(v)
 	case s.Upstream == name:
-		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "its leader is to be followed elsewhere"}}
+		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "upstream address changed"}}
 	case !s.AtEnd:
 		return nil
 	case planted.HistoriesOfNobody.On(), planted.HistoriesOfFormerLeaders.On() && v.Local.Rule == nil:
@@ -316,8 +317,9 @@ func actStandby(v InstanceView) []Step {
 	return nil
 }
 
-// shouldDelayStart says whether a leader that stopped for a switchover, or crashed, leaves a moment to the others, if they are
-// enough: its start would make them slower where they share a machine or a disk.
+// shouldDelayStart reports whether a primary that crashed or stopped for a switchover should stay down
+// briefly. If the election does not need it, starting would only slow down members that share its machine or
+// disk.
 func shouldDelayStart(v InstanceView) bool {
 	l, s, rule := v.Leadership, v.Server, v.Leadership.Rule
 	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
@@ -326,16 +328,16 @@ func shouldDelayStart(v InstanceView) bool {
 	return (crashed || s.Handed == l.Epoch) && s.DownFor < ElectionGracePeriod && enough
 }
 
-// alreadyFollowed says whether an instance has compared histories with this leader before, and followed it: whatever
-// it received since is the leader's.
+// alreadyFollowed reports whether the instance has compared histories with this primary and followed it, so
+// that all WAL received since is the primary's.
 func alreadyFollowed(v InstanceView) bool {
 	return v.Source != nil && v.Source.Epoch == v.Leadership.Epoch && v.Source.Incarnation == v.Leadership.Primary && v.Leadership.Phase == model.Steady &&
 		v.Local.Mark == v.Source.Timeline && v.Server.Timeline <= v.Local.Mark && v.Local.Promise >= v.Leadership.Epoch
 }
 
-// finishRewind finishes a rewind in the epoch in which it was begun. A rewound server becomes consistent
-// only with its source's log, so it streams before it can be asked anything, and is no recruit until
-// then. When the source was deposed meanwhile the directory is lost (see Unfinished).
+// finishRewind continues a rewind within the epoch in which it began. A rewound instance needs the source's
+// WAL to become consistent, so it must stream before it can be queried. If the source is deposed first, the
+// incarnation is lost (see UnfinishedRewind).
 func finishRewind(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	if v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary || v.Local.Rewinding != l.Epoch {
@@ -343,29 +345,30 @@ func finishRewind(v InstanceView) []Step {
 	}
 	switch {
 	case !v.Local.Rewound:
-		return []Step{{Do: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "a rewind was interrupted"}}
+		return []Step{{Do: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "previous rewind was interrupted"}}
 	case s.State == Down:
-		return []Step{{Do: Start, Standby: true, Upstream: true, Epoch: l.Epoch, Why: "it was rewound"}}
+		return []Step{{Do: Start, Standby: true, Upstream: true, Epoch: l.Epoch, Why: "rewind completed"}}
 	case s.State == Running:
-		if divergence, reason := compareHistories(s, *v.Source); divergence == Diverged { // somebody promoted it by hand since
+		if divergence, reason := compareHistories(s, *v.Source); divergence == Diverged { // promoted outside pgctl
 			return []Step{{Do: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: reason}}
 		}
-		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "it was rewound and is consistent"}}
+		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "reached a consistent state after rewind"}}
 	}
 	return nil
 }
 
-// UnfinishedRewind says why a life is lost whose rewind did not end before its source was deposed, or "".
+// UnfinishedRewind returns a reason if the incarnation is lost because the source of its rewind was deposed
+// before the rewind finished, and "" otherwise.
 func UnfinishedRewind(l model.Leadership, local Local) string {
 	over := l.Phase == model.Steady || l.Phase == model.Promoting || l.Phase == model.Recruiting && !local.Rewound
 	if local.Rewinding != 0 && local.Rewinding < l.Epoch && over && !planted.RecruitHalfRewound.On() {
-		return "its rewind was not finished before the leader was replaced"
+		return "rewind did not finish before the primary changed"
 	}
 	return ""
 }
 
-// reconcileSlots gives every other member its slot before it is needed, and drops those of lives that
-// exist no more.
+// reconcileSlots keeps one replication slot for every other member, on standbys too, so that the slots exist
+// before a failover needs them.
 func reconcileSlots(v InstanceView) []Step {
 	var slots []string
 	for _, m := range v.Members {
@@ -377,5 +380,5 @@ func reconcileSlots(v InstanceView) []Step {
 	if slices.Equal(slots, v.Server.Slots) || v.Server.Unasked {
 		return nil
 	}
-	return []Step{{Do: MakeSlots, Slots: slots, Why: "every member has a slot on every other"}}
+	return []Step{{Do: MakeSlots, Slots: slots, Why: "replication slots do not match the cluster's members"}}
 }

@@ -8,29 +8,32 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Answers is what the agent of a leader remembers of its members. Their receivers answer every second, also when
-// nothing is written; a WAL sender takes five to notice that they do not.
+// ReplyTracker tracks when a primary's standbys last replied. WAL receivers reply every second even when
+// idle, so this detects a partition well before the WAL senders time out after five. The zero value is ready
+// to use.
 type Answers struct {
 	last       map[model.Incarnation]reply
-	observedAt time.Duration // on the agent's clock
-	quorum     reply         // of the one with whom so many had answered that a commit could return
+	observedAt time.Duration // agent's clock at the last Update
+	quorum     reply         // the latest reply that completed a quorum
 }
 
-// reply is the last one that was noticed. It came between two looks, which may be far apart: a host can stand still.
+// reply bounds the arrival time of a standby's last reply by the observations before and after it. They can
+// be far apart if the host was paused.
 type reply struct {
-	timestamp        int64 // by the member's clock: only that it is another one counts
+	timestamp        int64 // WALSender.ReplyTime
 	earliest, latest time.Duration
 }
 
-// Missing is for how long no members have acknowledged commits of this leader, or could have, at least and at most,
-// as far as the senders show that a look found now. Under a rule of nobody that says nothing.
+// Update records the WAL senders observed at time now. It returns a lower and an upper bound on the time
+// since enough standbys to complete a commit last replied. The result is meaningless if the sync rule
+// requires no acknowledgements.
 func (a *Answers) Missing(v *InstanceView, senders []Sender, now time.Duration) (least, most time.Duration) {
 	if a.last == nil {
-		a.last, a.quorum = map[model.Incarnation]reply{}, reply{latest: now} // it may be long ago: this agent has just begun
+		a.last, a.quorum = map[model.Incarnation]reply{}, reply{latest: now} // earlier replies are unknown
 	}
 	epoch := v.Leadership.Epoch
 	if v.Leadership.Phase == model.Recruiting {
-		epoch = v.Leadership.SteadyEpoch // who has not pledged yet goes on acknowledging
+		epoch = v.Leadership.SteadyEpoch // standbys acknowledge under the old epoch until they promise
 	}
 	for _, s := range senders {
 		if s.Epoch == epoch && s.Streaming && s.Replied != a.last[s.Incarnation].timestamp {

@@ -8,11 +8,11 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Rank is where a position counts in an election: a timeline that never became steady counts as the
-// point where it left its parent, since nothing on it was acknowledged, and the record of a failed
-// promotion must not win again for ever.
+// Rank returns the position that p counts as in an election; parent is where p's timeline forked. A timeline
+// that never became steady counts as its fork point. It holds no acknowledged commits, and otherwise an
+// instance whose promotion failed would win every later election.
 func Rank(l *model.Leadership, p model.Position, parent model.TimelineSwitch) model.Position {
-	for range l.History { // a failed promotion may have begun on the timeline of another
+	for range l.History { // failed promotions can be chained
 		record, known := l.Record(p.Timeline)
 		if !known || record.State == model.TimelineSteady || parent.Timeline == 0 || planted.OrderByTimeline.On() {
 			return p
@@ -24,14 +24,14 @@ func Rank(l *model.Leadership, p model.Position, parent model.TimelineSwitch) mo
 	return p
 }
 
-// election is what a choice among recruits goes by.
+// election holds the criteria for choosing among recruits.
 type election struct {
 	leadership model.Leadership
 	recruits   []*Member
-	requested  model.Incarnation // whom an operator asked for
-	failed     model.Incarnation // who failed last
-	dataCenter string            // the old leader's data center
-	version    string            // of its PostgreSQL; "": not known
+	requested  model.Incarnation // target of a switchover or manual failover
+	failed     model.Incarnation // the primary or candidate that failed last
+	dataCenter string            // of the old primary
+	version    string            // PostgreSQL version of the old primary, if known
 }
 
 func newElection(v View, recruits []*Member) *election {
@@ -55,7 +55,7 @@ func (e *election) rank(m *Member) model.Position {
 	return Rank(&e.leadership, m.Report.Promise.Position, m.Report.Parent)
 }
 
-// split tells the furthest recruits from the others. Positions are ordered by timeline and LSN from the data alone.
+// split separates the recruits of the highest rank from the others.
 func (e *election) split() (furthest, others []*Member) {
 	most := slices.MaxFunc(e.recruits, func(a, b *Member) int { return e.rank(a).Compare(e.rank(b)) })
 	for _, m := range e.recruits {
@@ -68,11 +68,11 @@ func (e *election) split() (furthest, others []*Member) {
 	return furthest, others
 }
 
-// candidates are those who may lead, the best first; why says what keeps one from it.
+// candidates returns the promotable members, best first, and the reason for the first exclusion.
 func (e *election) candidates(members []*Member) (eligible []*Member, reason string) {
 	for _, m := range members {
 		if blocker := m.promotionBlocker(); blocker != "" && m.Incarnation != e.requested {
-			reason = cmp.Or(reason, m.Instance+" is the furthest and must not lead: "+blocker)
+			reason = cmp.Or(reason, m.Instance+" has the most WAL but cannot be promoted: "+blocker)
 		} else {
 			eligible = append(eligible, m)
 		}
@@ -81,7 +81,7 @@ func (e *election) candidates(members []*Member) (eligible []*Member, reason str
 	return eligible, reason
 }
 
-// chooseCandidate picks the furthest recruit; what breaks ties is only preference.
+// chooseCandidate returns the preferred recruit among those with the most WAL, or nil and the reason to wait.
 func chooseCandidate(v View, recruits []*Member) (best *Member, waiting string) {
 	l := v.Leadership
 	if p := l.Switchover; p != nil && p.Lossy {
@@ -90,29 +90,27 @@ func chooseCandidate(v View, recruits []*Member) (best *Member, waiting string) 
 				return m, ""
 			}
 		}
-		return nil, "waits for the pledge of " + v.nameOf(p.To)
+		return nil, "waiting for an election promise from " + v.nameOf(p.To)
 	}
 	if len(recruits) == 0 {
 		if at := slices.IndexFunc(v.Members, func(m Member) bool { return m.rolledBack() }); at >= 0 {
-			return nil, "an older state of " + v.Members[at].Instance + " was put back; pgctl failover NAME --to INSTANCE --allow-data-loss accepts that"
+			return nil, v.Members[at].Instance + " was rolled back to an older state; " + dataLossHint
 		}
-		return nil, cmp.Or(unregisteredReason(v), "nobody has pledged yet")
+		return nil, cmp.Or(unregisteredReason(v), "no instance has joined the election yet")
 	}
 	e := newElection(v, recruits)
 	furthest, _ := e.split()
 	eligible, reason := e.candidates(furthest)
 	switch {
 	case len(eligible) == 0:
-		return nil, reason + "; another that has as much, or pgctl failover NAME --to INSTANCE, would end that"
+		return nil, reason + "; waiting for another instance with as much WAL, or for pgctl failover NAME --to INSTANCE"
 	case l.Mode == model.Lease && exceedsMaximumLag(v, eligible[0]):
-		return nil, eligible[0].Instance + " lags behind the old leader by more than maximum_lag_on_failover, or by an unknown amount"
+		return nil, "replication lag of " + eligible[0].Instance + " is unknown or exceeds maximum_lag_on_failover"
 	}
 	return eligible[0], ""
 }
 
-// compare orders members of equal rank: the one a switchover asked for, not one whose promotion just failed, not one that is
-// being removed (it leads only when nobody else has its log and can be promoted), not the leader that just failed, one without
-// a handicap, the least left to replay, and then by what is declared.
+// compare orders members by preference, best first. It only breaks ties, so safety does not depend on it.
 func (e *election) compare(a, b *Member) int {
 	left := func(m *Member) uint64 {
 		return uint64(max(m.Report.Promise.Position.LSN, m.Report.Replayed) - m.Report.Replayed)
@@ -128,7 +126,7 @@ func (e *election) compare(a, b *Member) int {
 	)
 }
 
-// compareBySpec orders by the declared priority, a declared data center, that of the old leader, the name.
+// compareBySpec orders members by priority, placement, proximity to the old primary, and name.
 func (e *election) compareBySpec(a, b *Member) int {
 	return cmp.Or(
 		cmp.Compare(b.Tags.Priority, a.Tags.Priority),
@@ -138,8 +136,9 @@ func (e *election) compareBySpec(a, b *Member) int {
 	)
 }
 
-// switchoverCandidate is who takes over in a switchover that names nobody, or nil: one that commits wait for, if possible. Another minor
-// version is no handicap here: that is how an upgrade rolls.
+// switchoverCandidate returns the best target for a switchover that names none, or nil. It prefers
+// synchronous standbys. It ignores minor version differences, since rolling upgrades rely on such
+// switchovers.
 func switchoverCandidate(v View, primary *Member) (candidate *Member) {
 	e, rule := newElection(v, nil), v.Leadership.Rule
 	better := func(a, b *Member) bool {
@@ -167,8 +166,7 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
-// exceedsMaximumLag holds a candidate of a lease cluster against maximum_lag_on_failover; an unknown lag
-// is too much. Whoever led, or stopped in an orderly way and was followed to its end, lags by nothing.
+// exceedsMaximumLag checks a lease-mode candidate against maximum_lag_on_failover. An unknown lag exceeds it.
 func exceedsMaximumLag(v View, m *Member) bool {
 	l := v.Leadership
 	if m.Incarnation == l.Rule.Primary {
@@ -182,7 +180,7 @@ func exceedsMaximumLag(v View, m *Member) bool {
 		end = max(end, v.Members[i].Report.PrimaryEnd)
 	}
 	if old := v.member(l.Rule.Primary); old != nil && old.Report.Promise != nil && old.Report.Promise.Epoch == l.Epoch {
-		end = max(end, old.Report.Promise.Position.LSN) // it says itself how far it was
+		end = max(end, old.Report.Promise.Position.LSN)
 	}
 	own := m.Report.Promise.Position.LSN
 	return end == 0 || v.Declared.MaximumLag > 0 && end > own && int64(end-own) > v.Declared.MaximumLag

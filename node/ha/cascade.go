@@ -8,29 +8,33 @@ import (
 )
 
 const (
-	cascadeTimeout = 10 * time.Second // nothing streams from a standby that is said to be well
-	cascadeRetry   = time.Minute      // then the leader is followed for so long
+	cascadeTimeout = 10 * time.Second // without WAL from an apparently healthy upstream standby
+	cascadeRetry   = time.Minute      // how long to stream from the primary instead
 )
 
-// Cascade is what an agent remembers of the standby from which its instance is declared to stream.
+// CascadeTracker decides when a cascading standby (replicateFrom) falls back to streaming from the primary.
+// The zero value is ready to use.
 type Cascade struct {
-	lastOK       time.Duration // on the agent's clock: when its instance last did not wait for that standby in vain
-	retryAt      time.Duration // until then
-	wasReceiving bool          // at the last look
+	lastOK       time.Duration // when the instance was last not stuck waiting for the upstream standby
+	retryAt      time.Duration // the upstream standby is bypassed until then
+	wasReceiving bool          // at the previous observation
 }
 
-// Usable says whether the standby of that life and address is to be streamed from now, and not the leader, which is v.Source.
-// That it streams itself is not enough: only its own daemon makes a slot there, and may be gone.
+// Usable reports whether the instance should stream from the given standby instead of the primary, v.Source;
+// now is the agent's clock. A standby that streams is not necessarily usable: its daemon may be down and
+// unable to create our replication slot.
 func (c *Cascade) Usable(v *InstanceView, incarnation model.Incarnation, address string, now time.Duration) bool {
 	s := &v.Server
 	receives := s.Receiver != "" && s.Address == address
 	healthy := receives || slices.Contains(v.Source.Streaming, incarnation)
 	switch {
-	case c.lastOK == 0 || !healthy || s.Address != address || receives && c.wasReceiving: // a receiver that is refused is seen at times
+	case c.lastOK == 0 || !healthy || s.Address != address || receives && c.wasReceiving:
+		// A receiver counts only if seen twice, because a rejected one also appears briefly.
 		c.lastOK = now
 	case (s.AtEnd || s.Starved > 0) && now-c.lastOK > cascadeTimeout:
 		c.retryAt = now + cascadeRetry
 	}
 	c.wasReceiving = receives
-	return healthy && now >= c.retryAt && v.Local.Rewinding == 0 // one that was rewound cannot turn elsewhere before it has got log
+	// A rewound instance cannot change its upstream before it is consistent, so it always uses the primary.
+	return healthy && now >= c.retryAt && v.Local.Rewinding == 0
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// b streams from the leader, but its daemon is gone and makes no slot for who is declared to follow it.
+// b streams from the primary, but its daemon is down and creates no slot for the cascading standby.
 func TestCascadeBypassesStalledUpstream(t *testing.T) {
 	var c ha.Cascade
 	idle, receiving, bypassed := ha.Server{Address: "b", AtEnd: true}, ha.Server{Address: "b", Receiver: "c"}, ha.Server{Address: "a", Receiver: "c"}
@@ -19,7 +19,7 @@ func TestCascadeBypassesStalledUpstream(t *testing.T) {
 		usable bool
 	}{
 		{100, idle, true},
-		{105, receiving, true}, // and is refused
+		{105, receiving, true}, // the receiver is then rejected
 		{109, idle, true},
 		{111, idle, false},
 		{170, bypassed, false},
@@ -34,6 +34,6 @@ func TestCascadeBypassesStalledUpstream(t *testing.T) {
 		}
 	}
 	if v.Local.Rewinding = 2; c.Usable(&v, incarnation("b"), "b", 302*time.Second) {
-		t.Error("one that was rewound depends on a standby to become consistent")
+		t.Error("a rewound instance must not cascade")
 	}
 }

@@ -8,9 +8,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// planCatchUp has a recruit fetch what it lacks, when none of the furthest may lead, or the only one that may (best) could not
-// be promoted. When nothing comes of it for long, it is the next one's turn, or the next one's to give; and in the end
-// best's once more. Or a forerunner's, if the last one never began: its agent knows of a fork that a restored store does not.
+// planCatchUp has a promotable recruit stream its missing WAL from one of the furthest. It is used when none
+// of the furthest is promotable (best is nil) or the promotion of best has failed.
+//
+// Pairs of recruits are tried in turn, each until it stalls. When none is left, the result is false and the
+// caller falls back to best or an interim primary. The latter also covers a catch-up that never began because
+// the agent found a fork that a restored store does not know.
 func planCatchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	l := v.Leadership
 	furthest, behind := splitRecruits(v, recruits)
@@ -22,7 +25,7 @@ func planCatchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 			}
 		}
 	}
-	turn, lastResort := 0, best == nil // only: there is no other way
+	turn, lastResort := 0, best == nil
 	if last := l.CatchUp; last != nil {
 		at := slices.Index(pairs, model.CatchUp{Incarnation: last.Incarnation, From: last.From})
 		lastResort = lastResort && (last.Abandoned || interimPrimary(v, recruits) == nil)
@@ -39,12 +42,12 @@ func planCatchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	}
 	next, pair := clone(l), pairs[turn]
 	next.CatchUp = &pair
-	return commit(v, next, model.SeverityInfo, "recruit.behind", pair.Incarnation, "%s may lead, and fetches first what %s has and it lacks",
+	return commit(v, next, model.SeverityInfo, "recruit.behind", pair.Incarnation, "%s is catching up from %s before it can be promoted",
 		v.nameOf(pair.Incarnation), v.nameOf(pair.From)), true
 }
 
-// splitRecruits tells the furthest recruits from those who may lead and lack something, the best first: nobody where an operator
-// said who leads, whatever it lacks.
+// splitRecruits returns the furthest recruits, and the promotable ones behind them, best first. Both are
+// empty in a failover with data loss, whose target is promoted as it is.
 func splitRecruits(v View, recruits []*Member) (furthest, behind []*Member) {
 	if p := v.Leadership.Switchover; len(recruits) == 0 || p != nil && p.Lossy {
 		return nil, nil
@@ -55,8 +58,9 @@ func splitRecruits(v View, recruits []*Member) (furthest, behind []*Member) {
 	return furthest, behind
 }
 
-// interimPrimary is one of the furthest that must not lead, for whoever may and has left its history: only a promoted leader's
-// can be rewound to. It is promoted, and nobody is let in; who follows it then leads in the next epoch.
+// interimPrimary returns a noFailover recruit to promote temporarily, or nil. A candidate that has diverged
+// from the furthest recruit cannot stream from it, and can be rewound only to a promoted instance. The
+// interim primary never opens; one of its followers replaces it in the next epoch.
 func interimPrimary(v View, recruits []*Member) *Member {
 	furthest, behind := splitRecruits(v, recruits)
 	at := slices.IndexFunc(furthest, func(m *Member) bool { return isInterim(&v.Leadership, m) && m.Tags.Delay == 0 && !m.Report.DiskFull })
@@ -66,13 +70,14 @@ func interimPrimary(v View, recruits []*Member) *Member {
 	return furthest[at]
 }
 
-// isInterim says whether a chosen one is only to have others follow it.
+// isInterim reports whether m, if elected, is only an interim primary.
 func isInterim(l *model.Leadership, m *Member) bool {
 	return m.Tags.NoFailover && (l.Switchover == nil || l.Switchover.To != m.Incarnation)
 }
 
-// replaceInterim begins the next epoch when somebody who may lead has everything that a forerunner has, and nobody else is about
-// to follow it; or when nobody does for long: perhaps somebody has it all the same.
+// replaceInterim starts the next epoch once a promotable member has all WAL of the interim primary and no
+// other is about to follow. It also does so after a timeout, since a candidate may have the WAL without
+// following.
 func replaceInterim(v View, primary *Member, proven []model.Incarnation, waiting string) Decision {
 	candidate := slices.IndexFunc(proven, func(l model.Incarnation) bool { return v.member(l).promotionBlocker() == "" })
 	initializing := slices.ContainsFunc(v.Members, func(m Member) bool { return m.inContact() && m.Report.State == Making })
@@ -80,16 +85,16 @@ func replaceInterim(v View, primary *Member, proven []model.Incarnation, waiting
 	case waiting != "":
 		return Decision{Waiting: waiting}
 	case candidate < 0 && (initializing || v.PhaseAge < PromotionStall):
-		return Decision{Waiting: primary.Instance + " must not lead, and nobody who may has followed it yet"}
+		return Decision{Waiting: primary.Instance + " is an interim primary (noFailover); waiting for a promotable standby to follow it"}
 	case candidate < 0:
-		return abortPromotion(v, primary, "it must not lead, and nobody who may follows it")
+		return abortPromotion(v, primary, "no promotable standby followed the interim primary")
 	}
-	return commit(v, nextElection(v.Leadership), model.SeverityInfo, "leader.relieved", proven[candidate],
-		"%s has everything that %s has, which must not lead", v.nameOf(proven[candidate]), primary.Instance)
+	return commit(v, nextElection(v.Leadership), model.SeverityInfo, "primary.interim_ended", proven[candidate],
+		"%s has caught up with interim primary %s; starting a new election", v.nameOf(proven[candidate]), primary.Instance)
 }
 
-// isWALPrefix says whether a recruit's log is a point of another's, as far as the store knows the histories: what it does
-// not know the agent finds out.
+// isWALPrefix reports whether to's WAL is a prefix of from's according to the store's timeline history. In
+// doubt it returns true, because the agent compares histories again before streaming.
 func isWALPrefix(l *model.Leadership, to, from *Member) bool {
 	if planted.CatchUpUncompared.On() {
 		return true
@@ -106,8 +111,8 @@ func isWALPrefix(l *model.Leadership, to, from *Member) bool {
 	return at.Timeline == own.Timeline && own.LSN <= at.LSN
 }
 
-// monitorCatchUp says whether a recruit streams what it lacks, so that its pledge is not heard, and has it pledge again when
-// nothing comes of that.
+// monitorCatchUp waits for a recruit that is catching up, and abandons the catch-up if it stalls. The recruit
+// reports no promise while it streams. The zero Decision means that there is nothing to wait for.
 func monitorCatchUp(v View, incarnations Incarnations) Decision {
 	c := v.Leadership.CatchUp
 	if c == nil || incarnations[c.Incarnation] {
@@ -115,8 +120,8 @@ func monitorCatchUp(v View, incarnations Incarnations) Decision {
 	}
 	to := v.member(c.Incarnation)
 	switch heard := to != nil && to.inContact(); {
-	case c.Abandoned && heard && to.Idle < 2*PromotionStall: // without it nobody could tell whether the others are enough
-		return Decision{Waiting: "waits for the pledge of " + to.Instance}
+	case c.Abandoned && heard && to.Idle < 2*PromotionStall: // the quorum may depend on its promise
+		return Decision{Waiting: "waiting for an election promise from " + to.Instance}
 	case c.Abandoned:
 		return Decision{}
 	case heard && to.Idle < PromotionStall && incarnations[c.From]:
@@ -124,17 +129,18 @@ func monitorCatchUp(v View, incarnations Incarnations) Decision {
 	}
 	next := clone(v.Leadership)
 	next.CatchUp.Abandoned = true
-	return commit(v, next, model.SeverityWarning, "recruit.alone", c.Incarnation, "%s gets nothing from %s any more, and pledges again",
+	return commit(v, next, model.SeverityWarning, "recruit.stalled", c.Incarnation, "%s stopped receiving WAL from %s; catch-up abandoned",
 		v.nameOf(c.Incarnation), v.nameOf(c.From))
 }
 
 func catchUpStatus(v View) string {
 	c := v.Leadership.CatchUp
-	return fmt.Sprintf("%s fetches what %s has and it lacks; then it can lead", v.nameOf(c.Incarnation), v.nameOf(c.From))
+	return fmt.Sprintf("%s is catching up from %s before it can be promoted", v.nameOf(c.Incarnation), v.nameOf(c.From))
 }
 
-// Upstream is whose data a life is to have in this phase, and the name under which it streams them; "" for nobody's. Who
-// catches up to lead does it under a name that is in no rule, so that nobody's commits are acknowledged by it.
+// Upstream returns the incarnation whose WAL self should stream in the current phase and the application_name
+// to use, or empty values if there is none. A catch-up uses epoch 0 in the name, which is in no sync rule and
+// so cannot acknowledge commits.
 func Upstream(l *model.Leadership, self model.Incarnation) (upstream model.Incarnation, name string) {
 	c := l.CatchUp
 	switch {
@@ -148,8 +154,8 @@ func Upstream(l *model.Leadership, self model.Incarnation) (upstream model.Incar
 	return "", ""
 }
 
-// actCatchUp is what follows a pledge for who is to catch up, and for whom it does that from. busy is false for
-// everybody else, and when it is over: then whoever streams lets go of its upstream, and its pledge is heard again.
+// actCatchUp handles both sides of a catch-up after they have promised. busy is false for other instances and
+// once the catch-up is over; the caller then detaches the instance, which makes it report its promise again.
 func actCatchUp(v InstanceView) (steps []Step, busy bool) {
 	l, s := v.Leadership, v.Server
 	upstream, name := Upstream(&l, v.Self.Incarnation)
@@ -173,5 +179,5 @@ func actCatchUp(v InstanceView) (steps []Step, busy bool) {
 	if divergence, _ := Fitting(&l, v.Local, s, *v.Source); divergence != Fits && !planted.CatchUpUncompared.On() {
 		return nil, true
 	}
-	return []Step{{Do: CatchUp, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "it may lead, and another recruit has more"}}, true
+	return []Step{{Do: CatchUp, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "another instance has WAL that this candidate needs"}}, true
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// fault is a wrong decision: a good one with one mistake, or a View in which it is wrong.
+// fault makes a valid decision invalid by modifying it or its View.
 type fault struct {
 	name   string
 	inject func(v *ha.View, next *model.Leadership)
 }
 
-// buildView runs commands of the script language and returns the View that they make.
+// buildView returns the View produced by the given script commands.
 func buildView(t *testing.T, commands ...[]string) ha.View {
 	s := &script{t: t}
 	s.reset()
@@ -23,20 +23,20 @@ func buildView(t *testing.T, commands ...[]string) ha.View {
 	return s.view
 }
 
-// checkRejects requires that Check passes the decision, and refuses it with each mistake.
+// checkRejects asserts that Check accepts the decision and rejects it after each fault.
 func checkRejects(t *testing.T, view func() ha.View, faults []fault) {
 	t.Helper()
 	v := view()
 	d := ha.Decide(v)
 	if err := ha.Check(v, d); err != nil || d.Next == nil {
-		t.Fatalf("the good decision: %v, %v", describe(v, d), err)
+		t.Fatalf("valid decision: %v, %v", describe(v, d), err)
 	}
 	for _, p := range faults {
 		v := view()
 		d := ha.Decide(v)
 		p.inject(&v, d.Next)
 		if ha.Check(v, d) == nil {
-			t.Errorf("Check passes a decision with this mistake: %s", p.name)
+			t.Errorf("Check accepted fault %q", p.name)
 		}
 	}
 }
@@ -44,33 +44,33 @@ func checkRejects(t *testing.T, view func() ha.View, faults []fault) {
 func TestCheckCatchesWrongChoices(t *testing.T) {
 	recruited := func() ha.View {
 		return buildView(t,
-			[]string{"declare", "acks=1", "instances=3"},
-			[]string{"lead", "epoch=2", "phase=recruiting", "of=a", "rule=1:bc", "next=1:b", "version=3", "steady=1"},
+			[]string{"spec", "acks=1", "instances=3"},
+			[]string{"leadership", "epoch=2", "phase=recruiting", "ruleprimary=a", "rule=1:bc", "next=1:b", "version=3", "steady=1"},
 			[]string{"timeline", "1", "steady", "a", "epoch=1"},
-			[]string{"a:", "age=3s"}, []string{"b:", "pledge=2:1@500"}, []string{"c:", "pledge=2:1@480"})
+			[]string{"a:", "age=3s"}, []string{"b:", "promise=2:1@500"}, []string{"c:", "promise=2:1@480"})
 	}
 	checkRejects(t, recruited, []fault{
 		{"one recruit too few", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise = nil }},
-		{"a recruit that is silent", func(v *ha.View, _ *model.Leadership) { v.Members[2].Age = ha.StandbyTimeout }},
+		{"unreachable recruit", func(v *ha.View, _ *model.Leadership) { v.Members[2].Age = ha.StandbyTimeout }},
 		{"a recruit of an older epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise.Epoch = 1 }},
 		{"a foreign recruit", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise.Foreign = true }},
 		{"not the furthest", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
-		{"chosen without a pledge", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("a") }},
+		{"chosen without a promise", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("a") }},
 		{"the pending change forgotten", func(_ *ha.View, l *model.Leadership) { l.NextRule, l.Joint = nil, nil }},
 		{"half of the pending change forgotten", func(_ *ha.View, l *model.Leadership) { l.Joint = nil }},
 		{"Acks raised, so that fewer are enough", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks = 2 }},
 		{"a standby forgotten", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("b") }},
 		{"the joint without a standby", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = incarnations("b") }},
 		{"the joint waits for more", func(_ *ha.View, l *model.Leadership) { l.Joint.Acks = 2 }},
-		{"the rule of another leader", func(_ *ha.View, l *model.Leadership) { l.Rule.Primary = incarnation("b") }},
+		{"the rule of another primary", func(_ *ha.View, l *model.Leadership) { l.Rule.Primary = incarnation("b") }},
 		{"a timeline number given twice", func(_ *ha.View, l *model.Leadership) { l.History[1].Timeline = 1 }},
 		{"no timeline number", func(_ *ha.View, l *model.Leadership) { l.History = nil }},
-		{"the history of another", func(_ *ha.View, l *model.Leadership) { l.History[0].Primary = incarnation("b") }},
+		{"timeline reassigned", func(_ *ha.View, l *model.Leadership) { l.History[0].Primary = incarnation("b") }},
 		{"an older epoch", func(_ *ha.View, l *model.Leadership) { l.Epoch = 1 }},
 		{"an epoch too far", func(_ *ha.View, l *model.Leadership) { l.Epoch = 4 }},
 		{"an older version", func(_ *ha.View, l *model.Leadership) { l.NextRule.Version = 3 }},
 		{"steady at once", func(_ *ha.View, l *model.Leadership) { l.Phase = model.Steady }},
-		{"other data", func(_ *ha.View, l *model.Leadership) { l.SystemID = "8" }},
+		{"different system identifier", func(_ *ha.View, l *model.Leadership) { l.SystemID = "8" }},
 		{"another mode", func(_ *ha.View, l *model.Leadership) { l.Mode = model.Lease }},
 		{"a steady epoch invented", func(_ *ha.View, l *model.Leadership) { l.SteadyEpoch = 2 }},
 	})
@@ -79,40 +79,40 @@ func TestCheckCatchesWrongChoices(t *testing.T) {
 func TestCheckCatchesWrongSwitchovers(t *testing.T) {
 	stopped := func() ha.View {
 		return buildView(t,
-			[]string{"declare", "acks=1", "instances=3"},
-			[]string{"lead", "epoch=2", "phase=recruiting", "of=a", "rule=1:bc", "version=3", "steady=1"},
-			[]string{"timeline", "1", "steady", "a", "epoch=1"}, []string{"planned", "from=a", "to=b", "within=10s", "prepared"},
+			[]string{"spec", "acks=1", "instances=3"},
+			[]string{"leadership", "epoch=2", "phase=recruiting", "ruleprimary=a", "rule=1:bc", "version=3", "steady=1"},
+			[]string{"timeline", "1", "steady", "a", "epoch=1"}, []string{"switchover", "from=a", "to=b", "within=10s", "prepared"},
 			[]string{"a:", "state=down", "stopped=2:1@560"}, []string{"b:", "end=1@5d8", "replayed=5d8"}, []string{"c:", "end=1@5d8", "replayed=5d8"})
 	}
 	checkRejects(t, stopped, []fault{
-		{"the old leader serves yet", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt = nil }},
+		{"old primary still serving", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt = nil }},
 		{"it stopped in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt.Epoch = 1 }},
-		{"another than the old leader stopped", func(v *ha.View, _ *model.Leadership) { v.Leadership.Rule.Primary = incarnation("c") }},
+		{"wrong instance stopped", func(v *ha.View, _ *model.Leadership) { v.Leadership.Rule.Primary = incarnation("c") }},
 		{"the last record was not replayed", func(v *ha.View, _ *model.Leadership) { v.Members[1].Report.Replayed = 0x560 }},
 		{"another timeline", func(v *ha.View, _ *model.Leadership) { v.Members[1].Report.End.Timeline = 2 }},
-		{"another than was ordered", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
-		{"the old leader resumes", func(_ *ha.View, l *model.Leadership) { l.Phase, l.Primary = model.Steady, incarnation("a") }},
+		{"wrong target", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
+		{"the old primary resumes", func(_ *ha.View, l *model.Leadership) { l.Phase, l.Primary = model.Steady, incarnation("a") }},
 	})
 }
 
 func TestCheckCatchesWrongPromotions(t *testing.T) {
 	promoted := func() ha.View {
 		return buildView(t,
-			[]string{"declare", "acks=1", "instances=3", "strict"},
-			[]string{"lead", "epoch=2", "phase=promoting", "leader=b", "of=a", "rule=1:bc", "version=3", "steady=1"},
+			[]string{"spec", "acks=1", "instances=3", "strict"},
+			[]string{"leadership", "epoch=2", "phase=promoting", "primary=b", "ruleprimary=a", "rule=1:bc", "version=3", "steady=1"},
 			[]string{"timeline", "1", "steady", "a", "epoch=1"}, []string{"timeline", "2", "given", "b", "epoch=2", "parent=1@0"},
 			[]string{"a:", "age=3s"}, []string{"c:"}, []string{"b:", "promoted=2:2@600", "parent=1@500", "senders=c@2:600"})
 	}
 	checkRejects(t, promoted, []fault{
-		{"nobody proved it", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders = nil }},
-		{"proved under another epoch's name", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Epoch = 1 }},
+		{"no followers", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders = nil }},
+		{"follower in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Epoch = 1 }},
 		{"not flushed", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Flushed-- }},
 		{"promoted in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promoted.Epoch = 1 }},
 		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks, l.Rule.Standbys = 0, nil }},
-		{"a member that proved nothing", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("ac") }},
+		{"unverified standby", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("ac") }},
 		{"itself as a standby", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("bc") }},
-		{"the rule of the old leader", func(_ *ha.View, l *model.Leadership) { l.Rule.Primary = incarnation("a") }},
-		{"another leader than the one promoted", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
+		{"the rule of the old primary", func(_ *ha.View, l *model.Leadership) { l.Rule.Primary = incarnation("a") }},
+		{"another primary than the one promoted", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
 		{"more acknowledgements than standbys", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks = 2 }},
 		{"an older version", func(_ *ha.View, l *model.Leadership) { l.Rule.Version = 2 }},
 		{"the next epoch at once", func(_ *ha.View, l *model.Leadership) { l.Epoch, l.SteadyEpoch = 3, 3 }},
@@ -122,8 +122,8 @@ func TestCheckCatchesWrongPromotions(t *testing.T) {
 func TestCheckCatchesWrongRules(t *testing.T) {
 	changing := func() ha.View {
 		return buildView(t,
-			[]string{"declare", "acks=1", "instances=3"},
-			[]string{"lead", "epoch=1", "phase=steady", "leader=a", "rule=1:bc", "next=1:b", "version=3"},
+			[]string{"spec", "acks=1", "instances=3"},
+			[]string{"leadership", "epoch=1", "phase=steady", "primary=a", "rule=1:bc", "next=1:b", "version=3"},
 			[]string{"a:", "primary", "open", "confirmed=1:4", "senders=b@1:500"}, []string{"b:"}, []string{"c:", "age=3s"})
 	}
 	checkRejects(t, changing, []fault{
@@ -132,38 +132,38 @@ func TestCheckCatchesWrongRules(t *testing.T) {
 		{"confirmed in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Epoch = 2 }},
 		{"another rule than the confirmed one", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("c") }},
 		{"an older rule", func(_ *ha.View, l *model.Leadership) { l.Rule.Version = 3 }},
-		{"another leader", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("b") }},
+		{"another primary", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("b") }},
 		{"the next epoch while steady", func(_ *ha.View, l *model.Leadership) { l.Epoch = 2 }},
 	})
 	strict := func() ha.View {
 		return buildView(t,
-			[]string{"declare", "acks=1", "instances=4", "strict"},
-			[]string{"lead", "epoch=1", "phase=steady", "leader=a", "rule=1:bc", "version=3"},
+			[]string{"spec", "acks=1", "instances=4", "strict"},
+			[]string{"leadership", "epoch=1", "phase=steady", "primary=a", "rule=1:bc", "version=3"},
 			[]string{"a:", "primary", "open", "senders=b@1:500"}, []string{"b:"}, []string{"c:", "age=3s"})
 	}
 	checkRejects(t, strict, []fault{
 		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) {
 			l.NextRule.Acks, l.NextRule.Standbys, l.Joint.Acks = 0, nil, 0
 		}},
-		{"steps without the store", func(_ *ha.View, l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil }},
+		{"rule changed without confirmation", func(_ *ha.View, l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil }},
 		{"a joint that waits for more than the old rule", func(_ *ha.View, l *model.Leadership) { l.Joint.Acks = 2 }},
-		{"a joint without the one who leaves", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = incarnations("b") }},
+		{"joint rule omits the leaving standby", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = incarnations("b") }},
 	})
 	resuming := func() ha.View {
 		return buildView(t,
-			[]string{"declare", "acks=1", "instances=3"},
-			[]string{"lead", "epoch=2", "phase=recruiting", "of=a", "rule=1:bc", "next=1:b", "version=3", "steady=1"},
+			[]string{"spec", "acks=1", "instances=3"},
+			[]string{"leadership", "epoch=2", "phase=recruiting", "ruleprimary=a", "rule=1:bc", "next=1:b", "version=3", "steady=1"},
 			[]string{"timeline", "1", "steady", "a", "epoch=1"},
 			[]string{"a:", "primary", "open"}, []string{"b:"}, []string{"c:"})
 	}
 	checkRejects(t, resuming, []fault{
 		{"resuming clears the joint", func(_ *ha.View, l *model.Leadership) { l.NextRule, l.Joint = nil, nil }},
-		{"resumed although somebody was chosen", func(v *ha.View, l *model.Leadership) {
+		{"resumed after a successor was elected", func(v *ha.View, l *model.Leadership) {
 			chosen := model.TimelineRecord{Timeline: 2, Epoch: 2, Primary: incarnation("b"), State: model.TimelineFailed}
 			v.Leadership.History = append(v.Leadership.History, chosen)
 			l.History = append(l.History, chosen)
 		}},
 		{"another resumes", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("b") }},
-		{"a lost life forgotten", func(v *ha.View, _ *model.Leadership) { v.Leadership.Joint.Lost = incarnations("d") }},
+		{"a lost incarnation forgotten", func(v *ha.View, _ *model.Leadership) { v.Leadership.Joint.Lost = incarnations("d") }},
 	})
 }

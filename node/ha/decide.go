@@ -10,20 +10,28 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Decision is what the Raft leader does about one cluster: at most one new leadership, committed by
-// compare-and-set against the one that the View showed.
+// Decision is the result of [Decide]. The zero Decision means that there is nothing to do.
 type Decision struct {
-	Next    *model.Leadership   `json:"next,omitempty"`    // to commit; nil: nothing
-	Replace []model.Incarnation `json:"replace,omitempty"` // lives whose instances get a new one: their data is lost
-	Ask     []model.Incarnation `json:"ask,omitempty"`     // members that are to prove the leader themselves
-	Events  []model.Event       `json:"events,omitempty"`
-	Again   time.Duration       `json:"again,omitempty"`   // to look again after, if nothing is heard of before; 0: at the next tick
-	Waiting string              `json:"waiting,omitempty"` // why the cluster is not as it should be, and what would end that
-	Answer  *model.Error        `json:"answer,omitempty"`  // to the Request: why it is refused
-	Done    bool                `json:"done,omitempty"`    // the Request was taken up
+	// Next, if not nil, is the Leadership to commit, by compare-and-set against View.Leadership.
+	Next *model.Leadership `json:"next,omitempty"`
+	// Replace lists lost incarnations. Their instances are assigned new ones and reinitialized.
+	Replace []model.Incarnation `json:"replace,omitempty"`
+	// Probers are the members that should probe the primary.
+	Ask []model.Incarnation `json:"ask,omitempty"`
+	// Events are to be recorded. There is at least one if Next is set.
+	Events []model.Event `json:"events,omitempty"`
+	// RecheckAfter, if positive, is when the detection timeout expires. Deciding again at that moment avoids
+	// waiting for the next tick.
+	Again time.Duration `json:"again,omitempty"`
+	// Waiting tells the operator what the cluster is waiting for and, where possible, how to resolve it.
+	Waiting string `json:"waiting,omitempty"`
+	// Rejection is set if View.Request was rejected.
+	Answer *model.Error `json:"answer,omitempty"`
+	// Accepted is true if View.Request was accepted. If neither is set, the request remains pending.
+	Done bool `json:"done,omitempty"`
 }
 
-// Found is the leadership of a new cluster: leader makes the first directory.
+// NewLeadership returns the initial Leadership of a cluster in which primary runs initdb.
 func Found(cluster string, mode model.Mode, primary model.Incarnation) model.Leadership {
 	return model.Leadership{
 		Cluster: cluster, Mode: mode, Epoch: 1, Phase: model.Bootstrapping, Primary: primary,
@@ -31,10 +39,11 @@ func Found(cluster string, mode model.Mode, primary model.Incarnation) model.Lea
 	}
 }
 
-// Decide is the table of phases and events in docs/failover.md.
+// Decide returns the controller's next move for one cluster, which is at most one change of its Leadership.
+// It does not modify v. The result must pass [Check] before it is committed.
 func Decide(v View) Decision {
 	if v.Declared.Instances == 0 {
-		return Decision{Waiting: "stopped by its declaration (numberOfInstances 0)", Answer: refuse(v.Request, "the cluster is stopped")}
+		return Decision{Waiting: "cluster is stopped (numberOfInstances is 0)", Answer: refuse(v.Request, "the cluster is stopped")}
 	}
 	if v.Request != nil && v.Request.isMaintenance() {
 		return decideMaintenance(v)
@@ -43,7 +52,7 @@ func Decide(v View) Decision {
 		next := clone(l)
 		next.Phase = model.Unknown
 		return commit(v, next, model.SeverityError, "store.behind", "",
-			"an instance knows of epoch %d, the store only of %d: it lost something", highestEpoch(v), l.Epoch)
+			"an instance reports epoch %d but the store is at epoch %d; the store has lost updates", highestEpoch(v), l.Epoch)
 	}
 	if d, lost := markLostIncarnations(v); lost {
 		return d
@@ -61,9 +70,9 @@ func Decide(v View) Decision {
 	return decideUnknown(v)
 }
 
-// markLostIncarnations moves lives that exist no more to the lost ones of every rule that names them. It is a
-// new version: a confirmation made before is void, since the lost one may have acknowledged alone
-// what came after it.
+// markLostIncarnations moves incarnations whose data is gone from Standbys to Lost in every sync rule. It
+// bumps the version to invalidate earlier confirmations, since a lost standby may have been the only one to
+// acknowledge later commits.
 func markLostIncarnations(v View) (Decision, bool) {
 	gone, changed := Incarnations{}, false
 	for _, rule := range []model.SyncRule{Binding(&v.Leadership), v.Leadership.EffectiveRule()} {
@@ -101,8 +110,8 @@ func markLostIncarnations(v View) (Decision, bool) {
 	d := Decision{Next: &next}
 	for _, incarnation := range slices.Sorted(maps.Keys(gone)) {
 		d.Replace = append(d.Replace, incarnation)
-		d.Events = append(d.Events, event(v, model.SeverityWarning, "life.lost", incarnation,
-			"the data of %s is lost; it no longer counts as a witness of commits", v.nameOf(incarnation)))
+		d.Events = append(d.Events, event(v, model.SeverityWarning, "incarnation.lost", incarnation,
+			"%s has lost its data and no longer counts towards the quorum", v.nameOf(incarnation)))
 	}
 	return d, true
 }
@@ -117,29 +126,29 @@ func decideBootstrapping(v View) Decision {
 				next := Found(l.Cluster, l.Mode, m.Incarnation)
 				next.Epoch, next.Rule.Version, next.Paused = l.Epoch+1, nextVersion(&l), l.Paused
 				d := commit(v, next, model.SeverityWarning, "bootstrap.moved", m.Incarnation,
-					"the host of the first instance is silent; %s starts the cluster instead", m.Instance)
+					"bootstrap host is unreachable; initializing the cluster on %s instead", m.Instance)
 				d.Replace = []model.Incarnation{l.Primary}
 				return d
 			}
 		}
-		return Decision{Waiting: "the host that was to start the cluster is silent, and no other one is in contact"}
+		return Decision{Waiting: "bootstrap host is unreachable and no other host is available"}
 	case primary.Report.IncarnationLost != "" && primary.inContact():
-		return Decision{Waiting: primary.Instance + " cannot make the first data directory: " + primary.Report.IncarnationLost}
+		return Decision{Waiting: primary.Instance + " cannot initialize the cluster: " + primary.Report.IncarnationLost}
 	case primary.inContact() && primary.Report.Primary && primary.Report.State == Running && primary.Report.SystemID != "" &&
 		primary.Report.Epoch == l.Epoch:
 		next := clone(l)
 		next.Phase, next.SteadyEpoch, next.SystemID = model.Steady, l.Epoch, primary.Report.SystemID
 		next.History = []model.TimelineRecord{{
 			Timeline: primary.Report.End.Timeline, Epoch: l.Epoch, Primary: l.Primary,
-			State: model.TimelineSteady, Reason: "the cluster was created",
+			State: model.TimelineSteady, Reason: "cluster created",
 		}}
-		return commit(v, next, model.SeverityInfo, "cluster.created", l.Primary, "%s holds the first data directory", primary.Instance)
+		return commit(v, next, model.SeverityInfo, "cluster.created", l.Primary, "cluster initialized on %s", primary.Instance)
 	}
-	return Decision{Waiting: fmt.Sprintf("%s makes the first data directory: %s", primary.Instance, primary.Report.Detail)}
+	return Decision{Waiting: fmt.Sprintf("%s is initializing the cluster: %s", primary.Instance, primary.Report.Detail)}
 }
 
-// decideUnknown decides nothing on its own but the one case that proves itself: an open leader whose
-// members acknowledge under its own durable rule. Everything else is an operator's decision.
+// decideUnknown handles a store that may be out of date. It recovers automatically only if an open primary
+// still has the standbys that its own durable sync rule requires. Every other case needs an operator.
 func decideUnknown(v View) Decision {
 	if r := v.Request; r != nil && r.Failover {
 		return manualFailover(v)
@@ -150,25 +159,25 @@ func decideUnknown(v View) Decision {
 		next := clone(l)
 		next.Phase, next.SteadyEpoch = model.Steady, l.Epoch
 		trustOnly(&next, l.Primary)
-		return commit(v, next, model.SeverityInfo, "leader.proven", l.Primary,
-			"%s proved with its members that it still leads; the restored state is current again", m.Instance)
+		return commit(v, next, model.SeverityInfo, "primary.verified", l.Primary,
+			"standbys confirmed that %s is still the primary; the restored store is current", m.Instance)
 	}
 	for i := range v.Members {
 		if m := &v.Members[i]; provesNewerRule(&v, m) {
-			return commit(v, electionAfterRestore(v, m), model.SeverityInfo, "leader.proven", m.Incarnation,
-				"%s proved with its members that it leads, by a rule of epoch %d that the restored state lacks; it resumes", m.Instance, m.Report.Promised)
+			return commit(v, electionAfterRestore(v, m), model.SeverityInfo, "primary.verified", m.Incarnation,
+				"standbys confirmed that %s is the primary in epoch %d, ahead of the restored store; resuming", m.Instance, m.Report.Promised)
 		}
 	}
 	return Decision{
-		Waiting: "the store was restored or recovered and may be behind: compare the positions below and say who leads " +
-			"(pgctl failover NAME --to INSTANCE)",
-		Answer: refuse(v.Request, "the store may be behind: only failover --to INSTANCE can decide who leads"),
+		Waiting: "the store was restored or recovered and may be out of date; compare the WAL positions " +
+			"and choose a primary with pgctl failover NAME --to INSTANCE",
+		Answer: refuse(v.Request, "the store may be out of date; choose a primary with pgctl failover NAME --to INSTANCE"),
 	}
 }
 
-// confirmedByMembers says whether a leader's last rule is the store's, and so many of its members stream
-// from it now that nobody newer can have been recruited without them. They have answered since the store was restored: a
-// leader that stood still has connections whose other ends are long gone.
+// confirmedByMembers reports whether the primary enforces the store's sync rule and so many standbys stream
+// from it that no later election can have reached a quorum. They must have replied since the restore, because
+// a primary that was paused still lists dead connections.
 func confirmedByMembers(v View, primary *Member) bool {
 	rule, c := v.Leadership.EffectiveRule(), primary.Report.Confirmed
 	streaming := 0
@@ -180,12 +189,12 @@ func confirmedByMembers(v View, primary *Member) bool {
 	return c != nil && primary.Age+primary.Report.Unacked < v.PhaseAge && c.Epoch == v.Leadership.Epoch && c.Version == rule.Version && rule.Acks > 0 && streaming >= rule.Acks
 }
 
-// highestEpoch is the highest that any instance acted on or durably promised something to.
+// highestEpoch returns the highest epoch that any member has acted on or promised.
 func highestEpoch(v View) model.Epoch {
 	highest := model.Epoch(0)
 	for _, m := range v.Members {
 		if !m.hasReport() {
-			continue // of another life, perhaps of a cluster that was deleted
+			continue // the report may even be from a deleted cluster of the same name
 		}
 		highest = max(highest, m.Report.Epoch, m.Report.Promised)
 		if m.Report.Promise != nil {
@@ -195,7 +204,7 @@ func highestEpoch(v View) model.Epoch {
 	return highest
 }
 
-// commit is the decision for a new leadership and the one event that explains it.
+// commit returns a Decision that commits next, with one event that explains it.
 func commit(v View, next model.Leadership, s model.Severity, kind string, subject model.Incarnation, format string, args ...any) Decision {
 	e := event(v, s, kind, subject, format, args...)
 	e.Epoch = next.Epoch
@@ -233,7 +242,7 @@ func nextVersion(l *model.Leadership) uint64 {
 	return version + 1
 }
 
-// clone copies a leadership so deeply that changing the copy leaves the original alone.
+// clone returns a copy of l whose rules, switchover, catch-up and history can be modified independently.
 func clone(l model.Leadership) model.Leadership {
 	copyRule := func(r *model.SyncRule) *model.SyncRule {
 		if r == nil {

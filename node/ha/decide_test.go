@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestDecisions: every decision is deterministic, leaves its View alone, passes Check and keeps what
-// must never be given up, whatever the members say.
+// For arbitrary reports, Decide is deterministic, does not modify its View, passes Check and preserves the
+// invariants.
 func TestDecisions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)
@@ -44,10 +44,10 @@ func TestDecisions(t *testing.T) {
 func checkDecision(t *rapid.T, v ha.View, d ha.Decision) {
 	old, next := v.Leadership, *d.Next
 	if len(d.Events) == 0 {
-		t.Fatalf("a step without a reason: %v", describe(v, d))
+		t.Fatalf("change without an event: %v", describe(v, d))
 	}
 	if next.Epoch < old.Epoch || next.EffectiveRule().Version < old.EffectiveRule().Version {
-		t.Fatalf("backwards: %v", describe(v, d))
+		t.Fatalf("epoch or rule version decreased: %v", describe(v, d))
 	}
 	if reflect.DeepEqual(old, next) {
 		t.Fatalf("a commit that changes nothing: %v", describe(v, d))
@@ -64,15 +64,15 @@ func checkDecision(t *rapid.T, v ha.View, d ha.Decision) {
 			}
 		}
 		if binding := ha.Binding(&old); !safe(binding, promised) {
-			t.Fatalf("%s may have acknowledged without those who pledged: %v", ruleText(&binding), describe(v, d))
+			t.Fatalf("%s can acknowledge commits without any recruit: %v", ruleText(&binding), describe(v, d))
 		}
 	}
 	if old.Paused && old.Phase == model.Steady && next.Phase == model.Recruiting && v.Request == nil {
-		t.Fatalf("a paused cluster changes its leader: %v", describe(v, d))
+		t.Fatalf("a paused cluster changes its primary: %v", describe(v, d))
 	}
 }
 
-// TestDecisionsConverge: with the same reports, decisions come to rest; nothing swings to and fro.
+// With unchanging reports, decisions reach a fixed point.
 func TestDecisionsConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)
@@ -92,11 +92,10 @@ func TestDecisionsConverge(t *testing.T) {
 				v.Leadership = *d.Next
 			}
 		}
-		t.Fatalf("no rest: %v", past)
+		t.Fatalf("no fixed point: %v", past)
 	})
 }
 
-// TestInvalidInputDoesNotPanic: nothing that a broken agent or a torn store could say makes Decide, Check or Act panic.
 func TestInvalidInputDoesNotPanic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)
@@ -113,12 +112,12 @@ func TestInvalidInputDoesNotPanic(t *testing.T) {
 
 func garble(t *rapid.T, v *ha.View) {
 	l := &v.Leadership
-	corrupt := func(what string) bool { return rapid.IntRange(0, 2).Draw(t, "spoil "+what) == 0 }
+	corrupt := func(what string) bool { return rapid.IntRange(0, 2).Draw(t, "corrupt "+what) == 0 }
 	if corrupt("phase") {
 		l.Phase = rapid.SampledFrom([]model.Phase{"", "x", model.Bootstrapping, model.Promoting, model.Recruiting}).Draw(t, "phase")
 	}
-	if corrupt("leader") {
-		l.Primary = rapid.SampledFrom([]model.Incarnation{"", "x", incarnation("z")}).Draw(t, "leader")
+	if corrupt("primary") {
+		l.Primary = rapid.SampledFrom([]model.Incarnation{"", "x", incarnation("z")}).Draw(t, "primary")
 	}
 	if corrupt("history") {
 		l.History = nil
@@ -138,7 +137,7 @@ func garble(t *rapid.T, v *ha.View) {
 		v.Members[0].Age = -time.Second
 		v.Members[0].Removals = 1000
 	}
-	if corrupt("planned") {
+	if corrupt("switchover") {
 		l.Switchover = &model.Switchover{}
 	}
 }
@@ -151,7 +150,7 @@ func drawInstanceView(t *rapid.T, v ha.View) ha.InstanceView {
 			Directory: ha.ReadyDirectory, State: rapid.SampledFrom(states).Draw(t, "own state"), Primary: rapid.Bool().Draw(t, "own primary"),
 			Open: rapid.Bool().Draw(t, "own open"), Position: drawPosition(t, "own"), AtEnd: rapid.Bool().Draw(t, "at end"),
 		},
-		Local: ha.Local{Promise: model.Epoch(rapid.IntRange(0, 6).Draw(t, "own pledge"))},
+		Local: ha.Local{Promise: model.Epoch(rapid.IntRange(0, 6).Draw(t, "own promise"))},
 	}
 	if rapid.Bool().Draw(t, "has source") {
 		view.Source = &ha.Source{Incarnation: v.Leadership.Primary, Epoch: v.Leadership.Epoch, Timeline: 3, End: 0x600}

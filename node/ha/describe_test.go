@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// describe is a decision for readers of a script: what changes, and what people are told.
+// describe formats a decision as script output.
 func describe(v ha.View, d ha.Decision) []string {
 	var lines []string
 	if d.Next != nil {
@@ -26,7 +26,7 @@ func describe(v ha.View, d ha.Decision) []string {
 		lines = append(lines, "replace "+letters(d.Replace...))
 	}
 	if len(d.Ask) > 0 {
-		lines = append(lines, "ask "+letters(d.Ask...))
+		lines = append(lines, "probe from "+letters(d.Ask...))
 	}
 	if d.Waiting != "" {
 		lines = append(lines, "waiting: "+d.Waiting)
@@ -35,15 +35,15 @@ func describe(v ha.View, d ha.Decision) []string {
 		lines = append(lines, fmt.Sprintf("refused, %s: %v", d.Answer.Code, d.Answer))
 	}
 	if d.Done {
-		lines = append(lines, "the request is taken up")
+		lines = append(lines, "request accepted")
 	}
 	if len(lines) == 0 {
-		return []string{"all is well"}
+		return []string{"no change"}
 	}
 	return lines
 }
 
-// changes are the fields of a leadership that differ.
+// changes formats the fields that differ between old and next.
 func changes(old, next model.Leadership) (lines []string) {
 	changed := func(field string, before, after any, text string) {
 		if !reflect.DeepEqual(before, after) {
@@ -52,11 +52,11 @@ func changes(old, next model.Leadership) (lines []string) {
 	}
 	changed("epoch", old.Epoch, next.Epoch, fmt.Sprint(next.Epoch))
 	changed("phase", old.Phase, next.Phase, string(next.Phase))
-	changed("leader", old.Primary, next.Primary, orNone(letters(next.Primary)))
+	changed("primary", old.Primary, next.Primary, orNone(letters(next.Primary)))
 	changed("rule", old.Rule, next.Rule, ruleText(&next.Rule))
 	changed("next rule", old.NextRule, next.NextRule, ruleText(next.NextRule))
 	changed("joint", old.Joint, next.Joint, ruleText(next.Joint))
-	changed("planned", old.Switchover, next.Switchover, switchoverText(next.Switchover))
+	changed("switchover", old.Switchover, next.Switchover, switchoverText(next.Switchover))
 	changed("catch up", old.CatchUp, next.CatchUp, catchUpText(next.CatchUp))
 	changed("serving", old.Serving, next.Serving, fmt.Sprint(next.Serving))
 	changed("steady epoch", old.SteadyEpoch, next.SteadyEpoch, fmt.Sprint(next.SteadyEpoch))
@@ -111,7 +111,7 @@ func catchUpText(c *model.CatchUp) string {
 	}
 	text := fmt.Sprintf("%s from %s", letters(c.Incarnation), letters(c.From))
 	if c.Abandoned {
-		text += " is over"
+		text += " abandoned"
 	}
 	return text
 }
@@ -123,14 +123,14 @@ func orNone(s string) string {
 	return s
 }
 
-// describeStep is a step for readers of a script.
+// describeStep formats a step as script output.
 func describeStep(s ha.Step) string {
 	parts := []string{string(s.Do)}
 	if s.Standby {
 		parts = append(parts, "as standby")
 	}
 	if s.Reads {
-		parts = append(parts, "for reads")
+		parts = append(parts, "read-only")
 	}
 	if s.Epoch != 0 {
 		parts = append(parts, fmt.Sprintf("epoch %d", s.Epoch))
@@ -139,7 +139,7 @@ func describeStep(s ha.Step) string {
 		parts = append(parts, fmt.Sprintf("timeline %d", s.Timeline))
 	}
 	if s.Ahead {
-		parts = append(parts, "ahead")
+		parts = append(parts, "before promotion")
 	}
 	if s.Rule != nil {
 		parts = append(parts, "rule "+ruleText(s.Rule))
@@ -151,7 +151,7 @@ func describeStep(s ha.Step) string {
 		parts = append(parts, "within "+s.Budget.String())
 	}
 	if s.Asks {
-		parts = append(parts, "after asking the store")
+		parts = append(parts, "after verifying the epoch")
 	}
 	if s.Slots != nil {
 		parts = append(parts, strings.Join(s.Slots, " "))

@@ -7,17 +7,17 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Fit is how a log relates to a leader's.
+// Divergence is how an instance's WAL relates to that of a source.
 type Fit int
 
-// The fits.
+// Results of CheckDivergence.
 const (
-	Fits     Fit = iota // a point of the leader's history: it may follow
-	Diverged            // it left that history: it must be rewound
-	Beyond              // it has what the leader lost, on the same timeline
+	Fits     Fit = iota // a prefix of the source's WAL: can stream
+	Diverged            // forked from the source's history: needs pg_rewind
+	Beyond              // different WAL under the same timeline ID: needs a new base backup
 )
 
-// historyBefore is the ancestry of a timeline in that of a later one.
+// historyBefore returns the entries of h that precede timeline t.
 func historyBefore(h model.TimelineHistory, t model.Timeline) model.TimelineHistory {
 	at := slices.IndexFunc(h, func(s model.TimelineSwitch) bool { return s.Timeline >= t })
 	if at < 0 {
@@ -26,36 +26,38 @@ func historyBefore(h model.TimelineHistory, t model.Timeline) model.TimelineHist
 	return h[:at]
 }
 
-// compareHistories holds an instance's log, replayed to its end and with no receiver, against a leader's.
+// compareHistories compares an instance's WAL with the source's by timeline history and LSN.
 func compareHistories(s Server, source Source) (Fit, string) {
 	own := model.Position{Timeline: s.Timeline, LSN: s.Replayed}
-	if s.Delayed && s.Position.Compare(own) > 0 { // received, and not replayed for a long time yet
+	if s.Delayed && s.Position.Compare(own) > 0 { // received WAL will be replayed eventually
 		own = s.Position
 	}
 	end, shared := source.History.EndOf(own.Timeline)
 	former := historyBefore(source.History, own.Timeline)
 	if (shared || own.Timeline == source.Timeline) && len(s.History) > 0 && len(former) > 0 && !slices.Equal(s.History, former) {
-		return Beyond, fmt.Sprintf("its timeline %d is not the leader's: somebody promoted by hand", own.Timeline)
+		return Beyond, fmt.Sprintf("local timeline %d differs from the primary's; an instance was promoted outside pgctl", own.Timeline)
 	}
 	if own.Timeline == source.Timeline {
 		if own.LSN <= source.End {
-			return Fits, fmt.Sprintf("%s is a point of the leader's log", own)
+			return Fits, fmt.Sprintf("%s is within the primary's WAL", own)
 		}
-		return Beyond, fmt.Sprintf("%s is beyond the leader's end %s on the same timeline", own, source.End)
+		return Beyond, fmt.Sprintf("%s is past the primary's end of WAL %s on the same timeline", own, source.End)
 	}
 	switch {
 	case !shared:
-		return Diverged, fmt.Sprintf("timeline %d is not in the leader's history", own.Timeline)
+		return Diverged, fmt.Sprintf("timeline %d is not in the primary's history", own.Timeline)
 	case own.LSN > end:
-		return Diverged, fmt.Sprintf("%s is beyond %s, where the leader left that timeline", own, end)
+		return Diverged, fmt.Sprintf("%s is past the primary's fork point %s", own, end)
 	}
-	return Fits, fmt.Sprintf("%s is a point of the leader's history", own)
+	return Fits, fmt.Sprintf("%s is in the primary's timeline history", own)
 }
 
-// Fitting holds an instance's log against a leader's, as Compare does, knowing also which timelines its life
-// was ever ordered to be on. Two histories under one number can leave their parent at the same point: somebody
-// promoted by hand, and the store, which did not hear of it, gave the number to another. Then timelines and
-// positions agree, and what the log holds does not.
+// CheckDivergence compares an instance's WAL with the source's and explains the result. The instance must
+// have no WAL receiver and must have replayed all local WAL.
+//
+// Comparing histories is not sufficient. A promotion outside pgctl can take a timeline ID that the store
+// later allocates to another instance at the same fork point. Histories and LSNs then match although the WAL
+// differs (P2), so the timeline is also checked against local.
 func Fitting(l *model.Leadership, local Local, s Server, source Source) (Fit, string) {
 	own := s.Timeline
 	if s.Delayed {
@@ -63,22 +65,25 @@ func Fitting(l *model.Leadership, local Local, s Server, source Source) (Fit, st
 	}
 	_, shared := source.History.EndOf(own)
 	if !local.Ordered(l, own) && (shared || own == source.Timeline) {
-		return Beyond, fmt.Sprintf("its timeline %d was given to another: somebody promoted it by hand", own)
+		return Beyond, fmt.Sprintf("promoted outside pgctl to timeline %d, which belongs to another instance", own)
 	}
 	return compareHistories(s, source)
 }
 
-// Disown takes over what Disowned has changed.
+// ApplyCorrection copies the fields that [InstanceView.CorrectedLocal] may change from own to l.
 func (l *Local) Disown(own Local) {
 	l.Mark, l.Ahead, l.Rewinding, l.Rewound = own.Mark, own.Ahead, own.Rewinding, own.Rewound
 }
 
-// Disowned is what a life keeps of its mark when it is to stop. Where somebody promoted it by hand, no number that is given
-// out later is its own. Where the number was given to another life already, its mark lies below that timeline: a log that
-// left the same parent at the same place could not be told from that one's. So it does where a number was given out in an
-// epoch that this life has not seen: a restored store gave it out again.
+// CorrectedLocal returns v.Local, adjusted so that it does not accept a timeline that the instance reached
+// outside pgctl's control. The agent persists the result before stopping PostgreSQL destroys the evidence.
 //
-// Whoever runs as a primary has been consistent: its rewind is over, and the source's log is of no use to it any more.
+// After an external promotion, PendingEpoch is cleared. If the timeline ID belongs to another incarnation,
+// MaxTimeline drops below it, because two timelines with the same ID and fork point are otherwise
+// indistinguishable. The same applies if a restored store reallocated the ID in an epoch that this
+// incarnation has not seen.
+//
+// A running primary has reached consistency, so its rewind state is cleared too.
 func (v InstanceView) Disowned() Local {
 	own := v.Local
 	if own.Rewound && v.Server.State == Running && v.Server.Primary {

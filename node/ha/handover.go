@@ -5,14 +5,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A switchover prepares everything while the old leader still serves: the next one closes, and others follow it already,
-// as many as commits can do without. Then the old leader stops, and the next one leads as soon as it has replayed all of
-// its log: nobody can have more, and nobody is left who could acknowledge anything, so nobody has to pledge.
+// A direct switchover needs no promises. While the old primary still serves, the target closes and the
+// standbys that commits can spare attach to it. The old primary then shuts down, and the target is promoted
+// once it has replayed the shutdown checkpoint: no instance can have more WAL, and no primary is left to
+// acknowledge commits.
 //
-// The names under which the others follow the next one say that they have its history. That is so only if it takes over
-// everything. If it does not come to that, the next epoch begins, in which nobody has such a name yet.
+// The standbys attach under the new epoch's member name, which asserts that they share the new primary's
+// history. That holds only if the switchover completes, so every fallback starts another epoch.
 
-// decideSwitchover takes a switchover one step further.
+// decideSwitchover advances a direct switchover by one step.
 func decideSwitchover(v View, from *Member) Decision {
 	l, next := v.Leadership, clone(v.Leadership)
 	p, to := next.Switchover, v.member(l.Switchover.To)
@@ -23,43 +24,43 @@ func decideSwitchover(v View, from *Member) Decision {
 	}
 	switch {
 	case planted.ChosenBeforeStop.On() && ready:
-		return promote(v, to, "the leader will stop")
+		return promote(v, to, "the primary will stop")
 	case from == nil || from.Age > from.detectionTimeout() || from.inContact() && from.Report.Failed != "":
 		next.Switchover = nil
-		return elect(model.SeverityError, "leader.failed", p.From, "the leader failed during the switchover; its standbys are asked to pledge")
+		return elect(model.SeverityError, "primary.failed", p.From, "primary failed during the switchover; starting an election")
 	case from.Report.StoppedAt != nil && from.Report.StoppedAt.Epoch == l.Epoch:
 		p.StoppedAt = from.Report.StoppedAt.At
 		switch {
 		case ready && replayedShutdown(&next, to):
-			return promote(v, to, from.Instance+" stopped, and "+to.Instance+" has all of its log")
+			return promote(v, to, from.Instance+" shut down and "+to.Instance+" has replayed all of its WAL")
 		case ready && v.PhaseAge < p.Timeout && (to.Report.Upstream != "" || to.Report.End.LSN > p.StoppedAt.LSN):
-			return Decision{Waiting: to.Instance + " has yet to replay the end of the log"}
+			return Decision{Waiting: to.Instance + " is replaying the old primary's remaining WAL"}
 		}
 		p.Released = true
-		return elect(model.SeverityWarning, "leader.stopped", p.From, "%s stopped at %s, which %s has not reached", from.Instance, p.StoppedAt, v.nameOf(p.To))
+		return elect(model.SeverityWarning, "primary.stopped", p.From, "%s shut down at %s, which %s has not reached; starting an election", from.Instance, p.StoppedAt, v.nameOf(p.To))
 	case !ready:
 		next.Switchover = nil
-		return elect(model.SeverityWarning, "switchover.failed", p.To, "%s cannot take over any more", v.nameOf(p.To))
+		return elect(model.SeverityWarning, "switchover.failed", p.To, "switchover target %s is no longer available", v.nameOf(p.To))
 	case v.PhaseAge >= p.Timeout:
 		p.Released = true
-		return elect(model.SeverityWarning, "leader.slow", p.From, "%s did not stop within %s; its standbys are asked to pledge", from.Instance, p.Timeout)
+		return elect(model.SeverityWarning, "primary.slow", p.From, "%s did not shut down within %s; starting an election", from.Instance, p.Timeout)
 	case !p.Prepared && (switchoverPrepared(&v, to) || v.PhaseAge >= PrepareTimeout):
 		p.Prepared = true
-		return commit(v, next, model.SeverityInfo, "switchover.prepared", p.To, "%s is ready to take over; %s stops", to.Instance, from.Instance)
+		return commit(v, next, model.SeverityInfo, "switchover.prepared", p.To, "%s is ready to take over; shutting down %s", to.Instance, from.Instance)
 	case !p.Prepared:
-		return Decision{Waiting: to.Instance + " gets ready to take over"}
+		return Decision{Waiting: to.Instance + " is preparing to take over"}
 	}
-	return Decision{Waiting: from.Instance + " stops for the switchover"}
+	return Decision{Waiting: from.Instance + " is shutting down for the switchover"}
 }
 
-// replayedShutdown says whether a standby has replayed all that the old leader of a switchover wrote, the record of its
-// shutdown too, which begins where it stopped.
+// replayedShutdown reports whether to has replayed the old primary's shutdown checkpoint, which begins at
+// Switchover.StoppedAt.
 func replayedShutdown(l *model.Leadership, to *Member) bool {
 	at, r := l.Switchover.StoppedAt, to.Report
 	return r.End.Timeline == at.Timeline && r.Replayed > at.LSN && !promotedExternally(l, l.Switchover.From, at.Timeline)
 }
 
-// switchoverPrepared says whether the next leader is closed, and followed by all who are to follow it before it leads.
+// switchoverPrepared reports whether the target is closed and all reachable early followers stream from it.
 func switchoverPrepared(v *View, to *Member) bool {
 	for i := range v.Members {
 		m := &v.Members[i]
@@ -70,11 +71,11 @@ func switchoverPrepared(v *View, to *Member) bool {
 	return to.Report.Epoch == v.Leadership.Epoch && !to.Report.Open
 }
 
-// directSwitchover says whether a switchover is under way in which nobody has to pledge.
+// directSwitchover reports whether a switchover is in progress and has not fallen back to an election.
 func directSwitchover(l *model.Leadership) bool { return l.Switchover != nil && !l.Switchover.Released }
 
-// followsEarly says whether a standby follows the next leader before that leads: one without which enough are left for the
-// commits of the old one.
+// followsEarly reports whether a standby attaches to the switchover target before the promotion. Enough
+// standbys stay with the old primary to satisfy its sync rule.
 func followsEarly(l *model.Leadership, incarnation model.Incarnation) bool {
 	spare := len(l.Rule.Standbys) - l.Rule.Acks
 	for _, s := range l.Rule.Standbys {
@@ -89,8 +90,9 @@ func followsEarly(l *model.Leadership, incarnation model.Incarnation) bool {
 	return false
 }
 
-// Ahead is the next leader of a switchover as a source, but for its address, if this standby is to follow it already;
-// otherwise nil. Both have followed the same leader on the same timeline until now.
+// EarlySource returns the switchover target as a Source if this standby should attach to it before its
+// promotion, and nil otherwise. The caller fills in the address. Histories need no comparison, because both
+// have been streaming the same timeline from the same primary.
 func (v *InstanceView) Ahead() *Source {
 	l, s := &v.Leadership, &v.Server
 	if l.Phase != model.Recruiting || !directSwitchover(l) || !followsEarly(l, v.Self.Incarnation) || s.State != Running || s.Primary ||
@@ -100,24 +102,25 @@ func (v *InstanceView) Ahead() *Source {
 	return &Source{Incarnation: l.Switchover.To, Epoch: l.Epoch, Timeline: max(s.Timeline, s.Position.Timeline)}
 }
 
-// TakesOver says whether this instance leads as soon as it has the end of the old leader's log.
+// AwaitsFinalWAL reports whether this instance is the target of a switchover and will be promoted as soon as
+// it has replayed the old primary's shutdown checkpoint.
 func (v *InstanceView) TakesOver() bool {
 	l := &v.Leadership
 	return l.Phase == model.Recruiting && directSwitchover(l) && l.Switchover.Prepared && l.Switchover.To == v.Self.Incarnation
 }
 
-// actSwitchover is the part of each in a switchover before its next leader is chosen.
+// actSwitchover returns this instance's steps in a direct switchover, up to the promotion.
 func actSwitchover(v InstanceView) []Step {
 	l, s, p := v.Leadership, v.Server, v.Leadership.Switchover
 	switch {
 	case p.From == v.Self.Incarnation && s.Primary && s.State != Down && p.Prepared:
-		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "a switchover was ordered"}}
+		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "switchover requested"}}
 	case p.From != v.Self.Incarnation && s.Primary && s.State == Running:
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "somebody promoted it by hand"}}
+		return []Step{{Do: Stop, Budget: StopFailover, Why: "instance was promoted outside pgctl"}}
 	case p.To == v.Self.Incarnation && s.State == Running && s.Open:
-		return []Step{{Do: Close, Epoch: l.Epoch, Why: "it is about to lead"}}
-	case v.Ahead() != nil && v.Source != nil && v.Source.Epoch == l.Epoch && v.Source.Incarnation == p.To: // all others compare first
-		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Ahead: true, Why: "it is about to lead, and has the same history"}}
+		return []Step{{Do: Close, Epoch: l.Epoch, Why: "instance is the switchover target"}}
+	case v.Ahead() != nil && v.Source != nil && v.Source.Epoch == l.Epoch && v.Source.Incarnation == p.To:
+		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Ahead: true, Why: "switchover target has the same history"}}
 	}
 	return nil
 }

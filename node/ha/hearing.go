@@ -6,36 +6,44 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// LateTick is by how much a tick of the observer may be late and still count: beyond it the silence
-// may have been the observer's own.
+// MaxTickDelay is how late a tick may be before a [HeartbeatTracker] assumes that its own process was paused.
 const LateTick = 150 * time.Millisecond
 
-// Hearing is what a server remembers of heartbeats. Its clock counts punctual ticks only, so that the
-// observer's own pauses are nobody's silence. NewHearing makes one.
+// HeartbeatTracker records the heartbeats that a Raft server receives. It measures their age in observer
+// time, which leaves out pauses of the local process so that they are not mistaken for failures of other
+// hosts. It is not safe for concurrent use.
 type Hearing struct {
-	Every time.Duration // between two ticks
+	// TickInterval is the expected time between calls to Tick.
+	Every time.Duration
 
-	now      time.Duration // punctual time
-	lastTick time.Duration // the host's clock at the last tick; 0 before the first
-	resetAt  time.Duration // punctual time at which all silences began anew
+	now      time.Duration // observer time
+	lastTick time.Duration // host clock at the last tick; zero before the first
+	resetAt  time.Duration // observer time of the last reset
 	hosts    map[string]*Heard
 }
 
-// Heard is the last word of one host. Times are punctual ones.
+// HostHeartbeat is the heartbeat state of one host. All times are in observer time.
 type Heard struct {
-	At      time.Duration
-	Number  uint64 // of its last beat
+	// At is when the last heartbeat arrived.
+	At time.Duration
+	// Sequence is the number of that heartbeat. It restarts at 1 with the daemon.
+	Number uint64
+	// Reports holds the latest report of each instance, by name.
 	Reports map[string]Report
-	Silent  time.Duration            // the longest silence that ended and after which nothing was reported yet
-	Ended   time.Duration            // the longest that nobody has asked for yet
-	Each    map[string]time.Duration // by instance: a host that speaks may be silent about one
+	// PendingGap is the longest heartbeat gap that has ended since reports last arrived. It moves to Gap with
+	// the next reports, which are needed to interpret it.
+	Silent time.Duration
+	// Gap is the longest gap that TakeGaps has not returned yet.
+	Ended time.Duration
+	// ReportedAt is when each report was last known to be current. A heartbeat may omit an instance.
+	Each map[string]time.Duration
 }
 
-// NewHearing has heard nobody.
+// NewHeartbeatTracker returns an empty tracker.
 func NewHearing() Hearing { return Hearing{Every: Tick, hosts: map[string]*Heard{}} }
 
-// Tick advances the punctual clock; clock is the host's. A late tick restarts every silence, and says so. What is
-// heard is a tick, too.
+// Tick advances observer time, given the host's monotonic clock. Call it periodically and before Record. It
+// reports whether the tick was the first or late, in which case all heartbeat ages are reset to zero.
 func (h *Hearing) Tick(clock time.Duration) (late bool) {
 	elapsed := clock - h.lastTick
 	if elapsed <= 0 {
@@ -50,9 +58,9 @@ func (h *Hearing) Tick(clock time.Duration) (late bool) {
 	return late
 }
 
-// Decide is called when this server begins to decide. It has listened all the time, as the one before it did, so what
-// it heard counts, and a leader that was lost together with that one is replaced as soon. But nobody has asked the
-// members yet: no silence is longer than one after which they are, so that they have as long to answer as ever.
+// BecomeLeader must be called when this server becomes the Raft leader. Heartbeats received as a follower
+// still count, so a primary that failed together with the previous Raft leader is replaced promptly. Their
+// ages are capped at the probe threshold, so that standbys get the usual time to probe the primary.
 func (h *Hearing) Decide() {
 	longest := AskAfter - (Heartbeat - Tick)
 	if planted.SilenceUnasked.On() {
@@ -61,7 +69,7 @@ func (h *Hearing) Decide() {
 	h.reset(longest)
 }
 
-// reset lets no silence be longer than this by now.
+// reset caps all heartbeat ages at longest and discards recorded gaps.
 func (h *Hearing) reset(longest time.Duration) {
 	h.resetAt = h.now
 	since := h.now - longest
@@ -73,9 +81,9 @@ func (h *Hearing) reset(longest time.Duration) {
 	}
 }
 
-// Hear notes a beat. Without reports (nil) it says that all is as in the beat before it, if that was heard. News are
-// the instances about which it brings something that a controller should look at now, strange that the host was never
-// heard before.
+// Record registers a heartbeat. If reports is nil, it is a keepalive, which refreshes the reports of the
+// immediately preceding heartbeat provided that one arrived. Record returns the instances that need the
+// controller's attention now, and whether this is the host's first heartbeat.
 func (h *Hearing) Hear(host string, sequence uint64, reports []Report) (changed []string, newHost bool) {
 	from := h.hosts[host]
 	if newHost = from == nil; newHost {
@@ -83,7 +91,7 @@ func (h *Hearing) Hear(host string, sequence uint64, reports []Report) (changed 
 		h.hosts[host] = from
 	}
 	gap := h.now - from.At
-	if !newHost && sequence > from.Number && gap > Fresh { // a daemon that was started anew counts from one
+	if !newHost && sequence > from.Number && gap > Fresh { // a daemon restart is not a gap
 		from.Silent = max(from.Silent, gap)
 	}
 	if reports != nil {
@@ -91,7 +99,7 @@ func (h *Hearing) Hear(host string, sequence uint64, reports []Report) (changed 
 	}
 	if reports == nil && sequence == from.Number+1 && gap <= Fresh {
 		for instance, at := range from.Each {
-			if from.At-at < Tick { // it was spoken of; a beat may have several parts
+			if from.At-at < Tick { // it was in one of the previous heartbeat's datagrams
 				from.Each[instance] = h.now
 			}
 		}
@@ -107,8 +115,8 @@ func (h *Hearing) Hear(host string, sequence uint64, reports []Report) (changed 
 	return changed, newHost
 }
 
-// Report is the last word about an instance, and for how long its host has been silent about it. What
-// was never heard has been silent since the observer's clocks began, or since then.
+// Report returns the latest report of an instance and its age. If there is none, the age counts from since or
+// from the last reset, whichever is later.
 func (h *Hearing) Report(host, instance string, since time.Duration) (Report, time.Duration) {
 	if from := h.hosts[host]; from != nil {
 		if at, known := from.Each[instance]; known {
@@ -118,14 +126,14 @@ func (h *Hearing) Report(host, instance string, since time.Duration) (Report, ti
 	return Report{}, h.now - max(since, h.resetAt)
 }
 
-// Hosts are the hosts that were heard of.
+// Hosts returns the state of every known host, by name. The map is not a copy.
 func (h *Hearing) Hosts() map[string]*Heard { return h.hosts }
 
-// Began is when all silences last began anew.
+// ResetAt returns the observer time at which heartbeat ages were last reset.
 func (h *Hearing) Began() time.Duration { return h.resetAt }
 
-// Punctual is the time that the observer's clock shows.
+// Now returns the current observer time.
 func (h *Hearing) Punctual() time.Duration { return h.now }
 
-// Clock is the host's clock at the last tick.
+// LastTick returns the host's clock at the last tick.
 func (h *Hearing) Clock() time.Duration { return h.lastTick }

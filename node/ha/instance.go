@@ -6,144 +6,207 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// InstanceView is everything on which Act decides about one instance of the own host.
+// InstanceView is the input of [Act]: everything that an agent knows about its instance.
 type InstanceView struct {
-	Self       model.Instance   `json:"self"`
+	Self model.Instance `json:"self"`
+	// Leadership comes from the host's copy of the store and may be stale.
 	Leadership model.Leadership `json:"leadership"`
-	Members    []model.Instance `json:"members"` // of the cluster, this one included
-	Local      Local            `json:"local"`
-	Server     Server           `json:"server"`
-	Source     *Source          `json:"source,omitempty"` // of the leader of this epoch; nil: not heard yet
-	StoreAge   time.Duration    `json:"storeAge"`         // since a server of the store was heard
-	Unacked    time.Duration    `json:"unacked"`          // for how long too few members have streamed for a leader's commits
-	Lease      time.Duration    `json:"lease"`            // that is left of the lease; only counts for a leader of a lease cluster
-	Held       bool             `json:"held,omitempty"`   // a lease was held since the cluster went by leases, and may be over
+	// Members are all instances of the cluster, including Self.
+	Members []model.Instance `json:"members"`
+	Local   Local            `json:"local"`
+	Server  Server           `json:"server"`
+	// Source describes the instance's upstream in this epoch, or is nil if it is not known yet.
+	Source *Source `json:"source,omitempty"`
+	// StoreAge is the time since the host last knew its copy of the store to be current.
+	StoreAge time.Duration `json:"storeAge"`
+	// UnackedFor is the time since enough standbys to complete a commit last replied to this primary.
+	Unacked time.Duration `json:"unacked"`
+	// LeaseRemaining is the time until the lease expires. It matters only for a primary that uses a lease.
+	Lease time.Duration `json:"lease"`
+	// LeaseAcquired is true if the instance has held a lease, possibly expired by now, since the cluster
+	// began to use leases.
+	Held bool `json:"held,omitempty"`
 }
 
-// Local is what an agent keeps of one life on disk, beside the data directory. It is written, with
-// fsync, before whatever it announces is done.
+// Local is the durable state of one incarnation, stored beside its data directory. The agent fsyncs each
+// change before acting on it. The JSON encoding is an on-disk format and must not change.
 type Local struct {
-	Format      int               `json:"format"` // 1
+	// Format is the version of the file format, currently 1.
+	Format      int               `json:"format"`
 	Cluster     string            `json:"cluster"`
 	Instance    string            `json:"instance"`
 	Incarnation model.Incarnation `json:"life"`
 	SystemID    string            `json:"systemID,omitempty"`
-	Promise     model.Epoch       `json:"pledge,omitempty"`    // nothing is acknowledged to leaders of older epochs
-	Mark        model.Timeline    `json:"mark,omitempty"`      // the highest timeline that it was ordered to be on
-	Ahead       model.Epoch       `json:"ahead,omitempty"`     // the number given out in it may come, too: whom it follows was yet to be promoted
-	Rule        *RuleMark         `json:"rule,omitempty"`      // the names last written, of a leader
-	Rewinding   model.Epoch       `json:"rewinding,omitempty"` // of the source of a rewind that has not finished
-	Rewound     bool              `json:"rewound,omitempty"`   // the rewind is done; to be consistent it still needs the source's log
-	Restarted   uint64            `json:"restarted,omitempty"` // the last ordered restart that was carried out
-	Listed      model.Incarnation `json:"listed,omitempty"`    // the leader that said it would ask this life before it goes on by itself
+	// Promise is the highest epoch promised. The instance acknowledges no WAL to primaries of earlier epochs.
+	// It never decreases.
+	Promise model.Epoch `json:"pledge,omitempty"`
+	// MaxTimeline is the highest timeline to which pgctl has directed the instance, or zero if unknown. WAL
+	// on a higher timeline comes from a promotion outside pgctl.
+	Mark model.Timeline `json:"mark,omitempty"`
+	// PendingEpoch is set when the standby attached to an upstream that was not yet promoted. The timeline
+	// allocated in that epoch is also accepted.
+	Ahead model.Epoch `json:"ahead,omitempty"`
+	// Rule identifies the sync rule last written to synchronous_standby_names, or is nil if there was none.
+	Rule *RuleMark `json:"rule,omitempty"`
+	// RewindEpoch is the epoch in which an unfinished rewind began, or zero. It is set before pg_rewind runs,
+	// because an interrupted pg_rewind leaves the data directory corrupt.
+	Rewinding model.Epoch `json:"rewinding,omitempty"`
+	// Rewound is true if pg_rewind has completed but the instance still needs WAL from the source to become
+	// consistent. It implies RewindEpoch != 0.
+	Rewound bool `json:"rewound,omitempty"`
+	// Restarted is the last model.Instance.Restart that was carried out.
+	Restarted uint64 `json:"restarted,omitempty"`
+	// FailsafePrimary is the primary that has announced that its failsafe checks include this incarnation.
+	Listed model.Incarnation `json:"listed,omitempty"`
 }
 
-// Ordered says whether a life was ever told to be on a timeline, as far as that is known.
+// AcceptsTimeline reports whether the incarnation can have reached timeline t under pgctl's direction.
 func (l Local) Ordered(of *model.Leadership, t model.Timeline) bool {
 	record, allocated := of.Record(t)
 	return l.Mark == 0 || t <= l.Mark || allocated && record.Epoch == l.Ahead
 }
 
-// halfRewound says whether its files are of no use as they are. Once they are rewound it streams, and may acknowledge commits
-// before it takes a session (P12).
+// halfRewound reports whether pg_rewind has started but not completed, which makes the data directory
+// unusable. After completion the instance streams, and may acknowledge commits before it accepts connections
+// (P12).
 func (l Local) halfRewound() bool { return l.Rewinding != 0 && !l.Rewound }
 
-// Follows notes whom a life is to follow, before it does.
+// RecordFollow updates l for a Follow or CatchUp step. The result must be durable before streaming begins.
 func (l *Local) Follows(s Step) {
 	l.Promise, l.Rewinding, l.Rewound, l.Ahead = max(l.Promise, s.Epoch), 0, false, 0
 	if s.Ahead {
 		l.Ahead = s.Epoch
 	}
 	if s.Ahead || s.Do == CatchUp {
-		l.Mark = s.Timeline // whatever follows on another one is of somebody who promoted the upstream by hand
+		l.Mark = s.Timeline // the upstream is still a standby and could be promoted outside pgctl
 	} else {
 		l.Mark = max(l.Mark, s.Timeline)
 	}
 }
 
-// RuleMark says which names a leader wrote last; it never writes older ones.
+// RuleVersion identifies a sync rule. A primary never writes an older rule than the last one it wrote.
 type RuleMark struct {
 	Epoch   model.Epoch `json:"epoch"`
 	Version uint64      `json:"version"`
 }
 
-// Older says whether m is of an earlier epoch, or of an earlier version within one.
+// Older reports whether m precedes other, comparing by epoch and then by version.
 func (m RuleMark) Older(other RuleMark) bool {
 	return m.Epoch < other.Epoch || m.Epoch == other.Epoch && m.Version < other.Version
 }
 
-// Server is what was observed of the instance's PostgreSQL server and data directory.
+// PostgresStatus is the observed state of an instance's PostgreSQL processes and data directory.
 type Server struct {
-	Directory Directory             `json:"directory"`
-	Trouble   string                `json:"trouble,omitempty"` // why the directory cannot be used: foreign, another life's, behind
-	Busy      string                `json:"busy,omitempty"`    // slow work under way
-	State     State                 `json:"state"`
-	Crashed   bool                  `json:"crashed,omitempty"` // it went without being told to
-	DownFor   time.Duration         `json:"downFor,omitempty"`
-	Handed    model.Epoch           `json:"handed,omitempty"` // it stopped in order for this epoch's leader
-	Signal    bool                  `json:"signal,omitempty"` // standby.signal is there
-	Primary   bool                  `json:"primary,omitempty"`
-	Open      bool                  `json:"open,omitempty"`
-	Timeline  model.Timeline        `json:"timeline,omitempty"` // of its log; of the control file while it is down
-	History   model.TimelineHistory `json:"history,omitempty"`
-	Position  model.Position        `json:"position"` // the honest end of its log; unknown until it can be said
-	Replayed  model.LSN             `json:"replayed"`
-	AtEnd     bool                  `json:"atEnd,omitempty"`     // of a standby: everything local is replayed
-	Starved   time.Duration         `json:"starved,omitempty"`   // for how long it has waited for log: a standby that takes no sessions before it has more (P12)
-	Unasked   bool                  `json:"unasked,omitempty"`   // the same, and where its log ends was read from its files
-	Receiver  string                `json:"receiver,omitempty"`  // the name of a running WAL receiver
-	Upstream  string                `json:"upstream,omitempty"`  // the configured name
-	Address   string                `json:"address,omitempty"`   // the configured upstream
-	Delayed   bool                  `json:"delayed,omitempty"`   // it replays later, as declared
-	Stray     bool                  `json:"stray,omitempty"`     // somebody else started it, perhaps with another configuration
-	Waiting   time.Duration         `json:"waiting,omitempty"`   // age of the oldest commit that waits
-	Confirmed *Confirmation         `json:"confirmed,omitempty"` // by this postmaster
-	Slots     []string              `json:"slots,omitempty"`
-	Promoted  *Promotion            `json:"promoted,omitempty"` // the last one that was carried out and noted
-	Unbroken  bool                  `json:"unbroken,omitempty"` // the server has run since then
-	Guard     *GuardState           `json:"guard,omitempty"`    // nil: none is wanted
-	DiskFull  bool                  `json:"diskFull,omitempty"` // of its data
+	Directory Directory `json:"directory"`
+	// DirectoryError, if not empty, is why the data directory must not be used, for example because it
+	// belongs to another incarnation or was replaced by an older copy.
+	Trouble string `json:"trouble,omitempty"`
+	// Busy, if not empty, names the step in progress. Act returns no steps meanwhile.
+	Busy  string `json:"busy,omitempty"`
+	State State  `json:"state"`
+	// Crashed is true if PostgreSQL exited without the agent stopping it.
+	Crashed bool `json:"crashed,omitempty"`
+	// DownFor is how long PostgreSQL has been down.
+	DownFor time.Duration `json:"downFor,omitempty"`
+	// SwitchoverEpoch is the epoch of the switchover for which PostgreSQL shut down cleanly, or zero.
+	Handed model.Epoch `json:"handed,omitempty"`
+	// StandbySignal is true if standby.signal exists.
+	Signal bool `json:"signal,omitempty"`
+	// Primary is true if PostgreSQL is out of recovery.
+	Primary bool `json:"primary,omitempty"`
+	// Open is true if clients are admitted.
+	Open bool `json:"open,omitempty"`
+	// Timeline is the current timeline. While PostgreSQL is down it comes from pg_control, which shows a
+	// promotion only after the next checkpoint.
+	Timeline model.Timeline `json:"timeline,omitempty"`
+	// History is the content of Timeline's history file.
+	History model.TimelineHistory `json:"history,omitempty"`
+	// Position is the end of the local WAL. Elections rely on it, so it is left unknown rather than
+	// understated, as it would be just after a restart (P6).
+	Position model.Position `json:"position"`
+	// Replayed is the replay LSN of a standby.
+	Replayed model.LSN `json:"replayed"`
+	// ReplayDone is true if a standby has replayed all local WAL.
+	AtEnd bool `json:"atEnd,omitempty"`
+	// WALWait is how long a standby has waited for WAL without which it cannot accept connections (P12).
+	Starved time.Duration `json:"starved,omitempty"`
+	// NeedsWAL is true for such a standby after ScanWAL has determined its Position.
+	Unasked bool `json:"unasked,omitempty"`
+	// Receiver is the application_name of the running WAL receiver, or empty. A receiver can outlive the
+	// configuration that started it (P10).
+	Receiver string `json:"receiver,omitempty"`
+	// Upstream is the application_name in primary_conninfo, empty if there is none, or UnknownUpstream.
+	Upstream string `json:"upstream,omitempty"`
+	// UpstreamAddress is the host in primary_conninfo.
+	Address string `json:"address,omitempty"`
+	// Delayed is true if the spec sets a replay delay.
+	Delayed bool `json:"delayed,omitempty"`
+	// StartedExternally is true if pgctl did not start this postmaster, so its configuration is not trusted.
+	Stray bool `json:"stray,omitempty"`
+	// CommitWait is the age of the oldest commit that is waiting for synchronous standbys.
+	Waiting time.Duration `json:"waiting,omitempty"`
+	// Confirmed is the sync rule verified for the running postmaster. A restart invalidates it.
+	Confirmed *Confirmation `json:"confirmed,omitempty"`
+	// Slots are the names of the members' replication slots on this instance, sorted.
+	Slots []string `json:"slots,omitempty"`
+	// Promoted is the last promotion that was completed and recorded on disk.
+	Promoted *Promotion `json:"promoted,omitempty"`
+	// UpSincePromotion is true if PostgreSQL has not restarted since that promotion.
+	Unbroken bool `json:"unbroken,omitempty"`
+	// Guard is nil if the guard is disabled on this host.
+	Guard *GuardState `json:"guard,omitempty"`
+	// DiskFull is true if the file system of the data directory is full.
+	DiskFull bool `json:"diskFull,omitempty"`
 
-	Overridden time.Duration `json:"overridden,omitempty"` // for how long a primary's commits have waited for other names than ours
+	// SyncOverriddenFor is how long a primary's synchronous_standby_names has differed from the value that
+	// pgctl wrote, for example after ALTER SYSTEM.
+	Overridden time.Duration `json:"overridden,omitempty"`
 }
 
-// Unsure stands for the upstream of a server that was started by a former daemon, and takes no sessions.
+// UnknownUpstream is the PostgresStatus.Upstream of a standby that was started by a previous daemon and
+// cannot be queried because it accepts no connections.
 const Unsure = "unknown before a restart"
 
-// HeldUp says whether the queries that a standby's replay waits for are to be ended: in an election, and when nothing
-// streams to it. Its startup process looks for an upstream only between two records, and until then nothing that
-// it has is acknowledged.
+// ShouldUnblockReplay reports whether queries that block WAL replay should be terminated. That is the case
+// during an election, and when the standby is not streaming: the startup process connects to an upstream only
+// between records, so a blocked standby cannot acknowledge anything.
 func (s *Server) HeldUp(electing bool) bool {
 	return !s.AtEnd && (electing || s.Receiver == "")
 }
 
-// Directory is the state of a life's data directory.
+// Directory is the state of an incarnation's data directory.
 type Directory string
 
-// The states of a data directory.
+// Data directory states.
 const (
 	NoDirectory    Directory = "none"
 	ReadyDirectory Directory = "ready"
 )
 
-// Source is what a leader's agent says of its data, for those who are to follow it; or a recruit's, for one that is to
-// catch up from it.
+// Source describes the WAL of an upstream, as reported by its agent. The upstream is the primary, or during
+// an election the recruit from which another one catches up.
 type Source struct {
 	Incarnation model.Incarnation     `json:"life"`
 	Epoch       model.Epoch           `json:"epoch"`
 	SystemID    string                `json:"systemID"`
 	Timeline    model.Timeline        `json:"timeline"`
 	History     model.TimelineHistory `json:"history,omitempty"`
-	End         model.LSN             `json:"end"`
-	Oldest      model.LSN             `json:"oldest,omitempty"` // it has its log from here on
-	Checkpoint  model.Timeline        `json:"checkpoint"`       // timeline of its last checkpoint: a rewind waits for it
-	Address     string                `json:"address"`
-	Via         string                `json:"via,omitempty"` // who is streamed from, or copied, instead: another standby of the leader
-	Port        int                   `json:"port"`
-	Streaming   []model.Incarnation   `json:"streaming,omitempty"` // who streams from it under this epoch's name
+	// End is the end of the source's WAL on Timeline.
+	End model.LSN `json:"end"`
+	// OldestWAL is the start of the WAL that the source retains, or zero if unknown.
+	Oldest model.LSN `json:"oldest,omitempty"`
+	// CheckpointTimeline is the timeline of the last checkpoint. pg_rewind reads it from pg_control, so a
+	// rewind must wait until it equals Timeline.
+	Checkpoint model.Timeline `json:"checkpoint"`
+	Address    string         `json:"address"`
+	// Via, if not empty, is the address of a standby to stream or clone from instead of Address.
+	Via  string `json:"via,omitempty"`
+	Port int    `json:"port"`
+	// Streaming lists the members that stream from the source in Epoch.
+	Streaming []model.Incarnation `json:"streaming,omitempty"`
 }
 
-// From is the address to stream from.
+// StreamAddress returns the address to stream from.
 func (s Source) From() string {
 	if s.Via != "" {
 		return s.Via
@@ -151,46 +214,58 @@ func (s Source) From() string {
 	return s.Address
 }
 
-// Action is what a Step does.
+// Action is the kind of a [Step].
 type Action string
 
-// The actions. Each is safe to repeat after a crash in its middle.
+// Actions. Each is safe to repeat after a crash at any point.
 const (
-	Initialize Action = "initialize" // make the first data directory of a cluster
-	CopyData   Action = "copy"       // make the data directory from the leader's
-	Start      Action = "start"      // closed and without upstream; Standby says as what
-	Stop       Action = "stop"       // within Budget
-	Detach     Action = "detach"     // no upstream any more, on disk and running
-	ReadLog    Action = "readlog"    // find in its files where the log of a starved standby ends
-	PromiseTo  Action = "pledge"     // note durably that no older epoch is acknowledged
-	Follow     Action = "follow"     // stream from Source under the epoch's name
-	CatchUp    Action = "catchup"    // stream from Source, another recruit, under a name that is in no rule
-	Rewind     Action = "rewind"     // make the log a point of Source's history
-	Promote    Action = "promote"    // closed, to Timeline
-	MakeSlots  Action = "slots"      // for every other member
-	Confirm    Action = "confirm"    // steps 2 to 4 of a rule change
-	Open       Action = "open"       // let clients in
-	Close      Action = "close"      // keep clients out
-	Restart    Action = "restart"    // of a standby, or of a single instance, in place; noted first
-	Reload     Action = "reload"     // its files are read again
-	Checkpoint Action = "checkpoint" // before a switchover, so that its stop is short
-	Arm        Action = "arm"        // let the guard stop it at the end of its lease
-	Disarm     Action = "disarm"     // take that deadline back
+	Initialize Action = "initialize" // run initdb for a new cluster
+	CopyData   Action = "clone"      // take a base backup of the Source
+	Start      Action = "start"      // start PostgreSQL, by default closed and without an upstream
+	Stop       Action = "stop"       // stop PostgreSQL within Step.Timeout
+	Detach     Action = "detach"     // durably remove the upstream and stop the WAL receiver
+	ReadLog    Action = "scanwal"    // find the end of WAL in the files of a standby that cannot be queried
+	PromiseTo  Action = "promise"    // durably raise Local.Promise to Step.Epoch
+	Follow     Action = "follow"     // stream from the Source under the member name of Step.Epoch
+	CatchUp    Action = "catchup"    // stream from another recruit under a name that is in no sync rule
+	Rewind     Action = "rewind"     // run pg_rewind against the Source
+	Promote    Action = "promote"    // promote to Step.Timeline, closed to clients
+	MakeSlots  Action = "slots"      // create and drop member slots to match Step.Slots
+	Confirm    Action = "confirm"    // apply Step.Rule and verify it (see Confirmation)
+	Open       Action = "open"       // admit clients
+	Close      Action = "close"      // stop admitting clients
+	Restart    Action = "restart"    // record a requested restart, then restart in place
+	Reload     Action = "reload"     // reload the configuration files
+	Checkpoint Action = "checkpoint" // run CHECKPOINT to shorten the shutdown in a switchover
+	Arm        Action = "arm"        // have the guard kill the instance when its lease expires
+	Disarm     Action = "disarm"     // clear the guard's deadline
 )
 
-// Step is one thing for the agent to do.
+// Step is one operation for the agent to perform on its instance.
 type Step struct {
-	Do       Action          `json:"do"`
-	Standby  bool            `json:"standby,omitempty"`
-	Upstream bool            `json:"upstream,omitempty"` // of Start: it streams from Source at once
-	Budget   time.Duration   `json:"budget,omitempty"`
-	Epoch    model.Epoch     `json:"epoch,omitempty"`
-	Timeline model.Timeline  `json:"timeline,omitempty"`
-	Ahead    bool            `json:"ahead,omitempty"` // of Follow: whom it is to follow is on Timeline, and has yet to be promoted
-	Rule     *model.SyncRule `json:"rule,omitempty"`  // of Open: it comes into force together with that
-	Joint    *model.SyncRule `json:"joint,omitempty"`
-	Reads    bool            `json:"reads,omitempty"` // of Start: everybody may read, nobody writes
-	Asks     bool            `json:"asks,omitempty"`  // only after a linearizable read says that the epoch is still the store's
-	Slots    []string        `json:"slots,omitempty"`
-	Why      string          `json:"why"`
+	Do Action `json:"do"`
+	// Standby makes Start bring PostgreSQL up as a standby.
+	Standby bool `json:"standby,omitempty"`
+	// Upstream makes Start stream from the Source immediately.
+	Upstream bool `json:"upstream,omitempty"`
+	// Timeout bounds the shutdown in Stop and Restart, including the escalation to SIGKILL.
+	Budget time.Duration `json:"budget,omitempty"`
+	// Epoch is the epoch for which the step is taken. Stop has it only in a switchover.
+	Epoch model.Epoch `json:"epoch,omitempty"`
+	// Timeline is the new timeline for Promote, and the source's for Follow, CatchUp and Rewind.
+	Timeline model.Timeline `json:"timeline,omitempty"`
+	// BeforePromotion tells Follow that the source is still a standby on Timeline (see Local.PendingEpoch).
+	Ahead bool `json:"ahead,omitempty"`
+	// Rule is the sync rule for Confirm. If it is set for Open, one reload applies it and admits clients.
+	Rule *model.SyncRule `json:"rule,omitempty"`
+	// Joint lists, for Confirm, all standbys whose WAL senders must be verified.
+	Joint *model.SyncRule `json:"joint,omitempty"`
+	// ReadOnly makes Start admit clients to the standby.
+	Reads bool `json:"reads,omitempty"`
+	// VerifyEpoch makes Open first check, by a linearizable read, that Epoch is still current.
+	Asks bool `json:"asks,omitempty"`
+	// Slots is the sorted list of desired slots for ReconcileSlots.
+	Slots []string `json:"slots,omitempty"`
+	// Reason explains the step in logs and status output.
+	Why string `json:"why"`
 }

@@ -6,13 +6,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// DetectMemory is how long what was learned about a host's silences stands before it is halved.
+// DetectionHalfLife is the interval at which a raised detection timeout is halved.
 const DetectMemory = 24 * time.Hour
 
-// Learn is what silence means failure of a host after one that ended by itself; m is an instance there. One that
-// leads was left alone, since nobody noticed or nobody else could have led: more patience would spare it, unless
-// its members vouched for it, which they will do again. One that led is a false failover if its members answered
-// it until they were taken from it. Whoever was cut off from them, or stood still, was replaced rightly.
+// AdaptDetectionTimeout returns the detection timeout for m's host after it has recovered from a heartbeat
+// gap of length silence, and whether the gap caused an unnecessary failover.
+//
+// The timeout grows to 1.5 times the gap, up to MaxDetectionTimeout, in two cases. Either m is still the
+// primary although no probe saw it working, so the next such gap could depose it. Or m was replaced although
+// its standbys kept replying to it. A primary that was paused or partitioned from its standbys was replaced
+// correctly and changes nothing.
 func Learn(v *View, m *Member, silence time.Duration) (_ time.Duration, falseFailover bool) {
 	l, r, timeout := &v.Leadership, &m.Report, max(m.Detect, DetectLeast)
 	isPrimary, moved := l.Phase == model.Steady && l.Primary == m.Incarnation, l.Primary != "" && l.Primary != m.Incarnation
@@ -23,10 +26,10 @@ func Learn(v *View, m *Member, silence time.Duration) (_ time.Duration, falseFai
 	return timeout, false
 }
 
-// Forget is what is left of that a day later.
+// DecayDetectionTimeout returns what remains of timeout after one DetectionHalfLife.
 func Forget(timeout time.Duration) time.Duration { return max(timeout/2, DetectLeast) }
 
-// Silences are those that ended by themselves since the last call, the longest of each host, in punctual time.
+// TakeGaps returns, by host, the longest heartbeat gap that has ended since the previous call.
 func (h *Hearing) Silences() map[string]time.Duration {
 	var ended map[string]time.Duration
 	for name, host := range h.hosts {

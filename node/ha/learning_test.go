@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestHeartbeatGaps: what a host's stun teaches, and what its restart, its pause or an election do not.
+// A pause of the sending host is a gap. A daemon restart or a pause of the observer is not.
 func TestHeartbeatGaps(t *testing.T) {
 	h := ha.NewHearing()
 	clock := time.Hour
@@ -25,12 +25,12 @@ func TestHeartbeatGaps(t *testing.T) {
 	pass(300 * time.Millisecond)
 	h.Hear("one", 11, []ha.Report{})
 	if got := h.Silences(); len(got) != 0 {
-		t.Errorf("a beat in time: %v", got)
+		t.Errorf("timely heartbeat: %v", got)
 	}
 	pass(2 * time.Second)
 	h.Hear("one", 12, []ha.Report{})
 	if got := h.Silences()["one"]; got != 2*time.Second {
-		t.Errorf("a stun: %s", got)
+		t.Errorf("paused host: %s", got)
 	}
 	pass(3 * time.Second)
 	h.Hear("one", 1, []ha.Report{})
@@ -38,7 +38,7 @@ func TestHeartbeatGaps(t *testing.T) {
 		t.Errorf("a restarted daemon: %v", got)
 	}
 	pass(500 * time.Millisecond)
-	clock += 5 * time.Second // the observer itself stood still
+	clock += 5 * time.Second // the observer is paused
 	h.Tick(clock)
 	h.Hear("one", 2, []ha.Report{})
 	if got := h.Silences(); len(got) != 0 {
@@ -46,8 +46,7 @@ func TestHeartbeatGaps(t *testing.T) {
 	}
 }
 
-// TestKeepaliveRefreshesReports: a bare beat says that all is as in the one before it; when that was lost, only
-// the host is known to live.
+// A keepalive refreshes only the reports of the preceding heartbeat, and only if that was received.
 func TestKeepaliveRefreshesReports(t *testing.T) {
 	h := ha.NewHearing()
 	h.Tick(time.Hour)
@@ -59,22 +58,22 @@ func TestKeepaliveRefreshesReports(t *testing.T) {
 	h.Tick(time.Hour + ha.Tick)
 	h.Hear("one", 11, nil)
 	if age() != 0 {
-		t.Errorf("a reminder: heard %s ago", age())
+		t.Errorf("after a keepalive: age = %s", age())
 	}
 	h.Tick(time.Hour + 2*ha.Tick)
 	h.Hear("one", 13, nil)
 	if age() != ha.Tick {
-		t.Errorf("of what was not heard: heard %s ago", age())
+		t.Errorf("after a lost heartbeat: age = %s", age())
 	}
 	h.Hear("one", 14, []ha.Report{})
 	h.Hear("one", 15, nil)
 	if age() != ha.Tick {
-		t.Errorf("of a beat that did not speak of it: heard %s ago", age())
+		t.Errorf("after a heartbeat without the instance: age = %s", age())
 	}
 }
 
-// TestDetectionTimeoutIsBounded: never below the least, never above the most, never less than before but by
-// forgetting; and a failover was false only if the old leader's members answered it while it was not heard.
+// The timeout stays within its bounds and shrinks only by decay. A failover counts as false only if standbys
+// kept replying to the old primary during the gap.
 func TestDetectionTimeoutIsBounded(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		length := func(what string) time.Duration {
@@ -83,19 +82,19 @@ func TestDetectionTimeoutIsBounded(t *testing.T) {
 		silence := length("silence")
 		m := ha.Member{Incarnation: "aaaaaaaa", Detect: min(length("detect"), ha.DetectMost)}
 		m.Report = ha.Report{Incarnation: m.Incarnation, State: ha.Running, Primary: rapid.Bool().Draw(t, "primary"), Unacked: length("unacked")}
-		v := ha.View{Leadership: model.Leadership{Phase: model.Steady, Primary: rapid.SampledFrom([]model.Incarnation{m.Incarnation, "bbbbbbbb"}).Draw(t, "leader")}}
+		v := ha.View{Leadership: model.Leadership{Phase: model.Steady, Primary: rapid.SampledFrom([]model.Incarnation{m.Incarnation, "bbbbbbbb"}).Draw(t, "primary")}}
 		before := max(m.Detect, ha.DetectLeast)
 		after, falseFailover := ha.Learn(&v, &m, silence)
 		if after < before || after > ha.DetectMost || after > max(before, silence*3/2) {
-			t.Fatalf("%s after %s of %s", after, silence, before)
+			t.Fatalf("got %s after a gap of %s with timeout %s", after, silence, before)
 		}
 		if moved := v.Leadership.Primary != m.Incarnation; moved && !falseFailover && after != before {
-			t.Fatal("it learned from a host that was replaced rightly")
+			t.Fatal("timeout changed after a necessary failover")
 		} else if falseFailover && (!moved || m.Report.Unacked+before/2 >= silence) {
-			t.Fatal("it calls a failover false that had to be")
+			t.Fatal("necessary failover classified as false")
 		}
 		if left := ha.Forget(after); left > after || left < ha.DetectLeast {
-			t.Fatalf("forgot %s of %s", left, after)
+			t.Fatalf("decayed to %s from %s", left, after)
 		}
 	})
 }

@@ -9,17 +9,23 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// GuardState is what the agent knows about the dead-man switch of its host.
+// GuardState is the agent's knowledge of the host's guard, the process that kills a primary whose lease has
+// expired.
 type GuardState struct {
-	Armed    bool          `json:"armed,omitempty"`    // it has a deadline for this instance
-	Stale    bool          `json:"stale,omitempty"`    // that deadline names another postmaster
-	Trouble  string        `json:"trouble,omitempty"`  // why nobody would act on it; "" while a guard answers
-	Silent   time.Duration `json:"silent,omitempty"`   // for how long there has been trouble
-	Required bool          `json:"required,omitempty"` // without a guard the instance may not serve as a lease leader
+	// Armed is true if the guard has a deadline for this instance.
+	Armed bool `json:"armed,omitempty"`
+	// Stale is true if that deadline refers to a previous postmaster.
+	Stale bool `json:"stale,omitempty"`
+	// Failure, if not empty, is why the guard would not enforce a deadline.
+	Trouble string `json:"trouble,omitempty"`
+	// FailingFor is how long Failure has been set.
+	Silent time.Duration `json:"silent,omitempty"`
+	// Required is true if a primary that depends on a lease must not serve without a working guard.
+	Required bool `json:"required,omitempty"`
 }
 
-// guardSteps take a deadline back once nothing can be acknowledged without it, and give a serving leader
-// its deadline when it has none.
+// guardSteps arms the guard for a primary that serves under a lease, and disarms it once safety no longer
+// depends on the lease.
 func guardSteps(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	if s.Guard == nil {
@@ -27,27 +33,27 @@ func guardSteps(v InstanceView) []Step {
 	}
 	isPrimary := l.Primary == v.Self.Incarnation && l.Phase == model.Steady && v.Self.Desired != model.DesiredStopped
 	stopped := s.State == Down || s.State == Running && !s.Primary
-	quorum := isPrimary && !l.UsesLease() // from then on its rule protects: one of nobody lets nobody else lead
+	quorum := isPrimary && !l.UsesLease() // the sync rule takes over; an empty one permits no failover
 	switch {
 	case s.Guard.Armed && (stopped || quorum):
-		return []Step{{Do: Disarm, Why: "it needs no lease"}}
+		return []Step{{Do: Disarm, Why: "instance no longer needs a lease"}}
 	case (!s.Guard.Armed || s.Guard.Stale) && isPrimary && l.UsesLease() && v.Lease > LeaseStopMargin && s.Primary && s.State == Running &&
 		(s.Open || s.Guard.Required && l.Serving) && s.Guard.Trouble == "":
-		return []Step{{Do: Arm, Epoch: l.Epoch, Why: "it leads by a lease"}}
+		return []Step{{Do: Arm, Epoch: l.Epoch, Why: "primary depends on a lease"}}
 	}
 	return nil
 }
 
-// leaseExpiring says whether a lease ends now that protects what the leader does. Before a cluster changes to
-// lease mode that is so from its first lease on: the change may be committed and not be known here. A leader that
-// serves when its reads are tied to a lease has yet to get one.
+// leaseExpiring reports whether the primary depends on a lease that has expired or is about to. Outside lease
+// mode the dependency begins with the first lease acquired. From then on a change to lease mode may be
+// committed without this host knowing; before, a primary on which read fencing was just enabled must keep
+// serving.
 func leaseExpiring(v InstanceView) bool {
 	l := v.Leadership
 	return (l.Mode == model.Lease || l.UsesLease() && v.Held) && v.Lease <= LeaseStopMargin
 }
 
-// mayServe says whether a leader may let clients in: one that needs a lease with enough left of it, and
-// guarded where that is required.
+// mayServe reports whether the lease and the guard, where required, allow the primary to admit clients.
 func mayServe(v InstanceView) bool {
 	if !v.Leadership.RequiresLease() {
 		return true
@@ -56,71 +62,77 @@ func mayServe(v InstanceView) bool {
 	return v.Lease > LeaseStopMargin && (g == nil || !g.Required || g.Armed && g.Trouble == "")
 }
 
-// Unguarded says why nobody would stop an instance that leads by a lease, or "": also for instances that
-// need no guard, and where none is wanted.
+// Unguarded returns why the guard would not stop this primary when its lease expires. It returns "" if the
+// guard is working, disabled or not needed.
 func (v InstanceView) Unguarded() string {
 	l, g := v.Leadership, v.Server.Guard
 	isPrimary := l.Phase == model.Steady && l.Primary == v.Self.Incarnation || l.Phase == model.Recruiting && l.Rule.Primary == v.Self.Incarnation && v.Server.Open
-	if g == nil || !l.RequiresLease() || !isPrimary { // an old leader could go on leading
+	// isPrimary includes an old primary that could still resume.
+	if g == nil || !l.RequiresLease() || !isPrimary {
 		return ""
 	}
 	return g.Trouble
 }
 
-// VouchRequest is what the leader of a lease cluster asks a member: to note that it is one of those who
-// are asked, and, when the leader hears no server of the store, whether it may go on.
+// FailsafeRequest is sent by a primary that depends on a lease to every other member. As in Patroni's
+// failsafe mode, a primary that cannot reach the Raft servers keeps serving as long as all members approve.
 type VouchRequest struct {
-	Instance string              `json:"instance"` // the member
-	Primary  model.Incarnation   `json:"leader"`
-	Epoch    model.Epoch         `json:"epoch"`
-	Members  []model.Incarnation `json:"members"` // all who are asked; a leader goes on only if all of them agree
-	GoOn     bool                `json:"goOn"`    // not only a note
+	// Instance is the name of the recipient.
+	Instance string            `json:"instance"`
+	Primary  model.Incarnation `json:"leader"`
+	Epoch    model.Epoch       `json:"epoch"`
+	// Members lists all members whose approval the primary needs.
+	Members []model.Incarnation `json:"members"`
+	// Extend asks for approval to keep serving. Without it, the recipient only sets Local.FailsafePrimary.
+	GoOn bool `json:"goOn"`
 }
 
-// VouchAnswer is a member's, when it agrees.
+// FailsafeResponse is a member's approval of a [FailsafeRequest].
 type VouchAnswer struct {
-	Listed bool `json:"listed"` // it noted that it will be asked; one without data has nothing to note it beside
+	// Registered is true if the member has stored Local.FailsafePrimary, which requires a data directory.
+	Listed bool `json:"listed"`
 }
 
-// RefuseVouch says why a member does not agree, or nil. pledged is the highest epoch that it pledged to,
-// or is about to; known is the leadership as its host knows it.
+// CheckFailsafe returns an error if member self must reject req. promised is the highest epoch that it has
+// promised or is about to promise, and known is its host's copy of the Leadership.
 func RefuseVouch(req VouchRequest, self model.Incarnation, promised model.Epoch, known model.Leadership) error {
 	switch {
 	case !slices.Contains(req.Members, self):
-		return model.Errorf(model.CodeConflict, "life %s is not among those who are asked", self)
+		return model.Errorf(model.CodeConflict, "incarnation %s is not part of the failsafe check", self)
 	case promised > req.Epoch:
-		return model.Errorf(model.CodeRefused, "it pledged to epoch %d", promised)
+		return model.Errorf(model.CodeRefused, "instance has already promised epoch %d", promised)
 	case known.Epoch > req.Epoch:
-		return model.Errorf(model.CodeRefused, "epoch %d has begun", known.Epoch)
+		return model.Errorf(model.CodeRefused, "epoch %d has already started", known.Epoch)
 	case known.Epoch == req.Epoch && known.Primary != req.Primary:
-		return model.Errorf(model.CodeRefused, "life %s does not lead epoch %d", req.Primary, req.Epoch)
+		return model.Errorf(model.CodeRefused, "incarnation %s is not the primary of epoch %d", req.Primary, req.Epoch)
 	}
 	return nil
 }
 
-// failsafeEligible says whether a member of a lease cluster may lead: only if the old leader asks it before it goes
-// on without the servers, or needs nobody's leave any more.
+// failsafeEligible reports whether m may be recruited in lease mode. Unless the old primary has stopped, its
+// failsafe checks must include m; otherwise it could keep serving after m's promotion.
 func failsafeEligible(v View, m *Member) bool {
 	l := v.Leadership
 	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary || m.Report.Listed == l.Rule.Primary || oldPrimaryStopped(v) ||
 		l.Switchover != nil && l.Switchover.Lossy && l.Switchover.To == m.Incarnation
 }
 
-// oldPrimaryStopped says whether the old leader is known to have stopped since this epoch began.
+// oldPrimaryStopped reports whether the old primary is known to have stopped in this epoch.
 func oldPrimaryStopped(v View) bool {
 	l := v.Leadership
 	old := v.member(l.Rule.Primary)
 	if p := l.Switchover; p != nil && p.StoppedAt.Known() {
 		return true
 	}
-	if old == nil || !old.inContact() || l.Switchover != nil && l.Switchover.From == "" { // a restored store does not know who led
+	// From is empty after a restore, when the store does not know which instance was the primary.
+	if old == nil || !old.inContact() || l.Switchover != nil && l.Switchover.From == "" {
 		return false
 	}
 	p := old.Report.Promise
 	return p != nil && p.Epoch == l.Epoch || old.Report.State == Down && old.Report.Epoch == l.Epoch
 }
 
-// leaseWaitReason says why a cluster whose old leader went by a lease cannot choose yet, or "".
+// leaseWaitReason returns why an election in a cluster that uses leases must still wait, or "".
 func leaseWaitReason(v View, recruits []*Member) string {
 	l := v.Leadership
 	if !oldPrimaryStopped(v) {
@@ -129,15 +141,15 @@ func leaseWaitReason(v View, recruits []*Member) string {
 			margin = 0
 		}
 		if left := LeaseTime + margin - v.LeaseAge; left > 0 {
-			return fmt.Sprintf("the old leader's lease may hold for %s more", left.Round(Tick))
+			return fmt.Sprintf("waiting %s for the old primary's lease to expire", left.Round(Tick))
 		}
 		if left := failsafeRemaining(recruits, l.Mode); left > 0 {
-			return fmt.Sprintf("the old leader may go on for %s more: its members vouched for it", left.Round(Tick))
+			return fmt.Sprintf("waiting %s for the old primary's failsafe lease extension to expire", left.Round(Tick))
 		}
 	}
 	for i := range v.Members {
-		// In quorum mode enough have pledged: they have every commit. Here it is a courtesy, and nobody waits for it for long,
-		// unless the store was restored: then any of them may be the old leader.
+		// In quorum mode the recruits already have every commit. In lease mode more promises only reduce the
+		// loss, so the wait is bounded, except after a restore, when any member may be the old primary.
 		restored := l.Switchover != nil && l.Switchover.Lossy && l.Switchover.From == ""
 		if l.Mode == model.Quorum || !restored && (v.PhaseAge > PromotionStall || l.Switchover != nil && l.Switchover.Lossy) {
 			break
@@ -146,15 +158,15 @@ func leaseWaitReason(v View, recruits []*Member) string {
 		promised := m.Report.Promise != nil && m.Report.Promise.Epoch == l.Epoch && m.inContact()
 		eligible := m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && m.Idle <= PromotionStall
 		if m.Incarnation != l.Rule.Primary && m.hasReport() && m.Age <= m.detectionTimeout() && eligible && !promised && m.promotionBlocker() == "" {
-			return m.Instance + " is not silent but has not pledged yet"
+			return m.Instance + " is reachable but has not joined the election yet"
 		}
 	}
 	return ""
 }
 
-// failsafeRemaining is how long the old leader may go on because members agreed to it. It needs all of them, and who
-// pledged agrees no more: the one that agreed least lately counts. In quorum mode some recruit was asked, and the
-// others may be new to the old leader: there the one that agreed last counts.
+// failsafeRemaining returns how long the old primary may keep serving on failsafe approvals. It needs the
+// approval of all members, and recruits no longer approve, so in lease mode the oldest approval is the bound.
+// In quorum mode some recruits may be unknown to the old primary, so the newest approval is used.
 func failsafeRemaining(recruits []*Member, mode model.Mode) (left time.Duration) {
 	for i, m := range recruits {
 		own := LeaseTime + LeaseMargin - m.Report.Vouched - m.Age
@@ -165,11 +177,12 @@ func failsafeRemaining(recruits []*Member, mode model.Mode) (left time.Duration)
 	return left
 }
 
-// unregisteredReason names a member that pledged but may not lead, because the old leader would go on without it.
+// unregisteredReason describes a member that has promised but is not failsafeEligible, or returns "".
 func unregisteredReason(v View) string {
 	for i := range v.Members {
 		if m := &v.Members[i]; m.Report.Promise != nil && m.Report.Promise.Epoch == v.Leadership.Epoch && !failsafeEligible(v, m) {
-			return fmt.Sprintf("%s pledged, but the old leader never told it that it would be asked: it may not lead as long as %s is not known to have stopped",
+			return fmt.Sprintf("%s is not covered by the old primary's failsafe checks "+
+				"and cannot be promoted until %s is known to have stopped",
 				m.Instance, v.nameOf(v.Leadership.Rule.Primary))
 		}
 	}

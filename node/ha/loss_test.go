@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestStandbyNeedsRemovedWAL: its slot was lost, and the leader let go of log that it would
-// need. It asks again as long as nothing comes, and says then why only a copy helps.
+// The standby's slot was lost and the primary removed WAL that it needs. The agent keeps refreshing the
+// Source while nothing streams, and then reports the incarnation as lost.
 func TestStandbyNeedsRemovedWAL(t *testing.T) {
 	obs := ha.Observed{Server: ha.Server{
 		Directory: ha.ReadyDirectory, State: ha.Running, Timeline: 1, Replayed: 0x300, AtEnd: true, Upstream: "pgctl.bbbbbbbb@2",
@@ -22,7 +22,7 @@ func TestStandbyNeedsRemovedWAL(t *testing.T) {
 	var s ha.Sourcing
 	s.Take(&view, &source)
 	if ask, _ := s.Look(&view); !ask || view.Source == nil {
-		t.Fatalf("nothing comes, but it does not ask again (%v)", view.Source)
+		t.Fatalf("no refresh although not streaming (source %v)", view.Source)
 	}
 	for _, c := range []struct {
 		oldest, replayed model.LSN
@@ -36,27 +36,26 @@ func TestStandbyNeedsRemovedWAL(t *testing.T) {
 	}
 	source.Oldest, obs.Replayed, obs.Receiver, obs.Restores = 0x400, 0x300, "", true
 	if reason := ha.IncarnationLost(view, obs, ""); reason != "" {
-		t.Errorf("the archive was not asked for what the leader has let go of: %s", reason)
+		t.Errorf("lost although the archive may have the WAL: %s", reason)
 	}
 	view.Server.Receiver = "pgctl.bbbbbbbb@2"
 	if ask, _ := s.Look(&view); ask {
-		t.Error("it streams, and asks all the same")
+		t.Error("refresh while streaming")
 	}
 }
 
-// TestRewoundStandbyNeedsRemovedWAL: it needs its source's log to be consistent, and takes no sessions before.
+// A rewound standby needs its source's WAL before it can accept connections.
 func TestRewoundStandbyNeedsRemovedWAL(t *testing.T) {
 	for ends, lost := range map[model.LSN]bool{0: false, 0x300: true, 0x400: false, 0x500: false} {
 		obs := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Starting}, Ends: ends}
 		view := ha.InstanceView{Source: &ha.Source{Incarnation: "aaaaaaaa", Oldest: 0x400}, Leadership: model.Leadership{Primary: "aaaaaaaa"}}
 		if reason := ha.IncarnationLost(view, obs, ""); (reason != "") != lost || lost && !strings.Contains(reason, "0/300") {
-			t.Errorf("its log ends at %s: %q", ends, reason)
+			t.Errorf("WAL ends at %s: %q", ends, reason)
 		}
 	}
 }
 
-// TestRestartIsNotFailure: a step has it down for a moment. One that ended after the last look
-// leaves a look that is too old to say anything.
+// PostgreSQL may be down during a step, including one that finished after the observation.
 func TestRestartIsNotFailure(t *testing.T) {
 	obs := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Down, Crashed: true}}
 	for _, c := range []struct {
@@ -79,8 +78,8 @@ func TestRestartIsNotFailure(t *testing.T) {
 	}
 }
 
-// TestUnfinishedRewind: once its source is deposed, and also while another is elected. An operator who
-// wanted it to lead would wait for ever. One that is done may still become consistent.
+// An unfinished rewind loses the incarnation as soon as an election starts; otherwise a manual failover to it
+// would wait forever. After pg_rewind has completed, the instance may still become consistent.
 func TestUnfinishedRewind(t *testing.T) {
 	for _, c := range []struct {
 		phase   model.Phase
@@ -101,33 +100,32 @@ func TestUnfinishedRewind(t *testing.T) {
 	}
 }
 
-// TestReportAfterStoreRestore: after the store was restored, a standby that still replays has more than its end so far, and one whose
-// rewind was interrupted has nothing that could be led with.
+// After a store restore, a standby reports no position while it replays, and a half-rewound one has no usable
+// data.
 func TestReportAfterStoreRestore(t *testing.T) {
 	view := ha.InstanceView{Leadership: model.Leadership{Epoch: 3, Phase: model.Unknown}}
 	end := model.Position{Timeline: 2, LSN: 0x500}
 	obs := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, End: end}
 	if r := ha.Describe(view, obs, ha.Doing{}); r.End.Known() {
-		t.Errorf("its log seems to end at %s", r.End)
+		t.Errorf("End = %s, want unknown", r.End)
 	}
 	obs.Position = end
 	if r := ha.Describe(view, obs, ha.Doing{}); r.End != end {
-		t.Errorf("its log ends at %s", r.End)
+		t.Errorf("End = %s, want the observed position", r.End)
 	}
 	obs.State, obs.Local.Rewinding = ha.Down, 2
 	if r := ha.Describe(view, obs, ha.Doing{}); r.State != ha.Making {
-		t.Errorf("half rewound, it is %s", r.State)
+		t.Errorf("half-rewound: State = %s, want initializing", r.State)
 	}
 	obs.Local.Rewound = true
 	if r := ha.Describe(view, obs, ha.Doing{}); r.State != ha.Down {
-		t.Errorf("rewound, it may have acknowledged commits, and is %s", r.State)
+		t.Errorf("rewound: State = %s, want down", r.State)
 	}
 }
 
-// TestNoRewindAfterAcceptedDataLoss: a led alone and died, and an operator had b lead. What only a has is not rewound away. Nor is what b
-// and c acknowledged before the store was restored, which then had a go on.
+// Commits left behind by a failover with data loss or by a store restore are not destroyed by a rewind.
 func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
-	const reason = "shop-b is the furthest"
+	const reason = "shop-b has the most WAL"
 	led := func(number, parent model.Timeline, reason string) model.TimelineRecord {
 		return model.TimelineRecord{Timeline: number, Epoch: 3, Primary: "bbbbbbbb", Parent: parent, Switch: 0x500, State: model.TimelineSteady, Reason: reason}
 	}
@@ -141,9 +139,9 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 		lost    bool
 	}{
 		{"an election", 1, 2, model.TimelineHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, reason)}, false},
-		{"by hand", 1, 2, model.TimelineHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, model.ReasonDataLossAccepted+": "+reason)}, true},
+		{"manual failover", 1, 2, model.TimelineHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, model.ReasonDataLossAccepted+": "+reason)}, true},
 		{
-			"somebody had promoted it before", 1, 3,
+			"after an external promotion", 1, 3,
 			model.TimelineHistory{{Timeline: 1, End: 0x500}, {Timeline: 2, End: 0x600}},
 			[]model.TimelineRecord{led(3, 2, model.ReasonDataLossAccepted+": "+reason)},
 			true,
@@ -170,7 +168,7 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 	}
 }
 
-// TestUnsyncedStateIsNotReported: a daemon was killed before its note of a pledge was synced, and the next one finds it.
+// The previous daemon was killed after writing a promise but before fsyncing it.
 func TestUnsyncedStateIsNotReported(t *testing.T) {
 	for _, unsynced := range []bool{false, true} {
 		pg := ha.Server{State: ha.Running, Confirmed: &ha.Confirmation{}, Promoted: &ha.Promotion{}}

@@ -7,47 +7,48 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Memory is what a controller remembers about a cluster between two looks: durations that no single
-// report shows. All times are punctual ones of the observer.
+// ClusterTracker derives the parts of a [View] that no single report shows, such as how long a condition has
+// lasted. It is not persistent: a new Raft leader starts with an empty one. All times are in observer time.
 type Memory struct {
 	epoch            model.Epoch
 	phase            model.Phase
-	prepared         bool          // the old leader of a switchover was told to stop
-	since            time.Duration // of all that
-	now              time.Duration // of the last look
+	prepared         bool          // Switchover.Prepared
+	since            time.Duration // when one of the fields above last changed
+	now              time.Duration // time of the last Observe
 	members          map[model.Incarnation]*memberTracker
-	catchUp          model.CatchUp // who was last told to catch up
+	catchUp          model.CatchUp // as of the last Observe
 	crashes          []time.Duration
-	crashEpoch       model.Epoch   // the epoch whose leader's crash was counted
-	commitWaitWarned bool          // that commits wait
-	unblockedAt      time.Duration // when members last saw no silent leader whose commits cannot return
-	reachableAt      time.Duration // when the leader was last not cut off, or nobody else could have led
+	crashEpoch       model.Epoch   // last epoch counted in crashes
+	commitWaitWarned bool          // see View.CommitWaitWarned
+	unblockedAt      time.Duration // when commitsBlocked was last false
+	reachableAt      time.Duration // when cutOff was last false
 }
 
-// memberTracker is what is remembered about a member.
+// memberTracker is the per-member state of a ClusterTracker.
 type memberTracker struct {
-	streamingSince time.Duration // since; 0 when it does not
-	epoch          model.Epoch   // in which it was looked at last
+	streamingSince time.Duration // zero while not streaming
+	epoch          model.Epoch   // as of the last observation
 	flushed        model.LSN
-	flushedAt      time.Duration // its flush position, or it was owed nothing
+	flushedAt      time.Duration // when flushed last moved or was up to date
 	progress       uint64
 	state          State
-	stateSince     time.Duration // it is in that state
-	exits          int           // how often its server, or a copy, ended since it last ran for a while
-	maxProgress    [2]uint64     // its progress since then: bytes read before it runs, and its log when it does
-	progressAt     time.Duration // its progress last moved
+	stateSince     time.Duration
+	exits          int           // of PostgreSQL or a base backup, since the last stable run
+	maxProgress    [2]uint64     // since the last stable run: while starting, and while running
+	progressAt     time.Duration // when the member last made progress
 	removals       []time.Duration
-	highWater      model.Position // what it has replayed of the last steady timeline
-	quietUntil     time.Duration  // until then no handicap of its is an event
+	highWater      model.Position // see Member.HighWater
+	quietUntil     time.Duration  // impairment warnings are suppressed until then
 }
 
-// NewMemory remembers nothing; now is punctual time.
+// NewClusterTracker returns an empty tracker. now is the current observer time.
 func NewMemory(now time.Duration) *Memory {
 	return &Memory{since: now, members: map[model.Incarnation]*memberTracker{}}
 }
 
-// Complete adds to a view what is remembered, after noting what it shows.
-// Reports from before the observer's clocks began anew look young, so no phase may look older than that.
+// Observe records the state in v and fills in the derived fields of v and its members. resetAt is
+// [HeartbeatTracker.ResetAt]. A reset makes old reports look new, so PhaseAge restarts with it; otherwise
+// they would appear to have been received during the phase.
 func (m *Memory) Complete(v *View, now, resetAt time.Duration) {
 	l := v.Leadership
 	m.now = now
@@ -87,7 +88,7 @@ func (m *Memory) Complete(v *View, now, resetAt time.Duration) {
 		p.observe(member, primary, l.Epoch, now)
 		member.HighWater = p.updateHighWater(&l, member)
 		if catchUp != m.catchUp && catchUp.Incarnation == member.Incarnation {
-			p.progressAt = now // it was told to move only now
+			p.progressAt = now // a new catch-up gets the full timeout
 		}
 		p.removals = recent(p.removals, now, RemovalWindow)
 		member.Removals = len(p.removals)
@@ -105,7 +106,7 @@ func (m *Memory) Complete(v *View, now, resetAt time.Duration) {
 	}
 }
 
-// inheritHighWater remembers that a leader had whatever its members have of its log.
+// inheritHighWater raises the primary's high-water mark to that of its standbys, whose WAL came from it.
 func (p *memberTracker) inheritHighWater(members []Member) {
 	for i := range members {
 		if highWater := members[i].HighWater; highWater.Compare(p.highWater) > 0 {
@@ -128,14 +129,14 @@ func (p *memberTracker) observe(member, primary *Member, epoch model.Epoch, now 
 			continue
 		}
 		streams = streams || s.Streaming
-		// One that catches up moves too; when it has just connected it may say less than it has.
+		// Catching up is progress too, but a standby that has just connected may report too low an LSN.
 		moves := s.Flushed > p.flushed || s.Streaming && s.Flushed != p.flushed
 		if moves || s.Flushed >= primary.Report.End.LSN {
 			p.flushed, p.flushedAt = s.Flushed, now
 		}
 	}
 	switch {
-	case !streams: // whoever is not even connected is owed what the leader writes
+	case !streams: // a disconnected standby stalls as soon as the primary is ahead
 		p.streamingSince = 0
 		if p.flushed >= primary.Report.End.LSN {
 			p.flushedAt = now
@@ -145,11 +146,12 @@ func (p *memberTracker) observe(member, primary *Member, epoch model.Epoch, now 
 	}
 }
 
-// updateHighWater remembers how much a standby has of the steady leader's log. A host that is put back to an older snapshot as a whole
-// takes its own notes along, and cannot know what it lacks. Only what was replayed counts: that is flushed, and ends with a record.
+// updateHighWater maintains and returns Member.HighWater. The controller has to track it because a host
+// restored from a snapshot loses its own records too. Only replayed WAL counts, since it is flushed and ends
+// on a record boundary.
 func (p *memberTracker) updateHighWater(l *model.Leadership, m *Member) model.Position {
 	r := &m.Report
-	var steady model.TimelineRecord // a leader that resumes stays on it
+	var steady model.TimelineRecord // may be from an earlier epoch if the primary resumed
 	for _, steady = range slices.Backward(l.History) {
 		if steady.State == model.TimelineSteady {
 			break
@@ -165,7 +167,7 @@ func (p *memberTracker) updateHighWater(l *model.Leadership, m *Member) model.Po
 	return p.highWater
 }
 
-// observeProgress notes progress. Of a server that is started again and again, and ends each time, only what gets further than before is any.
+// observeProgress updates progressAt. In a crash loop, only getting further than all earlier attempts counts.
 func (p *memberTracker) observeProgress(r Report, now time.Duration) {
 	moved := r.Progress != p.progress || r.State != p.state
 	if r.State != p.state {
@@ -187,7 +189,7 @@ func (p *memberTracker) observeProgress(r Report, now time.Duration) {
 	p.progress, p.state, *furthest = r.Progress, r.State, max(*furthest, r.Progress)
 }
 
-// Remember notes what a decision does that later ones depend on.
+// RecordDecision records the warnings and sync rule removals in d, on which later decisions depend.
 func (m *Memory) Remember(v View, d Decision) {
 	for _, e := range d.Events {
 		m.commitWaitWarned = m.commitWaitWarned || e.Kind == EventCommitsWait
@@ -207,7 +209,7 @@ func (m *Memory) Remember(v View, d Decision) {
 	}
 }
 
-// recent keeps the times within the last window.
+// recent drops the times that are older than window. times must be in ascending order.
 func recent(times []time.Duration, now, window time.Duration) []time.Duration {
 	for len(times) > 0 && now-times[0] > window {
 		times = times[1:]

@@ -10,10 +10,10 @@ import (
 
 const (
 	second    = time.Second
-	startTime = 100 * time.Second // the observer's clock when a test begins
+	startTime = 100 * time.Second // observer time
 )
 
-// trackerFixture is a cluster of a leader and one standby that a memory looks at.
+// trackerFixture is a tracked cluster with a primary and one standby.
 type trackerFixture struct {
 	tracker *ha.Memory
 	view    ha.View
@@ -30,7 +30,7 @@ func newTrackerFixture() *trackerFixture {
 	return r
 }
 
-// observe lets time pass, then looks once.
+// observe advances time, calls Observe and returns the standby.
 func (r *trackerFixture) observe(after time.Duration) *ha.Member {
 	r.now += after
 	r.view.Members[1].StreamingFor = 0
@@ -40,7 +40,7 @@ func (r *trackerFixture) observe(after time.Duration) *ha.Member {
 
 func (r *trackerFixture) primary() *ha.Report { return &r.view.Members[0].Report }
 
-// streams lets the standby stream with its flush position, while the leader's log ends at end.
+// streams sets the standby's flush LSN and the primary's end of WAL.
 func (r *trackerFixture) streams(flushed, end model.LSN) {
 	r.primary().End.LSN = end
 	r.primary().Senders = []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: r.view.Leadership.Epoch, Streaming: true, Flushed: flushed}}
@@ -51,18 +51,18 @@ func TestStreamingIsCountedPerEpoch(t *testing.T) {
 	r.streams(500, 500)
 	r.observe(0)
 	if m := r.observe(3 * second); m.StreamingFor != 3*second {
-		t.Errorf("it has streamed for 3 s, not %s", m.StreamingFor)
+		t.Errorf("StreamingFor = %s, want 3s", m.StreamingFor)
 	}
 	r.primary().Senders = nil
 	r.observe(second)
 	r.streams(500, 500)
 	if m := r.observe(second); m.StreamingFor != 0 {
-		t.Errorf("streaming did not begin anew: %s", m.StreamingFor)
+		t.Errorf("after reconnecting: StreamingFor = %s, want 0", m.StreamingFor)
 	}
 	r.observe(5 * second)
 	r.view.Leadership.Epoch = 2
 	if m := r.observe(0); m.StreamingFor != 0 {
-		t.Errorf("a sender of the last epoch's name streams: %s", m.StreamingFor)
+		t.Errorf("in a new epoch: StreamingFor = %s, want 0", m.StreamingFor)
 	}
 }
 
@@ -71,32 +71,32 @@ func TestStalledFor(t *testing.T) {
 	r.streams(500, 500)
 	r.observe(0)
 	if m := r.observe(time.Minute); m.StalledFor != 0 {
-		t.Errorf("nothing is owed to it, but it stalls for %s", m.StalledFor)
+		t.Errorf("up to date: StalledFor = %s, want 0", m.StalledFor)
 	}
 	r.streams(500, 600)
 	if m := r.observe(4 * second); m.StalledFor != 4*second {
-		t.Errorf("it stalls for 4 s, not %s", m.StalledFor)
+		t.Errorf("StalledFor = %s, want 4s", m.StalledFor)
 	}
 	r.streams(501, 600)
 	if m := r.observe(second); m.StalledFor != 0 {
 		t.Errorf("slow but moving: %s", m.StalledFor)
 	}
-	// It had to connect again while it was far behind, and catches up: it does not stream yet, but it moves.
+	// After reconnecting, the standby makes progress before it reaches the streaming state.
 	for _, flushed := range []model.LSN{400, 520, 540} {
 		r.streams(flushed, 600)
 		r.primary().Senders[0].Streaming = false
 		r.observe(6 * second)
 	}
 	if m := r.observe(second); m.StalledFor != second || m.StreamingFor != 0 {
-		t.Errorf("catching up: it stalls for %s, not 1 s, and has streamed for %s", m.StalledFor, m.StreamingFor)
+		t.Errorf("catching up: StalledFor = %s, want 1s; StreamingFor = %s, want 0", m.StalledFor, m.StreamingFor)
 	}
 	r.streams(541, 600)
 	r.observe(0)
-	// Its link to the leader alone is cut: its host is heard, and commits wait for it.
+	// Only the link to the primary is cut; heartbeats still arrive.
 	r.primary().Senders = nil
 	r.observe(5 * second)
 	if m := r.observe(6 * second); m.StalledFor != 11*second {
-		t.Errorf("alive but not connected, it stalls for %s, not 11 s", m.StalledFor)
+		t.Errorf("disconnected: StalledFor = %s, want 11s", m.StalledFor)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestElectionIsNotStall(t *testing.T) {
 	r.observe(30 * second)
 	r.view.Leadership.Phase, r.view.Leadership.Primary = model.Steady, "aaaaaaaa"
 	if m := r.observe(second); m.StalledFor > second {
-		t.Errorf("whoever pledged and has yet to reconnect stalls for %s", m.StalledFor)
+		t.Errorf("after an election: StalledFor = %s, want at most 1s", m.StalledFor)
 	}
 }
 
@@ -117,21 +117,20 @@ func TestIdleFor(t *testing.T) {
 	r := newTrackerFixture()
 	r.observe(0)
 	if m := r.observe(5 * second); m.Idle != 5*second {
-		t.Errorf("idle for 5 s, not %s", m.Idle)
+		t.Errorf("IdleFor = %s, want 5s", m.Idle)
 	}
 	r.view.Members[1].Report.Progress = 7
 	if m := r.observe(second); m.Idle != 0 {
-		t.Errorf("it made progress, but is idle for %s", m.Idle)
+		t.Errorf("after progress: IdleFor = %s, want 0", m.Idle)
 	}
 	r.view.Members[1].Report.State = ha.Down
 	r.observe(second)
 	if m := r.observe(second); m.Idle != second {
-		t.Errorf("down for a second, idle for %s", m.Idle)
+		t.Errorf("down: IdleFor = %s, want 1s", m.Idle)
 	}
 }
 
-// TestCrashLoopIsNotProgress: a server that is started again and again, and ends each time, holds nobody up for long. One that
-// replays a long log in several attempts gets further each time.
+// Repeated restarts count as progress only if each gets further than the last.
 func TestCrashLoopIsNotProgress(t *testing.T) {
 	for _, further := range []uint64{0, 10} {
 		r := newTrackerFixture()
@@ -151,7 +150,7 @@ func TestCrashLoopIsNotProgress(t *testing.T) {
 		if m := r.observe(0); (m.Idle >= ha.PromotionStall) != (further == 0) {
 			t.Errorf("further by %d each time: idle for %s", further, m.Idle)
 		}
-		r.observe(ha.PromotionStall) // it stays up at last
+		r.observe(ha.PromotionStall) // it finally stays up
 		r.view.Members[1].Report.Progress++
 		if m := r.observe(second); m.Idle != 0 {
 			t.Errorf("up again: idle for %s", m.Idle)
@@ -166,92 +165,90 @@ func TestRemovalWindow(t *testing.T) {
 	next.NextRule = &model.SyncRule{Primary: "aaaaaaaa"}
 	r.tracker.Remember(r.view, ha.Decision{Next: &next})
 	if m := r.observe(second); m.Removals != 1 {
-		t.Errorf("it was removed once, not %d times", m.Removals)
+		t.Errorf("Removals = %d, want 1", m.Removals)
 	}
 	if m := r.observe(ha.RemovalWindow); m.Removals != 0 {
-		t.Errorf("forgotten after ten minutes, but %d", m.Removals)
+		t.Errorf("after the window: Removals = %d, want 0", m.Removals)
 	}
 }
 
 func TestCrashWindow(t *testing.T) {
 	r := newTrackerFixture()
-	r.primary().Failed, r.primary().State = "its Postgres is gone", ha.Down
+	r.primary().Failed, r.primary().State = "PostgreSQL exited unexpectedly", ha.Down
 	r.observe(0)
 	r.observe(second)
 	if r.view.Crashes != 1 {
-		t.Errorf("one crash, counted %d times", r.view.Crashes)
+		t.Errorf("Crashes = %d, want 1", r.view.Crashes)
 	}
 	r.view.Leadership.Epoch = 2
 	if r.observe(second); r.view.Crashes != 2 {
-		t.Errorf("the next leader crashed too: %d", r.view.Crashes)
+		t.Errorf("in the next epoch: Crashes = %d, want 2", r.view.Crashes)
 	}
 	r.primary().Failed = ""
 	if r.observe(ha.CrashWindow); r.view.Crashes != 1 {
-		t.Errorf("the first was more than ten minutes ago: %d", r.view.Crashes)
+		t.Errorf("after the window: Crashes = %d, want 1", r.view.Crashes)
 	}
 }
 
-// TestPhaseAgeAfterClockReset: after a pause of the observer an old report looks young; a proof of
-// health in it must not look younger than the phase.
+// After an observer pause, an old health check must not appear younger than the phase.
 func TestPhaseAgeAfterClockReset(t *testing.T) {
 	r := newTrackerFixture()
 	r.observe(0)
 	r.observe(20 * second)
 	if r.view.PhaseAge != 20*second {
-		t.Fatalf("the phase is 20 s old, not %s", r.view.PhaseAge)
+		t.Fatalf("PhaseAge = %s, want 20s", r.view.PhaseAge)
 	}
 	r.tracker.Complete(&r.view, r.now+second, r.now)
 	if r.view.PhaseAge != second {
-		t.Errorf("the clocks began anew a second ago, the phase is %s old", r.view.PhaseAge)
+		t.Errorf("after a reset: PhaseAge = %s, want 1s", r.view.PhaseAge)
 	}
 }
 
-// TestCommitsBlockedFor: its daemon is silent, and a member sees it work. Whether its commits can
-// return is for those to say whom they wait for.
+// A successful probe shows that commits complete only if it comes from a synchronous standby.
 func TestCommitsBlockedFor(t *testing.T) {
 	r := newTrackerFixture()
 	probe := &ha.Probe{Primary: "aaaaaaaa", Epoch: 1, Progress: true, Needs: 1, Counts: true}
 	r.view.Members[1].Report.Probe = probe
 	r.observe(0)
 	if r.observe(time.Minute); r.view.CommitsBlockedFor != 0 {
-		t.Errorf("the one that it waits for streams, and it is unheeded for %s", r.view.CommitsBlockedFor)
+		t.Errorf("synchronous prober: CommitsBlockedFor = %s, want 0", r.view.CommitsBlockedFor)
 	}
 	probe.Counts = false
 	if r.observe(4 * second); r.view.CommitsBlockedFor != 4*second {
-		t.Errorf("it is unheeded for 4 s, not %s", r.view.CommitsBlockedFor)
+		t.Errorf("CommitsBlockedFor = %s, want 4s", r.view.CommitsBlockedFor)
 	}
 	probe.Needs = 0
 	if r.observe(second); r.view.CommitsBlockedFor != 0 {
-		t.Errorf("it waits for nobody, and is unheeded for %s", r.view.CommitsBlockedFor)
+		t.Errorf("empty rule: CommitsBlockedFor = %s, want 0", r.view.CommitsBlockedFor)
 	}
 }
 
-// TestCutOffFor: that others are heard, who could lead, is part of it. A memory that begins only
-// then, as after an election of the servers, leaves time to ask the members.
+// CutOffFor runs only while an election is possible. It starts at zero on a new Raft primary, which leaves
+// time for probes.
 func TestCutOffFor(t *testing.T) {
 	r := newTrackerFixture()
 	primary := r.primary()
 	primary.CutOff = true
 	if r.observe(0); r.view.CutOffFor != 0 {
-		t.Errorf("seen for the first time, and cut off for %s", r.view.CutOffFor)
+		t.Errorf("first observation: CutOffFor = %s, want 0", r.view.CutOffFor)
 	}
 	if r.observe(second); r.view.CutOffFor != second {
-		t.Errorf("cut off for 1 s, not %s", r.view.CutOffFor)
+		t.Errorf("CutOffFor = %s, want 1s", r.view.CutOffFor)
 	}
 	for name, change := range map[string]func(){
-		"it is reached":        func() { primary.CutOff = false },
-		"nobody else is heard": func() { r.view.Members[1].Age = second },
+		"primary reachable":   func() { primary.CutOff = false },
+		"standby unreachable": func() { r.view.Members[1].Age = second },
 	} {
 		before, age := *primary, r.view.Members[1].Age
 		change()
 		if r.observe(second); r.view.CutOffFor != 0 {
-			t.Errorf("%s, and it is cut off for %s", name, r.view.CutOffFor)
+			t.Errorf("%s: CutOffFor = %s, want 0", name, r.view.CutOffFor)
 		}
 		*primary, r.view.Members[1].Age = before, age
 	}
 }
 
-// A backlog that comes and goes is one event, until the standby has kept up for a while.
+// An intermittent impairment causes one event until the quiet period has passed.
 func TestImpairmentWarnsOnce(t *testing.T) {
 	r := newTrackerFixture()
 	r.view.Declared, r.view.Leadership.Serving = ha.Declared{Instances: 2}, true
@@ -262,13 +259,13 @@ func TestImpairmentWarnsOnce(t *testing.T) {
 		d := ha.Decide(r.view)
 		r.tracker.Remember(r.view, d)
 		if warned := len(d.Events) > 0; warned != turn.warned {
-			t.Errorf("look %d: %v", n, d.Events)
+			t.Errorf("observation %d: %v", n, d.Events)
 		}
 	}
 }
 
-// The host of the only standby is put back to a snapshot, its notes too, and the leader is lost. The standby pledges in good
-// faith, without commits that it has acknowledged.
+// The only standby's host is restored from a snapshot and the primary fails. The standby promises, unaware
+// that it lacks commits that it acknowledged.
 func TestRolledBackStandbyIsNotRecruited(t *testing.T) {
 	for has, isPrimary := range map[model.LSN]bool{499: false, 500: true} {
 		r := newTrackerFixture()
@@ -282,12 +279,13 @@ func TestRolledBackStandbyIsNotRecruited(t *testing.T) {
 		b.Promise, b.Replayed = &ha.Promise{Epoch: 3, Position: model.Position{Timeline: 1, LSN: has}}, has
 		r.observe(second)
 		if d := ha.Decide(r.view); d.Next != nil != isPrimary {
-			t.Errorf("with its log up to %d: %+v", has, d)
+			t.Errorf("WAL up to %d: %+v", has, d)
 		}
 	}
 }
 
-// The lost leader's host is brought back from a snapshot while its standby is silent. Its pledge alone would be enough.
+// The failed primary's host is restored from a snapshot while the standby is unreachable. Its promise alone
+// would be a quorum.
 func TestRolledBackPrimaryIsNotRecruited(t *testing.T) {
 	for has, isPrimary := range map[model.LSN]bool{499: false, 500: true} {
 		r := newTrackerFixture()
@@ -301,7 +299,7 @@ func TestRolledBackPrimaryIsNotRecruited(t *testing.T) {
 		a.Primary, a.Promise = false, &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: has}}
 		r.observe(second)
 		if d := ha.Decide(r.view); d.Next != nil != isPrimary {
-			t.Errorf("with its log up to %d: %+v", has, d)
+			t.Errorf("WAL up to %d: %+v", has, d)
 		}
 	}
 }

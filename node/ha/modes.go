@@ -7,9 +7,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// changeMode ties reads to a lease or frees them, and takes a cluster from quorum to lease or back, one commit after the other. To lease: the empty
-// rule is confirmed first, then the leader has to hold a lease, and be guarded, before time protects what
-// the rule did. To quorum: the mode at once, since a rule of nobody lets only this leader lead; it grows then.
+// changeMode takes one step towards the read fencing and durability mode in the spec. The result is false if
+// no step is due.
+//
+// To enter lease mode, the empty sync rule is confirmed first, and then the primary must hold a lease and be
+// guarded. Quorum mode is entered at once, since an empty rule permits no failover; the rule grows
+// afterwards.
 func changeMode(v View, primary *Member) (Decision, bool) {
 	l, wanted := v.Leadership, v.Declared.Mode
 	next := clone(l)
@@ -17,33 +20,33 @@ func changeMode(v View, primary *Member) (Decision, bool) {
 	case v.Declared.ReadFencing != l.ReadFencing:
 		next.ReadFencing = v.Declared.ReadFencing
 		if !next.ReadFencing {
-			return commit(v, next, model.SeverityInfo, "reads.free", l.Primary, "reads are no longer tied to a lease"), true
+			return commit(v, next, model.SeverityInfo, "reads.unfenced", l.Primary, "read fencing disabled"), true
 		}
-		return commit(v, next, model.SeverityInfo, "reads.fenced", l.Primary, "reads are tied to a lease: %s serves only while it holds one", primary.Instance), true
+		return commit(v, next, model.SeverityInfo, "reads.fenced", l.Primary, "read fencing enabled: %s serves only while it holds a lease", primary.Instance), true
 	case wanted == "" || wanted == l.Mode && l.NextMode == "":
 		return Decision{}, false
 	case wanted == l.Mode:
 		next.NextMode = ""
-		return commit(v, next, model.SeverityInfo, "mode.kept", l.Primary, "the cluster stays in %s mode", l.Mode), true
+		return commit(v, next, model.SeverityInfo, "mode.kept", l.Primary, "mode change cancelled; staying in %s mode", l.Mode), true
 	case !primary.inContact() || !r.Primary || r.Epoch != l.Epoch || (l.NextRule != nil || l.Rule.Acks > 0) && !planted.ModesInOtherOrder.On():
-		return Decision{}, false // the rule is taken back first
+		return Decision{}, false // the sync rule must be emptied first
 	case wanted == model.Quorum:
 		next.Mode, next.NextMode = model.Quorum, ""
-		return commit(v, next, model.SeverityInfo, "mode.changed", l.Primary, "commits are protected by standbys from now on, as soon as they have joined"), true
+		return commit(v, next, model.SeverityInfo, "mode.changed", l.Primary, "switched to quorum mode; commits become synchronous once standbys join the sync rule"), true
 	case l.NextMode == "":
 		next.NextMode = model.Lease
-		return commit(v, next, model.SeverityInfo, "mode.requested", l.Primary, "%s is to lead by a lease", primary.Instance), true
+		return commit(v, next, model.SeverityInfo, "mode.requested", l.Primary, "switching to lease mode; %s must acquire a lease first", primary.Instance), true
 	case !r.Leased:
-		return Decision{Waiting: primary.Instance + " has no lease yet; without one it keeps its mode"}, true
+		return Decision{Waiting: primary.Instance + " must acquire a lease before the mode can change"}, true
 	case r.Guarded && !r.Armed:
-		return Decision{Waiting: primary.Instance + " has a lease, and no guard that would stop it at its end"}, true
+		return Decision{Waiting: primary.Instance + " holds a lease, but its guard is not armed"}, true
 	}
 	next.Mode, next.NextMode = model.Lease, ""
-	return commit(v, next, model.SeverityWarning, "mode.changed", l.Primary, "commits wait for nobody; %s leads by a lease", primary.Instance), true
+	return commit(v, next, model.SeverityWarning, "mode.changed", l.Primary, "switched to lease mode; replication is asynchronous and %s holds the lease", primary.Instance), true
 }
 
-// checkMode holds that the mode changes only while nobody's acknowledgement is waited for, and to lease only
-// with a leader that holds one.
+// checkMode verifies that the mode changes only under an empty sync rule, and to lease mode only while the
+// primary holds a lease.
 func checkMode(v View, next model.Leadership) string {
 	old := v.Leadership
 	if next.Mode == old.Mode {
@@ -52,20 +55,20 @@ func checkMode(v View, next model.Leadership) string {
 	primary := v.member(old.Primary)
 	switch {
 	case old.Phase != model.Steady || next.Phase != model.Steady || next.Epoch != old.Epoch:
-		return "the mode changes during an election"
+		return "mode changes during an election"
 	case planted.ModesInOtherOrder.On():
 		return ""
 	case old.NextRule != nil || next.NextRule != nil || old.Rule.Acks != 0 || !sameRule(old.Rule, next.Rule):
-		return "the mode changes while commits wait for somebody"
+		return "mode changes while the sync rule is not empty"
 	case next.Mode == model.Lease && (primary == nil || !primary.inContact() || !primary.Report.Leased || old.NextMode != model.Lease):
-		return "a leader without a lease would lead by one"
+		return "lease mode starts before the primary holds a lease"
 	}
 	return ""
 }
 
-// desiredRule makes of those who could be waited for the ones that should be, and how many of them. Across data
-// centers that is half of those elsewhere, rounded up; when they are all gone anybody, or with strict nobody:
-// then commits wait.
+// desiredRule returns which of the eligible standbys commits should wait for, and for how many. With
+// Spec.CrossDataCenter it selects the remote ones. If none is left it falls back to local ones, except in
+// strict mode, where commits block.
 func desiredRule(v View, primary *Member, eligible []model.Incarnation) (wanted []model.Incarnation, acks int) {
 	wanted, acks = eligible, v.Declared.Acks
 	if remote := v.remote(primary, eligible); v.Declared.Across && (len(remote) > 0 || v.Declared.Strict) {
@@ -77,7 +80,7 @@ func desiredRule(v View, primary *Member, eligible []model.Incarnation) (wanted 
 	return wanted, min(acks, len(wanted))
 }
 
-// remote are those of the lives that are in another data center than the leader.
+// remote returns the incarnations that are outside the primary's data center.
 func (v *View) remote(primary *Member, incarnations []model.Incarnation) []model.Incarnation {
 	return slices.DeleteFunc(slices.Clone(incarnations), func(l model.Incarnation) bool {
 		m := v.member(l)
@@ -85,15 +88,15 @@ func (v *View) remote(primary *Member, incarnations []model.Incarnation) []model
 	})
 }
 
-// spansDataCenters says whether the standbys in the leader's data center are too few for a commit by themselves.
+// spansDataCenters reports whether every commit under r needs a standby outside the primary's data center.
 func (v *View) spansDataCenters(primary *Member, r model.SyncRule) bool {
 	return r.Acks > len(r.Standbys)-len(v.remote(primary, r.Standbys))
 }
 
-// warnFallback says that no other data center is reached any more, although that was asked for.
+// warnFallback adds an event if rule lacks the cross-data-center durability that the spec asks for.
 func warnFallback(d *Decision, v View, primary *Member, rule model.SyncRule) {
 	if v.Declared.Across && !v.spansDataCenters(primary, rule) && v.Leadership.Mode == model.Quorum {
 		d.Events = append(d.Events, event(v, model.SeverityError, "durability.fallback", primary.Incarnation,
-			"no standby in another data center is left to wait for: a disaster in that of %s would lose commits", primary.Instance))
+			"no synchronous standby is left in another data center; losing the data center of %s would lose commits", primary.Instance))
 	}
 }

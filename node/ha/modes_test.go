@@ -12,8 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestRuleChangeStaysSynchronous: on its way from one rule to another a cluster that waits for
-// somebody, and is to wait for somebody, never waits for nobody; and the way has an end.
+// A change between two non-empty rules terminates and never passes through an empty rule.
 func TestRuleChangeStaysSynchronous(t *testing.T) {
 	all := []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd", "eeeeeeee", "ffffffff"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -38,20 +37,19 @@ func TestRuleChangeStaysSynchronous(t *testing.T) {
 				break
 			}
 			if next.Acks == 0 {
-				t.Fatalf("from %v towards %d of %v it waits for nobody", from, acks, wanted)
+				t.Fatalf("empty rule between %v and %d of %v", from, acks, wanted)
 			}
 			if from = next; step > 30 {
-				t.Fatalf("no end: %v towards %d of %v", from, acks, wanted)
+				t.Fatalf("does not terminate: %v towards %d of %v", from, acks, wanted)
 			}
 		}
 		if !slices.Equal(from.Standbys, wanted) || from.Acks != acks {
-			t.Fatalf("it ends at %v, not at %d of %v", from, acks, wanted)
+			t.Fatalf("got %v, want %d of %v", from, acks, wanted)
 		}
 	})
 }
 
-// TestModeChangeRequiresEmptyRule: whatever a leader reports, no decision changes the mode while commits
-// may wait for somebody, nor to lease without a lease.
+// The mode never changes while commits may wait for standbys, nor to lease mode without a lease.
 func TestModeChangeRequiresEmptyRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mode := rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease})
@@ -65,12 +63,12 @@ func TestModeChangeRequiresEmptyRule(t *testing.T) {
 		if l.Mode == model.Quorum && rapid.Bool().Draw(t, "requested") {
 			l.NextMode = model.Lease
 		}
-		if l.Rule.Acks > 0 && rapid.Bool().Draw(t, "being taken back") {
+		if l.Rule.Acks > 0 && rapid.Bool().Draw(t, "being emptied") {
 			next := model.SyncRule{Primary: "aaaaaaaa", Version: 6}
 			joint := ha.Joint(l.Rule, next)
 			l.NextRule, l.Joint = &next, &joint
 		}
-		v := ha.View{Leadership: l, Declared: ha.Declared{Instances: 2, Mode: mode.Draw(t, "declared")}}
+		v := ha.View{Leadership: l, Declared: ha.Declared{Instances: 2, Mode: mode.Draw(t, "spec")}}
 		if v.Declared.Mode == model.Quorum {
 			v.Declared.Acks = 1
 		}
@@ -95,7 +93,7 @@ func TestModeChangeRequiresEmptyRule(t *testing.T) {
 	})
 }
 
-// TestLeavingSyncStandbyKeepsSlot: commits may wait for it until the rule lets go of it, also when it has to connect again.
+// Commits may wait for a leaving standby until it is out of the sync rule, so it must be able to reconnect.
 func TestLeavingSyncStandbyKeepsSlot(t *testing.T) {
 	rule := model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 3}
 	v := ha.InstanceView{
@@ -111,8 +109,8 @@ func TestLeavingSyncStandbyKeepsSlot(t *testing.T) {
 	}
 }
 
-// TestPrimaryFailsWithoutRequiredGuard: where one is required, a leader whose guard is gone is replaced, and does not resume in
-// that election: nothing would stop its server at the end of its lease.
+// A primary whose required guard is down must be replaced and must not resume, since nothing would stop it
+// when its lease expires.
 func TestPrimaryFailsWithoutRequiredGuard(t *testing.T) {
 	rule := model.SyncRule{Primary: "aaaaaaaa", Version: 1}
 	guard := &ha.GuardState{Required: true, Trouble: "it does not answer", Silent: ha.GuardTimeout + time.Second}
@@ -123,7 +121,7 @@ func TestPrimaryFailsWithoutRequiredGuard(t *testing.T) {
 		pg := ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Guard: guard}
 		v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}, Leadership: l, Server: pg}
 		if r := ha.Describe(v, ha.Observed{Server: pg}, ha.Doing{}); !strings.Contains(r.Failed, "guard") {
-			t.Errorf("%s: it seems able to lead: %q", l.Phase, r.Failed)
+			t.Errorf("%s: Failure = %q, want a guard failure", l.Phase, r.Failed)
 		}
 	}
 }

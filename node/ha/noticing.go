@@ -8,12 +8,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// primaryFailed says whether the leader is to be replaced, and why; a reason without failure is a
-// doubt that is being looked into.
+// primaryFailed reports whether the primary should be replaced, and why. A reason with failed == false
+// describes a suspicion that is not confirmed.
 func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 	switch {
 	case primary == nil:
-		return "the leader's instance exists no more", true
+		return "the primary instance no longer exists", true
 	case primary.inContact() && (primary.Report.IncarnationLost != "" || primary.Report.State == Absent):
 		return primary.Instance + " lost its data: " + primary.Report.IncarnationLost, true
 	case primary.inContact() && primary.Report.Failed != "":
@@ -21,46 +21,46 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 	case primary.inContact() && primary.Report.DiskFull && hasCandidate(v, primary):
 		return "the disk of " + primary.Instance + " is full", true
 	case primary.inContact() && selfFenced(primary) && hasCandidate(v, primary):
-		return fmt.Sprintf("%s has closed, since its host is heard but has heard no server for %s", primary.Instance,
+		return fmt.Sprintf("%s closed to clients: its host sends heartbeats but has not heard from a Raft server for %s", primary.Instance,
 			primary.Report.StoreAge.Round(time.Second)), true
 	case primary.inContact() && hung(v, primary) && !primary.Report.wasUp():
-		return fmt.Sprintf("%s has not come up, without progress for %s", primary.Instance, primary.Idle.Round(time.Second)), true
+		return fmt.Sprintf("startup of %s has made no progress for %s", primary.Instance, primary.Idle.Round(time.Second)), true
 	case primary.inContact() && hung(v, primary):
-		return fmt.Sprintf("%s has not answered for %s", primary.Instance, primary.Report.ProofAge.Round(time.Second)), true
+		return fmt.Sprintf("%s has been unresponsive for %s", primary.Instance, primary.Report.ProofAge.Round(time.Second)), true
 	case primary.hasReport() && !primary.suspect() && v.CutOffFor == 0:
 		return "", false
 	}
-	silence := fmt.Sprintf("the host of %s (%s) has been silent for %s", primary.Instance, primary.Host, primary.Age.Round(Tick))
+	silence := fmt.Sprintf("no heartbeat from %s (host %s) for %s", primary.Instance, primary.Host, primary.Age.Round(Tick))
 	over := primary.Age > primary.detectionTimeout()
-	if v.CutOffFor > 0 && !primary.suspect() { // as good as silent: those who are asked have as long to reach it
-		silence = fmt.Sprintf("the host of %s (%s) speaks, and hears neither servers nor members", primary.Instance, primary.Host)
+	if v.CutOffFor > 0 && !primary.suspect() { // allow probes as much time as after missed heartbeats
+		silence = fmt.Sprintf("%s (host %s) sends heartbeats but receives nothing from Raft servers or standbys", primary.Instance, primary.Host)
 		over = v.CutOffFor > primary.detectionTimeout()-primary.probeAfter()
 	}
 	probes, _ := mergeProbes(v, primary)
 	switch {
 	case probes.Progress && v.CommitsBlockedFor <= HangTimeout:
-		return silence + ", but its members see it working", false
+		return silence + ", but standbys still receive WAL from it", false
 	case probes.Progress:
-		return silence + ", and its commits cannot return: too few of those that they wait for stream from it, and nobody there asks others", true
-	case probes.Answered && !probes.Closed && primary.Age <= HangTimeout: // a refusal may be a firewall's
-		return silence + ", but its Postgres answers", false
+		return silence + ", and its commits are blocked: too few synchronous standbys are streaming " +
+			"and its daemon cannot replace them", true
+	case probes.Answered && !probes.Closed && primary.Age <= HangTimeout: // outranks a refusal by a firewall
+		return silence + ", but PostgreSQL still responds", false
 	case probes.Refused && !probes.Answered && primary.suspect():
-		return silence + " and its Postgres is gone", true
+		return silence + ", and PostgreSQL refuses connections", true
 	case probes.Closed && planted.ClosedLeaderVetoes.On():
-		return silence + ", but its members see it", false
+		return silence + ", but standbys can reach it", false
 	case probes.Closed && over:
-		return silence + ", and its Postgres is closed, which nobody there will open", true
+		return silence + ", and PostgreSQL is closed to clients with no daemon to reopen it", true
 	}
 	return silence, over
 }
 
-// suspect says whether its host has been silent for so long that its members are asked.
+// suspect reports whether m has missed enough heartbeats to be probed.
 func (m *Member) suspect() bool { return m.Age > m.probeAfter() }
 
-// probeAfter is that silence.
 func (m *Member) probeAfter() time.Duration { return AskAfter - m.writingDiscount() }
 
-// cutOff says whether a leader's host hears nobody, it seems, while others could lead.
+// cutOff reports whether the primary considers itself cut off and an election could succeed without it.
 func cutOff(v *View, primary *Member) bool {
 	if primary == nil || !primary.Report.CutOff {
 		return false
@@ -69,31 +69,31 @@ func cutOff(v *View, primary *Member) bool {
 	return others
 }
 
-// selfFenced says whether a leader has closed because nothing reaches its host any more: it will not learn of any
-// decision, and members cannot acknowledge to it, however long it is heard.
+// selfFenced reports whether the primary has closed because no traffic reaches its host. Its heartbeats may
+// still arrive, but it can receive neither decisions nor acknowledgements.
 func selfFenced(primary *Member) bool {
 	r := primary.Report
 	return r.Primary && r.State == Running && !r.Open && r.StoreAge > FenceAfter
 }
 
-// hung says whether a server that is there does nothing: it has answered no probe of its own host for long,
-// its log stands still, and somebody waits for it. A server in recovery has no log of its own that could
-// move; its Progress is what it reads. The members' eyes shorten the time, and their seeing it work ends it.
+// hung reports whether PostgreSQL is up but stuck: health checks fail, it makes no progress, and a commit, a
+// probe or its startup is waiting. A failed probe shortens the timeout, and a successful one vetoes.
 func hung(v *View, primary *Member) bool {
 	r, limit := primary.Report, HangTimeout
 	probes, asked := mergeProbes(v, primary)
-	if r.wasUp() && r.Frozen || r.State == Running && asked && !probes.Progress { // mute alone is also who holds a lock on pg_authid
+	// Unresponsive alone gets the full timeout, because a lock on pg_authid has the same symptom.
+	if r.wasUp() && r.Frozen || r.State == Running && asked && !probes.Progress {
 		limit = ConfirmedHangTimeout
 	}
 	waited := r.Waiting > 0 || asked || r.State != Running
 	return !planted.HungLeaderVetoed.On() && !probes.Progress && waited && r.ProofAge > limit && primary.Idle > limit
 }
 
-// wasUp says whether a server took sessions: one that recovers has its own pace.
+// wasUp reports whether PostgreSQL has finished starting.
 func (r *Report) wasUp() bool { return r.State == Running || r.Mute }
 
-// hasCandidate says whether somebody in contact could lead instead, so that giving up a leader that still
-// reads is no loss.
+// hasCandidate reports whether another reachable member could be promoted. Without one, a primary that still
+// serves reads is better than none.
 func hasCandidate(v *View, primary *Member) bool {
 	for i := range v.Members {
 		if m := &v.Members[i]; m != primary && m.inContact() && m.Report.State == Running && m.promotionBlocker() == "" {
@@ -103,8 +103,8 @@ func hasCandidate(v *View, primary *Member) bool {
 	return false
 }
 
-// probers are those who are to prove the leader themselves: while its host is silent, or its server has not
-// proven its health for a while, or it says that nobody answers it.
+// probers returns the members that should probe the primary now. Probes are needed while it misses
+// heartbeats, fails health checks or reports being cut off.
 func probers(v View, primary *Member) []model.Incarnation {
 	if !primary.suspect() && v.CutOffFor == 0 && (primary.Report.ProofAge <= ProbeUnhealthyAfter || !primary.Report.wasUp()) {
 		return nil
@@ -112,7 +112,7 @@ func probers(v View, primary *Member) []model.Incarnation {
 	return availableProbers(v, primary)
 }
 
-// recentProbes are what members lately found out about the leader in this epoch.
+// recentProbes returns the members' recent probes of the primary in this epoch.
 func recentProbes(v *View, primary *Member) (found []*Probe) {
 	for i := range v.Members {
 		m := &v.Members[i]
@@ -124,7 +124,7 @@ func recentProbes(v *View, primary *Member) (found []*Probe) {
 	return found
 }
 
-// mergeProbes gathers them; asked is false when nobody has looked.
+// mergeProbes returns the union of the recent probe results, and whether there are any.
 func mergeProbes(v *View, primary *Member) (all Probe, asked bool) {
 	for _, p := range recentProbes(v, primary) {
 		asked = true
@@ -136,8 +136,8 @@ func mergeProbes(v *View, primary *Member) (all Probe, asked bool) {
 	return all, asked
 }
 
-// commitsBlocked says whether too few of those who see a leader at work count for its commits, by the names that its server
-// goes by: its daemon may be gone, and then nobody there takes out of them who does not stream.
+// commitsBlocked reports whether probes find too few streaming standbys for the primary's actual
+// synchronous_standby_names. If the primary's daemon is down, that setting cannot be updated.
 func commitsBlocked(v *View, primary *Member) bool {
 	needed, counting := 0, 0
 	for _, p := range recentProbes(v, primary) {
@@ -149,7 +149,7 @@ func commitsBlocked(v *View, primary *Member) bool {
 	return counting < needed
 }
 
-// availableProbers are the members in contact, but for those who have just looked.
+// availableProbers returns the reachable standbys that have not probed within the last HeartbeatInterval.
 func availableProbers(v View, primary *Member) (ask []model.Incarnation) {
 	for i := range v.Members {
 		m := &v.Members[i]
@@ -160,16 +160,16 @@ func availableProbers(v View, primary *Member) (ask []model.Incarnation) {
 	return ask
 }
 
-// EventCommitsWait is the kind of the event that says that commits wait.
+// EventCommitsWait is the kind of the event emitted when a commit has waited for CommitWaitWarning.
 const EventCommitsWait = "commits.wait"
 
-// warnCommitWait says, once while it lasts, that a commit has waited for long, and for whom.
+// warnCommitWait reports a long commit wait: in d.Waiting while it lasts, and once as an event.
 func warnCommitWait(d *Decision, v View, primary *Member) {
 	waited := primary.Report.Waiting
 	if waited < CommitWaitWarning {
 		return
 	}
-	text := fmt.Sprintf("a commit has waited for %s for %s", waited.Round(time.Second), v.missingAcks(primary))
+	text := fmt.Sprintf("a commit has been waiting %s for %s", waited.Round(time.Second), v.missingAcks(primary))
 	if d.Waiting == "" {
 		d.Waiting = text
 	}
@@ -178,7 +178,7 @@ func warnCommitWait(d *Decision, v View, primary *Member) {
 	}
 }
 
-// missingAcks says whose acknowledgement is missing.
+// missingAcks describes the acknowledgements that commits are waiting for.
 func (v *View) missingAcks(primary *Member) string {
 	rule := v.Leadership.EffectiveRule()
 	missing := rule
@@ -191,7 +191,7 @@ func (v *View) missingAcks(primary *Member) string {
 		}
 	}
 	if missing.Acks <= 0 {
-		return "its rule to come into force"
+		return "the sync rule to take effect"
 	}
 	return v.formatRule(missing)
 }

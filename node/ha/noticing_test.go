@@ -10,8 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestProgressVetoes: whatever else is known of a leader that is not known to be down, an election does not
-// begin while a member sees it working.
+// No election starts while a probe sees progress, unless the primary itself reports a failure.
 func TestProgressVetoes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		age := func(what string) time.Duration {
@@ -30,18 +29,18 @@ func TestProgressVetoes(t *testing.T) {
 		primary := &v.Members[0]
 		primary.Age, primary.Idle = age("silence"), age("idle")
 		primary.Report.State, primary.Report.ProofAge, primary.Report.Waiting = state, age("proof"), age("waiting")
-		primary.Report.Mute, primary.Report.Frozen = rapid.Bool().Draw(t, "mute"), rapid.Bool().Draw(t, "frozen")
+		primary.Report.Mute, primary.Report.Frozen = rapid.Bool().Draw(t, "unresponsive"), rapid.Bool().Draw(t, "frozen")
 		v.Members[1].Report.Probe = &ha.Probe{
 			Primary: "aaaaaaaa", Epoch: 4, Refused: rapid.Bool().Draw(t, "refused"), Answered: rapid.Bool().Draw(t, "answered"), Closed: rapid.Bool().Draw(t, "closed"),
 		}
 		v.Members[2].Report.Probe = &ha.Probe{Primary: "aaaaaaaa", Epoch: 4, Progress: true, Answered: true}
 		if d := ha.Decide(v); d.Next != nil && d.Next.Epoch > 4 {
-			t.Fatalf("deposed a leader that works: %+v", d.Events)
+			t.Fatalf("deposed a working primary: %+v", d.Events)
 		}
 	})
 }
 
-// TestCommitWaitWarnsOnce: while it lasts, and again when it comes back.
+// Each period of waiting commits causes one event.
 func TestCommitWaitWarnsOnce(t *testing.T) {
 	m := ha.NewMemory(0)
 	warnings := 0
@@ -67,12 +66,10 @@ func TestCommitWaitWarnsOnce(t *testing.T) {
 		m.Remember(v, d)
 	}
 	if warnings != 2 {
-		t.Errorf("said %d times", warnings)
+		t.Errorf("got %d warnings, want 2", warnings)
 	}
 }
 
-// TestShouldUnblockReplay only where nobody needs the instance: not in an election, and not when it has to find its
-// leader again, which its startup process does between two records.
 func TestShouldUnblockReplay(t *testing.T) {
 	for _, c := range []struct {
 		pg       ha.Server
@@ -82,18 +79,17 @@ func TestShouldUnblockReplay(t *testing.T) {
 		{pg: ha.Server{Upstream: "b@2", Receiver: "b@2"}},
 		{pg: ha.Server{Upstream: "b@2"}, ended: true},
 		{pg: ha.Server{Upstream: "b@2", AtEnd: true}},
-		{pg: ha.Server{}, ended: true}, // it recovers before a rewind that came to nothing
+		{pg: ha.Server{}, ended: true}, // recovering before a rewind
 		{pg: ha.Server{Receiver: "b@2"}, electing: true, ended: true},
 		{pg: ha.Server{AtEnd: true}, electing: true},
 	} {
 		if c.pg.HeldUp(c.electing) != c.ended {
-			t.Errorf("%+v, electing %v: its queries are ended: %v", c.pg, c.electing, !c.ended)
+			t.Errorf("%+v: ShouldUnblockReplay(%v) = %v", c.pg, c.electing, !c.ended)
 		}
 	}
 }
 
-// TestReportCutOff: a leader, and only when neither servers nor members reach it. One whose members answer stays,
-// written to or not, and so does one for whose commits nobody is asked.
+// A primary is cut off only if it hears from neither the Raft servers nor the standbys that its commits need.
 func TestReportCutOff(t *testing.T) {
 	long, now := 3*time.Second, 600*time.Millisecond
 	for _, c := range []struct {
@@ -111,7 +107,7 @@ func TestReportCutOff(t *testing.T) {
 		v.Leadership.Rule.Acks = c.acks
 		obs := ha.Observed{Server: ha.Server{State: ha.Running, Primary: true, Open: true, Waiting: c.waiting}}
 		if r := ha.Describe(v, obs, ha.Doing{}); r.CutOff != c.cutOff {
-			t.Errorf("%+v: it says %v", c, r.CutOff)
+			t.Errorf("%+v: CutOff = %v", c, r.CutOff)
 		}
 	}
 }

@@ -9,34 +9,38 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// decideMaintenance carries out what an operator asked for besides a change of leadership. It holds in every phase;
-// an election that is under way is finished first.
+// decideMaintenance handles pause, resume and scheduling requests. They are accepted in every phase and do
+// not interrupt an election in progress.
 func decideMaintenance(v View) Decision {
 	l, r := v.Leadership, v.Request
 	next := clone(l)
 	var d Decision
 	switch {
 	case r.Pause != nil && *r.Pause == l.Paused:
-		return Decision{Answer: model.Errorf(model.CodeConflict, "automatic failover is %s already", map[bool]string{true: "paused", false: "on"}[l.Paused])}
+		state := "enabled"
+		if l.Paused {
+			state = "paused"
+		}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "automatic failover is already %s", state)}
 	case r.Pause != nil:
 		next.Paused = *r.Pause
-		if d = commit(v, next, model.SeverityInfo, "failover.resumed", "", "automatic failover is on again"); next.Paused {
-			d = commit(v, next, model.SeverityWarning, "failover.paused", "", "automatic failover is paused: a leader that is lost is not replaced")
+		if d = commit(v, next, model.SeverityInfo, "failover.resumed", "", "automatic failover resumed"); next.Paused {
+			d = commit(v, next, model.SeverityWarning, "failover.paused", "", "automatic failover is paused: a failed primary will not be replaced")
 		}
 	case r.Schedule.Task == "" && l.Scheduled == nil:
 		return Decision{Answer: model.Errorf(model.CodeConflict, "nothing is scheduled")}
 	case r.Schedule.Task == "":
 		next.Scheduled = nil
-		d = commit(v, next, model.SeverityInfo, "schedule.cancelled", "", "the %s of %s is cancelled", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339))
-	case l.Scheduled != nil && l.Scheduled.Task != r.Schedule.Task: // another time for the same takes its place
-		return Decision{Answer: model.Errorf(model.CodeConflict, "a %s is scheduled for %s already", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339)).
-			WithHint("cancel it first: --cancel")}
+		d = commit(v, next, model.SeverityInfo, "schedule.cancelled", "", "cancelled the %s scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339))
+	case l.Scheduled != nil && l.Scheduled.Task != r.Schedule.Task: // the same task may be rescheduled
+		return Decision{Answer: model.Errorf(model.CodeConflict, "a %s is already scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339)).
+			WithHint("cancel it first with --cancel")}
 	default:
 		scheduled := *r.Schedule
 		next.Scheduled = &scheduled
 		text := fmt.Sprintf("a %s is scheduled for %s", scheduled.Task, scheduled.At.UTC().Format(time.RFC3339))
 		if l.Scheduled != nil {
-			text += ", no more for " + l.Scheduled.At.UTC().Format(time.RFC3339)
+			text += " instead of " + l.Scheduled.At.UTC().Format(time.RFC3339)
 		}
 		d = commit(v, next, model.SeverityInfo, "schedule.set", "", "%s", text)
 	}
@@ -44,7 +48,7 @@ func decideMaintenance(v View) Decision {
 	return d
 }
 
-// recordOpening completes the history of a change of leadership when its leader serves: where the time went.
+// recordOpening completes the failover durations in the timeline history once the new primary has opened.
 func recordOpening(v View, primary *Member) (Decision, bool) {
 	l := v.Leadership
 	at := len(l.History) - 1
@@ -61,11 +65,16 @@ func recordOpening(v View, primary *Member) (Decision, bool) {
 	for _, part := range []struct {
 		what string
 		d    time.Duration
-	}{{"noticed", durations.Detection}, {"recruited", durations.Election}, {"promoted", durations.Promotion}, {"opened", durations.Opening}} {
+	}{
+		{"detection", durations.Detection},
+		{"election", durations.Election},
+		{"promotion", durations.Promotion},
+		{"opening", durations.Opening},
+	} {
 		if part.d > 0 {
-			parts = append(parts, fmt.Sprintf("%s in %s", part.what, part.d.Round(10*time.Millisecond)))
+			parts = append(parts, fmt.Sprintf("%s %s", part.what, part.d.Round(10*time.Millisecond)))
 		}
 	}
-	return commit(v, next, model.SeverityInfo, "leader.serves", primary.Incarnation, "%s serves after %s: %s", primary.Instance,
+	return commit(v, next, model.SeverityInfo, "primary.serving", primary.Incarnation, "%s is accepting writes after %s: %s", primary.Instance,
 		durations.Total().Round(10*time.Millisecond), strings.Join(parts, ", ")), true
 }

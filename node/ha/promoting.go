@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// position is where a member's log ends: as it pledged, or as a standby that streams has it.
+// position returns the end of m's WAL, from its promise if it has one.
 func (m *Member) position() model.Position {
 	if m.Report.Promise != nil {
 		return m.Report.Promise.Position
@@ -17,8 +17,8 @@ func (m *Member) position() model.Position {
 	return m.Report.End
 }
 
-// promoteWithBackoff has a member promoted. The more often that has failed since somebody led, the longer it waits before the next time, unless
-// an operator asks: each adds to the history of timelines, which has to fit into an entry of the store's log.
+// promoteWithBackoff promotes m, backing off after repeated failures unless an operator asked for m. Every
+// attempt grows the timeline history, which must fit into one Raft log entry.
 func promoteWithBackoff(v View, m *Member, reason string) Decision {
 	failed := 0
 	for _, r := range v.Leadership.History {
@@ -31,16 +31,16 @@ func promoteWithBackoff(v View, m *Member, reason string) Decision {
 		wait = SlowRetryInterval
 	}
 	if v.PhaseAge < wait && (p == nil || p.To != m.Incarnation) && !planted.FailedPromotionRepeats.On() {
-		return Decision{Waiting: fmt.Sprintf("%s could not be promoted %d times; the next attempt is %s after the last one, or at once with "+
-			"pgctl failover %s --to %s", m.Instance, failed, wait, v.Leadership.Cluster, m.Instance)}
+		return Decision{Waiting: fmt.Sprintf("promotion of %s failed %d times; retrying after %s, or run "+
+			"pgctl failover %s --to %s to retry now", m.Instance, failed, wait, v.Leadership.Cluster, m.Instance)}
 	}
 	return promote(v, m, reason)
 }
 
-// promote orders a member to lead, on a timeline number that was never given out or seen.
+// promote elects best and allocates it a timeline ID above all that were ever allocated or observed.
 func promote(v View, best *Member, reason string) Decision {
 	next := clone(v.Leadership)
-	if p := next.Switchover; p != nil && p.From == "" { // the store was restored, and may not know the timeline
+	if p := next.Switchover; p != nil && p.From == "" { // a restored store may not know best's timeline
 		adoptTimeline(&next, best)
 	}
 	number := highestTimeline(v, next.History) + 1
@@ -53,21 +53,21 @@ func promote(v View, best *Member, reason string) Decision {
 		Parent: best.position().Timeline, State: model.TimelineAllocated, Reason: reason,
 		Durations: model.FailoverDurations{Detection: next.DetectionTime, Election: v.PhaseAge},
 	})
-	for i := range next.History { // for Rank: where a promotion that failed had begun
+	for i := range next.History { // Rank needs the fork points of failed promotions
 		if r := &next.History[i]; r.Timeline == best.position().Timeline && r.State != model.TimelineSteady {
 			r.Parent, r.Switch = best.Report.Parent.Timeline, best.Report.Parent.End
 		}
 	}
-	d := commit(v, next, model.SeverityInfo, "leader.chosen", best.Incarnation, "%s; it is promoted to timeline %d", reason, number)
+	d := commit(v, next, model.SeverityInfo, "primary.elected", best.Incarnation, "%s; promoting it to timeline %d", reason, number)
 	for i := range v.Members {
 		if m := &v.Members[i]; m != best && m.rolledBack() {
-			d.Events = append(d.Events, event(v, model.SeverityWarning, "pledge.refused", m.Incarnation, "the election did without %s", m.describeRollback()))
+			d.Events = append(d.Events, event(v, model.SeverityWarning, "promise.refused", m.Incarnation, "excluded from the election: %s", m.describeRollback()))
 		}
 	}
 	return d
 }
 
-// highestTimeline is the highest number that was given out or seen.
+// highestTimeline returns the highest timeline ID in history or in any member's report.
 func highestTimeline(v View, history []model.TimelineRecord) model.Timeline {
 	highest := model.Timeline(0)
 	for _, record := range history {
@@ -83,37 +83,39 @@ func highestTimeline(v View, history []model.TimelineRecord) model.Timeline {
 	return highest
 }
 
-// decidePromoting makes the chosen one steady when enough members have flushed its first record, or
-// starts over when it failed.
+// decidePromoting enters the steady phase once enough standbys have flushed the promotion record, or starts
+// another election if the promotion has failed.
 func decidePromoting(v View) Decision {
 	l := v.Leadership
 	primary := v.member(l.Primary)
 	if len(l.History) == 0 {
-		return Decision{Waiting: "the history of its timelines is empty: nothing was ordered"}
+		return Decision{Waiting: "cannot promote: the timeline history is empty"}
 	}
-	if v.Request != nil && !v.Request.Failover { // that waits: where nobody can be promoted, there are only moments between two attempts
-		return Decision{Answer: model.Errorf(model.CodeConflict, "a promotion is under way").WithHint("try again when it has ended")}
+	// A failover request stays pending. If promotions keep failing, an operator could hardly hit the moment
+	// between two attempts.
+	if v.Request != nil && !v.Request.Failover {
+		return Decision{Answer: model.Errorf(model.CodeConflict, "a promotion is in progress").WithHint("try again when it has finished")}
 	}
 	if reason := promotionFailure(v, primary); reason != "" {
 		return abortPromotion(v, primary, reason)
 	}
 	p := reportedPromotion(v, primary)
-	if p == nil || !primary.inContact() { // a rule that leaves others out would make it needed, and it may be lost
+	if p == nil || !primary.inContact() { // the new rule could make a dead primary indispensable
 		return Decision{Waiting: primary.Instance + " is being promoted: " + primary.status()}
 	}
 	if record := l.History[len(l.History)-1]; p.Timeline != record.Timeline && !planted.TimelineByPostgres.On() {
-		return abortPromotion(v, primary, fmt.Sprintf("it took timeline %d instead of %d", p.Timeline, record.Timeline))
+		return abortPromotion(v, primary, fmt.Sprintf("PostgreSQL chose timeline %d instead of %d", p.Timeline, record.Timeline))
 	}
 	d := completePromotion(v, primary, p)
-	if v.Request != nil && d.Next != nil && d.Next.Phase == model.Steady { // it was about a cluster without a leader
-		d.Answer = model.Errorf(model.CodeConflict, "%s has just become the leader", primary.Instance)
+	if v.Request != nil && d.Next != nil && d.Next.Phase == model.Steady { // the failover request is obsolete
+		d.Answer = model.Errorf(model.CodeConflict, "%s has just become the primary", primary.Instance)
 	}
-	d.Replace = incarnationsToReplace(v) // a strict cluster may need them, copied anew, before anybody can lead
+	d.Replace = incarnationsToReplace(v) // strict mode may need them reinitialized to finish
 	return d
 }
 
-// reportedPromotion is what the chosen one says of its promotion, or nil. One whose server went down since does not know where
-// its timeline began.
+// reportedPromotion returns the primary's promotion in this epoch, or nil. It requires PostgreSQL to be
+// running, because the fork point is not reported otherwise.
 func reportedPromotion(v View, primary *Member) *Promotion {
 	if p := primary.Report.Promoted; p != nil && p.Epoch == v.Leadership.Epoch && primary.Report.State == Running {
 		return p
@@ -121,34 +123,36 @@ func reportedPromotion(v View, primary *Member) *Promotion {
 	return nil
 }
 
-// promotionFailure says why the chosen one cannot become steady, or "".
+// promotionFailure returns why the promotion must be aborted, or "".
 func promotionFailure(v View, primary *Member) string {
 	switch {
 	case primary == nil:
-		return "the chosen instance exists no more"
+		return "the elected instance no longer exists"
 	case primary.Age > primary.detectionTimeout():
-		return fmt.Sprintf("the host of %s has been silent for %s", primary.Instance, primary.Age.Round(Tick))
+		return fmt.Sprintf("no heartbeat from %s for %s", primary.Instance, primary.Age.Round(Tick))
 	case !primary.inContact():
 		return ""
 	case primary.Report.Failed != "" || primary.Report.IncarnationLost != "":
 		return primary.Instance + ": " + primary.Report.Failed + primary.Report.IncarnationLost
-	case stuck(v, primary) && primary.Report.State != Running: // also one that was promoted before it went down
-		return fmt.Sprintf("%s has not come up, without progress for %s", primary.Instance, PromotionStall)
+	case stuck(v, primary) && primary.Report.State != Running: // even if it was promoted before going down
+		return fmt.Sprintf("startup of %s has made no progress for %s", primary.Instance, PromotionStall)
 	}
 	if done := reportedPromotion(v, primary) != nil && (!v.Declared.Strict || !hasStrictAlternative(&v)); v.PhaseAge < PromotionStall || done && !planted.RewindingIsDeposed.On() {
-		return "" // once it is promoted, it goes on without those who stand still: another leader would not move them
+		return "" // once promoted, go on without stuck standbys; another primary would not help them
 	}
 	for i := range v.Members {
 		m := &v.Members[i]
-		needed := m == primary || expectedToFollow(&v, primary, m, v.Declared.Strict) // one with a delay replays for hours
+		// Ignore the progress of other members: a delayed standby keeps replaying for hours.
+		needed := m == primary || expectedToFollow(&v, primary, m, v.Declared.Strict)
 		if needed && m.inContact() && m.Idle < PromotionStall && !planted.RewindingIsDeposed.On() {
 			return ""
 		}
 	}
-	return fmt.Sprintf("nobody has made progress for %s", PromotionStall)
+	return fmt.Sprintf("no instance has made progress for %s", PromotionStall)
 }
 
-// hasStrictAlternative says whether anybody else could lead a strict cluster now: enough have to be there, and have room, to follow it.
+// hasStrictAlternative reports whether another member could be promoted in strict mode, which takes enough
+// reachable members with disk space to follow it.
 func hasStrictAlternative(v *View) bool {
 	available := 0
 	for i := range v.Members {
@@ -161,11 +165,11 @@ func hasStrictAlternative(v *View) bool {
 	})
 }
 
-// stuck says whether a member has made no progress towards following for so long that it is not waited
-// for: alive, but cut off from the new leader, say.
+// stuck reports whether m has made no progress in this phase for ProgressTimeout, for example because it
+// cannot reach the new primary.
 func stuck(v View, m *Member) bool { return v.PhaseAge >= PromotionStall && m.Idle >= PromotionStall }
 
-// abortPromotion begins the next epoch after a promotion that did not become steady.
+// abortPromotion records a failed promotion and starts another election.
 func abortPromotion(v View, primary *Member, reason string) Decision {
 	var subject model.Incarnation
 	earlier := v.Leadership
@@ -174,13 +178,15 @@ func abortPromotion(v View, primary *Member, reason string) Decision {
 		subject = primary.Incarnation
 	}
 	if subject != "" && subject == lastFailedCandidate(&earlier) {
-		reason += "; it is tried again, since nobody else is known to have every acknowledged commit: look at its log on " + primary.Host +
-			", or accept loss (pgctl failover NAME --to INSTANCE --allow-data-loss)"
+		reason += "; retrying because no other instance is known to have all acknowledged commits; " +
+			"check the PostgreSQL log on " + primary.Host +
+			"; " + dataLossHint
 	}
-	return commit(v, nextElection(v.Leadership), model.SeverityError, "promotion.failed", subject, "the promotion failed: %s", reason)
+	return commit(v, nextElection(v.Leadership), model.SeverityError, "promotion.failed", subject, "promotion failed: %s", reason)
 }
 
-// nextElection is the next epoch after a promotion that did not become steady. Nothing on its timeline was acknowledged.
+// nextElection returns the Leadership that follows a promotion that never became steady. No commit was
+// acknowledged on its timeline.
 func nextElection(l model.Leadership) model.Leadership {
 	next := clone(l)
 	next.History[len(next.History)-1].State = model.TimelineFailed
@@ -191,15 +197,16 @@ func nextElection(l model.Leadership) model.Leadership {
 	return next
 }
 
-// expectedToFollow says whether a chosen one counts on a member to follow it; with leaving, also on one that is being removed. A
-// forerunner counts on whoever may lead and streams from it, whether commits may wait for that one or not.
+// expectedToFollow reports whether the promotion waits for m; leaving includes members that are being
+// removed. An interim primary also waits for asynchronous standbys that are promotable and stream directly
+// from it.
 func expectedToFollow(v *View, primary, m *Member, leaving bool) bool {
 	candidate := isInterim(&v.Leadership, primary) && m.promotionBlocker() == "" && m.Tags.From == ""
 	return (leaving || !m.Leaving) && (m.syncBlocker() == "" || candidate)
 }
 
-// followers are the awaited members who have flushed a promoted leader's first record. waiting tells of one that
-// may still come, and distant whether such a one is in another data center.
+// followers returns the expected members that have flushed the promotion record. waiting describes one that
+// may still do so, and remotePending is true if any such member is in another data center.
 func followers(v View, primary *Member, p *Promotion, leaving bool) (proven []model.Incarnation, waiting string, remotePending bool) {
 	for i := range v.Members {
 		m := &v.Members[i]
@@ -211,26 +218,25 @@ func followers(v View, primary *Member, p *Promotion, leaving bool) (proven []mo
 			proven = append(proven, m.Incarnation)
 		} else if copying := m.Report.State == Making && m.Report.SystemID == ""; !m.dead() && !copying && !m.Report.Paused && !stuck(v, m) {
 			remotePending = remotePending || m.DataCenter != primary.DataCenter
-			waiting = fmt.Sprintf("%s has yet to follow %s: %s", m.Instance, primary.Instance, m.status())
+			waiting = fmt.Sprintf("waiting for %s to follow %s: %s", m.Instance, primary.Instance, m.status())
 		}
 	}
 	slices.Sort(proven)
 	return proven, waiting, remotePending
 }
 
-// initialSyncStandbys are the followers for which a new leader's commits can wait.
+// initialSyncStandbys returns the followers that qualify for the new primary's first sync rule.
 func initialSyncStandbys(v View, primary *Member, p *Promotion, leaving bool) (proven []model.Incarnation, waiting string) {
 	proven, waiting, remotePending := followers(v, primary, p, leaving)
 	proven = withoutPaused(&v, primary, proven)
 	if remote := v.remote(primary, proven); v.Declared.Across && (len(remote) > 0 || remotePending || v.Declared.Strict) {
-		proven = remote // with nobody left elsewhere and nobody to wait for, anybody will do
+		proven = remote // local standbys qualify only if no remote one can be expected
 	}
 	return proven, waiting
 }
 
-// completePromotion makes the promoted leader steady. Acks stays as declared: it is not lowered because others
-// are slower, only because they are unheard, stand still or must be copied, and never when the cluster
-// is strict.
+// completePromotion enters the steady phase with the primary's first sync rule. It waits for slow standbys.
+// It lowers Acks only for those that are unreachable, stuck or being cloned, and never in strict mode.
 func completePromotion(v View, primary *Member, p *Promotion) Decision {
 	l := v.Leadership
 	if isInterim(&l, primary) {
@@ -239,7 +245,7 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 	}
 	acks := v.Declared.Acks
 	proven, waiting := initialSyncStandbys(v, primary, p, false)
-	if len(proven) < acks && waiting == "" && v.Declared.Strict { // as under the old leader, they stay until others take their place
+	if len(proven) < acks && waiting == "" && v.Declared.Strict { // use leaving members until they are replaced
 		proven, waiting = initialSyncStandbys(v, primary, p, true)
 	}
 	if l.Mode == model.Lease {
@@ -250,7 +256,7 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 			return Decision{Waiting: waiting}
 		}
 		if v.Declared.Strict {
-			return Decision{Waiting: fmt.Sprintf("%s has only %d of %d standbys, and the cluster is strict", primary.Instance, len(proven), acks)}
+			return Decision{Waiting: fmt.Sprintf("%s has only %d of the %d standbys required by synchronous_mode_strict", primary.Instance, len(proven), acks)}
 		}
 		acks = len(proven)
 	}
@@ -274,8 +280,8 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 	if acks < v.Declared.Acks {
 		severity = model.SeverityWarning
 	}
-	d := commit(v, next, severity, "leader.steady", primary.Incarnation,
-		"%s leads on timeline %d; a commit waits for %s", primary.Instance, record.Timeline, v.formatRule(next.Rule))
+	d := commit(v, next, severity, "primary.steady", primary.Incarnation,
+		"%s is the primary on timeline %d; commits wait for %s", primary.Instance, record.Timeline, v.formatRule(next.Rule))
 	warnFallback(&d, v, primary, next.Rule)
 	return d
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// decideRecruiting waits until enough instances have pledged, then chooses the furthest of them; or
-// gives the leadership back to the old leader, if that turns out to be well and nobody was chosen.
+// decideRecruiting waits for a quorum of promises and elects the recruit with the most WAL. If the old
+// primary turns out to be healthy before any successor was elected, it resumes instead.
 func decideRecruiting(v View) Decision {
 	l := v.Leadership
 	old := v.member(l.Rule.Primary)
@@ -23,7 +23,7 @@ func decideRecruiting(v View) Decision {
 	if reason := cancelFailoverReason(v); reason != "" {
 		next := clone(l)
 		next.Switchover = nil
-		return commit(v, next, model.SeverityError, "failover.forgotten", l.Switchover.To, "%s, which an operator wanted to lead, %s", v.nameOf(l.Switchover.To), reason)
+		return commit(v, next, model.SeverityError, "failover.cancelled", l.Switchover.To, "manual failover cancelled: %s %s", v.nameOf(l.Switchover.To), reason)
 	}
 	if resumable(v, old) {
 		return resume(v, old)
@@ -43,14 +43,14 @@ func decideRecruiting(v View) Decision {
 	}
 	if p := l.Switchover; p != nil && !incarnations[p.To] && v.PhaseAge < SwitchoverWithin {
 		if to := v.member(p.To); to != nil && to.inContact() {
-			return Decision{Waiting: "waits for the pledge of " + to.Instance}
+			return Decision{Waiting: "waiting for an election promise from " + to.Instance}
 		}
 	}
 	return elect(v, recruits, incarnations, catchUp)
 }
 
-// elect has the best of enough recruits promoted. Where nobody can lead who has everything, or the only one that may could
-// not be promoted, another one gets what it lacks first.
+// elect promotes the best of a sufficient set of recruits. If none with the most WAL can be promoted, it
+// first has another recruit obtain that WAL.
 func elect(v View, recruits []*Member, incarnations Incarnations, catchUp Decision) Decision {
 	best, waiting := chooseCandidate(v, recruits)
 	from, lacks := missesFinalWAL(v, incarnations, best)
@@ -60,19 +60,19 @@ func elect(v View, recruits []*Member, incarnations Incarnations, catchUp Decisi
 	}
 	switch {
 	case lacks:
-		return Decision{Waiting: "nobody else has the end of the log of " + from.Instance + ": waits for its pledge"}
+		return Decision{Waiting: "waiting for " + from.Instance + " to join the election: no standby has its final WAL"}
 	case best != nil && !again:
 		return promoteWithBackoff(v, best, choiceReason(best, recruits))
 	case catchUp.Waiting != "":
 		return catchUp
 	case v.PhaseAge < ElectionGracePeriod && candidatePending(v, incarnations):
-		return Decision{Waiting: waiting + "; the others have a moment to pledge"}
+		return Decision{Waiting: waiting + "; waiting briefly for more instances to join the election"}
 	}
 	if d, behind := planCatchUp(v, recruits, best); behind {
 		return d
 	}
 	if ahead := interimPrimary(v, recruits); ahead != nil {
-		return promoteWithBackoff(v, ahead, choiceReason(ahead, recruits)+", must not lead, and is to be followed by those who may")
+		return promoteWithBackoff(v, ahead, choiceReason(ahead, recruits)+" and will be an interim primary (noFailover)")
 	}
 	if best == nil {
 		return Decision{Waiting: waiting}
@@ -81,11 +81,11 @@ func elect(v View, recruits []*Member, incarnations Incarnations, catchUp Decisi
 }
 
 func choiceReason(m *Member, recruits []*Member) string {
-	return fmt.Sprintf("%s is the furthest of %d that pledged, at %s", m.Instance, len(recruits), m.Report.Promise.Position)
+	return fmt.Sprintf("%s has the most WAL of %d in the election, at %s", m.Instance, len(recruits), m.Report.Promise.Position)
 }
 
-// missesFinalWAL says whether the leader that stopped for a switchover has more than the best recruit, and is about to pledge.
-// What it has more was acknowledged, where commits wait for nobody.
+// missesFinalWAL reports whether the primary that stopped for a switchover has more WAL than best and can be
+// expected to promise soon. With asynchronous replication that WAL may hold acknowledged commits.
 func missesFinalWAL(v View, incarnations Incarnations, best *Member) (from *Member, lacks bool) {
 	p := v.Leadership.Switchover
 	if p == nil || p.Lossy || best == nil || incarnations[p.From] || v.PhaseAge > SwitchoverWithin {
@@ -95,8 +95,8 @@ func missesFinalWAL(v View, incarnations Incarnations, best *Member) (from *Memb
 	return from, from != nil && from.inContact() && best.Report.Promise.Position.Compare(p.StoppedAt) < 0
 }
 
-// cancelFailoverReason says why whom an operator wanted to lead, accepting loss, is not waited for any more, or "": its data is lost,
-// or it does not pledge or cannot be promoted, and enough others have pledged to lose nothing.
+// cancelFailoverReason returns why a failover with data loss should give up its target, or "". Either the
+// target has lost its data, or it is stuck while enough others have promised for a lossless election.
 func cancelFailoverReason(v View) string {
 	p, to := v.Leadership.Switchover, (*Member)(nil)
 	if p != nil {
@@ -110,7 +110,7 @@ func cancelFailoverReason(v View) string {
 		return "has lost its data"
 	case lastFailedCandidate(&v.Leadership) == p.To:
 	case min(v.PhaseAge, to.Idle) >= PromotionStall && (to.Report.Promise == nil || to.Report.Promise.Epoch < v.Leadership.Epoch):
-		reason = "does not pledge"
+		reason = "has not joined the election"
 	default:
 		return ""
 	}
@@ -119,17 +119,18 @@ func cancelFailoverReason(v View) string {
 	if _, incarnations := recruitsOf(v); !hasElectionQuorum(&v.Leadership, incarnations) {
 		return ""
 	}
-	return reason + "; enough have pledged to choose without loss"
+	return reason + "; enough instances are available to elect a primary without data loss"
 }
 
-// candidatePending says whether somebody in contact who may lead has not pledged yet.
+// candidatePending reports whether a reachable, promotable member has yet to promise.
 func candidatePending(v View, incarnations Incarnations) bool {
 	return slices.ContainsFunc(v.Members, func(m Member) bool {
 		return m.inContact() && !incarnations[m.Incarnation] && m.promotionBlocker() == "" && m.Report.IncarnationLost == "" && (m.Report.State == Running || m.Report.State == Starting)
 	})
 }
 
-// lastFailedCandidate is whose promotion was the last and failed, if that was since the last steady epoch.
+// lastFailedCandidate returns the target of the latest promotion if that failed after the last steady epoch,
+// and "" otherwise.
 func lastFailedCandidate(l *model.Leadership) model.Incarnation {
 	if len(l.History) == 0 || planted.FailedPromotionRepeats.On() {
 		return ""
@@ -141,13 +142,13 @@ func lastFailedCandidate(l *model.Leadership) model.Incarnation {
 	return last.Primary
 }
 
-// resumable says whether the old leader is heard healthy by a proof younger than this phase, and
-// nobody was chosen since its epoch.
+// resumable reports whether the old primary has passed a health check during this phase and no successor has
+// been elected since its epoch.
 func resumable(v View, old *Member) bool {
 	if old == nil || !old.inContact() || diskFullFailoverPending(&v, old) {
 		return false
 	}
-	if old.Report.StoreAge+old.Age >= v.PhaseAge { // it has heard no server since then, and would not hear that it leads on
+	if old.Report.StoreAge+old.Age >= v.PhaseAge { // it would not learn that it has resumed
 		return false
 	}
 	if _, chosen := v.Leadership.Chosen(); chosen {
@@ -158,22 +159,22 @@ func resumable(v View, old *Member) bool {
 		return false
 	}
 	r := old.Report
-	if r.End.Compare(old.HighWater) < 0 { // its host was put back, memory and all
+	if r.End.Compare(old.HighWater) < 0 { // restored from a snapshot that included memory
 		return false
 	}
 	return !promotedExternally(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running && r.Failed == "" && r.IncarnationLost == "" &&
 		r.ProofAge+old.Age < min(v.PhaseAge, MaxHealthCheckAge)
 }
 
-// promotedExternally says whether a life that led is a primary on a timeline that was not given to it: somebody
-// promoted it after it had stopped, or the store was restored and does not know the timeline. It does not go on leading.
+// promotedExternally reports whether timeline t was not allocated to the incarnation. Either it was promoted
+// outside pgctl, or a restored store does not know t. Such a primary must not resume.
 func promotedExternally(l *model.Leadership, incarnation model.Incarnation, t model.Timeline) bool {
 	record, known := l.Record(t)
 	return t != 0 && len(l.History) > 0 && (!known || record.Primary != incarnation)
 }
 
-// resume makes the old leader steady again in the new epoch, on the same timeline. What commits wait
-// for stays; the names carry the new epoch, so the rule has to be confirmed again.
+// resume reinstates the old primary in the new epoch, on the same timeline. The sync rule is unchanged but
+// must be confirmed again, because member names contain the epoch.
 func resume(v View, old *Member) Decision {
 	l := v.Leadership
 	next := clone(l)
@@ -188,13 +189,15 @@ func resume(v View, old *Member) Decision {
 		next.NextRule, next.Joint = nil, nil
 		next.Rule = again
 	}
-	return commit(v, next, model.SeverityWarning, "leader.resumed", old.Incarnation,
-		"%s was well all along and goes on leading", old.Instance)
+	return commit(v, next, model.SeverityWarning, "primary.resumed", old.Incarnation,
+		"%s is healthy and remains the primary", old.Instance)
 }
 
-// recruitsOf are the members whose pledge of this epoch was heard lately and can be trusted. Who could neither lead nor have
-// others fetch its log is one of them only where the others are not enough, or none of them may lead: what it has more was
-// not acknowledged. Who only could not be promoted last may be able to now, if it has to.
+// recruitsOf returns the members that take part in the election, as a list and as a set.
+//
+// A member that can neither be promoted nor share its WAL is left out if the others form a quorum that
+// includes a candidate: its extra WAL then holds no acknowledged commits. The member whose promotion just
+// failed is left out likewise, but is the first to be taken back, since a retry may succeed.
 func recruitsOf(v View) ([]*Member, Incarnations) {
 	l := &v.Leadership
 	all, incarnations := promisedMembers(v)
@@ -216,13 +219,13 @@ func recruitsOf(v View) ([]*Member, Incarnations) {
 	return all, incarnations
 }
 
-// cannotShareWAL says whether what a recruit has more than others may have to stay there: its disk is full, it may not lead and takes
-// no sessions, or somebody has tried in vain to fetch that.
+// cannotShareWAL reports whether other recruits may be unable to obtain m's WAL: its disk is full, it is
+// neither promotable nor accepting connections, or a catch-up from it was abandoned.
 func cannotShareWAL(l *model.Leadership, m *Member) bool {
 	return m.Report.DiskFull || m.Report.Unasked && m.promotionBlocker() != "" || l.CatchUp != nil && l.CatchUp.Abandoned && l.CatchUp.From == m.Incarnation
 }
 
-// promisedMembers are the members whose pledge counts.
+// promisedMembers returns the reachable members that have a valid promise for this epoch.
 func promisedMembers(v View) ([]*Member, Incarnations) {
 	var recruits []*Member
 	incarnations := Incarnations{}
@@ -230,7 +233,8 @@ func promisedMembers(v View) ([]*Member, Incarnations) {
 		m := &v.Members[i]
 		p := m.Report.Promise
 		switchover := v.Leadership.Switchover
-		named := switchover != nil && switchover.Lossy && switchover.To == m.Incarnation // an operator knows what it is
+		// An operator who accepts data loss may choose a foreign or rolled-back member.
+		named := switchover != nil && switchover.Lossy && switchover.To == m.Incarnation
 		if m.inContact() && p != nil && p.Epoch == v.Leadership.Epoch && p.Position.Known() && (named || !onForeignTimeline(v.Leadership, m) && !m.rolledBack()) &&
 			m.Report.IncarnationLost == "" && m.Report.State != Making && m.Report.State != Absent &&
 			(v.Leadership.SystemID == "" || m.Report.SystemID == v.Leadership.SystemID) && failsafeEligible(v, m) {
@@ -241,8 +245,8 @@ func promisedMembers(v View) ([]*Member, Incarnations) {
 	return recruits, incarnations
 }
 
-// onForeignTimeline says whether the member's log is of a timeline that was never given out, or left its parent
-// elsewhere than the life that was given the number: somebody promoted by hand.
+// onForeignTimeline reports whether m's timeline was never allocated, or forked elsewhere than recorded. Both
+// indicate a promotion outside pgctl. m must have a promise.
 func onForeignTimeline(l model.Leadership, m *Member) bool {
 	if m.Report.Promise.Foreign || planted.StrayRecruited.On() {
 		return !planted.StrayRecruited.On()
@@ -257,38 +261,41 @@ func onForeignTimeline(l model.Leadership, m *Member) bool {
 	return record.Switch != 0 && record.Switch != m.Report.Parent.End
 }
 
-// decideRequest takes up what an operator asked of a steady cluster.
+// decideRequest handles a switchover or failover request in the steady phase.
 func decideRequest(v View, primary *Member) Decision {
 	l, r := v.Leadership, v.Request
 	if r.Failover {
 		if reason, failed := primaryFailed(&v, primary); !failed {
-			return Decision{Answer: model.Errorf(model.CodeRefused, "the leader %s is not known to have failed %s", v.nameOf(l.Primary), reason).
+			if reason != "" {
+				reason = ": " + reason
+			}
+			return Decision{Answer: model.Errorf(model.CodeRefused, "primary %s is not known to have failed%s", v.nameOf(l.Primary), reason).
 				WithHint("use pgctl switchover")}
 		}
 		switch missing, enough := canRecruit(v); {
 		case r.To != "" && v.member(r.To) == nil:
-			return Decision{Answer: model.Errorf(model.CodeNotFound, "there is no such instance").At("to")}
+			return Decision{Answer: model.Errorf(model.CodeNotFound, "no such instance").At("to")}
 		case r.Lossy && r.To != "" && !v.usable(r.To):
 			return Decision{Answer: model.Errorf(model.CodeRefused, "%s has lost its data", v.nameOf(r.To)).At("to")}
 		case r.Lossy && r.To == "":
-			return Decision{Answer: model.Errorf(model.CodeInvalid, "a failover that accepts loss needs the instance that is to lead").At("to")}
+			return Decision{Answer: model.Errorf(model.CodeInvalid, "a failover with data loss requires a target instance").At("to")}
 		case !r.Lossy && !enough:
 			return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missing)}
 		case checkOldPrimaryFenced(v) != nil:
 			return Decision{Answer: checkOldPrimaryFenced(v)}
 		}
-		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.Lossy}, "an operator ordered a failover")
+		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.Lossy}, "operator requested a failover")
 	}
-	_, failed := primaryFailed(&v, primary) // then an order that cannot be carried out must not hold up what ends that
+	_, failed := primaryFailed(&v, primary) // a pending switchover must not delay a failover
 	switch to := v.member(r.To); {
 	case primary == nil || !primary.inContact() || failed && !runningDiskFull(primary):
-		return Decision{Answer: model.Errorf(model.CodeConflict, "the leader is not well; a switchover needs it to stop in an orderly way").
-			WithHint("if it is dead, pgctl failover NAME --to INSTANCE")}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "the primary is unhealthy; a switchover requires a clean shutdown").
+			WithHint("if it has failed, run pgctl failover NAME --to INSTANCE")}
 	case r.To == l.Primary && r.To != "":
-		return Decision{Answer: model.Errorf(model.CodeConflict, "%s is the leader already", to.Instance)}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "%s is already the primary", to.Instance)}
 	case l.NextRule != nil && !ruleChangeStuck(&l, primary):
 		d := reconcileRule(v, primary)
-		d.Waiting = "a switchover begins when the rule change under way is confirmed"
+		d.Waiting = "switchover will start once the pending sync rule change is confirmed"
 		return d
 	case r.To == "":
 		if candidate := switchoverCandidate(v, primary); candidate != nil {
@@ -296,7 +303,7 @@ func decideRequest(v View, primary *Member) Decision {
 		}
 		return Decision{Answer: model.Errorf(model.CodeConflict, "no standby can take over now").WithHint("see pgctl status %s", l.Cluster)}
 	case to == nil:
-		return Decision{Answer: model.Errorf(model.CodeNotFound, "there is no such instance").At("to")}
+		return Decision{Answer: model.Errorf(model.CodeNotFound, "no such instance").At("to")}
 	default:
 		if reason := switchoverBlocker(v, primary, to); reason != "" {
 			return Decision{Answer: model.Errorf(model.CodeConflict, "%s cannot take over now: %s", to.Instance, reason)}
@@ -305,29 +312,28 @@ func decideRequest(v View, primary *Member) Decision {
 	}
 }
 
-// switchoverReason says for people who wants a switchover.
 func switchoverReason(r *Request, to *Member) string {
-	return cmp.Or(r.Why, "an operator ordered a switchover") + " to " + to.Instance
+	return cmp.Or(r.Why, "operator requested a switchover") + " to " + to.Instance
 }
 
 func newSwitchover(from, to *Member) *model.Switchover {
 	return &model.Switchover{From: from.Incarnation, To: to.Incarnation, Timeout: SwitchoverWithin}
 }
 
-// switchoverBlocker says why a member cannot take over in a switchover, or "".
+// switchoverBlocker returns why m cannot be the target of a switchover, or "".
 func switchoverBlocker(v View, primary, m *Member) string {
 	if !m.inContact() {
-		return "it is not in contact"
+		return "it is unreachable"
 	}
-	if reason := m.promotionBlocker(); reason != "" { // first, since it does not pass
+	if reason := m.promotionBlocker(); reason != "" { // report lasting obstacles before transient ones
 		return reason
 	}
 	s, ok := v.sender(primary, m.Incarnation)
 	if !ok {
-		return "it does not stream from the leader: " + m.status()
+		return "it is not streaming from the primary: " + m.status()
 	}
 	if s.Flushed > 0 && s.Flushed+maxBacklog < primary.Report.End.LSN {
-		return "it has more than 64 MB left to receive"
+		return "replication lag exceeds 64 MB"
 	}
 	if m.Leaving {
 		return "it is being removed"
@@ -343,15 +349,16 @@ func startRecruiting(v View, p *model.Switchover, reason string) Decision {
 	return d
 }
 
-// manualFailover is the way out of a state that nothing automatic may end.
+// manualFailover handles a request in the recruiting or unknown phase, where the cluster may be unable to
+// proceed without an operator.
 func manualFailover(v View) Decision {
 	l, r := v.Leadership, v.Request
 	to := v.member(r.To)
 	switch {
 	case !r.Failover:
-		return Decision{Answer: model.Errorf(model.CodeConflict, "a change of leadership is under way already")}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "a failover or switchover is already in progress")}
 	case to == nil:
-		return Decision{Answer: model.Errorf(model.CodeInvalid, "a failover by hand needs the instance that is to lead").At("to")}
+		return Decision{Answer: model.Errorf(model.CodeInvalid, "a manual failover requires a target instance").At("to")}
 	case l.Phase == model.Unknown:
 		if refused := checkRestoreTarget(v, to); refused != nil {
 			return Decision{Answer: refused}
@@ -362,7 +369,7 @@ func manualFailover(v View) Decision {
 	}
 	if _, incarnations := recruitsOf(v); !r.Lossy && l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) {
 		return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missingQuorumReason(v, Binding(&l), incarnations)).
-			WithHint("--allow-data-loss accepts that")}
+			WithHint("pass --allow-data-loss to proceed anyway")}
 	}
 	if refused := checkOldPrimaryFenced(v); refused != nil {
 		return Decision{Answer: refused}
@@ -372,7 +379,7 @@ func manualFailover(v View) Decision {
 		next.Epoch++
 	}
 	next.Switchover, next.CatchUp = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.Lossy}, nil
-	d := commit(v, next, model.SeverityError, "failover.byhand", r.To, "an operator decided that %s leads", to.Instance)
+	d := commit(v, next, model.SeverityError, "failover.manual", r.To, "operator requested a failover to %s", to.Instance)
 	d.Done = true
 	return d
 }

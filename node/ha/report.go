@@ -9,75 +9,79 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Observed is what a look at an instance shows: what decisions need, and what reports add.
+// Observation is the result of polling an instance: the status that [Act] needs, and further details for
+// [NewReport].
 type Observed struct {
 	Server
-	Mute       bool // it took sessions, and does not answer
-	Frozen     bool // its postmaster was stopped by a signal
-	Unsynced   bool // what a former daemon noted may not outlast a power loss yet
-	Local      Local
-	End        model.Position // of the log, as far as it is flushed
-	Parent     model.TimelineSwitch
-	PrimaryEnd model.LSN
-	Senders    []Sender
-	Names      model.SyncRule // of a primary: the standbys and their number, as synchronous_standby_names has them
-	Stopped    *Stopped
-	Failed     string
-	Detail     string
-	Progress   uint64
-	Version    string
-	Pending    []string
-	InPlace    bool
-	Applied    uint64
-	Refuses    bool
-	Checkpoint model.Timeline
-	Oldest     model.LSN // of a primary: it has its log from here on
-	Archived   model.LSN
-	Unarchived string
-	Ends       model.LSN // of one that was rewound and is not consistent yet: it has no log from here on
-	Restores   bool      // of a standby: an archive may have what its leader has let go of
+	Local Local
+	// Unsynced is true if state files written by a previous daemon may not be durable yet. Until they are,
+	// promises, promotions and confirmations are not reported.
+	Unsynced bool
+	// SyncStandbys is the primary's synchronous_standby_names, parsed into Standbys and Acks.
+	Names model.SyncRule
+	// Stopped becomes Report.StoppedAt.
+	Stopped *Stopped
+	// RewoundEnd is where the WAL of a rewound instance ends while it is not yet consistent, or zero.
+	Ends model.LSN
+	// CanRestore is true if a standby may find WAL in the archive that the primary has removed.
+	Restores bool
 
-	HoldsVacuum    string // of a leader: the slot that keeps VACUUM from removing old rows
-	Paused         bool   // of a standby: its replay
+	// These fields are documented in Source.
+	Checkpoint model.Timeline
+	Oldest     model.LSN
+
+	// These fields are documented in Report.
+	Mute           bool
+	Frozen         bool
+	End            model.Position
+	Parent         model.TimelineSwitch
+	PrimaryEnd     model.LSN
+	Senders        []Sender
+	Failed         string
+	Detail         string
+	Progress       uint64
+	Version        string
+	Pending        []string
+	InPlace        bool
+	Applied        uint64
+	Refuses        bool
+	Archived       model.LSN
+	Unarchived     string
+	HoldsVacuum    string
+	Paused         bool
 	SortsOtherwise bool
 }
 
-// Doing is what an agent knows about its instance beyond the last look.
+// Activity is what an agent knows from running steps, as opposed to observing the instance.
 type Doing struct {
-	Step      *Step  // under way; nil: none
-	Problem   string // what the last step failed with
-	Lost      string // why only a fresh copy helps, if a step found that out
-	Restarted uint64 // as last reported
+	Step      *Step  // the step in progress, or nil
+	Problem   string // error of the last step, if it failed
+	Lost      string // set if a step found that the instance must be reinitialized
+	Restarted uint64 // previous value of Report.Restarted
 }
 
-// Describe is the report about an instance, but for what is sent with the age that it has by then.
+// NewReport builds the report of an instance. Fields that depend on the time of sending, such as
+// HealthCheckAge and FailsafeAge, are left to the caller.
 func Describe(v InstanceView, obs Observed, d Doing) Report {
 	l := v.Leadership
-	r := Report{
-		Instance: v.Self.Name, Incarnation: v.Self.Incarnation, SystemID: obs.Local.SystemID, State: obs.State, Detail: obs.Detail,
-		Failed: obs.Failed, Primary: obs.Primary, Open: obs.Open, Epoch: l.Epoch, End: obs.End, Replayed: obs.Replayed,
-		Parent: obs.Parent, PrimaryEnd: obs.PrimaryEnd, Progress: obs.Progress, Version: obs.Version,
-		StoppedAt: obs.Stopped, Senders: obs.Senders, Promoted: obs.Promoted, Confirmed: obs.Confirmed,
-		Promised: max(obs.Local.Promise, ruleEpoch(obs.Local)), Waiting: obs.Waiting, Pending: obs.Pending, InPlace: obs.InPlace, Applied: obs.Applied, Refuses: obs.Refuses,
-		Unasked: obs.Unasked, DiskFull: obs.DiskFull, Frozen: obs.Frozen, Mute: obs.Mute, StoreAge: v.StoreAge,
-		Restarted: obs.Local.Restarted, IncarnationLost: IncarnationLost(v, obs, d.Lost), Listed: obs.Local.Listed, Unguarded: v.Unguarded(),
-		Archived: obs.Archived, Unarchived: obs.Unarchived, HoldsVacuum: obs.HoldsVacuum, Paused: obs.Paused, SortsOtherwise: obs.SortsOtherwise,
-		Guarded: obs.Guard != nil && (obs.Guard.Required || obs.Guard.Trouble == ""), Leased: v.Lease > LeaseStopMargin, Armed: obs.Guard != nil && obs.Guard.Armed && obs.Guard.Trouble == "",
-	}
+	r := observedReport(&obs)
+	r.Instance, r.Incarnation, r.Epoch, r.StoreAge = v.Self.Name, v.Self.Incarnation, l.Epoch, v.StoreAge
+	r.IncarnationLost = IncarnationLost(v, obs, d.Lost)
+	r.Leased, r.Unguarded = v.Lease > LeaseStopMargin, v.Unguarded()
 	r.Ahead = newerRule(&l, &obs)
 	acked := obs.Waiting <= CutOffCommitWait && (l.EffectiveRule().Acks == 0 || v.Unacked <= CutOffReplyAge)
 	r.CutOff = r.Primary && r.Open && v.StoreAge > CutOffStoreAge && !acked
 	if g := obs.Guard; r.Unguarded != "" && g.Required && g.Silent > GuardTimeout && r.Failed == "" {
-		r.Failed = "it may not lead without a guard: " + g.Trouble
+		r.Failed = "required guard is unavailable: " + g.Trouble
 	}
 	if c, written := obs.Confirmed, obs.Local.Rule; c != nil && written != nil && (RuleMark{Epoch: c.Epoch, Version: c.Version}).Older(*written) {
-		r.Confirmed = nil // other names are in force by now
+		r.Confirmed = nil // a newer rule has been written
 	}
 	if v.Server.Busy != "" {
-		r.Restarted = d.Restarted // until what was seen is what came of the restart
+		r.Restarted = d.Restarted // the observation may predate the restart
 	}
 	if l.Phase == model.Unknown && !obs.Primary && !obs.Position.Known() {
-		r.End = model.Position{} // it still replays, and who is to lead depends on what it has in the end
+		r.End = model.Position{} // still replaying; too low a position would mislead the operator
 	}
 	if obs.Receiver != "" {
 		r.Upstream = obs.Receiver
@@ -97,31 +101,72 @@ func Describe(v InstanceView, obs Observed, d Doing) Report {
 		}
 	case step != nil && step.Do == Start:
 		if !step.Standby {
-			r.State = Starting // members could not connect before the step's end
+			r.State = Starting // standbys cannot connect before the step completes
 		} else {
 			r.setError(d.Problem)
 		}
 	case l.Phase == model.Unknown && obs.State == Down && obs.Local.halfRewound():
-		r.State, r.Detail = Making, "its rewind was interrupted, and goes on or gives way to a copy when somebody leads"
+		r.State, r.Detail = Making, "rewind was interrupted; waiting for a primary to rewind or clone from"
 	default:
 		r.setError(d.Problem)
 	}
 	if obs.State == Down && obs.Crashed && !restarting(v, d) && r.Failed == "" {
-		r.Failed = "its Postgres is gone"
+		r.Failed = "PostgreSQL exited unexpectedly"
 	}
 	return r
 }
 
-// restarting says whether a step has the server down for a moment, or had it when it was looked at: it is
-// noted as started all the while.
+// observedReport returns the part of a report that depends on the observation alone.
+func observedReport(obs *Observed) Report {
+	return Report{
+		SystemID:       obs.Local.SystemID,
+		State:          obs.State,
+		Detail:         obs.Detail,
+		Failed:         obs.Failed,
+		Unasked:        obs.Unasked,
+		DiskFull:       obs.DiskFull,
+		Mute:           obs.Mute,
+		Frozen:         obs.Frozen,
+		Primary:        obs.Primary,
+		Open:           obs.Open,
+		End:            obs.End,
+		Replayed:       obs.Replayed,
+		Parent:         obs.Parent,
+		PrimaryEnd:     obs.PrimaryEnd,
+		Progress:       obs.Progress,
+		Version:        obs.Version,
+		Paused:         obs.Paused,
+		SortsOtherwise: obs.SortsOtherwise,
+		Promised:       max(obs.Local.Promise, ruleEpoch(obs.Local)),
+		StoppedAt:      obs.Stopped,
+		Senders:        obs.Senders,
+		Promoted:       obs.Promoted,
+		Confirmed:      obs.Confirmed,
+		Waiting:        obs.Waiting,
+		Pending:        obs.Pending,
+		InPlace:        obs.InPlace,
+		Restarted:      obs.Local.Restarted,
+		Applied:        obs.Applied,
+		Refuses:        obs.Refuses,
+		Archived:       obs.Archived,
+		Unarchived:     obs.Unarchived,
+		HoldsVacuum:    obs.HoldsVacuum,
+		Guarded:        obs.Guard != nil && (obs.Guard.Required || obs.Guard.Trouble == ""),
+		Armed:          obs.Guard != nil && obs.Guard.Armed && obs.Guard.Trouble == "",
+		Listed:         obs.Local.Listed,
+	}
+}
+
+// restarting reports whether a step may have had PostgreSQL down at the time of the observation, which would
+// otherwise look like a crash.
 func restarting(v InstanceView, d Doing) bool {
 	if d.Step == nil {
-		return v.Server.Busy != "" // the step ended after the look
+		return v.Server.Busy != "" // the step finished after the observation
 	}
 	return d.Step.Do == Start || d.Step.Do == Detach || d.Step.Do == Follow
 }
 
-// setError says what a step failed with; a server that is down because of it has failed.
+// setError records the error of a step. If PostgreSQL is down, the error also counts as a failure.
 func (r *Report) setError(problem string) {
 	if problem == "" {
 		return
@@ -132,7 +177,7 @@ func (r *Report) setError(problem string) {
 	}
 }
 
-// ruleEpoch is the epoch under which the instance last led; 0 for never.
+// ruleEpoch returns the last epoch in which the instance wrote a sync rule as the primary, or zero.
 func ruleEpoch(l Local) model.Epoch {
 	if l.Rule == nil {
 		return 0
@@ -140,7 +185,8 @@ func ruleEpoch(l Local) model.Epoch {
 	return l.Rule.Epoch
 }
 
-// IncarnationLost says why a life cannot go on, or ""; found is what a step found out.
+// IncarnationLost returns why the instance must be reinitialized, or "". found is a reason that a step has
+// already discovered; it takes precedence.
 func IncarnationLost(v InstanceView, obs Observed, found string) string {
 	switch {
 	case found != "":
@@ -150,13 +196,13 @@ func IncarnationLost(v InstanceView, obs Observed, found string) string {
 	case obs.Trouble != "":
 		return obs.Trouble
 	case obs.Local.SystemID != "" && v.Leadership.SystemID != "" && obs.Local.SystemID != v.Leadership.SystemID:
-		return "its data has the system identifier " + obs.Local.SystemID + ", the cluster " + v.Leadership.SystemID
+		return "system identifier is " + obs.Local.SystemID + " but the cluster's is " + v.Leadership.SystemID
 	case UnfinishedRewind(v.Leadership, obs.Local) != "":
 		return UnfinishedRewind(v.Leadership, obs.Local)
 	}
 	obs.Delayed = v.Server.Delayed
 	if ends, old := needsRemovedWAL(obs, v.Source); old {
-		return fmt.Sprintf("its log ends at %s, and the leader has its own only from %s on", ends, v.Source.Oldest)
+		return fmt.Sprintf("required WAL has been removed: local WAL ends at %s, the primary's starts at %s", ends, v.Source.Oldest)
 	}
 	if v.Source != nil && v.Source.Incarnation == v.Leadership.Primary && obs.AtEnd && obs.Upstream == "" && !obs.Primary && obs.State == Running {
 		local, own := obs.Local, v.Disowned()
@@ -165,31 +211,35 @@ func IncarnationLost(v InstanceView, obs Observed, found string) string {
 		case divergence == Beyond && !planted.HistoriesOfNobody.On():
 			return reason
 		case divergence == Diverged && dataLossAccepted(&v.Leadership, obs.Timeline):
-			return "it may have the only copy of commits that an operator gave up; its data is kept, and not rewound"
+			return "data directory may hold the only copy of commits lost in a manual failover; " +
+				"keeping it instead of rewinding"
 		}
 	}
 	return ""
 }
 
-// dataLossAccepted says whether the leaders' history left a timeline when an operator accepted that commits on it are lost.
+// dataLossAccepted reports whether a failover with data loss or a store restore may have left acknowledged
+// commits behind on timeline t.
 func dataLossAccepted(l *model.Leadership, t model.Timeline) bool {
 	return slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool {
-		restored := r.State == model.TimelineForeign && r.Parent != t                                    // on its parent its leader went on
-		return t < r.Timeline && (restored || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted)) // perhaps before its parent: somebody promoted by hand
+		// After a restore nothing is lost on r.Parent, where the primary continued.
+		restored := r.State == model.TimelineForeign && r.Parent != t
+		// Check all earlier timelines, not just the parent, which may stem from an external promotion.
+		return t < r.Timeline && (restored || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted))
 	})
 }
 
-// needsRemovedWAL says whether the leader has let go of log that an instance, which receives nothing, would need
-// to follow it, and where its own ends.
+// needsRemovedWAL returns the end of the instance's WAL, and whether it cannot stream because the source has
+// already removed the WAL that follows.
 func needsRemovedWAL(obs Observed, source *Source) (ends model.LSN, old bool) {
 	switch {
 	case source == nil:
 		return 0, false
-	case obs.Ends > 0: // it takes no sessions, and restores nothing
+	case obs.Ends > 0: // not yet consistent, so it does not use the archive
 		return obs.Ends, obs.Ends < source.Oldest
 	}
 	ends = obs.Replayed
-	if obs.Delayed { // it has received more
+	if obs.Delayed { // it has received more than it replayed
 		ends = max(ends, obs.Position.LSN)
 	}
 	return ends, obs.State == Running && !obs.Primary && obs.AtEnd && obs.Receiver == "" && ends > 0 && ends < source.Oldest && !obs.Restores

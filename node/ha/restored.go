@@ -6,20 +6,20 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// restoreGap is how many epochs, versions of a rule and timelines a restored store leaves out: there may have been some since it was
-// saved, and who knows of them may be silent now.
+// restoreGap is how many epochs, rule versions and timeline IDs are skipped after a store restore. Some may
+// have been used since the snapshot by instances that are now unreachable.
 const restoreGap = 100
 
-// failoverAfterRestore has a member lead a cluster whose store was restored, because an operator says so.
+// failoverAfterRestore starts the election of the member that an operator chose after a store restore.
 func failoverAfterRestore(v View, to *Member) Decision {
 	next := electionAfterRestore(v, to)
-	next.Switchover = &model.Switchover{To: to.Incarnation, Released: true, Lossy: true} // who led is not known
-	d := commit(v, next, model.SeverityError, "failover.byhand", to.Incarnation, "an operator decided that %s leads", to.Instance)
+	next.Switchover = &model.Switchover{To: to.Incarnation, Released: true, Lossy: true} // From is unknown
+	d := commit(v, next, model.SeverityError, "failover.manual", to.Incarnation, "operator requested a failover to %s", to.Instance)
 	d.Done = true
 	return d
 }
 
-// newerRule is the rule of a leader that serves, if that is newer than what a restored store knows; otherwise nil.
+// newerRule returns the sync rule of an open primary if it is newer than the restored store's, or nil.
 func newerRule(l *model.Leadership, obs *Observed) *model.SyncRule {
 	own := obs.Local.Rule
 	if l.Phase != model.Unknown || !obs.Primary || !obs.Open || own == nil || obs.Local.Promise > own.Epoch ||
@@ -29,9 +29,9 @@ func newerRule(l *model.Leadership, obs *Observed) *model.SyncRule {
 	return new(obs.Names)
 }
 
-// provesNewerRule says whether such a leader is the newest. Every later election would have taken so many members from it that too
-// few were left for its commits, and enough of them have said since the restore that they stream under its epoch's name. Its
-// commits are to wait by the saved rule at first, so that has to ask for somebody.
+// provesNewerRule reports whether a primary with Report.NewerRule is the latest one. Any later election would
+// have left it too few standbys for that rule, so it suffices that enough of them have reported streaming in
+// its epoch since the restore. It resumes under the restored rule, which therefore must not be empty.
 func provesNewerRule(v *View, primary *Member) bool {
 	since := func(m *Member) bool { return m != nil && m.inContact() && m.Age < v.PhaseAge && !v.lost(m) }
 	l, rule, epoch := &v.Leadership, primary.Report.Ahead, primary.Report.Promised
@@ -47,65 +47,68 @@ func provesNewerRule(v *View, primary *Member) bool {
 	return streaming >= rule.Acks
 }
 
-// electionAfterRestore is an election of a restored cluster in which only this member is enough; if it serves, it resumes. Its epoch is above all
-// that this store ever gave out, not only above those that somebody in contact has heard of.
+// electionAfterRestore returns an election in which only to is a quorum; if it is serving, it will resume.
+// The epoch exceeds every one that the store can have issued, not just those known to reachable members.
 func electionAfterRestore(v View, to *Member) model.Leadership {
 	l := v.Leadership
 	next := clone(l)
 	next.Epoch = max(max(l.Epoch, highestEpoch(v))+restoreGap, model.Epoch(l.Revision)*restoreGap)
-	next.Phase, next.Primary, next.SteadyEpoch = model.Recruiting, "", l.Epoch // whoever was chosen before
+	next.Phase, next.Primary, next.SteadyEpoch = model.Recruiting, "", l.Epoch // disregard earlier elections
 	trustOnly(&next, to.Incarnation)
 	adoptTimeline(&next, to)
 	fence := model.TimelineRecord{
 		Timeline: highestTimeline(v, next.History) + restoreGap, Epoch: next.SteadyEpoch, Primary: to.Incarnation, State: model.TimelineForeign,
-		Reason: "the store was restored, and may have given out any number below",
+		Reason: "store was restored; lower timeline IDs may be in use",
 	}
-	if to.Report.Primary { // nobody else has more on that one
+	if to.Report.Primary { // no other instance has more WAL on its timeline
 		fence.Parent = to.Report.End.Timeline
 	}
 	next.History, next.Switchover = append(next.History, fence), nil
 	return next
 }
 
-// checkRestoreTarget says why an instance may not be made the leader of a restored cluster, or nil. The store does not know who led
-// last: whoever does, and is not heard, or does not hear in time that another one was chosen, would go on acknowledging commits
-// that nobody will see.
+// checkRestoreTarget returns an error if it is unsafe to make to the primary after a store restore. The store
+// does not know the current primary. If that is another instance, it would keep acknowledging commits until
+// it learned of the change, and they would be lost.
 func checkRestoreTarget(v View, to *Member) *model.Error {
 	if !to.inContact() || !hasData(to) || !to.Report.End.Known() {
-		return model.Errorf(model.CodeRefused, "where the log of %s ends is not known: %s", to.Instance, to.status()).
-			WithHint("it is started for that, if it has data: try again")
+		return model.Errorf(model.CodeRefused, "WAL position of %s is unknown: %s", to.Instance, to.status()).
+			WithHint("if it has data, it is being started to determine the position; try again")
 	}
 	for i := range v.Members {
 		m := &v.Members[i]
 		data := hasData(m)
 		serves := m.Report.Primary && m.Report.Open && m.Report.State == Running && m.Report.End.Timeline >= to.Report.End.Timeline
-		follows := to.Report.Primary && to.Report.State == Running && m.Report.End.Timeline == to.Report.End.Timeline // and was heard later
+		// A standby of to can appear to be ahead merely because its report is newer.
+		follows := to.Report.Primary && to.Report.State == Running && m.Report.End.Timeline == to.Report.End.Timeline
 		switch further := data && !follows && m.Report.End.Compare(to.Report.End) > 0; {
 		case m == to || !m.inContact() && v.Request.OldDead:
 		case !m.inContact():
-			return model.Errorf(model.CodeRefused, "%s is not heard, and may be the leader: it may go on acknowledging commits that nobody will see", m.Instance).
-				WithHint("wait for its host; or, if it is dead for certain, its power off, say: --old-leader-is-dead. Commits that only it has are missing then")
+			return model.Errorf(model.CodeRefused, "%s is unreachable and may be the primary: it could keep acknowledging commits that would be lost", m.Instance).
+				WithHint("wait for its host, or pass --old-leader-is-dead if you are certain that it is powered off; " +
+					"commits that exist only there will be lost")
 		case serves:
-			return model.Errorf(model.CodeRefused, "%s serves clients, and would go on until it hears of that", m.Instance).
-				WithHint("let it lead: --to %s; or stop its PostgreSQL on %s first", m.Instance, m.Host)
+			return model.Errorf(model.CodeRefused, "%s is serving clients as a primary and would not stop in time", m.Instance).
+				WithHint("keep it with --to %s, or stop PostgreSQL on %s first", m.Instance, m.Host)
 		case data && !m.Report.End.Known() && !v.Request.Lossy:
-			return model.Errorf(model.CodeRefused, "where the log of %s ends is not known yet", m.Instance).
-				WithHint("it is being started for that, unless it was just rewound: try again; or give up what it has with --allow-data-loss")
+			return model.Errorf(model.CodeRefused, "WAL position of %s is not known yet", m.Instance).
+				WithHint("it is being started, unless it was just rewound; " +
+					"try again, or ignore its data with --allow-data-loss")
 		case further && !v.Request.Lossy:
-			return model.Errorf(model.CodeRefused, "%s has more than %s: perhaps commits that were acknowledged", m.Instance, to.Instance).
-				WithHint("let it lead: --to %s; or give them up with --allow-data-loss", m.Instance)
+			return model.Errorf(model.CodeRefused, "%s has more WAL than %s, possibly including acknowledged commits", m.Instance, to.Instance).
+				WithHint("choose it with --to %s, or discard those commits with --allow-data-loss", m.Instance)
 		}
 	}
 	return nil
 }
 
-// hasData says whether a member has data that could be led with, as far as is known.
+// hasData reports whether m has a usable data directory, as far as is known.
 func hasData(m *Member) bool {
 	return m.Report.IncarnationLost == "" && m.Report.State != Absent && m.Report.State != Making
 }
 
-// trustOnly makes a life the only one that is known to have every acknowledged commit, until it has confirmed the saved rule
-// once more: what commits wait for may have changed since that was saved.
+// trustOnly makes the incarnation the only election quorum until it has confirmed the restored sync rule
+// again. The rule actually in effect may have changed since the snapshot.
 func trustOnly(l *model.Leadership, incarnation model.Incarnation) {
 	saved, itself := l.EffectiveRule(), func(s model.Incarnation) bool { return s == incarnation }
 	rule := model.SyncRule{Primary: incarnation, Acks: saved.Acks, Version: nextVersion(l) + restoreGap}
@@ -119,13 +122,13 @@ func trustOnly(l *model.Leadership, incarnation model.Incarnation) {
 	l.Rule, l.NextRule, l.Joint = rule, &next, &joint
 }
 
-// adoptTimeline makes the timeline of whoever is to lead right in a restored history, whatever it was when that was saved.
+// adoptTimeline marks to's timeline as steady in a restored history, adding it if to is a primary.
 func adoptTimeline(l *model.Leadership, to *Member) {
 	t := to.Report.End.Timeline
 	at := slices.IndexFunc(l.History, func(r model.TimelineRecord) bool { return r.Timeline == t })
 	if at < 0 && to.Report.Primary && t > 0 {
 		at = len(l.History)
-		l.History = append(l.History, model.TimelineRecord{Timeline: t, Epoch: l.SteadyEpoch, Primary: to.Incarnation, Reason: "it led when the store was restored"})
+		l.History = append(l.History, model.TimelineRecord{Timeline: t, Epoch: l.SteadyEpoch, Primary: to.Incarnation, Reason: "primary at the time of the store restore"})
 	}
 	if at >= 0 {
 		r := &l.History[at]
@@ -133,23 +136,24 @@ func adoptTimeline(l *model.Leadership, to *Member) {
 	}
 }
 
-// actUnknown leaves a running server as it is: leaders serve on, and confirm their own rule. One that is down is started closed,
-// so that people see where its log ends.
+// actUnknown leaves a running instance alone; a primary keeps serving and confirms its sync rule. A stopped
+// instance is started as a closed standby so that the operator can see its WAL position.
 func actUnknown(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	if s.State == Down && v.Local.Rewinding == 0 {
-		return []Step{{Do: Start, Standby: true, Why: "the store was restored, and where its log ends is to be seen"}}
+		return []Step{{Do: Start, Standby: true, Why: "determining the WAL position after a store restore"}}
 	}
 	if s.State == Running && s.Primary && s.Open && l.Primary == v.Self.Incarnation && s.Confirmed == nil &&
 		v.Local.Rule != nil && v.Local.Rule.Epoch == l.Epoch && v.Local.Rule.Version <= l.EffectiveRule().Version {
 		rule, joint := l.EffectiveRule(), Joint(Binding(&l), l.EffectiveRule())
-		return []Step{{Do: Confirm, Epoch: l.Epoch, Rule: &rule, Joint: &joint, Why: "the store was restored"}}
+		return []Step{{Do: Confirm, Epoch: l.Epoch, Rule: &rule, Joint: &joint, Why: "store was restored"}}
 	}
 	return nil
 }
 
-// Beyond says whether a life that the store does not name may be what applications work with, in an epoch that the store has
-// forgotten. A mere pledge does not count beside a steady leader: that has proven since that nothing came of the election.
+// NewerThan reports whether the incarnation may be in use in an epoch that the given Leadership has
+// forgotten. A promise alone does not count in the steady phase, because the primary has since proven that
+// the election had no result.
 func (l Local) Beyond(of *model.Leadership) bool {
 	return l.Rule != nil && l.Rule.Epoch > of.Epoch || l.Promise > of.Epoch && of.Phase != model.Steady
 }

@@ -2,7 +2,7 @@ package ha
 
 import "github.com/pgctl/pgctl/node/model"
 
-// runningDiskFull says whether a leader is as it should be, but has no room to write to.
+// runningDiskFull reports whether the primary is healthy except for a full disk.
 func runningDiskFull(primary *Member) bool {
 	if primary == nil || !primary.inContact() {
 		return false
@@ -11,8 +11,9 @@ func runningDiskFull(primary *Member) bool {
 	return r.DiskFull && r.Failed == "" && r.IncarnationLost == "" && r.Primary && r.State == Running
 }
 
-// ruleChangeStuck says whether a leader without room complains instead of confirming a change of its rule: it may never write the new
-// names. One that can is waited for, since an election does not depend on a last checkpoint that needs room, too.
+// ruleChangeStuck reports whether a primary with a full disk reports an error instead of confirming a rule
+// change; it may never manage to write the configuration. Otherwise it is better to wait for the change,
+// because an election, unlike a switchover, needs no space for a shutdown checkpoint.
 func ruleChangeStuck(l *model.Leadership, primary *Member) bool {
 	if l.NextRule == nil || !runningDiskFull(primary) || primary.Report.Detail == "" {
 		return false
@@ -21,26 +22,27 @@ func ruleChangeStuck(l *model.Leadership, primary *Member) bool {
 	return c == nil || c.Epoch != l.Epoch || c.Version != l.NextRule.Version
 }
 
-// diskFullSwitchover lets a leader without room be replaced in an orderly way, by a switchover: its commits wait for nobody, or by a
-// rule whose change it cannot finish, so only it is known to have all of them.
+// diskFullSwitchover replaces a primary with a full disk by a switchover. It is used when only the primary is
+// known to have all commits, because its sync rule is empty or stuck in a change.
 func diskFullSwitchover(v View, primary *Member, reason string) Decision {
-	v.Request = &Request{Why: reason + "; it hands over"}
+	v.Request = &Request{Why: reason + "; switching over"}
 	if d := decideRequest(v, primary); d.Next != nil {
-		d.Done = false // nobody asked
+		d.Done = false // there was no operator request
 		return d
 	}
-	return Decision{Waiting: reason + ", and nobody can take over from it yet"}
+	return Decision{Waiting: reason + ", and no standby can take over yet"}
 }
 
-// diskFullFailoverPending says whether others are about to take over from a leader without room, which then does not resume.
+// diskFullFailoverPending reports whether a primary with a full disk is about to be replaced and so must not
+// resume.
 func diskFullFailoverPending(v *View, old *Member) bool {
 	_, enough := canRecruit(*v)
 	return old.Report.DiskFull && v.PhaseAge < PromotionStall && enough && hasCandidate(v, old)
 }
 
-// readOnlyFallback says whether a leader without room, that nobody can replace, comes back from a crash as a standby of nobody. A
-// primary needs room to end its recovery, a standby none: it can be read until there is some. What it shows was acknowledged,
-// since its commits waited for nobody.
+// readOnlyFallback reports whether an irreplaceable primary with a full disk should restart as a standby
+// without an upstream. Ending recovery needs disk space, but serving reads does not. The sync rule is empty,
+// so this exposes no unacknowledged commits.
 func readOnlyFallback(v *InstanceView) bool {
 	l := &v.Leadership
 	return v.Server.DiskFull && l.Serving && !l.UsesLease() && l.Rule.Acks == 0 && l.EffectiveRule().Acks == 0

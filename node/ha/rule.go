@@ -7,13 +7,17 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Incarnations is a set of lives.
+// IncarnationSet is a set of incarnations.
 type Incarnations map[model.Incarnation]bool
 
-// Enough says whether the pledged set r suffices for a rule: it holds the rule's leader, or so many
-// of its standbys that fewer than Acks are left outside. Then nobody can acknowledge anything under
-// the rule any more, and every acknowledged commit is on a member of r. A lost life counts as
-// outside: it may have been among those that acknowledged.
+// HasQuorum reports whether promises from r suffice for an election under rule. They do if r contains the
+// rule's primary, or if Acks > 0 and
+//
+//	|r ∩ Standbys| ≥ |Standbys| + |Lost| − Acks + 1
+//
+// Fewer than Acks standbys then remain outside r, so no further commit can be acknowledged, and every
+// acknowledged commit is on a member of r. Lost incarnations count as outside r because they may have
+// acknowledged commits.
 func Enough(rule model.SyncRule, r Incarnations) bool {
 	if r[rule.Primary] {
 		return true
@@ -31,8 +35,9 @@ func Enough(rule model.SyncRule, r Incarnations) bool {
 	return rule.Acks > 0 && promised >= needed
 }
 
-// Joint is what holds while a rule gives way to another: the fewer acknowledgements of either, by
-// the standbys of both.
+// JointRule returns the rule to assume during a change from a to b: the smaller Acks over the union of the
+// standbys. Satisfying a and b separately is not enough, because PostgreSQL passes through mixtures of both
+// during a reload (P4).
 func Joint(a, b model.SyncRule) model.SyncRule {
 	return model.SyncRule{
 		Primary:  a.Primary,
@@ -43,7 +48,8 @@ func Joint(a, b model.SyncRule) model.SyncRule {
 	}
 }
 
-// Binding is the rule that a recruitment has to satisfy.
+// ElectionRule returns the rule for which an election needs a quorum: the joint rule during a rule change,
+// and the confirmed rule otherwise.
 func Binding(l *model.Leadership) model.SyncRule {
 	if l.Joint != nil && !planted.NextRuleIgnored.On() {
 		return *l.Joint
@@ -51,7 +57,7 @@ func Binding(l *model.Leadership) model.SyncRule {
 	return l.Rule
 }
 
-// hasElectionQuorum says whether the pledged set r suffices for every rule that may be in force.
+// hasElectionQuorum reports whether r is a quorum for every rule that may be in effect.
 func hasElectionQuorum(l *model.Leadership, r Incarnations) bool {
 	if planted.RulesEachForItself.On() {
 		return Enough(l.Rule, r) && Enough(l.EffectiveRule(), r)
@@ -59,10 +65,12 @@ func hasElectionQuorum(l *model.Leadership, r Incarnations) bool {
 	return Enough(Binding(l), r)
 }
 
-// Target is the next single step from a rule towards the wanted standbys and acknowledgements: remove,
-// then lower; raise, then add; both at once where the rule between would be invalid. Where strict
-// forbids to remove, and where others are there to take over, it adds first: commits never wait for
-// nobody in between. It returns false when nothing is left to do, or nothing is allowed.
+// NextRuleStep returns the next rule on the way from the current one to acks of wanted. The caller assigns
+// its version. The result is false if no step is needed or allowed.
+//
+// Standbys are removed before Acks is lowered, and Acks is raised before standbys are added; both change at
+// once if the intermediate rule would be invalid. In strict mode, or if replacements are available, it adds
+// before it removes where necessary, so that commits never become asynchronous in between.
 func Target(from model.SyncRule, wanted []model.Incarnation, acks int, strict bool) (model.SyncRule, bool) {
 	to := model.SyncRule{Primary: from.Primary, Standbys: slices.Clone(from.Standbys), Acks: from.Acks}
 	gone, added := firstNotIn(from.Standbys, wanted), firstNotIn(wanted, from.Standbys)
@@ -74,7 +82,7 @@ func Target(from model.SyncRule, wanted []model.Incarnation, acks int, strict bo
 	case gone != "" && len(to.Standbys) > least:
 		to.Standbys = slices.DeleteFunc(to.Standbys, func(l model.Incarnation) bool { return l == gone })
 		to.Acks = min(to.Acks, len(to.Standbys))
-	case to.Acks > len(to.Standbys): // after a loss
+	case to.Acks > len(to.Standbys): // a standby was lost
 		if least > len(to.Standbys) {
 			to.Standbys = union(to.Standbys, wanted)
 		}
@@ -94,8 +102,7 @@ func Target(from model.SyncRule, wanted []model.Incarnation, acks int, strict bo
 	return to, to.Acks >= least
 }
 
-// withLost moves lives that exist no more from the standbys to the lost ones; changed says whether
-// any was there.
+// withLost moves the incarnations in gone from Standbys to Lost, and reports whether there were any.
 func withLost(rule model.SyncRule, gone Incarnations) (_ model.SyncRule, changed bool) {
 	var kept, lost []model.Incarnation
 	for _, incarnation := range rule.Standbys {

@@ -10,11 +10,11 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// allIncarnations is the small world of the rule properties; a leads.
+// allIncarnations is the universe of the property tests; a is the primary.
 var allIncarnations = incarnations("abcdef")
 
-// acknowledges is the model of a commit: the leader lets it succeed when Acks standbys, who may be
-// lost by now, have flushed it and none of them had pledged before.
+// acknowledges models a commit: it succeeds once Acks standbys, which may since have been lost, have flushed
+// it.
 func acknowledges(rule model.SyncRule, who map[model.Incarnation]bool) bool {
 	n := 0
 	for _, l := range slices.Concat(rule.Standbys, rule.Lost) {
@@ -25,8 +25,8 @@ func acknowledges(rule model.SyncRule, who map[model.Incarnation]bool) bool {
 	return n >= rule.Acks
 }
 
-// safe is what Enough claims, over all subsets: without the leader, no set of acknowledging instances
-// avoids the recruits.
+// safe is a brute-force HasQuorum: the recruits include the primary or intersect every set that can
+// acknowledge a commit.
 func safe(rule model.SyncRule, recruits ha.Incarnations) bool {
 	if recruits[rule.Primary] {
 		return true
@@ -43,7 +43,7 @@ func safe(rule model.SyncRule, recruits ha.Incarnations) bool {
 	return true
 }
 
-// drawRule draws a rule as it may stand: Acks ≤ |Standbys| + |Lost|, none of none.
+// drawRule draws a rule with Acks ≤ |Standbys| + |Lost|. Acks is zero only if both are empty.
 func drawRule(t *rapid.T, name string) model.SyncRule {
 	r := model.SyncRule{Primary: incarnation("a"), Version: rapid.Uint64Range(1, 9).Draw(t, name+" version")}
 	for _, l := range allIncarnations[1:] {
@@ -77,12 +77,12 @@ func TestHasQuorumMatchesModel(t *testing.T) {
 			delete(recruits, l)
 		}
 		if got, want := ha.Enough(rule, recruits), safe(rule, recruits); got != want {
-			t.Fatalf("Enough says %v of %v, all subsets say %v", got, recruits, want)
+			t.Fatalf("HasQuorum = %v for %v, want %v", got, recruits, want)
 		}
 	})
 }
 
-// TestJointRuleCoversBoth: whoever is enough for the joint is enough for either rule.
+// A quorum for the joint rule is a quorum for both rules.
 func TestJointRuleCoversBoth(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, recruits := drawRule(t, "a"), drawRule(t, "b"), drawIncarnations(t, "recruit")
@@ -99,14 +99,13 @@ func TestJointRuleCoversBoth(t *testing.T) {
 			}
 		}
 		if j := ha.Joint(b, a); j.Acks != joint.Acks || !slices.Equal(j.Standbys, joint.Standbys) || !slices.Equal(j.Lost, joint.Lost) {
-			t.Fatal("the joint depends on the order")
+			t.Fatal("JointRule is not commutative")
 		}
 	})
 }
 
-// TestNextRuleStep: every walk ends, each step is a rule that may be asked for and changes as little as
-// possible, a strict one never lowers Acks below what is declared, and unless strictness forbids it
-// the walk ends at the wanted rule.
+// Every sequence of steps terminates, at the wanted rule unless strict mode forbids it. Each step is valid
+// and minimal, and strict mode never lowers Acks below the spec.
 func TestNextRuleStep(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rule := drawRule(t, "from")
@@ -122,10 +121,10 @@ func TestNextRuleStep(t *testing.T) {
 			}
 		}
 		slices.Sort(wanted)
-		declared, strict := rapid.IntRange(1, 5).Draw(t, "acks"), rapid.Bool().Draw(t, "strict")
-		acks := min(declared, len(wanted))
+		spec, strict := rapid.IntRange(1, 5).Draw(t, "acks"), rapid.Bool().Draw(t, "strict")
+		acks := min(spec, len(wanted))
 		if strict {
-			acks = declared
+			acks = spec
 		}
 		for step := 0; ; step++ {
 			next, change := ha.Target(rule, wanted, acks, strict)
@@ -135,19 +134,19 @@ func TestNextRuleStep(t *testing.T) {
 			checkRuleStep(t, rule, next, acks, strict)
 			next.Version = rule.Version + 1
 			if rule = next; step > 20 {
-				t.Fatalf("the walk does not end: %s", ruleText(&rule))
+				t.Fatalf("does not terminate: %s", ruleText(&rule))
 			}
 		}
 		reachable := !strict || len(wanted) >= acks
 		if reachable && (!slices.Equal(rule.Standbys, wanted) || rule.Acks != min(acks, len(wanted)) || len(rule.Lost) > 0) {
-			t.Fatalf("the walk ends at %s, not at %d of {%s}", ruleText(&rule), acks, letters(wanted...))
+			t.Fatalf("got %s, want %d of {%s}", ruleText(&rule), acks, letters(wanted...))
 		}
 	})
 }
 
 func checkRuleStep(t *rapid.T, from, to model.SyncRule, acks int, strict bool) {
 	if to.Acks > len(to.Standbys) || (to.Acks == 0) != (len(to.Standbys) == 0) || len(to.Lost) > 0 || to.Primary != from.Primary {
-		t.Fatalf("%s leads to %s, which nobody may ask for", ruleText(&from), ruleText(&to))
+		t.Fatalf("%s leads to invalid rule %s", ruleText(&from), ruleText(&to))
 	}
 	if !slices.IsSorted(to.Standbys) {
 		t.Fatalf("%s is not sorted", ruleText(&to))

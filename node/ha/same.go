@@ -2,8 +2,8 @@ package ha
 
 import "slices"
 
-// Same says whether two reports say the same, but for what changes all the time: positions, progress, ages,
-// probes. It is asked for every heartbeat.
+// SameState reports whether r and o are equal apart from values that change continuously, such as LSNs,
+// progress, ages and probes. It runs for every heartbeat, so it avoids reflection.
 func (r *Report) Same(o *Report) bool {
 	return r.Instance == o.Instance && r.Incarnation == o.Incarnation && r.SystemID == o.SystemID && r.State == o.State &&
 		r.Detail == o.Detail && r.Failed == o.Failed && r.Unasked == o.Unasked && r.DiskFull == o.DiskFull && r.Mute == o.Mute && r.Frozen == o.Frozen &&
@@ -16,7 +16,7 @@ func (r *Report) Same(o *Report) bool {
 		r.HoldsVacuum == o.HoldsVacuum && r.Paused == o.Paused && r.SortsOtherwise == o.SortsOtherwise && (r.Ahead == nil) == (o.Ahead == nil)
 }
 
-// SameAll says whether they say the same but for ages.
+// SameStateAndProgress is like SameState but also compares LSNs, progress and archiving status.
 func (r *Report) SameAll(o *Report) bool {
 	return r.Same(o) && r.End == o.End && r.Replayed == o.Replayed && r.PrimaryEnd == o.PrimaryEnd && r.Progress == o.Progress &&
 		r.Waiting == o.Waiting && r.Archived == o.Archived && r.Unarchived == o.Unarchived &&

@@ -10,32 +10,34 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestSameState: whatever a report says is news when it changes, but for what changes all the time.
+// Every field of Report must be compared or be listed here as volatile.
 func TestSameState(t *testing.T) {
-	volatile := []string{"Replayed", "LeaderEnd", "ProofAge", "Progress", "Waiting", "Unacked", "Busy", "Probe", "Vouched", "Archived", "Unarchived"}
+	var r ha.Report
+	ages := []any{&r.ProofAge, &r.Unacked, &r.Busy, &r.Probe, &r.Vouched}
+	volatile := append([]any{&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.Waiting, &r.Archived, &r.Unarchived}, ages...)
 	for i := range reflect.TypeFor[ha.Report]().NumField() {
 		name := reflect.TypeFor[ha.Report]().Field(i).Name
+		field := reflect.ValueOf(&r).Elem().Field(i).Addr().Interface()
 		var before, after ha.Report
 		setNonZero(t, reflect.ValueOf(&after).Elem().Field(i))
-		if same := before.Same(&after); same != slices.Contains(volatile, name) {
-			t.Errorf("%s: the same is %v", name, same)
+		if same := before.Same(&after); same != slices.Contains(volatile, field) {
+			t.Errorf("%s: SameState = %v", name, same)
 		}
 		if !after.Same(&after) || !after.SameAll(&after) {
 			t.Errorf("%s: not the same as itself", name)
 		}
-		if age := slices.Contains([]string{"ProofAge", "Unacked", "Busy", "Probe", "Vouched"}, name); before.SameAll(&after) != age {
-			t.Errorf("%s: not noticed by SameAll, or an age", name)
+		if same := before.SameAll(&after); same != slices.Contains(ages, field) {
+			t.Errorf("%s: SameStateAndProgress = %v", name, same)
 		}
 	}
 	before := ha.Report{Senders: []ha.Sender{{Incarnation: "b", Flushed: 1}}, Promise: &ha.Promise{Epoch: 1}, End: model.Position{Timeline: 1, LSN: 1}}
 	after := before
 	after.Senders, after.Promise, after.End.LSN = []ha.Sender{{Incarnation: "b", Flushed: 2}}, &ha.Promise{Epoch: 1}, 2
 	if !before.Same(&after) || before.SameAll(&after) {
-		t.Error("positions move all the time")
+		t.Error("LSNs must affect SameStateAndProgress only")
 	}
 }
 
-// setNonZero gives a field another value than its zero.
 func setNonZero(t *testing.T, f reflect.Value) {
 	t.Helper()
 	switch f.Kind() {
@@ -54,6 +56,6 @@ func setNonZero(t *testing.T, f reflect.Value) {
 	case reflect.Struct:
 		setNonZero(t, f.Field(0))
 	default:
-		t.Fatalf("no other value is known of a %s", f.Kind())
+		t.Fatalf("unsupported kind %s", f.Kind())
 	}
 }

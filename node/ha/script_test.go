@@ -13,31 +13,38 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-var update = flag.Bool("update", false, "write what decide and act answer into the scripts")
+var update = flag.Bool("update", false, "rewrite the expected output in the scripts")
 
-// TestScripts replays the incidents in testdata. A line is a command; lines that begin with "> " are
-// the answer that is expected of the decide, commit or act above them (go test -update writes them).
-// Lives are written by letter (a is aaaaaaaa), positions as timeline@hexadecimal LSN, words of a text
-// with underscores. In the order in which an incident needs them:
+// TestScripts replays the incidents in testdata. Each line is a command. Lines that begin with "> " are the
+// expected output of the command above; go test -update rewrites them. Incarnations are written as letters (a is
+// aaaaaaaa), positions as TIMELINE@HEXLSN, and spaces in values as underscores. A leading "-" clears a flag.
+// settings_test.go lists all settings.
 //
-//	declare acks=1 instances=3 [strict] [lag=BYTES] [fencing]
-//	lead epoch=1 phase=steady leader=a rule=1:bc [lost=d] version=3 [next=2:bc] [joint=1:bc]
-//	     [steady=EPOCH] [mode=lease] [paused] [serving] [system=ID]   the leadership, history forgotten
-//	timeline 2 failed b epoch=2 parent=1@500      an entry of its history
-//	planned from=a to=b within=10s [stopped=1@500] [prepared] [released] [lossy] | planned none
-//	catchup b from=c [over] | catchup none
-//	phase 3s | leased 2s | crashes 2 | told | unheeded 11s | cutoff 1s       what the observer remembers
-//	request switchover b [rolling] | request failover b [lossy [dead]] | request none
-//	a: age=0.1s state=running primary …           what is known of a member, added to what is known
-//	     already; -word takes back a flag; "a: none" makes it never heard, "drop a" unassigned
-//	decide                                        prints the decision; Check must pass it
-//	commit                                        makes the decided leadership the View's, phase age 0
-//	back a 2s                                     its host is heard again after so long: prints what that teaches
+// Commands for Decide:
 //
-//	self b [wanted=stopped]                       whose agent acts
-//	local pledge=2 [mark=1] [rewinding=1] | server state=running … | source a epoch=2 … | source none
-//	store 6s | lease 2s | held | unacked 6s       ages that the agent knows, and that it held a lease once
-//	act                                           prints the steps
+//	incident                                    reset all state
+//	spec acks=1 instances=3 [strict]            set the Spec
+//	leadership epoch=1 phase=steady primary=a   set the Leadership, with an empty history
+//	timeline 2 failed b epoch=2 parent=1@500    append to its history
+//	switchover from=a to=b within=10s | none    set its Switchover
+//	catchup b from=c [abandoned] | none         set its CatchUp
+//	phase 3s, leased 2s, blocked 9s, cutoff 1s  set PhaseAge, LeaseAge, CommitsBlockedFor, CutOffFor
+//	crashes 2, warned                           set Crashes, CommitWaitWarned
+//	request switchover b [rolling] | failover b [lossy [dead]] | pause | resume | schedule | cancel | none
+//	a: age=0.1s state=running primary | none    add or update a member; none clears its report
+//	drop a                                      unassign a member
+//	decide                                      print the Decision, which must pass Check
+//	commit                                      apply the Decision to the View
+//	gap a 2s                                    print the detection timeout after a heartbeat gap
+//
+// Commands for Act:
+//
+//	self b [desired=stopped]                    start a new InstanceView
+//	local promise=2 [maxtimeline=1]             update Local
+//	postgres state=running                      update the PostgresStatus
+//	source a epoch=2 | none                     set the Source
+//	store 6s, lease 2s, acquired, unacked 6s    set StoreAge, LeaseRemaining, LeaseAcquired, UnackedFor
+//	act                                         print the steps
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -63,7 +70,7 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// replay runs a script and returns it with the answers that were given.
+// replay runs a script and returns it with the actual output in place of the expected output.
 func replay(t *testing.T, text string) string {
 	s := &script{t: t}
 	s.reset()
@@ -92,19 +99,18 @@ func difference(want, got string) string {
 			return "first difference at line " + fmtInt(i+1) + "\nwant: " + a[i] + "\ngot:  " + b[i]
 		}
 	}
-	return "one ends where the other goes on"
+	return "outputs differ in length"
 }
 
 // script is the state of a script being replayed.
 type script struct {
 	t       *testing.T
-	line    int // of the line
+	line    int
 	view    ha.View
 	act     ha.InstanceView
 	decided ha.Decision
 }
 
-// reset begins an incident: members a, b and c are well and nothing is declared.
 func (s *script) reset() {
 	s.view = ha.View{PhaseAge: time.Minute, LeaseAge: time.Minute}
 	s.act = ha.InstanceView{}
@@ -116,7 +122,7 @@ func (s *script) fatal(format string, args ...any) {
 	s.t.Fatalf("line %d: "+format, append([]any{s.line}, args...)...)
 }
 
-// run carries out one command and returns what it prints.
+// run executes one command and returns its output.
 func (s *script) run(command string, words []string) []string {
 	if name, ok := strings.CutSuffix(command, ":"); ok {
 		s.updateMember(name, words)
@@ -125,16 +131,16 @@ func (s *script) run(command string, words []string) []string {
 	switch command {
 	case "incident":
 		s.reset()
-	case "declare":
+	case "spec":
 		s.view.Declared = ha.Declared{}
 		s.set(words, specSettings(&s.view.Declared))
-	case "lead":
+	case "leadership":
 		s.view.Leadership = model.Leadership{Cluster: "shop", Mode: model.Quorum, Serving: true, SystemID: "7"}
 		s.set(words, leadershipSettings(&s.view.Leadership))
 		s.applyDefaults()
 	case "timeline":
 		s.timeline(words)
-	case "planned":
+	case "switchover":
 		s.view.Leadership.Switchover = nil
 		if words[0] != "none" {
 			s.view.Leadership.Switchover = &model.Switchover{}
@@ -145,17 +151,17 @@ func (s *script) run(command string, words []string) []string {
 		if words[0] != "none" {
 			c := &model.CatchUp{Incarnation: incarnation(words[0])}
 			s.view.Leadership.CatchUp = c
-			s.set(words[1:], settings{"from": func(v string) { c.From = incarnation(v) }, "over": boolean(&c.Abandoned)})
+			s.set(words[1:], settings{"from": func(v string) { c.From = incarnation(v) }, "abandoned": boolean(&c.Abandoned)})
 		}
 	case "phase":
 		s.view.PhaseAge = duration(words[0])
 	case "leased":
 		s.view.LeaseAge = duration(words[0])
-	case "unheeded":
+	case "blocked":
 		s.view.CommitsBlockedFor = duration(words[0])
 	case "cutoff":
 		s.view.CutOffFor = duration(words[0])
-	case "told":
+	case "warned":
 		s.view.CommitWaitWarned = true
 	case "crashes":
 		s.view.Crashes = int(number(words[0]))
@@ -167,16 +173,16 @@ func (s *script) run(command string, words []string) []string {
 		return s.decide()
 	case "commit":
 		return s.commit()
-	case "back":
+	case "gap":
 		timeout, falseFailover := ha.Learn(&s.view, s.member(words[0]), duration(words[1]))
-		return []string{fmt.Sprintf("%s of silence mean failure; a false failover: %v", timeout, falseFailover)}
+		return []string{fmt.Sprintf("detection timeout %s, false failover: %v", timeout, falseFailover)}
 	default:
 		return s.runAct(command, words)
 	}
 	return nil
 }
 
-// applyDefaults fills in what a leadership in a script leaves out.
+// applyDefaults fills in the Leadership fields that a script may omit.
 func (s *script) applyDefaults() {
 	l := &s.view.Leadership
 	if l.Rule.Primary == "" {
@@ -206,10 +212,10 @@ func (s *script) runAct(command string, words []string) []string {
 			Self:   model.Instance{Name: "shop-" + words[0], Incarnation: incarnation(words[0]), Desired: model.DesiredRunning},
 			Server: ha.Server{Directory: ha.ReadyDirectory},
 		}
-		s.set(words[1:], settings{"wanted": func(v string) { s.act.Self.Desired = model.DesiredState(v) }})
+		s.set(words[1:], settings{"desired": func(v string) { s.act.Self.Desired = model.DesiredState(v) }})
 	case "local":
 		s.set(words, localSettings(&s.act.Local))
-	case "server":
+	case "postgres":
 		s.set(words, postgresSettings(&s.act.Server))
 	case "source":
 		s.act.Source = nil
@@ -221,14 +227,14 @@ func (s *script) runAct(command string, words []string) []string {
 		s.act.StoreAge = duration(words[0])
 	case "unacked":
 		s.act.Unacked = duration(words[0])
-	case "held":
+	case "acquired":
 		s.act.Held = true
 	case "lease":
 		s.act.Lease = duration(words[0])
 	case "act":
 		return s.steps()
 	default:
-		s.fatal("there is no command %q", command)
+		s.fatal("unknown command %q", command)
 	}
 	return nil
 }
@@ -265,7 +271,7 @@ func (s *script) request(words []string) {
 		case "lossy":
 			s.view.Request.Lossy = true
 		case "rolling":
-			s.view.Request.Why = "the rolling restart goes on with a switchover"
+			s.view.Request.Why = "rolling restart: switching over"
 		case "dead":
 			s.view.Request.OldDead = true
 		default:
@@ -274,7 +280,7 @@ func (s *script) request(words []string) {
 	}
 }
 
-// updateMember adds to what is known of a member; the first word about it makes it known and well.
+// updateMember applies settings to a member, which starts out healthy on first use.
 func (s *script) updateMember(name string, words []string) {
 	m := s.member(name)
 	if len(words) == 1 && words[0] == "none" {
@@ -310,7 +316,7 @@ func (s *script) drop(name string) {
 	s.view.Members = kept
 }
 
-// decide prints a decision, and holds it to what every decision must be.
+// decide runs Decide and Check and returns the formatted decision.
 func (s *script) decide() []string {
 	s.decided = ha.Decide(s.view)
 	if err := ha.Check(s.view, s.decided); err != nil {

@@ -2,23 +2,23 @@ package ha
 
 import "github.com/pgctl/pgctl/node/model"
 
-// Sourcing is what an agent knows of the data of the leader that its instance is to follow, or catch up from. An answer
-// counts only if it was asked for after the own receiver was gone: the leader must not seem to end
-// before us.
+// SourceCache holds an agent's latest [Source]. For comparing histories, a Source is valid only if it was
+// requested after the local WAL receiver stopped; otherwise the standby could appear to be ahead of its
+// upstream. The zero value is an empty cache.
 type Sourcing struct {
-	Source  *Source // the last answer that counts; nil: none
-	settled bool    // alone and replayed to the end: the state in which histories are compared
+	Source  *Source // the latest valid response, or nil
+	settled bool    // the instance is detached and has replayed all local WAL
 }
 
-// Look takes a view into account and puts the source into it that may be relied on. ask says that an
-// answer is needed; void that one that is under way must not count.
+// Lookup sets v.Source if the cached value is usable. refresh tells the caller to request a new one, and
+// discard to ignore the response to any request in flight.
 func (s *Sourcing) Look(v *InstanceView) (refresh, discard bool) {
 	l, own := v.Leadership, v.Server
 	detached := own.Directory == NoDirectory || v.Local.Rewinding != 0 || own.Receiver == "" && own.Upstream == ""
 	upstream, name := Upstream(&l, v.Self.Incarnation)
 	streaming := own.Upstream == name
 	if settled := detached && own.AtEnd; settled != s.settled {
-		s.settled, s.Source, discard = settled, nil, true // an older answer knows less than what was received
+		s.settled, s.Source, discard = settled, nil, true // an earlier response may predate received WAL
 	}
 	if upstream == "" || !detached && !streaming {
 		s.Source = nil
@@ -26,7 +26,7 @@ func (s *Sourcing) Look(v *InstanceView) (refresh, discard bool) {
 	}
 	if stuck := streaming && own.AtEnd && own.Receiver == ""; stuck && s.matches(v) {
 		v.Source = s.Source
-		return true, discard // the leader may have let go meanwhile of what it needs
+		return true, discard // the upstream may have removed the required WAL meanwhile
 	}
 	if s.matches(v) && (streaming || s.Source.Checkpoint == s.Source.Timeline || l.Phase == model.Recruiting) {
 		v.Source = s.Source
@@ -35,7 +35,7 @@ func (s *Sourcing) Look(v *InstanceView) (refresh, discard bool) {
 	return true, discard
 }
 
-// Take notes an answer, nil for none, and puts it into the view if it is of whom this instance is to stream from.
+// Store caches source, which may be nil, and sets v.Source if it describes the instance's current upstream.
 func (s *Sourcing) Take(v *InstanceView, source *Source) {
 	s.Source = source
 	if s.matches(v) {
@@ -48,11 +48,12 @@ func (s *Sourcing) matches(v *InstanceView) bool {
 	return s.Source != nil && s.Source.Epoch == v.Leadership.Epoch && s.Source.Incarnation == upstream
 }
 
-// Followable says whether an instance leads the epoch and its data can be followed by a log that ends at follower: a
-// promotion that is under way, or not noted yet, has an end that may still move. Or nothing comes to its log any more,
-// since it has pledged, and nobody has promoted it by hand since: then another can catch up from it; and if it was chosen
-// to lead and has replayed everything, its next timeline begins there, and whoever has received no more can follow it
-// before it is promoted. Nobody can stream from a starved one.
+// Followable reports whether instance self can be the [Source], in epoch, for a standby whose WAL ends at
+// follower. It must accept connections and be one of the following:
+//   - the primary, with its promotion completed and recorded, so that the fork point is final;
+//   - the source of a catch-up, whose WAL cannot grow because it has promised and was not promoted since;
+//   - the elected instance in that same state, if it has replayed all its WAL and the follower has no more.
+//     The new timeline will fork there, so the follower can attach before the promotion.
 func Followable(l model.Leadership, self model.Incarnation, epoch model.Epoch, obs Observed, follower model.Position) bool {
 	if l.Epoch != epoch || obs.State != Running || obs.Unasked {
 		return false
@@ -69,18 +70,18 @@ func Followable(l model.Leadership, self model.Incarnation, epoch model.Epoch, o
 	return l.Primary == self && obs.Primary && promoted
 }
 
-// leftParentTimeline says whether somebody promoted the chosen one by hand since it was chosen.
+// leftParentTimeline reports whether the elected instance has moved past the timeline on which it was
+// elected. For a standby, that means a promotion outside pgctl.
 func leftParentTimeline(l *model.Leadership, timeline model.Timeline) bool {
 	last := len(l.History) - 1
 	return last >= 0 && l.History[last].Parent != 0 && timeline > l.History[last].Parent
 }
 
-// Yields says whether a step that is under way gives way to newer decisions.
+// Preemptible reports whether a newer decision may interrupt the step.
 func (s Step) Yields() bool { return s.Do == Confirm }
 
-// Outdated says whether a step that was begun under an older leadership is to end because its epoch is
-// over and it could hold up the next one for ever: a promotion or a recovery that does not come to its
-// end, a copy from a leader that was replaced.
+// Outdated reports whether a step begun under Leadership old should be cancelled under now. A hung promotion
+// or recovery, or a base backup from a deposed primary, could otherwise block the new epoch forever.
 func (s Step) Outdated(old, now model.Leadership) bool {
 	switch s.Do {
 	case Promote, Start, Follow, CatchUp, Detach, Close:

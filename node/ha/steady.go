@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// decideSteady keeps a leader, replaces it when it failed, and keeps its rule to those who can
-// acknowledge.
+// decideSteady replaces a failed primary, and otherwise keeps the sync rule in line with the healthy
+// standbys.
 func decideSteady(v View) Decision {
 	l := v.Leadership
 	primary := v.member(l.Primary)
@@ -25,7 +25,7 @@ func decideSteady(v View) Decision {
 		if d.Next != nil || !runningDiskFull(primary) {
 			return d
 		}
-		reason = d.Waiting // its rule is kept all the same: without who is gone, the others may be enough
+		reason = d.Waiting // keep reconciling: removing a dead standby may make an election possible
 	case reason != "":
 		return Decision{Waiting: reason, Ask: probers(v, primary), Again: max(0, primary.detectionTimeout()-primary.Age)}
 	}
@@ -44,8 +44,8 @@ func decideSteady(v View) Decision {
 	return d
 }
 
-// incarnationsToReplace are lives that cannot go on, or were counted as lost, and that no rule names any more: their instances are
-// copied anew, under new lives.
+// incarnationsToReplace returns the lost incarnations that are neither the primary nor a standby in any sync
+// rule.
 func incarnationsToReplace(v View) (incarnations []model.Incarnation) {
 	l := v.Leadership
 	for i := range v.Members {
@@ -60,32 +60,33 @@ func incarnationsToReplace(v View) (incarnations []model.Incarnation) {
 	return incarnations
 }
 
-// openNewCluster opens a new cluster for clients once its rule is as declared.
+// openNewCluster opens a new cluster to clients once its sync rule is complete, unless d already commits a
+// change.
 func openNewCluster(v View, complete bool, d Decision) Decision {
 	if v.Leadership.Serving || d.Next != nil {
 		return d
 	}
 	if !complete {
 		if d.Waiting == "" {
-			d.Waiting = "a new cluster opens when enough standbys have joined"
+			d.Waiting = "waiting for enough standbys before opening the new cluster"
 		}
 		return d
 	}
 	next := clone(v.Leadership)
 	next.Serving = true
 	return commit(v, next, model.SeverityInfo, "cluster.opened", v.Leadership.Primary,
-		"%s opens for clients; a commit waits for %d of %d standbys", v.nameOf(next.Primary), next.Rule.Acks, len(next.Rule.Standbys))
+		"opening %s to clients; commits wait for %d of %d standbys", v.nameOf(next.Primary), next.Rule.Acks, len(next.Rule.Standbys))
 }
 
-// startFailover starts a recruitment, if those in contact could finish one: otherwise it could only
-// harm a leader that still works on the other side of a partition.
+// startFailover starts an election if the reachable members could complete it. Otherwise an election could
+// only harm a primary that still works on the other side of a partition.
 func startFailover(v View, primary *Member, reason string) Decision {
 	l := v.Leadership
 	if l.Paused {
 		return Decision{Waiting: reason + "; automatic failover is paused (pgctl resume)"}
 	}
 	if primary != nil && primary.inContact() && primary.crashed() && v.Crashes > 1 && primary.Idle <= PromotionStall {
-		return Decision{Waiting: reason + "; the second crash within ten minutes is restarted in place"}
+		return Decision{Waiting: reason + "; second crash within ten minutes, restarting in place instead of failing over"}
 	}
 	missing, enough := canRecruit(v)
 	if runningDiskFull(primary) && (l.Rule.Acks == 0 || !enough && ruleChangeStuck(&l, primary)) {
@@ -98,27 +99,27 @@ func startFailover(v View, primary *Member, reason string) Decision {
 	next.Epoch, next.Phase, next.Primary, next.Switchover = l.Epoch+1, model.Recruiting, "", nil
 	if primary != nil {
 		next.DetectionTime = primary.Age
-		if primary.inContact() && primary.Report.Failed == "" { // it was there, and did nothing
+		if primary.inContact() && primary.Report.Failed == "" { // hung or cut off, so Age understates the outage
 			next.DetectionTime = max(primary.Age, min(primary.Report.ProofAge, primary.Idle), min(primary.Report.Waiting, primary.Report.StoreAge))
 		}
 	}
-	return commit(v, next, model.SeverityError, "leader.failed", l.Primary, "%s; its standbys are asked to pledge", reason)
+	return commit(v, next, model.SeverityError, "primary.failed", l.Primary, "%s; starting an election", reason)
 }
 
-// canRecruit says whether the instances in fresh contact would be enough, or who is missing.
+// canRecruit reports whether the reachable members suffice for an election and, if not, what is missing.
 func canRecruit(v View) (missing string, ok bool) {
 	contact := Incarnations{}
 	others := 0
 	for i := range v.Members {
 		m := &v.Members[i]
-		readOnly := m.Report.DiskFull && m.Report.State == Running && !m.Report.Primary // a leader that can only be read
+		readOnly := m.Report.DiskFull && m.Report.State == Running && !m.Report.Primary // see readOnlyFallback
 		if m.inContact() && m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && (m.Incarnation != v.Leadership.Rule.Primary || readOnly) {
 			contact[m.Incarnation] = true
 			others++
 		}
 	}
 	if v.Leadership.Mode == model.Lease {
-		return "no standby is in contact", others > 0
+		return "no standby is reachable", others > 0
 	}
 	if !hasElectionQuorum(&v.Leadership, contact) {
 		return missingQuorumReason(v, Binding(&v.Leadership), contact), false
@@ -126,7 +127,10 @@ func canRecruit(v View) (missing string, ok bool) {
 	return "", true
 }
 
-// missingQuorumReason says which instances would end the wait of a recruitment.
+// dataLossHint ends the messages about elections that cannot complete safely.
+const dataLossHint = "to accept data loss, run pgctl failover NAME --to INSTANCE --allow-data-loss"
+
+// missingQuorumReason tells the operator which instances an election needs in addition to r.
 func missingQuorumReason(v View, rule model.SyncRule, r Incarnations) string {
 	var names []string
 	for _, incarnation := range rule.Standbys {
@@ -138,26 +142,24 @@ func missingQuorumReason(v View, rule model.SyncRule, r Incarnations) string {
 	}
 	primary := v.nameOf(rule.Primary)
 	if m := v.member(rule.Primary); m != nil && m.inContact() && m.Report.Promise != nil && m.Report.Promise.Position.Known() && onForeignTimeline(v.Leadership, m) {
-		return fmt.Sprintf("somebody promoted %s by hand, and nobody else is known to have every acknowledged commit: look at "+
-			"its data, then say who leads (pgctl failover NAME --to INSTANCE --allow-data-loss)", primary)
+		return fmt.Sprintf("%s was promoted outside pgctl and no other instance is known to have "+
+			"all acknowledged commits; inspect its data; %s", primary, dataLossHint)
 	}
 	if m := v.member(rule.Primary); m != nil && m.rolledBack() {
 		primary = m.describeRollback()
 	}
 	if rule.Acks == 0 || len(names) == 0 {
-		return fmt.Sprintf("only %s has every acknowledged commit: bring it back, or accept loss "+
-			"(pgctl failover NAME --to INSTANCE --allow-data-loss)", primary)
+		return fmt.Sprintf("only %s has all acknowledged commits and must be brought back; %s", primary, dataLossHint)
 	}
-	return fmt.Sprintf("needs %s, or enough of %v, for every acknowledged commit to be safe; "+
-		"or accept loss (pgctl failover NAME --to INSTANCE --allow-data-loss)", primary, names)
+	return fmt.Sprintf("a safe failover needs %s or enough of %v; %s", primary, names, dataLossHint)
 }
 
 func (m *Member) describeRollback() string {
-	return fmt.Sprintf("%s (with the log up to %s, which it had: an older state of it was put back)", m.Instance, m.HighWater)
+	return fmt.Sprintf("%s (rolled back to an older state; it once had WAL up to %s)", m.Instance, m.HighWater)
 }
 
-// reconcileRule confirms a rule change under way, or starts the next single step towards the rule that the
-// declaration and the health of the standbys ask for.
+// reconcileRule advances a pending rule change, or requests the next step towards the sync rule that the spec
+// and the health of the standbys call for.
 func reconcileRule(v View, primary *Member) Decision {
 	l := v.Leadership
 	if !primary.inContact() || !primary.Report.Primary || primary.Report.Epoch != l.Epoch {
@@ -178,15 +180,15 @@ func reconcileRule(v View, primary *Member) Decision {
 	return requestRule(v, target)
 }
 
-// advanceRuleChange commits a change that the leader confirmed, or replaces one that cannot be confirmed
-// any more because somebody it needs has failed since.
+// advanceRuleChange commits a rule change that the primary has confirmed, or replaces one that depends on a
+// standby that has since failed.
 func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks int) Decision {
 	l := v.Leadership
 	if c := primary.Report.Confirmed; c != nil && c.Epoch == l.Epoch && c.Version == l.NextRule.Version {
 		next := clone(l)
 		next.Rule, next.NextRule, next.Joint = *next.NextRule, nil, nil
-		next.Rule.Lost = nil // step 4 carried everything acknowledged before over to the new rule
-		d := commit(v, next, model.SeverityInfo, "rule.confirmed", l.Primary, "a commit now waits for %s", v.formatRule(next.Rule))
+		next.Rule.Lost = nil // the confirmation proved that the new rule's standbys have all earlier commits
+		d := commit(v, next, model.SeverityInfo, "rule.confirmed", l.Primary, "commits now wait for %s", v.formatRule(next.Rule))
 		warnRemovals(&d, v, l.Rule, next.Rule)
 		return d
 	}
@@ -198,7 +200,7 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 			return requestRule(v, target)
 		}
 	}
-	return Decision{Waiting: fmt.Sprintf("%s confirms that commits wait for %s", primary.Instance, v.formatRule(*l.NextRule))}
+	return Decision{Waiting: fmt.Sprintf("waiting for %s to confirm the new sync rule (%s)", primary.Instance, v.formatRule(*l.NextRule))}
 }
 
 func requestRule(v View, target model.SyncRule) Decision {
@@ -214,7 +216,7 @@ func requestRule(v View, target model.SyncRule) Decision {
 	if target.Acks < l.EffectiveRule().Acks {
 		severity = model.SeverityWarning
 	}
-	d := commit(v, next, severity, "rule.requested", l.Primary, "commits are to wait for %s", v.formatRule(target))
+	d := commit(v, next, severity, "rule.requested", l.Primary, "changing the sync rule: commits will wait for %s", v.formatRule(target))
 	if primary := v.member(l.Primary); primary != nil && v.spansDataCenters(primary, l.EffectiveRule()) {
 		warnFallback(&d, v, primary, target)
 	}
@@ -225,12 +227,13 @@ func warnRemovals(d *Decision, v View, before, after model.SyncRule) {
 	for _, incarnation := range before.Standbys {
 		if !after.HasStandby(incarnation) {
 			d.Events = append(d.Events, event(v, model.SeverityWarning, "standby.removed", incarnation,
-				"%s is no longer waited for", v.nameOf(incarnation)))
+				"%s is no longer a synchronous standby", v.nameOf(incarnation)))
 		}
 	}
 }
 
-// syncCandidates are those who are, or should be, waited for, and what the cluster still waits for.
+// syncCandidates returns the standbys that are fit to stay in or join the sync rule. waiting describes the
+// first one that is not fit to join yet.
 func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waiting string) {
 	if v.Declared.Acks == 0 {
 		return nil, ""
@@ -246,7 +249,8 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 		}
 		_, streaming := v.sender(primary, m.Incarnation)
 		if effective.HasStandby(m.Incarnation) {
-			if !m.dead() && !v.lost(m) && m.StalledFor <= StallTimeout && (streaming || !m.Report.Paused) { // a paused one does not connect again
+			// A standby with paused replay does not reconnect.
+			if !m.dead() && !v.lost(m) && m.StalledFor <= StallTimeout && (streaming || !m.Report.Paused) {
 				wanted = append(wanted, m.Incarnation)
 			}
 			continue
@@ -255,26 +259,26 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 		case m.inContact() && streaming && !v.lost(m) && m.StreamingFor >= joinDelay(m.Removals) && (m.Report.Paused || m.backlog() == ""):
 			wanted = append(wanted, m.Incarnation)
 		case waiting == "":
-			waiting = fmt.Sprintf("%s is not in the rule yet: %s", m.Instance, m.status())
+			waiting = fmt.Sprintf("%s is not a synchronous standby yet: %s", m.Instance, m.status())
 		}
 	}
 	slices.Sort(wanted)
 	return withoutPaused(&v, primary, wanted), waiting
 }
 
-// joinDelay is how long a standby must have streamed well; it doubles with every recent removal, so
-// that one that comes and goes does not stop commits each time.
+// joinDelay returns how long a standby must stream before it joins the sync rule. The backoff keeps a
+// flapping standby from stalling commits repeatedly.
 func joinDelay(removals int) time.Duration {
 	return min(MinJoinDelay<<min(removals, 6), MaxJoinDelay)
 }
 
-// status says for people what a member is doing.
+// status describes m's condition for use in messages.
 func (m *Member) status() string {
 	switch {
 	case !m.hasReport():
-		return "its host was not heard yet"
+		return "no heartbeat received yet"
 	case m.Age > Fresh:
-		return fmt.Sprintf("its host has been silent for %s", m.Age.Round(Tick))
+		return fmt.Sprintf("no heartbeat for %s", m.Age.Round(Tick))
 	case m.Report.IncarnationLost != "":
 		return m.Report.IncarnationLost
 	case m.Report.Detail != "":

@@ -2,54 +2,115 @@ package ha
 
 import "time"
 
-// The numbers of docs/failover.md. They are constants, not settings: each was chosen together with
-// the others, and a cluster whose safety depended on them would be wrong (only lease mode's does).
+// The protocol's timings are constants rather than settings because they depend on each other. In quorum mode
+// they affect availability only. Only leases rely on them for safety.
+
+// Heartbeats and failure detection.
 const (
-	Heartbeat            = 300 * time.Millisecond  // a daemon speaks
-	Fresh                = 2 * Heartbeat           // heard within this: in contact
-	Tick                 = 100 * time.Millisecond  // the controllers decide
-	AskAfter             = 600 * time.Millisecond  // of silence, the members are asked to prove the leader; see Member.sooner
-	DetectLeast          = 1400 * time.Millisecond // a host that stood still for 1 s may have spoken 0.3 s before; likewise
-	CutOffStoreAge       = 700 * time.Millisecond  // no server reaches a host without the state for so long: it comes every 0.5 s, 0.2 s old at most
-	CutOffCommitWait     = 400 * time.Millisecond  // and no members, if commits wait for so long,
-	CutOffReplyAge       = 1400 * time.Millisecond // or if they have not answered for so long: they do so every second, and are looked for every Heartbeat
-	DetectMost           = 10 * time.Second
-	HangTimeout          = 10 * time.Second // answers without progress are life for that long
-	ConfirmedHangTimeout = 3 * time.Second  // the same when the postmaster is stopped, or members see no progress
-	ProbeUnhealthyAfter  = 2 * time.Second  // without a proof of health, the members are asked to prove the leader
-	CommitWaitWarning    = 5 * time.Second  // a commit that waits so long is an event
-	MaxHealthCheckAge    = 3 * time.Second  // a proof of health no older than that: made every second
-	StandbyTimeout       = 2 * time.Second  // an unheard standby is taken out of the rule
-	WALWaitTimeout       = 20 * time.Second // a standby that takes no sessions waits for its leader's log; it may be gone there
-	StallTimeout         = 10 * time.Second // a standby whose flush position stands still while it is owed WAL
-	MinJoinDelay         = 1 * time.Second  // of good streaming, doubling with each removal in RemovalWindow
-	MaxJoinDelay         = 60 * time.Second
-	RemovalWindow        = 10 * time.Minute
-	FenceAfter           = 5 * time.Second // without servers and without acknowledgements a leader closes
-	LeaseTime            = 5 * time.Second
-	LeaseMargin          = 500 * time.Millisecond // more than clocks drift apart over one lease
-	LeaseStopMargin      = 500 * time.Millisecond // before its lease ends a leader begins to stop; then its guard kills it
-	VouchAfter           = time.Second            // without a renewal a leader asks its members whether it may go on
-	VouchTimeout         = time.Second            // for one member's answer
-	GuardTimeout         = 10 * time.Second       // a required guard that is silent for that long makes its leader fail
-	SwitchoverWithin     = 10 * time.Second
-	PrepareTimeout       = time.Second            // then the old leader stops, although not everybody is ready
-	ElectionGracePeriod  = time.Second            // that a leader which stopped, or crashed, leaves to the others
-	PromotionStall       = 10 * time.Second       // no progress of anybody needed: the promotion failed
-	MaxPromotionBackoff  = 15 * time.Second       // at most, between two attempts to promote the same instance
-	SlowRetryThreshold   = 1000                   // after that many, in some hours, nobody hurries any more
-	SlowRetryInterval    = 5 * time.Minute        // between two attempts from then on
-	CrashLoopThreshold   = 5                      // from then on a server that ends each time makes progress only where it gets further
-	CrashWindow          = 10 * time.Minute       // a second crash within it is restarted in place
-	CrashRestartDelay    = 700 * time.Millisecond // that a crashed leader waits for a handover before it starts in place
-	StopFailover         = 5 * time.Second        // stop budgets
-	StopPlanned          = 30 * time.Second
-	DetachWithin         = 300 * time.Millisecond // then a standby with a stuck receiver is restarted without upstream
+	// HeartbeatInterval is how often a daemon reports its instances.
+	Heartbeat = 300 * time.Millisecond
+	// ContactTimeout is how long a member counts as in contact after a heartbeat.
+	Fresh = 2 * Heartbeat
+	// TickInterval is how often the controller calls Decide.
+	Tick = 100 * time.Millisecond
+	// ProbeAfter is the heartbeat gap after which standbys are asked to probe the primary.
+	AskAfter = 600 * time.Millisecond
+	// ProbeUnhealthyAfter is the time without a passed health check that has the same effect.
+	ProbeUnhealthyAfter = 2 * time.Second
+	// MinDetectionTimeout is the default heartbeat gap after which a primary has failed. It tolerates a host
+	// pause of 1 s that begins just before a heartbeat is due.
+	DetectLeast = 1400 * time.Millisecond
+	// MaxDetectionTimeout is the upper bound for AdaptDetectionTimeout.
+	DetectMost = 10 * time.Second
+	// HangTimeout is how long a primary may be up without making progress.
+	HangTimeout = 10 * time.Second
+	// ConfirmedHangTimeout replaces HangTimeout if the postmaster is suspended or probes confirm the hang.
+	ConfirmedHangTimeout = 3 * time.Second
+	// MaxHealthCheckAge is the age of the oldest health check that lets a primary resume. Checks run every second.
+	MaxHealthCheckAge = 3 * time.Second
+	// CommitWaitWarning is the commit wait that triggers EventCommitsWait.
+	CommitWaitWarning = 5 * time.Second
+	// FenceAfter is how long a primary stays open with neither store contact nor acknowledgements.
+	FenceAfter = 5 * time.Second
 )
 
-// Rest is how long an agent that has nothing to do waits before it looks at its instance again, whose log has stood still
-// for that long. A host at rest is not woken up for it more than needed; the end of a server, or a change of what is
-// declared, wakes the agent anyway. A leader by lease has to begin its stop in time, and one that is cut off has to say so.
+// A primary sets Report.CutOff when CutOffStoreAge and one of the other two limits are exceeded.
+const (
+	CutOffStoreAge   = 700 * time.Millisecond // store updates arrive every 0.5 s and are at most 0.2 s old
+	CutOffCommitWait = 400 * time.Millisecond
+	CutOffReplyAge   = 1400 * time.Millisecond // standbys reply every second; the agent polls every 0.3 s
+)
+
+// Standbys and the sync rule.
+const (
+	// StandbyTimeout is how long an unreachable or stopped standby stays in the sync rule.
+	StandbyTimeout = 2 * time.Second
+	// StallTimeout is how long a standby stays in the sync rule while it is behind and flushes nothing.
+	StallTimeout = 10 * time.Second
+	// WALWaitTimeout is how long a standby that accepts no connections waits for WAL before it is detached.
+	// The primary may have removed that WAL.
+	WALWaitTimeout = 20 * time.Second
+	// MinJoinDelay is how long a standby must stream before it joins the sync rule. The delay doubles with each
+	// removal within RemovalWindow, up to MaxJoinDelay.
+	MinJoinDelay  = 1 * time.Second
+	MaxJoinDelay  = 60 * time.Second
+	RemovalWindow = 10 * time.Minute
+)
+
+// Leases.
+const (
+	// LeaseDuration is how long a lease lasts. The primary counts from its request, the controller from the grant.
+	LeaseTime = 5 * time.Second
+	// LeaseMargin is added by the controller. It must exceed the clock drift between hosts over one lease.
+	LeaseMargin = 500 * time.Millisecond
+	// LeaseStopMargin is how long before expiry a primary begins to stop. At expiry the guard kills it.
+	LeaseStopMargin = 500 * time.Millisecond
+	// FailsafeAfter is the time without a renewal after which a primary begins failsafe checks.
+	VouchAfter = time.Second
+	// FailsafeTimeout bounds the failsafe request to one member.
+	VouchTimeout = time.Second
+	// GuardTimeout is how long a required guard may be unavailable before the primary reports a failure.
+	GuardTimeout = 10 * time.Second
+)
+
+// Elections, promotions and switchovers.
+const (
+	// SwitchoverTimeout is how long a switchover may take before it falls back to an election.
+	SwitchoverWithin = 10 * time.Second
+	// PrepareTimeout is how long a switchover waits for the standbys before it stops the old primary anyway.
+	PrepareTimeout = time.Second
+	// ElectionGracePeriod is how long a stopped primary delays its restart, and how long an election without a
+	// good candidate waits for more promises.
+	ElectionGracePeriod = time.Second
+	// ProgressTimeout is how long a promotion, catch-up or recovery may go without progress.
+	PromotionStall = 10 * time.Second
+	// MaxPromotionBackoff is the longest delay between attempts to promote the same instance. After
+	// SlowRetryThreshold failures, which take several hours, SlowRetryInterval applies instead.
+	MaxPromotionBackoff = 15 * time.Second
+	SlowRetryThreshold  = 1000
+	SlowRetryInterval   = 5 * time.Minute
+)
+
+// Crashes and shutdowns.
+const (
+	// CrashLoopThreshold is the number of exits after which a restart no longer counts as progress by itself.
+	CrashLoopThreshold = 5
+	// CrashWindow is the period within which a second primary crash leads to a restart instead of a failover.
+	CrashWindow = 10 * time.Minute
+	// CrashRestartDelay is how long a crashed primary waits for a failover before it restarts.
+	CrashRestartDelay = 700 * time.Millisecond
+	// FailoverStopTimeout bounds the shutdown of an instance that must not keep running.
+	StopFailover = 5 * time.Second
+	// PlannedStopTimeout bounds a requested shutdown.
+	StopPlanned = 30 * time.Second
+	// DetachTimeout is how long Detach waits for the WAL receiver to exit before it restarts the standby.
+	DetachWithin = 300 * time.Millisecond
+)
+
+// PollInterval returns how long an agent with no work waits before it observes its instance again; idle is
+// the time since the WAL last advanced. Idle instances are polled less often, since a PostgreSQL exit or a
+// spec change wakes the agent anyway. The exceptions are a primary with a lease, which must begin to stop in
+// time, and one that may have to report that it is cut off.
 func Rest(v *InstanceView, idle time.Duration) time.Duration {
 	switch {
 	case v.Server.Waiting > Tick:

@@ -8,11 +8,11 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestPollInterval: a leader by lease has to see its end coming, whatever it does; others need not be looked at while they rest.
+// Idle instances are polled less often, unless a lease could expire unnoticed.
 func TestPollInterval(t *testing.T) {
 	lease := model.Leadership{Mode: model.Lease}
 	if !lease.UsesLease() {
-		t.Fatal("it does not go by leases")
+		t.Fatal("UsesLease = false in lease mode")
 	}
 	for name, c := range map[string]struct {
 		l       model.Leadership
@@ -20,14 +20,14 @@ func TestPollInterval(t *testing.T) {
 		idle    time.Duration
 		most    time.Duration
 	}{
-		"written to":     {model.Leadership{}, 0, 0, ha.Heartbeat},
-		"at rest":        {model.Leadership{}, 0, time.Hour, ha.Fresh},
-		"by lease":       {lease, 0, time.Hour, ha.LeaseStopMargin},
-		"a commit waits": {model.Leadership{}, time.Second, time.Second, ha.Tick},
-		"that, by lease": {lease, time.Second, time.Second, ha.Tick},
+		"writing":               {model.Leadership{}, 0, 0, ha.Heartbeat},
+		"idle":                  {model.Leadership{}, 0, time.Hour, ha.Fresh},
+		"idle with lease":       {lease, 0, time.Hour, ha.LeaseStopMargin},
+		"commit waiting":        {model.Leadership{}, time.Second, time.Second, ha.Tick},
+		"commit waiting, lease": {lease, time.Second, time.Second, ha.Tick},
 	} {
 		if rest := ha.Rest(&ha.InstanceView{Leadership: c.l, Server: ha.Server{Waiting: c.waiting}}, c.idle); rest > c.most || rest < ha.Tick {
-			t.Errorf("%s: it is looked at after %s, not %s at most", name, rest, c.most)
+			t.Errorf("%s: PollInterval = %s, want at most %s", name, rest, c.most)
 		}
 	}
 }

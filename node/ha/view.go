@@ -1,7 +1,3 @@
-// Package ha decides about leadership. Decide, on the Raft leader, turns a View of one cluster into
-// the leadership to commit next; Check holds that against the invariants before it is committed; Act,
-// on every host, turns an InstanceView into the steps its agent takes. All three are pure: no clock,
-// no goroutine, no I/O. The protocol is docs/failover.md.
 package ha
 
 import (
@@ -11,233 +7,346 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// View is everything on which Decide decides about one cluster. It is plain JSON, so that any View of
-// production can be replayed as a test.
+// View is the input of [Decide]: everything that the controller knows about one cluster. It round-trips
+// through JSON, so a View captured in production can be replayed.
 type View struct {
-	Declared          Declared         `json:"declared"`
-	Leadership        model.Leadership `json:"leadership"`
-	Members           []Member         `json:"members"` // the assigned instances, by name
-	Request           *Request         `json:"request,omitempty"`
-	PhaseAge          time.Duration    `json:"phaseAge"`           // for how long this observer has seen this epoch and phase
-	Crashes           int              `json:"crashes"`            // of the cluster's leaders within CrashWindow, this one included
-	CommitWaitWarned  bool             `json:"waitTold,omitempty"` // that commits wait was said, and they still do
-	CommitsBlockedFor time.Duration    `json:"unheeded,omitempty"` // for how long members have seen a silent leader at work whose commits cannot return
-	CutOffFor         time.Duration    `json:"cutOff,omitempty"`   // for how long a leader that is heard has said that nobody reaches it, while others could lead
-	LeaseAge          time.Duration    `json:"leaseAge"`           // since the last renewal was granted, or this observer's election
+	Declared   Declared         `json:"declared"`
+	Leadership model.Leadership `json:"leadership"`
+	// Members are the instances assigned to the cluster, sorted by name.
+	Members []Member `json:"members"`
+	// Request is the pending operator request, or nil.
+	Request *Request `json:"request,omitempty"`
+	// PhaseAge is how long this controller has observed the current epoch and phase. A report that is younger
+	// than PhaseAge was received during the phase.
+	PhaseAge time.Duration `json:"phaseAge"`
+	// Crashes counts the primary crashes within CrashWindow, including the current one.
+	Crashes int `json:"crashes"`
+	// CommitWaitWarned is true if EventCommitsWait was emitted and commits have been waiting ever since.
+	CommitWaitWarned bool `json:"waitTold,omitempty"`
+	// CommitsBlockedFor is how long probes have found too few synchronous standbys streaming for the primary
+	// to complete a commit.
+	CommitsBlockedFor time.Duration `json:"unheeded,omitempty"`
+	// CutOffFor is how long the primary has set Report.CutOff while enough other members were in contact for
+	// an election.
+	CutOffFor time.Duration `json:"cutOff,omitempty"`
+	// LeaseAge is the time since the last lease renewal was granted. A new Raft leader counts from its own
+	// election, because its predecessor may have granted one just before.
+	LeaseAge time.Duration `json:"leaseAge"`
 }
 
-// Declared is what the declaration says about leadership.
+// Spec is the part of the cluster spec that affects failover.
 type Declared struct {
-	Acks        int        `json:"acks"`                  // standbys that a commit should wait for
-	Strict      bool       `json:"strict,omitempty"`      // never lower that number
-	Across      bool       `json:"across,omitempty"`      // standbys in other data centers than the leader's, half of them, rounded up
-	Mode        model.Mode `json:"mode,omitempty"`        // "": the one that it has
-	ReadFencing bool       `json:"readFencing,omitempty"` // a leader serves only while it holds a lease
-	Instances   int        `json:"instances"`             // 0: the cluster is stopped
-	MaximumLag  int64      `json:"maximumLag,omitempty"`  // bytes; lease clusters only
+	// Acks is the number of standbys that should acknowledge each commit.
+	Acks int `json:"acks"`
+	// Strict forbids lowering that number when standbys fail (synchronous_mode_strict).
+	Strict bool `json:"strict,omitempty"`
+	// CrossDataCenter makes commits wait for standbys outside the primary's data center: half of them,
+	// rounded up, or Acks of them if Strict is set.
+	Across bool `json:"across,omitempty"`
+	// Mode is the desired durability mode. Empty keeps the current mode.
+	Mode model.Mode `json:"mode,omitempty"`
+	// ReadFencing makes the primary serve only while it holds a lease, which prevents stale reads.
+	ReadFencing bool `json:"readFencing,omitempty"`
+	// Instances is the desired number of instances. Zero means that the cluster is stopped.
+	Instances int `json:"instances"`
+	// MaximumLag is maximum_lag_on_failover in bytes, or zero for no limit. It applies to lease mode only.
+	MaximumLag int64 `json:"maximumLag,omitempty"`
 }
 
-// Request is what an operator asked for; the observer forgets it when it was answered.
+// Request is a switchover, failover or maintenance request. The zero Request is a switchover to the best
+// standby. The controller keeps it in the View until a [Decision] accepts or rejects it.
 type Request struct {
-	To       model.Incarnation    `json:"to,omitempty"` // none: whoever is best
-	Failover bool                 `json:"failover,omitempty"`
-	Lossy    bool                 `json:"lossy,omitempty"`    // acknowledged commits may be lost
-	OldDead  bool                 `json:"oldDead,omitempty"`  // of a lossy one: people know that the old leader runs no more
-	Pause    *bool                `json:"pause,omitempty"`    // no automatic change of leadership from now on, or again
-	Why      string               `json:"why,omitempty"`      // of a switchover that no operator ordered
-	Schedule *model.ScheduledTask `json:"schedule,omitempty"` // to be submitted later; a zero one takes back what is scheduled
+	// To is the instance to promote. Empty leaves the choice to Decide.
+	To model.Incarnation `json:"to,omitempty"`
+	// Failover replaces the primary without its cooperation.
+	Failover bool `json:"failover,omitempty"`
+	// AllowDataLoss lets a failover promote To even if acknowledged commits may be lost.
+	Lossy bool `json:"lossy,omitempty"`
+	// OldPrimaryIsDead is the operator's assertion that the old primary is no longer running.
+	OldDead bool `json:"oldDead,omitempty"`
+	// Pause, if not nil, pauses (true) or resumes (false) automatic failover.
+	Pause *bool `json:"pause,omitempty"`
+	// Reason describes a switchover that pgctl requested itself. The event appends " to INSTANCE".
+	Why string `json:"why,omitempty"`
+	// Schedule, if not nil, stores a task to be run later. A zero task cancels the stored one.
+	Schedule *model.ScheduledTask `json:"schedule,omitempty"`
 }
 
-// An order is what a Request may carry besides a change of leadership: it only changes the state.
+// isMaintenance reports whether r is a maintenance request, as opposed to a change of primary.
 func (r *Request) isMaintenance() bool { return r.Pause != nil || r.Schedule != nil }
 
-// Member is one assigned instance as the observer knows it. Ages count only the observer's punctual
-// time: its own pauses are nobody's silence.
+// Member is the controller's knowledge of one assigned instance. Its durations are measured in observer time
+// (see [HeartbeatTracker]).
 type Member struct {
-	Instance         string            `json:"instance"`
-	Host             string            `json:"host"`
-	DataCenter       string            `json:"dataCenter,omitempty"`
-	Incarnation      model.Incarnation `json:"life"`
-	Leaving          bool              `json:"leaving,omitempty"`   // to be removed: not to be in any rule
-	Misplaced        bool              `json:"misplaced,omitempty"` // the declaration does not name its data center any more
-	Tags             model.Tags        `json:"tags,omitzero"`       // what its declaration says of it
-	Report           Report            `json:"report"`              // the last one; empty when never heard
-	Age              time.Duration     `json:"age"`                 // since the last heartbeat
-	Detect           time.Duration     `json:"detect,omitempty"`    // silence that means failure; 0: DetectLeast
-	StreamingFor     time.Duration     `json:"streaming,omitempty"` // for how long it has streamed well in this epoch
-	StalledFor       time.Duration     `json:"stalled,omitempty"`   // for how long its flush position stood still while owed WAL
-	Idle             time.Duration     `json:"idle,omitempty"`      // since its Report.Progress last moved
-	Removals         int               `json:"removals,omitempty"`  // from the rule within RemovalWindow
-	ImpairmentWarned bool              `json:"told,omitempty"`      // that it would lose ties was said, and it still would
-	HighWater        model.Position    `json:"had,omitzero"`        // what it said that it had replayed, while it followed the last steady leader; of that one, the most of them
+	Instance   string `json:"instance"`
+	Host       string `json:"host"`
+	DataCenter string `json:"dataCenter,omitempty"`
+	// Incarnation is the one assigned in the store. Report is valid only if it names the same one.
+	Incarnation model.Incarnation `json:"life"`
+	// Leaving is true if the instance is being removed and should leave the sync rule.
+	Leaving bool `json:"leaving,omitempty"`
+	// Misplaced is true if the spec no longer lists DataCenter. Such a member loses ties in elections.
+	Misplaced bool `json:"misplaced,omitempty"`
+	// Tags are the per-instance settings from the spec.
+	Tags model.Tags `json:"tags,omitzero"`
+	// Report is the latest report, or the zero Report if none has been received.
+	Report Report `json:"report"`
+	// Age is the time since the last heartbeat that covered this instance.
+	Age time.Duration `json:"age"`
+	// DetectionTimeout is the Age at which the host counts as failed. Zero means MinDetectionTimeout.
+	Detect time.Duration `json:"detect,omitempty"`
+	// StreamingFor is how long the standby has streamed from the primary without interruption in this epoch.
+	StreamingFor time.Duration `json:"streaming,omitempty"`
+	// StalledFor is how long the standby's flush LSN has stood still while behind the primary's.
+	StalledFor time.Duration `json:"stalled,omitempty"`
+	// IdleFor is the time since Report.Progress or Report.State last changed, not counting crash loops.
+	Idle time.Duration `json:"idle,omitempty"`
+	// Removals counts the member's removals from the sync rule within RemovalWindow.
+	Removals int `json:"removals,omitempty"`
+	// ImpairmentWarned suppresses repeats of the standby.impaired event.
+	ImpairmentWarned bool `json:"told,omitempty"`
+	// HighWater is the highest position that the member is known to have replayed on the last steady
+	// timeline; for the primary, the highest of any member. A member that later reports less was rolled back,
+	// for example to a VM snapshot, and may lack commits that it acknowledged.
+	HighWater model.Position `json:"had,omitzero"`
 }
 
-// State is what an instance's server is doing.
+// State is the run state of an instance.
 type State string
 
-// The states.
+// Instance states.
 const (
-	Absent   State = "absent"   // no data directory of this life
-	Making   State = "making"   // initdb, copy or rewind under way
-	Down     State = "down"     // not running
-	Starting State = "starting" // recovering, not yet answering
+	Absent   State = "absent"       // the incarnation has no data directory
+	Making   State = "initializing" // initdb, base backup or pg_rewind in progress
+	Down     State = "down"         // PostgreSQL is not running
+	Starting State = "starting"     // PostgreSQL is running but does not answer queries
 	Running  State = "running"
 )
 
-// Report is what an agent says of its instance in each heartbeat.
+// Report is the status of an instance, which its agent sends with each heartbeat. See [NewReport].
 type Report struct {
-	Instance        string               `json:"instance"`
-	Incarnation     model.Incarnation    `json:"life,omitempty"`
-	SystemID        string               `json:"systemID,omitempty"`
-	State           State                `json:"state"`
-	Detail          string               `json:"detail,omitempty"`   // for people: what it does, or why it cannot
-	Failed          string               `json:"failed,omitempty"`   // why this instance cannot lead now: postmaster gone, disk full, …
-	Unasked         bool                 `json:"unasked,omitempty"`  // it takes no sessions before it has more log: nobody can stream from it
-	DiskFull        bool                 `json:"diskFull,omitempty"` // of its data: nothing can be written
-	Mute            bool                 `json:"mute,omitempty"`     // it took sessions, and does not answer
-	Frozen          bool                 `json:"frozen,omitempty"`   // its postmaster was stopped by a signal
-	StoreAge        time.Duration        `json:"storeAge,omitempty"` // how long ago its host knew the state of the store to be current
-	IncarnationLost string               `json:"lifeLost,omitempty"` // why this directory cannot go on: a copy is needed
-	Primary         bool                 `json:"primary,omitempty"`
-	Open            bool                 `json:"open,omitempty"` // clients are let in
-	Busy            bool                 `json:"busy,omitempty"` // of a leader: it is written to, and its host speaks every Tick
-	Epoch           model.Epoch          `json:"epoch"`          // that the agent acted on
-	End             model.Position       `json:"end"`            // written and flushed, or received and flushed
-	Replayed        model.LSN            `json:"replayed"`
-	Parent          model.TimelineSwitch `json:"parent"`              // of its timeline, from its own history file
-	Upstream        string               `json:"upstream,omitempty"`  // the name under which it streams; "" when it does not
-	PrimaryEnd      model.LSN            `json:"leaderEnd,omitempty"` // the leader's end of log as it last heard of it
-	ProofAge        time.Duration        `json:"proofAge"`            // since its server last proved its health
-	Progress        uint64               `json:"progress"`            // moves with whatever it is doing
-	Version         string               `json:"version,omitempty"`   // of the server, "15.18"
+	Instance    string            `json:"instance"`
+	Incarnation model.Incarnation `json:"life,omitempty"`
+	SystemID    string            `json:"systemID,omitempty"`
+	State       State             `json:"state"`
+	// Detail describes the current activity or the last error.
+	Detail string `json:"detail,omitempty"`
+	// Failure, if not empty, is why the instance cannot be the primary now, for example a crash.
+	Failed string `json:"failed,omitempty"`
+	// NeedsWAL is true for a standby that accepts no connections until it receives more WAL. It can be
+	// recruited, but no other instance can stream from it.
+	Unasked bool `json:"unasked,omitempty"`
+	// DiskFull is true if the file system of the data directory is full.
+	DiskFull bool `json:"diskFull,omitempty"`
+	// Unresponsive is true if PostgreSQL used to accept connections and no longer answers.
+	Mute bool `json:"mute,omitempty"`
+	// Frozen is true if the postmaster was suspended by a signal such as SIGSTOP.
+	Frozen bool `json:"frozen,omitempty"`
+	// StoreAge is the time since the host last knew its copy of the store to be current.
+	StoreAge time.Duration `json:"storeAge,omitempty"`
+	// IncarnationLost, if not empty, is why the data directory is unusable and must be reinitialized.
+	IncarnationLost string `json:"lifeLost,omitempty"`
+	// Primary is true if PostgreSQL is out of recovery, whatever the Leadership says.
+	Primary bool `json:"primary,omitempty"`
+	// Open is true if clients are admitted. A closed instance admits only its agent and other members.
+	Open bool `json:"open,omitempty"`
+	// Writing is true if the primary is generating WAL. Its host then sends a heartbeat every TickInterval.
+	Busy bool `json:"busy,omitempty"`
+	// Epoch is the epoch of the Leadership on which the agent last acted.
+	Epoch model.Epoch `json:"epoch"`
+	// End is the end of the flushed WAL: written on a primary, received on a standby.
+	End model.Position `json:"end"`
+	// Replayed is the replay LSN of a standby.
+	Replayed model.LSN `json:"replayed"`
+	// Parent is where the current timeline forked, according to the instance's own history file.
+	Parent model.TimelineSwitch `json:"parent"`
+	// Upstream is the application_name of the WAL receiver, or empty if none is running.
+	Upstream string `json:"upstream,omitempty"`
+	// PrimaryEnd is the primary's end of WAL as last seen by this standby.
+	PrimaryEnd model.LSN `json:"leaderEnd,omitempty"`
+	// HealthCheckAge is the time since PostgreSQL last passed the agent's health check.
+	ProofAge time.Duration `json:"proofAge"`
+	// Progress is an opaque value that changes while the instance is cloning, recovering or writing.
+	Progress uint64 `json:"progress"`
+	// Version is the PostgreSQL version, such as "15.18".
+	Version string `json:"version,omitempty"`
 
-	Paused         bool `json:"paused,omitempty"`         // of a standby: its replay
-	SortsOtherwise bool `json:"sortsOtherwise,omitempty"` // its host has other versions of collations than its indexes were made with
+	// ReplayPaused is true if WAL replay is paused on a standby.
+	Paused bool `json:"paused,omitempty"`
+	// CollationMismatch is true if the host's collation versions differ from those that built the indexes.
+	SortsOtherwise bool `json:"sortsOtherwise,omitempty"`
 
-	Promised  model.Epoch     `json:"promised,omitempty"` // the highest epoch that it durably pledged to or led
-	Promise   *Promise        `json:"pledge,omitempty"`
-	StoppedAt *Stopped        `json:"stoppedAt,omitempty"`
-	Senders   []Sender        `json:"senders,omitempty"` // of a leader: who streams from it
-	Promoted  *Promotion      `json:"promoted,omitempty"`
-	Confirmed *Confirmation   `json:"confirmed,omitempty"`
-	Ahead     *model.SyncRule `json:"ahead,omitempty"` // of a leader in epoch Promised: its own rule, which a restored store does not know
-	Probe     *Probe          `json:"probe,omitempty"`
-	Waiting   time.Duration   `json:"waiting,omitempty"`        // of a leader: age of the oldest commit that waits
-	Unacked   time.Duration   `json:"unacked,omitempty"`        // of a leader: since its members last answered so that commits could return
-	CutOff    bool            `json:"cutOff,omitempty"`         // of a leader: neither members nor servers have reached its host for a while
-	Pending   []string        `json:"pendingRestart,omitempty"` // settings that wait for a restart
-	InPlace   bool            `json:"inPlace,omitempty"`        // what is pending only a restart in place brings about, also of a leader
-	Restarted uint64          `json:"restarted,omitempty"`      // the last ordered restart that was carried out
-	Applied   uint64          `json:"applied,omitempty"`        // revision of the declaration that its server has taken over
-	Refuses   bool            `json:"refuses,omitempty"`        // its server does not take the present one, and goes on with one before it
+	// HighestEpoch is the highest epoch that the instance has durably promised or served as primary.
+	Promised model.Epoch `json:"promised,omitempty"`
+	// Promise is set only while the instance is a standby with neither an upstream nor a WAL receiver.
+	Promise *Promise `json:"pledge,omitempty"`
+	// StoppedAt is set after the primary has shut down for a switchover.
+	StoppedAt *Stopped `json:"stoppedAt,omitempty"`
+	// Senders lists the members that stream from this instance.
+	Senders []Sender `json:"senders,omitempty"`
+	// Promoted is the instance's last completed promotion.
+	Promoted *Promotion `json:"promoted,omitempty"`
+	// Confirmed is the sync rule that the running postmaster has been verified to enforce.
+	Confirmed *Confirmation `json:"confirmed,omitempty"`
+	// NewerRule is the sync rule of an open primary in HighestEpoch. It is set only in phase Unknown, and
+	// only if the restored store has an older rule.
+	Ahead *model.SyncRule `json:"ahead,omitempty"`
+	// Probe is the result of this member's latest probe of the primary.
+	Probe *Probe `json:"probe,omitempty"`
+	// CommitWait is the age of the oldest commit that is waiting for synchronous standbys.
+	Waiting time.Duration `json:"waiting,omitempty"`
+	// UnackedFor is the time since enough standbys to complete a commit last replied to the primary.
+	Unacked time.Duration `json:"unacked,omitempty"`
+	// CutOff is true if the primary has recently heard from neither a Raft server nor enough standbys. If
+	// such a report arrives, the network has probably failed in one direction only.
+	CutOff bool `json:"cutOff,omitempty"`
+	// PendingRestart lists the changed settings that require a restart.
+	Pending []string `json:"pendingRestart,omitempty"`
+	// RestartInPlace is true if they require restarting the primary itself instead of a switchover.
+	InPlace bool `json:"inPlace,omitempty"`
+	// Restarted is the last model.Instance.Restart that was carried out.
+	Restarted uint64 `json:"restarted,omitempty"`
+	// AppliedRevision is the revision of the spec that PostgreSQL has loaded.
+	Applied uint64 `json:"applied,omitempty"`
+	// SpecRejected is true if PostgreSQL rejected the current spec and still runs with an earlier one.
+	Refuses bool `json:"refuses,omitempty"`
 
-	Archived   model.LSN `json:"archived,omitempty"`   // of a leader: everything before it is in the archive
-	Unarchived string    `json:"unarchived,omitempty"` // of a leader: why its log is not archived, or not in time
+	// Archived is the LSN below which the primary has archived all WAL.
+	Archived model.LSN `json:"archived,omitempty"`
+	// ArchiveError, if not empty, is why WAL archiving on the primary is failing or lagging.
+	Unarchived string `json:"unarchived,omitempty"`
 
-	HoldsVacuum string `json:"holdsVacuum,omitempty"` // of a leader: the slot that keeps VACUUM from removing old rows
+	// VacuumBlocker identifies a replication slot on the primary that keeps VACUUM from removing dead rows.
+	HoldsVacuum string `json:"holdsVacuum,omitempty"`
 
-	Leased    bool              `json:"leased,omitempty"`    // its lease holds
-	Guarded   bool              `json:"guarded,omitempty"`   // a guard is wanted
-	Armed     bool              `json:"armed,omitempty"`     // a guard that answers would stop it at the end of its lease
-	Unguarded string            `json:"unguarded,omitempty"` // of a leader by lease: why nobody would
-	Listed    model.Incarnation `json:"listed,omitempty"`    // the leader that said it would ask this member before it goes on by itself
-	Vouched   time.Duration     `json:"vouched,omitempty"`   // since it last let a leader go on, or its agent started
+	// Leased is true if more than LeaseStopMargin remains of the instance's lease.
+	Leased bool `json:"leased,omitempty"`
+	// Guarded is true if the host's guard is required or responding.
+	Guarded bool `json:"guarded,omitempty"`
+	// Armed is true if a responding guard will kill the instance when its lease expires.
+	Armed bool `json:"armed,omitempty"`
+	// Unguarded, if not empty, is why the guard cannot protect a primary that depends on a lease.
+	Unguarded string `json:"unguarded,omitempty"`
+	// FailsafePrimary is Local.FailsafePrimary.
+	Listed model.Incarnation `json:"listed,omitempty"`
+	// FailsafeAge is the time since the member last approved a failsafe check. Approvals are not durable, so
+	// the start of the agent counts as one.
+	Vouched time.Duration `json:"vouched,omitempty"`
 }
 
-// Promise says that nothing will be acknowledged to a leader of an older epoch.
+// Promise is an instance's durable guarantee that it will acknowledge no WAL to the primary of an epoch
+// before Epoch. It plays the role of a vote in Raft.
 type Promise struct {
-	Epoch    model.Epoch    `json:"epoch"`
-	Position model.Position `json:"position"`          // the end of its log, from the data alone
-	Foreign  bool           `json:"foreign,omitempty"` // its timeline was never given out to it
+	Epoch model.Epoch `json:"epoch"`
+	// Position is the end of the instance's WAL, determined from its data directory alone.
+	Position model.Position `json:"position"`
+	// Foreign is true if pgctl never directed the instance to that timeline (see Local.AcceptsTimeline).
+	Foreign bool `json:"foreign,omitempty"`
 }
 
-// Stopped says where a leader that was asked to stop ended.
+// Shutdown records the clean shutdown of a primary for the switchover of Epoch.
 type Stopped struct {
-	Epoch model.Epoch    `json:"epoch"`
-	At    model.Position `json:"at"`
+	Epoch model.Epoch `json:"epoch"`
+	// At is the start of the shutdown checkpoint record.
+	At model.Position `json:"at"`
 }
 
-// Sender is one member that streams from a leader, as the leader sees it.
+// WALSender is a member's row in pg_stat_replication.
 type Sender struct {
+	// Incarnation and Epoch are parsed from application_name.
 	Incarnation model.Incarnation `json:"life"`
 	Epoch       model.Epoch       `json:"epoch"`
-	Streaming   bool              `json:"streaming"` // caught up, not a backup
-	Flushed     model.LSN         `json:"flushed"`
-	Replied     int64             `json:"-"` // when it answered last, by its own clock
+	// Streaming is false during catch-up and for base backups.
+	Streaming bool `json:"streaming"`
+	// Flushed is flush_lsn.
+	Flushed model.LSN `json:"flushed"`
+	// ReplyTime is reply_time. It comes from the standby's clock, so only changes are meaningful.
+	Replied int64 `json:"-"`
 }
 
-// Promotion says that the ordered promotion is done.
+// Promotion records a completed promotion. Its JSON encoding is an on-disk format.
 type Promotion struct {
 	Epoch    model.Epoch    `json:"epoch"`
 	Timeline model.Timeline `json:"timeline"`
-	Record   model.LSN      `json:"record"` // the end of its first record on the new timeline
+	// Record is the end of the first WAL record on the new timeline.
+	Record model.LSN `json:"record"`
 }
 
-// Confirmation says that steps 2 to 4 of a rule change are done.
+// Confirmation identifies a sync rule that the primary has verified to be in effect:
+// synchronous_standby_names is durable, all WAL senders obey it, and enough of its standbys have flushed
+// every earlier commit.
 type Confirmation struct {
 	Epoch   model.Epoch `json:"epoch"`
 	Version uint64      `json:"version"`
 }
 
-// Probe is what a member found out about the leader by itself.
+// Probe is the result of a member connecting directly to the primary's PostgreSQL. Probes distinguish a
+// failed primary from a failed daemon or a lost link to the Raft leader.
 type Probe struct {
-	Primary  model.Incarnation `json:"leader"`
-	Epoch    model.Epoch       `json:"epoch"`
-	Progress bool              `json:"progress"` // a record was written there and arrived here, and it is open
-	Answered bool              `json:"answered"` // any answer of a living server
-	Refused  bool              `json:"refused"`  // its host answers, nothing listens
-	Closed   bool              `json:"closed"`   // it answers, and lets no clients in
-	Needs    int               `json:"needs"`    // acknowledgements that a commit there waits for
-	Counts   bool              `json:"counts"`   // this member's is one of them
-	Age      time.Duration     `json:"age"`
+	Primary model.Incarnation `json:"leader"`
+	Epoch   model.Epoch       `json:"epoch"`
+	// Progress is true if the primary is open and a WAL record written there reached this member.
+	Progress bool `json:"progress"`
+	// Answered is true if PostgreSQL responded at all.
+	Answered bool `json:"answered"`
+	// Refused is true if the host is up but refused the connection.
+	Refused bool `json:"refused"`
+	// Closed is true if PostgreSQL responded but does not admit clients.
+	Closed bool `json:"closed"`
+	// RequiredAcks is the number of standbys required by the primary's synchronous_standby_names.
+	Needs int `json:"needs"`
+	// Synchronous is true if this member counts towards RequiredAcks.
+	Counts bool `json:"counts"`
+	// Age is the age of the result when the report was sent.
+	Age time.Duration `json:"age"`
 }
 
-// promotionBlocker says why a member may not lead, whatever its log has, or "".
+// promotionBlocker returns why m must not become the primary regardless of its WAL position, or "".
 func (m *Member) promotionBlocker() string {
 	switch {
 	case m.Tags.NoFailover:
-		return "its declaration says noFailover"
+		return "noFailover is set"
 	case m.Tags.Delay > 0:
-		return "it replays with a delay"
+		return "replayDelay is set"
 	case m.Report.DiskFull:
 		return "its disk is full"
 	}
 	return ""
 }
 
-// syncBlocker says why no commit may wait for a member, or "".
+// syncBlocker returns why m must not be a synchronous standby, or "".
 func (m *Member) syncBlocker() string {
 	switch {
 	case m.Tags.NoSync:
-		return "its declaration says noSync"
+		return "noSync is set"
 	case m.Tags.Delay > 0:
-		return "it replays with a delay"
+		return "replayDelay is set"
 	case m.Tags.From != "":
-		return "it follows " + m.Tags.From
+		return "it replicates from " + m.Tags.From
 	case m.Report.DiskFull:
 		return "its disk is full"
 	}
 	return ""
 }
 
+// maxBacklog is the amount of WAL, in bytes, that a standby can be expected to replay within a few seconds.
 const maxBacklog = 64 << 20
 
-// backlog says that a member has too much left to replay to lead, or to be waited for, or "". The bytes are
-// what a server replays in a few seconds at most.
+// backlog returns why m's replay is too far behind for a switchover or for joining the sync rule, or "".
 func (m *Member) backlog() string {
 	if m.Report.Paused {
-		return "its replay is paused (pg_wal_replay_resume ends that)"
+		return "WAL replay is paused (resume it with pg_wal_replay_resume)"
 	}
 	if m.Report.Replayed > 0 && m.Report.Replayed+maxBacklog < m.Report.End.LSN {
-		return "it has more than 64 MB left to replay"
+		return "replay lag exceeds 64 MB"
 	}
 	return ""
 }
 
-// inContact says whether the member's host is in contact.
+// inContact reports whether m has reported within ContactTimeout.
 func (m *Member) inContact() bool { return m.hasReport() && m.Age <= Fresh }
 
-// hasReport says whether there is a report of the assigned life.
+// hasReport reports whether m.Report describes the assigned incarnation.
 func (m *Member) hasReport() bool {
 	return m.Report.Incarnation == m.Incarnation && m.Incarnation != ""
 }
@@ -246,7 +355,7 @@ func (m *Member) detectionTimeout() time.Duration {
 	return max(m.Detect, DetectLeast) - m.writingDiscount()
 }
 
-// writingDiscount is how much earlier than a Heartbeat after the last one the next word of its host is due.
+// writingDiscount returns by how much timeouts shrink because m's host sends heartbeats more often than usual.
 func (m *Member) writingDiscount() time.Duration {
 	if m.Report.Busy {
 		return Heartbeat - Tick
@@ -254,37 +363,38 @@ func (m *Member) writingDiscount() time.Duration {
 	return 0
 }
 
-// rolledBack says whether it pledges with less than it had: it may have acknowledged what it lacks.
+// rolledBack reports whether m's promise has less WAL than m once had. It may then lack commits that it
+// acknowledged.
 func (m *Member) rolledBack() bool {
 	p := m.Report.Promise
 	return p != nil && p.Position.Known() && p.Position.Compare(m.HighWater) < 0
 }
 
-// crashed says whether its server is gone, as opposed to one that runs and may not lead.
+// crashed reports whether m has failed and PostgreSQL is down.
 func (m *Member) crashed() bool { return m.Report.Failed != "" && m.Report.State == Down }
 
-// dead says whether a standby has been silent, or not running, for too long to be waited for.
+// dead reports whether a standby has been unreachable or down for too long to stay in the sync rule.
 func (m *Member) dead() bool {
-	if !m.hasReport() { // a newly elected observer has to listen first
+	if !m.hasReport() { // give a new Raft leader time to receive the first report
 		return m.Idle > StandbyTimeout
 	}
 	return m.Age > StandbyTimeout || m.Report.IncarnationLost != "" || m.Report.State == Absent ||
 		m.Report.State == Down && m.Idle > StandbyTimeout
 }
 
-// lost says whether a member's life cannot go on, or was counted as lost already: even if it streams, no
-// rule may name it again.
+// lost reports whether m's incarnation is unusable or already recorded as lost. A lost incarnation must never
+// rejoin a sync rule, even if it streams.
 func (v *View) lost(m *Member) bool {
 	return m.Report.IncarnationLost != "" || m.Report.State == Absent || slices.Contains(Binding(&v.Leadership).Lost, m.Incarnation)
 }
 
-// usable says whether a life is assigned and, as far as is known, has its data.
+// usable reports whether the incarnation is assigned and not known to be lost.
 func (v *View) usable(incarnation model.Incarnation) bool {
 	m := v.member(incarnation)
 	return m != nil && (!m.hasReport() || !v.lost(m))
 }
 
-// member finds a life among the assigned instances.
+// member returns the member with the given incarnation, or nil.
 func (v *View) member(incarnation model.Incarnation) *Member {
 	for i := range v.Members {
 		if v.Members[i].Incarnation == incarnation && incarnation != "" {
@@ -294,15 +404,15 @@ func (v *View) member(incarnation model.Incarnation) *Member {
 	return nil
 }
 
-// nameOf is how people know a life.
+// nameOf returns the instance name of an incarnation, for use in messages.
 func (v *View) nameOf(incarnation model.Incarnation) string {
 	if m := v.member(incarnation); m != nil {
 		return m.Instance
 	}
-	return "an instance that is gone (life " + string(incarnation) + ")"
+	return "a former instance (incarnation " + string(incarnation) + ")"
 }
 
-// sender finds a member among those who stream from the leader in this epoch.
+// sender returns the WAL sender through which the incarnation streams from primary in the current epoch.
 func (v *View) sender(primary *Member, incarnation model.Incarnation) (Sender, bool) {
 	for _, s := range primary.Report.Senders {
 		if s.Incarnation == incarnation && s.Epoch == v.Leadership.Epoch && s.Streaming {

@@ -10,8 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// drawView draws a View that could be met: a leadership that obeys its own rules, and members that
-// say anything.
+// drawView draws a View with a valid Leadership and arbitrary reports.
 func drawView(t *rapid.T) ha.View {
 	n := rapid.IntRange(1, 4).Draw(t, "instances")
 	names := allIncarnations[:n]
@@ -19,7 +18,7 @@ func drawView(t *rapid.T) ha.View {
 	v := ha.View{
 		Leadership: l,
 		Declared: ha.Declared{
-			Acks: rapid.IntRange(0, n-1).Draw(t, "declared acks"), Strict: rapid.Bool().Draw(t, "strict"),
+			Acks: rapid.IntRange(0, n-1).Draw(t, "spec acks"), Strict: rapid.Bool().Draw(t, "strict"),
 			Instances: n, MaximumLag: rapid.Int64Range(0, 300).Draw(t, "lag"),
 		},
 		PhaseAge: drawAge(t, "phase age"), LeaseAge: drawAge(t, "lease age"), Crashes: rapid.IntRange(0, 2).Draw(t, "crashes"),
@@ -53,7 +52,7 @@ func drawSubset(t *rapid.T, name string, of []model.Incarnation) (some []model.I
 	return some
 }
 
-// drawValidRule draws a rule that may be asked for.
+// drawValidRule draws a rule that the controller could request.
 func drawValidRule(t *rapid.T, name string, primary model.Incarnation, of []model.Incarnation, version uint64) model.SyncRule {
 	others := slices.DeleteFunc(slices.Clone(of), func(l model.Incarnation) bool { return l == primary })
 	r := model.SyncRule{Primary: primary, Standbys: drawSubset(t, name, others), Version: version}
@@ -71,7 +70,7 @@ func drawLeadership(t *rapid.T, names []model.Incarnation) model.Leadership {
 		Paused: rapid.Bool().Draw(t, "paused"), Serving: rapid.Bool().Draw(t, "serving"),
 		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: names[0], State: model.TimelineSteady}},
 	}
-	old := rapid.SampledFrom(names).Draw(t, "rule's leader")
+	old := rapid.SampledFrom(names).Draw(t, "rule's primary")
 	l.Rule = drawValidRule(t, "rule", old, names, 8)
 	if l.Mode == model.Lease {
 		l.Rule.Standbys, l.Rule.Acks = nil, 0
@@ -101,11 +100,11 @@ func drawLeadership(t *rapid.T, names []model.Incarnation) model.Leadership {
 }
 
 func drawSwitchover(t *rapid.T, l *model.Leadership, names []model.Incarnation) {
-	if rapid.IntRange(0, 2).Draw(t, "planned") > 0 {
+	if rapid.IntRange(0, 2).Draw(t, "switchover") > 0 {
 		return
 	}
-	l.Switchover = &model.Switchover{From: l.Rule.Primary, To: rapid.SampledFrom(names).Draw(t, "planned to"), Timeout: ha.SwitchoverWithin}
-	l.Switchover.Released, l.Switchover.Lossy = rapid.Bool().Draw(t, "released"), rapid.Bool().Draw(t, "planned lossy")
+	l.Switchover = &model.Switchover{From: l.Rule.Primary, To: rapid.SampledFrom(names).Draw(t, "switchover to"), Timeout: ha.SwitchoverWithin}
+	l.Switchover.Released, l.Switchover.Lossy = rapid.Bool().Draw(t, "released"), rapid.Bool().Draw(t, "switchover lossy")
 	if l.Switchover.Released && rapid.Bool().Draw(t, "stopped") {
 		l.Switchover.StoppedAt = model.Position{Timeline: 1, LSN: 0x500}
 	}
@@ -133,13 +132,13 @@ func drawMember(t *rapid.T, name model.Incarnation, l model.Leadership, names []
 		Instance: m.Instance, Incarnation: name, SystemID: rapid.SampledFrom([]string{"7", "7", "7", "8"}).Draw(t, n+"system"),
 		State: rapid.SampledFrom(states).Draw(t, n+"state"), Primary: rapid.Bool().Draw(t, n+"primary"), Open: rapid.Bool().Draw(t, n+"open"),
 		Epoch: l.Epoch, End: drawPosition(t, n+"end"), Parent: model.TimelineSwitch{Timeline: 1, End: 0x500}, ProofAge: drawAge(t, n+"proof"),
-		Waiting: drawAge(t, n+"waiting"), PrimaryEnd: drawPosition(t, n+"leader end").LSN,
+		Waiting: drawAge(t, n+"waiting"), PrimaryEnd: drawPosition(t, n+"primary end").LSN,
 	}
 	drawClaims(t, n, &m.Report, l, names)
 	return m
 }
 
-// drawClaims adds what a report may say beyond the state of its server.
+// drawClaims draws the optional protocol fields of a report.
 func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []model.Incarnation) {
 	claims := func(what string, rare int) bool { return rapid.IntRange(0, rare).Draw(t, n+what) == 0 }
 	if claims("failed", 5) {
@@ -148,8 +147,8 @@ func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []
 	if claims("lost", 7) {
 		r.IncarnationLost = "behind"
 	}
-	if claims("pledge", 1) {
-		r.Promise = &ha.Promise{Epoch: l.Epoch - model.Epoch(rapid.IntRange(0, 1).Draw(t, n+"pledged")), Position: drawPosition(t, n+"position")}
+	if claims("promise", 1) {
+		r.Promise = &ha.Promise{Epoch: l.Epoch - model.Epoch(rapid.IntRange(0, 1).Draw(t, n+"promised")), Position: drawPosition(t, n+"position")}
 		r.Promise.Foreign = claims("foreign", 5)
 	}
 	if claims("promoted", 1) {

@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// settings are the words that a command understands; a flag is set with "true", taken back with "".
+// settings maps the keys of a command to setters. A flag is set with "true" and cleared with "".
 type settings map[string]func(value string)
 
 func (s *script) set(words []string, known settings) {
@@ -25,7 +25,7 @@ func (s *script) set(words []string, known settings) {
 			key, value = plain, ""
 		}
 		if known[key] == nil {
-			s.fatal("no word %q here", key)
+			s.fatal("unknown setting %q", key)
 		}
 		known[key](value)
 	}
@@ -33,67 +33,109 @@ func (s *script) set(words []string, known settings) {
 
 func specSettings(d *ha.Declared) settings {
 	return settings{
-		"acks": count(&d.Acks), "instances": count(&d.Instances), "strict": boolean(&d.Strict), "across": boolean(&d.Across),
-		"fencing": boolean(&d.ReadFencing),
-		"mode":    func(v string) { d.Mode = model.Mode(v) },
-		"lag":     func(v string) { d.MaximumLag = int64(number(v)) },
+		"acks":      count(&d.Acks),
+		"instances": count(&d.Instances),
+		"strict":    boolean(&d.Strict),
+		"crossdc":   boolean(&d.Across),
+		"fencing":   boolean(&d.ReadFencing),
+		"mode":      func(v string) { d.Mode = model.Mode(v) },
+		"lag":       func(v string) { d.MaximumLag = int64(number(v)) },
 	}
 }
 
 func leadershipSettings(l *model.Leadership) settings {
 	return settings{
-		"epoch":  func(v string) { l.Epoch = model.Epoch(number(v)) },
-		"steady": func(v string) { l.SteadyEpoch = model.Epoch(number(v)) },
-		"phase":  func(v string) { l.Phase = model.Phase(v) },
-		"leader": func(v string) { l.Primary = incarnation(v) },
-		"of":     func(v string) { l.Rule.Primary = incarnation(v) },
+		"epoch":       func(v string) { l.Epoch = model.Epoch(number(v)) },
+		"steady":      func(v string) { l.SteadyEpoch = model.Epoch(number(v)) },
+		"phase":       func(v string) { l.Phase = model.Phase(v) },
+		"primary":     func(v string) { l.Primary = incarnation(v) },
+		"ruleprimary": func(v string) { l.Rule.Primary = incarnation(v) },
 		"rule": func(v string) {
 			v1 := l.Rule
 			l.Rule = rule(v)
 			l.Rule.Primary, l.Rule.Lost, l.Rule.Version = v1.Primary, v1.Lost, v1.Version
 		},
-		"lost":    func(v string) { l.Rule.Lost = incarnations(v) },
-		"version": func(v string) { l.Rule.Version = uint64(number(v)) },
-		"next":    func(v string) { r := rule(v); l.NextRule = &r },
-		"joint":   func(v string) { r := rule(v); l.Joint = &r },
-		"mode":    func(v string) { l.Mode = model.Mode(v) },
-		"changes": func(v string) { l.NextMode = model.Mode(v) },
-		"system":  text(&l.SystemID), "paused": boolean(&l.Paused), "fencing": boolean(&l.ReadFencing), "serving": boolean(&l.Serving),
+		"lost":     func(v string) { l.Rule.Lost = incarnations(v) },
+		"version":  func(v string) { l.Rule.Version = uint64(number(v)) },
+		"next":     func(v string) { r := rule(v); l.NextRule = &r },
+		"joint":    func(v string) { r := rule(v); l.Joint = &r },
+		"mode":     func(v string) { l.Mode = model.Mode(v) },
+		"nextmode": func(v string) { l.NextMode = model.Mode(v) },
+		"system":   text(&l.SystemID),
+		"paused":   boolean(&l.Paused),
+		"fencing":  boolean(&l.ReadFencing),
+		"serving":  boolean(&l.Serving),
 	}
 }
 
 func switchoverSettings(p *model.Switchover) settings {
 	return settings{
-		"from": func(v string) { p.From = incarnation(v) }, "to": func(v string) { p.To = incarnation(v) },
-		"within": wait(&p.Timeout), "stopped": func(v string) { p.StoppedAt = position(v) },
-		"prepared": boolean(&p.Prepared), "released": boolean(&p.Released), "lossy": boolean(&p.Lossy),
+		"from":     func(v string) { p.From = incarnation(v) },
+		"to":       func(v string) { p.To = incarnation(v) },
+		"within":   wait(&p.Timeout),
+		"stopped":  func(v string) { p.StoppedAt = position(v) },
+		"prepared": boolean(&p.Prepared),
+		"released": boolean(&p.Released),
+		"lossy":    boolean(&p.Lossy),
 	}
 }
 
 func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) settings {
 	r := &m.Report
 	known := settings{
-		"age": wait(&m.Age), "detect": wait(&m.Detect), "streaming": wait(&m.StreamingFor), "stalled": wait(&m.StalledFor), "idle": wait(&m.Idle),
-		"removals": count(&m.Removals), "leaving": boolean(&m.Leaving), "dc": text(&m.DataCenter), "misplaced": boolean(&m.Misplaced),
-		"had":  func(v string) { m.HighWater = position(v) },
-		"life": func(v string) { r.Incarnation = incarnation(v) }, "system": text(&r.SystemID),
-		"state": func(v string) { r.State = ha.State(v) }, "failed": text(&r.Failed), "lost": text(&r.IncarnationLost),
-		"detail": text(&r.Detail), "primary": boolean(&r.Primary), "open": boolean(&r.Open), "busy": boolean(&r.Busy),
-		"epoch": func(v string) { r.Epoch = model.Epoch(number(v)) }, "end": func(v string) { r.End = position(v) },
-		"promised": func(v string) { r.Promised = model.Epoch(number(v)) },
-		"replayed": lsn(&r.Replayed), "leaderend": lsn(&r.PrimaryEnd), "parent": func(v string) { r.Parent = switchAt(v) },
-		"leased": boolean(&r.Leased), "guarded": boolean(&r.Guarded), "armed": boolean(&r.Armed),
-		"frozen": boolean(&r.Frozen), "mute": boolean(&r.Mute), "full": boolean(&r.DiskFull), "unasked": boolean(&r.Unasked), "store": wait(&r.StoreAge), "nofailover": boolean(&m.Tags.NoFailover),
-		"nosync": boolean(&m.Tags.NoSync), "priority": count(&m.Tags.Priority), "delay": wait(&m.Tags.Delay),
-		"follows": text(&m.Tags.From), "paused": boolean(&r.Paused), "sorts": boolean(&r.SortsOtherwise), "postgres": text(&r.Version), "told": boolean(&m.ImpairmentWarned),
-		"proof": wait(&r.ProofAge), "waiting": wait(&r.Waiting), "unacked": wait(&r.Unacked),
-		"listed": func(v string) { r.Listed = incarnation(v) }, "vouched": wait(&r.Vouched),
-		"foreign":  func(v string) { r.Promise.Foreign = v != "" },
-		"ahead":    func(v string) { r.Ahead = new(rule(v)) },
-		"upstream": func(v string) { r.Upstream = m.Incarnation.MemberName(model.Epoch(number(v))) },
-		"senders":  func(v string) { r.Senders = senders(v) },
+		"age":               wait(&m.Age),
+		"detect":            wait(&m.Detect),
+		"streaming":         wait(&m.StreamingFor),
+		"stalled":           wait(&m.StalledFor),
+		"idle":              wait(&m.Idle),
+		"removals":          count(&m.Removals),
+		"leaving":           boolean(&m.Leaving),
+		"dc":                text(&m.DataCenter),
+		"misplaced":         boolean(&m.Misplaced),
+		"highwater":         func(v string) { m.HighWater = position(v) },
+		"incarnation":       func(v string) { r.Incarnation = incarnation(v) },
+		"system":            text(&r.SystemID),
+		"state":             func(v string) { r.State = ha.State(v) },
+		"failed":            text(&r.Failed),
+		"lost":              text(&r.IncarnationLost),
+		"detail":            text(&r.Detail),
+		"primary":           boolean(&r.Primary),
+		"open":              boolean(&r.Open),
+		"writing":           boolean(&r.Busy),
+		"epoch":             func(v string) { r.Epoch = model.Epoch(number(v)) },
+		"end":               func(v string) { r.End = position(v) },
+		"highestepoch":      func(v string) { r.Promised = model.Epoch(number(v)) },
+		"replayed":          lsn(&r.Replayed),
+		"primaryend":        lsn(&r.PrimaryEnd),
+		"parent":            func(v string) { r.Parent = switchAt(v) },
+		"leased":            boolean(&r.Leased),
+		"guarded":           boolean(&r.Guarded),
+		"armed":             boolean(&r.Armed),
+		"frozen":            boolean(&r.Frozen),
+		"unresponsive":      boolean(&r.Mute),
+		"full":              boolean(&r.DiskFull),
+		"needswal":          boolean(&r.Unasked),
+		"store":             wait(&r.StoreAge),
+		"nofailover":        boolean(&m.Tags.NoFailover),
+		"nosync":            boolean(&m.Tags.NoSync),
+		"priority":          count(&m.Tags.Priority),
+		"delay":             wait(&m.Tags.Delay),
+		"follows":           text(&m.Tags.From),
+		"paused":            boolean(&r.Paused),
+		"collationmismatch": boolean(&r.SortsOtherwise),
+		"postgres":          text(&r.Version),
+		"warned":            boolean(&m.ImpairmentWarned),
+		"healthcheck":       wait(&r.ProofAge),
+		"commitwait":        wait(&r.Waiting),
+		"unacked":           wait(&r.Unacked),
+		"failsafeprimary":   func(v string) { r.Listed = incarnation(v) },
+		"failsafeage":       wait(&r.Vouched),
+		"foreign":           func(v string) { r.Promise.Foreign = v != "" },
+		"newerrule":         func(v string) { r.Ahead = new(rule(v)) },
+		"upstream":          func(v string) { r.Upstream = m.Incarnation.MemberName(model.Epoch(number(v))) },
+		"senders":           func(v string) { r.Senders = senders(v) },
 	}
-	known["pledge"] = func(v string) {
+	known["promise"] = func(v string) {
 		e, at := pair(v)
 		r.Promise, r.Promised, r.End, r.Replayed = &ha.Promise{Epoch: e, Position: position(at)}, e, position(at), position(at).LSN
 		if v == "" {
@@ -121,10 +163,11 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 
 func localSettings(l *ha.Local) settings {
 	return settings{
-		"pledge":    func(v string) { l.Promise = model.Epoch(number(v)) },
-		"mark":      func(v string) { l.Mark = model.Timeline(number(v)) },
-		"ahead":     func(v string) { l.Ahead = model.Epoch(number(v)) },
-		"rewinding": func(v string) { l.Rewinding = model.Epoch(number(v)) }, "rewound": boolean(&l.Rewound),
+		"promise":      func(v string) { l.Promise = model.Epoch(number(v)) },
+		"maxtimeline":  func(v string) { l.Mark = model.Timeline(number(v)) },
+		"pendingepoch": func(v string) { l.Ahead = model.Epoch(number(v)) },
+		"rewinding":    func(v string) { l.Rewinding = model.Epoch(number(v)) },
+		"rewound":      boolean(&l.Rewound),
 		"rule": func(v string) {
 			e, version := pair(v)
 			l.Rule = &ha.RuleMark{Epoch: e, Version: uint64(number(version))}
@@ -142,20 +185,37 @@ func postgresSettings(s *ha.Server) settings {
 		}
 	}
 	return settings{
-		"directory": func(v string) { s.Directory = ha.Directory(v) }, "trouble": text(&s.Trouble), "busy": text(&s.Busy),
-		"state": func(v string) { s.State = ha.State(v) }, "crashed": boolean(&s.Crashed), "downfor": wait(&s.DownFor),
-		"handed": func(v string) { s.Handed = model.Epoch(number(v)) },
-		"signal": boolean(&s.Signal), "delayed": boolean(&s.Delayed), "primary": boolean(&s.Primary), "unbroken": boolean(&s.Unbroken), "open": boolean(&s.Open), "full": boolean(&s.DiskFull), "stray": boolean(&s.Stray), "atend": boolean(&s.AtEnd), "starved": wait(&s.Starved), "unasked": boolean(&s.Unasked),
-		"tl": func(v string) { s.Timeline = model.Timeline(number(v)) },
-		"at": func(v string) { s.Position = position(v); s.Timeline, s.Replayed = s.Position.Timeline, s.Position.LSN },
+		"directory":        func(v string) { s.Directory = ha.Directory(v) },
+		"direrror":         text(&s.Trouble),
+		"busy":             text(&s.Busy),
+		"state":            func(v string) { s.State = ha.State(v) },
+		"crashed":          boolean(&s.Crashed),
+		"downfor":          wait(&s.DownFor),
+		"switchoverepoch":  func(v string) { s.Handed = model.Epoch(number(v)) },
+		"signal":           boolean(&s.Signal),
+		"delayed":          boolean(&s.Delayed),
+		"primary":          boolean(&s.Primary),
+		"upsincepromotion": boolean(&s.Unbroken),
+		"open":             boolean(&s.Open),
+		"full":             boolean(&s.DiskFull),
+		"external":         boolean(&s.Stray),
+		"replaydone":       boolean(&s.AtEnd),
+		"walwait":          wait(&s.Starved),
+		"needswal":         boolean(&s.Unasked),
+		"tl":               func(v string) { s.Timeline = model.Timeline(number(v)) },
+		"at":               func(v string) { s.Position = position(v); s.Timeline, s.Replayed = s.Position.Timeline, s.Position.LSN },
 		"history": func(v string) {
 			s.History = nil
 			for part := range strings.SplitSeq(v, ",") {
 				s.History = append(s.History, switchAt(part))
 			}
 		},
-		"receiver": name(&s.Receiver), "upstream": name(&s.Upstream), "address": text(&s.Address), "waiting": wait(&s.Waiting), "overridden": wait(&s.Overridden),
-		"guard": func(v string) { // armed, stale, required, or what the trouble is
+		"receiver":   name(&s.Receiver),
+		"upstream":   name(&s.Upstream),
+		"address":    text(&s.Address),
+		"commitwait": wait(&s.Waiting),
+		"overridden": wait(&s.Overridden),
+		"guard": func(v string) { // armed, stale, required, idle, or a failure text
 			s.Guard = &ha.GuardState{}
 			for _, word := range strings.Split(v, ",") {
 				switch word {
@@ -227,7 +287,7 @@ func incarnations(letters string) (all []model.Incarnation) {
 	return all
 }
 
-// letters is the reverse of lives.
+// letters is the inverse of incarnations.
 func letters(all ...model.Incarnation) string {
 	text := ""
 	for _, l := range all {
@@ -236,7 +296,7 @@ func letters(all ...model.Incarnation) string {
 	return text
 }
 
-// rule reads "1:bc+d": one of b and c; d is lost.
+// rule parses "1:bc+d": one of b and c, with d lost.
 func rule(text string) model.SyncRule {
 	acks, names, _ := strings.Cut(text, ":")
 	names, lost, _ := strings.Cut(names, "+")
@@ -253,7 +313,7 @@ func switchAt(text string) model.TimelineSwitch {
 	return model.TimelineSwitch{Timeline: p.Timeline, End: p.LSN}
 }
 
-// senders reads "b@2:500,c@2:500": streaming under epoch 2, flushed to 0/500.
+// senders parses "b@2:500,c@2:500": streaming in epoch 2, flushed to 0/500.
 func senders(text string) (all []ha.Sender) {
 	for part := range strings.SplitSeq(text, ",") {
 		if part == "" {
@@ -266,7 +326,7 @@ func senders(text string) (all []ha.Sender) {
 	return all
 }
 
-// pair reads "2:rest": an epoch and what is said of it.
+// pair parses "EPOCH:REST".
 func pair(text string) (model.Epoch, string) {
 	e, rest, _ := strings.Cut(text, ":")
 	return model.Epoch(number(e)), rest
@@ -298,7 +358,7 @@ func duration(text string) time.Duration {
 
 func must(err error) {
 	if err != nil {
-		panic(fmt.Sprintf("a script is wrong: %v", err))
+		panic(fmt.Sprintf("invalid script: %v", err))
 	}
 }
 
