@@ -19,10 +19,12 @@ func checkOldPrimaryFenced(v View) *model.Error {
 	if old != nil && old.inContact() && (old.Report.State == Down || old.Report.State == Absent) {
 		return nil
 	}
-	if recruits, _ := recruitsOf(v); l.Mode == model.Lease && v.LeaseAge > LeaseTime+LeaseMargin && failsafeRemaining(recruits, l.Mode) <= 0 {
+	recruits, _ := recruitsOf(v)
+	if l.Mode == model.Lease && v.LeaseAge > LeaseTime+LeaseMargin && failsafeRemaining(recruits, l.Mode) <= 0 {
 		return nil
 	}
-	return model.Errorf(model.CodeRefused, "cannot confirm that %s has stopped: it may keep acknowledging commits that would be lost",
+	return model.Errorf(model.CodeRefused,
+		"cannot confirm that %s has stopped: it may keep acknowledging commits that would be lost",
 		v.nameOf(incarnation)).
 		WithHint("stop it, or pass --old-leader-is-dead if you are certain that its host is powered off")
 }

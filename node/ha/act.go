@@ -22,19 +22,25 @@ func Act(v InstanceView) []Step {
 		return steps
 	}
 	switch {
-	case v.Self.Desired == model.DesiredStopped, v.Self.Desired == model.DesiredRemoved && !referenced(l, v.Self.Incarnation):
+	case v.Self.Desired == model.DesiredStopped,
+		v.Self.Desired == model.DesiredRemoved && !referenced(l, v.Self.Incarnation):
 		return stopIfRunning(v, StopPlanned, "instance is marked as stopped or removed")
 	case s.Trouble != "":
 		return nil
 	case s.Directory == NoDirectory:
 		return createDataDirectory(v)
 	case s.Starved > 0 && s.Upstream == Unsure && !v.Local.halfRewound():
-		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "standby accepts no connections and may still have an upstream"}}
+		return []Step{{
+			Do:    Detach,
+			Epoch: l.Epoch,
+			Why:   "standby accepts no connections and may still have an upstream",
+		}}
 	case s.Starved > 0 && s.Upstream == "" && !v.Local.halfRewound():
 		return []Step{{Do: ReadLog, Why: "standby accepts no connections until it receives more WAL"}}
 	case l.Phase == model.Unknown: // before the next case: a restored store may be behind Local
 		return actUnknown(v)
-	case v.Local.Promise > l.Epoch && !planted.PromiseFollowsOlder.On() || v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
+	case v.Local.Promise > l.Epoch && !planted.PromiseFollowsOlder.On() ||
+		v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
 		return nil // this host's copy of the store is stale
 	}
 	if v.Self.Restart > v.Local.Restarted && l.Phase == model.Steady && s.State == Running && v.Local.Rewinding == 0 {
@@ -44,7 +50,8 @@ func Act(v InstanceView) []Step {
 		return stopIfRunning(v, StopFailover, "PostgreSQL was started outside pgctl")
 	}
 	if s.Overridden > FenceAfter { // closing would need the same configuration files
-		return stopIfRunning(v, StopFailover, "synchronous_standby_names was overridden and could not be restored")
+		return stopIfRunning(v, StopFailover,
+			"synchronous_standby_names was overridden and could not be restored")
 	}
 	if leaseExpiredInElection(v) {
 		return []Step{{Do: Stop, Budget: StopFailover, Why: "lease expired"}}
@@ -106,7 +113,8 @@ func missingDataReason(l model.Leadership, incarnation model.Incarnation) string
 // may be in effect.
 func referenced(l model.Leadership, incarnation model.Incarnation) bool {
 	joint := Joint(Binding(&l), l.EffectiveRule())
-	return l.Primary == incarnation || l.Rule.Primary == incarnation || joint.HasStandby(incarnation) || slices.Contains(joint.Lost, incarnation)
+	return l.Primary == incarnation || l.Rule.Primary == incarnation || joint.HasStandby(incarnation) ||
+		slices.Contains(joint.Lost, incarnation)
 }
 
 func createDataDirectory(v InstanceView) []Step {
@@ -116,7 +124,8 @@ func createDataDirectory(v InstanceView) []Step {
 		return nil
 	case l.Phase == model.Bootstrapping && l.Primary == v.Self.Incarnation:
 		return []Step{{Do: Initialize, Why: "first instance of a new cluster"}}
-	case (l.Phase == model.Steady || l.Phase == model.Promoting) && v.Source != nil && v.Source.Incarnation == l.Primary && v.Source.Epoch == l.Epoch:
+	case (l.Phase == model.Steady || l.Phase == model.Promoting) && v.Source != nil &&
+		v.Source.Incarnation == l.Primary && v.Source.Epoch == l.Epoch:
 		return []Step{{Do: CopyData, Epoch: l.Epoch, Why: "instance has no data directory"}}
 	}
 	return nil
@@ -142,7 +151,8 @@ func actRecruiting(v InstanceView) []Step {
 		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "switchover requested"}}
 	}
 	switch {
-	case l.Rule.Primary == v.Self.Incarnation && s.Primary && s.State == Running && promotedExternally(&l, v.Self.Incarnation, s.Timeline):
+	case l.Rule.Primary == v.Self.Incarnation && s.Primary && s.State == Running &&
+		promotedExternally(&l, v.Self.Incarnation, s.Timeline):
 		return []Step{{Do: Stop, Budget: StopFailover, Why: "instance was promoted outside pgctl"}}
 	case l.Rule.Primary == v.Self.Incarnation && s.Primary && running && !chosen:
 		return nil // it may yet resume, and cannot commit without its standbys
@@ -190,7 +200,11 @@ func actPromoting(v InstanceView) []Step {
 	switch {
 	case s.State == Down:
 		promoted := s.Promoted != nil && s.Promoted.Epoch == l.Epoch // pg_control lags until the next checkpoint
-		return []Step{{Do: Start, Standby: s.Signal || s.Timeline != allocated && !promoted, Why: "instance is about to be promoted"}}
+		return []Step{{
+			Do:      Start,
+			Standby: s.Signal || s.Timeline != allocated && !promoted,
+			Why:     "instance is about to be promoted",
+		}}
 	case s.State != Running:
 		return nil
 	case s.Primary && s.Promoted != nil && s.Promoted.Epoch == l.Epoch && planted.OpensBeforeSteady.On():
@@ -200,17 +214,27 @@ func actPromoting(v InstanceView) []Step {
 	case s.Primary && s.Timeline == allocated: // the agent crashed before recording the promotion
 		return []Step{{Do: Promote, Epoch: l.Epoch, Timeline: allocated, Why: "recording a completed promotion"}}
 	case s.Primary:
-		return []Step{{Do: Stop, Budget: StopFailover, Why: fmt.Sprintf("running as a primary on timeline %d, expected %d", s.Timeline, allocated)}}
+		return []Step{{
+			Do:     Stop,
+			Budget: StopFailover,
+			Why:    fmt.Sprintf("running as a primary on timeline %d, expected %d", s.Timeline, allocated),
+		}}
 	}
 	if !directSwitchover(&l) {
-		if steps := detachAndPromise(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "elected as primary"}); steps != nil || v.Local.Promise < l.Epoch {
+		steps := detachAndPromise(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "elected as primary"})
+		if steps != nil || v.Local.Promise < l.Epoch {
 			return steps
 		}
 	}
 	if leftParentTimeline(&l, s.Timeline) {
 		return nil // promoting would make the foreign timeline look legitimate
 	}
-	return []Step{{Do: Promote, Epoch: l.Epoch, Timeline: allocated, Why: "elected as primary for epoch " + fmt.Sprint(l.Epoch)}}
+	return []Step{{
+		Do:       Promote,
+		Epoch:    l.Epoch,
+		Timeline: allocated,
+		Why:      "elected as primary for epoch " + fmt.Sprint(l.Epoch),
+	}}
 }
 
 // actPrimary keeps the primary running and synchronous_standby_names in line with the sync rule. It opens the
@@ -227,7 +251,12 @@ func actPrimary(v InstanceView) []Step {
 			return nil // a failover is faster than crash recovery
 		}
 		if readOnlyFallback(&v) {
-			return []Step{{Do: Start, Standby: true, Reads: true, Why: "primary's disk is full; serving reads only"}}
+			return []Step{{
+				Do:      Start,
+				Standby: true,
+				Reads:   true,
+				Why:     "primary's disk is full; serving reads only",
+			}}
 		}
 		return []Step{{Do: Start, Why: "primary is down; will open once its standbys have caught up"}}
 	case leaseExpiring(v) && s.Open: // even if PostgreSQL is unresponsive
@@ -235,7 +264,11 @@ func actPrimary(v InstanceView) []Step {
 	case s.State == Running && !s.Primary && readOnlyFallback(&v):
 		return nil
 	case s.State == Running && !s.Primary: // it was resumed on a report that predates its demotion
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "instance should be the primary but is running as a standby"}}
+		return []Step{{
+			Do:     Stop,
+			Budget: StopFailover,
+			Why:    "instance should be the primary but is running as a standby",
+		}}
 	case s.State != Running:
 		return nil
 	case isolated(v):
@@ -245,12 +278,28 @@ func actPrimary(v InstanceView) []Step {
 	proven := s.Confirmed != nil && s.Confirmed.Epoch == l.Epoch && s.Confirmed.Version == rule.Version
 	switch {
 	case !proven && l.Serving && mayServe(v) && canOpenWithFirstRule(v):
-		steps = append(steps, Step{Do: Open, Epoch: l.Epoch, Rule: &rule, Why: fmt.Sprintf("new primary with initial sync rule %d", rule.Version)})
+		steps = append(steps, Step{
+			Do:    Open,
+			Epoch: l.Epoch,
+			Rule:  &rule,
+			Why:   fmt.Sprintf("new primary with initial sync rule %d", rule.Version),
+		})
 	case !proven:
 		joint := Joint(Binding(&l), rule)
-		steps = append(steps, Step{Do: Confirm, Epoch: l.Epoch, Rule: &rule, Joint: &joint, Why: fmt.Sprintf("sync rule %d of epoch %d", rule.Version, l.Epoch)})
+		steps = append(steps, Step{
+			Do:    Confirm,
+			Epoch: l.Epoch,
+			Rule:  &rule,
+			Joint: &joint,
+			Why:   fmt.Sprintf("sync rule %d of epoch %d", rule.Version, l.Epoch),
+		})
 	case l.Serving && !s.Open && mayServe(v):
-		steps = append(steps, Step{Do: Open, Epoch: l.Epoch, Asks: rule.Acks == 0 && !planted.CrashedOpensAlone.On(), Why: "sync rule confirmed"})
+		steps = append(steps, Step{
+			Do:    Open,
+			Epoch: l.Epoch,
+			Asks:  rule.Acks == 0 && !planted.CrashedOpensAlone.On(),
+			Why:   "sync rule confirmed",
+		})
 	}
 	return steps
 }
@@ -260,7 +309,8 @@ func actPrimary(v InstanceView) []Step {
 // the promotion, so no session or WAL sender can still be using a weaker rule.
 func canOpenWithFirstRule(v InstanceView) bool {
 	l, s, written := v.Leadership, v.Server, v.Local.Rule
-	return s.Unbroken && s.Promoted != nil && s.Promoted.Epoch == l.Epoch && !s.Open && (written == nil || written.Epoch < l.Epoch) &&
+	return s.Unbroken && s.Promoted != nil && s.Promoted.Epoch == l.Epoch && !s.Open &&
+		(written == nil || written.Epoch < l.Epoch) &&
 		l.NextRule == nil && l.Rule.Acks > 0 && len(l.Rule.Lost) == 0
 }
 
@@ -269,7 +319,8 @@ func actStandby(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
 	name := v.Self.Incarnation.MemberName(l.Epoch)
 	switch {
-	case s.Starved > 0 && v.Local.Rewinding == 0 && !s.Delayed && (s.Upstream != name || s.Starved > WALWaitTimeout && s.Receiver == ""):
+	case s.Starved > 0 && v.Local.Rewinding == 0 && !s.Delayed &&
+		(s.Upstream != name || s.Starved > WALWaitTimeout && s.Receiver == ""):
 		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "upstream is not sending the required WAL"}}
 	case s.State == Starting:
 		return nil
@@ -278,7 +329,13 @@ func actStandby(v InstanceView) []Step {
 	case v.Local.Rewinding != 0:
 		return finishRewind(v)
 	case s.State == Down && s.Delayed && alreadyFollowed(v):
-		return []Step{{Do: Start, Standby: true, Upstream: true, Epoch: l.Epoch, Why: "delayed standby resumes following the same primary"}}
+		return []Step{{
+			Do:       Start,
+			Standby:  true,
+			Upstream: true,
+			Epoch:    l.Epoch,
+			Why:      "delayed standby resumes following the same primary",
+		}}
 	case s.State == Down && shouldDelayStart(v):
 		return nil
 	case s.State == Down:
@@ -289,12 +346,22 @@ func actStandby(v InstanceView) []Step {
 		return nil
 	case s.Upstream == name && s.Address == v.Source.From():
 		own := max(s.Timeline, s.Position.Timeline)
-		if r, _ := l.Record(own); v.Local.Ahead != 0 && v.Local.Ahead == r.Epoch && l.Phase == model.Steady {
-			return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: own, Why: "upstream was promoted to timeline " + fmt.Sprint(own)}}
+		r, _ := l.Record(own)
+		if v.Local.Ahead != 0 && v.Local.Ahead == r.Epoch && l.Phase == model.Steady {
+			return []Step{{
+				Do:       Follow,
+				Epoch:    l.Epoch,
+				Timeline: own,
+				Why:      "upstream was promoted to timeline " + fmt.Sprint(own),
+			}}
 		}
 		// If the upstream has since been rewound, the standby would request that timeline forever.
 		if s.AtEnd && s.Receiver == "" && !v.Local.Ordered(&l, own) {
-			return []Step{{Do: Detach, Epoch: l.Epoch, Why: fmt.Sprintf("upstream was promoted to timeline %d outside pgctl", own)}}
+			return []Step{{
+				Do:    Detach,
+				Epoch: l.Epoch,
+				Why:   fmt.Sprintf("upstream was promoted to timeline %d outside pgctl", own),
+			}}
 		}
 		return reconcileSlots(v)
 	case s.Upstream == name:
@@ -304,10 +371,23 @@ func actStandby(v InstanceView) []Step {
 	case planted.HistoriesOfNobody.On(), planted.HistoriesOfFormerLeaders.On() && v.Local.Rule == nil:
 		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline}}
 	}
-	ahead := l.Phase == model.Promoting && len(l.History) > 0 && v.Source.Timeline != l.History[len(l.History)-1].Timeline
+	return followOrRewind(v)
+}
+
+// followOrRewind attaches a detached standby to v.Source, or rewinds it if it has diverged.
+func followOrRewind(v InstanceView) []Step {
+	l, s := v.Leadership, v.Server
+	ahead := l.Phase == model.Promoting && len(l.History) > 0 &&
+		v.Source.Timeline != l.History[len(l.History)-1].Timeline
 	switch divergence, reason := Fitting(&l, v.Local, s, *v.Source); divergence {
 	case Fits:
-		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Ahead: ahead, Why: reason}}
+		return []Step{{
+			Do:       Follow,
+			Epoch:    l.Epoch,
+			Timeline: v.Source.Timeline,
+			Ahead:    ahead,
+			Why:      reason,
+		}}
 	case Diverged:
 		if v.Source.Checkpoint != v.Source.Timeline || dataLossAccepted(&l, s.Timeline) {
 			return nil
@@ -324,15 +404,19 @@ func shouldDelayStart(v InstanceView) bool {
 	l, s, rule := v.Leadership, v.Server, v.Leadership.Rule
 	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
 	enough := !election || rule.Acks > 0 && len(rule.Standbys) > rule.Acks && len(rule.Lost) == 0
-	crashed := s.Crashed && (election && rule.Primary == v.Self.Incarnation || !election && !l.EffectiveRule().HasStandby(v.Self.Incarnation))
+	crashed := s.Crashed &&
+		(election && rule.Primary == v.Self.Incarnation ||
+			!election && !l.EffectiveRule().HasStandby(v.Self.Incarnation))
 	return (crashed || s.Handed == l.Epoch) && s.DownFor < ElectionGracePeriod && enough
 }
 
 // alreadyFollowed reports whether the instance has compared histories with this primary and followed it, so
 // that all WAL received since is the primary's.
 func alreadyFollowed(v InstanceView) bool {
-	return v.Source != nil && v.Source.Epoch == v.Leadership.Epoch && v.Source.Incarnation == v.Leadership.Primary && v.Leadership.Phase == model.Steady &&
-		v.Local.Mark == v.Source.Timeline && v.Server.Timeline <= v.Local.Mark && v.Local.Promise >= v.Leadership.Epoch
+	return v.Source != nil && v.Source.Epoch == v.Leadership.Epoch && v.Source.Incarnation == v.Leadership.Primary &&
+		v.Leadership.Phase == model.Steady &&
+		v.Local.Mark == v.Source.Timeline && v.Server.Timeline <= v.Local.Mark &&
+		v.Local.Promise >= v.Leadership.Epoch
 }
 
 // finishRewind continues a rewind within the epoch in which it began. A rewound instance needs the source's
@@ -340,19 +424,30 @@ func alreadyFollowed(v InstanceView) bool {
 // incarnation is lost (see UnfinishedRewind).
 func finishRewind(v InstanceView) []Step {
 	l, s := v.Leadership, v.Server
-	if v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary || v.Local.Rewinding != l.Epoch {
+	if v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary ||
+		v.Local.Rewinding != l.Epoch {
 		return nil
 	}
 	switch {
 	case !v.Local.Rewound:
-		return []Step{{Do: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "previous rewind was interrupted"}}
+		return []Step{{
+			Do:       Rewind,
+			Epoch:    l.Epoch,
+			Timeline: v.Source.Timeline,
+			Why:      "previous rewind was interrupted",
+		}}
 	case s.State == Down:
 		return []Step{{Do: Start, Standby: true, Upstream: true, Epoch: l.Epoch, Why: "rewind completed"}}
 	case s.State == Running:
 		if divergence, reason := compareHistories(s, *v.Source); divergence == Diverged { // promoted outside pgctl
 			return []Step{{Do: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: reason}}
 		}
-		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "reached a consistent state after rewind"}}
+		return []Step{{
+			Do:       Follow,
+			Epoch:    l.Epoch,
+			Timeline: v.Source.Timeline,
+			Why:      "reached a consistent state after rewind",
+		}}
 	}
 	return nil
 }
@@ -372,7 +467,8 @@ func UnfinishedRewind(l model.Leadership, local Local) string {
 func reconcileSlots(v InstanceView) []Step {
 	var slots []string
 	for _, m := range v.Members {
-		if m.Incarnation != v.Self.Incarnation && m.Incarnation != "" && (m.Desired != model.DesiredRemoved || referenced(v.Leadership, m.Incarnation)) {
+		if m.Incarnation != v.Self.Incarnation && m.Incarnation != "" &&
+			(m.Desired != model.DesiredRemoved || referenced(v.Leadership, m.Incarnation)) {
 			slots = append(slots, m.Incarnation.Slot())
 		}
 	}
@@ -380,5 +476,9 @@ func reconcileSlots(v InstanceView) []Step {
 	if slices.Equal(slots, v.Server.Slots) || v.Server.Unasked {
 		return nil
 	}
-	return []Step{{Do: MakeSlots, Slots: slots, Why: "replication slots do not match the cluster's members"}}
+	return []Step{{
+		Do:    MakeSlots,
+		Slots: slots,
+		Why:   "replication slots do not match the cluster's members",
+	}}
 }

@@ -42,13 +42,14 @@ func (a *Answers) Missing(v *InstanceView, senders []Sender, now time.Duration) 
 	}
 	a.observedAt = now
 	rule := v.Leadership.EffectiveRule()
-	var heard []reply
+	var replies []reply
 	for _, incarnation := range rule.Standbys {
-		heard = append(heard, a.last[incarnation])
+		replies = append(replies, a.last[incarnation])
 	}
-	slices.SortFunc(heard, func(a, b reply) int { return cmp.Compare(a.latest, b.latest) })
-	if n := len(heard) - rule.Acks; rule.Primary == v.Self.Incarnation && rule.Acks > 0 && n >= 0 && heard[n].latest > a.quorum.latest {
-		a.quorum = heard[n]
+	slices.SortFunc(replies, func(a, b reply) int { return cmp.Compare(a.latest, b.latest) })
+	n := len(replies) - rule.Acks
+	if rule.Primary == v.Self.Incarnation && rule.Acks > 0 && n >= 0 && replies[n].latest > a.quorum.latest {
+		a.quorum = replies[n]
 	}
 	return now - a.quorum.latest, now - a.quorum.earliest
 }

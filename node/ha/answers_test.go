@@ -11,7 +11,14 @@ import (
 // A primary detects missing replies before its WAL senders do, regardless of the standbys' clocks.
 func TestReplyTracker(t *testing.T) {
 	v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}}
-	v.Leadership = model.Leadership{Epoch: 2, Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2}}
+	v.Leadership = model.Leadership{
+		Epoch: 2,
+		Rule: model.SyncRule{
+			Primary:  "aaaaaaaa",
+			Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd"},
+			Acks:     2,
+		},
+	}
 	senders := []ha.Sender{
 		{Incarnation: "bbbbbbbb", Epoch: 2, Streaming: true, Replied: 7_000_000},
 		{Incarnation: "cccccccc", Epoch: 2, Streaming: true, Replied: -5},

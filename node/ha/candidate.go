@@ -117,7 +117,8 @@ func (e *election) compare(a, b *Member) int {
 	}
 	return cmp.Or(
 		trueFirst(a.Incarnation == e.requested, b.Incarnation == e.requested),
-		trueFirst(a.Incarnation != lastFailedCandidate(&e.leadership), b.Incarnation != lastFailedCandidate(&e.leadership)),
+		trueFirst(a.Incarnation != lastFailedCandidate(&e.leadership),
+			b.Incarnation != lastFailedCandidate(&e.leadership)),
 		trueFirst(!a.Leaving, !b.Leaving),
 		trueFirst(a.Incarnation != e.failed, b.Incarnation != e.failed),
 		trueFirst(a.impairment(e.version) == "", b.impairment(e.version) == ""),
@@ -149,7 +150,8 @@ func switchoverCandidate(v View, primary *Member) (candidate *Member) {
 		) < 0
 	}
 	for i := range v.Members {
-		if m := &v.Members[i]; m != primary && switchoverBlocker(v, primary, m) == "" && (candidate == nil || better(m, candidate)) {
+		m := &v.Members[i]
+		if m != primary && switchoverBlocker(v, primary, m) == "" && (candidate == nil || better(m, candidate)) {
 			candidate = m
 		}
 	}

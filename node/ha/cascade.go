@@ -23,7 +23,9 @@ type Cascade struct {
 // Usable reports whether the instance should stream from the given standby instead of the primary, v.Source;
 // now is the agent's clock. A standby that streams is not necessarily usable: its daemon may be down and
 // unable to create our replication slot.
-func (c *Cascade) Usable(v *InstanceView, incarnation model.Incarnation, address string, now time.Duration) bool {
+func (c *Cascade) Usable(
+	v *InstanceView, incarnation model.Incarnation, address string, now time.Duration,
+) bool {
 	s := &v.Server
 	receives := s.Receiver != "" && s.Address == address
 	healthy := receives || slices.Contains(v.Source.Streaming, incarnation)

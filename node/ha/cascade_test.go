@@ -11,9 +11,11 @@ import (
 // b streams from the primary, but its daemon is down and creates no slot for the cascading standby.
 func TestCascadeBypassesStalledUpstream(t *testing.T) {
 	var c ha.Cascade
-	idle, receiving, bypassed := ha.Server{Address: "b", AtEnd: true}, ha.Server{Address: "b", Receiver: "c"}, ha.Server{Address: "a", Receiver: "c"}
+	idle := ha.Server{Address: "b", AtEnd: true}
+	receiving := ha.Server{Address: "b", Receiver: "c"}
+	bypassed := ha.Server{Address: "a", Receiver: "c"}
 	v := ha.InstanceView{Source: &ha.Source{Streaming: []model.Incarnation{incarnation("b")}}}
-	for _, observe := range []struct {
+	for _, tc := range []struct {
 		second int
 		pg     ha.Server
 		usable bool
@@ -28,9 +30,9 @@ func TestCascadeBypassesStalledUpstream(t *testing.T) {
 		{300, receiving, true},
 		{301, idle, true},
 	} {
-		v.Server = observe.pg
-		if got := c.Usable(&v, incarnation("b"), "b", time.Duration(observe.second)*time.Second); got != observe.usable {
-			t.Errorf("second %d: usable is %t", observe.second, got)
+		v.Server = tc.pg
+		if got := c.Usable(&v, incarnation("b"), "b", time.Duration(tc.second)*time.Second); got != tc.usable {
+			t.Errorf("second %d: usable is %t", tc.second, got)
 		}
 	}
 	if v.Local.Rewinding = 2; c.Usable(&v, incarnation("b"), "b", 302*time.Second) {

@@ -29,7 +29,8 @@ func planCatchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	if last := l.CatchUp; last != nil {
 		at := slices.Index(pairs, model.CatchUp{Incarnation: last.Incarnation, From: last.From})
 		lastResort = lastResort && (last.Abandoned || interimPrimary(v, recruits) == nil)
-		if at >= 0 && !last.Abandoned && (v.member(last.Incarnation).Idle < PromotionStall || len(pairs) == 1 && lastResort) {
+		if at >= 0 && !last.Abandoned &&
+			(v.member(last.Incarnation).Idle < PromotionStall || len(pairs) == 1 && lastResort) {
 			return Decision{Waiting: catchUpStatus(v)}, true
 		}
 		turn = at + 1
@@ -42,7 +43,8 @@ func planCatchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	}
 	next, pair := clone(l), pairs[turn]
 	next.CatchUp = &pair
-	return commit(v, next, model.SeverityInfo, "recruit.behind", pair.Incarnation, "%s is catching up from %s before it can be promoted",
+	return commit(v, next, model.SeverityInfo, "recruit.behind", pair.Incarnation,
+		"%s is catching up from %s before it can be promoted",
 		v.nameOf(pair.Incarnation), v.nameOf(pair.From)), true
 }
 
@@ -63,7 +65,9 @@ func splitRecruits(v View, recruits []*Member) (furthest, behind []*Member) {
 // interim primary never opens; one of its followers replaces it in the next epoch.
 func interimPrimary(v View, recruits []*Member) *Member {
 	furthest, behind := splitRecruits(v, recruits)
-	at := slices.IndexFunc(furthest, func(m *Member) bool { return isInterim(&v.Leadership, m) && m.Tags.Delay == 0 && !m.Report.DiskFull })
+	at := slices.IndexFunc(furthest, func(m *Member) bool {
+		return isInterim(&v.Leadership, m) && m.Tags.Delay == 0 && !m.Report.DiskFull
+	})
 	if len(behind) == 0 || at < 0 {
 		return nil
 	}
@@ -79,18 +83,23 @@ func isInterim(l *model.Leadership, m *Member) bool {
 // other is about to follow. It also does so after a timeout, since a candidate may have the WAL without
 // following.
 func replaceInterim(v View, primary *Member, proven []model.Incarnation, waiting string) Decision {
-	candidate := slices.IndexFunc(proven, func(l model.Incarnation) bool { return v.member(l).promotionBlocker() == "" })
-	initializing := slices.ContainsFunc(v.Members, func(m Member) bool { return m.inContact() && m.Report.State == Making })
+	candidate := slices.IndexFunc(proven, func(l model.Incarnation) bool {
+		return v.member(l).promotionBlocker() == ""
+	})
+	initializing := slices.ContainsFunc(v.Members, func(m Member) bool {
+		return m.inContact() && m.Report.State == Making
+	})
 	switch {
 	case waiting != "":
 		return Decision{Waiting: waiting}
 	case candidate < 0 && (initializing || v.PhaseAge < PromotionStall):
-		return Decision{Waiting: primary.Instance + " is an interim primary (noFailover); waiting for a promotable standby to follow it"}
+		return Decision{Waiting: primary.Instance + " is an interim primary (noFailover) awaiting a promotable standby"}
 	case candidate < 0:
 		return abortPromotion(v, primary, "no promotable standby followed the interim primary")
 	}
 	return commit(v, nextElection(v.Leadership), model.SeverityInfo, "primary.interim_ended", proven[candidate],
-		"%s has caught up with interim primary %s; starting a new election", v.nameOf(proven[candidate]), primary.Instance)
+		"%s has caught up with interim primary %s; starting a new election",
+		v.nameOf(proven[candidate]), primary.Instance)
 }
 
 // isWALPrefix reports whether to's WAL is a prefix of from's according to the store's timeline history. In
@@ -129,7 +138,8 @@ func monitorCatchUp(v View, incarnations Incarnations) Decision {
 	}
 	next := clone(v.Leadership)
 	next.CatchUp.Abandoned = true
-	return commit(v, next, model.SeverityWarning, "recruit.stalled", c.Incarnation, "%s stopped receiving WAL from %s; catch-up abandoned",
+	return commit(v, next, model.SeverityWarning, "recruit.stalled", c.Incarnation,
+		"%s stopped receiving WAL from %s; catch-up abandoned",
 		v.nameOf(c.Incarnation), v.nameOf(c.From))
 }
 
@@ -176,8 +186,15 @@ func actCatchUp(v InstanceView) (steps []Step, busy bool) {
 	case !s.AtEnd:
 		return nil, true
 	}
-	if divergence, _ := Fitting(&l, v.Local, s, *v.Source); divergence != Fits && !planted.CatchUpUncompared.On() {
+	divergence, _ := Fitting(&l, v.Local, s, *v.Source)
+	if divergence != Fits && !planted.CatchUpUncompared.On() {
 		return nil, true
 	}
-	return []Step{{Do: CatchUp, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: "another instance has WAL that this candidate needs"}}, true
+	step := Step{
+		Do:       CatchUp,
+		Epoch:    l.Epoch,
+		Timeline: v.Source.Timeline,
+		Why:      "another instance has WAL that this candidate needs",
+	}
+	return []Step{step}, true
 }

@@ -16,7 +16,8 @@ func Check(v View, d Decision) error {
 	}
 	old, next := v.Leadership, *d.Next
 	violation := func(format string, args ...any) error {
-		return model.Errorf(model.CodeInternal, "refusing to commit an unsafe leadership change for %s: "+format, append([]any{old.Cluster}, args...)...)
+		return model.Errorf(model.CodeInternal,
+			"refusing to commit an unsafe leadership change for %s: "+format, append([]any{old.Cluster}, args...)...)
 	}
 	switch {
 	case next.Cluster != old.Cluster:
@@ -32,7 +33,8 @@ func Check(v View, d Decision) error {
 	case next.Epoch > old.Epoch && next.Phase == model.Steady:
 		return violation("new epoch starts in the steady phase")
 	}
-	if reason := cmp.Or(checkMode(v, next), checkRules(v, next), checkHistory(old, next), checkCatchUp(v, next)); reason != "" {
+	reason := cmp.Or(checkMode(v, next), checkRules(v, next), checkHistory(old, next), checkCatchUp(v, next))
+	if reason != "" {
 		return violation("%s", reason)
 	}
 	if next.Phase == model.Promoting && old.Phase == model.Recruiting {
@@ -56,19 +58,24 @@ func validTransition(old, next model.Leadership) bool {
 	}
 	switch old.Phase {
 	case model.Bootstrapping:
-		return same && next.Phase == model.Steady && next.Primary == old.Primary || !same && next.Phase == model.Bootstrapping
+		return same && next.Phase == model.Steady && next.Primary == old.Primary ||
+			!same && next.Phase == model.Bootstrapping
 	case model.Steady:
 		return !same && next.Phase == model.Recruiting && next.Primary == ""
 	case model.Recruiting:
 		if directSwitchover(&old) {
-			return same && next.Phase == model.Promoting || !same && next.Phase == model.Recruiting && next.Primary == ""
+			return same && next.Phase == model.Promoting ||
+				!same && next.Phase == model.Recruiting && next.Primary == ""
 		}
 		_, chosen := old.Chosen()
-		return same && (next.Phase == model.Promoting || next.Phase == model.Steady && next.Primary == old.Rule.Primary && !chosen)
+		return same &&
+			(next.Phase == model.Promoting || next.Phase == model.Steady && next.Primary == old.Rule.Primary && !chosen)
 	case model.Promoting:
-		return same && next.Primary == old.Primary && next.Phase == model.Steady || !same && next.Phase == model.Recruiting && next.Primary == ""
+		return same && next.Primary == old.Primary && next.Phase == model.Steady ||
+			!same && next.Phase == model.Recruiting && next.Primary == ""
 	}
-	return next.Phase == model.Recruiting && !same && next.Primary == "" || same && next.Phase == model.Steady && next.Primary == old.Primary
+	return next.Phase == model.Recruiting && !same && next.Primary == "" ||
+		same && next.Phase == model.Steady && next.Primary == old.Primary
 }
 
 // checkRules verifies that the sync rules are well-formed and change only after confirmation. Like the other
@@ -79,7 +86,8 @@ func checkRules(v View, next model.Leadership) string {
 		if rule == nil {
 			continue
 		}
-		if rule.Acks < 0 || rule.Acks > len(rule.Standbys)+len(rule.Lost) || rule.Acks == 0 && len(rule.Standbys) > 0 && rule != next.Joint {
+		if rule.Acks < 0 || rule.Acks > len(rule.Standbys)+len(rule.Lost) ||
+			rule.Acks == 0 && len(rule.Standbys) > 0 && rule != next.Joint {
 			return "sync rule has an invalid number of acknowledgements"
 		}
 		for _, incarnation := range rule.Standbys {
@@ -155,7 +163,8 @@ func checkHistory(old, next model.Leadership) string {
 			return "timeline history was rewritten"
 		}
 	}
-	if next.SteadyEpoch != old.SteadyEpoch && old.Phase != model.Unknown && (next.SteadyEpoch != next.Epoch || next.Phase != model.Steady || old.Phase == model.Steady) {
+	if next.SteadyEpoch != old.SteadyEpoch && old.Phase != model.Unknown &&
+		(next.SteadyEpoch != next.Epoch || next.Phase != model.Steady || old.Phase == model.Steady) {
 		return "steady epoch changed without a transition to the steady phase"
 	}
 	return ""
@@ -185,7 +194,8 @@ func checkChoice(v View, next model.Leadership) string {
 	if len(next.History) == 0 {
 		return "no timeline was allocated"
 	}
-	if number := next.History[len(next.History)-1].Timeline; slices.ContainsFunc(old.History, func(r model.TimelineRecord) bool { return r.Timeline >= number }) {
+	number := next.History[len(next.History)-1].Timeline
+	if slices.ContainsFunc(old.History, func(r model.TimelineRecord) bool { return r.Timeline >= number }) {
 		return "timeline ID was allocated twice"
 	}
 	if directSwitchover(&old) {
@@ -199,7 +209,8 @@ func checkChoice(v View, next model.Leadership) string {
 	}
 	own := Rank(&old, chosen.Report.Promise.Position, chosen.Report.Parent)
 	for _, m := range recruits {
-		if Rank(&old, m.Report.Promise.Position, m.Report.Parent).Compare(own) > 0 && !planted.ChosenBeforeCaughtUp.On() {
+		if Rank(&old, m.Report.Promise.Position, m.Report.Parent).Compare(own) > 0 &&
+			!planted.ChosenBeforeCaughtUp.On() {
 			return m.Instance + " has more WAL than the elected instance"
 		}
 	}
@@ -214,7 +225,8 @@ func checkSwitchover(v View, chosen *Member) string {
 	if planted.ChosenBeforeStop.On() {
 		return ""
 	}
-	if from == nil || from.Report.StoppedAt == nil || from.Report.StoppedAt.Epoch != v.Leadership.Epoch || p.From != v.Leadership.Rule.Primary {
+	if from == nil || from.Report.StoppedAt == nil || from.Report.StoppedAt.Epoch != v.Leadership.Epoch ||
+		p.From != v.Leadership.Rule.Primary {
 		return "old primary has not stopped"
 	}
 	at := from.Report.StoppedAt.At

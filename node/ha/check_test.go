@@ -1,6 +1,7 @@
 package ha_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/pgctl/pgctl/node/ha"
@@ -14,11 +15,12 @@ type fault struct {
 }
 
 // buildView returns the View produced by the given script commands.
-func buildView(t *testing.T, commands ...[]string) ha.View {
+func buildView(t *testing.T, commands ...string) ha.View {
 	s := &script{t: t}
 	s.reset()
 	for _, c := range commands {
-		s.run(c[0], c[1:])
+		words := strings.Fields(c)
+		s.run(words[0], words[1:])
 	}
 	return s.view
 }
@@ -44,15 +46,19 @@ func checkRejects(t *testing.T, view func() ha.View, faults []fault) {
 func TestCheckCatchesWrongChoices(t *testing.T) {
 	recruited := func() ha.View {
 		return buildView(t,
-			[]string{"spec", "acks=1", "instances=3"},
-			[]string{"leadership", "epoch=2", "phase=recruiting", "ruleprimary=a", "rule=1:bc", "next=1:b", "version=3", "steady=1"},
-			[]string{"timeline", "1", "steady", "a", "epoch=1"},
-			[]string{"a:", "age=3s"}, []string{"b:", "promise=2:1@500"}, []string{"c:", "promise=2:1@480"})
+			"spec acks=1 instances=3",
+			"leadership epoch=2 phase=recruiting ruleprimary=a rule=1:bc next=1:b version=3 steady=1",
+			"timeline 1 steady a epoch=1",
+			"a: age=3s",
+			"b: promise=2:1@500",
+			"c: promise=2:1@480")
 	}
 	checkRejects(t, recruited, []fault{
 		{"one recruit too few", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise = nil }},
 		{"unreachable recruit", func(v *ha.View, _ *model.Leadership) { v.Members[2].Age = ha.StandbyTimeout }},
-		{"a recruit of an older epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise.Epoch = 1 }},
+		{"a recruit of an older epoch", func(v *ha.View, _ *model.Leadership) {
+			v.Members[2].Report.Promise.Epoch = 1
+		}},
 		{"a foreign recruit", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promise.Foreign = true }},
 		{"not the furthest", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
 		{"chosen without a promise", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("a") }},
@@ -79,40 +85,60 @@ func TestCheckCatchesWrongChoices(t *testing.T) {
 func TestCheckCatchesWrongSwitchovers(t *testing.T) {
 	stopped := func() ha.View {
 		return buildView(t,
-			[]string{"spec", "acks=1", "instances=3"},
-			[]string{"leadership", "epoch=2", "phase=recruiting", "ruleprimary=a", "rule=1:bc", "version=3", "steady=1"},
-			[]string{"timeline", "1", "steady", "a", "epoch=1"}, []string{"switchover", "from=a", "to=b", "within=10s", "prepared"},
-			[]string{"a:", "state=down", "stopped=2:1@560"}, []string{"b:", "end=1@5d8", "replayed=5d8"}, []string{"c:", "end=1@5d8", "replayed=5d8"})
+			"spec acks=1 instances=3",
+			"leadership epoch=2 phase=recruiting ruleprimary=a rule=1:bc version=3 steady=1",
+			"timeline 1 steady a epoch=1",
+			"switchover from=a to=b within=10s prepared",
+			"a: state=down stopped=2:1@560",
+			"b: end=1@5d8 replayed=5d8",
+			"c: end=1@5d8 replayed=5d8")
 	}
 	checkRejects(t, stopped, []fault{
 		{"old primary still serving", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt = nil }},
-		{"it stopped in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.StoppedAt.Epoch = 1 }},
-		{"wrong instance stopped", func(v *ha.View, _ *model.Leadership) { v.Leadership.Rule.Primary = incarnation("c") }},
-		{"the last record was not replayed", func(v *ha.View, _ *model.Leadership) { v.Members[1].Report.Replayed = 0x560 }},
+		{"it stopped in another epoch", func(v *ha.View, _ *model.Leadership) {
+			v.Members[0].Report.StoppedAt.Epoch = 1
+		}},
+		{"wrong instance stopped", func(v *ha.View, _ *model.Leadership) {
+			v.Leadership.Rule.Primary = incarnation("c")
+		}},
+		{"the last record was not replayed", func(v *ha.View, _ *model.Leadership) {
+			v.Members[1].Report.Replayed = 0x560
+		}},
 		{"another timeline", func(v *ha.View, _ *model.Leadership) { v.Members[1].Report.End.Timeline = 2 }},
 		{"wrong target", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
-		{"the old primary resumes", func(_ *ha.View, l *model.Leadership) { l.Phase, l.Primary = model.Steady, incarnation("a") }},
+		{"the old primary resumes", func(_ *ha.View, l *model.Leadership) {
+			l.Phase, l.Primary = model.Steady, incarnation("a")
+		}},
 	})
 }
 
 func TestCheckCatchesWrongPromotions(t *testing.T) {
 	promoted := func() ha.View {
 		return buildView(t,
-			[]string{"spec", "acks=1", "instances=3", "strict"},
-			[]string{"leadership", "epoch=2", "phase=promoting", "primary=b", "ruleprimary=a", "rule=1:bc", "version=3", "steady=1"},
-			[]string{"timeline", "1", "steady", "a", "epoch=1"}, []string{"timeline", "2", "given", "b", "epoch=2", "parent=1@0"},
-			[]string{"a:", "age=3s"}, []string{"c:"}, []string{"b:", "promoted=2:2@600", "parent=1@500", "senders=c@2:600"})
+			"spec acks=1 instances=3 strict",
+			"leadership epoch=2 phase=promoting primary=b ruleprimary=a rule=1:bc version=3 steady=1",
+			"timeline 1 steady a epoch=1",
+			"timeline 2 given b epoch=2 parent=1@0",
+			"a: age=3s",
+			"c:",
+			"b: promoted=2:2@600 parent=1@500 senders=c@2:600")
 	}
 	checkRejects(t, promoted, []fault{
 		{"no followers", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders = nil }},
-		{"follower in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Epoch = 1 }},
+		{"follower in another epoch", func(v *ha.View, _ *model.Leadership) {
+			v.Members[2].Report.Senders[0].Epoch = 1
+		}},
 		{"not flushed", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Senders[0].Flushed-- }},
 		{"promoted in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[2].Report.Promoted.Epoch = 1 }},
-		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks, l.Rule.Standbys = 0, nil }},
+		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) {
+			l.Rule.Acks, l.Rule.Standbys = 0, nil
+		}},
 		{"unverified standby", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("ac") }},
 		{"itself as a standby", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("bc") }},
 		{"the rule of the old primary", func(_ *ha.View, l *model.Leadership) { l.Rule.Primary = incarnation("a") }},
-		{"another primary than the one promoted", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("c") }},
+		{"another primary than the one promoted", func(_ *ha.View, l *model.Leadership) {
+			l.Primary = incarnation("c")
+		}},
 		{"more acknowledgements than standbys", func(_ *ha.View, l *model.Leadership) { l.Rule.Acks = 2 }},
 		{"an older version", func(_ *ha.View, l *model.Leadership) { l.Rule.Version = 2 }},
 		{"the next epoch at once", func(_ *ha.View, l *model.Leadership) { l.Epoch, l.SteadyEpoch = 3, 3 }},
@@ -122,48 +148,74 @@ func TestCheckCatchesWrongPromotions(t *testing.T) {
 func TestCheckCatchesWrongRules(t *testing.T) {
 	changing := func() ha.View {
 		return buildView(t,
-			[]string{"spec", "acks=1", "instances=3"},
-			[]string{"leadership", "epoch=1", "phase=steady", "primary=a", "rule=1:bc", "next=1:b", "version=3"},
-			[]string{"a:", "primary", "open", "confirmed=1:4", "senders=b@1:500"}, []string{"b:"}, []string{"c:", "age=3s"})
+			"spec acks=1 instances=3",
+			"leadership epoch=1 phase=steady primary=a rule=1:bc next=1:b version=3",
+			"a: primary open confirmed=1:4 senders=b@1:500",
+			"b:",
+			"c: age=3s")
 	}
 	checkRejects(t, changing, []fault{
 		{"not confirmed", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed = nil }},
-		{"an older version confirmed", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Version = 3 }},
-		{"confirmed in another epoch", func(v *ha.View, _ *model.Leadership) { v.Members[0].Report.Confirmed.Epoch = 2 }},
-		{"another rule than the confirmed one", func(_ *ha.View, l *model.Leadership) { l.Rule.Standbys = incarnations("c") }},
+		{"an older version confirmed", func(v *ha.View, _ *model.Leadership) {
+			v.Members[0].Report.Confirmed.Version = 3
+		}},
+		{"confirmed in another epoch", func(v *ha.View, _ *model.Leadership) {
+			v.Members[0].Report.Confirmed.Epoch = 2
+		}},
+		{"another rule than the confirmed one", func(_ *ha.View, l *model.Leadership) {
+			l.Rule.Standbys = incarnations("c")
+		}},
 		{"an older rule", func(_ *ha.View, l *model.Leadership) { l.Rule.Version = 3 }},
 		{"another primary", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("b") }},
 		{"the next epoch while steady", func(_ *ha.View, l *model.Leadership) { l.Epoch = 2 }},
 	})
 	strict := func() ha.View {
 		return buildView(t,
-			[]string{"spec", "acks=1", "instances=4", "strict"},
-			[]string{"leadership", "epoch=1", "phase=steady", "primary=a", "rule=1:bc", "version=3"},
-			[]string{"a:", "primary", "open", "senders=b@1:500"}, []string{"b:"}, []string{"c:", "age=3s"})
+			"spec acks=1 instances=4 strict",
+			"leadership epoch=1 phase=steady primary=a rule=1:bc version=3",
+			"a: primary open senders=b@1:500",
+			"b:",
+			"c: age=3s")
 	}
 	checkRejects(t, strict, []fault{
 		{"Acks lowered although strict", func(_ *ha.View, l *model.Leadership) {
 			l.NextRule.Acks, l.NextRule.Standbys, l.Joint.Acks = 0, nil, 0
 		}},
-		{"rule changed without confirmation", func(_ *ha.View, l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil }},
+		{"rule changed without confirmation", func(_ *ha.View, l *model.Leadership) {
+			l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil
+		}},
 		{"a joint that waits for more than the old rule", func(_ *ha.View, l *model.Leadership) { l.Joint.Acks = 2 }},
-		{"joint rule omits the leaving standby", func(_ *ha.View, l *model.Leadership) { l.Joint.Standbys = incarnations("b") }},
+		{"joint rule omits the leaving standby", func(_ *ha.View, l *model.Leadership) {
+			l.Joint.Standbys = incarnations("b")
+		}},
 	})
+}
+
+func TestCheckCatchesWrongResumes(t *testing.T) {
 	resuming := func() ha.View {
 		return buildView(t,
-			[]string{"spec", "acks=1", "instances=3"},
-			[]string{"leadership", "epoch=2", "phase=recruiting", "ruleprimary=a", "rule=1:bc", "next=1:b", "version=3", "steady=1"},
-			[]string{"timeline", "1", "steady", "a", "epoch=1"},
-			[]string{"a:", "primary", "open"}, []string{"b:"}, []string{"c:"})
+			"spec acks=1 instances=3",
+			"leadership epoch=2 phase=recruiting ruleprimary=a rule=1:bc next=1:b version=3 steady=1",
+			"timeline 1 steady a epoch=1",
+			"a: primary open",
+			"b:",
+			"c:")
 	}
 	checkRejects(t, resuming, []fault{
 		{"resuming clears the joint", func(_ *ha.View, l *model.Leadership) { l.NextRule, l.Joint = nil, nil }},
 		{"resumed after a successor was elected", func(v *ha.View, l *model.Leadership) {
-			chosen := model.TimelineRecord{Timeline: 2, Epoch: 2, Primary: incarnation("b"), State: model.TimelineFailed}
+			chosen := model.TimelineRecord{
+				Timeline: 2,
+				Epoch:    2,
+				Primary:  incarnation("b"),
+				State:    model.TimelineFailed,
+			}
 			v.Leadership.History = append(v.Leadership.History, chosen)
 			l.History = append(l.History, chosen)
 		}},
 		{"another resumes", func(_ *ha.View, l *model.Leadership) { l.Primary = incarnation("b") }},
-		{"a lost incarnation forgotten", func(v *ha.View, _ *model.Leadership) { v.Leadership.Joint.Lost = incarnations("d") }},
+		{"a lost incarnation forgotten", func(v *ha.View, _ *model.Leadership) {
+			v.Leadership.Joint.Lost = incarnations("d")
+		}},
 	})
 }

@@ -17,18 +17,18 @@ type Decision struct {
 	// Replace lists lost incarnations. Their instances are assigned new ones and reinitialized.
 	Replace []model.Incarnation `json:"replace,omitempty"`
 	// Probers are the members that should probe the primary.
-	Ask []model.Incarnation `json:"ask,omitempty"`
+	Ask []model.Incarnation `json:"probers,omitempty"`
 	// Events are to be recorded. There is at least one if Next is set.
 	Events []model.Event `json:"events,omitempty"`
 	// RecheckAfter, if positive, is when the detection timeout expires. Deciding again at that moment avoids
 	// waiting for the next tick.
-	Again time.Duration `json:"again,omitempty"`
+	Again time.Duration `json:"recheckAfter,omitempty"`
 	// Waiting tells the operator what the cluster is waiting for and, where possible, how to resolve it.
 	Waiting string `json:"waiting,omitempty"`
 	// Rejection is set if View.Request was rejected.
-	Answer *model.Error `json:"answer,omitempty"`
+	Answer *model.Error `json:"rejection,omitempty"`
 	// Accepted is true if View.Request was accepted. If neither is set, the request remains pending.
-	Done bool `json:"done,omitempty"`
+	Done bool `json:"accepted,omitempty"`
 }
 
 // NewLeadership returns the initial Leadership of a cluster in which primary runs initdb.
@@ -43,7 +43,10 @@ func Found(cluster string, mode model.Mode, primary model.Incarnation) model.Lea
 // It does not modify v. The result must pass [Check] before it is committed.
 func Decide(v View) Decision {
 	if v.Declared.Instances == 0 {
-		return Decision{Waiting: "cluster is stopped (numberOfInstances is 0)", Answer: refuse(v.Request, "the cluster is stopped")}
+		return Decision{
+			Waiting: "cluster is stopped (numberOfInstances is 0)",
+			Answer:  refuse(v.Request, "the cluster is stopped"),
+		}
 	}
 	if v.Request != nil && v.Request.isMaintenance() {
 		return decideMaintenance(v)
@@ -52,7 +55,8 @@ func Decide(v View) Decision {
 		next := clone(l)
 		next.Phase = model.Unknown
 		return commit(v, next, model.SeverityError, "store.behind", "",
-			"an instance reports epoch %d but the store is at epoch %d; the store has lost updates", highestEpoch(v), l.Epoch)
+			"an instance reports epoch %d but the store is at epoch %d; the store has lost updates",
+			highestEpoch(v), l.Epoch)
 	}
 	if d, lost := markLostIncarnations(v); lost {
 		return d
@@ -78,7 +82,8 @@ func markLostIncarnations(v View) (Decision, bool) {
 	for _, rule := range []model.SyncRule{Binding(&v.Leadership), v.Leadership.EffectiveRule()} {
 		for _, incarnation := range rule.Standbys {
 			m := v.member(incarnation)
-			if m == nil || m.hasReport() && (m.Report.IncarnationLost != "" || m.Report.State == Absent && !planted.IncarnationKept.On()) {
+			if m == nil || m.hasReport() &&
+				(m.Report.IncarnationLost != "" || m.Report.State == Absent && !planted.IncarnationKept.On()) {
 				gone[incarnation] = true
 			}
 		}
@@ -134,15 +139,16 @@ func decideBootstrapping(v View) Decision {
 		return Decision{Waiting: "bootstrap host is unreachable and no other host is available"}
 	case primary.Report.IncarnationLost != "" && primary.inContact():
 		return Decision{Waiting: primary.Instance + " cannot initialize the cluster: " + primary.Report.IncarnationLost}
-	case primary.inContact() && primary.Report.Primary && primary.Report.State == Running && primary.Report.SystemID != "" &&
-		primary.Report.Epoch == l.Epoch:
+	case primary.inContact() && primary.Report.Primary && primary.Report.State == Running &&
+		primary.Report.SystemID != "" && primary.Report.Epoch == l.Epoch:
 		next := clone(l)
 		next.Phase, next.SteadyEpoch, next.SystemID = model.Steady, l.Epoch, primary.Report.SystemID
 		next.History = []model.TimelineRecord{{
 			Timeline: primary.Report.End.Timeline, Epoch: l.Epoch, Primary: l.Primary,
 			State: model.TimelineSteady, Reason: "cluster created",
 		}}
-		return commit(v, next, model.SeverityInfo, "cluster.created", l.Primary, "cluster initialized on %s", primary.Instance)
+		return commit(v, next, model.SeverityInfo, "cluster.created", l.Primary,
+			"cluster initialized on %s", primary.Instance)
 	}
 	return Decision{Waiting: fmt.Sprintf("%s is initializing the cluster: %s", primary.Instance, primary.Report.Detail)}
 }
@@ -154,7 +160,8 @@ func decideUnknown(v View) Decision {
 		return manualFailover(v)
 	}
 	l := v.Leadership
-	if m := v.member(l.Primary); m != nil && m.inContact() && m.Age < v.PhaseAge && m.Report.Primary && m.Report.Open && l.Rule.Primary == l.Primary &&
+	if m := v.member(l.Primary); m != nil && m.inContact() && m.Age < v.PhaseAge && m.Report.Primary &&
+		m.Report.Open && l.Rule.Primary == l.Primary &&
 		confirmedByMembers(v, m) && highestEpoch(v) <= l.Epoch {
 		next := clone(l)
 		next.Phase, next.SteadyEpoch = model.Steady, l.Epoch
@@ -165,13 +172,15 @@ func decideUnknown(v View) Decision {
 	for i := range v.Members {
 		if m := &v.Members[i]; provesNewerRule(&v, m) {
 			return commit(v, electionAfterRestore(v, m), model.SeverityInfo, "primary.verified", m.Incarnation,
-				"standbys confirmed that %s is the primary in epoch %d, ahead of the restored store; resuming", m.Instance, m.Report.Promised)
+				"standbys confirmed that %s is the primary in epoch %d, ahead of the restored store; resuming",
+				m.Instance, m.Report.Promised)
 		}
 	}
 	return Decision{
 		Waiting: "the store was restored or recovered and may be out of date; compare the WAL positions " +
 			"and choose a primary with pgctl failover NAME --to INSTANCE",
-		Answer: refuse(v.Request, "the store may be out of date; choose a primary with pgctl failover NAME --to INSTANCE"),
+		Answer: refuse(v.Request,
+			"the store may be out of date; choose a primary with pgctl failover NAME --to INSTANCE"),
 	}
 }
 
@@ -186,7 +195,8 @@ func confirmedByMembers(v View, primary *Member) bool {
 			streaming++
 		}
 	}
-	return c != nil && primary.Age+primary.Report.Unacked < v.PhaseAge && c.Epoch == v.Leadership.Epoch && c.Version == rule.Version && rule.Acks > 0 && streaming >= rule.Acks
+	return c != nil && primary.Age+primary.Report.Unacked < v.PhaseAge && c.Epoch == v.Leadership.Epoch &&
+		c.Version == rule.Version && rule.Acks > 0 && streaming >= rule.Acks
 }
 
 // highestEpoch returns the highest epoch that any member has acted on or promised.
@@ -205,7 +215,9 @@ func highestEpoch(v View) model.Epoch {
 }
 
 // commit returns a Decision that commits next, with one event that explains it.
-func commit(v View, next model.Leadership, s model.Severity, kind string, subject model.Incarnation, format string, args ...any) Decision {
+func commit(
+	v View, next model.Leadership, s model.Severity, kind string, subject model.Incarnation, format string, args ...any,
+) Decision {
 	e := event(v, s, kind, subject, format, args...)
 	e.Epoch = next.Epoch
 	if next.Phase != model.Recruiting || next.Epoch != v.Leadership.Epoch {

@@ -52,7 +52,8 @@ func checkDecision(t *rapid.T, v ha.View, d ha.Decision) {
 	if reflect.DeepEqual(old, next) {
 		t.Fatalf("a commit that changes nothing: %v", describe(v, d))
 	}
-	if v.Declared.Strict && old.Mode == model.Quorum && next.EffectiveRule().Acks < min(old.Rule.Acks, old.EffectiveRule().Acks, v.Declared.Acks) {
+	if v.Declared.Strict && old.Mode == model.Quorum &&
+		next.EffectiveRule().Acks < min(old.Rule.Acks, old.EffectiveRule().Acks, v.Declared.Acks) {
 		t.Fatalf("a strict cluster lowers Acks: %v", describe(v, d))
 	}
 	lossy := old.Switchover != nil && old.Switchover.Lossy
@@ -114,7 +115,8 @@ func garble(t *rapid.T, v *ha.View) {
 	l := &v.Leadership
 	corrupt := func(what string) bool { return rapid.IntRange(0, 2).Draw(t, "corrupt "+what) == 0 }
 	if corrupt("phase") {
-		l.Phase = rapid.SampledFrom([]model.Phase{"", "x", model.Bootstrapping, model.Promoting, model.Recruiting}).Draw(t, "phase")
+		l.Phase = rapid.SampledFrom([]model.Phase{"", "x", model.Bootstrapping, model.Promoting, model.Recruiting}).
+			Draw(t, "phase")
 	}
 	if corrupt("primary") {
 		l.Primary = rapid.SampledFrom([]model.Incarnation{"", "x", incarnation("z")}).Draw(t, "primary")
@@ -123,7 +125,11 @@ func garble(t *rapid.T, v *ha.View) {
 		l.History = nil
 	}
 	if corrupt("rule") {
-		l.Rule = model.SyncRule{Acks: rapid.IntRange(-2, 9).Draw(t, "acks"), Standbys: incarnations("aab"), Lost: incarnations("bq")}
+		l.Rule = model.SyncRule{
+			Acks:     rapid.IntRange(-2, 9).Draw(t, "acks"),
+			Standbys: incarnations("aab"),
+			Lost:     incarnations("bq"),
+		}
 	}
 	if corrupt("next") {
 		l.NextRule = &model.SyncRule{Acks: -1}
@@ -145,10 +151,18 @@ func garble(t *rapid.T, v *ha.View) {
 func drawInstanceView(t *rapid.T, v ha.View) ha.InstanceView {
 	states := []ha.State{ha.Running, ha.Absent, ha.Down, ha.Starting, ""}
 	view := ha.InstanceView{
-		Self: model.Instance{Incarnation: rapid.SampledFrom(allIncarnations).Draw(t, "self"), Desired: model.DesiredRunning}, Leadership: v.Leadership,
+		Self: model.Instance{
+			Incarnation: rapid.SampledFrom(allIncarnations).Draw(t, "self"),
+			Desired:     model.DesiredRunning,
+		},
+		Leadership: v.Leadership,
 		Server: ha.Server{
-			Directory: ha.ReadyDirectory, State: rapid.SampledFrom(states).Draw(t, "own state"), Primary: rapid.Bool().Draw(t, "own primary"),
-			Open: rapid.Bool().Draw(t, "own open"), Position: drawPosition(t, "own"), AtEnd: rapid.Bool().Draw(t, "at end"),
+			Directory: ha.ReadyDirectory,
+			State:     rapid.SampledFrom(states).Draw(t, "own state"),
+			Primary:   rapid.Bool().Draw(t, "own primary"),
+			Open:      rapid.Bool().Draw(t, "own open"),
+			Position:  drawPosition(t, "own"),
+			AtEnd:     rapid.Bool().Draw(t, "at end"),
 		},
 		Local: ha.Local{Promise: model.Epoch(rapid.IntRange(0, 6).Draw(t, "own promise"))},
 	}

@@ -69,7 +69,8 @@ func changes(old, next model.Leadership) (lines []string) {
 		if r.Parent != 0 {
 			from = fmt.Sprintf(" from %d@%s", r.Parent, r.Switch)
 		}
-		lines = append(lines, fmt.Sprintf("  timeline %d %s, %s of epoch %d%s", r.Timeline, r.State, letters(r.Primary), r.Epoch, from))
+		lines = append(lines, fmt.Sprintf("  timeline %d %s, %s of epoch %d%s",
+			r.Timeline, r.State, letters(r.Primary), r.Epoch, from))
 	}
 	return lines
 }
@@ -82,7 +83,8 @@ func ruleText(r *model.SyncRule) string {
 	if len(r.Lost) > 0 {
 		lost = " lost " + letters(r.Lost...)
 	}
-	return fmt.Sprintf("%s: %d of {%s}%s, version %d", letters(r.Primary), r.Acks, letters(r.Standbys...), lost, r.Version)
+	return fmt.Sprintf("%s: %d of {%s}%s, version %d",
+		letters(r.Primary), r.Acks, letters(r.Standbys...), lost, r.Version)
 }
 
 func switchoverText(p *model.Switchover) string {

@@ -34,8 +34,10 @@ func compareHistories(s Server, source Source) (Fit, string) {
 	}
 	end, shared := source.History.EndOf(own.Timeline)
 	former := historyBefore(source.History, own.Timeline)
-	if (shared || own.Timeline == source.Timeline) && len(s.History) > 0 && len(former) > 0 && !slices.Equal(s.History, former) {
-		return Beyond, fmt.Sprintf("local timeline %d differs from the primary's; an instance was promoted outside pgctl", own.Timeline)
+	if (shared || own.Timeline == source.Timeline) && len(s.History) > 0 && len(former) > 0 &&
+		!slices.Equal(s.History, former) {
+		return Beyond, fmt.Sprintf(
+			"local timeline %d differs from the primary's; an instance was promoted outside pgctl", own.Timeline)
 	}
 	if own.Timeline == source.Timeline {
 		if own.LSN <= source.End {
@@ -65,14 +67,18 @@ func Fitting(l *model.Leadership, local Local, s Server, source Source) (Fit, st
 	}
 	_, shared := source.History.EndOf(own)
 	if !local.Ordered(l, own) && (shared || own == source.Timeline) {
-		return Beyond, fmt.Sprintf("promoted outside pgctl to timeline %d, which belongs to another instance", own)
+		return Beyond, fmt.Sprintf(
+			"promoted outside pgctl to timeline %d, which belongs to another instance", own)
 	}
 	return compareHistories(s, source)
 }
 
 // ApplyCorrection copies the fields that [InstanceView.CorrectedLocal] may change from own to l.
 func (l *Local) Disown(own Local) {
-	l.Mark, l.Ahead, l.Rewinding, l.Rewound = own.Mark, own.Ahead, own.Rewinding, own.Rewound
+	l.Mark = own.Mark
+	l.Ahead = own.Ahead
+	l.Rewinding = own.Rewinding
+	l.Rewound = own.Rewound
 }
 
 // CorrectedLocal returns v.Local, adjusted so that it does not accept a timeline that the instance reached

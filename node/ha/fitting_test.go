@@ -11,7 +11,11 @@ import (
 // timeline 2. It must stop accepting that timeline and any pending one. The same applies to an ID that a
 // restored store has reallocated. The timeline's owner and its followers are unaffected.
 func TestCorrectedLocal(t *testing.T) {
-	history := []model.TimelineRecord{{Timeline: 1, Primary: "aaaaaaaa"}, {Timeline: 2, Primary: "bbbbbbbb"}, {Timeline: 3, Primary: "cccccccc", Epoch: 104}}
+	history := []model.TimelineRecord{
+		{Timeline: 1, Primary: "aaaaaaaa"},
+		{Timeline: 2, Primary: "bbbbbbbb"},
+		{Timeline: 3, Primary: "cccccccc", Epoch: 104},
+	}
 	for name, c := range map[string]struct {
 		incarnation model.Incarnation
 		on          model.Timeline
@@ -28,12 +32,15 @@ func TestCorrectedLocal(t *testing.T) {
 		"followed the new owner": {incarnation: "aaaaaaaa", on: 3, standby: true, promise: 104, mark: 3, ahead: 5},
 	} {
 		v := ha.InstanceView{
-			Self: model.Instance{Incarnation: c.incarnation}, Leadership: model.Leadership{History: history}, Local: ha.Local{Mark: 3, Ahead: 5, Promise: c.promise},
-			Server: ha.Server{Primary: !c.standby, Timeline: c.on},
+			Self:       model.Instance{Incarnation: c.incarnation},
+			Leadership: model.Leadership{History: history},
+			Local:      ha.Local{Mark: 3, Ahead: 5, Promise: c.promise},
+			Server:     ha.Server{Primary: !c.standby, Timeline: c.on},
 		}
 		local := v.Disowned()
 		if local.Mark != c.mark || local.Ahead != c.ahead {
-			t.Errorf("%s: MaxTimeline = %d, want %d; PendingEpoch = %d, want %d", name, local.Mark, c.mark, local.Ahead, c.ahead)
+			t.Errorf("%s: MaxTimeline = %d, want %d; PendingEpoch = %d, want %d",
+				name, local.Mark, c.mark, local.Ahead, c.ahead)
 		}
 	}
 }
@@ -42,7 +49,10 @@ func TestCorrectedLocal(t *testing.T) {
 // WAL.
 func TestPromotionEndsRewind(t *testing.T) {
 	for _, primary := range []bool{false, true} {
-		v := ha.InstanceView{Local: ha.Local{Mark: 3, Rewinding: 3, Rewound: true}, Server: ha.Server{State: ha.Running, Primary: primary, Timeline: 4}}
+		v := ha.InstanceView{
+			Local:  ha.Local{Mark: 3, Rewinding: 3, Rewound: true},
+			Server: ha.Server{State: ha.Running, Primary: primary, Timeline: 4},
+		}
 		if v.Local.Disown(v.Disowned()); (v.Local == ha.Local{Mark: 3}) != primary {
 			t.Errorf("primary = %v: Local = %+v", primary, v.Local)
 		}

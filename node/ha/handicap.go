@@ -32,7 +32,8 @@ func (m *Member) impairment(version string) string {
 func warnImpairments(d *Decision, v *View, primary *Member) {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if reason := m.impairment(primary.Report.Version); reason != "" && m != primary && m.inContact() && !m.ImpairmentWarned {
+		reason := m.impairment(primary.Report.Version)
+		if reason != "" && m != primary && m.inContact() && !m.ImpairmentWarned {
 			d.Events = append(d.Events, event(*v, model.SeverityWarning, eventStandbyImpaired, m.Incarnation,
 				"%s is a less preferred failover candidate: %s", m.Instance, reason))
 		}

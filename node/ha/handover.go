@@ -27,7 +27,8 @@ func decideSwitchover(v View, from *Member) Decision {
 		return promote(v, to, "the primary will stop")
 	case from == nil || from.Age > from.detectionTimeout() || from.inContact() && from.Report.Failed != "":
 		next.Switchover = nil
-		return elect(model.SeverityError, "primary.failed", p.From, "primary failed during the switchover; starting an election")
+		return elect(model.SeverityError, "primary.failed", p.From,
+			"primary failed during the switchover; starting an election")
 	case from.Report.StoppedAt != nil && from.Report.StoppedAt.Epoch == l.Epoch:
 		p.StoppedAt = from.Report.StoppedAt.At
 		switch {
@@ -37,16 +38,21 @@ func decideSwitchover(v View, from *Member) Decision {
 			return Decision{Waiting: to.Instance + " is replaying the old primary's remaining WAL"}
 		}
 		p.Released = true
-		return elect(model.SeverityWarning, "primary.stopped", p.From, "%s shut down at %s, which %s has not reached; starting an election", from.Instance, p.StoppedAt, v.nameOf(p.To))
+		return elect(model.SeverityWarning, "primary.stopped", p.From,
+			"%s shut down at %s, which %s has not reached; starting an election",
+			from.Instance, p.StoppedAt, v.nameOf(p.To))
 	case !ready:
 		next.Switchover = nil
-		return elect(model.SeverityWarning, "switchover.failed", p.To, "switchover target %s is no longer available", v.nameOf(p.To))
+		return elect(model.SeverityWarning, "switchover.failed", p.To,
+			"switchover target %s is no longer available", v.nameOf(p.To))
 	case v.PhaseAge >= p.Timeout:
 		p.Released = true
-		return elect(model.SeverityWarning, "primary.slow", p.From, "%s did not shut down within %s; starting an election", from.Instance, p.Timeout)
+		return elect(model.SeverityWarning, "primary.slow", p.From,
+			"%s did not shut down within %s; starting an election", from.Instance, p.Timeout)
 	case !p.Prepared && (switchoverPrepared(&v, to) || v.PhaseAge >= PrepareTimeout):
 		p.Prepared = true
-		return commit(v, next, model.SeverityInfo, "switchover.prepared", p.To, "%s is ready to take over; shutting down %s", to.Instance, from.Instance)
+		return commit(v, next, model.SeverityInfo, "switchover.prepared", p.To,
+			"%s is ready to take over; shutting down %s", to.Instance, from.Instance)
 	case !p.Prepared:
 		return Decision{Waiting: to.Instance + " is preparing to take over"}
 	}
@@ -57,14 +63,16 @@ func decideSwitchover(v View, from *Member) Decision {
 // Switchover.StoppedAt.
 func replayedShutdown(l *model.Leadership, to *Member) bool {
 	at, r := l.Switchover.StoppedAt, to.Report
-	return r.End.Timeline == at.Timeline && r.Replayed > at.LSN && !promotedExternally(l, l.Switchover.From, at.Timeline)
+	return r.End.Timeline == at.Timeline && r.Replayed > at.LSN &&
+		!promotedExternally(l, l.Switchover.From, at.Timeline)
 }
 
 // switchoverPrepared reports whether the target is closed and all reachable early followers stream from it.
 func switchoverPrepared(v *View, to *Member) bool {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if _, follows := v.sender(to, m.Incarnation); !follows && m.inContact() && followsEarly(&v.Leadership, m.Incarnation) {
+		_, follows := v.sender(to, m.Incarnation)
+		if !follows && m.inContact() && followsEarly(&v.Leadership, m.Incarnation) {
 			return false
 		}
 	}
@@ -95,8 +103,10 @@ func followsEarly(l *model.Leadership, incarnation model.Incarnation) bool {
 // have been streaming the same timeline from the same primary.
 func (v *InstanceView) Ahead() *Source {
 	l, s := &v.Leadership, &v.Server
-	if l.Phase != model.Recruiting || !directSwitchover(l) || !followsEarly(l, v.Self.Incarnation) || s.State != Running || s.Primary ||
-		s.Upstream != v.Self.Incarnation.MemberName(l.SteadyEpoch) || s.Receiver != s.Upstream || !v.Local.Ordered(l, s.Timeline) {
+	if l.Phase != model.Recruiting || !directSwitchover(l) || !followsEarly(l, v.Self.Incarnation) ||
+		s.State != Running || s.Primary ||
+		s.Upstream != v.Self.Incarnation.MemberName(l.SteadyEpoch) || s.Receiver != s.Upstream ||
+		!v.Local.Ordered(l, s.Timeline) {
 		return nil
 	}
 	return &Source{Incarnation: l.Switchover.To, Epoch: l.Epoch, Timeline: max(s.Timeline, s.Position.Timeline)}
@@ -106,7 +116,8 @@ func (v *InstanceView) Ahead() *Source {
 // it has replayed the old primary's shutdown checkpoint.
 func (v *InstanceView) TakesOver() bool {
 	l := &v.Leadership
-	return l.Phase == model.Recruiting && directSwitchover(l) && l.Switchover.Prepared && l.Switchover.To == v.Self.Incarnation
+	return l.Phase == model.Recruiting && directSwitchover(l) && l.Switchover.Prepared &&
+		l.Switchover.To == v.Self.Incarnation
 }
 
 // actSwitchover returns this instance's steps in a direct switchover, up to the promotion.
@@ -120,7 +131,13 @@ func actSwitchover(v InstanceView) []Step {
 	case p.To == v.Self.Incarnation && s.State == Running && s.Open:
 		return []Step{{Do: Close, Epoch: l.Epoch, Why: "instance is the switchover target"}}
 	case v.Ahead() != nil && v.Source != nil && v.Source.Epoch == l.Epoch && v.Source.Incarnation == p.To:
-		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline, Ahead: true, Why: "switchover target has the same history"}}
+		return []Step{{
+			Do:       Follow,
+			Epoch:    l.Epoch,
+			Timeline: v.Source.Timeline,
+			Ahead:    true,
+			Why:      "switchover target has the same history",
+		}}
 	}
 	return nil
 }

@@ -40,7 +40,9 @@ type Heard struct {
 }
 
 // NewHeartbeatTracker returns an empty tracker.
-func NewHearing() Hearing { return Hearing{Every: Tick, hosts: map[string]*Heard{}} }
+func NewHearing() Hearing {
+	return Hearing{Every: Tick, hosts: map[string]*Heard{}}
+}
 
 // Tick advances observer time, given the host's monotonic clock. Call it periodically and before Record. It
 // reports whether the tick was the first or late, in which case all heartbeat ages are reset to zero.

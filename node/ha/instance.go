@@ -14,18 +14,18 @@ type InstanceView struct {
 	// Members are all instances of the cluster, including Self.
 	Members []model.Instance `json:"members"`
 	Local   Local            `json:"local"`
-	Server  Server           `json:"server"`
+	Server  Server           `json:"postgres"`
 	// Source describes the instance's upstream in this epoch, or is nil if it is not known yet.
 	Source *Source `json:"source,omitempty"`
 	// StoreAge is the time since the host last knew its copy of the store to be current.
 	StoreAge time.Duration `json:"storeAge"`
 	// UnackedFor is the time since enough standbys to complete a commit last replied to this primary.
-	Unacked time.Duration `json:"unacked"`
+	Unacked time.Duration `json:"unackedFor"`
 	// LeaseRemaining is the time until the lease expires. It matters only for a primary that uses a lease.
-	Lease time.Duration `json:"lease"`
+	Lease time.Duration `json:"leaseRemaining"`
 	// LeaseAcquired is true if the instance has held a lease, possibly expired by now, since the cluster
 	// began to use leases.
-	Held bool `json:"held,omitempty"`
+	Held bool `json:"leaseAcquired,omitempty"`
 }
 
 // Local is the durable state of one incarnation, stored beside its data directory. The agent fsyncs each
@@ -61,8 +61,8 @@ type Local struct {
 }
 
 // AcceptsTimeline reports whether the incarnation can have reached timeline t under pgctl's direction.
-func (l Local) Ordered(of *model.Leadership, t model.Timeline) bool {
-	record, allocated := of.Record(t)
+func (l Local) Ordered(leadership *model.Leadership, t model.Timeline) bool {
+	record, allocated := leadership.Record(t)
 	return l.Mark == 0 || t <= l.Mark || allocated && record.Epoch == l.Ahead
 }
 
@@ -100,7 +100,7 @@ type Server struct {
 	Directory Directory `json:"directory"`
 	// DirectoryError, if not empty, is why the data directory must not be used, for example because it
 	// belongs to another incarnation or was replaced by an older copy.
-	Trouble string `json:"trouble,omitempty"`
+	Trouble string `json:"directoryError,omitempty"`
 	// Busy, if not empty, names the step in progress. Act returns no steps meanwhile.
 	Busy  string `json:"busy,omitempty"`
 	State State  `json:"state"`
@@ -109,9 +109,9 @@ type Server struct {
 	// DownFor is how long PostgreSQL has been down.
 	DownFor time.Duration `json:"downFor,omitempty"`
 	// SwitchoverEpoch is the epoch of the switchover for which PostgreSQL shut down cleanly, or zero.
-	Handed model.Epoch `json:"handed,omitempty"`
+	Handed model.Epoch `json:"switchoverEpoch,omitempty"`
 	// StandbySignal is true if standby.signal exists.
-	Signal bool `json:"signal,omitempty"`
+	Signal bool `json:"standbySignal,omitempty"`
 	// Primary is true if PostgreSQL is out of recovery.
 	Primary bool `json:"primary,omitempty"`
 	// Open is true if clients are admitted.
@@ -127,24 +127,24 @@ type Server struct {
 	// Replayed is the replay LSN of a standby.
 	Replayed model.LSN `json:"replayed"`
 	// ReplayDone is true if a standby has replayed all local WAL.
-	AtEnd bool `json:"atEnd,omitempty"`
+	AtEnd bool `json:"replayDone,omitempty"`
 	// WALWait is how long a standby has waited for WAL without which it cannot accept connections (P12).
-	Starved time.Duration `json:"starved,omitempty"`
+	Starved time.Duration `json:"walWait,omitempty"`
 	// NeedsWAL is true for such a standby after ScanWAL has determined its Position.
-	Unasked bool `json:"unasked,omitempty"`
+	Unasked bool `json:"needsWAL,omitempty"`
 	// Receiver is the application_name of the running WAL receiver, or empty. A receiver can outlive the
 	// configuration that started it (P10).
 	Receiver string `json:"receiver,omitempty"`
 	// Upstream is the application_name in primary_conninfo, empty if there is none, or UnknownUpstream.
 	Upstream string `json:"upstream,omitempty"`
 	// UpstreamAddress is the host in primary_conninfo.
-	Address string `json:"address,omitempty"`
+	Address string `json:"upstreamAddress,omitempty"`
 	// Delayed is true if the spec sets a replay delay.
 	Delayed bool `json:"delayed,omitempty"`
 	// StartedExternally is true if pgctl did not start this postmaster, so its configuration is not trusted.
-	Stray bool `json:"stray,omitempty"`
+	Stray bool `json:"startedExternally,omitempty"`
 	// CommitWait is the age of the oldest commit that is waiting for synchronous standbys.
-	Waiting time.Duration `json:"waiting,omitempty"`
+	Waiting time.Duration `json:"commitWait,omitempty"`
 	// Confirmed is the sync rule verified for the running postmaster. A restart invalidates it.
 	Confirmed *Confirmation `json:"confirmed,omitempty"`
 	// Slots are the names of the members' replication slots on this instance, sorted.
@@ -152,7 +152,7 @@ type Server struct {
 	// Promoted is the last promotion that was completed and recorded on disk.
 	Promoted *Promotion `json:"promoted,omitempty"`
 	// UpSincePromotion is true if PostgreSQL has not restarted since that promotion.
-	Unbroken bool `json:"unbroken,omitempty"`
+	Unbroken bool `json:"upSincePromotion,omitempty"`
 	// Guard is nil if the guard is disabled on this host.
 	Guard *GuardState `json:"guard,omitempty"`
 	// DiskFull is true if the file system of the data directory is full.
@@ -160,7 +160,7 @@ type Server struct {
 
 	// SyncOverriddenFor is how long a primary's synchronous_standby_names has differed from the value that
 	// pgctl wrote, for example after ALTER SYSTEM.
-	Overridden time.Duration `json:"overridden,omitempty"`
+	Overridden time.Duration `json:"syncOverriddenFor,omitempty"`
 }
 
 // UnknownUpstream is the PostgresStatus.Upstream of a standby that was started by a previous daemon and
@@ -186,7 +186,7 @@ const (
 // Source describes the WAL of an upstream, as reported by its agent. The upstream is the primary, or during
 // an election the recruit from which another one catches up.
 type Source struct {
-	Incarnation model.Incarnation     `json:"life"`
+	Incarnation model.Incarnation     `json:"incarnation"`
 	Epoch       model.Epoch           `json:"epoch"`
 	SystemID    string                `json:"systemID"`
 	Timeline    model.Timeline        `json:"timeline"`
@@ -194,10 +194,10 @@ type Source struct {
 	// End is the end of the source's WAL on Timeline.
 	End model.LSN `json:"end"`
 	// OldestWAL is the start of the WAL that the source retains, or zero if unknown.
-	Oldest model.LSN `json:"oldest,omitempty"`
+	Oldest model.LSN `json:"oldestWAL,omitempty"`
 	// CheckpointTimeline is the timeline of the last checkpoint. pg_rewind reads it from pg_control, so a
 	// rewind must wait until it equals Timeline.
-	Checkpoint model.Timeline `json:"checkpoint"`
+	Checkpoint model.Timeline `json:"checkpointTimeline"`
 	Address    string         `json:"address"`
 	// Via, if not empty, is the address of a standby to stream or clone from instead of Address.
 	Via  string `json:"via,omitempty"`
@@ -243,29 +243,29 @@ const (
 
 // Step is one operation for the agent to perform on its instance.
 type Step struct {
-	Do Action `json:"do"`
+	Do Action `json:"action"`
 	// Standby makes Start bring PostgreSQL up as a standby.
 	Standby bool `json:"standby,omitempty"`
 	// Upstream makes Start stream from the Source immediately.
 	Upstream bool `json:"upstream,omitempty"`
 	// Timeout bounds the shutdown in Stop and Restart, including the escalation to SIGKILL.
-	Budget time.Duration `json:"budget,omitempty"`
+	Budget time.Duration `json:"timeout,omitempty"`
 	// Epoch is the epoch for which the step is taken. Stop has it only in a switchover.
 	Epoch model.Epoch `json:"epoch,omitempty"`
 	// Timeline is the new timeline for Promote, and the source's for Follow, CatchUp and Rewind.
 	Timeline model.Timeline `json:"timeline,omitempty"`
 	// BeforePromotion tells Follow that the source is still a standby on Timeline (see Local.PendingEpoch).
-	Ahead bool `json:"ahead,omitempty"`
+	Ahead bool `json:"beforePromotion,omitempty"`
 	// Rule is the sync rule for Confirm. If it is set for Open, one reload applies it and admits clients.
 	Rule *model.SyncRule `json:"rule,omitempty"`
 	// Joint lists, for Confirm, all standbys whose WAL senders must be verified.
 	Joint *model.SyncRule `json:"joint,omitempty"`
 	// ReadOnly makes Start admit clients to the standby.
-	Reads bool `json:"reads,omitempty"`
+	Reads bool `json:"readOnly,omitempty"`
 	// VerifyEpoch makes Open first check, by a linearizable read, that Epoch is still current.
-	Asks bool `json:"asks,omitempty"`
+	Asks bool `json:"verifyEpoch,omitempty"`
 	// Slots is the sorted list of desired slots for ReconcileSlots.
 	Slots []string `json:"slots,omitempty"`
 	// Reason explains the step in logs and status output.
-	Why string `json:"why"`
+	Why string `json:"reason"`
 }

@@ -18,8 +18,10 @@ const DetectMemory = 24 * time.Hour
 // correctly and changes nothing.
 func Learn(v *View, m *Member, silence time.Duration) (_ time.Duration, falseFailover bool) {
 	l, r, timeout := &v.Leadership, &m.Report, max(m.Detect, DetectLeast)
-	isPrimary, moved := l.Phase == model.Steady && l.Primary == m.Incarnation, l.Primary != "" && l.Primary != m.Incarnation
-	falseFailover = moved && m.inContact() && r.Primary && r.Open && r.State == Running && silence-r.Unacked > timeout/2
+	isPrimary := l.Phase == model.Steady && l.Primary == m.Incarnation
+	moved := l.Primary != "" && l.Primary != m.Incarnation
+	falseFailover = moved && m.inContact() && r.Primary && r.Open && r.State == Running &&
+		silence-r.Unacked > timeout/2
 	if probes, _ := mergeProbes(v, m); falseFailover || isPrimary && !probes.Progress {
 		return min(max(timeout, silence*3/2), DetectMost), falseFailover
 	}
@@ -27,7 +29,9 @@ func Learn(v *View, m *Member, silence time.Duration) (_ time.Duration, falseFai
 }
 
 // DecayDetectionTimeout returns what remains of timeout after one DetectionHalfLife.
-func Forget(timeout time.Duration) time.Duration { return max(timeout/2, DetectLeast) }
+func Forget(timeout time.Duration) time.Duration {
+	return max(timeout/2, DetectLeast)
+}
 
 // TakeGaps returns, by host, the longest heartbeat gap that has ended since the previous call.
 func (h *Hearing) Silences() map[string]time.Duration {

@@ -81,8 +81,16 @@ func TestDetectionTimeoutIsBounded(t *testing.T) {
 		}
 		silence := length("silence")
 		m := ha.Member{Incarnation: "aaaaaaaa", Detect: min(length("detect"), ha.DetectMost)}
-		m.Report = ha.Report{Incarnation: m.Incarnation, State: ha.Running, Primary: rapid.Bool().Draw(t, "primary"), Unacked: length("unacked")}
-		v := ha.View{Leadership: model.Leadership{Phase: model.Steady, Primary: rapid.SampledFrom([]model.Incarnation{m.Incarnation, "bbbbbbbb"}).Draw(t, "primary")}}
+		m.Report = ha.Report{
+			Incarnation: m.Incarnation,
+			State:       ha.Running,
+			Primary:     rapid.Bool().Draw(t, "primary"),
+			Unacked:     length("unacked"),
+		}
+		v := ha.View{Leadership: model.Leadership{
+			Phase:   model.Steady,
+			Primary: rapid.SampledFrom([]model.Incarnation{m.Incarnation, "bbbbbbbb"}).Draw(t, "primary"),
+		}}
 		before := max(m.Detect, ha.DetectLeast)
 		after, falseFailover := ha.Learn(&v, &m, silence)
 		if after < before || after > ha.DetectMost || after > max(before, silence*3/2) {

@@ -17,9 +17,9 @@ type GuardState struct {
 	// Stale is true if that deadline refers to a previous postmaster.
 	Stale bool `json:"stale,omitempty"`
 	// Failure, if not empty, is why the guard would not enforce a deadline.
-	Trouble string `json:"trouble,omitempty"`
+	Trouble string `json:"failure,omitempty"`
 	// FailingFor is how long Failure has been set.
-	Silent time.Duration `json:"silent,omitempty"`
+	Silent time.Duration `json:"failingFor,omitempty"`
 	// Required is true if a primary that depends on a lease must not serve without a working guard.
 	Required bool `json:"required,omitempty"`
 }
@@ -37,7 +37,8 @@ func guardSteps(v InstanceView) []Step {
 	switch {
 	case s.Guard.Armed && (stopped || quorum):
 		return []Step{{Do: Disarm, Why: "instance no longer needs a lease"}}
-	case (!s.Guard.Armed || s.Guard.Stale) && isPrimary && l.UsesLease() && v.Lease > LeaseStopMargin && s.Primary && s.State == Running &&
+	case (!s.Guard.Armed || s.Guard.Stale) && isPrimary && l.UsesLease() && v.Lease > LeaseStopMargin &&
+		s.Primary && s.State == Running &&
 		(s.Open || s.Guard.Required && l.Serving) && s.Guard.Trouble == "":
 		return []Step{{Do: Arm, Epoch: l.Epoch, Why: "primary depends on a lease"}}
 	}
@@ -66,7 +67,8 @@ func mayServe(v InstanceView) bool {
 // guard is working, disabled or not needed.
 func (v InstanceView) Unguarded() string {
 	l, g := v.Leadership, v.Server.Guard
-	isPrimary := l.Phase == model.Steady && l.Primary == v.Self.Incarnation || l.Phase == model.Recruiting && l.Rule.Primary == v.Self.Incarnation && v.Server.Open
+	isPrimary := l.Phase == model.Steady && l.Primary == v.Self.Incarnation ||
+		l.Phase == model.Recruiting && l.Rule.Primary == v.Self.Incarnation && v.Server.Open
 	// isPrimary includes an old primary that could still resume.
 	if g == nil || !l.RequiresLease() || !isPrimary {
 		return ""
@@ -79,18 +81,18 @@ func (v InstanceView) Unguarded() string {
 type VouchRequest struct {
 	// Instance is the name of the recipient.
 	Instance string            `json:"instance"`
-	Primary  model.Incarnation `json:"leader"`
+	Primary  model.Incarnation `json:"primary"`
 	Epoch    model.Epoch       `json:"epoch"`
 	// Members lists all members whose approval the primary needs.
 	Members []model.Incarnation `json:"members"`
 	// Extend asks for approval to keep serving. Without it, the recipient only sets Local.FailsafePrimary.
-	GoOn bool `json:"goOn"`
+	GoOn bool `json:"extend"`
 }
 
 // FailsafeResponse is a member's approval of a [FailsafeRequest].
 type VouchAnswer struct {
 	// Registered is true if the member has stored Local.FailsafePrimary, which requires a data directory.
-	Listed bool `json:"listed"`
+	Listed bool `json:"registered"`
 }
 
 // CheckFailsafe returns an error if member self must reject req. promised is the highest epoch that it has
@@ -113,7 +115,8 @@ func RefuseVouch(req VouchRequest, self model.Incarnation, promised model.Epoch,
 // failsafe checks must include m; otherwise it could keep serving after m's promotion.
 func failsafeEligible(v View, m *Member) bool {
 	l := v.Leadership
-	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary || m.Report.Listed == l.Rule.Primary || oldPrimaryStopped(v) ||
+	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary ||
+		m.Report.Listed == l.Rule.Primary || oldPrimaryStopped(v) ||
 		l.Switchover != nil && l.Switchover.Lossy && l.Switchover.To == m.Incarnation
 }
 
@@ -144,20 +147,24 @@ func leaseWaitReason(v View, recruits []*Member) string {
 			return fmt.Sprintf("waiting %s for the old primary's lease to expire", left.Round(Tick))
 		}
 		if left := failsafeRemaining(recruits, l.Mode); left > 0 {
-			return fmt.Sprintf("waiting %s for the old primary's failsafe lease extension to expire", left.Round(Tick))
+			return fmt.Sprintf("waiting %s for the old primary's failsafe lease extension to expire",
+				left.Round(Tick))
 		}
 	}
 	for i := range v.Members {
 		// In quorum mode the recruits already have every commit. In lease mode more promises only reduce the
 		// loss, so the wait is bounded, except after a restore, when any member may be the old primary.
 		restored := l.Switchover != nil && l.Switchover.Lossy && l.Switchover.From == ""
-		if l.Mode == model.Quorum || !restored && (v.PhaseAge > PromotionStall || l.Switchover != nil && l.Switchover.Lossy) {
+		if l.Mode == model.Quorum ||
+			!restored && (v.PhaseAge > PromotionStall || l.Switchover != nil && l.Switchover.Lossy) {
 			break
 		}
 		m := &v.Members[i]
 		promised := m.Report.Promise != nil && m.Report.Promise.Epoch == l.Epoch && m.inContact()
-		eligible := m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && m.Idle <= PromotionStall
-		if m.Incarnation != l.Rule.Primary && m.hasReport() && m.Age <= m.detectionTimeout() && eligible && !promised && m.promotionBlocker() == "" {
+		canPromise := m.Report.State != Absent && m.Report.State != Making &&
+			m.Report.IncarnationLost == "" && m.Idle <= PromotionStall
+		if m.Incarnation != l.Rule.Primary && m.hasReport() && m.Age <= m.detectionTimeout() && canPromise &&
+			!promised && m.promotionBlocker() == "" {
 			return m.Instance + " is reachable but has not joined the election yet"
 		}
 	}
@@ -180,7 +187,8 @@ func failsafeRemaining(recruits []*Member, mode model.Mode) (left time.Duration)
 // unregisteredReason describes a member that has promised but is not failsafeEligible, or returns "".
 func unregisteredReason(v View) string {
 	for i := range v.Members {
-		if m := &v.Members[i]; m.Report.Promise != nil && m.Report.Promise.Epoch == v.Leadership.Epoch && !failsafeEligible(v, m) {
+		m := &v.Members[i]
+		if m.Report.Promise != nil && m.Report.Promise.Epoch == v.Leadership.Epoch && !failsafeEligible(v, m) {
 			return fmt.Sprintf("%s is not covered by the old primary's failsafe checks "+
 				"and cannot be promoted until %s is known to have stopped",
 				m.Instance, v.nameOf(v.Leadership.Rule.Primary))

@@ -12,7 +12,12 @@ import (
 // Source while nothing streams, and then reports the incarnation as lost.
 func TestStandbyNeedsRemovedWAL(t *testing.T) {
 	obs := ha.Observed{Server: ha.Server{
-		Directory: ha.ReadyDirectory, State: ha.Running, Timeline: 1, Replayed: 0x300, AtEnd: true, Upstream: "pgctl.bbbbbbbb@2",
+		Directory: ha.ReadyDirectory,
+		State:     ha.Running,
+		Timeline:  1,
+		Replayed:  0x300,
+		AtEnd:     true,
+		Upstream:  "pgctl.bbbbbbbb@2",
 	}}
 	view := ha.InstanceView{
 		Self: model.Instance{Incarnation: "bbbbbbbb"}, Server: obs.Server,
@@ -28,9 +33,16 @@ func TestStandbyNeedsRemovedWAL(t *testing.T) {
 		oldest, replayed model.LSN
 		receiver         string
 		lost             bool
-	}{{0, 0x300, "", false}, {0x300, 0x300, "", false}, {0x400, 0x300, "", true}, {0x400, 0x300, "b@2", false}, {0x400, 0, "", false}} {
+	}{
+		{0, 0x300, "", false},
+		{0x300, 0x300, "", false},
+		{0x400, 0x300, "", true},
+		{0x400, 0x300, "b@2", false},
+		{0x400, 0, "", false},
+	} {
 		source.Oldest, obs.Replayed, obs.Receiver = c.oldest, c.replayed, c.receiver
-		if reason := ha.IncarnationLost(view, obs, ""); (reason != "") != c.lost || c.lost && !strings.Contains(reason, "0/400") {
+		reason := ha.IncarnationLost(view, obs, "")
+		if (reason != "") != c.lost || c.lost && !strings.Contains(reason, "0/400") {
 			t.Errorf("%+v: %q", c, reason)
 		}
 	}
@@ -47,9 +59,16 @@ func TestStandbyNeedsRemovedWAL(t *testing.T) {
 // A rewound standby needs its source's WAL before it can accept connections.
 func TestRewoundStandbyNeedsRemovedWAL(t *testing.T) {
 	for ends, lost := range map[model.LSN]bool{0: false, 0x300: true, 0x400: false, 0x500: false} {
-		obs := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Starting}, Ends: ends}
-		view := ha.InstanceView{Source: &ha.Source{Incarnation: "aaaaaaaa", Oldest: 0x400}, Leadership: model.Leadership{Primary: "aaaaaaaa"}}
-		if reason := ha.IncarnationLost(view, obs, ""); (reason != "") != lost || lost && !strings.Contains(reason, "0/300") {
+		obs := ha.Observed{
+			Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Starting},
+			Ends:   ends,
+		}
+		view := ha.InstanceView{
+			Source:     &ha.Source{Incarnation: "aaaaaaaa", Oldest: 0x400},
+			Leadership: model.Leadership{Primary: "aaaaaaaa"},
+		}
+		reason := ha.IncarnationLost(view, obs, "")
+		if (reason != "") != lost || lost && !strings.Contains(reason, "0/300") {
 			t.Errorf("WAL ends at %s: %q", ends, reason)
 		}
 	}
@@ -57,7 +76,11 @@ func TestRewoundStandbyNeedsRemovedWAL(t *testing.T) {
 
 // PostgreSQL may be down during a step, including one that finished after the observation.
 func TestRestartIsNotFailure(t *testing.T) {
-	obs := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Down, Crashed: true}}
+	obs := ha.Observed{Server: ha.Server{
+		Directory: ha.ReadyDirectory,
+		State:     ha.Down,
+		Crashed:   true,
+	}}
 	for _, c := range []struct {
 		step   *ha.Step
 		busy   string
@@ -126,9 +149,6 @@ func TestReportAfterStoreRestore(t *testing.T) {
 // Commits left behind by a failover with data loss or by a store restore are not destroyed by a rewind.
 func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 	const reason = "shop-b has the most WAL"
-	led := func(number, parent model.Timeline, reason string) model.TimelineRecord {
-		return model.TimelineRecord{Timeline: number, Epoch: 3, Primary: "bbbbbbbb", Parent: parent, Switch: 0x500, State: model.TimelineSteady, Reason: reason}
-	}
 	fence := model.TimelineRecord{Timeline: 102, Epoch: 3, Primary: "bbbbbbbb", State: model.TimelineForeign}
 	for _, c := range []struct {
 		name    string
@@ -138,24 +158,52 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 		after   []model.TimelineRecord
 		lost    bool
 	}{
-		{"an election", 1, 2, model.TimelineHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, reason)}, false},
-		{"manual failover", 1, 2, model.TimelineHistory{{Timeline: 1, End: 0x500}}, []model.TimelineRecord{led(2, 1, model.ReasonDataLossAccepted+": "+reason)}, true},
+		{
+			"an election",
+			1,
+			2,
+			model.TimelineHistory{{Timeline: 1, End: 0x500}},
+			[]model.TimelineRecord{steadyTimeline(2, 1, reason)},
+			false,
+		},
+		{
+			"manual failover",
+			1,
+			2,
+			model.TimelineHistory{{Timeline: 1, End: 0x500}},
+			[]model.TimelineRecord{steadyTimeline(2, 1, model.ReasonDataLossAccepted+": "+reason)},
+			true,
+		},
 		{
 			"after an external promotion", 1, 3,
 			model.TimelineHistory{{Timeline: 1, End: 0x500}, {Timeline: 2, End: 0x600}},
-			[]model.TimelineRecord{led(3, 2, model.ReasonDataLossAccepted+": "+reason)},
+			[]model.TimelineRecord{steadyTimeline(3, 2, model.ReasonDataLossAccepted+": "+reason)},
 			true,
 		},
 		{"the store was restored", 2, 1, nil, []model.TimelineRecord{fence}, true},
 	} {
-		obs := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Timeline: c.own, Replayed: 0x900, AtEnd: true}}
+		obs := ha.Observed{Server: ha.Server{
+			Directory: ha.ReadyDirectory, State: ha.Running, Timeline: c.own, Replayed: 0x900, AtEnd: true,
+		}}
 		obs.Local.Mark = c.own
 		view := ha.InstanceView{
-			Self: model.Instance{Incarnation: "aaaaaaaa", Desired: model.DesiredRunning}, Server: obs.Server, Local: obs.Local,
-			Source: &ha.Source{Incarnation: "bbbbbbbb", Epoch: 3, Timeline: c.primary, Checkpoint: c.primary, End: 0xa00, History: c.history},
+			Self:   model.Instance{Incarnation: "aaaaaaaa", Desired: model.DesiredRunning},
+			Server: obs.Server,
+			Local:  obs.Local,
+			Source: &ha.Source{
+				Incarnation: "bbbbbbbb", Epoch: 3, Timeline: c.primary,
+				Checkpoint: c.primary,
+				End:        0xa00,
+				History:    c.history,
+			},
 			Leadership: model.Leadership{
 				Epoch: 3, Phase: model.Steady, Primary: "bbbbbbbb",
-				History: append([]model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: "aaaaaaaa", State: model.TimelineSteady}}, c.after...),
+				History: append([]model.TimelineRecord{{
+					Timeline: 1,
+					Epoch:    1,
+					Primary:  "aaaaaaaa",
+					State:    model.TimelineSteady,
+				}}, c.after...),
 			},
 		}
 		got, rewound := ha.IncarnationLost(view, obs, ""), false
@@ -168,12 +216,26 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 	}
 }
 
+func steadyTimeline(number, parent model.Timeline, reason string) model.TimelineRecord {
+	return model.TimelineRecord{
+		Timeline: number,
+		Epoch:    3,
+		Primary:  "bbbbbbbb",
+		Parent:   parent,
+		Switch:   0x500,
+		State:    model.TimelineSteady,
+		Reason:   reason,
+	}
+}
+
 // The previous daemon was killed after writing a promise but before fsyncing it.
 func TestUnsyncedStateIsNotReported(t *testing.T) {
 	for _, unsynced := range []bool{false, true} {
 		pg := ha.Server{State: ha.Running, Confirmed: &ha.Confirmation{}, Promoted: &ha.Promotion{}}
-		r := ha.Describe(ha.InstanceView{}, ha.Observed{Server: pg, Local: ha.Local{Promise: 2}, Unsynced: unsynced}, ha.Doing{})
-		if (r.Promise == nil) != unsynced || (r.Confirmed == nil) != unsynced || (r.Promoted == nil) != unsynced || r.State != ha.Running {
+		r := ha.Describe(ha.InstanceView{},
+			ha.Observed{Server: pg, Local: ha.Local{Promise: 2}, Unsynced: unsynced}, ha.Doing{})
+		if (r.Promise == nil) != unsynced || (r.Confirmed == nil) != unsynced ||
+			(r.Promoted == nil) != unsynced || r.State != ha.Running {
 			t.Errorf("unsynced: %v; %+v", unsynced, r)
 		}
 	}

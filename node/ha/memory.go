@@ -49,50 +49,52 @@ func NewMemory(now time.Duration) *Memory {
 // Observe records the state in v and fills in the derived fields of v and its members. resetAt is
 // [HeartbeatTracker.ResetAt]. A reset makes old reports look new, so PhaseAge restarts with it; otherwise
 // they would appear to have been received during the phase.
-func (m *Memory) Complete(v *View, now, resetAt time.Duration) {
+func (t *Memory) Complete(v *View, now, resetAt time.Duration) {
 	l := v.Leadership
-	m.now = now
-	if prepared := l.Switchover != nil && l.Switchover.Prepared; m.epoch != l.Epoch || m.phase != l.Phase || m.prepared != prepared {
-		m.epoch, m.phase, m.prepared, m.since = l.Epoch, l.Phase, prepared, now
-		m.unblockedAt, m.reachableAt = now, now
+	t.now = now
+	prepared := l.Switchover != nil && l.Switchover.Prepared
+	if t.epoch != l.Epoch || t.phase != l.Phase || t.prepared != prepared {
+		t.epoch, t.phase, t.prepared, t.since = l.Epoch, l.Phase, prepared, now
+		t.unblockedAt, t.reachableAt = now, now
 	}
-	v.PhaseAge = now - max(m.since, resetAt)
+	v.PhaseAge = now - max(t.since, resetAt)
 	primary := v.member(l.Primary)
-	if primary != nil && primary.crashed() && primary.Age <= Fresh && m.crashEpoch != l.Epoch {
-		m.crashEpoch = l.Epoch
-		m.crashes = append(m.crashes, now)
+	if primary != nil && primary.crashed() && primary.Age <= Fresh && t.crashEpoch != l.Epoch {
+		t.crashEpoch = l.Epoch
+		t.crashes = append(t.crashes, now)
 	}
 	if primary == nil || !commitsBlocked(v, primary) {
-		m.unblockedAt = now
+		t.unblockedAt = now
 	}
-	v.CommitsBlockedFor = now - m.unblockedAt
+	v.CommitsBlockedFor = now - t.unblockedAt
 	if !cutOff(v, primary) {
-		m.reachableAt = now
+		t.reachableAt = now
 	}
-	v.CutOffFor = now - max(m.reachableAt, resetAt)
-	m.commitWaitWarned = m.commitWaitWarned && primary != nil && primary.Report.Waiting >= CommitWaitWarning
-	v.CommitWaitWarned = m.commitWaitWarned
-	m.crashes = recent(m.crashes, now, CrashWindow)
-	v.Crashes = len(m.crashes)
+	v.CutOffFor = now - max(t.reachableAt, resetAt)
+	t.commitWaitWarned = t.commitWaitWarned && primary != nil && primary.Report.Waiting >= CommitWaitWarning
+	v.CommitWaitWarned = t.commitWaitWarned
+	t.crashes = recent(t.crashes, now, CrashWindow)
+	v.Crashes = len(t.crashes)
 	catchUp := model.CatchUp{}
 	if l.CatchUp != nil {
 		catchUp = *l.CatchUp
 	}
 	for i := range v.Members {
 		member := &v.Members[i]
-		p := m.members[member.Incarnation]
+		p := t.members[member.Incarnation]
 		if p == nil {
 			p = &memberTracker{flushedAt: now, progressAt: now}
-			m.members[member.Incarnation] = p
+			t.members[member.Incarnation] = p
 		}
 		p.observe(member, primary, l.Epoch, now)
 		member.HighWater = p.updateHighWater(&l, member)
-		if catchUp != m.catchUp && catchUp.Incarnation == member.Incarnation {
+		if catchUp != t.catchUp && catchUp.Incarnation == member.Incarnation {
 			p.progressAt = now // a new catch-up gets the full timeout
 		}
 		p.removals = recent(p.removals, now, RemovalWindow)
 		member.Removals = len(p.removals)
-		if member.ImpairmentWarned = now < p.quietUntil; member.ImpairmentWarned && primary != nil && member.impairment(primary.Report.Version) != "" {
+		member.ImpairmentWarned = now < p.quietUntil
+		if member.ImpairmentWarned && primary != nil && member.impairment(primary.Report.Version) != "" {
 			p.quietUntil = now + impairmentQuietPeriod
 		}
 		member.StalledFor, member.Idle = now-p.flushedAt, now-p.progressAt
@@ -100,9 +102,9 @@ func (m *Memory) Complete(v *View, now, resetAt time.Duration) {
 			member.StreamingFor = now - p.streamingSince
 		}
 	}
-	m.catchUp = catchUp
+	t.catchUp = catchUp
 	if primary != nil && l.Phase == model.Steady {
-		m.members[primary.Incarnation].inheritHighWater(v.Members)
+		t.members[primary.Incarnation].inheritHighWater(v.Members)
 	}
 }
 
@@ -160,7 +162,8 @@ func (p *memberTracker) updateHighWater(l *model.Leadership, m *Member) model.Po
 	if p.highWater.Timeline != steady.Timeline || l.Phase == model.Unknown || r.State == Making {
 		p.highWater = model.Position{}
 	}
-	follows := l.Phase == model.Steady && p.streamingSince > 0 && m.hasReport() && !r.Primary && r.End.Timeline == steady.Timeline
+	follows := l.Phase == model.Steady && p.streamingSince > 0 && m.hasReport() && !r.Primary &&
+		r.End.Timeline == steady.Timeline
 	if follows && r.Replayed > max(steady.Switch, p.highWater.LSN) {
 		p.highWater = model.Position{Timeline: steady.Timeline, LSN: r.Replayed}
 	}
@@ -190,12 +193,13 @@ func (p *memberTracker) observeProgress(r Report, now time.Duration) {
 }
 
 // RecordDecision records the warnings and sync rule removals in d, on which later decisions depend.
-func (m *Memory) Remember(v View, d Decision) {
+func (t *Memory) Remember(v View, d Decision) {
 	for _, e := range d.Events {
-		m.commitWaitWarned = m.commitWaitWarned || e.Kind == EventCommitsWait
+		t.commitWaitWarned = t.commitWaitWarned || e.Kind == EventCommitsWait
 		for i := range v.Members {
-			if p := m.members[v.Members[i].Incarnation]; p != nil && e.Kind == eventStandbyImpaired && e.Instance == v.Members[i].Instance {
-				p.quietUntil = m.now + impairmentQuietPeriod
+			p := t.members[v.Members[i].Incarnation]
+			if p != nil && e.Kind == eventStandbyImpaired && e.Instance == v.Members[i].Instance {
+				p.quietUntil = t.now + impairmentQuietPeriod
 			}
 		}
 	}
@@ -203,8 +207,8 @@ func (m *Memory) Remember(v View, d Decision) {
 		return
 	}
 	for _, incarnation := range v.Leadership.EffectiveRule().Standbys {
-		if p := m.members[incarnation]; p != nil && !d.Next.EffectiveRule().HasStandby(incarnation) {
-			p.removals = append(p.removals, m.now)
+		if p := t.members[incarnation]; p != nil && !d.Next.EffectiveRule().HasStandby(incarnation) {
+			p.removals = append(p.removals, t.now)
 		}
 	}
 }

@@ -25,7 +25,10 @@ func newTrackerFixture() *trackerFixture {
 	r.view.Leadership = model.Leadership{Epoch: 1, Phase: model.Steady, Primary: "aaaaaaaa"}
 	r.view.Leadership.Rule = model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1}
 	for _, l := range []model.Incarnation{"aaaaaaaa", "bbbbbbbb"} {
-		r.view.Members = append(r.view.Members, ha.Member{Incarnation: l, Report: ha.Report{Incarnation: l, State: ha.Running}})
+		r.view.Members = append(r.view.Members, ha.Member{
+			Incarnation: l,
+			Report:      ha.Report{Incarnation: l, State: ha.Running},
+		})
 	}
 	return r
 }
@@ -43,7 +46,12 @@ func (r *trackerFixture) primary() *ha.Report { return &r.view.Members[0].Report
 // streams sets the standby's flush LSN and the primary's end of WAL.
 func (r *trackerFixture) streams(flushed, end model.LSN) {
 	r.primary().End.LSN = end
-	r.primary().Senders = []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: r.view.Leadership.Epoch, Streaming: true, Flushed: flushed}}
+	r.primary().Senders = []ha.Sender{{
+		Incarnation: "bbbbbbbb",
+		Epoch:       r.view.Leadership.Epoch,
+		Streaming:   true,
+		Flushed:     flushed,
+	}}
 }
 
 func TestStreamingIsCountedPerEpoch(t *testing.T) {
@@ -253,7 +261,16 @@ func TestImpairmentWarnsOnce(t *testing.T) {
 	r := newTrackerFixture()
 	r.view.Declared, r.view.Leadership.Serving = ha.Declared{Instances: 2}, true
 	r.view.Members[1].Instance = "shop-b"
-	for n, turn := range []struct{ paused, warned bool }{{true, true}, {true, false}, {true, false}, {false, false}, {true, false}, {}, {}, {true, true}} {
+	for n, turn := range []struct{ paused, warned bool }{
+		{true, true},
+		{true, false},
+		{true, false},
+		{false, false},
+		{true, false},
+		{},
+		{},
+		{true, true},
+	} {
 		r.view.Members[1].Report.Paused = turn.paused
 		r.observe(25 * second)
 		d := ha.Decide(r.view)

@@ -22,27 +22,33 @@ func changeMode(v View, primary *Member) (Decision, bool) {
 		if !next.ReadFencing {
 			return commit(v, next, model.SeverityInfo, "reads.unfenced", l.Primary, "read fencing disabled"), true
 		}
-		return commit(v, next, model.SeverityInfo, "reads.fenced", l.Primary, "read fencing enabled: %s serves only while it holds a lease", primary.Instance), true
+		return commit(v, next, model.SeverityInfo, "reads.fenced", l.Primary,
+			"read fencing enabled: %s serves only while it holds a lease", primary.Instance), true
 	case wanted == "" || wanted == l.Mode && l.NextMode == "":
 		return Decision{}, false
 	case wanted == l.Mode:
 		next.NextMode = ""
-		return commit(v, next, model.SeverityInfo, "mode.kept", l.Primary, "mode change cancelled; staying in %s mode", l.Mode), true
-	case !primary.inContact() || !r.Primary || r.Epoch != l.Epoch || (l.NextRule != nil || l.Rule.Acks > 0) && !planted.ModesInOtherOrder.On():
+		return commit(v, next, model.SeverityInfo, "mode.kept", l.Primary,
+			"mode change cancelled; staying in %s mode", l.Mode), true
+	case !primary.inContact() || !r.Primary || r.Epoch != l.Epoch ||
+		(l.NextRule != nil || l.Rule.Acks > 0) && !planted.ModesInOtherOrder.On():
 		return Decision{}, false // the sync rule must be emptied first
 	case wanted == model.Quorum:
 		next.Mode, next.NextMode = model.Quorum, ""
-		return commit(v, next, model.SeverityInfo, "mode.changed", l.Primary, "switched to quorum mode; commits become synchronous once standbys join the sync rule"), true
+		return commit(v, next, model.SeverityInfo, "mode.changed", l.Primary,
+			"switched to quorum mode; commits become synchronous once standbys join the sync rule"), true
 	case l.NextMode == "":
 		next.NextMode = model.Lease
-		return commit(v, next, model.SeverityInfo, "mode.requested", l.Primary, "switching to lease mode; %s must acquire a lease first", primary.Instance), true
+		return commit(v, next, model.SeverityInfo, "mode.requested", l.Primary,
+			"switching to lease mode; %s must acquire a lease first", primary.Instance), true
 	case !r.Leased:
 		return Decision{Waiting: primary.Instance + " must acquire a lease before the mode can change"}, true
 	case r.Guarded && !r.Armed:
 		return Decision{Waiting: primary.Instance + " holds a lease, but its guard is not armed"}, true
 	}
 	next.Mode, next.NextMode = model.Lease, ""
-	return commit(v, next, model.SeverityWarning, "mode.changed", l.Primary, "switched to lease mode; replication is asynchronous and %s holds the lease", primary.Instance), true
+	return commit(v, next, model.SeverityWarning, "mode.changed", l.Primary,
+		"switched to lease mode; replication is asynchronous and %s holds the lease", primary.Instance), true
 }
 
 // checkMode verifies that the mode changes only under an empty sync rule, and to lease mode only while the
@@ -60,7 +66,8 @@ func checkMode(v View, next model.Leadership) string {
 		return ""
 	case old.NextRule != nil || next.NextRule != nil || old.Rule.Acks != 0 || !sameRule(old.Rule, next.Rule):
 		return "mode changes while the sync rule is not empty"
-	case next.Mode == model.Lease && (primary == nil || !primary.inContact() || !primary.Report.Leased || old.NextMode != model.Lease):
+	case next.Mode == model.Lease &&
+		(primary == nil || !primary.inContact() || !primary.Report.Leased || old.NextMode != model.Lease):
 		return "lease mode starts before the primary holds a lease"
 	}
 	return ""
@@ -97,6 +104,7 @@ func (v *View) spansDataCenters(primary *Member, r model.SyncRule) bool {
 func warnFallback(d *Decision, v View, primary *Member, rule model.SyncRule) {
 	if v.Declared.Across && !v.spansDataCenters(primary, rule) && v.Leadership.Mode == model.Quorum {
 		d.Events = append(d.Events, event(v, model.SeverityError, "durability.fallback", primary.Incarnation,
-			"no synchronous standby is left in another data center; losing the data center of %s would lose commits", primary.Instance))
+			"no synchronous standby is left in another data center; losing the data center of %s would lose commits",
+			primary.Instance))
 	}
 }

@@ -54,8 +54,14 @@ func TestModeChangeRequiresEmptyRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mode := rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease})
 		l := model.Leadership{
-			Cluster: "shop", Mode: mode.Draw(t, "mode"), Epoch: 3, SteadyEpoch: 3, Phase: model.Steady, Primary: "aaaaaaaa", Serving: true,
-			Rule: model.SyncRule{Primary: "aaaaaaaa", Version: 5},
+			Cluster:     "shop",
+			Mode:        mode.Draw(t, "mode"),
+			Epoch:       3,
+			SteadyEpoch: 3,
+			Phase:       model.Steady,
+			Primary:     "aaaaaaaa",
+			Serving:     true,
+			Rule:        model.SyncRule{Primary: "aaaaaaaa", Version: 5},
 		}
 		if l.Mode == model.Quorum && rapid.Bool().Draw(t, "rule") {
 			l.Rule.Standbys, l.Rule.Acks = []model.Incarnation{"bbbbbbbb"}, 1
@@ -73,12 +79,19 @@ func TestModeChangeRequiresEmptyRule(t *testing.T) {
 			v.Declared.Acks = 1
 		}
 		primary := ha.Report{
-			Incarnation: "aaaaaaaa", State: ha.Running, Primary: true, Open: true, Epoch: 3, Leased: rapid.Bool().Draw(t, "leased"),
-			Guarded: rapid.Bool().Draw(t, "guarded"), Armed: rapid.Bool().Draw(t, "armed"),
-			Senders: []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 3, Streaming: true}},
+			Incarnation: "aaaaaaaa",
+			State:       ha.Running,
+			Primary:     true,
+			Open:        true,
+			Epoch:       3,
+			Leased:      rapid.Bool().Draw(t, "leased"),
+			Guarded:     rapid.Bool().Draw(t, "guarded"),
+			Armed:       rapid.Bool().Draw(t, "armed"),
+			Senders:     []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 3, Streaming: true}},
 		}
 		v.Members = []ha.Member{
-			{Incarnation: "aaaaaaaa", Report: primary}, {Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 3}},
+			{Incarnation: "aaaaaaaa", Report: primary},
+			{Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 3}},
 		}
 		d := ha.Decide(v)
 		if err := ha.Check(v, d); err != nil {
@@ -87,7 +100,8 @@ func TestModeChangeRequiresEmptyRule(t *testing.T) {
 		if d.Next == nil || d.Next.Mode == l.Mode {
 			return
 		}
-		if l.Rule.Acks > 0 || d.Next.NextRule != nil || d.Next.Mode == model.Lease && (!primary.Leased || primary.Guarded && !primary.Armed) {
+		if l.Rule.Acks > 0 || d.Next.NextRule != nil ||
+			d.Next.Mode == model.Lease && (!primary.Leased || primary.Guarded && !primary.Armed) {
 			t.Fatalf("%s mode although %+v", d.Next.Mode, primary)
 		}
 	})
@@ -99,12 +113,22 @@ func TestLeavingSyncStandbyKeepsSlot(t *testing.T) {
 	v := ha.InstanceView{
 		Self:       model.Instance{Incarnation: "aaaaaaaa"},
 		Leadership: model.Leadership{Epoch: 1, Phase: model.Steady, Primary: "aaaaaaaa", Rule: rule},
-		Members:    []model.Instance{{Incarnation: "aaaaaaaa"}, {Incarnation: "bbbbbbbb", Desired: model.DesiredRemoved}, {Incarnation: "cccccccc", Desired: model.DesiredRemoved}},
+		Members: []model.Instance{
+			{Incarnation: "aaaaaaaa"},
+			{Incarnation: "bbbbbbbb", Desired: model.DesiredRemoved},
+			{Incarnation: "cccccccc", Desired: model.DesiredRemoved},
+		},
 		Server: ha.Server{
-			Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Confirmed: &ha.Confirmation{Epoch: 1, Version: 3},
+			Directory: ha.ReadyDirectory,
+			State:     ha.Running,
+			Primary:   true,
+			Open:      true,
+			Confirmed: &ha.Confirmation{Epoch: 1, Version: 3},
 		},
 	}
-	if steps := ha.Act(v); len(steps) != 1 || steps[0].Do != ha.MakeSlots || !slices.Equal(steps[0].Slots, []string{"pgctl_bbbbbbbb"}) {
+	steps := ha.Act(v)
+	if len(steps) != 1 || steps[0].Do != ha.MakeSlots ||
+		!slices.Equal(steps[0].Slots, []string{"pgctl_bbbbbbbb"}) {
 		t.Errorf("%+v", steps)
 	}
 }
@@ -118,9 +142,16 @@ func TestPrimaryFailsWithoutRequiredGuard(t *testing.T) {
 		{Mode: model.Lease, Phase: model.Steady, Epoch: 1, Primary: "aaaaaaaa", Rule: rule},
 		{Mode: model.Lease, Phase: model.Recruiting, Epoch: 2, SteadyEpoch: 1, Rule: rule},
 	} {
-		pg := ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Guard: guard}
+		pg := ha.Server{
+			Directory: ha.ReadyDirectory,
+			State:     ha.Running,
+			Primary:   true,
+			Open:      true,
+			Guard:     guard,
+		}
 		v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}, Leadership: l, Server: pg}
-		if r := ha.Describe(v, ha.Observed{Server: pg}, ha.Doing{}); !strings.Contains(r.Failed, "guard") {
+		r := ha.Describe(v, ha.Observed{Server: pg}, ha.Doing{})
+		if !strings.Contains(r.Failed, "guard") {
 			t.Errorf("%s: Failure = %q, want a guard failure", l.Phase, r.Failed)
 		}
 	}

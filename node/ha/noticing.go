@@ -21,19 +21,23 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 	case primary.inContact() && primary.Report.DiskFull && hasCandidate(v, primary):
 		return "the disk of " + primary.Instance + " is full", true
 	case primary.inContact() && selfFenced(primary) && hasCandidate(v, primary):
-		return fmt.Sprintf("%s closed to clients: its host sends heartbeats but has not heard from a Raft server for %s", primary.Instance,
-			primary.Report.StoreAge.Round(time.Second)), true
+		return fmt.Sprintf("%s closed to clients: its host has received nothing from the Raft servers for %s",
+			primary.Instance, primary.Report.StoreAge.Round(time.Second)), true
 	case primary.inContact() && hung(v, primary) && !primary.Report.wasUp():
-		return fmt.Sprintf("startup of %s has made no progress for %s", primary.Instance, primary.Idle.Round(time.Second)), true
+		return fmt.Sprintf("startup of %s has made no progress for %s",
+			primary.Instance, primary.Idle.Round(time.Second)), true
 	case primary.inContact() && hung(v, primary):
-		return fmt.Sprintf("%s has been unresponsive for %s", primary.Instance, primary.Report.ProofAge.Round(time.Second)), true
+		return fmt.Sprintf("%s has been unresponsive for %s",
+			primary.Instance, primary.Report.ProofAge.Round(time.Second)), true
 	case primary.hasReport() && !primary.suspect() && v.CutOffFor == 0:
 		return "", false
 	}
-	silence := fmt.Sprintf("no heartbeat from %s (host %s) for %s", primary.Instance, primary.Host, primary.Age.Round(Tick))
+	silence := fmt.Sprintf("no heartbeat from %s (host %s) for %s",
+		primary.Instance, primary.Host, primary.Age.Round(Tick))
 	over := primary.Age > primary.detectionTimeout()
 	if v.CutOffFor > 0 && !primary.suspect() { // allow probes as much time as after missed heartbeats
-		silence = fmt.Sprintf("%s (host %s) sends heartbeats but receives nothing from Raft servers or standbys", primary.Instance, primary.Host)
+		silence = fmt.Sprintf("%s (host %s) sends heartbeats but receives nothing from Raft servers or standbys",
+			primary.Instance, primary.Host)
 		over = v.CutOffFor > primary.detectionTimeout()-primary.probeAfter()
 	}
 	probes, _ := mergeProbes(v, primary)
@@ -86,7 +90,8 @@ func hung(v *View, primary *Member) bool {
 		limit = ConfirmedHangTimeout
 	}
 	waited := r.Waiting > 0 || asked || r.State != Running
-	return !planted.HungLeaderVetoed.On() && !probes.Progress && waited && r.ProofAge > limit && primary.Idle > limit
+	return !planted.HungLeaderVetoed.On() && !probes.Progress && waited &&
+		r.ProofAge > limit && primary.Idle > limit
 }
 
 // wasUp reports whether PostgreSQL has finished starting.
@@ -96,7 +101,8 @@ func (r *Report) wasUp() bool { return r.State == Running || r.Mute }
 // serves reads is better than none.
 func hasCandidate(v *View, primary *Member) bool {
 	for i := range v.Members {
-		if m := &v.Members[i]; m != primary && m.inContact() && m.Report.State == Running && m.promotionBlocker() == "" {
+		m := &v.Members[i]
+		if m != primary && m.inContact() && m.Report.State == Running && m.promotionBlocker() == "" {
 			return true
 		}
 	}
@@ -106,7 +112,8 @@ func hasCandidate(v *View, primary *Member) bool {
 // probers returns the members that should probe the primary now. Probes are needed while it misses
 // heartbeats, fails health checks or reports being cut off.
 func probers(v View, primary *Member) []model.Incarnation {
-	if !primary.suspect() && v.CutOffFor == 0 && (primary.Report.ProofAge <= ProbeUnhealthyAfter || !primary.Report.wasUp()) {
+	if !primary.suspect() && v.CutOffFor == 0 &&
+		(primary.Report.ProofAge <= ProbeUnhealthyAfter || !primary.Report.wasUp()) {
 		return nil
 	}
 	return availableProbers(v, primary)
@@ -117,7 +124,8 @@ func recentProbes(v *View, primary *Member) (found []*Probe) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		p := m.Report.Probe
-		if m != primary && p != nil && m.inContact() && p.Primary == primary.Incarnation && p.Epoch == v.Leadership.Epoch && p.Age+m.Age <= DetectLeast {
+		if m != primary && p != nil && m.inContact() && p.Primary == primary.Incarnation &&
+			p.Epoch == v.Leadership.Epoch && p.Age+m.Age <= DetectLeast {
 			found = append(found, p)
 		}
 	}
@@ -153,7 +161,9 @@ func commitsBlocked(v *View, primary *Member) bool {
 func availableProbers(v View, primary *Member) (ask []model.Incarnation) {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if p := m.Report.Probe; m != primary && m.inContact() && (p == nil || p.Primary != primary.Incarnation || p.Age+m.Age >= Heartbeat) {
+		p := m.Report.Probe
+		if m != primary && m.inContact() &&
+			(p == nil || p.Primary != primary.Incarnation || p.Age+m.Age >= Heartbeat) {
 			ask = append(ask, m.Incarnation)
 		}
 	}

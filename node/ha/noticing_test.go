@@ -18,20 +18,44 @@ func TestProgressVetoes(t *testing.T) {
 		}
 		state := rapid.SampledFrom([]ha.State{ha.Running, ha.Starting}).Draw(t, "state")
 		v := ha.View{
-			Declared:   ha.Declared{Acks: 1, Instances: 3},
-			Leadership: model.Leadership{Cluster: "shop", Mode: model.Quorum, Epoch: 4, SteadyEpoch: 4, Phase: model.Steady, Primary: "aaaaaaaa", Serving: true},
-			PhaseAge:   time.Minute,
+			Declared: ha.Declared{Acks: 1, Instances: 3},
+			Leadership: model.Leadership{
+				Cluster:     "shop",
+				Mode:        model.Quorum,
+				Epoch:       4,
+				SteadyEpoch: 4,
+				Phase:       model.Steady,
+				Primary:     "aaaaaaaa",
+				Serving:     true,
+			},
+			PhaseAge: time.Minute,
 		}
-		v.Leadership.Rule = model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 9}
+		v.Leadership.Rule = model.SyncRule{
+			Primary:  "aaaaaaaa",
+			Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"},
+			Acks:     1,
+			Version:  9,
+		}
 		for _, incarnation := range []model.Incarnation{"aaaaaaaa", "bbbbbbbb", "cccccccc"} {
-			v.Members = append(v.Members, ha.Member{Instance: string(incarnation), Incarnation: incarnation, Report: ha.Report{Incarnation: incarnation, State: ha.Running, Epoch: 4}})
+			v.Members = append(v.Members, ha.Member{
+				Instance:    string(incarnation),
+				Incarnation: incarnation,
+				Report:      ha.Report{Incarnation: incarnation, State: ha.Running, Epoch: 4},
+			})
 		}
 		primary := &v.Members[0]
 		primary.Age, primary.Idle = age("silence"), age("idle")
-		primary.Report.State, primary.Report.ProofAge, primary.Report.Waiting = state, age("proof"), age("waiting")
-		primary.Report.Mute, primary.Report.Frozen = rapid.Bool().Draw(t, "unresponsive"), rapid.Bool().Draw(t, "frozen")
+		primary.Report.State = state
+		primary.Report.ProofAge = age("proof")
+		primary.Report.Waiting = age("waiting")
+		primary.Report.Mute = rapid.Bool().Draw(t, "unresponsive")
+		primary.Report.Frozen = rapid.Bool().Draw(t, "frozen")
 		v.Members[1].Report.Probe = &ha.Probe{
-			Primary: "aaaaaaaa", Epoch: 4, Refused: rapid.Bool().Draw(t, "refused"), Answered: rapid.Bool().Draw(t, "answered"), Closed: rapid.Bool().Draw(t, "closed"),
+			Primary:  "aaaaaaaa",
+			Epoch:    4,
+			Refused:  rapid.Bool().Draw(t, "refused"),
+			Answered: rapid.Bool().Draw(t, "answered"),
+			Closed:   rapid.Bool().Draw(t, "closed"),
 		}
 		v.Members[2].Report.Probe = &ha.Probe{Primary: "aaaaaaaa", Epoch: 4, Progress: true, Answered: true}
 		if d := ha.Decide(v); d.Next != nil && d.Next.Epoch > 4 {
@@ -48,11 +72,32 @@ func TestCommitWaitWarnsOnce(t *testing.T) {
 		v := ha.View{
 			Declared: ha.Declared{Acks: 1, Instances: 2},
 			Leadership: model.Leadership{
-				Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: "aaaaaaaa", Serving: true,
-				Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 1},
+				Cluster:     "shop",
+				Mode:        model.Quorum,
+				Epoch:       1,
+				SteadyEpoch: 1,
+				Phase:       model.Steady,
+				Primary:     "aaaaaaaa",
+				Serving:     true,
+				Rule: model.SyncRule{
+					Primary:  "aaaaaaaa",
+					Standbys: []model.Incarnation{"bbbbbbbb"},
+					Acks:     1,
+					Version:  1,
+				},
 			},
 			Members: []ha.Member{
-				{Incarnation: "aaaaaaaa", Report: ha.Report{Incarnation: "aaaaaaaa", State: ha.Running, Primary: true, Open: true, Epoch: 1, Waiting: time.Duration(waiting) * time.Second}},
+				{
+					Incarnation: "aaaaaaaa",
+					Report: ha.Report{
+						Incarnation: "aaaaaaaa",
+						State:       ha.Running,
+						Primary:     true,
+						Open:        true,
+						Epoch:       1,
+						Waiting:     time.Duration(waiting) * time.Second,
+					},
+				},
 				{Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 1}},
 			},
 		}
@@ -105,7 +150,12 @@ func TestReportCutOff(t *testing.T) {
 	} {
 		v := ha.InstanceView{StoreAge: c.store, Unacked: c.unacked}
 		v.Leadership.Rule.Acks = c.acks
-		obs := ha.Observed{Server: ha.Server{State: ha.Running, Primary: true, Open: true, Waiting: c.waiting}}
+		obs := ha.Observed{Server: ha.Server{
+			State:   ha.Running,
+			Primary: true,
+			Open:    true,
+			Waiting: c.waiting,
+		}}
 		if r := ha.Describe(v, obs, ha.Doing{}); r.CutOff != c.cutOff {
 			t.Errorf("%+v: CutOff = %v", c, r.CutOff)
 		}

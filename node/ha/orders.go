@@ -25,15 +25,18 @@ func decideMaintenance(v View) Decision {
 	case r.Pause != nil:
 		next.Paused = *r.Pause
 		if d = commit(v, next, model.SeverityInfo, "failover.resumed", "", "automatic failover resumed"); next.Paused {
-			d = commit(v, next, model.SeverityWarning, "failover.paused", "", "automatic failover is paused: a failed primary will not be replaced")
+			d = commit(v, next, model.SeverityWarning, "failover.paused", "",
+				"automatic failover is paused: a failed primary will not be replaced")
 		}
 	case r.Schedule.Task == "" && l.Scheduled == nil:
 		return Decision{Answer: model.Errorf(model.CodeConflict, "nothing is scheduled")}
 	case r.Schedule.Task == "":
 		next.Scheduled = nil
-		d = commit(v, next, model.SeverityInfo, "schedule.cancelled", "", "cancelled the %s scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339))
+		d = commit(v, next, model.SeverityInfo, "schedule.cancelled", "",
+			"cancelled the %s scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339))
 	case l.Scheduled != nil && l.Scheduled.Task != r.Schedule.Task: // the same task may be rescheduled
-		return Decision{Answer: model.Errorf(model.CodeConflict, "a %s is already scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339)).
+		return Decision{Answer: model.Errorf(model.CodeConflict,
+			"a %s is already scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339)).
 			WithHint("cancel it first with --cancel")}
 	default:
 		scheduled := *r.Schedule
@@ -52,7 +55,8 @@ func decideMaintenance(v View) Decision {
 func recordOpening(v View, primary *Member) (Decision, bool) {
 	l := v.Leadership
 	at := len(l.History) - 1
-	if at < 1 || l.History[at].Epoch != l.Epoch || l.History[at].Durations.Opening > 0 || !primary.inContact() || !primary.Report.Open || !primary.Report.Primary || primary.Report.Epoch != l.Epoch {
+	if at < 1 || l.History[at].Epoch != l.Epoch || l.History[at].Durations.Opening > 0 || !primary.inContact() ||
+		!primary.Report.Open || !primary.Report.Primary || primary.Report.Epoch != l.Epoch {
 		return Decision{}, false
 	}
 	next := clone(l)
@@ -75,6 +79,7 @@ func recordOpening(v View, primary *Member) (Decision, bool) {
 			parts = append(parts, fmt.Sprintf("%s %s", part.what, part.d.Round(10*time.Millisecond)))
 		}
 	}
-	return commit(v, next, model.SeverityInfo, "primary.serving", primary.Incarnation, "%s is accepting writes after %s: %s", primary.Instance,
+	return commit(v, next, model.SeverityInfo, "primary.serving", primary.Incarnation,
+		"%s is accepting writes after %s: %s", primary.Instance,
 		durations.Total().Round(10*time.Millisecond), strings.Join(parts, ", ")), true
 }

@@ -58,10 +58,12 @@ func promote(v View, best *Member, reason string) Decision {
 			r.Parent, r.Switch = best.Report.Parent.Timeline, best.Report.Parent.End
 		}
 	}
-	d := commit(v, next, model.SeverityInfo, "primary.elected", best.Incarnation, "%s; promoting it to timeline %d", reason, number)
+	d := commit(v, next, model.SeverityInfo, "primary.elected", best.Incarnation,
+		"%s; promoting it to timeline %d", reason, number)
 	for i := range v.Members {
 		if m := &v.Members[i]; m != best && m.rolledBack() {
-			d.Events = append(d.Events, event(v, model.SeverityWarning, "promise.refused", m.Incarnation, "excluded from the election: %s", m.describeRollback()))
+			d.Events = append(d.Events, event(v, model.SeverityWarning, "promise.refused", m.Incarnation,
+				"excluded from the election: %s", m.describeRollback()))
 		}
 	}
 	return d
@@ -94,7 +96,8 @@ func decidePromoting(v View) Decision {
 	// A failover request stays pending. If promotions keep failing, an operator could hardly hit the moment
 	// between two attempts.
 	if v.Request != nil && !v.Request.Failover {
-		return Decision{Answer: model.Errorf(model.CodeConflict, "a promotion is in progress").WithHint("try again when it has finished")}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "a promotion is in progress").
+			WithHint("try again when it has finished")}
 	}
 	if reason := promotionFailure(v, primary); reason != "" {
 		return abortPromotion(v, primary, reason)
@@ -104,7 +107,8 @@ func decidePromoting(v View) Decision {
 		return Decision{Waiting: primary.Instance + " is being promoted: " + primary.status()}
 	}
 	if record := l.History[len(l.History)-1]; p.Timeline != record.Timeline && !planted.TimelineByPostgres.On() {
-		return abortPromotion(v, primary, fmt.Sprintf("PostgreSQL chose timeline %d instead of %d", p.Timeline, record.Timeline))
+		return abortPromotion(v, primary,
+			fmt.Sprintf("PostgreSQL chose timeline %d instead of %d", p.Timeline, record.Timeline))
 	}
 	d := completePromotion(v, primary, p)
 	if v.Request != nil && d.Next != nil && d.Next.Phase == model.Steady { // the failover request is obsolete
@@ -137,7 +141,8 @@ func promotionFailure(v View, primary *Member) string {
 	case stuck(v, primary) && primary.Report.State != Running: // even if it was promoted before going down
 		return fmt.Sprintf("startup of %s has made no progress for %s", primary.Instance, PromotionStall)
 	}
-	if done := reportedPromotion(v, primary) != nil && (!v.Declared.Strict || !hasStrictAlternative(&v)); v.PhaseAge < PromotionStall || done && !planted.RewindingIsDeposed.On() {
+	done := reportedPromotion(v, primary) != nil && (!v.Declared.Strict || !hasStrictAlternative(&v))
+	if v.PhaseAge < PromotionStall || done && !planted.RewindingIsDeposed.On() {
 		return "" // once promoted, go on without stuck standbys; another primary would not help them
 	}
 	for i := range v.Members {
@@ -161,13 +166,16 @@ func hasStrictAlternative(v *View) bool {
 		}
 	}
 	return available > v.Declared.Acks && slices.ContainsFunc(v.Members, func(m Member) bool {
-		return m.Incarnation != v.Leadership.Primary && m.inContact() && m.Report.State == Running && !m.Leaving && m.promotionBlocker() == "" && !v.lost(&m)
+		return m.Incarnation != v.Leadership.Primary && m.inContact() && m.Report.State == Running && !m.Leaving &&
+			m.promotionBlocker() == "" && !v.lost(&m)
 	})
 }
 
 // stuck reports whether m has made no progress in this phase for ProgressTimeout, for example because it
 // cannot reach the new primary.
-func stuck(v View, m *Member) bool { return v.PhaseAge >= PromotionStall && m.Idle >= PromotionStall }
+func stuck(v View, m *Member) bool {
+	return v.PhaseAge >= PromotionStall && m.Idle >= PromotionStall
+}
 
 // abortPromotion records a failed promotion and starts another election.
 func abortPromotion(v View, primary *Member, reason string) Decision {
@@ -182,7 +190,8 @@ func abortPromotion(v View, primary *Member, reason string) Decision {
 			"check the PostgreSQL log on " + primary.Host +
 			"; " + dataLossHint
 	}
-	return commit(v, nextElection(v.Leadership), model.SeverityError, "promotion.failed", subject, "promotion failed: %s", reason)
+	return commit(v, nextElection(v.Leadership), model.SeverityError, "promotion.failed", subject,
+		"promotion failed: %s", reason)
 }
 
 // nextElection returns the Leadership that follows a promotion that never became steady. No commit was
@@ -207,16 +216,20 @@ func expectedToFollow(v *View, primary, m *Member, leaving bool) bool {
 
 // followers returns the expected members that have flushed the promotion record. waiting describes one that
 // may still do so, and remotePending is true if any such member is in another data center.
-func followers(v View, primary *Member, p *Promotion, leaving bool) (proven []model.Incarnation, waiting string, remotePending bool) {
+func followers(
+	v View, primary *Member, p *Promotion, leaving bool,
+) (proven []model.Incarnation, waiting string, remotePending bool) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		if m == primary || !expectedToFollow(&v, primary, m, leaving) {
 			continue
 		}
-		unproven := planted.SteadyUnproven.On() && m.inContact() || planted.JoinerByPosition.On() && m.Report.End.LSN >= p.Record
+		unproven := planted.SteadyUnproven.On() && m.inContact() ||
+			planted.JoinerByPosition.On() && m.Report.End.LSN >= p.Record
+		cloning := m.Report.State == Making && m.Report.SystemID == ""
 		if s, ok := v.sender(primary, m.Incarnation); (ok && s.Flushed >= p.Record || unproven) && !v.lost(m) {
 			proven = append(proven, m.Incarnation)
-		} else if copying := m.Report.State == Making && m.Report.SystemID == ""; !m.dead() && !copying && !m.Report.Paused && !stuck(v, m) {
+		} else if !m.dead() && !cloning && !m.Report.Paused && !stuck(v, m) {
 			remotePending = remotePending || m.DataCenter != primary.DataCenter
 			waiting = fmt.Sprintf("waiting for %s to follow %s: %s", m.Instance, primary.Instance, m.status())
 		}
@@ -226,10 +239,13 @@ func followers(v View, primary *Member, p *Promotion, leaving bool) (proven []mo
 }
 
 // initialSyncStandbys returns the followers that qualify for the new primary's first sync rule.
-func initialSyncStandbys(v View, primary *Member, p *Promotion, leaving bool) (proven []model.Incarnation, waiting string) {
+func initialSyncStandbys(
+	v View, primary *Member, p *Promotion, leaving bool,
+) (proven []model.Incarnation, waiting string) {
 	proven, waiting, remotePending := followers(v, primary, p, leaving)
 	proven = withoutPaused(&v, primary, proven)
-	if remote := v.remote(primary, proven); v.Declared.Across && (len(remote) > 0 || remotePending || v.Declared.Strict) {
+	remote := v.remote(primary, proven)
+	if v.Declared.Across && (len(remote) > 0 || remotePending || v.Declared.Strict) {
 		proven = remote // local standbys qualify only if no remote one can be expected
 	}
 	return proven, waiting
@@ -256,7 +272,8 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 			return Decision{Waiting: waiting}
 		}
 		if v.Declared.Strict {
-			return Decision{Waiting: fmt.Sprintf("%s has only %d of the %d standbys required by synchronous_mode_strict", primary.Instance, len(proven), acks)}
+			return Decision{Waiting: fmt.Sprintf("%s has only %d of the %d standbys required by synchronous_mode_strict",
+				primary.Instance, len(proven), acks)}
 		}
 		acks = len(proven)
 	}
@@ -268,7 +285,9 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 	next.Rule = model.SyncRule{Primary: primary.Incarnation, Standbys: proven, Acks: acks, Version: nextVersion(&l)}
 	next.NextRule, next.Joint = nil, nil
 	record := &next.History[len(next.History)-1]
-	record.State, record.Parent, record.Switch = model.TimelineSteady, primary.Report.Parent.Timeline, primary.Report.Parent.End
+	record.State = model.TimelineSteady
+	record.Parent = primary.Report.Parent.Timeline
+	record.Switch = primary.Report.Parent.End
 	record.Durations.Promotion = v.PhaseAge
 	if planted.OrderByLateHistory.On() {
 		record.State = model.TimelineAllocated
@@ -281,7 +300,8 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 		severity = model.SeverityWarning
 	}
 	d := commit(v, next, severity, "primary.steady", primary.Incarnation,
-		"%s is the primary on timeline %d; commits wait for %s", primary.Instance, record.Timeline, v.formatRule(next.Rule))
+		"%s is the primary on timeline %d; commits wait for %s",
+		primary.Instance, record.Timeline, v.formatRule(next.Rule))
 	warnFallback(&d, v, primary, next.Rule)
 	return d
 }

@@ -23,7 +23,8 @@ func decideRecruiting(v View) Decision {
 	if reason := cancelFailoverReason(v); reason != "" {
 		next := clone(l)
 		next.Switchover = nil
-		return commit(v, next, model.SeverityError, "failover.cancelled", l.Switchover.To, "manual failover cancelled: %s %s", v.nameOf(l.Switchover.To), reason)
+		return commit(v, next, model.SeverityError, "failover.cancelled", l.Switchover.To,
+			"manual failover cancelled: %s %s", v.nameOf(l.Switchover.To), reason)
 	}
 	if resumable(v, old) {
 		return resume(v, old)
@@ -71,8 +72,9 @@ func elect(v View, recruits []*Member, incarnations Incarnations, catchUp Decisi
 	if d, behind := planCatchUp(v, recruits, best); behind {
 		return d
 	}
-	if ahead := interimPrimary(v, recruits); ahead != nil {
-		return promoteWithBackoff(v, ahead, choiceReason(ahead, recruits)+" and will be an interim primary (noFailover)")
+	if interim := interimPrimary(v, recruits); interim != nil {
+		return promoteWithBackoff(v, interim,
+			choiceReason(interim, recruits)+" and will be an interim primary (noFailover)")
 	}
 	if best == nil {
 		return Decision{Waiting: waiting}
@@ -81,7 +83,8 @@ func elect(v View, recruits []*Member, incarnations Incarnations, catchUp Decisi
 }
 
 func choiceReason(m *Member, recruits []*Member) string {
-	return fmt.Sprintf("%s has the most WAL of %d in the election, at %s", m.Instance, len(recruits), m.Report.Promise.Position)
+	return fmt.Sprintf("%s has the most WAL among %d instance(s), at %s",
+		m.Instance, len(recruits), m.Report.Promise.Position)
 }
 
 // missesFinalWAL reports whether the primary that stopped for a switchover has more WAL than best and can be
@@ -109,7 +112,8 @@ func cancelFailoverReason(v View) string {
 	case !v.usable(p.To):
 		return "has lost its data"
 	case lastFailedCandidate(&v.Leadership) == p.To:
-	case min(v.PhaseAge, to.Idle) >= PromotionStall && (to.Report.Promise == nil || to.Report.Promise.Epoch < v.Leadership.Epoch):
+	case min(v.PhaseAge, to.Idle) >= PromotionStall &&
+		(to.Report.Promise == nil || to.Report.Promise.Epoch < v.Leadership.Epoch):
 		reason = "has not joined the election"
 	default:
 		return ""
@@ -125,7 +129,8 @@ func cancelFailoverReason(v View) string {
 // candidatePending reports whether a reachable, promotable member has yet to promise.
 func candidatePending(v View, incarnations Incarnations) bool {
 	return slices.ContainsFunc(v.Members, func(m Member) bool {
-		return m.inContact() && !incarnations[m.Incarnation] && m.promotionBlocker() == "" && m.Report.IncarnationLost == "" && (m.Report.State == Running || m.Report.State == Starting)
+		return m.inContact() && !incarnations[m.Incarnation] && m.promotionBlocker() == "" &&
+			m.Report.IncarnationLost == "" && (m.Report.State == Running || m.Report.State == Starting)
 	})
 }
 
@@ -162,7 +167,8 @@ func resumable(v View, old *Member) bool {
 	if r.End.Compare(old.HighWater) < 0 { // restored from a snapshot that included memory
 		return false
 	}
-	return !promotedExternally(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running && r.Failed == "" && r.IncarnationLost == "" &&
+	return !promotedExternally(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running &&
+		r.Failed == "" && r.IncarnationLost == "" &&
 		r.ProofAge+old.Age < min(v.PhaseAge, MaxHealthCheckAge)
 }
 
@@ -206,13 +212,16 @@ func recruitsOf(v View) ([]*Member, Incarnations) {
 	}
 	for _, failed := range []model.Incarnation{lastFailedCandidate(l), ""} {
 		var others []*Member
-		eligible, lead := Incarnations{}, false
+		eligible, promotable := Incarnations{}, false
 		for _, m := range all {
-			if wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation; wanted || m.Incarnation != failed && !cannotShareWAL(l, m) {
-				others, eligible[m.Incarnation], lead = append(others, m), true, lead || wanted || m.promotionBlocker() == ""
+			wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation
+			if wanted || m.Incarnation != failed && !cannotShareWAL(l, m) {
+				others = append(others, m)
+				eligible[m.Incarnation] = true
+				promotable = promotable || wanted || m.promotionBlocker() == ""
 			}
 		}
-		if lead && hasElectionQuorum(l, eligible) {
+		if promotable && hasElectionQuorum(l, eligible) {
 			return others, eligible
 		}
 	}
@@ -222,7 +231,8 @@ func recruitsOf(v View) ([]*Member, Incarnations) {
 // cannotShareWAL reports whether other recruits may be unable to obtain m's WAL: its disk is full, it is
 // neither promotable nor accepting connections, or a catch-up from it was abandoned.
 func cannotShareWAL(l *model.Leadership, m *Member) bool {
-	return m.Report.DiskFull || m.Report.Unasked && m.promotionBlocker() != "" || l.CatchUp != nil && l.CatchUp.Abandoned && l.CatchUp.From == m.Incarnation
+	return m.Report.DiskFull || m.Report.Unasked && m.promotionBlocker() != "" ||
+		l.CatchUp != nil && l.CatchUp.Abandoned && l.CatchUp.From == m.Incarnation
 }
 
 // promisedMembers returns the reachable members that have a valid promise for this epoch.
@@ -235,7 +245,8 @@ func promisedMembers(v View) ([]*Member, Incarnations) {
 		switchover := v.Leadership.Switchover
 		// An operator who accepts data loss may choose a foreign or rolled-back member.
 		named := switchover != nil && switchover.Lossy && switchover.To == m.Incarnation
-		if m.inContact() && p != nil && p.Epoch == v.Leadership.Epoch && p.Position.Known() && (named || !onForeignTimeline(v.Leadership, m) && !m.rolledBack()) &&
+		if m.inContact() && p != nil && p.Epoch == v.Leadership.Epoch && p.Position.Known() &&
+			(named || !onForeignTimeline(v.Leadership, m) && !m.rolledBack()) &&
 			m.Report.IncarnationLost == "" && m.Report.State != Making && m.Report.State != Absent &&
 			(v.Leadership.SystemID == "" || m.Report.SystemID == v.Leadership.SystemID) && failsafeEligible(v, m) {
 			recruits = append(recruits, m)
@@ -269,7 +280,8 @@ func decideRequest(v View, primary *Member) Decision {
 			if reason != "" {
 				reason = ": " + reason
 			}
-			return Decision{Answer: model.Errorf(model.CodeRefused, "primary %s is not known to have failed%s", v.nameOf(l.Primary), reason).
+			return Decision{Answer: model.Errorf(model.CodeRefused,
+				"primary %s is not known to have failed%s", v.nameOf(l.Primary), reason).
 				WithHint("use pgctl switchover")}
 		}
 		switch missing, enough := canRecruit(v); {
@@ -278,18 +290,22 @@ func decideRequest(v View, primary *Member) Decision {
 		case r.Lossy && r.To != "" && !v.usable(r.To):
 			return Decision{Answer: model.Errorf(model.CodeRefused, "%s has lost its data", v.nameOf(r.To)).At("to")}
 		case r.Lossy && r.To == "":
-			return Decision{Answer: model.Errorf(model.CodeInvalid, "a failover with data loss requires a target instance").At("to")}
+			return Decision{Answer: model.Errorf(model.CodeInvalid,
+				"a failover with data loss requires a target instance").At("to")}
 		case !r.Lossy && !enough:
-			return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missing)}
+			return Decision{Answer: model.Errorf(model.CodeRefused,
+				"acknowledged commits could be lost: %s", missing)}
 		case checkOldPrimaryFenced(v) != nil:
 			return Decision{Answer: checkOldPrimaryFenced(v)}
 		}
-		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.Lossy}, "operator requested a failover")
+		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.Lossy},
+			"operator requested a failover")
 	}
 	_, failed := primaryFailed(&v, primary) // a pending switchover must not delay a failover
 	switch to := v.member(r.To); {
 	case primary == nil || !primary.inContact() || failed && !runningDiskFull(primary):
-		return Decision{Answer: model.Errorf(model.CodeConflict, "the primary is unhealthy; a switchover requires a clean shutdown").
+		return Decision{Answer: model.Errorf(model.CodeConflict,
+			"the primary is unhealthy; a switchover requires a clean shutdown").
 			WithHint("if it has failed, run pgctl failover NAME --to INSTANCE")}
 	case r.To == l.Primary && r.To != "":
 		return Decision{Answer: model.Errorf(model.CodeConflict, "%s is already the primary", to.Instance)}
@@ -301,12 +317,14 @@ func decideRequest(v View, primary *Member) Decision {
 		if candidate := switchoverCandidate(v, primary); candidate != nil {
 			return startRecruiting(v, newSwitchover(primary, candidate), switchoverReason(r, candidate))
 		}
-		return Decision{Answer: model.Errorf(model.CodeConflict, "no standby can take over now").WithHint("see pgctl status %s", l.Cluster)}
+		return Decision{Answer: model.Errorf(model.CodeConflict, "no standby can take over now").
+			WithHint("see pgctl status %s", l.Cluster)}
 	case to == nil:
 		return Decision{Answer: model.Errorf(model.CodeNotFound, "no such instance").At("to")}
 	default:
 		if reason := switchoverBlocker(v, primary, to); reason != "" {
-			return Decision{Answer: model.Errorf(model.CodeConflict, "%s cannot take over now: %s", to.Instance, reason)}
+			return Decision{Answer: model.Errorf(model.CodeConflict,
+				"%s cannot take over now: %s", to.Instance, reason)}
 		}
 		return startRecruiting(v, newSwitchover(primary, to), switchoverReason(r, to))
 	}
@@ -358,7 +376,8 @@ func manualFailover(v View) Decision {
 	case !r.Failover:
 		return Decision{Answer: model.Errorf(model.CodeConflict, "a failover or switchover is already in progress")}
 	case to == nil:
-		return Decision{Answer: model.Errorf(model.CodeInvalid, "a manual failover requires a target instance").At("to")}
+		return Decision{Answer: model.Errorf(model.CodeInvalid,
+			"a manual failover requires a target instance").At("to")}
 	case l.Phase == model.Unknown:
 		if refused := checkRestoreTarget(v, to); refused != nil {
 			return Decision{Answer: refused}
@@ -367,8 +386,10 @@ func manualFailover(v View) Decision {
 	case l.Switchover != nil && l.Switchover.To == r.To && l.Switchover.Lossy == r.Lossy:
 		return Decision{Done: true}
 	}
-	if _, incarnations := recruitsOf(v); !r.Lossy && l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) {
-		return Decision{Answer: model.Errorf(model.CodeRefused, "acknowledged commits could be lost: %s", missingQuorumReason(v, Binding(&l), incarnations)).
+	_, incarnations := recruitsOf(v)
+	if !r.Lossy && l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) {
+		return Decision{Answer: model.Errorf(model.CodeRefused,
+			"acknowledged commits could be lost: %s", missingQuorumReason(v, Binding(&l), incarnations)).
 			WithHint("pass --allow-data-loss to proceed anyway")}
 	}
 	if refused := checkOldPrimaryFenced(v); refused != nil {
@@ -378,8 +399,10 @@ func manualFailover(v View) Decision {
 	if directSwitchover(&l) {
 		next.Epoch++
 	}
-	next.Switchover, next.CatchUp = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.Lossy}, nil
-	d := commit(v, next, model.SeverityError, "failover.manual", r.To, "operator requested a failover to %s", to.Instance)
+	next.Switchover = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.Lossy}
+	next.CatchUp = nil
+	d := commit(v, next, model.SeverityError, "failover.manual", r.To,
+		"operator requested a failover to %s", to.Instance)
 	d.Done = true
 	return d
 }

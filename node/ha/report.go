@@ -62,11 +62,11 @@ type Doing struct {
 
 // NewReport builds the report of an instance. Fields that depend on the time of sending, such as
 // HealthCheckAge and FailsafeAge, are left to the caller.
-func Describe(v InstanceView, obs Observed, d Doing) Report {
+func Describe(v InstanceView, obs Observed, activity Doing) Report {
 	l := v.Leadership
 	r := observedReport(&obs)
 	r.Instance, r.Incarnation, r.Epoch, r.StoreAge = v.Self.Name, v.Self.Incarnation, l.Epoch, v.StoreAge
-	r.IncarnationLost = IncarnationLost(v, obs, d.Lost)
+	r.IncarnationLost = IncarnationLost(v, obs, activity.Lost)
 	r.Leased, r.Unguarded = v.Lease > LeaseStopMargin, v.Unguarded()
 	r.Ahead = newerRule(&l, &obs)
 	acked := obs.Waiting <= CutOffCommitWait && (l.EffectiveRule().Acks == 0 || v.Unacked <= CutOffReplyAge)
@@ -74,11 +74,12 @@ func Describe(v InstanceView, obs Observed, d Doing) Report {
 	if g := obs.Guard; r.Unguarded != "" && g.Required && g.Silent > GuardTimeout && r.Failed == "" {
 		r.Failed = "required guard is unavailable: " + g.Trouble
 	}
-	if c, written := obs.Confirmed, obs.Local.Rule; c != nil && written != nil && (RuleMark{Epoch: c.Epoch, Version: c.Version}).Older(*written) {
+	c, written := obs.Confirmed, obs.Local.Rule
+	if c != nil && written != nil && (RuleMark{Epoch: c.Epoch, Version: c.Version}).Older(*written) {
 		r.Confirmed = nil // a newer rule has been written
 	}
 	if v.Server.Busy != "" {
-		r.Restarted = d.Restarted // the observation may predate the restart
+		r.Restarted = activity.Restarted // the observation may predate the restart
 	}
 	if l.Phase == model.Unknown && !obs.Primary && !obs.Position.Known() {
 		r.End = model.Position{} // still replaying; too low a position would mislead the operator
@@ -86,14 +87,15 @@ func Describe(v InstanceView, obs Observed, d Doing) Report {
 	if obs.Receiver != "" {
 		r.Upstream = obs.Receiver
 	}
-	if obs.Local.Promise > 0 && (obs.Receiver == "" || planted.PromiseWithReceiver.On()) && obs.Upstream == "" && !obs.Primary {
+	if obs.Local.Promise > 0 && (obs.Receiver == "" || planted.PromiseWithReceiver.On()) &&
+		obs.Upstream == "" && !obs.Primary {
 		foreign := !obs.Local.Ordered(&v.Leadership, obs.Position.Timeline)
 		r.Promise = &Promise{Epoch: obs.Local.Promise, Position: obs.Position, Foreign: foreign}
 	}
 	if obs.Unsynced {
 		r.Promise, r.Confirmed, r.Promoted = nil, nil, nil
 	}
-	switch step := d.Step; {
+	switch step := activity.Step; {
 	case step != nil && (step.Do == Initialize || step.Do == CopyData || step.Do == Rewind):
 		r.State = Making
 		if r.Detail == "" {
@@ -103,14 +105,14 @@ func Describe(v InstanceView, obs Observed, d Doing) Report {
 		if !step.Standby {
 			r.State = Starting // standbys cannot connect before the step completes
 		} else {
-			r.setError(d.Problem)
+			r.setError(activity.Problem)
 		}
 	case l.Phase == model.Unknown && obs.State == Down && obs.Local.halfRewound():
 		r.State, r.Detail = Making, "rewind was interrupted; waiting for a primary to rewind or clone from"
 	default:
-		r.setError(d.Problem)
+		r.setError(activity.Problem)
 	}
-	if obs.State == Down && obs.Crashed && !restarting(v, d) && r.Failed == "" {
+	if obs.State == Down && obs.Crashed && !restarting(v, activity) && r.Failed == "" {
 		r.Failed = "PostgreSQL exited unexpectedly"
 	}
 	return r
@@ -159,11 +161,11 @@ func observedReport(obs *Observed) Report {
 
 // restarting reports whether a step may have had PostgreSQL down at the time of the observation, which would
 // otherwise look like a crash.
-func restarting(v InstanceView, d Doing) bool {
-	if d.Step == nil {
+func restarting(v InstanceView, activity Doing) bool {
+	if activity.Step == nil {
 		return v.Server.Busy != "" // the step finished after the observation
 	}
-	return d.Step.Do == Start || d.Step.Do == Detach || d.Step.Do == Follow
+	return activity.Step.Do == Start || activity.Step.Do == Detach || activity.Step.Do == Follow
 }
 
 // setError records the error of a step. If PostgreSQL is down, the error also counts as a failure.
@@ -191,7 +193,8 @@ func IncarnationLost(v InstanceView, obs Observed, found string) string {
 	switch {
 	case found != "":
 		return found
-	case obs.Directory == NoDirectory && obs.Trouble == "" && missingDataReason(v.Leadership, v.Self.Incarnation) != "":
+	case obs.Directory == NoDirectory && obs.Trouble == "" &&
+		missingDataReason(v.Leadership, v.Self.Incarnation) != "":
 		return missingDataReason(v.Leadership, v.Self.Incarnation)
 	case obs.Trouble != "":
 		return obs.Trouble
@@ -202,9 +205,11 @@ func IncarnationLost(v InstanceView, obs Observed, found string) string {
 	}
 	obs.Delayed = v.Server.Delayed
 	if ends, old := needsRemovedWAL(obs, v.Source); old {
-		return fmt.Sprintf("required WAL has been removed: local WAL ends at %s, the primary's starts at %s", ends, v.Source.Oldest)
+		return fmt.Sprintf("required WAL has been removed: local WAL ends at %s, the primary's starts at %s",
+			ends, v.Source.Oldest)
 	}
-	if v.Source != nil && v.Source.Incarnation == v.Leadership.Primary && obs.AtEnd && obs.Upstream == "" && !obs.Primary && obs.State == Running {
+	if v.Source != nil && v.Source.Incarnation == v.Leadership.Primary && obs.AtEnd && obs.Upstream == "" &&
+		!obs.Primary && obs.State == Running {
 		local, own := obs.Local, v.Disowned()
 		local.Mark, local.Ahead = own.Mark, own.Ahead
 		switch divergence, reason := Fitting(&v.Leadership, local, obs.Server, *v.Source); {
@@ -242,5 +247,6 @@ func needsRemovedWAL(obs Observed, source *Source) (ends model.LSN, old bool) {
 	if obs.Delayed { // it has received more than it replayed
 		ends = max(ends, obs.Position.LSN)
 	}
-	return ends, obs.State == Running && !obs.Primary && obs.AtEnd && obs.Receiver == "" && ends > 0 && ends < source.Oldest && !obs.Restores
+	return ends, obs.State == Running && !obs.Primary && obs.AtEnd && obs.Receiver == "" && ends > 0 &&
+		ends < source.Oldest && !obs.Restores
 }

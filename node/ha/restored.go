@@ -14,7 +14,8 @@ const restoreGap = 100
 func failoverAfterRestore(v View, to *Member) Decision {
 	next := electionAfterRestore(v, to)
 	next.Switchover = &model.Switchover{To: to.Incarnation, Released: true, Lossy: true} // From is unknown
-	d := commit(v, next, model.SeverityError, "failover.manual", to.Incarnation, "operator requested a failover to %s", to.Instance)
+	d := commit(v, next, model.SeverityError, "failover.manual", to.Incarnation,
+		"operator requested a failover to %s", to.Instance)
 	d.Done = true
 	return d
 }
@@ -35,12 +36,15 @@ func newerRule(l *model.Leadership, obs *Observed) *model.SyncRule {
 func provesNewerRule(v *View, primary *Member) bool {
 	since := func(m *Member) bool { return m != nil && m.inContact() && m.Age < v.PhaseAge && !v.lost(m) }
 	l, rule, epoch := &v.Leadership, primary.Report.Ahead, primary.Report.Promised
-	if rule == nil || rule.Acks == 0 || !since(primary) || highestEpoch(*v) > epoch || l.UsesLease() || l.EffectiveRule().Acks == 0 {
+	if rule == nil || rule.Acks == 0 || !since(primary) || highestEpoch(*v) > epoch ||
+		l.UsesLease() || l.EffectiveRule().Acks == 0 {
 		return false
 	}
 	streaming := 0
 	for _, s := range primary.Report.Senders {
-		if m := v.member(s.Incarnation); s.Streaming && s.Epoch == epoch && rule.HasStandby(s.Incarnation) && since(m) && m.Report.Upstream == s.Incarnation.MemberName(epoch) {
+		m := v.member(s.Incarnation)
+		if s.Streaming && s.Epoch == epoch && rule.HasStandby(s.Incarnation) && since(m) &&
+			m.Report.Upstream == s.Incarnation.MemberName(epoch) {
 			streaming++
 		}
 	}
@@ -57,8 +61,11 @@ func electionAfterRestore(v View, to *Member) model.Leadership {
 	trustOnly(&next, to.Incarnation)
 	adoptTimeline(&next, to)
 	fence := model.TimelineRecord{
-		Timeline: highestTimeline(v, next.History) + restoreGap, Epoch: next.SteadyEpoch, Primary: to.Incarnation, State: model.TimelineForeign,
-		Reason: "store was restored; lower timeline IDs may be in use",
+		Timeline: highestTimeline(v, next.History) + restoreGap,
+		Epoch:    next.SteadyEpoch,
+		Primary:  to.Incarnation,
+		State:    model.TimelineForeign,
+		Reason:   "store was restored; lower timeline IDs may be in use",
 	}
 	if to.Report.Primary { // no other instance has more WAL on its timeline
 		fence.Parent = to.Report.End.Timeline
@@ -78,24 +85,29 @@ func checkRestoreTarget(v View, to *Member) *model.Error {
 	for i := range v.Members {
 		m := &v.Members[i]
 		data := hasData(m)
-		serves := m.Report.Primary && m.Report.Open && m.Report.State == Running && m.Report.End.Timeline >= to.Report.End.Timeline
+		serves := m.Report.Primary && m.Report.Open && m.Report.State == Running &&
+			m.Report.End.Timeline >= to.Report.End.Timeline
 		// A standby of to can appear to be ahead merely because its report is newer.
 		follows := to.Report.Primary && to.Report.State == Running && m.Report.End.Timeline == to.Report.End.Timeline
 		switch further := data && !follows && m.Report.End.Compare(to.Report.End) > 0; {
 		case m == to || !m.inContact() && v.Request.OldDead:
 		case !m.inContact():
-			return model.Errorf(model.CodeRefused, "%s is unreachable and may be the primary: it could keep acknowledging commits that would be lost", m.Instance).
+			return model.Errorf(model.CodeRefused,
+				"%s is unreachable and may be the primary: it could keep acknowledging commits that would be lost",
+				m.Instance).
 				WithHint("wait for its host, or pass --old-leader-is-dead if you are certain that it is powered off; " +
 					"commits that exist only there will be lost")
 		case serves:
-			return model.Errorf(model.CodeRefused, "%s is serving clients as a primary and would not stop in time", m.Instance).
+			return model.Errorf(model.CodeRefused,
+				"%s is serving clients as a primary and would not stop in time", m.Instance).
 				WithHint("keep it with --to %s, or stop PostgreSQL on %s first", m.Instance, m.Host)
 		case data && !m.Report.End.Known() && !v.Request.Lossy:
 			return model.Errorf(model.CodeRefused, "WAL position of %s is not known yet", m.Instance).
 				WithHint("it is being started, unless it was just rewound; " +
 					"try again, or ignore its data with --allow-data-loss")
 		case further && !v.Request.Lossy:
-			return model.Errorf(model.CodeRefused, "%s has more WAL than %s, possibly including acknowledged commits", m.Instance, to.Instance).
+			return model.Errorf(model.CodeRefused,
+				"%s has more WAL than %s, possibly including acknowledged commits", m.Instance, to.Instance).
 				WithHint("choose it with --to %s, or discard those commits with --allow-data-loss", m.Instance)
 		}
 	}
@@ -128,7 +140,12 @@ func adoptTimeline(l *model.Leadership, to *Member) {
 	at := slices.IndexFunc(l.History, func(r model.TimelineRecord) bool { return r.Timeline == t })
 	if at < 0 && to.Report.Primary && t > 0 {
 		at = len(l.History)
-		l.History = append(l.History, model.TimelineRecord{Timeline: t, Epoch: l.SteadyEpoch, Primary: to.Incarnation, Reason: "primary at the time of the store restore"})
+		l.History = append(l.History, model.TimelineRecord{
+			Timeline: t,
+			Epoch:    l.SteadyEpoch,
+			Primary:  to.Incarnation,
+			Reason:   "primary at the time of the store restore",
+		})
 	}
 	if at >= 0 {
 		r := &l.History[at]
@@ -154,6 +171,7 @@ func actUnknown(v InstanceView) []Step {
 // NewerThan reports whether the incarnation may be in use in an epoch that the given Leadership has
 // forgotten. A promise alone does not count in the steady phase, because the primary has since proven that
 // the election had no result.
-func (l Local) Beyond(of *model.Leadership) bool {
-	return l.Rule != nil && l.Rule.Epoch > of.Epoch || l.Promise > of.Epoch && of.Phase != model.Steady
+func (l Local) Beyond(leadership *model.Leadership) bool {
+	return l.Rule != nil && l.Rule.Epoch > leadership.Epoch ||
+		l.Promise > leadership.Epoch && leadership.Phase != model.Steady
 }

@@ -98,7 +98,8 @@ func TestJointRuleCoversBoth(t *testing.T) {
 				t.Fatalf("%v is enough for %s but not safe for %s", recruits, ruleText(&joint), ruleText(&rule))
 			}
 		}
-		if j := ha.Joint(b, a); j.Acks != joint.Acks || !slices.Equal(j.Standbys, joint.Standbys) || !slices.Equal(j.Lost, joint.Lost) {
+		j := ha.Joint(b, a)
+		if j.Acks != joint.Acks || !slices.Equal(j.Standbys, joint.Standbys) || !slices.Equal(j.Lost, joint.Lost) {
 			t.Fatal("JointRule is not commutative")
 		}
 	})
@@ -138,14 +139,16 @@ func TestNextRuleStep(t *testing.T) {
 			}
 		}
 		reachable := !strict || len(wanted) >= acks
-		if reachable && (!slices.Equal(rule.Standbys, wanted) || rule.Acks != min(acks, len(wanted)) || len(rule.Lost) > 0) {
+		if reachable &&
+			(!slices.Equal(rule.Standbys, wanted) || rule.Acks != min(acks, len(wanted)) || len(rule.Lost) > 0) {
 			t.Fatalf("got %s, want %d of {%s}", ruleText(&rule), acks, letters(wanted...))
 		}
 	})
 }
 
 func checkRuleStep(t *rapid.T, from, to model.SyncRule, acks int, strict bool) {
-	if to.Acks > len(to.Standbys) || (to.Acks == 0) != (len(to.Standbys) == 0) || len(to.Lost) > 0 || to.Primary != from.Primary {
+	if to.Acks > len(to.Standbys) || (to.Acks == 0) != (len(to.Standbys) == 0) ||
+		len(to.Lost) > 0 || to.Primary != from.Primary {
 		t.Fatalf("%s leads to invalid rule %s", ruleText(&from), ruleText(&to))
 	}
 	if !slices.IsSorted(to.Standbys) {

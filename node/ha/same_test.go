@@ -14,7 +14,8 @@ import (
 func TestSameState(t *testing.T) {
 	var r ha.Report
 	ages := []any{&r.ProofAge, &r.Unacked, &r.Busy, &r.Probe, &r.Vouched}
-	volatile := append([]any{&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.Waiting, &r.Archived, &r.Unarchived}, ages...)
+	volatile := append([]any{&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.Waiting, &r.Archived, &r.Unarchived},
+		ages...)
 	for i := range reflect.TypeFor[ha.Report]().NumField() {
 		name := reflect.TypeFor[ha.Report]().Field(i).Name
 		field := reflect.ValueOf(&r).Elem().Field(i).Addr().Interface()
@@ -30,9 +31,15 @@ func TestSameState(t *testing.T) {
 			t.Errorf("%s: SameStateAndProgress = %v", name, same)
 		}
 	}
-	before := ha.Report{Senders: []ha.Sender{{Incarnation: "b", Flushed: 1}}, Promise: &ha.Promise{Epoch: 1}, End: model.Position{Timeline: 1, LSN: 1}}
+	before := ha.Report{
+		Senders: []ha.Sender{{Incarnation: "b", Flushed: 1}},
+		Promise: &ha.Promise{Epoch: 1},
+		End:     model.Position{Timeline: 1, LSN: 1},
+	}
 	after := before
-	after.Senders, after.Promise, after.End.LSN = []ha.Sender{{Incarnation: "b", Flushed: 2}}, &ha.Promise{Epoch: 1}, 2
+	after.Senders = []ha.Sender{{Incarnation: "b", Flushed: 2}}
+	after.Promise = &ha.Promise{Epoch: 1}
+	after.End.LSN = 2
 	if !before.Same(&after) || before.SameAll(&after) {
 		t.Error("LSNs must affect SameStateAndProgress only")
 	}

@@ -151,7 +151,10 @@ func (s *script) run(command string, words []string) []string {
 		if words[0] != "none" {
 			c := &model.CatchUp{Incarnation: incarnation(words[0])}
 			s.view.Leadership.CatchUp = c
-			s.set(words[1:], settings{"from": func(v string) { c.From = incarnation(v) }, "abandoned": boolean(&c.Abandoned)})
+			s.set(words[1:], settings{
+				"from":      func(v string) { c.From = incarnation(v) },
+				"abandoned": boolean(&c.Abandoned),
+			})
 		}
 	case "phase":
 		s.view.PhaseAge = duration(words[0])
@@ -209,7 +212,11 @@ func (s *script) runAct(command string, words []string) []string {
 	switch command {
 	case "self":
 		s.act = ha.InstanceView{
-			Self:   model.Instance{Name: "shop-" + words[0], Incarnation: incarnation(words[0]), Desired: model.DesiredRunning},
+			Self: model.Instance{
+				Name:        "shop-" + words[0],
+				Incarnation: incarnation(words[0]),
+				Desired:     model.DesiredRunning,
+			},
 			Server: ha.Server{Directory: ha.ReadyDirectory},
 		}
 		s.set(words[1:], settings{"desired": func(v string) { s.act.Self.Desired = model.DesiredState(v) }})
@@ -241,8 +248,10 @@ func (s *script) runAct(command string, words []string) []string {
 
 func (s *script) timeline(words []string) {
 	r := model.TimelineRecord{
-		Timeline: model.Timeline(number(words[0])), State: model.TimelineState(words[1]), Primary: incarnation(words[2]),
-		Epoch: s.view.Leadership.Epoch,
+		Timeline: model.Timeline(number(words[0])),
+		State:    model.TimelineState(words[1]),
+		Primary:  incarnation(words[2]),
+		Epoch:    s.view.Leadership.Epoch,
 	}
 	s.set(words[3:], settings{
 		"epoch":  func(v string) { r.Epoch = model.Epoch(number(v)) },
@@ -284,7 +293,13 @@ func (s *script) request(words []string) {
 func (s *script) updateMember(name string, words []string) {
 	m := s.member(name)
 	if len(words) == 1 && words[0] == "none" {
-		*m = ha.Member{Instance: m.Instance, Host: m.Host, Incarnation: m.Incarnation, Age: time.Minute, Idle: time.Minute}
+		*m = ha.Member{
+			Instance:    m.Instance,
+			Host:        m.Host,
+			Incarnation: m.Incarnation,
+			Age:         time.Minute,
+			Idle:        time.Minute,
+		}
 		return
 	}
 	s.set(words, memberSettings(m, s.view.Leadership.Primary, s.view.Leadership.Epoch))
@@ -351,7 +366,12 @@ func (s *script) steps() []string {
 	s.act.Leadership = s.view.Leadership
 	s.act.Members = nil
 	for _, m := range s.view.Members {
-		s.act.Members = append(s.act.Members, model.Instance{Name: m.Instance, Host: m.Host, Incarnation: m.Incarnation, Desired: model.DesiredRunning})
+		s.act.Members = append(s.act.Members, model.Instance{
+			Name:        m.Instance,
+			Host:        m.Host,
+			Incarnation: m.Incarnation,
+			Desired:     model.DesiredRunning,
+		})
 	}
 	steps := ha.Act(s.act)
 	if len(steps) == 0 {

@@ -54,7 +54,9 @@ func (s *Sourcing) matches(v *InstanceView) bool {
 //   - the source of a catch-up, whose WAL cannot grow because it has promised and was not promoted since;
 //   - the elected instance in that same state, if it has replayed all its WAL and the follower has no more.
 //     The new timeline will fork there, so the follower can attach before the promotion.
-func Followable(l model.Leadership, self model.Incarnation, epoch model.Epoch, obs Observed, follower model.Position) bool {
+func Followable(
+	l model.Leadership, self model.Incarnation, epoch model.Epoch, obs Observed, follower model.Position,
+) bool {
 	if l.Epoch != epoch || obs.State != Running || obs.Unasked {
 		return false
 	}
@@ -64,7 +66,8 @@ func Followable(l model.Leadership, self model.Incarnation, epoch model.Epoch, o
 		return settled
 	}
 	if l.Phase == model.Promoting && l.Primary == self && settled {
-		return obs.AtEnd && !leftParentTimeline(&l, obs.Timeline) && follower.Timeline == obs.Timeline && follower.LSN <= obs.Replayed
+		return obs.AtEnd && !leftParentTimeline(&l, obs.Timeline) &&
+			follower.Timeline == obs.Timeline && follower.LSN <= obs.Replayed
 	}
 	promoted := l.Phase == model.Steady || obs.Promoted != nil && obs.Promoted.Epoch == l.Epoch
 	return l.Primary == self && obs.Primary && promoted

@@ -9,8 +9,12 @@ import (
 )
 
 func TestFollowable(t *testing.T) {
-	isPrimary := model.Leadership{Epoch: 3, Phase: model.Promoting, Primary: "bbbbbbbb"}
-	elects := model.Leadership{Epoch: 3, Phase: model.Recruiting, CatchUp: &model.CatchUp{Incarnation: "cccccccc", From: "bbbbbbbb"}}
+	promoting := model.Leadership{Epoch: 3, Phase: model.Promoting, Primary: "bbbbbbbb"}
+	recruiting := model.Leadership{
+		Epoch:   3,
+		Phase:   model.Recruiting,
+		CatchUp: &model.CatchUp{Incarnation: "cccccccc", From: "bbbbbbbb"},
+	}
 	promised := func(change func(*ha.Observed)) ha.Observed {
 		o := ha.Observed{Local: ha.Local{Promise: 3, Mark: 2}}
 		o.State, o.Timeline, o.Position = ha.Running, 2, model.Position{Timeline: 2, LSN: 0x500}
@@ -22,16 +26,28 @@ func TestFollowable(t *testing.T) {
 		obs ha.Observed
 		can bool
 	}{
-		"promotion in progress":   {isPrimary, promised(func(o *ha.Observed) { o.Primary = true }), false},
-		"a promoted primary":      {isPrimary, promised(func(o *ha.Observed) { o.Primary, o.Promoted = true, &ha.Promotion{Epoch: 3} }), true},
-		"a recruit":               {elects, promised(func(*ha.Observed) {}), true},
-		"no promise":              {elects, promised(func(o *ha.Observed) { o.Local.Promise = 2 }), false},
-		"still receiving":         {elects, promised(func(o *ha.Observed) { o.Receiver = "pgctl.bbbbbbbb@2" }), false},
-		"promoted externally":     {elects, promised(func(o *ha.Observed) { o.Primary = true }), false},
-		"promoted, then stopped":  {elects, promised(func(o *ha.Observed) { o.Timeline, o.Position.Timeline = 3, 3 }), false},
-		"elected, replay done":    {isPrimary, promised(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x500 }), true},
-		"elected, partial record": {isPrimary, promised(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x4f8 }), false},
-		"replay pending":          {elects, promised(func(o *ha.Observed) { o.Timeline = 1 }), false},
+		"promotion in progress": {promoting, promised(func(o *ha.Observed) { o.Primary = true }), false},
+		"a promoted primary": {
+			promoting,
+			promised(func(o *ha.Observed) { o.Primary, o.Promoted = true, &ha.Promotion{Epoch: 3} }),
+			true,
+		},
+		"a recruit":  {recruiting, promised(func(*ha.Observed) {}), true},
+		"no promise": {recruiting, promised(func(o *ha.Observed) { o.Local.Promise = 2 }), false},
+		"still receiving": {
+			recruiting, promised(func(o *ha.Observed) { o.Receiver = "pgctl.bbbbbbbb@2" }), false,
+		},
+		"promoted externally": {recruiting, promised(func(o *ha.Observed) { o.Primary = true }), false},
+		"promoted, then stopped": {
+			recruiting, promised(func(o *ha.Observed) { o.Timeline, o.Position.Timeline = 3, 3 }), false,
+		},
+		"elected, replay done": {
+			promoting, promised(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x500 }), true,
+		},
+		"elected, partial record": {
+			promoting, promised(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x4f8 }), false,
+		},
+		"replay pending": {recruiting, promised(func(o *ha.Observed) { o.Timeline = 1 }), false},
 	} {
 		if ha.Followable(c.l, "bbbbbbbb", 3, c.obs, model.Position{Timeline: 2, LSN: 0x500}) != c.can {
 			t.Errorf("%s: Followable = %v", name, !c.can)
@@ -42,10 +58,22 @@ func TestFollowable(t *testing.T) {
 // Only standbys that the old primary can spare attach to the target under the new epoch's name.
 func TestUpstreamDuringSwitchover(t *testing.T) {
 	l := model.Leadership{
-		Epoch: 3, SteadyEpoch: 2, Phase: model.Recruiting, Switchover: &model.Switchover{From: "aaaaaaaa", To: "bbbbbbbb"},
-		Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd"}, Acks: 2},
+		Epoch:       3,
+		SteadyEpoch: 2,
+		Phase:       model.Recruiting,
+		Switchover:  &model.Switchover{From: "aaaaaaaa", To: "bbbbbbbb"},
+		Rule: model.SyncRule{
+			Primary:  "aaaaaaaa",
+			Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd"},
+			Acks:     2,
+		},
 	}
-	for self, want := range map[model.Incarnation]string{"aaaaaaaa": "", "bbbbbbbb": "", "cccccccc": "bbbbbbbb pgctl.cccccccc@3", "dddddddd": ""} {
+	for self, want := range map[model.Incarnation]string{
+		"aaaaaaaa": "",
+		"bbbbbbbb": "",
+		"cccccccc": "bbbbbbbb pgctl.cccccccc@3",
+		"dddddddd": "",
+	} {
 		if of, name := ha.Upstream(&l, self); strings.TrimSpace(string(of)+" "+name) != want {
 			t.Errorf("%s streams from %s as %s", self, of, name)
 		}
@@ -55,7 +83,12 @@ func TestUpstreamDuringSwitchover(t *testing.T) {
 // A standby that attaches before the promotion accepts the timeline allocated in that epoch, but no other new
 // one.
 func TestAcceptsPendingTimeline(t *testing.T) {
-	l := model.Leadership{History: []model.TimelineRecord{{Timeline: 1, Epoch: 1}, {Timeline: 2, Epoch: 3}, {Timeline: 3, Epoch: 4}, {Timeline: 4, Epoch: 5}}}
+	l := model.Leadership{History: []model.TimelineRecord{
+		{Timeline: 1, Epoch: 1},
+		{Timeline: 2, Epoch: 3},
+		{Timeline: 3, Epoch: 4},
+		{Timeline: 4, Epoch: 5},
+	}}
 	local := ha.Local{Promise: 3, Mark: 2}
 	local.Follows(ha.Step{Do: ha.Follow, Epoch: 4, Timeline: 1, Ahead: true})
 	for timeline, want := range map[model.Timeline]bool{1: true, 2: false, 3: true, 4: false, 5: false} {

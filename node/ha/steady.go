@@ -27,7 +27,11 @@ func decideSteady(v View) Decision {
 		}
 		reason = d.Waiting // keep reconciling: removing a dead standby may make an election possible
 	case reason != "":
-		return Decision{Waiting: reason, Ask: probers(v, primary), Again: max(0, primary.detectionTimeout()-primary.Age)}
+		return Decision{
+			Waiting: reason,
+			Ask:     probers(v, primary),
+			Again:   max(0, primary.detectionTimeout()-primary.Age),
+		}
 	}
 	d := openNewCluster(v, l.NextRule == nil && l.Rule.Acks >= v.Declared.Acks, reconcileRule(v, primary))
 	d.Waiting = cmp.Or(d.Waiting, reason)
@@ -50,7 +54,8 @@ func incarnationsToReplace(v View) (incarnations []model.Incarnation) {
 	l := v.Leadership
 	for i := range v.Members {
 		m := &v.Members[i]
-		if !m.inContact() || !m.hasReport() || m.Report.IncarnationLost == "" && !slices.Contains(Binding(&l).Lost, m.Incarnation) {
+		if !m.inContact() || !m.hasReport() ||
+			m.Report.IncarnationLost == "" && !slices.Contains(Binding(&l).Lost, m.Incarnation) {
 			continue
 		}
 		if m.Incarnation != l.Primary && !Joint(Binding(&l), l.EffectiveRule()).HasStandby(m.Incarnation) {
@@ -75,7 +80,8 @@ func openNewCluster(v View, complete bool, d Decision) Decision {
 	next := clone(v.Leadership)
 	next.Serving = true
 	return commit(v, next, model.SeverityInfo, "cluster.opened", v.Leadership.Primary,
-		"opening %s to clients; commits wait for %d of %d standbys", v.nameOf(next.Primary), next.Rule.Acks, len(next.Rule.Standbys))
+		"opening %s to clients; commits wait for %d of %d standbys",
+		v.nameOf(next.Primary), next.Rule.Acks, len(next.Rule.Standbys))
 }
 
 // startFailover starts an election if the reachable members could complete it. Otherwise an election could
@@ -85,8 +91,9 @@ func startFailover(v View, primary *Member, reason string) Decision {
 	if l.Paused {
 		return Decision{Waiting: reason + "; automatic failover is paused (pgctl resume)"}
 	}
-	if primary != nil && primary.inContact() && primary.crashed() && v.Crashes > 1 && primary.Idle <= PromotionStall {
-		return Decision{Waiting: reason + "; second crash within ten minutes, restarting in place instead of failing over"}
+	if primary != nil && primary.inContact() && primary.crashed() && v.Crashes > 1 &&
+		primary.Idle <= PromotionStall {
+		return Decision{Waiting: reason + "; second crash within ten minutes, restarting in place"}
 	}
 	missing, enough := canRecruit(v)
 	if runningDiskFull(primary) && (l.Rule.Acks == 0 || !enough && ruleChangeStuck(&l, primary)) {
@@ -100,7 +107,8 @@ func startFailover(v View, primary *Member, reason string) Decision {
 	if primary != nil {
 		next.DetectionTime = primary.Age
 		if primary.inContact() && primary.Report.Failed == "" { // hung or cut off, so Age understates the outage
-			next.DetectionTime = max(primary.Age, min(primary.Report.ProofAge, primary.Idle), min(primary.Report.Waiting, primary.Report.StoreAge))
+			next.DetectionTime = max(primary.Age, min(primary.Report.ProofAge, primary.Idle),
+				min(primary.Report.Waiting, primary.Report.StoreAge))
 		}
 	}
 	return commit(v, next, model.SeverityError, "primary.failed", l.Primary, "%s; starting an election", reason)
@@ -113,7 +121,8 @@ func canRecruit(v View) (missing string, ok bool) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		readOnly := m.Report.DiskFull && m.Report.State == Running && !m.Report.Primary // see readOnlyFallback
-		if m.inContact() && m.Report.State != Absent && m.Report.State != Making && m.Report.IncarnationLost == "" && (m.Incarnation != v.Leadership.Rule.Primary || readOnly) {
+		if m.inContact() && m.Report.State != Absent && m.Report.State != Making &&
+			m.Report.IncarnationLost == "" && (m.Incarnation != v.Leadership.Rule.Primary || readOnly) {
 			contact[m.Incarnation] = true
 			others++
 		}
@@ -141,7 +150,8 @@ func missingQuorumReason(v View, rule model.SyncRule, r Incarnations) string {
 		}
 	}
 	primary := v.nameOf(rule.Primary)
-	if m := v.member(rule.Primary); m != nil && m.inContact() && m.Report.Promise != nil && m.Report.Promise.Position.Known() && onForeignTimeline(v.Leadership, m) {
+	if m := v.member(rule.Primary); m != nil && m.inContact() && m.Report.Promise != nil &&
+		m.Report.Promise.Position.Known() && onForeignTimeline(v.Leadership, m) {
 		return fmt.Sprintf("%s was promoted outside pgctl and no other instance is known to have "+
 			"all acknowledged commits; inspect its data; %s", primary, dataLossHint)
 	}
@@ -188,7 +198,8 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 		next := clone(l)
 		next.Rule, next.NextRule, next.Joint = *next.NextRule, nil, nil
 		next.Rule.Lost = nil // the confirmation proved that the new rule's standbys have all earlier commits
-		d := commit(v, next, model.SeverityInfo, "rule.confirmed", l.Primary, "commits now wait for %s", v.formatRule(next.Rule))
+		d := commit(v, next, model.SeverityInfo, "rule.confirmed", l.Primary,
+			"commits now wait for %s", v.formatRule(next.Rule))
 		warnRemovals(&d, v, l.Rule, next.Rule)
 		return d
 	}
@@ -196,11 +207,13 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 		return Decision{}
 	}
 	if gone := firstNotIn(l.NextRule.Standbys, wanted); gone != "" || l.NextRule.Acks > len(l.NextRule.Standbys) {
-		if target, change := Target(*l.NextRule, wanted, acks, v.Declared.Strict); change && !sameRule(target, *l.NextRule) {
+		target, change := Target(*l.NextRule, wanted, acks, v.Declared.Strict)
+		if change && !sameRule(target, *l.NextRule) {
 			return requestRule(v, target)
 		}
 	}
-	return Decision{Waiting: fmt.Sprintf("waiting for %s to confirm the new sync rule (%s)", primary.Instance, v.formatRule(*l.NextRule))}
+	return Decision{Waiting: fmt.Sprintf("waiting for %s to confirm the new sync rule (%s)",
+		primary.Instance, v.formatRule(*l.NextRule))}
 }
 
 func requestRule(v View, target model.SyncRule) Decision {
@@ -216,7 +229,8 @@ func requestRule(v View, target model.SyncRule) Decision {
 	if target.Acks < l.EffectiveRule().Acks {
 		severity = model.SeverityWarning
 	}
-	d := commit(v, next, severity, "rule.requested", l.Primary, "changing the sync rule: commits will wait for %s", v.formatRule(target))
+	d := commit(v, next, severity, "rule.requested", l.Primary,
+		"changing the sync rule: commits will wait for %s", v.formatRule(target))
 	if primary := v.member(l.Primary); primary != nil && v.spansDataCenters(primary, l.EffectiveRule()) {
 		warnFallback(&d, v, primary, target)
 	}
@@ -256,7 +270,8 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 			continue
 		}
 		switch {
-		case m.inContact() && streaming && !v.lost(m) && m.StreamingFor >= joinDelay(m.Removals) && (m.Report.Paused || m.backlog() == ""):
+		case m.inContact() && streaming && !v.lost(m) && m.StreamingFor >= joinDelay(m.Removals) &&
+			(m.Report.Paused || m.backlog() == ""):
 			wanted = append(wanted, m.Incarnation)
 		case waiting == "":
 			waiting = fmt.Sprintf("%s is not a synchronous standby yet: %s", m.Instance, m.status())

@@ -26,7 +26,9 @@ func TestPollInterval(t *testing.T) {
 		"commit waiting":        {model.Leadership{}, time.Second, time.Second, ha.Tick},
 		"commit waiting, lease": {lease, time.Second, time.Second, ha.Tick},
 	} {
-		if rest := ha.Rest(&ha.InstanceView{Leadership: c.l, Server: ha.Server{Waiting: c.waiting}}, c.idle); rest > c.most || rest < ha.Tick {
+		rest := ha.Rest(&ha.InstanceView{Leadership: c.l, Server: ha.Server{Waiting: c.waiting}},
+			c.idle)
+		if rest > c.most || rest < ha.Tick {
 			t.Errorf("%s: PollInterval = %s, want at most %s", name, rest, c.most)
 		}
 	}

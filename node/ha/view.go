@@ -10,7 +10,7 @@ import (
 // View is the input of [Decide]: everything that the controller knows about one cluster. It round-trips
 // through JSON, so a View captured in production can be replayed.
 type View struct {
-	Declared   Declared         `json:"declared"`
+	Declared   Declared         `json:"spec"`
 	Leadership model.Leadership `json:"leadership"`
 	// Members are the instances assigned to the cluster, sorted by name.
 	Members []Member `json:"members"`
@@ -22,13 +22,13 @@ type View struct {
 	// Crashes counts the primary crashes within CrashWindow, including the current one.
 	Crashes int `json:"crashes"`
 	// CommitWaitWarned is true if EventCommitsWait was emitted and commits have been waiting ever since.
-	CommitWaitWarned bool `json:"waitTold,omitempty"`
+	CommitWaitWarned bool `json:"commitWaitWarned,omitempty"`
 	// CommitsBlockedFor is how long probes have found too few synchronous standbys streaming for the primary
 	// to complete a commit.
-	CommitsBlockedFor time.Duration `json:"unheeded,omitempty"`
+	CommitsBlockedFor time.Duration `json:"commitsBlockedFor,omitempty"`
 	// CutOffFor is how long the primary has set Report.CutOff while enough other members were in contact for
 	// an election.
-	CutOffFor time.Duration `json:"cutOff,omitempty"`
+	CutOffFor time.Duration `json:"cutOffFor,omitempty"`
 	// LeaseAge is the time since the last lease renewal was granted. A new Raft leader counts from its own
 	// election, because its predecessor may have granted one just before.
 	LeaseAge time.Duration `json:"leaseAge"`
@@ -42,7 +42,7 @@ type Declared struct {
 	Strict bool `json:"strict,omitempty"`
 	// CrossDataCenter makes commits wait for standbys outside the primary's data center: half of them,
 	// rounded up, or Acks of them if Strict is set.
-	Across bool `json:"across,omitempty"`
+	Across bool `json:"crossDataCenter,omitempty"`
 	// Mode is the desired durability mode. Empty keeps the current mode.
 	Mode model.Mode `json:"mode,omitempty"`
 	// ReadFencing makes the primary serve only while it holds a lease, which prevents stale reads.
@@ -61,13 +61,13 @@ type Request struct {
 	// Failover replaces the primary without its cooperation.
 	Failover bool `json:"failover,omitempty"`
 	// AllowDataLoss lets a failover promote To even if acknowledged commits may be lost.
-	Lossy bool `json:"lossy,omitempty"`
+	Lossy bool `json:"allowDataLoss,omitempty"`
 	// OldPrimaryIsDead is the operator's assertion that the old primary is no longer running.
-	OldDead bool `json:"oldDead,omitempty"`
+	OldDead bool `json:"oldPrimaryIsDead,omitempty"`
 	// Pause, if not nil, pauses (true) or resumes (false) automatic failover.
 	Pause *bool `json:"pause,omitempty"`
 	// Reason describes a switchover that pgctl requested itself. The event appends " to INSTANCE".
-	Why string `json:"why,omitempty"`
+	Why string `json:"reason,omitempty"`
 	// Schedule, if not nil, stores a task to be run later. A zero task cancels the stored one.
 	Schedule *model.ScheduledTask `json:"schedule,omitempty"`
 }
@@ -82,7 +82,7 @@ type Member struct {
 	Host       string `json:"host"`
 	DataCenter string `json:"dataCenter,omitempty"`
 	// Incarnation is the one assigned in the store. Report is valid only if it names the same one.
-	Incarnation model.Incarnation `json:"life"`
+	Incarnation model.Incarnation `json:"incarnation"`
 	// Leaving is true if the instance is being removed and should leave the sync rule.
 	Leaving bool `json:"leaving,omitempty"`
 	// Misplaced is true if the spec no longer lists DataCenter. Such a member loses ties in elections.
@@ -94,21 +94,21 @@ type Member struct {
 	// Age is the time since the last heartbeat that covered this instance.
 	Age time.Duration `json:"age"`
 	// DetectionTimeout is the Age at which the host counts as failed. Zero means MinDetectionTimeout.
-	Detect time.Duration `json:"detect,omitempty"`
+	Detect time.Duration `json:"detectionTimeout,omitempty"`
 	// StreamingFor is how long the standby has streamed from the primary without interruption in this epoch.
-	StreamingFor time.Duration `json:"streaming,omitempty"`
+	StreamingFor time.Duration `json:"streamingFor,omitempty"`
 	// StalledFor is how long the standby's flush LSN has stood still while behind the primary's.
-	StalledFor time.Duration `json:"stalled,omitempty"`
+	StalledFor time.Duration `json:"stalledFor,omitempty"`
 	// IdleFor is the time since Report.Progress or Report.State last changed, not counting crash loops.
-	Idle time.Duration `json:"idle,omitempty"`
+	Idle time.Duration `json:"idleFor,omitempty"`
 	// Removals counts the member's removals from the sync rule within RemovalWindow.
 	Removals int `json:"removals,omitempty"`
 	// ImpairmentWarned suppresses repeats of the standby.impaired event.
-	ImpairmentWarned bool `json:"told,omitempty"`
+	ImpairmentWarned bool `json:"impairmentWarned,omitempty"`
 	// HighWater is the highest position that the member is known to have replayed on the last steady
 	// timeline; for the primary, the highest of any member. A member that later reports less was rolled back,
 	// for example to a VM snapshot, and may lack commits that it acknowledged.
-	HighWater model.Position `json:"had,omitzero"`
+	HighWater model.Position `json:"highWater,omitzero"`
 }
 
 // State is the run state of an instance.
@@ -126,32 +126,32 @@ const (
 // Report is the status of an instance, which its agent sends with each heartbeat. See [NewReport].
 type Report struct {
 	Instance    string            `json:"instance"`
-	Incarnation model.Incarnation `json:"life,omitempty"`
+	Incarnation model.Incarnation `json:"incarnation,omitempty"`
 	SystemID    string            `json:"systemID,omitempty"`
 	State       State             `json:"state"`
 	// Detail describes the current activity or the last error.
 	Detail string `json:"detail,omitempty"`
 	// Failure, if not empty, is why the instance cannot be the primary now, for example a crash.
-	Failed string `json:"failed,omitempty"`
+	Failed string `json:"failure,omitempty"`
 	// NeedsWAL is true for a standby that accepts no connections until it receives more WAL. It can be
 	// recruited, but no other instance can stream from it.
-	Unasked bool `json:"unasked,omitempty"`
+	Unasked bool `json:"needsWAL,omitempty"`
 	// DiskFull is true if the file system of the data directory is full.
 	DiskFull bool `json:"diskFull,omitempty"`
 	// Unresponsive is true if PostgreSQL used to accept connections and no longer answers.
-	Mute bool `json:"mute,omitempty"`
+	Mute bool `json:"unresponsive,omitempty"`
 	// Frozen is true if the postmaster was suspended by a signal such as SIGSTOP.
 	Frozen bool `json:"frozen,omitempty"`
 	// StoreAge is the time since the host last knew its copy of the store to be current.
 	StoreAge time.Duration `json:"storeAge,omitempty"`
 	// IncarnationLost, if not empty, is why the data directory is unusable and must be reinitialized.
-	IncarnationLost string `json:"lifeLost,omitempty"`
+	IncarnationLost string `json:"incarnationLost,omitempty"`
 	// Primary is true if PostgreSQL is out of recovery, whatever the Leadership says.
 	Primary bool `json:"primary,omitempty"`
 	// Open is true if clients are admitted. A closed instance admits only its agent and other members.
 	Open bool `json:"open,omitempty"`
 	// Writing is true if the primary is generating WAL. Its host then sends a heartbeat every TickInterval.
-	Busy bool `json:"busy,omitempty"`
+	Busy bool `json:"writing,omitempty"`
 	// Epoch is the epoch of the Leadership on which the agent last acted.
 	Epoch model.Epoch `json:"epoch"`
 	// End is the end of the flushed WAL: written on a primary, received on a standby.
@@ -163,23 +163,23 @@ type Report struct {
 	// Upstream is the application_name of the WAL receiver, or empty if none is running.
 	Upstream string `json:"upstream,omitempty"`
 	// PrimaryEnd is the primary's end of WAL as last seen by this standby.
-	PrimaryEnd model.LSN `json:"leaderEnd,omitempty"`
+	PrimaryEnd model.LSN `json:"primaryEnd,omitempty"`
 	// HealthCheckAge is the time since PostgreSQL last passed the agent's health check.
-	ProofAge time.Duration `json:"proofAge"`
+	ProofAge time.Duration `json:"healthCheckAge"`
 	// Progress is an opaque value that changes while the instance is cloning, recovering or writing.
 	Progress uint64 `json:"progress"`
 	// Version is the PostgreSQL version, such as "15.18".
 	Version string `json:"version,omitempty"`
 
 	// ReplayPaused is true if WAL replay is paused on a standby.
-	Paused bool `json:"paused,omitempty"`
+	Paused bool `json:"replayPaused,omitempty"`
 	// CollationMismatch is true if the host's collation versions differ from those that built the indexes.
-	SortsOtherwise bool `json:"sortsOtherwise,omitempty"`
+	SortsOtherwise bool `json:"collationMismatch,omitempty"`
 
 	// HighestEpoch is the highest epoch that the instance has durably promised or served as primary.
-	Promised model.Epoch `json:"promised,omitempty"`
+	Promised model.Epoch `json:"highestEpoch,omitempty"`
 	// Promise is set only while the instance is a standby with neither an upstream nor a WAL receiver.
-	Promise *Promise `json:"pledge,omitempty"`
+	Promise *Promise `json:"promise,omitempty"`
 	// StoppedAt is set after the primary has shut down for a switchover.
 	StoppedAt *Stopped `json:"stoppedAt,omitempty"`
 	// Senders lists the members that stream from this instance.
@@ -190,34 +190,34 @@ type Report struct {
 	Confirmed *Confirmation `json:"confirmed,omitempty"`
 	// NewerRule is the sync rule of an open primary in HighestEpoch. It is set only in phase Unknown, and
 	// only if the restored store has an older rule.
-	Ahead *model.SyncRule `json:"ahead,omitempty"`
+	Ahead *model.SyncRule `json:"newerRule,omitempty"`
 	// Probe is the result of this member's latest probe of the primary.
 	Probe *Probe `json:"probe,omitempty"`
 	// CommitWait is the age of the oldest commit that is waiting for synchronous standbys.
-	Waiting time.Duration `json:"waiting,omitempty"`
+	Waiting time.Duration `json:"commitWait,omitempty"`
 	// UnackedFor is the time since enough standbys to complete a commit last replied to the primary.
-	Unacked time.Duration `json:"unacked,omitempty"`
+	Unacked time.Duration `json:"unackedFor,omitempty"`
 	// CutOff is true if the primary has recently heard from neither a Raft server nor enough standbys. If
 	// such a report arrives, the network has probably failed in one direction only.
 	CutOff bool `json:"cutOff,omitempty"`
 	// PendingRestart lists the changed settings that require a restart.
 	Pending []string `json:"pendingRestart,omitempty"`
 	// RestartInPlace is true if they require restarting the primary itself instead of a switchover.
-	InPlace bool `json:"inPlace,omitempty"`
+	InPlace bool `json:"restartInPlace,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
 	// AppliedRevision is the revision of the spec that PostgreSQL has loaded.
-	Applied uint64 `json:"applied,omitempty"`
+	Applied uint64 `json:"appliedRevision,omitempty"`
 	// SpecRejected is true if PostgreSQL rejected the current spec and still runs with an earlier one.
-	Refuses bool `json:"refuses,omitempty"`
+	Refuses bool `json:"specRejected,omitempty"`
 
 	// Archived is the LSN below which the primary has archived all WAL.
 	Archived model.LSN `json:"archived,omitempty"`
 	// ArchiveError, if not empty, is why WAL archiving on the primary is failing or lagging.
-	Unarchived string `json:"unarchived,omitempty"`
+	Unarchived string `json:"archiveError,omitempty"`
 
 	// VacuumBlocker identifies a replication slot on the primary that keeps VACUUM from removing dead rows.
-	HoldsVacuum string `json:"holdsVacuum,omitempty"`
+	HoldsVacuum string `json:"vacuumBlocker,omitempty"`
 
 	// Leased is true if more than LeaseStopMargin remains of the instance's lease.
 	Leased bool `json:"leased,omitempty"`
@@ -228,10 +228,10 @@ type Report struct {
 	// Unguarded, if not empty, is why the guard cannot protect a primary that depends on a lease.
 	Unguarded string `json:"unguarded,omitempty"`
 	// FailsafePrimary is Local.FailsafePrimary.
-	Listed model.Incarnation `json:"listed,omitempty"`
+	Listed model.Incarnation `json:"failsafePrimary,omitempty"`
 	// FailsafeAge is the time since the member last approved a failsafe check. Approvals are not durable, so
 	// the start of the agent counts as one.
-	Vouched time.Duration `json:"vouched,omitempty"`
+	Vouched time.Duration `json:"failsafeAge,omitempty"`
 }
 
 // Promise is an instance's durable guarantee that it will acknowledge no WAL to the primary of an epoch
@@ -254,7 +254,7 @@ type Stopped struct {
 // WALSender is a member's row in pg_stat_replication.
 type Sender struct {
 	// Incarnation and Epoch are parsed from application_name.
-	Incarnation model.Incarnation `json:"life"`
+	Incarnation model.Incarnation `json:"incarnation"`
 	Epoch       model.Epoch       `json:"epoch"`
 	// Streaming is false during catch-up and for base backups.
 	Streaming bool `json:"streaming"`
@@ -283,7 +283,7 @@ type Confirmation struct {
 // Probe is the result of a member connecting directly to the primary's PostgreSQL. Probes distinguish a
 // failed primary from a failed daemon or a lost link to the Raft leader.
 type Probe struct {
-	Primary model.Incarnation `json:"leader"`
+	Primary model.Incarnation `json:"primary"`
 	Epoch   model.Epoch       `json:"epoch"`
 	// Progress is true if the primary is open and a WAL record written there reached this member.
 	Progress bool `json:"progress"`
@@ -294,9 +294,9 @@ type Probe struct {
 	// Closed is true if PostgreSQL responded but does not admit clients.
 	Closed bool `json:"closed"`
 	// RequiredAcks is the number of standbys required by the primary's synchronous_standby_names.
-	Needs int `json:"needs"`
+	Needs int `json:"requiredAcks"`
 	// Synchronous is true if this member counts towards RequiredAcks.
-	Counts bool `json:"counts"`
+	Counts bool `json:"synchronous"`
 	// Age is the age of the result when the report was sent.
 	Age time.Duration `json:"age"`
 }
@@ -385,7 +385,8 @@ func (m *Member) dead() bool {
 // lost reports whether m's incarnation is unusable or already recorded as lost. A lost incarnation must never
 // rejoin a sync rule, even if it streams.
 func (v *View) lost(m *Member) bool {
-	return m.Report.IncarnationLost != "" || m.Report.State == Absent || slices.Contains(Binding(&v.Leadership).Lost, m.Incarnation)
+	return m.Report.IncarnationLost != "" || m.Report.State == Absent ||
+		slices.Contains(Binding(&v.Leadership).Lost, m.Incarnation)
 }
 
 // usable reports whether the incarnation is assigned and not known to be lost.

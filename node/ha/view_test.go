@@ -21,7 +21,9 @@ func drawView(t *rapid.T) ha.View {
 			Acks: rapid.IntRange(0, n-1).Draw(t, "spec acks"), Strict: rapid.Bool().Draw(t, "strict"),
 			Instances: n, MaximumLag: rapid.Int64Range(0, 300).Draw(t, "lag"),
 		},
-		PhaseAge: drawAge(t, "phase age"), LeaseAge: drawAge(t, "lease age"), Crashes: rapid.IntRange(0, 2).Draw(t, "crashes"),
+		PhaseAge: drawAge(t, "phase age"),
+		LeaseAge: drawAge(t, "lease age"),
+		Crashes:  rapid.IntRange(0, 2).Draw(t, "crashes"),
 	}
 	if l.Mode == model.Lease {
 		v.Declared.Acks = 0
@@ -31,8 +33,10 @@ func drawView(t *rapid.T) ha.View {
 	}
 	if rapid.IntRange(0, 4).Draw(t, "request") == 0 {
 		v.Request = &ha.Request{
-			To: rapid.SampledFrom(slices.Concat(names, []model.Incarnation{"", incarnation("z")})).Draw(t, "to"), Failover: rapid.Bool().Draw(t, "failover"),
-			Lossy: rapid.Bool().Draw(t, "lossy"),
+			To: rapid.SampledFrom(slices.Concat(names, []model.Incarnation{"", incarnation("z")})).
+				Draw(t, "to"),
+			Failover: rapid.Bool().Draw(t, "failover"),
+			Lossy:    rapid.Bool().Draw(t, "lossy"),
 		}
 	}
 	return v
@@ -53,7 +57,9 @@ func drawSubset(t *rapid.T, name string, of []model.Incarnation) (some []model.I
 }
 
 // drawValidRule draws a rule that the controller could request.
-func drawValidRule(t *rapid.T, name string, primary model.Incarnation, of []model.Incarnation, version uint64) model.SyncRule {
+func drawValidRule(
+	t *rapid.T, name string, primary model.Incarnation, of []model.Incarnation, version uint64,
+) model.SyncRule {
 	others := slices.DeleteFunc(slices.Clone(of), func(l model.Incarnation) bool { return l == primary })
 	r := model.SyncRule{Primary: primary, Standbys: drawSubset(t, name, others), Version: version}
 	if len(r.Standbys) > 0 {
@@ -81,7 +87,11 @@ func drawLeadership(t *rapid.T, names []model.Incarnation) model.Leadership {
 	}
 	if rapid.IntRange(0, 3).Draw(t, "failed before") == 0 && l.Phase != model.Steady {
 		l.History = append(l.History, model.TimelineRecord{
-			Timeline: 2, Epoch: 5, Primary: rapid.SampledFrom(names).Draw(t, "failed"), Parent: 1, State: model.TimelineFailed,
+			Timeline: 2,
+			Epoch:    5,
+			Primary:  rapid.SampledFrom(names).Draw(t, "failed"),
+			Parent:   1,
+			State:    model.TimelineFailed,
 		})
 		l.Epoch = 6
 	}
@@ -92,7 +102,13 @@ func drawLeadership(t *rapid.T, names []model.Incarnation) model.Leadership {
 		l.Primary = old
 	case model.Promoting:
 		l.Primary = rapid.SampledFrom(names).Draw(t, "chosen")
-		l.History = append(l.History, model.TimelineRecord{Timeline: 3, Epoch: l.Epoch, Primary: l.Primary, Parent: 1, State: model.TimelineAllocated})
+		l.History = append(l.History, model.TimelineRecord{
+			Timeline: 3,
+			Epoch:    l.Epoch,
+			Primary:  l.Primary,
+			Parent:   1,
+			State:    model.TimelineAllocated,
+		})
 	case model.Recruiting:
 		drawSwitchover(t, &l, names)
 	}
@@ -103,8 +119,13 @@ func drawSwitchover(t *rapid.T, l *model.Leadership, names []model.Incarnation) 
 	if rapid.IntRange(0, 2).Draw(t, "switchover") > 0 {
 		return
 	}
-	l.Switchover = &model.Switchover{From: l.Rule.Primary, To: rapid.SampledFrom(names).Draw(t, "switchover to"), Timeout: ha.SwitchoverWithin}
-	l.Switchover.Released, l.Switchover.Lossy = rapid.Bool().Draw(t, "released"), rapid.Bool().Draw(t, "switchover lossy")
+	l.Switchover = &model.Switchover{
+		From:    l.Rule.Primary,
+		To:      rapid.SampledFrom(names).Draw(t, "switchover to"),
+		Timeout: ha.SwitchoverWithin,
+	}
+	l.Switchover.Released = rapid.Bool().Draw(t, "released")
+	l.Switchover.Lossy = rapid.Bool().Draw(t, "switchover lossy")
 	if l.Switchover.Released && rapid.Bool().Draw(t, "stopped") {
 		l.Switchover.StoppedAt = model.Position{Timeline: 1, LSN: 0x500}
 	}
@@ -120,19 +141,33 @@ func drawPosition(t *rapid.T, name string) model.Position {
 func drawMember(t *rapid.T, name model.Incarnation, l model.Leadership, names []model.Incarnation) ha.Member {
 	n := letters(name) + " "
 	m := ha.Member{
-		Instance: "shop-" + letters(name), Host: "host-" + letters(name), Incarnation: name, Leaving: rapid.IntRange(0, 7).Draw(t, n+"leaving") == 0,
-		Age: drawAge(t, n+"age"), Idle: drawAge(t, n+"idle"), StalledFor: drawAge(t, n+"stalled"), StreamingFor: drawAge(t, n+"streaming"),
-		Removals: rapid.IntRange(0, 9).Draw(t, n+"removals"),
+		Instance:     "shop-" + letters(name),
+		Host:         "host-" + letters(name),
+		Incarnation:  name,
+		Leaving:      rapid.IntRange(0, 7).Draw(t, n+"leaving") == 0,
+		Age:          drawAge(t, n+"age"),
+		Idle:         drawAge(t, n+"idle"),
+		StalledFor:   drawAge(t, n+"stalled"),
+		StreamingFor: drawAge(t, n+"streaming"),
+		Removals:     rapid.IntRange(0, 9).Draw(t, n+"removals"),
 	}
 	if rapid.IntRange(0, 5).Draw(t, n+"heard") == 0 {
 		return m
 	}
 	states := []ha.State{ha.Running, ha.Running, ha.Running, ha.Absent, ha.Making, ha.Down, ha.Starting}
 	m.Report = ha.Report{
-		Instance: m.Instance, Incarnation: name, SystemID: rapid.SampledFrom([]string{"7", "7", "7", "8"}).Draw(t, n+"system"),
-		State: rapid.SampledFrom(states).Draw(t, n+"state"), Primary: rapid.Bool().Draw(t, n+"primary"), Open: rapid.Bool().Draw(t, n+"open"),
-		Epoch: l.Epoch, End: drawPosition(t, n+"end"), Parent: model.TimelineSwitch{Timeline: 1, End: 0x500}, ProofAge: drawAge(t, n+"proof"),
-		Waiting: drawAge(t, n+"waiting"), PrimaryEnd: drawPosition(t, n+"primary end").LSN,
+		Instance:    m.Instance,
+		Incarnation: name,
+		SystemID:    rapid.SampledFrom([]string{"7", "7", "7", "8"}).Draw(t, n+"system"),
+		State:       rapid.SampledFrom(states).Draw(t, n+"state"),
+		Primary:     rapid.Bool().Draw(t, n+"primary"),
+		Open:        rapid.Bool().Draw(t, n+"open"),
+		Epoch:       l.Epoch,
+		End:         drawPosition(t, n+"end"),
+		Parent:      model.TimelineSwitch{Timeline: 1, End: 0x500},
+		ProofAge:    drawAge(t, n+"proof"),
+		Waiting:     drawAge(t, n+"waiting"),
+		PrimaryEnd:  drawPosition(t, n+"primary end").LSN,
 	}
 	drawClaims(t, n, &m.Report, l, names)
 	return m
@@ -148,7 +183,10 @@ func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []
 		r.IncarnationLost = "behind"
 	}
 	if claims("promise", 1) {
-		r.Promise = &ha.Promise{Epoch: l.Epoch - model.Epoch(rapid.IntRange(0, 1).Draw(t, n+"promised")), Position: drawPosition(t, n+"position")}
+		r.Promise = &ha.Promise{
+			Epoch:    l.Epoch - model.Epoch(rapid.IntRange(0, 1).Draw(t, n+"promised")),
+			Position: drawPosition(t, n+"position"),
+		}
 		r.Promise.Foreign = claims("foreign", 5)
 	}
 	if claims("promoted", 1) {
@@ -161,9 +199,20 @@ func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []
 		r.StoppedAt = &ha.Stopped{Epoch: l.Epoch, At: model.Position{Timeline: 1, LSN: 0x500}}
 	}
 	if claims("probe", 2) {
-		r.Probe = &ha.Probe{Primary: l.Primary, Epoch: l.Epoch, Progress: claims("sees", 1), Answered: claims("answer", 1), Refused: claims("refused", 1)}
+		r.Probe = &ha.Probe{
+			Primary:  l.Primary,
+			Epoch:    l.Epoch,
+			Progress: claims("sees", 1),
+			Answered: claims("answer", 1),
+			Refused:  claims("refused", 1),
+		}
 	}
 	for _, name := range drawSubset(t, n+"sender", names) {
-		r.Senders = append(r.Senders, ha.Sender{Incarnation: name, Epoch: l.Epoch, Streaming: true, Flushed: drawPosition(t, n+"flushed").LSN})
+		r.Senders = append(r.Senders, ha.Sender{
+			Incarnation: name,
+			Epoch:       l.Epoch,
+			Streaming:   true,
+			Flushed:     drawPosition(t, n+"flushed").LSN,
+		})
 	}
 }

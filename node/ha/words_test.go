@@ -135,9 +135,18 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"upstream":          func(v string) { r.Upstream = m.Incarnation.MemberName(model.Epoch(number(v))) },
 		"senders":           func(v string) { r.Senders = senders(v) },
 	}
+	addProtocolSettings(known, r, primary, epoch)
+	return known
+}
+
+// addProtocolSettings adds the settings for the optional protocol fields of a report.
+func addProtocolSettings(known settings, r *ha.Report, primary model.Incarnation, epoch model.Epoch) {
 	known["promise"] = func(v string) {
 		e, at := pair(v)
-		r.Promise, r.Promised, r.End, r.Replayed = &ha.Promise{Epoch: e, Position: position(at)}, e, position(at), position(at).LSN
+		r.Promise = &ha.Promise{Epoch: e, Position: position(at)}
+		r.Promised = e
+		r.End = position(at)
+		r.Replayed = position(at).LSN
 		if v == "" {
 			r.Promise = nil
 		}
@@ -153,12 +162,17 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		r.Confirmed = &ha.Confirmation{Epoch: e, Version: uint64(number(version))}
 	}
 	known["probe"] = func(v string) {
-		r.Probe = &ha.Probe{Primary: primary, Epoch: epoch, Progress: v == "progress", Answered: v == "answered", Refused: v == "refused"}
+		r.Probe = &ha.Probe{
+			Primary:  primary,
+			Epoch:    epoch,
+			Progress: v == "progress",
+			Answered: v == "answered",
+			Refused:  v == "refused",
+		}
 		if v == "closed" {
 			r.Probe.Answered, r.Probe.Closed = true, true
 		}
 	}
-	return known
 }
 
 func localSettings(l *ha.Local) settings {
@@ -203,7 +217,10 @@ func postgresSettings(s *ha.Server) settings {
 		"walwait":          wait(&s.Starved),
 		"needswal":         boolean(&s.Unasked),
 		"tl":               func(v string) { s.Timeline = model.Timeline(number(v)) },
-		"at":               func(v string) { s.Position = position(v); s.Timeline, s.Replayed = s.Position.Timeline, s.Position.LSN },
+		"at": func(v string) {
+			s.Position = position(v)
+			s.Timeline, s.Replayed = s.Position.Timeline, s.Position.LSN
+		},
 		"history": func(v string) {
 			s.History = nil
 			for part := range strings.SplitSeq(v, ",") {
@@ -215,22 +232,7 @@ func postgresSettings(s *ha.Server) settings {
 		"address":    text(&s.Address),
 		"commitwait": wait(&s.Waiting),
 		"overridden": wait(&s.Overridden),
-		"guard": func(v string) { // armed, stale, required, idle, or a failure text
-			s.Guard = &ha.GuardState{}
-			for _, word := range strings.Split(v, ",") {
-				switch word {
-				case "armed":
-					s.Guard.Armed = true
-				case "stale":
-					s.Guard.Stale = true
-				case "required":
-					s.Guard.Required = true
-				case "idle":
-				default:
-					s.Guard.Trouble = word
-				}
-			}
-		},
+		"guard":      func(v string) { s.Guard = guardState(v) },
 		"slots": func(v string) {
 			s.Slots = nil
 			for _, l := range incarnations(v) {
@@ -251,10 +253,32 @@ func postgresSettings(s *ha.Server) settings {
 	}
 }
 
+// guardState parses a comma-separated list of armed, stale, required, idle, or a failure text.
+func guardState(v string) *ha.GuardState {
+	g := &ha.GuardState{}
+	for _, word := range strings.Split(v, ",") {
+		switch word {
+		case "armed":
+			g.Armed = true
+		case "stale":
+			g.Stale = true
+		case "required":
+			g.Required = true
+		case "idle":
+		default:
+			g.Trouble = word
+		}
+	}
+	return g
+}
+
 func sourceSettings(s *ha.Source) settings {
 	return settings{
-		"epoch":      func(v string) { s.Epoch = model.Epoch(number(v)) },
-		"end":        func(v string) { s.Timeline, s.End = position(v).Timeline, position(v).LSN; s.Checkpoint = s.Timeline },
+		"epoch": func(v string) { s.Epoch = model.Epoch(number(v)) },
+		"end": func(v string) {
+			s.Timeline, s.End = position(v).Timeline, position(v).LSN
+			s.Checkpoint = s.Timeline
+		},
 		"via":        text(&s.Via),
 		"oldest":     func(v string) { s.Oldest = position(v).LSN },
 		"checkpoint": func(v string) { s.Checkpoint = model.Timeline(number(v)) },
