@@ -12,7 +12,7 @@ import (
 func TestHistoryShowsPromotionsByHand(t *testing.T) {
 	var out strings.Builder
 	printHistory(&out, api.ClusterDetail{Leadership: &model.Leadership{}}, []model.Event{
-		{Kind: "leader.steady", Instance: "shop-0"},
+		{Kind: "primary.steady", Instance: "shop-0"},
 		{Kind: "timeline.foreign", Instance: "shop-1", Message: "promoted by hand"},
 	})
 	head, rows, _ := strings.Cut(out.String(), "\n")
