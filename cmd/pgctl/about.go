@@ -20,7 +20,7 @@ import (
 // release is set by the linker: -X main.release=1.2.3.
 var release string
 
-// version is the release, or what the Go tool knows of the source.
+// version returns the release, falling back to the module version in the build info.
 func version() string {
 	if release != "" {
 		return release
@@ -33,9 +33,9 @@ func version() string {
 
 func versionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "version", Usage: "print the version of this program, or of a daemon",
+		Name: "version", Usage: "print the version of this binary or of a daemon",
 		Flags: slices.Concat([]cli.Flag{
-			&cli.BoolFlag{Name: "daemon", Usage: "ask the daemon that answers"},
+			&cli.BoolFlag{Name: "daemon", Usage: "print the daemon's version"},
 		}, clientFlags()),
 		Action: func(c *cli.Context) error {
 			if c.Bool("daemon") {
@@ -62,7 +62,7 @@ func versionCommand() *cli.Command {
 
 func completionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "completion", ArgsUsage: "bash|zsh|fish", Usage: "print what lets a shell complete commands and names",
+		Name: "completion", ArgsUsage: "bash|zsh|fish", Usage: "print a shell completion script",
 		Description: "bash: source <(pgctl completion bash)\nzsh:  source <(pgctl completion zsh)\n" +
 			"fish: pgctl completion fish | source",
 		Action: func(c *cli.Context) error {
@@ -72,7 +72,7 @@ func completionCommand() *cli.Command {
 			shell := c.Args().First()
 			script, err := fs.ReadFile(packaging.Files, "completions/pgctl."+shell)
 			if err != nil {
-				return usageError("there is no completion for %q", shell).WithHint("bash, zsh or fish")
+				return usageError("unsupported shell %q", shell).WithHint("use bash, zsh or fish")
 			}
 			_, err = c.App.Writer.Write(script)
 			return err
@@ -80,7 +80,7 @@ func completionCommand() *cli.Command {
 	}
 }
 
-// manCommand prints the manual page, which packages contain.
+// manCommand generates the manual page for the deb and rpm packages.
 func manCommand() *cli.Command {
 	return &cli.Command{
 		Name: "man", Hidden: true, Usage: "print the manual page",
@@ -94,7 +94,8 @@ func manCommand() *cli.Command {
 	}
 }
 
-// completeClusters lists the names of clusters, quickly or not at all, and the options.
+// completeClusters prints flags and cluster names for shell completion. It ignores errors and gives up after
+// a second so that the shell does not hang.
 func completeClusters(c *cli.Context) {
 	cli.DefaultCompleteWithFlags(c.Command)(c)
 	cfg, err := settings(c)

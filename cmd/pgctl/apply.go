@@ -17,34 +17,37 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// maxManifest is what daemons accept in one request.
+// maxManifestSize is the daemon's limit on a request body, in bytes.
 const maxManifest = 1 << 20
 
-// defaultLimit is how long --wait waits.
 const defaultLimit = 5 * time.Minute
 
 func fileFlag() cli.Flag {
 	return &cli.StringFlag{
-		Name: "file", Aliases: []string{"f"}, Usage: "manifest: `FILE`, folder with *.yaml, *.yml and *.json, or - for standard input",
+		Name: "file", Aliases: []string{"f"},
+		Usage: "manifest `FILE`, directory of *.yaml, *.yml and *.json files, or - for standard input",
 	}
 }
 
 func waitFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "wait", Usage: "wait until it is done, and show what happens"},
-		&cli.DurationFlag{Name: "timeout", Value: defaultLimit, Usage: "how long --wait waits"},
+		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
+		&cli.DurationFlag{Name: "timeout", Value: defaultLimit, Usage: "maximum `DURATION` of --wait"},
 	}
 }
 
 func applyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "apply", ArgsUsage: "-f FILE|DIR|-", Usage: "make clusters as a manifest declares them",
-		Description: "Shows the plan first. On a terminal it asks before something that connected applications notice;\n" +
-			"elsewhere that needs --yes. Applying the same manifest again changes nothing.",
+		Name: "apply", ArgsUsage: "-f FILE|DIR|-", Usage: "create or update clusters from a manifest",
+		Description: withExamples(
+			"Prints the planned changes and applies them. Changes that disrupt connected applications\n"+
+				"require confirmation or --yes. Applying the same manifest again changes nothing.",
+			"pgctl apply -f shop.yaml --wait",
+			"pgctl apply -f clusters/ --dry-run"),
 		Flags: slices.Concat([]cli.Flag{
 			fileFlag(),
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
+			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"},
+			dryRunFlag(),
 		}, waitFlags(), clientFlags()),
 		Action: action("", apply),
 	}
@@ -52,8 +55,9 @@ func applyCommand() *cli.Command {
 
 func diffCommand() *cli.Command {
 	return &cli.Command{
-		Name: "diff", ArgsUsage: "-f FILE|DIR|-", Usage: "show what apply would change; exit status 10 if anything",
-		Flags: slices.Concat([]cli.Flag{fileFlag()}, clientFlags()),
+		Name: "diff", ArgsUsage: "-f FILE|DIR|-", Usage: "show what apply would change",
+		Description: withExamples("Exits with status 10 if there are differences.", "pgctl diff -f shop.yaml"),
+		Flags:       slices.Concat([]cli.Flag{fileFlag()}, clientFlags()),
 		Action: action("", func(ctx context.Context, s *session, _ []string) error {
 			manifests, err := readManifests(s.String("file"), s.App.Reader)
 			if err != nil {
@@ -74,16 +78,15 @@ func diffCommand() *cli.Command {
 	}
 }
 
-// manifest is one file.
 type manifest struct {
 	name string
 	text []byte
 }
 
-// readManifests reads a file, a folder or standard input.
+// readManifests reads a file, the manifests in a directory, or stdin if path is "-".
 func readManifests(path string, stdin io.Reader) ([]manifest, error) {
 	if path == "" {
-		return nil, usageError("which manifest?").WithHint("pgctl apply -f FILE; - is standard input")
+		return nil, usageError("no manifest specified").WithHint("use -f FILE, or -f - for standard input")
 	}
 	paths := []string{path}
 	if info, err := os.Stat(path); path != "-" && err == nil && info.IsDir() {
@@ -94,7 +97,7 @@ func readManifests(path string, stdin io.Reader) ([]manifest, error) {
 		}
 		slices.Sort(paths)
 		if len(paths) == 0 {
-			return nil, usageError("%s has no *.yaml, *.yml or *.json", path).At("file")
+			return nil, usageError("%s contains no *.yaml, *.yml or *.json files", path).At("file")
 		}
 	}
 	var out []manifest
@@ -116,22 +119,22 @@ func readManifest(path string, stdin io.Reader) ([]byte, error) {
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
-			return nil, usageError("cannot read it: %v", err).At("file")
+			return nil, usageError("cannot read input: %v", err).At("file")
 		}
 		defer file.Close()
 		from = file
 	}
 	text, err := io.ReadAll(io.LimitReader(from, maxManifest+1))
 	if err != nil {
-		return nil, usageError("cannot read it: %v", err).At("file")
+		return nil, usageError("cannot read input: %v", err).At("file")
 	}
 	if len(text) > maxManifest {
-		return nil, usageError("%s is larger than 1 MiB", path).At("file").WithHint("apply it in several parts")
+		return nil, usageError("%s is larger than 1 MiB", path).At("file").WithHint("split it into several files")
 	}
 	return text, nil
 }
 
-// plan asks what each manifest would change.
+// plan returns the changes that the manifests would make. Each cluster may appear in only one manifest.
 func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.ClusterPlan, error) {
 	plans := []api.ClusterPlan{}
 	from := map[string]string{}
@@ -142,7 +145,7 @@ func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.Cluster
 		}
 		for _, p := range result.Clusters {
 			if other, ok := from[p.Name]; ok {
-				return nil, usageError("cluster %s is declared in %s and in %s", p.Name, other, m.name)
+				return nil, usageError("cluster %s is defined in both %s and %s", p.Name, other, m.name)
 			}
 			from[p.Name] = m.name
 		}
@@ -151,7 +154,8 @@ func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.Cluster
 	return plans, nil
 }
 
-// in says which file an error is about, on every line of its message.
+// withFileName prefixes each line of an error about a manifest with the file name. Other errors are
+// unchanged.
 func in(name string, err error) error {
 	e, ok := errors.AsType[*model.Error](err)
 	if !ok || e.Code != model.CodeInvalid && e.Code != model.CodeRefused && e.Code != model.CodeConflict ||
@@ -165,7 +169,6 @@ func in(name string, err error) error {
 	return err
 }
 
-// apply plans, asks and applies.
 func apply(ctx context.Context, s *session, _ []string) error {
 	manifests, err := readManifests(s.String("file"), s.App.Reader)
 	if err != nil {
@@ -198,7 +201,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 		}
 	}
 	for _, p := range done {
-		after := index // only what happens from now on is shown of clusters that already were as declared
+		after := index // skip the past events of unchanged clusters
 		if p.Action != api.ActionNone {
 			after = max(p.Revision, 1) - 1
 		}
@@ -207,13 +210,13 @@ func apply(ctx context.Context, s *session, _ []string) error {
 				return err
 			}
 		} else if p.Action != api.ActionNone {
-			s.say("%s: applied; pgctl status %s shows how it is", p.Name, p.Name)
+			s.say("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
 		}
 	}
 	return nil
 }
 
-// confirm asks before something that is noticed by those who are connected.
+// confirmDisruption asks for confirmation if a planned change would disrupt connected applications.
 func (s *session) confirm(plans []api.ClusterPlan) error {
 	var disruptive []string
 	for _, p := range plans {
@@ -227,24 +230,22 @@ func (s *session) confirm(plans []api.ClusterPlan) error {
 		return nil
 	}
 	if !terminal() {
-		return model.Errorf(model.CodeRefused, "connected applications would notice %s", disruptive[0]).
-			WithHint("nothing was applied; --yes applies it")
+		return model.Errorf(model.CodeRefused, "change would disrupt connected applications: %s", disruptive[0]).
+			WithHint("nothing was applied; use --yes to confirm")
 	}
-	if answer := s.ask("Connected applications will notice this. Apply? [y/N] "); answer != "y" && answer != "yes" {
+	if answer := s.ask("This will disrupt connected applications. Apply? [y/N] "); answer != "y" && answer != "yes" {
 		return model.Errorf(model.CodeRefused, "nothing was applied")
 	}
 	return nil
 }
 
-// changes says whether a plan changes anything.
 func changes(plans []api.ClusterPlan) bool {
 	return slices.ContainsFunc(plans, func(p api.ClusterPlan) bool { return p.Action != api.ActionNone })
 }
 
-// printPlans shows plans as people read them.
 func printPlans(w io.Writer, plans []api.ClusterPlan) {
 	words := map[api.Action]string{
-		api.ActionCreate: "will be created", api.ActionChange: "will be changed", api.ActionNone: "is as declared",
+		api.ActionCreate: "will be created", api.ActionChange: "will be changed", api.ActionNone: "is up to date",
 	}
 	for _, p := range plans {
 		fmt.Fprintf(w, "cluster %s %s\n", p.Name, words[p.Action])

@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// arrange puts a command line into the only order that urfave/cli reads, options before arguments, so
-// that people may write them in any order. It refuses unknown commands and options with the nearest one.
+// reorderArgs moves options before positional arguments, the only order that urfave/cli accepts. It rejects
+// unknown commands and options and suggests the closest match.
 func arrange(app *cli.App, args []string) ([]string, error) {
 	if len(args) > 2 && args[1] == "help" {
 		args = append(append([]string{args[0]}, args[2:]...), "--help")
@@ -40,17 +40,17 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 	return slices.Concat(args[:1], a.path, a.options, a.arguments), nil
 }
 
-// arrangement is a command line as far as it was read.
+// argParser holds the part of a command line parsed so far.
 type arrangement struct {
-	name      string         // of the command
-	commands  []*cli.Command // that may follow
-	flags     []cli.Flag     // that it has
+	name      string         // current command, such as "pgctl host"
+	commands  []*cli.Command // its subcommands
+	flags     []cli.Flag     // its flags
 	path      []string
 	options   []string
 	arguments []string
 }
 
-// option reads one option and its value.
+// option consumes the option word and its value, and returns the remaining words.
 func (a *arrangement) option(word string, rest []string) ([]string, error) {
 	name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
 	if name == "help" || name == "h" {
@@ -68,19 +68,19 @@ func (a *arrangement) option(word string, rest []string) ([]string, error) {
 			return rest, nil
 		}
 		if len(rest) == 0 {
-			return nil, usageError("option %s needs a value", word).WithHint("%s --help", a.name)
+			return nil, usageError("option %s requires a value", word).WithHint("see %s --help", a.name)
 		}
 		a.options = append(a.options, rest[0])
 		return rest[1:], nil
 	}
-	e := usageError("there is no option %s of %s", word, a.name).WithHint("%s --help lists them", a.name)
+	e := usageError("unknown option %s for %s", word, a.name).WithHint("see %s --help", a.name)
 	if near := model.Nearest(name, names); near != "" {
 		_ = e.WithHint("did you mean --%s?", near)
 	}
 	return nil, e
 }
 
-// argument reads a command or one of its arguments.
+// argument consumes a subcommand name or a positional argument.
 func (a *arrangement) argument(word string) error {
 	if len(a.commands) == 0 {
 		a.arguments = append(a.arguments, word)
@@ -96,7 +96,7 @@ func (a *arrangement) argument(word string) error {
 		}
 		names = append(names, c.Name)
 	}
-	e := usageError("there is no command %q of %s", word, a.name).WithHint("%s --help lists them", a.name)
+	e := usageError("unknown command %q for %s", word, a.name).WithHint("see %s --help", a.name)
 	if near := model.Nearest(word, names); near != "" {
 		_ = e.WithHint("did you mean %s %s?", a.name, near)
 	}

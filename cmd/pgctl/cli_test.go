@@ -17,14 +17,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-var update = flag.Bool("update", false, "write what the scripts print into the scripts")
+var update = flag.Bool("update", false, "update the expected output in testdata")
 
 func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"pgctl": main})
 }
 
-// TestCommands runs the scripts in testdata: the real program against the real handlers, over TLS, with an
-// installation in memory behind them.
+// TestCommands runs the scripts in testdata against the real API handlers, over TLS, backed by an in-memory
+// installation.
 func TestCommands(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata", UpdateScripts: *update, RequireExplicitExec: true,
@@ -39,7 +39,7 @@ func TestCommands(t *testing.T) {
 			env.Setenv("PGCTL_KEY", cfg.Key)
 			env.Setenv("HOME", env.WorkDir)
 			env.Setenv("TZ", "UTC")
-			env.Setenv("GORACE", "atexit_sleep_ms=10") // every program would end a second later under -race
+			env.Setenv("GORACE", "atexit_sleep_ms=10") // the race detector otherwise delays each exit by a second
 			return nil
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
@@ -61,10 +61,10 @@ func TestCommands(t *testing.T) {
 	})
 }
 
-// happen lets something happen in the world of a script.
+// changeWorld implements the script command "world", which modifies the fake installation.
 func happen(ts *testscript.TestScript, w *apitest.World, args []string) {
 	switch args[0] {
-	case "silent": // hosts
+	case "silent": // HOST...: heartbeats stop
 		w.Heartbeat(func(live []api.Live, heard map[string]time.Duration) {
 			for i := range live {
 				for _, host := range args[1:] {
@@ -79,21 +79,22 @@ func happen(ts *testscript.TestScript, w *apitest.World, args []string) {
 			l := f.Leaderships["shop"]
 			l.Phase, l.Primary, l.Epoch = model.Recruiting, "", l.Epoch+1
 		})
-	case "event": // of a cluster
+	case "event": // CLUSTER KIND
 		w.Change(func(f *apitest.Facts) {
 			f.Events = append(f.Events, model.Event{
-				Index: f.At, At: apitest.Date, Severity: model.SeverityInfo, Cluster: args[1], Kind: args[2], Message: args[2],
+				Index: f.At, At: apitest.Date, Severity: model.SeverityInfo,
+				Cluster: args[1], Kind: args[2], Message: args[2],
 			})
 		})
-	case "ready": // a cluster that was declared becomes one that works
+	case "ready": // CLUSTER: becomes healthy
 		w.Change(func(f *apitest.Facts) { delete(f.Clusters, args[1]) })
 		w.Add(args[1], 5433)
 	default:
-		ts.Fatalf("nothing known happens by %q", args[0])
+		ts.Fatalf("unknown world command %q", args[0])
 	}
 }
 
-// until waits until a file has a text.
+// until implements the script command "until FILE TEXT", which waits for FILE to contain TEXT.
 func until(ts *testscript.TestScript, _ bool, args []string) {
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		text, err := os.ReadFile(ts.MkAbs(args[0]))
@@ -104,10 +105,9 @@ func until(ts *testscript.TestScript, _ bool, args []string) {
 			ts.Check(err)
 		}
 	}
-	ts.Fatalf("%s never had %q", args[0], args[1])
+	ts.Fatalf("timed out waiting for %s to contain %q", args[0], args[1])
 }
 
-// TestDocumentedStatuses: the help and docs/rest.md say the same about exit statuses.
 func TestDocumentedStatuses(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "rest.md"))
 	if err != nil {
@@ -124,7 +124,7 @@ func TestDocumentedStatuses(t *testing.T) {
 	}
 	for code, status := range exitOf {
 		if !strings.Contains(exitHelp, "("+string(code)+")") && code != model.CodeInternal {
-			t.Errorf("the help does not say that %s ends with %d", code, status)
+			t.Errorf("help does not list code %s (exit status %d)", code, status)
 		}
 	}
 }

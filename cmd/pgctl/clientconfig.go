@@ -33,29 +33,47 @@ type ClientContext struct {
 	Token     string   `toml:"token"` // instead of a certificate
 }
 
-// clientFlags are those of every command that speaks to a daemon.
+// clientFlags returns the flags of all commands that call the REST API.
 func clientFlags() []cli.Flag {
 	flag := func(name, variable, usage string) *cli.StringFlag {
 		return &cli.StringFlag{Name: name, EnvVars: []string{variable}, Usage: usage}
 	}
 	return []cli.Flag{
 		outputFlag(),
-		flag("context", "PGCTL_CONTEXT", "`NAME` of the installation in the configuration"),
-		flag("address", "PGCTL_ADDRESS", "`HOST:PORT` of a daemon, or several with commas"),
-		flag("ca", "PGCTL_CA", "`FILE`: authority that signed the daemons' certificates"),
-		flag("cert", "PGCTL_CERT", "`FILE`: your certificate"),
-		flag("key", "PGCTL_KEY", "`FILE`: the key of your certificate"),
-		flag("token", "PGCTL_TOKEN", "`FILE` with your token, instead of a certificate"),
-		flag("config", "PGCTL_CONFIG", "`FILE` instead of ~/.config/pgctl/config.toml"),
+		flag("context", "PGCTL_CONTEXT", "`NAME` of the context (installation) to use"),
+		flag("address", "PGCTL_ADDRESS", "`HOST:PORT` of a daemon, or a comma-separated list"),
+		flag("ca", "PGCTL_CA", "CA certificate `FILE` for verifying the daemon"),
+		flag("cert", "PGCTL_CERT", "client certificate `FILE`"),
+		flag("key", "PGCTL_KEY", "client private key `FILE`"),
+		flag("token", "PGCTL_TOKEN", "`FILE` containing an API token, instead of a certificate"),
+		flag("config", "PGCTL_CONFIG", "configuration `FILE` (default: ~/.config/pgctl/config.toml)"),
 	}
 }
 
 func outputFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: "output", Aliases: []string{"o"}, EnvVars: []string{"PGCTL_OUTPUT"}, Value: "table",
-		Usage: "`FORMAT` of what is printed: table, json or yaml",
+		Usage: "output `FORMAT`: table, json or yaml",
 	}
 }
+
+func yesFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "yes", Usage: "do not prompt for confirmation"}
+}
+
+func dryRunFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "dry-run", Usage: "show the plan without applying it"}
+}
+
+// configPath returns the path of the client configuration file.
+func configPath(c *cli.Context) (string, error) {
+	if path := c.String("config"); path != "" {
+		return path, nil
+	}
+	return clientConfigPath()
+}
+
+func userAgent() string { return "pgctl/" + version() }
 
 // clientConfigPath is where the configuration is when nobody says otherwise.
 func clientConfigPath() (string, error) {
@@ -66,22 +84,20 @@ func clientConfigPath() (string, error) {
 	return filepath.Join(dir, "pgctl", "config.toml"), nil
 }
 
-// settings finds out where the daemons are: the configuration's context, then the environment, then the
-// options (urfave/cli has merged those two).
+// clientConfig returns the API client's configuration. Flags override environment variables, which override
+// the selected context.
 func settings(c *cli.Context) (client.Config, error) {
-	path, named := c.String("config"), c.IsSet("config")
-	var err error
-	if path == "" {
-		if path, err = clientConfigPath(); err != nil {
-			return client.Config{}, err
-		}
+	path, err := configPath(c)
+	if err != nil {
+		return client.Config{}, err
 	}
-	chosen, err := readContext(path, c.String("context"), named)
+	chosen, err := readContext(path, c.String("context"), c.IsSet("config"))
 	if err != nil {
 		return client.Config{}, err
 	}
 	out := client.Config{
-		Addresses: chosen.Addresses, CA: chosen.CA, Cert: chosen.Cert, Key: chosen.Key, Token: chosen.Token, UserAgent: "pgctl/" + version(),
+		Addresses: chosen.Addresses, CA: chosen.CA, Cert: chosen.Cert, Key: chosen.Key, Token: chosen.Token,
+		UserAgent: userAgent(),
 	}
 	if list := c.String("address"); list != "" {
 		out.Addresses = strings.Split(list, ",")
@@ -95,11 +111,11 @@ func settings(c *cli.Context) (client.Config, error) {
 		}
 	}
 	if len(out.Addresses) == 0 {
-		return out, usageError("pgctl does not know where your daemons are").WithHint("either write %s:\n"+
+		return out, usageError("no daemon address is configured").WithHint("either write %s:\n"+
 			"    current = \"prod\"\n    [contexts.prod]\n    addresses = [\"10.0.0.11:7432\"]\n"+
 			"    ca = \"ca.pem\"\n    cert = \"me.pem\"\n    key = \"me-key.pem\"\n"+
-			"  or have it written: pgctl login HOST:7432, with a token\n"+
-			"  or name one: --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem", path)
+			"  or log in with a token: pgctl login HOST:7432\n"+
+			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem", path)
 	}
 	return out, nil
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// FuzzClientConfig is the same for people's own configuration.
+// FuzzParse checks that every parse error is a model.Error with a message.
 func FuzzClientConfig(f *testing.F) {
 	f.Add("current = \"a\"\n[contexts.a]\naddresses = [\"x:1\"]")
 	f.Add("[contexts.a]\nadresses = []")
 	f.Fuzz(func(t *testing.T, text string) {
 		_, err := parseClientConfig("config.toml", []byte(text))
 		if e, ok := errors.AsType[*model.Error](err); err != nil && (!ok || e.Message == "") {
-			t.Fatalf("not for people: %v", err)
+			t.Fatalf("not a user-facing error: %v", err)
 		}
 	})
 }

@@ -19,25 +19,32 @@ import (
 
 func targetFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "replica", Usage: "for reads only: a standby where there is one"},
-		&cli.StringFlag{Name: "user", Aliases: []string{"U"}, Usage: "`ROLE`; default: the database's owner"},
-		&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "`NAME`; default: the only one declared"},
+		&cli.BoolFlag{Name: "replica", Usage: "prefer a standby, for read-only use"},
+		&cli.StringFlag{Name: "user", Aliases: []string{"U"}, Usage: "connect as `ROLE` (default: database owner)"},
+		&cli.StringFlag{
+			Name: "database", Aliases: []string{"d"},
+			Usage: "database `NAME` (default: the manifest's only database, otherwise postgres)",
+		},
 	}
 }
 
 func psqlCommand() *cli.Command {
 	return &cli.Command{
-		Name: "psql", ArgsUsage: "NAME [-- PSQL-ARGUMENTS]", Usage: "open psql on a cluster's leader, or on a standby",
+		Name: "psql", ArgsUsage: "NAME [-- PSQL-ARGUMENTS]", Usage: "run psql on a cluster's primary or a standby",
+		Description: withExamples("Looks up the addresses and the password, then runs the local psql.",
+			"pgctl psql shop",
+			"pgctl psql shop --replica -- -c 'SELECT count(*) FROM orders'"),
 		Flags: slices.Concat(targetFlags(), clientFlags()), BashComplete: completeClusters,
 		Action: action("NAME [ARGUMENTS...]", psql),
 	}
 }
 
-// psql becomes psql. The password goes through the environment, which other users cannot read.
+// execPsql replaces this process with psql. The password is passed in the environment, which, unlike the
+// command line, other users cannot read.
 func psql(ctx context.Context, s *session, args []string) error {
 	path, err := exec.LookPath("psql")
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "there is no psql on this machine").
+		return model.Errorf(model.CodeUnavailable, "psql not found in PATH").
 			WithHint("Debian, Ubuntu: apt install postgresql-client; Fedora, RHEL: dnf install postgresql; "+
 				"or use another client with pgctl dsn %s and pgctl password %[1]s USER", args[0])
 	}
@@ -53,13 +60,13 @@ func psql(ctx context.Context, s *session, args []string) error {
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {
 		arguments = append(arguments, rest[1:]...)
 	} else if len(rest) > 0 {
-		return usageError("%q is one argument too many", rest[0]).WithHint("psql's arguments stand after --")
+		return usageError("unexpected argument %q", rest[0]).WithHint("put psql arguments after --")
 	}
 	s.quiet.Stop()
 	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password.Password))
 }
 
-// connection finds out to whom, as whom and to which database, and makes the strings for it.
+// connectionStrings resolves the user and database for a cluster and returns the matching connection strings.
 func (s *session) connection(ctx context.Context, name string) (api.Target, api.Strings, error) {
 	target := api.Target{User: s.String("user"), Database: s.String("database"), Replica: s.Bool("replica")}
 	detail, err := s.api.Cluster(ctx, name, client.Read{})
@@ -77,12 +84,13 @@ func (s *session) connection(ctx context.Context, name string) (api.Target, api.
 	}
 	if strings.URI == "" {
 		return target, strings, model.Errorf(model.CodeUnavailable, "cluster %s has no instance yet", name).
-			WithHint("pgctl status %s says what it waits for", name)
+			WithHint("see pgctl status %s", name)
 	}
 	return target, strings, nil
 }
 
-// complete chooses what was not said: the only database, its owner.
+// setTargetDefaults fills in a missing database and user. It prefers the spec's only database and that
+// database's owner, and falls back to postgres.
 func complete(target *api.Target, spec model.ClusterSpec) {
 	if target.Database == "" {
 		target.Database = "postgres"
@@ -104,11 +112,14 @@ func complete(target *api.Target, spec model.ClusterSpec) {
 func dsnCommand() *cli.Command {
 	return &cli.Command{
 		Name: "dsn", ArgsUsage: "NAME", Usage: "print a connection string, without the password",
-		Description: "The string names all instances and lets the driver find the leader, so that it stays right\n" +
-			"through a failover.",
+		Description: withExamples(
+			"The string lists all instances and lets the driver find the primary, so it remains valid\n"+
+				"after a failover.",
+			"pgctl dsn shop",
+			"pgctl dsn shop --replica --jdbc"),
 		Flags: slices.Concat(targetFlags(), []cli.Flag{
-			&cli.BoolFlag{Name: "jdbc", Usage: "for Java"},
-			&cli.BoolFlag{Name: "keywords", Usage: "libpq's host=... form"},
+			&cli.BoolFlag{Name: "jdbc", Usage: "print a JDBC URL"},
+			&cli.BoolFlag{Name: "keywords", Usage: "print libpq's keyword/value format"},
 		}, clientFlags()),
 		BashComplete: completeClusters,
 		Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
@@ -132,9 +143,9 @@ func dsnCommand() *cli.Command {
 
 func passwordCommand() *cli.Command {
 	return &cli.Command{
-		Name: "password", ArgsUsage: "NAME USER", Usage: "print a role's password, or change it",
+		Name: "password", ArgsUsage: "NAME USER", Usage: "print or rotate a role's password",
 		Flags: slices.Concat([]cli.Flag{
-			&cli.BoolFlag{Name: "rotate", Usage: "give it a new password first"},
+			&cli.BoolFlag{Name: "rotate", Usage: "generate a new password first"},
 		}, clientFlags()),
 		BashComplete: completeClusters,
 		Action: action("NAME USER", func(ctx context.Context, s *session, args []string) error {

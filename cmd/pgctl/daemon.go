@@ -10,15 +10,19 @@ import (
 	"github.com/pgctl/pgctl/node/daemon"
 )
 
-// daemonCommand runs the daemon in the foreground; systemd and pgctl dev start it.
+func daemonConfigFlag() cli.Flag {
+	return &cli.StringFlag{Name: "config", Value: config.DefaultPath, Usage: "daemon configuration `FILE`"}
+}
+
+// daemonCommand is run by systemd and by pgctl dev.
 func daemonCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "daemon",
-		Usage:     "run the daemon of this host in the foreground",
+		Usage:     "run this host's daemon in the foreground",
 		UsageText: "pgctl daemon [--config FILE]",
-		Description: "Every host runs one. It ends on SIGTERM or SIGINT; the Postgres instances of the host go on, and the\n" +
-			"next start takes them over.",
-		Flags: []cli.Flag{&cli.StringFlag{Name: "config", Value: config.DefaultPath, Usage: "the daemon's configuration"}},
+		Description: "Every host runs one daemon. It exits on SIGTERM or SIGINT. PostgreSQL instances keep running,\n" +
+			"and the daemon adopts them when it starts again.",
+		Flags: []cli.Flag{daemonConfigFlag()},
 		Action: func(c *cli.Context) error {
 			cfg, err := config.Load(c.String("config"))
 			if err != nil {

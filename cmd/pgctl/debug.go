@@ -15,19 +15,17 @@ import (
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/model"
 	declared "github.com/pgctl/pgctl/provision/manifest"
 )
 
-// replayFunc decides on a view again and returns the decision, both JSON.
-type replayFunc func(view []byte) (decision []byte, err error)
-
-func debugCommand(replay replayFunc) *cli.Command {
+func debugCommand() *cli.Command {
 	return &cli.Command{
-		Name: "debug", Usage: "see and repeat decisions; collect what a bug report needs",
+		Name: "debug", Usage: "inspect failover decisions and collect diagnostics",
 		Subcommands: []*cli.Command{
 			{
-				Name: "view", ArgsUsage: "NAME", Usage: "print what a cluster's leadership is decided on, as JSON",
+				Name: "view", ArgsUsage: "NAME", Usage: "print the input of a cluster's failover decision as JSON",
 				Flags: clientFlags(), BashComplete: completeClusters,
 				Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
 					view, err := s.api.View(ctx, args[0])
@@ -41,11 +39,12 @@ func debugCommand(replay replayFunc) *cli.Command {
 				}),
 			},
 			{
-				Name: "replay", ArgsUsage: "[FILE]", Usage: "decide again on what debug view printed (default: standard input)",
-				Action: func(c *cli.Context) error { return replayFile(c, replay) },
+				Name: "replay", ArgsUsage: "[FILE]", Usage: "recompute the decision from the output of debug view",
+				Description: withExamples("Reads FILE or standard input.", "pgctl debug view shop | pgctl debug replay"),
+				Action:      replayFile,
 			},
 			{
-				Name: "bundle", ArgsUsage: "[FILE]", Usage: "collect state, events and views into a file, without secrets",
+				Name: "bundle", ArgsUsage: "[FILE]", Usage: "archive state and events, without secrets, for a bug report",
 				Flags: clientFlags(), Action: action("[FILE]", bundle),
 			},
 		},
@@ -53,7 +52,7 @@ func debugCommand(replay replayFunc) *cli.Command {
 }
 
 // replayFile needs no daemon: the decision is a pure function.
-func replayFile(c *cli.Context, replay replayFunc) error {
+func replayFile(c *cli.Context) error {
 	if err := checkArguments(c.Command, "[FILE]", c.Args().Slice()); err != nil {
 		return err
 	}
@@ -70,7 +69,7 @@ func replayFile(c *cli.Context, replay replayFunc) error {
 	if err != nil {
 		return usageError("cannot read the view: %v", err)
 	}
-	decision, err := replay(view)
+	decision, err := backend.Replay(view)
 	if err != nil {
 		return err
 	}

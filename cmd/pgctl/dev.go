@@ -14,62 +14,62 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// devCommand is a whole installation on this machine, to play with.
 func devCommand() *cli.Command {
 	commands := []*cli.Command{
 		{
-			Name: "up", Usage: "make a playground of several hosts, or start the one that is there",
-			Flags: []cli.Flag{&cli.IntFlag{Name: "hosts", Usage: "how many hosts a new playground gets (3)"}},
+			Name: "up", Usage: "create a playground or start the existing one",
+			Flags: []cli.Flag{&cli.IntFlag{Name: "hosts", Usage: "`NUMBER` of hosts in a new playground", DefaultText: "3"}},
 			Action: func(c *cli.Context) error {
 				return devUp(c.Context, c.String("dir"), c.Int("hosts"), sayTo(c.App.Writer))
 			},
 		},
 		{
-			Name: "down", Usage: "stop all daemons and Postgres servers; the data stays",
+			Name: "down", Usage: "stop all daemons and instances, keeping the data",
 			Flags:  []cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "remove the playground with all its data"}},
 			Action: withPlayground("", devDown),
 		},
 		{
-			Name: "status", Usage: "list the hosts and what runs there", Flags: []cli.Flag{outputFlag()},
+			Name: "status", Usage: "list the hosts and their processes", Flags: []cli.Flag{outputFlag()},
 			Action: withPlayground("", devStatus),
 		},
 		{
-			Name: "logs", ArgsUsage: "[HOST]", Usage: "show what the daemons say",
-			Flags:  []cli.Flag{&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "go on until interrupted"}},
+			Name: "logs", ArgsUsage: "[HOST]", Usage: "print the daemon logs",
+			Flags:  []cli.Flag{&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "keep printing new lines"}},
 			Action: withPlayground("[HOST]", devLogs),
 		},
 		{
-			Name: "kill", ArgsUsage: "HOST", Usage: "lose a host: SIGKILL for daemon, guard and Postgres servers",
+			Name: "kill", ArgsUsage: "HOST", Usage: "simulate a host failure by killing all its processes",
 			Action: withPlayground("HOST", func(c *cli.Context, p *playground, args []string) error {
 				h, err := p.host(args[0])
 				if err == nil {
 					err = h.kill(c.Context)
 				}
 				if err == nil {
-					sayTo(c.App.Writer)("%s is dead; `pgctl dev start %s` brings it back", h.Name, h.Name)
+					sayTo(c.App.Writer)("%s killed; restart it with `pgctl dev start %s`", h.Name, h.Name)
 				}
 				return err
 			}),
 		},
 		{
-			Name: "start", ArgsUsage: "HOST", Usage: "start the daemon of a host again",
+			Name: "start", ArgsUsage: "HOST", Usage: "start a host that was killed",
 			Action: withPlayground("HOST", devStart),
 		},
 		{
-			Name: "demo", Usage: "show a failover in a playground of its own, and remove that",
+			Name: "demo", Usage: "demonstrate a failover in a temporary playground",
 			Action: func(c *cli.Context) error { return devDemo(c.Context, c.String("dir"), sayTo(c.App.Writer)) },
 		},
 	}
 	for _, c := range commands {
 		c.Flags = append(c.Flags, &cli.StringFlag{
 			Name: "dir", EnvVars: []string{"PGCTL_DEV_DIR"},
-			Usage: "`FOLDER` of the playground; without it " + devRootDir +
-				", or ~/.local/share/pgctl-dev for users other than root",
+			Usage: "playground `DIR` (default: ~/.local/share/pgctl-dev, or " + devRootDir + " for root)",
 		})
 		c.HideHelpCommand = true
 	}
 	return &cli.Command{
-		Name: "dev", Usage: "several hosts on this machine, to play with", Subcommands: commands,
+		Name: "dev", Usage: "run a multi-host playground on this machine", Subcommands: commands,
+		Description: withExamples("Each host is a daemon on its own loopback address.",
+			"pgctl dev up", "pgctl dev kill dev-1", "pgctl dev down --purge"),
 	}
 }
 
@@ -77,7 +77,7 @@ func sayTo(w io.Writer) sayFunc {
 	return func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 }
 
-// devDir is the folder named or the usual one; suffix sets another apart from it.
+// devDir returns named if it is set, and otherwise the default playground directory with suffix appended.
 func devDir(named, suffix string) (string, error) {
 	if named != "" {
 		return named, nil
@@ -86,7 +86,7 @@ func devDir(named, suffix string) (string, error) {
 	return dir + suffix, err
 }
 
-// withPlayground makes an action on a playground that exists.
+// withPlayground wraps a command that requires an existing playground.
 func withPlayground(usage string, do func(*cli.Context, *playground, []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args := c.Args().Slice()
@@ -129,10 +129,11 @@ func devUp(ctx context.Context, dir string, hosts int, say sayFunc) error {
 		return err
 	}
 	if !found {
-		say("\nYou have a configuration of your own. So that commands speak to this playground:\n\n"+
+		say("\nYour client configuration was left unchanged. To use this playground:\n\n"+
 			"    export PGCTL_CONFIG=%s", p.contextFile())
 	}
-	say("\nTry: pgctl hosts; pgctl apply -f examples/shop.yaml --wait; pgctl dev kill dev-1\nThe end: pgctl dev down")
+	say("\nTry: pgctl hosts; pgctl apply -f examples/shop.yaml --wait; pgctl dev kill dev-1")
+	say("Stop it with: pgctl dev down")
 	return nil
 }
 
@@ -142,7 +143,7 @@ func devDown(c *cli.Context, p *playground, _ []string) error {
 		return err
 	}
 	if !c.Bool("purge") {
-		say("stopped; the data is in %s, `pgctl dev up` starts it again, `pgctl dev down --purge` removes it", p.Dir)
+		say("stopped; data is kept in %s (restart: pgctl dev up; remove: pgctl dev down --purge)", p.Dir)
 		return nil
 	}
 	if err := p.withdrawContext(); err != nil {
@@ -151,7 +152,7 @@ func devDown(c *cli.Context, p *playground, _ []string) error {
 	if err := p.remove(); err != nil {
 		return err
 	}
-	say("stopped, and %s removed", p.Dir)
+	say("stopped and removed %s", p.Dir)
 	return nil
 }
 
@@ -172,18 +173,18 @@ func devStart(c *cli.Context, p *playground, args []string) error {
 	return nil
 }
 
-// devState is what runs on a host of a playground; a process is 0 when it does not run.
+// devHostStatus is one row of pgctl dev status. Daemon and Guard are process IDs, or 0 if not running.
 type devState struct {
 	Name       string   `json:"name"`
 	DataCenter string   `json:"dataCenter"`
 	Address    string   `json:"address"`
 	Daemon     int      `json:"daemon"`
 	Guard      int      `json:"guard"`
-	Postgres   int      `json:"postgres"` // servers that run
+	Postgres   int      `json:"postgres"` // number of running postmasters
 	Instances  []string `json:"instances,omitempty"`
 }
 
-// devStatus shows what runs as the machine sees it, and as the daemons tell if they answer.
+// devStatus lists each host's processes and, if the API responds, its instances and the cluster health.
 func devStatus(c *cli.Context, p *playground, _ []string) error {
 	s, err := offline(c)
 	if err != nil {
@@ -209,7 +210,10 @@ func devStatus(c *cli.Context, p *playground, _ []string) error {
 		if err != nil {
 			return err
 		}
-		states = append(states, devState{h.Name, h.DataCenter, h.Address, daemon.PID, guard.PID, len(servers), instances[h.Name]})
+		states = append(states, devState{
+			Name: h.Name, DataCenter: h.DataCenter, Address: h.Address,
+			Daemon: daemon.PID, Guard: guard.PID, Postgres: len(servers), Instances: instances[h.Name],
+		})
 	}
 	if err := s.print(states, func(w io.Writer) { printStates(w, states) }); err != nil || s.format != "table" {
 		return err
@@ -232,14 +236,13 @@ func printStates(w io.Writer, states []devState) {
 		}
 		return fmt.Sprintf("process %d", pid)
 	}
-	fmt.Fprintln(w, "HOST\tDATA CENTER\tADDRESS\tDAEMON\tGUARD\tPOSTGRES\tINSTANCES")
+	fmt.Fprintln(w, "HOST\tDATA CENTER\tADDRESS\tDAEMON\tGUARD\tPOSTGRESQL\tINSTANCES")
 	for _, h := range states {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d running\t%s\n", h.Name, h.DataCenter, h.Address, process(h.Daemon), process(h.Guard),
-			h.Postgres, dash(strings.Join(h.Instances, ",")))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d running\t%s\n", h.Name, h.DataCenter, h.Address,
+			process(h.Daemon), process(h.Guard), h.Postgres, dash(strings.Join(h.Instances, ",")))
 	}
 }
 
-// devLogs prints the daemons' logs, one after the other; following, as they grow.
 func devLogs(c *cli.Context, p *playground, args []string) error {
 	hosts := p.hosts()
 	if len(args) > 0 {
@@ -273,7 +276,7 @@ func devLogs(c *cli.Context, p *playground, args []string) error {
 	}
 }
 
-// copyLines prints the whole lines of a file from an offset on, and returns how many bytes these were.
+// copyLines copies the complete lines after offset from a file to w and returns the number of bytes consumed.
 func copyLines(w io.Writer, path string, offset int64, prefix string) (int64, error) {
 	file, err := os.Open(path)
 	if os.IsNotExist(err) {

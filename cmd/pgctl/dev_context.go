@@ -12,7 +12,7 @@ import (
 
 const devContext = "dev"
 
-// clientConfig reaches the playground's daemons as its operator.
+// ClientConfig returns an API client configuration with the playground's operator certificate.
 func (p *playground) clientConfig() client.Config {
 	return client.Config{
 		Addresses: p.addresses(), CA: p.file("ca.pem"), Cert: p.file("operator.pem"), Key: p.file("operator-key.pem"),
@@ -20,9 +20,9 @@ func (p *playground) clientConfig() client.Config {
 	}
 }
 
+// ContextFile returns the path of the playground's own client configuration file.
 func (p *playground) contextFile() string { return p.file("client.toml") }
 
-// writeContext writes the configuration for clients into the playground.
 func (p *playground) writeContext() error {
 	c := p.clientConfig()
 	return writeTOML(p.contextFile(), ClientConfig{Current: devContext, Contexts: map[string]ClientContext{
@@ -30,12 +30,12 @@ func (p *playground) writeContext() error {
 	}})
 }
 
-// offerContext makes the playground what commands speak to, where the user has no configuration yet or
-// only one that we wrote. It says whether commands find the playground by themselves.
+// InstallContext makes the playground the user's default context and reports whether it did. It never
+// overwrites a configuration that the user wrote or added a context to.
 func (p *playground) offerContext() (bool, error) {
 	path, err := clientConfigPath()
 	if err != nil {
-		return false, nil // no home: the environment does it
+		return false, nil // no home directory; the user can set PGCTL_CONFIG
 	}
 	text, err := os.ReadFile(p.contextFile())
 	if err != nil {
@@ -45,12 +45,12 @@ func (p *playground) offerContext() (bool, error) {
 		return false, nil
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return false, nil // a home that cannot be written is no reason to fail
+		return false, nil // likewise for a read-only home directory
 	}
 	return os.WriteFile(path, text, 0o600) == nil, nil
 }
 
-// withdrawContext takes the offer back.
+// UninstallContext removes the user's client configuration if it is the one that InstallContext wrote.
 func (p *playground) withdrawContext() error {
 	path, err := clientConfigPath()
 	if err != nil {
@@ -59,12 +59,13 @@ func (p *playground) withdrawContext() error {
 	offered, err1 := os.ReadFile(path)
 	own, err2 := os.ReadFile(p.contextFile())
 	if err1 != nil || err2 != nil || !bytes.Equal(offered, own) {
-		return nil // not of this playground
+		return nil // not written for this playground
 	}
 	return os.Remove(path)
 }
 
-// ours says whether the file is missing, or was written by us and nobody has added another installation since.
+// canOverwrite reports whether the file is missing, or was generated for a playground and has no other
+// context.
 func ours(path string) bool {
 	text, err := os.ReadFile(path)
 	if err != nil {

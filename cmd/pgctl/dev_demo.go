@@ -20,22 +20,22 @@ import (
 )
 
 const (
-	demoLimit   = 90 * time.Second // a bound for what cannot be: it takes half of that
+	demoLimit   = 90 * time.Second // about twice the usual duration
 	demoRows    = 300              // acknowledged before and after the failure
-	demoCluster = "shop"           // as examples.Shop has it
+	demoCluster = "shop"           // must match examples.Shop
 	demoUser    = "shop_owner"
 	demoBase    = "shop"
 )
 
-// demo is one run.
 type demo struct {
 	p       *playground
-	command []string // that starts a daemon
+	command []string // see DaemonCommand
 	say     sayFunc
 	api     *client.Client
 }
 
-// devDemo shows what pgctl is for, on a playground of its own that is gone afterwards, however it ends.
+// Demo creates a cluster, kills the primary's host under write load and verifies that no acknowledged row was
+// lost. It replaces any playground in dir, and removes its own even if it fails or is canceled.
 func devDemo(ctx context.Context, named string, say sayFunc) (err error) {
 	dir, err := devDir(named, "-demo")
 	if err != nil {
@@ -45,7 +45,7 @@ func devDemo(ctx context.Context, named string, say sayFunc) (err error) {
 	if err != nil {
 		return err
 	}
-	if old, err := openPlayground(dir); err == nil { // a demo that could not clean up
+	if old, err := openPlayground(dir); err == nil { // left over from an earlier demo
 		if err := old.discard(ctx); err != nil {
 			return err
 		}
@@ -74,7 +74,7 @@ func devDemo(ctx context.Context, named string, say sayFunc) (err error) {
 	return (&demo{p: p, command: command, say: say, api: connection}).run(limited)
 }
 
-// discard ends everything at once, even if ctx ended, and removes the folder.
+// destroy kills all hosts and removes the playground, even if ctx is done.
 func (p *playground) discard(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*devKill)
 	defer cancel()
@@ -88,7 +88,7 @@ func (p *playground) discard(ctx context.Context) error {
 	return p.remove()
 }
 
-// keepLogs copies what the daemons and Postgres said to where it survives, and says where.
+// saveLogs copies the daemon and PostgreSQL logs to a temporary directory and reports its path.
 func (p *playground) keepLogs(say sayFunc) {
 	var logs []string
 	for _, h := range p.hosts() {
@@ -96,7 +96,7 @@ func (p *playground) keepLogs(say sayFunc) {
 			if err == nil && entry.Type().IsRegular() && filepath.Ext(path) == ".log" {
 				logs = append(logs, path)
 			}
-			return nil // what cannot be read is not kept
+			return nil // skip unreadable entries
 		})
 	}
 	if len(logs) == 0 {
@@ -113,13 +113,12 @@ func (p *playground) keepLogs(say sayFunc) {
 		}
 	}
 	if err != nil {
-		say("the logs cannot be kept: %v", err)
+		say("failed to save logs: %v", err)
 		return
 	}
-	say("the logs are kept in %s", dir)
+	say("logs saved in %s", dir)
 }
 
-// run is the demo itself.
 func (d *demo) run(ctx context.Context) error {
 	began := time.Now()
 	after, err := d.declare(ctx)
@@ -128,19 +127,19 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	stopEvents := d.showEvents(ctx, after)
 	defer stopEvents()
-	if err := d.await(ctx, "the cluster is well", func(ctx context.Context) (bool, string, error) {
+	if err := d.await(ctx, "the cluster is healthy", func(ctx context.Context) (bool, string, error) {
 		s, err := d.api.Status(ctx, demoCluster, client.Read{})
 		return s.Index >= after && s.Health == api.LevelWell, s.Summary, err
 	}); err != nil {
 		return err
 	}
-	d.say("==> from manifest to cluster: %s", seconds(time.Since(began)))
+	d.say("==> cluster created in %s", seconds(time.Since(began)))
 
 	dsn, err := d.connection(ctx)
 	if err != nil {
 		return err
 	}
-	d.say("==> writing rows, each a commit that two of the three instances acknowledge")
+	d.say("==> writing rows; each commit is acknowledged by two of the three instances")
 	w, err := writer.Start(ctx, writer.Config{DSN: dsn, Connections: 2, Interval: 5 * time.Millisecond})
 	if err != nil {
 		return err
@@ -149,7 +148,7 @@ func (d *demo) run(ctx context.Context) error {
 	if err != nil {
 		w.Stop()
 		if last := w.Failure(); last != nil {
-			d.say("the writers last met: %v", last)
+			d.say("last write error: %v", last)
 		}
 		return err
 	}
@@ -158,22 +157,22 @@ func (d *demo) run(ctx context.Context) error {
 		return err
 	}
 	if len(missing) > 0 {
-		return model.Errorf(model.CodeInternal, "%d of %d acknowledged rows are missing, %d the first of them",
+		return model.Errorf(model.CodeInternal, "%d of %d acknowledged rows are missing, starting with row %d",
 			len(missing), report.Acknowledged, missing[0])
 	}
-	d.say("==> all %d acknowledged rows are there", report.Acknowledged)
+	d.say("==> all %d acknowledged rows are present", report.Acknowledged)
 	if err := d.bringBack(ctx, host); err != nil {
 		return err
 	}
-	d.say("\nThe leader's host was lost at once. Writes paused for %s, %d rows were acknowledged, none was lost;\n"+
-		"the host is back as a standby. All of it took %s.",
+	d.say("\nThe primary's host was killed. Writes paused for %s, %d rows were acknowledged, none was lost;\n"+
+		"the host is back as a standby. Total time: %s.",
 		seconds(report.LongestGap), report.Acknowledged, seconds(time.Since(began)))
 	return nil
 }
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
 
-// declare applies the example and returns the index from which its events count.
+// createCluster applies the example manifest and returns a store index that precedes the cluster's events.
 func (d *demo) declare(ctx context.Context) (uint64, error) {
 	hosts, err := d.api.Hosts(ctx, client.Read{})
 	if err != nil {
@@ -186,7 +185,7 @@ func (d *demo) declare(ctx context.Context) (uint64, error) {
 		}
 	}
 	manifest := examples.Shop
-	if len(majors) > 0 && !slices.Contains(majors, 15) { // of another distribution
+	if len(majors) > 0 && !slices.Contains(majors, 15) { // the example's version is not installed
 		other := fmt.Appendf(nil, `version: "%d"`, slices.Max(majors))
 		manifest = bytes.Replace(manifest, []byte(`version: "15"`), other, 1)
 	}
@@ -217,7 +216,7 @@ func (d *demo) showEvents(ctx context.Context, after uint64) func() {
 	}
 }
 
-// await polls until done. A daemon that cannot answer now is asked again.
+// await polls done until it reports true, retrying while the daemons are unavailable.
 func (d *demo) await(ctx context.Context, what string, done func(context.Context) (bool, string, error)) error {
 	for {
 		ok, now, err := done(ctx)
@@ -232,7 +231,7 @@ func (d *demo) await(ctx context.Context, what string, done func(context.Context
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return model.Errorf(model.CodeUnavailable, "it took too long until %s: %s", what, now)
+				return model.Errorf(model.CodeUnavailable, "timed out waiting until %s: %s", what, now)
 			}
 			return ctx.Err()
 		case <-time.After(50 * time.Millisecond):
@@ -240,17 +239,17 @@ func (d *demo) await(ctx context.Context, what string, done func(context.Context
 	}
 }
 
-// connection is what an application would be given: all instances, and the wish to write.
+// dsn returns a multi-host read-write connection string that includes the password.
 func (d *demo) connection(ctx context.Context) (string, error) {
 	var endpoints api.Endpoints
 	var password api.Password
-	err := d.await(ctx, "the connection is known", func(ctx context.Context) (ready bool, now string, err error) {
+	err := d.await(ctx, "the endpoints are ready", func(ctx context.Context) (ready bool, now string, err error) {
 		target := api.Target{User: demoUser, Database: demoBase}
 		if endpoints, err = d.api.Endpoints(ctx, demoCluster, target, client.Read{}); err != nil {
 			return false, "", err
 		}
 		password, err = d.api.Password(ctx, demoCluster, demoUser)
-		return endpoints.Primary != nil && len(endpoints.Standbys) == 2, "not all instances take connections", err
+		return endpoints.Primary != nil && len(endpoints.Standbys) == 2, "not all instances accept connections", err
 	})
 	if err != nil {
 		return "", err
@@ -260,12 +259,13 @@ func (d *demo) connection(ctx context.Context) (string, error) {
 	return endpoints.ReadWrite.Keywords + " password='" + quoted + "'", nil
 }
 
-// loseLeader kills the leader's host under load and waits until rows are written again.
+// killPrimary kills the primary's host under load, waits for writes to resume and stops the writer.
 func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report, devHost, error) {
 	rows := func(from int) func(context.Context) (bool, string, error) {
 		return func(context.Context) (bool, string, error) {
 			r := w.Report()
-			return r.Acknowledged >= from+demoRows, fmt.Sprintf("%d rows, the last %s ago", r.Acknowledged, seconds(r.SinceLast)), nil
+			now := fmt.Sprintf("%d rows, the last %s ago", r.Acknowledged, seconds(r.SinceLast))
+			return r.Acknowledged >= from+demoRows, now, nil
 		}
 	}
 	if err := d.await(ctx, "rows are written", rows(0)); err != nil {
@@ -276,14 +276,14 @@ func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report,
 		return writer.Report{}, devHost{}, err
 	}
 	if endpoints.Primary == nil {
-		return writer.Report{}, devHost{}, model.Errorf(model.CodeUnavailable, "the cluster lost its leader before its time")
+		return writer.Report{}, devHost{}, model.Errorf(model.CodeUnavailable, "the cluster lost its primary unexpectedly")
 	}
 	h, err := d.p.host(endpoints.Primary.Host)
 	if err != nil {
 		return writer.Report{}, devHost{}, err
 	}
 	before := w.Report()
-	d.say("==> %d rows are acknowledged; SIGKILL for everything on %s, the host of the leader %s",
+	d.say("==> %d rows acknowledged; killing all processes on %s, the host of primary %s",
 		before.Acknowledged, h.Name, endpoints.Primary.Instance)
 	if err := h.kill(ctx); err != nil {
 		return writer.Report{}, devHost{}, err
@@ -292,12 +292,12 @@ func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report,
 		return writer.Report{}, devHost{}, err
 	}
 	report := w.Stop()
-	d.say("==> writes paused for %s; %d rows are acknowledged, the outcome of %d is unknown to their writers",
+	d.say("==> writes paused for %s; %d rows acknowledged, %d with unknown outcome",
 		seconds(report.LongestGap), report.Acknowledged, report.Unknown)
 	return report, h, nil
 }
 
-// bringBack starts the lost host and waits until its instance streams from the new leader.
+// restartHost starts the killed host and waits until its instance streams from the new primary.
 func (d *demo) bringBack(ctx context.Context, h devHost) error {
 	d.say("==> starting %s again", h.Name)
 	if err := h.startAll(d.command); err != nil {
@@ -311,6 +311,6 @@ func (d *demo) bringBack(ctx context.Context, h devHost) error {
 				return true, "", nil
 			}
 		}
-		return false, "no standby streams there", err
+		return false, "its instance is not streaming yet", err
 	})
 }

@@ -22,19 +22,20 @@ const (
 	devHeartbeatPort = 7435
 	devDiscoveryPort = 7436
 	devValidity      = 365 * 24 * time.Hour
-	devRenewal       = 30 * 24 * time.Hour // before the end of it
+	devRenewal       = 30 * 24 * time.Hour // before a certificate expires
 	devGossipKeySize = 32
 	devHeader        = "# Written by `pgctl dev up`.\n"
 )
 
-// devCertificate is one that the playground needs; its files are base.pem and base-key.pem.
+// certificate describes a key pair stored in base.pem and base-key.pem.
 type devCertificate struct {
 	pki.Request
 	base string
 }
 
 func (p *playground) certificates() []devCertificate {
-	all := []devCertificate{{pki.Request{Name: "dev", Role: pki.Operator, Validity: devValidity}, p.file("operator")}}
+	operator := pki.Request{Name: "dev", Role: pki.Operator, Validity: devValidity}
+	all := []devCertificate{{operator, p.file("operator")}}
 	for _, h := range p.hosts() {
 		role := pki.Agent
 		if h.Server {
@@ -46,8 +47,8 @@ func (p *playground) certificates() []devCertificate {
 	return all
 }
 
-// fill writes what an installation needs before its daemons start: authority, certificates, keys,
-// configurations. Files of an earlier run that broke off are written anew.
+// writeFiles creates the CA, certificates, keys and daemon configurations. It overwrites the files of an
+// interrupted run.
 func (p *playground) fill(now time.Time) error {
 	ca, err := pki.NewCA("pgctl dev", now)
 	if err != nil {
@@ -71,7 +72,7 @@ func (p *playground) fill(now time.Time) error {
 	return p.renew(now)
 }
 
-// renew issues the certificates that are missing or expire soon.
+// renewCertificates issues the certificates that are missing or expire soon.
 func (p *playground) renew(now time.Time) error {
 	ca, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
 	if err != nil {
@@ -97,14 +98,14 @@ func makeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return os.Chmod(dir, 0o755) // whatever the umask says: Postgres runs as another user
+	return os.Chmod(dir, 0o755) // override the umask: PostgreSQL may run as another user
 }
 
-// writeKeys draws the key of gossip and heartbeats (32 bytes in base64) and the one that encrypts
-// passwords in the store (as age writes it). Each server has the latter for itself: it loses it when it is none any more.
+// writeKeys generates the gossip key and the age key that encrypts passwords in the store. Each Raft server
+// gets its own copy of the latter, because a daemon deletes the file when it stops being a server.
 func (p *playground) writeKeys() error {
 	gossip := make([]byte, devGossipKeySize)
-	_, _ = rand.Read(gossip) // never fails: documented
+	_, _ = rand.Read(gossip) // documented never to fail
 	secret, err := age.GenerateX25519Identity()
 	if err != nil {
 		return err
@@ -140,7 +141,6 @@ func (p *playground) writeConfig(h devHost) error {
 	return writeTOML(h.config(), c)
 }
 
-// writeTOML writes a configuration for daemons or clients.
 func writeTOML(path string, cfg any) error {
 	var text bytes.Buffer
 	text.WriteString(devHeader)

@@ -15,10 +15,10 @@ import (
 
 func (h devHost) guardPIDFile() string { return filepath.Join(h.Dir, "guard.pid") }
 
-// guard is the process of the host's guard, if it runs.
+// Guard returns the host's guard process and whether it is running.
 func (h devHost) guard() (devProcess, bool) { return runningProcess(h.guardPIDFile()) }
 
-// runningProcess reads which process was started, and whether it still runs.
+// runningProcess returns the process recorded in pidFile and whether it is still running.
 func runningProcess(pidFile string) (devProcess, bool) {
 	text, err := os.ReadFile(pidFile)
 	if err != nil {
@@ -31,9 +31,11 @@ func runningProcess(pidFile string) (devProcess, bool) {
 	return id, true
 }
 
-// launch starts a program that goes on running when we end, and notes its process.
+// launch starts a detached process and records it in pidFile.
 func (h devHost) launch(command []string, pidFile string) error {
-	pid, started, err := process.Local{Slack: time.Millisecond}.Start(context.Background(), command[0], command[1:], os.Environ(), h.Dir, h.log(), nil)
+	local := process.Local{Slack: time.Millisecond}
+	pid, started, err := local.Start(context.Background(),
+		command[0], command[1:], os.Environ(), h.Dir, h.log(), nil)
 	if err != nil {
 		return err
 	}
@@ -43,12 +45,12 @@ func (h devHost) launch(command []string, pidFile string) error {
 		err = os.WriteFile(pidFile, append(text, '\n'), 0o644)
 	}
 	if err != nil {
-		return errors.Join(err, id.signal(syscall.SIGKILL)) // nobody would find it again
+		return errors.Join(err, id.signal(syscall.SIGKILL)) // without a PID file it could not be stopped later
 	}
 	return nil
 }
 
-// startGuard starts the host's guard with the program that its daemon runs.
+// startGuard starts the host's guard from the same binary as its daemon, unless it is running.
 func (h devHost) startGuard(daemon []string) error {
 	if _, runs := h.guard(); runs {
 		return nil
@@ -56,7 +58,6 @@ func (h devHost) startGuard(daemon []string) error {
 	return h.launch([]string{daemon[0], "guard", "--config", h.config()}, h.guardPIDFile())
 }
 
-// stopGuard ends it with the signal; it needs no time for that.
 func (h devHost) stopGuard(ctx context.Context, signal syscall.Signal) error {
 	id, runs := h.guard()
 	if !runs {

@@ -1,3 +1,5 @@
+// Package dev implements pgctl dev: a playground installation whose hosts are daemons on loopback addresses
+// of the local machine.
 package main
 
 import (
@@ -16,27 +18,29 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
+// SystemDir is the default playground directory for root.
+const devRootDir = "/var/lib/pgctl-dev"
+
 const (
-	devMark      = ".pgctl-dev" // only a folder with this file is ever removed
-	devRootDir   = "/var/lib/pgctl-dev"
+	devMark      = ".pgctl-dev" // only a directory that contains this file is ever removed
 	devHostsMost = 9
-	devFirstPort = 15432 // of Postgres: one that the machine has already may keep 5432
+	devFirstPort = 15432 // avoids a system PostgreSQL on 5432
 )
 
-// playground is a folder with several hosts of one installation, each a daemon on an address of its own.
+// Playground is a directory that holds the hosts of one installation. Its JSON form is the marker file.
 type playground struct {
 	Dir     string `json:"-"`
-	Version int    `json:"pgctlDev"` // of the folder's layout
+	Version int    `json:"pgctlDev"` // version of the directory layout
 	Count   int    `json:"hosts"`
 }
 
-// devHost is one of them.
+// Host is a simulated host: a daemon with its own loopback address and directory.
 type devHost struct {
 	Name       string // dev-N
 	Address    string // 127.0.0.N
 	DataCenter string // a, b, c, a …
 	Dir        string
-	Server     bool // one of the Raft voters
+	Server     bool // whether it is an initial Raft server
 }
 
 func (h devHost) config() string    { return filepath.Join(h.Dir, "pgctl.toml") }
@@ -51,7 +55,7 @@ func (h devHost) listen(port int) string {
 
 func (p *playground) file(name string) string { return filepath.Join(p.Dir, name) }
 
-// hosts lists them. Three servers do for any number; a single one where there are fewer hosts.
+// Hosts returns all hosts. The first three are Raft servers; with fewer than three, only the first is.
 func (p *playground) hosts() []devHost {
 	servers := 3
 	if p.Count < servers {
@@ -68,7 +72,7 @@ func (p *playground) hosts() []devHost {
 	return all
 }
 
-// host finds one by its name.
+// Host returns the named host, or a CodeNotFound error.
 func (p *playground) host(name string) (devHost, error) {
 	var names []string
 	for _, h := range p.hosts() {
@@ -77,11 +81,10 @@ func (p *playground) host(name string) (devHost, error) {
 		}
 		names = append(names, h.Name)
 	}
-	return devHost{}, model.Errorf(model.CodeNotFound, "there is no host %q in the playground", name).
-		WithHint("there are %s", strings.Join(names, ", "))
+	return devHost{}, model.Errorf(model.CodeNotFound, "host %q not found in the playground", name).
+		WithHint("available hosts: %s", strings.Join(names, ", "))
 }
 
-// addresses of the API.
 func (p *playground) addresses() []string {
 	var all []string
 	for _, h := range p.hosts() {
@@ -90,7 +93,7 @@ func (p *playground) addresses() []string {
 	return all
 }
 
-// defaultPlayground is where `pgctl dev` works when no folder is named.
+// DefaultDir returns the current user's default playground directory.
 func defaultPlayground() (string, error) {
 	if os.Getuid() == 0 {
 		return devRootDir, nil
@@ -100,14 +103,14 @@ func defaultPlayground() (string, error) {
 	}
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return "", model.Errorf(model.CodeInvalid, "there is no folder for the playground: %v", err).
-			WithHint("name one with --dir")
+		return "", model.Errorf(model.CodeInvalid, "cannot determine the playground directory: %v", err).
+			WithHint("use --dir")
 	}
 	return filepath.Join(home, ".local/share/pgctl-dev"), nil
 }
 
-// openPlayground reads the mark of an existing playground. A folder without a mark, of another user, or
-// a link to one is refused: it is not ours to change or remove.
+// Open opens the playground in dir. It returns CodeNotFound if dir is missing or empty. To protect unrelated
+// data, it refuses a symbolic link, another user's directory and a directory without the marker file.
 func openPlayground(dir string) (*playground, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -118,12 +121,12 @@ func openPlayground(dir string) (*playground, error) {
 		return nil, noPlayground(dir)
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "the playground cannot be looked at: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "cannot access the playground: %v", err)
 	}
 	owner := info.Sys().(*syscall.Stat_t).Uid
 	if !info.IsDir() || int(owner) != os.Getuid() {
-		return nil, model.Errorf(model.CodeRefused, "%s is not a folder of user %d", dir, os.Getuid()).
-			WithHint("run as the user who made it, or name another folder with --dir")
+		return nil, model.Errorf(model.CodeRefused, "%s is not a directory owned by user %d", dir, os.Getuid()).
+			WithHint("run as its owner, or choose another directory with --dir")
 	}
 	text, err := os.ReadFile(filepath.Join(dir, devMark))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -131,38 +134,38 @@ func openPlayground(dir string) (*playground, error) {
 		if err == nil && len(entries) == 0 {
 			return nil, noPlayground(dir)
 		}
-		return nil, model.Errorf(model.CodeRefused, "%s holds something else than a playground of pgctl", dir).
-			WithHint("name an empty or new folder with --dir")
+		return nil, model.Errorf(model.CodeRefused, "%s is not empty and is not a playground", dir).
+			WithHint("choose an empty or new directory with --dir")
 	}
 	p := &playground{Dir: dir}
 	if err == nil {
 		err = json.Unmarshal(text, p)
 	}
 	if err != nil || p.Version != 1 || p.Count < 1 || p.Count > devHostsMost {
-		return nil, model.Errorf(model.CodeInvalid, "%s is not a mark that this pgctl wrote", filepath.Join(dir, devMark)).
-			WithHint("is it of another version?")
+		return nil, model.Errorf(model.CodeInvalid, "invalid marker file %s", filepath.Join(dir, devMark)).
+			WithHint("the playground may have been created by another version of pgctl")
 	}
 	return p, nil
 }
 
 func noPlayground(dir string) error {
-	return model.Errorf(model.CodeNotFound, "there is no playground in %s", dir).WithHint("`pgctl dev up` makes one")
+	return model.Errorf(model.CodeNotFound, "no playground in %s", dir).WithHint("create one with `pgctl dev up`")
 }
 
-// createPlayground makes the folder and its mark; everything else goes in later.
+// create creates the playground's directory and marker file.
 func createPlayground(dir string, count int) (*playground, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
 	if count < 1 || count > devHostsMost {
-		return nil, model.Errorf(model.CodeInvalid, "%d hosts", count).At("hosts").WithHint("1 to %d", devHostsMost)
+		return nil, model.Invalid("hosts", "invalid number of hosts: %d", count).WithHint("use 1 to %d", devHostsMost)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "the playground cannot be made: %v", err).
-			WithHint("name another folder with --dir")
+		return nil, model.Errorf(model.CodeInvalid, "cannot create the playground: %v", err).
+			WithHint("choose another directory with --dir")
 	}
-	// The umask may have been strict; our own folder must be passable for Postgres.
+	// Override the umask so that the postgres user can traverse the directory.
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -179,12 +182,12 @@ func createPlayground(dir string, count int) (*playground, error) {
 	return p, os.WriteFile(p.file(devMark), append(text, '\n'), 0o644)
 }
 
-// postgresUser is the user as which a daemon of root runs Postgres, with its groups.
+// postgresUser returns the user and group IDs under which a root daemon runs PostgreSQL.
 func postgresUser() (uid int, gids []int, err error) {
 	u, err := user.Lookup(config.Default().PostgresUser)
 	if err != nil {
 		return 0, nil, model.Errorf(model.CodeInvalid, "%v", err).
-			WithHint("install PostgreSQL (its package makes the user), or run this as another user than root")
+			WithHint("install PostgreSQL, which creates the user, or run as a non-root user")
 	}
 	uid, err = strconv.Atoi(u.Uid)
 	if err != nil {
@@ -204,7 +207,7 @@ func postgresUser() (uid int, gids []int, err error) {
 	return uid, gids, nil
 }
 
-// passable checks that the postgres user may pass the folder and all its parents.
+// checkTraversable verifies that the postgres user has search permission on dir and all its parents.
 func passable(dir string) error {
 	uid, gids, err := postgresUser()
 	if err != nil {
@@ -230,8 +233,8 @@ func passable(dir string) error {
 			}
 		}
 		if s.Mode&bit == 0 {
-			return model.Errorf(model.CodeInvalid, "Postgres will run as user postgres, which may not enter %s (mode %o)",
-				d, s.Mode&0o777).WithHint("name another folder with --dir, or: chmod o+x %s", d)
+			return model.Errorf(model.CodeInvalid, "user postgres cannot access %s (mode %o)",
+				d, s.Mode&0o777).WithHint("choose another directory with --dir, or run: chmod o+x %s", d)
 		}
 		if d == "/" {
 			return nil
@@ -239,12 +242,12 @@ func passable(dir string) error {
 	}
 }
 
-// remove deletes the playground. What is below is ours: the mark was checked when it was opened.
+// Remove deletes the playground's directory after verifying its marker file.
 func (p *playground) remove() error {
 	if _, err := openPlayground(p.Dir); err != nil {
 		return err
 	}
-	// The mark goes last, so that a removal which broke off can be repeated.
+	// Remove the marker last so that an interrupted removal can be repeated.
 	entries, err := os.ReadDir(p.Dir)
 	if err != nil {
 		return err

@@ -12,16 +12,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// checkPorts finds out, before anything is started, whether every port that the playground needs is
-// free, and who is in the way.
+// checkPorts verifies that the ports of all stopped hosts are free.
 func (p *playground) checkPorts() error {
 	for _, h := range p.hosts() {
 		if _, runs := h.daemon(); runs {
-			continue // these are its ports
+			continue
 		}
 		for _, port := range []int{devAPIPort, devRaftPort, devGossipPort, devDiscoveryPort, devFirstPort} {
 			if masters, err := h.postmasters(); port == devFirstPort && (err != nil || len(masters) > 0) {
-				continue // Postgres outlives its daemon
+				continue // PostgreSQL outlives its daemon
 			}
 			listener, err := net.Listen("tcp", h.listen(port))
 			if err != nil {
@@ -43,11 +42,11 @@ func (p *playground) checkPorts() error {
 func occupied(network, address string, port int, err error) error {
 	holder := portHolder(network, port)
 	if holder == "" {
-		return model.Errorf(model.CodeConflict, "the playground needs %s (%s): %v", address, network, err).
-			WithHint("another playground? `pgctl dev down` ends it")
+		return model.Errorf(model.CodeConflict, "cannot listen on %s (%s): %v", address, network, err).
+			WithHint("if another playground is running, stop it with `pgctl dev down`")
 	}
-	return model.Errorf(model.CodeConflict, "the playground needs %s (%s), which %s holds", address, network, holder).
-		WithHint("end that; if it is another playground: `pgctl dev down`")
+	return model.Errorf(model.CodeConflict, "%s (%s) is in use by %s", address, network, holder).
+		WithHint("stop that process; for another playground, run `pgctl dev down`")
 }
 
 // portHolder names the process that listens on a port of any address ("process 123 (nginx)"); empty

@@ -17,21 +17,21 @@ import (
 )
 
 const (
-	devStopDaemon   = 10 * time.Second // then it is killed
-	devStopPostgres = 15 * time.Second // likewise
+	devStopDaemon   = 10 * time.Second // grace period before SIGKILL
+	devStopPostgres = 15 * time.Second // grace period before SIGKILL
 	devKill         = 10 * time.Second
 	devPoll         = 20 * time.Millisecond
 )
 
-// devProcess names a process by pid and by when it started, so that a reused pid is never signalled.
+// Process identifies a process by PID and start time, so that a reused PID is never signaled.
 type devProcess struct {
 	PID     int    `json:"pid"`
-	Started uint64 `json:"started"` // clock ticks since the boot
+	Started uint64 `json:"started"` // clock ticks since boot
 }
 
 func (d devProcess) alive() bool { return process.Local{}.Alive(d.PID, d.Started) }
 
-// signal does nothing when the process is gone.
+// signal sends s to the process. It is not an error if the process has exited.
 func (d devProcess) signal(s syscall.Signal) error {
 	if err := (process.Local{}).Signal(d.PID, d.Started, s); !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -39,11 +39,10 @@ func (d devProcess) signal(s syscall.Signal) error {
 	return nil
 }
 
-// daemon is the process of a host, if it runs.
+// Daemon returns the host's daemon process and whether it is running.
 func (h devHost) daemon() (devProcess, bool) { return runningProcess(h.pidFile()) }
 
-// start starts the host's daemon: command with arguments, normally this binary. It goes on running
-// when we end.
+// startDaemon starts the host's daemon unless it is running.
 func (h devHost) start(command []string) error {
 	if _, runs := h.daemon(); runs {
 		return nil
@@ -51,7 +50,7 @@ func (h devHost) start(command []string) error {
 	return h.launch(append(slices.Clone(command), h.config()), h.pidFile())
 }
 
-// startAll starts the host's daemon and its guard.
+// Start starts the host's daemon and guard as detached processes. For command, see DaemonCommand.
 func (h devHost) startAll(command []string) error {
 	if err := h.start(command); err != nil {
 		return err
@@ -59,7 +58,8 @@ func (h devHost) startAll(command []string) error {
 	return h.startGuard(command)
 }
 
-// devDaemon is how a daemon is started; the path of its configuration follows.
+// DaemonCommand returns the command line that runs this binary as a daemon, without the final argument, the
+// path of the configuration file.
 func devDaemon() ([]string, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -68,7 +68,6 @@ func devDaemon() ([]string, error) {
 	return []string{self, "daemon", "--config"}, nil
 }
 
-// stopDaemon asks it to end, and kills it if it does not.
 func (h devHost) stopDaemon(ctx context.Context) error {
 	id, runs := h.daemon()
 	if !runs {
@@ -80,7 +79,7 @@ func (h devHost) stopDaemon(ctx context.Context) error {
 	return nil
 }
 
-// endProcess signals and waits; after the time given it kills. Done when the process is gone.
+// terminate signals a process and waits for it to exit, sending SIGKILL after the grace period.
 func endProcess(ctx context.Context, id devProcess, signal syscall.Signal, within time.Duration) error {
 	if err := id.signal(signal); err != nil {
 		return err
@@ -93,16 +92,16 @@ func endProcess(ctx context.Context, id devProcess, signal syscall.Signal, withi
 	if err := id.signal(syscall.SIGKILL); err != nil {
 		return err
 	}
-	// Not bound to ctx, which may have ended: what is killed is gone in a moment.
+	// Wait even if ctx is done: a killed process exits quickly.
 	killed, cancel := context.WithTimeout(context.WithoutCancel(ctx), devKill)
 	defer cancel()
 	if !poll(killed, func() bool { return !id.alive() }) {
-		return fmt.Errorf("process %d survives SIGKILL", id.PID)
+		return fmt.Errorf("process %d is still running after SIGKILL", id.PID)
 	}
 	return nil
 }
 
-// poll waits until ok, or ctx ends: then the last look counts.
+// poll waits until ok returns true or ctx is done, and returns the last result of ok.
 func poll(ctx context.Context, ok func() bool) bool {
 	for !ok() {
 		select {
@@ -114,8 +113,8 @@ func poll(ctx context.Context, ok func() bool) bool {
 	return true
 }
 
-// workDirs are the folders below dir in which programs of PostgreSQL work: the data directories of
-// servers that run or are being made.
+// workDirs returns the working directories below dir of running PostgreSQL binaries, that is, the data
+// directories in use.
 func workDirs(dir string) (map[string]bool, error) {
 	real, err := filepath.EvalSymlinks(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -133,7 +132,7 @@ func workDirs(dir string) (map[string]bool, error) {
 		cwd, err1 := os.Readlink(proc + "/cwd")
 		exe, err2 := os.Readlink(proc + "/exe")
 		if err1 != nil || err2 != nil {
-			continue // it ended meanwhile, or is not ours to look at
+			continue // exited, or owned by another user
 		}
 		program := strings.TrimSuffix(filepath.Base(exe), " (deleted)")
 		cwd = strings.TrimSuffix(cwd, " (deleted)")
@@ -146,8 +145,7 @@ func workDirs(dir string) (map[string]bool, error) {
 
 var postgresPrograms = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind"}
 
-// kill is the loss of the whole host: SIGKILL for its daemon, its guard and everything of its Postgres
-// servers.
+// Kill simulates a host failure by sending SIGKILL to the daemon, the guard and all PostgreSQL processes.
 func (h devHost) kill(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, devKill)
 	defer cancel()
@@ -174,12 +172,12 @@ func (h devHost) killPostgres(ctx context.Context) error {
 			}
 		}
 		if ctx.Err() != nil {
-			return model.Errorf(model.CodeUnavailable, "something goes on working in %s", h.data())
+			return model.Errorf(model.CodeUnavailable, "processes are still running in %s", h.data())
 		}
 	}
 }
 
-// postmasters are the Postgres servers of the host.
+// Postmasters returns the host's running postmaster processes.
 func (h devHost) postmasters() ([]devProcess, error) {
 	folders, err := workDirs(h.data())
 	if err != nil {
@@ -194,9 +192,10 @@ func (h devHost) postmasters() ([]devProcess, error) {
 	return all, nil
 }
 
-// stop ends daemons, so that nobody starts anything again, and then all Postgres servers together:
-// a primary waits for its standbys to have everything. The guards end last: they watch until then.
-func (p *playground) stop(ctx context.Context, say func(format string, args ...any)) error {
+// Stop shuts the playground down. Daemons stop first so that they restart nothing. All instances are then
+// signaled together, because a primary waits for its standbys to receive its WAL. Guards stop last so that
+// leases are enforced until the end.
+func (p *playground) stop(ctx context.Context, say sayFunc) error {
 	var errs []error
 	for _, h := range p.hosts() {
 		if _, runs := h.daemon(); runs {
@@ -211,7 +210,7 @@ func (p *playground) stop(ctx context.Context, say func(format string, args ...a
 		all = append(all, ids...)
 	}
 	if len(all) > 0 {
-		say("stopping %d Postgres servers", len(all))
+		say("stopping %d PostgreSQL instances", len(all))
 	}
 	for _, id := range all {
 		errs = append(errs, id.signal(syscall.SIGINT))

@@ -23,7 +23,7 @@ import (
 
 func quiet(string, ...any) {}
 
-// openDir is a temporary folder that every user may enter.
+// publicTempDir returns a temporary directory that all users can traverse.
 func openDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "pgctl-test-dev-")
@@ -74,15 +74,15 @@ func TestDevPlaygroundIsComplete(t *testing.T) {
 		t.Errorf("%+v %v", found, err)
 	}
 
-	// What is there is used again, with its certificates and keys.
+	// An existing playground keeps its CA.
 	before, _ := os.ReadFile(p.file("ca.pem"))
 	if _, err := prepare(p.Dir, 0, time.Now(), quiet); err != nil {
 		t.Error(err)
 	}
 	if after, _ := os.ReadFile(p.file("ca.pem")); !bytes.Equal(before, after) {
-		t.Error("the authority was made anew")
+		t.Error("the CA was regenerated")
 	}
-	// A playground that lay for a year gets new certificates of the same authority.
+	// Expired certificates are reissued by the same CA.
 	later := time.Now().Add(400 * 24 * time.Hour)
 	if _, err := prepare(p.Dir, 0, later, quiet); err != nil {
 		t.Error(err)
@@ -120,10 +120,10 @@ func TestDevForeignFoldersAreLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	for dir, want := range map[string]string{
-		foreign:  "holds something else",
-		precious: "is not a folder of user",
-		link:     "is not a folder of user",
-		strange:  "is not a mark that this pgctl wrote",
+		foreign:  "is not a playground",
+		precious: "is not a directory owned by user",
+		link:     "is not a directory owned by user",
+		strange:  "invalid marker file",
 	} {
 		if _, err := prepare(dir, 3, time.Now(), quiet); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", dir, err)
@@ -143,19 +143,20 @@ func TestDevForeignFoldersAreLeftAlone(t *testing.T) {
 func TestDevPostgresMustReachTheFolder(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
-		t.Skip("only root runs Postgres as another user: run the tests as root too")
+		t.Skip("requires root: only root runs PostgreSQL as another user")
 	}
 	private := filepath.Join(openDir(t), "private")
 	if err := os.Mkdir(private, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	_, err := prepare(filepath.Join(private, "play"), 3, time.Now(), quiet)
-	if err == nil || !strings.Contains(err.Error(), "may not enter "+private) || !strings.Contains(err.Error(), "chmod o+x") {
+	if err == nil || !strings.Contains(err.Error(), "cannot access "+private) ||
+		!strings.Contains(err.Error(), "chmod o+x") {
 		t.Error(err)
 	}
 }
 
-// standIn is a daemon's process for tests: it ends on SIGTERM. Its configuration comes as $0.
+// fakeDaemon prints its configuration path ($0) and exits on SIGTERM.
 var standIn = []string{"/bin/sh", "-c", `trap 'exit 0' TERM; echo "with $0"; while :; do sleep 0.02; done`}
 
 func TestDevDaemons(t *testing.T) {
@@ -188,7 +189,7 @@ func TestDevDaemons(t *testing.T) {
 		t.Error("alive after the stop")
 	}
 
-	// The pid of our own test, as if it had been given out again: it must not be signalled.
+	// Simulate PID reuse with the test's own PID, which must not be signaled.
 	text := fmt.Appendf(nil, `{"pid":%d,"started":1}`, os.Getpid())
 	if err := os.WriteFile(h.pidFile(), text, 0o600); err != nil {
 		t.Fatal(err)
@@ -198,7 +199,7 @@ func TestDevDaemons(t *testing.T) {
 	}
 }
 
-// postgresLike starts a process in a data folder that looks like a Postgres server's.
+// startFakePostmaster starts a process named postgres in dir and writes its postmaster.pid.
 func postgresLike(t *testing.T, dir string) devProcess {
 	t.Helper()
 	sleep, err := os.ReadFile("/bin/sleep")
@@ -241,10 +242,11 @@ func TestDevPostgresServersEndWithTheirHost(t *testing.T) {
 		t.Error(a.alive(), b.alive())
 	}
 	said := &bytes.Buffer{}
-	if err := p.stop(t.Context(), sayTo(said)); err != nil || b.alive() {
+	say := func(format string, args ...any) { fmt.Fprintf(said, format+"\n", args...) }
+	if err := p.stop(t.Context(), say); err != nil || b.alive() {
 		t.Error(err, b.alive())
 	}
-	if said.String() != "stopping 1 Postgres servers\n" {
+	if said.String() != "stopping 1 PostgreSQL instances\n" {
 		t.Errorf("%q", said)
 	}
 }
@@ -288,13 +290,13 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path); err != nil {
-		t.Error("another playground's was removed")
+		t.Error("another playground's context was removed")
 	}
 	if err := p.withdrawContext(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path); err == nil {
-		t.Error("it is still there")
+		t.Error("the context was not removed")
 	}
 	if err := os.WriteFile(path, []byte("current = \"prod\"\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -315,7 +317,7 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if found, err := other.offerContext(); err != nil || found {
-		t.Errorf("the next playground takes the place of an installation: %v, %v", found, err)
+		t.Errorf("a configuration with a user's context was overwritten: %v, %v", found, err)
 	}
 }
 

@@ -17,15 +17,15 @@ import (
 const (
 	devReady    = 40 * time.Second
 	devLogLines = 15
-	// devPortSetting is the operator's setting from which the store gives ports to clusters.
+	// firstPortSetting is the setting that holds the lowest port assigned to clusters.
 	devPortSetting = "postgres.port.first"
 )
 
-// sayFunc prints one line of progress.
+// ProgressFunc prints one line of progress. The format has no trailing newline.
 type sayFunc func(format string, args ...any)
 
-// prepare opens a playground or makes one. A new one is complete or has no mark of being so: what broke
-// off is made again.
+// Prepare opens the playground in dir or creates it, redoing an interrupted creation. For an existing
+// playground, hosts must be 0 or its number of hosts.
 func prepare(dir string, hosts int, now time.Time, say sayFunc) (*playground, error) {
 	p, err := openPlayground(dir)
 	switch {
@@ -37,19 +37,19 @@ func prepare(dir string, hosts int, now time.Time, say sayFunc) (*playground, er
 		return nil, err
 	case hosts != 0 && p.Count != hosts:
 		return nil, model.Errorf(model.CodeConflict, "the playground in %s has %d hosts", p.Dir, p.Count).
-			WithHint("`pgctl dev down --purge` removes it")
+			WithHint("remove it with `pgctl dev down --purge`")
 	}
 	if _, err := os.Stat(p.contextFile()); err == nil {
-		return p, p.renew(now) // it is written last, so that all the rest is there
+		return p, p.renew(now) // the context file is written last, so creation was complete
 	}
-	say("making the playground %s: certificates, keys, configurations", p.Dir)
+	say("creating playground %s", p.Dir)
 	if err := p.fill(now); err != nil {
 		return nil, err
 	}
 	return p, p.writeContext()
 }
 
-// up starts the daemons and waits until they are a group.
+// Up starts all hosts and waits until they have joined the installation. For command, see DaemonCommand.
 func (p *playground) up(ctx context.Context, command []string, say sayFunc) error {
 	if err := p.checkPorts(); err != nil {
 		return err
@@ -81,8 +81,7 @@ func (p *playground) up(ctx context.Context, command []string, say sayFunc) erro
 	return setFirstPort(ctx, api)
 }
 
-// setFirstPort keeps clusters away from the ports that a Postgres of the machine's own may have; a
-// value that somebody set stays.
+// setFirstPort sets the lowest cluster port to firstPostgresPort, unless the user has set one.
 func setFirstPort(ctx context.Context, api *client.Client) error {
 	none := uint64(0)
 	_, err := api.PutSetting(ctx, devPortSetting, json.RawMessage(fmt.Sprint(devFirstPort)), &none)
@@ -92,7 +91,7 @@ func setFirstPort(ctx context.Context, api *client.Client) error {
 	return err
 }
 
-// awaitGroup waits until the servers have a leader and all hosts are known.
+// awaitGroup waits until there is a Raft leader and all hosts have registered.
 func (p *playground) awaitGroup(ctx context.Context, api *client.Client, say sayFunc) error {
 	said := ""
 	for {
@@ -106,15 +105,16 @@ func (p *playground) awaitGroup(ctx context.Context, api *client.Client, say say
 		}
 		for _, h := range p.hosts() {
 			if _, runs := h.daemon(); !runs {
-				return model.Errorf(model.CodeUnavailable, "the daemon of %s ended:\n%s", h.Name, tail(h.log(), devLogLines)).
-					WithHint("all of its log: %s; `pgctl dev down` stops the others", h.log())
+				return model.Errorf(model.CodeUnavailable, "the daemon on %s exited:\n%s",
+					h.Name, tail(h.log(), devLogLines)).
+					WithHint("the full log is %s; stop the other hosts with `pgctl dev down`", h.log())
 			}
 		}
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return model.Errorf(model.CodeUnavailable, "the daemons did not become a group in time: %s", said).
-					WithHint("`pgctl dev logs` shows what they say")
+				return model.Errorf(model.CodeUnavailable, "timed out waiting for the daemons: %s", said).
+					WithHint("see `pgctl dev logs`")
 			}
 			return ctx.Err()
 		case <-time.After(100 * time.Millisecond):
@@ -136,16 +136,16 @@ func (p *playground) groupState(ctx context.Context, api *client.Client) (ready 
 		}
 	}
 	if leader == "" {
-		return false, "waiting for the servers to elect a leader"
+		return false, "waiting for a Raft leader"
 	}
 	hosts, err := api.Hosts(ctx, client.Read{})
 	if err != nil || len(hosts.Hosts) < p.Count {
-		return false, fmt.Sprintf("%s leads the servers; %d of %d hosts have joined", leader, len(hosts.Hosts), p.Count)
+		return false, fmt.Sprintf("%s is Raft leader; %d of %d hosts have joined", leader, len(hosts.Hosts), p.Count)
 	}
-	return true, fmt.Sprintf("%s leads the servers; all %d hosts have joined", leader, p.Count)
+	return true, fmt.Sprintf("%s is Raft leader; all %d hosts have joined", leader, p.Count)
 }
 
-// tail is the end of a file, for messages.
+// tail returns the last lines of a file, or the error message if it cannot be read.
 func tail(path string, lines int) string {
 	text, err := os.ReadFile(path)
 	if err != nil {

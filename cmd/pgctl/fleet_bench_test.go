@@ -18,10 +18,9 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// BenchmarkDaemonWith10000Clusters reports what a whole daemon needs that leads the servers of an installation
-// with 10,000 clusters: memory, processor, and the time from its start to its first answer. It uses the
-// addresses of `pgctl dev`. The clusters' hosts do not exist: the
-// controller sees 1,000 hosts that are all silent, which is more work than calm.
+// BenchmarkDaemonWith10000Clusters measures the memory, CPU and startup time of a daemon that is Raft leader
+// for 10,000 clusters. It uses the addresses of pgctl dev. The 1,000 hosts do not exist and send no
+// heartbeats, which is more work for the controller than healthy hosts.
 func BenchmarkDaemonWith10000Clusters(b *testing.B) {
 	folder, err := os.MkdirTemp("", "pgctl-fleet-")
 	if err != nil {
@@ -52,16 +51,16 @@ func BenchmarkDaemonWith10000Clusters(b *testing.B) {
 		pid := strings.TrimSpace(run("pgrep", "-f", "^"+regexp.QuoteMeta(binary)+" daemon"))
 		before := cpuTicks(b, pid)
 		const settle = 20 * time.Second
-		time.Sleep(settle) // what is measured is what it costs to run that long
+		time.Sleep(settle) // the measurement interval
 		b.ReportMetric(float64(cpuTicks(b, pid)-before)/100/settle.Seconds()*100, "cpu-%")
 		b.ReportMetric(processMB(b, pid, "VmRSS"), "rss-MB")
-		b.ReportMetric(processMB(b, pid, "RssAnon"), "rss-anonymous-MB") // the rest are pages of files, which the kernel may drop
+		b.ReportMetric(processMB(b, pid, "RssAnon"), "rss-anonymous-MB") // excludes reclaimable file pages
 		b.ReportMetric(processMB(b, pid, "VmHWM"), "peak-MB")
 		run(binary, "dev", "down", "--dir", place)
 	}
 }
 
-// fillFleet writes clusters of three instances into the store of a playground that is down.
+// fillStore adds three-instance clusters to the store of a stopped playground.
 func fillFleet(b *testing.B, place string, clusters int) {
 	host := filepath.Join(place, "dev-1")
 	identity, err := pki.Load(filepath.Join(place, "ca.pem"), filepath.Join(host, "host.pem"),
@@ -80,7 +79,8 @@ func fillFleet(b *testing.B, place string, clusters int) {
 			b.Error(err)
 		}
 	}
-	apply(raftstore.PutSetting{Key: "postgres.port.first", Value: "2000"}, raftstore.PutSetting{Key: "postgres.port.last", Value: "65000"})
+	apply(raftstore.PutSetting{Key: "postgres.port.first", Value: "2000"},
+		raftstore.PutSetting{Key: "postgres.port.last", Value: "65000"})
 	for h := range 1000 {
 		apply(raftstore.PutHost{Host: model.Host{
 			Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432",
@@ -100,7 +100,7 @@ func fillFleet(b *testing.B, place string, clusters int) {
 	}
 }
 
-// fleetCluster is a declared cluster with a leader and two standbys.
+// clusterCommands returns the commands that create cluster i with a primary and two standbys.
 func fleetCluster(i int) []raftstore.Command {
 	name := fmt.Sprintf("cluster-%05d", i)
 	incarnations, instances := []model.Incarnation{}, []model.Instance{}
@@ -115,23 +115,26 @@ func fleetCluster(i int) []raftstore.Command {
 		raftstore.PutCluster{Cluster: model.Cluster{
 			Name: name, Namespace: "prod", Team: "team", Labels: map[string]string{"app": name, "tier": "gold"},
 			Spec: model.ClusterSpec{
-				Version: 15, Instances: 3, Parameters: map[string]string{"max_connections": "200", "shared_buffers": "1GB"},
-				Users: map[string][]string{"app": {"LOGIN"}}, Databases: map[string]string{"app": "app"},
+				Version: 15, Instances: 3,
+				Parameters: map[string]string{"max_connections": "200", "shared_buffers": "1GB"},
+				Users:      map[string][]string{"app": {"LOGIN"}}, Databases: map[string]string{"app": "app"},
 				VolumeSize: "10Gi", Durability: model.Durability{Mode: model.Quorum},
 			},
 		}},
 		raftstore.SetInstances{Cluster: name, Put: instances},
 		raftstore.SetLeadership{Next: model.Leadership{
-			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Primary: incarnations[0], SteadyEpoch: 3, Serving: true,
-			Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
-			History: []model.TimelineRecord{
-				{Timeline: 1, Epoch: 3, Primary: incarnations[0], State: model.TimelineSteady, Reason: "the cluster was created", At: time.Now()},
-			},
+			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Primary: incarnations[0],
+			SteadyEpoch: 3, Serving: true, SystemID: "7300000000000000000",
+			Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 4},
+			History: []model.TimelineRecord{{
+				Timeline: 1, Epoch: 3, Primary: incarnations[0], State: model.TimelineSteady,
+				Reason: "the cluster was created", At: time.Now(),
+			}},
 		}},
 	}
 }
 
-// cpuTicks is the processor time of a process in hundredths of a second.
+// cpuTicks returns the CPU time of a process in hundredths of a second.
 func cpuTicks(b *testing.B, pid string) (ticks int) {
 	stat, err := os.ReadFile("/proc/" + pid + "/stat")
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 )
 
 func hostsCommand() *cli.Command {
-	return &cli.Command{Name: "hosts", Usage: "list the hosts", Flags: clientFlags(), Action: action("", listHosts)}
+	return &cli.Command{Name: "hosts", Usage: "list hosts", Flags: clientFlags(), Action: action("", listHosts)}
 }
 
 func listHosts(ctx context.Context, s *session, _ []string) error {
@@ -29,15 +29,15 @@ func listHosts(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	return s.print(out.Hosts, func(w io.Writer) {
-		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRES\tHEARD\tINSTANCES")
+		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tLAST SEEN\tINSTANCES")
 		for _, h := range out.Hosts {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", h.Name, dash(h.DataCenter), h.Address, yes(h.Server),
-				dash(h.Version), dash(postgresOf(h)), heard(h.HeardMs), dash(strings.Join(h.Instances, ",")))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+				h.Name, dash(h.DataCenter), h.Address, yes(h.Server), dash(h.Version),
+				dash(postgresOf(h)), heard(h.HeardMs), dash(strings.Join(h.Instances, ",")))
 		}
 	})
 }
 
-// showHost prints all that is known of a host.
 func showHost(ctx context.Context, s *session, args []string) error {
 	out, err := s.api.Hosts(ctx, client.Read{})
 	if err != nil {
@@ -60,19 +60,19 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"address", h.Address},
 				{"api", h.API},
 				{"server", yes(h.Server)},
-				{"may serve", cmp.Or(h.MayServe, string(voters.Auto))},
+				{"server policy", cmp.Or(h.MayServe, string(voters.Auto))},
 				{"drained", yes(h.Drained)},
 				{"pgctl", h.Version},
-				{"postgres", postgresOf(h)},
+				{"postgresql", postgresOf(h)},
 				{"pools", strings.Join(h.Pools, " ")},
-				{"heard", heard(h.HeardMs)},
+				{"last seen", heard(h.HeardMs)},
 				{"instances", strings.Join(h.Instances, " ")},
 			} {
 				fmt.Fprintf(w, "%s\t%s\n", line[0], dash(line[1]))
 			}
 		})
 	}
-	missing := model.Errorf(model.CodeNotFound, "there is no host %s", args[0])
+	missing := model.Errorf(model.CodeNotFound, "host %s not found", args[0])
 	if near := model.Nearest(args[0], names); near != "" {
 		_ = missing.WithHint("did you mean %s?", near)
 	}
@@ -94,7 +94,7 @@ func yes(is bool) string {
 	return "-"
 }
 
-// heard is an age that may be unknown.
+// formatLastSeen formats a heartbeat age in milliseconds; nil means unknown.
 func heard(ms *int64) string {
 	if ms == nil {
 		return "-"
@@ -104,26 +104,24 @@ func heard(ms *int64) string {
 
 func snapshotCommand() *cli.Command {
 	return &cli.Command{
-		Name: "snapshot", Usage: "save or restore the replicated state",
+		Name: "snapshot", Usage: "save or restore a snapshot of the Raft store",
 		Subcommands: []*cli.Command{
 			{
-				Name: "save", ArgsUsage: "FILE", Usage: "copy the state into a file; it holds encrypted secrets",
+				Name: "save", ArgsUsage: "FILE", Usage: "write a snapshot, including encrypted secrets, to a file",
 				Flags: clientFlags(), Action: action("FILE", saveSnapshot),
 			},
 			{
-				Name: "restore", ArgsUsage: "FILE", Usage: "replace the state of the whole installation by a saved one",
-				Description: "The state can be older than the data then: the leadership of every cluster is unknown until its\n" +
-					"running leader confirms it, or an operator names one (pgctl failover NAME --to INSTANCE).",
-				Flags: slices.Concat([]cli.Flag{
-					&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
-				}, clientFlags()),
+				Name: "restore", ArgsUsage: "FILE", Usage: "replace the state of the whole installation with a snapshot",
+				Description: "The snapshot may be older than the databases, so the leadership of every cluster is\n" +
+					"unknown until its running primary confirms it or you choose a primary with\n" +
+					"pgctl failover NAME --to INSTANCE.",
+				Flags:  append([]cli.Flag{yesFlag()}, clientFlags()...),
 				Action: action("FILE", restoreSnapshot),
 			},
 		},
 	}
 }
 
-// saveSnapshot puts a whole snapshot in place, or nothing.
 func saveSnapshot(ctx context.Context, s *session, args []string) error {
 	size, err := durable.WriteFunc(args[0], func(w io.Writer) (int64, error) { return s.api.SaveSnapshot(ctx, w) })
 	if err != nil {
@@ -133,7 +131,6 @@ func saveSnapshot(ctx context.Context, s *session, args []string) error {
 	return nil
 }
 
-// restoreSnapshot asks and restores.
 func restoreSnapshot(ctx context.Context, s *session, args []string) error {
 	file, err := os.Open(args[0])
 	if err != nil {
@@ -143,7 +140,7 @@ func restoreSnapshot(ctx context.Context, s *session, args []string) error {
 	if !s.Bool("yes") {
 		if !terminal() {
 			return model.Errorf(model.CodeRefused, "a restore replaces the state of every cluster").
-				WithHint("nothing was restored; --yes restores")
+				WithHint("nothing was restored; use --yes to confirm")
 		}
 		if s.ask("The state of every cluster will be replaced. Type restore: ") != "restore" {
 			return model.Errorf(model.CodeRefused, "nothing was restored")

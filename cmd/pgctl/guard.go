@@ -12,16 +12,15 @@ import (
 	"github.com/pgctl/pgctl/provision/guard"
 )
 
-// guardCommand runs the guard in the foreground; systemd and pgctl dev start it.
+// guardCommand is run by systemd and by pgctl dev.
 func guardCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "guard",
-		Usage:     "run the guard of this host in the foreground",
+		Usage:     "run this host's fencing guard in the foreground",
 		UsageText: "pgctl guard [--config FILE]",
-		Description: "It kills an instance of a lease cluster when its lease is over, whatever state the daemon is in. It\n" +
-			"reads the daemon's configuration, and can be restarted at any time: what it has to know is in a file\n" +
-			"in socket_dir.",
-		Flags:  []cli.Flag{&cli.StringFlag{Name: "config", Value: config.DefaultPath, Usage: "the daemon's configuration"}},
+		Description: "Kills an instance of a lease-mode cluster when its lease expires, even if the daemon hangs.\n" +
+			"The guard keeps its state in a file in socket_dir and can be restarted at any time.",
+		Flags:  []cli.Flag{daemonConfigFlag()},
 		Action: runGuard,
 	}
 }
@@ -35,7 +34,7 @@ func runGuard(c *cli.Context) error {
 	defer stop()
 	name, end := []byte("guard: "), []byte{'\n'}
 	log := func(line []byte) {
-		_, _ = os.Stderr.Write(name) // nobody to tell
+		_, _ = os.Stderr.Write(name) // there is nowhere to report a failure
 		_, _ = os.Stderr.Write(line)
 		_, _ = os.Stderr.Write(end)
 	}
@@ -43,12 +42,14 @@ func runGuard(c *cli.Context) error {
 	if cfg.Watchdog == config.GuardOff {
 		device = ""
 	}
-	g, err := guard.New(guard.Options{Path: config.GuardFile(cfg), Boot: clock.BootID(), Watchdog: guard.NewWatchdog(device), Log: log})
+	g, err := guard.New(guard.Options{
+		Path: config.GuardFile(cfg), Boot: clock.BootID(), Watchdog: guard.NewWatchdog(device), Log: log,
+	})
 	if err != nil {
 		return err
 	}
 	if err := guard.LockMemory(); err != nil {
-		log([]byte("its memory is not locked: " + err.Error()))
+		log([]byte("failed to lock memory: " + err.Error()))
 	}
 	return g.Run(ctx)
 }

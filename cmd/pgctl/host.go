@@ -18,54 +18,64 @@ import (
 )
 
 func hostCommand() *cli.Command {
-	order := func(name, usage, description string, do func(*session, context.Context, string) (api.Changed, error), more ...cli.Flag) *cli.Command {
-		return &cli.Command{
-			Name: name, ArgsUsage: "HOST", Usage: usage, Description: description, Flags: slices.Concat(more, clientFlags()),
-			Action: action("HOST", func(ctx context.Context, s *session, args []string) error {
-				out, err := do(s, ctx, args[0])
-				if err = s.changed(out, err); err != nil || !s.Bool("wait") {
-					return err
-				}
-				return s.awaitEmpty(ctx, args[0])
-			}),
-		}
-	}
 	return &cli.Command{
-		Name: "host", Usage: "show, add, replace, empty, reboot or remove a host",
+		Name: "host", Usage: "show, add, replace, drain, reboot or remove a host",
 		Subcommands: []*cli.Command{
-			{Name: "list", Usage: "list the hosts, as pgctl hosts does", Flags: clientFlags(), Action: action("", listHosts)},
-			{Name: "show", ArgsUsage: "HOST", Usage: "show all that is known of a host", Flags: clientFlags(), Action: action("HOST", showHost)},
-			hostAddCommand(), hostReplaceCommand(),
-			order("drain", "move a host's instances to others",
-				"A copy joins on another host before the old one leaves; leaders hand over. The data stays on the host, beside.\n"+
-					"Where no other host may carry an instance it stays, and pgctl status says why.",
-				func(s *session, ctx context.Context, name string) (api.Changed, error) { return s.api.Drain(ctx, name) }, waitFlags()...),
-			order("undrain", "let a host carry instances again", "",
-				func(s *session, ctx context.Context, name string) (api.Changed, error) {
-					return s.api.Undrain(ctx, name)
-				}),
-			order("remove", "forget a host that is drained and whose daemon has ended", "",
-				func(s *session, ctx context.Context, name string) (api.Changed, error) {
-					return s.api.RemoveHost(ctx, name)
-				}),
+			{Name: "list", Usage: "list hosts", Flags: clientFlags(), Action: action("", listHosts)},
 			{
-				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts, one after the other; their leaders hand over first",
-				Description: "Reached over SSH, as by pgctl up. After each, all that was well before must be well again; if not it stops there.",
-				Flags:       append([]cli.Flag{knownHostsFlag()}, fleetFlags()...), Action: rebootHosts,
+				Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host",
+				Flags: clientFlags(), Action: action("HOST", showHost),
+			},
+			hostAddCommand(),
+			hostReplaceCommand(),
+			{
+				Name: "drain", ArgsUsage: "HOST", Usage: "move a host's instances to other hosts",
+				Description: withExamples(
+					"Clones each instance to another host before removing it; primaries switch over. The old\n"+
+						"data directories are kept. If no host can take an instance, it stays and pgctl status\n"+
+						"shows the reason.",
+					"pgctl host drain db-3 --wait"),
+				Flags: slices.Concat(waitFlags(), clientFlags()), Action: hostAction((*client.Client).Drain),
 			},
 			{
-				Name: "authority", Usage: "have the servers renew the certificates of hosts",
-				Description: "pgctl up has done this already. For hosts that were set up by hand, FOLDER has ca.pem and ca-key.pem, the\n" +
-					"installation's authority. The servers get one below it that is good for hosts only; the key in FOLDER stays here.",
-				Flags:  append([]cli.Flag{&cli.StringFlag{Name: "ca-from", Usage: "`FOLDER` with the installation's authority"}}, clientFlags()...),
+				Name: "undrain", ArgsUsage: "HOST", Usage: "allow instances on a drained host again",
+				Flags: clientFlags(), Action: hostAction((*client.Client).Undrain),
+			},
+			{
+				Name: "remove", ArgsUsage: "HOST", Usage: "remove a drained host whose daemon has stopped",
+				Flags: clientFlags(), Action: hostAction((*client.Client).RemoveHost),
+			},
+			{
+				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
+				Description: "Connects over SSH like pgctl up. Stops if the clusters do not regain their previous\n" +
+					"health after a reboot.",
+				Flags: append([]cli.Flag{knownHostsFlag()}, fleetFlags()...), Action: rebootHosts,
+			},
+			{
+				Name: "authority", Usage: "enable automatic renewal of host certificates",
+				Description: "Gives the Raft servers an intermediate CA for host certificates only. The root key\n" +
+					"stays on this machine. Needed only for hosts that were not set up by pgctl up.",
+				Flags: append([]cli.Flag{
+					&cli.StringFlag{Name: "ca-from", Usage: "`DIR` with the installation's ca.pem and ca-key.pem"},
+				}, clientFlags()...),
 				Action: action("", authority),
 			},
 			{
-				Name: "serve", Hidden: true, Usage: "answer the requests of pgctl up on standard input",
+				Name: "serve", Hidden: true, Usage: "serve requests from pgctl up on standard input",
 				Action: func(c *cli.Context) error { return host.Serve(c.Context, c.App.Reader, c.App.Writer) },
 			},
 		},
 	}
+}
+
+// hostAction returns an action that makes one API call for a host. With --wait it then waits for the host to drain.
+func hostAction(call func(*client.Client, context.Context, string) (api.Changed, error)) cli.ActionFunc {
+	return action("HOST", func(ctx context.Context, s *session, args []string) error {
+		if err := s.changed(call(s.api, ctx, args[0])); err != nil || !s.Bool("wait") {
+			return err
+		}
+		return s.awaitEmpty(ctx, args[0])
+	})
 }
 
 // awaitEmpty waits until a host carries no instance but those of deleted clusters, whose data is only kept.
@@ -101,18 +111,18 @@ func (s *session) awaitEmpty(ctx context.Context, name string) error {
 	return err
 }
 
-// authority makes one for the servers.
 func authority(ctx context.Context, s *session, _ []string) error {
 	folder := s.String("ca-from")
 	if folder == "" {
-		return usageError("which authority?").At("ca-from").WithHint("--ca-from names the folder with ca.pem and ca-key.pem")
+		return usageError("no CA specified").At("ca-from").
+			WithHint("use --ca-from with the directory that contains ca.pem and ca-key.pem")
 	}
 	root, err := pki.LoadCA(filepath.Join(folder, "ca.pem"), filepath.Join(folder, "ca-key.pem"))
 	if err == nil {
 		err = delegate(ctx, s.api, root)
 	}
 	if err == nil {
-		s.say("the servers renew the hosts' certificates")
+		s.say("the Raft servers now renew host certificates")
 	}
 	return err
 }

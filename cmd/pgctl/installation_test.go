@@ -18,7 +18,7 @@ func phrase(text string) func(bool) (string, error) {
 	return func(bool) (string, error) { return text, nil }
 }
 
-// made is a new installation of the example's hosts, in a home of its own.
+// newTestInstallation creates an installation for the example hosts in a temporary configuration directory.
 func made(t *testing.T) (*installation, []provision.ListEntry) {
 	t.Helper()
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
@@ -53,16 +53,17 @@ func TestInstallationIsKept(t *testing.T) {
 	if err != nil || fresh || again.Key != i.Key || len(again.Servers) != 3 {
 		t.Errorf("%v, new: %t, %d servers", err, fresh, len(again.Servers))
 	}
-	if _, _, err := openInstallation(i.Name, "", phrase("wrong"), time.Now()); model.CodeOf(err) != model.CodeUnauthorized {
+	_, _, err = openInstallation(i.Name, "", phrase("wrong"), time.Now())
+	if model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("a wrong passphrase: %v", err)
 	}
 	more := append(hosts, provision.ListEntry{Name: "db-4", Address: "10.0.3.11", Server: "always"})
 	if err := again.choose(more); err != nil || len(again.Servers) != 3 {
-		t.Errorf("another server, which the others make one: %v", err)
+		t.Errorf("adding a host with server=always must keep the initial servers: %v", err)
 	}
 	more[len(more)-1].Server = "perhaps"
 	if err := again.choose(more); model.CodeOf(err) != model.CodeInvalid {
-		t.Errorf("an unknown wish: %v", err)
+		t.Errorf("invalid server policy: %v", err)
 	}
 	more[3].Server = ""
 	if err := again.choose(more); err != nil || again.server("db-4") {
@@ -70,7 +71,6 @@ func TestInstallationIsKept(t *testing.T) {
 	}
 }
 
-// TestOwnAuthority: an installation may have one that was there before.
 func TestOwnAuthority(t *testing.T) {
 	made(t)
 	folder := t.TempDir()
@@ -78,19 +78,19 @@ func TestOwnAuthority(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := openInstallation("branch", folder, phrase("open"), time.Now()); err == nil || !strings.Contains(err.Error(), "ca.pem") {
-		t.Errorf("an empty folder: %v", err)
+	_, _, err = openInstallation("branch", folder, phrase("open"), time.Now())
+	if err == nil || !strings.Contains(err.Error(), "ca.pem") {
+		t.Errorf("empty CA directory: %v", err)
 	}
 	if err := own.Save(filepath.Join(folder, "ca.pem"), filepath.Join(folder, "ca-key.pem")); err != nil {
 		t.Fatal(err)
 	}
 	i, _, err := openInstallation("branch", folder, phrase("open"), time.Now())
 	if certificate, _, _ := own.PEM(); err != nil || i.Certificate != string(certificate) {
-		t.Errorf("it has another authority: %v", err)
+		t.Errorf("the given CA was not used: %v", err)
 	}
 }
 
-// TestWrittenConfigIsRead: what `pgctl up` writes is what a daemon takes, on servers and on others.
 func TestWrittenConfigIsRead(t *testing.T) {
 	i, hosts := made(t)
 	hosts = append(hosts, provision.ListEntry{Name: "db-4", Address: "10.0.3.11", DataCenter: "ams1"})
@@ -110,13 +110,13 @@ func TestWrittenConfigIsRead(t *testing.T) {
 		for n, p := range i.ports(h) {
 			want := []string{c.Listen.API, c.Listen.Gossip, c.Listen.Gossip, c.Listen.Heartbeat, c.Listen.Raft}[n]
 			if p.Address != want {
-				t.Errorf("%s: %s is not a port of the daemon's", h.Name, p)
+				t.Errorf("%s: the daemon does not listen on %s", h.Name, p)
 			}
 		}
 	}
 }
 
-// TestCertificatesAreRenewed: a certificate is left alone until its last four months, or until it says something else.
+// A certificate is reissued in its last four months, or when the host's name or address changes.
 func TestCertificatesAreRenewed(t *testing.T) {
 	i, hosts := made(t)
 	now := time.Now()
@@ -144,7 +144,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 		after time.Duration
 		again bool
 	}{
-		"as it was":       {hosts[0], 0, false},
+		"unchanged":       {hosts[0], 0, false},
 		"half a year":     {hosts[0], 180 * 24 * time.Hour, false},
 		"nine months":     {hosts[0], 270 * 24 * time.Hour, true},
 		"another address": {moved, 0, true},
@@ -156,7 +156,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 	}
 }
 
-// TestContextIsAdded: what somebody wrote into the configuration stays.
+// Adding or updating a context preserves the rest of the user's file.
 func TestContextIsAdded(t *testing.T) {
 	i, _ := made(t)
 	if err := i.save(); err != nil {
@@ -186,7 +186,9 @@ func TestContextIsAdded(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, err := readContext(path, "prod", true)
-	if text, _ := os.ReadFile(path); err != nil || len(c.Addresses) != 1 || c.Addresses[0] != "10.0.0.20:7432" || !strings.HasPrefix(string(text), own) {
-		t.Errorf("the servers moved: %+v, %v\n%s", c, err, text)
+	text, _ = os.ReadFile(path)
+	if err != nil || len(c.Addresses) != 1 || c.Addresses[0] != "10.0.0.20:7432" ||
+		!strings.HasPrefix(string(text), own) {
+		t.Errorf("after changing the addresses: %+v, %v\n%s", c, err, text)
 	}
 }

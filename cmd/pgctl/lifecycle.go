@@ -17,19 +17,21 @@ import (
 
 func deleteCommand() *cli.Command {
 	return &cli.Command{
-		Name: "delete", ArgsUsage: "NAME", Usage: "stop a cluster, keep its data for a time, then remove it",
-		Description: "Asks for the name again; scripts give it with --yes NAME. Until the time is over,\n" +
-			"pgctl undelete brings the cluster back.",
+		Name: "delete", ArgsUsage: "NAME", Usage: "stop a cluster and remove its data after a retention period",
+		Description: withExamples(
+			"Prompts for the cluster name as confirmation; in scripts, use --yes NAME. During the\n"+
+				"retention period, pgctl undelete restores the cluster.",
+			"pgctl delete shop",
+			"pgctl delete shop --yes shop --keep 12h"),
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "yes", Usage: "the cluster's `NAME` again, instead of being asked"},
-			&cli.StringFlag{Name: "keep", Value: "7d", Usage: "how long the data folders stay: 7d, 12h, 1d12h ..."},
+			&cli.StringFlag{Name: "yes", Usage: "confirm with the cluster `NAME` instead of being prompted"},
+			&cli.StringFlag{Name: "keep", Value: "7d", Usage: "keep the data for `DURATION`, such as 12h or 1d12h"},
 		}, waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action:       action("NAME", deleteCluster),
 	}
 }
 
-// deleteCluster looks at what would be deleted, asks and deletes.
 func deleteCluster(ctx context.Context, s *session, args []string) error {
 	name := args[0]
 	keep, err := api.ParseDuration(s.String("keep"), "keep")
@@ -41,7 +43,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	if detail.Cluster.Deleted != nil && !s.IsSet("keep") {
-		s.say("cluster %s is deleted already; --keep changes for how long its data is kept", name)
+		s.say("cluster %s is already deleted; use --keep to change the retention period", name)
 		if !s.Bool("wait") {
 			return nil
 		}
@@ -50,14 +52,14 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	again := s.String("yes")
 	if again == "" {
 		if !terminal() {
-			return model.Errorf(model.CodeRefused, "deleting cluster %s needs its name again", name).
-				WithHint("nothing was deleted; --yes %s deletes it", name)
+			return model.Errorf(model.CodeRefused, "deleting cluster %s requires confirmation", name).
+				WithHint("nothing was deleted; use --yes %s to confirm", name)
 		}
 		again = s.ask(fmt.Sprintf("Cluster %s with %d instances will be stopped and removed after %s.\n"+
 			"Type its name to delete it: ", name, len(detail.Instances), api.FormatDuration(keep)))
 	}
 	if again != name {
-		return model.Errorf(model.CodeRefused, "%q is not %q: nothing was deleted", again, name)
+		return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was deleted", again, name)
 	}
 	out, err := s.api.Delete(ctx, name, keep)
 	if err := s.changed(out, err); err != nil || !s.Bool("wait") {
@@ -66,7 +68,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	return s.awaitHealthy(ctx, name, out.Index, s.Duration("timeout"))
 }
 
-// changed shows the answer to an order.
+// printChanged prints the response of a modifying API call, or returns the call's error.
 func (s *session) changed(out api.Changed, err error) error {
 	if err != nil {
 		return err
@@ -76,7 +78,7 @@ func (s *session) changed(out api.Changed, err error) error {
 
 func undeleteCommand() *cli.Command {
 	return &cli.Command{
-		Name: "undelete", ArgsUsage: "NAME", Usage: "bring a deleted cluster back while its data is there",
+		Name: "undelete", ArgsUsage: "NAME", Usage: "restore a deleted cluster within its retention period",
 		Flags: slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
 		Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
 			out, err := s.api.Undelete(ctx, args[0])
@@ -90,9 +92,12 @@ func undeleteCommand() *cli.Command {
 
 func switchoverCommand() *cli.Command {
 	return &cli.Command{
-		Name: "switchover", ArgsUsage: "NAME", Usage: "let another instance lead, as planned: nothing is lost",
+		Name: "switchover", ArgsUsage: "NAME", Usage: "move the primary role to a standby without data loss",
+		Description: withExamples("Requires a running primary. If the primary is lost, see pgctl failover.",
+			"pgctl switchover shop --wait",
+			"pgctl switchover shop --to shop-2 --at 03:00"),
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` that is to lead; without it the best standby"},
+			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote (default: the best standby)"},
 		}, scheduleFlags(), waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
@@ -111,24 +116,32 @@ func switchoverCommand() *cli.Command {
 
 func failoverCommand() *cli.Command {
 	return &cli.Command{
-		Name: "failover", ArgsUsage: "NAME --to INSTANCE", Usage: "let an instance lead although the leader is gone",
-		Description: "Refused while the leader is healthy. With --allow-data-loss commits that were acknowledged can be\n" +
-			"missing afterwards: only for instances that are gone for good. The old leader must be known to have\n" +
-			"stopped then, by its daemon or by you.",
+		Name: "failover", ArgsUsage: "NAME --to INSTANCE", Usage: "promote an instance when the primary is lost",
+		Description: withExamples(
+			"Refused while the primary is healthy. --allow-data-loss may discard acknowledged commits;\n"+
+				"use it only if the missing instances are permanently lost. The old primary must then be\n"+
+				"confirmed as stopped, either by its daemon or with --old-primary-is-dead.",
+			"pgctl failover shop --to shop-2 --wait",
+			"pgctl failover shop --to shop-2 --allow-data-loss --old-primary-is-dead"),
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` that is to lead"},
-			&cli.BoolFlag{Name: "allow-data-loss", Usage: "accept that acknowledged commits are lost"},
-			&cli.BoolFlag{Name: "old-leader-is-dead", Usage: "you know that it runs no more, its power is off, say"},
+			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote"},
+			&cli.BoolFlag{Name: "allow-data-loss", Usage: "accept the loss of acknowledged commits"},
+			&cli.BoolFlag{
+				Name: "old-primary-is-dead", Aliases: []string{"old-leader-is-dead"},
+				Usage: "assert that the old primary is not running",
+			},
 		}, waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
 			if s.String("to") == "" {
-				return usageError("which instance is to lead?").At("to").
-					WithHint("pgctl show %s lists them with their positions; --to INSTANCE", args[0])
+				return usageError("no instance to promote specified").At("to").
+					WithHint("use --to INSTANCE; pgctl show %s lists the instances and their LSNs", args[0])
 			}
 			return s.move(ctx, args[0], func() (api.Changed, error) {
 				return s.api.Failover(ctx, args[0], api.Move{
-					To: s.String("to"), AllowDataLoss: s.Bool("allow-data-loss"), OldPrimaryIsDead: s.Bool("old-leader-is-dead"),
+					To:               s.String("to"),
+					AllowDataLoss:    s.Bool("allow-data-loss"),
+					OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
 				})
 			})
 		}),
@@ -161,8 +174,8 @@ func (s *session) awaitElection(ctx context.Context, name string) {
 	}
 }
 
-// move orders a change of the leader and, if asked to, waits until somebody leads in a later epoch and
-// lets clients in.
+// changePrimary submits a switchover or failover. With --wait it returns once the new primary accepts
+// connections, and fails if that is not the instance given by --to.
 func (s *session) move(ctx context.Context, name string, order func() (api.Changed, error)) error {
 	before, err := s.api.Cluster(ctx, name, client.Read{})
 	if err != nil {
@@ -196,25 +209,28 @@ func (s *session) move(ctx context.Context, name string, order func() (api.Chang
 		return true, "", nil
 	})
 	if to := s.String("to"); err == nil && to != "" && leader != to {
-		return model.Errorf(model.CodeConflict, "%s leads, not %s", leader, to).WithHint("pgctl events %s says why", name)
+		return model.Errorf(model.CodeConflict, "%s became primary instead of %s", leader, to).
+			WithHint("see pgctl events %s", name)
 	}
 	return err
 }
 
 func eventsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "events", ArgsUsage: "[NAME]", Usage: "show what happened, and why",
+		Name: "events", ArgsUsage: "[NAME]", Usage: "show the event log or the audit log",
+		Description: withExamples("Shows the events of one cluster or, without NAME, of all clusters and hosts.",
+			"pgctl events shop --follow",
+			"pgctl events --audit"),
 		Flags: slices.Concat([]cli.Flag{
-			&cli.BoolFlag{Name: "follow", Usage: "go on with what happens next"},
-			&cli.Uint64Flag{Name: "after", Usage: "only events newer than this `INDEX`"},
-			&cli.BoolFlag{Name: "audit", Usage: "instead, who asked for what, from where, and what became of it"},
+			&cli.BoolFlag{Name: "follow", Usage: "keep printing new events"},
+			&cli.Uint64Flag{Name: "after", Usage: "show only events after `INDEX`"},
+			&cli.BoolFlag{Name: "audit", Usage: "show the audit log of API requests instead"},
 		}, clientFlags()),
 		BashComplete: completeClusters,
 		Action:       action("[NAME]", events),
 	}
 }
 
-// events lists them and, if asked to, goes on with a line or document an event.
 func events(ctx context.Context, s *session, args []string) error {
 	if s.Bool("audit") {
 		return s.audit(ctx, args)
@@ -245,7 +261,7 @@ func events(ctx context.Context, s *session, args []string) error {
 	return s.api.Follow(ctx, name, after, s.printOne)
 }
 
-// printOne shows one event of a stream: a line, or a YAML document.
+// printStreamEvent prints one event of a stream as a line of text, a line of JSON or a YAML document.
 func (s *session) printOne(e model.Event) error {
 	switch s.format {
 	case "json":

@@ -24,20 +24,22 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// loginCommand makes a context out of an address and a token or certificate.
 func loginCommand() *cli.Command {
 	return &cli.Command{
-		Name: "login", ArgsUsage: "[ADDRESS]", Usage: "let the commands here speak to an installation, with a token or certificate",
-		Description: "ADDRESS is that of any daemon. The token is asked for, or read from standard input. The installation's\n" +
-			"authority is trusted when you say so: you are shown its fingerprint, unless --ca or --ca-fingerprint names it. On any\n" +
-			"host `openssl x509 -noout -fingerprint -sha256 -in /etc/pgctl/tls/ca.pem` prints it.",
+		Name: "login", ArgsUsage: "[ADDRESS]", Usage: "save the address and credentials of an installation",
+		Description: withExamples(
+			"ADDRESS is the address of any daemon. The token is prompted for or read from standard input.\n"+
+				"Without --ca or --ca-fingerprint you are asked to confirm the CA's fingerprint. To print it,\n"+
+				"run on any host: openssl x509 -noout -fingerprint -sha256 -in /etc/pgctl/tls/ca.pem",
+			"pgctl login 10.0.0.11",
+			"pgctl login 10.0.0.11 --context prod --ca ca.pem < token"),
 		Flags:  append([]cli.Flag{caFingerprintFlag()}, clientFlags()...),
 		Action: login,
 	}
 }
 
 func caFingerprintFlag() cli.Flag {
-	return &cli.StringFlag{Name: "ca-fingerprint", Usage: "`FINGERPRINT` of the authority that may be trusted"}
+	return &cli.StringFlag{Name: "ca-fingerprint", Usage: "expected SHA-256 `FINGERPRINT` of the CA certificate"}
 }
 
 func login(c *cli.Context) error {
@@ -53,7 +55,7 @@ func login(c *cli.Context) error {
 		address, _, _ = strings.Cut(c.String("address"), ",")
 	}
 	if address == "" {
-		return usageError("which installation?").WithHint("pgctl login 10.0.0.11:7432, the address of any daemon")
+		return usageError("no address specified").WithHint("give the address of any daemon: pgctl login 10.0.0.11:7432")
 	}
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		address = net.JoinHostPort(address, strconv.Itoa(apiPort))
@@ -236,7 +238,8 @@ func (s *session) writeToken(file string) error {
 	return durable.WriteFile(file, []byte(text+"\n"))
 }
 
-// token comes from a file, from who is at the terminal, or from standard input.
+// readToken reads the API token from the --token file, the terminal or standard input. It is never an
+// argument, because other users can read the command line.
 func (s *session) token() (string, error) {
 	if path := s.String("token"); path != "" {
 		text, err := os.ReadFile(path)

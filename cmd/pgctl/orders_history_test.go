@@ -8,7 +8,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestHistoryShowsPromotionsByHand: the store gave out no number for them, so they are only among the events.
+// Manual promotions have no timeline record in the store and appear only as events.
 func TestHistoryShowsPromotionsByHand(t *testing.T) {
 	var out strings.Builder
 	printHistory(&out, api.ClusterDetail{Leadership: &model.Leadership{}}, []model.Event{
@@ -17,6 +17,6 @@ func TestHistoryShowsPromotionsByHand(t *testing.T) {
 	})
 	head, rows, _ := strings.Cut(out.String(), "\n")
 	if strings.Count(rows, "\t") != strings.Count(head, "\t") || !strings.Contains(rows, "\tshop-1\tforeign\t") {
-		t.Errorf("not one row for it:\n%s", &out)
+		t.Errorf("want one row for the foreign timeline:\n%s", &out)
 	}
 }

@@ -11,13 +11,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// person is whoever sits at the terminal, if anybody does.
+// terminalPrompter prompts the user on the terminal.
 type person struct{}
 
-// Secret reads a line that is not shown.
+// Secret reads a line without echoing it. It fails if there is no terminal.
 func (person) Secret(question string) (string, error) {
 	if !terminal() {
-		return "", model.Errorf(model.CodeUnauthorized, "nobody is at the terminal to be asked: %s", strings.TrimSuffix(question, ": "))
+		return "", model.Errorf(model.CodeUnauthorized, "cannot prompt without a terminal: %s",
+			strings.TrimSuffix(question, ": "))
 	}
 	fmt.Fprint(os.Stderr, question)
 	line, err := term.ReadPassword(int(os.Stdin.Fd()))
@@ -25,7 +26,7 @@ func (person) Secret(question string) (string, error) {
 	return string(line), err
 }
 
-// Confirm takes only a yes for one.
+// Confirm reports whether the user answers "yes". It returns false if there is no terminal.
 func (person) Confirm(question string) bool {
 	if !terminal() {
 		return false

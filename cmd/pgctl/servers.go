@@ -17,7 +17,7 @@ import (
 
 func serversCommand() *cli.Command {
 	return &cli.Command{
-		Name: "servers", Usage: "list the daemons that hold the replicated state, and what changes about them", Flags: clientFlags(),
+		Name: "servers", Usage: "list the Raft servers and pending membership changes", Flags: clientFlags(),
 		Action: action("", func(ctx context.Context, s *session, _ []string) error {
 			out, err := s.api.Servers(ctx)
 			if err != nil {
@@ -30,7 +30,7 @@ func serversCommand() *cli.Command {
 
 func (s *session) showServers(out api.Servers) error {
 	err := s.print(out, func(w io.Writer) {
-		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tROLE\tINDEX\tROUND TRIP\tHEARD")
+		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tROLE\tINDEX\tROUND TRIP\tLAST SEEN")
 		for _, v := range out.Servers {
 			index := "-"
 			if v.Index > 0 {
@@ -40,12 +40,13 @@ func (s *session) showServers(out api.Servers) error {
 			if v.RoundTripUs > 0 {
 				trip = (time.Duration(v.RoundTripUs) * time.Microsecond).Round(10 * time.Microsecond).String()
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Name, dash(v.DataCenter), v.Address, v.Role, index, trip, heard(v.HeardMs))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+				v.Name, dash(v.DataCenter), v.Address, v.Role, index, trip, heard(v.HeardMs))
 		}
 	})
 	patience := ""
 	if out.DetectionTimeoutMs > 0 {
-		patience = fmt.Sprintf("after %s without the leader they elect another one", time.Duration(out.DetectionTimeoutMs)*time.Millisecond)
+		patience = fmt.Sprintf("Raft election timeout: %s", time.Duration(out.DetectionTimeoutMs)*time.Millisecond)
 	}
 	for _, more := range []string{patience, out.Change, out.Advice} {
 		if more != "" && s.format == "table" {
@@ -57,23 +58,25 @@ func (s *session) showServers(out api.Servers) error {
 
 func raftCommand() *cli.Command {
 	return &cli.Command{
-		Name: "raft", Usage: "put right what the servers cannot",
+		Name: "raft", Usage: "recover from a permanent loss of Raft quorum",
 		Subcommands: []*cli.Command{{
-			Name: "recover", ArgsUsage: "SERVER", Usage: "go on with one server, when the majority is gone for good",
-			Description: "SERVER begins a new group with the state that it has; other hosts become servers when they are heard. What the\n" +
-				"lost servers alone knew of the state is lost: the leadership of every cluster is unknown until its running leader\n" +
-				"confirms it, or an operator names one (pgctl failover NAME --to INSTANCE). No data of PostgreSQL is touched.\n" +
-				"Make sure that the others are off: they must not go on as the old group meanwhile.",
+			Name: "recover", ArgsUsage: "SERVER", Usage: "start a new Raft group from one surviving server",
+			Description: withExamples(
+				"SERVER starts a new group from its own state, and reachable hosts are added as servers.\n"+
+					"Changes known only to the lost servers are discarded, so the leadership of every cluster is\n"+
+					"unknown until its running primary confirms it or you run pgctl failover NAME --to INSTANCE.\n"+
+					"PostgreSQL data is not modified.\n\n"+
+					"Make sure that the other servers are powered off: they must not continue as the old group.",
+				"pgctl raft recover db-1 --yes --lost db-2 --lost db-3"),
 			Flags: slices.Concat([]cli.Flag{
-				&cli.BoolFlag{Name: "yes", Usage: "do not ask; --lost says who is given up"},
-				&cli.StringSliceFlag{Name: "lost", Usage: "`SERVER` that is given up for good; all others must be named"},
+				&cli.BoolFlag{Name: "yes", Usage: "do not prompt for confirmation; requires --lost"},
+				&cli.StringSliceFlag{Name: "lost", Usage: "permanently lost `SERVER`; repeat for every other server"},
 			}, clientFlags()),
 			Action: action("SERVER", recoverServers),
 		}},
 	}
 }
 
-// recoverServers shows who would be given up, asks, and has the survivor go on alone.
 func recoverServers(ctx context.Context, s *session, args []string) error {
 	survivor, err := s.at(ctx, args[0])
 	if err != nil {
@@ -83,8 +86,8 @@ func recoverServers(ctx context.Context, s *session, args []string) error {
 	lost := s.StringSlice("lost")
 	if !s.Bool("yes") {
 		if !terminal() {
-			return model.Errorf(model.CodeRefused, "a recovery gives up all servers but %s", args[0]).
-				WithHint("nothing was done; --yes with --lost NAME for each of them does it")
+			return model.Errorf(model.CodeRefused, "recovery removes all servers except %s", args[0]).
+				WithHint("nothing was done; use --yes and --lost NAME for each lost server")
 		}
 		known, err := survivor.Servers(ctx)
 		if err != nil {
@@ -99,13 +102,16 @@ func recoverServers(ctx context.Context, s *session, args []string) error {
 				others = append(others, v.Name)
 			}
 		}
-		lost = strings.Fields(s.ask(fmt.Sprintf("\nWhat only they know of the state will be lost. Type their names to give them up (%s): ", strings.Join(others, " "))))
+		lost = strings.Fields(s.ask(fmt.Sprintf(
+			"\nState known only to the other servers will be lost. Type their names to remove them (%s): ",
+			strings.Join(others, " "))))
 	}
 	out, err := survivor.Recover(ctx, args[0], lost)
 	return s.changed(out, err)
 }
 
-// at is a connection to the daemon of one host; to whoever answers, where that host is not known now.
+// clientForHost returns a client for the daemon on the named host. If the host cannot be looked up, the
+// client uses the configured addresses.
 func (s *session) at(ctx context.Context, name string) (*client.Client, error) {
 	cfg, err := settings(s.Context)
 	if err != nil {

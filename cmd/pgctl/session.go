@@ -22,18 +22,19 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// patience is how long nothing may be printed before people are told what is waited for.
+// progressDelay is how long a command may stay silent before it reports what it is waiting for.
 const patience = 2 * time.Second
 
-// session is one run of a command that speaks to a daemon.
+// session holds the state of one command invocation.
 type session struct {
 	*cli.Context
-	api    *client.Client
-	format string
-	quiet  *time.Timer // says that the daemon takes its time, unless something is shown first
+	api    *client.Client // nil in an offline session
+	format string         // "table", "json" or "yaml"
+	quiet  *time.Timer    // prints a notice after progressDelay; stopped by any other output
 }
 
-// action makes the action of a command. usage names its arguments: "NAME", "[NAME]", "NAME USER".
+// clientAction wraps a command that calls the REST API. It validates the arguments against usage (see
+// checkArguments) and creates the API client.
 func action(usage string, do func(context.Context, *session, []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args := c.Args().Slice()
@@ -54,7 +55,7 @@ func action(usage string, do func(context.Context, *session, []string) error) cl
 		}
 		defer connection.Close()
 		quiet := time.AfterFunc(patience, func() {
-			fmt.Fprintf(c.App.ErrWriter, "waiting for an answer of %s ...\n", strings.Join(cfg.Addresses, ", "))
+			fmt.Fprintf(c.App.ErrWriter, "waiting for a response from %s ...\n", strings.Join(cfg.Addresses, ", "))
 		})
 		defer quiet.Stop()
 		err = do(c.Context, &session{Context: c, api: connection, format: format, quiet: quiet}, args)
@@ -65,31 +66,29 @@ func action(usage string, do func(context.Context, *session, []string) error) cl
 	}
 }
 
-// formatOf is how results are to be printed.
+// outputFormat returns the validated value of --output.
 func formatOf(c *cli.Context) (string, error) {
 	format := c.String("output")
 	if !slices.Contains([]string{"table", "json", "yaml"}, format) {
-		return "", usageError("there is no format %q", format).At("output").WithHint("table, json or yaml")
+		return "", usageError("unknown format %q", format).At("output").WithHint("use table, json or yaml")
 	}
 	return format, nil
 }
 
-// offline is a session that only prints.
+// offlineSession returns a session without an API client.
 func offline(c *cli.Context) (*session, error) {
 	format, err := formatOf(c)
 	return &session{Context: c, format: format, quiet: time.NewTimer(0)}, err
 }
 
-// formatted is an error that is to be shown as results are.
+// formattedError is an error to be printed as JSON or YAML.
 type formatted struct {
 	error
 	format string
 }
 
-// Unwrap gives the error itself.
 func (f formatted) Unwrap() error { return f.error }
 
-// show writes the error in its format.
 func (f formatted) show(w io.Writer) {
 	text, err := json.MarshalIndent(f.error, "", "  ")
 	if f.format == "yaml" {
@@ -100,7 +99,8 @@ func (f formatted) show(w io.Writer) {
 	}
 }
 
-// checkArguments compares the arguments with what the usage says; "[X]" may be missing, "..." is any.
+// checkArguments validates args against a usage string such as "NAME [INSTANCE]". Names in brackets are
+// optional, and "..." allows any number of arguments.
 func checkArguments(command *cli.Command, usage string, args []string) error {
 	names := strings.Fields(usage)
 	least, most := 0, len(names)
@@ -114,20 +114,22 @@ func checkArguments(command *cli.Command, usage string, args []string) error {
 	}
 	switch {
 	case len(args) < least:
-		return usageError("%s is missing", names[len(args)]).WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
+		return usageError("missing argument %s", names[len(args)]).
+			WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
 	case len(args) > max(most, least):
-		return usageError("%q is one argument too many", args[most]).
+		return usageError("unexpected argument %q", args[most]).
 			WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
 	}
 	for _, arg := range args {
 		if arg == "" {
-			return usageError("a name must not be empty").WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
+			return usageError("empty argument").WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
 		}
 	}
 	return nil
 }
 
-// print shows a value as it was asked for. table writes lines of cells with tabs between them.
+// print writes value to standard output in the session's format. For the table format it calls table, which
+// writes tab-separated cells, and aligns the columns.
 func (s *session) print(value any, table func(w io.Writer)) error {
 	s.quiet.Stop()
 	out := s.App.Writer
@@ -156,19 +158,19 @@ func (s *session) print(value any, table func(w io.Writer)) error {
 	return nil
 }
 
-// say tells people something that is not the result: it goes to standard error.
+// progressf prints a line to standard error, keeping standard output free for the result.
 func (s *session) say(format string, args ...any) {
 	s.quiet.Stop()
 	fmt.Fprintf(s.App.ErrWriter, format+"\n", args...)
 }
 
-// terminal says whether somebody can be asked.
+// isTerminal reports whether standard input is a terminal.
 func terminal() bool {
 	_, err := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS)
 	return err == nil
 }
 
-// ask reads one line from the terminal.
+// ask prints a prompt and returns the line entered.
 func (s *session) ask(question string) string {
 	s.quiet.Stop()
 	fmt.Fprint(s.App.ErrWriter, question)

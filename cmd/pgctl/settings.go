@@ -12,13 +12,12 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// settingsCommand reads and writes the operator configuration.
 func settingsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "settings", Usage: "show or change the operator configuration",
+		Name: "settings", Usage: "show or change installation-wide settings",
 		Subcommands: []*cli.Command{
 			{
-				Name: "list", Usage: "print all keys with their values", Flags: clientFlags(),
+				Name: "list", Usage: "list all settings", Flags: clientFlags(),
 				Action: action("", func(ctx context.Context, s *session, _ []string) error {
 					out, err := s.api.Settings(ctx)
 					if err != nil {
@@ -33,16 +32,16 @@ func settingsCommand() *cli.Command {
 				}),
 			},
 			{
-				Name: "get", ArgsUsage: "KEY", Usage: "print a value, which is JSON", Flags: clientFlags(),
+				Name: "get", ArgsUsage: "KEY", Usage: "print the value of a setting as JSON", Flags: clientFlags(),
 				Action: action("KEY", func(ctx context.Context, s *session, args []string) error {
 					out, err := s.api.Setting(ctx, args[0])
 					return s.setting(out, err)
 				}),
 			},
 			{
-				Name: "set", ArgsUsage: "KEY VALUE", Usage: "write a value; what is not JSON is taken as a text",
+				Name: "set", ArgsUsage: "KEY VALUE", Usage: "change a setting; a VALUE that is not JSON is a string",
 				Flags: slices.Concat([]cli.Flag{
-					&cli.Uint64Flag{Name: "revision", Usage: "only if the value still is of this `REVISION`; 0: only if there is none"},
+					&cli.Uint64Flag{Name: "revision", Usage: "fail unless the setting is at `REVISION` (0: unset)"},
 				}, clientFlags()),
 				Action: action("KEY VALUE", setSetting),
 			},
@@ -50,7 +49,6 @@ func settingsCommand() *cli.Command {
 	}
 }
 
-// setSetting writes a value, on condition if one is given.
 func setSetting(ctx context.Context, s *session, args []string) error {
 	value := json.RawMessage(args[1])
 	if !json.Valid(value) {
@@ -69,7 +67,6 @@ func setSetting(ctx context.Context, s *session, args []string) error {
 	return s.setting(out, err)
 }
 
-// setting shows a value.
 func (s *session) setting(out api.Setting, err error) error {
 	if err != nil {
 		return err

@@ -19,14 +19,14 @@ import (
 
 func listCommand() *cli.Command {
 	return &cli.Command{
-		Name: "list", Usage: "list the clusters", Flags: clientFlags(),
+		Name: "list", Usage: "list clusters", Flags: clientFlags(),
 		Action: action("", func(ctx context.Context, s *session, _ []string) error {
 			out, err := s.api.Clusters(ctx, client.Read{})
 			if err != nil {
 				return err
 			}
 			return s.print(out.Clusters, func(w io.Writer) {
-				fmt.Fprintln(w, "NAME\tHEALTH\tVERSION\tINSTANCES\tPORT\tLEADER\tSUMMARY")
+				fmt.Fprintln(w, "NAME\tHEALTH\tVERSION\tINSTANCES\tPORT\tPRIMARY\tSUMMARY")
 				for _, c := range out.Clusters {
 					fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\t%s\n",
 						c.Name, c.Health, c.Version, c.Instances, c.Port, dash(c.Primary), c.Summary)
@@ -38,9 +38,12 @@ func listCommand() *cli.Command {
 
 func showCommand() *cli.Command {
 	return &cli.Command{
-		Name: "show", ArgsUsage: "NAME", Usage: "show a cluster: declaration, leadership, instances",
+		Name: "show", ArgsUsage: "NAME", Usage: "show a cluster's spec, leadership and instances",
+		Description: withExamples("Lists each instance with its role, timeline, LSN and replication lag.",
+			"pgctl show shop",
+			"pgctl show shop --manifest > shop.yaml"),
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "manifest", Usage: "only the declaration, as a manifest that apply takes"},
+			&cli.BoolFlag{Name: "manifest", Usage: "print only the spec, as a manifest for pgctl apply"},
 		}, clientFlags()...),
 		BashComplete: completeClusters,
 		Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
@@ -57,22 +60,21 @@ func showCommand() *cli.Command {
 	}
 }
 
-// printDetail shows a cluster as people read it.
 func printDetail(w io.Writer, d api.ClusterDetail) {
 	c := d.Cluster
 	fmt.Fprintf(w, "cluster\t%s\n", c.Name)
 	if c.Team != "" {
 		fmt.Fprintf(w, "team\t%s\n", c.Team)
 	}
-	fmt.Fprintf(w, "postgres\t%d on port %d\n", c.Spec.Version, c.Port)
-	fmt.Fprintf(w, "declared\t%d instances, revision %d\n", c.Spec.Instances, c.Revision)
+	fmt.Fprintf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Port)
+	fmt.Fprintf(w, "spec\t%d instances, revision %d\n", c.Spec.Instances, c.Revision)
 	if c.Deleted != nil {
 		fmt.Fprintf(w, "deleted\t%s, data is kept for %s\n", c.Deleted.At.UTC().Format(time.RFC3339), c.Deleted.Keep)
 	}
 	if l := d.Leadership; l != nil {
 		fmt.Fprintf(w, "leadership\t%s, epoch %d, %s mode\n", l.Phase, l.Epoch, l.Mode)
 		rule := l.EffectiveRule()
-		fmt.Fprintf(w, "a commit waits for\t%d of %d standbys (rule %d)\n", rule.Acks, len(rule.Standbys), rule.Version)
+		fmt.Fprintf(w, "sync rule\t%d of %d standbys (version %d)\n", rule.Acks, len(rule.Standbys), rule.Version)
 	}
 	if config.Decodes(c.Spec.Parameters) {
 		fmt.Fprintf(w, "logical slots\t%s\n", fateOfSlots(c.Spec.Version))
@@ -80,7 +82,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	if len(d.Instances) == 0 {
 		return
 	}
-	fmt.Fprintln(w, "\nINSTANCE\tROLE\tSTATE\tHOST\tDATA CENTER\tTIMELINE\tLSN\tLAG\tHEARD\tNOTE")
+	fmt.Fprintln(w, "\nINSTANCE\tROLE\tSTATE\tHOST\tDATA CENTER\tTIMELINE\tLSN\tLAG\tLAST SEEN\tNOTE")
 	for _, i := range d.Instances {
 		role, state, timeline, lsn, lag, heard, note := "-", "-", "-", "-", "-", "never", ""
 		if l := i.Live; l != nil {
@@ -95,34 +97,38 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 				lag = model.FormatBytes(*l.LagBytes)
 			}
 			heard = ago(l.AgeMs)
-			note = strings.Join(slices.DeleteFunc([]string{l.Doing, l.Problem}, func(t string) bool { return t == "" }), "; ")
+			notes := slices.DeleteFunc([]string{l.Doing, l.Problem}, func(t string) bool { return t == "" })
+			note = strings.Join(notes, "; ")
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 			i.Name, role, state, i.Host, dash(i.DataCenter), timeline, lsn, lag, heard, note)
 	}
 }
 
-// fateOfSlots says what becomes of logical slots when the leader changes.
+// logicalSlotNote describes what a change of primary does to logical slots in a PostgreSQL major version.
 func fateOfSlots(major int) string {
 	if major < config.FailoverSlots {
-		return fmt.Sprintf("stay behind when the leader changes: only PostgreSQL %d and later can copy them", config.FailoverSlots)
+		return fmt.Sprintf("do not survive failover: slot synchronization requires PostgreSQL %d", config.FailoverSlots)
 	}
-	return "move with the leader if they were made with failover = true"
+	return "survive failover if created with failover = true"
 }
 
-const serverSilent = 5 * time.Second // then it passes for lost
+// serverHeartbeatTimeout is the heartbeat age at which a Raft server counts as unreachable.
+const serverSilent = 5 * time.Second
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", ArgsUsage: "[NAME]", Usage: "say what is not well, why, who would end it, and what to do",
-		Description:  "Exit status 0: all is well; 3: something is degraded; 4: something is down.",
+		Name: "status", ArgsUsage: "[NAME]", Usage: "show cluster health, problems and suggested fixes",
+		Description: withExamples("Exits with status 0 if healthy, 3 if degraded and 4 if down.",
+			"pgctl status",
+			"pgctl status shop -o json"),
 		Flags:        clientFlags(),
 		BashComplete: completeClusters,
 		Action:       action("[NAME]", status),
 	}
 }
 
-// status judges one cluster or all.
+// showStatus prints the health of one or all clusters and derives the exit status from the worst.
 func status(ctx context.Context, s *session, args []string) error {
 	var list []api.ClusterStatus
 	var value any
@@ -161,15 +167,16 @@ func status(ctx context.Context, s *session, args []string) error {
 	return nil
 }
 
-// lacksServers says why nothing could fail over, or "". Whoever answers may just have been started: it is asked twice.
+// checkQuorum returns why the Raft group has no quorum, or "" if it has one. It checks twice, because a
+// daemon that has just started has not received heartbeats yet.
 func (s *session) lacksServers(ctx context.Context) (why string) {
 	for range 2 {
 		out, err := s.api.Servers(ctx)
 		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
-			return "" // who may not ask that is not told
+			return "" // the caller may lack permission to list servers
 		}
 		if why = minority(out); err != nil {
-			why = "none answers, and nothing fails over before most of them do: " + model.Message(err)
+			why = "no server responds; failover is impossible without a quorum: " + model.Message(err)
 		}
 		if why == "" || clock.Sleep(ctx, time.Second) != nil {
 			return ""
@@ -178,7 +185,8 @@ func (s *session) lacksServers(ctx context.Context) (why string) {
 	return why
 }
 
-// minority says that too few servers are heard for any change, or "".
+// quorumProblem returns a message if no majority of the voters is reachable. It returns "" otherwise, and if
+// there is no heartbeat data.
 func minority(all api.Servers) string {
 	voters, there, known := 0, 0, false
 	for _, v := range all.Servers {
@@ -186,43 +194,44 @@ func minority(all api.Servers) string {
 			continue
 		}
 		known = known || v.HeardMs != nil
-		if voters++; v.Role == "leader" || v.HeardMs != nil && *v.HeardMs < serverSilent.Milliseconds() {
+		voters++
+		if v.Role == "leader" || v.HeardMs != nil && *v.HeardMs < serverSilent.Milliseconds() {
 			there++
 		}
 	}
 	if 2*there > voters || !known {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d are heard, and nothing fails over before most of them are (pgctl servers)", there, voters)
+	return fmt.Sprintf("%d of %d are reachable; failover is impossible without a quorum (see pgctl servers)",
+		there, voters)
 }
 
-// printStatus shows judgements on one screen.
 func printStatus(w io.Writer, list []api.ClusterStatus) {
 	if len(list) == 0 {
-		fmt.Fprintln(w, "there are no clusters; pgctl apply -f FILE declares one")
+		fmt.Fprintln(w, "no clusters; create one with pgctl apply -f FILE")
 	}
 	for _, c := range list {
 		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
 		for _, p := range c.Problems {
 			fmt.Fprintf(w, "  %s: %s\n", p.Level, p.What)
 			if p.Why != "" {
-				fmt.Fprintf(w, "    why       %s\n", p.Why)
+				fmt.Fprintf(w, "    cause        %s\n", p.Why)
 			}
 			if len(p.EndedBy) > 0 {
 				var places []string
 				for _, place := range p.EndedBy {
 					places = append(places, place.String())
 				}
-				fmt.Fprintf(w, "    ended by  %s\n", strings.Join(places, "; "))
+				fmt.Fprintf(w, "    waiting for  %s\n", strings.Join(places, "; "))
 			}
 			if p.Do != "" {
-				fmt.Fprintf(w, "    do        %s\n", p.Do)
+				fmt.Fprintf(w, "    fix          %s\n", p.Do)
 			}
 		}
 	}
 }
 
-// dash stands for nothing in tables.
+// orDash returns text, or "-" for an empty table cell.
 func dash(text string) string {
 	if text == "" {
 		return "-"
@@ -230,7 +239,7 @@ func dash(text string) string {
 	return text
 }
 
-// ago is an age as people read it.
+// formatAge formats an age in milliseconds.
 func ago(ms int64) string {
 	if ms < 2000 {
 		return "now"

@@ -8,16 +8,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Whoever allows logical slots is told what becomes of them when the leader changes.
 func TestShowSaysWhatBecomesOfLogicalSlots(t *testing.T) {
 	for _, c := range []struct {
 		version     int
 		level, says string
-	}{{15, "logical", "stay behind"}, {17, "logical", "move with the leader"}, {17, "replica", ""}} {
+	}{{15, "logical", "do not survive"}, {17, "logical", "survive failover if"}, {17, "replica", ""}} {
 		var out strings.Builder
 		spec := model.ClusterSpec{Version: c.version, Parameters: map[string]string{"wal_level": c.level}}
 		printDetail(&out, api.ClusterDetail{Cluster: model.Cluster{Name: "shop", Spec: spec}})
-		if strings.Contains(out.String(), "logical slots") != (c.says != "") || !strings.Contains(out.String(), c.says) {
+		got := out.String()
+		if strings.Contains(got, "logical slots") != (c.says != "") || !strings.Contains(got, c.says) {
 			t.Errorf("%d, %s: %s", c.version, c.level, &out)
 		}
 	}

@@ -10,11 +10,16 @@ import (
 	"github.com/pgctl/pgctl/provision/host"
 )
 
-// TestUpgradePlan: agents first, the leader of the servers last; a rollback concerns the hosts of the last upgrade only.
+// Agents go first and the Raft leader last. A rollback affects only the hosts of the last upgrade.
 func TestUpgradePlan(t *testing.T) {
 	heard := int64(100)
-	servers := []api.Server{{Name: "a", Role: "follower", HeardMs: &heard}, {Name: "b", Role: "leader", HeardMs: &heard}, {Name: "c", Role: "follower", HeardMs: &heard}}
-	crews := func(change map[string]func(*host.Facts)) []*crew {
+	servers := []api.Server{
+		{Name: "a", Role: "follower", HeardMs: &heard},
+		{Name: "b", Role: "leader", HeardMs: &heard},
+		{Name: "c", Role: "follower", HeardMs: &heard},
+	}
+	type changes map[string]func(*host.Facts)
+	crews := func(change changes) []*crew {
 		var all []*crew
 		for _, name := range []string{"a", "b", "c", "d"} {
 			f := &host.Facts{Program: "old", Own: "new", Units: map[string]host.Unit{}}
@@ -32,27 +37,25 @@ func TestUpgradePlan(t *testing.T) {
 	down := slices.Clone(servers)
 	down[2].HeardMs = nil
 	if plan := upgradePlan(crews(nil), down, false, true); len(plan) > 0 {
-		t.Errorf("nothing can be taken back: %v", plan)
+		t.Errorf("want an empty rollback plan, got %v", plan)
 	}
 	if plan := upgradePlan(crews(nil), down, false, false); plan[0].Host != "c" {
-		t.Errorf("the others go first, and are needed: %v", plan)
+		t.Errorf("want the unreachable server first, got %v", plan)
 	}
 	for story, test := range map[string]struct {
 		crews              []*crew
 		postgres, rollback bool
 		want               string
 	}{
-		"everywhere":                          {crews: crews(nil), want: "d a c b"},
-		"one was reached before it broke off": {crews: crews(map[string]func(*host.Facts){"d": upgraded}), want: "a c b"},
-		"only what was done is taken back": {
-			crews: crews(map[string]func(*host.Facts){"a": upgraded, "d": upgraded}), rollback: true, want: "d a",
+		"all hosts":        {crews: crews(nil), want: "d a c b"},
+		"resumed":          {crews: crews(changes{"d": upgraded}), want: "a c b"},
+		"partial rollback": {crews: crews(changes{"a": upgraded, "d": upgraded}), rollback: true, want: "d a"},
+		"interrupted before daemon restart": {
+			crews: crews(changes{"a": upgraded, "b": upgraded, "c": interrupted, "d": upgraded}), want: "c",
 		},
-		"one was interrupted before its daemon started anew": {
-			crews: crews(map[string]func(*host.Facts){"a": upgraded, "b": upgraded, "c": interrupted, "d": upgraded}), want: "c",
-		},
-		"nothing to take back":                {crews: crews(nil), rollback: true},
-		"packages":                            {crews: crews(map[string]func(*host.Facts){"b": newer, "d": newer}), postgres: true, want: "d b"},
-		"servers that still run the old ones": {crews: crews(map[string]func(*host.Facts){"c": outdated, "d": upgraded}), postgres: true, want: "c"},
+		"nothing to roll back": {crews: crews(nil), rollback: true},
+		"packages":             {crews: crews(changes{"b": newer, "d": newer}), postgres: true, want: "d b"},
+		"outdated instances":   {crews: crews(changes{"c": outdated, "d": upgraded}), postgres: true, want: "c"},
 	} {
 		var order []string
 		for _, c := range upgradePlan(test.crews, servers, test.postgres, test.rollback) {
@@ -64,15 +67,15 @@ func TestUpgradePlan(t *testing.T) {
 	}
 }
 
-// TestWorsened: what was ill before may be ill afterwards; what cannot be seen does not count as well.
+// A degraded cluster may stay degraded. A cluster without heartbeat data counts as worse.
 func TestWorsened(t *testing.T) {
-	before := []api.ClusterStatus{{Name: "ill", Health: api.LevelDegraded}, {Name: "well", Health: api.LevelWell}}
+	before := []api.ClusterStatus{{Name: "a", Health: api.LevelDegraded}, {Name: "b", Health: api.LevelWell}}
 	for want, now := range map[string][]api.ClusterStatus{
-		"":                     {{Name: "ill", Health: api.LevelDegraded}, {Name: "well", Health: api.LevelWell}, {Name: "new", Health: api.LevelDown}},
-		"ill: no leader":       {{Name: "ill", Health: api.LevelDown, Summary: "no leader"}},
-		"well: one is missing": {{Name: "well", Health: api.LevelDegraded, Summary: "one is missing"}},
-		"ill: one more":        {{Name: "ill", Health: api.LevelDegraded, Summary: "one more", Problems: make([]api.Problem, 1)}},
-		"well: not heard":      {{Name: "well", Health: api.LevelWell, Blind: true, Summary: "not heard"}},
+		"":            {before[0], before[1], {Name: "new", Health: api.LevelDown}},
+		"a: down":     {{Name: "a", Health: api.LevelDown, Summary: "down"}},
+		"b: degraded": {{Name: "b", Health: api.LevelDegraded, Summary: "degraded"}},
+		"a: worse":    {{Name: "a", Health: api.LevelDegraded, Summary: "worse", Problems: make([]api.Problem, 1)}},
+		"b: unknown":  {{Name: "b", Health: api.LevelWell, Blind: true, Summary: "unknown"}},
 	} {
 		if got := worsened(before, now); got != want {
 			t.Errorf("%q, want %q", got, want)
@@ -80,10 +83,10 @@ func TestWorsened(t *testing.T) {
 	}
 }
 
-// TestMajorityWithout: a host is not taken down while the other servers could not go on without it.
 func TestMajorityWithout(t *testing.T) {
 	lately, long := int64(900), int64(60_000)
-	a, b, c := api.Server{Name: "a", HeardMs: &lately}, api.Server{Name: "b", HeardMs: &lately}, api.Server{Name: "c", HeardMs: &lately}
+	reachable := func(name string) api.Server { return api.Server{Name: name, HeardMs: &lately} }
+	a, b, c := reachable("a"), reachable("b"), reachable("c")
 	gone, never := api.Server{Name: "c", HeardMs: &long}, api.Server{Name: "c"}
 	joining := api.Server{Name: "d", Role: "joining", HeardMs: &lately}
 	for _, test := range []struct {

@@ -22,28 +22,32 @@ const (
 	exitAbort  = 200 // see recoveryStatus
 )
 
-// walCommand is what PostgreSQL runs for each file of its log.
+// walCommand implements PostgreSQL's archive_command and restore_command.
 func walCommand() *cli.Command {
 	return &cli.Command{
-		Name: "wal", Usage: "archive a server's log, or get it back; PostgreSQL runs it",
+		Name: "wal", Usage: "archive and restore WAL files",
 		Subcommands: []*cli.Command{
 			{
-				Name: "push", ArgsUsage: "PATH", Usage: "store a file of the log in an archive",
+				Name: "push", ArgsUsage: "PATH", Usage: "archive a WAL file (archive_command)",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "to", Required: true, Usage: "the `FOLDER` of the cluster's archive"},
-					&cli.StringFlag{Name: "complaint", Usage: "leave in `FILE` what went wrong"},
+					&cli.StringFlag{Name: "to", Required: true, Usage: "`DIR` of the cluster's WAL archive"},
+					&cli.StringFlag{
+						Name: "error-file", Aliases: []string{"complaint"},
+						Usage: "write the error message to `FILE` on failure; remove the file on success",
+					},
 				},
 				Action: pushLog,
 			},
 			{
-				Name: "get", ArgsUsage: "NAME PATH", Usage: "get a file of the log from an archive, for a recovery",
-				Description: "restore_command = 'pgctl wal get --from FOLDER %f %p'\n\n" +
-					"It gives the log of the last leader that archived, across all changes of leadership. A recovery ends with an\n" +
-					"error, and not too early, when the archive has a hole or cannot be read.",
+				Name: "get", ArgsUsage: "NAME PATH", Usage: "restore a WAL file (restore_command)",
+				Description: withExamples(
+					"Follows the timeline history of the last primary that archived WAL. If the archive has a\n"+
+						"gap or cannot be read, recovery fails instead of ending early.",
+					"restore_command = 'pgctl wal get --from DIR %f %p'"),
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "from", Required: true, Usage: "the `FOLDER` of the cluster's archive"},
-					&cli.BoolFlag{Name: "allow-data-loss", Usage: "let a recovery end at a hole"},
-					&cli.StringFlag{Name: "permit", Usage: "of a standby: the `FILE` that says what it may have", Hidden: true},
+					&cli.StringFlag{Name: "from", Required: true, Usage: "`DIR` of the cluster's WAL archive"},
+					&cli.BoolFlag{Name: "allow-data-loss", Usage: "allow recovery to end at a gap in the archive"},
+					&cli.StringFlag{Name: "permit", Usage: "`FILE` with the timelines a standby may fetch", Hidden: true},
 				},
 				Action: getLog,
 			},
@@ -56,7 +60,7 @@ func pushLog(c *cli.Context) error {
 		return err
 	}
 	err := bounded(c.Context, func() error { return archive.Push(archive.Dir(c.String("to")), c.Args().First()) })
-	switch complaint := c.String("complaint"); {
+	switch complaint := c.String("error-file"); {
 	case complaint == "" || c.Context.Err() != nil: // PostgreSQL stops
 	case err == nil:
 		_ = os.Remove(complaint) // mostly there is none
@@ -138,8 +142,9 @@ func bounded(ctx context.Context, do func() error) error {
 	}
 }
 
-// recoveryStatus is the exit status of a restore_command, args. PostgreSQL takes any up to 125 for the end of the log,
-// and opens there; so what is not that ends the recovery, be it only a misspelt option.
+// restoreExitStatus adjusts the exit status of pgctl wal get. PostgreSQL treats any restore_command status up
+// to 125 as the end of the WAL and completes recovery there. Every error other than a missing file, even a
+// misspelled option, must therefore abort recovery.
 func recoveryStatus(args []string, status int) int {
 	if status > exitFailed && len(args) > 2 && args[1] == "wal" && args[2] == "get" {
 		return exitAbort

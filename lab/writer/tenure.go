@@ -17,8 +17,8 @@ type ack struct {
 	sent, got time.Duration // CLOCK_MONOTONIC
 }
 
-// tenure is what was acknowledged on one timeline: that names an ordered history, since a leader that
-// takes over, or comes back, begins a new one.
+// timelineAcks summarizes the acknowledgements on one timeline. Every new or returning primary starts a
+// timeline, so timelines order the primaries.
 type tenure struct {
 	servers   []string
 	firstGot  time.Duration
@@ -26,14 +26,15 @@ type tenure struct {
 	lastOnRow int64
 }
 
-// monotonic reads the clock that all processes of a machine share, unlike time.Time's.
+// monotonic reads CLOCK_MONOTONIC, which, unlike time.Time's monotonic reading, is comparable across
+// processes.
 func monotonic() time.Duration {
 	var now unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // never fails on Linux
 	return time.Duration(now.Nano())
 }
 
-// remember enters an acknowledgement into its tenure and the journal. The caller holds the lock.
+// recordAck adds an acknowledgement to its timeline and the journal. The caller must hold w.mu.
 func (w *Writer) remember(a ack) {
 	t := w.tenures[a.timeline]
 	if t == nil {
@@ -48,12 +49,13 @@ func (w *Writer) remember(a ack) {
 		t.lastSent, t.lastOnRow = a.sent, a.id
 	}
 	if w.config.Journal != nil && w.journal == nil {
-		_, w.journal = fmt.Fprintf(w.config.Journal, "%d %d %d %s %s\n", a.got, a.sent, a.id, a.server, a.timeline)
+		_, w.journal = fmt.Fprintf(w.config.Journal, "%d %d %d %s %s\n",
+			a.got, a.sent, a.id, a.server, a.timeline)
 	}
 }
 
-// overlaps names the servers that wrote side by side: two on one timeline, or one that acknowledged a
-// row which was sent to it when a newer timeline had acknowledged one already. The caller holds the lock.
+// overlaps describes each split brain observed: two instances writing on one timeline, or an acknowledged row
+// that was sent after a newer timeline had acknowledged one. The caller must hold w.mu.
 func (w *Writer) overlaps() []string {
 	var found []string
 	order := slices.Sorted(maps.Keys(w.tenures))
@@ -64,7 +66,8 @@ func (w *Writer) overlaps() []string {
 		}
 		for _, newer := range order[i+1:] {
 			if by := old.lastSent - w.tenures[newer].firstGot; by > 0 {
-				found = append(found, fmt.Sprintf("%v acknowledged row %d on timeline %s, sent %s after the first acknowledgement of %v on %s",
+				found = append(found, fmt.Sprintf(
+					"%v acknowledged row %d on timeline %s, sent %s after the first acknowledgement of %v on %s",
 					old.servers, old.lastOnRow, older, by, w.tenures[newer].servers, newer))
 			}
 		}

@@ -18,19 +18,19 @@ func TestTwoWritersShow(t *testing.T) {
 		acks []ack
 		says string
 	}{
-		"one after the other": {acks: []ack{
+		"successive primaries": {acks: []ack{
 			at(1, 2, "a", "00000001"), at(3, 4, "b", "00000002"), at(5, 6, "a", "00000003"), at(7, 8, "a", "00000003"),
 		}},
-		"an answer that comes late": {acks: []ack{at(1, 9, "a", "00000001"), at(3, 4, "b", "00000002")}},
-		"the old one goes on": {
+		"late acknowledgement": {acks: []ack{at(1, 9, "a", "00000001"), at(3, 4, "b", "00000002")}},
+		"old primary keeps writing": {
 			acks: []ack{at(1, 2, "a", "00000001"), at(3, 4, "b", "00000002"), at(5, 6, "a", "00000001")},
 			says: "row 5 on timeline 00000001",
 		},
-		"noted in another order": {
+		"recorded out of order": {
 			acks: []ack{at(5, 6, "a", "00000001"), at(3, 4, "b", "00000002")},
 			says: "row 5 on timeline 00000001",
 		},
-		"the same number twice": {
+		"shared timeline": {
 			acks: []ack{at(1, 2, "a", "00000002"), at(3, 4, "b", "00000002")},
 			says: "[a b] all wrote on timeline 00000002",
 		},
@@ -42,7 +42,7 @@ func TestTwoWritersShow(t *testing.T) {
 			for _, a := range c.acks {
 				w.note(a, true)
 			}
-			// note reads the clock for when the answer came; what counts here are the times of the test.
+			// recordOutcome uses the real clock; record again with the test's times.
 			w.tenures = map[string]*tenure{}
 			for _, a := range c.acks {
 				w.remember(a)

@@ -1,6 +1,5 @@
-// Package writer is an application that writes rows steadily through failovers, and remembers which of
-// them Postgres acknowledged, which server did, and when, so that a loss shows, and two servers that
-// write side by side. The demo and the fault scenarios use it.
+// Package writer generates a steady write load across failovers. It records which instance acknowledged each
+// row and when, to detect lost commits and split brain. The demo and the fault scenarios use it.
 package writer
 
 import (
@@ -16,19 +15,19 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Config says where and how to write.
+// Config configures a Writer.
 type Config struct {
-	// DSN names all instances, with target_session_attrs=read-write: the driver finds the leader.
+	// DSN lists all instances with target_session_attrs=read-write, so that the driver finds the primary.
 	DSN         string
-	Connections int           // that write at the same time; at least one
-	Interval    time.Duration // between two rows of one connection
+	Connections int           // concurrent connections; default 1
+	Interval    time.Duration // delay between rows on each connection
 
-	Dial           pgconn.DialFunc // how to reach a host; nil: as everybody does
-	ConnectTimeout time.Duration   // for one host of the list; 0: 2 s
-	WriteTimeout   time.Duration   // then the outcome is unknown, and the connection given up; 0: 5 s
-	Rests          func() bool     // says whether nothing is to be written now, with the connections open; nil: never
-	// Journal gets a line for each acknowledgement, if it is set: when it came and when the row was sent
-	// (CLOCK_MONOTONIC, nanoseconds), the row, the server's address, and its timeline.
+	Dial           pgconn.DialFunc // optional custom dialer
+	ConnectTimeout time.Duration   // per host in DSN; default 2s
+	WriteTimeout   time.Duration   // per row, after which the outcome is unknown; default 5s
+	Rests          func() bool     // optional; while true, connections stay open but idle
+	// Journal, if set, receives one line per acknowledgement: time received, time sent (both CLOCK_MONOTONIC
+	// nanoseconds), row ID, instance address and timeline.
 	Journal io.Writer
 }
 
@@ -36,45 +35,44 @@ const (
 	table          = "pgctl_writer"
 	connectTimeout = 2 * time.Second
 	writeTimeout   = 5 * time.Second
-	retryEvery     = 50 * time.Millisecond // handshakes that fail take the processor from whoever ends the pause
-	// The server's timeline, as eight hexadecimal digits.
+	retryEvery     = 50 * time.Millisecond // faster retries would take CPU from the failover being measured
+	// timelineSQL yields the current timeline as eight hexadecimal digits.
 	timeline = "substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8)"
 )
 
-// Report is what happened until now.
+// Report summarizes the writes so far.
 type Report struct {
 	Acknowledged int
-	Unknown      int           // rows whose commit failed or broke off, or came with a warning: they may be there or not
-	Warned       int           // those of them that came with a warning
-	LongestGap   time.Duration // without any acknowledged row, since the first one
-	GapBegan     time.Time     // when that was; zero: never
-	SinceLast    time.Duration // since the last acknowledged row
-	// TwoWriters names servers that acknowledged at overlapping times; empty, unless something is badly
-	// wrong.
+	Unknown      int           // commits that failed or raised a warning; the rows may or may not exist
+	Warned       int           // the part of Unknown that raised a warning
+	LongestGap   time.Duration // longest time without an acknowledgement, after the first
+	GapBegan     time.Time     // start of LongestGap; zero if there is none
+	SinceLast    time.Duration // time since the last acknowledgement
+	// SplitBrain describes instances that acknowledged writes concurrently. Any entry is a safety violation.
 	TwoWriters []string
 }
 
-// Writer writes until Stop.
+// Writer inserts rows until it is stopped. Its methods are safe for concurrent use.
 type Writer struct {
 	config Config
 	stop   context.CancelFunc
 	tasks  sync.WaitGroup
 	nextID atomic.Int64
-	seek   chan struct{} // held by the connection that looks for the leader: as in a pool, the others wait for it
+	seek   chan struct{} // semaphore: as in a pool, one connection at a time searches for the primary
 
 	mu           sync.Mutex
 	acknowledged []int64
 	unknown      int
 	warned       int
-	last         time.Time // of the last acknowledgement; zero: none
+	last         time.Time // time of the last acknowledgement, or zero
 	longest      time.Duration
 	gapBegan     time.Time
 	tenures      map[string]*tenure // by timeline
-	failure      error              // the last one
+	failure      error              // most recent connection or write error
 	journal      error
 }
 
-// Start creates the table, trying until ctx ends, and begins to write.
+// Start creates the table, retrying until ctx is done, and starts writing.
 func Start(ctx context.Context, config Config) (*Writer, error) {
 	if config.ConnectTimeout == 0 {
 		config.ConnectTimeout = connectTimeout
@@ -86,7 +84,7 @@ func Start(ctx context.Context, config Config) (*Writer, error) {
 	if err := w.prepare(ctx); err != nil {
 		return nil, err
 	}
-	// The writing is not bound to ctx: that may be the deadline of the beginning only.
+	// ctx limits only the setup; writing continues until Stop.
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	w.stop = cancel
 	for range max(config.Connections, 1) {
@@ -114,14 +112,14 @@ func (w *Writer) prepare(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the writer cannot begin: %w", err)
+			return fmt.Errorf("create the writer's table: %w", err)
 		case <-time.After(retryEvery):
 		}
 	}
 }
 
-// connect opens a connection. Warned turns true when a commit came with a warning: PostgreSQL gives one
-// when it did not wait for the standbys.
+// connect opens a connection that sets *warned on any WARNING. PostgreSQL raises one when a commit's wait for
+// synchronous replication is canceled.
 func (w *Writer) connect(ctx context.Context, warned *bool) (*pgx.Conn, error) {
 	config, err := pgx.ParseConfig(w.config.DSN)
 	if err != nil {
@@ -147,7 +145,7 @@ func (w *Writer) once(ctx context.Context, do func(*pgx.Conn) error) error {
 	return errors.Join(do(conn), conn.Close(context.WithoutCancel(ctx)))
 }
 
-// run connects again and again, and writes while that works.
+// run writes rows until ctx is done, reconnecting after errors.
 func (w *Writer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		warned := false
@@ -155,7 +153,7 @@ func (w *Writer) run(ctx context.Context) {
 		if err == nil {
 			err = w.write(ctx, conn, &warned)
 			closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-			_ = conn.Close(closing) // it is broken, or we end
+			_ = conn.Close(closing) // already broken, or shutting down
 			cancel()
 		}
 		if ctx.Err() == nil {
@@ -185,18 +183,19 @@ func (w *Writer) write(ctx context.Context, conn *pgx.Conn, warned *bool) error 
 	for ctx.Err() == nil {
 		if w.config.Rests != nil && w.config.Rests() {
 			w.mu.Lock()
-			w.last = time.Time{} // what follows ends no gap
+			w.last = time.Time{} // a pause does not count as a gap
 			w.mu.Unlock()
 			pause(ctx, retryEvery)
 			continue
 		}
-		// A row that failed is never tried again under its number: it may be there.
+		// Never reuse an ID: a failed insert may have committed.
 		id := w.nextID.Add(1)
 		*warned = false
-		// Not bound to ctx: Stop waits for the answer, so that no outcome is unknown because of it.
+		// Ignore cancellation so that Stop does not cause unknown outcomes.
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.config.WriteTimeout)
 		a := ack{id: id, sent: monotonic(), server: conn.PgConn().Conn().RemoteAddr().String()}
-		err := conn.QueryRow(limited, "INSERT INTO "+table+" (id) VALUES ($1) RETURNING "+timeline, id).Scan(&a.timeline)
+		const insert = "INSERT INTO " + table + " (id) VALUES ($1) RETURNING " + timeline
+		err := conn.QueryRow(limited, insert, id).Scan(&a.timeline)
 		cancel()
 		w.note(a, err == nil && !*warned)
 		if err == nil && *warned {
@@ -236,11 +235,14 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Report says what happened until now. A gap that has not ended counts too.
+// Report returns the current statistics. An ongoing gap counts toward LongestGap.
 func (w *Writer) Report() Report {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r := Report{Acknowledged: len(w.acknowledged), Unknown: w.unknown, Warned: w.warned, LongestGap: w.longest, GapBegan: w.gapBegan}
+	r := Report{
+		Acknowledged: len(w.acknowledged), Unknown: w.unknown, Warned: w.warned,
+		LongestGap: w.longest, GapBegan: w.gapBegan,
+	}
 	if !w.last.IsZero() {
 		r.SinceLast = time.Since(w.last)
 		if r.SinceLast > r.LongestGap {
@@ -251,15 +253,14 @@ func (w *Writer) Report() Report {
 	return r
 }
 
-// Failure is the last error that a connection met, or why the journal is not complete; nil if there was
-// none.
+// Failure returns the most recent connection or write error joined with any journal error, or nil.
 func (w *Writer) Failure() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return errors.Join(w.failure, w.journal)
 }
 
-// Stop ends the writing, waits for the rows under way, and says what happened.
+// Stop stops writing, waits for inserts in flight and returns the final report.
 func (w *Writer) Stop() Report {
 	w.stop()
 	w.tasks.Wait()
@@ -270,15 +271,14 @@ func (w *Writer) Stop() Report {
 	return r
 }
 
-// Missing reads the table on the leader and returns the acknowledged rows that are not there: none,
-// unless something is badly wrong.
+// Missing returns the IDs of acknowledged rows that the primary does not have, that is, lost commits.
 func (w *Writer) Missing(ctx context.Context) ([]int64, error) { return w.MissingAt(ctx, w.config.DSN) }
 
-// MissingAt is Missing of another server, such as one that was recovered from an archive.
+// MissingAt is like Missing but checks the instance at dsn, such as one restored from an archive.
 func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
 	there := map[int64]bool{}
 	other := Writer{config: w.config}
-	other.config.DSN, other.config.ConnectTimeout = dsn, 10*time.Second // nothing is measured now
+	other.config.DSN, other.config.ConnectTimeout = dsn, 10*time.Second // latency does not matter here
 	err := other.once(ctx, func(conn *pgx.Conn) error {
 		rows, err := conn.Query(ctx, "SELECT id FROM "+table)
 		if err != nil {

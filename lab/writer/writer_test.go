@@ -20,7 +20,7 @@ import (
 	"github.com/pgctl/pgctl/provision/process"
 )
 
-// server is a single PostgreSQL of the distribution, run as postgres when the tests run as root.
+// instance is a standalone PostgreSQL, run as user postgres when the tests run as root.
 type server struct {
 	t    *testing.T
 	bin  string
@@ -30,7 +30,7 @@ type server struct {
 	run  *exec.Cmd
 }
 
-var given atomic.Int32 // ports
+var given atomic.Int32
 
 func newServer(t *testing.T) *server {
 	t.Helper()
@@ -56,8 +56,8 @@ func newServer(t *testing.T) *server {
 			t.Fatal(err)
 		}
 	}
-	// Below the ports that outgoing connections get: a client that tries again and again while nobody listens would
-	// once connect to itself, and keep the server from its port.
+	// Stay below the ephemeral port range. A client that keeps retrying could otherwise connect to itself and
+	// occupy the port.
 	for {
 		s.port = 10000 + os.Getpid()%20000 + int(given.Add(1))
 		if listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", s.port)); err == nil {
@@ -65,7 +65,8 @@ func newServer(t *testing.T) *server {
 			break
 		}
 	}
-	if out, err := s.command("initdb", "-D", s.dir, "-U", "app", "-A", "trust", "--no-sync").CombinedOutput(); err != nil {
+	out, err := s.command("initdb", "-D", s.dir, "-U", "app", "-A", "trust", "--no-sync").CombinedOutput()
+	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return s
@@ -80,7 +81,8 @@ func (s *server) command(name string, args ...string) *exec.Cmd {
 
 func (s *server) start() {
 	s.t.Helper()
-	s.run = s.command("postgres", "-D", s.dir, "-p", strconv.Itoa(s.port), "-c", "unix_socket_directories=", "-h", "127.0.0.1")
+	s.run = s.command("postgres", "-D", s.dir, "-p", strconv.Itoa(s.port), "-h", "127.0.0.1",
+		"-c", "unix_socket_directories=")
 	s.run.Dir = s.dir
 	if err := s.run.Start(); err != nil {
 		s.t.Fatal(err)
@@ -88,7 +90,7 @@ func (s *server) start() {
 	s.t.Cleanup(s.kill)
 }
 
-// kill ends the server as a power failure would.
+// kill sends SIGKILL to all of the instance's processes.
 func (s *server) kill() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -142,7 +144,7 @@ func TestRowsSurviveAKill(t *testing.T) {
 		t.Errorf("missing %v, %v", missing, err)
 	}
 
-	// A loss shows.
+	// Lost rows are detected.
 	conn, err := pgx.Connect(ctx, s.dsn())
 	if err != nil {
 		t.Fatal(err)
@@ -161,11 +163,11 @@ func TestNobodyThere(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := writer.Start(ctx, writer.Config{DSN: "postgres://app@127.0.0.1:1/x"}); err == nil {
-		t.Error("it began without a server")
+		t.Error("Start succeeded without PostgreSQL")
 	}
 }
 
-// TestAWarningIsNoAcknowledgement: a commit whose waiting was cancelled succeeds, and may be lost all the same.
+// A commit whose wait for standbys is canceled succeeds, but can still be lost.
 func TestAWarningIsNoAcknowledgement(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
@@ -182,23 +184,23 @@ func TestAWarningIsNoAcknowledgement(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close(ctx)
-	for _, sql := range []string{"ALTER SYSTEM SET synchronous_standby_names = 'nobody'", "SELECT pg_reload_conf()"} {
+	for _, sql := range []string{"ALTER SYSTEM SET synchronous_standby_names = 'absent'", "SELECT pg_reload_conf()"} {
 		if _, err := conn.Exec(ctx, sql); err != nil {
 			t.Fatal(err)
 		}
 	}
 	warnings := func(n int) writer.Report {
 		t.Helper()
-		wait(t, "no commit is warned of", func() bool {
+		wait(t, "no commit raised a warning", func() bool {
 			_, err := conn.Exec(ctx, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
 			return err == nil && w.Report().Warned >= n
 		})
 		return w.Report()
 	}
-	before := warnings(1) // from now on all wait
+	before := warnings(1) // all commits block from here on
 	if after := warnings(4); after.Acknowledged != before.Acknowledged || after.Unknown < 4 {
 		t.Errorf("before: %+v, after: %+v", before, after)
 	}
-	rests.Store(true) // or Stop would wait for a row that nobody acknowledges
+	rests.Store(true) // otherwise Stop would wait for a blocked commit
 	w.Stop()
 }

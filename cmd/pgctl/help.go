@@ -1,0 +1,88 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+)
+
+// commands returns all top-level commands in the order in which pgctl --help lists them.
+func commands() []*cli.Command {
+	return slices.Concat(
+		category("Create and change clusters",
+			applyCommand(), diffCommand(), deleteCommand(), undeleteCommand()),
+		category("Inspect clusters",
+			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand()),
+		category("Connect to a cluster",
+			psqlCommand(), dsnCommand(), passwordCommand()),
+		category("Switch over and maintain clusters",
+			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
+			pauseCommand(), resumeCommand()),
+		category("Set up and manage hosts",
+			upCommand(), initCommand(), joinCommand(), upgradeCommand(), hostCommand(), hostsCommand()),
+		category("Manage the Raft store",
+			serversCommand(), settingsCommand(), snapshotCommand(), raftCommand()),
+		category("Control access",
+			loginCommand(), tokenCommand(), revokeCommand()),
+		category("Run by systemd or PostgreSQL",
+			daemonCommand(), guardCommand(), walCommand()),
+		category("Other",
+			devCommand(), debugCommand(), versionCommand(), completionCommand(), manCommand()),
+	)
+}
+
+func category(name string, commands ...*cli.Command) []*cli.Command {
+	for _, c := range commands {
+		c.Category = name
+	}
+	return commands
+}
+
+// appHelpTemplate replaces the default template, which sorts categories alphabetically.
+const appHelpTemplate = `NAME:
+   {{.Name}} - {{.Usage}}
+
+USAGE:
+   {{.UsageText}}
+
+DESCRIPTION:
+   {{wrap .Description 3}}
+
+COMMANDS:
+{{- $category := ""}}
+{{- range .VisibleCommands}}
+{{- if ne .Category $category}}{{$category = .Category}}
+
+   {{.Category}}:
+{{- end}}
+     {{printf "%-12s" .Name}}{{.Usage}}
+{{- end}}
+
+GLOBAL OPTIONS:
+{{- range .VisibleFlags}}
+   {{.}}
+{{- end}}
+
+` + exitHelp
+
+// exitHelp lists the exit statuses. TestExitStatusesAreDocumented keeps docs/rest.md in sync with it.
+const exitHelp = `EXIT STATUS:
+   0    success; for status, everything is healthy
+   1    any error not listed below
+   2    invalid usage or request (invalid)
+   3    status: a cluster or the Raft group is degraded
+   4    status: a cluster is down
+   5    cluster, instance, host or user does not exist (not_found)
+   6    the request conflicts with the current state (conflict)
+   7    no daemon is reachable or there is no quorum; retry later (unavailable)
+   8    missing or insufficient credentials (unauthorized)
+   9    refused as unsafe or unconfirmed (refused)
+   10   diff: there are differences
+   130  interrupted; submitted operations continue
+`
+
+// withExamples appends example command lines to a command's description.
+func withExamples(description string, examples ...string) string {
+	return description + "\n\nExamples:\n  " + strings.Join(examples, "\n  ")
+}
