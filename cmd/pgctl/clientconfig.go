@@ -1,37 +1,13 @@
 package main
 
 import (
-	"errors"
-	"fmt"
-	"maps"
-	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/config"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/api/client/contexts"
 )
-
-// ClientConfig is ~/.config/pgctl/config.toml: where the daemons of each installation are.
-type ClientConfig struct {
-	Current  string                   `toml:"current"` // context that is used when none is named
-	Contexts map[string]ClientContext `toml:"contexts"`
-}
-
-// ClientContext is one installation. Relative files are beside the configuration.
-type ClientContext struct {
-	Addresses []string `toml:"addresses"`
-	CA        string   `toml:"ca"`
-	Cert      string   `toml:"cert"`
-	Key       string   `toml:"key"`
-	Token     string   `toml:"token"` // instead of a certificate
-}
 
 // clientFlags returns the flags of all commands that call the REST API.
 func clientFlags() []cli.Flag {
@@ -70,19 +46,10 @@ func configPath(c *cli.Context) (string, error) {
 	if path := c.String("config"); path != "" {
 		return path, nil
 	}
-	return clientConfigPath()
+	return contexts.DefaultPath()
 }
 
 func userAgent() string { return "pgctl/" + version() }
-
-// clientConfigPath is where the configuration is when nobody says otherwise.
-func clientConfigPath() (string, error) {
-	dir, err := os.UserConfigDir()
-	if err != nil {
-		return "", usageError("cannot find your configuration: %v", err).WithHint("set HOME or PGCTL_CONFIG")
-	}
-	return filepath.Join(dir, "pgctl", "config.toml"), nil
-}
 
 // clientConfig returns the API client's configuration. Flags override environment variables, which override
 // the selected context.
@@ -91,7 +58,7 @@ func settings(c *cli.Context) (client.Config, error) {
 	if err != nil {
 		return client.Config{}, err
 	}
-	chosen, err := readContext(path, c.String("context"), c.IsSet("config"))
+	chosen, err := contexts.Load(path, c.String("context"), c.IsSet("config"))
 	if err != nil {
 		return client.Config{}, err
 	}
@@ -118,108 +85,4 @@ func settings(c *cli.Context) (client.Config, error) {
 			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem", path)
 	}
 	return out, nil
-}
-
-// readContext reads the configuration and chooses a context. Only a file that was asked for must exist.
-func readContext(path, name string, named bool) (ClientContext, error) {
-	text, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) && !named && name == "" {
-		return ClientContext{}, nil
-	}
-	if err != nil {
-		return ClientContext{}, usageError("cannot read the configuration: %v", err)
-	}
-	cfg, err := parseClientConfig(path, text)
-	if err != nil {
-		return ClientContext{}, err
-	}
-	if name == "" {
-		name = cfg.Current
-	}
-	chosen, ok := cfg.Contexts[name]
-	if !ok && name == "" {
-		return chosen, nil
-	}
-	if !ok {
-		e := model.Errorf(model.CodeNotFound, "%s has no context %q", path, name).At("context")
-		names := slices.Sorted(maps.Keys(cfg.Contexts))
-		if near := model.Nearest(name, names); near != "" {
-			return chosen, e.WithHint("did you mean %s?", near)
-		}
-		return chosen, e.WithHint("it has: %s", strings.Join(names, ", "))
-	}
-	for _, file := range []*string{&chosen.CA, &chosen.Cert, &chosen.Key, &chosen.Token} {
-		if *file != "" && !filepath.IsAbs(*file) {
-			*file = filepath.Join(filepath.Dir(path), *file)
-		}
-	}
-	return chosen, nil
-}
-
-// currentContext is the context that is used when none is named, or the named one.
-func currentContext(path, named string) (string, error) {
-	if named != "" {
-		return named, nil
-	}
-	text, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	cfg, err := parseClientConfig(path, text)
-	return cfg.Current, err
-}
-
-// parseClientConfig reads a file strictly.
-func parseClientConfig(path string, text []byte) (ClientConfig, error) {
-	var cfg ClientConfig
-	return cfg, config.DecodeTOML(path, text, &cfg)
-}
-
-// ownClientConfig reads a configuration that need not be there yet.
-func ownClientConfig(path string) (text []byte, cfg ClientConfig, err error) {
-	text, err = os.ReadFile(path)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, cfg, usageError("cannot read the configuration: %v", err)
-	}
-	cfg, err = parseClientConfig(path, text)
-	return text, cfg, err
-}
-
-// addContext appends a context to a configuration, and makes it the current one when it is the
-// first. One that has the name already is left as it is. It returns what other commands need to choose the context.
-func addContext(path, name string, added ClientContext) (how string, err error) {
-	text, cfg, err := ownClientConfig(path)
-	if err != nil {
-		return "", err
-	}
-	if _, there := cfg.Contexts[name]; !there {
-		if cfg.Current == "" && len(cfg.Contexts) == 0 {
-			text = append([]byte(fmt.Sprintf("current = %q\n", name)), text...)
-			cfg.Current = name
-		}
-		text = fmt.Appendf(text, "\n[contexts.%s]\naddresses = [\"%s\"]\n", name, strings.Join(added.Addresses, `", "`))
-		for _, f := range []struct{ key, file string }{{"ca", added.CA}, {"cert", added.Cert}, {"key", added.Key}, {"token", added.Token}} {
-			if f.file != "" {
-				text = fmt.Appendf(text, "%s = %q\n", f.key, f.file)
-			}
-		}
-		err = durable.WriteFile(path, text)
-	}
-	if cfg.Current == name {
-		return "", err
-	}
-	return " --context " + name, err
-}
-
-// moveContext gives a context that addContext wrote other addresses; the rest of the file stays as it is.
-func moveContext(path, name string, addresses []string) error {
-	text, cfg, err := ownClientConfig(path)
-	if err != nil || slices.Equal(cfg.Contexts[name].Addresses, addresses) {
-		return err
-	}
-	there := regexp.MustCompile(`(?m)^(\[contexts\.` + regexp.QuoteMeta(name) + `\]\naddresses = )\[.*\]$`)
-	return durable.WriteFile(path, there.ReplaceAll(text, fmt.Appendf(nil, `${1}["%s"]`, strings.Join(addresses, `", "`))))
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/contexts"
 )
 
 const devContext = "dev"
@@ -25,7 +26,7 @@ func (p *playground) contextFile() string { return p.file("client.toml") }
 
 func (p *playground) writeContext() error {
 	c := p.clientConfig()
-	return writeTOML(p.contextFile(), ClientConfig{Current: devContext, Contexts: map[string]ClientContext{
+	return writeTOML(p.contextFile(), contexts.Config{Current: devContext, Contexts: map[string]contexts.Context{
 		devContext: {Addresses: c.Addresses, CA: c.CA, Cert: c.Cert, Key: c.Key},
 	}})
 }
@@ -33,7 +34,7 @@ func (p *playground) writeContext() error {
 // InstallContext makes the playground the user's default context and reports whether it did. It never
 // overwrites a configuration that the user wrote or added a context to.
 func (p *playground) offerContext() (bool, error) {
-	path, err := clientConfigPath()
+	path, err := contexts.DefaultPath()
 	if err != nil {
 		return false, nil // no home directory; the user can set PGCTL_CONFIG
 	}
@@ -52,7 +53,7 @@ func (p *playground) offerContext() (bool, error) {
 
 // UninstallContext removes the user's client configuration if it is the one that InstallContext wrote.
 func (p *playground) withdrawContext() error {
-	path, err := clientConfigPath()
+	path, err := contexts.DefaultPath()
 	if err != nil {
 		return nil
 	}
@@ -71,6 +72,6 @@ func ours(path string) bool {
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
-	cfg, err := parseClientConfig(path, text)
+	cfg, err := contexts.Parse(path, text)
 	return err == nil && bytes.HasPrefix(text, []byte(devHeader)) && len(cfg.Contexts) <= 1
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/contexts"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -69,7 +70,7 @@ func TestDevPlaygroundIsComplete(t *testing.T) {
 	if _, err := client.New(p.clientConfig()); err != nil {
 		t.Error(err)
 	}
-	found, err := readContext(p.contextFile(), "", true)
+	found, err := contexts.Load(p.contextFile(), "", true)
 	if err != nil || found.CA != p.file("ca.pem") || len(found.Addresses) != 4 {
 		t.Errorf("%+v %v", found, err)
 	}
@@ -282,7 +283,7 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 	if found, err := p.offerContext(); err != nil || !found {
 		t.Fatal(found, err)
 	}
-	if found, err := readContext(path, devContext, true); err != nil || found.Key != p.file("operator-key.pem") {
+	if found, err := contexts.Load(path, devContext, true); err != nil || found.Key != p.file("operator-key.pem") {
 		t.Error(found, err)
 	}
 	other := testPlayground(t, 1)
@@ -313,7 +314,7 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 	if found, err := p.offerContext(); err != nil || !found {
 		t.Fatal(found, err)
 	}
-	if _, err := addContext(path, "prod", ClientContext{Addresses: []string{"10.0.0.1:7432"}}); err != nil {
+	if _, err := contexts.Add(path, "prod", contexts.Context{Addresses: []string{"10.0.0.1:7432"}}); err != nil {
 		t.Fatal(err)
 	}
 	if found, err := other.offerContext(); err != nil || found {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/contexts"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
@@ -98,11 +99,11 @@ func knownHostsFlag() cli.Flag {
 func (r *fleet) hosts() (text []byte, list *provision.HostList, err error) {
 	path := r.String("file")
 	if path == "" {
-		cfg, err := clientConfigPath()
+		cfg, err := contexts.DefaultPath()
 		if err != nil {
 			return nil, nil, err
 		}
-		name, err := currentContext(cfg, r.String("context"))
+		name, err := contexts.ResolveName(cfg, r.String("context"))
 		if err != nil {
 			return nil, nil, err
 		}
@@ -131,7 +132,7 @@ func openFleet(c *cli.Context) (*fleet, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := clientConfigPath()
+	cfg, err := contexts.DefaultPath()
 	if err != nil {
 		return nil, err
 	}

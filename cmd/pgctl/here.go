@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/contexts"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
@@ -204,7 +205,7 @@ func (r *upRun) admin(address string) (server *client.Client, done func(), err e
 	forget := func() { _ = os.RemoveAll(folder) } // only root reads it
 	ca, token := filepath.Join(folder, "ca.pem"), filepath.Join(folder, "token")
 	if err = durable.WriteFile(ca, []byte(r.keys.Certificate)); err == nil {
-		err = r.writeToken(token)
+		err = contexts.WriteToken(token, r.token)
 	}
 	if err == nil {
 		server, err = client.New(client.Config{Addresses: []string{address}, CA: ca, Token: token, UserAgent: "pgctl/" + version()})

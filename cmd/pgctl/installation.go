@@ -16,6 +16,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/api/client/contexts"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -54,7 +55,7 @@ func (i *installation) keys() string            { return i.file("keys.age") }
 // openInstallation reads the installation's file, or makes what belongs into it: then it is new, and nothing is
 // written yet. authority names a folder with ca.pem and ca-key.pem that shall be used for a new one.
 func openInstallation(name, authority string, passphrase func(again bool) (string, error), now time.Time) (i *installation, fresh bool, err error) {
-	path, err := clientConfigPath()
+	path, err := contexts.DefaultPath()
 	if err != nil {
 		return nil, false, err
 	}
@@ -168,7 +169,7 @@ func (i *installation) save() error {
 
 // admit gives whoever runs this a certificate of an operator, unless there is one that lasts, and a context for all
 // other commands. It says how that is chosen when another one is in use.
-func (i *installation) admit(addresses []string, now time.Time) (how string, err error) {
+func (i *installation) admit(addresses []string, now time.Time) (current bool, err error) {
 	request := pki.Request{Name: i.operatorName, Role: pki.Operator, Validity: pki.HostCertificateValidity}
 	own, err := os.ReadFile(i.file("operator.pem"))
 	if err != nil || !i.authority.Issued(own, request, now.Add(renewBefore)) {
@@ -177,17 +178,17 @@ func (i *installation) admit(addresses []string, now time.Time) (how string, err
 			err = pair.Save(i.file("operator.pem"), i.file("operator-key.pem"))
 		}
 		if err != nil {
-			return "", err
+			return false, err
 		}
 	}
 	if err := os.WriteFile(i.file("ca.pem"), []byte(i.Certificate), 0o644); err != nil {
-		return "", err
+		return false, err
 	}
-	path, err := clientConfigPath()
+	path, err := contexts.DefaultPath()
 	if err != nil {
-		return "", err
+		return false, err
 	}
-	return addContext(path, i.Name, ClientContext{
+	return contexts.Add(path, i.Name, contexts.Context{
 		Addresses: addresses, CA: i.Name + "/ca.pem", Cert: i.Name + "/operator.pem", Key: i.Name + "/operator-key.pem",
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/node/api/client/contexts"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
@@ -162,7 +163,7 @@ func TestContextIsAdded(t *testing.T) {
 	if err := i.save(); err != nil {
 		t.Fatal(err)
 	}
-	path, err := clientConfigPath()
+	path, err := contexts.DefaultPath()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,21 +172,21 @@ func TestContextIsAdded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if how, err := i.admit(i.addresses(apiPort), time.Now()); err != nil || how != " --context prod" {
-			t.Fatalf("%q, %v", how, err)
+		if current, err := i.admit(i.addresses(apiPort), time.Now()); err != nil || current {
+			t.Fatalf("current = %t, err = %v", current, err)
 		}
 	}
 	text, err := os.ReadFile(path)
 	if err != nil || !strings.HasPrefix(string(text), own) || strings.Count(string(text), "[contexts.prod]") != 1 {
 		t.Errorf("%v\n%s", err, text)
 	}
-	if c, err := readContext(path, "prod", true); err != nil || len(c.Addresses) != 3 || !filepath.IsAbs(c.CA) {
+	if c, err := contexts.Load(path, "prod", true); err != nil || len(c.Addresses) != 3 || !filepath.IsAbs(c.CA) {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if err := moveContext(path, "prod", []string{"10.0.0.20:7432"}); err != nil {
+	if err := contexts.SetAddresses(path, "prod", []string{"10.0.0.20:7432"}); err != nil {
 		t.Fatal(err)
 	}
-	c, err := readContext(path, "prod", true)
+	c, err := contexts.Load(path, "prod", true)
 	text, _ = os.ReadFile(path)
 	if err != nil || len(c.Addresses) != 1 || c.Addresses[0] != "10.0.0.20:7432" ||
 		!strings.HasPrefix(string(text), own) {

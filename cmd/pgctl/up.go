@@ -127,7 +127,7 @@ func (r *upRun) run(ctx context.Context) error {
 	if err := os.WriteFile(r.keys.file(knownHosts), r.text, 0o600); err != nil {
 		return err
 	}
-	how, err := r.keys.admit(r.keys.addresses(apiPort), time.Now())
+	current, err := r.keys.admit(r.keys.addresses(apiPort), time.Now())
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (r *upRun) run(ctx context.Context) error {
 	if err := r.disown(ctx); err != nil {
 		return err
 	}
-	r.say("%s runs: %d hosts, %d servers\n\nTry: pgctl%s hosts; pgctl%[4]s apply -f shop.yaml --wait", r.keys.Name, len(r.crews), len(r.keys.Servers), how)
+	r.say("%s runs: %d hosts, %d servers\n\nTry: %s hosts; %[4]s apply -f shop.yaml --wait", r.keys.Name, len(r.crews), len(r.keys.Servers), commandPrefix(r.keys.Name, current))
 	return nil
 }
 

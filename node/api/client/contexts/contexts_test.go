@@ -1,4 +1,4 @@
-package main
+package contexts
 
 import (
 	"errors"
@@ -8,11 +8,11 @@ import (
 )
 
 // FuzzParse checks that every parse error is a model.Error with a message.
-func FuzzClientConfig(f *testing.F) {
+func FuzzParse(f *testing.F) {
 	f.Add("current = \"a\"\n[contexts.a]\naddresses = [\"x:1\"]")
 	f.Add("[contexts.a]\nadresses = []")
 	f.Fuzz(func(t *testing.T, text string) {
-		_, err := parseClientConfig("config.toml", []byte(text))
+		_, err := Parse("config.toml", []byte(text))
 		if e, ok := errors.AsType[*model.Error](err); err != nil && (!ok || e.Message == "") {
 			t.Fatalf("not a user-facing error: %v", err)
 		}
