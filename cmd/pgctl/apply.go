@@ -206,7 +206,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 			after = max(p.Revision, 1) - 1
 		}
 		if s.Bool("wait") {
-			if err := s.awaitHealthy(ctx, p.Name, after, s.Duration("timeout")); err != nil {
+			if err := s.waiter().Healthy(ctx, p.Name, after); err != nil {
 				return err
 			}
 		} else if p.Action != api.ActionNone {

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/lab/writer"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/wait"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -206,7 +207,7 @@ func (d *demo) showEvents(ctx context.Context, after uint64) func() {
 	var following sync.WaitGroup
 	following.Go(func() {
 		_ = d.api.Follow(ctx, demoCluster, after, func(e model.Event) error { // ends with ctx
-			d.say("    %s  %s", e.At.Local().Format("15:04:05.000"), eventText(e))
+			d.say("    %s  %s", e.At.Local().Format("15:04:05.000"), wait.FormatEvent(e))
 			return nil
 		})
 	})

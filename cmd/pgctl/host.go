@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -74,41 +72,8 @@ func hostAction(call func(*client.Client, context.Context, string) (api.Changed,
 		if err := s.changed(call(s.api, ctx, args[0])); err != nil || !s.Bool("wait") {
 			return err
 		}
-		return s.awaitEmpty(ctx, args[0])
+		return s.waiter().Drained(ctx, args[0])
 	})
-}
-
-// awaitEmpty waits until a host carries no instance but those of deleted clusters, whose data is only kept.
-func (s *session) awaitEmpty(ctx context.Context, name string) error {
-	var kept []string
-	err := s.await(ctx, "", 0, s.Duration("timeout"), func(ctx context.Context) (bool, string, error) {
-		out, err := s.api.Hosts(ctx, client.Read{})
-		at := slices.IndexFunc(out.Hosts, func(h api.HostDetail) bool { return h.Name == name })
-		if err != nil || at < 0 {
-			return false, "", err
-		}
-		all, err := s.api.Clusters(ctx, client.Read{})
-		if err != nil {
-			return false, "", err
-		}
-		var left []string
-		kept = nil
-		for _, instance := range out.Hosts[at].Instances {
-			deleted := func(c api.ClusterSummary) bool {
-				return c.Deleted && c.Name+"-" == instance[:strings.LastIndexByte(instance, '-')+1]
-			}
-			if slices.ContainsFunc(all.Clusters, deleted) {
-				kept = append(kept, instance)
-			} else {
-				left = append(left, instance)
-			}
-		}
-		return len(left) == 0, fmt.Sprintf("%s still has %s", name, strings.Join(left, ", ")), nil
-	})
-	if err == nil && len(kept) > 0 {
-		s.say("%s keeps the data of deleted clusters: %s (pgctl delete NAME --keep 0s gives it up)", name, strings.Join(kept, ", "))
-	}
-	return err
 }
 
 func authority(ctx context.Context, s *session, _ []string) error {

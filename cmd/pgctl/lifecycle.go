@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/wait"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -47,7 +47,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		if !s.Bool("wait") {
 			return nil
 		}
-		return s.awaitHealthy(ctx, name, detail.Index, s.Duration("timeout"))
+		return s.waiter().Healthy(ctx, name, detail.Index)
 	}
 	again := s.String("yes")
 	if again == "" {
@@ -65,7 +65,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	if err := s.changed(out, err); err != nil || !s.Bool("wait") {
 		return err
 	}
-	return s.awaitHealthy(ctx, name, out.Index, s.Duration("timeout"))
+	return s.waiter().Healthy(ctx, name, out.Index)
 }
 
 // printChanged prints the response of a modifying API call, or returns the call's error.
@@ -85,7 +85,7 @@ func undeleteCommand() *cli.Command {
 			if err := s.changed(out, err); err != nil || !s.Bool("wait") {
 				return err
 			}
-			return s.awaitHealthy(ctx, args[0], out.Index, s.Duration("timeout"))
+			return s.waiter().Healthy(ctx, args[0], out.Index)
 		}),
 	}
 }
@@ -105,7 +105,7 @@ func switchoverCommand() *cli.Command {
 				return s.schedule(ctx, args[0], api.Order{Do: api.OrderSwitchover, Instance: s.String("to")})
 			}
 			if s.Bool("wait") {
-				s.awaitElection(ctx, args[0])
+				wait.ForElection(ctx, s.api, args[0])
 			}
 			return s.move(ctx, args[0], func() (api.Changed, error) {
 				return s.api.Switchover(ctx, args[0], s.String("to"))
@@ -148,32 +148,6 @@ func failoverCommand() *cli.Command {
 	}
 }
 
-// electionWithin is how long an order waits for a leader that is just being elected.
-const electionWithin = 10 * time.Second
-
-// awaitElection gives an election that is under way, or about to begin, the time to end. What is wrong after that the
-// daemons say.
-func (s *session) awaitElection(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(ctx, electionWithin)
-	defer cancel()
-	for ctx.Err() == nil {
-		now, err := s.api.Cluster(ctx, name, client.Read{})
-		if err != nil || now.Leadership == nil {
-			return
-		}
-		leads := func(i api.InstanceDetail) bool {
-			return i.Incarnation == now.Leadership.Primary && (i.Live == nil || i.Live.Open && i.Live.AgeMs < 1000)
-		}
-		if now.Leadership.Phase == model.Steady && slices.ContainsFunc(now.Instances, leads) {
-			return
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
-}
-
 // changePrimary submits a switchover or failover. With --wait it returns once the new primary accepts
 // connections, and fails if that is not the instance given by --to.
 func (s *session) move(ctx context.Context, name string, order func() (api.Changed, error)) error {
@@ -189,25 +163,7 @@ func (s *session) move(ctx context.Context, name string, order func() (api.Chang
 	if before.Leadership != nil {
 		epoch = before.Leadership.Epoch
 	}
-	leader := ""
-	err = s.await(ctx, name, max(out.Index, 1)-1, s.Duration("timeout"), func(ctx context.Context) (bool, string, error) {
-		now, err := s.api.Cluster(ctx, name, client.Read{})
-		if err != nil || now.Leadership == nil || now.Leadership.Epoch <= epoch {
-			return false, "nothing has happened yet", err
-		}
-		l := now.Leadership
-		i := slices.IndexFunc(now.Instances, func(i api.InstanceDetail) bool { return i.Incarnation == l.Primary })
-		if i < 0 {
-			return false, fmt.Sprintf("%s in epoch %d, nobody leads yet", l.Phase, l.Epoch), nil
-		}
-		leader = now.Instances[i].Name
-		live := now.Instances[i].Live
-		if l.Phase != model.Steady || live == nil || !live.Open || live.Role != api.RolePrimary {
-			return false, fmt.Sprintf("%s is %s in epoch %d and does not let clients in yet", leader, l.Phase, l.Epoch), nil
-		}
-		s.say("%s: %s leads in epoch %d and lets clients in", name, leader, l.Epoch)
-		return true, "", nil
-	})
+	leader, err := s.waiter().NewPrimary(ctx, name, max(out.Index, 1)-1, epoch)
 	if to := s.String("to"); err == nil && to != "" && leader != to {
 		return model.Errorf(model.CodeConflict, "%s became primary instead of %s", leader, to).
 			WithHint("see pgctl events %s", name)
@@ -274,21 +230,5 @@ func (s *session) printOne(e model.Event) error {
 }
 
 func printEvent(w io.Writer, e model.Event) {
-	fmt.Fprintf(w, "%s  %s\n", e.At.UTC().Format("2006-01-02T15:04:05.000Z"), eventText(e))
-}
-
-// eventText is an event without its time.
-func eventText(e model.Event) string {
-	who := e.Instance
-	if who == "" {
-		who = e.Cluster
-	}
-	if who == "" {
-		who = e.Host
-	}
-	text := fmt.Sprintf("%-16s %s", who, e.Message)
-	if e.Severity != model.SeverityInfo {
-		text = fmt.Sprintf("%-16s %s: %s", who, e.Severity, e.Message)
-	}
-	return text
+	fmt.Fprintf(w, "%s  %s\n", e.At.UTC().Format("2006-01-02T15:04:05.000Z"), wait.FormatEvent(e))
 }

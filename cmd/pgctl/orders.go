@@ -114,7 +114,7 @@ func (s *session) order(ctx context.Context, name string, order api.Order) error
 	if err := s.changed(out, err); err != nil || !s.Bool("wait") {
 		return err
 	}
-	return s.awaitHealthy(ctx, name, out.Index, s.Duration("timeout"))
+	return s.waiter().Healthy(ctx, name, out.Index)
 }
 
 // parseTime parses an RFC 3339 timestamp, or HH:MM as its next occurrence after now.

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 	"sigs.k8s.io/yaml"
 
-	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/wait"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -181,81 +181,8 @@ func (s *session) ask(question string) string {
 	return strings.TrimSpace(line)
 }
 
-// await polls until done says so, and shows a cluster's events meanwhile; without a name those of all. It fails after
-// limit.
-func (s *session) await(ctx context.Context, name string, after uint64, limit time.Duration,
-	done func(context.Context) (finished bool, now string, err error),
-) error {
+// waiter returns a Waiter that is limited by --timeout and takes over progress reporting.
+func (s *session) waiter() wait.Waiter {
 	s.quiet.Stop()
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	followed := make(chan struct{})
-	go func() {
-		defer close(followed)
-		_ = s.api.Follow(ctx, name, after, func(e model.Event) error {
-			s.say("%s  %s", e.At.Local().Format("15:04:05"), eventText(e))
-			return nil
-		})
-	}()
-	defer func() { cancel(); <-followed }()
-	now, told, ticker := "", time.Now(), time.NewTicker(250*time.Millisecond)
-	defer ticker.Stop()
-	for {
-		finished, text, err := done(ctx)
-		if err != nil && model.CodeOf(err) != model.CodeUnavailable && ctx.Err() == nil {
-			return err
-		}
-		if finished {
-			return nil
-		}
-		if err != nil {
-			text = model.Message(err)
-		}
-		if ctx.Err() != nil {
-			text = now
-		}
-		if text != now || time.Since(told) > 10*time.Second {
-			now, told = text, time.Now()
-			s.say("%s  %s", told.Format("15:04:05"), strings.TrimPrefix(name+": "+now, ": "))
-		}
-		select {
-		case <-ctx.Done():
-			if ctx.Err() == context.DeadlineExceeded {
-				subject := ""
-				if name != "" {
-					subject = "cluster " + name + " is "
-				}
-				return model.Errorf(model.CodeUnavailable, "%snot ready after %s: %s", subject, limit, now).
-					WithHint("what was ordered goes on; %s says what it waits for", strings.TrimSpace("pgctl status "+name))
-			}
-			return ctx.Err()
-		case <-ticker.C:
-		}
-	}
-}
-
-// blindTimeout is how long a server may hear no heartbeats because it has just started.
-const blindTimeout = 5 * time.Second
-
-// awaitHealthy waits until a cluster is well and as declared, or stopped because that was asked for.
-func (s *session) awaitHealthy(ctx context.Context, name string, after uint64, limit time.Duration) error {
-	return s.awaitStatus(ctx, name, after, limit, func(c api.ClusterStatus) bool {
-		return c.Health == api.LevelWell || c.Health == api.LevelStopped
-	})
-}
-
-// awaitStatus waits until a cluster is well enough.
-func (s *session) awaitStatus(ctx context.Context, name string, after uint64, limit time.Duration, enough func(api.ClusterStatus) bool) error {
-	began := time.Now()
-	return s.await(ctx, name, after, limit, func(ctx context.Context) (bool, string, error) {
-		status, err := s.api.Status(ctx, name, client.Read{})
-		if err == nil && status.Blind && time.Since(began) > blindTimeout {
-			return false, "", model.Errorf(model.CodeInvalid, "the daemon that answers hears no heartbeats, so it cannot tell").
-				At("address").WithHint("what was ordered goes on; ask a server: pgctl servers lists them")
-		}
-		finished := !status.Blind && status.Index >= after && enough(status.ClusterStatus)
-		if finished {
-			s.say("%s: %s", name, status.Summary)
-		}
-		return finished, status.Summary, err
-	})
+	return wait.Waiter{Client: s.api, Timeout: s.Duration("timeout"), Progress: s.say}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/wait"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/raftstore"
@@ -215,7 +216,7 @@ func (r *fleet) recovered(ctx context.Context, w *crew, before []api.ClusterStat
 	if err := r.await(ctx, w); err != nil {
 		return err
 	}
-	return r.session.await(ctx, "", 0, recoverWithin, func(ctx context.Context) (bool, string, error) {
+	return r.recoveryWaiter().Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
 		now, err := r.api.Statuses(ctx, client.Read{})
 		worse := worsened(before, now.Clusters)
 		return err == nil && worse == "", worse, err
@@ -239,7 +240,7 @@ func worsened(before, now []api.ClusterStatus) string {
 
 // asBefore waits until a cluster is as well as before an order.
 func (r *fleet) asBefore(ctx context.Context, name string, order uint64, before []api.ClusterStatus) error {
-	return r.awaitStatus(ctx, name, order, recoverWithin, func(now api.ClusterStatus) bool {
+	return r.recoveryWaiter().Status(ctx, name, order, func(now api.ClusterStatus) bool {
 		return worsened(before, []api.ClusterStatus{now}) == ""
 	})
 }
@@ -274,4 +275,8 @@ func (r *fleet) restartClusters(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (r *fleet) recoveryWaiter() wait.Waiter {
+	return wait.Waiter{Client: r.api, Timeout: recoverWithin, Progress: r.say}
 }

@@ -1,0 +1,198 @@
+// Package wait polls the REST API until an asynchronous operation completes, and reports its progress.
+package wait
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Waiter waits for clusters and hosts to reach a state. All fields are required.
+type Waiter struct {
+	Client  *client.Client
+	Timeout time.Duration // limit for each wait
+	// Progress prints one line. It may be called concurrently.
+	Progress func(format string, args ...any)
+}
+
+// Condition reports whether a wait is over and, if not, describes the current state to the user.
+type Condition func(context.Context) (done bool, state string, err error)
+
+// Until polls done until it reports true, and meanwhile reports the events after the given store index for the named
+// cluster, or all events if name is empty. It retries CodeUnavailable errors and returns any other. On timeout it
+// returns CodeUnavailable with the last state.
+func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condition) error {
+	ctx, cancel := context.WithTimeout(ctx, w.Timeout)
+	followed := make(chan struct{})
+	go func() {
+		defer close(followed)
+		_ = w.Client.Follow(ctx, name, after, func(e model.Event) error {
+			w.Progress("%s  %s", e.At.Local().Format("15:04:05"), FormatEvent(e))
+			return nil
+		})
+	}()
+	defer func() { cancel(); <-followed }()
+	state, reportedAt, ticker := "", time.Now(), time.NewTicker(250*time.Millisecond)
+	defer ticker.Stop()
+	for {
+		finished, text, err := done(ctx)
+		if err != nil && model.CodeOf(err) != model.CodeUnavailable && ctx.Err() == nil {
+			return err
+		}
+		if finished {
+			return nil
+		}
+		if err != nil {
+			text = model.Message(err)
+		}
+		if ctx.Err() != nil {
+			text = state
+		}
+		if text != state || time.Since(reportedAt) > 10*time.Second {
+			state, reportedAt = text, time.Now()
+			w.Progress("%s  %s", reportedAt.Format("15:04:05"), strings.TrimPrefix(name+": "+state, ": "))
+		}
+		select {
+		case <-ctx.Done():
+			if ctx.Err() == context.DeadlineExceeded {
+				subject := ""
+				if name != "" {
+					subject = "cluster " + name + " is "
+				}
+				return model.Errorf(model.CodeUnavailable, "%snot ready after %s: %s", subject, w.Timeout, state).
+					WithHint("the operation continues; see %s", strings.TrimSpace("pgctl status "+name))
+			}
+			return ctx.Err()
+		case <-ticker.C:
+		}
+	}
+}
+
+// heartbeatGracePeriod is how long a daemon may lack heartbeat data because it has just started.
+const heartbeatGracePeriod = 5 * time.Second
+
+// Healthy waits until a cluster is healthy, or stopped on request, as of the given store index or later.
+func (w Waiter) Healthy(ctx context.Context, name string, after uint64) error {
+	return w.Status(ctx, name, after, func(c api.ClusterStatus) bool {
+		return c.Health == api.LevelWell || c.Health == api.LevelStopped
+	})
+}
+
+// Status waits until ok accepts a cluster's status as of the given store index or later. It fails if the daemon has
+// no heartbeat data, which only Raft servers receive.
+func (w Waiter) Status(ctx context.Context, name string, after uint64, ok func(api.ClusterStatus) bool) error {
+	began := time.Now()
+	return w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
+		status, err := w.Client.Status(ctx, name, client.Read{})
+		if err == nil && status.Blind && time.Since(began) > heartbeatGracePeriod {
+			return false, "", model.Invalid("address", "cannot determine health: this daemon has no heartbeat data").
+				WithHint("the operation continues; connect to one of the hosts listed by pgctl servers")
+		}
+		finished := !status.Blind && status.Index >= after && ok(status.ClusterStatus)
+		if finished {
+			w.Progress("%s: %s", name, status.Summary)
+		}
+		return finished, status.Summary, err
+	})
+}
+
+// NewPrimary waits until a cluster has a primary that is open to clients in an epoch later than the given one, and
+// returns the instance's name.
+func (w Waiter) NewPrimary(ctx context.Context, name string, after uint64, epoch model.Epoch) (string, error) {
+	primary := ""
+	err := w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
+		detail, err := w.Client.Cluster(ctx, name, client.Read{})
+		if err != nil || detail.Leadership == nil || detail.Leadership.Epoch <= epoch {
+			return false, "waiting for a new epoch", err
+		}
+		l := detail.Leadership
+		i := slices.IndexFunc(detail.Instances, func(i api.InstanceDetail) bool { return i.Incarnation == l.Primary })
+		if i < 0 {
+			return false, fmt.Sprintf("%s in epoch %d, no primary yet", l.Phase, l.Epoch), nil
+		}
+		primary = detail.Instances[i].Name
+		live := detail.Instances[i].Live
+		if l.Phase != model.Steady || live == nil || !live.Open || live.Role != api.RolePrimary {
+			return false, fmt.Sprintf("%s is %s in epoch %d, not yet open to clients", primary, l.Phase, l.Epoch), nil
+		}
+		w.Progress("%s: %s is primary in epoch %d and accepts connections", name, primary, l.Epoch)
+		return true, "", nil
+	})
+	return primary, err
+}
+
+// Drained waits until the named host has no instances other than those of deleted clusters, whose data is only
+// retained.
+func (w Waiter) Drained(ctx context.Context, name string) error {
+	var kept []string
+	err := w.Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
+		out, err := w.Client.Hosts(ctx, client.Read{})
+		at := slices.IndexFunc(out.Hosts, func(h api.HostDetail) bool { return h.Name == name })
+		if err != nil || at < 0 {
+			return false, "", err
+		}
+		all, err := w.Client.Clusters(ctx, client.Read{})
+		if err != nil {
+			return false, "", err
+		}
+		var left []string
+		kept = nil
+		for _, instance := range out.Hosts[at].Instances {
+			deleted := func(c api.ClusterSummary) bool {
+				return c.Deleted && c.Name+"-" == instance[:strings.LastIndexByte(instance, '-')+1]
+			}
+			if slices.ContainsFunc(all.Clusters, deleted) {
+				kept = append(kept, instance)
+			} else {
+				left = append(left, instance)
+			}
+		}
+		return len(left) == 0, fmt.Sprintf("%s still has %s", name, strings.Join(left, ", ")), nil
+	})
+	if err == nil && len(kept) > 0 {
+		w.Progress("%s retains data of deleted clusters: %s (remove it with pgctl delete NAME --keep 0s)",
+			name, strings.Join(kept, ", "))
+	}
+	return err
+}
+
+const electionTimeout = 10 * time.Second
+
+// ForElection gives a cluster up to ten seconds to finish an ongoing or imminent election. It reports no error: if
+// the cluster still has no open primary, the caller's next request fails with the reason.
+func ForElection(ctx context.Context, c *client.Client, name string) {
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
+	defer cancel()
+	for ctx.Err() == nil {
+		detail, err := c.Cluster(ctx, name, client.Read{})
+		if err != nil || detail.Leadership == nil {
+			return
+		}
+		isOpenPrimary := func(i api.InstanceDetail) bool {
+			return i.Incarnation == detail.Leadership.Primary && (i.Live == nil || i.Live.Open && i.Live.AgeMs < 1000)
+		}
+		if detail.Leadership.Phase == model.Steady && slices.ContainsFunc(detail.Instances, isOpenPrimary) {
+			return
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+// FormatEvent formats an event's subject, severity and message as one line, without the time.
+func FormatEvent(e model.Event) string {
+	subject := cmp.Or(e.Instance, e.Cluster, e.Host)
+	if e.Severity == model.SeverityInfo {
+		return fmt.Sprintf("%-16s %s", subject, e.Message)
+	}
+	return fmt.Sprintf("%-16s %s: %s", subject, e.Severity, e.Message)
+}
