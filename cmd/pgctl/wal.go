@@ -1,26 +1,16 @@
 package main
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io/fs"
-	"os"
-	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/cmd/pgctl/internal/wal"
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
-const (
-	walWithin  = 2 * time.Minute // for one file; a segment has 1 GB at most
-	permitLook = 20 * time.Millisecond
-	exitAbort  = 200 // see recoveryStatus
-)
+// exitAbort makes PostgreSQL abort recovery; see restoreExitStatus.
+const exitAbort = 200
 
 // walCommand implements PostgreSQL's archive_command and restore_command.
 func walCommand() *cli.Command {
@@ -36,7 +26,7 @@ func walCommand() *cli.Command {
 						Usage: "write the error message to `FILE` on failure; remove the file on success",
 					},
 				},
-				Action: pushLog,
+				Action: pushWAL,
 			},
 			{
 				Name: "get", ArgsUsage: "NAME PATH", Usage: "restore a WAL file (restore_command)",
@@ -49,97 +39,34 @@ func walCommand() *cli.Command {
 					&cli.BoolFlag{Name: "allow-data-loss", Usage: "allow recovery to end at a gap in the archive"},
 					&cli.StringFlag{Name: "permit", Usage: "`FILE` with the timelines a standby may fetch", Hidden: true},
 				},
-				Action: getLog,
+				Action: getWAL,
 			},
 		},
 	}
 }
 
-func pushLog(c *cli.Context) error {
+func pushWAL(c *cli.Context) error {
 	if err := checkArguments(c.Command, "PATH", c.Args().Slice()); err != nil {
 		return err
 	}
-	err := bounded(c.Context, func() error { return archive.Push(archive.Dir(c.String("to")), c.Args().First()) })
-	switch complaint := c.String("error-file"); {
-	case complaint == "" || c.Context.Err() != nil: // PostgreSQL stops
-	case err == nil:
-		_ = os.Remove(complaint) // mostly there is none
-	default:
-		_ = os.WriteFile(complaint, []byte(model.Message(err)), 0o600) // PostgreSQL's log has it as well
-	}
-	return err
+	return wal.Push(c.Context, archive.Dir(c.String("to")), c.Args().First(), c.String("error-file"))
 }
 
-func getLog(c *cli.Context) error {
-	if err := checkArguments(c.Command, "NAME PATH", c.Args().Slice()); err != nil {
+func getWAL(c *cli.Context) error {
+	err := checkArguments(c.Command, "NAME PATH", c.Args().Slice())
+	if err != nil {
 		return err
 	}
 	name, path, store := c.Args().Get(0), c.Args().Get(1), archive.Dir(c.String("from"))
 	if permit := c.String("permit"); permit != "" {
-		return getPermitted(c.Context, store, permit, name, path)
+		err = wal.GetForStandby(c.Context, store, permit, name, path)
+	} else {
+		err = wal.Get(c.Context, store, name, path, c.Bool("allow-data-loss"))
 	}
-	err := bounded(c.Context, func() error {
-		h, err := archive.Newest(store)
-		if err != nil {
-			return fmt.Errorf("the archive cannot be read: %v", err) // also when it is not there
-		}
-		return getInto(store, h, name, path)
-	})
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, fs.ErrNotExist), c.Bool("allow-data-loss") && model.CodeOf(err) == model.CodeNotFound: // only a hole, nothing that passes
+	if errors.Is(err, wal.ErrEndOfWAL) {
 		return exitError(exitFailed)
 	}
-	return model.Errorf(model.CodeUnavailable, "%v", err)
-}
-
-// getPermitted gets a segment for a standby, if its permit is there from the beginning to the end. Histories come with
-// the stream. Nothing that fails may end the standby.
-func getPermitted(ctx context.Context, s archive.Store, permit, name, path string) error {
-	var h model.TimelineHistory
-	text, err := os.ReadFile(permit)
-	if err != nil || json.Unmarshal(text, &h) != nil || strings.HasSuffix(name, ".history") {
-		return exitError(exitFailed)
-	}
-	permitted := func() bool {
-		_, err := os.Stat(permit)
-		return err == nil
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		for permitted() {
-			time.Sleep(permitLook)
-		}
-		cancel()
-	}()
-	if err := bounded(ctx, func() error { return getInto(s, h, name, path) }); err != nil || !permitted() {
-		return exitError(exitFailed)
-	}
-	return nil
-}
-
-func getInto(s archive.Store, h model.TimelineHistory, name, path string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return fmt.Errorf("the log cannot be written: %v", err) // which is not that there is none
-	}
-	return errors.Join(archive.Get(s, h, name, f), f.Close())
-}
-
-// bounded does something within the time that one file may take. A file system that hangs cannot be interrupted: the
-// program ends without it.
-func bounded(ctx context.Context, do func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, walWithin)
-	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- do() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return model.Errorf(model.CodeUnavailable, "the archive did not answer in time")
-	}
+	return err
 }
 
 // restoreExitStatus adjusts the exit status of pgctl wal get. PostgreSQL treats any restore_command status up

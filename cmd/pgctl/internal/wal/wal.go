@@ -1,0 +1,109 @@
+// Package wal implements the archive_command and restore_command of pgctl wal on top of provision/archive. It is
+// meant for a short-lived process: an operation that times out is abandoned, not stopped.
+package wal
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+const (
+	fileTimeout        = 2 * time.Minute // per file; a segment is at most 1 GB
+	permitPollInterval = 20 * time.Millisecond
+)
+
+// ErrEndOfWAL means that the requested file is not available and that PostgreSQL may treat this as the end of the
+// archived WAL.
+var ErrEndOfWAL = errors.New("end of archived WAL")
+
+// Push archives the WAL file at path. If errorFile is set, Push writes a failure's message there for the daemon to
+// report, and removes the file on success.
+func Push(ctx context.Context, store archive.Store, path, errorFile string) error {
+	err := withTimeout(ctx, func() error { return archive.Push(store, path) })
+	switch {
+	case errorFile == "" || ctx.Err() != nil: // cancellation means that PostgreSQL is shutting down
+	case err == nil:
+		_ = os.Remove(errorFile) // usually does not exist
+	default:
+		_ = os.WriteFile(errorFile, []byte(model.Message(err)), 0o600) // also appears in PostgreSQL's log
+	}
+	return err
+}
+
+// Get restores the named file to path, following the archive's newest timeline history. It returns ErrEndOfWAL past
+// the end of the archive, and at a gap if allowGap is set. Any other error must abort recovery.
+func Get(ctx context.Context, store archive.Store, name, path string, allowGap bool) error {
+	err := withTimeout(ctx, func() error {
+		history, err := archive.Newest(store)
+		if err != nil {
+			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
+		}
+		return restore(store, history, name, path)
+	})
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, fs.ErrNotExist), allowGap && model.CodeOf(err) == model.CodeNotFound:
+		return ErrEndOfWAL
+	}
+	return model.Errorf(model.CodeUnavailable, "%v", err)
+}
+
+// GetForStandby restores a segment for a managed standby. The permit file holds the timeline history to follow, as
+// JSON, and must exist for the whole transfer. History files are refused, because standbys get them by streaming.
+// Every failure is reported as ErrEndOfWAL so that the archive can never stop a standby.
+func GetForStandby(ctx context.Context, store archive.Store, permit, name, path string) error {
+	var history model.TimelineHistory
+	text, err := os.ReadFile(permit)
+	if err != nil || json.Unmarshal(text, &history) != nil || strings.HasSuffix(name, ".history") {
+		return ErrEndOfWAL
+	}
+	permitted := func() bool {
+		_, err := os.Stat(permit)
+		return err == nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		for permitted() {
+			time.Sleep(permitPollInterval)
+		}
+		cancel()
+	}()
+	err = withTimeout(ctx, func() error { return restore(store, history, name, path) })
+	if err != nil || !permitted() {
+		return ErrEndOfWAL
+	}
+	return nil
+}
+
+func restore(s archive.Store, h model.TimelineHistory, name, path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return fmt.Errorf("cannot write the WAL file: %v", err) // not %w: a missing directory is not the end of WAL
+	}
+	return errors.Join(archive.Get(s, h, name, f), f.Close())
+}
+
+// withTimeout runs do for at most fileTimeout. I/O on a hung file system cannot be interrupted, so do may keep
+// running until the process exits.
+func withTimeout(ctx context.Context, do func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, fileTimeout)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- do() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return model.Errorf(model.CodeUnavailable, "timed out waiting for the archive")
+	}
+}
