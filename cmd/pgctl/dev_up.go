@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/fleet"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
@@ -73,7 +74,7 @@ func (p *playground) up(ctx context.Context, command []string, say sayFunc) erro
 	}
 	authority, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
 	if err == nil {
-		err = delegate(ctx, api, authority)
+		err = fleet.EnableCertificateRenewal(ctx, api, authority)
 	}
 	if err != nil {
 		return err

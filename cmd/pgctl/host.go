@@ -2,15 +2,17 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
-	"time"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/fleet"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
 )
@@ -47,7 +49,7 @@ func hostCommand() *cli.Command {
 				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
 				Description: "Connects over SSH like pgctl up. Stops if the clusters do not regain their previous\n" +
 					"health after a reboot.",
-				Flags: append([]cli.Flag{knownHostsFlag()}, fleetFlags()...), Action: rebootHosts,
+				Flags: fleetFlags(), Action: rebootHosts,
 			},
 			{
 				Name: "authority", Usage: "enable automatic renewal of host certificates",
@@ -84,7 +86,7 @@ func authority(ctx context.Context, s *session, _ []string) error {
 	}
 	root, err := pki.LoadCA(filepath.Join(folder, "ca.pem"), filepath.Join(folder, "ca-key.pem"))
 	if err == nil {
-		err = delegate(ctx, s.api, root)
+		err = fleet.EnableCertificateRenewal(ctx, s.api, root)
 	}
 	if err == nil {
 		s.say("the Raft servers now renew host certificates")
@@ -92,22 +94,24 @@ func authority(ctx context.Context, s *session, _ []string) error {
 	return err
 }
 
-// delegate gives the servers an authority for hosts' certificates, unless they have one of ours.
-func delegate(ctx context.Context, daemon *client.Client, root *pki.CA) error {
-	have, err := daemon.CA(ctx)
-	if err == nil && root.Signed([]byte(have.Certificate)) {
-		return nil
-	}
-	if err != nil && model.CodeOf(err) != model.CodeNotFound {
-		return err
-	}
-	next, err := root.Delegate(time.Now())
+func rebootHosts(c *cli.Context) error {
+	s, err := offline(c)
 	if err != nil {
 		return err
 	}
-	certificate, key, err := next.PEM()
-	if err == nil {
-		_, err = daemon.SetCA(ctx, api.CAKey{Certificate: string(certificate), Key: string(key)})
+	inventory, err := s.readInventory()
+	if err != nil {
+		return err
 	}
-	return err
+	return fleet.Reboot(c.Context, fleet.RebootOptions{
+		Options: s.sshOptions(), Inventory: inventory, Hosts: c.Args().Slice(),
+		ShowPlan: func(plan fleet.RebootPlan) error {
+			return s.print(plan.Primaries, func(w io.Writer) {
+				fmt.Fprintln(w, "HOST\tSWITCHOVERS")
+				for _, name := range plan.Hosts {
+					fmt.Fprintf(w, "%s\t%s\n", name, strings.Join(plan.Primaries[name], ", "))
+				}
+			})
+		},
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/api/client/contexts"
+	"github.com/pgctl/pgctl/provision/fleet"
 )
 
 func loginCommand() *cli.Command {
@@ -79,7 +80,7 @@ func commandPrefix(name string, current bool) string {
 // withDefaultPort appends the default API port to an address that has none.
 func withDefaultPort(address string) string {
 	if _, _, err := net.SplitHostPort(address); err != nil {
-		return net.JoinHostPort(address, strconv.Itoa(apiPort))
+		return net.JoinHostPort(address, strconv.Itoa(fleet.APIPort))
 	}
 	return address
 }

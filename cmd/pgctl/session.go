@@ -66,6 +66,20 @@ func action(usage string, do func(context.Context, *session, []string) error) cl
 	}
 }
 
+// offlineAction is like clientAction for a command that needs no configured API client.
+func offlineAction(usage string, do func(context.Context, *session, []string) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		s, err := offline(c)
+		if err != nil {
+			return err
+		}
+		if err := checkArguments(c.Command, usage, c.Args().Slice()); err != nil {
+			return err
+		}
+		return do(c.Context, s, c.Args().Slice())
+	}
+}
+
 // outputFormat returns the validated value of --output.
 func formatOf(c *cli.Context) (string, error) {
 	format := c.String("output")

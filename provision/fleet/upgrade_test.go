@@ -1,4 +1,4 @@
-package main
+package fleet
 
 import (
 	"slices"
@@ -12,21 +12,21 @@ import (
 
 // Agents go first and the Raft leader last. A rollback affects only the hosts of the last upgrade.
 func TestUpgradePlan(t *testing.T) {
-	heard := int64(100)
+	ageMs := int64(100)
 	servers := []api.Server{
-		{Name: "a", Role: "follower", HeardMs: &heard},
-		{Name: "b", Role: "leader", HeardMs: &heard},
-		{Name: "c", Role: "follower", HeardMs: &heard},
+		{Name: "a", Role: "follower", HeardMs: &ageMs},
+		{Name: "b", Role: "leader", HeardMs: &ageMs},
+		{Name: "c", Role: "follower", HeardMs: &ageMs},
 	}
 	type changes map[string]func(*host.Facts)
-	crews := func(change changes) []*crew {
-		var all []*crew
+	targets := func(change changes) []*target {
+		var all []*target
 		for _, name := range []string{"a", "b", "c", "d"} {
 			f := &host.Facts{Program: "old", Own: "new", Units: map[string]host.Unit{}}
 			if change[name] != nil {
 				change[name](f)
 			}
-			all = append(all, &crew{entry: provision.ListEntry{Name: name}, facts: f})
+			all = append(all, &target{entry: provision.ListEntry{Name: name}, facts: f})
 		}
 		return all
 	}
@@ -36,39 +36,39 @@ func TestUpgradePlan(t *testing.T) {
 	newer := func(f *host.Facts) { f.Updates = []string{"postgresql-15 15.17 -> 15.18"} }
 	down := slices.Clone(servers)
 	down[2].HeardMs = nil
-	if plan := upgradePlan(crews(nil), down, false, true); len(plan) > 0 {
+	if plan := upgradePlan(targets(nil), down, false, true); len(plan) > 0 {
 		t.Errorf("want an empty rollback plan, got %v", plan)
 	}
-	if plan := upgradePlan(crews(nil), down, false, false); plan[0].Host != "c" {
+	if plan := upgradePlan(targets(nil), down, false, false); plan[0].Host != "c" {
 		t.Errorf("want the unreachable server first, got %v", plan)
 	}
-	for story, test := range map[string]struct {
-		crews              []*crew
+	for name, test := range map[string]struct {
+		targets            []*target
 		postgres, rollback bool
 		want               string
 	}{
-		"all hosts":        {crews: crews(nil), want: "d a c b"},
-		"resumed":          {crews: crews(changes{"d": upgraded}), want: "a c b"},
-		"partial rollback": {crews: crews(changes{"a": upgraded, "d": upgraded}), rollback: true, want: "d a"},
+		"all hosts":        {targets: targets(nil), want: "d a c b"},
+		"resumed":          {targets: targets(changes{"d": upgraded}), want: "a c b"},
+		"partial rollback": {targets: targets(changes{"a": upgraded, "d": upgraded}), rollback: true, want: "d a"},
 		"interrupted before daemon restart": {
-			crews: crews(changes{"a": upgraded, "b": upgraded, "c": interrupted, "d": upgraded}), want: "c",
+			targets: targets(changes{"a": upgraded, "b": upgraded, "c": interrupted, "d": upgraded}), want: "c",
 		},
-		"nothing to roll back": {crews: crews(nil), rollback: true},
-		"packages":             {crews: crews(changes{"b": newer, "d": newer}), postgres: true, want: "d b"},
-		"outdated instances":   {crews: crews(changes{"c": outdated, "d": upgraded}), postgres: true, want: "c"},
+		"nothing to roll back": {targets: targets(nil), rollback: true},
+		"packages":             {targets: targets(changes{"b": newer, "d": newer}), postgres: true, want: "d b"},
+		"outdated instances":   {targets: targets(changes{"c": outdated, "d": upgraded}), postgres: true, want: "c"},
 	} {
 		var order []string
-		for _, c := range upgradePlan(test.crews, servers, test.postgres, test.rollback) {
+		for _, c := range upgradePlan(test.targets, servers, test.postgres, test.rollback) {
 			order = append(order, c.Host)
 		}
 		if got := strings.Join(order, " "); got != test.want {
-			t.Errorf("%s: %q, want %q", story, got, test.want)
+			t.Errorf("%s: %q, want %q", name, got, test.want)
 		}
 	}
 }
 
 // A degraded cluster may stay degraded. A cluster without heartbeat data counts as worse.
-func TestWorsened(t *testing.T) {
+func TestHealthRegression(t *testing.T) {
 	before := []api.ClusterStatus{{Name: "a", Health: api.LevelDegraded}, {Name: "b", Health: api.LevelWell}}
 	for want, now := range map[string][]api.ClusterStatus{
 		"":            {before[0], before[1], {Name: "new", Health: api.LevelDown}},
@@ -77,18 +77,18 @@ func TestWorsened(t *testing.T) {
 		"a: worse":    {{Name: "a", Health: api.LevelDegraded, Summary: "worse", Problems: make([]api.Problem, 1)}},
 		"b: unknown":  {{Name: "b", Health: api.LevelWell, Blind: true, Summary: "unknown"}},
 	} {
-		if got := worsened(before, now); got != want {
+		if got := healthRegression(before, now); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }
 
-func TestMajorityWithout(t *testing.T) {
-	lately, long := int64(900), int64(60_000)
-	reachable := func(name string) api.Server { return api.Server{Name: name, HeardMs: &lately} }
+func TestCheckQuorumWithout(t *testing.T) {
+	recent, long := int64(900), int64(60_000)
+	reachable := func(name string) api.Server { return api.Server{Name: name, HeardMs: &recent} }
 	a, b, c := reachable("a"), reachable("b"), reachable("c")
 	gone, never := api.Server{Name: "c", HeardMs: &long}, api.Server{Name: "c"}
-	joining := api.Server{Name: "d", Role: "joining", HeardMs: &lately}
+	joining := api.Server{Name: "d", Role: "joining", HeardMs: &recent}
 	for _, test := range []struct {
 		without string
 		servers []api.Server
@@ -102,7 +102,7 @@ func TestMajorityWithout(t *testing.T) {
 		{"z", []api.Server{a, b, gone}, false},
 		{"a", []api.Server{a}, false},
 	} {
-		if err := majorityWithout(test.without, test.servers); (err != nil) != test.refused {
+		if err := checkQuorumWithout(test.without, test.servers); (err != nil) != test.refused {
 			t.Errorf("%s of %d: %v", test.without, len(test.servers), err)
 		}
 	}

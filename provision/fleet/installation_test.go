@@ -1,4 +1,4 @@
-package main
+package fleet
 
 import (
 	"os"
@@ -15,12 +15,12 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-func phrase(text string) func(bool) (string, error) {
+func fixedPassphrase(text string) func(bool) (string, error) {
 	return func(bool) (string, error) { return text, nil }
 }
 
 // newTestInstallation creates an installation for the example hosts in a temporary configuration directory.
-func made(t *testing.T) (*installation, []provision.ListEntry) {
+func newTestInstallation(t *testing.T) (*installation, []provision.ListEntry) {
 	t.Helper()
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	text, err := os.ReadFile("../../examples/hosts.yaml")
@@ -31,72 +31,72 @@ func made(t *testing.T) (*installation, []provision.ListEntry) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i, fresh, err := openInstallation(list.Installation, "", phrase("open"), time.Now())
+	i, isNew, err := openInstallation(list.Installation, "", fixedPassphrase("open"), time.Now())
 	if err == nil {
-		err = i.choose(list.Hosts)
+		err = i.chooseServers(list.Hosts)
 	}
-	if err != nil || !fresh {
-		t.Fatalf("%v, new: %t", err, fresh)
+	if err != nil || !isNew {
+		t.Fatalf("%v, new: %t", err, isNew)
 	}
 	return i, list.Hosts
 }
 
-func TestInstallationIsKept(t *testing.T) {
-	i, hosts := made(t)
+func TestInstallationSaveAndOpen(t *testing.T) {
+	i, hosts := newTestInstallation(t)
 	if err := i.save(); err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile(i.keys())
+	text, err := os.ReadFile(i.keyFile())
 	if err != nil || strings.Contains(string(text), "PRIVATE") || strings.Contains(string(text), i.GossipKey) {
 		t.Errorf("the keys are not encrypted (%v)", err)
 	}
-	again, fresh, err := openInstallation(i.Name, "", phrase("open"), time.Now())
-	if err != nil || fresh || again.Key != i.Key || len(again.Servers) != 3 {
-		t.Errorf("%v, new: %t, %d servers", err, fresh, len(again.Servers))
+	again, isNew, err := openInstallation(i.Name, "", fixedPassphrase("open"), time.Now())
+	if err != nil || isNew || again.Key != i.Key || len(again.Servers) != 3 {
+		t.Errorf("%v, new: %t, %d servers", err, isNew, len(again.Servers))
 	}
-	_, _, err = openInstallation(i.Name, "", phrase("wrong"), time.Now())
+	_, _, err = openInstallation(i.Name, "", fixedPassphrase("wrong"), time.Now())
 	if model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("a wrong passphrase: %v", err)
 	}
 	more := append(hosts, provision.ListEntry{Name: "db-4", Address: "10.0.3.11", Server: "always"})
-	if err := again.choose(more); err != nil || len(again.Servers) != 3 {
+	if err := again.chooseServers(more); err != nil || len(again.Servers) != 3 {
 		t.Errorf("adding a host with server=always must keep the initial servers: %v", err)
 	}
 	more[len(more)-1].Server = "perhaps"
-	if err := again.choose(more); model.CodeOf(err) != model.CodeInvalid {
+	if err := again.chooseServers(more); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("invalid server policy: %v", err)
 	}
 	more[3].Server = ""
-	if err := again.choose(more); err != nil || again.server("db-4") {
-		t.Errorf("one more host: %v, a server: %t", err, again.server("db-4"))
+	if err := again.chooseServers(more); err != nil || again.isServer("db-4") {
+		t.Errorf("one more host: %v, a server: %t", err, again.isServer("db-4"))
 	}
 }
 
-func TestOwnAuthority(t *testing.T) {
-	made(t)
-	folder := t.TempDir()
+func TestInstallationWithExistingCA(t *testing.T) {
+	newTestInstallation(t)
+	dir := t.TempDir()
 	own, err := pki.NewCA("our company", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = openInstallation("branch", folder, phrase("open"), time.Now())
+	_, _, err = openInstallation("branch", dir, fixedPassphrase("open"), time.Now())
 	if err == nil || !strings.Contains(err.Error(), "ca.pem") {
 		t.Errorf("empty CA directory: %v", err)
 	}
-	if err := own.Save(filepath.Join(folder, "ca.pem"), filepath.Join(folder, "ca-key.pem")); err != nil {
+	if err := own.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")); err != nil {
 		t.Fatal(err)
 	}
-	i, _, err := openInstallation("branch", folder, phrase("open"), time.Now())
+	i, _, err := openInstallation("branch", dir, fixedPassphrase("open"), time.Now())
 	if certificate, _, _ := own.PEM(); err != nil || i.Certificate != string(certificate) {
 		t.Errorf("the given CA was not used: %v", err)
 	}
 }
 
-func TestWrittenConfigIsRead(t *testing.T) {
-	i, hosts := made(t)
+func TestDaemonConfigLoads(t *testing.T) {
+	i, hosts := newTestInstallation(t)
 	hosts = append(hosts, provision.ListEntry{Name: "db-4", Address: "10.0.3.11", DataCenter: "ams1"})
 	for _, h := range hosts {
-		text, err := i.config(h)
+		text, err := i.daemonConfig(h)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -119,11 +119,11 @@ func TestWrittenConfigIsRead(t *testing.T) {
 
 // A certificate is reissued in its last four months, or when the host's name or address changes.
 func TestCertificatesAreRenewed(t *testing.T) {
-	i, hosts := made(t)
+	i, hosts := newTestInstallation(t)
 	now := time.Now()
 	written := func(h provision.ListEntry, found *host.Facts, at time.Time) string {
 		t.Helper()
-		w, err := i.wish(h, found, at)
+		w, err := i.desiredState(h, found, at)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +159,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 
 // Adding or updating a context preserves the rest of the user's file.
 func TestContextIsAdded(t *testing.T) {
-	i, _ := made(t)
+	i, _ := newTestInstallation(t)
 	if err := i.save(); err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func TestContextIsAdded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if current, err := i.admit(i.addresses(apiPort), time.Now()); err != nil || current {
+		if current, err := i.addContext(i.serverAddresses(APIPort), time.Now()); err != nil || current {
 			t.Fatalf("current = %t, err = %v", current, err)
 		}
 	}

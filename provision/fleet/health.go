@@ -1,0 +1,142 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/wait"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const (
+	joinTimeout     = time.Minute     // for a daemon to learn of all hosts
+	recoveryTimeout = 5 * time.Minute // for clusters to regain their previous health
+	maxContactAge   = 5 * time.Second // beyond this, a Raft server counts as unreachable
+)
+
+// awaitDaemon waits until a host's daemon responds and knows all targets.
+func (f *fleet) awaitDaemon(ctx context.Context, t *target) error {
+	daemon, err := client.New(f.clientConfig([]string{t.apiAddress()}))
+	if err != nil {
+		return err
+	}
+	defer daemon.Close()
+	return f.awaitRegistration(ctx, daemon)
+}
+
+// awaitRegistration waits until the daemon knows all targets.
+func (f *fleet) awaitRegistration(ctx context.Context, daemon *client.Client) error {
+	waitCtx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	for {
+		missing, err := f.firstUnregistered(waitCtx, daemon)
+		if err == nil && missing == "" {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-waitCtx.Done():
+			if err == nil {
+				err = fmt.Errorf("host %s is not registered", missing)
+			}
+			return model.Errorf(model.CodeUnavailable, "the daemon has not joined after %s: %s",
+				joinTimeout, model.Message(err)).
+				WithHint("see `journalctl -u pgctl` on that host")
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+}
+
+// firstUnregistered returns the name of a target that the daemon does not know, or "".
+func (f *fleet) firstUnregistered(ctx context.Context, daemon *client.Client) (string, error) {
+	known, err := daemon.Hosts(ctx, client.Read{Consistent: true})
+	if err != nil {
+		return "", err
+	}
+	for _, t := range f.targets {
+		if !slices.ContainsFunc(known.Hosts, func(h api.HostDetail) bool { return h.Name == t.entry.Name }) {
+			return t.entry.Name, nil
+		}
+	}
+	return "", nil
+}
+
+func (f *fleet) recoveryWaiter() wait.Waiter {
+	return wait.Waiter{Client: f.api, Timeout: recoveryTimeout, Progress: f.Progress}
+}
+
+// awaitRecovery waits until a host's daemon has rejoined and no cluster is less healthy than before.
+func (f *fleet) awaitRecovery(ctx context.Context, t *target, before []api.ClusterStatus) error {
+	if err := f.awaitDaemon(ctx, t); err != nil {
+		return err
+	}
+	return f.recoveryWaiter().Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
+		now, err := f.api.Statuses(ctx, client.Read{})
+		worse := healthRegression(before, now.Clusters)
+		return err == nil && worse == "", worse, err
+	})
+}
+
+// awaitCluster waits until a cluster has regained its previous health, as of the given store index or later.
+func (f *fleet) awaitCluster(ctx context.Context, name string, index uint64, before []api.ClusterStatus) error {
+	return f.recoveryWaiter().Status(ctx, name, index, func(now api.ClusterStatus) bool {
+		return healthRegression(before, []api.ClusterStatus{now}) == ""
+	})
+}
+
+// healthRegression describes a cluster that has worse health or more problems than before, or no heartbeat data. It
+// returns "" if there is none. New clusters are ignored.
+func healthRegression(before, now []api.ClusterStatus) string {
+	rank := map[api.Level]int{api.LevelDegraded: 1, api.LevelDown: 2}
+	for _, c := range now {
+		i := slices.IndexFunc(before, func(b api.ClusterStatus) bool { return b.Name == c.Name })
+		if i < 0 {
+			continue
+		}
+		if c.Blind || rank[c.Health] > rank[before[i].Health] || len(c.Problems) > len(before[i].Problems) {
+			return c.Name + ": " + c.Summary
+		}
+	}
+	return ""
+}
+
+// checkSafeToStop returns an error if stopping the host now would cost the Raft quorum.
+func (f *fleet) checkSafeToStop(ctx context.Context, host string) error {
+	out, err := f.api.Servers(ctx)
+	if err != nil {
+		return err
+	}
+	return checkQuorumWithout(host, out.Servers)
+}
+
+func isReachable(s api.Server) bool {
+	return s.HeardMs != nil && time.Duration(*s.HeardMs)*time.Millisecond <= maxContactAge
+}
+
+// checkQuorumWithout returns CodeRefused if host is a voter and the other reachable voters are not a majority.
+func checkQuorumWithout(host string, servers []api.Server) error {
+	voters, reachable, isVoter := 0, 0, false
+	for _, s := range servers {
+		switch {
+		case s.Role == "joining":
+			continue
+		case s.Name == host:
+			isVoter = true
+		case isReachable(s):
+			reachable++
+		}
+		voters++
+	}
+	if !isVoter || reachable > voters/2 || voters < 3 { // smaller groups never tolerate a failure
+		return nil
+	}
+	return model.Errorf(model.CodeRefused,
+		"stopping %s would lose the Raft quorum and disable failover (%d servers, %d others reachable)",
+		host, voters, reachable).
+		WithHint("restore the other servers first; see pgctl servers")
+}

@@ -1,0 +1,267 @@
+package fleet
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/api/client/contexts"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/provision"
+	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/provision/pki"
+)
+
+const (
+	renewBefore   = 120 * 24 * time.Hour // remaining validity below which a certificate is reissued
+	gossipKeySize = 32
+)
+
+// installation holds the CA, the keys and the initial Raft servers that the hosts share. Its exported fields are
+// stored on the workstation in keys.age, as JSON encrypted with a passphrase. The hosts keep running without that
+// file, but Up needs it.
+type installation struct {
+	Name        string          `json:"name"`
+	Certificate string          `json:"certificate"` // root CA certificate, PEM
+	Key         string          `json:"key"`         // root CA private key, PEM
+	GossipKey   string          `json:"gossipKey"`   // base64
+	SecretKey   string          `json:"secretKey"`   // age identity that encrypts passwords in the store
+	Servers     []initialServer `json:"servers"`
+
+	dir          string
+	passphrase   string
+	ca           *pki.CA // nil during Join
+	operatorName string
+	packages     []host.File // PostgreSQL packages to upload
+}
+
+// initialServer is a founding member of the Raft group. Hosts use these as seeds to find each other.
+type initialServer struct {
+	Name    string `json:"name"`
+	Address string `json:"address"`
+}
+
+func (i *installation) file(name string) string { return filepath.Join(i.dir, name) }
+
+func (i *installation) keyFile() string { return i.file("keys.age") }
+
+// installationDir returns the directory of an installation's local files, next to the client configuration.
+func installationDir(name string) (string, error) {
+	path, err := contexts.DefaultPath()
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(filepath.Dir(path), name), nil
+}
+
+// openInstallation decrypts an installation's key file. If there is none, it generates the keys without saving them,
+// taking the CA from caDir if that is set.
+func openInstallation(
+	name, caDir string, passphrase func(isNew bool) (string, error), now time.Time,
+) (i *installation, isNew bool, err error) {
+	dir, err := installationDir(name)
+	if err != nil {
+		return nil, false, err
+	}
+	i = &installation{Name: name, dir: dir}
+	i.operatorName = "operator"
+	if me, err := user.Current(); err == nil {
+		i.operatorName = me.Username
+	}
+	sealed, err := os.ReadFile(i.keyFile())
+	isNew = errors.Is(err, fs.ErrNotExist)
+	if err != nil && !isNew {
+		return nil, false, err
+	}
+	if i.passphrase, err = passphrase(isNew); err != nil {
+		return nil, false, err
+	}
+	if isNew {
+		err = i.generateKeys(caDir, now)
+	} else {
+		err = i.decrypt(sealed)
+	}
+	if err == nil {
+		i.ca, err = pki.ParseCA(i.keyFile(), []byte(i.Certificate), i.keyFile(), []byte(i.Key))
+	}
+	return i, isNew, err
+}
+
+// readPackages loads the .deb and .rpm files in dir, if it is set.
+func (i *installation) readPackages(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	for _, kind := range []string{"*.deb", "*.rpm"} {
+		found, err := filepath.Glob(filepath.Join(dir, kind))
+		if err != nil {
+			return err
+		}
+		for _, path := range found {
+			text, err := os.ReadFile(path)
+			if err != nil {
+				return model.Invalid("packages", "cannot read a package: %v", err)
+			}
+			i.packages = append(i.packages, host.File{
+				Path: "/var/cache/pgctl/packages/" + filepath.Base(path), Text: text, Mode: 0o644,
+			})
+		}
+	}
+	if len(i.packages) == 0 {
+		return model.Invalid("packages", "no .deb or .rpm files in %s", dir)
+	}
+	return nil
+}
+
+func (i *installation) generateKeys(caDir string, now time.Time) error {
+	ca, err := pki.NewCA(i.Name, now)
+	if caDir != "" {
+		ca, err = pki.LoadCA(filepath.Join(caDir, "ca.pem"), filepath.Join(caDir, "ca-key.pem"))
+	}
+	if err != nil {
+		return err
+	}
+	certificate, key, err := ca.PEM()
+	if err != nil {
+		return err
+	}
+	gossip := make([]byte, gossipKeySize)
+	_, _ = rand.Read(gossip) // documented never to fail
+	secret, err := age.GenerateX25519Identity()
+	if err != nil {
+		return err
+	}
+	i.Certificate, i.Key = string(certificate), string(key)
+	i.GossipKey, i.SecretKey = base64.StdEncoding.EncodeToString(gossip), secret.String()
+	return nil
+}
+
+func (i *installation) decrypt(sealed []byte) error {
+	identity, err := age.NewScryptIdentity(i.passphrase)
+	if err != nil {
+		return err
+	}
+	plain, err := age.Decrypt(bytes.NewReader(sealed), identity)
+	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
+		return model.Errorf(model.CodeUnauthorized, "incorrect passphrase for %s", i.keyFile())
+	}
+	if err == nil {
+		err = json.NewDecoder(plain).Decode(i)
+	}
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "%s is corrupt: %v", i.keyFile(), err)
+	}
+	return nil
+}
+
+// save encrypts the key file and writes it atomically.
+func (i *installation) save() error {
+	if err := os.MkdirAll(i.dir, 0o700); err != nil {
+		return err
+	}
+	recipient, err := age.NewScryptRecipient(i.passphrase)
+	if err != nil {
+		return err
+	}
+	_, err = durable.WriteFunc(i.keyFile(), func(w io.Writer) (int64, error) {
+		sealed, err := age.Encrypt(w, recipient)
+		if err == nil {
+			err = errors.Join(json.NewEncoder(sealed).Encode(i), sealed.Close())
+		}
+		return 0, err
+	})
+	return err
+}
+
+// addContext issues or renews the user's operator certificate and adds a client context for it. It reports whether
+// that context is the current one.
+func (i *installation) addContext(addresses []string, now time.Time) (current bool, err error) {
+	request := pki.Request{Name: i.operatorName, Role: pki.Operator, Validity: pki.HostCertificateValidity}
+	own, err := os.ReadFile(i.file("operator.pem"))
+	if err != nil || !i.ca.Issued(own, request, now.Add(renewBefore)) {
+		pair, err := i.ca.Issue(request, now)
+		if err == nil {
+			err = pair.Save(i.file("operator.pem"), i.file("operator-key.pem"))
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	if err := os.WriteFile(i.file("ca.pem"), []byte(i.Certificate), 0o644); err != nil {
+		return false, err
+	}
+	path, err := contexts.DefaultPath()
+	if err != nil {
+		return false, err
+	}
+	return contexts.Add(path, i.Name, contexts.Context{
+		Addresses: addresses, CA: i.Name + "/ca.pem",
+		Cert: i.Name + "/operator.pem", Key: i.Name + "/operator-key.pem",
+	})
+}
+
+// chooseServers selects the initial Raft servers of a new installation. An existing one manages its membership
+// itself, so its hosts are only validated.
+func (i *installation) chooseServers(hosts []provision.ListEntry) error {
+	if len(i.Servers) > 0 {
+		return i.validateHosts(hosts)
+	}
+	var candidates []voters.Host
+	for _, h := range hosts {
+		candidates = append(candidates, voters.Host{
+			Name: h.Name, DataCenter: h.DataCenter, Server: voters.Wish(h.Server),
+		})
+	}
+	names, err := voters.Choose(candidates)
+	for _, h := range hosts {
+		if slices.Contains(names, h.Name) {
+			i.Servers = append(i.Servers, initialServer{h.Name, h.Address})
+		}
+	}
+	return err
+}
+
+// validateHosts rejects invalid server policies and a changed address of an initial server.
+func (i *installation) validateHosts(hosts []provision.ListEntry) error {
+	policies := []voters.Wish{"", voters.Auto, voters.Always, voters.Never}
+	for _, h := range hosts {
+		at := slices.IndexFunc(i.Servers, func(s initialServer) bool { return s.Name == h.Name })
+		switch {
+		case !slices.Contains(policies, voters.Wish(h.Server)):
+			return model.Invalid("server of "+h.Name, "must be auto, always or never, not %q", h.Server)
+		case at >= 0 && h.Address != i.Servers[at].Address:
+			return model.Errorf(model.CodeRefused, "initial server %s must keep address %s", h.Name, i.Servers[at].Address).
+				At("address of " + h.Name).
+				WithHint("give the new machine the old address, or use a new host name")
+		}
+	}
+	return nil
+}
+
+func (i *installation) isServer(name string) bool {
+	return slices.ContainsFunc(i.Servers, func(s initialServer) bool { return s.Name == name })
+}
+
+// serverAddresses returns the addresses of the initial servers with the given port.
+func (i *installation) serverAddresses(port int) []string {
+	var all []string
+	for _, s := range i.Servers {
+		all = append(all, net.JoinHostPort(s.Address, strconv.Itoa(port)))
+	}
+	return all
+}

@@ -1,0 +1,180 @@
+package fleet
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/contexts"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/provision/pki"
+)
+
+// JoinOptions configures Join. Options.SSH must be nil, and only PackageDir is optional.
+type JoinOptions struct {
+	Options
+	Inventory  *Inventory             // lists only the local machine
+	Server     string                 // API address (host:port) of a Raft server
+	CA         *x509.Certificate      // the installation's root CA, already verified by the caller
+	Token      func() (string, error) // returns an admin token; called after confirmation
+	PackageDir string                 // as in UpOptions
+	ShowPlan   func([]HostPlan) error // as in UpOptions
+}
+
+// Join adds the local machine to an existing installation. It needs no key file: a Raft server issues the host
+// certificate and supplies the gossip key.
+func Join(ctx context.Context, opts JoinOptions) error {
+	caPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: opts.CA.Raw})
+	in := &installer{
+		fleet:        &fleet{Options: opts.Options},
+		opts:         UpOptions{Inventory: opts.Inventory, ShowPlan: opts.ShowPlan},
+		installation: &installation{Certificate: string(caPEM)},
+	}
+	if err := in.installation.readPackages(opts.PackageDir); err != nil {
+		return err
+	}
+	if err := in.loadBinary(); err != nil {
+		return err
+	}
+	in.addTargets(opts.Inventory.List.Hosts, "")
+	defer in.close()
+	t := in.targets[0]
+	if err := in.inspect(ctx, t); err != nil {
+		return err
+	}
+	if t.facts.Units[host.Daemon].Active {
+		return in.resumeJoin(ctx, t)
+	}
+	if _, err := in.showPlan(); err != nil || in.DryRun {
+		return err
+	}
+	name := opts.CA.Subject.CommonName
+	if err := in.confirm("Add this machine to " + name + " as host " + t.entry.Name + "?"); err != nil {
+		return err
+	}
+	server, done, err := in.adminClient(opts)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if err := in.requestAdmission(ctx, server, t); err != nil {
+		return err
+	}
+	if err := in.applySteps(ctx, t); err != nil {
+		return err
+	}
+	if err := in.awaitRegistration(ctx, server); err != nil {
+		return err
+	}
+	in.Progress("%s is a host of %s", t.entry.Name, name)
+	return nil
+}
+
+// resumeJoin starts any units that an interrupted Join left stopped on a host that was already admitted.
+func (in *installer) resumeJoin(ctx context.Context, t *target) error {
+	// Pretend that the binary and PostgreSQL are up to date, so that nothing is installed.
+	facts := *t.facts
+	facts.Own, facts.Postgres = facts.Program, []string{"installed"}
+	desired := host.Wish{Units: []string{host.Daemon, host.Guard}}
+	t.steps = desired.Plan(&facts)
+	if !in.DryRun {
+		if err := in.applySteps(ctx, t); err != nil {
+			return err
+		}
+	}
+	in.Progress("this machine is already a host of the installation; see pgctl hosts")
+	return nil
+}
+
+// adminClient returns a client that authenticates with the admin token. done closes it and deletes the token file.
+func (in *installer) adminClient(opts JoinOptions) (server *client.Client, done func(), err error) {
+	dir, err := os.MkdirTemp("", "pgctl-join-")
+	if err != nil {
+		return nil, nil, err
+	}
+	cleanup := func() { _ = os.RemoveAll(dir) } // a leftover is readable only by root
+	ca, token := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "token")
+	if err = durable.WriteFile(ca, []byte(in.installation.Certificate)); err == nil {
+		err = contexts.WriteToken(token, opts.Token)
+	}
+	if err == nil {
+		server, err = client.New(client.Config{
+			Addresses: []string{opts.Server}, CA: ca, Token: token, UserAgent: "pgctl/" + in.Version,
+		})
+	}
+	if err != nil {
+		cleanup()
+		return nil, nil, err
+	}
+	return server, func() { server.Close(); cleanup() }, nil
+}
+
+// requestAdmission obtains the host's certificate and the gossip key from a server, checks connectivity and plans the
+// host's steps again.
+func (in *installer) requestAdmission(ctx context.Context, server *client.Client, t *target) error {
+	key, public, err := pki.NewKeyPair()
+	if err != nil {
+		return err
+	}
+	secret, err := key.PEM()
+	if err != nil {
+		return err
+	}
+	admission, err := server.Admit(ctx, api.Newcomer{
+		Name: t.entry.Name, Address: t.entry.Address,
+		Key: string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})),
+	})
+	if err != nil {
+		return err
+	}
+	in.installation.GossipKey = admission.GossipKey
+	var ports []host.Port
+	owner := map[string]string{}
+	for _, s := range admission.Servers {
+		in.installation.Servers = append(in.installation.Servers, initialServer(s))
+		for _, port := range []int{APIPort, raftPort, gossipPort} {
+			p := host.Port{Network: "tcp", Address: net.JoinHostPort(s.Address, strconv.Itoa(port))}
+			ports, owner[p.String()] = append(ports, p), s.Name
+		}
+	}
+	if err := t.probePorts(ctx, ports, owner); err != nil {
+		return err
+	}
+	desired, err := in.installation.desiredState(t.entry, t.facts, time.Now())
+	if err != nil {
+		return err
+	}
+	addCertificate(desired, []byte(admission.Certificate), secret)
+	t.steps = desired.Plan(t.facts)
+	return nil
+}
+
+// LocalAddress returns the local machine's global unicast IP address. It fails unless there is exactly one.
+func LocalAddress() (string, error) {
+	all, err := net.InterfaceAddrs()
+	if err != nil {
+		return "", err
+	}
+	var found []string
+	for _, a := range all {
+		if network, ok := a.(*net.IPNet); ok && network.IP.IsGlobalUnicast() {
+			found = append(found, network.IP.String())
+		}
+	}
+	if len(found) != 1 {
+		return "", model.Invalid("address", "cannot choose among the %d addresses of this machine: %s",
+			len(found), strings.Join(found, ", ")).
+			WithHint("use --address with the one that other hosts can reach")
+	}
+	return found[0], nil
+}

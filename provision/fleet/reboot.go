@@ -1,0 +1,181 @@
+package fleet
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/host"
+)
+
+// bootTimeout is how long a host may take to boot, including its firmware.
+const bootTimeout = 15 * time.Minute
+
+// RebootOptions configures Reboot. All fields are required, as is Options.SSH.
+type RebootOptions struct {
+	Options
+	Inventory *Inventory
+	Hosts     []string               // names, in reboot order
+	ShowPlan  func(RebootPlan) error // called once, before confirmation
+}
+
+// RebootPlan describes what Reboot will do.
+type RebootPlan struct {
+	Hosts     []string            // in reboot order, without duplicates
+	Primaries map[string][]string // for every host, the clusters whose primary runs on it
+}
+
+// Reboot reboots hosts one at a time, switching over their primaries first. It stops if taking a host down would cost
+// the Raft quorum, or if the clusters do not regain their previous health.
+func Reboot(ctx context.Context, opts RebootOptions) error {
+	f, err := openFleet(opts.Options, opts.Inventory.List)
+	if err != nil {
+		return err
+	}
+	defer f.close()
+	chosen, err := f.selectTargets(opts.Hosts)
+	if err != nil {
+		return err
+	}
+	if err := f.forEach(ctx, f.targets, func(t *target) error { return f.connectHost(ctx, t) }); err != nil {
+		return err
+	}
+	if _, err := f.connectAPI(ctx); err != nil {
+		return err
+	}
+	primaries, err := f.primariesByHost(ctx)
+	if err != nil {
+		return err
+	}
+	plan := RebootPlan{Primaries: primaries}
+	for _, t := range chosen {
+		plan.Hosts = append(plan.Hosts, t.entry.Name)
+	}
+	if err := opts.ShowPlan(plan); err != nil || opts.DryRun {
+		return err
+	}
+	if err := f.confirm("Reboot " + strings.Join(opts.Hosts, ", ") + ", one at a time?"); err != nil {
+		return err
+	}
+	before, err := f.api.Statuses(ctx, client.Read{})
+	if err != nil {
+		return err
+	}
+	for _, t := range chosen {
+		err := f.checkSafeToStop(ctx, t.entry.Name)
+		if err == nil {
+			err = f.reboot(ctx, t, before.Clusters)
+		}
+		if err == nil {
+			err = f.awaitRecovery(ctx, t, before.Clusters)
+		}
+		if err != nil {
+			return t.wrapError(err)
+		}
+		f.Progress("%s is back", t.entry.Name)
+	}
+	return nil
+}
+
+// selectTargets returns the named targets in order, without duplicates.
+func (f *fleet) selectTargets(hosts []string) ([]*target, error) {
+	if len(hosts) == 0 {
+		return nil, model.Errorf(model.CodeInvalid, "no hosts specified").
+			WithHint("usage: pgctl host reboot HOST...")
+	}
+	var chosen []*target
+	for _, name := range hosts {
+		i := slices.IndexFunc(f.targets, func(t *target) bool { return t.entry.Name == name })
+		if i < 0 {
+			return nil, hostNotListed(name)
+		}
+		if !slices.Contains(chosen, f.targets[i]) {
+			chosen = append(chosen, f.targets[i])
+		}
+	}
+	return chosen, nil
+}
+
+// primariesByHost maps host names to the clusters whose primary runs there.
+func (f *fleet) primariesByHost(ctx context.Context) (map[string][]string, error) {
+	list, err := f.api.Clusters(ctx, client.Read{Consistent: true})
+	if err != nil {
+		return nil, err
+	}
+	primaries := map[string][]string{}
+	for _, c := range list.Clusters {
+		detail, err := f.api.Cluster(ctx, c.Name, client.Read{})
+		if err != nil {
+			return nil, err
+		}
+		at := slices.IndexFunc(detail.Instances, func(i api.InstanceDetail) bool { return i.Name == c.Primary })
+		if at >= 0 {
+			hostName := detail.Instances[at].Host
+			primaries[hostName] = append(primaries[hostName], c.Name)
+		}
+	}
+	return primaries, nil
+}
+
+// reboot switches over a host's primaries, reboots it and waits until it is back.
+func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatus) error {
+	primaries, err := f.primariesByHost(ctx) // the previous reboot may have moved primaries here
+	if err != nil {
+		return err
+	}
+	for _, cluster := range primaries[t.entry.Name] {
+		f.Progress("%s: switching over %s", t.entry.Name, cluster)
+		// Without an eligible standby the switchover fails, which keeps the reboot from taking the cluster down.
+		out, err := f.api.Switchover(ctx, cluster, "")
+		if err == nil {
+			err = f.awaitCluster(ctx, cluster, out.Index, before)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	resp, err := t.executor.Ask(ctx, host.Request{Look: &host.Question{}})
+	if err != nil {
+		return err
+	}
+	bootID := resp.Facts.Boot
+	f.Progress("%s: rebooting", t.entry.Name)
+	if _, err := t.executor.Ask(ctx, host.Request{Do: &host.Step{Do: host.Reboot}}); err != nil {
+		return err
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, bootTimeout)
+	defer cancel()
+	for {
+		err := f.reconnect(waitCtx, t, bootID)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-waitCtx.Done():
+			return model.Errorf(model.CodeUnavailable, "not back after %s: %s", bootTimeout, model.Message(err)).
+				WithHint("check the host's console; its clusters continue without it")
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// reconnect replaces the connection to a host. It fails while the host is unreachable or still has the given boot ID.
+func (f *fleet) reconnect(ctx context.Context, t *target, bootID string) error {
+	old, oldExecutor := t.remote.Load(), t.executor
+	if err := f.connectHost(ctx, t); err != nil {
+		return err
+	}
+	_ = oldExecutor.Close() // the reboot breaks both connections
+	_ = old.Close()
+	resp, err := t.executor.Ask(ctx, host.Request{Look: &host.Question{}})
+	if err == nil && resp.Facts.Boot == bootID {
+		err = model.Errorf(model.CodeUnavailable, "the host has not shut down yet")
+	}
+	return err
+}

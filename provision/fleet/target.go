@@ -1,0 +1,115 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision"
+	"github.com/pgctl/pgctl/provision/host"
+)
+
+// target is one host that an operation works on.
+type target struct {
+	entry    provision.ListEntry
+	remote   atomic.Pointer[provision.Remote] // SSH connection; replaced after a reboot
+	executor executor
+	facts    *host.Facts // result of the last inspection
+	steps    []host.Step // planned changes
+}
+
+// executor runs requests on a host as root, either in this process or over SSH.
+type executor interface {
+	Ask(ctx context.Context, request host.Request) (host.Answer, error)
+	Close() error
+}
+
+// apiAddress returns the address of the host's REST API, which may be reachable only from the hosts.
+func (t *target) apiAddress() string {
+	return net.JoinHostPort(t.entry.Address, strconv.Itoa(APIPort))
+}
+
+// wrapError prefixes err with the host's name, keeping its code and hint.
+func (t *target) wrapError(err error) error {
+	if e, ok := errors.AsType[*model.Error](err); ok {
+		wrapped := *e
+		wrapped.Message = t.entry.Name + ": " + wrapped.Message
+		return &wrapped
+	}
+	return fmt.Errorf("%s: %w", t.entry.Name, err)
+}
+
+// connectHost uploads the binary to a host and starts it there as an executor.
+func (f *fleet) connectHost(ctx context.Context, t *target) error {
+	if f.SSH == nil {
+		t.executor = &host.Hand{}
+		return nil
+	}
+	remote, err := f.SSH.Dial(ctx, t.entry.SSH)
+	if err != nil {
+		return err
+	}
+	t.remote.Store(remote)
+	platform, err := remote.System(ctx)
+	if err != nil {
+		return err
+	}
+	if platform != f.platform {
+		return model.Errorf(model.CodeInvalid, "the host is %s, but the binary is for %s", platform, f.platform).
+			WithHint("use --binary with a build for the host's platform").At("binary")
+	}
+	if err := remote.Upload(ctx, f.binary); err != nil {
+		return err
+	}
+	started, err := f.SSH.Start(ctx, remote, f.binary)
+	if err == nil {
+		t.executor = started
+	}
+	return err
+}
+
+// probePorts verifies that the host can reach the given ports. owner maps Port.String to a host name.
+func (t *target) probePorts(ctx context.Context, ports []host.Port, owner map[string]string) error {
+	if len(ports) == 0 {
+		return nil
+	}
+	resp, err := t.executor.Ask(ctx, host.Request{Reach: ports})
+	if err != nil {
+		return err
+	}
+	for _, p := range ports {
+		if reason := resp.Unreached[p.String()]; reason != "" {
+			return model.Errorf(model.CodeUnavailable, "cannot reach %s on %s: %s (%d of %d ports unreachable)",
+				owner[p.String()], p, reason, len(resp.Unreached), len(ports)).
+				WithHint("open the ports listed in docs/ports.md between all hosts")
+		}
+	}
+	return nil
+}
+
+// applySteps executes a host's planned steps in order.
+func (f *fleet) applySteps(ctx context.Context, t *target) error {
+	for n, s := range t.steps {
+		f.Progress("%s: %s (%d of %d)", t.entry.Name, s, n+1, len(t.steps))
+		if _, err := t.executor.Ask(ctx, host.Request{Do: &s}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removePreviousBinary deletes the rollback binary of an earlier upgrade if this run installs a new one. It must run
+// on all hosts before any is changed, so that a rollback reverts only the latest upgrade.
+func (t *target) removePreviousBinary(ctx context.Context) error {
+	installs := func(s host.Step) bool { return s.Do == host.InstallProgram }
+	if t.facts.Previous == "" || !slices.ContainsFunc(t.steps, installs) {
+		return nil
+	}
+	_, err := t.executor.Ask(ctx, host.Request{Do: &host.Step{Do: host.ForgetPrevious}})
+	return err
+}

@@ -1,0 +1,299 @@
+package fleet
+
+import (
+	"context"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/provision/pki"
+)
+
+// UpOptions configures Up. Inventory, Passphrase and ShowPlan are required.
+type UpOptions struct {
+	Options
+	Inventory *Inventory
+	// CADir is a directory with ca.pem and ca-key.pem for a new installation. If it is empty, a CA is generated.
+	CADir string
+	// PackageDir is a directory of .deb or .rpm files for hosts that cannot download PostgreSQL.
+	PackageDir string
+	// Replaced names a host that is now a different machine. Its earlier certificates are revoked.
+	Replaced string
+	// Passphrase returns the passphrase of the installation's key file. isNew is true if the file will be created.
+	Passphrase func(isNew bool) (string, error)
+	// ShowPlan is called once, before confirmation.
+	ShowPlan func([]HostPlan) error
+}
+
+// HostPlan lists the changes that Up or Join will make to a host.
+type HostPlan struct {
+	Host   string   `json:"host"`
+	Server bool     `json:"server"` // whether the host is an initial Raft server
+	Steps  []string `json:"steps"`  // descriptions, in order of execution
+}
+
+// UpResult describes a running installation.
+type UpResult struct {
+	Name           string // name of the installation and of its client context
+	Hosts          int
+	Servers        int    // number of initial Raft servers
+	CurrentContext bool   // whether its client context is the default
+	CAFingerprint  string // SHA-256, in hexadecimal
+}
+
+// installer holds the state of one call to Up or Join.
+type installer struct {
+	*fleet
+	opts         UpOptions
+	installation *installation
+}
+
+// Up creates an installation or reconciles its hosts with the inventory. It installs PostgreSQL, pgctl, certificates,
+// keys, configuration and systemd units, waits for the daemons and adds a client context. The installation's keys and
+// inventory are saved next to the client configuration. A dry run returns the zero UpResult.
+func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
+	in := &installer{fleet: &fleet{Options: opts.Options}, opts: opts}
+	isNew, err := in.open()
+	if err != nil {
+		return UpResult{}, err
+	}
+	defer in.close()
+	steps, err := in.plan(ctx)
+	if err != nil || opts.DryRun {
+		return UpResult{}, err
+	}
+	if steps > 0 || isNew {
+		if err := in.confirm("Apply these changes?"); err != nil {
+			return UpResult{}, err
+		}
+	}
+	current, err := in.saveLocalState(isNew)
+	if err != nil {
+		return UpResult{}, err
+	}
+	if err := in.apply(ctx); err != nil {
+		return UpResult{}, err
+	}
+	return UpResult{
+		Name: in.installation.Name, Hosts: len(in.targets), Servers: len(in.installation.Servers),
+		CurrentContext: current, CAFingerprint: pki.Fingerprint([]byte(in.installation.Certificate)),
+	}, nil
+}
+
+// open loads the binary and the installation's keys, and reports whether the installation is new.
+func (in *installer) open() (isNew bool, err error) {
+	if err := in.loadBinary(); err != nil {
+		return false, err
+	}
+	list := in.opts.Inventory.List
+	in.installation, isNew, err = openInstallation(list.Installation, in.opts.CADir, in.opts.Passphrase, time.Now())
+	if err != nil {
+		return false, err
+	}
+	if err := in.installation.readPackages(in.opts.PackageDir); err != nil {
+		return false, err
+	}
+	if err := in.installation.chooseServers(list.Hosts); err != nil {
+		return false, err
+	}
+	in.addTargets(list.Hosts, in.installation.dir)
+	return isNew, nil
+}
+
+// plan inspects all hosts, shows the plan and returns its number of steps.
+func (in *installer) plan(ctx context.Context) (int, error) {
+	in.Progress("inspecting %d hosts", len(in.targets))
+	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.inspect(ctx, t) }); err != nil {
+		return 0, err
+	}
+	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.checkConnectivity(ctx, t) }); err != nil {
+		return 0, err
+	}
+	return in.showPlan()
+}
+
+// inspect connects to a host, runs the preflight checks and plans its steps.
+func (in *installer) inspect(ctx context.Context, t *target) error {
+	if err := in.connectHost(ctx, t); err != nil {
+		return err
+	}
+	desired, err := in.installation.desiredState(t.entry, nil, time.Now())
+	if err != nil {
+		return err
+	}
+	resp, err := t.executor.Ask(ctx, host.Request{Look: desired.Question()})
+	if err != nil {
+		return err
+	}
+	t.facts = resp.Facts
+	if problems := desired.Problems(t.facts, time.Now(), in.installation.Certificate); len(problems) > 0 {
+		for _, p := range problems[1:] {
+			in.Progress("%s: %s", t.entry.Name, model.Message(p))
+		}
+		return problems[0]
+	}
+	if desired, err = in.installation.desiredState(t.entry, t.facts, time.Now()); err != nil {
+		return err
+	}
+	t.steps = desired.Plan(t.facts)
+	return nil
+}
+
+// checkConnectivity verifies that a host can reach the ports of all others. It skips the UDP ports of running
+// daemons, which do not answer probes.
+func (in *installer) checkConnectivity(ctx context.Context, t *target) error {
+	var ports []host.Port
+	owner := map[string]string{}
+	for _, other := range in.targets {
+		if other == t {
+			continue
+		}
+		for _, p := range in.installation.ports(other.entry) {
+			if p.Network == "udp" && other.facts.Units[host.Daemon].Active {
+				continue
+			}
+			ports, owner[p.String()] = append(ports, p), other.entry.Name
+		}
+	}
+	return t.probePorts(ctx, ports, owner)
+}
+
+// showPlan passes the plan to ShowPlan and returns its total number of steps.
+func (in *installer) showPlan() (steps int, err error) {
+	var plans []HostPlan
+	for _, t := range in.targets {
+		p := HostPlan{Host: t.entry.Name, Server: in.installation.isServer(t.entry.Name), Steps: []string{}}
+		for _, s := range t.steps {
+			p.Steps = append(p.Steps, s.String())
+		}
+		steps += len(p.Steps)
+		plans = append(plans, p)
+	}
+	var servers []voters.Host
+	for _, h := range in.opts.Inventory.List.Hosts {
+		if in.installation.isServer(h.Name) {
+			servers = append(servers, voters.Host{Name: h.Name, DataCenter: h.DataCenter})
+		}
+	}
+	if len(servers) > 0 && len(servers) == len(in.installation.Servers) {
+		if advice := voters.Advice(servers); advice != "" {
+			in.Progress("%s", advice)
+		}
+	}
+	return steps, in.opts.ShowPlan(plans)
+}
+
+// saveLocalState writes the keys, the inventory and the client context, and reports whether that context is current.
+// It must run before any host is changed, or an interruption could leave hosts whose keys were never saved.
+func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
+	if isNew {
+		if err := in.installation.save(); err != nil {
+			return false, err
+		}
+		in.Progress("the installation's keys are in %s; back up this file and its passphrase", in.installation.keyFile())
+	}
+	if err := os.WriteFile(in.installation.file(inventoryFile), in.opts.Inventory.text, 0o600); err != nil {
+		return false, err
+	}
+	return in.installation.addContext(in.installation.serverAddresses(APIPort), time.Now())
+}
+
+// apply changes the hosts and waits until they form an installation.
+func (in *installer) apply(ctx context.Context) error {
+	if _, err := in.connectAPI(ctx); err == nil { // fails if no daemon is running yet
+		if err := in.checkNoDowngrade(ctx); err != nil {
+			return err
+		}
+	}
+	if err := in.applyAllSteps(ctx); err != nil {
+		return err
+	}
+	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.awaitDaemon(ctx, t) }); err != nil {
+		return err
+	}
+	if _, err := in.connectAPI(ctx); err != nil {
+		return err
+	}
+	if err := in.enableRenewal(ctx); err != nil {
+		return err
+	}
+	return in.revokeReplaced(ctx)
+}
+
+// applyAllSteps changes new hosts concurrently, and hosts with a running daemon one at a time to preserve the Raft
+// quorum.
+func (in *installer) applyAllSteps(ctx context.Context) error {
+	if err := in.forEach(ctx, in.targets, func(t *target) error { return t.removePreviousBinary(ctx) }); err != nil {
+		return err
+	}
+	running := func(t *target) bool { return t.facts.Units[host.Daemon].Active }
+	stopped := slices.DeleteFunc(slices.Clone(in.targets), running)
+	if err := in.forEach(ctx, stopped, func(t *target) error { return in.applySteps(ctx, t) }); err != nil {
+		return err
+	}
+	for _, t := range in.targets {
+		if !running(t) || len(t.steps) == 0 {
+			continue
+		}
+		err := in.applySteps(ctx, t)
+		if err == nil {
+			err = in.awaitDaemon(ctx, t)
+		}
+		if err != nil {
+			return t.wrapError(err)
+		}
+	}
+	return nil
+}
+
+// revokeReplaced revokes all certificates of the replaced host except the new machine's.
+func (in *installer) revokeReplaced(ctx context.Context) error {
+	i := slices.IndexFunc(in.targets, func(t *target) bool { return t.entry.Name == in.opts.Replaced })
+	if i < 0 {
+		return nil
+	}
+	certificate := []byte(in.targets[i].facts.Certificate) // an interrupted run may have written it
+	for _, step := range in.targets[i].steps {
+		if step.File != nil && step.File.Path == host.Certificate {
+			certificate = step.File.Text
+		}
+	}
+	_, err := in.api.ReplacedHost(ctx, in.opts.Replaced, pki.Fingerprint(certificate))
+	return err
+}
+
+// enableRenewal calls EnableCertificateRenewal, and only warns if the CA may not sign intermediates.
+func (in *installer) enableRenewal(ctx context.Context) error {
+	err := EnableCertificateRenewal(ctx, in.api, in.installation.ca)
+	if model.CodeOf(err) == model.CodeRefused {
+		in.Progress("%s", model.Message(err))
+		return nil
+	}
+	return err
+}
+
+// EnableCertificateRenewal gives the Raft servers an intermediate CA with which they renew host certificates, unless
+// they already have one signed by root. It returns CodeRefused if root may not sign intermediates.
+func EnableCertificateRenewal(ctx context.Context, daemon *client.Client, root *pki.CA) error {
+	current, err := daemon.CA(ctx)
+	if err == nil && root.Signed([]byte(current.Certificate)) {
+		return nil
+	}
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
+		return err
+	}
+	intermediate, err := root.Delegate(time.Now())
+	if err != nil {
+		return err
+	}
+	certificate, key, err := intermediate.PEM()
+	if err == nil {
+		_, err = daemon.SetCA(ctx, api.CAKey{Certificate: string(certificate), Key: string(key)})
+	}
+	return err
+}

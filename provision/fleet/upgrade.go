@@ -1,0 +1,219 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// UpgradeOptions configures Upgrade. Inventory and ShowPlan are required.
+type UpgradeOptions struct {
+	Options
+	Inventory *Inventory
+	// Postgres upgrades the PostgreSQL packages within their major version instead of pgctl.
+	Postgres bool
+	// Rollback restores the binary that the last upgrade replaced. It must not be combined with Postgres or Binary.
+	Rollback bool
+	// ShowPlan is called once, before confirmation, with the hosts in the order in which they will be changed.
+	ShowPlan func([]HostUpgrade) error
+}
+
+// HostUpgrade lists the changes that Upgrade will make to a host.
+type HostUpgrade struct {
+	Host   string      `json:"host"`
+	Steps  []host.Step `json:"steps"` // empty if only its instances need a restart
+	Reason string      `json:"reason,omitempty"`
+
+	target *target
+}
+
+// Upgrade upgrades pgctl or PostgreSQL one host at a time. It stops if taking a host down would cost the Raft quorum,
+// or if the clusters do not regain their previous health. A PostgreSQL upgrade ends with a rolling restart of the
+// affected clusters.
+func Upgrade(ctx context.Context, opts UpgradeOptions) error {
+	f, err := openFleet(opts.Options, opts.Inventory.List)
+	if err != nil {
+		return err
+	}
+	defer f.close()
+	unit, err := unitFile(host.Daemon)
+	if err != nil {
+		return err
+	}
+	query := &host.Question{
+		Units: []string{host.Guard, host.Daemon}, Files: []string{unit.Path}, Updates: opts.Postgres,
+	}
+	inspect := func(t *target) error {
+		resp, err := t.executor.Ask(ctx, host.Request{Look: query})
+		t.facts = resp.Facts
+		return err
+	}
+	if err := f.forEach(ctx, f.targets, func(t *target) error {
+		if err := f.connectHost(ctx, t); err != nil {
+			return err
+		}
+		return inspect(t)
+	}); err != nil {
+		return err
+	}
+	servers, err := f.connectAPI(ctx)
+	if err != nil {
+		return err
+	}
+	plan := upgradePlan(f.targets, servers, opts.Postgres, opts.Rollback)
+	for _, c := range plan {
+		c.target.steps = c.Steps
+	}
+	if !opts.Postgres && !opts.Rollback {
+		if err := f.checkNoDowngrade(ctx); err != nil {
+			return err
+		}
+	}
+	if err := opts.ShowPlan(plan); err != nil || len(plan) == 0 || opts.DryRun {
+		return err
+	}
+	if err := f.confirm("Apply these changes?"); err != nil {
+		return err
+	}
+	if err := f.forEach(ctx, f.targets, func(t *target) error { return t.removePreviousBinary(ctx) }); err != nil {
+		return err
+	}
+	if err := f.rollOut(ctx, plan); err != nil {
+		return err
+	}
+	if opts.Postgres {
+		if err := f.forEach(ctx, f.targets, inspect); err != nil {
+			return err
+		}
+		return f.restartClusters(ctx)
+	}
+	// The systemd units are not upgraded, because a rolled-back binary might not run under newer ones.
+	oldUnit := func(t *target) bool { return !t.facts.Packaged && t.facts.Files[unit.Path] != host.Sum(unit.Text) }
+	if !opts.Rollback && slices.ContainsFunc(f.targets, oldUnit) {
+		f.Progress("the systemd units are from another version; once no rollback is needed, run `pgctl up`")
+	}
+	return nil
+}
+
+// checkNoDowngrade refuses to install the running binary if a host supports a higher store level: an older server
+// halts on Raft entries that it does not understand.
+func (f *fleet) checkNoDowngrade(ctx context.Context) error {
+	out, err := f.api.Hosts(ctx, client.Read{})
+	if err != nil || f.Binary != "" {
+		return err
+	}
+	for _, h := range out.Hosts {
+		if h.Level > raftstore.Level {
+			return model.Errorf(model.CodeRefused,
+				"%s runs pgctl %s, which is newer than this one (%s): older servers could not read its Raft log",
+				h.Name, h.Version, f.Version).
+				WithHint("use the newer version; copy /usr/bin/pgctl from %s", h.Name)
+		}
+	}
+	return nil
+}
+
+// upgradePlan returns the hosts to change in order: unreachable servers, agents, followers and finally the Raft
+// leader, so that there is only one election.
+func upgradePlan(targets []*target, servers []api.Server, postgres, rollback bool) []HostUpgrade {
+	restart := []host.Step{{Do: host.StartUnit, Unit: host.Guard}, {Do: host.StartUnit, Unit: host.Daemon}}
+	var plan []HostUpgrade
+	for _, t := range targets {
+		c := HostUpgrade{target: t, Host: t.entry.Name}
+		switch f := t.facts; {
+		case postgres && len(f.Updates) > 0:
+			c.Steps, c.Reason = []host.Step{{Do: host.UpgradePostgres}}, strings.Join(f.Updates, ", ")
+		case postgres && len(f.Outdated) > 0:
+			c.Reason = "still running the previous version: " + strings.Join(f.Outdated, ", ")
+		case postgres:
+			continue
+		case rollback && f.Previous != "":
+			c.Steps = append([]host.Step{{Do: host.RestoreProgram}}, restart...)
+		case !rollback && f.Program != f.Own:
+			c.Steps = append([]host.Step{{Do: host.InstallProgram}}, restart...)
+		case f.Units[host.Guard].Stale || f.Units[host.Daemon].Stale:
+			c.Steps, c.Reason = restart, "resuming an interrupted upgrade"
+		default:
+			continue
+		}
+		plan = append(plan, c)
+	}
+	rank := func(c HostUpgrade) int {
+		i := slices.IndexFunc(servers, func(s api.Server) bool { return s.Name == c.Host })
+		switch {
+		case i < 0:
+			return 0
+		case !isReachable(servers[i]): // the others cannot be stopped until it is back
+			return -1
+		case servers[i].Role != "leader":
+			return 1
+		}
+		return 2
+	}
+	slices.SortStableFunc(plan, func(a, b HostUpgrade) int { return cmp.Compare(rank(a), rank(b)) })
+	return plan
+}
+
+// rollOut applies the plan one host at a time and stops at the first failure or health regression.
+func (f *fleet) rollOut(ctx context.Context, plan []HostUpgrade) error {
+	before, err := f.api.Statuses(ctx, client.Read{})
+	if err != nil {
+		return err
+	}
+	for n, c := range plan {
+		f.Progress("%s (%d of %d)", c.Host, n+1, len(plan))
+		err := f.checkSafeToStop(ctx, c.Host)
+		if err == nil {
+			err = f.applySteps(ctx, c.target)
+		}
+		if err == nil {
+			err = f.awaitRecovery(ctx, c.target, before.Clusters)
+		}
+		if err != nil {
+			f.Progress("stopped: %d of %d hosts were not changed", len(plan)-n-1, len(plan))
+			return c.target.wrapError(err)
+		}
+	}
+	return nil
+}
+
+// restartClusters performs a rolling restart of each cluster with an instance that still runs the old binaries.
+func (f *fleet) restartClusters(ctx context.Context) error {
+	list, err := f.api.Clusters(ctx, client.Read{})
+	if err != nil {
+		return err
+	}
+	before, err := f.api.Statuses(ctx, client.Read{})
+	if err != nil {
+		return err
+	}
+	outdated := func(i api.InstanceDetail) bool {
+		return slices.ContainsFunc(f.targets, func(t *target) bool {
+			return slices.Contains(t.facts.Outdated, i.Name)
+		})
+	}
+	for _, c := range list.Clusters {
+		detail, err := f.api.Cluster(ctx, c.Name, client.Read{})
+		if err != nil {
+			return err
+		}
+		if c.Deleted || !slices.ContainsFunc(detail.Instances, outdated) {
+			continue
+		}
+		out, err := f.api.Order(ctx, c.Name, api.Order{Do: api.OrderRestart, Rolling: true})
+		if err == nil {
+			err = f.awaitCluster(ctx, c.Name, out.Index, before.Clusters)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
