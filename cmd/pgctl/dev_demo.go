@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/examples"
-	"github.com/pgctl/pgctl/lab/writer"
+	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/api/client/wait"

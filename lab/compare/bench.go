@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/lab/scenario"
-	"github.com/pgctl/pgctl/lab/writer"
 )
 
 const (
@@ -108,7 +108,7 @@ func (b *bench) measure(ctx context.Context, f fault, r *result) error {
 	}
 	report := running.Stop()
 	missing, err := running.Missing(ctx)
-	r.Gap, r.Rows, r.Lost, r.TwoWriters = report.LongestGap, report.Acknowledged, len(missing), report.TwoWriters
+	r.Gap, r.Rows, r.Lost, r.TwoWriters = report.LongestGap, report.Acknowledged, len(missing), report.SplitBrain
 	r.GapBegan = report.GapBegan
 	if err := errors.Join(failure, err); err != nil {
 		return err

@@ -1,5 +1,5 @@
 // Command compare lets the same faults happen to pgctl, to Patroni with etcd, and to pg_auto_failover, on the
-// same hosts (lab/hosts), under the same client (lab/writer), and prints for how long writes paused, what was
+// same hosts (lab/hosts), under the same client (internal/writer), and prints for how long writes paused, what was
 // lost, and whether two servers ever wrote side by side. It is for developers, and no part of the product;
 // `make bench-failover` runs it.
 package main

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pgctl/pgctl/lab/writer"
+	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/node/api"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/lab/writer"
+	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/model"
 )

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/lab/writer"
+	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/node/api"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/hosts"
-	"github.com/pgctl/pgctl/lab/writer"
 )
 
 // How the client behaves: it gives up soon, so that what is measured is the cluster's time, not its own.
@@ -129,7 +129,7 @@ func (r *run) play(ctx context.Context, s Scenario, result *Result) error {
 	}
 	report := r.client.Stop()
 	result.Acknowledged, result.Unknown = report.Acknowledged, report.Unknown
-	result.Gap, result.GapBegan, result.TwoWriters = report.LongestGap, report.GapBegan, report.TwoWriters
+	result.Gap, result.GapBegan, result.TwoWriters = report.LongestGap, report.GapBegan, report.SplitBrain
 	missing, err := r.client.Missing(ctx)
 	result.Lost = len(missing)
 	result.Serves = r.serves(ctx)
@@ -158,7 +158,7 @@ func (r *run) write(ctx context.Context, dsn string, journal io.Writer, patientl
 	defer cancel()
 	r.client, err = writer.Start(limited, writer.Config{
 		DSN: dsn, Connections: connections, Interval: writeEvery, Dial: r.Lab.Dial,
-		ConnectTimeout: connectTimeout, WriteTimeout: timeout, Journal: journal, Rests: r.resting.Load,
+		ConnectTimeout: connectTimeout, WriteTimeout: timeout, Journal: journal, Paused: r.resting.Load,
 	})
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/lab/writer"
+	"github.com/pgctl/pgctl/internal/writer"
 )
 
 // workstation is somebody's home, from where pgctl is run. Its SSH configuration says how to log in.
@@ -138,8 +138,8 @@ func (w *workstation) writes(cluster string) (noticed func() writer.Report) {
 		if missing, err := client.Missing(w.Context()); err != nil || len(missing) > 0 {
 			w.Errorf("%d acknowledged rows of %s are not there (%v)", len(missing), cluster, err)
 		}
-		if len(report.TwoWriters) > 0 {
-			w.Errorf("two servers of %s wrote side by side: %v", cluster, report.TwoWriters)
+		if len(report.SplitBrain) > 0 {
+			w.Errorf("two servers of %s wrote side by side: %v", cluster, report.SplitBrain)
 		}
 		return report
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/lab/writer"
+	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -52,8 +52,8 @@ func (w *world) play(ctx context.Context, f fault) (r result, err error) {
 		return r, errors.Join(err, running.Failure())
 	}
 	missing, err := running.Missing(limited)
-	if err != nil || len(missing) > 0 || len(report.TwoWriters) > 0 {
-		return r, fmt.Errorf("%d acknowledged rows are lost; two writers: %v; %w", len(missing), report.TwoWriters, err)
+	if err != nil || len(missing) > 0 || len(report.SplitBrain) > 0 {
+		return r, fmt.Errorf("%d acknowledged rows are lost; two writers: %v; %w", len(missing), report.SplitBrain, err)
 	}
 	return w.judge(ctx, before, report)
 }

@@ -25,7 +25,7 @@ type Config struct {
 	Dial           pgconn.DialFunc // optional custom dialer
 	ConnectTimeout time.Duration   // per host in DSN; default 2s
 	WriteTimeout   time.Duration   // per row, after which the outcome is unknown; default 5s
-	Rests          func() bool     // optional; while true, connections stay open but idle
+	Paused         func() bool     // optional; while true, connections stay open but idle
 	// Journal, if set, receives one line per acknowledgement: time received, time sent (both CLOCK_MONOTONIC
 	// nanoseconds), row ID, instance address and timeline.
 	Journal io.Writer
@@ -35,9 +35,9 @@ const (
 	table          = "pgctl_writer"
 	connectTimeout = 2 * time.Second
 	writeTimeout   = 5 * time.Second
-	retryEvery     = 50 * time.Millisecond // faster retries would take CPU from the failover being measured
+	retryInterval  = 50 * time.Millisecond // faster retries would take CPU from the failover being measured
 	// timelineSQL yields the current timeline as eight hexadecimal digits.
-	timeline = "substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8)"
+	timelineSQL = "substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8)"
 )
 
 // Report summarizes the writes so far.
@@ -49,16 +49,16 @@ type Report struct {
 	GapBegan     time.Time     // start of LongestGap; zero if there is none
 	SinceLast    time.Duration // time since the last acknowledgement
 	// SplitBrain describes instances that acknowledged writes concurrently. Any entry is a safety violation.
-	TwoWriters []string
+	SplitBrain []string
 }
 
 // Writer inserts rows until it is stopped. Its methods are safe for concurrent use.
 type Writer struct {
-	config Config
-	stop   context.CancelFunc
-	tasks  sync.WaitGroup
-	nextID atomic.Int64
-	seek   chan struct{} // semaphore: as in a pool, one connection at a time searches for the primary
+	config     Config
+	stop       context.CancelFunc
+	tasks      sync.WaitGroup
+	nextID     atomic.Int64
+	connecting chan struct{} // semaphore: as in a pool, one connection at a time searches for the primary
 
 	mu           sync.Mutex
 	acknowledged []int64
@@ -67,9 +67,9 @@ type Writer struct {
 	last         time.Time // time of the last acknowledgement, or zero
 	longest      time.Duration
 	gapBegan     time.Time
-	tenures      map[string]*tenure // by timeline
-	failure      error              // most recent connection or write error
-	journal      error
+	timelines    map[string]*timelineAcks // by timeline
+	failure      error                    // most recent connection or write error
+	journalErr   error
 }
 
 // Start creates the table, retrying until ctx is done, and starts writing.
@@ -80,7 +80,7 @@ func Start(ctx context.Context, config Config) (*Writer, error) {
 	if config.WriteTimeout == 0 {
 		config.WriteTimeout = writeTimeout
 	}
-	w := &Writer{config: config, tenures: map[string]*tenure{}, seek: make(chan struct{}, 1)}
+	w := &Writer{config: config, timelines: map[string]*timelineAcks{}, connecting: make(chan struct{}, 1)}
 	if err := w.prepare(ctx); err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func Start(ctx context.Context, config Config) (*Writer, error) {
 
 func (w *Writer) prepare(ctx context.Context) error {
 	for {
-		err := w.once(ctx, func(conn *pgx.Conn) error {
+		err := w.withConn(ctx, func(conn *pgx.Conn) error {
 			_, err := conn.Exec(ctx, "CREATE TABLE IF NOT EXISTS "+table+" (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
 			if err != nil {
 				return err
@@ -113,7 +113,7 @@ func (w *Writer) prepare(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("create the writer's table: %w", err)
-		case <-time.After(retryEvery):
+		case <-time.After(retryInterval):
 		}
 	}
 }
@@ -137,7 +137,7 @@ func (w *Writer) connect(ctx context.Context, warned *bool) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, config)
 }
 
-func (w *Writer) once(ctx context.Context, do func(*pgx.Conn) error) error {
+func (w *Writer) withConn(ctx context.Context, do func(*pgx.Conn) error) error {
 	conn, err := w.connect(ctx, new(bool))
 	if err != nil {
 		return err
@@ -167,25 +167,25 @@ func (w *Writer) run(ctx context.Context) {
 // reconnect opens a connection, one at a time.
 func (w *Writer) reconnect(ctx context.Context, warned *bool) (*pgx.Conn, error) {
 	select {
-	case w.seek <- struct{}{}:
-		defer func() { <-w.seek }()
+	case w.connecting <- struct{}{}:
+		defer func() { <-w.connecting }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	conn, err := w.connect(ctx, warned)
 	if err != nil {
-		pause(ctx, retryEvery)
+		pause(ctx, retryInterval)
 	}
 	return conn, err
 }
 
 func (w *Writer) write(ctx context.Context, conn *pgx.Conn, warned *bool) error {
 	for ctx.Err() == nil {
-		if w.config.Rests != nil && w.config.Rests() {
+		if w.config.Paused != nil && w.config.Paused() {
 			w.mu.Lock()
 			w.last = time.Time{} // a pause does not count as a gap
 			w.mu.Unlock()
-			pause(ctx, retryEvery)
+			pause(ctx, retryInterval)
 			continue
 		}
 		// Never reuse an ID: a failed insert may have committed.
@@ -193,11 +193,11 @@ func (w *Writer) write(ctx context.Context, conn *pgx.Conn, warned *bool) error 
 		*warned = false
 		// Ignore cancellation so that Stop does not cause unknown outcomes.
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.config.WriteTimeout)
-		a := ack{id: id, sent: monotonic(), server: conn.PgConn().Conn().RemoteAddr().String()}
-		const insert = "INSERT INTO " + table + " (id) VALUES ($1) RETURNING " + timeline
+		a := ack{id: id, sent: monotonic(), instance: conn.PgConn().Conn().RemoteAddr().String()}
+		const insert = "INSERT INTO " + table + " (id) VALUES ($1) RETURNING " + timelineSQL
 		err := conn.QueryRow(limited, insert, id).Scan(&a.timeline)
 		cancel()
-		w.note(a, err == nil && !*warned)
+		w.recordOutcome(a, err == nil && !*warned)
 		if err == nil && *warned {
 			w.mu.Lock()
 			w.warned++
@@ -211,7 +211,7 @@ func (w *Writer) write(ctx context.Context, conn *pgx.Conn, warned *bool) error 
 	return nil
 }
 
-func (w *Writer) note(a ack, acknowledged bool) {
+func (w *Writer) recordOutcome(a ack, acknowledged bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !acknowledged {
@@ -224,8 +224,8 @@ func (w *Writer) note(a ack, acknowledged bool) {
 	}
 	w.last = now
 	w.acknowledged = append(w.acknowledged, a.id)
-	a.got = monotonic()
-	w.remember(a)
+	a.received = monotonic()
+	w.recordAck(a)
 }
 
 func pause(ctx context.Context, d time.Duration) {
@@ -249,7 +249,7 @@ func (w *Writer) Report() Report {
 			r.LongestGap, r.GapBegan = r.SinceLast, w.last
 		}
 	}
-	r.TwoWriters = w.overlaps()
+	r.SplitBrain = w.overlaps()
 	return r
 }
 
@@ -257,7 +257,7 @@ func (w *Writer) Report() Report {
 func (w *Writer) Failure() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return errors.Join(w.failure, w.journal)
+	return errors.Join(w.failure, w.journalErr)
 }
 
 // Stop stops writing, waits for inserts in flight and returns the final report.
@@ -276,17 +276,17 @@ func (w *Writer) Missing(ctx context.Context) ([]int64, error) { return w.Missin
 
 // MissingAt is like Missing but checks the instance at dsn, such as one restored from an archive.
 func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
-	there := map[int64]bool{}
+	present := map[int64]bool{}
 	other := Writer{config: w.config}
 	other.config.DSN, other.config.ConnectTimeout = dsn, 10*time.Second // latency does not matter here
-	err := other.once(ctx, func(conn *pgx.Conn) error {
+	err := other.withConn(ctx, func(conn *pgx.Conn) error {
 		rows, err := conn.Query(ctx, "SELECT id FROM "+table)
 		if err != nil {
 			return err
 		}
 		ids, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 		for _, id := range ids {
-			there[id] = true
+			present[id] = true
 		}
 		return err
 	})
@@ -297,7 +297,7 @@ func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
 	defer w.mu.Unlock()
 	var missing []int64
 	for _, id := range w.acknowledged {
-		if !there[id] {
+		if !present[id] {
 			missing = append(missing, id)
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-func TestTwoWritersShow(t *testing.T) {
+func TestSplitBrainDetection(t *testing.T) {
 	t.Parallel()
-	at := func(sent, got int, server, timeline string) ack {
+	at := func(sent, got int, address, timeline string) ack {
 		return ack{
-			id: int64(sent), server: server, timeline: timeline,
-			sent: time.Duration(sent) * time.Second, got: time.Duration(got) * time.Second,
+			id: int64(sent), instance: address, timeline: timeline,
+			sent: time.Duration(sent) * time.Second, received: time.Duration(got) * time.Second,
 		}
 	}
 	for name, c := range map[string]struct {
@@ -38,16 +38,16 @@ func TestTwoWritersShow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var journal strings.Builder
-			w := &Writer{config: Config{Journal: &journal}, tenures: map[string]*tenure{}}
+			w := &Writer{config: Config{Journal: &journal}, timelines: map[string]*timelineAcks{}}
 			for _, a := range c.acks {
-				w.note(a, true)
+				w.recordOutcome(a, true)
 			}
 			// recordOutcome uses the real clock; record again with the test's times.
-			w.tenures = map[string]*tenure{}
+			w.timelines = map[string]*timelineAcks{}
 			for _, a := range c.acks {
-				w.remember(a)
+				w.recordAck(a)
 			}
-			found := strings.Join(w.Report().TwoWriters, "; ")
+			found := strings.Join(w.Report().SplitBrain, "; ")
 			if (c.says == "") != (found == "") || !strings.Contains(found, c.says) {
 				t.Errorf("%q", found)
 			}

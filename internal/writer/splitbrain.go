@@ -11,19 +11,19 @@ import (
 
 // ack is one acknowledged row.
 type ack struct {
-	id        int64
-	server    string
-	timeline  string
-	sent, got time.Duration // CLOCK_MONOTONIC
+	id             int64
+	instance       string
+	timeline       string
+	sent, received time.Duration // CLOCK_MONOTONIC
 }
 
 // timelineAcks summarizes the acknowledgements on one timeline. Every new or returning primary starts a
 // timeline, so timelines order the primaries.
-type tenure struct {
-	servers   []string
-	firstGot  time.Duration
-	lastSent  time.Duration
-	lastOnRow int64
+type timelineAcks struct {
+	instances     []string
+	firstReceived time.Duration
+	lastSent      time.Duration
+	lastID        int64
 }
 
 // monotonic reads CLOCK_MONOTONIC, which, unlike time.Time's monotonic reading, is comparable across
@@ -35,22 +35,22 @@ func monotonic() time.Duration {
 }
 
 // recordAck adds an acknowledgement to its timeline and the journal. The caller must hold w.mu.
-func (w *Writer) remember(a ack) {
-	t := w.tenures[a.timeline]
+func (w *Writer) recordAck(a ack) {
+	t := w.timelines[a.timeline]
 	if t == nil {
-		t = &tenure{firstGot: a.got}
-		w.tenures[a.timeline] = t
+		t = &timelineAcks{firstReceived: a.received}
+		w.timelines[a.timeline] = t
 	}
-	if !slices.Contains(t.servers, a.server) {
-		t.servers = append(t.servers, a.server)
+	if !slices.Contains(t.instances, a.instance) {
+		t.instances = append(t.instances, a.instance)
 	}
-	t.firstGot = min(t.firstGot, a.got)
+	t.firstReceived = min(t.firstReceived, a.received)
 	if a.sent > t.lastSent {
-		t.lastSent, t.lastOnRow = a.sent, a.id
+		t.lastSent, t.lastID = a.sent, a.id
 	}
-	if w.config.Journal != nil && w.journal == nil {
-		_, w.journal = fmt.Fprintf(w.config.Journal, "%d %d %d %s %s\n",
-			a.got, a.sent, a.id, a.server, a.timeline)
+	if w.config.Journal != nil && w.journalErr == nil {
+		_, w.journalErr = fmt.Fprintf(w.config.Journal, "%d %d %d %s %s\n",
+			a.received, a.sent, a.id, a.instance, a.timeline)
 	}
 }
 
@@ -58,17 +58,17 @@ func (w *Writer) remember(a ack) {
 // that was sent after a newer timeline had acknowledged one. The caller must hold w.mu.
 func (w *Writer) overlaps() []string {
 	var found []string
-	order := slices.Sorted(maps.Keys(w.tenures))
+	order := slices.Sorted(maps.Keys(w.timelines))
 	for i, older := range order {
-		old := w.tenures[older]
-		if len(old.servers) > 1 {
-			found = append(found, fmt.Sprintf("%v all wrote on timeline %s", old.servers, older))
+		old := w.timelines[older]
+		if len(old.instances) > 1 {
+			found = append(found, fmt.Sprintf("%v all wrote on timeline %s", old.instances, older))
 		}
 		for _, newer := range order[i+1:] {
-			if by := old.lastSent - w.tenures[newer].firstGot; by > 0 {
+			if by := old.lastSent - w.timelines[newer].firstReceived; by > 0 {
 				found = append(found, fmt.Sprintf(
 					"%v acknowledged row %d on timeline %s, sent %s after the first acknowledgement of %v on %s",
-					old.servers, old.lastOnRow, older, by, w.tenures[newer].servers, newer))
+					old.instances, old.lastID, older, by, w.timelines[newer].instances, newer))
 			}
 		}
 	}

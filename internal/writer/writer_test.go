@@ -16,12 +16,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/lab/writer"
+	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/provision/process"
 )
 
 // instance is a standalone PostgreSQL, run as user postgres when the tests run as root.
-type server struct {
+type instance struct {
 	t    *testing.T
 	bin  string
 	dir  string
@@ -30,9 +30,9 @@ type server struct {
 	run  *exec.Cmd
 }
 
-var given atomic.Int32
+var portCounter atomic.Int32
 
-func newServer(t *testing.T) *server {
+func newInstance(t *testing.T) *instance {
 	t.Helper()
 	bins, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if len(bins) == 0 {
@@ -43,7 +43,7 @@ func newServer(t *testing.T) *server {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s := &server{t: t, bin: filepath.Dir(bins[0]), dir: filepath.Join(dir, "data")}
+	s := &instance{t: t, bin: filepath.Dir(bins[0]), dir: filepath.Join(dir, "data")}
 	if os.Getuid() == 0 {
 		u, err := user.Lookup("postgres")
 		if err != nil {
@@ -59,7 +59,7 @@ func newServer(t *testing.T) *server {
 	// Stay below the ephemeral port range. A client that keeps retrying could otherwise connect to itself and
 	// occupy the port.
 	for {
-		s.port = 10000 + os.Getpid()%20000 + int(given.Add(1))
+		s.port = 10000 + os.Getpid()%20000 + int(portCounter.Add(1))
 		if listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", s.port)); err == nil {
 			_ = listener.Close()
 			break
@@ -72,14 +72,14 @@ func newServer(t *testing.T) *server {
 	return s
 }
 
-func (s *server) command(name string, args ...string) *exec.Cmd {
+func (s *instance) command(name string, args ...string) *exec.Cmd {
 	c := exec.Command(filepath.Join(s.bin, name), args...)
 	c.Dir = filepath.Dir(s.dir)
 	c.SysProcAttr = &syscall.SysProcAttr{Credential: s.as}
 	return c
 }
 
-func (s *server) start() {
+func (s *instance) start() {
 	s.t.Helper()
 	s.run = s.command("postgres", "-D", s.dir, "-p", strconv.Itoa(s.port), "-h", "127.0.0.1",
 		"-c", "unix_socket_directories=")
@@ -91,7 +91,7 @@ func (s *server) start() {
 }
 
 // kill sends SIGKILL to all of the instance's processes.
-func (s *server) kill() {
+func (s *instance) kill() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	if err := (process.Local{}).KillAll(ctx, s.dir); err != nil {
@@ -100,7 +100,7 @@ func (s *server) kill() {
 	_ = s.run.Wait()
 }
 
-func (s *server) dsn() string {
+func (s *instance) dsn() string {
 	return fmt.Sprintf("postgres://app@127.0.0.1:%d/postgres?target_session_attrs=read-write&sslmode=disable", s.port)
 }
 
@@ -116,7 +116,7 @@ func wait(t *testing.T, what string, ok func() bool) {
 
 func TestRowsSurviveAKill(t *testing.T) {
 	t.Parallel()
-	s := newServer(t)
+	s := newInstance(t)
 	s.start()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -158,7 +158,7 @@ func TestRowsSurviveAKill(t *testing.T) {
 	}
 }
 
-func TestNobodyThere(t *testing.T) {
+func TestStartFailsWithoutPostgres(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
@@ -168,14 +168,14 @@ func TestNobodyThere(t *testing.T) {
 }
 
 // A commit whose wait for standbys is canceled succeeds, but can still be lost.
-func TestAWarningIsNoAcknowledgement(t *testing.T) {
+func TestWarningIsNotAcknowledged(t *testing.T) {
 	t.Parallel()
-	s := newServer(t)
+	s := newInstance(t)
 	s.start()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	var rests atomic.Bool
-	w, err := writer.Start(ctx, writer.Config{DSN: s.dsn(), Interval: time.Millisecond, Rests: rests.Load})
+	var paused atomic.Bool
+	w, err := writer.Start(ctx, writer.Config{DSN: s.dsn(), Interval: time.Millisecond, Paused: paused.Load})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,6 +201,6 @@ func TestAWarningIsNoAcknowledgement(t *testing.T) {
 	if after := warnings(4); after.Acknowledged != before.Acknowledged || after.Unknown < 4 {
 		t.Errorf("before: %+v, after: %+v", before, after)
 	}
-	rests.Store(true) // otherwise Stop would wait for a blocked commit
+	paused.Store(true) // otherwise Stop would wait for a blocked commit
 	w.Stop()
 }
