@@ -1,4 +1,4 @@
-package main
+package daemon_test
 
 import (
 	"context"
@@ -22,15 +22,15 @@ import (
 // for 10,000 clusters. It uses the addresses of pgctl dev. The 1,000 hosts do not exist and send no
 // heartbeats, which is more work for the controller than healthy hosts.
 func BenchmarkDaemonWith10000Clusters(b *testing.B) {
-	folder, err := os.MkdirTemp("", "pgctl-fleet-")
+	dir, err := os.MkdirTemp("", "pgctl-fleet-")
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.Cleanup(func() { _ = os.RemoveAll(folder) })
-	if err := os.Chmod(folder, 0o755); err != nil { // for the user that PostgreSQL would run as
+	b.Cleanup(func() { _ = os.RemoveAll(dir) })
+	if err := os.Chmod(dir, 0o755); err != nil { // for the user that PostgreSQL would run as
 		b.Fatal(err)
 	}
-	binary := filepath.Join(folder, "pgctl")
+	binary := filepath.Join(dir, "pgctl")
 	run := func(args ...string) string {
 		b.Helper()
 		output, err := exec.Command(args[0], args[1:]...).CombinedOutput()
@@ -39,14 +39,14 @@ func BenchmarkDaemonWith10000Clusters(b *testing.B) {
 		}
 		return string(output)
 	}
-	run("go", "build", "-trimpath", "-o", binary, ".")
-	place := filepath.Join(folder, "dev")
-	run(binary, "dev", "up", "--hosts", "1", "--dir", place)
-	run(binary, "dev", "down", "--dir", place)
-	fillFleet(b, place, 10_000)
+	run("go", "build", "-trimpath", "-o", binary, "github.com/pgctl/pgctl/cmd/pgctl")
+	playground := filepath.Join(dir, "dev")
+	run(binary, "dev", "up", "--hosts", "1", "--dir", playground)
+	run(binary, "dev", "down", "--dir", playground)
+	fillStore(b, playground, 10_000)
 	for b.Loop() {
 		start := time.Now()
-		run(binary, "dev", "up", "--dir", place)
+		run(binary, "dev", "up", "--dir", playground)
 		b.ReportMetric(float64(time.Since(start).Milliseconds()), "ready-ms")
 		pid := strings.TrimSpace(run("pgrep", "-f", "^"+regexp.QuoteMeta(binary)+" daemon"))
 		before := cpuTicks(b, pid)
@@ -56,14 +56,14 @@ func BenchmarkDaemonWith10000Clusters(b *testing.B) {
 		b.ReportMetric(processMB(b, pid, "VmRSS"), "rss-MB")
 		b.ReportMetric(processMB(b, pid, "RssAnon"), "rss-anonymous-MB") // excludes reclaimable file pages
 		b.ReportMetric(processMB(b, pid, "VmHWM"), "peak-MB")
-		run(binary, "dev", "down", "--dir", place)
+		run(binary, "dev", "down", "--dir", playground)
 	}
 }
 
 // fillStore adds three-instance clusters to the store of a stopped playground.
-func fillFleet(b *testing.B, place string, clusters int) {
-	host := filepath.Join(place, "dev-1")
-	identity, err := pki.Load(filepath.Join(place, "ca.pem"), filepath.Join(host, "host.pem"),
+func fillStore(b *testing.B, playground string, clusters int) {
+	host := filepath.Join(playground, "dev-1")
+	identity, err := pki.Load(filepath.Join(playground, "ca.pem"), filepath.Join(host, "host.pem"),
 		filepath.Join(host, "host-key.pem"), time.Now())
 	if err != nil {
 		b.Fatal(err)
@@ -90,7 +90,7 @@ func fillFleet(b *testing.B, place string, clusters int) {
 	for w := range 50 {
 		writers.Go(func() {
 			for i := w; i < clusters; i += 50 {
-				apply(fleetCluster(i)...)
+				apply(clusterCommands(i)...)
 			}
 		})
 	}
@@ -101,7 +101,7 @@ func fillFleet(b *testing.B, place string, clusters int) {
 }
 
 // clusterCommands returns the commands that create cluster i with a primary and two standbys.
-func fleetCluster(i int) []raftstore.Command {
+func clusterCommands(i int) []raftstore.Command {
 	name := fmt.Sprintf("cluster-%05d", i)
 	incarnations, instances := []model.Incarnation{}, []model.Instance{}
 	for n := range 3 {
