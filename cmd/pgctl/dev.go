@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/cmd/pgctl/internal/dev"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -39,10 +39,10 @@ func devCommand() *cli.Command {
 		},
 		{
 			Name: "kill", ArgsUsage: "HOST", Usage: "simulate a host failure by killing all its processes",
-			Action: withPlayground("HOST", func(c *cli.Context, p *playground, args []string) error {
-				h, err := p.host(args[0])
+			Action: withPlayground("HOST", func(c *cli.Context, p *dev.Playground, args []string) error {
+				h, err := p.Host(args[0])
 				if err == nil {
-					err = h.kill(c.Context)
+					err = h.Kill(c.Context)
 				}
 				if err == nil {
 					sayTo(c.App.Writer)("%s killed; restart it with `pgctl dev start %s`", h.Name, h.Name)
@@ -56,13 +56,19 @@ func devCommand() *cli.Command {
 		},
 		{
 			Name: "demo", Usage: "demonstrate a failover in a temporary playground",
-			Action: func(c *cli.Context) error { return devDemo(c.Context, c.String("dir"), sayTo(c.App.Writer)) },
+			Action: func(c *cli.Context) error {
+				dir, err := devDir(c.String("dir"), "-demo")
+				if err != nil {
+					return err
+				}
+				return dev.Demo(c.Context, dir, sayTo(c.App.Writer))
+			},
 		},
 	}
 	for _, c := range commands {
 		c.Flags = append(c.Flags, &cli.StringFlag{
 			Name: "dir", EnvVars: []string{"PGCTL_DEV_DIR"},
-			Usage: "playground `DIR` (default: ~/.local/share/pgctl-dev, or " + devRootDir + " for root)",
+			Usage: "playground `DIR` (default: ~/.local/share/pgctl-dev, or " + dev.SystemDir + " for root)",
 		})
 		c.HideHelpCommand = true
 	}
@@ -73,7 +79,7 @@ func devCommand() *cli.Command {
 	}
 }
 
-func sayTo(w io.Writer) sayFunc {
+func sayTo(w io.Writer) dev.ProgressFunc {
 	return func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 }
 
@@ -82,12 +88,12 @@ func devDir(named, suffix string) (string, error) {
 	if named != "" {
 		return named, nil
 	}
-	dir, err := defaultPlayground()
+	dir, err := dev.DefaultDir()
 	return dir + suffix, err
 }
 
 // withPlayground wraps a command that requires an existing playground.
-func withPlayground(usage string, do func(*cli.Context, *playground, []string) error) cli.ActionFunc {
+func withPlayground(usage string, do func(*cli.Context, *dev.Playground, []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args := c.Args().Slice()
 		if err := checkArguments(c.Command, usage, args); err != nil {
@@ -97,7 +103,7 @@ func withPlayground(usage string, do func(*cli.Context, *playground, []string) e
 		if err != nil {
 			return err
 		}
-		p, err := openPlayground(dir)
+		p, err := dev.Open(dir)
 		if err != nil {
 			return err
 		}
@@ -105,70 +111,70 @@ func withPlayground(usage string, do func(*cli.Context, *playground, []string) e
 	}
 }
 
-func devUp(ctx context.Context, dir string, hosts int, say sayFunc) error {
+func devUp(ctx context.Context, dir string, hosts int, say dev.ProgressFunc) error {
 	dir, err := devDir(dir, "")
 	if err != nil {
 		return err
 	}
-	command, err := devDaemon()
+	command, err := dev.DaemonCommand()
 	if err != nil {
 		return err
 	}
-	if _, err := openPlayground(dir); hosts == 0 && model.CodeOf(err) == model.CodeNotFound {
+	if _, err := dev.Open(dir); hosts == 0 && model.CodeOf(err) == model.CodeNotFound {
 		hosts = 3
 	}
-	p, err := prepare(dir, hosts, time.Now(), say)
+	p, err := dev.Prepare(dir, hosts, time.Now(), say)
 	if err != nil {
 		return err
 	}
-	if err := p.up(ctx, command, say); err != nil {
+	if err := p.Up(ctx, command, say); err != nil {
 		return err
 	}
-	found, err := p.offerContext()
+	found, err := p.InstallContext()
 	if err != nil {
 		return err
 	}
 	if !found {
 		say("\nYour client configuration was left unchanged. To use this playground:\n\n"+
-			"    export PGCTL_CONFIG=%s", p.contextFile())
+			"    export PGCTL_CONFIG=%s", p.ContextFile())
 	}
 	say("\nTry: pgctl hosts; pgctl apply -f examples/shop.yaml --wait; pgctl dev kill dev-1")
 	say("Stop it with: pgctl dev down")
 	return nil
 }
 
-func devDown(c *cli.Context, p *playground, _ []string) error {
+func devDown(c *cli.Context, p *dev.Playground, _ []string) error {
 	say := sayTo(c.App.Writer)
-	if err := p.stop(c.Context, say); err != nil {
+	if err := p.Stop(c.Context, say); err != nil {
 		return err
 	}
 	if !c.Bool("purge") {
 		say("stopped; data is kept in %s (restart: pgctl dev up; remove: pgctl dev down --purge)", p.Dir)
 		return nil
 	}
-	if err := p.withdrawContext(); err != nil {
+	if err := p.UninstallContext(); err != nil {
 		return err
 	}
-	if err := p.remove(); err != nil {
+	if err := p.Remove(); err != nil {
 		return err
 	}
 	say("stopped and removed %s", p.Dir)
 	return nil
 }
 
-func devStart(c *cli.Context, p *playground, args []string) error {
-	h, err := p.host(args[0])
+func devStart(c *cli.Context, p *dev.Playground, args []string) error {
+	h, err := p.Host(args[0])
 	if err != nil {
 		return err
 	}
-	command, err := devDaemon()
+	command, err := dev.DaemonCommand()
 	if err != nil {
 		return err
 	}
-	if err := h.startAll(command); err != nil {
+	if err := h.Start(command); err != nil {
 		return err
 	}
-	id, _ := h.daemon()
+	id, _ := h.Daemon()
 	sayTo(c.App.Writer)("%s: daemon on %s (process %d)", h.Name, h.Address, id.PID)
 	return nil
 }
@@ -185,12 +191,12 @@ type devState struct {
 }
 
 // devStatus lists each host's processes and, if the API responds, its instances and the cluster health.
-func devStatus(c *cli.Context, p *playground, _ []string) error {
+func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 	s, err := offline(c)
 	if err != nil {
 		return err
 	}
-	api, err := client.New(p.clientConfig())
+	api, err := client.New(p.ClientConfig())
 	if err != nil {
 		return err
 	}
@@ -203,10 +209,10 @@ func devStatus(c *cli.Context, p *playground, _ []string) error {
 		instances[h.Name] = h.Instances
 	}
 	var states []devState
-	for _, h := range p.hosts() {
-		daemon, _ := h.daemon()
-		guard, _ := h.guard()
-		servers, err := h.postmasters()
+	for _, h := range p.Hosts() {
+		daemon, _ := h.Daemon()
+		guard, _ := h.Guard()
+		servers, err := h.Postmasters()
 		if err != nil {
 			return err
 		}
@@ -243,58 +249,14 @@ func printStates(w io.Writer, states []devState) {
 	}
 }
 
-func devLogs(c *cli.Context, p *playground, args []string) error {
-	hosts := p.hosts()
+func devLogs(c *cli.Context, p *dev.Playground, args []string) error {
+	hosts := p.Hosts()
 	if len(args) > 0 {
-		h, err := p.host(args[0])
+		h, err := p.Host(args[0])
 		if err != nil {
 			return err
 		}
-		hosts = []devHost{h}
+		hosts = []dev.Host{h}
 	}
-	offsets := make([]int64, len(hosts))
-	for {
-		for i, h := range hosts {
-			prefix := ""
-			if len(hosts) > 1 {
-				prefix = h.Name + "  "
-			}
-			n, err := copyLines(c.App.Writer, h.log(), offsets[i], prefix)
-			if err != nil {
-				return err
-			}
-			offsets[i] += n
-		}
-		if !c.Bool("follow") {
-			return nil
-		}
-		select {
-		case <-c.Context.Done():
-			return nil
-		case <-time.After(200 * time.Millisecond):
-		}
-	}
-}
-
-// copyLines copies the complete lines after offset from a file to w and returns the number of bytes consumed.
-func copyLines(w io.Writer, path string, offset int64, prefix string) (int64, error) {
-	file, err := os.Open(path)
-	if os.IsNotExist(err) {
-		return 0, nil // never started
-	}
-	if err != nil {
-		return 0, err
-	}
-	defer file.Close()
-	text, err := io.ReadAll(io.NewSectionReader(file, offset, 1<<30))
-	if err != nil {
-		return 0, err
-	}
-	end := strings.LastIndexByte(string(text), '\n') + 1
-	for line := range strings.Lines(string(text[:end])) {
-		if _, err := io.WriteString(w, prefix+line); err != nil {
-			return 0, err
-		}
-	}
-	return int64(end), nil
+	return dev.CopyLogs(c.Context, c.App.Writer, hosts, c.Bool("follow"))
 }

@@ -1,4 +1,4 @@
-package main
+package dev
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/node/api/client"
@@ -23,12 +22,12 @@ const (
 )
 
 // ProgressFunc prints one line of progress. The format has no trailing newline.
-type sayFunc func(format string, args ...any)
+type ProgressFunc func(format string, args ...any)
 
 // Prepare opens the playground in dir or creates it, redoing an interrupted creation. For an existing
 // playground, hosts must be 0 or its number of hosts.
-func prepare(dir string, hosts int, now time.Time, say sayFunc) (*playground, error) {
-	p, err := openPlayground(dir)
+func Prepare(dir string, hosts int, now time.Time, say ProgressFunc) (*Playground, error) {
+	p, err := Open(dir)
 	switch {
 	case model.CodeOf(err) == model.CodeNotFound:
 		if p, err = createPlayground(dir, hosts); err != nil {
@@ -40,7 +39,7 @@ func prepare(dir string, hosts int, now time.Time, say sayFunc) (*playground, er
 		return nil, model.Errorf(model.CodeConflict, "the playground in %s has %d hosts", p.Dir, p.Count).
 			WithHint("remove it with `pgctl dev down --purge`")
 	}
-	if _, err := os.Stat(p.contextFile()); err == nil {
+	if _, err := os.Stat(p.ContextFile()); err == nil {
 		return p, p.renew(now) // the context file is written last, so creation was complete
 	}
 	say("creating playground %s", p.Dir)
@@ -51,18 +50,18 @@ func prepare(dir string, hosts int, now time.Time, say sayFunc) (*playground, er
 }
 
 // Up starts all hosts and waits until they have joined the installation. For command, see DaemonCommand.
-func (p *playground) up(ctx context.Context, command []string, say sayFunc) error {
+func (p *Playground) Up(ctx context.Context, command []string, say ProgressFunc) error {
 	if err := p.checkPorts(); err != nil {
 		return err
 	}
-	for _, h := range p.hosts() {
-		if err := h.startAll(command); err != nil {
+	for _, h := range p.Hosts() {
+		if err := h.Start(command); err != nil {
 			return err
 		}
-		id, _ := h.daemon()
+		id, _ := h.Daemon()
 		say("%s: daemon on %s, data center %s (process %d)", h.Name, h.Address, h.DataCenter, id.PID)
 	}
-	api, err := client.New(p.clientConfig())
+	api, err := client.New(p.ClientConfig())
 	if err != nil {
 		return err
 	}
@@ -93,7 +92,7 @@ func setFirstPort(ctx context.Context, api *client.Client) error {
 }
 
 // awaitGroup waits until there is a Raft leader and all hosts have registered.
-func (p *playground) awaitGroup(ctx context.Context, api *client.Client, say sayFunc) error {
+func (p *Playground) awaitGroup(ctx context.Context, api *client.Client, say ProgressFunc) error {
 	said := ""
 	for {
 		ready, now := p.groupState(ctx, api)
@@ -104,8 +103,8 @@ func (p *playground) awaitGroup(ctx context.Context, api *client.Client, say say
 		if ready {
 			return nil
 		}
-		for _, h := range p.hosts() {
-			if _, runs := h.daemon(); !runs {
+		for _, h := range p.Hosts() {
+			if _, runs := h.Daemon(); !runs {
 				return model.Errorf(model.CodeUnavailable, "the daemon on %s exited:\n%s",
 					h.Name, tail(h.log(), devLogLines)).
 					WithHint("the full log is %s; stop the other hosts with `pgctl dev down`", h.log())
@@ -123,7 +122,7 @@ func (p *playground) awaitGroup(ctx context.Context, api *client.Client, say say
 	}
 }
 
-func (p *playground) groupState(ctx context.Context, api *client.Client) (ready bool, now string) {
+func (p *Playground) groupState(ctx context.Context, api *client.Client) (ready bool, now string) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	servers, err := api.Servers(ctx)
@@ -144,14 +143,4 @@ func (p *playground) groupState(ctx context.Context, api *client.Client) (ready 
 		return false, fmt.Sprintf("%s is Raft leader; %d of %d hosts have joined", leader, len(hosts.Hosts), p.Count)
 	}
 	return true, fmt.Sprintf("%s is Raft leader; all %d hosts have joined", leader, p.Count)
-}
-
-// tail returns the last lines of a file, or the error message if it cannot be read.
-func tail(path string, lines int) string {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return err.Error()
-	}
-	all := strings.Split(strings.TrimRight(string(text), "\n"), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }

@@ -1,7 +1,8 @@
-package main
+package dev
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,15 +25,15 @@ const (
 )
 
 // Process identifies a process by PID and start time, so that a reused PID is never signaled.
-type devProcess struct {
+type Process struct {
 	PID     int    `json:"pid"`
 	Started uint64 `json:"started"` // clock ticks since boot
 }
 
-func (d devProcess) alive() bool { return process.Local{}.Alive(d.PID, d.Started) }
+func (d Process) alive() bool { return process.Local{}.Alive(d.PID, d.Started) }
 
 // signal sends s to the process. It is not an error if the process has exited.
-func (d devProcess) signal(s syscall.Signal) error {
+func (d Process) signal(s syscall.Signal) error {
 	if err := (process.Local{}).Signal(d.PID, d.Started, s); !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
@@ -40,19 +41,19 @@ func (d devProcess) signal(s syscall.Signal) error {
 }
 
 // Daemon returns the host's daemon process and whether it is running.
-func (h devHost) daemon() (devProcess, bool) { return runningProcess(h.pidFile()) }
+func (h Host) Daemon() (Process, bool) { return runningProcess(h.pidFile()) }
 
 // startDaemon starts the host's daemon unless it is running.
-func (h devHost) start(command []string) error {
-	if _, runs := h.daemon(); runs {
+func (h Host) startDaemon(command []string) error {
+	if _, runs := h.Daemon(); runs {
 		return nil
 	}
 	return h.launch(append(slices.Clone(command), h.config()), h.pidFile())
 }
 
 // Start starts the host's daemon and guard as detached processes. For command, see DaemonCommand.
-func (h devHost) startAll(command []string) error {
-	if err := h.start(command); err != nil {
+func (h Host) Start(command []string) error {
+	if err := h.startDaemon(command); err != nil {
 		return err
 	}
 	return h.startGuard(command)
@@ -60,7 +61,7 @@ func (h devHost) startAll(command []string) error {
 
 // DaemonCommand returns the command line that runs this binary as a daemon, without the final argument, the
 // path of the configuration file.
-func devDaemon() ([]string, error) {
+func DaemonCommand() ([]string, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -68,8 +69,8 @@ func devDaemon() ([]string, error) {
 	return []string{self, "daemon", "--config"}, nil
 }
 
-func (h devHost) stopDaemon(ctx context.Context) error {
-	id, runs := h.daemon()
+func (h Host) stopDaemon(ctx context.Context) error {
+	id, runs := h.Daemon()
 	if !runs {
 		return nil
 	}
@@ -80,7 +81,7 @@ func (h devHost) stopDaemon(ctx context.Context) error {
 }
 
 // terminate signals a process and waits for it to exit, sending SIGKILL after the grace period.
-func endProcess(ctx context.Context, id devProcess, signal syscall.Signal, within time.Duration) error {
+func endProcess(ctx context.Context, id Process, signal syscall.Signal, within time.Duration) error {
 	if err := id.signal(signal); err != nil {
 		return err
 	}
@@ -146,10 +147,10 @@ func workDirs(dir string) (map[string]bool, error) {
 var postgresPrograms = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind"}
 
 // Kill simulates a host failure by sending SIGKILL to the daemon, the guard and all PostgreSQL processes.
-func (h devHost) kill(ctx context.Context) error {
+func (h Host) Kill(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, devKill)
 	defer cancel()
-	if id, runs := h.daemon(); runs {
+	if id, runs := h.Daemon(); runs {
 		if err := endProcess(ctx, id, syscall.SIGKILL, devKill); err != nil {
 			return err
 		}
@@ -160,7 +161,7 @@ func (h devHost) kill(ctx context.Context) error {
 	return h.killPostgres(ctx)
 }
 
-func (h devHost) killPostgres(ctx context.Context) error {
+func (h Host) killPostgres(ctx context.Context) error {
 	for {
 		folders, err := workDirs(h.data())
 		if err != nil || len(folders) == 0 {
@@ -178,15 +179,15 @@ func (h devHost) killPostgres(ctx context.Context) error {
 }
 
 // Postmasters returns the host's running postmaster processes.
-func (h devHost) postmasters() ([]devProcess, error) {
+func (h Host) Postmasters() ([]Process, error) {
 	folders, err := workDirs(h.data())
 	if err != nil {
 		return nil, err
 	}
-	var all []devProcess
+	var all []Process
 	for dir := range folders {
 		if pid, started, _, runs := (process.Local{}).Find(dir); runs {
-			all = append(all, devProcess{PID: pid, Started: started})
+			all = append(all, Process{PID: pid, Started: started})
 		}
 	}
 	return all, nil
@@ -195,17 +196,17 @@ func (h devHost) postmasters() ([]devProcess, error) {
 // Stop shuts the playground down. Daemons stop first so that they restart nothing. All instances are then
 // signaled together, because a primary waits for its standbys to receive its WAL. Guards stop last so that
 // leases are enforced until the end.
-func (p *playground) stop(ctx context.Context, say sayFunc) error {
+func (p *Playground) Stop(ctx context.Context, say ProgressFunc) error {
 	var errs []error
-	for _, h := range p.hosts() {
-		if _, runs := h.daemon(); runs {
+	for _, h := range p.Hosts() {
+		if _, runs := h.Daemon(); runs {
 			say("%s: stopping the daemon", h.Name)
 			errs = append(errs, h.stopDaemon(ctx))
 		}
 	}
-	var all []devProcess
-	for _, h := range p.hosts() {
-		ids, err := h.postmasters()
+	var all []Process
+	for _, h := range p.Hosts() {
+		ids, err := h.Postmasters()
 		errs = append(errs, err)
 		all = append(all, ids...)
 	}
@@ -227,8 +228,40 @@ func (p *playground) stop(ctx context.Context, say sayFunc) error {
 	})
 	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), devKill)
 	defer cancelLast()
-	for _, h := range p.hosts() {
+	for _, h := range p.Hosts() {
 		errs = append(errs, h.killPostgres(last), h.stopGuard(last, syscall.SIGTERM))
 	}
 	return errors.Join(errs...)
+}
+
+// runningProcess returns the process recorded in pidFile and whether it is still running.
+func runningProcess(pidFile string) (Process, bool) {
+	text, err := os.ReadFile(pidFile)
+	if err != nil {
+		return Process{}, false
+	}
+	var id Process
+	if json.Unmarshal(text, &id) != nil || id.PID <= 0 || !id.alive() {
+		return Process{}, false
+	}
+	return id, true
+}
+
+// launch starts a detached process and records it in pidFile.
+func (h Host) launch(command []string, pidFile string) error {
+	local := process.Local{Slack: time.Millisecond}
+	pid, started, err := local.Start(context.Background(),
+		command[0], command[1:], os.Environ(), h.Dir, h.log(), nil)
+	if err != nil {
+		return err
+	}
+	id := Process{PID: pid, Started: started}
+	text, err := json.Marshal(id)
+	if err == nil {
+		err = os.WriteFile(pidFile, append(text, '\n'), 0o644)
+	}
+	if err != nil {
+		return errors.Join(err, id.signal(syscall.SIGKILL)) // without a PID file it could not be stopped later
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package dev
 
 import (
 	"bytes"
@@ -14,31 +14,31 @@ import (
 const devContext = "dev"
 
 // ClientConfig returns an API client configuration with the playground's operator certificate.
-func (p *playground) clientConfig() client.Config {
+func (p *Playground) ClientConfig() client.Config {
 	return client.Config{
 		Addresses: p.addresses(), CA: p.file("ca.pem"), Cert: p.file("operator.pem"), Key: p.file("operator-key.pem"),
-		UserAgent: "pgctl-dev/" + version(),
+		UserAgent: "pgctl-dev",
 	}
 }
 
 // ContextFile returns the path of the playground's own client configuration file.
-func (p *playground) contextFile() string { return p.file("client.toml") }
+func (p *Playground) ContextFile() string { return p.file("client.toml") }
 
-func (p *playground) writeContext() error {
-	c := p.clientConfig()
-	return writeTOML(p.contextFile(), contexts.Config{Current: devContext, Contexts: map[string]contexts.Context{
+func (p *Playground) writeContext() error {
+	c := p.ClientConfig()
+	return writeTOML(p.ContextFile(), contexts.Config{Current: devContext, Contexts: map[string]contexts.Context{
 		devContext: {Addresses: c.Addresses, CA: c.CA, Cert: c.Cert, Key: c.Key},
 	}})
 }
 
 // InstallContext makes the playground the user's default context and reports whether it did. It never
 // overwrites a configuration that the user wrote or added a context to.
-func (p *playground) offerContext() (bool, error) {
+func (p *Playground) InstallContext() (bool, error) {
 	path, err := contexts.DefaultPath()
 	if err != nil {
 		return false, nil // no home directory; the user can set PGCTL_CONFIG
 	}
-	text, err := os.ReadFile(p.contextFile())
+	text, err := os.ReadFile(p.ContextFile())
 	if err != nil {
 		return false, err
 	}
@@ -52,13 +52,13 @@ func (p *playground) offerContext() (bool, error) {
 }
 
 // UninstallContext removes the user's client configuration if it is the one that InstallContext wrote.
-func (p *playground) withdrawContext() error {
+func (p *Playground) UninstallContext() error {
 	path, err := contexts.DefaultPath()
 	if err != nil {
 		return nil
 	}
 	offered, err1 := os.ReadFile(path)
-	own, err2 := os.ReadFile(p.contextFile())
+	own, err2 := os.ReadFile(p.ContextFile())
 	if err1 != nil || err2 != nil || !bytes.Equal(offered, own) {
 		return nil // not written for this playground
 	}

@@ -1,12 +1,10 @@
-package main
+package dev
 
 import (
 	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -29,29 +27,25 @@ const (
 )
 
 type demo struct {
-	p       *playground
+	p       *Playground
 	command []string // see DaemonCommand
-	say     sayFunc
+	say     ProgressFunc
 	api     *client.Client
 }
 
 // Demo creates a cluster, kills the primary's host under write load and verifies that no acknowledged row was
 // lost. It replaces any playground in dir, and removes its own even if it fails or is canceled.
-func devDemo(ctx context.Context, named string, say sayFunc) (err error) {
-	dir, err := devDir(named, "-demo")
+func Demo(ctx context.Context, dir string, say ProgressFunc) (err error) {
+	command, err := DaemonCommand()
 	if err != nil {
 		return err
 	}
-	command, err := devDaemon()
-	if err != nil {
-		return err
-	}
-	if old, err := openPlayground(dir); err == nil { // left over from an earlier demo
+	if old, err := Open(dir); err == nil { // left over from an earlier demo
 		if err := old.discard(ctx); err != nil {
 			return err
 		}
 	}
-	p, err := prepare(dir, 3, time.Now(), say)
+	p, err := Prepare(dir, 3, time.Now(), say)
 	if err != nil {
 		return err
 	}
@@ -64,10 +58,10 @@ func devDemo(ctx context.Context, named string, say sayFunc) (err error) {
 	}()
 	limited, cancel := context.WithTimeout(ctx, demoLimit)
 	defer cancel()
-	if err := p.up(limited, command, say); err != nil {
+	if err := p.Up(limited, command, say); err != nil {
 		return err
 	}
-	connection, err := client.New(p.clientConfig())
+	connection, err := client.New(p.ClientConfig())
 	if err != nil {
 		return err
 	}
@@ -76,48 +70,17 @@ func devDemo(ctx context.Context, named string, say sayFunc) (err error) {
 }
 
 // destroy kills all hosts and removes the playground, even if ctx is done.
-func (p *playground) discard(ctx context.Context) error {
+func (p *Playground) discard(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*devKill)
 	defer cancel()
 	var errs []error
-	for _, h := range p.hosts() {
-		errs = append(errs, h.kill(ctx))
+	for _, h := range p.Hosts() {
+		errs = append(errs, h.Kill(ctx))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	return p.remove()
-}
-
-// saveLogs copies the daemon and PostgreSQL logs to a temporary directory and reports its path.
-func (p *playground) keepLogs(say sayFunc) {
-	var logs []string
-	for _, h := range p.hosts() {
-		_ = filepath.WalkDir(h.Dir, func(path string, entry os.DirEntry, err error) error {
-			if err == nil && entry.Type().IsRegular() && filepath.Ext(path) == ".log" {
-				logs = append(logs, path)
-			}
-			return nil // skip unreadable entries
-		})
-	}
-	if len(logs) == 0 {
-		return
-	}
-	dir, err := os.MkdirTemp("", "pgctl-demo-logs-")
-	for _, path := range logs {
-		if err == nil {
-			var text []byte
-			name := strings.ReplaceAll(strings.TrimPrefix(path, p.Dir+"/"), "/", "_")
-			if text, err = os.ReadFile(path); err == nil {
-				err = os.WriteFile(filepath.Join(dir, name), text, 0o600)
-			}
-		}
-	}
-	if err != nil {
-		say("failed to save logs: %v", err)
-		return
-	}
-	say("logs saved in %s", dir)
+	return p.Remove()
 }
 
 func (d *demo) run(ctx context.Context) error {
@@ -261,7 +224,7 @@ func (d *demo) connection(ctx context.Context) (string, error) {
 }
 
 // killPrimary kills the primary's host under load, waits for writes to resume and stops the writer.
-func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report, devHost, error) {
+func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report, Host, error) {
 	rows := func(from int) func(context.Context) (bool, string, error) {
 		return func(context.Context) (bool, string, error) {
 			r := w.Report()
@@ -270,27 +233,27 @@ func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report,
 		}
 	}
 	if err := d.await(ctx, "rows are written", rows(0)); err != nil {
-		return writer.Report{}, devHost{}, err
+		return writer.Report{}, Host{}, err
 	}
 	endpoints, err := d.api.Endpoints(ctx, demoCluster, api.Target{}, client.Read{Consistent: true})
 	if err != nil {
-		return writer.Report{}, devHost{}, err
+		return writer.Report{}, Host{}, err
 	}
 	if endpoints.Primary == nil {
-		return writer.Report{}, devHost{}, model.Errorf(model.CodeUnavailable, "the cluster lost its primary unexpectedly")
+		return writer.Report{}, Host{}, model.Errorf(model.CodeUnavailable, "the cluster lost its primary unexpectedly")
 	}
-	h, err := d.p.host(endpoints.Primary.Host)
+	h, err := d.p.Host(endpoints.Primary.Host)
 	if err != nil {
-		return writer.Report{}, devHost{}, err
+		return writer.Report{}, Host{}, err
 	}
 	before := w.Report()
 	d.say("==> %d rows acknowledged; killing all processes on %s, the host of primary %s",
 		before.Acknowledged, h.Name, endpoints.Primary.Instance)
-	if err := h.kill(ctx); err != nil {
-		return writer.Report{}, devHost{}, err
+	if err := h.Kill(ctx); err != nil {
+		return writer.Report{}, Host{}, err
 	}
 	if err := d.await(ctx, "rows are written again", rows(w.Report().Acknowledged)); err != nil {
-		return writer.Report{}, devHost{}, err
+		return writer.Report{}, Host{}, err
 	}
 	report := w.Stop()
 	d.say("==> writes paused for %s; %d rows acknowledged, %d with unknown outcome",
@@ -299,9 +262,9 @@ func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report,
 }
 
 // restartHost starts the killed host and waits until its instance streams from the new primary.
-func (d *demo) bringBack(ctx context.Context, h devHost) error {
+func (d *demo) bringBack(ctx context.Context, h Host) error {
 	d.say("==> starting %s again", h.Name)
-	if err := h.startAll(d.command); err != nil {
+	if err := h.Start(d.command); err != nil {
 		return err
 	}
 	return d.await(ctx, "the host is back as a standby", func(ctx context.Context) (bool, string, error) {

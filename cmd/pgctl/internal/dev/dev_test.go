@@ -1,4 +1,4 @@
-package main
+package dev
 
 import (
 	"bytes"
@@ -38,9 +38,9 @@ func openDir(t *testing.T) string {
 	return dir
 }
 
-func testPlayground(t *testing.T, hosts int) *playground {
+func testPlayground(t *testing.T, hosts int) *Playground {
 	t.Helper()
-	p, err := prepare(filepath.Join(openDir(t), "play"), hosts, time.Now(), quiet)
+	p, err := Prepare(filepath.Join(openDir(t), "play"), hosts, time.Now(), quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func testPlayground(t *testing.T, hosts int) *playground {
 func TestDevPlaygroundIsComplete(t *testing.T) {
 	t.Parallel()
 	p := testPlayground(t, 4)
-	for i, h := range p.hosts() {
+	for i, h := range p.Hosts() {
 		c, err := config.Load(h.config())
 		if err != nil {
 			t.Fatal(err)
@@ -67,17 +67,17 @@ func TestDevPlaygroundIsComplete(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if _, err := client.New(p.clientConfig()); err != nil {
+	if _, err := client.New(p.ClientConfig()); err != nil {
 		t.Error(err)
 	}
-	found, err := contexts.Load(p.contextFile(), "", true)
+	found, err := contexts.Load(p.ContextFile(), "", true)
 	if err != nil || found.CA != p.file("ca.pem") || len(found.Addresses) != 4 {
 		t.Errorf("%+v %v", found, err)
 	}
 
 	// An existing playground keeps its CA.
 	before, _ := os.ReadFile(p.file("ca.pem"))
-	if _, err := prepare(p.Dir, 0, time.Now(), quiet); err != nil {
+	if _, err := Prepare(p.Dir, 0, time.Now(), quiet); err != nil {
 		t.Error(err)
 	}
 	if after, _ := os.ReadFile(p.file("ca.pem")); !bytes.Equal(before, after) {
@@ -85,22 +85,22 @@ func TestDevPlaygroundIsComplete(t *testing.T) {
 	}
 	// Expired certificates are reissued by the same CA.
 	later := time.Now().Add(400 * 24 * time.Hour)
-	if _, err := prepare(p.Dir, 0, later, quiet); err != nil {
+	if _, err := Prepare(p.Dir, 0, later, quiet); err != nil {
 		t.Error(err)
 	}
 	if _, err := pki.Load(p.file("ca.pem"), p.file("dev-1/host.pem"), p.file("dev-1/host-key.pem"), later); err != nil {
 		t.Error(err)
 	}
-	if _, err := prepare(p.Dir, 3, time.Now(), quiet); model.CodeOf(err) != model.CodeConflict {
+	if _, err := Prepare(p.Dir, 3, time.Now(), quiet); model.CodeOf(err) != model.CodeConflict {
 		t.Error(err)
 	}
-	if _, err := p.host("dev-9"); err == nil || !strings.Contains(err.Error(), "dev-1, dev-2, dev-3, dev-4") {
+	if _, err := p.Host("dev-9"); err == nil || !strings.Contains(err.Error(), "dev-1, dev-2, dev-3, dev-4") {
 		t.Error(err)
 	}
-	if err := p.remove(); err != nil {
+	if err := p.Remove(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openPlayground(p.Dir); model.CodeOf(err) != model.CodeNotFound {
+	if _, err := Open(p.Dir); model.CodeOf(err) != model.CodeNotFound {
 		t.Error(err)
 	}
 }
@@ -126,14 +126,14 @@ func TestDevForeignFoldersAreLeftAlone(t *testing.T) {
 		link:     "is not a directory owned by user",
 		strange:  "invalid marker file",
 	} {
-		if _, err := prepare(dir, 3, time.Now(), quiet); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Prepare(dir, 3, time.Now(), quiet); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", dir, err)
 		}
-		if err := (&playground{Dir: dir}).remove(); err == nil {
+		if err := (&Playground{Dir: dir}).Remove(); err == nil {
 			t.Errorf("%s was removed", dir)
 		}
 	}
-	if _, err := prepare(filepath.Join(t.TempDir(), "x"), 10, time.Now(), quiet); model.CodeOf(err) != model.CodeInvalid {
+	if _, err := Prepare(filepath.Join(t.TempDir(), "x"), 10, time.Now(), quiet); model.CodeOf(err) != model.CodeInvalid {
 		t.Error(err)
 	}
 	if _, err := os.Stat(precious); err != nil {
@@ -150,7 +150,7 @@ func TestDevPostgresMustReachTheFolder(t *testing.T) {
 	if err := os.Mkdir(private, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	_, err := prepare(filepath.Join(private, "play"), 3, time.Now(), quiet)
+	_, err := Prepare(filepath.Join(private, "play"), 3, time.Now(), quiet)
 	if err == nil || !strings.Contains(err.Error(), "cannot access "+private) ||
 		!strings.Contains(err.Error(), "chmod o+x") {
 		t.Error(err)
@@ -163,19 +163,19 @@ var standIn = []string{"/bin/sh", "-c", `trap 'exit 0' TERM; echo "with $0"; whi
 func TestDevDaemons(t *testing.T) {
 	t.Parallel()
 	p := testPlayground(t, 1)
-	h := p.hosts()[0]
-	t.Cleanup(func() { _ = h.kill(context.Background()) })
-	if _, runs := h.daemon(); runs {
+	h := p.Hosts()[0]
+	t.Cleanup(func() { _ = h.Kill(context.Background()) })
+	if _, runs := h.Daemon(); runs {
 		t.Fatal("runs before it was started")
 	}
-	if err := h.start(standIn); err != nil {
+	if err := h.startDaemon(standIn); err != nil {
 		t.Fatal(err)
 	}
-	first, runs := h.daemon()
-	if err := h.start(standIn); err != nil || !runs {
+	first, runs := h.Daemon()
+	if err := h.startDaemon(standIn); err != nil || !runs {
 		t.Fatal(err, runs)
 	}
-	if again, _ := h.daemon(); again != first {
+	if again, _ := h.Daemon(); again != first {
 		t.Error("a second daemon was started")
 	}
 	limited, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -183,7 +183,7 @@ func TestDevDaemons(t *testing.T) {
 	if !poll(limited, func() bool { return strings.Contains(tail(h.log(), 1), "with "+h.config()) }) {
 		t.Errorf("log: %q", tail(h.log(), 5))
 	}
-	if err := p.stop(t.Context(), quiet); err != nil {
+	if err := p.Stop(t.Context(), quiet); err != nil {
 		t.Fatal(err)
 	}
 	if first.alive() {
@@ -195,13 +195,13 @@ func TestDevDaemons(t *testing.T) {
 	if err := os.WriteFile(h.pidFile(), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.kill(t.Context()); err != nil {
+	if err := h.Kill(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
 // startFakePostmaster starts a process named postgres in dir and writes its postmaster.pid.
-func postgresLike(t *testing.T, dir string) devProcess {
+func postgresLike(t *testing.T, dir string) Process {
 	t.Helper()
 	sleep, err := os.ReadFile("/bin/sleep")
 	if err != nil {
@@ -218,7 +218,7 @@ func postgresLike(t *testing.T, dir string) devProcess {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := devProcess{PID: pid, Started: started}
+	id := Process{PID: pid, Started: started}
 	t.Cleanup(func() { _ = id.signal(syscall.SIGKILL) })
 	pidFile := fmt.Sprintf("%d\n%s\n0\n0\n\n\n\nready\n", id.PID, dir)
 	if err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte(pidFile), 0o600); err != nil {
@@ -230,13 +230,13 @@ func postgresLike(t *testing.T, dir string) devProcess {
 func TestDevPostgresServersEndWithTheirHost(t *testing.T) {
 	t.Parallel()
 	p := testPlayground(t, 3)
-	one, two := p.hosts()[0], p.hosts()[1]
+	one, two := p.Hosts()[0], p.Hosts()[1]
 	a := postgresLike(t, filepath.Join(one.data(), "instances/shop-1/data"))
 	b := postgresLike(t, filepath.Join(two.data(), "instances/shop-2/data"))
-	if found, err := one.postmasters(); err != nil || !slices.Equal(found, []devProcess{a}) {
+	if found, err := one.Postmasters(); err != nil || !slices.Equal(found, []Process{a}) {
 		t.Error(found, err)
 	}
-	if err := one.kill(t.Context()); err != nil {
+	if err := one.Kill(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if a.alive() || !b.alive() {
@@ -244,7 +244,7 @@ func TestDevPostgresServersEndWithTheirHost(t *testing.T) {
 	}
 	said := &bytes.Buffer{}
 	say := func(format string, args ...any) { fmt.Fprintf(said, format+"\n", args...) }
-	if err := p.stop(t.Context(), say); err != nil || b.alive() {
+	if err := p.Stop(t.Context(), say); err != nil || b.alive() {
 		t.Error(err, b.alive())
 	}
 	if said.String() != "stopping 1 PostgreSQL instances\n" {
@@ -280,20 +280,20 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", home)
 	p := testPlayground(t, 1)
 	path := filepath.Join(home, "pgctl/config.toml")
-	if found, err := p.offerContext(); err != nil || !found {
+	if found, err := p.InstallContext(); err != nil || !found {
 		t.Fatal(found, err)
 	}
 	if found, err := contexts.Load(path, devContext, true); err != nil || found.Key != p.file("operator-key.pem") {
 		t.Error(found, err)
 	}
 	other := testPlayground(t, 1)
-	if err := other.withdrawContext(); err != nil {
+	if err := other.UninstallContext(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path); err != nil {
 		t.Error("another playground's context was removed")
 	}
-	if err := p.withdrawContext(); err != nil {
+	if err := p.UninstallContext(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path); err == nil {
@@ -302,7 +302,7 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 	if err := os.WriteFile(path, []byte("current = \"prod\"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if found, err := p.offerContext(); err != nil || found {
+	if found, err := p.InstallContext(); err != nil || found {
 		t.Error(found, err)
 	}
 	if text, _ := os.ReadFile(path); string(text) != "current = \"prod\"\n" {
@@ -311,13 +311,13 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	if found, err := p.offerContext(); err != nil || !found {
+	if found, err := p.InstallContext(); err != nil || !found {
 		t.Fatal(found, err)
 	}
 	if _, err := contexts.Add(path, "prod", contexts.Context{Addresses: []string{"10.0.0.1:7432"}}); err != nil {
 		t.Fatal(err)
 	}
-	if found, err := other.offerContext(); err != nil || found {
+	if found, err := other.InstallContext(); err != nil || found {
 		t.Errorf("a configuration with a user's context was overwritten: %v, %v", found, err)
 	}
 }

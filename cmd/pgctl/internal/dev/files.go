@@ -1,4 +1,4 @@
-package main
+package dev
 
 import (
 	"bytes"
@@ -33,10 +33,10 @@ type devCertificate struct {
 	base string
 }
 
-func (p *playground) certificates() []devCertificate {
+func (p *Playground) certificates() []devCertificate {
 	operator := pki.Request{Name: "dev", Role: pki.Operator, Validity: devValidity}
 	all := []devCertificate{{operator, p.file("operator")}}
-	for _, h := range p.hosts() {
+	for _, h := range p.Hosts() {
 		role := pki.Agent
 		if h.Server {
 			role = pki.Server
@@ -49,12 +49,12 @@ func (p *playground) certificates() []devCertificate {
 
 // writeFiles creates the CA, certificates, keys and daemon configurations. It overwrites the files of an
 // interrupted run.
-func (p *playground) fill(now time.Time) error {
+func (p *Playground) fill(now time.Time) error {
 	ca, err := pki.NewCA("pgctl dev", now)
 	if err != nil {
 		return err
 	}
-	for _, h := range p.hosts() {
+	for _, h := range p.Hosts() {
 		for _, dir := range []string{h.Dir, h.data(), h.sockets()} {
 			if err := makeDir(dir); err != nil {
 				return err
@@ -64,7 +64,7 @@ func (p *playground) fill(now time.Time) error {
 	if err := errors.Join(ca.Save(p.file("ca.pem"), p.file("ca-key.pem")), p.writeKeys()); err != nil {
 		return err
 	}
-	for _, h := range p.hosts() {
+	for _, h := range p.Hosts() {
 		if err := p.writeConfig(h); err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func (p *playground) fill(now time.Time) error {
 }
 
 // renewCertificates issues the certificates that are missing or expire soon.
-func (p *playground) renew(now time.Time) error {
+func (p *Playground) renew(now time.Time) error {
 	ca, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func makeDir(dir string) error {
 
 // writeKeys generates the gossip key and the age key that encrypts passwords in the store. Each Raft server
 // gets its own copy of the latter, because a daemon deletes the file when it stops being a server.
-func (p *playground) writeKeys() error {
+func (p *Playground) writeKeys() error {
 	gossip := make([]byte, devGossipKeySize)
 	_, _ = rand.Read(gossip) // documented never to fail
 	secret, err := age.GenerateX25519Identity()
@@ -111,7 +111,7 @@ func (p *playground) writeKeys() error {
 		return err
 	}
 	err = os.WriteFile(p.file("gossip.key"), []byte(base64.StdEncoding.EncodeToString(gossip)+"\n"), 0o600)
-	for _, h := range p.hosts() {
+	for _, h := range p.Hosts() {
 		if h.Server {
 			err = errors.Join(err, os.WriteFile(h.secretKey(), []byte(secret.String()+"\n"), 0o600))
 		}
@@ -119,7 +119,7 @@ func (p *playground) writeKeys() error {
 	return err
 }
 
-func (p *playground) writeConfig(h devHost) error {
+func (p *Playground) writeConfig(h Host) error {
 	c := config.Default()
 	c.Name, c.DataCenter, c.Address = h.Name, h.DataCenter, h.Address
 	c.DataDir, c.SocketDir = h.data(), h.sockets()
@@ -132,7 +132,7 @@ func (p *playground) writeConfig(h devHost) error {
 	if c.Cluster.Server = h.Server; h.Server {
 		c.Cluster.SecretKeyFile = h.secretKey()
 	}
-	for _, other := range p.hosts() {
+	for _, other := range p.Hosts() {
 		c.Cluster.Join = append(c.Cluster.Join, other.listen(devGossipPort))
 		if other.Server {
 			c.Cluster.Servers = append(c.Cluster.Servers, other.Name+"="+other.listen(devRaftPort))

@@ -1,6 +1,6 @@
 // Package dev implements pgctl dev: a playground installation whose hosts are daemons on loopback addresses
 // of the local machine.
-package main
+package dev
 
 import (
 	"encoding/json"
@@ -19,7 +19,7 @@ import (
 )
 
 // SystemDir is the default playground directory for root.
-const devRootDir = "/var/lib/pgctl-dev"
+const SystemDir = "/var/lib/pgctl-dev"
 
 const (
 	devMark      = ".pgctl-dev" // only a directory that contains this file is ever removed
@@ -28,14 +28,14 @@ const (
 )
 
 // Playground is a directory that holds the hosts of one installation. Its JSON form is the marker file.
-type playground struct {
+type Playground struct {
 	Dir     string `json:"-"`
 	Version int    `json:"pgctlDev"` // version of the directory layout
 	Count   int    `json:"hosts"`
 }
 
 // Host is a simulated host: a daemon with its own loopback address and directory.
-type devHost struct {
+type Host struct {
 	Name       string // dev-N
 	Address    string // 127.0.0.N
 	DataCenter string // a, b, c, a …
@@ -43,28 +43,28 @@ type devHost struct {
 	Server     bool // whether it is an initial Raft server
 }
 
-func (h devHost) config() string    { return filepath.Join(h.Dir, "pgctl.toml") }
-func (h devHost) log() string       { return filepath.Join(h.Dir, "daemon.log") }
-func (h devHost) pidFile() string   { return filepath.Join(h.Dir, "daemon.pid") }
-func (h devHost) data() string      { return filepath.Join(h.Dir, "data") }
-func (h devHost) secretKey() string { return filepath.Join(h.Dir, "secret.key") }
-func (h devHost) sockets() string   { return filepath.Join(h.Dir, "run") }
-func (h devHost) listen(port int) string {
+func (h Host) config() string    { return filepath.Join(h.Dir, "pgctl.toml") }
+func (h Host) log() string       { return filepath.Join(h.Dir, "daemon.log") }
+func (h Host) pidFile() string   { return filepath.Join(h.Dir, "daemon.pid") }
+func (h Host) data() string      { return filepath.Join(h.Dir, "data") }
+func (h Host) secretKey() string { return filepath.Join(h.Dir, "secret.key") }
+func (h Host) sockets() string   { return filepath.Join(h.Dir, "run") }
+func (h Host) listen(port int) string {
 	return h.Address + ":" + strconv.Itoa(port)
 }
 
-func (p *playground) file(name string) string { return filepath.Join(p.Dir, name) }
+func (p *Playground) file(name string) string { return filepath.Join(p.Dir, name) }
 
 // Hosts returns all hosts. The first three are Raft servers; with fewer than three, only the first is.
-func (p *playground) hosts() []devHost {
+func (p *Playground) Hosts() []Host {
 	servers := 3
 	if p.Count < servers {
 		servers = 1
 	}
-	all := make([]devHost, p.Count)
+	all := make([]Host, p.Count)
 	for i := range all {
 		name := fmt.Sprintf("dev-%d", i+1)
-		all[i] = devHost{
+		all[i] = Host{
 			Name: name, Address: fmt.Sprintf("127.0.0.%d", i+1), DataCenter: string(rune('a' + i%3)),
 			Dir: p.file(name), Server: i < servers,
 		}
@@ -73,30 +73,30 @@ func (p *playground) hosts() []devHost {
 }
 
 // Host returns the named host, or a CodeNotFound error.
-func (p *playground) host(name string) (devHost, error) {
+func (p *Playground) Host(name string) (Host, error) {
 	var names []string
-	for _, h := range p.hosts() {
+	for _, h := range p.Hosts() {
 		if h.Name == name {
 			return h, nil
 		}
 		names = append(names, h.Name)
 	}
-	return devHost{}, model.Errorf(model.CodeNotFound, "host %q not found in the playground", name).
+	return Host{}, model.Errorf(model.CodeNotFound, "host %q not found in the playground", name).
 		WithHint("available hosts: %s", strings.Join(names, ", "))
 }
 
-func (p *playground) addresses() []string {
+func (p *Playground) addresses() []string {
 	var all []string
-	for _, h := range p.hosts() {
+	for _, h := range p.Hosts() {
 		all = append(all, h.listen(devAPIPort))
 	}
 	return all
 }
 
 // DefaultDir returns the current user's default playground directory.
-func defaultPlayground() (string, error) {
+func DefaultDir() (string, error) {
 	if os.Getuid() == 0 {
-		return devRootDir, nil
+		return SystemDir, nil
 	}
 	if data := os.Getenv("XDG_DATA_HOME"); filepath.IsAbs(data) {
 		return filepath.Join(data, "pgctl-dev"), nil
@@ -111,7 +111,7 @@ func defaultPlayground() (string, error) {
 
 // Open opens the playground in dir. It returns CodeNotFound if dir is missing or empty. To protect unrelated
 // data, it refuses a symbolic link, another user's directory and a directory without the marker file.
-func openPlayground(dir string) (*playground, error) {
+func Open(dir string) (*Playground, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func openPlayground(dir string) (*playground, error) {
 		return nil, model.Errorf(model.CodeRefused, "%s is not empty and is not a playground", dir).
 			WithHint("choose an empty or new directory with --dir")
 	}
-	p := &playground{Dir: dir}
+	p := &Playground{Dir: dir}
 	if err == nil {
 		err = json.Unmarshal(text, p)
 	}
@@ -153,7 +153,7 @@ func noPlayground(dir string) error {
 }
 
 // create creates the playground's directory and marker file.
-func createPlayground(dir string, count int) (*playground, error) {
+func createPlayground(dir string, count int) (*Playground, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
@@ -174,7 +174,7 @@ func createPlayground(dir string, count int) (*playground, error) {
 			return nil, errors.Join(err, os.Remove(dir))
 		}
 	}
-	p := &playground{Dir: dir, Version: 1, Count: count}
+	p := &Playground{Dir: dir, Version: 1, Count: count}
 	text, err := json.Marshal(p)
 	if err != nil {
 		return nil, err
@@ -243,8 +243,8 @@ func passable(dir string) error {
 }
 
 // Remove deletes the playground's directory after verifying its marker file.
-func (p *playground) remove() error {
-	if _, err := openPlayground(p.Dir); err != nil {
+func (p *Playground) Remove() error {
+	if _, err := Open(p.Dir); err != nil {
 		return err
 	}
 	// Remove the marker last so that an interrupted removal can be repeated.

@@ -1,4 +1,4 @@
-package main
+package dev
 
 import (
 	"bufio"
@@ -13,13 +13,13 @@ import (
 )
 
 // checkPorts verifies that the ports of all stopped hosts are free.
-func (p *playground) checkPorts() error {
-	for _, h := range p.hosts() {
-		if _, runs := h.daemon(); runs {
+func (p *Playground) checkPorts() error {
+	for _, h := range p.Hosts() {
+		if _, runs := h.Daemon(); runs {
 			continue
 		}
 		for _, port := range []int{devAPIPort, devRaftPort, devGossipPort, devDiscoveryPort, devFirstPort} {
-			if masters, err := h.postmasters(); port == devFirstPort && (err != nil || len(masters) > 0) {
+			if masters, err := h.Postmasters(); port == devFirstPort && (err != nil || len(masters) > 0) {
 				continue // PostgreSQL outlives its daemon
 			}
 			listener, err := net.Listen("tcp", h.listen(port))

@@ -1,0 +1,101 @@
+package dev
+
+import (
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// CopyLogs writes the hosts' daemon logs to w, prefixing each line with the host name if there are several hosts. If
+// follow is set, it keeps copying new lines until ctx is done.
+func CopyLogs(ctx context.Context, w io.Writer, hosts []Host, follow bool) error {
+	offsets := make([]int64, len(hosts))
+	for {
+		for i, h := range hosts {
+			prefix := ""
+			if len(hosts) > 1 {
+				prefix = h.Name + "  "
+			}
+			n, err := copyLines(w, h.log(), offsets[i], prefix)
+			if err != nil {
+				return err
+			}
+			offsets[i] += n
+		}
+		if !follow {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+}
+
+// copyLines copies the complete lines after offset from a file to w and returns the number of bytes consumed.
+func copyLines(w io.Writer, path string, offset int64, prefix string) (int64, error) {
+	file, err := os.Open(path)
+	if os.IsNotExist(err) {
+		return 0, nil // never started
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer file.Close()
+	text, err := io.ReadAll(io.NewSectionReader(file, offset, 1<<30))
+	if err != nil {
+		return 0, err
+	}
+	end := strings.LastIndexByte(string(text), '\n') + 1
+	for line := range strings.Lines(string(text[:end])) {
+		if _, err := io.WriteString(w, prefix+line); err != nil {
+			return 0, err
+		}
+	}
+	return int64(end), nil
+}
+
+// tail returns the last lines of a file, or the error message if it cannot be read.
+func tail(path string, lines int) string {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err.Error()
+	}
+	all := strings.Split(strings.TrimRight(string(text), "\n"), "\n")
+	return strings.Join(all[max(0, len(all)-lines):], "\n")
+}
+
+// saveLogs copies the daemon and PostgreSQL logs to a temporary directory and reports its path.
+func (p *Playground) keepLogs(say ProgressFunc) {
+	var logs []string
+	for _, h := range p.Hosts() {
+		_ = filepath.WalkDir(h.Dir, func(path string, entry os.DirEntry, err error) error {
+			if err == nil && entry.Type().IsRegular() && filepath.Ext(path) == ".log" {
+				logs = append(logs, path)
+			}
+			return nil // skip unreadable entries
+		})
+	}
+	if len(logs) == 0 {
+		return
+	}
+	dir, err := os.MkdirTemp("", "pgctl-demo-logs-")
+	for _, path := range logs {
+		if err == nil {
+			var text []byte
+			name := strings.ReplaceAll(strings.TrimPrefix(path, p.Dir+"/"), "/", "_")
+			if text, err = os.ReadFile(path); err == nil {
+				err = os.WriteFile(filepath.Join(dir, name), text, 0o600)
+			}
+		}
+	}
+	if err != nil {
+		say("failed to save logs: %v", err)
+		return
+	}
+	say("logs saved in %s", dir)
+}
