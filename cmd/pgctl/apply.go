@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -18,21 +17,12 @@ import (
 )
 
 // maxManifestSize is the daemon's limit on a request body, in bytes.
-const maxManifest = 1 << 20
-
-const defaultLimit = 5 * time.Minute
+const maxManifestSize = 1 << 20
 
 func fileFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: "file", Aliases: []string{"f"},
 		Usage: "manifest `FILE`, directory of *.yaml, *.yml and *.json files, or - for standard input",
-	}
-}
-
-func waitFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
-		&cli.DurationFlag{Name: "timeout", Value: defaultLimit, Usage: "maximum `DURATION` of --wait"},
 	}
 }
 
@@ -49,7 +39,7 @@ func applyCommand() *cli.Command {
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"},
 			dryRunFlag(),
 		}, waitFlags(), clientFlags()),
-		Action: action("", apply),
+		Action: clientAction("", apply),
 	}
 }
 
@@ -58,7 +48,7 @@ func diffCommand() *cli.Command {
 		Name: "diff", ArgsUsage: "-f FILE|DIR|-", Usage: "show what apply would change",
 		Description: withExamples("Exits with status 10 if there are differences.", "pgctl diff -f shop.yaml"),
 		Flags:       slices.Concat([]cli.Flag{fileFlag()}, clientFlags()),
-		Action: action("", func(ctx context.Context, s *session, _ []string) error {
+		Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
 			manifests, err := readManifests(s.String("file"), s.App.Reader)
 			if err != nil {
 				return err
@@ -70,7 +60,7 @@ func diffCommand() *cli.Command {
 			if err := s.print(plans, func(w io.Writer) { printPlans(w, plans) }); err != nil {
 				return err
 			}
-			if changes(plans) {
+			if hasChanges(plans) {
 				return exitError(exitDifferent)
 			}
 			return nil
@@ -124,11 +114,11 @@ func readManifest(path string, stdin io.Reader) ([]byte, error) {
 		defer file.Close()
 		from = file
 	}
-	text, err := io.ReadAll(io.LimitReader(from, maxManifest+1))
+	text, err := io.ReadAll(io.LimitReader(from, maxManifestSize+1))
 	if err != nil {
 		return nil, usageError("cannot read input: %v", err).At("file")
 	}
-	if len(text) > maxManifest {
+	if len(text) > maxManifestSize {
 		return nil, usageError("%s is larger than 1 MiB", path).At("file").WithHint("split it into several files")
 	}
 	return text, nil
@@ -141,7 +131,7 @@ func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.Cluster
 	for _, m := range manifests {
 		result, err := s.api.Apply(ctx, m.name, m.text, true)
 		if err != nil {
-			return nil, in(m.name, err)
+			return nil, withFileName(m.name, err)
 		}
 		for _, p := range result.Clusters {
 			if other, ok := from[p.Name]; ok {
@@ -156,7 +146,7 @@ func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.Cluster
 
 // withFileName prefixes each line of an error about a manifest with the file name. Other errors are
 // unchanged.
-func in(name string, err error) error {
+func withFileName(name string, err error) error {
 	e, ok := errors.AsType[*model.Error](err)
 	if !ok || e.Code != model.CodeInvalid && e.Code != model.CodeRefused && e.Code != model.CodeConflict ||
 		strings.HasPrefix(e.Message, name+":") {
@@ -184,14 +174,14 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	if s.format == "table" {
 		printPlans(s.App.Writer, plans)
 	}
-	if err := s.confirm(plans); err != nil {
+	if err := s.confirmDisruption(plans); err != nil {
 		return err
 	}
 	done, index := []api.ClusterPlan{}, uint64(0)
 	for _, m := range manifests {
 		result, err := s.api.Apply(ctx, m.name, m.text, false)
 		if err != nil {
-			return in(m.name, err)
+			return withFileName(m.name, err)
 		}
 		done, index = append(done, result.Clusters...), result.Index
 	}
@@ -210,14 +200,14 @@ func apply(ctx context.Context, s *session, _ []string) error {
 				return err
 			}
 		} else if p.Action != api.ActionNone {
-			s.say("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
+			s.progressf("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
 		}
 	}
 	return nil
 }
 
 // confirmDisruption asks for confirmation if a planned change would disrupt connected applications.
-func (s *session) confirm(plans []api.ClusterPlan) error {
+func (s *session) confirmDisruption(plans []api.ClusterPlan) error {
 	var disruptive []string
 	for _, p := range plans {
 		for _, c := range p.Changes {
@@ -229,7 +219,7 @@ func (s *session) confirm(plans []api.ClusterPlan) error {
 	if len(disruptive) == 0 || s.Bool("yes") {
 		return nil
 	}
-	if !terminal() {
+	if !isTerminal() {
 		return model.Errorf(model.CodeRefused, "change would disrupt connected applications: %s", disruptive[0]).
 			WithHint("nothing was applied; use --yes to confirm")
 	}
@@ -239,7 +229,7 @@ func (s *session) confirm(plans []api.ClusterPlan) error {
 	return nil
 }
 
-func changes(plans []api.ClusterPlan) bool {
+func hasChanges(plans []api.ClusterPlan) bool {
 	return slices.ContainsFunc(plans, func(p api.ClusterPlan) bool { return p.Action != api.ActionNone })
 }
 

@@ -44,7 +44,7 @@ func TestCommands(t *testing.T) {
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			"world": func(ts *testscript.TestScript, _ bool, args []string) {
-				happen(ts, ts.Value("world").(*apitest.World), args)
+				changeWorld(ts, ts.Value("world").(*apitest.World), args)
 			},
 			"until": until,
 			"mode": func(ts *testscript.TestScript, _ bool, args []string) {
@@ -62,14 +62,14 @@ func TestCommands(t *testing.T) {
 }
 
 // changeWorld implements the script command "world", which modifies the fake installation.
-func happen(ts *testscript.TestScript, w *apitest.World, args []string) {
+func changeWorld(ts *testscript.TestScript, w *apitest.World, args []string) {
 	switch args[0] {
 	case "silent": // HOST...: heartbeats stop
-		w.Heartbeat(func(live []api.Live, heard map[string]time.Duration) {
+		w.Heartbeat(func(live []api.Live, lastSeen map[string]time.Duration) {
 			for i := range live {
 				for _, host := range args[1:] {
 					if live[i].Host == host {
-						live[i].AgeMs, heard[host] = 9000, 9*time.Second
+						live[i].AgeMs, lastSeen[host] = 9000, 9*time.Second
 					}
 				}
 			}
@@ -108,7 +108,7 @@ func until(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Fatalf("timed out waiting for %s to contain %q", args[0], args[1])
 }
 
-func TestDocumentedStatuses(t *testing.T) {
+func TestExitStatusesAreDocumented(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "rest.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestDocumentedStatuses(t *testing.T) {
 			t.Errorf("docs/rest.md has no row %s", row)
 		}
 	}
-	for code, status := range exitOf {
+	for code, status := range exitStatusByCode {
 		if !strings.Contains(exitHelp, "("+string(code)+")") && code != model.CodeInternal {
 			t.Errorf("help does not list code %s (exit status %d)", code, status)
 		}

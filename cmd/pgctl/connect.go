@@ -35,20 +35,20 @@ func psqlCommand() *cli.Command {
 			"pgctl psql shop",
 			"pgctl psql shop --replica -- -c 'SELECT count(*) FROM orders'"),
 		Flags: slices.Concat(targetFlags(), clientFlags()), BashComplete: completeClusters,
-		Action: action("NAME [ARGUMENTS...]", psql),
+		Action: clientAction("NAME [ARGUMENTS...]", execPsql),
 	}
 }
 
 // execPsql replaces this process with psql. The password is passed in the environment, which, unlike the
 // command line, other users cannot read.
-func psql(ctx context.Context, s *session, args []string) error {
+func execPsql(ctx context.Context, s *session, args []string) error {
 	path, err := exec.LookPath("psql")
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "psql not found in PATH").
 			WithHint("Debian, Ubuntu: apt install postgresql-client; Fedora, RHEL: dnf install postgresql; "+
 				"or use another client with pgctl dsn %s and pgctl password %[1]s USER", args[0])
 	}
-	target, strings, err := s.connection(ctx, args[0])
+	target, conn, err := s.connectionStrings(ctx, args[0])
 	if err != nil {
 		return err
 	}
@@ -56,42 +56,42 @@ func psql(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	arguments := []string{"psql", "--dbname=" + strings.URI}
+	arguments := []string{"psql", "--dbname=" + conn.URI}
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {
 		arguments = append(arguments, rest[1:]...)
 	} else if len(rest) > 0 {
 		return usageError("unexpected argument %q", rest[0]).WithHint("put psql arguments after --")
 	}
-	s.quiet.Stop()
+	s.slowNotice.Stop()
 	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password.Password))
 }
 
 // connectionStrings resolves the user and database for a cluster and returns the matching connection strings.
-func (s *session) connection(ctx context.Context, name string) (api.Target, api.Strings, error) {
+func (s *session) connectionStrings(ctx context.Context, name string) (api.Target, api.Strings, error) {
 	target := api.Target{User: s.String("user"), Database: s.String("database"), Replica: s.Bool("replica")}
 	detail, err := s.api.Cluster(ctx, name, client.Read{})
 	if err != nil {
 		return target, api.Strings{}, err
 	}
-	complete(&target, detail.Cluster.Spec)
+	setTargetDefaults(&target, detail.Cluster.Spec)
 	endpoints, err := s.api.Endpoints(ctx, name, target, client.Read{})
 	if err != nil {
 		return target, api.Strings{}, err
 	}
-	strings := endpoints.ReadWrite
+	conn := endpoints.ReadWrite
 	if target.Replica {
-		strings = endpoints.ReadOnly
+		conn = endpoints.ReadOnly
 	}
-	if strings.URI == "" {
-		return target, strings, model.Errorf(model.CodeUnavailable, "cluster %s has no instance yet", name).
+	if conn.URI == "" {
+		return target, conn, model.Errorf(model.CodeUnavailable, "cluster %s has no instance yet", name).
 			WithHint("see pgctl status %s", name)
 	}
-	return target, strings, nil
+	return target, conn, nil
 }
 
 // setTargetDefaults fills in a missing database and user. It prefers the spec's only database and that
 // database's owner, and falls back to postgres.
-func complete(target *api.Target, spec model.ClusterSpec) {
+func setTargetDefaults(target *api.Target, spec model.ClusterSpec) {
 	if target.Database == "" {
 		target.Database = "postgres"
 		if databases := slices.Collect(maps.Keys(spec.Databases)); len(databases) == 1 {
@@ -122,8 +122,8 @@ func dsnCommand() *cli.Command {
 			&cli.BoolFlag{Name: "keywords", Usage: "print libpq's keyword/value format"},
 		}, clientFlags()),
 		BashComplete: completeClusters,
-		Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
-			_, out, err := s.connection(ctx, args[0])
+		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+			_, out, err := s.connectionStrings(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -148,7 +148,7 @@ func passwordCommand() *cli.Command {
 			&cli.BoolFlag{Name: "rotate", Usage: "generate a new password first"},
 		}, clientFlags()),
 		BashComplete: completeClusters,
-		Action: action("NAME USER", func(ctx context.Context, s *session, args []string) error {
+		Action: clientAction("NAME USER", func(ctx context.Context, s *session, args []string) error {
 			get := s.api.Password
 			if s.Bool("rotate") {
 				get = s.api.Rotate

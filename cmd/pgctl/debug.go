@@ -20,7 +20,7 @@ func debugCommand() *cli.Command {
 			{
 				Name: "view", ArgsUsage: "NAME", Usage: "print the input of a cluster's failover decision as JSON",
 				Flags: clientFlags(), BashComplete: completeClusters,
-				Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
+				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
 					view, err := s.api.View(ctx, args[0])
 					if err != nil {
 						return err
@@ -33,12 +33,13 @@ func debugCommand() *cli.Command {
 			},
 			{
 				Name: "replay", ArgsUsage: "[FILE]", Usage: "recompute the decision from the output of debug view",
-				Description: withExamples("Reads FILE or standard input.", "pgctl debug view shop | pgctl debug replay"),
-				Action:      replayFile,
+				Description: withExamples("Reads FILE or standard input.",
+					"pgctl debug view shop | pgctl debug replay"),
+				Action: replayFile,
 			},
 			{
-				Name: "bundle", ArgsUsage: "[FILE]", Usage: "archive state and events, without secrets, for a bug report",
-				Flags: clientFlags(), Action: action("[FILE]", saveBundle),
+				Name: "bundle", ArgsUsage: "[FILE]", Usage: "save redacted state and events for a bug report",
+				Flags: clientFlags(), Action: clientAction("[FILE]", saveBundle),
 			},
 		},
 	}
@@ -75,10 +76,10 @@ func saveBundle(ctx context.Context, s *session, args []string) error {
 	if len(args) == 1 {
 		path = args[0]
 	}
-	parts, size, err := bundle.Save(ctx, s.api, path, s.say)
+	parts, size, err := bundle.Save(ctx, s.api, path, s.progressf)
 	if err != nil {
 		return err
 	}
-	s.say("%s: %d parts, %s", path, parts, model.FormatBytes(size))
+	s.progressf("%s: %d parts, %s", path, parts, model.FormatBytes(size))
 	return nil
 }

@@ -18,9 +18,11 @@ func devCommand() *cli.Command {
 	commands := []*cli.Command{
 		{
 			Name: "up", Usage: "create a playground or start the existing one",
-			Flags: []cli.Flag{&cli.IntFlag{Name: "hosts", Usage: "`NUMBER` of hosts in a new playground", DefaultText: "3"}},
+			Flags: []cli.Flag{
+				&cli.IntFlag{Name: "hosts", Usage: "`NUMBER` of hosts in a new playground", DefaultText: "3"},
+			},
 			Action: func(c *cli.Context) error {
-				return devUp(c.Context, c.String("dir"), c.Int("hosts"), sayTo(c.App.Writer))
+				return devUp(c.Context, c.String("dir"), c.Int("hosts"), progressTo(c.App.Writer))
 			},
 		},
 		{
@@ -45,7 +47,7 @@ func devCommand() *cli.Command {
 					err = h.Kill(c.Context)
 				}
 				if err == nil {
-					sayTo(c.App.Writer)("%s killed; restart it with `pgctl dev start %s`", h.Name, h.Name)
+					progressTo(c.App.Writer)("%s killed; restart it with `pgctl dev start %s`", h.Name, h.Name)
 				}
 				return err
 			}),
@@ -61,7 +63,7 @@ func devCommand() *cli.Command {
 				if err != nil {
 					return err
 				}
-				return dev.Demo(c.Context, dir, sayTo(c.App.Writer))
+				return dev.Demo(c.Context, dir, progressTo(c.App.Writer))
 			},
 		},
 	}
@@ -79,7 +81,7 @@ func devCommand() *cli.Command {
 	}
 }
 
-func sayTo(w io.Writer) dev.ProgressFunc {
+func progressTo(w io.Writer) dev.ProgressFunc {
 	return func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 }
 
@@ -111,7 +113,7 @@ func withPlayground(usage string, do func(*cli.Context, *dev.Playground, []strin
 	}
 }
 
-func devUp(ctx context.Context, dir string, hosts int, say dev.ProgressFunc) error {
+func devUp(ctx context.Context, dir string, hosts int, progress dev.ProgressFunc) error {
 	dir, err := devDir(dir, "")
 	if err != nil {
 		return err
@@ -123,11 +125,11 @@ func devUp(ctx context.Context, dir string, hosts int, say dev.ProgressFunc) err
 	if _, err := dev.Open(dir); hosts == 0 && model.CodeOf(err) == model.CodeNotFound {
 		hosts = 3
 	}
-	p, err := dev.Prepare(dir, hosts, time.Now(), say)
+	p, err := dev.Prepare(dir, hosts, time.Now(), progress)
 	if err != nil {
 		return err
 	}
-	if err := p.Up(ctx, command, say); err != nil {
+	if err := p.Up(ctx, command, progress); err != nil {
 		return err
 	}
 	found, err := p.InstallContext()
@@ -135,21 +137,21 @@ func devUp(ctx context.Context, dir string, hosts int, say dev.ProgressFunc) err
 		return err
 	}
 	if !found {
-		say("\nYour client configuration was left unchanged. To use this playground:\n\n"+
+		progress("\nYour client configuration was left unchanged. To use this playground:\n\n"+
 			"    export PGCTL_CONFIG=%s", p.ContextFile())
 	}
-	say("\nTry: pgctl hosts; pgctl apply -f examples/shop.yaml --wait; pgctl dev kill dev-1")
-	say("Stop it with: pgctl dev down")
+	progress("\nTry: pgctl hosts; pgctl apply -f examples/shop.yaml --wait; pgctl dev kill dev-1")
+	progress("Stop it with: pgctl dev down")
 	return nil
 }
 
 func devDown(c *cli.Context, p *dev.Playground, _ []string) error {
-	say := sayTo(c.App.Writer)
-	if err := p.Stop(c.Context, say); err != nil {
+	progress := progressTo(c.App.Writer)
+	if err := p.Stop(c.Context, progress); err != nil {
 		return err
 	}
 	if !c.Bool("purge") {
-		say("stopped; data is kept in %s (restart: pgctl dev up; remove: pgctl dev down --purge)", p.Dir)
+		progress("stopped; data is kept in %s (restart: pgctl dev up; remove: pgctl dev down --purge)", p.Dir)
 		return nil
 	}
 	if err := p.UninstallContext(); err != nil {
@@ -158,7 +160,7 @@ func devDown(c *cli.Context, p *dev.Playground, _ []string) error {
 	if err := p.Remove(); err != nil {
 		return err
 	}
-	say("stopped and removed %s", p.Dir)
+	progress("stopped and removed %s", p.Dir)
 	return nil
 }
 
@@ -175,12 +177,12 @@ func devStart(c *cli.Context, p *dev.Playground, args []string) error {
 		return err
 	}
 	id, _ := h.Daemon()
-	sayTo(c.App.Writer)("%s: daemon on %s (process %d)", h.Name, h.Address, id.PID)
+	progressTo(c.App.Writer)("%s: daemon on %s (process %d)", h.Name, h.Address, id.PID)
 	return nil
 }
 
 // devHostStatus is one row of pgctl dev status. Daemon and Guard are process IDs, or 0 if not running.
-type devState struct {
+type devHostStatus struct {
 	Name       string   `json:"name"`
 	DataCenter string   `json:"dataCenter"`
 	Address    string   `json:"address"`
@@ -192,7 +194,7 @@ type devState struct {
 
 // devStatus lists each host's processes and, if the API responds, its instances and the cluster health.
 func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
-	s, err := offline(c)
+	s, err := offlineSession(c)
 	if err != nil {
 		return err
 	}
@@ -208,7 +210,7 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 	for _, h := range known.Hosts {
 		instances[h.Name] = h.Instances
 	}
-	var states []devState
+	var states []devHostStatus
 	for _, h := range p.Hosts() {
 		daemon, _ := h.Daemon()
 		guard, _ := h.Guard()
@@ -216,12 +218,12 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 		if err != nil {
 			return err
 		}
-		states = append(states, devState{
+		states = append(states, devHostStatus{
 			Name: h.Name, DataCenter: h.DataCenter, Address: h.Address,
 			Daemon: daemon.PID, Guard: guard.PID, Postgres: len(servers), Instances: instances[h.Name],
 		})
 	}
-	if err := s.print(states, func(w io.Writer) { printStates(w, states) }); err != nil || s.format != "table" {
+	if err := s.print(states, func(w io.Writer) { printDevStatus(w, states) }); err != nil || s.format != "table" {
 		return err
 	}
 	if apiErr != nil {
@@ -235,7 +237,7 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 	return err
 }
 
-func printStates(w io.Writer, states []devState) {
+func printDevStatus(w io.Writer, states []devHostStatus) {
 	process := func(pid int) string {
 		if pid == 0 {
 			return "stopped"
@@ -245,7 +247,7 @@ func printStates(w io.Writer, states []devState) {
 	fmt.Fprintln(w, "HOST\tDATA CENTER\tADDRESS\tDAEMON\tGUARD\tPOSTGRESQL\tINSTANCES")
 	for _, h := range states {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d running\t%s\n", h.Name, h.DataCenter, h.Address,
-			process(h.Daemon), process(h.Guard), h.Postgres, dash(strings.Join(h.Instances, ",")))
+			process(h.Daemon), process(h.Guard), h.Postgres, orDash(strings.Join(h.Instances, ",")))
 	}
 }
 

@@ -28,9 +28,9 @@ func fleetFlags() []cli.Flag {
 
 // localOptions returns the options for an operation on this machine.
 func (s *session) localOptions() fleet.Options {
-	opts := fleet.Options{Version: version(), DryRun: s.Bool("dry-run"), Progress: s.say}
+	opts := fleet.Options{Version: version(), DryRun: s.Bool("dry-run"), Progress: s.progressf}
 	if !s.Bool("yes") {
-		opts.Confirm = person{}.Confirm
+		opts.Confirm = terminalPrompter{}.Confirm
 	}
 	return opts
 }
@@ -41,7 +41,7 @@ func (s *session) sshOptions() fleet.Options {
 	opts := s.localOptions()
 	opts.Binary = s.String("binary")
 	opts.SSH = &provision.Logins{
-		Person:       person{},
+		Person:       terminalPrompter{},
 		Passwords:    s.Bool("ask-password"),
 		Fingerprints: s.StringSlice("host-key-sha256"),
 		Config:       s.String("ssh-config"),
@@ -77,7 +77,7 @@ func entryFlags() []cli.Flag {
 }
 
 // entryFromFlags returns the host entry described by entryFlags.
-func entryOf(c *cli.Context) (provision.ListEntry, error) {
+func entryFromFlags(c *cli.Context) (provision.ListEntry, error) {
 	entry := provision.ListEntry{Name: c.String("name"), DataCenter: c.String("dc"), Server: c.String("server")}
 	for _, label := range c.StringSlice("label") {
 		key, value, ok := strings.Cut(label, "=")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"slices"
 	"strings"
 
@@ -85,4 +86,18 @@ const exitHelp = `EXIT STATUS:
 // withExamples appends example command lines to a command's description.
 func withExamples(description string, examples ...string) string {
 	return description + "\n\nExamples:\n  " + strings.Join(examples, "\n  ")
+}
+
+// manCommand generates the manual page for the deb and rpm packages.
+func manCommand() *cli.Command {
+	return &cli.Command{
+		Name: "man", Hidden: true, Usage: "print the manual page",
+		Action: func(c *cli.Context) error {
+			page, err := c.App.ToManWithSection(1)
+			if err == nil {
+				_, err = io.WriteString(c.App.Writer, page)
+			}
+			return err
+		},
+	}
 }

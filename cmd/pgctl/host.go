@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,6 +14,8 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/provision/fleet"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -21,10 +25,10 @@ func hostCommand() *cli.Command {
 	return &cli.Command{
 		Name: "host", Usage: "show, add, replace, drain, reboot or remove a host",
 		Subcommands: []*cli.Command{
-			{Name: "list", Usage: "list hosts", Flags: clientFlags(), Action: action("", listHosts)},
+			{Name: "list", Usage: "list hosts", Flags: clientFlags(), Action: clientAction("", listHosts)},
 			{
 				Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host",
-				Flags: clientFlags(), Action: action("HOST", showHost),
+				Flags: clientFlags(), Action: clientAction("HOST", showHost),
 			},
 			hostAddCommand(),
 			hostReplaceCommand(),
@@ -58,7 +62,7 @@ func hostCommand() *cli.Command {
 				Flags: append([]cli.Flag{
 					&cli.StringFlag{Name: "ca-from", Usage: "`DIR` with the installation's ca.pem and ca-key.pem"},
 				}, clientFlags()...),
-				Action: action("", authority),
+				Action: clientAction("", enableRenewal),
 			},
 			{
 				Name: "serve", Hidden: true, Usage: "serve requests from pgctl up on standard input",
@@ -70,32 +74,32 @@ func hostCommand() *cli.Command {
 
 // hostAction returns an action that makes one API call for a host. With --wait it then waits for the host to drain.
 func hostAction(call func(*client.Client, context.Context, string) (api.Changed, error)) cli.ActionFunc {
-	return action("HOST", func(ctx context.Context, s *session, args []string) error {
-		if err := s.changed(call(s.api, ctx, args[0])); err != nil || !s.Bool("wait") {
+	return clientAction("HOST", func(ctx context.Context, s *session, args []string) error {
+		if err := s.printChanged(call(s.api, ctx, args[0])); err != nil || !s.Bool("wait") {
 			return err
 		}
 		return s.waiter().Drained(ctx, args[0])
 	})
 }
 
-func authority(ctx context.Context, s *session, _ []string) error {
-	folder := s.String("ca-from")
-	if folder == "" {
+func enableRenewal(ctx context.Context, s *session, _ []string) error {
+	dir := s.String("ca-from")
+	if dir == "" {
 		return usageError("no CA specified").At("ca-from").
 			WithHint("use --ca-from with the directory that contains ca.pem and ca-key.pem")
 	}
-	root, err := pki.LoadCA(filepath.Join(folder, "ca.pem"), filepath.Join(folder, "ca-key.pem"))
+	root, err := pki.LoadCA(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem"))
 	if err == nil {
 		err = fleet.EnableCertificateRenewal(ctx, s.api, root)
 	}
 	if err == nil {
-		s.say("the Raft servers now renew host certificates")
+		s.progressf("the Raft servers now renew host certificates")
 	}
 	return err
 }
 
 func rebootHosts(c *cli.Context) error {
-	s, err := offline(c)
+	s, err := offlineSession(c)
 	if err != nil {
 		return err
 	}
@@ -114,4 +118,72 @@ func rebootHosts(c *cli.Context) error {
 			})
 		},
 	})
+}
+
+func hostsCommand() *cli.Command {
+	return &cli.Command{Name: "hosts", Usage: "list hosts", Flags: clientFlags(), Action: clientAction("", listHosts)}
+}
+
+func listHosts(ctx context.Context, s *session, _ []string) error {
+	out, err := s.api.Hosts(ctx, client.Read{})
+	if err != nil {
+		return err
+	}
+	return s.print(out.Hosts, func(w io.Writer) {
+		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tLAST SEEN\tINSTANCES")
+		for _, h := range out.Hosts {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+				h.Name, orDash(h.DataCenter), h.Address, yesOrDash(h.Server), orDash(h.Version),
+				orDash(postgresVersions(h)), formatLastSeen(h.HeardMs), orDash(strings.Join(h.Instances, ",")))
+		}
+	})
+}
+
+func showHost(ctx context.Context, s *session, args []string) error {
+	out, err := s.api.Hosts(ctx, client.Read{})
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, h := range out.Hosts {
+		if names = append(names, h.Name); h.Name != args[0] {
+			continue
+		}
+		return s.print(h, func(w io.Writer) {
+			var labels []string
+			for _, key := range slices.Sorted(maps.Keys(h.Labels)) {
+				labels = append(labels, key+"="+h.Labels[key])
+			}
+			for _, line := range [][2]string{
+				{"name", h.Name},
+				{"data center", h.DataCenter},
+				{"labels", strings.Join(labels, " ")},
+				{"address", h.Address},
+				{"api", h.API},
+				{"server", yesOrDash(h.Server)},
+				{"server policy", cmp.Or(h.MayServe, string(voters.Auto))},
+				{"drained", yesOrDash(h.Drained)},
+				{"pgctl", h.Version},
+				{"postgresql", postgresVersions(h)},
+				{"pools", strings.Join(h.Pools, " ")},
+				{"last seen", formatLastSeen(h.HeardMs)},
+				{"instances", strings.Join(h.Instances, " ")},
+			} {
+				fmt.Fprintf(w, "%s\t%s\n", line[0], orDash(line[1]))
+			}
+		})
+	}
+	missing := model.Errorf(model.CodeNotFound, "host %s not found", args[0])
+	if near := model.Nearest(args[0], names); near != "" {
+		_ = missing.WithHint("did you mean %s?", near)
+	}
+	return missing
+}
+
+func postgresVersions(h api.HostDetail) string {
+	var versions []string
+	for _, p := range h.Postgres {
+		versions = append(versions, p.Version)
+	}
+	return strings.Join(versions, ",")
 }

@@ -42,7 +42,7 @@ func initInstallation(ctx context.Context, s *session, _ []string) error {
 	if err != nil || s.Bool("dry-run") {
 		return err
 	}
-	s.say("\nOn the next machine, run: pgctl join %s --ca-fingerprint %s\n"+
+	s.progressf("\nOn the next machine, run: pgctl join %s --ca-fingerprint %s\n"+
 		"Create its token here with: pgctl token create join --role admin --expires 1h",
 		inventory.List.Hosts[0].Address, result.CAFingerprint)
 	return nil
@@ -69,12 +69,12 @@ func joinInstallation(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	address := withDefaultPort(args[0])
-	ca, err := s.trusted(ctx, address)
+	ca, err := s.trustCA(ctx, address)
 	if err != nil {
 		return err
 	}
 	return fleet.Join(ctx, fleet.JoinOptions{
-		Options: s.localOptions(), Inventory: inventory, Server: address, CA: ca, Token: s.token,
+		Options: s.localOptions(), Inventory: inventory, Server: address, CA: ca, Token: s.readToken,
 		PackageDir: s.String("packages"), ShowPlan: s.printHostPlans,
 	})
 }
@@ -84,7 +84,7 @@ func localInventory(c *cli.Context, installation string) (*fleet.Inventory, erro
 	if os.Geteuid() != 0 {
 		return nil, model.Errorf(model.CodeUnauthorized, "only root can set up a host").WithHint("run it with sudo")
 	}
-	entry, err := entryOf(c)
+	entry, err := entryFromFlags(c)
 	if err != nil {
 		return nil, err
 	}

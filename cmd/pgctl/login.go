@@ -34,7 +34,7 @@ func caFingerprintFlag() cli.Flag {
 }
 
 func login(c *cli.Context) error {
-	s, err := offline(c)
+	s, err := offlineSession(c)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func login(c *cli.Context) error {
 		return usageError("no address specified").WithHint("give the address of any daemon: pgctl login 10.0.0.11:7432")
 	}
 	address = withDefaultPort(address)
-	ca, err := s.trusted(c.Context, address)
+	ca, err := s.trustCA(c.Context, address)
 	if err != nil {
 		return err
 	}
@@ -59,12 +59,12 @@ func login(c *cli.Context) error {
 	}
 	result, err := contexts.Login(c.Context, contexts.LoginOptions{
 		Path: path, Name: c.String("context"), Address: address, CA: ca, UserAgent: userAgent(),
-		Cert: c.String("cert"), Key: c.String("key"), Token: s.token,
+		Cert: c.String("cert"), Key: c.String("key"), Token: s.readToken,
 	})
 	if err != nil {
 		return err
 	}
-	s.say("logged in to %s, which has %d hosts\n\nTry: %s status",
+	s.progressf("logged in to %s, which has %d hosts\n\nTry: %s status",
 		result.Name, result.Hosts, commandPrefix(result.Name, result.Current))
 	return nil
 }
@@ -86,15 +86,15 @@ func withDefaultPort(address string) string {
 }
 
 // trustCA returns the CA of the daemon at address, verified by --ca, --ca-fingerprint or the user.
-func (s *session) trusted(ctx context.Context, address string) (*x509.Certificate, error) {
+func (s *session) trustCA(ctx context.Context, address string) (*x509.Certificate, error) {
 	return contexts.TrustCA(ctx, address, contexts.TrustOptions{
-		File: s.String("ca"), Fingerprint: s.String("ca-fingerprint"), Confirm: person{}.Confirm,
+		File: s.String("ca"), Fingerprint: s.String("ca-fingerprint"), Confirm: terminalPrompter{}.Confirm,
 	})
 }
 
 // readToken reads the API token from the --token file, the terminal or standard input. It is never an
 // argument, because other users can read the command line.
-func (s *session) token() (string, error) {
+func (s *session) readToken() (string, error) {
 	if path := s.String("token"); path != "" {
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -102,8 +102,8 @@ func (s *session) token() (string, error) {
 		}
 		return strings.TrimSpace(string(text)), nil
 	}
-	if terminal() {
-		return person{}.Secret("Token: ")
+	if isTerminal() {
+		return terminalPrompter{}.Secret("Token: ")
 	}
 	text, err := io.ReadAll(io.LimitReader(s.App.Reader, 4<<10))
 	return strings.TrimSpace(string(text)), err

@@ -20,7 +20,7 @@ import (
 )
 
 func main() {
-	os.Exit(recoveryStatus(os.Args, run(newApp(), os.Args, os.Stderr)))
+	os.Exit(restoreExitStatus(os.Args, run(newApp(), os.Args, os.Stderr)))
 }
 
 // Exit statuses; see exitHelp.
@@ -34,7 +34,7 @@ const (
 )
 
 // exitStatusByCode maps error codes to exit statuses.
-var exitOf = map[model.Code]int{
+var exitStatusByCode = map[model.Code]int{
 	model.CodeInvalid:      exitUsage,
 	model.CodeNotFound:     5,
 	model.CodeConflict:     6,
@@ -80,7 +80,7 @@ func newApp() *cli.App {
 func run(app *cli.App, args []string, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	args, err := arrange(app, args)
+	args, err := reorderArgs(app, args)
 	if err == nil {
 		err = app.RunContext(ctx, args)
 	}
@@ -94,12 +94,12 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 		fmt.Fprintln(stderr, "pgctl: interrupted; submitted operations continue (see pgctl status); rerun to finish")
 		return exitInterrupted
 	}
-	if f, ok := errors.AsType[formatted](err); ok {
-		f.show(stderr)
+	if f, ok := errors.AsType[formattedError](err); ok {
+		f.print(stderr)
 	} else {
 		fmt.Fprintf(stderr, "pgctl: %s\n", model.Message(err))
 	}
-	return exitOf[model.CodeOf(err)]
+	return exitStatusByCode[model.CodeOf(err)]
 }
 
 // usageError returns an error that results in exitUsage.

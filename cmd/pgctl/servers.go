@@ -18,7 +18,7 @@ import (
 func serversCommand() *cli.Command {
 	return &cli.Command{
 		Name: "servers", Usage: "list the Raft servers and pending membership changes", Flags: clientFlags(),
-		Action: action("", func(ctx context.Context, s *session, _ []string) error {
+		Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
 			out, err := s.api.Servers(ctx)
 			if err != nil {
 				return err
@@ -41,14 +41,14 @@ func (s *session) showServers(out api.Servers) error {
 				trip = (time.Duration(v.RoundTripUs) * time.Microsecond).Round(10 * time.Microsecond).String()
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-				v.Name, dash(v.DataCenter), v.Address, v.Role, index, trip, heard(v.HeardMs))
+				v.Name, orDash(v.DataCenter), v.Address, v.Role, index, trip, formatLastSeen(v.HeardMs))
 		}
 	})
-	patience := ""
+	timeout := ""
 	if out.DetectionTimeoutMs > 0 {
-		patience = fmt.Sprintf("Raft election timeout: %s", time.Duration(out.DetectionTimeoutMs)*time.Millisecond)
+		timeout = fmt.Sprintf("Raft election timeout: %s", time.Duration(out.DetectionTimeoutMs)*time.Millisecond)
 	}
-	for _, more := range []string{patience, out.Change, out.Advice} {
+	for _, more := range []string{timeout, out.Change, out.Advice} {
 		if more != "" && s.format == "table" {
 			fmt.Fprintf(s.App.Writer, "\n%s\n", more)
 		}
@@ -72,20 +72,20 @@ func raftCommand() *cli.Command {
 				&cli.BoolFlag{Name: "yes", Usage: "do not prompt for confirmation; requires --lost"},
 				&cli.StringSliceFlag{Name: "lost", Usage: "permanently lost `SERVER`; repeat for every other server"},
 			}, clientFlags()),
-			Action: action("SERVER", recoverServers),
+			Action: clientAction("SERVER", recoverServers),
 		}},
 	}
 }
 
 func recoverServers(ctx context.Context, s *session, args []string) error {
-	survivor, err := s.at(ctx, args[0])
+	survivor, err := s.clientForHost(ctx, args[0])
 	if err != nil {
 		return err
 	}
 	defer survivor.Close()
 	lost := s.StringSlice("lost")
 	if !s.Bool("yes") {
-		if !terminal() {
+		if !isTerminal() {
 			return model.Errorf(model.CodeRefused, "recovery removes all servers except %s", args[0]).
 				WithHint("nothing was done; use --yes and --lost NAME for each lost server")
 		}
@@ -107,13 +107,13 @@ func recoverServers(ctx context.Context, s *session, args []string) error {
 			strings.Join(others, " "))))
 	}
 	out, err := survivor.Recover(ctx, args[0], lost)
-	return s.changed(out, err)
+	return s.printChanged(out, err)
 }
 
 // clientForHost returns a client for the daemon on the named host. If the host cannot be looked up, the
 // client uses the configured addresses.
-func (s *session) at(ctx context.Context, name string) (*client.Client, error) {
-	cfg, err := settings(s.Context)
+func (s *session) clientForHost(ctx context.Context, name string) (*client.Client, error) {
+	cfg, err := clientConfig(s.Context)
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ func settingsCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "list", Usage: "list all settings", Flags: clientFlags(),
-				Action: action("", func(ctx context.Context, s *session, _ []string) error {
+				Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
 					out, err := s.api.Settings(ctx)
 					if err != nil {
 						return err
@@ -33,9 +33,9 @@ func settingsCommand() *cli.Command {
 			},
 			{
 				Name: "get", ArgsUsage: "KEY", Usage: "print the value of a setting as JSON", Flags: clientFlags(),
-				Action: action("KEY", func(ctx context.Context, s *session, args []string) error {
+				Action: clientAction("KEY", func(ctx context.Context, s *session, args []string) error {
 					out, err := s.api.Setting(ctx, args[0])
-					return s.setting(out, err)
+					return s.printSetting(out, err)
 				}),
 			},
 			{
@@ -43,7 +43,7 @@ func settingsCommand() *cli.Command {
 				Flags: slices.Concat([]cli.Flag{
 					&cli.Uint64Flag{Name: "revision", Usage: "fail unless the setting is at `REVISION` (0: unset)"},
 				}, clientFlags()),
-				Action: action("KEY VALUE", setSetting),
+				Action: clientAction("KEY VALUE", setSetting),
 			},
 		},
 	}
@@ -64,10 +64,10 @@ func setSetting(ctx context.Context, s *session, args []string) error {
 		revision = &n
 	}
 	out, err := s.api.PutSetting(ctx, args[0], value, revision)
-	return s.setting(out, err)
+	return s.printSetting(out, err)
 }
 
-func (s *session) setting(out api.Setting, err error) error {
+func (s *session) printSetting(out api.Setting, err error) error {
 	if err != nil {
 		return err
 	}

@@ -8,16 +8,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-func TestShowSaysWhatBecomesOfLogicalSlots(t *testing.T) {
+func TestShowLogicalSlotNote(t *testing.T) {
 	for _, c := range []struct {
 		version     int
-		level, says string
+		level, want string
 	}{{15, "logical", "do not survive"}, {17, "logical", "survive failover if"}, {17, "replica", ""}} {
 		var out strings.Builder
 		spec := model.ClusterSpec{Version: c.version, Parameters: map[string]string{"wal_level": c.level}}
 		printDetail(&out, api.ClusterDetail{Cluster: model.Cluster{Name: "shop", Spec: spec}})
 		got := out.String()
-		if strings.Contains(got, "logical slots") != (c.says != "") || !strings.Contains(got, c.says) {
+		if strings.Contains(got, "logical slots") != (c.want != "") || !strings.Contains(got, c.want) {
 			t.Errorf("%d, %s: %s", c.version, c.level, &out)
 		}
 	}

@@ -27,15 +27,15 @@ func tokenCommand() *cli.Command {
 						"The token cannot be displayed again.",
 					"pgctl token create ci --role operator --team acme --expires 30d"),
 				Flags: slices.Concat([]cli.Flag{
-					&cli.StringFlag{Name: "role", Value: string(model.Viewer), Usage: "`ROLE`: viewer, operator or admin"},
+					&cli.StringFlag{Name: "role", Value: string(model.Viewer), Usage: "viewer, operator or admin"},
 					&cli.StringFlag{Name: "team", Usage: "restrict the token to clusters whose teamId is `TEAM`"},
 					&cli.StringFlag{Name: "expires", Value: "90d", Usage: "validity `DURATION`, such as 720h or 30d"},
 				}, clientFlags()),
-				Action: action("NAME", createToken),
+				Action: clientAction("NAME", createToken),
 			},
 			{
 				Name: "list", Usage: "list tokens", Flags: clientFlags(),
-				Action: action("", func(ctx context.Context, s *session, _ []string) error {
+				Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
 					out, err := s.api.Tokens(ctx)
 					if err != nil {
 						return err
@@ -43,7 +43,7 @@ func tokenCommand() *cli.Command {
 					return s.print(out.Tokens, func(w io.Writer) {
 						fmt.Fprintln(w, "NAME\tROLE\tTEAM\tCREATED\tEXPIRES")
 						for _, t := range out.Tokens {
-							fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", t.Name, t.Role, dash(t.Team),
+							fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", t.Name, t.Role, orDash(t.Team),
 								t.Created.Local().Format(time.DateOnly), t.Expires.Local().Format(time.DateTime))
 						}
 					})
@@ -51,9 +51,9 @@ func tokenCommand() *cli.Command {
 			},
 			{
 				Name: "revoke", ArgsUsage: "NAME", Usage: "revoke a token immediately", Flags: clientFlags(),
-				Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
+				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
 					out, err := s.api.RevokeToken(ctx, args[0])
-					return s.changed(out, err)
+					return s.printChanged(out, err)
 				}),
 			},
 		},
@@ -66,13 +66,13 @@ func revokeCommand() *cli.Command {
 		Description: "Takes a certificate file or its SHA-256 fingerprint. Host certificates are revoked\n" +
 			"automatically when the host is removed. For tokens, use pgctl token revoke.",
 		Flags: clientFlags(),
-		Action: action("FILE|SHA256", func(ctx context.Context, s *session, args []string) error {
-			what := strings.ToLower(strings.ReplaceAll(args[0], ":", ""))
+		Action: clientAction("FILE|SHA256", func(ctx context.Context, s *session, args []string) error {
+			fingerprint := strings.ToLower(strings.ReplaceAll(args[0], ":", ""))
 			if text, err := os.ReadFile(args[0]); err == nil {
-				what = pki.Fingerprint(text)
+				fingerprint = pki.Fingerprint(text)
 			}
-			out, err := s.api.Revoke(ctx, what)
-			return s.changed(out, err)
+			out, err := s.api.Revoke(ctx, fingerprint)
+			return s.printChanged(out, err)
 		}),
 	}
 }
@@ -87,32 +87,13 @@ func createToken(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	if cfg, err := settings(s.Context); err == nil && s.format == "table" {
+	if cfg, err := clientConfig(s.Context); err == nil && s.format == "table" {
 		trust := ""
 		if text, err := os.ReadFile(cfg.CA); err == nil {
 			trust = " --ca-fingerprint " + pki.Fingerprint(text)
 		}
-		s.say("%s can log in until %s with\n    pgctl login %s%s\nand this token, which is shown only once:",
+		s.progressf("%s can log in until %s with\n    pgctl login %s%s\nand this token, which is shown only once:",
 			out.Name, out.Expires.Local().Format(time.DateTime), cfg.Addresses[0], trust)
 	}
 	return s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Text) })
-}
-
-// showAuditLog prints the audit log, filtered by cluster if args names one.
-func (s *session) audit(ctx context.Context, args []string) error {
-	out, err := s.api.Audit(ctx)
-	if err != nil {
-		return err
-	}
-	if len(args) == 1 {
-		otherCluster := func(d model.AuditEntry) bool { return d.Cluster != args[0] }
-		out.AuditEntries = slices.DeleteFunc(out.AuditEntries, otherCluster)
-	}
-	return s.print(out.AuditEntries, func(w io.Writer) {
-		fmt.Fprintln(w, "TIME\tCALLER\tROLE\tSOURCE\tOUTCOME\tCLUSTER\tREQUEST")
-		for _, d := range out.AuditEntries {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", d.At.Local().Format(time.DateTime), d.Caller.Name,
-				d.Caller.Role, d.From, d.Outcome, dash(d.Cluster), strings.TrimSpace(d.Request+" "+d.Detail))
-		}
-	})
 }

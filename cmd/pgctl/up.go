@@ -54,7 +54,7 @@ func addHost(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	entry, err := entryOf(s.Context)
+	entry, err := entryFromFlags(s.Context)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult,
 	}
 	result, err := fleet.Up(ctx, opts)
 	if err == nil && !opts.DryRun {
-		s.say("%s is running: %d hosts, %d servers\n\nTry: %s hosts; %[4]s apply -f shop.yaml --wait",
+		s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s hosts; %[4]s apply -f shop.yaml --wait",
 			result.Name, result.Hosts, result.Servers, commandPrefix(result.Name, result.CurrentContext))
 	}
 	return result, err
@@ -130,7 +130,7 @@ func (s *session) readPassphrase(installation string, isNew bool) (string, error
 		}
 		return strings.TrimSpace(string(text)), nil
 	}
-	var prompter person
+	var prompter terminalPrompter
 	phrase, err := prompter.Secret("Passphrase for the keys of " + installation + ": ")
 	if err != nil {
 		return "", usageError("a passphrase is required for the installation's keys").WithHint("use --passphrase-file")
@@ -150,13 +150,13 @@ func (s *session) printHostPlans(plans []fleet.HostPlan) error {
 	return s.print(plans, func(w io.Writer) {
 		fmt.Fprintln(w, "HOST\tSERVER\tACTIONS")
 		for _, p := range plans {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", p.Host, yes(p.Server), summary(p.Steps))
+			fmt.Fprintf(w, "%s\t%s\t%s\n", p.Host, yesOrDash(p.Server), summarizeSteps(p.Steps))
 		}
 	})
 }
 
 // summarizeSteps joins the steps for a table cell, reducing file writes to a count. -o json lists them all.
-func summary(steps []string) string {
+func summarizeSteps(steps []string) string {
 	var parts []string
 	files := 0
 	for _, s := range steps {

@@ -33,7 +33,7 @@ func upgrade(c *cli.Context) error {
 	if c.Bool("rollback") && (c.Bool("postgres") || c.IsSet("binary")) {
 		return usageError("--rollback cannot be used with --postgres or --binary").At("rollback")
 	}
-	s, err := offline(c)
+	s, err := offlineSession(c)
 	if err != nil {
 		return err
 	}
@@ -44,12 +44,12 @@ func upgrade(c *cli.Context) error {
 	return fleet.Upgrade(c.Context, fleet.UpgradeOptions{
 		Options: s.sshOptions(), Inventory: inventory, Postgres: c.Bool("postgres"), Rollback: c.Bool("rollback"),
 		ShowPlan: func(plan []fleet.HostUpgrade) error {
-			return s.print(plan, func(w io.Writer) { printChanges(w, plan) })
+			return s.print(plan, func(w io.Writer) { printUpgradePlan(w, plan) })
 		},
 	})
 }
 
-func printChanges(out io.Writer, plan []fleet.HostUpgrade) {
+func printUpgradePlan(out io.Writer, plan []fleet.HostUpgrade) {
 	if len(plan) == 0 {
 		fmt.Fprintln(out, "nothing to do")
 		return

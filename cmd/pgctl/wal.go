@@ -37,7 +37,7 @@ func walCommand() *cli.Command {
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "from", Required: true, Usage: "`DIR` of the cluster's WAL archive"},
 					&cli.BoolFlag{Name: "allow-data-loss", Usage: "allow recovery to end at a gap in the archive"},
-					&cli.StringFlag{Name: "permit", Usage: "`FILE` with the timelines a standby may fetch", Hidden: true},
+					&cli.StringFlag{Name: "permit", Usage: "a standby's timeline permit `FILE`", Hidden: true},
 				},
 				Action: getWAL,
 			},
@@ -72,7 +72,7 @@ func getWAL(c *cli.Context) error {
 // restoreExitStatus adjusts the exit status of pgctl wal get. PostgreSQL treats any restore_command status up
 // to 125 as the end of the WAL and completes recovery there. Every error other than a missing file, even a
 // misspelled option, must therefore abort recovery.
-func recoveryStatus(args []string, status int) int {
+func restoreExitStatus(args []string, status int) int {
 	if status > exitFailed && len(args) > 2 && args[1] == "wal" && args[2] == "get" {
 		return exitAbort
 	}

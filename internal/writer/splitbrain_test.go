@@ -16,7 +16,7 @@ func TestSplitBrainDetection(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		acks []ack
-		says string
+		want string
 	}{
 		"successive primaries": {acks: []ack{
 			at(1, 2, "a", "00000001"), at(3, 4, "b", "00000002"), at(5, 6, "a", "00000003"), at(7, 8, "a", "00000003"),
@@ -24,15 +24,15 @@ func TestSplitBrainDetection(t *testing.T) {
 		"late acknowledgement": {acks: []ack{at(1, 9, "a", "00000001"), at(3, 4, "b", "00000002")}},
 		"old primary keeps writing": {
 			acks: []ack{at(1, 2, "a", "00000001"), at(3, 4, "b", "00000002"), at(5, 6, "a", "00000001")},
-			says: "row 5 on timeline 00000001",
+			want: "row 5 on timeline 00000001",
 		},
 		"recorded out of order": {
 			acks: []ack{at(5, 6, "a", "00000001"), at(3, 4, "b", "00000002")},
-			says: "row 5 on timeline 00000001",
+			want: "row 5 on timeline 00000001",
 		},
 		"shared timeline": {
 			acks: []ack{at(1, 2, "a", "00000002"), at(3, 4, "b", "00000002")},
-			says: "[a b] all wrote on timeline 00000002",
+			want: "[a b] all wrote on timeline 00000002",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestSplitBrainDetection(t *testing.T) {
 				w.recordAck(a)
 			}
 			found := strings.Join(w.Report().SplitBrain, "; ")
-			if (c.says == "") != (found == "") || !strings.Contains(found, c.says) {
+			if (c.want == "") != (found == "") || !strings.Contains(found, c.want) {
 				t.Errorf("%q", found)
 			}
 			if lines := strings.Count(journal.String(), "\n"); lines != 2*len(c.acks) {

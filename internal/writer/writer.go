@@ -96,7 +96,8 @@ func Start(ctx context.Context, config Config) (*Writer, error) {
 func (w *Writer) prepare(ctx context.Context) error {
 	for {
 		err := w.withConn(ctx, func(conn *pgx.Conn) error {
-			_, err := conn.Exec(ctx, "CREATE TABLE IF NOT EXISTS "+table+" (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
+			_, err := conn.Exec(ctx,
+				"CREATE TABLE IF NOT EXISTS "+table+" (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
 			if err != nil {
 				return err
 			}

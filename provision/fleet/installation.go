@@ -245,7 +245,8 @@ func (i *installation) validateHosts(hosts []provision.ListEntry) error {
 		case !slices.Contains(policies, voters.Wish(h.Server)):
 			return model.Invalid("server of "+h.Name, "must be auto, always or never, not %q", h.Server)
 		case at >= 0 && h.Address != i.Servers[at].Address:
-			return model.Errorf(model.CodeRefused, "initial server %s must keep address %s", h.Name, i.Servers[at].Address).
+			return model.Errorf(model.CodeRefused, "initial server %s must keep address %s",
+				h.Name, i.Servers[at].Address).
 				At("address of " + h.Name).
 				WithHint("give the new machine the old address, or use a new host name")
 		}

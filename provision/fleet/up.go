@@ -195,7 +195,8 @@ func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
 		if err := in.installation.save(); err != nil {
 			return false, err
 		}
-		in.Progress("the installation's keys are in %s; back up this file and its passphrase", in.installation.keyFile())
+		in.Progress("the installation's keys are in %s; back up this file and its passphrase",
+			in.installation.keyFile())
 	}
 	if err := os.WriteFile(in.installation.file(inventoryFile), in.opts.Inventory.text, 0o600); err != nil {
 		return false, err

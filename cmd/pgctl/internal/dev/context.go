@@ -11,12 +11,13 @@ import (
 	"github.com/pgctl/pgctl/node/api/client/contexts"
 )
 
-const devContext = "dev"
+const contextName = "dev"
 
 // ClientConfig returns an API client configuration with the playground's operator certificate.
 func (p *Playground) ClientConfig() client.Config {
 	return client.Config{
-		Addresses: p.addresses(), CA: p.file("ca.pem"), Cert: p.file("operator.pem"), Key: p.file("operator-key.pem"),
+		Addresses: p.apiAddresses(), CA: p.file("ca.pem"),
+		Cert: p.file("operator.pem"), Key: p.file("operator-key.pem"),
 		UserAgent: "pgctl-dev",
 	}
 }
@@ -26,8 +27,8 @@ func (p *Playground) ContextFile() string { return p.file("client.toml") }
 
 func (p *Playground) writeContext() error {
 	c := p.ClientConfig()
-	return writeTOML(p.ContextFile(), contexts.Config{Current: devContext, Contexts: map[string]contexts.Context{
-		devContext: {Addresses: c.Addresses, CA: c.CA, Cert: c.Cert, Key: c.Key},
+	return writeTOML(p.ContextFile(), contexts.Config{Current: contextName, Contexts: map[string]contexts.Context{
+		contextName: {Addresses: c.Addresses, CA: c.CA, Cert: c.Cert, Key: c.Key},
 	}})
 }
 
@@ -42,7 +43,7 @@ func (p *Playground) InstallContext() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if !ours(path) {
+	if !canOverwrite(path) {
 		return false, nil
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -57,9 +58,9 @@ func (p *Playground) UninstallContext() error {
 	if err != nil {
 		return nil
 	}
-	offered, err1 := os.ReadFile(path)
+	installed, err1 := os.ReadFile(path)
 	own, err2 := os.ReadFile(p.ContextFile())
-	if err1 != nil || err2 != nil || !bytes.Equal(offered, own) {
+	if err1 != nil || err2 != nil || !bytes.Equal(installed, own) {
 		return nil // not written for this playground
 	}
 	return os.Remove(path)
@@ -67,11 +68,11 @@ func (p *Playground) UninstallContext() error {
 
 // canOverwrite reports whether the file is missing, or was generated for a playground and has no other
 // context.
-func ours(path string) bool {
+func canOverwrite(path string) bool {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	cfg, err := contexts.Parse(path, text)
-	return err == nil && bytes.HasPrefix(text, []byte(devHeader)) && len(cfg.Contexts) <= 1
+	return err == nil && bytes.HasPrefix(text, []byte(generatedHeader)) && len(cfg.Contexts) <= 1
 }

@@ -19,46 +19,46 @@ import (
 )
 
 const (
-	demoLimit   = 90 * time.Second // about twice the usual duration
-	demoRows    = 300              // acknowledged before and after the failure
-	demoCluster = "shop"           // must match examples.Shop
-	demoUser    = "shop_owner"
-	demoBase    = "shop"
+	demoTimeout  = 90 * time.Second // about twice the usual duration
+	demoRows     = 300              // acknowledged before and after the failure
+	demoCluster  = "shop"           // must match examples.Shop
+	demoUser     = "shop_owner"
+	demoDatabase = "shop"
 )
 
 type demo struct {
-	p       *Playground
-	command []string // see DaemonCommand
-	say     ProgressFunc
-	api     *client.Client
+	p        *Playground
+	command  []string // see DaemonCommand
+	progress ProgressFunc
+	api      *client.Client
 }
 
 // Demo creates a cluster, kills the primary's host under write load and verifies that no acknowledged row was
 // lost. It replaces any playground in dir, and removes its own even if it fails or is canceled.
-func Demo(ctx context.Context, dir string, say ProgressFunc) (err error) {
+func Demo(ctx context.Context, dir string, progress ProgressFunc) (err error) {
 	command, err := DaemonCommand()
 	if err != nil {
 		return err
 	}
 	if old, err := Open(dir); err == nil { // left over from an earlier demo
-		if err := old.discard(ctx); err != nil {
+		if err := old.destroy(ctx); err != nil {
 			return err
 		}
 	}
-	p, err := Prepare(dir, 3, time.Now(), say)
+	p, err := Prepare(dir, 3, time.Now(), progress)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil && !errors.Is(err, context.Canceled) {
-			p.keepLogs(say)
+			p.saveLogs(progress)
 		}
-		say("cleaning up")
-		err = errors.Join(err, p.discard(ctx))
+		progress("cleaning up")
+		err = errors.Join(err, p.destroy(ctx))
 	}()
-	limited, cancel := context.WithTimeout(ctx, demoLimit)
+	limited, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
-	if err := p.Up(limited, command, say); err != nil {
+	if err := p.Up(limited, command, progress); err != nil {
 		return err
 	}
 	connection, err := client.New(p.ClientConfig())
@@ -66,12 +66,12 @@ func Demo(ctx context.Context, dir string, say ProgressFunc) (err error) {
 		return err
 	}
 	defer connection.Close()
-	return (&demo{p: p, command: command, say: say, api: connection}).run(limited)
+	return (&demo{p: p, command: command, progress: progress, api: connection}).run(limited)
 }
 
 // destroy kills all hosts and removes the playground, even if ctx is done.
-func (p *Playground) discard(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*devKill)
+func (p *Playground) destroy(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*killTimeout)
 	defer cancel()
 	var errs []error
 	for _, h := range p.Hosts() {
@@ -85,7 +85,7 @@ func (p *Playground) discard(ctx context.Context) error {
 
 func (d *demo) run(ctx context.Context) error {
 	began := time.Now()
-	after, err := d.declare(ctx)
+	after, err := d.createCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -97,22 +97,22 @@ func (d *demo) run(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	d.say("==> cluster created in %s", seconds(time.Since(began)))
+	d.progress("==> cluster created in %s", seconds(time.Since(began)))
 
-	dsn, err := d.connection(ctx)
+	dsn, err := d.dsn(ctx)
 	if err != nil {
 		return err
 	}
-	d.say("==> writing rows; each commit is acknowledged by two of the three instances")
+	d.progress("==> writing rows; each commit is acknowledged by two of the three instances")
 	w, err := writer.Start(ctx, writer.Config{DSN: dsn, Connections: 2, Interval: 5 * time.Millisecond})
 	if err != nil {
 		return err
 	}
-	report, host, err := d.loseLeader(ctx, w)
+	report, host, err := d.killPrimary(ctx, w)
 	if err != nil {
 		w.Stop()
 		if last := w.Failure(); last != nil {
-			d.say("last write error: %v", last)
+			d.progress("last write error: %v", last)
 		}
 		return err
 	}
@@ -124,11 +124,11 @@ func (d *demo) run(ctx context.Context) error {
 		return model.Errorf(model.CodeInternal, "%d of %d acknowledged rows are missing, starting with row %d",
 			len(missing), report.Acknowledged, missing[0])
 	}
-	d.say("==> all %d acknowledged rows are present", report.Acknowledged)
-	if err := d.bringBack(ctx, host); err != nil {
+	d.progress("==> all %d acknowledged rows are present", report.Acknowledged)
+	if err := d.restartHost(ctx, host); err != nil {
 		return err
 	}
-	d.say("\nThe primary's host was killed. Writes paused for %s, %d rows were acknowledged, none was lost;\n"+
+	d.progress("\nThe primary's host was killed. Writes paused for %s, %d rows were acknowledged, none was lost;\n"+
 		"the host is back as a standby. Total time: %s.",
 		seconds(report.LongestGap), report.Acknowledged, seconds(time.Since(began)))
 	return nil
@@ -137,7 +137,7 @@ func (d *demo) run(ctx context.Context) error {
 func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
 
 // createCluster applies the example manifest and returns a store index that precedes the cluster's events.
-func (d *demo) declare(ctx context.Context) (uint64, error) {
+func (d *demo) createCluster(ctx context.Context) (uint64, error) {
 	hosts, err := d.api.Hosts(ctx, client.Read{})
 	if err != nil {
 		return 0, err
@@ -153,13 +153,13 @@ func (d *demo) declare(ctx context.Context) (uint64, error) {
 		other := fmt.Appendf(nil, `version: "%d"`, slices.Max(majors))
 		manifest = bytes.Replace(manifest, []byte(`version: "15"`), other, 1)
 	}
-	d.say("\n==> pgctl apply -f examples/shop.yaml")
+	d.progress("\n==> pgctl apply -f examples/shop.yaml")
 	result, err := d.api.Apply(ctx, "shop.yaml", manifest, false)
 	if err != nil {
 		return 0, err
 	}
 	for _, c := range result.Clusters {
-		d.say("%s: %s", c.Name, c.Action)
+		d.progress("%s: %s", c.Name, c.Action)
 	}
 	return hosts.Index, nil
 }
@@ -170,7 +170,7 @@ func (d *demo) showEvents(ctx context.Context, after uint64) func() {
 	var following sync.WaitGroup
 	following.Go(func() {
 		_ = d.api.Follow(ctx, demoCluster, after, func(e model.Event) error { // ends with ctx
-			d.say("    %s  %s", e.At.Local().Format("15:04:05.000"), wait.FormatEvent(e))
+			d.progress("    %s  %s", e.At.Local().Format("15:04:05.000"), wait.FormatEvent(e))
 			return nil
 		})
 	})
@@ -204,11 +204,11 @@ func (d *demo) await(ctx context.Context, what string, done func(context.Context
 }
 
 // dsn returns a multi-host read-write connection string that includes the password.
-func (d *demo) connection(ctx context.Context) (string, error) {
+func (d *demo) dsn(ctx context.Context) (string, error) {
 	var endpoints api.Endpoints
 	var password api.Password
 	err := d.await(ctx, "the endpoints are ready", func(ctx context.Context) (ready bool, now string, err error) {
-		target := api.Target{User: demoUser, Database: demoBase}
+		target := api.Target{User: demoUser, Database: demoDatabase}
 		if endpoints, err = d.api.Endpoints(ctx, demoCluster, target, client.Read{}); err != nil {
 			return false, "", err
 		}
@@ -218,13 +218,13 @@ func (d *demo) connection(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	d.say("==> pgctl dsn %s: %s", demoCluster, endpoints.ReadWrite.URI)
+	d.progress("==> pgctl dsn %s: %s", demoCluster, endpoints.ReadWrite.URI)
 	quoted := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(password.Password)
 	return endpoints.ReadWrite.Keywords + " password='" + quoted + "'", nil
 }
 
 // killPrimary kills the primary's host under load, waits for writes to resume and stops the writer.
-func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report, Host, error) {
+func (d *demo) killPrimary(ctx context.Context, w *writer.Writer) (writer.Report, Host, error) {
 	rows := func(from int) func(context.Context) (bool, string, error) {
 		return func(context.Context) (bool, string, error) {
 			r := w.Report()
@@ -247,7 +247,7 @@ func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report,
 		return writer.Report{}, Host{}, err
 	}
 	before := w.Report()
-	d.say("==> %d rows acknowledged; killing all processes on %s, the host of primary %s",
+	d.progress("==> %d rows acknowledged; killing all processes on %s, the host of primary %s",
 		before.Acknowledged, h.Name, endpoints.Primary.Instance)
 	if err := h.Kill(ctx); err != nil {
 		return writer.Report{}, Host{}, err
@@ -256,14 +256,14 @@ func (d *demo) loseLeader(ctx context.Context, w *writer.Writer) (writer.Report,
 		return writer.Report{}, Host{}, err
 	}
 	report := w.Stop()
-	d.say("==> writes paused for %s; %d rows acknowledged, %d with unknown outcome",
+	d.progress("==> writes paused for %s; %d rows acknowledged, %d with unknown outcome",
 		seconds(report.LongestGap), report.Acknowledged, report.Unknown)
 	return report, h, nil
 }
 
 // restartHost starts the killed host and waits until its instance streams from the new primary.
-func (d *demo) bringBack(ctx context.Context, h Host) error {
-	d.say("==> starting %s again", h.Name)
+func (d *demo) restartHost(ctx context.Context, h Host) error {
+	d.progress("==> starting %s again", h.Name)
 	if err := h.Start(d.command); err != nil {
 		return err
 	}
@@ -271,7 +271,7 @@ func (d *demo) bringBack(ctx context.Context, h Host) error {
 		detail, err := d.api.Cluster(ctx, demoCluster, client.Read{})
 		for _, i := range detail.Instances {
 			if i.Host == h.Name && i.Live != nil && i.Live.Role == api.RoleStandby && i.Live.Streaming {
-				d.say("==> %s is a streaming standby", i.Name)
+				d.progress("==> %s is a streaming standby", i.Name)
 				return true, "", nil
 			}
 		}

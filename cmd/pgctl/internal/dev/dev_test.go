@@ -25,7 +25,7 @@ import (
 func quiet(string, ...any) {}
 
 // publicTempDir returns a temporary directory that all users can traverse.
-func openDir(t *testing.T) string {
+func publicTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "pgctl-test-dev-")
 	if err != nil {
@@ -40,18 +40,18 @@ func openDir(t *testing.T) string {
 
 func testPlayground(t *testing.T, hosts int) *Playground {
 	t.Helper()
-	p, err := Prepare(filepath.Join(openDir(t), "play"), hosts, time.Now(), quiet)
+	p, err := Prepare(filepath.Join(publicTempDir(t), "play"), hosts, time.Now(), quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func TestDevPlaygroundIsComplete(t *testing.T) {
+func TestPrepare(t *testing.T) {
 	t.Parallel()
 	p := testPlayground(t, 4)
 	for i, h := range p.Hosts() {
-		c, err := config.Load(h.config())
+		c, err := config.Load(h.configFile())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +105,7 @@ func TestDevPlaygroundIsComplete(t *testing.T) {
 	}
 }
 
-func TestDevForeignFoldersAreLeftAlone(t *testing.T) {
+func TestUnrelatedDirectoriesAreRefused(t *testing.T) {
 	t.Parallel()
 	foreign := t.TempDir()
 	precious := filepath.Join(foreign, "precious")
@@ -117,7 +117,7 @@ func TestDevForeignFoldersAreLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	strange := t.TempDir()
-	if err := os.WriteFile(filepath.Join(strange, devMark), []byte("{}"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(strange, markerFile), []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for dir, want := range map[string]string{
@@ -133,7 +133,8 @@ func TestDevForeignFoldersAreLeftAlone(t *testing.T) {
 			t.Errorf("%s was removed", dir)
 		}
 	}
-	if _, err := Prepare(filepath.Join(t.TempDir(), "x"), 10, time.Now(), quiet); model.CodeOf(err) != model.CodeInvalid {
+	_, err := Prepare(filepath.Join(t.TempDir(), "x"), 10, time.Now(), quiet)
+	if model.CodeOf(err) != model.CodeInvalid {
 		t.Error(err)
 	}
 	if _, err := os.Stat(precious); err != nil {
@@ -141,12 +142,12 @@ func TestDevForeignFoldersAreLeftAlone(t *testing.T) {
 	}
 }
 
-func TestDevPostgresMustReachTheFolder(t *testing.T) {
+func TestPrepareRequiresTraversableDirectory(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("requires root: only root runs PostgreSQL as another user")
 	}
-	private := filepath.Join(openDir(t), "private")
+	private := filepath.Join(publicTempDir(t), "private")
 	if err := os.Mkdir(private, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -158,30 +159,30 @@ func TestDevPostgresMustReachTheFolder(t *testing.T) {
 }
 
 // fakeDaemon prints its configuration path ($0) and exits on SIGTERM.
-var standIn = []string{"/bin/sh", "-c", `trap 'exit 0' TERM; echo "with $0"; while :; do sleep 0.02; done`}
+var fakeDaemon = []string{"/bin/sh", "-c", `trap 'exit 0' TERM; echo "with $0"; while :; do sleep 0.02; done`}
 
-func TestDevDaemons(t *testing.T) {
+func TestDaemonStartAndStop(t *testing.T) {
 	t.Parallel()
 	p := testPlayground(t, 1)
 	h := p.Hosts()[0]
 	t.Cleanup(func() { _ = h.Kill(context.Background()) })
-	if _, runs := h.Daemon(); runs {
+	if _, running := h.Daemon(); running {
 		t.Fatal("runs before it was started")
 	}
-	if err := h.startDaemon(standIn); err != nil {
+	if err := h.startDaemon(fakeDaemon); err != nil {
 		t.Fatal(err)
 	}
-	first, runs := h.Daemon()
-	if err := h.startDaemon(standIn); err != nil || !runs {
-		t.Fatal(err, runs)
+	first, running := h.Daemon()
+	if err := h.startDaemon(fakeDaemon); err != nil || !running {
+		t.Fatal(err, running)
 	}
 	if again, _ := h.Daemon(); again != first {
 		t.Error("a second daemon was started")
 	}
 	limited, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	if !poll(limited, func() bool { return strings.Contains(tail(h.log(), 1), "with "+h.config()) }) {
-		t.Errorf("log: %q", tail(h.log(), 5))
+	if !poll(limited, func() bool { return strings.Contains(tail(h.logFile(), 1), "with "+h.configFile()) }) {
+		t.Errorf("log: %q", tail(h.logFile(), 5))
 	}
 	if err := p.Stop(t.Context(), quiet); err != nil {
 		t.Fatal(err)
@@ -201,20 +202,20 @@ func TestDevDaemons(t *testing.T) {
 }
 
 // startFakePostmaster starts a process named postgres in dir and writes its postmaster.pid.
-func postgresLike(t *testing.T, dir string) Process {
+func startFakePostmaster(t *testing.T, dir string) Process {
 	t.Helper()
 	sleep, err := os.ReadFile("/bin/sleep")
 	if err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(t.TempDir(), "postgres")
+	binary := filepath.Join(t.TempDir(), "postgres")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(program, sleep, 0o755); err != nil {
+	if err := os.WriteFile(binary, sleep, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	pid, started, err := process.Local{}.Start(t.Context(), program, []string{"1000"}, nil, dir, program+".log", nil)
+	pid, started, err := process.Local{}.Start(t.Context(), binary, []string{"1000"}, nil, dir, binary+".log", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -227,12 +228,12 @@ func postgresLike(t *testing.T, dir string) Process {
 	return id
 }
 
-func TestDevPostgresServersEndWithTheirHost(t *testing.T) {
+func TestKillAndStopTerminateInstances(t *testing.T) {
 	t.Parallel()
 	p := testPlayground(t, 3)
 	one, two := p.Hosts()[0], p.Hosts()[1]
-	a := postgresLike(t, filepath.Join(one.data(), "instances/shop-1/data"))
-	b := postgresLike(t, filepath.Join(two.data(), "instances/shop-2/data"))
+	a := startFakePostmaster(t, filepath.Join(one.dataDir(), "instances/shop-1/data"))
+	b := startFakePostmaster(t, filepath.Join(two.dataDir(), "instances/shop-2/data"))
 	if found, err := one.Postmasters(); err != nil || !slices.Equal(found, []Process{a}) {
 		t.Error(found, err)
 	}
@@ -242,17 +243,17 @@ func TestDevPostgresServersEndWithTheirHost(t *testing.T) {
 	if a.alive() || !b.alive() {
 		t.Error(a.alive(), b.alive())
 	}
-	said := &bytes.Buffer{}
-	say := func(format string, args ...any) { fmt.Fprintf(said, format+"\n", args...) }
-	if err := p.Stop(t.Context(), say); err != nil || b.alive() {
+	reported := &bytes.Buffer{}
+	progress := func(format string, args ...any) { fmt.Fprintf(reported, format+"\n", args...) }
+	if err := p.Stop(t.Context(), progress); err != nil || b.alive() {
 		t.Error(err, b.alive())
 	}
-	if said.String() != "stopping 1 PostgreSQL instances\n" {
-		t.Errorf("%q", said)
+	if reported.String() != "stopping 1 PostgreSQL instances\n" {
+		t.Errorf("%q", reported)
 	}
 }
 
-func TestDevWhoHoldsAPort(t *testing.T) {
+func TestPortInUseErrorNamesProcess(t *testing.T) {
 	t.Parallel()
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -268,14 +269,14 @@ func TestDevWhoHoldsAPort(t *testing.T) {
 	for network, port := range map[string]int{
 		"tcp": tcp.Addr().(*net.TCPAddr).Port, "udp": udp.LocalAddr().(*net.UDPAddr).Port,
 	} {
-		err := occupied(network, fmt.Sprintf("127.0.0.1:%d", port), port, io.EOF)
+		err := portInUseError(network, fmt.Sprintf("127.0.0.1:%d", port), port, io.EOF)
 		if !strings.Contains(err.Error(), us) {
 			t.Errorf("%s: %v", network, err)
 		}
 	}
 }
 
-func TestDevContextIsOfferedButNeverForced(t *testing.T) {
+func TestInstallContextKeepsUserConfig(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("XDG_CONFIG_HOME", home)
 	p := testPlayground(t, 1)
@@ -283,7 +284,7 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 	if found, err := p.InstallContext(); err != nil || !found {
 		t.Fatal(found, err)
 	}
-	if found, err := contexts.Load(path, devContext, true); err != nil || found.Key != p.file("operator-key.pem") {
+	if found, err := contexts.Load(path, contextName, true); err != nil || found.Key != p.file("operator-key.pem") {
 		t.Error(found, err)
 	}
 	other := testPlayground(t, 1)
@@ -322,7 +323,7 @@ func TestDevContextIsOfferedButNeverForced(t *testing.T) {
 	}
 }
 
-func TestDevLogLines(t *testing.T) {
+func TestCopyLines(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log")
 	out := &bytes.Buffer{}

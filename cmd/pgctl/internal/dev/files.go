@@ -16,46 +16,46 @@ import (
 )
 
 const (
-	devAPIPort       = 7432
-	devRaftPort      = 7433
-	devGossipPort    = 7434
-	devHeartbeatPort = 7435
-	devDiscoveryPort = 7436
-	devValidity      = 365 * 24 * time.Hour
-	devRenewal       = 30 * 24 * time.Hour // before a certificate expires
-	devGossipKeySize = 32
-	devHeader        = "# Written by `pgctl dev up`.\n"
+	apiPort         = 7432
+	raftPort        = 7433
+	gossipPort      = 7434
+	heartbeatPort   = 7435
+	discoveryPort   = 7436
+	certValidity    = 365 * 24 * time.Hour
+	renewBefore     = 30 * 24 * time.Hour // before a certificate expires
+	gossipKeySize   = 32
+	generatedHeader = "# Written by `pgctl dev up`.\n"
 )
 
 // certificate describes a key pair stored in base.pem and base-key.pem.
-type devCertificate struct {
+type certificate struct {
 	pki.Request
 	base string
 }
 
-func (p *Playground) certificates() []devCertificate {
-	operator := pki.Request{Name: "dev", Role: pki.Operator, Validity: devValidity}
-	all := []devCertificate{{operator, p.file("operator")}}
+func (p *Playground) certificates() []certificate {
+	operator := pki.Request{Name: "dev", Role: pki.Operator, Validity: certValidity}
+	all := []certificate{{operator, p.file("operator")}}
 	for _, h := range p.Hosts() {
 		role := pki.Agent
 		if h.Server {
 			role = pki.Server
 		}
-		r := pki.Request{Name: h.Name, Role: role, Addresses: []string{h.Address}, Validity: devValidity}
-		all = append(all, devCertificate{r, h.Dir + "/host"})
+		r := pki.Request{Name: h.Name, Role: role, Addresses: []string{h.Address}, Validity: certValidity}
+		all = append(all, certificate{r, h.Dir + "/host"})
 	}
 	return all
 }
 
 // writeFiles creates the CA, certificates, keys and daemon configurations. It overwrites the files of an
 // interrupted run.
-func (p *Playground) fill(now time.Time) error {
+func (p *Playground) writeFiles(now time.Time) error {
 	ca, err := pki.NewCA("pgctl dev", now)
 	if err != nil {
 		return err
 	}
 	for _, h := range p.Hosts() {
-		for _, dir := range []string{h.Dir, h.data(), h.sockets()} {
+		for _, dir := range []string{h.Dir, h.dataDir(), h.socketDir()} {
 			if err := makeDir(dir); err != nil {
 				return err
 			}
@@ -69,18 +69,18 @@ func (p *Playground) fill(now time.Time) error {
 			return err
 		}
 	}
-	return p.renew(now)
+	return p.renewCertificates(now)
 }
 
 // renewCertificates issues the certificates that are missing or expire soon.
-func (p *Playground) renew(now time.Time) error {
+func (p *Playground) renewCertificates(now time.Time) error {
 	ca, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
 	if err != nil {
 		return err
 	}
 	for _, c := range p.certificates() {
 		id, err := pki.Load(p.file("ca.pem"), c.base+".pem", c.base+"-key.pem", now)
-		if err == nil && id.Leaf().NotAfter.Sub(now) > devRenewal {
+		if err == nil && id.Leaf().NotAfter.Sub(now) > renewBefore {
 			continue
 		}
 		pair, err := ca.Issue(c.Request, now)
@@ -104,7 +104,7 @@ func makeDir(dir string) error {
 // writeKeys generates the gossip key and the age key that encrypts passwords in the store. Each Raft server
 // gets its own copy of the latter, because a daemon deletes the file when it stops being a server.
 func (p *Playground) writeKeys() error {
-	gossip := make([]byte, devGossipKeySize)
+	gossip := make([]byte, gossipKeySize)
 	_, _ = rand.Read(gossip) // documented never to fail
 	secret, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -113,7 +113,7 @@ func (p *Playground) writeKeys() error {
 	err = os.WriteFile(p.file("gossip.key"), []byte(base64.StdEncoding.EncodeToString(gossip)+"\n"), 0o600)
 	for _, h := range p.Hosts() {
 		if h.Server {
-			err = errors.Join(err, os.WriteFile(h.secretKey(), []byte(secret.String()+"\n"), 0o600))
+			err = errors.Join(err, os.WriteFile(h.secretKeyFile(), []byte(secret.String()+"\n"), 0o600))
 		}
 	}
 	return err
@@ -122,28 +122,28 @@ func (p *Playground) writeKeys() error {
 func (p *Playground) writeConfig(h Host) error {
 	c := config.Default()
 	c.Name, c.DataCenter, c.Address = h.Name, h.DataCenter, h.Address
-	c.DataDir, c.SocketDir = h.data(), h.sockets()
+	c.DataDir, c.SocketDir = h.dataDir(), h.socketDir()
 	c.Listen = config.ListenConfig{
-		API: h.listen(devAPIPort), Raft: h.listen(devRaftPort), Gossip: h.listen(devGossipPort),
-		Heartbeat: h.listen(devHeartbeatPort), Discovery: h.listen(devDiscoveryPort),
+		API: h.listen(apiPort), Raft: h.listen(raftPort), Gossip: h.listen(gossipPort),
+		Heartbeat: h.listen(heartbeatPort), Discovery: h.listen(discoveryPort),
 	}
 	c.TLS = config.TLSConfig{CA: p.file("ca.pem"), Cert: h.Dir + "/host.pem", Key: h.Dir + "/host-key.pem"}
 	c.Cluster.GossipKeyFile, c.Cluster.SecretKeyFile = p.file("gossip.key"), ""
 	if c.Cluster.Server = h.Server; h.Server {
-		c.Cluster.SecretKeyFile = h.secretKey()
+		c.Cluster.SecretKeyFile = h.secretKeyFile()
 	}
 	for _, other := range p.Hosts() {
-		c.Cluster.Join = append(c.Cluster.Join, other.listen(devGossipPort))
+		c.Cluster.Join = append(c.Cluster.Join, other.listen(gossipPort))
 		if other.Server {
-			c.Cluster.Servers = append(c.Cluster.Servers, other.Name+"="+other.listen(devRaftPort))
+			c.Cluster.Servers = append(c.Cluster.Servers, other.Name+"="+other.listen(raftPort))
 		}
 	}
-	return writeTOML(h.config(), c)
+	return writeTOML(h.configFile(), c)
 }
 
 func writeTOML(path string, cfg any) error {
 	var text bytes.Buffer
-	text.WriteString(devHeader)
+	text.WriteString(generatedHeader)
 	if err := toml.NewEncoder(&text).Encode(cfg); err != nil {
 		return err
 	}

@@ -14,18 +14,18 @@ func (h Host) Guard() (Process, bool) { return runningProcess(h.guardPIDFile()) 
 
 // startGuard starts the host's guard from the same binary as its daemon, unless it is running.
 func (h Host) startGuard(daemon []string) error {
-	if _, runs := h.Guard(); runs {
+	if _, running := h.Guard(); running {
 		return nil
 	}
-	return h.launch([]string{daemon[0], "guard", "--config", h.config()}, h.guardPIDFile())
+	return h.launch([]string{daemon[0], "guard", "--config", h.configFile()}, h.guardPIDFile())
 }
 
 func (h Host) stopGuard(ctx context.Context, signal syscall.Signal) error {
-	id, runs := h.Guard()
-	if !runs {
+	id, running := h.Guard()
+	if !running {
 		return nil
 	}
-	if err := endProcess(ctx, id, signal, devStopDaemon); err != nil {
+	if err := terminate(ctx, id, signal, daemonStopTimeout); err != nil {
 		return fmt.Errorf("stop the guard of %s: %w", h.Name, err)
 	}
 	return nil

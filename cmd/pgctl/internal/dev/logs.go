@@ -19,7 +19,7 @@ func CopyLogs(ctx context.Context, w io.Writer, hosts []Host, follow bool) error
 			if len(hosts) > 1 {
 				prefix = h.Name + "  "
 			}
-			n, err := copyLines(w, h.log(), offsets[i], prefix)
+			n, err := copyLines(w, h.logFile(), offsets[i], prefix)
 			if err != nil {
 				return err
 			}
@@ -70,7 +70,7 @@ func tail(path string, lines int) string {
 }
 
 // saveLogs copies the daemon and PostgreSQL logs to a temporary directory and reports its path.
-func (p *Playground) keepLogs(say ProgressFunc) {
+func (p *Playground) saveLogs(progress ProgressFunc) {
 	var logs []string
 	for _, h := range p.Hosts() {
 		_ = filepath.WalkDir(h.Dir, func(path string, entry os.DirEntry, err error) error {
@@ -94,8 +94,8 @@ func (p *Playground) keepLogs(say ProgressFunc) {
 		}
 	}
 	if err != nil {
-		say("failed to save logs: %v", err)
+		progress("failed to save logs: %v", err)
 		return
 	}
-	say("logs saved in %s", dir)
+	progress("logs saved in %s", dir)
 }

@@ -22,9 +22,9 @@ import (
 const SystemDir = "/var/lib/pgctl-dev"
 
 const (
-	devMark      = ".pgctl-dev" // only a directory that contains this file is ever removed
-	devHostsMost = 9
-	devFirstPort = 15432 // avoids a system PostgreSQL on 5432
+	markerFile        = ".pgctl-dev" // only a directory that contains this file is ever removed
+	maxHosts          = 9
+	firstPostgresPort = 15432 // avoids a system PostgreSQL on 5432
 )
 
 // Playground is a directory that holds the hosts of one installation. Its JSON form is the marker file.
@@ -43,12 +43,12 @@ type Host struct {
 	Server     bool // whether it is an initial Raft server
 }
 
-func (h Host) config() string    { return filepath.Join(h.Dir, "pgctl.toml") }
-func (h Host) log() string       { return filepath.Join(h.Dir, "daemon.log") }
-func (h Host) pidFile() string   { return filepath.Join(h.Dir, "daemon.pid") }
-func (h Host) data() string      { return filepath.Join(h.Dir, "data") }
-func (h Host) secretKey() string { return filepath.Join(h.Dir, "secret.key") }
-func (h Host) sockets() string   { return filepath.Join(h.Dir, "run") }
+func (h Host) configFile() string    { return filepath.Join(h.Dir, "pgctl.toml") }
+func (h Host) logFile() string       { return filepath.Join(h.Dir, "daemon.log") }
+func (h Host) pidFile() string       { return filepath.Join(h.Dir, "daemon.pid") }
+func (h Host) dataDir() string       { return filepath.Join(h.Dir, "data") }
+func (h Host) secretKeyFile() string { return filepath.Join(h.Dir, "secret.key") }
+func (h Host) socketDir() string     { return filepath.Join(h.Dir, "run") }
 func (h Host) listen(port int) string {
 	return h.Address + ":" + strconv.Itoa(port)
 }
@@ -85,10 +85,10 @@ func (p *Playground) Host(name string) (Host, error) {
 		WithHint("available hosts: %s", strings.Join(names, ", "))
 }
 
-func (p *Playground) addresses() []string {
+func (p *Playground) apiAddresses() []string {
 	var all []string
 	for _, h := range p.Hosts() {
-		all = append(all, h.listen(devAPIPort))
+		all = append(all, h.listen(apiPort))
 	}
 	return all
 }
@@ -118,7 +118,7 @@ func Open(dir string) (*Playground, error) {
 	}
 	info, err := os.Lstat(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, noPlayground(dir)
+		return nil, notFoundError(dir)
 	}
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot access the playground: %v", err)
@@ -128,11 +128,11 @@ func Open(dir string) (*Playground, error) {
 		return nil, model.Errorf(model.CodeRefused, "%s is not a directory owned by user %d", dir, os.Getuid()).
 			WithHint("run as its owner, or choose another directory with --dir")
 	}
-	text, err := os.ReadFile(filepath.Join(dir, devMark))
+	text, err := os.ReadFile(filepath.Join(dir, markerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		entries, err := os.ReadDir(dir)
 		if err == nil && len(entries) == 0 {
-			return nil, noPlayground(dir)
+			return nil, notFoundError(dir)
 		}
 		return nil, model.Errorf(model.CodeRefused, "%s is not empty and is not a playground", dir).
 			WithHint("choose an empty or new directory with --dir")
@@ -141,25 +141,25 @@ func Open(dir string) (*Playground, error) {
 	if err == nil {
 		err = json.Unmarshal(text, p)
 	}
-	if err != nil || p.Version != 1 || p.Count < 1 || p.Count > devHostsMost {
-		return nil, model.Errorf(model.CodeInvalid, "invalid marker file %s", filepath.Join(dir, devMark)).
+	if err != nil || p.Version != 1 || p.Count < 1 || p.Count > maxHosts {
+		return nil, model.Errorf(model.CodeInvalid, "invalid marker file %s", filepath.Join(dir, markerFile)).
 			WithHint("the playground may have been created by another version of pgctl")
 	}
 	return p, nil
 }
 
-func noPlayground(dir string) error {
+func notFoundError(dir string) error {
 	return model.Errorf(model.CodeNotFound, "no playground in %s", dir).WithHint("create one with `pgctl dev up`")
 }
 
 // create creates the playground's directory and marker file.
-func createPlayground(dir string, count int) (*Playground, error) {
+func create(dir string, count int) (*Playground, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
-	if count < 1 || count > devHostsMost {
-		return nil, model.Invalid("hosts", "invalid number of hosts: %d", count).WithHint("use 1 to %d", devHostsMost)
+	if count < 1 || count > maxHosts {
+		return nil, model.Invalid("hosts", "invalid number of hosts: %d", count).WithHint("use 1 to %d", maxHosts)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot create the playground: %v", err).
@@ -170,7 +170,7 @@ func createPlayground(dir string, count int) (*Playground, error) {
 		return nil, err
 	}
 	if os.Getuid() == 0 {
-		if err := passable(dir); err != nil {
+		if err := checkTraversable(dir); err != nil {
 			return nil, errors.Join(err, os.Remove(dir))
 		}
 	}
@@ -179,7 +179,7 @@ func createPlayground(dir string, count int) (*Playground, error) {
 	if err != nil {
 		return nil, err
 	}
-	return p, os.WriteFile(p.file(devMark), append(text, '\n'), 0o644)
+	return p, os.WriteFile(p.file(markerFile), append(text, '\n'), 0o644)
 }
 
 // postgresUser returns the user and group IDs under which a root daemon runs PostgreSQL.
@@ -208,16 +208,16 @@ func postgresUser() (uid int, gids []int, err error) {
 }
 
 // checkTraversable verifies that the postgres user has search permission on dir and all its parents.
-func passable(dir string) error {
+func checkTraversable(dir string) error {
 	uid, gids, err := postgresUser()
 	if err != nil {
 		return err
 	}
-	real, err := filepath.EvalSymlinks(dir)
+	resolved, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return err
 	}
-	for d := real; ; d = filepath.Dir(d) {
+	for d := resolved; ; d = filepath.Dir(d) {
 		var s syscall.Stat_t
 		if err := syscall.Stat(d, &s); err != nil {
 			return fmt.Errorf("%s: %w", d, err)
@@ -253,7 +253,7 @@ func (p *Playground) Remove() error {
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != devMark {
+		if e.Name() != markerFile {
 			if err := os.RemoveAll(p.file(e.Name())); err != nil {
 				return err
 			}

@@ -15,23 +15,23 @@ import (
 // checkPorts verifies that the ports of all stopped hosts are free.
 func (p *Playground) checkPorts() error {
 	for _, h := range p.Hosts() {
-		if _, runs := h.Daemon(); runs {
+		if _, running := h.Daemon(); running {
 			continue
 		}
-		for _, port := range []int{devAPIPort, devRaftPort, devGossipPort, devDiscoveryPort, devFirstPort} {
-			if masters, err := h.Postmasters(); port == devFirstPort && (err != nil || len(masters) > 0) {
+		for _, port := range []int{apiPort, raftPort, gossipPort, discoveryPort, firstPostgresPort} {
+			if postmasters, err := h.Postmasters(); port == firstPostgresPort && (err != nil || len(postmasters) > 0) {
 				continue // PostgreSQL outlives its daemon
 			}
 			listener, err := net.Listen("tcp", h.listen(port))
 			if err != nil {
-				return occupied("tcp", h.listen(port), port, err)
+				return portInUseError("tcp", h.listen(port), port, err)
 			}
 			_ = listener.Close()
 		}
-		for _, port := range []int{devGossipPort, devHeartbeatPort} {
+		for _, port := range []int{gossipPort, heartbeatPort} {
 			socket, err := net.ListenPacket("udp", h.listen(port))
 			if err != nil {
-				return occupied("udp", h.listen(port), port, err)
+				return portInUseError("udp", h.listen(port), port, err)
 			}
 			_ = socket.Close()
 		}
@@ -39,7 +39,7 @@ func (p *Playground) checkPorts() error {
 	return nil
 }
 
-func occupied(network, address string, port int, err error) error {
+func portInUseError(network, address string, port int, err error) error {
 	holder := portHolder(network, port)
 	if holder == "" {
 		return model.Errorf(model.CodeConflict, "cannot listen on %s (%s): %v", address, network, err).

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	devStopDaemon   = 10 * time.Second // grace period before SIGKILL
-	devStopPostgres = 15 * time.Second // grace period before SIGKILL
-	devKill         = 10 * time.Second
-	devPoll         = 20 * time.Millisecond
+	daemonStopTimeout   = 10 * time.Second // grace period before SIGKILL
+	postgresStopTimeout = 15 * time.Second // grace period before SIGKILL
+	killTimeout         = 10 * time.Second
+	pollInterval        = 20 * time.Millisecond
 )
 
 // Process identifies a process by PID and start time, so that a reused PID is never signaled.
@@ -45,10 +45,10 @@ func (h Host) Daemon() (Process, bool) { return runningProcess(h.pidFile()) }
 
 // startDaemon starts the host's daemon unless it is running.
 func (h Host) startDaemon(command []string) error {
-	if _, runs := h.Daemon(); runs {
+	if _, running := h.Daemon(); running {
 		return nil
 	}
-	return h.launch(append(slices.Clone(command), h.config()), h.pidFile())
+	return h.launch(append(slices.Clone(command), h.configFile()), h.pidFile())
 }
 
 // Start starts the host's daemon and guard as detached processes. For command, see DaemonCommand.
@@ -70,31 +70,31 @@ func DaemonCommand() ([]string, error) {
 }
 
 func (h Host) stopDaemon(ctx context.Context) error {
-	id, runs := h.Daemon()
-	if !runs {
+	id, running := h.Daemon()
+	if !running {
 		return nil
 	}
-	if err := endProcess(ctx, id, syscall.SIGTERM, devStopDaemon); err != nil {
+	if err := terminate(ctx, id, syscall.SIGTERM, daemonStopTimeout); err != nil {
 		return fmt.Errorf("stop the daemon of %s: %w", h.Name, err)
 	}
 	return nil
 }
 
 // terminate signals a process and waits for it to exit, sending SIGKILL after the grace period.
-func endProcess(ctx context.Context, id Process, signal syscall.Signal, within time.Duration) error {
+func terminate(ctx context.Context, id Process, signal syscall.Signal, grace time.Duration) error {
 	if err := id.signal(signal); err != nil {
 		return err
 	}
-	polite, cancel := context.WithTimeout(ctx, within)
+	graceCtx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
-	if poll(polite, func() bool { return !id.alive() }) {
+	if poll(graceCtx, func() bool { return !id.alive() }) {
 		return nil
 	}
 	if err := id.signal(syscall.SIGKILL); err != nil {
 		return err
 	}
 	// Wait even if ctx is done: a killed process exits quickly.
-	killed, cancel := context.WithTimeout(context.WithoutCancel(ctx), devKill)
+	killed, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancel()
 	if !poll(killed, func() bool { return !id.alive() }) {
 		return fmt.Errorf("process %d is still running after SIGKILL", id.PID)
@@ -108,7 +108,7 @@ func poll(ctx context.Context, ok func() bool) bool {
 		select {
 		case <-ctx.Done():
 			return ok()
-		case <-time.After(devPoll):
+		case <-time.After(pollInterval):
 		}
 	}
 	return true
@@ -117,7 +117,7 @@ func poll(ctx context.Context, ok func() bool) bool {
 // workDirs returns the working directories below dir of running PostgreSQL binaries, that is, the data
 // directories in use.
 func workDirs(dir string) (map[string]bool, error) {
-	real, err := filepath.EvalSymlinks(dir)
+	resolved, err := filepath.EvalSymlinks(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -135,23 +135,23 @@ func workDirs(dir string) (map[string]bool, error) {
 		if err1 != nil || err2 != nil {
 			continue // exited, or owned by another user
 		}
-		program := strings.TrimSuffix(filepath.Base(exe), " (deleted)")
+		binary := strings.TrimSuffix(filepath.Base(exe), " (deleted)")
 		cwd = strings.TrimSuffix(cwd, " (deleted)")
-		if strings.HasPrefix(cwd, real+"/") && slices.Contains(postgresPrograms, program) {
+		if strings.HasPrefix(cwd, resolved+"/") && slices.Contains(postgresBinaries, binary) {
 			found[cwd] = true
 		}
 	}
 	return found, nil
 }
 
-var postgresPrograms = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind"}
+var postgresBinaries = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind"}
 
 // Kill simulates a host failure by sending SIGKILL to the daemon, the guard and all PostgreSQL processes.
 func (h Host) Kill(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, devKill)
+	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
-	if id, runs := h.Daemon(); runs {
-		if err := endProcess(ctx, id, syscall.SIGKILL, devKill); err != nil {
+	if id, running := h.Daemon(); running {
+		if err := terminate(ctx, id, syscall.SIGKILL, killTimeout); err != nil {
 			return err
 		}
 	}
@@ -163,30 +163,30 @@ func (h Host) Kill(ctx context.Context) error {
 
 func (h Host) killPostgres(ctx context.Context) error {
 	for {
-		folders, err := workDirs(h.data())
-		if err != nil || len(folders) == 0 {
+		dirs, err := workDirs(h.dataDir())
+		if err != nil || len(dirs) == 0 {
 			return err
 		}
-		for dir := range folders {
+		for dir := range dirs {
 			if err := (process.Local{}).KillAll(ctx, dir); err != nil {
 				return err
 			}
 		}
 		if ctx.Err() != nil {
-			return model.Errorf(model.CodeUnavailable, "processes are still running in %s", h.data())
+			return model.Errorf(model.CodeUnavailable, "processes are still running in %s", h.dataDir())
 		}
 	}
 }
 
 // Postmasters returns the host's running postmaster processes.
 func (h Host) Postmasters() ([]Process, error) {
-	folders, err := workDirs(h.data())
+	dirs, err := workDirs(h.dataDir())
 	if err != nil {
 		return nil, err
 	}
 	var all []Process
-	for dir := range folders {
-		if pid, started, _, runs := (process.Local{}).Find(dir); runs {
+	for dir := range dirs {
+		if pid, started, _, running := (process.Local{}).Find(dir); running {
 			all = append(all, Process{PID: pid, Started: started})
 		}
 	}
@@ -196,11 +196,11 @@ func (h Host) Postmasters() ([]Process, error) {
 // Stop shuts the playground down. Daemons stop first so that they restart nothing. All instances are then
 // signaled together, because a primary waits for its standbys to receive its WAL. Guards stop last so that
 // leases are enforced until the end.
-func (p *Playground) Stop(ctx context.Context, say ProgressFunc) error {
+func (p *Playground) Stop(ctx context.Context, progress ProgressFunc) error {
 	var errs []error
 	for _, h := range p.Hosts() {
-		if _, runs := h.Daemon(); runs {
-			say("%s: stopping the daemon", h.Name)
+		if _, running := h.Daemon(); running {
+			progress("%s: stopping the daemon", h.Name)
 			errs = append(errs, h.stopDaemon(ctx))
 		}
 	}
@@ -211,14 +211,14 @@ func (p *Playground) Stop(ctx context.Context, say ProgressFunc) error {
 		all = append(all, ids...)
 	}
 	if len(all) > 0 {
-		say("stopping %d PostgreSQL instances", len(all))
+		progress("stopping %d PostgreSQL instances", len(all))
 	}
 	for _, id := range all {
 		errs = append(errs, id.signal(syscall.SIGINT))
 	}
-	polite, cancel := context.WithTimeout(ctx, devStopPostgres)
+	graceCtx, cancel := context.WithTimeout(ctx, postgresStopTimeout)
 	defer cancel()
-	poll(polite, func() bool {
+	poll(graceCtx, func() bool {
 		for _, id := range all {
 			if id.alive() {
 				return false
@@ -226,7 +226,7 @@ func (p *Playground) Stop(ctx context.Context, say ProgressFunc) error {
 		}
 		return true
 	})
-	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), devKill)
+	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancelLast()
 	for _, h := range p.Hosts() {
 		errs = append(errs, h.killPostgres(last), h.stopGuard(last, syscall.SIGTERM))
@@ -251,7 +251,7 @@ func runningProcess(pidFile string) (Process, bool) {
 func (h Host) launch(command []string, pidFile string) error {
 	local := process.Local{Slack: time.Millisecond}
 	pid, started, err := local.Start(context.Background(),
-		command[0], command[1:], os.Environ(), h.Dir, h.log(), nil)
+		command[0], command[1:], os.Environ(), h.Dir, h.logFile(), nil)
 	if err != nil {
 		return err
 	}

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	devReady    = 40 * time.Second
-	devLogLines = 15
+	startTimeout = 40 * time.Second
+	logTailLines = 15
 	// firstPortSetting is the setting that holds the lowest port assigned to clusters.
-	devPortSetting = "postgres.port.first"
+	firstPortSetting = "postgres.port.first"
 )
 
 // ProgressFunc prints one line of progress. The format has no trailing newline.
@@ -26,11 +26,11 @@ type ProgressFunc func(format string, args ...any)
 
 // Prepare opens the playground in dir or creates it, redoing an interrupted creation. For an existing
 // playground, hosts must be 0 or its number of hosts.
-func Prepare(dir string, hosts int, now time.Time, say ProgressFunc) (*Playground, error) {
+func Prepare(dir string, hosts int, now time.Time, progress ProgressFunc) (*Playground, error) {
 	p, err := Open(dir)
 	switch {
 	case model.CodeOf(err) == model.CodeNotFound:
-		if p, err = createPlayground(dir, hosts); err != nil {
+		if p, err = create(dir, hosts); err != nil {
 			return nil, err
 		}
 	case err != nil:
@@ -40,17 +40,17 @@ func Prepare(dir string, hosts int, now time.Time, say ProgressFunc) (*Playgroun
 			WithHint("remove it with `pgctl dev down --purge`")
 	}
 	if _, err := os.Stat(p.ContextFile()); err == nil {
-		return p, p.renew(now) // the context file is written last, so creation was complete
+		return p, p.renewCertificates(now) // the context file is written last, so creation was complete
 	}
-	say("creating playground %s", p.Dir)
-	if err := p.fill(now); err != nil {
+	progress("creating playground %s", p.Dir)
+	if err := p.writeFiles(now); err != nil {
 		return nil, err
 	}
 	return p, p.writeContext()
 }
 
 // Up starts all hosts and waits until they have joined the installation. For command, see DaemonCommand.
-func (p *Playground) Up(ctx context.Context, command []string, say ProgressFunc) error {
+func (p *Playground) Up(ctx context.Context, command []string, progress ProgressFunc) error {
 	if err := p.checkPorts(); err != nil {
 		return err
 	}
@@ -59,21 +59,21 @@ func (p *Playground) Up(ctx context.Context, command []string, say ProgressFunc)
 			return err
 		}
 		id, _ := h.Daemon()
-		say("%s: daemon on %s, data center %s (process %d)", h.Name, h.Address, h.DataCenter, id.PID)
+		progress("%s: daemon on %s, data center %s (process %d)", h.Name, h.Address, h.DataCenter, id.PID)
 	}
 	api, err := client.New(p.ClientConfig())
 	if err != nil {
 		return err
 	}
 	defer api.Close()
-	ctx, cancel := context.WithTimeout(ctx, devReady)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if err := p.awaitGroup(ctx, api, say); err != nil {
+	if err := p.awaitGroup(ctx, api, progress); err != nil {
 		return err
 	}
-	authority, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
+	ca, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
 	if err == nil {
-		err = fleet.EnableCertificateRenewal(ctx, api, authority)
+		err = fleet.EnableCertificateRenewal(ctx, api, ca)
 	}
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (p *Playground) Up(ctx context.Context, command []string, say ProgressFunc)
 // setFirstPort sets the lowest cluster port to firstPostgresPort, unless the user has set one.
 func setFirstPort(ctx context.Context, api *client.Client) error {
 	none := uint64(0)
-	_, err := api.PutSetting(ctx, devPortSetting, json.RawMessage(fmt.Sprint(devFirstPort)), &none)
+	_, err := api.PutSetting(ctx, firstPortSetting, json.RawMessage(fmt.Sprint(firstPostgresPort)), &none)
 	if model.CodeOf(err) == model.CodeConflict {
 		return nil
 	}
@@ -92,28 +92,28 @@ func setFirstPort(ctx context.Context, api *client.Client) error {
 }
 
 // awaitGroup waits until there is a Raft leader and all hosts have registered.
-func (p *Playground) awaitGroup(ctx context.Context, api *client.Client, say ProgressFunc) error {
-	said := ""
+func (p *Playground) awaitGroup(ctx context.Context, api *client.Client, progress ProgressFunc) error {
+	reported := ""
 	for {
 		ready, now := p.groupState(ctx, api)
-		if now != said {
-			say("%s", now)
-			said = now
+		if now != reported {
+			progress("%s", now)
+			reported = now
 		}
 		if ready {
 			return nil
 		}
 		for _, h := range p.Hosts() {
-			if _, runs := h.Daemon(); !runs {
+			if _, running := h.Daemon(); !running {
 				return model.Errorf(model.CodeUnavailable, "the daemon on %s exited:\n%s",
-					h.Name, tail(h.log(), devLogLines)).
-					WithHint("the full log is %s; stop the other hosts with `pgctl dev down`", h.log())
+					h.Name, tail(h.logFile(), logTailLines)).
+					WithHint("the full log is %s; stop the other hosts with `pgctl dev down`", h.logFile())
 			}
 		}
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return model.Errorf(model.CodeUnavailable, "timed out waiting for the daemons: %s", said).
+				return model.Errorf(model.CodeUnavailable, "timed out waiting for the daemons: %s", reported).
 					WithHint("see `pgctl dev logs`")
 			}
 			return ctx.Err()

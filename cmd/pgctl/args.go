@@ -11,14 +11,14 @@ import (
 
 // reorderArgs moves options before positional arguments, the only order that urfave/cli accepts. It rejects
 // unknown commands and options and suggests the closest match.
-func arrange(app *cli.App, args []string) ([]string, error) {
+func reorderArgs(app *cli.App, args []string) ([]string, error) {
 	if len(args) > 2 && args[1] == "help" {
 		args = append(append([]string{args[0]}, args[2:]...), "--help")
 	}
 	if slices.Contains(args, "--generate-bash-completion") {
 		return args, nil
 	}
-	a := arrangement{commands: app.Commands, flags: app.Flags, name: app.Name}
+	a := argParser{commands: app.Commands, flags: app.Flags, name: app.Name}
 	rest := args[1:]
 	for len(rest) > 0 {
 		word := rest[0]
@@ -41,7 +41,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 }
 
 // argParser holds the part of a command line parsed so far.
-type arrangement struct {
+type argParser struct {
 	name      string         // current command, such as "pgctl host"
 	commands  []*cli.Command // its subcommands
 	flags     []cli.Flag     // its flags
@@ -51,7 +51,7 @@ type arrangement struct {
 }
 
 // option consumes the option word and its value, and returns the remaining words.
-func (a *arrangement) option(word string, rest []string) ([]string, error) {
+func (a *argParser) option(word string, rest []string) ([]string, error) {
 	name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
 	if name == "help" || name == "h" {
 		a.options = append(a.options, word)
@@ -81,7 +81,7 @@ func (a *arrangement) option(word string, rest []string) ([]string, error) {
 }
 
 // argument consumes a subcommand name or a positional argument.
-func (a *arrangement) argument(word string) error {
+func (a *argParser) argument(word string) error {
 	if len(a.commands) == 0 {
 		a.arguments = append(a.arguments, word)
 		return nil
@@ -101,4 +101,33 @@ func (a *arrangement) argument(word string) error {
 		_ = e.WithHint("did you mean %s %s?", a.name, near)
 	}
 	return e
+}
+
+// checkArguments validates args against a usage string such as "NAME [INSTANCE]". Names in brackets are
+// optional, and "..." allows any number of arguments.
+func checkArguments(command *cli.Command, usage string, args []string) error {
+	names := strings.Fields(usage)
+	minArgs, maxArgs := 0, len(names)
+	for _, name := range names {
+		if name[0] != '[' {
+			minArgs++
+		}
+		if strings.Contains(name, "...") {
+			maxArgs = len(args)
+		}
+	}
+	switch {
+	case len(args) < minArgs:
+		return usageError("missing argument %s", names[len(args)]).
+			WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
+	case len(args) > max(maxArgs, minArgs):
+		return usageError("unexpected argument %q", args[maxArgs]).
+			WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
+	}
+	for _, arg := range args {
+		if arg == "" {
+			return usageError("empty argument").WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
+		}
+	}
+	return nil
 }

@@ -6,17 +6,18 @@ import (
 	"os"
 	"strings"
 
+	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"github.com/pgctl/pgctl/node/model"
 )
 
 // terminalPrompter prompts the user on the terminal.
-type person struct{}
+type terminalPrompter struct{}
 
 // Secret reads a line without echoing it. It fails if there is no terminal.
-func (person) Secret(question string) (string, error) {
-	if !terminal() {
+func (terminalPrompter) Secret(question string) (string, error) {
+	if !isTerminal() {
 		return "", model.Errorf(model.CodeUnauthorized, "cannot prompt without a terminal: %s",
 			strings.TrimSuffix(question, ": "))
 	}
@@ -27,11 +28,28 @@ func (person) Secret(question string) (string, error) {
 }
 
 // Confirm reports whether the user answers "yes". It returns false if there is no terminal.
-func (person) Confirm(question string) bool {
-	if !terminal() {
+func (terminalPrompter) Confirm(question string) bool {
+	if !isTerminal() {
 		return false
 	}
 	fmt.Fprint(os.Stderr, question+" (yes/no) ")
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	return err == nil && strings.TrimSpace(line) == "yes"
+}
+
+// isTerminal reports whether standard input is a terminal.
+func isTerminal() bool {
+	_, err := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS)
+	return err == nil
+}
+
+// ask prints a prompt and returns the line entered.
+func (s *session) ask(question string) string {
+	s.slowNotice.Stop()
+	fmt.Fprint(s.App.ErrWriter, question)
+	line, err := bufio.NewReader(s.App.Reader).ReadString('\n')
+	if err != nil && line == "" {
+		fmt.Fprintln(s.App.ErrWriter)
+	}
+	return strings.TrimSpace(line)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // Manual promotions have no timeline record in the store and appear only as events.
-func TestHistoryShowsPromotionsByHand(t *testing.T) {
+func TestHistoryShowsManualPromotions(t *testing.T) {
 	var out strings.Builder
 	printHistory(&out, api.ClusterDetail{Leadership: &model.Leadership{}}, []model.Event{
 		{Kind: "primary.steady", Instance: "shop-0"},

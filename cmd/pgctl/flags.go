@@ -2,6 +2,7 @@ package main
 
 import (
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -53,7 +54,7 @@ func userAgent() string { return "pgctl/" + version() }
 
 // clientConfig returns the API client's configuration. Flags override environment variables, which override
 // the selected context.
-func settings(c *cli.Context) (client.Config, error) {
+func clientConfig(c *cli.Context) (client.Config, error) {
 	path, err := configPath(c)
 	if err != nil {
 		return client.Config{}, err
@@ -85,4 +86,13 @@ func settings(c *cli.Context) (client.Config, error) {
 			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem", path)
 	}
 	return out, nil
+}
+
+const defaultWaitTimeout = 5 * time.Minute
+
+func waitFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
+		&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` of --wait"},
+	}
 }

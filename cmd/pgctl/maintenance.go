@@ -2,17 +2,12 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // maintenanceCommand returns a command that submits a fixed maintenance request for a cluster.
@@ -20,8 +15,8 @@ func maintenanceCommand(name, usage, description string, request api.Order) *cli
 	return &cli.Command{
 		Name: name, ArgsUsage: "NAME", Usage: usage, Description: description,
 		Flags: clientFlags(), BashComplete: completeClusters,
-		Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
-			return s.changed(s.api.Order(ctx, args[0], request))
+		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+			return s.printChanged(s.api.Order(ctx, args[0], request))
 		}),
 	}
 }
@@ -51,8 +46,8 @@ func reinitCommand() *cli.Command {
 				"next to the new one.",
 			"pgctl reinit shop shop-2 --wait"),
 		Flags: slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
-		Action: action("NAME INSTANCE", func(ctx context.Context, s *session, args []string) error {
-			return s.order(ctx, args[0], api.Order{Do: api.OrderReinit, Instance: args[1]})
+		Action: clientAction("NAME INSTANCE", func(ctx context.Context, s *session, args []string) error {
+			return s.submit(ctx, args[0], api.Order{Do: api.OrderReinit, Instance: args[1]})
 		}),
 	}
 }
@@ -70,12 +65,12 @@ func restartCommand() *cli.Command {
 			&cli.BoolFlag{Name: "pending", Usage: "restart only instances with settings pending a restart"},
 		}, scheduleFlags(), waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
-		Action: action("NAME [INSTANCE]", func(ctx context.Context, s *session, args []string) error {
-			order := api.Order{Do: api.OrderRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending")}
+		Action: clientAction("NAME [INSTANCE]", func(ctx context.Context, s *session, args []string) error {
+			request := api.Order{Do: api.OrderRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending")}
 			if len(args) > 1 {
-				order.Instance = args[1]
+				request.Instance = args[1]
 			}
-			return s.schedule(ctx, args[0], order)
+			return s.schedule(ctx, args[0], request)
 		}),
 	}
 }
@@ -88,7 +83,7 @@ func scheduleFlags() []cli.Flag {
 }
 
 // schedule submits a maintenance request, honoring --at and --cancel.
-func (s *session) schedule(ctx context.Context, name string, order api.Order) error {
+func (s *session) schedule(ctx context.Context, name string, request api.Order) error {
 	switch at := s.String("at"); {
 	case s.Bool("cancel") && at != "":
 		return usageError("--at and --cancel cannot be used together").At("at")
@@ -96,22 +91,22 @@ func (s *session) schedule(ctx context.Context, name string, order api.Order) er
 		return usageError("--at and --wait cannot be used together").At("wait").
 			WithHint("use pgctl events %s --follow to watch the operation", name)
 	case s.Bool("cancel"):
-		order = api.Order{Do: api.OrderCancel}
+		request = api.Order{Do: api.OrderCancel}
 	case at != "":
 		when, err := parseTime(at, time.Now())
 		if err != nil {
 			return err
 		}
-		order.At = &when
+		request.At = &when
 	}
-	return s.order(ctx, name, order)
+	return s.submit(ctx, name, request)
 }
 
 // submit sends a maintenance request. With --wait it waits for the cluster to be healthy, which it is not
 // while the request is pending.
-func (s *session) order(ctx context.Context, name string, order api.Order) error {
-	out, err := s.api.Order(ctx, name, order)
-	if err := s.changed(out, err); err != nil || !s.Bool("wait") {
+func (s *session) submit(ctx context.Context, name string, request api.Order) error {
+	out, err := s.api.Order(ctx, name, request)
+	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
 		return err
 	}
 	return s.waiter().Healthy(ctx, name, out.Index)
@@ -122,69 +117,14 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	if when, err := time.Parse(time.RFC3339, text); err == nil {
 		return when, nil
 	}
-	uptime, err := time.ParseInLocation("15:04", text, now.Location())
+	timeOfDay, err := time.ParseInLocation("15:04", text, now.Location())
 	if err != nil {
 		return time.Time{}, usageError("invalid time %q", text).At("at").
 			WithHint("use a format like 2030-01-31T03:00:00Z or 03:00")
 	}
-	when := time.Date(now.Year(), now.Month(), now.Day(), uptime.Hour(), uptime.Minute(), 0, 0, now.Location())
+	when := time.Date(now.Year(), now.Month(), now.Day(), timeOfDay.Hour(), timeOfDay.Minute(), 0, 0, now.Location())
 	if !when.After(now) {
 		when = when.AddDate(0, 0, 1)
 	}
 	return when, nil
-}
-
-func historyCommand() *cli.Command {
-	return &cli.Command{
-		Name: "history", ArgsUsage: "NAME", Usage: "show a cluster's timelines and failover durations",
-		Flags: clientFlags(), BashComplete: completeClusters,
-		Action: action("NAME", func(ctx context.Context, s *session, args []string) error {
-			out, err := s.api.Cluster(ctx, args[0], client.Read{})
-			if err != nil {
-				return err
-			}
-			if out.Leadership == nil {
-				return model.Errorf(model.CodeNotFound, "cluster %s has no timeline history yet", args[0])
-			}
-			told, err := s.api.Events(ctx, args[0], 0)
-			if err != nil {
-				return err
-			}
-			return s.print(out.Leadership.History, func(w io.Writer) { printHistory(w, out, told.Events) })
-		}),
-	}
-}
-
-// printHistory prints a cluster's timelines, oldest first, followed by promotions made outside pgctl, which
-// are recorded only as events.
-func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
-	names := map[model.Incarnation]string{}
-	for _, i := range d.Instances {
-		names[i.Incarnation] = i.Name
-	}
-	fmt.Fprintln(w,
-		"TIMELINE\tTIME\tEPOCH\tPRIMARY\tSTATE\tSWITCHPOINT\tDURATION\tDETECTION\tELECTION\tPROMOTION\tOPENING\tREASON")
-	for _, r := range d.Leadership.History {
-		leader, at := names[r.Primary], "-"
-		if leader == "" {
-			leader = "(incarnation " + string(r.Primary) + ")"
-		}
-		if r.Switch > 0 {
-			at = fmt.Sprintf("%d@%s", r.Parent, r.Switch)
-		}
-		took := []string{"-", "-", "-", "-", "-"}
-		if p := r.Durations; p.Opening > 0 {
-			for i, t := range []time.Duration{p.Total(), p.Detection, p.Election, p.Promotion, p.Opening} {
-				took[i] = t.Round(10 * time.Millisecond).String()
-			}
-		}
-		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Timeline, r.At.UTC().Format(time.RFC3339), r.Epoch,
-			leader, r.State, at, strings.Join(took, "\t"), r.Reason)
-	}
-	for _, e := range events {
-		if e.Kind == "timeline.foreign" {
-			fmt.Fprintf(w, "-\t%s\t-\t%s\t%s%s\t%s\n",
-				e.At.UTC().Format(time.RFC3339), e.Instance, model.TimelineForeign, strings.Repeat("\t-", 6), e.Message)
-		}
-	}
 }

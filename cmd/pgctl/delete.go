@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func deleteCommand() *cli.Command {
+	return &cli.Command{
+		Name: "delete", ArgsUsage: "NAME", Usage: "stop a cluster and remove its data after a retention period",
+		Description: withExamples(
+			"Prompts for the cluster name as confirmation; in scripts, use --yes NAME. During the\n"+
+				"retention period, pgctl undelete restores the cluster.",
+			"pgctl delete shop",
+			"pgctl delete shop --yes shop --keep 12h"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "yes", Usage: "confirm with the cluster `NAME` instead of being prompted"},
+			&cli.StringFlag{Name: "keep", Value: "7d", Usage: "keep the data for `DURATION`, such as 12h or 1d12h"},
+		}, waitFlags(), clientFlags()),
+		BashComplete: completeClusters,
+		Action:       clientAction("NAME", deleteCluster),
+	}
+}
+
+func deleteCluster(ctx context.Context, s *session, args []string) error {
+	name := args[0]
+	keep, err := api.ParseDuration(s.String("keep"), "keep")
+	if err != nil {
+		return err
+	}
+	detail, err := s.api.Cluster(ctx, name, client.Read{})
+	if err != nil {
+		return err
+	}
+	if detail.Cluster.Deleted != nil && !s.IsSet("keep") {
+		s.progressf("cluster %s is already deleted; use --keep to change the retention period", name)
+		if !s.Bool("wait") {
+			return nil
+		}
+		return s.waiter().Healthy(ctx, name, detail.Index)
+	}
+	confirmation := s.String("yes")
+	if confirmation == "" {
+		if !isTerminal() {
+			return model.Errorf(model.CodeRefused, "deleting cluster %s requires confirmation", name).
+				WithHint("nothing was deleted; use --yes %s to confirm", name)
+		}
+		confirmation = s.ask(fmt.Sprintf("Cluster %s with %d instances will be stopped and removed after %s.\n"+
+			"Type its name to delete it: ", name, len(detail.Instances), api.FormatDuration(keep)))
+	}
+	if confirmation != name {
+		return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was deleted", confirmation, name)
+	}
+	out, err := s.api.Delete(ctx, name, keep)
+	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
+		return err
+	}
+	return s.waiter().Healthy(ctx, name, out.Index)
+}
+
+func undeleteCommand() *cli.Command {
+	return &cli.Command{
+		Name: "undelete", ArgsUsage: "NAME", Usage: "restore a deleted cluster within its retention period",
+		Flags: slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
+		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+			out, err := s.api.Undelete(ctx, args[0])
+			if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
+				return err
+			}
+			return s.waiter().Healthy(ctx, args[0], out.Index)
+		}),
+	}
+}

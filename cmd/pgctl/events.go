@@ -1,0 +1,97 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api/client/wait"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func eventsCommand() *cli.Command {
+	return &cli.Command{
+		Name: "events", ArgsUsage: "[NAME]", Usage: "show the event log or the audit log",
+		Description: withExamples("Shows the events of one cluster or, without NAME, of all clusters and hosts.",
+			"pgctl events shop --follow",
+			"pgctl events --audit"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.BoolFlag{Name: "follow", Usage: "keep printing new events"},
+			&cli.Uint64Flag{Name: "after", Usage: "show only events after `INDEX`"},
+			&cli.BoolFlag{Name: "audit", Usage: "show the audit log of API requests instead"},
+		}, clientFlags()),
+		BashComplete: completeClusters,
+		Action:       clientAction("[NAME]", showEvents),
+	}
+}
+
+func showEvents(ctx context.Context, s *session, args []string) error {
+	if s.Bool("audit") {
+		return s.showAuditLog(ctx, args)
+	}
+	name := ""
+	if len(args) == 1 {
+		name = args[0]
+	}
+	out, err := s.api.Events(ctx, name, s.Uint64("after"))
+	if err != nil {
+		return err
+	}
+	if !s.Bool("follow") {
+		return s.print(out.Events, func(w io.Writer) {
+			for _, e := range out.Events {
+				printEvent(w, e)
+			}
+		})
+	}
+	s.slowNotice.Stop()
+	after := out.Index
+	for _, e := range out.Events {
+		if err := s.printStreamEvent(e); err != nil {
+			return err
+		}
+		after = max(after, e.Index)
+	}
+	return s.api.Follow(ctx, name, after, s.printStreamEvent)
+}
+
+// printStreamEvent prints one event of a stream as a line of text, a line of JSON or a YAML document.
+func (s *session) printStreamEvent(e model.Event) error {
+	switch s.format {
+	case "json":
+		s.slowNotice.Stop()
+		return json.NewEncoder(s.App.Writer).Encode(e)
+	case "yaml":
+		fmt.Fprintln(s.App.Writer, "---")
+	}
+	return s.print(e, func(w io.Writer) { printEvent(w, e) })
+}
+
+func printEvent(w io.Writer, e model.Event) {
+	fmt.Fprintf(w, "%s  %s\n", e.At.UTC().Format("2006-01-02T15:04:05.000Z"), wait.FormatEvent(e))
+}
+
+// showAuditLog prints the audit log, filtered by cluster if args names one.
+func (s *session) showAuditLog(ctx context.Context, args []string) error {
+	out, err := s.api.Audit(ctx)
+	if err != nil {
+		return err
+	}
+	if len(args) == 1 {
+		otherCluster := func(d model.AuditEntry) bool { return d.Cluster != args[0] }
+		out.AuditEntries = slices.DeleteFunc(out.AuditEntries, otherCluster)
+	}
+	return s.print(out.AuditEntries, func(w io.Writer) {
+		fmt.Fprintln(w, "TIME\tCALLER\tROLE\tSOURCE\tOUTCOME\tCLUSTER\tREQUEST")
+		for _, d := range out.AuditEntries {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", d.At.Local().Format(time.DateTime), d.Caller.Name,
+				d.Caller.Role, d.From, d.Outcome, orDash(d.Cluster), strings.TrimSpace(d.Request+" "+d.Detail))
+		}
+	})
+}

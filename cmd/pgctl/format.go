@@ -1,0 +1,36 @@
+package main
+
+import (
+	"time"
+)
+
+// orDash returns text, or "-" for an empty table cell.
+func orDash(text string) string {
+	if text == "" {
+		return "-"
+	}
+	return text
+}
+
+// formatAge formats an age in milliseconds.
+func formatAge(ms int64) string {
+	if ms < 2000 {
+		return "now"
+	}
+	return (time.Duration(ms) * time.Millisecond).Truncate(time.Second).String() + " ago"
+}
+
+// formatLastSeen formats a heartbeat age in milliseconds; nil means unknown.
+func formatLastSeen(ms *int64) string {
+	if ms == nil {
+		return "-"
+	}
+	return formatAge(*ms)
+}
+
+func yesOrDash(is bool) string {
+	if is {
+		return "yes"
+	}
+	return "-"
+}

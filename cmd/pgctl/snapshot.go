@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"io"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func snapshotCommand() *cli.Command {
+	return &cli.Command{
+		Name: "snapshot", Usage: "save or restore a snapshot of the Raft store",
+		Subcommands: []*cli.Command{
+			{
+				Name: "save", ArgsUsage: "FILE", Usage: "write a snapshot, including encrypted secrets, to a file",
+				Flags: clientFlags(), Action: clientAction("FILE", saveSnapshot),
+			},
+			{
+				Name: "restore", ArgsUsage: "FILE", Usage: "replace the installation's entire state with a snapshot",
+				Description: "The snapshot may be older than the databases, so the leadership of every cluster is\n" +
+					"unknown until its running primary confirms it or you choose a primary with\n" +
+					"pgctl failover NAME --to INSTANCE.",
+				Flags:  append([]cli.Flag{yesFlag()}, clientFlags()...),
+				Action: clientAction("FILE", restoreSnapshot),
+			},
+		},
+	}
+}
+
+func saveSnapshot(ctx context.Context, s *session, args []string) error {
+	size, err := durable.WriteFunc(args[0], func(w io.Writer) (int64, error) { return s.api.SaveSnapshot(ctx, w) })
+	if err != nil {
+		return err
+	}
+	s.progressf("%s: %s", args[0], model.FormatBytes(size))
+	return nil
+}
+
+func restoreSnapshot(ctx context.Context, s *session, args []string) error {
+	file, err := os.Open(args[0])
+	if err != nil {
+		return usageError("cannot read the snapshot: %v", err)
+	}
+	defer file.Close()
+	if !s.Bool("yes") {
+		if !isTerminal() {
+			return model.Errorf(model.CodeRefused, "a restore replaces the state of every cluster").
+				WithHint("nothing was restored; use --yes to confirm")
+		}
+		if s.ask("The state of every cluster will be replaced. Type restore: ") != "restore" {
+			return model.Errorf(model.CodeRefused, "nothing was restored")
+		}
+	}
+	out, err := s.api.RestoreSnapshot(ctx, file)
+	return s.printChanged(out, err)
+}

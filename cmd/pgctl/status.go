@@ -1,0 +1,134 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// serverHeartbeatTimeout is the heartbeat age at which a Raft server counts as unreachable.
+const serverHeartbeatTimeout = 5 * time.Second
+
+func statusCommand() *cli.Command {
+	return &cli.Command{
+		Name: "status", ArgsUsage: "[NAME]", Usage: "show cluster health, problems and suggested fixes",
+		Description: withExamples("Exits with status 0 if healthy, 3 if degraded and 4 if down.",
+			"pgctl status",
+			"pgctl status shop -o json"),
+		Flags:        clientFlags(),
+		BashComplete: completeClusters,
+		Action:       clientAction("[NAME]", showStatus),
+	}
+}
+
+// showStatus prints the health of one or all clusters and derives the exit status from the worst.
+func showStatus(ctx context.Context, s *session, args []string) error {
+	var list []api.ClusterStatus
+	var value any
+	if len(args) == 1 {
+		out, err := s.api.Status(ctx, args[0], client.Read{})
+		if err != nil {
+			return err
+		}
+		list, value = []api.ClusterStatus{out.ClusterStatus}, out
+	} else {
+		out, err := s.api.Statuses(ctx, client.Read{})
+		if err != nil {
+			return err
+		}
+		list, value = out.Clusters, out
+	}
+	if err := s.print(value, func(w io.Writer) { printStatus(w, list) }); err != nil {
+		return err
+	}
+	worst := api.LevelWell
+	if reason := s.checkQuorum(ctx); reason != "" {
+		worst = api.LevelDegraded
+		s.progressf("servers: degraded: %s", reason)
+	}
+	for _, c := range list {
+		if c.Health.Worse(worst) {
+			worst = c.Health
+		}
+	}
+	switch worst {
+	case api.LevelDown:
+		return exitError(exitDown)
+	case api.LevelDegraded:
+		return exitError(exitDegraded)
+	}
+	return nil
+}
+
+// checkQuorum returns why the Raft group has no quorum, or "" if it has one. It checks twice, because a
+// daemon that has just started has not received heartbeats yet.
+func (s *session) checkQuorum(ctx context.Context) (reason string) {
+	for range 2 {
+		out, err := s.api.Servers(ctx)
+		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
+			return "" // the caller may lack permission to list servers
+		}
+		if reason = quorumProblem(out); err != nil {
+			reason = "no server responds; failover is impossible without a quorum: " + model.Message(err)
+		}
+		if reason == "" || clock.Sleep(ctx, time.Second) != nil {
+			return ""
+		}
+	}
+	return reason
+}
+
+// quorumProblem returns a message if no majority of the voters is reachable. It returns "" otherwise, and if
+// there is no heartbeat data.
+func quorumProblem(all api.Servers) string {
+	voters, reachable, known := 0, 0, false
+	for _, v := range all.Servers {
+		if v.Role == "joining" {
+			continue
+		}
+		known = known || v.HeardMs != nil
+		voters++
+		if v.Role == "leader" || v.HeardMs != nil && *v.HeardMs < serverHeartbeatTimeout.Milliseconds() {
+			reachable++
+		}
+	}
+	if 2*reachable > voters || !known {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d are reachable; failover is impossible without a quorum (see pgctl servers)",
+		reachable, voters)
+}
+
+func printStatus(w io.Writer, list []api.ClusterStatus) {
+	if len(list) == 0 {
+		fmt.Fprintln(w, "no clusters; create one with pgctl apply -f FILE")
+	}
+	for _, c := range list {
+		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
+		for _, p := range c.Problems {
+			fmt.Fprintf(w, "  %s: %s\n", p.Level, p.What)
+			if p.Why != "" {
+				fmt.Fprintf(w, "    cause        %s\n", p.Why)
+			}
+			if len(p.EndedBy) > 0 {
+				var places []string
+				for _, place := range p.EndedBy {
+					places = append(places, place.String())
+				}
+				fmt.Fprintf(w, "    waiting for  %s\n", strings.Join(places, "; "))
+			}
+			if p.Do != "" {
+				fmt.Fprintf(w, "    fix          %s\n", p.Do)
+			}
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"context"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/wait"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func switchoverCommand() *cli.Command {
+	return &cli.Command{
+		Name: "switchover", ArgsUsage: "NAME", Usage: "move the primary role to a standby without data loss",
+		Description: withExamples("Requires a running primary. If the primary is lost, see pgctl failover.",
+			"pgctl switchover shop --wait",
+			"pgctl switchover shop --to shop-2 --at 03:00"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote (default: the best standby)"},
+		}, scheduleFlags(), waitFlags(), clientFlags()),
+		BashComplete: completeClusters,
+		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+			if s.Bool("cancel") || s.String("at") != "" {
+				return s.schedule(ctx, args[0], api.Order{Do: api.OrderSwitchover, Instance: s.String("to")})
+			}
+			if s.Bool("wait") {
+				wait.ForElection(ctx, s.api, args[0])
+			}
+			return s.changePrimary(ctx, args[0], func() (api.Changed, error) {
+				return s.api.Switchover(ctx, args[0], s.String("to"))
+			})
+		}),
+	}
+}
+
+func failoverCommand() *cli.Command {
+	return &cli.Command{
+		Name: "failover", ArgsUsage: "NAME --to INSTANCE", Usage: "promote an instance when the primary is lost",
+		Description: withExamples(
+			"Refused while the primary is healthy. --allow-data-loss may discard acknowledged commits;\n"+
+				"use it only if the missing instances are permanently lost. The old primary must then be\n"+
+				"confirmed as stopped, either by its daemon or with --old-primary-is-dead.",
+			"pgctl failover shop --to shop-2 --wait",
+			"pgctl failover shop --to shop-2 --allow-data-loss --old-primary-is-dead"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote"},
+			&cli.BoolFlag{Name: "allow-data-loss", Usage: "accept the loss of acknowledged commits"},
+			&cli.BoolFlag{
+				Name: "old-primary-is-dead", Aliases: []string{"old-leader-is-dead"},
+				Usage: "assert that the old primary is not running",
+			},
+		}, waitFlags(), clientFlags()),
+		BashComplete: completeClusters,
+		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+			if s.String("to") == "" {
+				return usageError("no instance to promote specified").At("to").
+					WithHint("use --to INSTANCE; pgctl show %s lists the instances and their LSNs", args[0])
+			}
+			return s.changePrimary(ctx, args[0], func() (api.Changed, error) {
+				return s.api.Failover(ctx, args[0], api.Move{
+					To:               s.String("to"),
+					AllowDataLoss:    s.Bool("allow-data-loss"),
+					OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
+				})
+			})
+		}),
+	}
+}
+
+// changePrimary submits a switchover or failover. With --wait it returns once the new primary accepts
+// connections, and fails if that is not the instance given by --to.
+func (s *session) changePrimary(ctx context.Context, name string, request func() (api.Changed, error)) error {
+	before, err := s.api.Cluster(ctx, name, client.Read{})
+	if err != nil {
+		return err
+	}
+	out, err := request()
+	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
+		return err
+	}
+	var epoch model.Epoch
+	if before.Leadership != nil {
+		epoch = before.Leadership.Epoch
+	}
+	primary, err := s.waiter().NewPrimary(ctx, name, max(out.Index, 1)-1, epoch)
+	if to := s.String("to"); err == nil && to != "" && primary != to {
+		return model.Errorf(model.CodeConflict, "%s became primary instead of %s", primary, to).
+			WithHint("see pgctl events %s", name)
+	}
+	return err
+}
