@@ -16,6 +16,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -82,7 +83,7 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	defer stop()
 	args, err := reorderArgs(app, args)
 	if err == nil {
-		err = app.RunContext(ctx, args)
+		err = classify(app.RunContext(ctx, args))
 	}
 	status, ok := errors.AsType[exitError](err)
 	switch {
@@ -105,4 +106,13 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 // usageError returns an error that results in exitUsage.
 func usageError(format string, args ...any) *model.Error {
 	return model.Errorf(model.CodeInvalid, format, args...)
+}
+
+// classify turns a failure to create a file into a usage error, because the CLI writes only where the user tells it
+// to. Other errors are returned unchanged.
+func classify(err error) error {
+	if errors.Is(err, durable.ErrCreate) {
+		return usageError("%v", err)
+	}
+	return err
 }

@@ -57,7 +57,7 @@ func clientAction(usage string, do func(context.Context, *session, []string) err
 		})
 		defer slowNotice.Stop()
 		err = do(c.Context, &session{Context: c, api: apiClient, format: format, slowNotice: slowNotice}, args)
-		if e, ok := errors.AsType[*model.Error](err); ok && format != "table" {
+		if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
 			return formattedError{e, format}
 		}
 		return err

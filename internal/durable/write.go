@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,7 +12,7 @@ import (
 func WriteFunc(path string, write func(io.Writer) (int64, error)) (int64, error) {
 	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return 0, fmt.Errorf("cannot write %s: %w", path, err)
+		return 0, fmt.Errorf("%w %s: %w", ErrCreate, path, err)
 	}
 	defer os.Remove(file.Name()) // it has its final name if all went well
 	size, err := write(file)
@@ -35,3 +36,7 @@ func WriteFile(path string, text []byte) error {
 	_, err := WriteFunc(path, func(w io.Writer) (int64, error) { n, err := w.Write(text); return int64(n), err })
 	return err
 }
+
+// ErrCreate is wrapped by the errors of WriteFile and WriteFunc when the temporary file cannot be created, typically
+// because the directory is missing or not writable.
+var ErrCreate = errors.New("cannot write")
