@@ -1,13 +1,11 @@
 package dev
 
 import (
-	"bufio"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -49,45 +47,47 @@ func portInUseError(network, address string, port int, err error) error {
 		WithHint("stop that process; for another playground, run `pgctl dev down`")
 }
 
-// portHolder names the process that listens on a port of any address ("process 123 (nginx)"); empty
-// when it cannot be found, as for other users' processes.
+// portHolder describes the process that listens on a port of any address, as in "process 123 (nginx)". It returns ""
+// if the process cannot be found, for example because it belongs to another user.
 func portHolder(network string, port int) string {
-	sockets := map[string]bool{}
-	for _, table := range []string{"/proc/net/" + network, "/proc/net/" + network + "6"} {
-		socketsOn(table, network, port, sockets)
-	}
-	links, err := filepath.Glob("/proc/[1-9]*/fd/*")
-	if err != nil || len(sockets) == 0 {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
 		return ""
 	}
-	for _, link := range links {
-		if target, err := os.Readlink(link); err == nil && sockets[target] {
-			proc := filepath.Dir(filepath.Dir(link))
-			name, _ := os.ReadFile(proc + "/comm") // empty if it ended
-			return fmt.Sprintf("process %s (%s)", filepath.Base(proc), strings.TrimSpace(string(name)))
+	processes, err := proc.AllProcs()
+	if err != nil {
+		return ""
+	}
+	sockets := listeningSockets(proc, network, port)
+	for _, p := range processes {
+		targets, _ := p.FileDescriptorTargets() // empty if the process has exited or is inaccessible
+		if slices.ContainsFunc(targets, func(target string) bool { return sockets[target] }) {
+			name, _ := p.Comm()
+			return fmt.Sprintf("process %d (%s)", p.PID, name)
 		}
 	}
 	return ""
 }
 
-// socketsOn adds the sockets of a kernel table that are bound to the port, as /proc/PID/fd shows them.
-func socketsOn(table, network string, port int, into map[string]bool) {
-	const listening = "0A"
-	file, err := os.Open(table)
-	if err != nil {
-		return // no IPv6
+// listeningSockets returns the sockets that listen on a port, named as in /proc/PID/fd. It skips tables that cannot be
+// read, such as those of IPv6 when that is disabled.
+func listeningSockets(proc procfs.FS, network string, port int) map[string]bool {
+	const tcpListen = 10 // TCP_LISTEN in the kernel's tcp_states.h
+	var table procfs.NetIPSocket
+	if network == "udp" {
+		v4, _ := proc.NetUDP()
+		v6, _ := proc.NetUDP6()
+		table = procfs.NetIPSocket(slices.Concat(v4, v6))
+	} else {
+		v4, _ := proc.NetTCP()
+		v6, _ := proc.NetTCP6()
+		table = procfs.NetIPSocket(slices.Concat(v4, v6))
 	}
-	defer file.Close()
-	for lines := bufio.NewScanner(file); lines.Scan(); {
-		// sl, local address (hexadecimal IP:port), remote address, state, …, inode as tenth
-		f := strings.Fields(lines.Text())
-		if len(f) < 10 {
-			continue
-		}
-		_, local, found := strings.Cut(f[1], ":")
-		n, err := strconv.ParseUint(local, 16, 16)
-		if found && err == nil && int(n) == port && (network == "udp" || f[3] == listening) {
-			into["socket:["+f[9]+"]"] = true
+	sockets := map[string]bool{}
+	for _, s := range table {
+		if s.LocalPort == uint64(port) && (network == "udp" || s.St == tcpListen) {
+			sockets[fmt.Sprintf("socket:[%d]", s.Inode)] = true
 		}
 	}
+	return sockets
 }
