@@ -79,8 +79,8 @@ func listeningSockets(proc procfs.FS, network string, port int) map[string]bool 
 		v6, _ := proc.NetUDP6()
 		table = procfs.NetIPSocket(slices.Concat(v4, v6))
 	} else {
-		v4, _ := proc.NetTCP()
-		v6, _ := proc.NetTCP6()
+		v4, _ := proc.NetTCP()  //nolint:staticcheck // deprecated in favor of netlink; adequate for an error message
+		v6, _ := proc.NetTCP6() //nolint:staticcheck // as above
 		table = procfs.NetIPSocket(slices.Concat(v4, v6))
 	}
 	sockets := map[string]bool{}
