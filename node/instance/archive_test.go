@@ -10,61 +10,66 @@ import (
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
-// TestArchiveTrouble: a leader says when its log is not archived, and when that fills its disk.
-func TestArchiveTrouble(t *testing.T) {
+// A primary reports when archiving stalls and when the backlog is about to fill its disk.
+func TestArchiveHealth(t *testing.T) {
 	const mb = 1 << 20
-	a := archiving{}
+	a := archiveHealth{}
+	backlog := func(from model.LSN, files int, size int64) archive.Backlog {
+		return archive.Backlog{From: from, Files: files, Bytes: size * mb, Free: 900 * mb}
+	}
 	for _, c := range []struct {
-		at       time.Duration
-		backlog  archive.Backlog
-		said     string
-		soonFull bool
-		has      []string // nothing: all is well
+		at        time.Duration
+		backlog   archive.Backlog
+		lastError string
+		critical  bool
+		want      []string // parts of the failure text; nil if healthy
 	}{
-		{time.Second, archive.Backlog{From: 1, Files: 900, Bytes: 900 * mb, Free: mb}, "", false, nil}, // a daemon that just started
-		{2 * time.Second, archive.Backlog{From: 2, Free: 900 * mb}, "", false, nil},
-		{4 * time.Second, archive.Backlog{From: 2, Files: 1, Bytes: 16 * mb, Free: 900 * mb}, "no such folder", false, nil},
-		{9 * time.Second, archive.Backlog{From: 2, Files: 2, Bytes: 32 * mb, Free: 900 * mb}, "no such folder", false, []string{"for 7s", "2 files (32 MiB)", "no such folder"}},
-		{9 * time.Second, archive.Backlog{From: 2, Files: 2, Bytes: 32 * mb, Free: 900 * mb}, "", false, nil},
-		{102 * time.Second, archive.Backlog{From: 2, Files: 2, Bytes: 20 * mb, Free: 900 * mb}, "", false, []string{"for 1m40s", "log may say why", "full in 1h15m"}},
-		{102 * time.Second, archive.Backlog{From: 3, Files: 9, Bytes: 100 * mb, Free: 900 * mb}, "", true, []string{"more slowly than it is written", "full in 15m"}},
-		{103 * time.Second, archive.Backlog{From: 9, Free: 900 * mb}, "", false, nil},
+		{time.Second, archive.Backlog{From: 1, Files: 900, Bytes: 900 * mb, Free: mb}, "", false, nil}, // first sample
+		{2 * time.Second, backlog(2, 0, 0), "", false, nil},
+		{4 * time.Second, backlog(2, 1, 16), "no such file", false, nil},
+		{9 * time.Second, backlog(2, 2, 32), "no such file", false,
+			[]string{"for 7s", "2 files (32 MiB)", "no such file"}},
+		{9 * time.Second, backlog(2, 2, 32), "", false, nil},
+		{102 * time.Second, backlog(2, 2, 20), "", false, []string{"for 1m40s", "PostgreSQL log", "full in 1h15m"}},
+		{102 * time.Second, backlog(3, 9, 100), "", true, []string{"more slowly than it is written", "full in 15m"}},
+		{103 * time.Second, backlog(9, 0, 0), "", false, nil},
 	} {
-		a.look(c.at, c.backlog, c.said)
-		if a.soonFull != c.soonFull || (a.trouble == "") != (c.has == nil) {
-			t.Errorf("after %s: %q, soon full: %v", c.at, a.trouble, a.soonFull)
+		a.update(c.at, c.backlog, c.lastError)
+		if a.critical != c.critical || (a.failure == "") != (c.want == nil) {
+			t.Errorf("after %s: failure = %q, critical = %v", c.at, a.failure, a.critical)
 		}
-		for _, words := range c.has {
-			if !strings.Contains(a.trouble, words) {
-				t.Errorf("after %s: %q does not say %q", c.at, a.trouble, words)
+		for _, part := range c.want {
+			if !strings.Contains(a.failure, part) {
+				t.Errorf("after %s: %q does not contain %q", c.at, a.failure, part)
 			}
 		}
 	}
 }
 
-// TestAHoleInTheArchiveIsTold: whoever is promoted without log that its leader had not archived either says so.
-func TestAHoleInTheArchiveIsTold(t *testing.T) {
-	b := newBench(t)
+// A new primary reports WAL that it does not have and that its predecessor had not archived.
+func TestArchiveGapIsReported(t *testing.T) {
+	b := newFixture(t)
 	former := api.Live{Instance: "shop-1", Incarnation: "bbbbbbbb"}
-	told := 0
-	b.around.LiveStatus = func(string) []api.Live { return []api.Live{former} }
-	b.around.RecordEvent = func(e model.Event) {
-		if e.Kind == "archive.hole" {
-			told++
+	reported := 0
+	b.deps.LiveStatus = func(string) []api.Live { return []api.Live{former} }
+	b.deps.RecordEvent = func(e model.Event) {
+		if e.Kind == "archive.gap" {
+			reported++
 		}
 	}
 	b.task.Cluster.Spec.Archive.Dir = "/mnt/archive"
-	s := b.started(true)
+	s := b.start(true)
 	oldest, _ := s.pg.KeptLog()
-	b.task.View.Server.Timeline, b.task.View.Server.Replayed, b.task.View.Leadership.Rule.Primary = 1, oldest+1, former.Incarnation
-	for until, holes := range map[model.LSN]int{0: 0, oldest: 0, oldest - 1: 1} {
-		former.Archived, told = until, 0
-		s.archiveAgain(b.task)
+	b.task.View.Server.Timeline, b.task.View.Server.Replayed = 1, oldest+1
+	b.task.View.Leadership.Rule.Primary = former.Incarnation
+	for until, gaps := range map[model.LSN]int{0: 0, oldest: 0, oldest - 1: 1} {
+		former.Archived, reported = until, 0
+		s.archiver.prepareForPromotion(b.task)
 		for range 2 {
-			s.tendArchive()
+			b.must(s.archiver.Reconcile(b.ctx, b.task))
 		}
-		if told != holes {
-			t.Errorf("archived up to %s, and here is log from %s on: told %d times", until, oldest, told)
+		if reported != gaps {
+			t.Errorf("archived up to %s, local WAL from %s: got %d events", until, oldest, reported)
 		}
 	}
 }

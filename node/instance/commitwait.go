@@ -1,25 +1,27 @@
 package instance
 
-import "time"
+import (
+	"time"
+)
 
-// waits are the commits that waited at the last look at a leader. PostgreSQL knows only how old their statements are: a
-// procedure may have committed a thousand times, and an update may have worked for an hour.
-type waits struct {
-	since  map[string]time.Duration // by process and transaction: it did not wait before
-	looked time.Duration            // 0: never
+// commitWaits estimates how long commits have been waiting for standbys. PostgreSQL exposes only the age of the
+// statement, which can be far greater: a procedure may commit many times, and an update may run for an hour first.
+type commitWaits struct {
+	since      map[string]time.Duration // by PID and transaction ID: the last observation at which it was not waiting
+	observedAt time.Duration
 }
 
-// oldest is for how long the oldest of them has waited at most.
-func (w *waits) oldest(waiting []string, statement, now time.Duration) (age time.Duration) {
+// longest records the commits that are waiting now and returns an upper bound on the longest wait.
+func (w *commitWaits) longest(waiting []string, statementAge, now time.Duration) (age time.Duration) {
 	since := map[string]time.Duration{}
 	for _, commit := range waiting {
-		began, known := w.since[commit]
+		start, known := w.since[commit]
 		if !known {
-			began = w.looked
+			start = w.observedAt
 		}
-		since[commit] = began
-		age = max(age, now-began)
+		since[commit] = start
+		age = max(age, now-start)
 	}
-	w.since, w.looked = since, now
-	return min(age, statement)
+	w.since, w.observedAt = since, now
+	return min(age, statementAge)
 }

@@ -13,38 +13,40 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 )
 
-// dirSync syncs folders beside all loops: a disk that stalls must hold up neither the agents of other disks nor the
-// look at its own server, which may have to be stopped.
+// dirSync fsyncs an incarnation's directories, because the previous daemon may have been killed between a rename and
+// its fsync. It runs in the background: a stalled disk must delay neither other instances nor the observation of this
+// one, which may have to be stopped.
 type dirSync struct {
-	done    atomic.Bool
-	cancel  context.CancelFunc
-	working sync.WaitGroup
+	done   atomic.Bool
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 }
 
-// beginSync tries every second until those of the folders that exist are synced, or end is called.
-func beginSync(log *slog.Logger, folders ...string) *dirSync {
+// startDirSync syncs those of dirs that exist, retrying every second until it succeeds or is stopped.
+func startDirSync(log *slog.Logger, dirs ...string) *dirSync {
 	ctx, cancel := context.WithCancel(context.Background())
-	f := &dirSync{cancel: cancel}
-	f.working.Go(func() {
-		for first := true; len(folders) > 0; {
-			err := durable.SyncDirs(folders[0])
+	s := &dirSync{cancel: cancel}
+	s.wg.Go(func() {
+		for first := true; len(dirs) > 0; {
+			err := durable.SyncDirs(dirs[0])
 			if err == nil || errors.Is(err, fs.ErrNotExist) {
-				folders = folders[1:]
+				dirs = dirs[1:]
 				continue
 			}
 			if first {
-				log.Error("the instance counts in no election until its folder can be synced: look at its disk", "error", err)
+				log.Error("instance is excluded from elections until its directory can be fsynced; check the disk",
+					"error", err)
 			}
 			if first = false; clock.Sleep(ctx, time.Second) != nil {
 				return
 			}
 		}
-		f.done.Store(true)
+		s.done.Store(true)
 	})
-	return f
+	return s
 }
 
-func (f *dirSync) end() {
-	f.cancel()
-	f.working.Wait()
+func (s *dirSync) stop() {
+	s.cancel()
+	s.wg.Wait()
 }

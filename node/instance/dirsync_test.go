@@ -9,34 +9,34 @@ import (
 	"time"
 )
 
-func TestAFolderIsSyncedAsSoonAsItCanBe(t *testing.T) {
+func TestDirSyncRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-		broken := filepath.Join(dir, "no folder")
+		broken := filepath.Join(dir, "not a directory")
 		if err := os.WriteFile(broken, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		patient, ended := beginSync(log, dir, broken), beginSync(log, broken)
-		defer patient.end()
+		retrying, ended := startDirSync(log, dir, broken), startDirSync(log, broken)
+		defer retrying.stop()
 		time.Sleep(time.Minute)
-		if ended.end(); patient.done.Load() || ended.done.Load() {
-			t.Fatal("it counts as synced")
+		if ended.stop(); retrying.done.Load() || ended.done.Load() {
+			t.Fatal("failed sync reported as done")
 		}
 		if err := os.Remove(broken); err != nil {
 			t.Fatal(err)
 		}
-		if time.Sleep(time.Minute); !patient.done.Load() {
-			t.Error("it was not tried again")
+		if time.Sleep(time.Minute); !retrying.done.Load() {
+			t.Error("sync was not retried")
 		}
 	})
 }
 
-func TestAServerIsSeenWhileItsFolderCannotBeSynced(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
-	b.eventually("its folder is never synced", func() bool { return !s.Observe(b.ctx).Unsynced })
-	s.inherited.end()
-	s.inherited = beginSync(slog.New(slog.DiscardHandler), os.DevNull)
+func TestObserveWhileDirSyncFails(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	b.eventually("directory was never synced", func() bool { return !s.Observe(b.ctx).Unsynced })
+	s.observer.dirSync.stop()
+	s.observer.dirSync = startDirSync(slog.New(slog.DiscardHandler), os.DevNull)
 	if seen := s.Observe(b.ctx); !seen.Unsynced || !seen.Primary {
 		t.Errorf("%+v", seen)
 	}

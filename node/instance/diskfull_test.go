@@ -9,19 +9,19 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// TestWithoutRoomItCanBeRead: a server that needs the next segment of its log ends when there is no room for it, and a
-// primary cannot end its recovery. As a standby it can be read. With room again it goes on, and has everything.
-func TestWithoutRoomItCanBeRead(t *testing.T) {
+// PostgreSQL exits when it cannot create a WAL segment, and then cannot finish recovery as a primary. It can
+// serve reads as a standby, and resumes without data loss once there is space.
+func TestFullDiskAllowsReads(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
 	}
-	b := newBench(t)
-	disk := b.around.Disks.usual
+	b := newFixture(t)
+	disk := b.deps.Disks.defaultRoot
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=150m,mode=755"); err != nil {
-		t.Skipf("needs the right to mount: %v", err)
+		t.Skipf("needs permission to mount: %v", err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
-	sockets, err := os.MkdirTemp("", "pgctl-run") // in production they are on no disk
+	sockets, err := os.MkdirTemp("", "pgctl-run") // sockets are not on the data disk in production
 	if err == nil {
 		err = os.Chmod(sockets, 0o755)
 	}
@@ -29,24 +29,24 @@ func TestWithoutRoomItCanBeRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(sockets) })
-	b.around.SocketDir = filepath.Join(sockets, "run")
-	s := b.started(false)
+	b.deps.SocketDir = filepath.Join(sockets, "run")
+	s := b.start(false)
 	rows := b.fill(s)
 	if o := s.Observe(b.ctx); o.State != ha.Down || !o.Crashed {
-		t.Fatalf("it is %s", o.State)
+		t.Fatalf("state = %s, want crashed", o.State)
 	}
 	start := b.task
 	start.Step = ha.Step{Do: ha.Start}
 	if err := s.Do(b.ctx, start); err == nil {
-		t.Error("a primary starts: nobody would need a standby")
+		t.Error("primary started on a full disk")
 	} else {
 		t.Log(err)
 	}
 	if err := os.WriteFile(filepath.Join(disk, "others"), make([]byte, 150<<20), 0o600); err == nil {
-		t.Fatal("the disk is not full to the last byte")
+		t.Fatal("the disk is not completely full")
 	}
 	b.do(s, ha.Step{Do: ha.Start, Standby: true, Reads: true})
-	b.eventually("it cannot be read", func() bool { return s.Observe(b.ctx).State == ha.Running })
+	b.eventually("standby does not accept connections", func() bool { return s.Observe(b.ctx).State == ha.Running })
 	if found := b.count(s); found != rows || !s.Observe(b.ctx).Open {
 		t.Errorf("%d rows can be read, %d were written", found, rows)
 	}
@@ -59,16 +59,16 @@ func TestWithoutRoomItCanBeRead(t *testing.T) {
 		t.Errorf("%d rows are left, %d were written", found, rows)
 	}
 	if _, err := s.pg.FlushedProbe(b.ctx); err != nil {
-		t.Errorf("with room again: %v", err)
+		t.Errorf("write after growing the disk: %v", err)
 	}
 }
 
-// fill writes until the server ends, and says how many rows were committed.
-func (b *bench) fill(s *localServer) (rows int) {
+// fill inserts rows until PostgreSQL exits and returns how many were committed.
+func (b *fixture) fill(s *testInstance) (rows int) {
 	b.t.Helper()
 	conn, err := s.pg.Connect(b.ctx, "postgres")
 	if err == nil {
-		_, err = conn.Exec(b.ctx, "set synchronous_commit = local; create table public.t (n int)") // nobody acknowledges here
+		_, err = conn.Exec(b.ctx, "set synchronous_commit = local; create table public.t (n int)") // no standbys
 	}
 	if err != nil {
 		b.t.Fatal(err)
@@ -80,14 +80,14 @@ func (b *bench) fill(s *localServer) (rows int) {
 			rows += many
 			continue
 		}
-		_, _ = conn.Exec(b.ctx, "select pg_switch_wal()") // errors leave the log where it is
+		_, _ = conn.Exec(b.ctx, "select pg_switch_wal()") // failed inserts do not advance the WAL
 	}
 	b.t.Log(rows, err)
-	b.eventually("it goes on without room", func() bool { return s.Observe(b.ctx).State == ha.Down })
+	b.eventually("PostgreSQL keeps running on a full disk", func() bool { return s.Observe(b.ctx).State == ha.Down })
 	return rows
 }
 
-func (b *bench) count(s *localServer) (rows int) {
+func (b *fixture) count(s *testInstance) (rows int) {
 	b.t.Helper()
 	conn, err := s.pg.Connect(b.ctx, "postgres")
 	if err != nil {

@@ -19,19 +19,22 @@ import (
 	"github.com/pgctl/pgctl/provision/host"
 )
 
-// Disks are the folders under which the host's instances lie. An instance that does not lie in the usual one has a link
-// there, in elsewhere/, to the folder where it does: so it is looked for in the right place whatever becomes of the pools.
+// Disks locates instances in a host's storage roots: data_dir and the pools. An incarnation lives in
+// ROOT/instances/INSTANCE/INCARNATION. For an instance in a pool, the symbolic link
+// data_dir/elsewhere/INSTANCE points to its root, so that it is still found after the pools are reconfigured.
 type Disks struct {
-	usual string            // data_dir
-	pools map[string]string // by name
+	defaultRoot string            // data_dir
+	pools       map[string]string // root directory by pool name
 }
 
 // NewDisks returns the data directory and the storage pools of c.
 func NewDisks(c config.Daemon) Disks { return Disks{c.DataDir, c.Pools} }
 
-func (d Disks) link(instance string) string { return filepath.Join(d.usual, "elsewhere", instance) }
+func (d Disks) link(instance string) string {
+	return filepath.Join(d.defaultRoot, "elsewhere", instance)
+}
 
-// Ready are the names of the pools that can be used now, and what stands against the others.
+// Ready returns the sorted names of the usable pools, and an error that describes the others.
 func (d Disks) Ready() (names []string, err error) {
 	for _, pool := range slices.Sorted(maps.Keys(d.pools)) {
 		if problem := openPool(d.pools[pool]); problem != nil {
@@ -43,94 +46,95 @@ func (d Disks) Ready() (names []string, err error) {
 	return names, err
 }
 
-// openPool makes the folder when its disk is there.
-func openPool(folder string) *model.Error {
-	if problem := host.CheckPool(folder); problem != nil {
+// openPool creates a pool's directory, provided that its disk is mounted.
+func openPool(dir string) *model.Error {
+	if problem := host.CheckPool(dir); problem != nil {
 		return problem
 	}
-	if err := os.Mkdir(folder, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return model.Errorf(model.CodeRefused, "the folder cannot be made: %v", err)
+	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return model.Errorf(model.CodeRefused, "cannot create the pool directory: %v", err)
 	}
 	return nil
 }
 
-// of is the folder under which an instance lies. A new one comes to the pool that its cluster wants, if the host has it.
-func (d Disks) of(instance, pool string) (string, error) {
-	folder, err := os.Readlink(d.link(instance))
+// rootFor returns the storage root of an instance. A new instance is placed in pool if this host has it.
+func (d Disks) rootFor(instance, pool string) (string, error) {
+	dir, err := os.Readlink(d.link(instance))
 	if err == nil {
-		if _, err = os.Stat(folder); err != nil {
-			return "", model.Errorf(model.CodeUnavailable, "the data of %s is on another disk, which is not there: %v", instance, err).
-				WithHint("mount it; if it is gone for good, remove %s", d.link(instance))
+		if _, err = os.Stat(dir); err != nil {
+			return "", model.Errorf(model.CodeUnavailable, "the data disk of %s is unavailable: %v", instance, err).
+				WithHint("mount it; if it is permanently lost, remove %s", d.link(instance))
 		}
-		return folder, nil
+		return dir, nil
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	folder, has := d.pools[pool]
-	if _, err := os.Lstat(filepath.Join(d.usual, "instances", instance)); err == nil || !has {
-		return d.usual, nil
+	dir, has := d.pools[pool]
+	if _, err := os.Lstat(filepath.Join(d.defaultRoot, "instances", instance)); err == nil || !has {
+		return d.defaultRoot, nil
 	}
-	if problem := openPool(folder); problem != nil {
+	if problem := openPool(dir); problem != nil {
 		return "", problem.At("pools." + pool)
 	}
 	if err := os.MkdirAll(filepath.Dir(d.link(instance)), 0o755); err != nil {
 		return "", err
 	}
-	return folder, errors.Join(os.Symlink(folder, d.link(instance)), durable.SyncDirs(filepath.Dir(d.link(instance))))
+	return dir, errors.Join(os.Symlink(dir, d.link(instance)), durable.SyncDirs(filepath.Dir(d.link(instance))))
 }
 
-// incarnations are the notes of all lives on the host whose folder has a name like this.
-func (d Disks) incarnations(name string) (notes []string, err error) {
-	folders := append([]string{d.usual}, slices.Collect(maps.Values(d.pools))...)
+// findStateFiles returns the localFile of every incarnation whose directory name matches the glob pattern.
+func (d Disks) findStateFiles(pattern string) (paths []string, err error) {
+	roots := append([]string{d.defaultRoot}, slices.Collect(maps.Values(d.pools))...)
 	links, err := filepath.Glob(d.link("*"))
 	for _, link := range links {
-		if folder, err := os.Readlink(link); err == nil {
-			folders = append(folders, folder)
+		if dir, err := os.Readlink(link); err == nil {
+			roots = append(roots, dir)
 		}
 	}
-	slices.Sort(folders)
-	for _, folder := range slices.Compact(folders) {
-		found, failed := filepath.Glob(filepath.Join(folder, "instances", "*", name, "state.json"))
-		notes, err = append(notes, found...), errors.Join(err, failed)
+	slices.Sort(roots)
+	for _, dir := range slices.Compact(roots) {
+		found, globErr := filepath.Glob(filepath.Join(dir, "instances", "*", pattern, localFile))
+		paths, err = append(paths, found...), errors.Join(err, globErr)
 	}
-	return notes, err
+	return paths, err
 }
 
-// forget removes what is left of an instance when its last life is gone.
-func (d Disks) forget(folder string) {
-	if os.Remove(folder) == nil { // it was empty
-		_ = os.Remove(d.link(filepath.Base(folder))) // if there is one
+// removeIfEmpty removes an instance's directory and link once its last incarnation is gone.
+func (d Disks) removeIfEmpty(dir string) {
+	if os.Remove(dir) == nil {
+		_ = os.Remove(d.link(filepath.Base(dir))) // exists only for an instance in a pool
 	}
 }
 
-// diskWithin is how long a daemon waits for the disk of its data before it ends, and systemd starts it again.
-const diskWithin = time.Minute
+// mountTimeout is how long the daemon waits for its data disk before it exits and systemd restarts it.
+const mountTimeout = time.Minute
 
-// AwaitDisk waits for the disk that the folder for data was on before. A host can boot without it, or before it: then the
-// folder is empty, and all that lies on the disk would pass for lost. The disk's place is noted beside the configuration.
+// AwaitDisk waits until the disk that previously held data_dir is mounted. Without it the directory would be
+// empty and all data would be considered lost. The mount point is recorded next to the configuration file.
+// AwaitDisk fails with model.CodeUnavailable after a minute.
 func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 	record := c.Path + ".disk"
 	text, err := os.ReadFile(record)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	folder, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
-	for began := time.Now(); folder == c.DataDir && disk != "/" && !host.Mounted(disk); {
-		if time.Since(began) > diskWithin {
-			return model.Errorf(model.CodeUnavailable, "no disk is mounted at %s, where %s was before", disk, folder).At("data_dir").
-				WithHint("mount it; if the data is to lie without a disk of its own from now on, remove %s", record)
+	dir, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
+	for start := time.Now(); dir == c.DataDir && disk != "/" && !host.Mounted(disk); {
+		if time.Since(start) > mountTimeout {
+			return model.Errorf(model.CodeUnavailable, "no disk is mounted at %s, which held %s", disk, dir).
+				At("data_dir").WithHint("mount it; if data_dir no longer has its own disk, remove %s", record)
 		}
 		if err := clock.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}
-	now := host.DiskOf(c.DataDir)
-	if folder == c.DataDir && disk == now || len(text) == 0 && now == "/" {
+	current := host.DiskOf(c.DataDir)
+	if dir == c.DataDir && disk == current || len(text) == 0 && current == "/" {
 		return nil
 	}
-	if err := durable.WriteFile(record, []byte(c.DataDir+"\n"+now+"\n")); err != nil {
-		log.Warn("another start of this host will not wait for its disk", "disk", now, "error", err)
+	if err := durable.WriteFile(record, []byte(c.DataDir+"\n"+current+"\n")); err != nil {
+		log.Warn("failed to record the data disk; the next start will not wait for it", "disk", current, "error", err)
 	}
 	return nil
 }

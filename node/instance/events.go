@@ -1,39 +1,68 @@
 package instance
 
 import (
+	"context"
 	"fmt"
-	"strings"
+	"sync"
+	"time"
 
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// compareSorting warns, when this instance has begun to lead, of databases whose text its host sorts in another way than the
-// one where their indexes were made: rows seem to be missing there, and what is unique may come twice.
-func (s *localServer) compareSorting(epoch model.Epoch) {
-	s.mu.Lock()
-	names := s.missorted
-	s.mu.Unlock()
-	if len(names) > 0 && s.tended.sorted != epoch {
-		s.tended.sorted = epoch
-		s.note(model.SeverityError, "data.sorting", "the system library of %s sorts text in another way than the one with which the indexes of %s were made: "+
-			"in each of these databases run REINDEX DATABASE, then ALTER DATABASE ... REFRESH COLLATION VERSION; or let an instance lead whose host has the former library",
-			s.self.Host, strings.Join(names, ", "))
-	}
-}
-
-// note records an event about this instance.
-func (s *localServer) note(severity model.Severity, kind, format string, args ...any) {
-	s.deps.RecordEvent(model.Event{
-		Severity: severity, Cluster: s.self.Cluster, Instance: s.self.Name, Host: s.self.Host, Kind: kind,
+// eventf records an event about the instance.
+func (e env) eventf(severity model.Severity, kind, format string, args ...any) {
+	e.recordEvent(model.Event{
+		Severity: severity, Cluster: e.self.Cluster, Instance: e.self.Name, Host: e.self.Host, Kind: kind,
 		Message: fmt.Sprintf(format, args...),
 	})
 }
 
-// complain records an error as an event, once until it changes.
-func (s *localServer) complain(kind string, err error) error {
-	if text := kind + err.Error(); text != s.tended.reported {
-		s.tended.reported = text
-		s.note(model.SeverityWarning, kind, "%v", err)
+// errorReporter turns errors of the ordered reconcilers into events. It is not safe for concurrent use.
+type errorReporter struct {
+	env
+	last string
+}
+
+// report records err as a warning unless it repeats the previous one.
+func (r *errorReporter) report(kind string, err error) {
+	if text := kind + err.Error(); text != r.last {
+		r.last = text
+		r.eventf(model.SeverityWarning, kind, "%v", err)
 	}
-	return err
+}
+
+// repairReportInterval is the minimum time between two events for the same repair.
+const repairReportInterval = 30 * time.Second
+
+// repairReporter reports manual changes to the configuration files that pgctl has reverted. It queues them because
+// repairs also happen during steps, which must not wait for an event to be recorded.
+type repairReporter struct {
+	env
+	last   string
+	lastAt time.Duration
+
+	mu    sync.Mutex
+	queue []string
+}
+
+func (r *repairReporter) add(repair string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.queue = append(r.queue, repair)
+}
+
+// Reconcile records the queued repairs as events.
+func (r *repairReporter) Reconcile(context.Context, node.Task) error {
+	r.mu.Lock()
+	queue := r.queue
+	r.queue = nil
+	r.mu.Unlock()
+	for _, repair := range queue {
+		if now := r.now(); repair != r.last || now-r.lastAt > repairReportInterval {
+			r.last, r.lastAt = repair, now
+			r.eventf(model.SeverityWarning, "settings.guarded", "%s", repair)
+		}
+	}
+	return nil
 }

@@ -1,29 +1,57 @@
 package instance
 
 import (
+	"context"
 	"fmt"
+
+	"github.com/pgctl/pgctl/node"
 )
 
-// gatekeeper lets clients through to the servers of a host, or turns them away: *gate.Gate, and in tests one that notes what it is told.
-type gatekeeper interface {
+// portGate blocks and unblocks client connections to a port. *gate.Gate implements it.
+type portGate interface {
 	Shut(port int, hosts []string)
 	Admit(port int)
 }
 
-// turnAway has clients go on to another host while this server is closed, or is about to end. Members get through.
-func (s *localServer) turnAway(ends bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.members) == 0 {
-		return // not known yet
+// clientGate blocks the instance's port while it is closed or stopping, so that clients move on to the next host.
+// Cluster members are exempt.
+type clientGate struct {
+	ports   portGate
+	state   *stateStore
+	cluster *clusterCache
+
+	applied string // fingerprint of the last update; guarded by stateStore.mu
+}
+
+// Reconcile applies changes of the member addresses.
+func (g *clientGate) Reconcile(context.Context, node.Task) error {
+	g.refresh()
+	return nil
+}
+
+// refresh blocks the port if the instance is closed and unblocks it otherwise.
+func (g *clientGate) refresh() {
+	g.state.locked(func(st *protocolState) { g.setLocked(st.runtime.Open) })
+}
+
+// block blocks the port until the next refresh, even if the instance is open.
+func (g *clientGate) block() {
+	g.state.locked(func(*protocolState) { g.setLocked(false) })
+}
+
+// release unblocks a port that may be assigned to another instance next.
+func (g *clientGate) release(port int) { g.ports.Admit(port) }
+
+func (g *clientGate) setLocked(open bool) {
+	port, members := g.cluster.endpoints()
+	desired := fmt.Sprint(open, port, members)
+	if len(members) == 0 || desired == g.applied {
+		return
 	}
-	open := s.runtimeConfig.Open && !ends
-	if now := fmt.Sprint(open, s.cluster.Port, s.members); now != s.gated {
-		s.gated = now
-		if open {
-			s.deps.Gate.Admit(s.cluster.Port)
-		} else {
-			s.deps.Gate.Shut(s.cluster.Port, s.members)
-		}
+	g.applied = desired
+	if open {
+		g.ports.Admit(port)
+	} else {
+		g.ports.Shut(port, members)
 	}
 }

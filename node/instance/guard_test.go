@@ -15,25 +15,26 @@ import (
 	"github.com/pgctl/pgctl/provision/guard"
 )
 
-// guarded is a bench whose host has a guard, of which only the file is there.
-func guarded(t *testing.T, policy string) *bench {
-	b := newBench(t)
-	b.around.Clock = clock.SinceBoot
-	deadlines := guard.NewDeadlines(filepath.Join(b.around.Disks.usual, "guard"), clock.BootID(), clock.SinceBoot)
+// newGuardedFixture returns a fixture with a deadline file but no running guard.
+func newGuardedFixture(t *testing.T, policy string) *fixture {
+	b := newFixture(t)
+	b.deps.Clock = clock.SinceBoot
+	deadlines := guard.NewDeadlines(filepath.Join(b.deps.Disks.defaultRoot, "guard"), clock.BootID(), clock.SinceBoot)
 	t.Cleanup(func() { _ = deadlines.Close() })
-	b.around.Guard = &Guard{deadlines, policy, config.GuardOff}
+	b.deps.Guard = &Guard{deadlines, policy, config.GuardOff}
 	b.task.View.Leadership.Mode = model.Lease
 	return b
 }
 
-func (b *bench) lease(left time.Duration) {
+func (b *fixture) setLease(left time.Duration) {
 	b.task.Until = model.Instant{Boot: clock.BootID(), Up: clock.SinceBoot() + left}
 }
 
-// watching runs a guard.
-func (b *bench) watching() {
+// runGuard runs a guard until the test ends.
+func (b *fixture) runGuard() {
 	b.t.Helper()
-	g, err := guard.New(guard.Options{Path: filepath.Join(b.around.Disks.usual, "guard"), Boot: clock.BootID(), Log: func([]byte) {}})
+	path := filepath.Join(b.deps.Disks.defaultRoot, "guard")
+	g, err := guard.New(guard.Options{Path: path, Boot: clock.BootID(), Log: func([]byte) {}})
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -48,25 +49,26 @@ func (b *bench) watching() {
 	})
 }
 
-// A real server is armed before it is opened, disarmed by its stop, and killed at the end of its lease when
-// nobody renews that; then it is told.
-func TestALeaderByLeaseIsGuarded(t *testing.T) {
-	b := guarded(t, config.GuardAuto)
-	var notes []string
-	b.around.RecordEvent = func(e model.Event) { notes = append(notes, e.Kind+" "+e.Message) }
-	s := b.started(false)
-	deadlines := b.around.Guard.deadlines
+// The guard is armed before the instance opens and disarmed when it stops. If the lease expires, the guard
+// kills PostgreSQL and an event is recorded.
+func TestGuardEnforcesLease(t *testing.T) {
+	b := newGuardedFixture(t, config.GuardAuto)
+	var events []string
+	b.deps.RecordEvent = func(e model.Event) { events = append(events, e.Kind+" "+e.Message) }
+	s := b.start(false)
+	deadlines := b.deps.Guard.deadlines
 	state := func() *ha.GuardState { return s.Observe(b.ctx).Guard }
 	if g := state(); g.Armed || !strings.Contains(g.Trouble, "no guard has run") {
 		t.Errorf("before a guard runs: %+v", g)
 	}
-	b.watching()
-	b.eventually("the guard answers", func() bool { return state().Trouble == "" })
-	b.lease(time.Hour)
+	b.runGuard()
+	b.eventually("no heartbeat from the guard", func() bool { return state().Trouble == "" })
+	b.setLease(time.Hour)
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
 	slot := deadlines.Look(s.self.Incarnation)
 	pid, started, _, _ := s.pg.Processes.Find(s.pg.PGData())
-	if !state().Armed || state().Stale || slot.Deadline != b.task.Until || slot.Postmaster != pid || slot.Started != started {
+	if !state().Armed || state().Stale ||
+		slot.Deadline != b.task.Until || slot.Postmaster != pid || slot.Started != started {
 		t.Errorf("opened: %+v, %+v", state(), slot)
 	}
 	b.do(s, ha.Step{Do: ha.Stop, Budget: ha.StopFailover, Epoch: 3})
@@ -74,40 +76,43 @@ func TestALeaderByLeaseIsGuarded(t *testing.T) {
 		t.Error("stopped, but armed")
 	}
 	b.do(s, ha.Step{Do: ha.Start})
-	b.lease(300 * time.Millisecond)
+	b.setLease(300 * time.Millisecond)
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
-	b.eventually("the guard kills it", func() bool { return s.Observe(b.ctx).State == ha.Down })
-	b.eventually("the guard says so", func() bool { return deadlines.Look(s.self.Incarnation).Killed > 0 }) // others may follow their postmaster sooner
+	b.eventually("the guard did not kill PostgreSQL", func() bool { return s.Observe(b.ctx).State == ha.Down })
+	b.eventually("the guard did not record the kill", func() bool {
+		return deadlines.Look(s.self.Incarnation).Killed > 0
+	})
 	b.do(s, ha.Step{Do: ha.Disarm})
-	if state().Armed || !strings.Contains(strings.Join(notes, "\n"), "guard.killed the guard killed shop-0") {
-		t.Errorf("%+v; told %q", state(), notes)
+	if state().Armed || !strings.Contains(strings.Join(events, "\n"), "guard.killed the guard killed shop-0") {
+		t.Errorf("%+v; events: %q", state(), events)
 	}
 	b.do(s, ha.Step{Do: ha.Start})
-	b.lease(time.Hour)
+	b.setLease(time.Hour)
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
-	if err := syscall.Kill(func() int { pid, _, _, _ := s.pg.Processes.Find(s.pg.PGData()); return pid }(), syscall.SIGKILL); err != nil {
+	pid, _, _, _ = s.pg.Processes.Find(s.pg.PGData())
+	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("it is down", func() bool { return s.Observe(b.ctx).State == ha.Down })
+	b.eventually("PostgreSQL is still running", func() bool { return s.Observe(b.ctx).State == ha.Down })
 	b.do(s, ha.Step{Do: ha.Start})
 	if g := state(); !g.Armed || !g.Stale {
-		t.Errorf("the deadline of a postmaster that is gone: %+v", g)
+		t.Errorf("deadline of the previous postmaster is not stale: %+v", g)
 	}
 	b.do(s, ha.Step{Do: ha.Arm, Epoch: 3})
 	if g := state(); !g.Armed || g.Stale {
-		t.Errorf("armed anew: %+v", g)
+		t.Errorf("after rearming: %+v", g)
 	}
 }
 
-// A planned stop takes the deadline back when nobody is left to be told of a commit, not at its end.
-func TestAPlannedStopIsNotCutOff(t *testing.T) {
-	b := guarded(t, config.GuardAuto)
-	s := b.started(false)
-	b.lease(time.Hour)
+// A planned stop disarms the guard as soon as all clients are gone, before the shutdown checkpoint.
+func TestPlannedStopDisarmsGuardEarly(t *testing.T) {
+	b := newGuardedFixture(t, config.GuardAuto)
+	s := b.start(false)
+	b.setLease(time.Hour)
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
 	task := b.task
 	task.Step = ha.Step{Do: ha.Stop, Budget: ha.StopPlanned}
-	s.releaseEarly(b.ctx, task)
+	s.executor.stopper.disarmBeforeLongStop(b.ctx, task)
 	seen := s.Observe(b.ctx)
 	if seen.Guard.Armed || seen.Open || seen.State != ha.Running {
 		t.Errorf("%s, open %v, armed %v", seen.State, seen.Open, seen.Guard.Armed)
@@ -115,29 +120,29 @@ func TestAPlannedStopIsNotCutOff(t *testing.T) {
 	b.do(s, task.Step)
 }
 
-// Where a guard is required, an instance that cannot be given a deadline is not opened.
+// If the guard is required, an instance does not open unless the guard can be armed.
 func TestRequiredGuard(t *testing.T) {
-	b := guarded(t, config.GuardRequired)
-	s := b.started(false)
+	b := newGuardedFixture(t, config.GuardRequired)
+	s := b.start(false)
 	b.task.Until = model.Instant{Boot: "another", Up: 1 << 62}
 	task := b.task
 	task.Step = ha.Step{Do: ha.Open, Epoch: 3}
 	if err := s.Do(b.ctx, task); err == nil || s.Observe(b.ctx).Open {
 		t.Errorf("opened: %v", err)
 	}
-	b.around.Guard.guard = config.GuardAuto
+	b.deps.Guard.mode = config.GuardAuto
 	if err := s.Do(b.ctx, task); err != nil || !s.Observe(b.ctx).Open {
-		t.Errorf("not opened where it is not required: %v", err)
+		t.Errorf("not opened although the guard is optional: %v", err)
 	}
 }
 
-// A watchdog that is required and that the guard does not have is trouble.
+// A guard that runs without a required watchdog is reported as failed.
 func TestRequiredWatchdog(t *testing.T) {
-	b := guarded(t, config.GuardAuto)
-	b.around.Guard.watchdog = config.GuardRequired
-	b.watching()
-	b.eventually("the guard answers", func() bool { return b.around.Guard.deadlines.Answers() == nil })
-	if g := b.around.Guard; !g.required() || !strings.Contains(g.trouble(true), "without the watchdog") {
-		t.Errorf("required %v, trouble %q", g.required(), g.trouble(true))
+	b := newGuardedFixture(t, config.GuardAuto)
+	b.deps.Guard.watchdogMode = config.GuardRequired
+	b.runGuard()
+	b.eventually("no heartbeat from the guard", func() bool { return b.deps.Guard.deadlines.Answers() == nil })
+	if g := b.deps.Guard; !g.required() || !strings.Contains(g.failure(true), "without the watchdog") {
+		t.Errorf("required = %v, failure = %q", g.required(), g.failure(true))
 	}
 }

@@ -31,18 +31,18 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// bench is a host with a real PostgreSQL, for one instance.
-type bench struct {
-	t      *testing.T
-	ctx    context.Context
-	around Deps
-	self   model.Instance
-	task   node.Task
+// fixture is a host with one instance of a real PostgreSQL.
+type fixture struct {
+	t    *testing.T
+	ctx  context.Context
+	deps Deps
+	self model.Instance
+	task node.Task
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	t.Parallel() // they mostly wait
+	t.Parallel() // these tests mostly wait
 	versions := control.Discover(t.Context(), control.BinDirs)
 	if len(versions) == 0 {
 		t.Skip("no PostgreSQL is installed")
@@ -60,9 +60,11 @@ func newBench(t *testing.T) *bench {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	begun := time.Now()
-	b := &bench{t: t, ctx: ctx, self: model.Instance{Name: "shop-0", Cluster: "shop", Host: "one", Incarnation: "aaaaaaaa"}}
-	b.around = Deps{
-		Host: "one", Address: "127.0.0.1", Disks: Disks{usual: dir}, SocketDir: filepath.Join(dir, "run"), OSUser: "postgres", DaemonUser: DaemonUser(),
+	self := model.Instance{Name: "shop-0", Cluster: "shop", Host: "one", Incarnation: "aaaaaaaa"}
+	b := &fixture{t: t, ctx: ctx, self: self}
+	b.deps = Deps{
+		Host: "one", Address: "127.0.0.1", Disks: Disks{defaultRoot: dir}, SocketDir: filepath.Join(dir, "run"),
+		OSUser: "postgres", DaemonUser: DaemonUser(),
 		Clock: func() time.Duration { return time.Since(begun) },
 		Passwords: func(context.Context, string) (map[string]string, error) {
 			return map[string]string{config.ReplicationRole: "secret"}, nil
@@ -76,14 +78,15 @@ func newBench(t *testing.T) *bench {
 		Gate:         (*gate.Gate)(nil),
 		Versions:     func() []model.PostgresVersion { return versions }, Log: slog.New(slog.DiscardHandler),
 	}
+	spec := model.ClusterSpec{Version: versions[0].Major, Parameters: map[string]string{}}
 	b.task = node.Task{
-		Cluster: model.Cluster{Name: "shop", Port: port, Spec: model.ClusterSpec{Version: versions[0].Major, Parameters: map[string]string{}}},
+		Cluster: model.Cluster{Name: "shop", Port: port, Spec: spec},
 		Hosts:   map[string]model.Host{"one": {Name: "one", Address: "127.0.0.1"}},
 	}
 	return b
 }
 
-var given sync.Map // ports, so that none is given twice
+var usedPorts sync.Map // keeps parallel tests from getting the same port
 
 func freePort(t *testing.T) int {
 	t.Helper()
@@ -96,7 +99,7 @@ func freePort(t *testing.T) int {
 		if err := listener.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if _, before := given.LoadOrStore(port, true); !before {
+		if _, before := usedPorts.LoadOrStore(port, true); !before {
 			return port
 		}
 	}
@@ -120,24 +123,36 @@ func selfSigned(t *testing.T) (cert, key []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8})
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8})
 }
 
-// employ is what a starting daemon does about the instance.
-func (b *bench) employ() *localServer {
+// testInstance is a manager together with its components.
+type testInstance struct {
+	node.LocalServer
+	*components
+}
+
+func (b *fixture) must(err error) {
 	b.t.Helper()
-	opened, err := Open(b.around, b.self, b.task.Cluster)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	s := opened.(*localServer)
+}
+
+// open opens the instance, as a daemon does when it starts.
+func (b *fixture) open() *testInstance {
+	b.t.Helper()
+	c, err := openComponents(b.deps, b.self, b.task.Cluster)
+	b.must(err)
+	s := &testInstance{newManager(b.deps, c), c}
 	b.t.Cleanup(func() { _ = s.Close() })
-	s.know(b.task)
+	s.cluster.update(b.task)
 	return s
 }
 
-// do carries a step out that has to succeed.
-func (b *bench) do(s *localServer, step ha.Step) {
+// do executes a step that must succeed.
+func (b *fixture) do(s *testInstance, step ha.Step) {
 	b.t.Helper()
 	task := b.task
 	task.Step = step
@@ -146,20 +161,20 @@ func (b *bench) do(s *localServer, step ha.Step) {
 	}
 }
 
-// started makes a data directory and starts a server in it.
-func (b *bench) started(standby bool) *localServer {
+// start initializes a data directory and starts PostgreSQL.
+func (b *fixture) start(standby bool) *testInstance {
 	b.t.Helper()
-	s := b.employ()
+	s := b.open()
 	b.do(s, ha.Step{Do: ha.Initialize})
 	b.do(s, ha.Step{Do: ha.Start, Standby: standby})
 	b.t.Cleanup(func() { _, _ = s.pg.Stop(context.WithoutCancel(b.ctx), 3*time.Second) })
-	if err := s.awaitRunning(b.ctx); err != nil {
+	if err := awaitRunning(b.ctx, s.pg); err != nil {
 		b.t.Fatal(err)
 	}
 	return s
 }
 
-func (b *bench) shows(s *localServer, setting string) string {
+func (b *fixture) show(s *testInstance, setting string) string {
 	b.t.Helper()
 	value, err := s.pg.Show(b.ctx, setting)
 	if err != nil {
@@ -168,8 +183,8 @@ func (b *bench) shows(s *localServer, setting string) string {
 	return value
 }
 
-// eventually polls a condition that must come true.
-func (b *bench) eventually(what string, done func() bool) {
+// eventually polls done and fails the test with the given message if it does not become true in time.
+func (b *fixture) eventually(what string, done func() bool) {
 	b.t.Helper()
 	for !done() {
 		if clock.Sleep(b.ctx, 5*time.Millisecond) != nil {
@@ -178,51 +193,51 @@ func (b *bench) eventually(what string, done func() bool) {
 	}
 }
 
-// TestUpkeepDoesNotBringAnOlderPostureBack: upkeep renders the files, a step changes the posture and
-// writes them, and the upkeep's older ones must not be put in place after that.
-func TestUpkeepDoesNotBringAnOlderPostureBack(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// Files that a reconciler rendered before a step must not be installed after the step's.
+func TestReconcileDoesNotOverwriteNewerConfig(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	for round := range 8 {
-		b.task.Cluster.Spec.Parameters = map[string]string{"work_mem": strconv.Itoa(4096+round) + "kB"} // the server program checks it
-		upkeep := make(chan error, 1)
+		// A changed parameter has to be validated by the postgres binary, which widens the race.
+		b.task.Cluster.Spec.Parameters = map[string]string{"work_mem": strconv.Itoa(4096+round) + "kB"}
+		reconciled := make(chan error, 1)
 		task := b.task
-		s.know(task)
+		s.cluster.update(task)
 		go func() {
-			refused, err := s.configure(b.ctx)
-			upkeep <- errors.Join(refused, err)
+			refused, err := s.config.apply(b.ctx)
+			reconciled <- errors.Join(refused, err)
 		}()
 		names := config.SyncNames(1, []string{model.Incarnation("bbbbbbbb").MemberName(model.Epoch(round + 1))})
-		if err := clock.Sleep(b.ctx, time.Duration(round)*2*time.Millisecond); err != nil { // any moment of the upkeep
+		if err := clock.Sleep(b.ctx, time.Duration(round)*2*time.Millisecond); err != nil { // vary the interleaving
 			t.Fatal(err)
 		}
-		if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Names = names }); err != nil {
+		if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames = names }); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-upkeep; err != nil {
+		if err := <-reconciled; err != nil {
 			t.Fatal(err)
 		}
 		conf, err := os.ReadFile(filepath.Join(s.pg.PGData(), "postgresql.conf"))
 		if err != nil || !strings.Contains(string(conf), "synchronous_standby_names = '"+names+"'") {
-			t.Fatalf("round %d: the names of the step are gone again (%v)", round, err)
+			t.Fatalf("round %d: the step's synchronous_standby_names was overwritten (%v)", round, err)
 		}
 	}
 }
 
-// TestAReloadThatWasNotSentIsMadeUp: a daemon is killed after it wrote that nobody is followed, and
-// before the server was told. The next one must not believe the files.
-func TestAReloadThatWasNotSentIsMadeUp(t *testing.T) {
-	b := newBench(t)
-	s := b.started(true)
+// The daemon is killed after removing the upstream from the files but before the reload. The next daemon must
+// not assume that the files are in effect.
+func TestMissedReloadIsRepeated(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(true)
 	up := &upstream{Host: "127.0.0.1", Port: 1, Name: b.self.Incarnation.MemberName(3)}
-	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Upstream = up }); err != nil {
+	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Upstream = up }); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("the upstream is not in force", func() bool { return b.shows(s, "primary_conninfo") != "" })
-	s.runtimeConfig.Upstream = nil
-	files, err := s.render(b.task.Cluster.Spec)
+	b.eventually("primary_conninfo was not loaded", func() bool { return b.show(s, "primary_conninfo") != "" })
+	s.state.current.runtime.Upstream = nil
+	files, err := s.config.render(b.task.Cluster.Spec)
 	if err == nil {
-		err = s.save("posture.json", s.runtimeConfig)
+		err = s.state.dir.saveRuntime(s.state.current.runtime)
 	}
 	if err == nil {
 		_, err = s.pg.WriteFiles(b.ctx, files)
@@ -230,27 +245,27 @@ func TestAReloadThatWasNotSentIsMadeUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	next := b.employ()
+	next := b.open()
 	if o := next.Observe(b.ctx); o.Upstream != up.Name {
-		t.Fatalf("the server would go on streaming as %s, but %q is seen", up.Name, o.Upstream)
+		t.Fatalf("PostgreSQL is still configured to stream as %s, but the observed upstream is %q", up.Name, o.Upstream)
 	}
 	b.do(next, ha.Step{Do: ha.Detach, Epoch: 4})
-	if got := b.shows(next, "primary_conninfo"); got != "" {
-		t.Fatalf("detached, but in force is %s", got)
+	if got := b.show(next, "primary_conninfo"); got != "" {
+		t.Fatalf("primary_conninfo = %s after detach", got)
 	}
-	b.eventually("detached, but an upstream is seen", func() bool {
+	b.eventually("an upstream is still observed after detach", func() bool {
 		o := next.Observe(b.ctx)
 		return o.State == ha.Running && o.Upstream == ""
 	})
 }
 
-// TestWaitingIsProvenAfterAnInterruptedProof: names were empty; the proof that commits wait again is
-// interrupted after the names were written. The next attempt must prove it as well, since nothing but
-// the checkpointer, which hangs here, makes commits wait.
-func TestWaitingIsProvenAfterAnInterruptedProof(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
-	none, one := model.SyncRule{Primary: b.self.Incarnation, Version: 1}, model.SyncRule{Primary: b.self.Incarnation, Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 2}
+// After synchronous_standby_names was empty, commits wait only once the checkpointer has loaded the new
+// value, and here it is suspended. If the verification is interrupted, every later attempt must repeat it.
+func TestInterruptedSyncVerificationIsRepeated(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	none := model.SyncRule{Primary: b.self.Incarnation, Version: 1}
+	one := model.SyncRule{Primary: b.self.Incarnation, Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 2}
 	b.do(s, ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &none, Joint: &none})
 	pid := b.pidOf(s, "checkpointer")
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
@@ -263,14 +278,14 @@ func TestWaitingIsProvenAfterAnInterruptedProof(t *testing.T) {
 		short, cancel := context.WithTimeout(b.ctx, 700*time.Millisecond)
 		err := s.Do(short, task)
 		cancel()
-		if err == nil || s.runtimeConfig.Names != config.Nobody {
-			t.Fatalf("attempt %d: nothing waits, but the names are %s (%v)", attempt, s.runtimeConfig.Names, err)
+		if names := s.state.current.runtime.SyncNames; err == nil || names != config.Nobody {
+			t.Fatalf("attempt %d: commits do not wait, but synchronous_standby_names = %s (%v)", attempt, names, err)
 		}
-		s = b.employ()
+		s = b.open()
 	}
 }
 
-func (b *bench) pidOf(s *localServer, worker string) int {
+func (b *fixture) pidOf(s *testInstance, worker string) int {
 	b.t.Helper()
 	conn, err := s.pg.Connect(b.ctx, "postgres")
 	if err != nil {
@@ -278,32 +293,30 @@ func (b *bench) pidOf(s *localServer, worker string) int {
 	}
 	defer func() { _ = conn.Close(b.ctx) }()
 	var pid int
-	if err := conn.QueryRow(b.ctx, "select pid from pg_stat_activity where backend_type = $1", worker).Scan(&pid); err != nil {
-		b.t.Fatal(err)
-	}
+	b.must(conn.QueryRow(b.ctx, "select pid from pg_stat_activity where backend_type = $1", worker).Scan(&pid))
 	return pid
 }
 
-// TestADirectoryIsAdoptedAfterAKill: the daemon was killed between making the directory and noting it.
-func TestADirectoryIsAdoptedAfterAKill(t *testing.T) {
-	b := newBench(t)
-	s := b.employ()
+// The daemon is killed between initdb and writing the state file.
+func TestDataDirIsRegisteredAfterCrash(t *testing.T) {
+	b := newFixture(t)
+	s := b.open()
 	b.do(s, ha.Step{Do: ha.Initialize})
 	if err := os.Remove(filepath.Join(s.pg.Dir(), "state.json")); err != nil {
 		t.Fatal(err)
 	}
-	s = b.employ()
+	s = b.open()
 	b.do(s, ha.Step{Do: ha.Start})
 	t.Cleanup(func() { _, _ = s.pg.Stop(context.WithoutCancel(b.ctx), 3*time.Second) })
 	if o := s.Observe(b.ctx); o.Local.SystemID == "" || o.Local.Mark != 1 {
-		t.Fatalf("nobody will ever know whose data it is: %+v", o.Local)
+		t.Fatalf("data directory was not registered: %+v", o.Local)
 	}
 }
 
-// TestAFullDiskHoldsUpNoStop: clients would find a former leader that is open, and stay with it.
-func TestAFullDiskHoldsUpNoStop(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// A deposed primary must stop even if its state files cannot be written, or clients would keep using it.
+func TestFullDiskDoesNotBlockStop(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	blocked := filepath.Join(s.pg.Dir(), "posture.json.tmp")
 	if err := os.MkdirAll(filepath.Join(blocked, "in the way"), 0o700); err != nil {
 		t.Fatal(err)
@@ -311,7 +324,7 @@ func TestAFullDiskHoldsUpNoStop(t *testing.T) {
 	task := b.task
 	task.Step = ha.Step{Do: ha.Stop, Budget: ha.StopFailover}
 	if err := s.Do(b.ctx, task); err == nil {
-		t.Error("nobody is told that the instance is not left closed")
+		t.Error("stop succeeded although the closed configuration could not be saved")
 	}
 	if o := s.Observe(b.ctx); o.State != ha.Down || o.Crashed {
 		t.Errorf("%s, crashed: %t", o.State, o.Crashed)
@@ -322,42 +335,42 @@ func TestAFullDiskHoldsUpNoStop(t *testing.T) {
 	b.do(s, ha.Step{Do: ha.Start})
 }
 
-// TestSlotsAreSeenNotRemembered: a rewind removes them, and so may a full disk.
-func TestSlotsAreSeenNotRemembered(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// Slots must not be cached, because a rewind or a full disk can remove them.
+func TestSlotsAreNotCached(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	b.task.View.Members = []model.Instance{{Name: "shop-1", Incarnation: "bbbbbbbb"}}
 	b.do(s, ha.Step{Do: ha.MakeSlots, Slots: []string{"pgctl_bbbbbbbb"}})
 	if o := s.Observe(b.ctx); len(o.Slots) != 1 || o.Slots[0] != "pgctl_bbbbbbbb" {
-		t.Fatalf("made, but seen are %v", o.Slots)
+		t.Fatalf("slots after creation = %v", o.Slots)
 	}
 	if err := s.pg.DropSlot(b.ctx, "bbbbbbbb"); err != nil {
 		t.Fatal(err)
 	}
 	if o := s.Observe(b.ctx); len(o.Slots) != 0 {
-		t.Fatalf("gone, but seen are %v", o.Slots)
+		t.Fatalf("slots after drop = %v", o.Slots)
 	}
 }
 
-// Who waits for a new standby sees how far its copy is.
-func TestACopyTellsItsProgress(t *testing.T) {
-	b := newBench(t)
-	s := b.employ()
-	s.copied, s.toCopy, s.copyBegan = 300<<20, 1200<<20, s.deps.Clock()-61*time.Second
-	if seen := s.Observe(b.ctx); seen.Detail != "25 % of 1200 MiB are copied; redundancy is reduced for about 4 min more" || seen.Progress != s.copied {
+func TestCloneProgress(t *testing.T) {
+	b := newFixture(t)
+	s := b.open()
+	s.dataDir.clone = cloneProgress{done: 300 << 20, total: 1200 << 20, startedAt: s.now() - 61*time.Second}
+	const want = "base backup at 25% of 1200 MiB; redundancy is reduced for about 4 min more"
+	if seen := s.Observe(b.ctx); seen.Detail != want || seen.Progress != 300<<20 {
 		t.Errorf("%q, %d bytes", seen.Detail, seen.Progress)
 	}
 }
 
-// TestOnlyALeaderThatStoppedPledges: whoever takes over in a switchover relies on the pledge, and on it that nobody is
-// served any more. A server that had to be killed says nothing, since its log may have no proper end.
-func TestOnlyALeaderThatStoppedPledges(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
-	told := ha.Local{}
+// The target of a switchover takes the promise as proof that the old primary serves no clients. A primary
+// that had to be killed makes none, since its WAL may lack a shutdown checkpoint.
+func TestPromiseRequiresCleanShutdown(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	reported := ha.Local{}
 	stop := b.task
 	stop.Step = ha.Step{Do: ha.Stop, Budget: time.Second, Epoch: 4}
-	stop.Tell = func() { told = s.Observe(b.ctx).Local }
+	stop.Tell = func() { reported = s.Observe(b.ctx).Local }
 	if err := syscall.Kill(b.pidOf(s, "checkpointer"), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
@@ -365,14 +378,14 @@ func TestOnlyALeaderThatStoppedPledges(t *testing.T) {
 		t.Fatal(err)
 	}
 	if o := s.Observe(b.ctx); o.State != ha.Down || o.Local.Promise != 0 || o.Stopped != nil {
-		t.Errorf("killed, it is %s, pledged to epoch %d, and says that it stopped at %v", o.State, o.Local.Promise, o.Stopped)
+		t.Errorf("after a kill: state = %s, promise = %d, stopped = %v", o.State, o.Local.Promise, o.Stopped)
 	}
 	b.do(s, ha.Step{Do: ha.Start})
 	stop.Budget = ha.StopPlanned
 	if err := s.Do(b.ctx, stop); err != nil {
 		t.Fatal(err)
 	}
-	if o := s.Observe(b.ctx); o.Stopped == nil || o.Stopped.Epoch != 4 || told.Promise != 4 {
-		t.Errorf("it says that it stopped at %v; it had pledged to epoch %d", o.Stopped, told.Promise)
+	if o := s.Observe(b.ctx); o.Stopped == nil || o.Stopped.Epoch != 4 || reported.Promise != 4 {
+		t.Errorf("after a clean shutdown: stopped = %v, promise = %d", o.Stopped, reported.Promise)
 	}
 }

@@ -5,61 +5,45 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// positionEvery is how often the end of the log is noted, as long as it moves: data that an older snapshot
-// took the place of is found out if it lacks more than was written in about twice that time.
-const positionEvery = 10 * time.Second
+// positionInterval is the time between samples of the WAL position. A data directory that was replaced by an older
+// snapshot is detected if it lacks more than about two intervals of WAL.
+const positionInterval = 10 * time.Second
 
-// position is what the upkeep remembers about the end of the log.
-type position struct {
-	looked time.Duration
-	seen   model.Position // where a record ended, or was about to begin, at the last look
-	noted  model.Position
+// positionRecorder records the WAL position outside the data directory, so that a rollback of the directory is
+// detected.
+type positionRecorder struct {
+	env
+	sampledAt time.Duration
+	sample    model.Position // a record boundary, possibly not yet flushed
+	recorded  model.Position
 }
 
-// notePosition notes beside the data, from time to time, up to where it holds the log.
-func (s *localServer) notePosition(ctx context.Context, task node.Task) error {
-	now, p := s.deps.Clock(), &s.tended.position
-	if now-p.looked < positionEvery {
+// Reconcile takes a new sample and records the previous one if it has been flushed by now.
+func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error {
+	now := r.now()
+	if now-r.sampledAt < positionInterval {
 		return nil
 	}
-	p.looked = now
-	server := task.View.Server
-	next, flushed := server.Replayed, server.Replayed // of a standby, which replays only what is flushed
-	if server.Primary {
+	r.sampledAt = now
+	observed := task.View.Server
+	next, flushed := observed.Replayed, observed.Replayed // a standby replays only flushed WAL
+	if observed.Primary {
 		var err error
-		if next, flushed, err = s.pg.LogEnds(ctx); err != nil {
+		if next, flushed, err = r.pg.LogEnds(ctx); err != nil {
 			return err
 		}
 	}
-	before := p.seen
-	p.seen = model.Position{Timeline: server.Timeline, LSN: next}
-	if before.Timeline != server.Timeline || before.LSN > flushed || before == p.noted {
-		return nil // the next look is as good
+	previous := r.sample
+	r.sample = model.Position{Timeline: observed.Timeline, LSN: next}
+	if previous.Timeline != observed.Timeline || previous.LSN > flushed || previous == r.recorded {
+		return nil
 	}
-	if err := s.pg.NotePosition(before); err != nil {
+	if err := r.pg.NotePosition(previous); err != nil {
 		return err
 	}
-	p.noted = before
-	return nil
-}
-
-// noteStop notes where the log of a server that was shut down in order ends, and first, durably, that it never leads an
-// older epoch again: whoever takes over relies on that. Before it has stopped that would be no pledge: it may answer yet.
-func (s *localServer) noteStop(ctx context.Context, epoch model.Epoch) error {
-	data, err := s.pg.ControlData(ctx)
-	if err != nil {
-		return err
-	}
-	if err := s.noteLocal(func(l *ha.Local) { l.Promise = max(l.Promise, epoch) }); err != nil {
-		return err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.settled = data
-	s.stopped = &ha.Stopped{Epoch: epoch, At: model.Position{Timeline: data.Timeline, LSN: data.Checkpoint}}
+	r.recorded = previous
 	return nil
 }

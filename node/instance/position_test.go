@@ -13,31 +13,31 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestAnOlderStateOfTheDataIsRefused: somebody puts a former copy of the data directory back. Nothing in it
-// shows that; what was noted beside it does. A server that crashed is not taken for one.
-func TestAnOlderStateOfTheDataIsRefused(t *testing.T) {
-	b := newBench(t)
+// A data directory that was replaced by an older copy is detected by the position recorded outside it. A
+// crash is not mistaken for that.
+func TestRolledBackDataDirIsRefused(t *testing.T) {
+	b := newFixture(t)
 	var now time.Duration
-	b.around.Clock = func() time.Duration { return now }
-	s := b.started(false)
+	b.deps.Clock = func() time.Duration { return now }
+	s := b.start(false)
 	data := s.pg.PGData()
-	b.noted(s, &now)
-	b.stopped(s)
-	b.copied(data, data+".older")
+	b.recordPosition(s, &now)
+	b.stop(s)
+	b.copyDir(data, data+".older")
 
 	b.do(s, ha.Step{Do: ha.Start})
-	b.noted(s, &now)
+	b.recordPosition(s, &now)
 	if err := s.pg.KillAll(b.ctx); err != nil {
 		t.Fatal(err)
 	}
 	if o := s.Observe(b.ctx); o.State != ha.Down || o.Trouble != "" {
 		t.Fatalf("after a crash: %s %q", o.State, o.Trouble)
 	}
-	b.do(s, ha.Step{Do: ha.Start}) // recovers, and goes on behind what was noted
-	b.noted(s, &now)
-	b.stopped(s)
+	b.do(s, ha.Step{Do: ha.Start}) // recovers past the recorded position
+	b.recordPosition(s, &now)
+	b.stop(s)
 	if o := s.Observe(b.ctx); o.Trouble != "" {
-		t.Fatalf("of the newest state: %s", o.Trouble)
+		t.Fatalf("current data directory was refused: %s", o.Trouble)
 	}
 
 	for _, step := range [][2]string{{data, data + ".newest"}, {data + ".older", data}} {
@@ -45,22 +45,23 @@ func TestAnOlderStateOfTheDataIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	late := b.task // a step that was decided on when the newest state was still there
+	late := b.task // a step that was decided before the replacement
 	late.Step = ha.Step{Do: ha.Start}
 	if err := s.Do(b.ctx, late); model.CodeOf(err) != model.CodeRefused {
 		t.Fatalf("started: %v", err)
 	}
-	o := b.employ().Observe(b.ctx)
-	if note := filepath.Join(s.pg.Dir(), "position.json"); !strings.Contains(o.Trouble, "was replaced with an older copy") || !strings.Contains(o.Trouble, note) {
-		t.Fatalf("says %q", o.Trouble)
+	o := b.open().Observe(b.ctx)
+	file := filepath.Join(s.pg.Dir(), "position.json")
+	if !strings.Contains(o.Trouble, "was replaced with an older copy") || !strings.Contains(o.Trouble, file) {
+		t.Fatalf("failure = %q", o.Trouble)
 	}
 	if steps := ha.Act(ha.InstanceView{Self: b.self, Server: o.Server, Local: o.Local}); len(steps) > 0 {
-		t.Errorf("it would be used: %v", steps)
+		t.Errorf("steps = %v, want none", steps)
 	}
 }
 
-// noted writes a record and has the upkeep look often enough to note where it ends.
-func (b *bench) noted(s *localServer, now *time.Duration) {
+// recordPosition writes a WAL record and reconciles until its position is recorded.
+func (b *fixture) recordPosition(s *testInstance, now *time.Duration) {
 	b.t.Helper()
 	note := func() string {
 		text, _ := os.ReadFile(filepath.Join(s.pg.Dir(), "position.json"))
@@ -70,25 +71,26 @@ func (b *bench) noted(s *localServer, now *time.Duration) {
 	if _, err := s.pg.FlushedProbe(b.ctx); err != nil {
 		b.t.Fatal(err)
 	}
-	b.eventually("nothing was noted", func() bool {
-		*now += positionEvery
+	recorder := &positionRecorder{env: s.env}
+	b.eventually("position was not recorded", func() bool {
+		*now += positionInterval
 		task := b.task
 		task.View.Server = s.Observe(b.ctx).Server
-		if err := s.notePosition(b.ctx, task); err != nil {
+		if err := recorder.Reconcile(b.ctx, task); err != nil {
 			b.t.Fatal(err)
 		}
 		return note() != before
 	})
 }
 
-func (b *bench) stopped(s *localServer) {
+func (b *fixture) stop(s *testInstance) {
 	b.t.Helper()
 	if _, err := s.pg.Stop(context.WithoutCancel(b.ctx), 3*time.Second); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bench) copied(from, to string) {
+func (b *fixture) copyDir(from, to string) {
 	b.t.Helper()
 	if out, err := exec.Command("cp", "-a", from, to).CombinedOutput(); err != nil {
 		b.t.Fatalf("cp: %v %s", err, out)

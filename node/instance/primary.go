@@ -12,147 +12,172 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/sync"
 )
 
-// confirm carries out steps 2 to 4 of a rule change. It never writes names older than the last ones.
-func (s *localServer) confirm(ctx context.Context, task node.Task) error {
-	mark := ha.RuleMark{Epoch: task.Epoch, Version: task.Rule.Version}
-	s.mu.Lock()
-	written, names, lax := s.local.Rule, s.runtimeConfig.Names, s.runtimeConfig.Lax || s.written.doubts > s.written.dispelled
-	doubts := s.written.doubts
-	s.mu.Unlock()
-	if written != nil && mark.Older(*written) && !planted.OlderVersionApplied.On() {
-		return model.Errorf(model.CodeConflict, "rule %d of epoch %d is older than what was written last", mark.Version, mark.Epoch)
+// primarySteps promotes an instance, puts its sync rule into effect and opens it to clients.
+type primarySteps struct {
+	env
+	state        *stateStore
+	cluster      *clusterCache
+	config       *configurator
+	guard        *leaseGuard
+	archiver     *archiver
+	confirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
+}
+
+// confirm sets synchronous_standby_names for the task's sync rule and verifies that it is in effect (steps 2 to 4 of
+// a rule change). It refuses a rule older than the last one written.
+func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
+	version := ha.RuleMark{Epoch: task.Epoch, Version: task.Rule.Version}
+	before := s.state.snapshot()
+	written, current := before.local.Rule, before.runtime.SyncNames
+	unverified := before.runtime.SyncUnverified || before.proof.inDoubt()
+	if written != nil && version.Older(*written) && !planted.OlderVersionApplied.On() {
+		return model.Errorf(model.CodeConflict,
+			"sync rule %d of epoch %d is older than the last one written", version.Version, version.Epoch)
 	}
-	members, wanted := namesOf(task.Step)
+	members, desired := syncStandbyNames(task.Step)
 	seen, err := s.pg.Observe(ctx)
 	if err != nil {
 		return err
 	}
 	_, err = sync.Confirm(ctx, s.pg, sync.Change{
-		Names: wanted, Acks: task.Rule.Acks, Members: members, Joint: task.Joint.Standbys,
-		FromNobody: (names == "" || lax) && wanted != "", ToNobody: names != "" && wanted == "",
+		Names: desired, Acks: task.Rule.Acks, Members: members, Joint: task.Joint.Standbys,
+		FromNobody: (current == "" || unverified) && desired != "", ToNobody: current != "" && desired == "",
 		Set: func(ctx context.Context, names string) error {
-			if err := s.noteLocal(func(l *ha.Local) { l.Rule = &mark }); err != nil {
+			if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
 				return err
 			}
-			return s.assume(ctx, func(p *runtimeConfig) { p.Lax, p.Names = p.Lax || lax || p.Names == "" || names == "", names })
+			return s.config.update(ctx, func(rc *runtimeConfig) {
+				rc.SyncUnverified = rc.SyncUnverified || unverified || rc.SyncNames == "" || names == ""
+				rc.SyncNames = names
+			})
 		},
 	})
-	if err == nil && wanted != "" { // commits were seen to wait, if there was doubt
-		err = s.assume(ctx, func(p *runtimeConfig) { p.Lax = false })
+	if err == nil && desired != "" { // if there was doubt, a commit has now been seen to wait
+		err = s.config.update(ctx, func(rc *runtimeConfig) { rc.SyncUnverified = false })
 	}
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.written.doubts == doubts { // else commits may have been acknowledged alone after the probe, and the step comes again
-		s.confirmed, s.pid, s.written.dispelled = &ha.Confirmation{Epoch: task.Epoch, Version: task.Rule.Version}, seen.PID, doubts
-	}
+	confirmation := &ha.Confirmation{Epoch: task.Epoch, Version: task.Rule.Version}
+	s.state.locked(func(st *protocolState) { st.proof.confirm(confirmation, seen.PID, before.proof.overrides) })
 	return nil
 }
 
-// namesOf are the members of a step's rule, and the value of synchronous_standby_names that asks for them.
-func namesOf(step ha.Step) (members []string, value string) {
+// syncStandbyNames returns the application names in a step's sync rule and the matching synchronous_standby_names.
+func syncStandbyNames(step ha.Step) (members []string, value string) {
 	for _, incarnation := range step.Rule.Standbys {
 		members = append(members, incarnation.MemberName(step.Epoch))
 	}
 	if step.Rule.Acks > len(members) {
-		return members, config.Nobody // after a loss: nobody is left who could acknowledge
+		return members, config.Nobody // too few standbys remain, so commits must block
 	}
 	return members, config.SyncNames(step.Rule.Acks, members)
 }
 
-// open lets clients in, with the names of a new leader's first rule if the step has one. When nobody has to
-// acknowledge, the store is asked first whether this epoch is still its own: nothing else would stop a deposed leader.
-func (s *localServer) open(ctx context.Context, task node.Task) error {
+// open admits clients and, if the step has one, applies a new primary's first sync rule. If commits need no
+// acknowledgement, it first confirms the epoch with the store, because nothing else would stop a deposed primary.
+func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	if task.Asks {
-		if err := s.deps.ConfirmEpoch(ctx, s.self.Cluster, s.self.Incarnation, task.Epoch); err != nil {
+		if err := s.confirmEpoch(ctx, s.self.Cluster, s.self.Incarnation, task.Epoch); err != nil {
 			return err
 		}
 	}
-	if until := task.Until; until != (model.Instant{}) && until.Up <= s.deps.Clock() { // the store took long to answer, or this host stood still
-		return model.Errorf(model.CodeUnavailable, "the lease that %s was to open with is over", s.self.Name)
+	if until := task.Until; until != (model.Instant{}) && until.Up <= s.now() { // slow store or suspended host
+		return model.Errorf(model.CodeUnavailable, "cannot open %s to clients: its lease has expired", s.self.Name)
 	}
 	if task.View.Leadership.Mode == model.Lease {
-		if err := s.arm(task); err != nil && s.deps.Guard.required() {
+		if err := s.guard.arm(task); err != nil && s.guard.host.required() {
 			return err
 		} else if err != nil {
-			s.log.Warn("the guard was not given a deadline; it is tried again", "error", err)
+			s.log.Warn("failed to arm the guard; will retry", "error", err)
 		}
 	}
 	if task.Rule == nil {
-		return s.assume(ctx, func(p *runtimeConfig) { p.Open, p.Leads = true, true })
+		return s.config.update(ctx, func(rc *runtimeConfig) { rc.Open, rc.OpenedPrimary = true, true })
 	}
-	mark := ha.RuleMark{Epoch: task.Epoch, Version: task.Rule.Version}
-	if err := s.noteLocal(func(l *ha.Local) { l.Rule = &mark }); err != nil {
+	version := ha.RuleMark{Epoch: task.Epoch, Version: task.Rule.Version}
+	if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
 		return err
 	}
-	_, names := namesOf(task.Step)
-	if err := s.assume(ctx, func(p *runtimeConfig) { p.Names, p.Open, p.Leads = names, true, true }); err != nil {
-		return err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.confirmed, s.pid = &ha.Confirmation{Epoch: task.Epoch, Version: task.Rule.Version}, s.promoted
-	return nil
-}
-
-// promote promotes, closed, to the ordered timeline; older sessions are gone before and after. For a switchover it was
-// closed before; that it still has an upstream configured matters to no primary.
-func (s *localServer) promote(ctx context.Context, task node.Task) error {
-	s.mu.Lock()
-	was, delayed := s.runtimeConfig, s.delay(s.cluster.Spec) > 0
-	s.mu.Unlock()
-	var closed func(*runtimeConfig)
-	if was.Open || was.Names != config.Nobody || was.Promoted != nil || delayed {
-		closed = func(p *runtimeConfig) {
-			p.Names, p.Upstream, p.Open, p.Promoted, p.Hurry = config.Nobody, nil, false, nil, true
-		}
-	}
-	if err := s.assume(ctx, closed); err != nil {
-		return err
-	}
-	refuses := task.View.Server.Unasked // it has never let anybody in, and does when it is promoted
-	if refuses {
-		if err := s.pg.Reload(ctx); err != nil { // nobody can see whether it goes by its files
-			return err
-		}
-		seen, err := s.pg.Observe(ctx)
-		refuses = err == nil && seen.State == control.Starting
-	}
-	if !refuses {
-		if err := s.emptied(ctx); err != nil {
-			return err
-		}
-	}
-	err := s.noteLocal(func(l *ha.Local) { l.Mark, l.Promise = max(l.Mark, task.Timeline), max(l.Promise, task.Epoch) })
+	_, names := syncStandbyNames(task.Step)
+	err := s.config.update(ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open, rc.OpenedPrimary = names, true, true })
 	if err != nil {
 		return err
 	}
-	s.archiveAgain(task)
+	s.state.locked(func(st *protocolState) {
+		st.proof.confirmed = &ha.Confirmation{Epoch: task.Epoch, Version: task.Rule.Version}
+		st.proof.confirmedPID = st.proof.promotedPID
+	})
+	return nil
+}
+
+// promote promotes the instance to the task's timeline and leaves it closed. Client sessions are terminated both
+// before and after, so that none from its time as a standby can write.
+func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
+	if err := s.closeForPromotion(ctx); err != nil {
+		return err
+	}
+	// A standby that is still starting has never had sessions and accepts connections only once promoted.
+	starting := task.View.Server.Unasked
+	if starting {
+		if err := s.pg.Reload(ctx); err != nil { // there is no way to ask whether it has loaded the files
+			return err
+		}
+		seen, err := s.pg.Observe(ctx)
+		starting = err == nil && seen.State == control.Starting
+	}
+	if !starting {
+		if err := evictClients(ctx, s.pg); err != nil {
+			return err
+		}
+	}
+	err := s.state.updateLocal(func(l *ha.Local) {
+		l.Mark, l.Promise = max(l.Mark, task.Timeline), max(l.Promise, task.Epoch)
+	})
+	if err != nil {
+		return err
+	}
+	s.archiver.prepareForPromotion(task)
 	if err := s.pg.Promote(ctx, task.Timeline); err != nil {
 		return err
 	}
-	if refuses {
-		if err := s.emptied(ctx); err != nil {
+	if starting {
+		if err := evictClients(ctx, s.pg); err != nil {
 			return err
 		}
 	}
 	seen, err := s.pg.Observe(ctx)
 	if err == nil && seen.Sessions > 0 {
-		if err := s.dismissed(ctx); err != nil {
+		if err := terminateSessions(ctx, s.pg); err != nil {
 			return err
 		}
 	}
 	if err != nil || seen.InRecovery || seen.End.LSN == 0 {
-		return model.Errorf(model.CodeUnavailable, "the promoted server does not say where its log is").WithHint("it is asked again")
+		return model.Errorf(model.CodeUnavailable, "cannot read the WAL position after promotion").
+			WithHint("pgctl retries automatically")
 	}
-	done := &ha.Promotion{Epoch: task.Epoch, Timeline: seen.Timeline, Record: seen.End.LSN}
-	s.mu.Lock()
-	s.promoted, s.runtimeConfig.Promoted = seen.PID, done
-	s.mu.Unlock()
-	if task.Tell != nil { // who is not told again after a crash finds the promotion done, and notes it then
+	promotion := &ha.Promotion{Epoch: task.Epoch, Timeline: seen.Timeline, Record: seen.End.LSN}
+	s.state.locked(func(st *protocolState) { st.proof.promotedPID, st.runtime.Promoted = seen.PID, promotion })
+	// Reporting before persisting is safe: after a crash, the repeated step finds the promotion done and records it.
+	if task.Tell != nil {
 		task.Tell()
 	}
-	return s.noteRuntimeConfig(func(p *runtimeConfig) { p.Promoted, p.Upstream = done, nil }) // the files have nothing of it
+	return s.config.persist(func(rc *runtimeConfig) { rc.Promoted, rc.Upstream = promotion, nil })
+}
+
+// closeForPromotion closes the instance, blocks commits and removes any apply delay. The target of a switchover is
+// already in that state; its primary_conninfo is left in place, since a primary ignores it.
+func (s *primarySteps) closeForPromotion(ctx context.Context) error {
+	var ready bool
+	s.state.locked(func(st *protocolState) {
+		rc := st.runtime
+		delayed := rc.applyDelay(s.cluster.spec().Tags[s.self.Name]) > 0
+		ready = !rc.Open && rc.SyncNames == config.Nobody && rc.Promoted == nil && !delayed
+	})
+	if ready {
+		return s.config.update(ctx, nil)
+	}
+	return s.config.update(ctx, func(rc *runtimeConfig) {
+		rc.SyncNames, rc.Upstream, rc.Open, rc.Promoted, rc.Candidate = config.Nobody, nil, false, nil, true
+	})
 }

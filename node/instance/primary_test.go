@@ -11,72 +11,75 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// TestWhoIsToLeadHurries: its server tries a lost upstream again so soon that its promotion does not wait for that. Whoever
-// follows afterwards does not keep a processor busy while there is no leader.
-func TestWhoIsToLeadHurries(t *testing.T) {
-	b := newBench(t)
-	s := b.started(true)
-	soon := func() bool {
+// A short WAL retry interval keeps a lost upstream from delaying the promotion. It is reset when the instance
+// follows again, because it costs CPU time while there is no primary.
+func TestCandidateUsesShortRetryInterval(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(true)
+	retriesQuickly := func() bool {
 		conf, err := os.ReadFile(filepath.Join(s.pg.PGData(), "postgresql.conf"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return strings.Contains(string(conf), "wal_retrieve_retry_interval = '10ms'")
 	}
-	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Upstream = &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"} }); err != nil {
-		t.Fatal(err)
-	}
+	up := &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"}
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Upstream = up }))
 	b.do(s, ha.Step{Do: ha.Close, Epoch: 2})
-	if !soon() {
-		t.Error("closed, to lead: it does not hurry")
+	if !retriesQuickly() {
+		t.Error("candidate does not use the short retry interval")
 	}
-	b.task.View.Source = &ha.Source{Incarnation: "bbbbbbbb", Epoch: 2, Timeline: 1, Address: "127.0.0.1", Port: freePort(t)}
+	b.task.View.Source = &ha.Source{
+		Incarnation: "bbbbbbbb", Epoch: 2, Timeline: 1, Address: "127.0.0.1", Port: freePort(t),
+	}
 	b.do(s, ha.Step{Do: ha.Follow, Epoch: 2})
-	if soon() {
-		t.Error("it follows, and still hurries")
+	if retriesQuickly() {
+		t.Error("standby still uses the short retry interval")
 	}
 }
 
-// TestTheFirstLeaderLetsMembersIn: a daemon was killed between the first start of a cluster and the role that its members log
-// in with. Without it nobody could join, and the cluster would never open.
-func TestTheFirstLeaderLetsMembersIn(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// The daemon is killed between a cluster's first start and the creation of the replication role. Without the
+// role no standby could join, and the cluster would never open.
+func TestFirstPrimaryCreatesReplicationRole(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	conn, err := s.pg.Connect(b.ctx, "postgres")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close(b.ctx)
-	if _, err := conn.Exec(b.ctx, "set synchronous_commit = local; drop owned by "+config.ReplicationRole+"; drop role "+config.ReplicationRole); err != nil {
-		t.Fatal(err)
-	}
+	const role = config.ReplicationRole
+	_, err = conn.Exec(b.ctx, "set synchronous_commit = local; drop owned by "+role+"; drop role "+role)
+	b.must(err)
 	b.task.View.Leadership = model.Leadership{Phase: model.Steady, Epoch: 1, Primary: s.self.Incarnation}
 	b.task.View.Server = s.Observe(b.ctx).Server
 	if err := s.Tend(b.ctx, b.task); err != nil {
 		t.Fatal(err)
 	}
-	var there bool
-	if err := conn.QueryRow(b.ctx, "select exists (select from pg_roles where rolname = $1)", config.ReplicationRole).Scan(&there); err != nil || !there {
-		t.Errorf("the role is there: %v, %v", there, err)
+	var exists bool
+	err = conn.QueryRow(b.ctx, "select exists (select from pg_roles where rolname = $1)", role).Scan(&exists)
+	if err != nil || !exists {
+		t.Errorf("role exists = %v, %v", exists, err)
 	}
 }
 
-// TestOverriddenNamesVoidTheProof: ALTER SYSTEM beats our file. A look notices that, without any upkeep, and the confirmation that
-// follows puts it right.
-func TestOverriddenNamesVoidTheProof(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// ALTER SYSTEM takes precedence over pgctl's files. An observation alone detects that, and the next
+// confirmation repairs it.
+func TestAlterSystemVoidsConfirmation(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	rule := model.SyncRule{Primary: b.self.Incarnation, Version: 1}
 	confirm := ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule}
 	proven := func() bool { o := s.Observe(b.ctx); return o.Confirmed != nil && o.Overridden == 0 }
 	b.do(s, confirm)
-	b.eventually("its rule is not proven", proven)
-	err := os.WriteFile(filepath.Join(s.pg.PGData(), "postgresql.auto.conf"), []byte("synchronous_standby_names = '*'\n"), 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b.eventually("sync rule was not confirmed", proven)
+	autoConf := filepath.Join(s.pg.PGData(), "postgresql.auto.conf")
+	b.must(os.WriteFile(autoConf, []byte("synchronous_standby_names = '*'\n"), 0o600))
 	b.do(s, ha.Step{Do: ha.Reload})
-	b.eventually("it is not noticed", func() bool { o := s.Observe(b.ctx); return o.Confirmed == nil && o.Overridden > 0 })
+	b.eventually("override was not detected", func() bool {
+		o := s.Observe(b.ctx)
+		return o.Confirmed == nil && o.Overridden > 0
+	})
 	b.do(s, confirm)
-	b.eventually("it is not put right", proven)
+	b.eventually("override was not repaired", proven)
 }

@@ -12,45 +12,49 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// What the simulator takes for granted of the steps, on a real server. `make mutations` breaks each of it, and sees these tests fail.
+// These tests check on a real PostgreSQL what the simulator assumes about steps. `make mutations` breaks each
+// assumption and expects them to fail.
 
-func TestAPledgeOutlastsRestarts(t *testing.T) {
-	b := newBench(t)
-	s := b.started(true)
-	up := &upstream{Host: "127.0.0.1", Port: 1, Name: b.self.Incarnation.MemberName(3), Restore: model.TimelineHistory{{Timeline: 1, End: 1}}}
-	if err := errors.Join(s.assume(b.ctx, func(p *runtimeConfig) { p.Upstream = up }), s.pg.AwaitRead(b.ctx)); err != nil {
-		t.Fatal(err)
+func TestPromiseSurvivesRestarts(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(true)
+	up := &upstream{
+		Host: "127.0.0.1", Port: 1, Name: b.self.Incarnation.MemberName(3),
+		Restore: model.TimelineHistory{{Timeline: 1, End: 1}},
 	}
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Upstream = up }))
+	b.must(s.pg.AwaitRead(b.ctx))
 	_, err := os.Stat(s.pg.RestorePermit())
-	if slot := b.shows(s, "primary_slot_name"); err != nil || slot != b.self.Incarnation.Slot() {
-		t.Fatalf("a member streams through the slot %q; its permit to restore: %v", slot, err)
+	if slot := b.show(s, "primary_slot_name"); err != nil || slot != b.self.Incarnation.Slot() {
+		t.Fatalf("primary_slot_name = %q; restore permit: %v", slot, err)
 	}
 	b.do(s, ha.Step{Do: ha.Detach, Epoch: 4})
 	b.do(s, ha.Step{Do: ha.PromiseTo, Epoch: 4})
 	if _, err := os.Stat(s.pg.RestorePermit()); err == nil {
-		t.Error("it has pledged, and may get more log from the archive")
+		t.Error("standby may still restore WAL from the archive after its promise")
 	}
-	if err := errors.Join(s.pg.KillAll(b.ctx), s.pg.Start(b.ctx), s.awaitRunning(b.ctx)); err != nil {
+	if err := errors.Join(s.pg.KillAll(b.ctx), s.pg.Start(b.ctx), awaitRunning(b.ctx, s.pg)); err != nil {
 		t.Fatal(err)
 	}
-	next := b.employ()
-	if promise, from := next.Observe(b.ctx).Local.Promise, b.shows(next, "primary_conninfo"); promise != 4 || from != "" {
-		t.Errorf("it has pledged to epoch %d, and streams from %q", promise, from)
+	next := b.open()
+	promise, conninfo := next.Observe(b.ctx).Local.Promise, b.show(next, "primary_conninfo")
+	if promise != 4 || conninfo != "" {
+		t.Errorf("promise = %d, primary_conninfo = %q", promise, conninfo)
 	}
 }
 
-func TestARestartedStandbyTellsItsPositionOnlyAtTheEnd(t *testing.T) {
-	b := newBench(t)
-	s := b.started(true)
+func TestRestartedStandbyReportsPositionAfterReplay(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(true)
 	if o := s.Observe(b.ctx); o.Position.Known() {
-		t.Errorf("it says %s before it was seen twice to wait for more", o.Position)
+		t.Errorf("position %s reported before two observations at the end of WAL", o.Position)
 	}
-	b.eventually("it never says where its log ends", func() bool { return s.Observe(b.ctx).Position.Known() })
+	b.eventually("position was never reported", func() bool { return s.Observe(b.ctx).Position.Known() })
 }
 
-func TestAPromotionByHandAcknowledgesNothing(t *testing.T) {
-	b := newBench(t)
-	conn, err := b.started(true).pg.Connect(b.ctx, "postgres")
+func TestManualPromotionBlocksCommits(t *testing.T) {
+	b := newFixture(t)
+	conn, err := b.start(true).pg.Connect(b.ctx, "postgres")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,18 +69,20 @@ func TestAPromotionByHandAcknowledgesNothing(t *testing.T) {
 	}
 }
 
-func TestACrashedLeaderIsClosedAndRemembersItsRule(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
-	older, rule := model.SyncRule{Primary: b.self.Incarnation, Version: 1}, model.SyncRule{Primary: b.self.Incarnation, Version: 2}
+func TestCrashedPrimaryRestartsClosedAndKeepsRule(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	older := model.SyncRule{Primary: b.self.Incarnation, Version: 1}
+	rule := model.SyncRule{Primary: b.self.Incarnation, Version: 2}
 	b.do(s, ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule})
 	b.do(s, ha.Step{Do: ha.Open, Epoch: 1})
 	if err := s.pg.KillAll(b.ctx); err != nil {
 		t.Fatal(err)
 	}
-	s = b.employ()
+	s = b.open()
 	b.do(s, ha.Step{Do: ha.Start})
-	if open, names := s.Observe(b.ctx).Open, b.shows(s, "synchronous_standby_names"); open || names != config.Nobody {
+	open, names := s.Observe(b.ctx).Open, b.show(s, "synchronous_standby_names")
+	if open || names != config.Nobody {
 		t.Errorf("open: %t; commits wait for %q", open, names)
 	}
 	task := b.task
@@ -86,30 +92,29 @@ func TestACrashedLeaderIsClosedAndRemembersItsRule(t *testing.T) {
 	}
 }
 
-func TestMembersMakeAnIdleLeaderWrite(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+func TestProbeWritesWALOnIdlePrimary(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	before := model.LSN(0)
 	for range 4 {
 		seen := s.pg.ProbePrimary(b.ctx, s.pg.Upstream("127.0.0.1", s.pg.Port, "pgctl-probe"))
 		if seen.Written <= before {
-			t.Fatalf("its log stays at %s: %+v", before, seen)
+			t.Fatalf("WAL did not advance past %s: %+v", before, seen)
 		}
 		before = seen.Written
 	}
 }
 
-// A leader resumes, and its daemon is gone before its commits wait for the new epoch's names. Members vouched for it for ever
-// (seed 751629).
-func TestAMemberCountsOnlyUnderTheNameThatCommitsWaitFor(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// A primary resumes in a new epoch, and its daemon dies before it updates synchronous_standby_names. Standbys
+// must not keep reporting it as working (found by simulator seed 751629).
+func TestProbeMatchesApplicationNameWithEpoch(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	names := config.SyncNames(1, []string{b.self.Incarnation.MemberName(1)})
-	if err := errors.Join(s.assume(b.ctx, func(p *runtimeConfig) { p.Names = names }), s.pg.AwaitRead(b.ctx)); err != nil {
-		t.Fatal(err)
-	}
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames = names }))
+	b.must(s.pg.AwaitRead(b.ctx))
 	for epoch, counts := range map[model.Epoch]bool{1: true, 2: false} {
-		s.runtimeConfig.Upstream = &upstream{Name: b.self.Incarnation.MemberName(epoch)}
+		s.state.current.runtime.Upstream = &upstream{Name: b.self.Incarnation.MemberName(epoch)}
 		if p := s.ProbePrimary(b.ctx, "127.0.0.1", s.pg.Port); p.Counts != counts || p.Needs != 1 {
 			t.Errorf("as a member of epoch %d: %+v", epoch, p)
 		}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -24,97 +25,98 @@ type Janitor struct {
 	CaughtUp func() bool
 }
 
-// RemovePurged removes the data of clusters that the store says are purged, also what a host kept aside
-// or finds when it comes back much later. Other data stays, whether the store knows it or not.
+// RemovePurged deletes the data of clusters that the store marks as purged, including retired incarnations.
+// It never deletes other data, even of clusters that the store does not know. It runs until ctx is done.
 func (j *Janitor) RemovePurged(ctx context.Context) {
 	for ctx.Err() == nil {
-		if !j.CaughtUp() { // on an older state a cluster may look purged that is not any more
+		if !j.CaughtUp() { // stale state could show a restored cluster as purged
 			_ = clock.Sleep(ctx, 200*time.Millisecond) // the loop ends with ctx
 			continue
 		}
 		index := j.Store.State().Index()
 		j.removePurgedOnce(ctx)
-		waiting, cancel := context.WithTimeout(ctx, time.Minute)
-		_, _ = j.Store.Wait(waiting, index, raftstore.ClustersTopic) // a time-out only means another look
+		waitCtx, cancel := context.WithTimeout(ctx, time.Minute)
+		_, _ = j.Store.Wait(waitCtx, index, raftstore.ClustersTopic) // rescan on timeout too
 		cancel()
 	}
 }
 
 func (j *Janitor) removePurgedOnce(ctx context.Context) {
-	folders, err := j.Deps.Disks.incarnations("*")
+	paths, err := j.Deps.Disks.findStateFiles("*")
 	if err != nil {
-		j.Deps.Log.Warn("looking for purged data", "error", err)
+		j.Deps.Log.Warn("failed to scan for data of purged clusters", "error", err)
 	}
-	for _, path := range folders {
-		folder := filepath.Dir(path)
-		was, ok := purgeable(j.Store.State(), folder) // a removal takes long, and a restore may save the next one
+	for _, path := range paths {
+		dir := filepath.Dir(path)
+		local, ok := purgeable(j.Store.State(), dir) // reread the store: it may be restored during a long removal
 		if !ok || ctx.Err() != nil {
 			continue
 		}
-		if err := j.removeDir(ctx, folder); err != nil {
-			j.Deps.Log.Warn("the data of a purged cluster cannot be removed yet", "folder", folder, "error", err)
+		if err := j.removeDir(ctx, dir); err != nil {
+			j.Deps.Log.Warn("failed to remove data of purged cluster; will retry", "directory", dir, "error", err)
 			continue
 		}
 		j.Deps.RecordEvent(model.Event{
-			Severity: model.SeverityInfo, Cluster: was.Cluster, Instance: was.Instance, Host: j.Deps.Host, Kind: "data.removed",
-			Message: "the data of the purged cluster " + was.Cluster + " was removed: " + folder,
+			Severity: model.SeverityInfo, Cluster: local.Cluster, Instance: local.Instance, Host: j.Deps.Host,
+			Kind: "data.removed", Message: "removed the data of purged cluster " + local.Cluster + ": " + dir,
 		})
 	}
 }
 
-// purgeable says whether a folder holds a life of a purged cluster and nothing else: our own state file
-// names the cluster, and, where there is data, the data itself has the same system identifier.
-func purgeable(state *raftstore.State, folder string) (was ha.Local, ok bool) {
-	info, err := os.Lstat(folder)
+// purgeable reports whether dir holds an incarnation of a purged cluster. Both the state file and the marker
+// inside the data directory, if that still exists, must have the cluster's name and system identifier.
+func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
+	info, err := os.Lstat(dir)
 	if err != nil || !info.IsDir() {
-		return was, false
+		return local, false
 	}
-	text, err := os.ReadFile(filepath.Join(folder, "state.json"))
-	if err != nil || json.Unmarshal(text, &was) != nil || was.Format != 1 || !state.IsPurged(was.Cluster, was.SystemID) {
-		return was, false
+	local, err = stateDir(dir).loadLocal()
+	if err != nil || local.Format != localFormat || !state.IsPurged(local.Cluster, local.SystemID) {
+		return local, false
 	}
-	if was.Instance != filepath.Base(filepath.Dir(folder)) || len(filepath.Base(folder)) < len(was.Incarnation) ||
-		filepath.Base(folder)[:len(was.Incarnation)] != string(was.Incarnation) {
-		return was, false
+	if local.Instance != filepath.Base(filepath.Dir(dir)) ||
+		!strings.HasPrefix(filepath.Base(dir), string(local.Incarnation)) {
+		return local, false
 	}
-	marker, err := os.ReadFile(filepath.Join(folder, "pgdata", "pgctl.life"))
+	marker, err := os.ReadFile(filepath.Join(dir, "pgdata", "pgctl.life"))
 	if errors.Is(err, os.ErrNotExist) {
-		_, err = os.Lstat(filepath.Join(folder, "pgdata"))
-		return was, errors.Is(err, os.ErrNotExist) // half removed before: pgdata goes as a whole
+		_, err = os.Lstat(filepath.Join(dir, "pgdata"))
+		return local, errors.Is(err, os.ErrNotExist) // an interrupted removal has already renamed pgdata
 	}
 	var data struct{ Cluster, SystemID string }
-	return was, err == nil && json.Unmarshal(marker, &data) == nil && data.Cluster == was.Cluster && data.SystemID == was.SystemID
+	return local, err == nil && json.Unmarshal(marker, &data) == nil &&
+		data.Cluster == local.Cluster && data.SystemID == local.SystemID
 }
 
-// removeDir ends what still works there, and removes. The data goes under another name first, and our
-// state file last, so that a removal that broke off is found again.
-func (j *Janitor) removeDir(ctx context.Context, folder string) error {
-	data, gone := filepath.Join(folder, "pgdata"), filepath.Join(folder, "purged")
+// removeDir kills an incarnation's processes and deletes its directory. It renames pgdata first and deletes
+// the state file last, so that an interrupted removal is resumed.
+func (j *Janitor) removeDir(ctx context.Context, dir string) error {
+	data, trash := filepath.Join(dir, "pgdata"), filepath.Join(dir, "purged")
 	if err := (process.Local{}).KillAll(ctx, data); err != nil {
 		return err
 	}
-	if err := os.Rename(data, gone); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Rename(data, trash); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	entries, err := os.ReadDir(folder)
+	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != "state.json" {
-			if err := removeAll(ctx, filepath.Join(folder, e.Name())); err != nil {
+		if e.Name() != localFile {
+			if err := removeAll(ctx, filepath.Join(dir, e.Name())); err != nil {
 				return err
 			}
 		}
 	}
-	if err := os.RemoveAll(folder); err != nil {
+	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	j.Deps.Disks.forget(filepath.Dir(folder))
+	j.Deps.Disks.removeIfEmpty(filepath.Dir(dir))
 	return nil
 }
 
-// removeAll is os.RemoveAll that ends with ctx: a daemon that is stopped does not wait until terabytes are gone.
+// removeAll is a cancellable os.RemoveAll, so that stopping the daemon does not wait for a large deletion.
 func removeAll(ctx context.Context, path string) error {
 	err := filepath.WalkDir(path, func(path string, e fs.DirEntry, err error) error {
 		if err = errors.Join(err, ctx.Err()); err != nil || e.IsDir() {
@@ -125,5 +127,5 @@ func removeAll(ctx context.Context, path string) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return os.RemoveAll(path) // folders
+	return os.RemoveAll(path) // only directories remain
 }

@@ -11,11 +11,9 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// rewind makes the log a point of the source's history. It is noted before data changes, since an interrupted one ruins the
-// directory; and not earlier, since a source that is gone by then has ruined nothing.
-func (s *localServer) rewind(ctx context.Context, task node.Task) error {
-	source := task.View.Source
-	if s.rewindingFor() != task.Epoch {
+// rewind stops PostgreSQL and runs pg_rewind against the task's source.
+func (s *standbySteps) rewind(ctx context.Context, task node.Task) error {
+	if unfinishedRewind(s.state.snapshot().local) != task.Epoch {
 		if err := s.pg.ForgetRewound(); err != nil {
 			return err
 		}
@@ -23,31 +21,24 @@ func (s *localServer) rewind(ctx context.Context, task node.Task) error {
 	if _, err := s.pg.Stop(ctx, ha.StopFailover); err != nil {
 		return err
 	}
-	s.mu.Lock()
-	s.runtimeConfig.Names, s.runtimeConfig.Upstream, s.runtimeConfig.Open, s.runtimeConfig.Promoted = config.Nobody, nil, false, nil
-	s.runtimeConfig.Started, s.stopped, s.confirmed = false, nil, nil
-	left := s.runtimeConfig
-	s.mu.Unlock()
-	if err := s.save("posture.json", left); err != nil {
+	if err := s.state.resetForRewind(); err != nil {
 		return err
 	}
-	s.files.Lock() // upkeep that began before must not write into what is being rewound
-	defer s.files.Unlock()
-	s.mu.Lock()
-	spec := s.cluster.Spec
-	if s.accepted != nil {
-		spec = *s.accepted
-	}
-	s.mu.Unlock()
-	files, err := s.render(spec)
-	if err != nil {
-		return err
-	}
-	err = s.pg.Rewind(ctx, s.pg.Upstream(source.Address, source.Port, "pgctl-rewind"), files, func() error {
-		if err := s.pg.ForgetPosition(); err != nil { // it will lose some of its log, as it should
+	// A reconciler that is still running must not write into the directory during the rewind.
+	return s.config.withFilesLocked(func(files config.Files) error { return s.runRewind(ctx, task, files) })
+}
+
+// runRewind records the rewind immediately before the data changes. Any later, and an interrupted rewind would leave
+// a corrupt directory unmarked; any earlier, and an unreachable source would cost an intact one.
+func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files config.Files) error {
+	source := task.View.Source
+	err := s.pg.Rewind(ctx, s.pg.Upstream(source.Address, source.Port, "pgctl-rewind"), files, func() error {
+		if err := s.pg.ForgetPosition(); err != nil { // the position is about to move back on purpose
 			return err
 		}
-		return s.noteLocal(func(l *ha.Local) { l.Rewinding, l.Rewound, l.Promise = task.Epoch, false, max(l.Promise, task.Epoch) })
+		return s.state.updateLocal(func(l *ha.Local) {
+			l.Rewinding, l.Rewound, l.Promise = task.Epoch, false, max(l.Promise, task.Epoch)
+		})
 	})
 	if errors.Is(err, control.ErrCopyNeeded) {
 		return node.CopyNeeded{Err: err}
@@ -55,18 +46,17 @@ func (s *localServer) rewind(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
-	if err := s.noteLocal(func(l *ha.Local) { l.Rewound, l.Mark = true, max(l.Mark, source.Timeline) }); err != nil {
+	err = s.state.updateLocal(func(l *ha.Local) { l.Rewound, l.Mark = true, max(l.Mark, source.Timeline) })
+	if err != nil {
 		return err
 	}
 	return s.pg.ForgetRewound()
 }
 
-// rewindingFor is the epoch of a rewind that was begun and not noted as done.
-func (s *localServer) rewindingFor() model.Epoch {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.local.Rewound {
+// unfinishedRewind returns the epoch of a rewind that was started but not recorded as complete, or 0.
+func unfinishedRewind(l ha.Local) model.Epoch {
+	if l.Rewound {
 		return 0
 	}
-	return s.local.Rewinding
+	return l.Rewinding
 }

@@ -7,18 +7,18 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestARewindIsNotedWhenItBegins: a source that is gone before has ruined nothing, and no life is lost with it.
-func TestARewindIsNotedWhenItBegins(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// A rewind whose source is unreachable has changed nothing, so the data directory must remain usable.
+func TestUnreachableRewindSourceLeavesDataUsable(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	task := b.task
 	task.Step = ha.Step{Do: ha.Rewind, Epoch: 3, Timeline: 2}
 	task.View.Source = &ha.Source{Incarnation: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: freePort(t)}
 	if err := s.Do(b.ctx, task); model.CodeOf(err) != model.CodeUnavailable {
-		t.Errorf("from nobody: %v", err)
+		t.Errorf("rewind from an unreachable source: %v", err)
 	}
 	if o := s.Observe(b.ctx); o.State != ha.Down || o.Local.Rewinding != 0 {
-		t.Errorf("it is %s, and being rewound in epoch %d", o.State, o.Local.Rewinding)
+		t.Errorf("state = %s, rewind epoch = %d", o.State, o.Local.Rewinding)
 	}
 	b.do(s, ha.Step{Do: ha.Start})
 }

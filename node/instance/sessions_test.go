@@ -17,12 +17,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestClosingMeetsEveryConnection: a client that connected before the closing and says nothing would be let
-// in by the older pg_hba.conf whenever it speaks; others that come again and again must not stretch it.
-func TestClosingMeetsEveryConnection(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
-	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
+// A client that connected before the close but has not sent its startup packet would still be admitted by the
+// old pg_hba.conf. A stream of new connections must not keep the close from finishing.
+func TestCloseTerminatesPendingConnections(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Open = true }); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.pg.AwaitRead(b.ctx); err != nil {
@@ -35,11 +35,11 @@ func TestClosingMeetsEveryConnection(t *testing.T) {
 	}
 	defer silent.Close()
 	stop := make(chan struct{})
-	var pressing sync.WaitGroup
-	defer pressing.Wait()
+	var clients sync.WaitGroup
+	defer clients.Wait()
 	defer close(stop)
 	for range 3 {
-		pressing.Go(func() {
+		clients.Go(func() {
 			for {
 				select {
 				case <-stop:
@@ -54,19 +54,19 @@ func TestClosingMeetsEveryConnection(t *testing.T) {
 			}
 		})
 	}
-	if err := s.shut(b.ctx); err != nil {
-		t.Fatalf("the closing did not end: %v", err)
+	if err := s.executor.stopper.closeToClients(b.ctx); err != nil {
+		t.Fatalf("close did not finish: %v", err)
 	}
 	_ = silent.SetReadDeadline(time.Now().Add(20 * time.Second))
 	if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("a connection that is older than the closing lives: %v", err)
+		t.Errorf("a connection from before the close survived: %v", err)
 	}
 }
 
-// TestAFrozenPostmasterIsNoLife: new sessions hang, which the agent's own one does not show.
-func TestAFrozenPostmasterIsNoLife(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// With a suspended postmaster, new connections hang while the agent's existing one still works.
+func TestFrozenPostmasterFailsHealthCheck(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	if err := s.Prove(b.ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -82,38 +82,38 @@ func TestAFrozenPostmasterIsNoLife(t *testing.T) {
 		t.Fatal(again)
 	}
 	if !errors.Is(err, node.ErrFrozen) {
-		t.Errorf("its proof: %v", err)
+		t.Errorf("health check = %v, want ErrFrozen", err)
 	}
-	b.eventually("it lives again, and does not prove it", func() bool { return s.Prove(b.ctx) == nil })
+	b.eventually("health check still fails after SIGCONT", func() bool { return s.Prove(b.ctx) == nil })
 }
 
-// TestWhoStreamsUnderAMembersNameIsExpelled: a backup tool that took the name of a member acknowledges what
-// that member never had.
-func TestWhoStreamsUnderAMembersNameIsExpelled(t *testing.T) {
+// A backup tool that uses a member's application_name would acknowledge WAL that the member does not have.
+func TestImpostorSenderIsTerminated(t *testing.T) {
 	tool := filepath.Join("/usr/lib/postgresql", "15", "bin", "pg_receivewal")
 	if _, err := exec.LookPath(tool); err != nil {
 		t.Skipf("%s is not installed", tool)
 	}
-	b := newBench(t)
+	b := newFixture(t)
 	var mu sync.Mutex
-	var told []string
-	b.around.RecordEvent = func(e model.Event) {
+	var reported []string
+	b.deps.RecordEvent = func(e model.Event) {
 		mu.Lock()
 		defer mu.Unlock()
-		told = append(told, e.Kind+" "+e.Message)
+		reported = append(reported, e.Kind+" "+e.Message)
 	}
-	s := b.started(false)
-	name := strings.ToUpper(model.Incarnation("bbbbbbbb").MemberName(1)) // which is the same to PostgreSQL
+	s := b.start(false)
+	name := strings.ToUpper(model.Incarnation("bbbbbbbb").MemberName(1)) // PostgreSQL ignores case here
 	impostor := exec.CommandContext(b.ctx, tool, "--no-loop", "-D", t.TempDir(), "-d", fmt.Sprintf(
-		"host=127.0.0.1 port=%d user=pgctl_replication password=secret application_name=%s sslmode=require", b.task.Cluster.Port, name))
+		"host=127.0.0.1 port=%d user=pgctl_replication password=secret application_name=%s sslmode=require",
+		b.task.Cluster.Port, name))
 	if err := impostor.Start(); err != nil {
 		t.Fatal(err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- impostor.Wait() }()
-	b.eventually("it streams on", func() bool {
+	b.eventually("impostor is still streaming", func() bool {
 		s.Observe(b.ctx)
-		s.noteExpelled()
+		b.must(s.senders.reportImpostor(b.ctx, b.task))
 		select {
 		case <-ended:
 			return true
@@ -123,7 +123,7 @@ func TestWhoStreamsUnderAMembersNameIsExpelled(t *testing.T) {
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	if text := strings.Join(told, "\n"); !strings.Contains(text, "sender.expelled") || !strings.Contains(text, name) {
-		t.Errorf("told: %s", text)
+	if text := strings.Join(reported, "\n"); !strings.Contains(text, "sender.terminated") || !strings.Contains(text, name) {
+		t.Errorf("events: %s", text)
 	}
 }

@@ -2,121 +2,139 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// copySlots has a standby that may lead copy its leader's failover slots, as long as there are any: VACUUM at the leader
-// then spares what this standby's queries see, which nobody should pay for in vain.
-//
-// A slot that was made here, when this instance led, stands in the way of all copies if the leader has one of its name,
-// from which its reader goes on. So it is dropped, after this instance was seen to follow that leader, and only then. One
-// that the leader lacks is the last trace of how far its reader was, and stays.
-func (s *localServer) copySlots(ctx context.Context, task node.Task) error {
-	l, spec, tags := task.View.Leadership, task.Cluster.Spec, task.Cluster.Spec.Tags[s.self.Name]
-	s.mu.Lock()
-	up, copies := s.runtimeConfig.Upstream, s.runtimeConfig.CopySlots
-	s.mu.Unlock()
-	wanted := spec.Version >= config.FailoverSlots && config.Decodes(spec.Parameters) && !tags.NoFailover && tags.Delay == 0 && tags.From == ""
-	now := s.deps.Clock()
-	if !wanted && !copies || l.Phase != model.Steady || up == nil || task.View.Server.Receiver != s.self.Incarnation.MemberName(l.Epoch) ||
-		s.tended.copied == l.Epoch && now-s.tended.copiedAt < advanceEvery {
-		return nil
-	}
-	s.tended.copied, s.tended.copiedAt = l.Epoch, now
-	if wanted {
-		var err error
-		if wanted, err = s.hasToCopy(ctx, up); err != nil {
-			return err
-		}
-	}
-	if wanted == copies {
-		return nil
-	}
-	return s.assume(ctx, func(p *runtimeConfig) { p.CopySlots = wanted })
+// slotInterval is the time between rounds of replication slot maintenance.
+const slotInterval = 10 * time.Second
+
+// slotManager maintains the physical replication slots. Every instance has a slot for every other member, so that it
+// retains the WAL they would need if it were promoted. Slots that are not streamed from must be advanced explicitly.
+type slotManager struct {
+	env
+	liveStatus func(cluster string) []api.Live
+	archiver   *archiver
+
+	// Only the ordered reconcilers use the remaining fields.
+	advancedAt   time.Duration
+	disconnected bool // the standby had an upstream but no WAL receiver in the last pass
 }
 
-// hasToCopy says whether the leader has failover slots, or this standby copies of former ones, which only what copies
-// them drops. What stands in the way is gone then.
-func (s *localServer) hasToCopy(ctx context.Context, leader *upstream) (bool, error) {
-	if able, err := s.pg.Decodes(ctx); err != nil || !able { // it waits for a restart
-		return false, err
+// ensure creates the task's slots and drops those of other incarnations.
+func (m *slotManager) ensure(ctx context.Context, task node.Task) error {
+	var desired []model.Incarnation
+	for _, member := range task.View.Members {
+		if slices.Contains(task.Slots, member.Incarnation.Slot()) {
+			desired = append(desired, member.Incarnation)
+		}
 	}
-	here, err := s.pg.FailoverSlots(ctx)
+	existing, err := m.pg.Slots(ctx)
 	if err != nil {
-		return false, err
+		return err
 	}
-	theirs, err := s.pg.UpstreamSlots(ctx, s.pg.Upstream(leader.Host, leader.Port, ""))
-	if err != nil {
-		return false, err
-	}
-	wanted := len(theirs) > 0
-	var left []string
-	for name, copied := range here {
-		switch {
-		case copied:
-			wanted = true
-		case !slices.Contains(theirs, name):
-			left = append(left, name)
-		default:
-			dropped, err := s.pg.DropFormer(ctx, name)
-			if err != nil {
-				return false, err
-			}
-			if dropped {
-				s.note(model.SeverityInfo, "slot.replaced", "the logical slot %s, which %s made when it led, is replaced by a copy of the leader's", name, s.self.Name)
+	for incarnation := range existing { // drop first, in case max_replication_slots is reached
+		if !slices.Contains(desired, incarnation) {
+			if err := m.pg.DropSlot(ctx, incarnation); err != nil {
+				return err
 			}
 		}
 	}
-	s.tellLeft(left)
-	return wanted, nil
+	return m.pg.EnsureSlots(ctx, desired)
 }
 
-// tellLeft tells once of slots that a failover left behind.
-func (s *localServer) tellLeft(left []string) {
-	slices.Sort(left)
-	names := strings.Join(left, ", ")
-	if names != "" && names != s.tended.left {
-		s.note(model.SeverityWarning, "slot.left", "the leader has no logical slot %s: it was not copied before the leader changed, and is left on %s only; "+
-			"make it anew, and drop this one", names, s.self.Name)
-	}
-	s.tended.left = names
-}
-
-// tendIdle sees to a leader's slots for those who follow another standby: nobody uses them here, so they need neither old log nor rows.
-func (s *localServer) tendIdle(ctx context.Context, task node.Task, now time.Duration) error {
-	if now-s.tended.advanced < advanceEvery {
+// releaseUpstreamSlot handles a standby that has been unable to stream for two passes. The WAL sender of a half-open
+// connection may still hold its slot on the upstream.
+func (m *slotManager) releaseUpstreamSlot(ctx context.Context, task node.Task) error {
+	observed, wasDisconnected := &task.View.Server, m.disconnected
+	m.disconnected = task.View.Leadership.Phase == model.Steady && observed.Address != "" && observed.Receiver == ""
+	if !wasDisconnected || !m.disconnected {
 		return nil
 	}
-	s.tended.advanced = now
-	var elsewhere []model.Incarnation
-	for _, live := range s.deps.LiveStatus(s.self.Cluster) {
-		if task.Cluster.Spec.Tags[live.Instance].From == "" || !live.Streaming || live.Timeline != task.View.Server.Timeline {
+	// An error is expected here: usually the upstream is simply down.
+	if freed, _ := m.pg.FreeSlot(ctx, m.pg.Upstream(observed.Address, task.Cluster.Port, "pgctl-probe")); freed {
+		m.log.Info("terminated a stale WAL sender that held this standby's slot", "upstream", observed.Address)
+	}
+	return nil
+}
+
+// beginRound reports whether slotInterval has elapsed, and restarts the interval if so.
+func (m *slotManager) beginRound() bool {
+	now := m.now()
+	if now-m.advancedAt < slotInterval {
+		return false
+	}
+	m.advancedAt = now
+	return true
+}
+
+// advanceOnPrimary releases the WAL and the xmin held by the slots of cascading standbys, which stream elsewhere.
+func (m *slotManager) advanceOnPrimary(ctx context.Context, task node.Task) error {
+	if !m.beginRound() {
+		return nil
+	}
+	var unused []model.Incarnation
+	for _, live := range m.liveStatus(m.self.Cluster) {
+		from := task.Cluster.Spec.Tags[live.Instance].From
+		if from == "" || !live.Streaming || live.Timeline != task.View.Server.Timeline {
 			continue
 		}
-		if task.Cluster.Spec.Tags[live.Instance].From != s.self.Name {
-			elsewhere = append(elsewhere, live.Incarnation)
+		if from != m.self.Name {
+			unused = append(unused, live.Incarnation)
 		}
-		if err := s.pg.AdvanceSlot(ctx, live.Incarnation, live.LSN); err != nil {
+		if err := m.pg.AdvanceSlot(ctx, live.Incarnation, live.LSN); err != nil {
 			return err
 		}
 	}
-	return s.pg.ForgetRows(ctx, elsewhere)
+	return m.pg.ForgetRows(ctx, unused)
 }
 
-// forgetRows sees to a standby's slots of those who do not follow it.
-func (s *localServer) forgetRows(ctx context.Context, task node.Task) error {
-	var elsewhere []model.Incarnation
-	for _, i := range task.View.Members {
-		from := task.Cluster.Spec.Tags[i.Name].From
-		if i.Incarnation != s.self.Incarnation && (from != s.self.Name || i.Incarnation == task.View.Leadership.Primary) { // a leader follows nobody
-			elsewhere = append(elsewhere, i.Incarnation)
+// advanceOnStandby releases the WAL and the xmin that a standby's slots no longer need to hold.
+func (m *slotManager) advanceOnStandby(ctx context.Context, task node.Task) error {
+	if !m.beginRound() {
+		return nil
+	}
+	return errors.Join(m.clearUnusedXmin(ctx, task), m.advanceToMembers(ctx, task))
+}
+
+// clearUnusedXmin clears the xmin of the slots of members that do not stream from this standby.
+func (m *slotManager) clearUnusedXmin(ctx context.Context, task node.Task) error {
+	var unused []model.Incarnation
+	for _, member := range task.View.Members {
+		isPrimary := member.Incarnation == task.View.Leadership.Primary
+		downstream := task.Cluster.Spec.Tags[member.Name].From == m.self.Name && !isPrimary
+		if member.Incarnation != m.self.Incarnation && !downstream {
+			unused = append(unused, member.Incarnation)
 		}
 	}
-	return s.pg.ForgetRows(ctx, elsewhere)
+	return m.pg.ForgetRows(ctx, unused)
+}
+
+// advanceToMembers advances each slot to the position in its member's last heartbeat. The primary's slot also retains
+// WAL that is not archived yet, so that this standby can archive it after a promotion.
+func (m *slotManager) advanceToMembers(ctx context.Context, task node.Task) error {
+	slots, err := m.pg.Slots(ctx)
+	if err != nil {
+		return err
+	}
+	for _, live := range m.liveStatus(m.self.Cluster) {
+		target := min(live.LSN, task.View.Server.Replayed)
+		if live.Incarnation == task.View.Leadership.Primary && task.Cluster.Spec.Archive.Dir != "" {
+			target = min(target, live.Archived)
+			m.archiver.setPrimaryArchived(live.Archived)
+		}
+		restartLSN, ok := slots[live.Incarnation]
+		if ok && target > restartLSN && task.View.Server.Directory == ha.ReadyDirectory {
+			if err := m.pg.AdvanceSlot(ctx, live.Incarnation, target); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -12,55 +12,53 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestARefusedDeclarationDoesNotHoldSteps: pg_hba lines that the server does not accept.
-func TestARefusedDeclarationDoesNotHoldSteps(t *testing.T) {
-	b := newBench(t)
-	s := b.started(true)
-	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
+// Steps succeed even if the spec has pg_hba.conf lines that PostgreSQL rejects.
+func TestRejectedSpecDoesNotBlockSteps(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(true)
+	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Open = true }); err != nil {
 		t.Fatal(err)
 	}
 	b.task.Cluster.Spec.HBA = []string{"hostssl all all 0.0.0.0/0 peer"}
-	s.know(b.task)
-	if refused, err := s.configure(b.ctx); model.CodeOf(refused) != model.CodeInvalid || err != nil {
-		t.Fatalf("upkeep says %v, %v", refused, err)
+	s.cluster.update(b.task)
+	if refused, err := s.config.apply(b.ctx); model.CodeOf(refused) != model.CodeInvalid || err != nil {
+		t.Fatalf("apply() = %v, %v; want only a rejection", refused, err)
 	}
-	s = b.employ()
-	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Upstream = &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"} }); err != nil {
-		t.Fatal(err)
-	}
+	s = b.open()
+	up := &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"}
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Upstream = up }))
 	b.do(s, ha.Step{Do: ha.Detach, Epoch: 4})
-	if s.accepted != nil && len(s.accepted.HBA) > 0 {
-		t.Error("a closed server is not shown the lines for users, and passes for having taken them")
+	if s.trial.loaded != nil && len(s.trial.loaded.HBA) > 0 {
+		t.Error("spec recorded as loaded although a closed instance does not load its pg_hba.conf lines")
 	}
-	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
-		t.Errorf("it cannot be opened: %v", err)
+	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Open = true }); err != nil {
+		t.Errorf("open: %v", err)
 	}
 }
 
-// TestADeclarationThatEndsTheServer: a library that is not there shows only when the server starts. It goes on with what was
-// declared before, also for the next daemon, until that is repaired or something else is declared.
-func TestADeclarationThatEndsTheServer(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
-	tend := func() string {
+// A missing preload library is detected only at startup. The instance keeps the previous spec, across daemon
+// restarts, until the cause is fixed or the spec changes.
+func TestSpecFallbackAfterFailedStarts(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	reconcile := func() string {
 		t.Helper()
 		b.task.Cluster.Revision++
-		s.know(b.task)
-		refused, err := s.configure(b.ctx)
+		s.cluster.update(b.task)
+		auditor := &settingsAuditor{env: s.env, state: s.state, trial: s.trial}
+		refused, err := s.config.apply(b.ctx)
 		if err == nil {
 			err = s.pg.AwaitRead(b.ctx)
 		}
 		if err == nil {
-			err = s.audit(b.ctx)
+			err = auditor.audit(b.ctx)
 		}
 		if err == nil && refused == nil {
-			err = s.settle()
+			err = auditor.recordEffectiveSpec()
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		b.must(err)
 		if o := s.Observe(b.ctx); o.Refuses != (refused != nil) {
-			t.Errorf("it reports %v, and says %v", o.Refuses, refused)
+			t.Errorf("observed rejection = %v, but apply returned %v", o.Refuses, refused)
 		}
 		return fmt.Sprint(refused)
 	}
@@ -71,50 +69,50 @@ func TestADeclarationThatEndsTheServer(t *testing.T) {
 		task.Step = ha.Step{Do: ha.Start}
 		for err := s.Do(b.ctx, task); err != nil; err = s.Do(b.ctx, task) {
 			if failed++; failed == 5 {
-				t.Fatalf("it does not come back: %v", err)
+				t.Fatalf("start keeps failing: %v", err)
 			}
 		}
 		if o := s.Observe(b.ctx); o.State != ha.Running {
-			t.Fatalf("it is %s", o.State)
+			t.Fatalf("state = %s, want running", o.State)
 		}
 		return failed
 	}
-	declare := func(parameters map[string]string) {
+	setParameters := func(parameters map[string]string) {
 		b.task.Cluster.Spec.Parameters = parameters
 	}
 	none := fmt.Sprint(error(nil))
-	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Open = true }); err != nil {
+	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Open = true }); err != nil {
 		t.Fatal(err)
 	}
-	if said := tend(); said != none {
-		t.Fatal(said)
+	if got := reconcile(); got != none {
+		t.Fatal(got)
 	}
-	declare(map[string]string{"shared_preload_libraries": "pg_stat_statments", "work_mem": "7MB"})
-	if said := tend(); said != none {
-		t.Fatalf("who only reads it cannot know: %s", said)
+	setParameters(map[string]string{"shared_preload_libraries": "pg_stat_statments", "work_mem": "7MB"})
+	if got := reconcile(); got != none {
+		t.Fatalf("spec rejected before a restart: %s", got)
 	}
-	if failed := restart(); failed != vainStarts {
+	if failed := restart(); failed != maxFailedStarts {
 		t.Errorf("%d starts failed", failed)
 	}
-	s = b.employ()
-	if said := tend(); !strings.Contains(said, "pg_stat_statments") || b.shows(s, "work_mem") != "4MB" {
-		t.Errorf("it says %q and has work_mem %s", said, b.shows(s, "work_mem"))
+	s = b.open()
+	if got := reconcile(); !strings.Contains(got, "pg_stat_statments") || b.show(s, "work_mem") != "4MB" {
+		t.Errorf("rejection = %q, work_mem = %s", got, b.show(s, "work_mem"))
 	}
-	if failed := restart(); failed != vainStarts { // an operator thinks that it is repaired
-		t.Errorf("ordered anew, %d starts failed", failed)
+	if failed := restart(); failed != maxFailedStarts { // a requested restart retries the spec
+		t.Errorf("second restart: %d starts failed", failed)
 	}
-	declare(map[string]string{"work_mem": "8MB"})
-	if said := tend(); said != none || b.shows(s, "work_mem") != "8MB" {
-		t.Errorf("the next declaration: %s, and work_mem is %s", said, b.shows(s, "work_mem"))
+	setParameters(map[string]string{"work_mem": "8MB"})
+	if got := reconcile(); got != none || b.show(s, "work_mem") != "8MB" {
+		t.Errorf("corrected spec: rejection = %s, work_mem = %s", got, b.show(s, "work_mem"))
 	}
 }
 
-// TestMembersComeFirst: readers of the log have taken all places for WAL senders, of which the agent and members need some.
-func TestMembersComeFirst(t *testing.T) {
-	b := newBench(t)
+// When clients use up max_wal_senders, some are terminated to make room for the agent and cluster members.
+func TestWALSendersAreReservedForMembers(t *testing.T) {
+	b := newFixture(t)
 	b.task.Cluster.Spec.Parameters = map[string]string{"max_wal_senders": "10"}
-	s := b.started(false)
-	if err := s.assume(b.ctx, func(p *runtimeConfig) { p.Names, p.Open = "", true }); err != nil {
+	s := b.start(false)
+	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open = "", true }); err != nil {
 		t.Fatal(err)
 	}
 	conn, err := s.pg.Connect(b.ctx, "postgres")
@@ -126,7 +124,8 @@ func TestMembersComeFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	read := func() error {
-		c, err := pgx.Connect(b.ctx, fmt.Sprintf("host=127.0.0.1 port=%d user=reader password=secret dbname=postgres replication=database sslmode=require", b.task.Cluster.Port))
+		const options = "user=reader password=secret dbname=postgres replication=database sslmode=require"
+		c, err := pgx.Connect(b.ctx, fmt.Sprintf("host=127.0.0.1 port=%d %s", b.task.Cluster.Port, options))
 		if err == nil {
 			t.Cleanup(func() { _ = c.Close(context.WithoutCancel(b.ctx)) })
 		}
@@ -141,26 +140,26 @@ func TestMembersComeFirst(t *testing.T) {
 		}
 	}
 	if err := read(); err == nil {
-		t.Fatal("there is room left")
+		t.Fatal("max_wal_senders is not exhausted")
 	}
 	if o := s.Observe(b.ctx); o.State != ha.Running {
-		t.Errorf("it cannot be looked at: %s, %s", o.State, o.Detail)
+		t.Errorf("state = %s (%s), want running", o.State, o.Detail)
 	}
-	if err := s.makeWay(b.ctx); err != nil {
+	if err := s.senders.reserveForMembers(b.ctx, b.task); err != nil {
 		t.Fatal(err)
 	}
-	for range keptSenders {
+	for range reservedSenders {
 		if err := read(); err != nil {
-			t.Errorf("a member finds no place: %v", err)
+			t.Errorf("no free WAL sender: %v", err)
 		}
 	}
 }
 
-// TestSegmentsOfAnySize: the server's own defaults are too small for large ones.
-func TestSegmentsOfAnySize(t *testing.T) {
-	b := newBench(t)
+// PostgreSQL's default WAL size limits are too small for large segments.
+func TestLargeWALSegments(t *testing.T) {
+	b := newFixture(t)
 	b.task.Cluster.Spec.InitDB = map[string]string{"wal-segsize": "64"}
-	if size := b.shows(b.started(false), "max_wal_size"); size != "4GB" {
+	if size := b.show(b.start(false), "max_wal_size"); size != "4GB" {
 		t.Errorf("max_wal_size is %s", size)
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// TestAServerThatTakesNoSessionsTakesPart: a leader crashes while a transaction with many subtransactions is open. As a
-// standby without upstream it lets nobody in, not even its agent, and yet it pledges, and can be promoted.
-func TestAServerThatTakesNoSessionsTakesPart(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
+// A primary crashes during a transaction with many subtransactions. Restarted as a standby without an
+// upstream, it accepts no connections, but it can still make a promise and be promoted.
+func TestStartingStandbyCanBePromoted(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
 	batch, err := s.pg.Connect(b.ctx, "postgres")
 	if err != nil {
 		t.Fatal(err)
@@ -26,9 +26,9 @@ func TestAServerThatTakesNoSessionsTakesPart(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.do(s, ha.Step{Do: ha.Start, Standby: true})
-	b.eventually("it is not seen to starve", func() bool { return s.Observe(b.ctx).Starved > 0 })
+	b.eventually("wait for WAL was not detected", func() bool { return s.Observe(b.ctx).Starved > 0 })
 	b.do(s, ha.Step{Do: ha.ReadLog})
-	b.eventually("where its log ends is not known", func() bool {
+	b.eventually("position was never reported", func() bool {
 		b.task.View.Server = s.Observe(b.ctx).Server
 		return b.task.View.Server.Position.Known()
 	})

@@ -11,104 +11,151 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// stop stops within the budget, notes where the log ended, and leaves the instance closed: a stray hand that starts it
-// lets nobody in.
-func (s *localServer) stop(ctx context.Context, task node.Task) error {
-	if task.View.Server.Stray {
-		s.note(model.SeverityWarning, "instance.stray", "somebody else started the Postgres of %s, which only pgctl may do: it is stopped, and started as it should be", s.self.Name)
+// stopSteps takes an instance out of service, by closing it to clients or by shutting it down.
+type stopSteps struct {
+	env
+	state  *stateStore
+	config *configurator
+	trial  *specTrial
+	guard  *leaseGuard
+	gate   *clientGate
+}
+
+// stop shuts PostgreSQL down within the task's time limit. It leaves a closed configuration behind, so that a manual
+// start admits no clients.
+func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
+	observed := &task.View.Server
+	if observed.Stray {
+		s.eventf(model.SeverityWarning, "instance.stray",
+			"PostgreSQL of %s was started outside pgctl; restarting it under pgctl's control", s.self.Name)
 	}
-	if own := task.View.Disowned(); own != task.View.Local {
-		if err := s.noteLocal(func(l *ha.Local) { l.Disown(own) }); err != nil {
+	if corrected := task.View.Disowned(); corrected != task.View.Local {
+		if err := s.state.updateLocal(func(l *ha.Local) { l.Disown(corrected) }); err != nil {
 			return err
 		}
 	}
 	if task.Epoch != 0 || task.Do == ha.Restart {
-		s.flush(ctx)
+		s.checkpoint(ctx)
 	}
 	if task.Epoch != 0 && planted.PromisedBeforeStop.On() {
-		_ = s.noteStop(ctx, task.Epoch)
+		_ = s.recordCleanShutdown(ctx, task.Epoch)
 	}
-	if err := s.halt(ctx, task); err != nil {
+	if err := s.shutDown(ctx, task); err != nil {
 		return err
 	}
-	v := &task.View
-	if given, _ := v.Leadership.Record(v.Server.Timeline); v.Server.Primary && v.Server.Timeline > 1 && given.Primary != s.self.Incarnation {
-		defer s.note(model.SeverityWarning, "timeline.foreign", "%s was a primary on timeline %d, which the store has not given to it, as after a promotion by hand: it is stopped",
-			s.self.Name, v.Server.Timeline)
+	record, _ := task.View.Leadership.Record(observed.Timeline)
+	if observed.Primary && observed.Timeline > 1 && record.Primary != s.self.Incarnation {
+		defer s.eventf(model.SeverityWarning, "timeline.foreign",
+			"stopped %s: it was a primary on timeline %d, which pgctl did not allocate to it (promoted manually?)",
+			s.self.Name, observed.Timeline)
 	}
-	if err := s.disarm(); err != nil {
-		s.log.Warn("the guard's deadline was not taken back; it is tried again", "error", err)
+	if err := s.guard.disarm(); err != nil {
+		s.log.Warn("failed to disarm the guard; will retry", "error", err)
 	}
-	return s.assume(ctx, func(p *runtimeConfig) { p.Names, p.Upstream, p.Open = config.Nobody, nil, false })
+	return s.config.update(ctx, func(rc *runtimeConfig) {
+		rc.SyncNames, rc.Upstream, rc.Open = config.Nobody, nil, false
+	})
 }
 
-// halt is the stop itself. Sessions are not ended and the way in is not closed before, because a shutdown does
-// both, and sooner; but a WAL sender that is no member's would make it wait. That it is no crash is noted first, unless
-// the disk is full or hangs: clients would go on trying this server.
-func (s *localServer) halt(ctx context.Context, task node.Task) error {
-	const patience = time.Second
-	s.mu.Lock()
-	s.runtimeConfig.Started, s.pending, s.applied, s.confirmed = false, nil, 0, nil
-	left := s.runtimeConfig
-	s.mu.Unlock()
-	noted := make(chan struct{})
+// shutDown stops the postmaster. It does not close the instance first, because a fast shutdown rejects and terminates
+// sessions sooner. It does terminate the WAL senders of non-members, which the shutdown would wait for.
+func (s *stopSteps) shutDown(ctx context.Context, task node.Task) error {
+	// Record that this is not a crash, but do not let a full or hung disk keep clients on this instance.
+	const persistTimeout = time.Second
+	persist := s.state.beginStop()
+	persisted := make(chan struct{})
 	go func() {
-		defer close(noted)
-		if err := s.save("posture.json", left); err != nil {
-			s.log.Warn("a stop is not noted: it passes for a crash if the daemon is started anew", "error", err)
+		defer close(persisted)
+		if err := persist(); err != nil {
+			s.log.Warn("failed to record the shutdown; a restarted daemon will treat it as a crash", "error", err)
 		}
 	}()
-	defer func() { <-noted }() // or it would be written over what is noted next
+	defer func() { <-persisted }() // a late write would overwrite the next one
 	select {
-	case <-noted:
-	case <-time.After(patience):
+	case <-persisted:
+	case <-time.After(persistTimeout):
 	}
-	s.releaseEarly(ctx, task)
-	s.turnAway(true) // it would start a process for each, to tell it that it is shutting down
-	if left, err := s.pg.DismissSenders(ctx); err != nil || left > 0 {
-		s.log.Info("others still stream, and the stop may wait for them", "senders", left, "error", err)
+	s.disarmBeforeLongStop(ctx, task)
+	s.gate.block() // the postmaster would fork a backend per connection only to reject it
+	if remaining, err := s.pg.DismissSenders(ctx); err != nil || remaining > 0 {
+		s.log.Info("WAL senders of non-members may delay the shutdown", "senders", remaining, "error", err)
 	}
 	clean, err := s.pg.StopTelling(ctx, task.Budget, func() {
-		if task.Epoch != 0 && task.Tell != nil && s.noteStop(ctx, task.Epoch) == nil { // or it is noted at the end
-			task.Tell() // others wait for nothing else
+		// The next primary is waiting only for this report. A failure here is retried below.
+		if task.Epoch != 0 && task.Tell != nil && s.recordCleanShutdown(ctx, task.Epoch) == nil {
+			task.Tell()
 		}
 	})
 	if err == nil && clean && task.Epoch != 0 {
-		err = s.noteStop(ctx, task.Epoch)
+		err = s.recordCleanShutdown(ctx, task.Epoch)
 	}
 	return err
 }
 
-// flush writes what was changed since the checkpoint before the switchover, while clients still write: the last
-// checkpoint, for which they wait, has that much less to do.
-func (s *localServer) flush(ctx context.Context) {
-	bounded, cancel := context.WithTimeout(ctx, time.Second)
+// recordCleanShutdown durably promises epoch and then publishes the position of the shutdown checkpoint. The next
+// primary relies on both. It must not be called earlier, while PostgreSQL can still acknowledge commits.
+func (s *stopSteps) recordCleanShutdown(ctx context.Context, epoch model.Epoch) error {
+	data, err := s.pg.ControlData(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.state.updateLocal(func(l *ha.Local) { l.Promise = max(l.Promise, epoch) }); err != nil {
+		return err
+	}
+	s.state.locked(func(st *protocolState) {
+		st.controlData = data
+		st.stopped = &ha.Stopped{Epoch: epoch, At: model.Position{Timeline: data.Timeline, LSN: data.Checkpoint}}
+	})
+	return nil
+}
+
+// disarmBeforeLongStop keeps the guard from killing a shutdown checkpoint that outlasts the lease. Disarming is safe
+// only after the instance is closed and no client is left to receive an acknowledgement.
+func (s *stopSteps) disarmBeforeLongStop(ctx context.Context, task node.Task) {
+	if task.Budget <= ha.LeaseTime || !s.guard.armed() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, ha.LeaseTime/2)
 	defer cancel()
-	if err := s.pg.Checkpoint(bounded); err != nil {
-		s.log.Info("there was no last checkpoint before the stop", "error", err)
+	err := s.closeToClients(ctx)
+	if err == nil {
+		err = s.guard.disarm()
+	}
+	if err != nil {
+		s.log.Warn("guard remains armed and will kill PostgreSQL if the shutdown outlasts the lease", "error", err)
 	}
 }
 
-// restart notes that it was carried out first: a server that does not come back must not be stopped
-// again and again. What follows is the start of any stopped instance.
-func (s *localServer) restart(ctx context.Context, task node.Task) error {
-	s.mu.Lock()
-	s.pending, s.applied = nil, 0 // or it would seem to need another one before it is asked again
-	s.trial = trial{}             // what it did not start with may be repaired
-	s.mu.Unlock()
-	if err := s.noteLocal(func(l *ha.Local) { l.Restarted = task.View.Self.Restart }); err != nil {
+// checkpoint flushes dirty buffers while clients can still write, which shortens the shutdown checkpoint.
+func (s *stopSteps) checkpoint(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := s.pg.Checkpoint(ctx); err != nil {
+		s.log.Info("checkpoint before shutdown did not complete", "error", err)
+	}
+}
+
+// restart stops PostgreSQL for a requested restart; an ordinary start step follows. The request is marked as done
+// first, so that an instance that fails to come back is not stopped repeatedly.
+func (s *stopSteps) restart(ctx context.Context, task node.Task) error {
+	s.state.locked(func(st *protocolState) {
+		st.settings.invalidate() // stale pending settings would trigger another restart
+		s.trial.reset()          // the operator may have fixed the cause of a rejection
+	})
+	if err := s.state.updateLocal(func(l *ha.Local) { l.Restarted = task.View.Self.Restart }); err != nil {
 		return err
 	}
 	return s.stop(ctx, task)
 }
 
-// shut lets nobody in but the agent and members, and ends the sessions of everybody else.
-func (s *localServer) shut(ctx context.Context) error {
-	s.mu.Lock()
-	s.confirmed = nil // to open again it has to prove its rule again
-	s.mu.Unlock()
-	if err := s.assume(ctx, func(p *runtimeConfig) { p.Open, p.Hurry = false, p.Upstream != nil }); err != nil { // a standby is to lead
+// closeToClients admits only the agent and cluster members, and terminates all other sessions.
+func (s *stopSteps) closeToClients(ctx context.Context) error {
+	s.state.locked(func(st *protocolState) { st.proof.confirmed = nil }) // reopening needs a new confirmation
+	err := s.config.update(ctx, func(rc *runtimeConfig) {
+		rc.Open, rc.Candidate = false, rc.Upstream != nil // a standby is closed only to be promoted
+	})
+	if err != nil {
 		return err
 	}
-	return s.emptied(ctx)
+	return evictClients(ctx, s.pg)
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestAServerThatSomebodyElseStarted: by hand, or by a unit of the distribution, with a configuration in which commits wait
-// for nobody and a socket elsewhere. It is known for what it is without being asked, and can be stopped.
-func TestAServerThatSomebodyElseStarted(t *testing.T) {
-	b := newBench(t)
-	var told []string
-	b.around.RecordEvent = func(e model.Event) { told = append(told, e.Kind) }
-	s := b.started(false)
+// PostgreSQL is started manually, without synchronous replication and with another socket directory. pgctl
+// detects that without connecting, and can stop it.
+func TestExternalStartIsDetected(t *testing.T) {
+	b := newFixture(t)
+	var reported []string
+	b.deps.RecordEvent = func(e model.Event) { reported = append(reported, e.Kind) }
+	s := b.start(false)
 	if o := s.Observe(b.ctx); o.Stray {
-		t.Fatal("our own server passes for another's")
+		t.Fatal("PostgreSQL started by pgctl is reported as started externally")
 	}
 	if err := s.pg.KillAll(b.ctx); err != nil {
 		t.Fatal(err)
@@ -38,47 +38,49 @@ func TestAServerThatSomebodyElseStarted(t *testing.T) {
 	}
 	o := s.Observe(b.ctx)
 	if !o.Stray {
-		t.Fatalf("nobody would notice: %+v", o.Server)
+		t.Fatalf("external start was not detected: %+v", o.Server)
 	}
 	task := b.task
 	task.View.Server, task.Step = o.Server, ha.Step{Do: ha.Stop, Budget: ha.StopFailover}
 	if err := s.Do(b.ctx, task); err != nil {
 		t.Fatal(err)
 	}
-	if o := s.Observe(b.ctx); o.State != ha.Down || o.Crashed || !strings.Contains(strings.Join(told, " "), "instance.stray") {
-		t.Errorf("%s, crashed: %v; told was %v", o.State, o.Crashed, told)
+	o = s.Observe(b.ctx)
+	if o.State != ha.Down || o.Crashed || !strings.Contains(strings.Join(reported, " "), "instance.stray") {
+		t.Errorf("state = %s, crashed = %v, events = %v", o.State, o.Crashed, reported)
 	}
 	b.do(s, ha.Step{Do: ha.Start})
 	if o := s.Observe(b.ctx); o.Stray || o.State != ha.Running {
-		t.Errorf("started by us: %+v", o.Server)
+		t.Errorf("after a start by pgctl: %+v", o.Server)
 	}
 }
 
-// TestWhoServesIsNotPutAside: a cluster of the same name was declared that the store did not know any more, and nobody leads the
-// new one yet.
-func TestWhoServesIsNotPutAside(t *testing.T) {
-	b := newBench(t)
-	s := b.started(false)
-	if err := s.noteLocal(func(l *ha.Local) { l.Rule = &ha.RuleMark{Epoch: 1, Version: 1} }); err != nil {
+// The store has lost a cluster, and a new one with the same name has no primary yet. The old primary must
+// keep running.
+func TestRunningPrimaryIsNotRetired(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &ha.RuleMark{Epoch: 1, Version: 1} }); err != nil {
 		t.Fatal(err)
 	}
 	b.self.Incarnation = "bbbbbbbb"
-	if _, err := Open(b.around, b.self, b.task.Cluster); model.CodeOf(err) != model.CodeRefused {
-		t.Errorf("another life takes its place: %v", err)
+	if _, err := Open(b.deps, b.self, b.task.Cluster); model.CodeOf(err) != model.CodeRefused {
+		t.Errorf("Open() of another incarnation = %v, want a refusal", err)
 	}
-	if !runsIn(s.pg.Dir()) {
-		t.Error("it was stopped")
+	if !isRunning(s.pg.Dir()) {
+		t.Error("running primary was stopped")
 	}
 }
 
-// A restored store names an earlier life, and this one has pledged in an election that the store has forgotten.
-func TestWhoOnlyPledgedMakesWayOnceALeaderIsProven(t *testing.T) {
-	pledged, led := ha.Local{Promise: 5}, ha.Local{Promise: 5, Rule: &ha.RuleMark{Epoch: 5}}
+// A restored store assigns an earlier incarnation, while this one made a promise in an election that the
+// store has lost.
+func TestStandbyIsRetiredOncePrimaryIsKnown(t *testing.T) {
+	standby, primary := ha.Local{Promise: 5}, ha.Local{Promise: 5, Rule: &ha.RuleMark{Epoch: 5}}
 	l := model.Leadership{Epoch: 4, Phase: model.Unknown}
-	if newerThan(pledged, l) == "" {
-		t.Error("it is put aside while nobody knows who leads")
+	if reasonToKeep(standby, l) == "" {
+		t.Error("incarnation would be retired while the primary is unknown")
 	}
-	if l.Phase = model.Steady; newerThan(pledged, l) != "" || newerThan(led, l) == "" {
-		t.Errorf("who pledged stays since %q, who led since %q", newerThan(pledged, l), newerThan(led, l))
+	if l.Phase = model.Steady; reasonToKeep(standby, l) != "" || reasonToKeep(primary, l) == "" {
+		t.Errorf("reason to keep a standby = %q, a primary = %q", reasonToKeep(standby, l), reasonToKeep(primary, l))
 	}
 }

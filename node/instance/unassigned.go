@@ -2,9 +2,7 @@ package instance
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -16,111 +14,88 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// StopUnassigned stops the Postgres servers of instances that were given to other hosts, or removed, while
-// this host could not hear of it: nobody else would. Their data stays.
+// StopUnassigned stops instances that were moved or removed while this host was unreachable, and that
+// therefore have no agent. It keeps their data and runs until ctx is done.
 func (j *Janitor) StopUnassigned(ctx context.Context) {
-	left := map[string]string{} // by folder: why it goes on, as last reported
+	reported := map[string]string{} // last reported reason for leaving an instance running, by directory
 	for ctx.Err() == nil {
-		if !j.CaughtUp() { // on an older state an instance may look unassigned that is not
+		if !j.CaughtUp() { // stale state could show an assigned instance as unassigned
 			_ = clock.Sleep(ctx, 200*time.Millisecond) // the loop ends with ctx
 			continue
 		}
 		index := j.Store.State().Index()
-		j.stopUnassignedOnce(ctx, left)
-		waiting, cancel := context.WithTimeout(ctx, 10*time.Second) // one that could not be stopped is tried again
-		_, _ = j.Store.Wait(waiting, index, raftstore.HostTopic(j.Deps.Host), raftstore.ClustersTopic)
+		j.stopUnassignedOnce(ctx, reported)
+		waitCtx, cancel := context.WithTimeout(ctx, 10*time.Second) // also retries failed stops
+		_, _ = j.Store.Wait(waitCtx, index, raftstore.HostTopic(j.Deps.Host), raftstore.ClustersTopic)
 		cancel()
 	}
 }
 
-func (j *Janitor) stopUnassignedOnce(ctx context.Context, left map[string]string) {
-	notes, err := j.Deps.Disks.incarnations("????????")
+func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]string) {
+	paths, err := j.Deps.Disks.findStateFiles("????????")
 	if err != nil {
-		j.Deps.Log.Warn("looking for instances that are not assigned", "error", err)
+		j.Deps.Log.Warn("failed to scan for unassigned instances", "error", err)
 	}
-	for _, path := range notes {
-		folder := filepath.Dir(path)
-		was, ok := readLocal(folder)
-		if !ok || ctx.Err() != nil || !runsIn(folder) {
+	for _, path := range paths {
+		dir := filepath.Dir(path)
+		local, ok := readLocal(dir)
+		if !ok || ctx.Err() != nil || !isRunning(dir) {
 			continue
 		}
-		why, unassigned := unassigned(j.Store.State(), j.Deps.Host, was) // after it was seen running: an agent starts nothing that is not assigned
+		// Read the store after the process check: an agent starts only what is already assigned.
+		reason, unassigned := checkUnassigned(j.Store.State(), j.Deps.Host, local)
 		switch {
 		case !unassigned:
 			continue
-		case why == "":
-			j.stopIncarnation(ctx, folder, was)
-		case left[folder] != why:
-			left[folder] = why
-			j.noteIncarnation(model.SeverityError, "instance.unassigned", was, "%s (life %s) is not assigned to this host, but its Postgres goes on: %s", was.Instance, was.Incarnation, why)
+		case reason == "":
+			j.stopIncarnation(ctx, dir, local)
+		case reported[dir] != reason:
+			reported[dir] = reason
+			j.eventf(model.SeverityError, "instance.unassigned", local,
+				"%s (incarnation %s) is not assigned to this host but is left running: %s",
+				local.Instance, local.Incarnation, reason)
 		}
 	}
 }
 
-// unassigned says whether a life that runs here should not, and why it is left running all the same: what
-// the store does not know, or knows less of than the life itself, may be what applications work with.
-func unassigned(state *raftstore.State, host string, was ha.Local) (why string, ok bool) {
+// checkUnassigned reports whether an incarnation's instance is not assigned to host. A non-empty reason means
+// that it must keep running anyway: the store may have lost updates, and applications may still be using it.
+func checkUnassigned(state *raftstore.State, host string, local ha.Local) (reason string, ok bool) {
 	for i := range state.InstancesOf(host) {
-		if i.Name == was.Instance {
-			return "", false // another life of an instance of this host is put aside by whoever opens that
+		if i.Name == local.Instance {
+			return "", false // Open retires the other incarnations of an assigned instance
 		}
 	}
-	l, led := state.Leadership(was.Cluster)
-	if !led {
-		return "the store does not know its cluster " + was.Cluster + "; restore a newer snapshot of the state, or take a dump first: " +
-			"pgctl apply would make an empty cluster of this name", true
+	l, found := state.Leadership(local.Cluster)
+	if !found {
+		return "cluster " + local.Cluster + " is not in the store; restore a newer snapshot or take a dump first, " +
+			"because pgctl apply would create an empty cluster with this name", true
 	}
-	return newerThan(was, l), true
+	return reasonToKeep(local, l), true
 }
 
-// newerThan says why a life may hold what the store has not heard of, or "".
-func newerThan(was ha.Local, l model.Leadership) string {
-	switch {
-	case was.SystemID != l.SystemID && was.Rule != nil:
-		return "it led another cluster of the name " + l.Cluster + ", which the store does not know: take a dump, then stop it with pg_ctl"
-	case was.SystemID != l.SystemID:
-		return "" // nobody worked with it
-	case was.Beyond(&l):
-		return "it knows of a later epoch than the store, which must have lost something; pgctl status " + l.Cluster + " says what to do"
-	case l.Phase == model.Unknown:
-		return "the store was restored; pgctl status " + l.Cluster + " says what to do"
-	}
-	return ""
-}
-
-// readLocal reads what is kept of the life of a folder.
-func readLocal(folder string) (was ha.Local, ok bool) {
-	text, err := os.ReadFile(filepath.Join(folder, "state.json"))
-	if err != nil || json.Unmarshal(text, &was) != nil {
-		return ha.Local{}, false
-	}
-	return was, was.Format == 1 && string(was.Incarnation) == filepath.Base(folder)
-}
-
-func runsIn(folder string) bool {
-	_, _, _, running := (process.Local{}).Find(filepath.Join(folder, "pgdata"))
-	return running
-}
-
-func (j *Janitor) stopIncarnation(ctx context.Context, folder string, was ha.Local) {
+func (j *Janitor) stopIncarnation(ctx context.Context, dir string, local ha.Local) {
 	pg, err := control.New(control.Options{
-		Data: filepath.Join(folder, "../../.."), Name: was.Instance, Cluster: was.Cluster, Incarnation: was.Incarnation, SocketDir: j.Deps.SocketDir,
-		OSUser: j.Deps.OSUser, Processes: process.Local{}, Log: j.Deps.Log,
+		Data: filepath.Join(dir, "../../.."), Name: local.Instance, Cluster: local.Cluster,
+		Incarnation: local.Incarnation, SocketDir: j.Deps.SocketDir, OSUser: j.Deps.OSUser,
+		Processes: process.Local{}, Log: j.Deps.Log,
 	})
 	if err == nil {
 		_, err = pg.Stop(ctx, ha.StopPlanned)
 	}
 	if err != nil {
-		j.Deps.Log.Warn("an instance that is not assigned cannot be stopped yet", "instance", was.Instance, "life", was.Incarnation, "error", err)
+		j.Deps.Log.Warn("failed to stop unassigned instance; will retry",
+			"instance", local.Instance, "incarnation", local.Incarnation, "error", err)
 		return
 	}
-	j.noteIncarnation(model.SeverityWarning, "instance.stopped", was,
-		"%s (life %s) is not assigned to this host any more: its Postgres was stopped, its data is kept in %s", was.Instance, was.Incarnation, folder)
+	j.eventf(model.SeverityWarning, "instance.stopped", local,
+		"stopped %s (incarnation %s), which is no longer assigned to this host; its data is kept in %s",
+		local.Instance, local.Incarnation, dir)
 }
 
-func (j *Janitor) noteIncarnation(severity model.Severity, kind string, was ha.Local, format string, args ...any) {
+func (j *Janitor) eventf(severity model.Severity, kind string, local ha.Local, format string, args ...any) {
 	j.Deps.RecordEvent(model.Event{
-		Severity: severity, Cluster: was.Cluster, Instance: was.Instance, Host: j.Deps.Host, Kind: kind,
+		Severity: severity, Cluster: local.Cluster, Instance: local.Instance, Host: j.Deps.Host, Kind: kind,
 		Message: fmt.Sprintf(format, args...),
 	})
 }

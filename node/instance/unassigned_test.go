@@ -7,28 +7,29 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestARunningLifeOutranksAnOlderStore: a restored store names a former life of the instance. The one that
-// runs may be what applications work with, and is not stopped for that.
-func TestARunningLifeOutranksAnOlderStore(t *testing.T) {
-	b := newBench(t)
-	s := b.started(true)
+// A restored store assigns an earlier incarnation. The running one may be in use by applications and must not
+// be stopped.
+func TestRunningIncarnationSurvivesStoreRestore(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(true)
 	b.do(s, ha.Step{Do: ha.PromiseTo, Epoch: 5})
-	l := model.Leadership{Cluster: "shop", SystemID: s.local.SystemID, Epoch: 5, Phase: model.Unknown}
-	b.around.Leadership = func(string) (model.Leadership, bool) { return l, true }
+	l := model.Leadership{Cluster: "shop", SystemID: s.state.snapshot().local.SystemID, Epoch: 5, Phase: model.Unknown}
+	b.deps.Leadership = func(string) (model.Leadership, bool) { return l, true }
 	b.self.Incarnation = "bbbbbbbb"
 	for _, older := range []model.Leadership{l, {Cluster: "shop", SystemID: l.SystemID, Epoch: 4, Phase: model.Steady}} {
-		if l = older; l.Phase == model.Steady { // beside a proven leader a pledge is not enough: it has to have led
-			if err := s.noteLocal(func(own *ha.Local) { own.Rule = &ha.RuleMark{Epoch: 5} }); err != nil {
+		if l = older; l.Phase == model.Steady { // once a primary is established, only a former primary is kept
+			if err := s.state.updateLocal(func(own *ha.Local) { own.Rule = &ha.RuleMark{Epoch: 5} }); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, err := Open(b.around, b.self, b.task.Cluster); model.CodeOf(err) != model.CodeRefused || !runsIn(s.pg.Dir()) {
-			t.Fatalf("epoch %d, %s: %v; runs: %v", l.Epoch, l.Phase, err, runsIn(s.pg.Dir()))
+		_, err := Open(b.deps, b.self, b.task.Cluster)
+		if model.CodeOf(err) != model.CodeRefused || !isRunning(s.pg.Dir()) {
+			t.Fatalf("epoch %d, %s: %v; runs: %v", l.Epoch, l.Phase, err, isRunning(s.pg.Dir()))
 		}
 	}
-	l.Epoch = 6 // an operator said who leads: what this life knows is part of the past
-	b.employ()
-	if runsIn(s.pg.Dir()) {
-		t.Error("the former life runs on")
+	l.Epoch = 6 // an operator has chosen a primary, which supersedes this incarnation
+	b.open()
+	if isRunning(s.pg.Dir()) {
+		t.Error("superseded incarnation is still running")
 	}
 }

@@ -6,73 +6,108 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// warnings is what the upkeep remembers about dangers that only people can end.
-type warnings struct {
-	disk        filling
-	unprotected string // as told last
-	cancelled   control.Cancellations
-	untold      int           // cancelled commits
-	quiet       time.Duration // until then they are only counted
+// riskMonitor warns of conditions that only an operator can fix: a disk that is filling up, and commits that bypass
+// synchronous replication.
+type riskMonitor struct {
+	env
+	pass *reconcilePass
+
+	disk                diskForecast
+	cancellations       control.Cancellations
+	unreportedCancels   int
+	nextCancelReport    time.Duration
+	reportedUnprotected string
 }
 
-// warn looks for them; waits says whether commits here wait for standbys. Nothing else depends on it, so what fails
-// is looked at again next time.
-func (s *localServer) warn(ctx context.Context, waits bool, now time.Duration) {
-	w := &s.tended.warnings
-	if room, err := s.pg.Room(); err == nil {
-		if left, news := w.disk.look(room, now); news {
-			s.note(model.SeverityWarning, "disk.filling", "the disk of %s has %s left, and at the pace of the last minutes is full in %s: make room on %s, and never remove WAL by hand",
-				s.self.Name, model.FormatBytes(int64(room)), left.Round(time.Minute), s.self.Host)
+// Reconcile runs the checks in an audit pass. Nothing depends on them, so one that fails waits for the next audit.
+func (m *riskMonitor) Reconcile(ctx context.Context, task node.Task) error {
+	if m.pass.audit {
+		m.check(ctx, task.View.Server.Primary && task.View.Leadership.Rule.Acks > 0, m.pass.auditedAt)
+	}
+	return nil
+}
+
+func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Duration) {
+	if free, err := m.pg.Room(); err == nil {
+		if fullIn, warn := m.disk.update(free, now); warn {
+			m.eventf(model.SeverityWarning, "disk.filling",
+				"the disk of %s has %s free and will be full in %s at the current rate; "+
+					"free up space on %s, but never delete WAL files manually",
+				m.self.Name, model.FormatBytes(int64(free)), fullIn.Round(time.Minute), m.self.Host)
 		}
 	}
-	if n, err := w.cancelled.Count(s.pg); err == nil {
-		w.untold += n
+	if n, err := m.cancellations.Count(m.pg); err == nil {
+		m.unreportedCancels += n
 	}
-	if w.untold > 0 && now >= w.quiet {
-		s.note(model.SeverityWarning, "commits.cancelled", "commits that were cancelled while they waited for standbys: %d; "+
-			"their clients were told of success, with a warning, and a failover at that time may have lost them", w.untold)
-		w.untold, w.quiet = 0, now+time.Minute
+	if m.unreportedCancels > 0 && now >= m.nextCancelReport {
+		m.eventf(model.SeverityWarning, "commits.cancelled",
+			"commits cancelled while waiting for synchronous standbys: %d; "+
+				"they succeeded with a warning, and a failover at that time may have lost them", m.unreportedCancels)
+		m.unreportedCancels, m.nextCancelReport = 0, now+time.Minute
 	}
-	if !waits {
+	if !synchronous {
 		return
 	}
-	found, err := s.pg.Unprotected(ctx)
-	if text := strings.Join(found, "; "); err == nil && text != w.unprotected {
-		if w.unprotected = text; text != "" {
-			s.note(model.SeverityWarning, "commits.unprotected", "a failover can lose commits made under %.1000s; set it to on unless that is wanted", text)
+	settings, err := m.pg.Unprotected(ctx)
+	if text := strings.Join(settings, "; "); err == nil && text != m.reportedUnprotected {
+		if m.reportedUnprotected = text; text != "" {
+			m.eventf(model.SeverityWarning, "commits.unprotected",
+				"a failover can lose commits made with %.1000s; set synchronous_commit=on unless intended", text)
 		}
 	}
 }
 
 const (
-	fillingMemory = 10 * time.Minute // WAL comes and goes between checkpoints, temporary files sooner
-	fillingWarned = time.Hour        // before a disk is full
+	forecastTimeConstant = 10 * time.Minute // smooths over WAL recycling and temporary files
+	forecastWarningTime  = time.Hour        // warn this long before the disk is full
 )
 
-// filling foresees when a disk is full, by an exponentially weighted moving average of its pace.
-type filling struct {
-	at   time.Duration // of the last look; 0: none yet
-	room uint64        // then
-	pace float64       // bytes a second
-	told bool
+// diskForecast predicts when a disk will be full from an exponentially weighted moving average of its fill rate.
+type diskForecast struct {
+	sampledAt time.Duration // 0 before the first sample
+	free      uint64        // bytes
+	rate      float64       // bytes per second
+	warned    bool
 }
 
-// look takes how many bytes are left now. When the disk has come to be full soon, it says in what time.
-func (f *filling) look(room uint64, now time.Duration) (left time.Duration, news bool) {
-	if passed := (now - f.at).Seconds(); f.at > 0 && passed > 0 {
-		weight := 1 - math.Exp(-passed/fillingMemory.Seconds())
-		f.pace += weight * ((float64(f.room)-float64(room))/passed - f.pace)
+// update adds a sample. It returns the forecast and true when that first drops below forecastWarningTime.
+func (f *diskForecast) update(free uint64, now time.Duration) (fullIn time.Duration, warn bool) {
+	if elapsed := (now - f.sampledAt).Seconds(); f.sampledAt > 0 && elapsed > 0 {
+		weight := 1 - math.Exp(-elapsed/forecastTimeConstant.Seconds())
+		f.rate += weight * ((float64(f.free)-float64(free))/elapsed - f.rate)
 	}
-	f.at, f.room = now, room
-	fullWithin := func(d time.Duration) bool { return f.pace*d.Seconds() > float64(room) }
-	if f.told || !fullWithin(fillingWarned) {
-		f.told = f.told && fullWithin(3*fillingWarned) // not again and again at the border
+	f.sampledAt, f.free = now, free
+	fullWithin := func(d time.Duration) bool { return f.rate*d.Seconds() > float64(free) }
+	if f.warned || !fullWithin(forecastWarningTime) {
+		f.warned = f.warned && fullWithin(3*forecastWarningTime) // hysteresis
 		return 0, false
 	}
-	f.told = true
-	return time.Duration(float64(room) / f.pace * float64(time.Second)), true
+	f.warned = true
+	return time.Duration(float64(free) / f.rate * float64(time.Second)), true
+}
+
+// collationMonitor warns when the primary's host has a different collation version than the indexes were built with.
+// Index scans can then miss rows, and unique indexes can admit duplicates.
+type collationMonitor struct {
+	env
+	state         *stateStore
+	reportedEpoch model.Epoch
+}
+
+// Reconcile reports the mismatches of the last audit, once per epoch.
+func (m *collationMonitor) Reconcile(_ context.Context, task node.Task) error {
+	databases, epoch := m.state.snapshot().settings.collationMismatches, task.View.Leadership.Epoch
+	if len(databases) > 0 && m.reportedEpoch != epoch {
+		m.reportedEpoch = epoch
+		m.eventf(model.SeverityError, "data.collation",
+			"collation version mismatch on %s in databases %s: in each, run REINDEX DATABASE and then "+
+				"ALTER DATABASE ... REFRESH COLLATION VERSION, or switch over to a host with the previous library",
+			m.self.Host, strings.Join(databases, ", "))
+	}
+	return nil
 }

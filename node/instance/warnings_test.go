@@ -8,41 +8,48 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-func TestADiskThatFillsIsToldInTime(t *testing.T) {
+func TestDiskForecast(t *testing.T) {
 	const gigabyte = 1 << 30
 	for name, c := range map[string]struct {
-		room func(time.Duration) uint64
-		told int
+		free func(time.Duration) uint64
+		want int
 	}{
-		"full after four hours": {func(at time.Duration) uint64 { return uint64((4*time.Hour-at)/time.Second) << 20 }, 1},
-		"WAL comes and goes":    {func(at time.Duration) uint64 { return 10*gigabyte - uint64(at/time.Second%300)*gigabyte/300 }, 0},
-		"one large file":        {func(at time.Duration) uint64 { return 20*gigabyte - min(1, uint64(at/time.Hour))*2*gigabyte }, 0},
+		"full after four hours": {func(at time.Duration) uint64 {
+			return uint64((4*time.Hour-at)/time.Second) << 20
+		}, 1},
+		"WAL recycling": {func(at time.Duration) uint64 {
+			return 10*gigabyte - uint64(at/time.Second%300)*gigabyte/300
+		}, 0},
+		"one large file": {func(at time.Duration) uint64 {
+			return 20*gigabyte - min(1, uint64(at/time.Hour))*2*gigabyte
+		}, 0},
 	} {
-		f, told := filling{}, 0
-		for at := auditEvery; at < 4*time.Hour; at += auditEvery {
-			if left, news := f.look(c.room(at), at); news {
-				if told++; left.Round(time.Minute) != time.Hour || at.Round(time.Minute) != 3*time.Hour {
-					t.Errorf("%s: after %s it is to be full in %s", name, at, left)
+		f, reported := diskForecast{}, 0
+		for at := auditInterval; at < 4*time.Hour; at += auditInterval {
+			if left, warn := f.update(c.free(at), at); warn {
+				if reported++; left.Round(time.Minute) != time.Hour || at.Round(time.Minute) != 3*time.Hour {
+					t.Errorf("%s: after %s, forecast = %s", name, at, left)
 				}
 			}
 		}
-		if told != c.told {
-			t.Errorf("%s: told %d times", name, told)
+		if reported != c.want {
+			t.Errorf("%s: got %d warnings", name, reported)
 		}
 	}
 }
 
-// A commit that is cancelled while it waits succeeds, and only its client hears the warning.
+// A commit that is cancelled while waiting for standbys succeeds, with a warning to its client.
 func TestCancelledCommitsAreCounted(t *testing.T) {
-	b := newBench(t)
-	var told []string
-	b.around.RecordEvent = func(e model.Event) {
+	b := newFixture(t)
+	var reported []string
+	b.deps.RecordEvent = func(e model.Event) {
 		if e.Kind == "commits.cancelled" {
-			told = append(told, e.Message)
+			reported = append(reported, e.Message)
 		}
 	}
-	s := b.started(false) // it waits for a standby that does not exist
-	s.warn(b.ctx, true, time.Minute)
+	s := b.start(false) // commits wait for a standby that does not exist
+	monitor := &riskMonitor{env: s.env}
+	monitor.check(b.ctx, true, time.Minute)
 	conn, err := s.pg.Connect(b.ctx, "postgres")
 	if err != nil {
 		t.Fatal(err)
@@ -58,9 +65,9 @@ func TestCancelledCommitsAreCounted(t *testing.T) {
 			t.Fatal(cancelled, err)
 		}
 	}
-	s.warn(b.ctx, true, 2*time.Minute)
-	s.warn(b.ctx, true, 4*time.Minute)
-	if len(told) != 1 || !strings.Contains(told[0], "standbys: 2;") {
-		t.Errorf("told: %q", told)
+	monitor.check(b.ctx, true, 2*time.Minute)
+	monitor.check(b.ctx, true, 4*time.Minute)
+	if len(reported) != 1 || !strings.Contains(reported[0], "standbys: 2;") {
+		t.Errorf("events: %q", reported)
 	}
 }

@@ -1,0 +1,174 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+const (
+	minBackoff = time.Second
+	maxBackoff = time.Minute
+	// cancelGracePeriod is how long a background reconciler may take to return once its context is done.
+	cancelGracePeriod = time.Second
+)
+
+// BackgroundReconciler describes a Reconciler that runs in its own goroutine, so that it cannot delay other
+// reconcilers or a failover. It is started only while PostgreSQL accepts connections, in any role.
+//
+// After an error, a panic or a timeout, the delay before the next run doubles, up to a minute or Interval, whichever
+// is longer. Changes of status are recorded as the events reconciler.failed and reconciler.recovered.
+type BackgroundReconciler struct {
+	Name     string        // shown in logs and events
+	Interval time.Duration // minimum time from the end of one run to the start of the next
+	Timeout  time.Duration // deadline of one run; must be positive
+	// New returns the reconciler of one instance. It must not block. The reconciler should run SQL on a connection
+	// of its own (pg.Connect), because the other methods of pg share theirs with the failover protocol.
+	New func(self model.Instance, pg *control.Instance) Reconciler
+}
+
+// backgroundReconcilers returns the built-in background reconcilers, followed by those of features.
+func backgroundReconcilers(deps Deps) []BackgroundReconciler {
+	return append([]BackgroundReconciler{
+		{Name: "log-rotation", Interval: 5 * time.Second, Timeout: time.Minute, New: newLogRotator},
+	}, deps.Background...)
+}
+
+// newLogRotator returns a reconciler that keeps PostgreSQL's log files from filling the disk.
+func newLogRotator(_ model.Instance, pg *control.Instance) Reconciler {
+	return ReconcilerFunc(func(context.Context, node.Task) error { return pg.TurnLogs() })
+}
+
+// backgroundRunner runs the background reconcilers of one instance.
+type backgroundRunner struct {
+	jobs   []*backgroundJob
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+}
+
+func newBackgroundRunner(e env, list []BackgroundReconciler) *backgroundRunner {
+	r := &backgroundRunner{}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	for _, spec := range list {
+		r.jobs = append(r.jobs, &backgroundJob{env: e, spec: spec, reconciler: spec.New(e.self, e.pg)})
+	}
+	return r
+}
+
+// startDue starts every reconciler that is due and not running. It does not block.
+func (r *backgroundRunner) startDue(task node.Task) {
+	for _, job := range r.jobs {
+		if r.ctx.Err() == nil && job.claim() {
+			r.wg.Go(func() { job.run(r.ctx, task) })
+		}
+	}
+}
+
+// stop cancels the running reconcilers and waits for them. It abandons those that exceed cancelGracePeriod.
+func (r *backgroundRunner) stop() {
+	r.cancel()
+	r.wg.Wait()
+}
+
+// backgroundJob schedules one background reconciler.
+type backgroundJob struct {
+	env
+	spec       BackgroundReconciler
+	reconciler Reconciler
+
+	mu     sync.Mutex
+	status jobStatus
+}
+
+type jobStatus struct {
+	running  bool
+	failures int           // consecutive failed runs
+	delay    time.Duration // between the last run and the next
+	nextRun  time.Duration
+}
+
+// claim marks the job as running if it is due, and reports whether it did.
+func (j *backgroundJob) claim() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.status.running || j.now() < j.status.nextRun {
+		return false
+	}
+	j.status.running = true
+	return true
+}
+
+func (j *backgroundJob) release() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.status.running = false
+}
+
+// run supervises one call of the reconciler. A call that ignores its deadline is reported as failed, but the job
+// stays claimed until it returns, so that calls never overlap.
+func (j *backgroundJob) run(ctx context.Context, task node.Task) {
+	defer j.release()
+	callCtx, cancel := context.WithTimeout(ctx, j.spec.Timeout)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() {
+		defer cancel()
+		result <- j.call(callCtx, task)
+	}()
+	<-callCtx.Done()
+	select {
+	case err := <-result:
+		j.recordResult(ctx, err)
+	case <-time.After(cancelGracePeriod):
+		j.recordResult(ctx, fmt.Errorf("still running after its timeout of %s", j.spec.Timeout))
+		select {
+		case <-result:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// call runs the reconciler and converts a panic into an error.
+func (j *backgroundJob) call(ctx context.Context, task node.Task) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			j.log.Error("reconciler panicked", "reconciler", j.spec.Name, "panic", p, "stack", string(debug.Stack()))
+			err = fmt.Errorf("panic: %v", p)
+		}
+	}()
+	return j.reconciler.Reconcile(ctx, task)
+}
+
+// recordResult schedules the next run and reports a change of status. Results after shutdown are ignored.
+func (j *backgroundJob) recordResult(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	j.mu.Lock()
+	s, wasFailing := &j.status, j.status.failures > 0
+	if err == nil {
+		s.failures, s.delay = 0, j.spec.Interval
+	} else {
+		s.failures, s.delay = s.failures+1, max(j.spec.Interval, minBackoff, min(2*s.delay, maxBackoff))
+	}
+	s.nextRun = j.now() + s.delay
+	failures := s.failures
+	j.mu.Unlock()
+
+	if err != nil {
+		j.log.Warn("reconciler failed; will retry", "reconciler", j.spec.Name, "failures", failures, "error", err)
+	}
+	switch {
+	case err != nil && !wasFailing:
+		j.eventf(model.SeverityWarning, "reconciler.failed", "%s failed on %s: %v", j.spec.Name, j.self.Name, err)
+	case err == nil && wasFailing:
+		j.eventf(model.SeverityInfo, "reconciler.recovered", "%s has recovered on %s", j.spec.Name, j.self.Name)
+	}
+}

@@ -1,0 +1,248 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// configurator renders PostgreSQL's configuration files from the spec and the runtime configuration.
+type configurator struct {
+	env
+	state   *stateStore
+	cluster *clusterCache
+	trial   *specTrial
+	gate    *clientGate
+
+	listen, socketDir, daemonUser string
+	slotWALLimit                  string
+
+	// mu is held from reading the runtime configuration until the files reflect it. Otherwise a reconciler could
+	// overwrite the files of a step with older ones.
+	mu sync.Mutex
+}
+
+// update persists a change of the runtime configuration, writes the files and reloads PostgreSQL if it runs. With a
+// nil change it only repeats the last two actions, which an earlier call may not have completed.
+func (c *configurator) update(ctx context.Context, change func(*runtimeConfig)) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if change != nil {
+		if err := c.state.updateRuntime(change); err != nil {
+			return err
+		}
+	}
+	defer c.gate.refresh()
+	handled, rejected, err := c.applyLocked(ctx)
+	if rejected != nil {
+		c.log.Warn("PostgreSQL rejects the spec; keeping the previous one", "error", rejected)
+	}
+	if err != nil || handled {
+		return err
+	}
+	if loaded, err := c.pg.HasRead(ctx); err != nil || loaded {
+		return nil // an unreachable PostgreSQL is observed again before anything relies on its settings
+	}
+	return c.pg.Reload(ctx) // a previous daemon was killed between writing the files and reloading
+}
+
+// persist changes the runtime configuration without writing PostgreSQL's files.
+func (c *configurator) persist(change func(*runtimeConfig)) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.state.updateRuntime(change)
+}
+
+// apply writes the files for the current spec and reloads PostgreSQL if they changed. If PostgreSQL rejects the spec,
+// apply uses an earlier one and returns the reason as rejected: a bad spec must not prevent an instance from being
+// detached, closed or promoted.
+func (c *configurator) apply(ctx context.Context) (rejected, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, rejected, err = c.applyLocked(ctx)
+	return rejected, err
+}
+
+// applyLocked implements apply. See write for handled.
+func (c *configurator) applyLocked(ctx context.Context) (handled bool, rejected, err error) {
+	spec := c.cluster.spec()
+	if rejected = c.trial.check(&spec); rejected == nil {
+		handled, err = c.write(ctx, spec, &spec)
+		if err == nil {
+			err = c.accept(&spec)
+		}
+		if model.CodeOf(err) != model.CodeInvalid {
+			return handled, nil, err
+		}
+		rejected = err
+	}
+	fallback, base := c.trial.fallBack(&spec)
+	if base == nil {
+		return handled, nil, rejected
+	}
+	handled, err = c.write(ctx, fallback, base)
+	return handled, rejected, err
+}
+
+// accept records spec as loaded if PostgreSQL is running and open. The pg_hba.conf of a closed instance omits the
+// spec's lines, so they have not been validated.
+func (c *configurator) accept(spec *model.ClusterSpec) error {
+	_, _, _, running := c.pg.Processes.Find(c.pg.PGData())
+	var isNew, open bool
+	c.state.locked(func(st *protocolState) { isNew, open = c.trial.endFallback(spec), st.runtime.Open })
+	if !running || !open || !isNew {
+		return nil
+	}
+	return c.trial.markLoaded(spec)
+}
+
+// write installs the files for spec and reloads PostgreSQL if they changed. Failed starts are attributed to base.
+// On success, handled is false only if PostgreSQL is running and was not reloaded.
+func (c *configurator) write(
+	ctx context.Context, spec model.ClusterSpec, base *model.ClusterSpec,
+) (handled bool, err error) {
+	files, err := c.render(spec)
+	if err == nil {
+		err = c.writeRestorePermit()
+	}
+	if err != nil {
+		return false, err
+	}
+	changed, err := c.pg.WriteFiles(ctx, files)
+	if err == nil {
+		c.state.locked(func(st *protocolState) {
+			c.trial.markWritten(base)
+			st.proof.fileChecksum, st.proof.fileNames = files.Recorded(), st.runtime.SyncNames
+		})
+	}
+	switch _, _, _, running := c.pg.Processes.Find(c.pg.PGData()); {
+	case running && changed && model.CodeOf(err) == model.CodeInvalid:
+		// pgctl's files are unchanged, but settings made by ALTER SYSTEM were removed.
+		return true, errors.Join(err, c.pg.Reload(ctx))
+	case err != nil || !running:
+		return true, err
+	case !changed:
+		return false, nil
+	}
+	return true, c.pg.Reload(ctx)
+}
+
+// writeRestorePermit updates the file that bounds what restore_command may fetch. It precedes the configuration files.
+func (c *configurator) writeRestorePermit() error {
+	up := c.state.snapshot().runtime.Upstream
+	if up == nil && planted.RestoreCommandOn.On() {
+		return nil
+	}
+	if up == nil {
+		return c.pg.PermitRestore(nil)
+	}
+	return c.pg.PermitRestore(up.Restore)
+}
+
+// withFilesLocked calls f with the files for the last loaded spec and blocks all other writers until f returns.
+func (c *configurator) withFilesLocked(f func(config.Files) error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	spec := c.cluster.spec()
+	if loaded, _ := c.trial.lastGood(); loaded != nil {
+		spec = *loaded
+	}
+	files, err := c.render(spec)
+	if err != nil {
+		return err
+	}
+	return f(files)
+}
+
+func (c *configurator) render(spec model.ClusterSpec) (files config.Files, err error) {
+	c.state.locked(func(st *protocolState) { files, err = c.renderState(spec, st) })
+	return files, err
+}
+
+func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (config.Files, error) {
+	rc := st.runtime
+	port, members := c.cluster.endpoints()
+	settings := config.Settings{
+		Major: spec.Version, Instance: c.self.Name, Listen: c.listen, Port: port,
+		SocketDir: c.socketDir, TLS: c.pg.TLS(), Parameters: spec.Parameters,
+		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, Hurry: rc.Candidate,
+		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SlotWALKeep: c.slotWALLimit, CopySlots: rc.SyncSlots,
+		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
+	}
+	settings.Segment, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
+	if hasStandbySignal(c.pg) {
+		data, err := c.pg.ControlData(context.Background())
+		if err != nil {
+			return config.Files{}, err
+		}
+		settings.AtLeast = data.Primary // replay stops if max_connections and the like are below the primary's
+		if planted.StrayOpen.On() {
+			settings.SyncNames = ""
+		}
+	}
+	if spec.Archive.Dir != "" && st.local.SystemID != "" {
+		dir := filepath.Join(spec.Archive.Dir, c.self.Cluster, st.local.SystemID)
+		if err := c.setArchiveCommands(&settings, rc, dir); err != nil {
+			return config.Files{}, err
+		}
+	}
+	if up := rc.Upstream; up != nil {
+		settings.PrimaryConninfo = config.Conninfo(c.pg.Upstream(up.Host, up.Port, up.Name))
+		if !planted.MemberTwice.On() {
+			settings.PrimarySlot = c.self.Incarnation.Slot()
+		}
+	}
+	return config.Render(settings)
+}
+
+// setArchiveCommands sets archive_command on an open primary, and restore_command on a standby that may restore.
+func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeConfig, dir string) error {
+	binary, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	settings.Archive = true
+	if rc.Open && rc.OpenedPrimary {
+		push := quoteCommand(binary, "wal", "push", "--to", dir, "--complaint", archiveErrorFile(c.pg))
+		settings.ArchiveCommand = push + " %p"
+	}
+	if up := rc.Upstream; up != nil && up.Restore != nil {
+		get := quoteCommand(binary, "wal", "get", "--from", dir, "--permit", c.pg.RestorePermit())
+		settings.RestoreCommand = get + " %f %p"
+	}
+	return nil
+}
+
+// quoteCommand quotes args for the shell and escapes PostgreSQL's % placeholders.
+func quoteCommand(args ...string) string {
+	for i, arg := range args {
+		args[i] = "'" + strings.NewReplacer("'", `'\''`, "%", "%%").Replace(arg) + "'"
+	}
+	return strings.Join(args, " ")
+}
+
+func hasStandbySignal(pg *control.Instance) bool {
+	_, err := os.Stat(filepath.Join(pg.PGData(), "standby.signal"))
+	return err == nil
+}
+
+// slotWALLimit returns max_slot_wal_keep_size for dir: 1/8 of the file system, at most 64 GB. The slots of absent
+// standbys must not fill the primary's disk. It returns "", the default, if the size is unknown.
+func slotWALLimit(dir string) string {
+	var disk syscall.Statfs_t
+	if err := syscall.Statfs(dir, &disk); err != nil {
+		return ""
+	}
+	return fmt.Sprintf("%dMB", min(64<<30, disk.Blocks*uint64(disk.Bsize)/8)>>20)
+}

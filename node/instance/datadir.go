@@ -1,0 +1,111 @@
+package instance
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// dataDir tracks whether the incarnation has a usable data directory, and the base backup that creates it.
+type dataDir struct {
+	env
+	defaultRoot string
+
+	mu       sync.Mutex
+	verified bool // the directory was found to belong to this incarnation
+	clone    cloneProgress
+}
+
+// check reports whether the data directory is usable and describes it in obs, whose Local must be set.
+func (d *dataDir) check(obs *node.Observed) bool {
+	d.mu.Lock()
+	verified, clone := d.verified, d.clone
+	d.mu.Unlock()
+	if obs.Progress = clone.done; clone.total > 0 {
+		obs.Detail = clone.describe(d.now())
+	}
+	if _, err := os.Stat(d.pg.PGData()); err == nil && verified {
+		obs.Directory = ha.ReadyDirectory
+		return true
+	}
+	exists, err := d.pg.Exists(obs.Local.SystemID)
+	if !exists && err == nil && obs.Local.Incarnation != "" {
+		// The directory existed before. If its parent is gone too, the disk is missing and the data may be intact.
+		parent := d.pg.Data
+		if parent == d.defaultRoot { // unlike a pool, it may be a mount point, which exists without the disk
+			parent = filepath.Join(parent, "instances")
+		}
+		_, err = os.Stat(parent)
+	}
+	switch {
+	case err != nil && model.CodeOf(err) != model.CodeRefused: // possibly transient, such as EMFILE
+		obs.Directory, obs.State, obs.Detail = ha.ReadyDirectory, ha.Starting, err.Error()
+		if errors.Is(err, syscall.EIO) || errors.Is(err, fs.ErrNotExist) {
+			// No data is known to be lost, but the instance cannot be the primary.
+			obs.Failed = "the data disk is unavailable: " + err.Error()
+		}
+	case err != nil:
+		obs.Trouble, obs.Directory = err.Error(), ha.ReadyDirectory
+	case exists:
+		obs.Directory = ha.ReadyDirectory
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.verified = exists && err == nil
+	return d.verified
+}
+
+// invalidate makes the next check verify the directory again.
+func (d *dataDir) invalidate() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.verified = false
+}
+
+func (d *dataDir) setCloneProgress(done, total int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.clone.total == 0 { // exclude the wait for the initial checkpoint from the rate
+		d.clone.startedAt = d.now()
+	}
+	d.clone.done, d.clone.total = uint64(done), uint64(total)
+}
+
+func (d *dataDir) endClone() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.clone.total = 0
+}
+
+func (d *dataDir) clonedBytes() uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.clone.done
+}
+
+// cloneProgress is the progress of a base backup.
+type cloneProgress struct {
+	done, total uint64 // bytes; total is 0 unless a base backup is running
+	startedAt   time.Duration
+}
+
+// describe formats the progress and, once the rate is known, the remaining time.
+func (p cloneProgress) describe(now time.Duration) string {
+	text := fmt.Sprintf("base backup at %d%% of %s", 100*p.done/p.total, model.FormatBytes(int64(p.total)))
+	elapsed := now - p.startedAt
+	if elapsed < 5*time.Second || p.done == 0 || p.done >= p.total {
+		return text
+	}
+	minutes := math.Ceil(elapsed.Minutes() * float64(p.total-p.done) / float64(p.done))
+	return fmt.Sprintf("%s; redundancy is reduced for about %.0f min more", text, minutes)
+}

@@ -1,0 +1,100 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/process"
+)
+
+// retireOtherIncarnations stops the instance's other incarnations on this host and renames their directories to
+// INCARNATION.diverged-EPOCH, which pgctl never starts.
+func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leadership, bool)) error {
+	parent := filepath.Dir(e.pg.Dir())
+	entries, err := os.ReadDir(parent)
+	if os.IsNotExist(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), ha.StopPlanned)
+	defer cancel()
+	for _, entry := range entries {
+		incarnation := model.Incarnation(entry.Name())
+		if incarnation == e.self.Incarnation || !incarnation.Valid() {
+			continue
+		}
+		options := e.pg.Options
+		options.Incarnation = incarnation
+		other, err := control.New(options)
+		if err != nil {
+			return err
+		}
+		if !createdByPgctl(other) {
+			return model.Errorf(model.CodeRefused,
+				"%s is in the directory of instance %s but was not created by pgctl", other.Dir(), e.self.Name).
+				WithHint("pgctl has not modified it; move it elsewhere")
+		}
+		local, known := readLocal(other.Dir())
+		l, _ := leadership(e.self.Cluster) // a new cluster has none; the zero value matches no system identifier
+		reason := reasonToKeep(local, l)
+		if known && reason != "" && (local.SystemID == l.SystemID || isRunning(other.Dir())) {
+			return model.Errorf(model.CodeRefused, "cannot replace incarnation %s of %s with incarnation %s: %s",
+				incarnation, e.self.Name, e.self.Incarnation, reason)
+		}
+		if _, err := other.Stop(ctx, ha.StopFailover); err != nil {
+			return err
+		}
+		retired := filepath.Join(parent, fmt.Sprintf("%s.diverged-%d", incarnation, local.Promise))
+		if err := os.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
+			return err
+		}
+		e.eventf(model.SeverityWarning, "instance.kept",
+			"a previous data directory of %s is kept in %s", e.self.Name, retired)
+	}
+	return nil
+}
+
+// createdByPgctl reports whether an incarnation's directory has a file that pgctl writes before or after the data.
+func createdByPgctl(pg *control.Instance) bool {
+	for _, path := range []string{filepath.Join(pg.Dir(), localFile), pg.Passfile()} {
+		if _, err := os.Stat(path); err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// reasonToKeep returns why an incarnation may hold data that the store does not know of, or "".
+func reasonToKeep(local ha.Local, l model.Leadership) string {
+	switch {
+	case local.SystemID != l.SystemID && local.Rule != nil:
+		return "it was the primary of another cluster named " + l.Cluster + " that is not in the store; " +
+			"take a dump, then stop it with pg_ctl"
+	case local.SystemID != l.SystemID:
+		return "" // it never accepted writes
+	case local.Beyond(&l):
+		return "it has a later epoch than the store, so the store has lost updates; see pgctl status " + l.Cluster
+	case l.Phase == model.Unknown:
+		return "the store was restored from a snapshot; see pgctl status " + l.Cluster
+	}
+	return ""
+}
+
+// readLocal reads the state of the incarnation in dir and reports whether it is valid and matches the name of dir.
+func readLocal(dir string) (ha.Local, bool) {
+	local, err := stateDir(dir).loadLocal()
+	return local, err == nil && local.Format == localFormat && string(local.Incarnation) == filepath.Base(dir)
+}
+
+// isRunning reports whether the incarnation in dir has a postmaster.
+func isRunning(dir string) bool {
+	_, _, _, running := (process.Local{}).Find(filepath.Join(dir, "pgdata"))
+	return running
+}

@@ -1,0 +1,63 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// probeArrivalTimeout limits the wait for a probe record from the primary. A later result would be reported too late.
+const probeArrivalTimeout = 300 * time.Millisecond
+
+// prober runs the active checks of failure detection.
+type prober struct {
+	pg    *control.Instance
+	state *stateStore
+}
+
+// checkLiveness probes PostgreSQL and its disk independently of the observer's connection. Any response from
+// PostgreSQL counts, even an error.
+func (p *prober) checkLiveness(ctx context.Context) error {
+	h := p.pg.HealthProbe(ctx)
+	switch {
+	case h.Full:
+		return fmt.Errorf("%w: %v", node.ErrDiskFull, h.Errors)
+	case (h.Session || h.Replication) && h.Disk:
+		return nil
+	case h.Frozen:
+		return fmt.Errorf("%w: %v", node.ErrFrozen, h.Errors)
+	}
+	return model.Errorf(model.CodeUnavailable, "liveness check failed: %v", h.Errors)
+}
+
+// probePrimary checks whether the primary responds and is open, and whether a WAL record written there arrives here.
+func (p *prober) probePrimary(ctx context.Context, host string, port int) ha.Probe {
+	primary := p.pg.ProbePrimary(ctx, p.pg.Upstream(host, port, "pgctl-probe"))
+	up := p.state.snapshot().runtime.Upstream
+	result := ha.Probe{
+		Answered: primary.Answered, Refused: primary.Refused, Closed: primary.Closed,
+		Needs: config.Needed(primary.Names),
+		// Match the epoch too: the primary's daemon may have died before it learned that it resumes in a new one.
+		Counts: up != nil && strings.Contains(primary.Names, `"`+up.Name+`"`),
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeArrivalTimeout)
+	defer cancel()
+	for primary.Written > 0 && primary.Open && ctx.Err() == nil && !result.Progress {
+		seen, err := p.pg.Observe(ctx)
+		if err != nil {
+			break
+		}
+		result.Progress = seen.Receive >= primary.Written
+		if !result.Progress {
+			time.Sleep(20 * time.Millisecond)
+		}
+	}
+	return result
+}

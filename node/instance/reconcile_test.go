@@ -1,0 +1,73 @@
+package instance
+
+import (
+	"context"
+	"os"
+	"sync/atomic"
+	"testing"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// reconcileAsPrimary runs one pass in which the instance holds the leader lock.
+func (b *fixture) reconcileAsPrimary(s *testInstance) error {
+	b.task.View.Leadership = model.Leadership{Phase: model.Steady, Epoch: 1, Primary: s.self.Incarnation}
+	b.task.View.Server = s.Observe(b.ctx).Server
+	return s.Tend(b.ctx, b.task)
+}
+
+// Roles are created only on an open primary, even if the spec is rejected. A revision counts as applied only after
+// a complete pass with an accepted spec.
+func TestReconcileEarlyReturns(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	conn, err := s.pg.Connect(b.ctx, "postgres")
+	b.must(err)
+	defer conn.Close(b.ctx)
+	check := func(stage string, wantRole bool, wantRevision uint64) {
+		t.Helper()
+		var role bool
+		b.must(conn.QueryRow(b.ctx, "select exists (select from pg_roles where rolname = 'app')").Scan(&role))
+		if revision := s.Observe(b.ctx).Applied; role != wantRole || revision != wantRevision {
+			t.Fatalf("%s: role exists = %v, applied revision = %d", stage, role, revision)
+		}
+	}
+	b.task.Cluster.Revision, b.task.Cluster.Spec.Users = 1, map[string][]string{"app": {"NOLOGIN"}}
+	b.must(b.reconcileAsPrimary(s))
+	check("closed", false, 0)
+
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open = "", true }))
+	b.task.Cluster.Revision, b.task.Cluster.Spec.HBA = 2, []string{"hostssl all all 0.0.0.0/0 peer"}
+	if err := b.reconcileAsPrimary(s); model.CodeOf(err) != model.CodeInvalid {
+		t.Fatalf("Reconcile() = %v, want a rejection", err)
+	}
+	check("rejected spec", true, 0)
+
+	b.must(s.pg.AwaitRead(b.ctx))
+	b.task.Cluster.Revision, b.task.Cluster.Spec.HBA = 3, nil
+	b.must(b.reconcileAsPrimary(s))
+	check("accepted spec", true, 3)
+}
+
+// While a feature's reconciler is blocked, the ordered reconcilers, log rotation and steps still run.
+func TestBlockedBackgroundReconcilerDelaysNothing(t *testing.T) {
+	b := newFixture(t)
+	var blocked atomic.Bool
+	b.deps.Background = []BackgroundReconciler{backgroundFunc(func(context.Context, node.Task) error {
+		blocked.Store(true)
+		<-t.Context().Done()
+		return nil
+	})}
+	s := b.start(false)
+	const size = 64 << 20 // the rotation threshold
+	b.must(os.Truncate(s.pg.ServerLog(), size))
+	b.must(b.reconcileAsPrimary(s))
+	b.eventually("background reconciler was not started", blocked.Load)
+	b.eventually("log was not rotated", func() bool {
+		info, err := os.Stat(s.pg.ServerLog())
+		return err == nil && info.Size() < size
+	})
+	b.do(s, ha.Step{Do: ha.Stop, Budget: ha.StopFailover})
+}

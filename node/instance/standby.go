@@ -1,0 +1,109 @@
+package instance
+
+import (
+	"context"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+)
+
+// standbySteps changes where an instance gets its WAL from.
+type standbySteps struct {
+	env
+	state   *stateStore
+	config  *configurator
+	startup *startupTracker
+}
+
+// detach ensures that the instance receives no more WAL, even after a restart. It keeps serving reads unless it is
+// the target of a switchover, which closes now to shorten the promotion.
+func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
+	switchover := task.View.Leadership.Switchover
+	err := s.config.update(ctx, func(rc *runtimeConfig) {
+		if !planted.PromiseUndone.On() {
+			rc.Upstream = nil
+		}
+		rc.ReplayNow, rc.SyncNames = true, config.Nobody
+		rc.Open = rc.Open && (switchover == nil || switchover.To != s.self.Incarnation)
+	})
+	if err != nil {
+		return err
+	}
+	detachCtx, cancel := context.WithTimeout(ctx, ha.DetachWithin)
+	defer cancel()
+	for loaded := false; ; {
+		if !loaded { // with the old settings, PostgreSQL may start another WAL receiver
+			loaded = s.pg.AwaitRead(detachCtx) == nil
+		}
+		gone, err := s.pg.TerminateReceiver(detachCtx)
+		if err == nil && gone && loaded {
+			if err := unblockReplay(ctx, s.env); err != nil {
+				s.log.Info("failed to terminate sessions that may block WAL replay; will retry", "error", err)
+			}
+			return nil
+		}
+		if clock.Sleep(detachCtx, pollInterval) != nil {
+			break
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	s.log.Warn("WAL receiver did not exit; restarting PostgreSQL without an upstream")
+	if _, err := s.pg.Stop(ctx, ha.StopFailover); err != nil {
+		return err
+	}
+	err = s.pg.StartRecruit(ctx)
+	if err == nil {
+		s.startup.markDetached()
+	}
+	return err
+}
+
+// promise durably records that the instance acknowledges nothing to primaries of earlier epochs. Only a consistent
+// instance gets this step, so any earlier rewind is complete.
+func (s *standbySteps) promise(task node.Task) error {
+	return s.state.updateLocal(func(l *ha.Local) {
+		l.Promise, l.Rewinding, l.Rewound = max(l.Promise, task.Epoch), 0, false
+		if corrected := task.View.Disowned(); corrected != task.View.Local {
+			l.Mark, l.Ahead = corrected.Mark, corrected.Ahead
+		}
+	})
+}
+
+// follow records the source's timeline, then streams from the source under the epoch's application_name and opens
+// for reads. An instance that only catches up from another recruit is still in an election and is not opened.
+func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
+	if err := s.state.updateLocal(func(l *ha.Local) { l.Follows(task.Step) }); err != nil {
+		return err
+	}
+	s.startup.markAttached()
+	err := s.config.update(ctx, func(rc *runtimeConfig) {
+		rc.Upstream = upstreamFor(task, s.self.Incarnation)
+		rc.SyncSlots = rc.SyncSlots && !rc.OpenedPrimary // its own slots would conflict; see slotSyncReconciler
+		rc.OpenedPrimary = false
+		if task.Do == ha.Follow {
+			rc.ReplayNow, rc.Promoted, rc.Open, rc.Candidate = false, nil, true, false
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if seen, err := s.pg.Observe(ctx); err == nil && (seen.Alone || task.View.Server.Unasked) {
+		if _, err := s.pg.Stop(ctx, ha.StopFailover); err != nil {
+			return err
+		}
+		return s.pg.Start(ctx)
+	}
+	return nil
+}
+
+func upstreamFor(task node.Task, self model.Incarnation) *upstream {
+	source := task.View.Source
+	_, name := ha.Upstream(&task.View.Leadership, self)
+	return &upstream{Host: source.From(), Port: source.Port, Name: name}
+}

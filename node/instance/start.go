@@ -1,0 +1,120 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// pollInterval is the delay between checks while a step waits for PostgreSQL.
+const pollInterval = 5 * time.Millisecond
+
+// startSteps starts PostgreSQL.
+type startSteps struct {
+	env
+	config    *configurator
+	trial     *specTrial
+	secrets   *secretWriter
+	dataDir   *dataDir
+	startup   *startupTracker
+	bootstrap *bootstrapSteps
+}
+
+// start starts PostgreSQL with a synchronous_standby_names that no standby matches, so that it cannot acknowledge a
+// commit. Unless the task asks otherwise, the instance is closed and has no upstream.
+func (s *startSteps) start(ctx context.Context, task node.Task) error {
+	if observed := &task.View.Server; observed.Crashed && observed.Signal {
+		s.createMissingTablespace(ctx)
+	}
+	err := s.configureAndStart(ctx, task)
+	if _, exited := errors.AsType[*control.EndedError](err); exited && !s.pg.Elsewhere(err) {
+		s.trial.startFailed(err)
+	}
+	if err != nil {
+		s.dataDir.invalidate() // the directory may have been replaced
+	}
+	return err
+}
+
+// createMissingTablespace lets a standby replay a CREATE TABLESPACE whose directory exists only on the primary's
+// host. If that fails, the start is still attempted so that PostgreSQL's own error is reported.
+func (s *startSteps) createMissingTablespace(ctx context.Context) {
+	switch dir, err := s.pg.MakeTablespace(ctx); {
+	case err != nil:
+		s.log.Warn("failed to create tablespace directory", "error", err)
+	case dir != "":
+		s.eventf(model.SeverityWarning, "tablespace.created",
+			"created missing tablespace directory %s on %s; check that it is on the intended disk", dir, s.self.Host)
+	}
+}
+
+func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) error {
+	if err := s.startup.earlyExit(); err != nil {
+		return err
+	}
+	if _, err := s.secrets.write(ctx); err != nil {
+		return err
+	}
+	if err := s.bootstrap.ensureRegistered(ctx); err != nil {
+		return err
+	}
+	adjustReserve := s.pg.KeepReserve
+	if task.Reads {
+		adjustReserve = s.pg.FreeReserve
+	}
+	if err := adjustReserve(); err != nil {
+		s.log.Warn("failed to allocate or release the reserved disk space", "error", err)
+	}
+	if err := s.pg.SetStandby(task.Standby); err != nil { // first, because rendering depends on standby.signal
+		return err
+	}
+	err := s.config.update(ctx, func(rc *runtimeConfig) {
+		if planted.CrashedOpens.On() && rc.Started {
+			return
+		}
+		rc.SyncNames, rc.SyncUnverified, rc.Upstream = config.Nobody, false, nil
+		rc.Open, rc.ReplayNow, rc.Started = task.Reads, task.Standby, true
+		// Slot synchronization must never be enabled with a wal_level below logical.
+		rc.SyncSlots = rc.SyncSlots && config.Decodes(task.Cluster.Spec.Parameters)
+		if task.Upstream {
+			rc.Upstream = upstreamFor(task, s.self.Incarnation)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if err := s.pg.Start(ctx); err != nil || task.Standby {
+		s.startup.starting.Store(err == nil)
+		if err == nil && !task.Upstream {
+			s.startup.markDetached()
+		}
+		return err
+	}
+	if err := awaitRunning(ctx, s.pg); err != nil {
+		return err
+	}
+	return s.secrets.ensureReplicationRole(ctx)
+}
+
+// awaitRunning waits until PostgreSQL accepts connections, which may require crash recovery.
+func awaitRunning(ctx context.Context, pg *control.Instance) error {
+	for {
+		seen, err := pg.Observe(ctx)
+		switch {
+		case err == nil && seen.State == control.Running:
+			return nil
+		case seen.State == control.Down:
+			return pg.Ended()
+		}
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package instance
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// startupTracker follows a standby from its start until it accepts connections. A standby may never get there
+// without more WAL, yet it must take part in an election; its position is then read from the WAL files.
+type startupTracker struct {
+	env
+	starting atomic.Bool // a standby was started and has not been observed running
+
+	mu          sync.Mutex
+	recovery    control.Startup
+	detachedPID int            // postmaster that was started without an upstream and has had none since
+	walEnd      model.Position // end of WAL according to the files
+	walEndPID   int            // postmaster that was running when walEnd was read
+}
+
+// earlyExit returns the error of a previous start that appeared to succeed. The start step does not wait for a
+// standby to accept connections, so its exit is noticed only at the next start.
+func (t *startupTracker) earlyExit() error {
+	if t.starting.Swap(false) {
+		return t.pg.Ended()
+	}
+	return nil
+}
+
+// markDetached records that the running postmaster was started without an upstream.
+func (t *startupTracker) markDetached() {
+	pid, _, _, _ := t.pg.Processes.Find(t.pg.PGData())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.detachedPID = pid
+}
+
+// markAttached must be called before the instance is given an upstream.
+func (t *startupTracker) markAttached() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.detachedPID = 0
+}
+
+// readWALEnd determines the end of WAL from the files in pg_wal.
+func (t *startupTracker) readWALEnd(ctx context.Context) error {
+	pid, _, _, _ := t.pg.Processes.Find(t.pg.PGData())
+	end, err := t.pg.EndOfLog(ctx)
+	if err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.walEnd, t.walEndPID = end, pid
+	return nil
+}
+
+// observe detects a starting standby that is waiting for more WAL. After readWALEnd it is presented as running and
+// fully replayed. That is true only if no WAL can arrive, so the postmaster must have started without an upstream.
+func (t *startupTracker) observe(obs *node.Observed, seen *control.Observation) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	obs.Starved = t.recovery.Starved(t.pg, t.now())
+	if obs.Starved == 0 {
+		return
+	}
+	if t.recovery.Asks {
+		obs.Receiver = "connects"
+	}
+	obs.Detail = "waiting for more WAL before accepting connections: a long transaction was open at the last checkpoint"
+	switch {
+	case obs.Upstream != "":
+	case t.detachedPID != seen.PID:
+		obs.Upstream = ha.Unsure
+	case t.walEndPID == seen.PID:
+		obs.State, obs.Starved, obs.Unasked = ha.Running, 0, true
+		seen.InRecovery, seen.AtEnd = true, true
+		seen.Timeline, seen.End, seen.Replay = t.walEnd.Timeline, t.walEnd, t.walEnd.LSN
+	}
+}

@@ -1,0 +1,152 @@
+package instance
+
+import (
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// runtimeConfig is the part of the configuration that the failover protocol controls, as opposed to the spec. It is
+// persisted before it takes effect, so that a restarted daemon knows what PostgreSQL may be running with.
+type runtimeConfig struct {
+	SyncNames string // synchronous_standby_names
+	// SyncUnverified is set when SyncNames was empty or overridden and no commit has been seen to wait since.
+	SyncUnverified bool
+	Upstream       *upstream     // nil if the instance must not stream
+	Open           bool          // pg_hba.conf admits clients
+	OpenedPrimary  bool          // opened as the primary, so its WAL belongs in the archive
+	ReplayNow      bool          // replay does not wait for conflicting queries
+	Candidate      bool          // chosen for promotion: no apply delay and a short WAL retry interval
+	SyncSlots      bool          // synchronize the primary's failover slots
+	Started        bool          // started and not stopped by pgctl since, so being down means a crash
+	Promoted       *ha.Promotion // the completed promotion, until the instance follows again
+}
+
+// applyDelay returns recovery_min_apply_delay. A delayed standby loses its delay once it is chosen for promotion.
+func (rc runtimeConfig) applyDelay(tags model.Tags) time.Duration {
+	if rc.Promoted != nil || rc.Candidate {
+		return 0
+	}
+	return tags.Delay
+}
+
+// upstream is the instance that a standby streams from. It is replaced, never modified.
+type upstream struct {
+	Host string
+	Port int
+	Name string // the standby's application_name, which includes the epoch
+	// Restore bounds the WAL that the standby may fetch from the archive. Nil allows none.
+	Restore model.TimelineHistory
+}
+
+// protocolState holds the values that package ha relates to each other, such as a promise and the stop that it
+// covers. They share one lock so that an observation never contains half of a transition.
+type protocolState struct {
+	local       ha.Local      // persisted in localFile
+	runtime     runtimeConfig // persisted in runtimeFile
+	proof       syncProof
+	settings    settingsStatus
+	stopped     *ha.Stopped         // the last clean shutdown for an epoch
+	controlData control.ControlData // pg_control as last read
+}
+
+// stateStore guards the protocolState of an incarnation and persists its durable parts.
+type stateStore struct {
+	dir  stateDir
+	self model.Instance
+
+	localMu sync.Mutex // serializes updateLocal, so that no update is lost
+
+	mu      sync.Mutex
+	current protocolState
+}
+
+func loadStateStore(dir stateDir, self model.Instance) (*stateStore, error) {
+	local, err := dir.loadLocal()
+	if err != nil {
+		return nil, err
+	}
+	runtime, err := dir.loadRuntime()
+	if err != nil {
+		return nil, err
+	}
+	if planted.PromiseForgotten.On() {
+		local.Promise = 0
+	}
+	return &stateStore{dir: dir, self: self, current: protocolState{local: local, runtime: runtime}}, nil
+}
+
+// snapshot returns a consistent shallow copy of the state.
+func (s *stateStore) snapshot() protocolState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.current
+}
+
+// locked calls f with exclusive access to the state. Changes are not persisted. f must not query PostgreSQL.
+func (s *stateStore) locked(f func(*protocolState)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f(&s.current)
+}
+
+// updateLocal changes the ha.Local record. The change is durable before it can be observed.
+func (s *stateStore) updateLocal(change func(*ha.Local)) error {
+	s.localMu.Lock()
+	defer s.localMu.Unlock()
+	previous := s.snapshot().local
+	next := previous
+	next.Format = localFormat
+	next.Cluster, next.Instance, next.Incarnation = s.self.Cluster, s.self.Name, s.self.Incarnation
+	change(&next)
+	if reflect.DeepEqual(next, previous) {
+		return nil
+	}
+	if err := s.dir.saveLocal(next); err != nil {
+		return err
+	}
+	s.locked(func(st *protocolState) { st.local = next })
+	return nil
+}
+
+// updateRuntime changes the runtime configuration. The change is durable before it can be observed. The caller holds
+// configurator.mu.
+func (s *stateStore) updateRuntime(change func(*runtimeConfig)) error {
+	next := s.snapshot().runtime
+	change(&next)
+	if err := s.dir.saveRuntime(next); err != nil {
+		return err
+	}
+	s.locked(func(st *protocolState) { st.runtime = next })
+	return nil
+}
+
+// beginStop marks the coming shutdown as intended and discards what was known about the running postmaster. The
+// change is visible at once; the returned function persists it.
+func (s *stateStore) beginStop() (persist func() error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := &s.current
+	st.runtime.Started, st.proof.confirmed = false, nil
+	st.settings.invalidate()
+	runtime := st.runtime
+	return func() error { return s.dir.saveRuntime(runtime) }
+}
+
+// resetForRewind marks a stopped instance as closed and detached, and discards its record as a primary.
+func (s *stateStore) resetForRewind() error {
+	var runtime runtimeConfig
+	s.locked(func(st *protocolState) {
+		rc := &st.runtime
+		rc.SyncNames, rc.Upstream, rc.Open, rc.Promoted, rc.Started = config.Nobody, nil, false, nil, false
+		st.stopped, st.proof.confirmed = nil, nil
+		runtime = *rc
+	})
+	return s.dir.saveRuntime(runtime)
+}

@@ -1,0 +1,129 @@
+package instance
+
+import (
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/process"
+)
+
+// env identifies the instance that a component works on. It is immutable.
+type env struct {
+	self        model.Instance
+	pg          *control.Instance
+	log         *slog.Logger
+	now         func() time.Duration
+	recordEvent func(model.Event)
+}
+
+// components lists the parts of one instance while they are being connected. No part refers back to it.
+type components struct {
+	env
+	state    *stateStore
+	cluster  *clusterCache
+	trial    *specTrial
+	gate     *clientGate
+	config   *configurator
+	repairs  *repairReporter
+	secrets  *secretWriter
+	dataDir  *dataDir
+	startup  *startupTracker
+	guard    *leaseGuard
+	archiver *archiver
+	slots    *slotManager
+	senders  *senderMonitor
+	observer *observer
+	executor *executor
+}
+
+// openComponents loads the incarnation's state files, retires other incarnations and connects the components.
+func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*components, error) {
+	versions := deps.Versions()
+	version := slices.IndexFunc(versions, func(v model.PostgresVersion) bool { return v.Major == cluster.Spec.Version })
+	if version < 0 {
+		return nil, model.Errorf(model.CodeUnavailable,
+			"PostgreSQL %d is not installed on this host", cluster.Spec.Version).
+			WithHint("install it, or add its directory to postgres_paths")
+	}
+	root, err := deps.Disks.rootFor(self.Name, cluster.Spec.Pool)
+	if err != nil {
+		return nil, err
+	}
+	walLimit := slotWALLimit(root)
+	log := deps.Log.With("instance", self.Name, "incarnation", self.Incarnation)
+	c := &components{cluster: &clusterCache{cluster: cluster}}
+	var processes control.Processes = process.Local{}
+	if deps.Units {
+		processes = unitProcesses{instance: self.Name, resources: c.cluster.resources}
+	}
+	pg, err := control.New(control.Options{
+		Data: root, Name: self.Name, Cluster: self.Cluster, Incarnation: self.Incarnation, Version: versions[version],
+		SocketDir: deps.SocketDir, Port: cluster.Port, OSUser: deps.OSUser, Processes: processes, Log: log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.env = env{self: self, pg: pg, log: log, now: deps.Clock, recordEvent: deps.RecordEvent}
+	c.repairs = &repairReporter{env: c.env}
+	pg.Repaired = c.repairs.add
+	if c.state, err = loadStateStore(stateDir(pg.Dir()), self); err != nil {
+		return nil, err
+	}
+	if c.trial, err = loadSpecTrial(stateDir(pg.Dir()), self.Cluster); err != nil {
+		return nil, err
+	}
+	if owner := c.state.snapshot().local.Incarnation; owner != "" && owner != self.Incarnation {
+		return nil, model.Errorf(model.CodeRefused, "%s belongs to incarnation %s", pg.Dir(), owner)
+	}
+	if err := retireOtherIncarnations(c.env, deps.Leadership); err != nil {
+		return nil, err
+	}
+	c.connect(deps, walLimit)
+	return c, nil
+}
+
+func (c *components) connect(deps Deps, walLimit string) {
+	c.gate = &clientGate{ports: deps.Gate, state: c.state, cluster: c.cluster}
+	c.config = &configurator{
+		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, gate: c.gate,
+		listen: deps.Address, socketDir: deps.SocketDir, daemonUser: deps.DaemonUser, slotWALLimit: walLimit,
+	}
+	c.secrets = &secretWriter{env: c.env, passwords: deps.Passwords, tls: deps.TLS}
+	c.dataDir = &dataDir{env: c.env, defaultRoot: deps.Disks.defaultRoot}
+	c.startup = &startupTracker{env: c.env}
+	c.guard = &leaseGuard{env: c.env, host: deps.Guard}
+	c.archiver = &archiver{env: c.env, liveStatus: deps.LiveStatus}
+	c.slots = &slotManager{env: c.env, liveStatus: deps.LiveStatus, archiver: c.archiver}
+	c.senders = &senderMonitor{env: c.env}
+	c.observer = &observer{
+		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, dataDir: c.dataDir, startup: c.startup,
+		guard: c.guard, archiver: c.archiver, senders: c.senders,
+		dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
+	}
+	bootstrap := &bootstrapSteps{env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir}
+	c.executor = &executor{
+		pg: c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap,
+		starter: &startSteps{
+			env: c.env, config: c.config, trial: c.trial, secrets: c.secrets, dataDir: c.dataDir,
+			startup: c.startup, bootstrap: bootstrap,
+		},
+		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, trial: c.trial, guard: c.guard, gate: c.gate},
+		standby: &standbySteps{env: c.env, state: c.state, config: c.config, startup: c.startup},
+		primary: &primarySteps{
+			env: c.env, state: c.state, cluster: c.cluster, config: c.config, guard: c.guard, archiver: c.archiver,
+			confirmEpoch: deps.ConfirmEpoch,
+		},
+	}
+}
+
+func newManager(deps Deps, c *components) *manager {
+	return &manager{
+		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
+		prober:     &prober{pg: c.pg, state: c.state},
+		ordered:    orderedReconcilers(deps, c),
+		background: newBackgroundRunner(c.env, backgroundReconcilers(deps)),
+	}
+}
