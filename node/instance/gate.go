@@ -9,8 +9,8 @@ import (
 
 // portGate blocks and unblocks client connections to a port. *gate.Gate implements it.
 type portGate interface {
-	Shut(port int, hosts []string)
-	Admit(port int)
+	Block(port int, hosts []string)
+	Unblock(port int)
 }
 
 // clientGate blocks the instance's port while it is closed or stopping, so that clients move on to the next host.
@@ -40,7 +40,7 @@ func (g *clientGate) block() {
 }
 
 // release unblocks a port that may be assigned to another instance next.
-func (g *clientGate) release(port int) { g.ports.Admit(port) }
+func (g *clientGate) release(port int) { g.ports.Unblock(port) }
 
 func (g *clientGate) setLocked(open bool) {
 	port, members := g.cluster.endpoints()
@@ -50,8 +50,8 @@ func (g *clientGate) setLocked(open bool) {
 	}
 	g.applied = desired
 	if open {
-		g.ports.Admit(port)
+		g.ports.Unblock(port)
 	} else {
-		g.ports.Shut(port, members)
+		g.ports.Block(port, members)
 	}
 }

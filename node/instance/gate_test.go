@@ -11,10 +11,10 @@ import (
 // recordingGate is a portGate that records its calls.
 type recordingGate []string
 
-func (h *recordingGate) Shut(_ int, hosts []string) {
+func (h *recordingGate) Block(_ int, hosts []string) {
 	*h = append(*h, fmt.Sprint("blocked except ", hosts))
 }
-func (h *recordingGate) Admit(int) { *h = append(*h, "open") }
+func (h *recordingGate) Unblock(int) { *h = append(*h, "open") }
 
 // The port is blocked from the moment the instance closes or stops until it opens.
 func TestGateBlocksClosedInstance(t *testing.T) {

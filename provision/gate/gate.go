@@ -19,31 +19,31 @@ import (
 )
 
 const (
-	table = "pgctl"
-	// lasts is how long clients are turned away without a daemon that renews that: what it knows of a server is old by then.
-	lasts = 30 * time.Second
+	tableName = "pgctl"
+	// blockTimeout is how long clients are turned away without a daemon that renews that: what it knows of a server is old by then.
+	blockTimeout = 30 * time.Second
 )
 
 // Gate is the way to this host's servers. A nil one turns nobody away.
 type Gate struct {
-	log                  *slog.Logger
-	shut, hosts4, hosts6 *nftables.Set
-	way                  *nftables.Chain
+	log                     *slog.Logger
+	blocked, hosts4, hosts6 *nftables.Set
+	chain                   *nftables.Chain
 
 	mu sync.Mutex
-	// kernel stays open: to close it after a change waits until no processor can see the former rules any more, some
+	// conn stays open: to close it after a change waits until no processor can see the former rules any more, some
 	// 10 ms that would be part of every change of the leader. It is nil after an error, which may leave answers unread.
-	kernel *nftables.Conn
-	ports  map[uint16][]netip.Addr // that are shut, and for whom they are not
-	stale  bool                    // the kernel did not take the last change
+	conn  *nftables.Conn
+	ports map[uint16][]netip.Addr // that are shut, and for whom they are not
+	stale bool                    // the kernel did not take the last change
 }
 
 // Open makes the gate: a table of nftables for itself, in which every port is open. nil when that cannot be had here.
 func Open(log *slog.Logger) *Gate {
 	g := &Gate{log: log, ports: map[uint16][]netip.Addr{}}
-	err := g.make()
+	err := g.createTable()
 	if err != nil {
-		g.hangUp()
+		g.disconnect()
 		log.Info("clients of closed servers are refused instead of turned away", "why", err)
 		return nil
 	}
@@ -61,21 +61,21 @@ func (g *Gate) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			g.mu.Lock()
-			g.hangUp()
+			g.disconnect()
 			g.mu.Unlock()
 			return
 		case <-ticker.C:
 		}
 		g.mu.Lock()
-		if g.stale || len(g.ports) > 0 && (n%10 == 0 || !g.stands()) {
-			g.renew()
+		if g.stale || len(g.ports) > 0 && (n%10 == 0 || !g.rulesExist()) {
+			g.refresh()
 		}
 		g.mu.Unlock()
 	}
 }
 
-// Shut turns new connections to a port away, but for those from these addresses and from this host.
-func (g *Gate) Shut(port int, hosts []string) {
+// Block turns new connections to a port away, but for those from these addresses and from this host.
+func (g *Gate) Block(port int, hosts []string) {
 	if g == nil {
 		return
 	}
@@ -88,82 +88,82 @@ func (g *Gate) Shut(port int, hosts []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.ports[uint16(port)] = allowed
-	g.renew()
+	g.refresh()
 }
 
-// Admit lets everybody through to a port.
-func (g *Gate) Admit(port int) {
+// Unblock lets everybody through to a port.
+func (g *Gate) Unblock(port int) {
 	if g == nil {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, shut := g.ports[uint16(port)]; shut {
+	if _, blocked := g.ports[uint16(port)]; blocked {
 		delete(g.ports, uint16(port))
-		g.renew()
+		g.refresh()
 	}
 }
 
-// renew puts what is shut in place of what was, in one step. The caller holds mu.
-func (g *Gate) renew() {
+// refresh puts what is shut in place of what was, in one step. The caller holds mu.
+func (g *Gate) refresh() {
 	var err error
-	if !g.stands() { // somebody has flushed the rules, as a reload of nftables does
-		err = g.make()
+	if !g.rulesExist() { // somebody has flushed the rules, as a reload of nftables does
+		err = g.createTable()
 	}
 	if err == nil {
-		err = g.replace()
+		err = g.replaceSets()
 	}
 	if err != nil && !g.stale {
 		g.log.Warn("clients of closed servers are not turned away, or those of others are for a moment", "error", err)
 	}
 	if g.stale = err != nil; g.stale {
-		g.hangUp()
+		g.disconnect()
 	}
 }
 
 func (g *Gate) dial() (_ *nftables.Conn, err error) {
-	if g.kernel == nil {
-		g.kernel, err = nftables.New(nftables.AsLasting())
+	if g.conn == nil {
+		g.conn, err = nftables.New(nftables.AsLasting())
 	}
-	return g.kernel, err
+	return g.conn, err
 }
 
-func (g *Gate) hangUp() {
-	if g.kernel != nil {
-		_ = g.kernel.CloseLasting() // nothing is buffered that should be sent
-		g.kernel = nil
+func (g *Gate) disconnect() {
+	if g.conn != nil {
+		_ = g.conn.CloseLasting() // nothing is buffered that should be sent
+		g.conn = nil
 	}
 }
 
-// stands says whether the rules are there.
-func (g *Gate) stands() bool {
+// rulesExist says whether the rules are there.
+func (g *Gate) rulesExist() bool {
 	c, err := g.dial()
 	if err != nil {
 		return true // nobody knows
 	}
-	rules, err := c.GetRules(g.way.Table, g.way)
+	rules, err := c.GetRules(g.chain.Table, g.chain)
 	if err != nil {
-		g.hangUp()
+		g.disconnect()
 	}
 	return err == nil && len(rules) == 2
 }
 
-func (g *Gate) replace() error {
+func (g *Gate) replaceSets() error {
 	c, err := g.dial()
 	if err != nil {
 		return err
 	}
-	sets := map[*nftables.Set][]nftables.SetElement{g.shut: nil, g.hosts4: nil, g.hosts6: nil}
+	sets := map[*nftables.Set][]nftables.SetElement{g.blocked: nil, g.hosts4: nil, g.hosts6: nil}
 	seen := map[netip.Addr]bool{}
 	for port, hosts := range g.ports {
-		sets[g.shut] = append(sets[g.shut], nftables.SetElement{Key: binary.BigEndian.AppendUint16(nil, port), Timeout: lasts})
+		sets[g.blocked] = append(sets[g.blocked], nftables.SetElement{Key: binary.BigEndian.AppendUint16(nil, port), Timeout: blockTimeout})
 		for _, a := range hosts {
 			set := g.hosts4
 			if a.Is6() {
 				set = g.hosts6
 			}
 			if !seen[a] {
-				sets[set], seen[a] = append(sets[set], nftables.SetElement{Key: a.AsSlice(), Timeout: 2 * lasts}), true
+				sets[set], seen[a] = append(sets[set], nftables.SetElement{Key: a.AsSlice(), Timeout: 2 * blockTimeout}), true
 			}
 		}
 	}
@@ -176,32 +176,32 @@ func (g *Gate) replace() error {
 	return c.Flush()
 }
 
-// make replaces what is left of an earlier one.
-func (g *Gate) make() error {
+// createTable replaces what is left of an earlier one.
+func (g *Gate) createTable() error {
 	c, err := g.dial()
 	if err != nil {
 		return err
 	}
-	own := &nftables.Table{Family: nftables.TableFamilyINet, Name: table}
-	c.AddTable(own) // or the deletion would fail
-	c.DelTable(own)
-	c.AddTable(own)
+	table := &nftables.Table{Family: nftables.TableFamilyINet, Name: tableName}
+	c.AddTable(table) // or the deletion would fail
+	c.DelTable(table)
+	c.AddTable(table)
 	set := func(name string, key nftables.SetDatatype) *nftables.Set {
-		s := &nftables.Set{Table: own, Name: name, KeyType: key, HasTimeout: true}
-		if failed := c.AddSet(s, nil); failed != nil && err == nil {
-			err = failed
+		s := &nftables.Set{Table: table, Name: name, KeyType: key, HasTimeout: true}
+		if addErr := c.AddSet(s, nil); addErr != nil && err == nil {
+			err = addErr
 		}
 		return s
 	}
-	g.shut, g.hosts4, g.hosts6 = set("shut", nftables.TypeInetService), set("hosts4", nftables.TypeIPAddr), set("hosts6", nftables.TypeIP6Addr)
+	g.blocked, g.hosts4, g.hosts6 = set("shut", nftables.TypeInetService), set("hosts4", nftables.TypeIPAddr), set("hosts6", nftables.TypeIP6Addr)
 	if err != nil {
 		return err
 	}
-	g.way = c.AddChain(&nftables.Chain{
-		Table: own, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
+	g.chain = c.AddChain(&nftables.Chain{
+		Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
 	})
-	c.AddRule(&nftables.Rule{Table: own, Chain: g.way, Exprs: g.rule(unix.NFPROTO_IPV4, g.hosts4, 12, 4)})
-	c.AddRule(&nftables.Rule{Table: own, Chain: g.way, Exprs: g.rule(unix.NFPROTO_IPV6, g.hosts6, 8, 16)})
+	c.AddRule(&nftables.Rule{Table: table, Chain: g.chain, Exprs: g.rule(unix.NFPROTO_IPV4, g.hosts4, 12, 4)})
+	c.AddRule(&nftables.Rule{Table: table, Chain: g.chain, Exprs: g.rule(unix.NFPROTO_IPV6, g.hosts6, 8, 16)})
 	if err := c.Flush(); err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
@@ -222,7 +222,7 @@ func (g *Gate) rule(protocol byte, hosts *nftables.Set, offset, length uint32) [
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{syn | ack}, Xor: []byte{0}},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{syn}},
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
-		&expr.Lookup{SourceRegister: 1, SetName: g.shut.Name, SetID: g.shut.ID},
+		&expr.Lookup{SourceRegister: 1, SetName: g.blocked.Name, SetID: g.blocked.ID},
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: length},
 		&expr.Lookup{SourceRegister: 1, SetName: hosts.Name, SetID: hosts.ID, Invert: true},
 		&expr.Reject{Type: unix.NFT_REJECT_TCP_RST},

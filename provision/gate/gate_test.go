@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestClosedServersAreSkipped has a client of another host, and one that is a member's, connect to a server in a network of its own.
-func TestClosedServersAreSkipped(t *testing.T) {
+// TestBlockResetsClientConnections has a client of another host, and one that is a member's, connect to a server in a network of its own.
+func TestBlockResetsClientConnections(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to make networks")
 	}
@@ -34,7 +34,7 @@ func TestClosedServersAreSkipped(t *testing.T) {
 	run("ip -n %s addr add 10.9.0.2/24 dev gate-b; ip -n %s addr add 10.9.0.3/24 dev gate-b; ip -n %s link set gate-b up", there, there, there)
 
 	runtime.LockOSThread() // never unlocked: the thread ends with the test, and with it its network
-	enter(t, here)
+	enterNetns(t, here)
 	g := Open(slog.New(slog.DiscardHandler))
 	if g == nil {
 		_, err := (&nftables.Conn{}).ListTables()
@@ -54,7 +54,7 @@ func TestClosedServersAreSkipped(t *testing.T) {
 			defer c.Close()
 		}
 	}()
-	enter(t, there)
+	enterNetns(t, there)
 	dial := func(from string) error {
 		d := net.Dialer{Timeout: 5 * time.Second, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 		c, err := d.Dial("tcp", server.Addr().String())
@@ -69,29 +69,29 @@ func TestClosedServersAreSkipped(t *testing.T) {
 			t.Errorf("%s, from %s: %v", when, from, err)
 		}
 	}
-	at := func(do func()) { enter(t, here); do(); enter(t, there) }
+	at := func(do func()) { enterNetns(t, here); do(); enterNetns(t, there) }
 	connects("at first", "10.9.0.2", nil)
-	at(func() { g.Shut(port, []string{"10.9.0.3", "a name", "::1"}) })
+	at(func() { g.Block(port, []string{"10.9.0.3", "a name", "::1"}) })
 	connects("closed", "10.9.0.2", syscall.ECONNREFUSED)
 	connects("closed, as a member", "10.9.0.3", nil)
-	at(func() { g.Shut(port+1, nil) })
+	at(func() { g.Block(port+1, nil) })
 	connects("with another one", "10.9.0.2", syscall.ECONNREFUSED)
 	for _, how := range []string{"flush ruleset", "flush table inet pgctl"} { // the first is what a reload of nftables does
 		if _, err := exec.LookPath("nft"); err == nil {
-			at(func() { run("nft %s", how); g.Shut(port, nil) })
+			at(func() { run("nft %s", how); g.Block(port, nil) })
 		}
 		connects("after "+how, "10.9.0.2", syscall.ECONNREFUSED)
 	}
-	at(func() { g.Admit(port) })
+	at(func() { g.Unblock(port) })
 	connects("open", "10.9.0.2", nil)
-	at(func() { g.Shut(port, nil); g = Open(slog.New(slog.DiscardHandler)) })
+	at(func() { g.Block(port, nil); g = Open(slog.New(slog.DiscardHandler)) })
 	connects("with a new daemon", "10.9.0.2", nil)
 	var none *Gate
-	none.Shut(1, nil)
-	none.Admit(1)
+	none.Block(1, nil)
+	none.Unblock(1)
 }
 
-func enter(t *testing.T, network string) {
+func enterNetns(t *testing.T, network string) {
 	t.Helper()
 	f, err := os.Open("/run/netns/" + network)
 	if err != nil {
@@ -103,10 +103,10 @@ func enter(t *testing.T, network string) {
 	}
 }
 
-func BenchmarkShutAndAdmit(b *testing.B) {
+func BenchmarkBlockAndUnblock(b *testing.B) {
 	g := Open(slog.New(slog.DiscardHandler))
 	for b.Loop() {
-		g.Shut(5432, []string{"10.0.0.1", "10.0.0.2"})
-		g.Admit(5432)
+		g.Block(5432, []string{"10.0.0.1", "10.0.0.2"})
+		g.Unblock(5432)
 	}
 }

@@ -50,8 +50,8 @@ func (d *Deadlines) Close() error {
 	return nil
 }
 
-// ready opens the file, or again when it was replaced; the caller holds mu.
-func (d *Deadlines) ready() error {
+// ensureOpen opens the file, or again when it was replaced; the caller holds mu.
+func (d *Deadlines) ensureOpen() error {
 	if d.file != nil && !d.file.replaced() {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (d *Deadlines) ready() error {
 		d.file = nil
 	}
 	f, err := openFile(d.path, d.boot, daemonLock)
-	if errors.Is(err, errTaken) {
+	if errors.Is(err, errLocked) {
 		return model.Errorf(model.CodeConflict, "another daemon moves the guard's deadlines in %s", d.path)
 	}
 	d.file = f
@@ -84,7 +84,7 @@ func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) erro
 		return model.Errorf(model.CodeInvalid, "%q (life %q) cannot be guarded", i.Name, i.Incarnation)
 	}
 	copy(r.Cluster[:], i.Cluster)
-	copy(r.Group[:len(r.Group)-1], groupOf(i.Postmaster, i.Name))
+	copy(r.Cgroup[:len(r.Cgroup)-1], cgroupOf(i.Postmaster, i.Name))
 	copy(r.Directory[:], i.Directory[max(0, len(i.Directory)-len(r.Directory)):])
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -93,14 +93,14 @@ func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) erro
 
 // put writes a record into the slot of its life, or into one that nobody needs; the caller holds mu.
 func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
-	if err := d.ready(); err != nil {
+	if err := d.ensureOpen(); err != nil {
 		return err
 	}
 	copy(r.Incarnation[:], incarnation)
 	copy(r.Boot[:], d.boot)
 	slot, _, found := d.find(incarnation)
 	if !found {
-		if slot = d.vacant(); slot < 0 {
+		if slot = d.freeSlot(); slot < 0 {
 			return model.Errorf(model.CodeUnavailable, "the guard has room for %d instances", slotCount)
 		}
 	}
@@ -112,7 +112,7 @@ func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
 func (d *Deadlines) write(slot int, r record) {
 	newest, state := d.file.newest(slot, &d.scratch)
 	which := 0
-	if state == slotGood {
+	if state == slotValid {
 		r.Sequence = newest.Sequence
 		if newest == &d.scratch[0] {
 			which = 1
@@ -125,16 +125,16 @@ func (d *Deadlines) write(slot int, r record) {
 // find looks for the slot of a life.
 func (d *Deadlines) find(incarnation model.Incarnation) (slot int, r *record, found bool) {
 	for slot = range slotCount {
-		if r, state := d.file.newest(slot, &d.scratch); state == slotGood && string(r.Incarnation[:]) == string(incarnation) {
+		if r, state := d.file.newest(slot, &d.scratch); state == slotValid && string(r.Incarnation[:]) == string(incarnation) {
 			return slot, r, true
 		}
 	}
 	return 0, nil, false
 }
 
-// vacant is a slot that was never used, or the one that was disarmed first; then one in which nothing
+// freeSlot is a slot that was never used, or the one that was disarmed first; then one in which nothing
 // whole is left; -1 when all are armed.
-func (d *Deadlines) vacant() int {
+func (d *Deadlines) freeSlot() int {
 	best, oldest := -1, ^uint64(0)
 	for slot := range slotCount {
 		switch r, state := d.file.newest(slot, &d.scratch); {
@@ -142,7 +142,7 @@ func (d *Deadlines) vacant() int {
 			return slot
 		case state == slotTorn && best < 0:
 			best = slot
-		case state == slotGood && r.State == stateDisarmed && r.Sequence < oldest:
+		case state == slotValid && r.State == stateDisarmed && r.Sequence < oldest:
 			best, oldest = slot, r.Sequence
 		}
 	}
@@ -156,11 +156,11 @@ func (d *Deadlines) Extend(incarnation model.Incarnation, epoch model.Epoch, unt
 	if until.Boot != d.boot || until.Up <= d.clock() || d.file == nil && !exists(d.path) {
 		return nil // what is over by now was acted on, and that is still to be told
 	}
-	if err := d.ready(); err != nil {
+	if err := d.ensureOpen(); err != nil {
 		return err
 	}
 	slot, r, found := d.find(incarnation)
-	if !found || r.State != stateArmed || !r.of(d.boot) || until.Up <= r.Deadline {
+	if !found || r.State != stateArmed || !r.fromBoot(d.boot) || until.Up <= r.Deadline {
 		return nil
 	}
 	next := *r
@@ -182,7 +182,7 @@ func (d *Deadlines) Disarm(incarnation model.Incarnation) error {
 	if d.file == nil && !exists(d.path) {
 		return nil
 	}
-	if err := d.ready(); err != nil {
+	if err := d.ensureOpen(); err != nil {
 		return err
 	}
 	if _, r, found := d.find(incarnation); found && r.State == stateDisarmed {
@@ -204,16 +204,16 @@ type Slot struct {
 func (d *Deadlines) Look(incarnation model.Incarnation) Slot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.file == nil && !exists(d.path) || d.ready() != nil {
+	if d.file == nil && !exists(d.path) || d.ensureOpen() != nil {
 		return Slot{}
 	}
 	slot, r, found := d.find(incarnation)
-	if !found || !r.of(d.boot) {
+	if !found || !r.fromBoot(d.boot) {
 		return Slot{}
 	}
 	return Slot{
 		Armed: r.State == stateArmed, Deadline: model.Instant{Boot: d.boot, Up: r.Deadline},
-		Postmaster: int(r.PID), Started: r.Started, Killed: d.file.fired(slot, r.Deadline),
+		Postmaster: int(r.PID), Started: r.Started, Killed: d.file.killCount(slot, r.Deadline),
 	}
 }
 
@@ -221,15 +221,15 @@ func (d *Deadlines) Look(incarnation model.Incarnation) Slot {
 func (d *Deadlines) Answers() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.ready(); err != nil {
+	if err := d.ensureOpen(); err != nil {
 		return err
 	}
 	at, _ := d.file.lastHeartbeat()
 	switch age := d.clock() - at; {
 	case at == 0:
 		return model.Errorf(model.CodeUnavailable, "no guard has run since the boot").WithHint("systemctl start pgctl-guard")
-	case age > Silence:
-		return model.Errorf(model.CodeUnavailable, "the guard has been silent for %s", age.Round(Tick)).
+	case age > HeartbeatTimeout:
+		return model.Errorf(model.CodeUnavailable, "the guard has been silent for %s", age.Round(PollInterval)).
 			WithHint("systemctl status pgctl-guard")
 	}
 	return nil
@@ -239,7 +239,7 @@ func (d *Deadlines) Answers() error {
 func (d *Deadlines) Watchdog() WatchdogState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.ready() != nil {
+	if d.ensureOpen() != nil {
 		return WatchdogOff
 	}
 	_, state := d.file.lastHeartbeat()

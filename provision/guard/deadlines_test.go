@@ -49,8 +49,8 @@ func TestDeadlinesMoveForward(t *testing.T) {
 		t.Errorf("%+v is not moved to %+v", got, second)
 	}
 	ok(d.Arm(instance(t, "bbbbbbbb"), 3, in(-time.Hour)))
-	over := d.Look("bbbbbbbb")
-	if ok(d.Extend("bbbbbbbb", 3, in(-time.Minute))); d.Look("bbbbbbbb") != over {
+	expired := d.Look("bbbbbbbb")
+	if ok(d.Extend("bbbbbbbb", 3, in(-time.Minute))); d.Look("bbbbbbbb") != expired {
 		t.Error("a renewal that came too late moved a deadline")
 	}
 	ok(d.Disarm("aaaaaaaa"))
@@ -65,7 +65,7 @@ func TestDeadlinesMoveForward(t *testing.T) {
 }
 
 // A daemon that is started again goes on where the last one was; two at once there are not.
-func TestDaemonStartsAgain(t *testing.T) {
+func TestDeadlinesSurviveDaemonRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "guard")
 	first := NewDeadlines(path, boot, uptime)
 	if err := first.Arm(instance(t, "aaaaaaaa"), 3, in(time.Hour)); err != nil {
@@ -84,7 +84,7 @@ func TestDaemonStartsAgain(t *testing.T) {
 	}
 }
 
-func TestRoomForAll(t *testing.T) {
+func TestSlotExhaustion(t *testing.T) {
 	d := deadlines(t, filepath.Join(t.TempDir(), "guard"))
 	incarnation := func(n int) model.Incarnation {
 		return model.Incarnation("aaaaaa" + string(rune('a'+n/26)) + string(rune('a'+n%26)))
@@ -115,12 +115,12 @@ func TestTornWrite(t *testing.T) {
 	}
 	for round := range 3 { // into an empty record, and over old ones
 		before := bytes.Clone(d.file.mapped)
-		was := d.Look(i.Incarnation)
+		previous := d.Look(i.Incarnation)
 		if err := d.Extend(i.Incarnation, 3, in(time.Duration(round+2)*time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 		after := bytes.Clone(d.file.mapped)
-		is := d.Look(i.Incarnation)
+		current := d.Look(i.Incarnation)
 		for cut := 4; cut < recordSize; cut++ {
 			which := 0
 			if bytes.Equal(before[headerSize:headerSize+recordSize], after[headerSize:headerSize+recordSize]) {
@@ -130,20 +130,20 @@ func TestTornWrite(t *testing.T) {
 			copy(d.file.mapped, before)
 			clear(d.file.mapped[at : at+4]) // the checksum, first zero and then last
 			copy(d.file.mapped[at+4:at+cut], after[at+4:at+cut])
-			if got := d.Look(i.Incarnation); got != was {
+			if got := d.Look(i.Incarnation); got != previous {
 				t.Fatalf("cut after %d bytes: %+v", cut, got)
 			}
 		}
 		copy(d.file.mapped, after)
-		if d.Look(i.Incarnation) != is || is == was {
+		if d.Look(i.Incarnation) != current || current == previous {
 			t.Fatal("the new one is not read")
 		}
 	}
 }
 
 // Who can write the file decides who is killed: one of others is refused.
-func TestForeignFile(t *testing.T) {
-	for name, spoil := range map[string]func(path string) error{
+func TestUntrustedFileIsRefused(t *testing.T) {
+	for name, corrupt := range map[string]func(path string) error{
 		"readable by others": func(path string) error { return os.Chmod(path, 0o644) },
 		"a link": func(path string) error {
 			if err := os.Rename(path, path+".real"); err != nil {
@@ -168,7 +168,7 @@ func TestForeignFile(t *testing.T) {
 		if err := create(path, boot, os.Link); err != nil {
 			t.Fatal(err)
 		}
-		if err := spoil(path); err != nil {
+		if err := corrupt(path); err != nil {
 			t.Fatal(err)
 		}
 		if err := deadlines(t, path).Answers(); err == nil || strings.Contains(err.Error(), "no guard has run") {
@@ -185,27 +185,27 @@ func TestControlGroup(t *testing.T) {
 		t.Skipf("needs a unified hierarchy of control groups that can be written: %v", err)
 	}
 	t.Cleanup(func() {
-		until(t, "the group is removed", func() bool { return os.Remove(root+group) == nil })
+		waitFor(t, "the group is removed", func() bool { return os.Remove(root+group) == nil })
 		_ = os.Remove(filepath.Dir(root + group))
 	})
 	if _, err := os.Stat(root + group + "/cgroup.kill"); err != nil {
 		t.Skip("needs cgroup.kill, Linux 5.14")
 	}
-	s := startServer(t, "shop-0", "aaaaaaaa")
-	if groupOf(s.Postmaster, "shop-0") != "" {
+	s := startPostmaster(t, "shop-0", "aaaaaaaa")
+	if cgroupOf(s.Postmaster, "shop-0") != "" {
 		t.Error("a group that is shared with others")
 	}
 	if err := os.WriteFile(root+group+"/cgroup.procs", []byte(itoa(s.Postmaster)), 0o644); err != nil {
 		t.Skipf("cannot move a process into the group: %v", err)
 	}
-	if got := groupOf(s.Postmaster, "shop-0"); got != group || groupOf(s.Postmaster, "shop-1") != "" {
+	if got := cgroupOf(s.Postmaster, "shop-0"); got != group || cgroupOf(s.Postmaster, "shop-1") != "" {
 		t.Errorf("group %q", got)
 	}
 	var r record
-	copy(r.Group[:], group)
-	w := newWorld(t)
-	w.guard.hunter.killGroup(&r)
-	until(t, "the postmaster is killed", func() bool { return s.living() == 3 })
+	copy(r.Cgroup[:], group)
+	w := newFixture(t)
+	w.guard.killer.killCgroup(&r)
+	waitFor(t, "the postmaster is killed", func() bool { return s.alive() == 3 })
 }
 
 func itoa(n int) string { return string(appendNumber(nil, uint64(n))) }
@@ -218,11 +218,11 @@ func FuzzRecord(f *testing.F) {
 		var place, again, buffer [recordSize]byte
 		copy(place[:], b)
 		var r record
-		if r.decode(place[:], &buffer); !r.whole {
+		if r.decode(place[:], &buffer); !r.valid {
 			return
 		}
 		r.encode(again[:])
-		if r.decode(again[:], &buffer); !r.whole {
+		if r.decode(again[:], &buffer); !r.valid {
 			t.Error("what was read cannot be read again")
 		}
 	})

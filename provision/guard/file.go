@@ -32,8 +32,8 @@ const (
 	daemonLock = 1
 )
 
-// errTaken is when another process has the same part.
-var errTaken = errors.New("it is in use by another process")
+// errLocked is when another process has the same part.
+var errLocked = errors.New("it is in use by another process")
 
 // file is the shared file, mapped.
 type file struct {
@@ -60,7 +60,7 @@ func openFile(path, boot string, lock int64) (*file, error) {
 		if err != nil {
 			return nil, fmt.Errorf("open %s: %w", path, err)
 		}
-		f, err := use(fd, path, boot, lock)
+		f, err := mapFile(fd, path, boot, lock)
 		if f != nil || err != nil {
 			return f, err
 		}
@@ -68,19 +68,19 @@ func openFile(path, boot string, lock int64) (*file, error) {
 	return nil, model.Errorf(model.CodeUnavailable, "%s is replaced again and again", path)
 }
 
-// use maps an open file; neither file nor error when it was replaced and is to be opened again.
-func use(fd int, path, boot string, lock int64) (*file, error) {
+// mapFile maps an open file; neither file nor error when it was replaced and is to be opened again.
+func mapFile(fd int, path, boot string, lock int64) (*file, error) {
 	f := &file{fd: fd, path: append([]byte(path), 0)}
-	err := f.trust(path)
+	err := f.checkOwner(path)
 	if err == nil {
-		err = f.take(lock)
+		err = f.lock(lock)
 	}
 	if err == nil && f.stat.Nlink > 0 {
 		var head [headerSize]byte
 		n, _ := unix.Pread(fd, head[:], 0) // what is too short is damaged
 		version := binary.LittleEndian.Uint32(head[8:])
 		switch {
-		case intact(head[:n], boot) && f.stat.Size == fileSize:
+		case validHeader(head[:n], boot) && f.stat.Size == fileSize:
 			f.mapped, err = unix.Mmap(fd, 0, fileSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 			if err == nil {
 				return f, nil
@@ -95,8 +95,8 @@ func use(fd int, path, boot string, lock int64) (*file, error) {
 	return nil, err
 }
 
-// trust refuses a file that others could have written.
-func (f *file) trust(path string) error {
+// checkOwner refuses a file that others could have written.
+func (f *file) checkOwner(path string) error {
 	if err := unix.Fstat(f.fd, &f.stat); err != nil {
 		return fmt.Errorf("look at %s: %w", path, err)
 	}
@@ -108,11 +108,11 @@ func (f *file) trust(path string) error {
 	return nil
 }
 
-// take locks one part for this process.
-func (f *file) take(lock int64) error {
+// lock locks one part for this process.
+func (f *file) lock(lock int64) error {
 	err := unix.FcntlFlock(uintptr(f.fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Start: lock, Len: 1})
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
-		return errTaken
+		return errLocked
 	}
 	return err
 }
@@ -129,29 +129,29 @@ func create(path, boot string, place func(from, to string) error) error {
 	le.PutUint32(head[12:], slotCount)
 	le.PutUint32(head[16:], slotSize)
 	copy(head[24:64], boot)
-	le.PutUint32(head[20:], headSum(head))
-	own := fmt.Sprintf("%s.new-%d", path, os.Getpid())
-	defer func() { _ = os.Remove(own) }() // gone already when it was renamed
-	_ = os.Remove(own)
-	file, err := os.OpenFile(own, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // others may write to the folder
+	le.PutUint32(head[20:], headerChecksum(head))
+	temp := fmt.Sprintf("%s.new-%d", path, os.Getpid())
+	defer func() { _ = os.Remove(temp) }() // gone already when it was renamed
+	_ = os.Remove(temp)
+	file, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // others may write to the folder
 	if err != nil {
 		return err
 	}
 	if _, err = file.Write(head); errors.Join(err, file.Close()) != nil {
 		return err
 	}
-	return place(own, path)
+	return place(temp, path)
 }
 
-// intact says whether a header is ours and of this boot.
-func intact(head []byte, boot string) bool {
+// validHeader says whether a header is ours and of this boot.
+func validHeader(head []byte, boot string) bool {
 	le := binary.LittleEndian
 	return len(head) == headerSize && string(head[:len(magic)]) == magic && le.Uint32(head[8:]) == fileVersion &&
-		le.Uint32(head[12:]) == slotCount && le.Uint32(head[16:]) == slotSize && le.Uint32(head[20:]) == headSum(head) &&
-		string(upToZero(head[24:64])) == boot
+		le.Uint32(head[12:]) == slotCount && le.Uint32(head[16:]) == slotSize && le.Uint32(head[20:]) == headerChecksum(head) &&
+		string(cString(head[24:64])) == boot
 }
 
-func headSum(head []byte) uint32 { return checksum(head[:20]) ^ checksum(head[24:64]) }
+func headerChecksum(head []byte) uint32 { return checksum(head[:20]) ^ checksum(head[24:64]) }
 
 // replaced says whether the path names another file by now, or this one was cut short.
 func (f *file) replaced() bool {
@@ -181,7 +181,7 @@ type slotState int
 
 const (
 	slotEmpty slotState = iota
-	slotGood
+	slotValid
 	slotTorn // neither record is whole
 )
 
@@ -190,7 +190,7 @@ func (f *file) newest(slot int, scratch *[2]record) (*record, slotState) {
 	blank := 0
 	for which := range scratch {
 		place := f.record(slot, which)
-		if scratch[which].whole = false; zero(place) {
+		if scratch[which].valid = false; isUnwritten(place) {
 			blank++
 			continue
 		}
@@ -198,18 +198,18 @@ func (f *file) newest(slot int, scratch *[2]record) (*record, slotState) {
 	}
 	a, b := &scratch[0], &scratch[1]
 	switch {
-	case !a.whole && !b.whole && blank == len(scratch):
+	case !a.valid && !b.valid && blank == len(scratch):
 		return nil, slotEmpty
-	case !a.whole && !b.whole:
+	case !a.valid && !b.valid:
 		return nil, slotTorn
-	case !a.whole || b.whole && b.Sequence > a.Sequence:
-		return b, slotGood
+	case !a.valid || b.valid && b.Sequence > a.Sequence:
+		return b, slotValid
 	}
-	return a, slotGood
+	return a, slotValid
 }
 
-// zero says whether a record was never written: its sequence, format and checksum never are all zero.
-func zero(place []byte) bool {
+// isUnwritten says whether a record was never written: its sequence, format and checksum never are all zero.
+func isUnwritten(place []byte) bool {
 	for _, c := range place[:16] {
 		if c != 0 {
 			return false
@@ -222,37 +222,37 @@ func zero(place []byte) bool {
 func (f *file) word(at int) *uint64 { return (*uint64)(unsafe.Pointer(&f.mapped[at])) }
 
 const (
-	heartbeatAt     = 64
-	heartbeatTimeAt = 72
-	watchdogAt      = 80
+	heartbeatOffset     = 64
+	heartbeatTimeOffset = 72
+	watchdogOffset      = 80
 )
 
-// beat says that the guard looked at all deadlines.
-func (f *file) beat(now time.Duration, w WatchdogState) {
-	atomic.StoreUint64(f.word(watchdogAt), uint64(w))
-	atomic.StoreUint64(f.word(heartbeatTimeAt), uint64(now))
-	atomic.AddUint64(f.word(heartbeatAt), 1)
+// heartbeat says that the guard looked at all deadlines.
+func (f *file) heartbeat(now time.Duration, w WatchdogState) {
+	atomic.StoreUint64(f.word(watchdogOffset), uint64(w))
+	atomic.StoreUint64(f.word(heartbeatTimeOffset), uint64(now))
+	atomic.AddUint64(f.word(heartbeatOffset), 1)
 }
 
 // lastHeartbeat is when the guard looked last, 0 for never, and what it said of the watchdog.
 func (f *file) lastHeartbeat() (time.Duration, WatchdogState) {
-	return time.Duration(atomic.LoadUint64(f.word(heartbeatTimeAt))), WatchdogState(atomic.LoadUint64(f.word(watchdogAt)))
+	return time.Duration(atomic.LoadUint64(f.word(heartbeatTimeOffset))), WatchdogState(atomic.LoadUint64(f.word(watchdogOffset)))
 }
 
-func (f *file) firedAt(slot int) int { return headerSize + slot*slotSize + 2*recordSize }
+func (f *file) killOffset(slot int) int { return headerSize + slot*slotSize + 2*recordSize }
 
-// fire notes on which deadline the guard acted, and how many processes it killed.
-func (f *file) fire(slot int, deadline time.Duration, killed int) {
-	atomic.StoreUint64(f.word(f.firedAt(slot)+8), uint64(killed))
-	atomic.StoreUint64(f.word(f.firedAt(slot)), uint64(deadline))
+// recordKill notes on which deadline the guard acted, and how many processes it killed.
+func (f *file) recordKill(slot int, deadline time.Duration, killed int) {
+	atomic.StoreUint64(f.word(f.killOffset(slot)+8), uint64(killed))
+	atomic.StoreUint64(f.word(f.killOffset(slot)), uint64(deadline))
 }
 
-// fired says how many processes were killed on that deadline; 0 if it was not acted on.
-func (f *file) fired(slot int, deadline time.Duration) int {
-	if time.Duration(atomic.LoadUint64(f.word(f.firedAt(slot)))) != deadline {
+// killCount says how many processes were killed on that deadline; 0 if it was not acted on.
+func (f *file) killCount(slot int, deadline time.Duration) int {
+	if time.Duration(atomic.LoadUint64(f.word(f.killOffset(slot)))) != deadline {
 		return 0
 	}
-	return int(atomic.LoadUint64(f.word(f.firedAt(slot) + 8)))
+	return int(atomic.LoadUint64(f.word(f.killOffset(slot) + 8)))
 }
 
 func (f *file) close() {

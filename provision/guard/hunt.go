@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	victimsMost = 4096    // of one round; more are found in the next
-	pidMost     = 1 << 22 // the kernel's own limit
+	maxVictims = 4096    // of one round; more are found in the next
+	maxPID     = 1 << 22 // the kernel's own limit
 )
 
-// hunter finds and kills all processes of an instance without allocating. A process is named by pid and
+// killer finds and kills all processes of an instance without allocating. A process is named by pid and
 // start time, and killed through a descriptor that cannot become another's: a pid that was used again is
 // never hit.
-type hunter struct {
+type killer struct {
 	proc    int    // descriptor of /proc
 	cgroups string // where the unified hierarchy is mounted; "" if it is not
 	self    int32
@@ -30,7 +30,7 @@ type hunter struct {
 	path    [256]byte
 	text    [4096]byte
 	stat    unix.Stat_t
-	known   [pidMost / 8]byte // one bit for each pid among the victims
+	known   [maxPID / 8]byte // one bit for each pid among the victims
 	victims []victim
 }
 
@@ -46,58 +46,58 @@ type process struct {
 	dead                 bool
 }
 
-func newHunter() (*hunter, error) {
+func newKiller() (*killer, error) {
 	fd, err := unix.Open("/proc", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open /proc: %w", err)
 	}
-	return &hunter{proc: fd, cgroups: unifiedHierarchy(), self: int32(os.Getpid()), signal: unix.SIGKILL, victims: make([]victim, 0, victimsMost)}, nil
+	return &killer{proc: fd, cgroups: unifiedHierarchy(), self: int32(os.Getpid()), signal: unix.SIGKILL, victims: make([]victim, 0, maxVictims)}, nil
 }
 
-func (h *hunter) close() { _ = unix.Close(h.proc) } // only read from
+func (k *killer) close() { _ = unix.Close(k.proc) } // only read from
 
-// hunt kills every process of the instance that it finds, and says how many these were and how many of
+// killInstance kills every process of the instance that it finds, and says how many these were and how many of
 // them are left. Nothing found: the instance is gone.
-func (h *hunter) hunt(r *record) (killed, found int) {
-	for _, v := range h.victims {
-		h.known[v.pid/8] = 0
+func (k *killer) killInstance(r *record) (killed, found int) {
+	for _, v := range k.victims {
+		k.known[v.pid/8] = 0
 	}
-	h.victims = h.victims[:0]
+	k.victims = k.victims[:0]
 	for grown := true; grown; { // children of children, in whatever order they are listed
-		grown = h.gather(r)
+		grown = k.scan(r)
 	}
-	if len(h.victims) == 0 {
+	if len(k.victims) == 0 {
 		return 0, 0
 	}
-	h.killGroup(r)
-	for _, v := range h.victims {
-		if h.kill(v) {
+	k.killCgroup(r)
+	for _, v := range k.victims {
+		if k.kill(v) {
 			killed++
 		}
 	}
-	return killed, len(h.victims)
+	return killed, len(k.victims)
 }
 
-// gather goes through all processes once and says whether it found new victims.
-func (h *hunter) gather(r *record) (grown bool) {
-	if _, err := unix.Seek(h.proc, 0, 0); err != nil {
+// scan goes through all processes once and says whether it found new victims.
+func (k *killer) scan(r *record) (grown bool) {
+	if _, err := unix.Seek(k.proc, 0, 0); err != nil {
 		return false
 	}
 	for {
-		n, err := unix.Getdents(h.proc, h.entries[:])
+		n, err := unix.Getdents(k.proc, k.entries[:])
 		if err != nil || n <= 0 {
 			return grown
 		}
 		for at := 0; at < n; {
-			size := int(h.entries[at+16]) | int(h.entries[at+17])<<8
-			pid := number(h.entries[at+19 : at+size])
+			size := int(k.entries[at+16]) | int(k.entries[at+17])<<8
+			pid := parseUint(k.entries[at+19 : at+size])
 			at += size
-			if pid <= 1 || pid >= pidMost || int32(pid) == h.self || h.isKnown(int32(pid)) || len(h.victims) == victimsMost {
+			if pid <= 1 || pid >= maxPID || int32(pid) == k.self || k.isKnown(int32(pid)) || len(k.victims) == maxVictims {
 				continue
 			}
-			if p, ok := h.read(int32(pid)); ok && !p.dead && h.belongs(p, r) {
-				h.victims = append(h.victims, victim{p.pid, p.started})
-				h.known[p.pid/8] |= 1 << (p.pid % 8)
+			if p, ok := k.read(int32(pid)); ok && !p.dead && k.belongs(p, r) {
+				k.victims = append(k.victims, victim{p.pid, p.started})
+				k.known[p.pid/8] |= 1 << (p.pid % 8)
 				grown = true
 			}
 		}
@@ -106,22 +106,22 @@ func (h *hunter) gather(r *record) (grown bool) {
 
 // belongs says whether a process is the instance's: its postmaster, a program of PostgreSQL that works in
 // its directory, what these started, and what is left of their sessions.
-func (h *hunter) belongs(p process, r *record) bool {
+func (k *killer) belongs(p process, r *record) bool {
 	return p.pid == r.PID && p.started == r.Started && r.PID > 0 ||
-		h.isVictim(p.parent) || p.session != p.pid && h.isVictim(p.session) || h.worksIn(p.pid, r)
+		k.isVictim(p.parent) || p.session != p.pid && k.isVictim(p.session) || k.runsInDataDir(p.pid, r)
 }
 
-func (h *hunter) isKnown(pid int32) bool {
-	return pid > 0 && pid < pidMost && h.known[pid/8]&(1<<(pid%8)) != 0
+func (k *killer) isKnown(pid int32) bool {
+	return pid > 0 && pid < maxPID && k.known[pid/8]&(1<<(pid%8)) != 0
 }
 
 // isVictim says whether the process that has this pid now is one of the victims.
-func (h *hunter) isVictim(pid int32) bool {
-	if !h.isKnown(pid) {
+func (k *killer) isVictim(pid int32) bool {
+	if !k.isKnown(pid) {
 		return false
 	}
-	p, ok := h.read(pid)
-	for _, v := range h.victims {
+	p, ok := k.read(pid)
+	for _, v := range k.victims {
 		if v.pid == pid {
 			return !ok || p.started == v.started // gone: its session keeps the pid from being used again
 		}
@@ -129,62 +129,62 @@ func (h *hunter) isVictim(pid int32) bool {
 	return false
 }
 
-// worksIn says whether the process is a server of PostgreSQL in the instance's directory.
-func (h *hunter) worksIn(pid int32, r *record) bool {
+// runsInDataDir says whether the process is a server of PostgreSQL in the instance's directory.
+func (k *killer) runsInDataDir(pid int32, r *record) bool {
 	if r.Inode == 0 {
 		return false
 	}
-	fd, ok := h.open(pid, "/cwd", unix.O_PATH)
+	fd, ok := k.open(pid, "/cwd", unix.O_PATH)
 	if !ok {
 		return false
 	}
-	err := unix.Fstat(fd, &h.stat)
+	err := unix.Fstat(fd, &k.stat)
 	_ = unix.Close(fd) // only looked at
-	if err != nil || h.stat.Dev != r.Device || h.stat.Ino != r.Inode {
+	if err != nil || k.stat.Dev != r.Device || k.stat.Ino != r.Inode {
 		return false
 	}
-	h.name(pid, "/exe")
-	n, _, errno := unix.Syscall6(unix.SYS_READLINKAT, uintptr(h.proc), uintptr(unsafe.Pointer(&h.path[0])),
-		uintptr(unsafe.Pointer(&h.text[0])), uintptr(len(h.text)), 0, 0)
+	k.setPath(pid, "/exe")
+	n, _, errno := unix.Syscall6(unix.SYS_READLINKAT, uintptr(k.proc), uintptr(unsafe.Pointer(&k.path[0])),
+		uintptr(unsafe.Pointer(&k.text[0])), uintptr(len(k.text)), 0, 0)
 	if errno != 0 {
 		return false
 	}
-	exe := bytes.TrimSuffix(h.text[:n], deleted)
-	return bytes.HasSuffix(exe, server)
+	exe := bytes.TrimSuffix(k.text[:n], deletedSuffix)
+	return bytes.HasSuffix(exe, postgresSuffix)
 }
 
 var (
-	deleted = []byte(" (deleted)") // the kernel's mark of a program that was upgraded meanwhile
-	server  = []byte("/postgres")
+	deletedSuffix  = []byte(" (deleted)") // the kernel's mark of a program that was upgraded meanwhile
+	postgresSuffix = []byte("/postgres")
 )
 
 // kill sends SIGKILL to the very process that was found.
-func (h *hunter) kill(v victim) bool {
+func (k *killer) kill(v victim) bool {
 	fd, err := unix.PidfdOpen(int(v.pid), 0)
 	if err != nil && !errors.Is(err, unix.ENOSYS) {
 		return false
 	}
-	old := err != nil // a kernel before 5.3: the look below is as near as it gets
-	if p, ok := h.read(v.pid); !ok || p.started != v.started || p.dead {
+	noPidfd := err != nil // a kernel before 5.3: the look below is as near as it gets
+	if p, ok := k.read(v.pid); !ok || p.started != v.started || p.dead {
 		err = unix.ESRCH
-	} else if old {
-		err = unix.Kill(int(v.pid), h.signal)
+	} else if noPidfd {
+		err = unix.Kill(int(v.pid), k.signal)
 	} else {
-		err = unix.PidfdSendSignal(fd, h.signal, nil, 0)
+		err = unix.PidfdSendSignal(fd, k.signal, nil, 0)
 	}
-	if !old {
+	if !noPidfd {
 		_ = unix.Close(fd) // it was only for the signal
 	}
 	return err == nil
 }
 
-// killGroup kills the instance's control group at once, so that nobody in it can fork away.
-func (h *hunter) killGroup(r *record) {
-	group := upToZero(r.Group[:])
-	if len(group) == 0 || h.cgroups == "" || bytes.Contains(group, dots) {
+// killCgroup kills the instance's control group at once, so that nobody in it can fork away.
+func (k *killer) killCgroup(r *record) {
+	group := cString(r.Cgroup[:])
+	if len(group) == 0 || k.cgroups == "" || bytes.Contains(group, dotDot) {
 		return
 	}
-	p := append(append(append(h.text[:0], h.cgroups...), group...), "/cgroup.kill\x00"...)
+	p := append(append(append(k.text[:0], k.cgroups...), group...), "/cgroup.kill\x00"...)
 	fd, errno := openRaw(unix.AT_FDCWD, p, unix.O_WRONLY)
 	if errno != 0 {
 		return // a kernel before 5.14, or no such group: one by one then
@@ -194,34 +194,34 @@ func (h *hunter) killGroup(r *record) {
 }
 
 var (
-	one  = []byte("1")
-	dots = []byte("..")
+	one    = []byte("1")
+	dotDot = []byte("..")
 )
 
-// name puts a path below /proc into the buffer.
-func (h *hunter) name(pid int32, what string) {
-	b := appendNumber(h.path[:0], uint64(pid))
-	_ = append(append(b, what...), 0)
+// setPath puts a path below /proc into the buffer.
+func (k *killer) setPath(pid int32, suffix string) {
+	b := appendNumber(k.path[:0], uint64(pid))
+	_ = append(append(b, suffix...), 0)
 }
 
-func (h *hunter) open(pid int32, what string, flags uintptr) (int, bool) {
-	h.name(pid, what)
-	fd, errno := openRaw(h.proc, h.path[:], flags)
+func (k *killer) open(pid int32, suffix string, flags uintptr) (int, bool) {
+	k.setPath(pid, suffix)
+	fd, errno := openRaw(k.proc, k.path[:], flags)
 	return fd, errno == 0
 }
 
 // read looks at a process; false when it is gone.
-func (h *hunter) read(pid int32) (process, bool) {
-	fd, ok := h.open(pid, "/stat", unix.O_RDONLY)
+func (k *killer) read(pid int32) (process, bool) {
+	fd, ok := k.open(pid, "/stat", unix.O_RDONLY)
 	if !ok {
 		return process{}, false
 	}
-	n, err := unix.Read(fd, h.text[:])
+	n, err := unix.Read(fd, k.text[:])
 	_ = unix.Close(fd) // only read
 	if err != nil {
 		return process{}, false
 	}
-	p, ok := parseStat(h.text[:n])
+	p, ok := parseStat(k.text[:n])
 	return p, ok && p.pid == pid
 }
 
@@ -231,18 +231,18 @@ func parseStat(line []byte) (p process, ok bool) {
 	if end < 0 || end+2 >= len(line) {
 		return p, false
 	}
-	p.pid = int32(number(line))
+	p.pid = int32(parseUint(line))
 	rest := line[end+2:]
 	p.dead = rest[0] == 'Z' || rest[0] == 'X'
 	const parent, session, started = 1, 3, 19 // counted from the state
 	for field := 0; field <= started; field++ {
 		switch field {
 		case parent:
-			p.parent = int32(number(rest))
+			p.parent = int32(parseUint(rest))
 		case session:
-			p.session = int32(number(rest))
+			p.session = int32(parseUint(rest))
 		case started:
-			p.started = number(rest)
+			p.started = parseUint(rest)
 			return p, true
 		}
 		space := bytes.IndexByte(rest, ' ')
@@ -254,8 +254,8 @@ func parseStat(line []byte) (p process, ok bool) {
 	return p, false
 }
 
-// number reads the digits at the beginning; 0 when there are none.
-func number(b []byte) (n uint64) {
+// parseUint reads the digits at the beginning; 0 when there are none.
+func parseUint(b []byte) (n uint64) {
 	for _, c := range b {
 		if c < '0' || c > '9' {
 			break
@@ -279,9 +279,9 @@ func unifiedHierarchy() string {
 	return ""
 }
 
-// groupOf is the control group of a process if it is the unit of that instance alone; killing any other
+// cgroupOf is the control group of a process if it is the unit of that instance alone; killing any other
 // one would hit strangers.
-func groupOf(pid int, instance string) string {
+func cgroupOf(pid int, instance string) string {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	if err != nil {
 		return ""

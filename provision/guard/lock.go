@@ -22,13 +22,13 @@ func LockMemory() error {
 	debug.SetGCPercent(-1)
 	debug.FreeOSMemory()
 	if maps, err := os.ReadFile("/proc/self/maps"); err == nil {
-		forget(maps)
+		dropCodePages(maps)
 	}
 	return os.NewSyscallError("mlockall", unix.Mlockall(unix.MCL_CURRENT|unix.MCL_FUTURE|unix.MCL_ONFAULT))
 }
 
-// forget unmaps the pages of the program's code and constants; the kernel maps those anew that are used.
-func forget(maps []byte) {
+// dropCodePages unmaps the pages of the program's code and constants; the kernel maps those anew that are used.
+func dropCodePages(maps []byte) {
 	for lines := bufio.NewScanner(bytes.NewReader(maps)); lines.Scan(); {
 		f := strings.Fields(lines.Text()) // from-to, permissions, offset, device, inode, path
 		if len(f) < 6 || f[1] != "r-xp" && f[1] != "r--p" || !strings.HasPrefix(f[5], "/") {
@@ -43,9 +43,9 @@ func forget(maps []byte) {
 	}
 }
 
-// rehearse goes through everything that a kill needs, so that it is in memory before memory is short.
-func (g *Guard) rehearse() {
-	nobody := record{Inode: ^uint64(0)}
-	g.hunter.hunt(&nobody)
-	g.hunter.kill(victim{pid: g.hunter.self}) // of another start: nothing is sent
+// prefault goes through everything that a kill needs, so that it is in memory before memory is short.
+func (g *Guard) prefault() {
+	noInstance := record{Inode: ^uint64(0)}
+	g.killer.killInstance(&noInstance)
+	g.killer.kill(victim{pid: g.killer.self}) // of another start: nothing is sent
 }

@@ -36,18 +36,18 @@ type record struct {
 	Boot          [40]byte
 	Instance      [72]byte
 	Cluster       [64]byte
-	Group         [192]byte // control group of its own, below the unified hierarchy; empty: none
+	Cgroup        [192]byte // control group of its own, below the unified hierarchy; empty: none
 	Directory     [128]byte
-	whole         bool
+	valid         bool
 }
 
-// of says whether the record was written in that boot.
-func (r *record) of(boot string) bool { return string(upToZero(r.Boot[:])) == boot }
+// fromBoot says whether the record was written in that boot.
+func (r *record) fromBoot(boot string) bool { return string(cString(r.Boot[:])) == boot }
 
-func (r *record) instance() []byte  { return upToZero(r.Instance[:]) }
-func (r *record) directory() []byte { return upToZero(r.Directory[:]) }
+func (r *record) instance() []byte  { return cString(r.Instance[:]) }
+func (r *record) directory() []byte { return cString(r.Directory[:]) }
 
-func upToZero(b []byte) []byte {
+func cString(b []byte) []byte {
 	for i, c := range b {
 		if c == 0 {
 			return b[:i]
@@ -73,7 +73,7 @@ func (r *record) encode(to []byte) {
 	copy(b[80:], r.Boot[:])
 	copy(b[120:], r.Instance[:])
 	copy(b[192:], r.Cluster[:])
-	copy(b[256:], r.Group[:])
+	copy(b[256:], r.Cgroup[:])
 	copy(b[448:], r.Directory[:])
 	le.PutUint32(to, 0)
 	copy(to[4:], b[4:])
@@ -84,8 +84,8 @@ func (r *record) encode(to []byte) {
 func (r *record) decode(from []byte, b *[recordSize]byte) {
 	copy(b[:], from)
 	le := binary.LittleEndian
-	r.whole = le.Uint32(b[:]) == checksum(b[4:]) && le.Uint32(b[4:]) == recordFormat
-	if !r.whole {
+	r.valid = le.Uint32(b[:]) == checksum(b[4:]) && le.Uint32(b[4:]) == recordFormat
+	if !r.valid {
 		return
 	}
 	r.Sequence, r.State = le.Uint64(b[8:]), le.Uint32(b[16:])
@@ -96,7 +96,7 @@ func (r *record) decode(from []byte, b *[recordSize]byte) {
 	copy(r.Boot[:], b[80:])
 	copy(r.Instance[:], b[120:])
 	copy(r.Cluster[:], b[192:])
-	copy(r.Group[:], b[256:])
+	copy(r.Cgroup[:], b[256:])
 	copy(r.Directory[:], b[448:])
 }
 

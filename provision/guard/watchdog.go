@@ -22,7 +22,7 @@ const (
 // fed last, and a lease is as long.
 const WatchdogTimeout = 5 * time.Second
 
-const feedEvery = time.Second
+const keepaliveInterval = time.Second
 
 // Watchdog feeds a watchdog device (Documentation/watchdog/watchdog-api.rst of the kernel) while an
 // instance is armed. Nil is no watchdog.
@@ -31,7 +31,7 @@ type Watchdog struct {
 	ioctl    func(fd int, request uint, argument *int32) error
 	fd       int // 0: closed
 	next     time.Duration
-	trouble  bool // it could not be armed
+	failed   bool // it could not be armed
 	argument int32
 }
 
@@ -60,8 +60,8 @@ func (w *Watchdog) feed(now time.Duration, armed bool) {
 		w.release()
 		return
 	}
-	w.next = now + feedEvery
-	w.trouble = w.fd == 0 && !w.arm() || w.ioctl(w.fd, unix.WDIOC_KEEPALIVE, &w.argument) != nil
+	w.next = now + keepaliveInterval
+	w.failed = w.fd == 0 && !w.arm() || w.ioctl(w.fd, unix.WDIOC_KEEPALIVE, &w.argument) != nil
 }
 
 // arm opens the device, which starts it, and sets its timeout. One that cannot be set so short is let go:
@@ -87,7 +87,7 @@ func (w *Watchdog) release() {
 	}
 	_, _ = unix.Write(w.fd, magicClose) // a driver without it goes on counting: nothing can be done
 	_ = unix.Close(w.fd)
-	w.fd, w.trouble = 0, false
+	w.fd, w.failed = 0, false
 }
 
 var magicClose = []byte("V")
@@ -96,7 +96,7 @@ func (w *Watchdog) state() WatchdogState {
 	switch {
 	case w == nil:
 		return WatchdogOff
-	case w.trouble:
+	case w.failed:
 		return WatchdogMissing
 	case w.fd == 0:
 		return WatchdogIdle

@@ -9,16 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// device is a fake of a watchdog: a file for what is written, and a function for its controls. A real one
+// fakeDevice is a fake of a watchdog: a file for what is written, and a function for its controls. A real one
 // cannot be had where tests run.
-type device struct {
+type fakeDevice struct {
 	path     string
 	calls    []uint
 	shortest int32
 	refuses  bool
 }
 
-func (d *device) ioctl(_ int, request uint, argument *int32) error {
+func (d *fakeDevice) ioctl(_ int, request uint, argument *int32) error {
 	d.calls = append(d.calls, request)
 	if request == unix.WDIOC_SETTIMEOUT {
 		*argument = max(*argument, d.shortest)
@@ -29,9 +29,9 @@ func (d *device) ioctl(_ int, request uint, argument *int32) error {
 	return nil
 }
 
-func newDevice(t *testing.T) (*device, *Watchdog) {
+func newDevice(t *testing.T) (*fakeDevice, *Watchdog) {
 	t.Helper()
-	d := &device{path: filepath.Join(t.TempDir(), "watchdog")}
+	d := &fakeDevice{path: filepath.Join(t.TempDir(), "watchdog")}
 	if err := os.WriteFile(d.path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func newDevice(t *testing.T) (*device, *Watchdog) {
 	return d, w
 }
 
-func (d *device) wrote(t *testing.T) string {
+func (d *fakeDevice) wrote(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(d.path)
 	if err != nil {
@@ -56,7 +56,7 @@ func TestWatchdogIsFedWhileArmed(t *testing.T) {
 		t.Fatalf("touched with nothing to guard: %v", d.calls)
 	}
 	for tick := range 25 { // 2.5 s
-		w.feed(time.Second+time.Duration(tick)*Tick, true)
+		w.feed(time.Second+time.Duration(tick)*PollInterval, true)
 	}
 	want := []uint{unix.WDIOC_SETTIMEOUT, unix.WDIOC_KEEPALIVE, unix.WDIOC_KEEPALIVE, unix.WDIOC_KEEPALIVE}
 	if w.state() != WatchdogArmed || len(d.calls) != len(want) || d.calls[0] != want[0] || d.calls[3] != want[3] || d.wrote(t) != "" {
@@ -68,7 +68,7 @@ func TestWatchdogIsFedWhileArmed(t *testing.T) {
 	}
 }
 
-func TestWatchdogThatCannotBeUsed(t *testing.T) {
+func TestUnusableWatchdog(t *testing.T) {
 	d, w := newDevice(t)
 	d.shortest = 60 // it would reset the host long after another leader was chosen
 	w.feed(time.Second, true)
@@ -98,18 +98,18 @@ func TestWatchdogThatCannotBeUsed(t *testing.T) {
 // The guard feeds it only while it watches something, tells the daemon, and lets go of it at its end.
 func TestGuardFeedsTheWatchdog(t *testing.T) {
 	d, w := newDevice(t)
-	world := newWorld(t)
-	world.guard.options.Watchdog = w
-	world.turn(t)
-	if err := world.daemon.Arm(instance(t, "aaaaaaaa"), 3, in(time.Hour)); err != nil {
+	f := newFixture(t)
+	f.guard.options.Watchdog = w
+	f.poll(t)
+	if err := f.daemon.Arm(instance(t, "aaaaaaaa"), 3, in(time.Hour)); err != nil {
 		t.Fatal(err)
 	}
-	world.turn(t)
-	world.turn(t)
-	if got := world.daemon.Watchdog(); got != WatchdogArmed {
+	f.poll(t)
+	f.poll(t)
+	if got := f.daemon.Watchdog(); got != WatchdogArmed {
 		t.Errorf("the daemon is told %d", got)
 	}
-	world.stop()
+	f.stop()
 	if d.wrote(t) != "V" {
 		t.Errorf("ended without letting go: %q", d.wrote(t))
 	}

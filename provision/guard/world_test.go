@@ -26,26 +26,26 @@ func uptime() time.Duration {
 
 func in(d time.Duration) model.Instant { return model.Instant{Boot: boot, Up: uptime() + d} }
 
-// world is a file with its two sides.
-type world struct {
+// fixture is a file with its two sides.
+type fixture struct {
 	path   string
 	daemon *Deadlines
 	guard  *Guard
-	said   strings.Builder
+	log    strings.Builder
 }
 
-func newWorld(t *testing.T) *world {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	w := &world{path: filepath.Join(t.TempDir(), "guard")}
+	w := &fixture{path: filepath.Join(t.TempDir(), "guard")}
 	w.daemon = NewDeadlines(w.path, boot, uptime)
 	t.Cleanup(func() { _ = w.daemon.Close() })
 	w.start(t)
 	return w
 }
 
-func (w *world) start(t *testing.T) {
+func (w *fixture) start(t *testing.T) {
 	t.Helper()
-	g, err := New(Options{Path: w.path, Boot: boot, Log: func(line []byte) { w.said.Write(append(line, '\n')) }})
+	g, err := New(Options{Path: w.path, Boot: boot, Log: func(line []byte) { w.log.Write(append(line, '\n')) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,40 +57,40 @@ func (w *world) start(t *testing.T) {
 	})
 }
 
-func (w *world) stop() {
+func (w *fixture) stop() {
 	w.guard.close()
 	w.guard = nil
 }
 
-func (w *world) turn(t *testing.T) {
+func (w *fixture) poll(t *testing.T) {
 	t.Helper()
-	if err := w.guard.turn(); err != nil {
+	if err := w.guard.poll(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// fake is a process that looks like a postmaster at work in a directory, with children of all kinds.
-type fake struct {
+// fakePostmaster is a process that looks like a postmaster at work in a directory, with children of all kinds.
+type fakePostmaster struct {
 	Instance
 	command *exec.Cmd
 	family  []int
 }
 
-func startServer(t *testing.T, name string, incarnation model.Incarnation) *fake {
+func startPostmaster(t *testing.T, name string, incarnation model.Incarnation) *fakePostmaster {
 	t.Helper()
 	bin, dir := t.TempDir(), t.TempDir()
 	shell, err := filepath.EvalSymlinks("/bin/sh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(bin, "postgres")
-	if out, err := exec.Command("cp", shell, program).CombinedOutput(); err != nil {
+	binary := filepath.Join(bin, "postgres")
+	if out, err := exec.Command("cp", shell, binary).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	// A worker that leads a session of its own, whose child works elsewhere; and one that left its parent.
 	script := "(cd / && exec setsid sh -c 'sleep 1000 & echo $! >>" + bin + "/pids; wait') & echo $! >>" + bin + "/pids;" +
-		program + " -c 'sleep 1001 & echo $! >>" + bin + "/pids' ; wait"
-	s := &fake{command: exec.Command(program, "-c", script)}
+		binary + " -c 'sleep 1001 & echo $! >>" + bin + "/pids' ; wait"
+	s := &fakePostmaster{command: exec.Command(binary, "-c", script)}
 	s.command.Dir, s.command.SysProcAttr = dir, &unix.SysProcAttr{Setsid: true}
 	if err := s.command.Start(); err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func startServer(t *testing.T, name string, incarnation model.Incarnation) *fake
 	})
 	pid := s.command.Process.Pid
 	s.family = []int{pid}
-	until(t, "its children", func() bool {
+	waitFor(t, "its children", func() bool {
 		text, _ := os.ReadFile(bin + "/pids")
 		return len(strings.Fields(string(text))) == 3
 	})
@@ -120,11 +120,11 @@ func startServer(t *testing.T, name string, incarnation model.Incarnation) *fake
 		}
 		s.family = append(s.family, child)
 	}
-	s.Instance = Instance{Name: name, Cluster: "shop", Incarnation: incarnation, Directory: dir, Postmaster: pid, Started: startOf(t, pid)}
+	s.Instance = Instance{Name: name, Cluster: "shop", Incarnation: incarnation, Directory: dir, Postmaster: pid, Started: startTime(t, pid)}
 	return s
 }
 
-func startOf(t *testing.T, pid int) uint64 {
+func startTime(t *testing.T, pid int) uint64 {
 	t.Helper()
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	p, ok := parseStat(text)
@@ -134,8 +134,8 @@ func startOf(t *testing.T, pid int) uint64 {
 	return p.started
 }
 
-// living counts those that run; what ended may wait for its parent.
-func (s *fake) living() (n int) {
+// alive counts those that run; what ended may wait for its parent.
+func (s *fakePostmaster) alive() (n int) {
 	for _, pid := range s.family {
 		text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 		if p, ok := parseStat(text); err == nil && ok && !p.dead {
@@ -145,7 +145,7 @@ func (s *fake) living() (n int) {
 	return n
 }
 
-func until(t *testing.T, what string, ok func() bool) {
+func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -154,16 +154,16 @@ func until(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// killed turns the guard until the server is gone.
-func (w *world) killed(t *testing.T, s *fake) {
+// awaitKilled turns the guard until the server is gone.
+func (w *fixture) awaitKilled(t *testing.T, s *fakePostmaster) {
 	t.Helper()
-	until(t, s.Name+" is killed", func() bool {
-		w.turn(t)
-		return s.living() == 0
+	waitFor(t, s.Name+" is killed", func() bool {
+		w.poll(t)
+		return s.alive() == 0
 	})
 }
 
-func (w *world) arm(t *testing.T, s *fake, left time.Duration) {
+func (w *fixture) arm(t *testing.T, s *fakePostmaster, left time.Duration) {
 	t.Helper()
 	if err := w.daemon.Arm(s.Instance, 3, in(left)); err != nil {
 		t.Fatal(err)

@@ -9,19 +9,19 @@ import (
 )
 
 // The end of a process is seen when it comes, by whoever waits; a wait that is given up ends too.
-func TestAwaitEnd(t *testing.T) {
+func TestAwaitExit(t *testing.T) {
 	c := exec.Command("sleep", "1000")
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Wait() }()
-	s, err := read(c.Process.Pid)
+	s, err := readStat(c.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
-	given, giveUp := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer giveUp()
-	if (Local{}).AwaitEnd(given, s.pid, s.started) {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	if (Local{}).AwaitEnd(ctx, s.pid, s.started) {
 		t.Fatal("a process that runs seems to have ended")
 	}
 	ended := make(chan bool, 1)

@@ -38,8 +38,8 @@ func (Local) Find(dir string) (pid int, started uint64, status string, running b
 	if err != nil {
 		return 0, 0, "", false
 	}
-	s, err := read(pid)
-	if err != nil || !s.runs() || !worksIn(pid, filepath.Clean(dir)) && !worksIn(pid, resolve(dir)) {
+	s, err := readStat(pid)
+	if err != nil || !s.running() || !runsInDataDir(pid, filepath.Clean(dir)) && !runsInDataDir(pid, resolve(dir)) {
 		return 0, 0, "", false
 	}
 	return pid, s.started, status, true
@@ -70,12 +70,12 @@ func (Local) Environment(pid int) []string {
 // nothing.
 func (Local) Frozen(dir string) bool {
 	pid, started, _, running := Local{}.Find(dir)
-	s, err := read(pid)
+	s, err := readStat(pid)
 	return running && err == nil && s.started == started && (s.state == 'T' || s.state == 't')
 }
 
-// programs are those of PostgreSQL that work on a data directory, with it as their own directory.
-var programs = map[string]bool{
+// postgresBinaries are those of PostgreSQL that work on a data directory, with it as their own directory.
+var postgresBinaries = map[string]bool{
 	"postgres": true, "initdb": true, "pg_basebackup": true, "pg_rewind": true,
 }
 
@@ -86,16 +86,16 @@ func resolve(dir string) string {
 	return filepath.Clean(dir)
 }
 
-// worksIn says whether the process is a program of PostgreSQL in the directory. The kernel marks a
+// runsInDataDir says whether the process is a program of PostgreSQL in the directory. The kernel marks a
 // directory or program that was removed meanwhile.
-func worksIn(pid int, dir string) bool {
+func runsInDataDir(pid int, dir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	cwd, err := os.Readlink(proc + "/cwd")
 	if err != nil || strings.TrimSuffix(cwd, " (deleted)") != dir {
 		return false
 	}
 	exe, err := os.Readlink(proc + "/exe")
-	return err == nil && programs[strings.TrimSuffix(filepath.Base(exe), " (deleted)")]
+	return err == nil && postgresBinaries[strings.TrimSuffix(filepath.Base(exe), " (deleted)")]
 }
 
 // KillAll sends SIGKILL to every program of PostgreSQL that works in the directory, to what they
@@ -104,7 +104,7 @@ func (l Local) KillAll(ctx context.Context, dir string) error {
 	dir = resolve(dir)
 	sessions := map[int]bool{}
 	for {
-		victims, err := family(dir, sessions)
+		victims, err := processTree(dir, sessions)
 		if err != nil {
 			return err
 		}
@@ -124,16 +124,16 @@ func (l Local) KillAll(ctx context.Context, dir string) error {
 	}
 }
 
-// family finds the directory's processes, their descendants, and the members of sessions which such
+// processTree finds the directory's processes, their descendants, and the members of sessions which such
 // processes lead or led; these are added to sessions.
-func family(dir string, sessions map[int]bool) ([]stat, error) {
-	all, err := list()
+func processTree(dir string, sessions map[int]bool) ([]stat, error) {
+	all, err := listProcesses()
 	if err != nil {
 		return nil, err
 	}
 	in := map[int]bool{}
 	for _, s := range all {
-		if worksIn(s.pid, dir) {
+		if runsInDataDir(s.pid, dir) {
 			in[s.pid] = true
 			if s.session == s.pid {
 				sessions[s.pid] = true
@@ -150,14 +150,14 @@ func family(dir string, sessions map[int]bool) ([]stat, error) {
 	}
 	var found []stat
 	for _, s := range all {
-		if in[s.pid] && s.runs() && s.pid != os.Getpid() {
+		if in[s.pid] && s.running() && s.pid != os.Getpid() {
 			found = append(found, s)
 		}
 	}
 	return found, nil
 }
 
-func list() ([]stat, error) {
+func listProcesses() ([]stat, error) {
 	names, err := filepath.Glob("/proc/[1-9]*")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
@@ -168,16 +168,16 @@ func list() ([]stat, error) {
 		if err != nil {
 			continue
 		}
-		if s, err := read(pid); err == nil { // otherwise it ended meanwhile
+		if s, err := readStat(pid); err == nil { // otherwise it ended meanwhile
 			all = append(all, s)
 		}
 	}
 	return all, nil
 }
 
-// arriving are the ends of the titles of sessions that no view of the server shows yet: what their client
+// connectingTitles are the ends of the titles of sessions that no view of the server shows yet: what their client
 // may do was decided, or is about to be, by the pg_hba.conf that the postmaster had when it forked them.
-var arriving = []string{" initializing", " authentication", ") startup", "[local] startup"}
+var connectingTitles = []string{" initializing", " authentication", ") startup", "[local] startup"}
 
 // EndArriving asks those children of the directory's postmaster to end that are sessions in the making, and
 // returns them: pid and when it was started. One that has not read its client's first packet still has the
@@ -187,20 +187,20 @@ func (l Local) EndArriving(dir string) map[int]uint64 {
 	if parent, _, status, running := l.Find(dir); running && status == "ready" {
 		awaitTitles(parent)
 	}
-	return l.end(dir, func(pid int, own string) bool {
+	return l.terminateChildren(dir, func(pid int, parentTitle string) bool {
 		text := title(pid)
-		young := text == own && text != ""
-		for _, suffix := range arriving {
-			young = young || strings.HasSuffix(text, suffix)
+		connecting := text == parentTitle && text != ""
+		for _, suffix := range connectingTitles {
+			connecting = connecting || strings.HasSuffix(text, suffix)
 		}
-		return young
+		return connecting
 	})
 }
 
 // awaitTitles gives the children of a postmaster that were just forked the time to say what they are.
 func awaitTitles(parent int) {
-	own := title(parent)
-	untitled := func(s stat) bool { return title(s.pid) == own }
+	parentTitle := title(parent)
+	untitled := func(s stat) bool { return title(s.pid) == parentTitle }
 	for range 25 {
 		if !slices.ContainsFunc(children(parent), untitled) {
 			return
@@ -212,43 +212,43 @@ func awaitTitles(parent int) {
 // EndReceiver asks the WAL receiver of the directory's postmaster to end, and returns it: pid and when it
 // was started. Empty when there is none.
 func (l Local) EndReceiver(dir string) map[int]uint64 {
-	return l.end(dir, func(pid int, _ string) bool { return strings.HasPrefix(kind(pid), "walreceiver") })
+	return l.terminateChildren(dir, func(pid int, _ string) bool { return strings.HasPrefix(backendTitle(pid), "walreceiver") })
 }
 
 // Recovering looks at the startup process of the directory's postmaster: the segment of WAL that it has read last or waits
 // for, "" while it does something else or a disk holds it up; how much it has worked, in ticks of a processor; and whether
 // there is a WAL receiver that brings nothing yet. All are empty while one brings it more.
-func (l Local) Recovering(dir string) (segment string, worked uint64, asks bool) {
+func (l Local) Recovering(dir string) (segment string, cpuTicks uint64, hasReceiver bool) {
 	parent, _, _, running := l.Find(dir)
 	if !running {
 		return "", 0, false
 	}
 	for _, s := range children(parent) {
-		text := kind(s.pid)
+		text := backendTitle(s.pid)
 		if receiver, receives := strings.CutPrefix(text, "walreceiver"); receives {
 			if strings.Contains(receiver, "streaming") {
 				return "", 0, false
 			}
-			asks = true
+			hasReceiver = true
 		}
-		for _, does := range []string{"startup recovering ", "startup waiting for "} {
-			if name, found := strings.CutPrefix(text, does); found && s.state != 'D' {
-				segment, worked = name, s.worked
+		for _, prefix := range []string{"startup recovering ", "startup waiting for "} {
+			if name, found := strings.CutPrefix(text, prefix); found && s.state != 'D' {
+				segment, cpuTicks = name, s.cpuTicks
 			}
 		}
 	}
-	return segment, worked, asks
+	return segment, cpuTicks, hasReceiver
 }
 
 // EndArchiver asks the archiver of the directory's postmaster to end, and the command that it runs.
 func (l Local) EndArchiver(dir string) {
-	for pid := range l.end(dir, func(pid int, _ string) bool { return strings.HasPrefix(kind(pid), "archiver") }) {
+	for pid := range l.terminateChildren(dir, func(pid int, _ string) bool { return strings.HasPrefix(backendTitle(pid), "archiver") }) {
 		_ = syscall.Kill(-pid, syscall.SIGTERM) // it leads a session of its own; no such one is as good
 	}
 }
 
-// kind is the title of a server's process without what all of them begin with; "" for no such process.
-func kind(pid int) string {
+// backendTitle is the title of a server's process without what all of them begin with; "" for no such process.
+func backendTitle(pid int) string {
 	text, titled := strings.CutPrefix(title(pid), "postgres: ")
 	if _, after, named := strings.Cut(text, ": "); named { // cluster_name comes first
 		text = after
@@ -259,19 +259,19 @@ func kind(pid int) string {
 	return text
 }
 
-// end asks those children of the directory's postmaster to end that are right; own is the postmaster's title.
-func (l Local) end(dir string, right func(pid int, own string) bool) map[int]uint64 {
+// terminateChildren asks those children of the directory's postmaster to end that are right; own is the postmaster's title.
+func (l Local) terminateChildren(dir string, match func(pid int, parentTitle string) bool) map[int]uint64 {
 	parent, _, _, running := l.Find(dir)
 	if !running {
 		return nil
 	}
-	ended, own := map[int]uint64{}, title(parent)
+	signalled, parentTitle := map[int]uint64{}, title(parent)
 	for _, s := range children(parent) {
-		if right(s.pid, own) && l.Signal(s.pid, s.started, syscall.SIGTERM) == nil {
-			ended[s.pid] = s.started
+		if match(s.pid, parentTitle) && l.Signal(s.pid, s.started, syscall.SIGTERM) == nil {
+			signalled[s.pid] = s.started
 		}
 	}
-	return ended
+	return signalled
 }
 
 // children are those of a process with a single thread, such as a postmaster. The kernel lists them, if it was
@@ -280,7 +280,7 @@ func children(parent int) (found []stat) {
 	pid := strconv.Itoa(parent)
 	text, err := os.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
 	if err != nil {
-		all, _ := list() // without /proc there is nothing to be found
+		all, _ := listProcesses() // without /proc there is nothing to be found
 		return slices.DeleteFunc(all, func(s stat) bool { return s.parent != parent })
 	}
 	for field := range strings.FieldsSeq(string(text)) {
@@ -288,7 +288,7 @@ func children(parent int) (found []stat) {
 		if err != nil {
 			continue
 		}
-		if s, err := read(child); err == nil && s.parent == parent { // otherwise it ended meanwhile
+		if s, err := readStat(child); err == nil && s.parent == parent { // otherwise it ended meanwhile
 			found = append(found, s)
 		}
 	}
@@ -311,19 +311,19 @@ func (l Local) Progress(dir string) (bytes uint64) {
 	if parent, _, _, running := l.Find(dir); running {
 		all = children(parent)
 	} else {
-		all, _ = list() // without /proc there is nothing to be found
+		all, _ = listProcesses() // without /proc there is nothing to be found
 	}
 	dir = resolve(dir)
 	for _, s := range all {
-		if text := title(s.pid); (strings.Contains(text, ": startup") || strings.Contains(text, "pg_rewind")) && worksIn(s.pid, dir) {
-			bytes += moved(s.pid)
+		if text := title(s.pid); (strings.Contains(text, ": startup") || strings.Contains(text, "pg_rewind")) && runsInDataDir(s.pid, dir) {
+			bytes += ioBytes(s.pid)
 		}
 	}
 	return bytes
 }
 
-// moved is what a process has read and written, in bytes; 0 when it ended meanwhile.
-func moved(pid int) (bytes uint64) {
+// ioBytes is what a process has read and written, in bytes; 0 when it ended meanwhile.
+func ioBytes(pid int) (bytes uint64) {
 	counters, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/io")
 	if err != nil {
 		return 0

@@ -30,20 +30,20 @@ type Local struct {
 // Start starts a program in a session of its own, with what it writes appended to the log, and returns
 // at once. It outlives its starter and the context. as is whom it runs as; nil for oneself.
 func (l Local) Start(
-	_ context.Context, path string, args, env []string, dir, log string, as *syscall.Credential,
+	_ context.Context, path string, args, env []string, dir, log string, credential *syscall.Credential,
 ) (pid int, started uint64, err error) {
-	out, err := OpenLog(log, as)
+	out, err := OpenLog(log, credential)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer func() { _ = out.Close() }() // nothing of ours was written
 	cmd := exec.Command(path, args...)
 	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = env, dir, out, out
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: as}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: credential}
 	if err := l.withSlack(cmd.Start); err != nil {
 		return 0, 0, fmt.Errorf("start %s: %w", path, err)
 	}
-	s, err := read(cmd.Process.Pid) // it is there in any case: nobody but us reaps it
+	s, err := readStat(cmd.Process.Pid) // it is there in any case: nobody but us reaps it
 	if err != nil {
 		return 0, 0, fmt.Errorf("look at %s: %w", path, err)
 	}
@@ -51,13 +51,13 @@ func (l Local) Start(
 }
 
 // OpenLog opens the file that a program's output is appended to, and gives it to whom that runs as.
-func OpenLog(path string, as *syscall.Credential) (*os.File, error) {
+func OpenLog(path string, credential *syscall.Credential) (*os.File, error) {
 	out, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, 0o640)
 	if err != nil {
 		return nil, fmt.Errorf("open the log: %w", err)
 	}
-	if as != nil {
-		if err := out.Chown(int(as.Uid), int(as.Gid)); err != nil {
+	if credential != nil {
+		if err := out.Chown(int(credential.Uid), int(credential.Gid)); err != nil {
 			return nil, errors.Join(fmt.Errorf("give the log to its user: %w", err), out.Close())
 		}
 	}
@@ -66,7 +66,7 @@ func OpenLog(path string, as *syscall.Credential) (*os.File, error) {
 
 // Started is when a process was started; 0 when it is gone.
 func Started(pid int) uint64 {
-	s, err := read(pid)
+	s, err := readStat(pid)
 	if err != nil {
 		return 0
 	}
@@ -78,20 +78,20 @@ func Started(pid int) uint64 {
 func (l Local) withSlack(start func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	own, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+	previous, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err == nil {
 		err = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(cmp.Or(l.Slack, 50*time.Microsecond)), 0, 0, 0)
 	}
 	if err != nil {
 		return fmt.Errorf("set the slack of its timers: %w", err)
 	}
-	return errors.Join(start(), unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(own), 0, 0, 0))
+	return errors.Join(start(), unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(previous), 0, 0, 0))
 }
 
 // Alive says whether the process still runs. A child of ours that ended is reaped.
 func (Local) Alive(pid int, started uint64) bool {
-	s, err := read(pid)
-	return err == nil && s.started == started && s.runs()
+	s, err := readStat(pid)
+	return err == nil && s.started == started && s.running()
 }
 
 // Signal sends a signal to the process, and to no other that got its pid later. os.ErrProcessDone when
@@ -110,16 +110,16 @@ func (l Local) Signal(pid int, started uint64, sig syscall.Signal) error {
 
 // stat is the part of /proc/PID/stat that matters here.
 type stat struct {
-	pid     int
-	started uint64
-	state   byte
-	parent  int
-	session int
-	worked  uint64 // of a processor, in ticks
+	pid      int
+	started  uint64
+	state    byte
+	parent   int
+	session  int
+	cpuTicks uint64 // of a processor, in ticks
 }
 
-// runs is false for a process that ended and waits for its parent; if that is us, it is reaped.
-func (s stat) runs() bool {
+// running is false for a process that ended and waits for its parent; if that is us, it is reaped.
+func (s stat) running() bool {
 	if s.state != 'Z' && s.state != 'X' {
 		return true
 	}
@@ -129,7 +129,7 @@ func (s stat) runs() bool {
 	return false
 }
 
-func read(pid int) (stat, error) {
+func readStat(pid int) (stat, error) {
 	text, err := readFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return stat{}, err
@@ -154,13 +154,13 @@ func parseStat(line string) (stat, error) {
 	s.parent, errs[1] = strconv.Atoi(f[1])
 	s.session, errs[2] = strconv.Atoi(f[3])
 	s.started, errs[3] = strconv.ParseUint(f[19], 10, 64)
-	s.worked, errs[4] = strconv.ParseUint(f[11], 10, 64)
+	s.cpuTicks, errs[4] = strconv.ParseUint(f[11], 10, 64)
 	system, errs[5] = strconv.ParseUint(f[12], 10, 64)
 	for _, err := range errs {
 		if err != nil {
 			return stat{}, fmt.Errorf("process state %q: %w", line, err)
 		}
 	}
-	s.worked += system
+	s.cpuTicks += system
 	return s, nil
 }

@@ -29,7 +29,7 @@ func waitFor(t *testing.T, what string, done func() bool) {
 	t.Fatalf("never: %s", what)
 }
 
-func TestLifeOfAProcess(t *testing.T) {
+func TestProcessLifecycle(t *testing.T) {
 	dir := t.TempDir()
 	pid, started, err := local.Start(t.Context(), "/bin/sleep", []string{"1000"}, environment, dir, filepath.Join(dir, "log"), nil)
 	if err != nil {
@@ -42,7 +42,7 @@ func TestLifeOfAProcess(t *testing.T) {
 	if local.Alive(pid, started+1) || !errors.Is(local.Signal(pid, started+1, syscall.SIGKILL), os.ErrProcessDone) {
 		t.Fatal("a process with the same pid and another start must not be taken for it")
 	}
-	s, err := read(pid)
+	s, err := readStat(pid)
 	if err != nil || s.session != pid {
 		t.Fatalf("session %d of process %d, %v: it must lead its own", s.session, pid, err)
 	}
@@ -50,11 +50,11 @@ func TestLifeOfAProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitFor(t, "its end", func() bool { return !local.Alive(pid, started) })
-	waitFor(t, "being reaped", func() bool { _, err := read(pid); return err != nil })
+	waitFor(t, "being reaped", func() bool { _, err := readStat(pid); return err != nil })
 }
 
 // PostgreSQL's timers stay as punctual as usual, whatever those of the daemon that starts it are.
-func TestTimersAreTheProgramsOwn(t *testing.T) {
+func TestTimerSlackIsNotInherited(t *testing.T) {
 	dir := t.TempDir()
 	for slack, want := range map[time.Duration]string{0: "50000\n", time.Millisecond: "1000000\n"} {
 		log := filepath.Join(dir, slack.String())
@@ -109,7 +109,7 @@ func TestFindAndKillAll(t *testing.T) {
 	})
 	var victims []stat
 	waitFor(t, "the whole family", func() bool {
-		victims, err = family(resolve(dir), map[int]bool{})
+		victims, err = processTree(resolve(dir), map[int]bool{})
 		return err == nil && len(victims) == 3
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -129,7 +129,7 @@ func TestFindAndKillAll(t *testing.T) {
 
 // A child that looks like its postmaster for long is a session whose client says nothing, and is ended. What a primary
 // starts for itself looks so only for a moment, and must live.
-func TestOnlySessionsArrive(t *testing.T) {
+func TestTerminateConnecting(t *testing.T) {
 	bin, dir := t.TempDir(), t.TempDir()
 	fake := filepath.Join(bin, "postgres")
 	if out, err := exec.Command("cp", "-L", "/bin/sh", fake).CombinedOutput(); err != nil {
@@ -156,7 +156,7 @@ func TestOnlySessionsArrive(t *testing.T) {
 	}
 }
 
-func TestPIDFileOfAnother(t *testing.T) {
+func TestStalePIDFile(t *testing.T) {
 	dir := t.TempDir()
 	for _, text := range []string{"", "x\n", "0\n", strconv.Itoa(os.Getpid()) + "\n" + dir + "\n"} {
 		if err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte(text), 0o600); err != nil {

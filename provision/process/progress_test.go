@@ -11,9 +11,9 @@ import (
 // A process whose title is a startup process's, which reads in its directory, is seen to move.
 func TestProgress(t *testing.T) {
 	dir := t.TempDir()
-	program, err := os.ReadFile("/bin/dd")
+	binary, err := os.ReadFile("/bin/dd")
 	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, "postgres"), program, 0o700)
+		err = os.WriteFile(filepath.Join(dir, "postgres"), binary, 0o700)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -25,8 +25,8 @@ type manager struct {
 
 // connect makes a connection that outlives ctx by as much as it takes to say goodbye.
 func connect(ctx context.Context) (*manager, error) {
-	lasts, cancel := context.WithTimeout(context.WithoutCancel(ctx), answers+goodbye)
-	conn, err := dbus.Dial("unix:path=/run/systemd/private", dbus.WithContext(lasts))
+	connCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout+cancelTimeout)
+	conn, err := dbus.Dial("unix:path=/run/systemd/private", dbus.WithContext(connCtx))
 	if err != nil {
 		cancel()
 		return nil, fmt.Errorf("connect to systemd: %w", err)
@@ -38,19 +38,19 @@ func connect(ctx context.Context) (*manager, error) {
 		m.close()
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
-	if err := m.greet(ctx); err != nil {
+	if err := m.ping(ctx); err != nil {
 		m.close()
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
 	return m, nil
 }
 
-// greet returns when systemd answers. What it reads together with the end of the handshake it looks at only when more
+// ping returns when systemd answers. What it reads together with the end of the handshake it looks at only when more
 // comes, and if there are files in it, it hangs up.
-func (m *manager) greet(ctx context.Context) error {
-	for patience := time.Millisecond; ; patience *= 2 {
-		short, cancel := context.WithTimeout(ctx, patience)
-		err := m.conn.Object(destination, "/org/freedesktop/systemd1").CallWithContext(short, "org.freedesktop.DBus.Peer.Ping", 0).Err
+func (m *manager) ping(ctx context.Context) error {
+	for timeout := time.Millisecond; ; timeout *= 2 {
+		pingCtx, cancel := context.WithTimeout(ctx, timeout)
+		err := m.conn.Object(destination, "/org/freedesktop/systemd1").CallWithContext(pingCtx, "org.freedesktop.DBus.Peer.Ping", 0).Err
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return err
@@ -67,11 +67,11 @@ func (m *manager) call(ctx context.Context, method string, args ...any) *dbus.Ca
 	return m.conn.Object(destination, "/org/freedesktop/systemd1").CallWithContext(ctx, managerInterface+"."+method, 0, args...)
 }
 
-// refused says whether systemd answered with one of these errors.
-func refused(err error, names ...string) bool {
-	said, ok := errors.AsType[dbus.Error](err)
+// isDBusError says whether systemd answered with one of these errors.
+func isDBusError(err error, names ...string) bool {
+	reply, ok := errors.AsType[dbus.Error](err)
 	for _, name := range names {
-		if ok && (said.Name == destination+"."+name || said.Name == "org.freedesktop.DBus.Error."+name) {
+		if ok && (reply.Name == destination+"."+name || reply.Name == "org.freedesktop.DBus.Error."+name) {
 			return true
 		}
 	}

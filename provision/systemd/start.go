@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	formerGone = 2 * time.Millisecond // between two looks whether the unit of a former server is gone
-	answers    = time.Minute          // of systemd, at most; a host can be busy
-	goodbye    = time.Second          // for what has to be said when the time is over
+	unitPollInterval = 2 * time.Millisecond // between two looks whether the unit of a former server is gone
+	callTimeout      = time.Minute          // of systemd, at most; a host can be busy
+	cancelTimeout    = time.Second          // for what has to be said when the time is over
 )
 
 // Start starts the server of an instance in a unit of its own, and returns when the program runs: its process id, or 0
 // when it has ended already. CodeConflict when another one still runs in that unit when the context ends, or after a
 // minute.
 func Start(ctx context.Context, instance string, p Program, r model.Resources) (pid int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answers)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	name := Name(instance)
 	m, err := connect(ctx)
@@ -29,12 +29,12 @@ func Start(ctx context.Context, instance string, p Program, r model.Resources) (
 		return 0, err
 	}
 	defer m.close()
-	job, err := m.begin(ctx, name, unit(instance, p, r))
+	job, err := m.startUnit(ctx, name, unitProperties(instance, p, r))
 	if err == nil {
-		err = m.await(ctx, name, job)
+		err = m.awaitJob(ctx, name, job)
 	}
 	if err == nil {
-		pid, err = m.mainProcess(ctx, name)
+		pid, err = m.mainPID(ctx, name)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("start %s: %w", name, err)
@@ -42,12 +42,12 @@ func Start(ctx context.Context, instance string, p Program, r model.Resources) (
 	return pid, nil
 }
 
-// begin makes the unit, and returns the job that starts it. systemd forgets the unit of a former server only a moment
+// startUnit makes the unit, and returns the job that starts it. systemd forgets the unit of a former server only a moment
 // after that has ended.
-func (m *manager) begin(ctx context.Context, name string, properties []property) (job dbus.ObjectPath, err error) {
+func (m *manager) startUnit(ctx context.Context, name string, properties []property) (job dbus.ObjectPath, err error) {
 	for {
 		err := m.call(ctx, "GetUnit", name).Err
-		if refused(err, "NoSuchUnit") {
+		if isDBusError(err, "NoSuchUnit") {
 			break
 		}
 		if err != nil {
@@ -56,29 +56,29 @@ func (m *manager) begin(ctx context.Context, name string, properties []property)
 		select {
 		case <-ctx.Done():
 			return "", model.Errorf(model.CodeConflict, "the unit is there already").WithHint("systemctl status %s", name)
-		case <-time.After(formerGone):
+		case <-time.After(unitPollInterval):
 		}
 	}
-	var others []struct { // that would be made together with this one
+	var auxiliary []struct { // that would be made together with this one
 		Name       string
 		Properties []property
 	}
 	// Not to know whether there is a job would be worse than to wait.
-	err = m.call(context.WithoutCancel(ctx), "StartTransientUnit", name, "fail", properties, others).Store(&job)
+	err = m.call(context.WithoutCancel(ctx), "StartTransientUnit", name, "fail", properties, auxiliary).Store(&job)
 	return job, err
 }
 
-// await waits for the end of a job. One that nobody waits for any more is taken back: while the daemon is being stopped
+// awaitJob waits for the end of a job. One that nobody waits for any more is taken back: while the daemon is being stopped
 // it would wait for that, and start the server under the hands of the next daemon.
-func (m *manager) await(ctx context.Context, name string, job dbus.ObjectPath) error {
+func (m *manager) awaitJob(ctx context.Context, name string, job dbus.ObjectPath) error {
 	ran := false
 	for {
 		select {
 		case <-ctx.Done():
-			ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), goodbye)
+			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 			defer cancel()
-			err := m.conn.Object(destination, job).CallWithContext(ending, destination+".Job.Cancel", 0).Err
-			if refused(err, "UnknownObject") { // it has just ended
+			err := m.conn.Object(destination, job).CallWithContext(cancelCtx, destination+".Job.Cancel", 0).Err
+			if isDBusError(err, "UnknownObject") { // it has just ended
 				err = nil
 			}
 			return errors.Join(ctx.Err(), err)
@@ -86,40 +86,40 @@ func (m *manager) await(ctx context.Context, name string, job dbus.ObjectPath) e
 			if !open {
 				return model.Errorf(model.CodeUnavailable, "systemd closed the connection")
 			}
-			if ended, told := endOf(signal, name); told { // the last word counts: a former server may have the first
-				ran = ended.run()
+			if exit, ok := parseExitStatus(signal, name); ok { // the last word counts: a former server may have the first
+				ran = exit.executed()
 			}
 			if signal.Name != managerInterface+".JobRemoved" || len(signal.Body) != 4 || signal.Body[1] != job {
 				continue
 			}
-			if how := signal.Body[3]; how != "done" && !ran {
-				return model.Errorf(model.CodeUnavailable, "systemd says: %v", how).WithHint("journalctl -u %s", name)
+			if result := signal.Body[3]; result != "done" && !ran {
+				return model.Errorf(model.CodeUnavailable, "systemd says: %v", result).WithHint("journalctl -u %s", name)
 			}
 			return nil
 		}
 	}
 }
 
-// ending is how a unit's program ended, as waitid(2) has it: code 0 while it runs.
-type ending struct{ code, status int32 }
+// exitStatus is how a unit's program ended, as waitid(2) has it: code 0 while it runs.
+type exitStatus struct{ code, status int32 }
 
-// run says whether the program itself ended. systemd may hear of that before it hears that the program runs, and then
+// executed says whether the program itself ended. systemd may hear of that before it hears that the program runs, and then
 // takes the start for a failure. Its own failures, as that there is no such program, have statuses from 200 on:
 // systemd.exec(5).
-func (e ending) run() bool {
+func (e exitStatus) executed() bool {
 	const exited = 1 // the others were killed
 	return e.code > exited || e.code == exited && e.status < 200
 }
 
-// endOf reads a signal that tells of a unit's program.
-func endOf(signal *dbus.Signal, name string) (e ending, told bool) {
+// parseExitStatus reads a signal that tells of a unit's program.
+func parseExitStatus(signal *dbus.Signal, name string) (e exitStatus, ok bool) {
 	if signal.Path != unitPath(name) || signal.Name != "org.freedesktop.DBus.Properties.PropertiesChanged" || len(signal.Body) != 3 {
-		return ending{}, false
+		return exitStatus{}, false
 	}
 	changed, _ := signal.Body[1].(map[string]dbus.Variant)
-	e.code, told = changed["ExecMainCode"].Value().(int32)
+	e.code, ok = changed["ExecMainCode"].Value().(int32)
 	e.status, _ = changed["ExecMainStatus"].Value().(int32)
-	return e, told
+	return e, ok
 }
 
 // unitPath is where D-Bus has a unit.
@@ -135,8 +135,8 @@ func unitPath(name string) dbus.ObjectPath {
 	return dbus.ObjectPath(path)
 }
 
-// mainProcess is the process of a unit; 0 when that is gone.
-func (m *manager) mainProcess(ctx context.Context, name string) (int, error) {
+// mainPID is the process of a unit; 0 when that is gone.
+func (m *manager) mainPID(ctx context.Context, name string) (int, error) {
 	var path dbus.ObjectPath
 	var pid uint32
 	err := m.call(ctx, "GetUnit", name).Store(&path)
@@ -144,7 +144,7 @@ func (m *manager) mainProcess(ctx context.Context, name string) (int, error) {
 		err = m.conn.Object(destination, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0,
 			"org.freedesktop.systemd1.Service", "MainPID").Store(&pid)
 	}
-	if refused(err, "NoSuchUnit", "UnknownObject") {
+	if isDBusError(err, "NoSuchUnit", "UnknownObject") {
 		return 0, nil
 	}
 	return int(pid), err
@@ -153,7 +153,7 @@ func (m *manager) mainProcess(ctx context.Context, name string) (int, error) {
 // Limit changes what the server of an instance may use, while it runs. CodeNotFound when it has no unit: an older daemon
 // started it, or it does not run.
 func Limit(ctx context.Context, instance string, r model.Resources) error {
-	ctx, cancel := context.WithTimeout(ctx, answers)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	m, err := connect(ctx)
 	if err != nil {
@@ -162,7 +162,7 @@ func Limit(ctx context.Context, instance string, r model.Resources) error {
 	defer m.close()
 	err = m.call(ctx, "SetUnitProperties", Name(instance), true, limits(r)).Err
 	switch {
-	case refused(err, "NoSuchUnit"):
+	case isDBusError(err, "NoSuchUnit"):
 		return model.Errorf(model.CodeNotFound, "%s has no unit", instance)
 	case err != nil:
 		return fmt.Errorf("limit %s: %w", Name(instance), err)

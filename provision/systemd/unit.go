@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// daemon is stopped after the servers when the host is shut down, so that it can still say how they ended.
-	daemon = "pgctl.service"
-	// stopWithin is how long a shutdown of the host waits for a server's last checkpoint.
-	stopWithin = 5 * time.Minute
-	openFiles  = 65536
-	unlimited  = uint64(math.MaxUint64)
+	// daemonUnit is stopped after the servers when the host is shut down, so that it can still say how they ended.
+	daemonUnit = "pgctl.service"
+	// stopTimeout is how long a shutdown of the host waits for a server's last checkpoint.
+	stopTimeout = 5 * time.Minute
+	openFiles   = 65536
+	unlimited   = uint64(math.MaxUint64)
 )
 
 // Program is what a unit runs.
@@ -44,8 +44,8 @@ type property struct {
 	Value dbus.Variant
 }
 
-// execution is a command of a unit.
-type execution struct {
+// execCommand is a command of a unit.
+type execCommand struct {
 	Path           string
 	Args           []string // the program's name is the first
 	IgnoreFailures bool
@@ -53,9 +53,9 @@ type execution struct {
 
 func set(name string, value any) property { return property{name, dbus.MakeVariant(value)} }
 
-// unit describes the unit of an instance's server. systemd stops it for one reason only, a shutdown of the host, and
+// unitProperties describes the unit of an instance's server. systemd stops it for one reason only, a shutdown of the host, and
 // then as pgctl does: fast. Whoever stops or restarts it by hand is refused. What outlives a postmaster is killed.
-func unit(instance string, p Program, r model.Resources) []property {
+func unitProperties(instance string, p Program, r model.Resources) []property {
 	command := []string{p.Path}
 	for _, arg := range p.Args {
 		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // or it would be taken for a variable
@@ -65,7 +65,7 @@ func unit(instance string, p Program, r model.Resources) []property {
 		set("Description", "PostgreSQL of pgctl: "+instance),
 		set("Slice", "system.slice"), // by its name it would have to share the weight of one service with all others
 		set("Type", "exec"),
-		set("ExecStart", []execution{{Path: p.Path, Args: command}}),
+		set("ExecStart", []execCommand{{Path: p.Path, Args: command}}),
 		set("WorkingDirectory", p.Dir),
 		// The kernel's choice when memory is short is a session, not the postmaster.
 		set("Environment", append([]string{"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, p.Env...)),
@@ -73,12 +73,12 @@ func unit(instance string, p Program, r model.Resources) []property {
 		set("OOMPolicy", "continue"), // PostgreSQL knows what to do when one of its processes was killed
 		set("StandardOutputFileDescriptor", output),
 		set("StandardErrorFileDescriptor", output),
-		set("After", []string{daemon, "network.target"}),
+		set("After", []string{daemonUnit, "network.target"}),
 		set("RefuseManualStop", true),
 		set("IgnoreOnIsolate", true), // no target wants it
 		set("KillMode", "mixed"),
 		set("KillSignal", int32(syscall.SIGINT)),
-		set("TimeoutStopUSec", uint64(stopWithin.Microseconds())),
+		set("TimeoutStopUSec", uint64(stopTimeout.Microseconds())),
 		set("CollectMode", "inactive-or-failed"),
 		set("LimitNOFILE", uint64(openFiles)),
 		set("TasksMax", unlimited), // max_connections is the limit
@@ -86,9 +86,9 @@ func unit(instance string, p Program, r model.Resources) []property {
 	if p.As != nil {
 		var groups []string
 		for _, id := range p.As.Groups {
-			groups = append(groups, number(id))
+			groups = append(groups, formatID(id))
 		}
-		all = append(all, set("User", number(p.As.Uid)), set("Group", number(p.As.Gid)), set("SupplementaryGroups", groups))
+		all = append(all, set("User", formatID(p.As.Uid)), set("Group", formatID(p.As.Gid)), set("SupplementaryGroups", groups))
 	}
 	if r != (model.Resources{}) { // systemd would write a file for each of them
 		all = append(all, limits(r)...)
@@ -96,17 +96,17 @@ func unit(instance string, p Program, r model.Resources) []property {
 	return all
 }
 
-func number(id uint32) string { return strconv.FormatUint(uint64(id), 10) }
+func formatID(id uint32) string { return strconv.FormatUint(uint64(id), 10) }
 
 // limits are the properties that can be changed while a server runs; all of them, since what is left out keeps its
 // value. There is no MemoryHigh: a server that is slowed down holds its locks, and seems to hang.
 func limits(r model.Resources) []property {
-	quota, most, weight := unlimited, unlimited, unlimited
+	quota, memory, weight := unlimited, unlimited, unlimited
 	if r.CPULimit > 0 {
 		quota = uint64(r.CPULimit) * 1000 // microseconds of a second
 	}
 	if r.MemoryLimit > 0 {
-		most = uint64(r.MemoryLimit)
+		memory = uint64(r.MemoryLimit)
 	}
 	if r.CPURequest > 0 { // one processor is what a service has that asks for nothing: 100
 		weight = uint64(min(max(r.CPURequest/10, 1), 10000))
@@ -115,6 +115,6 @@ func limits(r model.Resources) []property {
 		set("CPUQuotaPerSecUSec", quota),
 		set("CPUWeight", weight),
 		set("IOWeight", weight),
-		set("MemoryMax", most),
+		set("MemoryMax", memory),
 	}
 }
