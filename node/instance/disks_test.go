@@ -81,7 +81,8 @@ func TestDisks(t *testing.T) {
 // A mount point is writable even when its disk is missing, so it cannot be a pool.
 func TestMountPointIsRejectedAsPool(t *testing.T) {
 	d := Disks{pools: map[string]string{"proc": "/proc"}}
-	if names, err := d.Ready(); len(names) > 0 || err == nil || !strings.Contains(err.Error(), "is where a disk is mounted") {
+	names, err := d.Ready()
+	if len(names) > 0 || err == nil || !strings.Contains(err.Error(), "is where a disk is mounted") {
 		t.Errorf("ready: %v, %v", names, err)
 	}
 }

@@ -67,7 +67,8 @@ var postmasterEnv = []string{"PATH=/usr/bin:/bin", "HOME=/nonexistent", "SAYS=a 
 // run starts a script with the data directory in $0.
 func (f fakePostmaster) run(script string) (pid int, started uint64) {
 	f.Helper()
-	pid, started, err := f.Start(f.Context(), f.binary, []string{"-c", script, f.dir}, postmasterEnv, f.dir, f.log, f.as)
+	args := []string{"-c", script, f.dir}
+	pid, started, err := f.Start(f.Context(), f.binary, args, postmasterEnv, f.dir, f.log, f.as)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -13,7 +13,9 @@ func TestUnreachableRewindSourceLeavesDataUsable(t *testing.T) {
 	s := b.start(false)
 	task := b.task
 	task.Step = ha.Step{Do: ha.Rewind, Epoch: 3, Timeline: 2}
-	task.View.Source = &ha.Source{Incarnation: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: freePort(t)}
+	task.View.Source = &ha.Source{
+		Incarnation: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: freePort(t),
+	}
 	if err := s.Do(b.ctx, task); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("rewind from an unreachable source: %v", err)
 	}

@@ -123,7 +123,8 @@ func TestImpostorSenderIsTerminated(t *testing.T) {
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	if text := strings.Join(reported, "\n"); !strings.Contains(text, "sender.terminated") || !strings.Contains(text, name) {
+	text := strings.Join(reported, "\n")
+	if !strings.Contains(text, "sender.terminated") || !strings.Contains(text, name) {
 		t.Errorf("events: %s", text)
 	}
 }

@@ -16,7 +16,8 @@ func TestRunningIncarnationSurvivesStoreRestore(t *testing.T) {
 	l := model.Leadership{Cluster: "shop", SystemID: s.state.snapshot().local.SystemID, Epoch: 5, Phase: model.Unknown}
 	b.deps.Leadership = func(string) (model.Leadership, bool) { return l, true }
 	b.self.Incarnation = "bbbbbbbb"
-	for _, older := range []model.Leadership{l, {Cluster: "shop", SystemID: l.SystemID, Epoch: 4, Phase: model.Steady}} {
+	steady := model.Leadership{Cluster: "shop", SystemID: l.SystemID, Epoch: 4, Phase: model.Steady}
+	for _, older := range []model.Leadership{l, steady} {
 		if l = older; l.Phase == model.Steady { // once a primary is established, only a former primary is kept
 			if err := s.state.updateLocal(func(own *ha.Local) { own.Rule = &ha.RuleMark{Epoch: 5} }); err != nil {
 				t.Fatal(err)

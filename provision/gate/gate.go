@@ -1,7 +1,9 @@
-// Package gate turns clients away from servers that are closed, before those have to: with a reset, as from a port where nobody
-// listens. A client with several hosts goes on to the next one then, while a refusal by pg_hba.conf ends its attempt; and a server
-// starts no process for each. Safety rests on pg_hba.conf. This is a courtesy: where the kernel or the rights do not allow it,
-// nothing is turned away.
+// Package gate uses nftables to reset client connections to closed instances. After a TCP reset, a client
+// with a multi-host connection string tries the next host, whereas a rejection by pg_hba.conf ends its
+// attempt. It also saves PostgreSQL a fork per connection.
+//
+// The gate is an optimization. Safety depends only on pg_hba.conf, and nothing is blocked without nftables or
+// the privilege to use it.
 package gate
 
 import (
@@ -20,37 +22,39 @@ import (
 
 const (
 	tableName = "pgctl"
-	// blockTimeout is how long clients are turned away without a daemon that renews that: what it knows of a server is old by then.
+	// blockTimeout is how long a port stays blocked unless the daemon refreshes it.
 	blockTimeout = 30 * time.Second
 )
 
-// Gate is the way to this host's servers. A nil one turns nobody away.
+// Gate blocks ports of this host. It is safe for concurrent use. A nil *Gate blocks nothing.
 type Gate struct {
 	log                     *slog.Logger
 	blocked, hosts4, hosts6 *nftables.Set
 	chain                   *nftables.Chain
 
 	mu sync.Mutex
-	// conn stays open: to close it after a change waits until no processor can see the former rules any more, some
-	// 10 ms that would be part of every change of the leader. It is nil after an error, which may leave answers unread.
+	// conn stays open because closing it after a change waits for an RCU grace period, which would add about
+	// 10 ms to every failover. It is dropped after an error, which may leave replies unread.
 	conn  *nftables.Conn
-	ports map[uint16][]netip.Addr // that are shut, and for whom they are not
-	stale bool                    // the kernel did not take the last change
+	ports map[uint16][]netip.Addr // blocked ports and their exempt addresses
+	stale bool                    // the last update failed
 }
 
-// Open makes the gate: a table of nftables for itself, in which every port is open. nil when that cannot be had here.
+// Open creates or replaces pgctl's nftables table, with no port blocked. It returns nil if nftables is
+// unavailable.
 func Open(log *slog.Logger) *Gate {
 	g := &Gate{log: log, ports: map[uint16][]netip.Addr{}}
 	err := g.createTable()
 	if err != nil {
 		g.disconnect()
-		log.Info("clients of closed servers are refused instead of turned away", "why", err)
+		log.Info("nftables is unavailable; closed instances reject clients through pg_hba.conf only", "reason", err)
 		return nil
 	}
 	return g
 }
 
-// Run renews what is shut until ctx ends. The next daemon opens all, or time does.
+// Run refreshes the blocked ports until ctx is done. They then stay blocked until they expire or Open is
+// called.
 func (g *Gate) Run(ctx context.Context) {
 	if g == nil {
 		return
@@ -74,14 +78,14 @@ func (g *Gate) Run(ctx context.Context) {
 	}
 }
 
-// Block turns new connections to a port away, but for those from these addresses and from this host.
+// Block resets new connections to port, except those from the given IP addresses and the loopback interface.
 func (g *Gate) Block(port int, hosts []string) {
 	if g == nil {
 		return
 	}
 	var allowed []netip.Addr
 	for _, host := range hosts {
-		if a, err := netip.ParseAddr(host); err == nil { // the others are not known to the kernel by name
+		if a, err := netip.ParseAddr(host); err == nil { // nftables cannot match host names
 			allowed = append(allowed, a.Unmap())
 		}
 	}
@@ -91,7 +95,7 @@ func (g *Gate) Block(port int, hosts []string) {
 	g.refresh()
 }
 
-// Unblock lets everybody through to a port.
+// Unblock allows all connections to port.
 func (g *Gate) Unblock(port int) {
 	if g == nil {
 		return
@@ -104,17 +108,17 @@ func (g *Gate) Unblock(port int) {
 	}
 }
 
-// refresh puts what is shut in place of what was, in one step. The caller holds mu.
+// refresh atomically replaces the blocked ports in the kernel. The caller holds mu.
 func (g *Gate) refresh() {
 	var err error
-	if !g.rulesExist() { // somebody has flushed the rules, as a reload of nftables does
+	if !g.rulesExist() { // reloading the nftables service flushes all rules
 		err = g.createTable()
 	}
 	if err == nil {
 		err = g.replaceSets()
 	}
 	if err != nil && !g.stale {
-		g.log.Warn("clients of closed servers are not turned away, or those of others are for a moment", "error", err)
+		g.log.Warn("failed to update blocked ports in nftables; will retry", "error", err)
 	}
 	if g.stale = err != nil; g.stale {
 		g.disconnect()
@@ -130,16 +134,16 @@ func (g *Gate) dial() (_ *nftables.Conn, err error) {
 
 func (g *Gate) disconnect() {
 	if g.conn != nil {
-		_ = g.conn.CloseLasting() // nothing is buffered that should be sent
+		_ = g.conn.CloseLasting() // no commands are pending
 		g.conn = nil
 	}
 }
 
-// rulesExist says whether the rules are there.
+// rulesExist reports whether the gate's rules are installed.
 func (g *Gate) rulesExist() bool {
 	c, err := g.dial()
 	if err != nil {
-		return true // nobody knows
+		return true // unknown; the next update reports the error
 	}
 	rules, err := c.GetRules(g.chain.Table, g.chain)
 	if err != nil {
@@ -156,14 +160,16 @@ func (g *Gate) replaceSets() error {
 	sets := map[*nftables.Set][]nftables.SetElement{g.blocked: nil, g.hosts4: nil, g.hosts6: nil}
 	seen := map[netip.Addr]bool{}
 	for port, hosts := range g.ports {
-		sets[g.blocked] = append(sets[g.blocked], nftables.SetElement{Key: binary.BigEndian.AppendUint16(nil, port), Timeout: blockTimeout})
+		key := binary.BigEndian.AppendUint16(nil, port)
+		sets[g.blocked] = append(sets[g.blocked], nftables.SetElement{Key: key, Timeout: blockTimeout})
 		for _, a := range hosts {
 			set := g.hosts4
 			if a.Is6() {
 				set = g.hosts6
 			}
 			if !seen[a] {
-				sets[set], seen[a] = append(sets[set], nftables.SetElement{Key: a.AsSlice(), Timeout: 2 * blockTimeout}), true
+				seen[a] = true
+				sets[set] = append(sets[set], nftables.SetElement{Key: a.AsSlice(), Timeout: 2 * blockTimeout})
 			}
 		}
 	}
@@ -176,14 +182,14 @@ func (g *Gate) replaceSets() error {
 	return c.Flush()
 }
 
-// createTable replaces what is left of an earlier one.
+// createTable creates the table with its sets and rules, replacing an existing one.
 func (g *Gate) createTable() error {
 	c, err := g.dial()
 	if err != nil {
 		return err
 	}
 	table := &nftables.Table{Family: nftables.TableFamilyINet, Name: tableName}
-	c.AddTable(table) // or the deletion would fail
+	c.AddTable(table) // deleting a missing table would fail
 	c.DelTable(table)
 	c.AddTable(table)
 	set := func(name string, key nftables.SetDatatype) *nftables.Set {
@@ -193,12 +199,14 @@ func (g *Gate) createTable() error {
 		}
 		return s
 	}
-	g.blocked, g.hosts4, g.hosts6 = set("shut", nftables.TypeInetService), set("hosts4", nftables.TypeIPAddr), set("hosts6", nftables.TypeIP6Addr)
+	g.blocked = set("shut", nftables.TypeInetService)
+	g.hosts4, g.hosts6 = set("hosts4", nftables.TypeIPAddr), set("hosts6", nftables.TypeIP6Addr)
 	if err != nil {
 		return err
 	}
 	g.chain = c.AddChain(&nftables.Chain{
-		Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
+		Table: table, Name: "input", Type: nftables.ChainTypeFilter,
+		Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
 	})
 	c.AddRule(&nftables.Rule{Table: table, Chain: g.chain, Exprs: g.rule(unix.NFPROTO_IPV4, g.hosts4, 12, 4)})
 	c.AddRule(&nftables.Rule{Table: table, Chain: g.chain, Exprs: g.rule(unix.NFPROTO_IPV6, g.hosts6, 8, 16)})
@@ -208,9 +216,10 @@ func (g *Gate) createTable() error {
 	return nil
 }
 
-// rule resets new connections of one protocol, whose source address lies at an offset, unless that is a host's.
+// rule returns a rule that answers a SYN to a blocked port with a reset, unless the source is in hosts. The
+// offset and length locate the source address in the protocol's IP header.
 func (g *Gate) rule(protocol byte, hosts *nftables.Set, offset, length uint32) []expr.Any {
-	const flags, syn, ack = 13, 2, 16 // where they are in the header of TCP, and two of them
+	const flags, syn, ack = 13, 2, 16 // offset of the TCP flags, and two flag bits
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: append([]byte("lo"), make([]byte, unix.IFNAMSIZ-2)...)},

@@ -16,10 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestBlockResetsClientConnections has a client of another host, and one that is a member's, connect to a server in a network of its own.
+// A client and a cluster member connect to a listener in another network namespace.
 func TestBlockResetsClientConnections(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root, to make networks")
+		t.Skip("needs root to create network namespaces")
 	}
 	const here, there = "pgctl-gate-a", "pgctl-gate-b"
 	run := func(command string, args ...any) {
@@ -28,18 +28,20 @@ func TestBlockResetsClientConnections(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	run("ip netns add %s; ip netns add %s; ip link add gate-a netns %s type veth peer name gate-b netns %s", here, there, here, there)
+	run("ip netns add %s; ip netns add %s; ip link add gate-a netns %[1]s type veth peer name gate-b netns %[2]s",
+		here, there)
 	t.Cleanup(func() { run("ip netns del %s; ip netns del %s", here, there) })
-	run("ip -n %s addr add 10.9.0.1/24 dev gate-a; ip -n %s link set gate-a up; ip -n %s link set lo up", here, here, here)
-	run("ip -n %s addr add 10.9.0.2/24 dev gate-b; ip -n %s addr add 10.9.0.3/24 dev gate-b; ip -n %s link set gate-b up", there, there, there)
+	run("ip -n %s addr add 10.9.0.1/24 dev gate-a; ip -n %[1]s link set gate-a up; ip -n %[1]s link set lo up", here)
+	run("ip -n %s addr add 10.9.0.2/24 dev gate-b; ip -n %[1]s addr add 10.9.0.3/24 dev gate-b", there)
+	run("ip -n %s link set gate-b up", there)
 
-	runtime.LockOSThread() // never unlocked: the thread ends with the test, and with it its network
+	runtime.LockOSThread() // never unlocked, so that the thread and its namespace are discarded
 	enterNetns(t, here)
 	g := Open(slog.New(slog.DiscardHandler))
 	if g == nil {
 		_, err := (&nftables.Conn{}).ListTables()
 		if err == nil {
-			t.Fatal("the kernel has nftables, and does not take the gate's table")
+			t.Fatal("nftables is available but rejected the table")
 		}
 		t.Skipf("this kernel has no nftables: %v", err)
 	}
@@ -75,8 +77,8 @@ func TestBlockResetsClientConnections(t *testing.T) {
 	connects("closed", "10.9.0.2", syscall.ECONNREFUSED)
 	connects("closed, as a member", "10.9.0.3", nil)
 	at(func() { g.Block(port+1, nil) })
-	connects("with another one", "10.9.0.2", syscall.ECONNREFUSED)
-	for _, how := range []string{"flush ruleset", "flush table inet pgctl"} { // the first is what a reload of nftables does
+	connects("with a second port blocked", "10.9.0.2", syscall.ECONNREFUSED)
+	for _, how := range []string{"flush ruleset", "flush table inet pgctl"} { // the first mimics a reload
 		if _, err := exec.LookPath("nft"); err == nil {
 			at(func() { run("nft %s", how); g.Block(port, nil) })
 		}

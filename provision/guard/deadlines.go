@@ -12,18 +12,18 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Instance is what the guard must know about an instance to kill it, and nothing else.
+// Instance identifies the processes that the guard kills when a deadline expires.
 type Instance struct {
 	Name        string
 	Cluster     string
 	Incarnation model.Incarnation
-	Directory   string // its data directory
-	Postmaster  int    // process id
-	Started     uint64 // when it started, in clock ticks since the boot
+	Directory   string // data directory
+	Postmaster  int    // PID
+	Started     uint64 // start time of the postmaster, in clock ticks since boot
 }
 
-// Deadlines is the daemon's side of the shared file: it arms instances, moves their deadlines and takes
-// them back. All methods may be called from several goroutines; none waits for the guard.
+// Deadlines is the daemon's side of the deadline file. It is safe for concurrent use and never waits for the
+// guard.
 type Deadlines struct {
 	path, boot string
 	clock      func() time.Duration
@@ -33,13 +33,13 @@ type Deadlines struct {
 	scratch [2]record
 }
 
-// NewDeadlines names the file; it is opened, and made if need be, when it is needed. The clock is
-// CLOCK_BOOTTIME of that boot.
+// NewDeadlines returns a handle for the deadline file at path, which is opened or created on first use. boot
+// is the current boot ID, and clock must return CLOCK_BOOTTIME.
 func NewDeadlines(path, boot string, clock func() time.Duration) *Deadlines {
 	return &Deadlines{path: path, boot: boot, clock: clock}
 }
 
-// Close lets go of the file. What is armed stays armed.
+// Close closes the file. Armed deadlines stay in effect.
 func (d *Deadlines) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -50,7 +50,7 @@ func (d *Deadlines) Close() error {
 	return nil
 }
 
-// ensureOpen opens the file, or again when it was replaced; the caller holds mu.
+// ensureOpen opens the file, or reopens it if it was replaced. The caller holds mu.
 func (d *Deadlines) ensureOpen() error {
 	if d.file != nil && !d.file.replaced() {
 		return nil
@@ -61,27 +61,31 @@ func (d *Deadlines) ensureOpen() error {
 	}
 	f, err := openFile(d.path, d.boot, daemonLock)
 	if errors.Is(err, errLocked) {
-		return model.Errorf(model.CodeConflict, "another daemon moves the guard's deadlines in %s", d.path)
+		return model.Errorf(model.CodeConflict, "the guard's deadline file %s is locked by another daemon", d.path)
 	}
 	d.file = f
 	return err
 }
 
-// Arm makes the guard kill the instance at the deadline, unless it is moved or taken back. Of another
-// boot than the file's it is refused.
+// Arm makes the guard kill i at until, unless the deadline is extended or disarmed first. It fails with
+// model.CodeInvalid if until belongs to another boot, and with model.CodeUnavailable if all slots are armed.
 func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) error {
 	if until.Boot != d.boot {
-		return model.Errorf(model.CodeInvalid, "a deadline of boot %q, this is %q", until.Boot, d.boot)
+		return model.Errorf(model.CodeInvalid,
+			"deadline belongs to boot %q, but the current boot is %q", until.Boot, d.boot)
 	}
-	r := record{State: stateArmed, Deadline: until.Up, Epoch: uint64(epoch), PID: int32(i.Postmaster), Started: i.Started}
+	r := record{
+		State: stateArmed, Deadline: until.Up, Epoch: uint64(epoch), PID: int32(i.Postmaster), Started: i.Started,
+	}
 	var stat unix.Stat_t
 	if err := unix.Stat(i.Directory, &stat); err != nil {
-		return fmt.Errorf("look at %s: %w", i.Directory, err)
+		return fmt.Errorf("stat %s: %w", i.Directory, err)
 	}
 	r.Device, r.Inode = stat.Dev, stat.Ino
 	name := copy(r.Instance[:], i.Name)
 	if name < len(i.Name) || !i.Incarnation.Valid() {
-		return model.Errorf(model.CodeInvalid, "%q (life %q) cannot be guarded", i.Name, i.Incarnation)
+		return model.Errorf(model.CodeInvalid,
+			"cannot guard %q: name too long or invalid incarnation %q", i.Name, i.Incarnation)
 	}
 	copy(r.Cluster[:], i.Cluster)
 	copy(r.Cgroup[:len(r.Cgroup)-1], cgroupOf(i.Postmaster, i.Name))
@@ -91,7 +95,7 @@ func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) erro
 	return d.put(i.Incarnation, r)
 }
 
-// put writes a record into the slot of its life, or into one that nobody needs; the caller holds mu.
+// put writes r to the incarnation's slot, allocating one if necessary. The caller holds mu.
 func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
 	if err := d.ensureOpen(); err != nil {
 		return err
@@ -101,7 +105,7 @@ func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
 	slot, _, found := d.find(incarnation)
 	if !found {
 		if slot = d.freeSlot(); slot < 0 {
-			return model.Errorf(model.CodeUnavailable, "the guard has room for %d instances", slotCount)
+			return model.Errorf(model.CodeUnavailable, "the guard supports at most %d instances", slotCount)
 		}
 	}
 	d.write(slot, r)
@@ -122,18 +126,19 @@ func (d *Deadlines) write(slot int, r record) {
 	r.encode(d.file.record(slot, which))
 }
 
-// find looks for the slot of a life.
+// find returns an incarnation's slot and its record, which is valid until the next read.
 func (d *Deadlines) find(incarnation model.Incarnation) (slot int, r *record, found bool) {
 	for slot = range slotCount {
-		if r, state := d.file.newest(slot, &d.scratch); state == slotValid && string(r.Incarnation[:]) == string(incarnation) {
+		r, state := d.file.newest(slot, &d.scratch)
+		if state == slotValid && string(r.Incarnation[:]) == string(incarnation) {
 			return slot, r, true
 		}
 	}
 	return 0, nil, false
 }
 
-// freeSlot is a slot that was never used, or the one that was disarmed first; then one in which nothing
-// whole is left; -1 when all are armed.
+// freeSlot returns an unused slot, else the disarmed slot with the lowest sequence number, else a corrupt
+// one. It returns -1 if all slots are armed.
 func (d *Deadlines) freeSlot() int {
 	best, oldest := -1, ^uint64(0)
 	for slot := range slotCount {
@@ -149,12 +154,13 @@ func (d *Deadlines) freeSlot() int {
 	return best
 }
 
-// Extend moves the deadline of an armed instance forward; it does nothing for others.
+// Extend postpones the deadline of an armed incarnation. It does nothing if the incarnation is not armed, or
+// if until has passed or is not later than the current deadline.
 func (d *Deadlines) Extend(incarnation model.Incarnation, epoch model.Epoch, until model.Instant) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if until.Boot != d.boot || until.Up <= d.clock() || d.file == nil && !exists(d.path) {
-		return nil // what is over by now was acted on, and that is still to be told
+		return nil // keep an expired deadline: the kill count to be reported is tied to it
 	}
 	if err := d.ensureOpen(); err != nil {
 		return err
@@ -174,8 +180,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// Disarm takes an instance's deadline back. It is said even of a life that the file does not know: the
-// guard may remember it from a file that is gone.
+// Disarm removes an incarnation's deadline. It writes a record even if the file has none, because the guard
+// may still hold a deadline from a file that was replaced.
 func (d *Deadlines) Disarm(incarnation model.Incarnation) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -191,16 +197,16 @@ func (d *Deadlines) Disarm(incarnation model.Incarnation) error {
 	return d.put(incarnation, record{State: stateDisarmed})
 }
 
-// Slot is what the file says about one life.
+// Slot is the entry of one incarnation in the deadline file.
 type Slot struct {
 	Armed      bool
 	Deadline   model.Instant
 	Postmaster int
 	Started    uint64
-	Killed     int // processes that the guard killed on this deadline
+	Killed     int // processes that the guard killed when Deadline expired
 }
 
-// Look reads what the file says about a life: the zero Slot for nothing.
+// Lookup returns an incarnation's entry, or the zero Slot if there is none or the file cannot be opened.
 func (d *Deadlines) Look(incarnation model.Incarnation) Slot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -217,7 +223,7 @@ func (d *Deadlines) Look(incarnation model.Incarnation) Slot {
 	}
 }
 
-// Answers is nil when a guard looked at the deadlines within Silence; otherwise it says why not.
+// CheckAlive returns an error unless the guard has checked the deadlines within HeartbeatTimeout.
 func (d *Deadlines) Answers() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -227,15 +233,16 @@ func (d *Deadlines) Answers() error {
 	at, _ := d.file.lastHeartbeat()
 	switch age := d.clock() - at; {
 	case at == 0:
-		return model.Errorf(model.CodeUnavailable, "no guard has run since the boot").WithHint("systemctl start pgctl-guard")
+		return model.Errorf(model.CodeUnavailable, "no guard has run since boot").
+			WithHint("systemctl start pgctl-guard")
 	case age > HeartbeatTimeout:
-		return model.Errorf(model.CodeUnavailable, "the guard has been silent for %s", age.Round(PollInterval)).
+		return model.Errorf(model.CodeUnavailable, "no heartbeat from the guard for %s", age.Round(PollInterval)).
 			WithHint("systemctl status pgctl-guard")
 	}
 	return nil
 }
 
-// Watchdog is what the guard said last about the watchdog device.
+// Watchdog returns the state of the watchdog device at the guard's last heartbeat.
 func (d *Deadlines) Watchdog() WatchdogState {
 	d.mu.Lock()
 	defer d.mu.Unlock()

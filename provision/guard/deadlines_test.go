@@ -12,7 +12,10 @@ import (
 )
 
 func instance(t *testing.T, incarnation model.Incarnation) Instance {
-	return Instance{Name: "shop-0", Cluster: "shop", Incarnation: incarnation, Directory: t.TempDir(), Postmaster: 1 << 21, Started: 7}
+	return Instance{
+		Name: "shop-0", Cluster: "shop", Incarnation: incarnation,
+		Directory: t.TempDir(), Postmaster: 1 << 21, Started: 7,
+	}
 }
 
 func deadlines(t *testing.T, path string) *Deadlines {
@@ -34,7 +37,7 @@ func TestDeadlinesMoveForward(t *testing.T) {
 	ok(d.Extend("aaaaaaaa", 3, in(time.Hour)))
 	ok(d.Disarm("aaaaaaaa"))
 	if exists(path) {
-		t.Error("a file was made for nothing")
+		t.Error("file was created before anything was armed")
 	}
 	first := in(time.Hour)
 	ok(d.Arm(instance(t, "aaaaaaaa"), 3, first))
@@ -58,13 +61,14 @@ func TestDeadlinesMoveForward(t *testing.T) {
 	if d.Look("aaaaaaaa").Armed {
 		t.Error("a renewal armed it again")
 	}
-	if d.Arm(instance(t, "aaaaaaaa"), 3, model.Instant{Boot: "another", Up: 1}) == nil || d.Arm(Instance{Incarnation: "aaaaaaaa"}, 3, first) == nil ||
-		d.Arm(Instance{Incarnation: "no life", Directory: "/"}, 3, first) == nil {
-		t.Error("armed what cannot be")
+	if d.Arm(instance(t, "aaaaaaaa"), 3, model.Instant{Boot: "another", Up: 1}) == nil ||
+		d.Arm(Instance{Incarnation: "aaaaaaaa"}, 3, first) == nil ||
+		d.Arm(Instance{Incarnation: "invalid", Directory: "/"}, 3, first) == nil {
+		t.Error("Arm accepted invalid arguments")
 	}
 }
 
-// A daemon that is started again goes on where the last one was; two at once there are not.
+// A restarted daemon takes over the deadlines, but two daemons cannot use the file at once.
 func TestDeadlinesSurviveDaemonRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "guard")
 	first := NewDeadlines(path, boot, uptime)
@@ -92,21 +96,22 @@ func TestSlotExhaustion(t *testing.T) {
 	i := instance(t, "")
 	for n := range slotCount {
 		if i.Incarnation = incarnation(n); d.Arm(i, 3, in(time.Hour)) != nil {
-			t.Fatal("no room for", n)
+			t.Fatal("cannot arm slot", n)
 		}
 	}
 	if i.Incarnation = incarnation(slotCount); model.CodeOf(d.Arm(i, 3, in(time.Hour))) != model.CodeUnavailable {
-		t.Error("one too many")
+		t.Error("armed more instances than there are slots")
 	}
 	if err := d.Disarm(incarnation(7)); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.Arm(i, 3, in(time.Hour)); err != nil || !d.Look(i.Incarnation).Armed || d.Look(incarnation(7)).Armed || !d.Look(incarnation(8)).Armed {
-		t.Errorf("the slot that is free: %v", err)
+	err := d.Arm(i, 3, in(time.Hour))
+	if err != nil || !d.Look(i.Incarnation).Armed || d.Look(incarnation(7)).Armed || !d.Look(incarnation(8)).Armed {
+		t.Errorf("disarmed slot was not reused: %v", err)
 	}
 }
 
-// The daemon may be killed after any byte of a write: the record before or the new one is read, whole.
+// If the daemon is killed at any byte of a write, readers see either the old or the new record.
 func TestTornWrite(t *testing.T) {
 	d := deadlines(t, filepath.Join(t.TempDir(), "guard"))
 	i := instance(t, "aaaaaaaa")
@@ -128,7 +133,7 @@ func TestTornWrite(t *testing.T) {
 			}
 			at := headerSize + which*recordSize
 			copy(d.file.mapped, before)
-			clear(d.file.mapped[at : at+4]) // the checksum, first zero and then last
+			clear(d.file.mapped[at : at+4]) // the checksum is cleared first and written last
 			copy(d.file.mapped[at+4:at+cut], after[at+4:at+cut])
 			if got := d.Look(i.Incarnation); got != previous {
 				t.Fatalf("cut after %d bytes: %+v", cut, got)
@@ -136,12 +141,12 @@ func TestTornWrite(t *testing.T) {
 		}
 		copy(d.file.mapped, after)
 		if d.Look(i.Incarnation) != current || current == previous {
-			t.Fatal("the new one is not read")
+			t.Fatal("new record was not read")
 		}
 	}
 }
 
-// Who can write the file decides who is killed: one of others is refused.
+// Write access to the file allows killing any process, so only a private regular file is accepted.
 func TestUntrustedFileIsRefused(t *testing.T) {
 	for name, corrupt := range map[string]func(path string) error{
 		"readable by others": func(path string) error { return os.Chmod(path, 0o644) },
@@ -151,7 +156,7 @@ func TestUntrustedFileIsRefused(t *testing.T) {
 			}
 			return os.Symlink(path+".real", path)
 		},
-		"a folder": func(path string) error {
+		"a directory": func(path string) error {
 			if err := os.Remove(path); err != nil {
 				return err
 			}
@@ -159,7 +164,7 @@ func TestUntrustedFileIsRefused(t *testing.T) {
 		},
 		"of another user": func(path string) error {
 			if os.Getuid() != 0 {
-				return os.Chmod(path, 0o666) // cannot be given away
+				return os.Chmod(path, 0o666) // chown needs root
 			}
 			return os.Chown(path, 12345, 12345)
 		},
@@ -177,12 +182,12 @@ func TestUntrustedFileIsRefused(t *testing.T) {
 	}
 }
 
-// A control group of the instance's own is killed at once; that of others is not touched.
+// The instance's own cgroup is killed as a whole; a shared cgroup is never used.
 func TestControlGroup(t *testing.T) {
 	root := unifiedHierarchy()
 	group := "/pgctl-guard-test-" + filepath.Base(t.TempDir()) + "/pgctl-postgres@shop-0.service"
 	if err := os.MkdirAll(root+group, 0o755); root == "" || err != nil {
-		t.Skipf("needs a unified hierarchy of control groups that can be written: %v", err)
+		t.Skipf("needs a writable cgroup v2 hierarchy: %v", err)
 	}
 	t.Cleanup(func() {
 		waitFor(t, "the group is removed", func() bool { return os.Remove(root+group) == nil })
@@ -193,7 +198,7 @@ func TestControlGroup(t *testing.T) {
 	}
 	s := startPostmaster(t, "shop-0", "aaaaaaaa")
 	if cgroupOf(s.Postmaster, "shop-0") != "" {
-		t.Error("a group that is shared with others")
+		t.Error("cgroupOf returned a shared cgroup")
 	}
 	if err := os.WriteFile(root+group+"/cgroup.procs", []byte(itoa(s.Postmaster)), 0o644); err != nil {
 		t.Skipf("cannot move a process into the group: %v", err)
@@ -223,7 +228,7 @@ func FuzzRecord(f *testing.F) {
 		}
 		r.encode(again[:])
 		if r.decode(again[:], &buffer); !r.valid {
-			t.Error("what was read cannot be read again")
+			t.Error("record does not round-trip")
 		}
 	})
 }

@@ -15,11 +15,21 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// The file is a header of one page and slots. The header: magic (8), version (4), number of slots (4),
-// size of a slot (4), checksum (4) of these and of the id of the boot (40, from 24 on); then what the
-// guard writes: a counter (8, at 64), when it counted last (8, ns of CLOCK_BOOTTIME), the state of the
-// watchdog (4). A slot: two records, then what the guard writes: the deadline on which it acted last (8)
-// and how many processes it killed (4).
+// The deadline file consists of a one-page header followed by slotCount slots.
+//
+//	header offset  size  field
+//	            0     8  magic
+//	            8     4  version
+//	           12     4  number of slots
+//	           16     4  slot size
+//	           20     4  checksum of the preceding fields and the boot ID
+//	           24    40  boot ID
+//	           64     8  heartbeat counter
+//	           72     8  time of the last heartbeat (CLOCK_BOOTTIME, ns)
+//	           80     8  WatchdogState
+//
+// A slot holds two records, then the last deadline enforced (8 bytes) and the number of processes killed (8 bytes).
+// The daemon writes the records. The guard writes the rest of the slot, and the header from offset 64.
 const (
 	magic       = "pgctlgrd"
 	fileVersion = 1
@@ -28,26 +38,26 @@ const (
 	slotSize    = 2*recordSize + 64
 	fileSize    = headerSize + slotCount*slotSize
 
-	guardLock  = 0 // bytes that are locked by whoever writes that part
+	guardLock  = 0 // offsets of the byte-range locks that allow one guard and one daemon
 	daemonLock = 1
 )
 
-// errLocked is when another process has the same part.
-var errLocked = errors.New("it is in use by another process")
+// errLocked means that another guard or daemon holds the same lock.
+var errLocked = errors.New("the deadline file is in use by another process")
 
-// file is the shared file, mapped.
+// file is the memory-mapped deadline file.
 type file struct {
 	fd          int
-	path        []byte // ends with a zero byte
+	path        []byte // NUL-terminated
 	mapped      []byte
 	stat        unix.Stat_t
 	device, ino uint64
 	buffer      [recordSize]byte
 }
 
-// openFile opens the file, or makes it. One of another boot, or one that is damaged, is replaced: nothing
-// in it may be acted on. One of another version is the daemon's to replace; the guard waits for that
-// (model.CodeConflict). A file of another user is refused: who writes it decides who is killed.
+// openFile opens or creates the deadline file and takes lock. A file that is corrupt or from another boot is
+// replaced, since its deadlines must not be enforced. Only the daemon replaces a file of another version; the
+// guard gets model.CodeConflict until then.
 func openFile(path, boot string, lock int64) (*file, error) {
 	for range 5 {
 		fd, err := unix.Open(path, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
@@ -65,10 +75,10 @@ func openFile(path, boot string, lock int64) (*file, error) {
 			return f, err
 		}
 	}
-	return nil, model.Errorf(model.CodeUnavailable, "%s is replaced again and again", path)
+	return nil, model.Errorf(model.CodeUnavailable, "cannot open %s: it keeps being replaced", path)
 }
 
-// mapFile maps an open file; neither file nor error when it was replaced and is to be opened again.
+// mapFile validates, locks and maps fd. It returns nil, nil if the file was replaced and must be reopened.
 func mapFile(fd int, path, boot string, lock int64) (*file, error) {
 	f := &file{fd: fd, path: append([]byte(path), 0)}
 	err := f.checkOwner(path)
@@ -77,7 +87,7 @@ func mapFile(fd int, path, boot string, lock int64) (*file, error) {
 	}
 	if err == nil && f.stat.Nlink > 0 {
 		var head [headerSize]byte
-		n, _ := unix.Pread(fd, head[:], 0) // what is too short is damaged
+		n, _ := unix.Pread(fd, head[:], 0) // a short read fails validation
 		version := binary.LittleEndian.Uint32(head[8:])
 		switch {
 		case validHeader(head[:n], boot) && f.stat.Size == fileSize:
@@ -86,29 +96,30 @@ func mapFile(fd int, path, boot string, lock int64) (*file, error) {
 				return f, nil
 			}
 		case string(head[:len(magic)]) == magic && version != fileVersion && lock == guardLock:
-			err = model.Errorf(model.CodeConflict, "%s has version %d, this guard knows %d", path, version, fileVersion)
+			err = model.Errorf(model.CodeConflict, "%s has version %d; this guard needs %d", path, version, fileVersion)
 		default:
 			err = create(path, boot, os.Rename)
 		}
 	}
-	_ = unix.Close(fd) // nothing was written through it
+	_ = unix.Close(fd)
 	return nil, err
 }
 
-// checkOwner refuses a file that others could have written.
+// checkOwner rejects a file that other users can access, because write access allows killing any process.
 func (f *file) checkOwner(path string) error {
 	if err := unix.Fstat(f.fd, &f.stat); err != nil {
-		return fmt.Errorf("look at %s: %w", path, err)
+		return fmt.Errorf("stat %s: %w", path, err)
 	}
 	f.device, f.ino = f.stat.Dev, f.stat.Ino
 	if f.stat.Mode&unix.S_IFMT != unix.S_IFREG || int(f.stat.Uid) != os.Geteuid() || f.stat.Mode&0o077 != 0 {
-		return model.Errorf(model.CodeRefused, "%s is not a file that only user %d can write", path, os.Geteuid()).
+		return model.Errorf(model.CodeRefused,
+			"%s must be a regular file accessible only to UID %d", path, os.Geteuid()).
 			WithHint("remove it; guard and daemon must run as the same user")
 	}
 	return nil
 }
 
-// lock locks one part for this process.
+// lock takes guardLock or daemonLock without waiting.
 func (f *file) lock(lock int64) error {
 	err := unix.FcntlFlock(uintptr(f.fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Start: lock, Len: 1})
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
@@ -117,7 +128,7 @@ func (f *file) lock(lock int64) error {
 	return err
 }
 
-// create makes an empty file under a name of its own and puts it in place, whole.
+// create writes an empty deadline file under a temporary name and installs it atomically with place.
 func create(path, boot string, place func(from, to string) error) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -131,9 +142,9 @@ func create(path, boot string, place func(from, to string) error) error {
 	copy(head[24:64], boot)
 	le.PutUint32(head[20:], headerChecksum(head))
 	temp := fmt.Sprintf("%s.new-%d", path, os.Getpid())
-	defer func() { _ = os.Remove(temp) }() // gone already when it was renamed
+	defer func() { _ = os.Remove(temp) }() // needed unless place renamed it
 	_ = os.Remove(temp)
-	file, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // others may write to the folder
+	file, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // the directory may be shared
 	if err != nil {
 		return err
 	}
@@ -143,49 +154,50 @@ func create(path, boot string, place func(from, to string) error) error {
 	return place(temp, path)
 }
 
-// validHeader says whether a header is ours and of this boot.
+// validHeader reports whether head has the expected format and boot ID.
 func validHeader(head []byte, boot string) bool {
 	le := binary.LittleEndian
 	return len(head) == headerSize && string(head[:len(magic)]) == magic && le.Uint32(head[8:]) == fileVersion &&
-		le.Uint32(head[12:]) == slotCount && le.Uint32(head[16:]) == slotSize && le.Uint32(head[20:]) == headerChecksum(head) &&
-		string(cString(head[24:64])) == boot
+		le.Uint32(head[12:]) == slotCount && le.Uint32(head[16:]) == slotSize &&
+		le.Uint32(head[20:]) == headerChecksum(head) && string(cString(head[24:64])) == boot
 }
 
 func headerChecksum(head []byte) uint32 { return checksum(head[:20]) ^ checksum(head[24:64]) }
 
-// replaced says whether the path names another file by now, or this one was cut short.
+// replaced reports whether the file has been removed, replaced or truncated.
 func (f *file) replaced() bool {
 	fd, errno := openRaw(unix.AT_FDCWD, f.path, unix.O_PATH|unix.O_NOFOLLOW)
 	if errno != 0 {
-		return errno == unix.ENOENT // otherwise it cannot be said now
+		return errno == unix.ENOENT // other errors are inconclusive
 	}
 	err := unix.Fstat(fd, &f.stat)
-	_ = unix.Close(fd) // only looked at
+	_ = unix.Close(fd)
 	return err == nil && (f.stat.Dev != f.device || f.stat.Ino != f.ino || f.stat.Size != fileSize)
 }
 
-// openRaw opens without allocating; the path ends with a zero byte.
+// openRaw calls openat(2) without allocating. The path must be NUL-terminated.
 func openRaw(dir int, path []byte, flags uintptr) (int, unix.Errno) {
-	fd, _, errno := unix.Syscall6(unix.SYS_OPENAT, uintptr(dir), uintptr(unsafe.Pointer(&path[0])), flags|unix.O_CLOEXEC, 0, 0, 0)
+	fd, _, errno := unix.Syscall6(unix.SYS_OPENAT,
+		uintptr(dir), uintptr(unsafe.Pointer(&path[0])), flags|unix.O_CLOEXEC, 0, 0, 0)
 	return int(fd), errno
 }
 
-// record is the place of one of a slot's two records.
+// record returns the mapped bytes of a slot's record 0 or 1.
 func (f *file) record(slot, which int) []byte {
 	at := headerSize + slot*slotSize + which*recordSize
 	return f.mapped[at : at+recordSize : at+recordSize]
 }
 
-// slotState is what can be read of a slot.
+// slotState is the result of reading a slot.
 type slotState int
 
 const (
 	slotEmpty slotState = iota
 	slotValid
-	slotTorn // neither record is whole
+	slotTorn // neither record is valid
 )
 
-// newest reads the newest whole record of a slot into the scratch space.
+// newest decodes a slot into scratch and returns the valid record with the higher sequence number.
 func (f *file) newest(slot int, scratch *[2]record) (*record, slotState) {
 	blank := 0
 	for which := range scratch {
@@ -208,7 +220,7 @@ func (f *file) newest(slot int, scratch *[2]record) (*record, slotState) {
 	return a, slotValid
 }
 
-// isUnwritten says whether a record was never written: its sequence, format and checksum never are all zero.
+// isUnwritten reports whether checksum, format and sequence number are all zero, as in no written record.
 func isUnwritten(place []byte) bool {
 	for _, c := range place[:16] {
 		if c != 0 {
@@ -218,7 +230,7 @@ func isUnwritten(place []byte) bool {
 	return true
 }
 
-// word is a number that one process writes while others read it.
+// word returns a pointer into the mapping for atomic access.
 func (f *file) word(at int) *uint64 { return (*uint64)(unsafe.Pointer(&f.mapped[at])) }
 
 const (
@@ -227,27 +239,28 @@ const (
 	watchdogOffset      = 80
 )
 
-// heartbeat says that the guard looked at all deadlines.
+// heartbeat records that the guard has checked all deadlines.
 func (f *file) heartbeat(now time.Duration, w WatchdogState) {
 	atomic.StoreUint64(f.word(watchdogOffset), uint64(w))
 	atomic.StoreUint64(f.word(heartbeatTimeOffset), uint64(now))
 	atomic.AddUint64(f.word(heartbeatOffset), 1)
 }
 
-// lastHeartbeat is when the guard looked last, 0 for never, and what it said of the watchdog.
+// lastHeartbeat returns the time of the last heartbeat, or 0 if there was none, and the watchdog state.
 func (f *file) lastHeartbeat() (time.Duration, WatchdogState) {
-	return time.Duration(atomic.LoadUint64(f.word(heartbeatTimeOffset))), WatchdogState(atomic.LoadUint64(f.word(watchdogOffset)))
+	at := time.Duration(atomic.LoadUint64(f.word(heartbeatTimeOffset)))
+	return at, WatchdogState(atomic.LoadUint64(f.word(watchdogOffset)))
 }
 
 func (f *file) killOffset(slot int) int { return headerSize + slot*slotSize + 2*recordSize }
 
-// recordKill notes on which deadline the guard acted, and how many processes it killed.
+// recordKill records how many processes the guard killed when deadline expired.
 func (f *file) recordKill(slot int, deadline time.Duration, killed int) {
 	atomic.StoreUint64(f.word(f.killOffset(slot)+8), uint64(killed))
 	atomic.StoreUint64(f.word(f.killOffset(slot)), uint64(deadline))
 }
 
-// killCount says how many processes were killed on that deadline; 0 if it was not acted on.
+// killCount returns the number recorded for deadline, or 0 if it was not enforced.
 func (f *file) killCount(slot int, deadline time.Duration) int {
 	if time.Duration(atomic.LoadUint64(f.word(f.killOffset(slot)))) != deadline {
 		return 0
@@ -256,6 +269,6 @@ func (f *file) killCount(slot int, deadline time.Duration) int {
 }
 
 func (f *file) close() {
-	_ = unix.Munmap(f.mapped) // neither can fail for what we mapped and opened
+	_ = unix.Munmap(f.mapped) // cannot fail for a valid mapping
 	_ = unix.Close(f.fd)
 }

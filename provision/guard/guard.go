@@ -1,8 +1,9 @@
-// Package guard is the dead-man switch of a host: a small process of its own that kills an instance of a
-// lease cluster when its lease is over, whatever state the daemon is in. The daemon moves deadlines in a
-// shared file (Deadlines); the guard (Guard) reads them. Everything it needs to know is in that file, so
-// it can be restarted and upgraded without touching Postgres. It never acts on anything but a deadline of
-// this boot that was read whole.
+// Package guard fences a primary whose lease has expired, even if the daemon is dead or hung.
+//
+// The daemon writes lease deadlines to a memory-mapped file through [Deadlines]. A separate process runs
+// [Guard], which polls the file and kills an instance when its deadline expires. The file holds all the
+// state, so the guard can be restarted or upgraded without affecting PostgreSQL. It enforces only deadlines
+// from the current boot that have a valid checksum.
 package guard
 
 import (
@@ -15,52 +16,51 @@ import (
 )
 
 const (
-	// PollInterval is how often the guard looks at the deadlines: an instance is killed at most that much after
-	// its lease.
+	// PollInterval is the time between checks of the deadlines, and thus the longest delay before a kill.
 	PollInterval = 100 * time.Millisecond
-	// HeartbeatTimeout is how old the guard's last sign of life may be for an instance to count as guarded.
+	// HeartbeatTimeout is the age of the guard's last heartbeat beyond which instances count as unguarded.
 	HeartbeatTimeout = time.Second
-	// rescanInterval is how often a directory is searched once nothing was found in it any more: as long as the
-	// deadline is not taken back, nobody may work there.
+	// rescanInterval is the time between process scans after an instance is gone. PostgreSQL must not run in
+	// its data directory until the expired deadline is disarmed.
 	rescanInterval = time.Second
 )
 
-// Options say what a guard watches.
+// Options configures a Guard.
 type Options struct {
-	Path     string // of the shared file
-	Boot     string // id of this boot of the host
-	Watchdog *Watchdog
-	Log      func(line []byte) // one line for people, without its end; called without allocating
+	Path     string            // deadline file
+	Boot     string            // current boot ID
+	Watchdog *Watchdog         // optional
+	Log      func(line []byte) // receives a line without newline; must not allocate or retain it
 }
 
-// Guard watches the deadlines of one host. Its fields are allocated once: its loop allocates nothing, so
-// that it works on when memory is short.
+// Guard enforces the deadlines of one host. Its loop does not allocate, so it keeps working when memory is
+// exhausted.
 type Guard struct {
 	options   Options
 	file      *file
 	slots     [slotCount]slotWatch
-	orphans   [slotCount]slotWatch // armed in a file that was replaced before they were disarmed
+	orphans   [slotCount]slotWatch // deadlines that were still armed when their file was replaced
 	scratch   [2]record
 	killer    *killer
 	clock     unix.Timespec
 	line      [512]byte
-	reopenAt  time.Duration // when to try again to open the file
-	stuck     bool          // processes survive SIGKILL: the watchdog is not fed any more
-	lastError string        // the last error
+	reopenAt  time.Duration // earliest time of the next attempt to open the file
+	stuck     bool          // processes survive SIGKILL, so the watchdog is left to expire
+	lastError string        // suppresses repeated log lines
 }
 
-// slotWatch is what the guard knows about one slot.
+// slotWatch is the guard's state for one slot.
 type slotWatch struct {
 	record
 	known       bool
-	tornReads   int           // looks in a row that found nothing whole
-	done        bool          // nothing of the instance was found at the last search
-	nextScan    time.Duration // of the next search
-	firstKillAt time.Duration // the first search that found something
+	tornReads   int  // consecutive polls without a valid record
+	done        bool // the last scan found no process
+	nextScan    time.Duration
+	firstKillAt time.Duration
 	killed      int
 }
 
-// New opens what the guard needs beside the file. Only one guard of a host works on a file; Run says so.
+// New returns a Guard. The deadline file is not opened until Run.
 func New(o Options) (*Guard, error) {
 	k, err := newKiller()
 	if err != nil {
@@ -69,7 +69,7 @@ func New(o Options) (*Guard, error) {
 	return &Guard{options: o, killer: k}, nil
 }
 
-// Run watches until ctx ends. It returns an error only when another guard has the file already.
+// Run enforces deadlines until ctx is done. It returns an error only if another guard has locked the file.
 func (g *Guard) Run(ctx context.Context) error {
 	defer g.close()
 	g.prefault()
@@ -87,12 +87,13 @@ func (g *Guard) Run(ctx context.Context) error {
 	}
 }
 
-// poll is one look. A file that is cut short under our eyes faults; it is opened again then.
+// poll runs one iteration. It recovers from the SIGBUS that a truncated file causes; a later poll reopens the
+// file.
 func (g *Guard) poll() (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if fault := recover(); fault != nil {
-			g.dropFile("the shared file cannot be read")
+			g.dropFile("cannot read the deadline file; reopening it")
 		}
 	}()
 	now := g.now()
@@ -102,7 +103,7 @@ func (g *Guard) poll() (err error) {
 		}
 	}
 	if g.file != nil && g.file.replaced() {
-		g.dropFile("the shared file was replaced")
+		g.dropFile("the deadline file was replaced; reopening it")
 	}
 	g.checkDeadlines(now)
 	if !g.stuck {
@@ -116,24 +117,23 @@ func (g *Guard) now() time.Duration {
 	return time.Duration(g.clock.Nano())
 }
 
-// open maps the file; a file of another boot, or a damaged one, is made anew. Errors other than errLocked
-// are said once, and it is tried again.
+// open opens the deadline file and logs an error unless it repeats the previous one.
 func (g *Guard) open() error {
 	g.reopenAt = g.now() + time.Second
 	f, err := openFile(g.options.Path, g.options.Boot, guardLock)
 	if err == nil {
 		g.file, g.lastError = f, ""
-		g.log("watches", nil, 0)
+		g.log("watching lease deadlines", nil, 0)
 		return nil
 	}
 	if g.lastError != err.Error() {
 		g.lastError = err.Error()
-		g.options.Log([]byte("nothing is guarded: " + g.lastError))
+		g.options.Log([]byte("cannot open the deadline file: " + g.lastError))
 	}
 	return err
 }
 
-// dropFile unmaps the file. What was armed in it stays armed until its life is found again.
+// dropFile unmaps the file. Its armed deadlines stay in effect until a new file mentions their incarnations.
 func (g *Guard) dropFile(reason string) {
 	g.log(reason, nil, 0)
 	if g.file != nil {
@@ -157,7 +157,7 @@ func (g *Guard) addOrphan(w *slotWatch) {
 	}
 }
 
-// checkDeadlines reads every slot, acts on deadlines that have passed, and says that it is alive.
+// checkDeadlines reads all slots, enforces expired deadlines and writes a heartbeat.
 func (g *Guard) checkDeadlines(now time.Duration) {
 	g.stuck = false
 	if g.file != nil {
@@ -175,14 +175,14 @@ func (g *Guard) checkDeadlines(now time.Duration) {
 	}
 }
 
-// readSlot takes over what is in a slot. Without anything whole in it the last that was whole holds.
+// readSlot updates the state of slot i. If the slot has no valid record, the last valid one stays in effect.
 func (g *Guard) readSlot(i int) {
 	w := &g.slots[i]
 	r, state := g.file.newest(i, &g.scratch)
 	switch {
 	case state == slotTorn:
-		if w.tornReads++; w.tornReads == 20 { // two seconds: it is not being written
-			g.log("a slot of the shared file is damaged; it counts as it was read last", &w.record, 0)
+		if w.tornReads++; w.tornReads == 20 { // two seconds, too long for a write in progress
+			g.log("corrupt slot in the deadline file; keeping its last valid deadline:", &w.record, 0)
 		}
 	case state == slotEmpty:
 		*w = slotWatch{}
@@ -198,7 +198,7 @@ func (g *Guard) readSlot(i int) {
 	}
 }
 
-// removeOrphan drops what a former file said of a life.
+// removeOrphan drops the deadline that r supersedes from a previous file.
 func (g *Guard) removeOrphan(r *record) {
 	for i := range g.orphans {
 		if g.orphans[i].known && g.orphans[i].Incarnation == r.Incarnation {
@@ -207,20 +207,22 @@ func (g *Guard) removeOrphan(r *record) {
 	}
 }
 
-// enforce kills when a deadline has passed. Slots of other boots and disarmed ones are left alone.
+// enforce kills the instance if its deadline is armed, belongs to this boot and has expired. The slot of an
+// orphan is -1.
 func (g *Guard) enforce(w *slotWatch, slot int, now time.Duration) {
-	if !w.known || w.State != stateArmed || !w.fromBoot(g.options.Boot) || now < w.Deadline || w.done && now < w.nextScan {
+	if !w.known || w.State != stateArmed || !w.fromBoot(g.options.Boot) ||
+		now < w.Deadline || w.done && now < w.nextScan {
 		return
 	}
 	killed, found := g.killer.killInstance(&w.record)
 	w.nextScan, w.done = now+rescanInterval, found == 0
 	if w.killed == 0 && killed > 0 {
 		w.firstKillAt = now
-		g.log("kills, its lease is over:", &w.record, killed)
+		g.log("lease expired; killed", &w.record, killed)
 	}
 	if found > 0 && now-w.firstKillAt > stuckAfter {
 		g.stuck = true
-		g.log("processes survive SIGKILL:", &w.record, found)
+		g.log("processes still running after SIGKILL:", &w.record, found)
 	}
 	w.killed += killed
 	if slot >= 0 && w.killed > 0 {
@@ -228,10 +230,10 @@ func (g *Guard) enforce(w *slotWatch, slot int, now time.Duration) {
 	}
 }
 
-// stuckAfter is when a process that survives SIGKILL is a case for the watchdog.
+// stuckAfter is how long processes may survive SIGKILL before the guard lets the watchdog reset the host.
 const stuckAfter = 2 * time.Second
 
-// armed says whether any deadline of this boot is watched.
+// armed reports whether any deadline still needs enforcing.
 func (g *Guard) armed() bool {
 	for i := range g.slots {
 		if g.active(&g.slots[i]) || g.active(&g.orphans[i]) {
@@ -245,12 +247,12 @@ func (g *Guard) active(w *slotWatch) bool {
 	return w.known && w.State == stateArmed && !w.done && w.fromBoot(g.options.Boot)
 }
 
-// log writes a line without allocating.
+// log writes a line without allocating. If r is not nil, it appends the instance and the process count n.
 func (g *Guard) log(message string, r *record, n int) {
 	b := append(g.line[:0], message...)
 	if r != nil {
 		b = append(append(b, ' '), r.instance()...)
-		b = append(append(append(b, " (life "...), r.Incarnation[:]...), ')')
+		b = append(append(append(b, " (incarnation "...), r.Incarnation[:]...), ')')
 		b = append(appendNumber(append(b, ", processes: "...), uint64(n)), "; "...)
 		b = append(b, r.directory()...)
 	}

@@ -12,10 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The whole family dies at the deadline, not before; whoever is not armed, or has time left, does not.
+// All processes of an instance are killed at its deadline and not before. Other instances are unaffected.
 func TestKillsAtTheDeadline(t *testing.T) {
 	w := newFixture(t)
-	late, healthy, quorum := startPostmaster(t, "late-0", "aaaaaaaa"), startPostmaster(t, "well-0", "bbbbbbbb"), startPostmaster(t, "quorum-0", "cccccccc")
+	late, healthy := startPostmaster(t, "late-0", "aaaaaaaa"), startPostmaster(t, "well-0", "bbbbbbbb")
+	quorum := startPostmaster(t, "quorum-0", "cccccccc")
 	w.arm(t, late, time.Hour)
 	w.arm(t, healthy, time.Hour)
 	w.poll(t)
@@ -23,23 +24,23 @@ func TestKillsAtTheDeadline(t *testing.T) {
 		t.Fatal(err)
 	}
 	if late.alive() != 4 {
-		t.Fatalf("%d of 4 live before the deadline", late.alive())
+		t.Fatalf("%d of 4 processes alive before the deadline", late.alive())
 	}
 	w.arm(t, late, -time.Millisecond)
 	w.awaitKilled(t, late)
 	if healthy.alive() != 4 || quorum.alive() != 4 {
-		t.Errorf("others were killed: %d and %d of 4 live", healthy.alive(), quorum.alive())
+		t.Errorf("other instances were killed: %d and %d of 4 processes alive", healthy.alive(), quorum.alive())
 	}
 	w.poll(t)
 	if slot := w.daemon.Look(late.Incarnation); slot.Killed < 4 || !slot.Armed {
-		t.Errorf("the daemon is not told: %+v", slot)
+		t.Errorf("kill was not recorded: %+v", slot)
 	}
-	if !strings.Contains(w.log.String(), "late-0 (life aaaaaaaa)") {
-		t.Errorf("said %q", w.log.String())
+	if !strings.Contains(w.log.String(), "late-0 (incarnation aaaaaaaa)") {
+		t.Errorf("log = %q", w.log.String())
 	}
 }
 
-// The postmaster is gone, what it left works on: that is killed as well.
+// Backends that outlive their postmaster are killed too.
 func TestKillsOrphans(t *testing.T) {
 	w := newFixture(t)
 	s := startPostmaster(t, "late-0", "aaaaaaaa")
@@ -56,7 +57,7 @@ func TestKillsOrphans(t *testing.T) {
 	w.arm(t, s, -time.Millisecond)
 	ended := make(chan error, 1)
 	go func() { ended <- other.Wait() }()
-	waitFor(t, "it is killed", func() bool {
+	waitFor(t, "the backend is killed", func() bool {
 		w.poll(t)
 		select {
 		case <-ended:
@@ -67,24 +68,26 @@ func TestKillsOrphans(t *testing.T) {
 	})
 }
 
-// A pid that is another process's by now is not killed: neither at the look nor at the signal.
+// Both the scan and the signal check the start time, so a reused PID is not killed.
 func TestRecycledPID(t *testing.T) {
 	w := newFixture(t)
 	s := startPostmaster(t, "other-0", "bbbbbbbb")
-	stale := Instance{Name: "shop-0", Incarnation: "aaaaaaaa", Directory: t.TempDir(), Postmaster: s.Postmaster, Started: s.Started - 1}
+	stale := Instance{
+		Name: "shop-0", Incarnation: "aaaaaaaa", Directory: t.TempDir(),
+		Postmaster: s.Postmaster, Started: s.Started - 1,
+	}
 	if err := w.daemon.Arm(stale, 3, in(-time.Second)); err != nil {
 		t.Fatal(err)
 	}
 	w.poll(t)
 	if w.guard.killer.kill(victim{int32(s.Postmaster), s.Started - 1}) || s.alive() != 4 {
-		t.Error("a process of another start was killed")
+		t.Error("killed a process with another start time")
 	}
 	if w.guard.killer.kill(victim{pid: 1 << 21}) {
-		t.Error("killed nobody")
+		t.Error("kill succeeded for a PID that does not exist")
 	}
 }
 
-// What the guard must not act on.
 func TestInvalidDeadlinesAreIgnored(t *testing.T) {
 	for name, corrupt := range map[string]func(t *testing.T, w *fixture, s *fakePostmaster){
 		"disarmed": func(t *testing.T, w *fixture, s *fakePostmaster) {
@@ -95,10 +98,12 @@ func TestInvalidDeadlinesAreIgnored(t *testing.T) {
 		"a record of another boot": func(t *testing.T, w *fixture, _ *fakePostmaster) {
 			rewrite(t, w, func(r *record) { copy(r.Boot[:], "another-boot-") })
 		},
-		"a file of another boot": func(t *testing.T, w *fixture, _ *fakePostmaster) { edit(t, w.path, 24, "another-boot-") },
-		"a damaged header":       func(t *testing.T, w *fixture, _ *fakePostmaster) { edit(t, w.path, 13, "\xff") },
-		"a newer version":        func(t *testing.T, w *fixture, _ *fakePostmaster) { edit(t, w.path, 8, "\x02") },
-		"no header":              func(t *testing.T, w *fixture, _ *fakePostmaster) { edit(t, w.path, 0, "x") },
+		"a file of another boot": func(t *testing.T, w *fixture, _ *fakePostmaster) {
+			edit(t, w.path, 24, "another-boot-")
+		},
+		"a damaged header": func(t *testing.T, w *fixture, _ *fakePostmaster) { edit(t, w.path, 13, "\xff") },
+		"a newer version":  func(t *testing.T, w *fixture, _ *fakePostmaster) { edit(t, w.path, 8, "\x02") },
+		"no header":        func(t *testing.T, w *fixture, _ *fakePostmaster) { edit(t, w.path, 0, "x") },
 		"damaged records": func(t *testing.T, w *fixture, _ *fakePostmaster) {
 			edit(t, w.path, headerSize+24, "\x01")
 			edit(t, w.path, headerSize+recordSize+24, "\x01")
@@ -117,7 +122,7 @@ func TestInvalidDeadlinesAreIgnored(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
 			s := startPostmaster(t, "shop-0", "aaaaaaaa")
-			w.stop() // it has not seen the slot before
+			w.stop() // the guard must not see the slot while it is valid
 			w.arm(t, s, -time.Second)
 			corrupt(t, w, s)
 			w.start(t)
@@ -125,7 +130,7 @@ func TestInvalidDeadlinesAreIgnored(t *testing.T) {
 				w.poll(t)
 			}
 			if s.alive() != 4 {
-				t.Errorf("killed; said %q", w.log.String())
+				t.Errorf("instance was killed; log = %q", w.log.String())
 			}
 		})
 	}
@@ -144,19 +149,19 @@ func edit(t *testing.T, path string, at int64, bytes string) {
 	}
 }
 
-// rewrite changes the first slot's newest record, with a right checksum.
+// rewrite changes the first slot's newest record, keeping its checksum valid.
 func rewrite(t *testing.T, w *fixture, change func(*record)) {
 	t.Helper()
 	r, state := w.daemon.file.newest(0, &w.daemon.scratch)
 	if state != slotValid {
-		t.Fatal("nothing there")
+		t.Fatal("slot has no valid record")
 	}
 	next := *r
 	change(&next)
 	w.daemon.write(0, next)
 }
 
-// A guard that is started again goes by the file; two at once there are not.
+// A restarted guard resumes from the file, but two guards cannot use it at once.
 func TestRestart(t *testing.T) {
 	w := newFixture(t)
 	s := startPostmaster(t, "shop-0", "aaaaaaaa")
@@ -178,7 +183,7 @@ func TestRestart(t *testing.T) {
 	w.awaitKilled(t, s)
 }
 
-// Whatever becomes of the file: what was read whole before counts until its life is heard of again.
+// If the file is lost, a deadline stays in effect until a new file mentions its incarnation.
 func TestDeadlinesSurviveFileLoss(t *testing.T) {
 	for name, corrupt := range map[string]func(path string) error{
 		"removed":   os.Remove,
@@ -197,17 +202,17 @@ func TestDeadlinesSurviveFileLoss(t *testing.T) {
 			}
 			w.poll(t)
 			w.guard.reopenAt = 0
-			w.arm(t, healthy, time.Hour) // the daemon makes the file anew
+			w.arm(t, healthy, time.Hour) // recreates the file
 			w.poll(t)
 			w.awaitKilled(t, late)
 			if healthy.alive() != 4 {
-				t.Error("what was armed again was killed")
+				t.Error("rearmed instance was killed")
 			}
 		})
 	}
 }
 
-// A file that is cut while it is mapped faults when it is read: the guard survives it.
+// The guard survives the SIGBUS from reading a mapped file that was truncated.
 func TestFault(t *testing.T) {
 	w := newFixture(t)
 	w.poll(t)
@@ -221,10 +226,10 @@ func TestFault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.guard.file.device, w.guard.file.ino = good.device, good.ino // it was cut just after it was looked at
+	w.guard.file.device, w.guard.file.ino = good.device, good.ino // as if truncated just after the check
 	w.poll(t)
 	if w.guard.file != nil {
-		t.Error("it goes on reading what is not there")
+		t.Error("truncated file is still mapped")
 	}
 	w.guard.reopenAt = 0
 	w.poll(t)
@@ -234,8 +239,7 @@ func TestFault(t *testing.T) {
 	}
 }
 
-// The loop allocates nothing: with deadlines that are far, over, of instances that are gone, and while it
-// kills.
+// The loop does not allocate, whether deadlines are pending, expired or being enforced.
 func TestNoAllocation(t *testing.T) {
 	w := newFixture(t)
 	w.guard.options.Log = func([]byte) {}
@@ -250,12 +254,12 @@ func TestNoAllocation(t *testing.T) {
 	if n := testing.AllocsPerRun(50, func() {
 		w.poll(t)
 		for i := range w.guard.slots {
-			w.guard.slots[i].nextScan = 0 // search now
+			w.guard.slots[i].nextScan = 0 // force a scan
 		}
 	}); n != 0 {
-		t.Errorf("%v allocations a look", n)
+		t.Errorf("%v allocations per poll", n)
 	}
-	w.guard.killer.signal = 0 // found and signalled again and again
+	w.guard.killer.signal = 0 // keep the processes alive for repeated runs
 	state := &slotWatch{record: w.guard.slots[0].record, known: true}
 	if n := testing.AllocsPerRun(20, func() {
 		state.Deadline, state.done, state.killed = 0, false, 0
@@ -270,11 +274,11 @@ func TestRunStopsOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- w.guard.Run(ctx) }()
-	waitFor(t, "it beats", func() bool { return w.daemon.Answers() == nil })
+	waitFor(t, "a heartbeat arrives", func() bool { return w.daemon.Answers() == nil })
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	w.guard = nil
-	waitFor(t, "its silence is noticed", func() bool { return w.daemon.Answers() != nil })
+	waitFor(t, "the heartbeat times out", func() bool { return w.daemon.Answers() != nil })
 }

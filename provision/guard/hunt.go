@@ -14,23 +14,22 @@ import (
 )
 
 const (
-	maxVictims = 4096    // of one round; more are found in the next
-	maxPID     = 1 << 22 // the kernel's own limit
+	maxVictims = 4096    // per scan; the next scan finds the rest
+	maxPID     = 1 << 22 // PID_MAX_LIMIT
 )
 
-// killer finds and kills all processes of an instance without allocating. A process is named by pid and
-// start time, and killed through a descriptor that cannot become another's: a pid that was used again is
-// never hit.
+// killer finds and kills all processes of an instance without allocating. It identifies a process by PID and
+// start time and signals it through a pidfd, so it never hits a reused PID.
 type killer struct {
 	proc    int    // descriptor of /proc
-	cgroups string // where the unified hierarchy is mounted; "" if it is not
+	cgroups string // mount point of cgroup v2, or ""
 	self    int32
 	signal  unix.Signal
 	entries [8192]byte
 	path    [256]byte
 	text    [4096]byte
 	stat    unix.Stat_t
-	known   [maxPID / 8]byte // one bit for each pid among the victims
+	known   [maxPID / 8]byte // bitmap of the PIDs in victims
 	victims []victim
 }
 
@@ -39,7 +38,7 @@ type victim struct {
 	started uint64
 }
 
-// process is what /proc/PID/stat says.
+// process holds selected fields of /proc/PID/stat.
 type process struct {
 	pid, parent, session int32
 	started              uint64
@@ -51,19 +50,21 @@ func newKiller() (*killer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open /proc: %w", err)
 	}
-	return &killer{proc: fd, cgroups: unifiedHierarchy(), self: int32(os.Getpid()), signal: unix.SIGKILL, victims: make([]victim, 0, maxVictims)}, nil
+	return &killer{
+		proc: fd, cgroups: unifiedHierarchy(), self: int32(os.Getpid()), signal: unix.SIGKILL,
+		victims: make([]victim, 0, maxVictims),
+	}, nil
 }
 
-func (k *killer) close() { _ = unix.Close(k.proc) } // only read from
+func (k *killer) close() { _ = unix.Close(k.proc) }
 
-// killInstance kills every process of the instance that it finds, and says how many these were and how many of
-// them are left. Nothing found: the instance is gone.
+// killInstance kills the instance's processes and returns how many it signalled and how many it found.
 func (k *killer) killInstance(r *record) (killed, found int) {
 	for _, v := range k.victims {
 		k.known[v.pid/8] = 0
 	}
 	k.victims = k.victims[:0]
-	for grown := true; grown; { // children of children, in whatever order they are listed
+	for grown := true; grown; { // repeat, because a child may be listed before its parent
 		grown = k.scan(r)
 	}
 	if len(k.victims) == 0 {
@@ -78,7 +79,7 @@ func (k *killer) killInstance(r *record) (killed, found int) {
 	return killed, len(k.victims)
 }
 
-// scan goes through all processes once and says whether it found new victims.
+// scan reads /proc once and reports whether it added victims.
 func (k *killer) scan(r *record) (grown bool) {
 	if _, err := unix.Seek(k.proc, 0, 0); err != nil {
 		return false
@@ -92,7 +93,8 @@ func (k *killer) scan(r *record) (grown bool) {
 			size := int(k.entries[at+16]) | int(k.entries[at+17])<<8
 			pid := parseUint(k.entries[at+19 : at+size])
 			at += size
-			if pid <= 1 || pid >= maxPID || int32(pid) == k.self || k.isKnown(int32(pid)) || len(k.victims) == maxVictims {
+			if pid <= 1 || pid >= maxPID || int32(pid) == k.self || k.isKnown(int32(pid)) ||
+				len(k.victims) == maxVictims {
 				continue
 			}
 			if p, ok := k.read(int32(pid)); ok && !p.dead && k.belongs(p, r) {
@@ -104,8 +106,8 @@ func (k *killer) scan(r *record) (grown bool) {
 	}
 }
 
-// belongs says whether a process is the instance's: its postmaster, a program of PostgreSQL that works in
-// its directory, what these started, and what is left of their sessions.
+// belongs reports whether p is the instance's postmaster, a postgres process in its data directory, or a
+// child or session member of a victim.
 func (k *killer) belongs(p process, r *record) bool {
 	return p.pid == r.PID && p.started == r.Started && r.PID > 0 ||
 		k.isVictim(p.parent) || p.session != p.pid && k.isVictim(p.session) || k.runsInDataDir(p.pid, r)
@@ -115,7 +117,7 @@ func (k *killer) isKnown(pid int32) bool {
 	return pid > 0 && pid < maxPID && k.known[pid/8]&(1<<(pid%8)) != 0
 }
 
-// isVictim says whether the process that has this pid now is one of the victims.
+// isVictim reports whether pid belongs to a victim and has not been reused.
 func (k *killer) isVictim(pid int32) bool {
 	if !k.isKnown(pid) {
 		return false
@@ -123,13 +125,13 @@ func (k *killer) isVictim(pid int32) bool {
 	p, ok := k.read(pid)
 	for _, v := range k.victims {
 		if v.pid == pid {
-			return !ok || p.started == v.started // gone: its session keeps the pid from being used again
+			return !ok || p.started == v.started // the PID of an exited session leader is not reused
 		}
 	}
 	return false
 }
 
-// runsInDataDir says whether the process is a server of PostgreSQL in the instance's directory.
+// runsInDataDir reports whether pid is a postgres process whose working directory is the data directory.
 func (k *killer) runsInDataDir(pid int32, r *record) bool {
 	if r.Inode == 0 {
 		return false
@@ -139,7 +141,7 @@ func (k *killer) runsInDataDir(pid int32, r *record) bool {
 		return false
 	}
 	err := unix.Fstat(fd, &k.stat)
-	_ = unix.Close(fd) // only looked at
+	_ = unix.Close(fd)
 	if err != nil || k.stat.Dev != r.Device || k.stat.Ino != r.Inode {
 		return false
 	}
@@ -154,17 +156,17 @@ func (k *killer) runsInDataDir(pid int32, r *record) bool {
 }
 
 var (
-	deletedSuffix  = []byte(" (deleted)") // the kernel's mark of a program that was upgraded meanwhile
+	deletedSuffix  = []byte(" (deleted)") // appended to /proc/PID/exe after the binary is upgraded
 	postgresSuffix = []byte("/postgres")
 )
 
-// kill sends SIGKILL to the very process that was found.
+// kill signals v unless its PID has been reused, and reports whether it did.
 func (k *killer) kill(v victim) bool {
 	fd, err := unix.PidfdOpen(int(v.pid), 0)
 	if err != nil && !errors.Is(err, unix.ENOSYS) {
 		return false
 	}
-	noPidfd := err != nil // a kernel before 5.3: the look below is as near as it gets
+	noPidfd := err != nil // before Linux 5.3, a small race remains after the check below
 	if p, ok := k.read(v.pid); !ok || p.started != v.started || p.dead {
 		err = unix.ESRCH
 	} else if noPidfd {
@@ -173,12 +175,12 @@ func (k *killer) kill(v victim) bool {
 		err = unix.PidfdSendSignal(fd, k.signal, nil, 0)
 	}
 	if !noPidfd {
-		_ = unix.Close(fd) // it was only for the signal
+		_ = unix.Close(fd)
 	}
 	return err == nil
 }
 
-// killCgroup kills the instance's control group at once, so that nobody in it can fork away.
+// killCgroup kills the instance's cgroup atomically, so that no process escapes by forking.
 func (k *killer) killCgroup(r *record) {
 	group := cString(r.Cgroup[:])
 	if len(group) == 0 || k.cgroups == "" || bytes.Contains(group, dotDot) {
@@ -187,10 +189,10 @@ func (k *killer) killCgroup(r *record) {
 	p := append(append(append(k.text[:0], k.cgroups...), group...), "/cgroup.kill\x00"...)
 	fd, errno := openRaw(unix.AT_FDCWD, p, unix.O_WRONLY)
 	if errno != 0 {
-		return // a kernel before 5.14, or no such group: one by one then
+		return // no such cgroup, or Linux before 5.14
 	}
-	_, _ = unix.Write(fd, one) // whoever is left is killed one by one
-	_ = unix.Close(fd)         // only written to
+	_, _ = unix.Write(fd, one) // the caller also kills each process individually
+	_ = unix.Close(fd)
 }
 
 var (
@@ -198,7 +200,7 @@ var (
 	dotDot = []byte("..")
 )
 
-// setPath puts a path below /proc into the buffer.
+// setPath stores a NUL-terminated path relative to /proc in k.path.
 func (k *killer) setPath(pid int32, suffix string) {
 	b := appendNumber(k.path[:0], uint64(pid))
 	_ = append(append(b, suffix...), 0)
@@ -210,14 +212,14 @@ func (k *killer) open(pid int32, suffix string, flags uintptr) (int, bool) {
 	return fd, errno == 0
 }
 
-// read looks at a process; false when it is gone.
+// read returns the status of a process, or false if it does not exist.
 func (k *killer) read(pid int32) (process, bool) {
 	fd, ok := k.open(pid, "/stat", unix.O_RDONLY)
 	if !ok {
 		return process{}, false
 	}
 	n, err := unix.Read(fd, k.text[:])
-	_ = unix.Close(fd) // only read
+	_ = unix.Close(fd)
 	if err != nil {
 		return process{}, false
 	}
@@ -225,7 +227,7 @@ func (k *killer) read(pid int32) (process, bool) {
 	return p, ok && p.pid == pid
 }
 
-// parseStat reads a line of proc(5). The program's name, in parentheses, may contain anything.
+// parseStat parses /proc/PID/stat; see proc(5). The command name in parentheses may contain any character.
 func parseStat(line []byte) (p process, ok bool) {
 	end := bytes.LastIndexByte(line, ')')
 	if end < 0 || end+2 >= len(line) {
@@ -234,7 +236,7 @@ func parseStat(line []byte) (p process, ok bool) {
 	p.pid = int32(parseUint(line))
 	rest := line[end+2:]
 	p.dead = rest[0] == 'Z' || rest[0] == 'X'
-	const parent, session, started = 1, 3, 19 // counted from the state
+	const parent, session, started = 1, 3, 19 // field indexes relative to the state field
 	for field := 0; field <= started; field++ {
 		switch field {
 		case parent:
@@ -254,7 +256,7 @@ func parseStat(line []byte) (p process, ok bool) {
 	return p, false
 }
 
-// parseUint reads the digits at the beginning; 0 when there are none.
+// parseUint returns the value of the leading digits of b, or 0 if there are none.
 func parseUint(b []byte) (n uint64) {
 	for _, c := range b {
 		if c < '0' || c > '9' {
@@ -265,7 +267,7 @@ func parseUint(b []byte) (n uint64) {
 	return n
 }
 
-// unifiedHierarchy finds where control groups of the second version are mounted.
+// unifiedHierarchy returns the mount point of cgroup v2, or "".
 func unifiedHierarchy() string {
 	text, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
@@ -279,8 +281,8 @@ func unifiedHierarchy() string {
 	return ""
 }
 
-// cgroupOf is the control group of a process if it is the unit of that instance alone; killing any other
-// one would hit strangers.
+// cgroupOf returns the cgroup of pid if that is the instance's own unit, and "" otherwise. Killing any other
+// cgroup would hit unrelated processes.
 func cgroupOf(pid int, instance string) string {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	if err != nil {

@@ -11,13 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LockMemory keeps every page that this process uses from here on in memory, and stops the collector: what
-// comes after must not allocate. On fault: pages that are not used cost nothing, and those that only the
-// start of the program used are let go before. Without the privilege (CAP_IPC_LOCK, or a limit that is high
-// enough) it fails, and the caller goes on unlocked.
+// LockMemory locks each page in memory from its next use and disables the garbage collector, so the caller
+// must not keep allocating. Pages that were needed only at startup are released first. It fails without
+// CAP_IPC_LOCK or a sufficient RLIMIT_MEMLOCK; the guard then still works but can be paged out.
 func LockMemory() error {
-	// Without huge pages: each would make 2 MB resident for the sake of a few bytes. Kernels that cannot
-	// do that have none.
+	// A transparent huge page would lock 2 MB for a few bytes. The call fails only on kernels without them.
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
 	debug.SetGCPercent(-1)
 	debug.FreeOSMemory()
@@ -27,7 +25,8 @@ func LockMemory() error {
 	return os.NewSyscallError("mlockall", unix.Mlockall(unix.MCL_CURRENT|unix.MCL_FUTURE|unix.MCL_ONFAULT))
 }
 
-// dropCodePages unmaps the pages of the program's code and constants; the kernel maps those anew that are used.
+// dropCodePages releases the read-only file mappings listed in maps. Pages that are still needed fault back
+// in.
 func dropCodePages(maps []byte) {
 	for lines := bufio.NewScanner(bytes.NewReader(maps)); lines.Scan(); {
 		f := strings.Fields(lines.Text()) // from-to, permissions, offset, device, inode, path
@@ -37,15 +36,15 @@ func dropCodePages(maps []byte) {
 		first, last, _ := strings.Cut(f[0], "-")
 		from, err1 := strconv.ParseUint(first, 16, 64)
 		to, err2 := strconv.ParseUint(last, 16, 64)
-		if err1 == nil && err2 == nil { // what it refuses stays mapped
+		if err1 == nil && err2 == nil { // best effort
 			_, _, _ = unix.Syscall(unix.SYS_MADVISE, uintptr(from), uintptr(to-from), unix.MADV_DONTNEED)
 		}
 	}
 }
 
-// prefault goes through everything that a kill needs, so that it is in memory before memory is short.
+// prefault runs the kill path without a target, so that its pages are locked before memory runs out.
 func (g *Guard) prefault() {
 	noInstance := record{Inode: ^uint64(0)}
 	g.killer.killInstance(&noInstance)
-	g.killer.kill(victim{pid: g.killer.self}) // of another start: nothing is sent
+	g.killer.kill(victim{pid: g.killer.self}) // the start time does not match, so no signal is sent
 }

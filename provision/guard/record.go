@@ -6,15 +6,27 @@ import (
 	"time"
 )
 
-// A slot has two records. The daemon always writes the older one, whole, and its checksum last: whenever
-// it is stopped, even in the middle of a write, the other one is whole. Readers take the newest whole one.
-// Numbers are little-endian; texts end at their first zero byte.
+// A slot has two records. The daemon overwrites the older one and writes its checksum last, so the other one stays
+// valid if the daemon dies during the write. Integers are little-endian and strings are NUL-padded.
 //
-//	0 checksum (4) of all that follows · 4 format (4) · 8 sequence (8) · 16 state (4) · 24 deadline (8,
-//	ns of CLOCK_BOOTTIME) · 32 epoch (8) · 40 pid (4) · 48 its start (8, clock ticks since the boot) ·
-//	56 device and 64 inode of the data directory (8 each) · 72 life (8) · 80 boot (40) · 120 instance (72) ·
-//	192 cluster (64) · 256 control group (192) · 448 directory (128, its end, for people) ·
-//	576 reserved (64): the address that is to be dropped before the kill
+//	offset  size  field
+//	     0     4  checksum of the rest
+//	     4     4  format
+//	     8     8  sequence number
+//	    16     4  state
+//	    24     8  deadline (CLOCK_BOOTTIME, ns)
+//	    32     8  epoch
+//	    40     4  postmaster PID
+//	    48     8  postmaster start time (clock ticks since boot)
+//	    56     8  device of the data directory
+//	    64     8  inode of the data directory
+//	    72     8  incarnation
+//	    80    40  boot ID
+//	   120    72  instance name
+//	   192    64  cluster name
+//	   256   192  cgroup
+//	   448   128  end of the data directory's path, for log messages
+//	   576    64  reserved for an IP address to release before the kill
 const (
 	recordSize   = 640
 	recordFormat = 1
@@ -23,25 +35,25 @@ const (
 	stateArmed    = 2
 )
 
-// record is what a slot says about one instance.
+// record is the decoded deadline of one instance.
 type record struct {
-	Sequence      uint64 // of the write; the higher one of a slot's two counts
+	Sequence      uint64 // the higher of a slot's two records is current
 	State         uint32
 	Deadline      time.Duration // CLOCK_BOOTTIME
 	Epoch         uint64
 	PID           int32
-	Started       uint64 // clock ticks since the boot
+	Started       uint64 // clock ticks since boot
 	Device, Inode uint64 // of the data directory
 	Incarnation   [8]byte
 	Boot          [40]byte
 	Instance      [72]byte
 	Cluster       [64]byte
-	Cgroup        [192]byte // control group of its own, below the unified hierarchy; empty: none
+	Cgroup        [192]byte // relative to the cgroup v2 mount; empty if the instance has no unit
 	Directory     [128]byte
 	valid         bool
 }
 
-// fromBoot says whether the record was written in that boot.
+// fromBoot reports whether the record was written during the given boot.
 func (r *record) fromBoot(boot string) bool { return string(cString(r.Boot[:])) == boot }
 
 func (r *record) instance() []byte  { return cString(r.Instance[:]) }
@@ -56,7 +68,7 @@ func cString(b []byte) []byte {
 	return b
 }
 
-// encode writes the record into its place, the checksum last.
+// encode writes the record to the mapping, checksum last.
 func (r *record) encode(to []byte) {
 	var b [recordSize]byte
 	le := binary.LittleEndian
@@ -80,7 +92,8 @@ func (r *record) encode(to []byte) {
 	le.PutUint32(to, checksum(b[4:]))
 }
 
-// decode reads a record through a buffer, since others may write it meanwhile; whole says whether it is one.
+// decode reads a record and sets r.valid. It works on a copy in b because the daemon may be writing
+// concurrently.
 func (r *record) decode(from []byte, b *[recordSize]byte) {
 	copy(b[:], from)
 	le := binary.LittleEndian
@@ -100,7 +113,7 @@ func (r *record) decode(from []byte, b *[recordSize]byte) {
 	copy(r.Directory[:], b[448:])
 }
 
-// checksum is never that of a record of zeroes.
+// checksum never returns 0, which marks a record that is unwritten or being written.
 func checksum(b []byte) uint32 { return ^crc32.ChecksumIEEE(b) | 1 }
 
 func appendNumber(b []byte, n uint64) []byte {

@@ -7,35 +7,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WatchdogState is what became of the watchdog device.
+// WatchdogState is the state of the watchdog device as reported by the guard.
 type WatchdogState uint64
 
-// The states of a watchdog.
+// Watchdog states. The values are stored in the deadline file.
 const (
-	WatchdogOff     WatchdogState = iota // not asked for
-	WatchdogMissing                      // asked for; the device cannot be used
-	WatchdogIdle                         // usable; nothing is guarded at present
-	WatchdogArmed                        // fed; when the kernel hangs it resets the host
+	WatchdogOff     WatchdogState = iota // not configured
+	WatchdogMissing                      // configured, but the device cannot be used
+	WatchdogIdle                         // configured, and no deadline is armed
+	WatchdogArmed                        // running; resets the host if keepalives stop
 )
 
-// WatchdogTimeout is what the device is set to: a host whose kernel hangs is reset that long after it was
-// fed last, and a lease is as long.
+// WatchdogTimeout is the time without a keepalive after which the device resets the host. It equals the lease
+// time.
 const WatchdogTimeout = 5 * time.Second
 
 const keepaliveInterval = time.Second
 
-// Watchdog feeds a watchdog device (Documentation/watchdog/watchdog-api.rst of the kernel) while an
-// instance is armed. Nil is no watchdog.
+// Watchdog sends keepalives to a Linux watchdog device while any deadline is armed; see the kernel's
+// Documentation/watchdog/watchdog-api.rst. A nil *Watchdog does nothing.
 type Watchdog struct {
-	path     []byte // ends with a zero byte
+	path     []byte // NUL-terminated
 	ioctl    func(fd int, request uint, argument *int32) error
-	fd       int // 0: closed
+	fd       int // 0 while closed
 	next     time.Duration
-	failed   bool // it could not be armed
+	failed   bool // arming or the last keepalive failed
 	argument int32
 }
 
-// NewWatchdog names a device; "" is none.
+// NewWatchdog returns a Watchdog for the device at path without opening it, or nil if path is empty.
 func NewWatchdog(path string) *Watchdog {
 	if path == "" {
 		return nil
@@ -51,7 +51,7 @@ func ioctl(fd int, request uint, argument *int32) error {
 	return nil
 }
 
-// feed keeps the device from resetting the host while something is armed, and disarms it otherwise.
+// feed sends a keepalive if a deadline is armed, and stops the device otherwise.
 func (w *Watchdog) feed(now time.Duration, armed bool) {
 	switch {
 	case w == nil || now < w.next:
@@ -64,8 +64,8 @@ func (w *Watchdog) feed(now time.Duration, armed bool) {
 	w.failed = w.fd == 0 && !w.arm() || w.ioctl(w.fd, unix.WDIOC_KEEPALIVE, &w.argument) != nil
 }
 
-// arm opens the device, which starts it, and sets its timeout. One that cannot be set so short is let go:
-// it would reset the host after another leader was chosen.
+// arm starts the device by opening it and sets its timeout. It rejects a device that needs a longer timeout,
+// which would reset the host only after another primary has been chosen.
 func (w *Watchdog) arm() bool {
 	fd, errno := openRaw(unix.AT_FDCWD, w.path, unix.O_WRONLY|unix.O_NONBLOCK)
 	if errno != 0 {
@@ -73,19 +73,20 @@ func (w *Watchdog) arm() bool {
 	}
 	w.fd, w.argument = fd, int32(WatchdogTimeout/time.Second)
 	err := w.ioctl(w.fd, unix.WDIOC_SETTIMEOUT, &w.argument)
-	if set := time.Duration(w.argument) * time.Second; err != nil || set > WatchdogTimeout { // the driver says what it took
+	// The driver writes back the timeout that it actually uses.
+	if actual := time.Duration(w.argument) * time.Second; err != nil || actual > WatchdogTimeout {
 		w.release()
 		return false
 	}
 	return true
 }
 
-// release stops the device: without the magic character it would reset the host when we end.
+// release stops the device with a magic close. A plain close would leave it running and reset the host.
 func (w *Watchdog) release() {
 	if w == nil || w.fd == 0 {
 		return
 	}
-	_, _ = unix.Write(w.fd, magicClose) // a driver without it goes on counting: nothing can be done
+	_, _ = unix.Write(w.fd, magicClose) // a driver with nowayout cannot be stopped
 	_ = unix.Close(w.fd)
 	w.fd, w.failed = 0, false
 }

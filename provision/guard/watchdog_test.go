@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fakeDevice is a fake of a watchdog: a file for what is written, and a function for its controls. A real one
-// cannot be had where tests run.
+// fakeDevice simulates a watchdog device with a regular file and a fake ioctl.
 type fakeDevice struct {
 	path     string
 	calls    []uint
@@ -53,13 +52,14 @@ func TestWatchdogIsFedWhileArmed(t *testing.T) {
 	d, w := newDevice(t)
 	w.feed(time.Second, false)
 	if w.state() != WatchdogIdle || len(d.calls) != 0 {
-		t.Fatalf("touched with nothing to guard: %v", d.calls)
+		t.Fatalf("device used while no deadline is armed: %v", d.calls)
 	}
 	for tick := range 25 { // 2.5 s
 		w.feed(time.Second+time.Duration(tick)*PollInterval, true)
 	}
 	want := []uint{unix.WDIOC_SETTIMEOUT, unix.WDIOC_KEEPALIVE, unix.WDIOC_KEEPALIVE, unix.WDIOC_KEEPALIVE}
-	if w.state() != WatchdogArmed || len(d.calls) != len(want) || d.calls[0] != want[0] || d.calls[3] != want[3] || d.wrote(t) != "" {
+	if w.state() != WatchdogArmed || d.wrote(t) != "" ||
+		len(d.calls) != len(want) || d.calls[0] != want[0] || d.calls[3] != want[3] {
 		t.Errorf("state %d, calls %v, written %q", w.state(), d.calls, d.wrote(t))
 	}
 	w.feed(time.Minute, false)
@@ -70,7 +70,7 @@ func TestWatchdogIsFedWhileArmed(t *testing.T) {
 
 func TestUnusableWatchdog(t *testing.T) {
 	d, w := newDevice(t)
-	d.shortest = 60 // it would reset the host long after another leader was chosen
+	d.shortest = 60 // would reset the host long after a failover
 	w.feed(time.Second, true)
 	if w.state() != WatchdogMissing || d.wrote(t) != "V" {
 		t.Errorf("state %d, written %q", w.state(), d.wrote(t))
@@ -78,12 +78,12 @@ func TestUnusableWatchdog(t *testing.T) {
 	d.shortest, d.refuses = 0, true
 	w.feed(time.Minute, true)
 	if w.state() != WatchdogMissing {
-		t.Errorf("one that refuses its timeout: state %d", w.state())
+		t.Errorf("device that rejects the timeout: state %d", w.state())
 	}
 	gone := NewWatchdog(filepath.Join(t.TempDir(), "none"))
 	gone.feed(time.Second, true)
 	if gone.state() != WatchdogMissing {
-		t.Errorf("one that is not there: state %d", gone.state())
+		t.Errorf("missing device: state %d", gone.state())
 	}
 	d.refuses = false
 	w.feed(2*time.Minute, true)
@@ -91,11 +91,11 @@ func TestUnusableWatchdog(t *testing.T) {
 		t.Errorf("tried again: state %d", w.state())
 	}
 	if NewWatchdog("").state() != WatchdogOff {
-		t.Error("none is off")
+		t.Error("unconfigured watchdog is not off")
 	}
 }
 
-// The guard feeds it only while it watches something, tells the daemon, and lets go of it at its end.
+// The guard runs the watchdog while a deadline is armed, reports that to the daemon, and stops it on exit.
 func TestGuardFeedsTheWatchdog(t *testing.T) {
 	d, w := newDevice(t)
 	f := newFixture(t)
@@ -107,10 +107,10 @@ func TestGuardFeedsTheWatchdog(t *testing.T) {
 	f.poll(t)
 	f.poll(t)
 	if got := f.daemon.Watchdog(); got != WatchdogArmed {
-		t.Errorf("the daemon is told %d", got)
+		t.Errorf("daemon sees state %d", got)
 	}
 	f.stop()
 	if d.wrote(t) != "V" {
-		t.Errorf("ended without letting go: %q", d.wrote(t))
+		t.Errorf("no magic close on exit: %q", d.wrote(t))
 	}
 }

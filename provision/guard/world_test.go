@@ -26,7 +26,7 @@ func uptime() time.Duration {
 
 func in(d time.Duration) model.Instant { return model.Instant{Boot: boot, Up: uptime() + d} }
 
-// fixture is a file with its two sides.
+// fixture is a deadline file with a daemon and a guard.
 type fixture struct {
 	path   string
 	daemon *Deadlines
@@ -69,7 +69,7 @@ func (w *fixture) poll(t *testing.T) {
 	}
 }
 
-// fakePostmaster is a process that looks like a postmaster at work in a directory, with children of all kinds.
+// fakePostmaster is a shell named postgres that runs in a data directory and has three descendants.
 type fakePostmaster struct {
 	Instance
 	command *exec.Cmd
@@ -87,8 +87,9 @@ func startPostmaster(t *testing.T, name string, incarnation model.Incarnation) *
 	if out, err := exec.Command("cp", shell, binary).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	// A worker that leads a session of its own, whose child works elsewhere; and one that left its parent.
-	script := "(cd / && exec setsid sh -c 'sleep 1000 & echo $! >>" + bin + "/pids; wait') & echo $! >>" + bin + "/pids;" +
+	// Start a session leader with a child outside the data directory, and an orphaned process.
+	script := "(cd / && exec setsid sh -c 'sleep 1000 & echo $! >>" + bin + "/pids; wait') & " +
+		"echo $! >>" + bin + "/pids;" +
 		binary + " -c 'sleep 1001 & echo $! >>" + bin + "/pids' ; wait"
 	s := &fakePostmaster{command: exec.Command(binary, "-c", script)}
 	s.command.Dir, s.command.SysProcAttr = dir, &unix.SysProcAttr{Setsid: true}
@@ -105,7 +106,7 @@ func startPostmaster(t *testing.T, name string, incarnation model.Incarnation) *
 	})
 	pid := s.command.Process.Pid
 	s.family = []int{pid}
-	waitFor(t, "its children", func() bool {
+	waitFor(t, "the children have started", func() bool {
 		text, _ := os.ReadFile(bin + "/pids")
 		return len(strings.Fields(string(text))) == 3
 	})
@@ -120,7 +121,10 @@ func startPostmaster(t *testing.T, name string, incarnation model.Incarnation) *
 		}
 		s.family = append(s.family, child)
 	}
-	s.Instance = Instance{Name: name, Cluster: "shop", Incarnation: incarnation, Directory: dir, Postmaster: pid, Started: startTime(t, pid)}
+	s.Instance = Instance{
+		Name: name, Cluster: "shop", Incarnation: incarnation,
+		Directory: dir, Postmaster: pid, Started: startTime(t, pid),
+	}
 	return s
 }
 
@@ -134,7 +138,7 @@ func startTime(t *testing.T, pid int) uint64 {
 	return p.started
 }
 
-// alive counts those that run; what ended may wait for its parent.
+// alive returns the number of running processes, excluding zombies.
 func (s *fakePostmaster) alive() (n int) {
 	for _, pid := range s.family {
 		text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
@@ -149,12 +153,12 @@ func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// awaitKilled turns the guard until the server is gone.
+// awaitKilled polls the guard until all processes of s have exited.
 func (w *fixture) awaitKilled(t *testing.T, s *fakePostmaster) {
 	t.Helper()
 	waitFor(t, s.Name+" is killed", func() bool {

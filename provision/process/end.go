@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// AwaitEnd waits for the end of a process, whoever's child it is. False when the kernel cannot tell (it is older than
-// Linux 5.10), and when the context ended.
+// AwaitExit waits for a process to exit; it need not be a child. It returns false if ctx is done or the
+// kernel lacks non-blocking pidfds (before Linux 5.10).
 func (l Local) AwaitEnd(ctx context.Context, pid int, started uint64) bool {
 	fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
 	if errors.Is(err, unix.ESRCH) {
@@ -19,8 +19,8 @@ func (l Local) AwaitEnd(ctx context.Context, pid int, started uint64) bool {
 	if err != nil {
 		return false
 	}
-	f := os.NewFile(uintptr(fd), "pidfd") // among what the runtime polls: no thread waits
-	defer func() { _ = f.Close() }()      // nothing was written
+	f := os.NewFile(uintptr(fd), "pidfd") // uses the runtime's poller, so no thread blocks
+	defer func() { _ = f.Close() }()
 	if !l.Alive(pid, started) {
 		return true
 	}

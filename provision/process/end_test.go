@@ -8,7 +8,6 @@ import (
 	"time"
 )
 
-// The end of a process is seen when it comes, by whoever waits; a wait that is given up ends too.
 func TestAwaitExit(t *testing.T) {
 	c := exec.Command("sleep", "1000")
 	if err := c.Start(); err != nil {
@@ -22,7 +21,7 @@ func TestAwaitExit(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if (Local{}).AwaitEnd(ctx, s.pid, s.started) {
-		t.Fatal("a process that runs seems to have ended")
+		t.Fatal("running process reported as exited")
 	}
 	ended := make(chan bool, 1)
 	go func() { ended <- Local{}.AwaitEnd(t.Context(), s.pid, s.started) }()
@@ -30,10 +29,10 @@ func TestAwaitExit(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !<-ended {
-		t.Error("its end was not seen")
+		t.Error("exit was not detected")
 	}
 	_ = c.Wait()
 	if !(Local{}).AwaitEnd(t.Context(), s.pid, s.started) {
-		t.Error("a process that is gone is waited for")
+		t.Error("reaped process not reported as exited")
 	}
 }

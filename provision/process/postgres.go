@@ -13,22 +13,22 @@ import (
 	"time"
 )
 
-// parsePIDFile reads the pid and the status (starting, ready, standby, stopping) of a postmaster.pid; the
-// status is empty as long as the file is not written to its end.
+// parsePIDFile returns the PID and the status (starting, ready, standby or stopping) in a postmaster.pid. The
+// status is empty while the file is incomplete.
 func parsePIDFile(text string) (pid int, status string, err error) {
 	lines := strings.Split(text, "\n")
 	pid, err = strconv.Atoi(strings.TrimSpace(lines[0]))
 	if err != nil || pid == 0 {
-		return 0, "", fmt.Errorf("postmaster.pid begins with %q, not with a process id", lines[0])
+		return 0, "", fmt.Errorf("invalid PID %q in postmaster.pid", lines[0])
 	}
 	if len(lines) > 7 {
 		status = strings.TrimSpace(lines[7])
 	}
-	return max(pid, -pid), status, nil // a single-user server writes it negative
+	return max(pid, -pid), status, nil // negative in single-user mode
 }
 
-// Find finds the postmaster of a data directory, whoever started it: by its pid file, believed only
-// if that process is a postgres which works in the directory. False when there is none.
+// Find returns the postmaster of a data directory and its status, even if pgctl did not start it. The PID in
+// postmaster.pid is trusted only if it belongs to a PostgreSQL binary running in dir.
 func (Local) Find(dir string) (pid int, started uint64, status string, running bool) {
 	text, err := readFile(filepath.Join(dir, "postmaster.pid"))
 	if err != nil {
@@ -45,8 +45,8 @@ func (Local) Find(dir string) (pid int, started uint64, status string, running b
 	return pid, s.started, status, true
 }
 
-// readFile reads a file, and waits while this process or the host may open none at all: nobody could say what runs, and a server
-// must not pass for gone.
+// readFile is os.ReadFile, but retries while file descriptors are exhausted. A failure would make a running
+// postmaster appear to have exited.
 func readFile(path string) ([]byte, error) {
 	for {
 		text, err := os.ReadFile(path)
@@ -57,7 +57,7 @@ func readFile(path string) ([]byte, error) {
 	}
 }
 
-// Environment is what a process was started with, as name=value; nil when that cannot be read.
+// Environment returns the initial environment of a process as name=value pairs, or nil if it cannot be read.
 func (Local) Environment(pid int) []string {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
 	if err != nil || len(text) == 0 {
@@ -66,15 +66,14 @@ func (Local) Environment(pid int) []string {
 	return strings.Split(strings.TrimSuffix(string(text), "\x00"), "\x00")
 }
 
-// Frozen says whether the directory's postmaster was stopped by a signal or a debugger: it lives and does
-// nothing.
+// Frozen reports whether the postmaster of dir is suspended by a signal or a debugger.
 func (Local) Frozen(dir string) bool {
 	pid, started, _, running := Local{}.Find(dir)
 	s, err := readStat(pid)
 	return running && err == nil && s.started == started && (s.state == 'T' || s.state == 't')
 }
 
-// postgresBinaries are those of PostgreSQL that work on a data directory, with it as their own directory.
+// postgresBinaries lists the binaries that run with the data directory as their working directory.
 var postgresBinaries = map[string]bool{
 	"postgres": true, "initdb": true, "pg_basebackup": true, "pg_rewind": true,
 }
@@ -86,8 +85,8 @@ func resolve(dir string) string {
 	return filepath.Clean(dir)
 }
 
-// runsInDataDir says whether the process is a program of PostgreSQL in the directory. The kernel marks a
-// directory or program that was removed meanwhile.
+// runsInDataDir reports whether pid is a PostgreSQL binary with working directory dir, even if the binary or
+// the directory has been deleted since.
 func runsInDataDir(pid int, dir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	cwd, err := os.Readlink(proc + "/cwd")
@@ -98,8 +97,8 @@ func runsInDataDir(pid int, dir string) bool {
 	return err == nil && postgresBinaries[strings.TrimSuffix(filepath.Base(exe), " (deleted)")]
 }
 
-// KillAll sends SIGKILL to every program of PostgreSQL that works in the directory, to what they
-// started, and to what is left of their sessions, until none is seen.
+// KillAll sends SIGKILL to all PostgreSQL binaries running in dir, their descendants and the other processes
+// of their sessions. It repeats until none remains or ctx is done.
 func (l Local) KillAll(ctx context.Context, dir string) error {
 	dir = resolve(dir)
 	sessions := map[int]bool{}
@@ -118,14 +117,14 @@ func (l Local) KillAll(ctx context.Context, dir string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%d processes of %s survive SIGKILL: %w", len(victims), dir, ctx.Err())
+			return fmt.Errorf("%d processes of %s are still running after SIGKILL: %w", len(victims), dir, ctx.Err())
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }
 
-// processTree finds the directory's processes, their descendants, and the members of sessions which such
-// processes lead or led; these are added to sessions.
+// processTree returns the processes that KillAll targets. It adds the sessions they lead to sessions, so that
+// a later call finds processes whose session leader has exited.
 func processTree(dir string, sessions map[int]bool) ([]stat, error) {
 	all, err := listProcesses()
 	if err != nil {
@@ -168,21 +167,23 @@ func listProcesses() ([]stat, error) {
 		if err != nil {
 			continue
 		}
-		if s, err := readStat(pid); err == nil { // otherwise it ended meanwhile
+		if s, err := readStat(pid); err == nil { // it may have exited
 			all = append(all, s)
 		}
 	}
 	return all, nil
 }
 
-// connectingTitles are the ends of the titles of sessions that no view of the server shows yet: what their client
-// may do was decided, or is about to be, by the pg_hba.conf that the postmaster had when it forked them.
+// connectingTitles lists the title suffixes of backends that are not yet in pg_stat_activity. They
+// authenticate against the pg_hba.conf that the postmaster had when it forked them.
 var connectingTitles = []string{" initializing", " authentication", ") startup", "[local] startup"}
 
-// EndArriving asks those children of the directory's postmaster to end that are sessions in the making, and
-// returns them: pid and when it was started. One that has not read its client's first packet still has the
-// postmaster's own title. So has, for a moment, what a primary starts for itself: an archiver that is asked to end
-// archives nothing for a minute.
+// TerminateConnecting sends SIGTERM to backends that are still connecting and returns their start times by
+// PID.
+//
+// A backend that has not read its startup packet still has the postmaster's title. So, briefly, does a new
+// auxiliary process. On a primary these get time to set their title, because a terminated archiver stalls for
+// a minute.
 func (l Local) EndArriving(dir string) map[int]uint64 {
 	if parent, _, status, running := l.Find(dir); running && status == "ready" {
 		awaitTitles(parent)
@@ -197,7 +198,7 @@ func (l Local) EndArriving(dir string) map[int]uint64 {
 	})
 }
 
-// awaitTitles gives the children of a postmaster that were just forked the time to say what they are.
+// awaitTitles waits up to about 50 ms for newly forked children of a postmaster to set their titles.
 func awaitTitles(parent int) {
 	parentTitle := title(parent)
 	untitled := func(s stat) bool { return title(s.pid) == parentTitle }
@@ -209,15 +210,16 @@ func awaitTitles(parent int) {
 	}
 }
 
-// EndReceiver asks the WAL receiver of the directory's postmaster to end, and returns it: pid and when it
-// was started. Empty when there is none.
+// TerminateReceiver sends SIGTERM to the WAL receiver, if any, and returns its start time by PID.
 func (l Local) EndReceiver(dir string) map[int]uint64 {
-	return l.terminateChildren(dir, func(pid int, _ string) bool { return strings.HasPrefix(backendTitle(pid), "walreceiver") })
+	return l.terminateChildren(dir, func(pid int, _ string) bool {
+		return strings.HasPrefix(backendTitle(pid), "walreceiver")
+	})
 }
 
-// Recovering looks at the startup process of the directory's postmaster: the segment of WAL that it has read last or waits
-// for, "" while it does something else or a disk holds it up; how much it has worked, in ticks of a processor; and whether
-// there is a WAL receiver that brings nothing yet. All are empty while one brings it more.
+// RecoveryActivity returns the WAL segment that the startup process last read or is waiting for, its CPU time
+// in clock ticks, and whether there is a WAL receiver that is not streaming yet. The segment is empty while
+// the process is blocked on disk or doing other work. All results are zero while a WAL receiver is streaming.
 func (l Local) Recovering(dir string) (segment string, cpuTicks uint64, hasReceiver bool) {
 	parent, _, _, running := l.Find(dir)
 	if !running {
@@ -240,14 +242,16 @@ func (l Local) Recovering(dir string) (segment string, cpuTicks uint64, hasRecei
 	return segment, cpuTicks, hasReceiver
 }
 
-// EndArchiver asks the archiver of the directory's postmaster to end, and the command that it runs.
+// TerminateArchiver sends SIGTERM to the archiver and its archive_command.
 func (l Local) EndArchiver(dir string) {
-	for pid := range l.terminateChildren(dir, func(pid int, _ string) bool { return strings.HasPrefix(backendTitle(pid), "archiver") }) {
-		_ = syscall.Kill(-pid, syscall.SIGTERM) // it leads a session of its own; no such one is as good
+	isArchiver := func(pid int, _ string) bool { return strings.HasPrefix(backendTitle(pid), "archiver") }
+	for pid := range l.terminateChildren(dir, isArchiver) {
+		_ = syscall.Kill(-pid, syscall.SIGTERM) // the archiver leads a process group, which may be gone already
 	}
 }
 
-// backendTitle is the title of a server's process without what all of them begin with; "" for no such process.
+// backendTitle returns a process title without the prefix "postgres: CLUSTER_NAME: ", or "" if pid is not a
+// child of a postmaster.
 func backendTitle(pid int) string {
 	text, titled := strings.CutPrefix(title(pid), "postgres: ")
 	if _, after, named := strings.Cut(text, ": "); named { // cluster_name comes first
@@ -259,7 +263,8 @@ func backendTitle(pid int) string {
 	return text
 }
 
-// terminateChildren asks those children of the directory's postmaster to end that are right; own is the postmaster's title.
+// terminateChildren sends SIGTERM to the matching children of the postmaster and returns their start times by
+// PID.
 func (l Local) terminateChildren(dir string, match func(pid int, parentTitle string) bool) map[int]uint64 {
 	parent, _, _, running := l.Find(dir)
 	if !running {
@@ -274,13 +279,13 @@ func (l Local) terminateChildren(dir string, match func(pid int, parentTitle str
 	return signalled
 }
 
-// children are those of a process with a single thread, such as a postmaster. The kernel lists them, if it was
-// built so; looking at every process of a host instead takes many times as long.
+// children returns the children of a single-threaded process such as a postmaster. If the kernel lacks
+// CONFIG_PROC_CHILDREN, it falls back to a much slower scan of all processes.
 func children(parent int) (found []stat) {
 	pid := strconv.Itoa(parent)
 	text, err := os.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
 	if err != nil {
-		all, _ := listProcesses() // without /proc there is nothing to be found
+		all, _ := listProcesses() // empty without /proc
 		return slices.DeleteFunc(all, func(s stat) bool { return s.parent != parent })
 	}
 	for field := range strings.FieldsSeq(string(text)) {
@@ -288,14 +293,14 @@ func children(parent int) (found []stat) {
 		if err != nil {
 			continue
 		}
-		if s, err := readStat(child); err == nil && s.parent == parent { // otherwise it ended meanwhile
+		if s, err := readStat(child); err == nil && s.parent == parent { // it may have exited
 			found = append(found, s)
 		}
 	}
 	return found
 }
 
-// title is a process' command line as it is now; "" when it is gone.
+// title returns the current command line of a process, or "" if it has exited.
 func title(pid int) string {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	if err != nil {
@@ -304,25 +309,26 @@ func title(pid int) string {
 	return strings.TrimRight(string(text), "\x00 ")
 }
 
-// Progress moves with what a recovery or a rewind in the directory reads and writes, in bytes; 0 when
-// neither is at work. Where no postmaster runs every process of the host is looked at.
+// Progress returns the bytes read and written by the startup process or pg_rewind in dir, or 0 if neither is
+// running. Without a postmaster it scans all processes of the host.
 func (l Local) Progress(dir string) (bytes uint64) {
 	var all []stat
 	if parent, _, _, running := l.Find(dir); running {
 		all = children(parent)
 	} else {
-		all, _ = listProcesses() // without /proc there is nothing to be found
+		all, _ = listProcesses() // empty without /proc
 	}
 	dir = resolve(dir)
 	for _, s := range all {
-		if text := title(s.pid); (strings.Contains(text, ": startup") || strings.Contains(text, "pg_rewind")) && runsInDataDir(s.pid, dir) {
+		text := title(s.pid)
+		if (strings.Contains(text, ": startup") || strings.Contains(text, "pg_rewind")) && runsInDataDir(s.pid, dir) {
 			bytes += ioBytes(s.pid)
 		}
 	}
 	return bytes
 }
 
-// ioBytes is what a process has read and written, in bytes; 0 when it ended meanwhile.
+// ioBytes returns the sum of rchar and wchar in /proc/PID/io, or 0 if the process has exited.
 func ioBytes(pid int) (bytes uint64) {
 	counters, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/io")
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package process starts PostgreSQL without a service manager, for development and tests: programs
-// live in a session of their own, do not end with the daemon, and are found again by their data
-// directory. A process is named by pid and start time, so that a reused pid is never signalled.
+// Package process finds, inspects and signals PostgreSQL processes through /proc. For development and tests
+// it also starts them without a service manager; they outlive the daemon and are found again by their data
+// directory.
 package process
 
 import (
@@ -19,16 +19,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Local manages the processes of this machine. A process is named by its pid and by when it started, in
-// clock ticks since the boot.
+// Local manages processes on this host. A process is identified by its PID and its start time in clock ticks
+// since boot, so that a reused PID is never signalled. The zero value is ready to use.
 type Local struct {
-	// Slack is by how much timers of programs that it starts may be late, so that more of them share a wake-up;
-	// 0 is the kernel's usual, 50 µs.
+	// TimerSlack is the timer slack of started processes; see PR_SET_TIMERSLACK in prctl(2). Zero means the
+	// kernel's default of 50 µs.
 	Slack time.Duration
 }
 
-// Start starts a program in a session of its own, with what it writes appended to the log, and returns
-// at once. It outlives its starter and the context. as is whom it runs as; nil for oneself.
+// Start starts a process in a new session and appends its output to the file log. The process outlives the
+// caller and the context. With a nil credential it runs as the current user.
 func (l Local) Start(
 	_ context.Context, path string, args, env []string, dir, log string, credential *syscall.Credential,
 ) (pid int, started uint64, err error) {
@@ -36,35 +36,36 @@ func (l Local) Start(
 	if err != nil {
 		return 0, 0, err
 	}
-	defer func() { _ = out.Close() }() // nothing of ours was written
+	defer func() { _ = out.Close() }() // only the child writes to it
 	cmd := exec.Command(path, args...)
 	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = env, dir, out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: credential}
 	if err := l.withSlack(cmd.Start); err != nil {
 		return 0, 0, fmt.Errorf("start %s: %w", path, err)
 	}
-	s, err := readStat(cmd.Process.Pid) // it is there in any case: nobody but us reaps it
+	s, err := readStat(cmd.Process.Pid) // exists until this process reaps it
 	if err != nil {
-		return 0, 0, fmt.Errorf("look at %s: %w", path, err)
+		return 0, 0, fmt.Errorf("read process status of %s: %w", path, err)
 	}
 	return s.pid, s.started, cmd.Process.Release()
 }
 
-// OpenLog opens the file that a program's output is appended to, and gives it to whom that runs as.
+// OpenLog opens or creates a log file for appending, without following a symbolic link. If credential is not
+// nil, its user becomes the owner.
 func OpenLog(path string, credential *syscall.Credential) (*os.File, error) {
 	out, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, 0o640)
 	if err != nil {
-		return nil, fmt.Errorf("open the log: %w", err)
+		return nil, fmt.Errorf("open log file: %w", err)
 	}
 	if credential != nil {
 		if err := out.Chown(int(credential.Uid), int(credential.Gid)); err != nil {
-			return nil, errors.Join(fmt.Errorf("give the log to its user: %w", err), out.Close())
+			return nil, errors.Join(fmt.Errorf("change owner of log file: %w", err), out.Close())
 		}
 	}
 	return out, nil
 }
 
-// Started is when a process was started; 0 when it is gone.
+// StartTime returns the start time of a process in clock ticks since boot, or 0 if it does not exist.
 func Started(pid int) uint64 {
 	s, err := readStat(pid)
 	if err != nil {
@@ -73,8 +74,8 @@ func Started(pid int) uint64 {
 	return s.started
 }
 
-// withSlack starts a program from a thread whose timers are as the program's are to be: it inherits them, and
-// PostgreSQL's are not to be the daemon's.
+// withSlack calls start on a thread with the configured timer slack. Otherwise the child would inherit the
+// daemon's.
 func (l Local) withSlack(start func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -83,19 +84,19 @@ func (l Local) withSlack(start func() error) error {
 		err = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(cmp.Or(l.Slack, 50*time.Microsecond)), 0, 0, 0)
 	}
 	if err != nil {
-		return fmt.Errorf("set the slack of its timers: %w", err)
+		return fmt.Errorf("set timer slack: %w", err)
 	}
 	return errors.Join(start(), unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(previous), 0, 0, 0))
 }
 
-// Alive says whether the process still runs. A child of ours that ended is reaped.
+// Alive reports whether the process is running. It reaps the process if it is an exited child of the caller.
 func (Local) Alive(pid int, started uint64) bool {
 	s, err := readStat(pid)
 	return err == nil && s.started == started && s.running()
 }
 
-// Signal sends a signal to the process, and to no other that got its pid later. os.ErrProcessDone when
-// it is gone.
+// Signal sends sig to the process. It returns os.ErrProcessDone if the process has exited, even if its PID
+// has been reused.
 func (l Local) Signal(pid int, started uint64, sig syscall.Signal) error {
 	p, err := os.FindProcess(pid) // holds a pidfd from here on
 	if err != nil {
@@ -108,23 +109,23 @@ func (l Local) Signal(pid int, started uint64, sig syscall.Signal) error {
 	return p.Signal(sig)
 }
 
-// stat is the part of /proc/PID/stat that matters here.
+// stat holds selected fields of /proc/PID/stat.
 type stat struct {
 	pid      int
 	started  uint64
 	state    byte
 	parent   int
 	session  int
-	cpuTicks uint64 // of a processor, in ticks
+	cpuTicks uint64 // utime + stime
 }
 
-// running is false for a process that ended and waits for its parent; if that is us, it is reaped.
+// running reports whether the process has not exited. It reaps a zombie child of this process.
 func (s stat) running() bool {
 	if s.state != 'Z' && s.state != 'X' {
 		return true
 	}
 	if s.parent == os.Getpid() {
-		_, _ = syscall.Wait4(s.pid, nil, syscall.WNOHANG, nil) // somebody else of us may have been first
+		_, _ = syscall.Wait4(s.pid, nil, syscall.WNOHANG, nil) // another goroutine may have reaped it
 	}
 	return false
 }
@@ -137,7 +138,7 @@ func readStat(pid int) (stat, error) {
 	return parseStat(string(text))
 }
 
-// parseStat reads a line of proc(5). The program's name, in parentheses, may contain anything.
+// parseStat parses /proc/PID/stat; see proc(5). The command name in parentheses may contain any character.
 func parseStat(line string) (stat, error) {
 	open, end := strings.IndexByte(line, '('), strings.LastIndexByte(line, ')')
 	if open < 0 || end < open {

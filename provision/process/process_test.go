@@ -26,45 +26,46 @@ func waitFor(t *testing.T, what string, done func() bool) {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	t.Fatalf("never: %s", what)
+	t.Fatalf("timed out waiting for %s", what)
 }
 
 func TestProcessLifecycle(t *testing.T) {
 	dir := t.TempDir()
-	pid, started, err := local.Start(t.Context(), "/bin/sleep", []string{"1000"}, environment, dir, filepath.Join(dir, "log"), nil)
+	log := filepath.Join(dir, "log")
+	pid, started, err := local.Start(t.Context(), "/bin/sleep", []string{"1000"}, environment, dir, log, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = local.Signal(pid, started, syscall.SIGKILL) })
 	if !local.Alive(pid, started) {
-		t.Fatal("it should run")
+		t.Fatal("process is not running")
 	}
 	if local.Alive(pid, started+1) || !errors.Is(local.Signal(pid, started+1, syscall.SIGKILL), os.ErrProcessDone) {
-		t.Fatal("a process with the same pid and another start must not be taken for it")
+		t.Fatal("matched a process with the same PID but another start time")
 	}
 	s, err := readStat(pid)
 	if err != nil || s.session != pid {
-		t.Fatalf("session %d of process %d, %v: it must lead its own", s.session, pid, err)
+		t.Fatalf("session = %d, want %d (%v)", s.session, pid, err)
 	}
 	if err := local.Signal(pid, started, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "its end", func() bool { return !local.Alive(pid, started) })
-	waitFor(t, "being reaped", func() bool { _, err := readStat(pid); return err != nil })
+	waitFor(t, "exit", func() bool { return !local.Alive(pid, started) })
+	waitFor(t, "reaping", func() bool { _, err := readStat(pid); return err != nil })
 }
 
-// PostgreSQL's timers stay as punctual as usual, whatever those of the daemon that starts it are.
 func TestTimerSlackIsNotInherited(t *testing.T) {
 	dir := t.TempDir()
 	for slack, want := range map[time.Duration]string{0: "50000\n", time.Millisecond: "1000000\n"} {
 		log := filepath.Join(dir, slack.String())
-		pid, started, err := Local{Slack: slack}.Start(t.Context(), "/bin/cat", []string{"/proc/self/timerslack_ns"}, environment, dir, log, nil)
+		args := []string{"/proc/self/timerslack_ns"}
+		pid, started, err := Local{Slack: slack}.Start(t.Context(), "/bin/cat", args, environment, dir, log, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		waitFor(t, "its end", func() bool { return !local.Alive(pid, started) })
+		waitFor(t, "exit", func() bool { return !local.Alive(pid, started) })
 		if text, err := os.ReadFile(log); err != nil || string(text) != want {
-			t.Errorf("with a slack of %s it has %q, %v", slack, text, err)
+			t.Errorf("slack %s: timerslack_ns = %q, %v", slack, text, err)
 		}
 	}
 }
@@ -72,15 +73,14 @@ func TestTimerSlackIsNotInherited(t *testing.T) {
 func TestStartFails(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
 	if _, _, err := local.Start(t.Context(), "/no/such", nil, nil, "/", log, nil); err == nil {
-		t.Error("a program that is not there was started")
+		t.Error("started a binary that does not exist")
 	}
 	if _, _, err := local.Start(t.Context(), "/bin/true", nil, nil, "/", "/no/such/log", nil); err == nil {
 		t.Error("started without a log")
 	}
 }
 
-// A copy of sleep under the name of a postmaster, in the data directory: found by its pid file, killed
-// together with what it started.
+// A shell named postgres is found through postmaster.pid and killed together with its descendants.
 func TestFindAndKillAll(t *testing.T) {
 	bin, dir := t.TempDir(), t.TempDir()
 	shell, err := filepath.EvalSymlinks("/bin/sh")
@@ -92,7 +92,8 @@ func TestFindAndKillAll(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	script := "setsid sleep 1000 & cd /; sleep 1000 & cd " + dir + "; wait"
-	pid, started, err := local.Start(t.Context(), fake, []string{"-c", script}, environment, dir, filepath.Join(bin, "log"), nil)
+	log := filepath.Join(bin, "log")
+	pid, started, err := local.Start(t.Context(), fake, []string{"-c", script}, environment, dir, log, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,12 +104,12 @@ func TestFindAndKillAll(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), pidfile, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "being found", func() bool {
+	waitFor(t, "Find to succeed", func() bool {
 		found, at, status, ok := local.Find(dir)
 		return ok && found == pid && at == started && status == "ready"
 	})
 	var victims []stat
-	waitFor(t, "the whole family", func() bool {
+	waitFor(t, "all descendants", func() bool {
 		victims, err = processTree(resolve(dir), map[int]bool{})
 		return err == nil && len(victims) == 3
 	})
@@ -123,12 +124,12 @@ func TestFindAndKillAll(t *testing.T) {
 		}
 	}
 	if _, _, _, ok := local.Find(dir); ok {
-		t.Error("found after its end")
+		t.Error("postmaster found after KillAll")
 	}
 }
 
-// A child that looks like its postmaster for long is a session whose client says nothing, and is ended. What a primary
-// starts for itself looks so only for a moment, and must live.
+// A child that keeps the postmaster's title is a backend with a silent client and is terminated. An auxiliary
+// process has that title only briefly and must survive.
 func TestTerminateConnecting(t *testing.T) {
 	bin, dir := t.TempDir(), t.TempDir()
 	fake := filepath.Join(bin, "postgres")
@@ -136,13 +137,14 @@ func TestTerminateConnecting(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	script := "mkfifo silent; (read nothing <silent) & (exec sleep 1000) & wait"
-	pid, started, err := local.Start(t.Context(), fake, []string{"-c", script}, environment, dir, filepath.Join(bin, "log"), nil)
+	log := filepath.Join(bin, "log")
+	pid, started, err := local.Start(t.Context(), fake, []string{"-c", script}, environment, dir, log, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		_ = local.KillAll(context.Background(), dir)
-		waitFor(t, "its end", func() bool { return !local.Alive(pid, started) })
+		waitFor(t, "exit", func() bool { return !local.Alive(pid, started) })
 	})
 	file := fmt.Sprintf("%d\n%s\n0\n5432\n/tmp\n\n0\nready\n", pid, dir)
 	if err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte(file), 0o600); err != nil {
@@ -152,7 +154,7 @@ func TestTerminateConnecting(t *testing.T) {
 	ended := local.EndArriving(dir)
 	waitFor(t, "one child", func() bool { return len(children(pid)) == 1 })
 	if left := children(pid)[0]; len(ended) != 1 || ended[left.pid] != 0 || title(left.pid) != "sleep\x001000" {
-		t.Errorf("ended %v, left %q", ended, title(left.pid))
+		t.Errorf("terminated %v, remaining %q", ended, title(left.pid))
 	}
 }
 
@@ -163,7 +165,7 @@ func TestStalePIDFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, _, ok := local.Find(dir); ok {
-			t.Errorf("%q: a process that is no postgres was believed", text)
+			t.Errorf("%q: found a process that is not a postmaster", text)
 		}
 	}
 }

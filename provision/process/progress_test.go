@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A process whose title is a startup process's, which reads in its directory, is seen to move.
+// Progress counts the I/O of a process that has the startup process's title and runs in the data directory.
 func TestProgress(t *testing.T) {
 	dir := t.TempDir()
 	binary, err := os.ReadFile("/bin/dd")

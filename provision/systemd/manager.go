@@ -12,18 +12,19 @@ import (
 const (
 	destination      = "org.freedesktop.systemd1"
 	managerInterface = destination + ".Manager"
+	managerPath      = "/org/freedesktop/systemd1"
 )
 
-// manager is a connection to systemd itself, without the bus between, as systemctl has it: a host whose bus has failed can
-// still start its servers. One is made for each start, since systemd tells everybody who is connected of everything, and
-// cuts all connections when it is upgraded.
+// manager is a connection to systemd's private socket, which works even if the D-Bus daemon is down.
+// Connections are short-lived, because systemd sends every signal to every connection and drops them all when
+// it is upgraded.
 type manager struct {
 	conn    *dbus.Conn
 	signals chan *dbus.Signal
 	cancel  context.CancelFunc
 }
 
-// connect makes a connection that outlives ctx by as much as it takes to say goodbye.
+// connect returns a connection that outlives ctx, so that a pending job can still be cancelled.
 func connect(ctx context.Context) (*manager, error) {
 	connCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout+cancelTimeout)
 	conn, err := dbus.Dial("unix:path=/run/systemd/private", dbus.WithContext(connCtx))
@@ -31,10 +32,10 @@ func connect(ctx context.Context) (*manager, error) {
 		cancel()
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
-	m := &manager{conn: conn, signals: make(chan *dbus.Signal, 100), cancel: cancel} // a start has some 40
+	m := &manager{conn: conn, signals: make(chan *dbus.Signal, 100), cancel: cancel} // a start emits about 40
 	conn.Signal(m.signals)
 	defer context.AfterFunc(ctx, m.close)()
-	if err := conn.Auth([]dbus.Auth{dbus.AuthExternal("0")}); err != nil { // only root may
+	if err := conn.Auth([]dbus.Auth{dbus.AuthExternal("0")}); err != nil { // the socket accepts only root
 		m.close()
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
@@ -45,12 +46,12 @@ func connect(ctx context.Context) (*manager, error) {
 	return m, nil
 }
 
-// ping returns when systemd answers. What it reads together with the end of the handshake it looks at only when more
-// comes, and if there are files in it, it hangs up.
+// ping retries until systemd responds. systemd does not process a message that arrives together with the end
+// of the handshake until more data follows, and disconnects if that message carries file descriptors.
 func (m *manager) ping(ctx context.Context) error {
 	for timeout := time.Millisecond; ; timeout *= 2 {
 		pingCtx, cancel := context.WithTimeout(ctx, timeout)
-		err := m.conn.Object(destination, "/org/freedesktop/systemd1").CallWithContext(pingCtx, "org.freedesktop.DBus.Peer.Ping", 0).Err
+		err := m.conn.Object(destination, managerPath).CallWithContext(pingCtx, "org.freedesktop.DBus.Peer.Ping", 0).Err
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return err
@@ -59,15 +60,15 @@ func (m *manager) ping(ctx context.Context) error {
 }
 
 func (m *manager) close() {
-	_ = m.conn.Close() // all that counts was answered
+	_ = m.conn.Close() // no reply is still needed
 	m.cancel()
 }
 
 func (m *manager) call(ctx context.Context, method string, args ...any) *dbus.Call {
-	return m.conn.Object(destination, "/org/freedesktop/systemd1").CallWithContext(ctx, managerInterface+"."+method, 0, args...)
+	return m.conn.Object(destination, managerPath).CallWithContext(ctx, managerInterface+"."+method, 0, args...)
 }
 
-// isDBusError says whether systemd answered with one of these errors.
+// isDBusError reports whether err is a systemd or D-Bus error with one of the given unqualified names.
 func isDBusError(err error, names ...string) bool {
 	reply, ok := errors.AsType[dbus.Error](err)
 	for _, name := range names {

@@ -12,14 +12,13 @@ import (
 )
 
 const (
-	unitPollInterval = 2 * time.Millisecond // between two looks whether the unit of a former server is gone
-	callTimeout      = time.Minute          // of systemd, at most; a host can be busy
-	cancelTimeout    = time.Second          // for what has to be said when the time is over
+	unitPollInterval = 2 * time.Millisecond // while waiting for the previous unit to be unloaded
+	callTimeout      = time.Minute          // generous, because the host may be overloaded
+	cancelTimeout    = time.Second          // for cancelling a job after the context is done
 )
 
-// Start starts the server of an instance in a unit of its own, and returns when the program runs: its process id, or 0
-// when it has ended already. CodeConflict when another one still runs in that unit when the context ends, or after a
-// minute.
+// Start runs p in the instance's transient unit and returns its PID, or 0 if it has already exited. It fails
+// with model.CodeConflict if the previous unit still exists after a minute or when ctx is done.
 func Start(ctx context.Context, instance string, p Program, r model.Resources) (pid int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -42,8 +41,8 @@ func Start(ctx context.Context, instance string, p Program, r model.Resources) (
 	return pid, nil
 }
 
-// startUnit makes the unit, and returns the job that starts it. systemd forgets the unit of a former server only a moment
-// after that has ended.
+// startUnit creates the unit and returns its start job. It first waits for the previous unit, which systemd
+// unloads shortly after its process exits.
 func (m *manager) startUnit(ctx context.Context, name string, properties []property) (job dbus.ObjectPath, err error) {
 	for {
 		err := m.call(ctx, "GetUnit", name).Err
@@ -55,21 +54,22 @@ func (m *manager) startUnit(ctx context.Context, name string, properties []prope
 		}
 		select {
 		case <-ctx.Done():
-			return "", model.Errorf(model.CodeConflict, "the unit is there already").WithHint("systemctl status %s", name)
+			return "", model.Errorf(model.CodeConflict, "unit already exists").
+				WithHint("systemctl status %s", name)
 		case <-time.After(unitPollInterval):
 		}
 	}
-	var auxiliary []struct { // that would be made together with this one
+	var auxiliary []struct { // the aux argument of StartTransientUnit, unused
 		Name       string
 		Properties []property
 	}
-	// Not to know whether there is a job would be worse than to wait.
+	// Not cancellable: the caller must learn whether a job was queued.
 	err = m.call(context.WithoutCancel(ctx), "StartTransientUnit", name, "fail", properties, auxiliary).Store(&job)
 	return job, err
 }
 
-// awaitJob waits for the end of a job. One that nobody waits for any more is taken back: while the daemon is being stopped
-// it would wait for that, and start the server under the hands of the next daemon.
+// awaitJob waits for a job to finish and cancels it if ctx is done. A job queued behind the daemon's own
+// shutdown would otherwise start PostgreSQL without the next daemon's knowledge.
 func (m *manager) awaitJob(ctx context.Context, name string, job dbus.ObjectPath) error {
 	ran := false
 	for {
@@ -78,7 +78,7 @@ func (m *manager) awaitJob(ctx context.Context, name string, job dbus.ObjectPath
 			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 			defer cancel()
 			err := m.conn.Object(destination, job).CallWithContext(cancelCtx, destination+".Job.Cancel", 0).Err
-			if isDBusError(err, "UnknownObject") { // it has just ended
+			if isDBusError(err, "UnknownObject") { // the job has just finished
 				err = nil
 			}
 			return errors.Join(ctx.Err(), err)
@@ -86,34 +86,37 @@ func (m *manager) awaitJob(ctx context.Context, name string, job dbus.ObjectPath
 			if !open {
 				return model.Errorf(model.CodeUnavailable, "systemd closed the connection")
 			}
-			if exit, ok := parseExitStatus(signal, name); ok { // the last word counts: a former server may have the first
+			if exit, ok := parseExitStatus(signal, name); ok { // keep the latest; the first may be the previous unit's
 				ran = exit.executed()
 			}
 			if signal.Name != managerInterface+".JobRemoved" || len(signal.Body) != 4 || signal.Body[1] != job {
 				continue
 			}
 			if result := signal.Body[3]; result != "done" && !ran {
-				return model.Errorf(model.CodeUnavailable, "systemd says: %v", result).WithHint("journalctl -u %s", name)
+				return model.Errorf(model.CodeUnavailable, "systemd job result: %v", result).
+					WithHint("journalctl -u %s", name)
 			}
 			return nil
 		}
 	}
 }
 
-// exitStatus is how a unit's program ended, as waitid(2) has it: code 0 while it runs.
+// exitStatus holds si_code and si_status of a unit's main process; see waitid(2). The code is 0 while it
+// runs.
 type exitStatus struct{ code, status int32 }
 
-// executed says whether the program itself ended. systemd may hear of that before it hears that the program runs, and then
-// takes the start for a failure. Its own failures, as that there is no such program, have statuses from 200 on:
+// executed reports whether the binary ran and has exited. systemd fails the start job if it sees the exit
+// before the exec. Its own failures, such as a missing binary, have statuses of 200 and above; see
 // systemd.exec(5).
 func (e exitStatus) executed() bool {
-	const exited = 1 // the others were killed
+	const exited = 1 // CLD_EXITED; higher codes mean a signal
 	return e.code > exited || e.code == exited && e.status < 200
 }
 
-// parseExitStatus reads a signal that tells of a unit's program.
+// parseExitStatus extracts the exit status from a PropertiesChanged signal of the named unit.
 func parseExitStatus(signal *dbus.Signal, name string) (e exitStatus, ok bool) {
-	if signal.Path != unitPath(name) || signal.Name != "org.freedesktop.DBus.Properties.PropertiesChanged" || len(signal.Body) != 3 {
+	const propertiesChanged = "org.freedesktop.DBus.Properties.PropertiesChanged"
+	if signal.Path != unitPath(name) || signal.Name != propertiesChanged || len(signal.Body) != 3 {
 		return exitStatus{}, false
 	}
 	changed, _ := signal.Body[1].(map[string]dbus.Variant)
@@ -122,7 +125,7 @@ func parseExitStatus(signal *dbus.Signal, name string) (e exitStatus, ok bool) {
 	return e, ok
 }
 
-// unitPath is where D-Bus has a unit.
+// unitPath returns the D-Bus object path of a unit.
 func unitPath(name string) dbus.ObjectPath {
 	path := "/org/freedesktop/systemd1/unit/"
 	for _, c := range []byte(name) {
@@ -135,7 +138,7 @@ func unitPath(name string) dbus.ObjectPath {
 	return dbus.ObjectPath(path)
 }
 
-// mainPID is the process of a unit; 0 when that is gone.
+// mainPID returns the PID of a unit's main process, or 0 if the unit no longer exists.
 func (m *manager) mainPID(ctx context.Context, name string) (int, error) {
 	var path dbus.ObjectPath
 	var pid uint32
@@ -150,8 +153,8 @@ func (m *manager) mainPID(ctx context.Context, name string) (int, error) {
 	return int(pid), err
 }
 
-// Limit changes what the server of an instance may use, while it runs. CodeNotFound when it has no unit: an older daemon
-// started it, or it does not run.
+// SetLimits changes the resource limits of a running instance. It fails with model.CodeNotFound if the
+// instance is stopped or was started without a unit.
 func Limit(ctx context.Context, instance string, r model.Resources) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -163,9 +166,9 @@ func Limit(ctx context.Context, instance string, r model.Resources) error {
 	err = m.call(ctx, "SetUnitProperties", Name(instance), true, limits(r)).Err
 	switch {
 	case isDBusError(err, "NoSuchUnit"):
-		return model.Errorf(model.CodeNotFound, "%s has no unit", instance)
+		return model.Errorf(model.CodeNotFound, "%s has no systemd unit", instance)
 	case err != nil:
-		return fmt.Errorf("limit %s: %w", Name(instance), err)
+		return fmt.Errorf("set resource limits of %s: %w", Name(instance), err)
 	}
 	return nil
 }

@@ -1,6 +1,5 @@
-// Package systemd runs the PostgreSQL servers of a host in units of their own, over D-Bus. A unit is made when its
-// server is started, and is gone with it: nothing is left that could start a server at boot, or by hand. That is the
-// permit without which no server may start.
+// Package systemd runs each PostgreSQL instance in a transient systemd unit, using the D-Bus API. The unit
+// exists only while PostgreSQL runs, so neither a reboot nor systemctl can start an instance without pgctl.
 package systemd
 
 import (
@@ -17,65 +16,68 @@ import (
 )
 
 const (
-	// daemonUnit is stopped after the servers when the host is shut down, so that it can still say how they ended.
+	// daemonUnit is stopped after the instances during a host shutdown, so that it can report how they
+	// stopped.
 	daemonUnit = "pgctl.service"
-	// stopTimeout is how long a shutdown of the host waits for a server's last checkpoint.
+	// stopTimeout is how long a host shutdown waits for the shutdown checkpoint.
 	stopTimeout = 5 * time.Minute
 	openFiles   = 65536
 	unlimited   = uint64(math.MaxUint64)
 )
 
-// Program is what a unit runs.
+// Command describes the main process of a unit.
 type Program struct {
 	Path   string
-	Args   []string            // without the program's name
-	Env    []string            // name=value; all that it has beside what systemd adds
-	Dir    string              // the data directory
-	Output *os.File            // where it writes to, on both outputs
-	As     *syscall.Credential // whom it runs as; nil: root
+	Args   []string            // without argv[0]
+	Env    []string            // name=value; the daemon's environment is not inherited
+	Dir    string              // working directory
+	Output *os.File            // receives stdout and stderr
+	As     *syscall.Credential // nil means root
 }
 
-// Name is the unit of an instance.
+// UnitName returns the name of an instance's unit.
 func Name(instance string) string { return "pgctl-postgres@" + instance + ".service" }
 
-// property is one of a unit's, as the D-Bus interface has them: org.freedesktop.systemd1(5).
+// property is a unit property in D-Bus form; see org.freedesktop.systemd1(5).
 type property struct {
 	Name  string
 	Value dbus.Variant
 }
 
-// execCommand is a command of a unit.
+// execCommand is an element of the ExecStart property.
 type execCommand struct {
 	Path           string
-	Args           []string // the program's name is the first
+	Args           []string // including argv[0]
 	IgnoreFailures bool
 }
 
 func set(name string, value any) property { return property{name, dbus.MakeVariant(value)} }
 
-// unitProperties describes the unit of an instance's server. systemd stops it for one reason only, a shutdown of the host, and
-// then as pgctl does: fast. Whoever stops or restarts it by hand is refused. What outlives a postmaster is killed.
+// unitProperties returns the definition of an instance's unit. systemd stops it only at host shutdown, using
+// PostgreSQL's fast mode, and refuses a manual stop or restart. Processes that outlive the postmaster are
+// killed.
 func unitProperties(instance string, p Program, r model.Resources) []property {
 	command := []string{p.Path}
 	for _, arg := range p.Args {
-		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // or it would be taken for a variable
+		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // prevent variable expansion
 	}
 	output := dbus.UnixFD(p.Output.Fd())
 	all := []property{
-		set("Description", "PostgreSQL of pgctl: "+instance),
-		set("Slice", "system.slice"), // by its name it would have to share the weight of one service with all others
+		set("Description", "pgctl PostgreSQL instance "+instance),
+		set("Slice", "system.slice"), // in the template's default slice, all instances would share one CPU weight
 		set("Type", "exec"),
 		set("ExecStart", []execCommand{{Path: p.Path, Args: command}}),
 		set("WorkingDirectory", p.Dir),
-		// The kernel's choice when memory is short is a session, not the postmaster.
-		set("Environment", append([]string{"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, p.Env...)),
+		// Make the OOM killer choose a backend rather than the postmaster.
+		set("Environment",
+			append([]string{"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, p.Env...)),
 		set("OOMScoreAdjust", int32(-900)),
-		set("OOMPolicy", "continue"), // PostgreSQL knows what to do when one of its processes was killed
+		set("OOMPolicy", "continue"), // the postmaster handles a killed backend itself
 		set("StandardOutputFileDescriptor", output),
 		set("StandardErrorFileDescriptor", output),
 		set("After", []string{daemonUnit, "network.target"}),
 		set("RefuseManualStop", true),
-		set("IgnoreOnIsolate", true), // no target wants it
+		set("IgnoreOnIsolate", true), // the unit belongs to no target
 		set("KillMode", "mixed"),
 		set("KillSignal", int32(syscall.SIGINT)),
 		set("TimeoutStopUSec", uint64(stopTimeout.Microseconds())),
@@ -88,9 +90,10 @@ func unitProperties(instance string, p Program, r model.Resources) []property {
 		for _, id := range p.As.Groups {
 			groups = append(groups, formatID(id))
 		}
-		all = append(all, set("User", formatID(p.As.Uid)), set("Group", formatID(p.As.Gid)), set("SupplementaryGroups", groups))
+		all = append(all, set("User", formatID(p.As.Uid)), set("Group", formatID(p.As.Gid)),
+			set("SupplementaryGroups", groups))
 	}
-	if r != (model.Resources{}) { // systemd would write a file for each of them
+	if r != (model.Resources{}) { // systemd writes a file per limit, so skip the defaults
 		all = append(all, limits(r)...)
 	}
 	return all
@@ -98,17 +101,17 @@ func unitProperties(instance string, p Program, r model.Resources) []property {
 
 func formatID(id uint32) string { return strconv.FormatUint(uint64(id), 10) }
 
-// limits are the properties that can be changed while a server runs; all of them, since what is left out keeps its
-// value. There is no MemoryHigh: a server that is slowed down holds its locks, and seems to hang.
+// limits returns all resource properties, because an omitted one would keep its old value. MemoryHigh is not
+// used: a throttled PostgreSQL keeps holding its locks and appears to hang.
 func limits(r model.Resources) []property {
 	quota, memory, weight := unlimited, unlimited, unlimited
 	if r.CPULimit > 0 {
-		quota = uint64(r.CPULimit) * 1000 // microseconds of a second
+		quota = uint64(r.CPULimit) * 1000 // millicores to microseconds per second
 	}
 	if r.MemoryLimit > 0 {
 		memory = uint64(r.MemoryLimit)
 	}
-	if r.CPURequest > 0 { // one processor is what a service has that asks for nothing: 100
+	if r.CPURequest > 0 { // one CPU maps to the default weight of 100
 		weight = uint64(min(max(r.CPURequest/10, 1), 10000))
 	}
 	return []property{
