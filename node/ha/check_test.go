@@ -118,7 +118,7 @@ func TestCheckCatchesWrongPromotions(t *testing.T) {
 			"spec acks=1 instances=3 strict",
 			"leadership epoch=2 phase=promoting primary=b ruleprimary=a rule=1:bc version=3 steady=1",
 			"timeline 1 steady a epoch=1",
-			"timeline 2 given b epoch=2 parent=1@0",
+			"timeline 2 allocated b epoch=2 parent=1@0",
 			"a: age=3s",
 			"c:",
 			"b: promoted=2:2@600 parent=1@500 senders=c@2:600")

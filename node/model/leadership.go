@@ -112,10 +112,10 @@ type TimelineState string
 
 // Timeline states.
 const (
-	TimelineAllocated TimelineState = "given"   // promotion in progress; no commit acknowledged yet
-	TimelineSteady    TimelineState = "steady"  // the primary reached the Steady phase
-	TimelineFailed    TimelineState = "failed"  // the promotion was abandoned
-	TimelineForeign   TimelineState = "foreign" // created by a promotion outside pgctl
+	TimelineAllocated TimelineState = "allocated" // promotion in progress; no commit acknowledged yet
+	TimelineSteady    TimelineState = "steady"    // the primary reached the Steady phase
+	TimelineFailed    TimelineState = "failed"    // the promotion was abandoned
+	TimelineForeign   TimelineState = "foreign"   // created by a promotion outside pgctl
 )
 
 // TimelineRecord is an entry of a cluster's failover history. It is created when the timeline ID is allocated
