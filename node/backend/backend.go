@@ -45,8 +45,6 @@ type Deps struct {
 // Options returns the options for a REST server backed by d.
 func Options(d Deps) server.Options {
 	isServer := d.Config.Cluster.Server
-	reader := &stateReader{store: d.Store, started: d.Started, caughtUp: d.CaughtUp}
-	hosts := &hosts{config: d.Config, store: d.Store, secrets: d.Secrets}
 	return server.Options{
 		Host:     d.Config.Name,
 		Version:  d.Version,
@@ -54,11 +52,9 @@ func Options(d Deps) server.Options {
 		Requests: d.Config.RequestLimit,
 		Bearer:   d.Verifier.Caller,
 
-		State:     reader,
-		Waiter:    reader,
+		State:     &stateReader{store: d.Store, started: d.Started, caughtUp: d.CaughtUp},
 		Live:      d.Live,
-		Hosts:     hosts,
-		Admission: hosts,
+		Hosts:     &hosts{config: d.Config, store: d.Store, secrets: d.Secrets},
 		Clusters:  &clusters{store: d.Store, secrets: d.Secrets},
 		Settings:  &settings{store: d.Store},
 		Audit:     &auditLog{store: d.Store},

@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// hosts implements [server.HostWriter] and [server.Admission].
+// hosts implements [server.HostWriter].
 type hosts struct {
 	config  config.Daemon
 	store   *raftstore.Store

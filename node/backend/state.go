@@ -18,7 +18,7 @@ import (
 // If all daemons have just started, the client has no other daemon to try.
 const startupGrace = 5 * time.Second
 
-// stateReader implements [server.Reader] and [server.Waiter].
+// stateReader implements [server.Reader].
 type stateReader struct {
 	store    *raftstore.Store
 	started  time.Time

@@ -187,8 +187,8 @@ func (b *World) Fail(err error) {
 func (b *World) Options() server.Options {
 	options := server.Options{
 		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), Bearer: identifyCertificate,
-		State: b, Waiter: b, Clusters: b, Settings: b, Audit: b, CA: b, Manifests: b, Operator: b, Hosts: b,
-		Admission: b, Passwords: b, Live: b, Servers: b, Snapshots: b,
+		State: b, Clusters: b, Settings: b, Audit: b, CA: b, Manifests: b, Operator: b, Hosts: b,
+		Passwords: b, Live: b, Servers: b, Snapshots: b,
 	}
 	if b.store != nil {
 		options.Routes = features.Routes(b.store)
@@ -235,7 +235,7 @@ func (b *World) State(_ context.Context, consistent bool) (server.State, error) 
 	return &snapshot{Facts: b.state, consistent: consistent, store: b.store}, nil
 }
 
-// Wait implements server.Waiter.
+// Wait implements server.Reader.
 func (b *World) Wait(ctx context.Context, _ string, index uint64) error {
 	for {
 		b.mu.Lock()

@@ -29,7 +29,7 @@ func (b *World) ReplaceHost(context.Context, string, string) (uint64, error) {
 	return b.Change(func(*Facts) {}), nil
 }
 
-// Admit implements server.Admission.
+// Admit implements server.HostWriter.
 func (b *World) Admit(_ context.Context, request api.Newcomer) (api.Admission, error) {
 	if err := b.injectedError(); err != nil {
 		return api.Admission{}, err

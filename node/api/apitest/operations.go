@@ -247,7 +247,7 @@ func (b *World) Order(
 		}
 		s.Events = append(s.Events, model.Event{
 			Index: s.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster,
-			Instance: request.Instance, Kind: "order." + string(request.Do),
+			Instance: request.Instance, Kind: "request." + string(request.Do),
 			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", request.Rolling, request.Pending,
 				request.At != nil),
 		})

@@ -88,7 +88,7 @@ func (s *server) admitHost(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	SetAuditDetail(r.Context(), api.HostAddress{Name: request.Name, Address: request.Address})
-	out, err := s.Admission.Admit(r.Context(), request)
+	out, err := s.Hosts.Admit(r.Context(), request)
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,6 @@ type Options struct {
 	Routes []Route
 
 	State     Reader
-	Waiter    Waiter
 	Clusters  Writer
 	Settings  SettingWriter
 	Audit     AuditWriter
@@ -39,14 +38,13 @@ type Options struct {
 	Manifests Manifests
 	Operator  Operator
 	Hosts     HostWriter
-	Admission Admission
 	Passwords Passwords
 	Live      Live
 	Servers   Servers
 	Snapshots Snapshots
 }
 
-// Reader provides snapshots of the replicated state. It is used by every request and must be fast.
+// Reader provides snapshots of the replicated state.
 type Reader interface {
 	// Index returns the index of the local state and the time since that state was last known to be current.
 	Index() (index uint64, age time.Duration)
@@ -55,6 +53,9 @@ type Reader interface {
 	// State returns a snapshot. A consistent one includes everything committed before the call, and fails
 	// with model.CodeUnavailable without a Raft quorum.
 	State(ctx context.Context, consistent bool) (State, error)
+	// Wait blocks until the cluster has a change or event newer than index, or ctx is done. An empty cluster matches
+	// any change.
+	Wait(ctx context.Context, cluster string, index uint64) error
 }
 
 // State is an immutable snapshot of the replicated state. Callers must not modify the values it returns.
@@ -78,12 +79,6 @@ type State interface {
 	AuditEntries(limit int) []model.AuditEntry
 	// TokenOf returns the token with the given SHA-256 hash, for authentication.
 	TokenOf(hash []byte) (model.Token, bool)
-}
-
-// Waiter blocks until the cluster has a change or event newer than index, or ctx is done. An empty cluster
-// matches any change.
-type Waiter interface {
-	Wait(ctx context.Context, cluster string, index uint64) error
 }
 
 // Writer creates, updates and deletes clusters. A concurrent modification fails with model.CodeConflict.
@@ -150,20 +145,16 @@ type Operator interface {
 	View(ctx context.Context, cluster string) (json.RawMessage, error)
 }
 
-// HostWriter drains, removes and replaces hosts.
+// HostWriter adds, drains, removes and replaces hosts.
 type HostWriter interface {
+	// Admit signs the certificate of a new host. It fails with model.CodeConflict if the name is taken.
+	Admit(ctx context.Context, request api.Newcomer) (api.Admission, error)
 	// DrainHost sets whether the host's instances are moved to other hosts.
 	DrainHost(ctx context.Context, name string, drained bool) (uint64, error)
 	// RemoveHost removes a host that has no instances.
 	RemoveHost(ctx context.Context, name string) (uint64, error)
 	// ReplaceHost revokes the host's certificates that precede the one with the given fingerprint.
 	ReplaceHost(ctx context.Context, name, fingerprint string) (uint64, error)
-}
-
-// Admission adds hosts to the installation.
-type Admission interface {
-	// Admit signs the certificate of a new host. It fails with model.CodeConflict if the name is taken.
-	Admit(ctx context.Context, request api.Newcomer) (api.Admission, error)
 }
 
 // Passwords reads and rotates the passwords of managed PostgreSQL roles. Rotate returns once the new password

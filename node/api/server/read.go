@@ -34,7 +34,7 @@ func (s *server) requestedState(r *http.Request, cluster string) (State, error) 
 		ctx, cancel := context.WithTimeout(r.Context(), min(d, maxWait))
 		defer cancel()
 		// An expired wait is not an error: the response shows the current state.
-		if err := s.Waiter.Wait(ctx, cluster, index); err != nil && ctx.Err() == nil {
+		if err := s.State.Wait(ctx, cluster, index); err != nil && ctx.Err() == nil {
 			return nil, err
 		}
 		if err := r.Context().Err(); err != nil { // a canceled wait must not look like a change

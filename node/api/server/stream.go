@@ -87,7 +87,7 @@ func (s *server) streamEvents(
 			after = list[len(list)-1].Index
 		} else {
 			ctx, cancel := context.WithTimeout(r.Context(), keepAlive)
-			err := s.Waiter.Wait(ctx, cluster, index)
+			err := s.State.Wait(ctx, cluster, index)
 			cancel()
 			if r.Context().Err() != nil {
 				return nil
