@@ -332,7 +332,7 @@ func (c *Daemon) validateCluster() error {
 		return model.Invalid("cluster.secret_key_file", "%q is not an absolute path", c.Cluster.SecretKeyFile)
 	case c.Cluster.Server && len(initial) == 0 && len(c.Cluster.Join) == 0:
 		return model.Invalid("cluster.servers", "must list the initial servers, including this one").
-			WithHint(`set servers = ["%s=%s"], or join = ["HOST:7434"] to join an existing group`, c.Name, c.Listen.Raft)
+			WithHint(`set servers = ["%s=%s"], or join = ["HOST:7434"] for an existing group`, c.Name, c.Listen.Raft)
 	case c.Cluster.Server && len(initial) > 0 && len(c.Cluster.Join) == 0 && !slices.Contains(names, c.Name):
 		return model.Invalid("cluster.servers", "this server, %q, is not among %s", c.Name, strings.Join(names, ", ")).
 			WithHint("set name to one of them, or join a running group with cluster.join")

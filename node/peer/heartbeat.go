@@ -126,7 +126,9 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 	if err := h.SetKeys(config.Keys); err != nil {
 		return nil, errors.Join(conn.Close(), err)
 	}
-	h.receiver = receiver{bySession: map[token]*session{}, byHost: map[string]*peerState{}, answered: map[string]answerPosition{}}
+	h.receiver = receiver{
+		bySession: map[token]*session{}, byHost: map[string]*peerState{}, answered: map[string]answerPosition{},
+	}
 	h.reader.Go(h.readLoop)
 	return h, nil
 }
@@ -205,7 +207,8 @@ func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, 
 			remaining -= need
 		default:
 			h.packed = append(h.packed, [][]byte{p})
-			remaining = datagramSize - headerSize - fixedSize - tagSize - 2 - len(h.config.Host) - len(h.config.Boot) - need
+			overhead := headerSize + fixedSize + tagSize + 2 + len(h.config.Host) + len(h.config.Boot)
+			remaining = datagramSize - overhead - need
 		}
 	}
 	if len(h.packed) == 0 {
@@ -252,7 +255,8 @@ func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, reques
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	err := h.write(to, &frame{
-		kind: kind, token: sessionID, lane: request.lane, heartbeat: request.heartbeat, part: request.part, parts: request.parts,
+		kind: kind, token: sessionID, lane: request.lane,
+		heartbeat: request.heartbeat, part: request.part, parts: request.parts,
 		payloads: [][]byte{payload},
 	})
 	if err != nil {
