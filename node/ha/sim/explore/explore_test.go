@@ -119,7 +119,7 @@ func TestRefused(t *testing.T) {
 	worse := s
 	worse.store.rule.acks = 3
 	e.commit(&s, &worse, step{do: confirms})
-	if e.out[0].state.bad != refused || !strings.Contains(e.refusal(), "3 acknowledgements of 1 standbys") {
+	if e.out[0].state.bad != refused || !strings.Contains(e.refusal(), "cannot require 3 acknowledgements") {
 		t.Errorf("%v %q", e.out[0].state.bad, e.refusal())
 	}
 }
