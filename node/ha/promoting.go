@@ -272,7 +272,7 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 			return Decision{Waiting: waiting}
 		}
 		if v.Declared.Strict {
-			return Decision{Waiting: fmt.Sprintf("%s has only %d of the %d standbys required by synchronous_mode_strict",
+			return Decision{Waiting: fmt.Sprintf("%s has only %d of the %d standbys that strict mode requires",
 				primary.Instance, len(proven), acks)}
 		}
 		acks = len(proven)
