@@ -3,226 +3,261 @@ package raftstore
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"runtime"
+	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+	"golang.org/x/sys/unix"
+
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/raftstore/raftlog"
-	"go.etcd.io/bbolt"
 )
 
-// stallLimit is how long one write to the log may take before the disk counts as failed: a leader
-// that cannot write would otherwise keep its followers quiet for ever.
-const stallLimit = 20 * time.Second
+const (
+	databaseFile = "raft.db"
 
-// disk is the data folder: a lock, a version, the log and Raft's few durable values. The first write
-// that fails ends the server: what is on disk is not known any more.
+	// stallTimeout is how long a log append may take before the disk is considered failed. A leader that cannot
+	// write still sends heartbeats, so its followers would never replace it.
+	stallTimeout = 20 * time.Second
+
+	// reserveBytes is the disk space kept allocated beyond the end of the database file.
+	reserveBytes = 4 << 20
+)
+
+// disk is Raft's log store and stable store. It wraps raft-boltdb to keep the log contiguous and to stop the server
+// at the first failed write, after which the contents of the file are unknown.
 type disk struct {
-	*raftlog.Log
-	values  *raftboltdb.BoltStore // term and vote, which change with elections only
-	lock    *os.File
-	fail    func(error)
-	running atomic.Bool // Raft's own goroutines call from now on
-	covered atomic.Pointer[position]
+	*raftboltdb.BoltStore
+	file         *os.File // second handle of the database, for reserveSpace
+	lock         *os.File
+	fail         func(error)              // stops the server
+	running      atomic.Bool              // set once callers are Raft's own goroutines
+	lastSnapshot atomic.Pointer[position] // last entry included in the newest snapshot
+
+	mu          sync.Mutex // serializes writes and guards the fields below
+	writeErr    error      // first write error
+	reservedFor int64      // file size at the last reservation
 }
 
-// position is that of the last entry that the newest snapshot covers.
+// position identifies a log entry.
 type position struct{ index, term uint64 }
 
-// openDisk opens a folder, or makes a new one for a server of a generation of the group.
+// openDisk opens or creates the store in dir. A new store is assigned the given generation. The fail function is
+// called when a write fails.
 func openDisk(dir string, fail func(error), generation uint64) (*disk, identity, error) {
-	var own identity
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, own, model.Errorf(model.CodeUnavailable, "the data folder cannot be made: %v", err).
-			WithHint("name one that the daemon may make and write to")
-	}
-	lock, err := LockDir(dir)
+	lock, self, err := initDir(dir, generation)
 	if err != nil {
-		return nil, own, err
+		return nil, self, err
 	}
-	if own, err = identify(dir, generation); err == nil { // before the version is written: older folders have no identity
-		err = checkVersion(dir)
+	d := &disk{lock: lock, fail: fail}
+	if err := d.openDatabase(filepath.Join(dir, databaseFile)); err != nil {
+		err = model.Errorf(model.CodeUnavailable, "cannot open the Raft log in %s: %v", dir, err).
+			WithHint("if the file is corrupt, replace this server; the other servers hold the same state")
+		return nil, self, errors.Join(err, lock.Close())
 	}
-	if err != nil {
-		return nil, own, errors.Join(err, lock.Close())
+	if err := durable.SyncDirs(dir, filepath.Dir(dir)); err != nil {
+		return nil, self, errors.Join(err, d.Close())
 	}
-	values, err := raftboltdb.New(raftboltdb.Options{
-		Path: filepath.Join(dir, "raft.db"), MsgpackUseNewTimeFormat: true,
+	d.reserveSpace()
+	return d, self, nil
+}
+
+func (d *disk) openDatabase(path string) (err error) {
+	if d.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+		return err
+	}
+	// A daemon killed between write and sync leaves its last transaction in the page cache only. Make it durable
+	// before Raft acknowledges its entries and before bbolt reuses the pages that it freed.
+	if err := d.file.Sync(); err != nil {
+		return errors.Join(err, d.file.Close())
+	}
+	d.BoltStore, err = raftboltdb.New(raftboltdb.Options{
+		Path:                    path,
+		MsgpackUseNewTimeFormat: true,
 		BoltOptions: &bbolt.Options{
 			Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
 		},
 	})
 	if err != nil {
-		return nil, own, errors.Join(model.Errorf(model.CodeUnavailable, "Raft's term and vote in %s cannot be read: %v", dir, err),
-			lock.Close())
+		return errors.Join(err, d.file.Close())
 	}
-	log, err := raftlog.Open(filepath.Join(dir, "log"))
-	if err != nil {
-		return nil, own, errors.Join(model.Errorf(model.CodeUnavailable, "the log in %s cannot be opened: %v", dir, err).
-			WithHint("where it is damaged, this server must not go on with it; the others have what it had"), values.Close(), lock.Close())
-	}
-	if err := durable.SyncDirs(dir, filepath.Dir(dir)); err != nil {
-		return nil, own, errors.Join(err, log.Close(), values.Close(), lock.Close())
-	}
-	return &disk{Log: log, values: values, lock: lock, fail: fail}, own, nil
+	return nil
 }
 
-// LockDir makes sure that only one daemon uses a folder: CodeConflict when another one does. Closing
-// what it returns gives the folder free; the kernel does so at the latest with the end of the process.
-func LockDir(dir string) (*os.File, error) {
-	lock, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the data folder cannot be locked: %v", err).
-			WithHint("it must be a folder of a local, writable file system, and the daemon's user must own it")
+// reserveSpace allocates the database file, which bbolt grows sparsely, and reserveBytes beyond it. A server whose
+// disk fills up can then still vote, restart and commit a failover. Errors are ignored: the disk may be full
+// already, and not every file system supports fallocate(2).
+func (d *disk) reserveSpace() {
+	info, err := d.file.Stat()
+	if err != nil || info.Size() == d.reservedFor {
+		return
 	}
-	// One that was just killed looks dead before all its threads are gone, and its files closed.
-	for ending := time.Now().Add(time.Second); ; time.Sleep(10 * time.Millisecond) {
-		if err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil || time.Now().After(ending) {
-			break
-		}
-	}
-	if err != nil {
-		holder, _ := io.ReadAll(io.LimitReader(lock, 20))
-		_ = lock.Close()
-		return nil, model.Errorf(model.CodeConflict, "another daemon (process %s) uses the data folder %s", holder, dir).
-			WithHint("stop it, or give this one a folder of its own")
-	}
-	if err := lock.Truncate(0); err == nil {
-		_, _ = lock.WriteAt(fmt.Append(nil, os.Getpid()), 0)
-	}
-	return lock, nil
+	d.reservedFor = info.Size()
+	_ = unix.Fallocate(int(d.file.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, info.Size()+reserveBytes)
 }
 
-// Close closes the log and gives the folder free.
-func (d *disk) Close() error { return errors.Join(d.Log.Close(), d.values.Close(), d.lock.Close()) }
+// Close closes the database and unlocks the directory.
+func (d *disk) Close() error { return errors.Join(d.BoltStore.Close(), d.file.Close(), d.lock.Close()) }
 
-// written looks at the outcome of a write.
-func (d *disk) written(what string, err error) error {
+// write runs a database update unless an earlier one has failed.
+func (d *disk) write(what string, update func() error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.writeErr == nil {
+		d.writeErr = update()
+		d.reserveSpace()
+	}
+	return d.checkWrite(what, d.writeErr)
+}
+
+// checkWrite stops the server if err is not nil, and returns err with context.
+func (d *disk) checkWrite(what string, err error) error {
 	if err == nil {
 		return nil
 	}
 	err = model.Errorf(model.CodeUnavailable, "%s cannot be written to disk: %v", what, err).
-		WithHint("this server stops, so that the others go on without it; make room or replace the disk, then start it")
+		WithHint("this server stops so that the others can continue; free space or replace the disk, then start it")
 	d.fail(err)
 	return err
 }
 
-// StoreLog writes one entry.
+// IsMonotonic implements raft.MonotonicLogStore. It makes Raft clear the log after installing a snapshot instead of
+// leaving a gap.
+func (d *disk) IsMonotonic() bool { return true }
+
+// StoreLog implements raft.LogStore.
 func (d *disk) StoreLog(l *raft.Log) error { return d.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs writes entries, durably.
+// StoreLogs implements raft.LogStore. The entries must directly follow the log or the newest snapshot.
 func (d *disk) StoreLogs(logs []*raft.Log) error {
-	stall := time.AfterFunc(stallLimit, func() {
-		_ = d.written("the log", fmt.Errorf("no answer within %v", stallLimit))
+	if len(logs) == 0 {
+		return nil
+	}
+	stall := time.AfterFunc(stallTimeout, func() {
+		_ = d.checkWrite("the Raft log", fmt.Errorf("write timed out after %v", stallTimeout))
 	})
 	defer stall.Stop()
-	if last, err := d.LastIndex(); err == nil && last == 0 && len(logs) > 0 {
-		if c := d.covered.Load(); c != nil && logs[0].Index != c.index+1 {
-			return d.written("the log", fmt.Errorf("entry %d does not follow the snapshot, which ends at %d", logs[0].Index, c.index))
+	return d.write("the Raft log", func() error {
+		if err := d.prepareAppend(logs[0].Index); err != nil {
+			return err
 		}
-	}
-	return d.written("the log", d.Log.StoreLogs(logs))
+		return d.BoltStore.StoreLogs(logs)
+	})
 }
 
-// GetLog reads an entry. The last one of the snapshot has a term also when the log begins behind it. Raft asks for that before it
-// takes what follows, and else would have the snapshot sent again, and remove log that it has acknowledged: hashicorp/raft#697.
+// prepareAppend ensures that appending an entry at index leaves the log contiguous.
+func (d *disk) prepareAppend(index uint64) error {
+	last, err := d.LastIndex()
+	if err != nil {
+		return err
+	}
+	snapshot := d.lastSnapshot.Load()
+	switch {
+	case last > 0 && index == last+1, last == 0 && snapshot == nil:
+		return nil
+	case snapshot == nil || index <= last:
+		return fmt.Errorf("entry %d does not follow the log, which ends at %d", index, last)
+	case index != snapshot.index+1:
+		return fmt.Errorf("entry %d does not follow the snapshot, which ends at %d", index, snapshot.index)
+	case last > 0:
+		// The server crashed after installing the snapshot and before clearing the log.
+		return d.BoltStore.DeleteRange(0, last)
+	}
+	return nil
+}
+
+// GetLog implements raft.LogStore. If the last entry of the newest snapshot is not in the log, GetLog returns a
+// placeholder with its term. Raft checks that term before accepting the entries that follow. Without it the leader
+// resends the snapshot, and the follower deletes entries it has already acknowledged (hashicorp/raft#697).
 func (d *disk) GetLog(index uint64, l *raft.Log) error {
-	err := d.Log.GetLog(index, l)
-	if c := d.covered.Load(); errors.Is(err, raft.ErrLogNotFound) && c != nil && c.index == index && index > 1 {
-		*l = raft.Log{Index: index, Term: c.term, Type: raft.LogNoop}
+	err := d.BoltStore.GetLog(index, l)
+	if s := d.lastSnapshot.Load(); errors.Is(err, raft.ErrLogNotFound) && s != nil && s.index == index && index > 1 {
+		*l = raft.Log{Index: index, Term: s.term, Type: raft.LogNoop}
 		return nil
 	}
 	return err
 }
 
-// DeleteRange removes entries, but for the last one of the snapshot if there are more behind it: who sends the log to others must find
-// it as it is, and not as GetLog has it.
+// DeleteRange implements raft.LogStore. It keeps the last entry of the newest snapshot if more entries follow, so
+// that a leader replicates the real entry and not GetLog's placeholder.
 func (d *disk) DeleteRange(first, last uint64) error {
 	if end, err := d.LastIndex(); err == nil && end > last {
-		if c := d.covered.Load(); c != nil && c.index == last {
+		if s := d.lastSnapshot.Load(); s != nil && s.index == last {
 			last--
 		}
 		if last < first {
 			return nil
 		}
 	}
-	return d.written("the log", d.Log.DeleteRange(first, last))
+	return d.write("the Raft log", func() error { return d.BoltStore.DeleteRange(first, last) })
 }
 
-// Get reads one of Raft's durable values.
-func (d *disk) Get(key []byte) ([]byte, error) { return d.values.Get(key) }
-
-// GetUint64 reads one of Raft's durable values.
-func (d *disk) GetUint64(key []byte) (uint64, error) { return d.values.GetUint64(key) }
-
-// Set writes one of Raft's durable values.
+// Set implements raft.StableStore.
 func (d *disk) Set(key, value []byte) error {
-	return d.vital(d.values.Set(key, value))
+	return d.writeStable(func() error { return d.BoltStore.Set(key, value) })
 }
 
-// SetUint64 writes one of Raft's durable values.
+// SetUint64 implements raft.StableStore.
 func (d *disk) SetUint64(key []byte, value uint64) error {
-	return d.vital(d.values.SetUint64(key, value))
+	return d.writeStable(func() error { return d.BoltStore.SetUint64(key, value) })
 }
 
-// vital ends Raft's main goroutine when its term or vote cannot be written: Raft would panic, and
-// the process would end before it could say why.
-func (d *disk) vital(err error) error {
-	err = d.written("Raft's term and vote", err)
+// writeStable updates the term or vote. On failure it terminates Raft's main goroutine, which would otherwise panic
+// before the daemon can report the cause.
+func (d *disk) writeStable(update func() error) error {
+	err := d.write("the Raft term and vote", update)
 	if err != nil && d.running.Load() {
 		runtime.Goexit()
 	}
 	return err
 }
 
-// snapshotDisk notices when snapshots cannot be written.
-type snapshotDisk struct {
+// snapshotStore wraps Raft's snapshot store to report write errors and the newest snapshot's position to disk.
+type snapshotStore struct {
 	raft.SnapshotStore
 	disk *disk
 }
 
-// Create begins a snapshot.
-func (d *snapshotDisk) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration,
+// Create implements raft.SnapshotStore.
+func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration,
 	configurationIndex uint64, t raft.Transport,
 ) (raft.SnapshotSink, error) {
-	sink, err := d.SnapshotStore.Create(version, index, term, c, configurationIndex, t)
-	return &snapshotSink{sink, d.disk, position{index, term}}, d.disk.written("a snapshot", err)
+	sink, err := s.SnapshotStore.Create(version, index, term, c, configurationIndex, t)
+	return &snapshotSink{sink, s.disk, position{index, term}}, s.disk.checkWrite("a snapshot", err)
 }
 
-// find notes what the newest snapshot covers.
-func (d *snapshotDisk) find() error {
-	all, err := d.List()
+// loadPosition initializes disk.lastSnapshot from the existing snapshots.
+func (s *snapshotStore) loadPosition() error {
+	all, err := s.List()
 	if err == nil && len(all) > 0 {
-		d.disk.covered.Store(&position{all[0].Index, all[0].Term})
+		s.disk.lastSnapshot.Store(&position{all[0].Index, all[0].Term})
 	}
 	return err
 }
 
 type snapshotSink struct {
 	raft.SnapshotSink
-	disk   *disk
-	covers position
+	disk *disk
+	last position
 }
 
-// Write writes a part.
+// Write implements raft.SnapshotSink.
 func (s *snapshotSink) Write(p []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(p)
-	return n, s.disk.written("a snapshot", err)
+	return n, s.disk.checkWrite("a snapshot", err)
 }
 
-// Close completes it, durably.
+// Close makes the snapshot durable and records it as the newest.
 func (s *snapshotSink) Close() error {
-	err := s.disk.written("a snapshot", s.SnapshotSink.Close())
+	err := s.disk.checkWrite("a snapshot", s.SnapshotSink.Close())
 	if err == nil {
-		s.disk.covered.Store(&s.covers)
+		s.disk.lastSnapshot.Store(&s.last)
 	}
 	return err
 }

@@ -239,7 +239,7 @@ func TestAFailingDiskStopsTheServer(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leader := g.leader()
 	s := g.stores[leader]
-	must(t, s.disk.Log.Close()) // every write fails from now on
+	must(t, s.disk.BoltStore.Close()) // every write fails from now on
 	_, err := s.Apply(context.Background(), PutSetting{Key: "k"})
 	if err != nil && !errors.Is(err, ErrOutcomeUnknown) && model.CodeOf(err) != model.CodeUnavailable {
 		t.Fatal(err)

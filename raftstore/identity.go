@@ -51,7 +51,7 @@ func (i identity) save(dir string) error {
 
 // Serves says whether a folder is a server's.
 func Serves(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, "VERSION"))
+	_, err := os.Stat(filepath.Join(dir, versionFile))
 	_, unborn := os.Stat(filepath.Join(dir, identityFile))
 	return err == nil || unborn == nil
 }
@@ -95,11 +95,11 @@ func Leave(dir string) (aside string, err error) {
 	}
 	names := []string{}
 	for _, e := range entries {
-		if name := e.Name(); !strings.HasPrefix(name, "left-") && name != "VERSION" && name != identityFile {
+		if name := e.Name(); !strings.HasPrefix(name, "left-") && name != versionFile && name != identityFile {
 			names = append(names, name)
 		}
 	}
-	for _, name := range append(names, "VERSION", identityFile) {
+	for _, name := range append(names, versionFile, identityFile) {
 		if err := os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", err
 		}

@@ -177,8 +177,8 @@ func (s *Store) startRaft(c *Config) (err error) {
 			return err
 		}
 	}
-	kept := &snapshotDisk{snapshots, s.disk}
-	if err := kept.find(); err != nil {
+	kept := &snapshotStore{snapshots, s.disk}
+	if err := kept.loadPosition(); err != nil {
 		return model.Errorf(model.CodeUnavailable, "the snapshots cannot be listed: %v", err)
 	}
 	cache, err := raft.NewLogCache(64, s.disk)
@@ -216,25 +216,4 @@ func (s *Store) snapshotBySize() {
 			}
 		}
 	}
-}
-
-const versionLine = "pgctl raftstore 2\n"
-
-// checkVersion writes the version of a new folder, and refuses one of another version.
-func checkVersion(dir string) error {
-	path := filepath.Join(dir, "VERSION")
-	have, err := os.ReadFile(path)
-	switch {
-	case os.IsNotExist(err) || err == nil && len(have) == 0:
-		if err := writeDurably(path, []byte(versionLine)); err != nil {
-			return model.Errorf(model.CodeUnavailable, "the data folder cannot be written: %v", err)
-		}
-		return nil
-	case err != nil:
-		return model.Errorf(model.CodeUnavailable, "the data folder cannot be read: %v", err)
-	case string(have) != versionLine:
-		return model.Errorf(model.CodeRefused, "the data folder %s is of another version: %.40q", dir, have).
-			WithHint("use the version of pgctl that wrote it")
-	}
-	return nil
 }

@@ -10,15 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Without any room left a server still votes, takes what fits into the segment that it has begun, and can be started anew:
-// all of that is written into files that have their size already.
+// On a full disk a server can still vote, append entries and restart, because it writes into reserved space.
 func TestThereIsRoomForVotes(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
 	}
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=24m"); err != nil {
-		t.Skipf("needs the right to mount: %v", err)
+		t.Skipf("cannot mount: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
@@ -26,7 +25,7 @@ func TestThereIsRoomForVotes(t *testing.T) {
 		}
 	})
 	open := func() *disk {
-		d, _, err := openDisk(filepath.Join(dir, "raft"), func(err error) { t.Errorf("the server ends: %v", err) }, 0)
+		d, _, err := openDisk(filepath.Join(dir, "raft"), func(err error) { t.Errorf("write failed: %v", err) }, 0)
 		must(t, err)
 		return d
 	}
@@ -49,7 +48,7 @@ func TestThereIsRoomForVotes(t *testing.T) {
 		must(t, d.Close())
 		d = open()
 		if kept, err := d.GetUint64([]byte("LastVoteTerm")); err != nil || kept != term {
-			t.Fatalf("it voted in term %d, and remembers %d (%v)", term, kept, err)
+			t.Fatalf("voted in term %d, but read back %d (%v)", term, kept, err)
 		}
 	}
 	must(t, d.Close())
