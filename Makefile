@@ -52,11 +52,6 @@ lint: ## run the static checks
 format: ## format all Go files
 	@$(TOOL) golangci-lint fmt
 
-.PHONY: bench
-bench: ## measure the store beside etcd (see docs/benchmarks.md)
-	@etcd=$$(scripts/install-etcd) && $(MAKE) --no-print-directory build && \
-		cd lab/bench && $(GO) vet . && $(GO) run . -pgctl ../../bin/pgctl -etcd "$$etcd" $(BENCHFLAGS)
-
 .PHONY: lab
 lab: build ## boot several real hosts on this machine (root; see lab/DESIGN.md)
 	CGO_ENABLED=0 $(GO) build -o bin/lab ./lab/cmd/lab
