@@ -1,9 +1,9 @@
-// Package examples holds manifests to try: the binary carries them for `pgctl dev demo`.
+// Package examples embeds the example manifest used by `pgctl dev demo`.
 package examples
 
-import _ "embed" // for the manifest
+import _ "embed" // for go:embed
 
-// Shop declares a cluster of three instances with a role and a database of its own.
+// Shop is the manifest of a three-instance cluster with one role and one database.
 //
 //go:embed shop.yaml
 var Shop []byte

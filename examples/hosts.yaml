@@ -1,25 +1,27 @@
-# The hosts of an installation, for `pgctl up -f hosts.yaml`. Only name and address must be there.
-installation: prod # its name on your workstation
+# Host inventory for `pgctl up -f hosts.yaml`. Only name and address are required.
+installation: prod # name of the installation on your workstation
 
-# How the hosts are reached over SSH. What is left out is as in ~/.ssh/config. A host can have an ssh of its own.
+# SSH settings for all hosts; a host's own ssh section overrides them. Defaults come from ~/.ssh/config.
 ssh:
-  user: admin # root, or somebody who may use sudo
+  user: admin # root, or a user with sudo rights
   # port: 22
   # jump: admin@bastion.example.org
   # key: ~/.ssh/id_ed25519
 
 hosts:
   - name: db-1
-    address: 10.0.0.11 # the IP where applications and other hosts reach it
-    dataCenter: fra1 # copies of a database are put into different ones
+    address: 10.0.0.11 # IP address that applications and other hosts connect to
+    dataCenter: fra1 # the instances of a cluster are spread across data centers
   - name: db-2
     address: 10.0.1.11
     dataCenter: fra2
-    labels: {disk: nvme} # a manifest can ask for them
-    dataDir: /mnt/nvme/pgctl # instead of /var/lib/pgctl; it cannot be changed later
-    pools: {archive: /mnt/big/pgctl} # folders on other disks, which a manifest can ask for as its storageClass
-    keepKernel: true # /etc/sysctl.d gets no settings for PostgreSQL
+    labels: {disk: nvme} # for placement rules in manifests
+    dataDir: /mnt/nvme/pgctl # default: /var/lib/pgctl; cannot be changed later
+    pools: {archive: /mnt/big/pgctl} # storage pools, selected by a manifest's storageClass
+    keepKernel: true # do not install settings in /etc/sysctl.d
   - name: db-3
     address: 10.0.2.11
     dataCenter: ams1
-    server: auto # always, never: may it hold the replicated state? Three do, or five in five data centers; lost ones are replaced
+    # Whether the host may be a Raft server: auto, always or never. pgctl runs three servers
+    # (five with five data centers) and replaces lost ones.
+    server: auto

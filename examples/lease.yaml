@@ -1,5 +1,5 @@
-# Measurements that may lose their last second in a failover, and must not wait for standbys:
-# in lease mode commits are asynchronous.
+# A metrics database in lease mode. Replication is asynchronous: commits do not wait for a standby,
+# and a failover may lose the most recent ones.
 apiVersion: acid.zalan.do/v1
 kind: postgresql
 metadata:
@@ -21,4 +21,4 @@ spec:
     durability:
       mode: lease # quorum is the default
     placement:
-      dataCenters: [a, b] # only hosts there
+      dataCenters: [a, b] # use only hosts in these data centers

@@ -1,4 +1,4 @@
-# The deb and rpm packages: `make packages`. The environment names what was built.
+# nFPM configuration of the deb and rpm packages. `make packages` sets ARCH and VERSION.
 name: pgctl
 arch: ${ARCH}
 version: ${VERSION}
@@ -8,9 +8,9 @@ section: database
 priority: optional
 license: see the source
 description: |
-  PostgreSQL clusters on servers that you own.
-  Declares clusters in YAML, replicates them over hosts and data centers, fails over, and loses no acknowledged commit.
-# Debian's own package would create and start a cluster at once; docs/operations.md says how to have it without.
+  Highly available PostgreSQL clusters on your own servers.
+  Runs clusters defined in YAML across hosts and data centers, and fails over without losing acknowledged commits.
+# Not a dependency, because Debian's package creates and starts a default cluster. See docs/operations.md.
 suggests: [postgresql]
 contents:
   - {src: dist/pgctl, dst: /usr/bin/pgctl, file_info: {mode: 0755}}

@@ -1,10 +1,10 @@
-// Package packaging holds the files that are installed beside the program: the commented example of the
-// daemon's configuration, the systemd units, what lets shells complete commands, and what keeps PgBouncer on a leader.
+// Package packaging embeds the files that ship with the binary: the annotated daemon configuration, systemd
+// units, sysctl settings, shell completions and a PgBouncer helper script.
 package packaging
 
 import "embed"
 
-// Files are the files of this folder.
+// Files holds the embedded files, by their path relative to this directory.
 //
 //go:embed pgctl.toml pgctl.service pgctl-guard.service sysctl.conf pgbouncer-leader completions
 var Files embed.FS

@@ -17,7 +17,8 @@ import (
 	"github.com/pgctl/pgctl/provision/host"
 )
 
-// Hand is the program at work on a host, as root.
+// RemoteExecutor is a client of `pgctl host serve`, which runs as root on a remote host. It is not safe for
+// concurrent use.
 type Hand struct {
 	session    *ssh.Session
 	in         io.WriteCloser
@@ -25,10 +26,11 @@ type Hand struct {
 	complaints *bytes.Buffer
 }
 
-// cached is where the program lies on a host for those who log in there, by its SHA-256.
+// cachePathFormat yields the path of an uploaded binary from its SHA-256, relative to the SSH user's home
+// directory.
 const cached = ".cache/pgctl/pgctl-%s"
 
-// System asks for the operating system and the architecture, as Go calls them: linux/amd64.
+// Platform returns the host's GOOS/GOARCH, such as "linux/amd64".
 func (r *Remote) System(ctx context.Context) (string, error) {
 	out, err := r.Run(ctx, "uname -sm", nil)
 	if err != nil {
@@ -42,13 +44,13 @@ func (r *Remote) System(ctx context.Context) (string, error) {
 	return system + "/" + machine, nil
 }
 
-// Program is pgctl as it is sent to hosts.
+// Binary is a pgctl executable to upload to hosts.
 type Program struct {
 	Sum    string                 // SHA-256
-	packed func() ([]byte, error) // once for all hosts, when the first one needs it
+	packed func() ([]byte, error) // gzip; computed on first use
 }
 
-// NewProgram is one that was read from a file.
+// NewBinary returns a Binary with the given file content.
 func NewProgram(program []byte) *Program {
 	return &Program{Sum: host.Sum(program), packed: sync.OnceValues(func() ([]byte, error) { return pack(program) })}
 }
@@ -65,8 +67,8 @@ func pack(program []byte) ([]byte, error) {
 	return packed.Bytes(), err
 }
 
-// Upload puts the program on the host, unless it is there. It is compared before it gets its name: a connection that
-// broke leaves nothing that looks whole.
+// Upload copies the binary to the host's cache unless it is already there. The checksum is verified before
+// the file gets its final name, so an interrupted upload is never executed.
 func (r *Remote) Upload(ctx context.Context, p *Program) error {
 	path := fmt.Sprintf(cached, p.Sum)
 	if _, err := r.Run(ctx, "test -x "+path, nil); err == nil {
@@ -77,14 +79,16 @@ func (r *Remote) Upload(ctx context.Context, p *Program) error {
 		return err
 	}
 	_, err = r.Run(ctx, fmt.Sprintf(`umask 077 && mkdir -p .cache/pgctl && gzip -dc > %[1]s.new && `+
-		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && mv %[1]s.new %[1]s`, path, p.Sum), bytes.NewReader(packed))
+		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && mv %[1]s.new %[1]s`, path, p.Sum),
+		bytes.NewReader(packed))
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "the program did not arrive: %v", err).WithHint("is there room in the home folder?")
+		return model.Errorf(model.CodeUnavailable, "failed to upload the pgctl binary: %v", err).WithHint("check the free space in the SSH user's home directory")
 	}
 	return nil
 }
 
-// Start starts the uploaded program as root.
+// StartExecutor runs `pgctl host serve` as root on r, using sudo if needed. The binary must have been
+// uploaded.
 func (l *Logins) Start(ctx context.Context, r *Remote, p *Program) (*Hand, error) {
 	command, password, err := l.root(ctx, r)
 	if err != nil {
@@ -113,7 +117,8 @@ func (l *Logins) Start(ctx context.Context, r *Remote, p *Program) (*Hand, error
 	return h, nil
 }
 
-// root is what stands before a command so that it runs as root, and what sudo reads first.
+// sudoPrefix returns the prefix that runs a command as root and, if sudo needs one, the password to write to
+// stdin.
 func (l *Logins) root(ctx context.Context, r *Remote) (command, password string, err error) {
 	if r.User == "root" {
 		return "", "", nil
@@ -122,19 +127,19 @@ func (l *Logins) root(ctx context.Context, r *Remote) (command, password string,
 		return "sudo -n ", "", nil
 	}
 	for try := range 3 {
-		password, err = l.secret("sudo", "Password of "+r.User+" for sudo: ", try > 0)
+		password, err = l.secret("sudo", "sudo password for "+r.User+": ", try > 0)
 		if err != nil {
 			return "", "", model.Errorf(model.CodeUnauthorized, "%s may not use sudo without a password", r.User).
-				WithHint("run this at a terminal, or allow it: `%s ALL=(ALL) NOPASSWD: ALL` in /etc/sudoers.d/%s", r.User, r.User)
+				WithHint("run this in a terminal, or add `%s ALL=(ALL) NOPASSWD: ALL` to /etc/sudoers.d/%s", r.User, r.User)
 		}
 		if _, err = r.Run(ctx, "sudo -kS -p '' true", strings.NewReader(password+"\n")); err == nil {
 			return "sudo -kS -p '' ", password, nil
 		}
 	}
-	return "", "", model.Errorf(model.CodeUnauthorized, "%s does not become root: %v", r.User, err)
+	return "", "", model.Errorf(model.CodeUnauthorized, "sudo failed for user %s: %v", r.User, err)
 }
 
-// Ask sends a request and waits for the answer to it.
+// Execute sends a request and waits for the response. Canceling ctx closes the session.
 func (h *Hand) Ask(ctx context.Context, q host.Request) (host.Answer, error) {
 	stop := context.AfterFunc(ctx, func() { _ = h.session.Close() })
 	defer stop()
@@ -150,15 +155,15 @@ func (h *Hand) Ask(ctx context.Context, q host.Request) (host.Answer, error) {
 	case ctx.Err() != nil:
 		return a, ctx.Err()
 	case err != nil:
-		return a, model.Errorf(model.CodeUnavailable, "the connection broke: %v %s", err, shortened(h.complaints.String())).
-			WithHint("run this again: it goes on where it was")
+		return a, model.Errorf(model.CodeUnavailable, "SSH connection lost: %v %s", err, shortened(h.complaints.String())).
+			WithHint("run the command again to resume")
 	case a.Error != nil:
 		return a, a.Error
 	}
 	return a, nil
 }
 
-// Close lets the program end and waits for it.
+// Close closes the remote process's stdin and waits for it to exit.
 func (h *Hand) Close() error {
 	err := h.in.Close()
 	if wait := h.session.Wait(); wait != nil && err == nil {

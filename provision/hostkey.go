@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// lookUp finds a host's key in the files that ssh reads.
+// checkKnownHosts checks key against the system's and the user's known_hosts files.
 func (h hop) lookUp(remote net.Addr, key ssh.PublicKey) error {
 	var files []string
 	for _, f := range append([]string{"/etc/ssh/ssh_known_hosts"}, h.known...) {
@@ -25,13 +25,13 @@ func (h hop) lookUp(remote net.Addr, key ssh.PublicKey) error {
 	}
 	check, err := knownhosts.New(files...)
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "cannot read the keys of known hosts: %v", err)
+		return model.Errorf(model.CodeInvalid, "cannot read known_hosts: %v", err)
 	}
 	return check(h.address, remote, key)
 }
 
-// checkHost refuses a host whose key changed, and trusts a new one only when its fingerprint was given or somebody says
-// so.
+// verifyHostKey rejects a changed host key. An unknown key is accepted and recorded only if it is listed in
+// Fingerprints or the user confirms it.
 func (l *Logins) checkHost(h hop, remote net.Addr, key ssh.PublicKey) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,18 +42,23 @@ func (l *Logins) checkHost(h hop, remote net.Addr, key ssh.PublicKey) error {
 	}
 	print := ssh.FingerprintSHA256(key)
 	if len(problem.Want) > 0 {
-		return model.Errorf(model.CodeRefused, "the key of %s is not the one that is known: it shows %s", h.address, print).
-			WithHint("somebody may be in between. If the host was made anew, remove line %d of %s", problem.Want[0].Line, problem.Want[0].Filename)
+		return model.Errorf(model.CodeRefused, "SSH host key of %s has changed to %s", h.address, print).
+			WithHint("this may be a man-in-the-middle attack; if the host was reinstalled, remove line %d of %s",
+				problem.Want[0].Line, problem.Want[0].Filename)
 	}
-	given := slices.ContainsFunc(l.Fingerprints, func(f string) bool { return "SHA256:"+strings.TrimPrefix(f, "SHA256:") == print })
-	if !given && !l.Person.Confirm(fmt.Sprintf("%s is new. Its key is %s. Is it the right one?", h.address, print)) {
-		return model.Errorf(model.CodeRefused, "the key of %s is not known: %s", h.address, print).
-			WithHint("if that is its key (`ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` there says it): --host-key-sha256 %s", print)
+	given := slices.ContainsFunc(l.Fingerprints, func(f string) bool {
+		return "SHA256:"+strings.TrimPrefix(f, "SHA256:") == print
+	})
+	prompt := fmt.Sprintf("Unknown host %s has key fingerprint %s. Trust it?", h.address, print)
+	if !given && !l.Person.Confirm(prompt) {
+		return model.Errorf(model.CodeRefused, "SSH host key of %s is not known: %s", h.address, print).
+			WithHint("compare it with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, "+
+				"then pass --host-key-sha256 %s", print)
 	}
 	return h.note(key)
 }
 
-// note adds a line to the known hosts.
+// addKnownHost appends key to the first known_hosts file.
 func (h hop) note(key ssh.PublicKey) error {
 	if len(h.known) == 0 {
 		return nil
@@ -70,21 +75,25 @@ func (h hop) note(key ssh.PublicKey) error {
 	return errors.Join(err, file.Close())
 }
 
-// noKey is nobody's: a host's known keys are told by what is wrong with it.
+// noKey matches no host key. Checking it yields a knownhosts.KeyError that lists the host's known keys.
 type noKey struct{}
 
 func (noKey) Type() string                        { return "none" }
 func (noKey) Marshal() []byte                     { return nil }
 func (noKey) Verify([]byte, *ssh.Signature) error { return errors.New("no key") }
 
-// algorithms are those of the keys that are known of a host: it must not show one of another kind, which would be new
-// to us. Where none is known they are in ssh's order, so that people find the key that both show.
+// hostKeyAlgorithms returns the algorithms of the host's known keys, so that it does not present a key of
+// another type. For an unknown host it uses OpenSSH's order, so that pgctl and ssh display the same
+// fingerprint.
 func (l *Logins) algorithms(h hop) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	problem, ok := errors.AsType[*knownhosts.KeyError](h.lookUp(&net.TCPAddr{}, noKey{}))
 	if !ok || len(problem.Want) == 0 {
-		return []string{ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256}
+		return []string{
+			ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521,
+			ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
+		}
 	}
 	var all []string
 	for _, want := range problem.Want {

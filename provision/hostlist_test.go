@@ -26,22 +26,22 @@ func TestReadHostList(t *testing.T) {
 
 func TestWrongHostLists(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                    "hosts: there are none",
+		"":                    "hosts: at least one host is required",
 		"hosts: 3":            "cannot unmarshal",
-		"hots: []":            `there is no field "hots"`,
+		"hots: []":            `unknown field "hots"`,
 		"installation: A b":   `installation: "A b" is no name`,
 		"hosts: [{name: A}]":  `hosts[0].name: "A" is no name`,
 		"hosts: [{name: db}]": `hosts[0].address: "" is not the IP address of db`,
-		"hosts: [{name: a, address: 10.0.0.1}, {name: a, address: 10.0.0.2}]": "hosts[1].name: there are two hosts a",
-		"hosts: [{name: a, address: 10.0.0.1}, {name: b, address: 10.0.0.1}]": "hosts[1].address: b has the address of a",
-		"hosts: [{name: a, address: 10.0.0.1, ssh: {port: 70000}}]":           "hosts[0].ssh.port: 70000 is no port",
-		"hosts: [{name: a, address: 10.0.0.1, dataDir: data}]":                `hosts[0].dataDir: "data" is no absolute path`,
+		"hosts: [{name: a, address: 10.0.0.1}, {name: a, address: 10.0.0.2}]": "hosts[1].name: duplicate host name a",
+		"hosts: [{name: a, address: 10.0.0.1}, {name: b, address: 10.0.0.1}]": "hosts[1].address: b has the same address as a",
+		"hosts: [{name: a, address: 10.0.0.1, ssh: {port: 70000}}]":           "hosts[0].ssh.port: invalid port 70000",
+		"hosts: [{name: a, address: 10.0.0.1, dataDir: data}]":                `hosts[0].dataDir: "data" is not an absolute`,
 		"hosts: [{name: a, address: db.example.org}]":                         "hosts[0].address",
 		"{hosts: [{name: a, address: 10.0.0.1}], hosts: []}":                  `"hosts" already set`,
 	} {
 		_, err := provision.ReadHostList([]byte(text))
 		if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s\n  says %v instead of %s", text, err, want)
+			t.Errorf("%s\n  got %v, want %s", text, err, want)
 		}
 	}
 }

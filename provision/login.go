@@ -19,16 +19,17 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Route says how a host is reached over SSH. What is empty is as in ~/.ssh/config, and else as with ssh.
+// Route describes how to reach a host over SSH. Empty fields default to ~/.ssh/config, then to OpenSSH's
+// defaults.
 type Route struct {
 	Address string `json:"address,omitempty"` // IP, name, or alias in ~/.ssh/config
 	User    string `json:"user,omitempty"`
 	Port    int    `json:"port,omitempty"`
-	Jump    string `json:"jump,omitempty"` // user@host:port, several with commas; "none"
-	Key     string `json:"key,omitempty"`  // file with a private key
+	Jump    string `json:"jump,omitempty"` // as ProxyJump: comma-separated user@host:port, or "none"
+	Key     string `json:"key,omitempty"`  // private key file
 }
 
-// Or fills in what the route leaves open.
+// Or returns r with its empty fields taken from other.
 func (r Route) Or(other Route) Route {
 	if r.Port == 0 {
 		r.Port = other.Port
@@ -44,24 +45,25 @@ func (r Route) Or(other Route) Route {
 	return r
 }
 
-// Logins logs in to hosts. It remembers passwords for the next ones.
+// Dialer opens SSH connections. It caches passwords and passphrases, so that the user is prompted once for
+// all hosts.
 type Logins struct {
 	Person       Person
-	Passwords    bool     // passwords are asked for
-	Fingerprints []string // of keys of new hosts that may be trusted, "SHA256:…"
-	Config       string   // file that is read instead of ~/.ssh/config; empty: that
+	Passwords    bool     // enable password authentication
+	Fingerprints []string // host keys to trust without prompting, as "SHA256:…"
+	Config       string   // defaults to ~/.ssh/config
 
 	mu        sync.Mutex
 	settings  ssh_config.UserSettings
-	passwords map[string]string // by question
+	passwords map[string]string // keyed by "password", "sudo" or the path of a private key
 	agent     agent.ExtendedAgent
 }
 
-// hop is one host on the way, as it is logged in to.
+// hop holds the resolved SSH settings of a jump host or the target.
 type hop struct {
 	user, address string
-	keys          []string // files
-	known         []string // files with the keys of hosts; a new one is added to the first
+	keys          []string // private key files
+	known         []string // known_hosts files; new keys are added to the first
 }
 
 func (h hop) name() string { host, _, _ := net.SplitHostPort(h.address); return host }
@@ -69,10 +71,10 @@ func (h hop) port() string { _, port, _ := net.SplitHostPort(h.address); return 
 
 const mostHops = 8
 
-// usualKeys are tried where nobody names one.
+// defaultKeys are tried if no key is configured.
 var usualKeys = []string{"~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa"}
 
-// resolve finds the hosts on the way, the wanted one last.
+// resolve applies the SSH configuration to r and returns the jump hosts followed by the target.
 func (l *Logins) resolve(r Route) ([]hop, error) {
 	if l.Config != "" {
 		l.settings.ConfigFinder(func() string { return l.Config })
@@ -80,14 +82,14 @@ func (l *Logins) resolve(r Route) ([]hop, error) {
 	get := func(key string) (string, error) { return l.settings.GetStrict(r.Address, key) }
 	command, err := get("ProxyCommand")
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "the configuration of SSH: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "invalid SSH configuration: %v", err)
 	}
 	if command != "" && command != "none" && r.Jump == "" {
-		return nil, model.Errorf(model.CodeInvalid, "the configuration of SSH has a ProxyCommand for %s, which pgctl does not run", r.Address).
-			WithHint("use ProxyJump there, or `jump` in the list of hosts")
+		return nil, model.Errorf(model.CodeInvalid, "the SSH configuration for %s uses ProxyCommand, which is not supported", r.Address).
+			WithHint("use ProxyJump instead, or set `jump` in the host list")
 	}
 	own := Route{Address: r.Address}
-	port, _ := get("Port") // parsed above
+	port, _ := get("Port") // parse errors were reported above
 	own.Port, _ = strconv.Atoi(port)
 	own.User, _ = get("User")
 	own.Jump, _ = get("ProxyJump")
@@ -113,7 +115,7 @@ func (l *Logins) resolve(r Route) ([]hop, error) {
 	return l.through(r.Jump, target)
 }
 
-// through puts the hosts of a ProxyJump in front.
+// resolveJumps returns the hosts of a ProxyJump value followed by target.
 func (l *Logins) through(jumps string, target hop) ([]hop, error) {
 	if jumps == "" || jumps == "none" {
 		return []hop{target}, nil
@@ -132,28 +134,28 @@ func (l *Logins) through(jumps string, target hop) ([]hop, error) {
 			}
 		}
 		if len(path) > 0 {
-			r.Jump = "none" // only the first one is reached by a way of its own
+			r.Jump = "none" // only the first jump host may have its own ProxyJump
 		}
 		way, err := l.resolve(r)
 		if err != nil {
 			return nil, err
 		}
 		for _, h := range way {
-			h.keys = slices.Concat(h.keys, target.keys) // who may go on may mostly pass with the same one
+			h.keys = slices.Concat(h.keys, target.keys) // the target's key often works for the jump host too
 			path = append(path, h)
 		}
 	}
 	if len(path) >= mostHops {
-		return nil, model.Errorf(model.CodeInvalid, "more than %d hosts on the way to %s", mostHops, target.address).At("jump")
+		return nil, model.Errorf(model.CodeInvalid, "more than %d SSH hops to %s", mostHops, target.address).At("jump")
 	}
 	return append(path, target), nil
 }
 
-// methods are the ways to log in: keys of the agent and of files, then a password if people are to be asked.
+// authMethods returns public key authentication, followed by password authentication if it is enabled.
 func (l *Logins) methods(h hop) []ssh.AuthMethod {
 	all := []ssh.AuthMethod{ssh.PublicKeysCallback(func() ([]ssh.Signer, error) { return l.signers(h.keys), nil })}
 	if l.Passwords {
-		question := "Password of " + h.user + "@" + h.name() + ": "
+		question := "Password for " + h.user + "@" + h.name() + ": "
 		tries := 0
 		ask := func() (string, error) { tries++; return l.secret("password", question, tries > 1) }
 		all = append(all, ssh.RetryableAuthMethod(ssh.PasswordCallback(ask), 3),
@@ -171,7 +173,7 @@ func (l *Logins) methods(h hop) []ssh.AuthMethod {
 	return all
 }
 
-// secret asks once for all hosts, and again when that was wrong.
+// secret returns the secret cached under cacheKey. It prompts if there is none, or if retry is set.
 func (l *Logins) secret(about, question string, again bool) (string, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -188,8 +190,8 @@ func (l *Logins) secret(about, question string, again bool) (string, error) {
 	return answer, err
 }
 
-// signers are the agent's keys and those in files. Files that do not exist, or that cannot be read, are passed over as
-// ssh does it; a passphrase is asked for only when the agent has no key.
+// signers returns the keys from files and from ssh-agent. Unreadable files are skipped, as in OpenSSH. It
+// prompts for a passphrase only if the agent has no keys.
 func (l *Logins) signers(files []string) []ssh.Signer {
 	found := l.agentSigners()
 	fromAgent := len(found) > 0
@@ -201,12 +203,13 @@ func (l *Logins) signers(files []string) []ssh.Signer {
 		}
 		signer, err := ssh.ParsePrivateKey(text)
 		if _, locked := errors.AsType[*ssh.PassphraseMissingError](err); locked && !fromAgent {
-			if phrase, e := l.secret(path, "Passphrase of "+path+": ", false); e == nil {
+			if phrase, e := l.secret(path, "Passphrase for "+path+": ", false); e == nil {
 				signer, err = ssh.ParsePrivateKeyWithPassphrase(text, []byte(phrase))
 			}
 		}
-		if err == nil && !slices.ContainsFunc(found, func(s ssh.Signer) bool { return same(s.PublicKey(), signer.PublicKey()) }) {
-			found = append([]ssh.Signer{signer}, found...) // a server hears few keys, and this one was named
+		duplicate := func(s ssh.Signer) bool { return same(s.PublicKey(), signer.PublicKey()) }
+		if err == nil && !slices.ContainsFunc(found, duplicate) {
+			found = append([]ssh.Signer{signer}, found...) // configured keys first, because of sshd's MaxAuthTries
 		}
 	}
 	return found
@@ -222,7 +225,7 @@ func (l *Logins) agentSigners() []ssh.Signer {
 		if err != nil {
 			return nil
 		}
-		l.agent = agent.NewClient(conn) // until the program ends
+		l.agent = agent.NewClient(conn) // stays open until the process exits
 	}
 	signers, err := l.agent.Signers()
 	if err != nil {
@@ -231,7 +234,7 @@ func (l *Logins) agentSigners() []ssh.Signer {
 	return signers
 }
 
-// expand replaces ~ as ssh does: by the home that the system knows, whatever HOME says.
+// expandHome expands a leading ~/ from the user database, ignoring $HOME as OpenSSH does.
 func expand(path string) string {
 	me, err := user.Current()
 	if rest, ok := strings.CutPrefix(path, "~/"); ok && err == nil {

@@ -1,4 +1,5 @@
-// Package provision reaches hosts over SSH, and reads the list of them. What is done on a host is in provision/host.
+// Package provision reads the host inventory, connects to hosts over SSH and starts pgctl on them. Package
+// host implements the operations that run there.
 package provision
 
 import (
@@ -17,26 +18,26 @@ import (
 )
 
 const (
-	dialWithin  = 15 * time.Second // one hop, with its handshake; people who are asked are not hurried
-	keptOfError = 2000             // bytes of what a remote program complained about
+	dialWithin  = 15 * time.Second // to connect to one hop; excludes authentication, which may prompt
+	keptOfError = 2000             // bytes of remote stderr included in an error
 )
 
-// Person answers what logging in needs to know. Several hosts ask one after the other.
+// Prompter asks the user for input during SSH login. A Dialer never calls it concurrently.
 type Person interface {
-	// Secret reads a line that is not shown. It fails when nobody is there.
+	// Secret reads a line without echo. It fails in a non-interactive session.
 	Secret(question string) (string, error)
-	// Confirm is false when nobody is there.
+	// Confirm asks a yes/no question. It returns false in a non-interactive session.
 	Confirm(question string) bool
 }
 
-// Remote is a host that we are logged in to.
+// Remote is an authenticated SSH connection to a host.
 type Remote struct {
 	User   string
 	client *ssh.Client
-	hops   []*ssh.Client // that the connection goes through
+	hops   []*ssh.Client // jump hosts
 }
 
-// Close logs out.
+// Close closes the connections to the host and its jump hosts.
 func (r *Remote) Close() error {
 	err := r.client.Close()
 	for i := len(r.hops) - 1; i >= 0; i-- {
@@ -45,12 +46,13 @@ func (r *Remote) Close() error {
 	return err
 }
 
-// Through connects from the host to another address, or to one of its own.
+// DialContext opens a connection from the remote host to address, tunneled over SSH.
 func (r *Remote) Through(ctx context.Context, network, address string) (net.Conn, error) {
 	return r.client.DialContext(ctx, network, address)
 }
 
-// Dial logs in, through other hosts where the route says so. The context bounds only that.
+// Dial connects and authenticates to a host, through jump hosts if configured. Canceling ctx after Dial
+// returns does not affect the connection.
 func (l *Logins) Dial(ctx context.Context, r Route) (*Remote, error) {
 	path, err := l.resolve(r)
 	if err != nil {
@@ -64,7 +66,7 @@ func (l *Logins) Dial(ctx context.Context, r Route) (*Remote, error) {
 				err = errors.Join(err, remote.Close())
 			}
 			if i < len(path)-1 {
-				err = fmt.Errorf("the way there: %w", err)
+				err = fmt.Errorf("jump host: %w", err)
 			}
 			return nil, err
 		}
@@ -76,7 +78,7 @@ func (l *Logins) Dial(ctx context.Context, r Route) (*Remote, error) {
 	return remote, nil
 }
 
-// hop logs in to one host, from the one before if there is one.
+// dialHop connects and authenticates to h, tunneling through from unless it is nil.
 func (l *Logins) hop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client, error) {
 	reaching, cancel := context.WithTimeout(ctx, dialWithin)
 	defer cancel()
@@ -86,14 +88,16 @@ func (l *Logins) hop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client,
 	}
 	conn, err := dial(reaching, "tcp", h.address)
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "no SSH connection to %s: %v", h.address, err).
-			WithHint("is the address right, does sshd run, is a firewall in between?")
+		return nil, model.Errorf(model.CodeUnavailable, "cannot connect to %s over SSH: %v", h.address, err).
+			WithHint("check the address, that sshd is running, and any firewall in between")
 	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // the handshake fails then
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // aborts the handshake
 	defer stop()
 	config := &ssh.ClientConfig{
 		User: h.user, Auth: l.methods(h), HostKeyAlgorithms: l.algorithms(h),
-		HostKeyCallback: func(_ string, remote net.Addr, key ssh.PublicKey) error { return l.checkHost(h, remote, key) },
+		HostKeyCallback: func(_ string, remote net.Addr, key ssh.PublicKey) error {
+			return l.checkHost(h, remote, key)
+		},
 	}
 	c, channels, requests, err := ssh.NewClientConn(conn, h.address, config)
 	if err == nil {
@@ -102,15 +106,15 @@ func (l *Logins) hop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client,
 	if known, ok := errors.AsType[*model.Error](err); ok {
 		err = known
 	} else if strings.Contains(err.Error(), "unable to authenticate") {
-		err = model.Errorf(model.CodeUnauthorized, "%s is not let in at %s", h.user, h.address).
-			WithHint("`ssh -p %s %s@%s` has to work; --ask-password asks for a password", h.port(), h.user, h.name())
+		err = model.Errorf(model.CodeUnauthorized, "SSH authentication failed for %s at %s", h.user, h.address).
+			WithHint("check that `ssh -p %s %s@%s` works, or use --ask-password", h.port(), h.user, h.name())
 	} else {
-		err = model.Errorf(model.CodeUnavailable, "no SSH session with %s: %v", h.address, err)
+		err = model.Errorf(model.CodeUnavailable, "SSH handshake with %s failed: %v", h.address, err)
 	}
 	return nil, errors.Join(err, closed(conn))
 }
 
-// closed closes a connection that may have been closed by the other side.
+// closeIfOpen closes conn, ignoring net.ErrClosed.
 func closed(conn io.Closer) error {
 	if err := conn.Close(); !errors.Is(err, net.ErrClosed) {
 		return err
@@ -118,8 +122,8 @@ func closed(conn io.Closer) error {
 	return nil
 }
 
-// Run runs a command line of ours in the login shell and returns its output. What comes from people goes into stdin,
-// never into the command.
+// Run runs command in the remote login shell and returns its stdout. The command is not escaped, so user
+// input must be passed through stdin.
 func (r *Remote) Run(ctx context.Context, command string, stdin io.Reader) (string, error) {
 	session, err := r.client.NewSession()
 	if err != nil {

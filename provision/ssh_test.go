@@ -14,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/provision"
 )
 
-// answers is a person who says the same each time; an empty one is not there.
+// fakePrompter gives scripted answers. The zero value behaves like a non-interactive session.
 type answers struct {
 	secrets []string
 	yes     bool
@@ -24,7 +24,7 @@ type answers struct {
 func (a *answers) Secret(question string) (string, error) {
 	a.asked = append(a.asked, question)
 	if len(a.secrets) == 0 {
-		return "", errors.New("nobody is there")
+		return "", errors.New("not interactive")
 	}
 	next := a.secrets[0]
 	a.secrets = a.secrets[1:]
@@ -45,7 +45,7 @@ func echo(t *testing.T, l *provision.Logins, r provision.Route) error {
 	}
 	out, err := remote.Run(t.Context(), "read line; echo $line", strings.NewReader("hello\n"))
 	if err == nil && out != "hello\n" {
-		t.Errorf("the host said %q", out)
+		t.Errorf("output = %q", out)
 	}
 	return errors.Join(err, remote.Close())
 }
@@ -59,14 +59,14 @@ func TestHostKeys(t *testing.T) {
 	}
 	given := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}, Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())}}
 	if err := echo(t, given, s.route); err != nil {
-		t.Errorf("a key that was named: %v", err)
+		t.Errorf("key listed in Fingerprints: %v", err)
 	}
 	if err := echo(t, nobody, s.route); err != nil {
-		t.Errorf("a key that is known now: %v", err)
+		t.Errorf("key recorded in known_hosts: %v", err)
 	}
 	asked := &answers{yes: true}
 	if err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: asked}, other.route); err != nil || len(asked.asked) != 1 {
-		t.Errorf("a key that a person trusts: %v, asked %q", err, asked.asked)
+		t.Errorf("key confirmed by the user: %v, prompts %q", err, asked.asked)
 	}
 	known := filepath.Join(folder, "known")
 	text, err := os.ReadFile(known)
@@ -79,8 +79,8 @@ func TestHostKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{yes: true}, Fingerprints: given.Fingerprints}, s.route)
-	if model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "is not the one that is known") {
-		t.Errorf("a key that changed is not refused, whatever was said: %v", err)
+	if model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "has changed") {
+		t.Errorf("a changed key must always be refused: %v", err)
 	}
 }
 
@@ -90,11 +90,11 @@ func TestPasswords(t *testing.T) {
 	s := serve(t, folder, stranger)
 	trust := []string{ssh.FingerprintSHA256(s.key.PublicKey())}
 	if err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}, Fingerprints: trust}, s.route); model.CodeOf(err) != model.CodeUnauthorized {
-		t.Errorf("a key that is not let in: %v", err)
+		t.Errorf("unauthorized key: %v", err)
 	}
 	typing := &answers{secrets: []string{"wrong", password}}
 	l := &provision.Logins{Config: filepath.Join(folder, "config"), Person: typing, Passwords: true}
-	for range 2 { // the second time it is known
+	for range 2 { // the second login uses the cached password
 		if err := echo(t, l, s.route); err != nil {
 			t.Errorf("the right password: %v", err)
 		}
@@ -117,7 +117,6 @@ func TestPassphrase(t *testing.T) {
 	}
 }
 
-// TestJump: another host is on the way.
 func TestJump(t *testing.T) {
 	folder, key := home(t, "")
 	bastion, s := serve(t, folder, key), serve(t, folder, key)
@@ -127,16 +126,16 @@ func TestJump(t *testing.T) {
 		t.Error(err)
 	}
 	if len(person.asked) != 2 {
-		t.Errorf("two hosts are new, asked was %q", person.asked)
+		t.Errorf("want a prompt for each of two unknown hosts, got %q", person.asked)
 	}
 	s.route.Jump = "root@127.0.0.1:1"
 	err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: person}, s.route)
-	if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "the way there") {
-		t.Errorf("a bastion that is not there: %v", err)
+	if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "jump host") {
+		t.Errorf("unreachable jump host: %v", err)
 	}
 }
 
-// TestUpload: a program arrives whole or not at all, and only once.
+// An upload is atomic and is skipped if the binary is cached.
 func TestUpload(t *testing.T) {
 	folder, key := home(t, "")
 	s := serve(t, folder, key)
@@ -153,7 +152,7 @@ func TestUpload(t *testing.T) {
 	broken := *program
 	broken.Sum = strings.Repeat("0", 64)
 	if err := remote.Upload(t.Context(), &broken); err == nil {
-		t.Error("another program than the one that was announced is taken")
+		t.Error("a binary with the wrong checksum was accepted")
 	}
 	for range 2 {
 		if err := remote.Upload(t.Context(), program); err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/pgctl/pgctl/provision"
 )
 
-// sshd is a small SSH server: it runs commands in a folder of its own, and forwards connections.
+// sshd is a minimal SSH server that runs commands in a temporary directory and forwards connections.
 type sshd struct {
 	key   ssh.Signer
 	route provision.Route
@@ -29,7 +29,7 @@ type sshd struct {
 
 const password = "correct horse"
 
-// home is a folder with a key, which it returns, and a configuration of SSH.
+// newSSHDir creates a directory with a private key and an SSH configuration.
 func home(t *testing.T, passphrase string) (folder string, public ssh.PublicKey) {
 	t.Helper()
 	folder = t.TempDir()
@@ -63,7 +63,7 @@ func signer(t *testing.T, private ed25519.PrivateKey) ssh.Signer {
 	return s
 }
 
-// serve starts a server that lets one key in, and everybody who knows the password.
+// startSSHD starts a server that accepts one key, or the password.
 func serve(t *testing.T, folder string, let ssh.PublicKey) *sshd {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(rand.Reader)
@@ -79,7 +79,7 @@ func serve(t *testing.T, folder string, let ssh.PublicKey) *sshd {
 	config := &ssh.ServerConfig{
 		PublicKeyCallback: func(_ ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 			if string(key.Marshal()) != string(let.Marshal()) {
-				return nil, errors.New("another key")
+				return nil, errors.New("unauthorized key")
 			}
 			return nil, nil
 		},
@@ -122,7 +122,7 @@ func (s *sshd) speak(conn net.Conn, config *ssh.ServerConfig) {
 	}
 }
 
-// forward connects a client to where it wants to go from here.
+// forward handles a direct-tcpip channel.
 func forward(c ssh.NewChannel) {
 	var to struct {
 		Host  string

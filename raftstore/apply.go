@@ -10,43 +10,43 @@ import (
 )
 
 const (
-	maxProposals  = 1         // entries in flight: what comes meanwhile is the next one, and costs no more than one change does
-	maxBatch      = 1024      // units of one entry
-	maxEntry      = 256 << 10 // bytes of one entry, unless a single unit is larger
+	maxProposals  = 1         // entries in flight; units arriving meanwhile are batched into the next entry
+	maxBatch      = 1024      // units per entry
+	maxEntry      = 256 << 10 // bytes per entry, unless a single unit is larger
 	applyTimeout  = 15 * time.Second
 	retryPause    = 20 * time.Millisecond
-	announceAfter = 20 * time.Millisecond // that nothing else was committed
+	announceAfter = 20 * time.Millisecond // idle time after a commit before it is announced
 )
 
-// Result says where a change stands in the log.
+// Result describes a committed change.
 type Result struct {
-	// Index is that of the first state that contains the change. Expectations take the revision from
-	// a state, not from here: a later change of the same row may stand in the same entry.
+	// Index is the index of the first state that contains the change. Do not use it as an expected revision:
+	// the same entry may contain a later change to the same row. Read revisions from a State.
 	Index uint64
 }
 
-// ErrOutcomeUnknown is in the chain of errors of changes that may have been made or not: the leader
-// was lost in their middle. Read the state, or repeat the change with an expectation.
+// ErrOutcomeUnknown is wrapped by errors of changes that may or may not have been committed, for example
+// because the Raft leader was lost. Read the state, or retry with an expected revision.
 var ErrOutcomeUnknown = errors.New("outcome unknown")
 
-// errNotLeader means that nothing was done: another server leads.
-var errNotLeader = errors.New("not the leader")
+// errNotLeader means that the request did not reach a Raft leader and is safe to retry.
+var errNotLeader = errors.New("not the Raft leader")
 
 type unknownOutcome struct{ error *model.Error }
 
-// Error is the message of the model.Error.
+// Error returns the message of the model.Error.
 func (e unknownOutcome) Error() string { return e.error.Error() }
 
-// Unwrap lets both the code and ErrOutcomeUnknown be found.
+// Unwrap exposes both ErrOutcomeUnknown and the model.Error.
 func (e unknownOutcome) Unwrap() []error { return []error{ErrOutcomeUnknown, e.error} }
 
 func outcomeUnknown(why any) error {
 	return unknownOutcome{model.Errorf(model.CodeUnavailable, "outcome unknown: %v", why).
-		WithHint("look whether the change was made before repeating it")}
+		WithHint("check whether the change was applied before retrying")}
 }
 
-// pending is a unit that waits for its result. done is called once, must not block, and gets
-// errNotLeader when the unit was certainly not proposed.
+// pendingUnit is a unit (the encoded commands of one Apply call) awaiting its result. The done function is
+// called once and must not block. It receives errNotLeader if the unit was definitely not proposed.
 type pending struct {
 	unit []byte
 	done func(index uint64, err error)
@@ -58,11 +58,12 @@ type proposal struct {
 	future raft.ApplyFuture
 }
 
-// Apply makes all of the commands or none, in order, on whatever daemon it is called, and returns
-// when that is durable on a majority of the servers. Errors are *model.Error; ErrOutcomeUnknown is
-// in the chain of those after which the change may or may not have been made. Without a deadline of
-// its own it gives up after 15 s. On a follower or agent State may show the change a little later:
-// Wait(ctx, result.Index-1, Everything) waits for it.
+// Apply commits the commands atomically and in order. It can be called on any daemon and returns once the
+// change is durable on a majority of servers, or fails after at most 15 s. Errors are *model.Error and wrap
+// ErrOutcomeUnknown if the change may have been committed.
+//
+// On a follower or agent, State may lag behind the result; Wait(ctx, result.Index-1, Everything) waits for
+// it.
 func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
 	if err := s.State().tooNew(cmds); err != nil {
 		return Result{}, err
@@ -81,7 +82,8 @@ func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
 	return Result{index}, err
 }
 
-// withLeader tries until somebody says to be the leader. try gets "" for this server itself.
+// withLeader calls try with candidate addresses, following redirects, until it reaches the Raft leader. The
+// address "" denotes this server.
 func (s *Store) withLeader(ctx context.Context, try func(leader string) error) error {
 	hint := ""
 	for {
@@ -104,8 +106,8 @@ func (s *Store) withLeader(ctx context.Context, try func(leader string) error) e
 		}
 		select {
 		case <-ctx.Done():
-			return model.Errorf(model.CodeUnavailable, "no leader among the servers").
-				WithHint("a majority of the servers must run and reach each other; nothing was changed")
+			return model.Errorf(model.CodeUnavailable, "no Raft leader is available").
+				WithHint("a majority of the servers must be running and connected; nothing was changed")
 		case <-s.ctx.Done():
 			return model.Errorf(model.CodeUnavailable, "the store is closed")
 		case <-time.After(pause):
@@ -113,7 +115,7 @@ func (s *Store) withLeader(ctx context.Context, try func(leader string) error) e
 	}
 }
 
-// candidates are the addresses where the leader may be; "" is this server.
+// candidates returns the possible addresses of the Raft leader; "" denotes this server.
 func (s *Store) candidates(hint string) []string {
 	switch {
 	case hint != "" && hint != s.address:
@@ -129,8 +131,8 @@ func (s *Store) candidates(hint string) []string {
 	return nil
 }
 
-// pack puts all units that wait into one entry, as soon as one of the few slots is free: under load
-// entries grow instead of queues.
+// proposeBatches proposes all waiting units as one entry whenever a slot is free, so that load increases the
+// size of entries rather than the length of the queue.
 func (s *Store) pack() {
 	defer close(s.proposed)
 	var next *pending
@@ -154,7 +156,8 @@ func (s *Store) pack() {
 	}
 }
 
-// gather takes what waits, within the bounds of an entry; one that does not fit is next.
+// collectBatch takes waiting units up to the limits of an entry. A unit that does not fit is returned as
+// next.
 func (s *Store) gather(first *pending) (batch []*pending, next *pending) {
 	batch = []*pending{first}
 	size := len(first.unit)
@@ -172,9 +175,9 @@ func (s *Store) gather(first *pending) (batch []*pending, next *pending) {
 	return batch, nil
 }
 
-// announce tells the followers that an entry is committed when no other one follows soon. Raft would tell
-// them with the next entry, or after up to twice its commit timeout; that is long, since idle servers cost
-// what they are woken up for. An entry that does nothing tells them.
+// announceCommits appends a no-op entry after a commit that no other entry follows soon. Followers would
+// otherwise learn of the commit only after up to twice Raft's CommitTimeout, which is set high to keep idle
+// CPU use low.
 func (s *Store) announce() {
 	for {
 		var index uint64
@@ -193,13 +196,13 @@ func (s *Store) announce() {
 			}
 		}
 		if s.raft.State() == raft.Leader && s.raft.LastIndex() == index {
-			_ = s.cover(s.raft.Barrier(0)) // its outcome says nothing new
+			_ = s.cover(s.raft.Barrier(0)) // best effort
 		}
 	}
 }
 
-// hurries says whether the other servers should know at once that the entry is committed: in a failover
-// every step waits for the one before.
+// isUrgent reports whether the commit of batch should be announced immediately. This applies to anything that
+// may be part of a failover, where each step waits for the previous one.
 func hurries(batch []*pending) bool {
 	for _, p := range batch {
 		r := wireReader{data: p.unit}
@@ -213,16 +216,16 @@ func hurries(batch []*pending) bool {
 	return false
 }
 
-// await hands out the results of entries in flight.
+// deliverResults waits for proposed entries and passes each unit its result.
 func (s *Store) await() {
 	for p := range s.proposed {
 		err := s.settle(p.future)
 		<-s.slots
 		if err == nil && len(s.waiting) == 0 && len(s.proposed) == 0 {
 			if hurries(p.batch) {
-				s.loops.Go(func() { _ = s.cover(s.raft.Barrier(0)) }) // its outcome says nothing new
+				s.loops.Go(func() { _ = s.cover(s.raft.Barrier(0)) }) // best effort
 			} else {
-				select { // replace what announce has not taken yet
+				select { // replace an index that has not been announced yet
 				case <-s.committed:
 				default:
 				}
@@ -253,7 +256,7 @@ func (s *Store) await() {
 			}
 		}
 	}
-	for { // what was not proposed
+	for { // shutting down: fail the units that were never proposed
 		select {
 		case p := <-s.waiting:
 			p.done(0, errNotLeader)

@@ -7,24 +7,25 @@ import (
 )
 
 const (
-	maxAuditEntries   = 10_000 // that are kept; the oldest go first
+	maxAuditEntries   = 10_000 // the oldest entries are dropped first
 	maxAuditEntryText = 1 << 10
 )
 
-var auditEntriesTable = newTable("deeds", func(d *model.AuditEntry) string { return eventKey(d.Index, d.Seq) })
+var auditEntriesTable = newTable("audit", func(d *model.AuditEntry) string { return eventKey(d.Index, d.Seq) })
 
-// RecordAuditEntry adds to the audit log. It stands in one unit with the change that it is about wherever that is one of the
-// state, so that neither is there without the other. Index, Seq and At are given by the store.
+// RecordAuditEntry appends to the audit log. Pass it to the same Apply call as the change it describes, so
+// that both are committed or neither. The store sets Index, Seq and At.
 type RecordAuditEntry struct {
-	AuditEntry model.AuditEntry `json:"deed"`
+	AuditEntry model.AuditEntry `json:"entry"`
 }
 
-func (RecordAuditEntry) kind() string { return "deed.record" }
+func (RecordAuditEntry) kind() string { return "audit.record" }
 
 func (c RecordAuditEntry) check() error {
-	for _, text := range []string{c.AuditEntry.Caller.Name, c.AuditEntry.From, c.AuditEntry.Request, c.AuditEntry.Detail, c.AuditEntry.Outcome} {
+	e := c.AuditEntry
+	for _, text := range []string{e.Caller.Name, e.From, e.Request, e.Detail, e.Outcome} {
 		if len(text) > maxAuditEntryText {
-			return model.Errorf(model.CodeInvalid, "a text of the audit log has at most %d bytes", maxAuditEntryText).At("deed")
+			return model.Errorf(model.CodeInvalid, "audit entry field exceeds %d bytes", maxAuditEntryText).At("entry")
 		}
 	}
 	return nil
@@ -45,7 +46,7 @@ func (c RecordAuditEntry) apply(t *tx) error {
 	return nil
 }
 
-// AuditEntries are the newest entries of the audit log, at most limit, oldest first.
+// AuditEntries returns up to limit of the newest audit entries, oldest first.
 func (s *State) AuditEntries(limit int) []model.AuditEntry {
 	found, err := s.txn.GetReverse(auditEntriesTable.name, "id_prefix", "")
 	if err != nil {

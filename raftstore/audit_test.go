@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestAuditIsBounded: the newest entries stay, and an entry is there only with its change.
+// The audit log keeps the newest entries, and an entry is committed only together with its change.
 func TestAuditIsBounded(t *testing.T) {
 	m := newMachine(t)
 	auditEntry := func(did string) RecordAuditEntry {
@@ -15,9 +15,9 @@ func TestAuditIsBounded(t *testing.T) {
 	}
 	m.fails(model.CodeNotFound, "", DeleteCluster{Name: "shop"}, auditEntry("a lie"))
 	if m.state().AuditEntries(10) != nil {
-		t.Error("an entry is there without its change")
+		t.Error("audit entry was recorded for a failed change")
 	}
-	m.fails(model.CodeInvalid, "deed", auditEntry(strings.Repeat("x", maxAuditEntryText+1)))
+	m.fails(model.CodeInvalid, "entry", auditEntry(strings.Repeat("x", maxAuditEntryText+1)))
 	m.must(auditEntry("first"))
 	many := make([]Command, 1000)
 	for i := range many {

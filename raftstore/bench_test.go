@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// BenchmarkApply measures changes of 256 bytes a second, three servers with TLS in one process.
+// BenchmarkApply measures the throughput of 256-byte writes to three in-process servers with TLS.
 func BenchmarkApply(b *testing.B) {
 	for _, at := range []string{"leader", "follower"} {
 		for _, concurrency := range []int{1, 64, 256, 1000} {
@@ -50,7 +50,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// largeState fills a machine with clusters of three instances and a leadership each.
+// largeState returns an FSM with the given number of three-instance clusters.
 func largeState(t testing.TB, clusters int) *machine {
 	m := newMachine(t)
 	m.must(PutSetting{Key: settingPortFirst, Value: "2000"}, PutSetting{Key: settingPortLast, Value: "65000"})
@@ -95,14 +95,14 @@ func largeCluster(i int) []Command {
 				{Timeline: 1, Epoch: 1, Primary: incarnations[1], State: model.TimelineSteady, Reason: "bootstrap", At: testTime},
 				{
 					Timeline: 2, Epoch: 3, Primary: incarnations[0], Parent: 1, Switch: 1 << 30, State: model.TimelineSteady,
-					Reason: "the leader's host was silent", At: testTime,
+					Reason: "the primary's host was down", At: testTime,
 				},
 			},
 		}},
 	}
 }
 
-// Benchmark10000Clusters reports what a state of 10,000 clusters costs: memory, a snapshot, a restart.
+// Benchmark10000Clusters reports the memory use, snapshot time and restart time for 10,000 clusters.
 func Benchmark10000Clusters(b *testing.B) {
 	before := heap()
 	m := largeState(b, 10_000)

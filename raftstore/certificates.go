@@ -6,25 +6,25 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// CA is what the servers renew hosts' certificates with.
+// CA is the certificate authority that servers use to renew host certificates.
 type CA struct {
 	Certificate []byte `json:"certificate"` // PEM
-	Key         []byte `json:"key"`         // PEM, encrypted as secrets are
+	Key         []byte `json:"key"`         // PEM, encrypted with Store.Encrypt
 }
 
-// caTable has one row, which agents do not get.
-var caTable = newTable("authority", func(*CA) string { return "hosts" })
+// caTable has a single row and is not replicated to agents.
+var caTable = newTable("ca", func(*CA) string { return "hosts" })
 
-// SetCA gives the servers another authority for hosts' certificates.
+// SetCA replaces the CA that renews host certificates.
 type SetCA struct {
-	CA CA `json:"authority"`
+	CA CA `json:"ca"`
 }
 
-func (SetCA) kind() string { return "authority.set" }
+func (SetCA) kind() string { return "ca.set" }
 
 func (c SetCA) check() error {
-	if n := len(c.CA.Key); n == 0 || n > maxSecret || len(c.CA.Certificate) == 0 || len(c.CA.Certificate) > maxSecret {
-		return model.Errorf(model.CodeInvalid, "an authority has a certificate and a key").At("authority")
+	if min(len(c.CA.Key), len(c.CA.Certificate)) == 0 || max(len(c.CA.Key), len(c.CA.Certificate)) > maxSecret {
+		return model.Errorf(model.CodeInvalid, "a CA requires a certificate and a key").At("ca")
 	}
 	return nil
 }
@@ -34,18 +34,18 @@ func (c SetCA) apply(t *tx) error {
 	return nil
 }
 
-// CA is what hosts' certificates are renewed with; false where there is none, and on agents.
+// CA returns the CA that renews host certificates. It returns false if none is set, and always on agents.
 func (s *State) CA() (CA, bool) {
 	return value[CA](s.txn, caTable, "hosts")
 }
 
-// Certificate is one that was shown by a host, or revoked. Barred ones open nothing, and are kept for good: a host may come
-// back years later, and its dates count for nothing between hosts.
+// Certificate records a certificate that a host has presented or that was revoked. Revocations are kept
+// forever, because hosts do not check each other's expiry dates.
 type Certificate struct {
 	Fingerprint string `json:"fingerprint"` // SHA-256, hexadecimal
-	Host        string `json:"host"`        // "" for a person's
-	Revoked     bool   `json:"barred,omitempty"`
-	Since       uint64 `json:"since"` // the store index at which it was known first
+	Host        string `json:"host"`        // empty for an operator's certificate
+	Revoked     bool   `json:"revoked,omitempty"`
+	Since       uint64 `json:"since"` // store index at which it was first recorded
 }
 
 var certificatesTable = newTable("certificates", func(c *Certificate) string { return c.Fingerprint },
@@ -53,22 +53,24 @@ var certificatesTable = newTable("certificates", func(c *Certificate) string { r
 
 func checkFingerprint(text string) error {
 	if raw, err := hex.DecodeString(text); err != nil || len(raw) != 32 {
-		return model.Errorf(model.CodeInvalid, "%.80q is not the SHA-256 of a certificate", text).At("fingerprint").
+		return model.Errorf(model.CodeInvalid, "%.80q is not a SHA-256 fingerprint", text).At("fingerprint").
 			WithHint("openssl x509 -noout -fingerprint -sha256 -in FILE, without colons")
 	}
 	return nil
 }
 
-// KnowCertificate notes that a host shows a certificate, so that it can be barred when the host is removed. With Renewed the
-// host is about to get its next one: those that it had before this one are barred. Not those that are known since later: a
-// connection may show an old certificate for a while.
+// RecordCertificate associates a certificate with a host, so that it is revoked when the host is removed. It
+// fails with CodeUnauthorized if the certificate is already revoked.
+//
+// Renewed means that the host is using the certificate to request its next one; all its earlier certificates
+// are then revoked. Later ones are not, since a long-lived connection may still present an old certificate.
 type KnowCertificate struct {
 	Host        string `json:"host"`
 	Fingerprint string `json:"fingerprint"`
 	Renewed     bool   `json:"renewed,omitempty"`
 }
 
-func (KnowCertificate) kind() string { return "certificate.know" }
+func (KnowCertificate) kind() string { return "certificate.record" }
 
 func (c KnowCertificate) check() error {
 	if err := checkName("host", c.Host, maxHostName); err != nil {
@@ -92,7 +94,7 @@ func (c KnowCertificate) apply(t *tx) error {
 	return nil
 }
 
-// barHost bars the certificates of a host that are known since before an index.
+// revokeHostCertificates revokes the host's certificates that were recorded before the given index.
 func (t *tx) barHost(host string, before uint64) {
 	var found []*Certificate
 	for c := range rows[Certificate](t.txn, certificatesTable, "host", host) {
@@ -108,12 +110,12 @@ func (t *tx) barHost(host string, before uint64) {
 	}
 }
 
-// BarCertificate revokes one certificate, whoever's it is.
+// RevokeCertificate revokes a host or operator certificate, whether or not it has been recorded.
 type BarCertificate struct {
 	Fingerprint string `json:"fingerprint"`
 }
 
-func (BarCertificate) kind() string { return "certificate.bar" }
+func (BarCertificate) kind() string { return "certificate.revoke" }
 
 func (c BarCertificate) check() error { return checkFingerprint(c.Fingerprint) }
 
@@ -128,7 +130,7 @@ func (c BarCertificate) apply(t *tx) error {
 	return nil
 }
 
-// Certificate finds what is known of one by its fingerprint.
+// Certificate looks up a certificate by its SHA-256 fingerprint.
 func (s *State) Certificate(fingerprint string) (Certificate, bool) {
 	return value[Certificate](s.txn, certificatesTable, fingerprint)
 }

@@ -15,7 +15,7 @@ import (
 
 func print64(c string) string { return strings.Repeat(c, 64) }
 
-// TestCertificatesEnd: by removal of their host, by the second renewal after them, or because somebody revokes them.
+// A certificate is revoked explicitly, by removing its host, or when its successor is renewed.
 func TestCertificatesEnd(t *testing.T) {
 	m := newMachine(t)
 	revoked := func(c string) bool { found, _ := m.state().Certificate(print64(c)); return found.Revoked }
@@ -24,37 +24,37 @@ func TestCertificatesEnd(t *testing.T) {
 	}
 	m.must(PutHost{Host: model.Host{Name: "db-1"}}, PutHost{Host: model.Host{Name: "db-2"}})
 	m.must(show("db-1", "a", false), show("db-2", "d", false))
-	m.must(show("db-1", "a", true)) // it gets b
+	m.must(show("db-1", "a", true)) // renewal that issues b
 	m.must(show("db-1", "b", false))
 	if revoked("a") || revoked("b") {
-		t.Fatal("a certificate is barred before its successor has proved to work")
+		t.Fatal("certificate was revoked before its successor was renewed")
 	}
-	m.must(show("db-1", "a", true)) // a connection from before
+	m.must(show("db-1", "a", true)) // an old connection
 	if revoked("b") {
-		t.Fatal("an old certificate bars a newer one")
+		t.Fatal("an old certificate revoked a newer one")
 	}
-	m.must(show("db-1", "b", true)) // it gets c
+	m.must(show("db-1", "b", true)) // renewal that issues c
 	if !revoked("a") || revoked("b") || revoked("d") {
-		t.Fatal("the second renewal does not end the certificate before it, or ends others")
+		t.Fatal("the second renewal must revoke exactly the first certificate")
 	}
 	m.fails(model.CodeUnauthorized, "", show("db-1", "a", true))
 	m.must(show("db-1", "c", false))
 	m.must(RemoveHost{Name: "db-1"})
 	if !revoked("b") || !revoked("c") || revoked("d") {
-		t.Error("the certificates of a removed host open something, or those of another one nothing")
+		t.Error("removing a host must revoke exactly its own certificates")
 	}
 	m.must(PutHost{Host: model.Host{Name: "db-1"}}, show("db-1", "e", false))
 	if revoked("e") {
-		t.Error("a new machine of an old name is kept out")
+		t.Error("a new host that reuses a name was rejected")
 	}
 	m.must(BarCertificate{Fingerprint: print64("f")})
 	if !revoked("f") {
-		t.Error("a person's certificate is not revoked")
+		t.Error("operator certificate was not revoked")
 	}
 	m.fails(model.CodeInvalid, "fingerprint", BarCertificate{Fingerprint: "me.pem"})
 }
 
-// TestKeysTurn: a rotation takes its steps in order, also when another one begins in its middle.
+// Rotation steps happen in order, even if a second rotation starts during the first.
 func TestKeysTurn(t *testing.T) {
 	m := newMachine(t)
 	want := func(use uint64, accept ...uint64) {
@@ -78,18 +78,17 @@ func TestKeysTurn(t *testing.T) {
 	m.must(TurnKeys{Step: 4})
 	want(3, 3)
 	if m.state().Keyring().Turning() {
-		t.Error("it does not end")
+		t.Error("rotation did not finish")
 	}
 	if _, ok := m.state().SealedKey(1); ok {
-		t.Error("a key that nobody accepts is kept")
+		t.Error("a retired key is still stored")
 	}
 	if k, _ := m.state().SealedKey(3); string(k.Sealed) != "y" {
 		t.Errorf("the key in use is %q", k.Sealed)
 	}
 }
 
-// TestBarredConnectionsEnd: an agent whose certificate is revoked hears nothing more, although it was connected, and does
-// not get in again.
+// An agent whose certificate is revoked is disconnected and cannot reconnect.
 func TestBarredConnectionsEnd(t *testing.T) {
 	var opened atomic.Pointer[Store]
 	g := newGroup(t, 1, func(c *Config) {
@@ -115,9 +114,9 @@ func TestBarredConnectionsEnd(t *testing.T) {
 	must(t, err)
 	sum := sha256.Sum256(config.Certificates[0].Certificate[0])
 	apply(t, s, BarCertificate{Fingerprint: hex.EncodeToString(sum[:])})
-	eventually(t, "end of what the agent hears", func() bool { return agent.Age() > 2*time.Second })
+	eventually(t, "the agent to be disconnected", func() bool { return agent.Age() > 2*time.Second })
 	last := apply(t, s, PutSetting{Key: "last"})
 	if agent.State().Index() >= last {
-		t.Error("the agent is still told of changes")
+		t.Error("the agent still receives changes")
 	}
 }

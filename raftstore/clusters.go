@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// The settings that bound the ports given out, and their defaults.
+// Settings for the range of ports assigned to clusters, and their defaults.
 const (
 	settingPortFirst = "postgres.port.first"
 	settingPortLast  = "postgres.port.last"
@@ -18,12 +18,12 @@ const (
 
 var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name })
 
-// PutCluster declares a cluster or changes its declaration. A new one is given the lowest free
-// Postgres port; Port, Revision and Deleted of the command's Cluster are ignored.
+// PutCluster creates a cluster or updates its spec. A new cluster is assigned the lowest free port.
+// Cluster.Port, Cluster.Revision and Cluster.Deleted are ignored.
 type PutCluster struct {
 	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
-	Secrets []model.Secret `json:"secrets,omitempty"` // of this cluster; added only where there is none
+	Secrets []model.Secret `json:"secrets,omitempty"` // of this cluster; existing secrets are not replaced
 }
 
 func (PutCluster) kind() string { return "cluster.put" }
@@ -34,7 +34,7 @@ func (c PutCluster) check() error {
 	}
 	for _, s := range c.Secrets {
 		if s.Cluster != c.Cluster.Name {
-			return model.Errorf(model.CodeInvalid, "a secret of cluster %.80q does not belong here", s.Cluster).At("secrets")
+			return model.Errorf(model.CodeInvalid, "secret belongs to another cluster, %.80q", s.Cluster).At("secrets")
 		}
 	}
 	return PutSecrets{Secrets: c.Secrets}.check()
@@ -58,11 +58,11 @@ func (c PutCluster) apply(t *tx) error {
 		first := portSetting(t, settingPortFirst, defaultPortFirst)
 		last := portSetting(t, settingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
 		if next.Port = t.derived.freePort(first, last); next.Port == 0 {
-			return model.Errorf(model.CodeConflict, "every Postgres port from %d to %d is taken", first, last).
+			return model.Errorf(model.CodeConflict, "no free PostgreSQL port between %d and %d", first, last).
 				WithHint("raise the setting %s, or delete clusters", settingPortLast)
 		}
 	case old.Deleted != nil:
-		return model.Errorf(model.CodeConflict, "cluster %s is deleted; its data is still kept", next.Name).
+		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still retained", next.Name).
 			WithHint("undelete it first, or choose another name")
 	default:
 		next.Port = old.Port
@@ -82,12 +82,12 @@ func portSetting(t *tx, key string, fallback int) int {
 	return fallback
 }
 
-// DeleteCluster marks a cluster as deleted: it is to be stopped, its data is kept for a while.
+// DeleteCluster marks a cluster as deleted. Its instances are stopped and their data is retained for Keep.
 type DeleteCluster struct {
 	Name   string        `json:"name"`
-	Keep   time.Duration `json:"keep"`             // how long the data folders stay; not negative
+	Keep   time.Duration `json:"keep"`             // retention period; must not be negative
 	Expect *uint64       `json:"expect,omitempty"` // revision; nil: any
-	Again  bool          `json:"again,omitempty"`  // in older logs: it is deleted already, and Keep changes
+	Again  bool          `json:"again,omitempty"`  // change Keep of a cluster that is already deleted
 }
 
 func (DeleteCluster) kind() string { return "cluster.delete" }
@@ -101,7 +101,7 @@ func (c DeleteCluster) needs() int {
 
 func (c DeleteCluster) check() error {
 	if c.Keep < 0 {
-		return model.Errorf(model.CodeInvalid, "data cannot be kept for %v", c.Keep).At("keep")
+		return model.Errorf(model.CodeInvalid, "retention period %v is negative", c.Keep).At("keep")
 	}
 	return checkName("name", c.Name, maxClusterName)
 }
@@ -115,7 +115,7 @@ func (c DeleteCluster) apply(t *tx) error {
 		return err
 	}
 	if (old.Deleted != nil) != c.Again {
-		return model.Errorf(model.CodeConflict, "cluster %s is deleted already, or was undeleted", c.Name)
+		return model.Errorf(model.CodeConflict, "cluster %s is already deleted, or was undeleted", c.Name)
 	}
 	next, deleted := *old, model.Deletion{At: t.at, Keep: c.Keep}
 	if c.Again {
@@ -126,7 +126,7 @@ func (c DeleteCluster) apply(t *tx) error {
 	return nil
 }
 
-// AgeCluster notes that the data of a deleted cluster was kept for some more time.
+// AgeCluster adds By to the elapsed retention time of a deleted cluster.
 type AgeCluster struct {
 	Name   string        `json:"name"`
 	By     time.Duration `json:"by"`
@@ -139,7 +139,7 @@ func (AgeCluster) needs() int { return 2 }
 
 func (c AgeCluster) check() error {
 	if c.By <= 0 {
-		return model.Errorf(model.CodeInvalid, "nothing ages by %v", c.By).At("by")
+		return model.Errorf(model.CodeInvalid, "elapsed time %v is not positive", c.By).At("by")
 	}
 	return checkName("name", c.Name, maxClusterName)
 }
@@ -168,7 +168,7 @@ func (t *tx) putCluster(c *model.Cluster) {
 	t.touchCluster(c.Name)
 }
 
-// UndeleteCluster takes a deletion back, as long as the cluster is not purged.
+// UndeleteCluster reverts the deletion of a cluster that has not been purged.
 type UndeleteCluster struct {
 	Name string `json:"name"`
 }
@@ -191,8 +191,8 @@ func (c UndeleteCluster) apply(t *tx) error {
 	return nil
 }
 
-// PurgeCluster removes a deleted cluster for good: declaration, leadership, assignments and secrets.
-// Its port is free afterwards; its events stay, and a note that hosts may remove its data.
+// PurgeCluster permanently removes a deleted cluster's spec, leadership, instances and secrets, and frees its
+// port. Its events remain, and a Purged record allows hosts to remove its data.
 type PurgeCluster struct {
 	Name string `json:"name"`
 }
@@ -232,5 +232,5 @@ func findCluster(t *tx, name string) (*model.Cluster, error) {
 	if c := find[model.Cluster](t, clustersTable, name); c != nil {
 		return c, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no cluster %s", name)
+	return nil, model.Errorf(model.CodeNotFound, "cluster %s does not exist", name)
 }

@@ -9,71 +9,70 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// The bounds of what one Apply may carry. A larger one is refused before it is sent.
+// Limits and encoding version of a unit, the encoded commands of one Apply call.
 const (
-	maxUnit     = 1 << 20 // bytes of one Apply
-	maxCommands = 1024    // commands of one Apply
-	wireVersion = 1       // of entries and units
+	maxUnit     = 1 << 20 // bytes
+	maxCommands = 1024
+	wireVersion = 1
 )
 
-// How a command's body is written.
+// Encodings of a command body.
 const (
 	bodyJSON   = 1
-	bodyPacked = 2 // its fields one after the other
+	bodyPacked = 2 // binary, see packer
 )
 
-// packed commands are written by the thousand a second, and read by every server.
+// packer is implemented by commands that have a compact binary encoding.
 type packed interface {
 	pack(to []byte) []byte
 }
 
-// unpacked is the reverse; what is damaged shows in the reader.
+// unpacker decodes the output of packer. Errors are recorded in the reader.
 type unpacked interface {
 	unpack(r *wireReader)
 }
 
-// Command is one change of the replicated state. The exported command types of this package are all
-// there are.
+// Command is a change to the replicated state. Only types in this package implement it.
 type Command interface {
 	kind() string    // stable name on the wire
-	check() error    // what is wrong whatever the state is
-	apply(*tx) error // must depend on the command and the transaction alone
+	check() error    // validation that does not depend on the state
+	apply(*tx) error // must be deterministic
 }
 
-// kinds makes an empty command of each kind, to be filled from the wire.
+// kinds maps wire names to constructors of empty commands.
 var kinds = map[string]func() Command{
-	"cluster.put":      func() Command { return new(PutCluster) },
-	"cluster.delete":   func() Command { return new(DeleteCluster) },
-	"cluster.age":      func() Command { return new(AgeCluster) },
-	"cluster.undelete": func() Command { return new(UndeleteCluster) },
-	"cluster.purge":    func() Command { return new(PurgeCluster) },
-	"host.put":         func() Command { return new(PutHost) },
-	"host.learn":       func() Command { return new(LearnHost) },
-	"host.drain":       func() Command { return new(DrainHost) },
-	"host.remove":      func() Command { return new(RemoveHost) },
-	"leadership.set":   func() Command { return new(SetLeadership) },
-	"instances.set":    func() Command { return new(SetInstances) },
-	"secrets.put":      func() Command { return new(PutSecrets) },
-	"setting.put":      func() Command { return new(PutSetting) },
-	"events.record":    func() Command { return new(RecordEvents) },
-	"deed.record":      func() Command { return new(RecordAuditEntry) },
-	"authority.set":    func() Command { return new(SetCA) },
-	"certificate.know": func() Command { return new(KnowCertificate) },
-	"certificate.bar":  func() Command { return new(BarCertificate) },
-	"keyring.rotate":   func() Command { return new(RotateKeys) },
-	"keyring.turn":     func() Command { return new(TurnKeys) },
-	"token.create":     func() Command { return new(CreateToken) },
-	"token.revoke":     func() Command { return new(RevokeToken) },
-	"restore.begin":    func() Command { return new(restoreBegin) },
-	"restore.chunk":    func() Command { return new(restoreChunk) },
-	"restore.commit":   func() Command { return new(restoreCommit) },
+	"cluster.put":        func() Command { return new(PutCluster) },
+	"cluster.delete":     func() Command { return new(DeleteCluster) },
+	"cluster.age":        func() Command { return new(AgeCluster) },
+	"cluster.undelete":   func() Command { return new(UndeleteCluster) },
+	"cluster.purge":      func() Command { return new(PurgeCluster) },
+	"host.put":           func() Command { return new(PutHost) },
+	"host.timeout":       func() Command { return new(LearnHost) },
+	"host.drain":         func() Command { return new(DrainHost) },
+	"host.remove":        func() Command { return new(RemoveHost) },
+	"leadership.set":     func() Command { return new(SetLeadership) },
+	"instances.set":      func() Command { return new(SetInstances) },
+	"secrets.put":        func() Command { return new(PutSecrets) },
+	"setting.put":        func() Command { return new(PutSetting) },
+	"events.record":      func() Command { return new(RecordEvents) },
+	"audit.record":       func() Command { return new(RecordAuditEntry) },
+	"ca.set":             func() Command { return new(SetCA) },
+	"certificate.record": func() Command { return new(KnowCertificate) },
+	"certificate.revoke": func() Command { return new(BarCertificate) },
+	"keyring.rotate":     func() Command { return new(RotateKeys) },
+	"keyring.advance":    func() Command { return new(TurnKeys) },
+	"token.create":       func() Command { return new(CreateToken) },
+	"token.revoke":       func() Command { return new(RevokeToken) },
+	"restore.begin":      func() Command { return new(restoreBegin) },
+	"restore.chunk":      func() Command { return new(restoreChunk) },
+	"restore.commit":     func() Command { return new(restoreCommit) },
 }
 
-// encodeUnit renders the commands of one Apply: version, time, count, then kind, version and JSON
-// body of each.
+// encodeUnit validates and encodes the commands of one Apply call: version, time and count, followed by the
+// kind, encoding and body of each command.
 func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 	if len(cmds) == 0 || len(cmds) > maxCommands {
-		return nil, model.Errorf(model.CodeInvalid, "%d commands at once; 1 to %d are possible", len(cmds), maxCommands)
+		return nil, model.Errorf(model.CodeInvalid, "a change must have 1 to %d commands, not %d", maxCommands, len(cmds))
 	}
 	unit := append(make([]byte, 0, 256), wireVersion)
 	unit = binary.AppendVarint(unit, at.UnixNano())
@@ -89,22 +88,22 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 		}
 		body, err := json.Marshal(c)
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "%s cannot be encoded: %v", c.kind(), err)
+			return nil, model.Errorf(model.CodeInvalid, "cannot encode command %s: %v", c.kind(), err)
 		}
 		unit = appendBytes(append(unit, bodyJSON), body)
 	}
 	if len(unit) > maxUnit {
-		return nil, model.Errorf(model.CodeInvalid, "the change has %d bytes; %d are possible", len(unit), maxUnit).
+		return nil, model.Errorf(model.CodeInvalid, "change of %d bytes exceeds the limit of %d", len(unit), maxUnit).
 			WithHint("split it into smaller changes")
 	}
 	return unit, nil
 }
 
-// decodeUnit is the reverse of encodeUnit, for bytes from anywhere.
+// decodeUnit decodes and validates a unit. The input is untrusted.
 func decodeUnit(unit []byte) (time.Time, []Command, error) {
 	r := wireReader{data: unit}
 	if v := r.byte(); v != wireVersion && r.err == nil {
-		return time.Time{}, nil, model.Errorf(model.CodeInvalid, "version %d of a change is unknown here", v).
+		return time.Time{}, nil, model.Errorf(model.CodeInvalid, "unsupported change format version %d", v).
 			WithHint("all daemons need the same version of pgctl")
 	}
 	at := time.Unix(0, r.varint()).UTC()
@@ -128,17 +127,18 @@ func decodeUnit(unit []byte) (time.Time, []Command, error) {
 		cmds = append(cmds, c)
 	}
 	if r.end() != nil {
-		return at, nil, model.Errorf(model.CodeInvalid, "the change is damaged")
+		return at, nil, model.Errorf(model.CodeInvalid, "malformed change")
 	}
 	return at, cmds, nil
 }
 
-// foreign says whether a unit has what only a newer version of pgctl knows. Packed bodies have a version for that.
+// checkSupported returns an error if the unit uses a format, command or JSON field of a newer pgctl version.
+// Packed bodies are not inspected; changing one requires a new encoding number.
 func foreign(unit []byte) error {
 	r := wireReader{data: unit}
 	version := r.byte()
 	if version != wireVersion && r.err == nil {
-		return newer("version %d of a change", version)
+		return newer("change format version %d", version)
 	}
 	_ = r.varint()
 	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
@@ -154,11 +154,11 @@ func foreign(unit []byte) error {
 			return err
 		}
 	}
-	return nil // what is damaged shows when it is decoded
+	return nil // decodeUnit reports malformed input
 }
 
 func newer(format string, args ...any) error {
-	return model.Errorf(model.CodeUnavailable, format+" is unknown here: it is of a newer pgctl", args...).
+	return model.Errorf(model.CodeUnavailable, format+" requires a newer pgctl version", args...).
 		WithHint("finish the upgrade: all servers need the same version")
 }
 
@@ -176,11 +176,11 @@ func decodeCommand(kind string, version byte, body []byte) (Command, error) {
 	} else if known && version == bodyJSON {
 		err = json.Unmarshal(body, c)
 	} else {
-		return nil, model.Errorf(model.CodeInvalid, "version %d of command %.40q is unknown here", version, kind).
+		return nil, model.Errorf(model.CodeInvalid, "unsupported version %d of command %.40q", version, kind).
 			WithHint("all daemons need the same version of pgctl")
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "the body of command %s is damaged: %v", kind, err)
+		return nil, model.Errorf(model.CodeInvalid, "malformed body of command %s: %v", kind, err)
 	}
 	return c, nil
 }
@@ -199,19 +199,19 @@ func encodeEntry(batch []*pending) []byte {
 	return entry
 }
 
-// decodeEntry is the reverse of encodeEntry, for bytes from anywhere. The units alias the entry.
+// decodeEntry splits an untrusted Raft entry into units, which alias entry.
 func decodeEntry(entry []byte) ([][]byte, error) {
 	r := wireReader{data: entry}
 	v, n := r.byte(), r.uvarint()
 	if v != wireVersion || n > uint64(len(entry)) {
-		return nil, fmt.Errorf("entry of version %d with %d units", v, n)
+		return nil, fmt.Errorf("invalid entry header: version %d, %d units", v, n)
 	}
 	units := make([][]byte, 0, n)
 	for range n {
 		units = append(units, r.bytes())
 	}
 	if r.end() != nil {
-		return nil, fmt.Errorf("entry with %d units is damaged", n)
+		return nil, fmt.Errorf("malformed entry with %d units", n)
 	}
 	return units, nil
 }
@@ -220,18 +220,18 @@ func appendBytes[T []byte | string](to []byte, data T) []byte {
 	return append(binary.AppendUvarint(to, uint64(len(data))), data...)
 }
 
-// wireReader reads what the append functions of encoding/binary wrote; after the first error
-// everything read is zero.
+// wireReader decodes varints and length-prefixed byte strings. After the first error, all reads return zero
+// values.
 type wireReader struct {
 	data []byte
 	err  error
 }
 
 func (r *wireReader) fail() {
-	r.data, r.err = nil, fmt.Errorf("damaged")
+	r.data, r.err = nil, fmt.Errorf("malformed data")
 }
 
-// end is an error also when something is left.
+// end returns the first error. Unread data counts as an error.
 func (r *wireReader) end() error {
 	if len(r.data) > 0 {
 		r.fail()
@@ -280,16 +280,15 @@ func (r *wireReader) bytes() []byte {
 	return b
 }
 
-// checkName bounds what becomes a key, a file name and a host name.
+// checkName validates a name that may be used as a key, file name or host name.
 func checkName(field, name string, limit int) error {
 	if len(name) > limit || !isName(name) {
-		return model.Errorf(model.CodeInvalid, "%.80q is not a name: 1 to %d letters, digits, '-', '_' and '.', "+
-			"a letter or digit first and last", name, limit).At(field)
+		return model.Errorf(model.CodeInvalid, "invalid name %.80q: use 1 to %d letters, digits, '-', '_' or '.', "+
+			"starting and ending with a letter or digit", name, limit).At(field)
 	}
 	return nil
 }
 
-// isName spares every change a regular expression.
 func isName(name string) bool {
 	for i, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
@@ -300,16 +299,16 @@ func isName(name string) bool {
 	return name != ""
 }
 
-// expectRevision compares a row's revision (0: there is none) with what a command expected (nil: any).
+// expectRevision checks a row's revision (0 if it does not exist) against the expected one (nil matches any).
 func expectRevision(what string, expect *uint64, have uint64) error {
 	switch {
 	case expect == nil || *expect == have:
 		return nil
 	case *expect == 0:
-		return model.Errorf(model.CodeConflict, "%s exists already", what).At("revision")
+		return model.Errorf(model.CodeConflict, "%s already exists", what).At("revision")
 	case have == 0:
-		return model.Errorf(model.CodeNotFound, "there is no %s", what)
+		return model.Errorf(model.CodeNotFound, "%s does not exist", what)
 	}
-	return model.Errorf(model.CodeConflict, "%s was changed meanwhile: revision %d, not %d", what, have, *expect).
-		At("revision").WithHint("read it again and repeat the change")
+	return model.Errorf(model.CodeConflict, "%s was modified concurrently: revision %d, not %d", what, have, *expect).
+		At("revision").WithHint("read it again and retry the change")
 }

@@ -40,7 +40,7 @@ func TestPutCluster(t *testing.T) {
 		t.Fatalf("secret replaced: %q", s.Ciphertext)
 	}
 	if _, ok := m.state().Leadership("shop"); ok {
-		t.Fatal("a leadership was made")
+		t.Fatal("PutCluster created a Leadership")
 	}
 }
 
@@ -51,7 +51,7 @@ func TestPortsAreTheLowestFree(t *testing.T) {
 	m.must(named("c"))
 	m.fails(model.CodeConflict, "", named("d"))
 	m.must(DeleteCluster{Name: "b"})
-	m.fails(model.CodeConflict, "", named("d")) // kept as long as it can come back
+	m.fails(model.CodeConflict, "", named("d")) // a deleted cluster keeps its port
 	m.must(PurgeCluster{Name: "b"})
 	m.must(named("d"))
 	if d, _ := m.state().Cluster("d"); d.Port != 6001 {
@@ -83,7 +83,8 @@ func TestDeleteUndeletePurge(t *testing.T) {
 	if c, _ := m.state().Cluster(name); c.Deleted.Kept != time.Minute || c.Deleted.Keep != time.Hour {
 		t.Fatalf("%+v", c.Deleted)
 	}
-	m.must(UndeleteCluster{Name: name}, DeleteCluster{Name: name, Keep: 30 * time.Second}) // as the API does for one that is deleted
+	// This is how the API changes the retention period of a deleted cluster.
+	m.must(UndeleteCluster{Name: name}, DeleteCluster{Name: name, Keep: 30 * time.Second})
 	if c, _ := m.state().Cluster(name); c.Deleted.Kept != 0 || c.Deleted.Keep != 30*time.Second {
 		t.Fatalf("%+v", c.Deleted)
 	}
@@ -94,7 +95,7 @@ func TestDeleteUndeletePurge(t *testing.T) {
 	_, cluster := s.Cluster(name)
 	_, leadership := s.Leadership(name)
 	if cluster || leadership || len(slices.Collect(s.Instances(name))) > 0 || len(slices.Collect(s.Secrets(name))) > 0 {
-		t.Fatal("something is left")
+		t.Fatal("purge left rows behind")
 	}
 }
 
@@ -121,7 +122,7 @@ func TestInstances(t *testing.T) {
 	m.fails(model.CodeConflict, "revision", SetInstances{Cluster: "shop", Put: []model.Instance{i}})
 	m.fails(model.CodeInvalid, "put", SetInstances{Cluster: "shop-2", Put: []model.Instance{i}})
 	m.fails(model.CodeNotFound, "remove", SetInstances{Cluster: "shop", Remove: []string{"shop-9"}})
-	// All or nothing: the first is fine, the second expects what is not.
+	// The first instance is valid and the second conflicts, so neither may be stored.
 	ok := model.Instance{Name: "shop-1", Cluster: "shop", Host: "h2"}
 	m.fails(model.CodeConflict, "", SetInstances{Cluster: "shop", Put: []model.Instance{ok, i}})
 	if _, found := m.state().Instance("shop-1"); found {
@@ -237,7 +238,7 @@ func TestEventsFilter(t *testing.T) {
 	}
 }
 
-// TestDrainedHostStaysDrained: also when its daemon starts anew and says what it is.
+// A host stays drained when its daemon restarts and registers again.
 func TestDrainedHostStaysDrained(t *testing.T) {
 	m := newMachine(t)
 	m.fails(model.CodeNotFound, "", DrainHost{Name: "one", Drained: true})
@@ -246,20 +247,20 @@ func TestDrainedHostStaysDrained(t *testing.T) {
 		m.must(DrainHost{Name: "one", Drained: drained})
 		m.must(PutHost{Host: model.Host{Name: "one", Address: "10.0.0.1"}})
 		if h, _ := m.state().Host("one"); h.Drained != drained {
-			t.Fatalf("drained: %t, and it shows as %+v", drained, h)
+			t.Fatalf("want drained = %t, got %+v", drained, h)
 		}
 	}
 }
 
-// TestLearnedAboutHosts: a host that records itself anew, after an upgrade say, takes back nothing.
+// A host that registers again, for example after an upgrade, keeps its detection timeout.
 func TestLearnedAboutHosts(t *testing.T) {
 	m := newMachine(t)
 	m.fails(model.CodeNotFound, "", LearnHost{Name: "one", Detect: time.Second})
 	m.must(PutHost{Host: model.Host{Name: "one", DetectionTimeout: time.Hour}})
 	if h, _ := m.state().Host("one"); h.DetectionTimeout != 0 {
-		t.Fatalf("a host says itself what its silence means: %s", h.DetectionTimeout)
+		t.Fatalf("PutHost set the detection timeout to %s", h.DetectionTimeout)
 	}
-	m.fails(model.CodeInvalid, "detect", LearnHost{Name: "one", Detect: -1})
+	m.fails(model.CodeInvalid, "timeout", LearnHost{Name: "one", Detect: -1})
 	m.must(LearnHost{Name: "one", Detect: 3 * time.Second})
 	m.must(PutHost{Host: model.Host{Name: "one", Address: "10.0.0.1"}})
 	if h, _ := m.state().Host("one"); h.DetectionTimeout != 3*time.Second || h.DetectionAdjustedAt.IsZero() || h.Address != "10.0.0.1" {

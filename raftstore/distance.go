@@ -10,18 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// silentTrips is for how many round trips to the furthest other server the leader may be silent before another one is
-// elected; nearby Config.Heartbeat counts. A heartbeat and its answer take one, and the next one waits for that.
+// timeoutRoundTrips is the heartbeat timeout in round trips to the most distant server. Config.Heartbeat is
+// the lower bound. Heartbeats are not pipelined, so each takes a full round trip.
 const silentTrips = 10
 
-// furthest bounds the round trips that count, and with them the patience to 3 s: hosts on two continents are not further apart.
-// What takes longer was measured while a host stood still, or is the kernel's word for "not known yet" (2^32-1 µs).
+// maxRoundTrip caps measurements at an intercontinental round trip, and thus the timeout at 3 s. Larger
+// values come from a stalled host or are the kernel's "unknown" (2^32-1 µs).
 const furthest = 300 * time.Millisecond
 
-// distances are the shortest round trips to other servers, by host. The kernel measures them with every connection.
+// rttTracker records the minimum round-trip time to each server, as measured by the kernel.
 type distances struct {
-	measure func(net.Conn) time.Duration // roundTrip, but for tests
-	changed chan struct{}                // the longest one did
+	measure func(net.Conn) time.Duration // roundTrip, except in tests
+	changed chan struct{}                // signaled when longest changes
 
 	mu sync.Mutex
 	to map[string]time.Duration
@@ -31,20 +31,20 @@ func newDistances() *distances {
 	return &distances{measure: roundTrip, changed: make(chan struct{}, 1), to: map[string]time.Duration{}}
 }
 
-// note takes the distance of a server from a connection with it.
+// observe records the round-trip time of conn, a connection with the server at address.
 func (d *distances) note(address string, conn net.Conn) {
 	host, _, _ := net.SplitHostPort(address)
 	before := d.longest()
 	d.mu.Lock()
 	trip := min(d.measure(conn), furthest)
-	if known := d.to[host]; trip > 0 && (known == 0 || trip < known) { // hosts do not move; delays come and go
+	if known := d.to[host]; trip > 0 && (known == 0 || trip < known) { // the minimum filters out transient delays
 		d.to[host] = trip
 	}
 	d.mu.Unlock()
 	if d.longest() != before {
 		select {
 		case d.changed <- struct{}{}:
-		default: // whoever is told looks at all of them
+		default: // a notification is already pending
 		}
 	}
 }
@@ -58,7 +58,7 @@ func (d *distances) longest() (trip time.Duration) {
 	return trip
 }
 
-// roundTrip is 0 when it is not known.
+// roundTrip returns the minimum RTT from TCP_INFO, or 0 if it is unavailable.
 func roundTrip(conn net.Conn) time.Duration {
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()
@@ -83,7 +83,7 @@ func roundTrip(conn net.Conn) time.Duration {
 	return trip
 }
 
-// RoundTrip is the time to a server at host:port and back; 0 when it is not known here.
+// RoundTrip returns the minimum measured round-trip time to the server at host:port, or 0 if unknown.
 func (s *Store) RoundTrip(address string) time.Duration {
 	host, _, _ := net.SplitHostPort(address)
 	far := s.dialer.far
@@ -92,16 +92,20 @@ func (s *Store) RoundTrip(address string) time.Duration {
 	return far.to[host]
 }
 
-// Timeout is how long this server hears nothing of the leader before it wants another one; 0 for agents.
+// HeartbeatTimeout returns how long this server waits for the Raft leader before it starts an election. It
+// returns 0 on agents.
 func (s *Store) Timeout() time.Duration {
 	if s.raft == nil {
 		return 0
 	}
-	return s.patient()[0]
+	return s.patient().heartbeat
 }
 
-// patient are Raft's heartbeat and election timeouts as a follower.
-func (s *Store) patient() [2]time.Duration {
-	far := silentTrips * s.dialer.far.longest()
-	return [2]time.Duration{max(s.patience[0], far), max(s.patience[1], far)}
+// raftTimeouts holds the timeouts of raft.Config that are adjusted at run time.
+type raftTimeouts struct{ heartbeat, election time.Duration }
+
+// followerTimeouts returns the configured timeouts, raised to suit the most distant server.
+func (s *Store) patient() raftTimeouts {
+	floor := silentTrips * s.dialer.far.longest()
+	return raftTimeouts{max(s.patience.heartbeat, floor), max(s.patience.election, floor)}
 }

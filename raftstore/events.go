@@ -2,7 +2,7 @@ package raftstore
 
 import "github.com/pgctl/pgctl/node/model"
 
-// How many events are kept; the oldest go first.
+// Limits of the event log. The oldest events are dropped first.
 const (
 	maxEvents        = 10_000
 	maxClusterEvents = 1_000
@@ -18,7 +18,7 @@ var eventsTable = newTable("events",
 		return e.Cluster + "\x00" + eventKey(e.Index, e.Seq)
 	}})
 
-// RecordEvents adds to the event log. Index and Seq are given by the store, At where it is zero.
+// RecordEvents appends to the event log. The store sets Index and Seq, and At if it is zero.
 type RecordEvents struct {
 	Events []model.Event `json:"events"`
 }
@@ -33,7 +33,7 @@ func (c RecordEvents) check() error {
 			}
 		}
 		if e.Kind == "" || len(e.Kind) > maxHostName || len(e.Message) > maxEventText {
-			return model.Errorf(model.CodeInvalid, "an event has a kind of 1 to %d bytes and a message of at most %d",
+			return model.Errorf(model.CodeInvalid, "an event needs a kind of 1 to %d bytes and a message of at most %d",
 				maxHostName, maxEventText).At("events")
 		}
 	}
@@ -58,7 +58,7 @@ func (c RecordEvents) apply(t *tx) error {
 	return nil
 }
 
-// trimEvents drops the oldest n of the events that an index finds.
+// trimEvents drops the n oldest events that match key in the given index.
 func (t *tx) trimEvents(n int, index, key string) {
 	if n <= 0 {
 		return

@@ -5,8 +5,7 @@ import (
 	"net"
 )
 
-// expel closes connections whose certificates were barred after they had begun: because they were barred just now, or because
-// this server had not heard of it when it let them in.
+// enforceRevocations closes accepted connections when this server learns that their certificate was revoked.
 func (s *Store) expel() {
 	for index := uint64(0); ; {
 		state, err := s.Wait(s.ctx, index, CertificatesTopic)
@@ -18,7 +17,7 @@ func (s *Store) expel() {
 	}
 }
 
-// admitted notes a connection that was let in, to be looked at again.
+// markAccepted registers an authenticated connection for closeRevoked.
 func (t *transport) admitted(tcp, conn net.Conn) {
 	secured, ok := conn.(*tls.Conn)
 	t.mu.Lock()
@@ -35,7 +34,7 @@ func (t *transport) recheck() {
 		if conn == nil || t.dialer.judge == nil || t.dialer.judge("", conn.ConnectionState()) == nil {
 			continue
 		}
-		t.dialer.log.Warn("a connection is closed: its certificate was revoked", "peer", tcp.RemoteAddr().String())
-		_ = tcp.Close() // whoever serves it notices
+		t.dialer.log.Warn("closing connection with a revoked certificate", "peer", tcp.RemoteAddr().String())
+		_ = tcp.Close() // unblocks the connection's handler
 	}
 }

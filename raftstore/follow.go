@@ -17,31 +17,31 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// FollowConfig is what an agent needs.
+// FollowConfig configures an agent's store.
 type FollowConfig struct {
-	Name      string                             // the host's name
-	Addresses func() []string                    // host:port of the servers' transports, as known now
-	TLS       *tls.Config                        // as of a server
-	Known     string                             // as of a server
-	Judge     JudgeFunc                          // as of a server
-	Log       *slog.Logger                       // nil: nothing is logged
-	Explain   func(peer string, err error) error // as of a server
+	Name      string                             // host name
+	Addresses func() []string                    // returns the known Raft addresses (host:port)
+	TLS       *tls.Config                        // see Config
+	Known     string                             // see Config
+	Judge     JudgeFunc                          // see Config
+	Log       *slog.Logger                       // nil disables logging
+	Explain   func(peer string, err error) error // see Config
 }
 
 const (
-	silenceLimit = 3 * time.Second  // of a server's stream, before it begins and within what it sends
-	missingLimit = 3 * currentEvery // between that: the server is gone, and an election may wait for what this host has to hear
+	silenceLimit = 3 * time.Second  // for the first frame, and within a frame
+	missingLimit = 3 * currentEvery // between frames; short, since a failover may be waiting
 )
 
-// Follow starts an agent: a copy of the state without secrets, kept in memory and fed by any server,
-// that stays readable while no server can be reached (see Age). It returns at once; State has index
-// 0 until the first server answers.
+// Follow starts an agent's store: an in-memory copy of the state, without secrets, streamed from any server.
+// It remains readable while no server is reachable; see Store.Age. Follow does not block, and State has index
+// 0 until the first server responds.
 func Follow(c FollowConfig) (*Store, error) {
 	if err := checkName("name", c.Name, maxHostName); err != nil {
 		return nil, err
 	}
 	if c.Addresses == nil {
-		return nil, model.Errorf(model.CodeInvalid, "an agent needs the addresses of servers").At("addresses")
+		return nil, model.Errorf(model.CodeInvalid, "an agent requires server addresses").At("addresses")
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -56,12 +56,12 @@ func Follow(c FollowConfig) (*Store, error) {
 	return s, nil
 }
 
-// followServers follows one server after the other, in no order, so that agents spread; but the one that was lost last
-// comes last, since one without power takes long to refuse a connection.
+// followServers streams from one server at a time, in random order to spread the load. The server that failed
+// last is tried last, because connecting to a powered-off host takes the full timeout.
 func (s *Store) followServers() {
 	lost := ""
 	for s.ctx.Err() == nil {
-		all := slices.Compact(slices.Sorted(slices.Values(s.addresses()))) // one may be known from several sides
+		all := slices.Compact(slices.Sorted(slices.Values(s.addresses())))
 		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		if i := slices.Index(all, lost); i >= 0 {
 			all = append(slices.Delete(all, i, i+1), lost)
@@ -71,7 +71,7 @@ func (s *Store) followServers() {
 				return
 			}
 			if err := s.followServer(address); err != nil && s.ctx.Err() == nil {
-				s.log.Debug("following a server ended", "peer", address, "err", err)
+				s.log.Debug("state stream ended", "peer", address, "err", err)
 			}
 			lost = address
 		}
@@ -90,7 +90,7 @@ func (s *Store) followServer(address string) error {
 	defer conn.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = conn.Close() })()
 	w := &streamWriter{conn, bufio.NewWriter(conn)}
-	_ = w.frame(frameHave, binary.AppendUvarint(nil, s.State().index)) // Flush has its error
+	_ = w.frame(frameHave, binary.AppendUvarint(nil, s.State().index)) // Flush reports the error
 	if err := w.out.Flush(); err != nil {
 		return err
 	}
@@ -114,27 +114,27 @@ func (s *Store) followServer(address string) error {
 		case frameCurrent:
 			err = s.noteCurrent(received, payload)
 		default:
-			err = fmt.Errorf("a frame %q, which is unknown here", kind)
+			err = fmt.Errorf("unknown frame type %q", kind)
 		}
 		if errors.Is(err, errAlone) || errors.Is(err, errNothingRestored) {
 			return err
 		}
 		if err != nil {
-			s.log.Warn("what a server sent cannot be used", "peer", address, "err", err)
+			s.log.Warn("cannot apply the state received from a server", "peer", address, "err", err)
 			return err
 		}
 	}
 }
 
-// aloneLimit is how long a server may hear no leader before an agent looks for another one: nothing new comes from it.
+// maxServerAge is how long a server may be without a Raft leader before its agents switch to another server.
 const aloneLimit = 5 * time.Second
 
-var errAlone = errors.New("it hears no leader")
+var errAlone = errors.New("server has no contact with a Raft leader")
 
 func (s *Store) noteCurrent(received time.Duration, payload []byte) error {
 	age, n := binary.Uvarint(payload)
 	if n <= 0 {
-		return errors.New("an age that cannot be read")
+		return errors.New("malformed age frame")
 	}
 	if time.Duration(age) > aloneLimit {
 		return errAlone
@@ -145,17 +145,18 @@ func (s *Store) noteCurrent(received time.Duration, payload []byte) error {
 	return nil
 }
 
-// ErrOtherGroup ends an agent whose servers are gone, with others in their place that hold an older state: all that it knows, and
-// waits for, is of a time that is over. It starts anew.
-var ErrOtherGroup = errors.New("the servers are others than before, and their state is older")
+// ErrGroupReplaced is sent on Store.Failed when an agent finds that its Raft group was replaced by one with a
+// lower index. All indexes held by the daemon are then meaningless, and it must restart.
+var ErrOtherGroup = errors.New("the Raft group was replaced by one with an older state")
 
-// errNothingRestored keeps an agent from forgetting its instances before an operator has restored what the new servers are to know.
-var errNothingRestored = errors.New("the servers are others than before, and know no clusters yet")
+// errAwaitingRestore keeps an agent from dropping its instances before a snapshot is restored on the new
+// servers.
+var errNothingRestored = errors.New("the Raft group was replaced by one that has no clusters yet")
 
-// Estranged says whether an agent goes by what former servers said, since the present ones know no clusters yet: nor may they know it.
+// AwaitingRestore reports whether this agent retains the state of a previous Raft group because the current
+// group has no clusters yet. The current group may not have this host registered either.
 func (s *Store) Estranged() bool { return s.estranged.Load() }
 
-// manages says whether there are any clusters.
 func (s *State) manages() bool {
 	for range s.Clusters() {
 		return true
@@ -163,13 +164,13 @@ func (s *State) manages() bool {
 	return false
 }
 
-// loadStream reads a snapshot to its end and puts it in place of what was there.
+// loadStream reads a streamed snapshot and replaces the state with it.
 func (s *Store) loadStream(r *snapshotReader) error {
 	db, d, index, err := loadSnapshot(r, json.Unmarshal)
 	if err != nil {
 		return err
 	}
-	if _, err := io.Copy(io.Discard, r); err != nil { // the end
+	if _, err := io.Copy(io.Discard, r); err != nil { // consume frameEnd
 		return err
 	}
 	if now := s.State(); index < now.index {
@@ -185,7 +186,7 @@ func (s *Store) loadStream(r *snapshotReader) error {
 	return nil
 }
 
-// snapshotReader reads the frames of a snapshot as one.
+// snapshotReader concatenates the payloads of snapshot frames.
 type snapshotReader struct {
 	conn   interface{ SetReadDeadline(time.Time) error }
 	frames *bufio.Reader
@@ -193,7 +194,7 @@ type snapshotReader struct {
 	ended  bool
 }
 
-// Read reads on; io.EOF is the end of the snapshot.
+// Read implements io.Reader. It returns io.EOF at the end of the snapshot.
 func (r *snapshotReader) Read(p []byte) (int, error) {
 	for len(r.part) == 0 {
 		if r.ended {
@@ -209,7 +210,7 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 		case kind == frameSnapshot:
 			r.part = payload
 		default:
-			return 0, fmt.Errorf("a frame %q within a snapshot", kind)
+			return 0, fmt.Errorf("unexpected frame type %q in a snapshot", kind)
 		}
 	}
 	n := copy(p, r.part)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestASilentServerIsLeft: an agent whose server falls silent, as one without power does, goes to another one.
+// An agent switches servers when its stream stalls, as after a power loss.
 func TestASilentServerIsLeft(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	apply(t, g.stores[g.leader()], PutSetting{Key: "any", Value: "1"})
@@ -37,21 +37,21 @@ func TestASilentServerIsLeft(t *testing.T) {
 	defer agent.Close()
 	eventually(t, "state of another server", func() bool { return agent.State().Index() > 0 })
 	if n := asked.Load(); n != 1 {
-		t.Errorf("the server that was lost was asked %d times, before another one", n)
+		t.Errorf("the stalled server was tried %d times before another one", n)
 	}
 }
 
-// beSilent lets an agent in, tells it that nothing is new, and no more.
+// serveStalledStream accepts an agent, reports that it is up to date and then sends nothing more.
 func beSilent(conn net.Conn) {
 	defer conn.Close()
 	if _, err := io.ReadFull(conn, make([]byte, greetingLen)); err == nil {
 		_, _ = conn.Write([]byte{greetingVersion, 0, 0, 0, 0, 0, 0, 0, 0, letIn, 0, 0, 0, 2, frameCurrent, 0})
 	}
-	_, _ = io.Copy(io.Discard, conn) // until the agent goes
+	_, _ = io.Copy(io.Discard, conn) // until the agent disconnects
 }
 
-// TestServersAreSetUpAnew: all servers are lost, and others are set up in their place, with an older state or none. An agent that
-// went by its old index would hear nothing from them until they have got as far.
+// All servers are replaced by a new group with a lower index. An agent that kept its index would receive
+// nothing until the new group had passed it.
 func TestServersAreSetUpAnew(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	for range 20 {
@@ -80,6 +80,6 @@ func TestServersAreSetUpAnew(t *testing.T) {
 			t.Error(err)
 		}
 	case <-time.After(20 * time.Second):
-		t.Error("it still goes by what servers said that are gone")
+		t.Error("the agent still uses the state of the old group")
 	}
 }

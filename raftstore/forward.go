@@ -15,16 +15,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Requests and answers of the forward protocol: length, id, operation, payload. Many are under way
-// on one connection, in any order.
+// The forward protocol multiplexes requests on one connection; responses arrive in any order. A frame
+// consists of length (4 bytes), request ID (8), operation (1) and payload.
 const (
-	opApply   = 'a' // a unit; answer: index
-	opRead    = 'r' // nothing; answer: the index that a linearizable read must wait for
-	opServers = 's' // nothing; answer: JSON
-	opWho     = 'w' // nothing; answer: JSON of a standing
+	opApply   = 'a' // payload: a unit; response: its index
+	opRead    = 'r' // response: the index that a linearizable read must wait for
+	opServers = 's' // response: []ServerInfo as JSON
+	opWho     = 'w' // response: ServerStatus as JSON
 
 	opOK        = '+'
-	opRefused   = '-' // JSON of a refusal
+	opRefused   = '-' // errorResponse as JSON
 	opNotLeader = '>' // the leader's address, if known
 
 	maxFrame     = 8 << 20  // bytes
@@ -38,12 +38,12 @@ type refusal struct {
 	Unknown bool         `json:"unknown,omitempty"`
 }
 
-// notLeader is the answer of a server that does not lead.
+// notLeaderError is a follower's redirect. The leader's address is empty if unknown.
 type notLeader struct{ leader string }
 
 func (*notLeader) Error() string { return errNotLeader.Error() }
 
-// framer writes frames without blocking who has one: a goroutine sends what came together.
+// framer buffers frames and writes them from its own goroutine, so that senders never block.
 type framer struct {
 	conn   net.Conn
 	mu     sync.Mutex
@@ -53,7 +53,7 @@ type framer struct {
 
 func newFramer(conn net.Conn) *framer { return &framer{conn: conn, ready: make(chan struct{}, 1)} }
 
-// put appends a frame; false when too much is unsent.
+// put queues a frame. It returns false if the buffer is full.
 func (f *framer) put(id uint64, op byte, payload []byte) bool {
 	f.mu.Lock()
 	if len(f.buffer)+len(payload) > maxUnsent {
@@ -102,37 +102,37 @@ func readFrame(r *bufio.Reader) (id uint64, op byte, payload []byte, err error) 
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size < 9 || size > maxFrame {
-		return 0, 0, nil, fmt.Errorf("a frame of %d bytes", size)
+		return 0, 0, nil, fmt.Errorf("invalid frame size %d", size)
 	}
 	payload = make([]byte, size-9)
 	_, err = io.ReadFull(r, payload)
 	return binary.BigEndian.Uint64(head[4:]), head[12], payload, err
 }
 
-// answerFunc gets the answer of a request, once. It must not block.
+// responseFunc is called once with the response to a request. It must not block.
 type answerFunc func(payload []byte, err error)
 
 // client is a connection to a server.
 type client struct {
-	ready  chan struct{} // closed when it is open, or err says why not
+	ready  chan struct{} // closed once connected or err is set
 	err    error
 	framer *framer
 	mu     sync.Mutex
-	calls  map[uint64]answerFunc // nil when the connection is gone
+	calls  map[uint64]answerFunc // nil after the connection is lost
 	lastID uint64
 }
 
-// clients are the connections to servers, at most one to each.
+// clientPool holds at most one connection per server.
 type clients struct {
 	dialer *dialer
 	mu     sync.Mutex
 	open   map[string]*client
-	last   string // where the last answer came from
+	last   string // address to try first
 	closed bool
 	wg     sync.WaitGroup
 }
 
-// send sends a request. An error means that it was certainly not sent.
+// send queues a request. If it returns an error, the request was definitely not sent.
 func (c *clients) send(ctx context.Context, address string, op byte, payload []byte, answer answerFunc) error {
 	conn := c.get(ctx, address)
 	select {
@@ -158,7 +158,7 @@ func (c *clients) send(ctx context.Context, address string, op byte, payload []b
 	return nil
 }
 
-// get finds the connection to an address or begins one.
+// get returns the client for address, dialing in the background if there is none.
 func (c *clients) get(ctx context.Context, address string) *client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -211,14 +211,14 @@ func (c *clients) run(ctx context.Context, conn *client, address string) {
 	}
 }
 
-// note remembers who answers as the leader.
+// prefer records the address of a server that handled a request successfully.
 func (c *clients) note(address string) {
 	c.mu.Lock()
 	c.last = address
 	c.mu.Unlock()
 }
 
-// preferred puts the address that answered last in front.
+// preferred returns all, with the address recorded by prefer first.
 func (c *clients) preferred(all []string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,7 +248,7 @@ func (c *client) take(id uint64) answerFunc {
 	return answer
 }
 
-// read hands out answers until the connection ends.
+// read dispatches responses until the connection fails. It calls onSuccess for the first successful one.
 func (c *client) read(leads func()) error {
 	r, first := bufio.NewReaderSize(c.framer.conn, 64<<10), true
 	for {
@@ -278,7 +278,7 @@ func (c *client) read(leads func()) error {
 func decodeRefusal(payload []byte) error {
 	var r refusal
 	if err := json.Unmarshal(payload, &r); err != nil || r.Error == nil {
-		return outcomeUnknown("the leader's answer is damaged")
+		return outcomeUnknown("malformed response from the Raft leader")
 	}
 	if r.Unknown {
 		return unknownOutcome{r.Error}

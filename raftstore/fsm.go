@@ -14,22 +14,22 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// fsm is the replicated state and what applies entries to it. One goroutine applies (Raft's on a
-// server, the stream's reader on an agent); everybody reads what it published last.
+// fsm is the replicated state machine. A single goroutine applies changes (Raft's on a server, the stream
+// reader on an agent); readers use the most recently published State.
 type fsm struct {
 	log      *slog.Logger
 	db       *memdb.MemDB
 	derived  *derived
 	replaced chan struct{} // closed when db is replaced
 	current  atomic.Pointer[State]
-	covered  atomic.Uint64 // entries up to here are applied, or were not for the FSM
-	members  atomic.Uint64 // the last entry since the start that changed the set of servers; 0: none
+	covered  atomic.Uint64 // index of the last barrier or configuration entry applied
+	members  atomic.Uint64 // index of the last configuration change; 0 if unknown
 	pending  atomic.Int64  // bytes applied since the last snapshot
 	recent   recent
-	stop     func(error) // ends this server
-	behind   error       // why it ends: nothing is applied any more
+	stop     func(error) // stops this server
+	behind   error       // set by an entry from a newer version; nothing more is applied
 
-	discard func(snapshot string) error // what is left of one that could not be written
+	discard func(snapshot string) error // removes a partially written snapshot
 }
 
 func newFSM(log *slog.Logger) *fsm {
@@ -40,7 +40,7 @@ func newFSM(log *slog.Logger) *fsm {
 
 func newDerived() *derived { return &derived{events: map[string]int{}, carried: carried{}} }
 
-// replace puts another database in place of everything; whoever waits is woken.
+// replace swaps in a new database and wakes all watchers.
 func (f *fsm) replace(db *memdb.MemDB, d *derived, index uint64) {
 	old := f.replaced
 	f.db, f.derived, f.replaced = db, d, make(chan struct{})
@@ -54,20 +54,23 @@ func (f *fsm) replace(db *memdb.MemDB, d *derived, index uint64) {
 func (f *fsm) publish(index uint64) {
 	before, next := f.current.Load(), make(chan struct{})
 	f.derived.shared = true
-	state := &State{txn: f.db.Txn(false), carried: f.derived.carried, index: index, next: next, replaced: f.replaced, end: func() { close(next) }}
+	state := &State{
+		txn: f.db.Txn(false), carried: f.derived.carried, index: index,
+		next: next, replaced: f.replaced, end: func() { close(next) },
+	}
 	f.current.Store(state)
 	if before != nil {
 		before.end()
 	}
 }
 
-// Apply applies one entry and returns the error of each of its units. An entry that cannot be read
-// changes nothing, on every server alike.
+// Apply implements raft.FSM. It returns a []error with the result of each unit. A malformed entry is a no-op
+// on every server.
 func (f *fsm) Apply(entry *raft.Log) any {
 	f.pending.Add(int64(len(entry.Data)))
 	units, err := decodeEntry(entry.Data)
 	if err != nil {
-		f.log.Error("an entry of the log cannot be read and is left out", "index", entry.Index, "err", err)
+		f.log.Error("skipping malformed Raft log entry", "index", entry.Index, "err", err)
 	}
 	results := make([]error, len(units))
 	if f.outdated(entry.Data, units) {
@@ -79,7 +82,7 @@ func (f *fsm) Apply(entry *raft.Log) any {
 	t := f.begin(entry.Index)
 	for i, unit := range units {
 		results[i] = t.apply(unit)
-		if model.CodeOf(results[i]) == model.CodeUnavailable && f.stop != nil { // a snapshot of a newer version is to be restored
+		if model.CodeOf(results[i]) == model.CodeUnavailable && f.stop != nil { // restoring a newer version's snapshot
 			f.behind = results[i]
 			f.stop(f.behind)
 			t.txn.Abort()
@@ -92,14 +95,15 @@ func (f *fsm) Apply(entry *raft.Log) any {
 	return results
 }
 
-// outdated stops a server that meets an entry of a newer one. To leave it out would make this state another one than the
-// group's; the newer program finds the entry in the log and goes on with it.
+// haltIfUnsupported stops the server at an entry from a newer pgctl version and reports whether the FSM is
+// halted. Skipping the entry would make the state diverge. It stays in the log and is applied after the
+// upgrade.
 func (f *fsm) outdated(entry []byte, units [][]byte) bool {
 	if f.stop == nil || f.behind != nil {
 		return f.behind != nil
 	}
 	if len(entry) > 0 && entry[0] > wireVersion {
-		f.behind = newer("version %d of an entry", entry[0])
+		f.behind = newer("entry format version %d", entry[0])
 	}
 	for _, unit := range units {
 		if f.behind == nil {
@@ -118,7 +122,7 @@ func (f *fsm) begin(index uint64) *tx {
 	}
 }
 
-// apply applies one unit, all of it or nothing.
+// apply applies a unit atomically.
 func (t *tx) apply(unit []byte) error {
 	at, cmds, err := decodeUnit(unit)
 	if err != nil {
@@ -135,7 +139,8 @@ func (t *tx) apply(unit []byte) error {
 	return nil
 }
 
-// StoreConfiguration learns of entries that are not for the FSM, so that nobody waits for them.
+// StoreConfiguration implements raft.ConfigurationStore. Configuration entries bypass Apply, so they are
+// marked as applied here for the sake of linearizable reads.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
 	f.members.Store(index)
 	f.cover(index)
@@ -150,30 +155,30 @@ func (f *fsm) cover(index uint64) {
 	}
 }
 
-// applied is the index up to which everything is in the state.
+// applied returns the index up to which all entries are reflected in the state.
 func (f *fsm) applied() uint64 { return max(f.current.Load().index, f.covered.Load()) }
 
-// Snapshot is cheap: the state at an index never changes.
+// Snapshot implements raft.FSM. It copies nothing, since a State is immutable.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
-	if f.behind != nil { // or the log would lose what it lacks
+	if f.behind != nil { // compaction would discard entries that were not applied
 		return nil, f.behind
 	}
 	f.pending.Store(0)
 	return snapshot{f.current.Load(), f.discard}, nil
 }
 
-// Restore replaces the state by a snapshot of Raft's.
+// Restore implements raft.FSM.
 func (f *fsm) Restore(r io.ReadCloser) error {
-	db, d, index, err := loadSnapshot(r, decodeStrictly) // a server's state is to be the others'
+	db, d, index, err := loadSnapshot(r, decodeStrictly) // dropping unknown fields would make servers diverge
 	if err != nil {
-		return fmt.Errorf("the snapshot cannot be read: %w", err)
+		return fmt.Errorf("reading the snapshot: %w", err)
 	}
 	f.replace(db, d, index)
-	f.members.Store(0) // who is a member came with it, and Raft does not say since when
+	f.members.Store(0) // Raft does not pass the index of the snapshot's configuration
 	return nil
 }
 
-// loadSnapshot reads a snapshot into a database of its own.
+// loadSnapshot reads a snapshot into a new database.
 func loadSnapshot(r io.Reader, read reading) (*memdb.MemDB, *derived, uint64, error) {
 	db, d := newDB(), newDerived()
 	txn := db.Txn(true)
@@ -189,39 +194,39 @@ func loadSnapshot(r io.Reader, read reading) (*memdb.MemDB, *derived, uint64, er
 	return db, d, index, nil
 }
 
-// snapshot lets Raft persist a state.
+// snapshot implements raft.FSMSnapshot.
 type snapshot struct {
 	state   *State
 	discard func(snapshot string) error
 }
 
-// Persist writes the state where Raft wants it.
+// Persist writes the state to sink.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := writeSnapshot(sink, s.state, tables); err != nil {
-		_ = sink.Cancel() // on a full disk it leaves behind what there was room for
+		_ = sink.Cancel() // leaves a partial file behind if the disk is full
 		return errors.Join(err, s.discard(sink.ID()))
 	}
 	return sink.Close()
 }
 
-// Release does nothing: the state is garbage when nobody reads it.
+// Release is a no-op.
 func (snapshot) Release() {}
 
-// How much of the recent past is kept for agents that were away for a moment.
+// Limits of the change buffer. An agent that is further behind receives a snapshot.
 const (
 	maxRecentEntries = 2048
 	maxRecentChanges = 16384
 )
 
-// recent holds the changes of the last entries, to be streamed.
+// changeBuffer holds the row changes of recent entries for streaming to agents.
 type recent struct {
 	mu      sync.Mutex
 	entries []*delta
 	changes int
-	since   uint64 // the changes of every entry after this index are there
+	since   uint64 // all entries after this index are buffered
 }
 
-// delta is what one entry changed. It is encoded once, when the first agent needs it.
+// delta holds the row changes of one entry. It is encoded lazily, once for all agents.
 type delta struct {
 	index   uint64
 	changes []change
@@ -247,7 +252,7 @@ func (r *recent) add(index uint64, changes []change) {
 	}
 }
 
-// after returns the deltas after an index; false when they are not all there any more.
+// after returns the deltas after index, or false if some have been evicted.
 func (r *recent) after(index uint64) ([]*delta, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -262,7 +267,7 @@ func (r *recent) after(index uint64) ([]*delta, bool) {
 	return nil, true
 }
 
-// known is the code of an error of a unit; errors of the FSM are pgctl's own.
+// asModelError converts the result of a unit to a *model.Error.
 func known(err error) *model.Error {
 	if err == nil {
 		return nil

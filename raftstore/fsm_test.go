@@ -23,7 +23,7 @@ func bytesOf(t testing.TB, s *State) []byte {
 	return b.Bytes()
 }
 
-// one is a machine with something of everything.
+// populatedFSM returns an FSM with sample rows.
 func one(t testing.TB) *machine {
 	m := newMachine(t)
 	m.must(PutHost{model.Host{Name: "host-3"}}, PutSetting{Key: "k", Value: "v"})
@@ -43,7 +43,7 @@ func TestFailedUnitLeavesNothing(t *testing.T) {
 		{RecordEvents{[]model.Event{{Kind: "x"}}}, PutSetting{Key: "k", Value: "w"}, RemoveHost{"none"}},
 		{restoreBegin{"R2"}, RemoveHost{"none"}},
 	} {
-		m.index-- // the index stands in the snapshot
+		m.index-- // snapshots include the index
 		if err := m.do(cmds...); err == nil {
 			t.Fatal("no error")
 		}
@@ -97,7 +97,7 @@ func TestUnknownKindsAndVersionsAreRefused(t *testing.T) {
 	}
 }
 
-// Logs of before have the same commands as JSON.
+// A command with a packed encoding can also be decoded from JSON.
 func TestBothFormsOfABodyAreRead(t *testing.T) {
 	for _, want := range []PutSetting{{Key: "k", Value: "v"}, {Key: "k", Value: "", Expect: ptr(uint64(0))}, {Key: "k", Value: "é", Expect: ptr(uint64(1 << 40))}} {
 		text, err := json.Marshal(want)
@@ -106,13 +106,13 @@ func TestBothFormsOfABodyAreRead(t *testing.T) {
 			got, err := decodeCommand("setting.put", version, body)
 			must(t, err)
 			if !reflect.DeepEqual(got, &want) {
-				t.Errorf("version %d: %+v instead of %+v", version, got, want)
+				t.Errorf("encoding %d: got %+v, want %+v", version, got, want)
 			}
 		}
 	}
 }
 
-// randomEntries are entries of random commands, many of which fail.
+// randomEntries returns entries of random commands, many of which fail.
 func randomEntries(t testing.TB, r *rand.Rand, n int) [][]byte {
 	var entries [][]byte
 	for range n {
@@ -177,7 +177,7 @@ func TestSameEntriesMakeTheSameBytes(t *testing.T) {
 		_, d, _, err := loadSnapshot(bytes.NewReader(bytesOf(t, a.state())), decodeStrictly)
 		must(t, err)
 		if d.shared = a.derived.shared; !reflect.DeepEqual(d, a.derived) {
-			t.Fatalf("seed %d: what is derived differs", seed)
+			t.Fatalf("seed %d: derived data differs", seed)
 		}
 	}
 }
@@ -306,11 +306,11 @@ func TestHostTopicTellsAllThatAnAgentNeeds(t *testing.T) {
 	changed("h2", PurgeCluster{Name: "shop"})
 	m.must(named("other"))
 	if m.state().Changed(HostTopic("h1")) == m.index {
-		t.Fatal("a strange cluster touched the host")
+		t.Fatal("an unrelated cluster touched the host topic")
 	}
 }
 
-// TestRestoredElectionCanGoOn: a state that was saved in the middle of an election is one that the store takes changes of.
+// A Leadership saved during an election must still be valid after a restore.
 func TestRestoredElectionCanGoOn(t *testing.T) {
 	m, saving := newMachine(t), steady()
 	saving.Phase, saving.Primary, saving.CatchUp = model.Recruiting, "", &model.CatchUp{Incarnation: "bbbbbbbb", From: "cccccccc"}
@@ -354,14 +354,14 @@ func TestRestoreMakesLeadershipsUnknown(t *testing.T) {
 		}
 	}
 	if left := slices.Collect(rows[chunk](s.txn, restoresTable, "id_prefix", "")); len(left) != 0 {
-		t.Fatal("staged parts are left")
+		t.Fatal("staged chunks were not removed")
 	}
 	if m.derived.total != 3 || m.derived.freePort(5432, 5999) != 5433 {
 		t.Fatalf("derived: %d, %d", m.derived.total, m.derived.freePort(5432, 5999))
 	}
 }
 
-// FuzzApply: whatever bytes are in the log, the FSM survives, and its state can be saved and loaded.
+// FuzzApply checks that no log entry crashes the FSM or produces a state that cannot be saved and loaded.
 func FuzzApply(f *testing.F) {
 	for _, e := range randomEntries(f, rand.New(rand.NewPCG(1, 1)), 20) {
 		f.Add(e)

@@ -7,30 +7,31 @@ import (
 	"io"
 )
 
-// greeting begins a connection: version, protocol, generation of the caller's group (8 bytes), and the incarnation that
-// is meant, with its length. The answer is version, generation and a verdict.
+// handshake is the first message on a connection: version (1 byte), protocol (1), the caller's generation (8)
+// and the length-prefixed incarnation of the intended server. The response is version (1), generation (8) and
+// status (1).
 type greeting struct {
 	protocol   byte
 	generation uint64
-	to         string // "": whoever is there
+	to         string // intended incarnation; checked for raftProtocol only
 }
 
 const (
 	letIn       = '+'
-	another     = '/' // the incarnation that is meant is not here any more
-	otherwise   = '#' // Raft speaks only within one generation
+	another     = '/' // the intended incarnation no longer exists
+	otherwise   = '#' // Raft traffic never crosses generations
 	greetingLen = 11  // without the incarnation
 	answerLen   = 10
 )
 
-// errAnother is what a server's successor of the same address says.
-var errAnother = errors.New("the server that is meant is gone for good: its folder was lost or put aside")
+// errWrongIncarnation means that another incarnation now listens at a Raft member's address.
+var errAnother = errors.New("the server has a new incarnation: its store directory was lost or moved aside")
 
-// belonging is which group a daemon belongs to, as its connections say and hear.
+// groupIdentity is a daemon's side of the handshake, which keeps generations and incarnations apart.
 type belonging struct {
-	own    *identity // nil: an agent, which follows the newest group
+	own    *identity // nil on an agent, which follows the newest generation
 	newest *newest
-	passed func(generation uint64) // a server hears of a later group than its own
+	passed func(generation uint64) // called when a server learns of a later generation
 }
 
 func (b *belonging) generation() uint64 {
@@ -40,7 +41,7 @@ func (b *belonging) generation() uint64 {
 	return b.newest.get()
 }
 
-// hear learns from another daemon's generation; an error if it is behind or ahead.
+// observe records a peer's generation. It returns ErrExcluded on a server whose own generation is older.
 func (b *belonging) hear(generation uint64) error {
 	ours := b.generation()
 	if generation <= ours {
@@ -54,7 +55,7 @@ func (b *belonging) hear(generation uint64) error {
 	return err
 }
 
-// greet introduces the caller and reads the answer.
+// clientHandshake sends the handshake and checks the response.
 func (b *belonging) greet(conn io.ReadWriter, g greeting) error {
 	ours := b.generation()
 	hello := binary.BigEndian.AppendUint64([]byte{greetingVersion, g.protocol}, ours)
@@ -66,7 +67,7 @@ func (b *belonging) greet(conn io.ReadWriter, g greeting) error {
 		return err
 	}
 	if answer[0] != greetingVersion {
-		return fmt.Errorf("it speaks version %d of the protocol, this daemon %d", answer[0], greetingVersion)
+		return fmt.Errorf("peer uses store protocol version %d, this daemon uses %d", answer[0], greetingVersion)
 	}
 	if _, err := io.ReadFull(conn, answer[1:]); err != nil {
 		return err
@@ -79,15 +80,15 @@ func (b *belonging) greet(conn io.ReadWriter, g greeting) error {
 	case answer[answerLen-1] == another:
 		return errAnother
 	case theirs < ours:
-		return fmt.Errorf("it belongs to generation %d of the group, which was made anew since: this daemon knows %d", theirs, ours)
+		return fmt.Errorf("peer belongs to Raft group generation %d, which was superseded by %d", theirs, ours)
 	case answer[answerLen-1] != letIn:
-		return errors.New("it does not let this daemon in")
+		return errors.New("peer rejected the handshake")
 	}
 	return nil
 }
 
-// answer reads a greeting and says whether its caller is let in. Agents of an older generation are: they learn of the
-// later one by the answer.
+// serverHandshake reads a handshake and responds. It returns an error if the caller is rejected. Agents of an
+// older generation are accepted and learn the current one from the response.
 func (b *belonging) answer(conn io.ReadWriter) (g greeting, err error) {
 	hello := make([]byte, greetingLen)
 	if _, err := io.ReadFull(conn, hello[:1]); err != nil {
@@ -95,7 +96,8 @@ func (b *belonging) answer(conn io.ReadWriter) (g greeting, err error) {
 	}
 	if hello[0] != greetingVersion {
 		_, err = conn.Write([]byte{greetingVersion})
-		return g, errors.Join(fmt.Errorf("it speaks version %d of the protocol, this daemon %d", hello[0], greetingVersion), err)
+		mismatch := fmt.Errorf("peer uses store protocol version %d, this daemon uses %d", hello[0], greetingVersion)
+		return g, errors.Join(mismatch, err)
 	}
 	if _, err := io.ReadFull(conn, hello[1:]); err != nil {
 		return g, err
@@ -111,8 +113,10 @@ func (b *belonging) answer(conn io.ReadWriter) (g greeting, err error) {
 	case raft && g.to != b.own.Incarnation:
 		verdict, err = another, errAnother
 	case raft && g.generation != b.own.Generation:
-		verdict, err = otherwise, fmt.Errorf("it belongs to generation %d of the group, this server to %d", g.generation, b.own.Generation)
+		verdict = otherwise
+		err = fmt.Errorf("peer belongs to Raft group generation %d, this server to %d", g.generation, b.own.Generation)
 	}
-	_, written := conn.Write(append(binary.BigEndian.AppendUint64([]byte{greetingVersion}, b.own.Generation), verdict))
+	response := binary.BigEndian.AppendUint64([]byte{greetingVersion}, b.own.Generation)
+	_, written := conn.Write(append(response, verdict))
 	return g, errors.Join(heard, err, written)
 }

@@ -57,9 +57,9 @@ func TestGroup(t *testing.T) {
 		t.Fatalf("leader %s at %s", name, address)
 	}
 	if <-leader.LeaderChanges(); !leader.IsLeader() {
-		t.Fatal("it was told that it leads")
+		t.Fatal("unexpected leadership state")
 	}
-	eventually(t, "young states", func() bool {
+	eventually(t, "recent contact with the leader", func() bool {
 		return leader.Age() == 0 && follower.Age() < time.Second && agent.Age() < 2*time.Second
 	})
 	testSecretsOf(t, leader, follower, agent)
@@ -118,7 +118,7 @@ func TestManyWritersFromEverywhere(t *testing.T) {
 	}
 	leader := g.stores[g.leader()]
 	if entries := leader.raft.LastIndex(); entries > 4*16*10/2 {
-		t.Errorf("%d entries for %d changes: they were not packed", entries, 4*16*10)
+		t.Errorf("%d entries for %d changes: writes were not batched", entries, 4*16*10)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestRestartOfAll(t *testing.T) {
 		g.stop(i)
 	}
 	if _, ok := agent.State().Cluster("shop"); !ok {
-		t.Fatal("the agent forgot what it knew")
+		t.Fatal("the agent lost its state")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
@@ -223,7 +223,7 @@ func TestOpenRefuses(t *testing.T) {
 	}{
 		"no name":         {Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"}, model.CodeInvalid},
 		"bad key":         {Config{Dir: t.TempDir(), Name: "a", Listen: "127.0.0.1:0", SecretKey: "x"}, model.CodeInvalid},
-		"folder is file":  {Config{Dir: file, Name: "a", Listen: "127.0.0.1:0"}, model.CodeUnavailable},
+		"dir is a file":   {Config{Dir: file, Name: "a", Listen: "127.0.0.1:0"}, model.CodeUnavailable},
 		"foreign address": {Config{Dir: t.TempDir(), Name: "a", Listen: "192.0.2.1:1"}, model.CodeUnavailable},
 	} {
 		_, err := Open(c.config)
@@ -250,7 +250,7 @@ func TestAFailingDiskStopsTheServer(t *testing.T) {
 	apply(t, g.stores[g.leader()], PutSetting{Key: "others-go-on"})
 }
 
-// lines is a log that can be waited for.
+// logBuffer collects log output and is safe for concurrent use.
 type lines struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -284,7 +284,7 @@ func TestWrongCertificatesAreNamed(t *testing.T) {
 			eventually(t, "log of "+text, func() bool { return log.has(text) && log.has("peer=127.0.0.1:") })
 		}
 		if s.State().Index() != 0 {
-			t.Error("the agent was let in")
+			t.Error("the agent was accepted")
 		}
 		must(t, s.Close())
 	}
@@ -292,43 +292,42 @@ func TestWrongCertificatesAreNamed(t *testing.T) {
 	try("foreign", newCA(t), time.Now().Add(time.Hour), "bad certificate", "unknown authority")
 }
 
-// A lone write that nobody waits for in a failover: the followers must not learn of it only from Raft's
-// next heartbeat, which an idle group sends seldom.
+// Followers must learn of a single non-urgent commit without waiting for Raft's long CommitTimeout.
 func TestALoneWriteIsAnnounced(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leader := g.stores[g.leader()]
 	index := apply(t, leader, PutSetting{Key: "lone", Value: `"write"`})
-	eventually(t, "an entry that does nothing follows", func() bool { return leader.raft.LastIndex() == index+1 })
+	eventually(t, "a no-op entry", func() bool { return leader.raft.LastIndex() == index+1 })
 	for _, s := range g.stores {
-		eventually(t, "everybody has it", func() bool { return s.State().Index() >= index })
+		eventually(t, "the write to reach every server", func() bool { return s.State().Index() >= index })
 	}
 }
 
-// A leader is as patient as a follower again when it leads no more.
+// A leader doubles its heartbeat timeout and resets it when it steps down.
 func TestPaceOfALeader(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leads := func(s *Store) bool {
 		c := s.raft.ReloadableConfig()
-		return c.HeartbeatTimeout == 2*s.patience[0] && c.ElectionTimeout >= c.HeartbeatTimeout
+		return c.HeartbeatTimeout == 2*s.patience.heartbeat && c.ElectionTimeout >= c.HeartbeatTimeout
 	}
 	follows := func(s *Store) bool {
 		c := s.raft.ReloadableConfig()
 		return [2]time.Duration{c.HeartbeatTimeout, c.ElectionTimeout} == s.patience
 	}
 	old := g.stores[g.leader()]
-	eventually(t, "the leader sends fewer heartbeats", func() bool { return leads(old) })
+	eventually(t, "leader timeouts on the leader", func() bool { return leads(old) })
 	must(t, old.raft.LeadershipTransfer().Error())
-	eventually(t, "the former leader is a follower", func() bool { return follows(old) })
-	eventually(t, "the new one sends fewer, too", func() bool { return leads(g.stores[g.leader()]) })
+	eventually(t, "follower timeouts on the former leader", func() bool { return follows(old) })
+	eventually(t, "leader timeouts on the new leader", func() bool { return leads(g.stores[g.leader()]) })
 }
 
-// Servers in distant data centers hear each other late, and must not take that for silence.
+// Latency between distant data centers must not trigger elections.
 func TestPatienceGrowsWithDistance(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leader := g.leader()
 	for i, s := range g.stores {
 		if i != leader {
-			eventually(t, "it knows how far the leader is", func() bool {
+			eventually(t, "a round-trip measurement", func() bool {
 				trip := g.stores[leader].RoundTrip(s.address)
 				return trip > 0 && trip < time.Second && s.Timeout() == defaultTimeout
 			})
@@ -342,30 +341,31 @@ func TestPatienceGrowsWithDistance(t *testing.T) {
 		if i == leader {
 			expected = defaultTimeout
 		}
-		eventually(t, "Raft is as patient", func() bool { return s.raft.ReloadableConfig().HeartbeatTimeout == expected })
-		// Raft sends heartbeats after up to a fifth of this. Answers that come later than the lease cost the leadership.
+		eventually(t, "Raft to use the new timeout", func() bool { return s.raft.ReloadableConfig().HeartbeatTimeout == expected })
+		// The heartbeat interval is up to a fifth of the timeout. Responses must arrive within the leader
+		// lease.
 		if i == leader && expected/5+120*time.Millisecond > defaultTimeout/2 {
-			t.Errorf("a distant server is heard every %s, and the leader gives up after %s", expected/5+120*time.Millisecond, defaultTimeout)
+			t.Errorf("a distant server responds every %s, but the leader lease is %s", expected/5+120*time.Millisecond, defaultTimeout)
 		}
 	}
 	must(t, g.stores[leader].raft.LeadershipTransfer().Error())
 	apply(t, g.stores[g.leader()], PutSetting{Key: "from", Value: `"afar"`})
 }
 
-// A round trip that was measured while a host stood still, or not at all, must not keep the servers from electing a leader.
+// A bogus round-trip measurement must not prevent elections.
 func TestAWrongDistanceIsBounded(t *testing.T) {
 	s := &Store{patience: [2]time.Duration{defaultTimeout, defaultTimeout}, dialer: dialer{far: newDistances()}}
 	for _, step := range []struct{ measured, patience time.Duration }{
 		{math.MaxUint32 * time.Microsecond, 3 * time.Second},
-		{0, 3 * time.Second}, // not known: nothing new
+		{0, 3 * time.Second}, // unknown: ignored
 		{100 * time.Millisecond, time.Second},
-		{2 * time.Second, time.Second}, // a delay: it is not further away than it was
+		{2 * time.Second, time.Second}, // transient delay: ignored
 		{time.Millisecond, defaultTimeout},
 	} {
 		s.dialer.far.measure = func(net.Conn) time.Duration { return step.measured }
 		s.dialer.far.note("10.0.9.11:7433", nil)
-		if now := s.patient()[0]; now != step.patience {
-			t.Errorf("after %s: a patience of %s, not %s", step.measured, now, step.patience)
+		if now := s.patient().heartbeat; now != step.patience {
+			t.Errorf("after measuring %s: timeout = %s, want %s", step.measured, now, step.patience)
 		}
 	}
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// authority is a CA of a test.
+// testCA issues certificates for a test.
 type authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -44,7 +44,7 @@ func newCA(t testing.TB) *authority {
 	return &authority{cert, key}
 }
 
-// config is a daemon's TLS configuration; its certificate ends at until.
+// config returns a daemon's TLS configuration with a certificate that expires at until.
 func (a *authority) config(t testing.TB, name string, until time.Time) *tls.Config {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -144,7 +144,7 @@ func (g *group) leader() int {
 	return found
 }
 
-// follower is the number of a running server that does not lead.
+// follower returns the number of a running follower.
 func (g *group) follower() int {
 	g.t.Helper()
 	leader := g.leader()
@@ -153,7 +153,7 @@ func (g *group) follower() int {
 			return i
 		}
 	}
-	g.t.Fatal("no follower runs")
+	g.t.Fatal("no follower is running")
 	return -1
 }
 
@@ -188,7 +188,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("no %s within 20 s", what)
+			t.Fatalf("timed out after 20 s waiting for %s", what)
 		}
 	}
 }
@@ -200,7 +200,7 @@ func apply(t testing.TB, s *Store, cmds ...Command) uint64 {
 	return r.Index
 }
 
-// applyFails wants an error of a code, and of a field unless that is "".
+// applyFails expects Apply to fail with the given code and, unless it is empty, field.
 func applyFails(t testing.TB, s *Store, code model.Code, field string, cmds ...Command) {
 	t.Helper()
 	_, err := s.Apply(context.Background(), cmds...)
@@ -215,7 +215,7 @@ func wantError(t testing.TB, err error, code model.Code, field string) {
 	}
 }
 
-// machine is an FSM without Raft.
+// testFSM is an FSM without Raft.
 type machine struct {
 	*fsm
 	t     testing.TB

@@ -10,7 +10,7 @@ const maxHostName = 128
 
 var hostsTable = newTable("hosts", func(h *model.Host) string { return h.Name })
 
-// PutHost records what a host is.
+// PutHost registers or updates a host. It preserves the fields set by SetDetectionTimeout and DrainHost.
 type PutHost struct {
 	Host model.Host `json:"host"`
 }
@@ -23,7 +23,8 @@ func (c PutHost) apply(t *tx) error {
 	next := c.Host
 	next.Revision, next.DetectionTimeout, next.DetectionAdjustedAt, next.Drained = t.index, 0, time.Time{}, false
 	if old := find[model.Host](t, hostsTable, next.Name); old != nil {
-		next.DetectionTimeout, next.DetectionAdjustedAt, next.Drained = old.DetectionTimeout, old.DetectionAdjustedAt, old.Drained // of other commands alone
+		next.DetectionTimeout, next.DetectionAdjustedAt = old.DetectionTimeout, old.DetectionAdjustedAt
+		next.Drained = old.Drained
 	}
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
@@ -31,19 +32,19 @@ func (c PutHost) apply(t *tx) error {
 	return nil
 }
 
-// LearnHost records what silence of a host means its failure. The last one before wins: what it is based on
-// is only a matter of patience.
+// SetDetectionTimeout sets how long a host may miss heartbeats before it is considered failed. It takes no
+// expected revision, since the value affects only timing and not safety.
 type LearnHost struct {
 	Name   string        `json:"name"`
-	Detect time.Duration `json:"detect"`
+	Detect time.Duration `json:"timeout"`
 	Events []model.Event `json:"events,omitempty"`
 }
 
-func (LearnHost) kind() string { return "host.learn" }
+func (LearnHost) kind() string { return "host.timeout" }
 
 func (c LearnHost) check() error {
 	if c.Detect < 0 {
-		return model.Errorf(model.CodeInvalid, "a host cannot have failed after %s", c.Detect).At("detect")
+		return model.Errorf(model.CodeInvalid, "detection timeout %s is negative", c.Detect).At("timeout")
 	}
 	if err := checkName("name", c.Name, maxHostName); err != nil {
 		return err
@@ -54,7 +55,7 @@ func (c LearnHost) check() error {
 func (c LearnHost) apply(t *tx) error {
 	old := find[model.Host](t, hostsTable, c.Name)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no host %s", c.Name)
+		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
 	}
 	next := *old
 	next.DetectionTimeout, next.DetectionAdjustedAt, next.Revision = c.Detect, t.at, t.index
@@ -63,7 +64,7 @@ func (c LearnHost) apply(t *tx) error {
 	return RecordEvents{c.Events}.apply(t)
 }
 
-// DrainHost says that a host is to carry no instances, or that it may again.
+// DrainHost sets or clears a host's drained flag. Instances are moved off a drained host.
 type DrainHost struct {
 	Name    string `json:"name"`
 	Drained bool   `json:"drained"`
@@ -76,7 +77,7 @@ func (c DrainHost) check() error { return checkName("name", c.Name, maxHostName)
 func (c DrainHost) apply(t *tx) error {
 	old := find[model.Host](t, hostsTable, c.Name)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no host %s", c.Name)
+		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
 	}
 	if old.Drained == c.Drained {
 		return nil
@@ -86,14 +87,18 @@ func (c DrainHost) apply(t *tx) error {
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
-	e := model.Event{Severity: model.SeverityInfo, Host: c.Name, Kind: "host.drained", Message: c.Name + " is to carry no instances: they move to other hosts"}
+	e := model.Event{
+		Severity: model.SeverityInfo, Host: c.Name, Kind: "host.drained",
+		Message: c.Name + " is being drained: its instances will move to other hosts",
+	}
 	if !c.Drained {
-		e.Kind, e.Message = "host.undrained", c.Name+" may carry instances again"
+		e.Kind, e.Message = "host.undrained", c.Name+" accepts instances again"
 	}
 	return RecordEvents{[]model.Event{e}}.apply(t)
 }
 
-// RemoveHost forgets a host, once no instance is assigned to it. The certificates that it has shown open nothing any more.
+// RemoveHost unregisters a host and revokes its certificates. It fails with CodeConflict while any instance
+// is assigned to the host.
 type RemoveHost struct {
 	Name string `json:"name"`
 }
@@ -105,11 +110,12 @@ func (c RemoveHost) check() error { return checkName("name", c.Name, maxHostName
 func (c RemoveHost) apply(t *tx) error {
 	old := find[model.Host](t, hostsTable, c.Name)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no host %s", c.Name)
+		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
 	}
 	if here := t.derived.carried[c.Name]; len(here) > 0 {
-		return model.Errorf(model.CodeConflict, "host %s still carries instance %s", c.Name, here[0].Name).
-			WithHint("move its instances first: pgctl host drain %s; those of deleted clusters go when their data is no longer kept", c.Name)
+		return model.Errorf(model.CodeConflict, "host %s still has instance %s", c.Name, here[0].Name).
+			WithHint("move its instances first: pgctl host drain %s; "+
+				"instances of deleted clusters are removed when their retention period ends", c.Name)
 	}
 	t.drop(hostsTable, old)
 	t.barHost(c.Name, t.index+1)

@@ -17,23 +17,23 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// ErrExcluded is in the chain of errors of a server whose group goes on without it: Leave puts its folder aside, and
-// the daemon goes on as an agent.
-var ErrExcluded = errors.New("the group goes on without this server")
+// ErrExcluded means that this server is no longer a member of the Raft group. The daemon must call Leave and
+// continue as an agent.
+var ErrExcluded = errors.New("this server is no longer a member of the Raft group")
 
-// identity is what a server's folder says about itself. Both parts keep what was promised from being forgotten:
-// whoever lost its folder comes back with another incarnation, which is another server to the group; and a group that
-// was made anew out of what a loss had left is of a later generation, so that the lost ones cannot go on as the older.
+// identity is a server's persistent identity. A host that loses its store directory returns with a new
+// incarnation, and hence as a different Raft member that is not credited with the old one's votes or log. A
+// recovered group has a later generation, which fences off the servers of the old group.
 type identity struct {
-	Incarnation string `json:"incarnation"` // part of the id and of the address that Raft knows; "": a folder of before there were any
+	Incarnation string `json:"incarnation"` // suffix of the Raft server ID and address, unless empty
 	Generation  uint64 `json:"generation"`
-	Invited     bool   `json:"invited,omitempty"` // it joins a group that is there, and never makes one
-	Recover     bool   `json:"recover,omitempty"` // the next start makes a new group of this server alone
+	Invited     bool   `json:"invited,omitempty"` // joins an existing group and never bootstraps one
+	Recover     bool   `json:"recover,omitempty"` // the next start recovers a single-server group
 }
 
 const identityFile = "identity.json"
 
-// marked is a server's name or address as Raft knows it.
+// qualify appends the incarnation to a name or address, as used in the Raft configuration.
 func (i identity) marked(nameOrAddress string) string {
 	if i.Incarnation == "" {
 		return nameOrAddress
@@ -44,27 +44,27 @@ func (i identity) marked(nameOrAddress string) string {
 func (i identity) save(dir string) error {
 	text, err := json.Marshal(i)
 	if err == nil {
-		err = writeDurably(filepath.Join(dir, identityFile), text)
+		err = durable.WriteFile(filepath.Join(dir, identityFile), text)
 	}
 	return err
 }
 
-// Serves says whether a folder is a server's.
+// IsServerDir reports whether dir holds a server's store or has been prepared for one.
 func Serves(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, versionFile))
 	_, unborn := os.Stat(filepath.Join(dir, identityFile))
 	return err == nil || unborn == nil
 }
 
-// Prepare makes the folder of a server that is to join the group, and returns its incarnation. One that was prepared
-// and has not joined yet is used again. known is the file of Config.Known.
+// PrepareJoin initializes dir for a server that will join an existing group and returns its incarnation. It
+// is idempotent. See Config for generationFile.
 func Prepare(dir, known string) (incarnation string, err error) {
 	n, err := openNewest(known)
 	if err != nil {
 		return "", err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", model.Errorf(model.CodeUnavailable, "the data folder cannot be made: %v", err)
+		return "", model.Errorf(model.CodeUnavailable, "cannot create the store directory: %v", err)
 	}
 	i, err := identify(dir, n.get())
 	if err == nil && !i.Invited {
@@ -74,14 +74,16 @@ func Prepare(dir, known string) (incarnation string, err error) {
 	return i.Incarnation, err
 }
 
-// HasLeft says whether a server's part of the state was ever put aside: then this host belongs to a group.
+// HasLeft reports whether Leave was ever called on dir. If so, a group exists and this host must not
+// bootstrap one.
 func HasLeft(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, "left-1"))
 	return err == nil
 }
 
-// Leave puts what a server's folder holds aside, into a folder below it, which may be a disk of its own: it is kept, and
-// never used again. Who the server was goes last, so that it is no server only when everything is put aside.
+// Leave moves the contents of dir into a new subdirectory, left-N, and returns its path. The files are never
+// used again. A subdirectory is used because dir may be a mount point. The identity is moved last, so that
+// IsServerDir stays true if Leave is interrupted.
 func Leave(dir string) (aside string, err error) {
 	for n := 1; ; n++ {
 		aside = filepath.Join(dir, fmt.Sprint("left-", n))
@@ -100,14 +102,17 @@ func Leave(dir string) (aside string, err error) {
 		}
 	}
 	for _, name := range append(names, versionFile, identityFile) {
-		if err := os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := os.Rename(filepath.Join(dir, name), filepath.Join(aside, name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", err
 		}
 	}
-	return aside, durable.SyncDirs(aside, dir) // the key without which no server starts is removed next, perhaps from another disk
+	// The caller next removes the secret key, possibly from another disk. If a power loss undid only the renames,
+	// the host would be a server without a key and could not start.
+	return aside, durable.SyncDirs(aside, dir)
 }
 
-// OrderRecovery has the next Open of a folder make a new group of this server alone, out of its state.
+// RequestRecovery makes the next Open of dir form a new single-server group from the state stored there.
 func OrderRecovery(dir string) error {
 	i, err := identify(dir, 0)
 	if err != nil {
@@ -117,7 +122,7 @@ func OrderRecovery(dir string) error {
 	return i.save(dir)
 }
 
-// identify reads who the server of a folder is; a new folder's gets an incarnation.
+// loadIdentity reads the identity in dir, creating one if the directory is new.
 func identify(dir string, generation uint64) (i identity, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, identityFile))
 	switch {
@@ -131,13 +136,13 @@ func identify(dir string, generation uint64) (i identity, err error) {
 		err = i.save(dir)
 	}
 	if err != nil {
-		return i, model.Errorf(model.CodeUnavailable, "who the server in %s is cannot be read or written: %v", dir, err)
+		return i, model.Errorf(model.CodeUnavailable, "cannot read or write the server identity in %s: %v", dir, err)
 	}
 	return i, nil
 }
 
-// newest is the latest generation of the group that this host has heard of. It outlasts the daemon, so that an older
-// one is not believed later.
+// generationStore holds the latest group generation that this host has seen. It is persisted so that a
+// restarted daemon does not trust a superseded group.
 type newest struct {
 	path string // "": memory only
 	mu   sync.Mutex
@@ -157,7 +162,7 @@ func openNewest(path string) (*newest, error) {
 		n.of, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the generation of the group cannot be read: %v", err)
+		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft group generation: %v", err)
 	}
 	return n, nil
 }
@@ -168,7 +173,7 @@ func (n *newest) get() uint64 {
 	return n.of
 }
 
-// learn notes a generation, if it is a later one.
+// advance records generation if it is later than the current one.
 func (n *newest) learn(generation uint64) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -179,38 +184,24 @@ func (n *newest) learn(generation uint64) error {
 	if n.path == "" {
 		return nil
 	}
-	return writeDurably(n.path, fmt.Appendln(nil, generation))
+	return durable.WriteFile(n.path, fmt.Appendln(nil, generation))
 }
 
-// writeDurably puts a whole file in place, or leaves the old one.
-func writeDurably(path string, text []byte) error {
-	file, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(text)
-	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(file.Name(), path); err != nil {
-		return err
-	}
-	return durable.SyncDirs(filepath.Dir(path))
-}
-
-// info is a member of a configuration of Raft's.
+// newServerInfo converts a member of the Raft configuration.
 func info(m raft.Server) ServerInfo {
 	name, incarnation, _ := strings.Cut(string(m.ID), "/")
-	return ServerInfo{Name: name, Incarnation: incarnation, Address: plain(m.Address), Voter: m.Suffrage == raft.Voter}
+	return ServerInfo{
+		Name: name, Incarnation: incarnation, Address: plain(m.Address), Voter: m.Suffrage == raft.Voter,
+	}
 }
 
-// member is the reverse of info.
+// raftServer returns the ID and address of m in the Raft configuration.
 func (m ServerInfo) member() raft.Server {
 	i := identity{Incarnation: m.Incarnation}
 	return raft.Server{ID: raft.ServerID(i.marked(m.Name)), Address: raft.ServerAddress(i.marked(m.Address))}
 }
 
-// plain is a server's address, host:port, without its incarnation.
+// hostPort strips the incarnation from a Raft address.
 func plain(a raft.ServerAddress) string {
 	address, _, _ := strings.Cut(string(a), "/")
 	return address

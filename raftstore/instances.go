@@ -9,18 +9,18 @@ import (
 var instancesTable = newTable("instances",
 	func(i *model.Instance) string { return instanceKey(i.Cluster, i.Name) })
 
-// instanceKey keeps the instances of a cluster together.
+// instanceKey returns a key that sorts instances by cluster.
 func instanceKey(cluster, name string) string { return cluster + "\x00" + name }
 
-// clusterOf is the cluster in an instance's name.
+// clusterOf returns the cluster part of an instance name, CLUSTER-N.
 func clusterOf(instance string) string {
 	return instance[:max(strings.LastIndexByte(instance, '-'), 0)]
 }
 
-// SetInstances changes the assignments of a cluster, all of them or none.
+// SetInstances atomically adds, updates and removes instance assignments of a cluster.
 type SetInstances struct {
 	Cluster string           `json:"cluster"`
-	Put     []model.Instance `json:"put,omitempty"`    // Revision: the expected one; 0: must not exist
+	Put     []model.Instance `json:"put,omitempty"`    // with the expected Revision; 0: must not exist
 	Remove  []string         `json:"remove,omitempty"` // names
 }
 
@@ -35,8 +35,8 @@ func (c SetInstances) check() error {
 			return err
 		}
 		if i.Cluster != c.Cluster || clusterOf(i.Name) != c.Cluster {
-			return model.Errorf(model.CodeInvalid, "instance %s of cluster %.80q does not belong to %s", i.Name, i.Cluster,
-				c.Cluster).At("put")
+			return model.Errorf(model.CodeInvalid, "instance %s of cluster %.80q does not belong to %s",
+				i.Name, i.Cluster, c.Cluster).At("put")
 		}
 		if err := checkName("host", i.Host, maxHostName); err != nil {
 			return err
@@ -52,7 +52,7 @@ func (c SetInstances) apply(t *tx) error {
 	for _, name := range c.Remove {
 		old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, name))
 		if old == nil {
-			return model.Errorf(model.CodeNotFound, "there is no instance %s", name).At("remove")
+			return model.Errorf(model.CodeNotFound, "instance %s does not exist", name).At("remove")
 		}
 		t.drop(instancesTable, old)
 		t.touch(HostTopic(old.Host))

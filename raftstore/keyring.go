@@ -7,15 +7,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Keyring says which keys hosts use for gossip and heartbeats, by number; 0 is the one in their files. A rotation has three
-// steps, each taken when all hosts that live have taken the one before: accept the new key, send with it, accept no other.
+// Keyring lists, by number, the keys that encrypt gossip and heartbeats. Key 0 is the one in each host's key
+// file. A rotation has three steps: accept the new key, send with it, and drop the old keys. Each step begins
+// once all live hosts have applied the previous one.
 type Keyring struct {
-	Step   uint64   `json:"step"` // grows with every change; hosts say which one they have taken
-	Accept []uint64 `json:"accept"`
-	Use    uint64   `json:"use"`
+	Step   uint64   `json:"step"`   // incremented by every change; hosts report the step they have applied
+	Accept []uint64 `json:"accept"` // keys accepted for decryption, oldest first
+	Use    uint64   `json:"use"`    // key used for encryption
 }
 
-// next is the step that follows, or false when the newest key is the only one.
+// next returns the keyring after the next rotation step, or false if the rotation is complete.
 func (k Keyring) next() (Keyring, bool) {
 	newest := k.Accept[len(k.Accept)-1]
 	switch {
@@ -27,10 +28,11 @@ func (k Keyring) next() (Keyring, bool) {
 	return k, false
 }
 
-// Turning says whether a rotation is under way.
+// Rotating reports whether a key rotation is in progress.
 func (k Keyring) Turning() bool { _, more := k.next(); return more }
 
-// SealedKey is a key of the keyring, encrypted as secrets are. Agents do not get it with the state: they ask a server.
+// SealedKey is a gossip key encrypted with Store.Encrypt. It is not replicated to agents, which request keys
+// from a server.
 type SealedKey struct {
 	Number uint64 `json:"number"`
 	Sealed []byte `json:"sealed"`
@@ -41,7 +43,7 @@ var (
 	sealedKeysTable = newTable("sealedkeys", func(k *SealedKey) string { return fmt.Sprintf("%020d", k.Number) })
 )
 
-// Keyring is the one in force.
+// Keyring returns the current keyring.
 func (s *State) Keyring() Keyring { return keyringOf(get[Keyring](s.txn, keyringTable, "gossip")) }
 
 func keyringOf(row *Keyring) Keyring {
@@ -51,12 +53,12 @@ func keyringOf(row *Keyring) Keyring {
 	return *row
 }
 
-// SealedKey finds a key by its number; none on agents.
+// SealedKey looks up a key by number. It always returns false on agents.
 func (s *State) SealedKey(number uint64) (SealedKey, bool) {
 	return value[SealedKey](s.txn, sealedKeysTable, fmt.Sprintf("%020d", number))
 }
 
-// RotateKeys begins a rotation to a new key. One that is under way goes on to this key.
+// RotateKeys starts a rotation to a new key. A rotation in progress is redirected to that key.
 type RotateKeys struct {
 	Sealed []byte `json:"sealed"`
 }
@@ -65,25 +67,26 @@ func (RotateKeys) kind() string { return "keyring.rotate" }
 
 func (c RotateKeys) check() error {
 	if len(c.Sealed) == 0 || len(c.Sealed) > maxSecret {
-		return model.Errorf(model.CodeInvalid, "a key has 1 to %d bytes, not %d", maxSecret, len(c.Sealed)).At("sealed")
+		return model.Errorf(model.CodeInvalid, "a key must have 1 to %d bytes, not %d", maxSecret, len(c.Sealed)).At("sealed")
 	}
 	return nil
 }
 
 func (c RotateKeys) apply(t *tx) error {
 	now := keyringOf(find[Keyring](t, keyringTable, "gossip"))
-	number := now.Step + 1 // no other key has it: steps only grow
+	number := now.Step + 1 // unique, since Step only increases
 	t.put(sealedKeysTable, &SealedKey{number, c.Sealed})
 	t.setKeyring(Keyring{now.Step + 1, append(slices.Clone(now.Accept), number), now.Use})
 	return nil
 }
 
-// TurnKeys takes the step after the one that all hosts have taken.
+// AdvanceKeyRotation performs the next rotation step. It fails with CodeConflict unless a rotation is in
+// progress and the keyring is at Step.
 type TurnKeys struct {
 	Step uint64 `json:"step"`
 }
 
-func (TurnKeys) kind() string { return "keyring.turn" }
+func (TurnKeys) kind() string { return "keyring.advance" }
 
 func (TurnKeys) check() error { return nil }
 
@@ -94,7 +97,8 @@ func (c TurnKeys) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "the keyring is at step %d, not %d", now.Step, c.Step)
 	}
 	for _, number := range now.Accept {
-		if old := find[SealedKey](t, sealedKeysTable, fmt.Sprintf("%020d", number)); old != nil && !slices.Contains(next.Accept, number) {
+		old := find[SealedKey](t, sealedKeysTable, fmt.Sprintf("%020d", number))
+		if old != nil && !slices.Contains(next.Accept, number) {
 			t.drop(sealedKeysTable, old)
 		}
 	}

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// gate is a listener whose connections deliver nothing while it is shut: who dialled believes that all is well.
+// gate is a listener whose connections can be paused without the peer noticing.
 type gate struct {
 	net.Listener
 	mu   sync.Mutex
-	open chan struct{} // closed: what comes is delivered
+	open chan struct{} // closed while data is delivered
 }
 
 type gated struct {
@@ -63,9 +63,8 @@ func (c gated) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestARestoreIsSeenByWhoOrderedIt: reads are local, so a server may answer from an older state for a moment;
-// but not whoever ordered the restore, and asks the same server next. The lag is forced here: entries do not
-// reach the server that is asked, whose own question reaches the leader.
+// RestoreSnapshot must not return before the local state reflects the restore. The test forces a lag by
+// blocking replication to a follower whose own requests still reach the leader.
 func TestARestoreIsSeenByWhoOrderedIt(t *testing.T) {
 	gates := map[string]*gate{}
 	g := newGroup(t, 3, func(c *Config) {
@@ -77,7 +76,7 @@ func TestARestoreIsSeenByWhoOrderedIt(t *testing.T) {
 	apply(t, leader, PutSetting{Key: "state", Value: "saved"})
 	var saved bytes.Buffer
 	must(t, leader.SaveSnapshot(&saved))
-	defer func() { // or nothing could be closed
+	defer func() { // Close would block on a paused connection
 		if !isOpen(gates[slow.name].passable()) {
 			gates[slow.name].set(true)
 		}
@@ -93,18 +92,18 @@ func TestARestoreIsSeenByWhoOrderedIt(t *testing.T) {
 		have, _ := s.State().Setting("state")
 		return have.Value
 	}
-	eventually(t, "a restored state of the leader", func() bool { return value(leader) == "saved" })
+	eventually(t, "the restore on the leader", func() bool { return value(leader) == "saved" })
 	if got := value(slow); got != "newer" {
-		t.Fatalf("the state that does not get anything is %q", got)
+		t.Fatalf("the blocked follower has value %q", got)
 	}
 	select {
 	case err := <-restored:
-		t.Fatalf("it returned (%v), and a read would be answered from %q", err, value(slow))
-	case <-time.After(200 * time.Millisecond): // it cannot return for as long as the gate is shut
+		t.Fatalf("RestoreSnapshot returned (%v) while the local value is %q", err, value(slow))
+	case <-time.After(200 * time.Millisecond): // still blocked, as expected
 	}
 	shut.set(true)
 	must(t, <-restored)
 	if got := value(slow); got != "saved" {
-		t.Errorf("restored, and the next read shows %q", got)
+		t.Errorf("value after the restore is %q", got)
 	}
 }

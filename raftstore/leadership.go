@@ -8,26 +8,26 @@ import (
 
 var leadershipsTable = newTable("leaderships", func(l *model.Leadership) string { return l.Cluster })
 
-// LeadershipExpectation is the state of a leadership that a decision was made on. All zero: there is
-// none yet.
+// LeadershipExpectation identifies the version of a Leadership on which a decision was based. The zero value
+// expects that the cluster has no Leadership yet.
 type LeadershipExpectation struct {
 	Epoch       model.Epoch `json:"epoch"`
 	Phase       model.Phase `json:"phase"`
-	RuleVersion uint64      `json:"ruleVersion"` // of the rule in force
+	RuleVersion uint64      `json:"ruleVersion"` // of the effective sync rule
 	Revision    uint64      `json:"revision"`
 }
 
-// ExpectLeadership is the expectation that nothing changed since l was read.
+// ExpectLeadership returns the expectation that l is unchanged.
 func ExpectLeadership(l model.Leadership) LeadershipExpectation {
 	return LeadershipExpectation{l.Epoch, l.Phase, l.EffectiveRule().Version, l.Revision}
 }
 
-// SetLeadership replaces the leadership of a cluster, if it is still the expected one when the
-// command is applied. What can never be right is refused even then.
+// SetLeadership is a compare-and-swap of a cluster's Leadership. It fails with CodeConflict if Expect does
+// not match, and with CodeRefused if Next violates a protocol invariant.
 type SetLeadership struct {
 	Expect LeadershipExpectation `json:"expect"`
 	Next   model.Leadership      `json:"next"`
-	Events []model.Event         `json:"events,omitempty"` // recorded with it
+	Events []model.Event         `json:"events,omitempty"` // recorded atomically with the change
 }
 
 func (SetLeadership) kind() string { return "leadership.set" }
@@ -52,9 +52,8 @@ func (c SetLeadership) apply(t *tx) error {
 		have = ExpectLeadership(*old)
 	}
 	if have != c.Expect {
-		return model.Errorf(model.CodeConflict, "the leadership of %s changed meanwhile: it is at epoch %d, phase %q, "+
-			"rule %d, revision %d, not %d, %q, %d, %d", name, have.Epoch, have.Phase, have.RuleVersion, have.Revision,
-			c.Expect.Epoch, c.Expect.Phase, c.Expect.RuleVersion, c.Expect.Revision).WithHint("decide again on the new state")
+		return model.Errorf(model.CodeConflict, "leadership of %s was modified concurrently: found %+v, expected %+v",
+			name, have, c.Expect).WithHint("retry with the current state")
 	}
 	if old != nil {
 		if err := old.CheckSuccessor(&c.Next); err != nil {
@@ -70,14 +69,15 @@ func (c SetLeadership) apply(t *tx) error {
 	}
 	t.put(leadershipsTable, &next)
 	t.touchCluster(name)
-	if old != nil && old.Rule.Primary != next.Rule.Primary { // not when an election begins: it may go on leading
+	// Compare the sync rule's primary: Leadership.Primary is also cleared by an election that the same instance wins.
+	if old != nil && old.Rule.Primary != next.Rule.Primary {
 		deposed(t, name, old.Rule.Primary)
 	}
 	return RecordEvents{c.Events}.apply(t)
 }
 
-// deposed takes back the restart that an operator ordered of a leader: it comes back as a standby, which it
-// does by a restart.
+// clearPendingRestart cancels the requested restart of a former primary, which restarts anyway to become a
+// standby.
 func deposed(t *tx, cluster string, leader model.Incarnation) {
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00") {
 		if i.Incarnation == leader && i.PendingRestart != "" {

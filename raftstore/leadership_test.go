@@ -44,7 +44,7 @@ func TestSetLeadershipCompares(t *testing.T) {
 	}
 }
 
-// Whoever leads no more restarts on the way to being a standby: a restart that was ordered of it is done.
+// A former primary restarts to become a standby, which satisfies a pending restart request.
 func TestADeposedLeaderIsNotDue(t *testing.T) {
 	m := newMachine(t)
 	m.must(named("shop"), SetLeadership{Next: steady()}, SetInstances{Cluster: "shop", Put: []model.Instance{
@@ -58,13 +58,13 @@ func TestADeposedLeaderIsNotDue(t *testing.T) {
 		deposed bool
 	}{
 		{"an election begins", func(l *model.Leadership) { l.Epoch, l.Phase, l.Primary = 3, model.Recruiting, "" }, false},
-		{"it goes on leading", func(l *model.Leadership) { l.Phase, l.Primary, l.SteadyEpoch = model.Steady, "aaaaaaaa", 3 }, false},
+		{"the primary is re-elected", func(l *model.Leadership) { l.Phase, l.Primary, l.SteadyEpoch = model.Steady, "aaaaaaaa", 3 }, false},
 		{"another election", func(l *model.Leadership) { l.Epoch, l.Phase, l.Primary = 4, model.Recruiting, "" }, false},
-		{"another one is chosen", func(l *model.Leadership) {
+		{"a standby is chosen", func(l *model.Leadership) {
 			l.Phase, l.Primary = model.Promoting, "bbbbbbbb"
 			l.History = append(slices.Clone(l.History), model.TimelineRecord{Timeline: 3, Epoch: 4, Primary: "bbbbbbbb"})
 		}, false},
-		{"and leads", func(l *model.Leadership) {
+		{"the standby is promoted", func(l *model.Leadership) {
 			l.Phase, l.SteadyEpoch = model.Steady, 4
 			l.Rule = model.SyncRule{Primary: "bbbbbbbb", Standbys: []model.Incarnation{"cccccccc"}, Acks: 1, Version: 6}
 		}, true},
@@ -74,7 +74,7 @@ func TestADeposedLeaderIsNotDue(t *testing.T) {
 		step.change(&now)
 		m.must(SetLeadership{Expect: expect, Next: now})
 		if due("shop-0") == step.deposed || !due("shop-1") {
-			t.Errorf("%s: due are the old leader: %v, the standby: %v", step.what, due("shop-0"), due("shop-1"))
+			t.Errorf("%s: restart pending on the old primary: %v, on the standby: %v", step.what, due("shop-0"), due("shop-1"))
 		}
 	}
 }

@@ -8,20 +8,20 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Level says what a program knows of commands, their fields and the rows they make. Who adds one that others must not miss
-// raises it, and has commands that use it need it: until all hosts know it they are refused. An older server would stop at
-// them, an older agent would do something else than was declared.
+// Level is the feature level of this binary: the commands, fields and rows that it understands. When adding one that
+// other daemons must not ignore, raise Level and return it from the command's minLevel method. Apply refuses such a
+// command until every host has that level, since an older server would halt and an older agent would ignore the spec.
 //
-//	1  pools of disks; a host tells of its own when all know them, and goes on telling
-//	2  for how long a deleted cluster was kept, and that this can be changed
+//	1  storage pools; a host starts to report its pools once all hosts support them
+//	2  elapsed retention time of deleted clusters, and changing the retention period
 const Level = 2
 
-// leveled are commands that may hold what not every program knows.
+// leveled is implemented by commands that may require a feature level.
 type leveled interface {
-	needs() int // the level
+	needs() int
 }
 
-// Level is what all hosts know.
+// Level returns the highest feature level that all hosts support.
 func (s *State) Level() int {
 	least := Level
 	for h := range s.Hosts() {
@@ -30,7 +30,7 @@ func (s *State) Level() int {
 	return least
 }
 
-// tooNew refuses commands that a host would not understand.
+// checkLevel returns an error if any host lacks the feature level that cmds require.
 func (s *State) tooNew(cmds []Command) error {
 	need := 0
 	for _, c := range cmds {
@@ -43,17 +43,17 @@ func (s *State) tooNew(cmds []Command) error {
 	}
 	for h := range s.Hosts() {
 		if h.Level < need {
-			return model.Errorf(model.CodeUnavailable, "%s runs pgctl %s, which does not know this yet", h.Name, h.Version).
-				WithHint("finish the upgrade first, or remove the host if it is gone for good")
+			return model.Errorf(model.CodeUnavailable, "%s runs pgctl %s, which does not support this change",
+				h.Name, h.Version).WithHint("finish the upgrade first, or remove the host if it is permanently lost")
 		}
 	}
 	return nil
 }
 
-// reading is how JSON is read: with what is unknown left out, or decodeStrictly.
+// unmarshalFunc is json.Unmarshal or unmarshalStrict.
 type reading func(text []byte, into any) error
 
-// decodeStrictly reads JSON; an error of newer says that it has a field which is unknown here.
+// unmarshalStrict is like json.Unmarshal, but returns a newerVersionError for unknown fields.
 func decodeStrictly(text []byte, into any) error {
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()

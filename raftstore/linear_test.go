@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// register is what one operation on a setting asked and got.
+// registerInput is a read or write of a setting.
 type registerInput struct {
 	write  bool
 	value  string
@@ -28,15 +28,15 @@ type registerOutput struct {
 }
 
 type registerState struct {
-	revision uint64 // of the last write; if that is fuzzy, of the one before it
+	revision uint64 // of the last write or, if fuzzy, of the previous one
 	value    string
-	fuzzy    bool // the last write's revision is not known: nobody heard its outcome
-	seen     bool // somebody saw the revision: its entry is complete
+	fuzzy    bool // the last write's outcome, and thus its revision, is unknown
+	seen     bool // the revision was observed, so its entry is complete
 }
 
-// registers is the model: settings with compare-and-set on their revision, which is the number of the entry
-// that a write was packed into. So the revisions of writes grow, and two are equal only if nobody saw the
-// first: who reads sees whole entries.
+// registers models settings with compare-and-set on their revision, the index of the entry that contains the
+// write. Revisions never decrease. Readers see whole entries, so two writes share a revision only if the
+// first was never observed.
 var registers = porcupine.Model{
 	Init: func() any { return registerState{} },
 	Step: func(state, input, output any) (bool, any) {
@@ -44,7 +44,7 @@ var registers = porcupine.Model{
 		if !in.write {
 			return s.reads(out)
 		}
-		if s.fuzzy && !out.conflict && in.expect != nil { // who expects it, saw it
+		if s.fuzzy && !out.conflict && in.expect != nil { // an expected revision has been observed
 			if !s.mayBe(*in.expect) {
 				return out.unknown, s
 			}
@@ -55,7 +55,7 @@ var registers = porcupine.Model{
 		case out.conflict:
 			return s.fuzzy || !same, s
 		case !same:
-			return out.unknown, s // an unknown one that did not happen
+			return out.unknown, s // a write with unknown outcome that did not happen
 		case out.unknown:
 			return true, registerState{s.revision, in.value, true, s.seen || in.expect != nil}
 		}
@@ -64,8 +64,8 @@ var registers = porcupine.Model{
 	},
 }
 
-// mayBe says whether a write after the last known revision may have a revision: it may be of the same entry,
-// as long as nobody saw that.
+// allowsRevision reports whether the next write can have the given revision. It may share the previous
+// write's entry if that has not been observed.
 func (s registerState) mayBe(revision uint64) bool {
 	return revision > s.revision || revision == s.revision && !s.seen
 }
@@ -77,7 +77,7 @@ func (s registerState) reads(out registerOutput) (bool, any) {
 	return out.value == s.value && out.revision == s.revision, registerState{s.revision, s.value, false, true}
 }
 
-// TestModelIsExact: what the model must not take for right. Each is a way in which a store can lie.
+// The model must accept legal histories and reject each kind of anomaly.
 func TestModelIsExact(t *testing.T) {
 	write := func(value string, expect *uint64, revision uint64) porcupine.Operation {
 		return porcupine.Operation{Input: registerInput{true, value, expect}, Output: registerOutput{revision: revision}}
@@ -95,20 +95,20 @@ func TestModelIsExact(t *testing.T) {
 		history []porcupine.Operation
 		right   bool
 	}{
-		"packed together":              {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 5), read("b", 5)}, true},
-		"a part of an entry was seen":  {[]porcupine.Operation{write("a", nil, 5), read("a", 5), write("b", nil, 5)}, false},
-		"revisions go back":            {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 4)}, false},
-		"compared and set":             {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(5)), 6)}, true},
-		"compared with an older one":   {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(4)), 6)}, false},
-		"set in the entry it expects":  {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(5)), 5)}, false},
-		"conflict without reason":      {[]porcupine.Operation{write("a", nil, 5), conflict(5)}, false},
-		"conflict":                     {[]porcupine.Operation{write("a", nil, 5), conflict(4)}, true},
-		"a stale read":                 {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 6), read("a", 5)}, false},
-		"an outcome nobody heard":      {[]porcupine.Operation{write("a", nil, 5), lost("b", nil), read("b", 7), write("c", ptr(uint64(7)), 8)}, true},
-		"of the entry before":          {[]porcupine.Operation{write("a", nil, 5), lost("b", nil), read("b", 5)}, true},
-		"of an entry that was seen":    {[]porcupine.Operation{write("a", nil, 5), read("a", 5), lost("b", nil), read("b", 5)}, false},
-		"nobody heard, two revisions":  {[]porcupine.Operation{lost("b", nil), read("b", 7), read("b", 8)}, false},
-		"nobody heard, and it was not": {[]porcupine.Operation{write("a", nil, 5), lost("b", ptr(uint64(4))), read("b", 6)}, false},
+		"packed together":             {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 5), read("b", 5)}, true},
+		"a part of an entry was seen": {[]porcupine.Operation{write("a", nil, 5), read("a", 5), write("b", nil, 5)}, false},
+		"revisions go back":           {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 4)}, false},
+		"compared and set":            {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(5)), 6)}, true},
+		"compared with an older one":  {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(4)), 6)}, false},
+		"set in the entry it expects": {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(5)), 5)}, false},
+		"conflict without reason":     {[]porcupine.Operation{write("a", nil, 5), conflict(5)}, false},
+		"conflict":                    {[]porcupine.Operation{write("a", nil, 5), conflict(4)}, true},
+		"a stale read":                {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 6), read("a", 5)}, false},
+		"unknown outcome, applied":    {[]porcupine.Operation{write("a", nil, 5), lost("b", nil), read("b", 7), write("c", ptr(uint64(7)), 8)}, true},
+		"of the entry before":         {[]porcupine.Operation{write("a", nil, 5), lost("b", nil), read("b", 5)}, true},
+		"of an entry that was seen":   {[]porcupine.Operation{write("a", nil, 5), read("a", 5), lost("b", nil), read("b", 5)}, false},
+		"unknown, two revisions":      {[]porcupine.Operation{lost("b", nil), read("b", 7), read("b", 8)}, false},
+		"unknown, cannot apply":       {[]porcupine.Operation{write("a", nil, 5), lost("b", ptr(uint64(4))), read("b", 6)}, false},
 	} {
 		state, right := registers.Init(), true
 		for _, op := range c.history {
@@ -117,13 +117,13 @@ func TestModelIsExact(t *testing.T) {
 			}
 		}
 		if right != c.right {
-			t.Errorf("%s: taken for right: %v", story, right)
+			t.Errorf("%s: linearizable = %v", story, right)
 		}
 	}
 }
 
-// TestLinearizable writes and reads on all daemons while leaders are lost, each in another way, and has the
-// history checked. Writes whose outcome is unknown may take effect at any later time, or never.
+// TestLinearizable checks a history of reads and writes on all daemons while Raft leaders fail. A write with
+// unknown outcome may take effect at any later time, or never.
 func TestLinearizable(t *testing.T) {
 	const keys, clients = 3, 6
 	wires := newNetwork()
@@ -171,12 +171,10 @@ func TestLinearizable(t *testing.T) {
 	checkHistories(t, histories, lost)
 }
 
-// losses are the ways in which a leader is lost: it stops in order; it is cut off and goes on believing that
-// it leads; its disk takes nothing any more from one moment on, and its network ends, as when its process is
-// killed or its host loses power.
+// leaderFaults are a clean shutdown, a network partition, and a crash in which disk and network fail at once.
 var losses = []string{"closed", "cut off", "crashed"}
 
-// lose waits for a leader, loses it, and brings it back.
+// failLeader injects a fault into the current leader and then recovers it.
 func (g *group) lose(mu *sync.RWMutex, wires *network, way int) {
 	g.t.Helper()
 	leader := g.leader()
@@ -185,11 +183,11 @@ func (g *group) lose(mu *sync.RWMutex, wires *network, way int) {
 	switch losses[way] {
 	case "cut off":
 		wires.set(address, true)
-		time.Sleep(time.Second) // the others elect another, and it steps down
+		time.Sleep(time.Second) // long enough for a new election
 		wires.set(address, false)
 		return
 	case "crashed":
-		must(g.t, victim.disk.BoltStore.Close()) // whoever asks it from now on does not hear an outcome
+		must(g.t, victim.disk.BoltStore.Close()) // further writes have an unknown outcome
 		wires.set(address, true)
 	}
 	mu.Lock()
@@ -218,16 +216,16 @@ func checkHistories(t *testing.T, histories [][]porcupine.Operation, kills int) 
 		if result := porcupine.CheckOperationsTimeout(registers, h, 10*time.Second); result == porcupine.Illegal {
 			t.Errorf("the history of setting %d (%d operations) is not linearizable", key, len(h))
 		} else if result == porcupine.Unknown {
-			t.Errorf("the history of setting %d (%d operations) was not checked to its end", key, len(h))
+			t.Errorf("timed out checking the history of setting %d (%d operations)", key, len(h))
 		}
 	}
 	t.Logf("%d operations, %d of them with unknown outcome, %d leaders killed", all, unknown, kills)
 	if kills < 2 || all-unknown < 50 {
-		t.Errorf("too little happened")
+		t.Errorf("too few operations or faults for a meaningful check")
 	}
 }
 
-// registerOp makes one operation; false when it certainly did nothing.
+// registerOp performs one operation. It returns false if the operation definitely had no effect.
 func registerOp(s *Store, r *rand.Rand, key, value string, start time.Time) (porcupine.Operation, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 	defer cancel()
@@ -236,7 +234,7 @@ func registerOp(s *Store, r *rand.Rand, key, value string, start time.Time) (por
 	var err error
 	if in.write {
 		if r.IntN(2) == 0 {
-			have, _ := s.State().Setting(key) // may be old: then it conflicts
+			have, _ := s.State().Setting(key) // may be stale, which causes a conflict
 			in.expect = &have.Revision
 		}
 		var result Result

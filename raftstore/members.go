@@ -15,50 +15,54 @@ import (
 )
 
 const (
-	foundEvery  = 100 * time.Millisecond // the first server looks whether the others are there
-	changeLimit = 10 * time.Second       // of one change of the set of servers
-	whoLimit    = 2 * time.Second        // of one question to another server
+	foundEvery  = 100 * time.Millisecond // while waiting for other servers
+	changeLimit = 10 * time.Second       // for a membership change
+	whoLimit    = 2 * time.Second        // for PeerStatus
 )
 
-// Standing is what a server says about its part in the group.
+// ServerStatus is a server's own view of its Raft state.
 type Standing struct {
 	Name        string       `json:"name"`
 	Incarnation string       `json:"incarnation"`
 	Generation  uint64       `json:"generation"`
-	Blank       bool         `json:"blank"`    // it has never had a state
-	Led         bool         `json:"led"`      // it is the leader, or hears one
-	Applied     uint64       `json:"applied"`  // up to where it has the state
-	LastTerm    uint64       `json:"lastTerm"` // of the last entry of its log
+	Blank       bool         `json:"empty"`     // it has neither a log nor a snapshot
+	Led         bool         `json:"hasLeader"` // it is, or is in contact with, the Raft leader
+	Applied     uint64       `json:"applied"`   // index of the last applied entry
+	LastTerm    uint64       `json:"lastTerm"`  // term of the last log entry
 	LastIndex   uint64       `json:"lastIndex"`
-	Members     []ServerInfo `json:"members"` // of the group, as it knows them
+	Members     []ServerInfo `json:"members"` // its latest Raft configuration
 }
 
-// Standing is this server's part in the group; an agent has none.
+// Status returns this server's Raft status. It fails with CodeUnavailable on an agent.
 func (s *Store) Standing() (Standing, error) {
 	if s.raft == nil {
-		return Standing{}, model.Errorf(model.CodeUnavailable, "this daemon is an agent").WithHint("ask a server: pgctl servers")
+		return Standing{}, model.Errorf(model.CodeUnavailable, "this daemon is an agent").
+			WithHint("connect to a server; `pgctl servers` lists them")
 	}
 	members, err := s.Servers()
 	_, leader := s.raft.LeaderWithID()
-	term, _ := strconv.ParseUint(s.raft.Stats()["last_log_term"], 10, 64) // Raft prints a number
+	term, _ := strconv.ParseUint(s.raft.Stats()["last_log_term"], 10, 64) // always numeric
 	own := s.dialer.group.own
 	return Standing{
-		Name: s.name, Incarnation: own.Incarnation, Generation: own.Generation, Blank: s.raft.LastIndex() == 0, Led: leader != "",
+		Name: s.name, Incarnation: own.Incarnation, Generation: own.Generation,
+		Blank: s.raft.LastIndex() == 0, Led: leader != "",
 		Applied: s.raft.AppliedIndex(), LastTerm: term, LastIndex: s.raft.LastIndex(), Members: members,
 	}, err
 }
 
-// Behind says whether another server's log has something that this one's lacks.
+// Behind reports whether the log of s is less up to date than that of other (Raft paper, section 5.4.1).
 func (s Standing) Behind(other Standing) bool {
 	return s.LastTerm < other.LastTerm || s.LastTerm == other.LastTerm && s.LastIndex < other.LastIndex
 }
 
-// Has says whether the server of a name and incarnation is a member.
+// HasMember reports whether Members includes the given server incarnation.
 func (s Standing) Has(name, incarnation string) bool {
-	return slices.ContainsFunc(s.Members, func(m ServerInfo) bool { return m.Name == name && m.Incarnation == incarnation })
+	return slices.ContainsFunc(s.Members, func(m ServerInfo) bool {
+		return m.Name == name && m.Incarnation == incarnation
+	})
 }
 
-// Ask asks the server at an address for its part in the group. Errors say that there is none, or none that answers.
+// PeerStatus requests the status of the server at address (host:port). It waits at most 2 s.
 func (s *Store) Ask(ctx context.Context, address string) (standing Standing, err error) {
 	ctx, cancel := context.WithTimeout(ctx, whoLimit)
 	defer cancel()
@@ -67,8 +71,9 @@ func (s *Store) Ask(ctx context.Context, address string) (standing Standing, err
 		err    error
 	}
 	results := make(chan result, 1)
-	if err := s.leaders.send(ctx, address, opWho, nil, func(answer []byte, err error) { results <- result{answer, err} }); err != nil {
-		return standing, fmt.Errorf("%s does not answer", address)
+	deliver := func(answer []byte, err error) { results <- result{answer, err} }
+	if err := s.leaders.send(ctx, address, opWho, nil, deliver); err != nil {
+		return standing, fmt.Errorf("%s is unreachable", address)
 	}
 	select {
 	case r := <-results:
@@ -77,14 +82,15 @@ func (s *Store) Ask(ctx context.Context, address string) (standing Standing, err
 		}
 		return standing, err
 	case <-ctx.Done():
-		return standing, fmt.Errorf("%s does not answer: %w", address, ctx.Err())
+		return standing, fmt.Errorf("%s did not respond: %w", address, ctx.Err())
 	case <-s.ctx.Done():
 		return standing, s.ctx.Err()
 	}
 }
 
-// found makes the group, once. The first server by name does it, when all of them are there and none has ever had a
-// state, and no other server is known: so nobody who lost its folder takes part in a group that it does not remember.
+// bootstrap creates the Raft group. Only the initial server whose name sorts first does so, and only when all
+// initial servers are reachable and no known server has any state. This keeps a server that lost its store
+// directory from bootstrapping a second time.
 func (s *Store) found(c *Config) {
 	byName := func(a, b Peer) int { return strings.Compare(a.Name, b.Name) }
 	if len(c.Servers) == 0 || slices.MinFunc(c.Servers, byName).Name != s.name {
@@ -95,12 +101,12 @@ func (s *Store) found(c *Config) {
 		configuration, missing := s.first(c)
 		if missing == "" {
 			if err := s.settle(s.raft.BootstrapCluster(configuration)); err != nil {
-				s.log.Error("the group cannot be made", "err", err)
+				s.log.Error("failed to bootstrap the Raft group", "err", err)
 			}
 			return
 		}
 		if missing != said {
-			s.log.Info("the group is made when all of its first servers are there", "missing", missing)
+			s.log.Info("waiting for all initial servers before bootstrapping the Raft group", "missing", missing)
 			said = missing
 		}
 		select {
@@ -111,11 +117,11 @@ func (s *Store) found(c *Config) {
 	}
 }
 
-// first is the first configuration, unless somebody is missing.
+// initialConfiguration returns the configuration to bootstrap with, or names the server that prevents it.
 func (s *Store) first(c *Config) (configuration raft.Configuration, missing string) {
 	for _, address := range s.others(c) {
 		if there, err := s.Ask(s.ctx, address); err == nil && !there.Blank {
-			return configuration, there.Name + ", which belongs to a group"
+			return configuration, there.Name + ", which already belongs to a Raft group"
 		}
 	}
 	for _, p := range c.Servers {
@@ -132,8 +138,8 @@ func (s *Store) first(c *Config) (configuration raft.Configuration, missing stri
 	return configuration, ""
 }
 
-// Excluded gets why the group goes on without this server: it was removed, its folder was lost and it is another one
-// now, or the group was made anew meanwhile. The daemon must close the store then, and put the folder aside (Leave).
+// Excluded returns a channel that receives an error wrapping ErrExcluded when this server was removed, lost
+// its store directory, or was superseded by a recovery. The daemon must then close the store and call Leave.
 func (s *Store) Excluded() <-chan error { return s.excluded }
 
 func (s *Store) exclude(why string) {
@@ -144,10 +150,11 @@ func (s *Store) exclude(why string) {
 }
 
 func (s *Store) passed(generation uint64) {
-	s.exclude(fmt.Sprintf("it was made anew after a loss (generation %d)", generation))
+	s.exclude(fmt.Sprintf("the group was recovered without it (generation %d)", generation))
 }
 
-// belong finds out when the group goes on without this server. Who hears its leader need not ask.
+// watchMembership detects that this server has been excluded. It polls the other servers only while there is
+// no contact with a Raft leader.
 func (s *Store) belong(c *Config) {
 	every := min(5*time.Second, c.Joining/4)
 	ticker := time.NewTicker(every)
@@ -167,13 +174,14 @@ func (s *Store) belong(c *Config) {
 			left = 0
 		}
 		if by != "" && (knows || left >= c.Joining) {
-			s.exclude("it is not among the servers that " + by + " knows")
+			s.exclude("it is missing from the Raft configuration of " + by)
 		}
 	}
 }
 
-// leftOut asks the others for a group that has a leader and lacks this server. Who has seen its own removal knows, and
-// so does a first server whose folder is empty: it was lost. Another one may have been prepared, and not added yet.
+// findExclusion returns the address of a server whose group has a leader but does not include this server.
+// The exclusion is certain if this server has seen its own removal, or is an initial server with an empty
+// (and hence lost) directory. Otherwise it may just be waiting to be added.
 func (s *Store) leftOut(c *Config) (knows bool, by string) {
 	own := s.dialer.group.own.Incarnation
 	members, err := s.Servers()
@@ -190,7 +198,7 @@ func (s *Store) leftOut(c *Config) (knows bool, by string) {
 	return knows, ""
 }
 
-// others are the addresses of all other servers that are known from anywhere.
+// peerAddresses returns the addresses of all other servers in members, the configuration and discovery.
 func (s *Store) others(c *Config, members ...ServerInfo) (addresses []string) {
 	for _, m := range members {
 		addresses = append(addresses, m.Address)
@@ -205,10 +213,10 @@ func (s *Store) others(c *Config, members ...ServerInfo) (addresses []string) {
 	return slices.DeleteFunc(slices.Compact(addresses), func(a string) bool { return a == s.address })
 }
 
-var errChanging = model.Errorf(model.CodeConflict, "the set of servers is being changed: one change at a time")
+var errChanging = model.Errorf(model.CodeConflict, "another Raft membership change is in progress")
 
-// AddServer gives a daemon a vote, once it has the state: until then it takes part without one. It may be repeated.
-// Only the leader can; CodeConflict says that another change is being made, or was meanwhile.
+// AddServer adds m as a non-voter, waits for it to catch up and then makes it a voter. It is idempotent and
+// must be called on the Raft leader. It fails with CodeConflict on a concurrent membership change.
 func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 	if !s.changing.TryLock() {
 		return errChanging
@@ -231,12 +239,12 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 		return err
 	}
 	if at, known, err = s.memberNow(member.ID); err != nil || known == nil {
-		return errors.Join(err, model.Errorf(model.CodeConflict, "%s was removed meanwhile", m.Name))
+		return errors.Join(err, model.Errorf(model.CodeConflict, "%s was removed while it was joining", m.Name))
 	}
 	return s.change(s.raft.AddVoter(member.ID, member.Address, at, changeLimit))
 }
 
-// awaitServer waits until another server answers, and has the state up to an index.
+// awaitServer waits until m responds and has applied index.
 func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) error {
 	for {
 		there, err := s.Ask(ctx, m.Address)
@@ -244,11 +252,11 @@ func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) err
 			return nil
 		}
 		if s.raft.State() != raft.Leader {
-			return model.Errorf(model.CodeUnavailable, "another server leads now")
+			return model.Errorf(model.CodeUnavailable, "this server is no longer the Raft leader")
 		}
 		select {
 		case <-ctx.Done():
-			return model.Errorf(model.CodeUnavailable, "%s does not answer, or does not have the state yet", m.Name)
+			return model.Errorf(model.CodeUnavailable, "%s is unreachable or has not caught up yet", m.Name)
 		case <-s.ctx.Done():
 			return s.ctx.Err()
 		case <-time.After(foundEvery):
@@ -256,7 +264,8 @@ func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) err
 	}
 }
 
-// RemoveServer takes a server out of the group. Only the leader can, and not itself: see Yield.
+// RemoveServer removes m from the Raft group. It must be called on the Raft leader, which cannot remove
+// itself; see TransferLeadership.
 func (s *Store) RemoveServer(m ServerInfo) error {
 	if !s.changing.TryLock() {
 		return errChanging
@@ -268,20 +277,21 @@ func (s *Store) RemoveServer(m ServerInfo) error {
 		return err
 	}
 	if m.Name == s.name && m.Incarnation == s.dialer.group.own.Incarnation {
-		return model.Errorf(model.CodeRefused, "%s leads the servers: another one has to first", m.Name)
+		return model.Errorf(model.CodeRefused, "cannot remove %s while it is the Raft leader", m.Name)
 	}
 	return s.change(s.raft.RemoveServer(id, at, changeLimit))
 }
 
-// Yield hands the leadership of the group to another server.
+// TransferLeadership hands Raft leadership to another server.
 func (s *Store) Yield() error { return s.change(s.raft.LeadershipTransfer()) }
 
-// memberNow finds a member, and the index of the entry that changed the set of servers last; 0: not known, any.
+// findMember returns the index of the last configuration change (0 if unknown, which Raft treats as any) and
+// the member with the given ID, if there is one.
 func (s *Store) memberNow(id raft.ServerID) (at uint64, member *raft.Server, err error) {
 	at = s.fsm.members.Load()
 	f := s.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
-		return 0, nil, model.Errorf(model.CodeUnavailable, "the servers are not known: %v", err)
+		return 0, nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %v", err)
 	}
 	for _, m := range f.Configuration().Servers {
 		if m.ID == id {
@@ -291,14 +301,14 @@ func (s *Store) memberNow(id raft.ServerID) (at uint64, member *raft.Server, err
 	return at, nil, nil
 }
 
-// change waits for a change of the group.
+// awaitChange waits for a membership change or leadership transfer and translates its error.
 func (s *Store) change(f raft.Future) error {
 	err := s.settle(f)
 	switch {
 	case err == nil:
 		return nil
 	case strings.HasPrefix(err.Error(), "configuration changed since"):
-		return model.Errorf(model.CodeConflict, "the set of servers was changed meanwhile")
+		return model.Errorf(model.CodeConflict, "Raft membership was changed concurrently")
 	}
-	return model.Errorf(model.CodeUnavailable, "the set of servers was not changed: %v", err)
+	return model.Errorf(model.CodeUnavailable, "Raft membership change failed: %v", err)
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// hasty lets whoever is left out notice it soon.
+// shortJoinTimeout makes servers detect their exclusion quickly.
 func hasty(c *Config) { c.Joining = 400 * time.Millisecond }
 
-// join prepares and starts another server, which is no member yet.
+// join prepares and starts a server without adding it to the group.
 func (g *group) join(name string) (number int, m ServerInfo) {
 	g.t.Helper()
 	number = len(g.configs)
@@ -31,7 +31,7 @@ func (g *group) join(name string) (number int, m ServerInfo) {
 	return number, ServerInfo{Name: name, Incarnation: incarnation, Address: c.Listen}
 }
 
-// member is a server as the others know it.
+// member returns the entry of server i in the Raft configuration.
 func (g *group) member(i int) ServerInfo {
 	g.t.Helper()
 	all, err := g.stores[g.leader()].Servers()
@@ -41,7 +41,7 @@ func (g *group) member(i int) ServerInfo {
 			return m
 		}
 	}
-	g.t.Fatalf("%s is no member of %+v", g.configs[i].Name, all)
+	g.t.Fatalf("%s is not a member of %+v", g.configs[i].Name, all)
 	return ServerInfo{}
 }
 
@@ -53,12 +53,12 @@ func (g *group) excluded(i int) {
 			g.t.Fatal(err)
 		}
 	case <-time.After(20 * time.Second):
-		g.t.Fatalf("%s does not notice that it is left out", g.configs[i].Name)
+		g.t.Fatalf("%s did not detect its exclusion", g.configs[i].Name)
 	}
 }
 
-// A server is lost for good, another host takes its place, and the next loss is borne. The lost one comes back, and
-// finds out that it is none any more, without having disturbed anybody.
+// After a lost server is replaced, the group tolerates another failure. When the old server returns, it
+// detects its exclusion without disrupting the group.
 func TestAServerIsReplaced(t *testing.T) {
 	g := newGroup(t, 3, hasty)
 	ctx := context.Background()
@@ -69,33 +69,33 @@ func TestAServerIsReplaced(t *testing.T) {
 	fourth, joining := g.join("s4")
 	leader := g.stores[g.leader()]
 	must(t, leader.AddServer(ctx, joining))
-	must(t, leader.AddServer(ctx, joining)) // again does nothing
+	must(t, leader.AddServer(ctx, joining)) // idempotent
 	if m := g.member(fourth); !m.Voter || m.Address != joining.Address {
 		t.Fatalf("%+v", m)
 	}
 	must(t, leader.RemoveServer(gone))
 	if _, ok := g.stores[fourth].State().Setting("before"); !ok {
-		t.Fatal("it got a vote before it had the state")
+		t.Fatal("the server became a voter before catching up")
 	}
 
 	term := leader.raft.CurrentTerm()
 	g.start(lost)
 	g.excluded(lost)
 	if leader.raft.CurrentTerm() != term || !leader.IsLeader() {
-		t.Error("a server that was removed disturbed the others")
+		t.Error("a removed server disrupted the group")
 	}
 	g.stop(lost)
 	aside, err := Leave(g.configs[lost].Dir)
 	must(t, err)
 	if _, err := os.Stat(aside + "/raft.db"); err != nil || Serves(g.configs[lost].Dir) {
-		t.Errorf("its folder is not kept beside: %v", err)
+		t.Errorf("the store directory was not moved aside: %v", err)
 	}
 
 	g.stop(g.follower())
 	apply(t, g.stores[g.leader()], PutSetting{Key: "after"})
 }
 
-// One change at a time; who leads hands over before it leaves.
+// Membership changes are serialized, and the leader must transfer leadership before it is removed.
 func TestChangesOfServersAreRefused(t *testing.T) {
 	g := newGroup(t, 3, hasty)
 	old := g.leader()
@@ -108,19 +108,19 @@ func TestChangesOfServersAreRefused(t *testing.T) {
 	eventually(t, "a refusal of a second change", func() bool { return model.CodeOf(leader.RemoveServer(absent)) == model.CodeConflict })
 	wantError(t, <-done, model.CodeUnavailable, "")
 	if all, _ := leader.Servers(); len(all) != 3 {
-		t.Fatal("somebody who is not there takes part")
+		t.Fatal("an unreachable server was added")
 	}
 	must(t, leader.RemoveServer(absent))
 	self := g.member(old)
 	wantError(t, leader.RemoveServer(self), model.CodeRefused, "")
 	must(t, leader.Yield())
 	eventually(t, "another leader", func() bool { return g.leader() != old })
-	eventually(t, "a removal by whoever leads", func() bool { return g.stores[g.leader()].RemoveServer(self) == nil })
+	eventually(t, "removal by the new leader", func() bool { return g.stores[g.leader()].RemoveServer(self) == nil })
 	g.excluded(old)
 }
 
-// The only other server that has an acknowledged change loses its folder, while the one that has both is away. Nobody
-// may be elected by it, whoever asks: the change would be lost.
+// A change is committed on two servers. One is down and the other loses its store directory. The latter must
+// not vote for the third server, or the change would be lost.
 func TestALostFolderVotesForNobody(t *testing.T) {
 	g := newGroup(t, 3, hasty)
 	behind := g.follower()
@@ -136,10 +136,10 @@ func TestALostFolderVotesForNobody(t *testing.T) {
 	g.start(other)
 	g.start(behind)
 	asked := g.stores[behind]
-	eventually(t, "a try to be elected", func() bool { return asked.raft.State().String() == "Candidate" })
+	eventually(t, "an election attempt", func() bool { return asked.raft.State().String() == "Candidate" })
 	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		if asked.IsLeader() || g.stores[other].IsLeader() {
-			t.Fatal("a server that forgot what it acknowledged gave its vote")
+			t.Fatal("a server that lost its log cast a vote")
 		}
 	}
 	g.start(leader)
@@ -149,8 +149,8 @@ func TestALostFolderVotesForNobody(t *testing.T) {
 	g.excluded(other)
 }
 
-// Two of three servers are given up. The third goes on alone, and with whoever joins; agents follow. When the lost ones
-// come back, they are a majority of the old group, and find out that it is over.
+// The group is recovered from one of three servers, and agents follow it. When the other two return, they are
+// excluded even though they form a majority of the old group.
 func TestRecovery(t *testing.T) {
 	known := t.TempDir()
 	g := newGroup(t, 3, func(c *Config) { hasty(c); c.Known = known + "/" + c.Name })
@@ -166,7 +166,7 @@ func TestRecovery(t *testing.T) {
 	g.start(survivor)
 	s := g.stores[g.leader()]
 	if _, ok := s.State().Setting("kept"); !ok {
-		t.Fatal("the survivor forgot something")
+		t.Fatal("recovery lost data")
 	}
 	if l, _ := s.State().Leadership("cluster-00001"); l.Phase != model.Unknown || l.Revision <= index {
 		t.Fatalf("%+v", l)
@@ -191,7 +191,7 @@ func TestRecovery(t *testing.T) {
 			g.stop(i)
 			_, err := Open(g.configs[i])
 			if !errors.Is(err, ErrExcluded) {
-				t.Errorf("%s starts again in the old group: %v", g.configs[i].Name, err)
+				t.Errorf("%s restarted in the old group: %v", g.configs[i].Name, err)
 			}
 		}
 	}

@@ -7,15 +7,14 @@ import (
 	"sync"
 )
 
-// network is the wires between the servers of a group: each can be cut off, with its connections in both
-// directions, and joined again.
+// network connects the servers of a group and can partition any of them in both directions.
 type network struct {
 	mu    sync.Mutex
 	cut   map[string]bool // by address
 	wires map[*wire]bool
 }
 
-// wire is one connection, as its dialling end has it.
+// networkConn is the dialing end of a connection.
 type wire struct {
 	net.Conn
 	from, to string
@@ -24,7 +23,7 @@ type wire struct {
 
 func newNetwork() *network { return &network{cut: map[string]bool{}, wires: map[*wire]bool{}} }
 
-// dialer dials for a server.
+// dialer returns a server's Config.Dial function.
 func (n *network) dialer(from string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, kind, to string) (net.Conn, error) {
 		if n.isCut(from) || n.isCut(to) {
@@ -51,7 +50,7 @@ func (n *network) isCut(address string) bool {
 	return n.cut[address]
 }
 
-// set cuts a server off, or joins it again.
+// set partitions or reconnects a server.
 func (n *network) set(address string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -63,7 +62,7 @@ func (n *network) set(address string, cut bool) {
 	}
 }
 
-// Close closes and forgets the connection.
+// Close unregisters and closes the connection.
 func (w *wire) Close() error {
 	w.of.mu.Lock()
 	delete(w.of.wires, w)

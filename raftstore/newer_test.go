@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A server of an older version must not go on without what a newer one has proposed: it ends, and its log keeps the entry
-// for the next version. A leader takes nothing into the log that it does not know itself.
+// A server must halt at an entry from a newer version and keep it in its log. A leader must not propose a
+// unit that it does not support.
 func TestWhatIsNewerStopsAServer(t *testing.T) {
 	m := newMachine(t)
 	m.must(named("shop"))
@@ -22,21 +22,21 @@ func TestWhatIsNewerStopsAServer(t *testing.T) {
 	next := bytes.Replace(unit, []byte("cluster.put"), []byte("cluster.new"), 1)
 	must(t, foreign(unit))
 	wantError(t, foreign(next), model.CodeUnavailable, "")
-	for _, u := range [][]byte{next, unit} { // what follows is not applied, either
+	for _, u := range [][]byte{next, unit} { // later entries are not applied either
 		m.index++
 		results := m.Apply(&raft.Log{Index: m.index, Data: encodeEntry([]*pending{{unit: u}})}).([]error)
 		wantError(t, results[0], model.CodeUnavailable, "")
 	}
 	if _, ok := m.state().Cluster("bank"); ok || stopped == nil {
-		t.Errorf("it goes on: %v", stopped)
+		t.Errorf("the server did not halt: %v", stopped)
 	}
 	if _, err := m.Snapshot(); err == nil {
-		t.Error("a snapshot would take the place of the entry")
+		t.Error("a halted FSM took a snapshot")
 	}
 }
 
-// A field that only a newer version knows counts like a command that is not known: to leave it out would make the states
-// differ for ever. That holds for snapshots, too, but not for agents, which only miss what they cannot do.
+// Servers treat an unknown field in a command or snapshot like an unknown command, since dropping it would
+// make their states diverge. Agents ignore unknown fields.
 func TestNewerFieldsStopAServer(t *testing.T) {
 	unit, err := encodeUnit(testTime, []Command{PutHost{Host: model.Host{Name: "a", Pools: []string{"nvme"}}}})
 	must(t, err)
@@ -50,11 +50,11 @@ func TestNewerFieldsStopAServer(t *testing.T) {
 	wantError(t, err, model.CodeUnavailable, "")
 	_, _, _, err = loadSnapshot(bytes.NewReader(rows), json.Unmarshal)
 	if err == nil || model.CodeOf(err) == model.CodeUnavailable {
-		t.Errorf("an agent reads until the checksum, which was not changed with the text: %v", err)
+		t.Errorf("lenient decoding should fail only at the checksum: %v", err)
 	}
 }
 
-// What a host does not know yet is refused before it is sent: no server is stopped by it.
+// A command above any host's feature level is refused before it can halt a server.
 func TestWhatSomeDoNotKnowIsRefused(t *testing.T) {
 	m := newMachine(t)
 	m.must(PutHost{Host: model.Host{Name: "a", Level: Level}}, PutHost{Host: model.Host{Name: "b", Version: "0.9"}})
@@ -65,12 +65,11 @@ func TestWhatSomeDoNotKnowIsRefused(t *testing.T) {
 	m.must(PutHost{Host: model.Host{Name: "b", Level: Level}})
 	must(t, m.state().tooNew([]Command{pooled}))
 	if m.state().Level() != Level {
-		t.Errorf("all know %d", m.state().Level())
+		t.Errorf("Level() = %d", m.state().Level())
 	}
 }
 
-// Nor does a server go on without a snapshot that is restored by an operator, and that only a newer version can read: the others
-// have replaced everything.
+// A server must also halt at the restore of a snapshot that only a newer version can read.
 func TestNewerSnapshotStopsAServer(t *testing.T) {
 	m := newMachine(t)
 	m.must(named("shop"))
@@ -84,11 +83,11 @@ func TestNewerSnapshotStopsAServer(t *testing.T) {
 	results := m.Apply(&raft.Log{Index: m.index, Data: encodeEntry([]*pending{{unit: unit}})}).([]error)
 	wantError(t, results[0], model.CodeUnavailable, "")
 	if _, ok := m.state().Cluster("bank"); ok || stopped == nil {
-		t.Errorf("it goes on: %v", stopped)
+		t.Errorf("the server did not halt: %v", stopped)
 	}
 }
 
-// strange is a command that meets what a newer version wrote.
+// unsupportedCommand fails as if it had read data from a newer version.
 type strange struct{}
 
 func (strange) kind() string    { return "cluster.strange" }

@@ -1,6 +1,9 @@
-// Package raftstore is the replicated state: declarations, hosts, leadership, assignments, encrypted
-// secrets, settings and events, kept by a Raft group of servers and copied to agents. DESIGN.md
-// beside this file says how it works.
+// Package raftstore holds pgctl's replicated state: cluster specs, hosts, leadership records, instance
+// assignments, encrypted secrets, settings and events.
+//
+// Servers ([Open]) form a Raft group. All other daemons are agents ([Follow]), which stream a copy of the
+// state. Both read it with [Store.State], watch it with [Store.Wait] and change it with [Store.Apply]. See
+// DESIGN.md for details.
 package raftstore
 
 import (
@@ -18,39 +21,42 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Peer is a server: its name (Raft's server id, the host's name) and the host:port of its transport.
+// Peer identifies a server by host name and Raft address (host:port).
 type Peer struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 }
 
-// Config is what a server needs.
+// Config configures a server's store.
 type Config struct {
-	Dir       string       // data folder, of this store alone; made when it is missing
-	Name      string       // server id: the host's name
+	Dir       string       // store directory; created if missing
+	Name      string       // host name
 	Listen    string       // host:port
-	Listener  net.Listener // in place of Listen, when it is open already (TCP, without TLS)
-	Advertise string       // host:port where others reach it; "": where it listens
-	Servers   []Peer       // the first servers, the same on all of them; used only where there is no state yet
-	Known     string       // file that remembers the newest generation of the group; "": memory only
-	// Around are addresses of other servers, as now known from elsewhere; nil: none. Who hears no leader asks them.
+	Listener  net.Listener // if set, a plain TCP listener used instead of Listen
+	Advertise string       // host:port for other daemons; defaults to the listen address
+	Servers   []Peer       // initial servers for bootstrap; must be identical on all of them
+	Known     string       // persists the latest group generation seen; empty for memory only
+	// DiscoverServers, if set, returns more server addresses, for example from gossip. They are queried while
+	// this server has no contact with a Raft leader.
 	Around func() []string
-	// Dial replaces the plain TCP of connections to other servers, below TLS; nil: none.
+	// Dial, if set, opens the TCP connections to other servers.
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
-	TLS       *tls.Config  // of both directions, with client certificates; nil only in tests
-	Judge     JudgeFunc    // nil: certificates count between their dates
-	SecretKey string       // age X25519 identity (AGE-SECRET-KEY-1…); "": Encrypt and Decrypt are refused
-	Log       *slog.Logger // nil: nothing is logged
-	// Explain, if set, says in an operator's words why a connection with another daemon failed. It is
-	// asked once a minute for each host and error, and must not block.
+	TLS       *tls.Config  // for mutual TLS in both directions; nil only in tests
+	Judge     JudgeFunc    // nil uses the standard verification of crypto/tls
+	SecretKey string       // age X25519 identity (AGE-SECRET-KEY-1…), required by Encrypt and Decrypt
+	Log       *slog.Logger // nil disables logging
+	// ExplainError, if set, rewrites connection errors for the log. It is called at most once a minute per
+	// host and error, and must not block.
 	Explain func(peer string, err error) error
 
-	// Raft's timings; 0 is the default of 500 ms each. The lease must not exceed the heartbeat.
+	// Raft's heartbeat, election and leader lease timeouts. Each defaults to 500 ms. Lease must not exceed
+	// Heartbeat.
 	Heartbeat, Election, Lease time.Duration
-	// Joining is how long a server may be left out by its group before it is excluded; 0: 30 s.
+	// JoinTimeout is how long a server waits to be added to the group before it is excluded. It defaults to
+	// 30 s.
 	Joining time.Duration
-	// A snapshot is taken after so many entries (0: 8192) or 64 MiB, and so many entries are kept
-	// behind it for servers that were away (0: 1024).
+	// A snapshot is taken every SnapshotThreshold entries (default 8192) or 64 MiB. Compaction keeps
+	// TrailingLogs entries (default 1024) for lagging followers.
 	SnapshotThreshold, TrailingLogs uint64
 }
 
@@ -83,19 +89,19 @@ func (c *Config) complete() error {
 func (c *Config) raft(own identity) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(own.marked(c.Name))
-	rc.ShutdownOnRemove = false // whoever is removed finds that out, and ends in order
+	rc.ShutdownOnRemove = false // watchMembership triggers an orderly shutdown
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = c.Heartbeat, c.Election, c.Lease
-	rc.CommitTimeout = time.Second // followers need not wait that long; see announce
+	rc.CommitTimeout = time.Second // followers learn of commits sooner; see announceCommits
 	rc.SnapshotThreshold, rc.TrailingLogs = c.SnapshotThreshold, c.TrailingLogs
 	rc.SnapshotInterval = 15 * time.Second
-	rc.MaxAppendEntries = 8 // entries can be large, and what is sent at a time has two seconds to arrive and be stored
+	rc.MaxAppendEntries = 8 // entries can be large, and a batch must be stored within the 2 s transport timeout
 	rc.Logger = raftLogger(c.Log)
 	rc.NoLegacyTelemetry = true
 	return rc
 }
 
-// Open starts a server. It returns when the server serves, which may be before there is a leader. ErrExcluded says that
-// its group was made anew without it.
+// Open starts a server. It does not wait for a Raft leader. It returns ErrExcluded if the group is known to
+// have been recovered without this server.
 func Open(c Config) (*Store, error) {
 	if err := c.complete(); err != nil {
 		return nil, err
@@ -109,7 +115,7 @@ func Open(c Config) (*Store, error) {
 	if c.SecretKey != "" {
 		identity, err := age.ParseX25519Identity(c.SecretKey)
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "the secret key is none: %v", err).At("secretKey")
+			return nil, model.Errorf(model.CodeInvalid, "invalid secret key: %v", err).At("secretKey")
 		}
 		s.identity = identity
 	}
@@ -139,7 +145,7 @@ func (s *Store) openServer(c *Config) error {
 	if listener == nil {
 		if listener, err = net.Listen("tcp", c.Listen); err != nil {
 			return model.Errorf(model.CodeUnavailable, "the Raft transport cannot listen on %s: %v", c.Listen, err).
-				WithHint("another daemon may run here; or choose another address")
+				WithHint("check for another daemon on this host, or change listen.raft")
 		}
 	}
 	if c.Advertise == "" {
@@ -155,13 +161,13 @@ func (s *Store) openServer(c *Config) error {
 func (s *Store) startRaft(c *Config) (err error) {
 	own := s.dialer.group.own
 	rc := c.raft(*own)
-	s.patience = [2]time.Duration{rc.HeartbeatTimeout, rc.ElectionTimeout}
+	s.patience = raftTimeouts{rc.HeartbeatTimeout, rc.ElectionTimeout}
 	s.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s.transport, MaxPool: 4, Timeout: 2 * time.Second, Logger: rc.Logger,
 	})
 	folder := filepath.Join(c.Dir, "snapshots")
 	s.fsm.discard = func(snapshot string) error { return os.RemoveAll(filepath.Join(folder, snapshot+".tmp")) }
-	unfinished, err := filepath.Glob(filepath.Join(folder, "*.tmp")) // of a daemon that was killed
+	unfinished, err := filepath.Glob(filepath.Join(folder, "*.tmp")) // left by a killed daemon
 	for _, snapshot := range unfinished {
 		err = errors.Join(err, os.RemoveAll(snapshot))
 	}
@@ -170,7 +176,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 	}
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Clean(c.Dir), 2, rc.Logger)
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "the folder for snapshots: %v", err)
+		return model.Errorf(model.CodeUnavailable, "cannot open the snapshot directory: %v", err)
 	}
 	if own.Recover {
 		if err := s.recover(c, rc, snapshots); err != nil {
@@ -179,7 +185,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 	}
 	kept := &snapshotStore{snapshots, s.disk}
 	if err := kept.loadPosition(); err != nil {
-		return model.Errorf(model.CodeUnavailable, "the snapshots cannot be listed: %v", err)
+		return model.Errorf(model.CodeUnavailable, "cannot list Raft snapshots: %v", err)
 	}
 	cache, err := raft.NewLogCache(64, s.disk)
 	if err != nil {
@@ -187,19 +193,18 @@ func (s *Store) startRaft(c *Config) (err error) {
 	}
 	defer func() { // Raft panics when its first write fails
 		if p := recover(); p != nil {
-			err = model.Errorf(model.CodeUnavailable, "Raft cannot start: %v", p)
+			err = model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", p)
 		}
 	}()
 	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, kept, s.net)
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "Raft cannot start: %v", err)
+		return model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", err)
 	}
 	s.disk.running.Store(true)
 	return nil
 }
 
-// snapshotBySize takes a snapshot when much was written, however few entries that was: replaying it
-// at the next start would take long.
+// snapshotBySize bounds the replay time at startup. Raft's own threshold counts entries, whatever their size.
 func (s *Store) snapshotBySize() {
 	const limit = 64 << 20
 	ticker := time.NewTicker(time.Second)
@@ -212,7 +217,7 @@ func (s *Store) snapshotBySize() {
 		}
 		if s.fsm.pending.Load() > limit {
 			if err := s.settle(s.raft.Snapshot()); err != nil && s.ctx.Err() == nil {
-				s.log.Warn("a snapshot of the state failed", "err", err)
+				s.log.Warn("failed to take a Raft snapshot", "err", err)
 			}
 		}
 	}

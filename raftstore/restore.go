@@ -11,9 +11,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A restore goes through the log like every change: its bytes are staged in chunks, and one last
-// command puts them in place of everything. Raft's own restore of user snapshots is not used: a
-// leader that dies in its middle comes back with a state that nobody committed.
+// A restore is replicated through the log: the snapshot is staged in chunks, and a final command replaces the
+// state. Raft.Restore is not used, because a leader that crashes during it restarts with a state that was
+// never committed.
 
 const chunkSize = 512 << 10
 
@@ -26,40 +26,44 @@ type chunk struct {
 
 var restoresTable = newTable("restores", func(c *chunk) string { return fmt.Sprintf("%08d", c.Seq) })
 
-// withheld are the tables that leave servers in no form: secrets, and staged snapshots with secrets.
+// serverOnlyTables contain secrets and are never sent to agents.
 var withheld = []*table{secretsTable, restoresTable, caTable, sealedKeysTable}
 
-// published are the tables that agents get.
-var published = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool { return slices.Contains(withheld, t) })
+// agentTables are streamed to agents.
+var published = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
+	return slices.Contains(withheld, t)
+})
 
-// kept are the tables that no restore touches, and no snapshot for people has: what was revoked stays revoked, and what
-// was done stays written down.
+// securityTables are neither saved nor restored, so that a restore cannot undo a revocation or erase the
+// audit log.
 var kept = []*table{tokensTable, auditEntriesTable, caTable, certificatesTable, keyringTable, sealedKeysTable}
 
-// saved are the tables that a snapshot for people has.
+// savedTables are written by SaveSnapshot.
 var saved = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
 	return t == restoresTable || t == touchesTable || slices.Contains(kept, t)
 })
 
-// SaveSnapshot writes the state as it is on this server, secrets encrypted as they are.
+// SaveSnapshot writes this server's state to w. Secrets remain encrypted. Tokens, certificates, the CA,
+// gossip keys and the audit log are omitted. It fails with CodeRefused on an agent.
 func (s *Store) SaveSnapshot(w io.Writer) error {
 	if s.raft == nil {
-		return model.Errorf(model.CodeRefused, "an agent has no secrets, so its snapshot would lack them").
-			WithHint("ask a server")
+		return model.Errorf(model.CodeRefused, "cannot save a snapshot on an agent, which holds no secrets").
+			WithHint("connect to a server")
 	}
 	return writeSnapshot(w, s.State(), saved)
 }
 
-// RestoreSnapshot puts a saved state in place of the present one, on all daemons. Every cluster's
-// leadership is unknown afterwards: leader, rules and history are as they were saved, and nothing
-// happens automatically until running leaders confirm them or an operator decides. When it returns, State
-// here shows it; others may lag for a moment.
+// RestoreSnapshot replaces the state on all daemons with a snapshot from SaveSnapshot. Every Leadership keeps
+// its saved primary, sync rules and history but enters phase Unknown, which suspends automatic action until
+// the running primary confirms it or an operator intervenes. On return the local State reflects the restore;
+// other daemons may lag briefly.
 func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	data, err := io.ReadAll(r)
 	if err != nil {
 		return fmt.Errorf("reading the snapshot: %w", err)
 	}
-	if _, err := readSnapshot(bytes.NewReader(data), decodeStrictly, func(*table, any) error { return nil }); err != nil {
+	discard := func(*table, any) error { return nil }
+	if _, err := readSnapshot(bytes.NewReader(data), decodeStrictly, discard); err != nil {
 		return err
 	}
 	id, seq := rand.Text(), 0
@@ -76,12 +80,12 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 		return err
 	}
 	if err := s.Linearize(ctx); err != nil {
-		return model.Errorf(model.CodeUnavailable, "the state is restored, but this daemon does not show it yet: %v", err)
+		return model.Errorf(model.CodeUnavailable, "snapshot restored, but this daemon has not caught up yet: %v", err)
 	}
 	return nil
 }
 
-// restoreBegin discards what an earlier restore staged.
+// restoreBegin starts a restore and discards the chunks of any earlier one.
 type restoreBegin struct {
 	ID string `json:"id"`
 }
@@ -102,7 +106,7 @@ func (t *tx) unstage() {
 	}
 }
 
-// restoreChunk stages one part.
+// restoreChunk stages one chunk.
 type restoreChunk struct {
 	Chunk chunk `json:"chunk"`
 }
@@ -111,20 +115,20 @@ func (restoreChunk) kind() string { return "restore.chunk" }
 
 func (c restoreChunk) check() error {
 	if c.Chunk.Seq < 0 || len(c.Chunk.Data) == 0 {
-		return model.Errorf(model.CodeInvalid, "a part of a snapshot has a number and bytes")
+		return model.Errorf(model.CodeInvalid, "a snapshot chunk requires a sequence number and data")
 	}
 	return checkName("id", c.Chunk.ID, maxHostName)
 }
 
 func (c restoreChunk) apply(t *tx) error {
 	if begin := find[chunk](t, restoresTable, fmt.Sprintf("%08d", -1)); begin == nil || begin.ID != c.Chunk.ID {
-		return model.Errorf(model.CodeConflict, "another restore began meanwhile")
+		return model.Errorf(model.CodeConflict, "another restore has started")
 	}
 	t.put(restoresTable, &c.Chunk)
 	return nil
 }
 
-// restoreCommit puts the staged snapshot in place of everything.
+// restoreCommit replaces the state with the staged snapshot.
 type restoreCommit struct {
 	ID     string `json:"id"`
 	Chunks int    `json:"chunks"`
@@ -138,21 +142,21 @@ func (c restoreCommit) apply(t *tx) error {
 	var parts []io.Reader
 	for row := range rows[chunk](t.txn, restoresTable, "id_prefix", "") {
 		if row.ID != c.ID {
-			return model.Errorf(model.CodeConflict, "another restore began meanwhile")
+			return model.Errorf(model.CodeConflict, "another restore has started")
 		}
 		if row.Seq >= 0 {
 			parts = append(parts, bytes.NewReader(row.Data))
 		}
 	}
 	if len(parts) != c.Chunks {
-		return model.Errorf(model.CodeConflict, "%d of %d parts of the snapshot are there", len(parts), c.Chunks)
+		return model.Errorf(model.CodeConflict, "received %d of %d snapshot chunks", len(parts), c.Chunks)
 	}
 	return t.restore(io.MultiReader(parts...), model.Event{
 		Severity: model.SeverityWarning, Kind: "store.restored", Message: "The state was restored from a snapshot",
 	})
 }
 
-// restore puts a saved state in place of everything. The event says what happened.
+// restore replaces all tables except securityTables with a snapshot, and records the event e.
 func (t *tx) restore(from io.Reader, e model.Event) error {
 	var all []change
 	saved, err := readSnapshot(from, decodeStrictly, func(tb *table, row any) error {
@@ -180,18 +184,18 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 		t.restoreRow(c, saved)
 	}
 	t.touch(topicRestored)
-	e.Message = fmt.Sprintf("%s (index %d). The leadership of every cluster is unknown until its running leader confirms it, "+
-		"or an operator says who leads.", e.Message, saved)
+	e.Message = fmt.Sprintf("%s (index %d). The leadership of every cluster is unknown until its running primary "+
+		"confirms it or an operator promotes an instance.", e.Message, saved)
 	return RecordEvents{[]model.Event{e}}.apply(t)
 }
 
-// restoreRow puts a saved row. Everything counts as changed now, so that no revision that somebody
-// read before the restore is right by accident.
+// restoreRow inserts a saved row with a new revision, so that no revision read before the restore can match
+// by accident.
 func (t *tx) restoreRow(c change, saved uint64) {
 	switch row := c.after.(type) {
 	case *model.Cluster:
 		row.Revision = t.index
-		if row.Deleted != nil { // it may have been taken back since: there is to be time to notice
+		if row.Deleted != nil { // restart retention: the cluster may have been undeleted since the snapshot
 			row.Deleted.At, row.Deleted.Kept = t.at, 0
 		}
 	case *model.Leadership:
@@ -205,7 +209,7 @@ func (t *tx) restoreRow(c change, saved uint64) {
 	case *Setting:
 		row.Revision = t.index
 	case *model.Event:
-		if saved >= t.index { // of another installation: its indexes mean nothing here
+		if saved >= t.index { // saved by another Raft group, whose indexes do not apply
 			t.seq++
 			row.Index, row.Seq = t.index, t.seq
 		}

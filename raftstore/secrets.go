@@ -19,10 +19,10 @@ var secretsTable = newTable("secrets", func(s *model.Secret) string { return sec
 
 func secretKey(cluster, user string) string { return cluster + "\x00" + user }
 
-// PutSecrets stores encrypted passwords of roles.
+// PutSecrets stores encrypted role passwords.
 type PutSecrets struct {
 	Secrets []model.Secret `json:"secrets"`
-	Replace bool           `json:"replace,omitempty"` // false: only where there is none
+	Replace bool           `json:"replace,omitempty"` // overwrite existing secrets
 }
 
 func (PutSecrets) kind() string { return "secrets.put" }
@@ -33,11 +33,11 @@ func (c PutSecrets) check() error {
 			return err
 		}
 		if s.User == "" || len(s.User) > maxUserName {
-			return model.Errorf(model.CodeInvalid, "a role's name has 1 to %d bytes, not %d", maxUserName, len(s.User)).
+			return model.Errorf(model.CodeInvalid, "role name must have 1 to %d bytes, not %d", maxUserName, len(s.User)).
 				At("user")
 		}
 		if len(s.Ciphertext) == 0 || len(s.Ciphertext) > maxSecret {
-			return model.Errorf(model.CodeInvalid, "a secret has 1 to %d bytes, not %d", maxSecret, len(s.Ciphertext)).
+			return model.Errorf(model.CodeInvalid, "secret must have 1 to %d bytes, not %d", maxSecret, len(s.Ciphertext)).
 				At("ciphertext")
 		}
 	}
@@ -59,11 +59,11 @@ func (c PutSecrets) apply(t *tx) error {
 	return nil
 }
 
-// errNoKey says that this daemon cannot read secrets.
-var errNoKey = model.Errorf(model.CodeRefused, "this daemon has no key for secrets").
-	WithHint("only servers hold it; ask one of them")
+var errNoKey = model.Errorf(model.CodeRefused, "this daemon does not have the secret key").
+	WithHint("only servers hold the key; connect to a server")
 
-// Encrypt encrypts a secret with the key that servers hold.
+// Encrypt encrypts plain with Config.SecretKey, in age format. It fails with CodeRefused if there is no key,
+// as on agents.
 func (s *Store) Encrypt(plain []byte) ([]byte, error) {
 	if s.identity == nil {
 		return nil, errNoKey
@@ -80,19 +80,19 @@ func (s *Store) Encrypt(plain []byte) ([]byte, error) {
 	return cipher.Bytes(), nil
 }
 
-// Decrypt is the reverse of Encrypt.
+// Decrypt decrypts the output of Encrypt. It fails with CodeRefused if the key is missing or does not match.
 func (s *Store) Decrypt(cipher []byte) ([]byte, error) {
 	if s.identity == nil {
 		return nil, errNoKey
 	}
 	r, err := age.Decrypt(bytes.NewReader(cipher), s.identity)
 	if err != nil {
-		return nil, model.Errorf(model.CodeRefused, "a secret cannot be decrypted: %v", err).
-			WithHint("all servers need the same secret key, the one that the secret was encrypted with")
+		return nil, model.Errorf(model.CodeRefused, "cannot decrypt secret: %v", err).
+			WithHint("all servers need the secret key that the secret was encrypted with")
 	}
 	plain, err := io.ReadAll(r)
 	if err != nil {
-		return nil, fmt.Errorf("a secret is damaged: %w", err)
+		return nil, fmt.Errorf("decrypting a secret: %w", err)
 	}
 	return plain, nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// serveForward answers the requests of another daemon.
+// serveForward handles a connection of the forward protocol.
 func (s *Store) serveForward(conn net.Conn) {
 	f, done := newFramer(conn), make(chan struct{})
 	var wg sync.WaitGroup
@@ -33,7 +33,7 @@ func (s *Store) serveForward(conn net.Conn) {
 func (s *Store) answer(f *framer, id uint64, op byte, payload []byte) {
 	if op == opServers || op == opWho {
 		own, err := s.Standing()
-		data, _ := json.Marshal(own) // strings, numbers and truth values only
+		data, _ := json.Marshal(own) // cannot fail
 		if op == opServers {
 			data, _ = json.Marshal(own.Members)
 		}
@@ -65,12 +65,12 @@ func (s *Store) respond(f *framer, id, index uint64, err error) {
 		if own, ok := errors.AsType[*model.Error](err); ok {
 			e = own
 		}
-		data, _ := json.Marshal(refusal{index, e, errors.Is(err, ErrOutcomeUnknown)}) // strings and numbers only
+		data, _ := json.Marshal(refusal{index, e, errors.Is(err, ErrOutcomeUnknown)}) // cannot fail
 		f.put(id, opRefused, data)
 	}
 }
 
-// request begins what only the leader can do, if this server is it.
+// enqueue queues a write or linearizable read. It returns errNotLeader unless this server is the Raft leader.
 func (s *Store) request(ctx context.Context, op byte, payload []byte, done func(uint64, error)) error {
 	if s.raft.State() != raft.Leader {
 		return errNotLeader
@@ -78,7 +78,7 @@ func (s *Store) request(ctx context.Context, op byte, payload []byte, done func(
 	switch op {
 	case opApply:
 		if len(payload) > maxUnit {
-			return model.Errorf(model.CodeInvalid, "the change has %d bytes; %d are possible", len(payload), maxUnit)
+			return model.Errorf(model.CodeInvalid, "change of %d bytes exceeds the limit of %d", len(payload), maxUnit)
 		}
 		if err := foreign(payload); err != nil {
 			return err
@@ -95,13 +95,13 @@ func (s *Store) request(ctx context.Context, op byte, payload []byte, done func(
 			return errNotLeader
 		}
 	default:
-		return model.Errorf(model.CodeInvalid, "operation %q is unknown here", op).
+		return model.Errorf(model.CodeInvalid, "unknown operation %q", op).
 			WithHint("all daemons need the same version of pgctl")
 	}
 	return nil
 }
 
-// ask asks the leader, another daemon or ("") this one, for something that is answered by an index.
+// callLeader sends opApply or opRead to leader ("" for this server) and returns the resulting index.
 func (s *Store) ask(ctx context.Context, leader string, op byte, payload []byte) (uint64, error) {
 	type result struct {
 		index uint64
@@ -115,7 +115,7 @@ func (s *Store) ask(ctx context.Context, leader string, op byte, payload []byte)
 		err = s.leaders.send(ctx, leader, op, payload, func(answer []byte, err error) {
 			index, n := binary.Uvarint(answer)
 			if err == nil && n <= 0 {
-				err = outcomeUnknown("the leader's answer is damaged")
+				err = outcomeUnknown("malformed response from the Raft leader")
 			}
 			results <- result{index, err}
 		})
@@ -127,13 +127,13 @@ func (s *Store) ask(ctx context.Context, leader string, op byte, payload []byte)
 	case r := <-results:
 		return r.index, r.err
 	case <-ctx.Done():
-		return 0, outcomeUnknown("no answer from the leader in time")
+		return 0, outcomeUnknown("timed out waiting for the Raft leader")
 	case <-s.ctx.Done():
-		return 0, outcomeUnknown("the store was closed meanwhile")
+		return 0, outcomeUnknown("the store was closed")
 	}
 }
 
-// askServers asks any server who the servers are.
+// fetchServers requests the Raft configuration from any reachable server.
 func (s *Store) askServers() ([]ServerInfo, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, writeTimeout)
 	defer cancel()
@@ -152,13 +152,13 @@ func (s *Store) askServers() ([]ServerInfo, error) {
 		case <-ctx.Done():
 		}
 	}
-	return nil, model.Errorf(model.CodeUnavailable, "no server answers")
+	return nil, model.Errorf(model.CodeUnavailable, "no server is reachable")
 }
 
-// read is somebody who waits for the index of a linearizable read.
+// pendingRead is a linearizable read waiting for its index.
 type read struct{ done func(index uint64, err error) }
 
-// confirmReads makes one quorum round for all reads that wait when it begins.
+// confirmReads serves all reads that are waiting at the start of a quorum round with that one round.
 func (s *Store) confirmReads() {
 	for {
 		var batch []*read
@@ -183,9 +183,10 @@ func (s *Store) confirmReads() {
 	}
 }
 
-// confirm returns the index of a state that contains everything committed before the call, or
-// errNotLeader. The commit index is that only in a term whose first entry is committed (lead), and
-// only if nobody else led when it was read, which the quorum round shows.
+// readIndex returns the index of a state that contains everything committed before the call, or errNotLeader.
+// This is the ReadIndex algorithm (Raft dissertation, section 6.4): the commit index is valid only after an
+// entry of the current term is committed (leaderTerm) and a quorum has confirmed that this server was still
+// the leader.
 func (s *Store) confirm() (uint64, error) {
 	term := s.lead.Load()
 	if term == 0 || s.raft.CurrentTerm() != term {
@@ -202,15 +203,15 @@ func (s *Store) confirm() (uint64, error) {
 		}
 		select {
 		case <-state.next:
-		case <-time.After(retryPause): // a configuration moves applied, too
+		case <-time.After(retryPause): // configuration entries advance applied without a new state
 		case <-s.ctx.Done():
 			return 0, errNotLeader
 		}
 	}
 }
 
-// asLeader succeeds if a majority still has this server lead. Raft's own question is also answered by those who have no vote yet,
-// and these count like others.
+// verifyQuorum checks that a majority of voters still accepts this server as leader. Raft.VerifyLeader also
+// counts responses from non-voters, so a barrier is used while there are any.
 func (s *Store) asLeader() error {
 	for _, server := range s.raft.GetConfiguration().Configuration().Servers {
 		if server.Suffrage != raft.Voter {
@@ -220,25 +221,25 @@ func (s *Store) asLeader() error {
 	return s.settle(s.raft.VerifyLeader())
 }
 
-// VerifyLeader asks a majority of the servers whether this one still leads.
+// VerifyLeader confirms with a quorum that this server is the Raft leader. It fails with CodeUnavailable
+// otherwise.
 func (s *Store) VerifyLeader(ctx context.Context) error {
 	if s.raft != nil {
 		if _, err := s.ask(ctx, "", opRead, nil); err == nil {
 			return nil
 		}
 	}
-	return model.Errorf(model.CodeUnavailable, "this daemon is not the leader of the servers")
+	return model.Errorf(model.CodeUnavailable, "this daemon is not the Raft leader")
 }
 
-// Linearize returns when State contains everything that was committed anywhere before the call.
-// Without a deadline of its own it gives up after 15 s.
+// Linearize waits until State contains every change committed before the call. It fails after at most 15 s.
 func (s *Store) Linearize(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	var index uint64
 	err := s.withLeader(ctx, func(leader string) (err error) {
 		if index, err = s.ask(ctx, leader, opRead, nil); errors.Is(err, ErrOutcomeUnknown) {
-			return errNotLeader // asking again does no harm
+			return errNotLeader // reads are safe to retry
 		}
 		return err
 	})
@@ -246,7 +247,7 @@ func (s *Store) Linearize(ctx context.Context) error {
 		return err
 	}
 	if _, err := s.Wait(ctx, index-1, Everything); err != nil {
-		return model.Errorf(model.CodeUnavailable, "this daemon did not receive the newest state in time: %v", err)
+		return model.Errorf(model.CodeUnavailable, "this daemon did not catch up with the Raft leader in time: %v", err)
 	}
 	return nil
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// The settings about the servers. Their values are JSON.
+// Settings that control Raft membership. Their values are JSON.
 const (
-	SettingServersTimeout = "servers.patience" // a duration, "5m": with a server that is silent
+	SettingServersTimeout = "servers.patience" // how long a server may be down before it is replaced, e.g. "5m"
 	SettingServersCount   = "servers.count"    // 3, 5 or 7
 )
 
@@ -22,7 +22,7 @@ const (
 	maxSettingValue = 64 << 10
 )
 
-// Setting is one entry of the operator's configuration of the whole installation.
+// Setting is an installation-wide configuration value.
 type Setting struct {
 	Key      string `json:"key"`
 	Value    string `json:"value"`
@@ -31,7 +31,7 @@ type Setting struct {
 
 var settingsTable = newTable("settings", func(s *Setting) string { return s.Key })
 
-// PutSetting sets an entry of the operator's configuration; an empty value is one too.
+// PutSetting creates or updates a setting. An empty value is stored like any other.
 type PutSetting struct {
 	Key    string  `json:"key"`
 	Value  string  `json:"value"`
@@ -61,8 +61,8 @@ func (c PutSetting) check() error {
 		return err
 	}
 	if len(c.Value) > maxSettingValue || !utf8.ValidString(c.Value) {
-		return model.Errorf(model.CodeInvalid, "a setting is text of at most %d bytes; this has %d", maxSettingValue,
-			len(c.Value)).At(c.Key)
+		return model.Errorf(model.CodeInvalid, "value must be valid UTF-8 of at most %d bytes (got %d)",
+			maxSettingValue, len(c.Value)).At(c.Key)
 	}
 	if c.Key == settingPortFirst || c.Key == settingPortLast {
 		if port, err := strconv.Atoi(c.Value); err != nil || port < 1024 || port > 65535 {
@@ -71,16 +71,18 @@ func (c PutSetting) check() error {
 	}
 	if c.Key == SettingServersTimeout {
 		if patience, err := Duration(c.Value); err != nil || patience < time.Second {
-			return model.Errorf(model.CodeInvalid, "%.20s is no time of a second or more", c.Value).At(c.Key).WithHint(`as in "5m"`)
+			return model.Errorf(model.CodeInvalid, "%.20s is not a duration of at least 1s", c.Value).At(c.Key).
+				WithHint(`for example "5m"`)
 		}
 	}
 	if c.Key == SettingServersCount && !slices.Contains([]string{"3", "5", "7"}, c.Value) {
-		return model.Errorf(model.CodeInvalid, "%.20s servers", c.Value).At(c.Key).WithHint("3, 5 or 7: an even number bears no more losses than one less")
+		return model.Errorf(model.CodeInvalid, "invalid number of servers: %.20s", c.Value).At(c.Key).
+			WithHint("use 3, 5 or 7; an even number adds no fault tolerance")
 	}
 	return nil
 }
 
-// Duration reads a setting that is one.
+// ParseDurationSetting parses a setting whose value is a JSON string in the syntax of time.ParseDuration.
 func Duration(value string) (time.Duration, error) {
 	var text string
 	if err := json.Unmarshal([]byte(value), &text); err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A snapshot is a line with format and version, a JSON line with the index, rows (tag, length,
-// JSON), and a trailer: tag 0, the number of rows, a CRC of everything before.
+// A snapshot consists of a format line, a JSON header line, rows (table tag, uvarint length, JSON) and a
+// trailer: tag 0, the row count and a CRC-32C of all preceding bytes.
 const (
 	snapshotFormat = "pgctl-state 1\n"
 	maxRow         = 4 << 20 // bytes
@@ -28,12 +28,12 @@ type snapshotHeader struct {
 	Index uint64 `json:"index"`
 }
 
-// tagOf is a table's number in snapshots and streams, from 1.
+// tagOf returns the 1-based number that identifies tb in snapshots and streams.
 func tagOf(tb *table) byte { return byte(slices.Index(tables, tb) + 1) }
 
 func tableOf(tag byte) (*table, error) {
 	if tag == 0 {
-		return nil, errors.New("there is no table 0")
+		return nil, errors.New("invalid table tag 0")
 	}
 	if int(tag) > len(tables) {
 		return nil, newer("table %d", tag)
@@ -41,7 +41,7 @@ func tableOf(tag byte) (*table, error) {
 	return tables[tag-1], nil
 }
 
-// writeSnapshot writes the rows of some tables.
+// writeSnapshot writes a snapshot of the given tables.
 func writeSnapshot(w io.Writer, s *State, which []*table) error {
 	sum := crc32.New(castagnoli)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)
@@ -59,7 +59,7 @@ func writeSnapshot(w io.Writer, s *State, which []*table) error {
 		for row := found.Next(); row != nil; row = found.Next() {
 			data, err := json.Marshal(row)
 			if err != nil {
-				return fmt.Errorf("a row of %s cannot be encoded: %w", tb.name, err)
+				return fmt.Errorf("encoding a row of %s: %w", tb.name, err)
 			}
 			head = binary.AppendUvarint(append(head[:0], tagOf(tb)), uint64(len(data)))
 			_, _ = out.Write(head)
@@ -77,21 +77,21 @@ func writeSnapshot(w io.Writer, s *State, which []*table) error {
 	return err
 }
 
-// sumReader computes the CRC of what is read.
+// crcReader computes the CRC of the bytes read through it.
 type sumReader struct {
 	in  *bufio.Reader
 	sum uint32
 	one [1]byte
 }
 
-// Read reads and sums.
+// Read implements io.Reader.
 func (r *sumReader) Read(p []byte) (int, error) {
 	n, err := r.in.Read(p)
 	r.sum = crc32.Update(r.sum, castagnoli, p[:n])
 	return n, err
 }
 
-// ReadByte reads and sums one byte.
+// ReadByte implements io.ByteReader.
 func (r *sumReader) ReadByte() (byte, error) {
 	b, err := r.in.ReadByte()
 	if err == nil {
@@ -101,13 +101,13 @@ func (r *sumReader) ReadByte() (byte, error) {
 	return b, err
 }
 
-// readSnapshot hands over each row, and returns the index; the error says what is wrong with it.
+// readSnapshot calls each for every row and returns the snapshot's index. The checksum is verified last, so
+// callers must discard the rows on error.
 func readSnapshot(from io.Reader, read reading, each func(*table, any) error) (uint64, error) {
 	r := &sumReader{in: bufio.NewReaderSize(from, 64<<10)}
 	format := make([]byte, len(snapshotFormat))
 	if _, err := io.ReadFull(r, format); err != nil || string(format) != snapshotFormat {
-		return 0, model.Errorf(model.CodeInvalid, "this is no snapshot of pgctl's state, or one of another version: "+
-			"it begins with %q", format)
+		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or an unsupported version: starts with %q", format)
 	}
 	line, err := readLine(r)
 	if err != nil {
@@ -124,15 +124,15 @@ func readSnapshot(from io.Reader, read reading, each func(*table, any) error) (u
 	return header.Index, readTrailer(r, count)
 }
 
-// rowsDecodedTogether is large enough that handing over costs nothing beside decoding.
+// rowBatchSize is large enough to amortize the cost of a goroutine.
 const rowsDecodedTogether = 256
 
-// decoding is a number of rows that one goroutine decodes.
+// rowBatch is a sequence of rows decoded by one goroutine.
 type decoding struct {
 	tables []*table
 	raw    [][]byte
 	rows   []any
-	err    error // the first of them
+	err    error // first decoding error
 	done   chan struct{}
 }
 
@@ -148,8 +148,8 @@ func (d *decoding) run(read reading) {
 	}
 }
 
-// readRows hands over the rows in their order, and counts them. Decoding is most of the work of a restart, so
-// all processors share it.
+// readRows calls each for the rows in order and returns their count. Decoding dominates startup time, so it
+// runs in parallel.
 func readRows(r *sumReader, read reading, each func(*table, any) error) (count uint64, err error) {
 	var waiting []*decoding
 	next := func() {
@@ -164,7 +164,7 @@ func readRows(r *sumReader, read reading, each func(*table, any) error) (count u
 		err = cmp.Or(err, first.err)
 	}
 	defer func() {
-		for len(waiting) > 0 { // what was begun has ended when this returns
+		for len(waiting) > 0 { // wait for all decoding goroutines
 			next()
 		}
 	}()
@@ -187,7 +187,7 @@ func readRows(r *sumReader, read reading, each func(*table, any) error) (count u
 	return count, nil
 }
 
-// read takes one row from the file; false at the mark behind the last one.
+// read appends the next raw row to the batch. It returns false at the trailer.
 func (d *decoding) read(r *sumReader) (bool, error) {
 	tag, err := r.ReadByte()
 	if err != nil || tag == 0 {
@@ -220,18 +220,18 @@ func readRow(r *sumReader, tb *table) ([]byte, error) {
 		return nil, err
 	}
 	if size > maxRow {
-		return nil, fmt.Errorf("a row of %s with %d bytes", tb.name, size)
+		return nil, fmt.Errorf("row of %s is too large: %d bytes", tb.name, size)
 	}
 	raw := make([]byte, size)
 	_, err = io.ReadFull(r, raw)
 	return raw, err
 }
 
-// decodeRow reads a row that can be kept: one with a key.
+// decodeRow decodes a row and checks that it has a key.
 func decodeRow(tb *table, data []byte, read reading) (any, error) {
 	row, err := tb.decode(data, read)
 	if err != nil {
-		return nil, fmt.Errorf("a row of %s: %w", tb.name, err)
+		return nil, fmt.Errorf("decoding a row of %s: %w", tb.name, err)
 	}
 	if tb.id(row) == "" {
 		return nil, fmt.Errorf("a row of %s has no key", tb.name)
@@ -249,17 +249,17 @@ func readTrailer(r *sumReader, count uint64) error {
 		return damaged(err)
 	}
 	if said != count || binary.BigEndian.Uint32(want) != have {
-		return damaged(fmt.Errorf("%d rows of %d, checksum %08x, not %x", count, said, have, want))
+		return damaged(fmt.Errorf("read %d of %d rows; checksum %08x, expected %x", count, said, have, want))
 	}
 	return nil
 }
 
 func damaged(err error) error {
 	if model.CodeOf(err) == model.CodeUnavailable {
-		return err // of a newer version
+		return err // intact, but written by a newer version
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("it ends too early")
+		err = errors.New("unexpected end of file")
 	}
-	return model.Errorf(model.CodeInvalid, "the snapshot is damaged: %v", err)
+	return model.Errorf(model.CodeInvalid, "the snapshot is corrupt: %v", err)
 }

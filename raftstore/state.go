@@ -9,18 +9,18 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// State is the replicated state at one index. It never changes; reading it takes no lock. What its
-// methods return shares maps and slices with it: copy before changing them.
+// State is an immutable view of the replicated state at one index. Reads take no locks. Returned values share
+// maps and slices with the State and must be copied before modification.
 type State struct {
 	txn      *memdb.Txn
 	carried  carried
 	index    uint64
-	next     <-chan struct{} // closed by end, when there is a newer state
+	next     <-chan struct{} // closed by supersede when a newer state is published
 	end      func()
-	replaced <-chan struct{} // closed when another database took this one's place
+	replaced <-chan struct{} // closed when a snapshot replaces the database
 }
 
-// rows iterates over the rows that an index finds, in the order of its keys.
+// rows iterates, in key order, over the rows that match key in the given index.
 func rows[T any](txn *memdb.Txn, tb *table, index, key string) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		found, err := txn.Get(tb.name, index, key)
@@ -53,83 +53,83 @@ func value[T any](txn *memdb.Txn, tb *table, key string) (T, bool) {
 	return none, false
 }
 
-// Index is the Raft index of the last entry that is in this state; 0 for one that knows nothing yet.
+// Index returns the Raft index of the last entry in this state, or 0 if there is none yet.
 func (s *State) Index() uint64 { return s.index }
 
-// Cluster finds a declaration; false when there is none of that name.
+// Cluster looks up a cluster by name.
 func (s *State) Cluster(name string) (model.Cluster, bool) {
 	return value[model.Cluster](s.txn, clustersTable, name)
 }
 
-// Clusters are all declarations, by name, deleted ones too.
+// Clusters returns all clusters, including deleted ones, ordered by name.
 func (s *State) Clusters() iter.Seq[model.Cluster] {
 	return values(rows[model.Cluster](s.txn, clustersTable, "id_prefix", ""))
 }
 
-// Leadership finds a cluster's leadership; false as long as there is none.
+// Leadership returns the cluster's Leadership, or false if it has none yet.
 func (s *State) Leadership(cluster string) (model.Leadership, bool) {
 	return value[model.Leadership](s.txn, leadershipsTable, cluster)
 }
 
-// Leaderships are all of them, by cluster.
+// Leaderships returns all Leadership records, ordered by cluster.
 func (s *State) Leaderships() iter.Seq[model.Leadership] {
 	return values(rows[model.Leadership](s.txn, leadershipsTable, "id_prefix", ""))
 }
 
-// Instance finds an assignment by the instance's name (CLUSTER-N).
+// Instance looks up an instance by name (CLUSTER-N).
 func (s *State) Instance(name string) (model.Instance, bool) {
 	return value[model.Instance](s.txn, instancesTable, instanceKey(clusterOf(name), name))
 }
 
-// Instances are the assignments of a cluster, by name.
+// Instances returns the instances of a cluster, ordered by name.
 func (s *State) Instances(cluster string) iter.Seq[model.Instance] {
 	return values(rows[model.Instance](s.txn, instancesTable, "id_prefix", cluster+"\x00"))
 }
 
-// InstancesOf are the assignments of a host, by cluster and name.
+// InstancesOf returns the instances assigned to a host, ordered by cluster and name.
 func (s *State) InstancesOf(host string) iter.Seq[model.Instance] {
 	return values(slices.Values(s.carried[host]))
 }
 
-// Host finds a host.
+// Host looks up a host by name.
 func (s *State) Host(name string) (model.Host, bool) {
 	return value[model.Host](s.txn, hostsTable, name)
 }
 
-// Hosts are all hosts, by name.
+// Hosts returns all hosts, ordered by name.
 func (s *State) Hosts() iter.Seq[model.Host] {
 	return values(rows[model.Host](s.txn, hostsTable, "id_prefix", ""))
 }
 
-// Setting finds an entry of the operator's configuration.
+// Setting looks up a setting by key.
 func (s *State) Setting(key string) (Setting, bool) {
 	return value[Setting](s.txn, settingsTable, key)
 }
 
-// Settings are all of the operator's configuration, by key.
+// Settings returns all settings, ordered by key.
 func (s *State) Settings() iter.Seq[Setting] {
 	return values(rows[Setting](s.txn, settingsTable, "id_prefix", ""))
 }
 
-// Secret finds the encrypted password of a cluster's role; on an agent there is none.
+// Secret looks up the encrypted password of a role. It always returns false on agents.
 func (s *State) Secret(cluster, user string) (model.Secret, bool) {
 	return value[model.Secret](s.txn, secretsTable, secretKey(cluster, user))
 }
 
-// Secrets are the encrypted passwords of a cluster, by role; on an agent there are none.
+// Secrets returns the encrypted passwords of a cluster, ordered by role. It yields nothing on agents.
 func (s *State) Secrets(cluster string) iter.Seq[model.Secret] {
 	return values(rows[model.Secret](s.txn, secretsTable, "id_prefix", cluster+"\x00"))
 }
 
-// EventFilter chooses events.
+// EventFilter selects events for State.Events.
 type EventFilter struct {
-	Cluster    string // only of this cluster; "": all
-	AfterIndex uint64 // only newer ones; 0: the newest
-	Limit      int    // at most so many, but all of one index; 0: all
+	Cluster    string // empty for all events
+	AfterIndex uint64 // start after this index; 0 selects the newest events
+	Limit      int    // 0 for no limit; exceeded rather than splitting the events of one index
 }
 
-// Events are the chosen events, oldest first. With AfterIndex those that follow it, so that a reader
-// goes on with the last one's index; without it the newest.
+// Events returns the selected events, oldest first. To page forward, pass the index of the last event as
+// AfterIndex.
 func (s *State) Events(f EventFilter) []model.Event {
 	var found memdb.ResultIterator
 	var err error

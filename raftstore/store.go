@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Store is one daemon's copy of the replicated state, and its way to change it: a server's (Open) or
-// an agent's (Follow). All methods may be called at the same time.
+// Store is a daemon's handle on the replicated state, created by Open on a server or Follow on an agent. It
+// is safe for concurrent use.
 type Store struct {
 	name, address string
 	log           *slog.Logger
@@ -32,40 +32,50 @@ type Store struct {
 	excluded      chan error
 	dead          chan struct{} // closed when Raft was stopped by a failure
 
-	// Of a server only.
+	// Servers only.
 	raft      *raft.Raft
 	net       *raft.NetworkTransport
 	transport *transport
 	disk      *disk
-	patience  [2]time.Duration // Raft's heartbeat and election timeouts as a follower, with the others nearby
+	patience  raftTimeouts // as configured, before adjusting for latency
 	identity  *age.X25519Identity
-	lead      atomic.Uint64 // the term in which this server leads and knows everything before; 0: it does not
+	lead      atomic.Uint64 // term in which this server is leader and has caught up, or 0
 	changes   chan struct{}
 	watchers  broadcast
 	waiting   chan *pending
 	proposed  chan *proposal
 	slots     chan struct{}
-	committed chan uint64 // the newest entry whose commit the followers may not know of
+	committed chan uint64 // latest commit that has not been announced
 	reads     chan *read
-	changing  sync.Mutex // the set of servers
+	changing  sync.Mutex // held during a membership change
 
-	// Of an agent only.
+	// Agents only.
 	addresses func() []string
-	current   atomic.Int64 // nanoseconds of time.Since(started) at which the state was current; 0: never
+	current   atomic.Int64 // when the state was last known to be current, in ns since started; 0: never
 	started   time.Time
 	estranged atomic.Bool
 }
 
 func newStore(name string, t *tls.Config, log *slog.Logger, known *newest) *Store {
 	s := &Store{
-		name: name, log: log, fsm: newFSM(log), failed: make(chan error, 1), excluded: make(chan error, 1), dead: make(chan struct{}),
-		changes: make(chan struct{}, 1),
-		waiting: make(chan *pending, 4096), proposed: make(chan *proposal, maxProposals),
-		slots: make(chan struct{}, maxProposals), committed: make(chan uint64, 1), reads: make(chan *read, 1024), started: time.Now(),
+		name:      name,
+		log:       log,
+		fsm:       newFSM(log),
+		failed:    make(chan error, 1),
+		excluded:  make(chan error, 1),
+		dead:      make(chan struct{}),
+		changes:   make(chan struct{}, 1),
+		waiting:   make(chan *pending, 4096),
+		proposed:  make(chan *proposal, maxProposals),
+		slots:     make(chan struct{}, maxProposals),
+		committed: make(chan uint64, 1),
+		reads:     make(chan *read, 1024),
+		started:   time.Now(),
 	}
 	s.fsm.stop = s.fail
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.dialer = dialer{tls: t, log: log, far: newDistances(), group: &belonging{newest: known, passed: s.passed}}
+	group := &belonging{newest: known, passed: s.passed}
+	s.dialer = dialer{tls: t, log: log, far: newDistances(), group: group}
 	s.leaders = clients{dialer: &s.dialer, open: map[string]*client{}}
 	return s
 }
@@ -76,8 +86,7 @@ func (s *Store) start(loops ...func()) {
 	}
 }
 
-// Close stops everything and waits for it. A server that closes as the leader leaves the others to
-// elect a new one.
+// Close shuts the store down and waits for its goroutines. It does not transfer Raft leadership.
 func (s *Store) Close() error {
 	s.closing.Do(func() { s.closed = s.release() })
 	return s.closed
@@ -86,7 +95,7 @@ func (s *Store) Close() error {
 func (s *Store) release() error {
 	var errs []error
 	s.cancel()
-	s.loops.Wait() // before Raft stops: it does not answer all that it was asked before
+	s.loops.Wait() // must come first: Raft leaves some futures unresolved when it shuts down
 	if s.raft != nil {
 		errs = append(errs, s.raft.Shutdown().Error())
 	}
@@ -103,24 +112,25 @@ func (s *Store) release() error {
 	return errors.Join(errs...)
 }
 
-// Failed gets the error that ends the server: a disk that is full or fails. The daemon must exit on
-// it; Raft is stopped already.
+// Failed returns a channel that receives a fatal error, such as a disk failure, an entry from a newer version
+// or ErrGroupReplaced. Raft is being stopped at that point, and the daemon must not continue to use the
+// store.
 func (s *Store) Failed() <-chan error { return s.failed }
 
 func (s *Store) fail(err error) {
 	select {
 	case s.failed <- err:
-		s.log.Error("the store stops", "err", err)
+		s.log.Error("stopping the store after a fatal error", "err", err)
 		if s.disk != nil && s.disk.running.Load() {
-			s.raft.Shutdown() // must not be waited for: Raft's own goroutine may be the caller
+			s.raft.Shutdown() // do not wait: the caller may be one of Raft's goroutines
 			close(s.dead)
 		}
 	default:
 	}
 }
 
-// settle waits for what Raft was asked. When a failure stopped Raft it may never answer; then the
-// goroutine stays behind, in a process that is about to end.
+// awaitFuture waits for f. After a fatal error Raft may never resolve it; the goroutine is then leaked, in a
+// process that is about to exit.
 func (s *Store) settle(f raft.Future) error {
 	settled := make(chan error, 1)
 	go func() { settled <- f.Error() }()
@@ -132,8 +142,8 @@ func (s *Store) settle(f raft.Future) error {
 	}
 }
 
-// cover waits for a barrier and notes that the entries up to it are applied: it is not for the FSM, and
-// readers would wait for it.
+// awaitBarrier waits for a barrier and marks its index as applied. Barriers bypass the FSM, so linearizable
+// reads would otherwise wait for that index.
 func (s *Store) cover(barrier raft.Future) error {
 	err := s.settle(barrier)
 	if position, ok := barrier.(raft.IndexFuture); ok && err == nil {
@@ -142,11 +152,11 @@ func (s *Store) cover(barrier raft.Future) error {
 	return err
 }
 
-// State is the newest state that this daemon knows.
+// State returns the latest local state, which may lag behind the Raft leader; see Linearize.
 func (s *Store) State() *State { return s.fsm.current.Load() }
 
-// Age is how long ago the state was known to be current: 0 on the leader, the time since the last
-// contact with a leader elsewhere; very long when there was none yet.
+// Age returns the time since the local state was last known to be current. It is 0 on the Raft leader, and
+// the maximum duration before the first contact with one.
 func (s *Store) Age() time.Duration {
 	if s.raft == nil {
 		at := s.current.Load()
@@ -161,17 +171,18 @@ func (s *Store) Age() time.Duration {
 	return time.Since(s.raft.LastContact())
 }
 
-// LeaderChanges tells when this server begins to lead, its state then being complete, and when it
-// ceases to: IsLeader says which. It has one reader.
+// LeaderChanges returns a channel that is signaled when the result of IsLeader changes. It supports a single
+// receiver; others must use WatchLeader.
 func (s *Store) LeaderChanges() <-chan struct{} { return s.changes }
 
-// IsLeader says whether this server leads as far as it knows. Only VerifyLeader is sure.
+// IsLeader reports whether this server considers itself the Raft leader and has applied all entries of
+// earlier terms. Use VerifyLeader to confirm it with a quorum.
 func (s *Store) IsLeader() bool {
 	return s.lead.Load() != 0 && s.raft.State() == raft.Leader
 }
 
-// Leader is the leader's name and address as far as this daemon knows; empty when there is none. An
-// agent knows none.
+// Leader returns the name and address of the Raft leader. Both are empty if it is unknown, and always on
+// agents.
 func (s *Store) Leader() (name, address string) {
 	if s.raft == nil {
 		return "", ""
@@ -188,12 +199,12 @@ func (s *Store) setLead(term uint64) {
 	defer s.watchers.notify()
 	select {
 	case s.changes <- struct{}{}:
-	default: // nobody has read of the one before
+	default: // a notification is already pending
 	}
 }
 
-// trackLeadership follows Raft. A new leader counts only once everything that was committed before
-// is in its state.
+// trackLeadership maintains leaderTerm and Raft's timeouts. A new leader is reported only after a barrier,
+// when its state contains all previously committed entries.
 func (s *Store) trackLeadership() {
 	for {
 		select {
@@ -218,27 +229,27 @@ func (s *Store) trackLeadership() {
 	}
 }
 
-// pace makes a leader send heartbeats half as often as Raft would: it derives how often from its own
-// patience as a follower, of which it needs none while it leads. Idle servers cost what they are woken up
-// for. Two heartbeats or more still fit into the patience of the others, and into the leader's lease, which does not grow
-// with distance: where answers travel for long, it sends them as often as Raft would with servers nearby.
+// adjustTimeouts sets Raft's timeouts for the server's role. Raft derives a leader's heartbeat interval from
+// HeartbeatTimeout, so doubling it on the leader halves the idle wakeups. At least two heartbeats still fit
+// into the followers' timeout and the leader lease. The lease does not grow with latency, so a leader with
+// distant followers uses the configured value instead.
 func (s *Store) pace(leads bool) {
 	config, patience := s.raft.ReloadableConfig(), s.patient()
-	config.HeartbeatTimeout, config.ElectionTimeout = patience[0], patience[1]
+	config.HeartbeatTimeout, config.ElectionTimeout = patience.heartbeat, patience.election
 	if leads {
-		config.HeartbeatTimeout = 2 * s.patience[0]
-		if patience[0] > s.patience[0] {
-			config.HeartbeatTimeout = s.patience[0]
+		config.HeartbeatTimeout = 2 * s.patience.heartbeat
+		if patience.heartbeat > s.patience.heartbeat {
+			config.HeartbeatTimeout = s.patience.heartbeat
 		}
-		config.ElectionTimeout = max(config.HeartbeatTimeout, patience[1])
+		config.ElectionTimeout = max(config.HeartbeatTimeout, patience.election)
 	}
 	if err := s.raft.ReloadConfig(config); err != nil {
-		s.log.Warn("Raft does not take another pace", "err", err)
+		s.log.Warn("failed to update Raft timeouts", "err", err)
 	}
 }
 
-// hasten lets a follower look at once whether it has lost the leader, too, when another server asks for its vote. By
-// itself Raft looks at random, up to a second after its patience is over, and refuses every candidate until then.
+// expediteElections makes a follower check its heartbeat timeout promptly after a pre-vote request. Raft
+// checks at random intervals, up to a second late, and rejects all candidates until then.
 func (s *Store) hasten() {
 	asked := make(chan raft.Observation, 1)
 	observer := raft.NewObserver(asked, false, func(o *raft.Observation) bool {
@@ -256,16 +267,17 @@ func (s *Store) hasten() {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-time.After(s.patient()[0] - time.Since(s.raft.LastContact())):
+		case <-time.After(s.patient().heartbeat - time.Since(s.raft.LastContact())):
 		}
-		if s.raft.State() == raft.Follower && time.Since(s.raft.LastContact()) >= s.patient()[0] {
-			s.pace(true) // Raft looks when its patience gets shorter
+		if s.raft.State() == raft.Follower && time.Since(s.raft.LastContact()) >= s.patient().heartbeat {
+			s.pace(true) // lowering the timeout makes Raft check it immediately
 			s.pace(false)
 		}
 	}
 }
 
-// ServerInfo is a member of the Raft group. Its incarnation is that of its folder: whoever lost it is another server.
+// ServerInfo describes a member of the Raft group. Incarnation identifies its store directory: a host that
+// loses the directory becomes a different member.
 type ServerInfo struct {
 	Name        string `json:"name"`
 	Incarnation string `json:"incarnation,omitempty"`
@@ -274,14 +286,15 @@ type ServerInfo struct {
 	Leader      bool   `json:"leader"`
 }
 
-// Servers are the members of the Raft group as this server knows them; an agent asks one.
+// Servers returns the members of the Raft group. A server uses its own configuration; an agent queries a
+// server.
 func (s *Store) Servers() ([]ServerInfo, error) {
 	if s.raft == nil {
 		return s.askServers()
 	}
 	future := s.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the servers are not known: %v", err)
+		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %v", err)
 	}
 	_, leader := s.raft.LeaderWithID()
 	var all []ServerInfo

@@ -14,21 +14,22 @@ import (
 	"time"
 )
 
-// Frames of the stream to an agent: length, type, payload. The agent begins with the index of the
-// state that it has; the server sends a snapshot, or what changed since, and goes on.
+// The stream protocol replicates the state to agents. A frame consists of length (4 bytes), type (1) and
+// payload. The agent sends its index; the server responds with a snapshot or the missing changes and then
+// keeps streaming.
 const (
 	frameHave     = 'H' // index of the agent's state; 0: none
 	frameSnapshot = 'S' // a part of a snapshot
 	frameEnd      = 'E' // the snapshot is complete
 	frameChange   = 'C' // the changes of one entry
-	frameCurrent  = 'K' // how old (nanoseconds) the server's state may be, all of which was sent
+	frameCurrent  = 'K' // the agent has caught up; payload: the server's Age in nanoseconds
 
 	maxStreamFrame = 64 << 20
 	currentEvery   = 500 * time.Millisecond
-	streamTimeout  = 10 * time.Second // of one write
+	streamTimeout  = 10 * time.Second // per write
 )
 
-// streamWriter writes frames; Write makes frames of a snapshot.
+// streamWriter writes frames of the stream protocol.
 type streamWriter struct {
 	conn net.Conn
 	out  *bufio.Writer
@@ -42,7 +43,7 @@ func (w *streamWriter) frame(kind byte, payload []byte) error {
 	return err
 }
 
-// Write sends a part of a snapshot.
+// Write sends part as a snapshot frame.
 func (w *streamWriter) Write(part []byte) (int, error) {
 	return len(part), w.frame(frameSnapshot, part)
 }
@@ -54,14 +55,14 @@ func readStreamFrame(r *bufio.Reader) (byte, []byte, error) {
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size < 1 || size > maxStreamFrame {
-		return 0, nil, fmt.Errorf("a frame of %d bytes", size)
+		return 0, nil, fmt.Errorf("invalid frame size %d", size)
 	}
 	payload := make([]byte, size-1)
 	_, err := io.ReadFull(r, payload)
 	return head[4], payload, err
 }
 
-// serveStream feeds one agent.
+// serveStream streams the state to one agent.
 func (s *Store) serveStream(conn net.Conn) {
 	r := bufio.NewReader(conn)
 	kind, payload, err := readStreamFrame(r)
@@ -73,14 +74,14 @@ func (s *Store) serveStream(conn net.Conn) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer conn.Close()
-	wg.Go(func() { // an agent says nothing more
+	wg.Go(func() { // the agent sends nothing more, so this detects a disconnect
 		_, _ = r.ReadByte()
 		close(gone)
 	})
 	w := &streamWriter{conn, bufio.NewWriterSize(conn, 64<<10)}
 	if have > s.State().index {
 		if have, err = s.whatAgentHas(have); err != nil {
-			return // it asks another server
+			return // the agent will try another server
 		}
 	}
 	ticker := time.NewTicker(currentEvery)
@@ -109,8 +110,8 @@ func (s *Store) serveStream(conn net.Conn) {
 	}
 }
 
-// whatAgentHas is the index of an agent's state, which is ahead of this server's; 0 when it is not of this group at all: nobody can
-// have more than all that was committed. The servers that it followed are gone, and others were set up in their place.
+// resumeIndex handles an agent whose index is ahead of this server's. If it is still ahead after Linearize,
+// its state comes from a previous Raft group, and resumeIndex returns 0 to force a snapshot.
 func (s *Store) whatAgentHas(have uint64) (uint64, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, silenceLimit/2)
 	defer cancel()
@@ -119,15 +120,15 @@ func (s *Store) whatAgentHas(have uint64) (uint64, error) {
 	}
 	switch index := s.State().index; {
 	case index == 0:
-		return have, errors.New("there is no state yet")
+		return have, errors.New("the store is still empty")
 	case have > index:
 		return 0, nil
 	}
 	return have, nil
 }
 
-// sendSince sends what is newer than an index. A server that is itself behind the agent sends
-// nothing: agents never go back.
+// sendSince sends the changes after index have and returns the agent's new index. It sends nothing if the
+// agent is ahead, so that an agent's state never moves backward.
 func (s *Store) sendSince(w *streamWriter, state *State, have uint64) (uint64, error) {
 	if state.index <= have {
 		return have, nil
@@ -149,7 +150,8 @@ func (s *Store) sendSince(w *streamWriter, state *State, have uint64) (uint64, e
 	return have, nil
 }
 
-// encoded is the delta as agents get it: index, then tag, kept or dropped, and JSON of each row.
+// encoded returns the payload of a frameChange: the index, then for each row its table tag, 1 (put) or 0
+// (delete), and its JSON.
 func (d *delta) encoded() []byte {
 	d.encode.Do(func() {
 		d.bytes = binary.AppendUvarint(nil, d.index)
@@ -161,14 +163,14 @@ func (d *delta) encoded() []byte {
 			if slices.Contains(withheld, c.table) {
 				continue
 			}
-			data, _ := json.Marshal(row) // as in a snapshot, where an error would be noticed
+			data, _ := json.Marshal(row) // writeSnapshot reports rows that cannot be encoded
 			d.bytes = appendBytes(append(d.bytes, tagOf(c.table), kept), data)
 		}
 	})
 	return d.bytes
 }
 
-// follow applies a delta that a server sent. Everything is read before anything is changed.
+// applyDelta applies the payload of a frameChange. A malformed payload changes nothing.
 func (f *fsm) follow(payload []byte) error {
 	r := wireReader{data: payload}
 	index := r.uvarint()
@@ -190,7 +192,7 @@ func (f *fsm) follow(payload []byte) error {
 		}
 	}
 	if r.err != nil || index <= f.current.Load().index {
-		return fmt.Errorf("damaged change of index %d", index)
+		return fmt.Errorf("malformed or out-of-order change at index %d", index)
 	}
 	t := f.begin(index)
 	for _, c := range changes {

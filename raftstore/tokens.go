@@ -8,13 +8,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// maxTokens bounds what every daemon keeps in memory.
+// maxTokens bounds memory use, since every daemon holds all tokens.
 const maxTokens = 10_000
 
 var tokensTable = newTable("tokens", func(t *model.Token) string { return t.Name },
 	index[model.Token]{"hash", func(t *model.Token) string { return string(t.Hash) }})
 
-// CreateToken lets somebody ask the REST API. A name is given once: it stands in the audit log.
+// CreateToken adds a REST API token. Its name must be unique, because it identifies the caller in the audit
+// log.
 type CreateToken struct {
 	Token model.Token `json:"token"`
 }
@@ -32,18 +33,20 @@ func (c CreateToken) check() error {
 	}
 	switch {
 	case !c.Token.Role.Includes(model.Viewer):
-		return model.Errorf(model.CodeInvalid, "%.40q is not a role", c.Token.Role).At("role").WithHint("viewer, operator or admin")
+		return model.Errorf(model.CodeInvalid, "%.40q is not a role", c.Token.Role).At("role").
+			WithHint("use viewer, operator or admin")
 	case len(c.Token.Hash) != sha256.Size:
-		return model.Errorf(model.CodeInvalid, "a token's hash has %d bytes, not %d", sha256.Size, len(c.Token.Hash)).At("hash")
+		return model.Errorf(model.CodeInvalid, "token hash must have %d bytes, not %d", sha256.Size, len(c.Token.Hash)).
+			At("hash")
 	case c.Token.Expires.IsZero():
-		return model.Errorf(model.CodeInvalid, "a token ends some day").At("expires")
+		return model.Errorf(model.CodeInvalid, "a token requires an expiry time").At("expires")
 	}
 	return nil
 }
 
 func (c CreateToken) apply(t *tx) error {
 	if find[model.Token](t, tokensTable, c.Token.Name) != nil {
-		return model.Errorf(model.CodeConflict, "there is a token %s already", c.Token.Name).At("name").
+		return model.Errorf(model.CodeConflict, "token %s already exists", c.Token.Name).At("name").
 			WithHint("revoke it first, or choose another name")
 	}
 	count := 0
@@ -51,7 +54,7 @@ func (c CreateToken) apply(t *tx) error {
 		count++
 	}
 	if count >= maxTokens {
-		return model.Errorf(model.CodeRefused, "there are %d tokens", count).WithHint("revoke those that nobody needs")
+		return model.Errorf(model.CodeRefused, "limit of %d tokens reached", count).WithHint("revoke unused tokens")
 	}
 	next := c.Token
 	next.Created = t.at
@@ -59,7 +62,7 @@ func (c CreateToken) apply(t *tx) error {
 	return nil
 }
 
-// RevokeToken ends one. It is refused everywhere as soon as a daemon has heard of it.
+// RevokeToken deletes a token. Each daemon rejects the token as soon as the change reaches it.
 type RevokeToken struct {
 	Name string `json:"name"`
 }
@@ -71,19 +74,19 @@ func (c RevokeToken) check() error { return checkName("name", c.Name, maxHostNam
 func (c RevokeToken) apply(t *tx) error {
 	old := find[model.Token](t, tokensTable, c.Name)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no token %s", c.Name).WithHint("pgctl token list shows all")
+		return model.Errorf(model.CodeNotFound, "token %s does not exist", c.Name).WithHint("see `pgctl token list`")
 	}
 	t.drop(tokensTable, old)
 	return nil
 }
 
-// Tokens are all of them, by name.
+// Tokens returns all tokens, ordered by name.
 func (s *State) Tokens() iter.Seq[model.Token] {
 	return values(rows[model.Token](s.txn, tokensTable, "id_prefix", ""))
 }
 
-// TokenOf finds a token by the hash of its text. How long the index takes tells something about hashes only, from which
-// nobody finds a text.
+// TokenOf looks up a token by the SHA-256 hash of its secret. The index lookup is not constant-time, but can
+// leak only information about hashes.
 func (s *State) TokenOf(hash []byte) (model.Token, bool) {
 	row, err := s.txn.First(tokensTable.name, "hash", string(hash))
 	if err != nil || row == nil {

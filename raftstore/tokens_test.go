@@ -21,11 +21,13 @@ func TestTokens(t *testing.T) {
 		t.Fatalf("%+v", found)
 	}
 	if _, ok := m.state().TokenOf(ci.Hash[:8]); ok {
-		t.Error("the beginning of a hash finds a token")
+		t.Error("a hash prefix matched a token")
 	}
 	m.fails(model.CodeConflict, "name", CreateToken{Token: ci})
 	for field, spoil := range map[string]func(*model.Token){
-		"name": func(t *model.Token) { t.Name = "a b" }, "role": func(t *model.Token) { t.Role = "king" }, "team": func(t *model.Token) { t.Team = "/" },
+		"name": func(t *model.Token) { t.Name = "a b" },
+		"role": func(t *model.Token) { t.Role = "king" },
+		"team": func(t *model.Token) { t.Team = "/" },
 		"hash": func(t *model.Token) { t.Hash = t.Hash[1:] }, "expires": func(t *model.Token) { t.Expires = t.Created },
 	} {
 		bad := token("bad")
@@ -39,7 +41,7 @@ func TestTokens(t *testing.T) {
 	m.fails(model.CodeNotFound, "", RevokeToken{Name: "ci"})
 }
 
-// TestRestoreKeepsRevocations: a snapshot from before lets nobody in again.
+// Restoring an older snapshot must not reinstate a revoked token.
 func TestRestoreKeepsRevocations(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	s := g.stores[g.leader()]
@@ -55,6 +57,6 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 		t.Error("a restore brought a revoked token back")
 	}
 	if _, ok := s.State().TokenOf(token("other").Hash); !ok {
-		t.Error("a restore ended a token")
+		t.Error("a restore removed a token")
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// One port carries three protocols. Each connection begins with a greeting, which the other side answers: with TLS 1.3
-// only that shows the caller that it was let in.
+// Three protocols share one port. Each connection starts with a handshake that the server acknowledges,
+// because a TLS 1.3 client learns only by reading whether its certificate was accepted.
 const (
 	raftProtocol    = 'R'
 	forwardProtocol = 'F'
@@ -26,12 +26,12 @@ const (
 	greetingVersion = 2
 	greetingTimeout = 5 * time.Second
 	dialTimeout     = 2 * time.Second
-	userTimeout     = 3 * time.Second // after which an unacknowledged connection is dead
-	quietTime       = time.Minute     // between two words about one trouble with one host
+	userTimeout     = 3 * time.Second // TCP_USER_TIMEOUT
+	quietTime       = time.Minute     // between identical warnings about a host
 )
 
-// JudgeFunc checks the certificates of the other side of a connection, in place of crypto/tls: of the host that was dialled
-// at an address (without port), or, where that is "", of whoever dialled us.
+// VerifyFunc verifies a peer's certificates in place of crypto/tls. The address is the dialed host without a
+// port, or empty for an incoming connection.
 type JudgeFunc func(address string, state tls.ConnectionState) error
 
 // dialer opens connections to other daemons.
@@ -39,13 +39,13 @@ type dialer struct {
 	tls   *tls.Config
 	log   *slog.Logger
 	open  func(ctx context.Context, network, address string) (net.Conn, error) // nil: plain TCP
-	judge JudgeFunc                                                            // nil: crypto/tls does
+	judge JudgeFunc                                                            // nil: crypto/tls
 	quiet quiet
 	far   *distances
 	group *belonging
 }
 
-// dial opens a connection. An address that names an incarnation (host:port/incarnation) is that of this one only.
+// dial connects to address, which is host:port or host:port/incarnation, and performs the handshake.
 func (d *dialer) dial(ctx context.Context, address string, protocol byte) (net.Conn, error) {
 	address, incarnation, _ := strings.Cut(address, "/")
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -53,7 +53,7 @@ func (d *dialer) dial(ctx context.Context, address string, protocol byte) (net.C
 	conn, err := d.connect(ctx, address)
 	if err != nil {
 		if ctx.Err() == nil {
-			d.quiet.warn(d.log, "a server cannot be reached", address, err)
+			d.quiet.warn(d.log, "cannot connect to server", address, err)
 		}
 		return nil, fmt.Errorf("connecting to %s: %w", address, err)
 	}
@@ -64,7 +64,7 @@ func (d *dialer) dial(ctx context.Context, address string, protocol byte) (net.C
 	}
 	if err != nil {
 		_ = conn.Close()
-		d.quiet.warn(d.log, "a server did not let this daemon in", address, err)
+		d.quiet.warn(d.log, "handshake with server failed", address, err)
 		return nil, fmt.Errorf("connecting to %s: %w", address, err)
 	}
 	return conn, nil
@@ -89,7 +89,7 @@ func (d *dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 		config.ServerName, _, _ = net.SplitHostPort(address)
 	}
 	if d.judge != nil {
-		config.InsecureSkipVerify = true // judge does it
+		config.InsecureSkipVerify = true // verified by VerifyConnection
 		config.VerifyConnection = func(state tls.ConnectionState) error { return d.judge(config.ServerName, state) }
 	}
 	secured := tls.Client(conn, config)
@@ -99,7 +99,7 @@ func (d *dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 	return secured, nil
 }
 
-// limitSilence lets the kernel notice a peer that is gone without a word.
+// setTCPTimeouts makes the kernel detect a dead peer within a few seconds.
 func limitSilence(conn net.Conn) {
 	c, ok := conn.(*net.TCPConn)
 	if !ok {
@@ -113,8 +113,8 @@ func limitSilence(conn net.Conn) {
 	}
 }
 
-// transport is the listener of a server. It is Raft's stream layer, and hands connections of the
-// other protocols to their handlers.
+// transport is a server's listener. It implements raft.StreamLayer and dispatches connections of the other
+// protocols to their handlers.
 type transport struct {
 	net.Listener // closed by stop
 	advertise    string
@@ -126,7 +126,7 @@ type transport struct {
 	cancel       context.CancelFunc
 
 	mu    sync.Mutex
-	conns map[net.Conn]*tls.Conn // nil: not let in yet, or without TLS
+	conns map[net.Conn]*tls.Conn // value is nil before the handshake or without TLS
 	wg    sync.WaitGroup
 }
 
@@ -147,19 +147,19 @@ func newTransport(l net.Listener, advertise string, d *dialer, handlers map[byte
 	return t
 }
 
-// address is what Raft is told of our own address.
+// advertisedAddr is this server's Raft address as a net.Addr.
 type address string
 
-// Network is TCP.
+// Network implements net.Addr.
 func (address) Network() string { return "tcp" }
 
-// String is host:port.
+// String implements net.Addr.
 func (a address) String() string { return string(a) }
 
-// Addr is where others reach this server.
+// Addr returns the advertised address.
 func (t *transport) Addr() net.Addr { return address(t.advertise) }
 
-// Dial connects to another server's Raft.
+// Dial opens a Raft connection to another server.
 func (t *transport) Dial(a raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
@@ -170,7 +170,7 @@ func (t *transport) Dial(a raft.ServerAddress, timeout time.Duration) (net.Conn,
 	return conn, err
 }
 
-// Accept waits for a connection of another server's Raft.
+// Accept returns the next incoming Raft connection.
 func (t *transport) Accept() (net.Conn, error) {
 	select {
 	case conn := <-t.raft:
@@ -180,10 +180,10 @@ func (t *transport) Accept() (net.Conn, error) {
 	}
 }
 
-// Close is called by Raft's transport, which does not own the others' connections: stop closes.
+// Close is a no-op, because Raft does not own the shared listener; see stop.
 func (t *transport) Close() error { return nil }
 
-// stop closes everything and waits for the handlers.
+// stop closes the listener and all connections and waits for the handlers.
 func (t *transport) stop() {
 	t.cancel()
 	_ = t.Listener.Close()
@@ -205,8 +205,8 @@ func (t *transport) run() {
 			if t.ctx.Err() != nil {
 				return
 			}
-			t.dialer.log.Warn("a connection could not be accepted", "err", err)
-			select { // out of file descriptors, say
+			t.dialer.log.Warn("failed to accept a connection", "err", err)
+			select { // back off, for example when out of file descriptors
 			case <-time.After(100 * time.Millisecond):
 			case <-t.ctx.Done():
 				return
@@ -235,7 +235,7 @@ func (t *transport) serve(tcp net.Conn) {
 	if err != nil {
 		_ = conn.Close()
 		if t.ctx.Err() == nil && !errors.Is(err, io.EOF) {
-			t.dialer.quiet.warn(t.dialer.log, "a connection was refused", tcp.RemoteAddr().String(), err)
+			t.dialer.quiet.warn(t.dialer.log, "rejected an incoming connection", tcp.RemoteAddr().String(), err)
 		}
 		return
 	}
@@ -253,7 +253,7 @@ func (t *transport) serve(tcp net.Conn) {
 	}
 }
 
-// welcome reads a greeting and answers it.
+// negotiate performs the server side of the handshake and returns the requested protocol.
 func (t *transport) welcome(conn net.Conn) (byte, error) {
 	if err := conn.SetDeadline(time.Now().Add(greetingTimeout)); err != nil {
 		return 0, err
@@ -263,18 +263,18 @@ func (t *transport) welcome(conn net.Conn) (byte, error) {
 		return 0, err
 	}
 	if _, known := t.handlers[hello.protocol]; !known && hello.protocol != raftProtocol {
-		return 0, fmt.Errorf("protocol %q is not known here", hello.protocol)
+		return 0, fmt.Errorf("unknown protocol %q", hello.protocol)
 	}
 	return hello.protocol, conn.SetDeadline(time.Time{})
 }
 
-// tracked is a connection that stop closes.
+// trackedConn is a connection registered in transport.conns.
 type tracked struct {
 	net.Conn
 	transport *transport
 }
 
-// Close closes and forgets it.
+// Close unregisters and closes the connection.
 func (c *tracked) Close() error {
 	c.transport.mu.Lock()
 	delete(c.transport.conns, c.Conn)
@@ -282,7 +282,7 @@ func (c *tracked) Close() error {
 	return c.Conn.Close()
 }
 
-// quiet keeps a peer that cannot connect, many times a second, from filling the log.
+// warnLimiter rate-limits warnings about failing connections.
 type quiet struct {
 	explain func(peer string, err error) error // may be nil
 
@@ -309,5 +309,6 @@ func (q *quiet) warn(log *slog.Logger, message, peer string, err error) {
 	if q.explain != nil {
 		err = q.explain(host, err)
 	}
-	log.Warn(message, "peer", peer, "err", err, "hint", "pgctl servers shows who is heard; it is tried again, and said again once a minute")
+	log.Warn(message, "peer", peer, "err", err,
+		"hint", "will retry and log once a minute; `pgctl servers` shows which servers are reachable")
 }

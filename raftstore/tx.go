@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// table is one kind of row: its memdb schema and how a row is read from JSON. Rows are pointers to
-// values that nobody changes once they are put.
+// table holds the memdb schema and JSON decoder of one row type. Rows are pointers and are immutable once
+// inserted.
 type table struct {
 	name   string
 	schema *memdb.TableSchema
@@ -20,7 +20,7 @@ type table struct {
 	decode func(data []byte, read reading) (any, error)
 }
 
-// index is a secondary index: rows with the same key are found together. An empty key is left out.
+// index is a non-unique secondary index. Rows with an empty key are not indexed.
 type index[T any] struct {
 	name string
 	key  func(*T) string
@@ -44,23 +44,24 @@ func newTable[T any](name string, id func(*T) string, indexes ...index[T]) *tabl
 // keyIndexer indexes rows by a string, without the reflection of memdb's own indexers.
 type keyIndexer[T any] func(*T) string
 
-// FromObject is the key of a row, ended so that no key begins with another.
+// FromObject implements memdb.SingleIndexer. The terminator keeps one key from being a prefix of another.
 func (k keyIndexer[T]) FromObject(row any) (bool, []byte, error) {
 	key := k(row.(*T))
 	return key != "", []byte(key + "\x00"), nil
 }
 
-// FromArgs is the key that is looked for.
+// FromArgs implements memdb.Indexer.
 func (k keyIndexer[T]) FromArgs(args ...any) ([]byte, error) {
 	return []byte(args[0].(string) + "\x00"), nil
 }
 
-// PrefixFromArgs is the beginning of the keys that are looked for.
+// PrefixFromArgs implements memdb.PrefixIndexer.
 func (k keyIndexer[T]) PrefixFromArgs(args ...any) ([]byte, error) {
 	return []byte(args[0].(string)), nil
 }
 
-// tables in the order of a snapshot. The position is a table's tag in snapshots and streams.
+// tables lists all tables. A table's position is its tag in snapshots and streams, so only append to this
+// list.
 var tables = []*table{
 	settingsTable, hostsTable, clustersTable, leadershipsTable, instancesTable, secretsTable, eventsTable,
 	touchesTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
@@ -74,9 +75,10 @@ func newDB() *memdb.MemDB {
 	}
 	db, err := memdb.NewMemDB(schema)
 	if err != nil {
-		panic(err) // the schema is constant: a mistake in it fails every test
+		panic(err) // the schema is static
 	}
-	// Who watches a row that is missing is woken by its neighbours, and all watch this one.
+	// Every watcher watches this row. It must exist, because a memdb watch on a missing row also fires for
+	// its neighbors.
 	txn := db.Txn(true)
 	if err := txn.Insert(touchesTable.name, &touched{Topic: topicRestored}); err != nil {
 		panic(err)
@@ -85,24 +87,24 @@ func newDB() *memdb.MemDB {
 	return db
 }
 
-// change is one row put (after) or dropped (before without after).
+// change is a row modification: before is nil for an insert, and after is nil for a delete.
 type change struct {
 	table         *table
 	before, after any
 }
 
-// rowKey names a row.
+// rowKey identifies a row.
 type rowKey struct {
 	table *table
 	key   string
 }
 
-// tx is the transaction in which one Raft entry is applied. A unit that fails is taken back by its
-// journal, so that the others of the entry stand.
+// tx is the transaction that applies one Raft entry. A failed unit is rolled back using the journal, without
+// affecting the entry's other units.
 type tx struct {
 	txn     *memdb.Txn
 	base    *memdb.Txn     // the state before the entry
-	latest  map[rowKey]any // rows changed since base; nil: dropped. Reading txn would make its writes slow
+	latest  map[rowKey]any // rows changed since base (nil if deleted); reading txn would slow its writes
 	derived *derived
 	index   uint64    // of the Raft entry
 	at      time.Time // of the unit, from its proposer
@@ -121,8 +123,8 @@ func (t *tx) set(c change) {
 	t.write(c)
 }
 
-// write changes memdb and what is derived from it. memdb's only errors here are a missing table and
-// a row without a key, which the commands' checks exclude.
+// write applies c to memdb and the derived data. memdb fails only for an unknown table or a row without a
+// key, which command validation rules out.
 func (t *tx) write(c change) {
 	var err error
 	row := c.after
@@ -139,7 +141,7 @@ func (t *tx) write(c change) {
 	t.derived.follow(c)
 }
 
-// undo takes back everything since a mark in the journal.
+// undo rolls back the journal to length mark.
 func (t *tx) undo(mark int) {
 	for i := len(t.journal) - 1; i >= mark; i-- {
 		c := t.journal[i]
@@ -148,7 +150,7 @@ func (t *tx) undo(mark int) {
 	t.journal = t.journal[:mark]
 }
 
-// lookup finds a row by its key; nil when there is none.
+// lookup returns the row with the given key, or nil.
 func (t *tx) lookup(tb *table, key string) any {
 	if row, ok := t.latest[rowKey{tb, key}]; ok {
 		return row
@@ -160,13 +162,13 @@ func (t *tx) lookup(tb *table, key string) any {
 	return row
 }
 
-// find is lookup with a type.
+// find is a typed lookup.
 func find[T any](t *tx, tb *table, key string) *T {
 	row, _ := t.lookup(tb, key).(*T)
 	return row
 }
 
-// get finds a row of a state by its key; nil when there is none.
+// get returns the row with the given key from a read transaction, or nil.
 func get[T any](txn *memdb.Txn, tb *table, key string) *T {
 	row, err := txn.First(tb.name, "id", key)
 	if err != nil || row == nil {
@@ -175,14 +177,14 @@ func get[T any](txn *memdb.Txn, tb *table, key string) *T {
 	return row.(*T)
 }
 
-// touch notes that a topic changed in this entry, which wakes those that watch it.
+// touch marks a topic as changed by this entry, which wakes its watchers.
 func (t *tx) touch(topic Topic) {
 	if old := find[touched](t, touchesTable, string(topic)); old == nil || old.Index != t.index {
 		t.put(touchesTable, &touched{topic, t.index})
 	}
 }
 
-// forget removes the trace of a topic whose subject is gone; who still waits for it is woken.
+// forget deletes the topic of a removed cluster or host and wakes its watchers.
 func (t *tx) forget(topic Topic) {
 	if old := find[touched](t, touchesTable, string(topic)); old != nil {
 		t.drop(touchesTable, old)
@@ -190,7 +192,7 @@ func (t *tx) forget(topic Topic) {
 	t.touch(topicGone)
 }
 
-// touchCluster notes a change of a cluster, also for the hosts that carry its instances.
+// touchCluster touches the topics of a cluster and of the hosts of its instances.
 func (t *tx) touchCluster(name string) {
 	t.touch(ClusterTopic(name))
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", name+"\x00") {
@@ -198,20 +200,19 @@ func (t *tx) touchCluster(name string) {
 	}
 }
 
-// derived is what can be computed from the rows and is kept because that would take long: which
-// ports are given out, how many events there are, what each host carries. Only the goroutine that applies
+// derived caches data that would be expensive to compute from the rows. Only the goroutine that applies
 // entries uses it.
 type derived struct {
 	ports        [65536 / 64]uint64
-	events       map[string]int // cluster → events; "" of no cluster
-	total        int            // events
-	auditEntries int            // entries of the audit log
+	events       map[string]int // event count by cluster; "" for events without one
+	total        int
+	auditEntries int
 	carried      carried
-	shared       bool // a published state has carried: it must not be changed any more
+	shared       bool // byHost is referenced by a published State and must be copied on write
 }
 
-// carried are the assignments of each host, by cluster and name. An index of memdb would take a fifth of the
-// memory of a large installation. Its slices never change.
+// hostIndex maps a host to its instances, sorted by cluster and name. The slices are immutable. A memdb index
+// would take a fifth of the memory in a large installation.
 type carried map[string][]*model.Instance
 
 func (d *derived) follow(c change) {
@@ -284,7 +285,7 @@ func (d *derived) event(row any, n int) {
 	}
 }
 
-// freePort is the lowest port of a range that no cluster has; 0 when there is none.
+// freePort returns the lowest unassigned port in [first, last], or 0 if there is none.
 func (d *derived) freePort(first, last int) int {
 	for p := first; p <= last; p++ {
 		if d.ports[p/64]&(1<<(p%64)) == 0 {

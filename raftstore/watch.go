@@ -7,32 +7,32 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Topic is something that can be waited for: a cluster, a host, a kind of thing, or everything.
+// Topic names a part of the state that can be watched with Store.Wait.
 type Topic string
 
-// The topics that are not about one cluster or host.
+// Global topics. See also ClusterTopic and HostTopic.
 const (
-	Everything    Topic = "*"        // every entry, also one that changed nothing
-	HostsTopic    Topic = "hosts"    // a host was put or removed
-	ClustersTopic Topic = "clusters" // a cluster was declared, deleted or purged
+	Everything    Topic = "*"        // every entry, even one that changed nothing
+	HostsTopic    Topic = "hosts"    // a host was registered, updated or removed
+	ClustersTopic Topic = "clusters" // a cluster was created, updated, deleted or purged
 	SettingsTopic Topic = "settings"
 	EventsTopic   Topic = "events"
 	KeyringTopic  Topic = "keyring" // gossip keys
 
-	CertificatesTopic Topic = "certificates" // one was barred
+	CertificatesTopic Topic = "certificates" // a certificate was revoked
 
-	topicGone     Topic = "gone"     // the last time that a topic was forgotten
-	topicRestored Topic = "restored" // the last restore: everything changed
+	topicGone     Topic = "gone"     // a topic was deleted
+	topicRestored Topic = "restored" // a snapshot was restored, which changes every topic
 )
 
-// ClusterTopic is everything about one cluster: declaration, leadership, instances, secrets, events.
+// ClusterTopic returns the topic for a cluster's spec, leadership, instances, secrets and events.
 func ClusterTopic(name string) Topic { return Topic("cluster/" + name) }
 
-// HostTopic is everything that concerns the agent of one host: the host, its assignments, and all
-// about the clusters that these belong to, except their events.
+// HostTopic returns the topic for everything that a host's agent acts on: the host, its instances and their
+// clusters, excluding events.
 func HostTopic(name string) Topic { return Topic("host/" + name) }
 
-// touched is when a topic changed last.
+// topicChange records the index at which a topic last changed.
 type touched struct {
 	Topic Topic  `json:"topic"`
 	Index uint64 `json:"index"`
@@ -40,8 +40,8 @@ type touched struct {
 
 var touchesTable = newTable("touches", func(t *touched) string { return string(t.Topic) })
 
-// Changed is the index at which a topic changed last. For one that is not there (never was, or is
-// gone) it is when any topic went last.
+// Changed returns the index at which topic last changed. For an unknown or deleted topic it returns the index
+// at which any topic was last deleted.
 func (s *State) Changed(topic Topic) uint64 {
 	if topic == Everything {
 		return s.index
@@ -58,7 +58,7 @@ func (s *State) Changed(topic Topic) uint64 {
 	return at
 }
 
-// watch adds what closes when the topic changes.
+// watch adds to set the channels that are closed when topic changes.
 func (s *State) watch(topic Topic, set memdb.WatchSet) {
 	if topic == Everything {
 		set.Add(s.next)
@@ -72,8 +72,8 @@ func (s *State) watch(topic Topic, set memdb.WatchSet) {
 	}
 }
 
-// Wait returns the state as soon as one of the topics changed after index; only changes of these
-// topics wake it. When the context ends first, it returns the newest state with the context's error.
+// Wait blocks until one of the topics has changed after index, and returns the state. If ctx is done first,
+// it returns the latest state and the context's error.
 func (s *Store) Wait(ctx context.Context, index uint64, topics ...Topic) (*State, error) {
 	for {
 		state, set := s.State(), memdb.NewWatchSet()

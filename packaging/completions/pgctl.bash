@@ -1,4 +1,4 @@
-# Completion of pgctl for bash: source <(pgctl completion bash)
+# bash completion for pgctl: source <(pgctl completion bash)
 _pgctl() {
     local current="${COMP_WORDS[COMP_CWORD]}" words
     COMPREPLY=()

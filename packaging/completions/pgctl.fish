@@ -1,4 +1,4 @@
-# Completion of pgctl for fish: pgctl completion fish | source
+# fish completion for pgctl: pgctl completion fish | source
 function __pgctl_complete
     set -l words (commandline -opc)
     set -l current (commandline -ct)

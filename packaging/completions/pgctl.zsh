@@ -1,5 +1,5 @@
 #compdef pgctl
-# Completion of pgctl for zsh: source <(pgctl completion zsh)
+# zsh completion for pgctl: source <(pgctl completion zsh)
 _pgctl() {
     local -a words_found
     local current=${words[CURRENT]}

@@ -16,14 +16,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Before is appended to the name under which a file is kept that was there before pgctl first replaced it.
+// BackupSuffix is appended to the name of the backup made when pgctl first replaces a file.
 const Before = ".before-pgctl"
 
-// stale is the folder that names the units which run with something that was changed since they started. Whoever changes
-// it may be interrupted before they are started anew. A boot starts all of them, and empties it.
+// staleDir holds a marker for each unit that needs a restart, so that an interrupted run does not lose track
+// of it. A reboot restarts all units and clears the directory.
 const stale = "/run/pgctl-setup"
 
-// Do carries out one step. It may be done again, also after it was broken off.
+// Apply executes a step on the local host. An interrupted step can be repeated.
 func Do(ctx context.Context, s Step) error {
 	if err := noteStale(s.readers()); err != nil {
 		return err
@@ -46,10 +46,10 @@ func Do(ctx context.Context, s Step) error {
 	case Reboot:
 		return run(ctx, "systemctl", "--no-block", "reboot")
 	}
-	return model.Errorf(model.CodeInvalid, "there is no step %q", s.Do)
+	return model.Errorf(model.CodeInvalid, "unknown step %q", s.Do)
 }
 
-// run says what a program complained about when it fails.
+// run runs a command. On failure the error includes the last lines of its output.
 func run(ctx context.Context, program string, args ...string) error {
 	command := exec.CommandContext(ctx, program, args...)
 	command.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C.UTF-8")
@@ -60,10 +60,11 @@ func run(ctx context.Context, program string, args ...string) error {
 		return nil
 	}
 	lines := strings.Split(strings.TrimSpace(said.String()), "\n")
-	return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, strings.Join(lines[max(0, len(lines)-3):], "; "))
+	tail := strings.Join(lines[max(0, len(lines)-3):], "; ")
+	return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, tail)
 }
 
-// installProgram puts the program that runs where the units look for it. The one before it stays beside.
+// installBinary copies the running executable to BinaryPath and keeps the old one at PreviousBinaryPath.
 func installProgram() error {
 	own, err := sumOf("/proc/self/exe")
 	if err != nil {
@@ -89,20 +90,20 @@ func installProgram() error {
 
 func writeFile(f *File) error {
 	if f == nil || !filepath.IsAbs(f.Path) {
-		return model.Errorf(model.CodeInvalid, "a file needs an absolute path")
+		return model.Errorf(model.CodeInvalid, "file path must be absolute")
 	}
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
 		return err
 	}
-	// What was there first is kept. A second link to the same file changes nothing about it, and is refused when there
-	// is one.
+	// Back up the original with a hard link, which preserves its metadata and never overwrites an earlier
+	// backup.
 	if err := ignore(os.Link(f.Path, f.Path+Before), fs.ErrNotExist, fs.ErrExist); err != nil {
 		return err
 	}
 	return replace(f.Path, f.Mode, bytes.NewReader(f.Text))
 }
 
-// replace puts a file in place whole, or not at all.
+// replaceFile atomically creates or replaces a file.
 func replace(path string, mode fs.FileMode, text io.Reader) error {
 	next, err := os.CreateTemp(filepath.Dir(path), ".pgctl-*")
 	if err != nil {
@@ -118,7 +119,7 @@ func replace(path string, mode fs.FileMode, text io.Reader) error {
 	return nil
 }
 
-// startUnit returns when the unit runs, as far as it says so itself.
+// startUnit enables and restarts a unit, and waits until systemd reports it as started.
 func startUnit(ctx context.Context, unit string) error {
 	if err := run(ctx, "systemctl", "daemon-reload"); err != nil {
 		return err
@@ -132,7 +133,7 @@ func startUnit(ctx context.Context, unit string) error {
 	return ignore(os.Remove(filepath.Join(stale, unit)), fs.ErrNotExist)
 }
 
-// readers are the units that read what a step changes, when they start.
+// affectedUnits returns the units that need a restart after s.
 func (s Step) readers() []string {
 	switch {
 	case s.Do == InstallProgram || s.Do == RestoreProgram:
@@ -143,7 +144,7 @@ func (s Step) readers() []string {
 	return nil
 }
 
-// noteStale says that units are to be started anew, before what they read is changed.
+// markStale records that units need a restart. It must be called before their files are changed.
 func noteStale(units []string) error {
 	if len(units) == 0 {
 		return nil
@@ -155,7 +156,7 @@ func noteStale(units []string) error {
 	return err
 }
 
-// ignore drops an error that is one of the expected ones.
+// ignore returns nil if err matches one of expected, and err otherwise.
 func ignore(err error, expected ...error) error {
 	if slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		return nil

@@ -1,6 +1,6 @@
-// Package host makes a bare server what an installation wants it to be. Look says what is there, Plan (pure) what is
-// missing, and Do does it, one typed step after the other; all can be repeated at any time. Serve does this for somebody
-// at the other end of an SSH connection: it runs on that server, as root.
+// Package host provisions a single host. [Inspect] gathers facts, [DesiredState.Plan] computes the missing
+// steps without side effects, and [Apply] executes them. The sequence is idempotent. [Serve] offers these
+// operations over an SSH session and runs as root on the host.
 package host
 
 import (
@@ -17,65 +17,65 @@ import (
 )
 
 const (
-	// Program is where the units look for pgctl.
+	// BinaryPath is the pgctl executable that the systemd units run.
 	Program = "/usr/bin/pgctl"
-	// Previous is the one before it.
+	// PreviousBinaryPath is the executable kept for rolling back an upgrade.
 	Previous = Program + ".previous"
-	// Daemon is the unit of the daemon: while it runs, the installation's ports are its own.
+	// DaemonUnit is the systemd unit of the daemon.
 	Daemon = "pgctl.service"
-	// Kernel is the unit that applies what /etc/sysctl.d says.
+	// SysctlUnit is the systemd unit that applies /etc/sysctl.d.
 	Kernel = "systemd-sysctl.service"
-	// Guard is the unit of the guard.
+	// GuardUnit is the systemd unit of the guard.
 	Guard = "pgctl-guard.service"
-	// CA is the certificate that says to which installation a host belongs.
+	// CAPath is the CA certificate, which identifies the installation that a host belongs to.
 	CA = "/etc/pgctl/tls/ca.pem"
-	// Config is the daemon's configuration.
+	// ConfigPath is the daemon's configuration file.
 	Config = "/etc/pgctl/pgctl.toml"
-	// DefaultData is the folder for data where the configuration names none.
+	// DefaultDataDir is the default of the daemon's data_dir.
 	DefaultData = "/var/lib/pgctl"
-	// Certificate is the host's own.
+	// CertificatePath is the host's certificate.
 	Certificate = "/etc/pgctl/tls/host.pem"
 )
 
-// Wish is what a host is to have.
+// DesiredState describes a fully provisioned host.
 type Wish struct {
 	Files    []File
-	Units    []string // enabled and running, in the order in which they are started
-	Ports    []Port   // that the daemon will listen on
-	Packages []File   // of PostgreSQL, where it cannot be downloaded; none: the distribution's
-	Data     string   // the folder for data
-	Pools    []string // folders for data on other disks
+	Units    []string // units to enable and start, in order
+	Ports    []Port   // ports that the daemon will listen on
+	Packages []File   // PostgreSQL packages for an offline install; if empty, the distribution's are used
+	Data     string   // the daemon's data_dir
+	Pools    []string // storage pool directories
 }
 
-// File is one that is to be there with exactly this text.
+// File is a file to install on a host.
 type File struct {
 	Path string      `json:"path"`
 	Text []byte      `json:"text"`
 	Mode fs.FileMode `json:"mode"`
-	For  []string    `json:"for,omitempty"` // units that read it only when they start
+	For  []string    `json:"for,omitempty"` // units to restart when the file changes
 }
 
-// Port is a listener on this host.
+// Port is a listen address of a host.
 type Port struct {
 	Network string `json:"network"` // tcp or udp
 	Address string `json:"address"` // ip:port
 }
 
-// String is "tcp 10.0.0.11:7433".
+// String returns the port in the form "tcp 10.0.0.11:7433".
 func (p Port) String() string { return p.Network + " " + p.Address }
 
-// Question is what Look wants to know.
+// Query selects the files, units, ports and directories that Inspect examines.
 type Question struct {
 	Files []string `json:"files"`
 	Units []string `json:"units"`
 	Ports []Port   `json:"ports"`
-	Data  string   `json:"data"` // how much room there is
+	Data  string   `json:"data"` // directory whose free space is reported
 	Pools []string `json:"pools,omitempty"`
-	// Updates asks for newer packages of PostgreSQL, which takes some seconds.
+	// Updates requests a check for newer PostgreSQL packages, which takes several seconds.
 	Updates bool `json:"updates,omitempty"`
 }
 
-// Question asks for what Plan needs.
+// Query returns the query for the facts that Plan and Preflight need.
 func (w *Wish) Question() *Question {
 	q := &Question{Units: append([]string{Kernel}, w.Units...), Ports: w.Ports, Data: w.Data, Pools: w.Pools}
 	for _, f := range w.Files {
@@ -84,40 +84,40 @@ func (w *Wish) Question() *Question {
 	return q
 }
 
-// Facts are what was found on a host.
+// Facts describes the current state of a host.
 type Facts struct {
 	OS          string            `json:"os"`        // "debian 12"
-	Packager    Packager          `json:"packager"`  // that installs packages there
-	Systemd     bool              `json:"systemd"`   // it runs the host
-	Clock       time.Time         `json:"clock"`     // the wall clock there
-	FreeBytes   uint64            `json:"freeBytes"` // for data
-	Data        string            `json:"data"`      // the folder for data that its daemon has; empty: there is no daemon
-	Postgres    []string          `json:"postgres"`  // folders with a server of a supported version
-	Program     string            `json:"program"`   // SHA-256 of the program that is installed
-	Own         string            `json:"own"`       // of the one that answers
-	Previous    string            `json:"previous"`  // of the one before; empty: there is none
+	Packager    Packager          `json:"packager"`  // empty if unsupported
+	Systemd     bool              `json:"systemd"`   // booted with systemd
+	Clock       time.Time         `json:"clock"`     // wall clock time
+	FreeBytes   uint64            `json:"freeBytes"` // available in Query.DataDir
+	Data        string            `json:"data"`      // configured data_dir; empty without a configuration
+	Postgres    []string          `json:"postgres"`  // bin directories of supported PostgreSQL versions
+	Program     string            `json:"program"`   // SHA-256 of BinaryPath
+	Own         string            `json:"own"`       // SHA-256 of the executable that gathered the facts
+	Previous    string            `json:"previous"`  // SHA-256 of PreviousBinaryPath; empty if absent
 	Updates     []string          `json:"updates"`   // "postgresql-15 15.17-0+deb12u1 -> 15.18-0+deb12u1"
-	Outdated    []string          `json:"outdated"`  // instances whose server runs a program that was replaced since
-	Boot        string            `json:"boot"`      // id of this boot
-	Files       map[string]string `json:"files"`     // SHA-256 by path, of those that are there
-	CA          string            `json:"authority"` // PEM; empty: the host belongs to no installation
+	Outdated    []string          `json:"outdated"`  // instances running a since-replaced postgres binary
+	Boot        string            `json:"boot"`      // kernel boot ID
+	Files       map[string]string `json:"files"`     // SHA-256 of the existing files, by path
+	CA          string            `json:"authority"` // PEM; empty if not part of an installation
 	Certificate string            `json:"certificate"`
 	Units       map[string]Unit   `json:"units"`
-	Packaged    bool              `json:"packaged"` // the units came with a package of pgctl
-	Taken       map[string]string `json:"taken"`    // why nobody can listen there, by port
-	Pools       []*model.Error    `json:"pools"`    // why some of the folders cannot be used
+	Packaged    bool              `json:"packaged"` // the units were installed by a deb or rpm package
+	Taken       map[string]string `json:"taken"`    // listen errors, by Port.String
+	Pools       []*model.Error    `json:"pools"`    // one error per unusable pool directory
 }
 
-// Packager is a program that installs packages, or "" where none is known.
+// PackageManager identifies a host's package manager. It is empty on unsupported distributions.
 type Packager string
 
-// The packagers.
+// Supported package managers.
 const (
 	Apt Packager = "apt" // Debian, Ubuntu
-	Dnf Packager = "dnf" // Red Hat's family
+	Dnf Packager = "dnf" // RHEL, Fedora and derivatives
 )
 
-// takes says whether a file is a package for it.
+// accepts reports whether p can install the package file.
 func (p Packager) takes(file string) bool {
 	return p == Apt && filepath.Ext(file) == ".deb" || p == Dnf && filepath.Ext(file) == ".rpm"
 }
@@ -126,41 +126,41 @@ func (p Packager) takes(file string) bool {
 type Unit struct {
 	Enabled bool `json:"enabled"`
 	Active  bool `json:"active"`
-	Stale   bool `json:"stale,omitempty"` // something that it reads when it starts was changed since
+	Stale   bool `json:"stale,omitempty"` // its binary or configuration changed after it started
 }
 
-// runs says whether it runs as it is to, now and after a boot.
+// upToDate reports whether the unit is enabled and running with its current files.
 func (u Unit) runs() bool { return u.Enabled && u.Active && !u.Stale }
 
-// Kind is what a step does.
+// Kind is the type of a Step.
 type Kind string
 
-// The steps, in the order in which they are done.
+// Steps that Plan returns, in execution order.
 const (
-	InstallPostgres Kind = "install-postgres" // the distribution's, without a cluster of its own
+	InstallPostgres Kind = "install-postgres" // without creating the distribution's default cluster
 	InstallProgram  Kind = "install-program"
 	WriteFile       Kind = "write-file"
-	StartUnit       Kind = "start-unit" // enabled, and started anew when it ran
+	StartUnit       Kind = "start-unit" // enable, and start or restart
 )
 
-// The steps that are only done when somebody asks for them.
+// Steps that run only on explicit request.
 const (
-	ForgetPrevious  Kind = "forget-previous"  // so that only what is installed from now on can be taken back
-	RestoreProgram  Kind = "restore-program"  // the previous one
-	UpgradePostgres Kind = "upgrade-postgres" // packages of the same major version; servers that run go on with the old ones
-	Reboot          Kind = "reboot"           // ordered, not awaited
+	ForgetPrevious  Kind = "forget-previous"  // prevent a rollback to an earlier upgrade's binary
+	RestoreProgram  Kind = "restore-program"  // roll back to PreviousBinaryPath
+	UpgradePostgres Kind = "upgrade-postgres" // minor upgrade; does not restart instances
+	Reboot          Kind = "reboot"           // returns without waiting
 )
 
-// Step is one thing to do on a host.
+// Step is a single provisioning action.
 type Step struct {
 	Do   Kind   `json:"do"`
 	File *File  `json:"file,omitempty"`
 	Unit string `json:"unit,omitempty"`
-	// Packages are files that were written before, to be installed instead of the distribution's.
+	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's.
 	Packages []string `json:"packages,omitempty"`
 }
 
-// String says it in a line, without the text of a file: that can be a key.
+// String describes the step in one line. It omits file contents, which may be secret.
 func (s Step) String() string {
 	switch s.Do {
 	case InstallPostgres:
@@ -170,9 +170,9 @@ func (s Step) String() string {
 	case ForgetPrevious:
 		return "remove " + Previous
 	case RestoreProgram:
-		return "take back the previous " + Program
+		return "restore the previous " + Program
 	case UpgradePostgres:
-		return "upgrade the packages of PostgreSQL"
+		return "upgrade the PostgreSQL packages"
 	case Reboot:
 		return "reboot"
 	case WriteFile:
@@ -181,8 +181,8 @@ func (s Step) String() string {
 	return "start " + s.Unit
 }
 
-// Plan says what is missing. A daemon is started anew when something that it reads changed; PostgreSQL servers outlive
-// that.
+// Plan returns the steps that bring a host with the given facts to the desired state. Units are restarted if
+// their binary or files change; this does not affect running PostgreSQL instances.
 func (w *Wish) Plan(found *Facts) []Step {
 	var steps []Step
 	if len(found.Postgres) == 0 {
@@ -209,7 +209,7 @@ func (w *Wish) Plan(found *Facts) []Step {
 			stale[unit] = true
 		}
 	}
-	if stale[Kernel] || found.Units[Kernel].Stale { // once: it does not go on running
+	if stale[Kernel] || found.Units[Kernel].Stale { // a oneshot unit
 		steps = append(steps, Step{Do: StartUnit, Unit: Kernel})
 	}
 	for _, unit := range w.Units {
@@ -222,57 +222,61 @@ func (w *Wish) Plan(found *Facts) []Step {
 
 const (
 	leastFree = 1 << 30
-	mostSkew  = 5 * time.Minute // certificates bear an hour, people who read logs of two hosts do not
+	mostSkew  = 5 * time.Minute // certificates tolerate an hour, but logs become hard to correlate
 )
 
-// Problems are why a host cannot be taken as it is. now is the clock of who asks; authority the certificate of the
-// installation, in PEM.
+// Preflight returns the problems that prevent provisioning the host. It compares the host's clock with now,
+// and its CA certificate with caPEM.
 func (w *Wish) Problems(found *Facts, now time.Time, authority string) []*model.Error {
 	var all []*model.Error
 	refuse := func(hint, format string, args ...any) {
 		all = append(all, model.Errorf(model.CodeRefused, format, args...).WithHint("%s", hint))
 	}
 	if !found.Systemd {
-		refuse("pgctl runs as a systemd unit", "systemd does not run this host (%s)", found.OS)
+		refuse("pgctl runs as a systemd unit", "the host is not running systemd (%s)", found.OS)
 	}
 	if len(found.Postgres) == 0 && found.Packager == "" {
-		refuse("install version 15 or newer there, without a cluster, and run this again",
-			"there is no PostgreSQL, and pgctl cannot install it on %s", found.OS)
+		refuse("install PostgreSQL 15 or newer without creating a cluster, then retry",
+			"PostgreSQL is not installed, and pgctl cannot install it on %s", found.OS)
 	}
 	if found.CA != "" && found.CA != authority {
-		refuse("if it does not any more: stop pgctl there and move /etc/pgctl and /var/lib/pgctl away", "it belongs to another installation")
+		refuse("to reuse the host, stop pgctl on it and move /etc/pgctl and /var/lib/pgctl aside",
+			"the host belongs to another installation")
 	}
 	if found.Data != "" && found.Data != w.Data {
-		refuse("write `dataDir: "+found.Data+"`; to move it, drain and remove the host, and set it up anew", "its data lies in %s, not in %s", found.Data, w.Data)
+		refuse("set `dataDir: "+found.Data+"`; to change it, drain and remove the host, then add it again",
+			"the host's data directory is %s, not %s", found.Data, w.Data)
 	}
 	if skew := found.Clock.Sub(now); skew.Abs() > mostSkew {
-		refuse("set up time synchronization there, chrony for example", "its clock differs by %s from this machine's", skew.Round(time.Second))
+		refuse("set up time synchronization on the host, for example with chrony",
+			"the host's clock differs by %s from this machine's", skew.Round(time.Second))
 	}
 	all = append(all, found.Pools...)
 	if found.FreeBytes < leastFree {
-		refuse("make room, or mount a disk there", "there are %d MB free for %s", found.FreeBytes>>20, w.Data)
+		refuse("free up space, or mount a disk there", "only %d MB free for %s", found.FreeBytes>>20, w.Data)
 	}
 	if !found.Units[Daemon].Active {
 		for _, p := range w.Ports {
 			if why := found.Taken[p.String()]; why != "" {
-				refuse("`ss -lnp` there shows who listens; the address must be the host's own", "nothing can listen on %s: %s", p, why)
+				refuse("check that the address belongs to the host; `ss -lnp` shows which process uses the port",
+					"cannot listen on %s: %s", p, why)
 			}
 		}
 	}
 	return all
 }
 
-// Sum is the SHA-256 of a text, in hexadecimal digits.
+// Sum returns the hex-encoded SHA-256 of text.
 func Sum(text []byte) string {
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:])
 }
 
-// SystemOf is the system that a program was built for: linux/amd64.
+// PlatformOf returns the GOOS/GOARCH of an ELF executable, such as "linux/amd64".
 func SystemOf(program []byte) (string, error) {
 	file, err := elf.NewFile(bytes.NewReader(program))
 	if err != nil {
-		return "no program of Linux", err
+		return "an unknown platform", err
 	}
 	names := map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64"}
 	return "linux/" + cmp.Or(names[file.Machine], file.Machine.String()), nil

@@ -22,7 +22,7 @@ func wish() *Wish {
 	}
 }
 
-// complete is a host that has all that is wished for.
+// provisionedFacts returns the facts of a host that is in the desired state.
 func complete() *Facts {
 	return &Facts{
 		OS: "debian 12", Packager: Apt, Systemd: true, FreeBytes: 1 << 40, Postgres: []string{"/bin"}, Program: "x", Own: "x",
@@ -39,19 +39,20 @@ func TestPlan(t *testing.T) {
 		"complete": {func(*Facts) {}, ""},
 		"bare": {
 			func(f *Facts) { *f = Facts{Own: "x"} },
-			"install PostgreSQL, install /usr/bin/pgctl, write /etc/pgctl/pgctl.toml, write /etc/pgctl/gossip.key, write /etc/sysctl.d/60.conf, " +
+			"install PostgreSQL, install /usr/bin/pgctl, write /etc/pgctl/pgctl.toml, " +
+				"write /etc/pgctl/gossip.key, write /etc/sysctl.d/60.conf, " +
 				"start systemd-sysctl.service, start pgctl.service, start guard",
 		},
 		"no network": {
 			func(f *Facts) { f.Postgres, f.Packager = nil, Dnf },
 			"write /packages/postgresql.rpm, install PostgreSQL",
 		},
-		"the kernel's settings": {func(f *Facts) { delete(f.Files, "/etc/sysctl.d/60.conf") }, "write /etc/sysctl.d/60.conf, start systemd-sysctl.service"},
-		"another program":       {func(f *Facts) { f.Program = "y" }, "install /usr/bin/pgctl, start pgctl.service, start guard"},
-		"another key":           {func(f *Facts) { f.Files["/etc/pgctl/gossip.key"] = "y" }, "write /etc/pgctl/gossip.key, start pgctl.service"},
-		"a unit that ends":      {func(f *Facts) { f.Units["guard"] = Unit{Enabled: true} }, "start guard"},
-		"interrupted before":    {func(f *Facts) { f.Units[Daemon] = Unit{Enabled: true, Active: true, Stale: true} }, "start pgctl.service"},
-		"not at boot":           {func(f *Facts) { f.Units["guard"] = Unit{Active: true} }, "start guard"},
+		"sysctl missing": {func(f *Facts) { delete(f.Files, "/etc/sysctl.d/60.conf") }, "write /etc/sysctl.d/60.conf, start systemd-sysctl.service"},
+		"binary changed": {func(f *Facts) { f.Program = "y" }, "install /usr/bin/pgctl, start pgctl.service, start guard"},
+		"key changed":    {func(f *Facts) { f.Files["/etc/pgctl/gossip.key"] = "y" }, "write /etc/pgctl/gossip.key, start pgctl.service"},
+		"unit inactive":  {func(f *Facts) { f.Units["guard"] = Unit{Enabled: true} }, "start guard"},
+		"unit stale":     {func(f *Facts) { f.Units[Daemon] = Unit{Enabled: true, Active: true, Stale: true} }, "start pgctl.service"},
+		"unit disabled":  {func(f *Facts) { f.Units["guard"] = Unit{Active: true} }, "start guard"},
 	} {
 		found := complete()
 		test.change(found)
@@ -60,7 +61,7 @@ func TestPlan(t *testing.T) {
 			steps = append(steps, s.String())
 		}
 		if got := strings.Join(steps, ", "); got != test.want {
-			t.Errorf("%s: %s\ninstead of %s", name, got, test.want)
+			t.Errorf("%s: got %s\nwant %s", name, got, test.want)
 		}
 	}
 }
@@ -68,14 +69,14 @@ func TestPlan(t *testing.T) {
 func TestProblems(t *testing.T) {
 	now := time.Now()
 	for want, change := range map[string]func(*Facts){
-		"":                                    func(*Facts) {},
-		"systemd does not run":                func(f *Facts) { f.Systemd = false },
-		"there is no PostgreSQL":              func(f *Facts) { f.Postgres, f.Packager = nil, "" },
-		"its data lies in /old, not in /data": func(f *Facts) { f.Data = "/old" },
-		"belongs to another installation":     func(f *Facts) { f.CA = "theirs" },
-		"its clock differs by -10m0s":         func(f *Facts) { f.Clock = now.Add(-10 * time.Minute) },
-		"there are 5 MB free for /data":       func(f *Facts) { f.FreeBytes = 5 << 20 },
-		"nothing can listen on tcp 10.0.0.1:7432: address already in use": func(f *Facts) {
+		"":                                  func(*Facts) {},
+		"not running systemd":               func(f *Facts) { f.Systemd = false },
+		"PostgreSQL is not installed":       func(f *Facts) { f.Postgres, f.Packager = nil, "" },
+		"data directory is /old, not /data": func(f *Facts) { f.Data = "/old" },
+		"belongs to another installation":   func(f *Facts) { f.CA = "theirs" },
+		"clock differs by -10m0s":           func(f *Facts) { f.Clock = now.Add(-10 * time.Minute) },
+		"only 5 MB free for /data":          func(f *Facts) { f.FreeBytes = 5 << 20 },
+		"cannot listen on tcp 10.0.0.1:7432: address already in use": func(f *Facts) {
 			f.Taken = map[string]string{"tcp 10.0.0.1:7432": "address already in use"}
 			f.Units = nil
 		},
@@ -93,7 +94,7 @@ func TestProblems(t *testing.T) {
 	}
 }
 
-// TestFirstFileIsKept: what somebody wrote by hand is beside, whatever is written later.
+// The backup of the original file survives later writes.
 func TestFirstFileIsKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "etc", "pgctl.toml")
 	write := func(text string) {
@@ -104,7 +105,7 @@ func TestFirstFileIsKept(t *testing.T) {
 	}
 	write("first")
 	if _, err := os.Stat(path + Before); err == nil {
-		t.Error("something is kept although nothing was there")
+		t.Error("a backup was created for a new file")
 	}
 	write("second")
 	write("third")
@@ -118,7 +119,7 @@ func TestFirstFileIsKept(t *testing.T) {
 	}
 }
 
-// TestReach: ports can be reached while they are held, and are free again afterwards.
+// Ports are reachable while Listeners holds them and are released by Close.
 func TestReach(t *testing.T) {
 	ports := []Port{{"tcp", "127.0.0.1:17961"}, {"udp", "127.0.0.1:17961"}}
 	var l, other Listeners
@@ -126,7 +127,7 @@ func TestReach(t *testing.T) {
 		t.Fatal(taken)
 	}
 	if taken := other.open(t.Context(), ports); len(taken) != 2 || !strings.Contains(taken[ports[0].String()], "already in use") {
-		t.Errorf("both are taken, but that shows as %v", taken)
+		t.Errorf("want both ports in use, got %v", taken)
 	}
 	if unreached := Reach(t.Context(), ports); len(unreached) > 0 {
 		t.Errorf("not reached: %v", unreached)
@@ -135,13 +136,14 @@ func TestReach(t *testing.T) {
 		t.Fatal(err)
 	}
 	if unreached := Reach(t.Context(), ports); len(unreached) != 2 {
-		t.Errorf("reached although nobody listens: %v", unreached)
+		t.Errorf("want both ports unreachable after Close, got %v", unreached)
 	}
 }
 
 func TestParseUpdates(t *testing.T) {
-	const simulated = "Inst postgresql-15 [15.17-0+deb12u1] (15.18-0+deb12u1 Debian-Security:12/stable-security [amd64])\n" +
-		"Inst libllvm14 (1:14.0.6-12 Debian:12.5/stable [amd64])\n" + // new, not renewed
+	const simulated = "Inst postgresql-15 [15.17-0+deb12u1] " +
+		"(15.18-0+deb12u1 Debian-Security:12/stable-security [amd64])\n" +
+		"Inst libllvm14 (1:14.0.6-12 Debian:12.5/stable [amd64])\n" + // newly installed, not upgraded
 		"Inst libpq5 [15.17-0+deb12u1] (15.18-0+deb12u1 Debian-Security:12/stable-security [amd64]) []\n" +
 		"Conf libpq5 (15.18-0+deb12u1 Debian-Security:12/stable-security [amd64])\n"
 	want := "postgresql-15 15.17-0+deb12u1 -> 15.18-0+deb12u1, libpq5 15.17-0+deb12u1 -> 15.18-0+deb12u1"
@@ -150,7 +152,7 @@ func TestParseUpdates(t *testing.T) {
 	}
 }
 
-// TestDistributions: who installs packages is read from /etc/os-release, also of descendants.
+// The package manager is detected from /etc/os-release, including on derived distributions.
 func TestDistributions(t *testing.T) {
 	for text, want := range map[string]struct {
 		name     string
@@ -167,7 +169,7 @@ func TestDistributions(t *testing.T) {
 	}
 }
 
-// TestDnf: nobody here has a system of Red Hat's family, so what stands in for dnf only writes down what it was asked for.
+// TestDnf uses a fake dnf that records its arguments.
 func TestDnf(t *testing.T) {
 	folder := t.TempDir()
 	said := filepath.Join(folder, "said")
@@ -186,7 +188,7 @@ func TestDnf(t *testing.T) {
 	}
 }
 
-// TestOutdated: an instance whose server runs a program that is not there any more, once for all its processes.
+// An instance with a deleted binary is reported once, however many processes it has.
 func TestOutdated(t *testing.T) {
 	proc := t.TempDir()
 	for pid, links := range map[string][2]string{
@@ -194,7 +196,7 @@ func TestOutdated(t *testing.T) {
 		"20": {"/usr/lib/postgresql/15/bin/postgres (deleted)", "/srv/pgctl/instances/shop-0/abcdefgh/pgdata"},
 		"21": {"/usr/lib/postgresql/15/bin/postgres (deleted)", "/srv/pgctl/instances/shop-0/abcdefgh/pgdata"},
 		"30": {"/usr/lib/postgresql/15/bin/postgres", "/srv/pgctl/instances/bank-1/abcdefgh/pgdata"},
-		"40": {"/usr/lib/postgresql/15/bin/postgres (deleted)", "/var/lib/postgresql/15/main"}, // somebody else's
+		"40": {"/usr/lib/postgresql/15/bin/postgres (deleted)", "/var/lib/postgresql/15/main"}, // not managed by pgctl
 	} {
 		if err := errors.Join(os.Mkdir(filepath.Join(proc, pid), 0o755), os.Symlink(links[0], filepath.Join(proc, pid, "exe")), os.Symlink(links[1], filepath.Join(proc, pid, "cwd"))); err != nil {
 			t.Fatal(err)
@@ -206,7 +208,8 @@ func TestOutdated(t *testing.T) {
 }
 
 func TestParseUnits(t *testing.T) {
-	found := parseUnits([]byte("Id=pgctl.service\nActiveState=active\nUnitFileState=enabled\n\nId=pgctl-guard.service\nActiveState=inactive\nUnitFileState=\n"))
+	found := parseUnits([]byte("Id=pgctl.service\nActiveState=active\nUnitFileState=enabled\n\n" +
+		"Id=pgctl-guard.service\nActiveState=inactive\nUnitFileState=\n"))
 	if len(found) != 2 || found[Daemon] != (Unit{Enabled: true, Active: true}) || found[Guard] != (Unit{}) {
 		t.Errorf("%+v", found)
 	}

@@ -18,13 +18,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PostgresPaths are where distributions and the PostgreSQL project put their servers.
+// PostgresPaths are glob patterns for the bin directories of distribution and PGDG packages.
 var PostgresPaths = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/bin"}
 
 const oldestPostgres = 15
 
-// Look finds the facts of this host. Where nobody listens on a port that is asked for, it listens there itself until
-// the listeners are closed: then others can try to reach it.
+// Inspect gathers facts about the local host. It also listens on those of q.Ports that are free until l is
+// closed, so that other hosts can probe them.
 func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 	data, err := dataOf(Config)
 	if err != nil {
@@ -35,19 +35,14 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 		return nil, err
 	}
 	f := &Facts{
-		Clock: time.Now(), Own: own, Files: map[string]string{}, Units: map[string]Unit{}, Postgres: postgresDirs(ctx),
-		Data: data, Systemd: there("/run/systemd/system"), Packaged: there("/usr/lib/systemd/system/" + Daemon),
+		Clock: time.Now(), Own: own, Files: map[string]string{}, Units: map[string]Unit{},
+		Postgres: postgresDirs(ctx), Data: data,
+		Systemd: there("/run/systemd/system"), Packaged: there("/usr/lib/systemd/system/" + Daemon),
 	}
 	f.OS, f.Packager = distribution()
-	var disk unix.Statfs_t
-	folder := filepath.Clean(q.Data)
-	for !there(folder) && filepath.Dir(folder) != folder {
-		folder = filepath.Dir(folder)
-	}
-	if err := unix.Statfs(folder, &disk); err != nil {
+	if f.FreeBytes, err = freeBytes(q.Data); err != nil {
 		return nil, err
 	}
-	f.FreeBytes = disk.Bavail * uint64(disk.Bsize)
 	for _, path := range append([]string{Program}, q.Files...) {
 		sum, err := sumOf(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -80,7 +75,8 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 		*into = string(text)
 	}
 	if f.Systemd && len(q.Units) > 0 {
-		out, err := exec.CommandContext(ctx, "systemctl", append([]string{"show", "-p", "Id,UnitFileState,ActiveState"}, q.Units...)...).Output()
+		args := append([]string{"show", "-p", "Id,UnitFileState,ActiveState"}, q.Units...)
+		out, err := exec.CommandContext(ctx, "systemctl", args...).Output()
 		if err != nil {
 			return nil, fmt.Errorf("systemctl show: %w", err)
 		}
@@ -95,7 +91,18 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 	return f, nil
 }
 
-// parseUnits reads what systemctl shows: lines key=value, and an empty one between two units.
+// freeBytes returns the space available in dir or its nearest existing ancestor.
+func freeBytes(dir string) (uint64, error) {
+	dir = filepath.Clean(dir)
+	for !there(dir) && filepath.Dir(dir) != dir {
+		dir = filepath.Dir(dir)
+	}
+	var stat unix.Statfs_t
+	err := unix.Statfs(dir, &stat)
+	return stat.Bavail * uint64(stat.Bsize), err
+}
+
+// parseUnits parses the output of `systemctl show`: key=value lines, with a blank line between units.
 func parseUnits(shown []byte) map[string]Unit {
 	units := map[string]Unit{}
 	for _, text := range strings.Split(strings.TrimSpace(string(shown)), "\n\n") {
@@ -105,7 +112,9 @@ func parseUnits(shown []byte) map[string]Unit {
 			values[key] = value
 		}
 		units[values["Id"]] = Unit{
-			Enabled: values["UnitFileState"] == "enabled", Active: values["ActiveState"] == "active", Stale: there(filepath.Join(stale, values["Id"])),
+			Enabled: values["UnitFileState"] == "enabled",
+			Active:  values["ActiveState"] == "active",
+			Stale:   there(filepath.Join(stale, values["Id"])),
 		}
 	}
 	return units
@@ -113,7 +122,7 @@ func parseUnits(shown []byte) map[string]Unit {
 
 var dataPattern = regexp.MustCompile(`(?m)^data_dir\s*=\s*"([^"]+)"`)
 
-// dataOf is the folder for data that a daemon's configuration names; "" when there is none.
+// configuredDataDir returns the data_dir of the configuration file at path, or "" if the file does not exist.
 func dataOf(path string) (string, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -165,13 +174,13 @@ func parseRelease(text []byte) (name string, packager Packager) {
 	return strings.TrimSpace(values["ID"] + " " + values["VERSION_ID"]), packager
 }
 
-// postgresDirs finds servers that pgctl can run. Their own word counts, not the folder's name.
+// postgresDirs returns the bin directories of supported versions, according to `postgres --version`.
 func postgresDirs(ctx context.Context) []string {
 	var found []string
 	for _, pattern := range PostgresPaths {
 		folders, err := filepath.Glob(pattern)
 		if err != nil {
-			continue // a pattern of ours is never malformed
+			continue // the patterns are static and valid
 		}
 		for _, folder := range folders {
 			out, err := exec.CommandContext(ctx, filepath.Join(folder, "postgres"), "--version").Output()

@@ -16,7 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// installPostgres takes the distribution's packages, or the files that are named.
+// installPostgres installs the given package files, or the distribution's packages if there are none.
 func installPostgres(ctx context.Context, packages []string) error {
 	_, packager := distribution()
 	install := installByApt
@@ -28,13 +28,14 @@ func installPostgres(ctx context.Context, packages []string) error {
 	}
 	if len(postgresDirs(ctx)) == 0 {
 		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than version %d", oldestPostgres).
-			WithHint("add the repository of https://www.postgresql.org/download to the host's sources, or have newer packages installed with --packages; then run this again")
+			WithHint("add the repository from https://www.postgresql.org/download to the host, " +
+				"or supply newer packages with --packages, then retry")
 	}
 	return nil
 }
 
-// installByApt also keeps the packages' scripts from creating and starting a cluster "main". Clusters that are there already are
-// left alone.
+// installWithApt installs PostgreSQL without creating Debian's default cluster "main". Existing clusters are
+// not affected.
 func installByApt(ctx context.Context, packages []string) error {
 	const folder = "/etc/postgresql-common/createcluster.d"
 	if err := os.MkdirAll(folder, 0o755); err != nil {
@@ -51,17 +52,19 @@ func installByApt(ctx context.Context, packages []string) error {
 		}
 		packages = []string{"postgresql"}
 	}
-	if err := run(ctx, "apt-get", append([]string{"install", "-qy", "--no-install-recommends"}, packages...)...); err != nil {
+	args := append([]string{"install", "-qy", "--no-install-recommends"}, packages...)
+	if err := run(ctx, "apt-get", args...); err != nil {
 		return err
 	}
 	return keepMajors(ctx)
 }
 
-// major is the name of a package of one major version.
+// versionedPackage matches the server and client packages of a major version.
 var major = regexp.MustCompile(`^postgresql-(client-)?\d+$`)
 
-// keepMajors has apt not take the servers' packages for unused when the metapackage has moved on to the next major version: the
-// distribution's tools keep only those of their own clusters.
+// preventAutoremove marks the versioned packages as manually installed. Otherwise apt may remove them when
+// the metapackage moves to the next major version, since postgresql-common protects only versions used by its
+// own clusters.
 func keepMajors(ctx context.Context) error {
 	names, err := installed(ctx)
 	names = slices.DeleteFunc(names, func(name string) bool { return !major.MatchString(name) })
@@ -71,11 +74,13 @@ func keepMajors(ctx context.Context) error {
 	return run(ctx, "apt-mark", append([]string{"manual"}, names...)...)
 }
 
-// installByDnf takes the newest module of PostgreSQL where the system has any, since without one it would be an old release.
+// installWithDnf installs PostgreSQL from a recent module stream if there is one, since the default stream is
+// too old.
 func installByDnf(ctx context.Context, packages []string) error {
 	if succeeds(ctx, "rpm", "-q", "postgresql-server") {
-		return model.Errorf(model.CodeRefused, "this host has an older PostgreSQL, which would be replaced, and not start with its data").
-			WithHint("install another one beside it, as https://www.postgresql.org/download has them; or remove the package if nobody needs it")
+		return model.Errorf(model.CodeRefused, "an older PostgreSQL is installed; replacing it would leave its data unusable").
+			WithHint("install a newer version alongside it from https://www.postgresql.org/download, " +
+				"or remove the package if it is unused")
 	}
 	if len(packages) > 0 {
 		return run(ctx, "dnf", append([]string{"install", "-y", "--disablerepo=*"}, packages...)...)
@@ -88,27 +93,33 @@ func installByDnf(ctx context.Context, packages []string) error {
 	return run(ctx, "dnf", "install", "-y", "postgresql-server", "postgresql-contrib")
 }
 
-// installed are the packages of PostgreSQL that are there, of every major version.
+// installedPackages returns the installed Debian packages of all PostgreSQL versions, except metapackages.
 func installed(ctx context.Context) ([]string, error) {
-	out, err := exec.CommandContext(ctx, "dpkg-query", "-f", "${db:Status-Abbrev} ${Package}\n", "-W", "postgresql*", "libpq5").Output()
+	const format = "${db:Status-Abbrev} ${Package}\n"
+	out, err := exec.CommandContext(ctx, "dpkg-query", "-f", format, "-W", "postgresql*", "libpq5").Output()
 	if err != nil {
-		return nil, model.Errorf(model.CodeRefused, "the packages of PostgreSQL are not known here: %v", err).
-			WithHint("pgctl upgrades them on Debian and Ubuntu; elsewhere do it by hand, then `pgctl restart CLUSTER --rolling`")
+		return nil, model.Errorf(model.CodeRefused, "cannot list the installed PostgreSQL packages: %v", err).
+			WithHint("pgctl upgrades packages only on Debian and Ubuntu; " +
+				"elsewhere upgrade them manually, then run `pgctl restart CLUSTER --rolling`")
 	}
 	var names []string
 	for lines := bufio.NewScanner(bytes.NewReader(out)); lines.Scan(); {
 		var status, name string
-		if n, _ := fmt.Sscan(lines.Text(), &status, &name); n == 2 && status == "ii" && !metapackages[name] { // else it has no name
+		if n, _ := fmt.Sscan(lines.Text(), &status, &name); n == 2 && status == "ii" && !metapackages[name] {
 			names = append(names, name)
 		}
 	}
 	return names, nil
 }
 
-// metapackages bring the next major version, with a cluster of its own.
-var metapackages = map[string]bool{"postgresql": true, "postgresql-client": true, "postgresql-contrib": true, "postgresql-all": true, "postgresql-doc": true}
+// metapackages are never upgraded, since that could install the next major version and create a cluster for
+// it.
+var metapackages = map[string]bool{
+	"postgresql": true, "postgresql-client": true, "postgresql-contrib": true,
+	"postgresql-all": true, "postgresql-doc": true,
+}
 
-// updates lists newer packages of PostgreSQL than those that are installed.
+// availableUpdates lists the upgrades available for the installed PostgreSQL packages.
 func updates(ctx context.Context) ([]string, error) {
 	names, err := installed(ctx)
 	if err != nil || len(names) == 0 {
@@ -117,7 +128,8 @@ func updates(ctx context.Context) ([]string, error) {
 	if err := run(ctx, "apt-get", "update", "-q"); err != nil {
 		return nil, err
 	}
-	out, err := exec.CommandContext(ctx, "apt-get", append([]string{"install", "--only-upgrade", "--simulate", "-qq"}, names...)...).Output()
+	args := append([]string{"install", "--only-upgrade", "--simulate", "-qq"}, names...)
+	out, err := exec.CommandContext(ctx, "apt-get", args...).Output()
 	if err != nil {
 		return nil, fmt.Errorf("apt-get --simulate: %w", err)
 	}
@@ -126,7 +138,7 @@ func updates(ctx context.Context) ([]string, error) {
 
 var updatePattern = regexp.MustCompile(`(?m)^Inst (\S+) \[(\S+)\] \((\S+) `)
 
-// parseUpdates reads what apt-get would install.
+// parseUpdates extracts the upgrades from the output of `apt-get --simulate`.
 func parseUpdates(simulated []byte) []string {
 	var all []string
 	for _, m := range updatePattern.FindAllSubmatch(simulated, -1) {
@@ -135,18 +147,20 @@ func parseUpdates(simulated []byte) []string {
 	return all
 }
 
-// upgradePostgres renews the installed packages. Their scripts stop clusters of the distribution's own tools, and start only some of
-// them again; the others are started here.
+// upgradePostgres upgrades the installed packages. Their maintainer scripts stop the clusters managed by
+// postgresql-common and restart only some, so all that were running are started afterwards.
 func upgradePostgres(ctx context.Context) error {
 	names, err := installed(ctx)
 	if err != nil {
 		return err
 	}
-	others, err := exec.CommandContext(ctx, "systemctl", "list-units", "--plain", "--no-legend", "--state=active", "postgresql@*").Output()
+	others, err := exec.CommandContext(ctx,
+		"systemctl", "list-units", "--plain", "--no-legend", "--state=active", "postgresql@*").Output()
 	if err != nil {
 		return fmt.Errorf("systemctl list-units: %w", err)
 	}
-	err = run(ctx, "apt-get", append([]string{"install", "-qy", "--only-upgrade", "-o", "Dpkg::Options::=--force-confold"}, names...)...)
+	args := append([]string{"install", "-qy", "--only-upgrade", "-o", "Dpkg::Options::=--force-confold"}, names...)
+	err = run(ctx, "apt-get", args...)
 	for line := range strings.Lines(string(others)) {
 		if unit := strings.Fields(line); len(unit) > 0 {
 			err = errors.Join(err, run(ctx, "systemctl", "start", unit[0]))
@@ -157,7 +171,8 @@ func upgradePostgres(ctx context.Context) error {
 
 var serverPattern = regexp.MustCompile(`/instances/([a-z0-9-]+)/[a-z0-9]{8}/pgdata$`)
 
-// outdated are the instances of this host whose server still runs a program that a newer package replaced.
+// outdatedInstances returns the local instances that still run a postgres binary replaced by a package
+// upgrade.
 func outdated(proc string) []string {
 	links, err := filepath.Glob(filepath.Join(proc, "[0-9]*", "exe"))
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Listeners hold ports for as long as an installation is being checked. They let everybody find out whether these can
-// be reached, and say nothing else. Close ends them.
+// Listeners stands in for the daemon on its ports during preflight checks, so that other hosts can probe
+// them. The zero value is ready to use.
 type Listeners struct {
 	ends    []func() error
 	answers sync.WaitGroup
@@ -18,7 +18,7 @@ type Listeners struct {
 
 const (
 	reachWithin = 3 * time.Second
-	echoAgain   = 300 * time.Millisecond // a datagram can get lost
+	echoAgain   = 300 * time.Millisecond // for lost datagrams
 	greeting    = "pgctl"
 )
 
@@ -32,13 +32,13 @@ func (l *Listeners) open(ctx context.Context, ports []Port) map[string]string {
 	return taken
 }
 
-// reason is what a network error says, without addresses.
+// reason returns the cause of a network error without the addresses.
 func reason(err error) string {
 	if number, ok := errors.AsType[syscall.Errno](err); ok {
 		return number.Error()
 	}
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-		return "no answer"
+		return "timed out"
 	}
 	return err.Error()
 }
@@ -65,24 +65,24 @@ func (l *Listeners) listen(ctx context.Context, p Port) error {
 			if err != nil {
 				return
 			}
-			_ = conn.Close() // that it was accepted is the answer
+			_ = conn.Close() // the probe only needs to connect
 		}
 	})
 	return nil
 }
 
 func echo(conn net.PacketConn) {
-	buffer := make([]byte, len(greeting)) // nobody gets more back than was sent
+	buffer := make([]byte, len(greeting)) // no amplification: the reply is never larger than the request
 	for {
 		n, from, err := conn.ReadFrom(buffer)
 		if err != nil {
 			return
 		}
-		_, _ = conn.WriteTo(buffer[:n], from) // who asks asks again
+		_, _ = conn.WriteTo(buffer[:n], from) // the prober retries
 	}
 }
 
-// Close ends all listeners and waits for them.
+// Close closes all listeners and waits for their goroutines.
 func (l *Listeners) Close() error {
 	var failures []error
 	for _, end := range l.ends {
@@ -93,7 +93,8 @@ func (l *Listeners) Close() error {
 	return errors.Join(failures...)
 }
 
-// Reach tries ports of other hosts, all at once. It returns why those that do not answer do not, by port.
+// Probe checks concurrently that the ports are reachable. It returns the cause of each failure, keyed by
+// Port.String.
 func Reach(ctx context.Context, ports []Port) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, reachWithin)
 	defer cancel()
@@ -134,7 +135,7 @@ func try(ctx context.Context, p Port) error {
 			return err
 		}
 		if errors.Is(err, syscall.ECONNREFUSED) {
-			time.Sleep(echoAgain) // refused at once; its listener may come
+			time.Sleep(echoAgain) // the listener may not be up yet
 		}
 	}
 }

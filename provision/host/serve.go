@@ -9,24 +9,24 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Request is one line of JSON from who makes an installation; one of its fields is set.
+// Request is an operation for an Executor, sent as one line of JSON. Exactly one field is set.
 type Request struct {
 	Look  *Question `json:"look,omitempty"`
 	Reach []Port    `json:"reach,omitempty"`
 	Do    *Step     `json:"do,omitempty"`
 }
 
-// Answer is the line that follows it.
+// Response is the result of a Request.
 type Answer struct {
 	Facts     *Facts            `json:"facts,omitempty"`
-	Unreached map[string]string `json:"unreached,omitempty"` // why, by port
+	Unreached map[string]string `json:"unreached,omitempty"` // result of Probe
 	Error     *model.Error      `json:"error,omitempty"`
 }
 
-// Hand works on this host, as root. Close ends what it listens on.
+// Executor executes requests on the local host and requires root. Close releases the ports opened by Inspect.
 type Hand struct{ Listeners }
 
-// Ask carries out a request.
+// Execute runs a request.
 func (h *Hand) Ask(ctx context.Context, r Request) (a Answer, err error) {
 	switch {
 	case r.Look != nil:
@@ -43,7 +43,8 @@ func (h *Hand) Ask(ctx context.Context, r Request) (a Answer, err error) {
 	return a, err
 }
 
-// Serve answers requests until there are no more. A step that was begun is finished when the connection breaks.
+// Serve reads requests from in and writes responses to out until EOF. A step in progress is completed even if
+// the connection is lost.
 func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 	var hand Hand
 	defer hand.Close()
@@ -53,7 +54,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 		if err := requests.Decode(&r); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
-			return model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
+			return model.Errorf(model.CodeInvalid, "malformed request: %v", err)
 		}
 		answer, err := hand.Ask(ctx, r)
 		if err != nil {
@@ -65,7 +66,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 }
 
-// asError keeps what a person is told.
+// asError converts err to a *model.Error, preserving any code and hint.
 func asError(err error) *model.Error {
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		return e
