@@ -16,10 +16,10 @@ import (
 )
 
 // checkKnownHosts checks key against the system's and the user's known_hosts files.
-func (h hop) lookUp(remote net.Addr, key ssh.PublicKey) error {
+func (h hop) checkKnownHosts(remote net.Addr, key ssh.PublicKey) error {
 	var files []string
-	for _, f := range append([]string{"/etc/ssh/ssh_known_hosts"}, h.known...) {
-		if f = expand(f); exists(f) {
+	for _, f := range append([]string{"/etc/ssh/ssh_known_hosts"}, h.knownHosts...) {
+		if f = expandHome(f); exists(f) {
 			files = append(files, f)
 		}
 	}
@@ -32,38 +32,38 @@ func (h hop) lookUp(remote net.Addr, key ssh.PublicKey) error {
 
 // verifyHostKey rejects a changed host key. An unknown key is accepted and recorded only if it is listed in
 // Fingerprints or the user confirms it.
-func (l *Logins) checkHost(h hop, remote net.Addr, key ssh.PublicKey) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	err := h.lookUp(remote, key)
-	problem, ok := errors.AsType[*knownhosts.KeyError](err)
+func (d *Logins) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	err := h.checkKnownHosts(remote, key)
+	keyErr, ok := errors.AsType[*knownhosts.KeyError](err)
 	if !ok { // known, revoked or unreadable
 		return err
 	}
-	print := ssh.FingerprintSHA256(key)
-	if len(problem.Want) > 0 {
-		return model.Errorf(model.CodeRefused, "SSH host key of %s has changed to %s", h.address, print).
+	fingerprint := ssh.FingerprintSHA256(key)
+	if len(keyErr.Want) > 0 {
+		return model.Errorf(model.CodeRefused, "SSH host key of %s has changed to %s", h.address, fingerprint).
 			WithHint("this may be a man-in-the-middle attack; if the host was reinstalled, remove line %d of %s",
-				problem.Want[0].Line, problem.Want[0].Filename)
+				keyErr.Want[0].Line, keyErr.Want[0].Filename)
 	}
-	given := slices.ContainsFunc(l.Fingerprints, func(f string) bool {
-		return "SHA256:"+strings.TrimPrefix(f, "SHA256:") == print
+	given := slices.ContainsFunc(d.Fingerprints, func(f string) bool {
+		return "SHA256:"+strings.TrimPrefix(f, "SHA256:") == fingerprint
 	})
-	prompt := fmt.Sprintf("Unknown host %s has key fingerprint %s. Trust it?", h.address, print)
-	if !given && !l.Person.Confirm(prompt) {
-		return model.Errorf(model.CodeRefused, "SSH host key of %s is not known: %s", h.address, print).
+	prompt := fmt.Sprintf("Unknown host %s has key fingerprint %s. Trust it?", h.address, fingerprint)
+	if !given && !d.Person.Confirm(prompt) {
+		return model.Errorf(model.CodeRefused, "SSH host key of %s is not known: %s", h.address, fingerprint).
 			WithHint("compare it with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, "+
-				"then pass --host-key-sha256 %s", print)
+				"then pass --host-key-sha256 %s", fingerprint)
 	}
-	return h.note(key)
+	return h.addKnownHost(key)
 }
 
 // addKnownHost appends key to the first known_hosts file.
-func (h hop) note(key ssh.PublicKey) error {
-	if len(h.known) == 0 {
+func (h hop) addKnownHost(key ssh.PublicKey) error {
+	if len(h.knownHosts) == 0 {
 		return nil
 	}
-	path := expand(h.known[0])
+	path := expandHome(h.knownHosts[0])
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -85,18 +85,18 @@ func (noKey) Verify([]byte, *ssh.Signature) error { return errors.New("no key") 
 // hostKeyAlgorithms returns the algorithms of the host's known keys, so that it does not present a key of
 // another type. For an unknown host it uses OpenSSH's order, so that pgctl and ssh display the same
 // fingerprint.
-func (l *Logins) algorithms(h hop) []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	problem, ok := errors.AsType[*knownhosts.KeyError](h.lookUp(&net.TCPAddr{}, noKey{}))
-	if !ok || len(problem.Want) == 0 {
+func (d *Logins) hostKeyAlgorithms(h hop) []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	keyErr, ok := errors.AsType[*knownhosts.KeyError](h.checkKnownHosts(&net.TCPAddr{}, noKey{}))
+	if !ok || len(keyErr.Want) == 0 {
 		return []string{
 			ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521,
 			ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
 		}
 	}
 	var all []string
-	for _, want := range problem.Want {
+	for _, want := range keyErr.Want {
 		kind := want.Key.Type()
 		if kind == ssh.KeyAlgoRSA {
 			all = append(all, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256)

@@ -72,7 +72,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 			return nil, invalid(at+"address", "%s has the same address as %s", h.Name, other)
 		}
 		names[h.Name], addresses[address] = true, h.Name
-		if h.DataDir != "" && !isDir(h.DataDir) {
+		if h.DataDir != "" && !isDirPath(h.DataDir) {
 			return nil, invalid(at+"dataDir", "%q is not an absolute directory path", h.DataDir)
 		}
 		for _, pool := range slices.Sorted(maps.Keys(h.Pools)) {
@@ -91,18 +91,18 @@ func ReadHostList(text []byte) (*HostList, error) {
 	return &list, nil
 }
 
-func isDir(path string) bool {
+func isDirPath(path string) bool {
 	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
 }
 
 // PoolProblem validates the name and directory of a storage pool. It returns a description of the problem, or
 // "" if both are valid.
-func PoolProblem(name, folder string) string {
+func PoolProblem(name, dir string) string {
 	switch {
 	case !model.PoolPattern.MatchString(name):
 		return fmt.Sprintf("invalid pool name %q: use 1 to 63 of a-z, 0-9, . and -", name)
-	case !isDir(folder):
-		return fmt.Sprintf("%q is not an absolute directory path", folder)
+	case !isDirPath(dir):
+		return fmt.Sprintf("%q is not an absolute directory path", dir)
 	}
 	return ""
 }

@@ -24,7 +24,7 @@ func TestReadHostList(t *testing.T) {
 	}
 }
 
-func TestWrongHostLists(t *testing.T) {
+func TestInvalidHostLists(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                    "hosts: at least one host is required",
 		"hosts: 3":            "cannot unmarshal",

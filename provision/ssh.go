@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	dialWithin  = 15 * time.Second // to connect to one hop; excludes authentication, which may prompt
-	keptOfError = 2000             // bytes of remote stderr included in an error
+	dialTimeout = 15 * time.Second // to connect to one hop; excludes authentication, which may prompt
+	maxStderr   = 2000             // bytes of remote stderr included in an error
 )
 
 // Prompter asks the user for input during SSH login. A Dialer never calls it concurrently.
-type Person interface {
+type Prompter interface {
 	// Secret reads a line without echo. It fails in a non-interactive session.
 	Secret(question string) (string, error)
 	// Confirm asks a yes/no question. It returns false in a non-interactive session.
@@ -53,14 +53,14 @@ func (r *Remote) Through(ctx context.Context, network, address string) (net.Conn
 
 // Dial connects and authenticates to a host, through jump hosts if configured. Canceling ctx after Dial
 // returns does not affect the connection.
-func (l *Logins) Dial(ctx context.Context, r Route) (*Remote, error) {
-	path, err := l.resolve(r)
+func (d *Logins) Dial(ctx context.Context, r Route) (*Remote, error) {
+	path, err := d.resolve(r)
 	if err != nil {
 		return nil, err
 	}
 	remote := &Remote{}
 	for i, h := range path {
-		client, err := l.hop(ctx, remote.client, h)
+		client, err := d.dialHop(ctx, remote.client, h)
 		if err != nil {
 			if remote.client != nil {
 				err = errors.Join(err, remote.Close())
@@ -79,14 +79,14 @@ func (l *Logins) Dial(ctx context.Context, r Route) (*Remote, error) {
 }
 
 // dialHop connects and authenticates to h, tunneling through from unless it is nil.
-func (l *Logins) hop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client, error) {
-	reaching, cancel := context.WithTimeout(ctx, dialWithin)
+func (d *Logins) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	dial := (&net.Dialer{}).DialContext
 	if from != nil {
 		dial = from.DialContext
 	}
-	conn, err := dial(reaching, "tcp", h.address)
+	conn, err := dial(dialCtx, "tcp", h.address)
 	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot connect to %s over SSH: %v", h.address, err).
 			WithHint("check the address, that sshd is running, and any firewall in between")
@@ -94,9 +94,9 @@ func (l *Logins) hop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client,
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // aborts the handshake
 	defer stop()
 	config := &ssh.ClientConfig{
-		User: h.user, Auth: l.methods(h), HostKeyAlgorithms: l.algorithms(h),
+		User: h.user, Auth: d.authMethods(h), HostKeyAlgorithms: d.hostKeyAlgorithms(h),
 		HostKeyCallback: func(_ string, remote net.Addr, key ssh.PublicKey) error {
-			return l.checkHost(h, remote, key)
+			return d.verifyHostKey(h, remote, key)
 		},
 	}
 	c, channels, requests, err := ssh.NewClientConn(conn, h.address, config)
@@ -111,11 +111,11 @@ func (l *Logins) hop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client,
 	} else {
 		err = model.Errorf(model.CodeUnavailable, "SSH handshake with %s failed: %v", h.address, err)
 	}
-	return nil, errors.Join(err, closed(conn))
+	return nil, errors.Join(err, closeIfOpen(conn))
 }
 
 // closeIfOpen closes conn, ignoring net.ErrClosed.
-func closed(conn io.Closer) error {
+func closeIfOpen(conn io.Closer) error {
 	if err := conn.Close(); !errors.Is(err, net.ErrClosed) {
 		return err
 	}
@@ -132,15 +132,15 @@ func (r *Remote) Run(ctx context.Context, command string, stdin io.Reader) (stri
 	defer session.Close()
 	stop := context.AfterFunc(ctx, func() { _ = session.Close() })
 	defer stop()
-	var out, complaints bytes.Buffer
-	session.Stdin, session.Stdout, session.Stderr = stdin, &out, &complaints
+	var out, stderr bytes.Buffer
+	session.Stdin, session.Stdout, session.Stderr = stdin, &out, &stderr
 	if err := session.Run(command); err != nil {
-		return out.String(), errors.Join(ctx.Err(), fmt.Errorf("%w: %s", err, shortened(complaints.String())))
+		return out.String(), errors.Join(ctx.Err(), fmt.Errorf("%w: %s", err, stderrTail(stderr.String())))
 	}
 	return out.String(), nil
 }
 
-func shortened(text string) string {
+func stderrTail(text string) string {
 	text = strings.TrimSpace(text)
-	return text[max(0, len(text)-keptOfError):]
+	return text[max(0, len(text)-maxStderr):]
 }

@@ -15,13 +15,13 @@ import (
 )
 
 // fakePrompter gives scripted answers. The zero value behaves like a non-interactive session.
-type answers struct {
+type fakePrompter struct {
 	secrets []string
 	yes     bool
 	asked   []string
 }
 
-func (a *answers) Secret(question string) (string, error) {
+func (a *fakePrompter) Secret(question string) (string, error) {
 	a.asked = append(a.asked, question)
 	if len(a.secrets) == 0 {
 		return "", errors.New("not interactive")
@@ -31,15 +31,15 @@ func (a *answers) Secret(question string) (string, error) {
 	return next, nil
 }
 
-func (a *answers) Confirm(question string) bool {
+func (a *fakePrompter) Confirm(question string) bool {
 	a.asked = append(a.asked, question)
 	return a.yes
 }
 
 // echo logs in and runs a command.
-func echo(t *testing.T, l *provision.Logins, r provision.Route) error {
+func echo(t *testing.T, d *provision.Logins, r provision.Route) error {
 	t.Helper()
-	remote, err := l.Dial(t.Context(), r)
+	remote, err := d.Dial(t.Context(), r)
 	if err != nil {
 		return err
 	}
@@ -51,24 +51,24 @@ func echo(t *testing.T, l *provision.Logins, r provision.Route) error {
 }
 
 func TestHostKeys(t *testing.T) {
-	folder, key := home(t, "")
-	s, other := serve(t, folder, key), serve(t, folder, key)
-	nobody := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}}
-	if err := echo(t, nobody, s.route); model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), ssh.FingerprintSHA256(s.key.PublicKey())) {
+	dir, key := newSSHDir(t, "")
+	s, other := startSSHD(t, dir, key), startSSHD(t, dir, key)
+	unattended := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{}}
+	if err := echo(t, unattended, s.route); model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), ssh.FingerprintSHA256(s.key.PublicKey())) {
 		t.Errorf("a new key is not refused with its fingerprint: %v", err)
 	}
-	given := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}, Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())}}
+	given := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{}, Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())}}
 	if err := echo(t, given, s.route); err != nil {
 		t.Errorf("key listed in Fingerprints: %v", err)
 	}
-	if err := echo(t, nobody, s.route); err != nil {
+	if err := echo(t, unattended, s.route); err != nil {
 		t.Errorf("key recorded in known_hosts: %v", err)
 	}
-	asked := &answers{yes: true}
-	if err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: asked}, other.route); err != nil || len(asked.asked) != 1 {
+	asked := &fakePrompter{yes: true}
+	if err := echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: asked}, other.route); err != nil || len(asked.asked) != 1 {
 		t.Errorf("key confirmed by the user: %v, prompts %q", err, asked.asked)
 	}
-	known := filepath.Join(folder, "known")
+	known := filepath.Join(dir, "known")
 	text, err := os.ReadFile(known)
 	if err != nil {
 		t.Fatal(err)
@@ -78,58 +78,58 @@ func TestHostKeys(t *testing.T) {
 	if err := os.WriteFile(known, []byte(line), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	err = echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{yes: true}, Fingerprints: given.Fingerprints}, s.route)
+	err = echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{yes: true}, Fingerprints: given.Fingerprints}, s.route)
 	if model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "has changed") {
 		t.Errorf("a changed key must always be refused: %v", err)
 	}
 }
 
 func TestPasswords(t *testing.T) {
-	folder, _ := home(t, "")
-	_, stranger := home(t, "")
-	s := serve(t, folder, stranger)
+	dir, _ := newSSHDir(t, "")
+	_, stranger := newSSHDir(t, "")
+	s := startSSHD(t, dir, stranger)
 	trust := []string{ssh.FingerprintSHA256(s.key.PublicKey())}
-	if err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{}, Fingerprints: trust}, s.route); model.CodeOf(err) != model.CodeUnauthorized {
+	if err := echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{}, Fingerprints: trust}, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("unauthorized key: %v", err)
 	}
-	typing := &answers{secrets: []string{"wrong", password}}
-	l := &provision.Logins{Config: filepath.Join(folder, "config"), Person: typing, Passwords: true}
+	typing := &fakePrompter{secrets: []string{"wrong", password}}
+	d := &provision.Logins{Config: filepath.Join(dir, "config"), Person: typing, Passwords: true}
 	for range 2 { // the second login uses the cached password
-		if err := echo(t, l, s.route); err != nil {
+		if err := echo(t, d, s.route); err != nil {
 			t.Errorf("the right password: %v", err)
 		}
 	}
 	if len(typing.asked) != 2 {
 		t.Errorf("asked %q", typing.asked)
 	}
-	wrong := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{secrets: []string{"a", "b", "c", "d", "e"}}, Passwords: true}
+	wrong := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{secrets: []string{"a", "b", "c", "d", "e"}}, Passwords: true}
 	if err := echo(t, wrong, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("wrong passwords: %v", err)
 	}
 }
 
 func TestPassphrase(t *testing.T) {
-	folder, key := home(t, "open")
-	s := serve(t, folder, key)
-	l := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{secrets: []string{"open"}}, Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())}}
-	if err := echo(t, l, s.route); err != nil {
+	dir, key := newSSHDir(t, "open")
+	s := startSSHD(t, dir, key)
+	d := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{secrets: []string{"open"}}, Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())}}
+	if err := echo(t, d, s.route); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestJump(t *testing.T) {
-	folder, key := home(t, "")
-	bastion, s := serve(t, folder, key), serve(t, folder, key)
-	person := &answers{yes: true}
+	dir, key := newSSHDir(t, "")
+	bastion, s := startSSHD(t, dir, key), startSSHD(t, dir, key)
+	prompter := &fakePrompter{yes: true}
 	s.route.Jump = fmt.Sprintf("root@127.0.0.1:%d", bastion.route.Port)
-	if err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: person}, s.route); err != nil {
+	if err := echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: prompter}, s.route); err != nil {
 		t.Error(err)
 	}
-	if len(person.asked) != 2 {
-		t.Errorf("want a prompt for each of two unknown hosts, got %q", person.asked)
+	if len(prompter.asked) != 2 {
+		t.Errorf("want a prompt for each of two unknown hosts, got %q", prompter.asked)
 	}
 	s.route.Jump = "root@127.0.0.1:1"
-	err := echo(t, &provision.Logins{Config: filepath.Join(folder, "config"), Person: person}, s.route)
+	err := echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: prompter}, s.route)
 	if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "jump host") {
 		t.Errorf("unreachable jump host: %v", err)
 	}
@@ -137,25 +137,25 @@ func TestJump(t *testing.T) {
 
 // An upload is atomic and is skipped if the binary is cached.
 func TestUpload(t *testing.T) {
-	folder, key := home(t, "")
-	s := serve(t, folder, key)
-	l := &provision.Logins{Config: filepath.Join(folder, "config"), Person: &answers{yes: true}}
-	remote, err := l.Dial(t.Context(), s.route)
+	dir, key := newSSHDir(t, "")
+	s := startSSHD(t, dir, key)
+	d := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{yes: true}}
+	remote, err := d.Dial(t.Context(), s.route)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer remote.Close()
-	program := provision.NewProgram([]byte("#!/bin/sh\necho '{\"unreached\":{\"tcp a\":\"b\"}}'; cat >/dev/null\n"))
+	binary := provision.NewProgram([]byte("#!/bin/sh\necho '{\"unreached\":{\"tcp a\":\"b\"}}'; cat >/dev/null\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	broken := *program
+	broken := *binary
 	broken.Sum = strings.Repeat("0", 64)
 	if err := remote.Upload(t.Context(), &broken); err == nil {
 		t.Error("a binary with the wrong checksum was accepted")
 	}
 	for range 2 {
-		if err := remote.Upload(t.Context(), program); err != nil {
+		if err := remote.Upload(t.Context(), binary); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -30,9 +30,9 @@ type sshd struct {
 const password = "correct horse"
 
 // newSSHDir creates a directory with a private key and an SSH configuration.
-func home(t *testing.T, passphrase string) (folder string, public ssh.PublicKey) {
+func newSSHDir(t *testing.T, passphrase string) (dir string, public ssh.PublicKey) {
 	t.Helper()
-	folder = t.TempDir()
+	dir = t.TempDir()
 	t.Setenv("SSH_AUTH_SOCK", "")
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -43,15 +43,15 @@ func home(t *testing.T, passphrase string) (folder string, public ssh.PublicKey)
 		block, err = ssh.MarshalPrivateKeyWithPassphrase(private, "", []byte(passphrase))
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(folder, "key"), pem.EncodeToMemory(block), 0o600)
+		err = os.WriteFile(filepath.Join(dir, "key"), pem.EncodeToMemory(block), 0o600)
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(folder, "config"), []byte("Host *\n  UserKnownHostsFile "+filepath.Join(folder, "known")+"\n"), 0o600)
+		err = os.WriteFile(filepath.Join(dir, "config"), []byte("Host *\n  UserKnownHostsFile "+filepath.Join(dir, "known")+"\n"), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return folder, signer(t, private).PublicKey()
+	return dir, signer(t, private).PublicKey()
 }
 
 func signer(t *testing.T, private ed25519.PrivateKey) ssh.Signer {
@@ -64,7 +64,7 @@ func signer(t *testing.T, private ed25519.PrivateKey) ssh.Signer {
 }
 
 // startSSHD starts a server that accepts one key, or the password.
-func serve(t *testing.T, folder string, let ssh.PublicKey) *sshd {
+func startSSHD(t *testing.T, dir string, let ssh.PublicKey) *sshd {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -75,7 +75,7 @@ func serve(t *testing.T, folder string, let ssh.PublicKey) *sshd {
 		t.Fatal(err)
 	}
 	s := &sshd{key: signer(t, private), home: t.TempDir()}
-	s.route = provision.Route{Address: "127.0.0.1", User: "root", Port: listener.Addr().(*net.TCPAddr).Port, Key: filepath.Join(folder, "key")}
+	s.route = provision.Route{Address: "127.0.0.1", User: "root", Port: listener.Addr().(*net.TCPAddr).Port, Key: filepath.Join(dir, "key")}
 	config := &ssh.ServerConfig{
 		PublicKeyCallback: func(_ ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 			if string(key.Marshal()) != string(let.Marshal()) {
@@ -97,14 +97,14 @@ func serve(t *testing.T, folder string, let ssh.PublicKey) *sshd {
 			if err != nil {
 				return
 			}
-			s.used.Go(func() { s.speak(conn, config) })
+			s.used.Go(func() { s.handleConn(conn, config) })
 		}
 	})
 	t.Cleanup(func() { _ = listener.Close(); s.used.Wait() })
 	return s
 }
 
-func (s *sshd) speak(conn net.Conn, config *ssh.ServerConfig) {
+func (s *sshd) handleConn(conn net.Conn, config *ssh.ServerConfig) {
 	defer conn.Close()
 	_, channels, requests, err := ssh.NewServerConn(conn, config)
 	if err != nil {

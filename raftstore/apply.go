@@ -14,7 +14,7 @@ const (
 	maxBatch      = 1024      // units per entry
 	maxEntry      = 256 << 10 // bytes per entry, unless a single unit is larger
 	applyTimeout  = 15 * time.Second
-	retryPause    = 20 * time.Millisecond
+	retryDelay    = 20 * time.Millisecond
 	announceAfter = 20 * time.Millisecond // idle time after a commit before it is announced
 )
 
@@ -32,29 +32,29 @@ var ErrOutcomeUnknown = errors.New("outcome unknown")
 // errNotLeader means that the request did not reach a Raft leader and is safe to retry.
 var errNotLeader = errors.New("not the Raft leader")
 
-type unknownOutcome struct{ error *model.Error }
+type outcomeUnknownError struct{ error *model.Error }
 
 // Error returns the message of the model.Error.
-func (e unknownOutcome) Error() string { return e.error.Error() }
+func (e outcomeUnknownError) Error() string { return e.error.Error() }
 
 // Unwrap exposes both ErrOutcomeUnknown and the model.Error.
-func (e unknownOutcome) Unwrap() []error { return []error{ErrOutcomeUnknown, e.error} }
+func (e outcomeUnknownError) Unwrap() []error { return []error{ErrOutcomeUnknown, e.error} }
 
-func outcomeUnknown(why any) error {
-	return unknownOutcome{model.Errorf(model.CodeUnavailable, "outcome unknown: %v", why).
+func outcomeUnknown(reason any) error {
+	return outcomeUnknownError{model.Errorf(model.CodeUnavailable, "outcome unknown: %v", reason).
 		WithHint("check whether the change was applied before retrying")}
 }
 
 // pendingUnit is a unit (the encoded commands of one Apply call) awaiting its result. The done function is
 // called once and must not block. It receives errNotLeader if the unit was definitely not proposed.
-type pending struct {
+type pendingUnit struct {
 	unit []byte
 	done func(index uint64, err error)
 }
 
 // proposal is an entry in flight.
 type proposal struct {
-	batch  []*pending
+	batch  []*pendingUnit
 	future raft.ApplyFuture
 }
 
@@ -65,7 +65,7 @@ type proposal struct {
 // On a follower or agent, State may lag behind the result; Wait(ctx, result.Index-1, Everything) waits for
 // it.
 func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
-	if err := s.State().tooNew(cmds); err != nil {
+	if err := s.State().checkLevel(cmds); err != nil {
 		return Result{}, err
 	}
 	unit, err := encodeUnit(time.Now(), cmds)
@@ -76,7 +76,7 @@ func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
 	defer cancel()
 	var index uint64
 	err = s.withLeader(ctx, func(leader string) error {
-		index, err = s.ask(ctx, leader, opApply, unit)
+		index, err = s.callLeader(ctx, leader, opApply, unit)
 		return err
 	})
 	return Result{index}, err
@@ -89,7 +89,7 @@ func (s *Store) withLeader(ctx context.Context, try func(leader string) error) e
 	for {
 		for _, leader := range s.candidates(hint) {
 			err := try(leader)
-			redirect, moved := errors.AsType[*notLeader](err)
+			redirect, moved := errors.AsType[*notLeaderError](err)
 			if !moved && !errors.Is(err, errNotLeader) {
 				return err
 			}
@@ -100,7 +100,7 @@ func (s *Store) withLeader(ctx context.Context, try func(leader string) error) e
 				break
 			}
 		}
-		pause := retryPause
+		pause := retryDelay
 		if hint != "" {
 			pause = time.Millisecond
 		}
@@ -121,7 +121,7 @@ func (s *Store) candidates(hint string) []string {
 	case hint != "" && hint != s.address:
 		return []string{hint}
 	case s.raft == nil:
-		return s.leaders.preferred(s.addresses())
+		return s.clients.preferred(s.addresses())
 	case s.raft.State() == raft.Leader:
 		return []string{""}
 	}
@@ -133,9 +133,9 @@ func (s *Store) candidates(hint string) []string {
 
 // proposeBatches proposes all waiting units as one entry whenever a slot is free, so that load increases the
 // size of entries rather than the length of the queue.
-func (s *Store) pack() {
+func (s *Store) proposeBatches() {
 	defer close(s.proposed)
-	var next *pending
+	var next *pendingUnit
 	for {
 		if next == nil {
 			select {
@@ -150,16 +150,16 @@ func (s *Store) pack() {
 			next.done(0, errNotLeader)
 			return
 		}
-		var batch []*pending
-		batch, next = s.gather(next)
+		var batch []*pendingUnit
+		batch, next = s.collectBatch(next)
 		s.proposed <- &proposal{batch, s.raft.Apply(encodeEntry(batch), 0)}
 	}
 }
 
 // collectBatch takes waiting units up to the limits of an entry. A unit that does not fit is returned as
 // next.
-func (s *Store) gather(first *pending) (batch []*pending, next *pending) {
-	batch = []*pending{first}
+func (s *Store) collectBatch(first *pendingUnit) (batch []*pendingUnit, next *pendingUnit) {
+	batch = []*pendingUnit{first}
 	size := len(first.unit)
 	for len(batch) < maxBatch {
 		select {
@@ -178,7 +178,7 @@ func (s *Store) gather(first *pending) (batch []*pending, next *pending) {
 // announceCommits appends a no-op entry after a commit that no other entry follows soon. Followers would
 // otherwise learn of the commit only after up to twice Raft's CommitTimeout, which is set high to keep idle
 // CPU use low.
-func (s *Store) announce() {
+func (s *Store) announceCommits() {
 	for {
 		var index uint64
 		select {
@@ -196,14 +196,14 @@ func (s *Store) announce() {
 			}
 		}
 		if s.raft.State() == raft.Leader && s.raft.LastIndex() == index {
-			_ = s.cover(s.raft.Barrier(0)) // best effort
+			_ = s.awaitBarrier(s.raft.Barrier(0)) // best effort
 		}
 	}
 }
 
 // isUrgent reports whether the commit of batch should be announced immediately. This applies to anything that
 // may be part of a failover, where each step waits for the previous one.
-func hurries(batch []*pending) bool {
+func isUrgent(batch []*pendingUnit) bool {
 	for _, p := range batch {
 		r := wireReader{data: p.unit}
 		_, _, _ = r.byte(), r.varint(), r.uvarint()
@@ -217,13 +217,13 @@ func hurries(batch []*pending) bool {
 }
 
 // deliverResults waits for proposed entries and passes each unit its result.
-func (s *Store) await() {
+func (s *Store) deliverResults() {
 	for p := range s.proposed {
-		err := s.settle(p.future)
+		err := s.awaitFuture(p.future)
 		<-s.slots
 		if err == nil && len(s.waiting) == 0 && len(s.proposed) == 0 {
-			if hurries(p.batch) {
-				s.loops.Go(func() { _ = s.cover(s.raft.Barrier(0)) }) // best effort
+			if isUrgent(p.batch) {
+				s.loops.Go(func() { _ = s.awaitBarrier(s.raft.Barrier(0)) }) // best effort
 			} else {
 				select { // replace an index that has not been announced yet
 				case <-s.committed:
@@ -250,7 +250,7 @@ func (s *Store) await() {
 			case i >= len(results):
 				unit.done(0, outcomeUnknown("the entry has no result"))
 			case results[i] != nil:
-				unit.done(p.future.Index(), known(results[i]))
+				unit.done(p.future.Index(), asModelError(results[i]))
 			default:
 				unit.done(p.future.Index(), nil)
 			}

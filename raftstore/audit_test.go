@@ -9,9 +9,9 @@ import (
 
 // The audit log keeps the newest entries, and an entry is committed only together with its change.
 func TestAuditIsBounded(t *testing.T) {
-	m := newMachine(t)
-	auditEntry := func(did string) RecordAuditEntry {
-		return RecordAuditEntry{AuditEntry: model.AuditEntry{Request: did, Outcome: "done"}}
+	m := newTestFSM(t)
+	auditEntry := func(request string) RecordAuditEntry {
+		return RecordAuditEntry{AuditEntry: model.AuditEntry{Request: request, Outcome: "done"}}
 	}
 	m.fails(model.CodeNotFound, "", DeleteCluster{Name: "shop"}, auditEntry("a lie"))
 	if m.state().AuditEntries(10) != nil {

@@ -51,8 +51,8 @@ func BenchmarkApply(b *testing.B) {
 }
 
 // largeState returns an FSM with the given number of three-instance clusters.
-func largeState(t testing.TB, clusters int) *machine {
-	m := newMachine(t)
+func largeState(t testing.TB, clusters int) *testFSM {
+	m := newTestFSM(t)
 	m.must(PutSetting{Key: settingPortFirst, Value: "2000"}, PutSetting{Key: settingPortLast, Value: "65000"})
 	for h := range 1000 {
 		m.must(PutHost{model.Host{Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432"}})
@@ -115,7 +115,7 @@ func Benchmark10000Clusters(b *testing.B) {
 		must(b, writeSnapshot(&file, m.state(), tables))
 		b.ReportMetric(float64(time.Since(start).Milliseconds()), "snapshot-ms")
 		start = time.Now()
-		_, _, _, err := loadSnapshot(bytes.NewReader(file.Bytes()), decodeStrictly)
+		_, _, _, err := loadSnapshot(bytes.NewReader(file.Bytes()), unmarshalStrict)
 		must(b, err)
 		b.ReportMetric(float64(time.Since(start).Milliseconds()), "load-ms")
 	}

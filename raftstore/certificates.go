@@ -89,13 +89,13 @@ func (c KnowCertificate) apply(t *tx) error {
 		return model.Errorf(model.CodeUnauthorized, "this certificate of %s was revoked", c.Host)
 	}
 	if c.Renewed {
-		t.barHost(c.Host, known.Since)
+		t.revokeHostCertificates(c.Host, known.Since)
 	}
 	return nil
 }
 
 // revokeHostCertificates revokes the host's certificates that were recorded before the given index.
-func (t *tx) barHost(host string, before uint64) {
+func (t *tx) revokeHostCertificates(host string, before uint64) {
 	var found []*Certificate
 	for c := range rows[Certificate](t.txn, certificatesTable, "host", host) {
 		if !c.Revoked && c.Since < before {

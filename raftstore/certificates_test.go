@@ -13,14 +13,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-func print64(c string) string { return strings.Repeat(c, 64) }
+func fingerprintOf(c string) string { return strings.Repeat(c, 64) }
 
 // A certificate is revoked explicitly, by removing its host, or when its successor is renewed.
-func TestCertificatesEnd(t *testing.T) {
-	m := newMachine(t)
-	revoked := func(c string) bool { found, _ := m.state().Certificate(print64(c)); return found.Revoked }
+func TestCertificateRevocation(t *testing.T) {
+	m := newTestFSM(t)
+	revoked := func(c string) bool { found, _ := m.state().Certificate(fingerprintOf(c)); return found.Revoked }
 	show := func(host, c string, renewed bool) KnowCertificate {
-		return KnowCertificate{Host: host, Fingerprint: print64(c), Renewed: renewed}
+		return KnowCertificate{Host: host, Fingerprint: fingerprintOf(c), Renewed: renewed}
 	}
 	m.must(PutHost{Host: model.Host{Name: "db-1"}}, PutHost{Host: model.Host{Name: "db-2"}})
 	m.must(show("db-1", "a", false), show("db-2", "d", false))
@@ -47,7 +47,7 @@ func TestCertificatesEnd(t *testing.T) {
 	if revoked("e") {
 		t.Error("a new host that reuses a name was rejected")
 	}
-	m.must(BarCertificate{Fingerprint: print64("f")})
+	m.must(BarCertificate{Fingerprint: fingerprintOf("f")})
 	if !revoked("f") {
 		t.Error("operator certificate was not revoked")
 	}
@@ -55,8 +55,8 @@ func TestCertificatesEnd(t *testing.T) {
 }
 
 // Rotation steps happen in order, even if a second rotation starts during the first.
-func TestKeysTurn(t *testing.T) {
-	m := newMachine(t)
+func TestKeyRotation(t *testing.T) {
+	m := newTestFSM(t)
 	want := func(use uint64, accept ...uint64) {
 		t.Helper()
 		ring := m.state().Keyring()
@@ -89,7 +89,7 @@ func TestKeysTurn(t *testing.T) {
 }
 
 // An agent whose certificate is revoked is disconnected and cannot reconnect.
-func TestBarredConnectionsEnd(t *testing.T) {
+func TestRevokedConnectionIsClosed(t *testing.T) {
 	var opened atomic.Pointer[Store]
 	g := newGroup(t, 1, func(c *Config) {
 		c.Judge = func(_ string, state tls.ConnectionState) error {

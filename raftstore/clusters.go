@@ -40,7 +40,7 @@ func (c PutCluster) check() error {
 	return PutSecrets{Secrets: c.Secrets}.check()
 }
 
-func (c PutCluster) needs() int { return min(len(c.Cluster.Spec.Pool), 1) }
+func (c PutCluster) minLevel() int { return min(len(c.Cluster.Spec.Pool), 1) }
 
 func (c PutCluster) apply(t *tx) error {
 	next := c.Cluster
@@ -92,7 +92,7 @@ type DeleteCluster struct {
 
 func (DeleteCluster) kind() string { return "cluster.delete" }
 
-func (c DeleteCluster) needs() int {
+func (c DeleteCluster) minLevel() int {
 	if c.Again {
 		return 2
 	}
@@ -135,7 +135,7 @@ type AgeCluster struct {
 
 func (AgeCluster) kind() string { return "cluster.age" }
 
-func (AgeCluster) needs() int { return 2 }
+func (AgeCluster) minLevel() int { return 2 }
 
 func (c AgeCluster) check() error {
 	if c.By <= 0 {

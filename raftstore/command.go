@@ -23,12 +23,12 @@ const (
 )
 
 // packer is implemented by commands that have a compact binary encoding.
-type packed interface {
+type packer interface {
 	pack(to []byte) []byte
 }
 
 // unpacker decodes the output of packer. Errors are recorded in the reader.
-type unpacked interface {
+type unpacker interface {
 	unpack(r *wireReader)
 }
 
@@ -82,7 +82,7 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 			return nil, err
 		}
 		unit = appendBytes(unit, c.kind())
-		if p, ok := c.(packed); ok {
+		if p, ok := c.(packer); ok {
 			unit = appendBytes(append(unit, bodyPacked), p.pack(make([]byte, 0, 512)))
 			continue
 		}
@@ -134,30 +134,30 @@ func decodeUnit(unit []byte) (time.Time, []Command, error) {
 
 // checkSupported returns an error if the unit uses a format, command or JSON field of a newer pgctl version.
 // Packed bodies are not inspected; changing one requires a new encoding number.
-func foreign(unit []byte) error {
+func checkSupported(unit []byte) error {
 	r := wireReader{data: unit}
 	version := r.byte()
 	if version != wireVersion && r.err == nil {
-		return newer("change format version %d", version)
+		return newerVersionError("change format version %d", version)
 	}
 	_ = r.varint()
 	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
-		kind, how, body := string(r.bytes()), r.byte(), r.bytes()
-		empty, known := kinds[kind]
-		if r.err == nil && (!known || how > bodyPacked) {
-			return newer("version %d of command %.40q", how, kind)
+		kind, encoding, body := string(r.bytes()), r.byte(), r.bytes()
+		newCommand, known := kinds[kind]
+		if r.err == nil && (!known || encoding > bodyPacked) {
+			return newerVersionError("version %d of command %.40q", encoding, kind)
 		}
-		if r.err != nil || how != bodyJSON {
+		if r.err != nil || encoding != bodyJSON {
 			continue
 		}
-		if err := decodeStrictly(body, empty()); model.CodeOf(err) == model.CodeUnavailable {
+		if err := unmarshalStrict(body, newCommand()); model.CodeOf(err) == model.CodeUnavailable {
 			return err
 		}
 	}
 	return nil // decodeUnit reports malformed input
 }
 
-func newer(format string, args ...any) error {
+func newerVersionError(format string, args ...any) error {
 	return model.Errorf(model.CodeUnavailable, format+" requires a newer pgctl version", args...).
 		WithHint("finish the upgrade: all servers need the same version")
 }
@@ -165,13 +165,13 @@ func newer(format string, args ...any) error {
 func decodeCommand(kind string, version byte, body []byte) (Command, error) {
 	var c Command
 	var err error
-	empty, known := kinds[kind]
+	newCommand, known := kinds[kind]
 	if known {
-		c = empty()
+		c = newCommand()
 	}
-	if own, packs := c.(unpacked); packs && version == bodyPacked {
+	if u, packs := c.(unpacker); packs && version == bodyPacked {
 		r := wireReader{data: body}
-		own.unpack(&r)
+		u.unpack(&r)
 		err = r.end()
 	} else if known && version == bodyJSON {
 		err = json.Unmarshal(body, c)
@@ -186,7 +186,7 @@ func decodeCommand(kind string, version byte, body []byte) (Command, error) {
 }
 
 // encodeEntry packs units into one Raft entry.
-func encodeEntry(batch []*pending) []byte {
+func encodeEntry(batch []*pendingUnit) []byte {
 	size := 16
 	for _, p := range batch {
 		size += len(p.unit) + binary.MaxVarintLen32

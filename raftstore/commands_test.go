@@ -11,7 +11,7 @@ import (
 )
 
 func TestPutCluster(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	m.must(PutCluster{
 		Cluster: model.Cluster{Name: "shop", Port: 99, Team: "a"}, Expect: ptr(uint64(0)),
 		Secrets: []model.Secret{{Cluster: "shop", User: "app", Ciphertext: []byte("x")}},
@@ -23,8 +23,8 @@ func TestPutCluster(t *testing.T) {
 	m.fails(model.CodeConflict, "revision", PutCluster{Cluster: model.Cluster{Name: "shop"}, Expect: ptr(uint64(0))})
 	m.fails(model.CodeConflict, "revision", PutCluster{Cluster: model.Cluster{Name: "shop"}, Expect: ptr(uint64(9))})
 	m.fails(model.CodeNotFound, "", PutCluster{Cluster: model.Cluster{Name: "none"}, Expect: ptr(uint64(9))})
-	m.fails(model.CodeInvalid, "name", named("../shop"))
-	m.fails(model.CodeInvalid, "name", named(strings.Repeat("x", 64)))
+	m.fails(model.CodeInvalid, "name", putCluster("../shop"))
+	m.fails(model.CodeInvalid, "name", putCluster(strings.Repeat("x", 64)))
 	m.fails(model.CodeInvalid, "secrets", PutCluster{
 		Cluster: model.Cluster{Name: "shop"}, Secrets: []model.Secret{{Cluster: "other", User: "a", Ciphertext: []byte("x")}},
 	})
@@ -45,15 +45,15 @@ func TestPutCluster(t *testing.T) {
 }
 
 func TestPortsAreTheLowestFree(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	m.must(PutSetting{Key: settingPortFirst, Value: "6000"}, PutSetting{Key: settingPortLast, Value: "6002"})
-	m.must(named("a"), named("b"))
-	m.must(named("c"))
-	m.fails(model.CodeConflict, "", named("d"))
+	m.must(putCluster("a"), putCluster("b"))
+	m.must(putCluster("c"))
+	m.fails(model.CodeConflict, "", putCluster("d"))
 	m.must(DeleteCluster{Name: "b"})
-	m.fails(model.CodeConflict, "", named("d")) // a deleted cluster keeps its port
+	m.fails(model.CodeConflict, "", putCluster("d")) // a deleted cluster keeps its port
 	m.must(PurgeCluster{Name: "b"})
-	m.must(named("d"))
+	m.must(putCluster("d"))
 	if d, _ := m.state().Cluster("d"); d.Port != 6001 {
 		t.Fatalf("port %d", d.Port)
 	}
@@ -63,7 +63,7 @@ func TestPortsAreTheLowestFree(t *testing.T) {
 }
 
 func TestDeleteUndeletePurge(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	m.fails(model.CodeNotFound, "", DeleteCluster{Name: "shop"})
 	m.must(largeCluster(1)...)
 	name := "cluster-00001"
@@ -77,7 +77,7 @@ func TestDeleteUndeletePurge(t *testing.T) {
 		t.Fatalf("%+v", c.Deleted)
 	}
 	m.fails(model.CodeConflict, "", DeleteCluster{Name: name})
-	m.fails(model.CodeConflict, "", named(name))
+	m.fails(model.CodeConflict, "", putCluster(name))
 	m.must(AgeCluster{name, time.Minute, c.Revision})
 	m.fails(model.CodeConflict, "revision", AgeCluster{name, time.Minute, c.Revision})
 	if c, _ := m.state().Cluster(name); c.Deleted.Kept != time.Minute || c.Deleted.Keep != time.Hour {
@@ -100,10 +100,10 @@ func TestDeleteUndeletePurge(t *testing.T) {
 }
 
 func TestHosts(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	m.fails(model.CodeInvalid, "name", PutHost{model.Host{Name: "a/b"}})
 	m.must(PutHost{model.Host{Name: "h1", DataCenter: "a"}})
-	m.must(named("shop"), SetInstances{Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "h1"}}})
+	m.must(putCluster("shop"), SetInstances{Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "h1"}}})
 	m.fails(model.CodeConflict, "", RemoveHost{"h1"})
 	m.must(SetInstances{Cluster: "shop", Remove: []string{"shop-0"}})
 	m.must(RemoveHost{"h1"})
@@ -114,10 +114,10 @@ func TestHosts(t *testing.T) {
 }
 
 func TestInstances(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	i := model.Instance{Name: "shop-0", Cluster: "shop", Host: "h1"}
 	m.fails(model.CodeNotFound, "", SetInstances{Cluster: "shop", Put: []model.Instance{i}})
-	m.must(named("shop"), named("shop-2"))
+	m.must(putCluster("shop"), putCluster("shop-2"))
 	m.must(SetInstances{Cluster: "shop", Put: []model.Instance{i}})
 	m.fails(model.CodeConflict, "revision", SetInstances{Cluster: "shop", Put: []model.Instance{i}})
 	m.fails(model.CodeInvalid, "put", SetInstances{Cluster: "shop-2", Put: []model.Instance{i}})
@@ -140,12 +140,12 @@ func TestInstances(t *testing.T) {
 }
 
 func TestSecrets(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	secret := func(text string) []model.Secret {
 		return []model.Secret{{Cluster: "shop", User: "app", Ciphertext: []byte(text)}}
 	}
 	m.fails(model.CodeNotFound, "", PutSecrets{Secrets: secret("1")})
-	m.must(named("shop"))
+	m.must(putCluster("shop"))
 	m.fails(model.CodeInvalid, "ciphertext", PutSecrets{Secrets: secret("")})
 	for _, step := range []struct {
 		put     string
@@ -160,7 +160,7 @@ func TestSecrets(t *testing.T) {
 }
 
 func TestSettings(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	m.must(PutSetting{Key: "a.b", Value: "1", Expect: ptr(uint64(0))})
 	m.fails(model.CodeConflict, "revision", PutSetting{Key: "a.b", Value: "2", Expect: ptr(uint64(0))})
 	m.must(PutSetting{Key: "a.b", Value: "3", Expect: ptr(uint64(1))})
@@ -179,7 +179,7 @@ func TestSettings(t *testing.T) {
 }
 
 func TestEventsAreBounded(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	event := func(cluster string, n int) RecordEvents {
 		return RecordEvents{[]model.Event{{Cluster: cluster, Kind: "test", Message: fmt.Sprint(n)}}}
 	}
@@ -206,13 +206,13 @@ func TestEventsAreBounded(t *testing.T) {
 	if len(got) != maxEvents || got[0].Message != "0" || got[0].Cluster != "" || got[len(got)-1].Seq != 500 {
 		t.Fatalf("%d events from %+v", len(got), got[0])
 	}
-	if len(m.derived.events) != 1 || m.derived.total != maxEvents {
-		t.Fatalf("counted %v, %d", m.derived.events, m.derived.total)
+	if len(m.derived.events) != 1 || m.derived.totalEvents != maxEvents {
+		t.Fatalf("counted %v, %d", m.derived.events, m.derived.totalEvents)
 	}
 }
 
 func TestEventsFilter(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	for range 5 {
 		m.must(RecordEvents{[]model.Event{{Cluster: "a", Kind: "k"}, {Cluster: "b", Kind: "k"}, {Cluster: "a", Kind: "k"}}})
 	}
@@ -240,7 +240,7 @@ func TestEventsFilter(t *testing.T) {
 
 // A host stays drained when its daemon restarts and registers again.
 func TestDrainedHostStaysDrained(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	m.fails(model.CodeNotFound, "", DrainHost{Name: "one", Drained: true})
 	m.must(PutHost{Host: model.Host{Name: "one", Drained: true}})
 	for _, drained := range []bool{false, true, false} {
@@ -253,8 +253,8 @@ func TestDrainedHostStaysDrained(t *testing.T) {
 }
 
 // A host that registers again, for example after an upgrade, keeps its detection timeout.
-func TestLearnedAboutHosts(t *testing.T) {
-	m := newMachine(t)
+func TestSetDetectionTimeout(t *testing.T) {
+	m := newTestFSM(t)
 	m.fails(model.CodeNotFound, "", LearnHost{Name: "one", Detect: time.Second})
 	m.must(PutHost{Host: model.Host{Name: "one", DetectionTimeout: time.Hour}})
 	if h, _ := m.state().Host("one"); h.DetectionTimeout != 0 {

@@ -34,7 +34,7 @@ func initDir(dir string, generation uint64) (lock *os.File, self identity, err e
 		return nil, self, err
 	}
 	// The identity is written first, so that a crash cannot leave an initialized directory without one.
-	if self, err = identify(dir, generation); err != nil {
+	if self, err = loadIdentity(dir, generation); err != nil {
 		return nil, self, errors.Join(err, lock.Close())
 	}
 	if !initialized {

@@ -17,7 +17,7 @@ import (
 
 // A follower that installed a snapshot has an empty log, but must still know the term of the snapshot's last
 // entry (hashicorp/raft#697). If it loses acknowledged entries anyway, it must stop rather than accept a gap.
-func TestTheLogGoesOnBehindTheSnapshot(t *testing.T) {
+func TestLogContinuesAfterSnapshot(t *testing.T) {
 	var failed error
 	d, _, err := openDisk(t.TempDir(), func(err error) { failed = err }, 0)
 	must(t, err)

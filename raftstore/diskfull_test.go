@@ -11,7 +11,7 @@ import (
 )
 
 // On a full disk a server can still vote, append entries and restart, because it writes into reserved space.
-func TestThereIsRoomForVotes(t *testing.T) {
+func TestVoteOnFullDisk(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to mount a small file system")
 	}

@@ -53,7 +53,7 @@ func (c RecordEvents) apply(t *tx) error {
 			t.touch(ClusterTopic(e.Cluster))
 			t.trimEvents(t.derived.events[e.Cluster]-maxClusterEvents, "cluster_prefix", e.Cluster+"\x00")
 		}
-		t.trimEvents(t.derived.total-maxEvents, "id_prefix", "")
+		t.trimEvents(t.derived.totalEvents-maxEvents, "id_prefix", "")
 	}
 	return nil
 }

@@ -23,14 +23,14 @@ type FollowConfig struct {
 	Addresses func() []string                    // returns the known Raft addresses (host:port)
 	TLS       *tls.Config                        // see Config
 	Known     string                             // see Config
-	Judge     JudgeFunc                          // see Config
+	Judge     VerifyFunc                         // see Config
 	Log       *slog.Logger                       // nil disables logging
 	Explain   func(peer string, err error) error // see Config
 }
 
 const (
-	silenceLimit = 3 * time.Second  // for the first frame, and within a frame
-	missingLimit = 3 * currentEvery // between frames; short, since a failover may be waiting
+	streamReadTimeout = 3 * time.Second // for the first frame, and within a frame
+	streamIdleTimeout = 3 * ageInterval // between frames; short, since a failover may be waiting
 )
 
 // Follow starts an agent's store: an in-memory copy of the state, without secrets, streamed from any server.
@@ -46,12 +46,12 @@ func Follow(c FollowConfig) (*Store, error) {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
-	known, err := openNewest(c.Known)
+	generations, err := openGenerationStore(c.Known)
 	if err != nil {
 		return nil, err
 	}
-	s := newStore(c.Name, c.TLS, c.Log, known)
-	s.addresses, s.dialer.judge, s.dialer.quiet.explain = c.Addresses, c.Judge, c.Explain
+	s := newStore(c.Name, c.TLS, c.Log, generations)
+	s.addresses, s.dialer.verify, s.dialer.limiter.explain = c.Addresses, c.Judge, c.Explain
 	s.start(s.followServers)
 	return s, nil
 }
@@ -90,17 +90,17 @@ func (s *Store) followServer(address string) error {
 	defer conn.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = conn.Close() })()
 	w := &streamWriter{conn, bufio.NewWriter(conn)}
-	_ = w.frame(frameHave, binary.AppendUvarint(nil, s.State().index)) // Flush reports the error
+	_ = w.frame(frameResume, binary.AppendUvarint(nil, s.State().index)) // Flush reports the error
 	if err := w.out.Flush(); err != nil {
 		return err
 	}
 	r := bufio.NewReaderSize(conn, 64<<10)
-	for wait := silenceLimit; ; wait = missingLimit {
+	for wait := streamReadTimeout; ; wait = streamIdleTimeout {
 		_ = conn.SetReadDeadline(time.Now().Add(wait))
 		if _, err := r.Peek(1); err != nil {
 			return err
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(silenceLimit))
+		_ = conn.SetReadDeadline(time.Now().Add(streamReadTimeout))
 		kind, payload, err := readStreamFrame(r)
 		if err != nil {
 			return err
@@ -110,13 +110,13 @@ func (s *Store) followServer(address string) error {
 		case frameSnapshot:
 			err = s.loadStream(&snapshotReader{conn: conn, frames: r, part: payload})
 		case frameChange:
-			err = s.fsm.follow(payload)
-		case frameCurrent:
-			err = s.noteCurrent(received, payload)
+			err = s.fsm.applyDelta(payload)
+		case frameAge:
+			err = s.recordAge(received, payload)
 		default:
 			err = fmt.Errorf("unknown frame type %q", kind)
 		}
-		if errors.Is(err, errAlone) || errors.Is(err, errNothingRestored) {
+		if errors.Is(err, errServerIsolated) || errors.Is(err, errAwaitingRestore) {
 			return err
 		}
 		if err != nil {
@@ -127,20 +127,20 @@ func (s *Store) followServer(address string) error {
 }
 
 // maxServerAge is how long a server may be without a Raft leader before its agents switch to another server.
-const aloneLimit = 5 * time.Second
+const maxServerAge = 5 * time.Second
 
-var errAlone = errors.New("server has no contact with a Raft leader")
+var errServerIsolated = errors.New("server has no contact with a Raft leader")
 
-func (s *Store) noteCurrent(received time.Duration, payload []byte) error {
+func (s *Store) recordAge(received time.Duration, payload []byte) error {
 	age, n := binary.Uvarint(payload)
 	if n <= 0 {
 		return errors.New("malformed age frame")
 	}
-	if time.Duration(age) > aloneLimit {
-		return errAlone
+	if time.Duration(age) > maxServerAge {
+		return errServerIsolated
 	}
 	if at := received - time.Duration(age); time.Duration(age) >= 0 && at > 0 {
-		s.current.Store(max(int64(at), s.current.Load()))
+		s.currentAt.Store(max(int64(at), s.currentAt.Load()))
 	}
 	return nil
 }
@@ -151,13 +151,13 @@ var ErrOtherGroup = errors.New("the Raft group was replaced by one with an older
 
 // errAwaitingRestore keeps an agent from dropping its instances before a snapshot is restored on the new
 // servers.
-var errNothingRestored = errors.New("the Raft group was replaced by one that has no clusters yet")
+var errAwaitingRestore = errors.New("the Raft group was replaced by one that has no clusters yet")
 
 // AwaitingRestore reports whether this agent retains the state of a previous Raft group because the current
 // group has no clusters yet. The current group may not have this host registered either.
-func (s *Store) Estranged() bool { return s.estranged.Load() }
+func (s *Store) Estranged() bool { return s.awaitingRestore.Load() }
 
-func (s *State) manages() bool {
+func (s *State) hasClusters() bool {
 	for range s.Clusters() {
 		return true
 	}
@@ -173,15 +173,15 @@ func (s *Store) loadStream(r *snapshotReader) error {
 	if _, err := io.Copy(io.Discard, r); err != nil { // consume frameEnd
 		return err
 	}
-	if now := s.State(); index < now.index {
-		if now.manages() && !(&State{txn: db.Txn(false)}).manages() {
-			s.estranged.Store(true)
-			return errNothingRestored
+	if current := s.State(); index < current.index {
+		if current.hasClusters() && !(&State{txn: db.Txn(false)}).hasClusters() {
+			s.awaitingRestore.Store(true)
+			return errAwaitingRestore
 		}
 		s.fail(ErrOtherGroup)
 		return ErrOtherGroup
 	}
-	s.estranged.Store(false)
+	s.awaitingRestore.Store(false)
 	s.fsm.replace(db, d, index)
 	return nil
 }
@@ -200,7 +200,7 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 		if r.ended {
 			return 0, io.EOF
 		}
-		_ = r.conn.SetReadDeadline(time.Now().Add(silenceLimit))
+		_ = r.conn.SetReadDeadline(time.Now().Add(streamReadTimeout))
 		kind, payload, err := readStreamFrame(r.frames)
 		switch {
 		case err != nil:

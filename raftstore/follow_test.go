@@ -11,7 +11,7 @@ import (
 )
 
 // An agent switches servers when its stream stalls, as after a power loss.
-func TestASilentServerIsLeft(t *testing.T) {
+func TestAgentLeavesStalledServer(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	apply(t, g.stores[g.leader()], PutSetting{Key: "any", Value: "1"})
 	silent, err := tls.Listen("tcp", "127.0.0.1:0", g.ca.config(t, "silent", time.Now().Add(time.Hour)))
@@ -21,7 +21,7 @@ func TestASilentServerIsLeft(t *testing.T) {
 	go func() {
 		for conn, err := silent.Accept(); err == nil; conn, err = silent.Accept() {
 			asked.Add(1)
-			go beSilent(conn)
+			go serveStalledStream(conn)
 		}
 	}()
 	agent, err := Follow(FollowConfig{
@@ -42,17 +42,17 @@ func TestASilentServerIsLeft(t *testing.T) {
 }
 
 // serveStalledStream accepts an agent, reports that it is up to date and then sends nothing more.
-func beSilent(conn net.Conn) {
+func serveStalledStream(conn net.Conn) {
 	defer conn.Close()
-	if _, err := io.ReadFull(conn, make([]byte, greetingLen)); err == nil {
-		_, _ = conn.Write([]byte{greetingVersion, 0, 0, 0, 0, 0, 0, 0, 0, letIn, 0, 0, 0, 2, frameCurrent, 0})
+	if _, err := io.ReadFull(conn, make([]byte, handshakeLen)); err == nil {
+		_, _ = conn.Write([]byte{protocolVersion, 0, 0, 0, 0, 0, 0, 0, 0, statusAccepted, 0, 0, 0, 2, frameAge, 0})
 	}
 	_, _ = io.Copy(io.Discard, conn) // until the agent disconnects
 }
 
 // All servers are replaced by a new group with a lower index. An agent that kept its index would receive
 // nothing until the new group had passed it.
-func TestServersAreSetUpAnew(t *testing.T) {
+func TestAgentDetectsReplacedGroup(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	for range 20 {
 		apply(t, g.stores[g.leader()], PutSetting{Key: "any", Value: "1"})

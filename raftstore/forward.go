@@ -21,10 +21,10 @@ const (
 	opApply   = 'a' // payload: a unit; response: its index
 	opRead    = 'r' // response: the index that a linearizable read must wait for
 	opServers = 's' // response: []ServerInfo as JSON
-	opWho     = 'w' // response: ServerStatus as JSON
+	opStatus  = 'w' // response: ServerStatus as JSON
 
 	opOK        = '+'
-	opRefused   = '-' // errorResponse as JSON
+	opError     = '-' // errorResponse as JSON
 	opNotLeader = '>' // the leader's address, if known
 
 	maxFrame     = 8 << 20  // bytes
@@ -32,16 +32,16 @@ const (
 	writeTimeout = 5 * time.Second
 )
 
-type refusal struct {
+type errorResponse struct {
 	Index   uint64       `json:"index,omitempty"`
 	Error   *model.Error `json:"error"`
 	Unknown bool         `json:"unknown,omitempty"`
 }
 
 // notLeaderError is a follower's redirect. The leader's address is empty if unknown.
-type notLeader struct{ leader string }
+type notLeaderError struct{ leader string }
 
-func (*notLeader) Error() string { return errNotLeader.Error() }
+func (*notLeaderError) Error() string { return errNotLeader.Error() }
 
 // framer buffers frames and writes them from its own goroutine, so that senders never block.
 type framer struct {
@@ -110,7 +110,7 @@ func readFrame(r *bufio.Reader) (id uint64, op byte, payload []byte, err error) 
 }
 
 // responseFunc is called once with the response to a request. It must not block.
-type answerFunc func(payload []byte, err error)
+type responseFunc func(payload []byte, err error)
 
 // client is a connection to a server.
 type client struct {
@@ -118,12 +118,12 @@ type client struct {
 	err    error
 	framer *framer
 	mu     sync.Mutex
-	calls  map[uint64]answerFunc // nil after the connection is lost
+	calls  map[uint64]responseFunc // nil after the connection is lost
 	lastID uint64
 }
 
 // clientPool holds at most one connection per server.
-type clients struct {
+type clientPool struct {
 	dialer *dialer
 	mu     sync.Mutex
 	open   map[string]*client
@@ -133,7 +133,7 @@ type clients struct {
 }
 
 // send queues a request. If it returns an error, the request was definitely not sent.
-func (c *clients) send(ctx context.Context, address string, op byte, payload []byte, answer answerFunc) error {
+func (c *clientPool) send(ctx context.Context, address string, op byte, payload []byte, response responseFunc) error {
 	conn := c.get(ctx, address)
 	select {
 	case <-conn.ready:
@@ -150,7 +150,7 @@ func (c *clients) send(ctx context.Context, address string, op byte, payload []b
 	}
 	conn.lastID++
 	id := conn.lastID
-	conn.calls[id] = answer
+	conn.calls[id] = response
 	conn.mu.Unlock()
 	if !conn.framer.put(id, op, payload) && conn.take(id) != nil {
 		return errNotLeader
@@ -159,13 +159,13 @@ func (c *clients) send(ctx context.Context, address string, op byte, payload []b
 }
 
 // get returns the client for address, dialing in the background if there is none.
-func (c *clients) get(ctx context.Context, address string) *client {
+func (c *clientPool) get(ctx context.Context, address string) *client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if conn, ok := c.open[address]; ok {
 		return conn
 	}
-	conn := &client{ready: make(chan struct{}), calls: map[uint64]answerFunc{}}
+	conn := &client{ready: make(chan struct{}), calls: map[uint64]responseFunc{}}
 	if c.closed {
 		conn.err = errNotLeader
 		close(conn.ready)
@@ -176,7 +176,7 @@ func (c *clients) get(ctx context.Context, address string) *client {
 	return conn
 }
 
-func (c *clients) run(ctx context.Context, conn *client, address string) {
+func (c *clientPool) run(ctx context.Context, conn *client, address string) {
 	socket, err := c.dialer.dial(ctx, address, forwardProtocol)
 	c.mu.Lock()
 	if err == nil && c.closed {
@@ -196,7 +196,7 @@ func (c *clients) run(ctx context.Context, conn *client, address string) {
 	}
 	done := make(chan struct{})
 	c.wg.Go(func() { conn.framer.run(done) })
-	err = conn.read(func() { c.note(address) })
+	err = conn.read(func() { c.prefer(address) })
 	_ = socket.Close()
 	close(done)
 	c.mu.Lock()
@@ -206,20 +206,20 @@ func (c *clients) run(ctx context.Context, conn *client, address string) {
 	calls := conn.calls
 	conn.calls = nil
 	conn.mu.Unlock()
-	for _, answer := range calls {
-		answer(nil, outcomeUnknown(fmt.Sprintf("the connection to %s was lost: %v", address, err)))
+	for _, response := range calls {
+		response(nil, outcomeUnknown(fmt.Sprintf("the connection to %s was lost: %v", address, err)))
 	}
 }
 
 // prefer records the address of a server that handled a request successfully.
-func (c *clients) note(address string) {
+func (c *clientPool) prefer(address string) {
 	c.mu.Lock()
 	c.last = address
 	c.mu.Unlock()
 }
 
 // preferred returns all, with the address recorded by prefer first.
-func (c *clients) preferred(all []string) []string {
+func (c *clientPool) preferred(all []string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last == "" {
@@ -228,7 +228,7 @@ func (c *clients) preferred(all []string) []string {
 	return append([]string{c.last}, slices.DeleteFunc(slices.Clone(all), func(a string) bool { return a == c.last })...)
 }
 
-func (c *clients) close() {
+func (c *clientPool) close() {
 	c.mu.Lock()
 	c.closed = true
 	for _, conn := range c.open {
@@ -240,48 +240,48 @@ func (c *clients) close() {
 	c.wg.Wait()
 }
 
-func (c *client) take(id uint64) answerFunc {
+func (c *client) take(id uint64) responseFunc {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	answer := c.calls[id]
+	response := c.calls[id]
 	delete(c.calls, id)
-	return answer
+	return response
 }
 
 // read dispatches responses until the connection fails. It calls onSuccess for the first successful one.
-func (c *client) read(leads func()) error {
+func (c *client) read(onSuccess func()) error {
 	r, first := bufio.NewReaderSize(c.framer.conn, 64<<10), true
 	for {
 		id, op, payload, err := readFrame(r)
 		if err != nil {
 			return err
 		}
-		answer := c.take(id)
-		if answer == nil {
+		response := c.take(id)
+		if response == nil {
 			continue
 		}
 		switch op {
 		case opNotLeader:
-			answer(nil, &notLeader{string(payload)})
-		case opRefused:
-			answer(nil, decodeRefusal(payload))
+			response(nil, &notLeaderError{string(payload)})
+		case opError:
+			response(nil, decodeError(payload))
 		default:
 			if first {
-				leads()
+				onSuccess()
 				first = false
 			}
-			answer(payload, nil)
+			response(payload, nil)
 		}
 	}
 }
 
-func decodeRefusal(payload []byte) error {
-	var r refusal
+func decodeError(payload []byte) error {
+	var r errorResponse
 	if err := json.Unmarshal(payload, &r); err != nil || r.Error == nil {
 		return outcomeUnknown("malformed response from the Raft leader")
 	}
 	if r.Unknown {
-		return unknownOutcome{r.Error}
+		return outcomeUnknownError{r.Error}
 	}
 	return r.Error
 }

@@ -17,17 +17,17 @@ import (
 // fsm is the replicated state machine. A single goroutine applies changes (Raft's on a server, the stream
 // reader on an agent); readers use the most recently published State.
 type fsm struct {
-	log      *slog.Logger
-	db       *memdb.MemDB
-	derived  *derived
-	replaced chan struct{} // closed when db is replaced
-	current  atomic.Pointer[State]
-	covered  atomic.Uint64 // index of the last barrier or configuration entry applied
-	members  atomic.Uint64 // index of the last configuration change; 0 if unknown
-	pending  atomic.Int64  // bytes applied since the last snapshot
-	recent   recent
-	stop     func(error) // stops this server
-	behind   error       // set by an entry from a newer version; nothing more is applied
+	log          *slog.Logger
+	db           *memdb.MemDB
+	derived      *derived
+	replaced     chan struct{} // closed when db is replaced
+	current      atomic.Pointer[State]
+	barrierIndex atomic.Uint64 // index of the last barrier or configuration entry applied
+	configIndex  atomic.Uint64 // index of the last configuration change; 0 if unknown
+	logBytes     atomic.Int64  // bytes applied since the last snapshot
+	recent       changeBuffer
+	stop         func(error) // stops this server
+	haltErr      error       // set by an entry from a newer version; nothing more is applied
 
 	discard func(snapshot string) error // removes a partially written snapshot
 }
@@ -38,7 +38,7 @@ func newFSM(log *slog.Logger) *fsm {
 	return f
 }
 
-func newDerived() *derived { return &derived{events: map[string]int{}, carried: carried{}} }
+func newDerived() *derived { return &derived{events: map[string]int{}, byHost: hostIndex{}} }
 
 // replace swaps in a new database and wakes all watchers.
 func (f *fsm) replace(db *memdb.MemDB, d *derived, index uint64) {
@@ -55,27 +55,27 @@ func (f *fsm) publish(index uint64) {
 	before, next := f.current.Load(), make(chan struct{})
 	f.derived.shared = true
 	state := &State{
-		txn: f.db.Txn(false), carried: f.derived.carried, index: index,
-		next: next, replaced: f.replaced, end: func() { close(next) },
+		txn: f.db.Txn(false), byHost: f.derived.byHost, index: index,
+		next: next, replaced: f.replaced, supersede: func() { close(next) },
 	}
 	f.current.Store(state)
 	if before != nil {
-		before.end()
+		before.supersede()
 	}
 }
 
 // Apply implements raft.FSM. It returns a []error with the result of each unit. A malformed entry is a no-op
 // on every server.
 func (f *fsm) Apply(entry *raft.Log) any {
-	f.pending.Add(int64(len(entry.Data)))
+	f.logBytes.Add(int64(len(entry.Data)))
 	units, err := decodeEntry(entry.Data)
 	if err != nil {
 		f.log.Error("skipping malformed Raft log entry", "index", entry.Index, "err", err)
 	}
 	results := make([]error, len(units))
-	if f.outdated(entry.Data, units) {
+	if f.haltIfUnsupported(entry.Data, units) {
 		for i := range results {
-			results[i] = f.behind
+			results[i] = f.haltErr
 		}
 		return results
 	}
@@ -83,10 +83,10 @@ func (f *fsm) Apply(entry *raft.Log) any {
 	for i, unit := range units {
 		results[i] = t.apply(unit)
 		if model.CodeOf(results[i]) == model.CodeUnavailable && f.stop != nil { // restoring a newer version's snapshot
-			f.behind = results[i]
-			f.stop(f.behind)
+			f.haltErr = results[i]
+			f.stop(f.haltErr)
 			t.txn.Abort()
-			return slices.Repeat([]error{f.behind}, len(units))
+			return slices.Repeat([]error{f.haltErr}, len(units))
 		}
 	}
 	t.txn.Commit()
@@ -98,22 +98,22 @@ func (f *fsm) Apply(entry *raft.Log) any {
 // haltIfUnsupported stops the server at an entry from a newer pgctl version and reports whether the FSM is
 // halted. Skipping the entry would make the state diverge. It stays in the log and is applied after the
 // upgrade.
-func (f *fsm) outdated(entry []byte, units [][]byte) bool {
-	if f.stop == nil || f.behind != nil {
-		return f.behind != nil
+func (f *fsm) haltIfUnsupported(entry []byte, units [][]byte) bool {
+	if f.stop == nil || f.haltErr != nil {
+		return f.haltErr != nil
 	}
 	if len(entry) > 0 && entry[0] > wireVersion {
-		f.behind = newer("entry format version %d", entry[0])
+		f.haltErr = newerVersionError("entry format version %d", entry[0])
 	}
 	for _, unit := range units {
-		if f.behind == nil {
-			f.behind = foreign(unit)
+		if f.haltErr == nil {
+			f.haltErr = checkSupported(unit)
 		}
 	}
-	if f.behind != nil {
-		f.stop(f.behind)
+	if f.haltErr != nil {
+		f.stop(f.haltErr)
 	}
-	return f.behind != nil
+	return f.haltErr != nil
 }
 
 func (f *fsm) begin(index uint64) *tx {
@@ -142,48 +142,48 @@ func (t *tx) apply(unit []byte) error {
 // StoreConfiguration implements raft.ConfigurationStore. Configuration entries bypass Apply, so they are
 // marked as applied here for the sake of linearizable reads.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
-	f.members.Store(index)
-	f.cover(index)
+	f.configIndex.Store(index)
+	f.markApplied(index)
 }
 
-func (f *fsm) cover(index uint64) {
+func (f *fsm) markApplied(index uint64) {
 	for {
-		old := f.covered.Load()
-		if old >= index || f.covered.CompareAndSwap(old, index) {
+		old := f.barrierIndex.Load()
+		if old >= index || f.barrierIndex.CompareAndSwap(old, index) {
 			return
 		}
 	}
 }
 
 // applied returns the index up to which all entries are reflected in the state.
-func (f *fsm) applied() uint64 { return max(f.current.Load().index, f.covered.Load()) }
+func (f *fsm) applied() uint64 { return max(f.current.Load().index, f.barrierIndex.Load()) }
 
 // Snapshot implements raft.FSM. It copies nothing, since a State is immutable.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
-	if f.behind != nil { // compaction would discard entries that were not applied
-		return nil, f.behind
+	if f.haltErr != nil { // compaction would discard entries that were not applied
+		return nil, f.haltErr
 	}
-	f.pending.Store(0)
+	f.logBytes.Store(0)
 	return snapshot{f.current.Load(), f.discard}, nil
 }
 
 // Restore implements raft.FSM.
 func (f *fsm) Restore(r io.ReadCloser) error {
-	db, d, index, err := loadSnapshot(r, decodeStrictly) // dropping unknown fields would make servers diverge
+	db, d, index, err := loadSnapshot(r, unmarshalStrict) // dropping unknown fields would make servers diverge
 	if err != nil {
 		return fmt.Errorf("reading the snapshot: %w", err)
 	}
 	f.replace(db, d, index)
-	f.members.Store(0) // Raft does not pass the index of the snapshot's configuration
+	f.configIndex.Store(0) // Raft does not pass the index of the snapshot's configuration
 	return nil
 }
 
 // loadSnapshot reads a snapshot into a new database.
-func loadSnapshot(r io.Reader, read reading) (*memdb.MemDB, *derived, uint64, error) {
+func loadSnapshot(r io.Reader, unmarshal unmarshalFunc) (*memdb.MemDB, *derived, uint64, error) {
 	db, d := newDB(), newDerived()
 	txn := db.Txn(true)
-	index, err := readSnapshot(r, read, func(tb *table, row any) error {
-		d.follow(change{tb, nil, row})
+	index, err := readSnapshot(r, unmarshal, func(tb *table, row any) error {
+		d.update(change{tb, nil, row})
 		return txn.Insert(tb.name, row)
 	})
 	if err != nil {
@@ -219,7 +219,7 @@ const (
 )
 
 // changeBuffer holds the row changes of recent entries for streaming to agents.
-type recent struct {
+type changeBuffer struct {
 	mu      sync.Mutex
 	entries []*delta
 	changes int
@@ -234,13 +234,13 @@ type delta struct {
 	bytes   []byte
 }
 
-func (r *recent) clear(since uint64) {
+func (r *changeBuffer) clear(since uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.entries, r.changes, r.since = nil, 0, since
 }
 
-func (r *recent) add(index uint64, changes []change) {
+func (r *changeBuffer) add(index uint64, changes []change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.entries = append(r.entries, &delta{index: index, changes: changes})
@@ -253,7 +253,7 @@ func (r *recent) add(index uint64, changes []change) {
 }
 
 // after returns the deltas after index, or false if some have been evicted.
-func (r *recent) after(index uint64) ([]*delta, bool) {
+func (r *changeBuffer) after(index uint64) ([]*delta, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if index < r.since {
@@ -268,7 +268,7 @@ func (r *recent) after(index uint64) ([]*delta, bool) {
 }
 
 // asModelError converts the result of a unit to a *model.Error.
-func known(err error) *model.Error {
+func asModelError(err error) *model.Error {
 	if err == nil {
 		return nil
 	}

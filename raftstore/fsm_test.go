@@ -16,7 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-func bytesOf(t testing.TB, s *State) []byte {
+func snapshotBytes(t testing.TB, s *State) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	must(t, writeSnapshot(&b, s, tables))
@@ -24,21 +24,21 @@ func bytesOf(t testing.TB, s *State) []byte {
 }
 
 // populatedFSM returns an FSM with sample rows.
-func one(t testing.TB) *machine {
-	m := newMachine(t)
+func populatedFSM(t testing.TB) *testFSM {
+	m := newTestFSM(t)
 	m.must(PutHost{model.Host{Name: "host-3"}}, PutSetting{Key: "k", Value: "v"})
 	m.must(largeCluster(1)...)
-	m.must(named("gone"), DeleteCluster{Name: "gone"}, PurgeCluster{Name: "gone"})
+	m.must(putCluster("gone"), DeleteCluster{Name: "gone"}, PurgeCluster{Name: "gone"})
 	m.must(RecordEvents{[]model.Event{{Kind: "a", Cluster: "cluster-00001"}, {Kind: "b"}}})
 	m.must(restoreBegin{"R1"}, restoreChunk{chunk{0, []byte("half"), "R1"}})
 	return m
 }
 
 func TestFailedUnitLeavesNothing(t *testing.T) {
-	m := one(t)
-	before := bytesOf(t, m.state())
+	m := populatedFSM(t)
+	before := snapshotBytes(t, m.state())
 	for _, cmds := range [][]Command{
-		{named("new"), PutHost{model.Host{Name: "h"}}, DeleteCluster{Name: "none"}},
+		{putCluster("new"), PutHost{model.Host{Name: "h"}}, DeleteCluster{Name: "none"}},
 		{DeleteCluster{Name: "cluster-00001"}, PurgeCluster{Name: "cluster-00001"}, RemoveHost{"none"}},
 		{RecordEvents{[]model.Event{{Kind: "x"}}}, PutSetting{Key: "k", Value: "w"}, RemoveHost{"none"}},
 		{restoreBegin{"R2"}, RemoveHost{"none"}},
@@ -47,24 +47,24 @@ func TestFailedUnitLeavesNothing(t *testing.T) {
 		if err := m.do(cmds...); err == nil {
 			t.Fatal("no error")
 		}
-		if !bytes.Equal(before, bytesOf(t, m.state())) {
+		if !bytes.Equal(before, snapshotBytes(t, m.state())) {
 			t.Fatalf("%T… left something behind", cmds[0])
 		}
 	}
-	if m.derived.total != 2 || m.derived.freePort(5432, 5999) != 5433 {
-		t.Fatalf("derived: %d events, port %d", m.derived.total, m.derived.freePort(5432, 5999))
+	if m.derived.totalEvents != 2 || m.derived.freePort(5432, 5999) != 5433 {
+		t.Fatalf("derived: %d events, port %d", m.derived.totalEvents, m.derived.freePort(5432, 5999))
 	}
 }
 
 func TestUnitsOfOneEntryAreIndependent(t *testing.T) {
-	m := newMachine(t)
-	var batch []*pending
-	for _, cmd := range []Command{named("a"), RemoveHost{"none"}, PutCluster{Cluster: model.Cluster{Name: "a"}, Expect: ptr(uint64(0))}, named("b")} {
+	m := newTestFSM(t)
+	var batch []*pendingUnit
+	for _, cmd := range []Command{putCluster("a"), RemoveHost{"none"}, PutCluster{Cluster: model.Cluster{Name: "a"}, Expect: ptr(uint64(0))}, putCluster("b")} {
 		unit, err := encodeUnit(testTime, []Command{cmd})
 		must(t, err)
-		batch = append(batch, &pending{unit: unit})
+		batch = append(batch, &pendingUnit{unit: unit})
 	}
-	batch = append(batch, &pending{unit: []byte("nonsense")}, &pending{})
+	batch = append(batch, &pendingUnit{unit: []byte("nonsense")}, &pendingUnit{})
 	results := m.Apply(&raft.Log{Index: 1, Data: encodeEntry(batch)}).([]error)
 	var failed []bool
 	for _, err := range results {
@@ -79,7 +79,7 @@ func TestUnitsOfOneEntryAreIndependent(t *testing.T) {
 }
 
 func TestUnknownKindsAndVersionsAreRefused(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	good, err := encodeUnit(testTime, []Command{PutSetting{Key: "k", Value: "v"}})
 	must(t, err)
 	for i, unit := range [][]byte{
@@ -88,7 +88,7 @@ func TestUnknownKindsAndVersionsAreRefused(t *testing.T) {
 		append([]byte{2}, good[1:]...),
 		good[:len(good)-1], append(slices.Clone(good), 0), nil,
 	} {
-		results := m.Apply(&raft.Log{Index: uint64(i + 1), Data: encodeEntry([]*pending{{unit: unit}})}).([]error)
+		results := m.Apply(&raft.Log{Index: uint64(i + 1), Data: encodeEntry([]*pendingUnit{{unit: unit}})}).([]error)
 		wantError(t, results[0], model.CodeInvalid, "")
 	}
 	m.Apply(&raft.Log{Index: 9, Data: []byte("no entry")})
@@ -98,7 +98,7 @@ func TestUnknownKindsAndVersionsAreRefused(t *testing.T) {
 }
 
 // A command with a packed encoding can also be decoded from JSON.
-func TestBothFormsOfABodyAreRead(t *testing.T) {
+func TestDecodeCommandEncodings(t *testing.T) {
 	for _, want := range []PutSetting{{Key: "k", Value: "v"}, {Key: "k", Value: "", Expect: ptr(uint64(0))}, {Key: "k", Value: "é", Expect: ptr(uint64(1 << 40))}} {
 		text, err := json.Marshal(want)
 		must(t, err)
@@ -116,7 +116,7 @@ func TestBothFormsOfABodyAreRead(t *testing.T) {
 func randomEntries(t testing.TB, r *rand.Rand, n int) [][]byte {
 	var entries [][]byte
 	for range n {
-		var batch []*pending
+		var batch []*pendingUnit
 		for range 1 + r.IntN(4) {
 			var cmds []Command
 			for range 1 + r.IntN(3) {
@@ -124,7 +124,7 @@ func randomEntries(t testing.TB, r *rand.Rand, n int) [][]byte {
 			}
 			unit, err := encodeUnit(testTime.Add(time.Duration(r.IntN(1000))*time.Second), cmds)
 			if err == nil {
-				batch = append(batch, &pending{unit: unit})
+				batch = append(batch, &pendingUnit{unit: unit})
 			}
 		}
 		entries = append(entries, encodeEntry(batch))
@@ -160,21 +160,21 @@ func randomCommand(r *rand.Rand) Command {
 	return SetLeadership{Next: l}
 }
 
-func TestSameEntriesMakeTheSameBytes(t *testing.T) {
+func TestFSMIsDeterministic(t *testing.T) {
 	for seed := range uint64(4) {
 		entries := randomEntries(t, rand.New(rand.NewPCG(seed, 1)), 120)
-		a, b := newMachine(t), newMachine(t)
+		a, b := newTestFSM(t), newTestFSM(t)
 		for i, e := range entries {
 			a.Apply(&raft.Log{Index: uint64(i + 1), Data: e})
 			b.Apply(&raft.Log{Index: uint64(i + 1), Data: e})
 			if i == 60 { // b is restarted from a snapshot
-				must(t, b.Restore(nopCloser{bytes.NewReader(bytesOf(t, b.state()))}))
+				must(t, b.Restore(nopCloser{bytes.NewReader(snapshotBytes(t, b.state()))}))
 			}
 		}
-		if !bytes.Equal(bytesOf(t, a.state()), bytesOf(t, b.state())) {
+		if !bytes.Equal(snapshotBytes(t, a.state()), snapshotBytes(t, b.state())) {
 			t.Fatalf("seed %d: states differ", seed)
 		}
-		_, d, _, err := loadSnapshot(bytes.NewReader(bytesOf(t, a.state())), decodeStrictly)
+		_, d, _, err := loadSnapshot(bytes.NewReader(snapshotBytes(t, a.state())), unmarshalStrict)
 		must(t, err)
 		if d.shared = a.derived.shared; !reflect.DeepEqual(d, a.derived) {
 			t.Fatalf("seed %d: derived data differs", seed)
@@ -188,7 +188,7 @@ func (nopCloser) Close() error { return nil }
 
 func TestAgentsFollowEveryChange(t *testing.T) {
 	for seed := range uint64(4) {
-		server, agent := newMachine(t), newFSM(slog.New(slog.DiscardHandler))
+		server, agent := newTestFSM(t), newFSM(slog.New(slog.DiscardHandler))
 		for i, e := range randomEntries(t, rand.New(rand.NewPCG(seed, 2)), 120) {
 			server.Apply(&raft.Log{Index: uint64(i + 1), Data: e})
 		}
@@ -197,10 +197,10 @@ func TestAgentsFollowEveryChange(t *testing.T) {
 			t.Fatalf("%d deltas", len(deltas))
 		}
 		for _, d := range deltas {
-			must(t, agent.follow(d.encoded()))
+			must(t, agent.applyDelta(d.encoded()))
 		}
 		var want, have bytes.Buffer
-		must(t, writeSnapshot(&want, server.state(), published))
+		must(t, writeSnapshot(&want, server.state(), agentTables))
 		must(t, writeSnapshot(&have, agent.current.Load(), tables))
 		if !bytes.Equal(want.Bytes(), have.Bytes()) {
 			t.Fatalf("seed %d: the agent's state differs", seed)
@@ -208,8 +208,8 @@ func TestAgentsFollowEveryChange(t *testing.T) {
 	}
 }
 
-func TestRecentForgetsTheOldest(t *testing.T) {
-	m := newMachine(t)
+func TestChangeBufferEvictsOldest(t *testing.T) {
+	m := newTestFSM(t)
 	for range maxRecentEntries + 5 {
 		m.must(PutSetting{Key: "k", Value: "v"})
 	}
@@ -224,24 +224,24 @@ func TestRecentForgetsTheOldest(t *testing.T) {
 	}
 }
 
-func TestDamagedSnapshotsAreRefused(t *testing.T) {
-	m := one(t)
-	good := bytesOf(t, m.state())
+func TestCorruptSnapshotIsRefused(t *testing.T) {
+	m := populatedFSM(t)
+	good := snapshotBytes(t, m.state())
 	for cut := 0; cut < len(good); cut += 7 {
-		_, err := readSnapshot(bytes.NewReader(good[:cut]), decodeStrictly, func(*table, any) error { return nil })
+		_, err := readSnapshot(bytes.NewReader(good[:cut]), unmarshalStrict, func(*table, any) error { return nil })
 		wantError(t, err, model.CodeInvalid, "")
 	}
 	for at := 0; at < len(good); at += 5 {
 		bad := slices.Clone(good)
 		bad[at] ^= 0x11
-		if _, err := readSnapshot(bytes.NewReader(bad), decodeStrictly, func(*table, any) error { return nil }); err == nil {
+		if _, err := readSnapshot(bytes.NewReader(bad), unmarshalStrict, func(*table, any) error { return nil }); err == nil {
 			t.Fatalf("a flipped bit at %d was not noticed", at)
 		}
 	}
 	if err := m.Restore(nopCloser{bytes.NewReader([]byte("garbage"))}); err == nil {
 		t.Fatal("garbage restored")
 	}
-	if !bytes.Equal(good, bytesOf(t, m.state())) {
+	if !bytes.Equal(good, snapshotBytes(t, m.state())) {
 		t.Fatal("a failed restore changed the state")
 	}
 }
@@ -249,12 +249,12 @@ func TestDamagedSnapshotsAreRefused(t *testing.T) {
 // TestOneChangeWakesOnlyItsWatchers has a watcher on each of 10,000 clusters.
 func TestOneChangeWakesOnlyItsWatchers(t *testing.T) {
 	const clusters = 10_000
-	m := newMachine(t)
+	m := newTestFSM(t)
 	m.must(PutSetting{Key: settingPortFirst, Value: "2000"}, PutSetting{Key: settingPortLast, Value: "65000"})
 	for i := 0; i < clusters; i += 100 {
 		var cmds []Command
 		for n := range 100 {
-			cmds = append(cmds, named(fmt.Sprintf("c%d", i+n)))
+			cmds = append(cmds, putCluster(fmt.Sprintf("c%d", i+n)))
 		}
 		m.must(cmds...)
 	}
@@ -266,8 +266,8 @@ func TestOneChangeWakesOnlyItsWatchers(t *testing.T) {
 	for i := range clusters {
 		watch(ClusterTopic(fmt.Sprintf("c%d", i)))
 	}
-	m.must(named("c77"), RecordEvents{[]model.Event{{Kind: "k", Cluster: "c4711"}}})
-	m.must(named("new"), PutSetting{Key: "a", Value: "b"}) // wakes none of them
+	m.must(putCluster("c77"), RecordEvents{[]model.Event{{Kind: "k", Cluster: "c4711"}}})
+	m.must(putCluster("new"), PutSetting{Key: "a", Value: "b"}) // wakes none of them
 	var got []string
 	for topic, set := range sets {
 		for ch := range set {
@@ -284,8 +284,8 @@ func TestOneChangeWakesOnlyItsWatchers(t *testing.T) {
 	}
 }
 
-func TestHostTopicTellsAllThatAnAgentNeeds(t *testing.T) {
-	m := newMachine(t)
+func TestHostTopic(t *testing.T) {
+	m := newTestFSM(t)
 	changed := func(host string, cmds ...Command) {
 		t.Helper()
 		m.must(cmds...)
@@ -294,9 +294,9 @@ func TestHostTopicTellsAllThatAnAgentNeeds(t *testing.T) {
 		}
 	}
 	changed("h1", PutHost{model.Host{Name: "h1"}})
-	m.must(named("shop"))
+	m.must(putCluster("shop"))
 	changed("h1", SetInstances{Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "h1"}}})
-	changed("h1", named("shop"))
+	changed("h1", putCluster("shop"))
 	changed("h1", SetLeadership{Next: steady()})
 	changed("h1", PutSecrets{Secrets: []model.Secret{{Cluster: "shop", User: "u", Ciphertext: []byte("x")}}})
 	i, _ := m.state().Instance("shop-0")
@@ -304,19 +304,19 @@ func TestHostTopicTellsAllThatAnAgentNeeds(t *testing.T) {
 	changed("h1", SetInstances{Cluster: "shop", Put: []model.Instance{i}})
 	changed("h2", DeleteCluster{Name: "shop"})
 	changed("h2", PurgeCluster{Name: "shop"})
-	m.must(named("other"))
+	m.must(putCluster("other"))
 	if m.state().Changed(HostTopic("h1")) == m.index {
 		t.Fatal("an unrelated cluster touched the host topic")
 	}
 }
 
 // A Leadership saved during an election must still be valid after a restore.
-func TestRestoredElectionCanGoOn(t *testing.T) {
-	m, saving := newMachine(t), steady()
+func TestRestoreDuringElection(t *testing.T) {
+	m, saving := newTestFSM(t), steady()
 	saving.Phase, saving.Primary, saving.CatchUp = model.Recruiting, "", &model.CatchUp{Incarnation: "bbbbbbbb", From: "cccccccc"}
-	m.must(named(saving.Cluster), SetLeadership{Next: saving})
+	m.must(putCluster(saving.Cluster), SetLeadership{Next: saving})
 	var file bytes.Buffer
-	must(t, writeSnapshot(&file, m.state(), saved))
+	must(t, writeSnapshot(&file, m.state(), savedTables))
 	m.must(restoreBegin{"R1"}, restoreChunk{chunk{0, file.Bytes(), "R1"}}, restoreCommit{"R1", 1})
 	l, _ := m.state().Leadership(saving.Cluster)
 	if err := l.Check(); err != nil || l.Phase != model.Unknown {
@@ -325,10 +325,10 @@ func TestRestoredElectionCanGoOn(t *testing.T) {
 }
 
 func TestRestoreMakesLeadershipsUnknown(t *testing.T) {
-	m := one(t)
+	m := populatedFSM(t)
 	var file bytes.Buffer
-	must(t, writeSnapshot(&file, m.state(), saved))
-	m.must(named("later"), DeleteCluster{Name: "cluster-00001"})
+	must(t, writeSnapshot(&file, m.state(), savedTables))
+	m.must(putCluster("later"), DeleteCluster{Name: "cluster-00001"})
 	m.must(restoreBegin{"R2"}, restoreChunk{chunk{0, file.Bytes()[:100], "R2"}})
 	m.fails(model.CodeConflict, "", restoreCommit{"R1", 1})
 	m.fails(model.CodeConflict, "", restoreCommit{"R2", 2})
@@ -356,8 +356,8 @@ func TestRestoreMakesLeadershipsUnknown(t *testing.T) {
 	if left := slices.Collect(rows[chunk](s.txn, restoresTable, "id_prefix", "")); len(left) != 0 {
 		t.Fatal("staged chunks were not removed")
 	}
-	if m.derived.total != 3 || m.derived.freePort(5432, 5999) != 5433 {
-		t.Fatalf("derived: %d, %d", m.derived.total, m.derived.freePort(5432, 5999))
+	if m.derived.totalEvents != 3 || m.derived.freePort(5432, 5999) != 5433 {
+		t.Fatalf("derived: %d, %d", m.derived.totalEvents, m.derived.freePort(5432, 5999))
 	}
 }
 
@@ -368,18 +368,18 @@ func FuzzApply(f *testing.F) {
 	}
 	unit, err := encodeUnit(testTime, []Command{restoreBegin{"R"}, restoreChunk{chunk{0, []byte("x"), "R"}}, restoreCommit{"R", 1}})
 	must(f, err)
-	f.Add(encodeEntry([]*pending{{unit: unit}}))
+	f.Add(encodeEntry([]*pendingUnit{{unit: unit}}))
 	f.Add([]byte{1, 1})
 	f.Fuzz(func(t *testing.T, entry []byte) {
-		m := newMachine(t)
+		m := newTestFSM(t)
 		m.must(largeCluster(1)...)
 		m.Apply(&raft.Log{Index: 2, Data: entry})
 		if units, err := decodeEntry(entry); err != nil || len(units) == 0 {
-			m.Apply(&raft.Log{Index: 2, Data: encodeEntry([]*pending{{unit: entry}})}) // as a unit, too
+			m.Apply(&raft.Log{Index: 2, Data: encodeEntry([]*pendingUnit{{unit: entry}})}) // as a unit, too
 		}
-		before := bytesOf(t, m.state())
+		before := snapshotBytes(t, m.state())
 		must(t, m.Restore(nopCloser{bytes.NewReader(before)}))
-		if !bytes.Equal(before, bytesOf(t, m.state())) {
+		if !bytes.Equal(before, snapshotBytes(t, m.state())) {
 			t.Fatal("a loaded snapshot differs from the saved one")
 		}
 	})

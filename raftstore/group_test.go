@@ -94,7 +94,7 @@ func testSecretsOf(t *testing.T, leader, follower, agent *Store) {
 	}
 }
 
-func TestManyWritersFromEverywhere(t *testing.T) {
+func TestConcurrentWriters(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	agent := g.follow()
 	var wg sync.WaitGroup
@@ -126,7 +126,7 @@ func TestFollowerAndAgentCatchUpBySnapshot(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) { c.TrailingLogs, c.SnapshotThreshold = 4, 1<<30 })
 	agent := g.follow()
 	away := g.follower()
-	apply(t, g.stores[away], named("shop"))
+	apply(t, g.stores[away], putCluster("shop"))
 	g.stop(away)
 	leader := g.stores[g.leader()]
 	for i := range 50 {
@@ -145,10 +145,10 @@ func TestFollowerAndAgentCatchUpBySnapshot(t *testing.T) {
 	}
 }
 
-func TestRestartOfAll(t *testing.T) {
+func TestRestartAllServers(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	agent := g.follow()
-	apply(t, agent, named("shop"), PutHost{model.Host{Name: "h"}})
+	apply(t, agent, putCluster("shop"), PutHost{model.Host{Name: "h"}})
 	must(t, g.stores[g.leader()].raft.Snapshot().Error())
 	index := apply(t, g.stores[g.leader()], PutSetting{Key: "after", Value: "snapshot"})
 	_, err := agent.Wait(context.Background(), index-1, Everything)
@@ -161,7 +161,7 @@ func TestRestartOfAll(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
-	_, err = agent.Apply(ctx, named("never"))
+	_, err = agent.Apply(ctx, putCluster("never"))
 	wantError(t, err, model.CodeUnavailable, "")
 	for i := range g.stores {
 		g.start(i)
@@ -178,7 +178,7 @@ func TestRestartOfAll(t *testing.T) {
 	}
 }
 
-func TestRestoreReachesEverybody(t *testing.T) {
+func TestRestoreReachesAllDaemons(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	agent, s := g.follow(), g.stores[g.follower()]
 	apply(t, s, largeCluster(1)...)
@@ -186,7 +186,7 @@ func TestRestoreReachesEverybody(t *testing.T) {
 	var file bytes.Buffer
 	must(t, s.SaveSnapshot(&file))
 	wantError(t, s.RestoreSnapshot(context.Background(), bytes.NewReader(file.Bytes()[:300])), model.CodeInvalid, "")
-	before := apply(t, s, named("later"))
+	before := apply(t, s, putCluster("later"))
 	must(t, s.RestoreSnapshot(context.Background(), &file))
 	for _, s := range append(slices.Clone(g.stores), agent) {
 		state, err := s.Wait(context.Background(), before, ClusterTopic("cluster-00001"))
@@ -199,7 +199,7 @@ func TestRestoreReachesEverybody(t *testing.T) {
 	}
 }
 
-func TestFolderIsLocked(t *testing.T) {
+func TestDirectoryIsLocked(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.configs[0]
 	c.Listen = "127.0.0.1:0"
@@ -235,7 +235,7 @@ func TestOpenRefuses(t *testing.T) {
 	wantError(t, err, model.CodeInvalid, "addresses")
 }
 
-func TestAFailingDiskStopsTheServer(t *testing.T) {
+func TestDiskFailureStopsServer(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leader := g.leader()
 	s := g.stores[leader]
@@ -251,36 +251,36 @@ func TestAFailingDiskStopsTheServer(t *testing.T) {
 }
 
 // logBuffer collects log output and is safe for concurrent use.
-type lines struct {
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *lines) has(part string) bool {
+func (l *logBuffer) has(part string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Contains(l.text.String(), part)
 }
 
-func TestWrongCertificatesAreNamed(t *testing.T) {
-	var server, client lines
+func TestCertificateErrorsAreLogged(t *testing.T) {
+	var server, client logBuffer
 	g := newGroup(t, 1, func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&server, nil)) })
 	g.leader()
 	all := g.addresses()
 	addresses := func() []string { return all }
-	try := func(name string, ca *authority, until time.Time, serverSays, clientSays string) {
+	try := func(name string, ca *testCA, until time.Time, serverLog, clientLog string) {
 		s, err := Follow(FollowConfig{
 			Name: "agent", Addresses: addresses, TLS: ca.config(t, name, until),
 			Log: slog.New(slog.NewTextHandler(&client, nil)),
 		})
 		must(t, err)
-		for text, log := range map[string]*lines{serverSays: &server, clientSays: &client} {
+		for text, log := range map[string]*logBuffer{serverLog: &server, clientLog: &client} {
 			eventually(t, "log of "+text, func() bool { return log.has(text) && log.has("peer=127.0.0.1:") })
 		}
 		if s.State().Index() != 0 {
@@ -293,7 +293,7 @@ func TestWrongCertificatesAreNamed(t *testing.T) {
 }
 
 // Followers must learn of a single non-urgent commit without waiting for Raft's long CommitTimeout.
-func TestALoneWriteIsAnnounced(t *testing.T) {
+func TestSingleCommitIsAnnounced(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leader := g.stores[g.leader()]
 	index := apply(t, leader, PutSetting{Key: "lone", Value: `"write"`})
@@ -304,15 +304,15 @@ func TestALoneWriteIsAnnounced(t *testing.T) {
 }
 
 // A leader doubles its heartbeat timeout and resets it when it steps down.
-func TestPaceOfALeader(t *testing.T) {
+func TestLeaderTimeouts(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leads := func(s *Store) bool {
 		c := s.raft.ReloadableConfig()
-		return c.HeartbeatTimeout == 2*s.patience.heartbeat && c.ElectionTimeout >= c.HeartbeatTimeout
+		return c.HeartbeatTimeout == 2*s.timeouts.heartbeat && c.ElectionTimeout >= c.HeartbeatTimeout
 	}
 	follows := func(s *Store) bool {
 		c := s.raft.ReloadableConfig()
-		return [2]time.Duration{c.HeartbeatTimeout, c.ElectionTimeout} == s.patience
+		return raftTimeouts{c.HeartbeatTimeout, c.ElectionTimeout} == s.timeouts
 	}
 	old := g.stores[g.leader()]
 	eventually(t, "leader timeouts on the leader", func() bool { return leads(old) })
@@ -322,21 +322,21 @@ func TestPaceOfALeader(t *testing.T) {
 }
 
 // Latency between distant data centers must not trigger elections.
-func TestPatienceGrowsWithDistance(t *testing.T) {
+func TestTimeoutGrowsWithLatency(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	leader := g.leader()
 	for i, s := range g.stores {
 		if i != leader {
 			eventually(t, "a round-trip measurement", func() bool {
-				trip := g.stores[leader].RoundTrip(s.address)
-				return trip > 0 && trip < time.Second && s.Timeout() == defaultTimeout
+				rtt := g.stores[leader].RoundTrip(s.address)
+				return rtt > 0 && rtt < time.Second && s.Timeout() == defaultTimeout
 			})
 		}
-		far := s.dialer.far
-		far.mu.Lock()
-		far.measure = func(net.Conn) time.Duration { return 120 * time.Millisecond }
-		far.mu.Unlock()
-		far.note("10.0.9.11:7433", nil)
+		tracker := s.dialer.rtt
+		tracker.mu.Lock()
+		tracker.measure = func(net.Conn) time.Duration { return 120 * time.Millisecond }
+		tracker.mu.Unlock()
+		tracker.observe("10.0.9.11:7433", nil)
 		expected := 1200 * time.Millisecond
 		if i == leader {
 			expected = defaultTimeout
@@ -353,8 +353,8 @@ func TestPatienceGrowsWithDistance(t *testing.T) {
 }
 
 // A bogus round-trip measurement must not prevent elections.
-func TestAWrongDistanceIsBounded(t *testing.T) {
-	s := &Store{patience: [2]time.Duration{defaultTimeout, defaultTimeout}, dialer: dialer{far: newDistances()}}
+func TestRoundTripIsCapped(t *testing.T) {
+	s := &Store{timeouts: raftTimeouts{defaultTimeout, defaultTimeout}, dialer: dialer{rtt: newRTTTracker()}}
 	for _, step := range []struct{ measured, patience time.Duration }{
 		{math.MaxUint32 * time.Microsecond, 3 * time.Second},
 		{0, 3 * time.Second}, // unknown: ignored
@@ -362,9 +362,9 @@ func TestAWrongDistanceIsBounded(t *testing.T) {
 		{2 * time.Second, time.Second}, // transient delay: ignored
 		{time.Millisecond, defaultTimeout},
 	} {
-		s.dialer.far.measure = func(net.Conn) time.Duration { return step.measured }
-		s.dialer.far.note("10.0.9.11:7433", nil)
-		if now := s.patient().heartbeat; now != step.patience {
+		s.dialer.rtt.measure = func(net.Conn) time.Duration { return step.measured }
+		s.dialer.rtt.observe("10.0.9.11:7433", nil)
+		if now := s.followerTimeouts().heartbeat; now != step.patience {
 			t.Errorf("after measuring %s: timeout = %s, want %s", step.measured, now, step.patience)
 		}
 	}

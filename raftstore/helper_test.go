@@ -23,12 +23,12 @@ import (
 )
 
 // testCA issues certificates for a test.
-type authority struct {
+type testCA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func newCA(t testing.TB) *authority {
+func newCA(t testing.TB) *testCA {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
@@ -41,11 +41,11 @@ func newCA(t testing.TB) *authority {
 	must(t, err)
 	cert, err := x509.ParseCertificate(der)
 	must(t, err)
-	return &authority{cert, key}
+	return &testCA{cert, key}
 }
 
 // config returns a daemon's TLS configuration with a certificate that expires at until.
-func (a *authority) config(t testing.TB, name string, until time.Time) *tls.Config {
+func (a *testCA) config(t testing.TB, name string, until time.Time) *tls.Config {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
@@ -69,7 +69,7 @@ func (a *authority) config(t testing.TB, name string, until time.Time) *tls.Conf
 // group is a Raft group in this process.
 type group struct {
 	t       testing.TB
-	ca      *authority
+	ca      *testCA
 	configs []Config
 	stores  []*Store // nil: not running
 }
@@ -216,42 +216,42 @@ func wantError(t testing.TB, err error, code model.Code, field string) {
 }
 
 // testFSM is an FSM without Raft.
-type machine struct {
+type testFSM struct {
 	*fsm
 	t     testing.TB
 	index uint64
 }
 
-func newMachine(t testing.TB) *machine {
-	return &machine{fsm: newFSM(slog.New(slog.DiscardHandler)), t: t}
+func newTestFSM(t testing.TB) *testFSM {
+	return &testFSM{fsm: newFSM(slog.New(slog.DiscardHandler)), t: t}
 }
 
 var testTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // do applies one unit.
-func (m *machine) do(cmds ...Command) error {
+func (m *testFSM) do(cmds ...Command) error {
 	m.t.Helper()
 	unit, err := encodeUnit(testTime, cmds)
 	if err != nil {
 		return err
 	}
 	m.index++
-	entry := encodeEntry([]*pending{{unit: unit}})
+	entry := encodeEntry([]*pendingUnit{{unit: unit}})
 	return m.Apply(&raft.Log{Index: m.index, Data: entry}).([]error)[0]
 }
 
-func (m *machine) must(cmds ...Command) {
+func (m *testFSM) must(cmds ...Command) {
 	m.t.Helper()
 	must(m.t, m.do(cmds...))
 }
 
-func (m *machine) fails(code model.Code, field string, cmds ...Command) {
+func (m *testFSM) fails(code model.Code, field string, cmds ...Command) {
 	m.t.Helper()
 	wantError(m.t, m.do(cmds...), code, field)
 }
 
-func (m *machine) state() *State { return m.current.Load() }
+func (m *testFSM) state() *State { return m.current.Load() }
 
-func named(cluster string) PutCluster { return PutCluster{Cluster: model.Cluster{Name: cluster}} }
+func putCluster(cluster string) PutCluster { return PutCluster{Cluster: model.Cluster{Name: cluster}} }
 
 func ptr[T any](v T) *T { return &v }

@@ -112,13 +112,13 @@ func (c RemoveHost) apply(t *tx) error {
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
 	}
-	if here := t.derived.carried[c.Name]; len(here) > 0 {
-		return model.Errorf(model.CodeConflict, "host %s still has instance %s", c.Name, here[0].Name).
+	if instances := t.derived.byHost[c.Name]; len(instances) > 0 {
+		return model.Errorf(model.CodeConflict, "host %s still has instance %s", c.Name, instances[0].Name).
 			WithHint("move its instances first: pgctl host drain %s; "+
 				"instances of deleted clusters are removed when their retention period ends", c.Name)
 	}
 	t.drop(hostsTable, old)
-	t.barHost(c.Name, t.index+1)
+	t.revokeHostCertificates(c.Name, t.index+1)
 	t.touch(HostsTopic)
 	t.forget(HostTopic(c.Name))
 	return nil

@@ -34,7 +34,7 @@ type identity struct {
 const identityFile = "identity.json"
 
 // qualify appends the incarnation to a name or address, as used in the Raft configuration.
-func (i identity) marked(nameOrAddress string) string {
+func (i identity) qualify(nameOrAddress string) string {
 	if i.Incarnation == "" {
 		return nameOrAddress
 	}
@@ -52,21 +52,21 @@ func (i identity) save(dir string) error {
 // IsServerDir reports whether dir holds a server's store or has been prepared for one.
 func Serves(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, versionFile))
-	_, unborn := os.Stat(filepath.Join(dir, identityFile))
-	return err == nil || unborn == nil
+	_, identityErr := os.Stat(filepath.Join(dir, identityFile))
+	return err == nil || identityErr == nil
 }
 
 // PrepareJoin initializes dir for a server that will join an existing group and returns its incarnation. It
 // is idempotent. See Config for generationFile.
-func Prepare(dir, known string) (incarnation string, err error) {
-	n, err := openNewest(known)
+func Prepare(dir, generationFile string) (incarnation string, err error) {
+	n, err := openGenerationStore(generationFile)
 	if err != nil {
 		return "", err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", model.Errorf(model.CodeUnavailable, "cannot create the store directory: %v", err)
 	}
-	i, err := identify(dir, n.get())
+	i, err := loadIdentity(dir, n.get())
 	if err == nil && !i.Invited {
 		i.Invited = true
 		err = i.save(dir)
@@ -114,7 +114,7 @@ func Leave(dir string) (aside string, err error) {
 
 // RequestRecovery makes the next Open of dir form a new single-server group from the state stored there.
 func OrderRecovery(dir string) error {
-	i, err := identify(dir, 0)
+	i, err := loadIdentity(dir, 0)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func OrderRecovery(dir string) error {
 }
 
 // loadIdentity reads the identity in dir, creating one if the directory is new.
-func identify(dir string, generation uint64) (i identity, err error) {
+func loadIdentity(dir string, generation uint64) (i identity, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, identityFile))
 	switch {
 	case err == nil:
@@ -143,14 +143,14 @@ func identify(dir string, generation uint64) (i identity, err error) {
 
 // generationStore holds the latest group generation that this host has seen. It is persisted so that a
 // restarted daemon does not trust a superseded group.
-type newest struct {
-	path string // "": memory only
-	mu   sync.Mutex
-	of   uint64
+type generationStore struct {
+	path       string // "": memory only
+	mu         sync.Mutex
+	generation uint64
 }
 
-func openNewest(path string) (*newest, error) {
-	n := &newest{path: path}
+func openGenerationStore(path string) (*generationStore, error) {
+	n := &generationStore{path: path}
 	if path == "" {
 		return n, nil
 	}
@@ -159,7 +159,7 @@ func openNewest(path string) (*newest, error) {
 		return n, nil
 	}
 	if err == nil {
-		n.of, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
+		n.generation, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
 	}
 	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft group generation: %v", err)
@@ -167,20 +167,20 @@ func openNewest(path string) (*newest, error) {
 	return n, nil
 }
 
-func (n *newest) get() uint64 {
+func (n *generationStore) get() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.of
+	return n.generation
 }
 
 // advance records generation if it is later than the current one.
-func (n *newest) learn(generation uint64) error {
+func (n *generationStore) advance(generation uint64) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if generation <= n.of {
+	if generation <= n.generation {
 		return nil
 	}
-	n.of = generation
+	n.generation = generation
 	if n.path == "" {
 		return nil
 	}
@@ -188,21 +188,21 @@ func (n *newest) learn(generation uint64) error {
 }
 
 // newServerInfo converts a member of the Raft configuration.
-func info(m raft.Server) ServerInfo {
+func newServerInfo(m raft.Server) ServerInfo {
 	name, incarnation, _ := strings.Cut(string(m.ID), "/")
 	return ServerInfo{
-		Name: name, Incarnation: incarnation, Address: plain(m.Address), Voter: m.Suffrage == raft.Voter,
+		Name: name, Incarnation: incarnation, Address: hostPort(m.Address), Voter: m.Suffrage == raft.Voter,
 	}
 }
 
 // raftServer returns the ID and address of m in the Raft configuration.
-func (m ServerInfo) member() raft.Server {
+func (m ServerInfo) raftServer() raft.Server {
 	i := identity{Incarnation: m.Incarnation}
-	return raft.Server{ID: raft.ServerID(i.marked(m.Name)), Address: raft.ServerAddress(i.marked(m.Address))}
+	return raft.Server{ID: raft.ServerID(i.qualify(m.Name)), Address: raft.ServerAddress(i.qualify(m.Address))}
 }
 
 // hostPort strips the incarnation from a Raft address.
-func plain(a raft.ServerAddress) string {
+func hostPort(a raft.ServerAddress) string {
 	address, _, _ := strings.Cut(string(a), "/")
 	return address
 }

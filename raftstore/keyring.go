@@ -73,10 +73,10 @@ func (c RotateKeys) check() error {
 }
 
 func (c RotateKeys) apply(t *tx) error {
-	now := keyringOf(find[Keyring](t, keyringTable, "gossip"))
-	number := now.Step + 1 // unique, since Step only increases
+	current := keyringOf(find[Keyring](t, keyringTable, "gossip"))
+	number := current.Step + 1 // unique, since Step only increases
 	t.put(sealedKeysTable, &SealedKey{number, c.Sealed})
-	t.setKeyring(Keyring{now.Step + 1, append(slices.Clone(now.Accept), number), now.Use})
+	t.setKeyring(Keyring{current.Step + 1, append(slices.Clone(current.Accept), number), current.Use})
 	return nil
 }
 
@@ -91,12 +91,12 @@ func (TurnKeys) kind() string { return "keyring.advance" }
 func (TurnKeys) check() error { return nil }
 
 func (c TurnKeys) apply(t *tx) error {
-	now := keyringOf(find[Keyring](t, keyringTable, "gossip"))
-	next, more := now.next()
-	if now.Step != c.Step || !more {
-		return model.Errorf(model.CodeConflict, "the keyring is at step %d, not %d", now.Step, c.Step)
+	current := keyringOf(find[Keyring](t, keyringTable, "gossip"))
+	next, more := current.next()
+	if current.Step != c.Step || !more {
+		return model.Errorf(model.CodeConflict, "the keyring is at step %d, not %d", current.Step, c.Step)
 	}
-	for _, number := range now.Accept {
+	for _, number := range current.Accept {
 		old := find[SealedKey](t, sealedKeysTable, fmt.Sprintf("%020d", number))
 		if old != nil && !slices.Contains(next.Accept, number) {
 			t.drop(sealedKeysTable, old)

@@ -71,16 +71,16 @@ func (c SetLeadership) apply(t *tx) error {
 	t.touchCluster(name)
 	// Compare the sync rule's primary: Leadership.Primary is also cleared by an election that the same instance wins.
 	if old != nil && old.Rule.Primary != next.Rule.Primary {
-		deposed(t, name, old.Rule.Primary)
+		clearPendingRestart(t, name, old.Rule.Primary)
 	}
 	return RecordEvents{c.Events}.apply(t)
 }
 
 // clearPendingRestart cancels the requested restart of a former primary, which restarts anyway to become a
 // standby.
-func deposed(t *tx, cluster string, leader model.Incarnation) {
+func clearPendingRestart(t *tx, cluster string, primary model.Incarnation) {
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00") {
-		if i.Incarnation == leader && i.PendingRestart != "" {
+		if i.Incarnation == primary && i.PendingRestart != "" {
 			next := *i
 			next.PendingRestart, next.Revision = "", t.index
 			t.put(instancesTable, &next)

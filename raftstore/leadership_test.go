@@ -18,9 +18,9 @@ func steady() model.Leadership {
 }
 
 func TestSetLeadershipCompares(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	m.fails(model.CodeNotFound, "", SetLeadership{Next: steady()})
-	m.must(named("shop"))
+	m.must(putCluster("shop"))
 	m.fails(model.CodeConflict, "", SetLeadership{Expect: LeadershipExpectation{Revision: 3}, Next: steady()})
 	m.must(SetLeadership{Next: steady(), Events: []model.Event{{Cluster: "shop", Kind: "primary.steady"}}})
 	m.fails(model.CodeConflict, "", SetLeadership{Next: steady()})
@@ -45,9 +45,9 @@ func TestSetLeadershipCompares(t *testing.T) {
 }
 
 // A former primary restarts to become a standby, which satisfies a pending restart request.
-func TestADeposedLeaderIsNotDue(t *testing.T) {
-	m := newMachine(t)
-	m.must(named("shop"), SetLeadership{Next: steady()}, SetInstances{Cluster: "shop", Put: []model.Instance{
+func TestDemotionClearsPendingRestart(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(putCluster("shop"), SetLeadership{Next: steady()}, SetInstances{Cluster: "shop", Put: []model.Instance{
 		{Name: "shop-0", Cluster: "shop", Host: "h1", Incarnation: "aaaaaaaa", PendingRestart: model.RestartRolling},
 		{Name: "shop-1", Cluster: "shop", Host: "h2", Incarnation: "bbbbbbbb", PendingRestart: model.RestartRolling},
 	}})
@@ -79,7 +79,7 @@ func TestADeposedLeaderIsNotDue(t *testing.T) {
 	}
 }
 
-func TestSetLeadershipRefusesWhatIsNeverRight(t *testing.T) {
+func TestSetLeadershipEnforcesInvariants(t *testing.T) {
 	for name, c := range map[string]struct {
 		field  string
 		change func(*model.Leadership)
@@ -115,8 +115,8 @@ func TestSetLeadershipRefusesWhatIsNeverRight(t *testing.T) {
 		"timeline forgotten": {"history", func(l *model.Leadership) { l.History = l.History[:1] }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newMachine(t)
-			m.must(named("shop"), SetLeadership{Next: steady()})
+			m := newTestFSM(t)
+			m.must(putCluster("shop"), SetLeadership{Next: steady()})
 			now, _ := m.state().Leadership("shop")
 			expect := ExpectLeadership(now)
 			c.change(&now)
@@ -126,8 +126,8 @@ func TestSetLeadershipRefusesWhatIsNeverRight(t *testing.T) {
 }
 
 func TestSetLeadershipAllowsTheProtocol(t *testing.T) {
-	m := newMachine(t)
-	m.must(named("shop"), SetLeadership{Next: steady()})
+	m := newTestFSM(t)
+	m.must(putCluster("shop"), SetLeadership{Next: steady()})
 	for _, change := range []func(*model.Leadership){
 		func(l *model.Leadership) { // c is lost
 			l.Rule.Standbys, l.Rule.Lost, l.Rule.Version = []model.Incarnation{"bbbbbbbb"}, []model.Incarnation{"cccccccc"}, 6

@@ -18,7 +18,7 @@ const Level = 2
 
 // leveled is implemented by commands that may require a feature level.
 type leveled interface {
-	needs() int
+	minLevel() int
 }
 
 // Level returns the highest feature level that all hosts support.
@@ -31,11 +31,11 @@ func (s *State) Level() int {
 }
 
 // checkLevel returns an error if any host lacks the feature level that cmds require.
-func (s *State) tooNew(cmds []Command) error {
+func (s *State) checkLevel(cmds []Command) error {
 	need := 0
 	for _, c := range cmds {
 		if l, ok := c.(leveled); ok {
-			need = max(need, l.needs())
+			need = max(need, l.minLevel())
 		}
 	}
 	if need == 0 {
@@ -51,10 +51,10 @@ func (s *State) tooNew(cmds []Command) error {
 }
 
 // unmarshalFunc is json.Unmarshal or unmarshalStrict.
-type reading func(text []byte, into any) error
+type unmarshalFunc func(text []byte, into any) error
 
 // unmarshalStrict is like json.Unmarshal, but returns a newerVersionError for unknown fields.
-func decodeStrictly(text []byte, into any) error {
+func unmarshalStrict(text []byte, into any) error {
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
 	err := strict.Decode(into)
@@ -62,7 +62,7 @@ func decodeStrictly(text []byte, into any) error {
 		return nil
 	}
 	if field, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); unknown {
-		return newer("field %.40s", field)
+		return newerVersionError("field %.40s", field)
 	}
 	return err
 }

@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	foundEvery  = 100 * time.Millisecond // while waiting for other servers
-	changeLimit = 10 * time.Second       // for a membership change
-	whoLimit    = 2 * time.Second        // for PeerStatus
+	pollInterval  = 100 * time.Millisecond // while waiting for other servers
+	changeTimeout = 10 * time.Second       // for a membership change
+	statusTimeout = 2 * time.Second        // for PeerStatus
 )
 
 // ServerStatus is a server's own view of its Raft state.
-type Standing struct {
+type ServerStatus struct {
 	Name        string       `json:"name"`
 	Incarnation string       `json:"incarnation"`
 	Generation  uint64       `json:"generation"`
 	Blank       bool         `json:"empty"`     // it has neither a log nor a snapshot
-	Led         bool         `json:"hasLeader"` // it is, or is in contact with, the Raft leader
+	HasLeader   bool         `json:"hasLeader"` // it is, or is in contact with, the Raft leader
 	Applied     uint64       `json:"applied"`   // index of the last applied entry
 	LastTerm    uint64       `json:"lastTerm"`  // term of the last log entry
 	LastIndex   uint64       `json:"lastIndex"`
@@ -34,106 +34,106 @@ type Standing struct {
 }
 
 // Status returns this server's Raft status. It fails with CodeUnavailable on an agent.
-func (s *Store) Standing() (Standing, error) {
+func (s *Store) Standing() (ServerStatus, error) {
 	if s.raft == nil {
-		return Standing{}, model.Errorf(model.CodeUnavailable, "this daemon is an agent").
+		return ServerStatus{}, model.Errorf(model.CodeUnavailable, "this daemon is an agent").
 			WithHint("connect to a server; `pgctl servers` lists them")
 	}
 	members, err := s.Servers()
 	_, leader := s.raft.LeaderWithID()
 	term, _ := strconv.ParseUint(s.raft.Stats()["last_log_term"], 10, 64) // always numeric
-	own := s.dialer.group.own
-	return Standing{
-		Name: s.name, Incarnation: own.Incarnation, Generation: own.Generation,
-		Blank: s.raft.LastIndex() == 0, Led: leader != "",
+	self := s.dialer.group.self
+	return ServerStatus{
+		Name: s.name, Incarnation: self.Incarnation, Generation: self.Generation,
+		Blank: s.raft.LastIndex() == 0, HasLeader: leader != "",
 		Applied: s.raft.AppliedIndex(), LastTerm: term, LastIndex: s.raft.LastIndex(), Members: members,
 	}, err
 }
 
 // Behind reports whether the log of s is less up to date than that of other (Raft paper, section 5.4.1).
-func (s Standing) Behind(other Standing) bool {
+func (s ServerStatus) Behind(other ServerStatus) bool {
 	return s.LastTerm < other.LastTerm || s.LastTerm == other.LastTerm && s.LastIndex < other.LastIndex
 }
 
 // HasMember reports whether Members includes the given server incarnation.
-func (s Standing) Has(name, incarnation string) bool {
+func (s ServerStatus) Has(name, incarnation string) bool {
 	return slices.ContainsFunc(s.Members, func(m ServerInfo) bool {
 		return m.Name == name && m.Incarnation == incarnation
 	})
 }
 
 // PeerStatus requests the status of the server at address (host:port). It waits at most 2 s.
-func (s *Store) Ask(ctx context.Context, address string) (standing Standing, err error) {
-	ctx, cancel := context.WithTimeout(ctx, whoLimit)
+func (s *Store) Ask(ctx context.Context, address string) (status ServerStatus, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	type result struct {
-		answer []byte
-		err    error
+		response []byte
+		err      error
 	}
 	results := make(chan result, 1)
-	deliver := func(answer []byte, err error) { results <- result{answer, err} }
-	if err := s.leaders.send(ctx, address, opWho, nil, deliver); err != nil {
-		return standing, fmt.Errorf("%s is unreachable", address)
+	deliver := func(response []byte, err error) { results <- result{response, err} }
+	if err := s.clients.send(ctx, address, opStatus, nil, deliver); err != nil {
+		return status, fmt.Errorf("%s is unreachable", address)
 	}
 	select {
 	case r := <-results:
 		if err = r.err; err == nil {
-			err = json.Unmarshal(r.answer, &standing)
+			err = json.Unmarshal(r.response, &status)
 		}
-		return standing, err
+		return status, err
 	case <-ctx.Done():
-		return standing, fmt.Errorf("%s did not respond: %w", address, ctx.Err())
+		return status, fmt.Errorf("%s did not respond: %w", address, ctx.Err())
 	case <-s.ctx.Done():
-		return standing, s.ctx.Err()
+		return status, s.ctx.Err()
 	}
 }
 
 // bootstrap creates the Raft group. Only the initial server whose name sorts first does so, and only when all
 // initial servers are reachable and no known server has any state. This keeps a server that lost its store
 // directory from bootstrapping a second time.
-func (s *Store) found(c *Config) {
+func (s *Store) bootstrap(c *Config) {
 	byName := func(a, b Peer) int { return strings.Compare(a.Name, b.Name) }
 	if len(c.Servers) == 0 || slices.MinFunc(c.Servers, byName).Name != s.name {
 		return
 	}
-	said := ""
+	logged := ""
 	for s.raft.LastIndex() == 0 {
-		configuration, missing := s.first(c)
+		configuration, missing := s.initialConfiguration(c)
 		if missing == "" {
-			if err := s.settle(s.raft.BootstrapCluster(configuration)); err != nil {
+			if err := s.awaitFuture(s.raft.BootstrapCluster(configuration)); err != nil {
 				s.log.Error("failed to bootstrap the Raft group", "err", err)
 			}
 			return
 		}
-		if missing != said {
+		if missing != logged {
 			s.log.Info("waiting for all initial servers before bootstrapping the Raft group", "missing", missing)
-			said = missing
+			logged = missing
 		}
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-time.After(foundEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
 // initialConfiguration returns the configuration to bootstrap with, or names the server that prevents it.
-func (s *Store) first(c *Config) (configuration raft.Configuration, missing string) {
-	for _, address := range s.others(c) {
-		if there, err := s.Ask(s.ctx, address); err == nil && !there.Blank {
-			return configuration, there.Name + ", which already belongs to a Raft group"
+func (s *Store) initialConfiguration(c *Config) (configuration raft.Configuration, missing string) {
+	for _, address := range s.peerAddresses(c) {
+		if peer, err := s.Ask(s.ctx, address); err == nil && !peer.Blank {
+			return configuration, peer.Name + ", which already belongs to a Raft group"
 		}
 	}
 	for _, p := range c.Servers {
-		m := ServerInfo{Name: p.Name, Address: p.Address, Incarnation: s.dialer.group.own.Incarnation}
+		m := ServerInfo{Name: p.Name, Address: p.Address, Incarnation: s.dialer.group.self.Incarnation}
 		if p.Name != s.name {
-			there, err := s.Ask(s.ctx, p.Address)
-			if err != nil || !there.Blank {
+			peer, err := s.Ask(s.ctx, p.Address)
+			if err != nil || !peer.Blank {
 				return configuration, p.Name
 			}
-			m.Incarnation = there.Incarnation
+			m.Incarnation = peer.Incarnation
 		}
-		configuration.Servers = append(configuration.Servers, m.member())
+		configuration.Servers = append(configuration.Servers, m.raftServer())
 	}
 	return configuration, ""
 }
@@ -142,39 +142,39 @@ func (s *Store) first(c *Config) (configuration raft.Configuration, missing stri
 // its store directory, or was superseded by a recovery. The daemon must then close the store and call Leave.
 func (s *Store) Excluded() <-chan error { return s.excluded }
 
-func (s *Store) exclude(why string) {
+func (s *Store) exclude(reason string) {
 	select {
-	case s.excluded <- fmt.Errorf("%w: %s", ErrExcluded, why):
+	case s.excluded <- fmt.Errorf("%w: %s", ErrExcluded, reason):
 	default:
 	}
 }
 
-func (s *Store) passed(generation uint64) {
+func (s *Store) onSuperseded(generation uint64) {
 	s.exclude(fmt.Sprintf("the group was recovered without it (generation %d)", generation))
 }
 
 // watchMembership detects that this server has been excluded. It polls the other servers only while there is
 // no contact with a Raft leader.
-func (s *Store) belong(c *Config) {
-	every := min(5*time.Second, c.Joining/4)
-	ticker := time.NewTicker(every)
+func (s *Store) watchMembership(c *Config) {
+	interval := min(5*time.Second, c.JoinTimeout/4)
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
-	for left := time.Duration(0); ; {
+	for excludedFor := time.Duration(0); ; {
 		select {
 		case <-s.ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		if s.raft.State() == raft.Leader || time.Since(s.raft.LastContact()) < every {
-			left = 0
+		if s.raft.State() == raft.Leader || time.Since(s.raft.LastContact()) < interval {
+			excludedFor = 0
 			continue
 		}
-		knows, by := s.leftOut(c)
-		if left += every; by == "" {
-			left = 0
+		certain, reporter := s.findExclusion(c)
+		if excludedFor += interval; reporter == "" {
+			excludedFor = 0
 		}
-		if by != "" && (knows || left >= c.Joining) {
-			s.exclude("it is missing from the Raft configuration of " + by)
+		if reporter != "" && (certain || excludedFor >= c.JoinTimeout) {
+			s.exclude("it is missing from the Raft configuration of " + reporter)
 		}
 	}
 }
@@ -182,24 +182,24 @@ func (s *Store) belong(c *Config) {
 // findExclusion returns the address of a server whose group has a leader but does not include this server.
 // The exclusion is certain if this server has seen its own removal, or is an initial server with an empty
 // (and hence lost) directory. Otherwise it may just be waiting to be added.
-func (s *Store) leftOut(c *Config) (knows bool, by string) {
-	own := s.dialer.group.own.Incarnation
+func (s *Store) findExclusion(c *Config) (certain bool, reporter string) {
+	self := s.dialer.group.self.Incarnation
 	members, err := s.Servers()
 	if err != nil {
 		return false, ""
 	}
-	knows = !(Standing{Members: members}).Has(s.name, own) && (len(members) > 0 || len(c.Servers) > 0)
-	for _, address := range s.others(c, members...) {
-		there, err := s.Ask(s.ctx, address)
-		if err == nil && there.Led && there.Has(there.Name, there.Incarnation) && !there.Has(s.name, own) {
-			return knows, address
+	certain = !(ServerStatus{Members: members}).Has(s.name, self) && (len(members) > 0 || len(c.Servers) > 0)
+	for _, address := range s.peerAddresses(c, members...) {
+		peer, err := s.Ask(s.ctx, address)
+		if err == nil && peer.HasLeader && peer.Has(peer.Name, peer.Incarnation) && !peer.Has(s.name, self) {
+			return certain, address
 		}
 	}
-	return knows, ""
+	return certain, ""
 }
 
 // peerAddresses returns the addresses of all other servers in members, the configuration and discovery.
-func (s *Store) others(c *Config, members ...ServerInfo) (addresses []string) {
+func (s *Store) peerAddresses(c *Config, members ...ServerInfo) (addresses []string) {
 	for _, m := range members {
 		addresses = append(addresses, m.Address)
 	}
@@ -213,42 +213,42 @@ func (s *Store) others(c *Config, members ...ServerInfo) (addresses []string) {
 	return slices.DeleteFunc(slices.Compact(addresses), func(a string) bool { return a == s.address })
 }
 
-var errChanging = model.Errorf(model.CodeConflict, "another Raft membership change is in progress")
+var errChangeInProgress = model.Errorf(model.CodeConflict, "another Raft membership change is in progress")
 
 // AddServer adds m as a non-voter, waits for it to catch up and then makes it a voter. It is idempotent and
 // must be called on the Raft leader. It fails with CodeConflict on a concurrent membership change.
 func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
-	if !s.changing.TryLock() {
-		return errChanging
+	if !s.membershipMu.TryLock() {
+		return errChangeInProgress
 	}
-	defer s.changing.Unlock()
-	member, needed := m.member(), s.raft.CommitIndex()
-	at, known, err := s.memberNow(member.ID)
-	if err != nil || known != nil && known.Suffrage == raft.Voter {
+	defer s.membershipMu.Unlock()
+	member, needed := m.raftServer(), s.raft.CommitIndex()
+	configIndex, existing, err := s.findMember(member.ID)
+	if err != nil || existing != nil && existing.Suffrage == raft.Voter {
 		return err
 	}
-	if known == nil {
+	if existing == nil {
 		if err := s.awaitServer(ctx, m, 0); err != nil {
 			return err
 		}
-		if err := s.change(s.raft.AddNonvoter(member.ID, member.Address, at, changeLimit)); err != nil {
+		if err := s.awaitChange(s.raft.AddNonvoter(member.ID, member.Address, configIndex, changeTimeout)); err != nil {
 			return err
 		}
 	}
 	if err := s.awaitServer(ctx, m, needed); err != nil {
 		return err
 	}
-	if at, known, err = s.memberNow(member.ID); err != nil || known == nil {
+	if configIndex, existing, err = s.findMember(member.ID); err != nil || existing == nil {
 		return errors.Join(err, model.Errorf(model.CodeConflict, "%s was removed while it was joining", m.Name))
 	}
-	return s.change(s.raft.AddVoter(member.ID, member.Address, at, changeLimit))
+	return s.awaitChange(s.raft.AddVoter(member.ID, member.Address, configIndex, changeTimeout))
 }
 
 // awaitServer waits until m responds and has applied index.
 func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) error {
 	for {
-		there, err := s.Ask(ctx, m.Address)
-		if err == nil && there.Incarnation == m.Incarnation && there.Applied >= index {
+		peer, err := s.Ask(ctx, m.Address)
+		if err == nil && peer.Incarnation == m.Incarnation && peer.Applied >= index {
 			return nil
 		}
 		if s.raft.State() != raft.Leader {
@@ -259,7 +259,7 @@ func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) err
 			return model.Errorf(model.CodeUnavailable, "%s is unreachable or has not caught up yet", m.Name)
 		case <-s.ctx.Done():
 			return s.ctx.Err()
-		case <-time.After(foundEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }
@@ -267,43 +267,43 @@ func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) err
 // RemoveServer removes m from the Raft group. It must be called on the Raft leader, which cannot remove
 // itself; see TransferLeadership.
 func (s *Store) RemoveServer(m ServerInfo) error {
-	if !s.changing.TryLock() {
-		return errChanging
+	if !s.membershipMu.TryLock() {
+		return errChangeInProgress
 	}
-	defer s.changing.Unlock()
-	id := m.member().ID
-	at, known, err := s.memberNow(id)
-	if err != nil || known == nil {
+	defer s.membershipMu.Unlock()
+	id := m.raftServer().ID
+	configIndex, existing, err := s.findMember(id)
+	if err != nil || existing == nil {
 		return err
 	}
-	if m.Name == s.name && m.Incarnation == s.dialer.group.own.Incarnation {
+	if m.Name == s.name && m.Incarnation == s.dialer.group.self.Incarnation {
 		return model.Errorf(model.CodeRefused, "cannot remove %s while it is the Raft leader", m.Name)
 	}
-	return s.change(s.raft.RemoveServer(id, at, changeLimit))
+	return s.awaitChange(s.raft.RemoveServer(id, configIndex, changeTimeout))
 }
 
 // TransferLeadership hands Raft leadership to another server.
-func (s *Store) Yield() error { return s.change(s.raft.LeadershipTransfer()) }
+func (s *Store) Yield() error { return s.awaitChange(s.raft.LeadershipTransfer()) }
 
 // findMember returns the index of the last configuration change (0 if unknown, which Raft treats as any) and
 // the member with the given ID, if there is one.
-func (s *Store) memberNow(id raft.ServerID) (at uint64, member *raft.Server, err error) {
-	at = s.fsm.members.Load()
+func (s *Store) findMember(id raft.ServerID) (configIndex uint64, member *raft.Server, err error) {
+	configIndex = s.fsm.configIndex.Load()
 	f := s.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
 		return 0, nil, model.Errorf(model.CodeUnavailable, "cannot read the Raft configuration: %v", err)
 	}
 	for _, m := range f.Configuration().Servers {
 		if m.ID == id {
-			return at, &m, nil
+			return configIndex, &m, nil
 		}
 	}
-	return at, nil, nil
+	return configIndex, nil, nil
 }
 
 // awaitChange waits for a membership change or leadership transfer and translates its error.
-func (s *Store) change(f raft.Future) error {
-	err := s.settle(f)
+func (s *Store) awaitChange(f raft.Future) error {
+	err := s.awaitFuture(f)
 	switch {
 	case err == nil:
 		return nil

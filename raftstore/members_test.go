@@ -13,7 +13,7 @@ import (
 )
 
 // shortJoinTimeout makes servers detect their exclusion quickly.
-func hasty(c *Config) { c.Joining = 400 * time.Millisecond }
+func shortJoinTimeout(c *Config) { c.JoinTimeout = 400 * time.Millisecond }
 
 // join prepares and starts a server without adding it to the group.
 func (g *group) join(name string) (number int, m ServerInfo) {
@@ -23,7 +23,7 @@ func (g *group) join(name string) (number int, m ServerInfo) {
 	must(g.t, err)
 	c := g.configs[0]
 	c.Dir, c.Name, c.Listen, c.Listener, c.Servers = g.t.TempDir()+"/raft", name, l.Addr().String(), l, nil
-	c.TLS, c.Log, c.Joining = g.ca.config(g.t, name, time.Now().Add(time.Hour)), testLog(name), time.Minute
+	c.TLS, c.Log, c.JoinTimeout = g.ca.config(g.t, name, time.Now().Add(time.Hour)), testLog(name), time.Minute
 	incarnation, err := Prepare(c.Dir, c.Known)
 	must(g.t, err)
 	g.configs, g.stores = append(g.configs, c), append(g.stores, nil)
@@ -59,8 +59,8 @@ func (g *group) excluded(i int) {
 
 // After a lost server is replaced, the group tolerates another failure. When the old server returns, it
 // detects its exclusion without disrupting the group.
-func TestAServerIsReplaced(t *testing.T) {
-	g := newGroup(t, 3, hasty)
+func TestReplaceServer(t *testing.T) {
+	g := newGroup(t, 3, shortJoinTimeout)
 	ctx := context.Background()
 	lost := g.follower()
 	gone := g.member(lost)
@@ -96,8 +96,8 @@ func TestAServerIsReplaced(t *testing.T) {
 }
 
 // Membership changes are serialized, and the leader must transfer leadership before it is removed.
-func TestChangesOfServersAreRefused(t *testing.T) {
-	g := newGroup(t, 3, hasty)
+func TestInvalidMembershipChanges(t *testing.T) {
+	g := newGroup(t, 3, shortJoinTimeout)
 	old := g.leader()
 	leader := g.stores[old]
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
@@ -121,8 +121,8 @@ func TestChangesOfServersAreRefused(t *testing.T) {
 
 // A change is committed on two servers. One is down and the other loses its store directory. The latter must
 // not vote for the third server, or the change would be lost.
-func TestALostFolderVotesForNobody(t *testing.T) {
-	g := newGroup(t, 3, hasty)
+func TestWipedServerDoesNotVote(t *testing.T) {
+	g := newGroup(t, 3, shortJoinTimeout)
 	behind := g.follower()
 	apply(t, g.stores[g.leader()], PutSetting{Key: "known"})
 	eventually(t, "a state", func() bool { _, known := g.stores[behind].State().Setting("known"); return known })
@@ -153,7 +153,7 @@ func TestALostFolderVotesForNobody(t *testing.T) {
 // excluded even though they form a majority of the old group.
 func TestRecovery(t *testing.T) {
 	known := t.TempDir()
-	g := newGroup(t, 3, func(c *Config) { hasty(c); c.Known = known + "/" + c.Name })
+	g := newGroup(t, 3, func(c *Config) { shortJoinTimeout(c); c.Known = known + "/" + c.Name })
 	agent := g.follow()
 	survivor := g.leader()
 	index := apply(t, g.stores[survivor], append(largeCluster(1), PutSetting{Key: "kept"})...)

@@ -11,17 +11,17 @@ import (
 type network struct {
 	mu    sync.Mutex
 	cut   map[string]bool // by address
-	wires map[*wire]bool
+	conns map[*networkConn]bool
 }
 
 // networkConn is the dialing end of a connection.
-type wire struct {
+type networkConn struct {
 	net.Conn
 	from, to string
 	of       *network
 }
 
-func newNetwork() *network { return &network{cut: map[string]bool{}, wires: map[*wire]bool{}} }
+func newNetwork() *network { return &network{cut: map[string]bool{}, conns: map[*networkConn]bool{}} }
 
 // dialer returns a server's Config.Dial function.
 func (n *network) dialer(from string) func(context.Context, string, string) (net.Conn, error) {
@@ -33,10 +33,10 @@ func (n *network) dialer(from string) func(context.Context, string, string) (net
 		if err != nil {
 			return nil, err
 		}
-		w := &wire{conn, from, to, n}
+		w := &networkConn{conn, from, to, n}
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.wires[w] = true
+		n.conns[w] = true
 		if n.cut[from] || n.cut[to] {
 			_ = conn.Close()
 		}
@@ -55,7 +55,7 @@ func (n *network) set(address string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[address] = cut
-	for w := range n.wires {
+	for w := range n.conns {
 		if cut && (w.from == address || w.to == address) {
 			_ = w.Conn.Close()
 		}
@@ -63,9 +63,9 @@ func (n *network) set(address string, cut bool) {
 }
 
 // Close unregisters and closes the connection.
-func (w *wire) Close() error {
+func (w *networkConn) Close() error {
 	w.of.mu.Lock()
-	delete(w.of.wires, w)
+	delete(w.of.conns, w)
 	w.of.mu.Unlock()
 	return w.Conn.Close()
 }

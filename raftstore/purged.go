@@ -18,6 +18,6 @@ var purgedTable = newTable("purged", func(p *Purged) string { return p.SystemID 
 // is not in use by a current cluster of that name.
 func (s *State) IsPurged(cluster, systemID string) bool {
 	p, purged := value[Purged](s.txn, purgedTable, systemID)
-	l, led := s.Leadership(cluster)
-	return systemID != "" && purged && p.Cluster == cluster && !(led && l.SystemID == systemID)
+	l, exists := s.Leadership(cluster)
+	return systemID != "" && purged && p.Cluster == cluster && !(exists && l.SystemID == systemID)
 }

@@ -42,7 +42,7 @@ type Config struct {
 	// Dial, if set, opens the TCP connections to other servers.
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
 	TLS       *tls.Config  // for mutual TLS in both directions; nil only in tests
-	Judge     JudgeFunc    // nil uses the standard verification of crypto/tls
+	Judge     VerifyFunc   // nil uses the standard verification of crypto/tls
 	SecretKey string       // age X25519 identity (AGE-SECRET-KEY-1…), required by Encrypt and Decrypt
 	Log       *slog.Logger // nil disables logging
 	// ExplainError, if set, rewrites connection errors for the log. It is called at most once a minute per
@@ -54,7 +54,7 @@ type Config struct {
 	Heartbeat, Election, Lease time.Duration
 	// JoinTimeout is how long a server waits to be added to the group before it is excluded. It defaults to
 	// 30 s.
-	Joining time.Duration
+	JoinTimeout time.Duration
 	// A snapshot is taken every SnapshotThreshold entries (default 8192) or 64 MiB. Compaction keeps
 	// TrailingLogs entries (default 1024) for lagging followers.
 	SnapshotThreshold, TrailingLogs uint64
@@ -62,7 +62,7 @@ type Config struct {
 
 const defaultTimeout = 500 * time.Millisecond
 
-func (c *Config) complete() error {
+func (c *Config) setDefaults() error {
 	if err := checkName("name", c.Name, maxHostName); err != nil {
 		return err
 	}
@@ -71,8 +71,8 @@ func (c *Config) complete() error {
 			*d = defaultTimeout
 		}
 	}
-	if c.Joining == 0 {
-		c.Joining = 30 * time.Second
+	if c.JoinTimeout == 0 {
+		c.JoinTimeout = 30 * time.Second
 	}
 	if c.SnapshotThreshold == 0 {
 		c.SnapshotThreshold = 8192
@@ -86,9 +86,9 @@ func (c *Config) complete() error {
 	return nil
 }
 
-func (c *Config) raft(own identity) *raft.Config {
+func (c *Config) raftConfig(self identity) *raft.Config {
 	rc := raft.DefaultConfig()
-	rc.LocalID = raft.ServerID(own.marked(c.Name))
+	rc.LocalID = raft.ServerID(self.qualify(c.Name))
 	rc.ShutdownOnRemove = false // watchMembership triggers an orderly shutdown
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = c.Heartbeat, c.Election, c.Lease
 	rc.CommitTimeout = time.Second // followers learn of commits sooner; see announceCommits
@@ -103,42 +103,42 @@ func (c *Config) raft(own identity) *raft.Config {
 // Open starts a server. It does not wait for a Raft leader. It returns ErrExcluded if the group is known to
 // have been recovered without this server.
 func Open(c Config) (*Store, error) {
-	if err := c.complete(); err != nil {
+	if err := c.setDefaults(); err != nil {
 		return nil, err
 	}
-	known, err := openNewest(c.Known)
+	generations, err := openGenerationStore(c.Known)
 	if err != nil {
 		return nil, err
 	}
-	s := newStore(c.Name, c.TLS, c.Log, known)
-	s.dialer.open, s.dialer.judge, s.dialer.quiet.explain = c.Dial, c.Judge, c.Explain
+	s := newStore(c.Name, c.TLS, c.Log, generations)
+	s.dialer.open, s.dialer.verify, s.dialer.limiter.explain = c.Dial, c.Judge, c.Explain
 	if c.SecretKey != "" {
 		identity, err := age.ParseX25519Identity(c.SecretKey)
 		if err != nil {
 			return nil, model.Errorf(model.CodeInvalid, "invalid secret key: %v", err).At("secretKey")
 		}
-		s.identity = identity
+		s.secretKey = identity
 	}
 	if err := s.openServer(&c); err != nil {
-		s.release()
+		s.shutdown()
 		return nil, err
 	}
 	s.transport.start()
-	s.start(s.trackLeadership, s.hasten, s.pack, s.await, s.announce, s.confirmReads, s.snapshotBySize, s.expel,
-		func() { s.found(&c) }, func() { s.belong(&c) })
+	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits, s.confirmReads, s.snapshotBySize, s.enforceRevocations,
+		func() { s.bootstrap(&c) }, func() { s.watchMembership(&c) })
 	return s, nil
 }
 
 func (s *Store) openServer(c *Config) error {
-	disk, own, err := openDisk(c.Dir, s.fail, s.dialer.group.newest.get())
+	disk, self, err := openDisk(c.Dir, s.fail, s.dialer.group.latest.get())
 	if err != nil {
 		return err
 	}
-	s.disk, s.dialer.group.own = disk, &own
-	if own.Generation < s.dialer.group.newest.get() && !own.Recover {
+	s.disk, s.dialer.group.self = disk, &self
+	if self.Generation < s.dialer.group.latest.get() && !self.Recover {
 		return ErrExcluded
 	}
-	if own.Invited {
+	if self.Invited {
 		c.Servers = nil
 	}
 	listener := c.Listener
@@ -152,22 +152,22 @@ func (s *Store) openServer(c *Config) error {
 		c.Advertise = listener.Addr().String()
 	}
 	s.address = c.Advertise
-	s.transport = newTransport(listener, own.marked(c.Advertise), &s.dialer, map[byte]func(net.Conn){
+	s.transport = newTransport(listener, self.qualify(c.Advertise), &s.dialer, map[byte]func(net.Conn){
 		forwardProtocol: s.serveForward, streamProtocol: s.serveStream,
 	})
 	return s.startRaft(c)
 }
 
 func (s *Store) startRaft(c *Config) (err error) {
-	own := s.dialer.group.own
-	rc := c.raft(*own)
-	s.patience = raftTimeouts{rc.HeartbeatTimeout, rc.ElectionTimeout}
+	self := s.dialer.group.self
+	rc := c.raftConfig(*self)
+	s.timeouts = raftTimeouts{rc.HeartbeatTimeout, rc.ElectionTimeout}
 	s.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s.transport, MaxPool: 4, Timeout: 2 * time.Second, Logger: rc.Logger,
 	})
-	folder := filepath.Join(c.Dir, "snapshots")
-	s.fsm.discard = func(snapshot string) error { return os.RemoveAll(filepath.Join(folder, snapshot+".tmp")) }
-	unfinished, err := filepath.Glob(filepath.Join(folder, "*.tmp")) // left by a killed daemon
+	dir := filepath.Join(c.Dir, "snapshots")
+	s.fsm.discard = func(snapshot string) error { return os.RemoveAll(filepath.Join(dir, snapshot+".tmp")) }
+	unfinished, err := filepath.Glob(filepath.Join(dir, "*.tmp")) // left by a killed daemon
 	for _, snapshot := range unfinished {
 		err = errors.Join(err, os.RemoveAll(snapshot))
 	}
@@ -178,13 +178,13 @@ func (s *Store) startRaft(c *Config) (err error) {
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot open the snapshot directory: %v", err)
 	}
-	if own.Recover {
+	if self.Recover {
 		if err := s.recover(c, rc, snapshots); err != nil {
 			return err
 		}
 	}
-	kept := &snapshotStore{snapshots, s.disk}
-	if err := kept.loadPosition(); err != nil {
+	wrapped := &snapshotStore{snapshots, s.disk}
+	if err := wrapped.loadPosition(); err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot list Raft snapshots: %v", err)
 	}
 	cache, err := raft.NewLogCache(64, s.disk)
@@ -196,7 +196,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 			err = model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", p)
 		}
 	}()
-	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, kept, s.net)
+	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, wrapped, s.net)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", err)
 	}
@@ -215,8 +215,8 @@ func (s *Store) snapshotBySize() {
 			return
 		case <-ticker.C:
 		}
-		if s.fsm.pending.Load() > limit {
-			if err := s.settle(s.raft.Snapshot()); err != nil && s.ctx.Err() == nil {
+		if s.fsm.logBytes.Load() > limit {
+			if err := s.awaitFuture(s.raft.Snapshot()); err != nil && s.ctx.Err() == nil {
 				s.log.Warn("failed to take a Raft snapshot", "err", err)
 			}
 		}

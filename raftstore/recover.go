@@ -19,18 +19,18 @@ const recoveryGap = 1 << 32
 // missing from that state, so every Leadership becomes unknown. An interrupted recovery is repeated at the
 // next start.
 func (s *Store) recover(c *Config, rc *raft.Config, snapshots raft.SnapshotStore) error {
-	own := s.dialer.group.own
-	generation := later(max(own.Generation, s.dialer.group.newest.get()))
+	own := s.dialer.group.self
+	generation := nextGeneration(max(own.Generation, s.dialer.group.latest.get()))
 	next := identity{Incarnation: own.Incarnation, Generation: generation}
 	self := ServerInfo{Name: s.name, Incarnation: own.Incarnation, Address: s.address, Voter: true}
 	f := newFSM(s.log)
 	f.stop = func(error) {} // halt at entries of a newer version; Snapshot returns the error
-	err := raft.RecoverCluster(rc, &recovering{f}, s.disk, s.disk, &ahead{snapshots}, s.net,
-		raft.Configuration{Servers: []raft.Server{self.member()}})
+	err := raft.RecoverCluster(rc, &recoveryFSM{f}, s.disk, s.disk, &recoverySnapshotStore{snapshots}, s.net,
+		raft.Configuration{Servers: []raft.Server{self.raftServer()}})
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot recover the Raft group from %s: %v", c.Dir, err)
 	}
-	if err := errors.Join(s.dialer.group.newest.learn(next.Generation), next.save(c.Dir)); err != nil {
+	if err := errors.Join(s.dialer.group.latest.advance(next.Generation), next.save(c.Dir)); err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot save the new Raft group generation: %v", err)
 	}
 	*own = next
@@ -41,20 +41,20 @@ func (s *Store) recover(c *Config, rc *raft.Config, snapshots raft.SnapshotStore
 // nextGeneration returns a later generation with random low 16 bits. If two partitioned survivors are both
 // recovered, their generations almost certainly differ, and the higher one excludes the other when they
 // reconnect.
-func later(generation uint64) uint64 { return (generation>>16+1)<<16 | rand.Uint64N(1<<16) }
+func nextGeneration(generation uint64) uint64 { return (generation>>16+1)<<16 | rand.Uint64N(1<<16) }
 
 // recoveryFSM is the FSM passed to raft.RecoverCluster.
-type recovering struct{ *fsm }
+type recoveryFSM struct{ *fsm }
 
 // Snapshot returns the replayed state as if restored from a snapshot: with new revisions and every Leadership
 // unknown.
-func (r *recovering) Snapshot() (raft.FSMSnapshot, error) {
-	if r.behind != nil {
-		return nil, r.behind
+func (r *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
+	if r.haltErr != nil {
+		return nil, r.haltErr
 	}
 	var have bytes.Buffer
 	state := r.current.Load()
-	if err := writeSnapshot(&have, state, saved); err != nil {
+	if err := writeSnapshot(&have, state, savedTables); err != nil {
 		return nil, err
 	}
 	t := r.begin(state.index + recoveryGap)
@@ -72,10 +72,10 @@ func (r *recovering) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 // recoverySnapshotStore adds recoveryGap to the index of new snapshots.
-type ahead struct{ raft.SnapshotStore }
+type recoverySnapshotStore struct{ raft.SnapshotStore }
 
 // Create implements raft.SnapshotStore.
-func (s *ahead) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration,
+func (s *recoverySnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration,
 	configurationIndex uint64, t raft.Transport,
 ) (raft.SnapshotSink, error) {
 	return s.SnapshotStore.Create(version, index+recoveryGap, term, c, configurationIndex, t)

@@ -27,20 +27,20 @@ type chunk struct {
 var restoresTable = newTable("restores", func(c *chunk) string { return fmt.Sprintf("%08d", c.Seq) })
 
 // serverOnlyTables contain secrets and are never sent to agents.
-var withheld = []*table{secretsTable, restoresTable, caTable, sealedKeysTable}
+var serverOnlyTables = []*table{secretsTable, restoresTable, caTable, sealedKeysTable}
 
 // agentTables are streamed to agents.
-var published = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
-	return slices.Contains(withheld, t)
+var agentTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
+	return slices.Contains(serverOnlyTables, t)
 })
 
 // securityTables are neither saved nor restored, so that a restore cannot undo a revocation or erase the
 // audit log.
-var kept = []*table{tokensTable, auditEntriesTable, caTable, certificatesTable, keyringTable, sealedKeysTable}
+var securityTables = []*table{tokensTable, auditEntriesTable, caTable, certificatesTable, keyringTable, sealedKeysTable}
 
 // savedTables are written by SaveSnapshot.
-var saved = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
-	return t == restoresTable || t == touchesTable || slices.Contains(kept, t)
+var savedTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
+	return t == restoresTable || t == topicsTable || slices.Contains(securityTables, t)
 })
 
 // SaveSnapshot writes this server's state to w. Secrets remain encrypted. Tokens, certificates, the CA,
@@ -50,7 +50,7 @@ func (s *Store) SaveSnapshot(w io.Writer) error {
 		return model.Errorf(model.CodeRefused, "cannot save a snapshot on an agent, which holds no secrets").
 			WithHint("connect to a server")
 	}
-	return writeSnapshot(w, s.State(), saved)
+	return writeSnapshot(w, s.State(), savedTables)
 }
 
 // RestoreSnapshot replaces the state on all daemons with a snapshot from SaveSnapshot. Every Leadership keeps
@@ -63,7 +63,7 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 		return fmt.Errorf("reading the snapshot: %w", err)
 	}
 	discard := func(*table, any) error { return nil }
-	if _, err := readSnapshot(bytes.NewReader(data), decodeStrictly, discard); err != nil {
+	if _, err := readSnapshot(bytes.NewReader(data), unmarshalStrict, discard); err != nil {
 		return err
 	}
 	id, seq := rand.Text(), 0
@@ -159,8 +159,8 @@ func (c restoreCommit) apply(t *tx) error {
 // restore replaces all tables except securityTables with a snapshot, and records the event e.
 func (t *tx) restore(from io.Reader, e model.Event) error {
 	var all []change
-	saved, err := readSnapshot(from, decodeStrictly, func(tb *table, row any) error {
-		if slices.Contains(saved, tb) {
+	savedIndex, err := readSnapshot(from, unmarshalStrict, func(tb *table, row any) error {
+		if slices.Contains(savedTables, tb) {
 			all = append(all, change{table: tb, after: row})
 		}
 		return nil
@@ -169,7 +169,7 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 		return err
 	}
 	for _, tb := range tables {
-		if slices.Contains(kept, tb) {
+		if slices.Contains(securityTables, tb) {
 			continue
 		}
 		found, err := t.txn.Get(tb.name, "id_prefix", "")
@@ -181,17 +181,17 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 		}
 	}
 	for _, c := range all {
-		t.restoreRow(c, saved)
+		t.restoreRow(c, savedIndex)
 	}
 	t.touch(topicRestored)
 	e.Message = fmt.Sprintf("%s (index %d). The leadership of every cluster is unknown until its running primary "+
-		"confirms it or an operator promotes an instance.", e.Message, saved)
+		"confirms it or an operator promotes an instance.", e.Message, savedIndex)
 	return RecordEvents{[]model.Event{e}}.apply(t)
 }
 
 // restoreRow inserts a saved row with a new revision, so that no revision read before the restore can match
 // by accident.
-func (t *tx) restoreRow(c change, saved uint64) {
+func (t *tx) restoreRow(c change, savedIndex uint64) {
 	switch row := c.after.(type) {
 	case *model.Cluster:
 		row.Revision = t.index
@@ -209,7 +209,7 @@ func (t *tx) restoreRow(c change, saved uint64) {
 	case *Setting:
 		row.Revision = t.index
 	case *model.Event:
-		if saved >= t.index { // saved by another Raft group, whose indexes do not apply
+		if savedIndex >= t.index { // saved by another Raft group, whose indexes do not apply
 			t.seq++
 			row.Index, row.Seq = t.index, t.seq
 		}

@@ -65,11 +65,11 @@ var errNoKey = model.Errorf(model.CodeRefused, "this daemon does not have the se
 // Encrypt encrypts plain with Config.SecretKey, in age format. It fails with CodeRefused if there is no key,
 // as on agents.
 func (s *Store) Encrypt(plain []byte) ([]byte, error) {
-	if s.identity == nil {
+	if s.secretKey == nil {
 		return nil, errNoKey
 	}
 	var cipher bytes.Buffer
-	w, err := age.Encrypt(&cipher, s.identity.Recipient())
+	w, err := age.Encrypt(&cipher, s.secretKey.Recipient())
 	if err != nil {
 		return nil, fmt.Errorf("encrypting a secret: %w", err)
 	}
@@ -82,10 +82,10 @@ func (s *Store) Encrypt(plain []byte) ([]byte, error) {
 
 // Decrypt decrypts the output of Encrypt. It fails with CodeRefused if the key is missing or does not match.
 func (s *Store) Decrypt(cipher []byte) ([]byte, error) {
-	if s.identity == nil {
+	if s.secretKey == nil {
 		return nil, errNoKey
 	}
-	r, err := age.Decrypt(bytes.NewReader(cipher), s.identity)
+	r, err := age.Decrypt(bytes.NewReader(cipher), s.secretKey)
 	if err != nil {
 		return nil, model.Errorf(model.CodeRefused, "cannot decrypt secret: %v", err).
 			WithHint("all servers need the secret key that the secret was encrypted with")

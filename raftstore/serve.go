@@ -26,12 +26,12 @@ func (s *Store) serveForward(conn net.Conn) {
 		if err != nil {
 			return
 		}
-		s.answer(f, id, op, payload)
+		s.handleRequest(f, id, op, payload)
 	}
 }
 
-func (s *Store) answer(f *framer, id uint64, op byte, payload []byte) {
-	if op == opServers || op == opWho {
+func (s *Store) handleRequest(f *framer, id uint64, op byte, payload []byte) {
+	if op == opServers || op == opStatus {
 		own, err := s.Standing()
 		data, _ := json.Marshal(own) // cannot fail
 		if op == opServers {
@@ -45,7 +45,7 @@ func (s *Store) answer(f *framer, id uint64, op byte, payload []byte) {
 		return
 	}
 	done := func(index uint64, err error) { s.respond(f, id, index, err) }
-	if err := s.request(s.ctx, op, payload, done); err != nil {
+	if err := s.enqueue(s.ctx, op, payload, done); err != nil {
 		done(0, err)
 	}
 }
@@ -65,13 +65,13 @@ func (s *Store) respond(f *framer, id, index uint64, err error) {
 		if own, ok := errors.AsType[*model.Error](err); ok {
 			e = own
 		}
-		data, _ := json.Marshal(refusal{index, e, errors.Is(err, ErrOutcomeUnknown)}) // cannot fail
-		f.put(id, opRefused, data)
+		data, _ := json.Marshal(errorResponse{index, e, errors.Is(err, ErrOutcomeUnknown)}) // cannot fail
+		f.put(id, opError, data)
 	}
 }
 
 // enqueue queues a write or linearizable read. It returns errNotLeader unless this server is the Raft leader.
-func (s *Store) request(ctx context.Context, op byte, payload []byte, done func(uint64, error)) error {
+func (s *Store) enqueue(ctx context.Context, op byte, payload []byte, done func(uint64, error)) error {
 	if s.raft.State() != raft.Leader {
 		return errNotLeader
 	}
@@ -80,17 +80,17 @@ func (s *Store) request(ctx context.Context, op byte, payload []byte, done func(
 		if len(payload) > maxUnit {
 			return model.Errorf(model.CodeInvalid, "change of %d bytes exceeds the limit of %d", len(payload), maxUnit)
 		}
-		if err := foreign(payload); err != nil {
+		if err := checkSupported(payload); err != nil {
 			return err
 		}
 		select {
-		case s.waiting <- &pending{payload, done}:
+		case s.waiting <- &pendingUnit{payload, done}:
 		case <-ctx.Done():
 			return errNotLeader
 		}
 	case opRead:
 		select {
-		case s.reads <- &read{done}:
+		case s.reads <- &pendingRead{done}:
 		case <-ctx.Done():
 			return errNotLeader
 		}
@@ -102,7 +102,7 @@ func (s *Store) request(ctx context.Context, op byte, payload []byte, done func(
 }
 
 // callLeader sends opApply or opRead to leader ("" for this server) and returns the resulting index.
-func (s *Store) ask(ctx context.Context, leader string, op byte, payload []byte) (uint64, error) {
+func (s *Store) callLeader(ctx context.Context, leader string, op byte, payload []byte) (uint64, error) {
 	type result struct {
 		index uint64
 		err   error
@@ -110,10 +110,10 @@ func (s *Store) ask(ctx context.Context, leader string, op byte, payload []byte)
 	results := make(chan result, 1)
 	var err error
 	if leader == "" {
-		err = s.request(ctx, op, payload, func(index uint64, err error) { results <- result{index, err} })
+		err = s.enqueue(ctx, op, payload, func(index uint64, err error) { results <- result{index, err} })
 	} else {
-		err = s.leaders.send(ctx, leader, op, payload, func(answer []byte, err error) {
-			index, n := binary.Uvarint(answer)
+		err = s.clients.send(ctx, leader, op, payload, func(response []byte, err error) {
+			index, n := binary.Uvarint(response)
 			if err == nil && n <= 0 {
 				err = outcomeUnknown("malformed response from the Raft leader")
 			}
@@ -134,19 +134,19 @@ func (s *Store) ask(ctx context.Context, leader string, op byte, payload []byte)
 }
 
 // fetchServers requests the Raft configuration from any reachable server.
-func (s *Store) askServers() ([]ServerInfo, error) {
+func (s *Store) fetchServers() ([]ServerInfo, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, writeTimeout)
 	defer cancel()
-	for _, address := range s.leaders.preferred(s.addresses()) {
-		answers := make(chan []byte, 1)
-		err := s.leaders.send(ctx, address, opServers, nil, func(answer []byte, _ error) { answers <- answer })
+	for _, address := range s.clients.preferred(s.addresses()) {
+		responses := make(chan []byte, 1)
+		err := s.clients.send(ctx, address, opServers, nil, func(response []byte, _ error) { responses <- response })
 		if err != nil {
 			continue
 		}
 		select {
-		case answer := <-answers:
+		case response := <-responses:
 			var all []ServerInfo
-			if json.Unmarshal(answer, &all) == nil {
+			if json.Unmarshal(response, &all) == nil {
 				return all, nil
 			}
 		case <-ctx.Done():
@@ -156,12 +156,12 @@ func (s *Store) askServers() ([]ServerInfo, error) {
 }
 
 // pendingRead is a linearizable read waiting for its index.
-type read struct{ done func(index uint64, err error) }
+type pendingRead struct{ done func(index uint64, err error) }
 
 // confirmReads serves all reads that are waiting at the start of a quorum round with that one round.
 func (s *Store) confirmReads() {
 	for {
-		var batch []*read
+		var batch []*pendingRead
 		select {
 		case r := <-s.reads:
 			batch = append(batch, r)
@@ -176,7 +176,7 @@ func (s *Store) confirmReads() {
 				more = false
 			}
 		}
-		index, err := s.confirm()
+		index, err := s.readIndex()
 		for _, r := range batch {
 			r.done(index, err)
 		}
@@ -187,13 +187,13 @@ func (s *Store) confirmReads() {
 // This is the ReadIndex algorithm (Raft dissertation, section 6.4): the commit index is valid only after an
 // entry of the current term is committed (leaderTerm) and a quorum has confirmed that this server was still
 // the leader.
-func (s *Store) confirm() (uint64, error) {
-	term := s.lead.Load()
+func (s *Store) readIndex() (uint64, error) {
+	term := s.leaderTerm.Load()
 	if term == 0 || s.raft.CurrentTerm() != term {
 		return 0, errNotLeader
 	}
 	committed := s.raft.CommitIndex()
-	if s.asLeader() != nil || s.raft.CurrentTerm() != term {
+	if s.verifyQuorum() != nil || s.raft.CurrentTerm() != term {
 		return 0, errNotLeader
 	}
 	for {
@@ -203,7 +203,7 @@ func (s *Store) confirm() (uint64, error) {
 		}
 		select {
 		case <-state.next:
-		case <-time.After(retryPause): // configuration entries advance applied without a new state
+		case <-time.After(retryDelay): // configuration entries advance applied without a new state
 		case <-s.ctx.Done():
 			return 0, errNotLeader
 		}
@@ -212,20 +212,20 @@ func (s *Store) confirm() (uint64, error) {
 
 // verifyQuorum checks that a majority of voters still accepts this server as leader. Raft.VerifyLeader also
 // counts responses from non-voters, so a barrier is used while there are any.
-func (s *Store) asLeader() error {
+func (s *Store) verifyQuorum() error {
 	for _, server := range s.raft.GetConfiguration().Configuration().Servers {
 		if server.Suffrage != raft.Voter {
-			return s.cover(s.raft.Barrier(0))
+			return s.awaitBarrier(s.raft.Barrier(0))
 		}
 	}
-	return s.settle(s.raft.VerifyLeader())
+	return s.awaitFuture(s.raft.VerifyLeader())
 }
 
 // VerifyLeader confirms with a quorum that this server is the Raft leader. It fails with CodeUnavailable
 // otherwise.
 func (s *Store) VerifyLeader(ctx context.Context) error {
 	if s.raft != nil {
-		if _, err := s.ask(ctx, "", opRead, nil); err == nil {
+		if _, err := s.callLeader(ctx, "", opRead, nil); err == nil {
 			return nil
 		}
 	}
@@ -238,7 +238,7 @@ func (s *Store) Linearize(ctx context.Context) error {
 	defer cancel()
 	var index uint64
 	err := s.withLeader(ctx, func(leader string) (err error) {
-		if index, err = s.ask(ctx, leader, opRead, nil); errors.Is(err, ErrOutcomeUnknown) {
+		if index, err = s.callLeader(ctx, leader, opRead, nil); errors.Is(err, ErrOutcomeUnknown) {
 			return errNotLeader // reads are safe to retry
 		}
 		return err

@@ -70,7 +70,7 @@ func (c PutSetting) check() error {
 		}
 	}
 	if c.Key == SettingServersTimeout {
-		if patience, err := Duration(c.Value); err != nil || patience < time.Second {
+		if timeout, err := Duration(c.Value); err != nil || timeout < time.Second {
 			return model.Errorf(model.CodeInvalid, "%.20s is not a duration of at least 1s", c.Value).At(c.Key).
 				WithHint(`for example "5m"`)
 		}

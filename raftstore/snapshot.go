@@ -36,13 +36,13 @@ func tableOf(tag byte) (*table, error) {
 		return nil, errors.New("invalid table tag 0")
 	}
 	if int(tag) > len(tables) {
-		return nil, newer("table %d", tag)
+		return nil, newerVersionError("table %d", tag)
 	}
 	return tables[tag-1], nil
 }
 
 // writeSnapshot writes a snapshot of the given tables.
-func writeSnapshot(w io.Writer, s *State, which []*table) error {
+func writeSnapshot(w io.Writer, s *State, include []*table) error {
 	sum := crc32.New(castagnoli)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)
 	header, err := json.Marshal(snapshotHeader{s.index})
@@ -51,7 +51,7 @@ func writeSnapshot(w io.Writer, s *State, which []*table) error {
 	}
 	fmt.Fprintf(out, "%s%s\n", snapshotFormat, header) // a bufio.Writer keeps its first error
 	count, head := uint64(0), []byte(nil)
-	for _, tb := range which {
+	for _, tb := range include {
 		found, err := s.txn.Get(tb.name, "id_prefix", "")
 		if err != nil {
 			return err
@@ -78,21 +78,21 @@ func writeSnapshot(w io.Writer, s *State, which []*table) error {
 }
 
 // crcReader computes the CRC of the bytes read through it.
-type sumReader struct {
+type crcReader struct {
 	in  *bufio.Reader
 	sum uint32
 	one [1]byte
 }
 
 // Read implements io.Reader.
-func (r *sumReader) Read(p []byte) (int, error) {
+func (r *crcReader) Read(p []byte) (int, error) {
 	n, err := r.in.Read(p)
 	r.sum = crc32.Update(r.sum, castagnoli, p[:n])
 	return n, err
 }
 
 // ReadByte implements io.ByteReader.
-func (r *sumReader) ReadByte() (byte, error) {
+func (r *crcReader) ReadByte() (byte, error) {
 	b, err := r.in.ReadByte()
 	if err == nil {
 		r.one[0] = b
@@ -103,32 +103,32 @@ func (r *sumReader) ReadByte() (byte, error) {
 
 // readSnapshot calls each for every row and returns the snapshot's index. The checksum is verified last, so
 // callers must discard the rows on error.
-func readSnapshot(from io.Reader, read reading, each func(*table, any) error) (uint64, error) {
-	r := &sumReader{in: bufio.NewReaderSize(from, 64<<10)}
+func readSnapshot(from io.Reader, unmarshal unmarshalFunc, each func(*table, any) error) (uint64, error) {
+	r := &crcReader{in: bufio.NewReaderSize(from, 64<<10)}
 	format := make([]byte, len(snapshotFormat))
 	if _, err := io.ReadFull(r, format); err != nil || string(format) != snapshotFormat {
 		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or an unsupported version: starts with %q", format)
 	}
 	line, err := readLine(r)
 	if err != nil {
-		return 0, damaged(err)
+		return 0, corruptSnapshotError(err)
 	}
 	var header snapshotHeader
 	if err := json.Unmarshal(line, &header); err != nil {
-		return 0, damaged(err)
+		return 0, corruptSnapshotError(err)
 	}
-	count, err := readRows(r, read, each)
+	count, err := readRows(r, unmarshal, each)
 	if err != nil {
-		return 0, damaged(err)
+		return 0, corruptSnapshotError(err)
 	}
 	return header.Index, readTrailer(r, count)
 }
 
 // rowBatchSize is large enough to amortize the cost of a goroutine.
-const rowsDecodedTogether = 256
+const rowBatchSize = 256
 
 // rowBatch is a sequence of rows decoded by one goroutine.
-type decoding struct {
+type rowBatch struct {
 	tables []*table
 	raw    [][]byte
 	rows   []any
@@ -136,22 +136,22 @@ type decoding struct {
 	done   chan struct{}
 }
 
-func (d *decoding) run(read reading) {
-	defer close(d.done)
-	for i, tb := range d.tables {
-		row, err := decodeRow(tb, d.raw[i], read)
+func (batch *rowBatch) decode(unmarshal unmarshalFunc) {
+	defer close(batch.done)
+	for i, tb := range batch.tables {
+		row, err := decodeRow(tb, batch.raw[i], unmarshal)
 		if err != nil {
-			d.err = err
+			batch.err = err
 			return
 		}
-		d.rows = append(d.rows, row)
+		batch.rows = append(batch.rows, row)
 	}
 }
 
 // readRows calls each for the rows in order and returns their count. Decoding dominates startup time, so it
 // runs in parallel.
-func readRows(r *sumReader, read reading, each func(*table, any) error) (count uint64, err error) {
-	var waiting []*decoding
+func readRows(r *crcReader, unmarshal unmarshalFunc, each func(*table, any) error) (count uint64, err error) {
+	var waiting []*rowBatch
 	next := func() {
 		first := waiting[0]
 		waiting = waiting[1:]
@@ -169,15 +169,15 @@ func readRows(r *sumReader, read reading, each func(*table, any) error) (count u
 		}
 	}()
 	for more := true; more; {
-		d := &decoding{done: make(chan struct{})}
-		for more && len(d.tables) < rowsDecodedTogether {
-			if more, err = d.read(r); err != nil {
+		batch := &rowBatch{done: make(chan struct{})}
+		for more && len(batch.tables) < rowBatchSize {
+			if more, err = batch.read(r); err != nil {
 				return 0, err
 			}
 		}
-		count += uint64(len(d.tables))
-		waiting = append(waiting, d)
-		go d.run(read)
+		count += uint64(len(batch.tables))
+		waiting = append(waiting, batch)
+		go batch.decode(unmarshal)
 		if len(waiting) > runtime.GOMAXPROCS(0) {
 			if next(); err != nil {
 				return 0, err
@@ -188,7 +188,7 @@ func readRows(r *sumReader, read reading, each func(*table, any) error) (count u
 }
 
 // read appends the next raw row to the batch. It returns false at the trailer.
-func (d *decoding) read(r *sumReader) (bool, error) {
+func (batch *rowBatch) read(r *crcReader) (bool, error) {
 	tag, err := r.ReadByte()
 	if err != nil || tag == 0 {
 		return false, err
@@ -198,11 +198,11 @@ func (d *decoding) read(r *sumReader) (bool, error) {
 		return false, err
 	}
 	raw, err := readRow(r, tb)
-	d.tables, d.raw = append(d.tables, tb), append(d.raw, raw)
+	batch.tables, batch.raw = append(batch.tables, tb), append(batch.raw, raw)
 	return true, err
 }
 
-func readLine(r *sumReader) ([]byte, error) {
+func readLine(r *crcReader) ([]byte, error) {
 	var line []byte
 	for len(line) < 1024 {
 		b, err := r.ReadByte()
@@ -214,7 +214,7 @@ func readLine(r *sumReader) ([]byte, error) {
 	return nil, errors.New("the header is too long")
 }
 
-func readRow(r *sumReader, tb *table) ([]byte, error) {
+func readRow(r *crcReader, tb *table) ([]byte, error) {
 	size, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, err
@@ -228,8 +228,8 @@ func readRow(r *sumReader, tb *table) ([]byte, error) {
 }
 
 // decodeRow decodes a row and checks that it has a key.
-func decodeRow(tb *table, data []byte, read reading) (any, error) {
-	row, err := tb.decode(data, read)
+func decodeRow(tb *table, data []byte, unmarshal unmarshalFunc) (any, error) {
+	row, err := tb.decode(data, unmarshal)
 	if err != nil {
 		return nil, fmt.Errorf("decoding a row of %s: %w", tb.name, err)
 	}
@@ -239,22 +239,22 @@ func decodeRow(tb *table, data []byte, read reading) (any, error) {
 	return row, nil
 }
 
-func readTrailer(r *sumReader, count uint64) error {
-	said, err := binary.ReadUvarint(r)
+func readTrailer(r *crcReader, count uint64) error {
+	wantCount, err := binary.ReadUvarint(r)
 	if err != nil {
-		return damaged(err)
+		return corruptSnapshotError(err)
 	}
 	have, want := r.sum, make([]byte, 4)
 	if _, err := io.ReadFull(r, want); err != nil {
-		return damaged(err)
+		return corruptSnapshotError(err)
 	}
-	if said != count || binary.BigEndian.Uint32(want) != have {
-		return damaged(fmt.Errorf("read %d of %d rows; checksum %08x, expected %x", count, said, have, want))
+	if wantCount != count || binary.BigEndian.Uint32(want) != have {
+		return corruptSnapshotError(fmt.Errorf("read %d of %d rows; checksum %08x, expected %x", count, wantCount, have, want))
 	}
 	return nil
 }
 
-func damaged(err error) error {
+func corruptSnapshotError(err error) error {
 	if model.CodeOf(err) == model.CodeUnavailable {
 		return err // intact, but written by a newer version
 	}

@@ -12,12 +12,12 @@ import (
 // State is an immutable view of the replicated state at one index. Reads take no locks. Returned values share
 // maps and slices with the State and must be copied before modification.
 type State struct {
-	txn      *memdb.Txn
-	carried  carried
-	index    uint64
-	next     <-chan struct{} // closed by supersede when a newer state is published
-	end      func()
-	replaced <-chan struct{} // closed when a snapshot replaces the database
+	txn       *memdb.Txn
+	byHost    hostIndex
+	index     uint64
+	next      <-chan struct{} // closed by supersede when a newer state is published
+	supersede func()
+	replaced  <-chan struct{} // closed when a snapshot replaces the database
 }
 
 // rows iterates, in key order, over the rows that match key in the given index.
@@ -88,7 +88,7 @@ func (s *State) Instances(cluster string) iter.Seq[model.Instance] {
 
 // InstancesOf returns the instances assigned to a host, ordered by cluster and name.
 func (s *State) InstancesOf(host string) iter.Seq[model.Instance] {
-	return values(slices.Values(s.carried[host]))
+	return values(slices.Values(s.byHost[host]))
 }
 
 // Host looks up a host by name.

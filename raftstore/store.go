@@ -22,41 +22,41 @@ type Store struct {
 	log           *slog.Logger
 	fsm           *fsm
 	dialer        dialer
-	leaders       clients
+	clients       clientPool
 	ctx           context.Context
 	cancel        context.CancelFunc
 	loops         sync.WaitGroup
-	closing       sync.Once
-	closed        error
+	closeOnce     sync.Once
+	closeErr      error
 	failed        chan error
 	excluded      chan error
 	dead          chan struct{} // closed when Raft was stopped by a failure
 
 	// Servers only.
-	raft      *raft.Raft
-	net       *raft.NetworkTransport
-	transport *transport
-	disk      *disk
-	patience  raftTimeouts // as configured, before adjusting for latency
-	identity  *age.X25519Identity
-	lead      atomic.Uint64 // term in which this server is leader and has caught up, or 0
-	changes   chan struct{}
-	watchers  broadcast
-	waiting   chan *pending
-	proposed  chan *proposal
-	slots     chan struct{}
-	committed chan uint64 // latest commit that has not been announced
-	reads     chan *read
-	changing  sync.Mutex // held during a membership change
+	raft         *raft.Raft
+	net          *raft.NetworkTransport
+	transport    *transport
+	disk         *disk
+	timeouts     raftTimeouts // as configured, before adjusting for latency
+	secretKey    *age.X25519Identity
+	leaderTerm   atomic.Uint64 // term in which this server is leader and has caught up, or 0
+	changes      chan struct{}
+	watchers     broadcast
+	waiting      chan *pendingUnit
+	proposed     chan *proposal
+	slots        chan struct{}
+	committed    chan uint64 // latest commit that has not been announced
+	reads        chan *pendingRead
+	membershipMu sync.Mutex // held during a membership change
 
 	// Agents only.
-	addresses func() []string
-	current   atomic.Int64 // when the state was last known to be current, in ns since started; 0: never
-	started   time.Time
-	estranged atomic.Bool
+	addresses       func() []string
+	currentAt       atomic.Int64 // when the state was last known to be current, in ns since started; 0: never
+	started         time.Time
+	awaitingRestore atomic.Bool
 }
 
-func newStore(name string, t *tls.Config, log *slog.Logger, known *newest) *Store {
+func newStore(name string, t *tls.Config, log *slog.Logger, generations *generationStore) *Store {
 	s := &Store{
 		name:      name,
 		log:       log,
@@ -65,18 +65,18 @@ func newStore(name string, t *tls.Config, log *slog.Logger, known *newest) *Stor
 		excluded:  make(chan error, 1),
 		dead:      make(chan struct{}),
 		changes:   make(chan struct{}, 1),
-		waiting:   make(chan *pending, 4096),
+		waiting:   make(chan *pendingUnit, 4096),
 		proposed:  make(chan *proposal, maxProposals),
 		slots:     make(chan struct{}, maxProposals),
 		committed: make(chan uint64, 1),
-		reads:     make(chan *read, 1024),
+		reads:     make(chan *pendingRead, 1024),
 		started:   time.Now(),
 	}
 	s.fsm.stop = s.fail
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	group := &belonging{newest: known, passed: s.passed}
-	s.dialer = dialer{tls: t, log: log, far: newDistances(), group: group}
-	s.leaders = clients{dialer: &s.dialer, open: map[string]*client{}}
+	group := &groupIdentity{latest: generations, onSuperseded: s.onSuperseded}
+	s.dialer = dialer{tls: t, log: log, rtt: newRTTTracker(), group: group}
+	s.clients = clientPool{dialer: &s.dialer, open: map[string]*client{}}
 	return s
 }
 
@@ -88,11 +88,11 @@ func (s *Store) start(loops ...func()) {
 
 // Close shuts the store down and waits for its goroutines. It does not transfer Raft leadership.
 func (s *Store) Close() error {
-	s.closing.Do(func() { s.closed = s.release() })
-	return s.closed
+	s.closeOnce.Do(func() { s.closeErr = s.shutdown() })
+	return s.closeErr
 }
 
-func (s *Store) release() error {
+func (s *Store) shutdown() error {
 	var errs []error
 	s.cancel()
 	s.loops.Wait() // must come first: Raft leaves some futures unresolved when it shuts down
@@ -105,7 +105,7 @@ func (s *Store) release() error {
 	if s.transport != nil {
 		s.transport.stop()
 	}
-	s.leaders.close()
+	s.clients.close()
 	if s.disk != nil {
 		errs = append(errs, s.disk.Close())
 	}
@@ -131,11 +131,11 @@ func (s *Store) fail(err error) {
 
 // awaitFuture waits for f. After a fatal error Raft may never resolve it; the goroutine is then leaked, in a
 // process that is about to exit.
-func (s *Store) settle(f raft.Future) error {
-	settled := make(chan error, 1)
-	go func() { settled <- f.Error() }()
+func (s *Store) awaitFuture(f raft.Future) error {
+	done := make(chan error, 1)
+	go func() { done <- f.Error() }()
 	select {
-	case err := <-settled:
+	case err := <-done:
 		return err
 	case <-s.dead:
 		return raft.ErrRaftShutdown
@@ -144,10 +144,10 @@ func (s *Store) settle(f raft.Future) error {
 
 // awaitBarrier waits for a barrier and marks its index as applied. Barriers bypass the FSM, so linearizable
 // reads would otherwise wait for that index.
-func (s *Store) cover(barrier raft.Future) error {
-	err := s.settle(barrier)
+func (s *Store) awaitBarrier(barrier raft.Future) error {
+	err := s.awaitFuture(barrier)
 	if position, ok := barrier.(raft.IndexFuture); ok && err == nil {
-		s.fsm.cover(position.Index())
+		s.fsm.markApplied(position.Index())
 	}
 	return err
 }
@@ -159,7 +159,7 @@ func (s *Store) State() *State { return s.fsm.current.Load() }
 // the maximum duration before the first contact with one.
 func (s *Store) Age() time.Duration {
 	if s.raft == nil {
-		at := s.current.Load()
+		at := s.currentAt.Load()
 		if at == 0 {
 			return time.Since(time.Time{})
 		}
@@ -178,7 +178,7 @@ func (s *Store) LeaderChanges() <-chan struct{} { return s.changes }
 // IsLeader reports whether this server considers itself the Raft leader and has applied all entries of
 // earlier terms. Use VerifyLeader to confirm it with a quorum.
 func (s *Store) IsLeader() bool {
-	return s.lead.Load() != 0 && s.raft.State() == raft.Leader
+	return s.leaderTerm.Load() != 0 && s.raft.State() == raft.Leader
 }
 
 // Leader returns the name and address of the Raft leader. Both are empty if it is unknown, and always on
@@ -189,11 +189,11 @@ func (s *Store) Leader() (name, address string) {
 	}
 	a, id := s.raft.LeaderWithID()
 	name, _, _ = strings.Cut(string(id), "/")
-	return name, plain(a)
+	return name, hostPort(a)
 }
 
-func (s *Store) setLead(term uint64) {
-	if s.lead.Swap(term) == term {
+func (s *Store) setLeaderTerm(term uint64) {
+	if s.leaderTerm.Swap(term) == term {
 		return
 	}
 	defer s.watchers.notify()
@@ -210,20 +210,20 @@ func (s *Store) trackLeadership() {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-s.dialer.far.changed:
-			s.pace(s.raft.State() == raft.Leader)
-		case leads := <-s.raft.LeaderCh():
-			s.setLead(0)
-			s.pace(leads)
-			if !leads {
+		case <-s.dialer.rtt.changed:
+			s.adjustTimeouts(s.raft.State() == raft.Leader)
+		case isLeader := <-s.raft.LeaderCh():
+			s.setLeaderTerm(0)
+			s.adjustTimeouts(isLeader)
+			if !isLeader {
 				continue
 			}
 			term, barrier := s.raft.CurrentTerm(), s.raft.Barrier(0)
-			if s.cover(barrier) != nil {
+			if s.awaitBarrier(barrier) != nil {
 				continue
 			}
 			if s.raft.State() == raft.Leader && s.raft.CurrentTerm() == term {
-				s.setLead(term)
+				s.setLeaderTerm(term)
 			}
 		}
 	}
@@ -233,15 +233,15 @@ func (s *Store) trackLeadership() {
 // HeartbeatTimeout, so doubling it on the leader halves the idle wakeups. At least two heartbeats still fit
 // into the followers' timeout and the leader lease. The lease does not grow with latency, so a leader with
 // distant followers uses the configured value instead.
-func (s *Store) pace(leads bool) {
-	config, patience := s.raft.ReloadableConfig(), s.patient()
-	config.HeartbeatTimeout, config.ElectionTimeout = patience.heartbeat, patience.election
-	if leads {
-		config.HeartbeatTimeout = 2 * s.patience.heartbeat
-		if patience.heartbeat > s.patience.heartbeat {
-			config.HeartbeatTimeout = s.patience.heartbeat
+func (s *Store) adjustTimeouts(isLeader bool) {
+	config, follower := s.raft.ReloadableConfig(), s.followerTimeouts()
+	config.HeartbeatTimeout, config.ElectionTimeout = follower.heartbeat, follower.election
+	if isLeader {
+		config.HeartbeatTimeout = 2 * s.timeouts.heartbeat
+		if follower.heartbeat > s.timeouts.heartbeat {
+			config.HeartbeatTimeout = s.timeouts.heartbeat
 		}
-		config.ElectionTimeout = max(config.HeartbeatTimeout, patience.election)
+		config.ElectionTimeout = max(config.HeartbeatTimeout, follower.election)
 	}
 	if err := s.raft.ReloadConfig(config); err != nil {
 		s.log.Warn("failed to update Raft timeouts", "err", err)
@@ -250,9 +250,9 @@ func (s *Store) pace(leads bool) {
 
 // expediteElections makes a follower check its heartbeat timeout promptly after a pre-vote request. Raft
 // checks at random intervals, up to a second late, and rejects all candidates until then.
-func (s *Store) hasten() {
-	asked := make(chan raft.Observation, 1)
-	observer := raft.NewObserver(asked, false, func(o *raft.Observation) bool {
+func (s *Store) expediteElections() {
+	preVotes := make(chan raft.Observation, 1)
+	observer := raft.NewObserver(preVotes, false, func(o *raft.Observation) bool {
 		_, is := o.Data.(raft.RequestPreVoteRequest)
 		return is
 	})
@@ -262,16 +262,16 @@ func (s *Store) hasten() {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-asked:
+		case <-preVotes:
 		}
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-time.After(s.patient().heartbeat - time.Since(s.raft.LastContact())):
+		case <-time.After(s.followerTimeouts().heartbeat - time.Since(s.raft.LastContact())):
 		}
-		if s.raft.State() == raft.Follower && time.Since(s.raft.LastContact()) >= s.patient().heartbeat {
-			s.pace(true) // lowering the timeout makes Raft check it immediately
-			s.pace(false)
+		if s.raft.State() == raft.Follower && time.Since(s.raft.LastContact()) >= s.followerTimeouts().heartbeat {
+			s.adjustTimeouts(true) // lowering the timeout makes Raft check it immediately
+			s.adjustTimeouts(false)
 		}
 	}
 }
@@ -290,7 +290,7 @@ type ServerInfo struct {
 // server.
 func (s *Store) Servers() ([]ServerInfo, error) {
 	if s.raft == nil {
-		return s.askServers()
+		return s.fetchServers()
 	}
 	future := s.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
@@ -299,7 +299,7 @@ func (s *Store) Servers() ([]ServerInfo, error) {
 	_, leader := s.raft.LeaderWithID()
 	var all []ServerInfo
 	for _, m := range future.Configuration().Servers {
-		member := info(m)
+		member := newServerInfo(m)
 		member.Leader = m.ID == leader
 		all = append(all, member)
 	}

@@ -18,15 +18,15 @@ import (
 // payload. The agent sends its index; the server responds with a snapshot or the missing changes and then
 // keeps streaming.
 const (
-	frameHave     = 'H' // index of the agent's state; 0: none
+	frameResume   = 'H' // index of the agent's state; 0: none
 	frameSnapshot = 'S' // a part of a snapshot
 	frameEnd      = 'E' // the snapshot is complete
 	frameChange   = 'C' // the changes of one entry
-	frameCurrent  = 'K' // the agent has caught up; payload: the server's Age in nanoseconds
+	frameAge      = 'K' // the agent has caught up; payload: the server's Age in nanoseconds
 
-	maxStreamFrame = 64 << 20
-	currentEvery   = 500 * time.Millisecond
-	streamTimeout  = 10 * time.Second // per write
+	maxStreamFrame     = 64 << 20
+	ageInterval        = 500 * time.Millisecond
+	streamWriteTimeout = 10 * time.Second // per write
 )
 
 // streamWriter writes frames of the stream protocol.
@@ -36,7 +36,7 @@ type streamWriter struct {
 }
 
 func (w *streamWriter) frame(kind byte, payload []byte) error {
-	_ = w.conn.SetWriteDeadline(time.Now().Add(streamTimeout))
+	_ = w.conn.SetWriteDeadline(time.Now().Add(streamWriteTimeout))
 	head := append(binary.BigEndian.AppendUint32(nil, uint32(1+len(payload))), kind)
 	_, _ = w.out.Write(head) // a bufio.Writer keeps its first error
 	_, err := w.out.Write(payload)
@@ -67,7 +67,7 @@ func (s *Store) serveStream(conn net.Conn) {
 	r := bufio.NewReader(conn)
 	kind, payload, err := readStreamFrame(r)
 	have, n := binary.Uvarint(payload)
-	if err != nil || kind != frameHave || n <= 0 {
+	if err != nil || kind != frameResume || n <= 0 {
 		return
 	}
 	gone := make(chan struct{})
@@ -80,28 +80,28 @@ func (s *Store) serveStream(conn net.Conn) {
 	})
 	w := &streamWriter{conn, bufio.NewWriterSize(conn, 64<<10)}
 	if have > s.State().index {
-		if have, err = s.whatAgentHas(have); err != nil {
+		if have, err = s.resumeIndex(have); err != nil {
 			return // the agent will try another server
 		}
 	}
-	ticker := time.NewTicker(currentEvery)
+	ticker := time.NewTicker(ageInterval)
 	defer ticker.Stop()
-	for tell := true; ; {
+	for sendAge := true; ; {
 		state, age := s.State(), s.Age()
 		if have, err = s.sendSince(w, state, have); err != nil {
 			return
 		}
-		if tell && have <= state.index {
-			err = w.frame(frameCurrent, binary.AppendUvarint(nil, uint64(age)))
+		if sendAge && have <= state.index {
+			err = w.frame(frameAge, binary.AppendUvarint(nil, uint64(age)))
 		}
 		if err != nil || w.out.Flush() != nil {
 			return
 		}
 		select {
 		case <-state.next:
-			tell = false
+			sendAge = false
 		case <-ticker.C:
-			tell = true
+			sendAge = true
 		case <-gone:
 			return
 		case <-s.ctx.Done():
@@ -112,8 +112,8 @@ func (s *Store) serveStream(conn net.Conn) {
 
 // resumeIndex handles an agent whose index is ahead of this server's. If it is still ahead after Linearize,
 // its state comes from a previous Raft group, and resumeIndex returns 0 to force a snapshot.
-func (s *Store) whatAgentHas(have uint64) (uint64, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, silenceLimit/2)
+func (s *Store) resumeIndex(have uint64) (uint64, error) {
+	ctx, cancel := context.WithTimeout(s.ctx, streamReadTimeout/2)
 	defer cancel()
 	if err := s.Linearize(ctx); err != nil {
 		return have, err
@@ -135,7 +135,7 @@ func (s *Store) sendSince(w *streamWriter, state *State, have uint64) (uint64, e
 	}
 	deltas, complete := s.fsm.recent.after(have)
 	if !complete || have == 0 {
-		err := writeSnapshot(w, state, published)
+		err := writeSnapshot(w, state, agentTables)
 		if err == nil {
 			err = w.frame(frameEnd, nil)
 		}
@@ -156,27 +156,27 @@ func (d *delta) encoded() []byte {
 	d.encode.Do(func() {
 		d.bytes = binary.AppendUvarint(nil, d.index)
 		for _, c := range d.changes {
-			row, kept := c.after, byte(1)
+			row, isPut := c.after, byte(1)
 			if row == nil {
-				row, kept = c.before, 0
+				row, isPut = c.before, 0
 			}
-			if slices.Contains(withheld, c.table) {
+			if slices.Contains(serverOnlyTables, c.table) {
 				continue
 			}
 			data, _ := json.Marshal(row) // writeSnapshot reports rows that cannot be encoded
-			d.bytes = appendBytes(append(d.bytes, tagOf(c.table), kept), data)
+			d.bytes = appendBytes(append(d.bytes, tagOf(c.table), isPut), data)
 		}
 	})
 	return d.bytes
 }
 
 // applyDelta applies the payload of a frameChange. A malformed payload changes nothing.
-func (f *fsm) follow(payload []byte) error {
+func (f *fsm) applyDelta(payload []byte) error {
 	r := wireReader{data: payload}
 	index := r.uvarint()
 	var changes []change
 	for r.err == nil && len(r.data) > 0 {
-		tag, kept, data := r.byte(), r.byte(), r.bytes()
+		tag, isPut, data := r.byte(), r.byte(), r.bytes()
 		tb, err := tableOf(tag)
 		if err != nil || r.err != nil {
 			return errors.Join(err, r.err)
@@ -185,7 +185,7 @@ func (f *fsm) follow(payload []byte) error {
 		if err != nil {
 			return err
 		}
-		if kept == 1 {
+		if isPut == 1 {
 			changes = append(changes, change{tb, nil, row})
 		} else {
 			changes = append(changes, change{tb, row, nil})

@@ -14,7 +14,7 @@ func token(name string) model.Token {
 }
 
 func TestTokens(t *testing.T) {
-	m := newMachine(t)
+	m := newTestFSM(t)
 	ci := token("ci")
 	m.must(CreateToken{Token: ci}, CreateToken{Token: token("other")})
 	if found, ok := m.state().TokenOf(ci.Hash); !ok || found.Name != "ci" || found.Team != "ecom" || !found.Created.Equal(testTime) {
@@ -24,14 +24,14 @@ func TestTokens(t *testing.T) {
 		t.Error("a hash prefix matched a token")
 	}
 	m.fails(model.CodeConflict, "name", CreateToken{Token: ci})
-	for field, spoil := range map[string]func(*model.Token){
+	for field, invalidate := range map[string]func(*model.Token){
 		"name": func(t *model.Token) { t.Name = "a b" },
 		"role": func(t *model.Token) { t.Role = "king" },
 		"team": func(t *model.Token) { t.Team = "/" },
 		"hash": func(t *model.Token) { t.Hash = t.Hash[1:] }, "expires": func(t *model.Token) { t.Expires = t.Created },
 	} {
 		bad := token("bad")
-		spoil(&bad)
+		invalidate(&bad)
 		m.fails(model.CodeInvalid, field, CreateToken{Token: bad})
 	}
 	m.must(RevokeToken{Name: "ci"})

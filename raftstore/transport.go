@@ -23,26 +23,26 @@ const (
 	forwardProtocol = 'F'
 	streamProtocol  = 'S'
 
-	greetingVersion = 2
-	greetingTimeout = 5 * time.Second
-	dialTimeout     = 2 * time.Second
-	userTimeout     = 3 * time.Second // TCP_USER_TIMEOUT
-	quietTime       = time.Minute     // between identical warnings about a host
+	protocolVersion  = 2
+	handshakeTimeout = 5 * time.Second
+	dialTimeout      = 2 * time.Second
+	userTimeout      = 3 * time.Second // TCP_USER_TIMEOUT
+	warnInterval     = time.Minute     // between identical warnings about a host
 )
 
 // VerifyFunc verifies a peer's certificates in place of crypto/tls. The address is the dialed host without a
 // port, or empty for an incoming connection.
-type JudgeFunc func(address string, state tls.ConnectionState) error
+type VerifyFunc func(address string, state tls.ConnectionState) error
 
 // dialer opens connections to other daemons.
 type dialer struct {
-	tls   *tls.Config
-	log   *slog.Logger
-	open  func(ctx context.Context, network, address string) (net.Conn, error) // nil: plain TCP
-	judge JudgeFunc                                                            // nil: crypto/tls
-	quiet quiet
-	far   *distances
-	group *belonging
+	tls     *tls.Config
+	log     *slog.Logger
+	open    func(ctx context.Context, network, address string) (net.Conn, error) // nil: plain TCP
+	verify  VerifyFunc                                                           // nil: crypto/tls
+	limiter warnLimiter
+	rtt     *rttTracker
+	group   *groupIdentity
 }
 
 // dial connects to address, which is host:port or host:port/incarnation, and performs the handshake.
@@ -53,18 +53,18 @@ func (d *dialer) dial(ctx context.Context, address string, protocol byte) (net.C
 	conn, err := d.connect(ctx, address)
 	if err != nil {
 		if ctx.Err() == nil {
-			d.quiet.warn(d.log, "cannot connect to server", address, err)
+			d.limiter.warn(d.log, "cannot connect to server", address, err)
 		}
 		return nil, fmt.Errorf("connecting to %s: %w", address, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-	err = d.group.greet(conn, greeting{protocol: protocol, to: incarnation})
+	err = d.group.clientHandshake(conn, handshake{protocol: protocol, to: incarnation})
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
 	if err != nil {
 		_ = conn.Close()
-		d.quiet.warn(d.log, "handshake with server failed", address, err)
+		d.limiter.warn(d.log, "handshake with server failed", address, err)
 		return nil, fmt.Errorf("connecting to %s: %w", address, err)
 	}
 	return conn, nil
@@ -79,7 +79,7 @@ func (d *dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 	if err != nil {
 		return nil, err
 	}
-	limitSilence(conn)
+	setTCPTimeouts(conn)
 	if d.tls == nil {
 		return conn, nil
 	}
@@ -88,19 +88,19 @@ func (d *dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 	if config.ServerName == "" {
 		config.ServerName, _, _ = net.SplitHostPort(address)
 	}
-	if d.judge != nil {
+	if d.verify != nil {
 		config.InsecureSkipVerify = true // verified by VerifyConnection
-		config.VerifyConnection = func(state tls.ConnectionState) error { return d.judge(config.ServerName, state) }
+		config.VerifyConnection = func(state tls.ConnectionState) error { return d.verify(config.ServerName, state) }
 	}
-	secured := tls.Client(conn, config)
-	if err := secured.HandshakeContext(ctx); err != nil {
+	tlsConn := tls.Client(conn, config)
+	if err := tlsConn.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return secured, nil
+	return tlsConn, nil
 }
 
 // setTCPTimeouts makes the kernel detect a dead peer within a few seconds.
-func limitSilence(conn net.Conn) {
+func setTCPTimeouts(conn net.Conn) {
 	c, ok := conn.(*net.TCPConn)
 	if !ok {
 		return
@@ -139,25 +139,25 @@ func newTransport(l net.Listener, advertise string, d *dialer, handlers map[byte
 	if d.tls != nil {
 		t.tls = d.tls.Clone()
 		t.tls.MinVersion, t.tls.ClientAuth = tls.VersionTLS13, tls.RequireAndVerifyClientCert
-		if d.judge != nil {
+		if d.verify != nil {
 			t.tls.ClientAuth = tls.RequireAnyClientCert
-			t.tls.VerifyConnection = func(state tls.ConnectionState) error { return d.judge("", state) }
+			t.tls.VerifyConnection = func(state tls.ConnectionState) error { return d.verify("", state) }
 		}
 	}
 	return t
 }
 
 // advertisedAddr is this server's Raft address as a net.Addr.
-type address string
+type advertisedAddr string
 
 // Network implements net.Addr.
-func (address) Network() string { return "tcp" }
+func (advertisedAddr) Network() string { return "tcp" }
 
 // String implements net.Addr.
-func (a address) String() string { return string(a) }
+func (a advertisedAddr) String() string { return string(a) }
 
 // Addr returns the advertised address.
-func (t *transport) Addr() net.Addr { return address(t.advertise) }
+func (t *transport) Addr() net.Addr { return advertisedAddr(t.advertise) }
 
 // Dial opens a Raft connection to another server.
 func (t *transport) Dial(a raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
@@ -165,7 +165,7 @@ func (t *transport) Dial(a raft.ServerAddress, timeout time.Duration) (net.Conn,
 	defer cancel()
 	conn, err := t.dialer.dial(ctx, string(a), raftProtocol)
 	if err == nil {
-		t.dialer.far.note(string(a), conn)
+		t.dialer.rtt.observe(string(a), conn)
 	}
 	return conn, err
 }
@@ -226,26 +226,26 @@ func (t *transport) run() {
 }
 
 func (t *transport) serve(tcp net.Conn) {
-	limitSilence(tcp)
-	conn := net.Conn(&tracked{Conn: tcp, transport: t})
+	setTCPTimeouts(tcp)
+	conn := net.Conn(&trackedConn{Conn: tcp, transport: t})
 	if t.tls != nil {
 		conn = tls.Server(conn, t.tls)
 	}
-	protocol, err := t.welcome(conn)
+	protocol, err := t.negotiate(conn)
 	if err != nil {
 		_ = conn.Close()
 		if t.ctx.Err() == nil && !errors.Is(err, io.EOF) {
-			t.dialer.quiet.warn(t.dialer.log, "rejected an incoming connection", tcp.RemoteAddr().String(), err)
+			t.dialer.limiter.warn(t.dialer.log, "rejected an incoming connection", tcp.RemoteAddr().String(), err)
 		}
 		return
 	}
-	t.admitted(tcp, conn)
+	t.markAccepted(tcp, conn)
 	if protocol != raftProtocol {
 		defer conn.Close()
 		t.handlers[protocol](conn)
 		return
 	}
-	t.dialer.far.note(tcp.RemoteAddr().String(), tcp)
+	t.dialer.rtt.observe(tcp.RemoteAddr().String(), tcp)
 	select {
 	case t.raft <- conn:
 	case <-t.ctx.Done():
@@ -254,11 +254,11 @@ func (t *transport) serve(tcp net.Conn) {
 }
 
 // negotiate performs the server side of the handshake and returns the requested protocol.
-func (t *transport) welcome(conn net.Conn) (byte, error) {
-	if err := conn.SetDeadline(time.Now().Add(greetingTimeout)); err != nil {
+func (t *transport) negotiate(conn net.Conn) (byte, error) {
+	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return 0, err
 	}
-	hello, err := t.dialer.group.answer(conn)
+	hello, err := t.dialer.group.serverHandshake(conn)
 	if err != nil {
 		return 0, err
 	}
@@ -269,13 +269,13 @@ func (t *transport) welcome(conn net.Conn) (byte, error) {
 }
 
 // trackedConn is a connection registered in transport.conns.
-type tracked struct {
+type trackedConn struct {
 	net.Conn
 	transport *transport
 }
 
 // Close unregisters and closes the connection.
-func (c *tracked) Close() error {
+func (c *trackedConn) Close() error {
 	c.transport.mu.Lock()
 	delete(c.transport.conns, c.Conn)
 	c.transport.mu.Unlock()
@@ -283,14 +283,14 @@ func (c *tracked) Close() error {
 }
 
 // warnLimiter rate-limits warnings about failing connections.
-type quiet struct {
+type warnLimiter struct {
 	explain func(peer string, err error) error // may be nil
 
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
-func (q *quiet) warn(log *slog.Logger, message, peer string, err error) {
+func (q *warnLimiter) warn(log *slog.Logger, message, peer string, err error) {
 	host, _, splitErr := net.SplitHostPort(peer)
 	if splitErr != nil {
 		host = peer
@@ -299,7 +299,7 @@ func (q *quiet) warn(log *slog.Logger, message, peer string, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
-	if now.Sub(q.last[key]) < quietTime {
+	if now.Sub(q.last[key]) < warnInterval {
 		return
 	}
 	if len(q.last) > 100 || q.last == nil {

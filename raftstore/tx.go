@@ -17,7 +17,7 @@ type table struct {
 	name   string
 	schema *memdb.TableSchema
 	id     func(row any) string
-	decode func(data []byte, read reading) (any, error)
+	decode func(data []byte, unmarshal unmarshalFunc) (any, error)
 }
 
 // index is a non-unique secondary index. Rows with an empty key are not indexed.
@@ -34,9 +34,9 @@ func newTable[T any](name string, id func(*T) string, indexes ...index[T]) *tabl
 	return &table{
 		name: name, schema: &memdb.TableSchema{Name: name, Indexes: all},
 		id: func(row any) string { return id(row.(*T)) },
-		decode: func(data []byte, read reading) (any, error) {
+		decode: func(data []byte, unmarshal unmarshalFunc) (any, error) {
 			row := new(T)
-			return row, read(data, row)
+			return row, unmarshal(data, row)
 		},
 	}
 }
@@ -64,7 +64,7 @@ func (k keyIndexer[T]) PrefixFromArgs(args ...any) ([]byte, error) {
 // list.
 var tables = []*table{
 	settingsTable, hostsTable, clustersTable, leadershipsTable, instancesTable, secretsTable, eventsTable,
-	touchesTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
+	topicsTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
 	caTable, certificatesTable, keyringTable, sealedKeysTable,
 }
 
@@ -80,7 +80,7 @@ func newDB() *memdb.MemDB {
 	// Every watcher watches this row. It must exist, because a memdb watch on a missing row also fires for
 	// its neighbors.
 	txn := db.Txn(true)
-	if err := txn.Insert(touchesTable.name, &touched{Topic: topicRestored}); err != nil {
+	if err := txn.Insert(topicsTable.name, &topicChange{Topic: topicRestored}); err != nil {
 		panic(err)
 	}
 	txn.Commit()
@@ -138,7 +138,7 @@ func (t *tx) write(c change) {
 		panic(err)
 	}
 	t.latest[rowKey{c.table, c.table.id(row)}] = c.after
-	t.derived.follow(c)
+	t.derived.update(c)
 }
 
 // undo rolls back the journal to length mark.
@@ -179,15 +179,15 @@ func get[T any](txn *memdb.Txn, tb *table, key string) *T {
 
 // touch marks a topic as changed by this entry, which wakes its watchers.
 func (t *tx) touch(topic Topic) {
-	if old := find[touched](t, touchesTable, string(topic)); old == nil || old.Index != t.index {
-		t.put(touchesTable, &touched{topic, t.index})
+	if old := find[topicChange](t, topicsTable, string(topic)); old == nil || old.Index != t.index {
+		t.put(topicsTable, &topicChange{topic, t.index})
 	}
 }
 
 // forget deletes the topic of a removed cluster or host and wakes its watchers.
 func (t *tx) forget(topic Topic) {
-	if old := find[touched](t, touchesTable, string(topic)); old != nil {
-		t.drop(touchesTable, old)
+	if old := find[topicChange](t, topicsTable, string(topic)); old != nil {
+		t.drop(topicsTable, old)
 	}
 	t.touch(topicGone)
 }
@@ -205,27 +205,27 @@ func (t *tx) touchCluster(name string) {
 type derived struct {
 	ports        [65536 / 64]uint64
 	events       map[string]int // event count by cluster; "" for events without one
-	total        int
+	totalEvents  int
 	auditEntries int
-	carried      carried
+	byHost       hostIndex
 	shared       bool // byHost is referenced by a published State and must be copied on write
 }
 
 // hostIndex maps a host to its instances, sorted by cluster and name. The slices are immutable. A memdb index
 // would take a fifth of the memory in a large installation.
-type carried map[string][]*model.Instance
+type hostIndex map[string][]*model.Instance
 
-func (d *derived) follow(c change) {
+func (d *derived) update(c change) {
 	switch c.table {
 	case clustersTable:
-		d.port(c.before, false)
-		d.port(c.after, true)
+		d.markPort(c.before, false)
+		d.markPort(c.after, true)
 	case instancesTable:
-		d.carry(c.before, false)
-		d.carry(c.after, true)
+		d.indexInstance(c.before, false)
+		d.indexInstance(c.after, true)
 	case eventsTable:
-		d.event(c.before, -1)
-		d.event(c.after, +1)
+		d.countEvent(c.before, -1)
+		d.countEvent(c.after, +1)
 	case auditEntriesTable:
 		if c.before == nil {
 			d.auditEntries++
@@ -235,7 +235,7 @@ func (d *derived) follow(c change) {
 	}
 }
 
-func (d *derived) port(row any, taken bool) {
+func (d *derived) markPort(row any, taken bool) {
 	c, ok := row.(*model.Cluster)
 	if !ok || c.Port < 0 || c.Port > 65535 {
 		return
@@ -248,38 +248,38 @@ func (d *derived) port(row any, taken bool) {
 	}
 }
 
-func (d *derived) carry(row any, here bool) {
+func (d *derived) indexInstance(row any, present bool) {
 	i, ok := row.(*model.Instance)
 	if !ok {
 		return
 	}
 	if d.shared {
-		d.carried, d.shared = maps.Clone(d.carried), false
+		d.byHost, d.shared = maps.Clone(d.byHost), false
 	}
-	all := d.carried[i.Host]
+	all := d.byHost[i.Host]
 	at, found := slices.BinarySearchFunc(all, i, func(a, b *model.Instance) int {
 		return cmp.Or(strings.Compare(a.Cluster, b.Cluster), strings.Compare(a.Name, b.Name))
 	})
 	next := append(make([]*model.Instance, 0, len(all)+1), all[:at]...)
-	if here {
+	if present {
 		next = append(next, i)
 	}
 	if found {
 		at++
 	}
 	if next = append(next, all[at:]...); len(next) == 0 {
-		delete(d.carried, i.Host)
+		delete(d.byHost, i.Host)
 	} else {
-		d.carried[i.Host] = next
+		d.byHost[i.Host] = next
 	}
 }
 
-func (d *derived) event(row any, n int) {
+func (d *derived) countEvent(row any, n int) {
 	e, ok := row.(*model.Event)
 	if !ok {
 		return
 	}
-	d.total += n
+	d.totalEvents += n
 	if d.events[e.Cluster] += n; d.events[e.Cluster] == 0 {
 		delete(d.events, e.Cluster)
 	}

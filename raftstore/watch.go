@@ -33,12 +33,12 @@ func ClusterTopic(name string) Topic { return Topic("cluster/" + name) }
 func HostTopic(name string) Topic { return Topic("host/" + name) }
 
 // topicChange records the index at which a topic last changed.
-type touched struct {
+type topicChange struct {
 	Topic Topic  `json:"topic"`
 	Index uint64 `json:"index"`
 }
 
-var touchesTable = newTable("touches", func(t *touched) string { return string(t.Topic) })
+var topicsTable = newTable("touches", func(t *topicChange) string { return string(t.Topic) })
 
 // Changed returns the index at which topic last changed. For an unknown or deleted topic it returns the index
 // at which any topic was last deleted.
@@ -47,12 +47,12 @@ func (s *State) Changed(topic Topic) uint64 {
 		return s.index
 	}
 	at := uint64(0)
-	if row := get[touched](s.txn, touchesTable, string(topic)); row != nil {
+	if row := get[topicChange](s.txn, topicsTable, string(topic)); row != nil {
 		at = row.Index
-	} else if gone := get[touched](s.txn, touchesTable, string(topicGone)); gone != nil {
+	} else if gone := get[topicChange](s.txn, topicsTable, string(topicGone)); gone != nil {
 		at = gone.Index
 	}
-	if restored := get[touched](s.txn, touchesTable, string(topicRestored)); restored != nil {
+	if restored := get[topicChange](s.txn, topicsTable, string(topicRestored)); restored != nil {
 		at = max(at, restored.Index)
 	}
 	return at
@@ -66,7 +66,7 @@ func (s *State) watch(topic Topic, set memdb.WatchSet) {
 	}
 	set.Add(s.replaced)
 	for _, t := range []Topic{topic, topicRestored} {
-		if changed, _, err := s.txn.FirstWatch(touchesTable.name, "id", string(t)); err == nil {
+		if changed, _, err := s.txn.FirstWatch(topicsTable.name, "id", string(t)); err == nil {
 			set.Add(changed)
 		}
 	}

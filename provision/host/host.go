@@ -18,9 +18,9 @@ import (
 
 const (
 	// BinaryPath is the pgctl executable that the systemd units run.
-	Program = "/usr/bin/pgctl"
+	BinaryPath = "/usr/bin/pgctl"
 	// PreviousBinaryPath is the executable kept for rolling back an upgrade.
-	Previous = Program + ".previous"
+	PreviousBinaryPath = BinaryPath + ".previous"
 	// DaemonUnit is the systemd unit of the daemon.
 	Daemon = "pgctl.service"
 	// SysctlUnit is the systemd unit that applies /etc/sysctl.d.
@@ -30,7 +30,7 @@ const (
 	// CAPath is the CA certificate, which identifies the installation that a host belongs to.
 	CA = "/etc/pgctl/tls/ca.pem"
 	// ConfigPath is the daemon's configuration file.
-	Config = "/etc/pgctl/pgctl.toml"
+	ConfigPath = "/etc/pgctl/pgctl.toml"
 	// DefaultDataDir is the default of the daemon's data_dir.
 	DefaultData = "/var/lib/pgctl"
 	// CertificatePath is the host's certificate.
@@ -66,19 +66,19 @@ func (p Port) String() string { return p.Network + " " + p.Address }
 
 // Query selects the files, units, ports and directories that Inspect examines.
 type Question struct {
-	Files []string `json:"files"`
-	Units []string `json:"units"`
-	Ports []Port   `json:"ports"`
-	Data  string   `json:"data"` // directory whose free space is reported
-	Pools []string `json:"pools,omitempty"`
+	Files   []string `json:"files"`
+	Units   []string `json:"units"`
+	Ports   []Port   `json:"ports"`
+	DataDir string   `json:"data"` // directory whose free space is reported
+	Pools   []string `json:"pools,omitempty"`
 	// Updates requests a check for newer PostgreSQL packages, which takes several seconds.
 	Updates bool `json:"updates,omitempty"`
 }
 
 // Query returns the query for the facts that Plan and Preflight need.
-func (w *Wish) Question() *Question {
-	q := &Question{Units: append([]string{Kernel}, w.Units...), Ports: w.Ports, Data: w.Data, Pools: w.Pools}
-	for _, f := range w.Files {
+func (d *Wish) Question() *Question {
+	q := &Question{Units: append([]string{Kernel}, d.Units...), Ports: d.Ports, DataDir: d.Data, Pools: d.Pools}
+	for _, f := range d.Files {
 		q.Files = append(q.Files, f.Path)
 	}
 	return q
@@ -87,11 +87,11 @@ func (w *Wish) Question() *Question {
 // Facts describes the current state of a host.
 type Facts struct {
 	OS          string            `json:"os"`        // "debian 12"
-	Packager    Packager          `json:"packager"`  // empty if unsupported
+	Packager    PackageManager    `json:"packager"`  // empty if unsupported
 	Systemd     bool              `json:"systemd"`   // booted with systemd
 	Clock       time.Time         `json:"clock"`     // wall clock time
 	FreeBytes   uint64            `json:"freeBytes"` // available in Query.DataDir
-	Data        string            `json:"data"`      // configured data_dir; empty without a configuration
+	DataDir     string            `json:"data"`      // configured data_dir; empty without a configuration
 	Postgres    []string          `json:"postgres"`  // bin directories of supported PostgreSQL versions
 	Program     string            `json:"program"`   // SHA-256 of BinaryPath
 	Own         string            `json:"own"`       // SHA-256 of the executable that gathered the facts
@@ -104,21 +104,21 @@ type Facts struct {
 	Certificate string            `json:"certificate"`
 	Units       map[string]Unit   `json:"units"`
 	Packaged    bool              `json:"packaged"` // the units were installed by a deb or rpm package
-	Taken       map[string]string `json:"taken"`    // listen errors, by Port.String
-	Pools       []*model.Error    `json:"pools"`    // one error per unusable pool directory
+	PortErrors  map[string]string `json:"taken"`    // listen errors, by Port.String
+	PoolErrors  []*model.Error    `json:"pools"`    // one error per unusable pool directory
 }
 
 // PackageManager identifies a host's package manager. It is empty on unsupported distributions.
-type Packager string
+type PackageManager string
 
 // Supported package managers.
 const (
-	Apt Packager = "apt" // Debian, Ubuntu
-	Dnf Packager = "dnf" // RHEL, Fedora and derivatives
+	Apt PackageManager = "apt" // Debian, Ubuntu
+	Dnf PackageManager = "dnf" // RHEL, Fedora and derivatives
 )
 
 // accepts reports whether p can install the package file.
-func (p Packager) takes(file string) bool {
+func (p PackageManager) accepts(file string) bool {
 	return p == Apt && filepath.Ext(file) == ".deb" || p == Dnf && filepath.Ext(file) == ".rpm"
 }
 
@@ -130,7 +130,7 @@ type Unit struct {
 }
 
 // upToDate reports whether the unit is enabled and running with its current files.
-func (u Unit) runs() bool { return u.Enabled && u.Active && !u.Stale }
+func (u Unit) upToDate() bool { return u.Enabled && u.Active && !u.Stale }
 
 // Kind is the type of a Step.
 type Kind string
@@ -166,11 +166,11 @@ func (s Step) String() string {
 	case InstallPostgres:
 		return "install PostgreSQL"
 	case InstallProgram:
-		return "install " + Program
+		return "install " + BinaryPath
 	case ForgetPrevious:
-		return "remove " + Previous
+		return "remove " + PreviousBinaryPath
 	case RestoreProgram:
-		return "restore the previous " + Program
+		return "restore the previous " + BinaryPath
 	case UpgradePostgres:
 		return "upgrade the PostgreSQL packages"
 	case Reboot:
@@ -183,25 +183,25 @@ func (s Step) String() string {
 
 // Plan returns the steps that bring a host with the given facts to the desired state. Units are restarted if
 // their binary or files change; this does not affect running PostgreSQL instances.
-func (w *Wish) Plan(found *Facts) []Step {
+func (d *Wish) Plan(facts *Facts) []Step {
 	var steps []Step
-	if len(found.Postgres) == 0 {
+	if len(facts.Postgres) == 0 {
 		install := Step{Do: InstallPostgres}
-		for _, p := range w.Packages {
-			if found.Packager.takes(p.Path) {
+		for _, p := range d.Packages {
+			if facts.Packager.accepts(p.Path) {
 				steps = append(steps, Step{Do: WriteFile, File: &p})
 				install.Packages = append(install.Packages, p.Path)
 			}
 		}
 		steps = append(steps, install)
 	}
-	changed := found.Program != found.Own
+	changed := facts.Program != facts.Own
 	if changed {
 		steps = append(steps, Step{Do: InstallProgram})
 	}
 	stale := map[string]bool{}
-	for _, f := range w.Files {
-		if found.Files[f.Path] == Sum(f.Text) {
+	for _, f := range d.Files {
+		if facts.Files[f.Path] == Sum(f.Text) {
 			continue
 		}
 		steps = append(steps, Step{Do: WriteFile, File: &f})
@@ -209,11 +209,11 @@ func (w *Wish) Plan(found *Facts) []Step {
 			stale[unit] = true
 		}
 	}
-	if stale[Kernel] || found.Units[Kernel].Stale { // a oneshot unit
+	if stale[Kernel] || facts.Units[Kernel].Stale { // a oneshot unit
 		steps = append(steps, Step{Do: StartUnit, Unit: Kernel})
 	}
-	for _, unit := range w.Units {
-		if changed || stale[unit] || !found.Units[unit].runs() {
+	for _, unit := range d.Units {
+		if changed || stale[unit] || !facts.Units[unit].upToDate() {
 			steps = append(steps, Step{Do: StartUnit, Unit: unit})
 		}
 	}
@@ -221,45 +221,45 @@ func (w *Wish) Plan(found *Facts) []Step {
 }
 
 const (
-	leastFree = 1 << 30
-	mostSkew  = 5 * time.Minute // certificates tolerate an hour, but logs become hard to correlate
+	minFreeBytes = 1 << 30
+	maxClockSkew = 5 * time.Minute // certificates tolerate an hour, but logs become hard to correlate
 )
 
 // Preflight returns the problems that prevent provisioning the host. It compares the host's clock with now,
 // and its CA certificate with caPEM.
-func (w *Wish) Problems(found *Facts, now time.Time, authority string) []*model.Error {
+func (d *Wish) Problems(facts *Facts, now time.Time, caPEM string) []*model.Error {
 	var all []*model.Error
 	refuse := func(hint, format string, args ...any) {
 		all = append(all, model.Errorf(model.CodeRefused, format, args...).WithHint("%s", hint))
 	}
-	if !found.Systemd {
-		refuse("pgctl runs as a systemd unit", "the host is not running systemd (%s)", found.OS)
+	if !facts.Systemd {
+		refuse("pgctl runs as a systemd unit", "the host is not running systemd (%s)", facts.OS)
 	}
-	if len(found.Postgres) == 0 && found.Packager == "" {
+	if len(facts.Postgres) == 0 && facts.Packager == "" {
 		refuse("install PostgreSQL 15 or newer without creating a cluster, then retry",
-			"PostgreSQL is not installed, and pgctl cannot install it on %s", found.OS)
+			"PostgreSQL is not installed, and pgctl cannot install it on %s", facts.OS)
 	}
-	if found.CA != "" && found.CA != authority {
+	if facts.CA != "" && facts.CA != caPEM {
 		refuse("to reuse the host, stop pgctl on it and move /etc/pgctl and /var/lib/pgctl aside",
 			"the host belongs to another installation")
 	}
-	if found.Data != "" && found.Data != w.Data {
-		refuse("set `dataDir: "+found.Data+"`; to change it, drain and remove the host, then add it again",
-			"the host's data directory is %s, not %s", found.Data, w.Data)
+	if facts.DataDir != "" && facts.DataDir != d.Data {
+		refuse("set `dataDir: "+facts.DataDir+"`; to change it, drain and remove the host, then add it again",
+			"the host's data directory is %s, not %s", facts.DataDir, d.Data)
 	}
-	if skew := found.Clock.Sub(now); skew.Abs() > mostSkew {
+	if skew := facts.Clock.Sub(now); skew.Abs() > maxClockSkew {
 		refuse("set up time synchronization on the host, for example with chrony",
 			"the host's clock differs by %s from this machine's", skew.Round(time.Second))
 	}
-	all = append(all, found.Pools...)
-	if found.FreeBytes < leastFree {
-		refuse("free up space, or mount a disk there", "only %d MB free for %s", found.FreeBytes>>20, w.Data)
+	all = append(all, facts.PoolErrors...)
+	if facts.FreeBytes < minFreeBytes {
+		refuse("free up space, or mount a disk there", "only %d MB free for %s", facts.FreeBytes>>20, d.Data)
 	}
-	if !found.Units[Daemon].Active {
-		for _, p := range w.Ports {
-			if why := found.Taken[p.String()]; why != "" {
+	if !facts.Units[Daemon].Active {
+		for _, p := range d.Ports {
+			if cause := facts.PortErrors[p.String()]; cause != "" {
 				refuse("check that the address belongs to the host; `ss -lnp` shows which process uses the port",
-					"cannot listen on %s: %s", p, why)
+					"cannot listen on %s: %s", p, cause)
 			}
 		}
 	}
@@ -273,8 +273,8 @@ func Sum(text []byte) string {
 }
 
 // PlatformOf returns the GOOS/GOARCH of an ELF executable, such as "linux/amd64".
-func SystemOf(program []byte) (string, error) {
-	file, err := elf.NewFile(bytes.NewReader(program))
+func SystemOf(binary []byte) (string, error) {
+	file, err := elf.NewFile(bytes.NewReader(binary))
 	if err != nil {
 		return "an unknown platform", err
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func wish() *Wish {
+func desiredState() *Wish {
 	return &Wish{
 		Files: []File{
 			{Path: "/etc/pgctl/pgctl.toml", Text: []byte("a"), For: []string{Daemon, "guard"}},
@@ -23,7 +23,7 @@ func wish() *Wish {
 }
 
 // provisionedFacts returns the facts of a host that is in the desired state.
-func complete() *Facts {
+func provisionedFacts() *Facts {
 	return &Facts{
 		OS: "debian 12", Packager: Apt, Systemd: true, FreeBytes: 1 << 40, Postgres: []string{"/bin"}, Program: "x", Own: "x",
 		Files: map[string]string{"/etc/pgctl/pgctl.toml": Sum([]byte("a")), "/etc/pgctl/gossip.key": Sum([]byte("secret")), "/etc/sysctl.d/60.conf": Sum([]byte("vm"))},
@@ -54,10 +54,10 @@ func TestPlan(t *testing.T) {
 		"unit stale":     {func(f *Facts) { f.Units[Daemon] = Unit{Enabled: true, Active: true, Stale: true} }, "start pgctl.service"},
 		"unit disabled":  {func(f *Facts) { f.Units["guard"] = Unit{Active: true} }, "start guard"},
 	} {
-		found := complete()
+		found := provisionedFacts()
 		test.change(found)
 		var steps []string
-		for _, s := range wish().Plan(found) {
+		for _, s := range desiredState().Plan(found) {
 			steps = append(steps, s.String())
 		}
 		if got := strings.Join(steps, ", "); got != test.want {
@@ -66,25 +66,25 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-func TestProblems(t *testing.T) {
+func TestPreflight(t *testing.T) {
 	now := time.Now()
 	for want, change := range map[string]func(*Facts){
 		"":                                  func(*Facts) {},
 		"not running systemd":               func(f *Facts) { f.Systemd = false },
 		"PostgreSQL is not installed":       func(f *Facts) { f.Postgres, f.Packager = nil, "" },
-		"data directory is /old, not /data": func(f *Facts) { f.Data = "/old" },
+		"data directory is /old, not /data": func(f *Facts) { f.DataDir = "/old" },
 		"belongs to another installation":   func(f *Facts) { f.CA = "theirs" },
 		"clock differs by -10m0s":           func(f *Facts) { f.Clock = now.Add(-10 * time.Minute) },
 		"only 5 MB free for /data":          func(f *Facts) { f.FreeBytes = 5 << 20 },
 		"cannot listen on tcp 10.0.0.1:7432: address already in use": func(f *Facts) {
-			f.Taken = map[string]string{"tcp 10.0.0.1:7432": "address already in use"}
+			f.PortErrors = map[string]string{"tcp 10.0.0.1:7432": "address already in use"}
 			f.Units = nil
 		},
 	} {
-		found := complete()
+		found := provisionedFacts()
 		found.Clock, found.CA = now, "ours"
 		change(found)
-		problems := wish().Problems(found, now, "ours")
+		problems := desiredState().Problems(found, now, "ours")
 		if want == "" && len(problems) == 0 {
 			continue
 		}
@@ -95,21 +95,21 @@ func TestProblems(t *testing.T) {
 }
 
 // The backup of the original file survives later writes.
-func TestFirstFileIsKept(t *testing.T) {
+func TestOriginalFileIsBackedUp(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "etc", "pgctl.toml")
 	write := func(text string) {
 		t.Helper()
-		if err := Do(t.Context(), Step{Do: WriteFile, File: &File{Path: path, Text: []byte(text), Mode: 0o600}}); err != nil {
+		if err := Apply(t.Context(), Step{Do: WriteFile, File: &File{Path: path, Text: []byte(text), Mode: 0o600}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	write("first")
-	if _, err := os.Stat(path + Before); err == nil {
+	if _, err := os.Stat(path + BackupSuffix); err == nil {
 		t.Error("a backup was created for a new file")
 	}
 	write("second")
 	write("third")
-	for file, want := range map[string]string{path: "third", path + Before: "first"} {
+	for file, want := range map[string]string{path: "third", path + BackupSuffix: "first"} {
 		if text, err := os.ReadFile(file); err != nil || string(text) != want {
 			t.Errorf("%s has %q instead of %q (%v)", file, text, want, err)
 		}
@@ -120,7 +120,7 @@ func TestFirstFileIsKept(t *testing.T) {
 }
 
 // Ports are reachable while Listeners holds them and are released by Close.
-func TestReach(t *testing.T) {
+func TestProbe(t *testing.T) {
 	ports := []Port{{"tcp", "127.0.0.1:17961"}, {"udp", "127.0.0.1:17961"}}
 	var l, other Listeners
 	if taken := l.open(t.Context(), ports); len(taken) > 0 {
@@ -129,14 +129,14 @@ func TestReach(t *testing.T) {
 	if taken := other.open(t.Context(), ports); len(taken) != 2 || !strings.Contains(taken[ports[0].String()], "already in use") {
 		t.Errorf("want both ports in use, got %v", taken)
 	}
-	if unreached := Reach(t.Context(), ports); len(unreached) > 0 {
-		t.Errorf("not reached: %v", unreached)
+	if unreachable := Probe(t.Context(), ports); len(unreachable) > 0 {
+		t.Errorf("not reached: %v", unreachable)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if unreached := Reach(t.Context(), ports); len(unreached) != 2 {
-		t.Errorf("want both ports unreachable after Close, got %v", unreached)
+	if unreachable := Probe(t.Context(), ports); len(unreachable) != 2 {
+		t.Errorf("want both ports unreachable after Close, got %v", unreachable)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestParseUpdates(t *testing.T) {
 func TestDistributions(t *testing.T) {
 	for text, want := range map[string]struct {
 		name     string
-		packager Packager
+		packager PackageManager
 	}{
 		"ID=debian\nVERSION_ID=\"12\"\n":                                   {"debian 12", Apt},
 		"ID=ubuntu\nID_LIKE=debian\nVERSION_ID=\"24.04\"\n":                {"ubuntu 24.04", Apt},
@@ -171,19 +171,19 @@ func TestDistributions(t *testing.T) {
 
 // TestDnf uses a fake dnf that records its arguments.
 func TestDnf(t *testing.T) {
-	folder := t.TempDir()
-	said := filepath.Join(folder, "said")
-	script := "#!/bin/sh\necho \"$@\" >>" + said + "\ncase \"$*\" in *postgresql:16) exit 1;; esac\n"
-	if err := os.WriteFile(filepath.Join(folder, "dnf"), []byte(script), 0o755); err != nil {
+	dir := t.TempDir()
+	output := filepath.Join(dir, "said")
+	script := "#!/bin/sh\necho \"$@\" >>" + output + "\ncase \"$*\" in *postgresql:16) exit 1;; esac\n"
+	if err := os.WriteFile(filepath.Join(dir, "dnf"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("PATH", folder+":"+os.Getenv("PATH"))
-	if err := errors.Join(installByDnf(t.Context(), nil), installByDnf(t.Context(), []string{"/a.rpm", "/b.rpm"})); err != nil {
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	if err := errors.Join(installWithDnf(t.Context(), nil), installWithDnf(t.Context(), []string{"/a.rpm", "/b.rpm"})); err != nil {
 		t.Fatal(err)
 	}
 	const want = "module enable -y postgresql:16\nmodule enable -y postgresql:15\ninstall -y postgresql-server postgresql-contrib\n" +
 		"install -y --disablerepo=* /a.rpm /b.rpm\n"
-	if text, err := os.ReadFile(said); err != nil || string(text) != want {
+	if text, err := os.ReadFile(output); err != nil || string(text) != want {
 		t.Errorf("%s %v", text, err)
 	}
 }
@@ -202,7 +202,7 @@ func TestOutdated(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if found := outdated(proc); len(found) != 1 || found[0] != "shop-0" {
+	if found := outdatedInstances(proc); len(found) != 1 || found[0] != "shop-0" {
 		t.Error(found)
 	}
 }

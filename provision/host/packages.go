@@ -19,15 +19,15 @@ import (
 // installPostgres installs the given package files, or the distribution's packages if there are none.
 func installPostgres(ctx context.Context, packages []string) error {
 	_, packager := distribution()
-	install := installByApt
+	install := installWithApt
 	if packager == Dnf {
-		install = installByDnf
+		install = installWithDnf
 	}
 	if err := install(ctx, packages); err != nil {
 		return err
 	}
 	if len(postgresDirs(ctx)) == 0 {
-		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than version %d", oldestPostgres).
+		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than version %d", minPostgresVersion).
 			WithHint("add the repository from https://www.postgresql.org/download to the host, " +
 				"or supply newer packages with --packages, then retry")
 	}
@@ -36,16 +36,16 @@ func installPostgres(ctx context.Context, packages []string) error {
 
 // installWithApt installs PostgreSQL without creating Debian's default cluster "main". Existing clusters are
 // not affected.
-func installByApt(ctx context.Context, packages []string) error {
-	const folder = "/etc/postgresql-common/createcluster.d"
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+func installWithApt(ctx context.Context, packages []string) error {
+	const dir = "/etc/postgresql-common/createcluster.d"
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	off := filepath.Join(folder, "pgctl-install.conf")
-	if err := os.WriteFile(off, []byte("create_main_cluster = false\n"), 0o644); err != nil {
+	override := filepath.Join(dir, "pgctl-install.conf")
+	if err := os.WriteFile(override, []byte("create_main_cluster = false\n"), 0o644); err != nil {
 		return err
 	}
-	defer os.Remove(off)
+	defer os.Remove(override)
 	if len(packages) == 0 {
 		if err := run(ctx, "apt-get", "update", "-q"); err != nil {
 			return err
@@ -56,18 +56,18 @@ func installByApt(ctx context.Context, packages []string) error {
 	if err := run(ctx, "apt-get", args...); err != nil {
 		return err
 	}
-	return keepMajors(ctx)
+	return preventAutoremove(ctx)
 }
 
 // versionedPackage matches the server and client packages of a major version.
-var major = regexp.MustCompile(`^postgresql-(client-)?\d+$`)
+var versionedPackage = regexp.MustCompile(`^postgresql-(client-)?\d+$`)
 
 // preventAutoremove marks the versioned packages as manually installed. Otherwise apt may remove them when
 // the metapackage moves to the next major version, since postgresql-common protects only versions used by its
 // own clusters.
-func keepMajors(ctx context.Context) error {
-	names, err := installed(ctx)
-	names = slices.DeleteFunc(names, func(name string) bool { return !major.MatchString(name) })
+func preventAutoremove(ctx context.Context) error {
+	names, err := installedPackages(ctx)
+	names = slices.DeleteFunc(names, func(name string) bool { return !versionedPackage.MatchString(name) })
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -76,7 +76,7 @@ func keepMajors(ctx context.Context) error {
 
 // installWithDnf installs PostgreSQL from a recent module stream if there is one, since the default stream is
 // too old.
-func installByDnf(ctx context.Context, packages []string) error {
+func installWithDnf(ctx context.Context, packages []string) error {
 	if succeeds(ctx, "rpm", "-q", "postgresql-server") {
 		return model.Errorf(model.CodeRefused, "an older PostgreSQL is installed; replacing it would leave its data unusable").
 			WithHint("install a newer version alongside it from https://www.postgresql.org/download, " +
@@ -94,7 +94,7 @@ func installByDnf(ctx context.Context, packages []string) error {
 }
 
 // installedPackages returns the installed Debian packages of all PostgreSQL versions, except metapackages.
-func installed(ctx context.Context) ([]string, error) {
+func installedPackages(ctx context.Context) ([]string, error) {
 	const format = "${db:Status-Abbrev} ${Package}\n"
 	out, err := exec.CommandContext(ctx, "dpkg-query", "-f", format, "-W", "postgresql*", "libpq5").Output()
 	if err != nil {
@@ -120,8 +120,8 @@ var metapackages = map[string]bool{
 }
 
 // availableUpdates lists the upgrades available for the installed PostgreSQL packages.
-func updates(ctx context.Context) ([]string, error) {
-	names, err := installed(ctx)
+func availableUpdates(ctx context.Context) ([]string, error) {
+	names, err := installedPackages(ctx)
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
@@ -150,18 +150,18 @@ func parseUpdates(simulated []byte) []string {
 // upgradePostgres upgrades the installed packages. Their maintainer scripts stop the clusters managed by
 // postgresql-common and restart only some, so all that were running are started afterwards.
 func upgradePostgres(ctx context.Context) error {
-	names, err := installed(ctx)
+	names, err := installedPackages(ctx)
 	if err != nil {
 		return err
 	}
-	others, err := exec.CommandContext(ctx,
+	activeUnits, err := exec.CommandContext(ctx,
 		"systemctl", "list-units", "--plain", "--no-legend", "--state=active", "postgresql@*").Output()
 	if err != nil {
 		return fmt.Errorf("systemctl list-units: %w", err)
 	}
 	args := append([]string{"install", "-qy", "--only-upgrade", "-o", "Dpkg::Options::=--force-confold"}, names...)
 	err = run(ctx, "apt-get", args...)
-	for line := range strings.Lines(string(others)) {
+	for line := range strings.Lines(string(activeUnits)) {
 		if unit := strings.Fields(line); len(unit) > 0 {
 			err = errors.Join(err, run(ctx, "systemctl", "start", unit[0]))
 		}
@@ -169,23 +169,23 @@ func upgradePostgres(ctx context.Context) error {
 	return err
 }
 
-var serverPattern = regexp.MustCompile(`/instances/([a-z0-9-]+)/[a-z0-9]{8}/pgdata$`)
+var pgdataPattern = regexp.MustCompile(`/instances/([a-z0-9-]+)/[a-z0-9]{8}/pgdata$`)
 
 // outdatedInstances returns the local instances that still run a postgres binary replaced by a package
 // upgrade.
-func outdated(proc string) []string {
+func outdatedInstances(proc string) []string {
 	links, err := filepath.Glob(filepath.Join(proc, "[0-9]*", "exe"))
 	if err != nil {
 		return nil // a pattern of ours is never malformed
 	}
 	var found []string
 	for _, link := range links {
-		program, err := os.Readlink(link)
-		if err != nil || !strings.HasSuffix(program, "/postgres (deleted)") {
+		binary, err := os.Readlink(link)
+		if err != nil || !strings.HasSuffix(binary, "/postgres (deleted)") {
 			continue // a process may have ended since
 		}
-		folder, err := os.Readlink(filepath.Join(filepath.Dir(link), "cwd"))
-		if name := serverPattern.FindStringSubmatch(folder); err == nil && name != nil && !slices.Contains(found, name[1]) {
+		dir, err := os.Readlink(filepath.Join(filepath.Dir(link), "cwd"))
+		if name := pgdataPattern.FindStringSubmatch(dir); err == nil && name != nil && !slices.Contains(found, name[1]) {
 			found = append(found, name[1])
 		}
 	}

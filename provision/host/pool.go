@@ -36,6 +36,6 @@ func DiskOf(path string) string {
 
 // IsMountPoint reports whether path is on a different device than its parent.
 func Mounted(path string) bool {
-	var here, above unix.Stat_t
-	return unix.Stat(path, &here) == nil && unix.Stat(filepath.Dir(path), &above) == nil && here.Dev != above.Dev
+	var self, parent unix.Stat_t
+	return unix.Stat(path, &self) == nil && unix.Stat(filepath.Dir(path), &parent) == nil && self.Dev != parent.Dev
 }

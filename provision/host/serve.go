@@ -27,28 +27,28 @@ type Answer struct {
 type Hand struct{ Listeners }
 
 // Execute runs a request.
-func (h *Hand) Ask(ctx context.Context, r Request) (a Answer, err error) {
+func (e *Hand) Ask(ctx context.Context, r Request) (response Answer, err error) {
 	switch {
 	case r.Look != nil:
-		if err = h.Close(); err == nil {
-			a.Facts, err = Look(ctx, r.Look, &h.Listeners)
+		if err = e.Close(); err == nil {
+			response.Facts, err = Inspect(ctx, r.Look, &e.Listeners)
 		}
 	case r.Do != nil:
-		if err = h.Close(); err == nil { // the daemon needs its ports
-			err = Do(ctx, *r.Do)
+		if err = e.Close(); err == nil { // the daemon needs its ports
+			err = Apply(ctx, *r.Do)
 		}
 	default:
-		a.Unreached = Reach(ctx, r.Reach)
+		response.Unreached = Probe(ctx, r.Reach)
 	}
-	return a, err
+	return response, err
 }
 
 // Serve reads requests from in and writes responses to out until EOF. A step in progress is completed even if
 // the connection is lost.
 func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
-	var hand Hand
-	defer hand.Close()
-	requests, answers := json.NewDecoder(in), json.NewEncoder(out)
+	var executor Hand
+	defer executor.Close()
+	requests, responses := json.NewDecoder(in), json.NewEncoder(out)
 	for {
 		var r Request
 		if err := requests.Decode(&r); errors.Is(err, io.EOF) {
@@ -56,11 +56,11 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 		} else if err != nil {
 			return model.Errorf(model.CodeInvalid, "malformed request: %v", err)
 		}
-		answer, err := hand.Ask(ctx, r)
+		response, err := executor.Ask(ctx, r)
 		if err != nil {
-			answer.Error = asError(err)
+			response.Error = asError(err)
 		}
-		if err := answers.Encode(answer); err != nil {
+		if err := responses.Encode(response); err != nil {
 			return err
 		}
 	}

@@ -45,7 +45,7 @@ var registers = porcupine.Model{
 			return s.reads(out)
 		}
 		if s.fuzzy && !out.conflict && in.expect != nil { // an expected revision has been observed
-			if !s.mayBe(*in.expect) {
+			if !s.allowsRevision(*in.expect) {
 				return out.unknown, s
 			}
 			s = registerState{*in.expect, s.value, false, true}
@@ -59,26 +59,26 @@ var registers = porcupine.Model{
 		case out.unknown:
 			return true, registerState{s.revision, in.value, true, s.seen || in.expect != nil}
 		}
-		after := in.expect == nil && s.mayBe(out.revision) || out.revision > s.revision
+		after := in.expect == nil && s.allowsRevision(out.revision) || out.revision > s.revision
 		return after, registerState{out.revision, in.value, false, false}
 	},
 }
 
 // allowsRevision reports whether the next write can have the given revision. It may share the previous
 // write's entry if that has not been observed.
-func (s registerState) mayBe(revision uint64) bool {
+func (s registerState) allowsRevision(revision uint64) bool {
 	return revision > s.revision || revision == s.revision && !s.seen
 }
 
 func (s registerState) reads(out registerOutput) (bool, any) {
 	if s.fuzzy {
-		return out.value == s.value && s.mayBe(out.revision), registerState{out.revision, s.value, false, true}
+		return out.value == s.value && s.allowsRevision(out.revision), registerState{out.revision, s.value, false, true}
 	}
 	return out.value == s.value && out.revision == s.revision, registerState{s.revision, s.value, false, true}
 }
 
 // The model must accept legal histories and reject each kind of anomaly.
-func TestModelIsExact(t *testing.T) {
+func TestRegisterModel(t *testing.T) {
 	write := func(value string, expect *uint64, revision uint64) porcupine.Operation {
 		return porcupine.Operation{Input: registerInput{true, value, expect}, Output: registerOutput{revision: revision}}
 	}
@@ -91,7 +91,7 @@ func TestModelIsExact(t *testing.T) {
 	read := func(value string, revision uint64) porcupine.Operation {
 		return porcupine.Operation{Input: registerInput{}, Output: registerOutput{revision: revision, value: value}}
 	}
-	for story, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		history []porcupine.Operation
 		right   bool
 	}{
@@ -117,7 +117,7 @@ func TestModelIsExact(t *testing.T) {
 			}
 		}
 		if right != c.right {
-			t.Errorf("%s: linearizable = %v", story, right)
+			t.Errorf("%s: linearizable = %v", name, right)
 		}
 	}
 }
@@ -165,22 +165,22 @@ func TestLinearizable(t *testing.T) {
 	}
 	lost := 0
 	for ; ctx.Err() == nil; lost++ {
-		g.lose(&mu, wires, lost%len(losses))
+		g.failLeader(&mu, wires, lost%len(leaderFaults))
 	}
 	wg.Wait()
 	checkHistories(t, histories, lost)
 }
 
 // leaderFaults are a clean shutdown, a network partition, and a crash in which disk and network fail at once.
-var losses = []string{"closed", "cut off", "crashed"}
+var leaderFaults = []string{"closed", "cut off", "crashed"}
 
 // failLeader injects a fault into the current leader and then recovers it.
-func (g *group) lose(mu *sync.RWMutex, wires *network, way int) {
+func (g *group) failLeader(mu *sync.RWMutex, wires *network, fault int) {
 	g.t.Helper()
 	leader := g.leader()
 	time.Sleep(300 * time.Millisecond)
 	victim, address := g.stores[leader], g.configs[leader].Listen
-	switch losses[way] {
+	switch leaderFaults[fault] {
 	case "cut off":
 		wires.set(address, true)
 		time.Sleep(time.Second) // long enough for a new election
@@ -194,7 +194,7 @@ func (g *group) lose(mu *sync.RWMutex, wires *network, way int) {
 	g.stores[leader] = nil
 	mu.Unlock()
 	err := victim.Close()
-	if losses[way] != "crashed" {
+	if leaderFaults[fault] != "crashed" {
 		must(g.t, err)
 	}
 	time.Sleep(100 * time.Millisecond)

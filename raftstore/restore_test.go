@@ -16,7 +16,7 @@ type gate struct {
 	open chan struct{} // closed while data is delivered
 }
 
-type gated struct {
+type gatedConn struct {
 	net.Conn
 	gate *gate
 }
@@ -29,7 +29,7 @@ func newGate(l net.Listener) *gate {
 
 func (g *gate) Accept() (net.Conn, error) {
 	conn, err := g.Listener.Accept()
-	return gated{conn, g}, err
+	return gatedConn{conn, g}, err
 }
 
 func (g *gate) passable() chan struct{} {
@@ -57,7 +57,7 @@ func isOpen(c chan struct{}) bool {
 	}
 }
 
-func (c gated) Read(p []byte) (int, error) {
+func (c gatedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	<-c.gate.passable()
 	return n, err
@@ -65,7 +65,7 @@ func (c gated) Read(p []byte) (int, error) {
 
 // RestoreSnapshot must not return before the local state reflects the restore. The test forces a lag by
 // blocking replication to a follower whose own requests still reach the leader.
-func TestARestoreIsSeenByWhoOrderedIt(t *testing.T) {
+func TestRestoreWaitsForLocalState(t *testing.T) {
 	gates := map[string]*gate{}
 	g := newGroup(t, 3, func(c *Config) {
 		gates[c.Name] = newGate(c.Listener)

@@ -6,32 +6,32 @@ import (
 )
 
 // enforceRevocations closes accepted connections when this server learns that their certificate was revoked.
-func (s *Store) expel() {
+func (s *Store) enforceRevocations() {
 	for index := uint64(0); ; {
 		state, err := s.Wait(s.ctx, index, CertificatesTopic)
 		if err != nil {
 			return
 		}
 		index = state.index
-		s.transport.recheck()
+		s.transport.closeRevoked()
 	}
 }
 
 // markAccepted registers an authenticated connection for closeRevoked.
-func (t *transport) admitted(tcp, conn net.Conn) {
-	secured, ok := conn.(*tls.Conn)
+func (t *transport) markAccepted(tcp, conn net.Conn) {
+	tlsConn, ok := conn.(*tls.Conn)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, open := t.conns[tcp]; open && ok {
-		t.conns[tcp] = secured
+		t.conns[tcp] = tlsConn
 	}
 }
 
-func (t *transport) recheck() {
+func (t *transport) closeRevoked() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for tcp, conn := range t.conns {
-		if conn == nil || t.dialer.judge == nil || t.dialer.judge("", conn.ConnectionState()) == nil {
+		if conn == nil || t.dialer.verify == nil || t.dialer.verify("", conn.ConnectionState()) == nil {
 			continue
 		}
 		t.dialer.log.Warn("closing connection with a revoked certificate", "peer", tcp.RemoteAddr().String())

@@ -12,33 +12,33 @@ import (
 
 // timeoutRoundTrips is the heartbeat timeout in round trips to the most distant server. Config.Heartbeat is
 // the lower bound. Heartbeats are not pipelined, so each takes a full round trip.
-const silentTrips = 10
+const timeoutRoundTrips = 10
 
 // maxRoundTrip caps measurements at an intercontinental round trip, and thus the timeout at 3 s. Larger
 // values come from a stalled host or are the kernel's "unknown" (2^32-1 µs).
-const furthest = 300 * time.Millisecond
+const maxRoundTrip = 300 * time.Millisecond
 
 // rttTracker records the minimum round-trip time to each server, as measured by the kernel.
-type distances struct {
+type rttTracker struct {
 	measure func(net.Conn) time.Duration // roundTrip, except in tests
 	changed chan struct{}                // signaled when longest changes
 
-	mu sync.Mutex
-	to map[string]time.Duration
+	mu     sync.Mutex
+	byHost map[string]time.Duration
 }
 
-func newDistances() *distances {
-	return &distances{measure: roundTrip, changed: make(chan struct{}, 1), to: map[string]time.Duration{}}
+func newRTTTracker() *rttTracker {
+	return &rttTracker{measure: roundTrip, changed: make(chan struct{}, 1), byHost: map[string]time.Duration{}}
 }
 
 // observe records the round-trip time of conn, a connection with the server at address.
-func (d *distances) note(address string, conn net.Conn) {
+func (d *rttTracker) observe(address string, conn net.Conn) {
 	host, _, _ := net.SplitHostPort(address)
 	before := d.longest()
 	d.mu.Lock()
-	trip := min(d.measure(conn), furthest)
-	if known := d.to[host]; trip > 0 && (known == 0 || trip < known) { // the minimum filters out transient delays
-		d.to[host] = trip
+	rtt := min(d.measure(conn), maxRoundTrip)
+	if known := d.byHost[host]; rtt > 0 && (known == 0 || rtt < known) { // the minimum filters out transient delays
+		d.byHost[host] = rtt
 	}
 	d.mu.Unlock()
 	if d.longest() != before {
@@ -49,21 +49,21 @@ func (d *distances) note(address string, conn net.Conn) {
 	}
 }
 
-func (d *distances) longest() (trip time.Duration) {
+func (d *rttTracker) longest() (rtt time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, t := range d.to {
-		trip = max(trip, t)
+	for _, t := range d.byHost {
+		rtt = max(rtt, t)
 	}
-	return trip
+	return rtt
 }
 
 // roundTrip returns the minimum RTT from TCP_INFO, or 0 if it is unavailable.
 func roundTrip(conn net.Conn) time.Duration {
-	if secured, ok := conn.(*tls.Conn); ok {
-		conn = secured.NetConn()
+	if tlsConn, ok := conn.(*tls.Conn); ok {
+		conn = tlsConn.NetConn()
 	}
-	if accepted, ok := conn.(*tracked); ok {
+	if accepted, ok := conn.(*trackedConn); ok {
 		conn = accepted.Conn
 	}
 	socket, ok := conn.(syscall.Conn)
@@ -74,22 +74,22 @@ func roundTrip(conn net.Conn) time.Duration {
 	if err != nil {
 		return 0
 	}
-	var trip time.Duration
+	var rtt time.Duration
 	_ = raw.Control(func(fd uintptr) {
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			trip = time.Duration(info.Min_rtt) * time.Microsecond
+			rtt = time.Duration(info.Min_rtt) * time.Microsecond
 		}
 	})
-	return trip
+	return rtt
 }
 
 // RoundTrip returns the minimum measured round-trip time to the server at host:port, or 0 if unknown.
 func (s *Store) RoundTrip(address string) time.Duration {
 	host, _, _ := net.SplitHostPort(address)
-	far := s.dialer.far
-	far.mu.Lock()
-	defer far.mu.Unlock()
-	return far.to[host]
+	tracker := s.dialer.rtt
+	tracker.mu.Lock()
+	defer tracker.mu.Unlock()
+	return tracker.byHost[host]
 }
 
 // HeartbeatTimeout returns how long this server waits for the Raft leader before it starts an election. It
@@ -98,14 +98,14 @@ func (s *Store) Timeout() time.Duration {
 	if s.raft == nil {
 		return 0
 	}
-	return s.patient().heartbeat
+	return s.followerTimeouts().heartbeat
 }
 
 // raftTimeouts holds the timeouts of raft.Config that are adjusted at run time.
 type raftTimeouts struct{ heartbeat, election time.Duration }
 
 // followerTimeouts returns the configured timeouts, raised to suit the most distant server.
-func (s *Store) patient() raftTimeouts {
-	floor := silentTrips * s.dialer.far.longest()
-	return raftTimeouts{max(s.patience.heartbeat, floor), max(s.patience.election, floor)}
+func (s *Store) followerTimeouts() raftTimeouts {
+	floor := timeoutRoundTrips * s.dialer.rtt.longest()
+	return raftTimeouts{max(s.timeouts.heartbeat, floor), max(s.timeouts.election, floor)}
 }

@@ -12,19 +12,19 @@ import (
 
 // A server must halt at an entry from a newer version and keep it in its log. A leader must not propose a
 // unit that it does not support.
-func TestWhatIsNewerStopsAServer(t *testing.T) {
-	m := newMachine(t)
-	m.must(named("shop"))
+func TestNewerCommandStopsServer(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(putCluster("shop"))
 	var stopped error
 	m.stop = func(err error) { stopped = err }
-	unit, err := encodeUnit(testTime, []Command{named("bank")})
+	unit, err := encodeUnit(testTime, []Command{putCluster("bank")})
 	must(t, err)
 	next := bytes.Replace(unit, []byte("cluster.put"), []byte("cluster.new"), 1)
-	must(t, foreign(unit))
-	wantError(t, foreign(next), model.CodeUnavailable, "")
+	must(t, checkSupported(unit))
+	wantError(t, checkSupported(next), model.CodeUnavailable, "")
 	for _, u := range [][]byte{next, unit} { // later entries are not applied either
 		m.index++
-		results := m.Apply(&raft.Log{Index: m.index, Data: encodeEntry([]*pending{{unit: u}})}).([]error)
+		results := m.Apply(&raft.Log{Index: m.index, Data: encodeEntry([]*pendingUnit{{unit: u}})}).([]error)
 		wantError(t, results[0], model.CodeUnavailable, "")
 	}
 	if _, ok := m.state().Cluster("bank"); ok || stopped == nil {
@@ -37,16 +37,16 @@ func TestWhatIsNewerStopsAServer(t *testing.T) {
 
 // Servers treat an unknown field in a command or snapshot like an unknown command, since dropping it would
 // make their states diverge. Agents ignore unknown fields.
-func TestNewerFieldsStopAServer(t *testing.T) {
+func TestNewerFieldStopsServer(t *testing.T) {
 	unit, err := encodeUnit(testTime, []Command{PutHost{Host: model.Host{Name: "a", Pools: []string{"nvme"}}}})
 	must(t, err)
-	must(t, foreign(unit))
+	must(t, checkSupported(unit))
 	next := bytes.Replace(unit, []byte(`"pools"`), []byte(`"walls"`), 1)
-	wantError(t, foreign(next), model.CodeUnavailable, "")
-	m := newMachine(t)
+	wantError(t, checkSupported(next), model.CodeUnavailable, "")
+	m := newTestFSM(t)
 	m.must(PutHost{Host: model.Host{Name: "a", Pools: []string{"nvme"}}})
-	rows := bytes.Replace(bytesOf(t, m.state()), []byte(`"pools"`), []byte(`"walls"`), 1)
-	_, _, _, err = loadSnapshot(bytes.NewReader(rows), decodeStrictly)
+	rows := bytes.Replace(snapshotBytes(t, m.state()), []byte(`"pools"`), []byte(`"walls"`), 1)
+	_, _, _, err = loadSnapshot(bytes.NewReader(rows), unmarshalStrict)
 	wantError(t, err, model.CodeUnavailable, "")
 	_, _, _, err = loadSnapshot(bytes.NewReader(rows), json.Unmarshal)
 	if err == nil || model.CodeOf(err) == model.CodeUnavailable {
@@ -55,32 +55,32 @@ func TestNewerFieldsStopAServer(t *testing.T) {
 }
 
 // A command above any host's feature level is refused before it can halt a server.
-func TestWhatSomeDoNotKnowIsRefused(t *testing.T) {
-	m := newMachine(t)
+func TestFeatureLevelIsEnforced(t *testing.T) {
+	m := newTestFSM(t)
 	m.must(PutHost{Host: model.Host{Name: "a", Level: Level}}, PutHost{Host: model.Host{Name: "b", Version: "0.9"}})
-	pooled := named("shop")
+	pooled := putCluster("shop")
 	pooled.Cluster.Spec.Pool = "nvme"
-	wantError(t, m.state().tooNew([]Command{pooled}), model.CodeUnavailable, "")
-	must(t, m.state().tooNew([]Command{named("shop")}))
+	wantError(t, m.state().checkLevel([]Command{pooled}), model.CodeUnavailable, "")
+	must(t, m.state().checkLevel([]Command{putCluster("shop")}))
 	m.must(PutHost{Host: model.Host{Name: "b", Level: Level}})
-	must(t, m.state().tooNew([]Command{pooled}))
+	must(t, m.state().checkLevel([]Command{pooled}))
 	if m.state().Level() != Level {
 		t.Errorf("Level() = %d", m.state().Level())
 	}
 }
 
 // A server must also halt at the restore of a snapshot that only a newer version can read.
-func TestNewerSnapshotStopsAServer(t *testing.T) {
-	m := newMachine(t)
-	m.must(named("shop"))
+func TestNewerSnapshotStopsServer(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(putCluster("shop"))
 	var stopped error
 	m.stop = func(err error) { stopped = err }
-	kinds["cluster.strange"] = func() Command { return new(strange) }
+	kinds["cluster.strange"] = func() Command { return new(unsupportedCommand) }
 	defer delete(kinds, "cluster.strange")
-	unit, err := encodeUnit(testTime, []Command{named("bank"), strange{}})
+	unit, err := encodeUnit(testTime, []Command{putCluster("bank"), unsupportedCommand{}})
 	must(t, err)
 	m.index++
-	results := m.Apply(&raft.Log{Index: m.index, Data: encodeEntry([]*pending{{unit: unit}})}).([]error)
+	results := m.Apply(&raft.Log{Index: m.index, Data: encodeEntry([]*pendingUnit{{unit: unit}})}).([]error)
 	wantError(t, results[0], model.CodeUnavailable, "")
 	if _, ok := m.state().Cluster("bank"); ok || stopped == nil {
 		t.Errorf("the server did not halt: %v", stopped)
@@ -88,8 +88,8 @@ func TestNewerSnapshotStopsAServer(t *testing.T) {
 }
 
 // unsupportedCommand fails as if it had read data from a newer version.
-type strange struct{}
+type unsupportedCommand struct{}
 
-func (strange) kind() string    { return "cluster.strange" }
-func (strange) check() error    { return nil }
-func (strange) apply(*tx) error { return newer("field %s", "walls") }
+func (unsupportedCommand) kind() string    { return "cluster.strange" }
+func (unsupportedCommand) check() error    { return nil }
+func (unsupportedCommand) apply(*tx) error { return newerVersionError("field %s", "walls") }

@@ -13,22 +13,22 @@ import (
 // raftLogger returns an hclog.Logger that forwards to log.
 func raftLogger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: hclog.Off})
-	l.RegisterSink(sink{log})
+	l.RegisterSink(slogSink{log})
 	return l
 }
 
 // unreachableMessages are logged by Raft several times a second while a server is down. They are demoted to
 // debug level, since the transport logs the cause at a limited rate.
-var unreachable = []string{
+var unreachableMessages = []string{
 	"failed to make requestVote RPC", "failed to appendEntries to", "failed to heartbeat to", "failed to contact",
 	"failed to pipeline appendEntries", "failed to start pipeline replication to",
 	"Election timeout reached, restarting election",
 }
 
-type sink struct{ log *slog.Logger }
+type slogSink struct{ log *slog.Logger }
 
 // Accept implements hclog.SinkAdapter. Raft's info messages are logged at debug level.
-func (s sink) Accept(name string, level hclog.Level, message string, args ...any) {
+func (s slogSink) Accept(name string, level hclog.Level, message string, args ...any) {
 	to := slog.LevelDebug
 	switch level {
 	case hclog.Warn:
@@ -36,7 +36,7 @@ func (s sink) Accept(name string, level hclog.Level, message string, args ...any
 	case hclog.Error:
 		to = slog.LevelError
 	}
-	if slices.Contains(unreachable, message) {
+	if slices.Contains(unreachableMessages, message) {
 		to = slog.LevelDebug
 	}
 	s.log.Log(context.Background(), to, strings.TrimSpace(name+": "+message), args...)

@@ -48,7 +48,7 @@ func (r Route) Or(other Route) Route {
 // Dialer opens SSH connections. It caches passwords and passphrases, so that the user is prompted once for
 // all hosts.
 type Logins struct {
-	Person       Person
+	Person       Prompter
 	Passwords    bool     // enable password authentication
 	Fingerprints []string // host keys to trust without prompting, as "SHA256:…"
 	Config       string   // defaults to ~/.ssh/config
@@ -63,23 +63,23 @@ type Logins struct {
 type hop struct {
 	user, address string
 	keys          []string // private key files
-	known         []string // known_hosts files; new keys are added to the first
+	knownHosts    []string // known_hosts files; new keys are added to the first
 }
 
 func (h hop) name() string { host, _, _ := net.SplitHostPort(h.address); return host }
 func (h hop) port() string { _, port, _ := net.SplitHostPort(h.address); return port }
 
-const mostHops = 8
+const maxHops = 8
 
 // defaultKeys are tried if no key is configured.
-var usualKeys = []string{"~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa"}
+var defaultKeys = []string{"~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa"}
 
 // resolve applies the SSH configuration to r and returns the jump hosts followed by the target.
-func (l *Logins) resolve(r Route) ([]hop, error) {
-	if l.Config != "" {
-		l.settings.ConfigFinder(func() string { return l.Config })
+func (d *Logins) resolve(r Route) ([]hop, error) {
+	if d.Config != "" {
+		d.settings.ConfigFinder(func() string { return d.Config })
 	}
-	get := func(key string) (string, error) { return l.settings.GetStrict(r.Address, key) }
+	get := func(key string) (string, error) { return d.settings.GetStrict(r.Address, key) }
 	command, err := get("ProxyCommand")
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "invalid SSH configuration: %v", err)
@@ -99,24 +99,24 @@ func (l *Logins) resolve(r Route) ([]hop, error) {
 			r.User = me.Username
 		}
 	}
-	target := hop{user: r.User, keys: l.settings.GetAll(r.Address, "IdentityFile")}
+	target := hop{user: r.User, keys: d.settings.GetAll(r.Address, "IdentityFile")}
 	if r.Key != "" {
 		target.keys = []string{r.Key}
 	} else if len(target.keys) == 0 || target.keys[0] == ssh_config.Default("IdentityFile") {
-		target.keys = usualKeys
+		target.keys = defaultKeys
 	}
 	known, _ := get("UserKnownHostsFile")
-	target.known = strings.Fields(known)
+	target.knownHosts = strings.Fields(known)
 	name, err := get("HostName")
 	if err != nil || name == "" {
 		name = r.Address
 	}
 	target.address = net.JoinHostPort(strings.ReplaceAll(name, "%h", r.Address), strconv.Itoa(r.Port))
-	return l.through(r.Jump, target)
+	return d.resolveJumps(r.Jump, target)
 }
 
 // resolveJumps returns the hosts of a ProxyJump value followed by target.
-func (l *Logins) through(jumps string, target hop) ([]hop, error) {
+func (d *Logins) resolveJumps(jumps string, target hop) ([]hop, error) {
 	if jumps == "" || jumps == "none" {
 		return []hop{target}, nil
 	}
@@ -136,28 +136,28 @@ func (l *Logins) through(jumps string, target hop) ([]hop, error) {
 		if len(path) > 0 {
 			r.Jump = "none" // only the first jump host may have its own ProxyJump
 		}
-		way, err := l.resolve(r)
+		hops, err := d.resolve(r)
 		if err != nil {
 			return nil, err
 		}
-		for _, h := range way {
+		for _, h := range hops {
 			h.keys = slices.Concat(h.keys, target.keys) // the target's key often works for the jump host too
 			path = append(path, h)
 		}
 	}
-	if len(path) >= mostHops {
-		return nil, model.Errorf(model.CodeInvalid, "more than %d SSH hops to %s", mostHops, target.address).At("jump")
+	if len(path) >= maxHops {
+		return nil, model.Errorf(model.CodeInvalid, "more than %d SSH hops to %s", maxHops, target.address).At("jump")
 	}
 	return append(path, target), nil
 }
 
 // authMethods returns public key authentication, followed by password authentication if it is enabled.
-func (l *Logins) methods(h hop) []ssh.AuthMethod {
-	all := []ssh.AuthMethod{ssh.PublicKeysCallback(func() ([]ssh.Signer, error) { return l.signers(h.keys), nil })}
-	if l.Passwords {
+func (d *Logins) authMethods(h hop) []ssh.AuthMethod {
+	all := []ssh.AuthMethod{ssh.PublicKeysCallback(func() ([]ssh.Signer, error) { return d.signers(h.keys), nil })}
+	if d.Passwords {
 		question := "Password for " + h.user + "@" + h.name() + ": "
 		tries := 0
-		ask := func() (string, error) { tries++; return l.secret("password", question, tries > 1) }
+		ask := func() (string, error) { tries++; return d.secret("password", question, tries > 1) }
 		all = append(all, ssh.RetryableAuthMethod(ssh.PasswordCallback(ask), 3),
 			ssh.KeyboardInteractive(func(_, _ string, questions []string, _ []bool) ([]string, error) {
 				answers := make([]string, len(questions))
@@ -174,40 +174,40 @@ func (l *Logins) methods(h hop) []ssh.AuthMethod {
 }
 
 // secret returns the secret cached under cacheKey. It prompts if there is none, or if retry is set.
-func (l *Logins) secret(about, question string, again bool) (string, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if known, ok := l.passwords[about]; ok && !again {
+func (d *Logins) secret(cacheKey, question string, retry bool) (string, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if known, ok := d.passwords[cacheKey]; ok && !retry {
 		return known, nil
 	}
-	answer, err := l.Person.Secret(question)
+	answer, err := d.Person.Secret(question)
 	if err == nil {
-		if l.passwords == nil {
-			l.passwords = map[string]string{}
+		if d.passwords == nil {
+			d.passwords = map[string]string{}
 		}
-		l.passwords[about] = answer
+		d.passwords[cacheKey] = answer
 	}
 	return answer, err
 }
 
 // signers returns the keys from files and from ssh-agent. Unreadable files are skipped, as in OpenSSH. It
 // prompts for a passphrase only if the agent has no keys.
-func (l *Logins) signers(files []string) []ssh.Signer {
-	found := l.agentSigners()
+func (d *Logins) signers(files []string) []ssh.Signer {
+	found := d.agentSigners()
 	fromAgent := len(found) > 0
 	for _, file := range files {
-		path := expand(file)
+		path := expandHome(file)
 		text, err := os.ReadFile(path)
 		if err != nil {
 			continue
 		}
 		signer, err := ssh.ParsePrivateKey(text)
 		if _, locked := errors.AsType[*ssh.PassphraseMissingError](err); locked && !fromAgent {
-			if phrase, e := l.secret(path, "Passphrase for "+path+": ", false); e == nil {
+			if phrase, e := d.secret(path, "Passphrase for "+path+": ", false); e == nil {
 				signer, err = ssh.ParsePrivateKeyWithPassphrase(text, []byte(phrase))
 			}
 		}
-		duplicate := func(s ssh.Signer) bool { return same(s.PublicKey(), signer.PublicKey()) }
+		duplicate := func(s ssh.Signer) bool { return sameKey(s.PublicKey(), signer.PublicKey()) }
 		if err == nil && !slices.ContainsFunc(found, duplicate) {
 			found = append([]ssh.Signer{signer}, found...) // configured keys first, because of sshd's MaxAuthTries
 		}
@@ -215,19 +215,19 @@ func (l *Logins) signers(files []string) []ssh.Signer {
 	return found
 }
 
-func same(a, b ssh.PublicKey) bool { return string(a.Marshal()) == string(b.Marshal()) }
+func sameKey(a, b ssh.PublicKey) bool { return string(a.Marshal()) == string(b.Marshal()) }
 
-func (l *Logins) agentSigners() []ssh.Signer {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.agent == nil {
+func (d *Logins) agentSigners() []ssh.Signer {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.agent == nil {
 		conn, err := net.Dial("unix", os.Getenv("SSH_AUTH_SOCK"))
 		if err != nil {
 			return nil
 		}
-		l.agent = agent.NewClient(conn) // stays open until the process exits
+		d.agent = agent.NewClient(conn) // stays open until the process exits
 	}
-	signers, err := l.agent.Signers()
+	signers, err := d.agent.Signers()
 	if err != nil {
 		return nil
 	}
@@ -235,7 +235,7 @@ func (l *Logins) agentSigners() []ssh.Signer {
 }
 
 // expandHome expands a leading ~/ from the user database, ignoring $HOME as OpenSSH does.
-func expand(path string) string {
+func expandHome(path string) string {
 	me, err := user.Current()
 	if rest, ok := strings.CutPrefix(path, "~/"); ok && err == nil {
 		return filepath.Join(me.HomeDir, rest)

@@ -12,14 +12,14 @@ import (
 // Listeners stands in for the daemon on its ports during preflight checks, so that other hosts can probe
 // them. The zero value is ready to use.
 type Listeners struct {
-	ends    []func() error
-	answers sync.WaitGroup
+	closers []func() error
+	wg      sync.WaitGroup
 }
 
 const (
-	reachWithin = 3 * time.Second
-	echoAgain   = 300 * time.Millisecond // for lost datagrams
-	greeting    = "pgctl"
+	probeTimeout       = 3 * time.Second
+	probeRetryInterval = 300 * time.Millisecond // for lost datagrams
+	probePayload       = "pgctl"
 )
 
 func (l *Listeners) open(ctx context.Context, ports []Port) map[string]string {
@@ -34,8 +34,8 @@ func (l *Listeners) open(ctx context.Context, ports []Port) map[string]string {
 
 // reason returns the cause of a network error without the addresses.
 func reason(err error) string {
-	if number, ok := errors.AsType[syscall.Errno](err); ok {
-		return number.Error()
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno.Error()
 	}
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 		return "timed out"
@@ -50,16 +50,16 @@ func (l *Listeners) listen(ctx context.Context, p Port) error {
 		if err != nil {
 			return err
 		}
-		l.ends = append(l.ends, conn.Close)
-		l.answers.Go(func() { echo(conn) })
+		l.closers = append(l.closers, conn.Close)
+		l.wg.Go(func() { echo(conn) })
 		return nil
 	}
 	listener, err := config.Listen(ctx, "tcp", p.Address)
 	if err != nil {
 		return err
 	}
-	l.ends = append(l.ends, listener.Close)
-	l.answers.Go(func() {
+	l.closers = append(l.closers, listener.Close)
+	l.wg.Go(func() {
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
@@ -72,7 +72,7 @@ func (l *Listeners) listen(ctx context.Context, p Port) error {
 }
 
 func echo(conn net.PacketConn) {
-	buffer := make([]byte, len(greeting)) // no amplification: the reply is never larger than the request
+	buffer := make([]byte, len(probePayload)) // no amplification: the reply is never larger than the request
 	for {
 		n, from, err := conn.ReadFrom(buffer)
 		if err != nil {
@@ -85,36 +85,36 @@ func echo(conn net.PacketConn) {
 // Close closes all listeners and waits for their goroutines.
 func (l *Listeners) Close() error {
 	var failures []error
-	for _, end := range l.ends {
+	for _, end := range l.closers {
 		failures = append(failures, end())
 	}
-	l.ends = nil
-	l.answers.Wait()
+	l.closers = nil
+	l.wg.Wait()
 	return errors.Join(failures...)
 }
 
 // Probe checks concurrently that the ports are reachable. It returns the cause of each failure, keyed by
 // Port.String.
-func Reach(ctx context.Context, ports []Port) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, reachWithin)
+func Probe(ctx context.Context, ports []Port) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var tries sync.WaitGroup
-	unreached := map[string]string{}
+	var wg sync.WaitGroup
+	unreachable := map[string]string{}
 	for _, p := range ports {
-		tries.Go(func() {
-			if err := try(ctx, p); err != nil {
+		wg.Go(func() {
+			if err := probePort(ctx, p); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
-				unreached[p.String()] = reason(err)
+				unreachable[p.String()] = reason(err)
 			}
 		})
 	}
-	tries.Wait()
-	return unreached
+	wg.Wait()
+	return unreachable
 }
 
-func try(ctx context.Context, p Port) error {
+func probePort(ctx context.Context, p Port) error {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, p.Network, p.Address)
 	if err != nil {
@@ -124,10 +124,10 @@ func try(ctx context.Context, p Port) error {
 	if p.Network != "udp" {
 		return nil
 	}
-	buffer := make([]byte, len(greeting))
+	buffer := make([]byte, len(probePayload))
 	for {
-		if _, err = conn.Write([]byte(greeting)); err == nil {
-			if err = conn.SetReadDeadline(time.Now().Add(echoAgain)); err == nil {
+		if _, err = conn.Write([]byte(probePayload)); err == nil {
+			if err = conn.SetReadDeadline(time.Now().Add(probeRetryInterval)); err == nil {
 				_, err = conn.Read(buffer)
 			}
 		}
@@ -135,7 +135,7 @@ func try(ctx context.Context, p Port) error {
 			return err
 		}
 		if errors.Is(err, syscall.ECONNREFUSED) {
-			time.Sleep(echoAgain) // the listener may not be up yet
+			time.Sleep(probeRetryInterval) // the listener may not be up yet
 		}
 	}
 }

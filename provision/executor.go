@@ -19,16 +19,16 @@ import (
 
 // RemoteExecutor is a client of `pgctl host serve`, which runs as root on a remote host. It is not safe for
 // concurrent use.
-type Hand struct {
-	session    *ssh.Session
-	in         io.WriteCloser
-	answers    *json.Decoder
-	complaints *bytes.Buffer
+type RemoteExecutor struct {
+	session   *ssh.Session
+	in        io.WriteCloser
+	responses *json.Decoder
+	stderr    *bytes.Buffer
 }
 
 // cachePathFormat yields the path of an uploaded binary from its SHA-256, relative to the SSH user's home
 // directory.
-const cached = ".cache/pgctl/pgctl-%s"
+const cachePathFormat = ".cache/pgctl/pgctl-%s"
 
 // Platform returns the host's GOOS/GOARCH, such as "linux/amd64".
 func (r *Remote) System(ctx context.Context) (string, error) {
@@ -46,41 +46,41 @@ func (r *Remote) System(ctx context.Context) (string, error) {
 
 // Binary is a pgctl executable to upload to hosts.
 type Program struct {
-	Sum    string                 // SHA-256
-	packed func() ([]byte, error) // gzip; computed on first use
+	Sum        string                 // SHA-256
+	compressed func() ([]byte, error) // gzip; computed on first use
 }
 
 // NewBinary returns a Binary with the given file content.
-func NewProgram(program []byte) *Program {
-	return &Program{Sum: host.Sum(program), packed: sync.OnceValues(func() ([]byte, error) { return pack(program) })}
+func NewProgram(binary []byte) *Program {
+	return &Program{Sum: host.Sum(binary), compressed: sync.OnceValues(func() ([]byte, error) { return compress(binary) })}
 }
 
-func pack(program []byte) ([]byte, error) {
-	var packed bytes.Buffer
-	w, err := gzip.NewWriterLevel(&packed, gzip.BestSpeed)
+func compress(binary []byte) ([]byte, error) {
+	var compressed bytes.Buffer
+	w, err := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
 	if err == nil {
-		_, err = w.Write(program)
+		_, err = w.Write(binary)
 	}
 	if err == nil {
 		err = w.Close()
 	}
-	return packed.Bytes(), err
+	return compressed.Bytes(), err
 }
 
 // Upload copies the binary to the host's cache unless it is already there. The checksum is verified before
 // the file gets its final name, so an interrupted upload is never executed.
-func (r *Remote) Upload(ctx context.Context, p *Program) error {
-	path := fmt.Sprintf(cached, p.Sum)
+func (r *Remote) Upload(ctx context.Context, b *Program) error {
+	path := fmt.Sprintf(cachePathFormat, b.Sum)
 	if _, err := r.Run(ctx, "test -x "+path, nil); err == nil {
 		return nil
 	}
-	packed, err := p.packed()
+	compressed, err := b.compressed()
 	if err != nil {
 		return err
 	}
 	_, err = r.Run(ctx, fmt.Sprintf(`umask 077 && mkdir -p .cache/pgctl && gzip -dc > %[1]s.new && `+
-		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && mv %[1]s.new %[1]s`, path, p.Sum),
-		bytes.NewReader(packed))
+		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && mv %[1]s.new %[1]s`, path, b.Sum),
+		bytes.NewReader(compressed))
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "failed to upload the pgctl binary: %v", err).WithHint("check the free space in the SSH user's home directory")
 	}
@@ -89,8 +89,8 @@ func (r *Remote) Upload(ctx context.Context, p *Program) error {
 
 // StartExecutor runs `pgctl host serve` as root on r, using sudo if needed. The binary must have been
 // uploaded.
-func (l *Logins) Start(ctx context.Context, r *Remote, p *Program) (*Hand, error) {
-	command, password, err := l.root(ctx, r)
+func (d *Logins) Start(ctx context.Context, r *Remote, b *Program) (*RemoteExecutor, error) {
+	command, password, err := d.sudoPrefix(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -98,28 +98,28 @@ func (l *Logins) Start(ctx context.Context, r *Remote, p *Program) (*Hand, error
 	if err != nil {
 		return nil, err
 	}
-	h := &Hand{session: session, complaints: &bytes.Buffer{}}
-	session.Stderr = h.complaints
+	e := &RemoteExecutor{session: session, stderr: &bytes.Buffer{}}
+	session.Stderr = e.stderr
 	out, err := session.StdoutPipe()
 	if err == nil {
-		h.in, err = session.StdinPipe()
+		e.in, err = session.StdinPipe()
 	}
 	if err == nil {
-		err = session.Start(command + fmt.Sprintf(cached, p.Sum) + " host serve")
+		err = session.Start(command + fmt.Sprintf(cachePathFormat, b.Sum) + " host serve")
 	}
 	if err == nil && password != "" {
-		_, err = fmt.Fprintln(h.in, password)
+		_, err = fmt.Fprintln(e.in, password)
 	}
 	if err != nil {
 		return nil, errors.Join(err, session.Close())
 	}
-	h.answers = json.NewDecoder(out)
-	return h, nil
+	e.responses = json.NewDecoder(out)
+	return e, nil
 }
 
 // sudoPrefix returns the prefix that runs a command as root and, if sudo needs one, the password to write to
 // stdin.
-func (l *Logins) root(ctx context.Context, r *Remote) (command, password string, err error) {
+func (d *Logins) sudoPrefix(ctx context.Context, r *Remote) (command, password string, err error) {
 	if r.User == "root" {
 		return "", "", nil
 	}
@@ -127,7 +127,7 @@ func (l *Logins) root(ctx context.Context, r *Remote) (command, password string,
 		return "sudo -n ", "", nil
 	}
 	for try := range 3 {
-		password, err = l.secret("sudo", "sudo password for "+r.User+": ", try > 0)
+		password, err = d.secret("sudo", "sudo password for "+r.User+": ", try > 0)
 		if err != nil {
 			return "", "", model.Errorf(model.CodeUnauthorized, "%s may not use sudo without a password", r.User).
 				WithHint("run this in a terminal, or add `%s ALL=(ALL) NOPASSWD: ALL` to /etc/sudoers.d/%s", r.User, r.User)
@@ -140,34 +140,34 @@ func (l *Logins) root(ctx context.Context, r *Remote) (command, password string,
 }
 
 // Execute sends a request and waits for the response. Canceling ctx closes the session.
-func (h *Hand) Ask(ctx context.Context, q host.Request) (host.Answer, error) {
-	stop := context.AfterFunc(ctx, func() { _ = h.session.Close() })
+func (e *RemoteExecutor) Ask(ctx context.Context, request host.Request) (host.Answer, error) {
+	stop := context.AfterFunc(ctx, func() { _ = e.session.Close() })
 	defer stop()
-	var a host.Answer
-	text, err := json.Marshal(q)
+	var response host.Answer
+	text, err := json.Marshal(request)
 	if err == nil {
-		_, err = h.in.Write(append(text, '\n'))
+		_, err = e.in.Write(append(text, '\n'))
 	}
 	if err == nil {
-		err = h.answers.Decode(&a)
+		err = e.responses.Decode(&response)
 	}
 	switch {
 	case ctx.Err() != nil:
-		return a, ctx.Err()
+		return response, ctx.Err()
 	case err != nil:
-		return a, model.Errorf(model.CodeUnavailable, "SSH connection lost: %v %s", err, shortened(h.complaints.String())).
+		return response, model.Errorf(model.CodeUnavailable, "SSH connection lost: %v %s", err, stderrTail(e.stderr.String())).
 			WithHint("run the command again to resume")
-	case a.Error != nil:
-		return a, a.Error
+	case response.Error != nil:
+		return response, response.Error
 	}
-	return a, nil
+	return response, nil
 }
 
 // Close closes the remote process's stdin and waits for it to exit.
-func (h *Hand) Close() error {
-	err := h.in.Close()
-	if wait := h.session.Wait(); wait != nil && err == nil {
-		err = fmt.Errorf("%w: %s", wait, shortened(h.complaints.String()))
+func (e *RemoteExecutor) Close() error {
+	err := e.in.Close()
+	if wait := e.session.Wait(); wait != nil && err == nil {
+		err = fmt.Errorf("%w: %s", wait, stderrTail(e.stderr.String()))
 	}
 	return err
 }

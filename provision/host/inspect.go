@@ -21,30 +21,30 @@ import (
 // PostgresPaths are glob patterns for the bin directories of distribution and PGDG packages.
 var PostgresPaths = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/bin"}
 
-const oldestPostgres = 15
+const minPostgresVersion = 15
 
 // Inspect gathers facts about the local host. It also listens on those of q.Ports that are free until l is
 // closed, so that other hosts can probe them.
-func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
-	data, err := dataOf(Config)
+func Inspect(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
+	data, err := configuredDataDir(ConfigPath)
 	if err != nil {
 		return nil, err
 	}
-	own, err := sumOf("/proc/self/exe")
+	runningSum, err := fileSum("/proc/self/exe")
 	if err != nil {
 		return nil, err
 	}
 	f := &Facts{
-		Clock: time.Now(), Own: own, Files: map[string]string{}, Units: map[string]Unit{},
-		Postgres: postgresDirs(ctx), Data: data,
-		Systemd: there("/run/systemd/system"), Packaged: there("/usr/lib/systemd/system/" + Daemon),
+		Clock: time.Now(), Own: runningSum, Files: map[string]string{}, Units: map[string]Unit{},
+		Postgres: postgresDirs(ctx), DataDir: data,
+		Systemd: exists("/run/systemd/system"), Packaged: exists("/usr/lib/systemd/system/" + Daemon),
 	}
 	f.OS, f.Packager = distribution()
-	if f.FreeBytes, err = freeBytes(q.Data); err != nil {
+	if f.FreeBytes, err = freeBytes(q.DataDir); err != nil {
 		return nil, err
 	}
-	for _, path := range append([]string{Program}, q.Files...) {
-		sum, err := sumOf(path)
+	for _, path := range append([]string{BinaryPath}, q.Files...) {
+		sum, err := fileSum(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
@@ -52,8 +52,8 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 			f.Files[path] = sum
 		}
 	}
-	f.Program = f.Files[Program]
-	if f.Previous, err = sumOf(Previous); err != nil {
+	f.Program = f.Files[BinaryPath]
+	if f.Previous, err = fileSum(PreviousBinaryPath); err != nil {
 		f.Previous = ""
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
@@ -62,10 +62,10 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 	}
 	f.Boot = strings.TrimSpace(string(boot))
 	if q.Updates {
-		if f.Updates, err = updates(ctx); err != nil {
+		if f.Updates, err = availableUpdates(ctx); err != nil {
 			return nil, err
 		}
-		f.Outdated = outdated("/proc")
+		f.Outdated = outdatedInstances("/proc")
 	}
 	for path, into := range map[string]*string{CA: &f.CA, Certificate: &f.Certificate} {
 		text, err := os.ReadFile(path)
@@ -82,10 +82,10 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 		}
 		f.Units = parseUnits(out)
 	}
-	f.Taken = l.open(ctx, q.Ports)
-	for _, folder := range q.Pools {
-		if problem := CheckPool(folder); problem != nil {
-			f.Pools = append(f.Pools, problem)
+	f.PortErrors = l.open(ctx, q.Ports)
+	for _, dir := range q.Pools {
+		if problem := CheckPool(dir); problem != nil {
+			f.PoolErrors = append(f.PoolErrors, problem)
 		}
 	}
 	return f, nil
@@ -94,7 +94,7 @@ func Look(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 // freeBytes returns the space available in dir or its nearest existing ancestor.
 func freeBytes(dir string) (uint64, error) {
 	dir = filepath.Clean(dir)
-	for !there(dir) && filepath.Dir(dir) != dir {
+	for !exists(dir) && filepath.Dir(dir) != dir {
 		dir = filepath.Dir(dir)
 	}
 	var stat unix.Statfs_t
@@ -103,9 +103,9 @@ func freeBytes(dir string) (uint64, error) {
 }
 
 // parseUnits parses the output of `systemctl show`: key=value lines, with a blank line between units.
-func parseUnits(shown []byte) map[string]Unit {
+func parseUnits(output []byte) map[string]Unit {
 	units := map[string]Unit{}
-	for _, text := range strings.Split(strings.TrimSpace(string(shown)), "\n\n") {
+	for _, text := range strings.Split(strings.TrimSpace(string(output)), "\n\n") {
 		values := map[string]string{}
 		for _, line := range strings.Split(text, "\n") {
 			key, value, _ := strings.Cut(line, "=")
@@ -114,42 +114,42 @@ func parseUnits(shown []byte) map[string]Unit {
 		units[values["Id"]] = Unit{
 			Enabled: values["UnitFileState"] == "enabled",
 			Active:  values["ActiveState"] == "active",
-			Stale:   there(filepath.Join(stale, values["Id"])),
+			Stale:   exists(filepath.Join(staleDir, values["Id"])),
 		}
 	}
 	return units
 }
 
-var dataPattern = regexp.MustCompile(`(?m)^data_dir\s*=\s*"([^"]+)"`)
+var dataDirPattern = regexp.MustCompile(`(?m)^data_dir\s*=\s*"([^"]+)"`)
 
 // configuredDataDir returns the data_dir of the configuration file at path, or "" if the file does not exist.
-func dataOf(path string) (string, error) {
+func configuredDataDir(path string) (string, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	if named := dataPattern.FindSubmatch(text); named != nil {
-		return string(named[1]), err
+	if match := dataDirPattern.FindSubmatch(text); match != nil {
+		return string(match[1]), err
 	}
 	return DefaultData, err
 }
 
-func there(path string) bool {
+func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
 
-func sumOf(path string) (string, error) {
+func fileSum(path string) (string, error) {
 	text, err := os.ReadFile(path)
 	return Sum(text), err
 }
 
-func succeeds(ctx context.Context, program string, args ...string) bool {
-	return exec.CommandContext(ctx, program, args...).Run() == nil
+func succeeds(ctx context.Context, binary string, args ...string) bool {
+	return exec.CommandContext(ctx, binary, args...).Run() == nil
 }
 
 // distribution reads /etc/os-release.
-func distribution() (name string, packager Packager) {
+func distribution() (name string, packager PackageManager) {
 	text, err := os.ReadFile("/etc/os-release")
 	if err != nil {
 		return "an unknown system", ""
@@ -157,7 +157,7 @@ func distribution() (name string, packager Packager) {
 	return parseRelease(text)
 }
 
-func parseRelease(text []byte) (name string, packager Packager) {
+func parseRelease(text []byte) (name string, packager PackageManager) {
 	values := map[string]string{}
 	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
 		key, value, _ := strings.Cut(lines.Text(), "=")
@@ -178,19 +178,19 @@ func parseRelease(text []byte) (name string, packager Packager) {
 func postgresDirs(ctx context.Context) []string {
 	var found []string
 	for _, pattern := range PostgresPaths {
-		folders, err := filepath.Glob(pattern)
+		dirs, err := filepath.Glob(pattern)
 		if err != nil {
 			continue // the patterns are static and valid
 		}
-		for _, folder := range folders {
-			out, err := exec.CommandContext(ctx, filepath.Join(folder, "postgres"), "--version").Output()
+		for _, dir := range dirs {
+			out, err := exec.CommandContext(ctx, filepath.Join(dir, "postgres"), "--version").Output()
 			fields := strings.Fields(string(out)) // postgres (PostgreSQL) 15.18 (Debian …)
 			if err != nil || len(fields) < 3 {
 				continue
 			}
 			digits, _, _ := strings.Cut(fields[2], ".")
-			if major, err := strconv.Atoi(digits); err == nil && major >= oldestPostgres {
-				found = append(found, folder)
+			if major, err := strconv.Atoi(digits); err == nil && major >= minPostgresVersion {
+				found = append(found, dir)
 			}
 		}
 	}

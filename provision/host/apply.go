@@ -17,30 +17,30 @@ import (
 )
 
 // BackupSuffix is appended to the name of the backup made when pgctl first replaces a file.
-const Before = ".before-pgctl"
+const BackupSuffix = ".before-pgctl"
 
 // staleDir holds a marker for each unit that needs a restart, so that an interrupted run does not lose track
 // of it. A reboot restarts all units and clears the directory.
-const stale = "/run/pgctl-setup"
+const staleDir = "/run/pgctl-setup"
 
 // Apply executes a step on the local host. An interrupted step can be repeated.
-func Do(ctx context.Context, s Step) error {
-	if err := noteStale(s.readers()); err != nil {
+func Apply(ctx context.Context, s Step) error {
+	if err := markStale(s.affectedUnits()); err != nil {
 		return err
 	}
 	switch s.Do {
 	case InstallPostgres:
 		return installPostgres(ctx, s.Packages)
 	case InstallProgram:
-		return installProgram()
+		return installBinary()
 	case WriteFile:
 		return writeFile(s.File)
 	case StartUnit:
 		return startUnit(ctx, s.Unit)
 	case ForgetPrevious:
-		return ignore(os.Remove(Previous), fs.ErrNotExist)
+		return ignore(os.Remove(PreviousBinaryPath), fs.ErrNotExist)
 	case RestoreProgram:
-		return os.Rename(Previous, Program)
+		return os.Rename(PreviousBinaryPath, BinaryPath)
 	case UpgradePostgres:
 		return upgradePostgres(ctx)
 	case Reboot:
@@ -50,33 +50,33 @@ func Do(ctx context.Context, s Step) error {
 }
 
 // run runs a command. On failure the error includes the last lines of its output.
-func run(ctx context.Context, program string, args ...string) error {
-	command := exec.CommandContext(ctx, program, args...)
+func run(ctx context.Context, binary string, args ...string) error {
+	command := exec.CommandContext(ctx, binary, args...)
 	command.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C.UTF-8")
-	var said bytes.Buffer
-	command.Stdout, command.Stderr = &said, &said
+	var output bytes.Buffer
+	command.Stdout, command.Stderr = &output, &output
 	err := command.Run()
 	if err == nil {
 		return nil
 	}
-	lines := strings.Split(strings.TrimSpace(said.String()), "\n")
+	lines := strings.Split(strings.TrimSpace(output.String()), "\n")
 	tail := strings.Join(lines[max(0, len(lines)-3):], "; ")
-	return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, tail)
+	return fmt.Errorf("%s %s: %w: %s", binary, strings.Join(args, " "), err, tail)
 }
 
 // installBinary copies the running executable to BinaryPath and keeps the old one at PreviousBinaryPath.
-func installProgram() error {
-	own, err := sumOf("/proc/self/exe")
+func installBinary() error {
+	runningSum, err := fileSum("/proc/self/exe")
 	if err != nil {
 		return err
 	}
-	if installed, err := sumOf(Program); err == nil && installed != own {
-		before, err := os.Open(Program)
+	if installed, err := fileSum(BinaryPath); err == nil && installed != runningSum {
+		before, err := os.Open(BinaryPath)
 		if err != nil {
 			return err
 		}
 		defer before.Close()
-		if err := replace(Previous, 0o755, before); err != nil {
+		if err := replaceFile(PreviousBinaryPath, 0o755, before); err != nil {
 			return err
 		}
 	}
@@ -85,7 +85,7 @@ func installProgram() error {
 		return err
 	}
 	defer from.Close()
-	return replace(Program, 0o755, from)
+	return replaceFile(BinaryPath, 0o755, from)
 }
 
 func writeFile(f *File) error {
@@ -97,14 +97,14 @@ func writeFile(f *File) error {
 	}
 	// Back up the original with a hard link, which preserves its metadata and never overwrites an earlier
 	// backup.
-	if err := ignore(os.Link(f.Path, f.Path+Before), fs.ErrNotExist, fs.ErrExist); err != nil {
+	if err := ignore(os.Link(f.Path, f.Path+BackupSuffix), fs.ErrNotExist, fs.ErrExist); err != nil {
 		return err
 	}
-	return replace(f.Path, f.Mode, bytes.NewReader(f.Text))
+	return replaceFile(f.Path, f.Mode, bytes.NewReader(f.Text))
 }
 
 // replaceFile atomically creates or replaces a file.
-func replace(path string, mode fs.FileMode, text io.Reader) error {
+func replaceFile(path string, mode fs.FileMode, text io.Reader) error {
 	next, err := os.CreateTemp(filepath.Dir(path), ".pgctl-*")
 	if err != nil {
 		return err
@@ -130,11 +130,11 @@ func startUnit(ctx context.Context, unit string) error {
 	if err := run(ctx, "systemctl", "restart", unit); err != nil {
 		return err
 	}
-	return ignore(os.Remove(filepath.Join(stale, unit)), fs.ErrNotExist)
+	return ignore(os.Remove(filepath.Join(staleDir, unit)), fs.ErrNotExist)
 }
 
 // affectedUnits returns the units that need a restart after s.
-func (s Step) readers() []string {
+func (s Step) affectedUnits() []string {
 	switch {
 	case s.Do == InstallProgram || s.Do == RestoreProgram:
 		return []string{Guard, Daemon}
@@ -145,13 +145,13 @@ func (s Step) readers() []string {
 }
 
 // markStale records that units need a restart. It must be called before their files are changed.
-func noteStale(units []string) error {
+func markStale(units []string) error {
 	if len(units) == 0 {
 		return nil
 	}
-	err := os.MkdirAll(stale, 0o755)
+	err := os.MkdirAll(staleDir, 0o755)
 	for _, unit := range units {
-		err = errors.Join(err, os.WriteFile(filepath.Join(stale, unit), nil, 0o644))
+		err = errors.Join(err, os.WriteFile(filepath.Join(staleDir, unit), nil, 0o644))
 	}
 	return err
 }
