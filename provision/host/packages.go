@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -173,21 +175,26 @@ var pgdataPattern = regexp.MustCompile(`/instances/([a-z0-9-]+)/[a-z0-9]{8}/pgda
 
 // outdatedInstances returns the local instances that still run a postgres binary replaced by a package
 // upgrade.
-func outdatedInstances(proc string) []string {
-	links, err := filepath.Glob(filepath.Join(proc, "[0-9]*", "exe"))
+func outdatedInstances(procRoot string) []string {
+	fs, err := procfs.NewFS(procRoot)
 	if err != nil {
-		return nil // a pattern of ours is never malformed
+		return nil
 	}
-	var found []string
-	for _, link := range links {
-		binary, err := os.Readlink(link)
+	procs, err := fs.AllProcs()
+	if err != nil {
+		return nil
+	}
+	var names []string
+	for _, proc := range procs {
+		binary, err := proc.Executable()
 		if err != nil || !strings.HasSuffix(binary, "/postgres (deleted)") {
-			continue // a process may have ended since
+			continue // the process may have exited
 		}
-		dir, err := os.Readlink(filepath.Join(filepath.Dir(link), "cwd"))
-		if name := pgdataPattern.FindStringSubmatch(dir); err == nil && name != nil && !slices.Contains(found, name[1]) {
-			found = append(found, name[1])
+		dir, err := proc.Cwd()
+		if match := pgdataPattern.FindStringSubmatch(dir); err == nil && match != nil {
+			names = append(names, match[1])
 		}
 	}
-	return found
+	slices.Sort(names)
+	return slices.Compact(names)
 }
