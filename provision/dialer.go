@@ -85,7 +85,7 @@ func (d *Logins) resolve(r Route) ([]hop, error) {
 		return nil, model.Errorf(model.CodeInvalid, "invalid SSH configuration: %v", err)
 	}
 	if command != "" && command != "none" && r.Jump == "" {
-		return nil, model.Errorf(model.CodeInvalid, "the SSH configuration for %s uses ProxyCommand, which is not supported", r.Address).
+		return nil, model.Errorf(model.CodeInvalid, "SSH ProxyCommand for %s is not supported", r.Address).
 			WithHint("use ProxyJump instead, or set `jump` in the host list")
 	}
 	own := Route{Address: r.Address}

@@ -52,7 +52,10 @@ type Program struct {
 
 // NewBinary returns a Binary with the given file content.
 func NewProgram(binary []byte) *Program {
-	return &Program{Sum: host.Sum(binary), compressed: sync.OnceValues(func() ([]byte, error) { return compress(binary) })}
+	return &Program{
+		Sum:        host.Sum(binary),
+		compressed: sync.OnceValues(func() ([]byte, error) { return compress(binary) }),
+	}
 }
 
 func compress(binary []byte) ([]byte, error) {
@@ -82,7 +85,8 @@ func (r *Remote) Upload(ctx context.Context, b *Program) error {
 		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && mv %[1]s.new %[1]s`, path, b.Sum),
 		bytes.NewReader(compressed))
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "failed to upload the pgctl binary: %v", err).WithHint("check the free space in the SSH user's home directory")
+		return model.Errorf(model.CodeUnavailable, "failed to upload the pgctl binary: %v", err).
+			WithHint("check the free space in the SSH user's home directory")
 	}
 	return nil
 }
@@ -130,7 +134,8 @@ func (d *Logins) sudoPrefix(ctx context.Context, r *Remote) (command, password s
 		password, err = d.secret("sudo", "sudo password for "+r.User+": ", try > 0)
 		if err != nil {
 			return "", "", model.Errorf(model.CodeUnauthorized, "%s may not use sudo without a password", r.User).
-				WithHint("run this in a terminal, or add `%s ALL=(ALL) NOPASSWD: ALL` to /etc/sudoers.d/%s", r.User, r.User)
+				WithHint("run this in a terminal, or add `%s ALL=(ALL) NOPASSWD: ALL` to /etc/sudoers.d/%s",
+					r.User, r.User)
 		}
 		if _, err = r.Run(ctx, "sudo -kS -p '' true", strings.NewReader(password+"\n")); err == nil {
 			return "sudo -kS -p '' ", password, nil
@@ -155,7 +160,8 @@ func (e *RemoteExecutor) Ask(ctx context.Context, request host.Request) (host.An
 	case ctx.Err() != nil:
 		return response, ctx.Err()
 	case err != nil:
-		return response, model.Errorf(model.CodeUnavailable, "SSH connection lost: %v %s", err, stderrTail(e.stderr.String())).
+		stderr := stderrTail(e.stderr.String())
+		return response, model.Errorf(model.CodeUnavailable, "SSH connection lost: %v %s", err, stderr).
 			WithHint("run the command again to resume")
 	case response.Error != nil:
 		return response, response.Error

@@ -19,7 +19,8 @@ func TestReadHostList(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := provision.Route{Address: "10.0.1.11", User: "admin"}
-	if h := list.Hosts[1]; h.SSH != want || h.DataCenter != "fra2" || h.Labels["disk"] != "nvme" || list.Installation != "prod" {
+	h := list.Hosts[1]
+	if h.SSH != want || h.DataCenter != "fra2" || h.Labels["disk"] != "nvme" || list.Installation != "prod" {
 		t.Errorf("the example is read as %+v", list)
 	}
 }
@@ -33,11 +34,13 @@ func TestInvalidHostLists(t *testing.T) {
 		"hosts: [{name: A}]":  `hosts[0].name: "A" is no name`,
 		"hosts: [{name: db}]": `hosts[0].address: "" is not the IP address of db`,
 		"hosts: [{name: a, address: 10.0.0.1}, {name: a, address: 10.0.0.2}]": "hosts[1].name: duplicate host name a",
-		"hosts: [{name: a, address: 10.0.0.1}, {name: b, address: 10.0.0.1}]": "hosts[1].address: b has the same address as a",
-		"hosts: [{name: a, address: 10.0.0.1, ssh: {port: 70000}}]":           "hosts[0].ssh.port: invalid port 70000",
-		"hosts: [{name: a, address: 10.0.0.1, dataDir: data}]":                `hosts[0].dataDir: "data" is not an absolute`,
-		"hosts: [{name: a, address: db.example.org}]":                         "hosts[0].address",
-		"{hosts: [{name: a, address: 10.0.0.1}], hosts: []}":                  `"hosts" already set`,
+		"hosts: [{name: a, address: 10.0.0.1}, {name: b, address: 10.0.0.1}]": "hosts[1].address: " +
+			"b has the same address as a",
+		"hosts: [{name: a, address: 10.0.0.1, ssh: {port: 70000}}]": "hosts[0].ssh.port: invalid port 70000",
+		"hosts: [{name: a, address: 10.0.0.1, dataDir: data}]": `hosts[0].dataDir: ` +
+			`"data" is not an absolute`,
+		"hosts: [{name: a, address: db.example.org}]":        "hosts[0].address",
+		"{hosts: [{name: a, address: 10.0.0.1}], hosts: []}": `"hosts" already set`,
 	} {
 		_, err := provision.ReadHostList([]byte(text))
 		if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), want) {

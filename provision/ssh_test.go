@@ -54,10 +54,14 @@ func TestHostKeys(t *testing.T) {
 	dir, key := newSSHDir(t, "")
 	s, other := startSSHD(t, dir, key), startSSHD(t, dir, key)
 	unattended := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{}}
-	if err := echo(t, unattended, s.route); model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), ssh.FingerprintSHA256(s.key.PublicKey())) {
+	if err := echo(t, unattended, s.route); model.CodeOf(err) != model.CodeRefused ||
+		!strings.Contains(err.Error(), ssh.FingerprintSHA256(s.key.PublicKey())) {
 		t.Errorf("a new key is not refused with its fingerprint: %v", err)
 	}
-	given := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{}, Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())}}
+	given := &provision.Logins{
+		Config: filepath.Join(dir, "config"), Person: &fakePrompter{},
+		Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())},
+	}
 	if err := echo(t, given, s.route); err != nil {
 		t.Errorf("key listed in Fingerprints: %v", err)
 	}
@@ -65,7 +69,9 @@ func TestHostKeys(t *testing.T) {
 		t.Errorf("key recorded in known_hosts: %v", err)
 	}
 	asked := &fakePrompter{yes: true}
-	if err := echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: asked}, other.route); err != nil || len(asked.asked) != 1 {
+	if err := echo(t, &provision.Logins{
+		Config: filepath.Join(dir, "config"), Person: asked,
+	}, other.route); err != nil || len(asked.asked) != 1 {
 		t.Errorf("key confirmed by the user: %v, prompts %q", err, asked.asked)
 	}
 	known := filepath.Join(dir, "known")
@@ -78,7 +84,9 @@ func TestHostKeys(t *testing.T) {
 	if err := os.WriteFile(known, []byte(line), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	err = echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{yes: true}, Fingerprints: given.Fingerprints}, s.route)
+	err = echo(t, &provision.Logins{
+		Config: filepath.Join(dir, "config"), Person: &fakePrompter{yes: true}, Fingerprints: given.Fingerprints,
+	}, s.route)
 	if model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "has changed") {
 		t.Errorf("a changed key must always be refused: %v", err)
 	}
@@ -89,7 +97,9 @@ func TestPasswords(t *testing.T) {
 	_, stranger := newSSHDir(t, "")
 	s := startSSHD(t, dir, stranger)
 	trust := []string{ssh.FingerprintSHA256(s.key.PublicKey())}
-	if err := echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{}, Fingerprints: trust}, s.route); model.CodeOf(err) != model.CodeUnauthorized {
+	if err := echo(t, &provision.Logins{
+		Config: filepath.Join(dir, "config"), Person: &fakePrompter{}, Fingerprints: trust,
+	}, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("unauthorized key: %v", err)
 	}
 	typing := &fakePrompter{secrets: []string{"wrong", password}}
@@ -102,7 +112,9 @@ func TestPasswords(t *testing.T) {
 	if len(typing.asked) != 2 {
 		t.Errorf("asked %q", typing.asked)
 	}
-	wrong := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{secrets: []string{"a", "b", "c", "d", "e"}}, Passwords: true}
+	wrong := &provision.Logins{
+		Config: filepath.Join(dir, "config"), Person: &fakePrompter{secrets: []string{"a", "b", "c", "d", "e"}}, Passwords: true,
+	}
 	if err := echo(t, wrong, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("wrong passwords: %v", err)
 	}
@@ -111,7 +123,10 @@ func TestPasswords(t *testing.T) {
 func TestPassphrase(t *testing.T) {
 	dir, key := newSSHDir(t, "open")
 	s := startSSHD(t, dir, key)
-	d := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{secrets: []string{"open"}}, Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())}}
+	d := &provision.Logins{
+		Config: filepath.Join(dir, "config"), Person: &fakePrompter{secrets: []string{"open"}},
+		Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())},
+	}
 	if err := echo(t, d, s.route); err != nil {
 		t.Error(err)
 	}

@@ -46,7 +46,8 @@ func newSSHDir(t *testing.T, passphrase string) (dir string, public ssh.PublicKe
 		err = os.WriteFile(filepath.Join(dir, "key"), pem.EncodeToMemory(block), 0o600)
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, "config"), []byte("Host *\n  UserKnownHostsFile "+filepath.Join(dir, "known")+"\n"), 0o600)
+		err = os.WriteFile(filepath.Join(dir, "config"),
+			[]byte("Host *\n  UserKnownHostsFile "+filepath.Join(dir, "known")+"\n"), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +76,9 @@ func startSSHD(t *testing.T, dir string, let ssh.PublicKey) *sshd {
 		t.Fatal(err)
 	}
 	s := &sshd{key: signer(t, private), home: t.TempDir()}
-	s.route = provision.Route{Address: "127.0.0.1", User: "root", Port: listener.Addr().(*net.TCPAddr).Port, Key: filepath.Join(dir, "key")}
+	s.route = provision.Route{
+		Address: "127.0.0.1", User: "root", Port: listener.Addr().(*net.TCPAddr).Port, Key: filepath.Join(dir, "key"),
+	}
 	config := &ssh.ServerConfig{
 		PublicKeyCallback: func(_ ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 			if string(key.Marshal()) != string(let.Marshal()) {

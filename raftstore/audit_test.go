@@ -28,7 +28,8 @@ func TestAuditIsBounded(t *testing.T) {
 	}
 	m.must(auditEntry("last"))
 	all := m.state().AuditEntries(maxAuditEntries * 2)
-	if len(all) != maxAuditEntries || all[0].Request != "more" || all[maxAuditEntries-1].Request != "last" || !all[0].At.Equal(testTime) {
+	if len(all) != maxAuditEntries || all[0].Request != "more" || all[maxAuditEntries-1].Request != "last" ||
+		!all[0].At.Equal(testTime) {
 		t.Errorf("%d entries, from %+v to %+v", len(all), all[0], all[len(all)-1])
 	}
 }

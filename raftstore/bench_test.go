@@ -55,7 +55,9 @@ func largeState(t testing.TB, clusters int) *testFSM {
 	m := newTestFSM(t)
 	m.must(PutSetting{Key: settingPortFirst, Value: "2000"}, PutSetting{Key: settingPortLast, Value: "65000"})
 	for h := range 1000 {
-		m.must(PutHost{model.Host{Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432"}})
+		m.must(PutHost{model.Host{
+			Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432",
+		}})
 	}
 	for i := range clusters {
 		m.must(largeCluster(i)...)
@@ -66,7 +68,9 @@ func largeState(t testing.TB, clusters int) *testFSM {
 func largeCluster(i int) []Command {
 	name := fmt.Sprintf("cluster-%05d", i)
 	incarnations := []model.Incarnation{
-		model.Incarnation(fmt.Sprintf("a%07d", i)), model.Incarnation(fmt.Sprintf("b%07d", i)), model.Incarnation(fmt.Sprintf("c%07d", i)),
+		model.Incarnation(fmt.Sprintf("a%07d", i)),
+		model.Incarnation(fmt.Sprintf("b%07d", i)),
+		model.Incarnation(fmt.Sprintf("c%07d", i)),
 	}
 	var instances []model.Instance
 	for n, incarnation := range incarnations {
@@ -80,8 +84,9 @@ func largeCluster(i int) []Command {
 			Cluster: model.Cluster{
 				Name: name, Namespace: "prod", Team: "team", Labels: map[string]string{"app": name, "tier": "gold"},
 				Spec: model.ClusterSpec{
-					Version: 17, Instances: 3, Parameters: map[string]string{"max_connections": "200", "shared_buffers": "1GB"},
-					Users: map[string][]string{"app": {"LOGIN"}}, Databases: map[string]string{"app": "app"},
+					Version: 17, Instances: 3,
+					Parameters: map[string]string{"max_connections": "200", "shared_buffers": "1GB"},
+					Users:      map[string][]string{"app": {"LOGIN"}}, Databases: map[string]string{"app": "app"},
 					VolumeSize: "10Gi", Durability: model.Durability{Mode: model.Quorum},
 				},
 			},
@@ -89,12 +94,18 @@ func largeCluster(i int) []Command {
 		},
 		SetInstances{Cluster: name, Put: instances},
 		SetLeadership{Next: model.Leadership{
-			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Primary: incarnations[0], SteadyEpoch: 3, Serving: true,
-			Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 4}, SystemID: "7300000000000000000",
+			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady,
+			Primary: incarnations[0], SteadyEpoch: 3, Serving: true,
+			Rule:     model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 4},
+			SystemID: "7300000000000000000",
 			History: []model.TimelineRecord{
-				{Timeline: 1, Epoch: 1, Primary: incarnations[1], State: model.TimelineSteady, Reason: "bootstrap", At: testTime},
 				{
-					Timeline: 2, Epoch: 3, Primary: incarnations[0], Parent: 1, Switch: 1 << 30, State: model.TimelineSteady,
+					Timeline: 1, Epoch: 1, Primary: incarnations[1],
+					State: model.TimelineSteady, Reason: "bootstrap", At: testTime,
+				},
+				{
+					Timeline: 2, Epoch: 3, Primary: incarnations[0], Parent: 1, Switch: 1 << 30,
+					State:  model.TimelineSteady,
 					Reason: "the primary's host was down", At: testTime,
 				},
 			},

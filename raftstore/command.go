@@ -72,7 +72,8 @@ var kinds = map[string]func() Command{
 // kind, encoding and body of each command.
 func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 	if len(cmds) == 0 || len(cmds) > maxCommands {
-		return nil, model.Errorf(model.CodeInvalid, "a change must have 1 to %d commands, not %d", maxCommands, len(cmds))
+		return nil, model.Errorf(model.CodeInvalid, "a change must have 1 to %d commands, not %d",
+			maxCommands, len(cmds))
 	}
 	unit := append(make([]byte, 0, 256), wireVersion)
 	unit = binary.AppendVarint(unit, at.UnixNano())

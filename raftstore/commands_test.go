@@ -26,7 +26,8 @@ func TestPutCluster(t *testing.T) {
 	m.fails(model.CodeInvalid, "name", putCluster("../shop"))
 	m.fails(model.CodeInvalid, "name", putCluster(strings.Repeat("x", 64)))
 	m.fails(model.CodeInvalid, "secrets", PutCluster{
-		Cluster: model.Cluster{Name: "shop"}, Secrets: []model.Secret{{Cluster: "other", User: "a", Ciphertext: []byte("x")}},
+		Cluster: model.Cluster{Name: "shop"},
+		Secrets: []model.Secret{{Cluster: "other", User: "a", Ciphertext: []byte("x")}},
 	})
 	m.must(PutCluster{
 		Cluster: model.Cluster{Name: "shop", Team: "b"}, Expect: ptr(uint64(1)),
@@ -103,7 +104,9 @@ func TestHosts(t *testing.T) {
 	m := newTestFSM(t)
 	m.fails(model.CodeInvalid, "name", PutHost{model.Host{Name: "a/b"}})
 	m.must(PutHost{model.Host{Name: "h1", DataCenter: "a"}})
-	m.must(putCluster("shop"), SetInstances{Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "h1"}}})
+	m.must(putCluster("shop"), SetInstances{
+		Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "h1"}},
+	})
 	m.fails(model.CodeConflict, "", RemoveHost{"h1"})
 	m.must(SetInstances{Cluster: "shop", Remove: []string{"shop-0"}})
 	m.must(RemoveHost{"h1"})
@@ -192,7 +195,8 @@ func TestEventsAreBounded(t *testing.T) {
 		m.must(batch...)
 	}
 	got := m.state().Events(EventFilter{Cluster: "shop"})
-	if len(got) != maxClusterEvents || got[0].Message != "20" || got[0].Cluster != "shop" || !got[0].At.Equal(testTime) {
+	if len(got) != maxClusterEvents || got[0].Message != "20" || got[0].Cluster != "shop" ||
+		!got[0].At.Equal(testTime) {
 		t.Fatalf("%d events from %+v", len(got), got[0])
 	}
 	for i := 0; i < maxEvents; i += 500 {
@@ -214,7 +218,9 @@ func TestEventsAreBounded(t *testing.T) {
 func TestEventsFilter(t *testing.T) {
 	m := newTestFSM(t)
 	for range 5 {
-		m.must(RecordEvents{[]model.Event{{Cluster: "a", Kind: "k"}, {Cluster: "b", Kind: "k"}, {Cluster: "a", Kind: "k"}}})
+		m.must(RecordEvents{[]model.Event{
+			{Cluster: "a", Kind: "k"}, {Cluster: "b", Kind: "k"}, {Cluster: "a", Kind: "k"},
+		}})
 	}
 	for _, c := range []struct {
 		filter EventFilter
@@ -263,7 +269,8 @@ func TestSetDetectionTimeout(t *testing.T) {
 	m.fails(model.CodeInvalid, "timeout", LearnHost{Name: "one", Detect: -1})
 	m.must(LearnHost{Name: "one", Detect: 3 * time.Second})
 	m.must(PutHost{Host: model.Host{Name: "one", Address: "10.0.0.1"}})
-	if h, _ := m.state().Host("one"); h.DetectionTimeout != 3*time.Second || h.DetectionAdjustedAt.IsZero() || h.Address != "10.0.0.1" {
+	h, _ := m.state().Host("one")
+	if h.DetectionTimeout != 3*time.Second || h.DetectionAdjustedAt.IsZero() || h.Address != "10.0.0.1" {
 		t.Fatalf("%+v", h)
 	}
 }

@@ -59,7 +59,11 @@ func TestFailedUnitLeavesNothing(t *testing.T) {
 func TestUnitsOfOneEntryAreIndependent(t *testing.T) {
 	m := newTestFSM(t)
 	var batch []*pendingUnit
-	for _, cmd := range []Command{putCluster("a"), RemoveHost{"none"}, PutCluster{Cluster: model.Cluster{Name: "a"}, Expect: ptr(uint64(0))}, putCluster("b")} {
+	for _, cmd := range []Command{
+		putCluster("a"), RemoveHost{"none"},
+		PutCluster{Cluster: model.Cluster{Name: "a"}, Expect: ptr(uint64(0))},
+		putCluster("b"),
+	} {
 		unit, err := encodeUnit(testTime, []Command{cmd})
 		must(t, err)
 		batch = append(batch, &pendingUnit{unit: unit})
@@ -99,7 +103,11 @@ func TestUnknownKindsAndVersionsAreRefused(t *testing.T) {
 
 // A command with a packed encoding can also be decoded from JSON.
 func TestDecodeCommandEncodings(t *testing.T) {
-	for _, want := range []PutSetting{{Key: "k", Value: "v"}, {Key: "k", Value: "", Expect: ptr(uint64(0))}, {Key: "k", Value: "é", Expect: ptr(uint64(1 << 40))}} {
+	for _, want := range []PutSetting{
+		{Key: "k", Value: "v"},
+		{Key: "k", Value: "", Expect: ptr(uint64(0))},
+		{Key: "k", Value: "é", Expect: ptr(uint64(1 << 40))},
+	} {
 		text, err := json.Marshal(want)
 		must(t, err)
 		for version, body := range map[byte][]byte{bodyJSON: text, bodyPacked: want.pack(nil)} {
@@ -151,7 +159,9 @@ func randomCommand(r *rand.Rand) Command {
 	case 7:
 		return SetInstances{Cluster: name, Put: []model.Instance{{Name: name + "-0", Cluster: name, Host: host}}}
 	case 8:
-		return PutSecrets{Secrets: []model.Secret{{Cluster: name, User: host, Ciphertext: []byte("x")}}, Replace: r.IntN(2) == 0}
+		return PutSecrets{
+			Secrets: []model.Secret{{Cluster: name, User: host, Ciphertext: []byte("x")}}, Replace: r.IntN(2) == 0,
+		}
 	case 9:
 		return RecordEvents{[]model.Event{{Kind: "k", Cluster: name}}}
 	}
@@ -234,7 +244,8 @@ func TestCorruptSnapshotIsRefused(t *testing.T) {
 	for at := 0; at < len(good); at += 5 {
 		bad := slices.Clone(good)
 		bad[at] ^= 0x11
-		if _, err := readSnapshot(bytes.NewReader(bad), unmarshalStrict, func(*table, any) error { return nil }); err == nil {
+		_, err := readSnapshot(bytes.NewReader(bad), unmarshalStrict, func(*table, any) error { return nil })
+		if err == nil {
 			t.Fatalf("a flipped bit at %d was not noticed", at)
 		}
 	}
@@ -313,7 +324,8 @@ func TestHostTopic(t *testing.T) {
 // A Leadership saved during an election must still be valid after a restore.
 func TestRestoreDuringElection(t *testing.T) {
 	m, saving := newTestFSM(t), steady()
-	saving.Phase, saving.Primary, saving.CatchUp = model.Recruiting, "", &model.CatchUp{Incarnation: "bbbbbbbb", From: "cccccccc"}
+	saving.Phase, saving.Primary = model.Recruiting, ""
+	saving.CatchUp = &model.CatchUp{Incarnation: "bbbbbbbb", From: "cccccccc"}
 	m.must(putCluster(saving.Cluster), SetLeadership{Next: saving})
 	var file bytes.Buffer
 	must(t, writeSnapshot(&file, m.state(), savedTables))
@@ -348,7 +360,9 @@ func TestRestoreMakesLeadershipsUnknown(t *testing.T) {
 	if last := events[len(events)-1]; last.Kind != "store.restored" || len(events) != 3 {
 		t.Fatalf("%+v", events)
 	}
-	for _, topic := range []Topic{ClusterTopic("cluster-00001"), HostTopic("host-3"), ClusterTopic("never"), SettingsTopic} {
+	for _, topic := range []Topic{
+		ClusterTopic("cluster-00001"), HostTopic("host-3"), ClusterTopic("never"), SettingsTopic,
+	} {
 		if s.Changed(topic) != m.index {
 			t.Fatalf("%s was not touched", topic)
 		}
@@ -366,7 +380,9 @@ func FuzzApply(f *testing.F) {
 	for _, e := range randomEntries(f, rand.New(rand.NewPCG(1, 1)), 20) {
 		f.Add(e)
 	}
-	unit, err := encodeUnit(testTime, []Command{restoreBegin{"R"}, restoreChunk{chunk{0, []byte("x"), "R"}}, restoreCommit{"R", 1}})
+	unit, err := encodeUnit(testTime, []Command{
+		restoreBegin{"R"}, restoreChunk{chunk{0, []byte("x"), "R"}}, restoreCommit{"R", 1},
+	})
 	must(f, err)
 	f.Add(encodeEntry([]*pendingUnit{{unit: unit}}))
 	f.Add([]byte{1, 1})

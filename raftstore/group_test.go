@@ -46,7 +46,8 @@ func TestGroup(t *testing.T) {
 		}
 		servers, err := s.Servers()
 		must(t, err)
-		if len(servers) != 3 || !servers[g.leader()].Leader || !servers[0].Voter || servers[2].Address != g.configs[2].Listen {
+		if len(servers) != 3 || !servers[g.leader()].Leader || !servers[0].Voter ||
+			servers[2].Address != g.configs[2].Listen {
 			t.Fatalf("%+v", servers)
 		}
 	}
@@ -83,7 +84,8 @@ func testSecretsOf(t *testing.T, leader, follower, agent *Store) {
 	wantError(t, agent.SaveSnapshot(&bytes.Buffer{}), model.CodeRefused, "")
 
 	index := apply(t, agent, PutCluster{
-		Cluster: model.Cluster{Name: "shop"}, Secrets: []model.Secret{{Cluster: "shop", User: "app", Ciphertext: cipher}},
+		Cluster: model.Cluster{Name: "shop"},
+		Secrets: []model.Secret{{Cluster: "shop", User: "app", Ciphertext: cipher}},
 	})
 	for s, want := range map[*Store]bool{leader: true, follower: true, agent: false} {
 		state, err := s.Wait(context.Background(), index-1, ClusterTopic("shop"))
@@ -104,7 +106,8 @@ func TestConcurrentWriters(t *testing.T) {
 			wg.Go(func() {
 				for i := range 10 {
 					key := fmt.Sprintf("k-%d-%d-%d", w, c, i)
-					if _, err := s.Apply(context.Background(), PutSetting{Key: key, Expect: ptr(uint64(0))}); err != nil {
+					_, err := s.Apply(context.Background(), PutSetting{Key: key, Expect: ptr(uint64(0))})
+					if err != nil {
 						t.Errorf("%s: %v", key, err)
 					}
 				}
@@ -221,8 +224,10 @@ func TestOpenRefuses(t *testing.T) {
 		config Config
 		code   model.Code
 	}{
-		"no name":         {Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"}, model.CodeInvalid},
-		"bad key":         {Config{Dir: t.TempDir(), Name: "a", Listen: "127.0.0.1:0", SecretKey: "x"}, model.CodeInvalid},
+		"no name": {Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"}, model.CodeInvalid},
+		"bad key": {
+			Config{Dir: t.TempDir(), Name: "a", Listen: "127.0.0.1:0", SecretKey: "x"}, model.CodeInvalid,
+		},
 		"dir is a file":   {Config{Dir: file, Name: "a", Listen: "127.0.0.1:0"}, model.CodeUnavailable},
 		"foreign address": {Config{Dir: t.TempDir(), Name: "a", Listen: "192.0.2.1:1"}, model.CodeUnavailable},
 	} {
@@ -341,11 +346,14 @@ func TestTimeoutGrowsWithLatency(t *testing.T) {
 		if i == leader {
 			expected = defaultTimeout
 		}
-		eventually(t, "Raft to use the new timeout", func() bool { return s.raft.ReloadableConfig().HeartbeatTimeout == expected })
+		eventually(t, "Raft to use the new timeout", func() bool {
+			return s.raft.ReloadableConfig().HeartbeatTimeout == expected
+		})
 		// The heartbeat interval is up to a fifth of the timeout. Responses must arrive within the leader
 		// lease.
 		if i == leader && expected/5+120*time.Millisecond > defaultTimeout/2 {
-			t.Errorf("a distant server responds every %s, but the leader lease is %s", expected/5+120*time.Millisecond, defaultTimeout)
+			t.Errorf("a distant server responds every %s, but the leader lease is %s",
+				expected/5+120*time.Millisecond, defaultTimeout)
 		}
 	}
 	must(t, g.stores[leader].raft.LeadershipTransfer().Error())

@@ -114,7 +114,8 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 		status, err = statusWrongIncarnation, errWrongIncarnation
 	case raft && h.generation != id.self.Generation:
 		status = statusWrongGeneration
-		err = fmt.Errorf("peer belongs to Raft group generation %d, this server to %d", h.generation, id.self.Generation)
+		err = fmt.Errorf("peer belongs to Raft group generation %d, this server to %d",
+			h.generation, id.self.Generation)
 	}
 	response := binary.BigEndian.AppendUint64([]byte{protocolVersion}, id.self.Generation)
 	_, writeErr := conn.Write(append(response, status))

@@ -67,7 +67,8 @@ func (RotateKeys) kind() string { return "keyring.rotate" }
 
 func (c RotateKeys) check() error {
 	if len(c.Sealed) == 0 || len(c.Sealed) > maxSecret {
-		return model.Errorf(model.CodeInvalid, "a key must have 1 to %d bytes, not %d", maxSecret, len(c.Sealed)).At("sealed")
+		return model.Errorf(model.CodeInvalid, "a key must have 1 to %d bytes, not %d", maxSecret, len(c.Sealed)).
+			At("sealed")
 	}
 	return nil
 }

@@ -10,7 +10,9 @@ import (
 func steady() model.Leadership {
 	return model.Leadership{
 		Cluster: "shop", Mode: model.Quorum, Epoch: 2, Phase: model.Steady, Primary: "aaaaaaaa", SteadyEpoch: 2,
-		Rule: model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 5},
+		Rule: model.SyncRule{
+			Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 5,
+		},
 		History: []model.TimelineRecord{
 			{Timeline: 1, Epoch: 1, Primary: "bbbbbbbb"}, {Timeline: 2, Epoch: 2, Primary: "aaaaaaaa"},
 		},
@@ -57,12 +59,20 @@ func TestDemotionClearsPendingRestart(t *testing.T) {
 		change  func(*model.Leadership)
 		deposed bool
 	}{
-		{"an election begins", func(l *model.Leadership) { l.Epoch, l.Phase, l.Primary = 3, model.Recruiting, "" }, false},
-		{"the primary is re-elected", func(l *model.Leadership) { l.Phase, l.Primary, l.SteadyEpoch = model.Steady, "aaaaaaaa", 3 }, false},
-		{"another election", func(l *model.Leadership) { l.Epoch, l.Phase, l.Primary = 4, model.Recruiting, "" }, false},
+		{"an election begins", func(l *model.Leadership) {
+			l.Epoch, l.Phase, l.Primary = 3, model.Recruiting, ""
+		}, false},
+		{"the primary is re-elected", func(l *model.Leadership) {
+			l.Phase, l.Primary, l.SteadyEpoch = model.Steady, "aaaaaaaa", 3
+		}, false},
+		{"another election", func(l *model.Leadership) {
+			l.Epoch, l.Phase, l.Primary = 4, model.Recruiting, ""
+		}, false},
 		{"a standby is chosen", func(l *model.Leadership) {
 			l.Phase, l.Primary = model.Promoting, "bbbbbbbb"
-			l.History = append(slices.Clone(l.History), model.TimelineRecord{Timeline: 3, Epoch: 4, Primary: "bbbbbbbb"})
+			l.History = append(slices.Clone(l.History), model.TimelineRecord{
+				Timeline: 3, Epoch: 4, Primary: "bbbbbbbb",
+			})
 		}, false},
 		{"the standby is promoted", func(l *model.Leadership) {
 			l.Phase, l.SteadyEpoch = model.Steady, 4
@@ -74,7 +84,8 @@ func TestDemotionClearsPendingRestart(t *testing.T) {
 		step.change(&now)
 		m.must(SetLeadership{Expect: expect, Next: now})
 		if due("shop-0") == step.deposed || !due("shop-1") {
-			t.Errorf("%s: restart pending on the old primary: %v, on the standby: %v", step.what, due("shop-0"), due("shop-1"))
+			t.Errorf("%s: restart pending on the old primary: %v, on the standby: %v",
+				step.what, due("shop-0"), due("shop-1"))
 		}
 	}
 }
@@ -96,15 +107,21 @@ func TestSetLeadershipEnforcesInvariants(t *testing.T) {
 		"too many acks":       {"rule", func(l *model.Leadership) { l.Rule.Acks = 3 }},
 		"negative acks":       {"rule", func(l *model.Leadership) { l.Rule.Acks = -1 }},
 		"no acks of standbys": {"rule", func(l *model.Leadership) { l.Rule.Acks = 0 }},
-		"standby twice":       {"rule", func(l *model.Leadership) { l.Rule.Standbys = []model.Incarnation{"bbbbbbbb", "bbbbbbbb"} }},
-		"leader as standby":   {"rule", func(l *model.Leadership) { l.Rule.Standbys = []model.Incarnation{"aaaaaaaa"} }},
-		"lost standby":        {"rule", func(l *model.Leadership) { l.Rule.Lost = []model.Incarnation{"bbbbbbbb"} }},
+		"standby twice": {"rule", func(l *model.Leadership) {
+			l.Rule.Standbys = []model.Incarnation{"bbbbbbbb", "bbbbbbbb"}
+		}},
+		"leader as standby": {"rule", func(l *model.Leadership) {
+			l.Rule.Standbys = []model.Incarnation{"aaaaaaaa"}
+		}},
+		"lost standby": {"rule", func(l *model.Leadership) { l.Rule.Lost = []model.Incarnation{"bbbbbbbb"} }},
 		"next too many acks": {"nextRule", func(l *model.Leadership) {
 			l.NextRule = &model.SyncRule{Primary: "aaaaaaaa", Acks: 1, Version: 6}
 		}},
 		"next names a lost": {"rule", func(l *model.Leadership) {
 			l.Rule.Standbys, l.Rule.Lost = []model.Incarnation{"bbbbbbbb"}, []model.Incarnation{"cccccccc"}
-			l.NextRule = &model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"cccccccc"}, Acks: 1, Version: 6}
+			l.NextRule = &model.SyncRule{
+				Primary: "aaaaaaaa", Standbys: []model.Incarnation{"cccccccc"}, Acks: 1, Version: 6,
+			}
 		}},
 		"timeline twice": {"history", func(l *model.Leadership) {
 			l.History = append(l.History[:2:2], model.TimelineRecord{Timeline: 2, Epoch: 3, Primary: "bbbbbbbb"})
@@ -130,12 +147,16 @@ func TestSetLeadershipAllowsTheProtocol(t *testing.T) {
 	m.must(putCluster("shop"), SetLeadership{Next: steady()})
 	for _, change := range []func(*model.Leadership){
 		func(l *model.Leadership) { // c is lost
-			l.Rule.Standbys, l.Rule.Lost, l.Rule.Version = []model.Incarnation{"bbbbbbbb"}, []model.Incarnation{"cccccccc"}, 6
+			l.Rule.Standbys, l.Rule.Lost = []model.Incarnation{"bbbbbbbb"}, []model.Incarnation{"cccccccc"}
+			l.Rule.Version = 6
 		},
 		func(l *model.Leadership) { // d joins
-			l.NextRule = &model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "dddddddd"}, Acks: 1, Version: 7}
+			l.NextRule = &model.SyncRule{
+				Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "dddddddd"}, Acks: 1, Version: 7,
+			}
 			l.Joint = &model.SyncRule{
-				Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "dddddddd"}, Acks: 1, Lost: []model.Incarnation{"cccccccc"},
+				Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "dddddddd"}, Acks: 1,
+				Lost: []model.Incarnation{"cccccccc"},
 			}
 		},
 		func(l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil },

@@ -80,13 +80,17 @@ func (s registerState) reads(out registerOutput) (bool, any) {
 // The model must accept legal histories and reject each kind of anomaly.
 func TestRegisterModel(t *testing.T) {
 	write := func(value string, expect *uint64, revision uint64) porcupine.Operation {
-		return porcupine.Operation{Input: registerInput{true, value, expect}, Output: registerOutput{revision: revision}}
+		return porcupine.Operation{
+			Input: registerInput{true, value, expect}, Output: registerOutput{revision: revision},
+		}
 	}
 	lost := func(value string, expect *uint64) porcupine.Operation {
 		return porcupine.Operation{Input: registerInput{true, value, expect}, Output: registerOutput{unknown: true}}
 	}
 	conflict := func(expect uint64) porcupine.Operation {
-		return porcupine.Operation{Input: registerInput{write: true, expect: &expect}, Output: registerOutput{conflict: true}}
+		return porcupine.Operation{
+			Input: registerInput{write: true, expect: &expect}, Output: registerOutput{conflict: true},
+		}
 	}
 	read := func(value string, revision uint64) porcupine.Operation {
 		return porcupine.Operation{Input: registerInput{}, Output: registerOutput{revision: revision, value: value}}
@@ -95,20 +99,36 @@ func TestRegisterModel(t *testing.T) {
 		history []porcupine.Operation
 		right   bool
 	}{
-		"packed together":             {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 5), read("b", 5)}, true},
-		"a part of an entry was seen": {[]porcupine.Operation{write("a", nil, 5), read("a", 5), write("b", nil, 5)}, false},
-		"revisions go back":           {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 4)}, false},
-		"compared and set":            {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(5)), 6)}, true},
-		"compared with an older one":  {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(4)), 6)}, false},
-		"set in the entry it expects": {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(5)), 5)}, false},
-		"conflict without reason":     {[]porcupine.Operation{write("a", nil, 5), conflict(5)}, false},
-		"conflict":                    {[]porcupine.Operation{write("a", nil, 5), conflict(4)}, true},
-		"a stale read":                {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 6), read("a", 5)}, false},
-		"unknown outcome, applied":    {[]porcupine.Operation{write("a", nil, 5), lost("b", nil), read("b", 7), write("c", ptr(uint64(7)), 8)}, true},
-		"of the entry before":         {[]porcupine.Operation{write("a", nil, 5), lost("b", nil), read("b", 5)}, true},
-		"of an entry that was seen":   {[]porcupine.Operation{write("a", nil, 5), read("a", 5), lost("b", nil), read("b", 5)}, false},
-		"unknown, two revisions":      {[]porcupine.Operation{lost("b", nil), read("b", 7), read("b", 8)}, false},
-		"unknown, cannot apply":       {[]porcupine.Operation{write("a", nil, 5), lost("b", ptr(uint64(4))), read("b", 6)}, false},
+		"packed together": {[]porcupine.Operation{
+			write("a", nil, 5), write("b", nil, 5), read("b", 5),
+		}, true},
+		"a part of an entry was seen": {[]porcupine.Operation{
+			write("a", nil, 5), read("a", 5), write("b", nil, 5),
+		}, false},
+		"revisions go back": {[]porcupine.Operation{write("a", nil, 5), write("b", nil, 4)}, false},
+		"compared and set":  {[]porcupine.Operation{write("a", nil, 5), write("b", ptr(uint64(5)), 6)}, true},
+		"compared with an older one": {[]porcupine.Operation{
+			write("a", nil, 5), write("b", ptr(uint64(4)), 6),
+		}, false},
+		"set in the entry it expects": {[]porcupine.Operation{
+			write("a", nil, 5), write("b", ptr(uint64(5)), 5),
+		}, false},
+		"conflict without reason": {[]porcupine.Operation{write("a", nil, 5), conflict(5)}, false},
+		"conflict":                {[]porcupine.Operation{write("a", nil, 5), conflict(4)}, true},
+		"a stale read": {[]porcupine.Operation{
+			write("a", nil, 5), write("b", nil, 6), read("a", 5),
+		}, false},
+		"unknown outcome, applied": {[]porcupine.Operation{
+			write("a", nil, 5), lost("b", nil), read("b", 7), write("c", ptr(uint64(7)), 8),
+		}, true},
+		"of the entry before": {[]porcupine.Operation{write("a", nil, 5), lost("b", nil), read("b", 5)}, true},
+		"of an entry that was seen": {[]porcupine.Operation{
+			write("a", nil, 5), read("a", 5), lost("b", nil), read("b", 5),
+		}, false},
+		"unknown, two revisions": {[]porcupine.Operation{lost("b", nil), read("b", 7), read("b", 8)}, false},
+		"unknown, cannot apply": {[]porcupine.Operation{
+			write("a", nil, 5), lost("b", ptr(uint64(4))), read("b", 6),
+		}, false},
 	} {
 		state, right := registers.Init(), true
 		for _, op := range c.history {
@@ -241,7 +261,8 @@ func registerOp(s *Store, r *rand.Rand, key, value string, start time.Time) (por
 		result, err = s.Apply(ctx, PutSetting{Key: key, Value: value, Expect: in.expect})
 		out.revision = result.Index
 		out.unknown = errors.Is(err, ErrOutcomeUnknown)
-		out.conflict = in.expect != nil && (model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound)
+		out.conflict = in.expect != nil &&
+			(model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound)
 	} else if err = s.Linearize(ctx); err == nil {
 		have, _ := s.State().Setting(key)
 		out.revision, out.value = have.Revision, have.Value

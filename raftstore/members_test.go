@@ -105,7 +105,9 @@ func TestInvalidMembershipChanges(t *testing.T) {
 	absent := ServerInfo{Name: "absent", Incarnation: "x", Address: "127.0.0.1:1"}
 	done := make(chan error, 1)
 	go func() { done <- leader.AddServer(ctx, absent) }()
-	eventually(t, "a refusal of a second change", func() bool { return model.CodeOf(leader.RemoveServer(absent)) == model.CodeConflict })
+	eventually(t, "a refusal of a second change", func() bool {
+		return model.CodeOf(leader.RemoveServer(absent)) == model.CodeConflict
+	})
 	wantError(t, <-done, model.CodeUnavailable, "")
 	if all, _ := leader.Servers(); len(all) != 3 {
 		t.Fatal("an unreachable server was added")

@@ -124,7 +124,8 @@ func Open(c Config) (*Store, error) {
 		return nil, err
 	}
 	s.transport.start()
-	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits, s.confirmReads, s.snapshotBySize, s.enforceRevocations,
+	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits,
+		s.confirmReads, s.snapshotBySize, s.enforceRevocations,
 		func() { s.bootstrap(&c) }, func() { s.watchMembership(&c) })
 	return s, nil
 }

@@ -33,11 +33,13 @@ func (c PutSecrets) check() error {
 			return err
 		}
 		if s.User == "" || len(s.User) > maxUserName {
-			return model.Errorf(model.CodeInvalid, "role name must have 1 to %d bytes, not %d", maxUserName, len(s.User)).
+			return model.Errorf(model.CodeInvalid, "role name must have 1 to %d bytes, not %d",
+				maxUserName, len(s.User)).
 				At("user")
 		}
 		if len(s.Ciphertext) == 0 || len(s.Ciphertext) > maxSecret {
-			return model.Errorf(model.CodeInvalid, "secret must have 1 to %d bytes, not %d", maxSecret, len(s.Ciphertext)).
+			return model.Errorf(model.CodeInvalid, "secret must have 1 to %d bytes, not %d",
+				maxSecret, len(s.Ciphertext)).
 				At("ciphertext")
 		}
 	}

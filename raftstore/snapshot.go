@@ -107,7 +107,7 @@ func readSnapshot(from io.Reader, unmarshal unmarshalFunc, each func(*table, any
 	r := &crcReader{in: bufio.NewReaderSize(from, 64<<10)}
 	format := make([]byte, len(snapshotFormat))
 	if _, err := io.ReadFull(r, format); err != nil || string(format) != snapshotFormat {
-		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or an unsupported version: starts with %q", format)
+		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or unsupported format %q", format)
 	}
 	line, err := readLine(r)
 	if err != nil {
@@ -249,7 +249,8 @@ func readTrailer(r *crcReader, count uint64) error {
 		return corruptSnapshotError(err)
 	}
 	if wantCount != count || binary.BigEndian.Uint32(want) != have {
-		return corruptSnapshotError(fmt.Errorf("read %d of %d rows; checksum %08x, expected %x", count, wantCount, have, want))
+		return corruptSnapshotError(fmt.Errorf("read %d of %d rows; checksum %08x, expected %x",
+			count, wantCount, have, want))
 	}
 	return nil
 }

@@ -10,14 +10,19 @@ import (
 
 func token(name string) model.Token {
 	hash := sha256.Sum256([]byte("text of " + name))
-	return model.Token{Caller: model.Caller{Name: name, Role: model.Operator, Team: "ecom"}, Hash: hash[:], Expires: testTime.AddDate(0, 1, 0)}
+	return model.Token{
+		Caller:  model.Caller{Name: name, Role: model.Operator, Team: "ecom"},
+		Hash:    hash[:],
+		Expires: testTime.AddDate(0, 1, 0),
+	}
 }
 
 func TestTokens(t *testing.T) {
 	m := newTestFSM(t)
 	ci := token("ci")
 	m.must(CreateToken{Token: ci}, CreateToken{Token: token("other")})
-	if found, ok := m.state().TokenOf(ci.Hash); !ok || found.Name != "ci" || found.Team != "ecom" || !found.Created.Equal(testTime) {
+	found, ok := m.state().TokenOf(ci.Hash)
+	if !ok || found.Name != "ci" || found.Team != "ecom" || !found.Created.Equal(testTime) {
 		t.Fatalf("%+v", found)
 	}
 	if _, ok := m.state().TokenOf(ci.Hash[:8]); ok {

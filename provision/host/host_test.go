@@ -25,8 +25,13 @@ func desiredState() *Wish {
 // provisionedFacts returns the facts of a host that is in the desired state.
 func provisionedFacts() *Facts {
 	return &Facts{
-		OS: "debian 12", Packager: Apt, Systemd: true, FreeBytes: 1 << 40, Postgres: []string{"/bin"}, Program: "x", Own: "x",
-		Files: map[string]string{"/etc/pgctl/pgctl.toml": Sum([]byte("a")), "/etc/pgctl/gossip.key": Sum([]byte("secret")), "/etc/sysctl.d/60.conf": Sum([]byte("vm"))},
+		OS: "debian 12", Packager: Apt, Systemd: true, FreeBytes: 1 << 40,
+		Postgres: []string{"/bin"}, Program: "x", Own: "x",
+		Files: map[string]string{
+			"/etc/pgctl/pgctl.toml": Sum([]byte("a")),
+			"/etc/pgctl/gossip.key": Sum([]byte("secret")),
+			"/etc/sysctl.d/60.conf": Sum([]byte("vm")),
+		},
 		Units: map[string]Unit{Daemon: {Enabled: true, Active: true}, "guard": {Enabled: true, Active: true}},
 	}
 }
@@ -47,12 +52,24 @@ func TestPlan(t *testing.T) {
 			func(f *Facts) { f.Postgres, f.Packager = nil, Dnf },
 			"write /packages/postgresql.rpm, install PostgreSQL",
 		},
-		"sysctl missing": {func(f *Facts) { delete(f.Files, "/etc/sysctl.d/60.conf") }, "write /etc/sysctl.d/60.conf, start systemd-sysctl.service"},
-		"binary changed": {func(f *Facts) { f.Program = "y" }, "install /usr/bin/pgctl, start pgctl.service, start guard"},
-		"key changed":    {func(f *Facts) { f.Files["/etc/pgctl/gossip.key"] = "y" }, "write /etc/pgctl/gossip.key, start pgctl.service"},
-		"unit inactive":  {func(f *Facts) { f.Units["guard"] = Unit{Enabled: true} }, "start guard"},
-		"unit stale":     {func(f *Facts) { f.Units[Daemon] = Unit{Enabled: true, Active: true, Stale: true} }, "start pgctl.service"},
-		"unit disabled":  {func(f *Facts) { f.Units["guard"] = Unit{Active: true} }, "start guard"},
+		"sysctl missing": {
+			func(f *Facts) { delete(f.Files, "/etc/sysctl.d/60.conf") },
+			"write /etc/sysctl.d/60.conf, start systemd-sysctl.service",
+		},
+		"binary changed": {
+			func(f *Facts) { f.Program = "y" },
+			"install /usr/bin/pgctl, start pgctl.service, start guard",
+		},
+		"key changed": {
+			func(f *Facts) { f.Files["/etc/pgctl/gossip.key"] = "y" },
+			"write /etc/pgctl/gossip.key, start pgctl.service",
+		},
+		"unit inactive": {func(f *Facts) { f.Units["guard"] = Unit{Enabled: true} }, "start guard"},
+		"unit stale": {
+			func(f *Facts) { f.Units[Daemon] = Unit{Enabled: true, Active: true, Stale: true} },
+			"start pgctl.service",
+		},
+		"unit disabled": {func(f *Facts) { f.Units["guard"] = Unit{Active: true} }, "start guard"},
 	} {
 		found := provisionedFacts()
 		test.change(found)
@@ -99,7 +116,8 @@ func TestOriginalFileIsBackedUp(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "etc", "pgctl.toml")
 	write := func(text string) {
 		t.Helper()
-		if err := Apply(t.Context(), Step{Do: WriteFile, File: &File{Path: path, Text: []byte(text), Mode: 0o600}}); err != nil {
+		err := Apply(t.Context(), Step{Do: WriteFile, File: &File{Path: path, Text: []byte(text), Mode: 0o600}})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -126,7 +144,8 @@ func TestProbe(t *testing.T) {
 	if taken := l.open(t.Context(), ports); len(taken) > 0 {
 		t.Fatal(taken)
 	}
-	if taken := other.open(t.Context(), ports); len(taken) != 2 || !strings.Contains(taken[ports[0].String()], "already in use") {
+	taken := other.open(t.Context(), ports)
+	if len(taken) != 2 || !strings.Contains(taken[ports[0].String()], "already in use") {
 		t.Errorf("want both ports in use, got %v", taken)
 	}
 	if unreachable := Probe(t.Context(), ports); len(unreachable) > 0 {
@@ -178,10 +197,12 @@ func TestDnf(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	if err := errors.Join(installWithDnf(t.Context(), nil), installWithDnf(t.Context(), []string{"/a.rpm", "/b.rpm"})); err != nil {
+	if err := errors.Join(installWithDnf(t.Context(), nil),
+		installWithDnf(t.Context(), []string{"/a.rpm", "/b.rpm"})); err != nil {
 		t.Fatal(err)
 	}
-	const want = "module enable -y postgresql:16\nmodule enable -y postgresql:15\ninstall -y postgresql-server postgresql-contrib\n" +
+	const want = "module enable -y postgresql:16\nmodule enable -y postgresql:15\n" +
+		"install -y postgresql-server postgresql-contrib\n" +
 		"install -y --disablerepo=* /a.rpm /b.rpm\n"
 	if text, err := os.ReadFile(output); err != nil || string(text) != want {
 		t.Errorf("%s %v", text, err)
@@ -198,7 +219,10 @@ func TestOutdated(t *testing.T) {
 		"30": {"/usr/lib/postgresql/15/bin/postgres", "/srv/pgctl/instances/bank-1/abcdefgh/pgdata"},
 		"40": {"/usr/lib/postgresql/15/bin/postgres (deleted)", "/var/lib/postgresql/15/main"}, // not managed by pgctl
 	} {
-		if err := errors.Join(os.Mkdir(filepath.Join(proc, pid), 0o755), os.Symlink(links[0], filepath.Join(proc, pid, "exe")), os.Symlink(links[1], filepath.Join(proc, pid, "cwd"))); err != nil {
+		err := errors.Join(os.Mkdir(filepath.Join(proc, pid), 0o755),
+			os.Symlink(links[0], filepath.Join(proc, pid, "exe")),
+			os.Symlink(links[1], filepath.Join(proc, pid, "cwd")))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

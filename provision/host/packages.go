@@ -29,7 +29,7 @@ func installPostgres(ctx context.Context, packages []string) error {
 		return err
 	}
 	if len(postgresDirs(ctx)) == 0 {
-		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than version %d", minPostgresVersion).
+		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than %d", minPostgresVersion).
 			WithHint("add the repository from https://www.postgresql.org/download to the host, " +
 				"or supply newer packages with --packages, then retry")
 	}
@@ -80,7 +80,7 @@ func preventAutoremove(ctx context.Context) error {
 // too old.
 func installWithDnf(ctx context.Context, packages []string) error {
 	if succeeds(ctx, "rpm", "-q", "postgresql-server") {
-		return model.Errorf(model.CodeRefused, "an older PostgreSQL is installed; replacing it would leave its data unusable").
+		return model.Errorf(model.CodeRefused, "replacing the installed older PostgreSQL would break its clusters").
 			WithHint("install a newer version alongside it from https://www.postgresql.org/download, " +
 				"or remove the package if it is unused")
 	}

@@ -22,7 +22,8 @@ func CheckPool(path string) *model.Error {
 			WithHint("use a subdirectory such as %s, so that nothing is written while the disk is unmounted",
 				filepath.Join(path, "pgctl"))
 	case err != nil && !Mounted(filepath.Dir(path)):
-		return model.Errorf(model.CodeRefused, "directory %s does not exist", path).WithHint("mount its disk or, if it needs none, run: mkdir -p %s", path)
+		return model.Errorf(model.CodeRefused, "directory %s does not exist", path).
+			WithHint("mount its disk or, if it needs none, run: mkdir -p %s", path)
 	}
 	return nil
 }
