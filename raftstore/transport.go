@@ -23,7 +23,7 @@ const (
 	forwardProtocol = 'F'
 	streamProtocol  = 'S'
 
-	protocolVersion  = 2
+	protocolVersion  = 3
 	handshakeTimeout = 5 * time.Second
 	dialTimeout      = 2 * time.Second
 	userTimeout      = 3 * time.Second // TCP_USER_TIMEOUT

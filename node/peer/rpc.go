@@ -18,7 +18,7 @@ import (
 
 const (
 	// Path is the URL prefix at which Handler must be mounted. The method name follows it.
-	Path = "/peer/v1/"
+	Path = "/peer/v2/"
 	// BodyLimit is the maximum size in bytes of a request or response body.
 	BodyLimit   = 1 << 20
 	dialTimeout = 2 * time.Second
