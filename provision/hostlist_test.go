@@ -30,9 +30,9 @@ func TestInvalidHostLists(t *testing.T) {
 		"":                    "hosts: at least one host is required",
 		"hosts: 3":            "cannot unmarshal",
 		"hots: []":            `unknown field "hots"`,
-		"installation: A b":   `installation: "A b" is no name`,
-		"hosts: [{name: A}]":  `hosts[0].name: "A" is no name`,
-		"hosts: [{name: db}]": `hosts[0].address: "" is not the IP address of db`,
+		"installation: A b":   `installation: invalid name "A b"`,
+		"hosts: [{name: A}]":  `hosts[0].name: invalid host name "A"`,
+		"hosts: [{name: db}]": `hosts[0].address: invalid IP address "" for host db`,
 		"hosts: [{name: a, address: 10.0.0.1}, {name: a, address: 10.0.0.2}]": "hosts[1].name: duplicate host name a",
 		"hosts: [{name: a, address: 10.0.0.1}, {name: b, address: 10.0.0.1}]": "hosts[1].address: " +
 			"b has the same address as a",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 	"github.com/hashicorp/raft"
+
 	"github.com/pgctl/pgctl/node/model"
 )
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 	"github.com/hashicorp/raft"
+
 	"github.com/pgctl/pgctl/node/model"
 )
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -58,7 +59,7 @@ func TestGroup(t *testing.T) {
 		t.Fatalf("leader %s at %s", name, address)
 	}
 	if <-leader.LeaderChanges(); !leader.IsLeader() {
-		t.Fatal("unexpected leadership state")
+		t.Fatal("IsLeader is false after LeaderChanges was signaled")
 	}
 	eventually(t, "recent contact with the leader", func() bool {
 		return leader.Age() == 0 && follower.Age() < time.Second && agent.Age() < 2*time.Second

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 )

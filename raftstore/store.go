@@ -12,6 +12,7 @@ import (
 
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
+
 	"github.com/pgctl/pgctl/node/model"
 )
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-memdb"
+
 	"github.com/pgctl/pgctl/node/model"
 )
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/hashicorp/go-memdb"
+
 	"github.com/pgctl/pgctl/node/model"
 )
 

@@ -29,7 +29,7 @@ func TestDiskOfServerIsFull(t *testing.T) {
 		_, _ = try("", "settings", "set", "disk", large) // which may be the one that was asked
 		return running(t, host).Daemon == 0, "it runs"
 	})
-	logged(t, host, "cannot be written to disk", "no space left on device", "make room")
+	logged(t, host, "cannot be written to disk", "no space left on device", "free space")
 	do(t, "settings", "set", "disk", "others go on")
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)

@@ -82,7 +82,7 @@ func TestDisks(t *testing.T) {
 func TestMountPointIsRejectedAsPool(t *testing.T) {
 	d := Disks{pools: map[string]string{"proc": "/proc"}}
 	names, err := d.Ready()
-	if len(names) > 0 || err == nil || !strings.Contains(err.Error(), "is where a disk is mounted") {
+	if len(names) > 0 || err == nil || !strings.Contains(err.Error(), "is a mount point") {
 		t.Errorf("ready: %v, %v", names, err)
 	}
 }
