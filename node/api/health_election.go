@@ -171,7 +171,7 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 	if h.Leadership.Joint != nil {
 		rule = *h.Leadership.Joint
 	}
-	registered := func(incarnation model.Incarnation) bool { return h.live[incarnation].Listed == rule.Primary }
+	registered := func(id model.Incarnation) bool { return h.live[id].Listed == rule.Primary }
 	if slices.Contains(reachable, rule.Primary) ||
 		h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered) {
 		return "", nil

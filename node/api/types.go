@@ -90,9 +90,9 @@ type Effect string
 const (
 	EffectNone       Effect = "none" // the value is only stored
 	EffectCreate     Effect = "create"
-	EffectReload     Effect = "reload"      // configuration reload; sessions are unaffected
-	EffectSQL        Effect = "sql"         // roles and databases are created or altered
-	EffectCommitRule Effect = "commit rule" // synchronous_standby_names changes
+	EffectReload     Effect = "reload"    // configuration reload; sessions are unaffected
+	EffectSQL        Effect = "sql"       // roles and databases are created or altered
+	EffectCommitRule Effect = "sync rule" // synchronous_standby_names changes
 	EffectAdd        Effect = "add instance"
 	EffectStart      Effect = "start"           // the cluster had 0 instances
 	EffectRestart    Effect = "restart"         // standbys one by one, then a switchover

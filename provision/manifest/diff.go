@@ -27,7 +27,7 @@ const (
 	EffectStop           Effect = "stop"            // 0 instances: stopped, its data stays
 	EffectLimit          Effect = "limit memory"    // a server that needs more is killed
 	EffectSQL            Effect = "sql"             // roles and databases are created or altered
-	EffectCommitRule     Effect = "commit rule"     // commits wait for others than before
+	EffectCommitRule     Effect = "sync rule"       // commits wait for others than before
 	EffectRefused        Effect = "refused"         // Why says what stands against it
 )
 

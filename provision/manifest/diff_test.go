@@ -192,9 +192,9 @@ func TestDiff(t *testing.T) {
 			c.Spec.Durability = model.Durability{Mode: model.Lease, SyncNodes: 1, Strict: true, MaximumLag: 7}
 		}, []string{
 			`spec.patroni.maximum_lag_on_failover: "" -> "7" none`,
-			`spec.pgctl.durability.mode: "quorum" -> "lease" commit rule (once its leader holds a lease, commits wait for nobody, and a failover may lose the last of them)`,
-			`spec.pgctl.durability.strict: "false" -> "true" commit rule`,
-			`spec.pgctl.durability.syncNodes: "half the instances" -> "1" commit rule`,
+			`spec.pgctl.durability.mode: "quorum" -> "lease" sync rule (once its leader holds a lease, commits wait for nobody, and a failover may lose the last of them)`,
+			`spec.pgctl.durability.strict: "false" -> "true" sync rule`,
+			`spec.pgctl.durability.syncNodes: "half the instances" -> "1" sync rule`,
 		}},
 		{"placement", func(c *model.Cluster) { c.Spec.Placement.DataCenters = []string{"a", "b"} }, []string{
 			`spec.pgctl.placement.dataCenters: "" -> "a, b" none (instances that are placed stay where they are)`,

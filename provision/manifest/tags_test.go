@@ -51,7 +51,7 @@ func TestTags(t *testing.T) {
 	for _, change := range Diff(&old, &c, nil) {
 		changed = append(changed, change.Path+" "+string(change.Effect))
 	}
-	if got := strings.Join(changed, "\n"); !strings.Contains(got, "spec.pgctl.instances.shop-1.noSync commit rule") || strings.Contains(got, "failoverPriority") {
+	if got := strings.Join(changed, "\n"); !strings.Contains(got, "spec.pgctl.instances.shop-1.noSync sync rule") || strings.Contains(got, "failoverPriority") {
 		t.Errorf("the difference:\n%s", got)
 	}
 }

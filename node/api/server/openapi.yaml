@@ -883,7 +883,7 @@ components:
         to: {type: string}
         effect:
           type: string
-          enum: [none, create, reload, sql, commit rule, add instance, start, restart, remove instance, stop, limit memory]
+          enum: [none, create, reload, sql, sync rule, add instance, start, restart, remove instance, stop, limit memory]
         reason: {type: string}
     ChangeResult:
       type: object
