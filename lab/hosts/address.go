@@ -26,13 +26,13 @@ func siteOf(a netip.Addr) int {
 	return int(b[2]) - 1
 }
 
-// place is how many hosts of the same data center come before it.
-func (h Host) place() int { return int(h.Address.As4()[3]) - firstHost }
+// indexInSite is how many hosts of the same data center come before it.
+func (h Host) indexInSite() int { return int(h.Address.As4()[3]) - firstHost }
 
 func (h Host) site() int { return siteOf(h.Address) }
 
-// hardware is the MAC address that belongs to an IP address: locally administered.
-func hardware(a netip.Addr) net.HardwareAddr {
+// macAddress is the MAC address that belongs to an IP address: locally administered.
+func macAddress(a netip.Addr) net.HardwareAddr {
 	b := a.As4()
 	return net.HardwareAddr{0x02, 0x77, b[0], b[1], b[2], b[3]}
 }

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	controlSocket = "router.sock"
-	controlLimit  = 5 * time.Second
+	controlSocket  = "router.sock"
+	controlTimeout = 5 * time.Second
 )
 
 // request is what a command tells the router; the answer is a text, empty when it was done.
 type request struct {
-	Do      string        `json:"do"`             // ask, reset, delay, lose, cut, hold, release
+	Action  string        `json:"do"`             // ask, reset, delay, lose, cut, hold, release
 	Host    netip.Addr    `json:"host,omitzero"`  // whose packets are held
 	From    string        `json:"from,omitempty"` // data centers: where the packets come from
 	To      string        `json:"to,omitempty"`   // and where they go
@@ -41,19 +41,19 @@ func (r *router) serve(path string) (net.Listener, error) {
 			if err != nil {
 				return
 			}
-			go r.answer(conn)
+			go r.handle(conn)
 		}
 	}()
 	return socket, nil
 }
 
-func (r *router) answer(conn net.Conn) {
+func (r *router) handle(conn net.Conn) {
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(controlLimit))
-	var asked request
-	err := json.NewDecoder(conn).Decode(&asked)
+	_ = conn.SetDeadline(time.Now().Add(controlTimeout))
+	var req request
+	err := json.NewDecoder(conn).Decode(&req)
 	if err == nil {
-		err = r.obey(asked)
+		err = r.apply(req)
 	}
 	text := ""
 	if err != nil {
@@ -62,57 +62,57 @@ func (r *router) answer(conn net.Conn) {
 	_ = json.NewEncoder(conn).Encode(text) // who asked is gone otherwise
 }
 
-// obey changes links: one, or all of them. A packet that is under way arrives as it would have, unless
+// apply changes links: one, or all of them. A packet that is under way arrives as it would have, unless
 // its link is cut.
-func (r *router) obey(asked request) error {
-	var change func(*link)
-	switch asked.Do {
+func (r *router) apply(req request) error {
+	var change func(*linkFaults)
+	switch req.Action {
 	case "ask":
 		return nil
 	case "reset":
-		r.change(func(l *link) { *l = link{} })
+		r.change(func(l *linkFaults) { *l = linkFaults{} })
 		return nil
 	case "hold":
-		r.held.hold(asked.Host)
+		r.held.hold(req.Host)
 		return nil
 	case "release":
-		r.held.release(asked.Host)
+		r.held.release(req.Host)
 		return nil
 	case "lose":
-		r.change(func(l *link) { l.loss = asked.Percent })
+		r.change(func(l *linkFaults) { l.loss = req.Percent })
 		return nil
 	case "delay":
-		change = func(l *link) { l.delay, l.jitter = asked.Delay, asked.Jitter }
+		change = func(l *linkFaults) { l.delay, l.jitter = req.Delay, req.Jitter }
 	case "cut":
-		change = func(l *link) { l.cut = true }
+		change = func(l *linkFaults) { l.cut = true }
 	default:
-		return fmt.Errorf("the router does not know %q", asked.Do)
+		return fmt.Errorf("the router does not know %q", req.Action)
 	}
-	from, to := slices.Index(r.sites, asked.From), slices.Index(r.sites, asked.To)
+	from, to := slices.Index(r.sites, req.From), slices.Index(r.sites, req.To)
 	if from < 0 || to < 0 || from == to {
-		return fmt.Errorf("there is no link from %q to %q: the data centers are %v", asked.From, asked.To, r.sites)
+		return fmt.Errorf("there is no link from %q to %q: the data centers are %v", req.From, req.To, r.sites)
 	}
 	r.lines[from][to].change(change)
 	return nil
 }
 
-func (r *router) change(how func(*link)) {
+func (r *router) change(update func(*linkFaults)) {
 	for _, row := range r.lines {
 		for _, l := range row {
-			l.change(how)
+			l.change(update)
 		}
 	}
 }
 
-func (l *line) change(how func(*link)) {
+func (l *line) change(update func(*linkFaults)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	how(&l.link)
+	update(&l.faults)
 }
 
-// tell sends a command to the router.
-func (l *Lab) tell(ctx context.Context, asked request) error {
-	ctx, cancel := context.WithTimeout(ctx, controlLimit)
+// callRouter sends a command to the router.
+func (l *Lab) callRouter(ctx context.Context, req request) error {
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", l.file(controlSocket))
 	if err != nil {
@@ -123,12 +123,12 @@ func (l *Lab) tell(ctx context.Context, asked request) error {
 	if err := conn.SetDeadline(deadline); err != nil {
 		return err
 	}
-	var refused string
-	if err := errors.Join(json.NewEncoder(conn).Encode(asked), json.NewDecoder(conn).Decode(&refused)); err != nil {
+	var failure string
+	if err := errors.Join(json.NewEncoder(conn).Encode(req), json.NewDecoder(conn).Decode(&failure)); err != nil {
 		return err
 	}
-	if refused != "" {
-		return errors.New(refused)
+	if failure != "" {
+		return errors.New(failure)
 	}
 	return nil
 }

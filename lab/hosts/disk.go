@@ -90,7 +90,7 @@ func (l *Lab) dropCache(ctx context.Context, h Host) error {
 	if err := errors.Join(unix.Unmount(h.disk(), unix.MNT_DETACH), os.Remove(h.disk()), os.Mkdir(h.disk(), 0o755)); err != nil {
 		return err
 	}
-	err := await(ctx, killLimit, "the disk of "+h.Name+" is still in use", func() bool {
+	err := await(ctx, killTimeout, "the disk of "+h.Name+" is still in use", func() bool {
 		devices, err := run(ctx, "losetup", "--associated", h.file("disk.img"))
 		return err == nil && devices == ""
 	})
@@ -106,8 +106,8 @@ func (h Host) ioctl(request uint, flags int) error {
 		return err
 	}
 	defer dir.Close()
-	var own, above unix.Stat_t
-	if err := errors.Join(unix.Fstat(int(dir.Fd()), &own), unix.Stat(h.dir, &above)); err != nil || own.Dev == above.Dev {
+	var own, parent unix.Stat_t
+	if err := errors.Join(unix.Fstat(int(dir.Fd()), &own), unix.Stat(h.dir, &parent)); err != nil || own.Dev == parent.Dev {
 		return fmt.Errorf("%s is not mounted, and the machine's own file system is left alone: %w", h.disk(), errors.Join(err, unix.EINVAL))
 	}
 	if err := unix.IoctlSetPointerInt(int(dir.Fd()), request, flags); err != nil {

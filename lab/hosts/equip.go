@@ -45,28 +45,28 @@ func (l *Lab) Operator() Operator {
 	o := Operator{CA: l.file("ca.pem"), Cert: l.file("operator.pem"), Key: l.file("operator-key.pem"), Config: l.file("client.toml")}
 	for _, h := range l.Hosts() {
 		if h.Server {
-			o.Addresses = append(o.Addresses, h.listen(apiPort))
+			o.Addresses = append(o.Addresses, h.endpoint(apiPort))
 		}
 	}
 	return o
 }
 
-func (h Host) listen(port int) string { return fmt.Sprintf("%s:%d", h.Address, port) }
+func (h Host) endpoint(port int) string { return fmt.Sprintf("%s:%d", h.Address, port) }
 
-// admit gives a host its name, and lets the lab's key in.
-func (l *Lab) admit(h Host) error {
-	login, err := os.ReadFile(l.file("ssh-key.pub"))
+// configureLogin gives a host its name, and lets the lab's key in.
+func (l *Lab) configureLogin(h Host) error {
+	publicKey, err := os.ReadFile(l.file("ssh-key.pub"))
 	if err != nil {
 		return err
 	}
-	folder := filepath.Join(h.Root(), "root/.ssh")
-	return errors.Join(os.MkdirAll(folder, 0o700), os.WriteFile(filepath.Join(folder, "authorized_keys"), login, 0o600),
+	dir := filepath.Join(h.Root(), "root/.ssh")
+	return errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, "authorized_keys"), publicKey, 0o600),
 		os.WriteFile(filepath.Join(h.Root(), "etc/hostname"), []byte(h.Name+"\n"), 0o644),
 		os.WriteFile(filepath.Join(h.Root(), "etc/hosts"), []byte("127.0.0.1 localhost "+h.Name+"\n"), 0o644)) // sudo looks itself up
 }
 
-// equip makes the authority, the keys, and every host's certificate, configuration and unit.
-func (l *Lab) equip(now time.Time) error {
+// provision makes the authority, the keys, and every host's certificate, configuration and unit.
+func (l *Lab) provision(now time.Time) error {
 	ca, err := pki.NewCA(l.Name, now)
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (l *Lab) equip(now time.Time) error {
 		return err
 	}
 	client := fmt.Sprintf("current = \"lab\"\n\n[contexts.lab]\naddresses = %s\nca = %q\ncert = %q\nkey = %q\n",
-		list(o.Addresses), o.CA, o.Cert, o.Key)
+		tomlArray(o.Addresses), o.CA, o.Cert, o.Key)
 	if err := os.WriteFile(o.Config, []byte(client), 0o600); err != nil {
 		return err
 	}
@@ -91,14 +91,14 @@ func (l *Lab) equip(now time.Time) error {
 		return err
 	}
 	for _, h := range l.Hosts() {
-		if err := l.equipHost(h, ca, base64.StdEncoding.EncodeToString(gossip), secret.String(), now); err != nil {
+		if err := l.provisionHost(h, ca, base64.StdEncoding.EncodeToString(gossip), secret.String(), now); err != nil {
 			return fmt.Errorf("%s: %w", h.Name, err)
 		}
 	}
 	return nil
 }
 
-func (l *Lab) equipHost(h Host, ca *pki.CA, gossip, secret string, now time.Time) error {
+func (l *Lab) provisionHost(h Host, ca *pki.CA, gossip, secret string, now time.Time) error {
 	role := pki.Agent
 	if h.Server {
 		role = pki.Server
@@ -107,7 +107,7 @@ func (l *Lab) equipHost(h Host, ca *pki.CA, gossip, secret string, now time.Time
 	if err != nil {
 		return err
 	}
-	authority, err := os.ReadFile(l.file("ca.pem"))
+	caPEM, err := os.ReadFile(l.file("ca.pem"))
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (l *Lab) equipHost(h Host, ca *pki.CA, gossip, secret string, now time.Time
 	write := func(name, text string, mode os.FileMode) error { return os.WriteFile(in(name), []byte(text), mode) }
 	err = errors.Join(
 		pair.Save(in("etc/pgctl/tls/host.pem"), in("etc/pgctl/tls/host-key.pem")),
-		write("etc/pgctl/tls/ca.pem", string(authority), 0o644),
+		write("etc/pgctl/tls/ca.pem", string(caPEM), 0o644),
 		write("etc/pgctl/gossip.key", gossip+"\n", 0o600),
 		write("etc/pgctl/pgctl.toml", l.config(h), 0o644),
 	)
@@ -140,9 +140,9 @@ func (l *Lab) equipHost(h Host, ca *pki.CA, gossip, secret string, now time.Time
 func (l *Lab) config(h Host) string {
 	var join, servers []string
 	for _, other := range l.Hosts() {
-		join = append(join, other.listen(gossipPort))
+		join = append(join, other.endpoint(gossipPort))
 		if other.Server {
-			servers = append(servers, other.Name+"="+other.listen(raftPort))
+			servers = append(servers, other.Name+"="+other.endpoint(raftPort))
 		}
 	}
 	label := "data"
@@ -151,11 +151,11 @@ func (l *Lab) config(h Host) string {
 	}
 	return fmt.Sprintf("name = %q\ndata_center = %q\naddress = %q\n\n[labels]\nrole = %q\n\n[listen]\ndiscovery = \":%d\"\n\n"+
 		"[cluster]\nserver = %t\nservers = %s\njoin = %s\n",
-		h.Name, h.DataCenter, h.Address, label, discoveryPort, h.Server, list(servers), list(join))
+		h.Name, h.DataCenter, h.Address, label, discoveryPort, h.Server, tomlArray(servers), tomlArray(join))
 }
 
-// list writes an array for TOML.
-func list(values []string) string {
+// tomlArray writes an array for TOML.
+func tomlArray(values []string) string {
 	quoted := make([]string, len(values))
 	for i, v := range values {
 		quoted[i] = fmt.Sprintf("%q", v)
@@ -164,9 +164,9 @@ func list(values []string) string {
 }
 
 // install puts the program on a host. A daemon that runs takes it when it is started again.
-func (h Host) install(program string) error {
+func (h Host) install(binary string) error {
 	target := filepath.Join(h.Root(), "usr/bin/pgctl")
-	if err := copyFile(program, target+".new"); err != nil {
+	if err := copyFile(binary, target+".new"); err != nil {
 		return err
 	}
 	return os.Rename(target+".new", target) // a running program is not overwritten

@@ -72,17 +72,17 @@ func (l *Lab) Client() Host { return l.client() }
 // Delay lets packets from one data center to another take longer, by a fixed time and up to jitter more.
 // The clients' place is the data center "outside".
 func (l *Lab) Delay(ctx context.Context, from, to string, delay, jitter time.Duration) error {
-	return l.tell(ctx, request{Do: "delay", From: from, To: to, Delay: delay, Jitter: jitter})
+	return l.callRouter(ctx, request{Action: "delay", From: from, To: to, Delay: delay, Jitter: jitter})
 }
 
 // CutSites drops what is sent from one data center to another.
 func (l *Lab) CutSites(ctx context.Context, from, to string) error {
-	return l.tell(ctx, request{Do: "cut", From: from, To: to})
+	return l.callRouter(ctx, request{Action: "cut", From: from, To: to})
 }
 
 // Lose drops a part of the packets between data centers, and from and to the clients.
 func (l *Lab) Lose(ctx context.Context, percent float64) error {
-	return l.tell(ctx, request{Do: "lose", Percent: percent})
+	return l.callRouter(ctx, request{Action: "lose", Percent: percent})
 }
 
 // Heal ends every fault of the network and of the disks, and thaws frozen hosts. It gives no power to
@@ -113,5 +113,5 @@ func (l *Lab) healNetwork(ctx context.Context) error {
 	if err := l.nft(ctx, commands...); err != nil {
 		return err
 	}
-	return l.tell(ctx, request{Do: "reset"})
+	return l.callRouter(ctx, request{Action: "reset"})
 }

@@ -20,8 +20,8 @@ import (
 
 const groupTimeout = 10 * time.Second
 
-// groupMount is where the hierarchy of version 2 is mounted.
-func groupMount() (string, error) {
+// cgroupMount is where the hierarchy of version 2 is mounted.
+func cgroupMount() (string, error) {
 	for _, dir := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
 		var found unix.Statfs_t
 		if unix.Statfs(dir, &found) == nil && found.Type == unix.CGROUP2_SUPER_MAGIC {
@@ -31,9 +31,9 @@ func groupMount() (string, error) {
 	return "", errors.New("control groups of version 2, at /sys/fs/cgroup or beside version 1")
 }
 
-// groups are the folders of a host's control groups, that of version 2 first.
-func (l *Lab) groups(h Host) ([]string, error) {
-	unified, err := groupMount()
+// cgroupDirs are the folders of a host's control groups, that of version 2 first.
+func (l *Lab) cgroupDirs(h Host) ([]string, error) {
+	unified, err := cgroupMount()
 	if err != nil {
 		return nil, err
 	}
@@ -46,18 +46,18 @@ func (l *Lab) groups(h Host) ([]string, error) {
 	return all, nil
 }
 
-// control writes a control file of a host's group.
-func (l *Lab) control(h Host, file, value string) error {
-	groups, err := l.groups(h)
+// writeCgroupFile writes a control file of a host's group.
+func (l *Lab) writeCgroupFile(h Host, file, value string) error {
+	groups, err := l.cgroupDirs(h)
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(groups[0], file), []byte(value), 0o644)
 }
 
-// event reads one line of cgroup.events: populated or frozen. A group that is not there has neither.
-func (l *Lab) event(h Host, name string) (bool, error) {
-	groups, err := l.groups(h)
+// cgroupEvent reads one line of cgroup.events: populated or frozen. A group that is not there has neither.
+func (l *Lab) cgroupEvent(h Host, name string) (bool, error) {
+	groups, err := l.cgroupDirs(h)
 	if err != nil {
 		return false, err
 	}
@@ -70,12 +70,12 @@ func (l *Lab) event(h Host, name string) (bool, error) {
 
 // Runs says whether anything of a host is alive; a frozen host is.
 func (l *Lab) Runs(h Host) bool {
-	alive, err := l.event(h, "populated")
+	alive, err := l.cgroupEvent(h, "populated")
 	return err == nil && alive
 }
 
-func (l *Lab) makeGroups(h Host) error {
-	groups, err := l.groups(h)
+func (l *Lab) createCgroups(h Host) error {
+	groups, err := l.cgroupDirs(h)
 	if err != nil {
 		return err
 	}
@@ -87,25 +87,25 @@ func (l *Lab) makeGroups(h Host) error {
 	return nil
 }
 
-// removeGroups removes a host's empty groups, and the lab's when it was the last one.
-func (l *Lab) removeGroups(h Host) error {
-	groups, err := l.groups(h)
+// removeCgroups removes a host's empty groups, and the lab's when it was the last one.
+func (l *Lab) removeCgroups(h Host) error {
+	groups, err := l.cgroupDirs(h)
 	if err != nil {
 		return err
 	}
 	for _, dir := range groups {
-		var folders []string
+		var dirs []string
 		err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 			if err == nil && entry.IsDir() {
-				folders = append(folders, path)
+				dirs = append(dirs, path)
 			}
 			return nil // what went away meanwhile is gone
 		})
 		if err != nil {
 			return err
 		}
-		for i := len(folders) - 1; i >= 0; i-- {
-			if err := os.Remove(folders[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		for i := len(dirs) - 1; i >= 0; i-- {
+			if err := os.Remove(dirs[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
@@ -124,18 +124,18 @@ func (l *Lab) Freeze(ctx context.Context, h Host) error {
 }
 
 func (l *Lab) stopProcesses(ctx context.Context, h Host) error {
-	if err := l.control(h, "cgroup.freeze", "1"); err != nil {
+	if err := l.writeCgroupFile(h, "cgroup.freeze", "1"); err != nil {
 		return err
 	}
 	return await(ctx, groupTimeout, h.Name+" does not freeze", func() bool {
-		frozen, err := l.event(h, "frozen")
+		frozen, err := l.cgroupEvent(h, "frozen")
 		return err == nil && frozen
 	})
 }
 
 // Thaw lets a frozen host go on. Its network comes first: what it says at once would be lost.
 func (l *Lab) Thaw(ctx context.Context, h Host) error {
-	return errors.Join(l.thawNetwork(ctx, h), l.control(h, "cgroup.freeze", "0"))
+	return errors.Join(l.thawNetwork(ctx, h), l.writeCgroupFile(h, "cgroup.freeze", "0"))
 }
 
 func (l *Lab) thawNetwork(ctx context.Context, h Host) error {
@@ -143,12 +143,12 @@ func (l *Lab) thawNetwork(ctx context.Context, h Host) error {
 	for _, set := range []string{"frozen", "suspended"} { // adding first: deleting what is not there would be refused
 		commands = append(commands, element("add", set, h.Name), element("delete", set, h.Name))
 	}
-	return errors.Join(l.nft(ctx, commands...), l.tell(ctx, request{Do: "release", Host: h.Address}))
+	return errors.Join(l.nft(ctx, commands...), l.callRouter(ctx, request{Action: "release", Host: h.Address}))
 }
 
 // initProcess is the process that is a host's init, as the machine counts.
 func (l *Lab) initProcess(h Host) (int, error) {
-	groups, err := l.groups(h)
+	groups, err := l.cgroupDirs(h)
 	if err != nil {
 		return 0, err
 	}
@@ -161,13 +161,13 @@ func (l *Lab) initProcess(h Host) (int, error) {
 }
 
 // await polls until ok; what says what did not come true within the time.
-func await(ctx context.Context, within time.Duration, what string, ok func() bool) error {
-	limited, cancel := context.WithTimeout(ctx, within)
+func await(ctx context.Context, timeout time.Duration, description string, ok func() bool) error {
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for !ok() {
 		select {
 		case <-limited.Done():
-			return fmt.Errorf("%s: %w", what, limited.Err())
+			return fmt.Errorf("%s: %w", description, limited.Err())
 		case <-time.After(10 * time.Millisecond):
 		}
 	}

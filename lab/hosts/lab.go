@@ -23,13 +23,13 @@ import (
 const DefaultName = "pgctl-lab"
 
 const (
-	markFile   = "lab.json" // only a folder with this file is ever removed
-	layout     = 1          // of the folder
-	mostSites  = 9
-	mostHosts  = 20 // of a site
-	mostVoters = 3
-	outside    = "outside" // the site of the clients
-	clientName = "client"
+	markerFile    = "lab.json" // only a folder with this file is ever removed
+	layoutVersion = 1          // of the folder
+	maxSites      = 9
+	maxHosts      = 20 // of a site
+	maxVoters     = 3
+	outside       = "outside" // the site of the clients
+	clientName    = "client"
 )
 
 // Config says what a new lab consists of.
@@ -67,15 +67,15 @@ func Open(name string) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := os.ReadFile(filepath.Join(l.Dir, markFile))
+	text, err := os.ReadFile(filepath.Join(l.Dir, markerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("there is no lab %q: `lab up` makes one: %w", l.Name, err)
 	}
 	if err == nil {
 		err = json.Unmarshal(text, l)
 	}
-	if err != nil || l.Layout != layout {
-		return nil, fmt.Errorf("%s is not a mark that this program wrote: %w", filepath.Join(l.Dir, markFile), err)
+	if err != nil || l.Layout != layoutVersion {
+		return nil, fmt.Errorf("%s is not a mark that this program wrote: %w", filepath.Join(l.Dir, markerFile), err)
 	}
 	return l, nil
 }
@@ -101,10 +101,10 @@ func create(config Config) (*Lab, error) {
 	if config.Sites == nil {
 		config.Sites = []int{1, 1, 1}
 	}
-	if len(config.Sites) < 1 || len(config.Sites) > mostSites || slices.Min(config.Sites) < 1 || slices.Max(config.Sites) > mostHosts {
-		return nil, fmt.Errorf("hosts of the data centers %v: 1 to %d data centers of 1 to %d hosts", config.Sites, mostSites, mostHosts)
+	if len(config.Sites) < 1 || len(config.Sites) > maxSites || slices.Min(config.Sites) < 1 || slices.Max(config.Sites) > maxHosts {
+		return nil, fmt.Errorf("hosts of the data centers %v: 1 to %d data centers of 1 to %d hosts", config.Sites, maxSites, maxHosts)
 	}
-	l.Layout, l.Sites, l.Bare = layout, config.Sites, config.Bare
+	l.Layout, l.Sites, l.Bare = layoutVersion, config.Sites, config.Bare
 	if entries, err := os.ReadDir(l.Dir); err == nil && len(entries) > 0 {
 		return nil, fmt.Errorf("%s holds something else than a lab", l.Dir)
 	}
@@ -115,7 +115,7 @@ func create(config Config) (*Lab, error) {
 	if err := os.MkdirAll(l.Dir, 0o755); err != nil {
 		return nil, err
 	}
-	return l, os.WriteFile(l.file(markFile), append(text, '\n'), 0o644)
+	return l, os.WriteFile(l.file(markerFile), append(text, '\n'), 0o644)
 }
 
 func (l *Lab) file(name string) string { return filepath.Join(l.Dir, name) }
@@ -142,13 +142,13 @@ func (l *Lab) Hosts() []Host {
 			})
 		}
 	}
-	voters := mostVoters
+	voters := maxVoters
 	if len(all) < voters {
 		voters = 1
 	}
 	for n := 0; voters > 0; n++ {
 		for i := range all {
-			if voters > 0 && all[i].place() == n {
+			if voters > 0 && all[i].indexInSite() == n {
 				all[i].Server = true
 				voters--
 			}
@@ -183,42 +183,42 @@ func (l *Lab) client() Host {
 
 // Missing says what this machine lacks for a lab; empty when it can have one.
 func Missing() []string {
-	var lacks []string
+	var missing []string
 	if os.Getuid() != 0 {
-		lacks = append(lacks, "root")
+		missing = append(missing, "root")
 	}
-	for program, from := range map[string]string{
+	for binary, from := range map[string]string{
 		"systemd-nspawn": "systemd-container", "mmdebstrap": "mmdebstrap", "nft": "nftables", "ip": "iproute2",
 		"nsenter": "util-linux", "mkfs.ext4": "e2fsprogs", "ssh-keygen": "openssh-client",
 	} {
-		if _, err := exec.LookPath(program); err != nil {
-			lacks = append(lacks, fmt.Sprintf("%s (of the package %s)", program, from))
+		if _, err := exec.LookPath(binary); err != nil {
+			missing = append(missing, fmt.Sprintf("%s (of the package %s)", binary, from))
 		}
 	}
 	for _, device := range []string{"/dev/net/tun", "/dev/loop-control"} {
 		if _, err := os.Stat(device); err != nil {
-			lacks = append(lacks, device)
+			missing = append(missing, device)
 		}
 	}
-	if _, err := groupMount(); err != nil {
-		lacks = append(lacks, err.Error())
+	if _, err := cgroupMount(); err != nil {
+		missing = append(missing, err.Error())
 	}
-	slices.Sort(lacks)
-	return lacks
+	slices.Sort(missing)
+	return missing
 }
 
 // run executes a program to its end and returns what it printed; a failure's error has it too.
-func run(ctx context.Context, program string, args ...string) (string, error) {
-	return feed(ctx, "", program, args...)
+func run(ctx context.Context, binary string, args ...string) (string, error) {
+	return runWithInput(ctx, "", binary, args...)
 }
 
-// feed is run with something to read on standard input.
-func feed(ctx context.Context, input, program string, args ...string) (string, error) {
-	c := exec.CommandContext(ctx, program, args...)
+// runWithInput is run with something to read on standard input.
+func runWithInput(ctx context.Context, input, binary string, args ...string) (string, error) {
+	c := exec.CommandContext(ctx, binary, args...)
 	var out bytes.Buffer
 	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(input), &out, &out
 	if err := c.Run(); err != nil {
-		return out.String(), fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(out.String()))
+		return out.String(), fmt.Errorf("%s %s: %w: %s", binary, strings.Join(args, " "), err, strings.TrimSpace(out.String()))
 	}
 	return out.String(), nil
 }

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	bootLimit = 60 * time.Second
-	killLimit = 20 * time.Second
-	dataMount = "/var/lib/pgctl" // of a host: the disk that can be full or stall
+	bootTimeout = 60 * time.Second
+	killTimeout = 20 * time.Second
+	dataMount   = "/var/lib/pgctl" // of a host: the disk that can be full or stall
 )
 
 // SharedMount is a folder that all hosts have in common, as if it came from a file server: Lab.Shared.
@@ -40,7 +40,7 @@ func (l *Lab) Start(ctx context.Context, h Host) error {
 	if l.Runs(h) {
 		return nil
 	}
-	if err := errors.Join(l.makeGroups(h), l.control(h, "cgroup.freeze", "0")); err != nil {
+	if err := errors.Join(l.createCgroups(h), l.writeCgroupFile(h, "cgroup.freeze", "0")); err != nil {
 		return err
 	}
 	if err := l.mountDisk(ctx, h); err != nil {
@@ -55,7 +55,7 @@ func (l *Lab) Start(ctx context.Context, h Host) error {
 	if err := l.spawn(h); err != nil {
 		return err
 	}
-	return await(ctx, bootLimit, h.Name+" does not boot, see "+h.Console(), func() bool {
+	return await(ctx, bootTimeout, h.Name+" does not boot, see "+h.Console(), func() bool {
 		state, err := l.Exec(ctx, h, "systemctl", "is-system-running")
 		return strings.HasPrefix(state, "running") || strings.HasPrefix(state, "degraded") && err != nil
 	})
@@ -63,7 +63,7 @@ func (l *Lab) Start(ctx context.Context, h Host) error {
 
 // spawn starts the container. It goes on running when we end.
 func (l *Lab) spawn(h Host) error {
-	groups, err := l.groups(h)
+	groups, err := l.cgroupDirs(h)
 	if err != nil {
 		return err
 	}
@@ -116,14 +116,14 @@ func (l *Lab) halt(ctx context.Context, h Host) error {
 	if !l.Runs(h) {
 		return nil
 	}
-	if err := l.control(h, "cgroup.kill", "1"); err != nil {
+	if err := l.writeCgroupFile(h, "cgroup.kill", "1"); err != nil {
 		return err
 	}
 	// A process that waits for a stalled disk cannot die before that moves again.
 	if err := l.unstall(h); err != nil {
 		return err
 	}
-	err := await(ctx, killLimit, h.Name+" survives SIGKILL", func() bool { return !l.Runs(h) })
+	err := await(ctx, killTimeout, h.Name+" survives SIGKILL", func() bool { return !l.Runs(h) })
 	_ = l.thawNetwork(ctx, h) // a lab without its router has to be taken down all the same
 	return err
 }
@@ -152,8 +152,8 @@ func (l *Lab) mountDisk(ctx context.Context, h Host) error {
 
 // mounted says whether something is mounted at a folder: it is of another device than its parent.
 func mounted(dir string) bool {
-	var here, above unix.Stat_t
-	return unix.Stat(dir, &here) == nil && unix.Stat(filepath.Dir(dir), &above) == nil && here.Dev != above.Dev
+	var here, parent unix.Stat_t
+	return unix.Stat(dir, &here) == nil && unix.Stat(filepath.Dir(dir), &parent) == nil && here.Dev != parent.Dev
 }
 
 // unmount takes a host's file systems away.

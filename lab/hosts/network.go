@@ -45,25 +45,25 @@ func inNet(namespace string, command ...string) []string {
 	return append([]string{"nsenter", "--net=" + netnsDir + namespace}, command...)
 }
 
-// links executes ip commands, one a line, in a namespace.
-func links(ctx context.Context, namespace string, commands ...string) error {
-	_, err := feed(ctx, strings.Join(commands, "\n")+"\n", "ip", "-netns", namespace, "-batch", "-")
+// ipBatch executes ip commands, one a line, in a namespace.
+func ipBatch(ctx context.Context, namespace string, commands ...string) error {
+	_, err := runWithInput(ctx, strings.Join(commands, "\n")+"\n", "ip", "-netns", namespace, "-batch", "-")
 	return err
 }
 
 // nft executes nft commands in the lab's namespace, all or none.
 func (l *Lab) nft(ctx context.Context, commands ...string) error {
 	c := inNet(l.Name, "nft", "-f", "-")
-	_, err := feed(ctx, strings.Join(commands, "\n")+"\n", c[0], c[1:]...)
+	_, err := runWithInput(ctx, strings.Join(commands, "\n")+"\n", c[0], c[1:]...)
 	return err
 }
 
 func bridge(site string) string { return "br-" + site }
 func tap(site string) string    { return "tap-" + site }
 
-// network makes the lab's namespace with a bridge and the router's port for each data center, and the
+// createNetwork makes the lab's namespace with a bridge and the router's port for each data center, and the
 // clients' place. What an earlier run left is replaced.
-func (l *Lab) network(ctx context.Context) error {
+func (l *Lab) createNetwork(ctx context.Context) error {
 	if err := removeNetwork(ctx, l.Name); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (l *Lab) network(ctx context.Context) error {
 			"link set "+bridge(site)+" up",
 		)
 	}
-	if err := links(ctx, l.Name, commands...); err != nil {
+	if err := ipBatch(ctx, l.Name, commands...); err != nil {
 		return err
 	}
 	if err := l.nft(ctx, filter); err != nil {
@@ -97,18 +97,18 @@ func (l *Lab) connect(ctx context.Context, h Host) error {
 	if _, err := run(ctx, "ip", "netns", "add", h.namespace); err != nil {
 		return err
 	}
-	if err := links(ctx, l.Name,
-		fmt.Sprintf("link add %s type veth peer name host0 address %s netns %s", h.Name, hardware(h.Address), h.namespace),
+	if err := ipBatch(ctx, l.Name,
+		fmt.Sprintf("link add %s type veth peer name host0 address %s netns %s", h.Name, macAddress(h.Address), h.namespace),
 		fmt.Sprintf("link set %s master %s up", h.Name, bridge(h.DataCenter)),
 	); err != nil {
 		return err
 	}
 	gate := gateway(h.site())
-	return links(ctx, h.namespace,
+	return ipBatch(ctx, h.namespace,
 		"link set lo up",
 		fmt.Sprintf("address add %s/24 dev host0", h.Address),
 		"link set host0 up",
-		fmt.Sprintf("neighbour add %s lladdr %s dev host0 nud permanent", gate, hardware(gate)),
+		fmt.Sprintf("neighbour add %s lladdr %s dev host0 nud permanent", gate, macAddress(gate)),
 		fmt.Sprintf("route replace %s dev host0 congctl %s", netip.PrefixFrom(h.Address, 24).Masked(), congestionControl),
 		fmt.Sprintf("route add default via %s congctl %s", gate, congestionControl),
 	)
@@ -124,8 +124,8 @@ func (h Host) tuneNetwork(ctx context.Context) error {
 	text, err := packaging.Files.ReadFile("sysctl.conf")
 	for _, setting := range networkSetting.FindAllStringSubmatch(string(text), -1) {
 		c := inNet(h.namespace, "tee", "/proc/sys/"+strings.ReplaceAll(setting[1], ".", "/"))
-		_, refused := feed(ctx, setting[2], c[0], c[1:]...)
-		err = errors.Join(err, refused)
+		_, failure := runWithInput(ctx, setting[2], c[0], c[1:]...)
+		err = errors.Join(err, failure)
 	}
 	return err
 }
@@ -136,7 +136,7 @@ func (l *Lab) unplug(ctx context.Context, h Host) error {
 		return nil
 	}
 	if _, err := run(ctx, "ip", "-netns", l.Name, "link", "show", "dev", h.Name); err == nil {
-		if err := links(ctx, l.Name, "link delete "+h.Name); err != nil {
+		if err := ipBatch(ctx, l.Name, "link delete "+h.Name); err != nil {
 			return err
 		}
 	}

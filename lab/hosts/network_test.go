@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// wire is a network of a lab, with its router, but without anything that runs on its hosts.
-type wire struct {
+// testNetwork is a network of a lab, with its router, but without anything that runs on its hosts.
+type testNetwork struct {
 	*Lab
 	t       *testing.T
 	sockets map[string]net.PacketConn // by host and port
@@ -20,14 +20,14 @@ type wire struct {
 
 const testPort, otherPort = 9000, 9100
 
-func newWire(t *testing.T, sites ...int) *wire {
+func newTestNetwork(t *testing.T, sites ...int) *testNetwork {
 	t.Helper()
-	if lacks := Missing(); len(lacks) > 0 {
-		t.Skipf("this machine lacks what a lab needs: %s", strings.Join(lacks, "; "))
+	if missing := Missing(); len(missing) > 0 {
+		t.Skipf("this machine lacks what a lab needs: %s", strings.Join(missing, "; "))
 	}
-	w := &wire{Lab: &Lab{Name: "pgctl-wire", Dir: t.TempDir(), Layout: layout, Sites: sites}, t: t, sockets: map[string]net.PacketConn{}}
+	w := &testNetwork{Lab: &Lab{Name: "pgctl-wire", Dir: t.TempDir(), Layout: layoutVersion, Sites: sites}, t: t, sockets: map[string]net.PacketConn{}}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	if err := w.network(ctx); err != nil {
+	if err := w.createNetwork(ctx); err != nil {
 		t.Fatal(err)
 	}
 	all := append(w.Hosts(), w.client())
@@ -50,7 +50,7 @@ func newWire(t *testing.T, sites ...int) *wire {
 		}
 	})
 	go func() { ended <- Route(ctx, w.Lab) }()
-	if err := await(ctx, groupTimeout, "no router", func() bool { return w.tell(ctx, request{Do: "ask"}) == nil }); err != nil {
+	if err := await(ctx, groupTimeout, "no router", func() bool { return w.callRouter(ctx, request{Action: "ask"}) == nil }); err != nil {
 		t.Fatal(err)
 	}
 	for _, h := range w.Hosts() {
@@ -91,7 +91,7 @@ func listen(t *testing.T, h Host, port int) net.PacketConn {
 }
 
 // passes says whether a datagram gets from one host to another within a time, and how long it took.
-func (w *wire) passes(from, to Host, port int, within time.Duration) (bool, time.Duration) {
+func (w *testNetwork) passes(from, to Host, port int, timeout time.Duration) (bool, time.Duration) {
 	w.t.Helper()
 	w.number++
 	token := fmt.Sprint("datagram ", w.number)
@@ -100,7 +100,7 @@ func (w *wire) passes(from, to Host, port int, within time.Duration) (bool, time
 	if _, err := out.WriteTo([]byte(token), &net.UDPAddr{IP: to.Address.AsSlice(), Port: port}); err != nil {
 		w.t.Fatal(err)
 	}
-	if err := in.SetReadDeadline(sent.Add(within)); err != nil {
+	if err := in.SetReadDeadline(sent.Add(timeout)); err != nil {
 		w.t.Fatal(err)
 	}
 	buffer := make([]byte, 100)
@@ -116,7 +116,7 @@ func (w *wire) passes(from, to Host, port int, within time.Duration) (bool, time
 }
 
 // expect compares what passes with what should: pairs as "h1>h2".
-func (w *wire) expect(story string, port int, pairs map[string]bool) {
+func (w *testNetwork) expect(label string, port int, pairs map[string]bool) {
 	w.t.Helper()
 	for pair, want := range pairs {
 		names := strings.Split(pair, ">")
@@ -130,27 +130,27 @@ func (w *wire) expect(story string, port int, pairs map[string]bool) {
 				}
 			}
 		}
-		within := 10 * time.Second // on a busy machine
+		timeout := 10 * time.Second // on a busy machine
 		if !want {
-			within = 100 * time.Millisecond
+			timeout = 100 * time.Millisecond
 		}
-		if got, _ := w.passes(ends[0], ends[1], port, within); got != want {
-			w.t.Errorf("%s: %s, port %d: passes %t", story, pair, port, got)
+		if got, _ := w.passes(ends[0], ends[1], port, timeout); got != want {
+			w.t.Errorf("%s: %s, port %d: passes %t", label, pair, port, got)
 		}
 	}
 }
 
 // A fault that does not happen would make every scenario pass.
 func TestNetworkFaults(t *testing.T) {
-	w := newWire(t, 2, 1)
+	w := newTestNetwork(t, 2, 1)
 	ctx := t.Context()
 	h := w.Hosts()
-	try := func(story string, fault error, port int, pairs map[string]bool) {
+	try := func(label string, fault error, port int, pairs map[string]bool) {
 		t.Helper()
 		if fault != nil {
-			t.Fatalf("%s: %v", story, fault)
+			t.Fatalf("%s: %v", label, fault)
 		}
-		w.expect(story, port, pairs)
+		w.expect(label, port, pairs)
 	}
 	heal := func() {
 		t.Helper()

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	rootCache = "/var/cache/pgctl-lab"
-	suite     = "bookworm"
-	rootLimit = 15 * time.Minute
+	rootCache   = "/var/cache/pgctl-lab"
+	suite       = "bookworm"
+	rootTimeout = 15 * time.Minute
 )
 
 // What every host has installed. PostgreSQL comes without a cluster of its own.
@@ -38,8 +38,8 @@ const (
 // Root makes the root file system that all hosts share, or finds it in the cache, and returns its
 // folder. Making it needs a Debian mirror and takes a minute. More are packages beside those that every
 // lab has: such a root is another one.
-func Root(ctx context.Context, more []string, say func(string, ...any)) (string, error) {
-	packages := slices.Concat(rootPackages, more)
+func Root(ctx context.Context, extraPackages []string, logf func(string, ...any)) (string, error) {
+	packages := slices.Concat(rootPackages, extraPackages)
 	args := []string{
 		"--quiet", "--variant=minbase", "--format=directory", "--include=" + strings.Join(packages, ","),
 		`--aptopt=Acquire::Languages "none"`, "--essential-hook=" + noCluster,
@@ -59,8 +59,8 @@ func Root(ctx context.Context, more []string, say func(string, ...any)) (string,
 		return "", err
 	}
 	defer os.RemoveAll(work)
-	say("making the root file system of the hosts (mmdebstrap, Debian %s): once, about a minute", suite)
-	ctx, cancel := context.WithTimeout(ctx, rootLimit)
+	logf("making the root file system of the hosts (mmdebstrap, Debian %s): once, about a minute", suite)
+	ctx, cancel := context.WithTimeout(ctx, rootTimeout)
 	defer cancel()
 	made := filepath.Join(work, "root")
 	if _, err := run(ctx, "mmdebstrap", append(args, made)...); err != nil {

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// link is how packets travel from one data center to another, in that direction. The zero value is
+// linkFaults is how packets travel from one data center to another, in that direction. The zero value is
 // without faults.
-type link struct {
+type linkFaults struct {
 	delay  time.Duration
 	jitter time.Duration // up to this much more, other for each packet
 	loss   float64       // percent, drawn for each packet by itself
@@ -26,15 +26,15 @@ type link struct {
 }
 
 const (
-	frameMost  = 1 << 16
-	etherType  = 12 // where it is in a frame
-	typeIPv4   = 0x0800
-	ipHeader   = 14 // where it begins
-	ipSource   = ipHeader + 12
-	ipTarget   = ipHeader + 16
-	frameLeast = ipHeader + 20
-	// queueMost is how many packets a link holds; those beyond are dropped, as routers do.
-	queueMost = 20000
+	maxFrameSize = 1 << 16
+	etherType    = 12 // where it is in a frame
+	typeIPv4     = 0x0800
+	ipHeader     = 14 // where it begins
+	ipSource     = ipHeader + 12
+	ipTarget     = ipHeader + 16
+	minFrameSize = ipHeader + 20
+	// maxQueueLen is how many packets a link holds; those beyond are dropped, as routers do.
+	maxQueueLen = 20000
 )
 
 // router forwards IPv4 packets between the networks of the data centers. It is a gateway without
@@ -43,17 +43,17 @@ type router struct {
 	sites  []string
 	taps   []*os.File
 	lines  [][]*line // [from][to]
-	held   holding
-	broken chan error
+	held   holdQueue
+	failed chan error
 }
 
 // line is the state of a link: packets that are under way, in the order in which they arrive.
 type line struct {
-	out   *os.File
-	wake  chan struct{}
-	mu    sync.Mutex
-	link  link
-	queue []packet
+	out    *os.File
+	wake   chan struct{}
+	mu     sync.Mutex
+	faults linkFaults
+	queue  []packet
 }
 
 type packet struct {
@@ -63,7 +63,7 @@ type packet struct {
 
 // Route is the lab's router: it works until ctx ends. `lab up` starts it as a process of its own.
 func Route(ctx context.Context, l *Lab) error {
-	r := &router{sites: l.sites(), broken: make(chan error, 1)}
+	r := &router{sites: l.sites(), failed: make(chan error, 1)}
 	if err := r.open(l); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func Route(ctx context.Context, l *Lab) error {
 				go r.lines[from][to].deliver(ctx)
 			}
 		}
-		go func() { r.broken <- r.forward(from) }()
+		go func() { r.failed <- r.forward(from) }()
 	}
 	socket, err := r.serve(l.file(controlSocket))
 	if err != nil {
@@ -83,7 +83,7 @@ func Route(ctx context.Context, l *Lab) error {
 	select {
 	case <-ctx.Done():
 		return nil
-	case err := <-r.broken:
+	case err := <-r.failed:
 		return err
 	}
 }
@@ -144,22 +144,22 @@ func openTap(namespace, name string) (*os.File, error) {
 
 // forward reads what a data center sends and puts it on the line to where it goes.
 func (r *router) forward(from int) error {
-	frame := make([]byte, frameMost)
+	frame := make([]byte, maxFrameSize)
 	for {
 		n, err := r.taps[from].Read(frame)
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.taps[from].Name(), err)
 		}
-		if to := target(frame[:n], len(r.sites)); to >= 0 && to != from {
+		if to := routeFrame(frame[:n], len(r.sites)); to >= 0 && to != from {
 			r.held.pass(r.lines[from][to], frame[:n])
 		}
 	}
 }
 
-// target is the site where a frame goes, which is addressed to the next hop from there on; -1 for what
+// routeFrame is the site where a frame goes, which is addressed to the next hop from there on; -1 for what
 // is not forwarded.
-func target(frame []byte, sites int) int {
-	if len(frame) < frameLeast || binary.BigEndian.Uint16(frame[etherType:]) != typeIPv4 {
+func routeFrame(frame []byte, sites int) int {
+	if len(frame) < minFrameSize || binary.BigEndian.Uint16(frame[etherType:]) != typeIPv4 {
 		return -1
 	}
 	to := netip.AddrFrom4([4]byte(frame[ipTarget : ipTarget+4]))
@@ -167,21 +167,21 @@ func target(frame []byte, sites int) int {
 	if site < 0 || site >= sites {
 		return -1
 	}
-	copy(frame[0:6], hardware(to))
-	copy(frame[6:12], hardware(gateway(site)))
+	copy(frame[0:6], macAddress(to))
+	copy(frame[6:12], macAddress(gateway(site)))
 	return site
 }
 
-// take sends a frame, now or later, or loses it.
-func (l *line) take(frame []byte) {
+// send sends a frame, now or later, or loses it.
+func (l *line) send(frame []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.link.cut || l.link.loss > 0 && rand.Float64()*100 < l.link.loss || len(l.queue) >= queueMost {
+	if l.faults.cut || l.faults.loss > 0 && rand.Float64()*100 < l.faults.loss || len(l.queue) >= maxQueueLen {
 		return
 	}
-	wait := l.link.delay
-	if l.link.jitter > 0 {
-		wait += rand.N(l.link.jitter)
+	wait := l.faults.delay
+	if l.faults.jitter > 0 {
+		wait += rand.N(l.faults.jitter)
 	}
 	if wait == 0 && len(l.queue) == 0 {
 		_, _ = l.out.Write(frame) // a full device loses it, as a full link does
@@ -223,7 +223,7 @@ func (l *line) flush(now time.Time) time.Duration {
 		}
 		next := l.queue[0]
 		l.queue = l.queue[1:]
-		if !l.link.cut {
+		if !l.faults.cut {
 			_, _ = l.out.Write(next.frame)
 		}
 	}

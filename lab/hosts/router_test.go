@@ -22,28 +22,28 @@ func frameTo(h Host, number byte) []byte {
 }
 
 func testLab(sites ...int) *Lab {
-	return &Lab{Name: "test", Dir: "/nowhere", Layout: layout, Sites: sites}
+	return &Lab{Name: "test", Dir: "/nowhere", Layout: layoutVersion, Sites: sites}
 }
 
-func TestRouterAddressesTheNextHop(t *testing.T) {
+func TestRouteFrame(t *testing.T) {
 	t.Parallel()
 	l := testLab(2, 1)
 	h := l.Hosts()[2]
 	frame := frameTo(h, 1)
-	if site := target(frame, len(l.sites())); site != 1 {
+	if site := routeFrame(frame, len(l.sites())); site != 1 {
 		t.Fatal(site)
 	}
-	if to, from := net.HardwareAddr(frame[:6]), net.HardwareAddr(frame[6:12]); to.String() != hardware(h.Address).String() ||
-		from.String() != hardware(gateway(1)).String() {
+	if to, from := net.HardwareAddr(frame[:6]), net.HardwareAddr(frame[6:12]); to.String() != macAddress(h.Address).String() ||
+		from.String() != macAddress(gateway(1)).String() {
 		t.Error(to, from)
 	}
-	for what, frame := range map[string][]byte{
+	for description, frame := range map[string][]byte{
 		"an address elsewhere":   frameTo(Host{Address: address(8, 0)}, 1),
 		"half a frame":           frame[:20],
 		"something else than IP": append(append(slices.Clone(frame[:12]), 0x08, 0x06), frame[14:]...),
 	} {
-		if site := target(frame, len(l.sites())); site != -1 {
-			t.Errorf("%s goes to %d", what, site)
+		if site := routeFrame(frame, len(l.sites())); site != -1 {
+			t.Errorf("%s goes to %d", description, site)
 		}
 	}
 }
@@ -65,16 +65,16 @@ func testLine(t *testing.T) (*line, func() []byte) {
 	}
 }
 
-func TestPacketsComeLateInOrder(t *testing.T) {
+func TestDelayPreservesOrder(t *testing.T) {
 	t.Parallel()
 	l, arrived := testLine(t)
-	l.take([]byte{0}) // without delay
-	l.change(func(k *link) { k.delay, k.jitter = time.Hour, time.Hour })
+	l.send([]byte{0}) // without delay
+	l.change(func(k *linkFaults) { k.delay, k.jitter = time.Hour, time.Hour })
 	for n := range byte(100) {
-		l.take([]byte{n + 1})
+		l.send([]byte{n + 1})
 	}
-	l.change(func(k *link) { *k = link{} })
-	l.take([]byte{101}) // must not overtake those that wait
+	l.change(func(k *linkFaults) { *k = linkFaults{} })
+	l.send([]byte{101}) // must not overtake those that wait
 	if got := arrived(); len(got) != 1 {
 		t.Fatalf("%d packets arrived before their time", len(got))
 	}
@@ -89,29 +89,29 @@ func TestPacketsComeLateInOrder(t *testing.T) {
 	}
 }
 
-func TestPacketsAreLost(t *testing.T) {
+func TestPacketLoss(t *testing.T) {
 	t.Parallel()
 	l, arrived := testLine(t)
-	l.change(func(k *link) { k.loss = 30 })
+	l.change(func(k *linkFaults) { k.loss = 30 })
 	for range 10000 {
-		l.take([]byte{1})
+		l.send([]byte{1})
 	}
 	// Seven in ten arrive; what is allowed for is thirty times as much as chance explains.
 	if n := len(arrived()); n < 5600 || n > 8400 {
 		t.Errorf("%d of 10000 arrived", n)
 	}
 	before := len(arrived())
-	l.change(func(k *link) { k.cut = true })
-	l.take([]byte{1})
+	l.change(func(k *linkFaults) { k.cut = true })
+	l.send([]byte{1})
 	if len(arrived()) != before {
 		t.Error("a cut link delivers")
 	}
 }
 
-func TestPacketsOfASuspendedHostWait(t *testing.T) {
+func TestHoldQueue(t *testing.T) {
 	t.Parallel()
 	l, arrived := testLine(t)
-	all, held := testLab(1, 1).Hosts(), holding{}
+	all, held := testLab(1, 1).Hosts(), holdQueue{}
 	first, second, other := frameTo(all[0], 1), frameTo(all[0], 2), frameTo(all[1], 3)
 	held.hold(all[0].Address)
 	held.pass(l, first)
@@ -123,36 +123,36 @@ func TestPacketsOfASuspendedHostWait(t *testing.T) {
 	}
 }
 
-func TestCommandsToTheRouter(t *testing.T) {
+func TestRouterRequests(t *testing.T) {
 	t.Parallel()
 	r := &router{sites: []string{"a", "b"}}
 	for range r.sites {
 		r.lines = append(r.lines, []*line{{}, {}})
 	}
-	for _, asked := range []request{
-		{Do: "lose", Percent: 5}, {Do: "delay", From: "a", To: "b", Delay: time.Second}, {Do: "cut", From: "a", To: "b"},
+	for _, req := range []request{
+		{Action: "lose", Percent: 5}, {Action: "delay", From: "a", To: "b", Delay: time.Second}, {Action: "cut", From: "a", To: "b"},
 	} {
-		if err := r.obey(asked); err != nil {
+		if err := r.apply(req); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := r.lines[0][1].link; got != (link{delay: time.Second, loss: 5, cut: true}) {
+	if got := r.lines[0][1].faults; got != (linkFaults{delay: time.Second, loss: 5, cut: true}) {
 		t.Errorf("%+v", got)
 	}
-	if got := r.lines[1][0].link; got != (link{loss: 5}) {
+	if got := r.lines[1][0].faults; got != (linkFaults{loss: 5}) {
 		t.Errorf("the way back: %+v", got)
 	}
-	for _, wrong := range []request{{Do: "cut", From: "a", To: "x"}, {Do: "cut", From: "a", To: "a"}, {Do: "dance"}} {
-		if err := r.obey(wrong); err == nil {
+	for _, wrong := range []request{{Action: "cut", From: "a", To: "x"}, {Action: "cut", From: "a", To: "a"}, {Action: "dance"}} {
+		if err := r.apply(wrong); err == nil {
 			t.Errorf("%+v was done", wrong)
 		}
 	}
-	if err := r.obey(request{Do: "reset"}); err != nil || r.lines[0][1].link != (link{}) {
-		t.Errorf("%v %+v", err, r.lines[0][1].link)
+	if err := r.apply(request{Action: "reset"}); err != nil || r.lines[0][1].faults != (linkFaults{}) {
+		t.Errorf("%v %+v", err, r.lines[0][1].faults)
 	}
 }
 
-func TestHostsOfALab(t *testing.T) {
+func TestHosts(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		sites   []int
@@ -182,7 +182,7 @@ func TestHostsOfALab(t *testing.T) {
 	}
 }
 
-func TestLabsThatAreNone(t *testing.T) {
+func TestInvalidConfig(t *testing.T) {
 	t.Parallel()
 	for _, c := range []Config{
 		{Name: "../etc", Sites: []int{1}},

@@ -26,9 +26,9 @@ type Programs struct {
 
 // Up makes a lab, or gives power to the hosts of one that is there, and returns when all have booted and
 // the router works. Whether the daemons are a group yet is asked of them.
-func Up(ctx context.Context, config Config, programs Programs, say func(string, ...any)) (*Lab, error) {
-	if lacks := Missing(); len(lacks) > 0 {
-		return nil, fmt.Errorf("a lab needs what this machine lacks: %s", strings.Join(lacks, "; "))
+func Up(ctx context.Context, config Config, binaries Programs, logf func(string, ...any)) (*Lab, error) {
+	if missing := Missing(); len(missing) > 0 {
+		return nil, fmt.Errorf("a lab needs what this machine lacks: %s", strings.Join(missing, "; "))
 	}
 	l, err := Open(config.Name)
 	switch {
@@ -36,7 +36,7 @@ func Up(ctx context.Context, config Config, programs Programs, say func(string, 
 		if l, err = create(config); err != nil {
 			return nil, err
 		}
-		if err := l.fill(ctx, config.Packages, say); err != nil {
+		if err := l.populate(ctx, config.Packages, logf); err != nil {
 			return nil, errors.Join(err, l.Down(context.WithoutCancel(ctx), true))
 		}
 	case err != nil:
@@ -54,29 +54,29 @@ func Up(ctx context.Context, config Config, programs Programs, say func(string, 
 		if l.Bare {
 			continue
 		}
-		if err := h.install(programs.Pgctl); err != nil {
+		if err := h.install(binaries.Pgctl); err != nil {
 			return nil, err
 		}
 	}
-	if l.tell(ctx, request{Do: "ask"}) != nil { // no router: the first start, or one after `lab down`
-		if err := l.network(ctx); err != nil {
+	if l.callRouter(ctx, request{Action: "ask"}) != nil { // no router: the first start, or one after `lab down`
+		if err := l.createNetwork(ctx); err != nil {
 			return nil, err
 		}
-		if err := l.startRouter(ctx, programs.Router); err != nil {
+		if err := l.startRouter(ctx, binaries.Router); err != nil {
 			return nil, err
 		}
 	}
-	return l, l.startAll(ctx, say)
+	return l, l.startAll(ctx, logf)
 }
 
-func (l *Lab) startAll(ctx context.Context, say func(string, ...any)) error {
+func (l *Lab) startAll(ctx context.Context, logf func(string, ...any)) error {
 	all := l.Hosts()
 	failures := make([]error, len(all))
 	var starts sync.WaitGroup
 	for i, h := range all {
 		starts.Go(func() {
 			if failures[i] = l.Start(ctx, h); failures[i] == nil {
-				say("%s: %s, data center %s", h.Name, h.Address, h.DataCenter)
+				logf("%s: %s, data center %s", h.Name, h.Address, h.DataCenter)
 			}
 		})
 	}
@@ -84,9 +84,9 @@ func (l *Lab) startAll(ctx context.Context, say func(string, ...any)) error {
 	return errors.Join(failures...)
 }
 
-// fill makes what lies in the lab's folder.
-func (l *Lab) fill(ctx context.Context, packages []string, say func(string, ...any)) error {
-	root, err := Root(ctx, packages, say)
+// populate makes what lies in the lab's folder.
+func (l *Lab) populate(ctx context.Context, packages []string, logf func(string, ...any)) error {
+	root, err := Root(ctx, packages, logf)
 	if err != nil {
 		return err
 	}
@@ -105,14 +105,14 @@ func (l *Lab) fill(ctx context.Context, packages []string, say func(string, ...a
 		if err := h.makeDisk(ctx); err != nil {
 			return err
 		}
-		if err := errors.Join(l.mountDisk(ctx, h), l.admit(h)); err != nil {
+		if err := errors.Join(l.mountDisk(ctx, h), l.configureLogin(h)); err != nil {
 			return err
 		}
 	}
 	if l.Bare {
 		return nil
 	}
-	return l.equip(time.Now())
+	return l.provision(time.Now())
 }
 
 func (l *Lab) startRouter(ctx context.Context, command []string) error {
@@ -132,7 +132,7 @@ func (l *Lab) startRouter(ctx context.Context, command []string) error {
 	}
 	go func() { _ = c.Wait() }() // it goes on when we end
 	return await(ctx, groupTimeout, "the router does not start, see "+log.Name(), func() bool {
-		return l.tell(ctx, request{Do: "ask"}) == nil
+		return l.callRouter(ctx, request{Action: "ask"}) == nil
 	})
 }
 
@@ -149,11 +149,11 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if l.tell(ctx, request{Do: "ask"}) == nil { // else the number may be another's by now
+	if l.callRouter(ctx, request{Action: "ask"}) == nil { // else the number may be another's by now
 		if err := unix.Kill(pid, unix.SIGTERM); err != nil && !errors.Is(err, unix.ESRCH) {
 			return err
 		}
-		err = await(ctx, groupTimeout, "the router does not end", func() bool { return l.tell(ctx, request{Do: "ask"}) != nil })
+		err = await(ctx, groupTimeout, "the router does not end", func() bool { return l.callRouter(ctx, request{Action: "ask"}) != nil })
 	}
 	return errors.Join(err, os.Remove(l.file("router.pid")))
 }
@@ -163,7 +163,7 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 func (l *Lab) Down(ctx context.Context, purge bool) error {
 	var failures []error
 	for _, h := range l.Hosts() {
-		failures = append(failures, l.halt(ctx, h), l.unmount(h), l.removeGroups(h))
+		failures = append(failures, l.halt(ctx, h), l.unmount(h), l.removeCgroups(h))
 	}
 	failures = append(failures, l.stopRouter(ctx), l.unplug(ctx, l.client()), removeNetwork(ctx, l.Name))
 	if err := errors.Join(failures...); err != nil || !purge {
@@ -180,7 +180,7 @@ func (l *Lab) Down(ctx context.Context, purge bool) error {
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != markFile {
+		if e.Name() != markerFile {
 			if err := os.RemoveAll(filepath.Join(l.Dir, e.Name())); err != nil {
 				return err
 			}

@@ -51,10 +51,10 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	err := run(ctx, os.Args[1:])
-	var ended *exec.ExitError
+	var exitErr *exec.ExitError
 	switch {
-	case errors.As(err, &ended):
-		os.Exit(ended.ExitCode())
+	case errors.As(err, &exitErr):
+		os.Exit(exitErr.ExitCode())
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "lab:", err)
 		os.Exit(1)
@@ -78,7 +78,7 @@ func run(ctx context.Context, args []string) error {
 	case "up":
 		return c.up(ctx)
 	case "root":
-		_, err := hosts.Root(ctx, nil, c.say)
+		_, err := hosts.Root(ctx, nil, c.logf)
 		return err
 	}
 	var err error
@@ -101,7 +101,7 @@ func run(ctx context.Context, args []string) error {
 }
 
 // parse takes flags that stand anywhere among the arguments, and checks how many others there are.
-func (c *cli) parse(flags *flag.FlagSet, least, most int) error {
+func (c *cli) parse(flags *flag.FlagSet, minArgs, maxArgs int) error {
 	flags.SetOutput(os.Stderr)
 	var rest []string
 	for left := c.args; len(left) > 0; {
@@ -112,18 +112,18 @@ func (c *cli) parse(flags *flag.FlagSet, least, most int) error {
 			rest, left = append(rest, left[0]), left[1:]
 		}
 	}
-	if c.args = rest; len(rest) < least || len(rest) > most {
+	if c.args = rest; len(rest) < minArgs || len(rest) > maxArgs {
 		return fmt.Errorf("%d arguments; lab -h shows what is expected", len(rest))
 	}
 	return nil
 }
 
-func (c *cli) say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+func (c *cli) logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
 func (c *cli) up(ctx context.Context) error {
 	flags := flag.NewFlagSet("up", flag.ContinueOnError)
 	sites := flags.String("sites", "", "hosts of each data center; a new lab has 1,1,1")
-	program := flags.String("pgctl", "bin/pgctl", "the static binary")
+	binary := flags.String("pgctl", "bin/pgctl", "the static binary")
 	bare := flags.Bool("bare", false, "hosts without pgctl, for pgctl up")
 	if err := c.parse(flags, 0, 0); err != nil {
 		return err
@@ -140,16 +140,16 @@ func (c *cli) up(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	began := time.Now()
-	lab, err := hosts.Up(ctx, config, hosts.Programs{Pgctl: *program, Router: []string{self, "-name", c.name, "route"}}, c.say)
+	start := time.Now()
+	lab, err := hosts.Up(ctx, config, hosts.Programs{Pgctl: *binary, Router: []string{self, "-name", c.name, "route"}}, c.logf)
 	if err != nil {
 		return err
 	}
 	if lab.Bare {
-		c.say("up after %.1f s. Try: lab ssh h1; the key is %s", time.Since(began).Seconds(), lab.Key())
+		c.logf("up after %.1f s. Try: lab ssh h1; the key is %s", time.Since(start).Seconds(), lab.Key())
 		return nil
 	}
-	c.say("up after %.1f s. Try: lab client bin/pgctl hosts (with PGCTL_CONFIG=%s)", time.Since(began).Seconds(), lab.Operator().Config)
+	c.logf("up after %.1f s. Try: lab client bin/pgctl hosts (with PGCTL_CONFIG=%s)", time.Since(start).Seconds(), lab.Operator().Config)
 	return nil
 }
 
@@ -202,7 +202,7 @@ func (c *cli) onHost(do func(context.Context, hosts.Host) error) func(context.Co
 	}
 }
 
-func attached(c *exec.Cmd) error {
+func runAttached(c *exec.Cmd) error {
 	c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
 	return c.Run()
 }
@@ -212,7 +212,7 @@ func (c *cli) ssh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return attached(c.lab.SSH(ctx, h, c.args...))
+	return runAttached(c.lab.SSH(ctx, h, c.args...))
 }
 
 func (c *cli) exec(ctx context.Context) error {
@@ -224,7 +224,7 @@ func (c *cli) exec(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return attached(command)
+	return runAttached(command)
 }
 
 func (c *cli) client(ctx context.Context) error {
@@ -233,5 +233,5 @@ func (c *cli) client(ctx context.Context) error {
 	}
 	command := c.lab.ClientCommand(ctx, c.args...)
 	command.Env = append(os.Environ(), "PGCTL_CONFIG="+c.lab.Operator().Config)
-	return attached(command)
+	return runAttached(command)
 }

@@ -10,59 +10,59 @@ import (
 func (e *engine) agentSteps(s *state) {
 	for i := range e.Nodes {
 		n := &s.nodes[i]
-		if !n.data {
-			e.copyData(s, i)
+		if !n.hasData {
+			e.clone(s, i)
 			continue
 		}
-		switch n.run {
+		switch n.role {
 		case down:
 			e.start(s, i)
 		case standby:
 			e.detach(s, i)
-			e.turn(s, i)
-			e.stopOld(s, i)
-			e.promiseTo(s, i)
+			e.followSwitchoverTarget(s, i)
+			e.stopInstance(s, i)
+			e.recordPromise(s, i)
 			e.follow(s, i)
 			e.catchUp(s, i)
-			e.promoteTo(s, i)
+			e.promoteCandidate(s, i)
 		case primary:
-			e.stopOld(s, i)
-			e.letIn(s, i)
-			e.writeOlder(s, i)
+			e.stopInstance(s, i)
+			e.openPrimary(s, i)
+			e.rewriteOldNames(s, i)
 		}
-		e.unfinished(s, i)
+		e.finishRewind(s, i)
 	}
 }
 
 // start: closed, with names that nobody fulfils, and without upstream.
 func (e *engine) start(s *state, i int) {
 	n := &s.nodes[i]
-	if n.rewinding != 0 && !planted.RecruitHalfRewound.On() {
+	if n.rewindEpoch != 0 && !planted.RecruitHalfRewound.On() {
 		return
 	}
 	t := *s
 	m := &t.nodes[i]
-	m.run, m.names, m.waits, m.leads = standby, namesNobody, true, false
-	m.unsure = planted.PositionTooLow.On()
+	m.role, m.names, m.waits, m.primaryDir = standby, namesBlock, true, false
+	m.replaying = planted.PositionTooLow.On()
 	m.upNode, m.upEpoch = m.restored, m.restoredEpoch
-	e.add(&t, step{do: starts, a: uint8(i)})
+	e.add(&t, step{kind: stepStartStandby, a: uint8(i)})
 	epoch := s.store.steadyEpoch
-	if s.leaders[epoch] != n.incarnation || n.promise > epoch {
+	if s.primaries[epoch] != n.incarnation || n.promise > epoch {
 		return
 	}
 	t = *s
 	m = &t.nodes[i]
-	m.run, m.waits, m.leads = primary, true, true
+	m.role, m.waits, m.primaryDir = primary, true, true
 	m.upNode, m.upEpoch = 0, 0
 	if planted.CrashedOpens.On() {
-		t.openTo(i)
+		t.openToClients(i)
 		m.waits = m.names != namesEmpty
 	} else if !planted.NamesNotDurable.On() {
-		m.names = namesNobody
+		m.names = namesBlock
 	} else {
 		m.waits = m.names != namesEmpty
 	}
-	e.add(&t, step{do: startsAsLeader, a: uint8(i)})
+	e.add(&t, step{kind: stepStartPrimary, a: uint8(i)})
 }
 
 // detach takes the upstream out of the settings; the receiver is ended after that.
@@ -76,68 +76,68 @@ func (e *engine) detach(s *state, i int) {
 	if planted.PromiseUndone.On() {
 		m.restored, m.restoredEpoch = n.upNode, n.upEpoch
 	}
-	m.upNode, m.upEpoch, m.seen = 0, 0, s.store.epoch
-	e.add(&t, step{do: detaches, a: uint8(i)})
+	m.upNode, m.upEpoch, m.seenEpoch = 0, 0, s.store.epoch
+	e.add(&t, step{kind: stepDetach, a: uint8(i)})
 }
 
-// promiseTo notes durably that no older epoch is acknowledged.
-func (e *engine) promiseTo(s *state, i int) {
+// recordPromise notes durably that no older epoch is acknowledged.
+func (e *engine) recordPromise(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	alone := n.upNode == 0 && (s.receiver(i) < 0 || planted.PromiseWithReceiver.On())
-	given := n.promise > c.epoch || n.promise == c.epoch && s.heard.has(n.incarnation)
-	if c.phase != recruiting || c.plan.on && !c.plan.released && !planted.ChosenBeforeStop.On() || given || !alone ||
-		n.rewinding != 0 && !planted.RecruitHalfRewound.On() {
+	detached := n.upNode == 0 && (s.receiver(i) < 0 || planted.PromiseWithReceiver.On())
+	promised := n.promise > c.epoch || n.promise == c.epoch && s.promised.has(n.incarnation)
+	if c.phase != recruiting || c.plan.active && !c.plan.released && !planted.ChosenBeforeStop.On() || promised || !detached ||
+		n.rewindEpoch != 0 && !planted.RecruitHalfRewound.On() {
 		return
 	}
 	t := *s
-	t.nodes[i].promise, t.nodes[i].seen = c.epoch, c.epoch
-	t.heard |= n.incarnation.set()
-	e.add(&t, step{do: promises, a: uint8(i)})
+	t.nodes[i].promise, t.nodes[i].seenEpoch = c.epoch, c.epoch
+	t.promised |= n.incarnation.set()
+	e.add(&t, step{kind: stepPromise, a: uint8(i)})
 }
 
 // follow streams from whom the store let lead, in the present epoch or in an older one that nobody has
 // told this agent to be over.
 func (e *engine) follow(s *state, i int) {
 	n := &s.nodes[i]
-	if n.upNode != 0 || s.receiver(i) >= 0 || n.rewinding != 0 {
+	if n.upNode != 0 || s.receiver(i) >= 0 || n.rewindEpoch != 0 {
 		return
 	}
-	least := max(n.promise, n.seen)
+	least := max(n.promise, n.seenEpoch)
 	if planted.PromiseFollowsOlder.On() {
 		least = 1
 	}
 	for epoch := max(least, 1); epoch <= s.store.epoch; epoch++ {
-		at := s.nodeOf(s.leaders[epoch])
+		at := s.nodeOf(s.primaries[epoch])
 		if at < 0 || at == i {
 			continue
 		}
-		leader := &s.nodes[at]
-		fit, number, ahead := e.compare(&s.store, n, leader), leader.timeline(leader.flushed), uint8(0)
-		if fit == ha.Fits && s.settled(n, at, epoch) {
+		prim := &s.nodes[at]
+		divergence, number, ahead := e.divergence(&s.store, n, prim), prim.timeline(prim.flushed), uint8(0)
+		if divergence == ha.Fits && s.canFollowEarly(n, at, epoch) {
 			ahead = epoch
-		} else if leader.run != primary || !s.ruled[epoch] && leader.promoted != epoch || leader.seen > epoch {
+		} else if prim.role != primary || !s.wasSteady[epoch] && prim.promoted != epoch || prim.seenEpoch > epoch {
 			continue
 		}
 		if planted.HistoriesOfNobody.On() || planted.HistoriesOfFormerLeaders.On() && n.ruleEpoch == 0 {
-			fit = ha.Fits
+			divergence = ha.Fits
 		}
-		switch fit {
+		switch divergence {
 		case ha.Fits:
 			t := *s
 			m := &t.nodes[i]
-			m.mark, m.promise, m.ahead = max(m.mark, number), max(m.promise, epoch), ahead
+			m.maxTimeline, m.promise, m.pendingEpoch = max(m.maxTimeline, number), max(m.promise, epoch), ahead
 			if ahead != 0 {
-				m.mark = number
+				m.maxTimeline = number
 			}
 			m.upNode, m.upEpoch, m.open = uint8(at+1), epoch, true
-			m.seen = max(m.seen, epoch)
-			e.add(&t, step{do: follows, a: uint8(i), b: uint8(at), c: epoch})
+			m.seenEpoch = max(m.seenEpoch, epoch)
+			e.add(&t, step{kind: stepFollow, a: uint8(i), b: uint8(at), c: epoch})
 		case ha.Diverged:
 			e.rewind(s, i, at, epoch)
 		case ha.Beyond:
 			t := *s
-			t.ruin(e, i)
-			e.add(&t, step{do: givenUp, a: uint8(i)})
+			t.discardData(e, i)
+			e.add(&t, step{kind: stepDiscardData, a: uint8(i)})
 		}
 	}
 }
@@ -147,35 +147,35 @@ func (e *engine) follow(s *state, i int) {
 func (e *engine) catchUp(s *state, i int) {
 	recruit := func(at int) bool {
 		n := &s.nodes[at]
-		return n.run == standby && n.upNode == 0 && s.receiver(at) < 0 && n.rewinding == 0 && s.heard.has(n.incarnation)
+		return n.role == standby && n.upNode == 0 && s.receiver(at) < 0 && n.rewindEpoch == 0 && s.promised.has(n.incarnation)
 	}
 	n := &s.nodes[i]
-	if s.store.phase != recruiting || s.used[fetches] >= e.Fetches || !recruit(i) {
+	if s.store.phase != recruiting || s.used[catchUps] >= e.CatchUps || !recruit(i) {
 		return
 	}
 	for from := range e.Nodes {
 		source := &s.nodes[from]
-		if from == i || !recruit(from) || source.timeline(source.end) > source.mark || source.end <= n.end || e.compare(&s.store, n, source) != ha.Fits && !planted.CatchUpUncompared.On() {
+		if from == i || !recruit(from) || source.timeline(source.end) > source.maxTimeline || source.end <= n.end || e.divergence(&s.store, n, source) != ha.Fits && !planted.CatchUpUncompared.On() {
 			continue
 		}
 		t := *s
-		t.used[fetches]++
+		t.used[catchUps]++
 		m := &t.nodes[i]
-		m.mark, m.ahead, m.upNode, m.upEpoch = source.timeline(source.flushed), 0, uint8(from+1), 0
-		t.heard &^= n.incarnation.set()
-		e.add(&t, step{do: catchesUp, a: uint8(i), b: uint8(from)})
+		m.maxTimeline, m.pendingEpoch, m.upNode, m.upEpoch = source.timeline(source.flushed), 0, uint8(from+1), 0
+		t.promised &^= n.incarnation.set()
+		e.add(&t, step{kind: stepCatchUp, a: uint8(i), b: uint8(from)})
 	}
 }
 
-// settled says whether whoever was chosen can be followed before it is promoted: it has pledged, the other has no more, and
+// canFollowEarly says whether whoever was chosen can be followed before it is promoted: it has pledged, the other has no more, and
 // nobody has promoted it by hand since it was chosen.
-func (s *state) settled(n *node, at int, epoch uint8) bool {
-	leader := &s.nodes[at]
-	if leader.run != standby || s.store.phase != promoting || epoch != s.store.epoch || leader.promise != epoch || leader.upNode != 0 ||
-		s.receiver(at) >= 0 || leader.unsure || leader.timeline(leader.end) > s.store.last().parent {
+func (s *state) canFollowEarly(n *node, at int, epoch uint8) bool {
+	prim := &s.nodes[at]
+	if prim.role != standby || s.store.phase != promoting || epoch != s.store.epoch || prim.promise != epoch || prim.upNode != 0 ||
+		s.receiver(at) >= 0 || prim.replaying || prim.timeline(prim.end) > s.store.lastTimeline().parent {
 		return false
 	}
-	return n.end <= leader.end && n.timeline(n.end) == leader.timeline(leader.end)
+	return n.end <= prim.end && n.timeline(n.end) == prim.timeline(prim.end)
 }
 
 // rewind ruins the log before it makes it a point of the source's.
@@ -186,70 +186,70 @@ func (e *engine) rewind(s *state, i, from int, epoch uint8) {
 	t := *s
 	m, source := &t.nodes[i], &t.nodes[from]
 	t.stop(e, i)
-	m.rewinding, m.promise, m.seen = epoch, max(m.promise, epoch), epoch
-	m.claim = source.timeline(source.flushed)<<4 | source.flushed
-	m.cut(m.common(source))
-	m.closed = min(m.closed, m.end)
-	e.add(&t, step{do: rewinds, a: uint8(i), b: uint8(from)})
+	m.rewindEpoch, m.promise, m.seenEpoch = epoch, max(m.promise, epoch), epoch
+	m.apparentEnd = source.timeline(source.flushed)<<4 | source.flushed
+	m.truncate(m.commonPrefix(source))
+	m.abandoned = min(m.abandoned, m.end)
+	e.add(&t, step{kind: stepBeginRewind, a: uint8(i), b: uint8(from)})
 }
 
-// unfinished ends a rewind, or gives the directory up when its source was deposed.
-func (e *engine) unfinished(s *state, i int) {
+// finishRewind ends a rewind, or gives the directory up when its source was deposed.
+func (e *engine) finishRewind(s *state, i int) {
 	n := &s.nodes[i]
-	if n.rewinding == 0 {
+	if n.rewindEpoch == 0 {
 		return
 	}
-	from := s.nodeOf(s.leaders[n.rewinding])
-	if from >= 0 && s.nodes[from].run == primary && n.run == down {
+	from := s.nodeOf(s.primaries[n.rewindEpoch])
+	if from >= 0 && s.nodes[from].role == primary && n.role == down {
 		t := *s
 		m, source := &t.nodes[i], &t.nodes[from]
-		m.copyOf(source)
-		m.mark, m.closed = max(m.mark, m.claim>>4), m.end // the source may have been promoted by hand since it was asked
-		m.rewinding, m.claim, m.leads = 0, 0, false
-		e.add(&t, step{do: rewound, a: uint8(i), b: uint8(from)})
+		m.copyWAL(source)
+		m.maxTimeline, m.abandoned = max(m.maxTimeline, m.apparentEnd>>4), m.end // the source may have been promoted by hand since it was asked
+		m.rewindEpoch, m.apparentEnd, m.primaryDir = 0, 0, false
+		e.add(&t, step{kind: stepFinishRewind, a: uint8(i), b: uint8(from)})
 	}
-	if n.rewinding < s.store.epoch && s.store.phase != recruiting {
+	if n.rewindEpoch < s.store.epoch && s.store.phase != recruiting {
 		t := *s
-		t.ruin(e, i)
-		e.add(&t, step{do: givenUp, a: uint8(i)})
+		t.discardData(e, i)
+		e.add(&t, step{kind: stepDiscardData, a: uint8(i)})
 	}
 }
 
 // ruin: the directory cannot go on.
-func (s *state) ruin(e *engine, i int) {
+func (s *state) discardData(e *engine, i int) {
 	s.stop(e, i)
 	s.nodes[i] = node{incarnation: s.nodes[i].incarnation}
 }
 
-// copyData makes the directory of a new life from the leader's, or from that of a standby that follows it.
-func (e *engine) copyData(s *state, i int) {
+// clone makes the directory of a new life from the leader's, or from that of a standby that follows it.
+func (e *engine) clone(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	if n.incarnation == 0 || !n.unmade && !planted.IncarnationKept.On() || c.phase != steady {
+	if n.incarnation == 0 || !n.needsClone && !planted.IncarnationKept.On() || c.phase != steady {
 		return
 	}
 	for from := range e.Nodes {
 		source := &s.nodes[from]
-		follows := source.run == standby && source.upEpoch == c.epoch
-		if leads := source.run == primary && source.incarnation == c.leader; !follows && !leads {
+		follows := source.role == standby && source.upEpoch == c.epoch
+		if leads := source.role == primary && source.incarnation == c.primary; !follows && !leads {
 			continue
 		}
 		t := *s
 		m := &t.nodes[i]
-		m.data, m.unmade, m.promise, m.mark = true, false, c.epoch, source.timeline(source.flushed)
-		m.copyOf(source)
-		m.closed = m.end
-		e.add(&t, step{do: copies, a: uint8(i), b: uint8(from)})
+		m.hasData, m.needsClone, m.promise, m.maxTimeline = true, false, c.epoch, source.timeline(source.flushed)
+		m.copyWAL(source)
+		m.abandoned = m.end
+		e.add(&t, step{kind: stepClone, a: uint8(i), b: uint8(from)})
 	}
 }
 
-// promoteTo promotes, closed, to the timeline that was given out.
-func (e *engine) promoteTo(s *state, i int) {
+// promoteCandidate promotes, closed, to the timeline that was given out.
+func (e *engine) promoteCandidate(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	takesOver := c.plan.on && !c.plan.released // it has all that it can get
-	if c.phase != promoting || c.leader != n.incarnation || (n.upNode != 0 || s.receiver(i) >= 0) && !takesOver || n.promise > c.epoch || n.end == maxLog {
+	takesOver := c.plan.active && !c.plan.released // it has all that it can get
+	if c.phase != promoting || c.primary != n.incarnation || (n.upNode != 0 || s.receiver(i) >= 0) && !takesOver || n.promise > c.epoch || n.end == maxWAL {
 		return
 	}
-	r := c.last()
+	r := c.lastTimeline()
 	number := r.number
 	if planted.TimelineByPostgres.On() {
 		number = n.timeline(n.end) + 1
@@ -262,67 +262,67 @@ func (e *engine) promoteTo(s *state, i int) {
 		t.conn(up, i).receives = false
 	}
 	m := &t.nodes[i]
-	m.promise, m.mark, m.ahead, m.upNode, m.upEpoch = c.epoch, max(m.mark, number), 0, 0, 0
+	m.promise, m.maxTimeline, m.pendingEpoch, m.upNode, m.upEpoch = c.epoch, max(m.maxTimeline, number), 0, 0, 0
 	m.becomePrimary(number)
-	m.seen = c.epoch
-	m.promoted, m.promotedAt, m.names, m.waits = c.epoch, m.end, namesNobody, true
+	m.seenEpoch = c.epoch
+	m.promoted, m.promotedAt, m.names, m.waits = c.epoch, m.end, namesBlock, true
 	m.open = m.open && planted.OlderSessionsLeft.On()
-	m.rewinding, m.claim, m.unbroken = 0, 0, true
-	e.add(&t, step{do: promotes, a: uint8(i), b: number})
+	m.rewindEpoch, m.apparentEnd, m.upSincePromotion = 0, 0, true
+	e.add(&t, step{kind: stepPromote, a: uint8(i), b: number})
 }
 
 // becomePrimary ends recovery with a record on the timeline.
 func (n *node) becomePrimary(timeline uint8) {
 	n.append(newRecord(timeline, n.incarnation, false))
-	n.run, n.leads, n.release, n.closed = primary, true, 0, n.end
+	n.role, n.primaryDir, n.release, n.abandoned = primary, true, 0, n.end
 }
 
-// stopOld stops a primary that somebody else leads instead of, or that is to stop in order; and a leader that
+// stopInstance stops a primary that somebody else leads instead of, or that is to stop in order; and a leader that
 // runs as a standby, because it was started before it heard that it leads.
-func (e *engine) stopOld(s *state, i int) {
+func (e *engine) stopInstance(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	asked := c.phase == recruiting && c.plan.on && c.plan.from == n.incarnation
-	replaced := c.leader != n.incarnation && (c.phase != recruiting || c.chosen())
-	r := c.line(n.timeline(n.end))
-	stray := r == nil || r.leader != n.incarnation
-	if n.run == standby {
-		asked, replaced, stray = c.phase == steady && c.leader == n.incarnation, false, false
+	asked := c.phase == recruiting && c.plan.active && c.plan.from == n.incarnation
+	replaced := c.primary != n.incarnation && (c.phase != recruiting || c.chosen())
+	r := c.timeline(n.timeline(n.end))
+	stray := r == nil || r.primary != n.incarnation
+	if n.role == standby {
+		asked, replaced, stray = c.phase == steady && c.primary == n.incarnation, false, false
 	}
 	if !asked && !replaced && !stray {
 		return
 	}
 	t := *s
 	t.stop(e, i)
-	t.nodes[i].seen = c.epoch
-	if asked && n.run == primary && !c.plan.released {
-		t.nodes[i].promise, t.halted = c.epoch, n.end
+	t.nodes[i].seenEpoch = c.epoch
+	if asked && n.role == primary && !c.plan.released {
+		t.nodes[i].promise, t.shutdownAt = c.epoch, n.end
 	}
-	e.add(&t, step{do: stops, a: uint8(i)})
+	e.add(&t, step{kind: stepStop, a: uint8(i)})
 }
 
-// turn is what others do before the next leader of a switchover leads: they follow it already. They have followed the
+// followSwitchoverTarget is what others do before the next leader of a switchover leads: they follow it already. They have followed the
 // same leader until now. The picture that they go by may be old.
-func (e *engine) turn(s *state, i int) {
+func (e *engine) followSwitchoverTarget(s *state, i int) {
 	n := &s.nodes[i]
 	if n.upNode == 0 || s.receiver(i) != int(n.upNode-1) {
 		return
 	}
-	for epoch := max(n.promise, n.seen, n.upEpoch+1); epoch <= s.store.epoch; epoch++ {
-		at := s.nodeOf(s.heirs[epoch])
-		if at < 0 || at == i || s.ruledBefore(epoch) != n.upEpoch || s.nodes[at].run == down || !s.store.ordered(n, n.timeline(n.end)) {
+	for epoch := max(n.promise, n.seenEpoch, n.upEpoch+1); epoch <= s.store.epoch; epoch++ {
+		at := s.nodeOf(s.targets[epoch])
+		if at < 0 || at == i || s.lastSteadyBefore(epoch) != n.upEpoch || s.nodes[at].role == down || !s.store.acceptsTimeline(n, n.timeline(n.end)) {
 			continue
 		}
 		t := *s
 		m := &t.nodes[i]
-		m.mark, m.ahead, m.promise, m.seen = n.timeline(n.end), epoch, epoch, epoch
+		m.maxTimeline, m.pendingEpoch, m.promise, m.seenEpoch = n.timeline(n.end), epoch, epoch, epoch
 		m.upNode, m.upEpoch = uint8(at+1), epoch
-		e.add(&t, step{do: turns, a: uint8(i), b: uint8(at), c: epoch})
+		e.add(&t, step{kind: stepFollowTarget, a: uint8(i), b: uint8(at), c: epoch})
 	}
 }
 
-// ruledBefore is the last epoch before another one that had a steady leader.
-func (s *state) ruledBefore(epoch uint8) uint8 {
-	for epoch--; epoch > 0 && !s.ruled[epoch]; epoch-- {
+// lastSteadyBefore is the last epoch before another one that had a steady leader.
+func (s *state) lastSteadyBefore(epoch uint8) uint8 {
+	for epoch--; epoch > 0 && !s.wasSteady[epoch]; epoch-- {
 	}
 	return epoch
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestWalksAgree: every change of a leadership that walks decide through the functions that ship is a step
+// TestSimulatorRefinesModel: every change of a leadership that walks decide through the functions that ship is a step
 // that the searched world takes, in the same view. Otherwise the search would look at another protocol.
-func TestWalksAgree(t *testing.T) {
+func TestSimulatorRefinesModel(t *testing.T) {
 	const walks = 1000
-	held := map[auditEntry]int{}
-	unheld := map[string]int{}
+	matched := map[stepKind]int{}
+	skipped := map[string]int{}
 	for seed := uint64(1); seed <= walks && !t.Failed(); seed++ {
 		o := sim.Draw(seed)
 		if o.Instances > maxNodes {
@@ -28,31 +28,31 @@ func TestWalksAgree(t *testing.T) {
 			o.Lasting = sim.Nothing
 		}
 		e := newEngine(Config{
-			Nodes: o.Instances, Acks: o.Acks, Strict: o.Strict, Epochs: 100, Changes: 1, Plans: 1, Losses: 1,
+			Nodes: o.Instances, Acks: o.Acks, Strict: o.Strict, Epochs: 100, RuleChanges: 1, Requests: 1, LossyFailovers: 1,
 		}, maphash.MakeSeed())
 		o.Watch = func(v ha.View, d ha.Decision) {
 			p := &projection{engine: e}
-			how, why := p.agrees(v, *d.Next)
+			how, reason := p.match(v, *d.Next)
 			switch {
-			case why != "":
-				unheld[why]++
+			case reason != "":
+				skipped[reason]++
 			case how == nil:
 				t.Errorf("seed %d: no step leads from\n%+v to\n%+v\nviewed as %+v", seed, p.state.store, p.store(*d.Next), v.Members)
 			default:
-				for _, do := range how {
-					held[do]++
+				for _, kind := range how {
+					matched[kind]++
 				}
 			}
 		}
 		sim.Walk(o)
 	}
-	for do, n := range held {
-		t.Logf("%7d %s", n, step{do: do}.text())
+	for kind, n := range matched {
+		t.Logf("%7d %s", n, step{kind: kind}.text())
 	}
-	t.Log("not held against it:", unheld)
-	for _, do := range []auditEntry{recruits, resumes, chooses, settles, startsOver, switches, takesOver, stopHeard, asks, confirms, loses} {
-		if held[do] == 0 {
-			t.Errorf("no walk took the step %q", step{do: do}.text())
+	t.Log("not held against it:", skipped)
+	for _, kind := range []stepKind{stepRecruit, stepResume, stepChoose, stepSteady, stepRetryElection, stepSwitchover, stepTakeOver, stepShutdownReported, stepProposeRule, stepConfirmRule, stepMarkLost} {
+		if matched[kind] == 0 {
+			t.Errorf("no walk took the step %q", step{kind: kind}.text())
 		}
 	}
 }
@@ -67,8 +67,8 @@ type projection struct {
 	epoch        model.Epoch // that is 1
 }
 
-// agrees finds the steps that lead to the next leadership, or says why that cannot be told.
-func (p *projection) agrees(v ha.View, next model.Leadership) (how []auditEntry, why string) {
+// match finds the steps that lead to the next leadership, or says why that cannot be told.
+func (p *projection) match(v ha.View, next model.Leadership) (how []stepKind, reason string) {
 	l := v.Leadership
 	switch {
 	case l.Mode != model.Quorum || next.Mode != model.Quorum:
@@ -76,57 +76,57 @@ func (p *projection) agrees(v ha.View, next model.Leadership) (how []auditEntry,
 	case l.Phase == model.Bootstrapping || l.Phase == model.Unknown || next.Phase == model.Unknown:
 		return nil, "the phase is not searched"
 	}
-	if why := p.measure(v, next); why != "" {
-		return nil, why
+	if reason := p.buildScales(v, next); reason != "" {
+		return nil, reason
 	}
 	p.state.store = p.store(l)
 	for i, m := range v.Members {
 		p.node(i, m, v)
 		if k := next.Switchover; k != nil && k.Lossy && m.Incarnation == k.From {
-			p.state.nodes[i].run = down // as people know
+			p.state.nodes[i].role = down // as people know
 		}
 	}
 	wanted := p.store(next)
 	if wanted == p.state.store {
-		return []auditEntry{begin}, "" // nothing that is searched changes
+		return []stepKind{stepInit}, "" // nothing that is searched changes
 	}
 	return p.steps(&p.state, wanted, 3), ""
 }
 
 // steps are at most so many that lead to a store.
-func (p *projection) steps(s *state, wanted store, most int) []auditEntry {
+func (p *projection) steps(s *state, wanted store, maxSteps int) []stepKind {
 	p.out = nil
-	p.elections(s)
+	p.electionSteps(s)
 	p.ruleSteps(s)
 	found := p.out
 	for i := range found {
-		if plain(found[i].state.store) == plain(wanted) {
-			return []auditEntry{found[i].step.do}
+		if normalize(found[i].state.store) == normalize(wanted) {
+			return []stepKind{found[i].step.kind}
 		}
 	}
 	for i := range found {
-		if found[i].step.do == loses && most > 1 {
-			if how := p.steps(&found[i].state, wanted, most-1); how != nil {
-				return append([]auditEntry{loses}, how...)
+		if found[i].step.kind == stepMarkLost && maxSteps > 1 {
+			if how := p.steps(&found[i].state, wanted, maxSteps-1); how != nil {
+				return append([]stepKind{stepMarkLost}, how...)
 			}
 		}
 	}
 	return nil
 }
 
-// plain leaves out what a step of the search may say in other numbers: versions only have to grow.
-func plain(s store) store {
+// normalize leaves out what a step of the search may say in other numbers: versions only have to grow.
+func normalize(s store) store {
 	s.rule.version, s.next.version, s.joint.version = 0, 0, 0
-	for i := range s.lines {
-		if s.lines[i].epoch <= s.steadyEpoch { // long ago
-			s.lines[i].epoch = 0
+	for i := range s.timelines {
+		if s.timelines[i].epoch <= s.steadyEpoch { // long ago
+			s.timelines[i].epoch = 0
 		}
 	}
 	return s
 }
 
-// measure finds the small numbers.
-func (p *projection) measure(v ha.View, next model.Leadership) string {
+// buildScales finds the small numbers.
+func (p *projection) buildScales(v ha.View, next model.Leadership) string {
 	l := v.Leadership
 	p.epoch = max(l.SteadyEpoch, 1) - 1
 	for _, m := range v.Members {
@@ -166,19 +166,19 @@ func (p *projection) measure(v ha.View, next model.Leadership) string {
 	}
 	seen := map[model.Incarnation]bool{"": true}
 	p.incarnations = slices.DeleteFunc(p.incarnations, func(l model.Incarnation) bool { twice := seen[l]; seen[l] = true; return twice })
-	p.positions, p.timelines = ranked(p.positions), ranked(p.timelines)
+	p.positions, p.timelines = sortedNonZero(p.positions), sortedNonZero(p.timelines)
 	switch {
 	case len(p.incarnations) > 8:
 		return "more than eight lives"
-	case len(p.positions) > maxLog || len(p.timelines) > 7:
+	case len(p.positions) > maxWAL || len(p.timelines) > 7:
 		return "more positions than a small log has"
-	case len(l.History) >= maxLines:
+	case len(l.History) >= maxTimelines:
 		return "more timelines than a small history has"
 	}
 	return ""
 }
 
-func ranked[T cmp.Ordered](list []T) []T {
+func sortedNonZero[T cmp.Ordered](list []T) []T {
 	var zero T
 	slices.Sort(list)
 	return slices.DeleteFunc(slices.Compact(list), func(x T) bool { return x == zero })
@@ -203,29 +203,29 @@ func (p *projection) rule(r *model.SyncRule) rule {
 	if r == nil {
 		return rule{}
 	}
-	return rule{leader: p.incarnation(r.Primary), standbys: p.set(r.Standbys), lost: p.set(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
+	return rule{primary: p.incarnation(r.Primary), standbys: p.set(r.Standbys), lost: p.set(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
 }
 
 // store is a leadership in small numbers.
 func (p *projection) store(l model.Leadership) store {
 	s := store{
 		rule: p.rule(&l.Rule), next: p.rule(l.NextRule), joint: p.rule(l.Joint), pending: l.NextRule != nil,
-		epoch: uint8(l.Epoch - p.epoch), steadyEpoch: uint8(l.SteadyEpoch - p.epoch), leader: p.incarnation(l.Primary),
+		epoch: uint8(l.Epoch - p.epoch), steadyEpoch: uint8(l.SteadyEpoch - p.epoch), primary: p.incarnation(l.Primary),
 		phase: map[model.Phase]uint8{model.Steady: steady, model.Recruiting: recruiting, model.Promoting: promoting}[l.Phase],
 	}
 	if k := l.Switchover; k != nil {
-		s.plan = plan{on: true, from: p.incarnation(k.From), to: p.incarnation(k.To), released: k.Released, stopped: k.StoppedAt.Known(), lossy: k.Lossy}
+		s.plan = plan{active: true, from: p.incarnation(k.From), to: p.incarnation(k.To), released: k.Released, stopped: k.StoppedAt.Known(), lossy: k.Lossy}
 	}
 	for i, r := range l.History {
-		if i == maxLines {
+		if i == maxTimelines {
 			break
 		}
-		s.lines[i] = line{
-			number: p.number(r.Timeline), leader: p.incarnation(r.Primary), parent: p.number(r.Parent), left: p.at(r.Switch),
-			state: map[model.TimelineState]uint8{model.TimelineAllocated: given, model.TimelineSteady: settled, model.TimelineFailed: failed}[r.State],
+		s.timelines[i] = timelineRecord{
+			number: p.number(r.Timeline), primary: p.incarnation(r.Primary), parent: p.number(r.Parent), switchPoint: p.at(r.Switch),
+			state: map[model.TimelineState]uint8{model.TimelineAllocated: timelineAllocated, model.TimelineSteady: timelineSteady, model.TimelineFailed: timelineFailed}[r.State],
 		}
 		if r.Epoch > p.epoch {
-			s.lines[i].epoch = uint8(r.Epoch - p.epoch)
+			s.timelines[i].epoch = uint8(r.Epoch - p.epoch)
 		}
 	}
 	return s
@@ -234,48 +234,48 @@ func (p *projection) store(l model.Leadership) store {
 // node is a member as it was reported.
 func (p *projection) node(i int, m ha.Member, v ha.View) {
 	n, r := &p.state.nodes[i], m.Report
-	*n = node{incarnation: p.incarnation(m.Incarnation), data: r.Incarnation == m.Incarnation && r.IncarnationLost == "" && r.State != ha.Absent, mark: 7}
+	*n = node{incarnation: p.incarnation(m.Incarnation), hasData: r.Incarnation == m.Incarnation && r.IncarnationLost == "" && r.State != ha.Absent, maxTimeline: 7}
 	if r.Incarnation != m.Incarnation {
-		n.data = true // it was not heard yet
+		n.hasData = true // it was not heard yet
 		return
 	}
 	position := r.End
-	n.run = standby
+	n.role = standby
 	if r.Promise != nil {
 		position, n.promise = r.Promise.Position, uint8(r.Promise.Epoch-p.epoch)
 		if r.Promise.Foreign {
-			n.mark = 0
+			n.maxTimeline = 0
 		}
 		if r.Promise.Epoch == v.Leadership.Epoch && position.Known() && r.State != ha.Making {
-			p.state.heard |= n.incarnation.set()
+			p.state.promised |= n.incarnation.set()
 		}
 	}
 	switch {
 	case r.State == ha.Down:
-		n.run = down
+		n.role = down
 	case r.Primary:
-		n.run = primary
+		n.role = primary
 	}
 	end := p.at(position.LSN)
 	if end == 0 {
 		end = p.at(r.Parent.End) + 1 // where exactly matters to nobody
 	}
-	for k := range min(end, maxLog) {
+	for k := range min(end, maxWAL) {
 		timeline := p.number(position.Timeline)
 		if k < p.at(r.Parent.End) {
 			timeline = p.number(r.Parent.Timeline)
 		}
 		n.append(newRecord(timeline, 0, false))
 	}
-	p.leader(i, m, v)
+	p.addPrimaryState(i, m, v)
 }
 
-// leader adds what only a leader reports.
-func (p *projection) leader(i int, m ha.Member, v ha.View) {
+// addPrimaryState adds what only a leader reports.
+func (p *projection) addPrimaryState(i int, m ha.Member, v ha.View) {
 	n, r := &p.state.nodes[i], m.Report
 	if k := v.Leadership.Switchover; k != nil && k.From == m.Incarnation && r.StoppedAt != nil && r.StoppedAt.Epoch == v.Leadership.Epoch {
-		p.state.halted = p.at(r.StoppedAt.At.LSN) + 1
-		for n.end < min(p.state.halted, maxLog) { // it does not say where its log ends while it is down
+		p.state.shutdownAt = p.at(r.StoppedAt.At.LSN) + 1
+		for n.end < min(p.state.shutdownAt, maxWAL) { // it does not say where its log ends while it is down
 			n.append(newRecord(p.number(r.StoppedAt.At.Timeline), 0, false))
 		}
 	}
@@ -291,9 +291,9 @@ func (p *projection) leader(i int, m ha.Member, v ha.View) {
 			continue
 		}
 		c := p.state.conn(i, down)
-		*c = conn{incarnation: p.incarnation(k.Incarnation), epoch: uint8(k.Epoch - p.epoch), known: true, receives: true}
+		*c = conn{incarnation: p.incarnation(k.Incarnation), epoch: uint8(k.Epoch - p.epoch), replied: true, receives: true}
 		if r.Promoted != nil && k.Flushed >= r.Promoted.Record {
-			c.taken = maxLog
+			c.flushed = maxWAL
 		}
 	}
 }

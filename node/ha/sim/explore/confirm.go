@@ -5,7 +5,7 @@ import "github.com/pgctl/pgctl/internal/planted"
 // confirmSteps are steps 2 to 4 of a rule change, and those before them between nobody and somebody
 // waiting. What is confirmed was read once: the store may have gone on since.
 func (e *engine) confirmSteps(s *state, i int) {
-	e.begin(s, i)
+	e.confirmActiveRule(s, i)
 	n := &s.nodes[i]
 	switch n.op {
 	case begun:
@@ -13,44 +13,44 @@ func (e *engine) confirmSteps(s *state, i int) {
 	case waiting:
 		if n.waits { // a commit of the agent's own is seen waiting
 			t := *s
-			t.nodes[i].apply()
-			e.add(&t, step{do: writesNames, a: uint8(i)})
+			t.nodes[i].applyNames()
+			e.add(&t, step{kind: stepWriteNames, a: uint8(i)})
 		}
 	case written:
 		if n.opNames != namesEmpty || !n.waits { // or the one that waited is seen released
 			t := *s
 			t.probe(e, i)
-			e.add(&t, step{do: probes, a: uint8(i)})
+			e.add(&t, step{kind: stepProbe, a: uint8(i)})
 		}
 	case probed:
-		e.judge(s, i)
+		e.verifyProbe(s, i)
 	}
 }
 
-// writeOlder is planted: what was written before is written again.
-func (e *engine) writeOlder(s *state, i int) {
+// rewriteOldNames is planted: what was written before is written again.
+func (e *engine) rewriteOldNames(s *state, i int) {
 	n := &s.nodes[i]
-	if planted.OlderVersionApplied.On() && n.older != 0 && n.op == idle && n.older != n.names {
+	if planted.OlderVersionApplied.On() && n.oldNames != 0 && n.op == idle && n.oldNames != n.names {
 		t := *s
-		t.nodes[i].names, t.nodes[i].older = n.older, 0
-		e.add(&t, step{do: writesNames, a: uint8(i)})
+		t.nodes[i].names, t.nodes[i].oldNames = n.oldNames, 0
+		e.add(&t, step{kind: stepWriteNames, a: uint8(i)})
 	}
 }
 
-// begin takes up the rule in force.
-func (e *engine) begin(s *state, i int) {
+// confirmActiveRule takes up the rule in force.
+func (e *engine) confirmActiveRule(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	epoch, r := c.steadyEpoch, c.inForce()
-	if planted.OpensBeforeSteady.On() && c.phase == promoting && c.leader == n.incarnation && n.promoted == c.epoch {
+	epoch, r := c.steadyEpoch, c.activeRule()
+	if planted.OpensBeforeSteady.On() && c.phase == promoting && c.primary == n.incarnation && n.promoted == c.epoch {
 		epoch = c.epoch
-		r = rule{leader: n.incarnation, acks: uint8(e.Acks), version: r.version + 1}
+		r = rule{primary: n.incarnation, acks: uint8(e.Acks), version: r.version + 1}
 		for k := range e.Nodes {
 			if s.conn(i, k).epoch == epoch {
 				r.standbys |= s.nodes[k].incarnation.set()
 			}
 		}
 		r.acks = min(r.acks, r.standbys.count())
-	} else if s.leaders[epoch] != n.incarnation {
+	} else if s.primaries[epoch] != n.incarnation {
 		return
 	}
 	if n.promise > epoch {
@@ -58,27 +58,27 @@ func (e *engine) begin(s *state, i int) {
 	}
 	started := n.opEpoch == epoch && n.opVersion == r.version && n.op != idle || n.confirmEpoch == epoch && n.confirmVersion == r.version
 	if !started {
-		e.take(s, i, epoch, r)
+		e.beginConfirmation(s, i, epoch, r)
 	}
-	if planted.ShrunkBeforeStore.On() && s.used[changes] < e.Changes {
+	if planted.ShrunkBeforeStore.On() && s.used[ruleChanges] < e.RuleChanges {
 		for m := r.standbys; m != 0; m = (m - 1) & r.standbys {
-			if to := e.target(r, r.standbys&^m); to.standbys != r.standbys {
+			if to := e.nextRuleStep(r, r.standbys&^m); to.standbys != r.standbys {
 				to.version = r.version
 				t := *s
-				t.used[changes]++
-				e.take(&t, i, epoch, to)
+				t.used[ruleChanges]++
+				e.beginConfirmation(&t, i, epoch, to)
 			}
 		}
 	}
 }
 
-// take begins the confirmation of a rule; one that is under way is left.
-func (e *engine) take(s *state, i int, epoch uint8, r rule) {
+// beginConfirmation begins the confirmation of a rule; one that is under way is left.
+func (e *engine) beginConfirmation(s *state, i int, epoch uint8, r rule) {
 	n := &s.nodes[i]
 	to := namesEmpty
 	switch {
 	case r.acks > r.standbys.count():
-		to = namesNobody // after a loss: nobody is left who could acknowledge
+		to = namesBlock // after a loss: nobody is left who could acknowledge
 	case r.acks > 0:
 		acks := r.acks
 		if planted.AcksLoweredSilently.On() {
@@ -93,14 +93,14 @@ func (e *engine) take(s *state, i int, epoch uint8, r rule) {
 	}
 	t := *s
 	m := &t.nodes[i]
-	m.forgetOp()
+	m.resetConfirmation()
 	m.op, m.opNames, m.opEpoch, m.opVersion, m.opJoint = begun, to, epoch, r.version, r.standbys
 	if s.store.pending {
 		m.opJoint |= s.store.joint.standbys
 	} else {
 		m.opJoint |= s.store.rule.standbys
 	}
-	e.add(&t, step{do: begins, a: uint8(i), b: r.version})
+	e.add(&t, step{kind: stepBeginConfirm, a: uint8(i), b: r.version})
 }
 
 // writeNames writes the names of the rule, or before that those that nobody fulfils.
@@ -109,18 +109,18 @@ func (e *engine) writeNames(s *state, i int) {
 	t := *s
 	m := &t.nodes[i]
 	if !n.waits && n.opNames != namesEmpty && !planted.CheckpointerNotWaited.On() {
-		m.names, m.op = namesNobody, waiting
-		e.add(&t, step{do: writesNobody, a: uint8(i)})
+		m.names, m.op = namesBlock, waiting
+		e.add(&t, step{kind: stepBlockCommits, a: uint8(i)})
 		return
 	}
-	m.apply()
-	e.add(&t, step{do: writesNames, a: uint8(i)})
+	m.applyNames()
+	e.add(&t, step{kind: stepWriteNames, a: uint8(i)})
 }
 
-// apply writes the names, durably; new sessions show them.
-func (n *node) apply() {
+// applyNames writes the names, durably; new sessions show them.
+func (n *node) applyNames() {
 	if planted.OlderVersionApplied.On() || planted.NamesNotDurable.On() {
-		n.older = n.names
+		n.oldNames = n.names
 	}
 	n.ruleEpoch, n.ruleVersion, n.names, n.op = n.opEpoch, n.opVersion, n.opNames, written
 }
@@ -131,13 +131,13 @@ func (s *state) probe(e *engine, i int) {
 	n.op, n.opProbe = probed, n.end
 	for k := range e.Nodes {
 		c := s.conn(i, k)
-		c.before, c.fresh = c.incarnation != 0, false
+		c.predatesProbe, c.ackedProbe = c.incarnation != 0, false
 	}
 }
 
-// judge looks for WAL senders that may still go by the old names, and counts the members that have flushed
+// verifyProbe looks for WAL senders that may still go by the old names, and counts the members that have flushed
 // the probe.
-func (e *engine) judge(s *state, i int) {
+func (e *engine) verifyProbe(s *state, i int) {
 	n := &s.nodes[i]
 	flushed, stale := uint8(0), false
 	for k := range e.Nodes {
@@ -145,17 +145,17 @@ func (e *engine) judge(s *state, i int) {
 		if c.incarnation == 0 {
 			continue
 		}
-		wanted := n.opNames.counts(c.incarnation, n.opEpoch) && (named(c.epoch, n.opEpoch) || planted.JoinerByPosition.On())
-		if n.opJoint.has(c.incarnation) && c.before && (c.names.counts(c.incarnation, c.epoch) != wanted || c.known && !c.fresh) {
+		wanted := n.opNames.counts(c.incarnation, n.opEpoch) && (epochMatches(c.epoch, n.opEpoch) || planted.JoinerByPosition.On())
+		if n.opJoint.has(c.incarnation) && c.predatesProbe && (c.names.counts(c.incarnation, c.epoch) != wanted || c.replied && !c.ackedProbe) {
 			stale = true
-			if c.receives && e.Stubborn { // it is terminated after a second
+			if c.receives && e.TerminateSenders { // it is terminated after a second
 				t := *s
 				*t.conn(i, k) = conn{}
-				e.add(&t, step{do: terminates, a: uint8(i), b: uint8(k)})
+				e.add(&t, step{kind: stepTerminateSender, a: uint8(i), b: uint8(k)})
 			}
 			continue
 		}
-		if wanted && c.known && c.taken >= n.opProbe {
+		if wanted && c.replied && c.flushed >= n.opProbe {
 			flushed++
 		}
 	}
@@ -175,47 +175,47 @@ func (e *engine) judge(s *state, i int) {
 	t := *s
 	m := &t.nodes[i]
 	m.confirmEpoch, m.confirmVersion = n.opEpoch, n.opVersion
-	m.forgetOp()
+	m.resetConfirmation()
 	for k := range e.Nodes {
 		c := t.conn(i, k)
-		c.before, c.fresh = false, false
+		c.predatesProbe, c.ackedProbe = false, false
 	}
-	e.add(&t, step{do: proves, a: uint8(i), b: n.opVersion})
+	e.add(&t, step{kind: stepVerifyRule, a: uint8(i), b: n.opVersion})
 }
 
-// letIn opens a leader whose rule this very server has proven. When nobody has to acknowledge, the store
+// openPrimary opens a leader whose rule this very server has proven. When nobody has to acknowledge, the store
 // is asked first.
-func (e *engine) letIn(s *state, i int) {
+func (e *engine) openPrimary(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	early := planted.OpensBeforeSteady.On() && n.promoted == c.epoch && n.op == written
 	if !n.open {
-		e.letInFirst(s, i)
+		e.openAfterPromotion(s, i)
 	}
 	if n.open || n.confirmEpoch == 0 && !early {
 		return
 	}
-	current := c.phase == steady && c.epoch == n.confirmEpoch && c.leader == n.incarnation
+	current := c.phase == steady && c.epoch == n.confirmEpoch && c.primary == n.incarnation
 	if n.names == namesEmpty && !current && !early && !planted.CrashedOpensAlone.On() {
 		return
 	}
 	t := *s
-	t.openTo(i)
-	e.add(&t, step{do: opens, a: uint8(i)})
+	t.openToClients(i)
+	e.add(&t, step{kind: stepOpen, a: uint8(i)})
 }
 
-// letInFirst opens a new leader together with the names of its first rule: nobody could acknowledge anything there
+// openAfterPromotion opens a new leader together with the names of its first rule: nobody could acknowledge anything there
 // since it was promoted.
-func (e *engine) letInFirst(s *state, i int) {
+func (e *engine) openAfterPromotion(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	if !n.unbroken || n.promoted != c.steadyEpoch || c.rule.leader != n.incarnation || n.ruleEpoch >= n.promoted || n.promise > n.promoted ||
+	if !n.upSincePromotion || n.promoted != c.steadyEpoch || c.rule.primary != n.incarnation || n.ruleEpoch >= n.promoted || n.promise > n.promoted ||
 		c.pending || c.rule.acks == 0 || c.rule.lost != 0 {
 		return
 	}
 	t := *s
 	m := &t.nodes[i]
-	m.forgetOp()
+	m.resetConfirmation()
 	m.ruleEpoch, m.ruleVersion, m.names = n.promoted, c.rule.version, namesOf(n.promoted, c.rule.acks, c.rule.standbys)
 	m.confirmEpoch, m.confirmVersion = m.ruleEpoch, m.ruleVersion
-	t.openTo(i)
-	e.add(&t, step{do: opensFirst, a: uint8(i)})
+	t.openToClients(i)
+	e.add(&t, step{kind: stepOpenPromoted, a: uint8(i)})
 }

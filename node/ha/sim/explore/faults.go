@@ -6,26 +6,26 @@ import "github.com/pgctl/pgctl/internal/planted"
 func (e *engine) faultSteps(s *state) {
 	for i := range e.Nodes {
 		n := &s.nodes[i]
-		if n.data && n.run != down && s.used[crashes] < e.Crashes {
+		if n.hasData && n.role != down && s.used[crashes] < e.Crashes {
 			t := *s
 			t.used[crashes]++
 			t.crash(e, i)
-			e.add(&t, step{do: crashed, a: uint8(i)})
+			e.add(&t, step{kind: stepCrash, a: uint8(i)})
 		}
-		if n.data && s.used[disks] < e.Disks {
+		if n.hasData && s.used[diskLosses] < e.DiskLosses {
 			t := *s
-			t.used[disks]++
-			t.ruin(e, i)
-			e.add(&t, step{do: diskLost, a: uint8(i)})
+			t.used[diskLosses]++
+			t.discardData(e, i)
+			e.add(&t, step{kind: stepLoseDisk, a: uint8(i)})
 		}
-		if n.run == primary && n.open && n.waits && s.store.phase == promoting && planted.OlderSessionsLeft.On() {
+		if n.role == primary && n.open && n.waits && s.store.phase == promoting && planted.OlderSessionsLeft.On() {
 			t := *s
 			t.acknowledge(i, n.end)
-			e.add(&t, step{do: cancels, a: uint8(i)})
+			e.add(&t, step{kind: stepCancelWait, a: uint8(i)})
 		}
-		if highest, known := s.highest(n); n.run == standby && s.used[strays] < e.Strays && known && n.end < maxLog && highest < 7 {
+		if highest, known := s.highestTimeline(n); n.role == standby && s.used[externalPromotions] < e.ExternalPromotions && known && n.end < maxWAL && highest < 7 {
 			t := *s
-			t.used[strays]++
+			t.used[externalPromotions]++
 			m := &t.nodes[i]
 			if planted.StrayOpen.On() {
 				m.names, m.waits = namesEmpty, false
@@ -35,21 +35,21 @@ func (e *engine) faultSteps(s *state) {
 			}
 			m.upNode, m.upEpoch = 0, 0
 			m.becomePrimary(highest + 1) // a history file that it has is skipped (P3)
-			e.add(&t, step{do: strayPromotes, a: uint8(i)})
+			e.add(&t, step{kind: stepExternalPromote, a: uint8(i)})
 		}
 	}
 }
 
-// highest is the last timeline that a node was ordered to be on, false if its number was not given out yet. Somebody who
+// highestTimeline is the last timeline that a node was ordered to be on, false if its number was not given out yet. Somebody who
 // promotes it by hand before it has received anything of that one could take the same number: only its agent
 // tells that apart, while it sees it, and random walks try that.
-func (s *state) highest(n *node) (uint8, bool) {
-	number := max(n.timeline(n.end), n.mark)
-	if n.ahead == 0 {
+func (s *state) highestTimeline(n *node) (uint8, bool) {
+	number := max(n.timeline(n.end), n.maxTimeline)
+	if n.pendingEpoch == 0 {
 		return number, true
 	}
-	for _, r := range s.store.lines {
-		if r.epoch == n.ahead {
+	for _, r := range s.store.timelines {
+		if r.epoch == n.pendingEpoch {
 			return max(number, r.number), true
 		}
 	}

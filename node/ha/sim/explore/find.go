@@ -2,34 +2,34 @@ package explore
 
 // Find searches the worlds in which bugs show, each up to so many states, until it finds a violation: the
 // number of states that were looked at by then, and the shortest history. Without one, history is nil.
-func Find(bound int) (violation string, states int, history []string) {
-	for _, c := range hunts() {
-		c.States = bound
+func Find(bound int) (violation string, states int, trace []string) {
+	for _, c := range mutationConfigs() {
+		c.MaxStates = bound
 		r := Search(c)
 		states += r.States
 		if r.Violation != "" {
-			return c.Name + ": " + r.Violation, states, r.History
+			return c.Name + ": " + r.Violation, states, r.Trace
 		}
 	}
 	return "", states, nil
 }
 
-// hunts are small worlds that differ in what goes wrong in them.
-func hunts() []Config {
+// mutationConfigs are small worlds that differ in what goes wrong in them.
+func mutationConfigs() []Config {
 	return []Config{
-		{Name: "two from alone", Nodes: 2, Acks: 1, Epochs: 2, Writes: 1, Changes: 1},
-		{Name: "coarse: a stray promotion", Nodes: 3, Acks: 1, Joined: 2, Coarse: true, Epochs: 2, Writes: 1, Strays: 1},
-		{Name: "two, a crash", Nodes: 2, Acks: 1, Joined: 1, Epochs: 2, Writes: 1, Crashes: 1},
-		{Name: "a switchover", Nodes: 3, Acks: 1, Joined: 2, Coarse: true, Epochs: 2, Writes: 1, Plans: 1},
-		{Name: "loss accepted", Nodes: 2, Acks: 1, Coarse: true, Epochs: 3, Writes: 2, Crashes: 1, Losses: 1},
-		{Name: "coarse: a disk", Nodes: 3, Acks: 1, Joined: 2, Coarse: true, Epochs: 2, Writes: 1, Disks: 1, Changes: 1},
-		{Name: "coarse: three", Nodes: 3, Acks: 1, Joined: 2, Coarse: true, Epochs: 3, Writes: 2},
-		{Name: "coarse: rule changes", Nodes: 3, Acks: 2, Joined: 1, Coarse: true, Epochs: 3, Writes: 1, Changes: 2},
-		{Name: "coarse: three, a crash", Nodes: 3, Acks: 1, Joined: 2, Coarse: true, Epochs: 2, Writes: 1, Crashes: 1},
-		{Name: "coarse: two", Nodes: 2, Acks: 1, Joined: 1, Coarse: true, Epochs: 3, Writes: 2, Crashes: 1, Disks: 1},
-		{Name: "coarse: three, three writes", Nodes: 3, Acks: 1, Joined: 2, Coarse: true, Epochs: 3, Writes: 3},
-		{Name: "three of two, one joins", Nodes: 3, Acks: 2, Joined: 1, Epochs: 2, Writes: 1, Changes: 1},
-		{Name: "three, a crash", Nodes: 3, Acks: 1, Joined: 2, Epochs: 2, Writes: 1, Crashes: 1},
-		{Name: "a cut", Nodes: 3, Acks: 2, Joined: 2, Epochs: 2, Writes: 1, Cuts: 1},
+		{Name: "two from alone", Nodes: 2, Acks: 1, Epochs: 2, Writes: 1, RuleChanges: 1},
+		{Name: "coarse: a stray promotion", Nodes: 3, Acks: 1, SyncStandbys: 2, Coarse: true, Epochs: 2, Writes: 1, ExternalPromotions: 1},
+		{Name: "two, a crash", Nodes: 2, Acks: 1, SyncStandbys: 1, Epochs: 2, Writes: 1, Crashes: 1},
+		{Name: "a switchover", Nodes: 3, Acks: 1, SyncStandbys: 2, Coarse: true, Epochs: 2, Writes: 1, Requests: 1},
+		{Name: "loss accepted", Nodes: 2, Acks: 1, Coarse: true, Epochs: 3, Writes: 2, Crashes: 1, LossyFailovers: 1},
+		{Name: "coarse: a disk", Nodes: 3, Acks: 1, SyncStandbys: 2, Coarse: true, Epochs: 2, Writes: 1, DiskLosses: 1, RuleChanges: 1},
+		{Name: "coarse: three", Nodes: 3, Acks: 1, SyncStandbys: 2, Coarse: true, Epochs: 3, Writes: 2},
+		{Name: "coarse: rule changes", Nodes: 3, Acks: 2, SyncStandbys: 1, Coarse: true, Epochs: 3, Writes: 1, RuleChanges: 2},
+		{Name: "coarse: three, a crash", Nodes: 3, Acks: 1, SyncStandbys: 2, Coarse: true, Epochs: 2, Writes: 1, Crashes: 1},
+		{Name: "coarse: two", Nodes: 2, Acks: 1, SyncStandbys: 1, Coarse: true, Epochs: 3, Writes: 2, Crashes: 1, DiskLosses: 1},
+		{Name: "coarse: three, three writes", Nodes: 3, Acks: 1, SyncStandbys: 2, Coarse: true, Epochs: 3, Writes: 3},
+		{Name: "three of two, one joins", Nodes: 3, Acks: 2, SyncStandbys: 1, Epochs: 2, Writes: 1, RuleChanges: 1},
+		{Name: "three, a crash", Nodes: 3, Acks: 1, SyncStandbys: 2, Epochs: 2, Writes: 1, Crashes: 1},
+		{Name: "a cut", Nodes: 3, Acks: 2, SyncStandbys: 2, Epochs: 2, Writes: 1, Disconnects: 1},
 	}
 }

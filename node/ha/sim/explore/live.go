@@ -1,7 +1,7 @@
 package explore
 
-// standstill is the violation of I3.
-const standstill = "I3: from here no commit is possible any more, although nothing goes wrong from now on"
+// livenessViolation is the violation of I3.
+const livenessViolation = "I3: from here no commit is possible any more, although nothing goes wrong from now on"
 
 // edge is a step that is no fault, from the state of a number to one of an identity.
 type edge struct {
@@ -9,52 +9,52 @@ type edge struct {
 	to   uint64
 }
 
-// fault says whether a step is something going wrong, or an operator's doing: neither may be needed for the
+// isExternal says whether a step is something going wrong, or an operator's doing: neither may be needed for the
 // cluster to come back.
-func (d auditEntry) fault() bool {
+func (d stepKind) isExternal() bool {
 	switch d {
-	case crashed, diskLost, breaks, strayPromotes, switches, orders, accepts:
+	case stepCrash, stepLoseDisk, stepDisconnect, stepExternalPromote, stepSwitchover, stepManualFailover, stepLossyFailover:
 		return true
 	}
 	return false
 }
 
-// mark notes what a state of a lively world is: one in which a commit is possible, or one from which that has
+// classify notes what a state of a lively world is: one in which a commit is possible, or one from which that has
 // to be reached. Two more epochs and two more changes of the rule are left to get there.
-func (e *engine) mark(s *state, number uint32) {
-	if !e.Lively {
+func (e *engine) classify(s *state, number uint32) {
+	if !e.Liveness {
 		return
 	}
-	if e.serves(s) {
+	if e.canCommit(s) {
 		e.goals = append(e.goals, number)
-	} else if s.store.epoch+2 <= e.Epochs && (e.Changes == 0 || s.used[changes]+2 <= e.Changes) {
-		e.due = append(e.due, number)
+	} else if s.store.epoch+2 <= e.Epochs && (e.RuleChanges == 0 || s.used[ruleChanges]+2 <= e.RuleChanges) {
+		e.obligations = append(e.obligations, number)
 	}
 }
 
-// serves says whether a client's commit would be acknowledged.
-func (e *engine) serves(s *state) bool {
+// canCommit says whether a client's commit would be acknowledged.
+func (e *engine) canCommit(s *state) bool {
 	c := &s.store
-	at := s.nodeOf(c.leader)
+	at := s.nodeOf(c.primary)
 	if c.phase != steady || at < 0 || c.pending {
 		return false
 	}
 	n := &s.nodes[at]
-	if n.run != primary || !n.open || n.confirmEpoch != c.epoch || n.confirmVersion != c.rule.version {
+	if n.role != primary || !n.open || n.confirmEpoch != c.epoch || n.confirmVersion != c.rule.version {
 		return false
 	}
-	with := uint8(0)
+	syncCount := uint8(0)
 	for i := range e.Nodes {
-		if k := s.conn(at, i); k.receives && !k.stuck && n.names.counts(k.incarnation, k.epoch) {
-			with++
+		if k := s.conn(at, i); k.receives && !k.diverged && n.names.counts(k.incarnation, k.epoch) {
+			syncCount++
 		}
 	}
-	return n.names == namesEmpty || with >= n.names.acks()
+	return n.names == namesEmpty || syncCount >= n.names.acks()
 }
 
-// standsStill finds the nearest state from which no commit can be reached, by walking all steps backwards from
+// findStuckState finds the nearest state from which no commit can be reached, by walking all steps backwards from
 // where one is possible.
-func (s *search) standsStill() (at uint32, stands bool) {
+func (s *search) findStuckState() (at uint32, stuck bool) {
 	from := make([][]uint32, s.seen.len())
 	alive := make([]bool, s.seen.len())
 	var reached []uint32
@@ -77,11 +77,11 @@ func (s *search) standsStill() (at uint32, stands bool) {
 		}
 	}
 	for _, e := range s.engines {
-		for _, due := range e.due {
-			if !alive[due] && (!stands || due < at) {
-				at, stands = due, true
+		for _, due := range e.obligations {
+			if !alive[due] && (!stuck || due < at) {
+				at, stuck = due, true
 			}
 		}
 	}
-	return at, stands
+	return at, stuck
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// missed are the bugs that do not show in these worlds, and why. Those of leases are missed, too.
-var missed = map[planted.Bug]string{
+// undetectable are the bugs that do not show in these worlds, and why. Those of leases are missed, too.
+var undetectable = map[planted.Bug]string{
 	planted.NameWithoutEpoch:   "it takes four epochs and four commits, more than is searched here",
 	planted.OrderByTimeline:    "the store gives out growing numbers; it is liveness that suffers",
 	planted.JoinerByPosition:   "who is taken for proven is still asked to flush when the rule is confirmed",
@@ -25,23 +25,23 @@ var missed = map[planted.Bug]string{
 	planted.SilenceUnasked: "the same",
 }
 
-// TestBugsAreFound: every planted bug shows, but for those that are known to be missed.
-func TestBugsAreFound(t *testing.T) {
+// TestMutationsAreDetected: every planted bug shows, but for those that are known to be missed.
+func TestMutationsAreDetected(t *testing.T) {
 	defer planted.Sow("")
 	leases := []planted.Bug{
 		planted.GrantedByDeposed, planted.GrantedWhileRecruiting, planted.VouchForgotten, planted.StrangerPromoted,
 		planted.LeaseFromReceipt, planted.LeaseWithoutMargin,
 	}
 	for _, bug := range planted.All {
-		if missed[bug] != "" || slices.Contains(leases, bug) {
+		if undetectable[bug] != "" || slices.Contains(leases, bug) {
 			continue
 		}
 		planted.Sow(bug)
-		violation, states, history := Find(150_000)
-		if history == nil {
+		violation, states, trace := Find(150_000)
+		if trace == nil {
 			t.Errorf("NOT FOUND %s, %d states", bug, states)
 			continue
 		}
-		t.Logf("%s: found after %d states, %d steps: %s", bug, states, len(history), violation)
+		t.Logf("%s: found after %d states, %d steps: %s", bug, states, len(trace), violation)
 	}
 }

@@ -9,14 +9,14 @@ import (
 )
 
 // Replay takes the steps of a history that Find gave with this violation, and says whether they still lead to one.
-func Replay(violation string, history []string) bool {
-	at := slices.IndexFunc(hunts(), func(c Config) bool { return strings.HasPrefix(violation, c.Name+": ") })
+func Replay(violation string, trace []string) bool {
+	at := slices.IndexFunc(mutationConfigs(), func(c Config) bool { return strings.HasPrefix(violation, c.Name+": ") })
 	if at < 0 {
 		return false
 	}
-	e := newEngine(hunts()[at], maphash.MakeSeed())
-	states := []state{e.first()} // a line may stand for more than one step
-	for _, line := range history {
+	e := newEngine(mutationConfigs()[at], maphash.MakeSeed())
+	states := []state{e.initialState()} // a line may stand for more than one step
+	for _, line := range trace {
 		var next []state
 		for i := range states {
 			for _, s := range e.successors(&states[i]) {
@@ -27,5 +27,5 @@ func Replay(violation string, history []string) bool {
 		}
 		states = next
 	}
-	return slices.ContainsFunc(states, func(s state) bool { return e.judged(&s) != nothing })
+	return slices.ContainsFunc(states, func(s state) bool { return e.checkInvariants(&s) != noViolation })
 }

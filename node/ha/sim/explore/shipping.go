@@ -35,51 +35,51 @@ func setOf(list []model.Incarnation) incarnations {
 	return s
 }
 
-func (r rule) pgctl() model.SyncRule {
+func (r rule) syncRule() model.SyncRule {
 	return model.SyncRule{
-		Primary: incarnationNames[r.leader], Standbys: r.standbys.list(), Lost: r.lost.list(), Acks: int(r.acks), Version: uint64(r.version),
+		Primary: incarnationNames[r.primary], Standbys: r.standbys.list(), Lost: r.lost.list(), Acks: int(r.acks), Version: uint64(r.version),
 	}
 }
 
 // ruleOf is the reverse; the leader is the one that asked.
-func ruleOf(r model.SyncRule, leader incarnation) rule {
-	return rule{leader: leader, standbys: setOf(r.Standbys), lost: setOf(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
+func ruleOf(r model.SyncRule, prim incarnation) rule {
+	return rule{primary: prim, standbys: setOf(r.Standbys), lost: setOf(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
 }
 
-// recruitment is a question to ha.Enough.
-type recruitment struct {
+// quorumKey is a question to ha.Enough.
+type quorumKey struct {
 	rule     rule
 	recruits incarnations
 }
 
-func (e *engine) enough(r rule, recruits incarnations) bool {
+func (e *engine) hasQuorum(r rule, recruits incarnations) bool {
 	r.version = 0
-	key := recruitment{r, recruits}
-	if enough, known := e.recruited[key]; known {
+	key := quorumKey{r, recruits}
+	if enough, known := e.quorums[key]; known {
 		return enough
 	}
 	set := ha.Incarnations{}
 	for _, name := range recruits.list() {
 		set[name] = true
 	}
-	enough := ha.Enough(r.pgctl(), set)
-	e.recruited[key] = enough
+	enough := ha.Enough(r.syncRule(), set)
+	e.quorums[key] = enough
 	return enough
 }
 
-func joint(a, b rule) rule { return ruleOf(ha.Joint(a.pgctl(), b.pgctl()), a.leader) }
+func joint(a, b rule) rule { return ruleOf(ha.Joint(a.syncRule(), b.syncRule()), a.primary) }
 
-// change is a question to ha.Target.
-type change struct {
+// ruleStepKey is a question to ha.Target.
+type ruleStepKey struct {
 	from   rule
 	wanted incarnations
 }
 
-// target is the next step from a rule towards those wanted, with version 0; it is the rule itself where
+// nextRuleStep is the next step from a rule towards those wanted, with version 0; it is the rule itself where
 // there is none.
-func (e *engine) target(from rule, wanted incarnations) rule {
+func (e *engine) nextRuleStep(from rule, wanted incarnations) rule {
 	from.version = 0
-	key := change{from, wanted}
+	key := ruleStepKey{from, wanted}
 	if to, known := e.targets[key]; known {
 		return to
 	}
@@ -87,8 +87,8 @@ func (e *engine) target(from rule, wanted incarnations) rule {
 	if !e.Strict {
 		acks = min(acks, int(wanted.count()))
 	}
-	if target, changes := ha.Target(from.pgctl(), wanted.list(), acks, e.Strict); changes {
-		to = ruleOf(target, from.leader)
+	if target, changes := ha.Target(from.syncRule(), wanted.list(), acks, e.Strict); changes {
+		to = ruleOf(target, from.primary)
 	}
 	e.targets[key] = to
 	return to
@@ -97,34 +97,34 @@ func (e *engine) target(from rule, wanted incarnations) rule {
 // leadership is the store as the Leadership that it stands for.
 func (s *store) leadership() model.Leadership {
 	l := model.Leadership{
-		Cluster: "small", Mode: model.Quorum, Epoch: model.Epoch(s.epoch), Primary: incarnationNames[s.leader],
+		Cluster: "small", Mode: model.Quorum, Epoch: model.Epoch(s.epoch), Primary: incarnationNames[s.primary],
 		Phase:       [...]model.Phase{steady: model.Steady, recruiting: model.Recruiting, promoting: model.Promoting}[s.phase],
-		SteadyEpoch: model.Epoch(s.steadyEpoch), Serving: true, Rule: s.rule.pgctl(), SystemID: "1",
+		SteadyEpoch: model.Epoch(s.steadyEpoch), Serving: true, Rule: s.rule.syncRule(), SystemID: "1",
 	}
 	if s.pending {
-		next, joint := s.next.pgctl(), s.joint.pgctl()
+		next, joint := s.next.syncRule(), s.joint.syncRule()
 		l.NextRule, l.Joint = &next, &joint
 	}
-	if p := s.plan; p.on {
+	if p := s.plan; p.active {
 		l.Switchover = &model.Switchover{
 			From: incarnationNames[p.from], To: incarnationNames[p.to], Timeout: ha.SwitchoverWithin, Released: p.released, Lossy: p.lossy,
 		}
 	}
-	for _, r := range s.lines {
+	for _, r := range s.timelines {
 		if r.number == 0 {
 			break
 		}
 		l.History = append(l.History, model.TimelineRecord{
-			Timeline: model.Timeline(r.number), Epoch: model.Epoch(r.epoch), Primary: incarnationNames[r.leader], Parent: model.Timeline(r.parent),
-			Switch: model.LSN(r.left), State: [...]model.TimelineState{model.TimelineAllocated, model.TimelineSteady, model.TimelineFailed}[r.state],
+			Timeline: model.Timeline(r.number), Epoch: model.Epoch(r.epoch), Primary: incarnationNames[r.primary], Parent: model.Timeline(r.parent),
+			Switch: model.LSN(r.switchPoint), State: [...]model.TimelineState{model.TimelineAllocated, model.TimelineSteady, model.TimelineFailed}[r.state],
 		})
 	}
 	return l
 }
 
-// standing is a question to ha.Rank.
-type standing struct {
-	lines                       [maxLines]line
+// rankKey is a question to ha.Rank.
+type rankKey struct {
+	timelines                   [maxTimelines]timelineRecord
 	timeline, end, parent, left uint8
 }
 
@@ -132,7 +132,7 @@ type standing struct {
 func (e *engine) rank(s *store, n *node) model.Position {
 	timeline, end := n.position()
 	parent, left := n.parent()
-	key := standing{s.lines, timeline, end, parent, left}
+	key := rankKey{s.timelines, timeline, end, parent, left}
 	if p, known := e.ranks[key]; known {
 		return p
 	}
@@ -143,23 +143,23 @@ func (e *engine) rank(s *store, n *node) model.Position {
 	return p
 }
 
-// commit is a question to the store's own checks.
-type commit struct{ before, after store }
+// transitionKey is a question to the store's own checks.
+type transitionKey struct{ before, after store }
 
-// accepted says why the store, or ha.Check of what is the same for every view, would refuse a change of
+// validateTransition says why the store, or ha.Check of what is the same for every view, would refuse a change of
 // the leadership, or "".
-func (e *engine) accepted(before, after *store) string {
-	key := commit{*before, *after}
-	if why, known := e.commits[key]; known {
-		return why
+func (e *engine) validateTransition(before, after *store) string {
+	key := transitionKey{*before, *after}
+	if reason, known := e.rejections[key]; known {
+		return reason
 	}
 	old, next := before.leadership(), after.leadership()
-	why := ""
+	reason := ""
 	if err := next.Check(); err != nil {
-		why = fmt.Sprint(err)
+		reason = fmt.Sprint(err)
 	} else if err := old.CheckSuccessor(&next); err != nil {
-		why = fmt.Sprint(err)
+		reason = fmt.Sprint(err)
 	}
-	e.commits[key] = why
-	return why
+	e.rejections[key] = reason
+	return reason
 }

@@ -9,4 +9,4 @@ import (
 )
 
 // sown says whether a bug is planted.
-func sown() bool { return slices.ContainsFunc(planted.All, planted.Bug.On) }
+func mutationEnabled() bool { return slices.ContainsFunc(planted.All, planted.Bug.On) }

@@ -3,4 +3,4 @@
 package explore
 
 // sown is false: nothing is planted in what is built without the tag mutations.
-func sown() bool { return false }
+func mutationEnabled() bool { return false }

@@ -5,12 +5,12 @@ import "github.com/pgctl/pgctl/internal/planted"
 // The bounds of any world. Everything in a state is a small number, so that it is copied, compared and
 // hashed as it lies in memory.
 const (
-	maxNodes  = 4
-	maxLog    = 8  // records
-	maxEpochs = 8  // above the highest
-	maxLines  = 6  // timelines
-	maxAcked  = 4  // commits that clients saw
-	maxConns  = 16 // from every node to every node
+	maxNodes     = 4
+	maxWAL       = 8  // records
+	maxEpochs    = 8  // above the highest
+	maxTimelines = 6  // timelines
+	maxAcked     = 4  // commits that clients saw
+	maxConns     = 16 // from every node to every node
 )
 
 // incarnation is one life of one data directory: the first ones are 1, 2, …, one for each node; the next
@@ -34,7 +34,7 @@ func (s incarnations) count() uint8 {
 
 // rule is a model.Rule.
 type rule struct {
-	leader   incarnation
+	primary  incarnation
 	standbys incarnations
 	lost     incarnations
 	acks     uint8
@@ -46,8 +46,8 @@ type names uint16
 
 // The names that mean something else.
 const (
-	namesEmpty  names = 0      // commits wait for nobody
-	namesNobody names = 0xffff // commits wait for one who does not exist
+	namesEmpty names = 0      // commits wait for nobody
+	namesBlock names = 0xffff // commits wait for one who does not exist
 )
 
 func namesOf(epoch, acks uint8, members incarnations) names {
@@ -60,11 +60,11 @@ func (n names) members() incarnations { return incarnations(n) }
 
 // counts says whether answers under an epoch's name of a life count.
 func (n names) counts(l incarnation, epoch uint8) bool {
-	return n != namesEmpty && n != namesNobody && named(epoch, n.epoch()) && n.members().has(l)
+	return n != namesEmpty && n != namesBlock && epochMatches(epoch, n.epoch()) && n.members().has(l)
 }
 
-// named says whether a member's name is one of an epoch.
-func named(has, epoch uint8) bool { return has == epoch || planted.NameWithoutEpoch.On() }
+// epochMatches says whether a member's name is one of an epoch.
+func epochMatches(has, epoch uint8) bool { return has == epoch || planted.NameWithoutEpoch.On() }
 
 // The states of a server.
 const (
@@ -84,40 +84,40 @@ const (
 
 // node is a host with one instance.
 type node struct {
-	names   names // in the server's files, and as new sessions show them
-	opNames names
-	older   names // planted: what was written before, or not fsynced
-	log     [maxLog]record
+	names    names // in the server's files, and as new sessions show them
+	opNames  names
+	oldNames names // planted: what was written before, or not fsynced
+	wal      [maxWAL]record
 
 	incarnation incarnation
 	end         uint8 // of the log
 	flushed     uint8 // of that, what survives a power loss
-	run         uint8
-	data        bool // there is a directory
-	unmade      bool // there has not been one of this life yet
-	leads       bool // of the directory: it has no standby.signal
+	role        uint8
+	hasData     bool // there is a directory
+	needsClone  bool // there has not been one of this life yet
+	primaryDir  bool // of the directory: it has no standby.signal
 
 	// what the agent keeps of the life, durably
-	promise     uint8 // nothing is acknowledged to leaders of older epochs
-	mark        uint8 // the highest timeline that it was ordered to be on
-	ahead       uint8 // the number given out in this epoch may come, too: whom it follows was yet to be promoted
-	ruleEpoch   uint8 // the rule written last
-	ruleVersion uint8
-	promoted    uint8 // the epoch of its last promotion
-	promotedAt  uint8 // the end of its first record
-	rewinding   uint8 // the epoch of the source of a rewind that has not ended
-	claim       uint8 // the end that a half-rewound log seems to have
+	promise      uint8 // nothing is acknowledged to leaders of older epochs
+	maxTimeline  uint8 // the highest timeline that it was ordered to be on
+	pendingEpoch uint8 // the number given out in this epoch may come, too: whom it follows was yet to be promoted
+	ruleEpoch    uint8 // the rule written last
+	ruleVersion  uint8
+	promoted     uint8 // the epoch of its last promotion
+	promotedAt   uint8 // the end of its first record
+	rewindEpoch  uint8 // the epoch of the source of a rewind that has not ended
+	apparentEnd  uint8 // the end that a half-rewound log seems to have
 
-	seen uint8 // the epoch that its agent has acted on: from then on it knows of no older one
+	seenEpoch uint8 // the epoch that its agent has acted on: from then on it knows of no older one
 
 	// the server
-	upNode   uint8 // from which node it streams, plus 1, as configured
-	upEpoch  uint8 // under which epoch's name
-	waits    bool  // the checkpointer's flag: commits wait
-	open     bool  // clients are let in
-	unbroken bool  // it has run since it was promoted
-	closed   uint8 // up to here nobody waits for commits any more: their sessions are gone
-	release  uint8 // up to here commits were acknowledged
+	upNode           uint8 // from which node it streams, plus 1, as configured
+	upEpoch          uint8 // under which epoch's name
+	waits            bool  // the checkpointer's flag: commits wait
+	open             bool  // clients are let in
+	upSincePromotion bool  // it has run since it was promoted
+	abandoned        uint8 // up to here nobody waits for commits any more: their sessions are gone
+	release          uint8 // up to here commits were acknowledged
 
 	// the agent's memory
 	op             uint8 // stage of the confirmation under way
@@ -127,41 +127,41 @@ type node struct {
 	opProbe        uint8
 	confirmEpoch   uint8
 	confirmVersion uint8
-	unsure         bool  // planted: it restarted and has not read to the end of its log
+	replaying      bool  // planted: it restarted and has not read to the end of its log
 	restored       uint8 // planted: the upstream that a restart brings back
 	restoredEpoch  uint8
 }
 
 // conn is a replication connection as its upstream has it.
 type conn struct {
-	names       names // the WAL sender's own copy
-	incarnation incarnation
-	epoch       uint8 // of its name, 0 with life 0: there is no sender
-	reported    uint8 // the receiver's last word
-	taken       uint8 // what the sender knows of it
-	ghost       uint8 // planted: a second connection of the same member
-	receives    bool  // the receiver is there
-	known       bool  // the sender has heard it
-	stuck       bool  // the receiver's log left the sender's: nothing will be appended
-	before      bool  // it may go by names older than the probe's
-	fresh       bool  // it answered the probe
+	names         names // the WAL sender's own copy
+	incarnation   incarnation
+	epoch         uint8 // of its name, 0 with life 0: there is no sender
+	reported      uint8 // the receiver's last word
+	flushed       uint8 // what the sender knows of it
+	duplicate     uint8 // planted: a second connection of the same member
+	receives      bool  // the receiver is there
+	replied       bool  // the sender has heard it
+	diverged      bool  // the receiver's log left the sender's: nothing will be appended
+	predatesProbe bool  // it may go by names older than the probe's
+	ackedProbe    bool  // it answered the probe
 }
 
-// line is a model.TimelineRecord. Its number is its place, plus 1, in state.lines.
-type line struct {
-	number uint8
-	epoch  uint8
-	leader incarnation
-	parent uint8
-	left   uint8
-	state  uint8
+// timelineRecord is a model.TimelineRecord. Its number is its place, plus 1, in state.lines.
+type timelineRecord struct {
+	number      uint8
+	epoch       uint8
+	primary     incarnation
+	parent      uint8
+	switchPoint uint8
+	state       uint8
 }
 
 // What became of a timeline.
 const (
-	given uint8 = iota
-	settled
-	failed
+	timelineAllocated uint8 = iota
+	timelineSteady
+	timelineFailed
 )
 
 // The phases that occur.
@@ -174,7 +174,7 @@ const (
 // plan is a switchover under way.
 type plan struct {
 	from, to incarnation
-	on       bool
+	active   bool
 	stopped  bool
 	released bool
 	lossy    bool
@@ -183,11 +183,11 @@ type plan struct {
 // store is a model.Leadership.
 type store struct {
 	rule, next, joint rule
-	lines             [maxLines]line
+	timelines         [maxTimelines]timelineRecord
 	plan              plan
 	epoch             uint8
 	phase             uint8
-	leader            incarnation
+	primary           incarnation
 	steadyEpoch       uint8
 	pending           bool // there is a next rule
 	late              bool // planted: the history is completed later
@@ -206,31 +206,31 @@ type state struct {
 	store store
 
 	// what only the oracle knows
-	acked   [maxAcked]acked
-	by      [maxEpochs]incarnation // who acknowledged in an epoch
-	leaders [maxEpochs]incarnation // whom the store ever let lead
-	ruled   [maxEpochs]bool        // and whether it was steady
+	acked     [maxAcked]acked
+	ackedBy   [maxEpochs]incarnation // who acknowledged in an epoch
+	primaries [maxEpochs]incarnation // whom the store ever let lead
+	wasSteady [maxEpochs]bool        // and whether it was steady
 
-	heirs [maxEpochs]incarnation // who was to take over in an epoch that began with a switchover
+	targets [maxEpochs]incarnation // who was to take over in an epoch that began with a switchover
 
-	heard  incarnations // whose pledge of this epoch was heard
-	used   [faults]uint8
-	halted uint8 // where the old leader of a switchover ended when it was stopped in this epoch
-	bad    wrong
+	promised   incarnations // whose pledge of this epoch was heard
+	used       [numBudgets]uint8
+	shutdownAt uint8 // where the old leader of a switchover ended when it was stopped in this epoch
+	violation  violationKind
 }
 
 // The things that happen only so often in a world.
 const (
 	writes uint8 = iota
 	crashes
-	disks
-	cuts
-	strays
-	changes
-	plans
-	losses
-	fetches
-	faults
+	diskLosses
+	disconnects
+	externalPromotions
+	ruleChanges
+	requests
+	lossyFailovers
+	catchUps
+	numBudgets
 )
 
 func (s *state) conn(up, down int) *conn { return &s.conns[up*maxNodes+down] }
@@ -255,47 +255,47 @@ func (s *state) receiver(n int) int {
 	return -1
 }
 
-// inForce is the rule that the leader's names follow.
-func (s *store) inForce() rule {
+// activeRule is the rule that the leader's names follow.
+func (s *store) activeRule() rule {
 	if s.pending {
 		return s.next
 	}
 	return s.rule
 }
 
-// binding is the rule that a recruitment has to satisfy.
-func (s *store) binding() rule {
+// electionRule is the rule that a recruitment has to satisfy.
+func (s *store) electionRule() rule {
 	if s.pending {
 		return s.joint
 	}
 	return s.rule
 }
 
-// line finds the entry of a timeline.
-func (s *store) line(number uint8) *line {
-	for i := range s.lines {
-		if number != 0 && s.lines[i].number == number {
-			return &s.lines[i]
+// timeline finds the entry of a timeline.
+func (s *store) timeline(number uint8) *timelineRecord {
+	for i := range s.timelines {
+		if number != 0 && s.timelines[i].number == number {
+			return &s.timelines[i]
 		}
 	}
 	return nil
 }
 
-// last is the entry that was made last.
-func (s *store) last() *line {
+// lastTimeline is the entry that was made last.
+func (s *store) lastTimeline() *timelineRecord {
 	at := 0
-	for i := range s.lines {
-		if s.lines[i].number != 0 {
+	for i := range s.timelines {
+		if s.timelines[i].number != 0 {
 			at = i
 		}
 	}
-	return &s.lines[at]
+	return &s.timelines[at]
 }
 
 // chosen says whether somebody was chosen since the last steady epoch.
 func (s *store) chosen() bool {
-	for i := range s.lines {
-		if s.lines[i].number != 0 && s.lines[i].epoch > s.steadyEpoch {
+	for i := range s.timelines {
+		if s.timelines[i].number != 0 && s.timelines[i].epoch > s.steadyEpoch {
 			return true
 		}
 	}

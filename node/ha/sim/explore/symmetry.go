@@ -45,7 +45,7 @@ func permutations(nodes int) []permutation {
 }
 
 func (p *permutation) names(n names) names {
-	if n == namesNobody {
+	if n == namesBlock {
 		return n
 	}
 	return n&^255 | names(p.sets[n.members()])
@@ -56,7 +56,7 @@ func (p *permutation) record(r record) record {
 }
 
 func (p *permutation) rule(r *rule) {
-	r.leader, r.standbys, r.lost = p.incarnations[r.leader], p.sets[r.standbys], p.sets[r.lost]
+	r.primary, r.standbys, r.lost = p.incarnations[r.primary], p.sets[r.standbys], p.sets[r.lost]
 }
 
 // apply writes a state with other numbers into t.
@@ -65,7 +65,7 @@ func (p *permutation) apply(s, t *state, nodes int) {
 	for i := range nodes {
 		n := &t.nodes[p.nodes[i]]
 		*n = s.nodes[i]
-		n.names, n.opNames, n.older = p.names(n.names), p.names(n.opNames), p.names(n.older)
+		n.names, n.opNames, n.oldNames = p.names(n.names), p.names(n.opNames), p.names(n.oldNames)
 		n.incarnation, n.opJoint = p.incarnations[n.incarnation], p.sets[n.opJoint]
 		if n.upNode != 0 {
 			n.upNode = p.nodes[n.upNode-1] + 1
@@ -74,7 +74,7 @@ func (p *permutation) apply(s, t *state, nodes int) {
 			n.restored = p.nodes[n.restored-1] + 1
 		}
 		for k := range n.end {
-			n.log[k] = p.record(n.log[k])
+			n.wal[k] = p.record(n.wal[k])
 		}
 		for k := range nodes {
 			c := t.conn(int(p.nodes[i]), int(p.nodes[k]))
@@ -82,22 +82,22 @@ func (p *permutation) apply(s, t *state, nodes int) {
 			c.names, c.incarnation = p.names(c.names), p.incarnations[c.incarnation]
 		}
 	}
-	t.heard = p.sets[s.heard]
+	t.promised = p.sets[s.promised]
 	c := &t.store
 	p.rule(&c.rule)
 	p.rule(&c.next)
 	p.rule(&c.joint)
-	c.leader, c.plan.from, c.plan.to = p.incarnations[c.leader], p.incarnations[c.plan.from], p.incarnations[c.plan.to]
-	for k := range c.lines {
-		c.lines[k].leader = p.incarnations[c.lines[k].leader]
+	c.primary, c.plan.from, c.plan.to = p.incarnations[c.primary], p.incarnations[c.plan.from], p.incarnations[c.plan.to]
+	for k := range c.timelines {
+		c.timelines[k].primary = p.incarnations[c.timelines[k].primary]
 	}
-	for k := range t.by {
-		t.by[k], t.leaders[k], t.heirs[k] = p.incarnations[t.by[k]], p.incarnations[t.leaders[k]], p.incarnations[t.heirs[k]]
+	for k := range t.ackedBy {
+		t.ackedBy[k], t.primaries[k], t.targets[k] = p.incarnations[t.ackedBy[k]], p.incarnations[t.primaries[k]], p.incarnations[t.targets[k]]
 	}
 	t.acked = [maxAcked]acked{}
 	for _, a := range s.acked {
 		if a.at != 0 {
-			t.note(acked{p.record(a.record), a.at})
+			t.recordAck(acked{p.record(a.record), a.at})
 		}
 	}
 }
@@ -114,19 +114,19 @@ func (s *state) profile(i int) uint64 {
 		}
 		return x
 	}
-	key := bits(n.data, n.leads, n.open, n.waits, c.leader == n.incarnation, c.rule.leader == n.incarnation, c.rule.standbys.has(n.incarnation), c.next.standbys.has(n.incarnation), c.joint.standbys.has(n.incarnation))
-	for _, x := range []uint8{n.run, n.end, n.promise, n.mark, n.promoted, n.upEpoch, n.op} {
+	key := bits(n.hasData, n.primaryDir, n.open, n.waits, c.primary == n.incarnation, c.rule.primary == n.incarnation, c.rule.standbys.has(n.incarnation), c.next.standbys.has(n.incarnation), c.joint.standbys.has(n.incarnation))
+	for _, x := range []uint8{n.role, n.end, n.promise, n.maxTimeline, n.promoted, n.upEpoch, n.op} {
 		key = key<<4 | uint64(x&15)
 	}
-	log := uint64(0)
-	for _, r := range n.log {
-		log = log*31 + uint64(r&0xe1)
+	wal := uint64(0)
+	for _, r := range n.wal {
+		wal = wal*31 + uint64(r&0xe1)
 	}
-	return key ^ log<<37
+	return key ^ wal<<37
 }
 
-// identity is the same for states that differ only in the numbers of nodes.
-func (e *engine) identity(s *state) uint64 {
+// fingerprint is the same for states that differ only in the numbers of nodes.
+func (e *engine) fingerprint(s *state) uint64 {
 	var profiles [maxNodes]uint64
 	for i := range e.Nodes {
 		profiles[i] = s.profile(i)

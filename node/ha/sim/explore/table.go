@@ -4,53 +4,55 @@ import "slices"
 
 // table is the set of the states that were found, by their identities, with how each was reached first.
 type table struct {
-	found []entry
-	slots []uint32 // open addressing: number of an entry, plus 1
+	entries []entry
+	slots   []uint32 // open addressing: number of an entry, plus 1
 }
 
 type entry struct {
-	identity uint64
-	parent   uint32
-	step     step
+	fingerprint uint64
+	parent      uint32
+	step        step
 }
 
-func (t *table) len() int { return len(t.found) }
+func (t *table) len() int { return len(t.entries) }
 
 // slot is where an identity is, or would be.
-func (t *table) slot(identity uint64) int {
+func (t *table) slot(fingerprint uint64) int {
 	mask := uint64(len(t.slots) - 1)
-	at := identity & mask
-	for t.slots[at] != 0 && t.found[t.slots[at]-1].identity != identity {
+	at := fingerprint & mask
+	for t.slots[at] != 0 && t.entries[t.slots[at]-1].fingerprint != fingerprint {
 		at = (at + 1) & mask
 	}
 	return int(at)
 }
 
-func (t *table) has(identity uint64) bool { return len(t.slots) > 0 && t.slots[t.slot(identity)] != 0 }
+func (t *table) has(fingerprint uint64) bool {
+	return len(t.slots) > 0 && t.slots[t.slot(fingerprint)] != 0
+}
 
 // add notes a state; added says whether it is new.
-func (t *table) add(identity uint64, parent uint32, how step) (number uint32, added bool) {
-	if len(t.found)*2 >= len(t.slots) {
+func (t *table) add(fingerprint uint64, parent uint32, how step) (number uint32, added bool) {
+	if len(t.entries)*2 >= len(t.slots) {
 		t.slots = make([]uint32, max(1024, 2*len(t.slots)))
-		for i := range t.found {
-			t.slots[t.slot(t.found[i].identity)] = uint32(i + 1)
+		for i := range t.entries {
+			t.slots[t.slot(t.entries[i].fingerprint)] = uint32(i + 1)
 		}
 	}
-	at := t.slot(identity)
+	at := t.slot(fingerprint)
 	if t.slots[at] != 0 {
 		return t.slots[at] - 1, false
 	}
-	t.found = append(t.found, entry{identity, parent, how})
-	t.slots[at] = uint32(len(t.found))
-	return uint32(len(t.found) - 1), true
+	t.entries = append(t.entries, entry{fingerprint, parent, how})
+	t.slots[at] = uint32(len(t.entries))
+	return uint32(len(t.entries) - 1), true
 }
 
-// history is what happened until a state, one line a step.
-func (t *table) history(number uint32) []string {
+// trace is what happened until a state, one line a step.
+func (t *table) trace(number uint32) []string {
 	var lines []string
 	for number != 0 {
-		lines = append(lines, t.found[number].step.text())
-		number = t.found[number].parent
+		lines = append(lines, t.entries[number].step.text())
+		number = t.entries[number].parent
 	}
 	slices.Reverse(lines)
 	return lines

@@ -9,22 +9,22 @@ import (
 )
 
 func main() {
-	worlds, states, complete, violations := 0, 0, 0, 0
-	for _, c := range explore.Worlds() {
+	configs, states, complete, violations := 0, 0, 0, 0
+	for _, c := range explore.AllConfigs() {
 		r := explore.Search(c)
 		fmt.Println(r)
-		worlds, states = worlds+1, states+r.States
+		configs, states = configs+1, states+r.States
 		if r.Complete {
 			complete++
 		}
 		if r.Violation != "" {
 			violations++
 		}
-		for _, line := range r.History {
+		for _, line := range r.Trace {
 			fmt.Println("   ", line)
 		}
 	}
-	fmt.Printf("%d worlds, %d of them completely, %d states, %d violations\n", worlds, complete, states, violations)
+	fmt.Printf("%d worlds, %d of them completely, %d states, %d violations\n", configs, complete, states, violations)
 	if violations > 0 {
 		os.Exit(1)
 	}
