@@ -17,20 +17,20 @@ const (
 	controlTimeout = 5 * time.Second
 )
 
-// request is what a command tells the router; the answer is a text, empty when it was done.
+// request is a command for the router. The response is a JSON string: an error message, or empty on success.
 type request struct {
 	Action  string        `json:"do"`             // ask, reset, delay, lose, cut, hold, release
-	Host    netip.Addr    `json:"host,omitzero"`  // whose packets are held
-	From    string        `json:"from,omitempty"` // data centers: where the packets come from
-	To      string        `json:"to,omitempty"`   // and where they go
+	Host    netip.Addr    `json:"host,omitzero"`  // for hold and release
+	From    string        `json:"from,omitempty"` // source data center
+	To      string        `json:"to,omitempty"`   // destination data center
 	Delay   time.Duration `json:"delay,omitempty"`
 	Jitter  time.Duration `json:"jitter,omitempty"`
 	Percent float64       `json:"percent,omitempty"`
 }
 
-// serve answers commands on a socket, until that is closed.
+// serve handles requests on a Unix socket until the returned listener is closed.
 func (r *router) serve(path string) (net.Listener, error) {
-	_ = os.Remove(path) // of a router that was killed
+	_ = os.Remove(path) // stale socket of a killed router
 	socket, err := net.Listen("unix", path)
 	if err != nil {
 		return nil, err
@@ -59,11 +59,10 @@ func (r *router) handle(conn net.Conn) {
 	if err != nil {
 		text = err.Error()
 	}
-	_ = json.NewEncoder(conn).Encode(text) // who asked is gone otherwise
+	_ = json.NewEncoder(conn).Encode(text) // fails only if the caller is gone
 }
 
-// apply changes links: one, or all of them. A packet that is under way arrives as it would have, unless
-// its link is cut.
+// apply executes a request. Packets in flight keep their delivery time unless their link is cut.
 func (r *router) apply(req request) error {
 	var change func(*linkFaults)
 	switch req.Action {
@@ -86,11 +85,11 @@ func (r *router) apply(req request) error {
 	case "cut":
 		change = func(l *linkFaults) { l.cut = true }
 	default:
-		return fmt.Errorf("the router does not know %q", req.Action)
+		return fmt.Errorf("unknown router action %q", req.Action)
 	}
 	from, to := slices.Index(r.sites, req.From), slices.Index(r.sites, req.To)
 	if from < 0 || to < 0 || from == to {
-		return fmt.Errorf("there is no link from %q to %q: the data centers are %v", req.From, req.To, r.sites)
+		return fmt.Errorf("no link from %q to %q; the data centers are %v", req.From, req.To, r.sites)
 	}
 	r.lines[from][to].change(change)
 	return nil
@@ -110,13 +109,13 @@ func (l *line) change(update func(*linkFaults)) {
 	update(&l.faults)
 }
 
-// callRouter sends a command to the router.
+// callRouter sends a request to the router and waits for the result.
 func (l *Lab) callRouter(ctx context.Context, req request) error {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", l.file(controlSocket))
 	if err != nil {
-		return fmt.Errorf("the router does not answer: %w", err)
+		return fmt.Errorf("connect to router: %w", err)
 	}
 	defer conn.Close()
 	deadline, _ := ctx.Deadline()

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const diskSize = 8 << 30 // of a sparse file
+const diskSize = 8 << 30 // bytes; the image is sparse
 
-// From linux/fs.h; x/sys has no names for them.
+// Constants from linux/fs.h that x/sys does not define.
 const (
 	fiFreeze   = 0xc0045877
 	fiThaw     = 0xc0045878
@@ -23,7 +23,7 @@ const (
 func (h Host) disk() string   { return h.file("disk") }
 func (h Host) filler() string { return h.disk() + "/.filler" }
 
-// makeDisk makes a host's file system in a file.
+// makeDisk creates the ext4 image of the host's data disk.
 func (h Host) makeDisk(ctx context.Context) error {
 	image := h.file("disk.img")
 	file, err := os.Create(image)
@@ -37,7 +37,7 @@ func (h Host) makeDisk(ctx context.Context) error {
 	return err
 }
 
-// FillDisk leaves no block free on a host's disk.
+// FillDisk allocates all free space on the host's data disk.
 func (l *Lab) FillDisk(h Host) error {
 	file, err := os.OpenFile(h.filler(), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -45,7 +45,7 @@ func (l *Lab) FillDisk(h Host) error {
 	}
 	defer file.Close()
 	var size int64
-	// Ever smaller pieces, so that the last free block is found.
+	// Shrink the allocation size until the last block is taken.
 	for piece := int64(64 << 20); piece >= 4<<10; {
 		switch err := unix.Fallocate(int(file.Fd()), 0, size, piece); {
 		case err == nil:
@@ -59,7 +59,7 @@ func (l *Lab) FillDisk(h Host) error {
 	return nil
 }
 
-// FreeDisk takes away what FillDisk wrote.
+// FreeDisk releases the space allocated by FillDisk.
 func (l *Lab) FreeDisk(h Host) error {
 	if err := os.Remove(h.filler()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -67,13 +67,13 @@ func (l *Lab) FreeDisk(h Host) error {
 	return nil
 }
 
-// StallDisk lets every write to a host's disk wait until FlowDisk.
+// StallDisk blocks all writes to the host's data disk until ResumeDisk is called.
 func (l *Lab) StallDisk(h Host) error { return h.ioctl(fiFreeze, 0) }
 
-// FlowDisk ends a stall.
+// ResumeDisk undoes StallDisk. It fails if the disk is not stalled.
 func (l *Lab) FlowDisk(h Host) error { return h.ioctl(fiThaw, 0) }
 
-// unstall ends a stall if there is one.
+// unstall is like ResumeDisk but succeeds if the disk is not stalled.
 func (l *Lab) unstall(h Host) error {
 	if err := h.ioctl(fiThaw, 0); err != nil && !errors.Is(err, unix.EINVAL) {
 		return err
@@ -81,16 +81,17 @@ func (l *Lab) unstall(h Host) error {
 	return nil
 }
 
-// dropCache leaves of a dead host's disk only what had reached it, and mounts that again.
+// dropCache discards the unsynced writes of a halted host and remounts its data disk.
 func (l *Lab) dropCache(ctx context.Context, h Host) error {
 	if err := h.ioctl(fsShutdown, noLogFlush); err != nil {
 		return err
 	}
-	// Removing the folder unmounts it in every namespace.
-	if err := errors.Join(unix.Unmount(h.disk(), unix.MNT_DETACH), os.Remove(h.disk()), os.Mkdir(h.disk(), 0o755)); err != nil {
+	// Removing the mount point unmounts it in every namespace.
+	err := errors.Join(unix.Unmount(h.disk(), unix.MNT_DETACH), os.Remove(h.disk()), os.Mkdir(h.disk(), 0o755))
+	if err != nil {
 		return err
 	}
-	err := await(ctx, killTimeout, "the disk of "+h.Name+" is still in use", func() bool {
+	err = await(ctx, killTimeout, "the disk of "+h.Name+" is still in use", func() bool {
 		devices, err := run(ctx, "losetup", "--associated", h.file("disk.img"))
 		return err == nil && devices == ""
 	})
@@ -107,8 +108,10 @@ func (h Host) ioctl(request uint, flags int) error {
 	}
 	defer dir.Close()
 	var own, parent unix.Stat_t
-	if err := errors.Join(unix.Fstat(int(dir.Fd()), &own), unix.Stat(h.dir, &parent)); err != nil || own.Dev == parent.Dev {
-		return fmt.Errorf("%s is not mounted, and the machine's own file system is left alone: %w", h.disk(), errors.Join(err, unix.EINVAL))
+	err = errors.Join(unix.Fstat(int(dir.Fd()), &own), unix.Stat(h.dir, &parent))
+	if err != nil || own.Dev == parent.Dev {
+		return fmt.Errorf("%s is not mounted; refusing to act on the parent file system: %w",
+			h.disk(), errors.Join(err, unix.EINVAL))
 	}
 	if err := unix.IoctlSetPointerInt(int(dir.Fd()), request, flags); err != nil {
 		return fmt.Errorf("%s: %w", h.disk(), err)

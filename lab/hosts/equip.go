@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// The daemons' ports, as docs/ports.md has them.
+// Daemon ports (see docs/ports.md) and credential parameters.
 const (
 	apiPort       = 7432
 	raftPort      = 7433
@@ -27,22 +27,25 @@ const (
 	keySize       = 32
 )
 
-// units are those of packaging that every host runs.
+// units lists the systemd units enabled on every host.
 var units = []string{"pgctl.service", "pgctl-guard.service"}
 
-// DaemonPorts are all ports of the daemons, none of PostgreSQL.
+// DaemonPorts covers all ports of the pgctl daemon and none of PostgreSQL.
 var DaemonPorts = Ports{First: apiPort, Last: discoveryPort}
 
-// Operator is what a client needs to speak to the daemons' API: files of this machine.
+// Operator holds the API addresses and the local paths of an operator's credentials.
 type Operator struct {
-	Addresses     []string // host:port in the lab's network, of the servers: only they hear heartbeats
+	Addresses     []string // host:port of the servers; only they receive heartbeats
 	CA, Cert, Key string
-	Config        string // a client's configuration that names all of these
+	Config        string // client configuration file that refers to the above
 }
 
-// Operator says how to reach the daemons, from the clients' place.
+// Operator returns the settings for reaching the API from the client network.
 func (l *Lab) Operator() Operator {
-	o := Operator{CA: l.file("ca.pem"), Cert: l.file("operator.pem"), Key: l.file("operator-key.pem"), Config: l.file("client.toml")}
+	o := Operator{
+		CA: l.file("ca.pem"), Cert: l.file("operator.pem"), Key: l.file("operator-key.pem"),
+		Config: l.file("client.toml"),
+	}
 	for _, h := range l.Hosts() {
 		if h.Server {
 			o.Addresses = append(o.Addresses, h.endpoint(apiPort))
@@ -53,19 +56,20 @@ func (l *Lab) Operator() Operator {
 
 func (h Host) endpoint(port int) string { return fmt.Sprintf("%s:%d", h.Address, port) }
 
-// configureLogin gives a host its name, and lets the lab's key in.
+// configureLogin sets the host name and authorizes the lab's SSH key for root.
 func (l *Lab) configureLogin(h Host) error {
 	publicKey, err := os.ReadFile(l.file("ssh-key.pub"))
 	if err != nil {
 		return err
 	}
 	dir := filepath.Join(h.Root(), "root/.ssh")
+	// The entry in /etc/hosts is for sudo, which resolves the host name.
 	return errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, "authorized_keys"), publicKey, 0o600),
 		os.WriteFile(filepath.Join(h.Root(), "etc/hostname"), []byte(h.Name+"\n"), 0o644),
-		os.WriteFile(filepath.Join(h.Root(), "etc/hosts"), []byte("127.0.0.1 localhost "+h.Name+"\n"), 0o644)) // sudo looks itself up
+		os.WriteFile(filepath.Join(h.Root(), "etc/hosts"), []byte("127.0.0.1 localhost "+h.Name+"\n"), 0o644))
 }
 
-// provision makes the authority, the keys, and every host's certificate, configuration and unit.
+// provision creates the CA and keys, and installs each host's certificate, configuration and units.
 func (l *Lab) provision(now time.Time) error {
 	ca, err := pki.NewCA(l.Name, now)
 	if err != nil {
@@ -85,7 +89,7 @@ func (l *Lab) provision(now time.Time) error {
 		return err
 	}
 	gossip := make([]byte, keySize)
-	_, _ = rand.Read(gossip) // never fails: documented
+	_, _ = rand.Read(gossip) // documented never to fail
 	secret, err := age.GenerateX25519Identity()
 	if err != nil {
 		return err
@@ -103,7 +107,9 @@ func (l *Lab) provisionHost(h Host, ca *pki.CA, gossip, secret string, now time.
 	if h.Server {
 		role = pki.Server
 	}
-	pair, err := ca.Issue(pki.Request{Name: h.Name, Role: role, Addresses: []string{h.Address.String()}, Validity: validity}, now)
+	pair, err := ca.Issue(pki.Request{
+		Name: h.Name, Role: role, Addresses: []string{h.Address.String()}, Validity: validity,
+	}, now)
 	if err != nil {
 		return err
 	}
@@ -135,8 +141,7 @@ func (l *Lab) provisionHost(h Host, ca *pki.CA, gossip, secret string, now time.
 	return err
 }
 
-// config is the daemon's configuration: what differs from the defaults. The label lets clusters be placed
-// on servers, or on the other hosts only.
+// config returns the host's pgctl.toml. The role label lets tests place clusters on or off the servers.
 func (l *Lab) config(h Host) string {
 	var join, servers []string
 	for _, other := range l.Hosts() {
@@ -149,12 +154,13 @@ func (l *Lab) config(h Host) string {
 	if h.Server {
 		label = "server"
 	}
-	return fmt.Sprintf("name = %q\ndata_center = %q\naddress = %q\n\n[labels]\nrole = %q\n\n[listen]\ndiscovery = \":%d\"\n\n"+
+	return fmt.Sprintf("name = %q\ndata_center = %q\naddress = %q\n\n"+
+		"[labels]\nrole = %q\n\n[listen]\ndiscovery = \":%d\"\n\n"+
 		"[cluster]\nserver = %t\nservers = %s\njoin = %s\n",
 		h.Name, h.DataCenter, h.Address, label, discoveryPort, h.Server, tomlArray(servers), tomlArray(join))
 }
 
-// tomlArray writes an array for TOML.
+// tomlArray formats values as a TOML array.
 func tomlArray(values []string) string {
 	quoted := make([]string, len(values))
 	for i, v := range values {
@@ -163,13 +169,13 @@ func tomlArray(values []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// install puts the program on a host. A daemon that runs takes it when it is started again.
+// install copies the pgctl binary to the host. It takes effect when the daemon restarts.
 func (h Host) install(binary string) error {
 	target := filepath.Join(h.Root(), "usr/bin/pgctl")
 	if err := copyFile(binary, target+".new"); err != nil {
 		return err
 	}
-	return os.Rename(target+".new", target) // a running program is not overwritten
+	return os.Rename(target+".new", target) // a running binary cannot be overwritten
 }
 
 func copyFile(from, to string) error {

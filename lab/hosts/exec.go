@@ -10,17 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Command is a program to be run on a host as root, whatever the network is like.
+// Command returns a command that runs as root on h. It uses nsenter, so network faults do not affect it.
 func (l *Lab) Command(ctx context.Context, h Host, args ...string) (*exec.Cmd, error) {
 	pid, err := l.initProcess(h)
 	if err != nil {
 		return nil, err
 	}
-	enter := []string{"--target", strconv.Itoa(pid), "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--time", "--"}
+	enter := []string{
+		"--target", strconv.Itoa(pid), "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--time", "--",
+	}
 	return exec.CommandContext(ctx, "nsenter", append(enter, args...)...), nil
 }
 
-// Exec runs a program on a host and returns what it printed, on both outputs.
+// Exec runs a command on h and returns its combined output.
 func (l *Lab) Exec(ctx context.Context, h Host, args ...string) (string, error) {
 	c, err := l.Command(ctx, h, args...)
 	if err != nil {
@@ -30,10 +32,10 @@ func (l *Lab) Exec(ctx context.Context, h Host, args ...string) (string, error) 
 	return string(out), err
 }
 
-// Key is the file with the private SSH key that opens all hosts.
+// SSHKeyFile returns the path of the private SSH key that all hosts accept.
 func (l *Lab) Key() string { return l.file("ssh-key") }
 
-// SSH is a client that logs in on a host through the network, from the clients' place.
+// SSH returns an ssh command that logs in to h as root from the client network.
 func (l *Lab) SSH(ctx context.Context, h Host, args ...string) *exec.Cmd {
 	command := append(inNet(l.client().namespace, "ssh",
 		"-i", l.Key(), "-o", "UserKnownHostsFile=/dev/null", "-o", "StrictHostKeyChecking=no",
@@ -41,13 +43,13 @@ func (l *Lab) SSH(ctx context.Context, h Host, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, command[0], command[1:]...)
 }
 
-// ClientCommand is a program of this machine, run in the clients' place.
+// ClientCommand returns a command that runs a local binary in the client network.
 func (l *Lab) ClientCommand(ctx context.Context, args ...string) *exec.Cmd {
 	command := inNet(l.client().namespace, args...)
 	return exec.CommandContext(ctx, command[0], command[1:]...)
 }
 
-// Dial connects from the clients' place to an address there is in the lab; no names are resolved.
+// Dial connects from the client network to an IP address in the lab. It does not resolve host names.
 func (l *Lab) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	type result struct {
 		conn net.Conn
@@ -55,7 +57,7 @@ func (l *Lab) Dial(ctx context.Context, network, address string) (net.Conn, erro
 	}
 	done := make(chan result, 1)
 	go func() {
-		// The thread stays in the other namespace, so it must end with this goroutine: it is not unlocked.
+		// Never unlocked: the thread changes its namespace and must exit with this goroutine.
 		runtime.LockOSThread()
 		if err := enterNet(l.client().namespace); err != nil {
 			done <- result{err: err}
@@ -68,7 +70,7 @@ func (l *Lab) Dial(ctx context.Context, network, address string) (net.Conn, erro
 	return r.conn, r.err
 }
 
-// enterNet moves the thread of the caller, which has locked it, into a network namespace.
+// enterNet moves the calling thread, which must be locked, into a network namespace.
 func enterNet(namespace string) error {
 	fd, err := unix.Open(netnsDir+namespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// Direction says which packets a fault takes.
+// Direction selects the packets that a fault affects.
 type Direction int
 
-// The directions.
+// Directions are relative to the first host passed to Isolate or Cut.
 const (
 	BothWays Direction = iota
-	Outgoing           // those that the first host named sends
-	Incoming           // those that it receives
+	Outgoing           // packets the host sends
+	Incoming           // packets the host receives
 )
 
-// Ports are some services: TCP and UDP from First to Last. The zero value means all packets.
+// Ports is an inclusive range of TCP and UDP ports. The zero value matches all packets.
 type Ports struct{ First, Last uint16 }
 
-// element is an nft command on one element of a set.
+// element returns an nft command that adds or deletes a set element.
 func element(verb, set, value string) string {
 	return fmt.Sprintf("%s element bridge lab %s { %s }", verb, set, value)
 }
@@ -37,8 +37,7 @@ func (l *Lab) Isolate(ctx context.Context, h Host, direction Direction) error {
 	return l.nft(ctx, commands...)
 }
 
-// Cut drops packets between a host and others: all, or those that belong to services on the ports
-// given, at either end.
+// Cut drops the packets between a and others whose source or destination port matches ports.
 func (l *Lab) Cut(ctx context.Context, a Host, others []Host, direction Direction, ports Ports) error {
 	var commands []string
 	add := func(from, to Host) {
@@ -66,27 +65,26 @@ func (l *Lab) Cut(ctx context.Context, a Host, others []Host, direction Directio
 	return l.nft(ctx, commands...)
 }
 
-// Client is the place of the clients, for Cut.
+// Client returns a pseudo-host that represents the clients in calls to Cut.
 func (l *Lab) Client() Host { return l.client() }
 
-// Delay lets packets from one data center to another take longer, by a fixed time and up to jitter more.
-// The clients' place is the data center "outside".
+// Delay adds delay plus a random duration up to jitter to packets from one data center to another. Clients
+// are in the data center "outside".
 func (l *Lab) Delay(ctx context.Context, from, to string, delay, jitter time.Duration) error {
 	return l.callRouter(ctx, request{Action: "delay", From: from, To: to, Delay: delay, Jitter: jitter})
 }
 
-// CutSites drops what is sent from one data center to another.
+// CutSites drops all packets from one data center to another, in that direction only.
 func (l *Lab) CutSites(ctx context.Context, from, to string) error {
 	return l.callRouter(ctx, request{Action: "cut", From: from, To: to})
 }
 
-// Lose drops a part of the packets between data centers, and from and to the clients.
+// SetPacketLoss drops the given percentage of packets between data centers and to and from clients.
 func (l *Lab) Lose(ctx context.Context, percent float64) error {
 	return l.callRouter(ctx, request{Action: "lose", Percent: percent})
 }
 
-// Heal ends every fault of the network and of the disks, and thaws frozen hosts. It gives no power to
-// hosts that are without.
+// Heal clears all network and disk faults and thaws all hosts. It does not start hosts that are powered off.
 func (l *Lab) Heal(ctx context.Context) error {
 	if err := l.healNetwork(ctx); err != nil {
 		return err

@@ -14,13 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Everything that runs on a host is in one control group of version 2, which freezes and kills as a
-// whole. That works beside version 1 (a hybrid machine) too: only systemd inside wants its own group of
-// the named hierarchy there.
+// All processes of a host are in one v2 cgroup, so they can be frozen or killed together. On a machine with
+// hybrid cgroups, the host's systemd also needs a group in the named v1 hierarchy.
 
 const groupTimeout = 10 * time.Second
 
-// cgroupMount is where the hierarchy of version 2 is mounted.
+// cgroupMount returns the mount point of the cgroup v2 hierarchy.
 func cgroupMount() (string, error) {
 	for _, dir := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
 		var found unix.Statfs_t
@@ -28,10 +27,10 @@ func cgroupMount() (string, error) {
 			return dir, nil
 		}
 	}
-	return "", errors.New("control groups of version 2, at /sys/fs/cgroup or beside version 1")
+	return "", errors.New("cgroup v2 at /sys/fs/cgroup or /sys/fs/cgroup/unified")
 }
 
-// cgroupDirs are the folders of a host's control groups, that of version 2 first.
+// cgroupDirs returns the host's cgroup directories, v2 first.
 func (l *Lab) cgroupDirs(h Host) ([]string, error) {
 	unified, err := cgroupMount()
 	if err != nil {
@@ -46,7 +45,7 @@ func (l *Lab) cgroupDirs(h Host) ([]string, error) {
 	return all, nil
 }
 
-// writeCgroupFile writes a control file of a host's group.
+// writeCgroupFile writes an interface file of the host's v2 cgroup.
 func (l *Lab) writeCgroupFile(h Host, file, value string) error {
 	groups, err := l.cgroupDirs(h)
 	if err != nil {
@@ -55,7 +54,8 @@ func (l *Lab) writeCgroupFile(h Host, file, value string) error {
 	return os.WriteFile(filepath.Join(groups[0], file), []byte(value), 0o644)
 }
 
-// cgroupEvent reads one line of cgroup.events: populated or frozen. A group that is not there has neither.
+// cgroupEvent reports whether the named flag is set in cgroup.events. It returns false if the cgroup does not
+// exist.
 func (l *Lab) cgroupEvent(h Host, name string) (bool, error) {
 	groups, err := l.cgroupDirs(h)
 	if err != nil {
@@ -68,7 +68,7 @@ func (l *Lab) cgroupEvent(h Host, name string) (bool, error) {
 	return strings.Contains(string(text), name+" 1"), err
 }
 
-// Runs says whether anything of a host is alive; a frozen host is.
+// Running reports whether h has any processes, even frozen ones.
 func (l *Lab) Runs(h Host) bool {
 	alive, err := l.cgroupEvent(h, "populated")
 	return err == nil && alive
@@ -87,7 +87,7 @@ func (l *Lab) createCgroups(h Host) error {
 	return nil
 }
 
-// removeCgroups removes a host's empty groups, and the lab's when it was the last one.
+// removeCgroups removes the host's empty cgroups, and the lab's cgroup if no other host remains.
 func (l *Lab) removeCgroups(h Host) error {
 	groups, err := l.cgroupDirs(h)
 	if err != nil {
@@ -99,7 +99,7 @@ func (l *Lab) removeCgroups(h Host) error {
 			if err == nil && entry.IsDir() {
 				dirs = append(dirs, path)
 			}
-			return nil // what went away meanwhile is gone
+			return nil // ignore groups that vanish during the walk
 		})
 		if err != nil {
 			return err
@@ -109,13 +109,12 @@ func (l *Lab) removeCgroups(h Host) error {
 				return err
 			}
 		}
-		_ = os.Remove(filepath.Dir(dir)) // others may be in it
+		_ = os.Remove(filepath.Dir(dir)) // fails while other hosts remain
 	}
 	return nil
 }
 
-// Freeze stops a host, as a hypervisor does: all its processes, and its network, whose packets are lost. It still has its
-// connections when it thaws.
+// Freeze pauses all processes of h and drops its packets until Thaw is called. Its connections stay open.
 func (l *Lab) Freeze(ctx context.Context, h Host) error {
 	if err := l.nft(ctx, element("add", "frozen", h.Name)); err != nil {
 		return err
@@ -127,26 +126,27 @@ func (l *Lab) stopProcesses(ctx context.Context, h Host) error {
 	if err := l.writeCgroupFile(h, "cgroup.freeze", "1"); err != nil {
 		return err
 	}
-	return await(ctx, groupTimeout, h.Name+" does not freeze", func() bool {
+	return await(ctx, groupTimeout, h.Name+" did not freeze", func() bool {
 		frozen, err := l.cgroupEvent(h, "frozen")
 		return err == nil && frozen
 	})
 }
 
-// Thaw lets a frozen host go on. Its network comes first: what it says at once would be lost.
+// Thaw resumes a frozen or suspended host. It restores the network first so that the first packets are not
+// lost.
 func (l *Lab) Thaw(ctx context.Context, h Host) error {
 	return errors.Join(l.thawNetwork(ctx, h), l.writeCgroupFile(h, "cgroup.freeze", "0"))
 }
 
 func (l *Lab) thawNetwork(ctx context.Context, h Host) error {
 	var commands []string
-	for _, set := range []string{"frozen", "suspended"} { // adding first: deleting what is not there would be refused
+	for _, set := range []string{"frozen", "suspended"} { // add first: deleting a missing element fails
 		commands = append(commands, element("add", set, h.Name), element("delete", set, h.Name))
 	}
 	return errors.Join(l.nft(ctx, commands...), l.callRouter(ctx, request{Action: "release", Host: h.Address}))
 }
 
-// initProcess is the process that is a host's init, as the machine counts.
+// initProcess returns the PID of the host's init process in the machine's PID namespace.
 func (l *Lab) initProcess(h Host) (int, error) {
 	groups, err := l.cgroupDirs(h)
 	if err != nil {
@@ -154,13 +154,13 @@ func (l *Lab) initProcess(h Host) (int, error) {
 	}
 	text, err := os.ReadFile(filepath.Join(groups[0], "payload/init.scope/cgroup.procs"))
 	if err != nil {
-		return 0, fmt.Errorf("%s does not run: %w", h.Name, err)
+		return 0, fmt.Errorf("%s is not running: %w", h.Name, err)
 	}
 	first, _, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 	return strconv.Atoi(first)
 }
 
-// await polls until ok; what says what did not come true within the time.
+// await polls until ok returns true. On timeout it returns an error that starts with description.
 func await(ctx context.Context, timeout time.Duration, description string, ok func() bool) error {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

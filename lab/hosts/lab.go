@@ -1,6 +1,6 @@
-// Package hosts makes several real hosts on one Linux machine, and breaks them: containers with an init
-// of their own (systemd, sshd, PostgreSQL, pgctl), in data centers that a router joins. Nothing of it
-// reaches the machine's own network. lab/DESIGN.md says how and why.
+// Package hosts runs several hosts on one Linux machine and injects faults into them. Each host is a
+// container with systemd, sshd, PostgreSQL and pgctl. A user-space router connects the data centers, which
+// are isolated from the machine's own network. See lab/DESIGN.md.
 package hosts
 
 import (
@@ -19,30 +19,30 @@ import (
 	"strings"
 )
 
-// DefaultName is the lab's name where none is given: of its folder, namespaces and control groups.
+// DefaultName is the default lab name. A lab's directory, namespaces and cgroups are named after it.
 const DefaultName = "pgctl-lab"
 
 const (
-	markerFile    = "lab.json" // only a folder with this file is ever removed
-	layoutVersion = 1          // of the folder
+	markerFile    = "lab.json" // only a directory that contains this file is ever removed
+	layoutVersion = 1          // version of the directory layout
 	maxSites      = 9
-	maxHosts      = 20 // of a site
+	maxHosts      = 20 // per site
 	maxVoters     = 3
 	outside       = "outside" // the site of the clients
 	clientName    = "client"
 )
 
-// Config says what a new lab consists of.
+// Config describes a new lab.
 type Config struct {
-	Name  string // a-z, 0-9 and -, at most 12 characters; DefaultName where empty
-	Sites []int  // hosts of each data center, called a, b, c …; nil: as it is, or three of one host
-	// Packages of Debian that the hosts of a new lab have beside the usual ones.
+	Name  string // a-z, 0-9 and -, at most 12 characters; empty means DefaultName
+	Sites []int  // hosts per data center (a, b, c, ...); nil means the existing layout, or 1,1,1
+	// Packages lists additional Debian packages to install.
 	Packages []string
-	Bare     bool // the hosts of a new lab have no pgctl, only somebody who may log in
+	Bare     bool // set up SSH access only, without pgctl
 }
 
-// Lab is a set of hosts. What it is lies in its folder and in the kernel, so that one command after the
-// other can work on it.
+// Lab is a set of hosts. All its state is in its directory and in the kernel, so it outlives the process that
+// created it.
 type Lab struct {
 	Name   string `json:"-"`
 	Dir    string `json:"-"`
@@ -51,17 +51,17 @@ type Lab struct {
 	Bare   bool   `json:"bare,omitempty"`
 }
 
-// Host is one of them.
+// Host is a container in a Lab.
 type Host struct {
 	Name       string     // h1, h2 …
 	DataCenter string     // a, b, c …
 	Address    netip.Addr // in the network of its data center
-	Server     bool       // its daemon may hold a vote
+	Server     bool       // the daemon is a Raft member
 	dir        string
-	namespace  string // of its network
+	namespace  string // network namespace
 }
 
-// Open finds a lab that was made before.
+// Open returns an existing lab. The error wraps fs.ErrNotExist if there is none.
 func Open(name string) (*Lab, error) {
 	l, err := newLab(name)
 	if err != nil {
@@ -69,13 +69,13 @@ func Open(name string) (*Lab, error) {
 	}
 	text, err := os.ReadFile(filepath.Join(l.Dir, markerFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("there is no lab %q: `lab up` makes one: %w", l.Name, err)
+		return nil, fmt.Errorf("lab %q does not exist; create it with `lab up`: %w", l.Name, err)
 	}
 	if err == nil {
 		err = json.Unmarshal(text, l)
 	}
 	if err != nil || l.Layout != layoutVersion {
-		return nil, fmt.Errorf("%s is not a mark that this program wrote: %w", filepath.Join(l.Dir, markerFile), err)
+		return nil, fmt.Errorf("%s is not a valid lab marker file: %w", filepath.Join(l.Dir, markerFile), err)
 	}
 	return l, nil
 }
@@ -87,12 +87,12 @@ func newLab(name string) (*Lab, error) {
 		name = DefaultName
 	}
 	if !validName.MatchString(name) {
-		return nil, fmt.Errorf("%q is no name for a lab: a-z, 0-9 and -, at most 12 characters", name)
+		return nil, fmt.Errorf("invalid lab name %q: use a-z, 0-9 and -, at most 12 characters", name)
 	}
 	return &Lab{Name: name, Dir: filepath.Join("/var/lib", name)}, nil
 }
 
-// create makes the folder and its mark. What is there already and is no lab is left alone.
+// create creates the lab's directory and marker file. It refuses to use a directory that is not empty.
 func create(config Config) (*Lab, error) {
 	l, err := newLab(config.Name)
 	if err != nil {
@@ -101,12 +101,14 @@ func create(config Config) (*Lab, error) {
 	if config.Sites == nil {
 		config.Sites = []int{1, 1, 1}
 	}
-	if len(config.Sites) < 1 || len(config.Sites) > maxSites || slices.Min(config.Sites) < 1 || slices.Max(config.Sites) > maxHosts {
-		return nil, fmt.Errorf("hosts of the data centers %v: 1 to %d data centers of 1 to %d hosts", config.Sites, maxSites, maxHosts)
+	if len(config.Sites) < 1 || len(config.Sites) > maxSites ||
+		slices.Min(config.Sites) < 1 || slices.Max(config.Sites) > maxHosts {
+		return nil, fmt.Errorf("invalid sites %v: need 1 to %d data centers with 1 to %d hosts each",
+			config.Sites, maxSites, maxHosts)
 	}
 	l.Layout, l.Sites, l.Bare = layoutVersion, config.Sites, config.Bare
 	if entries, err := os.ReadDir(l.Dir); err == nil && len(entries) > 0 {
-		return nil, fmt.Errorf("%s holds something else than a lab", l.Dir)
+		return nil, fmt.Errorf("%s is not empty and does not contain a lab", l.Dir)
 	}
 	text, err := json.Marshal(l)
 	if err != nil {
@@ -120,7 +122,7 @@ func create(config Config) (*Lab, error) {
 
 func (l *Lab) file(name string) string { return filepath.Join(l.Dir, name) }
 
-// sites are the names of the data centers, with the clients' place last.
+// sites returns the names of the data centers, followed by the client site.
 func (l *Lab) sites() []string {
 	var all []string
 	for i := range l.Sites {
@@ -129,8 +131,8 @@ func (l *Lab) sites() []string {
 	return append(all, outside)
 }
 
-// Hosts lists them, those of a data center together. The first host of each data center is a server,
-// further ones where there are fewer than three data centers.
+// Hosts returns all hosts, ordered by data center. Three of them, spread over the data centers, are servers;
+// a lab with fewer than three hosts has one server.
 func (l *Lab) Hosts() []Host {
 	var all []Host
 	for site, count := range l.Sites {
@@ -157,7 +159,7 @@ func (l *Lab) Hosts() []Host {
 	return all
 }
 
-// Host finds one by its name.
+// Host returns the host with the given name.
 func (l *Lab) Host(name string) (Host, error) {
 	var names []string
 	for _, h := range l.Hosts() {
@@ -166,10 +168,10 @@ func (l *Lab) Host(name string) (Host, error) {
 		}
 		names = append(names, h.Name)
 	}
-	return Host{}, fmt.Errorf("there is no host %q: there are %s", name, strings.Join(names, ", "))
+	return Host{}, fmt.Errorf("unknown host %q; the hosts are %s", name, strings.Join(names, ", "))
 }
 
-// In lists the hosts of a data center.
+// HostsIn returns the hosts of a data center.
 func (l *Lab) In(dataCenter string) []Host {
 	return slices.DeleteFunc(l.Hosts(), func(h Host) bool { return h.DataCenter != dataCenter })
 }
@@ -181,7 +183,8 @@ func (l *Lab) client() Host {
 	}
 }
 
-// Missing says what this machine lacks for a lab; empty when it can have one.
+// MissingPrerequisites returns the privileges, binaries and kernel features that this machine lacks to run a
+// lab.
 func Missing() []string {
 	var missing []string
 	if os.Getuid() != 0 {
@@ -192,7 +195,7 @@ func Missing() []string {
 		"nsenter": "util-linux", "mkfs.ext4": "e2fsprogs", "ssh-keygen": "openssh-client",
 	} {
 		if _, err := exec.LookPath(binary); err != nil {
-			missing = append(missing, fmt.Sprintf("%s (of the package %s)", binary, from))
+			missing = append(missing, fmt.Sprintf("%s (package %s)", binary, from))
 		}
 	}
 	for _, device := range []string{"/dev/net/tun", "/dev/loop-control"} {
@@ -207,18 +210,19 @@ func Missing() []string {
 	return missing
 }
 
-// run executes a program to its end and returns what it printed; a failure's error has it too.
+// run runs a command and returns its combined output, which is also included in any error.
 func run(ctx context.Context, binary string, args ...string) (string, error) {
 	return runWithInput(ctx, "", binary, args...)
 }
 
-// runWithInput is run with something to read on standard input.
+// runWithInput is like run but supplies standard input.
 func runWithInput(ctx context.Context, input, binary string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, binary, args...)
 	var out bytes.Buffer
 	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(input), &out, &out
 	if err := c.Run(); err != nil {
-		return out.String(), fmt.Errorf("%s %s: %w: %s", binary, strings.Join(args, " "), err, strings.TrimSpace(out.String()))
+		return out.String(), fmt.Errorf("%s %s: %w: %s",
+			binary, strings.Join(args, " "), err, strings.TrimSpace(out.String()))
 	}
 	return out.String(), nil
 }

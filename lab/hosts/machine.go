@@ -18,24 +18,24 @@ import (
 const (
 	bootTimeout = 60 * time.Second
 	killTimeout = 20 * time.Second
-	dataMount   = "/var/lib/pgctl" // of a host: the disk that can be full or stall
+	dataMount   = "/var/lib/pgctl" // mount point of the data disk inside a host
 )
 
-// SharedMount is a folder that all hosts have in common, as if it came from a file server: Lab.Shared.
+// SharedMount is where every host mounts Lab.SharedDir. It stands in for a network file system.
 const SharedMount = "/mnt/shared"
 
 func (h Host) file(name string) string { return filepath.Join(h.dir, name) }
 
-// Console is the file that has what a host printed while it booted.
+// Console returns the path of the host's console log.
 func (h Host) Console() string { return h.file("console.log") }
 
-// Root is the host's file system as the machine sees it.
+// Root returns the local path of the host's root file system.
 func (h Host) Root() string { return h.file("root") }
 
-// Shared is the folder that hosts have at SharedMount, as the machine sees it. Everybody may write to it.
+// SharedDir returns the local path of the world-writable directory that hosts mount at SharedMount.
 func (l *Lab) Shared() string { return l.file("shared") }
 
-// Start gives a host power, and returns when its init runs. One that runs already is left alone.
+// Start powers on h and waits until it has booted. It does nothing if h is already running.
 func (l *Lab) Start(ctx context.Context, h Host) error {
 	if l.Runs(h) {
 		return nil
@@ -55,13 +55,13 @@ func (l *Lab) Start(ctx context.Context, h Host) error {
 	if err := l.spawn(h); err != nil {
 		return err
 	}
-	return await(ctx, bootTimeout, h.Name+" does not boot, see "+h.Console(), func() bool {
+	return await(ctx, bootTimeout, h.Name+" did not boot, see "+h.Console(), func() bool {
 		state, err := l.Exec(ctx, h, "systemctl", "is-system-running")
 		return strings.HasPrefix(state, "running") || strings.HasPrefix(state, "degraded") && err != nil
 	})
 }
 
-// spawn starts the container. It goes on running when we end.
+// spawn starts the container, which outlives this process.
 func (l *Lab) spawn(h Host) error {
 	groups, err := l.cgroupDirs(h)
 	if err != nil {
@@ -86,7 +86,7 @@ func (l *Lab) spawn(h Host) error {
 		return err
 	}
 	defer console.Close()
-	// It ends with 133 when the host reboots.
+	// systemd-nspawn exits with status 133 when the container reboots.
 	c := exec.Command("sh", "-c", enter+`while "$@"; [ $? = 133 ]; do :; done`, "sh")
 	c.Args = append(c.Args, command...)
 	c.Stdout, c.Stderr = console, console
@@ -94,12 +94,12 @@ func (l *Lab) spawn(h Host) error {
 	if err := c.Start(); err != nil {
 		return err
 	}
-	go func() { _ = c.Wait() }() // it is killed one day; nobody asks how it ended
+	go func() { _ = c.Wait() }() // reap only; the exit status is irrelevant
 	return nil
 }
 
-// Kill is the loss of power: the cable first, so that nobody is told, then every process at once. The
-// data disk loses what was written and not synced.
+// Kill simulates a power loss. It disconnects h so that peers see no FIN or RST, kills all its processes, and
+// discards unsynced writes to its data disk.
 func (l *Lab) Kill(ctx context.Context, h Host) error {
 	ran := l.Runs(h)
 	if err := l.halt(ctx, h); err != nil || !ran {
@@ -108,7 +108,7 @@ func (l *Lab) Kill(ctx context.Context, h Host) error {
 	return l.dropCache(ctx, h)
 }
 
-// halt ends a host, and leaves its disk as it is.
+// halt disconnects h and kills its processes without discarding writes.
 func (l *Lab) halt(ctx context.Context, h Host) error {
 	if err := l.unplug(ctx, h); err != nil {
 		return err
@@ -119,16 +119,16 @@ func (l *Lab) halt(ctx context.Context, h Host) error {
 	if err := l.writeCgroupFile(h, "cgroup.kill", "1"); err != nil {
 		return err
 	}
-	// A process that waits for a stalled disk cannot die before that moves again.
+	// A process blocked on a stalled disk cannot exit until the disk resumes.
 	if err := l.unstall(h); err != nil {
 		return err
 	}
-	err := await(ctx, killTimeout, h.Name+" survives SIGKILL", func() bool { return !l.Runs(h) })
-	_ = l.thawNetwork(ctx, h) // a lab without its router has to be taken down all the same
+	err := await(ctx, killTimeout, h.Name+" is still running after SIGKILL", func() bool { return !l.Runs(h) })
+	_ = l.thawNetwork(ctx, h) // shutdown must succeed even if the router is gone
 	return err
 }
 
-// mountDisk mounts a host's file systems: its own layer above the common root, and the disk.
+// mountDisk mounts the host's root overlay and data disk.
 func (l *Lab) mountDisk(ctx context.Context, h Host) error {
 	if !mounted(h.Root()) {
 		root, err := os.Readlink(l.file("base"))
@@ -143,20 +143,23 @@ func (l *Lab) mountDisk(ctx context.Context, h Host) error {
 	if mounted(h.disk()) {
 		return nil
 	}
-	// The file reads as zeros already. A kernel that cleared its inode tables would hold up commits now and then.
-	// Without barriers it is a disk with a protected cache, and an append with fsync takes as long as on the machine's own,
-	// 0.2 to 0.3 ms. With them it takes 1.1 ms, and each host waits for the syncs of all others.
+	// noinit_itable: the image already reads as zeros, and clearing inode tables in the background would
+	// delay commits.
+	//
+	// nobarrier: behave like a disk with a battery-backed cache. An append with fsync then takes 0.2 to 0.3
+	// ms, as on the machine itself. With barriers it takes 1.1 ms, and each host waits for the syncs of all
+	// others.
 	_, err := run(ctx, "mount", "-o", "loop,noatime,noinit_itable,nobarrier", h.file("disk.img"), h.disk())
 	return err
 }
 
-// mounted says whether something is mounted at a folder: it is of another device than its parent.
+// mounted reports whether dir is on a different device than its parent.
 func mounted(dir string) bool {
 	var here, parent unix.Stat_t
 	return unix.Stat(dir, &here) == nil && unix.Stat(filepath.Dir(dir), &parent) == nil && here.Dev != parent.Dev
 }
 
-// unmount takes a host's file systems away.
+// unmount undoes mountDisk.
 func (l *Lab) unmount(h Host) error {
 	for _, dir := range []string{h.disk(), h.Root()} {
 		for mounted(dir) {
@@ -168,13 +171,13 @@ func (l *Lab) unmount(h Host) error {
 	return nil
 }
 
-// SetClock says how far a host's monotonic and boot-time clocks are ahead of the machine's from its next
-// start on; 0 gives it the machine's own. The wall clock is common to all.
+// SetClockOffset sets how far the host's monotonic and boot-time clocks run ahead of the machine's, in whole
+// seconds. It takes effect at the next start. All hosts share the wall clock.
 func (l *Lab) SetClock(h Host, ahead time.Duration) error {
 	return os.WriteFile(h.file("clock"), []byte(strconv.Itoa(int(ahead/time.Second))), 0o644)
 }
 
-// clockOffset is the command that starts a program in a time namespace of its own.
+// clockOffset returns the command prefix that enters a time namespace, or nil if h has no offset.
 func (l *Lab) clockOffset(h Host) ([]string, error) {
 	text, err := os.ReadFile(h.file("clock"))
 	if errors.Is(err, os.ErrNotExist) || string(text) == "0" {

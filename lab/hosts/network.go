@@ -15,9 +15,9 @@ import (
 
 const netnsDir = "/run/netns/"
 
-// filter is what the bridges drop: whatever comes from a port that is mute or goes to one that is deaf,
-// both for a host that is frozen (else its kernel would go on acknowledging), and packets between two
-// addresses that are cut, all of them or those of some ports.
+// filter is the nftables ruleset of the bridges. It drops packets from interfaces in mute, to interfaces in
+// deaf, and between the address pairs in cut and service. Frozen hosts are blocked in both directions,
+// because the kernel would otherwise keep sending TCP acknowledgements for them.
 const filter = `table bridge lab {
 	set mute { type ifname; }
 	set deaf { type ifname; }
@@ -40,18 +40,19 @@ const filter = `table bridge lab {
 }
 `
 
-// inNet is a command that runs in a network namespace. `ip netns exec` would hide the control groups.
+// inNet wraps a command to run in a network namespace. It avoids `ip netns exec`, which hides the cgroup
+// mounts.
 func inNet(namespace string, command ...string) []string {
 	return append([]string{"nsenter", "--net=" + netnsDir + namespace}, command...)
 }
 
-// ipBatch executes ip commands, one a line, in a namespace.
+// ipBatch runs ip commands in a network namespace.
 func ipBatch(ctx context.Context, namespace string, commands ...string) error {
 	_, err := runWithInput(ctx, strings.Join(commands, "\n")+"\n", "ip", "-netns", namespace, "-batch", "-")
 	return err
 }
 
-// nft executes nft commands in the lab's namespace, all or none.
+// nft applies nft commands atomically in the lab's namespace.
 func (l *Lab) nft(ctx context.Context, commands ...string) error {
 	c := inNet(l.Name, "nft", "-f", "-")
 	_, err := runWithInput(ctx, strings.Join(commands, "\n")+"\n", c[0], c[1:]...)
@@ -61,8 +62,8 @@ func (l *Lab) nft(ctx context.Context, commands ...string) error {
 func bridge(site string) string { return "br-" + site }
 func tap(site string) string    { return "tap-" + site }
 
-// createNetwork makes the lab's namespace with a bridge and the router's port for each data center, and the
-// clients' place. What an earlier run left is replaced.
+// createNetwork creates or replaces the lab's namespace, with a bridge and a router port for each site, and
+// connects the client.
 func (l *Lab) createNetwork(ctx context.Context) error {
 	if err := removeNetwork(ctx, l.Name); err != nil {
 		return err
@@ -88,8 +89,7 @@ func (l *Lab) createNetwork(ctx context.Context) error {
 	return l.connect(ctx, l.client())
 }
 
-// connect makes a host's network anew and plugs it in. A host that was without power has no connections:
-// they ended with its former namespace.
+// connect attaches h to its bridge in a new network namespace, so no connection survives a power cycle.
 func (l *Lab) connect(ctx context.Context, h Host) error {
 	if err := l.unplug(ctx, h); err != nil {
 		return err
@@ -98,7 +98,8 @@ func (l *Lab) connect(ctx context.Context, h Host) error {
 		return err
 	}
 	if err := ipBatch(ctx, l.Name,
-		fmt.Sprintf("link add %s type veth peer name host0 address %s netns %s", h.Name, macAddress(h.Address), h.namespace),
+		fmt.Sprintf("link add %s type veth peer name host0 address %s netns %s",
+			h.Name, macAddress(h.Address), h.namespace),
 		fmt.Sprintf("link set %s master %s up", h.Name, bridge(h.DataCenter)),
 	); err != nil {
 		return err
@@ -109,17 +110,19 @@ func (l *Lab) connect(ctx context.Context, h Host) error {
 		fmt.Sprintf("address add %s/24 dev host0", h.Address),
 		"link set host0 up",
 		fmt.Sprintf("neighbour add %s lladdr %s dev host0 nud permanent", gate, macAddress(gate)),
-		fmt.Sprintf("route replace %s dev host0 congctl %s", netip.PrefixFrom(h.Address, 24).Masked(), congestionControl),
+		fmt.Sprintf("route replace %s dev host0 congctl %s",
+			netip.PrefixFrom(h.Address, 24).Masked(), congestionControl),
 		fmt.Sprintf("route add default via %s congctl %s", gate, congestionControl),
 	)
 }
 
-// congestionControl is Debian's. A namespace would inherit the machine's, which decides how soon lost packets are sent again.
+// congestionControl is Debian's default. It affects retransmission timing, so hosts must not inherit the
+// machine's setting.
 const congestionControl = "cubic"
 
 var networkSetting = regexp.MustCompile(`(?m)^(net\.\S+) = (.+)$`)
 
-// tuneNetwork gives a host those of the kernel's settings of `pgctl up` that each namespace has for itself. A container may not.
+// tuneNetwork applies the net.* sysctls of `pgctl up`, which a container is not permitted to set itself.
 func (h Host) tuneNetwork(ctx context.Context) error {
 	text, err := packaging.Files.ReadFile("sysctl.conf")
 	for _, setting := range networkSetting.FindAllStringSubmatch(string(text), -1) {
@@ -130,7 +133,7 @@ func (h Host) tuneNetwork(ctx context.Context) error {
 	return err
 }
 
-// unplug takes a host's cable away and then its network, so that nobody hears how its connections end.
+// unplug deletes the host's link before its namespace, so that peers do not see its connections close.
 func (l *Lab) unplug(ctx context.Context, h Host) error {
 	if _, err := os.Stat(netnsDir + h.namespace); errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// testNetwork is a network of a lab, with its router, but without anything that runs on its hosts.
+// testNetwork is a lab's network and router without any containers.
 type testNetwork struct {
 	*Lab
 	t       *testing.T
@@ -23,9 +23,13 @@ const testPort, otherPort = 9000, 9100
 func newTestNetwork(t *testing.T, sites ...int) *testNetwork {
 	t.Helper()
 	if missing := Missing(); len(missing) > 0 {
-		t.Skipf("this machine lacks what a lab needs: %s", strings.Join(missing, "; "))
+		t.Skipf("missing lab prerequisites: %s", strings.Join(missing, "; "))
 	}
-	w := &testNetwork{Lab: &Lab{Name: "pgctl-wire", Dir: t.TempDir(), Layout: layoutVersion, Sites: sites}, t: t, sockets: map[string]net.PacketConn{}}
+	w := &testNetwork{
+		Lab:     &Lab{Name: "pgctl-wire", Dir: t.TempDir(), Layout: layoutVersion, Sites: sites},
+		t:       t,
+		sockets: map[string]net.PacketConn{},
+	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	if err := w.createNetwork(ctx); err != nil {
 		t.Fatal(err)
@@ -50,7 +54,8 @@ func newTestNetwork(t *testing.T, sites ...int) *testNetwork {
 		}
 	})
 	go func() { ended <- Route(ctx, w.Lab) }()
-	if err := await(ctx, groupTimeout, "no router", func() bool { return w.callRouter(ctx, request{Action: "ask"}) == nil }); err != nil {
+	routerUp := func() bool { return w.callRouter(ctx, request{Action: "ask"}) == nil }
+	if err := await(ctx, groupTimeout, "no router", routerUp); err != nil {
 		t.Fatal(err)
 	}
 	for _, h := range w.Hosts() {
@@ -75,7 +80,7 @@ func listen(t *testing.T, h Host, port int) net.PacketConn {
 	}
 	done := make(chan result, 1)
 	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked: the thread must exit with the goroutine
 		err := enterNet(h.namespace)
 		var conn net.PacketConn
 		if err == nil {
@@ -90,7 +95,7 @@ func listen(t *testing.T, h Host, port int) net.PacketConn {
 	return r.conn
 }
 
-// passes says whether a datagram gets from one host to another within a time, and how long it took.
+// passes reports whether a datagram arrives within timeout, and its latency.
 func (w *testNetwork) passes(from, to Host, port int, timeout time.Duration) (bool, time.Duration) {
 	w.t.Helper()
 	w.number++
@@ -115,7 +120,7 @@ func (w *testNetwork) passes(from, to Host, port int, timeout time.Duration) (bo
 	}
 }
 
-// expect compares what passes with what should: pairs as "h1>h2".
+// expect checks the reachability of each pair, written as "h1>h2".
 func (w *testNetwork) expect(label string, port int, pairs map[string]bool) {
 	w.t.Helper()
 	for pair, want := range pairs {
@@ -130,17 +135,17 @@ func (w *testNetwork) expect(label string, port int, pairs map[string]bool) {
 				}
 			}
 		}
-		timeout := 10 * time.Second // on a busy machine
+		timeout := 10 * time.Second // generous, for busy machines
 		if !want {
 			timeout = 100 * time.Millisecond
 		}
 		if got, _ := w.passes(ends[0], ends[1], port, timeout); got != want {
-			w.t.Errorf("%s: %s, port %d: passes %t", label, pair, port, got)
+			w.t.Errorf("%s: %s, port %d: delivered = %t", label, pair, port, got)
 		}
 	}
 }
 
-// A fault that does not happen would make every scenario pass.
+// If fault injection had no effect, every scenario would pass vacuously.
 func TestNetworkFaults(t *testing.T) {
 	w := newTestNetwork(t, 2, 1)
 	ctx := t.Context()
@@ -168,14 +173,22 @@ func TestNetworkFaults(t *testing.T) {
 	})
 	heal()
 	ports := Ports{First: testPort, Last: testPort + 1}
-	try("a service cut", w.Cut(ctx, h[0], h[2:], BothWays, ports), testPort, map[string]bool{"h1>h3": false, "h3>h1": false, "h1>h2": true})
+	try("a service cut", w.Cut(ctx, h[0], h[2:], BothWays, ports), testPort, map[string]bool{
+		"h1>h3": false, "h3>h1": false, "h1>h2": true,
+	})
 	w.expect("a service cut", otherPort, map[string]bool{"h1>h3": true, "h3>h1": true})
 	heal()
-	try("mute", w.Isolate(ctx, h[0], Outgoing), testPort, map[string]bool{"h1>h2": false, "h2>h1": true, "client>h1": true, "h1>client": false})
+	try("mute", w.Isolate(ctx, h[0], Outgoing), testPort, map[string]bool{
+		"h1>h2": false, "h2>h1": true, "client>h1": true, "h1>client": false,
+	})
 	heal()
-	try("deaf", w.Isolate(ctx, h[0], Incoming), testPort, map[string]bool{"h1>h2": true, "h2>h1": false, "client>h1": false, "h1>client": true})
+	try("deaf", w.Isolate(ctx, h[0], Incoming), testPort, map[string]bool{
+		"h1>h2": true, "h2>h1": false, "client>h1": false, "h1>client": true,
+	})
 	heal()
-	try("data centers cut one way", w.CutSites(ctx, "a", "b"), testPort, map[string]bool{"h1>h3": false, "h2>h3": false, "h3>h1": true, "client>h3": true})
+	try("data centers cut one way", w.CutSites(ctx, "a", "b"), testPort, map[string]bool{
+		"h1>h3": false, "h2>h3": false, "h3>h1": true, "client>h3": true,
+	})
 	heal()
 	try("all lost", w.Lose(ctx, 100), testPort, map[string]bool{"h1>h3": false, "client>h1": false, "h1>h2": true})
 	heal()

@@ -17,12 +17,13 @@ const (
 	rootTimeout = 15 * time.Minute
 )
 
-// What every host has installed. PostgreSQL comes without a cluster of its own.
+// rootPackages are installed on every host. PostgreSQL's default cluster is not created.
 var rootPackages = []string{
-	"systemd", "systemd-sysv", "dbus", "openssh-server", "iproute2", "procps", "ca-certificates", "sudo", "postgresql-15",
+	"systemd", "systemd-sysv", "dbus", "openssh-server", "iproute2", "procps", "ca-certificates", "sudo",
+	"postgresql-15",
 }
 
-// Units that only cost time in a lab.
+// rootMasked lists units that are masked because they only slow the lab down.
 var rootMasked = []string{
 	"apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer",
 	"e2scrub_reap.service", "systemd-tmpfiles-clean.timer", "console-getty.service", "postgresql.service",
@@ -35,9 +36,9 @@ const (
 	maskUnits = `for unit in %s; do ln -sf /dev/null "$1/etc/systemd/system/$unit"; done`
 )
 
-// Root makes the root file system that all hosts share, or finds it in the cache, and returns its
-// folder. Making it needs a Debian mirror and takes a minute. More are packages beside those that every
-// lab has: such a root is another one.
+// EnsureRootFS returns the directory of the root file system that all hosts share, and builds it if it is not
+// cached. Building needs a Debian mirror and takes about a minute. Each list of extraPackages is cached
+// separately.
 func Root(ctx context.Context, extraPackages []string, logf func(string, ...any)) (string, error) {
 	packages := slices.Concat(rootPackages, extraPackages)
 	args := []string{
@@ -45,7 +46,7 @@ func Root(ctx context.Context, extraPackages []string, logf func(string, ...any)
 		`--aptopt=Acquire::Languages "none"`, "--essential-hook=" + noCluster,
 		"--customize-hook=" + fmt.Sprintf(maskUnits, strings.Join(rootMasked, " ")), suite,
 	}
-	// Another recipe makes another root; what hosts have written lies above the one they began with.
+	// Key the cache by the arguments: the lower layer of an existing host's overlay must never change.
 	sum := sha256.Sum256([]byte(strings.Join(args, "\n")))
 	root := filepath.Join(rootCache, fmt.Sprintf("root-%x", sum[:6]))
 	if _, err := os.Stat(root); err == nil {
@@ -59,12 +60,12 @@ func Root(ctx context.Context, extraPackages []string, logf func(string, ...any)
 		return "", err
 	}
 	defer os.RemoveAll(work)
-	logf("making the root file system of the hosts (mmdebstrap, Debian %s): once, about a minute", suite)
+	logf("building the root file system (mmdebstrap, Debian %s); this takes about a minute, once", suite)
 	ctx, cancel := context.WithTimeout(ctx, rootTimeout)
 	defer cancel()
 	made := filepath.Join(work, "root")
 	if _, err := run(ctx, "mmdebstrap", append(args, made)...); err != nil {
 		return "", err
 	}
-	return root, os.Rename(made, root) // whole, or not at all
+	return root, os.Rename(made, root) // publish atomically
 }

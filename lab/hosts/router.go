@@ -16,29 +16,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// linkFaults is how packets travel from one data center to another, in that direction. The zero value is
-// without faults.
+// linkFaults describes the faults on one direction of a link between data centers. The zero value has none.
 type linkFaults struct {
 	delay  time.Duration
-	jitter time.Duration // up to this much more, other for each packet
-	loss   float64       // percent, drawn for each packet by itself
+	jitter time.Duration // maximum random extra delay per packet
+	loss   float64       // percent, independent for each packet
 	cut    bool
 }
 
 const (
 	maxFrameSize = 1 << 16
-	etherType    = 12 // where it is in a frame
+	etherType    = 12 // offset in the frame
 	typeIPv4     = 0x0800
-	ipHeader     = 14 // where it begins
+	ipHeader     = 14 // offset in the frame
 	ipSource     = ipHeader + 12
 	ipTarget     = ipHeader + 16
 	minFrameSize = ipHeader + 20
-	// maxQueueLen is how many packets a link holds; those beyond are dropped, as routers do.
+	// maxQueueLen is the number of packets a link buffers before it drops new ones.
 	maxQueueLen = 20000
 )
 
-// router forwards IPv4 packets between the networks of the data centers. It is a gateway without
-// addresses of its own: hosts know its hardware address, and it knows theirs from where packets go.
+// router forwards IPv4 packets between the data centers. It has no IP stack: hosts have a static neighbor
+// entry for it, and it derives their MAC addresses from the destination IP address.
 type router struct {
 	sites  []string
 	taps   []*os.File
@@ -47,7 +46,7 @@ type router struct {
 	failed chan error
 }
 
-// line is the state of a link: packets that are under way, in the order in which they arrive.
+// line is one direction of a link, with its packets in flight in delivery order.
 type line struct {
 	out    *os.File
 	wake   chan struct{}
@@ -61,7 +60,7 @@ type packet struct {
 	frame []byte
 }
 
-// Route is the lab's router: it works until ctx ends. `lab up` starts it as a process of its own.
+// RunRouter runs the lab's router until ctx is done. `lab up` starts it in a separate process.
 func Route(ctx context.Context, l *Lab) error {
 	r := &router{sites: l.sites(), failed: make(chan error, 1)}
 	if err := r.open(l); err != nil {
@@ -88,7 +87,7 @@ func Route(ctx context.Context, l *Lab) error {
 	}
 }
 
-// open takes the router's ports, which are devices in the lab's namespace.
+// open opens the router's TAP devices in the lab's namespace.
 func (r *router) open(l *Lab) error {
 	for _, site := range r.sites {
 		device, err := openTap(l.Name, tap(site))
@@ -115,7 +114,7 @@ func openTap(namespace, name string) (*os.File, error) {
 	}
 	done := make(chan result, 1)
 	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked: the thread must exit with the goroutine
 		if err := enterNet(namespace); err != nil {
 			done <- result{err: err}
 			return
@@ -142,7 +141,7 @@ func openTap(namespace, name string) (*os.File, error) {
 	return os.NewFile(uintptr(r.fd), name), nil
 }
 
-// forward reads what a data center sends and puts it on the line to where it goes.
+// forward routes the frames sent by one site until a read fails.
 func (r *router) forward(from int) error {
 	frame := make([]byte, maxFrameSize)
 	for {
@@ -156,8 +155,8 @@ func (r *router) forward(from int) error {
 	}
 }
 
-// routeFrame is the site where a frame goes, which is addressed to the next hop from there on; -1 for what
-// is not forwarded.
+// routeFrame rewrites the MAC addresses of frame for the next hop and returns the destination site, or -1 if
+// the frame cannot be routed.
 func routeFrame(frame []byte, sites int) int {
 	if len(frame) < minFrameSize || binary.BigEndian.Uint16(frame[etherType:]) != typeIPv4 {
 		return -1
@@ -172,7 +171,7 @@ func routeFrame(frame []byte, sites int) int {
 	return site
 }
 
-// send sends a frame, now or later, or loses it.
+// send delivers, queues or drops a frame according to the line's faults.
 func (l *line) send(frame []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -184,12 +183,12 @@ func (l *line) send(frame []byte) {
 		wait += rand.N(l.faults.jitter)
 	}
 	if wait == 0 && len(l.queue) == 0 {
-		_, _ = l.out.Write(frame) // a full device loses it, as a full link does
+		_, _ = l.out.Write(frame) // a full device drops the frame, like a congested link
 		return
 	}
 	due := time.Now().Add(wait)
 	if n := len(l.queue); n > 0 && due.Before(l.queue[n-1].due) {
-		due = l.queue[n-1].due // jitter does not let packets overtake each other
+		due = l.queue[n-1].due // jitter must not reorder packets
 	}
 	l.queue = append(l.queue, packet{due, bytes.Clone(frame)})
 	select {
@@ -198,7 +197,7 @@ func (l *line) send(frame []byte) {
 	}
 }
 
-// deliver sends what has been under way long enough.
+// deliver sends queued packets as they become due, until ctx is done.
 func (l *line) deliver(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -213,7 +212,7 @@ func (l *line) deliver(ctx context.Context) {
 	}
 }
 
-// flush sends what is due, and says how long to wait for the next.
+// flush sends the packets that are due and returns the time until the next one.
 func (l *line) flush(now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

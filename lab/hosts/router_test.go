@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// frameTo is an Ethernet frame with an IPv4 packet to a host of the lab.
+// frameTo returns an Ethernet frame with an IPv4 packet addressed to h.
 func frameTo(h Host, number byte) []byte {
 	frame := make([]byte, 60)
 	binary.BigEndian.PutUint16(frame[etherType:], typeIPv4)
@@ -33,22 +33,23 @@ func TestRouteFrame(t *testing.T) {
 	if site := routeFrame(frame, len(l.sites())); site != 1 {
 		t.Fatal(site)
 	}
-	if to, from := net.HardwareAddr(frame[:6]), net.HardwareAddr(frame[6:12]); to.String() != macAddress(h.Address).String() ||
+	to, from := net.HardwareAddr(frame[:6]), net.HardwareAddr(frame[6:12])
+	if to.String() != macAddress(h.Address).String() ||
 		from.String() != macAddress(gateway(1)).String() {
 		t.Error(to, from)
 	}
 	for description, frame := range map[string][]byte{
-		"an address elsewhere":   frameTo(Host{Address: address(8, 0)}, 1),
-		"half a frame":           frame[:20],
-		"something else than IP": append(append(slices.Clone(frame[:12]), 0x08, 0x06), frame[14:]...),
+		"unknown network": frameTo(Host{Address: address(8, 0)}, 1),
+		"truncated frame": frame[:20],
+		"ARP frame":       append(append(slices.Clone(frame[:12]), 0x08, 0x06), frame[14:]...),
 	} {
 		if site := routeFrame(frame, len(l.sites())); site != -1 {
-			t.Errorf("%s goes to %d", description, site)
+			t.Errorf("%s: routed to site %d, want -1", description, site)
 		}
 	}
 }
 
-// testLine is a line whose packets end in a file.
+// testLine returns a line and a function that returns the bytes delivered so far.
 func testLine(t *testing.T) (*line, func() []byte) {
 	t.Helper()
 	out, err := os.Create(filepath.Join(t.TempDir(), "out"))
@@ -74,9 +75,9 @@ func TestDelayPreservesOrder(t *testing.T) {
 		l.send([]byte{n + 1})
 	}
 	l.change(func(k *linkFaults) { *k = linkFaults{} })
-	l.send([]byte{101}) // must not overtake those that wait
+	l.send([]byte{101}) // must not overtake queued packets
 	if got := arrived(); len(got) != 1 {
-		t.Fatalf("%d packets arrived before their time", len(got))
+		t.Fatalf("%d packets arrived before the delay, want 1", len(got))
 	}
 	now := time.Now()
 	if left := l.flush(now); left < 50*time.Minute || len(arrived()) != 1 {
@@ -96,7 +97,7 @@ func TestPacketLoss(t *testing.T) {
 	for range 10000 {
 		l.send([]byte{1})
 	}
-	// Seven in ten arrive; what is allowed for is thirty times as much as chance explains.
+	// Expect 7000, with a tolerance of 30 standard deviations.
 	if n := len(arrived()); n < 5600 || n > 8400 {
 		t.Errorf("%d of 10000 arrived", n)
 	}
@@ -104,7 +105,7 @@ func TestPacketLoss(t *testing.T) {
 	l.change(func(k *linkFaults) { k.cut = true })
 	l.send([]byte{1})
 	if len(arrived()) != before {
-		t.Error("a cut link delivers")
+		t.Error("packet delivered over a cut link")
 	}
 }
 
@@ -130,7 +131,9 @@ func TestRouterRequests(t *testing.T) {
 		r.lines = append(r.lines, []*line{{}, {}})
 	}
 	for _, req := range []request{
-		{Action: "lose", Percent: 5}, {Action: "delay", From: "a", To: "b", Delay: time.Second}, {Action: "cut", From: "a", To: "b"},
+		{Action: "lose", Percent: 5},
+		{Action: "delay", From: "a", To: "b", Delay: time.Second},
+		{Action: "cut", From: "a", To: "b"},
 	} {
 		if err := r.apply(req); err != nil {
 			t.Fatal(err)
@@ -140,11 +143,13 @@ func TestRouterRequests(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	if got := r.lines[1][0].faults; got != (linkFaults{loss: 5}) {
-		t.Errorf("the way back: %+v", got)
+		t.Errorf("reverse direction: %+v", got)
 	}
-	for _, wrong := range []request{{Action: "cut", From: "a", To: "x"}, {Action: "cut", From: "a", To: "a"}, {Action: "dance"}} {
+	for _, wrong := range []request{
+		{Action: "cut", From: "a", To: "x"}, {Action: "cut", From: "a", To: "a"}, {Action: "dance"},
+	} {
 		if err := r.apply(wrong); err == nil {
-			t.Errorf("%+v was done", wrong)
+			t.Errorf("%+v succeeded, want an error", wrong)
 		}
 	}
 	if err := r.apply(request{Action: "reset"}); err != nil || r.lines[0][1].faults != (linkFaults{}) {
@@ -191,7 +196,7 @@ func TestInvalidConfig(t *testing.T) {
 		{Name: "lab-test-x", Sites: []int{21}},
 	} {
 		if l, err := create(c); err == nil {
-			t.Errorf("%+v: made %s", c, l.Dir)
+			t.Errorf("%+v: created %s, want an error", c, l.Dir)
 		}
 	}
 	if _, err := Open("lab-test-x"); err == nil || !strings.Contains(err.Error(), "lab up") {

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Suspend stops a host as Freeze does, but the packets that pass the router wait until it thaws, as they do in the TAP device of a
-// virtual machine that is paused. Those within its data center are lost.
+// Suspend is like Freeze, but routed packets are queued until Thaw, as in the TAP device of a paused virtual
+// machine. Packets within the host's data center are dropped.
 func (l *Lab) Suspend(ctx context.Context, h Host) error {
 	if err := l.nft(ctx, element("add", "suspended", h.Name)); err != nil {
 		return err
@@ -19,10 +19,11 @@ func (l *Lab) Suspend(ctx context.Context, h Host) error {
 	return l.stopProcesses(ctx, h)
 }
 
-// maxHeldPackets is how many packets wait for one host: the length of a TAP device's queue, by default.
+// maxHeldPackets is the queue limit per host. It equals the default queue length of a TAP device.
 const maxHeldPackets = 1000
 
-// holdQueue keeps the packets of suspended hosts, in both directions: their kernels are the machine's, and do not stand still.
+// holdQueue buffers the packets of suspended hosts. It holds both directions, because the shared kernel keeps
+// sending on their behalf.
 type holdQueue struct {
 	mu    sync.Mutex
 	hosts map[netip.Addr][]heldPacket
@@ -44,20 +45,20 @@ func (h *holdQueue) hold(host netip.Addr) {
 	}
 }
 
-// release sends what has waited, before anything that comes later.
+// release sends the host's queued packets ahead of any new ones.
 func (h *holdQueue) release(host netip.Addr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	waited := h.hosts[host]
 	delete(h.hosts, host)
 	for _, p := range waited {
-		if !h.enqueueIfHeld(p.line, p.frame) { // for the host at its other end
+		if !h.enqueueIfHeld(p.line, p.frame) { // the peer may be suspended too
 			p.line.send(p.frame)
 		}
 	}
 }
 
-// pass puts a frame on its line, unless it has to wait.
+// pass sends a frame on l unless its source or destination is suspended.
 func (h *holdQueue) pass(l *line, frame []byte) {
 	h.mu.Lock()
 	kept := h.enqueueIfHeld(l, frame)

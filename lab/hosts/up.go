@@ -18,17 +18,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Programs are what a lab needs beside the machine's own.
+// Binaries names the project's executables that a lab needs.
 type Programs struct {
 	Pgctl  string   // the static binary, installed on every host
-	Router []string // starts the router: a command that calls Route
+	Router []string // command line of a process that calls RunRouter
 }
 
-// Up makes a lab, or gives power to the hosts of one that is there, and returns when all have booted and
-// the router works. Whether the daemons are a group yet is asked of them.
+// Up creates a lab or starts an existing one. It waits for the router and for all hosts to boot, but not for
+// the daemons to elect a Raft leader.
 func Up(ctx context.Context, config Config, binaries Programs, logf func(string, ...any)) (*Lab, error) {
 	if missing := Missing(); len(missing) > 0 {
-		return nil, fmt.Errorf("a lab needs what this machine lacks: %s", strings.Join(missing, "; "))
+		return nil, fmt.Errorf("missing lab prerequisites: %s", strings.Join(missing, "; "))
 	}
 	l, err := Open(config.Name)
 	switch {
@@ -42,7 +42,7 @@ func Up(ctx context.Context, config Config, binaries Programs, logf func(string,
 	case err != nil:
 		return nil, err
 	case config.Sites != nil && !slices.Equal(config.Sites, l.Sites):
-		return nil, fmt.Errorf("the lab %s has %v hosts in its data centers: `lab down -purge` removes it", l.Name, l.Sites)
+		return nil, fmt.Errorf("lab %s already exists with sites %v; remove it with `lab down -purge`", l.Name, l.Sites)
 	}
 	if err := errors.Join(os.MkdirAll(l.Shared(), 0o755), os.Chmod(l.Shared(), 0o777)); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func Up(ctx context.Context, config Config, binaries Programs, logf func(string,
 			return nil, err
 		}
 	}
-	if l.callRouter(ctx, request{Action: "ask"}) != nil { // no router: the first start, or one after `lab down`
+	if l.callRouter(ctx, request{Action: "ask"}) != nil { // no router: first start, or after `lab down`
 		if err := l.createNetwork(ctx); err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (l *Lab) startAll(ctx context.Context, logf func(string, ...any)) error {
 	return errors.Join(failures...)
 }
 
-// populate makes what lies in the lab's folder.
+// populate creates the keys and host file systems of a new lab.
 func (l *Lab) populate(ctx context.Context, packages []string, logf func(string, ...any)) error {
 	root, err := Root(ctx, packages, logf)
 	if err != nil {
@@ -93,7 +93,8 @@ func (l *Lab) populate(ctx context.Context, packages []string, logf func(string,
 	if err := os.Symlink(root, l.file("base")); err != nil {
 		return err
 	}
-	if _, err := run(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", l.Name, "-f", l.file("ssh-key")); err != nil {
+	_, err = run(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", l.Name, "-f", l.file("ssh-key"))
+	if err != nil {
 		return err
 	}
 	for _, h := range l.Hosts() {
@@ -130,13 +131,13 @@ func (l *Lab) startRouter(ctx context.Context, command []string) error {
 	if err := os.WriteFile(l.file("router.pid"), []byte(strconv.Itoa(c.Process.Pid)), 0o644); err != nil {
 		return errors.Join(err, c.Process.Kill())
 	}
-	go func() { _ = c.Wait() }() // it goes on when we end
-	return await(ctx, groupTimeout, "the router does not start, see "+log.Name(), func() bool {
+	go func() { _ = c.Wait() }() // reap only; the router outlives this process
+	return await(ctx, groupTimeout, "router did not start, see "+log.Name(), func() bool {
 		return l.callRouter(ctx, request{Action: "ask"}) == nil
 	})
 }
 
-// stopRouter ends the router that was started for this lab.
+// stopRouter terminates the lab's router process, if any.
 func (l *Lab) stopRouter(ctx context.Context) error {
 	text, err := os.ReadFile(l.file("router.pid"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -149,17 +150,19 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if l.callRouter(ctx, request{Action: "ask"}) == nil { // else the number may be another's by now
+	if l.callRouter(ctx, request{Action: "ask"}) == nil { // otherwise the PID may have been reused
 		if err := unix.Kill(pid, unix.SIGTERM); err != nil && !errors.Is(err, unix.ESRCH) {
 			return err
 		}
-		err = await(ctx, groupTimeout, "the router does not end", func() bool { return l.callRouter(ctx, request{Action: "ask"}) != nil })
+		err = await(ctx, groupTimeout, "router did not exit", func() bool {
+			return l.callRouter(ctx, request{Action: "ask"}) != nil
+		})
 	}
 	return errors.Join(err, os.Remove(l.file("router.pid")))
 }
 
-// Down takes all power away and removes the networks. The folder with the hosts' disks stays, unless
-// purge is set.
+// Down powers off all hosts and removes the networks. If purge is set, it also deletes the lab's directory
+// with the hosts' disks.
 func (l *Lab) Down(ctx context.Context, purge bool) error {
 	var failures []error
 	for _, h := range l.Hosts() {
@@ -171,10 +174,10 @@ func (l *Lab) Down(ctx context.Context, purge bool) error {
 	}
 	for _, h := range l.Hosts() {
 		if mounted(h.Root()) || mounted(h.disk()) {
-			return fmt.Errorf("something is mounted in %s: it is not removed", h.dir)
+			return fmt.Errorf("cannot remove %s: a file system is still mounted", h.dir)
 		}
 	}
-	// The mark goes last, so that a removal which broke off can be repeated.
+	// Remove the marker last, so that an interrupted purge can be retried.
 	entries, err := os.ReadDir(l.Dir)
 	if err != nil {
 		return err

@@ -13,8 +13,8 @@ import (
 
 func (c *cli) isolate(ctx context.Context) error {
 	flags := flag.NewFlagSet("isolate", flag.ContinueOnError)
-	out := flags.Bool("out", false, "only what it sends")
-	in := flags.Bool("in", false, "only what it receives")
+	out := flags.Bool("out", false, "drop only outgoing packets")
+	in := flags.Bool("in", false, "drop only incoming packets")
 	if err := c.parse(flags, 1, 1); err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (c *cli) isolate(ctx context.Context) error {
 	return c.lab.Isolate(ctx, h, direction)
 }
 
-// side is one side of a cut: hosts, and the data center's name where it is one.
+// side resolves one side of a partition to its hosts. dataCenter is set if name is a data center.
 func (c *cli) side(name string) (found []hosts.Host, dataCenter string, err error) {
 	if name == "client" {
 		return []hosts.Host{c.lab.Client()}, "", nil
@@ -47,8 +47,8 @@ func (c *cli) side(name string) (found []hosts.Host, dataCenter string, err erro
 
 func (c *cli) cut(ctx context.Context) error {
 	flags := flag.NewFlagSet("cut", flag.ContinueOnError)
-	oneWay := flags.Bool("one-way", false, "only what A sends to B")
-	span := flags.String("ports", "", "only services on these ports")
+	oneWay := flags.Bool("one-way", false, "drop only packets from A to B")
+	span := flags.String("ports", "", "drop only packets to or from ports FIRST-LAST")
 	if err := c.parse(flags, 2, 2); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (c *cli) cut(ctx context.Context) error {
 	if c.args[0] == c.args[1] {
 		return fmt.Errorf("%s cannot be cut from itself", c.args[0])
 	}
-	if from != "" && to != "" && *span == "" { // the router's business
+	if from != "" && to != "" && *span == "" { // the router partitions whole data centers
 		err := c.lab.CutSites(ctx, from, to)
 		if err == nil && !*oneWay {
 			err = c.lab.CutSites(ctx, to, from)
@@ -70,7 +70,7 @@ func (c *cli) cut(ctx context.Context) error {
 	var ports hosts.Ports
 	if *span != "" {
 		if _, err := fmt.Sscanf(*span, "%d-%d", &ports.First, &ports.Last); err != nil {
-			return fmt.Errorf("-ports wants FIRST-LAST: %w", err)
+			return fmt.Errorf("invalid -ports, expected FIRST-LAST: %w", err)
 		}
 	}
 	direction := hosts.BothWays
@@ -87,7 +87,7 @@ func (c *cli) cut(ctx context.Context) error {
 
 func (c *cli) delay(ctx context.Context) error {
 	if len(c.args) < 3 || len(c.args) > 4 {
-		return errors.New("two data centers, a time and perhaps jitter: lab delay a b 5ms 2ms")
+		return errors.New("usage: lab delay DC1 DC2 TIME [JITTER]")
 	}
 	wait, err := time.ParseDuration(c.args[2])
 	var jitter time.Duration
@@ -103,11 +103,11 @@ func (c *cli) delay(ctx context.Context) error {
 
 func (c *cli) lose(ctx context.Context) error {
 	if len(c.args) != 1 {
-		return errors.New("how many percent?")
+		return errors.New("usage: lab lose PERCENT")
 	}
 	percent, err := strconv.ParseFloat(c.args[0], 64)
 	if err == nil && (percent < 0 || percent > 100) {
-		err = fmt.Errorf("%v percent", percent)
+		err = fmt.Errorf("percentage %v is not between 0 and 100", percent)
 	}
 	if err != nil {
 		return err
@@ -121,11 +121,11 @@ func (c *cli) clock(context.Context) error {
 		return err
 	}
 	if len(c.args) != 1 {
-		return errors.New("how far ahead? lab clock h2 10000s")
+		return errors.New("usage: lab clock HOST DURATION")
 	}
 	ahead, err := time.ParseDuration(c.args[0])
 	if err == nil && ahead < 0 {
-		err = errors.New("a boot cannot lie in the future: set the others ahead")
+		err = errors.New("clock offset must not be negative; advance the other hosts instead")
 	}
 	if err != nil {
 		return err

@@ -1,5 +1,5 @@
-// Command lab is several real hosts on this machine, and what can happen to hosts. It is for developers,
-// and no part of the product. lab/DESIGN.md explains it.
+// Command lab runs several container hosts on this machine and injects faults into them. It is a development
+// tool; see lab/DESIGN.md.
 package main
 
 import (
@@ -20,30 +20,30 @@ import (
 
 const usage = `Usage: lab [-name NAME] COMMAND
 
-  up [-sites 1,1,1] [-pgctl bin/pgctl]   make the hosts, or give them power again; hosts per data center
-     [-bare]                             without pgctl on them, for pgctl up
-  root                                   make the file system that the hosts of all labs share; up does that, too
-  down [-purge]                          take the power away; with -purge remove everything
+  up [-sites 1,1,1] [-pgctl bin/pgctl]   create or start the hosts; -sites gives the hosts per data center
+     [-bare]                             do not install pgctl (for testing pgctl up)
+  root                                   build the shared root file system (implied by up)
+  down [-purge]                          power off all hosts; -purge also deletes their data
   status                                 list the hosts
-  ssh HOST [COMMAND]                     log in through the network
-  exec HOST COMMAND                      run something on a host, whatever the network is like
-  client COMMAND                         run something where the clients are: lab client bin/pgctl status
+  ssh HOST [COMMAND]                     log in over the lab network
+  exec HOST COMMAND                      run a command on a host, bypassing the network
+  client COMMAND                         run a command in the client network: lab client bin/pgctl status
 
-  kill|start HOST                        power
-  freeze|suspend|thaw HOST               a host that stands still; its packets are lost, or (suspend) wait
-  isolate HOST [-out|-in]                from everybody; or only what it sends, or what it receives
-  cut A B [-one-way] [-ports 7432-7436]  between hosts, data centers or "client"; one-way: from A to B
-  delay DC1 DC2 TIME [JITTER]            in each direction: lab delay a b 5ms 2ms
-  lose PERCENT                           of the packets between data centers and from and to clients
-  fill-disk|stall-disk HOST              of /var/lib/pgctl
-  clock HOST DURATION                    how far its monotonic clocks are ahead, from its next start on
-  heal                                   end all of these faults; power comes back with start
+  kill|start HOST                        power a host off or on
+  freeze|suspend|thaw HOST               pause or resume a host; freeze drops its packets, suspend queues them
+  isolate HOST [-out|-in]                drop all of a host's packets, or only outgoing or incoming ones
+  cut A B [-one-way] [-ports 7432-7436]  partition hosts, data centers or "client"; -one-way: only from A to B
+  delay DC1 DC2 TIME [JITTER]            add latency in each direction: lab delay a b 5ms 2ms
+  lose PERCENT                           set packet loss between data centers and to and from clients
+  fill-disk|stall-disk HOST              fill /var/lib/pgctl, or block writes to it
+  clock HOST DURATION                    advance a host's monotonic clocks from its next start
+  heal                                   clear network and disk faults and thaw all hosts
 `
 
-// cli is one call of the program.
+// cli holds the state of one invocation.
 type cli struct {
 	name string
-	lab  *hosts.Lab // where the command needs one that exists
+	lab  *hosts.Lab // nil for up and root
 	args []string
 }
 
@@ -64,7 +64,7 @@ func main() {
 func run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("lab", flag.ContinueOnError)
 	flags.Usage = func() { fmt.Fprint(os.Stderr, usage) }
-	name := flags.String("name", hosts.DefaultName, "of the lab")
+	name := flags.String("name", hosts.DefaultName, "name of the lab")
 	if err := flags.Parse(args); err != nil || flags.NArg() == 0 {
 		if err == nil || errors.Is(err, flag.ErrHelp) {
 			flags.Usage()
@@ -95,12 +95,12 @@ func run(ctx context.Context, args []string) error {
 		"heal": c.lab.Heal,
 	}[command]
 	if !known {
-		return fmt.Errorf("there is no command %q; lab -h lists them", command)
+		return fmt.Errorf("unknown command %q; see lab -h", command)
 	}
 	return do(ctx)
 }
 
-// parse takes flags that stand anywhere among the arguments, and checks how many others there are.
+// parse parses flags at any position and checks the number of remaining arguments.
 func (c *cli) parse(flags *flag.FlagSet, minArgs, maxArgs int) error {
 	flags.SetOutput(os.Stderr)
 	var rest []string
@@ -113,7 +113,7 @@ func (c *cli) parse(flags *flag.FlagSet, minArgs, maxArgs int) error {
 		}
 	}
 	if c.args = rest; len(rest) < minArgs || len(rest) > maxArgs {
-		return fmt.Errorf("%d arguments; lab -h shows what is expected", len(rest))
+		return fmt.Errorf("wrong number of arguments (%d); see lab -h", len(rest))
 	}
 	return nil
 }
@@ -122,9 +122,9 @@ func (c *cli) logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"
 
 func (c *cli) up(ctx context.Context) error {
 	flags := flag.NewFlagSet("up", flag.ContinueOnError)
-	sites := flags.String("sites", "", "hosts of each data center; a new lab has 1,1,1")
-	binary := flags.String("pgctl", "bin/pgctl", "the static binary")
-	bare := flags.Bool("bare", false, "hosts without pgctl, for pgctl up")
+	sites := flags.String("sites", "", "number of hosts per data center (default 1,1,1 for a new lab)")
+	binary := flags.String("pgctl", "bin/pgctl", "path of the static pgctl binary")
+	bare := flags.Bool("bare", false, "do not install pgctl on the hosts")
 	if err := c.parse(flags, 0, 0); err != nil {
 		return err
 	}
@@ -141,7 +141,8 @@ func (c *cli) up(ctx context.Context) error {
 		return err
 	}
 	start := time.Now()
-	lab, err := hosts.Up(ctx, config, hosts.Programs{Pgctl: *binary, Router: []string{self, "-name", c.name, "route"}}, c.logf)
+	binaries := hosts.Programs{Pgctl: *binary, Router: []string{self, "-name", c.name, "route"}}
+	lab, err := hosts.Up(ctx, config, binaries, c.logf)
 	if err != nil {
 		return err
 	}
@@ -149,7 +150,8 @@ func (c *cli) up(ctx context.Context) error {
 		c.logf("up after %.1f s. Try: lab ssh h1; the key is %s", time.Since(start).Seconds(), lab.Key())
 		return nil
 	}
-	c.logf("up after %.1f s. Try: lab client bin/pgctl hosts (with PGCTL_CONFIG=%s)", time.Since(start).Seconds(), lab.Operator().Config)
+	c.logf("up after %.1f s. Try: lab client bin/pgctl hosts (with PGCTL_CONFIG=%s)",
+		time.Since(start).Seconds(), lab.Operator().Config)
 	return nil
 }
 
@@ -176,13 +178,13 @@ func (c *cli) status(context.Context) error {
 	return nil
 }
 
-// route is the router's process.
+// route runs the router. The up command starts it as a background process.
 func (c *cli) route(ctx context.Context) error { return hosts.Route(ctx, c.lab) }
 
-// host takes the first argument away, which names a host.
+// host consumes the first argument and returns the host that it names.
 func (c *cli) host() (hosts.Host, error) {
 	if len(c.args) == 0 {
-		return hosts.Host{}, errors.New("a host is not named; lab status lists them")
+		return hosts.Host{}, errors.New("missing host name; see lab status")
 	}
 	h, err := c.lab.Host(c.args[0])
 	c.args = c.args[1:]
@@ -193,7 +195,7 @@ func (c *cli) onHost(do func(context.Context, hosts.Host) error) func(context.Co
 	return func(ctx context.Context) error {
 		h, err := c.host()
 		if err == nil && len(c.args) > 0 {
-			err = fmt.Errorf("%q: one host at a time", c.args)
+			err = fmt.Errorf("unexpected arguments %q after the host name", c.args)
 		}
 		if err != nil {
 			return err
@@ -229,7 +231,7 @@ func (c *cli) exec(ctx context.Context) error {
 
 func (c *cli) client(ctx context.Context) error {
 	if len(c.args) == 0 {
-		return errors.New("a command is missing")
+		return errors.New("missing command")
 	}
 	command := c.lab.ClientCommand(ctx, c.args...)
 	command.Env = append(os.Environ(), "PGCTL_CONFIG="+c.lab.Operator().Config)

@@ -5,8 +5,8 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// agentSteps are what agents do with their instances. An agent's picture of the store may be old; where
-// that matters, a step asks only what the agent noted durably, and whom the store ever let lead.
+// agentSteps generates the actions of agents on their instances. An agent's view of the store may be stale.
+// Where that matters, a step depends only on the agent's durable state and on the primaries of past epochs.
 func (e *engine) agentSteps(s *state) {
 	for i := range e.Nodes {
 		n := &s.nodes[i]
@@ -34,7 +34,7 @@ func (e *engine) agentSteps(s *state) {
 	}
 }
 
-// start: closed, with names that nobody fulfils, and without upstream.
+// start starts PostgreSQL closed, with commits blocked and no upstream.
 func (e *engine) start(s *state, i int) {
 	n := &s.nodes[i]
 	if n.rewindEpoch != 0 && !planted.RecruitHalfRewound.On() {
@@ -65,7 +65,7 @@ func (e *engine) start(s *state, i int) {
 	e.add(&t, step{kind: stepStartPrimary, a: uint8(i)})
 }
 
-// detach takes the upstream out of the settings; the receiver is ended after that.
+// detach removes the upstream from the configuration. Terminating the WAL receiver is a separate step.
 func (e *engine) detach(s *state, i int) {
 	n := &s.nodes[i]
 	if n.upNode == 0 || s.store.epoch <= n.upEpoch {
@@ -80,12 +80,13 @@ func (e *engine) detach(s *state, i int) {
 	e.add(&t, step{kind: stepDetach, a: uint8(i)})
 }
 
-// recordPromise notes durably that no older epoch is acknowledged.
+// recordPromise durably promises not to acknowledge WAL to a primary of an older epoch.
 func (e *engine) recordPromise(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	detached := n.upNode == 0 && (s.receiver(i) < 0 || planted.PromiseWithReceiver.On())
 	promised := n.promise > c.epoch || n.promise == c.epoch && s.promised.has(n.incarnation)
-	if c.phase != recruiting || c.plan.active && !c.plan.released && !planted.ChosenBeforeStop.On() || promised || !detached ||
+	if c.phase != recruiting || c.plan.active && !c.plan.released && !planted.ChosenBeforeStop.On() ||
+		promised || !detached ||
 		n.rewindEpoch != 0 && !planted.RecruitHalfRewound.On() {
 		return
 	}
@@ -95,8 +96,8 @@ func (e *engine) recordPromise(s *state, i int) {
 	e.add(&t, step{kind: stepPromise, a: uint8(i)})
 }
 
-// follow streams from whom the store let lead, in the present epoch or in an older one that nobody has
-// told this agent to be over.
+// follow attaches a standby to the primary of the current epoch, or of an older epoch that its agent may
+// still consider current.
 func (e *engine) follow(s *state, i int) {
 	n := &s.nodes[i]
 	if n.upNode != 0 || s.receiver(i) >= 0 || n.rewindEpoch != 0 {
@@ -142,12 +143,13 @@ func (e *engine) follow(s *state, i int) {
 	}
 }
 
-// catchUp: a recruit streams what it lacks from another one, under a name that is in no rule. Until it has pledged again
-// nothing counts on it.
+// catchUp lets a recruit stream missing WAL from another recruit, under an application_name that is in no
+// sync rule. It does not count toward the election until it has promised again.
 func (e *engine) catchUp(s *state, i int) {
 	recruit := func(at int) bool {
 		n := &s.nodes[at]
-		return n.role == standby && n.upNode == 0 && s.receiver(at) < 0 && n.rewindEpoch == 0 && s.promised.has(n.incarnation)
+		return n.role == standby && n.upNode == 0 && s.receiver(at) < 0 && n.rewindEpoch == 0 &&
+			s.promised.has(n.incarnation)
 	}
 	n := &s.nodes[i]
 	if s.store.phase != recruiting || s.used[catchUps] >= e.CatchUps || !recruit(i) {
@@ -155,7 +157,8 @@ func (e *engine) catchUp(s *state, i int) {
 	}
 	for from := range e.Nodes {
 		source := &s.nodes[from]
-		if from == i || !recruit(from) || source.timeline(source.end) > source.maxTimeline || source.end <= n.end || e.divergence(&s.store, n, source) != ha.Fits && !planted.CatchUpUncompared.On() {
+		if from == i || !recruit(from) || source.timeline(source.end) > source.maxTimeline || source.end <= n.end ||
+			e.divergence(&s.store, n, source) != ha.Fits && !planted.CatchUpUncompared.On() {
 			continue
 		}
 		t := *s
@@ -167,18 +170,19 @@ func (e *engine) catchUp(s *state, i int) {
 	}
 }
 
-// canFollowEarly says whether whoever was chosen can be followed before it is promoted: it has pledged, the other has no more, and
-// nobody has promoted it by hand since it was chosen.
+// canFollowEarly reports whether n may follow the candidate on node at before its promotion: the candidate
+// has promised, n is not ahead of it, and it has not been promoted externally since it was chosen.
 func (s *state) canFollowEarly(n *node, at int, epoch uint8) bool {
 	prim := &s.nodes[at]
-	if prim.role != standby || s.store.phase != promoting || epoch != s.store.epoch || prim.promise != epoch || prim.upNode != 0 ||
+	if prim.role != standby || s.store.phase != promoting || epoch != s.store.epoch || prim.promise != epoch ||
+		prim.upNode != 0 ||
 		s.receiver(at) >= 0 || prim.replaying || prim.timeline(prim.end) > s.store.lastTimeline().parent {
 		return false
 	}
 	return n.end <= prim.end && n.timeline(n.end) == prim.timeline(prim.end)
 }
 
-// rewind ruins the log before it makes it a point of the source's.
+// rewind starts pg_rewind. The WAL is unusable until finishRewind completes it.
 func (e *engine) rewind(s *state, i, from int, epoch uint8) {
 	if epoch != s.store.epoch {
 		return
@@ -193,7 +197,7 @@ func (e *engine) rewind(s *state, i, from int, epoch uint8) {
 	e.add(&t, step{kind: stepBeginRewind, a: uint8(i), b: uint8(from)})
 }
 
-// finishRewind ends a rewind, or gives the directory up when its source was deposed.
+// finishRewind completes a rewind, or discards the data directory if the source has been deposed.
 func (e *engine) finishRewind(s *state, i int) {
 	n := &s.nodes[i]
 	if n.rewindEpoch == 0 {
@@ -204,7 +208,8 @@ func (e *engine) finishRewind(s *state, i int) {
 		t := *s
 		m, source := &t.nodes[i], &t.nodes[from]
 		m.copyWAL(source)
-		m.maxTimeline, m.abandoned = max(m.maxTimeline, m.apparentEnd>>4), m.end // the source may have been promoted by hand since it was asked
+		// Use the timeline seen when the rewind began: the source may have been promoted externally since.
+		m.maxTimeline, m.abandoned = max(m.maxTimeline, m.apparentEnd>>4), m.end
 		m.rewindEpoch, m.apparentEnd, m.primaryDir = 0, 0, false
 		e.add(&t, step{kind: stepFinishRewind, a: uint8(i), b: uint8(from)})
 	}
@@ -215,13 +220,13 @@ func (e *engine) finishRewind(s *state, i int) {
 	}
 }
 
-// ruin: the directory cannot go on.
+// discardData stops node i and removes its data directory.
 func (s *state) discardData(e *engine, i int) {
 	s.stop(e, i)
 	s.nodes[i] = node{incarnation: s.nodes[i].incarnation}
 }
 
-// clone makes the directory of a new life from the leader's, or from that of a standby that follows it.
+// clone creates the data directory of a new incarnation from the primary or one of its standbys.
 func (e *engine) clone(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	if n.incarnation == 0 || !n.needsClone && !planted.IncarnationKept.On() || c.phase != steady {
@@ -242,11 +247,12 @@ func (e *engine) clone(s *state, i int) {
 	}
 }
 
-// promoteCandidate promotes, closed, to the timeline that was given out.
+// promoteCandidate promotes the chosen standby to the allocated timeline. It stays closed.
 func (e *engine) promoteCandidate(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	takesOver := c.plan.active && !c.plan.released // it has all that it can get
-	if c.phase != promoting || c.primary != n.incarnation || (n.upNode != 0 || s.receiver(i) >= 0) && !takesOver || n.promise > c.epoch || n.end == maxWAL {
+	takesOver := c.plan.active && !c.plan.released // switchover: it already has the old primary's final WAL
+	if c.phase != promoting || c.primary != n.incarnation || (n.upNode != 0 || s.receiver(i) >= 0) && !takesOver ||
+		n.promise > c.epoch || n.end == maxWAL {
 		return
 	}
 	r := c.lastTimeline()
@@ -255,7 +261,7 @@ func (e *engine) promoteCandidate(s *state, i int) {
 		number = n.timeline(n.end) + 1
 	}
 	if own := n.timeline(n.end); (number <= own || own > r.parent) && !planted.TimelineByPostgres.On() {
-		return // somebody promoted it by hand since it was chosen
+		return // promoted externally since it was chosen
 	}
 	t := *s
 	if up := s.receiver(i); up >= 0 {
@@ -271,14 +277,14 @@ func (e *engine) promoteCandidate(s *state, i int) {
 	e.add(&t, step{kind: stepPromote, a: uint8(i), b: number})
 }
 
-// becomePrimary ends recovery with a record on the timeline.
+// becomePrimary ends recovery by writing the first record of the new timeline.
 func (n *node) becomePrimary(timeline uint8) {
 	n.append(newRecord(timeline, n.incarnation, false))
 	n.role, n.primaryDir, n.release, n.abandoned = primary, true, 0, n.end
 }
 
-// stopInstance stops a primary that somebody else leads instead of, or that is to stop in order; and a leader that
-// runs as a standby, because it was started before it heard that it leads.
+// stopInstance stops a primary that was deposed, was promoted externally or is being switched over. It also
+// stops a lock holder that was started as a standby before its agent learned that it holds the leader lock.
 func (e *engine) stopInstance(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	asked := c.phase == recruiting && c.plan.active && c.plan.from == n.incarnation
@@ -300,8 +306,8 @@ func (e *engine) stopInstance(s *state, i int) {
 	e.add(&t, step{kind: stepStop, a: uint8(i)})
 }
 
-// followSwitchoverTarget is what others do before the next leader of a switchover leads: they follow it already. They have followed the
-// same leader until now. The picture that they go by may be old.
+// followSwitchoverTarget repoints a standby of the old primary to the switchover target before the target is
+// promoted. The agent may act on a stale view of the store.
 func (e *engine) followSwitchoverTarget(s *state, i int) {
 	n := &s.nodes[i]
 	if n.upNode == 0 || s.receiver(i) != int(n.upNode-1) {
@@ -309,7 +315,8 @@ func (e *engine) followSwitchoverTarget(s *state, i int) {
 	}
 	for epoch := max(n.promise, n.seenEpoch, n.upEpoch+1); epoch <= s.store.epoch; epoch++ {
 		at := s.nodeOf(s.targets[epoch])
-		if at < 0 || at == i || s.lastSteadyBefore(epoch) != n.upEpoch || s.nodes[at].role == down || !s.store.acceptsTimeline(n, n.timeline(n.end)) {
+		if at < 0 || at == i || s.lastSteadyBefore(epoch) != n.upEpoch || s.nodes[at].role == down ||
+			!s.store.acceptsTimeline(n, n.timeline(n.end)) {
 			continue
 		}
 		t := *s
@@ -320,7 +327,7 @@ func (e *engine) followSwitchoverTarget(s *state, i int) {
 	}
 }
 
-// lastSteadyBefore is the last epoch before another one that had a steady leader.
+// lastSteadyBefore returns the last epoch before the given one that reached the steady phase, or 0.
 func (s *state) lastSteadyBefore(epoch uint8) uint8 {
 	for epoch--; epoch > 0 && !s.wasSteady[epoch]; epoch-- {
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestSimulatorRefinesModel: every change of a leadership that walks decide through the functions that ship is a step
-// that the searched world takes, in the same view. Otherwise the search would look at another protocol.
+// TestSimulatorRefinesModel checks that every Leadership change that ha.Decide makes in a random simulation
+// is also a transition of the model. Otherwise the model checker would verify a different protocol.
 func TestSimulatorRefinesModel(t *testing.T) {
 	const walks = 1000
 	matched := map[stepKind]int{}
@@ -22,13 +22,15 @@ func TestSimulatorRefinesModel(t *testing.T) {
 		if o.Instances > maxNodes {
 			continue
 		}
-		o.Faults = slices.DeleteFunc(o.Faults, func(f sim.Fault) bool { return f >= sim.StoreRestored }) // no small world has those
+		// Disable the faults and features that the model lacks.
+		o.Faults = slices.DeleteFunc(o.Faults, func(f sim.Fault) bool { return f >= sim.StoreRestored })
 		o.Changes, o.Across, o.Tags = false, false, [8]model.Tags{}
 		if o.Lasting == sim.FullDisk {
 			o.Lasting = sim.Nothing
 		}
 		e := newEngine(Config{
-			Nodes: o.Instances, Acks: o.Acks, Strict: o.Strict, Epochs: 100, RuleChanges: 1, Requests: 1, LossyFailovers: 1,
+			Nodes: o.Instances, Acks: o.Acks, Strict: o.Strict,
+			Epochs: 100, RuleChanges: 1, Requests: 1, LossyFailovers: 1,
 		}, maphash.MakeSeed())
 		o.Watch = func(v ha.View, d ha.Decision) {
 			p := &projection{engine: e}
@@ -37,7 +39,8 @@ func TestSimulatorRefinesModel(t *testing.T) {
 			case reason != "":
 				skipped[reason]++
 			case how == nil:
-				t.Errorf("seed %d: no step leads from\n%+v to\n%+v\nviewed as %+v", seed, p.state.store, p.store(*d.Next), v.Members)
+				t.Errorf("seed %d: no transition from\n%+v to\n%+v\nmembers: %+v",
+					seed, p.state.store, p.store(*d.Next), v.Members)
 			default:
 				for _, kind := range how {
 					matched[kind]++
@@ -49,32 +52,36 @@ func TestSimulatorRefinesModel(t *testing.T) {
 	for kind, n := range matched {
 		t.Logf("%7d %s", n, step{kind: kind}.text())
 	}
-	t.Log("not held against it:", skipped)
-	for _, kind := range []stepKind{stepRecruit, stepResume, stepChoose, stepSteady, stepRetryElection, stepSwitchover, stepTakeOver, stepShutdownReported, stepProposeRule, stepConfirmRule, stepMarkLost} {
+	t.Log("decisions skipped:", skipped)
+	for _, kind := range []stepKind{
+		stepRecruit, stepResume, stepChoose, stepSteady, stepRetryElection, stepSwitchover,
+		stepTakeOver, stepShutdownReported, stepProposeRule, stepConfirmRule, stepMarkLost,
+	} {
 		if matched[kind] == 0 {
-			t.Errorf("no walk took the step %q", step{kind: kind}.text())
+			t.Errorf("no simulation covered step %q", step{kind: kind}.text())
 		}
 	}
 }
 
-// projection makes a small state of a view. Positions and timelines get small numbers that keep their order.
+// projection maps an ha.View to a model state. LSNs and timelines are replaced by their ranks.
 type projection struct {
 	*engine
 	state        state
 	incarnations []model.Incarnation
 	positions    []model.LSN
 	timelines    []model.Timeline
-	epoch        model.Epoch // that is 1
+	epoch        model.Epoch // subtracted from every epoch
 }
 
-// match finds the steps that lead to the next leadership, or says why that cannot be told.
+// match returns the steps that lead from v to next, nil if there are none, or a reason why the model cannot
+// represent the decision.
 func (p *projection) match(v ha.View, next model.Leadership) (how []stepKind, reason string) {
 	l := v.Leadership
 	switch {
 	case l.Mode != model.Quorum || next.Mode != model.Quorum:
-		return nil, "leases are not searched"
+		return nil, "lease mode is not modeled"
 	case l.Phase == model.Bootstrapping || l.Phase == model.Unknown || next.Phase == model.Unknown:
-		return nil, "the phase is not searched"
+		return nil, "phase is not modeled"
 	}
 	if reason := p.buildScales(v, next); reason != "" {
 		return nil, reason
@@ -83,17 +90,17 @@ func (p *projection) match(v ha.View, next model.Leadership) (how []stepKind, re
 	for i, m := range v.Members {
 		p.node(i, m, v)
 		if k := next.Switchover; k != nil && k.Lossy && m.Incarnation == k.From {
-			p.state.nodes[i].role = down // as people know
+			p.state.nodes[i].role = down // asserted by the operator
 		}
 	}
 	wanted := p.store(next)
 	if wanted == p.state.store {
-		return []stepKind{stepInit}, "" // nothing that is searched changes
+		return []stepKind{stepInit}, "" // stuttering step
 	}
 	return p.steps(&p.state, wanted, 3), ""
 }
 
-// steps are at most so many that lead to a store.
+// steps returns a path of at most maxSteps from s to the wanted store, or nil.
 func (p *projection) steps(s *state, wanted store, maxSteps int) []stepKind {
 	p.out = nil
 	p.electionSteps(s)
@@ -114,18 +121,18 @@ func (p *projection) steps(s *state, wanted store, maxSteps int) []stepKind {
 	return nil
 }
 
-// normalize leaves out what a step of the search may say in other numbers: versions only have to grow.
+// normalize clears the numbers in which the model may differ. Rule versions only have to increase.
 func normalize(s store) store {
 	s.rule.version, s.next.version, s.joint.version = 0, 0, 0
 	for i := range s.timelines {
-		if s.timelines[i].epoch <= s.steadyEpoch { // long ago
+		if s.timelines[i].epoch <= s.steadyEpoch {
 			s.timelines[i].epoch = 0
 		}
 	}
 	return s
 }
 
-// buildScales finds the small numbers.
+// buildScales collects the values to rank. It returns a reason if they exceed the model's bounds.
 func (p *projection) buildScales(v ha.View, next model.Leadership) string {
 	l := v.Leadership
 	p.epoch = max(l.SteadyEpoch, 1) - 1
@@ -135,7 +142,8 @@ func (p *projection) buildScales(v ha.View, next model.Leadership) string {
 	for _, k := range []*model.Leadership{&l, &next} {
 		for _, r := range []*model.SyncRule{&k.Rule, k.NextRule, k.Joint} {
 			if r != nil {
-				p.incarnations = append(p.incarnations, slices.Concat([]model.Incarnation{r.Primary}, r.Standbys, r.Lost)...)
+				p.incarnations = append(p.incarnations,
+					slices.Concat([]model.Incarnation{r.Primary}, r.Standbys, r.Lost)...)
 			}
 		}
 		for _, r := range k.History {
@@ -165,15 +173,19 @@ func (p *projection) buildScales(v ha.View, next model.Leadership) string {
 		}
 	}
 	seen := map[model.Incarnation]bool{"": true}
-	p.incarnations = slices.DeleteFunc(p.incarnations, func(l model.Incarnation) bool { twice := seen[l]; seen[l] = true; return twice })
+	p.incarnations = slices.DeleteFunc(p.incarnations, func(l model.Incarnation) bool {
+		twice := seen[l]
+		seen[l] = true
+		return twice
+	})
 	p.positions, p.timelines = sortedNonZero(p.positions), sortedNonZero(p.timelines)
 	switch {
 	case len(p.incarnations) > 8:
-		return "more than eight lives"
+		return "too many incarnations"
 	case len(p.positions) > maxWAL || len(p.timelines) > 7:
-		return "more positions than a small log has"
+		return "too many WAL positions"
 	case len(l.History) >= maxTimelines:
-		return "more timelines than a small history has"
+		return "too many timelines"
 	}
 	return ""
 }
@@ -203,26 +215,38 @@ func (p *projection) rule(r *model.SyncRule) rule {
 	if r == nil {
 		return rule{}
 	}
-	return rule{primary: p.incarnation(r.Primary), standbys: p.set(r.Standbys), lost: p.set(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
+	return rule{
+		primary: p.incarnation(r.Primary), standbys: p.set(r.Standbys), lost: p.set(r.Lost),
+		acks: uint8(r.Acks), version: uint8(r.Version),
+	}
 }
 
-// store is a leadership in small numbers.
 func (p *projection) store(l model.Leadership) store {
 	s := store{
 		rule: p.rule(&l.Rule), next: p.rule(l.NextRule), joint: p.rule(l.Joint), pending: l.NextRule != nil,
 		epoch: uint8(l.Epoch - p.epoch), steadyEpoch: uint8(l.SteadyEpoch - p.epoch), primary: p.incarnation(l.Primary),
-		phase: map[model.Phase]uint8{model.Steady: steady, model.Recruiting: recruiting, model.Promoting: promoting}[l.Phase],
+		phase: map[model.Phase]uint8{
+			model.Steady: steady, model.Recruiting: recruiting, model.Promoting: promoting,
+		}[l.Phase],
 	}
 	if k := l.Switchover; k != nil {
-		s.plan = plan{active: true, from: p.incarnation(k.From), to: p.incarnation(k.To), released: k.Released, stopped: k.StoppedAt.Known(), lossy: k.Lossy}
+		s.plan = plan{
+			active: true, from: p.incarnation(k.From), to: p.incarnation(k.To),
+			released: k.Released, stopped: k.StoppedAt.Known(), lossy: k.Lossy,
+		}
 	}
 	for i, r := range l.History {
 		if i == maxTimelines {
 			break
 		}
 		s.timelines[i] = timelineRecord{
-			number: p.number(r.Timeline), primary: p.incarnation(r.Primary), parent: p.number(r.Parent), switchPoint: p.at(r.Switch),
-			state: map[model.TimelineState]uint8{model.TimelineAllocated: timelineAllocated, model.TimelineSteady: timelineSteady, model.TimelineFailed: timelineFailed}[r.State],
+			number: p.number(r.Timeline), primary: p.incarnation(r.Primary),
+			parent: p.number(r.Parent), switchPoint: p.at(r.Switch),
+			state: map[model.TimelineState]uint8{
+				model.TimelineAllocated: timelineAllocated,
+				model.TimelineSteady:    timelineSteady,
+				model.TimelineFailed:    timelineFailed,
+			}[r.State],
 		}
 		if r.Epoch > p.epoch {
 			s.timelines[i].epoch = uint8(r.Epoch - p.epoch)
@@ -231,12 +255,16 @@ func (p *projection) store(l model.Leadership) store {
 	return s
 }
 
-// node is a member as it was reported.
+// node fills in node i from the member's report.
 func (p *projection) node(i int, m ha.Member, v ha.View) {
 	n, r := &p.state.nodes[i], m.Report
-	*n = node{incarnation: p.incarnation(m.Incarnation), hasData: r.Incarnation == m.Incarnation && r.IncarnationLost == "" && r.State != ha.Absent, maxTimeline: 7}
+	*n = node{
+		incarnation: p.incarnation(m.Incarnation),
+		hasData:     r.Incarnation == m.Incarnation && r.IncarnationLost == "" && r.State != ha.Absent,
+		maxTimeline: 7,
+	}
 	if r.Incarnation != m.Incarnation {
-		n.hasData = true // it was not heard yet
+		n.hasData = true // no report yet
 		return
 	}
 	position := r.End
@@ -258,7 +286,7 @@ func (p *projection) node(i int, m ha.Member, v ha.View) {
 	}
 	end := p.at(position.LSN)
 	if end == 0 {
-		end = p.at(r.Parent.End) + 1 // where exactly matters to nobody
+		end = p.at(r.Parent.End) + 1 // the exact position is irrelevant
 	}
 	for k := range min(end, maxWAL) {
 		timeline := p.number(position.Timeline)
@@ -270,12 +298,13 @@ func (p *projection) node(i int, m ha.Member, v ha.View) {
 	p.addPrimaryState(i, m, v)
 }
 
-// addPrimaryState adds what only a leader reports.
+// addPrimaryState fills in the fields that only a primary reports.
 func (p *projection) addPrimaryState(i int, m ha.Member, v ha.View) {
 	n, r := &p.state.nodes[i], m.Report
-	if k := v.Leadership.Switchover; k != nil && k.From == m.Incarnation && r.StoppedAt != nil && r.StoppedAt.Epoch == v.Leadership.Epoch {
+	if k := v.Leadership.Switchover; k != nil && k.From == m.Incarnation &&
+		r.StoppedAt != nil && r.StoppedAt.Epoch == v.Leadership.Epoch {
 		p.state.shutdownAt = p.at(r.StoppedAt.At.LSN) + 1
-		for n.end < min(p.state.shutdownAt, maxWAL) { // it does not say where its log ends while it is down
+		for n.end < min(p.state.shutdownAt, maxWAL) { // a stopped instance reports no WAL end
 			n.append(newRecord(p.number(r.StoppedAt.At.Timeline), 0, false))
 		}
 	}
@@ -291,7 +320,9 @@ func (p *projection) addPrimaryState(i int, m ha.Member, v ha.View) {
 			continue
 		}
 		c := p.state.conn(i, down)
-		*c = conn{incarnation: p.incarnation(k.Incarnation), epoch: uint8(k.Epoch - p.epoch), replied: true, receives: true}
+		*c = conn{
+			incarnation: p.incarnation(k.Incarnation), epoch: uint8(k.Epoch - p.epoch), replied: true, receives: true,
+		}
 		if r.Promoted != nil && k.Flushed >= r.Promoted.Record {
 			c.flushed = maxWAL
 		}

@@ -2,8 +2,9 @@ package explore
 
 import "github.com/pgctl/pgctl/internal/planted"
 
-// confirmSteps are steps 2 to 4 of a rule change, and those before them between nobody and somebody
-// waiting. What is confirmed was read once: the store may have gone on since.
+// confirmSteps generates steps 2 to 4 of a sync rule change (see docs/failover.md), including the extra steps
+// for switching between asynchronous and synchronous commit. The rule is read once, so the store may change
+// meanwhile.
 func (e *engine) confirmSteps(s *state, i int) {
 	e.confirmActiveRule(s, i)
 	n := &s.nodes[i]
@@ -11,13 +12,13 @@ func (e *engine) confirmSteps(s *state, i int) {
 	case begun:
 		e.writeNames(s, i)
 	case waiting:
-		if n.waits { // a commit of the agent's own is seen waiting
+		if n.waits { // the agent sees its own test commit waiting
 			t := *s
 			t.nodes[i].applyNames()
 			e.add(&t, step{kind: stepWriteNames, a: uint8(i)})
 		}
 	case written:
-		if n.opNames != namesEmpty || !n.waits { // or the one that waited is seen released
+		if n.opNames != namesEmpty || !n.waits { // for empty names, the test commit must have been released
 			t := *s
 			t.probe(e, i)
 			e.add(&t, step{kind: stepProbe, a: uint8(i)})
@@ -27,7 +28,7 @@ func (e *engine) confirmSteps(s *state, i int) {
 	}
 }
 
-// rewriteOldNames is planted: what was written before is written again.
+// rewriteOldNames restores the previous synchronous_standby_names. It is enabled only by a mutation.
 func (e *engine) rewriteOldNames(s *state, i int) {
 	n := &s.nodes[i]
 	if planted.OlderVersionApplied.On() && n.oldNames != 0 && n.op == idle && n.oldNames != n.names {
@@ -37,7 +38,7 @@ func (e *engine) rewriteOldNames(s *state, i int) {
 	}
 }
 
-// confirmActiveRule takes up the rule in force.
+// confirmActiveRule begins confirming the active rule unless that is already in progress or done.
 func (e *engine) confirmActiveRule(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	epoch, r := c.steadyEpoch, c.activeRule()
@@ -56,7 +57,8 @@ func (e *engine) confirmActiveRule(s *state, i int) {
 	if n.promise > epoch {
 		return
 	}
-	started := n.opEpoch == epoch && n.opVersion == r.version && n.op != idle || n.confirmEpoch == epoch && n.confirmVersion == r.version
+	started := n.opEpoch == epoch && n.opVersion == r.version && n.op != idle ||
+		n.confirmEpoch == epoch && n.confirmVersion == r.version
 	if !started {
 		e.beginConfirmation(s, i, epoch, r)
 	}
@@ -72,13 +74,13 @@ func (e *engine) confirmActiveRule(s *state, i int) {
 	}
 }
 
-// beginConfirmation begins the confirmation of a rule; one that is under way is left.
+// beginConfirmation starts confirming r and abandons any confirmation in progress.
 func (e *engine) beginConfirmation(s *state, i int, epoch uint8, r rule) {
 	n := &s.nodes[i]
 	to := namesEmpty
 	switch {
 	case r.acks > r.standbys.count():
-		to = namesBlock // after a loss: nobody is left who could acknowledge
+		to = namesBlock // too few standbys remain after a loss
 	case r.acks > 0:
 		acks := r.acks
 		if planted.AcksLoweredSilently.On() {
@@ -89,7 +91,7 @@ func (e *engine) beginConfirmation(s *state, i int, epoch uint8, r rule) {
 		}
 	}
 	if epoch < n.ruleEpoch || epoch == n.ruleEpoch && r.version < n.ruleVersion {
-		return // never an older version than what was written last
+		return // never go back to an older rule
 	}
 	t := *s
 	m := &t.nodes[i]
@@ -103,7 +105,7 @@ func (e *engine) beginConfirmation(s *state, i int, epoch uint8, r rule) {
 	e.add(&t, step{kind: stepBeginConfirm, a: uint8(i), b: r.version})
 }
 
-// writeNames writes the names of the rule, or before that those that nobody fulfils.
+// writeNames sets synchronous_standby_names for the rule. If commits do not wait yet, it blocks them first.
 func (e *engine) writeNames(s *state, i int) {
 	n := &s.nodes[i]
 	t := *s
@@ -117,7 +119,7 @@ func (e *engine) writeNames(s *state, i int) {
 	e.add(&t, step{kind: stepWriteNames, a: uint8(i)})
 }
 
-// applyNames writes the names, durably; new sessions show them.
+// applyNames durably writes the names being confirmed. New sessions see them at once.
 func (n *node) applyNames() {
 	if planted.OlderVersionApplied.On() || planted.NamesNotDurable.On() {
 		n.oldNames = n.names
@@ -125,7 +127,7 @@ func (n *node) applyNames() {
 	n.ruleEpoch, n.ruleVersion, n.names, n.op = n.opEpoch, n.opVersion, n.opNames, written
 }
 
-// probe flushes a record. WAL senders that are there may go by older names.
+// probe flushes a probe record and marks the existing WAL senders, which may still use older names.
 func (s *state) probe(e *engine, i int) {
 	n := &s.nodes[i]
 	n.op, n.opProbe = probed, n.end
@@ -135,8 +137,8 @@ func (s *state) probe(e *engine, i int) {
 	}
 }
 
-// verifyProbe looks for WAL senders that may still go by the old names, and counts the members that have flushed
-// the probe.
+// verifyProbe completes the confirmation once no WAL sender can be using the old names and enough standbys
+// have flushed the probe.
 func (e *engine) verifyProbe(s *state, i int) {
 	n := &s.nodes[i]
 	flushed, stale := uint8(0), false
@@ -145,10 +147,12 @@ func (e *engine) verifyProbe(s *state, i int) {
 		if c.incarnation == 0 {
 			continue
 		}
-		wanted := n.opNames.counts(c.incarnation, n.opEpoch) && (epochMatches(c.epoch, n.opEpoch) || planted.JoinerByPosition.On())
-		if n.opJoint.has(c.incarnation) && c.predatesProbe && (c.names.counts(c.incarnation, c.epoch) != wanted || c.replied && !c.ackedProbe) {
+		wanted := n.opNames.counts(c.incarnation, n.opEpoch) &&
+			(epochMatches(c.epoch, n.opEpoch) || planted.JoinerByPosition.On())
+		if n.opJoint.has(c.incarnation) && c.predatesProbe &&
+			(c.names.counts(c.incarnation, c.epoch) != wanted || c.replied && !c.ackedProbe) {
 			stale = true
-			if c.receives && e.TerminateSenders { // it is terminated after a second
+			if c.receives && e.TerminateSenders { // the agent does this after one second
 				t := *s
 				*t.conn(i, k) = conn{}
 				e.add(&t, step{kind: stepTerminateSender, a: uint8(i), b: uint8(k)})
@@ -183,8 +187,8 @@ func (e *engine) verifyProbe(s *state, i int) {
 	e.add(&t, step{kind: stepVerifyRule, a: uint8(i), b: n.opVersion})
 }
 
-// openPrimary opens a leader whose rule this very server has proven. When nobody has to acknowledge, the store
-// is asked first.
+// openPrimary opens a primary that has confirmed its rule since PostgreSQL started. If the rule requires no
+// acknowledgements, the store must also confirm that the instance is still the primary.
 func (e *engine) openPrimary(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	early := planted.OpensBeforeSteady.On() && n.promoted == c.epoch && n.op == written
@@ -203,11 +207,12 @@ func (e *engine) openPrimary(s *state, i int) {
 	e.add(&t, step{kind: stepOpen, a: uint8(i)})
 }
 
-// openAfterPromotion opens a new leader together with the names of its first rule: nobody could acknowledge anything there
-// since it was promoted.
+// openAfterPromotion opens a new primary in the same step that writes its first rule. No probe is needed,
+// because commits have been blocked since the promotion.
 func (e *engine) openAfterPromotion(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	if !n.upSincePromotion || n.promoted != c.steadyEpoch || c.rule.primary != n.incarnation || n.ruleEpoch >= n.promoted || n.promise > n.promoted ||
+	if !n.upSincePromotion || n.promoted != c.steadyEpoch || c.rule.primary != n.incarnation ||
+		n.ruleEpoch >= n.promoted || n.promise > n.promoted ||
 		c.pending || c.rule.acks == 0 || c.rule.lost != 0 {
 		return
 	}

@@ -1,4 +1,4 @@
-// Package explore searches small worlds of the failover protocol exhaustively: every order in which the
-// protocol's steps and a few faults can happen, breadth-first, so that a violation comes with its shortest
-// history. See DESIGN.md.
+// Package explore is an explicit-state model checker for the failover protocol. It enumerates every
+// interleaving of protocol steps and a bounded number of faults in a small cluster. The search is
+// breadth-first, so counterexamples are as short as possible. See DESIGN.md.
 package explore

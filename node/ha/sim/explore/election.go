@@ -4,7 +4,7 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// electionSteps are the steps of the store that change who leads.
+// electionSteps generates the store transitions that change the primary.
 func (e *engine) electionSteps(s *state) {
 	c := &s.store
 	switch c.phase {
@@ -38,8 +38,8 @@ func (s *state) nextEpoch() {
 	s.store.phase, s.store.primary, s.promised, s.shutdownAt = recruiting, 0, 0, 0
 }
 
-// recruit: the leader is believed to have failed. Time is not modelled, so that may be an error at any
-// moment; others in contact are those who run.
+// recruit starts an election. The model has no time, so the primary may be suspected at any moment, even
+// falsely.
 func (e *engine) recruit(s *state) {
 	others := incarnations(0)
 	for i := range e.Nodes {
@@ -56,7 +56,7 @@ func (e *engine) recruit(s *state) {
 	e.commit(s, &t, step{kind: stepRecruit})
 }
 
-// canElect says whether a set of recruits is enough.
+// canElect reports whether recruits form an election quorum.
 func (e *engine) canElect(c *store, recruits incarnations) bool {
 	binding := c.electionRule()
 	switch {
@@ -74,11 +74,13 @@ func (e *engine) canElect(c *store, recruits incarnations) bool {
 func (e *engine) switchover(s *state) {
 	c := &s.store
 	from := s.nodeOf(c.primary)
-	if s.used[requests] >= e.Requests || from < 0 { // also while a rule is pending: a leader without room hands over then
+	// A pending rule does not prevent a switchover: a primary with a full disk needs one in that state.
+	if s.used[requests] >= e.Requests || from < 0 {
 		return
 	}
 	for to := range e.Nodes {
-		if k := s.conn(from, to); to != from && k.replied && epochMatches(k.epoch, c.epoch) && s.nodes[to].incarnation == k.incarnation {
+		if k := s.conn(from, to); to != from && k.replied && epochMatches(k.epoch, c.epoch) &&
+			s.nodes[to].incarnation == k.incarnation {
 			t := *s
 			t.used[requests]++
 			t.nextEpoch()
@@ -89,12 +91,13 @@ func (e *engine) switchover(s *state) {
 	}
 }
 
-// planSteps: the old leader of a switchover stops, and the next one takes over if it has everything. Otherwise, and
-// whenever it may seem not to come to that, the next epoch begins.
+// planSteps advances a switchover. The target takes over once it has the stopped primary's final WAL. Until
+// then, the attempt may be abandoned for a new epoch at any moment.
 func (e *engine) planSteps(s *state) {
 	c, p := &s.store, s.store.plan
 	to := s.nodeOf(p.to)
-	if p.lossy && (to < 0 || !s.nodes[to].hasData || e.losslessElectionPossible(s)) { // who was to lead has lost its data, say
+	// Cancel a lossy failover whose target is gone or that is no longer necessary.
+	if p.lossy && (to < 0 || !s.nodes[to].hasData || e.losslessElectionPossible(s)) {
 		t := *s
 		t.store.plan = plan{}
 		e.commit(s, &t, step{kind: stepCancelPlan})
@@ -121,20 +124,23 @@ func (e *engine) planSteps(s *state) {
 	}
 }
 
-// hasFinalWAL says whether the next leader of a switchover has all that the old one wrote, on the same timeline.
+// hasFinalWAL reports whether the switchover target has flushed all of the old primary's WAL, on the same
+// timeline.
 func (s *state) hasFinalWAL(to *node) bool {
 	from := s.nodeOf(s.store.plan.from)
-	return from >= 0 && s.shutdownAt != 0 && to.flushed >= s.shutdownAt && to.timeline(to.end) == s.nodes[from].timeline(s.shutdownAt)
+	return from >= 0 && s.shutdownAt != 0 && to.flushed >= s.shutdownAt &&
+		to.timeline(to.end) == s.nodes[from].timeline(s.shutdownAt)
 }
 
-// losslessElectionPossible says whether nobody needs whom an operator named: enough have pledged to lose nothing.
+// losslessElectionPossible reports whether enough instances have promised to make a lossy failover
+// unnecessary.
 func (e *engine) losslessElectionPossible(s *state) bool {
 	t := *s
 	t.store.plan = plan{}
 	return e.canElect(&t.store, e.recruitsOf(&t))
 }
 
-// resume: the old leader is heard healthy, and nobody was chosen since its epoch.
+// resume reinstates the old primary if it is running and no candidate has been chosen since its epoch.
 func (e *engine) resume(s *state) {
 	c := &s.store
 	at := s.nodeOf(c.rule.primary)
@@ -146,7 +152,7 @@ func (e *engine) resume(s *state) {
 	}
 	old := &s.nodes[at]
 	if r := c.timeline(old.timeline(old.end)); r == nil || r.primary != old.incarnation {
-		return // promoted by hand
+		return // promoted externally
 	}
 	t := *s
 	n := &t.store
@@ -162,7 +168,7 @@ func (e *engine) resume(s *state) {
 	e.commit(s, &t, step{kind: stepResume, a: uint8(at)})
 }
 
-// position is the end of a log as the agent reports it.
+// position returns the end of the WAL as the agent reports it.
 func (n *node) position() (timeline, end uint8) {
 	switch {
 	case n.rewindEpoch != 0 && n.apparentEnd != 0:
@@ -173,13 +179,13 @@ func (n *node) position() (timeline, end uint8) {
 	return n.timeline(n.end), n.end
 }
 
-// recruitsOf are those whose pledge of this epoch was heard and can be trusted. Their servers may be gone
-// again: a pledge is durable.
+// recruitsOf returns the instances that have promised in this epoch and whose position can be trusted. They
+// need not be running, because a promise is durable.
 func (e *engine) recruitsOf(s *state) (set incarnations) {
 	p := s.store.plan
 	for i := range e.Nodes {
 		n := &s.nodes[i]
-		named := p.lossy && p.to == n.incarnation // the operator knows what it is
+		named := p.lossy && p.to == n.incarnation // the operator overrides the timeline check
 		if n.hasData && s.promised.has(n.incarnation) && (named || !e.foreign(&s.store, n)) {
 			set |= n.incarnation.set()
 		}
@@ -187,7 +193,8 @@ func (e *engine) recruitsOf(s *state) (set incarnations) {
 	return set
 }
 
-// foreign says whether a log is of a timeline that was not given to it, or left its parent elsewhere.
+// foreign reports whether n is on a timeline that it was not directed to, or whose switch point differs from
+// the store's record.
 func (e *engine) foreign(c *store, n *node) bool {
 	if planted.StrayRecruited.On() || planted.TimelineByPostgres.On() {
 		return false
@@ -195,10 +202,12 @@ func (e *engine) foreign(c *store, n *node) bool {
 	timeline, _ := n.position()
 	parent, left := n.parent()
 	r := c.timeline(timeline)
-	return r == nil || !c.acceptsTimeline(n, timeline) || r.parent != 0 && r.parent != parent && n.rewindEpoch == 0 || r.switchPoint != 0 && r.switchPoint != left && n.rewindEpoch == 0
+	return r == nil || !c.acceptsTimeline(n, timeline) ||
+		r.parent != 0 && r.parent != parent && n.rewindEpoch == 0 ||
+		r.switchPoint != 0 && r.switchPoint != left && n.rewindEpoch == 0
 }
 
-// compareRank orders two recruits: negative, zero or positive.
+// compareRank returns a negative number, zero or a positive number as a ranks below, equal to or above b.
 func (e *engine) compareRank(c *store, a, b *node) int {
 	switch {
 	case planted.OrderByPosition.On():
@@ -213,8 +222,8 @@ func (e *engine) compareRank(c *store, a, b *node) int {
 	return e.rank(c, a).Compare(e.rank(c, b))
 }
 
-// choose: somebody is to lead than whom nobody of R is further, and R is enough. Who pledged may have fallen
-// silent since, so R is any part of those whose pledge was heard.
+// choose elects any recruit that ranks highest within some quorum. An instance may become unreachable after
+// promising, so every subset of the recruits is a possible quorum.
 func (e *engine) choose(s *state) {
 	c := &s.store
 	set := e.recruitsOf(s)
@@ -229,7 +238,8 @@ func (e *engine) choose(s *state) {
 		}
 		within := incarnations(0)
 		for j := range e.Nodes {
-			if o := &s.nodes[j]; set.has(o.incarnation) && (e.compareRank(c, o, n) <= 0 || planted.ChosenBeforeCaughtUp.On()) {
+			if o := &s.nodes[j]; set.has(o.incarnation) &&
+				(e.compareRank(c, o, n) <= 0 || planted.ChosenBeforeCaughtUp.On()) {
 				within |= o.incarnation.set()
 			}
 		}
@@ -239,8 +249,8 @@ func (e *engine) choose(s *state) {
 	}
 }
 
-// allocateTimeline gives out a timeline number, above all that were given out or seen. Whoever did not pledge may
-// not have been heard.
+// allocateTimeline chooses node i and gives it a timeline above all that were allocated or reported. Nodes
+// outside set may or may not have reported, so both outcomes are generated.
 func (e *engine) allocateTimeline(s *state, i int, set incarnations) {
 	highest, all := uint8(0), uint8(0)
 	for _, r := range s.store.timelines {
@@ -292,7 +302,8 @@ func (e *engine) recordCandidate(s *state, i int, number uint8) {
 	e.commit(s, &t, step{kind: how, a: uint8(i)})
 }
 
-// completePromotion makes the promoted one steady, with those who have proven it.
+// completePromotion enters the steady phase. The first rule lists the standbys that have flushed the
+// promotion record.
 func (e *engine) completePromotion(s *state) {
 	c := &s.store
 	at := s.nodeOf(c.primary)
@@ -300,13 +311,15 @@ func (e *engine) completePromotion(s *state) {
 		return
 	}
 	prim, r := &s.nodes[at], c.lastTimeline()
-	if prim.role != primary || prim.promoted != c.epoch || prim.timeline(prim.end) != r.number && !planted.TimelineByPostgres.On() {
+	if prim.role != primary || prim.promoted != c.epoch ||
+		prim.timeline(prim.end) != r.number && !planted.TimelineByPostgres.On() {
 		return
 	}
 	proven := incarnations(0)
 	for i := range e.Nodes {
 		n, k := &s.nodes[i], s.conn(at, i)
-		flushed := k.replied && epochMatches(k.epoch, c.epoch) && k.incarnation == n.incarnation && k.flushed >= prim.promotedAt
+		flushed := k.replied && epochMatches(k.epoch, c.epoch) && k.incarnation == n.incarnation &&
+			k.flushed >= prim.promotedAt
 		if planted.SteadyUnproven.On() || planted.JoinerByPosition.On() && n.end >= prim.promotedAt {
 			flushed = n.hasData
 		}
@@ -323,7 +336,10 @@ func (e *engine) completePromotion(s *state) {
 	}
 	t := *s
 	n := &t.store
-	n.rule = rule{primary: c.primary, standbys: proven, acks: acks, version: max(c.rule.version, c.activeRule().version) + 1}
+	n.rule = rule{
+		primary: c.primary, standbys: proven, acks: acks,
+		version: max(c.rule.version, c.activeRule().version) + 1,
+	}
 	n.next, n.joint, n.pending, n.plan = rule{}, rule{}, false, plan{}
 	n.phase, n.steadyEpoch = steady, c.epoch
 	r = n.lastTimeline()
@@ -333,22 +349,22 @@ func (e *engine) completePromotion(s *state) {
 		r.state, n.late = timelineAllocated, true
 	}
 	t.wasSteady[c.epoch] = true
-	if t.used[lossyFailovers] > 0 { // what the chosen one lacked was given up
+	if t.used[lossyFailovers] > 0 { // the operator accepted losing what the new primary lacks
 		t.dropLostAcks(prim)
 	}
 	e.commit(s, &t, step{kind: stepSteady, a: uint8(at)})
 }
 
-// manualFailover: an operator says who leads, as soon as enough have pledged; or accepts loss, when the old leader
-// is known to be down.
+// manualFailover generates operator requests: a failover that waits for a quorum, or, if the old primary is
+// known to be down, one that accepts data loss.
 func (e *engine) manualFailover(s *state) {
 	c := &s.store
 	old := s.nodeOf(c.rule.primary)
 	if c.plan.active && !c.plan.released && c.epoch == e.Epochs {
-		return // it would begin another one
+		return // would exceed the epoch budget
 	}
 	for i := -1; i < e.Nodes; i++ {
-		to := incarnation(0) // whoever is best
+		to := incarnation(0) // no preferred target
 		if i >= 0 {
 			to = s.nodes[i].incarnation
 		}
@@ -360,7 +376,8 @@ func (e *engine) manualFailover(s *state) {
 			e.commit(s, &t, step{kind: stepManualFailover, a: uint8(i)})
 		}
 		ordered.lossy = true
-		if s.used[lossyFailovers] < e.LossyFailovers && c.plan != ordered && i >= 0 && (i == old || old < 0 || s.nodes[old].role != primary) {
+		if s.used[lossyFailovers] < e.LossyFailovers && c.plan != ordered && i >= 0 &&
+			(i == old || old < 0 || s.nodes[old].role != primary) {
 			t := *s
 			t.used[lossyFailovers]++
 			t.startPlan(ordered)
@@ -369,7 +386,7 @@ func (e *engine) manualFailover(s *state) {
 	}
 }
 
-// startPlan takes up what an operator decided.
+// startPlan records an operator's request, in a new epoch unless an election is already under way.
 func (s *state) startPlan(p plan) {
 	if s.store.phase == steady || s.store.plan.active && !s.store.plan.released {
 		s.nextEpoch()

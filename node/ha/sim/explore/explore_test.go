@@ -6,7 +6,6 @@ import (
 	"testing"
 )
 
-// TestSmallConfigs searches them completely.
 func TestSmallConfigs(t *testing.T) {
 	for _, c := range SmallConfigs() {
 		r := Search(c)
@@ -17,7 +16,6 @@ func TestSmallConfigs(t *testing.T) {
 	}
 }
 
-// TestFindWithoutMutation: where bugs are looked for, nothing is found without one.
 func TestFindWithoutMutation(t *testing.T) {
 	violation, states, trace := Find(20_000)
 	if trace != nil || states < 200_000 {
@@ -25,7 +23,6 @@ func TestFindWithoutMutation(t *testing.T) {
 	}
 }
 
-// TestSearchIsDeterministic: the same world gives the same states in the same number of steps.
 func TestSearchIsDeterministic(t *testing.T) {
 	c := SmallConfigs()[0]
 	c.MaxDepth = 14
@@ -39,7 +36,7 @@ func TestSearchIsDeterministic(t *testing.T) {
 	}
 }
 
-// TestSymmetryReduction: states that differ in nothing else are one.
+// States that differ only in node numbering must have the same fingerprint.
 func TestSymmetryReduction(t *testing.T) {
 	c := Config{Nodes: 3, Acks: 1, SyncStandbys: 2, Epochs: 2, Writes: 1, Crashes: 1, DiskLosses: 1, RuleChanges: 1}
 	e := newEngine(c, maphash.MakeSeed())
@@ -55,7 +52,7 @@ func TestSymmetryReduction(t *testing.T) {
 				var other state
 				e.permutations[k].apply(&s, &other, c.Nodes)
 				if got := e.fingerprint(&other); got != id {
-					t.Fatalf("%+v\nis not the same as\n%+v", s, other)
+					t.Fatalf("fingerprints differ:\n%+v\n%+v", s, other)
 				}
 			}
 			for k, found := range e.successors(&s) {
@@ -67,11 +64,10 @@ func TestSymmetryReduction(t *testing.T) {
 		level = next
 	}
 	if len(different) < 100 {
-		t.Errorf("only %d states were different", len(different))
+		t.Errorf("got %d distinct states, want at least 100", len(different))
 	}
 }
 
-// TestCheckInvariants: each kind of violation is seen.
 func TestCheckInvariants(t *testing.T) {
 	e := newEngine(Config{Nodes: 2, Acks: 1, SyncStandbys: 1}, maphash.MakeSeed())
 	s := e.initialState()
@@ -81,7 +77,7 @@ func TestCheckInvariants(t *testing.T) {
 	lost := s
 	lost.recordAck(acked{newRecord(1, 1, true), 2})
 	if got := e.checkInvariants(&lost); got != lostCommit {
-		t.Error("a commit that the leader lacks: ", got)
+		t.Error("commit missing on the primary: got ", got)
 	}
 	mixture := s
 	for i, by := range []incarnation{1, 2} {
@@ -90,7 +86,7 @@ func TestCheckInvariants(t *testing.T) {
 		mixture.nodes[i].append(newRecord(2, 1, false))
 	}
 	if got := e.checkInvariants(&mixture); got != walMismatch {
-		t.Error("two histories of one number: ", got)
+		t.Error("two histories for one timeline: got ", got)
 	}
 	both := s
 	both.nodes[0].append(newRecord(1, 1, true))
@@ -99,27 +95,27 @@ func TestCheckInvariants(t *testing.T) {
 	both.nodes[1].append(newRecord(2, 2, true))
 	both.acknowledge(1, 2)
 	if got := e.checkInvariants(&both); got != splitBrain {
-		t.Error("two acknowledge in one epoch: ", got)
+		t.Error("two primaries acknowledge in one epoch: got ", got)
 	}
 }
 
-// TestLivenessViolation: a leader that alone had everything loses its disk, and nobody else may lead. Without an
-// operator that is for ever, and the nearest history is that one step.
+// If a primary without synchronous standbys loses its disk, only an operator can recover the cluster. The
+// shortest counterexample is that single step.
 func TestLivenessViolation(t *testing.T) {
 	r := Search(Config{Name: "alone", Nodes: 2, Acks: 1, Coarse: true, Liveness: true, Epochs: 3, DiskLosses: 1})
-	if r.Violation != livenessViolation || len(r.Trace) != 1 || r.Trace[0] != "a: its disk is lost" {
+	if r.Violation != livenessViolation || len(r.Trace) != 1 || r.Trace[0] != "a: disk lost" {
 		t.Errorf("%s\n%s", r, strings.Join(r.Trace, "\n"))
 	}
 }
 
-// TestRejectedTransition: what the store does not let pass is a violation, and says why.
 func TestRejectedTransition(t *testing.T) {
 	e := newEngine(Config{Nodes: 2, Acks: 1, SyncStandbys: 1}, maphash.MakeSeed())
 	s := e.initialState()
 	invalid := s
 	invalid.store.rule.acks = 3
 	e.commit(&s, &invalid, step{kind: stepConfirmRule})
-	if e.out[0].state.violation != rejectedTransition || !strings.Contains(e.rejection(), "3 acknowledgements of 1 standbys") {
+	if e.out[0].state.violation != rejectedTransition ||
+		!strings.Contains(e.rejection(), "cannot require 3 acknowledgements") {
 		t.Errorf("%v %q", e.out[0].state.violation, e.rejection())
 	}
 }

@@ -2,7 +2,7 @@ package explore
 
 import "github.com/pgctl/pgctl/internal/planted"
 
-// faultSteps are what happens to a world from outside, as often as the configuration says.
+// faultSteps generates faults within the configured budgets.
 func (e *engine) faultSteps(s *state) {
 	for i := range e.Nodes {
 		n := &s.nodes[i]
@@ -23,7 +23,8 @@ func (e *engine) faultSteps(s *state) {
 			t.acknowledge(i, n.end)
 			e.add(&t, step{kind: stepCancelWait, a: uint8(i)})
 		}
-		if highest, known := s.highestTimeline(n); n.role == standby && s.used[externalPromotions] < e.ExternalPromotions && known && n.end < maxWAL && highest < 7 {
+		if highest, known := s.highestTimeline(n); n.role == standby &&
+			s.used[externalPromotions] < e.ExternalPromotions && known && n.end < maxWAL && highest < 7 {
 			t := *s
 			t.used[externalPromotions]++
 			m := &t.nodes[i]
@@ -34,15 +35,15 @@ func (e *engine) faultSteps(s *state) {
 				t.conn(k, i).receives = false
 			}
 			m.upNode, m.upEpoch = 0, 0
-			m.becomePrimary(highest + 1) // a history file that it has is skipped (P3)
+			m.becomePrimary(highest + 1) // PostgreSQL skips timelines it has a history file for (P3)
 			e.add(&t, step{kind: stepExternalPromote, a: uint8(i)})
 		}
 	}
 }
 
-// highestTimeline is the last timeline that a node was ordered to be on, false if its number was not given out yet. Somebody who
-// promotes it by hand before it has received anything of that one could take the same number: only its agent
-// tells that apart, while it sees it, and random walks try that.
+// highestTimeline returns the highest timeline that n was directed to, or false if that timeline is not
+// allocated yet. An external promotion before n has received anything of that timeline could reuse its
+// number. Only a running agent can detect that, so the case is left to the random simulator.
 func (s *state) highestTimeline(n *node) (uint8, bool) {
 	number := max(n.timeline(n.end), n.maxTimeline)
 	if n.pendingEpoch == 0 {

@@ -1,26 +1,26 @@
 package explore
 
-// livenessViolation is the violation of I3.
-const livenessViolation = "I3: from here no commit is possible any more, although nothing goes wrong from now on"
+// livenessViolation describes a violation of invariant I3.
+const livenessViolation = "I3: no commit is reachable from this state, even without further faults"
 
-// edge is a step that is no fault, from the state of a number to one of an identity.
+// edge is a protocol transition from a state number to a fingerprint.
 type edge struct {
 	from uint32
 	to   uint64
 }
 
-// isExternal says whether a step is something going wrong, or an operator's doing: neither may be needed for the
-// cluster to come back.
+// isExternal reports whether the step is a fault or an operator request. Recovery must not depend on either.
 func (d stepKind) isExternal() bool {
 	switch d {
-	case stepCrash, stepLoseDisk, stepDisconnect, stepExternalPromote, stepSwitchover, stepManualFailover, stepLossyFailover:
+	case stepCrash, stepLoseDisk, stepDisconnect, stepExternalPromote,
+		stepSwitchover, stepManualFailover, stepLossyFailover:
 		return true
 	}
 	return false
 }
 
-// classify notes what a state of a lively world is: one in which a commit is possible, or one from which that has
-// to be reached. Two more epochs and two more changes of the rule are left to get there.
+// classify records s for the liveness check: as a goal if it can commit, or else as an obligation if two
+// epochs and two rule changes remain in the budget to reach a goal.
 func (e *engine) classify(s *state, number uint32) {
 	if !e.Liveness {
 		return
@@ -32,7 +32,7 @@ func (e *engine) classify(s *state, number uint32) {
 	}
 }
 
-// canCommit says whether a client's commit would be acknowledged.
+// canCommit reports whether a client's commit would be acknowledged.
 func (e *engine) canCommit(s *state) bool {
 	c := &s.store
 	at := s.nodeOf(c.primary)
@@ -52,8 +52,8 @@ func (e *engine) canCommit(s *state) bool {
 	return n.names == namesEmpty || syncCount >= n.names.acks()
 }
 
-// findStuckState finds the nearest state from which no commit can be reached, by walking all steps backwards from
-// where one is possible.
+// findStuckState returns the shallowest obligation from which no goal is reachable. It computes backward
+// reachability from the goals.
 func (s *search) findStuckState() (at uint32, stuck bool) {
 	from := make([][]uint32, s.seen.len())
 	alive := make([]bool, s.seen.len())

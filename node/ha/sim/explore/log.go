@@ -5,8 +5,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// record is one record of a log: who wrote it on which timeline, and whether it is a client's. With its
-// position it is what was written: a primary writes nothing twice.
+// record is a WAL record: the timeline (3 bits), the incarnation that wrote it (4 bits), and whether it is a
+// client commit (1 bit). Together with its position it is unique, because a primary never writes a position
+// twice.
 type record uint8
 
 func newRecord(timeline uint8, by incarnation, client bool) record {
@@ -20,7 +21,7 @@ func newRecord(timeline uint8, by incarnation, client bool) record {
 func (r record) timeline() uint8 { return uint8(r >> 5) }
 func (r record) client() bool    { return r&1 != 0 }
 
-// timeline is that of the last record up to a position.
+// timeline returns the timeline of the record that ends at the given position.
 func (n *node) timeline(at uint8) uint8 {
 	if at == 0 {
 		return 1
@@ -28,14 +29,14 @@ func (n *node) timeline(at uint8) uint8 {
 	return n.wal[at-1].timeline()
 }
 
-// append writes and flushes a record of a primary.
+// append writes and flushes a record on a primary.
 func (n *node) append(r record) {
 	n.wal[n.end] = r
 	n.end++
 	n.flushed = n.end
 }
 
-// truncate forgets what follows a position.
+// truncate discards the WAL after the given position.
 func (n *node) truncate(at uint8) {
 	for i := at; i < maxWAL; i++ {
 		n.wal[i] = 0
@@ -43,7 +44,7 @@ func (n *node) truncate(at uint8) {
 	n.end, n.flushed = at, min(n.flushed, at)
 }
 
-// copyWAL takes over what another has flushed.
+// copyWAL replaces the WAL of n with the flushed WAL of other.
 func (n *node) copyWAL(other *node) {
 	n.truncate(0)
 	copy(n.wal[:], other.wal[:other.flushed])
@@ -52,7 +53,7 @@ func (n *node) copyWAL(other *node) {
 
 func (n *node) has(a acked) bool { return a.at <= n.end && n.wal[a.at-1] == a.record }
 
-// commonPrefix is the end of what two logs share.
+// commonPrefix returns the number of leading records that n and o share.
 func (n *node) commonPrefix(o *node) uint8 {
 	at := uint8(0)
 	for at < n.end && at < o.end && n.wal[at] == o.wal[at] {
@@ -61,7 +62,7 @@ func (n *node) commonPrefix(o *node) uint8 {
 	return at
 }
 
-// history is the ancestry of the timeline at a position.
+// history returns the timeline history up to the given position.
 func history(wal *[maxWAL]record, at uint8) model.TimelineHistory {
 	var h model.TimelineHistory
 	for i := uint8(1); i < at; i++ {
@@ -72,7 +73,7 @@ func history(wal *[maxWAL]record, at uint8) model.TimelineHistory {
 	return h
 }
 
-// parent is the timeline that the one at the end left, and where.
+// parent returns the parent and switch point of the current timeline, or zeros if it has no parent.
 func (n *node) parent() (timeline, left uint8) {
 	for i := n.end; i > 1; i-- {
 		if n.wal[i-1].timeline() != n.wal[i-2].timeline() {
@@ -82,8 +83,8 @@ func (n *node) parent() (timeline, left uint8) {
 	return 0, 0
 }
 
-// switchPoint says where a timeline is left in a log; on is false where the log was never on it, and left is
-// beyond every end where the log is still on it.
+// switchPoint returns the position at which the WAL leaves timeline, or maxWAL+1 if it does not. The second
+// result reports whether the WAL contains the timeline at all.
 func (n *node) switchPoint(timeline, end uint8) (left uint8, on bool) {
 	for i := range end {
 		if n.wal[i].timeline() == timeline {
@@ -95,20 +96,21 @@ func (n *node) switchPoint(timeline, end uint8) (left uint8, on bool) {
 	return maxWAL + 1, on
 }
 
-// divergenceKey is a log to be compared with a leader's.
+// divergenceKey is the cache key for ha.CheckDivergence.
 type divergenceKey struct {
 	own, source  [maxWAL]record
 	end, flushed uint8
 	maxTimeline  uint8
 }
 
-// acceptsTimeline says whether a node was ever told to be on a timeline.
+// acceptsTimeline reports whether n was ever directed to timeline. It mirrors ha.Local.AcceptsTimeline.
 func (s *store) acceptsTimeline(n *node, timeline uint8) bool {
 	r := s.timeline(timeline)
 	return timeline <= n.maxTimeline || r != nil && n.pendingEpoch != 0 && r.epoch == n.pendingEpoch
 }
 
-// resolvePendingEpoch has a node that followed its leader before that was promoted note the timeline which it has come to by now.
+// resolvePendingEpoch records the new timeline once a standby that attached before the promotion has reached
+// it.
 func (s *state) resolvePendingEpoch(n *node) {
 	if n.pendingEpoch == 0 {
 		return
@@ -118,9 +120,11 @@ func (s *state) resolvePendingEpoch(n *node) {
 	}
 }
 
-// divergence is ha.Fitting of what a node has with what another one, which leads, has flushed.
+// divergence compares the WAL of n with the flushed WAL of source, using ha.CheckDivergence.
 func (e *engine) divergence(c *store, n, source *node) ha.Fit {
-	key := divergenceKey{own: n.wal, source: source.wal, end: n.end, flushed: source.flushed, maxTimeline: n.maxTimeline}
+	key := divergenceKey{
+		own: n.wal, source: source.wal, end: n.end, flushed: source.flushed, maxTimeline: n.maxTimeline,
+	}
 	if own := n.timeline(n.end); c.acceptsTimeline(n, own) {
 		key.maxTimeline = max(n.maxTimeline, own)
 	}

@@ -9,23 +9,28 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// undetectable are the bugs that do not show in these worlds, and why. Those of leases are missed, too.
+// undetectable lists the mutations that the model checker cannot detect, and why. Lease mutations are
+// excluded too.
 var undetectable = map[planted.Bug]string{
-	planted.NameWithoutEpoch:   "it takes four epochs and four commits, more than is searched here",
-	planted.OrderByTimeline:    "the store gives out growing numbers; it is liveness that suffers",
-	planted.JoinerByPosition:   "who is taken for proven is still asked to flush when the rule is confirmed",
-	planted.CatchUpUncompared:  "a server sends nothing to whom its own history left: it is liveness that suffers",
-	planted.ResumedAfterChoice: "a failed promotion counts as the point where it began",
-	planted.ModesInOtherOrder:  "there are no lease clusters here",
-	planted.NamesNotDurable:    "a restarted leader is closed until it has confirmed the rule",
-	planted.NextRuleBlocks:     "time is needed to notice", planted.DeposedStaysDown: "the same",
-	planted.FailedPromotionRepeats: "the same", planted.ClosedLeaderVetoes: "the same",
-	planted.PromiseWaitsForReplay: "the same", planted.HungLeaderVetoed: "the same",
-	planted.RewindingIsDeposed: "the same", planted.IdleIsSilent: "the same", planted.OwnPauseIsSilence: "the same",
-	planted.SilenceUnasked: "the same",
+	planted.NameWithoutEpoch:       "needs four epochs and four commits, which exceeds the bounds",
+	planted.OrderByTimeline:        "affects only liveness: the store allocates increasing timelines",
+	planted.JoinerByPosition:       "the standby must still flush the probe when the rule is confirmed",
+	planted.CatchUpUncompared:      "affects only liveness: PostgreSQL does not stream to a diverged standby",
+	planted.ResumedAfterChoice:     "a failed promotion ranks at its switch point",
+	planted.ModesInOtherOrder:      "lease mode is not modeled",
+	planted.NamesNotDurable:        "a restarted primary is closed until it has confirmed the rule",
+	planted.NextRuleBlocks:         "time is not modeled",
+	planted.DeposedStaysDown:       "time is not modeled",
+	planted.FailedPromotionRepeats: "time is not modeled",
+	planted.ClosedLeaderVetoes:     "time is not modeled",
+	planted.PromiseWaitsForReplay:  "time is not modeled",
+	planted.HungLeaderVetoed:       "time is not modeled",
+	planted.RewindingIsDeposed:     "time is not modeled",
+	planted.IdleIsSilent:           "time is not modeled",
+	planted.OwnPauseIsSilence:      "time is not modeled",
+	planted.SilenceUnasked:         "time is not modeled",
 }
 
-// TestMutationsAreDetected: every planted bug shows, but for those that are known to be missed.
 func TestMutationsAreDetected(t *testing.T) {
 	defer planted.Sow("")
 	leases := []planted.Bug{
@@ -39,7 +44,7 @@ func TestMutationsAreDetected(t *testing.T) {
 		planted.Sow(bug)
 		violation, states, trace := Find(150_000)
 		if trace == nil {
-			t.Errorf("NOT FOUND %s, %d states", bug, states)
+			t.Errorf("%s: not detected in %d states", bug, states)
 			continue
 		}
 		t.Logf("%s: found after %d states, %d steps: %s", bug, states, len(trace), violation)

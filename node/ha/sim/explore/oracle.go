@@ -2,10 +2,9 @@ package explore
 
 import "slices"
 
-// violationKind is a violation that was seen in a step.
+// violationKind identifies a violated safety invariant.
 type violationKind uint8
 
-// What can be wrong. Only the first is no violation.
 const (
 	noViolation violationKind = iota
 	splitBrain
@@ -15,13 +14,13 @@ const (
 )
 
 var violationTexts = [...]string{
-	splitBrain:         "I2: two lives acknowledge commits of one epoch",
-	rejectedTransition: "the store refuses a step: ",
-	lostCommit:         "I1: a commit that was acknowledged, or seen, is not in the steady leader's log",
-	walMismatch:        "two logs share a record, and not what precedes it",
+	splitBrain:         "I2: two incarnations acknowledged commits in the same epoch",
+	rejectedTransition: "the store rejected a transition: ",
+	lostCommit:         "I1: an acknowledged or visible commit is missing from the steady primary's WAL",
+	walMismatch:        "two instances share a WAL record but not the WAL before it",
 }
 
-// acknowledge tells clients whose sessions wait up to a position.
+// acknowledge reports success to the clients that wait on node i for commits up to upTo.
 func (s *state) acknowledge(i int, upTo uint8) {
 	n := &s.nodes[i]
 	for at := n.abandoned + 1; at <= min(upTo, n.end); at++ {
@@ -36,7 +35,8 @@ func (s *state) acknowledge(i int, upTo uint8) {
 	}
 }
 
-// openToClients lets clients in: they see whatever the log holds (P9), so it is as good as acknowledged.
+// openToClients opens node i. Clients can then read every commit in its WAL (P9), so all count as
+// acknowledged.
 func (s *state) openToClients(i int) {
 	n := &s.nodes[i]
 	n.open = true
@@ -47,7 +47,7 @@ func (s *state) openToClients(i int) {
 	}
 }
 
-// recordAck remembers a commit, once; the list is sorted.
+// recordAck inserts a into the sorted list of acknowledged commits and reports whether it was new.
 func (s *state) recordAck(a acked) bool {
 	if slices.Contains(s.acked[:], a) {
 		return false
@@ -60,7 +60,7 @@ func (s *state) recordAck(a acked) bool {
 	return true
 }
 
-// dropLostAcks leaves only what a leader has, after an operator accepted that the rest is lost.
+// dropLostAcks forgets the commits that prim lacks, after an operator has accepted their loss.
 func (s *state) dropLostAcks(prim *node) {
 	var kept [maxAcked]acked
 	k := 0
@@ -72,7 +72,7 @@ func (s *state) dropLostAcks(prim *node) {
 	s.acked = kept
 }
 
-// checkInvariants is what is wrong in a state.
+// checkInvariants returns the safety invariant that s violates, if any.
 func (e *engine) checkInvariants(s *state) violationKind {
 	if s.violation != noViolation {
 		return s.violation
@@ -81,7 +81,7 @@ func (e *engine) checkInvariants(s *state) violationKind {
 		for k := range i {
 			a, b := &s.nodes[i], &s.nodes[k]
 			if !s.store.acceptsTimeline(a, a.timeline(a.end)) || !s.store.acceptsTimeline(b, b.timeline(b.end)) {
-				continue // foreign, and known to be
+				continue // the agent knows that this timeline is foreign
 			}
 			for at := a.commonPrefix(b); at < min(a.end, b.end); at++ {
 				if a.wal[at] == b.wal[at] {

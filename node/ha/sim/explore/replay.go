@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// Replay takes the steps of a history that Find gave with this violation, and says whether they still lead to one.
+// Replay reports whether a counterexample returned by Find still leads to a violation.
 func Replay(violation string, trace []string) bool {
 	at := slices.IndexFunc(mutationConfigs(), func(c Config) bool { return strings.HasPrefix(violation, c.Name+": ") })
 	if at < 0 {
 		return false
 	}
 	e := newEngine(mutationConfigs()[at], maphash.MakeSeed())
-	states := []state{e.initialState()} // a line may stand for more than one step
+	states := []state{e.initialState()} // one line can match several transitions
 	for _, line := range trace {
 		var next []state
 		for i := range states {

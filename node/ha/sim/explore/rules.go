@@ -4,7 +4,7 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// ruleSteps are the steps of the store that change what commits wait for.
+// ruleSteps generates the store transitions that change the sync rule.
 func (e *engine) ruleSteps(s *state) {
 	e.markLost(s)
 	c := &s.store
@@ -12,7 +12,7 @@ func (e *engine) ruleSteps(s *state) {
 	if c.phase != steady || at < 0 {
 		return
 	}
-	if c.late { // planted: the history is completed only now
+	if c.late { // mutation only
 		t := *s
 		t.store.lastTimeline().state, t.store.late = timelineSteady, false
 		e.add(&t, step{kind: stepRecordHistory})
@@ -33,8 +33,8 @@ func (e *engine) ruleSteps(s *state) {
 	}
 }
 
-// proposeRules asks for the next step towards any set of standbys that the leader may want: those in force, as
-// long as they are not believed to be dead, and others who stream.
+// proposeRules proposes the next rule toward every subset of the eligible standbys: those in the active rule
+// and those that are streaming.
 func (e *engine) proposeRules(s *state, at int) {
 	c := &s.store
 	from := c.activeRule()
@@ -66,7 +66,7 @@ func (e *engine) proposeRules(s *state, at int) {
 		}
 	}
 	if c.pending && (c.next.standbys != c.rule.standbys || c.next.acks != c.rule.acks) {
-		e.proposeRule(s, c.rule) // withdrawn
+		e.proposeRule(s, c.rule) // withdraw the pending change
 	}
 }
 
@@ -87,7 +87,8 @@ func (e *engine) proposeRule(s *state, to rule) {
 	e.commit(s, &t, step{kind: stepProposeRule, a: uint8(to.standbys), b: to.acks})
 }
 
-// lose: a life that is in a rule exists no more. Its instance gets a new one, as soon as no rule needs it.
+// markLost marks incarnations without data as lost in the rules that list them. The instance gets a new
+// incarnation once no rule depends on the old one.
 func (e *engine) markLost(s *state) {
 	c := &s.store
 	named := c.rule.standbys
@@ -126,7 +127,7 @@ func (e *engine) markLost(s *state) {
 	}
 }
 
-// nextIncarnation gives an instance without data a new life; the world has two for each.
+// nextIncarnation gives node i its second incarnation, or retires the node if it has used both.
 func (s *state) nextIncarnation(e *engine, i int) {
 	if n := &s.nodes[i]; int(n.incarnation) <= e.Nodes {
 		n.incarnation, n.needsClone = n.incarnation+incarnation(e.Nodes), true

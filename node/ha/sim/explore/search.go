@@ -11,65 +11,68 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Config is a small world: how many instances, what a commit waits for, and how often each thing happens at
-// most. Everything else happens in any order, as often as it can.
+// Config describes a bounded model: the cluster, and a budget for each event that could otherwise repeat
+// forever. All other steps occur in any order and any number of times.
 type Config struct {
-	Name               string
-	Nodes              int // at most 4; the first leads, the others follow
-	Acks               int // as declared
-	SyncStandbys       int // standbys that are in the first rule; the others follow, too
-	Strict             bool
-	Coarse             bool // what nobody decides happens at once: deeper, but not every order
-	TerminateSenders   bool // WAL senders that do not follow are terminated
-	Epochs             uint8
-	Writes             uint8
-	Crashes            uint8
-	DiskLosses         uint8
-	Disconnects        uint8
-	ExternalPromotions uint8
-	RuleChanges        uint8
-	Requests           uint8
-	LossyFailovers     uint8
-	CatchUps           uint8
+	Name             string
+	Nodes            int  // at most 4; the first starts as the primary
+	Acks             int  // acknowledgements per commit required by the spec
+	SyncStandbys     int  // standbys in the initial sync rule; the rest are asynchronous
+	Strict           bool // never require fewer than Acks acknowledgements
+	Coarse           bool // run internal steps eagerly: a deeper search of fewer interleavings
+	TerminateSenders bool // let the agent terminate WAL senders that have not reloaded
 
-	Liveness bool // a commit must be possible again from everywhere, where epochs and changes are left
+	// Budgets per trace.
+	Epochs             uint8 // highest epoch; the initial one is 1
+	Writes             uint8 // client commits
+	Crashes            uint8 // power losses
+	DiskLosses         uint8 // lost data directories
+	Disconnects        uint8 // broken replication connections
+	ExternalPromotions uint8 // promotions that bypass pgctl
+	RuleChanges        uint8 // proposed sync rules
+	Requests           uint8 // switchovers and manual failovers
+	LossyFailovers     uint8 // manual failovers that accept data loss
+	CatchUps           uint8 // WAL transfers between recruits
 
-	MaxStates int // where the search ends unfinished; 0 means a million
-	MaxDepth  int // the same; 0 means none
+	Liveness bool // also check that a commit stays reachable (I3)
+
+	MaxStates int // stop after about this many states; 0 means one million
+	MaxDepth  int // stop at this trace length; 0 means no limit
 }
 
-// Result is what a search found.
+// Result is the outcome of a search.
 type Result struct {
 	Config    Config
 	States    int
-	Depth     int    // steps of the longest history that was searched
-	Complete  bool   // every state that can be reached was looked at
-	Bound     string // which bound was hit otherwise
+	Depth     int    // length of the longest trace explored
+	Complete  bool   // every reachable state was visited
+	Bound     string // the limit that stopped the search, if any
 	Violation string
-	Trace     []string // the shortest that leads to it
+	Trace     []string // shortest counterexample, one line per step
 	Elapsed   time.Duration
 }
 
-// String is one line.
+// String returns a one-line summary.
 func (r Result) String() string {
 	how := "complete"
 	if !r.Complete {
-		how = "ended by the bound of " + r.Bound
+		how = "stopped at " + r.Bound
 	}
 	what := "no violation"
 	if r.Violation != "" {
-		how, what = "ended", r.Violation
+		how, what = "stopped", r.Violation
 	}
-	return fmt.Sprintf("%-34s %9d states, %2d steps deep, %s in %.1f s: %s", r.Config.Name, r.States, r.Depth, how, r.Elapsed.Seconds(), what)
+	return fmt.Sprintf("%-48s %9d states, %2d steps deep, %s in %.1f s: %s",
+		r.Config.Name, r.States, r.Depth, how, r.Elapsed.Seconds(), what)
 }
 
-// engine makes the successors of states. What it has asked of the code that ships it remembers.
+// engine generates successor states and caches its calls to production code. Each worker has its own.
 type engine struct {
 	Config
 	seed         maphash.Seed
 	permutations []permutation
 	draining     bool
-	unchecked    bool // a bug is sown: the checks that ship would only get in its way
+	unchecked    bool // skip the store's validation, which would mask an enabled mutation
 
 	divergences map[divergenceKey]ha.Fit
 	quorums     map[quorumKey]bool
@@ -78,9 +81,9 @@ type engine struct {
 	rejections  map[transitionKey]string
 
 	out         []successor
-	edges       []edge   // of a lively world
-	goals       []uint32 // its states in which a commit is possible
-	obligations []uint32 // and those from which that has to be reached
+	edges       []edge   // recorded only for the liveness check
+	goals       []uint32 // states that can commit
+	obligations []uint32 // states from which a goal must be reachable
 }
 
 type successor struct {
@@ -91,11 +94,15 @@ type successor struct {
 func newEngine(c Config, seed maphash.Seed) *engine {
 	return &engine{
 		Config: c, seed: seed, permutations: permutations(c.Nodes), unchecked: mutationEnabled(),
-		divergences: map[divergenceKey]ha.Fit{}, quorums: map[quorumKey]bool{}, targets: map[ruleStepKey]rule{}, ranks: map[rankKey]model.Position{}, rejections: map[transitionKey]string{},
+		divergences: map[divergenceKey]ha.Fit{},
+		quorums:     map[quorumKey]bool{},
+		targets:     map[ruleStepKey]rule{},
+		ranks:       map[rankKey]model.Position{},
+		rejections:  map[transitionKey]string{},
 	}
 }
 
-// add takes a state that a step leads to.
+// add emits t as a successor.
 func (e *engine) add(t *state, what step) {
 	if e.Coarse && !e.draining {
 		e.drainInternalSteps(t)
@@ -106,7 +113,7 @@ func (e *engine) add(t *state, what step) {
 	e.out = append(e.out, successor{*t, what})
 }
 
-// commit adds a change of the leadership, which the store's own checks must let pass.
+// commit emits a Leadership change, and flags a violation if the store would reject it.
 func (e *engine) commit(s, t *state, what step) {
 	if !e.unchecked && e.validateTransition(&s.store, &t.store) != "" {
 		t.violation = rejectedTransition
@@ -114,7 +121,7 @@ func (e *engine) commit(s, t *state, what step) {
 	e.add(t, what)
 }
 
-// successors are all states that one step leads to; they are valid until the next call.
+// successors returns the states one step away from s. The slice is valid until the next call.
 func (e *engine) successors(s *state) []successor {
 	e.out = e.out[:0]
 	if !e.Coarse {
@@ -128,7 +135,7 @@ func (e *engine) successors(s *state) []successor {
 	return e.out
 }
 
-// initialState is the state in which a world begins.
+// initialState returns a healthy cluster in epoch 1.
 func (e *engine) initialState() state {
 	var s state
 	c := &s.store
@@ -147,7 +154,9 @@ func (e *engine) initialState() state {
 		n.role, n.waits, n.abandoned = standby, true, 1
 		if i > 0 {
 			n.upNode, n.upEpoch, n.open = 1, 1, true
-			*s.conn(0, i) = conn{incarnation: n.incarnation, epoch: 1, reported: 1, flushed: 1, receives: true, replied: true}
+			*s.conn(0, i) = conn{
+				incarnation: n.incarnation, epoch: 1, reported: 1, flushed: 1, receives: true, replied: true,
+			}
 		}
 	}
 	l := &s.nodes[0]
@@ -163,17 +172,17 @@ func (e *engine) initialState() state {
 	return s
 }
 
-// search is a breadth-first search under way.
+// search holds the state of a breadth-first search.
 type search struct {
 	config   Config
 	engines  []*engine
 	seen     table
-	frontier []state  // the states that were found last
-	numbers  []uint32 // and theirs
+	frontier []state  // states at the current depth
+	numbers  []uint32 // their indexes in seen
 	depth    int
 }
 
-// Search looks at every state that the world can reach, nearest first, until a violation or a bound.
+// Search visits the reachable states of c breadth-first. It stops early at a violation or a limit.
 func Search(c Config) Result {
 	if c.MaxStates == 0 {
 		c.MaxStates = 1_000_000
@@ -192,7 +201,6 @@ func Search(c Config) Result {
 	return r
 }
 
-// run goes on until a violation or a bound.
 func (s *search) run() Result {
 	for len(s.frontier) > 0 {
 		var next []state
@@ -232,7 +240,7 @@ func (s *search) run() Result {
 	return Result{Complete: true}
 }
 
-// explain is a violation for people.
+// explain returns the message for a violation.
 func (s *search) explain(reason violationKind) string {
 	text := violationTexts[reason]
 	if reason == rejectedTransition {
@@ -243,7 +251,7 @@ func (s *search) explain(reason violationKind) string {
 	return text
 }
 
-// rejection is what the store said of a step that it did not let pass, or "".
+// rejection returns the store's error for a transition that it rejected, or "".
 func (e *engine) rejection() string {
 	for _, reason := range e.rejections {
 		if reason != "" {
@@ -253,10 +261,10 @@ func (e *engine) rejection() string {
 	return ""
 }
 
-// batchSize is how many states are looked at before their successors are noted, in order.
+// batchSize is the number of states expanded before their successors are merged into the visited set.
 const batchSize = 16384
 
-// candidate is a successor that was not known when its batch began.
+// candidate is a successor that had not been visited when its batch began.
 type candidate struct {
 	state       state
 	fingerprint uint64
@@ -264,7 +272,7 @@ type candidate struct {
 	step        step
 }
 
-// expand makes the successors of a part of the level, on all processors; the order is that of one.
+// expand generates the successors of frontier[from:to] in parallel. They are ordered as in a sequential run.
 func (s *search) expand(from, to int) [][]candidate {
 	parts := len(s.engines)
 	found := make([][]candidate, parts)

@@ -2,15 +2,15 @@ package explore
 
 import "github.com/pgctl/pgctl/internal/planted"
 
-// internalSteps are the steps that nobody decides: what PostgreSQL does, by the facts of failover.md, and how a
-// confirmation goes on. In a coarse world they happen at once.
+// internalSteps generates the steps that involve no decision: PostgreSQL's own behavior (the facts P1 to P10
+// in docs/failover.md) and the progress of a rule confirmation. Coarse configurations run them eagerly.
 func (e *engine) internalSteps(s *state) {
 	for i := range e.Nodes {
 		n := &s.nodes[i]
 		if n.role == down {
 			continue
 		}
-		if n.waits != (n.names != namesEmpty) { // the checkpointer follows a reload (P4)
+		if n.waits != (n.names != namesEmpty) { // the checkpointer processes a reload (P4)
 			t := *s
 			t.nodes[i].waits = !n.waits
 			if n.waits {
@@ -18,7 +18,7 @@ func (e *engine) internalSteps(s *state) {
 			}
 			e.add(&t, step{kind: stepCheckpointerReload, a: uint8(i)})
 		}
-		if up := s.receiver(i); up >= 0 && n.upNode != uint8(up+1) { // by its number: it does not go by itself (P10)
+		if up := s.receiver(i); up >= 0 && n.upNode != uint8(up+1) { // the agent must terminate it by PID (P10)
 			t := *s
 			t.conn(up, i).receives = false
 			e.add(&t, step{kind: stepTerminateReceiver, a: uint8(i)})
@@ -37,10 +37,10 @@ func (e *engine) internalSteps(s *state) {
 	}
 }
 
-// senderSteps are those of a WAL sender.
+// senderSteps generates the steps of the WAL sender from node up to node at.
 func (e *engine) senderSteps(s *state, up, at int) {
 	k, source := s.conn(up, at), &s.nodes[up]
-	if k.names != source.names { // it follows a reload (P4)
+	if k.names != source.names { // the sender processes a reload (P4)
 		t := *s
 		t.conn(up, at).names = source.names
 		e.add(&t, step{kind: stepSenderReload, a: uint8(up), b: uint8(at)})
@@ -48,14 +48,14 @@ func (e *engine) senderSteps(s *state, up, at int) {
 	if k.receives || k.flushed != k.reported {
 		e.processReply(s, up, at)
 	}
-	if !k.receives { // the upstream notices at last that the connection is half-open
+	if !k.receives { // the upstream detects the half-open connection
 		t := *s
 		*t.conn(up, at) = conn{}
 		e.add(&t, step{kind: stepSenderExit, a: uint8(up), b: uint8(at)})
 	}
 }
 
-// drainInternalSteps takes all steps that nobody decides, in a fixed order.
+// drainInternalSteps applies internal steps to s in a fixed order until none is enabled.
 func (e *engine) drainInternalSteps(s *state) {
 	for first := len(e.out); ; {
 		e.draining = true
@@ -69,7 +69,7 @@ func (e *engine) drainInternalSteps(s *state) {
 	}
 }
 
-// dataSteps are those of clients, and what standbys receive.
+// dataSteps generates client commits and WAL streaming.
 func (e *engine) dataSteps(s *state) {
 	for i := range e.Nodes {
 		n := &s.nodes[i]
@@ -90,7 +90,7 @@ func (e *engine) dataSteps(s *state) {
 	}
 }
 
-// write: a client commits where it is let in.
+// write commits a client transaction on an open primary.
 func (e *engine) write(s *state, i int) {
 	n := &s.nodes[i]
 	if n.role != primary || !n.open || s.used[writes] >= e.Writes || n.end == maxWAL {
@@ -106,7 +106,7 @@ func (e *engine) write(s *state, i int) {
 	e.add(&t, step{kind: stepCommit, a: uint8(i), b: w.end})
 }
 
-// connect: a standby's receiver connects to what is configured, when its own log has ended.
+// connect connects a standby's WAL receiver to its configured upstream.
 func (e *engine) connect(s *state, i int) {
 	n := &s.nodes[i]
 	if n.role != standby || n.upNode == 0 || s.receiver(i) >= 0 {
@@ -114,7 +114,7 @@ func (e *engine) connect(s *state, i int) {
 	}
 	up := int(n.upNode - 1)
 	k, source := s.conn(up, i), &s.nodes[up]
-	if source.role == down || k.incarnation != 0 && !planted.MemberTwice.On() { // a slot has one connection (P5)
+	if source.role == down || k.incarnation != 0 && !planted.MemberTwice.On() { // one connection per slot (P5)
 		return
 	}
 	own, theirs := n.timeline(n.end), source.timeline(source.end)
@@ -127,20 +127,21 @@ func (e *engine) connect(s *state, i int) {
 	if k.incarnation == n.incarnation && k.epoch == n.upEpoch {
 		duplicate = max(k.flushed, k.duplicate)
 	}
-	// It begins by reporting what it has, whether or not the sender has that (P1).
+	// The receiver first reports its own position, whether or not the sender has that WAL (P1).
 	*t.conn(up, i) = conn{
-		names: source.names, incarnation: n.incarnation, epoch: n.upEpoch, reported: n.flushed, receives: true, diverged: n.end > left, duplicate: duplicate,
+		names: source.names, incarnation: n.incarnation, epoch: n.upEpoch, reported: n.flushed, receives: true,
+		diverged: n.end > left, duplicate: duplicate,
 	}
 	e.add(&t, step{kind: stepConnect, a: uint8(i), b: uint8(up)})
 }
 
-// receive: one more record arrives and is flushed, or the connection breaks and the upstream does not notice.
+// receive streams and flushes one record, or breaks the connection without the upstream noticing.
 func (e *engine) receive(s *state, up, at int) {
 	k, source, n := s.conn(up, at), &s.nodes[up], &s.nodes[at]
 	archive := planted.RestoreCommandOn.On() && source.role == primary && n.role == standby && !k.receives &&
 		n.end < source.flushed && n.commonPrefix(source) == n.end
 	left, on := source.switchPoint(n.timeline(n.end), source.end)
-	streams := k.receives && !k.diverged && on && n.end <= left // else the sender ends where it left that timeline
+	streams := k.receives && !k.diverged && on && n.end <= left // a sender stops at the switch point
 	if streams && n.end < source.flushed || archive {
 		t := *s
 		m := &t.nodes[at]
@@ -162,13 +163,14 @@ func (e *engine) receive(s *state, up, at int) {
 	}
 }
 
-// hear: a WAL sender takes the receiver's word, and releases commits by its own idea of the rule (P4).
+// processReply lets a WAL sender read a standby's reply and release commits according to its own copy of
+// synchronous_standby_names (P4).
 func (e *engine) processReply(s *state, up, at int) {
 	t := *s
 	k := t.conn(up, at)
 	k.replied, k.flushed = true, max(k.flushed, k.reported)
 	if n := &t.nodes[up]; n.op == probed && k.receives && k.reported >= n.opProbe {
-		k.ackedProbe, k.names = true, n.names // a sender reloads before it reads replies to what it sent since
+		k.ackedProbe, k.names = true, n.names // a sender reloads before it reads replies to later WAL
 	}
 	if source := &t.nodes[up]; source.role == primary && k.names.counts(k.incarnation, k.epoch) {
 		if upTo := t.quorumPosition(e, up, k.names); upTo > source.release {
@@ -181,8 +183,8 @@ func (e *engine) processReply(s *state, up, at int) {
 	}
 }
 
-// quorumPosition is the position that so many have answered as names ask for; who counts is each sender's own
-// belief.
+// quorumPosition returns the highest position that by.acks() synchronous standbys have flushed. Each WAL
+// sender decides from its own copy of the names whether its standby is synchronous.
 func (s *state) quorumPosition(e *engine, up int, by names) uint8 {
 	var answered [2 * maxNodes]uint8
 	n := 0
@@ -218,8 +220,8 @@ func (s *state) quorumPosition(e *engine, up int, by names) uint8 {
 	return last
 }
 
-// stop ends all processes of a server. Its own receiver's connection stays half-open at the upstream;
-// who streamed from it notices. Sessions are gone: nobody waits any more.
+// stop ends all PostgreSQL processes and sessions on node i. Its standbys notice at once, but its own
+// connection stays half-open on the upstream.
 func (s *state) stop(e *engine, i int) {
 	n := &s.nodes[i]
 	n.role, n.open, n.upSincePromotion, n.waits, n.abandoned, n.release = down, false, false, false, n.end, 0
@@ -233,7 +235,7 @@ func (s *state) stop(e *engine, i int) {
 	}
 }
 
-// crash is a loss of power: what was not flushed is gone.
+// crash models a power loss, which discards unflushed WAL.
 func (s *state) crash(e *engine, i int) {
 	s.stop(e, i)
 	n := &s.nodes[i]
@@ -247,7 +249,7 @@ func (s *state) crash(e *engine, i int) {
 	}
 }
 
-// resetConfirmation ends the confirmation under way.
+// resetConfirmation clears the confirmation in progress.
 func (n *node) resetConfirmation() {
 	n.op, n.opNames, n.opEpoch, n.opVersion, n.opJoint, n.opProbe = idle, 0, 0, 0, 0, 0
 }

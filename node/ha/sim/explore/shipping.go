@@ -7,11 +7,13 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// What is decided by code that ships is asked of it with values of its own types. The answers are kept:
-// few different questions are asked in a search.
+// This file converts model values to call the production code. Results are cached, because a search makes few
+// distinct calls.
 
-// incarnationNames are the lives as model.Life.
-var incarnationNames = [...]model.Incarnation{"", "alpha001", "bravo002", "charl003", "delta004", "echo0005", "foxtr006", "golf0007", "hotel008"}
+// incarnationNames maps each incarnation to a model.Incarnation.
+var incarnationNames = [...]model.Incarnation{
+	"", "alpha001", "bravo002", "charl003", "delta004", "echo0005", "foxtr006", "golf0007", "hotel008",
+}
 
 func (s incarnations) list() []model.Incarnation {
 	var list []model.Incarnation
@@ -37,16 +39,19 @@ func setOf(list []model.Incarnation) incarnations {
 
 func (r rule) syncRule() model.SyncRule {
 	return model.SyncRule{
-		Primary: incarnationNames[r.primary], Standbys: r.standbys.list(), Lost: r.lost.list(), Acks: int(r.acks), Version: uint64(r.version),
+		Primary: incarnationNames[r.primary], Standbys: r.standbys.list(), Lost: r.lost.list(),
+		Acks: int(r.acks), Version: uint64(r.version),
 	}
 }
 
-// ruleOf is the reverse; the leader is the one that asked.
+// ruleOf is the inverse of rule.syncRule, with prim as the primary.
 func ruleOf(r model.SyncRule, prim incarnation) rule {
-	return rule{primary: prim, standbys: setOf(r.Standbys), lost: setOf(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version)}
+	return rule{
+		primary: prim, standbys: setOf(r.Standbys), lost: setOf(r.Lost), acks: uint8(r.Acks), version: uint8(r.Version),
+	}
 }
 
-// quorumKey is a question to ha.Enough.
+// quorumKey is the cache key for ha.HasQuorum.
 type quorumKey struct {
 	rule     rule
 	recruits incarnations
@@ -69,14 +74,13 @@ func (e *engine) hasQuorum(r rule, recruits incarnations) bool {
 
 func joint(a, b rule) rule { return ruleOf(ha.Joint(a.syncRule(), b.syncRule()), a.primary) }
 
-// ruleStepKey is a question to ha.Target.
+// ruleStepKey is the cache key for ha.NextRuleStep.
 type ruleStepKey struct {
 	from   rule
 	wanted incarnations
 }
 
-// nextRuleStep is the next step from a rule towards those wanted, with version 0; it is the rule itself where
-// there is none.
+// nextRuleStep returns the next rule toward the wanted standbys, or from if there is none. Its version is 0.
 func (e *engine) nextRuleStep(from rule, wanted incarnations) rule {
 	from.version = 0
 	key := ruleStepKey{from, wanted}
@@ -94,11 +98,13 @@ func (e *engine) nextRuleStep(from rule, wanted incarnations) rule {
 	return to
 }
 
-// leadership is the store as the Leadership that it stands for.
+// leadership converts s to a model.Leadership.
 func (s *store) leadership() model.Leadership {
 	l := model.Leadership{
 		Cluster: "small", Mode: model.Quorum, Epoch: model.Epoch(s.epoch), Primary: incarnationNames[s.primary],
-		Phase:       [...]model.Phase{steady: model.Steady, recruiting: model.Recruiting, promoting: model.Promoting}[s.phase],
+		Phase: [...]model.Phase{
+			steady: model.Steady, recruiting: model.Recruiting, promoting: model.Promoting,
+		}[s.phase],
 		SteadyEpoch: model.Epoch(s.steadyEpoch), Serving: true, Rule: s.rule.syncRule(), SystemID: "1",
 	}
 	if s.pending {
@@ -107,7 +113,8 @@ func (s *store) leadership() model.Leadership {
 	}
 	if p := s.plan; p.active {
 		l.Switchover = &model.Switchover{
-			From: incarnationNames[p.from], To: incarnationNames[p.to], Timeout: ha.SwitchoverWithin, Released: p.released, Lossy: p.lossy,
+			From: incarnationNames[p.from], To: incarnationNames[p.to],
+			Timeout: ha.SwitchoverWithin, Released: p.released, Lossy: p.lossy,
 		}
 	}
 	for _, r := range s.timelines {
@@ -115,20 +122,24 @@ func (s *store) leadership() model.Leadership {
 			break
 		}
 		l.History = append(l.History, model.TimelineRecord{
-			Timeline: model.Timeline(r.number), Epoch: model.Epoch(r.epoch), Primary: incarnationNames[r.primary], Parent: model.Timeline(r.parent),
-			Switch: model.LSN(r.switchPoint), State: [...]model.TimelineState{model.TimelineAllocated, model.TimelineSteady, model.TimelineFailed}[r.state],
+			Timeline: model.Timeline(r.number), Epoch: model.Epoch(r.epoch),
+			Primary: incarnationNames[r.primary], Parent: model.Timeline(r.parent),
+			Switch: model.LSN(r.switchPoint),
+			State: [...]model.TimelineState{
+				model.TimelineAllocated, model.TimelineSteady, model.TimelineFailed,
+			}[r.state],
 		})
 	}
 	return l
 }
 
-// rankKey is a question to ha.Rank.
+// rankKey is the cache key for ha.Rank.
 type rankKey struct {
 	timelines                   [maxTimelines]timelineRecord
 	timeline, end, parent, left uint8
 }
 
-// rank is where the log of a node counts in an election.
+// rank returns the position by which n is compared in an election.
 func (e *engine) rank(s *store, n *node) model.Position {
 	timeline, end := n.position()
 	parent, left := n.parent()
@@ -143,11 +154,10 @@ func (e *engine) rank(s *store, n *node) model.Position {
 	return p
 }
 
-// transitionKey is a question to the store's own checks.
+// transitionKey is the cache key for validateTransition.
 type transitionKey struct{ before, after store }
 
-// validateTransition says why the store, or ha.Check of what is the same for every view, would refuse a change of
-// the leadership, or "".
+// validateTransition returns the reason why the store would reject a Leadership change, or "".
 func (e *engine) validateTransition(before, after *store) string {
 	key := transitionKey{*before, *after}
 	if reason, known := e.rejections[key]; known {

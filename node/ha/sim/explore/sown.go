@@ -8,5 +8,5 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// sown says whether a bug is planted.
+// mutationEnabled reports whether any mutation is enabled.
 func mutationEnabled() bool { return slices.ContainsFunc(planted.All, planted.Bug.On) }

@@ -2,5 +2,5 @@
 
 package explore
 
-// sown is false: nothing is planted in what is built without the tag mutations.
+// mutationEnabled always returns false without the mutations build tag.
 func mutationEnabled() bool { return false }

@@ -2,22 +2,22 @@ package explore
 
 import "github.com/pgctl/pgctl/internal/planted"
 
-// The bounds of any world. Everything in a state is a small number, so that it is copied, compared and
-// hashed as it lies in memory.
+// Bounds of the model. A state is a fixed-size value without pointers, so it is cheap to copy, compare and
+// hash.
 const (
 	maxNodes     = 4
-	maxWAL       = 8  // records
-	maxEpochs    = 8  // above the highest
-	maxTimelines = 6  // timelines
-	maxAcked     = 4  // commits that clients saw
-	maxConns     = 16 // from every node to every node
+	maxWAL       = 8 // records
+	maxEpochs    = 8 // exclusive
+	maxTimelines = 6
+	maxAcked     = 4  // acknowledged commits
+	maxConns     = 16 // maxNodes squared
 )
 
-// incarnation is one life of one data directory: the first ones are 1, 2, …, one for each node; the next
-// generation follows. 0 is none.
+// incarnation identifies a data directory. Node i starts with i+1 and gets i+1+Nodes when reinitialized. Zero
+// means none.
 type incarnation uint8
 
-// incarnations is a set of them.
+// incarnations is a bit set of incarnations.
 type incarnations uint8
 
 func (l incarnation) set() incarnations { return 1 << (l - 1) }
@@ -32,7 +32,7 @@ func (s incarnations) count() uint8 {
 	return n
 }
 
-// rule is a model.Rule.
+// rule is a compact model.SyncRule.
 type rule struct {
 	primary  incarnation
 	standbys incarnations
@@ -41,13 +41,14 @@ type rule struct {
 	version  uint8
 }
 
-// names is a value of synchronous_standby_names: so many of the lives under an epoch's names.
+// names encodes synchronous_standby_names: the epoch (4 bits), the required acknowledgements (4 bits) and the
+// members (8 bits).
 type names uint16
 
-// The names that mean something else.
+// Special values of names.
 const (
-	namesEmpty names = 0      // commits wait for nobody
-	namesBlock names = 0xffff // commits wait for one who does not exist
+	namesEmpty names = 0      // commits do not wait
+	namesBlock names = 0xffff // commits wait for a standby that does not exist
 )
 
 func namesOf(epoch, acks uint8, members incarnations) names {
@@ -58,96 +59,96 @@ func (n names) epoch() uint8          { return uint8(n >> 12) }
 func (n names) acks() uint8           { return uint8(n>>8) & 15 }
 func (n names) members() incarnations { return incarnations(n) }
 
-// counts says whether answers under an epoch's name of a life count.
+// counts reports whether l is synchronous when connected with the application_name of epoch.
 func (n names) counts(l incarnation, epoch uint8) bool {
 	return n != namesEmpty && n != namesBlock && epochMatches(epoch, n.epoch()) && n.members().has(l)
 }
 
-// epochMatches says whether a member's name is one of an epoch.
+// epochMatches reports whether the epoch in an application_name is the expected one.
 func epochMatches(has, epoch uint8) bool { return has == epoch || planted.NameWithoutEpoch.On() }
 
-// The states of a server.
+// Values of node.role.
 const (
 	down uint8 = iota
 	standby
 	primary
 )
 
-// The stages of a confirmation (steps 2 to 4 of a rule change).
+// Values of node.op: the stages of a confirmation (steps 2 to 4 of a rule change).
 const (
 	idle    uint8 = iota
-	begun         // what is to be confirmed is known, nothing is written
-	waiting       // names that nobody fulfils are written: commits have to be seen waiting first
-	written       // new sessions show the names
-	probed        // a record was flushed that members have to answer
+	begun         // the rule has been read; nothing is written yet
+	waiting       // namesBlock is written; commits must be seen waiting next
+	written       // new sessions see the rule's names
+	probed        // the probe is flushed and awaits acknowledgements
 )
 
 // node is a host with one instance.
 type node struct {
-	names    names // in the server's files, and as new sessions show them
+	names    names // as configured, and as new sessions see it
 	opNames  names
-	oldNames names // planted: what was written before, or not fsynced
+	oldNames names // mutation only: the previous value
 	wal      [maxWAL]record
 
 	incarnation incarnation
-	end         uint8 // of the log
-	flushed     uint8 // of that, what survives a power loss
+	end         uint8 // end of the WAL
+	flushed     uint8 // end of the WAL that survives a power loss
 	role        uint8
-	hasData     bool // there is a directory
-	needsClone  bool // there has not been one of this life yet
-	primaryDir  bool // of the directory: it has no standby.signal
+	hasData     bool // the data directory exists
+	needsClone  bool // this incarnation has not had a data directory yet
+	primaryDir  bool // the data directory has no standby.signal
 
-	// what the agent keeps of the life, durably
-	promise      uint8 // nothing is acknowledged to leaders of older epochs
-	maxTimeline  uint8 // the highest timeline that it was ordered to be on
-	pendingEpoch uint8 // the number given out in this epoch may come, too: whom it follows was yet to be promoted
-	ruleEpoch    uint8 // the rule written last
+	// The agent's durable state; see ha.Local.
+	promise      uint8 // no WAL is acknowledged to primaries of older epochs
+	maxTimeline  uint8 // highest timeline the instance was directed to
+	pendingEpoch uint8 // the timeline allocated in this epoch is also accepted
+	ruleEpoch    uint8 // epoch of the last rule written
 	ruleVersion  uint8
-	promoted     uint8 // the epoch of its last promotion
-	promotedAt   uint8 // the end of its first record
-	rewindEpoch  uint8 // the epoch of the source of a rewind that has not ended
-	apparentEnd  uint8 // the end that a half-rewound log seems to have
+	promoted     uint8 // epoch of the last promotion
+	promotedAt   uint8 // end of the promotion record
+	rewindEpoch  uint8 // epoch of the source of an unfinished rewind
+	apparentEnd  uint8 // timeline<<4 | position that a half-rewound directory reports
 
-	seenEpoch uint8 // the epoch that its agent has acted on: from then on it knows of no older one
+	seenEpoch uint8 // latest epoch the agent has acted on; its view never goes back
 
-	// the server
-	upNode           uint8 // from which node it streams, plus 1, as configured
-	upEpoch          uint8 // under which epoch's name
-	waits            bool  // the checkpointer's flag: commits wait
-	open             bool  // clients are let in
-	upSincePromotion bool  // it has run since it was promoted
-	abandoned        uint8 // up to here nobody waits for commits any more: their sessions are gone
-	release          uint8 // up to here commits were acknowledged
+	// PostgreSQL's state.
+	upNode           uint8 // index of the configured upstream plus 1, or 0
+	upEpoch          uint8 // epoch in application_name
+	waits            bool  // commits wait for standbys; set by the checkpointer
+	open             bool  // clients can connect
+	upSincePromotion bool  // not restarted since its promotion
+	abandoned        uint8 // commits up to here have no waiting session
+	release          uint8 // commits up to here were acknowledged
 
-	// the agent's memory
-	op             uint8 // stage of the confirmation under way
+	// The agent's volatile state.
+	op             uint8 // stage of the confirmation in progress
 	opEpoch        uint8
 	opVersion      uint8
 	opJoint        incarnations
 	opProbe        uint8
 	confirmEpoch   uint8
 	confirmVersion uint8
-	replaying      bool  // planted: it restarted and has not read to the end of its log
-	restored       uint8 // planted: the upstream that a restart brings back
+	replaying      bool  // mutation only: restarted and not yet at the end of its WAL
+	restored       uint8 // mutation only: the upstream that a restart restores
 	restoredEpoch  uint8
 }
 
-// conn is a replication connection as its upstream has it.
+// conn is a replication connection as seen by the upstream. The zero value means that there is no WAL sender.
 type conn struct {
 	names         names // the WAL sender's own copy
 	incarnation   incarnation
-	epoch         uint8 // of its name, 0 with life 0: there is no sender
-	reported      uint8 // the receiver's last word
-	flushed       uint8 // what the sender knows of it
-	duplicate     uint8 // planted: a second connection of the same member
-	receives      bool  // the receiver is there
-	replied       bool  // the sender has heard it
-	diverged      bool  // the receiver's log left the sender's: nothing will be appended
-	predatesProbe bool  // it may go by names older than the probe's
-	ackedProbe    bool  // it answered the probe
+	epoch         uint8 // epoch in application_name
+	reported      uint8 // last flush position sent by the receiver
+	flushed       uint8 // last flush position read by the sender
+	duplicate     uint8 // mutation only: position of a second connection of this standby
+	receives      bool  // the receiver is still connected
+	replied       bool  // the sender has read a reply
+	diverged      bool  // the receiver's WAL has diverged, so nothing is streamed
+	predatesProbe bool  // the sender may use names older than the probe
+	ackedProbe    bool  // the receiver has acknowledged the probe
 }
 
-// timelineRecord is a model.TimelineRecord. Its number is its place, plus 1, in state.lines.
+// timelineRecord is a compact model.TimelineRecord. Unused entries have number 0.
 type timelineRecord struct {
 	number      uint8
 	epoch       uint8
@@ -157,21 +158,21 @@ type timelineRecord struct {
 	state       uint8
 }
 
-// What became of a timeline.
+// Values of timelineRecord.state.
 const (
 	timelineAllocated uint8 = iota
 	timelineSteady
 	timelineFailed
 )
 
-// The phases that occur.
+// Values of store.phase.
 const (
 	steady uint8 = iota
 	recruiting
 	promoting
 )
 
-// plan is a switchover under way.
+// plan is a compact model.Switchover: a switchover or manual failover in progress.
 type plan struct {
 	from, to incarnation
 	active   bool
@@ -180,7 +181,7 @@ type plan struct {
 	lossy    bool
 }
 
-// store is a model.Leadership.
+// store is a compact model.Leadership.
 type store struct {
 	rule, next, joint rule
 	timelines         [maxTimelines]timelineRecord
@@ -189,37 +190,37 @@ type store struct {
 	phase             uint8
 	primary           incarnation
 	steadyEpoch       uint8
-	pending           bool // there is a next rule
-	late              bool // planted: the history is completed later
+	pending           bool // next and joint are set
+	late              bool // mutation only: the timeline record is completed in a later step
 }
 
-// acked is a commit that a client saw succeed. No record stands twice in one world.
+// acked identifies a commit that a client saw succeed.
 type acked struct {
 	record record
 	at     uint8
 }
 
-// state is everything at one moment.
+// state is a global state of the model.
 type state struct {
 	nodes [maxNodes]node
-	conns [maxConns]conn // from up*maxNodes+down
+	conns [maxConns]conn // indexed by up*maxNodes+down
 	store store
 
-	// what only the oracle knows
+	// History variables, which the real system does not store.
 	acked     [maxAcked]acked
-	ackedBy   [maxEpochs]incarnation // who acknowledged in an epoch
-	primaries [maxEpochs]incarnation // whom the store ever let lead
-	wasSteady [maxEpochs]bool        // and whether it was steady
+	ackedBy   [maxEpochs]incarnation // the instance that acknowledged commits in each epoch
+	primaries [maxEpochs]incarnation // the holder of the leader lock in each epoch
+	wasSteady [maxEpochs]bool        // whether the epoch reached the steady phase
 
-	targets [maxEpochs]incarnation // who was to take over in an epoch that began with a switchover
+	targets [maxEpochs]incarnation // the target of the switchover that began each epoch
 
-	promised   incarnations // whose pledge of this epoch was heard
+	promised   incarnations // instances whose promise for this epoch has been reported
 	used       [numBudgets]uint8
-	shutdownAt uint8 // where the old leader of a switchover ended when it was stopped in this epoch
+	shutdownAt uint8 // final WAL position of the old primary in this epoch's switchover
 	violation  violationKind
 }
 
-// The things that happen only so often in a world.
+// Indexes into state.used, one for each budget in Config.
 const (
 	writes uint8 = iota
 	crashes
@@ -235,7 +236,7 @@ const (
 
 func (s *state) conn(up, down int) *conn { return &s.conns[up*maxNodes+down] }
 
-// nodeOf finds the node that has a life now, or -1.
+// nodeOf returns the node whose current incarnation is l, or -1.
 func (s *state) nodeOf(l incarnation) int {
 	for i := range s.nodes {
 		if l != 0 && s.nodes[i].incarnation == l {
@@ -245,7 +246,7 @@ func (s *state) nodeOf(l incarnation) int {
 	return -1
 }
 
-// receiver is the upstream that a node's WAL receiver is connected to, or -1.
+// receiver returns the upstream that the WAL receiver of node n is connected to, or -1.
 func (s *state) receiver(n int) int {
 	for up := range maxNodes {
 		if s.conn(up, n).receives {
@@ -255,7 +256,7 @@ func (s *state) receiver(n int) int {
 	return -1
 }
 
-// activeRule is the rule that the leader's names follow.
+// activeRule returns the rule that the primary must apply.
 func (s *store) activeRule() rule {
 	if s.pending {
 		return s.next
@@ -263,7 +264,7 @@ func (s *store) activeRule() rule {
 	return s.rule
 }
 
-// electionRule is the rule that a recruitment has to satisfy.
+// electionRule returns the rule that an election quorum must satisfy.
 func (s *store) electionRule() rule {
 	if s.pending {
 		return s.joint
@@ -271,7 +272,7 @@ func (s *store) electionRule() rule {
 	return s.rule
 }
 
-// timeline finds the entry of a timeline.
+// timeline returns the record of a timeline, or nil.
 func (s *store) timeline(number uint8) *timelineRecord {
 	for i := range s.timelines {
 		if number != 0 && s.timelines[i].number == number {
@@ -281,7 +282,7 @@ func (s *store) timeline(number uint8) *timelineRecord {
 	return nil
 }
 
-// lastTimeline is the entry that was made last.
+// lastTimeline returns the most recently allocated record.
 func (s *store) lastTimeline() *timelineRecord {
 	at := 0
 	for i := range s.timelines {
@@ -292,7 +293,7 @@ func (s *store) lastTimeline() *timelineRecord {
 	return &s.timelines[at]
 }
 
-// chosen says whether somebody was chosen since the last steady epoch.
+// chosen reports whether a candidate has been chosen since the last steady epoch.
 func (s *store) chosen() bool {
 	for i := range s.timelines {
 		if s.timelines[i].number != 0 && s.timelines[i].epoch > s.steadyEpoch {

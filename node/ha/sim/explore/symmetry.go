@@ -2,14 +2,14 @@ package explore
 
 import "hash/maphash"
 
-// permutation gives nodes, and with them their lives, other numbers.
+// permutation renumbers the nodes and their incarnations.
 type permutation struct {
 	nodes        [maxNodes]uint8 // old to new
 	incarnations [9]incarnation
 	sets         [256]incarnations
 }
 
-// permutations are all of so many nodes.
+// permutations returns all permutations of the given number of nodes.
 func permutations(nodes int) []permutation {
 	var all []permutation
 	var build func(p permutation, at int, taken uint8)
@@ -59,7 +59,7 @@ func (p *permutation) rule(r *rule) {
 	r.primary, r.standbys, r.lost = p.incarnations[r.primary], p.sets[r.standbys], p.sets[r.lost]
 }
 
-// apply writes a state with other numbers into t.
+// apply stores the renumbered s in t.
 func (p *permutation) apply(s, t *state, nodes int) {
 	*t = *s
 	for i := range nodes {
@@ -87,12 +87,16 @@ func (p *permutation) apply(s, t *state, nodes int) {
 	p.rule(&c.rule)
 	p.rule(&c.next)
 	p.rule(&c.joint)
-	c.primary, c.plan.from, c.plan.to = p.incarnations[c.primary], p.incarnations[c.plan.from], p.incarnations[c.plan.to]
+	c.primary = p.incarnations[c.primary]
+	c.plan.from = p.incarnations[c.plan.from]
+	c.plan.to = p.incarnations[c.plan.to]
 	for k := range c.timelines {
 		c.timelines[k].primary = p.incarnations[c.timelines[k].primary]
 	}
 	for k := range t.ackedBy {
-		t.ackedBy[k], t.primaries[k], t.targets[k] = p.incarnations[t.ackedBy[k]], p.incarnations[t.primaries[k]], p.incarnations[t.targets[k]]
+		t.ackedBy[k] = p.incarnations[t.ackedBy[k]]
+		t.primaries[k] = p.incarnations[t.primaries[k]]
+		t.targets[k] = p.incarnations[t.targets[k]]
 	}
 	t.acked = [maxAcked]acked{}
 	for _, a := range s.acked {
@@ -102,7 +106,7 @@ func (p *permutation) apply(s, t *state, nodes int) {
 	}
 }
 
-// profile is what can be said of a node whatever its number is.
+// profile returns a summary of node i that is invariant under renumbering.
 func (s *state) profile(i int) uint64 {
 	n, c := &s.nodes[i], &s.store
 	bits := func(all ...bool) (x uint64) {
@@ -114,7 +118,9 @@ func (s *state) profile(i int) uint64 {
 		}
 		return x
 	}
-	key := bits(n.hasData, n.primaryDir, n.open, n.waits, c.primary == n.incarnation, c.rule.primary == n.incarnation, c.rule.standbys.has(n.incarnation), c.next.standbys.has(n.incarnation), c.joint.standbys.has(n.incarnation))
+	key := bits(n.hasData, n.primaryDir, n.open, n.waits,
+		c.primary == n.incarnation, c.rule.primary == n.incarnation,
+		c.rule.standbys.has(n.incarnation), c.next.standbys.has(n.incarnation), c.joint.standbys.has(n.incarnation))
 	for _, x := range []uint8{n.role, n.end, n.promise, n.maxTimeline, n.promoted, n.upEpoch, n.op} {
 		key = key<<4 | uint64(x&15)
 	}
@@ -125,7 +131,8 @@ func (s *state) profile(i int) uint64 {
 	return key ^ wal<<37
 }
 
-// fingerprint is the same for states that differ only in the numbers of nodes.
+// fingerprint returns a hash that is equal for states that differ only in node numbering: the minimum over
+// the permutations that sort the nodes by profile.
 func (e *engine) fingerprint(s *state) uint64 {
 	var profiles [maxNodes]uint64
 	for i := range e.Nodes {

@@ -2,10 +2,10 @@ package explore
 
 import "slices"
 
-// table is the set of the states that were found, by their identities, with how each was reached first.
+// table is the visited set. It holds each state's fingerprint and the step that first reached it.
 type table struct {
 	entries []entry
-	slots   []uint32 // open addressing: number of an entry, plus 1
+	slots   []uint32 // open addressing: index into entries plus 1, or 0 if free
 }
 
 type entry struct {
@@ -16,7 +16,7 @@ type entry struct {
 
 func (t *table) len() int { return len(t.entries) }
 
-// slot is where an identity is, or would be.
+// slot returns the slot that holds fingerprint, or the free slot where it belongs.
 func (t *table) slot(fingerprint uint64) int {
 	mask := uint64(len(t.slots) - 1)
 	at := fingerprint & mask
@@ -30,7 +30,7 @@ func (t *table) has(fingerprint uint64) bool {
 	return len(t.slots) > 0 && t.slots[t.slot(fingerprint)] != 0
 }
 
-// add notes a state; added says whether it is new.
+// add inserts a state unless it is present, and returns its index.
 func (t *table) add(fingerprint uint64, parent uint32, how step) (number uint32, added bool) {
 	if len(t.entries)*2 >= len(t.slots) {
 		t.slots = make([]uint32, max(1024, 2*len(t.slots)))
@@ -47,7 +47,7 @@ func (t *table) add(fingerprint uint64, parent uint32, how step) (number uint32,
 	return uint32(len(t.entries) - 1), true
 }
 
-// trace is what happened until a state, one line a step.
+// trace returns the steps from the initial state to the given one.
 func (t *table) trace(number uint32) []string {
 	var lines []string
 	for number != 0 {

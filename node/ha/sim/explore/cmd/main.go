@@ -1,4 +1,5 @@
-// Command cmd searches small worlds of the failover protocol exhaustively: make explore.
+// Command cmd model-checks the failover protocol and exits with status 1 on a violation. Run it with "make
+// explore".
 package main
 
 import (
@@ -24,7 +25,7 @@ func main() {
 			fmt.Println("   ", line)
 		}
 	}
-	fmt.Printf("%d worlds, %d of them completely, %d states, %d violations\n", configs, complete, states, violations)
+	fmt.Printf("%d configurations (%d complete), %d states, %d violations\n", configs, complete, states, violations)
 	if violations > 0 {
 		os.Exit(1)
 	}
