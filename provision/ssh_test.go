@@ -113,7 +113,8 @@ func TestPasswords(t *testing.T) {
 		t.Errorf("asked %q", typing.asked)
 	}
 	wrong := &provision.Logins{
-		Config: filepath.Join(dir, "config"), Person: &fakePrompter{secrets: []string{"a", "b", "c", "d", "e"}}, Passwords: true,
+		Config: filepath.Join(dir, "config"),
+		Person: &fakePrompter{secrets: []string{"a", "b", "c", "d", "e"}}, Passwords: true,
 	}
 	if err := echo(t, wrong, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("wrong passwords: %v", err)

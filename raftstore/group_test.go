@@ -364,7 +364,7 @@ func TestTimeoutGrowsWithLatency(t *testing.T) {
 // A bogus round-trip measurement must not prevent elections.
 func TestRoundTripIsCapped(t *testing.T) {
 	s := &Store{timeouts: raftTimeouts{defaultTimeout, defaultTimeout}, dialer: dialer{rtt: newRTTTracker()}}
-	for _, step := range []struct{ measured, patience time.Duration }{
+	for _, step := range []struct{ measured, want time.Duration }{
 		{math.MaxUint32 * time.Microsecond, 3 * time.Second},
 		{0, 3 * time.Second}, // unknown: ignored
 		{100 * time.Millisecond, time.Second},
@@ -373,8 +373,8 @@ func TestRoundTripIsCapped(t *testing.T) {
 	} {
 		s.dialer.rtt.measure = func(net.Conn) time.Duration { return step.measured }
 		s.dialer.rtt.observe("10.0.9.11:7433", nil)
-		if now := s.followerTimeouts().heartbeat; now != step.patience {
-			t.Errorf("after measuring %s: timeout = %s, want %s", step.measured, now, step.patience)
+		if now := s.followerTimeouts().heartbeat; now != step.want {
+			t.Errorf("after measuring %s: timeout = %s, want %s", step.measured, now, step.want)
 		}
 	}
 }

@@ -191,7 +191,7 @@ func TestDistributions(t *testing.T) {
 // TestDnf uses a fake dnf that records its arguments.
 func TestDnf(t *testing.T) {
 	dir := t.TempDir()
-	output := filepath.Join(dir, "said")
+	output := filepath.Join(dir, "args")
 	script := "#!/bin/sh\necho \"$@\" >>" + output + "\ncase \"$*\" in *postgresql:16) exit 1;; esac\n"
 	if err := os.WriteFile(filepath.Join(dir, "dnf"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
