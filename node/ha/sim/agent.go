@@ -10,96 +10,96 @@ import (
 )
 
 const (
-	quickLook   = 25 * time.Millisecond // as node's
-	retryAfter  = time.Second
-	sourceRetry = 20 * time.Millisecond
-	sourceLimit = 2 * time.Second
+	busyPollInterval = 25 * time.Millisecond // as node's
+	retryAfter       = time.Second
+	sourceRetry      = 20 * time.Millisecond
+	sourceTimeout    = 2 * time.Second
 )
 
 // agent is the volatile memory of the daemon about its instance: node's agent and the local server.
 type agent struct {
-	employed bool
-	self     model.Instance
-	turn     uint64 // the turn that was arranged last
-	reading  int    // the version of the state that the turn under way goes by
-	op       operation
-	failed   time.Duration
-	problem  string
-	lost     string
-	sourcing ha.Sourcing
-	cascade  ha.Cascade
-	detours  bool // it follows the leader, since whom it is to follow does not
-	asked    bool // a question to the leader is under way
-	question uint64
-	askedAt  time.Duration
-	askNext  time.Duration
-	answer   *ha.Source
-	answered bool
+	assigned        bool
+	self            model.Instance
+	iteration       uint64 // the turn that was arranged last
+	stateVersion    int    // the version of the state that the turn under way goes by
+	op              operation
+	failedAt        time.Duration
+	lastError       string
+	lostReason      string
+	sourceCache     ha.Sourcing
+	cascade         ha.Cascade
+	cascadeBypassed bool // it follows the leader, since whom it is to follow does not
+	sourcePending   bool // a question to the leader is under way
+	sourceRequestID uint64
+	sourceSentAt    time.Duration
+	sourceRetryAt   time.Duration
+	sourceReply     *ha.Source
+	sourceReplied   bool
 
-	report   ha.Report
-	told     time.Duration // when it was last sent as news
-	observed ha.Observed
-	proven   time.Duration
-	full     bool          // its disk had no room at the last proof
-	moved    time.Duration // when progress was seen last
-	probe    *ha.Probe
-	probed   time.Duration
-	probing  time.Duration // until then
-	tended   time.Duration
-	acked    time.Duration // when its members had last answered so that commits could return
-	answers  ha.Answers
-	lapse    time.Duration
+	report        ha.Report
+	reportedAt    time.Duration // when it was last sent as news
+	observed      ha.Observed
+	healthyAt     time.Duration
+	diskFull      bool          // its disk had no room at the last proof
+	progressAt    time.Duration // when progress was seen last
+	probe         *ha.Probe
+	probedAt      time.Duration
+	probeDeadline time.Duration // until then
+	reconciledAt  time.Duration
+	ackedAt       time.Duration // when its members had last answered so that commits could return
+	replies       ha.Answers
+	ackLag        time.Duration
 
-	vouching vouching
+	failsafe failsafeState
 
-	confirmed *ha.Confirmation
-	pid       uint64 // of the postmaster that confirmed
-	promoted  uint64 // the postmaster that was promoted
-	stopped   *ha.Stopped
-	atEnd     int
-	starved   time.Duration // since when its server waits for log before it takes sessions
-	unasked   uint64        // the postmaster of which the end of the log was read from the files
-	downSince time.Duration
+	confirmed       *ha.Confirmation
+	confirmedPID    uint64 // of the postmaster that confirmed
+	promotedPID     uint64 // the postmaster that was promoted
+	stopped         *ha.Stopped
+	replayDonePolls int
+	walWaitSince    time.Duration // since when its server waits for log before it takes sessions
+	scannedPID      uint64        // the postmaster of which the end of the log was read from the files
+	downSince       time.Duration
 }
 
 // wake arranges the next turn.
 func (w *World) wake(h int, after time.Duration) {
 	a := &w.hosts[h].agent
-	if !a.employed {
+	if !a.assigned {
 		return
 	}
-	w.turns++
-	a.turn = w.turns
-	w.after(after, evTurn, h, 0, a.turn)
+	w.lastID++
+	a.iteration = w.lastID
+	w.after(after, evIterate, h, 0, a.iteration)
 }
 
-// onTurn begins a turn: the state is read before the instance is looked at.
-func (w *World) onTurn(h int, mark uint64) {
+// onIterate begins a turn: the state is read before the instance is looked at.
+func (w *World) onIterate(h int, id uint64) {
 	a := &w.hosts[h].agent
-	if !a.employed || a.turn != mark {
+	if !a.assigned || a.iteration != id {
 		return
 	}
-	a.reading = w.hosts[h].seen
-	w.after(w.soon()/4, evLook, h, 0, mark)
+	a.stateVersion = w.hosts[h].applied
+	w.after(w.localDelay()/4, evObserve, h, 0, id)
 }
 
-// onLook is the rest of a turn, as node's agent does it.
-func (w *World) onLook(h int, mark uint64) {
+// onObserve is the rest of a turn, as node's agent does it.
+func (w *World) onObserve(h int, id uint64) {
 	x := &w.hosts[h]
 	a := &x.agent
-	if !a.employed || a.turn != mark || a.reading >= len(w.raft.versions) {
+	if !a.assigned || a.iteration != id || a.stateVersion >= len(w.raft.versions) {
 		return
 	}
-	now := &w.raft.versions[a.reading]
+	now := &w.raft.versions[a.stateVersion]
 	l := now.leadership
-	if a.op.active && a.op.step.Outdated(a.op.was, l) {
-		w.abandon(h)
+	if a.op.active && a.op.step.Outdated(a.op.leadership, l) {
+		w.cancelOperation(h)
 	}
-	seen := w.observe(h)
-	seen.DiskFull = a.full
+	observed := w.observe(h)
+	observed.DiskFull = a.diskFull
 	v := ha.InstanceView{
-		Self: now.instances[h], Leadership: l, Members: now.instances, Local: seen.Local, Server: seen.Server,
-		StoreAge: w.now - x.contact, Lease: w.leaseLeft(h, l.Epoch), Held: w.held(h, l),
+		Self: now.instances[h], Leadership: l, Members: now.instances, Local: observed.Local, Server: observed.Server,
+		StoreAge: w.now - x.contactAt, Lease: w.leaseLeft(h, l.Epoch), Held: w.leaseAcquired(h, l),
 	}
 	if a.self.Incarnation != v.Self.Incarnation { // manage comes soon
 		return
@@ -107,49 +107,49 @@ func (w *World) onLook(h int, mark uint64) {
 	if a.op.active && !a.op.step.Yields() {
 		v.Server.Busy = string(a.op.step.Do)
 	}
-	v.Unacked, a.lapse = a.answers.Missing(&v, seen.Senders, w.now)
-	w.source(h, &v)
-	w.redirect(h, &v)
+	v.Unacked, a.ackLag = a.replies.Missing(&v, observed.Senders, w.now)
+	w.resolveSource(h, &v)
+	w.applyCascade(h, &v)
 	if a.op.active && a.op.ended {
-		w.collect(h, &v)
+		w.collectOperation(h, &v)
 	}
 	steps := ha.Act(v)
-	w.publish(h, v, seen)
+	w.publish(h, v, observed)
 	busy := l.Phase != model.Steady || a.op.active
 	if len(steps) == 0 {
-		w.supersede(h, nil)
-		w.mayTend(h, l)
+		w.cancelSuperseded(h, nil)
+		w.maybeReconcile(h, l)
 	} else {
 		busy = true
-		w.supersede(h, steps)
-		if a.failed == 0 || w.now-a.failed >= retryAfter {
+		w.cancelSuperseded(h, steps)
+		if a.failedAt == 0 || w.now-a.failedAt >= retryAfter {
 			if len(steps) > 1 && steps[0].Do == ha.MakeSlots {
-				w.makeSlots(h, steps[0])
+				w.reconcileSlots(h, steps[0])
 				steps = steps[1:]
 			}
 			if !a.op.active {
-				w.begin(h, steps[0], v)
+				w.startOperation(h, steps[0], v)
 			}
-			w.mayTend(h, l)
+			w.maybeReconcile(h, l)
 		}
 	}
-	next := ha.Rest(&v, w.now-a.moved)
+	next := ha.Rest(&v, w.now-a.progressAt)
 	if busy {
-		next = quickLook
+		next = busyPollInterval
 	}
-	w.wake(h, next+w.soon()/8)
+	w.wake(h, next+w.localDelay()/8)
 }
 
-func (w *World) begin(h int, step ha.Step, v ha.InstanceView) {
+func (w *World) startOperation(h int, step ha.Step, v ha.InstanceView) {
 	a := &w.hosts[h].agent
 	w.Tally.Steps[step.Do]++
-	a.vouching.renounced = max(a.vouching.renounced, v.Leadership.Epoch)
-	if w.talks {
-		w.say(h, "begins %s%s: %s", step.Do, standbyText(step), step.Why)
+	a.failsafe.renounced = max(a.failsafe.renounced, v.Leadership.Epoch)
+	if w.tracing {
+		w.tracef(h, "begins %s%s: %s", step.Do, standbyText(step), step.Why)
 	}
-	w.turns++
-	a.op = operation{active: true, id: w.turns, began: w.now, own: v.Disowned(), step: step, was: v.Leadership, source: v.Source, members: v.Members, restart: v.Self.Restart}
-	w.after(w.soon()/4, evOp, h, 0, a.op.id)
+	w.lastID++
+	a.op = operation{active: true, id: w.lastID, began: w.now, corrected: v.Disowned(), step: step, leadership: v.Leadership, source: v.Source, members: v.Members, restart: v.Self.Restart}
+	w.after(w.localDelay()/4, evOp, h, 0, a.op.id)
 }
 
 func standbyText(step ha.Step) string {
@@ -159,35 +159,35 @@ func standbyText(step ha.Step) string {
 	return ""
 }
 
-// collect takes the result of a finished operation.
-func (w *World) collect(h int, v *ha.InstanceView) {
+// collectOperation takes the result of a finished operation.
+func (w *World) collectOperation(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	failed := a.op.failed
 	a.op = operation{}
 	v.Server.Busy = "looking again" // this view was observed before the step ended
 	if failed != "" {
-		w.complain(h, failed)
+		w.handleStepError(h, failed)
 		return
 	}
-	a.failed, a.problem = 0, ""
+	a.failedAt, a.lastError = 0, ""
 }
 
-func (w *World) complain(h int, problem string) {
+func (w *World) handleStepError(h int, problem string) {
 	a := &w.hosts[h].agent
-	a.failed, a.problem = w.now, problem
-	w.say(h, "fails: %s", problem)
+	a.failedAt, a.lastError = w.now, problem
+	w.tracef(h, "fails: %s", problem)
 }
 
-func (w *World) abandon(h int) {
+func (w *World) cancelOperation(h int) {
 	a := &w.hosts[h].agent
 	if a.op.active {
-		w.say(h, "abandons %s", a.op.step.Do)
+		w.tracef(h, "abandons %s", a.op.step.Do)
 		w.count("abandoned " + string(a.op.step.Do))
 	}
 	a.op = operation{}
 }
 
-func (w *World) supersede(h int, steps []ha.Step) {
+func (w *World) cancelSuperseded(h int, steps []ha.Step) {
 	a := &w.hosts[h].agent
 	if !a.op.active || !a.op.step.Yields() {
 		return
@@ -197,7 +197,7 @@ func (w *World) supersede(h int, steps []ha.Step) {
 			return
 		}
 	}
-	w.abandon(h)
+	w.cancelOperation(h)
 }
 
 func sameRule(a, b *model.SyncRule) bool {
@@ -206,70 +206,70 @@ func sameRule(a, b *model.SyncRule) bool {
 }
 
 // publish makes what was seen the host's word; news are sent at once.
-func (w *World) publish(h int, v ha.InstanceView, seen ha.Observed) {
+func (w *World) publish(h int, v ha.InstanceView, observed ha.Observed) {
 	a := &w.hosts[h].agent
-	d := ha.Doing{Problem: a.problem, Lost: a.lost, Restarted: a.report.Restarted}
+	d := ha.Doing{Problem: a.lastError, Lost: a.lostReason, Restarted: a.report.Restarted}
 	if a.op.active {
 		d.Step = &a.op.step
 	}
-	report := ha.Describe(v, seen, d)
-	news := !report.Same(&a.report) || v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || w.now-a.told >= ha.Tick)
-	if news {
-		a.told = w.now
+	report := ha.Describe(v, observed, d)
+	changed := !report.Same(&a.report) || v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || w.now-a.reportedAt >= ha.Tick)
+	if changed {
+		a.reportedAt = w.now
 	}
 	if report.Progress != a.report.Progress {
-		a.moved = w.now
+		a.progressAt = w.now
 	}
-	a.report, a.observed, a.acked = report, seen, w.now-a.lapse
-	if news {
+	a.report, a.observed, a.ackedAt = report, observed, w.now-a.ackLag
+	if changed {
 		w.onHeartbeat(h, false)
 	}
 }
 
-// source asks the leader about its data when that is needed, and takes its answer.
-func (w *World) source(h int, v *ha.InstanceView) {
+// resolveSource asks the leader about its data when that is needed, and takes its answer.
+func (w *World) resolveSource(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
-	ask, void := a.sourcing.Look(v)
-	if void {
-		a.asked, a.answered, a.answer, a.askNext = false, false, nil, 0
+	needed, invalidated := a.sourceCache.Look(v)
+	if invalidated {
+		a.sourcePending, a.sourceReplied, a.sourceReply, a.sourceRetryAt = false, false, nil, 0
 	}
 	if next := v.Ahead(); next != nil {
-		if to := w.current(h).hostOf(next.Incarnation); to >= 0 {
+		if to := w.localState(h).hostOf(next.Incarnation); to >= 0 {
 			next.Address, next.Port, v.Source = w.hosts[to].name, 1, next
 		}
 		return
 	}
 	switch {
-	case !ask && !a.detours:
-	case a.answered:
-		a.asked, a.answered, a.askNext = false, false, w.now+sourceRetry
-		a.sourcing.Take(v, a.answer)
-		a.answer = nil
-	case a.asked && w.now-a.askedAt > sourceLimit:
-		a.asked, a.askNext = false, w.now+sourceRetry
-	case !a.asked && w.now >= a.askNext:
+	case !needed && !a.cascadeBypassed:
+	case a.sourceReplied:
+		a.sourcePending, a.sourceReplied, a.sourceRetryAt = false, false, w.now+sourceRetry
+		a.sourceCache.Take(v, a.sourceReply)
+		a.sourceReply = nil
+	case a.sourcePending && w.now-a.sourceSentAt > sourceTimeout:
+		a.sourcePending, a.sourceRetryAt = false, w.now+sourceRetry
+	case !a.sourcePending && w.now >= a.sourceRetryAt:
 		of, _ := ha.Upstream(&v.Leadership, v.Self.Incarnation)
-		to := w.current(h).hostOf(of)
+		to := w.localState(h).hostOf(of)
 		if to < 0 {
 			return
 		}
-		w.turns++
-		a.asked, a.askedAt, a.question = true, w.now, w.turns
+		w.lastID++
+		a.sourcePending, a.sourceSentAt, a.sourceRequestID = true, w.now, w.lastID
 		if w.reaches(h, to) {
-			w.after(w.latency(), evAsk, to, w.post(message{from: int8(h), number: a.question, epoch: uint64(v.Leadership.Epoch), end: v.Server.Position}), 0)
+			w.after(w.latency(), evSourceRequest, to, w.post(message{from: int8(h), seq: a.sourceRequestID, epoch: uint64(v.Leadership.Epoch), end: v.Server.Position}), 0)
 		}
 	}
 }
 
-// onAsk answers with what this instance holds, if its data can be followed in that epoch.
-func (w *World) onAsk(h int, at int32) {
+// onSourceRequest answers with what this instance holds, if its data can be followed in that epoch.
+func (w *World) onSourceRequest(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
-	if !x.daemon || !x.ready || !x.agent.employed {
+	if !x.daemon || !x.ready || !x.agent.assigned {
 		return
 	}
-	answer := message{from: int8(h), number: m.number}
-	l := w.current(h).leadership
+	answer := message{from: int8(h), seq: m.seq}
+	l := w.localState(h).leadership
 	if ha.Followable(l, x.agent.self.Incarnation, model.Epoch(m.epoch), x.agent.observed, m.end) {
 		if o := w.observe(h); ha.Followable(l, x.agent.self.Incarnation, model.Epoch(m.epoch), o, m.end) {
 			if !o.Primary && l.Phase == model.Promoting {
@@ -288,64 +288,64 @@ func (w *World) onAsk(h int, at int32) {
 		}
 	}
 	if w.reaches(h, int(m.from)) {
-		w.after(w.latency(), evSource, int(m.from), w.post(answer), 0)
+		w.after(w.latency(), evSourceReply, int(m.from), w.post(answer), 0)
 	}
 }
 
-func (w *World) onSource(h int, at int32) {
+func (w *World) onSourceReply(h int, at int32) {
 	m := w.take(at)
-	if a := &w.hosts[h].agent; a.employed && a.asked && a.question == m.number {
-		a.answered, a.answer = true, m.source
+	if a := &w.hosts[h].agent; a.assigned && a.sourcePending && a.sourceRequestID == m.seq {
+		a.sourceReplied, a.sourceReply = true, m.source
 		w.wake(h, 0)
 	}
 }
 
-// onProve keeps the age of the server's last proof of health.
-func (w *World) onProve(h int) {
+// onHealthCheck keeps the age of the server's last proof of health.
+func (w *World) onHealthCheck(h int) {
 	x := &w.hosts[h]
-	w.after(time.Second, evProve, h, 0, x.generation)
-	x.agent.full = (x.agent.observed.State == ha.Running || x.agent.observed.Crashed) && x.full > w.now
-	if x.agent.observed.State == ha.Running && x.pg.state == ha.Running && x.stalled <= w.now {
-		x.agent.proven = w.now
+	w.after(time.Second, evHealthCheck, h, 0, x.generation)
+	x.agent.diskFull = (x.agent.observed.State == ha.Running || x.agent.observed.Crashed) && x.fullUntil > w.now
+	if x.agent.observed.State == ha.Running && x.pg.state == ha.Running && x.stalledUntil <= w.now {
+		x.agent.healthyAt = w.now
 	}
 }
 
 // onProbe: a member looks at the leader by itself, one look at a time.
 func (w *World) onProbe(h int) {
 	x := &w.hosts[h]
-	l := w.current(h).leadership
-	to := w.current(h).hostOf(l.Primary)
-	if to < 0 || to == h || !x.agent.employed || w.now < x.agent.probing {
+	l := w.localState(h).leadership
+	to := w.localState(h).hostOf(l.Primary)
+	if to < 0 || to == h || !x.agent.assigned || w.now < x.agent.probeDeadline {
 		return
 	}
-	p := w.lookAt(h, to)
-	x.agent.probing = w.now + time.Second
-	switch there := &w.hosts[to]; {
-	case !w.reaches(h, to) || !w.reaches(to, h) || there.frozen > w.now: // no answer in time
+	p := w.newProbe(h, to)
+	x.agent.probeDeadline = w.now + time.Second
+	switch peer := &w.hosts[to]; {
+	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now: // no answer in time
 		return
-	case there.pg.state == ha.Down:
+	case peer.pg.state == ha.Down:
 		p.Refused = true
 	default:
 		p.Answered = true
-		if there.pg.state == ha.Running && there.pg.primary && there.stalled <= w.now {
-			written := there.pg.log.end() + 1 // the next that a client writes
+		if peer.pg.state == ha.Running && peer.pg.primary && peer.stalledUntil <= w.now {
+			written := peer.pg.wal.end() + 1 // the next that a client writes
 			if !planted.IdleIsSilent.On() {
 				written = w.write(to)
 			}
 			w.flush(to)
-			x.agent.probing = w.now + 300*time.Millisecond
-			if p.Closed = there.pg.conf.names == namesNobody || !there.pg.conf.open; !p.Closed {
-				w.after(20*time.Millisecond, evProbed, h, int32(written), x.generation)
+			x.agent.probeDeadline = w.now + 300*time.Millisecond
+			if p.Closed = peer.pg.conf.names == namesBlocking || !peer.pg.conf.open; !p.Closed {
+				w.after(20*time.Millisecond, evProbePoll, h, int32(written), x.generation)
 				return
 			}
 		}
 	}
-	w.noteProbe(h, p)
+	w.recordProbe(h, p)
 }
 
-// lookAt is what a member sees at its leader before anything is written there: for whom commits wait.
-func (w *World) lookAt(h, to int) ha.Probe {
-	l := &w.current(h).leadership
+// newProbe is what a member sees at its leader before anything is written there: for whom commits wait.
+func (w *World) newProbe(h, to int) ha.Probe {
+	l := &w.localState(h).leadership
 	p := ha.Probe{Primary: l.Primary, Epoch: l.Epoch}
 	if to >= 0 {
 		names := &w.rules[w.hosts[to].pg.conf.names]
@@ -355,24 +355,24 @@ func (w *World) lookAt(h, to int) ha.Probe {
 	return p
 }
 
-// onProbed: what was written at the leader has arrived here, or has not in time.
-func (w *World) onProbed(h int, written int) {
+// onProbePoll: what was written at the leader has arrived here, or has not in time.
+func (w *World) onProbePoll(h int, written int) {
 	x := &w.hosts[h]
-	l := w.current(h).leadership
+	l := w.localState(h).leadership
 	arrived := x.pg.streamed && x.pg.flushed >= written
-	if !arrived && w.now < x.agent.probing {
-		w.after(20*time.Millisecond, evProbed, h, int32(written), x.generation)
+	if !arrived && w.now < x.agent.probeDeadline {
+		w.after(20*time.Millisecond, evProbePoll, h, int32(written), x.generation)
 		return
 	}
-	x.agent.probing = w.now
-	p := w.lookAt(h, w.current(h).hostOf(l.Primary))
+	x.agent.probeDeadline = w.now
+	p := w.newProbe(h, w.localState(h).hostOf(l.Primary))
 	p.Answered, p.Progress = true, arrived
-	w.noteProbe(h, p)
+	w.recordProbe(h, p)
 }
 
-func (w *World) noteProbe(h int, p ha.Probe) {
+func (w *World) recordProbe(h int, p ha.Probe) {
 	a := &w.hosts[h].agent
-	a.probe, a.probed = &p, w.now
+	a.probe, a.probedAt = &p, w.now
 	w.count("probe")
 	w.onHeartbeat(h, false)
 }

@@ -11,12 +11,12 @@ import (
 type message struct {
 	from, to    int8
 	generation  uint64 // of the daemon that waits for an answer
-	number      uint64
+	seq         uint64
 	report      *ha.Report // shared, never changed
 	source      *ha.Source
 	epoch       uint64
 	end         model.Position
-	ask         *ha.VouchRequest
+	failsafe    *ha.VouchRequest
 	incarnation model.Incarnation
 }
 
@@ -39,15 +39,15 @@ func (w *World) take(at int32) message {
 	return m
 }
 
-// datagram sends what may be lost, late or doubled.
-func (w *World) datagram(k kind, m message) {
-	if w.n(100) < w.Loss || !w.reaches(int(m.from), int(m.to)) {
+// sendDatagram sends what may be lost, late or doubled.
+func (w *World) sendDatagram(k eventKind, m message) {
+	if w.intN(100) < w.LossPercent || !w.reaches(int(m.from), int(m.to)) {
 		return
 	}
 	w.after(w.latency()+w.slow[m.to], k, int(m.to), w.post(m), 0)
-	if w.n(200) == 0 {
+	if w.intN(200) == 0 {
 		w.count("datagram doubled")
-		w.after(w.latency()+time.Duration(w.n(1500))*time.Millisecond, k, int(m.to), w.post(m), 0)
+		w.after(w.latency()+time.Duration(w.intN(1500))*time.Millisecond, k, int(m.to), w.post(m), 0)
 	}
 }
 
@@ -55,71 +55,71 @@ func (w *World) datagram(k kind, m message) {
 func (w *World) onHeartbeat(h int, again bool) {
 	x := &w.hosts[h]
 	if again {
-		w.after(ha.Heartbeat+time.Duration(w.n(5))*time.Millisecond, evHeartbeat, h, 0, x.generation)
+		w.after(ha.Heartbeat+time.Duration(w.intN(5))*time.Millisecond, evHeartbeat, h, 0, x.generation)
 	}
 	m := w.nextHeartbeat(h)
 	m.report = &ha.Report{}
-	if x.agent.employed {
+	if x.agent.assigned {
 		report := x.agent.report
 		m.report = &report
-		m.report.ProofAge, m.report.Vouched = w.now-x.agent.proven, w.clock(h)-x.agent.vouching.at
-		m.report.Unacked = w.now - x.agent.acked
-		m.report.Busy = report.Primary && report.Open && w.now-x.agent.moved <= ha.Fresh
-		if m.report.Busy && x.remind == 0 {
-			w.after(ha.Tick, evHeartbeat, h, reminder, x.generation)
+		m.report.ProofAge, m.report.Vouched = w.now-x.agent.healthyAt, w.clock(h)-x.agent.failsafe.grantedAt
+		m.report.Unacked = w.now - x.agent.ackedAt
+		m.report.Busy = report.Primary && report.Open && w.now-x.agent.progressAt <= ha.Fresh
+		if m.report.Busy && x.keepalivesLeft == 0 {
+			w.after(ha.Tick, evHeartbeat, h, keepalive, x.generation)
 		}
 		if m.report.Busy {
-			x.remind = int(ha.Heartbeat/ha.Tick) - 1
+			x.keepalivesLeft = int(ha.Heartbeat/ha.Tick) - 1
 		}
-		if p := x.agent.probe; p != nil && w.now-x.agent.probed < ha.DetectLeast {
+		if p := x.agent.probe; p != nil && w.now-x.agent.probedAt < ha.DetectLeast {
 			aged := *p
-			aged.Age = w.now - x.agent.probed
+			aged.Age = w.now - x.agent.probedAt
 			m.report.Probe = &aged
 		}
 	}
-	w.toServers(m)
+	w.sendToServers(m)
 }
 
-// reminder marks a beat without a report.
-const reminder = 1
+// keepalive marks a beat without a report.
+const keepalive = 1
 
-// onReminder says that all is as before: of a host whose leader is written to.
-func (w *World) onReminder(h int) {
+// onKeepalive says that all is as before: of a host whose leader is written to.
+func (w *World) onKeepalive(h int) {
 	x := &w.hosts[h]
-	if x.remind--; x.remind > 0 {
-		w.after(ha.Tick, evHeartbeat, h, reminder, x.generation)
+	if x.keepalivesLeft--; x.keepalivesLeft > 0 {
+		w.after(ha.Tick, evHeartbeat, h, keepalive, x.generation)
 	}
-	w.toServers(w.nextHeartbeat(h))
+	w.sendToServers(w.nextHeartbeat(h))
 }
 
 func (w *World) nextHeartbeat(h int) message {
 	x := &w.hosts[h]
-	x.beats++
-	x.sent[x.beats%uint64(len(x.sent))] = w.clock(h)
-	return message{from: int8(h), number: x.beats, generation: x.generation}
+	x.heartbeatSeq++
+	x.sent[x.heartbeatSeq%uint64(len(x.sent))] = w.clock(h)
+	return message{from: int8(h), seq: x.heartbeatSeq, generation: x.generation}
 }
 
-func (w *World) toServers(m message) {
+func (w *World) sendToServers(m message) {
 	for s := range servers {
 		m.to = int8(s)
-		w.datagram(evHeartbeatArrives, m)
+		w.sendDatagram(evHeartbeatArrives, m)
 	}
 }
 
 func (w *World) onHeartbeatArrives(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
-	if !x.daemon || m.generation<<32|m.number <= x.heardHeartbeat[m.from] {
+	if !x.daemon || m.generation<<32|m.seq <= x.lastHeartbeat[m.from] {
 		return
 	}
-	x.heardHeartbeat[m.from] = m.generation<<32 | m.number
+	x.lastHeartbeat[m.from] = m.generation<<32 | m.seq
 	var reports []ha.Report
 	if m.report != nil {
-		w.heard[0] = *m.report
-		reports = w.heard[:]
+		w.reportBuf[0] = *m.report
+		reports = w.reportBuf[:]
 	}
-	x.hearing.Tick(w.clock(h))
-	if news, _ := x.hearing.Hear(w.hosts[m.from].name, m.number, reports); len(news) > 0 && x.leads {
+	x.heartbeats.Tick(w.clock(h))
+	if changed, _ := x.heartbeats.Hear(w.hosts[m.from].name, m.seq, reports); len(changed) > 0 && x.leads {
 		w.after(time.Millisecond, evTick, h, 2, x.controller.term)
 	}
 }

@@ -19,25 +19,25 @@ var Corners = map[string]func(*Options){
 		o.Tags[h].From = newHost((h + 1 + r.IntN(o.Instances-1)) % o.Instances).instance
 		o.add(DataLoss, 10)
 		if o.Lasting == Nothing && r.IntN(2) == 0 {
-			o.Lasting = GoneDaemon
+			o.Lasting = PermanentDaemonLoss
 		}
 	},
 	"across": func(o *Options) {
 		o.Across = true
-		o.add(CenterLoss, 10)
+		o.add(DataCenterLoss, 10)
 		o.add(DataLoss, 10)
 	},
 	"paused":   func(o *Options) { o.add(ReplayPause, 3) },
 	"restored": func(o *Options) { o.add(StoreRestored, 4) },
 }
 
-// DrawIn are the options of a seed in one of the Corners, or as drawn if there is none of that name.
-func DrawIn(corner string, seed uint64) Options {
+// CornerOptions are the options of a seed in one of the Corners, or as drawn if there is none of that name.
+func CornerOptions(corner string, seed uint64) Options {
 	o := Draw(seed)
-	if change := Corners[corner]; change != nil && !o.Calm {
+	if change := Corners[corner]; change != nil && !o.Benign {
 		change(&o)
-		o.Chaos, o.Pace = o.Chaos/2, min(o.Pace, time.Second) // what counts is in which state the end of the faults leaves it
-		o.Consist()
+		o.FaultPeriod, o.FaultInterval = o.FaultPeriod/2, min(o.FaultInterval, time.Second) // what counts is in which state the end of the faults leaves it
+		o.normalize()
 	}
 	return o
 }

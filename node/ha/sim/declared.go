@@ -7,36 +7,36 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// redeclare changes one thing that the cluster's manifest says about its durability.
-func (w *World) redeclare() bool {
-	switch w.n(7) {
+// changeSpec changes one thing that the cluster's manifest says about its durability.
+func (w *World) changeSpec() bool {
+	switch w.intN(7) {
 	case 0, 1:
-		w.Acks = w.n(w.Instances)
+		w.Acks = w.intN(w.Instances)
 	case 2:
 		w.Strict = !w.Strict && w.Tags == [len(w.Tags)]model.Tags{} // see drawTags
 	case 3:
-		w.Fenced = !w.Fenced
+		w.ReadFencing = !w.ReadFencing
 	case 4:
 		w.Lease = !w.Lease
 	default:
-		return w.remove(w.n(w.Instances))
+		return w.remove(w.intN(w.Instances))
 	}
-	w.say(-1, "declared: %d acknowledgements, strict %v, reads fenced %v, lease %v", w.Acks, w.Strict, w.Fenced, w.Lease)
+	w.tracef(-1, "declared: %d acknowledgements, strict %v, reads fenced %v, lease %v", w.Acks, w.Strict, w.ReadFencing, w.Lease)
 	return true
 }
 
 // remove has an instance leave the cluster, as fewer of them are declared: never the leader. As soon as it is gone one more
 // is declared again.
 func (w *World) remove(h int) bool {
-	now := w.raft.now()
+	now := w.raft.latest()
 	if i := now.instances[h]; w.raft.leader < 0 || now.leadership.Phase != model.Steady || now.leadership.Primary == i.Incarnation || i.Desired == model.DesiredRemoved {
 		return false
 	}
-	w.say(h, "its instance is to be removed")
+	w.tracef(h, "its instance is to be removed")
 	instances := slices.Clone(now.instances)
 	instances[h].Desired = model.DesiredRemoved
 	w.raft.amend(state{leadership: now.leadership, instances: instances})
-	w.spread(w.raft.leader)
+	w.replicate(w.raft.leader)
 	return true
 }
 
@@ -54,8 +54,8 @@ func removable(l model.Leadership, members []ha.Member) (gone []model.Incarnatio
 	return gone
 }
 
-// staying is how many instances are declared.
-func (s *state) staying() (n int) {
+// desiredInstances is how many instances are declared.
+func (s *state) desiredInstances() (n int) {
 	for _, i := range s.instances {
 		if i.Desired != model.DesiredRemoved {
 			n++
@@ -72,11 +72,11 @@ func (w *World) mode() model.Mode {
 	return model.Quorum
 }
 
-// expires says whether leaders go by leases in this walk, at times.
-func (w *World) expires() bool { return w.Lease || w.Fenced || w.Changes }
+// usesLeases says whether leaders go by leases in this walk, at times.
+func (w *World) usesLeases() bool { return w.Lease || w.ReadFencing || w.Changes }
 
-// held says whether a host has held a lease since the cluster went by leases, as node's.
-func (w *World) held(h int, l model.Leadership) bool {
+// leaseAcquired says whether a host has held a lease since the cluster went by leases, as node's.
+func (w *World) leaseAcquired(h int, l model.Leadership) bool {
 	x := &w.hosts[h]
 	if !l.UsesLease() {
 		x.lease = lease{}

@@ -7,7 +7,7 @@ import (
 
 // handle lets one event happen, unless whom it concerns is gone; to whoever stands still it happens later.
 func (w *World) handle(e event) {
-	h := int(e.where)
+	h := int(e.host)
 	x := &w.hosts[h]
 	switch e.kind {
 	case evRaft:
@@ -17,36 +17,36 @@ func (w *World) handle(e event) {
 		w.onWrite()
 		return
 	case evNemesis:
-		w.onNemesis(e.what == 0)
+		w.onNemesis(e.arg == 0)
 		return
-	case evStrike:
-		w.strike(w.Script[e.what])
+	case evScripted:
+		w.inject(w.Script[e.arg])
 		return
-	case evRelent:
-		w.onRelent(e)
+	case evRepair:
+		w.onRepair(e)
 		return
 	}
 	if !x.up {
 		w.drop(e)
 		return
 	}
-	if later := max(x.frozen, w.ownPause(x, e.kind)); later > w.now {
-		e.at, e.order = later+w.soon(), w.order+1
+	if later := max(x.frozenUntil, w.hangEnd(x, e.kind)); later > w.now {
+		e.at, e.order = later+w.localDelay(), w.order+1
 		w.order++
 		w.queue.push(e)
 		return
 	}
-	w.guards(h)
+	w.runGuard(h)
 	if e.kind >= evStartup {
-		w.handleServer(h, e)
+		w.handlePostgres(h, e)
 	} else {
 		w.handleDaemon(h, e)
 	}
 }
 
-func (w *World) ownPause(x *host, k kind) (until time.Duration) {
+func (w *World) hangEnd(x *host, k eventKind) (until time.Duration) {
 	if k < evStartup {
-		return x.hung
+		return x.hungUntil
 	}
 	return 0
 }
@@ -54,28 +54,28 @@ func (w *World) ownPause(x *host, k kind) (until time.Duration) {
 // drop forgets an event, with the message that it brings.
 func (w *World) drop(e event) {
 	switch e.kind {
-	case evHeartbeatArrives, evAsk, evSource, evGranted, evLease, evVouchAsk, evVouched:
-		w.take(e.what)
+	case evHeartbeatArrives, evSourceRequest, evSourceReply, evGranted, evLease, evFailsafeRequest, evFailsafeReply:
+		w.take(e.arg)
 	}
 }
 
-// brought says whether an event brings a message, and has a daemon take it.
-func (w *World) brought(h int, e event) bool {
+// deliver says whether an event brings a message, and has a daemon take it.
+func (w *World) deliver(h int, e event) bool {
 	switch e.kind {
 	case evHeartbeatArrives:
-		w.onHeartbeatArrives(h, e.what)
-	case evAsk:
-		w.onAsk(h, e.what)
-	case evSource:
-		w.onSource(h, e.what)
+		w.onHeartbeatArrives(h, e.arg)
+	case evSourceRequest:
+		w.onSourceRequest(h, e.arg)
+	case evSourceReply:
+		w.onSourceReply(h, e.arg)
 	case evGranted:
-		w.onGranted(h, e.what, e.mark)
+		w.onGranted(h, e.arg, e.token)
 	case evLease:
-		w.onLease(h, e.what)
-	case evVouchAsk:
-		w.onVouchAsk(h, e.what)
-	case evVouched:
-		w.onVouched(h, e.what)
+		w.onLease(h, e.arg)
+	case evFailsafeRequest:
+		w.onFailsafeRequest(h, e.arg)
+	case evFailsafeReply:
+		w.onFailsafeReply(h, e.arg)
 	default:
 		return false
 	}
@@ -84,7 +84,7 @@ func (w *World) brought(h int, e event) bool {
 
 func (w *World) handleDaemon(h int, e event) {
 	x := &w.hosts[h]
-	if w.brought(h, e) {
+	if w.deliver(h, e) {
 		return
 	}
 	if !x.daemon {
@@ -92,58 +92,58 @@ func (w *World) handleDaemon(h int, e event) {
 	}
 	switch e.kind {
 	case evTick:
-		w.onTick(h, e.what, e.mark)
+		w.onTick(h, e.arg, e.token)
 		return
 	case evCommit:
-		if e.mark == x.controller.term && x.controller.busy {
+		if e.token == x.controller.term && x.controller.busy {
 			w.onCommit(h)
 		}
 		return
-	case evTurn:
-		w.onTurn(h, e.mark)
+	case evIterate:
+		w.onIterate(h, e.token)
 		return
-	case evLook:
-		w.onLook(h, e.mark)
+	case evObserve:
+		w.onObserve(h, e.token)
 		return
 	case evOp:
-		w.onOp(h, e.mark)
+		w.onOp(h, e.token)
 		return
 	}
-	if e.mark != x.generation {
+	if e.token != x.generation {
 		return
 	}
 	switch e.kind {
 	case evHeartbeat:
-		if e.what == reminder {
-			w.onReminder(h)
+		if e.arg == keepalive {
+			w.onKeepalive(h)
 		} else {
 			w.onHeartbeat(h, true)
 		}
 	case evSync:
-		if e.what == 1 {
-			w.follow(h)
+		if e.arg == 1 {
+			w.syncState(h)
 		} else {
 			w.onSync(h)
 		}
-	case evDaemon:
-		w.onDaemon(h)
+	case evDaemonStart:
+		w.onDaemonStart(h)
 	case evGrant:
 		w.onGrant(h)
-	case evVouch:
-		w.onVouch(h)
-	case evProve:
-		w.onProve(h)
+	case evFailsafe:
+		w.onFailsafe(h)
+	case evHealthCheck:
+		w.onHealthCheck(h)
 	case evProbe:
 		w.onProbe(h)
-	case evProbed:
-		w.onProbed(h, int(e.what))
+	case evProbePoll:
+		w.onProbePoll(h, int(e.arg))
 	}
 }
 
-func (w *World) handleServer(h int, e event) {
+func (w *World) handlePostgres(h int, e event) {
 	switch e.kind {
 	case evStream, evReceived, evSender, evBroken:
-		if i := int(e.what); w.conns[i].id == e.mark {
+		if i := int(e.arg); w.conns[i].id == e.token {
 			switch e.kind {
 			case evStream:
 				w.onStream(i)
@@ -157,11 +157,11 @@ func (w *World) handleServer(h int, e event) {
 		}
 		return
 	case evReply:
-		w.onReply(e.mark, int(e.what))
+		w.onReply(e.token, int(e.arg))
 		return
 	}
 	p := &w.hosts[h].pg
-	if p.pid != e.mark {
+	if p.pid != e.token {
 		return
 	}
 	switch e.kind {
@@ -172,35 +172,35 @@ func (w *World) handleServer(h int, e event) {
 	case evCheckpointer:
 		w.onCheckpointer(h)
 	case evFlushed:
-		w.onFlushed(h, int(e.what))
-	case evTend:
-		w.onTend(h)
+		w.onFlushed(h, int(e.arg))
+	case evCheckpointDone:
+		w.onCheckpointDone(h)
 	}
 }
 
 // onWrite: a client commits somewhere where it is let in.
 func (w *World) onWrite() {
-	w.after(w.wait(w.Writes), evWrite, 0, 0, 0)
-	w.attempt()
-	first := w.n(len(w.hosts))
+	w.after(w.jitter(w.WriteInterval), evWrite, 0, 0, 0)
+	w.recordWriteAttempt()
+	first := w.intN(len(w.hosts))
 	for k := range w.hosts {
 		h := (first + k) % len(w.hosts)
 		x := &w.hosts[h]
 		p := &x.pg
-		w.guards(h)
-		if !x.up || x.frozen > w.now || p.stopping || !p.primary || !p.conf.open && !p.sessions || p.pid == 0 {
+		w.runGuard(h)
+		if !x.up || x.frozenUntil > w.now || p.stopping || !p.primary || !p.conf.open && !p.sessions || p.pid == 0 {
 			continue
 		}
 		p.sessions = true
-		w.see(h)
-		if w.cramped(h) {
-			w.errorOrEnd(h)
+		w.recordRecovered(h)
+		if w.outOfSpace(h) {
+			w.failWrite(h)
 			return
 		}
 		at := w.write(h)
-		w.oracle.begin(p.log.records[at-1].id, w.now)
-		if w.n(8) == 0 || x.stalled > w.now {
-			w.after(w.soon(), evFlushed, h, int32(at), p.pid)
+		w.oracle.begin(p.wal.records[at-1].id, w.now)
+		if w.intN(8) == 0 || x.stalledUntil > w.now {
+			w.after(w.localDelay(), evFlushed, h, int32(at), p.pid)
 		} else {
 			w.onFlushed(h, at)
 		}
@@ -213,15 +213,15 @@ func (w *World) onFlushed(h, at int) {
 	x := &w.hosts[h]
 	p := &x.pg
 	if p.flushed < at && !w.flush(h) {
-		w.after(x.stalled-w.now+w.soon(), evFlushed, h, int32(at), p.pid)
+		w.after(x.stalledUntil-w.now+w.localDelay(), evFlushed, h, int32(at), p.pid)
 		return
 	}
 	if !p.sessions || p.stopping || at <= p.terminated {
 		return // the session was ended meanwhile
 	}
-	c := waiter{id: p.log.records[at-1].id, position: at}
+	c := waiter{id: p.wal.records[at-1].id, position: at}
 	switch {
-	case !p.commits || at <= p.released:
+	case !p.commitsWait || at <= p.released:
 		w.acknowledge(h, c)
 	case !slices.ContainsFunc(p.waiting, func(o waiter) bool { return o.id == c.id }):
 		p.waiting = append(p.waiting, c)

@@ -12,59 +12,59 @@ import (
 
 // host is a machine: a daemon, one instance, perhaps a vote in the group.
 type host struct {
-	number     int
-	name       string
-	instance   string
-	up         bool
-	daemon     bool          // its process is there
-	frozen     time.Duration // the machine stands still until then
-	hung       time.Duration // the daemon does
-	stalled    time.Duration // the disk does not flush until then
-	full       time.Duration // the disk has no room until then
-	generation uint64        // of the daemon's process
+	number       int
+	name         string
+	instance     string
+	up           bool
+	daemon       bool          // its process is there
+	frozenUntil  time.Duration // the machine stands still until then
+	hungUntil    time.Duration // the daemon does
+	stalledUntil time.Duration // the disk does not flush until then
+	fullUntil    time.Duration // the disk has no room until then
+	generation   uint64        // of the daemon's process
 
-	seen    int           // the version of the state that is known here
-	contact time.Duration // when a server was last heard
-	source  int           // of one that is no server: the server that it follows
-	ready   bool          // the daemon knows what was committed before it started
-	agent   agent
-	beats   uint64
-	remind  int // so often before the next beat it says that all is as before
+	applied        int           // the version of the state that is known here
+	contactAt      time.Duration // when a server was last heard
+	source         int           // of one that is no server: the server that it follows
+	ready          bool          // the daemon knows what was committed before it started
+	agent          agent
+	heartbeatSeq   uint64
+	keepalivesLeft int // so often before the next beat it says that all is as before
 
-	leads          bool // as a server: believes that it leads the group
-	hearing        ha.Hearing
-	heardHeartbeat [8]uint64 // per host: beats come in order or not at all
-	controller     controller
+	leads         bool // as a server: believes that it leads the group
+	heartbeats    ha.Hearing
+	lastHeartbeat [8]uint64 // per host: beats come in order or not at all
+	controller    controller
 
-	wall  time.Duration     // by how much its wall clock is wrong
-	drift int               // of its clock, in thousandths
-	sent  [64]time.Duration // when beats were sent, by number
-	lease lease
-	guard guard
+	wallOffset time.Duration     // by how much its wall clock is wrong
+	drift      int               // of its clock, in thousandths
+	sent       [64]time.Duration // when beats were sent, by number
+	lease      lease
+	guard      guard
 
 	disk disk
 	pg   postgres
 
-	served time.Duration // when anybody that streams from it last answered, or its agent, which does not know, began
+	lastReplyAt time.Duration // when anybody that streams from it last answered, or its agent, which does not know, began
 }
 
 // disk is what an agent keeps of its life, durably.
 type disk struct {
 	local         ha.Local
 	runtimeConfig runtimeConfig
-	noted         int // a position up to which the log was held once
+	recordedEnd   int // a position up to which the log was held once
 }
 
 // runtimeConfig is how the instance is to be configured: on disk before it is in force.
 type runtimeConfig struct {
-	names     int
-	former    int  // the names before the last change
-	lax       bool // commits were not seen to wait since the names were empty
-	upstream  target
-	open      bool
-	replayNow bool
-	started   bool // it was started and not told to stop since
-	promoted  *ha.Promotion
+	names          int
+	previousNames  int  // the names before the last change
+	syncUnverified bool // commits were not seen to wait since the names were empty
+	upstream       target
+	open           bool
+	replayNow      bool
+	started        bool // it was started and not told to stop since
+	promoted       *ha.Promotion
 }
 
 func (p runtimeConfig) render() settings {
@@ -85,11 +85,11 @@ func namesClosed() int {
 	if planted.StrayOpen.On() {
 		return namesEmpty
 	}
-	return namesNobody
+	return namesBlocking
 }
 
-// named is the epoch in a member's name.
-func named(epoch model.Epoch) model.Epoch {
+// nameEpoch is the epoch in a member's name.
+func nameEpoch(epoch model.Epoch) model.Epoch {
 	if planted.NameWithoutEpoch.On() {
 		return 0
 	}
@@ -99,7 +99,7 @@ func named(epoch model.Epoch) model.Epoch {
 // epochOf is the epoch in the name of a connection, as the agent of its sender's host reads it.
 func (w *World) epochOf(h int, c *conn) model.Epoch {
 	if planted.NameWithoutEpoch.On() {
-		return w.current(h).leadership.Epoch
+		return w.localState(h).leadership.Epoch
 	}
 	return c.epoch
 }
@@ -113,13 +113,13 @@ func (w *World) newIncarnation(h int) model.Incarnation {
 	return model.Incarnation(fmt.Sprintf("%c%07d", 'a'+h, w.incarnations))
 }
 
-// founded makes the instance's data part of a cluster that has one record.
-func (x *host) founded(i model.Instance, first record, leads bool) {
+// bootstrap makes the instance's data part of a cluster that has one record.
+func (x *host) bootstrap(i model.Instance, first record, leads bool) {
 	x.disk.local = ha.Local{Format: 1, Cluster: cluster, Instance: i.Name, Incarnation: i.Incarnation, SystemID: fmt.Sprint(first.id), Mark: 1}
-	x.disk.runtimeConfig = runtimeConfig{names: namesNobody}
+	x.disk.runtimeConfig = runtimeConfig{names: namesBlocking}
 	p := &x.pg
-	p.exists, p.incarnation, p.signal, p.clean, p.checkpoint = true, i.Incarnation, !leads, true, 1
-	p.log.append(first)
+	p.exists, p.incarnation, p.standbySignal, p.clean, p.checkpoint = true, i.Incarnation, !leads, true, 1
+	p.wal.append(first)
 	p.flushed, p.replayed = 1, 1
 	p.files = x.disk.runtimeConfig.render()
 }
@@ -127,8 +127,8 @@ func (x *host) founded(i model.Instance, first record, leads bool) {
 // boot starts a machine; its daemon comes with it.
 func (w *World) boot(h int) {
 	x := &w.hosts[h]
-	x.up, x.frozen, x.stalled = true, 0, 0
-	w.drift(h)
+	x.up, x.frozenUntil, x.stalledUntil = true, 0, 0
+	w.drawDrift(h)
 	w.startDaemon(h)
 }
 
@@ -139,28 +139,28 @@ func (w *World) startDaemon(h int) {
 		return
 	}
 	x.generation++
-	x.daemon, x.ready, x.hung, x.leads, x.beats, x.remind = true, false, 0, false, 0, 0
-	x.agent, x.hearing, x.controller = agent{}, ha.NewHearing(), controller{}
-	x.contact = w.now
-	x.seen = max(0, x.seen-w.n(8)) // what it holds is read again, and may be older than what it knew
+	x.daemon, x.ready, x.hungUntil, x.leads, x.heartbeatSeq, x.keepalivesLeft = true, false, 0, false, 0, 0
+	x.agent, x.heartbeats, x.controller = agent{}, ha.NewHearing(), controller{}
+	x.contactAt = w.now
+	x.applied = max(0, x.applied-w.intN(8)) // what it holds is read again, and may be older than what it knew
 	if planted.PromiseForgotten.On() {
 		x.disk.local.Promise = 0
 	}
-	w.after(w.soon(), evSync, h, 0, x.generation)
-	w.after(w.soon(), evHeartbeat, h, 0, x.generation)
-	w.after(w.soon(), evProve, h, 0, x.generation)
-	w.after(w.soon(), evDaemon, h, 0, x.generation)
-	if w.expires() {
-		w.after(w.soon(), evGrant, h, 0, x.generation)
-		w.after(w.soon(), evVouch, h, 0, x.generation)
+	w.after(w.localDelay(), evSync, h, 0, x.generation)
+	w.after(w.localDelay(), evHeartbeat, h, 0, x.generation)
+	w.after(w.localDelay(), evHealthCheck, h, 0, x.generation)
+	w.after(w.localDelay(), evDaemonStart, h, 0, x.generation)
+	if w.usesLeases() {
+		w.after(w.localDelay(), evGrant, h, 0, x.generation)
+		w.after(w.localDelay(), evFailsafe, h, 0, x.generation)
 	}
 	if h < servers {
-		w.after(w.soon(), evTick, h, 0, x.generation)
+		w.after(w.localDelay(), evTick, h, 0, x.generation)
 	}
 }
 
-// endDaemon kills the daemon's process. PostgreSQL goes on.
-func (w *World) endDaemon(h int) {
+// killDaemon kills the daemon's process. PostgreSQL goes on.
+func (w *World) killDaemon(h int) {
 	x := &w.hosts[h]
 	x.daemon, x.leads = false, false
 	x.generation++
@@ -171,66 +171,66 @@ func (w *World) endDaemon(h int) {
 
 // powerOff ends everything on a machine at once.
 func (w *World) powerOff(h int) {
-	w.endDaemon(h)
+	w.killDaemon(h)
 	if s := &w.hosts[h].disk.runtimeConfig; planted.NamesNotDurable.On() {
-		s.names = s.former
+		s.names = s.previousNames
 	}
 	w.hosts[h].up, w.hosts[h].lease, w.hosts[h].guard = false, lease{}, guard{}
-	w.down(h, false, true)
+	w.exitPostgres(h, false, true)
 }
 
-// onDaemon: the daemon waits until it knows everything that was committed before it started.
-func (w *World) onDaemon(h int) {
+// onDaemonStart: the daemon waits until it knows everything that was committed before it started.
+func (w *World) onDaemonStart(h int) {
 	x := &w.hosts[h]
-	if !w.linearize(h) && !unread() {
-		w.after(50*time.Millisecond, evDaemon, h, 0, x.generation)
+	if !w.linearize(h) && !skipsStartupSync() {
+		w.after(50*time.Millisecond, evDaemonStart, h, 0, x.generation)
 		return
 	}
 	x.ready = true
-	w.manage(h)
+	w.ensureAgent(h)
 }
 
-// unread says whether a daemon begins with whatever it holds.
-func unread() bool {
+// skipsStartupSync says whether a daemon begins with whatever it holds.
+func skipsStartupSync() bool {
 	return planted.PromiseForgotten.On() || planted.PromiseFollowsOlder.On() || planted.OlderVersionApplied.On()
 }
 
-// manage keeps an agent for the life that is assigned to this host.
-func (w *World) manage(h int) {
+// ensureAgent keeps an agent for the life that is assigned to this host.
+func (w *World) ensureAgent(h int) {
 	x := &w.hosts[h]
 	if !x.daemon || !x.ready || h >= w.Instances {
 		return
 	}
-	i := w.raft.versions[x.seen].instances[h]
-	if x.agent.employed && x.agent.self.Incarnation == i.Incarnation {
+	i := w.raft.versions[x.applied].instances[h]
+	if x.agent.assigned && x.agent.self.Incarnation == i.Incarnation {
 		return
 	}
-	if x.pg.state != ha.Down && x.pg.incarnation != i.Incarnation && newerThan(&x.disk.local, &w.raft.versions[x.seen].leadership) {
-		x.agent = agent{turn: x.agent.turn}
+	if x.pg.state != ha.Down && x.pg.incarnation != i.Incarnation && newerThan(&x.disk.local, &w.raft.versions[x.applied].leadership) {
+		x.agent = agent{iteration: x.agent.iteration}
 		return
 	}
-	x.agent, x.served = agent{employed: true, self: i, proven: w.now, turn: x.agent.turn, vouching: vouching{at: w.lastVouch(h)}}, w.now
+	x.agent, x.lastReplyAt = agent{assigned: true, self: i, healthyAt: w.now, iteration: x.agent.iteration, failsafe: failsafeState{grantedAt: w.initialFailsafeTime(h)}}, w.now
 	if x.pg.incarnation != i.Incarnation || x.disk.local.Incarnation != "" && x.disk.local.Incarnation != i.Incarnation {
 		w.setAside(h, i.Incarnation)
 	}
-	w.wake(h, w.soon())
+	w.wake(h, w.localDelay())
 }
 
 // setAside stops what runs of a former life and keeps it where nobody starts it.
 func (w *World) setAside(h int, incarnation model.Incarnation) {
 	x := &w.hosts[h]
 	if x.pg.state != ha.Down {
-		w.down(h, false, false)
+		w.exitPostgres(h, false, false)
 	}
 	if x.pg.exists {
 		w.count("directory kept aside")
 	}
 	x.pg = postgres{state: ha.Down, incarnation: incarnation}
-	x.disk = disk{runtimeConfig: runtimeConfig{names: namesNobody}}
+	x.disk = disk{runtimeConfig: runtimeConfig{names: namesBlocking}}
 }
 
-// current is a host's picture of the state.
-func (w *World) current(h int) *state { return &w.raft.versions[w.hosts[h].seen] }
+// localState is a host's picture of the state.
+func (w *World) localState(h int) *state { return &w.raft.versions[w.hosts[h].applied] }
 
 // members are the instances as an agent sees them.
 func (s *state) incarnation(h int) model.Incarnation {

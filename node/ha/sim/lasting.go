@@ -7,90 +7,90 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// Lasting is what is wrong with one host for ever when everything else heals: the cluster has to write again
+// PermanentFault is what is wrong with one host for ever when everything else heals: the cluster has to write again
 // without it.
-type Lasting uint8
+type PermanentFault uint8
 
 // What lasts.
 const (
-	Nothing        Lasting = iota
-	GoneHost               // it has no power
-	GoneDaemon             // its daemon does not run; PostgreSQL does
-	StalledDisk            // its disk does not flush
-	StuckPromotion         // its server cannot be promoted
-	Barren                 // nobody can stream from its server
-	BusyReplay             // it has no power, and queries hold up the replay of all others, again and again
-	lastings
-	FullDisk Lasting = lastings // its disk has no room
+	Nothing             PermanentFault = iota
+	PermanentPowerLoss                 // it has no power
+	PermanentDaemonLoss                // its daemon does not run; PostgreSQL does
+	PermanentDiskStall                 // its disk does not flush
+	StuckPromotion                     // its server cannot be promoted
+	NoWALSenders                       // nobody can stream from its server
+	BusyReplay                         // it has no power, and queries hold up the replay of all others, again and again
+	numBasePermanent
+	FullDisk PermanentFault = numBasePermanent // its disk has no room
 )
 
-// last breaks the host that does not heal: mostly the leader's.
-func (w *World) last() {
+// injectPermanent breaks the host that does not heal: mostly the leader's.
+func (w *World) injectPermanent() {
 	if w.Lasting == Nothing {
 		return
 	}
-	w.raft.empty = 0 // I3 is promised only with most servers
+	w.raft.wiped = 0 // I3 is promised only with most servers
 	h := w.victim()
 	if w.Lasting == StuckPromotion || h >= w.Instances {
-		h = w.n(w.Instances)
+		h = w.intN(w.Instances)
 	}
-	if l := &w.raft.now().leadership; w.Lasting == Barren && h == w.raft.now().hostOf(l.Primary) {
+	if l := &w.raft.latest().leadership; w.Lasting == NoWALSenders && h == w.raft.latest().hostOf(l.Primary) {
 		h = (h + 1) % w.Instances // a strict leader that nobody can follow waits, and has not failed
 	}
 	w.broken = h + 1
-	w.say(h, "is broken for ever: %d", w.Lasting)
+	w.tracef(h, "is broken for ever: %d", w.Lasting)
 	switch w.Lasting {
-	case StuckPromotion, Barren: // it is only seen when another one has to lead
-		leader := w.raft.now().hostOf(w.raft.now().leadership.Primary)
-		if leader >= 0 && leader != h && w.Instances > 2 && w.hosts[leader].up {
-			w.powerOff(leader)
-			w.dark = leader + 1
+	case StuckPromotion, NoWALSenders: // it is only seen when another one has to lead
+		primary := w.raft.latest().hostOf(w.raft.latest().leadership.Primary)
+		if primary >= 0 && primary != h && w.Instances > 2 && w.hosts[primary].up {
+			w.powerOff(primary)
+			w.poweredOff = primary + 1
 		}
-	case GoneHost, BusyReplay:
+	case PermanentPowerLoss, BusyReplay:
 		w.powerOff(h)
-	case GoneDaemon:
-		w.endDaemon(h)
+	case PermanentDaemonLoss:
+		w.killDaemon(h)
 	case FullDisk:
-		w.hosts[h].full = w.now + time.Hour
-	case StalledDisk:
-		w.hosts[h].stalled = w.now + time.Hour
+		w.hosts[h].fullUntil = w.now + time.Hour
+	case PermanentDiskStall:
+		w.hosts[h].stalledUntil = w.now + time.Hour
 	}
 	for o := range w.hosts {
-		if p := &w.hosts[o].pg; w.Lasting == BusyReplay && !p.primary && p.state == ha.Running && !p.alone { // that was started without delays for queries
+		if p := &w.hosts[o].pg; w.Lasting == BusyReplay && !p.primary && p.state == ha.Running && !p.detached { // that was started without delays for queries
 			p.blocked = true
 		}
 	}
 }
 
-// useless says whether nothing can be expected of a host.
-func (w *World) useless(h int) bool {
-	return w.dark == h+1 || w.broken == h+1 && (w.Lasting == GoneHost || w.Lasting == BusyReplay || w.Lasting == StalledDisk || w.Lasting == FullDisk || w.Lasting == GoneDaemon)
+// permanentlyDown says whether nothing can be expected of a host.
+func (w *World) permanentlyDown(h int) bool {
+	return w.poweredOff == h+1 || w.broken == h+1 && (w.Lasting == PermanentPowerLoss || w.Lasting == BusyReplay || w.Lasting == PermanentDiskStall || w.Lasting == FullDisk || w.Lasting == PermanentDaemonLoss)
 }
 
 // heal ends everything bad, and nothing bad follows.
 func (w *World) heal() {
-	w.say(-1, "everything heals")
+	w.tracef(-1, "everything heals")
 	w.Faults = nil
 	for h := range w.hosts {
 		x := &w.hosts[h]
-		x.frozen, x.hung, x.stalled = min(x.frozen, w.now), min(x.hung, w.now), min(x.stalled, w.now)
-		x.full, x.pg.lingers = min(x.full, w.now), 0
+		x.frozenUntil, x.hungUntil, x.stalledUntil = min(x.frozenUntil, w.now), min(x.hungUntil, w.now), min(x.stalledUntil, w.now)
+		x.fullUntil, x.pg.sessionsUntil = min(x.fullUntil, w.now), 0
 		w.slow[h] = 0
-		w.unblock(h)
+		w.unblockReplay(h)
 		w.resumeReplay(h)
 		if !x.up {
 			w.boot(h)
 		}
 		w.startDaemon(h)
 	}
-	w.last()
+	w.injectPermanent()
 	w.cut = [8][8]bool{}
-	w.Loss = 0
+	w.LossPercent = 0
 	w.walLoss = 0
 	w.setPaused(false)
-	w.Writes = min(w.Writes, 200*time.Millisecond)
+	w.WriteInterval = min(w.WriteInterval, 200*time.Millisecond)
 	w.after(0, evWrite, 0, 0, 0)
-	if w.talks {
-		w.say(-1, "%s", fmt.Sprint(w.raft.now().leadership.Phase))
+	if w.tracing {
+		w.tracef(-1, "%s", fmt.Sprint(w.raft.latest().leadership.Phase))
 	}
 }

@@ -7,28 +7,28 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// mishap is what happens to servers of the store, data centers, slots, clocks, replay and the log on its way. It says whether that could happen.
-func (w *World) mishap(f Fault, h int) bool {
+// injectExtended is what happens to servers of the store, data centers, slots, clocks, replay and the log on its way. It says whether that could happen.
+func (w *World) injectExtended(f Fault, h int) bool {
 	switch f {
-	case ServerEmptied:
-		return w.emptyServer(h)
-	case DaemonsGone:
-		away := w.long()
+	case RaftDataLoss:
+		return w.wipeServer(h)
+	case DaemonKillAll:
+		downtime := w.longDuration()
 		for o := range w.hosts {
-			w.endDaemon(o)
-			w.after(away+w.short()/4, evRelent, o, backDaemon, 0)
+			w.killDaemon(o)
+			w.after(downtime+w.shortDuration()/4, evRepair, o, repairDaemon, 0)
 		}
 	case SlotLoss:
 		return w.dropSlot(h)
 	case ClockStep:
-		w.stepClock(h, time.Duration(w.n(7200)-3600)*time.Second)
+		w.stepClock(h, time.Duration(w.intN(7200)-3600)*time.Second)
 	case WALLoss:
-		w.walLoss = []int{30, 100}[w.n(2)]
-		w.after(w.long(), evRelent, h, backWAL, 0)
+		w.walLoss = []int{30, 100}[w.intN(2)]
+		w.after(w.longDuration(), evRepair, h, repairWALLoss, 0)
 	case ReplayPause:
 		return w.pauseReplay(h)
-	case CenterLoss:
-		w.loseCenter(w.center(h))
+	case DataCenterLoss:
+		w.failDataCenter(w.dataCenter(h))
 	}
 	return true
 }
@@ -40,41 +40,41 @@ func (w *World) pauseReplay(h int) bool {
 		return false
 	}
 	p.paused = true
-	w.after(w.long()*2, evRelent, h, backUnpaused, p.pid)
+	w.after(w.longDuration()*2, evRepair, h, repairReplayPause, p.pid)
 	return true
 }
 
 func (w *World) resumeReplay(h int) {
 	if p := &w.hosts[h].pg; p.paused {
 		p.paused = false
-		w.startup(h, w.soon())
+		w.wakeStartup(h, w.localDelay())
 	}
 }
 
-// emptyServer takes its copy of the store from a server. It comes back as another one, without a vote, so that both others are
+// wipeServer takes its copy of the store from a server. It comes back as another one, without a vote, so that both others are
 // needed meanwhile. One at a time: two would end the group, and what a recovery makes of that is a restored store.
-func (w *World) emptyServer(s int) bool {
-	if s >= servers || w.raft.empty != 0 {
+func (w *World) wipeServer(s int) bool {
+	if s >= servers || w.raft.wiped != 0 {
 		return false
 	}
-	w.endDaemon(s)
-	w.raft.empty, w.hosts[s].seen = s+1, 0
-	w.after(w.short(), evRelent, s, backDaemon, 0)
-	w.after(w.long(), evRelent, s, backVote, 0)
+	w.killDaemon(s)
+	w.raft.wiped, w.hosts[s].applied = s+1, 0
+	w.after(w.shortDuration(), evRepair, s, repairDaemon, 0)
+	w.after(w.longDuration(), evRepair, s, repairVote, 0)
 	return true
 }
 
 // readmit gives it a vote once it has the state, as raftstore's AddServer does.
 func (w *World) readmit(s int) {
-	if w.raft.empty != s+1 {
+	if w.raft.wiped != s+1 {
 		return
 	}
 	if !w.running(s) || !w.linearize(s) {
-		w.after(time.Second, evRelent, s, backVote, 0)
+		w.after(time.Second, evRepair, s, repairVote, 0)
 		return
 	}
-	w.say(s, "votes again")
-	w.raft.empty = 0
+	w.tracef(s, "votes again")
+	w.raft.wiped = 0
 }
 
 // dropSlot drops one of a server's slots, and ends the WAL sender that has it.
@@ -83,7 +83,7 @@ func (w *World) dropSlot(h int) bool {
 	if p.state != ha.Running || len(p.slots) == 0 {
 		return false
 	}
-	at := w.n(len(p.slots))
+	at := w.intN(len(p.slots))
 	for i, c := range w.conns {
 		if c.sending && int(c.up) == h && c.incarnation == p.slots[at] {
 			w.endSender(i)
@@ -96,7 +96,7 @@ func (w *World) dropSlot(h int) bool {
 // stepClock sets a wall clock. Daemons read none, PostgreSQL does: it stamps a standby's answers with it, and commits that
 // wait look younger when it is set back. Older they do not look, since the agent counts for itself.
 func (w *World) stepClock(h int, by time.Duration) {
-	w.hosts[h].wall += by
+	w.hosts[h].wallOffset += by
 	for _, c := range w.hosts[h].pg.waiting {
 		w.oracle.since[c.id] -= min(by, 0)
 	}

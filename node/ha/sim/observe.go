@@ -9,14 +9,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-const starvedFor = 3 * time.Second // as cmd's
+const walWaitThreshold = 3 * time.Second // as cmd's
 
 // observe is one look at an instance, as cmd's localServer does it.
 func (w *World) observe(h int) ha.Observed {
 	x := &w.hosts[h]
 	a, p, d := &x.agent, &x.pg, &x.disk
 	o := ha.Observed{Server: ha.Server{Directory: ha.NoDirectory, State: ha.Absent}, Local: d.local}
-	if w.expires() {
+	if w.usesLeases() {
 		o.Guard = &ha.GuardState{Armed: x.guard.armed, Required: true}
 	}
 	if !p.exists {
@@ -28,9 +28,9 @@ func (w *World) observe(h int) ha.Observed {
 		o.Handed = a.stopped.Epoch
 	}
 	if up := d.runtimeConfig.upstream; up.set {
-		o.Upstream, o.Address = w.nameOf(h, up), w.hosts[up.host].name
+		o.Upstream, o.Address = w.memberName(h, up), w.hosts[up.host].name
 	}
-	o.Signal = p.signal
+	o.Signal = p.standbySignal
 	if p.state == ha.Down {
 		if a.downSince == 0 {
 			a.downSince = w.now
@@ -39,9 +39,9 @@ func (w *World) observe(h int) ha.Observed {
 	} else {
 		a.downSince = 0
 	}
-	w.observeStarved(h, &o)
+	w.observeWALWait(h, &o)
 	if p.stopping || o.State != ha.Running {
-		a.atEnd = 0
+		a.replayDonePolls = 0
 		if p.stopping {
 			o.State = ha.Starting
 		}
@@ -50,10 +50,10 @@ func (w *World) observe(h int) ha.Observed {
 			o.Timeline = p.timeline()
 		}
 		o.Progress = uint64(p.replayed)
-		if a.op.active && (a.op.step.Do == ha.Rewind || a.op.step.Do == ha.CopyData) && x.stalled <= w.now {
+		if a.op.active && (a.op.step.Do == ha.Rewind || a.op.step.Do == ha.CopyData) && x.stalledUntil <= w.now {
 			o.Progress += uint64(w.now / time.Second) // bytes that are read and written
 		}
-		if p.state == ha.Down && p.log.end() < d.noted && !planted.IncarnationKept.On() {
+		if p.state == ha.Down && p.wal.end() < d.recordedEnd && !planted.IncarnationKept.On() {
 			o.Trouble = "an older state of it was put back"
 		}
 		o.Open = o.Open && o.State != ha.Down
@@ -64,7 +64,7 @@ func (w *World) observe(h int) ha.Observed {
 	}
 	slices.Sort(o.Slots)
 	o.Timeline = p.timeline()
-	o.History = p.log.history(p.replayed)
+	o.History = p.wal.history(p.replayed)
 	o.Parent = o.History.Parent()
 	o.Replayed = model.LSN(p.replayed)
 	o.Senders = w.sendersOf(h)
@@ -77,30 +77,30 @@ func (w *World) observe(h int) ha.Observed {
 }
 
 // observeStarved: a standby that waits for more log is asked for nothing; after a while its files are read instead.
-func (w *World) observeStarved(h int, o *ha.Observed) {
+func (w *World) observeWALWait(h int, o *ha.Observed) {
 	a, p := &w.hosts[h].agent, &w.hosts[h].pg
 	switch {
-	case !p.starved() && !p.unready():
-		a.starved = 0
-	case a.unasked == p.pid && o.Upstream == "" && w.receiverOf(h) < 0:
+	case !p.needsWAL() && !p.awaitsConsistency():
+		a.walWaitSince = 0
+	case a.scannedPID == p.pid && o.Upstream == "" && w.receiverOf(h) < 0:
 		o.State, o.Unasked = ha.Running, true
-	case a.starved == 0:
-		a.starved = w.now
-	case w.now-a.starved >= starvedFor:
-		if o.Starved = w.now - a.starved; w.receiverOf(h) >= 0 {
+	case a.walWaitSince == 0:
+		a.walWaitSince = w.now
+	case w.now-a.walWaitSince >= walWaitThreshold:
+		if o.Starved = w.now - a.walWaitSince; w.receiverOf(h) >= 0 {
 			o.Receiver = "connects"
 		}
 	}
 }
 
-func (w *World) nameOf(h int, up target) string {
+func (w *World) memberName(h int, up target) string {
 	return w.hosts[h].agent.self.Incarnation.MemberName(up.epoch)
 }
 
 func (w *World) observeStandby(h int, o *ha.Observed) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
-	o.End, o.PrimaryEnd, o.Paused = p.log.position(p.flushed), model.LSN(p.primaryEnd), p.paused
+	o.End, o.PrimaryEnd, o.Paused = p.wal.position(p.flushed), model.LSN(p.primaryEnd), p.paused
 	receiver := w.receiverOf(h)
 	if receiver >= 0 {
 		c := &w.conns[receiver]
@@ -110,22 +110,22 @@ func (w *World) observeStandby(h int, o *ha.Observed) {
 	case !x.disk.runtimeConfig.upstream.set:
 		o.Upstream = "" // what is in force counts: what was written last may not have reached the server
 		if p.conf.upstream.set {
-			o.Upstream = w.nameOf(h, p.conf.upstream)
+			o.Upstream = w.memberName(h, p.conf.upstream)
 		}
-	case p.alone:
+	case p.detached:
 		o.Upstream = "none before a restart"
 	}
 	if p.atEnd() && receiver < 0 {
-		a.atEnd++
+		a.replayDonePolls++
 	} else {
-		a.atEnd = 0
+		a.replayDonePolls = 0
 	}
-	o.AtEnd = a.atEnd > 1
+	o.AtEnd = a.replayDonePolls > 1
 	switch {
 	case p.streamed:
 		o.Position = o.End
 	case o.AtEnd, planted.PositionTooLow.On():
-		o.Position = p.log.position(p.replayed)
+		o.Position = p.wal.position(p.replayed)
 	}
 	o.Progress = uint64(p.replayed) + uint64(p.flushed)
 }
@@ -134,7 +134,7 @@ func (w *World) observePrimary(h int, o *ha.Observed) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
 	o.Primary = true
-	o.End = p.log.position(p.flushed)
+	o.End = p.wal.position(p.flushed)
 	o.Position = o.End
 	o.Progress = uint64(p.flushed)
 	o.Checkpoint = p.checkpoint
@@ -142,10 +142,10 @@ func (w *World) observePrimary(h int, o *ha.Observed) {
 	if len(p.waiting) > 0 {
 		o.Waiting = time.Millisecond + w.longestWait(p)
 	}
-	if a.confirmed != nil && a.pid == p.pid {
+	if a.confirmed != nil && a.confirmedPID == p.pid {
 		o.Confirmed = a.confirmed
 	}
-	o.Unbroken = a.promoted == p.pid && !x.disk.runtimeConfig.lax
+	o.Unbroken = a.promotedPID == p.pid && !x.disk.runtimeConfig.syncUnverified
 }
 
 // sendersOf are the members that stream from a server.

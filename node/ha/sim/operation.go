@@ -13,43 +13,43 @@ import (
 // before anything else can happen: between any two of them the daemon may die, the epoch may change,
 // PostgreSQL may go. The parts are those of cmd's localServer, in its order.
 type operation struct {
-	active  bool
-	ended   bool
-	failed  string
-	id      uint64
-	began   time.Duration
-	own     ha.Local // what a stop or a pledge leaves of the mark
-	step    ha.Step
-	was     model.Leadership
-	source  *ha.Source
-	members []model.Instance
-	restart uint64
+	active     bool
+	ended      bool
+	failed     string
+	id         uint64
+	began      time.Duration
+	corrected  ha.Local // what a stop or a pledge leaves of the mark
+	step       ha.Step
+	leadership model.Leadership
+	source     *ha.Source
+	members    []model.Instance
+	restart    uint64
 
-	part  int
-	sub   int // of the part
-	until time.Duration
-	pid   uint64
-	probe int    // the position that proves a rule
-	older uint64 // connections up to this one may go by other names
+	stage       int
+	substage    int // of the part
+	deadline    time.Duration
+	pid         uint64
+	probe       int    // the position that proves a rule
+	lastOldConn uint64 // connections up to this one may go by other names
 }
 
-// progress is what a part of a step says.
-type progress struct {
+// stageResult is what a part of a step says.
+type stageResult struct {
 	next   bool          // the part is done
 	done   bool          // the step is
 	failed string        // why it failed
 	lost   string        // why only a fresh copy helps
-	again  time.Duration // look again after that
+	delay  time.Duration // look again after that
 }
 
 var (
-	goOn = progress{next: true}
-	over = progress{done: true}
+	nextStage = stageResult{next: true}
+	stepDone  = stageResult{done: true}
 )
 
-func again(d time.Duration) progress { return progress{again: d} }
+func repeatAfter(d time.Duration) stageResult { return stageResult{delay: d} }
 
-func fails(why string) progress { return progress{failed: why} }
+func stepFailed(reason string) stageResult { return stageResult{failed: reason} }
 
 // onOp lets the step under way go on by one part.
 func (w *World) onOp(h int, id uint64) {
@@ -57,21 +57,21 @@ func (w *World) onOp(h int, id uint64) {
 	if !o.active || o.id != id || o.ended {
 		return
 	}
-	r := fails("no space left on device")
-	if o.step.Do == ha.Stop || !w.cramped(h) {
-		r = w.carryOut(h, o)
+	r := stepFailed("no space left on device")
+	if o.step.Do == ha.Stop || !w.outOfSpace(h) {
+		r = w.execute(h, o)
 	}
-	after := max(r.again, w.soon()/2)
+	after := max(r.delay, w.localDelay()/2)
 	switch {
 	case r.lost != "":
-		w.hosts[h].agent.lost = r.lost
+		w.hosts[h].agent.lostReason = r.lost
 		o.ended, o.failed = true, r.lost
 	case r.failed != "":
 		o.ended, o.failed = true, r.failed
 	case r.done:
 		o.ended = true
 	case r.next:
-		o.part, o.sub, o.until = o.part+1, 0, 0
+		o.stage, o.substage, o.deadline = o.stage+1, 0, 0
 		w.after(after, evOp, h, 0, id)
 		return
 	default:
@@ -81,15 +81,15 @@ func (w *World) onOp(h int, id uint64) {
 	w.wake(h, 0)
 }
 
-func (w *World) carryOut(h int, o *operation) progress {
-	if making := o.step.Do == ha.Initialize || o.step.Do == ha.CopyData; !making && !w.hosts[h].pg.exists {
-		return fails("its data is gone")
+func (w *World) execute(h int, o *operation) stageResult {
+	if creating := o.step.Do == ha.Initialize || o.step.Do == ha.CopyData; !creating && !w.hosts[h].pg.exists {
+		return stepFailed("its data is gone")
 	}
 	switch o.step.Do {
 	case ha.Initialize:
 		return w.initialize(h, o)
 	case ha.CopyData:
-		return w.copyData(h, o)
+		return w.clone(h, o)
 	case ha.Start:
 		return w.start(h, o)
 	case ha.Stop:
@@ -99,11 +99,11 @@ func (w *World) carryOut(h int, o *operation) progress {
 	case ha.Detach:
 		return w.detach(h, o)
 	case ha.ReadLog:
-		if !w.hosts[h].pg.starved() {
-			return fails("it has more log by now, or too little for its data")
+		if !w.hosts[h].pg.needsWAL() {
+			return stepFailed("it has more log by now, or too little for its data")
 		}
-		w.hosts[h].agent.unasked = w.hosts[h].pg.pid
-		return over
+		w.hosts[h].agent.scannedPID = w.hosts[h].pg.pid
+		return stepDone
 	case ha.PromiseTo:
 		return w.promise(h, o)
 	case ha.Follow, ha.CatchUp:
@@ -113,8 +113,8 @@ func (w *World) carryOut(h int, o *operation) progress {
 	case ha.Promote:
 		return w.promoteStep(h, o)
 	case ha.MakeSlots:
-		w.makeSlots(h, o.step)
-		return over
+		w.reconcileSlots(h, o.step)
+		return stepDone
 	case ha.Confirm:
 		return w.confirm(h, o)
 	case ha.Open:
@@ -122,15 +122,15 @@ func (w *World) carryOut(h int, o *operation) progress {
 	case ha.Close:
 		return w.closeStep(h, o)
 	case ha.Arm, ha.Disarm:
-		return w.onArm(h, o.step)
+		return w.setGuard(h, o.step)
 	}
-	return over
+	return stepDone
 }
 
-// assume takes a posture: on disk, in the server's files, read by the server.
-func (w *World) assume(h int, o *operation, change func(*runtimeConfig)) bool {
+// applyConfig takes a posture: on disk, in the server's files, read by the server.
+func (w *World) applyConfig(h int, o *operation, change func(*runtimeConfig)) bool {
 	x := &w.hosts[h]
-	switch o.sub {
+	switch o.substage {
 	case 0:
 		change(&x.disk.runtimeConfig)
 	case 1:
@@ -139,89 +139,89 @@ func (w *World) assume(h int, o *operation, change func(*runtimeConfig)) bool {
 		w.reload(h)
 		return true
 	}
-	o.sub++
+	o.substage++
 	return false
 }
 
 // within says whether a wait that begins now may go on.
 func (w *World) within(o *operation, limit time.Duration) bool {
-	if o.until == 0 {
-		o.until = w.now + limit
+	if o.deadline == 0 {
+		o.deadline = w.now + limit
 	}
-	return w.now < o.until
+	return w.now < o.deadline
 }
 
-func (w *World) initialize(h int, o *operation) progress {
+func (w *World) initialize(h int, o *operation) stageResult {
 	x := &w.hosts[h]
-	if o.part == 0 {
+	if o.stage == 0 {
 		if !x.pg.exists {
 			x.pg = postgres{exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, clean: true, checkpoint: 1}
-			x.pg.log.append(w.newRecord(1))
+			x.pg.wal.append(w.newRecord(1))
 			x.pg.flushed, x.pg.replayed = 1, 1
 		}
-		return goOn
+		return nextStage
 	}
 	w.adopt(h, 1, 0)
-	return over
+	return stepDone
 }
 
 // adopt notes what a directory that was just made is.
 func (w *World) adopt(h int, mark model.Timeline, epoch model.Epoch) {
-	w.note(h, func(l *ha.Local) {
-		l.SystemID, l.Mark, l.Promise = w.hosts[h].pg.log.system(), max(l.Mark, mark), max(l.Promise, epoch)
+	w.updateLocal(h, func(l *ha.Local) {
+		l.SystemID, l.Mark, l.Promise = w.hosts[h].pg.wal.systemID(), max(l.Mark, mark), max(l.Promise, epoch)
 	})
 }
 
-// note changes what is kept of the life; it is on disk when it returns.
-func (w *World) note(h int, change func(*ha.Local)) {
+// updateLocal changes what is kept of the life; it is on disk when it returns.
+func (w *World) updateLocal(h int, change func(*ha.Local)) {
 	x := &w.hosts[h]
 	l := &x.disk.local
 	l.Format, l.Cluster, l.Instance, l.Incarnation = 1, cluster, x.instance, x.agent.self.Incarnation
 	change(l)
 }
 
-func (w *World) copyData(h int, o *operation) progress {
+func (w *World) clone(h int, o *operation) stageResult {
 	x := &w.hosts[h]
-	from := w.current(h).hostOf(o.source.Incarnation)
-	switch o.part {
+	from := w.localState(h).hostOf(o.source.Incarnation)
+	switch o.stage {
 	case 0:
-		return progress{next: true, again: time.Duration(200+w.n(2000)) * time.Millisecond}
+		return stageResult{next: true, delay: time.Duration(200+w.intN(2000)) * time.Millisecond}
 	case 1:
-		if from < 0 || !w.serves(h, from) {
-			return fails("the source cannot be reached")
+		if from < 0 || !w.canConnect(h, from) {
+			return stepFailed("the source cannot be reached")
 		}
 		src := &w.hosts[from].pg
-		x.pg = postgres{exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, signal: true, checkpoint: src.checkpoint, histories: src.histories}
-		x.pg.log.copyOf(&src.log, src.flushed)
+		x.pg = postgres{exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, standbySignal: true, checkpoint: src.checkpoint, histories: src.histories}
+		x.pg.wal.copyFrom(&src.wal, src.flushed)
 		x.pg.flushed, x.pg.consistent, x.pg.replayed = src.flushed, src.flushed, max(1, src.flushed-3)
-		return goOn
+		return nextStage
 	}
 	w.adopt(h, o.source.Timeline, o.step.Epoch)
-	return over
+	return stepDone
 }
 
-// serves says whether a server takes sessions from a host.
-func (w *World) serves(h, to int) bool {
-	there := &w.hosts[to]
-	return w.reaches(h, to) && w.reaches(to, h) && there.frozen <= w.now && there.pg.state == ha.Running && !there.pg.stopping
+// canConnect says whether a server takes sessions from a host.
+func (w *World) canConnect(h, to int) bool {
+	peer := &w.hosts[to]
+	return w.reaches(h, to) && w.reaches(to, h) && peer.frozenUntil <= w.now && peer.pg.state == ha.Running && !peer.pg.stopping
 }
 
-func (w *World) start(h int, o *operation) progress {
+func (w *World) start(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
-	switch o.part {
+	switch o.stage {
 	case 0:
 		if x.disk.local.SystemID == "" {
 			w.adopt(h, p.timeline(), 0)
 		}
-		p.signal = o.step.Standby
-		return goOn
+		p.standbySignal = o.step.Standby
+		return nextStage
 	case 1:
-		if !w.assume(h, o, func(s *runtimeConfig) {
+		if !w.applyConfig(h, o, func(s *runtimeConfig) {
 			former := *s
 			*s = runtimeConfig{names: namesClosed(), open: o.step.Reads, replayNow: o.step.Standby, started: true, promoted: s.promoted}
 			if planted.NamesNotDurable.On() && !o.step.Standby {
-				s.names, s.former = former.names, former.former
+				s.names, s.previousNames = former.names, former.previousNames
 			}
 			if planted.CrashedOpens.On() && !o.step.Standby {
 				s.names, s.open = former.names, true
@@ -230,35 +230,35 @@ func (w *World) start(h int, o *operation) progress {
 				s.upstream = w.targetOf(h, o)
 			}
 		}) {
-			return again(0)
+			return repeatAfter(0)
 		}
-		return goOn
+		return nextStage
 	case 2:
 		if p.state == ha.Down {
 			w.launch(h, false)
 		}
 		if o.step.Standby {
-			return over
+			return stepDone
 		}
-		return goOn
+		return nextStage
 	}
 	switch p.state {
 	case ha.Running:
 		w.write(h) // the role of the members
 		w.flush(h)
-		return over
+		return stepDone
 	case ha.Down:
-		return fails("Postgres ended while it started")
+		return stepFailed("Postgres ended while it started")
 	}
-	return again(20 * time.Millisecond)
+	return repeatAfter(20 * time.Millisecond)
 }
 
 func (w *World) targetOf(h int, o *operation) target {
-	from := w.current(h).hostOf(o.source.Incarnation)
+	from := w.localState(h).hostOf(o.source.Incarnation)
 	if o.source.Via != "" {
 		from = slices.IndexFunc(w.hosts, func(x host) bool { return x.name == o.source.Via })
 	}
-	epoch := named(o.step.Epoch)
+	epoch := nameEpoch(o.step.Epoch)
 	if o.step.Do == ha.CatchUp {
 		epoch = 0 // that is in no rule
 	}
@@ -266,70 +266,70 @@ func (w *World) targetOf(h int, o *operation) target {
 }
 
 // stop stops within the budget, notes where the log ended, and leaves the instance closed.
-func (w *World) stop(h int, o *operation) progress {
+func (w *World) stop(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
-	switch o.part {
+	switch o.stage {
 	case 0:
-		w.note(h, func(l *ha.Local) { l.Disown(o.own) })
+		w.updateLocal(h, func(l *ha.Local) { l.Disown(o.corrected) })
 		if o.step.Epoch != 0 && planted.PromisedBeforeStop.On() {
-			w.note(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
+			w.updateLocal(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
 		}
 		x.agent.confirmed = nil
 		x.disk.runtimeConfig.started = false
-		return goOn
+		return nextStage
 	case 1:
 		w.terminateSessions(h)
-		return goOn
+		return nextStage
 	case 2:
 		return w.shutdown(h, o)
 	case 3:
 		if p.clean {
-			w.noteStop(h, o)
+			w.recordShutdown(h, o)
 		}
-		return goOn
+		return nextStage
 	}
-	if !w.assume(h, o, func(s *runtimeConfig) { s.names, s.upstream, s.open = namesNobody, target{}, false }) {
-		return again(0)
+	if !w.applyConfig(h, o, func(s *runtimeConfig) { s.names, s.upstream, s.open = namesBlocking, target{}, false }) {
+		return repeatAfter(0)
 	}
-	return over
+	return stepDone
 }
 
 // shutdown is fast for a third of the budget, then immediate. A primary ends with a checkpoint that its
 // WAL senders deliver.
-func (w *World) shutdown(h int, o *operation) progress {
+func (w *World) shutdown(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
 	if p.state == ha.Down {
-		return goOn
+		return nextStage
 	}
-	if p.state == ha.Running && !p.stopping && o.until == 0 {
+	if p.state == ha.Running && !p.stopping && o.deadline == 0 {
 		w.terminateSessions(h)
 		p.waiting = nil
-		p.stopping, p.lingers = true, x.stalled // a postmaster syncs "stopping" into its lock file before it tells its children
+		p.stopping, p.sessionsUntil = true, x.stalledUntil // a postmaster syncs "stopping" into its lock file before it tells its children
 		if p.primary {
 			w.write(h)
 			p.checkpoint = p.timeline()
 		}
 	}
 	if !w.within(o, o.step.Budget/3) || p.state == ha.Starting {
-		w.down(h, false, false)
-		return goOn
+		w.exitPostgres(h, false, false)
+		return nextStage
 	}
-	if w.finishStop(h); p.stopping && p.primary && p.flushed == p.log.end() {
-		w.noteStop(h, o) // WAL senders have yet to deliver it
+	if w.finishStop(h); p.stopping && p.primary && p.flushed == p.wal.end() {
+		w.recordShutdown(h, o) // WAL senders have yet to deliver it
 	}
-	return again(5 * time.Millisecond)
+	return repeatAfter(5 * time.Millisecond)
 }
 
-// noteStop notes where the log of a leader that stops in order ends, for others to know.
-func (w *World) noteStop(h int, o *operation) {
+// recordShutdown notes where the log of a leader that stops in order ends, for others to know.
+func (w *World) recordShutdown(h int, o *operation) {
 	x := &w.hosts[h]
 	if o.step.Epoch == 0 || x.agent.stopped != nil && x.agent.stopped.Epoch == o.step.Epoch {
 		return
 	}
-	w.note(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
-	x.agent.stopped = &ha.Stopped{Epoch: o.step.Epoch, At: x.pg.log.position(x.pg.log.end() - 1)} // where the record of its shutdown begins
+	w.updateLocal(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
+	x.agent.stopped = &ha.Stopped{Epoch: o.step.Epoch, At: x.pg.wal.position(x.pg.wal.end() - 1)} // where the record of its shutdown begins
 }
 
 // finishStop ends a server that shuts down, once its WAL senders have delivered everything; PostgreSQL
@@ -340,50 +340,50 @@ func (w *World) finishStop(h int) {
 		return
 	}
 	for i := range w.conns {
-		if c := &w.conns[i]; c.sending && int(c.up) == h && p.primary && !c.stuck && c.answered < p.flushed {
+		if c := &w.conns[i]; c.sending && int(c.up) == h && p.primary && !c.diverged && c.answered < p.flushed {
 			return
 		}
 	}
-	w.down(h, true, false)
+	w.exitPostgres(h, true, false)
 }
 
-func (w *World) restart(h int, o *operation) progress {
-	if o.part == 0 {
-		w.note(h, func(l *ha.Local) { l.Restarted = o.restart })
-		return goOn
+func (w *World) restart(h int, o *operation) stageResult {
+	if o.stage == 0 {
+		w.updateLocal(h, func(l *ha.Local) { l.Restarted = o.restart })
+		return nextStage
 	}
-	o.part--
+	o.stage--
 	r := w.stop(h, o)
-	o.part++
+	o.stage++
 	return r
 }
 
-func (w *World) promise(h int, o *operation) progress {
-	w.note(h, func(l *ha.Local) {
-		l.Promise, l.Mark, l.Ahead, l.Rewinding, l.Rewound = max(l.Promise, o.step.Epoch), o.own.Mark, o.own.Ahead, 0, false
+func (w *World) promise(h int, o *operation) stageResult {
+	w.updateLocal(h, func(l *ha.Local) {
+		l.Promise, l.Mark, l.Ahead, l.Rewinding, l.Rewound = max(l.Promise, o.step.Epoch), o.corrected.Mark, o.corrected.Ahead, 0, false
 	})
 	w.count("pledge")
-	return over
+	return stepDone
 }
 
 // closeStep lets nobody in but the agent and members, and ends the sessions of everybody else.
-func (w *World) closeStep(h int, o *operation) progress {
+func (w *World) closeStep(h int, o *operation) stageResult {
 	x := &w.hosts[h]
-	if o.part == 0 {
+	if o.stage == 0 {
 		x.agent.confirmed = nil
-		if !w.assume(h, o, func(s *runtimeConfig) { s.open = false }) {
-			return again(0)
+		if !w.applyConfig(h, o, func(s *runtimeConfig) { s.open = false }) {
+			return repeatAfter(0)
 		}
-		return goOn
+		return nextStage
 	}
-	return w.emptied(h)
+	return w.drainSessions(h)
 }
 
-// emptied ends the sessions of clients until none is seen, nor can come.
-func (w *World) emptied(h int) progress {
+// drainSessions ends the sessions of clients until none is seen, nor can come.
+func (w *World) drainSessions(h int) stageResult {
 	w.terminateSessions(h)
 	if p := &w.hosts[h].pg; p.state == ha.Running && p.conf.open {
-		return again(5 * time.Millisecond)
+		return repeatAfter(5 * time.Millisecond)
 	}
-	return over
+	return stepDone
 }

@@ -7,44 +7,44 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// ask puts an operator's wish before the server that leads.
-func (w *World) ask(f Fault, h int) bool {
+// requestLeaderChange puts an operator's wish before the server that leads.
+func (w *World) requestLeaderChange(f Fault, h int) bool {
 	s := w.raft.leader
-	if f == LossyFailover && w.serving() { // an operator who accepts loss knows that the old leader is dead
+	if f == LossyFailover && w.anyPrimary() { // an operator who accepts loss knows that the old leader is dead
 		return false
 	}
-	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil || w.raft.now().leadership.Phase == model.Unknown { // see operate
+	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil || w.raft.latest().leadership.Phase == model.Unknown { // see operate
 		return false
 	}
-	r := &ha.Request{To: w.raft.now().incarnation(h), Failover: f != Switchover, Lossy: f == LossyFailover, OldDead: f == LossyFailover}
-	if f == Switchover && w.n(2) == 0 {
+	r := &ha.Request{To: w.raft.latest().incarnation(h), Failover: f != Switchover, Lossy: f == LossyFailover, OldDead: f == LossyFailover}
+	if f == Switchover && w.intN(2) == 0 {
 		r.To = ""
 	}
 	c := &w.hosts[s].controller
-	c.request, c.asked = r, w.now
+	c.request, c.requestedAt = r, w.now
 	return true
 }
 
-// serving says whether any primary could take writes if it were let.
-func (w *World) serving() bool {
+// anyPrimary says whether any primary could take writes if it were let.
+func (w *World) anyPrimary() bool {
 	return slices.ContainsFunc(w.hosts, func(x host) bool { return x.pg.primary })
 }
 
-// orderRestart changes an assignment, as a rolling restart does.
-func (w *World) orderRestart(h int) bool {
-	now := w.raft.now()
+// requestRestart changes an assignment, as a rolling restart does.
+func (w *World) requestRestart(h int) bool {
+	now := w.raft.latest()
 	if h >= len(now.instances) || w.raft.leader < 0 || now.leadership.Primary == now.instances[h].Incarnation {
 		return false
 	}
 	instances := append([]model.Instance(nil), now.instances...)
 	instances[h].Restart++
 	w.raft.amend(state{leadership: now.leadership, instances: instances})
-	w.spread(w.raft.leader)
+	w.replicate(w.raft.leader)
 	return true
 }
 
 func (w *World) setPaused(paused bool) {
-	now := w.raft.now()
+	now := w.raft.latest()
 	if w.raft.leader < 0 && paused || now.leadership.Paused == paused {
 		return
 	}
@@ -52,6 +52,6 @@ func (w *World) setPaused(paused bool) {
 	l.Paused = paused
 	w.raft.commit(state{leadership: l, instances: now.instances})
 	if w.raft.leader >= 0 {
-		w.spread(w.raft.leader)
+		w.replicate(w.raft.leader)
 	}
 }

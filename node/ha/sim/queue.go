@@ -2,45 +2,45 @@ package sim
 
 import "time"
 
-// kind is what an event is about.
-type kind uint8
+// eventKind is what an event is about.
+type eventKind uint8
 
 const (
-	evTick             kind = iota // a server's controller looks
-	evHeartbeat                    // a daemon sends its heartbeat
-	evHeartbeatArrives             // at a server
-	evTurn                         // an agent begins a turn: it reads the state
-	evLook                         // and looks at its instance, decides and acts
-	evOp                           // a step under way goes on
-	evSync                         // a host's copy of the state follows
-	evRaft                         // the Raft group looks for its leader
-	evCommit                       // a proposal reaches its majority, or not
-	evAsk                          // a member asks the leader's agent about its data
-	evSource                       // the answer arrives
-	evProve                        // an agent proves its server's health
-	evProbe                        // a member looks at the leader itself
-	evProbed                       // and whether what it wrote there has arrived
-	evDaemon                       // a daemon starts
-	evGrant                        // a server looks for who asked for a lease
-	evGranted                      // and has heard whether it leads
-	evLease                        // a renewal arrives
-	evVouch                        // a leader asks its members whether it may go on
-	evVouchAsk                     // one of them is asked
-	evVouched                      // and agrees
-	evStartup                      // PostgreSQL's startup process goes on
-	evReload                       // the postmaster reads its files
-	evCheckpointer                 // the checkpointer follows them
-	evSender                       // a WAL sender follows them
-	evStream                       // WAL travels
-	evReceived                     // a WAL receiver flushes and answers
-	evReply                        // the answer arrives
-	evBroken                       // one end of a connection gives up
-	evWrite                        // a client writes
-	evFlushed                      // its commit record is on disk
-	evTend                         // a checkpoint
-	evNemesis                      // something bad happens
-	evStrike                       // as a script says
-	evRelent                       // and ends
+	evTick             eventKind = iota // a server's controller looks
+	evHeartbeat                         // a daemon sends its heartbeat
+	evHeartbeatArrives                  // at a server
+	evIterate                           // an agent begins a turn: it reads the state
+	evObserve                           // and looks at its instance, decides and acts
+	evOp                                // a step under way goes on
+	evSync                              // a host's copy of the state follows
+	evRaft                              // the Raft group looks for its leader
+	evCommit                            // a proposal reaches its majority, or not
+	evSourceRequest                     // a member asks the leader's agent about its data
+	evSourceReply                       // the answer arrives
+	evHealthCheck                       // an agent proves its server's health
+	evProbe                             // a member looks at the leader itself
+	evProbePoll                         // and whether what it wrote there has arrived
+	evDaemonStart                       // a daemon starts
+	evGrant                             // a server looks for who asked for a lease
+	evGranted                           // and has heard whether it leads
+	evLease                             // a renewal arrives
+	evFailsafe                          // a leader asks its members whether it may go on
+	evFailsafeRequest                   // one of them is asked
+	evFailsafeReply                     // and agrees
+	evStartup                           // PostgreSQL's startup process goes on
+	evReload                            // the postmaster reads its files
+	evCheckpointer                      // the checkpointer follows them
+	evSender                            // a WAL sender follows them
+	evStream                            // WAL travels
+	evReceived                          // a WAL receiver flushes and answers
+	evReply                             // the answer arrives
+	evBroken                            // one end of a connection gives up
+	evWrite                             // a client writes
+	evFlushed                           // its commit record is on disk
+	evCheckpointDone                    // a checkpoint
+	evNemesis                           // something bad happens
+	evScripted                          // as a script says
+	evRepair                            // and ends
 )
 
 // event is something that will happen. Where and what are host numbers or indexes, as the kind needs; mark
@@ -48,10 +48,10 @@ const (
 type event struct {
 	at    time.Duration
 	order uint64
-	kind  kind
-	where int8
-	what  int32
-	mark  uint64
+	kind  eventKind
+	host  int8
+	arg   int32
+	token uint64
 }
 
 // queue is a heap of events, the earliest first; among equal times the one that was put in first.

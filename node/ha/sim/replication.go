@@ -19,11 +19,11 @@ type conn struct {
 	sending     bool // the sender is there
 	receiving   bool // the receiver is there
 	streaming   bool // it has caught up once
-	stuck       bool // the receiver's data left the sender's history: nothing will be appended
-	due         bool // an event of the stream is under way
+	diverged    bool // the receiver's data left the sender's history: nothing will be appended
+	scheduled   bool // an event of the stream is under way
 
 	names    int // the sender's own copy of the settings (P4)
-	known    bool
+	hasReply bool
 	flushed  int // by the last answer
 	answered int
 	replied  time.Duration // when that was, by the receiver's wall clock
@@ -34,8 +34,8 @@ func (w *World) receiverOf(h int) int {
 	return slices.IndexFunc(w.conns, func(c conn) bool { return c.receiving && int(c.down) == h })
 }
 
-// feeds says whether a connection is what the settings ask for.
-func (w *World) feeds(i int, to target) bool {
+// matchesTarget says whether a connection is what the settings ask for.
+func (w *World) matchesTarget(i int, to target) bool {
 	c := &w.conns[i]
 	return to.set && to.host == c.up && to.epoch == c.epoch
 }
@@ -46,8 +46,8 @@ func (w *World) connect(h int) {
 	down := &w.hosts[h].pg
 	to := down.upstream
 	up := &w.hosts[to.host].pg
-	if !w.reaches(h, int(to.host)) || !w.reaches(int(to.host), h) || w.hosts[to.host].frozen > w.now ||
-		up.state != ha.Running || up.stopping || int(to.host) == h || w.Lasting == Barren && w.broken == int(to.host)+1 {
+	if !w.reaches(h, int(to.host)) || !w.reaches(int(to.host), h) || w.hosts[to.host].frozenUntil > w.now ||
+		up.state != ha.Running || up.stopping || int(to.host) == h || w.Lasting == NoWALSenders && w.broken == int(to.host)+1 {
 		return
 	}
 	if busy := slices.ContainsFunc(w.conns, func(c conn) bool {
@@ -55,11 +55,11 @@ func (w *World) connect(h int) {
 	}); (busy || !slices.Contains(up.slots, down.incarnation)) && !planted.MemberTwice.On() {
 		return
 	}
-	if down.log.system() != up.log.system() {
+	if down.wal.systemID() != up.wal.systemID() {
 		return // "database system identifier differs"
 	}
-	own, theirs := down.log.at(down.log.end()), up.log.at(up.log.end())
-	left, shared := up.log.history(up.log.end()).EndOf(own)
+	own, theirs := down.wal.timelineAt(down.wal.end()), up.wal.timelineAt(up.wal.end())
+	left, shared := up.wal.history(up.wal.end()).EndOf(own)
 	switch {
 	case own > theirs || own != theirs && !shared:
 		return // "requested timeline is not in this server's history"
@@ -69,7 +69,7 @@ func (w *World) connect(h int) {
 	w.connections++
 	c := conn{
 		id: w.connections, up: to.host, down: int8(h), incarnation: down.incarnation, epoch: to.epoch, sending: true, receiving: true,
-		names: up.conf.names, stuck: model.LSN(down.log.end()) > left,
+		names: up.conf.names, diverged: model.LSN(down.wal.end()) > left,
 	}
 	for t := own + 1; t <= theirs; t++ {
 		if up.histories.has(t) {
@@ -87,15 +87,15 @@ func (w *World) connect(h int) {
 	// It begins by reporting what it has applied, whether or not the sender has that (P1).
 	w.after(w.latency(), evReply, int(to.host), int32(down.replayed), c.id)
 	w.stream(free)
-	if w.talks {
-		w.say(h, "its receiver connects to host %d as %s@%d", to.host, down.incarnation, to.epoch)
+	if w.tracing {
+		w.tracef(h, "its receiver connects to host %d as %s@%d", to.host, down.incarnation, to.epoch)
 	}
 }
 
 // stream lets a connection carry what there is.
 func (w *World) stream(i int) {
-	if c := &w.conns[i]; !c.due && c.sending && c.receiving {
-		c.due = true
+	if c := &w.conns[i]; !c.scheduled && c.sending && c.receiving {
+		c.scheduled = true
 		w.after(w.latency(), evStream, int(c.down), int32(i), c.id)
 	}
 }
@@ -111,36 +111,36 @@ func (w *World) streamAll(h int) {
 
 func (w *World) onStream(i int) {
 	c := &w.conns[i]
-	c.due = false
+	c.scheduled = false
 	up, down := &w.hosts[c.up].pg, &w.hosts[c.down].pg
-	if !c.sending || !c.receiving || !w.reaches(int(c.up), int(c.down)) || w.hosts[c.up].frozen > w.now || w.n(100) < w.walLoss {
+	if !c.sending || !c.receiving || !w.reaches(int(c.up), int(c.down)) || w.hosts[c.up].frozenUntil > w.now || w.intN(100) < w.walLoss {
 		return // TCP tries again: see onRetry
 	}
-	if w.cramped(int(c.down)) {
+	if w.outOfSpace(int(c.down)) {
 		w.endReceiver(i)
 		return
 	}
 	down.primaryEnd = max(down.primaryEnd, up.flushed)
-	if n := min(up.flushed, up.log.end()) - down.log.end(); n > 0 && !c.stuck {
-		if w.n(4) == 0 {
-			n = 1 + w.n(n)
+	if n := min(up.flushed, up.wal.end()) - down.wal.end(); n > 0 && !c.diverged {
+		if w.intN(4) == 0 {
+			n = 1 + w.intN(n)
 		}
-		for _, r := range up.log.records[down.log.end() : down.log.end()+n] {
-			down.log.append(r)
+		for _, r := range up.wal.records[down.wal.end() : down.wal.end()+n] {
+			down.wal.append(r)
 		}
-		for i, word := range up.histories.upTo(down.log.at(down.log.end())) {
+		for i, word := range up.histories.upTo(down.wal.timelineAt(down.wal.end())) {
 			down.histories[i] |= word
 		}
 		if planted.WrittenIsFlushed.On() && w.reaches(int(c.down), int(c.up)) {
-			w.after(w.latency(), evReply, int(c.up), int32(down.log.end()), c.id)
+			w.after(w.latency(), evReply, int(c.up), int32(down.wal.end()), c.id)
 		}
 	}
-	if down.log.end() < up.flushed && !c.stuck {
+	if down.wal.end() < up.flushed && !c.diverged {
 		w.stream(i)
 	} else {
 		c.streaming = true
 	}
-	w.after(w.soon(), evReceived, int(c.down), int32(i), c.id)
+	w.after(w.localDelay(), evReceived, int(c.down), int32(i), c.id)
 }
 
 // onReceived: what was received is flushed, then reported; only then it is replayed.
@@ -150,13 +150,13 @@ func (w *World) onReceived(i int) {
 	if !c.receiving {
 		return
 	}
-	if w.hosts[h].stalled > w.now {
-		w.after(w.hosts[h].stalled-w.now+w.soon(), evReceived, h, int32(i), c.id)
+	if w.hosts[h].stalledUntil > w.now {
+		w.after(w.hosts[h].stalledUntil-w.now+w.localDelay(), evReceived, h, int32(i), c.id)
 		return
 	}
 	p := &w.hosts[h].pg
-	p.flushed = p.log.end()
-	w.startup(h, w.soon())
+	p.flushed = p.wal.end()
+	w.wakeStartup(h, w.localDelay())
 	w.streamAll(h)
 	if w.reaches(h, int(c.up)) {
 		w.after(w.latency(), evReply, int(c.up), int32(p.flushed), c.id)
@@ -170,24 +170,24 @@ func (w *World) onReply(id uint64, flushed int) {
 		return
 	}
 	c := &w.conns[i]
-	if up := &w.hosts[c.up].pg; flushed > up.read { // it sent that after it was told to reload, which it does before it reads replies
+	if up := &w.hosts[c.up].pg; flushed > up.reloadedAt { // it sent that after it was told to reload, which it does before it reads replies
 		c.names = up.conf.names
 	}
-	c.known, c.flushed, c.answered = true, max(c.flushed, flushed), max(c.answered, flushed)
-	c.replied, w.hosts[c.up].served = w.now+w.hosts[c.down].wall, w.now
-	if c.stuck {
+	c.hasReply, c.flushed, c.answered = true, max(c.flushed, flushed), max(c.answered, flushed)
+	c.replied, w.hosts[c.up].lastReplyAt = w.now+w.hosts[c.down].wallOffset, w.now
+	if c.diverged {
 		c.streaming = true
 	}
-	if w.talks {
-		w.say(int(c.up), "hears that %s@%d has flushed %d (streaming %v)", c.incarnation, c.epoch, flushed, c.streaming)
+	if w.tracing {
+		w.tracef(int(c.up), "hears that %s@%d has flushed %d (streaming %v)", c.incarnation, c.epoch, flushed, c.streaming)
 	}
 	p := &w.hosts[c.up].pg
-	if !p.primary || !c.streaming || !w.counts(c) {
+	if !p.primary || !c.streaming || !w.isSynchronous(c) {
 		return
 	}
 	var positions []int
 	for k := range w.conns {
-		if o := &w.conns[k]; o.sending && o.up == c.up && o.streaming && o.known && w.counts(o) {
+		if o := &w.conns[k]; o.sending && o.up == c.up && o.streaming && o.hasReply && w.isSynchronous(o) {
 			positions = append(positions, o.flushed)
 		}
 	}
@@ -200,8 +200,8 @@ func (w *World) onReply(id uint64, flushed int) {
 	w.release(int(c.up))
 }
 
-// counts says whether the sender believes that its answers count (P4).
-func (w *World) counts(c *conn) bool {
+// isSynchronous says whether the sender believes that its answers count (P4).
+func (w *World) isSynchronous(c *conn) bool {
 	r := &w.rules[c.names]
 	return r.acks > 0 && r.epoch == c.epoch && slices.Contains(r.members, c.incarnation)
 }
@@ -224,14 +224,14 @@ func (w *World) release(h int) {
 func (w *World) endReceiver(i int) bool {
 	c := &w.conns[i]
 	h := int(c.down)
-	if stalled := w.hosts[h].stalled; stalled > w.now {
-		w.after(stalled-w.now+w.soon(), evBroken, h, int32(i), c.id)
+	if stalled := w.hosts[h].stalledUntil; stalled > w.now {
+		w.after(stalled-w.now+w.localDelay(), evBroken, h, int32(i), c.id)
 		return false
 	}
 	c.receiving = false
-	w.hosts[h].pg.flushed = w.hosts[h].pg.log.end()
-	w.startup(h, w.soon())
-	w.tellEnd(i, int(c.up), c.sending)
+	w.hosts[h].pg.flushed = w.hosts[h].pg.wal.end()
+	w.wakeStartup(h, w.localDelay())
+	w.notifyPeer(i, int(c.up), c.sending)
 	return true
 }
 
@@ -239,16 +239,16 @@ func (w *World) endReceiver(i int) bool {
 func (w *World) endSender(i int) {
 	c := &w.conns[i]
 	c.sending = false
-	w.tellEnd(i, int(c.down), c.receiving)
+	w.notifyPeer(i, int(c.down), c.receiving)
 }
 
-// tellEnd lets the other end notice: soon when it can be told, otherwise when it gives up.
-func (w *World) tellEnd(i, other int, there bool) {
-	if !there {
+// notifyPeer lets the other end notice: soon when it can be told, otherwise when it gives up.
+func (w *World) notifyPeer(i, other int, peer bool) {
+	if !peer {
 		return
 	}
 	c := &w.conns[i]
-	after := time.Duration(2000+w.n(8000)) * time.Millisecond // TCP user timeout, keepalives
+	after := time.Duration(2000+w.intN(8000)) * time.Millisecond // TCP user timeout, keepalives
 	from := int(c.up) + int(c.down) - other
 	if w.reaches(from, other) && w.hosts[from].up {
 		after = w.latency()
@@ -266,27 +266,27 @@ func (w *World) onBroken(h, i int) {
 	}
 }
 
-// ended ends what a dead server had of a connection. From a host without power nobody is told.
-func (w *World) ended(i, h int, silent bool) {
+// closeConn ends what a dead server had of a connection. From a host without power nobody is told.
+func (w *World) closeConn(i, h int, silent bool) {
 	c := &w.conns[i]
 	if c.sending && int(c.up) == h {
 		c.sending = false
 		if c.receiving {
-			w.lastWord(i, int(c.down), silent)
+			w.notifyExit(i, int(c.down), silent)
 		}
 	}
 	if c.receiving && int(c.down) == h {
 		c.receiving = false
 		if c.sending {
-			w.lastWord(i, int(c.up), silent)
+			w.notifyExit(i, int(c.up), silent)
 		}
 	}
 }
 
-func (w *World) lastWord(i, other int, silent bool) {
+func (w *World) notifyExit(i, other int, silent bool) {
 	if !silent {
-		w.tellEnd(i, other, true)
+		w.notifyPeer(i, other, true)
 		return
 	}
-	w.after(time.Duration(2000+w.n(8000))*time.Millisecond, evBroken, other, int32(i), w.conns[i].id)
+	w.after(time.Duration(2000+w.intN(8000))*time.Millisecond, evBroken, other, int32(i), w.conns[i].id)
 }

@@ -24,28 +24,28 @@ func TestWalks(t *testing.T) {
 		for part := range uint64(runtime.GOMAXPROCS(0)) {
 			t.Run(fmt.Sprint(part), func(t *testing.T) {
 				t.Parallel()
-				mine := sim.NewTally()
+				subtotal := sim.NewTally()
 				for seed := 1 + part; seed <= *seeds; seed += uint64(runtime.GOMAXPROCS(0)) {
 					w := sim.Walk(sim.Draw(seed))
-					mine.Add(&w.Tally)
-					if why := w.Violation(); why != "" {
-						t.Errorf("seed %d: %s", seed, why)
+					subtotal.Add(&w.Tally)
+					if reason := w.Violation(); reason != "" {
+						t.Errorf("seed %d: %s", seed, reason)
 					}
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				total.Add(&mine)
+				total.Add(&subtotal)
 			})
 		}
 	})
 	t.Log("\n" + total.String())
 	if *seeds >= 1000 {
-		covered(t, &total)
+		checkCoverage(t, &total)
 	}
 }
 
-// covered holds that the walks met what they are for: a fault that never met an election was not tested.
-func covered(t *testing.T, tally *sim.Tally) {
+// checkCoverage holds that the walks met what they are for: a fault that never met an election was not tested.
+func checkCoverage(t *testing.T, tally *sim.Tally) {
 	for _, f := range sim.Faults() {
 		if tally.Faults[f] == 0 || tally.InElection[f] == 0 {
 			t.Errorf("%s: %d times, %d of them in elections", f, tally.Faults[f], tally.InElection[f])
@@ -66,15 +66,15 @@ func covered(t *testing.T, tally *sim.Tally) {
 	}
 }
 
-// TestWalksWithAnArchive: what standbys take from it loses nothing and forks nothing.
-func TestWalksWithAnArchive(t *testing.T) {
+// TestWalksWithArchive: what standbys take from it loses nothing and forks nothing.
+func TestWalksWithArchive(t *testing.T) {
 	restored := 0
 	for seed := range uint64(200) {
 		o := sim.Draw(seed + 1)
 		o.Archive, o.Lasting = true, 0
 		w := sim.Walk(o)
-		if why := w.Violation(); why != "" {
-			t.Errorf("seed %d: %s", o.Seed, why)
+		if reason := w.Violation(); reason != "" {
+			t.Errorf("seed %d: %s", o.Seed, reason)
 		}
 		restored += w.Tally.Counts["restored from the archive"]
 	}
@@ -83,8 +83,8 @@ func TestWalksWithAnArchive(t *testing.T) {
 	}
 }
 
-// TestWalksRepeat: a seed is a history, or a failing one could not be looked at.
-func TestWalksRepeat(t *testing.T) {
+// TestWalkIsDeterministic: a seed is a history, or a failing one could not be looked at.
+func TestWalkIsDeterministic(t *testing.T) {
 	o := sim.Draw(5)
 	o.Trace = true
 	first, second := sim.Walk(o), sim.Walk(o)
@@ -100,17 +100,17 @@ func TestWalksRepeat(t *testing.T) {
 	}
 }
 
-// TestStoppedWritesAreSeen: of two instances the standby is needed, so commits wait until it is out of the rule.
-func TestStoppedWritesAreSeen(t *testing.T) {
+// TestOracleDetectsBlockedWrites: of two instances the standby is needed, so commits wait until it is out of the rule.
+func TestOracleDetectsBlockedWrites(t *testing.T) {
 	o := sim.Draw(12)
-	o.Instances, o.Acks, o.Faults, o.Chaos = 2, 1, []sim.Fault{sim.PowerLoss}, 10*time.Minute
-	if why := sim.Walk(o).Violation(); !strings.HasPrefix(why, "I4: writes have stopped") {
-		t.Errorf("the oracle says %q", why)
+	o.Instances, o.Acks, o.Faults, o.FaultPeriod = 2, 1, []sim.Fault{sim.PowerLoss}, 10*time.Minute
+	if reason := sim.Walk(o).Violation(); !strings.HasPrefix(reason, "I4: writes have stopped") {
+		t.Errorf("the oracle says %q", reason)
 	}
 }
 
-// TestScriptsRepeatWalks: the faults of a walk, written down and read again, make the same history.
-func TestScriptsRepeatWalks(t *testing.T) {
+// TestScriptReproducesWalk: the faults of a walk, written down and read again, make the same history.
+func TestScriptReproducesWalk(t *testing.T) {
 	for seed := range uint64(30) {
 		o := sim.Draw(seed)
 		drawn := sim.Walk(o)

@@ -22,9 +22,9 @@ func (o *Options) drawTags(r *rand.Rand) {
 	}
 }
 
-// declaredAcks is how many standbys a commit should wait for: those for which none may wait do not count.
-func (w *World) declaredAcks(now *state) int {
-	l, n := &now.leadership, now.staying()
+// specAcks is how many standbys a commit should wait for: those for which none may wait do not count.
+func (w *World) specAcks(now *state) int {
+	l, n := &now.leadership, now.desiredInstances()
 	lead := l.Primary
 	if lead == "" {
 		lead = l.Rule.Primary
@@ -38,17 +38,17 @@ func (w *World) declaredAcks(now *state) int {
 		return 0
 	}
 	if w.Across {
-		if far := len(w.far(now, now.hostOf(lead))); far > 0 {
-			return (far + 1) / 2
+		if remote := len(w.remoteStandbys(now, now.hostOf(lead))); remote > 0 {
+			return (remote + 1) / 2
 		}
 	}
 	return max(0, min(w.Acks, n-1))
 }
 
-// redirect has an instance stream from another standby than the leader, as declared, while that one streams. As node's.
-func (w *World) redirect(h int, v *ha.InstanceView) {
+// applyCascade has an instance stream from another standby than the leader, as declared, while that one streams. As node's.
+func (w *World) applyCascade(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
-	a.detours = false
+	a.cascadeBypassed = false
 	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary || w.Tags[h].From == "" || v.Server.Directory == ha.NoDirectory {
 		return
 	}
@@ -57,7 +57,7 @@ func (w *World) redirect(h int, v *ha.InstanceView) {
 			continue
 		}
 		if !a.cascade.Usable(v, m.Incarnation, m.Host, w.now) {
-			a.detours = true
+			a.cascadeBypassed = true
 			continue
 		}
 		redirected := *v.Source

@@ -14,25 +14,25 @@ import (
 type Tally struct {
 	Walks, Events, Decisions, Acked, Elections, Violations int
 
-	Steps      map[ha.Action]int
-	Phases     map[string]int
-	Faults     [faults]int
-	InElection [faults]int
-	Excused    map[string]int // walks that ended without writes, by why nothing automatic may help
-	Counts     map[string]int
-	Slowest    time.Duration // from healing to writing
-	Healing    time.Duration // in all
+	Steps         map[ha.Action]int
+	Phases        map[string]int
+	Faults        [numFaults]int
+	InElection    [numFaults]int
+	Unrecoverable map[string]int // walks that ended without writes, by why nothing automatic may help
+	Counts        map[string]int
+	MaxRecovery   time.Duration // from healing to writing
+	TotalRecovery time.Duration // in all
 }
 
 // NewTally counts nothing yet.
 func NewTally() Tally {
-	return Tally{Steps: map[ha.Action]int{}, Phases: map[string]int{}, Excused: map[string]int{}, Counts: map[string]int{}}
+	return Tally{Steps: map[ha.Action]int{}, Phases: map[string]int{}, Unrecoverable: map[string]int{}, Counts: map[string]int{}}
 }
 
-// Healed notes how long a cluster took to write again.
-func (t *Tally) Healed(after time.Duration) {
-	t.Slowest = max(t.Slowest, after)
-	t.Healing += after
+// recordRecovery notes how long a cluster took to write again.
+func (t *Tally) recordRecovery(after time.Duration) {
+	t.MaxRecovery = max(t.MaxRecovery, after)
+	t.TotalRecovery += after
 }
 
 // Add counts another tally in.
@@ -43,8 +43,8 @@ func (t *Tally) Add(o *Tally) {
 	t.Acked += o.Acked
 	t.Elections += o.Elections
 	t.Violations += o.Violations
-	t.Slowest = max(t.Slowest, o.Slowest)
-	t.Healing += o.Healing
+	t.MaxRecovery = max(t.MaxRecovery, o.MaxRecovery)
+	t.TotalRecovery += o.TotalRecovery
 	for i := range t.Faults {
 		t.Faults[i] += o.Faults[i]
 		t.InElection[i] += o.InElection[i]
@@ -55,8 +55,8 @@ func (t *Tally) Add(o *Tally) {
 	for k, n := range o.Phases {
 		t.Phases[k] += n
 	}
-	for k, n := range o.Excused {
-		t.Excused[k] += n
+	for k, n := range o.Unrecoverable {
+		t.Unrecoverable[k] += n
 	}
 	for k, n := range o.Counts {
 		t.Counts[k] += n
@@ -65,25 +65,25 @@ func (t *Tally) Add(o *Tally) {
 
 // String is the coverage as Markdown, for docs/failover.md, and the result last.
 func (t *Tally) String() string {
-	const abreast = 3
+	const columns = 3
 	var b strings.Builder
-	b.WriteString(strings.Repeat("| fault | times | in elections ", abreast) + "|\n" + strings.Repeat("|---|--:|--:", abreast) + "|\n")
-	for row := range slices.Chunk(Faults(), abreast) {
+	b.WriteString(strings.Repeat("| fault | times | in elections ", columns) + "|\n" + strings.Repeat("|---|--:|--:", columns) + "|\n")
+	for row := range slices.Chunk(Faults(), columns) {
 		for _, f := range row {
 			fmt.Fprintf(&b, "| %s | %d | %d ", f, t.Faults[f], t.InElection[f])
 		}
 		b.WriteString("|\n")
 	}
-	b.WriteString("\n" + item("Steps", t.Steps) + item("Phases", t.Phases) + item("Rightly without writes in the end", t.Excused) + item("Also", t.Counts))
+	b.WriteString("\n" + formatCounts("Steps", t.Steps) + formatCounts("Phases", t.Phases) + formatCounts("Rightly without writes in the end", t.Unrecoverable) + formatCounts("Also", t.Counts))
 	fmt.Fprintf(&b, "\nafter healing: %s to write again on average, %s at most\n",
-		(t.Healing / time.Duration(max(1, t.Walks))).Round(time.Millisecond), t.Slowest.Round(time.Millisecond))
+		(t.TotalRecovery / time.Duration(max(1, t.Walks))).Round(time.Millisecond), t.MaxRecovery.Round(time.Millisecond))
 	fmt.Fprintf(&b, "%d seeds, %d steps, %d acknowledged commits, %d elections, %d violations",
 		t.Walks, t.Events, t.Acked, t.Elections, t.Violations)
 	return b.String()
 }
 
-// item is one of a list, with counts by name, in lines as long as those of the documents.
-func item[Name ~string](title string, counts map[Name]int) string {
+// formatCounts is one of a list, with counts by name, in lines as long as those of the documents.
+func formatCounts[Name ~string](title string, counts map[Name]int) string {
 	text, line := "", "- "+title+":"
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
 		one := fmt.Sprintf(" %s %d;", name, counts[name])

@@ -23,16 +23,16 @@ type wal struct {
 
 func (l *wal) end() int { return len(l.records) }
 
-// system identifies the cluster of a log: no other begins with its first record.
-func (l *wal) system() string {
+// systemID identifies the cluster of a log: no other begins with its first record.
+func (l *wal) systemID() string {
 	if l.end() == 0 {
 		return ""
 	}
 	return fmt.Sprint(l.records[0].id)
 }
 
-// at is the timeline of a position.
-func (l *wal) at(position int) model.Timeline {
+// timelineAt is the timeline of a position.
+func (l *wal) timelineAt(position int) model.Timeline {
 	if position == 0 {
 		return 1
 	}
@@ -40,18 +40,18 @@ func (l *wal) at(position int) model.Timeline {
 }
 
 func (l *wal) position(at int) model.Position {
-	return model.Position{Timeline: l.at(at), LSN: model.LSN(at)}
+	return model.Position{Timeline: l.timelineAt(at), LSN: model.LSN(at)}
 }
 
 func (l *wal) append(r record) {
-	if n := l.end(); n > 0 && l.at(n) != r.timeline {
-		l.switches = append(slices.Clip(l.switches), model.TimelineSwitch{Timeline: l.at(n), End: model.LSN(n)})
+	if n := l.end(); n > 0 && l.timelineAt(n) != r.timeline {
+		l.switches = append(slices.Clip(l.switches), model.TimelineSwitch{Timeline: l.timelineAt(n), End: model.LSN(n)})
 	}
 	l.records = append(l.records, r)
 }
 
-// cut forgets what follows a position.
-func (l *wal) cut(at int) {
+// truncate forgets what follows a position.
+func (l *wal) truncate(at int) {
 	l.records = l.records[:at]
 	l.switches = slices.Clone(l.history(at))
 }
@@ -70,8 +70,8 @@ func (l *wal) has(id uint32, position int) bool {
 	return position <= l.end() && l.records[position-1].id == id
 }
 
-// common is the end of what two logs share.
-func (l *wal) common(other *wal) int {
+// commonPrefix is the end of what two logs share.
+func (l *wal) commonPrefix(other *wal) int {
 	n := min(l.end(), other.end())
 	for i := range n {
 		if l.records[i] != other.records[i] {
@@ -81,16 +81,16 @@ func (l *wal) common(other *wal) int {
 	return n
 }
 
-// ruin is what an interrupted rewind leaves: segments of the source, and pages that are not its pages.
-func (l *wal) ruin(common int, source *wal) {
-	l.copyOf(source, source.end())
+// corrupt is what an interrupted rewind leaves: segments of the source, and pages that are not its pages.
+func (l *wal) corrupt(common int, source *wal) {
+	l.copyFrom(source, source.end())
 	for i := common; i < l.end(); i++ {
 		l.records[i].id = 0
 	}
 }
 
-// copyOf takes over another log up to a position.
-func (l *wal) copyOf(other *wal, upTo int) {
+// copyFrom takes over another log up to a position.
+func (l *wal) copyFrom(other *wal, upTo int) {
 	l.records = append(l.records[:0:0], other.records[:upTo]...)
 	l.switches = slices.Clone(other.history(upTo))
 }

@@ -33,20 +33,20 @@ func main() {
 		os.Exit(2)
 	}
 	if *trace {
-		fmt.Println(tell(*corner, *from))
+		fmt.Println(traceSeed(*corner, *from))
 		return
 	}
 	debug.SetGCPercent(400) // a world is small, and much of it is garbage soon: a fifth less time
-	began := processorTime()
+	began := cpuTime()
 	total, failed := run(*corner, *from, *seeds, *step, *first)
 	for i, seed := range failed {
 		if i >= *keep {
 			break
 		}
-		fmt.Printf("seed %d:\n%s\n", seed, tell(*corner, seed))
+		fmt.Printf("seed %d:\n%s\n", seed, traceSeed(*corner, seed))
 	}
 	fmt.Printf("failed seeds: %v\n\n", failed)
-	fmt.Printf("%s, %.1f ms a walk\n", &total, float64((processorTime()-began).Microseconds())/1000/float64(max(1, total.Walks)))
+	fmt.Printf("%s, %.1f ms a walk\n", &total, float64((cpuTime()-began).Microseconds())/1000/float64(max(1, total.Walks)))
 	if len(failed) > 0 {
 		os.Exit(1)
 	}
@@ -58,13 +58,13 @@ func run(corner string, from, seeds, step uint64, first bool) (sim.Tally, []uint
 	var failed []uint64
 	var next atomic.Uint64
 	total := sim.NewTally()
-	var working sync.WaitGroup
+	var wg sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
-		working.Go(func() {
-			mine := sim.NewTally()
+		wg.Go(func() {
+			subtotal := sim.NewTally()
 			for i := next.Add(1); i <= seeds; i = next.Add(1) {
-				w := sim.Walk(sim.DrawIn(corner, from+(i-1)*step))
-				mine.Add(&w.Tally)
+				w := sim.Walk(sim.CornerOptions(corner, from+(i-1)*step))
+				subtotal.Add(&w.Tally)
 				if w.Violation() != "" {
 					mu.Lock()
 					failed = append(failed, from+(i-1)*step)
@@ -77,16 +77,16 @@ func run(corner string, from, seeds, step uint64, first bool) (sim.Tally, []uint
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			total.Add(&mine)
+			total.Add(&subtotal)
 		})
 	}
-	working.Wait()
+	wg.Wait()
 	return total, failed
 }
 
-// tell walks a seed again and returns what happened.
-func tell(corner string, seed uint64) string {
-	o := sim.DrawIn(corner, seed)
+// traceSeed walks a seed again and returns what happened.
+func traceSeed(corner string, seed uint64) string {
+	o := sim.CornerOptions(corner, seed)
 	o.Trace = true
 	w := sim.Walk(o)
 	text := fmt.Sprintf("%+v\n", o)
@@ -99,8 +99,8 @@ func tell(corner string, seed uint64) string {
 	return text + w.Violation()
 }
 
-// processorTime is what this process has used: others may keep the machine busy.
-func processorTime() time.Duration {
+// cpuTime is what this process has used: others may keep the machine busy.
+func cpuTime() time.Duration {
 	var used syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
 		return 0
