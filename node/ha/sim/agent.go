@@ -10,26 +10,27 @@ import (
 )
 
 const (
-	busyPollInterval = 25 * time.Millisecond // as node's
+	busyPollInterval = 25 * time.Millisecond // as in package node
 	retryAfter       = time.Second
 	sourceRetry      = 20 * time.Millisecond
 	sourceTimeout    = 2 * time.Second
 )
 
-// agent is the volatile memory of the daemon about its instance: node's agent and the local server.
+// agent is a daemon's in-memory state for its instance. It models the agent of package node (node/agent.go)
+// and the volatile state of package node/instance, and must be kept in step with them by hand.
 type agent struct {
 	assigned        bool
 	self            model.Instance
-	iteration       uint64 // the turn that was arranged last
-	stateVersion    int    // the version of the state that the turn under way goes by
+	iteration       uint64 // ID of the iteration scheduled last
+	stateVersion    int    // store version that the current iteration read
 	op              operation
 	failedAt        time.Duration
 	lastError       string
 	lostReason      string
 	sourceCache     ha.Sourcing
 	cascade         ha.Cascade
-	cascadeBypassed bool // it follows the leader, since whom it is to follow does not
-	sourcePending   bool // a question to the leader is under way
+	cascadeBypassed bool // the configured cascading upstream is unusable
+	sourcePending   bool
 	sourceRequestID uint64
 	sourceSentAt    time.Duration
 	sourceRetryAt   time.Duration
@@ -37,32 +38,32 @@ type agent struct {
 	sourceReplied   bool
 
 	report        ha.Report
-	reportedAt    time.Duration // when it was last sent as news
+	reportedAt    time.Duration // when a changed report was last sent
 	observed      ha.Observed
 	healthyAt     time.Duration
-	diskFull      bool          // its disk had no room at the last proof
-	progressAt    time.Duration // when progress was seen last
+	diskFull      bool // result of the last health check
+	progressAt    time.Duration
 	probe         *ha.Probe
 	probedAt      time.Duration
-	probeDeadline time.Duration // until then
+	probeDeadline time.Duration
 	reconciledAt  time.Duration
-	ackedAt       time.Duration // when its members had last answered so that commits could return
+	ackedAt       time.Duration // when enough standbys last replied to release commits
 	replies       ha.Answers
 	ackLag        time.Duration
 
 	failsafe failsafeState
 
 	confirmed       *ha.Confirmation
-	confirmedPID    uint64 // of the postmaster that confirmed
-	promotedPID     uint64 // the postmaster that was promoted
+	confirmedPID    uint64
+	promotedPID     uint64
 	stopped         *ha.Stopped
 	replayDonePolls int
-	walWaitSince    time.Duration // since when its server waits for log before it takes sessions
-	scannedPID      uint64        // the postmaster of which the end of the log was read from the files
+	walWaitSince    time.Duration
+	scannedPID      uint64 // postmaster whose end of WAL was found by ha.ScanWAL
 	downSince       time.Duration
 }
 
-// wake arranges the next turn.
+// wake schedules the agent's next iteration, replacing any that is pending.
 func (w *World) wake(h int, after time.Duration) {
 	a := &w.hosts[h].agent
 	if !a.assigned {
@@ -73,7 +74,8 @@ func (w *World) wake(h int, after time.Duration) {
 	w.after(after, evIterate, h, 0, a.iteration)
 }
 
-// onIterate begins a turn: the state is read before the instance is looked at.
+// onIterate starts an iteration. As in production, the store is read before the instance is observed, and
+// other events can occur in between.
 func (w *World) onIterate(h int, id uint64) {
 	a := &w.hosts[h].agent
 	if !a.assigned || a.iteration != id {
@@ -83,7 +85,8 @@ func (w *World) onIterate(h int, id uint64) {
 	w.after(w.localDelay()/4, evObserve, h, 0, id)
 }
 
-// onObserve is the rest of a turn, as node's agent does it.
+// onObserve observes the instance, calls ha.Act and starts the next step. It mirrors agent.iterate in package
+// node.
 func (w *World) onObserve(h int, id uint64) {
 	x := &w.hosts[h]
 	a := &x.agent
@@ -101,7 +104,7 @@ func (w *World) onObserve(h int, id uint64) {
 		Self: now.instances[h], Leadership: l, Members: now.instances, Local: observed.Local, Server: observed.Server,
 		StoreAge: w.now - x.contactAt, Lease: w.leaseLeft(h, l.Epoch), Held: w.leaseAcquired(h, l),
 	}
-	if a.self.Incarnation != v.Self.Incarnation { // manage comes soon
+	if a.self.Incarnation != v.Self.Incarnation { // ensureAgent is about to replace this agent
 		return
 	}
 	if a.op.active && !a.op.step.Yields() {
@@ -159,12 +162,12 @@ func standbyText(step ha.Step) string {
 	return ""
 }
 
-// collectOperation takes the result of a finished operation.
+// collectOperation consumes the result of a finished operation.
 func (w *World) collectOperation(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	failed := a.op.failed
 	a.op = operation{}
-	v.Server.Busy = "looking again" // this view was observed before the step ended
+	v.Server.Busy = "observing again" // this view was observed before the step ended
 	if failed != "" {
 		w.handleStepError(h, failed)
 		return
@@ -205,7 +208,7 @@ func sameRule(a, b *model.SyncRule) bool {
 		slices.Equal(a.Standbys, b.Standbys) && slices.Equal(a.Lost, b.Lost)
 }
 
-// publish makes what was seen the host's word; news are sent at once.
+// publish updates the agent's report and sends a heartbeat immediately if the report changed.
 func (w *World) publish(h int, v ha.InstanceView, observed ha.Observed) {
 	a := &w.hosts[h].agent
 	d := ha.Doing{Problem: a.lastError, Lost: a.lostReason, Restarted: a.report.Restarted}
@@ -226,7 +229,7 @@ func (w *World) publish(h int, v ha.InstanceView, observed ha.Observed) {
 	}
 }
 
-// resolveSource asks the leader about its data when that is needed, and takes its answer.
+// resolveSource sets v.Source, querying the upstream's agent when necessary. It mirrors node/source.go.
 func (w *World) resolveSource(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	needed, invalidated := a.sourceCache.Look(v)
@@ -261,7 +264,8 @@ func (w *World) resolveSource(h int, v *ha.InstanceView) {
 	}
 }
 
-// onSourceRequest answers with what this instance holds, if its data can be followed in that epoch.
+// onSourceRequest replies with the instance's timeline history if it can be followed in the requested epoch.
+// It mirrors Node.serveSource.
 func (w *World) onSourceRequest(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
@@ -300,7 +304,7 @@ func (w *World) onSourceReply(h int, at int32) {
 	}
 }
 
-// onHealthCheck keeps the age of the server's last proof of health.
+// onHealthCheck runs the periodic health check of the local PostgreSQL.
 func (w *World) onHealthCheck(h int) {
 	x := &w.hosts[h]
 	w.after(time.Second, evHealthCheck, h, 0, x.generation)
@@ -310,7 +314,7 @@ func (w *World) onHealthCheck(h int) {
 	}
 }
 
-// onProbe: a member looks at the leader by itself, one look at a time.
+// onProbe makes the standby on h probe the primary, unless a probe is already running.
 func (w *World) onProbe(h int) {
 	x := &w.hosts[h]
 	l := w.localState(h).leadership
@@ -321,14 +325,14 @@ func (w *World) onProbe(h int) {
 	p := w.newProbe(h, to)
 	x.agent.probeDeadline = w.now + time.Second
 	switch peer := &w.hosts[to]; {
-	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now: // no answer in time
+	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now: // the probe times out
 		return
 	case peer.pg.state == ha.Down:
 		p.Refused = true
 	default:
 		p.Answered = true
 		if peer.pg.state == ha.Running && peer.pg.primary && peer.stalledUntil <= w.now {
-			written := peer.pg.wal.end() + 1 // the next that a client writes
+			written := peer.pg.wal.end() + 1 // position of the next client write
 			if !planted.IdleIsSilent.On() {
 				written = w.write(to)
 			}
@@ -343,7 +347,7 @@ func (w *World) onProbe(h int) {
 	w.recordProbe(h, p)
 }
 
-// newProbe is what a member sees at its leader before anything is written there: for whom commits wait.
+// newProbe returns a probe result with the synchronous replication settings that h finds on host to.
 func (w *World) newProbe(h, to int) ha.Probe {
 	l := &w.localState(h).leadership
 	p := ha.Probe{Primary: l.Primary, Epoch: l.Epoch}
@@ -355,7 +359,8 @@ func (w *World) newProbe(h, to int) ha.Probe {
 	return p
 }
 
-// onProbePoll: what was written at the leader has arrived here, or has not in time.
+// onProbePoll completes a probe once the record written on the primary has arrived or the deadline has
+// passed.
 func (w *World) onProbePoll(h int, written int) {
 	x := &w.hosts[h]
 	l := w.localState(h).leadership

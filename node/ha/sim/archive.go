@@ -7,8 +7,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// archive copies the log of an open leader to where all can read it, a few records at a time. A standby, which can be open
-// for reads, has no archive_command: one that is promoted by hand archives nothing.
+// archive occasionally copies an open primary's flushed WAL to the archive. Standbys have no archive_command,
+// so one that is promoted outside pgctl archives nothing.
 func (w *World) archive(h int) {
 	p := &w.hosts[h].pg
 	if !w.Archive && !planted.RestoreCommandOn.On() || !p.primary || !p.conf.open || p.conf.names == namesBlocking || w.intN(3) > 0 {
@@ -20,22 +20,23 @@ func (w *World) archive(h int) {
 	w.archived[p.timeline()] = slices.Clone(p.wal.records[:p.flushed])
 }
 
-// restoreFromArchive has a standby without receiver take what the archive has beyond the end of its own log: the log of the leader
-// that it was compared with, while it has an upstream. pgctl lets it do so only when that leader has let go of its log.
+// restoreFromArchive appends archived WAL to a standby that has no WAL receiver, and reports whether there
+// was any. It restores only the timeline that the standby was checked against. Production is stricter: it
+// also requires that the primary has removed the WAL.
 func (w *World) restoreFromArchive(h int) bool {
 	x := &w.hosts[h]
 	p := &x.pg
 	end := p.wal.end()
 	first, last := p.wal.timelineAt(end), p.wal.timelineAt(end)+1
 	if !planted.RestoreCommandOn.On() {
-		// That the upstream is a leader is the permit; what the startup process still goes by does not count. An archive
-		// ends somewhere.
+		// Restoring is permitted while the configured upstream is a primary, whatever settings the startup
+		// process has loaded. The random failure models reaching the end of the archive.
 		if !w.Archive || x.disk.runtimeConfig.upstream.epoch == 0 || w.intN(3) > 0 {
 			return false
 		}
 		first = x.disk.local.Mark
 		for _, r := range w.raft.latest().leadership.History {
-			if r.Epoch == x.disk.local.Ahead { // it was compared before its leader was there
+			if r.Epoch == x.disk.local.Ahead { // attached before the upstream was promoted
 				first = r.Timeline
 			}
 		}

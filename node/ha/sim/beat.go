@@ -7,12 +7,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// message is a datagram or a call under way.
+// message is a datagram or RPC in flight.
 type message struct {
 	from, to    int8
-	generation  uint64 // of the daemon that waits for an answer
+	generation  uint64 // of the daemon that awaits the reply
 	seq         uint64
-	report      *ha.Report // shared, never changed
+	report      *ha.Report // shared and immutable
 	source      *ha.Source
 	epoch       uint64
 	end         model.Position
@@ -20,7 +20,7 @@ type message struct {
 	incarnation model.Incarnation
 }
 
-// post keeps a message until it arrives.
+// post stores m until delivery and returns the index to pass to take.
 func (w *World) post(m message) int32 {
 	if n := len(w.free); n > 0 {
 		at := w.free[n-1]
@@ -39,7 +39,7 @@ func (w *World) take(at int32) message {
 	return m
 }
 
-// sendDatagram sends what may be lost, late or doubled.
+// sendDatagram sends m unreliably: it may be lost, delayed or duplicated.
 func (w *World) sendDatagram(k eventKind, m message) {
 	if w.intN(100) < w.LossPercent || !w.reaches(int(m.from), int(m.to)) {
 		return
@@ -51,7 +51,7 @@ func (w *World) sendDatagram(k eventKind, m message) {
 	}
 }
 
-// onHeartbeat sends a heartbeat to every server; also at once when there is news.
+// onHeartbeat sends a heartbeat to every server and, if again is set, schedules the next one.
 func (w *World) onHeartbeat(h int, again bool) {
 	x := &w.hosts[h]
 	if again {
@@ -80,10 +80,10 @@ func (w *World) onHeartbeat(h int, again bool) {
 	w.sendToServers(m)
 }
 
-// keepalive marks a beat without a report.
+// keepalive is the evHeartbeat argument for a heartbeat without a report.
 const keepalive = 1
 
-// onKeepalive says that all is as before: of a host whose leader is written to.
+// onKeepalive sends one of the extra heartbeats of a host whose primary is taking writes.
 func (w *World) onKeepalive(h int) {
 	x := &w.hosts[h]
 	if x.keepalivesLeft--; x.keepalivesLeft > 0 {

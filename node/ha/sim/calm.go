@@ -2,12 +2,12 @@ package sim
 
 import "time"
 
-// maxBenignWait is how long a client may wait for a commit in a calm walk, beyond the time for which everything stood still.
-// Connections break sooner here than real ones, all at once at times, and receivers come back after 0.1 s.
+// maxBenignWait is the longest a commit may wait in a benign walk, not counting FreezeAll. It allows for all
+// replication connections breaking at once and reconnecting after 100 ms.
 const maxBenignWait = 250 * time.Millisecond
 
-// recordWriteAttempt notes that a client wants to commit, whether or not anybody lets it in. That counts once the cluster has served, and
-// not while everything stands still.
+// recordWriteAttempt starts the I4 timer, whether or not an instance accepts the client. Attempts before the
+// first acknowledged commit and during FreezeAll are ignored.
 func (w *World) recordWriteAttempt() {
 	o := &w.oracle
 	if !w.Benign || o.lastAckAt == 0 || o.blockedSince != 0 || w.now < o.frozenUntil {
@@ -16,7 +16,7 @@ func (w *World) recordWriteAttempt() {
 	o.blockedSince = w.now
 }
 
-// checkWriteAvailability holds the other half of I4: what must not move the leader does not stop writes either.
+// checkWriteAvailability checks the second half of I4: benign faults do not interrupt writes.
 func (w *World) checkWriteAvailability() {
 	if w.oracle.blockedSince == 0 {
 		return

@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// dataCenter is a host's data center; "" for no host.
+// dataCenter returns the data center of host h, or "" if h is negative.
 func (w *World) dataCenter(h int) string {
 	if h < 0 {
 		return ""
@@ -15,7 +15,7 @@ func (w *World) dataCenter(h int) string {
 	return []string{"a", "b", "c"}[h%max(1, w.DataCenters)]
 }
 
-// failDataCenter takes the power of all its hosts at once; they come back one by one.
+// failDataCenter powers off all hosts of a data center at once. They restart one by one.
 func (w *World) failDataCenter(center string) {
 	downtime := w.longDuration()
 	for h := range w.hosts {
@@ -26,7 +26,7 @@ func (w *World) failDataCenter(center string) {
 	}
 }
 
-// remoteStandbys are the lives in other data centers than a host's for which commits may wait.
+// remoteStandbys returns the potential synchronous standbys outside the data center of host from.
 func (w *World) remoteStandbys(now *state, from int) (incarnations []model.Incarnation) {
 	for h := range now.instances {
 		if i := &now.instances[h]; w.dataCenter(h) != w.dataCenter(from) && i.Desired != model.DesiredRemoved && !w.Tags[h].AsyncOnly() {
@@ -36,7 +36,8 @@ func (w *World) remoteStandbys(now *state, from int) (incarnations []model.Incar
 	return incarnations
 }
 
-// canSpanDataCenters says whether the commits of who leads, or led last, could reach other data centers as declared.
+// canSpanDataCenters reports whether the primary, or any candidate during an election, has enough intact
+// standbys in other data centers to satisfy the spec.
 func (w *World) canSpanDataCenters(intact ha.Incarnations) bool {
 	now := w.raft.latest()
 	for h := range w.Instances {
@@ -51,8 +52,8 @@ func (w *World) canSpanDataCenters(intact ha.Incarnations) bool {
 	return false
 }
 
-// checkDataCenters holds that commits never stop reaching another data center in silence, and those of a strict cluster not at all.
-// A restored store does not know what they waited for.
+// checkDataCenters checks that a decision gives up cross-data-center durability only with an event, and never
+// in a strict cluster. A restored store is exempt because its sync rule may be outdated.
 func (w *World) checkDataCenters(now *state, d *ha.Decision) {
 	spans := func(r model.SyncRule) bool { return w.spansDataCenters(now, r) }
 	if l := &now.leadership; !w.Across || w.Lease || l.Phase == model.Unknown || !spans(l.Rule) || !spans(l.EffectiveRule()) || spans(d.Next.EffectiveRule()) {
@@ -61,11 +62,11 @@ func (w *World) checkDataCenters(now *state, d *ha.Decision) {
 	w.count("commits stay in one data center")
 	announced := slices.ContainsFunc(d.Events, func(e model.Event) bool { return e.Kind == "durability.fallback" })
 	if !announced || w.Strict && !w.Changes {
-		w.violate("I1: commits are to wait for %s, and so for no other data center; strict: %v, told: %v", ruleText(*d.Next), w.Strict, announced)
+		w.violate("I1: sync rule %s requires no other data center (strict %v, event %v)", ruleText(*d.Next), w.Strict, announced)
 	}
 }
 
-// spansDataCenters says whether no commit is acknowledged within the leader's data center alone.
+// spansDataCenters reports whether r requires an acknowledgement from outside the primary's data center.
 func (w *World) spansDataCenters(now *state, r model.SyncRule) bool {
 	for _, incarnation := range r.Standbys {
 		if w.dataCenter(now.hostOf(incarnation)) == w.dataCenter(now.hostOf(r.Primary)) {

@@ -9,32 +9,34 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// staleSenderTimeout is how long a WAL sender may neither follow the new names nor answer.
+// staleSenderTimeout is how long a WAL sender may keep old settings or go without a reply before it is
+// terminated.
 const staleSenderTimeout = time.Second
 
-// confirm carries out steps 2 to 4 of a rule change, in the order of provision/postgres/sync.
+// confirm performs steps 2 to 4 of a sync rule change. It mirrors primarySteps.confirm in node/instance and
+// package provision/postgres/sync.
 func (w *World) confirm(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
 	if o.stage > 0 && (p.pid != o.pid || p.state != ha.Running) {
-		return stepFailed("the server is gone")
+		return stepFailed("PostgreSQL exited")
 	}
 	wanted := w.namesOf(o.step.Rule, o.step.Epoch)
 	switch o.stage {
 	case 0:
 		mark := ha.RuleMark{Epoch: o.step.Epoch, Version: o.step.Rule.Version}
 		if written := x.disk.local.Rule; written != nil && mark.Older(*written) && !planted.OlderVersionApplied.On() {
-			return stepFailed("the rule is older than what was written last")
+			return stepFailed("the sync rule is older than the one last written")
 		}
 		if p.state != ha.Running {
-			return stepFailed("the server does not run")
+			return stepFailed("PostgreSQL is not running")
 		}
 		o.pid = p.pid
 		if written := x.disk.local.Rule; written != nil && *written == mark && planted.NamesNotDurable.On() {
-			o.stage = 8 // they are on disk, it believes
+			o.stage = 8 // assumes that the names reached the disk
 		}
 		return nextStage
-	case 1: // between nobody and somebody waiting, commits are seen to wait first (P4)
+	case 1: // a switch to or from asynchronous commit first requires a visibly blocked commit (P4)
 		s := x.disk.runtimeConfig
 		fromAsync, toAsync := (s.names == namesEmpty || s.syncUnverified) && wanted != namesEmpty, s.names != namesEmpty && wanted == namesEmpty
 		if !fromAsync && !toAsync || planted.CheckpointerNotWaited.On() {
@@ -59,14 +61,14 @@ func (w *World) confirm(h int, o *operation) stageResult {
 	}
 }
 
-// verifyRule is what follows once new sessions show the names.
+// verifyRule runs the stages of confirm that follow once new sessions show the wanted names.
 func (w *World) verifyRule(h int, o *operation, wanted int) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
 	switch o.stage {
 	case 9:
 		if wanted == namesEmpty && p.commitsWait {
-			return repeatAfter(5 * time.Millisecond) // the waiter is not released
+			return repeatAfter(5 * time.Millisecond) // the blocked commit is not released yet
 		}
 		p.waiting = slices.DeleteFunc(p.waiting, func(c waiter) bool { return c.internal })
 		o.lastOldConn = w.connections
@@ -88,13 +90,13 @@ func (w *World) verifyRule(h int, o *operation, wanted int) stageResult {
 	return stepDone
 }
 
-// namesOf is the number of the names of a rule.
+// namesOf returns the index in w.rules of the synchronous_standby_names value for r, adding it if necessary.
 func (w *World) namesOf(r *model.SyncRule, epoch model.Epoch) int {
 	switch {
 	case r.Acks == 0:
 		return namesEmpty
 	case r.Acks > len(r.Standbys):
-		return namesBlocking // after a loss: nobody is left who could acknowledge
+		return namesBlocking // too few standbys are left to acknowledge
 	}
 	epoch = nameEpoch(epoch)
 	for i := len(w.rules) - 1; i > namesBlocking; i-- {
@@ -106,7 +108,7 @@ func (w *World) namesOf(r *model.SyncRule, epoch model.Epoch) int {
 	return len(w.rules) - 1
 }
 
-// setNames writes the names.
+// setNames writes synchronous_standby_names and reloads.
 func (w *World) setNames(h int, o *operation, names int) stageResult {
 	if !w.applyConfig(h, o, func(s *runtimeConfig) {
 		s.previousNames = s.names
@@ -117,7 +119,7 @@ func (w *World) setNames(h int, o *operation, names int) stageResult {
 	return nextStage
 }
 
-// awaitNames waits until a new session shows the names.
+// awaitNames waits until a new session shows the given synchronous_standby_names.
 func (w *World) awaitNames(h int, names int) stageResult {
 	if w.hosts[h].pg.conf.names == names {
 		return nextStage
@@ -125,7 +127,7 @@ func (w *World) awaitNames(h int, names int) stageResult {
 	return repeatAfter(5 * time.Millisecond)
 }
 
-// awaitBlockedCommit has a commit of the agent's own seen waiting; one that returned is replaced.
+// awaitBlockedCommit issues internal commits until one blocks on synchronous replication.
 func (w *World) awaitBlockedCommit(h int) stageResult {
 	p := &w.hosts[h].pg
 	if slices.ContainsFunc(p.waiting, func(c waiter) bool { return c.internal }) {
@@ -139,8 +141,8 @@ func (w *World) awaitBlockedCommit(h int) stageResult {
 	return repeatAfter(5 * time.Millisecond)
 }
 
-// awaitSenders looks for WAL senders that may still go by the old names, and counts the members that have
-// flushed the probe.
+// awaitSenders waits until no WAL sender can still be using the old names and enough standbys have flushed
+// the probe record.
 func (w *World) awaitSenders(h int, o *operation) stageResult {
 	timedOut := !w.within(o, staleSenderTimeout)
 	rule := o.step.Rule
@@ -176,7 +178,8 @@ func (w *World) awaitSenders(h int, o *operation) stageResult {
 	return nextStage
 }
 
-// open lets clients in. When nobody has to acknowledge, the store is asked first.
+// open admits clients. If commits need no acknowledgement, it first verifies the epoch with a linearizable
+// read. It mirrors primarySteps.open in node/instance.
 func (w *World) open(h int, o *operation) stageResult {
 	switch {
 	case o.stage == 0 && o.step.Asks:
@@ -184,10 +187,10 @@ func (w *World) open(h int, o *operation) stageResult {
 			if w.within(o, 5*time.Second) {
 				return repeatAfter(50 * time.Millisecond)
 			}
-			return stepFailed("the store does not answer")
+			return stepFailed("the store is unavailable")
 		}
 		if l := w.raft.latest().leadership; l.Primary != w.hosts[h].agent.self.Incarnation || l.Epoch != o.step.Epoch || l.Phase != model.Steady {
-			return stepFailed("the epoch is over")
+			return stepFailed("the epoch has ended")
 		}
 		return nextStage
 	case o.stage == 0:

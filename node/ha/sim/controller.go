@@ -8,22 +8,22 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// controller is what runs on the server that believes to lead: as node's, it makes a View, decides,
-// checks, and proposes.
+// controller is the failover controller of a server that considers itself Raft leader. It models
+// node/controller.go and must be kept in step with it by hand.
 type controller struct {
-	term        uint64 // the daemon's generation, and how often it was elected
+	term        uint64 // number of elections that this daemon has won
 	tracker     *ha.Memory
-	started     time.Duration // punctual
-	granted     time.Duration // punctual: the last lease
+	started     time.Duration // in observer time
+	granted     time.Duration // last lease grant, in observer time
 	busy        bool
 	proposal    proposal
 	request     *ha.Request
-	requestedAt time.Duration // when the request came
-	tracedWait  string        // as it was told
-	waitReason  string        // why the last decision was none
+	requestedAt time.Duration
+	tracedWait  string // last waitReason written to the trace
+	waitReason  string // Decision.Waiting of the last decision
 }
 
-// becomeRaftLeader makes a server believe that it leads.
+// becomeRaftLeader starts a new controller on x.
 func (x *host) becomeRaftLeader(now time.Duration) {
 	x.leads = true
 	x.heartbeats.Decide()
@@ -31,10 +31,10 @@ func (x *host) becomeRaftLeader(now time.Duration) {
 	x.controller = controller{term: term, tracker: ha.NewMemory(x.heartbeats.Punctual()), started: x.heartbeats.Punctual()}
 }
 
-// The reasons for a look.
+// Arguments of evTick.
 const (
 	tickRegular = 0
-	tickFailed  = 1 // a proposal is known to have failed
+	tickFailed  = 1 // a proposal failed
 	tickChanged = 2
 )
 
@@ -46,7 +46,7 @@ func (w *World) onTick(s int, reason int32, token uint64) {
 		}
 		w.after(ha.Tick, evTick, s, tickRegular, token)
 		x.heartbeats.Tick(w.clock(s))
-		if x.heartbeats.Every = ha.Heartbeat; x.leads { // as node's observer, which others than the leader wake less often
+		if x.heartbeats.Every = ha.Heartbeat; x.leads { // as in node/observer.go, followers tick less often
 			x.heartbeats.Every = ha.Tick
 		}
 	} else if token != x.controller.term {
@@ -65,7 +65,8 @@ func (w *World) onTick(s int, reason int32, token uint64) {
 	w.evaluate(s)
 }
 
-// evaluate is one decision.
+// evaluate builds a view, decides, checks the decision and proposes it. It mirrors controller.evaluate in
+// package node.
 func (w *World) evaluate(s int) {
 	x := &w.hosts[s]
 	c := &x.controller
@@ -83,7 +84,7 @@ func (w *World) evaluate(s int) {
 		v.Members[i].Tags.NoFailover = w.NoFailover == i+1
 	}
 	c.tracker.Complete(&v, x.heartbeats.Punctual(), x.heartbeats.Began())
-	if gaps := x.heartbeats.Silences(); w.raft.leader == s { // nobody else could commit what it learns
+	if gaps := x.heartbeats.Silences(); w.raft.leader == s { // only the real Raft leader can commit new timeouts
 		w.adaptDetection(&v, gaps)
 	}
 	if gone := removable(now.leadership, v.Members); len(gone) > 0 {
@@ -98,7 +99,7 @@ func (w *World) evaluate(s int) {
 		w.finishRequest(s, d)
 	}
 	if err := ha.Check(v, d); err != nil {
-		w.violate("Check refuses a decision: %v", err)
+		w.violate("ha.Check rejected a decision: %v", err)
 		return
 	}
 	for _, incarnation := range d.Ask {
@@ -134,7 +135,8 @@ func (w *World) evaluate(s int) {
 	w.after(w.localDelay(), evCommit, s, 0, c.term)
 }
 
-// adaptDetection keeps what silence of each host means. A leader whose failover is called false must have served somebody.
+// adaptDetection adjusts each host's detection timeout to its heartbeat gaps. It also checks that a failover
+// is classified as false only if the old primary received a standby's reply during the gap.
 func (w *World) adaptDetection(v *ha.View, gaps map[string]time.Duration) {
 	for i := range v.Members {
 		gap := gaps[v.Members[i].Host]
@@ -146,9 +148,9 @@ func (w *World) adaptDetection(v *ha.View, gaps map[string]time.Duration) {
 			w.count("false failover")
 			x := &w.hosts[i]
 			seq := w.hosts[w.raft.leader].heartbeats.Hosts()[x.name].Number
-			late := w.clock(i)-x.sent[seq%uint64(len(x.sent))] > ha.Fresh // a word from before it stood still
+			late := w.clock(i)-x.sent[seq%uint64(len(x.sent))] > ha.Fresh // the heartbeat was sent before the host froze
 			if x.pg.primary && w.now-x.lastReplyAt > gap && !w.oracle.lossAccepted && !w.restored && !late {
-				w.violate("nobody answered %s in a silence of %s, and its failover is called false", v.Members[i].Instance, gap)
+				w.violate("failover of %s classified as false, but no standby replied during the gap of %s", v.Members[i].Instance, gap)
 			}
 		}
 	}
@@ -171,7 +173,7 @@ func (w *World) finishRequest(s int, d ha.Decision) {
 	}
 }
 
-// phaseOf names what a change of leadership is, for the tally.
+// phaseOf returns the Tally.Phases key for a leadership change, or "" if phase and epoch are unchanged.
 func phaseOf(old, next model.Leadership) string {
 	switch {
 	case next.Phase == old.Phase && next.Epoch == old.Epoch:

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Corners change drawn options so that every walk comes where one in a hundred does otherwise: long runs found their last
-// standstills there.
+// Corners maps the name of a corner case to a function that biases options towards it. Unbiased walks reach
+// each of these cases about once in a hundred.
 var Corners = map[string]func(*Options){
 	"full": func(o *Options) {
 		o.add(DiskFull, 10)
@@ -31,12 +31,14 @@ var Corners = map[string]func(*Options){
 	"restored": func(o *Options) { o.add(StoreRestored, 4) },
 }
 
-// CornerOptions are the options of a seed in one of the Corners, or as drawn if there is none of that name.
+// CornerOptions returns RandomOptions(seed) biased towards the named corner. Unknown names and benign walks
+// are left unbiased.
 func CornerOptions(corner string, seed uint64) Options {
 	o := Draw(seed)
 	if change := Corners[corner]; change != nil && !o.Benign {
 		change(&o)
-		o.FaultPeriod, o.FaultInterval = o.FaultPeriod/2, min(o.FaultInterval, time.Second) // what counts is in which state the end of the faults leaves it
+		// Only the state at the end of the faults matters, so a short, dense period is enough.
+		o.FaultPeriod, o.FaultInterval = o.FaultPeriod/2, min(o.FaultInterval, time.Second)
 		o.normalize()
 	}
 	return o

@@ -7,13 +7,13 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// changeSpec changes one thing that the cluster's manifest says about its durability.
+// changeSpec changes one durability setting or removes an instance. It reports whether it could.
 func (w *World) changeSpec() bool {
 	switch w.intN(7) {
 	case 0, 1:
 		w.Acks = w.intN(w.Instances)
 	case 2:
-		w.Strict = !w.Strict && w.Tags == [len(w.Tags)]model.Tags{} // see drawTags
+		w.Strict = !w.Strict && w.Tags == [len(w.Tags)]model.Tags{} // see drawExtended
 	case 3:
 		w.ReadFencing = !w.ReadFencing
 	case 4:
@@ -21,18 +21,17 @@ func (w *World) changeSpec() bool {
 	default:
 		return w.remove(w.intN(w.Instances))
 	}
-	w.tracef(-1, "declared: %d acknowledgements, strict %v, reads fenced %v, lease %v", w.Acks, w.Strict, w.ReadFencing, w.Lease)
+	w.tracef(-1, "spec: acks %d, strict %v, read fencing %v, lease %v", w.Acks, w.Strict, w.ReadFencing, w.Lease)
 	return true
 }
 
-// remove has an instance leave the cluster, as fewer of them are declared: never the leader. As soon as it is gone one more
-// is declared again.
+// remove scales the cluster down by the standby on h. Once the standby is gone, the cluster scales up again.
 func (w *World) remove(h int) bool {
 	now := w.raft.latest()
 	if i := now.instances[h]; w.raft.leader < 0 || now.leadership.Phase != model.Steady || now.leadership.Primary == i.Incarnation || i.Desired == model.DesiredRemoved {
 		return false
 	}
-	w.tracef(h, "its instance is to be removed")
+	w.tracef(h, "instance marked for removal")
 	instances := slices.Clone(now.instances)
 	instances[h].Desired = model.DesiredRemoved
 	w.raft.amend(state{leadership: now.leadership, instances: instances})
@@ -40,8 +39,8 @@ func (w *World) remove(h int) bool {
 	return true
 }
 
-// removable are leaving instances that no rule names any more and whose server is down, or whose host has been silent for
-// long. As node's.
+// removable returns the leaving instances that are in no sync rule and are stopped or long unreachable. It
+// mirrors the removal condition in package node.
 func removable(l model.Leadership, members []ha.Member) (gone []model.Incarnation) {
 	for i := range members {
 		m := &members[i]
@@ -54,7 +53,7 @@ func removable(l model.Leadership, members []ha.Member) (gone []model.Incarnatio
 	return gone
 }
 
-// desiredInstances is how many instances are declared.
+// desiredInstances returns the number of instances that are not being removed.
 func (s *state) desiredInstances() (n int) {
 	for _, i := range s.instances {
 		if i.Desired != model.DesiredRemoved {
@@ -64,7 +63,7 @@ func (s *state) desiredInstances() (n int) {
 	return n
 }
 
-// mode is the declared one.
+// mode returns the mode in the spec.
 func (w *World) mode() model.Mode {
 	if w.Lease {
 		return model.Lease
@@ -72,10 +71,11 @@ func (w *World) mode() model.Mode {
 	return model.Quorum
 }
 
-// usesLeases says whether leaders go by leases in this walk, at times.
+// usesLeases reports whether the cluster may use leases at any point of this walk.
 func (w *World) usesLeases() bool { return w.Lease || w.ReadFencing || w.Changes }
 
-// leaseAcquired says whether a host has held a lease since the cluster went by leases, as node's.
+// leaseAcquired reports whether h has held a lease since the cluster began to use leases. It discards the
+// lease if the cluster no longer uses them.
 func (w *World) leaseAcquired(h int, l model.Leadership) bool {
 	x := &w.hosts[h]
 	if !l.UsesLease() {

@@ -1,6 +1,7 @@
-// Package sim is a world in which the failover protocol runs: hosts, links, an abstract Raft group and
-// a model of PostgreSQL, in virtual time, single-threaded and drawn from one seed. The decisions are
-// those of the code that ships (ha.Decide, ha.Check, ha.Act and what goes with them); an oracle that
-// knows every acknowledged commit holds the invariants of docs/failover.md. DESIGN.md says what is
-// modelled and how to read a failing history.
+// Package sim is a deterministic simulator for the failover protocol. It models hosts, the network, a Raft
+// group and PostgreSQL on one goroutine in virtual time. One run, called a walk, is determined by its seed.
+//
+// Decisions come from the production functions ha.Decide, ha.Check and ha.Act. An oracle that records every
+// acknowledged commit checks the protocol's invariants I1 to I4. DESIGN.md lists them, along with the
+// PostgreSQL behaviors that comments cite as P1 to P12, and explains how to debug a failing seed.
 package sim

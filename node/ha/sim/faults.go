@@ -1,73 +1,75 @@
 package sim
 
-// Fault is one kind of thing that happens to a world.
+// Fault is a kind of failure or operator action that a walk can inject.
 type Fault uint8
 
-// The faults.
+// Reordering the faults changes the walk that each seed produces.
 const (
-	PowerLoss           Fault = iota // a host is gone, and comes back
-	Freeze                           // a host stands still for long
-	ShortFreeze                      // or for a moment
-	DaemonKill                       // a daemon is gone, and comes back
-	DaemonHang                       // or stands still
+	PowerLoss           Fault = iota // a host loses power and later reboots
+	Freeze                           // a host is suspended for up to 17 s
+	ShortFreeze                      // a host is suspended for up to 2 s
+	DaemonKill                       // a daemon is killed and later restarted
+	DaemonHang                       // a daemon is suspended
 	PostgresKill                     // a postmaster is killed
-	CutOneWay                        // one host does not hear another
-	CutPair                          // two hosts do not hear each other
-	Isolate                          // nobody hears a host, or it hears nobody
-	Split                            // two halves do not hear each other
-	SlowHost                         // datagrams to a host are late
-	DiskStall                        // a disk does not flush
-	DiskLoss                         // a disk is gone
-	DataLoss                         // a data directory is
-	ReplayBlock                      // a query holds up replay
-	RaftElection                     // another server leads the group
-	Switchover                       // an operator asks for one
-	Failover                         // by hand
-	LossyFailover                    // by hand, loss accepted
+	CutOneWay                        // a link drops packets in one direction
+	CutPair                          // a link drops packets in both directions
+	Isolate                          // a host loses inbound traffic, outbound traffic or both
+	Split                            // the network splits into two partitions
+	SlowHost                         // datagrams to a host are delayed
+	DiskStall                        // fsync blocks
+	DiskLoss                         // a host reboots with an empty disk
+	DataLoss                         // a data directory is deleted
+	ReplayBlock                      // a query blocks WAL replay
+	RaftElection                     // the Raft group holds an election
+	Switchover                       // an operator requests a switchover
+	Failover                         // an operator requests a failover
+	LossyFailover                    // an operator requests a failover and accepts data loss
 	CommitCancel                     // a waiting commit is cancelled
-	ExternalPromotion                // somebody promotes a standby
-	RestartRequest                   // a restart is ordered
-	Pause                            // no automatic failover for a while
+	ExternalPromotion                // a standby is promoted outside pgctl
+	RestartRequest                   // an operator requests a standby restart
+	Pause                            // automatic failover is paused
 	LostConnection                   // a replication connection breaks
-	DataRollback                     // an older state of a data directory is put back
-	FreezeAll                        // everything stands still for a moment
-	IsolatePair                      // two hosts hear each other only, and the daemon of one is started anew
-	StoreRestored                    // an earlier state of the store is put back
-	SpecChange                       // what its manifest asks for changes
-	DiskFull                         // a disk has no room for a while
-	PartitionedElection              // a server leads the group that has not heard the leader's host for a while
-	RaftDataLoss                     // a server comes back without its copy of the store
-	DaemonKillAll                    // all daemons are gone, and come back
-	SlotLoss                         // somebody drops a member's slot
-	ClockStep                        // a host's wall clock is set
-	WALLoss                          // heartbeats pass, and the log hardly or not at all
-	ReplayPause                      // somebody pauses a standby's replay
-	DataCenterLoss                   // all hosts of a data center lose their power
+	DataRollback                     // a data directory is reverted to an older state
+	FreezeAll                        // all hosts are suspended for up to 2 s
+	IsolatePair                      // two hosts are isolated together and one restarts its daemon
+	StoreRestored                    // the store is restored from a snapshot
+	SpecChange                       // the cluster spec changes
+	DiskFull                         // a disk is temporarily full
+	PartitionedElection              // a server that is cut off from a host becomes Raft leader
+	RaftDataLoss                     // a server restarts without its Raft data
+	DaemonKillAll                    // all daemons are killed and later restarted
+	SlotLoss                         // a replication slot is dropped
+	ClockStep                        // a wall clock jumps
+	WALLoss                          // replication traffic is dropped while heartbeats pass
+	ReplayPause                      // pg_wal_replay_pause is called on a standby
+	DataCenterLoss                   // all hosts of a data center lose power
 	numFaults
 )
 
-// numBaseFaults is how many faults every walk is drawn from; the others come in some of them, so that those without stay as they were.
+// numBaseFaults is the number of faults that drawBase chooses from. drawExtended adds the others.
 const numBaseFaults = StoreRestored
 
+// faultNames are part of the script format and appear in mutations/histories.txt.
 var faultNames = [...]string{
-	"power loss", "freeze", "stun", "daemon killed", "daemon hangs", "postmaster killed", "one-way cut", "pair cut", "isolation",
-	"split", "slow host", "disk stall", "disk lost", "data directory lost", "replay blocked", "server election", "switchover", "failover by hand",
-	"failover with loss", "commit cancelled", "promotion by hand", "restart ordered", "pause", "connection lost", "older data put back", "all stand still", "secession",
-	"store restored", "redeclared", "disk full", "deaf server elected", "server with an empty disk", "all daemons gone", "slot lost",
-	"clock step", "WAL does not pass", "replay paused", "data center lost",
+	"power loss", "freeze", "stun", "daemon killed", "daemon hangs", "postmaster killed", "one-way cut", "pair cut",
+	"isolation", "split", "slow host", "disk stall", "disk lost", "data directory lost", "replay blocked",
+	"server election", "switchover", "failover by hand", "failover with loss", "commit cancelled", "promotion by hand",
+	"restart ordered", "pause", "connection lost", "older data put back", "all stand still", "secession",
+	"store restored", "redeclared", "disk full", "deaf server elected", "server with an empty disk",
+	"all daemons gone", "slot lost", "clock step", "WAL does not pass", "replay paused", "data center lost",
 }
 
-// String is its name.
+// String returns the name of f in scripts and coverage reports.
 func (f Fault) String() string { return faultNames[f] }
 
-// benignFaults are the faults that must not move a leader, alone and however often: of PowerLoss only that of
-// another host.
+// benignFaults must never cause a failover when they occur one at a time (I4). PowerLoss is benign only on
+// hosts other than the primary's.
 var benignFaults = []Fault{
 	PowerLoss, DaemonKill, DaemonHang, RaftElection, LostConnection, CutPair, CutOneWay, FreezeAll, PartitionedElection,
 	RaftDataLoss, DaemonKillAll, SlotLoss, ClockStep,
 }
 
-// Faults are all of them.
+// Faults returns all faults in order.
 func Faults() []Fault {
 	all := make([]Fault, numFaults)
 	for i := range all {

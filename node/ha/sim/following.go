@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// detach makes sure that nothing streams into an instance, nor will after a restart.
+// detach stops replication into the instance, durably. It mirrors standbySteps.detach in node/instance.
 func (w *World) detach(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
@@ -33,7 +33,7 @@ func (w *World) detach(h int, o *operation) stageResult {
 			receiver = -1
 		}
 		if receiver >= 0 {
-			w.endReceiver(receiver) // by pid: a startup process that is busy does not look (P10)
+			w.endReceiver(receiver) // by PID: a blocked startup process ignores reloads (P10)
 		}
 		if p.state == ha.Running && !p.conf.upstream.set && receiver < 0 {
 			w.unblockReplay(h)
@@ -49,7 +49,7 @@ func (w *World) detach(h int, o *operation) stageResult {
 	return stepDone
 }
 
-// unblockReplay ends the queries that hold up replay.
+// unblockReplay cancels the queries that block WAL replay.
 func (w *World) unblockReplay(h int) {
 	if p := &w.hosts[h].pg; p.blocked && !planted.PromiseWaitsForReplay.On() {
 		p.blocked = false
@@ -57,7 +57,8 @@ func (w *World) unblockReplay(h int) {
 	}
 }
 
-// followStep streams from the leader under the epoch's name; the timeline is noted before.
+// followStep records the source's timeline and then streams from the source. It mirrors standbySteps.follow
+// in node/instance.
 func (w *World) followStep(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	switch o.stage {
@@ -85,7 +86,8 @@ func (w *World) followStep(h int, o *operation) stageResult {
 	return stepDone
 }
 
-// rewind makes the log a point of the source's history. An interrupted one ruins the directory.
+// rewind models pg_rewind, which corrupts the data directory if it is interrupted. It mirrors
+// standbySteps.rewind in node/instance.
 func (w *World) rewind(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
@@ -107,15 +109,15 @@ func (w *World) rewind(h int, o *operation) stageResult {
 		if p.rewinding {
 			return stageResult{lost: "an earlier rewind was interrupted"}
 		}
-		if p.rewound { // done, but a crash came before it was noted
+		if p.rewound { // pg_rewind finished, but the daemon crashed before recording that
 			o.stage = 6
 		}
 		return nextStage
-	case 3: // a server that was not shut down in order is started for its recovery
+	case 3: // pg_rewind requires a clean shutdown
 		return w.recoverBeforeRewind(h)
 	case 4:
 		if from < 0 || !w.canConnect(h, from) || !w.hosts[from].pg.primary || w.hosts[from].pg.checkpoint != w.hosts[from].pg.timeline() {
-			return stepFailed("the source cannot be asked")
+			return stepFailed("the source is unavailable")
 		}
 		w.updateLocal(h, func(l *ha.Local) {
 			l.Rewinding, l.Rewound, l.Promise = o.step.Epoch, false, max(l.Promise, o.step.Epoch)
@@ -123,14 +125,14 @@ func (w *World) rewind(h int, o *operation) stageResult {
 		return nextStage
 	case 5:
 		if p.rewinding = true; from < 0 || !w.canConnect(h, from) {
-			return stageResult{lost: "the rewind broke off"}
+			return stageResult{lost: "pg_rewind was interrupted"}
 		}
 		p.wal.corrupt(p.wal.commonPrefix(&w.hosts[from].pg.wal), &w.hosts[from].pg.wal)
 		p.flushed, p.replayed, x.disk.recordedEnd = p.wal.end(), min(p.replayed, p.wal.end()), 0
 		return stageResult{next: true, delay: w.MinRewindTime + time.Duration(50+w.intN(1500))*time.Millisecond}
 	case 6:
 		if from < 0 || !w.canConnect(h, from) || !w.hosts[from].pg.primary {
-			return stageResult{lost: "the rewind broke off"}
+			return stageResult{lost: "pg_rewind was interrupted"}
 		}
 		src := &w.hosts[from].pg
 		left := p.wal.commonPrefix(&src.wal)
@@ -146,7 +148,7 @@ func (w *World) rewind(h int, o *operation) stageResult {
 	return stepDone
 }
 
-// recoverBeforeRewind lets a server read its own log to the end, following nobody, and stops it in order.
+// recoverBeforeRewind replays the local WAL without an upstream and then shuts down cleanly.
 func (w *World) recoverBeforeRewind(h int) stageResult {
 	p := &w.hosts[h].pg
 	switch {
@@ -162,21 +164,22 @@ func (w *World) recoverBeforeRewind(h int) stageResult {
 	return repeatAfter(20 * time.Millisecond)
 }
 
-// promoteStep promotes, closed, to the ordered timeline; older sessions are gone before and after.
+// promoteStep promotes the closed instance to the allocated timeline, terminating client sessions before and
+// after. It mirrors primarySteps.promote in node/instance.
 func (w *World) promoteStep(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
 	if p.state != ha.Running && !p.needsWAL() && o.stage > 0 {
-		return stepFailed("the server is gone")
+		return stepFailed("PostgreSQL exited")
 	}
 	switch o.stage {
 	case 0:
 		if config := x.disk.runtimeConfig; o.substage == 0 && !config.open && config.names == namesBlocking && config.promoted == nil {
-			if p.conf.open { // that came to nothing: its disk was full, or a daemon was killed before it said so
+			if p.conf.open { // a full disk or a daemon crash prevented the reload
 				p.files = w.render(h)
 				w.reload(h)
 			}
-			return nextStage // for a switchover it was closed before
+			return nextStage // already closed for a switchover
 		}
 		if !w.applyConfig(h, o, func(s *runtimeConfig) { s.names, s.upstream, s.open, s.promoted = namesBlocking, target{}, false, nil }) {
 			return repeatAfter(0)
@@ -200,7 +203,7 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 			p.promote = true
 			w.wakeStartup(h, w.localDelay())
 		case p.timeline() >= o.step.Timeline || p.histories.has(o.step.Timeline):
-			return stepFailed("the number cannot be had")
+			return stepFailed("the allocated timeline is already in use")
 		default:
 			for t := p.timeline() + 1; t < o.step.Timeline; t++ {
 				p.histories.add(t) // placeholders
@@ -214,7 +217,7 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 		case !p.primary:
 			return repeatAfter(5 * time.Millisecond)
 		case p.timeline() != o.step.Timeline && !planted.TimelineByPostgres.On():
-			return stepFailed("it took another timeline")
+			return stepFailed("promoted to an unexpected timeline")
 		}
 		return nextStage
 	}
@@ -228,7 +231,8 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 	return stepDone
 }
 
-// reconcileSlots gives every other member its slot and drops those of lives that are gone.
+// reconcileSlots creates the replication slots that step lists and drops all others. It mirrors
+// slotManager.ensure in node/instance.
 func (w *World) reconcileSlots(h int, step ha.Step) {
 	p := &w.hosts[h].pg
 	if p.state != ha.Running {
@@ -244,8 +248,8 @@ func (w *World) reconcileSlots(h int, step ha.Step) {
 	slices.Sort(p.slots)
 }
 
-// maybeReconcile does the upkeep that is not about leadership, while there is nothing else to do, or a rule is being confirmed
-// for long.
+// maybeReconcile models the reconcilers of node/instance. They run at most once a second, while the agent is
+// idle or a preemptible step has taken over a second.
 func (w *World) maybeReconcile(h int, l model.Leadership) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
@@ -266,7 +270,7 @@ func (w *World) maybeReconcile(h int, l model.Leadership) {
 	}
 }
 
-// onCheckpointDone: a checkpoint that was asked for is done.
+// onCheckpointDone completes a requested checkpoint.
 func (w *World) onCheckpointDone(h int) {
 	p := &w.hosts[h].pg
 	if p.primary {

@@ -7,18 +7,18 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A full disk is that of the data, and of what the agent keeps beside them. Some things still fit: a server goes on in a
-// segment that it has recycled, and ends when it needs another one.
+// A full disk affects both the data directory and the agent's state files. Only some writes fail: PostgreSQL
+// keeps running in a recycled WAL segment and exits when it needs a new one.
 
-// fillDisk leaves no room on a host's disk for a while.
+// fillDisk makes the disk of h temporarily full.
 func (w *World) fillDisk(h int) {
 	w.hosts[h].fullUntil = max(w.hosts[h].fullUntil, w.now+w.longDuration())
 }
 
-// outOfSpace says whether something that needs room on a host's disk does not get it now.
+// outOfSpace reports whether a write on h fails. On a full disk, one in three does.
 func (w *World) outOfSpace(h int) bool { return w.hosts[h].fullUntil > w.now && w.intN(3) == 0 }
 
-// failWrite is what becomes of a client's write without room: an error, or the end of the server.
+// failWrite fails a client write on a full disk. Half of such failures crash PostgreSQL.
 func (w *World) failWrite(h int) {
 	if w.intN(2) == 0 {
 		w.count("server ended by a full disk")
@@ -26,11 +26,12 @@ func (w *World) failWrite(h int) {
 	}
 }
 
-// recoveryPollInterval is how often a world is looked at after everything healed.
+// recoveryPollInterval is how often Walk checks for recovery after the faults have ended.
 const recoveryPollInterval = 500 * time.Millisecond
 
-// trackFullDisk notes what can be expected beside a disk that is full for ever. Nothing of its own instance, but that a leader which
-// runs there hands over to one that streams from it. Not to one that was rewound and needs another record to take sessions (P12).
+// trackFullDisk updates the oracle's expectations under PermanentDiskFull. All that is required of the
+// affected instance is that, as a running primary, it switches over to a streaming standby. A rewound standby
+// that needs more WAL to accept connections does not qualify (P12).
 func (w *World) trackFullDisk() {
 	if w.Lasting != FullDisk {
 		return
@@ -50,7 +51,8 @@ func (w *World) trackFullDisk() {
 	}
 }
 
-// deadlineExtended says whether there has been hope only for a short time: what fits on a full disk is luck, and may come late.
+// deadlineExtended reports whether the cluster became recoverable less than RecoveryTimeout ago. Writes to a
+// full disk succeed at random, so that can happen late.
 func (w *World) deadlineExtended() bool {
 	return w.oracle.unrecoverableAt > 0 && w.oracle.unrecoverableAt < w.now && w.now < w.oracle.unrecoverableAt+RecoveryTimeout
 }

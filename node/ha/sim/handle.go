@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// handle lets one event happen, unless whom it concerns is gone; to whoever stands still it happens later.
+// handle dispatches e. Events for a host without power are dropped; those for a suspended host or daemon are
+// postponed.
 func (w *World) handle(e event) {
 	h := int(e.host)
 	x := &w.hosts[h]
@@ -51,7 +52,7 @@ func (w *World) hangEnd(x *host, k eventKind) (until time.Duration) {
 	return 0
 }
 
-// drop forgets an event, with the message that it brings.
+// drop discards e and frees its message, if any.
 func (w *World) drop(e event) {
 	switch e.kind {
 	case evHeartbeatArrives, evSourceRequest, evSourceReply, evGranted, evLease, evFailsafeRequest, evFailsafeReply:
@@ -59,7 +60,7 @@ func (w *World) drop(e event) {
 	}
 }
 
-// deliver says whether an event brings a message, and has a daemon take it.
+// deliver handles e if it carries a message, and reports whether it did.
 func (w *World) deliver(h int, e event) bool {
 	switch e.kind {
 	case evHeartbeatArrives:
@@ -178,7 +179,7 @@ func (w *World) handlePostgres(h int, e event) {
 	}
 }
 
-// onWrite: a client commits somewhere where it is let in.
+// onWrite makes a client commit on a random primary that admits it.
 func (w *World) onWrite() {
 	w.after(w.jitter(w.WriteInterval), evWrite, 0, 0, 0)
 	w.recordWriteAttempt()
@@ -208,7 +209,7 @@ func (w *World) onWrite() {
 	}
 }
 
-// onFlushed: a commit record is on disk; the session waits, if commits do.
+// onFlushed flushes a commit record, then acknowledges the commit or queues it for synchronous replication.
 func (w *World) onFlushed(h, at int) {
 	x := &w.hosts[h]
 	p := &x.pg
@@ -217,7 +218,7 @@ func (w *World) onFlushed(h, at int) {
 		return
 	}
 	if !p.sessions || p.stopping || at <= p.terminated {
-		return // the session was ended meanwhile
+		return // the session has been terminated
 	}
 	c := waiter{id: p.wal.records[at-1].id, position: at}
 	switch {

@@ -10,60 +10,60 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// host is a machine: a daemon, one instance, perhaps a vote in the group.
+// host is a machine with a daemon and at most one instance.
 type host struct {
 	number       int
 	name         string
 	instance     string
 	up           bool
-	daemon       bool          // its process is there
-	frozenUntil  time.Duration // the machine stands still until then
-	hungUntil    time.Duration // the daemon does
-	stalledUntil time.Duration // the disk does not flush until then
-	fullUntil    time.Duration // the disk has no room until then
-	generation   uint64        // of the daemon's process
+	daemon       bool          // the daemon process exists
+	frozenUntil  time.Duration // end of the host's suspension
+	hungUntil    time.Duration // end of the daemon's suspension
+	stalledUntil time.Duration // end of the disk stall
+	fullUntil    time.Duration // end of the disk-full condition
+	generation   uint64        // incremented when the daemon starts or exits
 
-	applied        int           // the version of the state that is known here
-	contactAt      time.Duration // when a server was last heard
-	source         int           // of one that is no server: the server that it follows
-	ready          bool          // the daemon knows what was committed before it started
+	applied        int           // index into raft.versions of the local store copy
+	contactAt      time.Duration // last contact with a server
+	source         int           // server that a non-voting host replicates from
+	ready          bool          // the daemon has caught up with the store since it started
 	agent          agent
 	heartbeatSeq   uint64
-	keepalivesLeft int // so often before the next beat it says that all is as before
+	keepalivesLeft int // before the next full heartbeat
 
-	leads         bool // as a server: believes that it leads the group
+	leads         bool // considers itself Raft leader
 	heartbeats    ha.Hearing
-	lastHeartbeat [8]uint64 // per host: beats come in order or not at all
+	lastHeartbeat [8]uint64 // generation<<32 | sequence by sender, to drop reordered heartbeats
 	controller    controller
 
-	wallOffset time.Duration     // by how much its wall clock is wrong
-	drift      int               // of its clock, in thousandths
-	sent       [64]time.Duration // when beats were sent, by number
+	wallOffset time.Duration     // error of the wall clock
+	drift      int               // clock rate error in thousandths
+	sent       [64]time.Duration // ring of heartbeat send times, by sequence
 	lease      lease
 	guard      guard
 
 	disk disk
 	pg   postgres
 
-	lastReplyAt time.Duration // when anybody that streams from it last answered, or its agent, which does not know, began
+	lastReplyAt time.Duration // last reply from any standby, or the start of the agent
 }
 
-// disk is what an agent keeps of its life, durably.
+// disk holds the state files that the agent keeps beside the data directory.
 type disk struct {
 	local         ha.Local
 	runtimeConfig runtimeConfig
-	recordedEnd   int // a position up to which the log was held once
+	recordedEnd   int // a WAL position once flushed, used to detect rolled-back data
 }
 
-// runtimeConfig is how the instance is to be configured: on disk before it is in force.
+// runtimeConfig is the desired configuration of an instance. It is persisted before it is applied.
 type runtimeConfig struct {
 	names          int
-	previousNames  int  // the names before the last change
-	syncUnverified bool // commits were not seen to wait since the names were empty
+	previousNames  int
+	syncUnverified bool // no commit was seen to block since the names were last empty
 	upstream       target
 	open           bool
 	replayNow      bool
-	started        bool // it was started and not told to stop since
+	started        bool // PostgreSQL is expected to be running
 	promoted       *ha.Promotion
 }
 
@@ -71,7 +71,7 @@ func (p runtimeConfig) render() settings {
 	return settings{names: p.names, upstream: p.upstream, open: p.open, replayNow: p.replayNow}
 }
 
-// render writes the files of a posture.
+// render returns the configuration files for the runtimeConfig of h.
 func (w *World) render(h int) settings {
 	s := w.hosts[h].disk.runtimeConfig.render()
 	if planted.PromiseUndone.On() && !s.upstream.set {
@@ -80,7 +80,7 @@ func (w *World) render(h int) settings {
 	return s
 }
 
-// namesClosed are the names of everybody who is no open leader.
+// namesClosed returns the synchronous_standby_names of every instance except an open primary.
 func namesClosed() int {
 	if planted.StrayOpen.On() {
 		return namesEmpty
@@ -88,7 +88,7 @@ func namesClosed() int {
 	return namesBlocking
 }
 
-// nameEpoch is the epoch in a member's name.
+// nameEpoch returns the epoch to put in a standby's application_name.
 func nameEpoch(epoch model.Epoch) model.Epoch {
 	if planted.NameWithoutEpoch.On() {
 		return 0
@@ -96,7 +96,7 @@ func nameEpoch(epoch model.Epoch) model.Epoch {
 	return epoch
 }
 
-// epochOf is the epoch in the name of a connection, as the agent of its sender's host reads it.
+// epochOf returns the epoch that the agent on h parses from the application_name of c.
 func (w *World) epochOf(h int, c *conn) model.Epoch {
 	if planted.NameWithoutEpoch.On() {
 		return w.localState(h).leadership.Epoch
@@ -113,7 +113,7 @@ func (w *World) newIncarnation(h int) model.Incarnation {
 	return model.Incarnation(fmt.Sprintf("%c%07d", 'a'+h, w.incarnations))
 }
 
-// bootstrap makes the instance's data part of a cluster that has one record.
+// bootstrap creates a data directory whose WAL contains only the record first.
 func (x *host) bootstrap(i model.Instance, first record, leads bool) {
 	x.disk.local = ha.Local{Format: 1, Cluster: cluster, Instance: i.Name, Incarnation: i.Incarnation, SystemID: fmt.Sprint(first.id), Mark: 1}
 	x.disk.runtimeConfig = runtimeConfig{names: namesBlocking}
@@ -124,7 +124,7 @@ func (x *host) bootstrap(i model.Instance, first record, leads bool) {
 	p.files = x.disk.runtimeConfig.render()
 }
 
-// boot starts a machine; its daemon comes with it.
+// boot powers on h and starts its daemon.
 func (w *World) boot(h int) {
 	x := &w.hosts[h]
 	x.up, x.frozenUntil, x.stalledUntil = true, 0, 0
@@ -132,7 +132,7 @@ func (w *World) boot(h int) {
 	w.startDaemon(h)
 }
 
-// startDaemon starts the daemon's process, which remembers only what is on disk.
+// startDaemon starts the daemon with empty in-memory state.
 func (w *World) startDaemon(h int) {
 	x := &w.hosts[h]
 	if !x.up || x.daemon {
@@ -142,7 +142,7 @@ func (w *World) startDaemon(h int) {
 	x.daemon, x.ready, x.hungUntil, x.leads, x.heartbeatSeq, x.keepalivesLeft = true, false, 0, false, 0, 0
 	x.agent, x.heartbeats, x.controller = agent{}, ha.NewHearing(), controller{}
 	x.contactAt = w.now
-	x.applied = max(0, x.applied-w.intN(8)) // what it holds is read again, and may be older than what it knew
+	x.applied = max(0, x.applied-w.intN(8)) // the store copy on disk may lag behind
 	if planted.PromiseForgotten.On() {
 		x.disk.local.Promise = 0
 	}
@@ -159,7 +159,7 @@ func (w *World) startDaemon(h int) {
 	}
 }
 
-// killDaemon kills the daemon's process. PostgreSQL goes on.
+// killDaemon kills the daemon and leaves PostgreSQL running.
 func (w *World) killDaemon(h int) {
 	x := &w.hosts[h]
 	x.daemon, x.leads = false, false
@@ -169,7 +169,7 @@ func (w *World) killDaemon(h int) {
 	}
 }
 
-// powerOff ends everything on a machine at once.
+// powerOff kills all processes on h and discards its volatile state.
 func (w *World) powerOff(h int) {
 	w.killDaemon(h)
 	if s := &w.hosts[h].disk.runtimeConfig; planted.NamesNotDurable.On() {
@@ -179,7 +179,7 @@ func (w *World) powerOff(h int) {
 	w.exitPostgres(h, false, true)
 }
 
-// onDaemonStart: the daemon waits until it knows everything that was committed before it started.
+// onDaemonStart starts the agent once the daemon has caught up with the store.
 func (w *World) onDaemonStart(h int) {
 	x := &w.hosts[h]
 	if !w.linearize(h) && !skipsStartupSync() {
@@ -190,12 +190,12 @@ func (w *World) onDaemonStart(h int) {
 	w.ensureAgent(h)
 }
 
-// skipsStartupSync says whether a daemon begins with whatever it holds.
+// skipsStartupSync reports whether a mutation lets the daemon start from a stale store copy.
 func skipsStartupSync() bool {
 	return planted.PromiseForgotten.On() || planted.PromiseFollowsOlder.On() || planted.OlderVersionApplied.On()
 }
 
-// ensureAgent keeps an agent for the life that is assigned to this host.
+// ensureAgent starts an agent for the incarnation assigned to h, unless one is running.
 func (w *World) ensureAgent(h int) {
 	x := &w.hosts[h]
 	if !x.daemon || !x.ready || h >= w.Instances {
@@ -216,7 +216,7 @@ func (w *World) ensureAgent(h int) {
 	w.wake(h, w.localDelay())
 }
 
-// setAside stops what runs of a former life and keeps it where nobody starts it.
+// setAside stops the previous incarnation and moves its data out of the way.
 func (w *World) setAside(h int, incarnation model.Incarnation) {
 	x := &w.hosts[h]
 	if x.pg.state != ha.Down {
@@ -229,10 +229,10 @@ func (w *World) setAside(h int, incarnation model.Incarnation) {
 	x.disk = disk{runtimeConfig: runtimeConfig{names: namesBlocking}}
 }
 
-// localState is a host's picture of the state.
+// localState returns the possibly stale store copy of h.
 func (w *World) localState(h int) *state { return &w.raft.versions[w.hosts[h].applied] }
 
-// members are the instances as an agent sees them.
+// incarnation returns the incarnation assigned to h, or "".
 func (s *state) incarnation(h int) model.Incarnation {
 	if h >= len(s.instances) {
 		return ""
@@ -240,7 +240,7 @@ func (s *state) incarnation(h int) model.Incarnation {
 	return s.instances[h].Incarnation
 }
 
-// hostOf finds the host of a life in the present assignments, or -1.
+// hostOf returns the host that incarnation is assigned to, or -1.
 func (s *state) hostOf(incarnation model.Incarnation) int {
 	return slices.IndexFunc(s.instances, func(i model.Instance) bool { return i.Incarnation == incarnation && incarnation != "" })
 }

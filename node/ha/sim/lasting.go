@@ -7,40 +7,40 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// PermanentFault is what is wrong with one host for ever when everything else heals: the cluster has to write again
-// without it.
+// PermanentFault is a failure of one host that begins when all other faults end. The cluster must accept
+// writes again despite it.
 type PermanentFault uint8
 
-// What lasts.
+// The permanent faults.
 const (
 	Nothing             PermanentFault = iota
-	PermanentPowerLoss                 // it has no power
-	PermanentDaemonLoss                // its daemon does not run; PostgreSQL does
-	PermanentDiskStall                 // its disk does not flush
-	StuckPromotion                     // its server cannot be promoted
-	NoWALSenders                       // nobody can stream from its server
-	BusyReplay                         // it has no power, and queries hold up the replay of all others, again and again
+	PermanentPowerLoss                 // the host is powered off
+	PermanentDaemonLoss                // the daemon is down while PostgreSQL runs
+	PermanentDiskStall                 // fsync never returns
+	StuckPromotion                     // promotion never completes
+	NoWALSenders                       // replication connections to the host fail
+	BusyReplay                         // the host is powered off and queries block replay on all standbys
 	numBasePermanent
-	FullDisk PermanentFault = numBasePermanent // its disk has no room
+	FullDisk PermanentFault = numBasePermanent // the disk stays full
 )
 
-// injectPermanent breaks the host that does not heal: mostly the leader's.
+// injectPermanent applies the permanent fault, preferring the primary's host.
 func (w *World) injectPermanent() {
 	if w.Lasting == Nothing {
 		return
 	}
-	w.raft.wiped = 0 // I3 is promised only with most servers
+	w.raft.wiped = 0 // I3 requires a Raft quorum
 	h := w.victim()
 	if w.Lasting == StuckPromotion || h >= w.Instances {
 		h = w.intN(w.Instances)
 	}
 	if l := &w.raft.latest().leadership; w.Lasting == NoWALSenders && h == w.raft.latest().hostOf(l.Primary) {
-		h = (h + 1) % w.Instances // a strict leader that nobody can follow waits, and has not failed
+		h = (h + 1) % w.Instances // a strict primary without standbys blocks by design
 	}
 	w.broken = h + 1
-	w.tracef(h, "is broken for ever: %d", w.Lasting)
+	w.tracef(h, "permanent fault %d", w.Lasting)
 	switch w.Lasting {
-	case StuckPromotion, NoWALSenders: // it is only seen when another one has to lead
+	case StuckPromotion, NoWALSenders: // these matter only in a failover, so force one
 		primary := w.raft.latest().hostOf(w.raft.latest().leadership.Primary)
 		if primary >= 0 && primary != h && w.Instances > 2 && w.hosts[primary].up {
 			w.powerOff(primary)
@@ -56,20 +56,21 @@ func (w *World) injectPermanent() {
 		w.hosts[h].stalledUntil = w.now + time.Hour
 	}
 	for o := range w.hosts {
-		if p := &w.hosts[o].pg; w.Lasting == BusyReplay && !p.primary && p.state == ha.Running && !p.detached { // that was started without delays for queries
+		// An instance that was started detached does not delay replay for queries.
+		if p := &w.hosts[o].pg; w.Lasting == BusyReplay && !p.primary && p.state == ha.Running && !p.detached {
 			p.blocked = true
 		}
 	}
 }
 
-// permanentlyDown says whether nothing can be expected of a host.
+// permanentlyDown reports whether a permanent fault makes h unusable.
 func (w *World) permanentlyDown(h int) bool {
 	return w.poweredOff == h+1 || w.broken == h+1 && (w.Lasting == PermanentPowerLoss || w.Lasting == BusyReplay || w.Lasting == PermanentDiskStall || w.Lasting == FullDisk || w.Lasting == PermanentDaemonLoss)
 }
 
-// heal ends everything bad, and nothing bad follows.
+// heal ends all temporary faults, stops injecting new ones and applies the permanent fault.
 func (w *World) heal() {
-	w.tracef(-1, "everything heals")
+	w.tracef(-1, "all temporary faults end")
 	w.Faults = nil
 	for h := range w.hosts {
 		x := &w.hosts[h]

@@ -9,40 +9,41 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// lease is what a host may count on: until then, on its own clock. It outlives the daemon, not the host.
+// lease is a primary's lease, which expires on the host's clock. It survives a daemon restart but not a
+// reboot.
 type lease struct {
 	epoch model.Epoch
 	until time.Duration
 }
 
-// guard is the dead-man switch of a host: it runs beside the daemon.
+// guard models the process that kills PostgreSQL when the lease expires, independently of the daemon.
 type guard struct {
 	armed bool
 	until time.Duration // on the host's clock
 }
 
-// failsafeState is what an agent knows about who lets its leader go on; volatile.
+// failsafeState is an agent's in-memory state for failsafe checks. See node/failsafe.go.
 type failsafeState struct {
-	grantedAt time.Duration // on the host's clock, when it last let a leader go on
+	grantedAt time.Duration // when this standby last extended a primary's lease, on the host's clock
 	renounced model.Epoch
 	round     uint64
-	sent      time.Duration       // of the round under way
-	missing   []model.Incarnation // who has not agreed yet
+	sent      time.Duration       // start of the current round
+	missing   []model.Incarnation // standbys that have not agreed yet
 }
 
-// clock is a host's clock: it runs fast or slow by a little.
+// clock returns the monotonic clock of h, including drift.
 func (w *World) clock(h int) time.Duration {
 	return w.now + w.now/1000*time.Duration(w.hosts[h].drift)
 }
 
-// drawDrift draws by how much, in thousandths: two hosts differ by less over a lease than its margin.
+// drawDrift picks a clock drift of at most 4%, which the lease's safety margin covers.
 func (w *World) drawDrift(h int) {
 	if w.usesLeases() {
 		w.hosts[h].drift = min(max(w.intN(121)-60, -40), 40)
 	}
 }
 
-// leaseLeft is what is left of the lease of a host's instance.
+// leaseLeft returns the remaining lease time of h. It is not positive if there is no valid lease.
 func (w *World) leaseLeft(h int, epoch model.Epoch) time.Duration {
 	if l := w.hosts[h].lease; l.epoch != 0 && l.epoch <= epoch {
 		return l.until - w.clock(h)
@@ -50,7 +51,7 @@ func (w *World) leaseLeft(h int, epoch model.Epoch) time.Duration {
 	return 0
 }
 
-// renewLease moves the end of a lease, and the guard's deadline with it.
+// renewLease extends the lease and the guard's deadline. It never shortens a lease within an epoch.
 func (w *World) renewLease(h int, epoch model.Epoch, until time.Duration) {
 	x := &w.hosts[h]
 	if x.lease.epoch > epoch || x.lease.epoch == epoch && x.lease.until >= until {
@@ -62,17 +63,18 @@ func (w *World) renewLease(h int, epoch model.Epoch, until time.Duration) {
 	}
 }
 
-// runGuard lets the guard of a host act: it is as quick as the server that it ends.
+// runGuard kills PostgreSQL if the guard's deadline has passed. It runs before every event on h, so the guard
+// is never slower than PostgreSQL.
 func (w *World) runGuard(h int) {
 	x := &w.hosts[h]
 	if x.guard.armed && x.up && x.frozenUntil <= w.now && x.pg.pid != 0 && w.clock(h) >= x.guard.until {
-		w.tracef(h, "the guard kills its server")
+		w.tracef(h, "the guard kills PostgreSQL")
 		w.count("killed by its guard")
 		w.exitPostgres(h, false, false)
 	}
 }
 
-// onGrant: a server that believes to lead looks who asked for a lease, then asks a majority whether it leads.
+// onGrant starts a lease grant for a primary with a recent heartbeat by verifying Raft leadership.
 func (w *World) onGrant(s int) {
 	x := &w.hosts[s]
 	w.after(ha.Heartbeat, evGrant, s, 0, x.generation)
@@ -93,7 +95,7 @@ func (w *World) onGrant(s int) {
 	w.after(w.latency()+w.latency(), evGranted, s, w.post(message{from: int8(s), to: int8(h), generation: number >> 32, seq: number & (1<<32 - 1), epoch: uint64(r.Epoch)}), x.controller.term)
 }
 
-// onGranted: the majority has answered, or has not.
+// onGranted sends the lease if a quorum confirmed the Raft leadership and the epoch is unchanged.
 func (w *World) onGranted(s int, at int32, term uint64) {
 	m := w.take(at)
 	x := &w.hosts[s]
@@ -110,7 +112,7 @@ func (w *World) onGranted(s int, at int32, term uint64) {
 	w.sendDatagram(evLease, m)
 }
 
-// onLease: a renewal arrives. It holds from when it was asked for.
+// onLease applies a lease grant. The lease counts from when the heartbeat that requested it was sent.
 func (w *World) onLease(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
@@ -124,7 +126,8 @@ func (w *World) onLease(h int, at int32) {
 	w.renewLease(h, model.Epoch(m.epoch), from+ha.LeaseTime)
 }
 
-// onFailsafe: a leader by lease tells its members that they will be asked, and asks them when no renewal came.
+// onFailsafe registers a primary with its standbys and, if its lease renewal is overdue, asks them to extend
+// the lease.
 func (w *World) onFailsafe(h int) {
 	x := &w.hosts[h]
 	w.after(ha.Heartbeat, evFailsafe, h, 0, x.generation)
@@ -153,7 +156,8 @@ func (w *World) onFailsafe(h int) {
 	}
 }
 
-// onFailsafeRequest: a member notes that it will be asked, and agrees or does not.
+// onFailsafeRequest records the requesting primary on a standby, and replies if the standby agrees to an
+// extension.
 func (w *World) onFailsafeRequest(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
@@ -174,7 +178,7 @@ func (w *World) onFailsafeRequest(h int, at int32) {
 	}
 }
 
-// onFailsafeReply: when all have agreed, the lease holds from before they were asked.
+// onFailsafeReply renews the lease once all standbys have agreed, counting from the start of the round.
 func (w *World) onFailsafeReply(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
@@ -189,7 +193,8 @@ func (w *World) onFailsafeReply(h int, at int32) {
 	}
 }
 
-// initialFailsafeTime is when an agent that just started may have let a leader go on: it does not know.
+// initialFailsafeTime returns the grantedAt of a new agent, which must assume that its predecessor has just
+// extended a lease.
 func (w *World) initialFailsafeTime(h int) time.Duration {
 	if planted.VouchForgotten.On() {
 		return -time.Hour
@@ -197,7 +202,7 @@ func (w *World) initialFailsafeTime(h int) time.Duration {
 	return w.clock(h)
 }
 
-// setGuard carries out what concerns the guard.
+// setGuard executes ha.Arm and ha.Disarm.
 func (w *World) setGuard(h int, step ha.Step) stageResult {
 	x := &w.hosts[h]
 	x.guard = guard{armed: step.Do == ha.Arm, until: x.lease.until}

@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// injectExtended is what happens to servers of the store, data centers, slots, clocks, replay and the log on its way. It says whether that could happen.
+// injectExtended applies the faults from RaftDataLoss on and reports whether f was applicable.
 func (w *World) injectExtended(f Fault, h int) bool {
 	switch f {
 	case RaftDataLoss:
@@ -33,7 +33,8 @@ func (w *World) injectExtended(f Fault, h int) bool {
 	return true
 }
 
-// pauseReplay is pg_wal_replay_pause. No agent ends that, but by a promotion or a restart; its receiver goes on acknowledging.
+// pauseReplay models pg_wal_replay_pause. The WAL receiver keeps acknowledging. An agent ends the pause only
+// by a promotion or restart.
 func (w *World) pauseReplay(h int) bool {
 	p := &w.hosts[h].pg
 	if p.primary || p.promote || p.state != ha.Running {
@@ -51,8 +52,8 @@ func (w *World) resumeReplay(h int) {
 	}
 }
 
-// wipeServer takes its copy of the store from a server. It comes back as another one, without a vote, so that both others are
-// needed meanwhile. One at a time: two would end the group, and what a recovery makes of that is a restored store.
+// wipeServer deletes a server's Raft data. It rejoins as a non-voter, so a quorum needs both other servers
+// until readmit. Only one is wiped at a time: losing two requires a recovery, which StoreRestored covers.
 func (w *World) wipeServer(s int) bool {
 	if s >= servers || w.raft.wiped != 0 {
 		return false
@@ -64,7 +65,7 @@ func (w *World) wipeServer(s int) bool {
 	return true
 }
 
-// readmit gives it a vote once it has the state, as raftstore's AddServer does.
+// readmit makes a wiped server a voter once it has caught up, like raftstore's AddServer.
 func (w *World) readmit(s int) {
 	if w.raft.wiped != s+1 {
 		return
@@ -77,7 +78,7 @@ func (w *World) readmit(s int) {
 	w.raft.wiped = 0
 }
 
-// dropSlot drops one of a server's slots, and ends the WAL sender that has it.
+// dropSlot drops a random replication slot on h and terminates its WAL sender.
 func (w *World) dropSlot(h int) bool {
 	p := &w.hosts[h].pg
 	if p.state != ha.Running || len(p.slots) == 0 {
@@ -93,8 +94,9 @@ func (w *World) dropSlot(h int) bool {
 	return true
 }
 
-// stepClock sets a wall clock. Daemons read none, PostgreSQL does: it stamps a standby's answers with it, and commits that
-// wait look younger when it is set back. Older they do not look, since the agent counts for itself.
+// stepClock steps the wall clock of h. Only PostgreSQL reads it, for reply times and the age of waiting
+// commits. A backward step makes those commits appear younger. A forward step does not age them, because the
+// agent also times the wait itself.
 func (w *World) stepClock(h int, by time.Duration) {
 	w.hosts[h].wallOffset += by
 	for _, c := range w.hosts[h].pg.waiting {

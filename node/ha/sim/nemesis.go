@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// relents are faults that end: which, and for whom.
+// Arguments of evRepair.
 const (
 	repairPower = iota
 	repairDaemon
@@ -21,11 +21,12 @@ const (
 	repairReplayPause
 )
 
-// shortDuration and long draw how long something lasts.
+// shortDuration returns a random fault duration between 0.1 s and 2 s.
 func (w *World) shortDuration() time.Duration {
 	return time.Duration(100+w.intN(1900)) * time.Millisecond
 }
 
+// longDuration returns a random fault duration between 0.1 s and 17 s.
 func (w *World) longDuration() time.Duration {
 	if w.intN(3) == 0 {
 		return w.shortDuration()
@@ -33,7 +34,8 @@ func (w *World) longDuration() time.Duration {
 	return time.Duration(2000+w.intN(15000)) * time.Millisecond
 }
 
-// maybeScheduleFault lets something bad happen soon after a phase began: that is when it matters.
+// maybeScheduleFault schedules an extra fault with probability 1/3. It is called on leadership changes, when
+// the protocol is most exposed.
 func (w *World) maybeScheduleFault() {
 	defer w.useRNG(&w.faultRNG)()
 	if w.intN(3) == 0 {
@@ -41,11 +43,11 @@ func (w *World) maybeScheduleFault() {
 	}
 }
 
-// victim is a host; the leader's, or the last one's, more often than chance would have it.
+// victim picks a host for a fault, favoring the current or previous primary's.
 func (w *World) victim() int {
 	l := &w.raft.latest().leadership
 	if primary := w.raft.latest().hostOf(l.Primary); w.Benign && w.Faults[0] == PowerLoss && primary >= 0 {
-		return (primary + 1 + w.intN(len(w.hosts)-1)) % len(w.hosts) // anybody else
+		return (primary + 1 + w.intN(len(w.hosts)-1)) % len(w.hosts) // any other host
 	}
 	switch w.intN(5) {
 	case 0, 1:
@@ -60,13 +62,12 @@ func (w *World) victim() int {
 	return w.intN(len(w.hosts))
 }
 
-// onNemesis lets one bad thing happen. Sometimes the next follows on its heels. Beside the chain of those
-// (chained), one may be provoked by a change of the leadership.
+// onNemesis injects a random fault. If chained is set, it also schedules the next one.
 func (w *World) onNemesis(chained bool) {
 	if len(w.Faults) == 0 || w.Script != nil {
 		return
 	}
-	if w.Benign && !w.fullyRedundant() { // what went before still shows: nobody promised that two faults move nobody
+	if w.Benign && !w.fullyRedundant() { // I4 does not cover overlapping faults
 		w.after(time.Second, evNemesis, 0, 0, 0)
 		return
 	}
@@ -74,7 +75,7 @@ func (w *World) onNemesis(chained bool) {
 	if chained {
 		next := w.jitter(w.FaultInterval)
 		switch {
-		case w.Benign: // one after the other has ended
+		case w.Benign: // longer than any fault lasts
 			next = 18*time.Second + w.shortDuration()
 		case w.intN(4) == 0:
 			next /= 20
@@ -86,13 +87,13 @@ func (w *World) onNemesis(chained bool) {
 	w.inject(s)
 }
 
-// fullyRedundant says whether all standbys are waited for, and stream.
+// fullyRedundant reports whether all standbys are streaming and in the sync rule.
 func (w *World) fullyRedundant() bool {
 	l := &w.raft.latest().leadership
 	return l.Phase == model.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1 && w.missingStandby(w.raft.latest().hostOf(l.Primary), *l) < 0
 }
 
-// applyFault says whether the fault could happen.
+// applyFault applies f to h and reports whether it was applicable.
 func (w *World) applyFault(f Fault, h int) bool {
 	x := &w.hosts[h]
 	if f <= SlowHost || f == LostConnection {
@@ -132,11 +133,12 @@ func (w *World) applyFault(f Fault, h int) bool {
 		if len(p.waiting) == 0 || p.waiting[0].internal {
 			return false
 		}
-		ordered := x.disk.local.Mark >= p.timeline() // who promotes by hand does not wait until its agent has ended the sessions
+		// An external promotion does not wait for the agent to terminate sessions, so it is exempt.
+		ordered := x.disk.local.Mark >= p.timeline()
 		if l := &w.raft.latest().leadership; l.Phase == model.Promoting && l.Primary == p.incarnation && p.primary && !p.conf.open && ordered {
-			w.violate("I2: %s, which is being promoted, tells an older session of commit %d", p.incarnation, p.waiting[0].id)
+			w.violate("I2: %s reported commit %d to an old session during promotion", p.incarnation, p.waiting[0].id)
 		}
-		p.waiting = append(p.waiting[:0:0], p.waiting[1:]...) // the client is told, with a warning (P9)
+		p.waiting = append(p.waiting[:0:0], p.waiting[1:]...) // the client sees success with a warning (P9)
 	case ExternalPromotion:
 		p := &x.pg
 		if p.primary || p.state != ha.Running {
@@ -163,7 +165,7 @@ func (w *World) applyFault(f Fault, h int) bool {
 	return true
 }
 
-// applyHostFault is what happens to machines, processes and links.
+// applyHostFault applies a host, process or network fault and reports whether it was applicable.
 func (w *World) applyHostFault(f Fault, h int) bool {
 	x := &w.hosts[h]
 	if !x.up && f <= PostgresKill {
@@ -176,7 +178,8 @@ func (w *World) applyHostFault(f Fault, h int) bool {
 		w.powerOff(h)
 		w.after(w.longDuration(), evRepair, h, repairPower, 0)
 	case Freeze:
-		x.frozenUntil = max(x.frozenUntil, w.now+w.longDuration()) // never shorter: what was to happen meanwhile waits for the end
+		// Never shorten a freeze: events have already been postponed to its end.
+		x.frozenUntil = max(x.frozenUntil, w.now+w.longDuration())
 	case ShortFreeze:
 		x.frozenUntil = max(x.frozenUntil, w.now+w.shortDuration())
 	case DaemonKill:
@@ -223,14 +226,14 @@ func (w *World) applyHostFault(f Fault, h int) bool {
 	return true
 }
 
-// cutLink cuts a link for a while, in one direction or in both.
+// cutLink temporarily cuts a link in one or both directions.
 func (w *World) cutLink(from, to int, both bool) {
 	w.cut[from][to] = true
 	w.cut[to][from] = w.cut[to][from] || both
 	w.after(w.longDuration(), evRepair, from, repairLink, uint64(to))
 }
 
-// electPartitioned has a server elected soon that does not hear this host.
+// electPartitioned cuts the link from h to a random server and schedules that server's election.
 func (w *World) electPartitioned(h int) bool {
 	s := w.intN(servers)
 	if s == h {
@@ -241,7 +244,7 @@ func (w *World) electPartitioned(h int) bool {
 	return true
 }
 
-// isolatePair cuts two hosts off together.
+// isolatePair cuts two hosts off from all others and restarts the daemon of the second.
 func (w *World) isolatePair(h, with int) bool {
 	if h == with || !w.hosts[with].up {
 		return false
@@ -258,11 +261,11 @@ func (w *World) isolatePair(h, with int) bool {
 	return true
 }
 
-// loseData loses a disk, or the data directory on it.
+// loseData applies DiskLoss or DataLoss.
 func (w *World) loseData(f Fault, h int) bool {
 	x := &w.hosts[h]
 	if h >= w.Instances || !x.up || w.oracle.disksLost >= w.Acks {
-		return false // more than what the rule promises to survive proves nothing
+		return false // stay within the losses that the sync rule tolerates
 	}
 	w.oracle.disksLost++
 	if f == DiskLoss {
@@ -276,7 +279,8 @@ func (w *World) loseData(f Fault, h int) bool {
 	return true
 }
 
-// rollBackData replaces a data directory by what it was some time ago, in a snapshot say, with its life.
+// rollBackData reverts a data directory to an earlier state of the same incarnation, as restoring a file
+// system snapshot would.
 func (w *World) rollBackData(h int) bool {
 	x := &w.hosts[h]
 	p := &x.pg
@@ -292,7 +296,7 @@ func (w *World) rollBackData(h int) bool {
 	return true
 }
 
-// onRepair ends what does not last.
+// onRepair ends a temporary fault.
 func (w *World) onRepair(e event) {
 	h := int(e.host)
 	x := &w.hosts[h]

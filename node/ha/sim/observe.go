@@ -9,9 +9,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-const walWaitThreshold = 3 * time.Second // as cmd's
+const walWaitThreshold = 3 * time.Second // as in node/instance
 
-// observe is one look at an instance, as cmd's localServer does it.
+// observe returns the state of the instance on h. It mirrors observer.observe in node/instance.
 func (w *World) observe(h int) ha.Observed {
 	x := &w.hosts[h]
 	a, p, d := &x.agent, &x.pg, &x.disk
@@ -51,10 +51,10 @@ func (w *World) observe(h int) ha.Observed {
 		}
 		o.Progress = uint64(p.replayed)
 		if a.op.active && (a.op.step.Do == ha.Rewind || a.op.step.Do == ha.CopyData) && x.stalledUntil <= w.now {
-			o.Progress += uint64(w.now / time.Second) // bytes that are read and written
+			o.Progress += uint64(w.now / time.Second) // stands for bytes of I/O
 		}
 		if p.state == ha.Down && p.wal.end() < d.recordedEnd && !planted.IncarnationKept.On() {
-			o.Trouble = "an older state of it was put back"
+			o.Trouble = "the data directory was rolled back"
 		}
 		o.Open = o.Open && o.State != ha.Down
 		return o
@@ -76,7 +76,8 @@ func (w *World) observe(h int) ha.Observed {
 	return o
 }
 
-// observeStarved: a standby that waits for more log is asked for nothing; after a while its files are read instead.
+// observeWALWait handles a standby that cannot be queried because it needs more WAL to accept connections. It
+// counts as running once its WAL files have been scanned.
 func (w *World) observeWALWait(h int, o *ha.Observed) {
 	a, p := &w.hosts[h].agent, &w.hosts[h].pg
 	switch {
@@ -108,7 +109,7 @@ func (w *World) observeStandby(h int, o *ha.Observed) {
 	}
 	switch {
 	case !x.disk.runtimeConfig.upstream.set:
-		o.Upstream = "" // what is in force counts: what was written last may not have reached the server
+		o.Upstream = "" // report the loaded setting, which may lag behind the files
 		if p.conf.upstream.set {
 			o.Upstream = w.memberName(h, p.conf.upstream)
 		}
@@ -148,7 +149,7 @@ func (w *World) observePrimary(h int, o *ha.Observed) {
 	o.Unbroken = a.promotedPID == p.pid && !x.disk.runtimeConfig.syncUnverified
 }
 
-// sendersOf are the members that stream from a server.
+// sendersOf returns the WAL senders on h, sorted by incarnation.
 func (w *World) sendersOf(h int) (senders []ha.Sender) {
 	for i := range w.conns {
 		if c := &w.conns[i]; c.sending && int(c.up) == h {
@@ -164,7 +165,7 @@ func (w *World) sendersOf(h int) (senders []ha.Sender) {
 	return senders
 }
 
-// longestWait is that of the commits of a server, as its clock has it.
+// longestWait returns the age of the oldest waiting commit by PostgreSQL's clock.
 func (w *World) longestWait(p *postgres) time.Duration {
 	for _, c := range p.waiting {
 		if since := w.oracle.waitingSince(c.id); since <= w.now {

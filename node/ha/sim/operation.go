@@ -9,16 +9,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// operation is a step under way. It goes on in small parts, each of which is one thing that is done
-// before anything else can happen: between any two of them the daemon may die, the epoch may change,
-// PostgreSQL may go. The parts are those of cmd's localServer, in its order.
+// operation is a step in progress. It advances in atomic stages; between any two, the daemon or PostgreSQL
+// may crash or the epoch may change. The stages follow the order of I/O in node/instance and must be kept in
+// step with it by hand.
 type operation struct {
 	active     bool
 	ended      bool
 	failed     string
 	id         uint64
 	began      time.Duration
-	corrected  ha.Local // what a stop or a pledge leaves of the mark
+	corrected  ha.Local // local state that a stop or promise persists
 	step       ha.Step
 	leadership model.Leadership
 	source     *ha.Source
@@ -26,20 +26,20 @@ type operation struct {
 	restart    uint64
 
 	stage       int
-	substage    int // of the part
+	substage    int // progress within applyConfig
 	deadline    time.Duration
 	pid         uint64
-	probe       int    // the position that proves a rule
-	lastOldConn uint64 // connections up to this one may go by other names
+	probe       int    // WAL position that standbys must flush to confirm a sync rule
+	lastOldConn uint64 // connections up to this ID may use old synchronous_standby_names
 }
 
-// stageResult is what a part of a step says.
+// stageResult is the outcome of one stage. The zero value repeats the stage.
 type stageResult struct {
-	next   bool          // the part is done
-	done   bool          // the step is
-	failed string        // why it failed
-	lost   string        // why only a fresh copy helps
-	delay  time.Duration // look again after that
+	next   bool          // the stage is complete
+	done   bool          // the whole step is complete
+	failed string        // error message
+	lost   string        // reason that the instance must be reinitialized
+	delay  time.Duration // minimum time before the operation continues
 }
 
 var (
@@ -51,7 +51,7 @@ func repeatAfter(d time.Duration) stageResult { return stageResult{delay: d} }
 
 func stepFailed(reason string) stageResult { return stageResult{failed: reason} }
 
-// onOp lets the step under way go on by one part.
+// onOp runs one stage of the current operation.
 func (w *World) onOp(h int, id uint64) {
 	o := &w.hosts[h].agent.op
 	if !o.active || o.id != id || o.ended {
@@ -81,9 +81,10 @@ func (w *World) onOp(h int, id uint64) {
 	w.wake(h, 0)
 }
 
+// execute dispatches on the step's action. It mirrors executor.execute in node/instance.
 func (w *World) execute(h int, o *operation) stageResult {
 	if creating := o.step.Do == ha.Initialize || o.step.Do == ha.CopyData; !creating && !w.hosts[h].pg.exists {
-		return stepFailed("its data is gone")
+		return stepFailed("the data directory is missing")
 	}
 	switch o.step.Do {
 	case ha.Initialize:
@@ -100,7 +101,7 @@ func (w *World) execute(h int, o *operation) stageResult {
 		return w.detach(h, o)
 	case ha.ReadLog:
 		if !w.hosts[h].pg.needsWAL() {
-			return stepFailed("it has more log by now, or too little for its data")
+			return stepFailed("the standby received more WAL or is not yet consistent")
 		}
 		w.hosts[h].agent.scannedPID = w.hosts[h].pg.pid
 		return stepDone
@@ -127,7 +128,8 @@ func (w *World) execute(h int, o *operation) stageResult {
 	return stepDone
 }
 
-// applyConfig takes a posture: on disk, in the server's files, read by the server.
+// applyConfig changes the runtimeConfig over three calls: persist it, write the configuration files, reload.
+// It reports whether it has finished.
 func (w *World) applyConfig(h int, o *operation, change func(*runtimeConfig)) bool {
 	x := &w.hosts[h]
 	switch o.substage {
@@ -143,7 +145,7 @@ func (w *World) applyConfig(h int, o *operation, change func(*runtimeConfig)) bo
 	return false
 }
 
-// within says whether a wait that begins now may go on.
+// within reports whether less than limit has passed since its first call in this stage.
 func (w *World) within(o *operation, limit time.Duration) bool {
 	if o.deadline == 0 {
 		o.deadline = w.now + limit
@@ -165,14 +167,14 @@ func (w *World) initialize(h int, o *operation) stageResult {
 	return stepDone
 }
 
-// adopt notes what a directory that was just made is.
+// adopt records the system identifier, timeline and epoch of a new data directory.
 func (w *World) adopt(h int, mark model.Timeline, epoch model.Epoch) {
 	w.updateLocal(h, func(l *ha.Local) {
 		l.SystemID, l.Mark, l.Promise = w.hosts[h].pg.wal.systemID(), max(l.Mark, mark), max(l.Promise, epoch)
 	})
 }
 
-// updateLocal changes what is kept of the life; it is on disk when it returns.
+// updateLocal durably changes the incarnation's ha.Local.
 func (w *World) updateLocal(h int, change func(*ha.Local)) {
 	x := &w.hosts[h]
 	l := &x.disk.local
@@ -200,12 +202,13 @@ func (w *World) clone(h int, o *operation) stageResult {
 	return stepDone
 }
 
-// canConnect says whether a server takes sessions from a host.
+// canConnect reports whether h can connect to PostgreSQL on host to.
 func (w *World) canConnect(h, to int) bool {
 	peer := &w.hosts[to]
 	return w.reaches(h, to) && w.reaches(to, h) && peer.frozenUntil <= w.now && peer.pg.state == ha.Running && !peer.pg.stopping
 }
 
+// start mirrors startSteps.start in node/instance.
 func (w *World) start(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
@@ -244,11 +247,11 @@ func (w *World) start(h int, o *operation) stageResult {
 	}
 	switch p.state {
 	case ha.Running:
-		w.write(h) // the role of the members
+		w.write(h) // creates the replication role
 		w.flush(h)
 		return stepDone
 	case ha.Down:
-		return stepFailed("Postgres ended while it started")
+		return stepFailed("PostgreSQL exited during startup")
 	}
 	return repeatAfter(20 * time.Millisecond)
 }
@@ -260,12 +263,13 @@ func (w *World) targetOf(h int, o *operation) target {
 	}
 	epoch := nameEpoch(o.step.Epoch)
 	if o.step.Do == ha.CatchUp {
-		epoch = 0 // that is in no rule
+		epoch = 0 // a name that matches no sync rule
 	}
 	return target{set: from >= 0, host: int8(max(from, 0)), epoch: epoch}
 }
 
-// stop stops within the budget, notes where the log ended, and leaves the instance closed.
+// stop shuts PostgreSQL down, records the end of WAL and leaves the instance closed. It mirrors
+// stopSteps.stop in node/instance.
 func (w *World) stop(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
@@ -295,8 +299,8 @@ func (w *World) stop(h int, o *operation) stageResult {
 	return stepDone
 }
 
-// shutdown is fast for a third of the budget, then immediate. A primary ends with a checkpoint that its
-// WAL senders deliver.
+// shutdown tries a fast shutdown for a third of the step's timeout, then an immediate one. A primary writes a
+// shutdown checkpoint, which its WAL senders deliver.
 func (w *World) shutdown(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg
@@ -306,7 +310,9 @@ func (w *World) shutdown(h int, o *operation) stageResult {
 	if p.state == ha.Running && !p.stopping && o.deadline == 0 {
 		w.terminateSessions(h)
 		p.waiting = nil
-		p.stopping, p.sessionsUntil = true, x.stalledUntil // a postmaster syncs "stopping" into its lock file before it tells its children
+		// The postmaster syncs postmaster.pid before it signals its children, so sessions outlast a disk
+		// stall.
+		p.stopping, p.sessionsUntil = true, x.stalledUntil
 		if p.primary {
 			w.write(h)
 			p.checkpoint = p.timeline()
@@ -317,23 +323,23 @@ func (w *World) shutdown(h int, o *operation) stageResult {
 		return nextStage
 	}
 	if w.finishStop(h); p.stopping && p.primary && p.flushed == p.wal.end() {
-		w.recordShutdown(h, o) // WAL senders have yet to deliver it
+		w.recordShutdown(h, o) // before the WAL senders have delivered the checkpoint
 	}
 	return repeatAfter(5 * time.Millisecond)
 }
 
-// recordShutdown notes where the log of a leader that stops in order ends, for others to know.
+// recordShutdown promises the step's epoch and reports where the shutdown checkpoint record begins.
 func (w *World) recordShutdown(h int, o *operation) {
 	x := &w.hosts[h]
 	if o.step.Epoch == 0 || x.agent.stopped != nil && x.agent.stopped.Epoch == o.step.Epoch {
 		return
 	}
 	w.updateLocal(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
-	x.agent.stopped = &ha.Stopped{Epoch: o.step.Epoch, At: x.pg.wal.position(x.pg.wal.end() - 1)} // where the record of its shutdown begins
+	x.agent.stopped = &ha.Stopped{Epoch: o.step.Epoch, At: x.pg.wal.position(x.pg.wal.end() - 1)}
 }
 
-// finishStop ends a server that shuts down, once its WAL senders have delivered everything; PostgreSQL
-// does that by itself.
+// finishStop completes a fast shutdown once the WAL senders have delivered all WAL. It does not depend on the
+// daemon.
 func (w *World) finishStop(h int) {
 	p := &w.hosts[h].pg
 	if !p.stopping || !w.flush(h) {
@@ -362,11 +368,12 @@ func (w *World) promise(h int, o *operation) stageResult {
 	w.updateLocal(h, func(l *ha.Local) {
 		l.Promise, l.Mark, l.Ahead, l.Rewinding, l.Rewound = max(l.Promise, o.step.Epoch), o.corrected.Mark, o.corrected.Ahead, 0, false
 	})
-	w.count("pledge")
+	w.count("promise")
 	return stepDone
 }
 
-// closeStep lets nobody in but the agent and members, and ends the sessions of everybody else.
+// closeStep rejects new clients and terminates existing ones. It mirrors stopSteps.closeToClients in
+// node/instance.
 func (w *World) closeStep(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	if o.stage == 0 {
@@ -379,7 +386,8 @@ func (w *World) closeStep(h int, o *operation) stageResult {
 	return w.drainSessions(h)
 }
 
-// drainSessions ends the sessions of clients until none is seen, nor can come.
+// drainSessions terminates client sessions until PostgreSQL has loaded the configuration that rejects new
+// ones.
 func (w *World) drainSessions(h int) stageResult {
 	w.terminateSessions(h)
 	if p := &w.hosts[h].pg; p.state == ha.Running && p.conf.open {

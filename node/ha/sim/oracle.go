@@ -13,25 +13,25 @@ type ackedCommit struct {
 	id       uint32
 	position int
 	host     int
-	epoch    model.Epoch // under which its server acknowledged
+	epoch    model.Epoch // of the acknowledging instance's sync rule
 }
 
-// oracle knows everything that was promised to clients. It sees the world as nobody in it does.
+// oracle holds the global knowledge needed to check the invariants. The protocol has no access to it.
 type oracle struct {
 	acked          []ackedCommit
-	since          map[uint32]time.Duration // commits that wait
+	since          map[uint32]time.Duration // start time of each waiting commit, by record ID
 	ackerByEpoch   map[model.Epoch]model.Incarnation
 	violation      string
-	lossAccepted   bool              // an operator accepted loss: what was acknowledged before may be missing
-	losslessChoice model.Incarnation // who has everything, as an operator saw who decided after the store was restored
+	lossAccepted   bool              // an operator accepted the loss of earlier commits
+	losslessChoice model.Incarnation // primary chosen after a store restore, if it has every commit
 	lastAckAt      time.Duration
-	disksLost      int // disks
+	disksLost      int
 
-	blockedSince time.Duration // since when a client of a calm walk has waited; 0: none does
-	frozenUntil  time.Duration // everything stands still until then
+	blockedSince time.Duration // start of a client's wait in a benign walk, or 0
+	frozenUntil  time.Duration // end of FreezeAll
 
-	canSwitchFor    time.Duration // for so long a leader without room could have handed over
-	unrecoverableAt time.Duration // when a full disk last left no hope
+	canSwitchFor    time.Duration // how long a primary with a full disk has had a switchover target
+	unrecoverableAt time.Duration // when a full disk last made recovery impossible
 }
 
 func (o *oracle) begin(id uint32, now time.Duration) {
@@ -43,7 +43,7 @@ func (o *oracle) begin(id uint32, now time.Duration) {
 
 func (o *oracle) waitingSince(id uint32) time.Duration { return o.since[id] }
 
-// violate notes the first thing that is wrong.
+// violate records an invariant violation. Only the first is kept.
 func (w *World) violate(format string, args ...any) {
 	if w.oracle.violation == "" {
 		w.oracle.violation = fmt.Sprintf(format, args...)
@@ -52,7 +52,7 @@ func (w *World) violate(format string, args ...any) {
 	}
 }
 
-// acknowledge tells a client that its commit succeeded.
+// acknowledge reports a successful commit to its client and checks I2.
 func (w *World) acknowledge(h int, c waiter) {
 	delete(w.oracle.since, c.id)
 	if c.internal {
@@ -65,7 +65,9 @@ func (w *World) acknowledge(h int, c waiter) {
 	}
 	a := ackedCommit{id: c.id, position: c.position, host: h, epoch: epoch}
 	w.oracle.acked = append(w.oracle.acked, a)
-	if w.raft.latest().leadership.Primary == p.incarnation { // else an old leader heard at last what its members had before they pledged
+	// A deposed primary can still receive replies sent before its standbys promised. That is not
+	// availability.
+	if w.raft.latest().leadership.Primary == p.incarnation {
 		w.checkWriteAvailability()
 		w.oracle.lastAckAt, w.oracle.blockedSince = w.now, 0
 	}
@@ -80,19 +82,20 @@ func (w *World) acknowledge(h int, c waiter) {
 	case !known:
 		w.oracle.ackerByEpoch[epoch] = p.incarnation
 	case other != p.incarnation:
-		w.violate("I2: %s acknowledges commits in epoch %d, in which %s did", p.incarnation, epoch, other)
+		w.violate("I2: %s acknowledged commits in epoch %d, as did %s", p.incarnation, epoch, other)
 	}
 	l := w.raft.latest().leadership
 	if l.Phase != model.Steady && !(l.Mode == model.Lease && l.Phase == model.Promoting) || l.Primary == p.incarnation {
 		return
 	}
 	if to := w.raft.latest().hostOf(l.Primary); to >= 0 && !w.dataLost(to) && !w.hosts[to].pg.wal.has(c.id, c.position) {
-		w.violate("I2: %s of epoch %d acknowledges commit %d at %d, which is not in the history of %s, the leader of epoch %d",
+		w.violate("I2: %s of epoch %d acknowledged commit %d at %d, which is missing on %s, the primary of epoch %d",
 			p.incarnation, epoch, c.id, c.position, l.Primary, l.Epoch)
 	}
 }
 
-// see: the first client after a recovery sees every commit that is in the log, acknowledged or not (P9).
+// recordRecovered treats all WAL replayed in crash recovery as acknowledged, because the first client can see
+// those commits (P9).
 func (w *World) recordRecovered(h int) {
 	p := &w.hosts[h].pg
 	if p.recovered == 0 || w.oracle.lossAccepted {
@@ -105,8 +108,9 @@ func (w *World) recordRecovered(h int) {
 	p.recovered = 0
 }
 
-// checkPromotion holds a decision about a promotion against what was known: nobody loses redundancy because others are
-// slower, and a leader that is heard is not replaced while somebody is being rewound to follow it.
+// checkPromotion checks a decision made during a promotion. The first sync rule must not omit healthy
+// standbys merely because they are slow, and a reachable new primary must not be deposed while a standby is
+// being rewound to follow it.
 func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 	if v.Leadership.Phase != model.Promoting || v.Leadership.Mode == model.Lease {
 		return
@@ -117,7 +121,8 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 		m := &v.Members[i]
 		known := m.Age <= ha.Fresh && m.Report.Incarnation == m.Incarnation && m.Report.IncarnationLost == ""
 		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Report.Paused && !m.Tags.AsyncOnly()
-		near := w.Across && next.Rule.Acks > 0 && w.dataCenter(i) == w.dataCenter(w.raft.latest().hostOf(v.Leadership.Primary)) // see checkDataCenters
+		// Standbys in the primary's data center are not required; see checkDataCenters.
+		near := w.Across && next.Rule.Acks > 0 && w.dataCenter(i) == w.dataCenter(w.raft.latest().hostOf(v.Leadership.Primary))
 		switch {
 		case m.Incarnation == v.Leadership.Primary && known:
 			primary = &m.Report
@@ -129,16 +134,16 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 	}
 	switch {
 	case next.Phase == model.Steady && next.Rule.Acks < min(healthy, v.Declared.Acks) && v.PhaseAge < ha.PromotionStall:
-		w.violate("I1: %s leads with %d acknowledgements, although %d others are well", next.Primary, next.Rule.Acks, healthy)
+		w.violate("I1: primary %s requires %d acks despite %d healthy standbys", next.Primary, next.Rule.Acks, healthy)
 	case next.Phase == model.Steady && w.Across && healthy > 0 && next.Rule.Acks > 0 && !w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.PromotionStall:
-		w.violate("I1: %s leads without waiting for other data centers, where %d are well", next.Primary, healthy)
+		w.violate("I1: primary %s ignores %d healthy standbys in other data centers", next.Primary, healthy)
 	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failed == "" && primary.Promoted != nil &&
 		primary.Promoted.Epoch == v.Leadership.Epoch && primary.Promoted.Timeline == v.Leadership.History[len(v.Leadership.History)-1].Timeline:
-		w.violate("I3: epoch %d deposes %s while somebody is being rewound to follow it", next.Epoch, v.Leadership.Primary)
+		w.violate("I3: epoch %d deposed %s while a standby was being rewound", next.Epoch, v.Leadership.Primary)
 	}
 }
 
-// observeLeadership looks at every change of the leadership when it is committed.
+// observeLeadership counts and checks a committed leadership change.
 func (w *World) observeLeadership(old, next model.Leadership) {
 	phase := phaseOf(old, next)
 	w.timelineReused = w.timelineReused || w.restored && next.Phase == model.Promoting
@@ -149,7 +154,7 @@ func (w *World) observeLeadership(old, next model.Leadership) {
 		}
 	}
 	if w.Benign && w.Faults != nil && old.Phase == model.Steady && next.Epoch > old.Epoch {
-		w.violate("I4: %s made the leader of epoch %d move", w.Faults[0], old.Epoch)
+		w.violate("I4: %s caused a failover from epoch %d", w.Faults[0], old.Epoch)
 	}
 	if !w.Benign && phase == "" && (old.NextRule == nil) != (next.NextRule == nil) {
 		w.maybeScheduleFault()
@@ -173,9 +178,9 @@ func (w *World) observeLeadership(old, next model.Leadership) {
 		w.oracle.lossAccepted = true
 	}
 	if w.tracing && phase != "" {
-		w.tracef(-1, "epoch %d, %s, leader %q, rule %s", next.Epoch, next.Phase, next.Primary, ruleText(next))
+		w.tracef(-1, "epoch %d, %s, primary %q, rule %s", next.Epoch, next.Phase, next.Primary, ruleText(next))
 	}
-	protects := old.Mode == model.Lease && next.Mode == model.Quorum // from now on: what was lost by then is forgotten
+	protects := old.Mode == model.Lease && next.Mode == model.Quorum // I1 applies from now on
 	if next.Phase != model.Steady || old.Phase == model.Steady && !protects {
 		return
 	}
@@ -183,20 +188,20 @@ func (w *World) observeLeadership(old, next model.Leadership) {
 	if h < 0 {
 		return
 	}
-	if w.oracle.lossAccepted || protects { // whatever the chosen one lacks is forgotten; it counts again from here
+	if w.oracle.lossAccepted || protects { // excuse the commits lost so far
 		w.oracle.lossAccepted = false
 		w.oracle.forget(func(a ackedCommit) bool { return !w.hosts[h].pg.wal.has(a.id, a.position) })
 	}
 	w.checkDurability(h, next)
 }
 
-// dataLost says whether an instance's data was lost, or replaced by older data: it says nothing about its history.
+// dataLost reports whether the data directory on h was deleted or rolled back.
 func (w *World) dataLost(h int) bool {
 	x := &w.hosts[h]
 	return !x.pg.exists || x.pg.wal.end() < x.disk.recordedEnd
 }
 
-// checkReadFencing: where reads are tied to a lease, nobody reads on an old leader once another one lets clients in.
+// checkReadFencing checks that, with read fencing, no old primary serves reads once the new one is open.
 func (w *World) checkReadFencing() {
 	l := w.raft.latest().leadership
 	reads := func(h int) bool {
@@ -210,35 +215,36 @@ func (w *World) checkReadFencing() {
 	}
 	for h := range w.hosts {
 		if w.runGuard(h); h != primary && reads(h) {
-			w.violate("R: %s of epoch %d still answers reads, and %s of epoch %d is open", w.hosts[h].pg.incarnation, w.hosts[h].disk.local.Rule.Epoch, l.Primary, l.Epoch)
+			w.violate("R: %s of epoch %d still serves reads while %s of epoch %d is open", w.hosts[h].pg.incarnation, w.hosts[h].disk.local.Rule.Epoch, l.Primary, l.Epoch)
 		}
 	}
 }
 
-// checkDurability holds I1 against a new leader's history.
+// checkDurability checks I1: the primary on h has every acknowledged commit.
 func (w *World) checkDurability(h int, l model.Leadership) {
 	if w.dataLost(h) || l.Mode == model.Lease {
-		return // the next leader is held against what was acknowledged
+		return // a later primary is checked instead
 	}
 	log := &w.hosts[h].pg.wal
 	for i := len(w.oracle.acked) - 1; i >= 0; i-- {
 		if a := w.oracle.acked[i]; !log.has(a.id, a.position) {
-			w.violate("I1: commit %d at %d, acknowledged by host %d in epoch %d, is not in the history of %s, the leader of epoch %d, which ends at %d",
+			w.violate("I1: commit %d at %d (host %d, epoch %d) is missing on primary %s (epoch %d, end of WAL %d)",
 				a.id, a.position, a.host, a.epoch, l.Primary, l.Epoch, log.end())
 			return
 		}
 	}
 }
 
-// checkDivergence holds that whoever follows a leader has its log and no other: two histories can have the same positions. Not where
-// somebody promoted by hand in the very moment of an ordered promotion, and the server was killed before that was seen.
+// checkDivergence checks that streaming standbys have the primary's records, not just its positions. Walks
+// with an external promotion are exempt: one that races with a regular promotion and is followed by a crash
+// cannot be detected.
 func (w *World) checkDivergence(primary int, l model.Leadership) {
 	log := &w.hosts[primary].pg.wal
 	for i := range w.conns {
 		c := &w.conns[i]
 		own := &w.hosts[c.down].pg.wal
 		if c.sending && c.receiving && c.streaming && !c.diverged && int(c.up) == primary && c.epoch == nameEpoch(l.Epoch) && !w.promotedExternally && own.commonPrefix(log) < min(own.end(), log.end()) {
-			w.violate("I2: host %d follows the leader of epoch %d, and its log is another one from %d on", c.down, l.Epoch, own.commonPrefix(log)+1)
+			w.violate("I2: host %d streams from the primary of epoch %d, but its WAL diverges at %d", c.down, l.Epoch, own.commonPrefix(log)+1)
 		}
 	}
 }

@@ -7,13 +7,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// requestLeaderChange puts an operator's wish before the server that leads.
+// requestLeaderChange submits a switchover or failover request to the Raft leader and reports whether it
+// could.
 func (w *World) requestLeaderChange(f Fault, h int) bool {
 	s := w.raft.leader
-	if f == LossyFailover && w.anyPrimary() { // an operator who accepts loss knows that the old leader is dead
+	if f == LossyFailover && w.anyPrimary() { // operators accept data loss only if the old primary is dead
 		return false
 	}
-	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil || w.raft.latest().leadership.Phase == model.Unknown { // see operate
+	// In phase Unknown, runOperator makes the requests.
+	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil || w.raft.latest().leadership.Phase == model.Unknown {
 		return false
 	}
 	r := &ha.Request{To: w.raft.latest().incarnation(h), Failover: f != Switchover, Lossy: f == LossyFailover, OldDead: f == LossyFailover}
@@ -25,12 +27,12 @@ func (w *World) requestLeaderChange(f Fault, h int) bool {
 	return true
 }
 
-// anyPrimary says whether any primary could take writes if it were let.
+// anyPrimary reports whether any PostgreSQL is running as a primary, open or closed.
 func (w *World) anyPrimary() bool {
 	return slices.ContainsFunc(w.hosts, func(x host) bool { return x.pg.primary })
 }
 
-// requestRestart changes an assignment, as a rolling restart does.
+// requestRestart requests a restart of the standby on h, as a rolling restart does.
 func (w *World) requestRestart(h int) bool {
 	now := w.raft.latest()
 	if h >= len(now.instances) || w.raft.leader < 0 || now.leadership.Primary == now.instances[h].Incarnation {

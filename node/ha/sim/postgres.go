@@ -9,20 +9,20 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// syncNames is a value of synchronous_standby_names: ANY acks of the members of an epoch.
+// syncNames is a value of synchronous_standby_names: ANY acks (members), with the epoch in each name.
 type syncNames struct {
 	acks    int
 	epoch   model.Epoch
 	members []model.Incarnation
 }
 
-// The values that every server knows; others are indexes of World.rules.
+// Fixed indexes into World.rules.
 const (
-	namesEmpty    = 0 // commits wait for nobody
-	namesBlocking = 1 // commits wait for one who does not exist
+	namesEmpty    = 0 // commits are asynchronous
+	namesBlocking = 1 // commits wait for a standby that does not exist
 )
 
-// target is what primary_conninfo says: from which host to stream, under which epoch's name.
+// target models primary_conninfo: the upstream host and the epoch in application_name.
 type target struct {
 	set   bool
 	host  int8
@@ -33,33 +33,32 @@ type target struct {
 type settings struct {
 	names     int
 	upstream  target
-	open      bool // pg_hba lets clients in
-	replayNow bool // no query may hold up replay
+	open      bool // pg_hba.conf admits clients
+	replayNow bool // queries may not delay replay
 }
 
 // waiter is a commit that waits for acknowledgements.
 type waiter struct {
 	id       uint32
 	position int
-	internal bool // the agent's: nobody is told
+	internal bool // issued by the agent, not by a client
 }
 
-// postgres is a data directory and the server on it. PostgreSQL's facts P1 to P12 are noted where they
-// are modelled.
+// postgres models a data directory (the first group of fields) and the processes running on it (the second).
 type postgres struct {
 	exists         bool
-	incarnation    model.Incarnation // the marker inside
+	incarnation    model.Incarnation // marker file in the data directory
 	wal            wal
-	flushed        int  // of the log: what survives a power loss
-	replayed       int  // of the log: what is applied
-	consistent     int  // a standby takes no sessions before this position is applied
-	snapshotAt     int  // nor before this one, of which it does not have the log yet (P12)
-	crashedPrimary bool // it crashed as a primary: whatever it becomes, it first reads to the end of its own log
+	flushed        int // WAL up to here survives a power loss
+	replayed       int
+	consistent     int  // minimum recovery point
+	snapshotAt     int  // position at which hot standby can accept connections (P12)
+	crashedPrimary bool // all local WAL must be replayed before accepting connections
 	standbySignal  bool
-	clean          bool      // it was shut down in order
-	rewinding      bool      // a rewind was begun and not ended
-	rewound        bool      // it ended, and nobody has noted that
-	histories      timelines // of which a history file is in pg_wal
+	clean          bool      // shut down cleanly
+	rewinding      bool      // pg_rewind started and has not finished
+	rewound        bool      // pg_rewind finished, but the agent has not recorded that
+	histories      timelines // history files in pg_wal
 	checkpoint     model.Timeline
 	slots          []model.Incarnation // sorted
 	files          settings
@@ -67,42 +66,43 @@ type postgres struct {
 	state         ha.State // Down, Starting or Running
 	pid           uint64
 	primary       bool
-	conf          settings // as the postmaster has read it: new sessions show it
-	reloadedAt    int      // the end of the log when it did
-	commitsWait   bool     // the checkpointer's flag: commits wait (P4)
+	conf          settings // as loaded by the postmaster and shown by new sessions
+	reloadedAt    int      // end of WAL at the last reload
+	commitsWait   bool     // shared flag that the checkpointer maintains (P4)
 	upstream      target   // the startup process's copy (P10)
-	detached      bool     // started without upstream on its command line
-	streamed      bool     // a receiver was started since this postmaster
-	blocked       bool     // a query holds up replay; the startup process does not look at its settings (P10)
-	paused        bool     // somebody has paused replay: nor does it look then, or start a receiver
-	promote       bool     // it was told to
+	detached      bool     // primary_conninfo is cleared on the command line
+	streamed      bool     // this postmaster has started a WAL receiver
+	blocked       bool     // a query blocks replay; the startup process ignores reloads (P10)
+	paused        bool     // replay is paused; the startup process ignores reloads and starts no receiver
+	promote       bool     // promotion was requested
 	stopping      bool
-	sessionsUntil time.Duration // of one that stops: its sessions go on reading until then
-	scheduled     bool          // an event of the startup process is under way
-	sessions      bool          // of clients
-	terminated    int           // what was written up to here by clients is nobody's any more
+	sessionsUntil time.Duration // during shutdown, sessions can read until this time
+	scheduled     bool          // an evStartup is pending
+	sessions      bool          // clients are connected
+	terminated    int           // commits up to this position belong to terminated sessions
 	waiting       []waiter
-	released      int // what was acknowledged to waiting commits so far
-	primaryEnd    int // of a standby: the end of its upstream's log, as it last heard
-	recovered     int // where its recovery from a crash ended, until a client has seen that
+	released      int // position up to which waiting commits were released
+	primaryEnd    int // upstream's end of WAL, as last received
+	recovered     int // end of crash recovery; 0 once a client has connected
 }
 
-// needsWAL says whether it waits for more log before it takes sessions.
+// needsWAL reports whether a consistent standby needs more WAL before it accepts connections (P12).
 func (p *postgres) needsWAL() bool {
 	return p.state == ha.Starting && p.standbySignal && !p.stopping && p.replayed == p.wal.end() && p.replayed >= p.consistent && p.replayed < p.snapshotAt
 }
 
-// awaitsConsistency says whether a standby that was rewound waits for the log that makes it consistent. From outside it looks starved.
+// awaitsConsistency reports whether a rewound standby needs more WAL to become consistent. The agent cannot
+// distinguish this from needsWAL.
 func (p *postgres) awaitsConsistency() bool {
 	return p.state == ha.Starting && p.standbySignal && !p.stopping && p.replayed == p.wal.end() && p.replayed < p.consistent
 }
 
 func (p *postgres) atEnd() bool { return p.replayed == p.flushed && !p.blocked && !p.paused }
 
-// timeline is that of the applied data.
+// timeline returns the timeline of the last replayed record.
 func (p *postgres) timeline() model.Timeline { return p.wal.timelineAt(p.replayed) }
 
-// nextTimeline is the timeline that PostgreSQL takes at a promotion: the first without a history file (P3).
+// nextTimeline returns the timeline that a promotion selects: the first without a history file (P3).
 func (p *postgres) nextTimeline() model.Timeline {
 	t := p.timeline() + 1
 	for p.histories.has(t) {
@@ -116,7 +116,7 @@ func (w *World) newRecord(t model.Timeline) record {
 	return record{w.records, t}
 }
 
-// write appends a record of a primary's own and flushes it; the position is its end.
+// write appends a record on a primary, without flushing it, and returns its position.
 func (w *World) write(h int) int {
 	p := &w.hosts[h].pg
 	p.wal.append(w.newRecord(p.wal.timelineAt(p.wal.end())))
@@ -124,7 +124,7 @@ func (w *World) write(h int) int {
 	return p.replayed
 }
 
-// flush makes the log durable, if the disk lets it.
+// flush makes all WAL durable. It returns false if the disk is stalled.
 func (w *World) flush(h int) bool {
 	if w.hosts[h].stalledUntil > w.now {
 		return false
@@ -136,7 +136,7 @@ func (w *World) flush(h int) bool {
 	return true
 }
 
-// launch starts a postmaster on a directory, unless an older state was put in its place.
+// launch starts a postmaster, unless the data directory was rolled back or the disk is out of space.
 func (w *World) launch(h int, detached bool) {
 	p := &w.hosts[h].pg
 	if p.wal.end() < w.hosts[h].disk.recordedEnd && !planted.IncarnationKept.On() || w.outOfSpace(h) {
@@ -145,7 +145,7 @@ func (w *World) launch(h int, detached bool) {
 	w.pids++
 	p.pid, p.state, p.primary = w.pids, ha.Starting, false
 	p.conf, p.detached, p.streamed, p.blocked, p.promote, p.stopping, p.sessions = p.files, detached, false, false, false, false, false
-	p.commitsWait = p.conf.names != namesEmpty // names that are set before the start are obeyed from the first commit (P4)
+	p.commitsWait = p.conf.names != namesEmpty // names set before startup apply from the first commit (P4)
 	p.upstream, p.reloadedAt, p.released, p.terminated, p.recovered, p.primaryEnd, p.scheduled = p.conf.upstream, 0, 0, 0, 0, 0, false
 	if detached {
 		p.upstream, p.conf.upstream = target{}, target{}
@@ -165,7 +165,8 @@ func (w *World) launch(h int, detached bool) {
 	w.wakeStartup(h, w.localDelay())
 }
 
-// exitPostgres ends all processes. lost says that the host's memory is gone too, with what was not flushed.
+// exitPostgres ends all PostgreSQL processes on h. With powerLost, unflushed WAL may be lost and peers are
+// not notified.
 func (w *World) exitPostgres(h int, clean, powerLost bool) {
 	p := &w.hosts[h].pg
 	if p.state != ha.Starting && p.state != ha.Running {
@@ -181,8 +182,8 @@ func (w *World) exitPostgres(h int, clean, powerLost bool) {
 	}
 }
 
-// dropUnflushed is what becomes of the log when a host's memory is gone: what was flushed stays, and what the kernel
-// had written by itself.
+// dropUnflushed discards unflushed WAL after a power loss, except for a random prefix that the kernel had
+// written back.
 func (p *postgres) dropUnflushed(w *World, powerLost bool) {
 	if keep := p.flushed; powerLost && keep < p.wal.end() {
 		if w.intN(2) == 0 {
@@ -193,7 +194,7 @@ func (p *postgres) dropUnflushed(w *World, powerLost bool) {
 	p.replayed = min(p.replayed, p.wal.end())
 }
 
-// wakeStartup lets the startup process go on after a while.
+// wakeStartup schedules an iteration of the startup process, unless one is pending.
 func (w *World) wakeStartup(h int, after time.Duration) {
 	p := &w.hosts[h].pg
 	if !p.scheduled && p.state != ha.Down {
@@ -202,7 +203,7 @@ func (w *World) wakeStartup(h int, after time.Duration) {
 	}
 }
 
-// onStartup is one round of the startup process: replay, then look at the settings, then for more log.
+// onStartup runs one iteration of the startup process: replay, apply reloaded settings, fetch more WAL.
 func (w *World) onStartup(h int) {
 	p := &w.hosts[h].pg
 	p.scheduled = false
@@ -210,14 +211,15 @@ func (w *World) onStartup(h int) {
 		return
 	}
 	if p.paused = p.paused && !p.promote; p.blocked || p.paused {
-		return // whoever unblocks it lets it go on
+		return // woken by unblockReplay or resumeReplay
 	}
-	if stalled := w.hosts[h].stalledUntil; (p.state == ha.Starting || p.promote) && stalled > w.now { // recovery ends with a flush
+	// Recovery ends with a flush, so it cannot finish on a stalled disk.
+	if stalled := w.hosts[h].stalledUntil; (p.state == ha.Starting || p.promote) && stalled > w.now {
 		w.wakeStartup(h, stalled-w.now+w.localDelay())
 		return
 	}
 	if p.state == ha.Starting && w.receiverOf(h) < 0 {
-		p.flushed = p.wal.end() // what is found is made durable before it is read
+		p.flushed = p.wal.end() // existing WAL is synced before replay
 	}
 	if behind := p.flushed - p.replayed; behind > 0 {
 		p.replayed += min(behind, 1+w.intN(w.replayBatch))
@@ -231,17 +233,17 @@ func (w *World) onStartup(h int) {
 	}
 	ready := p.state == ha.Running || p.needsWAL()
 	switch {
-	case (!p.standbySignal || p.promote && ready) && w.outOfSpace(h): // the end of a recovery, or a new timeline, needs a segment
+	case (!p.standbySignal || p.promote && ready) && w.outOfSpace(h): // ending recovery needs a new segment
 		w.exitPostgres(h, false, false)
 		return
 	case !p.standbySignal:
 		w.becomePrimary(h, p.timeline())
 		p.recovered = p.wal.end()
-		p.checkpoint = p.timeline() // a recovery from a crash ends with one, a promotion does not
+		p.checkpoint = p.timeline() // crash recovery ends with a checkpoint; promotion does not
 		w.count("recovered")
 		return
 	case p.promote && ready && w.Lasting == StuckPromotion && w.broken == h+1:
-		p.promote = false // it never comes to its end
+		p.promote = false
 		return
 	case p.promote && ready:
 		if i := w.receiverOf(h); i >= 0 {
@@ -273,7 +275,7 @@ func (w *World) onStartup(h int) {
 	}
 }
 
-// becomePrimary ends recovery with a record on the timeline.
+// becomePrimary ends recovery by writing a record on timeline t.
 func (w *World) becomePrimary(h int, t model.Timeline) {
 	p := &w.hosts[h].pg
 	p.wal.append(w.newRecord(t))
@@ -282,7 +284,7 @@ func (w *World) becomePrimary(h int, t model.Timeline) {
 	w.flush(h)
 }
 
-// reload has the postmaster read its files soon.
+// reload sends SIGHUP to the postmaster.
 func (w *World) reload(h int) {
 	p := &w.hosts[h].pg
 	if p.state != ha.Down {
@@ -290,7 +292,8 @@ func (w *World) reload(h int) {
 	}
 }
 
-// onReload: the postmaster reads, its children follow one after the other (P4, P10).
+// onReload loads the configuration in the postmaster. Each child process follows after its own delay (P4,
+// P10).
 func (w *World) onReload(h int) {
 	p := &w.hosts[h].pg
 	upstream := p.files.upstream
@@ -314,7 +317,7 @@ func (w *World) onReload(h int) {
 	}
 }
 
-// reloadDelay is how long a process takes to follow a reload.
+// reloadDelay returns how long a child process takes to handle SIGHUP.
 func (w *World) reloadDelay() time.Duration {
 	if w.intN(w.slowReloadOdds) == 0 {
 		return time.Duration(w.intN(3000)) * time.Millisecond
@@ -325,7 +328,7 @@ func (w *World) reloadDelay() time.Duration {
 func (w *World) onCheckpointer(h int) {
 	p := &w.hosts[h].pg
 	p.commitsWait = p.conf.names != namesEmpty
-	if !p.commitsWait { // it wakes everybody who waits
+	if !p.commitsWait { // the checkpointer releases all waiters
 		for _, c := range p.waiting {
 			w.acknowledge(h, c)
 		}
@@ -333,7 +336,7 @@ func (w *World) onCheckpointer(h int) {
 	}
 }
 
-// terminateSessions ends those of clients. Their commits were not acknowledged, and are still there.
+// terminateSessions terminates client sessions. Their waiting commits stay in the WAL, unacknowledged.
 func (w *World) terminateSessions(h int) {
 	p := &w.hosts[h].pg
 	p.sessions, p.terminated = false, p.wal.end()

@@ -2,49 +2,49 @@ package sim
 
 import "time"
 
-// eventKind is what an event is about.
+// eventKind selects an event's handler. The kinds before evStartup are delayed when a daemon hangs.
 type eventKind uint8
 
 const (
-	evTick             eventKind = iota // a server's controller looks
+	evTick             eventKind = iota // the controller evaluates the cluster
 	evHeartbeat                         // a daemon sends its heartbeat
-	evHeartbeatArrives                  // at a server
-	evIterate                           // an agent begins a turn: it reads the state
-	evObserve                           // and looks at its instance, decides and acts
-	evOp                                // a step under way goes on
-	evSync                              // a host's copy of the state follows
-	evRaft                              // the Raft group looks for its leader
-	evCommit                            // a proposal reaches its majority, or not
-	evSourceRequest                     // a member asks the leader's agent about its data
-	evSourceReply                       // the answer arrives
-	evHealthCheck                       // an agent proves its server's health
-	evProbe                             // a member looks at the leader itself
-	evProbePoll                         // and whether what it wrote there has arrived
+	evHeartbeatArrives                  // a server receives a heartbeat
+	evIterate                           // an agent reads the store
+	evObserve                           // an agent observes its instance and acts
+	evOp                                // an operation runs its next stage
+	evSync                              // a host updates its store copy
+	evRaft                              // Raft elections and periodic checks
+	evCommit                            // a proposal commits or fails
+	evSourceRequest                     // an agent receives a request for its timeline history
+	evSourceReply                       // the reply arrives
+	evHealthCheck                       // an agent checks PostgreSQL's health
+	evProbe                             // a standby probes the primary
+	evProbePoll                         // a standby checks whether its probe record has arrived
 	evDaemonStart                       // a daemon starts
-	evGrant                             // a server looks for who asked for a lease
-	evGranted                           // and has heard whether it leads
-	evLease                             // a renewal arrives
-	evFailsafe                          // a leader asks its members whether it may go on
-	evFailsafeRequest                   // one of them is asked
-	evFailsafeReply                     // and agrees
-	evStartup                           // PostgreSQL's startup process goes on
-	evReload                            // the postmaster reads its files
-	evCheckpointer                      // the checkpointer follows them
-	evSender                            // a WAL sender follows them
-	evStream                            // WAL travels
-	evReceived                          // a WAL receiver flushes and answers
-	evReply                             // the answer arrives
-	evBroken                            // one end of a connection gives up
+	evGrant                             // a server starts a lease grant
+	evGranted                           // the Raft leadership check for a grant completes
+	evLease                             // a lease grant arrives
+	evFailsafe                          // a primary starts a failsafe check
+	evFailsafeRequest                   // a standby receives a failsafe request
+	evFailsafeReply                     // the reply arrives
+	evStartup                           // the startup process runs
+	evReload                            // the postmaster reloads
+	evCheckpointer                      // the checkpointer reloads
+	evSender                            // a WAL sender reloads
+	evStream                            // WAL arrives at a standby
+	evReceived                          // a WAL receiver flushes and replies
+	evReply                             // the reply arrives
+	evBroken                            // one end of a replication connection closes
 	evWrite                             // a client writes
-	evFlushed                           // its commit record is on disk
-	evCheckpointDone                    // a checkpoint
-	evNemesis                           // something bad happens
-	evScripted                          // as a script says
-	evRepair                            // and ends
+	evFlushed                           // a commit record is flushed
+	evCheckpointDone                    // a checkpoint completes
+	evNemesis                           // a random fault starts
+	evScripted                          // a scripted fault starts
+	evRepair                            // a fault ends
 )
 
-// event is something that will happen. Where and what are host numbers or indexes, as the kind needs; mark
-// tells whether it is still meant: a generation of the daemon, a pid, the id of a connection.
+// event is a scheduled call of a handler. The meaning of arg depends on kind. token is a daemon generation,
+// PID or other ID, by which the handler detects that the event is obsolete.
 type event struct {
 	at    time.Duration
 	order uint64
@@ -54,7 +54,7 @@ type event struct {
 	token uint64
 }
 
-// queue is a heap of events, the earliest first; among equal times the one that was put in first.
+// queue is a min-heap of events by time, then by order.
 type queue []event
 
 func (q queue) before(i, j int) bool {

@@ -9,20 +9,20 @@ import (
 
 const cluster = "shop"
 
-// state is one version of the replicated state. It is never changed.
+// state is an immutable version of the replicated store.
 type state struct {
 	leadership model.Leadership
 	instances  []model.Instance // by host
 }
 
-// raft is the group of servers as an abstraction: what is committed, and who leads. A server that was
-// deposed may believe for a while that it still leads; what it proposes is not committed.
+// raft models the Raft group as a list of committed states and a leader. A deposed server may consider itself
+// leader for a while, but cannot commit.
 type raft struct {
 	versions []state // by index
 	leader   int     // -1: none
-	wiped    int     // the server that lost its disk and has no vote yet, from 1
+	wiped    int     // 1-based number of the server awaiting readmit, or 0
 	term     uint64
-	quorumAt time.Duration // since when the leader had no majority
+	quorumAt time.Duration // when the leader last had a quorum
 }
 
 func (r *raft) commit(s state) {
@@ -33,15 +33,15 @@ func (r *raft) commit(s state) {
 	}
 }
 
-// amend is a version in which the leadership did not change.
+// amend commits s without changing the leadership's revision.
 func (r *raft) amend(s state) { r.versions = append(r.versions, s) }
 
 func (r *raft) last() int { return len(r.versions) - 1 }
 
-// latest is the committed state.
+// latest returns the last committed state.
 func (r *raft) latest() *state { return &r.versions[len(r.versions)-1] }
 
-// hasQuorum says whether a server speaks with most of the group.
+// hasQuorum reports whether server can exchange messages with a majority of the group.
 func (w *World) hasQuorum(server int) bool {
 	if !w.running(server) || w.raft.wiped == server+1 {
 		return false
@@ -55,13 +55,13 @@ func (w *World) hasQuorum(server int) bool {
 	return with > servers/2
 }
 
-// running says whether a host's daemon runs and is not frozen.
+// running reports whether the daemon on h is up and not suspended.
 func (w *World) running(h int) bool {
 	x := &w.hosts[h]
 	return x.up && x.daemon && x.frozenUntil <= w.now && x.hungUntil <= w.now
 }
 
-// onRaft looks after the group and, since it comes every 100 ms, after what hangs.
+// onRaft elects a Raft leader if necessary. It runs every 100 ms and also drives the other periodic work.
 func (w *World) onRaft() {
 	r := &w.raft
 	w.after(100*time.Millisecond, evRaft, 0, 0, 0)
@@ -79,7 +79,7 @@ func (w *World) onRaft() {
 			w.elect(candidates[w.intN(len(candidates))])
 		}
 	}
-	for s := range servers { // a leader without majority steps down, when it comes to notice
+	for s := range servers { // a deposed leader steps down after a random delay
 		if h := &w.hosts[s]; h.leads && r.leader != s && w.running(s) && w.intN(8) == 0 {
 			h.leads = false
 			h.controller.busy, h.controller.request = false, nil
@@ -96,7 +96,8 @@ func (w *World) onRaft() {
 	w.runOperator()
 }
 
-// retransmit lets connections carry what got lost, and those that are cut break at last.
+// retransmit models TCP on replication connections: lost data is resent, and connections over a cut link
+// eventually time out.
 func (w *World) retransmit() {
 	for i := range w.conns {
 		c := &w.conns[i]
@@ -105,7 +106,7 @@ func (w *World) retransmit() {
 		}
 		connected := w.reaches(int(c.up), int(c.down)) && w.reaches(int(c.down), int(c.up)) &&
 			w.hosts[c.up].frozenUntil <= w.now && w.hosts[c.down].frozenUntil <= w.now
-		if connected { // receivers answer every second, also when they got nothing
+		if connected { // idle WAL receivers also send status updates
 			c.replied, w.hosts[c.up].lastReplyAt = w.now+w.hosts[c.down].wallOffset, w.now
 		}
 		switch {
@@ -118,13 +119,13 @@ func (w *World) retransmit() {
 	}
 }
 
-// elect makes a server the leader. What is committed is in its log; it remembers nothing else.
+// elect makes s the Raft leader, with the latest state and a new controller.
 func (w *World) elect(s int) {
 	r := &w.raft
 	if r.leader == s {
 		return
 	}
-	w.tracef(s, "leads the Raft group")
+	w.tracef(s, "becomes Raft leader")
 	w.count("election of a server")
 	r.leader, r.quorumAt = s, w.now
 	r.term++
@@ -133,15 +134,16 @@ func (w *World) elect(s int) {
 	h.becomeRaftLeader(w.now)
 }
 
-// onSync lets a host's copy of the state follow, and what it carries: an election may have brought news, too.
+// onSync periodically updates the store copy of h.
 func (w *World) onSync(h int) {
 	x := &w.hosts[h]
 	w.after(time.Duration(150+w.intN(200))*time.Millisecond, evSync, h, 0, x.generation)
 	w.syncState(h)
-	w.ensureAgent(h) // what is new may have come otherwise, by linearize
+	w.ensureAgent(h) // linearize or an election may also have advanced the copy
 }
 
-// syncState brings the copy up to date from a server that can be reached, if one is.
+// syncState updates the store copy of h from the most advanced reachable server and reports whether there was
+// one.
 func (w *World) syncState(h int) bool {
 	x := &w.hosts[h]
 	newest := -1
@@ -168,8 +170,8 @@ func (w *World) syncState(h int) bool {
 	return true
 }
 
-// hasStoreContact says whether a host's copy of the state is told to be current: a server's by the group's leader, another host's by
-// the one server that it follows, until that has been silent for long.
+// hasStoreContact reports whether h reaches its source of store updates. For a server that is the Raft
+// leader. Other hosts use one server and pick again after a timeout.
 func (w *World) hasStoreContact(h int) bool {
 	x, from := &w.hosts[h], w.raft.leader
 	if h >= servers {
@@ -184,7 +186,8 @@ func (w *World) hasStoreContact(h int) bool {
 	return from >= 0 && w.running(from) && w.reaches(from, h) && w.reaches(h, from)
 }
 
-// linearize brings the copy up to everything committed, if the group has a leader that can say so.
+// linearize models a linearizable read: it brings h up to date and returns true if a Raft leader with a
+// quorum is reachable.
 func (w *World) linearize(h int) bool {
 	l := w.raft.leader
 	if l < 0 || !w.hasQuorum(l) || !w.reaches(h, l) || !w.reaches(l, h) {
@@ -195,14 +198,15 @@ func (w *World) linearize(h int) bool {
 	return true
 }
 
-// proposal is what a controller wants to have committed: a leadership, then new lives.
+// proposal is a leadership change and a list of incarnations to replace. They are committed separately, in
+// that order.
 type proposal struct {
 	next    *model.Leadership
 	from    model.Leadership
 	replace []model.Incarnation
 }
 
-// onCommit: the proposal of a server has travelled.
+// onCommit commits the proposal of s if s is still Raft leader.
 func (w *World) onCommit(s int) {
 	c := &w.hosts[s].controller
 	p := c.proposal
@@ -213,7 +217,7 @@ func (w *World) onCommit(s int) {
 	switch {
 	case p.next != nil:
 		w.commitLeadership(s, p)
-		if p.replace != nil && w.intN(8) > 0 { // else the proposer is gone before the second part
+		if p.replace != nil && w.intN(8) > 0 { // otherwise the proposer fails between the two commits
 			p.next = nil
 			c.proposal = p
 			w.after(w.localDelay(), evCommit, s, 0, c.term)
@@ -237,11 +241,11 @@ func (w *World) commitLeadership(s int, p proposal) {
 	}
 	next := *p.next
 	if err := next.Check(); err != nil {
-		w.violate("the store refuses a decision: %v", err)
+		w.violate("the store rejected a decision: %v", err)
 		return
 	}
 	if err := old.CheckSuccessor(&next); err != nil {
-		w.violate("the store refuses a decision: %v", err)
+		w.violate("the store rejected a decision: %v", err)
 		return
 	}
 	w.raft.commit(state{leadership: next, instances: now.instances})
@@ -249,22 +253,22 @@ func (w *World) commitLeadership(s int, p proposal) {
 	w.replicate(s)
 }
 
-// commitInstances gives lost instances new lives.
+// commitInstances replaces the lost incarnations with new ones.
 func (w *World) commitInstances(lost []model.Incarnation) {
 	now := w.raft.latest()
 	instances := slices.Clone(now.instances)
 	for i := range instances {
 		if slices.Contains(lost, instances[i].Incarnation) {
 			instances[i].Incarnation, instances[i].Desired = w.newIncarnation(i), model.DesiredRunning
-			w.tracef(i, "gets a new life %s", instances[i].Incarnation)
-			w.count("new life")
+			w.tracef(i, "gets new incarnation %s", instances[i].Incarnation)
+			w.count("new incarnation")
 		}
 	}
 	w.raft.amend(state{leadership: now.leadership, instances: instances})
 	w.replicate(w.raft.leader)
 }
 
-// replicate lets those who can hear of a new version do so soon.
+// replicate pushes the latest state to most reachable hosts. The others catch up in onSync.
 func (w *World) replicate(from int) {
 	w.hosts[from].applied = w.raft.last()
 	w.ensureAgent(from)

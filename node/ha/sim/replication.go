@@ -9,39 +9,38 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// conn is a replication connection: a WAL sender on one host, a WAL receiver on another. Either end may
-// be gone without the other knowing.
+// conn is a replication connection from a WAL sender on host up to a WAL receiver on host down. It can be
+// half-open.
 type conn struct {
 	id          uint64
 	up, down    int8
-	incarnation model.Incarnation // of the name and of the slot
+	incarnation model.Incarnation // determines application_name and the slot
 	epoch       model.Epoch
-	sending     bool // the sender is there
-	receiving   bool // the receiver is there
-	streaming   bool // it has caught up once
-	diverged    bool // the receiver's data left the sender's history: nothing will be appended
-	scheduled   bool // an event of the stream is under way
+	sending     bool // the WAL sender is alive
+	receiving   bool // the WAL receiver is alive
+	streaming   bool // the standby has caught up at least once
+	diverged    bool // the standby is past the fork point and receives nothing
+	scheduled   bool // an evStream is pending
 
-	names    int // the sender's own copy of the settings (P4)
+	names    int // the WAL sender's copy of synchronous_standby_names (P4)
 	hasReply bool
-	flushed  int // by the last answer
+	flushed  int // highest flush position reported
 	answered int
-	replied  time.Duration // when that was, by the receiver's wall clock
+	replied  time.Duration // time of the last reply, on the standby's wall clock
 }
 
-// receiverOf is the connection of a host's WAL receiver, or -1.
+// receiverOf returns the index of the connection of the WAL receiver on h, or -1.
 func (w *World) receiverOf(h int) int {
 	return slices.IndexFunc(w.conns, func(c conn) bool { return c.receiving && int(c.down) == h })
 }
 
-// matchesTarget says whether a connection is what the settings ask for.
+// matchesTarget reports whether connection i was made with the given primary_conninfo.
 func (w *World) matchesTarget(i int, to target) bool {
 	c := &w.conns[i]
 	return to.set && to.host == c.up && to.epoch == c.epoch
 }
 
-// connect has a standby's receiver connect to its upstream, as PostgreSQL does by itself whenever its
-// log ends.
+// connect tries to start a WAL receiver, as PostgreSQL does whenever a standby runs out of WAL.
 func (w *World) connect(h int) {
 	down := &w.hosts[h].pg
 	to := down.upstream
@@ -84,15 +83,15 @@ func (w *World) connect(h int) {
 	} else {
 		w.conns[free] = c
 	}
-	// It begins by reporting what it has applied, whether or not the sender has that (P1).
+	// A WAL receiver first reports its replay position, even if the upstream does not have that WAL (P1).
 	w.after(w.latency(), evReply, int(to.host), int32(down.replayed), c.id)
 	w.stream(free)
 	if w.tracing {
-		w.tracef(h, "its receiver connects to host %d as %s@%d", to.host, down.incarnation, to.epoch)
+		w.tracef(h, "WAL receiver connects to host %d as %s@%d", to.host, down.incarnation, to.epoch)
 	}
 }
 
-// stream lets a connection carry what there is.
+// stream schedules a WAL transfer on connection i, unless one is pending.
 func (w *World) stream(i int) {
 	if c := &w.conns[i]; !c.scheduled && c.sending && c.receiving {
 		c.scheduled = true
@@ -100,7 +99,7 @@ func (w *World) stream(i int) {
 	}
 }
 
-// streamAll does it for everybody who streams from a host.
+// streamAll schedules a WAL transfer to every standby of h.
 func (w *World) streamAll(h int) {
 	for i := range w.conns {
 		if int(w.conns[i].up) == h {
@@ -114,7 +113,7 @@ func (w *World) onStream(i int) {
 	c.scheduled = false
 	up, down := &w.hosts[c.up].pg, &w.hosts[c.down].pg
 	if !c.sending || !c.receiving || !w.reaches(int(c.up), int(c.down)) || w.hosts[c.up].frozenUntil > w.now || w.intN(100) < w.walLoss {
-		return // TCP tries again: see onRetry
+		return // retried by retransmit
 	}
 	if w.outOfSpace(int(c.down)) {
 		w.endReceiver(i)
@@ -143,7 +142,7 @@ func (w *World) onStream(i int) {
 	w.after(w.localDelay(), evReceived, int(c.down), int32(i), c.id)
 }
 
-// onReceived: what was received is flushed, then reported; only then it is replayed.
+// onReceived flushes received WAL. Only flushed WAL is reported and replayed.
 func (w *World) onReceived(i int) {
 	c := &w.conns[i]
 	h := int(c.down)
@@ -163,14 +162,17 @@ func (w *World) onReceived(i int) {
 	}
 }
 
-// onReply: a WAL sender takes a receiver's word, and releases commits by its own idea of the rule.
+// onReply processes a standby's status update. The WAL sender releases commits according to its own copy of
+// synchronous_standby_names.
 func (w *World) onReply(id uint64, flushed int) {
 	i := slices.IndexFunc(w.conns, func(c conn) bool { return c.id == id && c.sending })
 	if i < 0 {
 		return
 	}
 	c := &w.conns[i]
-	if up := &w.hosts[c.up].pg; flushed > up.reloadedAt { // it sent that after it was told to reload, which it does before it reads replies
+	// A WAL sender handles SIGHUP before it reads replies, so a reply to WAL written after a reload implies
+	// that the sender has reloaded.
+	if up := &w.hosts[c.up].pg; flushed > up.reloadedAt {
 		c.names = up.conf.names
 	}
 	c.hasReply, c.flushed, c.answered = true, max(c.flushed, flushed), max(c.answered, flushed)
@@ -179,7 +181,7 @@ func (w *World) onReply(id uint64, flushed int) {
 		c.streaming = true
 	}
 	if w.tracing {
-		w.tracef(int(c.up), "hears that %s@%d has flushed %d (streaming %v)", c.incarnation, c.epoch, flushed, c.streaming)
+		w.tracef(int(c.up), "%s@%d reports flush position %d (streaming %v)", c.incarnation, c.epoch, flushed, c.streaming)
 	}
 	p := &w.hosts[c.up].pg
 	if !p.primary || !c.streaming || !w.isSynchronous(c) {
@@ -200,13 +202,13 @@ func (w *World) onReply(id uint64, flushed int) {
 	w.release(int(c.up))
 }
 
-// isSynchronous says whether the sender believes that its answers count (P4).
+// isSynchronous reports whether the WAL sender of c considers its standby synchronous (P4).
 func (w *World) isSynchronous(c *conn) bool {
 	r := &w.rules[c.names]
 	return r.acks > 0 && r.epoch == c.epoch && slices.Contains(r.members, c.incarnation)
 }
 
-// release acknowledges commits up to what was released.
+// release acknowledges the waiting commits up to the released position.
 func (w *World) release(h int) {
 	p := &w.hosts[h].pg
 	kept := p.waiting[:0]
@@ -220,7 +222,8 @@ func (w *World) release(h int) {
 	p.waiting = kept
 }
 
-// endReceiver ends a WAL receiver. It flushes what it received first, so while the disk stalls it stays.
+// endReceiver terminates a WAL receiver and reports whether it has exited. The receiver flushes first, so a
+// disk stall delays its exit.
 func (w *World) endReceiver(i int) bool {
 	c := &w.conns[i]
 	h := int(c.down)
@@ -235,16 +238,17 @@ func (w *World) endReceiver(i int) bool {
 	return true
 }
 
-// endSender ends a WAL sender.
+// endSender terminates a WAL sender.
 func (w *World) endSender(i int) {
 	c := &w.conns[i]
 	c.sending = false
 	w.notifyPeer(i, int(c.down), c.receiving)
 }
 
-// notifyPeer lets the other end notice: soon when it can be told, otherwise when it gives up.
-func (w *World) notifyPeer(i, other int, peer bool) {
-	if !peer {
+// notifyPeer closes the other end of connection i, if it is alive: promptly if it is reachable, otherwise
+// after a timeout.
+func (w *World) notifyPeer(i, other int, alive bool) {
+	if !alive {
 		return
 	}
 	c := &w.conns[i]
@@ -256,7 +260,7 @@ func (w *World) notifyPeer(i, other int, peer bool) {
 	w.after(after, evBroken, other, int32(i), c.id)
 }
 
-// onBroken: one end notices that the other is gone.
+// onBroken closes the end of connection i that is on h.
 func (w *World) onBroken(h, i int) {
 	switch c := &w.conns[i]; {
 	case c.sending && int(c.up) == h:
@@ -266,7 +270,8 @@ func (w *World) onBroken(h, i int) {
 	}
 }
 
-// closeConn ends what a dead server had of a connection. From a host without power nobody is told.
+// closeConn closes connection i on h after PostgreSQL has exited. If silent is set, the peer notices only by
+// timeout.
 func (w *World) closeConn(i, h int, silent bool) {
 	c := &w.conns[i]
 	if c.sending && int(c.up) == h {

@@ -5,11 +5,11 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Two timelines of one number that began at one place, and of which the store knows neither, nobody can tell apart. So in
-// walks with this fault nobody promotes by hand, and what was given out again is not forgotten again.
+// Two timelines with the same ID and fork point are indistinguishable if the store knows neither. Walks with
+// StoreRestored therefore exclude ExternalPromotion, and stop restoring once a timeline ID may have been
+// reused.
 
-// restoreStore puts an earlier state of the store in place of the present one, as pgctl snapshot restore does: mostly what
-// was saved a moment ago, sometimes long ago.
+// restoreStore reverts the store to an earlier, usually recent, version, like "pgctl snapshot restore".
 func (w *World) restoreStore() bool {
 	last := w.raft.last()
 	if w.raft.leader < 0 || last < 1 || w.timelineReused {
@@ -31,19 +31,20 @@ func (w *World) restoreStore() bool {
 	w.oracle.losslessChoice, w.restored = "", true
 	w.replicate(w.raft.leader)
 	for s := range servers {
-		w.hosts[s].controller.request = nil // nobody waits for the answer any more
+		w.hosts[s].controller.request = nil // pending requests do not survive a restore
 	}
 	return true
 }
 
-// newerThan says whether a life that runs may hold what the store has not heard of: then nobody stops it. As cmd's.
-func newerThan(saved *ha.Local, l *model.Leadership) bool {
-	return saved.SystemID == l.SystemID && (saved.Beyond(l) || l.Phase == model.Unknown)
+// newerThan reports whether an incarnation may have data that the store does not know about, in which case it
+// must not be stopped. It mirrors the check in node/instance/incarnations.go.
+func newerThan(local *ha.Local, l *model.Leadership) bool {
+	return local.SystemID == l.SystemID && (local.Beyond(l) || l.Phase == model.Unknown)
 }
 
-// runOperator is what a person does about a cluster whose store was restored, where its leader does not prove itself: see where
-// every log ends, perhaps stop a leader that is not to go on, and say that the furthest instance leads. Whoever decides while a host
-// is silent accepts loss.
+// runOperator models an operator who resolves phase Unknown after a store restore: compare WAL positions,
+// possibly stop other primaries, and fail over to the most advanced instance. Deciding while a host is
+// unreachable can lose data.
 func (w *World) runOperator() {
 	now := w.raft.latest()
 	if now.leadership.Phase != model.Unknown || w.intN(40) > 0 && (w.Faults != nil || w.intN(4) > 0) {
@@ -53,12 +54,12 @@ func (w *World) runOperator() {
 	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil {
 		return
 	}
-	best, all, unready := -1, true, false // unready: where one log ends will not be known, and has to be given up
+	best, all, unready := -1, true, false // unready: an instance's end of WAL will remain unknown
 	for h := range w.Instances {
 		x := &w.hosts[h]
 		knows := x.up && x.daemon && x.ready && x.frozenUntil <= w.now && x.applied == w.raft.last()
 		if x.pg.primary && !knows {
-			return // nobody could say that it has stopped
+			return // the operator cannot confirm that this primary has stopped
 		}
 		if !knows || !x.pg.exists || x.pg.incarnation != now.incarnation(h) || x.agent.lostReason != "" || x.pg.rewinding || x.disk.local.Rewinding != 0 {
 			all, unready = false, unready || x.disk.local.Rewound
@@ -74,23 +75,24 @@ func (w *World) runOperator() {
 	stops := w.intN(2) == 0
 	for h := range w.Instances {
 		if p := &w.hosts[h].pg; h != best && p.primary && stops {
-			w.tracef(h, "an operator stops it")
+			w.tracef(h, "stopped by the operator")
 			w.exitPostgres(h, false, false)
 		}
 	}
 	w.oracle.losslessChoice = now.incarnation(best)
 	for _, a := range w.oracle.acked {
-		if p := &w.hosts[best].pg; !p.wal.has(a.id, a.position) || a.position > p.flushed { // what is not flushed can still go
+		if p := &w.hosts[best].pg; !p.wal.has(a.id, a.position) || a.position > p.flushed { // unflushed WAL can be lost
 			w.oracle.losslessChoice = ""
 		}
 	}
 	w.count("an operator says who leads")
-	w.tracef(best, "is to lead, says an operator, who knows where every log ends: %v", all)
+	w.tracef(best, "chosen as primary by the operator (all WAL positions known: %v)", all)
 	c := &w.hosts[s].controller
-	c.request, c.requestedAt = &ha.Request{To: now.incarnation(best), Failover: true, Lossy: unready, OldDead: stops}, w.now // who has not stopped the others claims nothing
+	c.request, c.requestedAt = &ha.Request{To: now.incarnation(best), Failover: true, Lossy: unready, OldDead: stops}, w.now
 }
 
-// reportedEnd is where an operator sees a log end, once it has come to rest: a disk that is stalled for ever flushes no more of it.
+// reportedEnd returns the end of WAL that h will eventually report. A permanently stalled disk flushes
+// nothing more.
 func (w *World) reportedEnd(h int) model.Position {
 	p := &w.hosts[h].pg
 	if w.Lasting == PermanentDiskStall && w.broken == h+1 {

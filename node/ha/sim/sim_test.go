@@ -14,9 +14,9 @@ import (
 	"github.com/pgctl/pgctl/node/ha/sim"
 )
 
-var seeds = flag.Uint64("seeds", 2000, "how many random walks TestWalks takes")
+var seeds = flag.Uint64("seeds", 2000, "number of random walks in TestWalks")
 
-// TestWalks takes random walks. A failing one is shown again by go run ./node/ha/sim/cmd -trace -from SEED.
+// To debug a failing seed, run: go run ./node/ha/sim/cmd -trace -from SEED
 func TestWalks(t *testing.T) {
 	total := sim.NewTally()
 	var mu sync.Mutex
@@ -44,7 +44,8 @@ func TestWalks(t *testing.T) {
 	}
 }
 
-// checkCoverage holds that the walks met what they are for: a fault that never met an election was not tested.
+// checkCoverage checks that every fault occurred during an election and that the main actions and phases were
+// reached.
 func checkCoverage(t *testing.T, tally *sim.Tally) {
 	for _, f := range sim.Faults() {
 		if tally.Faults[f] == 0 || tally.InElection[f] == 0 {
@@ -56,17 +57,17 @@ func checkCoverage(t *testing.T, tally *sim.Tally) {
 		ha.MakeSlots, ha.Confirm, ha.Open, ha.Close, ha.Restart,
 	} {
 		if tally.Steps[step] == 0 {
-			t.Errorf("no agent took the step %q", step)
+			t.Errorf("action %q was never executed", step)
 		}
 	}
 	for _, phase := range []string{"recruiting", "promoting", "steady", "resumed"} {
 		if tally.Phases[phase] == 0 {
-			t.Errorf("no cluster became %q", phase)
+			t.Errorf("phase %q was never reached", phase)
 		}
 	}
 }
 
-// TestWalksWithArchive: what standbys take from it loses nothing and forks nothing.
+// Restoring WAL from the archive must not cause data loss or divergence.
 func TestWalksWithArchive(t *testing.T) {
 	restored := 0
 	for seed := range uint64(200) {
@@ -79,37 +80,35 @@ func TestWalksWithArchive(t *testing.T) {
 		restored += w.Tally.Counts["restored from the archive"]
 	}
 	if restored == 0 {
-		t.Error("nobody took anything from it")
+		t.Error("no standby restored WAL from the archive")
 	}
 }
 
-// TestWalkIsDeterministic: a seed is a history, or a failing one could not be looked at.
 func TestWalkIsDeterministic(t *testing.T) {
 	o := sim.Draw(5)
 	o.Trace = true
 	first, second := sim.Walk(o), sim.Walk(o)
 	if !reflect.DeepEqual(first.History(), second.History()) {
-		t.Error("the same seed gave two histories")
+		t.Error("the same seed produced different traces")
 	}
 	o.Trace = false
 	if silent := sim.Walk(o); silent.Tally.Events != first.Tally.Events || silent.Tally.Acked != first.Tally.Acked {
-		t.Errorf("without a history it went differently: %d and %d events", silent.Tally.Events, first.Tally.Events)
+		t.Errorf("got %d events without tracing, %d with tracing", silent.Tally.Events, first.Tally.Events)
 	}
 	if len(first.History()) < 10 || !strings.Contains(strings.Join(first.History(), "\n"), "acknowledges commit") {
-		t.Error("the history says nothing")
+		t.Error("the trace is too short or has no acknowledged commit")
 	}
 }
 
-// TestOracleDetectsBlockedWrites: of two instances the standby is needed, so commits wait until it is out of the rule.
+// With two instances, losing the standby blocks commits until the sync rule changes.
 func TestOracleDetectsBlockedWrites(t *testing.T) {
 	o := sim.Draw(12)
 	o.Instances, o.Acks, o.Faults, o.FaultPeriod = 2, 1, []sim.Fault{sim.PowerLoss}, 10*time.Minute
 	if reason := sim.Walk(o).Violation(); !strings.HasPrefix(reason, "I4: writes have stopped") {
-		t.Errorf("the oracle says %q", reason)
+		t.Errorf("violation = %q, want I4 for stopped writes", reason)
 	}
 }
 
-// TestScriptReproducesWalk: the faults of a walk, written down and read again, make the same history.
 func TestScriptReproducesWalk(t *testing.T) {
 	for seed := range uint64(30) {
 		o := sim.Draw(seed)
@@ -122,7 +121,7 @@ func TestScriptReproducesWalk(t *testing.T) {
 			o.Script = append(o.Script, read)
 		}
 		if !reflect.DeepEqual(sim.Walk(o).Dump(), drawn.Dump()) {
-			t.Errorf("seed %d ends otherwise as a script", seed)
+			t.Errorf("seed %d: the scripted walk ended in a different state", seed)
 		}
 	}
 }

@@ -8,15 +8,14 @@ import (
 	"github.com/pgctl/pgctl/internal/planted"
 )
 
-// DrawFor are the options of a seed, steered towards a planted bug: a walk that never meets what the bug is
-// about finds nothing.
+// MutationOptions returns the options for seed, biased towards the conditions that expose a mutation.
 func DrawFor(bug planted.Bug, seed uint64) Options {
 	if trigger, ok := benignTriggers[bug]; ok {
 		o := drawBase(seed * 12)
 		o.Faults = []Fault{trigger}
 		return o
 	}
-	o := drawBase(seed + (seed-1)/11) // not the calm ones
+	o := drawBase(seed + (seed-1)/11) // skip the benign seeds
 	s := steering[bug]
 	o.Lasting, o.Lease, o.NoFailover = s.permanent, s.lease, 0
 	for _, f := range s.faults {
@@ -31,14 +30,15 @@ func DrawFor(bug planted.Bug, seed uint64) Options {
 	return o
 }
 
-// benignTriggers are bugs that move a leader which should stay, and what makes them do it.
+// benignTriggers maps each mutation that violates I4 to the fault that exposes it.
 var benignTriggers = map[planted.Bug]Fault{
 	planted.IdleIsSilent:      DaemonHang,
 	planted.OwnPauseIsSilence: FreezeAll,
 	planted.SilenceUnasked:    PartitionedElection,
 }
 
-// bias is what walks towards a bug are like, three of four of them; the fourth is as drawn, but for the faults.
+// bias describes the walks that expose a mutation. faults, permanent and lease apply to every walk, the other
+// fields to three in four.
 type bias struct {
 	faults     []Fault
 	instances  int
@@ -52,7 +52,7 @@ type bias struct {
 	noFailover bool
 	rapid      bool // little time between faults
 	lease      bool
-	fenced     bool // reads are tied to a lease
+	fenced     bool // enable read fencing
 	only       bool // no other faults
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// drawTags declares something of one instance or two, but for what keeps it from leading (Barred).
+// drawTags sets one or two random instance tags. Options.NoFailover is drawn separately.
 func (o *Options) drawTags(r *rand.Rand) {
 	for range 1 + r.IntN(2) {
 		h := r.IntN(o.Instances)
@@ -22,7 +22,8 @@ func (o *Options) drawTags(r *rand.Rand) {
 	}
 }
 
-// specAcks is how many standbys a commit should wait for: those for which none may wait do not count.
+// specAcks returns the number of acknowledgements that the spec requires, limited to the standbys that may be
+// synchronous.
 func (w *World) specAcks(now *state) int {
 	l, n := &now.leadership, now.desiredInstances()
 	lead := l.Primary
@@ -45,7 +46,8 @@ func (w *World) specAcks(now *state) int {
 	return max(0, min(w.Acks, n-1))
 }
 
-// applyCascade has an instance stream from another standby than the leader, as declared, while that one streams. As node's.
+// applyCascade redirects v.Source to the configured cascading upstream while that standby is usable. It
+// mirrors node/tags.go.
 func (w *World) applyCascade(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	a.cascadeBypassed = false

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// Tally is what walks covered: a fault that never met an election was not tested.
+// Tally holds the coverage counters of one or more walks. Create it with NewTally.
 type Tally struct {
 	Walks, Events, Decisions, Acked, Elections, Violations int
 
@@ -18,24 +18,23 @@ type Tally struct {
 	Phases        map[string]int
 	Faults        [numFaults]int
 	InElection    [numFaults]int
-	Unrecoverable map[string]int // walks that ended without writes, by why nothing automatic may help
+	Unrecoverable map[string]int // walks that legitimately ended without writes, by reason
 	Counts        map[string]int
-	MaxRecovery   time.Duration // from healing to writing
-	TotalRecovery time.Duration // in all
+	MaxRecovery   time.Duration // longest time from the end of faults to a healthy cluster
+	TotalRecovery time.Duration // sum of those times
 }
 
-// NewTally counts nothing yet.
+// NewTally returns an empty Tally.
 func NewTally() Tally {
 	return Tally{Steps: map[ha.Action]int{}, Phases: map[string]int{}, Unrecoverable: map[string]int{}, Counts: map[string]int{}}
 }
 
-// recordRecovery notes how long a cluster took to write again.
 func (t *Tally) recordRecovery(after time.Duration) {
 	t.MaxRecovery = max(t.MaxRecovery, after)
 	t.TotalRecovery += after
 }
 
-// Add counts another tally in.
+// Add merges o into t.
 func (t *Tally) Add(o *Tally) {
 	t.Walks += o.Walks
 	t.Events += o.Events
@@ -63,7 +62,7 @@ func (t *Tally) Add(o *Tally) {
 	}
 }
 
-// String is the coverage as Markdown, for docs/failover.md, and the result last.
+// String formats the coverage as Markdown. The last line is a summary.
 func (t *Tally) String() string {
 	const columns = 3
 	var b strings.Builder
@@ -82,7 +81,7 @@ func (t *Tally) String() string {
 	return b.String()
 }
 
-// formatCounts is one of a list, with counts by name, in lines as long as those of the documents.
+// formatCounts formats counts as a wrapped Markdown list item, sorted by name.
 func formatCounts[Name ~string](title string, counts map[Name]int) string {
 	text, line := "", "- "+title+":"
 	for _, name := range slices.Sorted(maps.Keys(counts)) {

@@ -7,23 +7,22 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// record is one record of a write-ahead log. Its number is drawn when it is written, and a copy keeps
-// it, so that histories can be compared for what they are and not for their lengths.
+// record is a WAL record. Its ID is unique and preserved by replication, so histories can be compared by
+// content.
 type record struct {
 	id       uint32
 	timeline model.Timeline
 }
 
-// wal is the log that a data directory stands for: what is applied to its pages, then what follows. The
-// position of a record is its number in the log, from 1.
+// wal is the complete WAL of a data directory. A position is the 1-based index of a record.
 type wal struct {
 	records  []record
-	switches []model.TimelineSwitch // never changed in place: views share it
+	switches []model.TimelineSwitch // shared with views; never modified in place
 }
 
 func (l *wal) end() int { return len(l.records) }
 
-// systemID identifies the cluster of a log: no other begins with its first record.
+// systemID returns the system identifier, which is the ID of the first record.
 func (l *wal) systemID() string {
 	if l.end() == 0 {
 		return ""
@@ -31,7 +30,6 @@ func (l *wal) systemID() string {
 	return fmt.Sprint(l.records[0].id)
 }
 
-// timelineAt is the timeline of a position.
 func (l *wal) timelineAt(position int) model.Timeline {
 	if position == 0 {
 		return 1
@@ -50,13 +48,13 @@ func (l *wal) append(r record) {
 	l.records = append(l.records, r)
 }
 
-// truncate forgets what follows a position.
+// truncate discards the records after position at.
 func (l *wal) truncate(at int) {
 	l.records = l.records[:at]
 	l.switches = slices.Clone(l.history(at))
 }
 
-// history is the ancestry of the timeline at a position.
+// history returns the timeline history as of position at.
 func (l *wal) history(at int) model.TimelineHistory {
 	n := len(l.switches)
 	for n > 0 && int(l.switches[n-1].End) >= at {
@@ -65,12 +63,12 @@ func (l *wal) history(at int) model.TimelineHistory {
 	return l.switches[:n:n]
 }
 
-// has says whether a record is in the log; a record keeps its position in every log.
+// has reports whether the record at position has the given ID.
 func (l *wal) has(id uint32, position int) bool {
 	return position <= l.end() && l.records[position-1].id == id
 }
 
-// commonPrefix is the end of what two logs share.
+// commonPrefix returns the last position up to which l and other are identical.
 func (l *wal) commonPrefix(other *wal) int {
 	n := min(l.end(), other.end())
 	for i := range n {
@@ -81,7 +79,7 @@ func (l *wal) commonPrefix(other *wal) int {
 	return n
 }
 
-// corrupt is what an interrupted rewind leaves: segments of the source, and pages that are not its pages.
+// corrupt models an interrupted pg_rewind: l gets the source's positions, but invalid content after common.
 func (l *wal) corrupt(common int, source *wal) {
 	l.copyFrom(source, source.end())
 	for i := common; i < l.end(); i++ {
@@ -89,13 +87,13 @@ func (l *wal) corrupt(common int, source *wal) {
 	}
 }
 
-// copyFrom takes over another log up to a position.
+// copyFrom replaces l with the first upTo records of other.
 func (l *wal) copyFrom(other *wal, upTo int) {
 	l.records = append(l.records[:0:0], other.records[:upTo]...)
 	l.switches = slices.Clone(other.history(upTo))
 }
 
-// timelines is a set of numbers, a bit each; higher ones than it can hold are never in it.
+// timelines is a bit set of timeline IDs. IDs from 1024 on are ignored.
 type timelines [16]uint64
 
 func (s *timelines) has(t model.Timeline) bool { return int(t/64) < len(s) && s[t/64]&(1<<(t%64)) != 0 }

@@ -9,11 +9,12 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// RecoveryTimeout is within which time after everything healed a cluster has to take writes again: 30 s beyond
-// what is replayed, rewound or copied meanwhile, which takes a few seconds here.
+// RecoveryTimeout is the time within which a cluster must accept writes after the faults end (I3): 30 s plus
+// an allowance for replay, rewind and cloning.
 const RecoveryTimeout = 45 * time.Second
 
-// Draw are the options of a seed. Each walk leaves some faults out, so that the others meet more often.
+// RandomOptions derives options from seed. Each walk omits some faults so that the others coincide more
+// often.
 func Draw(seed uint64) Options {
 	o := drawBase(seed)
 	if !o.Benign {
@@ -23,7 +24,7 @@ func Draw(seed uint64) Options {
 	return o
 }
 
-// drawBase are the options without what drawExtended adds.
+// drawBase draws the cluster size, the timing and the base faults.
 func drawBase(seed uint64) Options {
 	r := rand.New(rand.NewPCG(seed, 2))
 	o := Options{
@@ -37,21 +38,21 @@ func drawBase(seed uint64) Options {
 		o.Acks = r.IntN(o.Instances)
 	}
 	if seed%12 == 0 {
-		o.Instances = max(o.Instances, 3) // of two, one has lost its leader when a link is cut
+		o.Instances = max(o.Instances, 3) // with two instances, one cut link can justify a failover
 		o.Acks = o.Instances / 2
 		o.Benign, o.Faults, o.LossPercent = true, []Fault{benignFaults[r.IntN(len(benignFaults))]}, 0
 		o.FaultInterval, o.FaultPeriod = 20*time.Second, time.Duration(20+r.IntN(40))*time.Second
 		return o
 	}
-	omitPercent := r.IntN(80) + 10 // percent
+	omitPercent := r.IntN(80) + 10
 	for _, f := range Faults()[:numBaseFaults] {
 		included := r.IntN(100) >= omitPercent
 		if rare := f == ExternalPromotion || f == LossyFailover || f == DiskLoss || f == DataLoss || f == DataRollback || f == Pause; rare {
 			included = included && r.IntN(4) == 0
 		}
-		weight := []int{1, 1, 2, 4, 8}[r.IntN(5)] // beside the others
+		weight := []int{1, 1, 2, 4, 8}[r.IntN(5)]
 		if f == PowerLoss || f == PostgresKill || f == Freeze || f == Isolate || f == Split || f == Switchover {
-			weight *= 3 // they end leaderships
+			weight *= 3 // these cause elections
 		}
 		for range weight {
 			if included {
@@ -75,7 +76,8 @@ func drawBase(seed uint64) Options {
 	return o
 }
 
-// drawExtended adds what came later to some walks, by other numbers: the others stay as they were.
+// drawExtended adds further faults and features to some walks. It uses a separate generator so that the
+// remaining walks are unaffected.
 func (o *Options) drawExtended() {
 	r := rand.New(rand.NewPCG(o.Seed, 6))
 	if r.IntN(8) == 0 {
@@ -84,7 +86,8 @@ func (o *Options) drawExtended() {
 	if r.IntN(8) == 0 {
 		o.add(SpecChange, 10)
 	}
-	if r.IntN(8) == 0 && !o.Strict && !o.Benign { // who may be waited for depends on who leads: strict may then wait with one, and not with another
+	// Strict clusters get no tags: whether their commits block would depend on which instance is primary.
+	if r.IntN(8) == 0 && !o.Strict && !o.Benign {
 		o.drawTags(r)
 	}
 	if r.IntN(8) == 0 {
@@ -107,26 +110,27 @@ func (o *Options) drawExtended() {
 	}
 }
 
-// add lets a fault be one in so many.
+// add adds f with a weight of about 1/part of all faults.
 func (o *Options) add(f Fault, part int) {
 	for range 1 + len(o.Faults)/part {
 		o.Faults = append(o.Faults, f)
 	}
 }
 
-// normalize leaves out faults after which nobody could say what has to hold.
+// normalize sets derived options and removes combinations under which the invariants are not guaranteed.
 func (o *Options) normalize() {
 	o.Changes = slices.Contains(o.Faults, SpecChange)
 	if o.Lasting == FullDisk {
-		o.NoFailover = 0 // or nobody might be left to lead
+		o.NoFailover = 0 // otherwise no candidate may be left
 	}
 	o.Faults = slices.DeleteFunc(o.Faults, func(f Fault) bool {
-		return f == ExternalPromotion && slices.Contains(o.Faults, StoreRestored) || // see restored.go
-			(f == DiskLoss || f == DataLoss || f == DataRollback) && o.Changes // commits may wait for nobody at times
+		return f == ExternalPromotion && slices.Contains(o.Faults, StoreRestored) || // see restore.go
+			(f == DiskLoss || f == DataLoss || f == DataRollback) && o.Changes // commits may be asynchronous
 	})
 }
 
-// Walk runs a world until it was bad for long enough, heals it, and waits until it takes writes again.
+// Walk injects faults for o.FaultPeriod, ends them and waits for the cluster to recover. It returns the final
+// world, whose Violation method gives the result.
 func Walk(o Options) *World {
 	w := New(o)
 	start := w.now
@@ -137,7 +141,7 @@ func Walk(o Options) *World {
 	w.heal()
 	healed, bound := w.now, RecoveryTimeout+2*o.MinRewindTime
 	if o.Lasting != Nothing {
-		bound *= 2 // it has to be noticed first, and what is tried may fail first
+		bound *= 2 // allow for detection and a failed first attempt
 	}
 	for w.now < healed+bound || w.deadlineExtended() {
 		w.Run(w.now + recoveryPollInterval)
@@ -151,10 +155,11 @@ func Walk(o Options) *World {
 		}
 	}
 	l := w.raft.latest().leadership
-	elected := l.Phase != model.Promoting || w.unrecoverableReason() == "" // not only chosen, over and over, since nobody else is left
+	// The last remaining candidate may be chosen repeatedly without ever completing its promotion.
+	elected := l.Phase != model.Promoting || w.unrecoverableReason() == ""
 	if primary := w.raft.latest().hostOf(l.Primary); w.oracle.lastAckAt > healed && primary >= 0 && elected {
 		if h := w.missingStandby(primary, l); h >= 0 {
-			w.violate("I3: %s after everything healed host %d does not follow host %d", bound, h, primary)
+			w.violate("I3: %s after the faults ended, host %d does not stream from host %d", bound, h, primary)
 		}
 		return w
 	}
@@ -162,11 +167,12 @@ func Walk(o Options) *World {
 		w.Tally.Unrecoverable[reason]++
 		return w
 	}
-	w.violate("I3: %s after everything healed nothing is acknowledged; %s", bound, w.hosts[max(0, w.raft.leader)].controller.waitReason)
+	w.violate("I3: no commit acknowledged within %s after the faults ended; %s", bound, w.hosts[max(0, w.raft.leader)].controller.waitReason)
 	return w
 }
 
-// healthy says whether there is a leader that takes writes, with everything that was acknowledged.
+// healthy reports whether there is a steady primary, no pending sync rule and no missing standby. It also
+// checks I1 and I2 against that primary.
 func (w *World) healthy() bool {
 	l := w.raft.latest().leadership
 	h := w.raft.latest().hostOf(l.Primary)
@@ -178,7 +184,7 @@ func (w *World) healthy() bool {
 	return w.missingStandby(h, l) < 0
 }
 
-// missingStandby is a host that does not follow the leader although nothing keeps it from that, or -1.
+// missingStandby returns a host that should be streaming from the primary but is not, or -1.
 func (w *World) missingStandby(primary int, l model.Leadership) int {
 	for h := range w.Instances {
 		if h == primary || w.permanentlyDown(h) || w.Lasting == BusyReplay || w.Lasting == StuckPromotion && w.broken == h+1 || w.Lasting == NoWALSenders && w.broken == primary+1 || w.permanentlyDown(primary) {
@@ -193,8 +199,8 @@ func (w *World) missingStandby(primary int, l model.Leadership) int {
 	return -1
 }
 
-// unrecoverableReason says why nothing automatic may make the cluster write again, or "": too many of those that
-// may have acknowledged have lost their data.
+// unrecoverableReason returns why the cluster cannot safely recover without an operator, or "" if I3 requires
+// it to recover.
 func (w *World) unrecoverableReason() string {
 	now := w.raft.latest()
 	l := now.leadership
@@ -208,7 +214,7 @@ func (w *World) unrecoverableReason() string {
 		return reason
 	}
 	if p := l.Switchover; p != nil && p.Lossy && now.hostOf(p.To) >= 0 && w.permanentlyDown(now.hostOf(p.To)) {
-		return "whom an operator wants to lead is gone"
+		return "the requested primary is down"
 	}
 	intact := ha.Incarnations{}
 	available := 0
@@ -225,11 +231,11 @@ func (w *World) unrecoverableReason() string {
 	case w.oracle.canSwitchFor >= RecoveryTimeout/2:
 		return ""
 	case l.Mode == model.Lease && !intact[l.Rule.Primary]:
-		return "nobody knows how far the old leader was"
+		return "old primary's position unknown"
 	case l.Mode == model.Lease:
 		return ""
 	case w.Strict && w.Lasting == NoWALSenders && primary+1 == w.broken:
-		return "strict, and nobody can follow the leader"
+		return "strict, and no standby can stream"
 	case !ha.Enough(ha.Binding(&l), intact):
 		return "too few have their data"
 	case w.Strict && available-1 < w.specAcks(now), w.Strict && w.Across && !w.canSpanDataCenters(intact):
@@ -238,9 +244,11 @@ func (w *World) unrecoverableReason() string {
 	return ""
 }
 
-// noCandidateReason says why nobody can lead although enough have their data, or "". Whoever may lead and lacks something has to
-// catch up from one of the furthest, which takes a server that others can stream from; and if it has left its history, one
-// that can be promoted, since only a leader's history can be rewound to. Unless the others are enough without the broken one.
+// noCandidateReason returns why no instance can become primary even if enough have their data, or "".
+//
+// A lagging candidate must catch up from one of the most advanced instances, which must therefore accept
+// replication connections. If the candidate has diverged, that instance must also be promotable, because only
+// a primary can be the source of a rewind. Neither matters if there is a quorum without the broken host.
 func (w *World) noCandidateReason() string {
 	l := w.raft.latest().leadership
 	rank := func(h int) model.Position {
@@ -266,7 +274,7 @@ func (w *World) noCandidateReason() string {
 		}
 	}
 	if len(candidates) == 0 {
-		return "nobody who may lead can be promoted"
+		return "no candidate can be promoted"
 	}
 	if ha.Enough(ha.Binding(&l), others) && slices.ContainsFunc(candidates, func(h int) bool { return w.broken != h+1 }) {
 		return ""
@@ -280,10 +288,10 @@ func (w *World) noCandidateReason() string {
 			}
 		}
 	}
-	return "the furthest can neither lead nor be streamed from by who could"
+	return "no candidate can catch up with the most advanced instance"
 }
 
-// intact says whether an instance could be recruited.
+// intact reports whether the instance on h could be recruited.
 func (w *World) intact(h int) bool {
 	x := &w.hosts[h]
 	consistent := x.disk.local.Rewinding == 0 || x.pg.needsWAL() && w.raft.latest().leadership.Phase == model.Recruiting
@@ -291,7 +299,8 @@ func (w *World) intact(h int) bool {
 		!w.onForeignTimeline(h) && !w.permanentlyDown(h) && consistent
 }
 
-// onForeignTimeline says whether an instance is on a timeline that was not given to it, or to nobody, or that began elsewhere.
+// onForeignTimeline reports whether h is on a timeline that it has not accepted, that the store never
+// allocated, or whose parent differs from the recorded one.
 func (w *World) onForeignTimeline(h int) bool {
 	x := &w.hosts[h]
 	timeline, l := x.pg.wal.timelineAt(x.pg.wal.end()), w.raft.latest().leadership

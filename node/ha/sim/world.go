@@ -9,46 +9,47 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Options are what a walk is like.
+// Options configures a walk. Durations are in virtual time.
 type Options struct {
 	Seed             uint64
 	Instances        int
-	Acks             int // as declared
+	Acks             int // standby acknowledgements per commit in the spec
 	Strict           bool
-	FaultPeriod      time.Duration              // for how long bad things happen
-	FaultInterval    time.Duration              // mean time between two of them
-	WriteInterval    time.Duration              // mean time between two commits
-	Faults           []Fault                    // that may happen
-	Benign           bool                       // only such as must not move the leader
-	SlowReloadOdds   int                        // one in so many processes takes long to follow a reload
-	ReplayBatch      int                        // records that are replayed at a time, at most
-	LossPercent      int                        // percent of datagrams
-	Lease            bool                       // what protects is time, and clocks drift
-	ReadFencing      bool                       // reads are tied to a lease
-	Across           bool                       // commits wait for other data centers than the leader's
-	DataCenters      int                        // hosts are dealt to so many data centers; 0: to one
-	Changes          bool                       // its declaration does, in Acks, Strict, Lease and Fenced
-	Archive          bool                       // standbys may get from there what they lack
-	LongTransactions bool                       // long transactions are open: a standby that is started may let nobody in before it has more log (P12)
-	Lasting          PermanentFault             // what does not heal
-	NoFailover       int                        // the instance of that number, from 1, may not lead
-	MinRewindTime    time.Duration              // that a rewind takes at least
-	Tags             [8]model.Tags              // what is declared of each instance
-	Script           []Strike                   // unless nil, these happen instead of drawn faults
-	Trace            bool                       // keep a history that people can read
-	Watch            func(ha.View, ha.Decision) // is told of every decision that is about to be committed
+	FaultPeriod      time.Duration              // how long faults are injected
+	FaultInterval    time.Duration              // mean time between faults
+	WriteInterval    time.Duration              // mean time between commits
+	Faults           []Fault                    // faults to draw from; repeat one to weight it
+	Benign           bool                       // inject faults one at a time and check I4
+	SlowReloadOdds   int                        // one in this many processes is slow to reload
+	ReplayBatch      int                        // maximum records replayed at a time
+	LossPercent      int                        // datagram loss rate
+	Lease            bool                       // use lease mode instead of quorum mode
+	ReadFencing      bool                       // reads on the primary require a lease
+	Across           bool                       // commits wait for another data center
+	DataCenters      int                        // number of data centers, at most 3; 0 means 1
+	Changes          bool                       // Acks, Strict, Lease and ReadFencing may change
+	Archive          bool                       // standbys may restore WAL from an archive
+	LongTransactions bool                       // standbys may need more WAL to accept connections (P12)
+	Lasting          PermanentFault             // applied when the other faults end
+	NoFailover       int                        // 1-based number of the instance tagged noFailover, or 0
+	MinRewindTime    time.Duration              // added to the duration of every rewind
+	Tags             [8]model.Tags              // by host
+	Script           []Strike                   // if not nil, replaces the random faults
+	Trace            bool                       // record a trace for World.History
+	Watch            func(ha.View, ha.Decision) // if not nil, called for each proposed leadership change
 }
 
-const servers = 3 // hosts with a vote: the first ones
+const servers = 3 // hosts 0 to 2 are the Raft voters
 
-const startTime = 100 * time.Second // when a walk begins
+const startTime = 100 * time.Second // nonzero so that a zero time can mean "never"
 
-// World is everything there is, at one moment. It has no clock but its own, and no other state.
+// World is the complete state of a simulation. It is not safe for concurrent use, but separate worlds can run
+// in parallel.
 type World struct {
 	Options
 	now      time.Duration
 	rng      rand.PCG
-	faultRNG rand.PCG // of which fault comes when
+	faultRNG rand.PCG // draws the fault schedule
 	queue    queue
 	order    uint64
 	hosts    []host
@@ -59,7 +60,7 @@ type World struct {
 	archived map[model.Timeline][]record
 	cut      [8][8]bool // from, to
 	slow     [8]time.Duration
-	detect   [8]time.Duration // by host: silence that means failure, as learned
+	detect   [8]time.Duration // adaptive detection timeout, by host
 	rules    []syncNames
 
 	records            uint32
@@ -69,15 +70,15 @@ type World struct {
 	lastID             uint64
 	replayBatch        int
 	slowReloadOdds     int
-	reportBuf          [1]ha.Report // scratch
-	memberBuf          []ha.Member  // scratch
-	poweredOff         int          // the host without power for ever, from 1
-	broken             int          // the host that does not heal, from 1
+	reportBuf          [1]ha.Report
+	memberBuf          []ha.Member
+	poweredOff         int // 1-based host that injectPermanent turned off to force a failover, or 0
+	broken             int // 1-based host with the permanent fault, or 0
 	walLoss            int
 	tracing            bool
-	promotedExternally bool // somebody promoted by hand
-	restored           bool // the store was
-	timelineReused     bool // it may have given out a timeline's number again since
+	promotedExternally bool // ExternalPromotion has occurred
+	restored           bool // StoreRestored has occurred
+	timelineReused     bool // a timeline ID may have been reallocated since a restore
 
 	oracle  oracle
 	Struck  []Strike
@@ -85,7 +86,7 @@ type World struct {
 	history []string
 }
 
-// New is a world in which a cluster runs well.
+// New returns a world whose hosts have just booted.
 func New(o Options) *World {
 	w := &World{
 		Options: o, rng: *rand.NewPCG(o.Seed, 4), tracing: o.Trace, replayBatch: max(1, o.ReplayBatch), slowReloadOdds: max(1, o.SlowReloadOdds),
@@ -109,7 +110,7 @@ func New(o Options) *World {
 	return w
 }
 
-// initCluster makes the cluster that the walk begins with: the first instance leads, the others follow it.
+// initCluster creates the cluster with its primary on host 0. One walk in eight starts before initdb.
 func (w *World) initCluster() {
 	var instances []model.Instance
 	var standbys []model.Incarnation
@@ -142,7 +143,7 @@ func (w *World) initCluster() {
 	w.raft.commit(state{leadership: l, instances: instances})
 }
 
-// Run lets time pass until then, or until something is found to be wrong.
+// Run processes events up to the virtual time until, or up to the first violation.
 func (w *World) Run(until time.Duration) {
 	for len(w.queue) > 0 && w.queue[0].at <= until && w.oracle.violation == "" {
 		e := w.queue.pop()
@@ -153,17 +154,17 @@ func (w *World) Run(until time.Duration) {
 	w.now = max(w.now, until)
 }
 
-// after lets something happen later.
-func (w *World) after(d time.Duration, k eventKind, h int, what int32, token uint64) {
+// after schedules an event d from now.
+func (w *World) after(d time.Duration, k eventKind, h int, arg int32, token uint64) {
 	w.order++
 	order := w.order
 	if k == evNemesis || k == evScripted {
-		order = 0 // first of its moment, whether it was drawn just now or stood in a script
+		order = 0 // faults go first, so that random and scripted ones are ordered alike
 	}
-	w.queue.push(event{at: w.now + d, order: order, kind: k, host: int8(h), arg: what, token: token})
+	w.queue.push(event{at: w.now + d, order: order, kind: k, host: int8(h), arg: arg, token: token})
 }
 
-// intN draws a number below n.
+// intN returns a random number in [0, n), or 0 if n is not positive.
 func (w *World) intN(n int) int {
 	if n <= 1 {
 		return 0
@@ -171,7 +172,7 @@ func (w *World) intN(n int) int {
 	return int(w.rng.Uint64() % uint64(n))
 }
 
-// localDelay is how long a small local thing takes; now and then the machine is busy.
+// localDelay returns the duration of a small local operation: a few milliseconds, occasionally up to 400 ms.
 func (w *World) localDelay() time.Duration {
 	r := w.rng.Uint64()
 	if r%64 == 0 && !w.Benign {
@@ -180,12 +181,12 @@ func (w *World) localDelay() time.Duration {
 	return time.Duration(500+r>>32%6000) * time.Microsecond
 }
 
-// jitter draws a time around a mean.
+// jitter returns a random duration within 75% of mean.
 func (w *World) jitter(mean time.Duration) time.Duration {
 	return mean/4 + time.Duration(w.rng.Uint64()%uint64(mean*3/2+1))
 }
 
-// latency is how long a packet travels.
+// latency returns a random one-way network delay.
 func (w *World) latency() time.Duration {
 	r := w.rng.Uint64()
 	if r%128 == 0 && !w.Benign {
@@ -194,12 +195,12 @@ func (w *World) latency() time.Duration {
 	return time.Duration(200+r>>32%3000) * time.Microsecond
 }
 
-// reaches says whether packets from one host arrive at another.
+// reaches reports whether packets from one host arrive at another.
 func (w *World) reaches(from, to int) bool { return from == to || !w.cut[from][to] && w.hosts[to].up }
 
 func (w *World) count(what string) { w.Tally.Counts[what]++ }
 
-// tracef adds a line to the history.
+// tracef adds a line to the trace. h is -1 for events that belong to no host.
 func (w *World) tracef(h int, format string, args ...any) {
 	if !w.tracing {
 		return
@@ -211,8 +212,8 @@ func (w *World) tracef(h int, format string, args ...any) {
 	w.history = append(w.history, fmt.Sprintf("%9.3f %s%s", (w.now-startTime).Seconds(), prefix, fmt.Sprintf(format, args...)))
 }
 
-// History is what happened, one line each, if the walk was to keep it.
+// History returns the trace, which is empty unless Options.Trace is set.
 func (w *World) History() []string { return w.history }
 
-// Violation is what was found to be wrong, or "".
+// Violation returns the first invariant violation, or "".
 func (w *World) Violation() string { return w.oracle.violation }

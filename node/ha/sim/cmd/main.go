@@ -1,5 +1,5 @@
-// Command cmd runs random walks of the failover simulator: make sim SEEDS=n [FROM=seed]. It ends with one
-// line of results, and with status 1 when something was violated.
+// Command cmd runs random walks of the failover simulator and prints their coverage. It exits with status 1
+// if an invariant was violated. Run it with "make sim SEEDS=n [FROM=seed]".
 package main
 
 import (
@@ -20,13 +20,14 @@ import (
 )
 
 func main() {
-	seeds := flag.Uint64("seeds", 2000, "how many walks")
+	seeds := flag.Uint64("seeds", 2000, "number of walks")
 	from := flag.Uint64("from", 1, "the first seed")
-	trace := flag.Bool("trace", false, "print the history of the first seed")
-	first := flag.Bool("first", false, "end with the first failing seed")
-	step := flag.Uint64("step", 1, "between two seeds; every twelfth is a calm walk")
-	keep := flag.Int("keep", 3, "print so many failing seeds' histories")
-	corner := flag.String("corner", "", "steer all walks there: "+strings.Join(slices.Sorted(maps.Keys(sim.Corners)), ", "))
+	trace := flag.Bool("trace", false, "print the trace of the first seed and exit")
+	first := flag.Bool("first", false, "stop at the first failing seed")
+	step := flag.Uint64("step", 1, "increment between seeds; multiples of 12 inject only benign faults")
+	keep := flag.Int("keep", 3, "maximum number of failing traces to print")
+	corners := strings.Join(slices.Sorted(maps.Keys(sim.Corners)), ", ")
+	corner := flag.String("corner", "", "bias walks towards a corner case: "+corners)
 	flag.Parse()
 	if *corner != "" && sim.Corners[*corner] == nil {
 		flag.Usage()
@@ -36,7 +37,7 @@ func main() {
 		fmt.Println(traceSeed(*corner, *from))
 		return
 	}
-	debug.SetGCPercent(400) // a world is small, and much of it is garbage soon: a fifth less time
+	debug.SetGCPercent(400) // the live heap is small; this saves about 20% of the run time
 	began := cpuTime()
 	total, failed := run(*corner, *from, *seeds, *step, *first)
 	for i, seed := range failed {
@@ -46,13 +47,14 @@ func main() {
 		fmt.Printf("seed %d:\n%s\n", seed, traceSeed(*corner, seed))
 	}
 	fmt.Printf("failed seeds: %v\n\n", failed)
-	fmt.Printf("%s, %.1f ms a walk\n", &total, float64((cpuTime()-began).Microseconds())/1000/float64(max(1, total.Walks)))
+	perWalk := float64((cpuTime() - began).Microseconds()) / 1000 / float64(max(1, total.Walks))
+	fmt.Printf("%s, %.1f ms a walk\n", &total, perWalk)
 	if len(failed) > 0 {
 		os.Exit(1)
 	}
 }
 
-// run walks all seeds, one after the other on each processor.
+// run walks the seeds in parallel and returns the combined tally and the failing seeds.
 func run(corner string, from, seeds, step uint64, first bool) (sim.Tally, []uint64) {
 	var mu sync.Mutex
 	var failed []uint64
@@ -68,7 +70,7 @@ func run(corner string, from, seeds, step uint64, first bool) (sim.Tally, []uint
 				if w.Violation() != "" {
 					mu.Lock()
 					failed = append(failed, from+(i-1)*step)
-					fmt.Printf("seed %d: %s\n", w.Seed, w.Violation()) // at once: a long run may not be waited for
+					fmt.Printf("seed %d: %s\n", w.Seed, w.Violation()) // print now, in case the run is interrupted
 					if first {
 						next.Store(seeds)
 					}
@@ -84,7 +86,7 @@ func run(corner string, from, seeds, step uint64, first bool) (sim.Tally, []uint
 	return total, failed
 }
 
-// traceSeed walks a seed again and returns what happened.
+// traceSeed reruns a seed and returns its options, trace, final state and violation.
 func traceSeed(corner string, seed uint64) string {
 	o := sim.CornerOptions(corner, seed)
 	o.Trace = true
@@ -99,7 +101,7 @@ func traceSeed(corner string, seed uint64) string {
 	return text + w.Violation()
 }
 
-// cpuTime is what this process has used: others may keep the machine busy.
+// cpuTime returns the CPU time used by this process, which does not depend on other load.
 func cpuTime() time.Duration {
 	var used syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
