@@ -151,7 +151,10 @@ func (w *World) startOperation(h int, step ha.Step, v ha.InstanceView) {
 		w.tracef(h, "begins %s%s: %s", step.Do, standbyText(step), step.Why)
 	}
 	w.lastID++
-	a.op = operation{active: true, id: w.lastID, began: w.now, corrected: v.Disowned(), step: step, leadership: v.Leadership, source: v.Source, members: v.Members, restart: v.Self.Restart}
+	a.op = operation{
+		active: true, id: w.lastID, began: w.now, corrected: v.Disowned(), step: step,
+		leadership: v.Leadership, source: v.Source, members: v.Members, restart: v.Self.Restart,
+	}
 	w.after(w.localDelay()/4, evOp, h, 0, a.op.id)
 }
 
@@ -216,7 +219,8 @@ func (w *World) publish(h int, v ha.InstanceView, observed ha.Observed) {
 		d.Step = &a.op.step
 	}
 	report := ha.Describe(v, observed, d)
-	changed := !report.Same(&a.report) || v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || w.now-a.reportedAt >= ha.Tick)
+	changed := !report.Same(&a.report) ||
+		v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || w.now-a.reportedAt >= ha.Tick)
 	if changed {
 		a.reportedAt = w.now
 	}
@@ -259,7 +263,10 @@ func (w *World) resolveSource(h int, v *ha.InstanceView) {
 		w.lastID++
 		a.sourcePending, a.sourceSentAt, a.sourceRequestID = true, w.now, w.lastID
 		if w.reaches(h, to) {
-			w.after(w.latency(), evSourceRequest, to, w.post(message{from: int8(h), seq: a.sourceRequestID, epoch: uint64(v.Leadership.Epoch), end: v.Server.Position}), 0)
+			m := message{
+				from: int8(h), seq: a.sourceRequestID, epoch: uint64(v.Leadership.Epoch), end: v.Server.Position,
+			}
+			w.after(w.latency(), evSourceRequest, to, w.post(m), 0)
 		}
 	}
 }
@@ -286,8 +293,9 @@ func (w *World) onSourceRequest(h int, at int32) {
 				}
 			}
 			answer.source = &ha.Source{
-				Incarnation: x.agent.self.Incarnation, Epoch: model.Epoch(m.epoch), SystemID: o.Local.SystemID, Timeline: o.Position.Timeline,
-				History: slices.Clone(o.History), End: o.Position.LSN, Checkpoint: o.Checkpoint, Address: x.name, Port: 1, Streaming: streaming,
+				Incarnation: x.agent.self.Incarnation, Epoch: model.Epoch(m.epoch), SystemID: o.Local.SystemID,
+				Timeline: o.Position.Timeline, History: slices.Clone(o.History), End: o.Position.LSN,
+				Checkpoint: o.Checkpoint, Address: x.name, Port: 1, Streaming: streaming,
 			}
 		}
 	}
@@ -354,7 +362,9 @@ func (w *World) newProbe(h, to int) ha.Probe {
 	if to >= 0 {
 		names := &w.rules[w.hosts[to].pg.conf.names]
 		up := w.hosts[h].disk.runtimeConfig.upstream
-		p.Needs, p.Counts = names.acks, up.set && up.epoch == names.epoch && slices.Contains(names.members, w.hosts[h].agent.self.Incarnation)
+		p.Needs = names.acks
+		p.Counts = up.set && up.epoch == names.epoch &&
+			slices.Contains(names.members, w.hosts[h].agent.self.Incarnation)
 	}
 	return p
 }

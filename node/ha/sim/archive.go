@@ -11,7 +11,8 @@ import (
 // so one that is promoted outside pgctl archives nothing.
 func (w *World) archive(h int) {
 	p := &w.hosts[h].pg
-	if !w.Archive && !planted.RestoreCommandOn.On() || !p.primary || !p.conf.open || p.conf.names == namesBlocking || w.intN(3) > 0 {
+	if !w.Archive && !planted.RestoreCommandOn.On() || !p.primary || !p.conf.open ||
+		p.conf.names == namesBlocking || w.intN(3) > 0 {
 		return
 	}
 	if w.archived == nil {

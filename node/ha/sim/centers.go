@@ -29,7 +29,8 @@ func (w *World) failDataCenter(center string) {
 // remoteStandbys returns the potential synchronous standbys outside the data center of host from.
 func (w *World) remoteStandbys(now *state, from int) (incarnations []model.Incarnation) {
 	for h := range now.instances {
-		if i := &now.instances[h]; w.dataCenter(h) != w.dataCenter(from) && i.Desired != model.DesiredRemoved && !w.Tags[h].AsyncOnly() {
+		i := &now.instances[h]
+		if w.dataCenter(h) != w.dataCenter(from) && i.Desired != model.DesiredRemoved && !w.Tags[h].AsyncOnly() {
 			incarnations = append(incarnations, i.Incarnation)
 		}
 	}
@@ -56,13 +57,16 @@ func (w *World) canSpanDataCenters(intact ha.Incarnations) bool {
 // in a strict cluster. A restored store is exempt because its sync rule may be outdated.
 func (w *World) checkDataCenters(now *state, d *ha.Decision) {
 	spans := func(r model.SyncRule) bool { return w.spansDataCenters(now, r) }
-	if l := &now.leadership; !w.Across || w.Lease || l.Phase == model.Unknown || !spans(l.Rule) || !spans(l.EffectiveRule()) || spans(d.Next.EffectiveRule()) {
+	l := &now.leadership
+	if !w.Across || w.Lease || l.Phase == model.Unknown || !spans(l.Rule) || !spans(l.EffectiveRule()) ||
+		spans(d.Next.EffectiveRule()) {
 		return
 	}
 	w.count("commits stay in one data center")
 	announced := slices.ContainsFunc(d.Events, func(e model.Event) bool { return e.Kind == "durability.fallback" })
 	if !announced || w.Strict && !w.Changes {
-		w.violate("I1: sync rule %s requires no other data center (strict %v, event %v)", ruleText(*d.Next), w.Strict, announced)
+		w.violate("I1: sync rule %s requires no other data center (strict %v, event %v)",
+			ruleText(*d.Next), w.Strict, announced)
 	}
 }
 

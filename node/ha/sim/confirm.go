@@ -38,7 +38,8 @@ func (w *World) confirm(h int, o *operation) stageResult {
 		return nextStage
 	case 1: // a switch to or from asynchronous commit first requires a visibly blocked commit (P4)
 		s := x.disk.runtimeConfig
-		fromAsync, toAsync := (s.names == namesEmpty || s.syncUnverified) && wanted != namesEmpty, s.names != namesEmpty && wanted == namesEmpty
+		fromAsync := (s.names == namesEmpty || s.syncUnverified) && wanted != namesEmpty
+		toAsync := s.names != namesEmpty && wanted == namesEmpty
 		if !fromAsync && !toAsync || planted.CheckpointerNotWaited.On() {
 			o.stage = 5
 		}
@@ -158,9 +159,11 @@ func (w *World) awaitSenders(h int, o *operation) stageResult {
 		if !c.sending || int(c.up) != h {
 			continue
 		}
-		wanted := rule.Acks > 0 && (c.epoch == nameEpoch(o.step.Epoch) || planted.JoinerByPosition.On()) && rule.HasStandby(c.incarnation)
+		wanted := rule.Acks > 0 && (c.epoch == nameEpoch(o.step.Epoch) || planted.JoinerByPosition.On()) &&
+			rule.HasStandby(c.incarnation)
 		answered := !c.streaming || c.answered >= o.probe
-		if o.step.Joint.HasStandby(c.incarnation) && c.id <= o.lastOldConn && (w.isSynchronous(c) != wanted || !answered) {
+		if o.step.Joint.HasStandby(c.incarnation) && c.id <= o.lastOldConn &&
+			(w.isSynchronous(c) != wanted || !answered) {
 			stale = true
 			if timedOut {
 				w.count("stubborn sender terminated")
@@ -189,7 +192,8 @@ func (w *World) open(h int, o *operation) stageResult {
 			}
 			return stepFailed("the store is unavailable")
 		}
-		if l := w.raft.latest().leadership; l.Primary != w.hosts[h].agent.self.Incarnation || l.Epoch != o.step.Epoch || l.Phase != model.Steady {
+		l := w.raft.latest().leadership
+		if l.Primary != w.hosts[h].agent.self.Incarnation || l.Epoch != o.step.Epoch || l.Phase != model.Steady {
 			return stepFailed("the epoch has ended")
 		}
 		return nextStage

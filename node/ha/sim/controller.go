@@ -28,7 +28,9 @@ func (x *host) becomeRaftLeader(now time.Duration) {
 	x.leads = true
 	x.heartbeats.Decide()
 	term := x.controller.term + 1
-	x.controller = controller{term: term, tracker: ha.NewMemory(x.heartbeats.Punctual()), started: x.heartbeats.Punctual()}
+	x.controller = controller{
+		term: term, tracker: ha.NewMemory(x.heartbeats.Punctual()), started: x.heartbeats.Punctual(),
+	}
 }
 
 // Arguments of evTick.
@@ -72,14 +74,20 @@ func (w *World) evaluate(s int) {
 	c := &x.controller
 	now := w.localState(s)
 	v := ha.View{
-		Declared:   ha.Declared{Acks: w.specAcks(now), Strict: w.Strict, Across: w.Across, Instances: w.Instances, ReadFencing: w.ReadFencing, Mode: w.mode()},
+		Declared: ha.Declared{
+			Acks: w.specAcks(now), Strict: w.Strict, Across: w.Across, Instances: w.Instances,
+			ReadFencing: w.ReadFencing, Mode: w.mode(),
+		},
 		Leadership: now.leadership, Request: c.request, LeaseAge: x.heartbeats.Punctual() - max(c.granted, c.started),
 		Members: slices.Grow(w.memberBuf[:0], len(now.instances))[:len(now.instances)],
 	}
 	w.memberBuf = v.Members
 	for i, instance := range now.instances {
 		report, age := x.heartbeats.Report(instance.Host, instance.Name, c.started)
-		v.Members[i] = ha.Member{Instance: instance.Name, Host: instance.Host, Incarnation: instance.Incarnation, Report: report, Age: age, Detect: w.detect[i], Leaving: instance.Desired == model.DesiredRemoved}
+		v.Members[i] = ha.Member{
+			Instance: instance.Name, Host: instance.Host, Incarnation: instance.Incarnation, Report: report,
+			Age: age, Detect: w.detect[i], Leaving: instance.Desired == model.DesiredRemoved,
+		}
 		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.dataCenter(i)
 		v.Members[i].Tags.NoFailover = w.NoFailover == i+1
 	}
@@ -148,9 +156,11 @@ func (w *World) adaptDetection(v *ha.View, gaps map[string]time.Duration) {
 			w.count("false failover")
 			x := &w.hosts[i]
 			seq := w.hosts[w.raft.leader].heartbeats.Hosts()[x.name].Number
-			late := w.clock(i)-x.sent[seq%uint64(len(x.sent))] > ha.Fresh // the heartbeat was sent before the host froze
+			// A heartbeat sent before the host froze proves nothing.
+			late := w.clock(i)-x.sent[seq%uint64(len(x.sent))] > ha.Fresh
 			if x.pg.primary && w.now-x.lastReplyAt > gap && !w.oracle.lossAccepted && !w.restored && !late {
-				w.violate("failover of %s classified as false, but no standby replied during the gap of %s", v.Members[i].Instance, gap)
+				w.violate("failover of %s classified as false, but no standby replied during the gap of %s",
+					v.Members[i].Instance, gap)
 			}
 		}
 	}

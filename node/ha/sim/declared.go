@@ -28,7 +28,9 @@ func (w *World) changeSpec() bool {
 // remove scales the cluster down by the standby on h. Once the standby is gone, the cluster scales up again.
 func (w *World) remove(h int) bool {
 	now := w.raft.latest()
-	if i := now.instances[h]; w.raft.leader < 0 || now.leadership.Phase != model.Steady || now.leadership.Primary == i.Incarnation || i.Desired == model.DesiredRemoved {
+	i := now.instances[h]
+	if w.raft.leader < 0 || now.leadership.Phase != model.Steady ||
+		now.leadership.Primary == i.Incarnation || i.Desired == model.DesiredRemoved {
 		return false
 	}
 	w.tracef(h, "instance marked for removal")
@@ -44,8 +46,10 @@ func (w *World) remove(h int) bool {
 func removable(l model.Leadership, members []ha.Member) (gone []model.Incarnation) {
 	for i := range members {
 		m := &members[i]
-		named := m.Incarnation == l.Primary || m.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(m.Incarnation)
-		stopped := m.Report.Incarnation == m.Incarnation && m.Age <= ha.Fresh && (m.Report.State == ha.Down || m.Report.State == ha.Absent)
+		named := m.Incarnation == l.Primary || m.Incarnation == l.Rule.Primary ||
+			ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(m.Incarnation)
+		stopped := m.Report.Incarnation == m.Incarnation && m.Age <= ha.Fresh &&
+			(m.Report.State == ha.Down || m.Report.State == ha.Absent)
 		if m.Leaving && !named && (stopped || m.Age > ha.DetectMost) {
 			gone = append(gone, m.Incarnation)
 		}

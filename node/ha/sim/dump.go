@@ -10,7 +10,8 @@ import (
 func (w *World) Dump() []string {
 	now := w.raft.latest()
 	lines := []string{fmt.Sprintf("leadership %s epoch %d, primary %q, rule %s, switchover %+v, version %d",
-		now.leadership.Phase, now.leadership.Epoch, now.leadership.Primary, ruleText(now.leadership), now.leadership.Switchover, w.raft.last())}
+		now.leadership.Phase, now.leadership.Epoch, now.leadership.Primary, ruleText(now.leadership),
+		now.leadership.Switchover, w.raft.last())}
 	for h := range w.hosts {
 		x := &w.hosts[h]
 		p, a := &x.pg, &x.agent

@@ -116,7 +116,8 @@ func (w *World) rewind(h int, o *operation) stageResult {
 	case 3: // pg_rewind requires a clean shutdown
 		return w.recoverBeforeRewind(h)
 	case 4:
-		if from < 0 || !w.canConnect(h, from) || !w.hosts[from].pg.primary || w.hosts[from].pg.checkpoint != w.hosts[from].pg.timeline() {
+		if from < 0 || !w.canConnect(h, from) || !w.hosts[from].pg.primary ||
+			w.hosts[from].pg.checkpoint != w.hosts[from].pg.timeline() {
 			return stepFailed("the source is unavailable")
 		}
 		w.updateLocal(h, func(l *ha.Local) {
@@ -174,14 +175,17 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 	}
 	switch o.stage {
 	case 0:
-		if config := x.disk.runtimeConfig; o.substage == 0 && !config.open && config.names == namesBlocking && config.promoted == nil {
+		config := x.disk.runtimeConfig
+		if o.substage == 0 && !config.open && config.names == namesBlocking && config.promoted == nil {
 			if p.conf.open { // a full disk or a daemon crash prevented the reload
 				p.files = w.render(h)
 				w.reload(h)
 			}
 			return nextStage // already closed for a switchover
 		}
-		if !w.applyConfig(h, o, func(s *runtimeConfig) { s.names, s.upstream, s.open, s.promoted = namesBlocking, target{}, false, nil }) {
+		if !w.applyConfig(h, o, func(s *runtimeConfig) {
+			s.names, s.upstream, s.open, s.promoted = namesBlocking, target{}, false, nil
+		}) {
 			return repeatAfter(0)
 		}
 		return nextStage
@@ -194,7 +198,9 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 		}
 		return nextStage
 	case 2:
-		w.updateLocal(h, func(l *ha.Local) { l.Mark, l.Promise = max(l.Mark, o.step.Timeline), max(l.Promise, o.step.Epoch) })
+		w.updateLocal(h, func(l *ha.Local) {
+			l.Mark, l.Promise = max(l.Mark, o.step.Timeline), max(l.Promise, o.step.Epoch)
+		})
 		return nextStage
 	case 3:
 		switch {
@@ -253,7 +259,8 @@ func (w *World) reconcileSlots(h int, step ha.Step) {
 func (w *World) maybeReconcile(h int, l model.Leadership) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
-	if a.op.active && (!a.op.step.Yields() || w.now-a.op.began < time.Second) || p.state != ha.Running || a.failedAt != 0 && w.now-a.failedAt < retryAfter || w.now-a.reconciledAt < time.Second {
+	if a.op.active && (!a.op.step.Yields() || w.now-a.op.began < time.Second) || p.state != ha.Running ||
+		a.failedAt != 0 && w.now-a.failedAt < retryAfter || w.now-a.reconciledAt < time.Second {
 		return
 	}
 	a.reconciledAt = w.now

@@ -43,7 +43,8 @@ func (w *World) trackFullDisk() {
 		return c.sending && c.receiving && c.streaming && int(c.up) == h && c.epoch == l.Epoch &&
 			now.instances[c.down].Desired == model.DesiredRunning && !(x.disk.local.Rewound && x.pg.needsWAL())
 	})
-	if w.oracle.canSwitchFor += recoveryPollInterval; !hasSuccessor || l.Phase != model.Steady || l.Primary != now.incarnation(h) || !w.hosts[h].pg.primary {
+	w.oracle.canSwitchFor += recoveryPollInterval
+	if !hasSuccessor || l.Phase != model.Steady || l.Primary != now.incarnation(h) || !w.hosts[h].pg.primary {
 		w.oracle.canSwitchFor = 0
 	}
 	if w.unrecoverableReason() != "" {
@@ -54,5 +55,6 @@ func (w *World) trackFullDisk() {
 // deadlineExtended reports whether the cluster became recoverable less than RecoveryTimeout ago. Writes to a
 // full disk succeed at random, so that can happen late.
 func (w *World) deadlineExtended() bool {
-	return w.oracle.unrecoverableAt > 0 && w.oracle.unrecoverableAt < w.now && w.now < w.oracle.unrecoverableAt+RecoveryTimeout
+	return w.oracle.unrecoverableAt > 0 && w.oracle.unrecoverableAt < w.now &&
+		w.now < w.oracle.unrecoverableAt+RecoveryTimeout
 }

@@ -105,7 +105,11 @@ func (w *World) epochOf(h int, c *conn) model.Epoch {
 }
 
 func newHost(n int) host {
-	return host{number: n, name: fmt.Sprintf("host-%d", n), instance: fmt.Sprintf("%s-%d", cluster, n), pg: postgres{state: ha.Down}}
+	return host{
+		number: n, name: fmt.Sprintf("host-%d", n), instance: fmt.Sprintf("%s-%d", cluster, n), pg: postgres{
+			state: ha.Down,
+		},
+	}
 }
 
 func (w *World) newIncarnation(h int) model.Incarnation {
@@ -115,7 +119,10 @@ func (w *World) newIncarnation(h int) model.Incarnation {
 
 // bootstrap creates a data directory whose WAL contains only the record first.
 func (x *host) bootstrap(i model.Instance, first record, leads bool) {
-	x.disk.local = ha.Local{Format: 1, Cluster: cluster, Instance: i.Name, Incarnation: i.Incarnation, SystemID: fmt.Sprint(first.id), Mark: 1}
+	x.disk.local = ha.Local{
+		Format: 1, Cluster: cluster, Instance: i.Name, Incarnation: i.Incarnation,
+		SystemID: fmt.Sprint(first.id), Mark: 1,
+	}
 	x.disk.runtimeConfig = runtimeConfig{names: namesBlocking}
 	p := &x.pg
 	p.exists, p.incarnation, p.standbySignal, p.clean, p.checkpoint = true, i.Incarnation, !leads, true, 1
@@ -205,12 +212,19 @@ func (w *World) ensureAgent(h int) {
 	if x.agent.assigned && x.agent.self.Incarnation == i.Incarnation {
 		return
 	}
-	if x.pg.state != ha.Down && x.pg.incarnation != i.Incarnation && newerThan(&x.disk.local, &w.raft.versions[x.applied].leadership) {
+	if x.pg.state != ha.Down && x.pg.incarnation != i.Incarnation &&
+		newerThan(&x.disk.local, &w.raft.versions[x.applied].leadership) {
 		x.agent = agent{iteration: x.agent.iteration}
 		return
 	}
-	x.agent, x.lastReplyAt = agent{assigned: true, self: i, healthyAt: w.now, iteration: x.agent.iteration, failsafe: failsafeState{grantedAt: w.initialFailsafeTime(h)}}, w.now
-	if x.pg.incarnation != i.Incarnation || x.disk.local.Incarnation != "" && x.disk.local.Incarnation != i.Incarnation {
+	x.agent = agent{
+		assigned: true, self: i, healthyAt: w.now, iteration: x.agent.iteration, failsafe: failsafeState{
+			grantedAt: w.initialFailsafeTime(h),
+		},
+	}
+	x.lastReplyAt = w.now
+	if x.pg.incarnation != i.Incarnation ||
+		x.disk.local.Incarnation != "" && x.disk.local.Incarnation != i.Incarnation {
 		w.setAside(h, i.Incarnation)
 	}
 	w.wake(h, w.localDelay())
@@ -242,5 +256,7 @@ func (s *state) incarnation(h int) model.Incarnation {
 
 // hostOf returns the host that incarnation is assigned to, or -1.
 func (s *state) hostOf(incarnation model.Incarnation) int {
-	return slices.IndexFunc(s.instances, func(i model.Instance) bool { return i.Incarnation == incarnation && incarnation != "" })
+	return slices.IndexFunc(s.instances, func(i model.Instance) bool {
+		return i.Incarnation == incarnation && incarnation != ""
+	})
 }

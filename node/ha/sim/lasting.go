@@ -65,7 +65,9 @@ func (w *World) injectPermanent() {
 
 // permanentlyDown reports whether a permanent fault makes h unusable.
 func (w *World) permanentlyDown(h int) bool {
-	return w.poweredOff == h+1 || w.broken == h+1 && (w.Lasting == PermanentPowerLoss || w.Lasting == BusyReplay || w.Lasting == PermanentDiskStall || w.Lasting == FullDisk || w.Lasting == PermanentDaemonLoss)
+	disabling := w.Lasting == PermanentPowerLoss || w.Lasting == BusyReplay ||
+		w.Lasting == PermanentDiskStall || w.Lasting == FullDisk || w.Lasting == PermanentDaemonLoss
+	return w.poweredOff == h+1 || w.broken == h+1 && disabling
 }
 
 // heal ends all temporary faults, stops injecting new ones and applies the permanent fault.
@@ -74,7 +76,9 @@ func (w *World) heal() {
 	w.Faults = nil
 	for h := range w.hosts {
 		x := &w.hosts[h]
-		x.frozenUntil, x.hungUntil, x.stalledUntil = min(x.frozenUntil, w.now), min(x.hungUntil, w.now), min(x.stalledUntil, w.now)
+		x.frozenUntil = min(x.frozenUntil, w.now)
+		x.hungUntil = min(x.hungUntil, w.now)
+		x.stalledUntil = min(x.stalledUntil, w.now)
 		x.fullUntil, x.pg.sessionsUntil = min(x.fullUntil, w.now), 0
 		w.slow[h] = 0
 		w.unblockReplay(h)

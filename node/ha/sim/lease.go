@@ -92,7 +92,10 @@ func (w *World) onGrant(s int) {
 		return
 	}
 	number := x.lastHeartbeat[h]
-	w.after(w.latency()+w.latency(), evGranted, s, w.post(message{from: int8(s), to: int8(h), generation: number >> 32, seq: number & (1<<32 - 1), epoch: uint64(r.Epoch)}), x.controller.term)
+	m := message{
+		from: int8(s), to: int8(h), generation: number >> 32, seq: number & (1<<32 - 1), epoch: uint64(r.Epoch),
+	}
+	w.after(w.latency()+w.latency(), evGranted, s, w.post(m), x.controller.term)
 }
 
 // onGranted sends the lease if a quorum confirmed the Raft leadership and the epoch is unchanged.
@@ -102,7 +105,8 @@ func (w *World) onGranted(s int, at int32, term uint64) {
 	l := w.localState(s).leadership
 	confirmed := w.raft.leader == s && w.hasQuorum(s) || planted.GrantedByDeposed.On()
 	same := l.Phase == model.Steady && uint64(l.Epoch) == m.epoch
-	if !x.daemon || x.controller.term != term || !x.leads || !confirmed || !same && !planted.GrantedWhileRecruiting.On() {
+	if !x.daemon || x.controller.term != term || !x.leads || !confirmed ||
+		!same && !planted.GrantedWhileRecruiting.On() {
 		return
 	}
 	if same {
@@ -133,7 +137,8 @@ func (w *World) onFailsafe(h int) {
 	w.after(ha.Heartbeat, evFailsafe, h, 0, x.generation)
 	now := w.localState(h)
 	l := now.leadership
-	if !x.agent.assigned || !l.UsesLease() || l.Primary != x.agent.self.Incarnation || l.Phase != model.Steady && l.Phase != model.Unknown {
+	if !x.agent.assigned || !l.UsesLease() || l.Primary != x.agent.self.Incarnation ||
+		l.Phase != model.Steady && l.Phase != model.Unknown {
 		return
 	}
 	v := &x.agent.failsafe
@@ -151,7 +156,8 @@ func (w *World) onFailsafe(h int) {
 	}
 	for _, incarnation := range request.Members {
 		if to := now.hostOf(incarnation); w.reaches(h, to) {
-			w.after(w.latency(), evFailsafeRequest, to, w.post(message{from: int8(h), seq: v.round, failsafe: &request}), 0)
+			m := message{from: int8(h), seq: v.round, failsafe: &request}
+			w.after(w.latency(), evFailsafeRequest, to, w.post(m), 0)
 		}
 	}
 }
@@ -162,8 +168,9 @@ func (w *World) onFailsafeRequest(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
 	a := &x.agent
+	promised := max(x.disk.local.Promise, a.failsafe.renounced)
 	if !x.daemon || !a.assigned || a.report.Incarnation == "" ||
-		ha.RefuseVouch(*m.failsafe, a.self.Incarnation, max(x.disk.local.Promise, a.failsafe.renounced), w.localState(h).leadership) != nil {
+		ha.RefuseVouch(*m.failsafe, a.self.Incarnation, promised, w.localState(h).leadership) != nil {
 		return
 	}
 	if x.pg.exists && x.disk.local.Listed != m.failsafe.Primary {
@@ -174,7 +181,8 @@ func (w *World) onFailsafeRequest(h int, at int32) {
 	}
 	a.failsafe.grantedAt = w.clock(h)
 	if w.reaches(h, int(m.from)) {
-		w.after(w.latency(), evFailsafeReply, int(m.from), w.post(message{from: int8(h), seq: m.seq, incarnation: a.self.Incarnation, epoch: uint64(m.failsafe.Epoch)}), 0)
+		reply := message{from: int8(h), seq: m.seq, incarnation: a.self.Incarnation, epoch: uint64(m.failsafe.Epoch)}
+		w.after(w.latency(), evFailsafeReply, int(m.from), w.post(reply), 0)
 	}
 }
 
@@ -183,7 +191,8 @@ func (w *World) onFailsafeReply(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
 	v := &x.agent.failsafe
-	if !x.daemon || !x.agent.assigned || v.round != m.seq || w.clock(h)-v.sent > ha.VouchTimeout || len(v.missing) == 0 {
+	if !x.daemon || !x.agent.assigned || v.round != m.seq || w.clock(h)-v.sent > ha.VouchTimeout ||
+		len(v.missing) == 0 {
 		return
 	}
 	v.missing = slices.DeleteFunc(v.missing, func(l model.Incarnation) bool { return l == m.incarnation })

@@ -82,7 +82,10 @@ func (w *World) onNemesis(chained bool) {
 		}
 		w.after(next, evNemesis, 0, 0, 0)
 	}
-	s := Strike{At: w.now - startTime, Fault: w.Faults[w.intN(len(w.Faults))], Host: w.victim(), Seed: uint64(w.intN(1_000_000))}
+	s := Strike{
+		At: w.now - startTime, Fault: w.Faults[w.intN(len(w.Faults))], Host: w.victim(),
+		Seed: uint64(w.intN(1_000_000)),
+	}
 	restore()
 	w.inject(s)
 }
@@ -90,7 +93,8 @@ func (w *World) onNemesis(chained bool) {
 // fullyRedundant reports whether all standbys are streaming and in the sync rule.
 func (w *World) fullyRedundant() bool {
 	l := &w.raft.latest().leadership
-	return l.Phase == model.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1 && w.missingStandby(w.raft.latest().hostOf(l.Primary), *l) < 0
+	return l.Phase == model.Steady && l.NextRule == nil && len(l.Rule.Standbys) == w.Instances-1 &&
+		w.missingStandby(w.raft.latest().hostOf(l.Primary), *l) < 0
 }
 
 // applyFault applies f to h and reports whether it was applicable.
@@ -135,7 +139,8 @@ func (w *World) applyFault(f Fault, h int) bool {
 		}
 		// An external promotion does not wait for the agent to terminate sessions, so it is exempt.
 		ordered := x.disk.local.Mark >= p.timeline()
-		if l := &w.raft.latest().leadership; l.Phase == model.Promoting && l.Primary == p.incarnation && p.primary && !p.conf.open && ordered {
+		l := &w.raft.latest().leadership
+		if l.Phase == model.Promoting && l.Primary == p.incarnation && p.primary && !p.conf.open && ordered {
 			w.violate("I2: %s reported commit %d to an old session during promotion", p.incarnation, p.waiting[0].id)
 		}
 		p.waiting = append(p.waiting[:0:0], p.waiting[1:]...) // the client sees success with a warning (P9)

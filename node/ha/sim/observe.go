@@ -153,7 +153,10 @@ func (w *World) observePrimary(h int, o *ha.Observed) {
 func (w *World) sendersOf(h int) (senders []ha.Sender) {
 	for i := range w.conns {
 		if c := &w.conns[i]; c.sending && int(c.up) == h {
-			senders = append(senders, ha.Sender{Incarnation: c.incarnation, Epoch: w.epochOf(h, c), Streaming: c.streaming, Flushed: model.LSN(c.flushed), Replied: int64(c.replied)})
+			senders = append(senders, ha.Sender{
+				Incarnation: c.incarnation, Epoch: w.epochOf(h, c), Streaming: c.streaming,
+				Flushed: model.LSN(c.flushed), Replied: int64(c.replied),
+			})
 		}
 	}
 	slices.SortFunc(senders, func(a, b ha.Sender) int {

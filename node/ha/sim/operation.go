@@ -157,7 +157,9 @@ func (w *World) initialize(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	if o.stage == 0 {
 		if !x.pg.exists {
-			x.pg = postgres{exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, clean: true, checkpoint: 1}
+			x.pg = postgres{
+				exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, clean: true, checkpoint: 1,
+			}
 			x.pg.wal.append(w.newRecord(1))
 			x.pg.flushed, x.pg.replayed = 1, 1
 		}
@@ -193,7 +195,10 @@ func (w *World) clone(h int, o *operation) stageResult {
 			return stepFailed("the source cannot be reached")
 		}
 		src := &w.hosts[from].pg
-		x.pg = postgres{exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, standbySignal: true, checkpoint: src.checkpoint, histories: src.histories}
+		x.pg = postgres{
+			exists: true, incarnation: x.agent.self.Incarnation, state: ha.Down, standbySignal: true,
+			checkpoint: src.checkpoint, histories: src.histories,
+		}
 		x.pg.wal.copyFrom(&src.wal, src.flushed)
 		x.pg.flushed, x.pg.consistent, x.pg.replayed = src.flushed, src.flushed, max(1, src.flushed-3)
 		return nextStage
@@ -205,7 +210,8 @@ func (w *World) clone(h int, o *operation) stageResult {
 // canConnect reports whether h can connect to PostgreSQL on host to.
 func (w *World) canConnect(h, to int) bool {
 	peer := &w.hosts[to]
-	return w.reaches(h, to) && w.reaches(to, h) && peer.frozenUntil <= w.now && peer.pg.state == ha.Running && !peer.pg.stopping
+	return w.reaches(h, to) && w.reaches(to, h) && peer.frozenUntil <= w.now &&
+		peer.pg.state == ha.Running && !peer.pg.stopping
 }
 
 // start mirrors startSteps.start in node/instance.
@@ -222,7 +228,10 @@ func (w *World) start(h int, o *operation) stageResult {
 	case 1:
 		if !w.applyConfig(h, o, func(s *runtimeConfig) {
 			former := *s
-			*s = runtimeConfig{names: namesClosed(), open: o.step.Reads, replayNow: o.step.Standby, started: true, promoted: s.promoted}
+			*s = runtimeConfig{
+				names: namesClosed(), open: o.step.Reads, replayNow: o.step.Standby, started: true,
+				promoted: s.promoted,
+			}
 			if planted.NamesNotDurable.On() && !o.step.Standby {
 				s.names, s.previousNames = former.names, former.previousNames
 			}
@@ -366,7 +375,9 @@ func (w *World) restart(h int, o *operation) stageResult {
 
 func (w *World) promise(h int, o *operation) stageResult {
 	w.updateLocal(h, func(l *ha.Local) {
-		l.Promise, l.Mark, l.Ahead, l.Rewinding, l.Rewound = max(l.Promise, o.step.Epoch), o.corrected.Mark, o.corrected.Ahead, 0, false
+		l.Promise = max(l.Promise, o.step.Epoch)
+		l.Mark, l.Ahead = o.corrected.Mark, o.corrected.Ahead
+		l.Rewinding, l.Rewound = 0, false
 	})
 	w.count("promise")
 	return stepDone

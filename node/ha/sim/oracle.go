@@ -88,7 +88,8 @@ func (w *World) acknowledge(h int, c waiter) {
 	if l.Phase != model.Steady && !(l.Mode == model.Lease && l.Phase == model.Promoting) || l.Primary == p.incarnation {
 		return
 	}
-	if to := w.raft.latest().hostOf(l.Primary); to >= 0 && !w.dataLost(to) && !w.hosts[to].pg.wal.has(c.id, c.position) {
+	to := w.raft.latest().hostOf(l.Primary)
+	if to >= 0 && !w.dataLost(to) && !w.hosts[to].pg.wal.has(c.id, c.position) {
 		w.violate("I2: %s of epoch %d acknowledged commit %d at %d, which is missing on %s, the primary of epoch %d",
 			p.incarnation, epoch, c.id, c.position, l.Primary, l.Epoch)
 	}
@@ -103,7 +104,9 @@ func (w *World) recordRecovered(h int) {
 	}
 	l := &w.raft.latest().leadership
 	if record, known := l.Record(p.timeline()); known && record.Primary == p.incarnation && l.Primary == p.incarnation {
-		w.oracle.acked = append(w.oracle.acked, ackedCommit{id: p.wal.records[p.recovered-1].id, position: p.recovered, host: h, epoch: l.Epoch})
+		w.oracle.acked = append(w.oracle.acked, ackedCommit{
+			id: p.wal.records[p.recovered-1].id, position: p.recovered, host: h, epoch: l.Epoch,
+		})
 	}
 	p.recovered = 0
 }
@@ -122,23 +125,28 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 		known := m.Age <= ha.Fresh && m.Report.Incarnation == m.Incarnation && m.Report.IncarnationLost == ""
 		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Report.Paused && !m.Tags.AsyncOnly()
 		// Standbys in the primary's data center are not required; see checkDataCenters.
-		near := w.Across && next.Rule.Acks > 0 && w.dataCenter(i) == w.dataCenter(w.raft.latest().hostOf(v.Leadership.Primary))
+		near := w.Across && next.Rule.Acks > 0 &&
+			w.dataCenter(i) == w.dataCenter(w.raft.latest().hostOf(v.Leadership.Primary))
 		switch {
 		case m.Incarnation == v.Leadership.Primary && known:
 			primary = &m.Report
 		case waitedFor && !near && m.Report.State == ha.Running:
 			healthy++
-		case waitedFor && m.Report.State == ha.Making && w.hosts[i].agent.op.step.Do == ha.Rewind && m.Idle < ha.PromotionStall:
+		case waitedFor && m.Report.State == ha.Making && w.hosts[i].agent.op.step.Do == ha.Rewind &&
+			m.Idle < ha.PromotionStall:
 			rewound = true
 		}
 	}
 	switch {
 	case next.Phase == model.Steady && next.Rule.Acks < min(healthy, v.Declared.Acks) && v.PhaseAge < ha.PromotionStall:
 		w.violate("I1: primary %s requires %d acks despite %d healthy standbys", next.Primary, next.Rule.Acks, healthy)
-	case next.Phase == model.Steady && w.Across && healthy > 0 && next.Rule.Acks > 0 && !w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.PromotionStall:
+	case next.Phase == model.Steady && w.Across && healthy > 0 && next.Rule.Acks > 0 &&
+		!w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.PromotionStall:
 		w.violate("I1: primary %s ignores %d healthy standbys in other data centers", next.Primary, healthy)
-	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failed == "" && primary.Promoted != nil &&
-		primary.Promoted.Epoch == v.Leadership.Epoch && primary.Promoted.Timeline == v.Leadership.History[len(v.Leadership.History)-1].Timeline:
+	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failed == "" &&
+		primary.Promoted != nil &&
+		primary.Promoted.Epoch == v.Leadership.Epoch &&
+		primary.Promoted.Timeline == v.Leadership.History[len(v.Leadership.History)-1].Timeline:
 		w.violate("I3: epoch %d deposed %s while a standby was being rewound", next.Epoch, v.Leadership.Primary)
 	}
 }
@@ -206,7 +214,8 @@ func (w *World) checkReadFencing() {
 	l := w.raft.latest().leadership
 	reads := func(h int) bool {
 		x := &w.hosts[h]
-		return x.up && x.frozenUntil <= w.now && x.pg.state == ha.Running && (!x.pg.stopping || x.pg.sessionsUntil > w.now) &&
+		return x.up && x.frozenUntil <= w.now && x.pg.state == ha.Running &&
+			(!x.pg.stopping || x.pg.sessionsUntil > w.now) &&
 			x.pg.primary && x.pg.conf.open && x.pg.conf.names != namesBlocking
 	}
 	primary := w.raft.latest().hostOf(l.Primary)
@@ -215,7 +224,8 @@ func (w *World) checkReadFencing() {
 	}
 	for h := range w.hosts {
 		if w.runGuard(h); h != primary && reads(h) {
-			w.violate("R: %s of epoch %d still serves reads while %s of epoch %d is open", w.hosts[h].pg.incarnation, w.hosts[h].disk.local.Rule.Epoch, l.Primary, l.Epoch)
+			w.violate("R: %s of epoch %d still serves reads while %s of epoch %d is open",
+				w.hosts[h].pg.incarnation, w.hosts[h].disk.local.Rule.Epoch, l.Primary, l.Epoch)
 		}
 	}
 }
@@ -243,8 +253,11 @@ func (w *World) checkDivergence(primary int, l model.Leadership) {
 	for i := range w.conns {
 		c := &w.conns[i]
 		own := &w.hosts[c.down].pg.wal
-		if c.sending && c.receiving && c.streaming && !c.diverged && int(c.up) == primary && c.epoch == nameEpoch(l.Epoch) && !w.promotedExternally && own.commonPrefix(log) < min(own.end(), log.end()) {
-			w.violate("I2: host %d streams from the primary of epoch %d, but its WAL diverges at %d", c.down, l.Epoch, own.commonPrefix(log)+1)
+		if c.sending && c.receiving && c.streaming && !c.diverged && int(c.up) == primary &&
+			c.epoch == nameEpoch(l.Epoch) && !w.promotedExternally &&
+			own.commonPrefix(log) < min(own.end(), log.end()) {
+			w.violate("I2: host %d streams from the primary of epoch %d, but its WAL diverges at %d",
+				c.down, l.Epoch, own.commonPrefix(log)+1)
 		}
 	}
 }

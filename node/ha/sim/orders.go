@@ -15,10 +15,14 @@ func (w *World) requestLeaderChange(f Fault, h int) bool {
 		return false
 	}
 	// In phase Unknown, runOperator makes the requests.
-	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil || w.raft.latest().leadership.Phase == model.Unknown {
+	if s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil ||
+		w.raft.latest().leadership.Phase == model.Unknown {
 		return false
 	}
-	r := &ha.Request{To: w.raft.latest().incarnation(h), Failover: f != Switchover, Lossy: f == LossyFailover, OldDead: f == LossyFailover}
+	r := &ha.Request{
+		To: w.raft.latest().incarnation(h), Failover: f != Switchover, Lossy: f == LossyFailover,
+		OldDead: f == LossyFailover,
+	}
 	if f == Switchover && w.intN(2) == 0 {
 		r.To = ""
 	}

@@ -88,13 +88,15 @@ type postgres struct {
 
 // needsWAL reports whether a consistent standby needs more WAL before it accepts connections (P12).
 func (p *postgres) needsWAL() bool {
-	return p.state == ha.Starting && p.standbySignal && !p.stopping && p.replayed == p.wal.end() && p.replayed >= p.consistent && p.replayed < p.snapshotAt
+	return p.state == ha.Starting && p.standbySignal && !p.stopping && p.replayed == p.wal.end() &&
+		p.replayed >= p.consistent && p.replayed < p.snapshotAt
 }
 
 // awaitsConsistency reports whether a rewound standby needs more WAL to become consistent. The agent cannot
 // distinguish this from needsWAL.
 func (p *postgres) awaitsConsistency() bool {
-	return p.state == ha.Starting && p.standbySignal && !p.stopping && p.replayed == p.wal.end() && p.replayed < p.consistent
+	return p.state == ha.Starting && p.standbySignal && !p.stopping && p.replayed == p.wal.end() &&
+		p.replayed < p.consistent
 }
 
 func (p *postgres) atEnd() bool { return p.replayed == p.flushed && !p.blocked && !p.paused }
@@ -144,9 +146,11 @@ func (w *World) launch(h int, detached bool) {
 	}
 	w.pids++
 	p.pid, p.state, p.primary = w.pids, ha.Starting, false
-	p.conf, p.detached, p.streamed, p.blocked, p.promote, p.stopping, p.sessions = p.files, detached, false, false, false, false, false
+	p.conf, p.detached = p.files, detached
+	p.streamed, p.blocked, p.promote, p.stopping, p.sessions = false, false, false, false, false
 	p.commitsWait = p.conf.names != namesEmpty // names set before startup apply from the first commit (P4)
-	p.upstream, p.reloadedAt, p.released, p.terminated, p.recovered, p.primaryEnd, p.scheduled = p.conf.upstream, 0, 0, 0, 0, 0, false
+	p.upstream, p.scheduled = p.conf.upstream, false
+	p.reloadedAt, p.released, p.terminated, p.recovered, p.primaryEnd = 0, 0, 0, 0, 0
 	if detached {
 		p.upstream, p.conf.upstream = target{}, target{}
 	}
@@ -224,7 +228,8 @@ func (w *World) onStartup(h int) {
 	if behind := p.flushed - p.replayed; behind > 0 {
 		p.replayed += min(behind, 1+w.intN(w.replayBatch))
 	}
-	if p.standbySignal && p.state == ha.Starting && p.replayed >= max(p.consistent, p.snapshotAt) && (!p.crashedPrimary || p.replayed == p.wal.end()) {
+	if p.standbySignal && p.state == ha.Starting && p.replayed >= max(p.consistent, p.snapshotAt) &&
+		(!p.crashedPrimary || p.replayed == p.wal.end()) {
 		p.crashedPrimary, p.state, p.sessions = false, ha.Running, p.conf.open && w.intN(2) == 0
 	}
 	if p.replayed < p.flushed {

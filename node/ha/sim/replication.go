@@ -46,7 +46,8 @@ func (w *World) connect(h int) {
 	to := down.upstream
 	up := &w.hosts[to.host].pg
 	if !w.reaches(h, int(to.host)) || !w.reaches(int(to.host), h) || w.hosts[to.host].frozenUntil > w.now ||
-		up.state != ha.Running || up.stopping || int(to.host) == h || w.Lasting == NoWALSenders && w.broken == int(to.host)+1 {
+		up.state != ha.Running || up.stopping || int(to.host) == h ||
+		w.Lasting == NoWALSenders && w.broken == int(to.host)+1 {
 		return
 	}
 	if busy := slices.ContainsFunc(w.conns, func(c conn) bool {
@@ -67,7 +68,8 @@ func (w *World) connect(h int) {
 	}
 	w.connections++
 	c := conn{
-		id: w.connections, up: to.host, down: int8(h), incarnation: down.incarnation, epoch: to.epoch, sending: true, receiving: true,
+		id: w.connections, up: to.host, down: int8(h), incarnation: down.incarnation, epoch: to.epoch,
+		sending: true, receiving: true,
 		names: up.conf.names, diverged: model.LSN(down.wal.end()) > left,
 	}
 	for t := own + 1; t <= theirs; t++ {
@@ -112,7 +114,8 @@ func (w *World) onStream(i int) {
 	c := &w.conns[i]
 	c.scheduled = false
 	up, down := &w.hosts[c.up].pg, &w.hosts[c.down].pg
-	if !c.sending || !c.receiving || !w.reaches(int(c.up), int(c.down)) || w.hosts[c.up].frozenUntil > w.now || w.intN(100) < w.walLoss {
+	if !c.sending || !c.receiving || !w.reaches(int(c.up), int(c.down)) ||
+		w.hosts[c.up].frozenUntil > w.now || w.intN(100) < w.walLoss {
 		return // retried by retransmit
 	}
 	if w.outOfSpace(int(c.down)) {

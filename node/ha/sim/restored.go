@@ -61,7 +61,8 @@ func (w *World) runOperator() {
 		if x.pg.primary && !knows {
 			return // the operator cannot confirm that this primary has stopped
 		}
-		if !knows || !x.pg.exists || x.pg.incarnation != now.incarnation(h) || x.agent.lostReason != "" || x.pg.rewinding || x.disk.local.Rewinding != 0 {
+		if !knows || !x.pg.exists || x.pg.incarnation != now.incarnation(h) || x.agent.lostReason != "" ||
+			x.pg.rewinding || x.disk.local.Rewinding != 0 {
 			all, unready = false, unready || x.disk.local.Rewound
 			continue
 		}
@@ -88,7 +89,8 @@ func (w *World) runOperator() {
 	w.count("an operator says who leads")
 	w.tracef(best, "chosen as primary by the operator (all WAL positions known: %v)", all)
 	c := &w.hosts[s].controller
-	c.request, c.requestedAt = &ha.Request{To: now.incarnation(best), Failover: true, Lossy: unready, OldDead: stops}, w.now
+	c.request = &ha.Request{To: now.incarnation(best), Failover: true, Lossy: unready, OldDead: stops}
+	c.requestedAt = w.now
 }
 
 // reportedEnd returns the end of WAL that h will eventually report. A permanently stalled disk flushes

@@ -51,7 +51,8 @@ func (w *World) specAcks(now *state) int {
 func (w *World) applyCascade(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	a.cascadeBypassed = false
-	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary || w.Tags[h].From == "" || v.Server.Directory == ha.NoDirectory {
+	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary || w.Tags[h].From == "" ||
+		v.Server.Directory == ha.NoDirectory {
 		return
 	}
 	for _, m := range v.Members {

@@ -26,7 +26,9 @@ type Tally struct {
 
 // NewTally returns an empty Tally.
 func NewTally() Tally {
-	return Tally{Steps: map[ha.Action]int{}, Phases: map[string]int{}, Unrecoverable: map[string]int{}, Counts: map[string]int{}}
+	return Tally{
+		Steps: map[ha.Action]int{}, Phases: map[string]int{}, Unrecoverable: map[string]int{}, Counts: map[string]int{},
+	}
 }
 
 func (t *Tally) recordRecovery(after time.Duration) {
@@ -66,16 +68,19 @@ func (t *Tally) Add(o *Tally) {
 func (t *Tally) String() string {
 	const columns = 3
 	var b strings.Builder
-	b.WriteString(strings.Repeat("| fault | times | in elections ", columns) + "|\n" + strings.Repeat("|---|--:|--:", columns) + "|\n")
+	b.WriteString(strings.Repeat("| fault | times | in elections ", columns) + "|\n")
+	b.WriteString(strings.Repeat("|---|--:|--:", columns) + "|\n")
 	for row := range slices.Chunk(Faults(), columns) {
 		for _, f := range row {
 			fmt.Fprintf(&b, "| %s | %d | %d ", f, t.Faults[f], t.InElection[f])
 		}
 		b.WriteString("|\n")
 	}
-	b.WriteString("\n" + formatCounts("Steps", t.Steps) + formatCounts("Phases", t.Phases) + formatCounts("Rightly without writes in the end", t.Unrecoverable) + formatCounts("Also", t.Counts))
+	b.WriteString("\n" + formatCounts("Steps", t.Steps) + formatCounts("Phases", t.Phases))
+	b.WriteString(formatCounts("Rightly without writes in the end", t.Unrecoverable) + formatCounts("Also", t.Counts))
 	fmt.Fprintf(&b, "\nafter healing: %s to write again on average, %s at most\n",
-		(t.TotalRecovery / time.Duration(max(1, t.Walks))).Round(time.Millisecond), t.MaxRecovery.Round(time.Millisecond))
+		(t.TotalRecovery / time.Duration(max(1, t.Walks))).Round(time.Millisecond),
+		t.MaxRecovery.Round(time.Millisecond))
 	fmt.Fprintf(&b, "%d seeds, %d steps, %d acknowledged commits, %d elections, %d violations",
 		t.Walks, t.Events, t.Acked, t.Elections, t.Violations)
 	return b.String()

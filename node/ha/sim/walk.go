@@ -29,9 +29,11 @@ func drawBase(seed uint64) Options {
 	r := rand.New(rand.NewPCG(seed, 2))
 	o := Options{
 		Seed: seed, Instances: []int{3, 3, 3, 2, 2, 4, 5}[r.IntN(7)], Strict: r.IntN(6) == 0,
-		FaultPeriod: time.Duration(8+r.IntN(25)) * time.Second, FaultInterval: time.Duration(250+r.IntN(3000)) * time.Millisecond,
+		FaultPeriod:    time.Duration(8+r.IntN(25)) * time.Second,
+		FaultInterval:  time.Duration(250+r.IntN(3000)) * time.Millisecond,
 		WriteInterval:  []time.Duration{40, 40, 150, 800, 5000}[r.IntN(5)] * time.Millisecond,
-		SlowReloadOdds: []int{1000, 30, 4}[r.IntN(3)], ReplayBatch: []int{100, 5, 1}[r.IntN(3)], LossPercent: []int{0, 0, 0, 5, 30}[r.IntN(5)],
+		SlowReloadOdds: []int{1000, 30, 4}[r.IntN(3)], ReplayBatch: []int{100, 5, 1}[r.IntN(3)],
+		LossPercent: []int{0, 0, 0, 5, 30}[r.IntN(5)],
 	}
 	o.Acks = o.Instances / 2
 	if r.IntN(8) == 0 {
@@ -47,7 +49,9 @@ func drawBase(seed uint64) Options {
 	omitPercent := r.IntN(80) + 10
 	for _, f := range Faults()[:numBaseFaults] {
 		included := r.IntN(100) >= omitPercent
-		if rare := f == ExternalPromotion || f == LossyFailover || f == DiskLoss || f == DataLoss || f == DataRollback || f == Pause; rare {
+		rare := f == ExternalPromotion || f == LossyFailover || f == DiskLoss || f == DataLoss ||
+			f == DataRollback || f == Pause
+		if rare {
 			included = included && r.IntN(4) == 0
 		}
 		weight := []int{1, 1, 2, 4, 8}[r.IntN(5)]
@@ -167,7 +171,8 @@ func Walk(o Options) *World {
 		w.Tally.Unrecoverable[reason]++
 		return w
 	}
-	w.violate("I3: no commit acknowledged within %s after the faults ended; %s", bound, w.hosts[max(0, w.raft.leader)].controller.waitReason)
+	w.violate("I3: no commit acknowledged within %s after the faults ended; %s",
+		bound, w.hosts[max(0, w.raft.leader)].controller.waitReason)
 	return w
 }
 
@@ -187,11 +192,15 @@ func (w *World) healthy() bool {
 // missingStandby returns a host that should be streaming from the primary but is not, or -1.
 func (w *World) missingStandby(primary int, l model.Leadership) int {
 	for h := range w.Instances {
-		if h == primary || w.permanentlyDown(h) || w.Lasting == BusyReplay || w.Lasting == StuckPromotion && w.broken == h+1 || w.Lasting == NoWALSenders && w.broken == primary+1 || w.permanentlyDown(primary) {
+		if h == primary || w.permanentlyDown(h) || w.Lasting == BusyReplay ||
+			w.Lasting == StuckPromotion && w.broken == h+1 ||
+			w.Lasting == NoWALSenders && w.broken == primary+1 || w.permanentlyDown(primary) {
 			continue
 		}
 		if !slices.ContainsFunc(w.conns, func(c conn) bool {
-			return c.sending && c.receiving && c.streaming && !c.diverged && (int(c.up) == primary || w.hosts[c.up].instance == w.Tags[h].From) && int(c.down) == h && c.epoch == nameEpoch(l.Epoch)
+			return c.sending && c.receiving && c.streaming && !c.diverged &&
+				(int(c.up) == primary || w.hosts[c.up].instance == w.Tags[h].From) && int(c.down) == h &&
+				c.epoch == nameEpoch(l.Epoch)
 		}) {
 			return h
 		}
@@ -221,7 +230,8 @@ func (w *World) unrecoverableReason() string {
 	for h := range w.Instances {
 		if w.intact(h) {
 			intact[now.incarnation(h)] = true
-			if now.instances[h].Desired != model.DesiredRemoved && (!w.Tags[h].AsyncOnly() || now.incarnation(h) == l.Primary) {
+			if now.instances[h].Desired != model.DesiredRemoved &&
+				(!w.Tags[h].AsyncOnly() || now.incarnation(h) == l.Primary) {
 				available++
 			}
 		}
@@ -262,7 +272,8 @@ func (w *World) noCandidateReason() string {
 			continue
 		}
 		others[w.hosts[h].pg.incarnation] = w.broken != h+1
-		stuck := w.Lasting == StuckPromotion || w.Lasting == NoWALSenders && w.Strict && w.Acks > 0 || w.Lasting == FullDisk && w.hosts[h].pg.needsWAL()
+		stuck := w.Lasting == StuckPromotion || w.Lasting == NoWALSenders && w.Strict && w.Acks > 0 ||
+			w.Lasting == FullDisk && w.hosts[h].pg.needsWAL()
 		if w.NoFailover != h+1 && !(stuck && w.broken == h+1) {
 			candidates = append(candidates, h)
 		}
@@ -276,14 +287,16 @@ func (w *World) noCandidateReason() string {
 	if len(candidates) == 0 {
 		return "no candidate can be promoted"
 	}
-	if ha.Enough(ha.Binding(&l), others) && slices.ContainsFunc(candidates, func(h int) bool { return w.broken != h+1 }) {
+	if ha.Enough(ha.Binding(&l), others) &&
+		slices.ContainsFunc(candidates, func(h int) bool { return w.broken != h+1 }) {
 		return ""
 	}
 	for _, to := range candidates {
 		for _, from := range furthest {
 			log, broken, starved := &w.hosts[to].pg.wal, w.broken == from+1, w.hosts[from].pg.needsWAL()
 			fits := log.commonPrefix(&w.hosts[from].pg.wal) == log.end()
-			if to == from || !starved && !(broken && (w.Lasting == NoWALSenders || w.Lasting == StuckPromotion && !fits)) {
+			if to == from ||
+				!starved && !(broken && (w.Lasting == NoWALSenders || w.Lasting == StuckPromotion && !fits)) {
 				return ""
 			}
 		}
@@ -295,7 +308,8 @@ func (w *World) noCandidateReason() string {
 func (w *World) intact(h int) bool {
 	x := &w.hosts[h]
 	consistent := x.disk.local.Rewinding == 0 || x.pg.needsWAL() && w.raft.latest().leadership.Phase == model.Recruiting
-	return x.pg.exists && x.pg.incarnation == w.raft.latest().incarnation(h) && x.pg.wal.end() >= x.disk.recordedEnd && !x.pg.rewinding && x.agent.lostReason == "" &&
+	return x.pg.exists && x.pg.incarnation == w.raft.latest().incarnation(h) &&
+		x.pg.wal.end() >= x.disk.recordedEnd && !x.pg.rewinding && x.agent.lostReason == "" &&
 		!w.onForeignTimeline(h) && !w.permanentlyDown(h) && consistent
 }
 

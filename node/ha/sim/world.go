@@ -89,8 +89,9 @@ type World struct {
 // New returns a world whose hosts have just booted.
 func New(o Options) *World {
 	w := &World{
-		Options: o, rng: *rand.NewPCG(o.Seed, 4), tracing: o.Trace, replayBatch: max(1, o.ReplayBatch), slowReloadOdds: max(1, o.SlowReloadOdds),
-		rules: []syncNames{{}, {acks: 1}}, now: startTime, faultRNG: *rand.NewPCG(o.Seed, 10),
+		Options: o, rng: *rand.NewPCG(o.Seed, 4), tracing: o.Trace, replayBatch: max(1, o.ReplayBatch),
+		slowReloadOdds: max(1, o.SlowReloadOdds),
+		rules:          []syncNames{{}, {acks: 1}}, now: startTime, faultRNG: *rand.NewPCG(o.Seed, 10),
 	}
 	w.Tally = NewTally()
 	w.Tally.Walks = 1
@@ -116,7 +117,8 @@ func (w *World) initCluster() {
 	var standbys []model.Incarnation
 	for h := range w.Instances {
 		i := model.Instance{
-			Name: w.hosts[h].instance, Cluster: cluster, Ordinal: h, Host: w.hosts[h].name, Incarnation: w.newIncarnation(h), Desired: model.DesiredRunning,
+			Name: w.hosts[h].instance, Cluster: cluster, Ordinal: h, Host: w.hosts[h].name,
+			Incarnation: w.newIncarnation(h), Desired: model.DesiredRunning,
 		}
 		instances = append(instances, i)
 		if h > 0 && len(standbys) < w.Instances-1 {
@@ -209,7 +211,8 @@ func (w *World) tracef(h int, format string, args ...any) {
 	if h >= 0 {
 		prefix = fmt.Sprintf("host %d  ", h)
 	}
-	w.history = append(w.history, fmt.Sprintf("%9.3f %s%s", (w.now-startTime).Seconds(), prefix, fmt.Sprintf(format, args...)))
+	line := fmt.Sprintf("%9.3f %s%s", (w.now - startTime).Seconds(), prefix, fmt.Sprintf(format, args...))
+	w.history = append(w.history, line)
 }
 
 // History returns the trace, which is empty unless Options.Trace is set.
