@@ -124,8 +124,10 @@ func (w *World) execute(h int, o *operation) stageResult {
 		return w.closeStep(h, o)
 	case ha.Arm, ha.Disarm:
 		return w.setGuard(h, o.step)
+	case ha.Reload, ha.Checkpoint:
+		return stepDone // not modeled
 	}
-	return stepDone
+	return stepFailed("unknown action")
 }
 
 // applyConfig changes the runtimeConfig over three calls: persist it, write the configuration files, reload.
