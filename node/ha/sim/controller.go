@@ -67,9 +67,8 @@ func (w *World) onTick(s int, reason int32, token uint64) {
 	w.evaluate(s)
 }
 
-// evaluate builds a view, decides, checks the decision and proposes it. It mirrors controller.evaluate in
-// package node.
-func (w *World) evaluate(s int) {
+// view returns the cluster as server s sees it. The next call overwrites its Members.
+func (w *World) view(s int) ha.View {
 	x := &w.hosts[s]
 	c := &x.controller
 	now := w.localState(s)
@@ -91,6 +90,16 @@ func (w *World) evaluate(s int) {
 		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.dataCenter(i)
 		v.Members[i].Tags.NoFailover = w.NoFailover == i+1
 	}
+	return v
+}
+
+// evaluate builds a view, decides, checks the decision and proposes it. It mirrors controller.evaluate in
+// package node.
+func (w *World) evaluate(s int) {
+	x := &w.hosts[s]
+	c := &x.controller
+	now := w.localState(s)
+	v := w.view(s)
 	c.tracker.Complete(&v, x.heartbeats.Punctual(), x.heartbeats.Began())
 	if gaps := x.heartbeats.Silences(); w.raft.leader == s { // only the real Raft leader can commit new timeouts
 		w.adaptDetection(&v, gaps)

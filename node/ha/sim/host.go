@@ -106,9 +106,8 @@ func (w *World) epochOf(h int, c *conn) model.Epoch {
 
 func newHost(n int) host {
 	return host{
-		number: n, name: fmt.Sprintf("host-%d", n), instance: fmt.Sprintf("%s-%d", cluster, n), pg: postgres{
-			state: ha.Down,
-		},
+		number: n, name: fmt.Sprintf("host-%d", n), instance: fmt.Sprintf("%s-%d", cluster, n),
+		pg: postgres{state: ha.Down},
 	}
 }
 
@@ -218,9 +217,8 @@ func (w *World) ensureAgent(h int) {
 		return
 	}
 	x.agent = agent{
-		assigned: true, self: i, healthyAt: w.now, iteration: x.agent.iteration, failsafe: failsafeState{
-			grantedAt: w.initialFailsafeTime(h),
-		},
+		assigned: true, self: i, healthyAt: w.now, iteration: x.agent.iteration,
+		failsafe: failsafeState{grantedAt: w.initialFailsafeTime(h)},
 	}
 	x.lastReplyAt = w.now
 	if x.pg.incarnation != i.Incarnation ||

@@ -133,17 +133,7 @@ func (w *World) applyFault(f Fault, h int) bool {
 	case Switchover, Failover, LossyFailover:
 		return w.requestLeaderChange(f, h)
 	case CommitCancel:
-		p := &x.pg
-		if len(p.waiting) == 0 || p.waiting[0].internal {
-			return false
-		}
-		// An external promotion does not wait for the agent to terminate sessions, so it is exempt.
-		ordered := x.disk.local.Mark >= p.timeline()
-		l := &w.raft.latest().leadership
-		if l.Phase == model.Promoting && l.Primary == p.incarnation && p.primary && !p.conf.open && ordered {
-			w.violate("I2: %s reported commit %d to an old session during promotion", p.incarnation, p.waiting[0].id)
-		}
-		p.waiting = append(p.waiting[:0:0], p.waiting[1:]...) // the client sees success with a warning (P9)
+		return w.cancelCommit(h)
 	case ExternalPromotion:
 		p := &x.pg
 		if p.primary || p.state != ha.Running {
@@ -167,6 +157,23 @@ func (w *World) applyFault(f Fault, h int) bool {
 	default:
 		return w.injectExtended(f, h)
 	}
+	return true
+}
+
+// cancelCommit cancels the oldest waiting commit on h, if it is a client's.
+func (w *World) cancelCommit(h int) bool {
+	x := &w.hosts[h]
+	p := &x.pg
+	if len(p.waiting) == 0 || p.waiting[0].internal {
+		return false
+	}
+	// An external promotion does not wait for the agent to terminate sessions, so it is exempt.
+	ordered := x.disk.local.Mark >= p.timeline()
+	l := &w.raft.latest().leadership
+	if l.Phase == model.Promoting && l.Primary == p.incarnation && p.primary && !p.conf.open && ordered {
+		w.violate("I2: %s reported commit %d to an old session during promotion", p.incarnation, p.waiting[0].id)
+	}
+	p.waiting = append(p.waiting[:0:0], p.waiting[1:]...) // the client sees success with a warning (P9)
 	return true
 }
 

@@ -264,6 +264,12 @@ func (w *World) onStartup(h int) {
 		w.tracef(h, "PostgreSQL is promoted to timeline %d", t)
 		return
 	}
+	w.fetchWAL(h)
+}
+
+// fetchWAL applies a reloaded primary_conninfo, then tries the archive and the upstream for more WAL.
+func (w *World) fetchWAL(h int) {
+	p := &w.hosts[h].pg
 	if !p.detached {
 		p.upstream = p.conf.upstream
 		if i := w.receiverOf(h); i >= 0 && !w.matchesTarget(i, p.upstream) {

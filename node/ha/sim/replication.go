@@ -184,7 +184,8 @@ func (w *World) onReply(id uint64, flushed int) {
 		c.streaming = true
 	}
 	if w.tracing {
-		w.tracef(int(c.up), "%s@%d reports flush position %d (streaming %v)", c.incarnation, c.epoch, flushed, c.streaming)
+		w.tracef(int(c.up), "%s@%d reports flush position %d (streaming %v)",
+			c.incarnation, c.epoch, flushed, c.streaming)
 	}
 	p := &w.hosts[c.up].pg
 	if !p.primary || !c.streaming || !w.isSynchronous(c) {
