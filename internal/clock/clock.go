@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BootID tells one boot of this host from another.
+// BootID returns the kernel's random ID of the current boot, or "unknown".
 func BootID() string {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -19,13 +19,14 @@ func BootID() string {
 	return strings.TrimSpace(string(id))
 }
 
-// SinceBoot counts since the boot, sleep included, and never jumps.
+// SinceBoot returns CLOCK_BOOTTIME, which is monotonic and includes suspended time.
 func SinceBoot() time.Duration {
 	var now unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) // cannot fail with this clock
 	return time.Duration(now.Nano())
 }
 
+// Sleep waits for d. It returns ctx.Err() if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -1,4 +1,4 @@
-// Package durable makes the names of files outlast a power loss.
+// Package durable replaces files atomically and makes changes to directories survive a power loss.
 package durable
 
 import (
@@ -7,18 +7,19 @@ import (
 	"syscall"
 )
 
-// SyncDirs returns when what was made, renamed or removed in them is on the disk: see fsync(2). A file system that has
-// nothing to sync there, as some of networks, is no error. What is no folder is one: a pipe in its place is not waited for.
+// SyncDirs flushes the entries of the given directories to disk; see fsync(2). It ignores file systems that
+// cannot sync directories. A path that is not a directory fails with ENOTDIR, so a FIFO cannot block the
+// call.
 func SyncDirs(paths ...string) error {
 	for _, path := range paths {
-		folder, err := os.Open(path + "/.")
+		dir, err := os.Open(path + "/.")
 		if err != nil {
 			return err
 		}
-		if err = folder.Sync(); errors.Is(err, syscall.EINVAL) {
+		if err = dir.Sync(); errors.Is(err, syscall.EINVAL) {
 			err = nil
 		}
-		if err := errors.Join(err, folder.Close()); err != nil {
+		if err := errors.Join(err, dir.Close()); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -105,18 +106,9 @@ func writeFile(f *File) error {
 
 // replaceFile atomically creates or replaces a file.
 func replaceFile(path string, mode fs.FileMode, text io.Reader) error {
-	next, err := os.CreateTemp(filepath.Dir(path), ".pgctl-*")
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(next, text)
-	if err = errors.Join(err, next.Chmod(mode), next.Sync(), next.Close()); err == nil {
-		err = os.Rename(next.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(next.Name()))
-	}
-	return nil
+	options := durable.Options{Mode: mode, SkipDirSync: true}
+	_, err := options.WriteFunc(path, func(w io.Writer) (int64, error) { return io.Copy(w, text) })
+	return err
 }
 
 // startUnit enables and restarts a unit, and waits until systemd reports it as started.

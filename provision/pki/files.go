@@ -8,8 +8,8 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -42,19 +42,7 @@ func (p *Pair) Save(certificateFile, keyFile string) error {
 }
 
 func writeAtomic(file string, text []byte, mode os.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(file), ".pki-*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), file)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return nil
+	return durable.Options{Mode: mode, SkipDirSync: true}.WriteFile(file, text)
 }
 
 // LoadCA reads a CA certificate and its private key from PEM files.

@@ -20,28 +20,11 @@ func WriteDurable(path string, data []byte) error {
 }
 
 func writeDurable(path string, data []byte, uid, gid int) error {
-	tmp := path + ".tmp"
-	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+	options := durable.Options{Owner: &durable.Owner{UID: uid, GID: gid}, TempSuffix: ".tmp"}
+	if planted.NamesNotDurable.On() {
+		options.SkipFileSync = true
 	}
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // O_EXCL does not follow symlinks
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err == nil {
-		err = f.Chown(uid, gid)
-	}
-	if err == nil && !planted.NamesNotDurable.On() {
-		err = f.Sync()
-	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", tmp, err)
-	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
-	}
-	return durable.SyncDirs(filepath.Dir(path))
+	return options.WriteFile(path, data)
 }
 
 // write durably writes a file owned by the instance's OS user, and reports whether its contents changed.

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os"
 	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -243,14 +244,5 @@ func freeSpace(dir string) (uint64, error) {
 // writeProbeFile replaces path with a new one-page file. Overwriting in place would succeed on a full disk.
 func writeProbeFile(path string) error {
 	const page = 8192
-	next := path + ".new"
-	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|syscall.O_NOFOLLOW, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(make([]byte, page))
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(next))
-	}
-	return os.Rename(next, path)
+	return durable.Options{TempSuffix: ".new", SkipDirSync: true}.WriteFile(path, make([]byte, page))
 }
