@@ -11,52 +11,50 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/lab/scenario"
 )
 
 const (
-	recovery   = 3 * time.Minute // for all to be whole again
-	rowsToGoOn = 40              // that show that writes are back
-	askEvery   = 200 * time.Millisecond
-	askTimeout = 10 * time.Second
+	recovery   = 3 * time.Minute  // for the cluster to become healthy after a fault
+	askTimeout = 10 * time.Second // for reading the logs of one host
 )
 
-// How the client behaves: as in the fault scenarios it gives up soon, so that what is measured is the
-// cluster's time and not its own.
+// writerConfig has short timeouts so that the write gap measures the cluster, not the client.
 var client = writer.Config{
 	Connections: 4, Interval: 5 * time.Millisecond, ConnectTimeout: 250 * time.Millisecond, WriteTimeout: time.Second,
 }
 
-// system is what is compared. Its cluster is three instances on hosts that are no servers, and a commit waits
-// for one of two standbys.
+// system is an HA solution under test. It runs three instances on the data hosts, and commits wait for one of
+// the two standbys.
 type system interface {
-	// whole waits until everything is as before a fault, with both standbys.
+	// waitHealthy waits until the primary and both standbys are running and replicating.
 	whole(context.Context) error
 	dsn(context.Context) (string, error)
-	// leader is the host that leads, and its data directory there, as a shell's pattern.
+	// primary returns the primary's host and a shell glob for its data directory.
 	leader(context.Context) (hosts.Host, string, error)
-	// store is the host whose loss the consensus notices most: its leader, or the monitor.
+	// consensusLeader returns the host of the Raft leader, etcd leader or monitor.
 	store(context.Context) (hosts.Host, error)
-	// switchover orders one, away from the leader, and may return before it is done.
+	// switchover requests a switchover and may return before it completes.
 	switchover(ctx context.Context, leader hosts.Host) error
-	// unit is the service of systemd that looks after an instance.
+	// unit returns the systemd unit of the daemon that manages an instance.
 	unit() string
-	// aftermath is what it says of itself after a run.
+	// failoverStats returns the system's own measurements of the last run.
 	aftermath(context.Context) (scenario.Aftermath, error)
 	close()
 }
 
-// bench is a system on hosts of its own.
+// bench runs one system in a dedicated lab.
 type bench struct {
 	options
 	name   string
-	lab    *hosts.Lab // nil: not there
+	lab    *hosts.Lab // nil while the lab is down
 	system system
 }
 
-// play plays a fault once. After a run that went wrong the next one gets new hosts. So it does after one that
-// the system remembers: what ours learns of a host, as how long its silence means failure, outlives clusters.
+// runFault measures f once. It discards the lab if the run failed or left state that would affect the next
+// run, such as pgctl's per-host detection timeouts.
 func (b *bench) play(ctx context.Context, f fault) result {
 	r := result{System: b.name, Fault: f.name, At: time.Now()}
 	err := b.up(ctx)
@@ -86,7 +84,7 @@ func (b *bench) measure(ctx context.Context, f fault, r *result) error {
 	if err := b.system.whole(ctx); err != nil {
 		return fmt.Errorf("before the fault: %w", err)
 	}
-	syscall.Sync() // all hosts share one disk, to which the machine would write what it took to make them
+	syscall.Sync() // flush setup writes, which would otherwise slow the shared disk during the run
 	s, err := b.situation(ctx)
 	if err != nil {
 		return err
@@ -118,7 +116,7 @@ func (b *bench) measure(ctx context.Context, f fault, r *result) error {
 	return err
 }
 
-// keep writes what every host's journal says into a folder, if one is given.
+// saveLogs saves the logs of every host in the -evidence directory, if one is set.
 func (b *bench) keep(ctx context.Context, r result) error {
 	if b.evidence == "" || b.lab == nil {
 		return nil
@@ -130,7 +128,7 @@ func (b *bench) keep(ctx context.Context, r result) error {
 		said, err := b.lab.Exec(limited, h, "sh", "-c", "journalctl --no-pager -o short-iso-precise -n 3000; ps axf; "+
 			"tail -n 200 /var/lib/pgctl/postgres/log/* /var/lib/pgctl/instances/*/*/log/*")
 		cancel()
-		if err != nil { // of a host without power, or without such a folder
+		if err != nil { // the host is off, or a log directory does not exist
 			said += err.Error() + "\n"
 		}
 		failures = append(failures, os.WriteFile(filepath.Join(dir, h.Name+".log"), []byte(said), 0o644))
@@ -153,10 +151,9 @@ func (b *bench) situation(ctx context.Context) (s situation, err error) {
 	return s, err
 }
 
-// suffer lets a fault strike while rows are written, ends it when they are written again, and waits until all
-// is whole.
+// injectAndHeal injects f, ends it once writes resume, and waits until the cluster is healthy.
 func (b *bench) suffer(ctx context.Context, f fault, s situation, running *writer.Writer, r *result) error {
-	if err := more(ctx, running, b.patience); err != nil {
+	if err := harness.WaitForWrites(ctx, running, b.patience); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -167,36 +164,25 @@ func (b *bench) suffer(ctx context.Context, f fault, s situation, running *write
 	if f.lasts > 0 {
 		patience = f.lasts
 	}
-	r.Ended = more(ctx, running, patience) != nil
-	if err := scenario.Hold(ctx, time.Until(began.Add(f.lasts))); err != nil {
+	r.Ended = harness.WaitForWrites(ctx, running, patience) != nil
+	if err := harness.Sleep(ctx, time.Until(began.Add(f.lasts))); err != nil {
 		return err
 	}
 	healed := time.Now()
 	if err := b.heal(ctx); err != nil {
 		return err
 	}
-	if err := more(ctx, running, recovery); err != nil {
+	if err := harness.WaitForWrites(ctx, running, recovery); err != nil {
 		return err
 	}
 	if err := b.system.whole(ctx); err != nil {
 		return err
 	}
 	r.Whole = time.Since(healed)
-	return more(ctx, running, b.patience)
+	return harness.WaitForWrites(ctx, running, b.patience)
 }
 
-// more waits until rows are acknowledged that were sent from now on.
-func more(ctx context.Context, running *writer.Writer, within time.Duration) error {
-	from := running.Report().Acknowledged
-	return eventually(ctx, within, "writes go on", func(context.Context) error {
-		if n := running.Report().Acknowledged - from; n < rowsToGoOn {
-			return fmt.Errorf("%d rows acknowledged, last error: %w", n, running.Failure())
-		}
-		return nil
-	})
-}
-
-// heal ends all faults, and gives power to hosts that have none.
+// heal ends all faults and powers on all hosts.
 func (b *bench) heal(ctx context.Context) error {
 	if err := b.lab.Heal(ctx); err != nil {
 		return err
@@ -209,12 +195,12 @@ func (b *bench) heal(ctx context.Context) error {
 	return nil
 }
 
-// up makes the hosts and the system, unless they are there.
+// up creates the lab and sets up the system, unless they are already running.
 func (b *bench) up(ctx context.Context) error {
 	if b.lab != nil {
 		return nil
 	}
-	if err := b.remove(); err != nil { // of a run that was killed
+	if err := b.remove(); err != nil { // left by a killed run
 		return err
 	}
 	self, err := os.Executable()
@@ -230,7 +216,7 @@ func (b *bench) up(ctx context.Context) error {
 	return err
 }
 
-// down removes the hosts. What was asked for may have ended by then: this is done in any case.
+// down removes the lab. It takes no context because it must also run after cancellation.
 func (b *bench) down() error {
 	if b.system != nil {
 		b.system.close()
@@ -248,21 +234,4 @@ func (b *bench) remove() error {
 		return err
 	}
 	return lab.Down(context.Background(), true)
-}
-
-// eventually waits until check finds nothing to complain of.
-func eventually(ctx context.Context, within time.Duration, what string, check func(context.Context) error) error {
-	limited, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	for {
-		err := check(limited)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-limited.Done():
-			return fmt.Errorf("%s: not within %s: %w", what, within, err)
-		case <-time.After(askEvery):
-		}
-	}
 }

@@ -1,7 +1,6 @@
-// Command compare lets the same faults happen to pgctl, to Patroni with etcd, and to pg_auto_failover, on the
-// same hosts (lab/hosts), under the same client (internal/writer), and prints for how long writes paused, what was
-// lost, and whether two servers ever wrote side by side. It is for developers, and no part of the product;
-// `make bench-failover` runs it.
+// Command compare injects the same faults into pgctl, Patroni with etcd, and pg_auto_failover, using the same
+// hosts (lab/hosts) and client (internal/writer). It reports write gaps, lost rows and split brain. Run it
+// with make bench-failover.
 package main
 
 import (
@@ -40,7 +39,7 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	if len(args) == 2 && args[0] == "route" { // we are the router of a lab that we made
+	if len(args) == 2 && args[0] == "route" { // re-executed as the lab's router
 		lab, err := hosts.Open(args[1])
 		if err != nil {
 			return err
@@ -49,15 +48,15 @@ func run(ctx context.Context, args []string) error {
 	}
 	o, onlyTable := options{}, false
 	flags := flag.NewFlagSet("compare", flag.ExitOnError)
-	systems := flags.String("systems", strings.Join(systemNames(), ","), "which, joined by commas")
-	wanted := flags.String("faults", strings.Join(faultNames(), ","), "which, joined by commas")
-	flags.IntVar(&o.times, "times", 20, "how often each fault")
-	flags.StringVar(&o.pgctl, "pgctl", "bin/pgctl", "the static binary")
-	flags.StringVar(&o.labName, "name", "pgctl-cmp", "of the lab; runs with different names can play side by side")
-	flags.StringVar(&o.record, "record", "", "a file that every run is added to; the table is of all runs in it")
-	flags.StringVar(&o.evidence, "evidence", "", "a folder for the journals of the hosts, after runs that failed, or were slow")
-	flags.DurationVar(&o.patience, "patience", 90*time.Second, "then a fault is ended, although writes are not back")
-	flags.BoolVar(&onlyTable, "table", false, "play nothing, print the table of -record")
+	systems := flags.String("systems", strings.Join(systemNames(), ","), "comma-separated systems to compare")
+	wanted := flags.String("faults", strings.Join(faultNames(), ","), "comma-separated faults to inject")
+	flags.IntVar(&o.times, "times", 20, "number of runs per fault")
+	flags.StringVar(&o.pgctl, "pgctl", "bin/pgctl", "path of a static pgctl binary")
+	flags.StringVar(&o.labName, "name", "pgctl-cmp", "lab name; labs with different names can run concurrently")
+	flags.StringVar(&o.record, "record", "", "append results to this file, and include its earlier runs in the table")
+	flags.StringVar(&o.evidence, "evidence", "", "directory for the host logs of failed or slow runs")
+	flags.DurationVar(&o.patience, "patience", 90*time.Second, "end a fault after this long even if writes fail")
+	flags.BoolVar(&onlyTable, "table", false, "print the table for -record without running anything")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -78,18 +77,18 @@ func run(ctx context.Context, args []string) error {
 func (o options) check() error {
 	for _, name := range o.systems {
 		if !slices.Contains(systemNames(), name) {
-			return fmt.Errorf("there is no system %q: %s", name, strings.Join(systemNames(), ", "))
+			return fmt.Errorf("unknown system %q; choose from %s", name, strings.Join(systemNames(), ", "))
 		}
 	}
 	for _, name := range o.faults {
 		if !slices.Contains(faultNames(), name) {
-			return fmt.Errorf("there is no fault %q: %s", name, strings.Join(faultNames(), ", "))
+			return fmt.Errorf("unknown fault %q; choose from %s", name, strings.Join(faultNames(), ", "))
 		}
 	}
 	return nil
 }
 
-// playAll plays every fault on every system. Each system has a lab of its own, with empty disks.
+// runAll runs the selected faults on the selected systems. Each system gets a new lab.
 func playAll(ctx context.Context, o options) ([]result, error) {
 	var all []result
 	for _, name := range o.systems {
@@ -97,7 +96,7 @@ func playAll(ctx context.Context, o options) ([]result, error) {
 		for _, f := range faults {
 			for n := 0; slices.Contains(o.faults, f.name) && n < o.times && ctx.Err() == nil; n++ {
 				r := b.play(ctx, f)
-				if ctx.Err() != nil { // broken off, which is nobody's fault
+				if ctx.Err() != nil { // do not record an interrupted run as a failure
 					break
 				}
 				say("%s, %s, %d of %d: %s", name, f.name, n+1, o.times, r)

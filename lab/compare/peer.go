@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/lab/scenario"
 )
@@ -16,24 +17,24 @@ import (
 const (
 	peerProgram  = "/usr/local/sbin/peer"
 	peerData     = "/var/lib/pgctl/postgres"
-	peerDatabase = "app" // and its owner, and the password
+	peerDatabase = "app" // also the user name and password
 )
 
-// peer is a system that a script sets up. The script lies on every host; it is called with
+// scriptedSystem is a system managed by a script that is installed on every host. The script's commands are:
 //
-//	setup       on each host, servers first: stop pgctl, configure and start what the host is to run
-//	app         on the leader: make the role and the database of the client
-//	leader      prints the name of the host that leads
-//	whole       ends with status 0 when three instances work and a commit waits for a standby
-//	store       prints the name of the host that leads the consensus, or is the monitor
-//	switchover  on the leader: move the leader to another host
+//	setup       stop pgctl, then configure and start the host's services (every host, servers first)
+//	app         create the client's role and database (on the primary)
+//	primary     print the name of the primary's host
+//	healthy     exit with 0 if three instances are running and replication is synchronous
+//	store       print the host name of the consensus leader or monitor
+//	switchover  move the primary to another host (on the primary)
 type peer struct {
 	lab           *hosts.Lab
 	service       string
 	servers, data []hosts.Host
 }
 
-// newPeer sets a system up, and returns when it is whole.
+// newScriptedSystem sets up a system and waits until it is healthy.
 func newPeer(ctx context.Context, lab *hosts.Lab, script, service, speed string) (*peer, error) {
 	p := &peer{lab: lab, service: service}
 	for _, h := range lab.Hosts() {
@@ -65,7 +66,7 @@ func newPeer(ctx context.Context, lab *hosts.Lab, script, service, speed string)
 	return p, err
 }
 
-// environment is what the script knows about its host and the others.
+// environment returns the contents of /etc/peer.env, which the script sources.
 func (p *peer) environment(h hosts.Host, speed string) string {
 	list := func(all []hosts.Host) string {
 		var words []string
@@ -82,7 +83,7 @@ func (p *peer) environment(h hosts.Host, speed string) string {
 		h.Name, h.Address, role, speed, list(p.servers), list(p.data))
 }
 
-// call runs the script on a host and returns what it printed.
+// call runs the script on h and returns its output.
 func (p *peer) call(ctx context.Context, h hosts.Host, command string) (string, error) {
 	limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -99,8 +100,7 @@ func (p *peer) call(ctx context.Context, h hosts.Host, command string) (string, 
 	return strings.TrimSpace(string(out)), err
 }
 
-// where asks for the name of a host. It asks a host that carries an instance: all of those run when that is
-// of interest.
+// lookupHost runs a script command that prints a host name. It requires the first data host to be up.
 func (p *peer) where(ctx context.Context, command string) (hosts.Host, error) {
 	name, err := p.call(ctx, p.data[0], command)
 	if err != nil {
@@ -111,14 +111,14 @@ func (p *peer) where(ctx context.Context, command string) (hosts.Host, error) {
 
 func (p *peer) unit() string { return p.service }
 
-// aftermath is nothing: neither of them learns, or says where its time went.
+// failoverStats returns zero values: only pgctl reports them.
 func (p *peer) aftermath(context.Context) (scenario.Aftermath, error) {
 	return scenario.Aftermath{}, nil
 }
 
 func (p *peer) whole(ctx context.Context) error {
-	return eventually(ctx, recovery, "three instances work", func(ctx context.Context) error {
-		_, err := p.call(ctx, p.data[0], "whole")
+	return harness.Poll(ctx, recovery, "three healthy instances", func(ctx context.Context) error {
+		_, err := p.call(ctx, p.data[0], "healthy")
 		return err
 	})
 }
@@ -133,7 +133,7 @@ func (p *peer) dsn(context.Context) (string, error) {
 }
 
 func (p *peer) leader(ctx context.Context) (hosts.Host, string, error) {
-	h, err := p.where(ctx, "leader")
+	h, err := p.where(ctx, "primary")
 	return h, peerData, err
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/pgctl/pgctl/lab/scenario"
 )
 
-// packages are Debian's, of the systems that are compared with. All hosts have them, those of pgctl too.
+// packages lists the Debian packages of the other systems. They are installed for pgctl's runs too, so that
+// all hosts are identical.
 var packages = []string{
 	"patroni", "python3-etcd", "etcd-server", "etcd-client", "pg-auto-failover-cli", "postgresql-15-auto-failover",
 }
@@ -21,9 +22,9 @@ var patroniScript string
 //go:embed autofailover
 var autofailoverScript string
 
-// peers are the systems that scripts set up, in the order of the table.
+// scriptedSystems lists the other systems in table order.
 var peers = []struct {
-	name   string // of its service, and of its settings
+	name   string // <systemd unit>-<timing profile>
 	script string
 }{
 	{"patroni-fastest", patroniScript},
@@ -42,7 +43,7 @@ func systemNames() []string {
 	return names
 }
 
-// newSystem sets a system up on hosts that have just been made.
+// newSystem sets up the named system in a new lab.
 func newSystem(ctx context.Context, name string, lab *hosts.Lab) (system, error) {
 	for _, p := range peers {
 		if p.name == name {
@@ -57,18 +58,26 @@ func newSystem(ctx context.Context, name string, lab *hosts.Lab) (system, error)
 	return &product{world: world}, world.Fresh(ctx)
 }
 
-// product is pgctl, with one cluster.
+// pgctlSystem implements system for pgctl.
 type product struct{ world *scenario.World }
 
-func (p *product) unit() string                                  { return "pgctl" }
-func (p *product) whole(ctx context.Context) error               { return p.world.Well(ctx) }
-func (p *product) dsn(ctx context.Context) (string, error)       { return p.world.DSN(ctx) }
+func (p *product) unit() string { return "pgctl" }
+
+func (p *product) close() { p.world.Close() }
+
+func (p *product) whole(ctx context.Context) error { return p.world.WaitHealthy(ctx) }
+
+func (p *product) dsn(ctx context.Context) (string, error) { return p.world.DSN(ctx) }
+
 func (p *product) store(ctx context.Context) (hosts.Host, error) { return p.world.RaftLeader(ctx) }
 
-func (p *product) switchover(ctx context.Context, _ hosts.Host) error { return p.world.Switchover(ctx) }
-func (p *product) close()                                             { p.world.Close() }
+func (p *product) switchover(ctx context.Context, _ hosts.Host) error {
+	return p.world.Switchover(ctx)
+}
 
-func (p *product) leader(ctx context.Context) (hosts.Host, string, error) { return p.world.Leader(ctx) }
+func (p *product) leader(ctx context.Context) (hosts.Host, string, error) {
+	return p.world.Leader(ctx)
+}
 
 func (p *product) aftermath(ctx context.Context) (scenario.Aftermath, error) {
 	return p.world.Aftermath(ctx)

@@ -11,38 +11,38 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// result is one run.
+// result is the outcome of one run.
 type result struct {
 	System, Fault string
 	At            time.Time
-	Gap           time.Duration // the longest without an acknowledged row
+	Gap           time.Duration // longest time without an acknowledged row
 	GapBegan      time.Time
-	Took          model.FailoverDurations // of that, as pgctl history has it
-	Moved         bool                    // another host leads afterwards
-	Ended         bool                    // the fault was ended before writes were back
-	Whole         time.Duration           // from the fault's end until both standbys were back
-	Rows, Lost    int                     // acknowledged; of these not there afterwards
-	TwoWriters    []string                // servers that wrote side by side
-	Failure       string                  // why nothing was measured, or not to the end
+	Took          model.FailoverDurations // phases of the gap, from pgctl history
+	Moved         bool                    // the primary moved to another host
+	Ended         bool                    // writes did not resume until the fault ended
+	Whole         time.Duration           // from the end of the fault until the cluster was healthy
+	Rows, Lost    int                     // rows acknowledged, and those of them that are missing
+	TwoWriters    []string                // describes instances that accepted writes concurrently
+	Failure       string                  // why the run did not complete
 }
 
 func (r result) String() string {
 	if r.Failure != "" {
 		return "FAILED: " + r.Failure
 	}
-	text := fmt.Sprintf("gap %.2f s, %d rows, %d lost, whole after another %.1f s", r.Gap.Seconds(), r.Rows, r.Lost, r.Whole.Seconds())
+	text := fmt.Sprintf("gap %.2f s, %d rows, %d lost, healthy after another %.1f s", r.Gap.Seconds(), r.Rows, r.Lost, r.Whole.Seconds())
 	if r.Took.Total() > 0 {
 		for n, d := range r.parts() {
 			text += fmt.Sprintf(", %s %d ms", partNames[n], d.Milliseconds())
 		}
 	}
 	if r.Ended {
-		text += ", writes were not back before the fault ended"
+		text += ", writes blocked until the fault ended"
 	}
 	return strings.Join(append([]string{text}, r.TwoWriters...), "; ")
 }
 
-// note adds a run to a file, if one is given.
+// appendResult appends r to file, unless file is empty.
 func note(file string, r result) error {
 	if file == "" {
 		return nil
@@ -50,12 +50,13 @@ func note(file string, r result) error {
 	return scenario.Append(file, r)
 }
 
-// table is in Markdown: a line for each fault and system. Gaps of runs whose fault had to be ended count as
-// they were; how many these are is said.
+// table returns a Markdown table with a row per fault and system. Runs in which writes were blocked for the
+// whole fault count with their measured gap and are noted in the remarks.
 func table(results []result) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Measured until %s on %d CPUs, %s/%s.\n\n", time.Now().Format(time.DateOnly), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
-	text.WriteString("| fault | system | runs | write gap, median | worst | rows lost | two writers | remarks |\n|---|---|---|---|---|---|---|---|\n")
+	text.WriteString("| fault | system | runs | write gap, median | worst | rows lost | split brain | remarks |\n")
+	text.WriteString("|---|---|---|---|---|---|---|---|\n")
 	for _, f := range faults {
 		for _, name := range systemNames() {
 			if of := runsOf(results, name, f); len(of) > 0 {
@@ -67,10 +68,12 @@ func table(results []result) string {
 }
 
 func runsOf(results []result, system string, f fault) []result {
-	return slices.DeleteFunc(slices.Clone(results), func(r result) bool { return r.System != system || r.Fault != f.name })
+	return slices.DeleteFunc(slices.Clone(results), func(r result) bool {
+		return r.System != system || r.Fault != f.name
+	})
 }
 
-// cells are the columns of one line, for runs of one fault on one system: at least one.
+// cells returns the table cells for the runs of one fault on one system.
 func cells(all []result) []string {
 	measured := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.Failure != "" })
 	var remarks []string
@@ -86,7 +89,7 @@ func cells(all []result) []string {
 		writers = fmt.Sprintf("in %d runs", two)
 	}
 	if n := len(all) - len(measured); n > 0 {
-		remarks = append(remarks, fmt.Sprintf("%d more failed: not whole again, or not at all", n))
+		remarks = append(remarks, fmt.Sprintf("%d more failed", n))
 	}
 	if len(measured) == 0 {
 		return []string{"0", "", "", fmt.Sprint(lost), writers, strings.Join(remarks, "; ")}
@@ -100,7 +103,7 @@ func cells(all []result) []string {
 	}
 	slices.Sort(gaps)
 	if ended > 0 {
-		remarks = append(remarks, fmt.Sprintf("in %d, writes were back only after the fault was ended", ended))
+		remarks = append(remarks, fmt.Sprintf("%d blocked until the fault ended", ended))
 	}
 	seconds := func(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
 	return []string{
@@ -109,7 +112,7 @@ func cells(all []result) []string {
 	}
 }
 
-// median is of values in order: at least one.
+// median returns the median of a sorted, non-empty slice.
 func median(values []time.Duration) time.Duration {
 	n := len(values)
 	return (values[(n-1)/2] + values[n/2]) / 2

@@ -10,8 +10,7 @@ import (
 	"github.com/pgctl/pgctl/lab/scenario"
 )
 
-// TestTable reads runs back from a file and sees what the table makes of them: medians of what was measured,
-// and losses and two writers of failed runs too.
+// Failed runs count towards lost rows and split brain, but not towards the gaps.
 func TestTable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "runs")
 	for _, r := range []result{
@@ -19,7 +18,7 @@ func TestTable(t *testing.T) {
 		{System: ours, Fault: "power", Gap: time.Second},
 		{System: ours, Fault: "power", Gap: 2 * time.Second, Ended: true},
 		{System: "patroni-default", Fault: "power", Gap: 30 * time.Second, Lost: 4},
-		{System: "patroni-default", Fault: "power", Lost: 3, TwoWriters: []string{"both"}, Failure: "not whole again"},
+		{System: "patroni-default", Fault: "power", Lost: 3, TwoWriters: []string{"both"}, Failure: "unhealthy"},
 		{System: "autofailover-tuned", Fault: "power", Failure: "no hosts"},
 	} {
 		if err := note(file, r); err != nil {
@@ -32,12 +31,12 @@ func TestTable(t *testing.T) {
 	}
 	text := table(results)
 	for _, line := range []string{
-		"| power loss of the leader | pgctl | 3 | 2.00 s | 3.00 s | 0 | never | in 1, writes were back only after the fault was ended |",
-		"| power loss of the leader | patroni-default | 1 | 30.00 s | 30.00 s | 7 | in 1 runs | 1 more failed: not whole again, or not at all |",
-		"| power loss of the leader | autofailover-tuned | 0 |  |  | 0 | never | 1 more failed: not whole again, or not at all |",
+		"| power loss of the primary | pgctl | 3 | 2.00 s | 3.00 s | 0 | never | 1 blocked until the fault ended |",
+		"| power loss of the primary | patroni-default | 1 | 30.00 s | 30.00 s | 7 | in 1 runs | 1 more failed |",
+		"| power loss of the primary | autofailover-tuned | 0 |  |  | 0 | never | 1 more failed |",
 	} {
 		if !strings.Contains(text, line+"\n") {
-			t.Errorf("there is no line\n%s\nin\n%s", line, text)
+			t.Errorf("missing line\n%s\nin\n%s", line, text)
 		}
 	}
 	if n := strings.Count(text, "\n| ") - 1; n != 3 {
@@ -51,7 +50,7 @@ func TestRecordedRefusesWhatItDidNotWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := scenario.Records[result](file); err == nil {
-		t.Error("a file of something else was read as runs")
+		t.Error("Records accepted a file that is not JSON")
 	}
 }
 
@@ -62,13 +61,13 @@ func TestEvenMedian(t *testing.T) {
 	}
 }
 
-// One bad run among good ones is enough for an aim to be missed.
+// A single bad run misses the target.
 func TestVerdicts(t *testing.T) {
 	good := result{System: ours, Fault: "cut", Gap: 20 * ms}
 	if text := verdicts([]result{good, good}); !strings.Contains(text, "| 2 | 100 / 500 | 20 / 20 | met |") {
 		t.Errorf("good runs:\n%s", text)
 	}
-	for _, bad := range []result{{Gap: 501 * ms}, {Lost: 1}, {TwoWriters: []string{"both"}}, {Moved: true}, {Failure: "not whole again"}} {
+	for _, bad := range []result{{Gap: 501 * ms}, {Lost: 1}, {TwoWriters: []string{"both"}}, {Moved: true}, {Failure: "unhealthy"}} {
 		bad.System, bad.Fault = good.System, good.Fault
 		if text := verdicts([]result{good, bad, good}); !strings.Contains(text, "missed") {
 			t.Errorf("with %#v:\n%s", bad, text)

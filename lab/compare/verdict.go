@@ -7,19 +7,20 @@ import (
 	"time"
 )
 
-// partNames are the parts of a write gap. The last is what pgctl cannot see: until the client has found the new leader,
-// has logged in and has a row acknowledged.
-var partNames = [...]string{"noticed", "recruited", "promoted", "opened", "reconnected"}
+// phaseNames lists the phases of a write gap. The last is the remainder that pgctl cannot measure: the client
+// finds the new primary, logs in and commits a row.
+var partNames = [...]string{"detection", "election", "promotion", "opening", "reconnection"}
 
 func (r result) parts() [len(partNames)]time.Duration {
 	t := r.Took
 	return [...]time.Duration{t.Detection, t.Election, t.Promotion, t.Opening, max(0, r.Gap-t.Total())}
 }
 
-// verdicts is a table in Markdown that holds pgctl's runs against its aims, and says where the time went: medians, in ms.
+// verdicts returns a Markdown table that compares pgctl's runs with its targets and gives the median of each
+// phase in milliseconds.
 func verdicts(results []result) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "| pgctl, ms | runs | aim, median / worst | measured | | %s |\n", strings.Join(partNames[:], " | "))
+	fmt.Fprintf(&text, "| pgctl, ms | runs | target, median / worst | measured | | %s |\n", strings.Join(partNames[:], " | "))
 	text.WriteString(strings.Repeat("|---", 5+len(partNames)) + "|\n")
 	for _, f := range faults {
 		runs := runsOf(results, ours, f)
@@ -43,7 +44,7 @@ func verdicts(results []result) string {
 	return text.String()
 }
 
-// spoils says whether a run misses an aim however short its gap was.
+// violatedBy reports whether r misses the target regardless of its write gap.
 func (a aim) spoils(r result) bool {
 	return r.Failure != "" || r.Lost > 0 || len(r.TwoWriters) > 0 || a.stays && r.Moved
 }

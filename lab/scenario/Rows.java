@@ -2,8 +2,8 @@ import java.sql.*;
 import java.util.*;
 
 /**
- * An application that uses JDBC's own driver: it writes rows, connects again when that fails, and ends when it is told
- * a line. Then it says what it met, and fails when a row that was acknowledged is not there.
+ * A JDBC client that inserts rows, reconnecting after errors, until it receives input on stdin. It then prints a
+ * summary, and exits with status 1 if an acknowledged row is missing.
  */
 class Rows {
 	public static void main(String[] args) throws Exception {
@@ -40,7 +40,8 @@ class Rows {
 				acknowledged.remove(there.getLong(1));
 			}
 		}
-		System.out.printf("%d rows, %d lost, writes paused for %.2f s; %s%n", written, acknowledged.size(), gap / 1e9, failures);
+		System.out.printf("%d rows, %d lost, writes paused for %.2f s; %s%n",
+			written, acknowledged.size(), gap / 1e9, failures);
 		System.exit(acknowledged.isEmpty() ? 0 : 1);
 	}
 }

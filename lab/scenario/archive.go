@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// What becomes of the log outside of the hosts. The archive is the folder that they share; a base backup lies in it too.
-
 const (
 	backup = hosts.SharedMount + "/restored"
-	// recovery makes a server of it and of a cluster's archive, as docs/operations.md says.
+	// recoveryScript starts archive recovery from the base backup, as described in docs/operations.md. $0 is
+	// the cluster name.
 	recovery = `cd ` + backup + `
 rm -f standby.signal
 touch recovery.signal
@@ -28,23 +28,23 @@ chown -R postgres .
 runuser -u postgres -- ` + programs + `pg_ctl -D $PWD -l log start`
 )
 
-// archiveAway takes the archive away for two minutes, and the leader at their end. Then the archive is back, and the
-// base backup from before all that must recover every acknowledged row with it.
+// archiveOutage makes the WAL archive unavailable for two minutes and then powers off the primary. Once the
+// archive is back, a base backup taken before the outage must recover every acknowledged row.
 func archiveAway(ctx context.Context, r *run) error {
 	shared, host, port := r.Lab.Shared(), r.before.standbys()[0].host, fmt.Sprint(r.before.detail.Cluster.Port)
-	if err := os.RemoveAll(filepath.Join(shared, "restored")); err != nil { // of the run before this one
+	if err := os.RemoveAll(filepath.Join(shared, "restored")); err != nil { // left by an earlier run
 		return err
 	}
 	if err := r.exec(ctx, host, programs+"pg_basebackup", "-h", "/run/pgctl", "-p", port, "-U", "pgctl", "-D", backup, "--checkpoint=fast"); err != nil {
 		return err
 	}
-	if err := os.Chmod(shared, 0o700); err != nil { // for root only, which Postgres is not
+	if err := os.Chmod(shared, 0o700); err != nil { // locks out the postgres user
 		return err
 	}
 	defer os.Chmod(shared, 0o777)
 	for range 12 {
 		_, err := r.sql(ctx, r.before.leader, "select pg_switch_wal()")
-		if err := errors.Join(err, Hold(ctx, 10*time.Second)); err != nil {
+		if err := errors.Join(err, harness.Sleep(ctx, 10*time.Second)); err != nil {
 			return err
 		}
 	}
@@ -52,7 +52,7 @@ func archiveAway(ctx context.Context, r *run) error {
 		return err
 	}
 	r.resting.Store(true)
-	if err := Hold(ctx, writeTimeout+writeEvery); err != nil { // then no row is under way
+	if err := harness.Sleep(ctx, writeTimeout+writeEvery); err != nil { // let in-flight writes finish
 		return err
 	}
 	now, err := r.look(ctx)
@@ -64,10 +64,10 @@ func archiveAway(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	err = r.eventually(ctx, last+" is archived", func(context.Context) error {
+	err = r.eventually(ctx, last+" to be archived", func(context.Context) error {
 		found, err := filepath.Glob(filepath.Join(shared, r.cluster, "*", "*", last))
 		if err == nil && len(found) == 0 {
-			err = errors.New("it is not there")
+			err = errors.New("segment not found")
 		}
 		return err
 	})
@@ -77,15 +77,15 @@ func archiveAway(ctx context.Context, r *run) error {
 	return r.recovers(ctx, host)
 }
 
-// recovers sees that the base backup and the archive have every acknowledged row.
+// verifyRecovery checks that the base backup and the archive together contain every acknowledged row.
 func (r *run) recovers(ctx context.Context, host hosts.Host) error {
 	if err := r.exec(ctx, host, "sh", "-ec", recovery, r.cluster); err != nil {
 		return err
 	}
-	err := r.eventually(ctx, "every acknowledged row is recovered", func(ctx context.Context) error {
+	err := r.eventually(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
 		missing, err := r.client.MissingAt(ctx, "host="+r.Lab.Shared()+"/restored port=5999 user=pgctl dbname="+database)
 		if err == nil && len(missing) > 0 {
-			err = fmt.Errorf("%d are missing", len(missing))
+			err = fmt.Errorf("%d rows are missing", len(missing))
 		}
 		return err
 	})

@@ -11,22 +11,24 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/lab/harness"
 )
 
-// crowd are clients that keep a session open each, look once a second whether it lives, and connect again at
-// once when it does not.
+// clientPool is a set of clients that each hold a session, test it every second and reconnect as soon as it
+// fails.
 type crowd struct {
 	connected atomic.Int64
 	tasks     sync.WaitGroup
-	leave     func()       // ends them, and waits for it
-	refused   atomic.Int64 // attempts, since the server had no connection left
+	leave     func()       // disconnects the clients and waits for them
+	refused   atomic.Int64 // attempts that failed with too_many_connections
 }
 
-const tooMany = "53300" // SQLSTATE too_many_connections
+const tooMany = "53300" // SQLSTATE
 
-// crowd lets so many clients connect.
+// startClients starts the given number of clients. The caller must stop the pool.
 func (r *run) crowd(ctx context.Context, clients int) (*crowd, error) {
-	dsn, err := r.dsn(ctx)
+	dsn, err := r.DSN(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -34,9 +36,9 @@ func (r *run) crowd(ctx context.Context, clients int) (*crowd, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.ConnectTimeout = time.Minute // handshakes that are given up are done again, and nobody gets in any more
+	config.ConnectTimeout = time.Minute // retrying timed-out handshakes would overload the primary
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		limited, cancel := context.WithTimeout(ctx, 2*time.Second) // a host without power says nothing
+		limited, cancel := context.WithTimeout(ctx, 2*time.Second) // a powered-off host sends no RST
 		defer cancel()
 		return r.Lab.Dial(limited, network, address)
 	}
@@ -53,14 +55,14 @@ func (r *run) crowd(ctx context.Context, clients int) (*crowd, error) {
 	return c, nil
 }
 
-// stay connects, and returns when the session has ended.
+// holdSession connects and returns when the session ends.
 func (c *crowd) stay(ctx context.Context, config *pgx.ConnConfig) {
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		if said, ok := errors.AsType[*pgconn.PgError](err); ok && said.Code == tooMany {
 			c.refused.Add(1)
 		}
-		_ = Hold(ctx, time.Second) // as a pool does that was refused
+		_ = harness.Sleep(ctx, time.Second) // back off like a connection pool
 		return
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
@@ -70,15 +72,14 @@ func (c *crowd) stay(ctx context.Context, config *pgx.ConnConfig) {
 		limited, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, err := conn.Exec(limited, "select 1")
 		cancel()
-		if err != nil || Hold(ctx, time.Second) != nil {
+		if err != nil || harness.Sleep(ctx, time.Second) != nil {
 			return
 		}
 	}
 }
 
-// all waits until every one of them is connected.
 func (c *crowd) all(ctx context.Context, r *run, clients int) error {
-	return r.eventually(ctx, "all clients are connected", func(context.Context) error {
+	return r.eventually(ctx, "all clients to connect", func(context.Context) error {
 		if n := c.connected.Load(); int(n) < clients {
 			return fmt.Errorf("%d of %d", n, clients)
 		}
@@ -86,7 +87,7 @@ func (c *crowd) all(ctx context.Context, r *run, clients int) error {
 	})
 }
 
-// crowdReturns takes the leader away from many clients, which all come to the next one at once.
+// reconnectStorm powers off the primary, so that all clients reconnect to its successor at once.
 func crowdReturns(clients int) fault {
 	return func(ctx context.Context, r *run) error {
 		c, err := r.crowd(ctx, clients)
@@ -104,7 +105,7 @@ func crowdReturns(clients int) fault {
 		if err := c.all(ctx, r, clients); err != nil {
 			return err
 		}
-		r.say("%d clients were connected again %.1f s after writes went on", clients, time.Since(began).Seconds())
+		r.say("%d clients reconnected %.1f s after writes resumed", clients, time.Since(began).Seconds())
 		return r.more(ctx)
 	}
 }

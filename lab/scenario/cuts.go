@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
@@ -18,44 +19,44 @@ func isolated(direction hosts.Direction) fault {
 		if err := r.more(ctx); err != nil {
 			return err
 		}
-		if err := Hold(ctx, 10*time.Second); err != nil || direction != hosts.BothWays {
+		if err := harness.Sleep(ctx, 10*time.Second); err != nil || direction != hosts.BothWays {
 			return err
 		}
 		return r.closed(ctx, r.before.leader)
 	}
 }
 
-// closed says whether a former leader that nobody hears keeps clients out.
+// verifyClosed checks that an isolated former primary has closed itself to clients.
 func (r *run) closed(ctx context.Context, m member) error {
 	const open = `grep -Eq '"open": *true' /var/lib/pgctl/instances/"$0"/"$1"/posture.json && echo open || echo closed`
 	out, err := r.Lab.Exec(ctx, m.host, "sh", "-c", open, m.name, string(m.incarnation))
 	if err == nil && strings.TrimSpace(out) != "closed" {
-		err = fmt.Errorf("%s is cut off, and after ten seconds still %s", m.name, strings.TrimSpace(out))
+		err = fmt.Errorf("%s is still %s after ten seconds of isolation", m.name, strings.TrimSpace(out))
 	}
 	return err
 }
 
-// isolatedAgain does it twice to the same host: it is not trusted more the second time.
+// isolateTwice isolates the same host twice. The first failure must not slow down detection of the second.
 func isolatedAgain(ctx context.Context, r *run) error {
 	host := r.leaderHost()
 	if err := isolated(hosts.BothWays)(ctx, r); err != nil {
 		return err
 	}
-	if err := errors.Join(r.Lab.Heal(ctx), r.well(ctx), r.lead(ctx, host), r.more(ctx)); err != nil {
+	if err := errors.Join(r.Lab.Heal(ctx), r.WaitHealthy(ctx), r.lead(ctx, host), r.more(ctx)); err != nil {
 		return err
 	}
 	return isolated(hosts.BothWays)(ctx, r)
 }
 
-// cutFromServers leaves the leader its standbys and its clients.
+// cutFromServers partitions the primary from the Raft servers. Standbys and clients can still reach it.
 func cutFromServers(ctx context.Context, r *run) error {
 	if err := r.Lab.Cut(ctx, r.leaderHost(), r.servers(), hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
 	}
-	return Hold(ctx, 20*time.Second)
+	return harness.Sleep(ctx, 20*time.Second)
 }
 
-// cutFromStandbys leaves the leader the servers and its clients.
+// cutFromStandbys partitions the primary from its standbys. Raft servers and clients can still reach it.
 func cutFromStandbys(ctx context.Context, r *run) error {
 	if err := r.Lab.Cut(ctx, r.leaderHost(), r.standbyHosts(), hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
@@ -63,10 +64,10 @@ func cutFromStandbys(ctx context.Context, r *run) error {
 	if err := r.more(ctx); err != nil {
 		return err
 	}
-	return Hold(ctx, 10*time.Second)
+	return harness.Sleep(ctx, 10*time.Second)
 }
 
-// streamCut lets heartbeats pass, but no WAL.
+// blockReplication blocks WAL streaming but not heartbeats.
 func streamCut(ctx context.Context, r *run) error {
 	port := uint16(r.before.detail.Cluster.Port)
 	if err := r.Lab.Cut(ctx, r.leaderHost(), r.standbyHosts(), hosts.BothWays, hosts.Ports{First: port, Last: port}); err != nil {
@@ -75,15 +76,15 @@ func streamCut(ctx context.Context, r *run) error {
 	if err := r.more(ctx); err != nil {
 		return err
 	}
-	return Hold(ctx, 10*time.Second)
+	return harness.Sleep(ctx, 10*time.Second)
 }
 
-// packetsLost drops a part of all packets for half a minute.
+// dropPackets drops a percentage of all packets for 30 seconds.
 func packetsLost(percent float64) fault {
 	return func(ctx context.Context, r *run) error {
 		if err := r.Lab.Lose(ctx, percent); err != nil {
 			return err
 		}
-		return Hold(ctx, 30*time.Second)
+		return harness.Sleep(ctx, 30*time.Second)
 	}
 }

@@ -6,30 +6,30 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/pgctl/pgctl/lab/harness"
 )
 
-// What users and operators do to PostgreSQL itself.
-
-// connectionsTaken has more clients than there are connections, for longer than a hung leader is borne.
+// exhaustConnections uses up max_connections for longer than it takes to fail over from a hung primary.
 func connectionsTaken(ctx context.Context, r *run) error {
 	c, err := r.crowd(ctx, 150)
 	if err != nil {
 		return err
 	}
 	defer c.leave()
-	err = r.eventually(ctx, "some are refused", func(context.Context) error {
+	err = r.eventually(ctx, "a refused connection", func(context.Context) error {
 		if c.refused.Load() == 0 {
-			return fmt.Errorf("%d are connected", c.connected.Load())
+			return fmt.Errorf("%d clients are connected", c.connected.Load())
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return Hold(ctx, 15*time.Second)
+	return harness.Sleep(ctx, 15*time.Second)
 }
 
-// catalogLocked keeps everybody from a catalog for ten seconds: whoever connects needs it.
+// lockCatalog locks a system catalog for ten seconds, which blocks new connections.
 func catalogLocked(name string) fault {
 	return func(ctx context.Context, r *run) error {
 		_, err := r.sql(ctx, r.before.leader, "begin; lock table "+name+" in access exclusive mode; select pg_sleep(10); commit")
@@ -40,8 +40,8 @@ func catalogLocked(name string) fault {
 	}
 }
 
-// backendKilled ends a session of the leader as the kernel's out-of-memory killer would, which ends the whole
-// server; then the same query on the next leader, which would otherwise take one after the other.
+// killBackendTwice kills a backend on the primary, as the OOM killer would, and then one on its successor.
+// Only the first crash may cause a failover; otherwise one bad query would take down each instance in turn.
 func backendKilled(ctx context.Context, r *run) error {
 	kill := func(m member) error {
 		err := r.exec(ctx, m.host, "pkill", "-KILL", "-n", "-f", "postgres: "+m.name+": "+user+" "+database+" ")
@@ -58,40 +58,40 @@ func backendKilled(ctx context.Context, r *run) error {
 		return err
 	}
 	if second.leader.incarnation == r.before.leader.incarnation {
-		return errors.New("the first crash was not handed over")
+		return errors.New("the first crash did not cause a failover")
 	}
-	if err := errors.Join(r.well(ctx), kill(second.leader)); err != nil {
+	if err := errors.Join(r.WaitHealthy(ctx), kill(second.leader)); err != nil {
 		return err
 	}
 	third, err := r.look(ctx)
 	if err == nil && third.leader.incarnation != second.leader.incarnation {
-		err = fmt.Errorf("the second crash moved the leader too, from %s to %s", second.leader.name, third.leader.name)
+		err = fmt.Errorf("the second crash caused another failover, from %s to %s", second.leader.name, third.leader.name)
 	}
 	return err
 }
 
-// namesCleared lets the leader wait for nobody, behind pgctl's back.
+// clearSyncStandbyNames disables synchronous replication with ALTER SYSTEM and expects pgctl to restore it.
 func namesCleared(ctx context.Context, r *run) error {
 	leader := r.before.leader
 	if _, err := r.sql(ctx, leader, "alter system set synchronous_standby_names = ''", "select pg_reload_conf()"); err != nil {
 		return err
 	}
 	began := time.Now()
-	err := r.eventually(ctx, "commits wait again", func(ctx context.Context) error {
+	err := r.eventually(ctx, "synchronous_standby_names to be restored", func(ctx context.Context) error {
 		names, err := r.sql(ctx, leader, "show synchronous_standby_names")
 		if err == nil && !strings.Contains(names, "pgctl.") {
-			err = fmt.Errorf("for %q", names)
+			err = fmt.Errorf("the value is %q", names)
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	r.say("the names of those who acknowledge were put right within %.1f s", time.Since(began).Seconds())
+	r.say("synchronous_standby_names was restored within %.1f s", time.Since(began).Seconds())
 	return r.happened(ctx, "settings.guarded", "synchronous_standby_names")
 }
 
-// promotedByHand makes a standby a second primary, as a stray hand or script does.
+// promoteManually promotes a standby with pg_ctl, bypassing pgctl.
 func promotedByHand(ctx context.Context, r *run) error {
 	m := r.before.standbys()[0]
 	data := fmt.Sprintf("/var/lib/pgctl/instances/%s/%s/pgdata", m.name, m.incarnation)
@@ -101,5 +101,5 @@ func promotedByHand(ctx context.Context, r *run) error {
 	if err := errors.Join(r.more(ctx), r.happened(ctx, "timeline.foreign", m.name)); err != nil {
 		return err
 	}
-	return r.well(ctx)
+	return r.WaitHealthy(ctx)
 }

@@ -6,30 +6,31 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// What a scenario declares of a cluster's durability, in YAML's short form.
+// Values of spec.pgctl.durability, in YAML flow style.
 const (
 	strict = "{strict: true}"
 	across = "{acrossDataCenters: true}"
 )
 
-// strictWaits takes both standbys from a cluster that must not go on without: commits wait until one is back.
+// loseStandbysStrict powers off both standbys in strict mode. Commits must block until one returns.
 func strictWaits(ctx context.Context, r *run) error {
 	standbys := r.standbyHosts()
 	if err := r.lose(ctx, standbys...); err != nil {
 		return err
 	}
-	if err := Hold(ctx, time.Second); err != nil { // what was under way
+	if err := harness.Sleep(ctx, time.Second); err != nil { // let in-flight writes finish
 		return err
 	}
 	before := r.client.Report().Acknowledged
-	if err := Hold(ctx, 8*time.Second); err != nil {
+	if err := harness.Sleep(ctx, 8*time.Second); err != nil {
 		return err
 	}
 	if n := r.client.Report().Acknowledged - before; n > 0 {
-		return fmt.Errorf("%d rows were acknowledged while the leader was alone", n)
+		return fmt.Errorf("%d rows were acknowledged without a standby", n)
 	}
 	if err := r.power(ctx, standbys[0]); err != nil {
 		return err
@@ -37,7 +38,7 @@ func strictWaits(ctx context.Context, r *run) error {
 	return r.more(ctx)
 }
 
-// lostFarAway takes the leader where data centers are 20 ms apart.
+// losePrimaryWithLatency powers off the primary with a 20 ms round trip between data centers.
 func lostFarAway(ctx context.Context, r *run) error {
 	centers := map[string]bool{}
 	for _, h := range r.Lab.Hosts() {
@@ -53,17 +54,18 @@ func lostFarAway(ctx context.Context, r *run) error {
 			}
 		}
 	}
-	if err := errors.Join(Hold(ctx, 3*time.Second), r.more(ctx)); err != nil {
+	if err := errors.Join(harness.Sleep(ctx, 3*time.Second), r.more(ctx)); err != nil {
 		return err
 	}
 	return leaderLost(ctx, r)
 }
 
-// lostWithinBatch takes the power of everything while a transaction with many subtransactions is open, and the leader's
-// host stays without: its standbys start in the middle of that, and take no sessions (docs/failover.md, P12).
+// loseAllInTransaction powers off all hosts while a transaction with many subtransactions is open, and leaves
+// the primary's host off. The standbys restart with an overflowed snapshot and refuse connections (fact P12).
 func lostWithinBatch(ctx context.Context, r *run) error {
 	leader := r.before.leader
-	const loop = "do $$ begin for i in 1..100 loop begin insert into batch values (i); exception when others then null; end; end loop; end $$"
+	const loop = "do $$ begin for i in 1..100 loop " +
+		"begin insert into batch values (i); exception when others then null; end; end loop; end $$"
 	_, err := r.sql(ctx, leader, "create table if not exists batch (x int)")
 	if err == nil {
 		err = r.occupy(ctx, leader, loop)

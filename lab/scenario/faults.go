@@ -7,14 +7,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A fault is in force when its function returns or has ended by then; Play ends what is left.
+// A fault injects a failure. It may leave the failure in effect; Env.Run heals the lab afterwards.
 type fault = func(context.Context, *run) error
 
-// together does the same to several hosts at once.
+// inParallel calls do concurrently for all hosts and joins the errors.
 func together(all []hosts.Host, do func(hosts.Host) error) error {
 	failures := make([]error, len(all))
 	var tasks sync.WaitGroup
@@ -25,7 +26,6 @@ func together(all []hosts.Host, do func(hosts.Host) error) error {
 	return errors.Join(failures...)
 }
 
-// lose takes the power of hosts at once.
 func (r *run) lose(ctx context.Context, all ...hosts.Host) error {
 	return together(all, func(h hosts.Host) error { return r.Lab.Kill(ctx, h) })
 }
@@ -44,7 +44,7 @@ func (r *run) standbyHosts() []hosts.Host {
 	return all
 }
 
-// postmasterKilled ends the leader's Postgres, as the kernel's out-of-memory killer would.
+// killPostmaster kills the primary's postmaster, as the OOM killer would.
 func postmasterKilled(ctx context.Context, r *run) error {
 	data := "postgres -D /var/lib/pgctl/instances/" + r.before.leader.name + "/"
 	if err := r.exec(ctx, r.leaderHost(), "pkill", "-KILL", "-o", "-f", data); err != nil {
@@ -53,7 +53,7 @@ func postmasterKilled(ctx context.Context, r *run) error {
 	return r.more(ctx)
 }
 
-// leaderLost takes the power of the leader's host.
+// losePrimary powers off the primary's host and waits for writes to resume.
 func leaderLost(ctx context.Context, r *run) error {
 	if err := r.lose(ctx, r.leaderHost()); err != nil {
 		return err
@@ -61,9 +61,10 @@ func leaderLost(ctx context.Context, r *run) error {
 	return r.more(ctx)
 }
 
-// bothLeadersLost takes the leader and the Raft leader at once.
+// losePrimaryAndRaftLeader powers off both at once. If the instances run on Raft servers, it first moves the
+// primary to the Raft leader's host.
 func bothLeadersLost(ctx context.Context, r *run) error {
-	raft, err := r.raftLeader(ctx)
+	raft, err := r.RaftLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -82,35 +83,35 @@ func bothLeadersLost(ctx context.Context, r *run) error {
 	return r.more(ctx)
 }
 
-// lead makes the instance on a host the leader.
+// switchoverToHost makes the instance on h the primary.
 func (r *run) lead(ctx context.Context, h hosts.Host) error {
 	for _, m := range r.before.members {
 		if m.host.Name == h.Name {
 			return r.switchover(ctx, m)
 		}
 	}
-	return fmt.Errorf("%s carries no instance", h.Name)
+	return fmt.Errorf("no instance on host %s", h.Name)
 }
 
-// switchover moves the leader, and waits until the cluster is well again.
+// switchover makes to the primary, waits for the steady phase and updates r.before.
 func (r *run) switchover(ctx context.Context, to member) error {
 	if _, err := r.api.Switchover(ctx, r.cluster, to.name); err != nil {
 		return err
 	}
-	return r.eventually(ctx, to.name+" leads", func(ctx context.Context) error {
+	return r.eventually(ctx, to.name+" to become primary", func(ctx context.Context) error {
 		now, err := r.look(ctx)
 		if err != nil {
 			return err
 		}
 		if now.leader.name != to.name || now.detail.Leadership.Phase != model.Steady {
-			return fmt.Errorf("%q leads, %s", now.leader.name, now.detail.Leadership.Phase)
+			return fmt.Errorf("primary is %q, phase %s", now.leader.name, now.detail.Leadership.Phase)
 		}
 		r.before = now
 		return nil
 	})
 }
 
-// leadersLost takes two leaders in a row; the third instance must go on.
+// loseTwoPrimaries powers off the primary and then its successor. The third instance must take over.
 func leadersLost(ctx context.Context, r *run) error {
 	if err := leaderLost(ctx, r); err != nil {
 		return err
@@ -120,7 +121,7 @@ func leadersLost(ctx context.Context, r *run) error {
 		return err
 	}
 	if now.leader.incarnation == "" || now.leader.incarnation == r.before.leader.incarnation {
-		return errors.New("nobody took over")
+		return errors.New("no standby was promoted")
 	}
 	if err := r.lose(ctx, now.leader.host); err != nil {
 		return err
@@ -128,18 +129,18 @@ func leadersLost(ctx context.Context, r *run) error {
 	return r.more(ctx)
 }
 
-// serversLost takes the power of all servers for 20 seconds.
+// loseServers powers off all Raft servers for 20 seconds.
 func serversLost(ctx context.Context, r *run) error {
 	if err := r.lose(ctx, r.servers()...); err != nil {
 		return err
 	}
-	if err := Hold(ctx, 20*time.Second); err != nil {
+	if err := harness.Sleep(ctx, 20*time.Second); err != nil {
 		return err
 	}
 	return r.power(ctx, r.servers()...)
 }
 
-// standbysLost takes the power of some standbys for a while.
+// loseStandbys powers off count standbys.
 func standbysLost(count int) fault {
 	return func(ctx context.Context, r *run) error {
 		if err := r.lose(ctx, r.standbyHosts()[:count]...); err != nil {
@@ -148,11 +149,11 @@ func standbysLost(count int) fault {
 		if err := r.more(ctx); err != nil {
 			return err
 		}
-		return Hold(ctx, 8*time.Second)
+		return harness.Sleep(ctx, 8*time.Second)
 	}
 }
 
-// siteLost takes the power of the leader's data center.
+// loseDataCenter powers off the primary's data center.
 func siteLost(ctx context.Context, r *run) error {
 	if err := r.lose(ctx, r.Lab.In(r.leaderHost().DataCenter)...); err != nil {
 		return err
@@ -160,7 +161,7 @@ func siteLost(ctx context.Context, r *run) error {
 	return r.more(ctx)
 }
 
-// allLost takes the power of everything.
+// powerCycleAll powers all hosts off and on again.
 func allLost(ctx context.Context, r *run) error {
 	if err := r.lose(ctx, r.Lab.Hosts()...); err != nil {
 		return err
@@ -171,7 +172,7 @@ func allLost(ctx context.Context, r *run) error {
 	return r.more(ctx)
 }
 
-// clocksApart boots all hosts with clocks that differ by days, and takes the leader.
+// skewClocks reboots all hosts with monotonic clocks that differ by days, then powers off the primary.
 func clocksApart(ctx context.Context, r *run) error {
 	if err := r.lose(ctx, r.Lab.Hosts()...); err != nil {
 		return err
@@ -191,13 +192,13 @@ func clocksApart(ctx context.Context, r *run) error {
 	if err == nil {
 		err = leaderLost(ctx, r)
 	}
-	for _, h := range r.Lab.Hosts() { // from their next boot on
+	for _, h := range r.Lab.Hosts() { // takes effect at the next boot
 		err = errors.Join(err, r.Lab.SetClock(h, 0))
 	}
 	return err
 }
 
-// switchovers moves the leader on, again and again.
+// switchovers performs the given number of consecutive switchovers.
 func switchovers(times int) fault {
 	return func(ctx context.Context, r *run) error {
 		for n := range times {
@@ -209,7 +210,7 @@ func switchovers(times int) fault {
 			if err := r.switchover(ctx, to[n%len(to)]); err != nil {
 				return fmt.Errorf("switchover %d: %w", n+1, err)
 			}
-			if err := errors.Join(r.more(ctx), r.well(ctx)); err != nil {
+			if err := errors.Join(r.more(ctx), r.WaitHealthy(ctx)); err != nil {
 				return fmt.Errorf("after switchover %d: %w", n+1, err)
 			}
 		}

@@ -13,19 +13,19 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// ground is six bare hosts, h1 to h6, two in each of three data centers, which let admin in over SSH.
+// testbed is a set of bare hosts that accept SSH logins from the user admin.
 type ground interface {
-	// Command is a program at a place from where the hosts are reached.
+	// Command returns a command that runs with network access to the hosts.
 	Command(ctx context.Context, args ...string) *exec.Cmd
-	// Power takes it from hosts at once, or gives it back.
+	// Power switches hosts on or off, without a clean shutdown.
 	Power(ctx context.Context, on bool, hosts ...string) error
-	// Dial reaches a host from there.
+	// Dial connects to a host.
 	Dial(ctx context.Context, network, address string) (net.Conn, error)
-	// Key is the file with the key that admin logs in with.
+	// Key returns the path of admin's private SSH key.
 	Key() string
 }
 
-// labGround are containers on this machine.
+// containerTestbed uses containers on this machine.
 type labGround struct{ *hosts.Lab }
 
 func (g labGround) Command(ctx context.Context, args ...string) *exec.Cmd {
@@ -48,10 +48,10 @@ func (g labGround) Power(ctx context.Context, on bool, names ...string) error {
 	return failed
 }
 
-// vagrantGround are the virtual machines of lab/Vagrantfile.
+// vagrantTestbed uses the virtual machines of lab/Vagrantfile.
 type vagrantGround struct{ net.Dialer }
 
-const vagrantDir = ".." // the one with the Vagrantfile
+const vagrantDir = ".." // contains the Vagrantfile
 
 func (vagrantGround) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, args[0], args[1:]...)
@@ -73,7 +73,8 @@ func (g vagrantGround) Dial(ctx context.Context, network, address string) (net.C
 
 func (vagrantGround) Key() string { return filepath.Join(vagrantDir, ".vagrant", "ssh-key") }
 
-// sixHosts are those of the Vagrantfile, if PGCTL_LAB says so, and else containers.
+// sixHosts returns hosts h1 to h6, two per data center: virtual machines with PGCTL_LAB=vagrant, otherwise
+// containers.
 func sixHosts(t *testing.T) (g ground, program string) {
 	t.Helper()
 	if os.Getenv("PGCTL_LAB") == "vagrant" {
@@ -85,7 +86,7 @@ func sixHosts(t *testing.T) (g ground, program string) {
 	return labGround{lab}, program
 }
 
-// admit lets admin in on all hosts.
+// createAdmin creates the user admin, with SSH and sudo access, on all hosts.
 func admit(t *testing.T, lab *hosts.Lab) {
 	t.Helper()
 	script, err := os.ReadFile("../bare-host")

@@ -10,17 +10,18 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 )
 
-// clientPrograms is where scripts/install-lab unpacks what only clients need.
+// clientsDir is where scripts/install-lab unpacks the JDBC driver and PgBouncer.
 const clientPrograms = "/var/cache/pgctl-lab/clients"
 
 //go:embed Rows.java
 var rowsProgram []byte
 
-// jdbcWrites takes the leader from an application that uses JDBC's own driver.
+// losePrimaryWithJDBC powers off the primary while a JDBC client is writing.
 func jdbcWrites(ctx context.Context, r *run) error {
 	if _, err := r.sql(ctx, r.before.leader, "drop table if exists jdbc_rows", "create table jdbc_rows (id bigint)",
 		"alter table jdbc_rows owner to "+user); err != nil {
@@ -60,7 +61,7 @@ func jdbcWrites(ctx context.Context, r *run) error {
 	return err
 }
 
-// jdbcGoesOn waits until the application has written more rows.
+// waitForJDBCWrites waits until the JDBC client has inserted more rows.
 func jdbcGoesOn(ctx context.Context, r *run) error {
 	from := -1
 	return r.eventually(ctx, "JDBC writes", func(ctx context.Context) error {
@@ -76,7 +77,7 @@ func jdbcGoesOn(ctx context.Context, r *run) error {
 		if from < 0 {
 			from = n
 		}
-		if err == nil && n-from < rowsToGoOn {
+		if err == nil && n-from < harness.ProgressRows {
 			err = fmt.Errorf("%d rows", n-from)
 		}
 		return err

@@ -12,19 +12,19 @@ import (
 	"time"
 )
 
-// Run is what a journal keeps of one scenario that was played.
+// Record is the journal entry for one run of a scenario.
 type Run struct {
 	Fault      string
 	Load       Load
 	Ended      time.Time
-	Gap        time.Duration // longest, without an acknowledged row
-	Moved      bool          // another instance led after the fault
-	Lost       int           // acknowledged rows
-	TwoWriters int           // pairs of servers that wrote side by side
-	Failure    string        // what did not hold
+	Gap        time.Duration // longest time without an acknowledged row
+	Moved      bool          // an instance was promoted
+	Lost       int           // acknowledged rows that are missing
+	TwoWriters int           // pairs of instances that accepted writes concurrently
+	Failure    string        // empty if the run passed
 }
 
-// Note adds a run to a journal, so that a later one that is killed does not lose it.
+// AppendResult adds r to the journal file, which collects results across test processes.
 func Note(journal string, load Load, r Result) error {
 	run := Run{
 		Fault: r.Name, Load: load, Ended: time.Now(), Gap: r.Gap, Moved: r.Moved, Lost: r.Lost, TwoWriters: len(r.TwoWriters),
@@ -35,7 +35,7 @@ func Note(journal string, load Load, r Result) error {
 	return Append(journal, run)
 }
 
-// Append adds a record to a file of them, one a line.
+// Append adds a record to a JSON Lines file, creating the file if needed.
 func Append(path string, record any) error {
 	line, err := json.Marshal(record)
 	if err != nil {
@@ -49,7 +49,7 @@ func Append(path string, record any) error {
 	return errors.Join(err, file.Close())
 }
 
-// Records reads such a file; one that does not exist is empty.
+// Records reads a JSON Lines file. A missing file has no records.
 func Records[T any](path string) ([]T, error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,20 +71,20 @@ func Records[T any](path string) ([]T, error) {
 	}
 }
 
-// Table lists each fault with all its runs, as docs/benchmarks.md has it: for how many seconds writes paused under
-// each load, and how often the leader moved. What did not hold stands below.
+// Table formats records as the Markdown table in docs/benchmarks.md: for each scenario, the write gaps in
+// seconds under each load and how often the primary moved. Failures are listed below the table.
 func Table(all []Run) string {
 	var faults []string
 	for _, s := range All() {
 		faults = append(faults, s.Name)
 	}
-	for _, r := range all { // mixtures have names of their own
+	for _, r := range all { // random sequences are not in All
 		if !slices.Contains(faults, r.Fault) {
 			faults = append(faults, r.Fault)
 		}
 	}
 	var text, failures strings.Builder
-	text.WriteString("| | alone | beside pgbench | without writes | leader |\n|---|---|---|---|---|\n")
+	text.WriteString("| | idle | with pgbench | without writes | primary |\n|---|---|---|---|---|\n")
 	lost, two := 0, 0
 	for _, fault := range faults {
 		gaps, runs, moved := map[Load][]string{}, 0, 0
@@ -108,11 +108,11 @@ func Table(all []Run) string {
 				strings.Join(gaps[Pgbench], "; "), strings.Join(gaps[Silence], "; "), moved, runs)
 		}
 	}
-	fmt.Fprintf(&text, "\n%d runs, %d acknowledged rows lost, %d times two servers wrote side by side.\n%s", len(all), lost, two, &failures)
+	fmt.Fprintf(&text, "\n%d runs, %d acknowledged rows lost, %d split brains.\n%s", len(all), lost, two, &failures)
 	return text.String()
 }
 
-// gap is how long writes paused; "ok" where there were none.
+// gap formats the write gap in seconds, or returns "ok" for a run without writes.
 func (r Run) gap() string {
 	switch {
 	case r.Load == Silence:

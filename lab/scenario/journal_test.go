@@ -14,7 +14,7 @@ func TestTableHasAllRunsOfItsJournal(t *testing.T) {
 	journal := filepath.Join(t.TempDir(), "results")
 	note := func(load scenario.Load, r scenario.Result) {
 		t.Helper()
-		r.Name = "isolation of the leader"
+		r.Name = "isolation of the primary"
 		if err := scenario.Note(journal, load, r); err != nil {
 			t.Fatal(err)
 		}
@@ -28,9 +28,9 @@ func TestTableHasAllRunsOfItsJournal(t *testing.T) {
 	}
 	got := scenario.Table(all)
 	for _, want := range []string{
-		"| isolation of the leader | 1.6; 0.07 | 2.0 (!) |  | moved 2 of 3 |\n",
-		"3 runs, 3 acknowledged rows lost, 0 times two servers wrote side by side.\n",
-		"- isolation of the leader, pgbench: 3 acknowledged rows are lost\n",
+		"| isolation of the primary | 1.6; 0.07 | 2.0 (!) |  | moved 2 of 3 |\n",
+		"3 runs, 3 acknowledged rows lost, 0 split brains.\n",
+		"- isolation of the primary, pgbench: 3 acknowledged rows are lost\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is not in\n%s", want, got)

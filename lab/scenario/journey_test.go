@@ -12,14 +12,14 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// manifest declares a cluster of three instances.
+// manifest returns the manifest of a three-instance cluster.
 func manifest(name string) string {
 	return "apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata:\n  name: " + name + "\nspec:\n  teamId: acme\n" +
 		"  numberOfInstances: 3\n  volume: {size: 1Gi}\n  allowedSourceRanges: [10.77.0.0/16]\n" +
 		"  users: {app: []}\n  databases: {app: app}\n  postgresql:\n    version: \"15\"\n"
 }
 
-// hostList names h1 to h5, in three data centers.
+// hostList returns a hosts file for h1 to h5 in three data centers.
 func hostList() string {
 	list := "installation: shops\nhosts:\n"
 	for n := range 5 {
@@ -29,20 +29,20 @@ func hostList() string {
 	return list
 }
 
-// TestJourney is the life of an installation, as docs/operations.md tells it, from a workstation: six hosts that have
-// nothing but sshd become one with the previous version of pgctl, get this one, run three clusters, lose a data center, get a
-// new machine for a lost one, reboot one after the other, and are given up. Applications write all the time.
+// TestJourney follows docs/operations.md from a workstation. It installs the previous release on six bare
+// hosts, upgrades it, creates three clusters, loses a data center, replaces a host, reboots all hosts and
+// deletes the clusters. Clients write during the disruptive steps.
 func TestJourney(t *testing.T) {
 	if mode := os.Getenv("PGCTL_LAB"); mode != "short" && mode != "all" && mode != "vagrant" {
 		t.Skip("takes long and needs root: make lab-test runs it")
 	}
-	t.Parallel() // beside what goes wrong elsewhere; the faults, which are about time, are played before
+	t.Parallel() // starts after TestScenarios, which is sensitive to timing
 	older := previous(t)
 	g, program := sixHosts(t)
 	w := newWorkstation(t, g, program)
 	w.strangers()
 	list := w.write("hosts.yaml", hostList())
-	w.everywhere("true") // now their keys are known
+	w.everywhere("true") // records the host keys
 	began := time.Now()
 	w.over("up", "-f", list, "--binary", older)
 	w.over("host", "add", addressOf("h6"), "--dc", "c", "--binary", older)
@@ -51,9 +51,9 @@ func TestJourney(t *testing.T) {
 	w.upgraded()
 	began = time.Now()
 	if out := w.over("up"); strings.Count(out, "nothing") != 6 {
-		t.Errorf("the second run has something to do:\n%s", out)
+		t.Errorf("second pgctl up made changes:\n%s", out)
 	}
-	t.Logf("nothing to do: %.1f s", time.Since(began).Seconds())
+	t.Logf("pgctl up without changes: %.1f s", time.Since(began).Seconds())
 	mail := manifest("mail")
 	if _, ok := g.(labGround); ok {
 		mail = w.pooled(mail)
@@ -64,11 +64,11 @@ func TestJourney(t *testing.T) {
 	servers, machines := w.everywhere(keysOf), w.everywhere("sha256sum </etc/pgctl/tls/host-key.pem | cut -d' ' -f1")
 	for i, own := range machines {
 		if strings.Contains(servers[i], strings.TrimSpace(own)) {
-			t.Errorf("PostgreSQL has the key of its host h%d", i+1)
+			t.Errorf("PostgreSQL on h%d uses the host's private key", i+1)
 		}
 	}
-	if !strings.Contains(servers[0], "server.key") { // each pool's cluster has an instance there
-		t.Errorf("h1 has no key of a server: %q", servers[0])
+	if !strings.Contains(servers[0], "server.key") { // h1 always runs an instance
+		t.Errorf("no server.key on h1: %q", servers[0])
 	}
 	w.centerLost()
 	w.replaced()
@@ -79,35 +79,37 @@ func TestJourney(t *testing.T) {
 
 	for _, cluster := range []string{"mail", "shop", "bank"} {
 		w.does("delete", cluster, "--yes", cluster, "--wait", "--keep", "1s")
-		if _, ok := g.(labGround); ok && cluster == "mail" { // whose pool no other host has
+		if _, ok := g.(labGround); ok && cluster == "mail" { // mail needs the storage pool on h1
 			w.removed()
 		}
 	}
-	// grep fails when it finds nothing any more, which is what is waited for; not every ground has both folders.
-	for end := time.Now().Add(time.Minute); w.on("h3", "ls /srv/pgctl/instances "+pool+"/instances 2>/dev/null | grep -- - || true") != ""; time.Sleep(time.Second) {
-		if time.Now().After(end) {
-			t.Fatal("a minute after its time the data of a deleted cluster is there")
+	// grep fails once nothing is left, and the pool directory does not exist on every testbed.
+	const listInstances = "ls /srv/pgctl/instances " + pool + "/instances 2>/dev/null | grep -- - || true"
+	w.poll(time.Minute, "the data of deleted clusters to be removed", func() error {
+		if left := w.on("h3", listInstances); left != "" {
+			return fmt.Errorf("h3 still has %s", left)
 		}
-	}
+		return nil
+	})
 	if out := w.does("status"); strings.Contains(out, "leads") {
-		t.Errorf("deleted clusters serve:\n%s", out)
+		t.Errorf("a deleted cluster still has a primary:\n%s", out)
 	}
 }
 
-// pool is a folder on the disk that hosts of the lab have beside their first one; h1, h3 and h5 have their data on that.
+// pool is a storage pool on the second disk of a lab host. h1, h3 and h5 have their dataDir on the first.
 const pool = "/var/lib/pgctl/big"
 
-// poolList offers the second disk of three hosts.
+// poolList returns a hosts file for all six hosts that adds the pool to h1, h3 and h5.
 func poolList() string {
 	return strings.ReplaceAll(hostList(), "dataDir: /srv/pgctl}", "dataDir: /srv/pgctl, pools: {big: "+pool+"}}") +
 		"  - {name: h6, address: " + addressOf("h6") + ", dataCenter: c}\n"
 }
 
-// pooled has a cluster ask for the second disk of three hosts.
+// testStoragePool adds the pool and creates a cluster in it. It returns the modified manifest.
 func (w *workstation) pooled(manifest string) string {
 	w.Helper()
 	if out := w.over("up", "-f", w.write("pools.yaml", poolList())); strings.Count(out, "nothing") != 3 {
-		w.Errorf("pools for three of six hosts:\n%s", out)
+		w.Errorf("want changes on three of six hosts:\n%s", out)
 	}
 	manifest = strings.Replace(manifest, "size: 1Gi", "size: 1Gi, storageClass: big", 1)
 	w.does("apply", "-f", w.write("mail.yaml", manifest), "--wait")
@@ -119,69 +121,69 @@ func (w *workstation) pooled(manifest string) string {
 	return manifest
 }
 
-// strangers are hosts that pgctl does not know, and one that is not there: then nothing is done anywhere.
+// testUnreachableHosts checks that pgctl up changes no host if a host key is unknown or a host is
+// unreachable.
 func (w *workstation) strangers() {
 	w.Helper()
+	list := hostList() + "  - {name: h7, address: 10.77.3.99, ssh: {address: 10.77.3.11, port: 1}}\n"
 	args := []string{
-		"up", "-f", w.write("missing.yaml", hostList()+"  - {name: h7, address: 10.77.3.99, ssh: {address: 10.77.3.11, port: 1}}\n"),
-		"--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"),
+		"up", "-f", w.write("missing.yaml", list), "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"),
 	}
 	if out, err := w.run(args...); err == nil || !strings.Contains(out, "its key") && !strings.Contains(out, "is not known") {
-		w.Errorf("hosts whose keys nobody knows: %v\n%s", err, out)
+		w.Errorf("unknown host keys: %v\n%s", err, out)
 	}
 	w.everywhere("true")
 	if out, err := w.run(args...); err == nil || !strings.Contains(out, "h7: no SSH connection to 10.77.3.11:1") {
-		w.Errorf("a host that is not there: %v\n%s", err, out)
+		w.Errorf("unreachable host: %v\n%s", err, out)
 	}
 	if left := w.on("h1", "ls -d /etc/pgctl /usr/bin/pgctl 2>/dev/null || true"); left != "" {
-		w.Errorf("although one host was not there, others were changed: %s", left)
+		w.Errorf("h1 was changed although h7 is unreachable: %s", left)
 	}
 }
 
-// centerLost takes the power from a whole data center.
 func (w *workstation) centerLost() {
 	w.Helper()
 	shop, bank := w.writes("shop"), w.writes("bank")
 	if err := w.Power(w.Context(), false, "h1", "h2"); err != nil {
 		w.Fatal(err)
 	}
-	time.Sleep(10 * time.Second) // applications go on for a while
+	time.Sleep(10 * time.Second) // duration of the outage
 	if err := w.Power(w.Context(), true, "h1", "h2"); err != nil {
 		w.Fatal(err)
 	}
 	w.healthy()
 	for cluster, report := range map[string]time.Duration{"shop": shop().LongestGap, "bank": bank().LongestGap} {
-		w.Logf("a data center lost: writes to %s paused for %s", cluster, report.Round(time.Millisecond))
+		w.Logf("data center outage: writes to %s paused for %s", cluster, report.Round(time.Millisecond))
 		if report > 20*time.Second {
 			w.Errorf("writes to %s paused for %s", cluster, report)
 		}
 	}
 }
 
-// healthy waits until all clusters are well.
+// waitHealthy waits until all clusters are healthy.
 func (w *workstation) healthy() {
 	w.Helper()
-	for end := time.Now().Add(3 * time.Minute); ; time.Sleep(500 * time.Millisecond) {
-		out, err := w.run("status")
-		if err == nil {
-			return
+	w.poll(3*time.Minute, "all clusters to become healthy", func() error {
+		if out, err := w.run("status"); err != nil {
+			return fmt.Errorf("%w\n%s", err, out)
 		}
-		if time.Now().After(end) {
-			w.Fatalf("not well after three minutes: %v\n%s", err, out)
-		}
-	}
+		return nil
+	})
 }
 
-// replaced gives h6 a new machine, which has nothing but the old name and address.
+// testReplaceHost wipes h6 and sets it up again under the same name and address.
 func (w *workstation) replaced() {
 	w.Helper()
-	w.on("h6", "systemctl disable --now pgctl pgctl-guard; systemctl stop 'pgctl-postgres@*'; pkill -KILL -x postgres; sleep 0.2\n"+
-		"rm -rf /etc/pgctl /var/lib/pgctl/* /usr/bin/pgctl* /run/pgctl /etc/systemd/system/pgctl*; systemctl daemon-reload")
+	w.on("h6", `systemctl disable --now pgctl pgctl-guard; systemctl stop 'pgctl-postgres@*'
+		pkill -KILL -x postgres; sleep 0.2
+		rm -rf /etc/pgctl /var/lib/pgctl/* /usr/bin/pgctl* /run/pgctl /etc/systemd/system/pgctl*
+		systemctl daemon-reload`)
 	w.over("host", "replace", "h6")
 	w.healthy()
 }
 
-// upgraded gives the hosts the present version, takes that back, and does it again. Meanwhile some have one and some the other.
+// testUpgrade upgrades pgctl, rolls back and upgrades again. Neither PostgreSQL nor its clients may be
+// affected.
 func (w *workstation) upgraded() {
 	w.Helper()
 	const program, servers = "sha256sum </usr/bin/pgctl", "pgrep -x postgres -P 1 | sort"
@@ -190,28 +192,27 @@ func (w *workstation) upgraded() {
 	next := w.everywhere(program)
 	for i, now := range next {
 		if now == before[i] {
-			w.Errorf("the program of h%d was not replaced", i+1)
+			w.Errorf("the binary on h%d was not replaced", i+1)
 		}
 	}
 	w.over("upgrade", "--rollback")
 	if now := w.everywhere(program); now != before {
-		w.Errorf("the program was not taken back everywhere: %s", now)
+		w.Errorf("the binary was not rolled back on all hosts: %s", now)
 	}
 	w.over("upgrade")
 	if now := w.everywhere(program); now != next {
-		w.Errorf("the program was not replaced again everywhere: %s", now)
+		w.Errorf("the second upgrade did not replace all binaries: %s", now)
 	}
 	if now := w.everywhere(servers); now != running {
-		w.Errorf("PostgreSQL noticed it: processes %q, then %q", running, now)
+		w.Errorf("postmaster PIDs changed from %q to %q", running, now)
 	}
 	report := noticed()
-	w.Logf("upgraded, taken back, and upgraded: writes paused for %s, %d rows, %d failed", report.LongestGap.Round(time.Millisecond), report.Acknowledged, report.Unknown)
+	w.Logf("upgrade, rollback, upgrade: writes paused for %s, %d rows, %d failed", report.LongestGap.Round(time.Millisecond), report.Acknowledged, report.Unknown)
 	if report.LongestGap > 3*time.Second || report.Unknown > 0 {
-		w.Errorf("an upgrade was noticed: %+v", report)
+		w.Errorf("the upgrade disrupted writes: %+v", report)
 	}
 }
 
-// rebooted lets all hosts boot anew, one after the other.
 func (w *workstation) rebooted() {
 	w.Helper()
 	const boot = "cat /proc/sys/kernel/random/boot_id"
@@ -229,11 +230,12 @@ func (w *workstation) rebooted() {
 	}
 }
 
-// patched gives all hosts a newer package of PostgreSQL, from a repository in a folder that they share: nothing else is newer
-// than what they have, so it is the distribution's with a later number.
+// testPostgresUpgrade upgrades the PostgreSQL package on all hosts. No newer package exists, so it repacks
+// the current one with a higher version into an APT repository in the shared directory dir.
 func (w *workstation) patched(folder string) {
 	w.Helper()
-	const repository = `mkdir "$1" && cd "$1" && apt-get -q download postgresql-15 && dpkg-deb -R postgresql-15_*.deb new &&
+	const repository = `mkdir "$1" && cd "$1" && apt-get -q download postgresql-15 &&
+		dpkg-deb -R postgresql-15_*.deb new &&
 		sed -i 's/^Version: .*/&+newer/' new/DEBIAN/control && dpkg-deb -Znone -b new newer.deb && {
 			dpkg-deb -f newer.deb && echo "Filename: ./newer.deb
 Size: $(stat -c %s newer.deb)
@@ -241,50 +243,52 @@ SHA256: $(sha256sum <newer.deb | cut -d' ' -f1)"; } >Packages`
 	if out, err := exec.CommandContext(w.Context(), "sh", "-c", repository, "sh", folder).CombinedOutput(); err != nil {
 		w.Fatalf("%v: %s", err, out)
 	}
-	w.everywhere("rm -rf /etc/apt/sources.list.d/* && echo 'deb [trusted=yes] file:" + hosts.SharedMount + "/newer ./' >/etc/apt/sources.list")
+	w.everywhere("rm -rf /etc/apt/sources.list.d/* && " +
+		"echo 'deb [trusted=yes] file:" + hosts.SharedMount + "/newer ./' >/etc/apt/sources.list")
 	noticed := w.writes("shop")
 	w.over("upgrade", "--postgres")
 	report := noticed()
-	w.Logf("PostgreSQL's packages upgraded: writes paused for %s", report.LongestGap.Round(time.Millisecond))
+	w.Logf("PostgreSQL upgrade: writes paused for %s", report.LongestGap.Round(time.Millisecond))
 	if report.LongestGap > 10*time.Second {
 		w.Errorf("writes paused for %s", report.LongestGap)
 	}
 	const running = "dpkg-query -W postgresql-15; for p in $(pgrep -x postgres -P 1); do readlink /proc/$p/exe; done"
 	for i, now := range w.everywhere(running) {
 		if !strings.Contains(now, "+newer") || strings.Contains(now, "(deleted)") {
-			w.Errorf("h%d has, and runs, %s", i+1, now)
+			w.Errorf("h%d does not run the new package: %s", i+1, now)
 		}
 	}
 }
 
-// removed gives up a host that holds a part of the replicated state. Until its instances and its vote have moved its daemon
-// serves, and when it is no server any more, too, but without the key for secrets.
+// testRemoveServer drains and removes a Raft server. On leaving the Raft group, its daemon must delete the
+// secret key and keep running.
 func (w *workstation) removed() {
 	w.Helper()
-	const left = "systemctl show -p NRestarts -p ActiveState --value pgctl; find /etc/pgctl /srv/pgctl -maxdepth 1 -name secret.key" // h1 has both
+	const left = "systemctl show -p NRestarts -p ActiveState --value pgctl; " +
+		"find /etc/pgctl /srv/pgctl -maxdepth 1 -name secret.key"
 	before := w.on("h1", left)
-	w.does("settings", "set", "servers.patience", "5s") // a host gets a vote when it was heard for so long
+	w.does("settings", "set", "servers.patience", "5s") // uptime required of a new voter
 	w.does("host", "drain", "h1", "--wait")
-	until := func(what string, done func() bool) {
-		w.Helper()
-		for end := time.Now().Add(time.Minute); !done(); time.Sleep(500 * time.Millisecond) {
-			if time.Now().After(end) {
-				w.Fatalf("after a minute: %s", what)
-			}
+	w.poll(time.Minute, "h1 to delete the secret key", func() error {
+		if out := w.on("h1", left); strings.Contains(out, "secret.key") {
+			return fmt.Errorf("found %q", out)
 		}
-	}
-	until("h1 has the key for secrets", func() bool { return !strings.Contains(w.on("h1", left), "secret.key") })
+		return nil
+	})
 	time.Sleep(time.Second)
 	if now := w.on("h1", left); !strings.Contains(before, "secret.key") || !strings.HasPrefix(before, now) {
-		w.Errorf("its daemon was to go on, and the key to be removed: %q, then %q", before, now)
+		w.Errorf("want the key deleted without a daemon restart: before %q, after %q", before, now)
 	}
 	w.on("h1", "systemctl disable --now pgctl pgctl-guard")
-	until("h1 cannot be removed", func() bool { _, err := w.run("host", "remove", "h1"); return err == nil })
+	w.poll(time.Minute, "h1 to be removed", func() error {
+		_, err := w.run("host", "remove", "h1")
+		return err
+	})
 	list := strings.Replace(poolList(), "  - {name: h1,", "  # {name: h1,", 1)
 	if out := w.over("up", "-f", w.write("five.yaml", list)); strings.Count(out, "nothing") != 5 {
-		w.Errorf("with one host less there is something to do:\n%s", out)
+		w.Errorf("pgctl up made changes after h1 was removed:\n%s", out)
 	}
-	if out := w.over("upgrade"); !strings.Contains(out, "nothing to do") { // on the hosts of the last list
-		w.Errorf("an upgrade where all is new:\n%s", out)
+	if out := w.over("upgrade"); !strings.Contains(out, "nothing to do") { // uses the last hosts file
+		w.Errorf("upgrade of up-to-date hosts:\n%s", out)
 	}
 }

@@ -6,14 +6,13 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// Bounds that only a broken cluster passes: the aims are far below.
+// Limits for the write gap. They are far above the targets, so that only a broken cluster exceeds them.
 const (
 	calm     = 3 * time.Second
 	handOver = 20 * time.Second
 )
 
-// All are the scenarios, in the order in which they are played: those that use the same cluster
-// together.
+// All returns the scenarios in execution order. Scenarios that can share a cluster are adjacent.
 func All() []Scenario {
 	return []Scenario{
 		{Name: "postmaster SIGKILL", Short: true, where: apart, fresh: true, MostGap: handOver, fault: postmasterKilled},

@@ -4,25 +4,28 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/pgctl/pgctl/lab/harness"
 )
 
-// Load is what else is done to the cluster during a fault.
+// Load is the workload on the cluster during a fault.
 type Load string
 
-// The loads.
+// Supported loads.
 const (
-	Idle    Load = "idle"    // nothing but the client's rows
-	Pgbench Load = "pgbench" // pgbench beside the client
-	Silence Load = "none"    // no write at all: for faults that must not move the leader
+	Idle    Load = "idle"    // only the verifying writer
+	Pgbench Load = "pgbench" // the writer and pgbench
+	Silence Load = "none"    // the writer is paused
 )
 
-// Fits says whether a scenario can be played under a load: without writes only the leader can be watched.
+// Supports reports whether s can run under l. Without writes, a scenario can only verify that the primary
+// stays.
 func (l Load) Fits(s Scenario) bool { return l != Silence || s.Stays }
 
-// surround starts what is beside the client, or between it and the cluster, until end is called. dsn is how the
-// client connects.
+// startWorkload starts the background load and the scenario's proxy, if any. It returns the DSN for the
+// writer and a function that stops both.
 func (r *run) surround(ctx context.Context, s Scenario) (dsn string, end func(), err error) {
-	dsn, err = r.dsn(ctx)
+	dsn, err = r.DSN(ctx)
 	if err != nil {
 		return "", nil, err
 	}
@@ -38,8 +41,8 @@ func (r *run) surround(ctx context.Context, s Scenario) (dsn string, end func(),
 	return dsn, func() { leave(); relieve() }, nil
 }
 
-// bench runs pgbench until end is called, if that is the load. A failover ends it, as it does any session: it is
-// started again.
+// startPgbench runs pgbench until end is called, if the load is Pgbench. pgbench exits when a failover breaks
+// its sessions, so it is restarted in a loop.
 func (r *run) bench(ctx context.Context, dsn string) (end func(), err error) {
 	if r.Load != Pgbench {
 		return func() {}, nil
@@ -53,8 +56,8 @@ func (r *run) bench(ctx context.Context, dsn string) (end func(), err error) {
 	go func() {
 		defer close(ended)
 		for running.Err() == nil {
-			_ = r.Lab.ClientCommand(running, "pgbench", "-n", "-c", "4", "-R", "50", "-T", "3600", dsn).Run() // until it loses its sessions
-			_ = Hold(running, 100*time.Millisecond)
+			_ = r.Lab.ClientCommand(running, "pgbench", "-n", "-c", "4", "-R", "50", "-T", "3600", dsn).Run()
+			_ = harness.Sleep(running, 100*time.Millisecond)
 		}
 	}()
 	return func() { cancel(); <-ended }, nil

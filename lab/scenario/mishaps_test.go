@@ -15,33 +15,37 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// TestMishaps is what goes wrong while hosts are set up. Each time somebody is told what and where, and when that is put right
-// the same command finishes the work. What a single function decides has its tests in provision and provision/host.
+// TestSetupFailures makes pgctl up fail in various ways. Each error must name the host and the cause, and the
+// same command must succeed once the cause is fixed.
 func TestMishaps(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
 		t.Skip("needs root: make lab-test runs it")
 	}
 	needsLab(t)
-	t.Parallel() // most of it is waiting, and nothing is about time
+	t.Parallel() // not sensitive to timing
 	lab, program := up(t, hosts.Config{Name: "pgctl-fail", Sites: []int{1, 1, 1}, Bare: true})
 	admit(t, lab)
 	w := newWorkstation(t, labGround{lab}, program)
-	list := "hosts:\n  - {name: h1, address: 10.77.1.11}\n  - {name: h2, address: 10.77.2.11}\n  - {name: h3, address: 10.77.3.11}\n"
+	const list = `hosts:
+  - {name: h1, address: 10.77.1.11}
+  - {name: h2, address: 10.77.2.11}
+  - {name: h3, address: 10.77.3.11}
+`
 	arguments := []string{"up", "-f", w.write("hosts.yaml", list), "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config")}
 	places := map[string]string{"h1": "10.77.1.11", "h2": "10.77.2.11", "h3": "10.77.3.11"}
 	on := func(host, command string) string { t.Helper(); return w.at(places[host], command) }
 	for host := range places {
-		on(host, "true") // now its key is known
+		on(host, "true") // records the host key
 	}
 	refused := func(what string, more []string, hints ...string) {
 		t.Helper()
 		out, err := w.run(append(arguments, more...)...)
 		if err == nil {
-			t.Errorf("%s: it went well\n%s", what, out)
+			t.Errorf("%s: pgctl up succeeded\n%s", what, out)
 		}
 		for _, hint := range hints {
 			if !strings.Contains(out, hint) {
-				t.Errorf("%s: nothing is said of %q:\n%s", what, hint, out)
+				t.Errorf("%s: output lacks %q:\n%s", what, hint, out)
 			}
 		}
 	}
@@ -60,34 +64,35 @@ func TestMishaps(t *testing.T) {
 	}
 	asRoot("echo admin:hush | chpasswd && echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin")
 	if out, err := w.typed("wrong\nhush\n", append(arguments, "--dry-run")...); err != nil || !strings.Contains(out, "for sudo") || !strings.Contains(out, "start pgctl.service") {
-		t.Errorf("somebody types the password for sudo: %v\n%s", err, out)
+		t.Errorf("sudo password prompt: %v\n%s", err, out)
 	}
 	asRoot("mv /root/sudoers /etc/sudoers.d/admin")
 
 	on("h3", "systemd-run --quiet --unit=squatter systemd-socket-activate -l 10.77.3.11:7432 cat")
-	refused("a port is taken", nil, "h3: nothing can listen on tcp 10.77.3.11:7432: address already in use")
+	refused("port in use", nil, "h3: nothing can listen on tcp 10.77.3.11:7432: address already in use")
 	on("h3", "systemctl stop squatter")
 
 	on("h1", "mv /usr/lib/postgresql /root/ && rm /etc/os-release && echo ID=plan9 >/etc/os-release")
-	refused("an unknown system", nil, "h1: there is no PostgreSQL, and pgctl cannot install it on plan9", "install version 15 or newer")
+	refused("unknown distribution", nil, "h1: there is no PostgreSQL, and pgctl cannot install it on plan9", "install version 15 or newer")
 	on("h1", "mv /root/postgresql /usr/lib/ && ln -sf ../usr/lib/os-release /etc/os-release")
 
 	foreign, err := os.ReadFile(program)
 	if err != nil {
 		t.Fatal(err)
 	}
-	foreign[18] = 0xb7 // the machine of an ELF file: ARM 64
-	refused("another architecture", []string{"--binary", w.write("foreign", string(foreign))}, "the host is linux/amd64, the program for it linux/arm64")
+	foreign[18] = 0xb7 // ELF e_machine = EM_AARCH64
+	refused("wrong architecture", []string{"--binary", w.write("foreign", string(foreign))}, "the host is linux/amd64, the program for it linux/arm64")
 
-	on("h1", "rm -rf /home/admin/.cache; mkdir /home/admin/.cache && mount -t tmpfs -o size=1m,mode=777 none /home/admin/.cache")
-	refused("no room for the program", nil, "h1: the program did not arrive", "is there room")
+	on("h1", "rm -rf /home/admin/.cache; mkdir /home/admin/.cache && "+
+		"mount -t tmpfs -o size=1m,mode=777 none /home/admin/.cache")
+	refused("disk full", nil, "h1: the program did not arrive", "is there room")
 	on("h1", "umount /home/admin/.cache && chown admin /home/admin/.cache")
 	if left := on("h1", "find /etc -maxdepth 1 -name pgctl"); left != "" {
-		t.Errorf("until now nothing was to be changed, but there is %s", left)
+		t.Errorf("failed preflight checks left %s behind", left)
 	}
 
-	on("h3", "touch /etc/pgctl") // where a folder is to be
-	refused("a third of the hosts fails", nil, "h3: ", "/etc/pgctl")
+	on("h3", "touch /etc/pgctl") // blocks creation of the directory
+	refused("one host fails", nil, "h3: ", "/etc/pgctl")
 	on("h3", "rm /etc/pgctl")
 
 	if said, err := w.struck(arguments, func(up *os.Process) error { return up.Signal(syscall.SIGINT) }); exitOf(err) != 130 || !strings.Contains(said, "the same command does the rest") {
@@ -98,9 +103,9 @@ func TestMishaps(t *testing.T) {
 		return err
 	})
 	if err == nil || !strings.Contains(said, "h2: the connection broke") || !strings.Contains(said, "run this again") {
-		t.Errorf("a connection breaks: %v\n%s", err, said)
+		t.Errorf("lost connection: %v\n%s", err, said)
 	}
-	on("h1", "dpkg --purge postgresql-15 postgresql-client-15") // a new host, in a network without packages
+	on("h1", "dpkg --purge postgresql-15 postgresql-client-15") // a new host without access to a repository
 	packages := t.TempDir()
 	download := exec.CommandContext(t.Context(), "apt-get", "download", "postgresql-15", "postgresql-client-15")
 	download.Dir = packages
@@ -109,28 +114,28 @@ func TestMishaps(t *testing.T) {
 	}
 	out, err := w.run(append(arguments, "--packages", packages)...)
 	if err != nil || !strings.Contains(out, "3 hosts, 3 servers") {
-		t.Fatalf("it does not finish the work: %v\n%s", err, out)
+		t.Fatalf("final pgctl up: %v\n%s", err, out)
 	}
 
 	w.does("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
 	if out, err := w.run("host", "remove", "h3"); err == nil || !strings.Contains(out, "the daemon of h3 runs") {
-		t.Errorf("a host that runs is removed: %v\n%s", err, out)
+		t.Errorf("removing a running host: %v\n%s", err, out)
 	}
-	w.does("host", "drain", "h3") // nobody else can carry what it has
+	w.does("host", "drain", "h3") // no other host can take its instance
 	time.Sleep(3 * time.Second)
 	if out := w.does("host", "show", "h3"); !strings.Contains(out, "shop-") {
-		t.Errorf("the third copy is given up:\n%s", out)
+		t.Errorf("the drain removed an instance without a replacement:\n%s", out)
 	}
 	if out, _ := w.run("status", "shop"); !strings.Contains(out, "h3") {
-		t.Errorf("nobody says why h3 is not empty:\n%s", out)
+		t.Errorf("status does not report the blocked drain of h3:\n%s", out)
 	}
 	on("h3", "systemctl disable --now pgctl pgctl-guard")
 	if out, err := w.run("host", "remove", "h3"); err == nil || !strings.Contains(out, "h3") {
-		t.Errorf("a host with data is removed: %v\n%s", err, out)
+		t.Errorf("removing a host with data: %v\n%s", err, out)
 	}
 }
 
-// struck runs pgctl, and lets something happen when it has begun to change h2. It returns all that was said.
+// runDisrupted runs pgctl and calls inject as soon as it starts changing h2. It returns pgctl's stderr.
 func (w *workstation) struck(args []string, strike func(*os.Process) error) (string, error) {
 	w.Helper()
 	c := w.command(args...)
@@ -155,7 +160,7 @@ func (w *workstation) struck(args []string, strike func(*os.Process) error) (str
 	return said.String(), c.Wait()
 }
 
-// exitOf is the status that a program ended with; 0 also when it was killed.
+// exitCode returns the exit code in err, or 0 if err is not an *exec.ExitError.
 func exitOf(err error) int {
 	if status, ok := errors.AsType[*exec.ExitError](err); ok {
 		return status.ExitCode()

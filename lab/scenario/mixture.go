@@ -9,15 +9,17 @@ import (
 	"time"
 )
 
-// Mixture plays faults of the list one after the other on one cluster, drawn by a seed, for a time, while one client
-// writes through all of them. What the cluster learns and counts stays.
+// RandomSequence returns a scenario that injects randomly chosen faults into one cluster for the given
+// duration. A single writer runs throughout, and adaptive timeouts and crash counts carry over between
+// faults.
 func Mixture(seed uint64, lasts time.Duration) Scenario {
 	drawn := slices.DeleteFunc(All(), func(s Scenario) bool {
 		return s.where != apart || s.size != 0 || s.settings != "" || s.durable != "" || s.archived || s.fresh || s.through != nil
 	})
-	drawn = append(drawn, Scenario{Name: "postmaster SIGKILL, perhaps again", fault: postmasterKilled}) // the second within ten minutes is restarted in place
+	// A second crash within ten minutes is restarted in place, so this covers both paths.
+	drawn = append(drawn, Scenario{Name: "postmaster SIGKILL, possibly repeated", fault: postmasterKilled})
 	return Scenario{
-		Name: fmt.Sprintf("a mixture for %s, seed %d", lasts, seed), MostGap: patience, where: apart, fresh: true,
+		Name: fmt.Sprintf("random faults for %s, seed %d", lasts, seed), MostGap: patience, where: apart, fresh: true,
 		fault: func(ctx context.Context, r *run) error {
 			draw := rand.New(rand.NewPCG(seed, 0))
 			for end := time.Now().Add(lasts); time.Now().Before(end); {
@@ -32,12 +34,12 @@ func Mixture(seed uint64, lasts time.Duration) Scenario {
 	}
 }
 
-// next plays one more fault, and waits until all is well again.
+// injectAndHeal runs the fault of s and waits until the cluster is healthy again.
 func (r *run) next(ctx context.Context, s Scenario) error {
 	if err := s.fault(ctx, r); err != nil {
 		return err
 	}
-	if _, err := r.moved(ctx); err != nil { // somebody leads while the fault lasts
+	if _, err := r.moved(ctx); err != nil { // there must be a primary during the fault
 		return err
 	}
 	if err := r.end(ctx); err != nil {
@@ -45,7 +47,7 @@ func (r *run) next(ctx context.Context, s Scenario) error {
 	}
 	moved, err := r.moved(ctx)
 	if err == nil && moved && s.Stays {
-		err = errors.New("the leader moved without cause")
+		err = errors.New("unexpected failover")
 	}
 	if err != nil {
 		return err

@@ -9,7 +9,8 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// tablespaceMade ends all standbys at once: they replay a record that names a folder which their hosts lack.
+// createTablespace crashes all standbys by making them replay CREATE TABLESPACE for a directory that exists
+// only on the primary's host.
 func tablespaceMade(ctx context.Context, r *run) error {
 	dir := fmt.Sprintf("/var/lib/postgresql/space-%d", r.before.detail.Index)
 	if err := r.exec(ctx, r.leaderHost(), "install", "-d", "-o", "postgres", dir); err != nil {
@@ -18,38 +19,40 @@ func tablespaceMade(ctx context.Context, r *run) error {
 	if _, err := r.sql(ctx, r.before.leader, "create tablespace space location '"+dir+"'"); err != nil {
 		return err
 	}
-	if err := errors.Join(r.happened(ctx, "tablespace.made", dir), r.more(ctx), r.well(ctx)); err != nil {
+	if err := errors.Join(r.happened(ctx, "tablespace.created", dir), r.more(ctx), r.WaitHealthy(ctx)); err != nil {
 		return err
 	}
 	_, err := r.sql(ctx, r.before.leader, "drop tablespace space")
 	return err
 }
 
-// replayPaused leaves one standby that cannot follow the next leader: that must not wait for it.
+// pauseReplay pauses WAL replay on one standby and powers off the primary. The new primary must not wait for
+// that standby.
 func replayPaused(ctx context.Context, r *run) error {
 	m := r.before.standbys()[0]
 	if _, err := r.sql(ctx, m, "select pg_wal_replay_pause()"); err != nil {
 		return err
 	}
-	if err := errors.Join(r.happened(ctx, "standby.handicapped", "paused"), r.happened(ctx, "standby.removed", m.name)); err != nil {
+	if err := errors.Join(r.happened(ctx, "standby.impaired", "paused"), r.happened(ctx, "standby.removed", m.name)); err != nil {
 		return err
 	}
 	if err := leaderLost(ctx, r); err != nil {
 		return err
 	}
-	_, err := r.sql(ctx, m, "select pg_wal_replay_resume() where pg_is_in_recovery()") // it leads if it had most
+	_, err := r.sql(ctx, m, "select pg_wal_replay_resume() where pg_is_in_recovery()") // it may have been promoted
 	return err
 }
 
-// ordersRefused gives orders that make no sense. The events say why nothing came of them.
+// sendInvalidRequests checks that invalid maintenance requests are refused and that an event gives the
+// reason.
 func ordersRefused(ctx context.Context, r *run) error {
 	past := time.Now().Add(-time.Hour)
-	_, unknown := r.api.Switchover(ctx, r.cluster, "nobody")
+	_, unknown := r.api.Switchover(ctx, r.cluster, "unknown")
 	_, healthy := r.api.Failover(ctx, r.cluster, api.Move{To: r.before.standbys()[0].name})
 	_, late := r.api.Order(ctx, r.cluster, api.Order{Do: api.OrderSwitchover, At: &past})
 	for why, refusal := range map[string]error{"has no instance": unknown, "is not known to have failed": healthy, "is over": late} {
 		if refusal == nil {
-			return fmt.Errorf("an order was taken that should be refused with %q", why)
+			return fmt.Errorf("request succeeded, want refusal %q", why)
 		}
 		if err := r.happened(ctx, "request.refused", why); err != nil {
 			return err

@@ -9,45 +9,36 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// What a comparison with other systems needs of a World: lab/compare plays its faults itself.
+// This file exposes the cluster under test to lab/compare, which injects its own faults.
 
-// Fresh makes a cluster in which nothing has happened yet, so that nothing is learned about it either: three
-// instances on hosts that are no servers. The one before it is deleted. It returns when all is well.
+// ResetCluster replaces the cluster under test with a new one of three instances on hosts that are not Raft
+// servers, and waits until it is healthy.
 func (w *World) Fresh(ctx context.Context) error { return w.declare(ctx, shape{place: apart, size: 3}) }
 
-// Well waits until nothing is to be complained of, and commits wait for whom they should.
-func (w *World) Well(ctx context.Context) error { return w.well(ctx) }
-
-// DSN is how an application connects to the cluster.
-func (w *World) DSN(ctx context.Context) (string, error) { return w.dsn(ctx) }
-
-// RaftLeader is the host whose daemon leads the servers.
-func (w *World) RaftLeader(ctx context.Context) (hosts.Host, error) { return w.raftLeader(ctx) }
-
-// Leader is the host that carries the cluster's leader, and its data directory there, as a shell's pattern.
+// Primary returns the primary's host and a shell glob for its data directory.
 func (w *World) Leader(ctx context.Context) (hosts.Host, string, error) {
 	s, err := w.look(ctx)
 	if err == nil && s.leader.name == "" {
-		err = errors.New("nobody leads")
+		err = errors.New("the cluster has no primary")
 	}
 	return s.leader.host, "/var/lib/pgctl/instances/" + s.leader.name + "/*/pgdata", err
 }
 
-// Switchover orders that another instance leads, whichever the cluster chooses.
+// Switchover requests a switchover to any standby. It does not wait for completion.
 func (w *World) Switchover(ctx context.Context) error {
 	_, err := w.api.Switchover(ctx, w.cluster, "")
 	return err
 }
 
-// Aftermath is what the daemons say of all that has happened to a cluster.
+// FailoverStats is pgctl's own account of the faults so far.
 type Aftermath struct {
-	Took    model.FailoverDurations // by the last change of its leader
-	Learned bool                    // about the silences of a host: the same fault would be met otherwise next time
+	Took    model.FailoverDurations // of the last change of primary
+	Learned bool                    // a host's detection timeout was adjusted, which affects later runs
 }
 
-// Aftermath asks for that.
+// FailoverStats returns the statistics of the cluster under test.
 func (w *World) Aftermath(ctx context.Context) (a Aftermath, err error) {
-	err = w.eventually(ctx, "the daemons say what happened", func(ctx context.Context) error {
+	err = w.eventually(ctx, "failover statistics", func(ctx context.Context) error {
 		s, unseen := w.look(ctx)
 		known, unlisted := w.api.Hosts(ctx, client.Read{Consistent: true})
 		if err := errors.Join(unseen, unlisted); err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// TestPackage is the other way in, without a workstation: the package is installed on each machine, the first one becomes an
-// installation with pgctl init, and the others join it.
+// TestPackage sets up an installation without a workstation: it installs the Debian package on each host,
+// runs pgctl init on the first and pgctl join on the others.
 func TestPackage(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
 		t.Skip("needs root: make lab-test runs it")
@@ -35,7 +35,7 @@ func TestPackage(t *testing.T) {
 	said := w.on("h1", home+"echo correct horse >phrase; pgctl init --dc a --yes --passphrase-file phrase </dev/null")
 	found := regexp.MustCompile(`pgctl join (\S+ --ca-fingerprint \w+)`).FindStringSubmatch(said)
 	if found == nil {
-		t.Fatalf("it does not say how others join:\n%s", said)
+		t.Fatalf("pgctl init printed no join command:\n%s", said)
 	}
 	token := strings.TrimSpace(w.on("h1", home+"pgctl token create join --role admin --expires 1h 2>/dev/null"))
 	join := func(dc, token string) string {
@@ -47,25 +47,23 @@ func TestPackage(t *testing.T) {
 	w.on("h2", join("a", token))
 	w.on("h3", join("b", token))
 	if out := w.on("h3", join("b", token)); !strings.Contains(out, "already") {
-		t.Errorf("once more:\n%s", out)
+		t.Errorf("second join:\n%s", out)
 	}
 
 	w.on("h1", home+"pgctl apply -f - --wait <<'END'\n"+manifest("shop")+"END\n")
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
+	w.poll(time.Minute, "three Raft servers", func() error {
 		out := w.on("h1", home+"pgctl servers")
-		if strings.Contains(out, "h1") && strings.Contains(out, "h2") && strings.Contains(out, "h3") {
-			break
+		if !strings.Contains(out, "h1") || !strings.Contains(out, "h2") || !strings.Contains(out, "h3") {
+			return fmt.Errorf("pgctl servers printed:\n%s", out)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("they do not become servers:\n%s", out)
-		}
-	}
+		return nil
+	})
 	if left := w.on("h1", "find /etc/systemd/system -name 'pgctl*.service' -type f"); left != "" {
 		t.Errorf("the units of the package are overridden: %s", left)
 	}
 }
 
-// packaged builds the package for this machine, and puts it there.
+// buildPackage builds the Debian package for this architecture and copies it to path.
 func packaged(t *testing.T, path string) {
 	t.Helper()
 	build := exec.CommandContext(t.Context(), "../../scripts/packages")

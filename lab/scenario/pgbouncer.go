@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/packaging"
 )
 
-// poolerConfig is what differs from PgBouncer's defaults. packaging/pgbouncer-leader writes the file that it includes.
+// poolerConfig is the pgbouncer.ini template. packaging/pgbouncer-leader writes the included file.
 const poolerConfig = `%%include %[1]s/leader.ini
 
 [pgbouncer]
@@ -28,8 +28,8 @@ server_connect_timeout = 2
 tcp_user_timeout = 5000
 `
 
-// pgbouncer puts PgBouncer between the client and the cluster, with what keeps it on the leader. Both run in the
-// clients' place until end is called.
+// pgbouncer starts PgBouncer and the script that points it at the primary. Both run in the client network
+// namespace until end is called.
 func pgbouncer(ctx context.Context, r *run) (dsn string, end func(), err error) {
 	dir, err := r.poolerFiles(ctx)
 	if err != nil {
@@ -40,7 +40,7 @@ func pgbouncer(ctx context.Context, r *run) (dsn string, end func(), err error) 
 	end = func() {
 		cancel()
 		for _, c := range started {
-			_ = c.Wait() // it was killed
+			_ = c.Wait() // killed by cancel
 		}
 	}
 	start := func(setting string, command ...string) error {
@@ -58,7 +58,7 @@ func pgbouncer(ctx context.Context, r *run) (dsn string, end func(), err error) 
 	}
 	err = start("RELOAD=pkill -HUP -F "+dir+"/pid", ask...)
 	if err == nil {
-		err = r.eventually(ctx, "the leader is known", func(context.Context) error {
+		err = r.eventually(ctx, "leader.ini", func(context.Context) error {
 			_, err := os.Stat(dir + "/leader.ini")
 			return err
 		})
@@ -73,7 +73,8 @@ func pgbouncer(ctx context.Context, r *run) (dsn string, end func(), err error) 
 	return fmt.Sprintf("postgres://%s@127.0.0.1:6432/%s?sslmode=disable", user, database), end, nil
 }
 
-// poolerFiles writes what PgBouncer needs into a folder that it may write to: it does not run as root.
+// writePoolerFiles writes PgBouncer's configuration. The directory is world-writable because PgBouncer does
+// not run as root.
 func (r *run) poolerFiles(ctx context.Context) (dir string, err error) {
 	dir = filepath.Join(r.dir, "pgbouncer")
 	password, err1 := r.api.Password(ctx, r.cluster, user)

@@ -8,13 +8,11 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// What keeps standbys from having, or from having replayed, what the leader wrote.
-
-// patientReplay lets replay wait for queries for as long as they take.
+// unlimitedReplayDelay lets standby queries block WAL replay indefinitely.
 const patientReplay = "{max_standby_streaming_delay: -1}"
 
-// replayBlocked lets reports on both standbys hold up replay by a lock, for as long as the leader writes so many
-// MB, and then takes the leader.
+// blockReplay blocks WAL replay on both standbys with a lock conflict, writes the given amount of WAL and
+// then powers off the primary.
 func replayBlocked(megabytes int) fault {
 	return func(ctx context.Context, r *run) error {
 		for _, m := range r.before.standbys() {
@@ -31,11 +29,12 @@ func replayBlocked(megabytes int) fault {
 		}
 		for _, m := range r.before.standbys() {
 			var behind string
-			if err := r.eventually(ctx, m.name+" cannot replay", func(ctx context.Context) (err error) {
-				behind, err = r.sql(ctx, m, "select pg_size_pretty(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn()) from pg_stat_activity "+
-					"where backend_type = 'startup' and wait_event_type = 'Lock'")
+			if err := r.eventually(ctx, m.name+" to stop replaying", func(ctx context.Context) (err error) {
+				behind, err = r.sql(ctx, m,
+					"select pg_size_pretty(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn()) "+
+						"from pg_stat_activity where backend_type = 'startup' and wait_event_type = 'Lock'")
 				if err == nil && behind == "" {
-					err = errors.New("nothing holds up its replay")
+					err = errors.New("the startup process is not waiting for a lock")
 				}
 				return err
 			}); err != nil {
@@ -47,7 +46,8 @@ func replayBlocked(megabytes int) fault {
 	}
 }
 
-// slotLost takes a standby away until the leader has let go of the log that it needs: it has to be copied anew.
+// invalidateSlot keeps a standby powered off until the primary has removed WAL that it needs. The standby
+// must be reinitialized.
 func slotLost(ctx context.Context, r *run) error {
 	away := r.before.standbys()[0]
 	if err := r.lose(ctx, away.host); err != nil {
@@ -56,15 +56,15 @@ func slotLost(ctx context.Context, r *run) error {
 	if err := r.more(ctx); err != nil {
 		return err
 	}
-	for range 288 { // segments of 4 MB: more than an eighth of the disk
+	for range 288 { // 4 MB segments; exceeds max_slot_wal_keep_size, 1/8 of the disk
 		if _, err := r.sql(ctx, r.before.leader, "select pg_logical_emit_message(true, 'lab', '')", "select pg_switch_wal()"); err != nil {
 			return err
 		}
 	}
-	if _, err := r.sql(ctx, r.before.leader, "checkpoint"); err != nil { // which removes them
+	if _, err := r.sql(ctx, r.before.leader, "checkpoint"); err != nil { // removes the segments
 		return err
 	}
-	if err := errors.Join(r.power(ctx, away.host), r.well(ctx)); err != nil {
+	if err := errors.Join(r.power(ctx, away.host), r.WaitHealthy(ctx)); err != nil {
 		return err
 	}
 	now, err := r.look(ctx)
@@ -73,24 +73,25 @@ func slotLost(ctx context.Context, r *run) error {
 	}
 	for _, m := range now.members {
 		if m.incarnation == away.incarnation {
-			return fmt.Errorf("%s went on with its old data", m.name)
+			return fmt.Errorf("%s was not reinitialized", m.name)
 		}
 	}
-	return r.happened(ctx, "data.refused", away.name+" cannot go on with the data of its life "+string(away.incarnation))
+	return r.happened(ctx, "data.refused", away.name+" cannot use the data directory of incarnation "+string(away.incarnation))
 }
 
-// commitsCancelled ends the waiting of commits on a leader that is cut off, and then takes the leader. They
-// succeed with a warning, and a failover loses them: that is the documented exception.
+// cancelCommits cancels the synchronous replication wait of commits on a partitioned primary, then powers it
+// off. Such commits succeed with a warning and are lost in the failover, which is the documented exception to
+// durability.
 func commitsCancelled(ctx context.Context, r *run) error {
 	const enough = 20
 	others := append(r.standbyHosts(), r.servers()...)
 	if err := r.Lab.Cut(ctx, r.leaderHost(), others, hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
 	}
-	err := r.eventually(ctx, "commits succeed with a warning", func(ctx context.Context) error {
+	err := r.eventually(ctx, "commits to succeed with a warning", func(ctx context.Context) error {
 		_, err := r.sql(ctx, r.before.leader, "select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'")
 		if n := r.client.Report().Warned; err == nil && n < enough {
-			err = fmt.Errorf("%d did", n)
+			err = fmt.Errorf("only %d warnings", n)
 		}
 		return err
 	})

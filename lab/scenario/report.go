@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/api/client"
 )
 
-// Row says in one line what was measured.
+// Summary formats r as one line.
 func Row(r Result) string {
 	moved, two, verdict := "stayed", "never", "ok"
 	if r.Moved {
@@ -25,12 +25,11 @@ func Row(r Result) string {
 	if r.Failure != nil {
 		verdict = "FAILED"
 	}
-	return fmt.Sprintf("%s, gap %.2f s, %d rows, lost %d, unknown %d, two writers %s, leader %s, took %.0f s, %s",
+	return fmt.Sprintf("%s, gap %.2f s, %d rows, lost %d, unknown %d, split brain %s, primary %s, took %.0f s, %s",
 		r.Name, r.Gap.Seconds(), r.Acknowledged, r.Lost, r.Unknown, two, moved, r.Took.Seconds(), verdict)
 }
 
-// evidence collects what everybody said, into a folder: events, the state, the daemons' and the servers'
-// logs.
+// collectDiagnostics saves events, cluster state, and the daemon and PostgreSQL logs of every host in dir.
 func (w *World) evidence(ctx context.Context, dir string) error {
 	failures := []error{os.MkdirAll(dir, 0o755)}
 	keep := func(name string, text []byte, err error) {
@@ -55,7 +54,7 @@ func (w *World) evidence(ctx context.Context, dir string) error {
 	cancel()
 	for _, h := range w.Lab.Hosts() {
 		if !w.Lab.Runs(h) {
-			keep(h.Name+".log", nil, errors.New("without power"))
+			keep(h.Name+".log", nil, errors.New("host is powered off"))
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, 20*time.Second)

@@ -12,62 +12,62 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// How the client behaves: it gives up soon, so that what is measured is the cluster's time, not its own.
+// Writer settings. The timeouts are short so that the write gap measures the cluster, not the client.
 const (
 	connections    = 4
-	writeEvery     = 20 * time.Millisecond // all hosts share one processor, which is to be theirs
+	writeEvery     = 20 * time.Millisecond // leaves CPU time for the hosts, which share the machine
 	connectTimeout = 250 * time.Millisecond
 	writeTimeout   = time.Second
-	rowsToGoOn     = 40 // that show that writes are back
 )
 
-// Scenario is one thing that happens, and what must hold then. In all of them no acknowledged row may be
-// lost and no two servers may write side by side.
+// Scenario is a fault and its expected outcome. Every scenario also requires that no acknowledged row is lost
+// and that no two instances accept writes concurrently.
 type Scenario struct {
 	Name  string
-	Short bool // part of `make test`
-	Stays bool // the leader must not move
-	// MostGap bounds how long writes may pause; wide, since machines are busy. What is aimed at stands in
-	// docs/benchmarks.md.
+	Short bool // runs with PGCTL_LAB=short, as part of make test
+	Stays bool // the fault must not cause a failover
+	// MaxGap is the longest allowed pause in writes. It is generous to tolerate busy machines;
+	// docs/benchmarks.md has the targets.
 	MostGap  time.Duration
 	where    place
-	size     int    // instances; 0: three
-	settings string // see shape
-	durable  string // see shape
-	archived bool   // see shape
-	fresh    bool   // wants a cluster in which nothing has happened yet
-	patient  bool   // its clients do not give up a row, so that a pause is the cluster's alone
-	// through puts something between the client and the cluster, until end is called; nil: nothing.
+	size     int    // number of instances; 0 means 3
+	settings string // see clusterSpec
+	durable  string // see clusterSpec
+	archived bool   // see clusterSpec
+	fresh    bool   // needs a newly created cluster
+	patient  bool   // the writer waits for slow commits instead of reconnecting
+	// proxy, if not nil, starts a proxy between the writer and the cluster, which runs until end is called.
 	through func(context.Context, *run) (dsn string, end func(), err error)
 	fault   func(context.Context, *run) error
 }
 
-// Result is what was measured.
+// Result is the outcome of one run of a scenario.
 type Result struct {
 	Scenario
-	Acknowledged int
-	Unknown      int
-	Gap          time.Duration // longest, without an acknowledged row
+	Acknowledged int           // rows whose commit was acknowledged
+	Unknown      int           // rows whose outcome the writer never learned
+	Gap          time.Duration // longest time without an acknowledged row
 	GapBegan     time.Time
-	Lost         int
-	TwoWriters   []string
-	Moved        bool // another instance led after the fault
+	Lost         int      // acknowledged rows that are missing
+	TwoWriters   []string // describes instances that accepted writes concurrently
+	Moved        bool     // an instance was promoted
 	Took         time.Duration
-	Serves       []string // what the cluster says itself about each change of the leader: where the time went
-	Failure      error    // what did not hold
+	Serves       []string // messages of primary.serving events, which give the duration of each phase
+	Failure      error    // nil if the run passed
 }
 
-// run is a scenario under way.
+// run is the state of a scenario in progress.
 type run struct {
 	*World
 	dir     string
-	before  state  // when the fault begins, or its present part
-	since   uint64 // index of the state when the first part began
+	before  state  // at the start of the fault, or of its current stage
+	since   uint64 // store index at the start of the fault
 	client  *writer.Writer
-	resting atomic.Bool // nothing is to be written
+	resting atomic.Bool // pauses the writer
 }
 
 func dialSoon(lab *hosts.Lab) func(context.Context, string, string) (net.Conn, error) {
@@ -78,14 +78,14 @@ func dialSoon(lab *hosts.Lab) func(context.Context, string, string) (net.Conn, e
 	}
 }
 
-// Play plays one scenario, and heals the world afterwards. dir is a folder for evidence: every
-// acknowledgement, and after a failure what everybody said, while the fault was in force and at the end.
+// Run runs a scenario and heals the lab afterwards. It logs every acknowledged row in dir and, on failure,
+// saves diagnostics there.
 func (w *World) Play(ctx context.Context, s Scenario, dir string) Result {
 	began := time.Now()
 	result := Result{Scenario: s}
 	r := &run{World: w, dir: dir}
 	if result.Failure = r.play(ctx, s, &result); result.Failure != nil {
-		// Not bound to ctx, which may be what ended.
+		// The failure may be that ctx expired.
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 		defer cancel()
 		result.Failure = errors.Join(result.Failure, w.evidence(limited, filepath.Join(dir, "end")))
@@ -94,7 +94,7 @@ func (w *World) Play(ctx context.Context, s Scenario, dir string) Result {
 	return result
 }
 
-// Forget gives up the cluster under test, so that the next scenario gets another one.
+// Reset heals the lab and deletes the cluster under test, so that the next scenario creates a new one.
 func (w *World) Forget(ctx context.Context) error {
 	return errors.Join(w.restore(ctx), w.discard(ctx))
 }
@@ -121,11 +121,11 @@ func (r *run) play(ctx context.Context, s Scenario, result *Result) error {
 	if failure == nil {
 		result.Moved, failure = r.moved(ctx)
 	}
-	if failure != nil { // before it is over
+	if failure != nil { // collect while the fault is still in effect
 		failure = errors.Join(failure, r.evidence(ctx, filepath.Join(r.dir, "fault")))
 	}
 	if failure = errors.Join(failure, r.end(ctx)); failure == nil {
-		result.Moved, failure = r.moved(ctx) // it may have when the fault ended
+		result.Moved, failure = r.moved(ctx) // healing can also trigger a failover
 	}
 	report := r.client.Stop()
 	result.Acknowledged, result.Unknown = report.Acknowledged, report.Unknown
@@ -136,7 +136,7 @@ func (r *run) play(ctx context.Context, s Scenario, result *Result) error {
 	return errors.Join(failure, err, result.judge())
 }
 
-// begin makes sure of a cluster that is well.
+// prepareCluster provides a healthy cluster for s, reusing the current one if possible.
 func (r *run) begin(ctx context.Context, s Scenario) error {
 	wanted := shape{place: s.where, size: s.size, settings: s.settings, durable: s.durable, archived: s.archived}
 	if wanted.size == 0 {
@@ -145,10 +145,10 @@ func (r *run) begin(ctx context.Context, s Scenario) error {
 	if s.fresh || r.cluster == "" || r.shape != wanted {
 		return r.declare(ctx, wanted)
 	}
-	return r.well(ctx)
+	return r.WaitHealthy(ctx)
 }
 
-// write starts the client; before the fault it has written some rows.
+// startWriter starts the writer, waits for its first rows and records the state before the fault.
 func (r *run) write(ctx context.Context, dsn string, journal io.Writer, patiently bool) (err error) {
 	timeout := writeTimeout
 	if patiently {
@@ -173,8 +173,8 @@ func (r *run) write(ctx context.Context, dsn string, journal io.Writer, patientl
 	return err
 }
 
-// serves are the messages of leaders that began to serve since the fault. What cannot be read is left out:
-// nothing depends on it.
+// promotions returns the messages of the primary.serving events since the fault began. They are
+// informational, so errors are ignored.
 func (r *run) serves(ctx context.Context) []string {
 	events, err := r.api.Events(ctx, r.cluster, r.since)
 	if err != nil {
@@ -182,26 +182,26 @@ func (r *run) serves(ctx context.Context) []string {
 	}
 	var said []string
 	for _, e := range events.Events {
-		if e.Kind == "leader.serves" {
+		if e.Kind == "primary.serving" {
 			said = append(said, e.Message)
 		}
 	}
 	return said
 }
 
-// end ends the fault and waits until all is well.
+// endFault heals the lab and waits until the cluster is healthy and accepts writes.
 func (r *run) end(ctx context.Context) error {
 	if err := r.restore(ctx); err != nil {
 		return err
 	}
-	if err := r.well(ctx); err != nil {
+	if err := r.WaitHealthy(ctx); err != nil {
 		return err
 	}
 	r.resting.Store(false)
 	return r.more(ctx)
 }
 
-// judge holds what was measured against what must hold.
+// verify checks the measurements against the scenario's expectations.
 func (r *Result) judge() error {
 	var failures []error
 	if r.Lost > 0 {
@@ -211,7 +211,7 @@ func (r *Result) judge() error {
 		failures = append(failures, errors.New(two))
 	}
 	if r.Stays && r.Moved {
-		failures = append(failures, errors.New("the leader moved without cause"))
+		failures = append(failures, errors.New("unexpected failover"))
 	}
 	if r.Gap > r.MostGap {
 		failures = append(failures, fmt.Errorf("writes paused for %s, more than %s", r.Gap.Round(time.Millisecond), r.MostGap))
@@ -219,26 +219,21 @@ func (r *Result) judge() error {
 	return errors.Join(failures...)
 }
 
-// more waits until writes are back: rows that were sent from now on are acknowledged.
+// waitForWrites waits until new rows are acknowledged. It returns at once if the writer is paused.
 func (r *run) more(ctx context.Context) error {
 	if r.resting.Load() {
 		return nil
 	}
-	from := r.client.Report().Acknowledged
-	return r.eventually(ctx, "writes go on", func(context.Context) error {
-		if n := r.client.Report().Acknowledged - from; n < rowsToGoOn {
-			return fmt.Errorf("%d rows acknowledged, last error: %w", n, r.client.Failure())
-		}
-		return nil
-	})
+	return harness.WaitForWrites(ctx, r.client, patience)
 }
 
-// moved says whether anybody was promoted since the fault began, also if the same one leads again.
+// moved waits for a primary and reports whether any instance, including the original primary, was promoted
+// since the fault began.
 func (r *run) moved(ctx context.Context) (moved bool, err error) {
-	err = r.eventually(ctx, "somebody leads", func(ctx context.Context) error {
+	err = r.eventually(ctx, "a primary", func(ctx context.Context) error {
 		now, err := r.look(ctx)
 		if err == nil && now.leader.incarnation == "" {
-			err = errors.New("nobody does")
+			err = errors.New("the cluster has no primary")
 		}
 		moved = err == nil && len(now.detail.Leadership.History) != len(r.before.detail.Leadership.History)
 		return err
@@ -246,17 +241,7 @@ func (r *run) moved(ctx context.Context) (moved bool, err error) {
 	return moved, err
 }
 
-// Hold lets time pass in which a fault is in force: there is nothing to wait for.
-func Hold(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
-
-// exec runs a program on a host.
+// exec runs a command on h. The error includes the command's output.
 func (r *run) exec(ctx context.Context, h hosts.Host, args ...string) error {
 	if out, err := r.Lab.Exec(ctx, h, args...); err != nil {
 		return fmt.Errorf("%s: %v: %w: %s", h.Name, args, err, out)

@@ -18,15 +18,19 @@ import (
 	"github.com/pgctl/pgctl/lab/scenario"
 )
 
-// TestScenarios plays the scenarios on a lab of six hosts in three data centers, and prints a table.
-// PGCTL_LAB says which: short, all, or a regular expression for their names. PGCTL_LAB_LOAD says what else is
-// done meanwhile: idle, pgbench, or none. PGCTL_LAB_MIX=30m draws faults from the list for so long instead, with
-// PGCTL_LAB_SEED the same as before. PGCTL_LAB_BINARY names a pgctl to be tested instead of the one that is built here.
-// PGCTL_LAB_RESULTS names a file that collects the results of several runs, and the table has them all; with
-// PGCTL_LAB_NAME they can run side by side.
+// TestScenarios runs the scenarios on six hosts in three data centers and prints a table of results. It is configured
+// by environment variables:
+//
+//	PGCTL_LAB          short (one failover), all, or a regular expression for scenario names
+//	PGCTL_LAB_LOAD     idle (default), pgbench or none
+//	PGCTL_LAB_MIX      a duration; injects random faults for that long instead
+//	PGCTL_LAB_SEED     seed for PGCTL_LAB_MIX
+//	PGCTL_LAB_BINARY   pgctl binary to test instead of building one
+//	PGCTL_LAB_RESULTS  file that collects the results of several runs for the table
+//	PGCTL_LAB_NAME     lab name; labs with different names can run concurrently
 func TestScenarios(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") == "" {
-		t.Skip("takes long and needs root: make lab-test runs it")
+		t.Skip("slow and needs root; run make lab-test")
 	}
 	needsLab(t)
 	journal := cmp.Or(os.Getenv("PGCTL_LAB_RESULTS"), filepath.Join(t.TempDir(), "results"))
@@ -50,7 +54,7 @@ func TestScenarios(t *testing.T) {
 	fmt.Printf("\n%s\n", scenario.Table(all))
 }
 
-// play plays one scenario, with a folder for its evidence in out.
+// runScenario runs s and keeps its diagnostics in a subdirectory of out.
 func play(t *testing.T, w *scenario.World, s scenario.Scenario, limit time.Duration, out, journal string) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
@@ -72,18 +76,18 @@ func play(t *testing.T, w *scenario.World, s scenario.Scenario, limit time.Durat
 	t.Error(r.Failure)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(t.Context()), 5*time.Minute)
 	defer cancel()
-	t.Logf("what everybody said is in %s", dir)
+	t.Logf("diagnostics are in %s", dir)
 	if err := w.Forget(ctx); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// chosen are the scenarios that are asked for, under which load, and how long each may take.
+// selectScenarios returns the scenarios and load that the environment selects, and the timeout per scenario.
 func chosen(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit time.Duration) {
 	t.Helper()
 	load, limit = scenario.Load(cmp.Or(os.Getenv("PGCTL_LAB_LOAD"), string(scenario.Idle))), 10*time.Minute
 	if !slices.Contains([]scenario.Load{scenario.Idle, scenario.Pgbench, scenario.Silence}, load) {
-		t.Fatalf("PGCTL_LAB_LOAD: there is no load %q", load)
+		t.Fatalf("PGCTL_LAB_LOAD: unknown load %q", load)
 	}
 	if text := os.Getenv("PGCTL_LAB_MIX"); text != "" {
 		lasts, err := time.ParseDuration(text)
@@ -109,7 +113,7 @@ func chosen(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit t
 	return list, load, limit
 }
 
-// up makes a lab of our own, which is gone afterwards.
+// startLab boots a lab that is removed when the test ends.
 func up(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
 	t.Helper()
 	router := build(t, "lab/cmd/lab")
@@ -117,7 +121,7 @@ func up(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
 		pgctl = build(t, "cmd/pgctl")
 	}
 	ctx := context.WithoutCancel(t.Context())
-	if old, err := hosts.Open(config.Name); err == nil { // of a run that was killed
+	if old, err := hosts.Open(config.Name); err == nil { // left by a killed run
 		if err := old.Down(ctx, true); err != nil {
 			t.Fatal(err)
 		}
@@ -134,10 +138,10 @@ func up(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
 	return lab, pgctl
 }
 
-// labName lets several labs play side by side.
+// labName returns PGCTL_LAB_NAME, or fallback if it is not set.
 func labName(usual string) string { return cmp.Or(os.Getenv("PGCTL_LAB_NAME"), usual) }
 
-// build makes a static program of the repository.
+// build builds a static binary from a main package of this module and returns its path.
 func build(t *testing.T, command string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), filepath.Base(command))
@@ -152,16 +156,16 @@ func build(t *testing.T, command string) string {
 func needsLab(t *testing.T) {
 	t.Helper()
 	if lacks := hosts.Missing(); len(lacks) > 0 {
-		t.Skipf("this machine lacks what a lab needs: %s", strings.Join(lacks, "; "))
+		t.Skipf("missing lab prerequisites: %s", strings.Join(lacks, "; "))
 	}
 }
 
-// evidence is the folder for journals and logs; it stays when something failed.
+// diagnosticsDir returns a temporary directory that is kept if the test fails.
 func evidence(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgctl-lab-")
 	if err == nil {
-		err = os.Chmod(dir, 0o755) // PgBouncer reads in it, and is not root
+		err = os.Chmod(dir, 0o755) // PgBouncer does not run as root
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -8,9 +8,10 @@ import (
 	"strings"
 )
 
-const programs = "/usr/lib/postgresql/15/bin/" // of PostgreSQL, on a host
+const programs = "/usr/lib/postgresql/15/bin/" // on lab hosts
 
-// psql is a command of a host: its instance's superuser runs statements, each in a transaction of its own.
+// psql returns a command line that runs each statement in its own transaction, as superuser on the local
+// instance.
 func (r *run) psql(statements ...string) []string {
 	command := []string{
 		programs + "psql", "-XqAt", "-v", "ON_ERROR_STOP=1",
@@ -22,7 +23,7 @@ func (r *run) psql(statements ...string) []string {
 	return command
 }
 
-// sql runs statements on an instance as its superuser, and returns what they print.
+// sql runs statements on m as superuser and returns their output.
 func (r *run) sql(ctx context.Context, m member, statements ...string) (string, error) {
 	out, err := r.Lab.Exec(ctx, m.host, r.psql(statements...)...)
 	if err != nil {
@@ -31,7 +32,7 @@ func (r *run) sql(ctx context.Context, m member, statements ...string) (string, 
 	return strings.TrimSpace(out), nil
 }
 
-// occupy leaves a session on an instance that runs statements in a transaction which goes on until it is ended.
+// holdTransaction runs statements on m in a background session and leaves the transaction open.
 func (r *run) occupy(ctx context.Context, m member, statements string) error {
 	const asleep = "select count(*) from pg_stat_activity where usename = 'pgctl' and wait_event = 'PgSleep'"
 	command := r.psql("begin isolation level repeatable read; " + statements + "; select pg_sleep(3600)")
@@ -39,18 +40,18 @@ func (r *run) occupy(ctx context.Context, m member, statements string) error {
 	if err := r.exec(ctx, m.host, args...); err != nil {
 		return err
 	}
-	return r.eventually(ctx, "a session of "+m.name+" is in its transaction", func(ctx context.Context) error {
+	return r.eventually(ctx, "an open transaction on "+m.name, func(ctx context.Context) error {
 		n, err := r.sql(ctx, m, asleep)
 		if err == nil && n == "0" {
-			err = errors.New("there is none")
+			err = errors.New("no session is in pg_sleep")
 		}
 		return err
 	})
 }
 
-// happened waits for an event of the cluster since the fault began.
+// waitForEvent waits for an event of the given kind that contains text and is newer than r.before.
 func (r *run) happened(ctx context.Context, kind, text string) error {
-	return r.eventually(ctx, "an event says "+text, func(ctx context.Context) error {
+	return r.eventually(ctx, fmt.Sprintf("a %s event containing %q", kind, text), func(ctx context.Context) error {
 		events, err := r.api.Events(ctx, r.cluster, r.before.detail.Index)
 		if err != nil {
 			return err
@@ -60,6 +61,6 @@ func (r *run) happened(ctx context.Context, kind, text string) error {
 				return nil
 			}
 		}
-		return fmt.Errorf("none of %d does", len(events.Events))
+		return fmt.Errorf("no match in %d events", len(events.Events))
 	})
 }

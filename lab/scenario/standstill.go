@@ -5,10 +5,11 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// frozen lets the leader's host stand still for a minute.
+// freezePrimary freezes the primary's host for a minute.
 func frozen(ctx context.Context, r *run) error {
 	began := time.Now()
 	if err := r.Lab.Freeze(ctx, r.leaderHost()); err != nil {
@@ -17,25 +18,25 @@ func frozen(ctx context.Context, r *run) error {
 	if err := r.more(ctx); err != nil {
 		return err
 	}
-	if err := Hold(ctx, time.Minute-time.Since(began)); err != nil {
+	if err := harness.Sleep(ctx, time.Minute-time.Since(began)); err != nil {
 		return err
 	}
 	return r.Lab.Thaw(ctx, r.leaderHost())
 }
 
-// who picks hosts for a fault.
+// A hostSelector chooses the hosts that a fault affects.
 type who func(context.Context, *run) ([]hosts.Host, error)
 
 func theLeader(ctx context.Context, r *run) ([]hosts.Host, error) {
 	now, err := r.look(ctx)
 	if err == nil && now.leader.incarnation == "" {
-		err = errors.New("nobody leads")
+		err = errors.New("the cluster has no primary")
 	}
 	return []hosts.Host{now.leader.host}, err
 }
 
 func theRaftLeader(ctx context.Context, r *run) ([]hosts.Host, error) {
-	h, err := r.raftLeader(ctx)
+	h, err := r.RaftLeader(ctx)
 	return []hosts.Host{h}, err
 }
 
@@ -45,7 +46,7 @@ func theServers(_ context.Context, r *run) ([]hosts.Host, error) { return r.serv
 
 func everybody(_ context.Context, r *run) ([]hosts.Host, error) { return r.Lab.Hosts(), nil }
 
-// stunned lets hosts stand still for a short time, several times.
+// freezeRepeatedly freezes the selected hosts for d, the given number of times.
 func stunned(which who, d time.Duration, times int) fault {
 	return func(ctx context.Context, r *run) error {
 		for range times {
@@ -57,7 +58,7 @@ func stunned(which who, d time.Duration, times int) fault {
 			if err := together(all, func(h hosts.Host) error { return r.Lab.Freeze(ctx, h) }); err != nil {
 				return err
 			}
-			if err := Hold(ctx, d-time.Since(began)); err != nil {
+			if err := harness.Sleep(ctx, d-time.Since(began)); err != nil {
 				return err
 			}
 			if err := together(all, func(h hosts.Host) error { return r.Lab.Thaw(ctx, h) }); err != nil {
@@ -66,7 +67,7 @@ func stunned(which who, d time.Duration, times int) fault {
 			if err := r.more(ctx); err != nil {
 				return err
 			}
-			if err := Hold(ctx, 3*time.Second); err != nil {
+			if err := harness.Sleep(ctx, 3*time.Second); err != nil {
 				return err
 			}
 		}
@@ -74,39 +75,40 @@ func stunned(which who, d time.Duration, times int) fault {
 	}
 }
 
-// daemon does something to the leader's daemon, and lets time pass.
+// disruptDaemon runs command on the primary's host and waits for d.
 func daemon(d time.Duration, command ...string) fault {
 	return func(ctx context.Context, r *run) error {
 		if err := r.exec(ctx, r.leaderHost(), command...); err != nil {
 			return err
 		}
-		return Hold(ctx, d)
+		return harness.Sleep(ctx, d)
 	}
 }
 
-// daemonsStopped ends all daemons for a minute.
+// stopDaemons stops all daemons for a minute.
 func daemonsStopped(ctx context.Context, r *run) error {
-	if err := together(r.Lab.Hosts(), func(h hosts.Host) error { return r.exec(ctx, h, "systemctl", "stop", "pgctl") }); err != nil {
+	stop := func(h hosts.Host) error { return r.exec(ctx, h, "systemctl", "stop", "pgctl") }
+	if err := together(r.Lab.Hosts(), stop); err != nil {
 		return err
 	}
-	if err := Hold(ctx, time.Minute); err != nil {
+	if err := harness.Sleep(ctx, time.Minute); err != nil {
 		return err
 	}
 	return together(r.Lab.Hosts(), func(h hosts.Host) error { return r.exec(ctx, h, "systemctl", "start", "pgctl") })
 }
 
-// leaderDiskFull leaves the leader no room. Writes may go on for a while in what is there already.
+// fillPrimaryDisk fills the primary's data disk. Writes may continue for a while in preallocated space.
 func leaderDiskFull(ctx context.Context, r *run) error {
 	if err := r.Lab.FillDisk(r.leaderHost()); err != nil {
 		return err
 	}
-	if err := Hold(ctx, 5*time.Second); err != nil {
+	if err := harness.Sleep(ctx, 5*time.Second); err != nil {
 		return err
 	}
 	return r.more(ctx)
 }
 
-// disksFull leaves others no room for twenty seconds.
+// fillDisks fills the data disks of the selected hosts for 20 seconds.
 func disksFull(which who) fault {
 	return func(ctx context.Context, r *run) error {
 		all, err := which(ctx, r)
@@ -116,7 +118,7 @@ func disksFull(which who) fault {
 		if err := together(all, r.Lab.FillDisk); err != nil {
 			return err
 		}
-		if err := Hold(ctx, 20*time.Second); err != nil {
+		if err := harness.Sleep(ctx, 20*time.Second); err != nil {
 			return err
 		}
 		return together(all, r.Lab.FreeDisk)
@@ -133,13 +135,13 @@ func diskStalled(ctx context.Context, r *run) error {
 	return r.Lab.FlowDisk(r.leaderHost())
 }
 
-// diskSlow lets the leader's disk stand still most of the time, so that every write waits, and none for long.
+// slowDisk stalls the primary's disk for 100 ms out of every 120 ms.
 func diskSlow(ctx context.Context, r *run) error {
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); {
 		if err := r.Lab.StallDisk(r.leaderHost()); err != nil {
 			return err
 		}
-		if err := errors.Join(Hold(ctx, 100*time.Millisecond), r.Lab.FlowDisk(r.leaderHost()), Hold(ctx, 20*time.Millisecond)); err != nil {
+		if err := errors.Join(harness.Sleep(ctx, 100*time.Millisecond), r.Lab.FlowDisk(r.leaderHost()), harness.Sleep(ctx, 20*time.Millisecond)); err != nil {
 			return err
 		}
 	}

@@ -11,8 +11,7 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// TestUnits runs the tests of node/instance that need systemd on a host that it runs: servers that are units behave like those
-// that are plain processes.
+// TestUnits runs the tests of node/instance that need systemd on a lab host.
 func TestUnits(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
 		t.Skip("needs root: make lab-test runs it")
@@ -35,9 +34,8 @@ func TestUnits(t *testing.T) {
 	boots(newWorkstation(t, labGround{lab}, program))
 }
 
-// boots makes the host one of pgctl's. Its daemon is one that knows no units at first, as it was before there were any:
-// the next one goes on with its server. Then the host loses its power, and its daemon is not started at boot: then no
-// server is, either.
+// testBoot checks that a daemon that uses systemd units adopts a postmaster started as a plain process, and
+// that PostgreSQL does not start at boot unless the daemon does.
 func boots(w *workstation) {
 	w.Helper()
 	const older = "/etc/systemd/system/pgctl.service.d/older.conf"
@@ -49,18 +47,18 @@ func boots(w *workstation) {
 	before := w.on("h1", server)
 	w.on("h1", "rm "+older+" && systemctl daemon-reload && systemctl restart pgctl")
 	if now := w.on("h1", server+"; "+unit); now != before {
-		w.Errorf("the server of an older daemon was %s, and then %s", before, now)
+		w.Errorf("postmaster changed across the daemon restart: before %s, after %s", before, now)
 	}
 	w.on("h1", "systemctl disable pgctl && sync")
 	if err := errors.Join(w.Power(w.Context(), false, "h1"), w.Power(w.Context(), true, "h1")); err != nil {
 		w.Fatal(err)
 	}
 	if found := w.on("h1", unit+"; pgrep postgres || true"); found != "" {
-		w.Errorf("without its daemon the host runs %s", found)
+		w.Errorf("PostgreSQL started without the daemon: %s", found)
 	}
 	w.on("h1", "systemctl enable --now pgctl")
 	w.healthy()
 	if found := w.on("h1", unit); !strings.Contains(found, "running") {
-		w.Errorf("with its daemon the host runs %q", found)
+		w.Errorf("the PostgreSQL unit is not running: %q", found)
 	}
 }

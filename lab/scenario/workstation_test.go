@@ -1,6 +1,7 @@
 package scenario_test
 
 import (
+	"context"
 	"fmt"
 	"net/url"
 	"os"
@@ -11,9 +12,10 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/lab/harness"
 )
 
-// workstation is somebody's home, from where pgctl is run. Its SSH configuration says how to log in.
+// workstation runs pgctl as an operator would, with its own home directory and SSH configuration.
 type workstation struct {
 	*testing.T
 	ground
@@ -21,16 +23,25 @@ type workstation struct {
 	program string
 }
 
-// newWorkstation makes a home whose SSH configuration lets admin in to all hosts.
+// newWorkstation returns a workstation that logs in to the hosts as admin.
 func newWorkstation(t *testing.T, g ground, program string) *workstation {
 	t.Helper()
 	w := &workstation{T: t, ground: g, home: t.TempDir(), program: program}
 	w.write("phrase", "correct horse battery staple\n")
-	w.write("ssh-config", "Host 10.77.*\n  User admin\n  IdentityFile "+g.Key()+"\n  UserKnownHostsFile "+filepath.Join(w.home, "known")+"\n")
+	w.write("ssh-config", fmt.Sprintf("Host 10.77.*\n  User admin\n  IdentityFile %s\n  UserKnownHostsFile %s\n",
+		g.Key(), filepath.Join(w.home, "known")))
 	return w
 }
 
-// run runs pgctl, and returns what it printed on both outputs.
+// poll fails the test unless check returns nil within timeout.
+func (w *workstation) poll(timeout time.Duration, what string, check func() error) {
+	w.Helper()
+	if err := harness.Poll(w.Context(), timeout, what, func(context.Context) error { return check() }); err != nil {
+		w.Fatal(err)
+	}
+}
+
+// run runs pgctl and returns its combined output.
 func (w *workstation) run(args ...string) (string, error) {
 	w.Helper()
 	out, err := w.command(args...).CombinedOutput()
@@ -43,7 +54,7 @@ func (w *workstation) command(args ...string) *exec.Cmd {
 	return c
 }
 
-// typed runs pgctl at a terminal, where somebody types.
+// runInTerminal runs pgctl in a pseudo-terminal with keys as input.
 func (w *workstation) typed(keys string, args ...string) (string, error) {
 	c := w.command()
 	c.Args = append(c.Args[:len(c.Args)-1], "script", "-qec", w.program+" "+strings.Join(args, " "), "/dev/null")
@@ -52,7 +63,7 @@ func (w *workstation) typed(keys string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// does runs what must succeed, and says how long it took.
+// mustRun runs pgctl and fails the test on error. It logs the duration of slow commands.
 func (w *workstation) does(args ...string) string {
 	w.Helper()
 	began := time.Now()
@@ -66,7 +77,7 @@ func (w *workstation) does(args ...string) string {
 	return out
 }
 
-// over runs what logs in to the hosts.
+// mustRunSSH is mustRun for commands that log in to the hosts.
 func (w *workstation) over(args ...string) string {
 	w.Helper()
 	return w.does(append(args, "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"))...)
@@ -84,7 +95,7 @@ func (w *workstation) write(name, text string) string {
 	return path
 }
 
-// on runs a shell command on a host, as root.
+// shell runs a shell command on a host as root.
 func (w *workstation) on(host, command string) string {
 	w.Helper()
 	return w.at(addressOf(host), command)
@@ -102,7 +113,7 @@ func (w *workstation) at(address, command string) string {
 	return string(out)
 }
 
-// everywhere runs a command on all hosts, and returns what each printed.
+// shellAll runs a shell command on all six hosts and returns the output of each.
 func (w *workstation) everywhere(command string) (said [6]string) {
 	w.Helper()
 	for i := range said {
@@ -111,13 +122,14 @@ func (w *workstation) everywhere(command string) (said [6]string) {
 	return said
 }
 
-// addressOf is that of h1 to h6, two in each data center.
+// addressOf returns the address of one of h1 to h6, with two hosts per data center.
 func addressOf(host string) string {
 	n := int(host[1] - '1')
 	return fmt.Sprintf("10.77.%d.%d", n/2+1, n%2+11)
 }
 
-// writes lets an application write to a cluster until it is asked what it noticed.
+// startWriter starts writing to a cluster. The returned function stops the writer and checks for lost rows
+// and split brain.
 func (w *workstation) writes(cluster string) (noticed func() writer.Report) {
 	w.Helper()
 	address, err := url.Parse(strings.TrimSpace(w.does("dsn", cluster, "--user", "app")))
@@ -136,10 +148,10 @@ func (w *workstation) writes(cluster string) (noticed func() writer.Report) {
 		w.Helper()
 		report := client.Stop()
 		if missing, err := client.Missing(w.Context()); err != nil || len(missing) > 0 {
-			w.Errorf("%d acknowledged rows of %s are not there (%v)", len(missing), cluster, err)
+			w.Errorf("%d acknowledged rows of %s are missing (%v)", len(missing), cluster, err)
 		}
 		if len(report.SplitBrain) > 0 {
-			w.Errorf("two servers of %s wrote side by side: %v", cluster, report.SplitBrain)
+			w.Errorf("split brain in %s: %v", cluster, report.SplitBrain)
 		}
 		return report
 	}

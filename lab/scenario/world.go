@@ -1,6 +1,6 @@
-// Package scenario plays what happens to hosts, on real hosts (lab/hosts), under an outside client that
-// remembers every acknowledged row: how long writes paused, what was lost, and whether two servers ever
-// wrote side by side. TestScenarios runs the list.
+// Package scenario injects faults into lab hosts (see lab/hosts) while an external client records every
+// acknowledged row. It measures how long writes pause and detects lost rows and split brain. TestScenarios
+// runs the scenarios.
 package scenario
 
 import (
@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
@@ -19,43 +20,43 @@ import (
 )
 
 const (
-	patience = 90 * time.Second // for what takes seconds on a machine that is not busy
-	askEvery = 100 * time.Millisecond
-	user     = "app"
-	database = "app"
+	patience       = 90 * time.Second // generous; most waits take seconds
+	attemptTimeout = 10 * time.Second // limits one attempt of poll
+	user           = "app"
+	database       = "app"
 )
 
-// World is a lab with one cluster under test.
+// Env is a lab with one cluster under test.
 type World struct {
 	Lab  *hosts.Lab
-	Load Load // during faults
+	Load Load // workload during faults
 
 	api     *client.Client
 	say     func(string, ...any)
-	number  int    // of clusters made so far
-	cluster string // under test; empty: none
+	number  int    // clusters created so far
+	cluster string // name of the cluster under test, if any
 	shape
 }
 
-// shape is what a cluster is declared as.
+// clusterSpec holds the parts of the manifest that vary between scenarios.
 type shape struct {
 	place    place
-	size     int    // instances
-	settings string // parameters of PostgreSQL, in YAML's short form: {max_connections: 500}
-	durable  string // what is declared of its durability, likewise
-	archived bool   // its log, to the folder that all hosts share
+	size     int    // number of instances
+	settings string // PostgreSQL parameters in YAML flow style, such as {max_connections: 500}
+	durable  string // spec.pgctl.durability in YAML flow style
+	archived bool   // archive WAL to the directory shared by all hosts
 }
 
-// place is which hosts carry the instances.
+// placement is the role label of the hosts that run the instances.
 type place string
 
 const (
 	anywhere  place = ""
-	apart     place = "data"   // on hosts that are no servers
-	onServers place = "server" // as in an installation of three hosts
+	apart     place = "data"   // hosts that are not Raft servers
+	onServers place = "server" // Raft servers, as in a three-host installation
 )
 
-// New looks at a lab. say takes lines of progress.
+// New returns an Env for a running lab. Progress is reported to logf.
 func New(lab *hosts.Lab, say func(string, ...any)) (*World, error) {
 	o := lab.Operator()
 	api, err := client.New(client.Config{
@@ -64,20 +65,20 @@ func New(lab *hosts.Lab, say func(string, ...any)) (*World, error) {
 	return &World{Lab: lab, Load: Idle, api: api, say: say}, err
 }
 
-// Close ends the connections; the lab goes on.
+// Close closes the API connections. The lab keeps running.
 func (w *World) Close() { w.api.Close() }
 
-// member is an instance of the cluster, on its host.
+// member is an instance and its host.
 type member struct {
 	name        string
 	incarnation model.Incarnation
 	host        hosts.Host
 }
 
-// state is what the daemons say about the cluster.
+// state is a snapshot of the cluster as reported by the API.
 type state struct {
 	detail  api.ClusterDetail
-	leader  member // without name: nobody leads
+	leader  member // zero if there is no primary
 	members []member
 }
 
@@ -91,6 +92,7 @@ func (w *World) look(ctx context.Context) (state, error) {
 	if err != nil {
 		return s, err
 	}
+	primaryName, _ := harness.Primary(detail)
 	for _, i := range detail.Instances {
 		if i.Host == "" {
 			continue
@@ -101,28 +103,27 @@ func (w *World) look(ctx context.Context) (state, error) {
 		}
 		m := member{name: i.Name, incarnation: i.Incarnation, host: h}
 		s.members = append(s.members, m)
-		if detail.Leadership != nil && m.incarnation != "" && m.incarnation == detail.Leadership.Primary {
+		if m.name == primaryName {
 			s.leader = m
 		}
 	}
 	return s, nil
 }
 
-// raftLeader is the host whose daemon leads the servers.
-func (w *World) raftLeader(ctx context.Context) (hosts.Host, error) {
+// RaftLeader waits for a Raft leader and returns its host.
+func (w *World) RaftLeader(ctx context.Context) (hosts.Host, error) {
 	var found hosts.Host
-	err := w.eventually(ctx, "the servers have a leader", func(ctx context.Context) error {
+	err := w.eventually(ctx, "a Raft leader", func(ctx context.Context) error {
 		servers, err := w.api.Servers(ctx)
 		if err != nil {
 			return err
 		}
-		for _, s := range servers.Servers {
-			if s.Role == "leader" {
-				found, err = w.Lab.Host(s.Name)
-				return err
-			}
+		name := harness.RaftLeader(servers.Servers)
+		if name == "" {
+			return errors.New("no server is the leader")
 		}
-		return errors.New("none of them leads")
+		found, err = w.Lab.Host(name)
+		return err
 	})
 	return found, err
 }
@@ -131,28 +132,18 @@ func (w *World) servers() []hosts.Host {
 	return slices.DeleteFunc(w.Lab.Hosts(), func(h hosts.Host) bool { return !h.Server })
 }
 
-// eventually waits until check finds nothing to complain of.
+// poll is harness.Poll with a timeout per attempt, so that a request to an unresponsive host is retried.
 func (w *World) eventually(ctx context.Context, what string, check func(context.Context) error) error {
-	limited, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	for {
-		once, done := context.WithTimeout(limited, 10*time.Second)
-		err := check(once)
-		done()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-limited.Done():
-			return fmt.Errorf("%s: not within %s: %w", what, patience, err)
-		case <-time.After(askEvery):
-		}
-	}
+	return harness.Poll(ctx, patience, what, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		defer cancel()
+		return check(ctx)
+	})
 }
 
-// gathered waits until the daemons of all hosts are one group.
+// waitForHosts waits until every host is registered and sends heartbeats.
 func (w *World) gathered(ctx context.Context) error {
-	return w.eventually(ctx, "all hosts have joined", func(ctx context.Context) error {
+	return w.eventually(ctx, "all hosts to join", func(ctx context.Context) error {
 		known, err := w.api.Hosts(ctx, client.Read{Consistent: true})
 		if err != nil {
 			return err
@@ -162,34 +153,47 @@ func (w *World) gathered(ctx context.Context) error {
 		}
 		for _, h := range known.Hosts {
 			if h.HeardMs == nil || *h.HeardMs > 2000 {
-				return fmt.Errorf("%s is not heard", h.Name)
+				return fmt.Errorf("no recent heartbeat from %s", h.Name)
 			}
 		}
 		return nil
 	})
 }
 
-// declare makes a new cluster in the place of the one under test, and waits until it is well.
+// createCluster replaces the cluster under test with a new one and waits until it is healthy.
 func (w *World) declare(ctx context.Context, s shape) error {
 	if err := errors.Join(w.discard(ctx), w.gathered(ctx)); err != nil {
 		return err
 	}
 	w.number++
 	w.cluster, w.shape = fmt.Sprintf("lab%d-%d", time.Now().Unix()%100000, w.number), s
-	err := w.eventually(ctx, "the cluster is declared", func(ctx context.Context) error {
+	err := w.eventually(ctx, "the manifest to be applied", func(ctx context.Context) error {
 		_, err := w.api.Apply(ctx, "lab", []byte(w.manifest()), false)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return w.well(ctx)
+	return w.WaitHealthy(ctx)
 }
 
+const manifestTemplate = `apiVersion: acid.zalan.do/v1
+kind: postgresql
+metadata:
+  name: %s
+spec:
+  teamId: acme
+  numberOfInstances: %d
+  volume: {size: 1Gi}
+  allowedSourceRanges: [10.77.0.0/16]
+  users: {%s: []}
+  databases: {%s: %s}
+  postgresql:
+    version: "15"
+`
+
 func (w *World) manifest() string {
-	text := fmt.Sprintf("apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata:\n  name: %s\nspec:\n  teamId: acme\n"+
-		"  numberOfInstances: %d\n  volume: {size: 1Gi}\n  allowedSourceRanges: [10.77.0.0/16]\n  users: {%s: []}\n  databases: {%s: %s}\n"+
-		"  postgresql:\n    version: \"15\"\n", w.cluster, w.size, user, database, user)
+	text := fmt.Sprintf(manifestTemplate, w.cluster, w.size, user, database, user)
 	if w.settings != "" {
 		text += "    parameters: " + w.settings + "\n"
 	}
@@ -207,12 +211,12 @@ func (w *World) manifest() string {
 	return text
 }
 
-// discard deletes the cluster under test.
+// deleteCluster deletes the cluster under test, if any.
 func (w *World) discard(ctx context.Context) error {
 	if w.cluster == "" {
 		return nil
 	}
-	if err := w.eventually(ctx, "the cluster is deleted", func(ctx context.Context) error {
+	if err := w.eventually(ctx, "the cluster to be deleted", func(ctx context.Context) error {
 		_, err := w.api.Delete(ctx, w.cluster, time.Second)
 		if model.CodeOf(err) == model.CodeNotFound {
 			return nil
@@ -225,9 +229,9 @@ func (w *World) discard(ctx context.Context) error {
 	return nil
 }
 
-// well waits until nothing is to be complained of, and commits wait for whom they should.
-func (w *World) well(ctx context.Context) error {
-	return w.eventually(ctx, w.cluster+" is well", func(ctx context.Context) error {
+// WaitHealthy waits until the cluster is healthy and its sync rule includes all eligible standbys.
+func (w *World) WaitHealthy(ctx context.Context) error {
+	return w.eventually(ctx, w.cluster+" to become healthy", func(ctx context.Context) error {
 		status, err := w.api.Status(ctx, w.cluster, client.Read{})
 		if err != nil {
 			return err
@@ -237,16 +241,17 @@ func (w *World) well(ctx context.Context) error {
 			return err
 		}
 		l := s.detail.Leadership
-		near := w.durable == across // those in the leader's data center are waited for by nobody
-		if l == nil || status.Health != api.LevelWell || len(l.Rule.Standbys) != w.size-1 && !near || l.NextRule != nil {
+		// With acrossDataCenters, the rule omits the standbys in the primary's data center.
+		settled := l != nil && l.NextRule == nil && (len(l.Rule.Standbys) == w.size-1 || w.durable == across)
+		if !settled || status.Health != api.LevelWell {
 			return fmt.Errorf("%s: %s", status.Health, status.Summary)
 		}
 		return nil
 	})
 }
 
-// dsn is how an application connects: all instances, the driver finds the leader.
-func (w *World) dsn(ctx context.Context) (string, error) {
+// DSN returns the application's multi-host read-write connection string, including the password.
+func (w *World) DSN(ctx context.Context) (string, error) {
 	password, err := w.api.Password(ctx, w.cluster, user)
 	if err != nil {
 		return "", err
@@ -263,12 +268,12 @@ func (w *World) dsn(ctx context.Context) (string, error) {
 	return u.String(), nil
 }
 
-// restore ends all faults: network, disks, power, daemons.
+// heal ends all network and disk faults and starts all hosts and daemons.
 func (w *World) restore(ctx context.Context) error {
 	failures := []error{w.Lab.Heal(ctx)}
 	for _, h := range w.Lab.Hosts() {
 		failures = append(failures, w.Lab.Start(ctx, h))
-		// A daemon that was stopped by SIGSTOP does not see that it should end.
+		// systemd considers a daemon stopped by SIGSTOP to be running.
 		_, _ = w.Lab.Exec(ctx, h, "pkill", "-CONT", "-x", "pgctl")
 		if out, err := w.Lab.Exec(ctx, h, "systemctl", "start", "pgctl"); err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w: %s", h.Name, err, strings.TrimSpace(out)))

@@ -11,19 +11,22 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/node/api"
 )
 
-// fault is something that interrupts writes.
+// fault is a failure that interrupts writes.
 type fault struct {
-	fresh  bool                                           // needs a cluster in which nothing has happened yet
-	waits  bool                                           // the client gives no row up: only the fault is to be measured
-	before func(context.Context, *world) error            // while nothing is measured
-	strike func(context.Context, *world, situation) error // returns when it has struck
-	repair func(context.Context, *world, situation) error // once writes are back
+	fresh  bool                                           // needs a newly created cluster
+	waits  bool                                           // the writer waits for slow commits
+	before func(context.Context, *world) error            // optional; runs before the writer starts
+	strike func(context.Context, *world, situation) error // returns once the fault is in effect
+	repair func(context.Context, *world, situation) error // optional; runs after writes resume
 }
 
-// faults, by name. A loss of power is a host that falls silent: on one machine the kernel would answer for a
-// host whose processes are gone.
+// faults maps names to faults. Power loss starts with a freeze, because the shared kernel would reset the
+// connections of killed processes, whereas a powered-off host is silent.
 var faults = map[string]fault{
 	"switchover": {strike: switchOver},
 	"postmaster": {fresh: true, strike: killPostmaster},
@@ -40,7 +43,7 @@ func switchOver(ctx context.Context, w *world, _ situation) error {
 	return err
 }
 
-// killPostmaster ends the leader's postmaster, as the kernel's out-of-memory killer would.
+// killPostmaster kills the primary's postmaster, as the OOM killer would.
 func killPostmaster(_ context.Context, w *world, s situation) error {
 	w.crashed = true
 	found, err := filepath.Glob(filepath.Join(w.dir, s.host, "data/instances", s.leader, "????????/pgdata/postmaster.pid"))
@@ -74,9 +77,9 @@ func crashOnce(ctx context.Context, w *world) error {
 	return w.changed(ctx, s)
 }
 
-// leadRaftToo makes the instance on the Raft leader's host the leader.
+// moveToRaftLeader switches the primary over to the Raft leader's host.
 func leadRaftToo(ctx context.Context, w *world) error {
-	var servers []struct{ Name, Role string }
+	var servers []api.Server
 	if err := w.ask(ctx, &servers, "servers"); err != nil {
 		return err
 	}
@@ -84,13 +87,10 @@ func leadRaftToo(ctx context.Context, w *world) error {
 	if err != nil {
 		return err
 	}
-	for _, server := range servers {
-		if server.Role == "leader" && server.Name != s.host {
-			_, err := w.pgctl(ctx, "", "switchover", w.cluster, "--to", s.instances[server.Name], "--wait")
-			return err
-		}
+	if host := harness.RaftLeader(servers); host != "" && host != s.host {
+		_, err = w.pgctl(ctx, "", "switchover", w.cluster, "--to", s.instances[host], "--wait")
 	}
-	return nil
+	return err
 }
 
 func killHost(ctx context.Context, w *world, s situation) error {
@@ -107,12 +107,12 @@ func losePower(ctx context.Context, w *world, s situation) error {
 	return errors.Join(killHost(ctx, w, s), start(ctx, w, s))
 }
 
-// freeze makes a whole host stand still.
+// freeze stops all processes of the primary's host.
 func freeze(_ context.Context, w *world, s situation) error {
 	return w.signal(s.host, syscall.SIGSTOP)
 }
 
-// stun makes it stand still for one second.
+// freezeBriefly freezes the primary's host for one second.
 func stun(ctx context.Context, w *world, s situation) error {
 	if err := freeze(ctx, w, s); err != nil {
 		return err
@@ -120,18 +120,16 @@ func stun(ctx context.Context, w *world, s situation) error {
 	return thaw(ctx, w, s)
 }
 
-// thaw lets it go on after one more second. Where writes are back by then, it was given up for longer than that.
+// thaw resumes the frozen host after one more second.
 func thaw(ctx context.Context, w *world, s situation) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(time.Second):
+	if err := harness.Sleep(ctx, time.Second); err != nil {
+		return err
 	}
 	return w.signal(s.host, syscall.SIGCONT)
 }
 
-// signal sends a signal to all processes of a host: the daemon and its guard by their pid files, and whoever
-// works in its folder.
+// signal sends sig to all processes of a host: the daemon and guard, found by their PID files, and every
+// process whose working directory is under the host's directory.
 func (w *world) signal(host string, sig syscall.Signal) error {
 	folder := filepath.Join(w.dir, host)
 	pids := map[int]bool{}

@@ -1,7 +1,5 @@
-// Command gaps makes one fault happen again and again on a playground of its own, and says each time for how
-// long an outside client could not write, and where that time went. It is for developers, and no part of the
-// product. The playground's addresses are fixed: with another one on this machine, run it in a network
-// namespace of its own.
+// Command gaps repeatedly injects a fault into a pgctl dev playground and reports, by failover phase, how long a client
+// could not write. Playground addresses are fixed, so use a separate network namespace if another one is running.
 //
 //	go run ./lab/cmd/gaps -fault switchover -times 20
 package main
@@ -39,20 +37,21 @@ func main() {
 func run(ctx context.Context, args []string) error {
 	o, wanted := options{}, ""
 	flags := flag.NewFlagSet("gaps", flag.ExitOnError)
-	flags.StringVar(&wanted, "fault", "switchover", "one or more of "+strings.Join(slices.Sorted(maps.Keys(faults)), ", ")+", joined by commas")
-	flags.IntVar(&o.times, "times", 20, "how often each")
-	flags.IntVar(&o.hosts, "hosts", 3, "of the playground; three of them are servers and hold an instance each")
-	flags.StringVar(&o.binary, "pgctl", "", "the binary to measure (built from this tree)")
-	flags.StringVar(&o.dir, "dir", "", "where the playground is made (a temporary folder)")
-	flags.BoolVar(&o.steps, "steps", false, "print what events and agents' steps fell into each gap")
-	flags.BoolVar(&o.keep, "keep", false, "leave the folder there, with the daemons' logs")
+	names := strings.Join(slices.Sorted(maps.Keys(faults)), ", ")
+	flags.StringVar(&wanted, "fault", "switchover", "comma-separated faults to inject: "+names)
+	flags.IntVar(&o.times, "times", 20, "number of runs per fault")
+	flags.IntVar(&o.hosts, "hosts", 3, "number of hosts; three are Raft servers and run one instance each")
+	flags.StringVar(&o.binary, "pgctl", "", "pgctl binary to measure (default: build from this tree)")
+	flags.StringVar(&o.dir, "dir", "", "parent directory of the playground (default: the temporary directory)")
+	flags.BoolVar(&o.steps, "steps", false, "print the events and agent steps during each gap")
+	flags.BoolVar(&o.keep, "keep", false, "keep the playground directory and the daemon logs")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	o.faults = strings.Split(wanted, ",")
 	for _, name := range o.faults {
 		if _, known := faults[name]; !known {
-			return fmt.Errorf("there is no fault %q", name)
+			return fmt.Errorf("unknown fault %q", name)
 		}
 	}
 	w, err := newWorld(ctx, o)
@@ -66,7 +65,7 @@ func run(ctx context.Context, args []string) error {
 	return failure
 }
 
-// measure plays all runs. A run in which something acknowledged was lost, or two servers wrote, ends them.
+// measure runs the selected faults. It stops at the first error, lost row or split brain.
 func measure(ctx context.Context, w *world, o options) error {
 	var summaries []string
 	for _, name := range o.faults {

@@ -13,10 +13,11 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// play is one run of a fault.
+// runFault measures f once.
 func (w *world) play(ctx context.Context, f fault) (r result, err error) {
 	if err := w.ready(ctx, f.fresh); err != nil {
 		return r, err
@@ -53,12 +54,12 @@ func (w *world) play(ctx context.Context, f fault) (r result, err error) {
 	}
 	missing, err := running.Missing(limited)
 	if err != nil || len(missing) > 0 || len(report.SplitBrain) > 0 {
-		return r, fmt.Errorf("%d acknowledged rows are lost; two writers: %v; %w", len(missing), report.SplitBrain, err)
+		return r, fmt.Errorf("%d acknowledged rows are lost; split brain: %v; %w", len(missing), report.SplitBrain, err)
 	}
 	return w.judge(ctx, before, report)
 }
 
-// suffer lets the fault strike while rows are written, and repairs it when they are written again.
+// injectAndRepair injects f while the writer runs and repairs it once writes resume.
 func (w *world) suffer(ctx context.Context, f fault, before situation, running *writer.Writer) error {
 	if err := writes(ctx, running); err != nil {
 		return err
@@ -78,23 +79,23 @@ func (w *world) suffer(ctx context.Context, f fault, before situation, running *
 	return w.ready(ctx, false)
 }
 
-// writes waits until rows have been acknowledged for a while without a pause.
+// waitForSteadyWrites waits until rows have been acknowledged without a pause for settleTime.
 func writes(ctx context.Context, running *writer.Writer) error {
 	var since time.Time
-	return eventually(ctx, "rows are written", func() error {
-		if running.Report().SinceLast > askEvery {
+	return harness.Poll(ctx, patience, "steady writes", func(context.Context) error {
+		if running.Report().SinceLast > harness.PollInterval {
 			since = time.Time{}
 		} else if since.IsZero() {
 			since = time.Now()
 		}
 		if since.IsZero() || time.Since(since) < settled {
-			return errors.New("they are not, or not for long")
+			return errors.New("writes paused recently")
 		}
 		return nil
 	})
 }
 
-// judge says where the time of a gap went.
+// analyze splits the write gap into failover phases.
 func (w *world) judge(ctx context.Context, before situation, report writer.Report) (result, error) {
 	r := result{gap: report.LongestGap, began: report.GapBegan, rows: report.Acknowledged}
 	now, err := w.look(ctx)
@@ -111,10 +112,10 @@ func (w *world) judge(ctx context.Context, before situation, report writer.Repor
 
 var (
 	logged  = regexp.MustCompile(`^time=(\S+) level=\S+ msg=("[^"]*"|\S+) (.*)$`)
-	telling = []string{"step", `"step ended"`, `"this daemon decides now: it leads the Raft group"`}
+	telling = []string{`"step started"`, `"step finished"`, `"became Raft leader; starting failover controller"`}
 )
 
-// steps are the events and the agents' steps within the gap, in order.
+// steps returns the events and agent steps around the write gap, one per line in chronological order.
 func (w *world) steps(r result) string {
 	type line struct {
 		at   time.Time
@@ -132,7 +133,7 @@ func (w *world) steps(r result) string {
 			add(e.At, "%s: %s", e.Kind, e.Message)
 		}
 	}
-	files, _ := filepath.Glob(filepath.Join(w.dir, "*", "daemon.log")) // the pattern is right
+	files, _ := filepath.Glob(filepath.Join(w.dir, "*", "daemon.log")) // fails only for a malformed pattern
 	for _, file := range files {
 		log, err := os.Open(file)
 		if err != nil {
@@ -147,7 +148,7 @@ func (w *world) steps(r result) string {
 				add(at, "%s %s: %s", filepath.Base(filepath.Dir(file)), strings.Trim(found[2], `"`), found[3])
 			}
 		}
-		_ = log.Close() // it was only read
+		_ = log.Close() // read-only
 	}
 	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })
 	var text strings.Builder

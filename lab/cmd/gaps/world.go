@@ -14,31 +14,30 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/model"
 )
 
 const (
 	user     = "app"
-	patience = 60 * time.Second // for what takes seconds
-	askEvery = 100 * time.Millisecond
-	settled  = time.Second // rows are written for so long before the fault and after it
+	patience = 60 * time.Second // generous; most waits take seconds
+	settled  = time.Second      // of steady writes before and after a fault
 )
 
-// How the client behaves: as in the scenarios of real hosts, it gives up soon, so that what is measured is the
-// cluster's time and not its own.
+// writerConfig has short timeouts so that the write gap measures the cluster, not the client.
 var client = writer.Config{Connections: 4, Interval: 5 * time.Millisecond, ConnectTimeout: 250 * time.Millisecond, WriteTimeout: time.Second}
 
-// world is a playground with one cluster.
+// playground is a pgctl dev installation with one cluster.
 type world struct {
 	binary, dir, temporary string
 	env                    []string
-	cluster                string // "" before there is one
-	number                 int    // of clusters that were made
-	crashed                bool   // a postmaster of this one was
+	cluster                string // empty until a cluster is created
+	number                 int    // clusters created so far
+	crashed                bool   // a postmaster of the current cluster was killed
 }
 
-// situation is who leads, and who is where.
+// topology is a snapshot of the cluster's primary and instance placement.
 type situation struct {
 	leader, host string
 	epoch        model.Epoch
@@ -51,7 +50,7 @@ func newWorld(ctx context.Context, o options) (*world, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Chmod(temporary, 0o755); err != nil { // Postgres' user has to reach it
+	if err := os.Chmod(temporary, 0o755); err != nil { // the postgres user needs access
 		return nil, err
 	}
 	w := &world{binary: o.binary, temporary: temporary, dir: filepath.Join(temporary, "playground")}
@@ -70,7 +69,7 @@ func newWorld(ctx context.Context, o options) (*world, error) {
 	return w, nil
 }
 
-// end stops everything, and removes it unless it is to be kept.
+// stop shuts down the playground and, unless keep is set, removes it.
 func (w *world) end(ctx context.Context, keep bool) error {
 	if keep {
 		_, err := w.pgctl(ctx, "", "dev", "down")
@@ -81,7 +80,7 @@ func (w *world) end(ctx context.Context, keep bool) error {
 	return errors.Join(err, os.RemoveAll(w.temporary))
 }
 
-// pgctl runs a command.
+// pgctl runs pgctl with input on stdin and returns its combined output.
 func (w *world) pgctl(ctx context.Context, input string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, w.binary, args...)
 	c.Env, c.Stdin = w.env, strings.NewReader(input)
@@ -92,51 +91,32 @@ func (w *world) pgctl(ctx context.Context, input string, args ...string) (string
 	return string(out), err
 }
 
-// ask reads a command's answer.
+// getJSON runs a pgctl command with -o json, retrying until its output decodes into answer.
 func (w *world) ask(ctx context.Context, answer any, args ...string) error {
-	return eventually(ctx, strings.Join(args, " "), func() error {
+	return harness.Poll(ctx, patience, strings.Join(args, " "), func(context.Context) error {
 		out, err := w.pgctl(ctx, "", append(args, "-o", "json")...)
-		if json.Unmarshal([]byte(out), answer) == nil { // status has exit statuses of its own
+		if json.Unmarshal([]byte(out), answer) == nil { // pgctl status exits non-zero for an unhealthy cluster
 			return nil
 		}
-		return errors.Join(err, fmt.Errorf("pgctl %v says %q", args, out))
+		return errors.Join(err, fmt.Errorf("pgctl %v printed %q", args, out))
 	})
-}
-
-// eventually waits until check finds nothing to complain of.
-func eventually(ctx context.Context, what string, check func() error) error {
-	limited, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	for {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-limited.Done():
-			return fmt.Errorf("%s: not within %s: %w", what, patience, err)
-		case <-time.After(askEvery):
-		}
-	}
 }
 
 func (w *world) look(ctx context.Context) (situation, error) {
 	var detail api.ClusterDetail
 	if err := w.ask(ctx, &detail, "show", w.cluster); err != nil || detail.Leadership == nil {
-		return situation{}, errors.Join(err, errors.New("nobody leads"))
+		return situation{}, errors.Join(err, errors.New("the cluster has no primary"))
 	}
 	s := situation{epoch: detail.Leadership.Epoch, history: detail.Leadership.History, instances: map[string]string{}}
 	for _, i := range detail.Instances {
 		s.instances[i.Host] = i.Name
-		if i.Incarnation == detail.Leadership.Primary {
-			s.leader, s.host = i.Name, i.Host
-		}
 	}
+	s.leader, s.host = harness.Primary(detail)
 	return s, nil
 }
 
-// ready waits until the cluster has nothing to complain of; first it makes a new one if a fault needs that:
-// what was learned from earlier ones counts.
+// ensureHealthy waits until the cluster is healthy, creating it if needed. If fresh is set, it first deletes
+// the current cluster, because earlier faults affect how pgctl handles later ones.
 func (w *world) ready(ctx context.Context, fresh bool) error {
 	if fresh && w.cluster != "" {
 		if _, err := w.pgctl(ctx, "", "delete", w.cluster, "--yes", w.cluster, "--keep", "1s"); err != nil {
@@ -149,7 +129,7 @@ func (w *world) ready(ctx context.Context, fresh bool) error {
 			return err
 		}
 	}
-	return eventually(ctx, "the cluster is well", func() error {
+	return harness.Poll(ctx, patience, "the cluster to become healthy", func(context.Context) error {
 		var status api.Status
 		var detail api.ClusterDetail
 		if err := errors.Join(w.ask(ctx, &status, "status", w.cluster), w.ask(ctx, &detail, "show", w.cluster)); err != nil {
@@ -163,31 +143,45 @@ func (w *world) ready(ctx context.Context, fresh bool) error {
 	})
 }
 
-// declare makes a new cluster.
+const manifestTemplate = `apiVersion: acid.zalan.do/v1
+kind: postgresql
+metadata:
+  name: %[1]s
+spec:
+  teamId: acme
+  numberOfInstances: 3
+  volume: {size: 1Gi}
+  users: {%[2]s: []}
+  databases: {%[2]s: %[2]s}
+  postgresql: {version: "15"}
+`
+
+// createCluster creates a cluster under a new name.
 func (w *world) declare(ctx context.Context) error {
 	w.number++
 	w.cluster, w.crashed = fmt.Sprintf("gaps%d", w.number), false
-	manifest := fmt.Sprintf("apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata:\n  name: %s\nspec:\n  teamId: acme\n"+
-		"  numberOfInstances: 3\n  volume: {size: 1Gi}\n  users: {%s: []}\n  databases: {%s: %s}\n  postgresql: {version: \"15\"}\n",
-		w.cluster, user, user, user)
-	return eventually(ctx, "apply", func() error {
+	manifest := fmt.Sprintf(manifestTemplate, w.cluster, user)
+	return harness.Poll(ctx, patience, "apply", func(context.Context) error {
 		_, err := w.pgctl(ctx, manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", patience.String())
 		return err
 	})
 }
 
-// changed waits until another one leads than before, and serves, or the same one again.
+// waitForNewEpoch waits until a primary accepts writes in a later epoch than before.
 func (w *world) changed(ctx context.Context, before situation) error {
-	return eventually(ctx, "the leadership changes", func() error {
+	return harness.Poll(ctx, patience, "a primary in a new epoch", func(context.Context) error {
 		now, err := w.look(ctx)
-		if err == nil && (now.epoch == before.epoch || now.leader == "" || now.history[len(now.history)-1].Durations.Opening == 0) {
-			err = fmt.Errorf("epoch %d", now.epoch)
+		if err != nil {
+			return err
 		}
-		return err
+		if now.epoch == before.epoch || now.leader == "" || now.history[len(now.history)-1].Durations.Opening == 0 {
+			return fmt.Errorf("epoch %d", now.epoch)
+		}
+		return nil
 	})
 }
 
-// dsn is how an application connects: all instances, the driver finds the leader.
+// dsn returns the application's multi-host connection string, including the password.
 func (w *world) dsn(ctx context.Context) (string, error) {
 	password, err := w.pgctl(ctx, "", "password", w.cluster, user)
 	if err != nil {
