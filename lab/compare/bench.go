@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	recovery   = 3 * time.Minute  // for the cluster to become healthy after a fault
-	askTimeout = 10 * time.Second // for reading the logs of one host
+	recoveryTimeout = 3 * time.Minute  // for the cluster to become healthy after a fault
+	logTimeout      = 10 * time.Second // for reading the logs of one host
 )
 
 // writerConfig has short timeouts so that the write gap measures the cluster, not the client.
-var client = writer.Config{
+var writerConfig = writer.Config{
 	Connections: 4, Interval: 5 * time.Millisecond, ConnectTimeout: 250 * time.Millisecond, WriteTimeout: time.Second,
 }
 
@@ -30,18 +30,18 @@ var client = writer.Config{
 // the two standbys.
 type system interface {
 	// waitHealthy waits until the primary and both standbys are running and replicating.
-	whole(context.Context) error
+	waitHealthy(context.Context) error
 	dsn(context.Context) (string, error)
 	// primary returns the primary's host and a shell glob for its data directory.
-	leader(context.Context) (hosts.Host, string, error)
+	primary(context.Context) (hosts.Host, string, error)
 	// consensusLeader returns the host of the Raft leader, etcd leader or monitor.
-	store(context.Context) (hosts.Host, error)
+	consensusLeader(context.Context) (hosts.Host, error)
 	// switchover requests a switchover and may return before it completes.
-	switchover(ctx context.Context, leader hosts.Host) error
+	switchover(ctx context.Context, primary hosts.Host) error
 	// unit returns the systemd unit of the daemon that manages an instance.
 	unit() string
 	// failoverStats returns the system's own measurements of the last run.
-	aftermath(context.Context) (scenario.Aftermath, error)
+	failoverStats(context.Context) (scenario.FailoverStats, error)
 	close()
 }
 
@@ -55,23 +55,23 @@ type bench struct {
 
 // runFault measures f once. It discards the lab if the run failed or left state that would affect the next
 // run, such as pgctl's per-host detection timeouts.
-func (b *bench) play(ctx context.Context, f fault) result {
+func (b *bench) runFault(ctx context.Context, f fault) result {
 	r := result{System: b.name, Fault: f.name, At: time.Now()}
 	err := b.up(ctx)
 	if err == nil {
 		err = b.measure(ctx, f, &r)
 	}
-	var after scenario.Aftermath
+	var after scenario.FailoverStats
 	if err == nil {
-		after, err = b.system.aftermath(ctx)
+		after, err = b.system.failoverStats(ctx)
 	}
 	if r.Moved {
-		r.Took = after.Took
+		r.Durations = after.Durations
 	}
-	if ctx.Err() == nil && (err != nil || b.name == ours && r.Gap > f.aim.median) {
-		err = errors.Join(err, b.keep(ctx, r))
+	if ctx.Err() == nil && (err != nil || b.name == pgctlName && r.Gap > f.target.median) {
+		err = errors.Join(err, b.saveLogs(ctx, r))
 	}
-	if err != nil || after.Learned || f.counted && b.name == ours {
+	if err != nil || after.Adapted || f.needsNewLab && b.name == pgctlName {
 		err = errors.Join(err, b.down())
 	}
 	if err != nil {
@@ -81,105 +81,105 @@ func (b *bench) play(ctx context.Context, f fault) result {
 }
 
 func (b *bench) measure(ctx context.Context, f fault, r *result) error {
-	if err := b.system.whole(ctx); err != nil {
+	if err := b.system.waitHealthy(ctx); err != nil {
 		return fmt.Errorf("before the fault: %w", err)
 	}
 	syscall.Sync() // flush setup writes, which would otherwise slow the shared disk during the run
-	s, err := b.situation(ctx)
+	s, err := b.topology(ctx)
 	if err != nil {
 		return err
 	}
-	config := client
+	config := writerConfig
 	config.Dial = b.lab.Dial
 	if config.DSN, err = b.system.dsn(ctx); err != nil {
 		return err
 	}
-	starting, cancel := context.WithTimeout(ctx, b.patience)
+	starting, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
-	running, err := writer.Start(starting, config)
+	client, err := writer.Start(starting, config)
 	if err != nil {
 		return err
 	}
-	failure := b.suffer(ctx, f, s, running, r)
+	failure := b.injectAndHeal(ctx, f, s, client, r)
 	if failure != nil {
-		failure = errors.Join(failure, running.Failure())
+		failure = errors.Join(failure, client.Failure())
 	}
-	report := running.Stop()
-	missing, err := running.Missing(ctx)
-	r.Gap, r.Rows, r.Lost, r.TwoWriters = report.LongestGap, report.Acknowledged, len(missing), report.SplitBrain
+	report := client.Stop()
+	missing, err := client.Missing(ctx)
+	r.Gap, r.Rows, r.Lost, r.SplitBrain = report.LongestGap, report.Acknowledged, len(missing), report.SplitBrain
 	r.GapBegan = report.GapBegan
 	if err := errors.Join(failure, err); err != nil {
 		return err
 	}
-	now, _, err := b.system.leader(ctx)
-	r.Moved = now.Name != s.leader.Name
+	now, _, err := b.system.primary(ctx)
+	r.Moved = now.Name != s.primary.Name
 	return err
 }
 
 // saveLogs saves the logs of every host in the -evidence directory, if one is set.
-func (b *bench) keep(ctx context.Context, r result) error {
-	if b.evidence == "" || b.lab == nil {
+func (b *bench) saveLogs(ctx context.Context, r result) error {
+	if b.logDir == "" || b.lab == nil {
 		return nil
 	}
-	dir := filepath.Join(b.evidence, fmt.Sprintf("%s-%s-%d", r.System, r.Fault, r.At.Unix()))
+	dir := filepath.Join(b.logDir, fmt.Sprintf("%s-%s-%d", r.System, r.Fault, r.At.Unix()))
 	failures := []error{os.MkdirAll(dir, 0o755)}
 	for _, h := range b.lab.Hosts() {
-		limited, cancel := context.WithTimeout(ctx, askTimeout)
-		said, err := b.lab.Exec(limited, h, "sh", "-c", "journalctl --no-pager -o short-iso-precise -n 3000; ps axf; "+
+		timeoutCtx, cancel := context.WithTimeout(ctx, logTimeout)
+		output, err := b.lab.Exec(timeoutCtx, h, "sh", "-c", "journalctl --no-pager -o short-iso-precise -n 3000; ps axf; "+
 			"tail -n 200 /var/lib/pgctl/postgres/log/* /var/lib/pgctl/instances/*/*/log/*")
 		cancel()
 		if err != nil { // the host is off, or a log directory does not exist
-			said += err.Error() + "\n"
+			output += err.Error() + "\n"
 		}
-		failures = append(failures, os.WriteFile(filepath.Join(dir, h.Name+".log"), []byte(said), 0o644))
+		failures = append(failures, os.WriteFile(filepath.Join(dir, h.Name+".log"), []byte(output), 0o644))
 	}
 	return errors.Join(failures...)
 }
 
-func (b *bench) situation(ctx context.Context) (s situation, err error) {
-	if s.leader, s.data, err = b.system.leader(ctx); err != nil {
+func (b *bench) topology(ctx context.Context) (s topology, err error) {
+	if s.primary, s.data, err = b.system.primary(ctx); err != nil {
 		return s, err
 	}
 	for _, h := range b.lab.Hosts() {
 		if h.Server {
 			s.servers = append(s.servers, h)
-		} else if h.Name != s.leader.Name {
+		} else if h.Name != s.primary.Name {
 			s.standbys = append(s.standbys, h)
 		}
 	}
-	s.store, err = b.system.store(ctx)
+	s.consensusLeader, err = b.system.consensusLeader(ctx)
 	return s, err
 }
 
 // injectAndHeal injects f, ends it once writes resume, and waits until the cluster is healthy.
-func (b *bench) suffer(ctx context.Context, f fault, s situation, running *writer.Writer, r *result) error {
-	if err := harness.WaitForWrites(ctx, running, b.patience); err != nil {
+func (b *bench) injectAndHeal(ctx context.Context, f fault, s topology, client *writer.Writer, r *result) error {
+	if err := harness.WaitForWrites(ctx, client, b.timeout); err != nil {
 		return err
 	}
 	began := time.Now()
-	if err := f.strike(ctx, b, s); err != nil {
+	if err := f.inject(ctx, b, s); err != nil {
 		return err
 	}
-	patience := b.patience
-	if f.lasts > 0 {
-		patience = f.lasts
+	timeout := b.timeout
+	if f.duration > 0 {
+		timeout = f.duration
 	}
-	r.Ended = harness.WaitForWrites(ctx, running, patience) != nil
-	if err := harness.Sleep(ctx, time.Until(began.Add(f.lasts))); err != nil {
+	r.Blocked = harness.WaitForWrites(ctx, client, timeout) != nil
+	if err := harness.Sleep(ctx, time.Until(began.Add(f.duration))); err != nil {
 		return err
 	}
 	healed := time.Now()
 	if err := b.heal(ctx); err != nil {
 		return err
 	}
-	if err := harness.WaitForWrites(ctx, running, recovery); err != nil {
+	if err := harness.WaitForWrites(ctx, client, recoveryTimeout); err != nil {
 		return err
 	}
-	if err := b.system.whole(ctx); err != nil {
+	if err := b.system.waitHealthy(ctx); err != nil {
 		return err
 	}
-	r.Whole = time.Since(healed)
-	return harness.WaitForWrites(ctx, running, b.patience)
+	r.Recovery = time.Since(healed)
+	return harness.WaitForWrites(ctx, client, b.timeout)
 }
 
 // heal ends all faults and powers on all hosts.
@@ -208,7 +208,7 @@ func (b *bench) up(ctx context.Context) error {
 		return err
 	}
 	b.lab, err = hosts.Up(ctx, hosts.Config{Name: b.labName, Sites: []int{2, 2, 2}, Packages: packages},
-		hosts.Programs{Pgctl: b.pgctl, Router: []string{self, "route", b.labName}}, say)
+		hosts.Programs{Pgctl: b.pgctl, Router: []string{self, "route", b.labName}}, logf)
 	if err != nil {
 		return err
 	}

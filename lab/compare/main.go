@@ -23,10 +23,10 @@ type options struct {
 	pgctl           string
 	labName         string
 	record          string
-	evidence        string
+	logDir          string
 	systems, faults []string
 	times           int
-	patience        time.Duration
+	timeout         time.Duration
 }
 
 func main() {
@@ -54,8 +54,8 @@ func run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.pgctl, "pgctl", "bin/pgctl", "path of a static pgctl binary")
 	flags.StringVar(&o.labName, "name", "pgctl-cmp", "lab name; labs with different names can run concurrently")
 	flags.StringVar(&o.record, "record", "", "append results to this file, and include its earlier runs in the table")
-	flags.StringVar(&o.evidence, "evidence", "", "directory for the host logs of failed or slow runs")
-	flags.DurationVar(&o.patience, "patience", 90*time.Second, "end a fault after this long even if writes fail")
+	flags.StringVar(&o.logDir, "evidence", "", "directory for the host logs of failed or slow runs")
+	flags.DurationVar(&o.timeout, "patience", 90*time.Second, "end a fault after this long even if writes fail")
 	flags.BoolVar(&onlyTable, "table", false, "print the table for -record without running anything")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -67,7 +67,7 @@ func run(ctx context.Context, args []string) error {
 	results, err := scenario.Records[result](o.record)
 	if err == nil && !onlyTable {
 		var fresh []result
-		fresh, err = playAll(ctx, o)
+		fresh, err = runAll(ctx, o)
 		results = append(results, fresh...)
 	}
 	fmt.Print(table(results), "\n", verdicts(results))
@@ -89,19 +89,19 @@ func (o options) check() error {
 }
 
 // runAll runs the selected faults on the selected systems. Each system gets a new lab.
-func playAll(ctx context.Context, o options) ([]result, error) {
+func runAll(ctx context.Context, o options) ([]result, error) {
 	var all []result
 	for _, name := range o.systems {
 		b := &bench{options: o, name: name}
 		for _, f := range faults {
 			for n := 0; slices.Contains(o.faults, f.name) && n < o.times && ctx.Err() == nil; n++ {
-				r := b.play(ctx, f)
+				r := b.runFault(ctx, f)
 				if ctx.Err() != nil { // do not record an interrupted run as a failure
 					break
 				}
-				say("%s, %s, %d of %d: %s", name, f.name, n+1, o.times, r)
+				logf("%s, %s, %d of %d: %s", name, f.name, n+1, o.times, r)
 				all = append(all, r)
-				if err := note(o.record, r); err != nil {
+				if err := appendResult(o.record, r); err != nil {
 					return all, errors.Join(err, b.down())
 				}
 			}
@@ -113,6 +113,6 @@ func playAll(ctx context.Context, o options) ([]result, error) {
 	return all, ctx.Err()
 }
 
-func say(format string, args ...any) {
+func logf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, time.Now().Format("15:04:05 ")+format+"\n", args...)
 }

@@ -23,7 +23,7 @@ var patroniScript string
 var autofailoverScript string
 
 // scriptedSystems lists the other systems in table order.
-var peers = []struct {
+var scriptedSystems = []struct {
 	name   string // <systemd unit>-<timing profile>
 	script string
 }{
@@ -33,11 +33,11 @@ var peers = []struct {
 	{"autofailover-default", autofailoverScript},
 }
 
-const ours = "pgctl"
+const pgctlName = "pgctl"
 
 func systemNames() []string {
-	names := []string{ours}
-	for _, p := range peers {
+	names := []string{pgctlName}
+	for _, p := range scriptedSystems {
 		names = append(names, p.name)
 	}
 	return names
@@ -45,40 +45,42 @@ func systemNames() []string {
 
 // newSystem sets up the named system in a new lab.
 func newSystem(ctx context.Context, name string, lab *hosts.Lab) (system, error) {
-	for _, p := range peers {
+	for _, p := range scriptedSystems {
 		if p.name == name {
 			service, speed, _ := strings.Cut(name, "-")
-			return newPeer(ctx, lab, p.script, service, speed)
+			return newScriptedSystem(ctx, lab, p.script, service, speed)
 		}
 	}
-	world, err := scenario.New(lab, say)
+	env, err := scenario.New(lab, logf)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	return &product{world: world}, world.Fresh(ctx)
+	return &pgctlSystem{env: env}, env.ResetCluster(ctx)
 }
 
 // pgctlSystem implements system for pgctl.
-type product struct{ world *scenario.World }
+type pgctlSystem struct{ env *scenario.Env }
 
-func (p *product) unit() string { return "pgctl" }
+func (p *pgctlSystem) unit() string { return "pgctl" }
 
-func (p *product) close() { p.world.Close() }
+func (p *pgctlSystem) close() { p.env.Close() }
 
-func (p *product) whole(ctx context.Context) error { return p.world.WaitHealthy(ctx) }
+func (p *pgctlSystem) waitHealthy(ctx context.Context) error { return p.env.WaitHealthy(ctx) }
 
-func (p *product) dsn(ctx context.Context) (string, error) { return p.world.DSN(ctx) }
+func (p *pgctlSystem) dsn(ctx context.Context) (string, error) { return p.env.DSN(ctx) }
 
-func (p *product) store(ctx context.Context) (hosts.Host, error) { return p.world.RaftLeader(ctx) }
-
-func (p *product) switchover(ctx context.Context, _ hosts.Host) error {
-	return p.world.Switchover(ctx)
+func (p *pgctlSystem) consensusLeader(ctx context.Context) (hosts.Host, error) {
+	return p.env.RaftLeader(ctx)
 }
 
-func (p *product) leader(ctx context.Context) (hosts.Host, string, error) {
-	return p.world.Leader(ctx)
+func (p *pgctlSystem) switchover(ctx context.Context, _ hosts.Host) error {
+	return p.env.Switchover(ctx)
 }
 
-func (p *product) aftermath(ctx context.Context) (scenario.Aftermath, error) {
-	return p.world.Aftermath(ctx)
+func (p *pgctlSystem) primary(ctx context.Context) (hosts.Host, string, error) {
+	return p.env.Primary(ctx)
+}
+
+func (p *pgctlSystem) failoverStats(ctx context.Context) (scenario.FailoverStats, error) {
+	return p.env.FailoverStats(ctx)
 }

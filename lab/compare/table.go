@@ -17,12 +17,12 @@ type result struct {
 	At            time.Time
 	Gap           time.Duration // longest time without an acknowledged row
 	GapBegan      time.Time
-	Took          model.FailoverDurations // phases of the gap, from pgctl history
+	Durations     model.FailoverDurations // phases of the gap, from pgctl history
 	Moved         bool                    // the primary moved to another host
-	Ended         bool                    // writes did not resume until the fault ended
-	Whole         time.Duration           // from the end of the fault until the cluster was healthy
+	Blocked       bool                    // writes did not resume until the fault ended
+	Recovery      time.Duration           // from the end of the fault until the cluster was healthy
 	Rows, Lost    int                     // rows acknowledged, and those of them that are missing
-	TwoWriters    []string                // describes instances that accepted writes concurrently
+	SplitBrain    []string                // describes instances that accepted writes concurrently
 	Failure       string                  // why the run did not complete
 }
 
@@ -30,20 +30,20 @@ func (r result) String() string {
 	if r.Failure != "" {
 		return "FAILED: " + r.Failure
 	}
-	text := fmt.Sprintf("gap %.2f s, %d rows, %d lost, healthy after another %.1f s", r.Gap.Seconds(), r.Rows, r.Lost, r.Whole.Seconds())
-	if r.Took.Total() > 0 {
-		for n, d := range r.parts() {
-			text += fmt.Sprintf(", %s %d ms", partNames[n], d.Milliseconds())
+	text := fmt.Sprintf("gap %.2f s, %d rows, %d lost, healthy after another %.1f s", r.Gap.Seconds(), r.Rows, r.Lost, r.Recovery.Seconds())
+	if r.Durations.Total() > 0 {
+		for n, d := range r.phases() {
+			text += fmt.Sprintf(", %s %d ms", phaseNames[n], d.Milliseconds())
 		}
 	}
-	if r.Ended {
+	if r.Blocked {
 		text += ", writes blocked until the fault ended"
 	}
-	return strings.Join(append([]string{text}, r.TwoWriters...), "; ")
+	return strings.Join(append([]string{text}, r.SplitBrain...), "; ")
 }
 
 // appendResult appends r to file, unless file is empty.
-func note(file string, r result) error {
+func appendResult(file string, r result) error {
 	if file == "" {
 		return nil
 	}
@@ -77,16 +77,16 @@ func runsOf(results []result, system string, f fault) []result {
 func cells(all []result) []string {
 	measured := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.Failure != "" })
 	var remarks []string
-	lost, ended, two := 0, 0, 0
+	lost, ended, splitBrains := 0, 0, 0
 	for _, r := range all {
 		lost += r.Lost
-		if len(r.TwoWriters) > 0 {
-			two++
+		if len(r.SplitBrain) > 0 {
+			splitBrains++
 		}
 	}
 	writers := "never"
-	if two > 0 {
-		writers = fmt.Sprintf("in %d runs", two)
+	if splitBrains > 0 {
+		writers = fmt.Sprintf("in %d runs", splitBrains)
 	}
 	if n := len(all) - len(measured); n > 0 {
 		remarks = append(remarks, fmt.Sprintf("%d more failed", n))
@@ -97,7 +97,7 @@ func cells(all []result) []string {
 	var gaps []time.Duration
 	for _, r := range measured {
 		gaps = append(gaps, r.Gap)
-		if r.Ended {
+		if r.Blocked {
 			ended++
 		}
 	}

@@ -14,14 +14,14 @@ import (
 func TestTable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "runs")
 	for _, r := range []result{
-		{System: ours, Fault: "power", Gap: 3 * time.Second},
-		{System: ours, Fault: "power", Gap: time.Second},
-		{System: ours, Fault: "power", Gap: 2 * time.Second, Ended: true},
+		{System: pgctlName, Fault: "power", Gap: 3 * time.Second},
+		{System: pgctlName, Fault: "power", Gap: time.Second},
+		{System: pgctlName, Fault: "power", Gap: 2 * time.Second, Blocked: true},
 		{System: "patroni-default", Fault: "power", Gap: 30 * time.Second, Lost: 4},
-		{System: "patroni-default", Fault: "power", Lost: 3, TwoWriters: []string{"both"}, Failure: "unhealthy"},
+		{System: "patroni-default", Fault: "power", Lost: 3, SplitBrain: []string{"both"}, Failure: "unhealthy"},
 		{System: "autofailover-tuned", Fault: "power", Failure: "no hosts"},
 	} {
-		if err := note(file, r); err != nil {
+		if err := appendResult(file, r); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -44,7 +44,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-func TestRecordedRefusesWhatItDidNotWrite(t *testing.T) {
+func TestRecordsRejectsInvalidFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "runs")
 	if err := os.WriteFile(file, []byte("| a table |\n"), 0o644); err != nil {
 		t.Fatal(err)
@@ -63,11 +63,11 @@ func TestEvenMedian(t *testing.T) {
 
 // A single bad run misses the target.
 func TestVerdicts(t *testing.T) {
-	good := result{System: ours, Fault: "cut", Gap: 20 * ms}
+	good := result{System: pgctlName, Fault: "cut", Gap: 20 * ms}
 	if text := verdicts([]result{good, good}); !strings.Contains(text, "| 2 | 100 / 500 | 20 / 20 | met |") {
 		t.Errorf("good runs:\n%s", text)
 	}
-	for _, bad := range []result{{Gap: 501 * ms}, {Lost: 1}, {TwoWriters: []string{"both"}}, {Moved: true}, {Failure: "unhealthy"}} {
+	for _, bad := range []result{{Gap: 501 * ms}, {Lost: 1}, {SplitBrain: []string{"both"}}, {Moved: true}, {Failure: "unhealthy"}} {
 		bad.System, bad.Fault = good.System, good.Fault
 		if text := verdicts([]result{good, bad, good}); !strings.Contains(text, "missed") {
 			t.Errorf("with %#v:\n%s", bad, text)

@@ -9,10 +9,10 @@ import (
 
 // phaseNames lists the phases of a write gap. The last is the remainder that pgctl cannot measure: the client
 // finds the new primary, logs in and commits a row.
-var partNames = [...]string{"detection", "election", "promotion", "opening", "reconnection"}
+var phaseNames = [...]string{"detection", "election", "promotion", "opening", "reconnection"}
 
-func (r result) parts() [len(partNames)]time.Duration {
-	t := r.Took
+func (r result) phases() [len(phaseNames)]time.Duration {
+	t := r.Durations
 	return [...]time.Duration{t.Detection, t.Election, t.Promotion, t.Opening, max(0, r.Gap-t.Total())}
 }
 
@@ -20,22 +20,22 @@ func (r result) parts() [len(partNames)]time.Duration {
 // phase in milliseconds.
 func verdicts(results []result) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "| pgctl, ms | runs | target, median / worst | measured | | %s |\n", strings.Join(partNames[:], " | "))
-	text.WriteString(strings.Repeat("|---", 5+len(partNames)) + "|\n")
+	fmt.Fprintf(&text, "| pgctl, ms | runs | target, median / worst | measured | | %s |\n", strings.Join(phaseNames[:], " | "))
+	text.WriteString(strings.Repeat("|---", 5+len(phaseNames)) + "|\n")
 	for _, f := range faults {
-		runs := runsOf(results, ours, f)
+		runs := runsOf(results, pgctlName, f)
 		if len(runs) == 0 {
 			continue
 		}
 		gaps := sorted(runs, func(r result) time.Duration { return r.Gap })
-		usual, worst, verdict := median(gaps), slices.Max(gaps), "met"
-		if usual > f.aim.median || worst > f.aim.worst || slices.ContainsFunc(runs, f.aim.spoils) {
+		medianGap, worst, verdict := median(gaps), slices.Max(gaps), "met"
+		if medianGap > f.target.median || worst > f.target.worst || slices.ContainsFunc(runs, f.target.violatedBy) {
 			verdict = "**missed**"
 		}
-		fmt.Fprintf(&text, "| %s | %d | %d / %d | %d / %d | %s |", f.title, len(runs), f.aim.median/ms, f.aim.worst/ms, usual/ms, worst/ms, verdict)
-		for n := range partNames {
-			if !f.aim.stays {
-				fmt.Fprintf(&text, " %d", median(sorted(runs, func(r result) time.Duration { return r.parts()[n] }))/ms)
+		fmt.Fprintf(&text, "| %s | %d | %d / %d | %d / %d | %s |", f.title, len(runs), f.target.median/ms, f.target.worst/ms, medianGap/ms, worst/ms, verdict)
+		for n := range phaseNames {
+			if !f.target.noFailover {
+				fmt.Fprintf(&text, " %d", median(sorted(runs, func(r result) time.Duration { return r.phases()[n] }))/ms)
 			}
 			text.WriteString(" |")
 		}
@@ -45,8 +45,8 @@ func verdicts(results []result) string {
 }
 
 // violatedBy reports whether r misses the target regardless of its write gap.
-func (a aim) spoils(r result) bool {
-	return r.Failure != "" || r.Lost > 0 || len(r.TwoWriters) > 0 || a.stays && r.Moved
+func (a target) violatedBy(r result) bool {
+	return r.Failure != "" || r.Lost > 0 || len(r.SplitBrain) > 0 || a.noFailover && r.Moved
 }
 
 func sorted(runs []result, of func(result) time.Duration) (values []time.Duration) {

@@ -35,9 +35,9 @@ class Rows {
 			}
 		}
 		int written = acknowledged.size();
-		try (ResultSet there = session.createStatement().executeQuery("SELECT id FROM jdbc_rows")) {
-			while (there.next()) {
-				acknowledged.remove(there.getLong(1));
+		try (ResultSet stored = session.createStatement().executeQuery("SELECT id FROM jdbc_rows")) {
+			while (stored.next()) {
+				acknowledged.remove(stored.getLong(1));
 			}
 		}
 		System.out.printf("%d rows, %d lost, writes paused for %.2f s; %s%n",

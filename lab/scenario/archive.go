@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	backup = hosts.SharedMount + "/restored"
+	backupDir = hosts.SharedMount + "/restored"
 	// recoveryScript starts archive recovery from the base backup, as described in docs/operations.md. $0 is
 	// the cluster name.
-	recovery = `cd ` + backup + `
+	recoveryScript = `cd ` + backupDir + `
 rm -f standby.signal
 touch recovery.signal
 echo "local all all trust" > pg_hba.conf
@@ -25,17 +25,17 @@ unix_socket_directories = '$PWD'
 hot_standby = off
 restore_command = 'pgctl wal get --from ` + hosts.SharedMount + `/$0/* %f %p'" > postgresql.conf
 chown -R postgres .
-runuser -u postgres -- ` + programs + `pg_ctl -D $PWD -l log start`
+runuser -u postgres -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
 )
 
 // archiveOutage makes the WAL archive unavailable for two minutes and then powers off the primary. Once the
 // archive is back, a base backup taken before the outage must recover every acknowledged row.
-func archiveAway(ctx context.Context, r *run) error {
+func archiveOutage(ctx context.Context, r *run) error {
 	shared, host, port := r.Lab.Shared(), r.before.standbys()[0].host, fmt.Sprint(r.before.detail.Cluster.Port)
 	if err := os.RemoveAll(filepath.Join(shared, "restored")); err != nil { // left by an earlier run
 		return err
 	}
-	if err := r.exec(ctx, host, programs+"pg_basebackup", "-h", "/run/pgctl", "-p", port, "-U", "pgctl", "-D", backup, "--checkpoint=fast"); err != nil {
+	if err := r.exec(ctx, host, pgBinDir+"pg_basebackup", "-h", "/run/pgctl", "-p", port, "-U", "pgctl", "-D", backupDir, "--checkpoint=fast"); err != nil {
 		return err
 	}
 	if err := os.Chmod(shared, 0o700); err != nil { // locks out the postgres user
@@ -43,28 +43,28 @@ func archiveAway(ctx context.Context, r *run) error {
 	}
 	defer os.Chmod(shared, 0o777)
 	for range 12 {
-		_, err := r.sql(ctx, r.before.leader, "select pg_switch_wal()")
+		_, err := r.sql(ctx, r.before.primary, "select pg_switch_wal()")
 		if err := errors.Join(err, harness.Sleep(ctx, 10*time.Second)); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(leaderLost(ctx, r), os.Chmod(shared, 0o777), r.more(ctx)); err != nil {
+	if err := errors.Join(losePrimary(ctx, r), os.Chmod(shared, 0o777), r.waitForWrites(ctx)); err != nil {
 		return err
 	}
-	r.resting.Store(true)
-	if err := harness.Sleep(ctx, writeTimeout+writeEvery); err != nil { // let in-flight writes finish
+	r.paused.Store(true)
+	if err := harness.Sleep(ctx, writeTimeout+writeInterval); err != nil { // let in-flight writes finish
 		return err
 	}
-	now, err := r.look(ctx)
+	now, err := r.observe(ctx)
 	if err != nil {
 		return err
 	}
 	// Minus 1: at a segment boundary, pg_walfile_name returns the next segment since PostgreSQL 17.
-	last, err := r.sql(ctx, now.leader, "select pg_walfile_name(pg_switch_wal() - 1)")
+	last, err := r.sql(ctx, now.primary, "select pg_walfile_name(pg_switch_wal() - 1)")
 	if err != nil {
 		return err
 	}
-	err = r.eventually(ctx, last+" to be archived", func(context.Context) error {
+	err = r.poll(ctx, last+" to be archived", func(context.Context) error {
 		found, err := filepath.Glob(filepath.Join(shared, r.cluster, "*", "*", last))
 		if err == nil && len(found) == 0 {
 			err = errors.New("segment not found")
@@ -74,20 +74,20 @@ func archiveAway(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	return r.recovers(ctx, host)
+	return r.verifyRecovery(ctx, host)
 }
 
 // verifyRecovery checks that the base backup and the archive together contain every acknowledged row.
-func (r *run) recovers(ctx context.Context, host hosts.Host) error {
-	if err := r.exec(ctx, host, "sh", "-ec", recovery, r.cluster); err != nil {
+func (r *run) verifyRecovery(ctx context.Context, host hosts.Host) error {
+	if err := r.exec(ctx, host, "sh", "-ec", recoveryScript, r.cluster); err != nil {
 		return err
 	}
-	err := r.eventually(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
+	err := r.poll(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
 		missing, err := r.client.MissingAt(ctx, "host="+r.Lab.Shared()+"/restored port=5999 user=pgctl dbname="+database)
 		if err == nil && len(missing) > 0 {
 			err = fmt.Errorf("%d rows are missing", len(missing))
 		}
 		return err
 	})
-	return errors.Join(err, r.exec(ctx, host, "runuser", "-u", "postgres", "--", programs+"pg_ctl", "-D", backup, "-m", "immediate", "stop"))
+	return errors.Join(err, r.exec(ctx, host, "runuser", "-u", "postgres", "--", pgBinDir+"pg_ctl", "-D", backupDir, "-m", "immediate", "stop"))
 }

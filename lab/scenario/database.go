@@ -11,13 +11,13 @@ import (
 )
 
 // exhaustConnections uses up max_connections for longer than it takes to fail over from a hung primary.
-func connectionsTaken(ctx context.Context, r *run) error {
-	c, err := r.crowd(ctx, 150)
+func exhaustConnections(ctx context.Context, r *run) error {
+	c, err := r.startClients(ctx, 150)
 	if err != nil {
 		return err
 	}
-	defer c.leave()
-	err = r.eventually(ctx, "a refused connection", func(context.Context) error {
+	defer c.stop()
+	err = r.poll(ctx, "a refused connection", func(context.Context) error {
 		if c.refused.Load() == 0 {
 			return fmt.Errorf("%d clients are connected", c.connected.Load())
 		}
@@ -30,55 +30,55 @@ func connectionsTaken(ctx context.Context, r *run) error {
 }
 
 // lockCatalog locks a system catalog for ten seconds, which blocks new connections.
-func catalogLocked(name string) fault {
+func lockCatalog(name string) fault {
 	return func(ctx context.Context, r *run) error {
-		_, err := r.sql(ctx, r.before.leader, "begin; lock table "+name+" in access exclusive mode; select pg_sleep(10); commit")
+		_, err := r.sql(ctx, r.before.primary, "begin; lock table "+name+" in access exclusive mode; select pg_sleep(10); commit")
 		if err != nil {
 			return err
 		}
-		return r.more(ctx)
+		return r.waitForWrites(ctx)
 	}
 }
 
 // killBackendTwice kills a backend on the primary, as the OOM killer would, and then one on its successor.
 // Only the first crash may cause a failover; otherwise one bad query would take down each instance in turn.
-func backendKilled(ctx context.Context, r *run) error {
+func killBackendTwice(ctx context.Context, r *run) error {
 	kill := func(m member) error {
 		err := r.exec(ctx, m.host, "pkill", "-KILL", "-n", "-f", "postgres: "+m.name+": "+user+" "+database+" ")
 		if err != nil {
 			return err
 		}
-		return r.more(ctx)
+		return r.waitForWrites(ctx)
 	}
-	if err := kill(r.before.leader); err != nil {
+	if err := kill(r.before.primary); err != nil {
 		return err
 	}
-	second, err := r.look(ctx)
+	second, err := r.observe(ctx)
 	if err != nil {
 		return err
 	}
-	if second.leader.incarnation == r.before.leader.incarnation {
+	if second.primary.incarnation == r.before.primary.incarnation {
 		return errors.New("the first crash did not cause a failover")
 	}
-	if err := errors.Join(r.WaitHealthy(ctx), kill(second.leader)); err != nil {
+	if err := errors.Join(r.WaitHealthy(ctx), kill(second.primary)); err != nil {
 		return err
 	}
-	third, err := r.look(ctx)
-	if err == nil && third.leader.incarnation != second.leader.incarnation {
-		err = fmt.Errorf("the second crash caused another failover, from %s to %s", second.leader.name, third.leader.name)
+	third, err := r.observe(ctx)
+	if err == nil && third.primary.incarnation != second.primary.incarnation {
+		err = fmt.Errorf("the second crash caused another failover, from %s to %s", second.primary.name, third.primary.name)
 	}
 	return err
 }
 
 // clearSyncStandbyNames disables synchronous replication with ALTER SYSTEM and expects pgctl to restore it.
-func namesCleared(ctx context.Context, r *run) error {
-	leader := r.before.leader
-	if _, err := r.sql(ctx, leader, "alter system set synchronous_standby_names = ''", "select pg_reload_conf()"); err != nil {
+func clearSyncStandbyNames(ctx context.Context, r *run) error {
+	primary := r.before.primary
+	if _, err := r.sql(ctx, primary, "alter system set synchronous_standby_names = ''", "select pg_reload_conf()"); err != nil {
 		return err
 	}
-	began := time.Now()
-	err := r.eventually(ctx, "synchronous_standby_names to be restored", func(ctx context.Context) error {
-		names, err := r.sql(ctx, leader, "show synchronous_standby_names")
+	start := time.Now()
+	err := r.poll(ctx, "synchronous_standby_names to be restored", func(ctx context.Context) error {
+		names, err := r.sql(ctx, primary, "show synchronous_standby_names")
 		if err == nil && !strings.Contains(names, "pgctl.") {
 			err = fmt.Errorf("the value is %q", names)
 		}
@@ -87,18 +87,18 @@ func namesCleared(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	r.say("synchronous_standby_names was restored within %.1f s", time.Since(began).Seconds())
-	return r.happened(ctx, "settings.guarded", "synchronous_standby_names")
+	r.logf("synchronous_standby_names was restored within %.1f s", time.Since(start).Seconds())
+	return r.waitForEvent(ctx, "settings.guarded", "synchronous_standby_names")
 }
 
 // promoteManually promotes a standby with pg_ctl, bypassing pgctl.
-func promotedByHand(ctx context.Context, r *run) error {
+func promoteManually(ctx context.Context, r *run) error {
 	m := r.before.standbys()[0]
 	data := fmt.Sprintf("/var/lib/pgctl/instances/%s/%s/pgdata", m.name, m.incarnation)
-	if err := r.exec(ctx, m.host, "runuser", "-u", "postgres", "--", programs+"pg_ctl", "promote", "-D", data); err != nil {
+	if err := r.exec(ctx, m.host, "runuser", "-u", "postgres", "--", pgBinDir+"pg_ctl", "promote", "-D", data); err != nil {
 		return err
 	}
-	if err := errors.Join(r.more(ctx), r.happened(ctx, "timeline.foreign", m.name)); err != nil {
+	if err := errors.Join(r.waitForWrites(ctx), r.waitForEvent(ctx, "timeline.foreign", m.name)); err != nil {
 		return err
 	}
 	return r.WaitHealthy(ctx)

@@ -16,37 +16,37 @@ import (
 )
 
 // clientsDir is where scripts/install-lab unpacks the JDBC driver and PgBouncer.
-const clientPrograms = "/var/cache/pgctl-lab/clients"
+const clientsDir = "/var/cache/pgctl-lab/clients"
 
 //go:embed Rows.java
-var rowsProgram []byte
+var jdbcClientSource []byte
 
 // losePrimaryWithJDBC powers off the primary while a JDBC client is writing.
-func jdbcWrites(ctx context.Context, r *run) error {
-	if _, err := r.sql(ctx, r.before.leader, "drop table if exists jdbc_rows", "create table jdbc_rows (id bigint)",
+func losePrimaryWithJDBC(ctx context.Context, r *run) error {
+	if _, err := r.sql(ctx, r.before.primary, "drop table if exists jdbc_rows", "create table jdbc_rows (id bigint)",
 		"alter table jdbc_rows owner to "+user); err != nil {
 		return err
 	}
-	program := filepath.Join(r.dir, "Rows.java")
+	binary := filepath.Join(r.dir, "Rows.java")
 	password, err1 := r.api.Password(ctx, r.cluster, user)
 	endpoints, err2 := r.api.Endpoints(ctx, r.cluster, api.Target{User: user, Database: database}, client.Read{})
-	if err := errors.Join(err1, err2, os.WriteFile(program, rowsProgram, 0o644)); err != nil {
+	if err := errors.Join(err1, err2, os.WriteFile(binary, jdbcClientSource, 0o644)); err != nil {
 		return err
 	}
 	running, cancel := context.WithCancel(ctx)
 	defer cancel()
-	java := r.Lab.ClientCommand(running, "java", "-cp", clientPrograms+"/usr/share/java/postgresql.jar", program,
+	java := r.Lab.ClientCommand(running, "java", "-cp", clientsDir+"/usr/share/java/postgresql.jar", binary,
 		endpoints.ReadWrite.JDBC+"&socketTimeout=3", user, password.Password)
-	var said strings.Builder
-	java.Stdout, java.Stderr = &said, &said
-	enough, err := java.StdinPipe()
+	var output strings.Builder
+	java.Stdout, java.Stderr = &output, &output
+	stdin, err := java.StdinPipe()
 	if err == nil {
 		err = java.Start()
 	}
 	if err != nil {
 		return err
 	}
-	for _, next := range []fault{jdbcGoesOn, leaderLost, jdbcGoesOn} {
+	for _, next := range []fault{waitForJDBCWrites, losePrimary, waitForJDBCWrites} {
 		if err == nil {
 			err = next(ctx, r)
 		}
@@ -54,22 +54,22 @@ func jdbcWrites(ctx context.Context, r *run) error {
 	if err != nil {
 		cancel()
 	} else {
-		_, err = fmt.Fprintln(enough)
+		_, err = fmt.Fprintln(stdin)
 	}
 	err = errors.Join(err, java.Wait())
-	r.say("JDBC: %s", said.String())
+	r.logf("JDBC: %s", output.String())
 	return err
 }
 
 // waitForJDBCWrites waits until the JDBC client has inserted more rows.
-func jdbcGoesOn(ctx context.Context, r *run) error {
+func waitForJDBCWrites(ctx context.Context, r *run) error {
 	from := -1
-	return r.eventually(ctx, "JDBC writes", func(ctx context.Context) error {
-		now, err := r.look(ctx)
+	return r.poll(ctx, "JDBC writes", func(ctx context.Context) error {
+		now, err := r.observe(ctx)
 		if err != nil {
 			return err
 		}
-		text, err := r.sql(ctx, now.leader, "select count(*) from jdbc_rows")
+		text, err := r.sql(ctx, now.primary, "select count(*) from jdbc_rows")
 		if err != nil {
 			return err
 		}

@@ -13,21 +13,21 @@ import (
 )
 
 // Record is the journal entry for one run of a scenario.
-type Run struct {
+type Record struct {
 	Fault      string
 	Load       Load
 	Ended      time.Time
 	Gap        time.Duration // longest time without an acknowledged row
 	Moved      bool          // an instance was promoted
 	Lost       int           // acknowledged rows that are missing
-	TwoWriters int           // pairs of instances that accepted writes concurrently
+	SplitBrain int           // pairs of instances that accepted writes concurrently
 	Failure    string        // empty if the run passed
 }
 
 // AppendResult adds r to the journal file, which collects results across test processes.
-func Note(journal string, load Load, r Result) error {
-	run := Run{
-		Fault: r.Name, Load: load, Ended: time.Now(), Gap: r.Gap, Moved: r.Moved, Lost: r.Lost, TwoWriters: len(r.TwoWriters),
+func AppendResult(journal string, load Load, r Result) error {
+	run := Record{
+		Fault: r.Name, Load: load, Ended: time.Now(), Gap: r.Gap, Moved: r.Moved, Lost: r.Lost, SplitBrain: len(r.SplitBrain),
 	}
 	if r.Failure != nil {
 		run.Failure = r.Failure.Error()
@@ -73,7 +73,7 @@ func Records[T any](path string) ([]T, error) {
 
 // Table formats records as the Markdown table in docs/benchmarks.md: for each scenario, the write gaps in
 // seconds under each load and how often the primary moved. Failures are listed below the table.
-func Table(all []Run) string {
+func Table(all []Record) string {
 	var faults []string
 	for _, s := range All() {
 		faults = append(faults, s.Name)
@@ -85,14 +85,14 @@ func Table(all []Run) string {
 	}
 	var text, failures strings.Builder
 	text.WriteString("| | idle | with pgbench | without writes | primary |\n|---|---|---|---|---|\n")
-	lost, two := 0, 0
+	lost, splitBrain := 0, 0
 	for _, fault := range faults {
 		gaps, runs, moved := map[Load][]string{}, 0, 0
 		for _, r := range all {
 			if r.Fault != fault {
 				continue
 			}
-			runs, lost, two = runs+1, lost+r.Lost, two+r.TwoWriters
+			runs, lost, splitBrain = runs+1, lost+r.Lost, splitBrain+r.SplitBrain
 			if r.Moved {
 				moved++
 			}
@@ -105,17 +105,17 @@ func Table(all []Run) string {
 		}
 		if runs > 0 {
 			fmt.Fprintf(&text, "| %s | %s | %s | %s | moved %d of %d |\n", fault, strings.Join(gaps[Idle], "; "),
-				strings.Join(gaps[Pgbench], "; "), strings.Join(gaps[Silence], "; "), moved, runs)
+				strings.Join(gaps[Pgbench], "; "), strings.Join(gaps[NoWrites], "; "), moved, runs)
 		}
 	}
-	fmt.Fprintf(&text, "\n%d runs, %d acknowledged rows lost, %d split brains.\n%s", len(all), lost, two, &failures)
+	fmt.Fprintf(&text, "\n%d runs, %d acknowledged rows lost, %d split brains.\n%s", len(all), lost, splitBrain, &failures)
 	return text.String()
 }
 
 // gap formats the write gap in seconds, or returns "ok" for a run without writes.
-func (r Run) gap() string {
+func (r Record) gap() string {
 	switch {
-	case r.Load == Silence:
+	case r.Load == NoWrites:
 		return "ok"
 	case r.Gap < time.Second:
 		return fmt.Sprintf("%.2f", r.Gap.Seconds())

@@ -10,19 +10,19 @@ import (
 	"github.com/pgctl/pgctl/lab/scenario"
 )
 
-func TestTableHasAllRunsOfItsJournal(t *testing.T) {
+func TestTableIncludesAllRecords(t *testing.T) {
 	journal := filepath.Join(t.TempDir(), "results")
 	note := func(load scenario.Load, r scenario.Result) {
 		t.Helper()
 		r.Name = "isolation of the primary"
-		if err := scenario.Note(journal, load, r); err != nil {
+		if err := scenario.AppendResult(journal, load, r); err != nil {
 			t.Fatal(err)
 		}
 	}
 	note(scenario.Idle, scenario.Result{Gap: 1640 * time.Millisecond, Moved: true})
 	note(scenario.Idle, scenario.Result{Gap: 70 * time.Millisecond})
 	note(scenario.Pgbench, scenario.Result{Gap: 2 * time.Second, Moved: true, Lost: 3, Failure: errors.New("3 acknowledged rows are lost")})
-	all, err := scenario.Records[scenario.Run](journal)
+	all, err := scenario.Records[scenario.Record](journal)
 	if err != nil {
 		t.Fatal(err)
 	}

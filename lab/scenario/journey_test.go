@@ -37,31 +37,31 @@ func TestJourney(t *testing.T) {
 		t.Skip("takes long and needs root: make lab-test runs it")
 	}
 	t.Parallel() // starts after TestScenarios, which is sensitive to timing
-	older := previous(t)
-	g, program := sixHosts(t)
-	w := newWorkstation(t, g, program)
-	w.strangers()
+	older := buildPreviousRelease(t)
+	g, binary := sixHosts(t)
+	w := newWorkstation(t, g, binary)
+	w.testUnreachableHosts()
 	list := w.write("hosts.yaml", hostList())
-	w.everywhere("true") // records the host keys
-	began := time.Now()
-	w.over("up", "-f", list, "--binary", older)
-	w.over("host", "add", addressOf("h6"), "--dc", "c", "--binary", older)
-	w.does("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
-	t.Logf("from six bare hosts to a cluster in %.1f s", time.Since(began).Seconds())
-	w.upgraded()
-	began = time.Now()
-	if out := w.over("up"); strings.Count(out, "nothing") != 6 {
+	w.shellAll("true") // records the host keys
+	start := time.Now()
+	w.mustRunSSH("up", "-f", list, "--binary", older)
+	w.mustRunSSH("host", "add", addressOf("h6"), "--dc", "c", "--binary", older)
+	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
+	t.Logf("from six bare hosts to a cluster in %.1f s", time.Since(start).Seconds())
+	w.testUpgrade()
+	start = time.Now()
+	if out := w.mustRunSSH("up"); strings.Count(out, "nothing") != 6 {
 		t.Errorf("second pgctl up made changes:\n%s", out)
 	}
-	t.Logf("pgctl up without changes: %.1f s", time.Since(began).Seconds())
+	t.Logf("pgctl up without changes: %.1f s", time.Since(start).Seconds())
 	mail := manifest("mail")
-	if _, ok := g.(labGround); ok {
-		mail = w.pooled(mail)
+	if _, ok := g.(containerTestbed); ok {
+		mail = w.testStoragePool(mail)
 	}
-	w.does("apply", "-f", w.write("more.yaml", manifest("bank")+"---\n"+mail), "--wait")
+	w.mustRun("apply", "-f", w.write("more.yaml", manifest("bank")+"---\n"+mail), "--wait")
 
 	const keysOf = "find /srv /var/lib/pgctl -name pgdata -prune -o -name server.key -exec sha256sum {} +"
-	servers, machines := w.everywhere(keysOf), w.everywhere("sha256sum </etc/pgctl/tls/host-key.pem | cut -d' ' -f1")
+	servers, machines := w.shellAll(keysOf), w.shellAll("sha256sum </etc/pgctl/tls/host-key.pem | cut -d' ' -f1")
 	for i, own := range machines {
 		if strings.Contains(servers[i], strings.TrimSpace(own)) {
 			t.Errorf("PostgreSQL on h%d uses the host's private key", i+1)
@@ -70,28 +70,28 @@ func TestJourney(t *testing.T) {
 	if !strings.Contains(servers[0], "server.key") { // h1 always runs an instance
 		t.Errorf("no server.key on h1: %q", servers[0])
 	}
-	w.centerLost()
-	w.replaced()
-	w.rebooted()
-	if lab, ok := g.(labGround); ok {
-		w.patched(filepath.Join(lab.Shared(), "newer"))
+	w.testDataCenterLoss()
+	w.testReplaceHost()
+	w.testRollingReboot()
+	if lab, ok := g.(containerTestbed); ok {
+		w.testPostgresUpgrade(filepath.Join(lab.Shared(), "newer"))
 	}
 
 	for _, cluster := range []string{"mail", "shop", "bank"} {
-		w.does("delete", cluster, "--yes", cluster, "--wait", "--keep", "1s")
-		if _, ok := g.(labGround); ok && cluster == "mail" { // mail needs the storage pool on h1
-			w.removed()
+		w.mustRun("delete", cluster, "--yes", cluster, "--wait", "--keep", "1s")
+		if _, ok := g.(containerTestbed); ok && cluster == "mail" { // mail needs the storage pool on h1
+			w.testRemoveServer()
 		}
 	}
 	// grep fails once nothing is left, and the pool directory does not exist on every testbed.
 	const listInstances = "ls /srv/pgctl/instances " + pool + "/instances 2>/dev/null | grep -- - || true"
 	w.poll(time.Minute, "the data of deleted clusters to be removed", func() error {
-		if left := w.on("h3", listInstances); left != "" {
+		if left := w.shell("h3", listInstances); left != "" {
 			return fmt.Errorf("h3 still has %s", left)
 		}
 		return nil
 	})
-	if out := w.does("status"); strings.Contains(out, "leads") {
+	if out := w.mustRun("status"); strings.Contains(out, "leads") {
 		t.Errorf("a deleted cluster still has a primary:\n%s", out)
 	}
 }
@@ -106,15 +106,15 @@ func poolList() string {
 }
 
 // testStoragePool adds the pool and creates a cluster in it. It returns the modified manifest.
-func (w *workstation) pooled(manifest string) string {
+func (w *workstation) testStoragePool(manifest string) string {
 	w.Helper()
-	if out := w.over("up", "-f", w.write("pools.yaml", poolList())); strings.Count(out, "nothing") != 3 {
+	if out := w.mustRunSSH("up", "-f", w.write("pools.yaml", poolList())); strings.Count(out, "nothing") != 3 {
 		w.Errorf("want changes on three of six hosts:\n%s", out)
 	}
 	manifest = strings.Replace(manifest, "size: 1Gi", "size: 1Gi, storageClass: big", 1)
-	w.does("apply", "-f", w.write("mail.yaml", manifest), "--wait")
+	w.mustRun("apply", "-f", w.write("mail.yaml", manifest), "--wait")
 	for _, h := range []string{"h1", "h3", "h5"} {
-		if found := w.on(h, "ls "+pool+"/instances; ls /srv/pgctl/instances"); !strings.HasPrefix(found, "mail-") || strings.Count(found, "mail-") != 1 {
+		if found := w.shell(h, "ls "+pool+"/instances; ls /srv/pgctl/instances"); !strings.HasPrefix(found, "mail-") || strings.Count(found, "mail-") != 1 {
 			w.Errorf("%s has %s", h, found)
 		}
 	}
@@ -123,7 +123,7 @@ func (w *workstation) pooled(manifest string) string {
 
 // testUnreachableHosts checks that pgctl up changes no host if a host key is unknown or a host is
 // unreachable.
-func (w *workstation) strangers() {
+func (w *workstation) testUnreachableHosts() {
 	w.Helper()
 	list := hostList() + "  - {name: h7, address: 10.77.3.99, ssh: {address: 10.77.3.11, port: 1}}\n"
 	args := []string{
@@ -132,18 +132,18 @@ func (w *workstation) strangers() {
 	if out, err := w.run(args...); err == nil || !strings.Contains(out, "its key") && !strings.Contains(out, "is not known") {
 		w.Errorf("unknown host keys: %v\n%s", err, out)
 	}
-	w.everywhere("true")
+	w.shellAll("true")
 	if out, err := w.run(args...); err == nil || !strings.Contains(out, "h7: no SSH connection to 10.77.3.11:1") {
 		w.Errorf("unreachable host: %v\n%s", err, out)
 	}
-	if left := w.on("h1", "ls -d /etc/pgctl /usr/bin/pgctl 2>/dev/null || true"); left != "" {
+	if left := w.shell("h1", "ls -d /etc/pgctl /usr/bin/pgctl 2>/dev/null || true"); left != "" {
 		w.Errorf("h1 was changed although h7 is unreachable: %s", left)
 	}
 }
 
-func (w *workstation) centerLost() {
+func (w *workstation) testDataCenterLoss() {
 	w.Helper()
-	shop, bank := w.writes("shop"), w.writes("bank")
+	shop, bank := w.startWriter("shop"), w.startWriter("bank")
 	if err := w.Power(w.Context(), false, "h1", "h2"); err != nil {
 		w.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func (w *workstation) centerLost() {
 	if err := w.Power(w.Context(), true, "h1", "h2"); err != nil {
 		w.Fatal(err)
 	}
-	w.healthy()
+	w.waitHealthy()
 	for cluster, report := range map[string]time.Duration{"shop": shop().LongestGap, "bank": bank().LongestGap} {
 		w.Logf("data center outage: writes to %s paused for %s", cluster, report.Round(time.Millisecond))
 		if report > 20*time.Second {
@@ -161,7 +161,7 @@ func (w *workstation) centerLost() {
 }
 
 // waitHealthy waits until all clusters are healthy.
-func (w *workstation) healthy() {
+func (w *workstation) waitHealthy() {
 	w.Helper()
 	w.poll(3*time.Minute, "all clusters to become healthy", func() error {
 		if out, err := w.run("status"); err != nil {
@@ -172,58 +172,58 @@ func (w *workstation) healthy() {
 }
 
 // testReplaceHost wipes h6 and sets it up again under the same name and address.
-func (w *workstation) replaced() {
+func (w *workstation) testReplaceHost() {
 	w.Helper()
-	w.on("h6", `systemctl disable --now pgctl pgctl-guard; systemctl stop 'pgctl-postgres@*'
+	w.shell("h6", `systemctl disable --now pgctl pgctl-guard; systemctl stop 'pgctl-postgres@*'
 		pkill -KILL -x postgres; sleep 0.2
 		rm -rf /etc/pgctl /var/lib/pgctl/* /usr/bin/pgctl* /run/pgctl /etc/systemd/system/pgctl*
 		systemctl daemon-reload`)
-	w.over("host", "replace", "h6")
-	w.healthy()
+	w.mustRunSSH("host", "replace", "h6")
+	w.waitHealthy()
 }
 
 // testUpgrade upgrades pgctl, rolls back and upgrades again. Neither PostgreSQL nor its clients may be
 // affected.
-func (w *workstation) upgraded() {
+func (w *workstation) testUpgrade() {
 	w.Helper()
-	const program, servers = "sha256sum </usr/bin/pgctl", "pgrep -x postgres -P 1 | sort"
-	before, running, noticed := w.everywhere(program), w.everywhere(servers), w.writes("shop")
-	w.over("upgrade")
-	next := w.everywhere(program)
+	const binary, servers = "sha256sum </usr/bin/pgctl", "pgrep -x postgres -P 1 | sort"
+	before, running, stopWriter := w.shellAll(binary), w.shellAll(servers), w.startWriter("shop")
+	w.mustRunSSH("upgrade")
+	next := w.shellAll(binary)
 	for i, now := range next {
 		if now == before[i] {
 			w.Errorf("the binary on h%d was not replaced", i+1)
 		}
 	}
-	w.over("upgrade", "--rollback")
-	if now := w.everywhere(program); now != before {
+	w.mustRunSSH("upgrade", "--rollback")
+	if now := w.shellAll(binary); now != before {
 		w.Errorf("the binary was not rolled back on all hosts: %s", now)
 	}
-	w.over("upgrade")
-	if now := w.everywhere(program); now != next {
+	w.mustRunSSH("upgrade")
+	if now := w.shellAll(binary); now != next {
 		w.Errorf("the second upgrade did not replace all binaries: %s", now)
 	}
-	if now := w.everywhere(servers); now != running {
+	if now := w.shellAll(servers); now != running {
 		w.Errorf("postmaster PIDs changed from %q to %q", running, now)
 	}
-	report := noticed()
+	report := stopWriter()
 	w.Logf("upgrade, rollback, upgrade: writes paused for %s, %d rows, %d failed", report.LongestGap.Round(time.Millisecond), report.Acknowledged, report.Unknown)
 	if report.LongestGap > 3*time.Second || report.Unknown > 0 {
 		w.Errorf("the upgrade disrupted writes: %+v", report)
 	}
 }
 
-func (w *workstation) rebooted() {
+func (w *workstation) testRollingReboot() {
 	w.Helper()
 	const boot = "cat /proc/sys/kernel/random/boot_id"
-	before, noticed := w.everywhere(boot), w.writes("shop")
-	w.over("host", "reboot", "h1", "h2", "h3", "h4", "h5", "h6")
-	report := noticed()
+	before, stopWriter := w.shellAll(boot), w.startWriter("shop")
+	w.mustRunSSH("host", "reboot", "h1", "h2", "h3", "h4", "h5", "h6")
+	report := stopWriter()
 	w.Logf("six hosts rebooted: writes paused for %s", report.LongestGap.Round(time.Millisecond))
 	if report.LongestGap > 10*time.Second {
 		w.Errorf("writes paused for %s", report.LongestGap)
 	}
-	for i, now := range w.everywhere(boot) {
+	for i, now := range w.shellAll(boot) {
 		if now == before[i] {
 			w.Errorf("h%d did not reboot", i+1)
 		}
@@ -232,7 +232,7 @@ func (w *workstation) rebooted() {
 
 // testPostgresUpgrade upgrades the PostgreSQL package on all hosts. No newer package exists, so it repacks
 // the current one with a higher version into an APT repository in the shared directory dir.
-func (w *workstation) patched(folder string) {
+func (w *workstation) testPostgresUpgrade(dir string) {
 	w.Helper()
 	const repository = `mkdir "$1" && cd "$1" && apt-get -q download postgresql-15 &&
 		dpkg-deb -R postgresql-15_*.deb new &&
@@ -240,20 +240,20 @@ func (w *workstation) patched(folder string) {
 			dpkg-deb -f newer.deb && echo "Filename: ./newer.deb
 Size: $(stat -c %s newer.deb)
 SHA256: $(sha256sum <newer.deb | cut -d' ' -f1)"; } >Packages`
-	if out, err := exec.CommandContext(w.Context(), "sh", "-c", repository, "sh", folder).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(w.Context(), "sh", "-c", repository, "sh", dir).CombinedOutput(); err != nil {
 		w.Fatalf("%v: %s", err, out)
 	}
-	w.everywhere("rm -rf /etc/apt/sources.list.d/* && " +
+	w.shellAll("rm -rf /etc/apt/sources.list.d/* && " +
 		"echo 'deb [trusted=yes] file:" + hosts.SharedMount + "/newer ./' >/etc/apt/sources.list")
-	noticed := w.writes("shop")
-	w.over("upgrade", "--postgres")
-	report := noticed()
+	stopWriter := w.startWriter("shop")
+	w.mustRunSSH("upgrade", "--postgres")
+	report := stopWriter()
 	w.Logf("PostgreSQL upgrade: writes paused for %s", report.LongestGap.Round(time.Millisecond))
 	if report.LongestGap > 10*time.Second {
 		w.Errorf("writes paused for %s", report.LongestGap)
 	}
 	const running = "dpkg-query -W postgresql-15; for p in $(pgrep -x postgres -P 1); do readlink /proc/$p/exe; done"
-	for i, now := range w.everywhere(running) {
+	for i, now := range w.shellAll(running) {
 		if !strings.Contains(now, "+newer") || strings.Contains(now, "(deleted)") {
 			w.Errorf("h%d does not run the new package: %s", i+1, now)
 		}
@@ -262,33 +262,33 @@ SHA256: $(sha256sum <newer.deb | cut -d' ' -f1)"; } >Packages`
 
 // testRemoveServer drains and removes a Raft server. On leaving the Raft group, its daemon must delete the
 // secret key and keep running.
-func (w *workstation) removed() {
+func (w *workstation) testRemoveServer() {
 	w.Helper()
 	const left = "systemctl show -p NRestarts -p ActiveState --value pgctl; " +
 		"find /etc/pgctl /srv/pgctl -maxdepth 1 -name secret.key"
-	before := w.on("h1", left)
-	w.does("settings", "set", "servers.patience", "5s") // uptime required of a new voter
-	w.does("host", "drain", "h1", "--wait")
+	before := w.shell("h1", left)
+	w.mustRun("settings", "set", "servers.patience", "5s") // uptime required of a new voter
+	w.mustRun("host", "drain", "h1", "--wait")
 	w.poll(time.Minute, "h1 to delete the secret key", func() error {
-		if out := w.on("h1", left); strings.Contains(out, "secret.key") {
+		if out := w.shell("h1", left); strings.Contains(out, "secret.key") {
 			return fmt.Errorf("found %q", out)
 		}
 		return nil
 	})
 	time.Sleep(time.Second)
-	if now := w.on("h1", left); !strings.Contains(before, "secret.key") || !strings.HasPrefix(before, now) {
+	if now := w.shell("h1", left); !strings.Contains(before, "secret.key") || !strings.HasPrefix(before, now) {
 		w.Errorf("want the key deleted without a daemon restart: before %q, after %q", before, now)
 	}
-	w.on("h1", "systemctl disable --now pgctl pgctl-guard")
+	w.shell("h1", "systemctl disable --now pgctl pgctl-guard")
 	w.poll(time.Minute, "h1 to be removed", func() error {
 		_, err := w.run("host", "remove", "h1")
 		return err
 	})
 	list := strings.Replace(poolList(), "  - {name: h1,", "  # {name: h1,", 1)
-	if out := w.over("up", "-f", w.write("five.yaml", list)); strings.Count(out, "nothing") != 5 {
+	if out := w.mustRunSSH("up", "-f", w.write("five.yaml", list)); strings.Count(out, "nothing") != 5 {
 		w.Errorf("pgctl up made changes after h1 was removed:\n%s", out)
 	}
-	if out := w.over("upgrade"); !strings.Contains(out, "nothing to do") { // uses the last hosts file
+	if out := w.mustRunSSH("upgrade"); !strings.Contains(out, "nothing to do") { // uses the last hosts file
 		w.Errorf("upgrade of up-to-date hosts:\n%s", out)
 	}
 }

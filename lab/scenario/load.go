@@ -13,37 +13,37 @@ type Load string
 
 // Supported loads.
 const (
-	Idle    Load = "idle"    // only the verifying writer
-	Pgbench Load = "pgbench" // the writer and pgbench
-	Silence Load = "none"    // the writer is paused
+	Idle     Load = "idle"    // only the verifying writer
+	Pgbench  Load = "pgbench" // the writer and pgbench
+	NoWrites Load = "none"    // the writer is paused
 )
 
 // Supports reports whether s can run under l. Without writes, a scenario can only verify that the primary
 // stays.
-func (l Load) Fits(s Scenario) bool { return l != Silence || s.Stays }
+func (l Load) Supports(s Scenario) bool { return l != NoWrites || s.NoFailover }
 
 // startWorkload starts the background load and the scenario's proxy, if any. It returns the DSN for the
 // writer and a function that stops both.
-func (r *run) surround(ctx context.Context, s Scenario) (dsn string, end func(), err error) {
+func (r *run) startWorkload(ctx context.Context, s Scenario) (dsn string, end func(), err error) {
 	dsn, err = r.DSN(ctx)
 	if err != nil {
 		return "", nil, err
 	}
-	relieve, err := r.bench(ctx, dsn)
-	if err != nil || s.through == nil {
-		return dsn, relieve, err
+	stopLoad, err := r.startPgbench(ctx, dsn)
+	if err != nil || s.proxy == nil {
+		return dsn, stopLoad, err
 	}
-	dsn, leave, err := s.through(ctx, r)
+	dsn, stopProxy, err := s.proxy(ctx, r)
 	if err != nil {
-		relieve()
+		stopLoad()
 		return "", nil, err
 	}
-	return dsn, func() { leave(); relieve() }, nil
+	return dsn, func() { stopProxy(); stopLoad() }, nil
 }
 
 // startPgbench runs pgbench until end is called, if the load is Pgbench. pgbench exits when a failover breaks
 // its sessions, so it is restarted in a loop.
-func (r *run) bench(ctx context.Context, dsn string) (end func(), err error) {
+func (r *run) startPgbench(ctx context.Context, dsn string) (end func(), err error) {
 	if r.Load != Pgbench {
 		return func() {}, nil
 	}

@@ -11,32 +11,32 @@ import (
 
 // createTablespace crashes all standbys by making them replay CREATE TABLESPACE for a directory that exists
 // only on the primary's host.
-func tablespaceMade(ctx context.Context, r *run) error {
+func createTablespace(ctx context.Context, r *run) error {
 	dir := fmt.Sprintf("/var/lib/postgresql/space-%d", r.before.detail.Index)
-	if err := r.exec(ctx, r.leaderHost(), "install", "-d", "-o", "postgres", dir); err != nil {
+	if err := r.exec(ctx, r.primaryHost(), "install", "-d", "-o", "postgres", dir); err != nil {
 		return err
 	}
-	if _, err := r.sql(ctx, r.before.leader, "create tablespace space location '"+dir+"'"); err != nil {
+	if _, err := r.sql(ctx, r.before.primary, "create tablespace space location '"+dir+"'"); err != nil {
 		return err
 	}
-	if err := errors.Join(r.happened(ctx, "tablespace.created", dir), r.more(ctx), r.WaitHealthy(ctx)); err != nil {
+	if err := errors.Join(r.waitForEvent(ctx, "tablespace.created", dir), r.waitForWrites(ctx), r.WaitHealthy(ctx)); err != nil {
 		return err
 	}
-	_, err := r.sql(ctx, r.before.leader, "drop tablespace space")
+	_, err := r.sql(ctx, r.before.primary, "drop tablespace space")
 	return err
 }
 
 // pauseReplay pauses WAL replay on one standby and powers off the primary. The new primary must not wait for
 // that standby.
-func replayPaused(ctx context.Context, r *run) error {
+func pauseReplay(ctx context.Context, r *run) error {
 	m := r.before.standbys()[0]
 	if _, err := r.sql(ctx, m, "select pg_wal_replay_pause()"); err != nil {
 		return err
 	}
-	if err := errors.Join(r.happened(ctx, "standby.impaired", "paused"), r.happened(ctx, "standby.removed", m.name)); err != nil {
+	if err := errors.Join(r.waitForEvent(ctx, "standby.impaired", "paused"), r.waitForEvent(ctx, "standby.removed", m.name)); err != nil {
 		return err
 	}
-	if err := leaderLost(ctx, r); err != nil {
+	if err := losePrimary(ctx, r); err != nil {
 		return err
 	}
 	_, err := r.sql(ctx, m, "select pg_wal_replay_resume() where pg_is_in_recovery()") // it may have been promoted
@@ -45,16 +45,16 @@ func replayPaused(ctx context.Context, r *run) error {
 
 // sendInvalidRequests checks that invalid maintenance requests are refused and that an event gives the
 // reason.
-func ordersRefused(ctx context.Context, r *run) error {
+func sendInvalidRequests(ctx context.Context, r *run) error {
 	past := time.Now().Add(-time.Hour)
 	_, unknown := r.api.Switchover(ctx, r.cluster, "unknown")
 	_, healthy := r.api.Failover(ctx, r.cluster, api.Move{To: r.before.standbys()[0].name})
 	_, late := r.api.Order(ctx, r.cluster, api.Order{Do: api.OrderSwitchover, At: &past})
-	for why, refusal := range map[string]error{"has no instance": unknown, "is not known to have failed": healthy, "is over": late} {
+	for reason, refusal := range map[string]error{"has no instance": unknown, "is not known to have failed": healthy, "is over": late} {
 		if refusal == nil {
-			return fmt.Errorf("request succeeded, want refusal %q", why)
+			return fmt.Errorf("request succeeded, want refusal %q", reason)
 		}
-		if err := r.happened(ctx, "request.refused", why); err != nil {
+		if err := r.waitForEvent(ctx, "request.refused", reason); err != nil {
 			return err
 		}
 	}

@@ -21,50 +21,50 @@ func TestPackage(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
 		t.Skip("needs root: make lab-test runs it")
 	}
-	needsLab(t)
+	requireLab(t)
 	t.Parallel()
-	lab, program := up(t, hosts.Config{Name: "pgctl-deb", Sites: []int{2, 2}, Bare: true})
-	admit(t, lab)
-	w := newWorkstation(t, labGround{lab}, program)
-	packaged(t, filepath.Join(lab.Shared(), "pgctl.deb"))
+	lab, binary := startLab(t, hosts.Config{Name: "pgctl-deb", Sites: []int{2, 2}, Bare: true})
+	createAdmin(t, lab)
+	w := newWorkstation(t, containerTestbed{lab}, binary)
+	buildPackage(t, filepath.Join(lab.Shared(), "pgctl.deb"))
 	for n := range 3 {
-		w.on(fmt.Sprint("h", n+1), "dpkg -i "+hosts.SharedMount+"/pgctl.deb")
+		w.shell(fmt.Sprint("h", n+1), "dpkg -i "+hosts.SharedMount+"/pgctl.deb")
 	}
 
 	const home = "export HOME=/root; "
-	said := w.on("h1", home+"echo correct horse >phrase; pgctl init --dc a --yes --passphrase-file phrase </dev/null")
-	found := regexp.MustCompile(`pgctl join (\S+ --ca-fingerprint \w+)`).FindStringSubmatch(said)
+	output := w.shell("h1", home+"echo correct horse >phrase; pgctl init --dc a --yes --passphrase-file phrase </dev/null")
+	found := regexp.MustCompile(`pgctl join (\S+ --ca-fingerprint \w+)`).FindStringSubmatch(output)
 	if found == nil {
-		t.Fatalf("pgctl init printed no join command:\n%s", said)
+		t.Fatalf("pgctl init printed no join command:\n%s", output)
 	}
-	token := strings.TrimSpace(w.on("h1", home+"pgctl token create join --role admin --expires 1h 2>/dev/null"))
+	token := strings.TrimSpace(w.shell("h1", home+"pgctl token create join --role admin --expires 1h 2>/dev/null"))
 	join := func(dc, token string) string {
 		return "echo " + token + " | pgctl join " + found[1] + " --dc " + dc + " --yes 2>&1"
 	}
-	if out := w.on("h2", join("a", "pgctl_wrong")+" || test -e /etc/pgctl || echo untouched"); !strings.Contains(out, "this token is not known") || !strings.Contains(out, "untouched") {
+	if out := w.shell("h2", join("a", "pgctl_wrong")+" || test -e /etc/pgctl || echo untouched"); !strings.Contains(out, "this token is not known") || !strings.Contains(out, "untouched") {
 		t.Errorf("with a wrong token:\n%s", out)
 	}
-	w.on("h2", join("a", token))
-	w.on("h3", join("b", token))
-	if out := w.on("h3", join("b", token)); !strings.Contains(out, "already") {
+	w.shell("h2", join("a", token))
+	w.shell("h3", join("b", token))
+	if out := w.shell("h3", join("b", token)); !strings.Contains(out, "already") {
 		t.Errorf("second join:\n%s", out)
 	}
 
-	w.on("h1", home+"pgctl apply -f - --wait <<'END'\n"+manifest("shop")+"END\n")
+	w.shell("h1", home+"pgctl apply -f - --wait <<'END'\n"+manifest("shop")+"END\n")
 	w.poll(time.Minute, "three Raft servers", func() error {
-		out := w.on("h1", home+"pgctl servers")
+		out := w.shell("h1", home+"pgctl servers")
 		if !strings.Contains(out, "h1") || !strings.Contains(out, "h2") || !strings.Contains(out, "h3") {
 			return fmt.Errorf("pgctl servers printed:\n%s", out)
 		}
 		return nil
 	})
-	if left := w.on("h1", "find /etc/systemd/system -name 'pgctl*.service' -type f"); left != "" {
+	if left := w.shell("h1", "find /etc/systemd/system -name 'pgctl*.service' -type f"); left != "" {
 		t.Errorf("the units of the package are overridden: %s", left)
 	}
 }
 
 // buildPackage builds the Debian package for this architecture and copies it to path.
-func packaged(t *testing.T, path string) {
+func buildPackage(t *testing.T, path string) {
 	t.Helper()
 	build := exec.CommandContext(t.Context(), "../../scripts/packages")
 	build.Env = append(os.Environ(), "ARCHS="+runtime.GOARCH, "VERSION=0.0.0+test")
@@ -76,14 +76,14 @@ func packaged(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 	defer built.Close()
-	there, err := os.Create(path)
+	dst, err := os.Create(path)
 	if err == nil {
-		_, err = io.Copy(there, built)
+		_, err = io.Copy(dst, built)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := there.Close(); err != nil {
+	if err := dst.Close(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -31,7 +31,7 @@ tcp_user_timeout = 5000
 // pgbouncer starts PgBouncer and the script that points it at the primary. Both run in the client network
 // namespace until end is called.
 func pgbouncer(ctx context.Context, r *run) (dsn string, end func(), err error) {
-	dir, err := r.poolerFiles(ctx)
+	dir, err := r.writePoolerFiles(ctx)
 	if err != nil {
 		return "", nil, err
 	}
@@ -52,19 +52,19 @@ func pgbouncer(ctx context.Context, r *run) (dsn string, end func(), err error) 
 		}
 		return err
 	}
-	ask := []string{"sh", dir + "/pgbouncer-leader", r.cluster, database, dir + "/leader.ini"}
+	follower := []string{"sh", dir + "/pgbouncer-leader", r.cluster, database, dir + "/leader.ini"}
 	for _, h := range r.servers() {
-		ask = append(ask, h.Address.String()+":7436")
+		follower = append(follower, h.Address.String()+":7436")
 	}
-	err = start("RELOAD=pkill -HUP -F "+dir+"/pid", ask...)
+	err = start("RELOAD=pkill -HUP -F "+dir+"/pid", follower...)
 	if err == nil {
-		err = r.eventually(ctx, "leader.ini", func(context.Context) error {
+		err = r.poll(ctx, "leader.ini", func(context.Context) error {
 			_, err := os.Stat(dir + "/leader.ini")
 			return err
 		})
 	}
 	if err == nil {
-		err = start("LD_LIBRARY_PATH="+clientPrograms+"/libs", clientPrograms+"/usr/sbin/pgbouncer", "-u", "postgres", dir+"/pgbouncer.ini")
+		err = start("LD_LIBRARY_PATH="+clientsDir+"/libs", clientsDir+"/usr/sbin/pgbouncer", "-u", "postgres", dir+"/pgbouncer.ini")
 	}
 	if err != nil {
 		end()
@@ -75,7 +75,7 @@ func pgbouncer(ctx context.Context, r *run) (dsn string, end func(), err error) 
 
 // writePoolerFiles writes PgBouncer's configuration. The directory is world-writable because PgBouncer does
 // not run as root.
-func (r *run) poolerFiles(ctx context.Context) (dir string, err error) {
+func (r *run) writePoolerFiles(ctx context.Context) (dir string, err error) {
 	dir = filepath.Join(r.dir, "pgbouncer")
 	password, err1 := r.api.Password(ctx, r.cluster, user)
 	follow, err2 := packaging.Files.ReadFile("pgbouncer-leader")

@@ -9,14 +9,14 @@ import (
 )
 
 // unlimitedReplayDelay lets standby queries block WAL replay indefinitely.
-const patientReplay = "{max_standby_streaming_delay: -1}"
+const unlimitedReplayDelay = "{max_standby_streaming_delay: -1}"
 
 // blockReplay blocks WAL replay on both standbys with a lock conflict, writes the given amount of WAL and
 // then powers off the primary.
-func replayBlocked(megabytes int) fault {
+func blockReplay(megabytes int) fault {
 	return func(ctx context.Context, r *run) error {
 		for _, m := range r.before.standbys() {
-			if err := r.occupy(ctx, m, "select count(*) from pgctl_writer"); err != nil {
+			if err := r.holdTransaction(ctx, m, "select count(*) from pgctl_writer"); err != nil {
 				return err
 			}
 		}
@@ -24,12 +24,12 @@ func replayBlocked(megabytes int) fault {
 		for range megabytes / 64 {
 			work = append(work, "truncate backlog", "insert into backlog select g, repeat(md5(g::text), 32) from generate_series(1, 60000) g")
 		}
-		if _, err := r.sql(ctx, r.before.leader, work...); err != nil {
+		if _, err := r.sql(ctx, r.before.primary, work...); err != nil {
 			return err
 		}
 		for _, m := range r.before.standbys() {
 			var behind string
-			if err := r.eventually(ctx, m.name+" to stop replaying", func(ctx context.Context) (err error) {
+			if err := r.poll(ctx, m.name+" to stop replaying", func(ctx context.Context) (err error) {
 				behind, err = r.sql(ctx, m,
 					"select pg_size_pretty(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn()) "+
 						"from pg_stat_activity where backend_type = 'startup' and wait_event_type = 'Lock'")
@@ -40,56 +40,56 @@ func replayBlocked(megabytes int) fault {
 			}); err != nil {
 				return err
 			}
-			r.say("%s has %s left to replay", m.name, behind)
+			r.logf("%s has %s left to replay", m.name, behind)
 		}
-		return leaderLost(ctx, r)
+		return losePrimary(ctx, r)
 	}
 }
 
 // invalidateSlot keeps a standby powered off until the primary has removed WAL that it needs. The standby
 // must be reinitialized.
-func slotLost(ctx context.Context, r *run) error {
-	away := r.before.standbys()[0]
-	if err := r.lose(ctx, away.host); err != nil {
+func invalidateSlot(ctx context.Context, r *run) error {
+	standby := r.before.standbys()[0]
+	if err := r.powerOff(ctx, standby.host); err != nil {
 		return err
 	}
-	if err := r.more(ctx); err != nil {
+	if err := r.waitForWrites(ctx); err != nil {
 		return err
 	}
 	for range 288 { // 4 MB segments; exceeds max_slot_wal_keep_size, 1/8 of the disk
-		if _, err := r.sql(ctx, r.before.leader, "select pg_logical_emit_message(true, 'lab', '')", "select pg_switch_wal()"); err != nil {
+		if _, err := r.sql(ctx, r.before.primary, "select pg_logical_emit_message(true, 'lab', '')", "select pg_switch_wal()"); err != nil {
 			return err
 		}
 	}
-	if _, err := r.sql(ctx, r.before.leader, "checkpoint"); err != nil { // removes the segments
+	if _, err := r.sql(ctx, r.before.primary, "checkpoint"); err != nil { // removes the segments
 		return err
 	}
-	if err := errors.Join(r.power(ctx, away.host), r.WaitHealthy(ctx)); err != nil {
+	if err := errors.Join(r.powerOn(ctx, standby.host), r.WaitHealthy(ctx)); err != nil {
 		return err
 	}
-	now, err := r.look(ctx)
+	now, err := r.observe(ctx)
 	if err != nil {
 		return err
 	}
 	for _, m := range now.members {
-		if m.incarnation == away.incarnation {
+		if m.incarnation == standby.incarnation {
 			return fmt.Errorf("%s was not reinitialized", m.name)
 		}
 	}
-	return r.happened(ctx, "data.refused", away.name+" cannot use the data directory of incarnation "+string(away.incarnation))
+	return r.waitForEvent(ctx, "data.refused", standby.name+" cannot use the data directory of incarnation "+string(standby.incarnation))
 }
 
 // cancelCommits cancels the synchronous replication wait of commits on a partitioned primary, then powers it
 // off. Such commits succeed with a warning and are lost in the failover, which is the documented exception to
 // durability.
-func commitsCancelled(ctx context.Context, r *run) error {
+func cancelCommits(ctx context.Context, r *run) error {
 	const enough = 20
 	others := append(r.standbyHosts(), r.servers()...)
-	if err := r.Lab.Cut(ctx, r.leaderHost(), others, hosts.BothWays, hosts.Ports{}); err != nil {
+	if err := r.Lab.Cut(ctx, r.primaryHost(), others, hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
 	}
-	err := r.eventually(ctx, "commits to succeed with a warning", func(ctx context.Context) error {
-		_, err := r.sql(ctx, r.before.leader, "select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'")
+	err := r.poll(ctx, "commits to succeed with a warning", func(ctx context.Context) error {
+		_, err := r.sql(ctx, r.before.primary, "select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'")
 		if n := r.client.Report().Warned; err == nil && n < enough {
 			err = fmt.Errorf("only %d warnings", n)
 		}
@@ -98,5 +98,5 @@ func commitsCancelled(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	return leaderLost(ctx, r)
+	return losePrimary(ctx, r)
 }

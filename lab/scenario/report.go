@@ -14,23 +14,23 @@ import (
 )
 
 // Summary formats r as one line.
-func Row(r Result) string {
-	moved, two, verdict := "stayed", "never", "ok"
+func Summary(r Result) string {
+	moved, splitBrain, verdict := "stayed", "never", "ok"
 	if r.Moved {
 		moved = "moved"
 	}
-	if len(r.TwoWriters) > 0 {
-		two = "YES"
+	if len(r.SplitBrain) > 0 {
+		splitBrain = "YES"
 	}
 	if r.Failure != nil {
 		verdict = "FAILED"
 	}
 	return fmt.Sprintf("%s, gap %.2f s, %d rows, lost %d, unknown %d, split brain %s, primary %s, took %.0f s, %s",
-		r.Name, r.Gap.Seconds(), r.Acknowledged, r.Lost, r.Unknown, two, moved, r.Took.Seconds(), verdict)
+		r.Name, r.Gap.Seconds(), r.Acknowledged, r.Lost, r.Unknown, splitBrain, moved, r.Duration.Seconds(), verdict)
 }
 
 // collectDiagnostics saves events, cluster state, and the daemon and PostgreSQL logs of every host in dir.
-func (w *World) evidence(ctx context.Context, dir string) error {
+func (env *Env) collectDiagnostics(ctx context.Context, dir string) error {
 	failures := []error{os.MkdirAll(dir, 0o755)}
 	keep := func(name string, text []byte, err error) {
 		if err != nil {
@@ -38,30 +38,30 @@ func (w *World) evidence(ctx context.Context, dir string) error {
 		}
 		failures = append(failures, os.WriteFile(filepath.Join(dir, name), text, 0o644))
 	}
-	limited, cancel := context.WithTimeout(ctx, 5*time.Second)
-	events, err := w.api.Events(limited, w.cluster, 0)
+	timeoutCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	events, err := env.api.Events(timeoutCtx, env.cluster, 0)
 	var lines strings.Builder
 	for _, e := range events.Events {
 		line, _ := json.Marshal(e)
 		lines.Write(append(line, '\n'))
 	}
 	keep("events", []byte(lines.String()), err)
-	view, err := w.api.View(limited, w.cluster)
+	view, err := env.api.View(timeoutCtx, env.cluster)
 	keep("view.json", view, err)
-	status, err := w.api.Status(limited, w.cluster, client.Read{})
+	status, err := env.api.Status(timeoutCtx, env.cluster, client.Read{})
 	text, _ := json.MarshalIndent(status, "", "  ")
 	keep("status.json", text, err)
 	cancel()
-	for _, h := range w.Lab.Hosts() {
-		if !w.Lab.Runs(h) {
+	for _, h := range env.Lab.Hosts() {
+		if !env.Lab.Runs(h) {
 			keep(h.Name+".log", nil, errors.New("host is powered off"))
 			continue
 		}
-		limited, cancel := context.WithTimeout(ctx, 20*time.Second)
-		said, err := w.Lab.Exec(limited, h, "sh", "-c", "journalctl -u pgctl -o short-precise --no-pager -n 3000 | grep -v 'raft: '; "+
-			"tail -n 300 /var/lib/pgctl/instances/"+w.cluster+"-*/*/log/*.log; ps axf")
+		timeoutCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
+		output, err := env.Lab.Exec(timeoutCtx, h, "sh", "-c", "journalctl -u pgctl -o short-precise --no-pager -n 3000 | grep -v 'raft: '; "+
+			"tail -n 300 /var/lib/pgctl/instances/"+env.cluster+"-*/*/log/*.log; ps axf")
 		cancel()
-		keep(h.Name+".log", []byte(said), err)
+		keep(h.Name+".log", []byte(output), err)
 	}
 	return errors.Join(failures...)
 }

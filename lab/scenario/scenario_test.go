@@ -32,22 +32,22 @@ func TestScenarios(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") == "" {
 		t.Skip("slow and needs root; run make lab-test")
 	}
-	needsLab(t)
+	requireLab(t)
 	journal := cmp.Or(os.Getenv("PGCTL_LAB_RESULTS"), filepath.Join(t.TempDir(), "results"))
-	if list, load, limit := chosen(t); len(list) > 0 {
-		lab, _ := up(t, hosts.Config{Name: labName("pgctl-test"), Sites: []int{2, 2, 2}})
-		w, err := scenario.New(lab, t.Logf)
+	if list, load, limit := selectScenarios(t); len(list) > 0 {
+		lab, _ := startLab(t, hosts.Config{Name: labName("pgctl-test"), Sites: []int{2, 2, 2}})
+		env, err := scenario.New(lab, t.Logf)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer w.Close()
-		w.Load = load
-		out := evidence(t)
+		defer env.Close()
+		env.Load = load
+		out := diagnosticsDir(t)
 		for _, s := range list {
-			t.Run(s.Name, func(t *testing.T) { play(t, w, s, limit, out, journal) })
+			t.Run(s.Name, func(t *testing.T) { runScenario(t, env, s, limit, out, journal) })
 		}
 	}
-	all, err := scenario.Records[scenario.Run](journal)
+	all, err := scenario.Records[scenario.Record](journal)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,20 +55,20 @@ func TestScenarios(t *testing.T) {
 }
 
 // runScenario runs s and keeps its diagnostics in a subdirectory of out.
-func play(t *testing.T, w *scenario.World, s scenario.Scenario, limit time.Duration, out, journal string) {
+func runScenario(t *testing.T, env *scenario.Env, s scenario.Scenario, limit time.Duration, out, journal string) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	dir := filepath.Join(out, regexp.MustCompile(`[^a-zA-Z0-9]+`).ReplaceAllString(s.Name, "-"))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	r := w.Play(ctx, s, dir)
-	t.Log(scenario.Row(r))
-	if err := scenario.Note(journal, w.Load, r); err != nil {
+	r := env.Run(ctx, s, dir)
+	t.Log(scenario.Summary(r))
+	if err := scenario.AppendResult(journal, env.Load, r); err != nil {
 		t.Error(err)
 	}
-	for _, said := range r.Serves {
-		t.Log(said)
+	for _, output := range r.Promotions {
+		t.Log(output)
 	}
 	if r.Failure == nil {
 		return
@@ -77,20 +77,20 @@ func play(t *testing.T, w *scenario.World, s scenario.Scenario, limit time.Durat
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(t.Context()), 5*time.Minute)
 	defer cancel()
 	t.Logf("diagnostics are in %s", dir)
-	if err := w.Forget(ctx); err != nil {
+	if err := env.Reset(ctx); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // selectScenarios returns the scenarios and load that the environment selects, and the timeout per scenario.
-func chosen(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit time.Duration) {
+func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit time.Duration) {
 	t.Helper()
 	load, limit = scenario.Load(cmp.Or(os.Getenv("PGCTL_LAB_LOAD"), string(scenario.Idle))), 10*time.Minute
-	if !slices.Contains([]scenario.Load{scenario.Idle, scenario.Pgbench, scenario.Silence}, load) {
+	if !slices.Contains([]scenario.Load{scenario.Idle, scenario.Pgbench, scenario.NoWrites}, load) {
 		t.Fatalf("PGCTL_LAB_LOAD: unknown load %q", load)
 	}
 	if text := os.Getenv("PGCTL_LAB_MIX"); text != "" {
-		lasts, err := time.ParseDuration(text)
+		duration, err := time.ParseDuration(text)
 		if err != nil {
 			t.Fatalf("PGCTL_LAB_MIX: %v", err)
 		}
@@ -98,7 +98,7 @@ func chosen(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit t
 		if err != nil {
 			seed = uint64(time.Now().Unix())
 		}
-		return []scenario.Scenario{scenario.Mixture(seed, lasts)}, load, lasts + limit
+		return []scenario.Scenario{scenario.RandomSequence(seed, duration)}, load, duration + limit
 	}
 	wanted := os.Getenv("PGCTL_LAB")
 	pattern, err := regexp.Compile(wanted)
@@ -106,7 +106,7 @@ func chosen(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit t
 		t.Fatalf("PGCTL_LAB: %v", err)
 	}
 	for _, s := range scenario.All() {
-		if load.Fits(s) && (wanted == "all" || wanted == "short" && s.Short || pattern.MatchString(s.Name)) {
+		if load.Supports(s) && (wanted == "all" || wanted == "short" && s.Short || pattern.MatchString(s.Name)) {
 			list = append(list, s)
 		}
 	}
@@ -114,7 +114,7 @@ func chosen(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit t
 }
 
 // startLab boots a lab that is removed when the test ends.
-func up(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
+func startLab(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
 	t.Helper()
 	router := build(t, "lab/cmd/lab")
 	if pgctl = os.Getenv("PGCTL_LAB_BINARY"); pgctl == "" {
@@ -139,29 +139,29 @@ func up(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
 }
 
 // labName returns PGCTL_LAB_NAME, or fallback if it is not set.
-func labName(usual string) string { return cmp.Or(os.Getenv("PGCTL_LAB_NAME"), usual) }
+func labName(fallback string) string { return cmp.Or(os.Getenv("PGCTL_LAB_NAME"), fallback) }
 
 // build builds a static binary from a main package of this module and returns its path.
 func build(t *testing.T, command string) string {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), filepath.Base(command))
-	c := exec.CommandContext(t.Context(), "go", "build", "-o", program, "github.com/pgctl/pgctl/"+command)
+	binary := filepath.Join(t.TempDir(), filepath.Base(command))
+	c := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "github.com/pgctl/pgctl/"+command)
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	return program
+	return binary
 }
 
-func needsLab(t *testing.T) {
+func requireLab(t *testing.T) {
 	t.Helper()
-	if lacks := hosts.Missing(); len(lacks) > 0 {
-		t.Skipf("missing lab prerequisites: %s", strings.Join(lacks, "; "))
+	if missing := hosts.Missing(); len(missing) > 0 {
+		t.Skipf("missing lab prerequisites: %s", strings.Join(missing, "; "))
 	}
 }
 
 // diagnosticsDir returns a temporary directory that is kept if the test fails.
-func evidence(t *testing.T) string {
+func diagnosticsDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgctl-lab-")
 	if err == nil {

@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-const programs = "/usr/lib/postgresql/15/bin/" // on lab hosts
+const pgBinDir = "/usr/lib/postgresql/15/bin/" // on lab hosts
 
 // psql returns a command line that runs each statement in its own transaction, as superuser on the local
 // instance.
 func (r *run) psql(statements ...string) []string {
 	command := []string{
-		programs + "psql", "-XqAt", "-v", "ON_ERROR_STOP=1",
+		pgBinDir + "psql", "-XqAt", "-v", "ON_ERROR_STOP=1",
 		"-h", "/run/pgctl", "-p", strconv.Itoa(r.before.detail.Cluster.Port), "-U", "pgctl", "-d", database,
 	}
 	for _, s := range statements {
@@ -33,14 +33,14 @@ func (r *run) sql(ctx context.Context, m member, statements ...string) (string, 
 }
 
 // holdTransaction runs statements on m in a background session and leaves the transaction open.
-func (r *run) occupy(ctx context.Context, m member, statements string) error {
+func (r *run) holdTransaction(ctx context.Context, m member, statements string) error {
 	const asleep = "select count(*) from pg_stat_activity where usename = 'pgctl' and wait_event = 'PgSleep'"
 	command := r.psql("begin isolation level repeatable read; " + statements + "; select pg_sleep(3600)")
 	args := append([]string{"sh", "-c", `"$@" >/dev/null 2>&1 &`, "sh"}, command...)
 	if err := r.exec(ctx, m.host, args...); err != nil {
 		return err
 	}
-	return r.eventually(ctx, "an open transaction on "+m.name, func(ctx context.Context) error {
+	return r.poll(ctx, "an open transaction on "+m.name, func(ctx context.Context) error {
 		n, err := r.sql(ctx, m, asleep)
 		if err == nil && n == "0" {
 			err = errors.New("no session is in pg_sleep")
@@ -50,8 +50,8 @@ func (r *run) occupy(ctx context.Context, m member, statements string) error {
 }
 
 // waitForEvent waits for an event of the given kind that contains text and is newer than r.before.
-func (r *run) happened(ctx context.Context, kind, text string) error {
-	return r.eventually(ctx, fmt.Sprintf("a %s event containing %q", kind, text), func(ctx context.Context) error {
+func (r *run) waitForEvent(ctx context.Context, kind, text string) error {
+	return r.poll(ctx, fmt.Sprintf("a %s event containing %q", kind, text), func(ctx context.Context) error {
 		events, err := r.api.Events(ctx, r.cluster, r.before.detail.Index)
 		if err != nil {
 			return err

@@ -16,9 +16,9 @@ func TestUnits(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
 		t.Skip("needs root: make lab-test runs it")
 	}
-	needsLab(t)
+	requireLab(t)
 	t.Parallel()
-	lab, program := up(t, hosts.Config{Name: "pgctl-units", Sites: []int{1}, Bare: true})
+	lab, binary := startLab(t, hosts.Config{Name: "pgctl-units", Sites: []int{1}, Bare: true})
 	host := lab.Hosts()[0]
 	tests := filepath.Join(host.Root(), "root/pgctl.test")
 	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", tests, "github.com/pgctl/pgctl/node/instance")
@@ -30,35 +30,35 @@ func TestUnits(t *testing.T) {
 	if err != nil || strings.Contains(out, "SKIP") || !strings.Contains(out, "PASS: TestUnit ") {
 		t.Errorf("%v\n%s", err, out)
 	}
-	admit(t, lab)
-	boots(newWorkstation(t, labGround{lab}, program))
+	createAdmin(t, lab)
+	testBoot(newWorkstation(t, containerTestbed{lab}, binary))
 }
 
 // testBoot checks that a daemon that uses systemd units adopts a postmaster started as a plain process, and
 // that PostgreSQL does not start at boot unless the daemon does.
-func boots(w *workstation) {
+func testBoot(w *workstation) {
 	w.Helper()
 	const older = "/etc/systemd/system/pgctl.service.d/older.conf"
-	w.on("h1", "mkdir -p $(dirname "+older+") && printf '[Service]\nType=simple\nWatchdogSec=0\n' >"+older)
-	w.over("up", "-f", w.write("hosts.yaml", "hosts:\n  - {name: h1, address: 10.77.1.11}\n"))
+	w.shell("h1", "mkdir -p $(dirname "+older+") && printf '[Service]\nType=simple\nWatchdogSec=0\n' >"+older)
+	w.mustRunSSH("up", "-f", w.write("hosts.yaml", "hosts:\n  - {name: h1, address: 10.77.1.11}\n"))
 	shop := w.write("shop.yaml", strings.Replace(manifest("shop"), "numberOfInstances: 3", "numberOfInstances: 1", 1))
-	w.does("apply", "-f", shop, "--wait")
+	w.mustRun("apply", "-f", shop, "--wait")
 	const server, unit = "pgrep -o -x postgres", "systemctl list-units --quiet --all 'pgctl-postgres@*'"
-	before := w.on("h1", server)
-	w.on("h1", "rm "+older+" && systemctl daemon-reload && systemctl restart pgctl")
-	if now := w.on("h1", server+"; "+unit); now != before {
+	before := w.shell("h1", server)
+	w.shell("h1", "rm "+older+" && systemctl daemon-reload && systemctl restart pgctl")
+	if now := w.shell("h1", server+"; "+unit); now != before {
 		w.Errorf("postmaster changed across the daemon restart: before %s, after %s", before, now)
 	}
-	w.on("h1", "systemctl disable pgctl && sync")
+	w.shell("h1", "systemctl disable pgctl && sync")
 	if err := errors.Join(w.Power(w.Context(), false, "h1"), w.Power(w.Context(), true, "h1")); err != nil {
 		w.Fatal(err)
 	}
-	if found := w.on("h1", unit+"; pgrep postgres || true"); found != "" {
+	if found := w.shell("h1", unit+"; pgrep postgres || true"); found != "" {
 		w.Errorf("PostgreSQL started without the daemon: %s", found)
 	}
-	w.on("h1", "systemctl enable --now pgctl")
-	w.healthy()
-	if found := w.on("h1", unit); !strings.Contains(found, "running") {
+	w.shell("h1", "systemctl enable --now pgctl")
+	w.waitHealthy()
+	if found := w.shell("h1", unit); !strings.Contains(found, "running") {
 		w.Errorf("the PostgreSQL unit is not running: %q", found)
 	}
 }

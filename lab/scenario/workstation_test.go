@@ -18,15 +18,15 @@ import (
 // workstation runs pgctl as an operator would, with its own home directory and SSH configuration.
 type workstation struct {
 	*testing.T
-	ground
-	home    string
-	program string
+	testbed
+	home   string
+	binary string
 }
 
 // newWorkstation returns a workstation that logs in to the hosts as admin.
-func newWorkstation(t *testing.T, g ground, program string) *workstation {
+func newWorkstation(t *testing.T, g testbed, binary string) *workstation {
 	t.Helper()
-	w := &workstation{T: t, ground: g, home: t.TempDir(), program: program}
+	w := &workstation{T: t, testbed: g, home: t.TempDir(), binary: binary}
 	w.write("phrase", "correct horse battery staple\n")
 	w.write("ssh-config", fmt.Sprintf("Host 10.77.*\n  User admin\n  IdentityFile %s\n  UserKnownHostsFile %s\n",
 		g.Key(), filepath.Join(w.home, "known")))
@@ -49,38 +49,38 @@ func (w *workstation) run(args ...string) (string, error) {
 }
 
 func (w *workstation) command(args ...string) *exec.Cmd {
-	c := w.Command(w.Context(), append([]string{w.program}, args...)...)
+	c := w.Command(w.Context(), append([]string{w.binary}, args...)...)
 	c.Env = append(os.Environ(), "HOME="+w.home, "XDG_CONFIG_HOME=", "PGCTL_PASSPHRASE_FILE="+filepath.Join(w.home, "phrase"))
 	return c
 }
 
 // runInTerminal runs pgctl in a pseudo-terminal with keys as input.
-func (w *workstation) typed(keys string, args ...string) (string, error) {
+func (w *workstation) runInTerminal(keys string, args ...string) (string, error) {
 	c := w.command()
-	c.Args = append(c.Args[:len(c.Args)-1], "script", "-qec", w.program+" "+strings.Join(args, " "), "/dev/null")
+	c.Args = append(c.Args[:len(c.Args)-1], "script", "-qec", w.binary+" "+strings.Join(args, " "), "/dev/null")
 	c.Stdin = strings.NewReader(keys)
 	out, err := c.CombinedOutput()
 	return string(out), err
 }
 
 // mustRun runs pgctl and fails the test on error. It logs the duration of slow commands.
-func (w *workstation) does(args ...string) string {
+func (w *workstation) mustRun(args ...string) string {
 	w.Helper()
-	began := time.Now()
+	start := time.Now()
 	out, err := w.run(args...)
 	if err != nil {
 		w.Fatalf("pgctl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
-	if took := time.Since(began); took > 2*time.Second {
+	if took := time.Since(start); took > 2*time.Second {
 		w.Logf("%.1f s: pgctl %s", took.Seconds(), strings.Join(args[:min(2, len(args))], " "))
 	}
 	return out
 }
 
 // mustRunSSH is mustRun for commands that log in to the hosts.
-func (w *workstation) over(args ...string) string {
+func (w *workstation) mustRunSSH(args ...string) string {
 	w.Helper()
-	return w.does(append(args, "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"))...)
+	return w.mustRun(append(args, "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"))...)
 }
 
 func (w *workstation) write(name, text string) string {
@@ -96,12 +96,12 @@ func (w *workstation) write(name, text string) string {
 }
 
 // shell runs a shell command on a host as root.
-func (w *workstation) on(host, command string) string {
+func (w *workstation) shell(host, command string) string {
 	w.Helper()
-	return w.at(addressOf(host), command)
+	return w.shellAt(addressOf(host), command)
 }
 
-func (w *workstation) at(address, command string) string {
+func (w *workstation) shellAt(address, command string) string {
 	w.Helper()
 	c := w.Command(w.Context(), "ssh", "-F", filepath.Join(w.home, "ssh-config"), "-o", "StrictHostKeyChecking=accept-new", "-o", "ConnectTimeout=10",
 		"-o", "LogLevel=ERROR", address, "sudo sh -s")
@@ -114,12 +114,12 @@ func (w *workstation) at(address, command string) string {
 }
 
 // shellAll runs a shell command on all six hosts and returns the output of each.
-func (w *workstation) everywhere(command string) (said [6]string) {
+func (w *workstation) shellAll(command string) (output [6]string) {
 	w.Helper()
-	for i := range said {
-		said[i] = strings.TrimSpace(w.on(fmt.Sprint("h", i+1), command))
+	for i := range output {
+		output[i] = strings.TrimSpace(w.shell(fmt.Sprint("h", i+1), command))
 	}
-	return said
+	return output
 }
 
 // addressOf returns the address of one of h1 to h6, with two hosts per data center.
@@ -130,13 +130,13 @@ func addressOf(host string) string {
 
 // startWriter starts writing to a cluster. The returned function stops the writer and checks for lost rows
 // and split brain.
-func (w *workstation) writes(cluster string) (noticed func() writer.Report) {
+func (w *workstation) startWriter(cluster string) (stopWriter func() writer.Report) {
 	w.Helper()
-	address, err := url.Parse(strings.TrimSpace(w.does("dsn", cluster, "--user", "app")))
+	address, err := url.Parse(strings.TrimSpace(w.mustRun("dsn", cluster, "--user", "app")))
 	if err != nil {
 		w.Fatal(err)
 	}
-	address.User = url.UserPassword("app", strings.TrimSpace(w.does("password", cluster, "app")))
+	address.User = url.UserPassword("app", strings.TrimSpace(w.mustRun("password", cluster, "app")))
 	client, err := writer.Start(w.Context(), writer.Config{
 		DSN: address.String(), Connections: 4, Interval: 20 * time.Millisecond, Dial: w.Dial,
 		ConnectTimeout: time.Second, WriteTimeout: 2 * time.Second,

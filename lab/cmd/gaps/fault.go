@@ -18,37 +18,37 @@ import (
 
 // fault is a failure that interrupts writes.
 type fault struct {
-	fresh  bool                                           // needs a newly created cluster
-	waits  bool                                           // the writer waits for slow commits
-	before func(context.Context, *world) error            // optional; runs before the writer starts
-	strike func(context.Context, *world, situation) error // returns once the fault is in effect
-	repair func(context.Context, *world, situation) error // optional; runs after writes resume
+	fresh            bool                                               // needs a newly created cluster
+	longWriteTimeout bool                                               // the writer waits for slow commits
+	prepare          func(context.Context, *playground) error           // optional; runs before the writer starts
+	inject           func(context.Context, *playground, topology) error // returns once the fault is in effect
+	repair           func(context.Context, *playground, topology) error // optional; runs after writes resume
 }
 
 // faults maps names to faults. Power loss starts with a freeze, because the shared kernel would reset the
 // connections of killed processes, whereas a powered-off host is silent.
 var faults = map[string]fault{
-	"switchover": {strike: switchOver},
-	"postmaster": {fresh: true, strike: killPostmaster},
-	"crash":      {before: crashOnce, strike: killPostmaster},
-	"freeze":     {fresh: true, strike: freeze, repair: thaw},
-	"stun":       {fresh: true, waits: true, strike: stun},
-	"power":      {fresh: true, strike: freeze, repair: losePower},
-	"both":       {fresh: true, before: leadRaftToo, strike: freeze, repair: losePower},
-	"processes":  {fresh: true, strike: killHost, repair: start},
+	"switchover": {inject: switchOver},
+	"postmaster": {fresh: true, inject: killPostmaster},
+	"crash":      {prepare: crashOnce, inject: killPostmaster},
+	"freeze":     {fresh: true, inject: freeze, repair: thaw},
+	"stun":       {fresh: true, longWriteTimeout: true, inject: freezeBriefly},
+	"power":      {fresh: true, inject: freeze, repair: powerCycle},
+	"both":       {fresh: true, prepare: moveToRaftLeader, inject: freeze, repair: powerCycle},
+	"processes":  {fresh: true, inject: killHost, repair: startHost},
 }
 
-func switchOver(ctx context.Context, w *world, _ situation) error {
-	_, err := w.pgctl(ctx, "", "switchover", w.cluster)
+func switchOver(ctx context.Context, p *playground, _ topology) error {
+	_, err := p.pgctl(ctx, "", "switchover", p.cluster)
 	return err
 }
 
 // killPostmaster kills the primary's postmaster, as the OOM killer would.
-func killPostmaster(_ context.Context, w *world, s situation) error {
-	w.crashed = true
-	found, err := filepath.Glob(filepath.Join(w.dir, s.host, "data/instances", s.leader, "????????/pgdata/postmaster.pid"))
+func killPostmaster(_ context.Context, p *playground, s topology) error {
+	p.crashed = true
+	found, err := filepath.Glob(filepath.Join(p.dir, s.host, "data/instances", s.primary, "????????/pgdata/postmaster.pid"))
 	if err != nil || len(found) != 1 {
-		return fmt.Errorf("%d postmasters of %s: %w", len(found), s.leader, err)
+		return fmt.Errorf("%d postmasters of %s: %w", len(found), s.primary, err)
 	}
 	text, err := os.ReadFile(found[0])
 	if err != nil {
@@ -63,77 +63,77 @@ func killPostmaster(_ context.Context, w *world, s situation) error {
 }
 
 // crashOnce makes the next crash the second one within ten minutes, which is restarted in place.
-func crashOnce(ctx context.Context, w *world) error {
-	if w.crashed {
+func crashOnce(ctx context.Context, p *playground) error {
+	if p.crashed {
 		return nil
 	}
-	s, err := w.look(ctx)
+	s, err := p.observe(ctx)
 	if err == nil {
-		err = killPostmaster(ctx, w, s)
+		err = killPostmaster(ctx, p, s)
 	}
 	if err != nil {
 		return err
 	}
-	return w.changed(ctx, s)
+	return p.waitForNewEpoch(ctx, s)
 }
 
 // moveToRaftLeader switches the primary over to the Raft leader's host.
-func leadRaftToo(ctx context.Context, w *world) error {
+func moveToRaftLeader(ctx context.Context, p *playground) error {
 	var servers []api.Server
-	if err := w.ask(ctx, &servers, "servers"); err != nil {
+	if err := p.getJSON(ctx, &servers, "servers"); err != nil {
 		return err
 	}
-	s, err := w.look(ctx)
+	s, err := p.observe(ctx)
 	if err != nil {
 		return err
 	}
 	if host := harness.RaftLeader(servers); host != "" && host != s.host {
-		_, err = w.pgctl(ctx, "", "switchover", w.cluster, "--to", s.instances[host], "--wait")
+		_, err = p.pgctl(ctx, "", "switchover", p.cluster, "--to", s.instances[host], "--wait")
 	}
 	return err
 }
 
-func killHost(ctx context.Context, w *world, s situation) error {
-	_, err := w.pgctl(ctx, "", "dev", "kill", s.host)
+func killHost(ctx context.Context, p *playground, s topology) error {
+	_, err := p.pgctl(ctx, "", "dev", "kill", s.host)
 	return err
 }
 
-func start(ctx context.Context, w *world, s situation) error {
-	_, err := w.pgctl(ctx, "", "dev", "start", s.host)
+func startHost(ctx context.Context, p *playground, s topology) error {
+	_, err := p.pgctl(ctx, "", "dev", "start", s.host)
 	return err
 }
 
-func losePower(ctx context.Context, w *world, s situation) error {
-	return errors.Join(killHost(ctx, w, s), start(ctx, w, s))
+func powerCycle(ctx context.Context, p *playground, s topology) error {
+	return errors.Join(killHost(ctx, p, s), startHost(ctx, p, s))
 }
 
 // freeze stops all processes of the primary's host.
-func freeze(_ context.Context, w *world, s situation) error {
-	return w.signal(s.host, syscall.SIGSTOP)
+func freeze(_ context.Context, p *playground, s topology) error {
+	return p.signal(s.host, syscall.SIGSTOP)
 }
 
 // freezeBriefly freezes the primary's host for one second.
-func stun(ctx context.Context, w *world, s situation) error {
-	if err := freeze(ctx, w, s); err != nil {
+func freezeBriefly(ctx context.Context, p *playground, s topology) error {
+	if err := freeze(ctx, p, s); err != nil {
 		return err
 	}
-	return thaw(ctx, w, s)
+	return thaw(ctx, p, s)
 }
 
 // thaw resumes the frozen host after one more second.
-func thaw(ctx context.Context, w *world, s situation) error {
+func thaw(ctx context.Context, p *playground, s topology) error {
 	if err := harness.Sleep(ctx, time.Second); err != nil {
 		return err
 	}
-	return w.signal(s.host, syscall.SIGCONT)
+	return p.signal(s.host, syscall.SIGCONT)
 }
 
 // signal sends sig to all processes of a host: the daemon and guard, found by their PID files, and every
 // process whose working directory is under the host's directory.
-func (w *world) signal(host string, sig syscall.Signal) error {
-	folder := filepath.Join(w.dir, host)
+func (p *playground) signal(host string, sig syscall.Signal) error {
+	dir := filepath.Join(p.dir, host)
 	pids := map[int]bool{}
-	files, err := filepath.Glob(filepath.Join(folder, "*.pid"))
+	files, err := filepath.Glob(filepath.Join(dir, "*.pid"))
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (w *world) signal(host string, sig syscall.Signal) error {
 		return err
 	}
 	for _, link := range links {
-		if cwd, err := os.Readlink(link); err == nil && strings.HasPrefix(cwd, folder+"/") {
+		if cwd, err := os.Readlink(link); err == nil && strings.HasPrefix(cwd, dir+"/") {
 			if pid, err := strconv.Atoi(strings.Split(link, "/")[2]); err == nil {
 				pids[pid] = true
 			}

@@ -54,31 +54,31 @@ func run(ctx context.Context, args []string) error {
 			return fmt.Errorf("unknown fault %q", name)
 		}
 	}
-	w, err := newWorld(ctx, o)
+	p, err := newPlayground(ctx, o)
 	if err != nil {
 		return err
 	}
-	failure := measure(ctx, w, o)
-	if err := w.end(context.WithoutCancel(ctx), o.keep); failure == nil {
+	failure := measure(ctx, p, o)
+	if err := p.stop(context.WithoutCancel(ctx), o.keep); failure == nil {
 		failure = err
 	}
 	return failure
 }
 
 // measure runs the selected faults. It stops at the first error, lost row or split brain.
-func measure(ctx context.Context, w *world, o options) error {
+func measure(ctx context.Context, p *playground, o options) error {
 	var summaries []string
 	for _, name := range o.faults {
 		fmt.Printf("%s\n%s\n", name, heading)
 		var all []result
 		for n := range o.times {
-			r, err := w.play(ctx, faults[name])
+			r, err := p.runFault(ctx, faults[name])
 			if err != nil {
 				return fmt.Errorf("%s, run %d: %w", name, n+1, err)
 			}
 			fmt.Println(r.row(n + 1))
 			if o.steps {
-				fmt.Print(w.steps(r))
+				fmt.Print(p.steps(r))
 			}
 			all = append(all, r)
 		}

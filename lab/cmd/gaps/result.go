@@ -10,12 +10,12 @@ import (
 
 // result is the outcome of one run.
 type result struct {
-	gap    time.Duration // longest time without an acknowledged row
-	began  time.Time     // start of the gap
-	rows   int
-	rest   time.Duration           // part of the gap outside the failover, mostly reconnection
-	took   model.FailoverDurations // zero if there was no failover
-	leader string
+	gap     time.Duration // longest time without an acknowledged row
+	began   time.Time     // start of the gap
+	rows    int
+	rest    time.Duration           // part of the gap outside the failover, mostly reconnection
+	phases  model.FailoverDurations // zero if there was no failover
+	primary string
 }
 
 const heading = "run       gap detection  election promotion   opening      rest   rows  primary"
@@ -24,12 +24,12 @@ func ms(d time.Duration) string { return fmt.Sprintf("%d ms", d.Milliseconds()) 
 
 func (r result) row(n int) string {
 	return fmt.Sprintf("%3d  %8s  %8s  %8s  %8s  %8s  %8s  %5d  %s", n, ms(r.gap),
-		ms(r.took.Detection), ms(r.took.Election), ms(r.took.Promotion), ms(r.took.Opening), ms(r.rest), r.rows, r.leader)
+		ms(r.phases.Detection), ms(r.phases.Election), ms(r.phases.Promotion), ms(r.phases.Opening), ms(r.rest), r.rows, r.primary)
 }
 
 // summary returns one line with the median and worst gap and the median of each phase.
 func summary(name string, all []result) string {
-	middle := func(part func(result) time.Duration) time.Duration {
+	median := func(part func(result) time.Duration) time.Duration {
 		values := make([]time.Duration, len(all))
 		for i, r := range all {
 			values[i] = part(r)
@@ -40,10 +40,10 @@ func summary(name string, all []result) string {
 	worst := slices.MaxFunc(all, func(a, b result) int { return int(a.gap - b.gap) })
 	return fmt.Sprintf("%s: %d runs, median %s, worst %s; "+
 		"medians: detection %s, election %s, promotion %s, opening %s, rest %s; no lost rows, no split brain",
-		name, len(all), ms(middle(func(r result) time.Duration { return r.gap })), ms(worst.gap),
-		ms(middle(func(r result) time.Duration { return r.took.Detection })),
-		ms(middle(func(r result) time.Duration { return r.took.Election })),
-		ms(middle(func(r result) time.Duration { return r.took.Promotion })),
-		ms(middle(func(r result) time.Duration { return r.took.Opening })),
-		ms(middle(func(r result) time.Duration { return r.rest })))
+		name, len(all), ms(median(func(r result) time.Duration { return r.gap })), ms(worst.gap),
+		ms(median(func(r result) time.Duration { return r.phases.Detection })),
+		ms(median(func(r result) time.Duration { return r.phases.Election })),
+		ms(median(func(r result) time.Duration { return r.phases.Promotion })),
+		ms(median(func(r result) time.Duration { return r.phases.Opening })),
+		ms(median(func(r result) time.Duration { return r.rest })))
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // testbed is a set of bare hosts that accept SSH logins from the user admin.
-type ground interface {
+type testbed interface {
 	// Command returns a command that runs with network access to the hosts.
 	Command(ctx context.Context, args ...string) *exec.Cmd
 	// Power switches hosts on or off, without a clean shutdown.
@@ -26,13 +26,13 @@ type ground interface {
 }
 
 // containerTestbed uses containers on this machine.
-type labGround struct{ *hosts.Lab }
+type containerTestbed struct{ *hosts.Lab }
 
-func (g labGround) Command(ctx context.Context, args ...string) *exec.Cmd {
+func (g containerTestbed) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return g.ClientCommand(ctx, args...)
 }
 
-func (g labGround) Power(ctx context.Context, on bool, names ...string) error {
+func (g containerTestbed) Power(ctx context.Context, on bool, names ...string) error {
 	do := g.Kill
 	if on {
 		do = g.Start
@@ -49,15 +49,15 @@ func (g labGround) Power(ctx context.Context, on bool, names ...string) error {
 }
 
 // vagrantTestbed uses the virtual machines of lab/Vagrantfile.
-type vagrantGround struct{ net.Dialer }
+type vagrantTestbed struct{ net.Dialer }
 
 const vagrantDir = ".." // contains the Vagrantfile
 
-func (vagrantGround) Command(ctx context.Context, args ...string) *exec.Cmd {
+func (vagrantTestbed) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, args[0], args[1:]...)
 }
 
-func (vagrantGround) Power(ctx context.Context, on bool, names ...string) error {
+func (vagrantTestbed) Power(ctx context.Context, on bool, names ...string) error {
 	args := []string{"halt", "--force"}
 	if on {
 		args = []string{"up", "--no-provision"}
@@ -67,27 +67,27 @@ func (vagrantGround) Power(ctx context.Context, on bool, names ...string) error 
 	return c.Run()
 }
 
-func (g vagrantGround) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (g vagrantTestbed) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return g.DialContext(ctx, network, address)
 }
 
-func (vagrantGround) Key() string { return filepath.Join(vagrantDir, ".vagrant", "ssh-key") }
+func (vagrantTestbed) Key() string { return filepath.Join(vagrantDir, ".vagrant", "ssh-key") }
 
 // sixHosts returns hosts h1 to h6, two per data center: virtual machines with PGCTL_LAB=vagrant, otherwise
 // containers.
-func sixHosts(t *testing.T) (g ground, program string) {
+func sixHosts(t *testing.T) (g testbed, binary string) {
 	t.Helper()
 	if os.Getenv("PGCTL_LAB") == "vagrant" {
-		return vagrantGround{}, build(t, "cmd/pgctl")
+		return vagrantTestbed{}, build(t, "cmd/pgctl")
 	}
-	needsLab(t)
-	lab, program := up(t, hosts.Config{Name: labName("pgctl-bare"), Sites: []int{2, 2, 2}, Bare: true})
-	admit(t, lab)
-	return labGround{lab}, program
+	requireLab(t)
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-bare"), Sites: []int{2, 2, 2}, Bare: true})
+	createAdmin(t, lab)
+	return containerTestbed{lab}, binary
 }
 
 // createAdmin creates the user admin, with SSH and sudo access, on all hosts.
-func admit(t *testing.T, lab *hosts.Lab) {
+func createAdmin(t *testing.T, lab *hosts.Lab) {
 	t.Helper()
 	script, err := os.ReadFile("../bare-host")
 	if err != nil {
@@ -108,19 +108,19 @@ func admit(t *testing.T, lab *hosts.Lab) {
 // tag, or, before there was any, a commit that passed all tests.
 const previousRelease = "f96554b"
 
-// previous builds it.
-func previous(t *testing.T) string {
+// buildPreviousRelease builds it.
+func buildPreviousRelease(t *testing.T) string {
 	t.Helper()
 	release := previousRelease
 	if tag, err := exec.CommandContext(t.Context(), "git", "describe", "--tags", "--abbrev=0", "HEAD^").Output(); err == nil {
 		release = strings.TrimSpace(string(tag))
 	}
 	source := t.TempDir()
-	program := filepath.Join(source, "pgctl.previous")
-	build := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$1" | tar -x -C "$2" && cd "$2" && go build -o "$3" ./cmd/pgctl`, "sh", release, source, program)
+	binary := filepath.Join(source, "pgctl.previous")
+	build := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$1" | tar -x -C "$2" && cd "$2" && go build -o "$3" ./cmd/pgctl`, "sh", release, source, binary)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("the release %s cannot be built (is the history of the repository here?): %v: %s", release, err, out)
 	}
-	return program
+	return binary
 }

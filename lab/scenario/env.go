@@ -20,53 +20,53 @@ import (
 )
 
 const (
-	patience       = 90 * time.Second // generous; most waits take seconds
+	waitTimeout    = 90 * time.Second // generous; most waits take seconds
 	attemptTimeout = 10 * time.Second // limits one attempt of poll
 	user           = "app"
 	database       = "app"
 )
 
 // Env is a lab with one cluster under test.
-type World struct {
+type Env struct {
 	Lab  *hosts.Lab
 	Load Load // workload during faults
 
 	api     *client.Client
-	say     func(string, ...any)
-	number  int    // clusters created so far
+	logf    func(string, ...any)
+	created int    // clusters created so far
 	cluster string // name of the cluster under test, if any
-	shape
+	clusterSpec
 }
 
 // clusterSpec holds the parts of the manifest that vary between scenarios.
-type shape struct {
-	place    place
-	size     int    // number of instances
-	settings string // PostgreSQL parameters in YAML flow style, such as {max_connections: 500}
-	durable  string // spec.pgctl.durability in YAML flow style
-	archived bool   // archive WAL to the directory shared by all hosts
+type clusterSpec struct {
+	placement  placement
+	size       int    // number of instances
+	settings   string // PostgreSQL parameters in YAML flow style, such as {max_connections: 500}
+	durability string // spec.pgctl.durability in YAML flow style
+	archived   bool   // archive WAL to the directory shared by all hosts
 }
 
 // placement is the role label of the hosts that run the instances.
-type place string
+type placement string
 
 const (
-	anywhere  place = ""
-	apart     place = "data"   // hosts that are not Raft servers
-	onServers place = "server" // Raft servers, as in a three-host installation
+	anywhere    placement = ""
+	onDataHosts placement = "data"   // hosts that are not Raft servers
+	onServers   placement = "server" // Raft servers, as in a three-host installation
 )
 
 // New returns an Env for a running lab. Progress is reported to logf.
-func New(lab *hosts.Lab, say func(string, ...any)) (*World, error) {
+func New(lab *hosts.Lab, logf func(string, ...any)) (*Env, error) {
 	o := lab.Operator()
 	api, err := client.New(client.Config{
-		Addresses: o.Addresses, CA: o.CA, Cert: o.Cert, Key: o.Key, UserAgent: "pgctl-lab", Dial: dialSoon(lab),
+		Addresses: o.Addresses, CA: o.CA, Cert: o.Cert, Key: o.Key, UserAgent: "pgctl-lab", Dial: dialWithTimeout(lab),
 	})
-	return &World{Lab: lab, Load: Idle, api: api, say: say}, err
+	return &Env{Lab: lab, Load: Idle, api: api, logf: logf}, err
 }
 
 // Close closes the API connections. The lab keeps running.
-func (w *World) Close() { w.api.Close() }
+func (env *Env) Close() { env.api.Close() }
 
 // member is an instance and its host.
 type member struct {
@@ -78,16 +78,16 @@ type member struct {
 // state is a snapshot of the cluster as reported by the API.
 type state struct {
 	detail  api.ClusterDetail
-	leader  member // zero if there is no primary
+	primary member // zero if there is no primary
 	members []member
 }
 
 func (s state) standbys() []member {
-	return slices.DeleteFunc(slices.Clone(s.members), func(m member) bool { return m.incarnation == s.leader.incarnation })
+	return slices.DeleteFunc(slices.Clone(s.members), func(m member) bool { return m.incarnation == s.primary.incarnation })
 }
 
-func (w *World) look(ctx context.Context) (state, error) {
-	detail, err := w.api.Cluster(ctx, w.cluster, client.Read{})
+func (env *Env) observe(ctx context.Context) (state, error) {
+	detail, err := env.api.Cluster(ctx, env.cluster, client.Read{})
 	s := state{detail: detail}
 	if err != nil {
 		return s, err
@@ -97,24 +97,24 @@ func (w *World) look(ctx context.Context) (state, error) {
 		if i.Host == "" {
 			continue
 		}
-		h, err := w.Lab.Host(i.Host)
+		h, err := env.Lab.Host(i.Host)
 		if err != nil {
 			return s, err
 		}
 		m := member{name: i.Name, incarnation: i.Incarnation, host: h}
 		s.members = append(s.members, m)
 		if m.name == primaryName {
-			s.leader = m
+			s.primary = m
 		}
 	}
 	return s, nil
 }
 
 // RaftLeader waits for a Raft leader and returns its host.
-func (w *World) RaftLeader(ctx context.Context) (hosts.Host, error) {
+func (env *Env) RaftLeader(ctx context.Context) (hosts.Host, error) {
 	var found hosts.Host
-	err := w.eventually(ctx, "a Raft leader", func(ctx context.Context) error {
-		servers, err := w.api.Servers(ctx)
+	err := env.poll(ctx, "a Raft leader", func(ctx context.Context) error {
+		servers, err := env.api.Servers(ctx)
 		if err != nil {
 			return err
 		}
@@ -122,19 +122,19 @@ func (w *World) RaftLeader(ctx context.Context) (hosts.Host, error) {
 		if name == "" {
 			return errors.New("no server is the leader")
 		}
-		found, err = w.Lab.Host(name)
+		found, err = env.Lab.Host(name)
 		return err
 	})
 	return found, err
 }
 
-func (w *World) servers() []hosts.Host {
-	return slices.DeleteFunc(w.Lab.Hosts(), func(h hosts.Host) bool { return !h.Server })
+func (env *Env) servers() []hosts.Host {
+	return slices.DeleteFunc(env.Lab.Hosts(), func(h hosts.Host) bool { return !h.Server })
 }
 
 // poll is harness.Poll with a timeout per attempt, so that a request to an unresponsive host is retried.
-func (w *World) eventually(ctx context.Context, what string, check func(context.Context) error) error {
-	return harness.Poll(ctx, patience, what, func(ctx context.Context) error {
+func (env *Env) poll(ctx context.Context, what string, check func(context.Context) error) error {
+	return harness.Poll(ctx, waitTimeout, what, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 		return check(ctx)
@@ -142,13 +142,13 @@ func (w *World) eventually(ctx context.Context, what string, check func(context.
 }
 
 // waitForHosts waits until every host is registered and sends heartbeats.
-func (w *World) gathered(ctx context.Context) error {
-	return w.eventually(ctx, "all hosts to join", func(ctx context.Context) error {
-		known, err := w.api.Hosts(ctx, client.Read{Consistent: true})
+func (env *Env) waitForHosts(ctx context.Context) error {
+	return env.poll(ctx, "all hosts to join", func(ctx context.Context) error {
+		known, err := env.api.Hosts(ctx, client.Read{Consistent: true})
 		if err != nil {
 			return err
 		}
-		if n := len(w.Lab.Hosts()); len(known.Hosts) < n {
+		if n := len(env.Lab.Hosts()); len(known.Hosts) < n {
 			return fmt.Errorf("%d of %d", len(known.Hosts), n)
 		}
 		for _, h := range known.Hosts {
@@ -161,20 +161,20 @@ func (w *World) gathered(ctx context.Context) error {
 }
 
 // createCluster replaces the cluster under test with a new one and waits until it is healthy.
-func (w *World) declare(ctx context.Context, s shape) error {
-	if err := errors.Join(w.discard(ctx), w.gathered(ctx)); err != nil {
+func (env *Env) createCluster(ctx context.Context, s clusterSpec) error {
+	if err := errors.Join(env.deleteCluster(ctx), env.waitForHosts(ctx)); err != nil {
 		return err
 	}
-	w.number++
-	w.cluster, w.shape = fmt.Sprintf("lab%d-%d", time.Now().Unix()%100000, w.number), s
-	err := w.eventually(ctx, "the manifest to be applied", func(ctx context.Context) error {
-		_, err := w.api.Apply(ctx, "lab", []byte(w.manifest()), false)
+	env.created++
+	env.cluster, env.clusterSpec = fmt.Sprintf("lab%d-%d", time.Now().Unix()%100000, env.created), s
+	err := env.poll(ctx, "the manifest to be applied", func(ctx context.Context) error {
+		_, err := env.api.Apply(ctx, "lab", []byte(env.manifest()), false)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return w.WaitHealthy(ctx)
+	return env.WaitHealthy(ctx)
 }
 
 const manifestTemplate = `apiVersion: acid.zalan.do/v1
@@ -192,32 +192,32 @@ spec:
     version: "15"
 `
 
-func (w *World) manifest() string {
-	text := fmt.Sprintf(manifestTemplate, w.cluster, w.size, user, database, user)
-	if w.settings != "" {
-		text += "    parameters: " + w.settings + "\n"
+func (env *Env) manifest() string {
+	text := fmt.Sprintf(manifestTemplate, env.cluster, env.size, user, database, user)
+	if env.settings != "" {
+		text += "    parameters: " + env.settings + "\n"
 	}
 	labels := ""
-	if w.place != anywhere {
-		labels = "role: " + string(w.place)
+	if env.placement != anywhere {
+		labels = "role: " + string(env.placement)
 	}
 	text += "  pgctl:\n    placement: {hostLabels: {" + labels + "}}\n"
-	if w.durable != "" {
-		text += "    durability: " + w.durable + "\n"
+	if env.durability != "" {
+		text += "    durability: " + env.durability + "\n"
 	}
-	if w.archived {
+	if env.archived {
 		text += "    archive: {folder: " + hosts.SharedMount + "}\n"
 	}
 	return text
 }
 
 // deleteCluster deletes the cluster under test, if any.
-func (w *World) discard(ctx context.Context) error {
-	if w.cluster == "" {
+func (env *Env) deleteCluster(ctx context.Context) error {
+	if env.cluster == "" {
 		return nil
 	}
-	if err := w.eventually(ctx, "the cluster to be deleted", func(ctx context.Context) error {
-		_, err := w.api.Delete(ctx, w.cluster, time.Second)
+	if err := env.poll(ctx, "the cluster to be deleted", func(ctx context.Context) error {
+		_, err := env.api.Delete(ctx, env.cluster, time.Second)
 		if model.CodeOf(err) == model.CodeNotFound {
 			return nil
 		}
@@ -225,24 +225,24 @@ func (w *World) discard(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	w.cluster = ""
+	env.cluster = ""
 	return nil
 }
 
 // WaitHealthy waits until the cluster is healthy and its sync rule includes all eligible standbys.
-func (w *World) WaitHealthy(ctx context.Context) error {
-	return w.eventually(ctx, w.cluster+" to become healthy", func(ctx context.Context) error {
-		status, err := w.api.Status(ctx, w.cluster, client.Read{})
+func (env *Env) WaitHealthy(ctx context.Context) error {
+	return env.poll(ctx, env.cluster+" to become healthy", func(ctx context.Context) error {
+		status, err := env.api.Status(ctx, env.cluster, client.Read{})
 		if err != nil {
 			return err
 		}
-		s, err := w.look(ctx)
+		s, err := env.observe(ctx)
 		if err != nil {
 			return err
 		}
 		l := s.detail.Leadership
 		// With acrossDataCenters, the rule omits the standbys in the primary's data center.
-		settled := l != nil && l.NextRule == nil && (len(l.Rule.Standbys) == w.size-1 || w.durable == across)
+		settled := l != nil && l.NextRule == nil && (len(l.Rule.Standbys) == env.size-1 || env.durability == acrossDataCenters)
 		if !settled || status.Health != api.LevelWell {
 			return fmt.Errorf("%s: %s", status.Health, status.Summary)
 		}
@@ -251,12 +251,12 @@ func (w *World) WaitHealthy(ctx context.Context) error {
 }
 
 // DSN returns the application's multi-host read-write connection string, including the password.
-func (w *World) DSN(ctx context.Context) (string, error) {
-	password, err := w.api.Password(ctx, w.cluster, user)
+func (env *Env) DSN(ctx context.Context) (string, error) {
+	password, err := env.api.Password(ctx, env.cluster, user)
 	if err != nil {
 		return "", err
 	}
-	endpoints, err := w.api.Endpoints(ctx, w.cluster, api.Target{User: user, Database: database}, client.Read{})
+	endpoints, err := env.api.Endpoints(ctx, env.cluster, api.Target{User: user, Database: database}, client.Read{})
 	if err != nil {
 		return "", err
 	}
@@ -269,18 +269,18 @@ func (w *World) DSN(ctx context.Context) (string, error) {
 }
 
 // heal ends all network and disk faults and starts all hosts and daemons.
-func (w *World) restore(ctx context.Context) error {
-	failures := []error{w.Lab.Heal(ctx)}
-	for _, h := range w.Lab.Hosts() {
-		failures = append(failures, w.Lab.Start(ctx, h))
+func (env *Env) heal(ctx context.Context) error {
+	failures := []error{env.Lab.Heal(ctx)}
+	for _, h := range env.Lab.Hosts() {
+		failures = append(failures, env.Lab.Start(ctx, h))
 		// systemd considers a daemon stopped by SIGSTOP to be running.
-		_, _ = w.Lab.Exec(ctx, h, "pkill", "-CONT", "-x", "pgctl")
-		if out, err := w.Lab.Exec(ctx, h, "systemctl", "start", "pgctl"); err != nil {
+		_, _ = env.Lab.Exec(ctx, h, "pkill", "-CONT", "-x", "pgctl")
+		if out, err := env.Lab.Exec(ctx, h, "systemctl", "start", "pgctl"); err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w: %s", h.Name, err, strings.TrimSpace(out)))
 		}
 	}
 	if err := errors.Join(failures...); err != nil {
 		return err
 	}
-	return w.gathered(ctx)
+	return env.waitForHosts(ctx)
 }

@@ -17,24 +17,24 @@ import (
 
 // TestSetupFailures makes pgctl up fail in various ways. Each error must name the host and the cause, and the
 // same command must succeed once the cause is fixed.
-func TestMishaps(t *testing.T) {
+func TestSetupFailures(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
 		t.Skip("needs root: make lab-test runs it")
 	}
-	needsLab(t)
+	requireLab(t)
 	t.Parallel() // not sensitive to timing
-	lab, program := up(t, hosts.Config{Name: "pgctl-fail", Sites: []int{1, 1, 1}, Bare: true})
-	admit(t, lab)
-	w := newWorkstation(t, labGround{lab}, program)
+	lab, binary := startLab(t, hosts.Config{Name: "pgctl-fail", Sites: []int{1, 1, 1}, Bare: true})
+	createAdmin(t, lab)
+	w := newWorkstation(t, containerTestbed{lab}, binary)
 	const list = `hosts:
   - {name: h1, address: 10.77.1.11}
   - {name: h2, address: 10.77.2.11}
   - {name: h3, address: 10.77.3.11}
 `
 	arguments := []string{"up", "-f", w.write("hosts.yaml", list), "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config")}
-	places := map[string]string{"h1": "10.77.1.11", "h2": "10.77.2.11", "h3": "10.77.3.11"}
-	on := func(host, command string) string { t.Helper(); return w.at(places[host], command) }
-	for host := range places {
+	addresses := map[string]string{"h1": "10.77.1.11", "h2": "10.77.2.11", "h3": "10.77.3.11"}
+	on := func(host, command string) string { t.Helper(); return w.shellAt(addresses[host], command) }
+	for host := range addresses {
 		on(host, "true") // records the host key
 	}
 	refused := func(what string, more []string, hints ...string) {
@@ -63,7 +63,7 @@ func TestMishaps(t *testing.T) {
 		}
 	}
 	asRoot("echo admin:hush | chpasswd && echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin")
-	if out, err := w.typed("wrong\nhush\n", append(arguments, "--dry-run")...); err != nil || !strings.Contains(out, "for sudo") || !strings.Contains(out, "start pgctl.service") {
+	if out, err := w.runInTerminal("wrong\nhush\n", append(arguments, "--dry-run")...); err != nil || !strings.Contains(out, "for sudo") || !strings.Contains(out, "start pgctl.service") {
 		t.Errorf("sudo password prompt: %v\n%s", err, out)
 	}
 	asRoot("mv /root/sudoers /etc/sudoers.d/admin")
@@ -76,7 +76,7 @@ func TestMishaps(t *testing.T) {
 	refused("unknown distribution", nil, "h1: there is no PostgreSQL, and pgctl cannot install it on plan9", "install version 15 or newer")
 	on("h1", "mv /root/postgresql /usr/lib/ && ln -sf ../usr/lib/os-release /etc/os-release")
 
-	foreign, err := os.ReadFile(program)
+	foreign, err := os.ReadFile(binary)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,15 +95,15 @@ func TestMishaps(t *testing.T) {
 	refused("one host fails", nil, "h3: ", "/etc/pgctl")
 	on("h3", "rm /etc/pgctl")
 
-	if said, err := w.struck(arguments, func(up *os.Process) error { return up.Signal(syscall.SIGINT) }); exitOf(err) != 130 || !strings.Contains(said, "the same command does the rest") {
-		t.Errorf("interrupted: %v\n%s", err, said)
+	if output, err := w.runDisrupted(arguments, func(up *os.Process) error { return up.Signal(syscall.SIGINT) }); exitCode(err) != 130 || !strings.Contains(output, "the same command does the rest") {
+		t.Errorf("interrupted: %v\n%s", err, output)
 	}
-	said, err := w.struck(arguments, func(*os.Process) error {
+	output, err := w.runDisrupted(arguments, func(*os.Process) error {
 		_, err := lab.Exec(t.Context(), second, "pkill", "-KILL", "-f", "host serve")
 		return err
 	})
-	if err == nil || !strings.Contains(said, "h2: the connection broke") || !strings.Contains(said, "run this again") {
-		t.Errorf("lost connection: %v\n%s", err, said)
+	if err == nil || !strings.Contains(output, "h2: the connection broke") || !strings.Contains(output, "run this again") {
+		t.Errorf("lost connection: %v\n%s", err, output)
 	}
 	on("h1", "dpkg --purge postgresql-15 postgresql-client-15") // a new host without access to a repository
 	packages := t.TempDir()
@@ -117,13 +117,13 @@ func TestMishaps(t *testing.T) {
 		t.Fatalf("final pgctl up: %v\n%s", err, out)
 	}
 
-	w.does("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
+	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
 	if out, err := w.run("host", "remove", "h3"); err == nil || !strings.Contains(out, "the daemon of h3 runs") {
 		t.Errorf("removing a running host: %v\n%s", err, out)
 	}
-	w.does("host", "drain", "h3") // no other host can take its instance
+	w.mustRun("host", "drain", "h3") // no other host can take its instance
 	time.Sleep(3 * time.Second)
-	if out := w.does("host", "show", "h3"); !strings.Contains(out, "shop-") {
+	if out := w.mustRun("host", "show", "h3"); !strings.Contains(out, "shop-") {
 		t.Errorf("the drain removed an instance without a replacement:\n%s", out)
 	}
 	if out, _ := w.run("status", "shop"); !strings.Contains(out, "h3") {
@@ -136,7 +136,7 @@ func TestMishaps(t *testing.T) {
 }
 
 // runDisrupted runs pgctl and calls inject as soon as it starts changing h2. It returns pgctl's stderr.
-func (w *workstation) struck(args []string, strike func(*os.Process) error) (string, error) {
+func (w *workstation) runDisrupted(args []string, inject func(*os.Process) error) (string, error) {
 	w.Helper()
 	c := w.command(args...)
 	c.Stdout = io.Discard
@@ -147,21 +147,21 @@ func (w *workstation) struck(args []string, strike func(*os.Process) error) (str
 	if err != nil {
 		w.Fatal(err)
 	}
-	var said strings.Builder
+	var output strings.Builder
 	for lines, done := bufio.NewScanner(out), false; lines.Scan(); {
-		said.WriteString(lines.Text() + "\n")
+		output.WriteString(lines.Text() + "\n")
 		if !done && strings.HasPrefix(lines.Text(), "h2: ") {
 			done = true
-			if err := strike(c.Process); err != nil {
+			if err := inject(c.Process); err != nil {
 				w.Error(err)
 			}
 		}
 	}
-	return said.String(), c.Wait()
+	return output.String(), c.Wait()
 }
 
 // exitCode returns the exit code in err, or 0 if err is not an *exec.ExitError.
-func exitOf(err error) int {
+func exitCode(err error) int {
 	if status, ok := errors.AsType[*exec.ExitError](err); ok {
 		return status.ExitCode()
 	}

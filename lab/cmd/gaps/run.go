@@ -18,77 +18,77 @@ import (
 )
 
 // runFault measures f once.
-func (w *world) play(ctx context.Context, f fault) (r result, err error) {
-	if err := w.ready(ctx, f.fresh); err != nil {
+func (p *playground) runFault(ctx context.Context, f fault) (r result, err error) {
+	if err := p.ensureHealthy(ctx, f.fresh); err != nil {
 		return r, err
 	}
-	if f.before != nil {
-		if err := f.before(ctx, w); err != nil {
+	if f.prepare != nil {
+		if err := f.prepare(ctx, p); err != nil {
 			return r, err
 		}
-		if err := w.ready(ctx, false); err != nil {
+		if err := p.ensureHealthy(ctx, false); err != nil {
 			return r, err
 		}
 	}
-	config := client
-	if f.waits {
-		config.WriteTimeout = patience
+	config := writerConfig
+	if f.longWriteTimeout {
+		config.WriteTimeout = waitTimeout
 	}
-	if config.DSN, err = w.dsn(ctx); err != nil {
+	if config.DSN, err = p.dsn(ctx); err != nil {
 		return r, err
 	}
-	before, err := w.look(ctx)
+	before, err := p.observe(ctx)
 	if err != nil {
 		return r, err
 	}
-	limited, cancel := context.WithTimeout(ctx, patience)
+	timeoutCtx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	running, err := writer.Start(limited, config)
+	client, err := writer.Start(timeoutCtx, config)
 	if err != nil {
 		return r, err
 	}
-	err = w.suffer(ctx, f, before, running)
-	report := running.Stop()
+	err = p.injectAndRepair(ctx, f, before, client)
+	report := client.Stop()
 	if err != nil {
-		return r, errors.Join(err, running.Failure())
+		return r, errors.Join(err, client.Failure())
 	}
-	missing, err := running.Missing(limited)
+	missing, err := client.Missing(timeoutCtx)
 	if err != nil || len(missing) > 0 || len(report.SplitBrain) > 0 {
 		return r, fmt.Errorf("%d acknowledged rows are lost; split brain: %v; %w", len(missing), report.SplitBrain, err)
 	}
-	return w.judge(ctx, before, report)
+	return p.analyze(ctx, before, report)
 }
 
 // injectAndRepair injects f while the writer runs and repairs it once writes resume.
-func (w *world) suffer(ctx context.Context, f fault, before situation, running *writer.Writer) error {
-	if err := writes(ctx, running); err != nil {
+func (p *playground) injectAndRepair(ctx context.Context, f fault, before topology, client *writer.Writer) error {
+	if err := waitForSteadyWrites(ctx, client); err != nil {
 		return err
 	}
-	if err := f.strike(ctx, w, before); err != nil {
+	if err := f.inject(ctx, p, before); err != nil {
 		return err
 	}
-	if err := writes(ctx, running); err != nil {
+	if err := waitForSteadyWrites(ctx, client); err != nil {
 		return err
 	}
 	if f.repair == nil {
 		return nil
 	}
-	if err := f.repair(ctx, w, before); err != nil {
+	if err := f.repair(ctx, p, before); err != nil {
 		return err
 	}
-	return w.ready(ctx, false)
+	return p.ensureHealthy(ctx, false)
 }
 
 // waitForSteadyWrites waits until rows have been acknowledged without a pause for settleTime.
-func writes(ctx context.Context, running *writer.Writer) error {
+func waitForSteadyWrites(ctx context.Context, client *writer.Writer) error {
 	var since time.Time
-	return harness.Poll(ctx, patience, "steady writes", func(context.Context) error {
-		if running.Report().SinceLast > harness.PollInterval {
+	return harness.Poll(ctx, waitTimeout, "steady writes", func(context.Context) error {
+		if client.Report().SinceLast > harness.PollInterval {
 			since = time.Time{}
 		} else if since.IsZero() {
 			since = time.Now()
 		}
-		if since.IsZero() || time.Since(since) < settled {
+		if since.IsZero() || time.Since(since) < settleTime {
 			return errors.New("writes paused recently")
 		}
 		return nil
@@ -96,27 +96,27 @@ func writes(ctx context.Context, running *writer.Writer) error {
 }
 
 // analyze splits the write gap into failover phases.
-func (w *world) judge(ctx context.Context, before situation, report writer.Report) (result, error) {
+func (p *playground) analyze(ctx context.Context, before topology, report writer.Report) (result, error) {
 	r := result{gap: report.LongestGap, began: report.GapBegan, rows: report.Acknowledged}
-	now, err := w.look(ctx)
+	now, err := p.observe(ctx)
 	if err != nil {
 		return r, err
 	}
-	r.leader = now.leader
+	r.primary = now.primary
 	if last := now.history[len(now.history)-1]; last.Epoch > before.epoch {
-		r.took = last.Durations
+		r.phases = last.Durations
 	}
-	r.rest = r.gap - r.took.Total()
+	r.rest = r.gap - r.phases.Total()
 	return r, nil
 }
 
 var (
-	logged  = regexp.MustCompile(`^time=(\S+) level=\S+ msg=("[^"]*"|\S+) (.*)$`)
-	telling = []string{`"step started"`, `"step finished"`, `"became Raft leader; starting failover controller"`}
+	logLine      = regexp.MustCompile(`^time=(\S+) level=\S+ msg=("[^"]*"|\S+) (.*)$`)
+	stepMessages = []string{`"step started"`, `"step finished"`, `"became Raft leader; starting failover controller"`}
 )
 
 // steps returns the events and agent steps around the write gap, one per line in chronological order.
-func (w *world) steps(r result) string {
+func (p *playground) steps(r result) string {
 	type line struct {
 		at   time.Time
 		text string
@@ -128,20 +128,20 @@ func (w *world) steps(r result) string {
 		}
 	}
 	var events []model.Event
-	if err := w.ask(context.Background(), &events, "events", w.cluster); err == nil {
+	if err := p.getJSON(context.Background(), &events, "events", p.cluster); err == nil {
 		for _, e := range events {
 			add(e.At, "%s: %s", e.Kind, e.Message)
 		}
 	}
-	files, _ := filepath.Glob(filepath.Join(w.dir, "*", "daemon.log")) // fails only for a malformed pattern
+	files, _ := filepath.Glob(filepath.Join(p.dir, "*", "daemon.log")) // fails only for a malformed pattern
 	for _, file := range files {
 		log, err := os.Open(file)
 		if err != nil {
 			continue
 		}
 		for lines := bufio.NewScanner(log); lines.Scan(); {
-			found := logged.FindStringSubmatch(lines.Text())
-			if found == nil || !slices.Contains(telling, found[2]) {
+			found := logLine.FindStringSubmatch(lines.Text())
+			if found == nil || !slices.Contains(stepMessages, found[2]) {
 				continue
 			}
 			if at, err := time.Parse(time.RFC3339Nano, found[1]); err == nil {

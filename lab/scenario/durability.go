@@ -12,14 +12,14 @@ import (
 
 // Values of spec.pgctl.durability, in YAML flow style.
 const (
-	strict = "{strict: true}"
-	across = "{acrossDataCenters: true}"
+	strict            = "{strict: true}"
+	acrossDataCenters = "{acrossDataCenters: true}"
 )
 
 // loseStandbysStrict powers off both standbys in strict mode. Commits must block until one returns.
-func strictWaits(ctx context.Context, r *run) error {
+func loseStandbysStrict(ctx context.Context, r *run) error {
 	standbys := r.standbyHosts()
-	if err := r.lose(ctx, standbys...); err != nil {
+	if err := r.powerOff(ctx, standbys...); err != nil {
 		return err
 	}
 	if err := harness.Sleep(ctx, time.Second); err != nil { // let in-flight writes finish
@@ -32,14 +32,14 @@ func strictWaits(ctx context.Context, r *run) error {
 	if n := r.client.Report().Acknowledged - before; n > 0 {
 		return fmt.Errorf("%d rows were acknowledged without a standby", n)
 	}
-	if err := r.power(ctx, standbys[0]); err != nil {
+	if err := r.powerOn(ctx, standbys[0]); err != nil {
 		return err
 	}
-	return r.more(ctx)
+	return r.waitForWrites(ctx)
 }
 
 // losePrimaryWithLatency powers off the primary with a 20 ms round trip between data centers.
-func lostFarAway(ctx context.Context, r *run) error {
+func losePrimaryWithLatency(ctx context.Context, r *run) error {
 	centers := map[string]bool{}
 	for _, h := range r.Lab.Hosts() {
 		centers[h.DataCenter] = true
@@ -54,27 +54,27 @@ func lostFarAway(ctx context.Context, r *run) error {
 			}
 		}
 	}
-	if err := errors.Join(harness.Sleep(ctx, 3*time.Second), r.more(ctx)); err != nil {
+	if err := errors.Join(harness.Sleep(ctx, 3*time.Second), r.waitForWrites(ctx)); err != nil {
 		return err
 	}
-	return leaderLost(ctx, r)
+	return losePrimary(ctx, r)
 }
 
 // loseAllInTransaction powers off all hosts while a transaction with many subtransactions is open, and leaves
 // the primary's host off. The standbys restart with an overflowed snapshot and refuse connections (fact P12).
-func lostWithinBatch(ctx context.Context, r *run) error {
-	leader := r.before.leader
+func loseAllInTransaction(ctx context.Context, r *run) error {
+	primary := r.before.primary
 	const loop = "do $$ begin for i in 1..100 loop " +
 		"begin insert into batch values (i); exception when others then null; end; end loop; end $$"
-	_, err := r.sql(ctx, leader, "create table if not exists batch (x int)")
+	_, err := r.sql(ctx, primary, "create table if not exists batch (x int)")
 	if err == nil {
-		err = r.occupy(ctx, leader, loop)
+		err = r.holdTransaction(ctx, primary, loop)
 	}
 	if err == nil {
-		_, err = r.sql(ctx, leader, "checkpoint")
+		_, err = r.sql(ctx, primary, "checkpoint")
 	}
 	if err == nil {
-		err = r.more(ctx)
+		err = r.waitForWrites(ctx)
 	}
 	var others []hosts.Host
 	for _, m := range r.before.standbys() {
@@ -83,18 +83,18 @@ func lostWithinBatch(ctx context.Context, r *run) error {
 		}
 	}
 	for _, h := range r.Lab.Hosts() {
-		if h.Name != leader.host.Name {
+		if h.Name != primary.host.Name {
 			others = append(others, h)
 		}
 	}
 	if err == nil {
-		err = r.lose(ctx, r.Lab.Hosts()...)
+		err = r.powerOff(ctx, r.Lab.Hosts()...)
 	}
 	if err == nil {
-		err = r.power(ctx, others...)
+		err = r.powerOn(ctx, others...)
 	}
 	if err != nil {
 		return err
 	}
-	return r.more(ctx)
+	return r.waitForWrites(ctx)
 }

@@ -11,23 +11,23 @@ import (
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-func isolated(direction hosts.Direction) fault {
+func isolatePrimary(direction hosts.Direction) fault {
 	return func(ctx context.Context, r *run) error {
-		if err := r.Lab.Isolate(ctx, r.leaderHost(), direction); err != nil {
+		if err := r.Lab.Isolate(ctx, r.primaryHost(), direction); err != nil {
 			return err
 		}
-		if err := r.more(ctx); err != nil {
+		if err := r.waitForWrites(ctx); err != nil {
 			return err
 		}
 		if err := harness.Sleep(ctx, 10*time.Second); err != nil || direction != hosts.BothWays {
 			return err
 		}
-		return r.closed(ctx, r.before.leader)
+		return r.verifyClosed(ctx, r.before.primary)
 	}
 }
 
 // verifyClosed checks that an isolated former primary has closed itself to clients.
-func (r *run) closed(ctx context.Context, m member) error {
+func (r *run) verifyClosed(ctx context.Context, m member) error {
 	const open = `grep -Eq '"open": *true' /var/lib/pgctl/instances/"$0"/"$1"/posture.json && echo open || echo closed`
 	out, err := r.Lab.Exec(ctx, m.host, "sh", "-c", open, m.name, string(m.incarnation))
 	if err == nil && strings.TrimSpace(out) != "closed" {
@@ -37,20 +37,20 @@ func (r *run) closed(ctx context.Context, m member) error {
 }
 
 // isolateTwice isolates the same host twice. The first failure must not slow down detection of the second.
-func isolatedAgain(ctx context.Context, r *run) error {
-	host := r.leaderHost()
-	if err := isolated(hosts.BothWays)(ctx, r); err != nil {
+func isolateTwice(ctx context.Context, r *run) error {
+	host := r.primaryHost()
+	if err := isolatePrimary(hosts.BothWays)(ctx, r); err != nil {
 		return err
 	}
-	if err := errors.Join(r.Lab.Heal(ctx), r.WaitHealthy(ctx), r.lead(ctx, host), r.more(ctx)); err != nil {
+	if err := errors.Join(r.Lab.Heal(ctx), r.WaitHealthy(ctx), r.switchoverToHost(ctx, host), r.waitForWrites(ctx)); err != nil {
 		return err
 	}
-	return isolated(hosts.BothWays)(ctx, r)
+	return isolatePrimary(hosts.BothWays)(ctx, r)
 }
 
 // cutFromServers partitions the primary from the Raft servers. Standbys and clients can still reach it.
 func cutFromServers(ctx context.Context, r *run) error {
-	if err := r.Lab.Cut(ctx, r.leaderHost(), r.servers(), hosts.BothWays, hosts.Ports{}); err != nil {
+	if err := r.Lab.Cut(ctx, r.primaryHost(), r.servers(), hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
 	}
 	return harness.Sleep(ctx, 20*time.Second)
@@ -58,29 +58,29 @@ func cutFromServers(ctx context.Context, r *run) error {
 
 // cutFromStandbys partitions the primary from its standbys. Raft servers and clients can still reach it.
 func cutFromStandbys(ctx context.Context, r *run) error {
-	if err := r.Lab.Cut(ctx, r.leaderHost(), r.standbyHosts(), hosts.BothWays, hosts.Ports{}); err != nil {
+	if err := r.Lab.Cut(ctx, r.primaryHost(), r.standbyHosts(), hosts.BothWays, hosts.Ports{}); err != nil {
 		return err
 	}
-	if err := r.more(ctx); err != nil {
+	if err := r.waitForWrites(ctx); err != nil {
 		return err
 	}
 	return harness.Sleep(ctx, 10*time.Second)
 }
 
 // blockReplication blocks WAL streaming but not heartbeats.
-func streamCut(ctx context.Context, r *run) error {
+func blockReplication(ctx context.Context, r *run) error {
 	port := uint16(r.before.detail.Cluster.Port)
-	if err := r.Lab.Cut(ctx, r.leaderHost(), r.standbyHosts(), hosts.BothWays, hosts.Ports{First: port, Last: port}); err != nil {
+	if err := r.Lab.Cut(ctx, r.primaryHost(), r.standbyHosts(), hosts.BothWays, hosts.Ports{First: port, Last: port}); err != nil {
 		return err
 	}
-	if err := r.more(ctx); err != nil {
+	if err := r.waitForWrites(ctx); err != nil {
 		return err
 	}
 	return harness.Sleep(ctx, 10*time.Second)
 }
 
 // dropPackets drops a percentage of all packets for 30 seconds.
-func packetsLost(percent float64) fault {
+func dropPackets(percent float64) fault {
 	return func(ctx context.Context, r *run) error {
 		if err := r.Lab.Lose(ctx, percent); err != nil {
 			return err

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	peerProgram  = "/usr/local/sbin/peer"
-	peerData     = "/var/lib/pgctl/postgres"
-	peerDatabase = "app" // also the user name and password
+	scriptPath = "/usr/local/sbin/peer"
+	dataDir    = "/var/lib/pgctl/postgres"
+	database   = "app" // also the user name and password
 )
 
 // scriptedSystem is a system managed by a script that is installed on every host. The script's commands are:
@@ -28,15 +28,15 @@ const (
 //	healthy     exit with 0 if three instances are running and replication is synchronous
 //	store       print the host name of the consensus leader or monitor
 //	switchover  move the primary to another host (on the primary)
-type peer struct {
+type scriptedSystem struct {
 	lab           *hosts.Lab
 	service       string
 	servers, data []hosts.Host
 }
 
 // newScriptedSystem sets up a system and waits until it is healthy.
-func newPeer(ctx context.Context, lab *hosts.Lab, script, service, speed string) (*peer, error) {
-	p := &peer{lab: lab, service: service}
+func newScriptedSystem(ctx context.Context, lab *hosts.Lab, script, service, speed string) (*scriptedSystem, error) {
+	p := &scriptedSystem{lab: lab, service: service}
 	for _, h := range lab.Hosts() {
 		if h.Server {
 			p.servers = append(p.servers, h)
@@ -46,7 +46,7 @@ func newPeer(ctx context.Context, lab *hosts.Lab, script, service, speed string)
 	}
 	for _, h := range append(p.servers[:len(p.servers):len(p.servers)], p.data...) {
 		err := errors.Join(
-			os.WriteFile(filepath.Join(h.Root(), peerProgram), []byte(script), 0o755),
+			os.WriteFile(filepath.Join(h.Root(), scriptPath), []byte(script), 0o755),
 			os.WriteFile(filepath.Join(h.Root(), "etc/peer.env"), []byte(p.environment(h, speed)), 0o644))
 		if err != nil {
 			return nil, err
@@ -55,19 +55,19 @@ func newPeer(ctx context.Context, lab *hosts.Lab, script, service, speed string)
 			return nil, err
 		}
 	}
-	if err := p.whole(ctx); err != nil {
+	if err := p.waitHealthy(ctx); err != nil {
 		return nil, err
 	}
-	leader, _, err := p.leader(ctx)
+	primary, _, err := p.primary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	_, err = p.call(ctx, leader, "app")
+	_, err = p.call(ctx, primary, "app")
 	return p, err
 }
 
 // environment returns the contents of /etc/peer.env, which the script sources.
-func (p *peer) environment(h hosts.Host, speed string) string {
+func (p *scriptedSystem) environment(h hosts.Host, speed string) string {
 	list := func(all []hosts.Host) string {
 		var words []string
 		for _, h := range all {
@@ -84,24 +84,24 @@ func (p *peer) environment(h hosts.Host, speed string) string {
 }
 
 // call runs the script on h and returns its output.
-func (p *peer) call(ctx context.Context, h hosts.Host, command string) (string, error) {
-	limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
+func (p *scriptedSystem) call(ctx context.Context, h hosts.Host, command string) (string, error) {
+	timeoutCtx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	c, err := p.lab.Command(limited, h, peerProgram, command)
+	c, err := p.lab.Command(timeoutCtx, h, scriptPath, command)
 	if err != nil {
 		return "", err
 	}
-	var failed strings.Builder
-	c.Stderr = &failed
+	var stderr strings.Builder
+	c.Stderr = &stderr
 	out, err := c.Output()
 	if err != nil {
-		err = fmt.Errorf("%s on %s: %w: %s%s", command, h.Name, err, out, failed.String())
+		err = fmt.Errorf("%s on %s: %w: %s%s", command, h.Name, err, out, stderr.String())
 	}
 	return strings.TrimSpace(string(out)), err
 }
 
 // lookupHost runs a script command that prints a host name. It requires the first data host to be up.
-func (p *peer) where(ctx context.Context, command string) (hosts.Host, error) {
+func (p *scriptedSystem) lookupHost(ctx context.Context, command string) (hosts.Host, error) {
 	name, err := p.call(ctx, p.data[0], command)
 	if err != nil {
 		return hosts.Host{}, err
@@ -109,39 +109,41 @@ func (p *peer) where(ctx context.Context, command string) (hosts.Host, error) {
 	return p.lab.Host(name)
 }
 
-func (p *peer) unit() string { return p.service }
+func (p *scriptedSystem) unit() string { return p.service }
 
 // failoverStats returns zero values: only pgctl reports them.
-func (p *peer) aftermath(context.Context) (scenario.Aftermath, error) {
-	return scenario.Aftermath{}, nil
+func (p *scriptedSystem) failoverStats(context.Context) (scenario.FailoverStats, error) {
+	return scenario.FailoverStats{}, nil
 }
 
-func (p *peer) whole(ctx context.Context) error {
-	return harness.Poll(ctx, recovery, "three healthy instances", func(ctx context.Context) error {
+func (p *scriptedSystem) waitHealthy(ctx context.Context) error {
+	return harness.Poll(ctx, recoveryTimeout, "three healthy instances", func(ctx context.Context) error {
 		_, err := p.call(ctx, p.data[0], "healthy")
 		return err
 	})
 }
 
-func (p *peer) dsn(context.Context) (string, error) {
+func (p *scriptedSystem) dsn(context.Context) (string, error) {
 	var all []string
 	for _, h := range p.data {
 		all = append(all, h.Address.String()+":5432")
 	}
 	return fmt.Sprintf("postgres://%[1]s:%[1]s@%[2]s/%[1]s?sslmode=disable&target_session_attrs=read-write",
-		peerDatabase, strings.Join(all, ",")), nil
+		database, strings.Join(all, ",")), nil
 }
 
-func (p *peer) leader(ctx context.Context) (hosts.Host, string, error) {
-	h, err := p.where(ctx, "primary")
-	return h, peerData, err
+func (p *scriptedSystem) primary(ctx context.Context) (hosts.Host, string, error) {
+	h, err := p.lookupHost(ctx, "primary")
+	return h, dataDir, err
 }
 
-func (p *peer) store(ctx context.Context) (hosts.Host, error) { return p.where(ctx, "store") }
+func (p *scriptedSystem) consensusLeader(ctx context.Context) (hosts.Host, error) {
+	return p.lookupHost(ctx, "store")
+}
 
-func (p *peer) switchover(ctx context.Context, leader hosts.Host) error {
-	_, err := p.call(ctx, leader, "switchover")
+func (p *scriptedSystem) switchover(ctx context.Context, primary hosts.Host) error {
+	_, err := p.call(ctx, primary, "switchover")
 	return err
 }
 
-func (p *peer) close() {}
+func (p *scriptedSystem) close() {}
