@@ -33,8 +33,8 @@ func hostList() string {
 // hosts, upgrades it, creates three clusters, loses a data center, replaces a host, reboots all hosts and
 // deletes the clusters. Clients write during the disruptive steps.
 func TestJourney(t *testing.T) {
-	if mode := os.Getenv("PGCTL_LAB"); mode != "short" && mode != "all" && mode != "vagrant" {
-		t.Skip("takes long and needs root: make lab-test runs it")
+	if os.Getenv("PGCTL_LAB") != "vagrant" {
+		requireFullLab(t)
 	}
 	t.Parallel() // starts after TestScenarios, which is sensitive to timing
 	older := buildPreviousRelease(t)

@@ -15,10 +15,10 @@ const (
 // All returns the scenarios in execution order. Scenarios that can share a cluster are adjacent.
 func All() []Scenario {
 	return []Scenario{
-		{Name: "postmaster SIGKILL", Short: true, placement: onDataHosts, fresh: true, MaxGap: failoverGap, fault: killPostmaster},
+		{Name: "postmaster SIGKILL", placement: onDataHosts, fresh: true, MaxGap: failoverGap, fault: killPostmaster},
 		{Name: "power loss of the leader", Short: true, placement: onDataHosts, MaxGap: failoverGap, fault: losePrimary},
-		{Name: "power loss of the leader and the Raft leader", Short: true, placement: onDataHosts, MaxGap: failoverGap, fault: losePrimaryAndRaftLeader},
-		{Name: "isolation of the leader", Short: true, placement: onDataHosts, MaxGap: failoverGap, fault: isolatePrimary(hosts.BothWays)},
+		{Name: "power loss of the leader and the Raft leader", placement: onDataHosts, MaxGap: failoverGap, fault: losePrimaryAndRaftLeader},
+		{Name: "isolation of the leader", placement: onDataHosts, MaxGap: failoverGap, fault: isolatePrimary(hosts.BothWays)},
 		{Name: "isolation of the same host again", placement: onDataHosts, MaxGap: 8 * time.Second, fault: isolateTwice},
 		{Name: "isolation: the leader is heard, hears nobody", placement: onDataHosts, MaxGap: failoverGap, fault: isolatePrimary(hosts.Incoming)},
 		{Name: "isolation: the leader hears, is not heard", placement: onDataHosts, MaxGap: failoverGap, fault: isolatePrimary(hosts.Outgoing)},
@@ -35,7 +35,7 @@ func All() []Scenario {
 		{Name: "stuns of all hosts, 1 s", placement: onDataHosts, NoFailover: true, MaxGap: time.Second + steadyGap, fault: freezeRepeatedly(selectAll, time.Second, 5)},
 		{Name: "stuns of all hosts, 2 s", placement: onDataHosts, NoFailover: true, MaxGap: 2*time.Second + steadyGap, fault: freezeRepeatedly(selectAll, 2*time.Second, 5)},
 		{Name: "stuns of all hosts, 5 s", placement: onDataHosts, NoFailover: true, MaxGap: 5*time.Second + steadyGap, fault: freezeRepeatedly(selectAll, 5*time.Second, 5)},
-		{Name: "daemon SIGKILL", Short: true, placement: onDataHosts, NoFailover: true, MaxGap: steadyGap, fault: disruptDaemon(8*time.Second, "pkill", "-KILL", "-x", "pgctl")},
+		{Name: "daemon SIGKILL", placement: onDataHosts, NoFailover: true, MaxGap: steadyGap, fault: disruptDaemon(8*time.Second, "pkill", "-KILL", "-x", "pgctl")},
 		{Name: "daemon SIGSTOP, until systemd replaces it", placement: onDataHosts, NoFailover: true, MaxGap: steadyGap, fault: disruptDaemon(15*time.Second, "pkill", "-STOP", "-x", "pgctl")},
 		{Name: "daemon restart", placement: onDataHosts, NoFailover: true, MaxGap: steadyGap, fault: disruptDaemon(8*time.Second, "systemctl", "restart", "pgctl")},
 		{Name: "all daemons stopped, 60 s", placement: onDataHosts, NoFailover: true, MaxGap: steadyGap, fault: stopDaemons},
@@ -54,7 +54,7 @@ func All() []Scenario {
 		{Name: "synchronous_standby_names cleared by ALTER SYSTEM", placement: onDataHosts, NoFailover: true, MaxGap: steadyGap, fault: clearSyncStandbyNames},
 		{Name: "a tablespace that only the leader's host has a folder for", placement: onDataHosts, NoFailover: true, MaxGap: failoverGap, fault: createTablespace},
 		{Name: "replay paused by hand, leader lost", placement: onDataHosts, MaxGap: 8 * time.Second, fault: pauseReplay},
-		{Name: "orders that are refused", Short: true, placement: onDataHosts, NoFailover: true, MaxGap: steadyGap, fault: sendInvalidRequests},
+		{Name: "orders that are refused", placement: onDataHosts, NoFailover: true, MaxGap: steadyGap, fault: sendInvalidRequests},
 		{Name: "a standby promoted by hand", placement: onDataHosts, NoFailover: true, MaxGap: failoverGap, fault: promoteManually},
 		{Name: "commits cancelled while they wait, leader lost", placement: onDataHosts, MaxGap: failoverGap, fault: cancelCommits},
 		{Name: "a slot lost while its member was away", placement: onDataHosts, NoFailover: true, MaxGap: failoverGap, fault: invalidateSlot},

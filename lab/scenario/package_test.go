@@ -18,10 +18,7 @@ import (
 // TestPackage sets up an installation without a workstation: it installs the Debian package on each host,
 // runs pgctl init on the first and pgctl join on the others.
 func TestPackage(t *testing.T) {
-	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
-		t.Skip("needs root: make lab-test runs it")
-	}
-	requireLab(t)
+	requireFullLab(t)
 	t.Parallel()
 	lab, binary := startLab(t, hosts.Config{Name: "pgctl-deb", Sites: []int{2, 2}, Bare: true})
 	createAdmin(t, lab)

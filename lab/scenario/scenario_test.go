@@ -30,7 +30,7 @@ import (
 //	PGCTL_LAB_NAME     lab name; labs with different names can run concurrently
 func TestScenarios(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") == "" {
-		t.Skip("slow and needs root; run make lab-test")
+		t.Skip(skipUnlessAll)
 	}
 	requireLab(t)
 	journal := cmp.Or(os.Getenv("PGCTL_LAB_RESULTS"), filepath.Join(t.TempDir(), "results"))
@@ -83,6 +83,7 @@ func runScenario(t *testing.T, env *scenario.Env, s scenario.Scenario, limit tim
 }
 
 // selectScenarios returns the scenarios and load that the environment selects, and the timeout per scenario.
+// With PGCTL_LAB=short, it reports the other scenarios as skipped.
 func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit time.Duration) {
 	t.Helper()
 	load, limit = scenario.Load(cmp.Or(os.Getenv("PGCTL_LAB_LOAD"), string(scenario.Idle))), 10*time.Minute
@@ -106,7 +107,10 @@ func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load
 		t.Fatalf("PGCTL_LAB: %v", err)
 	}
 	for _, s := range scenario.All() {
-		if load.Supports(s) && (wanted == "all" || wanted == "short" && s.Short || pattern.MatchString(s.Name)) {
+		switch {
+		case wanted == "short" && !s.Short:
+			t.Run(s.Name, func(t *testing.T) { t.Skip(skipUnlessAll) })
+		case load.Supports(s) && (wanted == "all" || wanted == "short" || pattern.MatchString(s.Name)):
 			list = append(list, s)
 		}
 	}
@@ -151,6 +155,17 @@ func build(t *testing.T, command string) string {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return binary
+}
+
+const skipUnlessAll = "slow and needs root; set PGCTL_LAB=all or run make lab-test"
+
+// requireFullLab skips the test unless PGCTL_LAB=all and this machine can run a lab.
+func requireFullLab(t *testing.T) {
+	t.Helper()
+	if os.Getenv("PGCTL_LAB") != "all" {
+		t.Skip(skipUnlessAll)
+	}
+	requireLab(t)
 }
 
 func requireLab(t *testing.T) {

@@ -18,10 +18,7 @@ import (
 // TestSetupFailures makes pgctl up fail in various ways. Each error must name the host and the cause, and the
 // same command must succeed once the cause is fixed.
 func TestSetupFailures(t *testing.T) {
-	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
-		t.Skip("needs root: make lab-test runs it")
-	}
-	requireLab(t)
+	requireFullLab(t)
 	t.Parallel() // not sensitive to timing
 	lab, binary := startLab(t, hosts.Config{Name: "pgctl-fail", Sites: []int{1, 1, 1}, Bare: true})
 	createAdmin(t, lab)

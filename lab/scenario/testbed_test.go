@@ -80,7 +80,6 @@ func sixHosts(t *testing.T) (g testbed, binary string) {
 	if os.Getenv("PGCTL_LAB") == "vagrant" {
 		return vagrantTestbed{}, build(t, "cmd/pgctl")
 	}
-	requireLab(t)
 	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-bare"), Sites: []int{2, 2, 2}, Bare: true})
 	createAdmin(t, lab)
 	return containerTestbed{lab}, binary

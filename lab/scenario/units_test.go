@@ -13,10 +13,7 @@ import (
 
 // TestUnits runs the tests of node/instance that need systemd on a lab host.
 func TestUnits(t *testing.T) {
-	if os.Getenv("PGCTL_LAB") != "short" && os.Getenv("PGCTL_LAB") != "all" {
-		t.Skip("needs root: make lab-test runs it")
-	}
-	requireLab(t)
+	requireFullLab(t)
 	t.Parallel()
 	lab, binary := startLab(t, hosts.Config{Name: "pgctl-units", Sites: []int{1}, Bare: true})
 	host := lab.Hosts()[0]
