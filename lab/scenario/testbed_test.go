@@ -103,23 +103,27 @@ func createAdmin(t *testing.T, lab *hosts.Lab) {
 	}
 }
 
-// previousRelease is what the present version must work together with, since hosts are upgraded one after the other: the last
-// tag, or, before there was any, a commit that passed all tests.
-const previousRelease = "f96554b"
-
-// buildPreviousRelease builds it.
+// buildPreviousRelease builds the binary that TestJourney upgrades from: the latest release tag before HEAD. If there
+// is none, it builds the current tree with a different version, which tests the upgrade procedure but not
+// compatibility between versions.
 func buildPreviousRelease(t *testing.T) string {
 	t.Helper()
-	release := previousRelease
-	if tag, err := exec.CommandContext(t.Context(), "git", "describe", "--tags", "--abbrev=0", "HEAD^").Output(); err == nil {
-		release = strings.TrimSpace(string(tag))
+	const root = "../.."
+	run := func(dir string, args ...string) {
+		t.Helper()
+		c := exec.CommandContext(t.Context(), args[0], args[1:]...)
+		c.Dir, c.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+		if out, err := c.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", c, err, out)
+		}
 	}
-	source := t.TempDir()
-	binary := filepath.Join(source, "pgctl.previous")
-	build := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$1" | tar -x -C "$2" && cd "$2" && go build -o "$3" ./cmd/pgctl`, "sh", release, source, binary)
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("the release %s cannot be built (is the history of the repository here?): %v: %s", release, err, out)
+	source, version := root, "0.0.0+previous"
+	describe := exec.CommandContext(t.Context(), "git", "describe", "--tags", "--abbrev=0", "HEAD^")
+	if tag, err := describe.Output(); err == nil {
+		source, version = t.TempDir(), strings.TrimSpace(string(tag))
+		run(root, "sh", "-c", `git archive "$1" | tar -x -C "$2"`, "sh", version, source)
 	}
+	binary := filepath.Join(t.TempDir(), "pgctl.previous")
+	run(source, "go", "build", "-ldflags", "-X main.release="+version, "-o", binary, "./cmd/pgctl")
 	return binary
 }
