@@ -47,13 +47,13 @@ type clusterSpec struct {
 	archived   bool   // archive WAL to the directory shared by all hosts
 }
 
-// placement is the role label of the hosts that run the instances.
-type placement string
+// placement selects the hosts that run the instances.
+type placement int
 
 const (
-	anywhere    placement = ""
-	onDataHosts placement = "data"   // hosts that are not Raft servers
-	onServers   placement = "server" // Raft servers, as in a three-host installation
+	onDataHosts placement = iota // hosts that are not Raft servers; the default
+	onServers                    // Raft servers, as in a three-host installation
+	anywhere
 )
 
 // New returns an Env for a running lab. Progress is reported to logf.
@@ -198,8 +198,11 @@ func (env *Env) manifest() string {
 		text += "    parameters: " + env.settings + "\n"
 	}
 	labels := ""
-	if env.placement != anywhere {
-		labels = "role: " + string(env.placement)
+	switch env.placement {
+	case onDataHosts:
+		labels = "role: data"
+	case onServers:
+		labels = "role: server"
 	}
 	text += "  pgctl:\n    placement: {hostLabels: {" + labels + "}}\n"
 	if env.durability != "" {
