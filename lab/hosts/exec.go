@@ -32,7 +32,7 @@ func (l *Lab) Exec(ctx context.Context, h Host, args ...string) (string, error) 
 	return string(out), err
 }
 
-// SSHKeyFile returns the path of the private SSH key that all hosts accept.
+// Key returns the path of the private SSH key that all hosts accept.
 func (l *Lab) Key() string { return l.file("ssh-key") }
 
 // SSH returns an ssh command that logs in to h as root from the client network.
