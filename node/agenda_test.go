@@ -12,13 +12,13 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// fleet is a state with many clusters, each with one instance.
-type fleet struct {
+// largeState is a state with many clusters, each with one instance.
+type largeState struct {
 	State
 	clusters []model.Cluster
 }
 
-func (f *fleet) Clusters() iter.Seq[model.Cluster] {
+func (f *largeState) Clusters() iter.Seq[model.Cluster] {
 	return func(yield func(model.Cluster) bool) {
 		for _, c := range f.clusters {
 			if !yield(c) {
@@ -28,7 +28,7 @@ func (f *fleet) Clusters() iter.Seq[model.Cluster] {
 	}
 }
 
-func (f *fleet) InstancesOf(host string) iter.Seq[model.Instance] {
+func (f *largeState) InstancesOf(host string) iter.Seq[model.Instance] {
 	return func(yield func(model.Instance) bool) {
 		for i := range f.clusters {
 			if i%100 == len(host) && !yield(model.Instance{Cluster: f.clusters[i].Name}) {
@@ -40,8 +40,8 @@ func (f *fleet) InstancesOf(host string) iter.Seq[model.Instance] {
 
 // Of a thousand clusters at rest each is looked at once a second; those with something going on, with
 // news, changed ones and those of a silent host come at once.
-func TestOnlyWhatIsDueIsLookedAt(t *testing.T) {
-	f := &fleet{}
+func TestWorkQueueSelectsDueClusters(t *testing.T) {
+	f := &largeState{}
 	for i := range 1000 {
 		f.clusters = append(f.clusters, model.Cluster{Name: fmt.Sprintf("c%04d", i), Revision: 1})
 	}
@@ -51,8 +51,8 @@ func TestOnlyWhatIsDueIsLookedAt(t *testing.T) {
 	round := func() map[string]bool {
 		clock += ha.Tick
 		n.Observer.tick(clock)
-		c.list(f)
-		return c.due(f)
+		c.refreshClusters(f)
+		return c.dueClusters(f)
 	}
 	seen := map[string]bool{}
 	for range 4 {
@@ -61,7 +61,7 @@ func TestOnlyWhatIsDueIsLookedAt(t *testing.T) {
 	if len(seen) != 1000 {
 		t.Fatalf("a new controller looks at %d of 1000 in its first rounds", len(seen))
 	}
-	clear(c.agenda.restless) // nothing was found in any of them
+	clear(c.queue.active) // nothing was found in any of them
 	clear(seen)
 	for range 20 {
 		due := round()
@@ -74,11 +74,11 @@ func TestOnlyWhatIsDueIsLookedAt(t *testing.T) {
 		t.Errorf("within two seconds %d of 1000 were looked at", len(seen))
 	}
 	f.clusters[7].Revision = 2
-	n.declared.Store(true)
+	n.stateChanged.Store(true)
 	if !round()["c0007"] {
 		t.Error("a changed declaration waits for its turn")
 	}
-	n.Observer.hear("h", 1, []ha.Report{{Instance: "c0500-0", Incarnation: "aaaaaaaa"}})
+	n.Observer.record("h", 1, []ha.Report{{Instance: "c0500-0", Incarnation: "aaaaaaaa"}})
 	if !round()["c0500"] {
 		t.Error("news wait for their turn")
 	}
@@ -89,37 +89,37 @@ func TestOnlyWhatIsDueIsLookedAt(t *testing.T) {
 		t.Error("the clusters of a silent host wait for their turn")
 	}
 	f.clusters = f.clusters[:500]
-	n.declared.Store(true)
-	if round(); len(c.agenda.revisions) != 500 {
-		t.Errorf("%d clusters are remembered of 500", len(c.agenda.revisions))
+	n.stateChanged.Store(true)
+	if round(); len(c.queue.revisions) != 500 {
+		t.Errorf("%d clusters are remembered of 500", len(c.queue.revisions))
 	}
 }
 
-// TestThousandsThatWaitComeInTurn: a data center is gone, and more clusters wait than a round may look at.
-func TestThousandsThatWaitComeInTurn(t *testing.T) {
+// TestWorkQueueRotatesBacklog: a data center is gone, and more clusters wait than a round may look at.
+func TestWorkQueueRotatesBacklog(t *testing.T) {
 	n := New(Config{Host: "one", Clock: func() time.Duration { return time.Hour }, Log: slog.New(slog.DiscardHandler)})
 	c := newController(n)
 	for n := range 2*roundBudget + 1 {
-		c.agenda.restless[fmt.Sprintf("cluster-%04d", n)] = true
+		c.queue.active[fmt.Sprintf("cluster-%04d", n)] = true
 	}
 	seen := map[string]bool{}
 	for _, want := range []int{roundBudget, roundBudget, 1, roundBudget} {
-		due := c.due(&fleet{})
+		due := c.dueClusters(&largeState{})
 		if len(due) != want {
 			t.Fatalf("a round looks at %d, not %d", len(due), want)
 		}
 		maps.Copy(seen, due)
 	}
-	if len(seen) != len(c.agenda.restless) {
-		t.Errorf("one lap looked at %d of %d", len(seen), len(c.agenda.restless))
+	if len(seen) != len(c.queue.active) {
+		t.Errorf("one lap looked at %d of %d", len(seen), len(c.queue.active))
 	}
-	clear(c.agenda.restless)
+	clear(c.queue.active)
 	for range 3 {
-		c.due(&fleet{})
+		c.dueClusters(&largeState{})
 	}
-	c.agenda.restless["a"], c.agenda.restless["b"] = true, true
+	c.queue.active["a"], c.queue.active["b"] = true, true
 	for range 2 {
-		if due := c.due(&fleet{}); len(due) != 2 {
+		if due := c.dueClusters(&largeState{}); len(due) != 2 {
 			t.Errorf("of two that wait %d come", len(due))
 		}
 	}

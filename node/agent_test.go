@@ -15,25 +15,25 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// fake is a local server that does what it is told; a rule is never confirmed.
-type fake struct {
-	mu     sync.Mutex
-	seen   Observed
-	did    []ha.Action
-	tended int
+// fakeManager is a local server that does what it is told; a rule is never confirmed.
+type fakeManager struct {
+	mu          sync.Mutex
+	observation Observed
+	actions     []ha.Action
+	reconciles  int
 }
 
-func (f *fake) Observe(context.Context) Observed {
+func (f *fakeManager) Observe(context.Context) Observed {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.seen
+	return f.observation
 }
 
-func (f *fake) Do(ctx context.Context, task Task) error {
+func (f *fakeManager) Do(ctx context.Context, task Task) error {
 	f.mu.Lock()
-	f.did = append(f.did, task.Do)
+	f.actions = append(f.actions, task.Do)
 	if task.Do == ha.MakeSlots {
-		f.seen.Slots = task.Slots
+		f.observation.Slots = task.Slots
 	}
 	f.mu.Unlock()
 	if task.Do == ha.Confirm {
@@ -43,92 +43,92 @@ func (f *fake) Do(ctx context.Context, task Task) error {
 	return nil
 }
 
-func (f *fake) Tend(context.Context, Task) error {
+func (f *fakeManager) Tend(context.Context, Task) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.tended++
+	f.reconciles++
 	return nil
 }
 
-func (f *fake) Prove(context.Context) error                         { return nil }
-func (f *fake) ProbePrimary(context.Context, string, int) ha.Probe  { return ha.Probe{} }
-func (f *fake) NoteListed(context.Context, model.Incarnation) error { return nil }
-func (f *fake) AwaitEnd(context.Context) bool                       { return false }
-func (f *fake) Close() error                                        { return nil }
-func (f *fake) count(do ha.Action) int {
+func (f *fakeManager) Prove(context.Context) error                         { return nil }
+func (f *fakeManager) ProbePrimary(context.Context, string, int) ha.Probe  { return ha.Probe{} }
+func (f *fakeManager) NoteListed(context.Context, model.Incarnation) error { return nil }
+func (f *fakeManager) AwaitEnd(context.Context) bool                       { return false }
+func (f *fakeManager) Close() error                                        { return nil }
+func (f *fakeManager) count(action ha.Action) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(slices.DeleteFunc(slices.Clone(f.did), func(a ha.Action) bool { return a != do }))
+	return len(slices.DeleteFunc(slices.Clone(f.actions), func(a ha.Action) bool { return a != action }))
 }
 
-func (p hostPicture) InstancesOf(host string) iter.Seq[model.Instance] {
+func (p hostState) InstancesOf(host string) iter.Seq[model.Instance] {
 	return slices.Values(p.instances[:1])
 }
 
-// hostPicture is a picture in which this host carries the first instance.
-type hostPicture struct{ picture }
+// hostState is a picture in which this host carries the first instance.
+type hostState struct{ fakeState }
 
-type hostGroup struct{ *group }
+type hostStore struct{ *fakeStore }
 
-func (g hostGroup) Wait(ctx context.Context, _ string, _ uint64) error {
+func (g hostStore) Wait(ctx context.Context, _ string, _ uint64) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-func (g hostGroup) State() State { return hostPicture{g.group.State().(picture)} }
+func (g hostStore) State() State { return hostState{g.fakeStore.State().(fakeState)} }
 
-// TestMembersAreHelpedWhileARuleIsConfirmed: a strict leader waits for whom it has lost. A member that is copied anew
+// TestSlotsAndReconcileRunDuringConfirm: a strict leader waits for whom it has lost. A member that is copied anew
 // under a new life needs its slot there before it can acknowledge, and one that has to be rewound the checkpoint that
 // the upkeep makes. But that is not in the way of a confirmation that comes at once.
-func TestMembersAreHelpedWhileARuleIsConfirmed(t *testing.T) {
+func TestSlotsAndReconcileRunDuringConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in := install(t)
-		server := &fake{seen: Observed{Server: ha.Server{
+		in := newFixture(t)
+		manager := &fakeManager{observation: Observed{Server: ha.Server{
 			Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
 		}}}
 		n := in.node
-		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return server, nil }
+		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return manager, nil }
 		start := time.Now()
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
 		ctx, cancel := context.WithCancel(t.Context())
 		defer n.stopAgents()
 		defer cancel()
-		n.Store = hostGroup{in.group}
-		n.employ(ctx, in.group.now.instances[0], n.Store.State())
-		time.Sleep(tendEvery / 2)
-		if server.count(ha.Confirm) == 0 || server.count(ha.MakeSlots) != 0 || server.tended != 0 {
-			t.Fatalf("did %v, tended %d times", server.did, server.tended)
+		n.Store = hostStore{in.store}
+		n.ensureAgent(ctx, in.store.state.instances[0], n.Store.State())
+		time.Sleep(reconcileInterval / 2)
+		if manager.count(ha.Confirm) == 0 || manager.count(ha.MakeSlots) != 0 || manager.reconciles != 0 {
+			t.Fatalf("did %v, tended %d times", manager.actions, manager.reconciles)
 		}
-		in.group.mu.Lock()
-		in.group.now.instances[2].Incarnation = "dddddddd"
-		in.group.mu.Unlock()
-		time.Sleep(2 * tendEvery)
-		if server.count(ha.MakeSlots) != 1 || server.count(ha.Confirm) != 1 {
-			t.Fatalf("the new life has no slot: did %v", server.did)
+		in.store.mu.Lock()
+		in.store.state.instances[2].Incarnation = "dddddddd"
+		in.store.mu.Unlock()
+		time.Sleep(2 * reconcileInterval)
+		if manager.count(ha.MakeSlots) != 1 || manager.count(ha.Confirm) != 1 {
+			t.Fatalf("the new life has no slot: did %v", manager.actions)
 		}
-		if server.tended == 0 {
+		if manager.reconciles == 0 {
 			t.Fatal("nobody makes a checkpoint")
 		}
 	})
 }
 
-// TestAFormerLifeDoesNotSpeakForTheNext: its agent goes on until it is retired, and "the data is lost" said in the name of
+// TestAgentReportsOnlyItsOwnIncarnation: its agent goes on until it is retired, and "the data is lost" said in the name of
 // the next life had that replaced as well.
-func TestAFormerLifeDoesNotSpeakForTheNext(t *testing.T) {
-	in := install(t)
-	a := &agent{node: in.node, self: in.group.now.instances[1], running: t.Context()}
-	defer a.calls.Wait()
-	in.group.now.instances[1].Incarnation = "dddddddd"
-	v, _ := a.view(in.group.State(), in.group.now.leadership, Observed{})
-	if r := a.describe(v, Observed{}); r.Incarnation != a.self.Incarnation {
+func TestAgentReportsOnlyItsOwnIncarnation(t *testing.T) {
+	in := newFixture(t)
+	a := &agent{node: in.node, self: in.store.state.instances[1], ctx: t.Context()}
+	defer a.background.Wait()
+	in.store.state.instances[1].Incarnation = "dddddddd"
+	v, _ := a.view(in.store.State(), in.store.state.leadership, Observed{})
+	if r := a.buildReport(v, Observed{}); r.Incarnation != a.self.Incarnation {
 		t.Errorf("the agent of %s reports about %s", a.self.Incarnation, r.Incarnation)
 	}
 }
 
-// TestAHostSpeaksWhileAFormerLifeIsStopped: that takes seconds, and its silence would be its other
+// TestOpeningInstanceDoesNotBlockHeartbeats: that takes seconds, and its silence would be its other
 // instances'.
-func TestAHostSpeaksWhileAFormerLifeIsStopped(t *testing.T) {
-	in := install(t)
+func TestOpeningInstanceDoesNotBlockHeartbeats(t *testing.T) {
+	in := newFixture(t)
 	n := in.node
 	opening, opened := make(chan struct{}), make(chan struct{})
 	n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) {
@@ -137,7 +137,7 @@ func TestAHostSpeaksWhileAFormerLifeIsStopped(t *testing.T) {
 		return nil, model.Errorf(model.CodeUnavailable, "it does not stop")
 	}
 	var working sync.WaitGroup
-	working.Go(func() { n.employ(t.Context(), in.group.now.instances[0], in.group.State()) })
+	working.Go(func() { n.ensureAgent(t.Context(), in.store.state.instances[0], in.store.State()) })
 	<-opening
 	if !n.mu.TryLock() {
 		t.Fatal("a heartbeat would wait")
@@ -147,47 +147,47 @@ func TestAHostSpeaksWhileAFormerLifeIsStopped(t *testing.T) {
 	working.Wait()
 }
 
-// TestAGrantIsSaidOnce: the beats of a daemon that is started anew are counted from one again, so an old
+// TestGrantIsSentOnce: the beats of a daemon that is started anew are counted from one again, so an old
 // grant would fit one of them by number.
-func TestAGrantIsSaidOnce(t *testing.T) {
-	o, p := observer(), leased()
-	o.hear("one", 7, []ha.Report{leaderWord()})
-	o.granted(o.renewals(p), p)
-	if a := o.answerTo("one"); a == nil || a.Granted != 7 {
+func TestGrantIsSentOnce(t *testing.T) {
+	o, p := startedObserver(), leaseState()
+	o.record("one", 7, []ha.Report{primaryReport()})
+	o.recordGrants(o.renewals(p), p)
+	if a := o.takeReply("one"); a == nil || a.Granted != 7 {
 		t.Fatalf("answered %+v", a)
 	}
-	if a := o.answerTo("one"); a != nil {
+	if a := o.takeReply("one"); a != nil {
 		t.Fatalf("said again: %+v", a)
 	}
 }
 
-// TestAnotherClustersDataIsNotFollowed: the life was to found the cluster, and another one did.
-func TestAnotherClustersDataIsNotFollowed(t *testing.T) {
+// TestSystemIDMismatchLosesIncarnation: the life was to found the cluster, and another one did.
+func TestSystemIDMismatchLosesIncarnation(t *testing.T) {
 	seen := Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"}}
-	if why := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}, seen, ""); why == "" {
+	if reason := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}, seen, ""); reason == "" {
 		t.Error("it would be followed")
 	}
-	if why := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "1"}}, seen, ""); why != "" {
-		t.Error(why)
+	if reason := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "1"}}, seen, ""); reason != "" {
+		t.Error(reason)
 	}
 }
 
-// deaf is a store of which nothing was ever heard.
-type deaf struct{ *group }
+// unreachableStore is a store of which nothing was ever heard.
+type unreachableStore struct{ *fakeStore }
 
-func (deaf) Age() time.Duration { return math.MaxInt64 }
+func (unreachableStore) Age() time.Duration { return math.MaxInt64 }
 
-type unsent struct{}
+type discardSender struct{}
 
-func (unsent) Send([][]byte, []netip.AddrPort) (uint64, error) { return 0, nil }
+func (discardSender) Send([][]byte, []netip.AddrPort) (uint64, error) { return 0, nil }
 
 // Who has just started, or stood still, has heard nothing yet: the leader of a daemon that counted that as silence
 // would close, or be replaced.
-func TestOnlyWhoListensIsDeaf(t *testing.T) {
+func TestStoreAgeExcludesHostPauses(t *testing.T) {
 	for _, heartbeatsFirst := range []bool{false, true} { // whichever wakes up first
 		clock := boot
-		n := New(Config{Store: deaf{&group{}}, Clock: func() time.Duration { return clock }})
-		n.beats = unsent{}
+		n := New(Config{Store: unreachableStore{&fakeStore{}}, Clock: func() time.Duration { return clock }})
+		n.sender = discardSender{}
 		for _, step := range []struct{ passes, unheard time.Duration }{
 			{0, 0},
 			{ha.Heartbeat, ha.Heartbeat},
@@ -199,7 +199,7 @@ func TestOnlyWhoListensIsDeaf(t *testing.T) {
 			if heartbeatsFirst {
 				n.send(clock, nil)
 			}
-			if age := n.unheard(); age != step.unheard {
+			if age := n.storeAge(); age != step.unheard {
 				t.Errorf("after %s more it says %s, not %s", step.passes, age, step.unheard)
 			}
 			n.send(clock, nil)

@@ -14,7 +14,7 @@ import (
 )
 
 // Answer is what the Raft leader says to a heartbeat.
-type answer struct {
+type heartbeatReply struct {
 	Granted uint64                 `json:"granted,omitempty"` // the number of the beat that is granted
 	Leases  map[string]model.Epoch `json:"leases,omitempty"`  // by cluster
 }
@@ -32,37 +32,37 @@ type lease struct {
 }
 
 const (
-	heartbeatsRemembered = 64          // 19 s of beats; a lease is 5 s
-	stoodStill           = time.Second // without a beat; a busy host's come sooner
+	heartbeatHistory   = 64          // 19 s of beats; a lease is 5 s
+	hostPauseThreshold = time.Second // without a beat; a busy host's come sooner
 )
 
-// beat sends this host's heartbeat to all servers, every Heartbeat and at once when there is news.
-func (n *Node) beat(ctx context.Context) {
-	const apart = 5 * time.Millisecond // news that come together are sent together
+// runHeartbeats sends this host's heartbeat to all servers, every Heartbeat and at once when there is news.
+func (n *Node) runHeartbeats(ctx context.Context) {
+	const minGap = 5 * time.Millisecond // news that come together are sent together
 	for {
-		n.beating.turn(soon)
+		n.heartbeatLiveness.checkIn(idleLimit)
 		n.sendHeartbeat()
 		sent := n.Clock()
-		if !pause(ctx, n.until(ha.Heartbeat), n.wake) {
+		if !sleep(ctx, n.untilNext(ha.Heartbeat), n.wakeHeartbeat) {
 			return
 		}
-		if early := apart - (n.Clock() - sent); early > 0 && !pause(ctx, early, nil) {
+		if early := minGap - (n.Clock() - sent); early > 0 && !sleep(ctx, early, nil) {
 			return
 		}
 	}
 }
 
-// remind says between heartbeats that all is as before, for as long as a leader here is written to: then its end
+// runKeepalives says between heartbeats that all is as before, for as long as a leader here is written to: then its end
 // is noticed sooner, and a host at rest is not woken up for it.
-func (n *Node) remind(ctx context.Context) {
+func (n *Node) runKeepalives(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.writes:
+		case <-n.wakeKeepalive:
 		}
 		for range ha.Heartbeat/ha.Tick - 1 {
-			if !pause(ctx, n.until(ha.Tick), nil) {
+			if !sleep(ctx, n.untilNext(ha.Tick), nil) {
 				return
 			}
 			n.send(n.Clock(), nil)
@@ -75,12 +75,12 @@ func (n *Node) sendHeartbeat() {
 	n.mu.Lock()
 	payloads := make([][]byte, 0, len(n.agents)+1)
 	for _, a := range n.agents {
-		report := a.current(now)
-		if text, err := json.Marshal(report); err == nil {
-			payloads = append(payloads, text)
+		report := a.currentReport(now)
+		if data, err := json.Marshal(report); err == nil {
+			payloads = append(payloads, data)
 		}
 		if report.Busy {
-			poke(n.writes)
+			notify(n.wakeKeepalive)
 		}
 	}
 	n.mu.Unlock()
@@ -92,39 +92,39 @@ func (n *Node) sendHeartbeat() {
 
 // send sends one beat, as of now.
 func (n *Node) send(now time.Duration, payloads [][]byte) {
-	number, err := n.beats.Send(payloads, n.targets())
+	number, err := n.sender.Send(payloads, n.heartbeatTargets())
 	if err != nil {
 		n.Log.Debug("heartbeat", "error", err)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.listen(now)
+	n.detectHostPause(now)
 	n.sent = append(n.sent, sentHeartbeat{number, model.Instant{Boot: n.Boot, Up: now}})
-	if len(n.sent) > heartbeatsRemembered {
+	if len(n.sent) > heartbeatHistory {
 		n.sent = n.sent[1:]
 	}
 }
 
-// unheard is for how long no server has been heard by who listened. A daemon that has just started, or whose host stood
+// storeAge is for how long no server has been heard by who listened. A daemon that has just started, or whose host stood
 // still, is not deaf: its leader would close, or be replaced.
-func (n *Node) unheard() time.Duration {
+func (n *Node) storeAge() time.Duration {
 	age := n.Store.Age()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := n.Clock()
-	n.listen(now)
-	return min(age, now-n.awake)
+	n.detectHostPause(now)
+	return min(age, now-n.awakeSince)
 }
 
-// listen notices that the host stood still: no beat went out for long. Called with mu held.
-func (n *Node) listen(now time.Duration) {
-	if last := len(n.sent); last > 0 && now-n.sent[last-1].at.Up > stoodStill {
-		n.awake = now
+// detectHostPause notices that the host stood still: no beat went out for long. Called with mu held.
+func (n *Node) detectHostPause(now time.Duration) {
+	if last := len(n.sent); last > 0 && now-n.sent[last-1].at.Up > hostPauseThreshold {
+		n.awakeSince = now
 	}
 }
 
-// targets are the heartbeat addresses of all servers.
-func (n *Node) targets() []netip.AddrPort {
+// heartbeatTargets are the heartbeat addresses of all servers.
+func (n *Node) heartbeatTargets() []netip.AddrPort {
 	var targets []netip.AddrPort
 	for host := range n.Store.State().Hosts() {
 		if !host.Server {
@@ -150,23 +150,23 @@ func (n *Node) Heard(host string, number uint64, payloads [][]byte) []byte {
 		}
 	}
 	n.Observer.tick(n.Clock())
-	if n.Observer.hear(host, number, reports) {
-		poke(n.ticks)
+	if n.Observer.record(host, number, reports) {
+		notify(n.wakeController)
 	}
-	reply := n.Observer.answerTo(host)
+	reply := n.Observer.takeReply(host)
 	if reply == nil {
 		return nil
 	}
-	text, err := json.Marshal(reply)
+	data, err := json.Marshal(reply)
 	if err != nil {
 		return nil
 	}
-	return text
+	return data
 }
 
 // Answered takes a server's answer to one of our beats.
 func (n *Node) Answered(payload []byte) {
-	var a answer
+	var a heartbeatReply
 	if json.Unmarshal(payload, &a) != nil {
 		return
 	}
@@ -181,21 +181,21 @@ func (n *Node) Answered(payload []byte) {
 			if planted.LeaseFromReceipt.On() {
 				b.at.Up = n.Clock()
 			}
-			renewed = n.renew(cluster, epoch, b.at.Add(ha.LeaseTime)) || renewed
+			renewed = n.renewLease(cluster, epoch, b.at.Add(ha.LeaseTime)) || renewed
 		}
 	}
 	if renewed {
-		n.keepLeases()
+		n.saveLeases()
 	}
 }
 
-// keepLeases writes the leases where a restarted daemon finds them: it must not stop a leader that may go
+// saveLeases writes the leases where a restarted daemon finds them: it must not stop a leader that may go
 // on. They name their boot, so that after another one they are worth nothing. Called with mu held.
-func (n *Node) keepLeases() {
-	text, err := json.Marshal(n.leases)
+func (n *Node) saveLeases() {
+	data, err := json.Marshal(n.leases)
 	if err == nil {
 		_ = os.Remove(n.LeaseFile + ".new") // others may write to the folder: nobody's file or link is written to
-		err = writeNew(n.LeaseFile+".new", text)
+		err = writeExclusive(n.LeaseFile+".new", data)
 	}
 	if err == nil {
 		err = os.Rename(n.LeaseFile+".new", n.LeaseFile)
@@ -205,30 +205,30 @@ func (n *Node) keepLeases() {
 	}
 }
 
-func writeNew(path string, text []byte) error {
+func writeExclusive(path string, data []byte) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(text)
+	_, err = file.Write(data)
 	return errors.Join(err, file.Close())
 }
 
-// findLeases takes over what a former daemon of this boot held.
-func findLeases(path string) map[string]lease {
+// loadLeases takes over what a former daemon of this boot held.
+func loadLeases(path string) map[string]lease {
 	found := map[string]lease{}
-	text, err := os.ReadFile(path)
-	if err != nil || json.Unmarshal(text, &found) != nil || found == nil {
+	data, err := os.ReadFile(path)
+	if err != nil || json.Unmarshal(data, &found) != nil || found == nil {
 		return map[string]lease{} // none is always safe: the leader stops and is elected again
 	}
 	return found
 }
 
-// leaseLeft is how long a leader of this epoch may go on without another renewal. One that was granted
+// leaseRemaining is how long a leader of this epoch may go on without another renewal. One that was granted
 // in an earlier epoch holds as well: whoever chooses another leader waits for its end, and a leader that
 // resumes must not stop before its first renewal.
-func (n *Node) leaseLeft(cluster string, epoch model.Epoch) time.Duration {
-	left, _ := n.leaseEnd(cluster, epoch).Since(model.Instant{Boot: n.Boot, Up: n.Clock()}) // of another boot, or past: nothing
+func (n *Node) leaseRemaining(cluster string, epoch model.Epoch) time.Duration {
+	left, _ := n.leaseExpiry(cluster, epoch).Since(model.Instant{Boot: n.Boot, Up: n.Clock()}) // of another boot, or past: nothing
 	return left
 }
 
@@ -240,14 +240,14 @@ func (n *Node) heldLease(cluster string, l model.Leadership) bool {
 	held, known := n.leases[cluster]
 	if known && !l.UsesLease() {
 		delete(n.leases, cluster)
-		n.keepLeases()
+		n.saveLeases()
 		return false
 	}
 	return known && held.Until.Boot == n.Boot
 }
 
-// leaseEnd is when that lease ends; the zero Instant for none.
-func (n *Node) leaseEnd(cluster string, epoch model.Epoch) model.Instant {
+// leaseExpiry is when that lease ends; the zero Instant for none.
+func (n *Node) leaseExpiry(cluster string, epoch model.Epoch) model.Instant {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if held := n.leases[cluster]; held.Epoch <= epoch {

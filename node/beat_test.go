@@ -11,57 +11,57 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// spoken counts beats, and those among them that only say that all is as before.
-type spoken struct {
-	mu        sync.Mutex
-	all, bare int
+// countingSender counts beats, and those among them that only say that all is as before.
+type countingSender struct {
+	mu              sync.Mutex
+	all, keepalives int
 }
 
-func (s *spoken) Send(payloads [][]byte, _ []netip.AddrPort) (uint64, error) {
+func (s *countingSender) Send(payloads [][]byte, _ []netip.AddrPort) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all++
 	if payloads == nil {
-		s.bare++
+		s.keepalives++
 	}
 	return uint64(s.all), nil
 }
 
-// writing is a server whose log moves with every look.
-type writing struct{ fake }
+// busyManager is a server whose log moves with every look.
+type busyManager struct{ fakeManager }
 
-func (w *writing) Observe(ctx context.Context) Observed {
+func (w *busyManager) Observe(ctx context.Context) Observed {
 	w.mu.Lock()
-	w.seen.Progress++
+	w.observation.Progress++
 	w.mu.Unlock()
-	return w.fake.Observe(ctx)
+	return w.fakeManager.Observe(ctx)
 }
 
-// TestABusyLeadersHostSpeaksMoreOften: three times as often, so that its end is noticed sooner; a host at rest is
+// TestBusyPrimarySendsKeepalives: three times as often, so that its end is noticed sooner; a host at rest is
 // not woken up for that.
-func TestABusyLeadersHostSpeaksMoreOften(t *testing.T) {
+func TestBusyPrimarySendsKeepalives(t *testing.T) {
 	for name, busy := range map[string]bool{"busy": true, "at rest": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				in := install(t)
-				n, began, beats := in.node, time.Now(), &spoken{}
-				server := &writing{fake{seen: Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: busy, Open: true}}}}
+				in := newFixture(t)
+				n, began, beats := in.node, time.Now(), &countingSender{}
+				manager := &busyManager{fakeManager{observation: Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: busy, Open: true}}}}
 				n.Clock = func() time.Duration { return boot + time.Since(began) }
-				n.beats = beats
-				agent := &agent{node: n, self: in.group.now.instances[0], server: server}
+				n.sender = beats
+				agent := &agent{node: n, self: in.store.state.instances[0], manager: manager}
 				n.agents["shop-0"] = agent
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second-time.Millisecond)
 				defer cancel()
 				var running sync.WaitGroup
-				running.Go(func() { n.beat(ctx) })
-				running.Go(func() { n.remind(ctx) })
-				for pause(ctx, n.until(ha.Heartbeat), nil) {
-					seen := server.Observe(ctx)
-					agent.publish(ha.InstanceView{Self: agent.self, Leadership: in.group.now.leadership}, seen)
+				running.Go(func() { n.runHeartbeats(ctx) })
+				running.Go(func() { n.runKeepalives(ctx) })
+				for sleep(ctx, n.untilNext(ha.Heartbeat), nil) {
+					seen := manager.Observe(ctx)
+					agent.publish(ha.InstanceView{Self: agent.self, Leadership: in.store.state.leadership}, seen)
 				}
 				running.Wait()
-				if full := beats.all - beats.bare; full < 10 || full > 22 || busy && beats.bare < 17 || !busy && beats.bare > 0 {
-					t.Errorf("%d beats in 3 s, %d of them bare", beats.all, beats.bare)
+				if full := beats.all - beats.keepalives; full < 10 || full > 22 || busy && beats.keepalives < 17 || !busy && beats.keepalives > 0 {
+					t.Errorf("%d beats in 3 s, %d of them bare", beats.all, beats.keepalives)
 				}
 			})
 		})

@@ -13,124 +13,124 @@ import (
 
 // controller is what runs on the Raft leader. Nothing that it remembers matters for safety.
 type controller struct {
-	node     *Node
-	clusters map[string]*ha.Memory
-	agenda   agenda
-	started  time.Duration // punctual time of its election
-	again    time.Duration // until the next round, if it is to come before the next tick
-	forgot   time.Duration // on the node's clock: when it looked last what to forget about hosts
-	deleted  map[string]sighting
-	eased    map[string]time.Duration // likewise: when leaders last made a checkpoint for a rolling restart
-	yielded  map[string]time.Duration // on the node's clock: when leaders that are to go were asked last
-	short    map[string]string        // why hosts do not suffice, by cluster, as last said
-	working  sync.WaitGroup
+	node         *Node
+	trackers     map[string]*ha.Memory
+	queue        workQueue
+	electedAt    time.Duration // punctual time of its election
+	nextRound    time.Duration // until the next round, if it is to come before the next tick
+	adaptedAt    time.Duration // on the node's clock: when it looked last what to forget about hosts
+	retention    map[string]retentionTimer
+	checkpointAt map[string]time.Duration // likewise: when leaders last made a checkpoint for a rolling restart
+	switchoverAt map[string]time.Duration // on the node's clock: when leaders that are to go were asked last
+	unplaced     map[string]string        // why hosts do not suffice, by cluster, as last said
+	background   sync.WaitGroup
 
 	mu   sync.Mutex
 	busy map[string]bool // clusters with a proposal under way
 }
 
-// sighting is when a controller first saw a revision of a deleted cluster, on the node's clock.
-type sighting struct {
+// retentionTimer is when a controller first saw a revision of a deleted cluster, on the node's clock.
+type retentionTimer struct {
 	revision uint64
-	at       time.Duration
-	told     time.Duration // since then, when that was last to be noted
+	start    time.Duration
+	proposed time.Duration // since then, when that was last to be noted
 }
 
 func newController(n *Node) *controller {
 	return &controller{
-		node: n, clusters: map[string]*ha.Memory{}, agenda: newAgenda(), busy: map[string]bool{}, deleted: map[string]sighting{}, short: map[string]string{}, yielded: map[string]time.Duration{}, eased: map[string]time.Duration{}, started: n.Observer.punctual(),
+		node: n, trackers: map[string]*ha.Memory{}, queue: newWorkQueue(), busy: map[string]bool{}, retention: map[string]retentionTimer{}, unplaced: map[string]string{}, switchoverAt: map[string]time.Duration{}, checkpointAt: map[string]time.Duration{}, electedAt: n.Observer.now(),
 	}
 }
 
-// control runs a controller for as long as this daemon is the Raft leader.
-func (n *Node) control(ctx context.Context) {
+// runController runs a controller for as long as this daemon is the Raft leader.
+func (n *Node) runController(ctx context.Context) {
 	var c *controller
-	every := time.Duration(ha.Tick) // whoever does not lead only keeps its ear fresh, for those who ask it
-	for next := time.Duration(0); pause(ctx, min(next, n.until(every)), n.ticks); {
-		n.controlling.turn(soon)
+	interval := time.Duration(ha.Tick) // whoever does not lead only keeps its ear fresh, for those who ask it
+	for next := time.Duration(0); sleep(ctx, min(next, n.untilNext(interval)), n.wakeController); {
+		n.controllerLiveness.checkIn(idleLimit)
 		n.Observer.tick(n.Clock())
 		leads := n.Quorum.IsLeader()
-		if every = ha.Heartbeat; leads {
-			every = ha.Tick
+		if interval = ha.Heartbeat; leads {
+			interval = ha.Tick
 		}
-		next = every
-		n.Observer.expect(every)
+		next = interval
+		n.Observer.setTickInterval(interval)
 		switch {
 		case leads && c == nil:
-			n.Observer.decide()
+			n.Observer.becomeLeader()
 			c = newController(n)
 			n.Log.Info("this daemon decides now: it leads the Raft group")
 		case !leads && c != nil:
-			n.controlling.turn(0) // until proposals have failed
-			c.working.Wait()
-			n.refuseRequests()
+			n.controllerLiveness.checkIn(0) // until proposals have failed
+			c.background.Wait()
+			n.failRequests()
 			c = nil
 		}
-		n.countHosts(ctx, leads)
+		n.reconcileVoters(ctx, leads)
 		if c != nil {
-			c.again = ha.Tick
-			n.controlling.turn(roundEnds)
+			c.nextRound = ha.Tick
+			n.controllerLiveness.checkIn(roundLimit)
 			c.round(ctx)
-			n.controlling.turn(soon)
-			next = c.again
+			n.controllerLiveness.checkIn(idleLimit)
+			next = c.nextRound
 		}
 	}
 	if c != nil {
-		c.working.Wait()
+		c.background.Wait()
 	}
-	n.seating.Wait()
+	n.voterChanges.Wait()
 }
 
-// claim says whether nothing is being proposed about the cluster.
-func (c *controller) claim(cluster string) bool {
+// isFree says whether nothing is being proposed about the cluster.
+func (c *controller) isFree(cluster string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.busy[cluster]
 }
 
-// consider decides about one cluster and proposes beside the loop, so that a slow commit of one does
+// evaluate decides about one cluster and proposes beside the loop, so that a slow commit of one does
 // not delay the others.
-func (c *controller) consider(ctx context.Context, state State, cluster model.Cluster) {
-	leadership, led := state.Leadership(cluster.Name)
-	c.agenda.restless[cluster.Name] = true // until this look finds nothing to do
+func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cluster) {
+	leadership, hasLeadership := state.Leadership(cluster.Name)
+	c.queue.active[cluster.Name] = true // until this look finds nothing to do
 	instances := slices.Collect(state.Instances(cluster.Name))
-	if plan := c.assign(state, cluster, instances, leadership, led); plan != nil {
+	if plan := c.assign(state, cluster, instances, leadership, hasLeadership); plan != nil {
 		c.propose(ctx, cluster.Name, plan)
 		return
 	}
-	if !led || cluster.Deleted != nil {
+	if !hasLeadership || cluster.Deleted != nil {
 		return
 	}
-	m := c.clusters[cluster.Name]
+	m := c.trackers[cluster.Name]
 	if m == nil {
-		m = ha.NewMemory(c.node.Observer.punctual())
-		c.clusters[cluster.Name] = m
+		m = ha.NewMemory(c.node.Observer.now())
+		c.trackers[cluster.Name] = m
 	}
-	if c.fire(ctx, cluster.Name, leadership, instances) {
+	if c.runScheduled(ctx, cluster.Name, leadership, instances) {
 		return
 	}
 	view := c.view(state, cluster, instances, leadership, m)
 	decision := ha.Decide(view)
-	c.tellRefusal(cluster.Name, &decision)
+	c.reportRejection(cluster.Name, &decision)
 	if decision.Next == nil {
-		decision.Replace = append(decision.Replace, reinits(leadership, view, instances)...)
+		decision.Replace = append(decision.Replace, readyForReinit(leadership, view, instances)...)
 	}
-	c.node.noteDecision(cluster.Name, view, decision)
+	c.node.recordDecision(cluster.Name, view, decision)
 	if decision.Next == nil {
-		c.node.answerRequest(cluster.Name, decision)
+		c.node.completeRequest(cluster.Name, decision)
 	}
 	if err := ha.Check(view, decision); err != nil {
-		text, _ := json.Marshal(view) // for debug replay; views have no secrets
-		c.node.Log.Error("a decision was refused", "error", err, "view", string(text))
+		data, _ := json.Marshal(view) // for debug replay; views have no secrets
+		c.node.Log.Error("a decision was refused", "error", err, "view", string(data))
 		return
 	}
 	for _, incarnation := range decision.Ask {
-		if member := find(view.Members, incarnation); member != nil {
-			c.ask(ctx, state, member)
+		if member := findMember(view.Members, incarnation); member != nil {
+			c.requestProbe(ctx, state, member)
 		}
 	}
 	if decision.Again > 0 {
-		c.again = min(c.again, decision.Again)
+		c.nextRound = min(c.nextRound, decision.Again)
 	}
 	m.Remember(view, decision)
 	if decision.Next == nil && len(decision.Replace) == 0 && len(decision.Events) > 0 {
@@ -140,9 +140,9 @@ func (c *controller) consider(ctx context.Context, state State, cluster model.Cl
 		return
 	}
 	if decision.Next == nil && len(decision.Replace) == 0 {
-		c.roll(ctx, cluster, instances, view)
-		if calm(view, decision) {
-			delete(c.agenda.restless, cluster.Name)
+		c.advanceRestart(ctx, cluster, instances, view)
+		if isIdle(view, decision) {
+			delete(c.queue.active, cluster.Name)
 		}
 		return
 	}
@@ -152,15 +152,15 @@ func (c *controller) consider(ctx context.Context, state State, cluster model.Cl
 			if err := c.node.Proposer.SetLeadership(ctx, old, *decision.Next, decision.Events); err != nil {
 				return err
 			}
-			c.node.answerRequest(cluster.Name, decision) // not earlier: what was not committed is not begun
+			c.node.completeRequest(cluster.Name, decision) // not earlier: what was not committed is not begun
 		}
-		return c.replace(ctx, cluster.Name, decision.Replace)
+		return c.replaceIncarnations(ctx, cluster.Name, decision.Replace)
 	})
 }
 
-// ask has a member look at the leader by itself, now: after its next heartbeat it could be too late. One look at a time.
-func (c *controller) ask(ctx context.Context, state State, m *ha.Member) {
-	if host, known := state.Host(m.Host); known && c.claim("look "+m.Instance) {
+// requestProbe has a member look at the leader by itself, now: after its next heartbeat it could be too late. One look at a time.
+func (c *controller) requestProbe(ctx context.Context, state State, m *ha.Member) {
+	if host, known := state.Host(m.Host); known && c.isFree("look "+m.Instance) {
 		c.propose(ctx, "look "+m.Instance, func(ctx context.Context) error {
 			if err := c.node.Peers.Call(ctx, host.API, "look", m.Instance, nil); err != nil {
 				c.node.Log.Debug("a member was not asked to look at its leader", "instance", m.Instance, "error", err)
@@ -170,43 +170,43 @@ func (c *controller) ask(ctx context.Context, state State, m *ha.Member) {
 	}
 }
 
-// tellRefusal makes an event of it that something scheduled was refused.
-func (c *controller) tellRefusal(cluster string, d *ha.Decision) {
+// reportRejection makes an event of it that something scheduled was refused.
+func (c *controller) reportRejection(cluster string, d *ha.Decision) {
 	c.node.mu.Lock()
 	defer c.node.mu.Unlock()
-	if why := c.node.refused[cluster]; why != nil {
-		delete(c.node.refused, cluster)
+	if reason := c.node.rejections[cluster]; reason != nil {
+		delete(c.node.rejections, cluster)
 		d.Events = append(d.Events, model.Event{
-			Severity: model.SeverityWarning, Cluster: cluster, Kind: "schedule.refused", Message: "what was scheduled is refused: " + why.Error(),
+			Severity: model.SeverityWarning, Cluster: cluster, Kind: "schedule.refused", Message: "what was scheduled is refused: " + reason.Error(),
 		})
 	}
 }
 
 // propose runs one proposal; the next round follows when it is done.
 func (c *controller) propose(ctx context.Context, cluster string, work func(context.Context) error) {
-	c.within(ctx, 5*time.Second, cluster, work)
+	c.runAsync(ctx, 5*time.Second, cluster, work)
 }
 
-// within does work beside the loop, one at a time under a name.
-func (c *controller) within(ctx context.Context, limit time.Duration, cluster string, work func(context.Context) error) {
+// runAsync does work beside the loop, one at a time under a name.
+func (c *controller) runAsync(ctx context.Context, limit time.Duration, cluster string, work func(context.Context) error) {
 	c.mu.Lock()
 	c.busy[cluster] = true
 	c.mu.Unlock()
-	c.working.Go(func() {
-		bounded, cancel := context.WithTimeout(ctx, limit)
+	c.background.Go(func() {
+		timeoutCtx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		if err := work(bounded); err != nil && ctx.Err() == nil {
+		if err := work(timeoutCtx); err != nil && ctx.Err() == nil {
 			c.node.Log.Info("a decision was not committed; it is made again", "cluster", cluster, "error", err)
 		}
 		c.mu.Lock()
 		delete(c.busy, cluster)
 		c.mu.Unlock()
-		poke(c.node.ticks)
+		notify(c.node.wakeController)
 	})
 }
 
-// replace gives instances whose data is lost new lives, to be copied anew.
-func (c *controller) replace(ctx context.Context, cluster string, incarnations []model.Incarnation) error {
+// replaceIncarnations gives instances whose data is lost new lives, to be copied anew.
+func (c *controller) replaceIncarnations(ctx context.Context, cluster string, incarnations []model.Incarnation) error {
 	var put []model.Instance
 	var events []model.Event
 	for i := range c.node.Store.State().Instances(cluster) {
@@ -226,47 +226,47 @@ func (c *controller) replace(ctx context.Context, cluster string, incarnations [
 	return c.node.Proposer.SetInstances(ctx, cluster, put, nil, events)
 }
 
-// acksOf is how many standbys a commit should wait for: those for which none may wait do not count, and
+// requiredAcks is how many standbys a commit should wait for: those for which none may wait do not count, and
 // across data centers only those count that are not in the leader's.
-func acksOf(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership) int {
+func requiredAcks(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership) int {
 	d, wanted := cluster.Spec.Durability, cluster.Spec.Instances
-	stay := 0
+	staying := 0
 	for _, i := range instances {
 		if i.Desired != model.DesiredRemoved {
-			stay++
+			staying++
 		}
 	}
-	lead, center := l.Primary, ""
-	if lead == "" {
-		lead = l.Rule.Primary
+	primary, center := l.Primary, ""
+	if primary == "" {
+		primary = l.Rule.Primary
 	}
-	ordinary, moving, elsewhere, centers := 0, 0, 0, map[string]int{}
+	eligible, moving, remote, centers := 0, 0, 0, map[string]int{}
 	for _, i := range instances {
-		if i.Incarnation != lead && (i.Desired == model.DesiredRemoved || cluster.Spec.Tags[i.Name].AsyncOnly()) {
+		if i.Incarnation != primary && (i.Desired == model.DesiredRemoved || cluster.Spec.Tags[i.Name].AsyncOnly()) {
 			continue
 		}
-		ordinary++
-		if stay > wanted && onDrained(state, i) {
-			if moving++; i.Incarnation != lead {
+		eligible++
+		if staying > wanted && onDrainedHost(state, i) {
+			if moving++; i.Incarnation != primary {
 				continue // another one is there in its place
 			}
 		}
 		host, _ := state.Host(i.Host)
 		centers[host.DataCenter]++
-		if i.Incarnation == lead {
+		if i.Incarnation == primary {
 			center = host.DataCenter
 		}
 	}
-	for name, here := range centers {
+	for name, count := range centers {
 		if name != center {
-			elsewhere += here
+			remote += count
 		}
 	}
-	if d.AcrossDataCenters && d.Mode == model.Quorum && elsewhere > 0 {
-		return (elsewhere + 1) / 2
+	if d.AcrossDataCenters && d.Mode == model.Quorum && remote > 0 {
+		return (remote + 1) / 2
 	}
-	ordinary -= min(moving, max(0, stay-wanted))
-	return d.Acks(min(wanted, ordinary+max(0, wanted-stay))) // those that are yet to come are taken for ordinary ones
+	eligible -= min(moving, max(0, staying-wanted))
+	return d.Acks(min(wanted, eligible+max(0, wanted-staying))) // those that are yet to come are taken for ordinary ones
 }
 
 // view gathers what Decide decides on.
@@ -276,27 +276,27 @@ func (c *controller) view(
 	d := cluster.Spec.Durability
 	v := ha.View{
 		Declared: ha.Declared{
-			Acks: acksOf(state, cluster, instances, l), Strict: d.Strict, Across: d.AcrossDataCenters, Mode: d.Mode, ReadFencing: d.ReadFencing,
+			Acks: requiredAcks(state, cluster, instances, l), Strict: d.Strict, Across: d.AcrossDataCenters, Mode: d.Mode, ReadFencing: d.ReadFencing,
 			Instances: cluster.Spec.Instances, MaximumLag: d.MaximumLag,
 		},
 		Leadership: l,
 		Request:    c.node.requestOf(cluster.Name),
-		LeaseAge:   c.node.Observer.leaseAge(cluster.Name, c.started),
+		LeaseAge:   c.node.Observer.leaseAge(cluster.Name, c.electedAt),
 		Members:    make([]ha.Member, 0, len(instances)),
 	}
 	for _, i := range instances {
 		host, _ := state.Host(i.Host)
-		report, age := c.node.Observer.report(i.Host, i.Name, c.started)
+		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		v.Members = append(v.Members, ha.Member{
 			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Incarnation: i.Incarnation, Leaving: i.Desired == model.DesiredRemoved || i.Reinit,
 			Report: report, Age: age, Detect: host.DetectionTimeout, Tags: cluster.Spec.Tags[i.Name], Misplaced: !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
-	m.Complete(&v, c.node.Observer.punctual(), c.node.Observer.began())
+	m.Complete(&v, c.node.Observer.now(), c.node.Observer.resetAt())
 	return v
 }
 
-func find(members []ha.Member, incarnation model.Incarnation) *ha.Member {
+func findMember(members []ha.Member, incarnation model.Incarnation) *ha.Member {
 	for i := range members {
 		if members[i].Incarnation == incarnation {
 			return &members[i]
@@ -320,31 +320,31 @@ type Decided struct {
 	Decision ha.Decision `json:"decision"`
 }
 
-// noteDecision keeps the last decision that changed something.
-func (n *Node) noteDecision(cluster string, v ha.View, d ha.Decision) {
+// recordDecision keeps the last decision that changed something.
+func (n *Node) recordDecision(cluster string, v ha.View, d ha.Decision) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if d.Next != nil || len(d.Replace) > 0 {
-		n.decided[cluster] = Decided{v, d}
+		n.decisions[cluster] = Decided{v, d}
 	}
 }
 
 // View is the last View on which this daemon changed a cluster's leadership, with the decision; before
 // the first change, what it would decide on now. Only the Raft leader has one.
 func (n *Node) View(name string) (Decided, error) {
-	if err := n.leads(); err != nil {
+	if err := n.requireRaftLeader(); err != nil {
 		return Decided{}, err
 	}
 	n.mu.Lock()
-	last, decided := n.decided[name]
+	last, decided := n.decisions[name]
 	n.mu.Unlock()
 	if decided {
 		return last, nil
 	}
 	state := n.Store.State()
 	cluster, ok := state.Cluster(name)
-	l, led := state.Leadership(name)
-	if !ok || !led {
+	l, hasLeadership := state.Leadership(name)
+	if !ok || !hasLeadership {
 		return Decided{}, model.Errorf(model.CodeNotFound, "there is no cluster %q with a leadership", name)
 	}
 	c := &controller{node: n}

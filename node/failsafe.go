@@ -15,118 +15,118 @@ import (
 // they have pledged nothing newer. They can only be asked by a leader that knows them: so a leader tells
 // each of them that it will be asked, and until it was told a member may not lead.
 
-// tellAgain is when a member is told once more: it may have heard something else from a deposed leader.
-const tellAgain = 5 * time.Second
+// reregisterInterval is when a member is told once more: it may have heard something else from a deposed leader.
+const reregisterInterval = 5 * time.Second
 
-// vouching is what an agent knows about that. The agent's mu guards it.
-type vouching struct {
-	at        time.Duration                       // on the node's clock: when a leader was last let go on; at first when the agent began
-	renounced model.Epoch                         // no leader of an older epoch may go on: a pledge is under way, or noted
-	told      map[model.Incarnation]time.Duration // on the node's clock: when members were told last in this epoch
-	toldIn    model.Epoch
-	refusal   string // why the leader may not go on, as it was logged last; of the asking goroutine alone
+// failsafeState is what an agent knows about that. The agent's mu guards it.
+type failsafeState struct {
+	approvedAt      time.Duration                       // on the node's clock: when a leader was last let go on; at first when the agent began
+	minEpoch        model.Epoch                         // no leader of an older epoch may go on: a pledge is under way, or noted
+	registeredAt    map[model.Incarnation]time.Duration // on the node's clock: when members were told last in this epoch
+	registeredEpoch model.Epoch
+	lastError       string // why the leader may not go on, as it was logged last; of the asking goroutine alone
 }
 
-// lastVouch is when an agent that just started may have let a leader go on: it does not know.
-func (n *Node) lastVouch() time.Duration {
+// assumedApprovalTime is when an agent that just started may have let a leader go on: it does not know.
+func (n *Node) assumedApprovalTime() time.Duration {
 	if planted.VouchForgotten.On() {
 		return -time.Hour
 	}
 	return n.Clock()
 }
 
-// askMembers runs beside an agent's loop. While its instance leads by a lease it tells the members, and
+// runFailsafe runs beside an agent's loop. While its instance leads by a lease it tells the members, and
 // asks them whenever the lease was not renewed for a while.
-func (a *agent) askMembers(ctx context.Context) {
-	for pause(ctx, a.node.until(ha.Heartbeat), nil) {
+func (a *agent) runFailsafe(ctx context.Context) {
+	for sleep(ctx, a.node.untilNext(ha.Heartbeat), nil) {
 		state := a.node.Store.State()
 		l, _ := state.Leadership(a.self.Cluster)
 		leads := l.UsesLease() && l.Primary == a.self.Incarnation && (l.Phase == model.Steady || l.Phase == model.Unknown)
 		if !leads {
 			continue
 		}
-		goOn := a.node.leaseLeft(a.self.Cluster, l.Epoch) < ha.LeaseTime-ha.VouchAfter
-		a.askRound(ctx, state, l, goOn)
+		extend := a.node.leaseRemaining(a.self.Cluster, l.Epoch) < ha.LeaseTime-ha.VouchAfter
+		a.failsafeRound(ctx, state, l, extend)
 	}
 }
 
-// askRound asks all members at once, or only tells those who do not know yet. When all let it go on, the
+// failsafeRound asks all members at once, or only tells those who do not know yet. When all let it go on, the
 // lease holds from the moment before they were asked.
-func (a *agent) askRound(ctx context.Context, state State, l model.Leadership, goOn bool) {
+func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadership, extend bool) {
 	sent := model.Instant{Boot: a.node.Boot, Up: a.node.Clock()}
-	ask := ha.VouchRequest{Primary: a.self.Incarnation, Epoch: l.Epoch, GoOn: goOn}
+	req := ha.VouchRequest{Primary: a.self.Incarnation, Epoch: l.Epoch, GoOn: extend}
 	var members []model.Instance
 	for i := range state.Instances(a.self.Cluster) {
 		if i.Incarnation != a.self.Incarnation {
-			members, ask.Members = append(members, i), append(ask.Members, i.Incarnation)
+			members, req.Members = append(members, i), append(req.Members, i.Incarnation)
 		}
 	}
-	bounded, cancel := context.WithTimeout(ctx, ha.VouchTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, ha.VouchTimeout)
 	defer cancel()
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	refused := make(chan error, len(members))
 	for _, m := range members {
 		if host, known := state.Host(m.Host); !known {
 			refused <- model.Errorf(model.CodeNotFound, "the host of %s is not known", m.Name)
-		} else if goOn || !a.wasTold(m.Incarnation, l.Epoch) {
-			asking.Go(func() {
-				if err := a.askOne(bounded, host.API, m, ask); err != nil {
+		} else if extend || !a.isRegistered(m.Incarnation, l.Epoch) {
+			wg.Go(func() {
+				if err := a.callFailsafe(timeoutCtx, host.API, m, req); err != nil {
 					refused <- err
 				}
 			})
 		}
 	}
-	asking.Wait()
+	wg.Wait()
 	close(refused)
-	err, no := <-refused
+	err, failed := <-refused
 	switch {
-	case !goOn:
-	case no && err.Error() == a.vouching.refusal:
-	case no:
-		a.vouching.refusal = err.Error()
+	case !extend:
+	case failed && err.Error() == a.failsafe.lastError:
+	case failed:
+		a.failsafe.lastError = err.Error()
 		a.log.Warn("the lease is not renewed, and not all members let the leader go on", "error", err)
 	default:
-		a.vouching.refusal = ""
-		a.node.extend(a.self.Cluster, l.Epoch, sent.Add(ha.LeaseTime))
+		a.failsafe.lastError = ""
+		a.node.extendLease(a.self.Cluster, l.Epoch, sent.Add(ha.LeaseTime))
 	}
 }
 
-func (a *agent) askOne(ctx context.Context, address string, m model.Instance, ask ha.VouchRequest) error {
-	ask.Instance = m.Name
+func (a *agent) callFailsafe(ctx context.Context, address string, m model.Instance, req ha.VouchRequest) error {
+	req.Instance = m.Name
 	var answer ha.VouchAnswer
-	if err := a.node.Peers.Call(ctx, address, "vouch", ask, &answer); err != nil || !answer.Listed {
+	if err := a.node.Peers.Call(ctx, address, "vouch", req, &answer); err != nil || !answer.Listed {
 		return err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.vouching.toldIn != ask.Epoch || a.vouching.told == nil {
-		a.vouching.told, a.vouching.toldIn = map[model.Incarnation]time.Duration{}, ask.Epoch
+	if a.failsafe.registeredEpoch != req.Epoch || a.failsafe.registeredAt == nil {
+		a.failsafe.registeredAt, a.failsafe.registeredEpoch = map[model.Incarnation]time.Duration{}, req.Epoch
 	}
-	a.vouching.told[m.Incarnation] = a.node.Clock()
+	a.failsafe.registeredAt[m.Incarnation] = a.node.Clock()
 	return nil
 }
 
-func (a *agent) wasTold(incarnation model.Incarnation, epoch model.Epoch) bool {
+func (a *agent) isRegistered(incarnation model.Incarnation, epoch model.Epoch) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	at, told := a.vouching.told[incarnation]
-	return told && a.vouching.toldIn == epoch && a.node.Clock()-at < tellAgain
+	at, told := a.failsafe.registeredAt[incarnation]
+	return told && a.failsafe.registeredEpoch == epoch && a.node.Clock()-at < reregisterInterval
 }
 
-// extend makes a lease that members let the leader have last longer.
-func (n *Node) extend(cluster string, epoch model.Epoch, until model.Instant) {
+// extendLease makes a lease that members let the leader have last longer.
+func (n *Node) extendLease(cluster string, epoch model.Epoch, until model.Instant) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.renew(cluster, epoch, until) {
-		n.keepLeases()
+	if n.renewLease(cluster, epoch, until) {
+		n.saveLeases()
 	}
 }
 
-// renew moves the end of a lease forward, and the guard's deadlines with it. Called with mu held.
-func (n *Node) renew(cluster string, epoch model.Epoch, until model.Instant) bool {
+// renewLease moves the end of a lease forward, and the guard's deadlines with it. Called with mu held.
+func (n *Node) renewLease(cluster string, epoch model.Epoch, until model.Instant) bool {
 	old := n.leases[cluster]
-	_, runs := old.Until.Since(model.Instant{Boot: n.Boot, Up: n.Clock()})
-	if old.Epoch > epoch && runs || old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up {
+	_, unexpired := old.Until.Since(model.Instant{Boot: n.Boot, Up: n.Clock()})
+	if old.Epoch > epoch && unexpired || old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up {
 		return false // a cluster that was deleted and made anew begins with the first epoch again
 	}
 	n.leases[cluster] = lease{epoch, until}
@@ -138,45 +138,45 @@ func (n *Node) renew(cluster string, epoch model.Epoch, until model.Instant) boo
 	return true
 }
 
-// serveVouch answers a leader that goes by a lease.
-func (n *Node) serveVouch(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	var ask ha.VouchRequest
-	if err := json.Unmarshal(body, &ask); err != nil {
+// serveFailsafe answers a leader that goes by a lease.
+func (n *Node) serveFailsafe(ctx context.Context, _ string, body json.RawMessage) (any, error) {
+	var req ha.VouchRequest
+	if err := json.Unmarshal(body, &req); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
 	n.mu.Lock()
-	a := n.agents[ask.Instance]
+	a := n.agents[req.Instance]
 	n.mu.Unlock()
 	if a == nil {
-		return nil, model.Errorf(model.CodeNotFound, "no instance %s here", ask.Instance)
+		return nil, model.Errorf(model.CodeNotFound, "no instance %s here", req.Instance)
 	}
-	return a.vouch(ctx, ask)
+	return a.handleFailsafe(ctx, req)
 }
 
-// vouch notes that this member will be asked, and when it let the leader go on. Whatever it notes is noted
+// handleFailsafe notes that this member will be asked, and when it let the leader go on. Whatever it notes is noted
 // before the leader hears of it.
-func (a *agent) vouch(ctx context.Context, ask ha.VouchRequest) (ha.VouchAnswer, error) {
-	if err := a.refusesVouch(ask, false); err != nil {
+func (a *agent) handleFailsafe(ctx context.Context, req ha.VouchRequest) (ha.VouchAnswer, error) {
+	if err := a.checkFailsafe(req, false); err != nil {
 		return ha.VouchAnswer{}, err
 	}
 	a.mu.Lock()
-	listed, blank := a.observed.Local.Listed, a.observed.Directory == ha.NoDirectory
+	listed, noData := a.observed.Local.Listed, a.observed.Directory == ha.NoDirectory
 	a.mu.Unlock()
-	if listed != ask.Primary && !blank {
-		if err := a.server.NoteListed(ctx, ask.Primary); err != nil {
+	if listed != req.Primary && !noData {
+		if err := a.manager.NoteListed(ctx, req.Primary); err != nil {
 			return ha.VouchAnswer{}, err
 		}
-		poke(a.wake) // so that it is seen and reported
+		notify(a.wake) // so that it is seen and reported
 	}
-	if !ask.GoOn {
-		return ha.VouchAnswer{Listed: !blank}, nil
+	if !req.GoOn {
+		return ha.VouchAnswer{Listed: !noData}, nil
 	}
-	return ha.VouchAnswer{Listed: !blank}, a.refusesVouch(ask, true)
+	return ha.VouchAnswer{Listed: !noData}, a.checkFailsafe(req, true)
 }
 
-// refusesVouch says why the leader may not count on this member, or lets it go on: no pledge can come
+// checkFailsafe says why the leader may not count on this member, or lets it go on: no pledge can come
 // between the look and the note.
-func (a *agent) refusesVouch(ask ha.VouchRequest, goOn bool) error {
+func (a *agent) checkFailsafe(req ha.VouchRequest, extend bool) error {
 	known, _ := a.node.Store.State().Leadership(a.self.Cluster)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -184,18 +184,18 @@ func (a *agent) refusesVouch(ask ha.VouchRequest, goOn bool) error {
 		return model.Errorf(model.CodeUnavailable, "%s was not looked at yet", a.self.Name)
 	}
 	local := a.observed.Local
-	if err := ha.RefuseVouch(ask, a.self.Incarnation, max(local.Promise, a.vouching.renounced), known); err != nil {
+	if err := ha.RefuseVouch(req, a.self.Incarnation, max(local.Promise, a.failsafe.minEpoch), known); err != nil {
 		return err
 	}
-	if goOn {
-		a.vouching.at = a.node.Clock()
+	if extend {
+		a.failsafe.approvedAt = a.node.Clock()
 	}
 	return nil
 }
 
-// renounce is said before a step is begun: from here on no leader of an older epoch is let go on.
-func (a *agent) renounce(epoch model.Epoch) {
+// rejectEpochsBefore is said before a step is begun: from here on no leader of an older epoch is let go on.
+func (a *agent) rejectEpochsBefore(epoch model.Epoch) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.vouching.renounced = max(a.vouching.renounced, epoch)
+	a.failsafe.minEpoch = max(a.failsafe.minEpoch, epoch)
 }

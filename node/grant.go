@@ -9,10 +9,10 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// grant renews the leases of lease clusters: a renewal that arrived before a Raft quorum round began
+// runLeaseGrants renews the leases of lease clusters: a renewal that arrived before a Raft quorum round began
 // is granted when the round succeeded. A deposed or paused Raft leader grants nothing.
-func (n *Node) grant(ctx context.Context) {
-	for pause(ctx, n.until(ha.Heartbeat), nil) {
+func (n *Node) runLeaseGrants(ctx context.Context) {
+	for sleep(ctx, n.untilNext(ha.Heartbeat), nil) {
 		if n.Quorum.IsLeader() {
 			n.grantRound(ctx)
 		}
@@ -25,11 +25,11 @@ func (n *Node) grantRound(ctx context.Context) {
 	if len(renewals) == 0 {
 		return
 	}
-	bounded, cancel := context.WithTimeout(ctx, time.Second)
-	err := n.Quorum.Verify(bounded)
+	timeoutCtx, cancel := context.WithTimeout(ctx, time.Second)
+	err := n.Quorum.Verify(timeoutCtx)
 	cancel()
 	if err == nil || planted.GrantedByDeposed.On() {
-		n.Observer.granted(renewals, n.Store.State())
+		n.Observer.recordGrants(renewals, n.Store.State())
 	}
 }
 
@@ -37,13 +37,13 @@ func (n *Node) grantRound(ctx context.Context) {
 func (o *Observer) renewals(state State) map[string]grant {
 	renewals := map[string]grant{}
 	for _, name := range o.leaseClusters(state) {
-		l, led := state.Leadership(name)
-		if !led || !l.UsesLease() || l.Phase != model.Steady && !planted.GrantedWhileRecruiting.On() {
+		l, hasLeadership := state.Leadership(name)
+		if !hasLeadership || !l.UsesLease() || l.Phase != model.Steady && !planted.GrantedWhileRecruiting.On() {
 			continue
 		}
 		for i := range state.Instances(name) {
 			if i.Incarnation == l.Primary || planted.GrantedWhileRecruiting.On() && i.Incarnation == l.Rule.Primary {
-				o.renew(renewals, i, l.Epoch)
+				o.addRenewal(renewals, i, l.Epoch)
 			}
 		}
 	}
@@ -55,10 +55,10 @@ func (o *Observer) renewals(state State) map[string]grant {
 func (o *Observer) leaseClusters(state State) []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if index := state.Index(); o.leasedAt == 0 || o.leasedAt != index {
-		o.leasedAt, o.leased = index, nil
+	if index := state.Index(); o.leasedIndex == 0 || o.leasedIndex != index {
+		o.leasedIndex, o.leased = index, nil
 		for cluster := range state.Clusters() {
-			if l, led := state.Leadership(cluster.Name); led && l.UsesLease() {
+			if l, hasLeadership := state.Leadership(cluster.Name); hasLeadership && l.UsesLease() {
 				o.leased = append(o.leased, cluster.Name)
 			}
 		}
@@ -66,11 +66,11 @@ func (o *Observer) leaseClusters(state State) []string {
 	return o.leased
 }
 
-func (o *Observer) renew(renewals map[string]grant, i model.Instance, epoch model.Epoch) {
+func (o *Observer) addRenewal(renewals map[string]grant, i model.Instance, epoch model.Epoch) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	h := o.heard.Hosts()[i.Host]
-	if h == nil || o.heard.Punctual()-h.Each[i.Name] > ha.Fresh || h.Reports[i.Name].Incarnation != i.Incarnation || h.Reports[i.Name].Epoch != epoch {
+	h := o.tracker.Hosts()[i.Host]
+	if h == nil || o.tracker.Punctual()-h.Each[i.Name] > ha.Fresh || h.Reports[i.Name].Incarnation != i.Incarnation || h.Reports[i.Name].Epoch != epoch {
 		return
 	}
 	g := renewals[i.Host]
@@ -81,9 +81,9 @@ func (o *Observer) renew(renewals map[string]grant, i model.Instance, epoch mode
 	renewals[i.Host] = g
 }
 
-// granted makes renewals part of the next answers, unless the cluster has left that epoch meanwhile.
+// recordGrants makes renewals part of the next answers, unless the cluster has left that epoch meanwhile.
 // From here the controller counts the lease.
-func (o *Observer) granted(renewals map[string]grant, state State) {
+func (o *Observer) recordGrants(renewals map[string]grant, state State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for host, g := range renewals {
@@ -92,7 +92,7 @@ func (o *Observer) granted(renewals map[string]grant, state State) {
 				delete(g.leases, cluster)
 				continue
 			}
-			o.leases[cluster] = o.heard.Punctual()
+			o.grantedAt[cluster] = o.tracker.Punctual()
 		}
 		o.grants[host] = g
 	}
@@ -102,5 +102,5 @@ func (o *Observer) granted(renewals map[string]grant, state State) {
 func (o *Observer) leaseAge(cluster string, since time.Duration) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.heard.Punctual() - max(o.leases[cluster], since)
+	return o.tracker.Punctual() - max(o.grantedAt[cluster], since)
 }

@@ -54,14 +54,14 @@ type Quorum interface {
 type Proposer interface {
 	SetLeadership(ctx context.Context, old, next model.Leadership, events []model.Event) error
 	SetInstances(ctx context.Context, cluster string, put []model.Instance, remove []string, events []model.Event) error
-	LearnHost(ctx context.Context, host string, detect time.Duration, events []model.Event) error
+	LearnHost(ctx context.Context, host string, timeout time.Duration, events []model.Event) error
 	// NoteKept notes for how long the data of a deleted cluster was kept since its revision.
 	NoteKept(ctx context.Context, cluster string, revision uint64, by time.Duration) error
 	Purge(ctx context.Context, cluster string) error
 }
 
-// Server is one local PostgreSQL instance.
-type Server interface {
+// Executor is one local PostgreSQL instance.
+type Executor interface {
 	// Observe looks once, cheaply, and within its context whatever the server does.
 	Observe(ctx context.Context) Observed
 	// Do carries one step out. It is safe to repeat.
@@ -78,10 +78,10 @@ type Prober interface {
 
 // LocalServer is what one instance needs of its host.
 type LocalServer interface {
-	Server
+	Executor
 	Prober
 	// NoteListed notes durably which leader said that it will ask this instance before it goes on by itself.
-	NoteListed(ctx context.Context, leader model.Incarnation) error
+	NoteListed(ctx context.Context, primary model.Incarnation) error
 	// AwaitEnd waits for the end of the postmaster that runs; false when that cannot be waited for, or ctx ended.
 	AwaitEnd(ctx context.Context) bool
 	Close() error
@@ -92,8 +92,8 @@ type Peers interface {
 	Call(ctx context.Context, address, method string, in, out any) error
 }
 
-// Heartbeats sends heartbeats.
-type Heartbeats interface {
+// HeartbeatSender sends heartbeats.
+type HeartbeatSender interface {
 	Send(payloads [][]byte, targets []netip.AddrPort) (number uint64, err error)
 }
 
@@ -128,68 +128,68 @@ type Config struct {
 	Clock        func() time.Duration // CLOCK_BOOTTIME of that boot
 	Wall         func() time.Time     // dates only: when a deletion is final
 	// Pulse is told every Heartbeat which loop of this daemon hangs, or "". It must not block.
-	Pulse func(hangs string)
+	Pulse func(stuck string)
 	Log   *slog.Logger
 }
 
 // Node is a running daemon's heart. Create it with New, connect Beats, then Run it.
 type Node struct {
 	Config
-	Observer *Observer
-	beats    Heartbeats
-	wake     chan struct{} // a report changed: beat at once
-	ticks    chan struct{} // something the controller should look at
-	writes   chan struct{} // the last beat said that a leader here is written to
-	declared atomic.Bool   // a cluster was declared, changed or purged since the controller looked
-	presence presence      // of the control loop alone
-	changing atomic.Bool   // the servers, now
-	seating  sync.WaitGroup
+	Observer       *Observer
+	sender         HeartbeatSender
+	wakeHeartbeat  chan struct{} // a report changed: beat at once
+	wakeController chan struct{} // something the controller should look at
+	wakeKeepalive  chan struct{} // the last beat said that a leader here is written to
+	stateChanged   atomic.Bool   // a cluster was declared, changed or purged since the controller looked
+	presence       presence      // of the control loop alone
+	changingVoters atomic.Bool   // the servers, now
+	voterChanges   sync.WaitGroup
 
-	beating, controlling pulse
+	heartbeatLiveness, controllerLiveness liveness
 
-	mu       sync.Mutex
-	agents   map[string]*agent // by instance
-	sent     []sentHeartbeat   // the last beats, for leases
-	leases   map[string]lease  // by cluster
-	requests map[string]*request
-	refused  map[string]error // by cluster: why something scheduled was refused, until that is an event
-	decided  map[string]Decided
-	outlook  voters.Change // on the Raft leader
-	started  time.Duration // on the own clock
-	awake    time.Duration // since when this host listens: it stood still before, or the daemon was not there
+	mu          sync.Mutex
+	agents      map[string]*agent // by instance
+	sent        []sentHeartbeat   // the last beats, for leases
+	leases      map[string]lease  // by cluster
+	requests    map[string]*pendingRequest
+	rejections  map[string]error // by cluster: why something scheduled was refused, until that is an event
+	decisions   map[string]Decided
+	voterChange voters.Change // on the Raft leader
+	startedAt   time.Duration // on the own clock
+	awakeSince  time.Duration // since when this host listens: it stood still before, or the daemon was not there
 }
 
 // settleTime is how long a starting group listens before it places a first instance: hosts that have
 // not spoken yet would be passed over.
 const settleTime = 2 * ha.Fresh
 
-func (n *Node) settleUntil() time.Duration { return n.started + settleTime }
+func (n *Node) settleUntil() time.Duration { return n.startedAt + settleTime }
 
 // New makes a node; nothing runs yet.
 func New(c Config) *Node {
 	return &Node{
-		Config: c, Observer: newObserver(), wake: make(chan struct{}, 1), ticks: make(chan struct{}, 1), writes: make(chan struct{}, 1),
-		agents: map[string]*agent{}, leases: findLeases(c.LeaseFile), requests: map[string]*request{}, refused: map[string]error{},
-		decided: map[string]Decided{}, started: c.Clock(), awake: c.Clock(),
+		Config: c, Observer: newObserver(), wakeHeartbeat: make(chan struct{}, 1), wakeController: make(chan struct{}, 1), wakeKeepalive: make(chan struct{}, 1),
+		agents: map[string]*agent{}, leases: loadLeases(c.LeaseFile), requests: map[string]*pendingRequest{}, rejections: map[string]error{},
+		decisions: map[string]Decided{}, startedAt: c.Clock(), awakeSince: c.Clock(),
 	}
 }
 
 // Run works until ctx ends, then waits for everything it started. Postgres goes on.
-func (n *Node) Run(ctx context.Context, beats Heartbeats) {
-	n.beats = beats
+func (n *Node) Run(ctx context.Context, beats HeartbeatSender) {
+	n.sender = beats
 	var running sync.WaitGroup
 	running.Go(func() { n.manageAgents(ctx) })
-	running.Go(func() { n.beat(ctx) })
-	running.Go(func() { n.remind(ctx) })
-	running.Go(func() { n.watchPulses(ctx) })
+	running.Go(func() { n.runHeartbeats(ctx) })
+	running.Go(func() { n.runKeepalives(ctx) })
+	running.Go(func() { n.watchLiveness(ctx) })
 	if n.Quorum != nil {
-		running.Go(func() { n.control(ctx) })
+		running.Go(func() { n.runController(ctx) })
 		running.Go(func() {
-			for pause(ctx, time.Hour, n.Quorum.LeaderChanges()) {
-				poke(n.ticks)
+			for sleep(ctx, time.Hour, n.Quorum.LeaderChanges()) {
+				notify(n.wakeController)
 			}
 		})
-		running.Go(func() { n.grant(ctx) })
+		running.Go(func() { n.runLeaseGrants(ctx) })
 	}
 	running.Wait()
 }
@@ -198,31 +198,31 @@ func (n *Node) Run(ctx context.Context, beats Heartbeats) {
 func (n *Node) Methods() map[string]func(ctx context.Context, from string, body json.RawMessage) (any, error) {
 	return map[string]func(context.Context, string, json.RawMessage) (any, error){
 		"source":     n.serveSource,
-		"look":       n.serveLook,
+		"look":       n.serveProbe,
 		"checkpoint": n.serveCheckpoint,
 		"reload":     n.serveReload,
-		"order":      n.serveOrder,
-		"vouch":      n.serveVouch,
-		"request":    n.serveRequest,
+		"order":      n.serveMaintenance,
+		"vouch":      n.serveFailsafe,
+		"request":    n.serveLeaderChange,
 		"view":       n.serveView,
-		"outlook":    n.serveOutlook,
+		"outlook":    n.serveVoterChange,
 	}
 }
 
-// poke wakes a loop that listens on a channel of capacity one.
-func poke(c chan struct{}) {
+// notify wakes a loop that listens on a channel of capacity one.
+func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// until is how long to wait for the next multiple of a period. What idle daemons cost is being woken up, so
+// untilNext is how long to wait for the next multiple of a period. What idle daemons cost is being woken up, so
 // everything that comes round does so in the same moments.
-func (n *Node) until(period time.Duration) time.Duration { return period - n.Clock()%period }
+func (n *Node) untilNext(period time.Duration) time.Duration { return period - n.Clock()%period }
 
-// pause waits for d, a wake-up or the end of ctx; false at the end.
-func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+// sleep waits for d, a wake-up or the end of ctx; false at the end.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -11,14 +11,14 @@ import (
 // Observer remembers what heartbeats say. Its clock counts punctual ticks only, so that its own pauses
 // are nobody's silence.
 type Observer struct {
-	mu     sync.Mutex
-	heard  ha.Hearing
-	grants map[string]grant         // by host
-	news   map[string]bool          // instances with news for the controller
-	leases map[string]time.Duration // by cluster: punctual time of the last grant
+	mu        sync.Mutex
+	tracker   ha.Hearing
+	grants    map[string]grant         // by host
+	changed   map[string]bool          // instances with news for the controller
+	grantedAt map[string]time.Duration // by cluster: punctual time of the last grant
 
-	leasedAt uint64   // the state's index for which leased was made
-	leased   []string // the lease clusters
+	leasedIndex uint64   // the state's index for which leased was made
+	leased      []string // the lease clusters
 }
 
 // grant is what the next answer to a host carries.
@@ -28,58 +28,58 @@ type grant struct {
 }
 
 func newObserver() *Observer {
-	return &Observer{heard: ha.NewHearing(), grants: map[string]grant{}, leases: map[string]time.Duration{}, news: map[string]bool{}}
+	return &Observer{tracker: ha.NewHearing(), grants: map[string]grant{}, grantedAt: map[string]time.Duration{}, changed: map[string]bool{}}
 }
 
 // tick advances the punctual clock. A late tick restarts every silence.
 func (o *Observer) tick(clock time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.heard.Tick(clock) {
+	if o.tracker.Tick(clock) {
 		o.grants = map[string]grant{}
 	}
 }
 
-// expect says how often it will be told the time from now on.
-func (o *Observer) expect(every time.Duration) {
+// setTickInterval says how often it will be told the time from now on.
+func (o *Observer) setTickInterval(interval time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.heard.Every = every
+	o.tracker.Every = interval
 }
 
-// decide is called when this server begins to decide.
-func (o *Observer) decide() {
+// becomeLeader is called when this server begins to decide.
+func (o *Observer) becomeLeader() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.heard.Decide()
+	o.tracker.Decide()
 	o.grants = map[string]grant{}
 }
 
-// hear notes a beat and says whether it brings news that a controller should look at now.
-func (o *Observer) hear(host string, number uint64, reports []ha.Report) bool {
+// record notes a beat and says whether it brings news that a controller should look at now.
+func (o *Observer) record(host string, number uint64, reports []ha.Report) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	news, strange := o.heard.Hear(host, number, reports)
-	for _, instance := range news {
-		o.news[instance] = true
+	changed, newHost := o.tracker.Hear(host, number, reports)
+	for _, instance := range changed {
+		o.changed[instance] = true
 	}
-	return strange || len(news) > 0
+	return newHost || len(changed) > 0
 }
 
-// silences are those of hosts that ended since the last call.
-func (o *Observer) silences() map[string]time.Duration {
+// takeGaps are those of hosts that ended since the last call.
+func (o *Observer) takeGaps() map[string]time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.heard.Silences()
+	return o.tracker.Silences()
 }
 
-// takeNews are the instances that were heard of with news since the last call.
-func (o *Observer) takeNews() map[string]bool {
+// takeChanged are the instances that were heard of with news since the last call.
+func (o *Observer) takeChanged() map[string]bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	news := o.news
-	o.news = map[string]bool{}
-	return news
+	changed := o.changed
+	o.changed = map[string]bool{}
+	return changed
 }
 
 // report is the last word about an instance, and for how long its host has been silent about it. What
@@ -87,20 +87,20 @@ func (o *Observer) takeNews() map[string]bool {
 func (o *Observer) report(host, instance string, since time.Duration) (ha.Report, time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.heard.Report(host, instance, since)
+	return o.tracker.Report(host, instance, since)
 }
 
-// began is when all silences last began anew.
-func (o *Observer) began() time.Duration {
+// resetAt is when all silences last began anew.
+func (o *Observer) resetAt() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.heard.Began()
+	return o.tracker.Began()
 }
 
-func (o *Observer) punctual() time.Duration {
+func (o *Observer) now() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.heard.Punctual()
+	return o.tracker.Punctual()
 }
 
 // Reports are the last words about all instances that were heard of, with their ages.
@@ -108,9 +108,9 @@ func (o *Observer) Reports() map[string]Heard {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	all := map[string]Heard{}
-	for host, h := range o.heard.Hosts() {
+	for host, h := range o.tracker.Hosts() {
 		for name, r := range h.Reports {
-			age := o.heard.Punctual() - h.Each[name] // one that has moved may have been heard of from its former host
+			age := o.tracker.Punctual() - h.Each[name] // one that has moved may have been heard of from its former host
 			if old, ok := all[name]; !ok || age < old.Age {
 				all[name] = Heard{Host: host, Report: r, Age: age}
 			}
@@ -124,8 +124,8 @@ func (o *Observer) Hosts() map[string]time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	ages := map[string]time.Duration{}
-	for host, h := range o.heard.Hosts() {
-		ages[host] = o.heard.Punctual() - h.At
+	for host, h := range o.tracker.Hosts() {
+		ages[host] = o.tracker.Punctual() - h.At
 	}
 	return ages
 }
@@ -137,8 +137,8 @@ type Heard struct {
 	Age    time.Duration
 }
 
-// answerTo is what to say to a host's beat; nil for nothing.
-func (o *Observer) answerTo(host string) *answer {
+// takeReply is what to say to a host's beat; nil for nothing.
+func (o *Observer) takeReply(host string) *heartbeatReply {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	g := o.grants[host]
@@ -146,5 +146,5 @@ func (o *Observer) answerTo(host string) *answer {
 	if g.number == 0 {
 		return nil
 	}
-	return &answer{Granted: g.number, Leases: g.leases}
+	return &heartbeatReply{Granted: g.number, Leases: g.leases}
 }

@@ -9,20 +9,20 @@ import (
 
 const boot = 100 * time.Second // the host's clock when a test begins
 
-// pass lets the observer's punctual clock advance.
-func pass(o *Observer, d time.Duration) {
-	for end := o.heard.Clock() + d; o.heard.Clock() < end; {
-		o.tick(o.heard.Clock() + ha.Tick)
+// advance lets the observer's punctual clock advance.
+func advance(o *Observer, d time.Duration) {
+	for end := o.tracker.Clock() + d; o.tracker.Clock() < end; {
+		o.tick(o.tracker.Clock() + ha.Tick)
 	}
 }
 
-func observer() *Observer {
+func startedObserver() *Observer {
 	o := newObserver()
 	o.tick(boot)
 	return o
 }
 
-func word(instance string) ha.Report {
+func runningReport(instance string) ha.Report {
 	return ha.Report{Instance: instance, Incarnation: "aaaaaaaa", State: ha.Running}
 }
 
@@ -31,49 +31,49 @@ func ageOf(o *Observer, host, instance string) time.Duration {
 	return age
 }
 
-func TestSilenceCountsPunctualTicksOnly(t *testing.T) {
-	o := observer()
-	o.hear("one", 1, []ha.Report{word("shop-0")})
-	pass(o, time.Second)
+func TestReportAgeExcludesObserverPauses(t *testing.T) {
+	o := startedObserver()
+	o.record("one", 1, []ha.Report{runningReport("shop-0")})
+	advance(o, time.Second)
 	if age := ageOf(o, "one", "shop-0"); age != time.Second {
 		t.Fatalf("after a second of silence the age is %s", age)
 	}
-	o.tick(o.heard.Clock() + ha.Tick + ha.LateTick) // late, but within what counts
+	o.tick(o.tracker.Clock() + ha.Tick + ha.LateTick) // late, but within what counts
 	if age := ageOf(o, "one", "shop-0"); age != time.Second+ha.Tick+ha.LateTick {
 		t.Fatalf("a tick that is a little late counts: %s", age)
 	}
-	o.tick(o.heard.Clock() + time.Minute) // the observer itself was away
+	o.tick(o.tracker.Clock() + time.Minute) // the observer itself was away
 	if age := ageOf(o, "one", "shop-0"); age > ha.Tick {
 		t.Fatalf("the observer's own pause is silence: %s", age)
 	}
-	pass(o, 300*time.Millisecond)
+	advance(o, 300*time.Millisecond)
 	heard := ageOf(o, "one", "shop-0")
-	if o.decide(); ageOf(o, "one", "shop-0") != heard {
+	if o.becomeLeader(); ageOf(o, "one", "shop-0") != heard {
 		t.Fatalf("an election forgets what was heard: %s instead of %s", ageOf(o, "one", "shop-0"), heard)
 	}
-	pass(o, time.Minute)
-	if o.decide(); ageOf(o, "one", "shop-0") > ha.AskAfter {
+	advance(o, time.Minute)
+	if o.becomeLeader(); ageOf(o, "one", "shop-0") > ha.AskAfter {
 		t.Fatalf("an election leaves no time to ask the members: %s", ageOf(o, "one", "shop-0"))
 	}
 }
 
-func TestWhatWasNeverHeardIsSilentSinceTheClocksBegan(t *testing.T) {
-	o := observer()
-	pass(o, time.Second)
+func TestMissingReportAgesFromClockReset(t *testing.T) {
+	o := startedObserver()
+	advance(o, time.Second)
 	if age := ageOf(o, "two", "shop-1"); age < time.Second || age > time.Second+ha.Tick {
 		t.Fatalf("never heard: %s", age)
 	}
-	o.tick(o.heard.Clock() + time.Minute)
+	o.tick(o.tracker.Clock() + time.Minute)
 	if age := ageOf(o, "two", "shop-1"); age > ha.Tick {
 		t.Fatalf("never heard, after a pause: %s", age)
 	}
 }
 
-func TestAHostThatSpeaksMayBeSilentAboutAnInstance(t *testing.T) {
-	o := observer()
-	o.hear("one", 1, []ha.Report{word("shop-0"), word("crm-0")})
-	pass(o, time.Second)
-	o.hear("one", 2, []ha.Report{word("crm-0")})
+func TestReportAgeIsPerInstance(t *testing.T) {
+	o := startedObserver()
+	o.record("one", 1, []ha.Report{runningReport("shop-0"), runningReport("crm-0")})
+	advance(o, time.Second)
+	o.record("one", 2, []ha.Report{runningReport("crm-0")})
 	if age := ageOf(o, "one", "shop-0"); age != time.Second {
 		t.Errorf("the silence about shop-0 is %s", age)
 	}
@@ -85,14 +85,14 @@ func TestAHostThatSpeaksMayBeSilentAboutAnInstance(t *testing.T) {
 	}
 }
 
-func TestNewsIsWhatDecisionsWaitFor(t *testing.T) {
-	o := observer()
-	if !o.hear("one", 1, []ha.Report{word("shop-0")}) {
+func TestRecordDetectsStateChanges(t *testing.T) {
+	o := startedObserver()
+	if !o.record("one", 1, []ha.Report{runningReport("shop-0")}) {
 		t.Error("the first word of a host is news")
 	}
-	same := word("shop-0")
+	same := runningReport("shop-0")
 	same.End.LSN, same.Replayed, same.Progress, same.ProofAge = 500, 500, 7, time.Second
-	if o.hear("one", 2, []ha.Report{same}) {
+	if o.record("one", 2, []ha.Report{same}) {
 		t.Error("what changes all the time is no news")
 	}
 	for name, change := range map[string]func(*ha.Report){
@@ -103,10 +103,10 @@ func TestNewsIsWhatDecisionsWaitFor(t *testing.T) {
 		"a probe":        func(r *ha.Report) { r.Probe = &ha.Probe{Answered: true} },
 		"a sender":       func(r *ha.Report) { r.Senders = []ha.Sender{{Incarnation: "bbbbbbbb"}} },
 	} {
-		o.hear("one", 3, []ha.Report{word("shop-0")})
-		r := word("shop-0")
+		o.record("one", 3, []ha.Report{runningReport("shop-0")})
+		r := runningReport("shop-0")
 		change(&r)
-		if !o.hear("one", 4, []ha.Report{r}) {
+		if !o.record("one", 4, []ha.Report{r}) {
 			t.Errorf("%s is news", name)
 		}
 	}

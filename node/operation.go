@@ -11,40 +11,40 @@ import (
 
 // operation is a step that runs beside the loop, so that observing and reporting go on.
 type operation struct {
-	task   Task
-	cancel context.CancelFunc
-	done   chan error
-	began  time.Duration // on the node's clock
+	task      Task
+	cancel    context.CancelFunc
+	done      chan error
+	startedAt time.Duration // on the node's clock
 }
 
-// supersede cancels a yielding operation that is no longer what should be done.
-func (a *agent) supersede(steps []ha.Step) {
-	if a.doing == nil || !a.doing.task.Yields() {
+// cancelSuperseded cancels a yielding operation that is no longer what should be done.
+func (a *agent) cancelSuperseded(steps []ha.Step) {
+	if a.op == nil || !a.op.task.Yields() {
 		return
 	}
 	for _, s := range steps {
-		if s.Do == a.doing.task.Do && s.Epoch == a.doing.task.Epoch && reflect.DeepEqual(s.Rule, a.doing.task.Rule) {
+		if s.Do == a.op.task.Do && s.Epoch == a.op.task.Epoch && reflect.DeepEqual(s.Rule, a.op.task.Rule) {
 			return
 		}
 	}
-	a.abandon()
+	a.cancelOperation()
 }
 
-// outdate ends an operation whose epoch is over and that could hold up the next one for ever.
-func (a *agent) outdate(l model.Leadership) {
-	if a.doing != nil && a.doing.task.Outdated(a.doing.task.View.Leadership, l) {
-		a.abandon()
+// cancelOutdated ends an operation whose epoch is over and that could hold up the next one for ever.
+func (a *agent) cancelOutdated(l model.Leadership) {
+	if a.op != nil && a.op.task.Outdated(a.op.task.View.Leadership, l) {
+		a.cancelOperation()
 	}
 }
 
-// abandon cancels whatever is being done and waits for its end.
-func (a *agent) abandon() {
-	if a.doing == nil {
+// cancelOperation cancels whatever is being done and waits for its end.
+func (a *agent) cancelOperation() {
+	if a.op == nil {
 		return
 	}
-	a.doing.cancel()
-	a.pulse.turn(0) // a disk that stalls holds up this instance, not the daemon
-	<-a.doing.done
-	a.pulse.turn(lookEnds)
-	a.doing = nil
+	a.op.cancel()
+	a.liveness.checkIn(0) // a disk that stalls holds up this instance, not the daemon
+	<-a.op.done
+	a.liveness.checkIn(observeLimit)
+	a.op = nil
 }

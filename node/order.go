@@ -25,7 +25,7 @@ type Order struct {
 // Order carries an order out, or sees to it that it will be. It works on the Raft leader only; elsewhere it
 // fails with model.CodeUnavailable.
 func (n *Node) Order(ctx context.Context, o Order) error {
-	if err := n.leads(); err != nil {
+	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
 	state := n.Store.State()
@@ -36,37 +36,37 @@ func (n *Node) Order(ctx context.Context, o Order) error {
 	case !o.At.IsZero() && !o.At.After(n.Wall()):
 		return model.Errorf(model.CodeInvalid, "%s is over", o.At.UTC().Format(time.RFC3339)).At("at").WithHint("leave it out to have it done at once")
 	}
-	ask := ha.Request{}
+	req := ha.Request{}
 	switch paused := o.Do == "pause"; {
 	case o.Do == "pause" || o.Do == "resume":
-		ask.Pause = &paused
+		req.Pause = &paused
 	case o.Do == "cancel":
-		ask.Schedule = &model.ScheduledTask{}
+		req.Schedule = &model.ScheduledTask{}
 		if l, _ := state.Leadership(o.Cluster); l.Scheduled == nil {
-			if taken, err := n.notDue(ctx, o.Cluster, instances); taken || err != nil {
+			if canceled, err := n.cancelRestarts(ctx, o.Cluster, instances); canceled || err != nil {
 				return err
 			}
 		}
 	case !o.At.IsZero() && (o.Do == "switchover" || o.Do == "restart"):
-		ask.Schedule = &model.ScheduledTask{Task: model.Task(o.Do), Rolling: o.Rolling, Pending: o.Pending, At: o.At.UTC().Truncate(time.Second)}
+		req.Schedule = &model.ScheduledTask{Task: model.Task(o.Do), Rolling: o.Rolling, Pending: o.Pending, At: o.At.UTC().Truncate(time.Second)}
 		for _, i := range instances {
 			if i.Name == o.Instance {
-				ask.Schedule.To = i.Incarnation
+				req.Schedule.To = i.Incarnation
 			}
 		}
 	case o.Do == "restart":
-		return n.due(ctx, o)
+		return n.requestRestart(ctx, o)
 	case o.Do == "reinit":
-		return n.reinit(ctx, o)
+		return n.requestReinit(ctx, o)
 	case o.Do == "reload":
 		return n.reload(ctx, state, instances)
 	default:
 		return model.Errorf(model.CodeInvalid, "there is no order %q", o.Do).At("action")
 	}
-	return n.submit(ctx, o.Cluster, &request{ask: ask, answer: make(chan error, 1)})
+	return n.submit(ctx, o.Cluster, &pendingRequest{request: req, result: make(chan error, 1)})
 }
 
-func (n *Node) serveOrder(ctx context.Context, _ string, body json.RawMessage) (any, error) {
+func (n *Node) serveMaintenance(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	var o Order
 	if err := json.Unmarshal(body, &o); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "unreadable order: %v", err)
@@ -74,8 +74,8 @@ func (n *Node) serveOrder(ctx context.Context, _ string, body json.RawMessage) (
 	return struct{}{}, n.Order(ctx, o)
 }
 
-// due notes which instances are to restart; the controller does it, one at a time.
-func (n *Node) due(ctx context.Context, o Order) error {
+// requestRestart notes which instances are to restart; the controller does it, one at a time.
+func (n *Node) requestRestart(ctx context.Context, o Order) error {
 	reports := n.Observer.Reports()
 	kind := model.RestartInPlace
 	if o.Rolling {
@@ -83,8 +83,8 @@ func (n *Node) due(ctx context.Context, o Order) error {
 	}
 	var put []model.Instance
 	for i := range n.Store.State().Instances(o.Cluster) {
-		waits := len(reports[i.Name].Report.Pending) > 0
-		if i.Desired == model.DesiredRunning && (o.Instance == "" || o.Instance == i.Name) && (waits || !o.Pending) {
+		pending := len(reports[i.Name].Report.Pending) > 0
+		if i.Desired == model.DesiredRunning && (o.Instance == "" || o.Instance == i.Name) && (pending || !o.Pending) {
 			i.PendingRestart = kind
 			put = append(put, i)
 		}
@@ -98,8 +98,8 @@ func (n *Node) due(ctx context.Context, o Order) error {
 	}})
 }
 
-// notDue takes back ordered restarts that did not happen yet; true when there were any.
-func (n *Node) notDue(ctx context.Context, cluster string, instances []model.Instance) (taken bool, err error) {
+// cancelRestarts takes back ordered restarts that did not happen yet; true when there were any.
+func (n *Node) cancelRestarts(ctx context.Context, cluster string, instances []model.Instance) (canceled bool, err error) {
 	var put []model.Instance
 	for _, i := range instances {
 		if i.PendingRestart != "" {
@@ -115,8 +115,8 @@ func (n *Node) notDue(ctx context.Context, cluster string, instances []model.Ins
 	}})
 }
 
-// reinit notes that an instance is to be copied anew. The rule lets go of it first, as of one that leaves.
-func (n *Node) reinit(ctx context.Context, o Order) error {
+// requestReinit notes that an instance is to be copied anew. The rule lets go of it first, as of one that leaves.
+func (n *Node) requestReinit(ctx context.Context, o Order) error {
 	state := n.Store.State()
 	l, _ := state.Leadership(o.Cluster)
 	for i := range state.Instances(o.Cluster) {
@@ -146,8 +146,8 @@ func (n *Node) reload(ctx context.Context, state State, instances []model.Instan
 		if !known || i.Desired != model.DesiredRunning {
 			continue
 		}
-		bounded, cancel := context.WithTimeout(ctx, sourceTimeout)
-		if err := n.Peers.Call(bounded, host.API, "reload", i.Name, nil); err != nil {
+		timeoutCtx, cancel := context.WithTimeout(ctx, sourceTimeout)
+		if err := n.Peers.Call(timeoutCtx, host.API, "reload", i.Name, nil); err != nil {
 			failed = append(failed, model.Errorf(model.CodeUnavailable, "%s: %v", i.Name, err))
 		}
 		cancel()
@@ -157,61 +157,61 @@ func (n *Node) reload(ctx context.Context, state State, instances []model.Instan
 
 // serveReload has one server of this host read its files again.
 func (n *Node) serveReload(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	return n.doAt(ctx, body, ha.Reload)
+	return n.runAction(ctx, body, ha.Reload)
 }
 
-// serves says whether a leader has what others could be copied from: until then nobody's data is put aside.
-func serves(leader ha.Report, age time.Duration) bool {
-	return age <= ha.Fresh && leader.Primary && leader.State == ha.Running && leader.Failed == "" && leader.IncarnationLost == ""
+// isHealthyPrimary says whether a leader has what others could be copied from: until then nobody's data is put aside.
+func isHealthyPrimary(primary ha.Report, age time.Duration) bool {
+	return age <= ha.Fresh && primary.Primary && primary.State == ha.Running && primary.Failed == "" && primary.IncarnationLost == ""
 }
 
-// reinits are lives that an operator wants to go, and that nobody counts on any more.
-func reinits(l model.Leadership, v ha.View, instances []model.Instance) (incarnations []model.Incarnation) {
-	leader := find(v.Members, l.Primary)
-	if l.Phase != model.Steady || leader == nil || !serves(leader.Report, leader.Age) {
+// readyForReinit are lives that an operator wants to go, and that nobody counts on any more.
+func readyForReinit(l model.Leadership, v ha.View, instances []model.Instance) (incarnations []model.Incarnation) {
+	primary := findMember(v.Members, l.Primary)
+	if l.Phase != model.Steady || primary == nil || !isHealthyPrimary(primary.Report, primary.Age) {
 		return nil
 	}
 	for _, i := range instances {
-		named := i.Incarnation == l.Primary || i.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(i.Incarnation)
-		if i.Reinit && !named {
+		inRule := i.Incarnation == l.Primary || i.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(i.Incarnation)
+		if i.Reinit && !inRule {
 			incarnations = append(incarnations, i.Incarnation)
 		}
 	}
 	return incarnations
 }
 
-// fire submits what is scheduled when its time has come; true when there was something to do. It is taken
+// runScheduled submits what is scheduled when its time has come; true when there was something to do. It is taken
 // off the schedule first: an order that comes twice is worse than one that has to be given again.
-func (c *controller) fire(ctx context.Context, name string, l model.Leadership, instances []model.Instance) bool {
+func (c *controller) runScheduled(ctx context.Context, name string, l model.Leadership, instances []model.Instance) bool {
 	s := l.Scheduled
 	if s == nil || c.node.Wall().Before(s.At) {
 		return false
 	}
 	next := l
 	next.Scheduled = nil
-	c.propose(ctx, name, func(bounded context.Context) error {
-		err := c.node.Proposer.SetLeadership(bounded, l, next, []model.Event{{
+	c.propose(ctx, name, func(timeoutCtx context.Context) error {
+		err := c.node.Proposer.SetLeadership(timeoutCtx, l, next, []model.Event{{
 			Severity: model.SeverityInfo, Cluster: name, Epoch: l.Epoch, Kind: "schedule.due", Message: fmt.Sprintf("the scheduled %s begins", s.Task),
 		}})
 		if err != nil {
 			return err
 		}
 		if s.Task == model.TaskRestart {
-			err := c.node.due(bounded, Order{Cluster: name, Rolling: s.Rolling, Pending: s.Pending})
+			err := c.node.requestRestart(timeoutCtx, Order{Cluster: name, Rolling: s.Rolling, Pending: s.Pending})
 			if err != nil {
 				c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled restart does not happen: " + err.Error()})
 			}
 			return err
 		}
-		begin := func(why error) {
-			if why == nil && !c.node.enqueue(name, &request{ask: ha.Request{To: s.To}, answer: make(chan error, 1), unattended: true}) {
-				why = model.Errorf(model.CodeConflict, "another order is being carried out")
+		begin := func(reason error) {
+			if reason == nil && !c.node.enqueue(name, &pendingRequest{request: ha.Request{To: s.To}, result: make(chan error, 1), scheduled: true}) {
+				reason = model.Errorf(model.CodeConflict, "another order is being carried out")
 			}
-			if why != nil {
-				c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled switchover does not happen: " + why.Error()})
+			if reason != nil {
+				c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused", Message: "the scheduled switchover does not happen: " + reason.Error()})
 			}
 		}
-		if c.claim(checkpointOf(name)) {
+		if c.isFree(checkpointKey(name)) {
 			c.afterCheckpoint(ctx, l, instances, begin)
 		} else {
 			begin(nil) // one is being made

@@ -8,27 +8,27 @@ import (
 )
 
 const (
-	soonLook  = 5 * time.Millisecond  // while nothing but its members' first answers keeps a leader from being steady
-	quickLook = 10 * time.Millisecond // while Postgres is about to get somewhere by itself; a look costs less than 1 ms
-	slowLook  = 50 * time.Millisecond // while others, or a step that wakes the loop at its end, are waited for
+	fastestPoll = 5 * time.Millisecond  // while nothing but its members' first answers keeps a leader from being steady
+	fastPoll    = 10 * time.Millisecond // while Postgres is about to get somewhere by itself; a look costs less than 1 ms
+	slowPoll    = 50 * time.Millisecond // while others, or a step that wakes the loop at its end, are waited for
 )
 
-// pace is how long to wait before looking again. In an election every host would otherwise spend its
+// pollInterval is how long to wait before looking again. In an election every host would otherwise spend its
 // processors on looking, when Postgres needs them.
-func (a *agent) pace(v ha.InstanceView) time.Duration {
-	l, s, doing := v.Leadership, v.Server, a.doing != nil
+func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
+	l, s, busy := v.Leadership, v.Server, a.op != nil
 	switch {
-	case l.Phase == model.Steady && !doing:
-		return ha.Rest(&v, a.still())
-	case doing && (s.State == ha.Running || a.doing.task.Do == ha.Stop): // a stop tells when the log has its end
-		return slowLook
+	case l.Phase == model.Steady && !busy:
+		return ha.Rest(&v, a.idleFor())
+	case busy && (s.State == ha.Running || a.op.task.Do == ha.Stop): // a stop tells when the log has its end
+		return slowPoll
 	case l.Phase == model.Promoting && l.Primary == v.Self.Incarnation && s.Primary:
-		return soonLook
+		return fastestPoll
 	case v.TakesOver(), // as soon as it has the end of the old leader's log
 		s.State == ha.Starting, // it recovers
-		l.Phase == model.Promoting && l.Primary == v.Self.Incarnation,                                  // its members connect and flush
-		!s.Primary && s.State == ha.Running && s.Receiver == "" && v.Local.Promise < l.Epoch && !doing: // its end of log has to settle
-		return quickLook
+		l.Phase == model.Promoting && l.Primary == v.Self.Incarnation,                                 // its members connect and flush
+		!s.Primary && s.State == ha.Running && s.Receiver == "" && v.Local.Promise < l.Epoch && !busy: // its end of log has to settle
+		return fastPoll
 	}
-	return slowLook
+	return slowPoll
 }

@@ -11,42 +11,42 @@ import (
 // TestPresence: a beat counts once, a pause of the daemon's own is no silence of others, and a
 // member without a host is gone only when it was silent for long.
 func TestPresence(t *testing.T) {
-	state := picture{hosts: []model.Host{{Name: "one"}, {Name: "two"}}}
+	state := fakeState{hosts: []model.Host{{Name: "one"}, {Name: "two"}}}
 	members := []voters.Member{{Name: "one", Voter: true}, {Name: "removed", Voter: true}}
 	p, now := presence{}, boot
-	look := func(after time.Duration, one uint64) {
+	step := func(after time.Duration, one uint64) {
 		now += after
-		p.look(now, state, members, map[string]uint64{"one": one, "two": 7})
+		p.update(now, state, members, map[string]uint64{"one": one, "two": 7})
 	}
-	if look(0, 1); p.hosts["one"].silent == 0 || p.due(now+lookEvery-1) || !p.due(now+lookEvery) {
+	if step(0, 1); p.hosts["one"].silent == 0 || p.due(now+presenceInterval-1) || !p.due(now+presenceInterval) {
 		t.Errorf("somebody counts as heard at the first look: %+v", p)
 	}
-	look(lookEvery, 2)
-	look(lookEvery, 3)
-	if one, two := p.hosts["one"], p.hosts["two"]; one.alive != 2*lookEvery || one.silent != 0 || two.alive != 0 || two.silent < 2*lookEvery {
+	step(presenceInterval, 2)
+	step(presenceInterval, 3)
+	if one, two := p.hosts["one"], p.hosts["two"]; one.alive != 2*presenceInterval || one.silent != 0 || two.alive != 0 || two.silent < 2*presenceInterval {
 		t.Errorf("one speaks and two does not: %+v", p.hosts)
 	}
 	view := voters.View{Timeout: time.Minute, Members: members}
-	if v := p.complete(view, state); len(v.Hosts) != 3 || v.Members[1].Gone {
+	if v := p.addHosts(view, state); len(v.Hosts) != 3 || v.Members[1].Gone {
 		t.Errorf("a member whose host is not known yet: %+v", v)
 	}
-	look(time.Hour, 3)
-	if silent := p.hosts["one"].silent; silent > 2*lookEvery {
+	step(time.Hour, 3)
+	if silent := p.hosts["one"].silent; silent > 2*presenceInterval {
 		t.Errorf("it stood still for an hour, and takes that for a silence of %v", silent)
 	}
 	for range 12 {
-		look(lookEvery, 3)
+		step(presenceInterval, 3)
 	}
-	if v := p.complete(view, state); len(v.Hosts) != 2 || !v.Members[1].Gone {
+	if v := p.addHosts(view, state); len(v.Hosts) != 2 || !v.Members[1].Gone {
 		t.Errorf("a member whose host was removed: %+v", v)
 	}
 }
 
-// TestAnOlderProgramBecomesNoServer: it would leave out what it does not know from the state that it keeps.
-func TestAnOlderProgramBecomesNoServer(t *testing.T) {
-	state := picture{hosts: []model.Host{{Name: "server", Server: true, Level: 1}, {Name: "older"}, {Name: "newer", Level: 2}, {Name: "former", Server: true}}}
-	for _, h := range (&presence{}).complete(voters.View{}, state).Hosts {
-		if revoked := h.Server == voters.Never; revoked != (h.Name == "older") {
+// TestOlderBinaryCannotBecomeServer: it would leave out what it does not know from the state that it keeps.
+func TestOlderBinaryCannotBecomeServer(t *testing.T) {
+	state := fakeState{hosts: []model.Host{{Name: "server", Server: true, Level: 1}, {Name: "older"}, {Name: "newer", Level: 2}, {Name: "former", Server: true}}}
+	for _, h := range (&presence{}).addHosts(voters.View{}, state).Hosts {
+		if excluded := h.Server == voters.Never; excluded != (h.Name == "older") {
 			t.Errorf("%s: %q", h.Name, h.Server)
 		}
 	}

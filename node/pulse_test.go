@@ -7,40 +7,40 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// TestHangs: a loop that does not turn is found in less than two seconds, one that may take its time is not, and nobody is
+// TestStuckLoop: a loop that does not turn is found in less than two seconds, one that may take its time is not, and nobody is
 // blamed for the time in which the whole host stood still.
-func TestHangs(t *testing.T) {
+func TestStuckLoop(t *testing.T) {
 	n := New(Config{Clock: func() time.Duration { return 0 }})
 	shop, bank := &agent{}, &agent{}
 	n.agents["shop-0"], n.agents["bank-0"] = shop, bank
-	beat := func(passed time.Duration) string {
-		n.beating.turn(soon)
-		n.controlling.turn(soon)
-		bank.pulse.turn(soon)
-		return n.hanging(passed)
+	seq := func(elapsed time.Duration) string {
+		n.heartbeatLiveness.checkIn(idleLimit)
+		n.controllerLiveness.checkIn(idleLimit)
+		bank.liveness.checkIn(idleLimit)
+		return n.stuckLoop(elapsed)
 	}
-	shop.pulse.turn(0)
+	shop.liveness.checkIn(0)
 	for range 100 {
-		if hangs := beat(ha.Heartbeat); hangs != "" {
-			t.Fatalf("%s hangs, it seems", hangs)
+		if stuck := seq(ha.Heartbeat); stuck != "" {
+			t.Fatalf("%s hangs, it seems", stuck)
 		}
 	}
-	shop.pulse.turn(soon)
+	shop.liveness.checkIn(idleLimit)
 	for range 100 { // the host stands still again and again
-		if hangs := beat(0) + beat(ha.Heartbeat) + beat(ha.Heartbeat); hangs != "" {
-			t.Fatalf("%s is blamed", hangs)
+		if stuck := seq(0) + seq(ha.Heartbeat) + seq(ha.Heartbeat); stuck != "" {
+			t.Fatalf("%s is blamed", stuck)
 		}
 	}
 	after := time.Duration(0)
-	for beat(ha.Heartbeat) != "shop-0" {
+	for seq(ha.Heartbeat) != "shop-0" {
 		if after += ha.Heartbeat; after > 1500*time.Millisecond {
 			t.Fatal("it is not found")
 		}
 	}
 	n.mu.Lock() // for ever: nobody sends heartbeats any more
-	n.beating.turn(soon)
-	for after = 0; n.hanging(ha.Heartbeat) != "heartbeats"; after += ha.Heartbeat {
-		n.controlling.turn(soon)
+	n.heartbeatLiveness.checkIn(idleLimit)
+	for after = 0; n.stuckLoop(ha.Heartbeat) != "heartbeats"; after += ha.Heartbeat {
+		n.controllerLiveness.checkIn(idleLimit)
 		if after > 1500*time.Millisecond {
 			t.Fatal("a lock that is never released is not found")
 		}

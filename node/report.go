@@ -19,54 +19,54 @@ func (e CopyNeeded) Unwrap() error { return e.Err }
 // publish makes what was seen this host's word about the instance, and sends it at once when it is news. During
 // an election it is said again at every tick of the controllers: a beat that got lost must not delay them.
 func (a *agent) publish(v ha.InstanceView, seen Observed) {
-	report := a.describe(v, seen)
-	a.tellLoss(report.IncarnationLost)
+	report := a.buildReport(v, seen)
+	a.reportLoss(report.IncarnationLost)
 	a.mu.Lock()
 	now := a.node.Clock()
 	if report.Progress != a.report.Progress {
-		a.moved = now
+		a.progressAt = now
 	}
-	news := !report.Same(&a.report) || v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || now-a.told >= ha.Tick)
-	if news {
-		a.told = now
+	changed := !report.Same(&a.report) || v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || now-a.announcedAt >= ha.Tick)
+	if changed {
+		a.announcedAt = now
 	}
-	a.report, a.observed, a.acked = report, seen, now-a.lapse
+	a.report, a.observed, a.ackedAt = report, seen, now-a.replyAge
 	a.mu.Unlock()
-	if news {
-		poke(a.node.wake)
+	if changed {
+		notify(a.node.wakeHeartbeat)
 	}
 }
 
-func (a *agent) describe(v ha.InstanceView, seen Observed) ha.Report {
-	doing := ha.Doing{Problem: a.problem, Restarted: a.report.Restarted}
-	if a.doing != nil {
-		doing.Step = &a.doing.task.Step
+func (a *agent) buildReport(v ha.InstanceView, seen Observed) ha.Report {
+	busy := ha.Doing{Problem: a.lastError, Restarted: a.report.Restarted}
+	if a.op != nil {
+		busy.Step = &a.op.task.Step
 	}
-	if a.lost != nil {
-		doing.Lost = a.lost.Error()
+	if a.reinitCause != nil {
+		busy.Lost = a.reinitCause.Error()
 	}
-	return ha.Describe(v, seen, doing)
+	return ha.Describe(v, seen, busy)
 }
 
-// still is for how long no progress of the instance has been seen.
-func (a *agent) still() time.Duration {
+// idleFor is for how long no progress of the instance has been seen.
+func (a *agent) idleFor() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.node.Clock() - a.moved
+	return a.node.Clock() - a.progressAt
 }
 
-// current is the report as it is to be sent now: ages are counted to this moment.
-func (a *agent) current(now time.Duration) ha.Report {
+// currentReport is the report as it is to be sent now: ages are counted to this moment.
+func (a *agent) currentReport(now time.Duration) ha.Report {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r := a.report
-	r.ProofAge, r.Vouched = now-a.proven, now-a.vouching.at
+	r.ProofAge, r.Vouched = now-a.healthyAt, now-a.failsafe.approvedAt
 	if r.Primary {
-		r.Unacked, r.Busy = now-a.acked, r.Open && now-a.moved <= ha.Fresh
+		r.Unacked, r.Busy = now-a.ackedAt, r.Open && now-a.progressAt <= ha.Fresh
 	}
-	if a.probe != nil && now-a.probed < ha.DetectLeast {
+	if a.probe != nil && now-a.probedAt < ha.DetectLeast {
 		p := *a.probe
-		p.Age = now - a.probed
+		p.Age = now - a.probedAt
 		r.Probe = &p
 	}
 	return r

@@ -11,11 +11,11 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// request is an operator's wish that waits for the controller.
-type request struct {
-	ask        ha.Request
-	answer     chan error
-	unattended bool // nobody waits for the answer: a refusal is an event
+// pendingRequest is an operator's wish that waits for the controller.
+type pendingRequest struct {
+	request   ha.Request
+	result    chan error
+	scheduled bool // nobody waits for the answer: a refusal is an event
 }
 
 // Wish is a Request as it travels between daemons: instances by name.
@@ -32,21 +32,21 @@ const requestTimeout = 15 * time.Second
 // Ask hands an operator's wish to the controller and waits until it was taken up or refused. It works
 // on the Raft leader only; elsewhere it fails with model.CodeUnavailable.
 func (n *Node) Ask(ctx context.Context, w Wish) error {
-	if err := n.leads(); err != nil {
+	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
 	state := n.Store.State()
-	r := &request{ask: ha.Request{Failover: w.Failover, Lossy: w.Lossy, OldDead: w.OldDead}, answer: make(chan error, 1)}
-	l, led := state.Leadership(w.Cluster)
-	if !led {
+	r := &pendingRequest{request: ha.Request{Failover: w.Failover, Lossy: w.Lossy, OldDead: w.OldDead}, result: make(chan error, 1)}
+	l, hasLeadership := state.Leadership(w.Cluster)
+	if !hasLeadership {
 		return model.Errorf(model.CodeNotFound, "there is no cluster %q with a leadership", w.Cluster)
 	}
 	for i := range state.Instances(w.Cluster) {
 		if i.Name == w.To {
-			r.ask.To = i.Incarnation
+			r.request.To = i.Incarnation
 		}
 	}
-	if w.To != "" && r.ask.To == "" {
+	if w.To != "" && r.request.To == "" {
 		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", w.Cluster, w.To).At("to")
 	}
 	if !w.Failover {
@@ -57,9 +57,9 @@ func (n *Node) Ask(ctx context.Context, w Wish) error {
 	return n.submit(ctx, w.Cluster, r)
 }
 
-// leads refuses what only the Raft leader may answer. It comes before any look at the state: that of a server
+// requireRaftLeader refuses what only the Raft leader may answer. It comes before any look at the state: that of a server
 // that has just started is an old one, or empty, and others may still take it for the leader that it was.
-func (n *Node) leads() error {
+func (n *Node) requireRaftLeader() error {
 	if n.Quorum == nil || !n.Quorum.IsLeader() {
 		return model.Errorf(model.CodeUnavailable, "this daemon does not lead the Raft group")
 	}
@@ -74,8 +74,8 @@ func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []m
 		if i.Incarnation != l.Primary || !known {
 			continue
 		}
-		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
-		if err := n.Peers.Call(bounded, host.API, "checkpoint", i.Name, nil); err != nil {
+		timeoutCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		if err := n.Peers.Call(timeoutCtx, host.API, "checkpoint", i.Name, nil); err != nil {
 			n.Log.Info("the leader did not make a checkpoint before the switchover", "error", err)
 		}
 		cancel()
@@ -87,19 +87,19 @@ func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []m
 }
 
 // submit hands a request to the controller and waits until it was taken up or refused.
-func (n *Node) submit(ctx context.Context, cluster string, r *request) error {
-	if err := n.leads(); err != nil {
+func (n *Node) submit(ctx context.Context, cluster string, r *pendingRequest) error {
+	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
 	if !n.enqueue(cluster, r) {
 		return model.Errorf(model.CodeConflict, "another order about %s is being taken up", cluster).WithHint("try again")
 	}
-	poke(n.ticks)
+	notify(n.wakeController)
 	return n.await(ctx, cluster, r)
 }
 
 // enqueue puts a request where the controller finds it; false when another one about that cluster is there.
-func (n *Node) enqueue(cluster string, r *request) bool {
+func (n *Node) enqueue(cluster string, r *pendingRequest) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.requests[cluster] != nil {
@@ -109,7 +109,7 @@ func (n *Node) enqueue(cluster string, r *request) bool {
 	return true
 }
 
-func (n *Node) await(ctx context.Context, cluster string, r *request) error {
+func (n *Node) await(ctx context.Context, cluster string, r *pendingRequest) error {
 	timer := time.NewTimer(requestTimeout)
 	defer timer.Stop()
 	defer func() {
@@ -120,7 +120,7 @@ func (n *Node) await(ctx context.Context, cluster string, r *request) error {
 		}
 	}()
 	select {
-	case err := <-r.answer:
+	case err := <-r.result:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -130,7 +130,7 @@ func (n *Node) await(ctx context.Context, cluster string, r *request) error {
 	}
 }
 
-func (n *Node) serveRequest(ctx context.Context, _ string, body json.RawMessage) (any, error) {
+func (n *Node) serveLeaderChange(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	var w Wish
 	if err := json.Unmarshal(body, &w); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
@@ -142,21 +142,21 @@ func (n *Node) requestOf(cluster string) *ha.Request {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if r := n.requests[cluster]; r != nil {
-		ask := r.ask
-		return &ask
+		req := r.request
+		return &req
 	}
 	return nil
 }
 
-// requested are the clusters that an operator asked something of.
-func (n *Node) requested() []string {
+// clustersWithRequests are the clusters that an operator asked something of.
+func (n *Node) clustersWithRequests() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Collect(maps.Keys(n.requests))
 }
 
-// answerRequest tells whoever asked what became of it.
-func (n *Node) answerRequest(cluster string, d ha.Decision) {
+// completeRequest tells whoever asked what became of it.
+func (n *Node) completeRequest(cluster string, d ha.Decision) {
 	if d.Answer == nil && !d.Done {
 		return
 	}
@@ -167,23 +167,23 @@ func (n *Node) answerRequest(cluster string, d ha.Decision) {
 		return
 	}
 	delete(n.requests, cluster)
-	if d.Answer != nil && r.unattended {
+	if d.Answer != nil && r.scheduled {
 		n.Log.Warn("what was scheduled is refused", "cluster", cluster, "error", d.Answer)
-		n.refused[cluster] = d.Answer
+		n.rejections[cluster] = d.Answer
 	}
 	if d.Answer != nil {
-		r.answer <- d.Answer
+		r.result <- d.Answer
 		return
 	}
-	r.answer <- nil
+	r.result <- nil
 }
 
-// refuseRequests ends the wait of whoever asked a daemon that decides no longer.
-func (n *Node) refuseRequests() {
+// failRequests ends the wait of whoever asked a daemon that decides no longer.
+func (n *Node) failRequests() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for cluster, r := range n.requests {
-		r.answer <- model.Errorf(model.CodeUnavailable, "the Raft group has another leader now").WithHint("try again")
+		r.result <- model.Errorf(model.CodeUnavailable, "the Raft group has another leader now").WithHint("try again")
 		delete(n.requests, cluster)
 	}
 }

@@ -9,11 +9,11 @@ import (
 
 // A server that has just started knows nothing yet, and others may take it for the leader that it was before. It
 // says that it does not lead, so that they ask again, and never that there is no such cluster.
-func TestOnlyTheRaftLeaderTakesOrders(t *testing.T) {
-	i := install(t)
-	i.group.deposed = true
-	i.group.now = picture{}
-	agent := &Node{Config: Config{Store: i.group}}
+func TestRequestsRequireRaftLeader(t *testing.T) {
+	i := newFixture(t)
+	i.store.deposed = true
+	i.store.state = fakeState{}
+	agent := &Node{Config: Config{Store: i.store}}
 	for name, n := range map[string]*Node{"a server": i.node, "an agent": agent} {
 		_, viewed := n.View("shop")
 		for what, err := range map[string]error{
@@ -30,16 +30,16 @@ func TestOnlyTheRaftLeaderTakesOrders(t *testing.T) {
 
 // Three operators order a switchover in the same moment. The leader moves once: neither who comes while the first order is taken
 // up, nor who still waits for a checkpoint by then, moves it again.
-func TestOperatorsAtOnce(t *testing.T) {
+func TestConcurrentSwitchovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		i := install(t)
-		i.everybody()
-		i.group.slow = make(chan struct{})
+		i := newFixture(t)
+		i.reportAllHealthy()
+		i.store.checkpointDone = make(chan struct{})
 		answers := make(chan error)
 		for range 3 {
 			go func() { answers <- i.node.Ask(t.Context(), Wish{Cluster: "shop"}) }()
 		}
-		checkpointed := func() { synctest.Wait(); i.group.slow <- struct{}{} }
+		checkpointed := func() { synctest.Wait(); i.store.checkpointDone <- struct{}{} }
 		checkpointed()
 		checkpointed()
 		if err := <-answers; model.CodeOf(err) != model.CodeConflict {

@@ -9,20 +9,20 @@ import (
 	"github.com/pgctl/pgctl/node/rollout"
 )
 
-// roll restarts what waits for a restart, one server at a time, while the cluster is well.
-func (c *controller) roll(ctx context.Context, cluster model.Cluster, instances []model.Instance, v ha.View) {
+// advanceRestart restarts what waits for a restart, one server at a time, while the cluster is well.
+func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, instances []model.Instance, v ha.View) {
 	l := v.Leadership
 	if l.Phase != model.Steady || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
 		return
 	}
-	atNight := l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending // then settings wait for that
+	deferred := l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending // then settings wait for that
 	var members []rollout.Member
 	for i, m := range v.Members {
 		r := m.Report
 		members = append(members, rollout.Member{
-			Instance: m.Instance, Primary: m.Incarnation == l.Primary, Heir: !m.Tags.NoFailover && m.Tags.Delay == 0, Pending: len(r.Pending) > 0 && !atNight || instances[i].PendingRestart != "",
+			Instance: m.Instance, Primary: m.Incarnation == l.Primary, Promotable: !m.Tags.NoFailover && m.Tags.Delay == 0, PendingRestart: len(r.Pending) > 0 && !deferred || instances[i].PendingRestart != "",
 			InPlace: r.InPlace || instances[i].PendingRestart == model.RestartInPlace,
-			Well: m.Age <= ha.Fresh && r.State == ha.Running &&
+			Healthy: m.Age <= ha.Fresh && r.State == ha.Running &&
 				(r.Applied == cluster.Revision || r.Refuses && instances[i].PendingRestart != "") && // it says what it waits for, or somebody says to try again
 				(m.Incarnation == l.Primary && r.Open || r.Upstream == m.Incarnation.MemberName(l.Epoch)),
 			Restarting: instances[i].Restart != r.Restarted,
@@ -32,17 +32,17 @@ func (c *controller) roll(ctx context.Context, cluster model.Cluster, instances 
 	case rollout.Restart:
 		c.propose(ctx, cluster.Name, func(ctx context.Context) error { return c.restart(ctx, instances, next.Instance) })
 	case rollout.Switchover:
-		const why = "the rolling restart goes on with a switchover"
+		const reason = "the rolling restart goes on with a switchover"
 		now := c.node.Clock()
-		switch last, tried := c.eased[cluster.Name]; {
-		case !c.claim(checkpointOf(cluster.Name)): // it is being made
+		switch last, tried := c.checkpointAt[cluster.Name]; {
+		case !c.isFree(checkpointKey(cluster.Name)): // it is being made
 		case tried && now-last < time.Minute: // or it was refused: another one would only add to the log
-			c.handOver(cluster.Name, why)
+			c.requestSwitchover(cluster.Name, reason)
 		default:
-			c.eased[cluster.Name] = now
-			c.afterCheckpoint(ctx, l, instances, func(replaced error) {
-				if replaced == nil {
-					c.handOver(cluster.Name, why)
+			c.checkpointAt[cluster.Name] = now
+			c.afterCheckpoint(ctx, l, instances, func(err error) {
+				if err == nil {
+					c.requestSwitchover(cluster.Name, reason)
 				}
 			})
 		}
@@ -50,21 +50,21 @@ func (c *controller) roll(ctx context.Context, cluster model.Cluster, instances 
 	}
 }
 
-// checkpointOf is the name under which a cluster's leader makes a checkpoint, beside the decisions about the cluster.
-func checkpointOf(cluster string) string { return "checkpoint " + cluster }
+// checkpointKey is the name under which a cluster's leader makes a checkpoint, beside the decisions about the cluster.
+func checkpointKey(cluster string) string { return "checkpoint " + cluster }
 
 // afterCheckpoint does something when the leader has written what it can, so that its stop is short. That leader may fail
 // meanwhile, and then is told.
-func (c *controller) afterCheckpoint(ctx context.Context, l model.Leadership, instances []model.Instance, then func(replaced error)) {
-	c.within(ctx, requestTimeout, checkpointOf(l.Cluster), func(ctx context.Context) error {
+func (c *controller) afterCheckpoint(ctx context.Context, l model.Leadership, instances []model.Instance, then func(err error)) {
+	c.runAsync(ctx, requestTimeout, checkpointKey(l.Cluster), func(ctx context.Context) error {
 		then(c.node.checkpoint(ctx, l, instances))
 		return nil
 	})
 }
 
-// handOver has another instance lead, unless an order about the cluster is being taken up: it is asked for again.
-func (c *controller) handOver(cluster, why string) {
-	c.node.enqueue(cluster, &request{ask: ha.Request{Why: why}, answer: make(chan error, 1)})
+// requestSwitchover has another instance lead, unless an order about the cluster is being taken up: it is asked for again.
+func (c *controller) requestSwitchover(cluster, reason string) {
+	c.node.enqueue(cluster, &pendingRequest{request: ha.Request{Why: reason}, result: make(chan error, 1)})
 }
 
 func (c *controller) restart(ctx context.Context, instances []model.Instance, name string) error {
@@ -72,14 +72,14 @@ func (c *controller) restart(ctx context.Context, instances []model.Instance, na
 		if i.Name != name {
 			continue
 		}
-		why := "settings wait for it"
+		reason := "settings wait for it"
 		if i.PendingRestart != "" {
-			why = "an operator ordered it"
+			reason = "an operator ordered it"
 		}
 		i.Restart, i.PendingRestart = i.Restart+1, ""
 		return c.node.Proposer.SetInstances(ctx, i.Cluster, []model.Instance{i}, nil, []model.Event{{
 			Severity: model.SeverityInfo, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.restart",
-			Message: i.Name + " restarts: " + why,
+			Message: i.Name + " restarts: " + reason,
 		}})
 	}
 	return nil

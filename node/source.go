@@ -11,19 +11,19 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// fetch is one question to the leader's agent under way.
-type fetch struct {
-	answer chan *ha.Source
-	next   time.Duration // on the node's clock: not before
+// sourceFetch is one question to the leader's agent under way.
+type sourceFetch struct {
+	result    chan *ha.Source
+	notBefore time.Duration // on the node's clock: not before
 }
 
 const (
-	sourceTimeout = 2 * time.Second
-	sourceRetry   = 20 * time.Millisecond
-	sourceAgain   = time.Second // while nothing comes from a leader that said everything
+	sourceTimeout      = 2 * time.Second
+	sourceRetryDelay   = 20 * time.Millisecond
+	sourceRefreshDelay = time.Second // while nothing comes from a leader that said everything
 
-	sourceGracePeriod = sourceTimeout / 2 // who asks early is answered at the end of the promotion
-	sourceLook        = 2 * time.Millisecond
+	sourceGracePeriod  = sourceTimeout / 2 // who asks early is answered at the end of the promotion
+	sourcePollInterval = 2 * time.Millisecond
 )
 
 // sourceRequest asks for data that is to be followed in an epoch.
@@ -35,33 +35,33 @@ type sourceRequest struct {
 
 // fetchSource asks the leader of this epoch about its data when that is needed, or from whom to catch up.
 func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
-	ask, void := a.source.Look(v)
-	if void {
-		a.waits = fetch{}
+	req, stale := a.source.Look(v)
+	if stale {
+		a.fetch = sourceFetch{}
 	}
 	if next := v.Ahead(); next != nil {
-		a.head(next, v, hosts)
+		a.useEarlySource(next, v, hosts)
 		return
 	}
 	switch {
-	case !ask && !a.detours && !a.unready:
-	case a.waits.answer != nil:
+	case !req && !a.cascadeBypassed && !a.inconsistent:
+	case a.fetch.result != nil:
 		select {
-		case source := <-a.waits.answer:
-			a.waits = fetch{next: a.node.Clock() + sourceRetry}
+		case source := <-a.fetch.result:
+			a.fetch = sourceFetch{notBefore: a.node.Clock() + sourceRetryDelay}
 			if source != nil && source.Checkpoint == source.Timeline {
-				a.waits.next += sourceAgain
+				a.fetch.notBefore += sourceRefreshDelay
 			}
 			a.source.Take(v, source)
 		default:
 		}
-	case a.node.Clock() >= a.waits.next:
-		a.askSource(v, hosts)
+	case a.node.Clock() >= a.fetch.notBefore:
+		a.requestSource(v, hosts)
 	}
 }
 
-// head turns to the next leader of a switchover, which has nothing to say yet but where it is.
-func (a *agent) head(next *ha.Source, v *ha.InstanceView, hosts map[string]model.Host) {
+// useEarlySource turns to the next leader of a switchover, which has nothing to say yet but where it is.
+func (a *agent) useEarlySource(next *ha.Source, v *ha.InstanceView, hosts map[string]model.Host) {
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
 	for _, m := range v.Members {
 		if host, known := hosts[m.Host]; known && m.Incarnation == next.Incarnation {
@@ -71,44 +71,44 @@ func (a *agent) head(next *ha.Source, v *ha.InstanceView, hosts map[string]model
 	}
 }
 
-func (a *agent) askSource(v *ha.InstanceView, hosts map[string]model.Host) {
-	of, _ := ha.Upstream(&v.Leadership, v.Self.Incarnation)
+func (a *agent) requestSource(v *ha.InstanceView, hosts map[string]model.Host) {
+	upstream, _ := ha.Upstream(&v.Leadership, v.Self.Incarnation)
 	for _, m := range v.Members {
 		host, known := hosts[m.Host]
-		if m.Incarnation != of || !known {
+		if m.Incarnation != upstream || !known {
 			continue
 		}
 		answer := make(chan *ha.Source, 1)
-		a.waits.answer = answer
-		ask := sourceRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Server.Position}
-		a.calls.Go(func() {
-			ctx, cancel := context.WithTimeout(a.running, sourceTimeout)
+		a.fetch.result = answer
+		req := sourceRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Server.Position}
+		a.background.Go(func() {
+			ctx, cancel := context.WithTimeout(a.ctx, sourceTimeout)
 			defer cancel()
 			var source ha.Source
-			if err := a.node.Peers.Call(ctx, host.API, "source", ask, &source); err != nil {
+			if err := a.node.Peers.Call(ctx, host.API, "source", req, &source); err != nil {
 				a.log.Debug("nobody says where its upstream's log is", "upstream", m.Name, "error", err)
 				answer <- nil
 				return
 			}
 			answer <- &source
-			poke(a.wake)
+			notify(a.wake)
 		})
 	}
 }
 
-// asSource answers with what this instance holds, if its data can be followed in that epoch.
-func (a *agent) asSource(ctx context.Context, ask sourceRequest) (ha.Source, error) {
-	epoch := ask.Epoch
+// describeSource answers with what this instance holds, if its data can be followed in that epoch.
+func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Source, error) {
+	epoch := req.Epoch
 	var o Observed
 	for deadline := a.node.Clock() + sourceGracePeriod; ; {
 		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
 		a.mu.Lock()
 		o = a.observed
 		a.mu.Unlock()
-		if ha.Followable(l, a.self.Incarnation, epoch, o, ask.End) {
+		if ha.Followable(l, a.self.Incarnation, epoch, o, req.End) {
 			break
 		}
-		if l.Epoch > epoch || a.node.Clock() > deadline || !pause(ctx, sourceLook, nil) {
+		if l.Epoch > epoch || a.node.Clock() > deadline || !sleep(ctx, sourcePollInterval, nil) {
 			return ha.Source{}, model.Errorf(model.CodeConflict, "%s is not ready to be followed in epoch %d", a.self.Name, epoch)
 		}
 	}
@@ -117,11 +117,11 @@ func (a *agent) asSource(ctx context.Context, ask sourceRequest) (ha.Source, err
 	host, _ := state.Host(a.self.Host)
 	// The end is that of the last look, at most a moment old: whoever asks has stopped receiving before
 	// it asked, and what it received was flushed here earlier. So look again if it may be older.
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
-	o = a.server.Observe(ctx)
+	o = a.manager.Observe(ctx)
 	l, _ := state.Leadership(a.self.Cluster)
-	if !ha.Followable(l, a.self.Incarnation, epoch, o, ask.End) {
+	if !ha.Followable(l, a.self.Incarnation, epoch, o, req.End) {
 		return ha.Source{}, model.Errorf(model.CodeUnavailable, "%s does not answer", a.self.Name)
 	}
 	if l.Phase == model.Promoting && !o.Primary {
@@ -142,16 +142,16 @@ func (a *agent) asSource(ctx context.Context, ask sourceRequest) (ha.Source, err
 
 // serveCheckpoint makes the leader's stop for a switchover short.
 func (n *Node) serveCheckpoint(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	return n.doAt(ctx, body, ha.Checkpoint)
+	return n.runAction(ctx, body, ha.Checkpoint)
 }
 
-// doAt carries a step out on an instance of this host that needs no decision.
-func (n *Node) doAt(ctx context.Context, body json.RawMessage, do ha.Action) (any, error) {
+// runAction carries a step out on an instance of this host that needs no decision.
+func (n *Node) runAction(ctx context.Context, body json.RawMessage, action ha.Action) (any, error) {
 	a, err := n.agentOf(body)
 	if err != nil {
 		return nil, err
 	}
-	return struct{}{}, a.server.Do(ctx, Task{Step: ha.Step{Do: do}})
+	return struct{}{}, a.manager.Do(ctx, Task{Step: ha.Step{Do: action}})
 }
 
 // agentOf finds the agent of the instance that a request names.
@@ -178,15 +178,15 @@ func (a *agent) probePrimary(ctx context.Context) {
 		if m.Incarnation != l.Primary || m.Incarnation == a.self.Incarnation || !known {
 			continue
 		}
-		bounded, cancel := context.WithTimeout(ctx, lookTimeout)
-		p := a.server.ProbePrimary(bounded, host.Address, cluster.Port)
+		timeoutCtx, cancel := context.WithTimeout(ctx, observeTimeout)
+		p := a.manager.ProbePrimary(timeoutCtx, host.Address, cluster.Port)
 		cancel()
 		p.Primary, p.Epoch = l.Primary, l.Epoch
 		a.mu.Lock()
-		a.probe, a.probed = &p, a.node.Clock()
+		a.probe, a.probedAt = &p, a.node.Clock()
 		a.mu.Unlock()
 		a.log.Info("probed the leader", "at", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Port)),
 			"progress", p.Progress, "answered", p.Answered, "refused", p.Refused)
-		poke(a.node.wake)
+		notify(a.node.wakeHeartbeat)
 	}
 }

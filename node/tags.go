@@ -12,7 +12,7 @@ import (
 // history is compared with the leader's all the same.
 func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts map[string]model.Host, now time.Duration) {
 	own := tags[a.self.Name]
-	v.Server.Delayed, a.detours = own.Delay > 0, false
+	v.Server.Delayed, a.cascadeBypassed = own.Delay > 0, false
 	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary {
 		return
 	}
@@ -22,7 +22,7 @@ func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts 
 		for _, m := range v.Members {
 			// One that does not stream may have been promoted by hand: its copy would pass for the leader's data. After
 			// a failure the leader's copy is taken.
-			if tags[m.Name].CloneFrom && slices.Contains(v.Source.Streaming, m.Incarnation) && a.problem == "" {
+			if tags[m.Name].CloneFrom && slices.Contains(v.Source.Streaming, m.Incarnation) && a.lastError == "" {
 				from = m.Name
 			}
 		}
@@ -33,7 +33,7 @@ func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts 
 			continue
 		}
 		if !a.cascade.Usable(v, m.Incarnation, host.Address, now) {
-			a.detours = true // it follows the leader until that one does
+			a.cascadeBypassed = true // it follows the leader until that one does
 			continue
 		}
 		redirected := *v.Source

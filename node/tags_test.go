@@ -8,7 +8,7 @@ import (
 )
 
 // Who follows another standby turns to the leader while that one does not stream, and asks until it does.
-func TestACascadeGoesRoundWhoIsAway(t *testing.T) {
+func TestCascadeBypassesUnavailableUpstream(t *testing.T) {
 	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
 	members := []model.Instance{
 		{Name: "shop-0", Host: "one", Incarnation: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Incarnation: "bbbbbbbb"}, {Name: "shop-2", Incarnation: "cccccccc"},
@@ -32,15 +32,15 @@ func TestACascadeGoesRoundWhoIsAway(t *testing.T) {
 			v.Server.Receiver = "pgctl.cccccccc@1"
 		}
 		a.applyTags(&v, map[string]model.Tags{"shop-2": {From: "shop-1"}}, hosts, 0)
-		if got := v.Source.From(); got != c.want || a.detours != (c.want == "10.0.0.1") {
-			t.Errorf("%s: it follows %s, not %s, and asks again: %t", what, got, c.want, a.detours)
+		if got := v.Source.From(); got != c.want || a.cascadeBypassed != (c.want == "10.0.0.1") {
+			t.Errorf("%s: it follows %s, not %s, and asks again: %t", what, got, c.want, a.cascadeBypassed)
 		}
 	}
 }
 
 // A new instance is copied from the standby that is tagged for it, as long as that one streams from the leader.
 // One that does not may have been promoted by hand, and its copy would pass for the leader's data.
-func TestCopiesComeFromWhoStreams(t *testing.T) {
+func TestCloneFromRequiresStreamingStandby(t *testing.T) {
 	tags := map[string]model.Tags{"shop-1": {CloneFrom: true}}
 	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
 	members := []model.Instance{
@@ -55,7 +55,7 @@ func TestCopiesComeFromWhoStreams(t *testing.T) {
 		"it does not stream":     {streaming: []model.Incarnation{"cccccccc"}, want: "10.0.0.1"},
 		"its copy failed before": {streaming: []model.Incarnation{"bbbbbbbb"}, problem: "no", want: "10.0.0.1"},
 	} {
-		a := &agent{self: members[2], problem: c.problem}
+		a := &agent{self: members[2], lastError: c.problem}
 		v := ha.InstanceView{
 			Leadership: model.Leadership{Primary: "aaaaaaaa"}, Members: members,
 			Source: &ha.Source{Incarnation: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},

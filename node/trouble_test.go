@@ -13,14 +13,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// stubborn is a server that cannot be started for as long as something is in the way.
-type stubborn struct {
-	fake
-	inTheWay string
-	tries    int
+// failingManager is a server that cannot be started for as long as something is in the way.
+type failingManager struct {
+	fakeManager
+	startError string
+	tries      int
 }
 
-func (s *stubborn) Do(ctx context.Context, task Task) error {
+func (s *failingManager) Do(ctx context.Context, task Task) error {
 	if task.Do == ha.Confirm {
 		<-ctx.Done() // nobody acknowledges here
 		return ctx.Err()
@@ -31,27 +31,27 @@ func (s *stubborn) Do(ctx context.Context, task Task) error {
 	switch {
 	case task.Do != ha.Start:
 		return nil
-	case s.inTheWay != "":
-		return fmt.Errorf("process %d ended: %s", s.tries, s.inTheWay)
+	case s.startError != "":
+		return fmt.Errorf("process %d ended: %s", s.tries, s.startError)
 	}
-	s.seen.State, s.seen.Primary = ha.Running, true
+	s.observation.State, s.observation.Primary = ha.Running, true
 	return nil
 }
 
-func (s *stubborn) set(inTheWay string) {
+func (s *failingManager) failWith(startError string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.inTheWay = inTheWay
+	s.startError = startError
 }
 
-// TestAnInstanceThatDoesNotStartIsAnEvent: one for each reason, not one for each attempt, and one when it
+// TestStartFailureEvents: one for each reason, not one for each attempt, and one when it
 // is over. A start that is only late is none.
-func TestAnInstanceThatDoesNotStartIsAnEvent(t *testing.T) {
+func TestStartFailureEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in, begun := install(t), time.Now()
-		server := &stubborn{fake: fake{seen: Observed{Server: ha.Server{
+		in, begun := newFixture(t), time.Now()
+		manager := &failingManager{fakeManager: fakeManager{observation: Observed{Server: ha.Server{
 			Directory: ha.ReadyDirectory, State: ha.Down, Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
-		}}}, inTheWay: "port in use"}
+		}}}, startError: "port in use"}
 		var mu sync.Mutex
 		var told []string
 		n := in.node
@@ -61,12 +61,12 @@ func TestAnInstanceThatDoesNotStartIsAnEvent(t *testing.T) {
 			defer mu.Unlock()
 			told = append(told, string(e.Severity)+" "+e.Kind+" "+e.Message)
 		}
-		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return server, nil }
+		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return manager, nil }
 		ctx, cancel := context.WithCancel(t.Context())
 		defer n.stopAgents()
 		defer cancel()
-		n.Store = hostGroup{in.group}
-		n.employ(ctx, in.group.now.instances[0], n.Store.State())
+		n.Store = hostStore{in.store}
+		n.ensureAgent(ctx, in.store.state.instances[0], n.Store.State())
 		expect := func(after time.Duration, want ...string) {
 			t.Helper()
 			time.Sleep(after)
@@ -84,9 +84,9 @@ func TestAnInstanceThatDoesNotStartIsAnEvent(t *testing.T) {
 		}
 		expect(1500 * time.Millisecond)
 		expect(time.Minute, "error step.failed shop-0 cannot start, which is tried again and again: process")
-		server.set("disk full")
+		manager.failWith("disk full")
 		expect(time.Minute, "port in use", "disk full")
-		server.set("")
+		manager.failWith("")
 		expect(5*time.Second, "port in use", "disk full", "info step.succeeded shop-0 could start after")
 	})
 }

@@ -35,10 +35,10 @@ type Assignment struct {
 
 // Plan is what to do: at most one of its fields is set.
 type Plan struct {
-	Add    []Assignment // by ordinal
-	Remove []string     // names of instances, in the order in which to remove them
-	Leave  []string     // the same, on drained hosts: not before those that replace them have the data
-	Yield  bool         // likewise the leader, which is to go and alone is left, hands over
+	Add        []Assignment // by ordinal
+	Remove     []string     // names of instances, in the order in which to remove them
+	Evict      []string     // the same, on drained hosts: not before those that replace them have the data
+	Switchover bool         // likewise the leader, which is to go and alone is left, hands over
 }
 
 // Place compares what the cluster asks for with what there is. Instances that exist are never moved. A
@@ -59,20 +59,20 @@ func Place(r Request) (Plan, error) {
 	if want == 0 {
 		return Plan{}, nil
 	}
-	staying, moving := divide(current, r.Hosts)
+	staying, moving := splitByDrained(current, r.Hosts)
 	switch {
 	case len(staying) > want:
 		return Plan{Remove: removals(staying, len(staying)-want, r)}, nil
 	case len(staying) < want:
 		return additions(r, staying, want-len(staying))
 	}
-	leave := removals(moving, len(moving), r)
-	leads := func(i model.Instance) bool { return i.Name == r.Primary } // on a drained host, or elected although it was being removed
-	return Plan{Leave: leave, Yield: len(leave) == 0 && slices.ContainsFunc(r.Instances, leads) && !slices.ContainsFunc(staying, leads)}, nil
+	evict := removals(moving, len(moving), r)
+	isPrimary := func(i model.Instance) bool { return i.Name == r.Primary } // on a drained host, or elected although it was being removed
+	return Plan{Evict: evict, Switchover: len(evict) == 0 && slices.ContainsFunc(r.Instances, isPrimary) && !slices.ContainsFunc(staying, isPrimary)}, nil
 }
 
-// divide tells instances on drained hosts from the others.
-func divide(all []model.Instance, hosts []Host) (staying, moving []model.Instance) {
+// splitByDrained tells instances on drained hosts from the others.
+func splitByDrained(all []model.Instance, hosts []Host) (staying, moving []model.Instance) {
 	for _, i := range all {
 		if slices.ContainsFunc(hosts, func(h Host) bool { return h.Name == i.Host && h.Drained }) {
 			moving = append(moving, i)
@@ -85,14 +85,14 @@ func divide(all []model.Instance, hosts []Host) (staying, moving []model.Instanc
 
 // removals takes those on hosts that are lost, then the highest ordinals, but never the leader.
 func removals(current []model.Instance, n int, r Request) []string {
-	lost := func(i model.Instance) int {
+	aliveRank := func(i model.Instance) int {
 		if slices.ContainsFunc(r.Hosts, func(h Host) bool { return h.Name == i.Host && h.Alive }) {
 			return 1
 		}
 		return 0
 	}
 	sorted := slices.SortedFunc(slices.Values(current), func(a, b model.Instance) int {
-		return cmp.Or(cmp.Compare(lost(a), lost(b)), cmp.Compare(b.Ordinal, a.Ordinal), strings.Compare(b.Name, a.Name))
+		return cmp.Or(cmp.Compare(aliveRank(a), aliveRank(b)), cmp.Compare(b.Ordinal, a.Ordinal), strings.Compare(b.Name, a.Name))
 	})
 	var names []string
 	for _, i := range sorted {
@@ -121,14 +121,14 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 		}
 	}
 	var plan Plan
-	var against []string
+	var rejections []string
 	pooled := slices.ContainsFunc(hosts, func(h Host) bool { return len(h.Pools) > 0 })
 	candidates := slices.DeleteFunc(slices.Clone(hosts), func(h Host) bool {
-		why := obstacle(r.Cluster.Spec, h, taken[h.Name], pooled)
-		if why != "" {
-			against = append(against, h.Name+": "+why)
+		reason := rejectionReason(r.Cluster.Spec, h, taken[h.Name], pooled)
+		if reason != "" {
+			rejections = append(rejections, h.Name+": "+reason)
 		}
-		return why != ""
+		return reason != ""
 	})
 	ordinal, replaces := 0, len(r.Instances) >= r.Cluster.Spec.Instances
 	for ; missing > 0 && len(candidates) > 0; missing-- {
@@ -136,7 +136,7 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 			return cmp.Or(cmp.Compare(centers[a.DataCenter], centers[b.DataCenter]),
 				cmp.Compare(a.Instances, b.Instances), strings.Compare(a.Name, b.Name))
 		})
-		for ordinals[ordinal] || replaces && tagged(r.Cluster, ordinal) { // what is declared of one instance is not meant for another's copy
+		for ordinals[ordinal] || replaces && hasTags(r.Cluster, ordinal) { // what is declared of one instance is not meant for another's copy
 			ordinal++
 		}
 		ordinals[ordinal] = true
@@ -147,33 +147,33 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 	if missing == 0 {
 		return plan, nil
 	}
-	return plan, shortage(r.Cluster, len(plan.Add), missing, against)
+	return plan, shortageError(r.Cluster, len(plan.Add), missing, rejections)
 }
 
-// tagged says whether the manifest has something of its own for an instance.
-func tagged(c model.Cluster, ordinal int) bool {
+// hasTags says whether the manifest has something of its own for an instance.
+func hasTags(c model.Cluster, ordinal int) bool {
 	_, found := c.Spec.Tags[fmt.Sprintf("%s-%d", c.Name, ordinal)]
 	return found
 }
 
-func shortage(c model.Cluster, placed, missing int, against []string) error {
-	why := strings.Join(against, "; ")
+func shortageError(c model.Cluster, placed, missing int, rejections []string) error {
+	reason := strings.Join(rejections, "; ")
 	switch {
-	case len(against) == 0 && placed == 0:
-		why = "there are no hosts"
-	case len(against) == 0:
-		why = "every host has one already"
+	case len(rejections) == 0 && placed == 0:
+		reason = "there are no hosts"
+	case len(rejections) == 0:
+		reason = "every host has one already"
 	}
 	return model.Errorf(model.CodeUnavailable, "%s: no host for %d of %d instances (%s)",
-		c.Name, missing, c.Spec.Instances, why).
+		c.Name, missing, c.Spec.Instances, reason).
 		At("spec.numberOfInstances").
 		WithHint("add hosts, make these fit, or ask for %d instances; two of a cluster never share a host",
 			c.Spec.Instances-missing)
 }
 
-// obstacle is what keeps a host from carrying a new instance, all of it; "" when nothing does. Pools of disks count where any
+// rejectionReason is what keeps a host from carrying a new instance, all of it; "" when nothing does. Pools of disks count where any
 // host has some: elsewhere their names come from manifests that were written for other surroundings.
-func obstacle(spec model.ClusterSpec, h Host, taken string, pooled bool) string {
+func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) string {
 	if taken != "" {
 		return taken
 	}

@@ -52,20 +52,20 @@ func cluster(instances int) model.Cluster {
 	return model.Cluster{Name: "shop", Spec: model.ClusterSpec{Version: 16, Instances: instances}}
 }
 
-// pooled asks for a pool of disks.
-func pooled(c model.Cluster, pool string) model.Cluster {
+// withPool asks for a pool of disks.
+func withPool(c model.Cluster, pool string) model.Cluster {
 	c.Spec.Pool = pool
 	return c
 }
 
-// tagged0 has settings for the first instance.
-func tagged0(c model.Cluster) model.Cluster {
+// withFirstTagged has settings for the first instance.
+func withFirstTagged(c model.Cluster) model.Cluster {
 	c.Spec.Tags = map[string]model.Tags{"shop-0": {NoFailover: true}}
 	return c
 }
 
-// has makes instances from "ordinal@host".
-func has(texts ...string) []model.Instance {
+// instancesOn makes instances from "ordinal@host".
+func instancesOn(texts ...string) []model.Instance {
 	var list []model.Instance
 	for _, text := range texts {
 		i := model.Instance{Cluster: "shop", Desired: model.DesiredRunning}
@@ -80,7 +80,7 @@ func has(texts ...string) []model.Instance {
 	return list
 }
 
-func show(p Plan, err error) string {
+func formatPlan(p Plan, err error) string {
 	var parts []string
 	for _, a := range p.Add {
 		parts = append(parts, fmt.Sprintf("+%d@%s", a.Ordinal, a.Host))
@@ -88,10 +88,10 @@ func show(p Plan, err error) string {
 	for _, name := range p.Remove {
 		parts = append(parts, "-"+name)
 	}
-	for _, name := range p.Leave {
+	for _, name := range p.Evict {
 		parts = append(parts, "leave "+name)
 	}
-	if p.Yield {
+	if p.Switchover {
 		parts = append(parts, "yield")
 	}
 	if err != nil {
@@ -108,17 +108,17 @@ func TestPlace(t *testing.T) {
 		return c
 	}
 	const hint = "add hosts, make these fit, or ask for %d instances; two of a cluster never share a host"
-	short := func(missing, of int, why string) string {
+	short := func(missing, of int, reason string) string {
 		return fmt.Sprintf("! spec.numberOfInstances: shop: no host for %d of %d instances (%s) ("+hint+")",
-			missing, of, why, of-missing)
+			missing, of, reason, of-missing)
 	}
 	cases := map[string]struct {
 		r    Request
 		want string
 	}{
 		"new":     {Request{Cluster: cluster(3), Hosts: three}, "+0@dev-1 +1@dev-2 +2@dev-3"},
-		"done":    {Request{Cluster: cluster(2), Instances: has("0@dev-1", "1@dev-2"), Hosts: three}, ""},
-		"stopped": {Request{Cluster: cluster(0), Instances: has("0@dev-1", "1@dev-2"), Hosts: three}, ""},
+		"done":    {Request{Cluster: cluster(2), Instances: instancesOn("0@dev-1", "1@dev-2"), Hosts: three}, ""},
+		"stopped": {Request{Cluster: cluster(0), Instances: instancesOn("0@dev-1", "1@dev-2"), Hosts: three}, ""},
 		"centers before load": {
 			Request{Cluster: cluster(2), Hosts: hosts("h1 a", "h2 a", "h3 b load=9")}, "+0@h1 +1@h3",
 		},
@@ -126,58 +126,58 @@ func TestPlace(t *testing.T) {
 			Request{Cluster: cluster(1), Hosts: hosts("h1 a load=2", "h2 a load=1", "h3 a load=1")}, "+0@h2",
 		},
 		"fills the gap": {
-			Request{Cluster: cluster(3), Instances: has("0@dev-2", "2@dev-1"), Hosts: three}, "+1@dev-3",
+			Request{Cluster: cluster(3), Instances: instancesOn("0@dev-2", "2@dev-1"), Hosts: three}, "+1@dev-3",
 		},
 		"far from what is there": {
 			Request{
-				Cluster: cluster(3), Instances: has("0@h1", "1@h3"),
+				Cluster: cluster(3), Instances: instancesOn("0@h1", "1@h3"),
 				Hosts: hosts("h1 a", "h2 a", "h3 b", "h4 b", "h5 c load=5"),
 			}, "+2@h5",
 		},
 		"an instance on a lost host counts": {
-			Request{Cluster: cluster(2), Instances: has("0@gone"), Hosts: three}, "+1@dev-1",
+			Request{Cluster: cluster(2), Instances: instancesOn("0@gone"), Hosts: three}, "+1@dev-1",
 		},
 		"not under a name that the manifest has settings for": {
-			Request{Cluster: tagged0(cluster(2)), Instances: has("1@h1", "2@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+3@h3",
+			Request{Cluster: withFirstTagged(cluster(2)), Instances: instancesOn("1@h1", "2@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+3@h3",
 		},
-		"first under it": {Request{Cluster: tagged0(cluster(1)), Hosts: three}, "+0@dev-1"},
+		"first under it": {Request{Cluster: withFirstTagged(cluster(1)), Hosts: three}, "+0@dev-1"},
 		"a drained host's is replaced": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+2@h3",
+			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+2@h3",
 		},
 		"and leaves": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "leave shop-0",
+			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "leave shop-0",
 		},
 		"or hands over, if it leads": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Primary: "shop-0", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "yield",
+			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-0", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "yield",
 		},
 		"on the disks that it wants": {
-			Request{Cluster: pooled(cluster(1), "nvme"), Hosts: hosts("h1 a", "h2 b pool=big", "h3 c pool=nvme")}, "+0@h3",
+			Request{Cluster: withPool(cluster(1), "nvme"), Hosts: hosts("h1 a", "h2 b pool=big", "h3 c pool=nvme")}, "+0@h3",
 		},
 		"no host has such disks": {
-			Request{Cluster: pooled(cluster(1), "nvm"), Hosts: hosts("h1 a", "h2 b pool=nvme")},
+			Request{Cluster: withPool(cluster(1), "nvm"), Hosts: hosts("h1 a", "h2 b pool=nvme")},
 			short(1, 1, "h1: has no pool of disks nvm; h2: has no pool of disks nvm"),
 		},
-		"no host has pools at all": {Request{Cluster: pooled(cluster(1), "gp3"), Hosts: hosts("h1 a")}, "+0@h1"},
+		"no host has pools at all": {Request{Cluster: withPool(cluster(1), "gp3"), Hosts: hosts("h1 a")}, "+0@h1"},
 		"nowhere to go": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2"), Hosts: hosts("h1 a drained", "h2 b")},
+			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2"), Hosts: hosts("h1 a drained", "h2 b")},
 			short(1, 2, "h1: has shop-0 already; h2: has shop-1 already"),
 		},
 		"two are drained": {
-			Request{Cluster: cluster(3), Instances: has("0@h1", "1@h2", "2@h3"), Hosts: hosts("h1 a drained", "h2 b drained", "h3 a", "h4 b", "h5 a", "h6 c drained")}, "+3@h4 +4@h5",
+			Request{Cluster: cluster(3), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Hosts: hosts("h1 a drained", "h2 b drained", "h3 a", "h4 b", "h5 a", "h6 c drained")}, "+3@h4 +4@h5",
 		},
-		"shrink": {Request{Cluster: cluster(1), Instances: has("0@a", "2@b", "1@c")}, "-shop-2 -shop-1"},
+		"shrink": {Request{Cluster: cluster(1), Instances: instancesOn("0@a", "2@b", "1@c")}, "-shop-2 -shop-1"},
 		"never the leader": {
-			Request{Cluster: cluster(1), Instances: has("0@a", "1@b", "2@c"), Primary: "shop-2"}, "-shop-1 -shop-0",
+			Request{Cluster: cluster(1), Instances: instancesOn("0@a", "1@b", "2@c"), Primary: "shop-2"}, "-shop-1 -shop-0",
 		},
 		"those on lost hosts first": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a dead", "h2 b", "h3 c")}, "-shop-0",
+			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a dead", "h2 b", "h3 c")}, "-shop-0",
 		},
 		"elected while it was being removed": {
-			Request{Cluster: cluster(2), Instances: has("0@h1", "1@h2", "2@h3!"), Primary: "shop-2", Hosts: hosts("h1 a", "h2 b", "h3 c")}, "yield",
+			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3!"), Primary: "shop-2", Hosts: hosts("h1 a", "h2 b", "h3 c")}, "yield",
 		},
-		"removal under way": {Request{Cluster: cluster(2), Instances: has("0@a", "1@b", "2@c!")}, ""},
+		"removal under way": {Request{Cluster: cluster(2), Instances: instancesOn("0@a", "1@b", "2@c!")}, ""},
 		"removed in the way": {
-			Request{Cluster: cluster(3), Instances: has("0@dev-1", "1@dev-2", "2@dev-3!"), Hosts: three},
+			Request{Cluster: cluster(3), Instances: instancesOn("0@dev-1", "1@dev-2", "2@dev-3!"), Hosts: three},
 			short(1, 3, "dev-1: has shop-0 already; dev-2: has shop-1 already; dev-3: has not yet removed shop-2"),
 		},
 		"obstacles": {
@@ -197,7 +197,7 @@ func TestPlace(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			if got := show(Place(c.r)); got != c.want {
+			if got := formatPlan(Place(c.r)); got != c.want {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 		})
@@ -218,7 +218,7 @@ func requests() *rapid.Generator[Request] {
 			h.Instances = rapid.IntRange(0, 3).Draw(t, "load")
 			r.Hosts = append(r.Hosts, h)
 			if rapid.IntRange(0, 3).Draw(t, "occupied") == 0 {
-				r.Instances = append(r.Instances, has(fmt.Sprintf("%d@%s", 2*i, h.Name))...)
+				r.Instances = append(r.Instances, instancesOn(fmt.Sprintf("%d@%s", 2*i, h.Name))...)
 			}
 		}
 		if len(r.Instances) > 0 && rapid.Bool().Draw(t, "led") {
@@ -243,7 +243,7 @@ func unevenness(r Request, on func(Host) bool) int {
 	return sum
 }
 
-func TestSpreadIsBest(t *testing.T) {
+func TestSpreadIsOptimal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := requests().Draw(t, "request")
 		plan, err := Place(r)
@@ -289,8 +289,8 @@ func TestOrderDoesNotMatter(t *testing.T) {
 		shuffled.Hosts = rapid.Permutation(r.Hosts).Draw(t, "hosts")
 		shuffled.Instances = rapid.Permutation(r.Instances).Draw(t, "instances")
 		again, againErr := Place(shuffled)
-		if !reflect.DeepEqual(plan, again) || show(Plan{}, err) != show(Plan{}, againErr) {
-			t.Fatalf("%s\nor\n%s", show(plan, err), show(again, againErr))
+		if !reflect.DeepEqual(plan, again) || formatPlan(Plan{}, err) != formatPlan(Plan{}, againErr) {
+			t.Fatalf("%s\nor\n%s", formatPlan(plan, err), formatPlan(again, againErr))
 		}
 	})
 }

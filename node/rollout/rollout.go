@@ -5,13 +5,13 @@ package rollout
 
 // Member is one instance of a cluster.
 type Member struct {
-	Instance   string
-	Primary    bool
-	Heir       bool // of a standby: its declaration lets it lead
-	Well       bool // runs, and, as a standby, is waited for or caught up
-	Pending    bool // settings wait for its restart
-	InPlace    bool // of a leader: handing over would not bring them about, its standbys keep what it has
-	Restarting bool // a restart was ordered and is not done
+	Instance       string
+	Primary        bool
+	Promotable     bool // of a standby: its declaration lets it lead
+	Healthy        bool // runs, and, as a standby, is waited for or caught up
+	PendingRestart bool // settings wait for its restart
+	InPlace        bool // of a leader: handing over would not bring them about, its standbys keep what it has
+	Restarting     bool // a restart was ordered and is not done
 }
 
 // Kind is what to do next.
@@ -24,42 +24,42 @@ const (
 	Switchover      // away from the leader, which restarts on the way
 )
 
-// Next is one thing to do; the following one is decided on what came of it.
-type Next struct {
+// Step is one thing to do; the following one is decided on what came of it.
+type Step struct {
 	Kind     Kind
 	Instance string
 }
 
 // Decide says what to do next for settings that wait for a restart. While anything is not well nothing
 // is restarted: the cluster might need it.
-func Decide(members []Member) Next {
-	var standby, leader *Member
-	heirs := 0
+func Decide(members []Member) Step {
+	var standby, primary *Member
+	promotable := 0
 	for i := range members {
 		m := &members[i]
 		switch {
-		case m.Restarting || !m.Well:
-			return Next{}
+		case m.Restarting || !m.Healthy:
+			return Step{}
 		case m.Primary:
-			leader = m
+			primary = m
 			continue
 		}
-		if m.Heir {
-			heirs++
+		if m.Promotable {
+			promotable++
 		}
-		if m.Pending && standby == nil {
+		if m.PendingRestart && standby == nil {
 			standby = m
 		}
 	}
 	switch {
-	case leader == nil:
-		return Next{}
+	case primary == nil:
+		return Step{}
 	case standby != nil:
-		return Next{Restart, standby.Instance}
-	case leader.Pending && heirs > 0 && !leader.InPlace:
-		return Next{Switchover, leader.Instance}
-	case leader.Pending:
-		return Next{Restart, leader.Instance}
+		return Step{Restart, standby.Instance}
+	case primary.PendingRestart && promotable > 0 && !primary.InPlace:
+		return Step{Switchover, primary.Instance}
+	case primary.PendingRestart:
+		return Step{Restart, primary.Instance}
 	}
-	return Next{}
+	return Step{}
 }

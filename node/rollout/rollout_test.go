@@ -3,32 +3,32 @@ package rollout
 import "testing"
 
 func TestDecide(t *testing.T) {
-	well := func(name string, leader, pending bool) Member {
-		return Member{Instance: name, Primary: leader, Heir: !leader, Well: true, Pending: pending}
+	healthy := func(name string, primary, pending bool) Member {
+		return Member{Instance: name, Primary: primary, Promotable: !primary, Healthy: true, PendingRestart: pending}
 	}
-	lowered := well("a", true, true)
+	lowered := healthy("a", true, true)
 	lowered.InPlace = true
-	ill, busy := well("c", false, true), well("c", false, true)
-	ill.Well, busy.Restarting = false, true
-	revoked := well("b", false, false)
-	revoked.Heir = false
+	unhealthy, busy := healthy("c", false, true), healthy("c", false, true)
+	unhealthy.Healthy, busy.Restarting = false, true
+	noFailover := healthy("b", false, false)
+	noFailover.Promotable = false
 	for _, c := range []struct {
-		story   string
+		name    string
 		members []Member
-		want    Next
+		want    Step
 	}{
-		{"nothing waits", []Member{well("a", true, false), well("b", false, false)}, Next{}},
-		{"standbys first", []Member{well("a", true, true), well("b", false, true), well("c", false, true)}, Next{Restart, "b"}},
-		{"one at a time", []Member{well("a", true, true), well("b", false, true), busy}, Next{}},
-		{"not while one is ill", []Member{well("a", true, true), well("b", false, true), ill}, Next{}},
-		{"then the leader hands over", []Member{well("a", true, true), well("b", false, false)}, Next{Switchover, "a"}},
-		{"what standbys must not have lower is lowered on the leader first", []Member{lowered, well("b", false, false)}, Next{Restart, "a"}},
-		{"a single instance restarts in place", []Member{well("a", true, true)}, Next{Restart, "a"}},
-		{"in place, too, where no standby may lead", []Member{well("a", true, true), revoked}, Next{Restart, "a"}},
-		{"nobody leads", []Member{well("b", false, true)}, Next{}},
+		{"nothing waits", []Member{healthy("a", true, false), healthy("b", false, false)}, Step{}},
+		{"standbys first", []Member{healthy("a", true, true), healthy("b", false, true), healthy("c", false, true)}, Step{Restart, "b"}},
+		{"one at a time", []Member{healthy("a", true, true), healthy("b", false, true), busy}, Step{}},
+		{"not while one is ill", []Member{healthy("a", true, true), healthy("b", false, true), unhealthy}, Step{}},
+		{"then the leader hands over", []Member{healthy("a", true, true), healthy("b", false, false)}, Step{Switchover, "a"}},
+		{"what standbys must not have lower is lowered on the leader first", []Member{lowered, healthy("b", false, false)}, Step{Restart, "a"}},
+		{"a single instance restarts in place", []Member{healthy("a", true, true)}, Step{Restart, "a"}},
+		{"in place, too, where no standby may lead", []Member{healthy("a", true, true), noFailover}, Step{Restart, "a"}},
+		{"nobody leads", []Member{healthy("b", false, true)}, Step{}},
 	} {
 		if got := Decide(c.members); got != c.want {
-			t.Errorf("%s: %+v, want %+v", c.story, got, c.want)
+			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
 }

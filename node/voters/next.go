@@ -46,13 +46,13 @@ type Change struct {
 // one joins before an old one leaves, so that the group bears as many losses as before at every moment. Those that are
 // there stay, unless they are lost, unwanted, or another place would bear the loss of a data center.
 func Next(v View) Change {
-	sitting, heard := v.voters()
-	if heard < majority(sitting) {
-		return Change{Why: fmt.Sprintf("only %d of %d servers are heard: nothing is changed without a majority", heard, sitting)}
+	voting, reachable := v.countVoters()
+	if reachable < majority(voting) {
+		return Change{Why: fmt.Sprintf("only %d of %d servers are heard: nothing is changed without a majority", reachable, voting)}
 	}
-	seats := v.seats()
+	desired := v.desiredVoters()
 	for _, m := range v.Members {
-		switch wanted := slices.Contains(seats, m.Name) && !m.Gone; {
+		switch wanted := slices.Contains(desired, m.Name) && !m.Gone; {
 		case m.Voter:
 		case wanted && v.host(m.Name).Silent == 0:
 			return Change{Add, m.Name, "", "it joins"}
@@ -62,33 +62,33 @@ func Next(v View) Change {
 			return Change{Remove, m.Name, m.Incarnation, "it did not join"}
 		}
 	}
-	for _, name := range seats {
-		if !v.sits(name) && sitting <= len(seats) {
-			return Change{Add, name, "", v.reason(seats)}
+	for _, name := range desired {
+		if !v.isVoter(name) && voting <= len(desired) {
+			return Change{Add, name, "", v.additionReason(desired)}
 		}
 	}
-	if leaving := v.surplus(seats); leaving != nil {
+	if leaving := v.nextToRemove(desired); leaving != nil {
 		if leaving.Leader {
-			return Change{Yield, leaving.Name, "", v.fault(*leaving)}
+			return Change{Yield, leaving.Name, "", v.removalReason(*leaving)}
 		}
-		return Change{Remove, leaving.Name, leaving.Incarnation, v.fault(*leaving)}
+		return Change{Remove, leaving.Name, leaving.Incarnation, v.removalReason(*leaving)}
 	}
-	return Change{Why: v.waits()}
+	return Change{Why: v.waitReason()}
 }
 
 func majority(n int) int { return n/2 + 1 }
 
-// voters counts who has a vote, and who of them is heard.
-func (v View) voters() (all, heard int) {
+// countVoters counts who has a vote, and who of them is heard.
+func (v View) countVoters() (all, reachable int) {
 	for _, m := range v.Members {
 		if m.Voter {
 			all++
 			if !m.Gone && v.host(m.Name).Silent == 0 {
-				heard++
+				reachable++
 			}
 		}
 	}
-	return all, heard
+	return all, reachable
 }
 
 // host finds one; nobody hears one that is not there.
@@ -101,42 +101,42 @@ func (v View) host(name string) Host {
 	return Host{Name: name, Silent: v.Timeout + 1}
 }
 
-// sits says whether a host has a vote that it can use again.
-func (v View) sits(name string) bool {
+// isVoter says whether a host has a vote that it can use again.
+func (v View) isVoter(name string) bool {
 	return slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == name && m.Voter && !m.Gone })
 }
 
-// seats are the hosts that should be servers. Nobody loses a seat to somebody who is not better.
-func (v View) seats() []string {
-	var fit, held []Host // held: they keep their seats as long as nobody else can take them
-	incumbents, proven := 0, v.Timeout
-	if sitting, _ := v.voters(); sitting < 3 {
-		proven /= 10 // the next loss could be the end: nobody waits for long
+// desiredVoters are the hosts that should be servers. Nobody loses a seat to somebody who is not better.
+func (v View) desiredVoters() []string {
+	var eligible, fallback []Host // held: they keep their seats as long as nobody else can take them
+	incumbents, minUptime := 0, v.Timeout
+	if voting, _ := v.countVoters(); voting < 3 {
+		minUptime /= 10 // the next loss could be the end: nobody waits for long
 	}
-	for _, h := range v.order() {
-		sits := v.sits(h.Name)
-		joins := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == h.Name && !m.Voter && !m.Gone })
+	for _, h := range v.hostsByPreference() {
+		isVoter := v.isVoter(h.Name)
+		joining := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == h.Name && !m.Voter && !m.Gone })
 		unwanted := h.Drained || h.Server == Never
 		switch {
-		case sits && (unwanted || h.Silent >= v.Timeout):
-			held = append(held, h)
-		case !unwanted && (sits || joins && h.Silent < v.Timeout || h.Alive >= proven && h.Silent == 0):
-			fit = append(fit, h)
-			if sits {
+		case isVoter && (unwanted || h.Silent >= v.Timeout):
+			fallback = append(fallback, h)
+		case !unwanted && (isVoter || joining && h.Silent < v.Timeout || h.Alive >= minUptime && h.Silent == 0):
+			eligible = append(eligible, h)
+			if isVoter {
 				incumbents++
 			}
 		}
 	}
 	always := 0
-	for _, h := range fit {
+	for _, h := range eligible {
 		if h.Server == Always {
 			always++
 		}
 	}
-	size := v.size(always, len(fit), len(held), incumbents)
-	chosen := pick(fit, held, size)
-	for ; size > max(3, always|1) && len(centers(fit)) >= 3 && lopsided(chosen); size -= 2 {
-		chosen = pick(fit, held, size-2)
+	size := v.targetSize(always, len(eligible), len(fallback), incumbents)
+	chosen := pick(eligible, fallback, size)
+	for ; size > max(3, always|1) && len(dataCenters(eligible)) >= 3 && majorityInOneDataCenter(chosen); size -= 2 {
+		chosen = pick(eligible, fallback, size-2)
 	}
 	names := make([]string, 0, len(chosen))
 	for _, h := range chosen {
@@ -146,33 +146,33 @@ func (v View) seats() []string {
 }
 
 // pick takes those who always are servers, then those of the data centers that have the fewest, and the held ones last.
-func pick(fit, held []Host, size int) (chosen []Host) {
+func pick(eligible, fallback []Host, size int) (chosen []Host) {
 	var from []Host
-	for _, h := range fit {
+	for _, h := range eligible {
 		if h.Server == Always && len(chosen) < size {
 			chosen = append(chosen, h)
 		} else {
 			from = append(from, h)
 		}
 	}
-	for len(chosen) < size && len(from)+len(held) > 0 {
+	for len(chosen) < size && len(from)+len(fallback) > 0 {
 		if len(from) == 0 {
-			from, held = held[:1:1], held[1:]
+			from, fallback = fallback[:1:1], fallback[1:]
 		}
-		i := next(from, chosen)
+		i := leastRepresented(from, chosen)
 		chosen = append(chosen, from[i])
 		from = slices.Delete(from, i, i+1)
 	}
 	return chosen
 }
 
-// lopsided says whether the loss of one data center would cost the majority.
-func lopsided(servers []Host) bool {
-	return slices.ContainsFunc(centers(servers), func(c string) bool { return count(servers, c) > len(servers)/2 })
+// majorityInOneDataCenter says whether the loss of one data center would cost the majority.
+func majorityInOneDataCenter(servers []Host) bool {
+	return slices.ContainsFunc(dataCenters(servers), func(c string) bool { return countIn(servers, c) > len(servers)/2 })
 }
 
-// order puts those first who should stay: the leader, those with a vote, those who join; lost ones last.
-func (v View) order() []Host {
+// hostsByPreference puts those first who should stay: the leader, those with a vote, those who join; lost ones last.
+func (v View) hostsByPreference() []Host {
 	rank := func(h Host) int {
 		for _, m := range v.Members {
 			if m.Name == h.Name && !m.Gone {
@@ -199,30 +199,30 @@ func (v View) order() []Host {
 	return hosts
 }
 
-// size is how many servers there should be: an odd number, but two rather than one where there were more. Three stay
+// targetSize is how many servers there should be: an odd number, but two rather than one where there were more. Three stay
 // three, even if one of them is lost and nobody can take its place: it may come back.
-func (v View) size(always, fit, held, incumbents int) int {
+func (v View) targetSize(always, eligible, fallback, incumbents int) int {
 	size := v.Size
 	if size == 0 {
 		size = 3
-		if len(centers(v.Hosts)) >= 5 {
+		if len(dataCenters(v.Hosts)) >= 5 {
 			size = 5
 		}
-		size = min(max(size, always|1), most)
+		size = min(max(size, always|1), maxServers)
 	}
-	if fit >= size {
+	if eligible >= size {
 		return size
 	}
-	return max(odd(fit), min(odd(fit+held), 3), min(incumbents, 2))
+	return max(floorOdd(eligible), min(floorOdd(eligible+fallback), 3), min(incumbents, 2))
 }
 
-// odd is the largest odd number up to n, or 0.
-func odd(n int) int { return max(n-(n+1)%2, 0) }
+// floorOdd is the largest odd number up to n, or 0.
+func floorOdd(n int) int { return max(n-(n+1)%2, 0) }
 
-// surplus is who leaves next: whoever is lost, then others, the leader last.
-func (v View) surplus(seats []string) *Member {
+// nextToRemove is who leaves next: whoever is lost, then others, the leader last.
+func (v View) nextToRemove(desired []string) *Member {
 	var leaving *Member
-	worth := func(m *Member) int {
+	rank := func(m *Member) int {
 		switch {
 		case m.Gone:
 			return 0
@@ -235,25 +235,25 @@ func (v View) surplus(seats []string) *Member {
 	}
 	for i := range v.Members {
 		m := &v.Members[i]
-		if (m.Gone || !slices.Contains(seats, m.Name)) && (leaving == nil || worth(m) < worth(leaving)) {
+		if (m.Gone || !slices.Contains(desired, m.Name)) && (leaving == nil || rank(m) < rank(leaving)) {
 			leaving = m
 		}
 	}
 	if leaving == nil {
 		return nil
 	}
-	sitting, heard := v.voters()
-	if worth(leaving) > 1 {
-		heard--
+	voting, reachable := v.countVoters()
+	if rank(leaving) > 1 {
+		reachable--
 	}
-	if heard < majority(sitting-1) {
+	if reachable < majority(voting-1) {
 		return nil
 	}
 	return leaving
 }
 
-// fault is why somebody leaves.
-func (v View) fault(m Member) string {
+// removalReason is why somebody leaves.
+func (v View) removalReason(m Member) string {
 	h := v.host(m.Name)
 	switch {
 	case m.Gone:
@@ -268,21 +268,21 @@ func (v View) fault(m Member) string {
 	return "another place bears more losses, or fewer servers are enough"
 }
 
-// reason is why somebody joins: whose place it takes, if anybody's.
-func (v View) reason(seats []string) string {
-	if leaving := v.surplus(seats); leaving != nil {
-		return "it takes the place of " + leaving.Name + ": " + v.fault(*leaving)
+// additionReason is why somebody joins: whose place it takes, if anybody's.
+func (v View) additionReason(desired []string) string {
+	if leaving := v.nextToRemove(desired); leaving != nil {
+		return "it takes the place of " + leaving.Name + ": " + v.removalReason(*leaving)
 	}
 	return "more servers bear more losses"
 }
 
-// waits says what is not well about the servers, although nothing can be done now.
-func (v View) waits() string {
+// waitReason says what is not well about the servers, although nothing can be done now.
+func (v View) waitReason() string {
 	for _, m := range v.Members {
 		h := v.host(m.Name)
 		switch {
 		case h.Silent >= v.Timeout || h.Drained || h.Server == Never:
-			return m.Name + " keeps its vote, although " + v.fault(m) + ": no other host can take its place"
+			return m.Name + " keeps its vote, although " + v.removalReason(m) + ": no other host can take its place"
 		case h.Silent > 0:
 			return fmt.Sprintf("%s has been silent for %v; after %v another host takes its place", m.Name, h.Silent.Round(time.Second), v.Timeout)
 		}

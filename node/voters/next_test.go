@@ -12,12 +12,12 @@ import (
 	"github.com/pgctl/pgctl/node/voters"
 )
 
-const patience = 5 * time.Minute
+const timeout = 5 * time.Minute
 
-// group reads "a1** b1* c1*~~ a2": hosts, by data center and number. * has a vote, ** leads, ? joins; ~ is silent for a
+// parseView reads "a1** b1* c1*~~ a2": hosts, by data center and number. * has a vote, ** leads, ? joins; ~ is silent for a
 // moment, ~~ for too long, ^ is back for a minute; = is drained, % lost its folder; ! is always to be a server, - never.
-func group(text string) voters.View {
-	v := voters.View{Timeout: patience}
+func parseView(text string) voters.View {
+	v := voters.View{Timeout: timeout}
 	for word := range strings.FieldsSeq(text) {
 		marks := strings.TrimLeft(word, "abcdefgh123456789")
 		has := func(mark string) bool { return strings.Contains(marks, mark) }
@@ -72,7 +72,7 @@ func TestNext(t *testing.T) {
 		{"a1** b1* c1* d1 e1", "add d1", ""},
 		{"a1** b1* c1* a2*~~ b2*~~", "remove a2", ""},
 	} {
-		v := group(test.group)
+		v := parseView(test.group)
 		if strings.HasSuffix(test.group, "a3*%") { // its host was removed
 			v.Hosts = v.Hosts[:2]
 		}
@@ -84,16 +84,16 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// walk is an installation to which things happen.
-type walk struct {
+// simulation is an installation to which things happen.
+type simulation struct {
 	*rapid.T
 	voters.View
-	born int // incarnations
+	incarnations int // incarnations
 }
 
 // margin is how many more of the servers may be lost at once.
-func (w *walk) margin() int {
-	all, heard := 0, 0
+func (w *simulation) margin() int {
+	all, reachable := 0, 0
 	for _, m := range w.Members {
 		if !m.Voter {
 			continue
@@ -101,26 +101,26 @@ func (w *walk) margin() int {
 		all++
 		for _, h := range w.Hosts {
 			if h.Name == m.Name && h.Silent == 0 && !m.Gone {
-				heard++
+				reachable++
 			}
 		}
 	}
-	return heard - (all/2 + 1)
+	return reachable - (all/2 + 1)
 }
 
 // step carries the next change out, and holds what may never happen; false when there is none.
-func (w *walk) step() bool {
+func (w *simulation) step() bool {
 	next, before, count := voters.Next(w.View), w.margin(), len(w.Members)
 	at := slices.IndexFunc(w.Members, func(m voters.Member) bool { return m.Name == next.Host && m.Incarnation == next.Incarnation })
 	switch next.Do {
 	case voters.Nothing:
 		return false
 	case voters.Add:
-		if joins := slices.IndexFunc(w.Members, func(m voters.Member) bool { return m.Name == next.Host && !m.Voter }); joins >= 0 {
-			w.Members[joins].Voter = true
+		if joining := slices.IndexFunc(w.Members, func(m voters.Member) bool { return m.Name == next.Host && !m.Voter }); joining >= 0 {
+			w.Members[joining].Voter = true
 		} else {
-			w.Members = append(w.Members, voters.Member{Name: next.Host, Incarnation: fmt.Sprint("i", w.born)})
-			w.born++
+			w.Members = append(w.Members, voters.Member{Name: next.Host, Incarnation: fmt.Sprint("i", w.incarnations)})
+			w.incarnations++
 		}
 	case voters.Remove:
 		if at < 0 || w.Members[at].Leader {
@@ -128,7 +128,7 @@ func (w *walk) step() bool {
 		}
 		w.Members = slices.Delete(w.Members, at, at+1)
 	case voters.Yield:
-		w.lead(next.Host)
+		w.electLeader(next.Host)
 	}
 	if after := w.margin(); after < 0 || after < before && count > 3 && count%2 == 0 {
 		w.Fatalf("%+v: the servers bore the loss of %d, and then of %d: %+v", next, before, after, w.Members)
@@ -136,25 +136,25 @@ func (w *walk) step() bool {
 	return true
 }
 
-// lead has another one lead than who did.
-func (w *walk) lead(but string) {
+// electLeader has another one lead than who did.
+func (w *simulation) electLeader(except string) {
 	for i := range w.Members {
 		w.Members[i].Leader = false
 	}
 	for i, m := range w.Members {
-		if m.Voter && !m.Gone && m.Name != but && w.heard(m.Name) {
+		if m.Voter && !m.Gone && m.Name != except && w.reachable(m.Name) {
 			w.Members[i].Leader = true
 			return
 		}
 	}
 }
 
-func (w *walk) heard(name string) bool {
+func (w *simulation) reachable(name string) bool {
 	return slices.ContainsFunc(w.Hosts, func(h voters.Host) bool { return h.Name == name && h.Silent == 0 })
 }
 
-// happen changes something about one host, unless the majority would be lost by it.
-func (w *walk) happen() {
+// randomEvent changes something about one host, unless the majority would be lost by it.
+func (w *simulation) randomEvent() {
 	i := rapid.IntRange(0, len(w.Hosts)-1).Draw(w.T, "host")
 	old, members := w.Hosts[i], slices.Clone(w.Members)
 	switch h := &w.Hosts[i]; rapid.IntRange(0, 5).Draw(w.T, "what") {
@@ -176,15 +176,15 @@ func (w *walk) happen() {
 	if w.margin() < 0 {
 		w.Hosts[i], w.Members = old, members
 	}
-	w.lead("")
+	w.electLeader("")
 }
 
-// TestGroupIsNeverAtRisk: whatever happens to hosts, the group changes in single steps that never cost it its majority,
+// TestNextPreservesQuorum: whatever happens to hosts, the group changes in single steps that never cost it its majority,
 // comes to rest, and is well then: whoever is lost or unwanted has no vote if others can have it, the number is odd, and
 // the loss of any data center is borne where the hosts allow it.
-func TestGroupIsNeverAtRisk(t *testing.T) {
+func TestNextPreservesQuorum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := &walk{T: t, View: voters.View{Timeout: patience}}
+		w := &simulation{T: t, View: voters.View{Timeout: timeout}}
 		for c, count := range rapid.SliceOfN(rapid.IntRange(1, 3), 1, 6).Draw(t, "hosts by data center") {
 			for n := range count {
 				w.Hosts = append(w.Hosts, voters.Host{Name: fmt.Sprintf("%c%d", 'a'+c, n), DataCenter: string(rune('a' + c)), Alive: time.Hour})
@@ -195,7 +195,7 @@ func TestGroupIsNeverAtRisk(t *testing.T) {
 			for range rapid.IntRange(0, 3).Draw(t, "steps") {
 				w.step()
 			}
-			w.happen()
+			w.randomEvent()
 		}
 		for i, h := range w.Hosts { // time passes
 			if h.Silent > 0 {
@@ -208,15 +208,15 @@ func TestGroupIsNeverAtRisk(t *testing.T) {
 				t.Fatalf("it never comes to rest: %+v", w.View)
 			}
 		}
-		w.isWell()
+		w.checkConverged()
 	})
 }
 
-func (w *walk) isWell() {
-	fit, places, in := 0, map[string]bool{}, map[string]int{}
+func (w *simulation) checkConverged() {
+	eligible, places, in := 0, map[string]bool{}, map[string]int{}
 	for _, h := range w.Hosts {
-		if h.Silent < patience && !h.Drained && h.Server != voters.Never && (h.Silent == 0 || slices.ContainsFunc(w.Members, func(m voters.Member) bool { return m.Name == h.Name })) {
-			fit++
+		if h.Silent < timeout && !h.Drained && h.Server != voters.Never && (h.Silent == 0 || slices.ContainsFunc(w.Members, func(m voters.Member) bool { return m.Name == h.Name })) {
+			eligible++
 			places[h.DataCenter] = true
 		}
 	}
@@ -224,12 +224,12 @@ func (w *walk) isWell() {
 	for _, m := range w.Members {
 		in[m.Name[:1]]++
 		for _, h := range w.Hosts {
-			if h.Name == m.Name && fit >= 3 && (m.Gone || h.Silent >= patience || h.Drained || h.Server == voters.Never) {
-				w.Fatalf("%s has a vote, although %d others could: %+v", m.Name, fit, w.View)
+			if h.Name == m.Name && eligible >= 3 && (m.Gone || h.Silent >= timeout || h.Drained || h.Server == voters.Never) {
+				w.Fatalf("%s has a vote, although %d others could: %+v", m.Name, eligible, w.View)
 			}
 		}
 	}
-	if fit >= 3 && len(w.Members)%2 == 0 {
+	if eligible >= 3 && len(w.Members)%2 == 0 {
 		w.Fatalf("%d servers: %+v", len(w.Members), w.View)
 	}
 	for place, n := range in {

@@ -28,7 +28,7 @@ type Host struct {
 	Silent           time.Duration // for so long; 0: it is heard
 }
 
-const most = 7 // every commit waits for a majority of them
+const maxServers = 7 // every commit waits for a majority of them
 
 // Choose picks the first servers of an installation: three, or five where there are so many data centers, or as many as
 // were asked for; one where there are fewer than three hosts. They are spread over the data centers. Their number is odd:
@@ -47,7 +47,7 @@ func Choose(hosts []Host) ([]string, error) {
 		}
 	}
 	wanted := 3
-	if len(centers(hosts)) >= 5 {
+	if len(dataCenters(hosts)) >= 5 {
 		wanted = 5
 	}
 	wanted = max(wanted, len(always)|1) // the next odd number
@@ -63,12 +63,12 @@ func Choose(hosts []Host) ([]string, error) {
 	case len(always) > wanted:
 		return nil, model.Errorf(model.CodeInvalid, "%d hosts are to be servers always, and there is no other one that may be", len(always)).
 			At("server").WithHint("an odd number is needed: let one more host be a server, or one less")
-	case wanted > most:
-		return nil, model.Errorf(model.CodeInvalid, "%d servers are more than %d", wanted, most).At("server")
+	case wanted > maxServers:
+		return nil, model.Errorf(model.CodeInvalid, "%d servers are more than %d", wanted, maxServers).At("server")
 	}
 	chosen := always
 	for len(chosen) < wanted {
-		i := next(auto, chosen)
+		i := leastRepresented(auto, chosen)
 		chosen = append(chosen, auto[i])
 		auto = slices.Delete(auto, i, i+1)
 	}
@@ -79,18 +79,18 @@ func Choose(hosts []Host) ([]string, error) {
 	return names, nil
 }
 
-// next is the first host of the data center that has the fewest servers.
-func next(from, chosen []Host) int {
+// leastRepresented is the first host of the data center that has the fewest servers.
+func leastRepresented(from, chosen []Host) int {
 	best, fewest := 0, len(chosen)+1
 	for i, h := range from {
-		if n := count(chosen, h.DataCenter); n < fewest {
+		if n := countIn(chosen, h.DataCenter); n < fewest {
 			best, fewest = i, n
 		}
 	}
 	return best
 }
 
-func count(hosts []Host, center string) int {
+func countIn(hosts []Host, center string) int {
 	n := 0
 	for _, h := range hosts {
 		if h.DataCenter == center {
@@ -100,7 +100,7 @@ func count(hosts []Host, center string) int {
 	return n
 }
 
-func centers(hosts []Host) []string {
+func dataCenters(hosts []Host) []string {
 	var all []string
 	for _, h := range hosts {
 		if !slices.Contains(all, h.DataCenter) {
@@ -115,12 +115,12 @@ func Advice(servers []Host) string {
 	if len(servers) < 3 {
 		return "without " + servers[0].Name + " nothing fails over and nothing can be changed: three servers bear the loss of one"
 	}
-	all := centers(servers)
+	all := dataCenters(servers)
 	if len(all) == 1 {
 		return "" // one data center is a choice that nobody has to be told about
 	}
 	for _, c := range all {
-		if count(servers, c) > len(servers)/2 {
+		if countIn(servers, c) > len(servers)/2 {
 			return "when " + c + " is lost, nothing fails over by itself: most servers are there. A small host in another place than " +
 				strings.Join(all, " and ") + " would be enough, with `server: always`"
 		}

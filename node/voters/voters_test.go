@@ -42,12 +42,12 @@ func TestChoose(t *testing.T) {
 		{"a1! a2! a3! a4! a5! a6! a7! a8! a9!", "9 servers are more than 7"},
 	} {
 		got, err := voters.Choose(hosts(test.hosts))
-		said := strings.Join(got, " ")
+		result := strings.Join(got, " ")
 		if err != nil {
-			said = err.Error()
+			result = err.Error()
 		}
-		if said != test.want && (err == nil || !strings.Contains(said, test.want)) {
-			t.Errorf("%s: %q instead of %q", test.hosts, said, test.want)
+		if result != test.want && (err == nil || !strings.Contains(result, test.want)) {
+			t.Errorf("%s: %q instead of %q", test.hosts, result, test.want)
 		}
 	}
 	if _, err := voters.Choose([]voters.Host{{Name: "a", Server: "maybe"}}); err == nil || !strings.Contains(err.Error(), "server of a") {
@@ -55,9 +55,9 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-// TestOneLossIsBorne: whatever the hosts are, the choice is odd, keeps to the wishes, and where the data centers allow it
+// TestChooseSurvivesDataCenterLoss: whatever the hosts are, the choice is odd, keeps to the wishes, and where the data centers allow it
 // the loss of any one leaves a majority.
-func TestOneLossIsBorne(t *testing.T) {
+func TestChooseSurvivesDataCenterLoss(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		centers := rapid.SliceOfN(rapid.IntRange(1, 4), 1, 6).Draw(t, "hosts by data center")
 		var all []voters.Host

@@ -54,9 +54,9 @@ func clusters() *rapid.Generator[model.Cluster] {
 		}
 		s.VolumeSize = rapid.SampledFrom([]string{"", "1Gi", "1.5T", "1000"}).Draw(t, "volume")
 		if rapid.Bool().Draw(t, "resources") {
-			s.Resources.CPURequest = rapid.Int64Range(0, mostCPU).Draw(t, "cpu request")
+			s.Resources.CPURequest = rapid.Int64Range(0, maxMilliCPU).Draw(t, "cpu request")
 			s.Resources.CPULimit = rapid.SampledFrom([]int64{0, 1, 500, 4000}).Draw(t, "cpu limit")
-			s.Resources.MemoryLimit = rapid.SampledFrom([]int64{0, leastMemory, 5 << 30, 5<<30 + 1, 3 << 40}).Draw(t, "memory limit")
+			s.Resources.MemoryLimit = rapid.SampledFrom([]int64{0, minMemory, 5 << 30, 5<<30 + 1, 3 << 40}).Draw(t, "memory limit")
 		}
 		s.Durability.Mode = rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease}).Draw(t, "mode")
 		s.Durability.MaximumLag = rapid.Int64Range(0, 1<<50).Draw(t, "lag")
@@ -86,18 +86,18 @@ func annotation(s string) string {
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := clusters().Draw(t, "cluster")
-		again(t, &c)
+		checkRoundTrip(t, &c)
 		if changes := Diff(&c, &c, nil); len(changes) > 0 {
 			t.Fatalf("differs from itself: %v", changes)
 		}
 	})
 }
 
-// TestTabsAreReadBack: of lines that begin with a tab the encoder makes a block that no parser reads.
-func TestTabsAreReadBack(t *testing.T) {
+// TestRoundTripWithLeadingTab: of lines that begin with a tab the encoder makes a block that no parser reads.
+func TestRoundTripWithLeadingTab(t *testing.T) {
 	c := model.Cluster{Name: "shop", Annotations: map[string]string{"note": "\tone\ntwo"}}
 	c.Spec.Version, c.Spec.Durability.Mode = 15, model.Quorum
-	again(t, &c)
+	checkRoundTrip(t, &c)
 }
 
 func TestDiffSeesEveryDifference(t *testing.T) {
@@ -208,22 +208,22 @@ func TestDiff(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			changed := base
 			c.change(&changed)
-			check(t, Diff(&base, &changed, restarts), c.want)
+			checkChanges(t, Diff(&base, &changed, restarts), c.want)
 		})
 	}
 	stopped := base
 	stopped.Spec.Instances = 0
-	check(t, Diff(&stopped, &base, restarts), []string{`spec.numberOfInstances: "0" -> "2" start`})
+	checkChanges(t, Diff(&stopped, &base, restarts), []string{`spec.numberOfInstances: "0" -> "2" start`})
 	small := model.Cluster{Name: "shop", Spec: model.ClusterSpec{Version: 15, Instances: 3, VolumeSize: "1Gi"}}
-	check(t, Diff(nil, &small, nil), []string{
+	checkChanges(t, Diff(nil, &small, nil), []string{
 		`metadata.name: "" -> "shop" create`, `spec.numberOfInstances: "" -> "3" create`,
 		`spec.postgresql.version: "" -> "15" create`, `spec.volume.size: "" -> "1Gi" create`,
 	})
-	check(t, Diff(&base, nil, nil), []string{`metadata.name: "shop" -> "" delete`})
-	check(t, Diff(nil, nil, nil), nil)
+	checkChanges(t, Diff(&base, nil, nil), []string{`metadata.name: "shop" -> "" delete`})
+	checkChanges(t, Diff(nil, nil, nil), nil)
 }
 
-func check(t *testing.T, changes []Change, want []string) {
+func checkChanges(t *testing.T, changes []Change, want []string) {
 	t.Helper()
 	var got []string
 	for _, c := range changes {
@@ -241,14 +241,14 @@ func check(t *testing.T, changes []Change, want []string) {
 	}
 }
 
-// TestHide: viewers see a declaration without its secrets, and the declaration stays as it is.
-func TestHide(t *testing.T) {
+// TestRedact: viewers see a declaration without its secrets, and the declaration stays as it is.
+func TestRedact(t *testing.T) {
 	c := &model.Cluster{Spec: model.ClusterSpec{
 		Parameters: map[string]string{"work_mem": "4MB", "my.api_key": "geheim"},
 		HBA:        []string{`host all all all ldap ldapbindpasswd="geheim"`},
 	}}
-	if shown := fmt.Sprint(Hide(c)); strings.Contains(shown, "geheim") || !strings.Contains(shown, "4MB") || !strings.Contains(shown, "ldap ") {
-		t.Error(shown)
+	if redacted := fmt.Sprint(Hide(c)); strings.Contains(redacted, "geheim") || !strings.Contains(redacted, "4MB") || !strings.Contains(redacted, "ldap ") {
+		t.Error(redacted)
 	}
 	if c.Spec.Parameters["my.api_key"] != "geheim" || !strings.Contains(c.Spec.HBA[0], "geheim") {
 		t.Error("the declaration itself was changed")

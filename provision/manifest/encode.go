@@ -18,27 +18,27 @@ type encoded struct {
 }
 
 type encodedMetadata struct {
-	Name        string           `yaml:"name"`
-	Namespace   string           `yaml:"namespace,omitempty"`
-	Labels      map[string]lines `yaml:"labels,omitempty"`
-	Annotations map[string]lines `yaml:"annotations,omitempty"`
+	Name        string               `yaml:"name"`
+	Namespace   string               `yaml:"namespace,omitempty"`
+	Labels      map[string]multiline `yaml:"labels,omitempty"`
+	Annotations map[string]multiline `yaml:"annotations,omitempty"`
 }
 
-// lines is text of several lines. The encoder writes it as a block, which no parser reads if it begins with a tab.
-type lines string
+// multiline is text of several lines. The encoder writes it as a block, which no parser reads if it begins with a tab.
+type multiline string
 
 // MarshalYAML quotes text with tabs.
-func (l lines) MarshalYAML() (any, error) {
+func (l multiline) MarshalYAML() (any, error) {
 	if strings.Contains(string(l), "\t") {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: string(l), Style: yaml.DoubleQuotedStyle}, nil
 	}
 	return string(l), nil
 }
 
-func allLines(texts map[string]string) map[string]lines {
-	all := map[string]lines{}
+func multilineValues(texts map[string]string) map[string]multiline {
+	all := map[string]multiline{}
 	for name, text := range texts {
-		all[name] = lines(text)
+		all[name] = multiline(text)
 	}
 	return all
 }
@@ -106,7 +106,7 @@ func Encode(c *model.Cluster) ([]byte, error) {
 	err := encoder.Encode(encoded{
 		APIVersion: "acid.zalan.do/v1",
 		Kind:       "postgresql",
-		Metadata:   encodedMetadata{c.Name, c.Namespace, allLines(c.Labels), allLines(c.Annotations)},
+		Metadata:   encodedMetadata{c.Name, c.Namespace, multilineValues(c.Labels), multilineValues(c.Annotations)},
 		Spec: encodedSpec{
 			Team: c.Team, Instances: s.Instances,
 			Postgres:  encodedPostgres{strconv.Itoa(s.Version), s.Parameters},

@@ -6,7 +6,7 @@ import "strings"
 type treatment int
 
 const (
-	section treatment = iota // holds other fields of this table
+	object  treatment = iota // holds other fields of this table
 	used                     // means something here: read
 	ignored                  // only Kubernetes can act on it: a warning when it is set
 	refused                  // ignoring it would change data, access or safety: an error when it is set
@@ -16,12 +16,12 @@ const (
 type field struct {
 	path string
 	treatment
-	note string                // why it is ignored, or what would be wrong if it were
-	read func(*reader, *place) // of used
+	note string                  // why it is ignored, or what would be wrong if it were
+	read func(*reader, *element) // of used
 
 	// Of refused: whether an empty value asks for something too, and (unless nil) whether a value does.
 	evenEmpty bool
-	live      func(*reader) bool
+	applies   func(*reader) bool
 }
 
 const (
@@ -32,7 +32,7 @@ const (
 	noRotation     = "passwords are not rotated by themselves yet (`pgctl password NAME USER --rotate` does it)"
 	noDisk         = "pgctl uses the disks that the host has"
 	ownHugePages   = "PostgreSQL uses the huge pages that the host has (sysctl vm.nr_hugepages); with the parameter huge_pages: \"on\" it insists on them"
-	onServers      = "containers are not run on the servers"
+	noContainers   = "containers are not run on the servers"
 	ownTimers      = "pgctl's own timers replace it"
 )
 
@@ -40,7 +40,7 @@ const (
 var fields = []field{
 	{path: "apiVersion", treatment: used, read: (*reader).apiVersion},
 	{path: "kind", treatment: used, read: (*reader).kind},
-	{path: "metadata", treatment: section},
+	{path: "metadata", treatment: object},
 	{path: "metadata.name", treatment: used, read: (*reader).name},
 	{path: "metadata.namespace", treatment: used, read: (*reader).namespace},
 	{path: "metadata.labels", treatment: used, read: (*reader).labels},
@@ -55,13 +55,13 @@ var fields = []field{
 	{path: "metadata.selfLink", treatment: ignored, note: onlyKubernetes},
 	{path: "status", treatment: ignored, note: "it is what the operator last saw, not a wish"},
 
-	{path: "spec", treatment: section},
+	{path: "spec", treatment: object},
 	{path: "spec.teamId", treatment: used, read: (*reader).team},
 	{path: "spec.numberOfInstances", treatment: used, read: (*reader).instances},
-	{path: "spec.postgresql", treatment: section},
+	{path: "spec.postgresql", treatment: object},
 	{path: "spec.postgresql.version", treatment: used, read: (*reader).version},
 	{path: "spec.postgresql.parameters", treatment: used, read: (*reader).parameters},
-	{path: "spec.patroni", treatment: section},
+	{path: "spec.patroni", treatment: object},
 	{path: "spec.patroni.initdb", treatment: used, read: (*reader).initdb},
 	{path: "spec.patroni.pg_hba", treatment: used, read: (*reader).hba},
 	{path: "spec.patroni.synchronous_mode", treatment: used, read: (*reader).synchronousMode},
@@ -79,18 +79,18 @@ var fields = []field{
 		path: "spec.patroni.slots", treatment: refused,
 		note: "permanent replication slots are not kept yet, and their readers would lose data",
 	},
-	{path: "spec.resources", treatment: section},
-	{path: "spec.resources.requests", treatment: section},
+	{path: "spec.resources", treatment: object},
+	{path: "spec.resources.requests", treatment: object},
 	{path: "spec.resources.requests.cpu", treatment: used, read: (*reader).cpuRequest},
 	{path: "spec.resources.requests.memory", treatment: ignored, note: "no memory is set aside for one instance"},
 	{path: "spec.resources.requests.hugepages-2Mi", treatment: ignored, note: ownHugePages},
 	{path: "spec.resources.requests.hugepages-1Gi", treatment: ignored, note: ownHugePages},
-	{path: "spec.resources.limits", treatment: section},
+	{path: "spec.resources.limits", treatment: object},
 	{path: "spec.resources.limits.cpu", treatment: used, read: (*reader).cpuLimit},
 	{path: "spec.resources.limits.memory", treatment: used, read: (*reader).memoryLimit},
 	{path: "spec.resources.limits.hugepages-2Mi", treatment: ignored, note: ownHugePages},
 	{path: "spec.resources.limits.hugepages-1Gi", treatment: ignored, note: ownHugePages},
-	{path: "spec.volume", treatment: section},
+	{path: "spec.volume", treatment: object},
 	{path: "spec.volume.size", treatment: used, read: (*reader).volumeSize},
 	{path: "spec.volume.storageClass", treatment: used, read: (*reader).storageClass},
 	{path: "spec.volume.selector", treatment: ignored, note: noDisk},
@@ -103,18 +103,18 @@ var fields = []field{
 	{path: "spec.databases", treatment: used, read: (*reader).databases},
 	{path: "spec.allowedSourceRanges", treatment: used, read: (*reader).allowedSources},
 
-	{path: "spec.pgctl", treatment: section},
-	{path: "spec.pgctl.placement", treatment: section},
+	{path: "spec.pgctl", treatment: object},
+	{path: "spec.pgctl.placement", treatment: object},
 	{path: "spec.pgctl.placement.dataCenters", treatment: used, read: (*reader).dataCenters},
 	{path: "spec.pgctl.placement.hostLabels", treatment: used, read: (*reader).hostLabels},
-	{path: "spec.pgctl.durability", treatment: section},
+	{path: "spec.pgctl.durability", treatment: object},
 	{path: "spec.pgctl.durability.mode", treatment: used, read: (*reader).mode},
 	{path: "spec.pgctl.durability.syncNodes", treatment: used, read: (*reader).syncNodes},
 	{path: "spec.pgctl.durability.strict", treatment: used, read: (*reader).strict},
 	{path: "spec.pgctl.durability.acrossDataCenters", treatment: used, read: (*reader).acrossDataCenters},
 	{path: "spec.pgctl.durability.readFencing", treatment: used, read: (*reader).readFencing},
 	{path: "spec.pgctl.instances", treatment: used, read: (*reader).tags},
-	{path: "spec.pgctl.archive", treatment: section},
+	{path: "spec.pgctl.archive", treatment: object},
 	{path: "spec.pgctl.archive.folder", treatment: used, read: (*reader).archiveDir},
 
 	{
@@ -156,7 +156,7 @@ var fields = []field{
 
 	{path: "spec.enableConnectionPooler", treatment: refused, note: noPooler},
 	{path: "spec.enableReplicaConnectionPooler", treatment: refused, note: noPooler},
-	{path: "spec.connectionPooler", treatment: refused, note: noPooler, live: (*reader).poolerOn},
+	{path: "spec.connectionPooler", treatment: refused, note: noPooler, applies: (*reader).poolerEnabled},
 	{path: "spec.enableMasterLoadBalancer", treatment: refused, note: noBalancer},
 	{path: "spec.enableReplicaLoadBalancer", treatment: refused, note: noBalancer},
 	{path: "spec.enableMasterPoolerLoadBalancer", treatment: refused, note: noBalancer},
@@ -183,9 +183,9 @@ var fields = []field{
 	{path: "spec.serviceAnnotations", treatment: ignored, note: onlyKubernetes},
 	{path: "spec.masterServiceAnnotations", treatment: ignored, note: onlyKubernetes},
 	{path: "spec.replicaServiceAnnotations", treatment: ignored, note: onlyKubernetes},
-	{path: "spec.sidecars", treatment: ignored, note: onServers},
-	{path: "spec.initContainers", treatment: ignored, note: onServers},
-	{path: "spec.init_containers", treatment: ignored, note: onServers},
+	{path: "spec.sidecars", treatment: ignored, note: noContainers},
+	{path: "spec.initContainers", treatment: ignored, note: noContainers},
+	{path: "spec.init_containers", treatment: ignored, note: noContainers},
 	{path: "spec.enableShmVolume", treatment: ignored, note: onlyKubernetes},
 	{path: "spec.dockerImage", treatment: ignored, note: "the hosts' PostgreSQL packages are used"},
 	{path: "spec.spiloRunAsUser", treatment: ignored, note: onlyKubernetes},
@@ -197,16 +197,16 @@ var fields = []field{
 var schema = func() map[string]map[string]*field {
 	sections := map[string]map[string]*field{}
 	for i := range fields {
-		above, name := splitPath(fields[i].path)
-		if sections[above] == nil {
-			sections[above] = map[string]*field{}
+		parent, name := splitPath(fields[i].path)
+		if sections[parent] == nil {
+			sections[parent] = map[string]*field{}
 		}
-		sections[above][name] = &fields[i]
+		sections[parent][name] = &fields[i]
 	}
 	return sections
 }()
 
-func splitPath(path string) (above, name string) {
+func splitPath(path string) (parent, name string) {
 	if i := strings.LastIndexByte(path, '.'); i >= 0 {
 		return path[:i], path[i+1:]
 	}

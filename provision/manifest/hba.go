@@ -100,8 +100,8 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 		return hbaRule{}, model.Errorf(model.CodeInvalid, "is incomplete").
 			WithHint("TYPE DATABASE USER ADDRESS METHOD, without ADDRESS for local")
 	}
-	if kind != "local" && !hbaAddress(fields[3][0].text) {
-		return hbaRule{}, model.Errorf(model.CodeInvalid, "%q is not an address", shortened(fields[3][0].text)).
+	if kind != "local" && !isHBAAddress(fields[3][0].text) {
+		return hbaRule{}, model.Errorf(model.CodeInvalid, "%q is not an address", truncate(fields[3][0].text)).
 			WithHint("a network such as 10.0.0.0/8, all, samehost, samenet or a host name")
 	}
 	method := fields[at][0].text
@@ -121,41 +121,41 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 	return hbaRule{users: fields[2], method: method}, nil
 }
 
-func hbaAddress(s string) bool {
+func isHBAAddress(s string) bool {
 	_, errNetwork := netip.ParsePrefix(s)
 	_, errAddress := netip.ParseAddr(s)
 	return errNetwork == nil || errAddress == nil || hostPattern.MatchString(s) && !strings.Contains(s, "/")
 }
 
 func unknownWord(what, word string, known []string) *model.Error {
-	e := model.Errorf(model.CodeInvalid, "%q is not a %s", shortened(word), what).
+	e := model.Errorf(model.CodeInvalid, "%q is not a %s", truncate(word), what).
 		WithHint("known: %s", strings.Join(known, ", "))
-	if near := nearest(word, known); near != "" {
-		e = e.WithHint("did you mean %s?", near)
+	if suggestion := nearest(word, known); suggestion != "" {
+		e = e.WithHint("did you mean %s?", suggestion)
 	}
 	return e
 }
 
-// ours is the role of pgctl's that a line would let others in as; "" when there is none. The lines that
+// internalRole is the role of pgctl's that a line would let others in as; "" when there is none. The lines that
 // pgctl writes before these would reject them all the same, so such a line is a mistake or worse.
-func (h hbaRule) ours() string {
+func (h hbaRule) internalRole() string {
 	for _, u := range h.users {
-		if name := strings.TrimPrefix(u.text, "+"); ourRole(name) && h.method != "reject" {
+		if name := strings.TrimPrefix(u.text, "+"); isInternalRole(name) && h.method != "reject" {
 			return name
 		}
 	}
 	return ""
 }
 
-// unproven says whether anybody who may connect at all is let in as any role: with trust they are who
+// unauthenticated says whether anybody who may connect at all is let in as any role: with trust they are who
 // they say they are, with ident who their own host says.
-func (h hbaRule) unproven() bool {
+func (h hbaRule) unauthenticated() bool {
 	return (h.method == "trust" || h.method == "ident") && slices.ContainsFunc(h.users, func(u token) bool {
 		return !u.quoted && (u.text == "all" || strings.HasPrefix(u.text, "/"))
 	})
 }
 
-func (r *reader) hba(p *place) {
+func (r *reader) hba(p *element) {
 	for _, c := range r.list(p) {
 		line, ok := r.text(c)
 		if !ok {
@@ -166,12 +166,12 @@ func (r *reader) hba(p *place) {
 			r.problem(c, err)
 			continue
 		}
-		if name := rule.ours(); name != "" {
-			r.problem(c, model.Errorf(model.CodeRefused, "names %s, a role that only pgctl logs in as", shortened(name)).
+		if name := rule.internalRole(); name != "" {
+			r.problem(c, model.Errorf(model.CodeRefused, "names %s, a role that only pgctl logs in as", truncate(name)).
 				WithHint("remove the line; what pgctl needs is added"))
 			continue
 		}
-		if rule.unproven() {
+		if rule.unauthenticated() {
 			r.warn(c, rule.method+" lets everybody from there in as any role but pgctl's, without a password")
 		}
 		r.cluster.Spec.HBA = append(r.cluster.Spec.HBA, line)

@@ -90,7 +90,7 @@ type file struct {
 	name      string
 	options   Options
 	problems  Problems
-	more      bool // problems beyond maxProblems
+	truncated bool // problems beyond maxProblems
 	documents []Document
 	clusters  map[string]int // name → line where the file declares it
 	expanded  int            // see maxExpanded; so far
@@ -109,7 +109,7 @@ func (f *file) parse(data []byte) {
 			}
 			return
 		case err != nil:
-			f.syntax(err)
+			f.syntaxError(err)
 			return
 		case len(root.Content) > 0 && !isNull(root.Content[0]):
 			f.document(root.Content[0])
@@ -119,8 +119,8 @@ func (f *file) parse(data []byte) {
 
 var syntaxPattern = regexp.MustCompile(`(?s)^yaml: (?:line ([0-9]+): )?(.*)$`)
 
-// syntax reports what the YAML parser says, without its prefix.
-func (f *file) syntax(err error) {
+// syntaxError reports what the YAML parser says, without its prefix.
+func (f *file) syntaxError(err error) {
 	line, text := 0, err.Error()
 	if m := syntaxPattern.FindStringSubmatch(text); m != nil {
 		line, _ = strconv.Atoi(m[1])
@@ -133,12 +133,12 @@ func (f *file) syntax(err error) {
 
 func (f *file) document(n *yaml.Node) {
 	before := len(f.problems)
-	f.structure(newPlace(nil, "", n), 0)
+	f.checkStructure(newElement(nil, "", n), 0)
 	if len(f.problems) > before {
 		return // names that occur twice, or keys that are no names: what is meant is not clear
 	}
 	for _, item := range objects(n) {
-		f.cluster(newPlace(nil, "", item))
+		f.cluster(newElement(nil, "", item))
 	}
 }
 
@@ -159,15 +159,15 @@ func objects(n *yaml.Node) []*yaml.Node {
 	return items.Content
 }
 
-func (f *file) cluster(top *place) {
+func (f *file) cluster(top *element) {
 	before := len(f.problems)
 	if before >= maxProblems {
-		f.more = true
+		f.truncated = true
 		return
 	}
 	r := &reader{file: f, lines: map[string]int{}}
 	r.read(top)
-	if len(f.problems) > before || f.more {
+	if len(f.problems) > before || f.truncated {
 		return
 	}
 	if line, ok := f.clusters[r.cluster.Name]; ok {

@@ -18,8 +18,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// checks stands for a server's own list of parameters.
-var checks = Options{CheckParameters: func(version int, parameters map[string]string) []model.Error {
+// testOptions stands for a server's own list of parameters.
+var testOptions = Options{CheckParameters: func(version int, parameters map[string]string) []model.Error {
 	var list []model.Error
 	if _, ok := parameters["fsync"]; ok {
 		list = append(list, *model.Errorf(model.CodeRefused, "is set by pgctl").At("fsync"))
@@ -68,7 +68,7 @@ func read(t *testing.T, path string) []byte {
 
 func TestGood(t *testing.T) {
 	for _, path := range append(inputs(t, "testdata/good/*.yaml"), inputs(t, "testdata/good/*.json")...) {
-		documents, err := Parse(filepath.Base(path), read(t, path), checks)
+		documents, err := Parse(filepath.Base(path), read(t, path), testOptions)
 		if err != nil {
 			t.Error(err)
 			continue
@@ -91,7 +91,7 @@ func TestGood(t *testing.T) {
 
 func TestBad(t *testing.T) {
 	for _, path := range append(inputs(t, "testdata/bad/*.yaml"), inputs(t, "testdata/bad/*.json")...) {
-		documents, err := Parse(filepath.Base(path), read(t, path), checks)
+		documents, err := Parse(filepath.Base(path), read(t, path), testOptions)
 		if err == nil || documents != nil {
 			t.Errorf("%s: %v, %v: want an error and nothing else", path, documents, err)
 			continue
@@ -133,11 +133,11 @@ func TestDocumented(t *testing.T) {
 	}
 }
 
-func TestTableIsWhole(t *testing.T) {
+func TestFieldTableIsConsistent(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range fields {
-		above, _ := splitPath(f.path)
-		if seen[f.path] || above != "" && !seen[above] {
+		parent, _ := splitPath(f.path)
+		if seen[f.path] || parent != "" && !seen[parent] {
 			t.Errorf("%s is there twice, or before its section", f.path)
 		}
 		seen[f.path] = true
@@ -148,7 +148,7 @@ func TestTableIsWhole(t *testing.T) {
 	}
 }
 
-func TestErrorsAreOurs(t *testing.T) {
+func TestErrorTypes(t *testing.T) {
 	_, err := Parse("x.yaml", []byte("a: b"), Options{})
 	var problems Problems
 	if !errors.As(err, &problems) || problems[0].File != "x.yaml" || problems[0].Line != 1 {
@@ -158,7 +158,7 @@ func TestErrorsAreOurs(t *testing.T) {
 	if !ok || one.Code != model.CodeInvalid || one.Message != err.Error() {
 		t.Errorf("%+v", one)
 	}
-	_, err = Parse("x.yaml", []byte(head+"  clone: {cluster: a}\n"), Options{})
+	_, err = Parse("x.yaml", []byte(minimalManifest+"  clone: {cluster: a}\n"), Options{})
 	if model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("%v: code %q", err, model.CodeOf(err))
 	}
@@ -167,7 +167,7 @@ func TestErrorsAreOurs(t *testing.T) {
 	}
 }
 
-const head = "apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata: {name: big}\n" +
+const minimalManifest = "apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata: {name: big}\n" +
 	"spec:\n  numberOfInstances: 1\n  postgresql: {version: 15}\n"
 
 func TestHostile(t *testing.T) {
@@ -180,45 +180,45 @@ func TestHostile(t *testing.T) {
 	for i := range 1_000 {
 		fmt.Fprintf(&databases, "    d%d: nobody%d\n", i, i)
 	}
-	cases := map[string]struct{ text, says string }{
-		"owners":     {head + "  databases:\n" + databases.String(), "not among spec.users"},
+	cases := map[string]struct{ text, want string }{
+		"owners":     {minimalManifest + "  databases:\n" + databases.String(), "not among spec.users"},
 		"10 MB":      {strings.Repeat("# much\n", 10<<20/7), "larger than 1024 KiB"},
 		"not text":   {"\xff\xfe", "not UTF-8"},
-		"NUL":        {head + "  teamId: \"\\0\"\n", "control character"},
-		"raw NUL":    {head + "  teamId: \x00\n", "not valid YAML"},
-		"deep flow":  {head + "  sidecars: " + many("["), "not valid YAML"},
-		"deep":       {head + "  sidecars: " + strings.Repeat("[", 300) + strings.Repeat("]", 300), "nested deeper"},
-		"deep keys":  {head + "  sidecars: " + strings.Repeat("{a: ", 300) + strings.Repeat("}", 300), "nested deeper"},
-		"cycle":      {head + "  users: &u {a: *u}\n", "must be a list"},
-		"cycle list": {head + "  users: &u\n    a: &l [*l]\n", "must be a string"},
+		"NUL":        {minimalManifest + "  teamId: \"\\0\"\n", "control character"},
+		"raw NUL":    {minimalManifest + "  teamId: \x00\n", "not valid YAML"},
+		"deep flow":  {minimalManifest + "  sidecars: " + many("["), "not valid YAML"},
+		"deep":       {minimalManifest + "  sidecars: " + strings.Repeat("[", 300) + strings.Repeat("]", 300), "nested deeper"},
+		"deep keys":  {minimalManifest + "  sidecars: " + strings.Repeat("{a: ", 300) + strings.Repeat("}", 300), "nested deeper"},
+		"cycle":      {minimalManifest + "  users: &u {a: *u}\n", "must be a list"},
+		"cycle list": {minimalManifest + "  users: &u\n    a: &l [*l]\n", "must be a string"},
 		"aliases": {
-			head + "  users:\n    first: &f [" + strings.Repeat("login, ", 4_000) + "login]\n" + users.String(),
+			minimalManifest + "  users:\n    first: &f [" + strings.Repeat("login, ", 4_000) + "login]\n" + users.String(),
 			"aliases followed",
 		},
 		"aliases of long text": {
-			head + "  databases:\n    a: &a \"" + strings.Repeat("x", 64<<10) + "\"\n" +
+			minimalManifest + "  databases:\n    a: &a \"" + strings.Repeat("x", 64<<10) + "\"\n" +
 				strings.ReplaceAll(users.String(), "*f", "*a"),
 			"aliases followed",
 		},
-		"entries":    {head + "  patroni: {pg_hba: [" + strings.Repeat("a,", 10_001) + "]}\n", "more than 10000 entries"},
-		"wide":       {head + "  sidecars: [" + many("[], ") + "]\n  x: 1\n", "not a known field"},
+		"entries":    {minimalManifest + "  patroni: {pg_hba: [" + strings.Repeat("a,", 10_001) + "]}\n", "more than 10000 entries"},
+		"wide":       {minimalManifest + "  sidecars: [" + many("[], ") + "]\n  x: 1\n", "not a known field"},
 		"documents":  {many("---\n{}\n"), "more problems than these"},
-		"unknown":    {head + many("  aaaaaaaa: 1\n"), "more problems than these"},
-		"long name":  {head + "  " + many("x") + ": 1\n", "could not find"},
-		"long key":   {"? " + many("x") + "\n: 1\n" + head, "xxx…: is not a known field"},
+		"unknown":    {minimalManifest + many("  aaaaaaaa: 1\n"), "more problems than these"},
+		"long name":  {minimalManifest + "  " + many("x") + ": 1\n", "could not find"},
+		"long key":   {"? " + many("x") + "\n: 1\n" + minimalManifest, "xxx…: is not a known field"},
 		"comments":   {many("#\n"), "holds no manifest"},
-		"anchors":    {head + "  sidecars: [" + many("&a 1, ") + "]\n  x: 1\n", "not a known field"},
-		"quoted":     {head + "  x: \"" + many(`\n`) + "\"\n", "not a known field"},
-		"directives": {many("%TAG !a! b\n") + head, "%TAG directive"},
-		"tag":        {head + "  teamId: !!binary aGk=\n", "must be"},
-		"annotation": {strings.Replace(head, "big", "big, annotations: {a: "+strings.Repeat("x", 70_000)+"}", 1), "65536"},
+		"anchors":    {minimalManifest + "  sidecars: [" + many("&a 1, ") + "]\n  x: 1\n", "not a known field"},
+		"quoted":     {minimalManifest + "  x: \"" + many(`\n`) + "\"\n", "not a known field"},
+		"directives": {many("%TAG !a! b\n") + minimalManifest, "%TAG directive"},
+		"tag":        {minimalManifest + "  teamId: !!binary aGk=\n", "must be"},
+		"annotation": {strings.Replace(minimalManifest, "big", "big, annotations: {a: "+strings.Repeat("x", 70_000)+"}", 1), "65536"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			start := time.Now()
 			_, err := Parse("hostile.yaml", []byte(c.text), Options{})
-			if err == nil || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("got %.500v; want it to say %q", err, c.says)
+			if err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("got %.500v; want it to say %q", err, c.want)
 			}
 			if err != nil && len(err.Error()) > 64<<10 {
 				t.Errorf("the message has %d bytes", len(err.Error()))
@@ -244,18 +244,18 @@ func FuzzParse(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		documents, err := Parse("fuzz", data, checks)
+		documents, err := Parse("fuzz", data, testOptions)
 		if err != nil && (len(documents) > 0 || err.Error() == "") {
 			t.Fatalf("%d documents, error %q", len(documents), err)
 		}
 		for _, d := range documents {
-			again(t, &d.Cluster)
+			checkRoundTrip(t, &d.Cluster)
 		}
 	})
 }
 
-// again checks that a cluster comes back from its own manifest as it was.
-func again(t interface {
+// checkRoundTrip checks that a cluster comes back from its own manifest as it was.
+func checkRoundTrip(t interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }, c *model.Cluster,

@@ -9,65 +9,65 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// form is what a kind of name must look like.
-type form struct {
-	pattern *regexp.Regexp
-	longest int // bytes
-	words   string
+// nameRule is what a kind of name must look like.
+type nameRule struct {
+	pattern     *regexp.Regexp
+	maxLen      int // bytes
+	description string
 }
 
 var (
-	clusterNames = form{
+	clusterNames = nameRule{
 		regexp.MustCompile(`^[a-z]([-a-z0-9]*[a-z0-9])?$`), 58,
 		"lower-case letters, digits and dashes, beginning with a letter and not ending with a dash",
 	}
-	dnsLabels = form{
+	dnsLabels = nameRule{
 		regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`), 63,
 		"lower-case letters, digits and dashes, not at the ends",
 	}
-	plainNames = form{
+	plainNames = nameRule{
 		regexp.MustCompile(`^[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$`), 63,
 		"letters, digits, and dashes, dots or underscores between them",
 	}
-	labelNames = form{
+	labelNames = nameRule{
 		regexp.MustCompile(`^[A-Za-z0-9]([-_./A-Za-z0-9]*[A-Za-z0-9])?$`), 253,
 		"letters, digits, and dashes, dots, slashes or underscores between them",
 	}
 	// Role and database names could be anything in PostgreSQL; these need no quoting in pg_hba.conf, in
 	// connection strings or in a shell. 63 bytes is PostgreSQL's own limit.
-	roleNames = form{
+	roleNames = nameRule{
 		regexp.MustCompile(`^[A-Za-z0-9_]([-_.A-Za-z0-9]*[A-Za-z0-9_])?$`), 63,
 		"letters, digits and underscores, and dashes or dots between them",
 	}
-	databaseNames = form{
+	databaseNames = nameRule{
 		regexp.MustCompile(`^[A-Za-z_]([-_A-Za-z0-9]*[A-Za-z0-9_])?$`), 63,
 		"letters, digits and underscores, and dashes between them, not beginning with a digit",
 	}
-	dirNames = form{ // these need no quoting in a shell or in postgresql.conf
+	dirNames = nameRule{ // these need no quoting in a shell or in postgresql.conf
 		regexp.MustCompile(`^(/[A-Za-z0-9_][-_.A-Za-z0-9]*)+$`), 512,
 		"an absolute path of letters, digits, underscores, dashes and dots, such as /mnt/archive",
 	}
-	parameterNames = form{
+	parameterNames = nameRule{
 		regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_$]*(\.[A-Za-z_][A-Za-z0-9_$]*)*$`), 126,
 		"letters, digits and underscores, with dots between the parts of an extension's",
 	}
 )
 
-func (r *reader) matches(p *place, name string, f form) bool {
+func (r *reader) matches(p *element, name string, f nameRule) bool {
 	switch {
-	case len(name) > f.longest:
-		r.invalid(p, "%q has %d characters; the most is %d", shortened(name), len(name), f.longest)
+	case len(name) > f.maxLen:
+		r.invalid(p, "%q has %d characters; the most is %d", truncate(name), len(name), f.maxLen)
 	case !f.pattern.MatchString(name):
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid name", shortened(name)).
-			WithHint("use %s", f.words))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid name", truncate(name)).
+			WithHint("use %s", f.description))
 	default:
 		return true
 	}
 	return false
 }
 
-// ourRole says whether pgctl itself logs in under a name, now or in a later version.
-func ourRole(name string) bool {
+// isInternalRole says whether pgctl itself logs in under a name, now or in a later version.
+func isInternalRole(name string) bool {
 	return name == "pgctl" || strings.HasPrefix(name, "pgctl_") || strings.HasPrefix(name, "pgctl.") ||
 		strings.HasPrefix(name, "pgctl-")
 }
@@ -75,7 +75,7 @@ func ourRole(name string) bool {
 // reservedRole says why a name cannot be declared as a user; "" when it can.
 func reservedRole(name string) string {
 	switch lower := strings.ToLower(name); {
-	case ourRole(lower):
+	case isInternalRole(lower):
 		return "names that begin with pgctl are for the roles pgctl works with"
 	case strings.HasPrefix(lower, "pg_"):
 		return "names that begin with pg_ are PostgreSQL's own roles"
@@ -101,8 +101,8 @@ func isControl(c rune) bool { return unicode.IsControl(c) }
 
 var sizePattern = regexp.MustCompile(`^([0-9]{1,15}(?:\.[0-9]{1,9})?)([EPTGMKk]i?)?$`)
 
-// volumeBytes is the size that a quantity in Kubernetes' notation stands for (10Gi, 1.5T, 500M).
-func volumeBytes(s string) (float64, bool) {
+// parseSize is the size that a quantity in Kubernetes' notation stands for (10Gi, 1.5T, 500M).
+func parseSize(s string) (float64, bool) {
 	m := sizePattern.FindStringSubmatch(s)
 	if m == nil {
 		return 0, false

@@ -9,36 +9,36 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// place is a value in a document, with the way to it. Paths are rendered only when somebody needs one.
-type place struct {
-	parent *place
+// element is a value in a document, with the way to it. Paths are rendered only when somebody needs one.
+type element struct {
+	parent *element
 	name   string // the key, or "[3]"
 	line   int    // where the value is used, for an alias too
 	node   *yaml.Node
 }
 
-// newPlace follows an alias: one step is enough, the parser does not make aliases of aliases.
-func newPlace(parent *place, name string, node *yaml.Node) *place {
-	p := &place{parent: parent, name: name, line: node.Line, node: node}
+// newElement follows an alias: one step is enough, the parser does not make aliases of aliases.
+func newElement(parent *element, name string, node *yaml.Node) *element {
+	p := &element{parent: parent, name: name, line: node.Line, node: node}
 	if node.Kind == yaml.AliasNode {
 		p.node = node.Alias
 	}
 	return p
 }
 
-func (p *place) path() string {
+func (p *element) path() string {
 	if p.parent == nil {
 		return ""
 	}
-	above, name := p.parent.path(), shortened(p.name)
-	if above == "" || strings.HasPrefix(name, "[") {
-		return above + name
+	parent, name := p.parent.path(), truncate(p.name)
+	if parent == "" || strings.HasPrefix(name, "[") {
+		return parent + name
 	}
-	return above + "." + name
+	return parent + "." + name
 }
 
-// shortened keeps messages readable whatever the input is.
-func shortened(s string) string {
+// truncate keeps messages readable whatever the input is.
+func truncate(s string) string {
 	if runes := []rune(s); len(runes) > 64 {
 		s = string(runes[:63]) + "…"
 	}
@@ -62,9 +62,9 @@ func isSet(n *yaml.Node) bool {
 	}
 }
 
-// structure reports what no reader of a document can make sense of, in ignored fields too: names that
+// checkStructure reports what no reader of a document can make sense of, in ignored fields too: names that
 // occur twice, keys that are not names, nesting without end. It does not follow aliases.
-func (f *file) structure(p *place, depth int) {
+func (f *file) checkStructure(p *element, depth int) {
 	if depth > maxDepth {
 		f.add(p.line, "", model.Errorf(model.CodeInvalid, "is nested deeper than %d levels", maxDepth))
 		return
@@ -73,33 +73,33 @@ func (f *file) structure(p *place, depth int) {
 	switch {
 	case p.node.Kind == yaml.SequenceNode:
 		for i, n := range content {
-			f.below(p, "["+strconv.Itoa(i)+"]", n, depth)
+			f.checkChild(p, "["+strconv.Itoa(i)+"]", n, depth)
 		}
 	case p.node.Kind == yaml.MappingNode:
 		lines := make(map[string]int, len(content)/2)
 		for i := 0; i+1 < len(content); i += 2 {
 			key := content[i]
-			at := &place{parent: p, name: key.Value, line: key.Line}
-			first, twice := lines[key.Value]
+			at := &element{parent: p, name: key.Value, line: key.Line}
+			first, duplicate := lines[key.Value]
 			switch {
 			case key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge":
 				f.add(key.Line, p.path(), model.Errorf(model.CodeInvalid, "has a key that is not a plain name").
 					WithHint("write every field out; merge keys (<<) and compound keys are not supported"))
 				continue
-			case twice:
+			case duplicate:
 				f.add(key.Line, at.path(), model.Errorf(model.CodeInvalid, "is there twice, first in line %d", first).
 					WithHint("remove one of them"))
 				continue
 			}
 			lines[key.Value] = key.Line
-			f.below(p, key.Value, content[i+1], depth)
+			f.checkChild(p, key.Value, content[i+1], depth)
 		}
 	}
 }
 
-func (f *file) below(parent *place, name string, n *yaml.Node, depth int) {
+func (f *file) checkChild(parent *element, name string, n *yaml.Node, depth int) {
 	if len(n.Content) > 0 {
-		f.structure(newPlace(parent, name, n), depth+1)
+		f.checkStructure(newElement(parent, name, n), depth+1)
 	}
 }
 
@@ -133,15 +133,15 @@ func kindOf(n *yaml.Node) string {
 	case "!!timestamp":
 		return "a date"
 	}
-	return "of the type " + shortened(n.ShortTag())
+	return "of the type " + truncate(n.ShortTag())
 }
 
-func (r *reader) wrongType(p *place, want string) {
+func (r *reader) wrongType(p *element, want string) {
 	r.problem(p, model.Errorf(model.CodeInvalid, "must be %s, not %s", want, kindOf(p.node)))
 }
 
 // children are the values of a mapping or list; false when it is something else, or too much.
-func (r *reader) children(p *place, kind yaml.Kind) ([]*place, bool) {
+func (r *reader) children(p *element, kind yaml.Kind) ([]*element, bool) {
 	if p.node.Kind != kind {
 		r.wrongType(p, map[yaml.Kind]string{yaml.MappingNode: aMapping, yaml.SequenceNode: aList}[kind])
 		return nil, false
@@ -155,16 +155,16 @@ func (r *reader) children(p *place, kind yaml.Kind) ([]*place, bool) {
 		r.invalid(p, "has more than %d entries", maxEntries)
 		return nil, false
 	}
-	var list []*place
+	var list []*element
 	for i, n := range content {
-		var child *place
+		var child *element
 		switch {
 		case kind == yaml.SequenceNode:
-			child = newPlace(p, "["+strconv.Itoa(i)+"]", n)
+			child = newElement(p, "["+strconv.Itoa(i)+"]", n)
 		case i%2 == 0:
 			continue // a key
 		default:
-			child = newPlace(p, content[i-1].Value, n)
+			child = newElement(p, content[i-1].Value, n)
 			if len(child.node.Content) > 0 {
 				child.line = content[i-1].Line // where the field is, not where its first entry begins
 			}
@@ -179,12 +179,18 @@ func (r *reader) children(p *place, kind yaml.Kind) ([]*place, bool) {
 	return list, true
 }
 
-func (r *reader) mapping(p *place) []*place { list, _ := r.children(p, yaml.MappingNode); return list }
+func (r *reader) mapping(p *element) []*element {
+	list, _ := r.children(p, yaml.MappingNode)
+	return list
+}
 
-func (r *reader) list(p *place) []*place { list, _ := r.children(p, yaml.SequenceNode); return list }
+func (r *reader) list(p *element) []*element {
+	list, _ := r.children(p, yaml.SequenceNode)
+	return list
+}
 
 // scalar is the text of a string, number or boolean on one line; so as the file has it ("on", "1.10").
-func (r *reader) scalar(p *place) (string, bool) {
+func (r *reader) scalar(p *element) (string, bool) {
 	if p.node.Kind != yaml.ScalarNode || isNull(p.node) || p.node.ShortTag() == "!!binary" {
 		r.wrongType(p, "a string or a number")
 		return "", false
@@ -192,7 +198,7 @@ func (r *reader) scalar(p *place) (string, bool) {
 	return p.node.Value, r.printable(p)
 }
 
-func (r *reader) text(p *place) (string, bool) {
+func (r *reader) text(p *element) (string, bool) {
 	if p.node.Kind != yaml.ScalarNode || p.node.ShortTag() != "!!str" {
 		e := model.Errorf(model.CodeInvalid, "must be %s, not %s", aString, kindOf(p.node))
 		if p.node.Kind == yaml.ScalarNode && !isNull(p.node) {
@@ -204,7 +210,7 @@ func (r *reader) text(p *place) (string, bool) {
 	return p.node.Value, r.printable(p)
 }
 
-func (r *reader) printable(p *place) bool {
+func (r *reader) printable(p *element) bool {
 	for _, c := range p.node.Value {
 		if unicode.IsControl(c) && c != '\t' {
 			r.problem(p, model.Errorf(model.CodeInvalid, "has a control character (%U); it must be one line of text", c))
@@ -214,7 +220,7 @@ func (r *reader) printable(p *place) bool {
 	return true
 }
 
-func (r *reader) integer(p *place, low, high int64) (int64, bool) {
+func (r *reader) integer(p *element, low, high int64) (int64, bool) {
 	if p.node.Kind != yaml.ScalarNode || p.node.ShortTag() != "!!int" {
 		r.wrongType(p, aNumber)
 		return 0, false
@@ -222,13 +228,13 @@ func (r *reader) integer(p *place, low, high int64) (int64, bool) {
 	n, err := strconv.ParseInt(p.node.Value, 10, 64)
 	if err != nil || n < low || n > high {
 		r.problem(p, model.Errorf(model.CodeInvalid, "must be a whole number from %d to %d, not %s",
-			low, high, shortened(p.node.Value)))
+			low, high, truncate(p.node.Value)))
 		return 0, false
 	}
 	return n, true
 }
 
-func (r *reader) boolean(p *place) (value, ok bool) {
+func (r *reader) boolean(p *element) (value, ok bool) {
 	if p.node.Kind != yaml.ScalarNode || p.node.ShortTag() != "!!bool" {
 		r.wrongType(p, aBoolean)
 		return false, false

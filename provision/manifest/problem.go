@@ -54,7 +54,7 @@ func (ps Problems) As(target any) bool {
 
 func (f *file) add(line int, path string, e *model.Error) {
 	if len(f.problems) >= maxProblems {
-		f.more = true
+		f.truncated = true
 		return
 	}
 	f.problems = append(f.problems, &Problem{File: f.name, Line: line, Cause: *e.At(path)})
@@ -62,7 +62,7 @@ func (f *file) add(line int, path string, e *model.Error) {
 
 func (f *file) sorted() Problems {
 	slices.SortStableFunc(f.problems, func(a, b *Problem) int { return cmp.Compare(a.Line, b.Line) })
-	if f.more {
+	if f.truncated {
 		f.problems = append(f.problems, &Problem{
 			File: f.name, Cause: *model.Errorf(model.CodeInvalid, "has more problems than these %d", maxProblems),
 		})

@@ -14,14 +14,14 @@ type reader struct {
 	file     *file
 	cluster  model.Cluster
 	warnings []Warning
-	lines    map[string]int // path → line, of everything read
-	noPooler bool           // enableConnectionPooler: false, which switches a described pooler off
-	patroni  durability     // what patroni.synchronous_* say
-	own      durability     // what spec.pgctl.durability says
+	lines    map[string]int  // path → line, of everything read
+	noPooler bool            // enableConnectionPooler: false, which switches a described pooler off
+	patroni  durabilityInput // what patroni.synchronous_* say
+	pgctl    durabilityInput // what spec.pgctl.durability says
 }
 
-// durability is what one of the two places that may speak of it says; nil is nothing.
-type durability struct {
+// durabilityInput is what one of the two places that may speak of it says; nil is nothing.
+type durabilityInput struct {
 	sync            *bool // patroni's synchronous_mode
 	mode            *model.Mode
 	nodes           *int
@@ -29,13 +29,13 @@ type durability struct {
 	across, fencing *bool // ours only
 }
 
-func (r *reader) problem(p *place, e *model.Error) { r.file.add(p.line, p.path(), e) }
+func (r *reader) problem(p *element, e *model.Error) { r.file.add(p.line, p.path(), e) }
 
-func (r *reader) invalid(p *place, format string, args ...any) {
+func (r *reader) invalid(p *element, format string, args ...any) {
 	r.problem(p, model.Errorf(model.CodeInvalid, format, args...))
 }
 
-func (r *reader) warn(p *place, message string) {
+func (r *reader) warn(p *element, message string) {
 	r.warnings = append(r.warnings, Warning{Path: p.path(), Line: p.line, Message: message})
 }
 
@@ -51,23 +51,23 @@ func (r *reader) lineOf(path string) int {
 }
 
 // at is a place that was read before.
-func (r *reader) at(path string) *place {
-	return &place{parent: &place{}, name: path, line: r.lineOf(path)}
+func (r *reader) at(path string) *element {
+	return &element{parent: &element{}, name: path, line: r.lineOf(path)}
 }
 
-func (r *reader) read(top *place) {
+func (r *reader) read(top *element) {
 	r.lines[""] = top.line
 	children, ok := r.children(top, yaml.MappingNode)
-	if !ok || !r.ours(top, children) {
+	if !ok || !r.checkHeader(top, children) {
 		return
 	}
-	r.section(top, "")
-	r.required()
+	r.object(top, "")
+	r.checkRequired()
 	r.finish()
 }
 
-// ours says whether the document is a declaration of a cluster at all: if not, one problem is enough.
-func (r *reader) ours(top *place, children []*place) bool {
+// checkHeader says whether the document is a declaration of a cluster at all: if not, one problem is enough.
+func (r *reader) checkHeader(top *element, children []*element) bool {
 	before := len(r.file.problems)
 	found := map[string]bool{}
 	for _, c := range children {
@@ -87,21 +87,21 @@ func (r *reader) ours(top *place, children []*place) bool {
 	return len(r.file.problems) == before
 }
 
-func (r *reader) apiVersion(p *place) {
+func (r *reader) apiVersion(p *element) {
 	if p.node.Value != "acid.zalan.do/v1" {
-		r.invalid(p, "must be acid.zalan.do/v1, not %q", shortened(p.node.Value))
+		r.invalid(p, "must be acid.zalan.do/v1, not %q", truncate(p.node.Value))
 	}
 }
 
-func (r *reader) kind(p *place) {
+func (r *reader) kind(p *element) {
 	if p.node.Value != "postgresql" && p.node.Value != "Postgresql" {
-		r.problem(p, model.Errorf(model.CodeInvalid, "must be postgresql, not %q", shortened(p.node.Value)).
+		r.problem(p, model.Errorf(model.CodeInvalid, "must be postgresql, not %q", truncate(p.node.Value)).
 			WithHint("keep objects of other kinds in other files"))
 	}
 }
 
-// section reads the fields of a section as the table says.
-func (r *reader) section(p *place, path string) {
+// object reads the fields of a section as the table says.
+func (r *reader) object(p *element, path string) {
 	children := r.mapping(p)
 	for _, c := range children {
 		if c.name == "enableConnectionPooler" {
@@ -112,15 +112,15 @@ func (r *reader) section(p *place, path string) {
 		f, known := schema[path][c.name]
 		switch {
 		case !known:
-			r.unknown(c, path)
+			r.unknownField(c, path)
 		case isNull(c.node): // as Kubernetes has it: the same as not there
 			delete(r.lines, c.path())
-		case f.treatment == section:
-			r.section(c, f.path)
+		case f.treatment == object:
+			r.object(c, f.path)
 		case f.treatment == used:
 			f.read(r, c)
 		case !isSet(c.node) && !f.evenEmpty:
-		case f.treatment == refused && (f.live == nil || f.live(r)):
+		case f.treatment == refused && (f.applies == nil || f.applies(r)):
 			r.problem(c, model.Errorf(model.CodeRefused, "is not supported: %s", f.note).
 				WithHint("remove it to go on without"))
 		default:
@@ -129,13 +129,13 @@ func (r *reader) section(p *place, path string) {
 	}
 }
 
-func (r *reader) poolerOn() bool { return !r.noPooler }
+func (r *reader) poolerEnabled() bool { return !r.noPooler }
 
-func (r *reader) unknown(p *place, section string) {
+func (r *reader) unknownField(p *element, section string) {
 	e := model.Errorf(model.CodeInvalid, "is not a known field")
 	siblings := slices.Sorted(maps.Keys(schema[section]))
-	if near := nearest(p.name, siblings); near != "" {
-		r.problem(p, e.WithHint("did you mean %s?", near))
+	if suggestion := nearest(p.name, siblings); suggestion != "" {
+		r.problem(p, e.WithHint("did you mean %s?", suggestion))
 		return
 	}
 	for _, f := range fields {
@@ -150,7 +150,7 @@ func (r *reader) unknown(p *place, section string) {
 	r.problem(p, e)
 }
 
-func (r *reader) required() {
+func (r *reader) checkRequired() {
 	for _, path := range []string{"metadata.name", "spec.numberOfInstances", "spec.postgresql.version"} {
 		if _, ok := r.lines[path]; !ok {
 			r.file.add(r.lineOf(path), path, model.Errorf(model.CodeInvalid, "is missing").
@@ -161,8 +161,8 @@ func (r *reader) required() {
 
 // finish checks what more than one field has a part in.
 func (r *reader) finish() {
-	r.durability()
-	r.owners()
+	r.resolveDurability()
+	r.checkOwners()
 	r.checkTags()
 	c := &r.cluster.Spec
 	if len(c.HBA) > 0 && len(c.AllowedSources) > 0 {
@@ -171,57 +171,57 @@ func (r *reader) finish() {
 	if r.file.options.CheckParameters == nil || c.Version == 0 || len(c.Parameters) == 0 {
 		return
 	}
-	const above = "spec.postgresql.parameters"
+	const parent = "spec.postgresql.parameters"
 	for _, e := range r.file.options.CheckParameters(c.Version, c.Parameters) {
-		path := above + "." + strings.TrimPrefix(e.Field, above+".")
+		path := parent + "." + strings.TrimPrefix(e.Field, parent+".")
 		line, ok := r.lines[path]
 		if !ok {
-			line = r.lineOf(above)
+			line = r.lineOf(parent)
 		}
 		r.file.add(line, path, &e)
 	}
 }
 
-// durability joins what patroni.synchronous_* and spec.pgctl.durability say; ours wins.
-func (r *reader) durability() {
+// resolveDurability joins what patroni.synchronous_* and spec.pgctl.durability say; ours wins.
+func (r *reader) resolveDurability() {
 	d := &r.cluster.Spec.Durability
 	d.Mode = model.Quorum
-	if sync := r.patroni.sync; sync != nil && r.own.mode == nil && !*sync {
+	if sync := r.patroni.sync; sync != nil && r.pgctl.mode == nil && !*sync {
 		d.Mode = model.Lease
 		r.warn(r.at("spec.patroni.synchronous_mode"), "false means lease mode: commits wait for no standby, and a "+
 			"failover may lose the last of them; remove the line for quorum mode, which loses none")
 	}
-	if r.own.mode != nil {
-		d.Mode = *r.own.mode
+	if r.pgctl.mode != nil {
+		d.Mode = *r.pgctl.mode
 		if sync := r.patroni.sync; sync != nil && *sync != (d.Mode == model.Quorum) {
 			r.warn(r.at("spec.patroni.synchronous_mode"), "has no effect: spec.pgctl.durability.mode says "+string(d.Mode))
 		}
 	}
 	if d.Mode == model.Lease {
-		const waits = "is for quorum mode only; in lease mode commits wait for nobody"
-		if r.own.nodes != nil {
-			r.invalid(r.at("spec.pgctl.durability.syncNodes"), waits)
+		const quorumOnly = "is for quorum mode only; in lease mode commits wait for nobody"
+		if r.pgctl.nodes != nil {
+			r.invalid(r.at("spec.pgctl.durability.syncNodes"), quorumOnly)
 		}
-		if r.own.strict != nil && *r.own.strict {
-			r.invalid(r.at("spec.pgctl.durability.strict"), waits)
+		if r.pgctl.strict != nil && *r.pgctl.strict {
+			r.invalid(r.at("spec.pgctl.durability.strict"), quorumOnly)
 		}
-		if r.own.across != nil && *r.own.across {
-			r.invalid(r.at("spec.pgctl.durability.acrossDataCenters"), waits)
+		if r.pgctl.across != nil && *r.pgctl.across {
+			r.invalid(r.at("spec.pgctl.durability.acrossDataCenters"), quorumOnly)
 		}
-		if r.own.fencing != nil && *r.own.fencing {
+		if r.pgctl.fencing != nil && *r.pgctl.fencing {
 			r.invalid(r.at("spec.pgctl.durability.readFencing"), "is for quorum mode only; in lease mode a leader always serves by a lease")
 		}
 		return
 	}
-	for _, said := range []durability{r.patroni, r.own} {
-		if said.nodes != nil {
-			d.SyncNodes = *said.nodes
+	for _, input := range []durabilityInput{r.patroni, r.pgctl} {
+		if input.nodes != nil {
+			d.SyncNodes = *input.nodes
 		}
-		if said.strict != nil {
-			d.Strict = *said.strict
+		if input.strict != nil {
+			d.Strict = *input.strict
 		}
 	}
-	d.AcrossDataCenters, d.ReadFencing = r.own.across != nil && *r.own.across, r.own.fencing != nil && *r.own.fencing
+	d.AcrossDataCenters, d.ReadFencing = r.pgctl.across != nil && *r.pgctl.across, r.pgctl.fencing != nil && *r.pgctl.fencing
 	if d.ReadFencing && r.cluster.Spec.Instances == 1 {
 		r.warn(r.at("spec.pgctl.durability.readFencing"), "has no effect with one instance: nobody else could have newer data")
 	}
@@ -231,7 +231,7 @@ func (r *reader) durability() {
 	}
 	if n := r.cluster.Spec.Instances; d.SyncNodes >= n && n > 1 {
 		path := "spec.pgctl.durability.syncNodes"
-		if r.own.nodes == nil {
+		if r.pgctl.nodes == nil {
 			path = "spec.patroni.synchronous_node_count"
 		}
 		r.warn(r.at(path), "is more than the standbys there are: commits wait for all of them")
@@ -247,8 +247,8 @@ func (r *reader) durability() {
 	}
 }
 
-// owners checks that the owners of databases are there to own them.
-func (r *reader) owners() {
+// checkOwners checks that the owners of databases are there to own them.
+func (r *reader) checkOwners() {
 	users := slices.Sorted(maps.Keys(r.cluster.Spec.Users))
 	for _, name := range slices.Sorted(maps.Keys(r.cluster.Spec.Databases)) {
 		if len(r.file.problems) >= maxProblems {
@@ -259,8 +259,8 @@ func (r *reader) owners() {
 			continue
 		}
 		e := model.Errorf(model.CodeInvalid, "its owner %q is not among spec.users", owner)
-		if near := nearest(owner, users); near != "" {
-			e = e.WithHint("did you mean %s?", near)
+		if suggestion := nearest(owner, users); suggestion != "" {
+			e = e.WithHint("did you mean %s?", suggestion)
 		} else {
 			e = e.WithHint("add it there: %s: []", owner)
 		}

@@ -9,48 +9,48 @@ import (
 )
 
 const (
-	leastMemory = 128 << 20 // with less a server does not even start
-	mostCPU     = 1 << 20   // thousandths: a thousand processors
+	minMemory   = 128 << 20 // with less a server does not even start
+	maxMilliCPU = 1 << 20   // thousandths: a thousand processors
 )
 
-func (r *reader) cpuRequest(p *place) { r.cpu(p, &r.cluster.Spec.Resources.CPURequest) }
-func (r *reader) cpuLimit(p *place)   { r.cpu(p, &r.cluster.Spec.Resources.CPULimit) }
+func (r *reader) cpuRequest(p *element) { r.cpu(p, &r.cluster.Spec.Resources.CPURequest) }
+func (r *reader) cpuLimit(p *element)   { r.cpu(p, &r.cluster.Spec.Resources.CPULimit) }
 
 // cpu reads processors as Kubernetes writes them: 2, 0.5 or 500m.
-func (r *reader) cpu(p *place, into *int64) {
+func (r *reader) cpu(p *element, into *int64) {
 	s, ok := r.scalar(p)
 	if !ok {
 		return
 	}
-	number, thousandths := strings.CutSuffix(s, "m")
+	number, milli := strings.CutSuffix(s, "m")
 	n, err := strconv.ParseFloat(number, 64)
-	if !thousandths {
+	if !milli {
 		n *= 1000
 	}
-	if err != nil || !(n >= 1 && n <= mostCPU) {
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is no number of processors", shortened(s)).WithHint("write it like 2 or 500m"))
+	if err != nil || !(n >= 1 && n <= maxMilliCPU) {
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is no number of processors", truncate(s)).WithHint("write it like 2 or 500m"))
 		return
 	}
 	*into = int64(math.Round(n))
 }
 
-func (r *reader) memoryLimit(p *place) {
+func (r *reader) memoryLimit(p *element) {
 	s, ok := r.scalar(p)
 	if !ok {
 		return
 	}
-	switch n, ok := volumeBytes(s); {
+	switch n, ok := parseSize(s); {
 	case !ok || n >= 1<<62:
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", shortened(s)).WithHint("write it like 4Gi or 500M"))
-	case n < leastMemory:
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).WithHint("write it like 4Gi or 500M"))
+	case n < minMemory:
 		r.problem(p, model.Errorf(model.CodeInvalid, "%s is less than a server needs", s).WithHint("at least 128Mi, and more than shared_buffers"))
 	default:
 		r.cluster.Spec.Resources.MemoryLimit = int64(n)
 	}
 }
 
-// processors writes thousandths of a processor.
-func processors(n int64) string {
+// formatCPU writes thousandths of a processor.
+func formatCPU(n int64) string {
 	switch {
 	case n == 0:
 		return ""
@@ -60,8 +60,8 @@ func processors(n int64) string {
 	return strconv.FormatInt(n, 10) + "m"
 }
 
-// memory writes bytes in the largest unit that leaves no rest.
-func memory(n int64) string {
+// formatMemory writes bytes in the largest unit that leaves no rest.
+func formatMemory(n int64) string {
 	if n == 0 {
 		return ""
 	}
@@ -73,14 +73,14 @@ func memory(n int64) string {
 }
 
 func (d *differ) resources(old, new model.Resources) {
-	const path, atOnce = "spec.resources.", "at once, without a restart"
-	d.single(path+"requests.cpu", processors(old.CPURequest), processors(new.CPURequest), EffectReload, atOnce)
-	d.single(path+"limits.cpu", processors(old.CPULimit), processors(new.CPULimit), EffectReload, atOnce)
-	why, effect := atOnce, EffectReload
+	const path, immediate = "spec.resources.", "at once, without a restart"
+	d.value(path+"requests.cpu", formatCPU(old.CPURequest), formatCPU(new.CPURequest), EffectReload, immediate)
+	d.value(path+"limits.cpu", formatCPU(old.CPULimit), formatCPU(new.CPULimit), EffectReload, immediate)
+	reason, effect := immediate, EffectReload
 	if new.MemoryLimit > 0 && (old.MemoryLimit == 0 || new.MemoryLimit < old.MemoryLimit) {
-		why, effect = "at once: a server that needs more is killed, as after a crash", EffectLimit
+		reason, effect = "at once: a server that needs more is killed, as after a crash", EffectLimit
 	}
-	d.single(path+"limits.memory", memory(old.MemoryLimit), memory(new.MemoryLimit), effect, why)
+	d.value(path+"limits.memory", formatMemory(old.MemoryLimit), formatMemory(new.MemoryLimit), effect, reason)
 }
 
 type encodedResources struct {
@@ -95,7 +95,7 @@ type encodedAmounts struct {
 
 func encodeResources(r model.Resources) encodedResources {
 	return encodedResources{
-		Requests: encodedAmounts{CPU: processors(r.CPURequest)},
-		Limits:   encodedAmounts{CPU: processors(r.CPULimit), Memory: memory(r.MemoryLimit)},
+		Requests: encodedAmounts{CPU: formatCPU(r.CPURequest)},
+		Limits:   encodedAmounts{CPU: formatCPU(r.CPULimit), Memory: formatMemory(r.MemoryLimit)},
 	}
 }

@@ -15,23 +15,23 @@ import (
 const maxDelay = 7 * 24 * time.Hour
 
 // tagFields are the fields of one entry of spec.pgctl.instances.
-var tagFields = map[string]func(*reader, *place, *model.Tags){
-	"noFailover":    func(r *reader, p *place, t *model.Tags) { t.NoFailover, _ = r.boolean(p) },
-	"noSync":        func(r *reader, p *place, t *model.Tags) { t.NoSync, _ = r.boolean(p) },
-	"noLoadBalance": func(r *reader, p *place, t *model.Tags) { t.NoLoadBalance, _ = r.boolean(p) },
-	"cloneFrom":     func(r *reader, p *place, t *model.Tags) { t.CloneFrom, _ = r.boolean(p) },
-	"replicateFrom": func(r *reader, p *place, t *model.Tags) { t.From, _ = r.text(p) },
-	"failoverPriority": func(r *reader, p *place, t *model.Tags) {
+var tagFields = map[string]func(*reader, *element, *model.Tags){
+	"noFailover":    func(r *reader, p *element, t *model.Tags) { t.NoFailover, _ = r.boolean(p) },
+	"noSync":        func(r *reader, p *element, t *model.Tags) { t.NoSync, _ = r.boolean(p) },
+	"noLoadBalance": func(r *reader, p *element, t *model.Tags) { t.NoLoadBalance, _ = r.boolean(p) },
+	"cloneFrom":     func(r *reader, p *element, t *model.Tags) { t.CloneFrom, _ = r.boolean(p) },
+	"replicateFrom": func(r *reader, p *element, t *model.Tags) { t.From, _ = r.text(p) },
+	"failoverPriority": func(r *reader, p *element, t *model.Tags) {
 		n, _ := r.integer(p, -100, 100)
 		t.Priority = int(n)
 	},
-	"replayDelay": func(r *reader, p *place, t *model.Tags) {
+	"replayDelay": func(r *reader, p *element, t *model.Tags) {
 		s, ok := r.text(p)
 		d, err := time.ParseDuration(s)
 		switch {
 		case !ok:
 		case err != nil:
-			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", shortened(s)).WithHint("write it like 30m or 1h"))
+			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).WithHint("write it like 30m or 1h"))
 		case d < time.Second || d > maxDelay:
 			r.invalid(p, "must be between 1s and %s", maxDelay)
 		default:
@@ -41,7 +41,7 @@ var tagFields = map[string]func(*reader, *place, *model.Tags){
 }
 
 // tags reads what is said of single instances.
-func (r *reader) tags(p *place) {
+func (r *reader) tags(p *element) {
 	for _, entry := range r.mapping(p) {
 		var t model.Tags
 		for _, c := range r.mapping(entry) {
@@ -52,8 +52,8 @@ func (r *reader) tags(p *place) {
 			default:
 				names := slices.Sorted(maps.Keys(tagFields))
 				e := model.Errorf(model.CodeInvalid, "is not a known field").WithHint("known here: %s", strings.Join(names, ", "))
-				if near := nearest(c.name, names); near != "" {
-					e = e.WithHint("did you mean %s?", near)
+				if suggestion := nearest(c.name, names); suggestion != "" {
+					e = e.WithHint("did you mean %s?", suggestion)
 				}
 				r.problem(c, e)
 			}
@@ -69,23 +69,23 @@ func (r *reader) tags(p *place) {
 func (r *reader) checkTags() {
 	const path = "spec.pgctl.instances"
 	c := r.cluster
-	mayLead := c.Spec.Instances
+	promotable := c.Spec.Instances
 	for _, name := range slices.Sorted(maps.Keys(c.Spec.Tags)) {
 		t, at := c.Spec.Tags[name], path+"."+name
-		ordinal, ours := strings.CutPrefix(name, c.Name+"-")
-		if n, err := strconv.Atoi(ordinal); !ours || err != nil || n < 0 || n > 99 || strconv.Itoa(n) != ordinal {
+		ordinal, hasPrefix := strings.CutPrefix(name, c.Name+"-")
+		if n, err := strconv.Atoi(ordinal); !hasPrefix || err != nil || n < 0 || n > 99 || strconv.Itoa(n) != ordinal {
 			r.file.add(r.lineOf(at), at, model.Errorf(model.CodeInvalid, "is no instance of %s", c.Name).
 				WithHint("instances are named %s-0, %s-1 …", c.Name, c.Name))
 			continue
 		}
 		if t.NoFailover || t.Delay > 0 {
-			mayLead--
+			promotable--
 		}
-		if why := upstreamProblem(&c, name); why != "" {
-			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom", model.Errorf(model.CodeInvalid, "%s", why))
+		if reason := upstreamProblem(&c, name); reason != "" {
+			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom", model.Errorf(model.CodeInvalid, "%s", reason))
 		}
 	}
-	if mayLead <= 0 && c.Spec.Instances > 0 {
+	if promotable <= 0 && c.Spec.Instances > 0 {
 		r.invalid(r.at(path), "leaves nobody that may lead: noFailover and replayDelay are for standbys")
 	}
 }
@@ -96,7 +96,7 @@ func upstreamProblem(c *model.Cluster, name string) string {
 	for at := c.Spec.Tags[name].From; at != ""; at = c.Spec.Tags[at].From {
 		switch {
 		case !strings.HasPrefix(at, c.Name+"-"):
-			return fmt.Sprintf("%q is no instance of %s", shortened(at), c.Name)
+			return fmt.Sprintf("%q is no instance of %s", truncate(at), c.Name)
 		case seen[at]:
 			return "instances that follow each other in a circle follow nobody"
 		}
@@ -145,12 +145,12 @@ func (d *differ) tags(old, new map[string]model.Tags) {
 		}
 		return out
 	}
-	d.each("spec.pgctl.instances", split(old), split(new), func(key, _, _ string) (Effect, string) {
+	d.entries("spec.pgctl.instances", split(old), split(new), func(key, _, _ string) (Effect, string) {
 		switch _, field, _ := strings.Cut(key, "."); field {
 		case "noSync", "replicateFrom":
-			return EffectCommitRule, ""
+			return EffectSyncRule, ""
 		case "replayDelay":
-			return EffectCommitRule, "a standby that replays later neither leads nor acknowledges"
+			return EffectSyncRule, "a standby that replays later neither leads nor acknowledges"
 		}
 		return EffectNone, ""
 	})

@@ -58,7 +58,7 @@ func TestTags(t *testing.T) {
 
 // TestBadTags: what would be silently without effect, or leave nobody to lead.
 func TestBadTags(t *testing.T) {
-	for entry, complaint := range map[string]string{
+	for entry, want := range map[string]string{
 		"shop-x: {noSync: true}":           "is no instance of shop",
 		"other-1: {noSync: true}":          "is no instance of shop",
 		"shop-1: {nosync: true}":           "did you mean noSync",
@@ -75,7 +75,7 @@ func TestBadTags(t *testing.T) {
 			text = strings.TrimSuffix(tagged, "\n") + " " + entry + "\n"
 		}
 		_, err := Parse("shop.yaml", []byte(text), Options{})
-		if err == nil || !strings.Contains(err.Error(), complaint) {
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", entry, err)
 		}
 	}

@@ -16,30 +16,30 @@ var versions = []string{"15", "16", "17", "18"}
 // maxMetadata bounds labels and annotations together, in bytes: they live in the replicated state.
 const maxMetadata = 64 << 10
 
-func (r *reader) name(p *place) {
+func (r *reader) name(p *element) {
 	if s, ok := r.text(p); ok && r.matches(p, s, clusterNames) {
 		r.cluster.Name = s
 	}
 }
 
-func (r *reader) namespace(p *place) {
+func (r *reader) namespace(p *element) {
 	if s, ok := r.text(p); ok && r.matches(p, s, dnsLabels) {
 		r.cluster.Namespace = s
 	}
 }
 
-func (r *reader) team(p *place) {
+func (r *reader) team(p *element) {
 	if s, ok := r.scalar(p); ok && r.matches(p, s, plainNames) {
 		r.cluster.Team = s
 	}
 }
 
-func (r *reader) labels(p *place) { r.cluster.Labels = r.metadata(p) }
+func (r *reader) labels(p *element) { r.cluster.Labels = r.metadata(p) }
 
 // lastApplied is where kubectl keeps the whole manifest a second time.
 const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
 
-func (r *reader) annotations(p *place) {
+func (r *reader) annotations(p *element) {
 	m := r.metadata(p)
 	delete(m, lastApplied)
 	if len(m) > 0 {
@@ -48,7 +48,7 @@ func (r *reader) annotations(p *place) {
 }
 
 // metadata reads labels or annotations. Their values may have several lines.
-func (r *reader) metadata(p *place) map[string]string {
+func (r *reader) metadata(p *element) map[string]string {
 	size := 0
 	var m map[string]string
 	for _, c := range r.mapping(p) {
@@ -78,13 +78,13 @@ func put[V any](m *map[string]V, key string, value V) {
 	(*m)[key] = value
 }
 
-func (r *reader) instances(p *place) {
+func (r *reader) instances(p *element) {
 	if n, ok := r.integer(p, 0, 9); ok {
 		r.cluster.Spec.Instances = int(n)
 	}
 }
 
-func (r *reader) version(p *place) {
+func (r *reader) version(p *element) {
 	s, ok := r.scalar(p)
 	if !ok {
 		return
@@ -93,7 +93,7 @@ func (r *reader) version(p *place) {
 		r.cluster.Spec.Version = 15 + i
 		return
 	}
-	e := model.Errorf(model.CodeInvalid, "PostgreSQL %s is not supported", shortened(s)).
+	e := model.Errorf(model.CodeInvalid, "PostgreSQL %s is not supported", truncate(s)).
 		WithHint("write one of %s", strings.Join(versions, ", "))
 	if major, _, minor := strings.Cut(s, "."); minor && slices.Contains(versions, major) {
 		e = e.WithHint("write the major version only, %q; the minor one is what the host has", major)
@@ -101,7 +101,7 @@ func (r *reader) version(p *place) {
 	r.problem(p, e)
 }
 
-func (r *reader) parameters(p *place) {
+func (r *reader) parameters(p *element) {
 	for _, c := range r.mapping(p) {
 		if isNull(c.node) {
 			r.problem(c, model.Errorf(model.CodeInvalid, "has no value").WithHint(`write "" for an empty one, or remove it`))
@@ -120,7 +120,7 @@ var initdbOptions = []string{
 	"lc-numeric", "lc-time", "locale", "locale-provider", "text-search-config", "wal-segsize",
 }
 
-func (r *reader) initdb(p *place) {
+func (r *reader) initdb(p *element) {
 	for _, c := range r.mapping(p) {
 		s, ok := r.scalar(c)
 		switch {
@@ -137,37 +137,37 @@ func (r *reader) initdb(p *place) {
 		default:
 			e := model.Errorf(model.CodeRefused, "is not an option of initdb that a manifest may set").
 				WithHint("known: data-checksums, %s", strings.Join(initdbOptions, ", "))
-			if near := nearest(c.name, initdbOptions); near != "" {
-				e = e.WithHint("did you mean %s?", near)
+			if suggestion := nearest(c.name, initdbOptions); suggestion != "" {
+				e = e.WithHint("did you mean %s?", suggestion)
 			}
 			r.problem(c, e)
 		}
 	}
 }
 
-func (r *reader) maximumLag(p *place) {
+func (r *reader) maximumLag(p *element) {
 	if n, ok := r.integer(p, 0, 1<<50); ok {
 		r.cluster.Spec.Durability.MaximumLag = n
 	}
 }
 
-func (r *reader) volumeSize(p *place) {
+func (r *reader) volumeSize(p *element) {
 	s, ok := r.scalar(p)
 	if !ok {
 		return
 	}
-	if _, ok := volumeBytes(s); !ok {
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", shortened(s)).
+	if _, ok := parseSize(s); !ok {
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
 			WithHint("write it like 10Gi or 500M"))
 		return
 	}
 	r.cluster.Spec.VolumeSize = s
 }
 
-func (r *reader) storageClass(p *place) {
+func (r *reader) storageClass(p *element) {
 	s, ok := r.scalar(p)
 	if ok && !model.PoolPattern.MatchString(s) {
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is no name of a pool of disks", shortened(s)).WithHint("1 to 63 of a-z, 0-9, . and -"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is no name of a pool of disks", truncate(s)).WithHint("1 to 63 of a-z, 0-9, . and -"))
 		return
 	}
 	r.cluster.Spec.Pool = s
@@ -176,10 +176,10 @@ func (r *reader) storageClass(p *place) {
 // userFlags are what a role can be, each with its opposite by a NO in front.
 var userFlags = []string{"SUPERUSER", "INHERIT", "LOGIN", "CREATEROLE", "CREATEDB", "REPLICATION", "BYPASSRLS"}
 
-func (r *reader) users(p *place) {
+func (r *reader) users(p *element) {
 	for _, c := range r.mapping(p) {
 		if r.matches(c, c.name, roleNames) {
-			r.reserved(c, reservedRole(c.name))
+			r.rejectReserved(c, reservedRole(c.name))
 		}
 		var flags []string
 		if !isNull(c.node) {
@@ -190,7 +190,7 @@ func (r *reader) users(p *place) {
 }
 
 // flags reads the flags of one user; in upper case, sorted and each once, so that equal roles look equal.
-func (r *reader) flags(p *place) []string {
+func (r *reader) flags(p *element) []string {
 	all := slices.Clone(userFlags)
 	for _, f := range userFlags {
 		all = append(all, "NO"+f)
@@ -202,10 +202,10 @@ func (r *reader) flags(p *place) []string {
 		switch {
 		case !ok || slices.Contains(flags, flag):
 		case !slices.Contains(all, flag):
-			e := model.Errorf(model.CodeInvalid, "%q is not a flag of a role", shortened(s)).
+			e := model.Errorf(model.CodeInvalid, "%q is not a flag of a role", truncate(s)).
 				WithHint("known: %s, each also with NO in front", strings.Join(userFlags, ", "))
-			if near := nearest(s, all); near != "" {
-				e = e.WithHint("did you mean %s?", near)
+			if suggestion := nearest(s, all); suggestion != "" {
+				e = e.WithHint("did you mean %s?", suggestion)
 			}
 			r.problem(c, e)
 		case slices.Contains(flags, "NO"+flag) || slices.Contains(flags, strings.TrimPrefix(flag, "NO")):
@@ -218,10 +218,10 @@ func (r *reader) flags(p *place) []string {
 	return flags
 }
 
-func (r *reader) databases(p *place) {
+func (r *reader) databases(p *element) {
 	for _, c := range r.mapping(p) {
 		if r.matches(c, c.name, databaseNames) {
-			r.reserved(c, reservedDatabase(c.name))
+			r.rejectReserved(c, reservedDatabase(c.name))
 		}
 		owner, ok := r.text(c)
 		if ok && owner == "" {
@@ -232,13 +232,13 @@ func (r *reader) databases(p *place) {
 	}
 }
 
-func (r *reader) reserved(p *place, why string) {
-	if why != "" {
-		r.problem(p, model.Errorf(model.CodeRefused, "%q is reserved", shortened(p.name)).WithHint("%s", why))
+func (r *reader) rejectReserved(p *element, reason string) {
+	if reason != "" {
+		r.problem(p, model.Errorf(model.CodeRefused, "%q is reserved", truncate(p.name)).WithHint("%s", reason))
 	}
 }
 
-func (r *reader) allowedSources(p *place) {
+func (r *reader) allowedSources(p *element) {
 	for _, c := range r.list(p) {
 		s, ok := r.text(c)
 		if !ok {
@@ -246,7 +246,7 @@ func (r *reader) allowedSources(p *place) {
 		}
 		prefix, err := netip.ParsePrefix(s)
 		if err != nil {
-			e := model.Errorf(model.CodeInvalid, "%q is not a network", shortened(s)).
+			e := model.Errorf(model.CodeInvalid, "%q is not a network", truncate(s)).
 				WithHint("write it like 10.1.0.0/16 or fd00::/8")
 			if addr, err := netip.ParseAddr(s); err == nil && addr.Zone() == "" {
 				e = e.WithHint("write %s for this one address", netip.PrefixFrom(addr, addr.BitLen()))
@@ -265,7 +265,7 @@ func (r *reader) allowedSources(p *place) {
 }
 
 // env refuses what configures archives and copies of data; the rest is for a container we do not run.
-func (r *reader) env(p *place) {
+func (r *reader) env(p *element) {
 	for _, c := range r.list(p) {
 		at, name := c, ""
 		if c.node.Kind == yaml.MappingNode {
@@ -277,7 +277,7 @@ func (r *reader) env(p *place) {
 		}
 		for _, prefix := range []string{"WAL", "AWS_", "USE_WALG", "BACKUP_", "CLONE_", "STANDBY_"} {
 			if strings.HasPrefix(name, prefix) {
-				r.problem(at, model.Errorf(model.CodeRefused, "%s is not supported yet", shortened(name)).
+				r.problem(at, model.Errorf(model.CodeRefused, "%s is not supported yet", truncate(name)).
 					WithHint("archives and backups are not made from it; remove it to go on without"))
 				break
 			}
@@ -286,7 +286,7 @@ func (r *reader) env(p *place) {
 	r.warn(p, "has no effect: there is no Spilo here that would read it")
 }
 
-func (r *reader) dataCenters(p *place) {
+func (r *reader) dataCenters(p *element) {
 	for _, c := range r.list(p) {
 		if s, ok := r.text(c); ok && r.matches(c, s, plainNames) {
 			list := &r.cluster.Spec.Placement.DataCenters
@@ -295,7 +295,7 @@ func (r *reader) dataCenters(p *place) {
 	}
 }
 
-func (r *reader) hostLabels(p *place) {
+func (r *reader) hostLabels(p *element) {
 	for _, c := range r.mapping(p) {
 		if s, ok := r.scalar(c); ok && r.matches(c, c.name, labelNames) {
 			put(&r.cluster.Spec.Placement.HostLabels, c.name, s)
@@ -303,42 +303,42 @@ func (r *reader) hostLabels(p *place) {
 	}
 }
 
-func (r *reader) archiveDir(p *place) {
+func (r *reader) archiveDir(p *element) {
 	if s, ok := r.text(p); ok && r.matches(p, s, dirNames) {
 		r.cluster.Spec.Archive.Dir = s
 	}
 }
 
-func (r *reader) synchronousMode(p *place)   { set(&r.patroni.sync, p, r.boolean) }
-func (r *reader) synchronousStrict(p *place) { set(&r.patroni.strict, p, r.boolean) }
-func (r *reader) synchronousCount(p *place)  { set(&r.patroni.nodes, p, r.count) }
-func (r *reader) syncNodes(p *place)         { set(&r.own.nodes, p, r.count) }
-func (r *reader) strict(p *place)            { set(&r.own.strict, p, r.boolean) }
-func (r *reader) acrossDataCenters(p *place) { set(&r.own.across, p, r.boolean) }
-func (r *reader) readFencing(p *place)       { set(&r.own.fencing, p, r.boolean) }
-func (r *reader) mode(p *place)              { set(&r.own.mode, p, r.modeName) }
+func (r *reader) synchronousMode(p *element)   { set(&r.patroni.sync, p, r.boolean) }
+func (r *reader) synchronousStrict(p *element) { set(&r.patroni.strict, p, r.boolean) }
+func (r *reader) synchronousCount(p *element)  { set(&r.patroni.nodes, p, r.standbyCount) }
+func (r *reader) syncNodes(p *element)         { set(&r.pgctl.nodes, p, r.standbyCount) }
+func (r *reader) strict(p *element)            { set(&r.pgctl.strict, p, r.boolean) }
+func (r *reader) acrossDataCenters(p *element) { set(&r.pgctl.across, p, r.boolean) }
+func (r *reader) readFencing(p *element)       { set(&r.pgctl.fencing, p, r.boolean) }
+func (r *reader) mode(p *element)              { set(&r.pgctl.mode, p, r.modeName) }
 
-func set[V any](to **V, p *place, read func(*place) (V, bool)) {
+func set[V any](to **V, p *element, read func(*element) (V, bool)) {
 	if v, ok := read(p); ok {
 		*to = &v
 	}
 }
 
-func (r *reader) count(p *place) (int, bool) {
+func (r *reader) standbyCount(p *element) (int, bool) {
 	n, ok := r.integer(p, 1, 8)
 	return int(n), ok
 }
 
 var modes = map[string]model.Mode{string(model.Quorum): model.Quorum, string(model.Lease): model.Lease}
 
-func (r *reader) modeName(p *place) (model.Mode, bool) {
+func (r *reader) modeName(p *element) (model.Mode, bool) {
 	s, ok := r.text(p)
 	if !ok {
 		return "", false
 	}
 	mode, known := modes[s]
 	if !known {
-		r.invalid(p, "must be %s, not %q", strings.Join(slices.Sorted(maps.Keys(modes)), " or "), shortened(s))
+		r.invalid(p, "must be %s, not %q", strings.Join(slices.Sorted(maps.Keys(modes)), " or "), truncate(s))
 	}
 	return mode, known
 }
