@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Commits wait for as many as are there to stay, whoever is leaving, moving or declared not to be waited for.
+// Leaving, moving and asynchronous-only instances do not count toward the required acknowledgments.
 func TestRequiredAcks(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -15,19 +15,19 @@ func TestRequiredAcks(t *testing.T) {
 		want   int
 	}{
 		{"three", func(*model.Cluster, []model.Instance, *fakeState) {}, 1},
-		{"one of them is not waited for", func(c *model.Cluster, _ []model.Instance, _ *fakeState) {
+		{"one noSync standby", func(c *model.Cluster, _ []model.Instance, _ *fakeState) {
 			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
-		{"and that one leaves", func(c *model.Cluster, i []model.Instance, _ *fakeState) {
+		{"noSync standby is being removed", func(c *model.Cluster, i []model.Instance, _ *fakeState) {
 			c.Spec.Instances, i[2].Desired = 2, model.DesiredRemoved
 			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
-		{"or is about to", func(c *model.Cluster, _ []model.Instance, _ *fakeState) {
+		{"noSync standby is surplus", func(c *model.Cluster, _ []model.Instance, _ *fakeState) {
 			c.Spec.Instances = 2
 			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
-		{"nobody else is to be there", func(c *model.Cluster, _ []model.Instance, _ *fakeState) { c.Spec.Instances = 1 }, 0},
-		{"a strict one of four moves, and one has a delay", func(c *model.Cluster, _ []model.Instance, p *fakeState) {
+		{"scaled down to one", func(c *model.Cluster, _ []model.Instance, _ *fakeState) { c.Spec.Instances = 1 }, 0},
+		{"strict, one of four moving, one delayed", func(c *model.Cluster, _ []model.Instance, p *fakeState) {
 			c.Spec.Instances, c.Spec.Durability.Strict, p.hosts[1].Drained = 4, true, true
 			c.Spec.Tags = map[string]model.Tags{"shop-3": {Delay: time.Hour}}
 			for at, name := range []string{"shop-3", "shop-4"} {
@@ -46,7 +46,7 @@ func TestRequiredAcks(t *testing.T) {
 		}
 		c.change(&p.cluster, p.instances, p)
 		if got := requiredAcks(p, p.cluster, p.instances, p.leadership); got != c.want {
-			t.Errorf("%s: %d instead of %d", c.name, got, c.want)
+			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
 	}
 }

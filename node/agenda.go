@@ -11,34 +11,35 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// sweepInterval is how often every cluster is looked at, whether or not anything is known to have changed; in
-// large installations less often, since one round looks at sweepBudget of them at most.
+// Every cluster is evaluated once per sweepInterval even if no change is known. A round sweeps at most
+// sweepBudget clusters, so a full sweep takes longer in large installations.
 const (
 	sweepInterval = time.Second
 	sweepBudget   = 50
 )
 
-// roundBudget bounds how many clusters one round looks at without news of them. When thousands wait for
-// something at the same time (a data center is gone) they come in turn, and the others are not held up.
+// roundBudget is the number of active clusters that one round takes from the backlog. When thousands are
+// waiting at once, as after the loss of a data center, they take turns and do not delay clusters with new
+// reports.
 const roundBudget = 300
 
-// workQueue says which clusters a round of the controller looks at. Those in which something is going on
-// come every time, the many others in turn: an installation of thousands at rest costs little.
+// workQueue selects the clusters that a controller round evaluates. Active clusters are evaluated in every
+// round and idle ones in rotation, which keeps thousands of idle clusters cheap.
 type workQueue struct {
-	names     []string          // all clusters
-	revisions map[string]uint64 // of their declarations, as last seen
-	listedAt  time.Duration     // on the node's clock: when order was made
-	cursor    int
-	active    map[string]bool // the last look found something to do or to wait for
+	names     []string          // all clusters, sorted
+	revisions map[string]uint64 // last seen spec revision, by cluster
+	listedAt  time.Duration     // node clock time at which names was built
+	cursor    int               // position of the sweep in names
+	active    map[string]bool   // clusters whose last evaluation found work to do or to wait for
 
-	backlog []string // what waits for its turn in this lap
+	backlog []string // active clusters not yet evaluated in the current pass
 }
 
 func newWorkQueue() workQueue {
 	return workQueue{revisions: map[string]uint64{}, active: map[string]bool{}}
 }
 
-// round looks at the clusters that are due.
+// round evaluates the clusters that are due.
 func (c *controller) round(ctx context.Context) {
 	state := c.node.Store.State()
 	c.refreshClusters(state)
@@ -50,31 +51,32 @@ func (c *controller) round(ctx context.Context) {
 	}
 }
 
-// dueClusters are the clusters that this round looks at.
+// dueClusters returns the clusters to evaluate in this round and advances the queue.
 func (c *controller) dueClusters(state State) map[string]bool {
-	a, due := &c.queue, map[string]bool{}
+	q, due := &c.queue, map[string]bool{}
 	for instance := range c.node.Observer.takeChanged() {
 		due[instance[:max(strings.LastIndexByte(instance, '-'), 0)]] = true
 	}
-	if len(a.backlog) == 0 { // they have all had their turn, which takes one round but in a disaster
-		a.backlog = c.activeClusters(state)
+	if len(q.backlog) == 0 { // a pass takes a single round except in a mass failure
+		q.backlog = c.activeClusters(state)
 	}
-	batch := min(len(a.backlog), roundBudget)
-	for _, name := range a.backlog[:batch] {
+	batch := min(len(q.backlog), roundBudget)
+	for _, name := range q.backlog[:batch] {
 		due[name] = true
 	}
-	a.backlog = a.backlog[batch:]
+	q.backlog = q.backlog[batch:]
 	for _, name := range c.node.clustersWithRequests() {
 		due[name] = true
 	}
-	for range min(len(a.names), len(a.names)/int(sweepInterval/ha.Tick)+1, sweepBudget) {
-		a.cursor = (a.cursor + 1) % len(a.names)
-		due[a.names[a.cursor]] = true
+	for range min(len(q.names), len(q.names)/int(sweepInterval/ha.Tick)+1, sweepBudget) {
+		q.cursor = (q.cursor + 1) % len(q.names)
+		due[q.names[q.cursor]] = true
 	}
 	return due
 }
 
-// activeClusters are the clusters in which something is going on, or that have an instance on a silent host.
+// activeClusters returns the clusters that have work in progress or an instance on a host with an overdue
+// heartbeat.
 func (c *controller) activeClusters(state State) []string {
 	names := slices.Collect(maps.Keys(c.queue.active))
 	for host, age := range c.node.Observer.Hosts() {
@@ -89,32 +91,32 @@ func (c *controller) activeClusters(state State) []string {
 	return slices.Compact(names)
 }
 
-// refreshClusters makes the list of all clusters anew when one may have been declared, changed or purged.
+// refreshClusters rebuilds the list of clusters if one may have been created, changed or purged.
 func (c *controller) refreshClusters(state State) {
-	a := &c.queue
-	if now := c.node.Clock(); !c.node.stateChanged.Swap(false) && a.names != nil && now-a.listedAt < sweepInterval {
+	q := &c.queue
+	if now := c.node.Clock(); !c.node.stateChanged.Swap(false) && q.names != nil && now-q.listedAt < sweepInterval {
 		return
 	}
-	a.listedAt, a.names = c.node.Clock(), a.names[:0]
+	q.listedAt, q.names = c.node.Clock(), q.names[:0]
 	for cluster := range state.Clusters() {
-		a.names = append(a.names, cluster.Name)
-		if a.revisions[cluster.Name] != cluster.Revision {
-			a.revisions[cluster.Name], a.active[cluster.Name] = cluster.Revision, true
+		q.names = append(q.names, cluster.Name)
+		if q.revisions[cluster.Name] != cluster.Revision {
+			q.revisions[cluster.Name], q.active[cluster.Name] = cluster.Revision, true
 		}
 	}
-	if len(a.names) == len(a.revisions) {
+	if len(q.names) == len(q.revisions) {
 		return
 	}
-	for name := range a.revisions {
-		if _, exists := slices.BinarySearch(a.names, name); !exists {
-			delete(a.revisions, name)
-			delete(a.active, name)
+	for name := range q.revisions {
+		if _, exists := slices.BinarySearch(q.names, name); !exists {
+			delete(q.revisions, name)
+			delete(q.active, name)
 			delete(c.trackers, name)
 		}
 	}
 }
 
-// isIdle says whether there is nothing that the next round should look at again.
+// isIdle reports whether the cluster can be left to the periodic sweep.
 func isIdle(v ha.View, d ha.Decision) bool {
 	return v.Leadership.Phase == model.Steady && v.Leadership.NextRule == nil && v.Leadership.Serving && d.Waiting == "" &&
 		v.Request == nil

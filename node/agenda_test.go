@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// largeState is a state with many clusters, each with one instance.
+// largeState is a State with many single-instance clusters.
 type largeState struct {
 	State
 	clusters []model.Cluster
@@ -38,8 +38,8 @@ func (f *largeState) InstancesOf(host string) iter.Seq[model.Instance] {
 	}
 }
 
-// Of a thousand clusters at rest each is looked at once a second; those with something going on, with
-// news, changed ones and those of a silent host come at once.
+// Idle clusters are swept in rotation. Clusters with a new spec, a changed report or a silent host are due at
+// once.
 func TestWorkQueueSelectsDueClusters(t *testing.T) {
 	f := &largeState{}
 	for i := range 1000 {
@@ -59,43 +59,43 @@ func TestWorkQueueSelectsDueClusters(t *testing.T) {
 		maps.Copy(seen, round())
 	}
 	if len(seen) != 1000 {
-		t.Fatalf("a new controller looks at %d of 1000 in its first rounds", len(seen))
+		t.Fatalf("a new controller evaluated %d of 1000 clusters in its first rounds", len(seen))
 	}
-	clear(c.queue.active) // nothing was found in any of them
+	clear(c.queue.active) // all clusters are idle
 	clear(seen)
 	for range 20 {
 		due := round()
 		if len(due) > sweepBudget {
-			t.Fatalf("%d clusters in one round, all at rest", len(due))
+			t.Fatalf("one round evaluated %d idle clusters", len(due))
 		}
 		maps.Copy(seen, due)
 	}
 	if len(seen) != 1000 {
-		t.Errorf("within two seconds %d of 1000 were looked at", len(seen))
+		t.Errorf("evaluated %d of 1000 clusters in two seconds", len(seen))
 	}
 	f.clusters[7].Revision = 2
 	n.stateChanged.Store(true)
 	if !round()["c0007"] {
-		t.Error("a changed declaration waits for its turn")
+		t.Error("cluster with a changed spec is not due")
 	}
 	n.Observer.record("h", 1, []ha.Report{{Instance: "c0500-0", Incarnation: "aaaaaaaa"}})
 	if !round()["c0500"] {
-		t.Error("news wait for their turn")
+		t.Error("cluster with a changed report is not due")
 	}
 	for range 10 {
 		round()
 	}
 	if due := round(); !due["c0001"] || !due["c0901"] {
-		t.Error("the clusters of a silent host wait for their turn")
+		t.Error("clusters on a silent host are not due")
 	}
 	f.clusters = f.clusters[:500]
 	n.stateChanged.Store(true)
 	if round(); len(c.queue.revisions) != 500 {
-		t.Errorf("%d clusters are remembered of 500", len(c.queue.revisions))
+		t.Errorf("tracking %d clusters, want 500", len(c.queue.revisions))
 	}
 }
 
-// TestWorkQueueRotatesBacklog: a data center is gone, and more clusters wait than a round may look at.
+// More clusters are active than fit into one round, as after the loss of a data center.
 func TestWorkQueueRotatesBacklog(t *testing.T) {
 	n := New(Config{Host: "one", Clock: func() time.Duration { return time.Hour }, Log: slog.New(slog.DiscardHandler)})
 	c := newController(n)
@@ -106,12 +106,12 @@ func TestWorkQueueRotatesBacklog(t *testing.T) {
 	for _, want := range []int{roundBudget, roundBudget, 1, roundBudget} {
 		due := c.dueClusters(&largeState{})
 		if len(due) != want {
-			t.Fatalf("a round looks at %d, not %d", len(due), want)
+			t.Fatalf("round has %d clusters, want %d", len(due), want)
 		}
 		maps.Copy(seen, due)
 	}
 	if len(seen) != len(c.queue.active) {
-		t.Errorf("one lap looked at %d of %d", len(seen), len(c.queue.active))
+		t.Errorf("one pass covered %d of %d clusters", len(seen), len(c.queue.active))
 	}
 	clear(c.queue.active)
 	for range 3 {
@@ -120,7 +120,7 @@ func TestWorkQueueRotatesBacklog(t *testing.T) {
 	c.queue.active["a"], c.queue.active["b"] = true, true
 	for range 2 {
 		if due := c.dueClusters(&largeState{}); len(due) != 2 {
-			t.Errorf("of two that wait %d come", len(due))
+			t.Errorf("%d clusters are due, want 2", len(due))
 		}
 	}
 }

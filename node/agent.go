@@ -14,15 +14,16 @@ import (
 
 const (
 	observeTimeout    = time.Second
-	stepRetryDelay    = time.Second     // a failed step is tried again
-	reconcileInterval = 2 * time.Second // between two rounds of upkeep while nothing changes
-	exitWatchInterval = time.Second     // the end of the next postmaster
-	// reconcileDelayAfterOpen is what the upkeep of a leader that has just opened leaves to its clients: it begins with a checkpoint,
-	// and their first commits would wait for the same disk.
+	stepRetryDelay    = time.Second     // before a failed step is retried
+	reconcileInterval = 2 * time.Second // between reconciliations while nothing changes
+	exitWatchInterval = time.Second     // between attempts to watch a postmaster
+	// reconcileDelayAfterOpen postpones the first reconciliation of a newly opened primary. It starts with a
+	// checkpoint, which would compete for the disk with the first commits of reconnecting clients.
 	reconcileDelayAfterOpen = 250 * time.Millisecond
 )
 
-// agent looks after one life of one instance of this host.
+// agent runs the observe, act and report loop for one incarnation of a local instance. All its timestamps are
+// readings of Config.Clock.
 type agent struct {
 	node        *Node
 	self        model.Instance
@@ -31,43 +32,43 @@ type agent struct {
 	wake        chan struct{}
 	stop        context.CancelFunc
 	done        chan struct{}
-	ctx         context.Context // of everything the agent does; ends with it
+	ctx         context.Context // canceled when the agent stops
 	background  sync.WaitGroup
 	liveness    liveness
-	reconciling chan struct{} // holds a token while the upkeep runs
+	reconciling chan struct{} // semaphore, held while Reconcile runs
 
-	// of the loop alone
+	// Owned by the loop goroutine.
 	op              *operation
-	failedAt        time.Duration // on the node's clock: when a step failed last
-	lastError       string        // what it said
+	failedAt        time.Duration // time of the last step failure; 0 after a success
+	lastError       string        // message of that failure
 	failures        failureStreak
-	lossReported    bool          // that its life is lost
-	reconciled      reconcileKey  // what the last upkeep was about
-	reconciledAt    time.Duration // on the node's clock
-	reinitCause     error         // after it only a fresh copy helps
+	lossReported    bool         // the loss of the incarnation was recorded as an event
+	reconciled      reconcileKey // inputs of the last reconciliation
+	reconciledAt    time.Duration
+	reinitCause     error // non-nil once the instance must be reinitialized
 	replies         ha.Answers
-	replyAge        time.Duration // since its members last answered, at most
+	replyAge        time.Duration // upper bound on the time since enough standbys replied
 	source          ha.Sourcing
 	cascade         ha.Cascade
-	cascadeBypassed bool // it follows the leader, since whom it is to follow does not
-	inconsistent    bool // it was rewound and is not consistent yet: the leader may let go of what it needs
+	cascadeBypassed bool // following the primary because the replicateFrom upstream is unusable
+	inconsistent    bool // rewound but not yet consistent; the primary may remove required WAL
 	fetch           sourceFetch
 
-	mu          sync.Mutex // guards what others read
+	mu          sync.Mutex // guards the fields below
 	report      ha.Report
 	observed    Observed
-	announcedAt time.Duration // when the report was last sent as news
-	healthyAt   time.Duration // on the node's clock: when the server last proved its health
-	ackedAt     time.Duration // on the node's clock: when its members had last answered so that commits could return
-	progressAt  time.Duration // on the node's clock: when progress of its was seen last
-	diskFull    bool          // its disk had no room at the last proof
-	frozen      bool          // its postmaster was stopped by a signal then
+	announcedAt time.Duration // when the report last triggered an immediate heartbeat
+	healthyAt   time.Duration // last successful health check
+	ackedAt     time.Duration // when enough standbys last replied for commits to complete
+	progressAt  time.Duration // when the instance last made progress
+	diskFull    bool          // the last health check returned ErrDiskFull
+	frozen      bool          // the last health check returned ErrFrozen
 	probe       *ha.Probe
 	probedAt    time.Duration
 	failsafe    failsafeState
 }
 
-// manageAgents keeps one agent for each life that is assigned to this host.
+// manageAgents runs one agent for each incarnation assigned to this host.
 func (n *Node) manageAgents(ctx context.Context) {
 	defer n.stopAgents()
 	n.awaitStore(ctx)
@@ -82,7 +83,7 @@ func (n *Node) manageAgents(ctx context.Context) {
 			n.ensureAgent(ctx, i, state)
 		}
 		waitCtx, cancel := context.WithTimeout(ctx, time.Second)
-		if n.Store.Wait(waitCtx, "", state.Index()) == nil { // a time-out only means another look
+		if n.Store.Wait(waitCtx, "", state.Index()) == nil { // after a timeout, just poll again
 			n.stateChanged.Store(true)
 			notify(n.wakeController)
 		}
@@ -90,8 +91,8 @@ func (n *Node) manageAgents(ctx context.Context) {
 	}
 }
 
-// awaitStore waits until the local copy of the state has everything that was committed before this
-// daemon started: on an older one a former leader would be started as the leader that it was.
+// awaitStore waits until the local state includes everything committed before this daemon started. Acting on
+// older state could start a deposed primary as a primary.
 func (n *Node) awaitStore(ctx context.Context) {
 	for ctx.Err() == nil {
 		timeoutCtx, cancel := context.WithTimeout(ctx, time.Second)
@@ -100,12 +101,12 @@ func (n *Node) awaitStore(ctx context.Context) {
 		if err == nil {
 			return
 		}
-		n.Log.Debug("waits for the store", "error", err)
+		n.Log.Debug("waiting for the store to catch up", "error", err)
 		sleep(ctx, 50*time.Millisecond, nil)
 	}
 }
 
-// stopUnassignedAgents ends agents whose instance, or whose life of it, is no longer assigned here.
+// stopUnassignedAgents stops the agents whose incarnation is not in wanted and waits for them to exit.
 func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance) {
 	n.mu.Lock()
 	var removed []*agent
@@ -122,8 +123,8 @@ func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance) {
 	}
 }
 
-// ensureAgent is called by one goroutine only. A former life may have to be stopped first, which takes its
-// time; the host's heartbeats go on meanwhile.
+// ensureAgent starts an agent for i unless one is running. It must not be called concurrently. Opening the
+// instance may have to stop a previous incarnation, so mu is released meanwhile to keep heartbeats going.
 func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 	n.mu.Lock()
 	exists := n.agents[i.Name] != nil
@@ -132,10 +133,10 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 	if exists || !hasSpec {
 		return
 	}
-	log := n.Log.With("instance", i.Name, "life", i.Incarnation)
+	log := n.Log.With("instance", i.Name, "incarnation", i.Incarnation)
 	manager, err := n.NewServer(i, cluster)
 	if err != nil {
-		log.Error("cannot look after the instance", "error", err)
+		log.Error("failed to open instance", "error", err)
 		return
 	}
 	running, stop := context.WithCancel(ctx)
@@ -153,7 +154,7 @@ func (n *Node) stopAgents() {
 	n.stopUnassignedAgents(nil)
 }
 
-// run is the agent's loop; what it starts ends before it does.
+// run is the agent's main loop. It returns after all goroutines it started have exited.
 func (a *agent) run(ctx context.Context) {
 	defer close(a.done)
 	var wg sync.WaitGroup
@@ -176,11 +177,11 @@ func (a *agent) run(ctx context.Context) {
 	wg.Wait()
 	a.background.Wait()
 	if err := a.manager.Close(); err != nil {
-		a.log.Warn("closing the agent's sessions", "error", err)
+		a.log.Warn("failed to close PostgreSQL connections", "error", err)
 	}
 }
 
-// watchStore wakes the loop when something about the cluster changed.
+// watchStore wakes the loop when the cluster changes in the store.
 func (a *agent) watchStore(ctx context.Context) {
 	index := a.node.Store.State().Index()
 	for ctx.Err() == nil {
@@ -191,7 +192,7 @@ func (a *agent) watchStore(ctx context.Context) {
 	}
 }
 
-// watchPostmaster wakes the loop at the end of a postmaster, whoever ended it.
+// watchPostmaster wakes the loop when the postmaster exits for any reason.
 func (a *agent) watchPostmaster(ctx context.Context) {
 	for ctx.Err() == nil {
 		if a.manager.AwaitEnd(ctx) {
@@ -201,7 +202,8 @@ func (a *agent) watchPostmaster(ctx context.Context) {
 	}
 }
 
-// iterate is one round: observe, decide, act, report. It says when to look again.
+// iterate observes the instance, publishes its report and starts the next step. It returns the delay until
+// the next iteration.
 func (a *agent) iterate(ctx context.Context) time.Duration {
 	state := a.node.Store.State()
 	leadership, hasLeadership := state.Leadership(a.self.Cluster)
@@ -211,19 +213,19 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	}
 	a.cancelOutdated(leadership)
 	observeCtx, cancel := context.WithTimeout(ctx, observeTimeout)
-	seen := a.manager.Observe(observeCtx)
+	observed := a.manager.Observe(observeCtx)
 	cancel()
 	a.mu.Lock()
-	seen.DiskFull, seen.Frozen = a.diskFull, a.frozen
+	observed.DiskFull, observed.Frozen = a.diskFull, a.frozen
 	a.mu.Unlock()
-	view, hosts := a.view(state, leadership, seen)
+	view, hosts := a.view(state, leadership, observed)
 	a.collectOperation(&view)
-	if seen.State == ha.Running && a.failures.action == ha.Start {
+	if observed.State == ha.Running && a.failures.action == ha.Start {
 		a.lastError = ""
 		a.recordSuccess(ha.Start)
 	}
 	steps := ha.Act(view)
-	a.publish(view, seen)
+	a.publish(view, observed)
 	task := Task{
 		View: view, Cluster: cluster, Hosts: hosts, Until: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
 		Tell: func() { notify(a.wake) },
@@ -237,7 +239,9 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	if a.failedAt != 0 && a.node.Clock()-a.failedAt < stepRetryDelay {
 		return slowPoll
 	}
-	if len(steps) > 1 && steps[0].Do == ha.MakeSlots { // also while a rule is being confirmed: a member may need its slot for that
+	// Slots are reconciled even while a sync rule is being confirmed: a standby may need its slot to
+	// acknowledge.
+	if len(steps) > 1 && steps[0].Do == ha.MakeSlots {
 		task.Step = steps[0]
 		a.liveness.checkIn(0)
 		if err := a.manager.Do(ctx, task); err != nil {
@@ -255,10 +259,10 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	return a.pollInterval(view)
 }
 
-// view gathers what Act decides on.
-func (a *agent) view(state State, l model.Leadership, seen Observed) (ha.InstanceView, map[string]model.Host) {
+// view builds the input of ha.Act. It also returns the hosts of the cluster's instances, by name.
+func (a *agent) view(state State, l model.Leadership, observed Observed) (ha.InstanceView, map[string]model.Host) {
 	v := ha.InstanceView{
-		Self: a.self, Leadership: l, Local: seen.Local, Server: seen.Server,
+		Self: a.self, Leadership: l, Local: observed.Local, Server: observed.Server,
 		StoreAge: a.node.storeAge(), Lease: a.node.leaseRemaining(a.self.Cluster, l.Epoch),
 		Held: a.node.heldLease(a.self.Cluster, l),
 	}
@@ -266,7 +270,7 @@ func (a *agent) view(state State, l model.Leadership, seen Observed) (ha.Instanc
 	for i := range state.Instances(a.self.Cluster) {
 		v.Members = append(v.Members, i)
 		if i.Incarnation == a.self.Incarnation {
-			v.Self = i // else this agent is about to be retired, and what it sees is not the new life's
+			v.Self = i // an agent that is about to be stopped must not report as the incarnation replacing it
 		}
 		if host, ok := state.Host(i.Host); ok {
 			hosts[i.Host] = host
@@ -275,28 +279,28 @@ func (a *agent) view(state State, l model.Leadership, seen Observed) (ha.Instanc
 	if a.op != nil && !a.op.task.Yields() {
 		v.Server.Busy = string(a.op.task.Do)
 	}
-	v.Unacked, a.replyAge = a.replies.Missing(&v, seen.Senders, a.node.Clock())
-	a.inconsistent = seen.Ends > 0
+	v.Unacked, a.replyAge = a.replies.Missing(&v, observed.Senders, a.node.Clock())
+	a.inconsistent = observed.Ends > 0
 	a.fetchSource(&v, hosts)
 	cluster, _ := state.Cluster(a.self.Cluster)
 	a.applyTags(&v, cluster.Spec.Tags, hosts, a.node.Clock())
 	return v, hosts
 }
 
-// startOperation starts a step beside the loop.
+// startOperation runs a step in the background.
 func (a *agent) startOperation(ctx context.Context, task Task) {
 	running, cancel := context.WithCancel(ctx)
 	op := &operation{task: task, cancel: cancel, done: make(chan error, 1), startedAt: a.node.Clock()}
 	a.op = op
 	a.rejectEpochsBefore(task.View.Leadership.Epoch)
-	a.log.Info("step", "do", task.Do, "why", task.Why, "epoch", task.View.Leadership.Epoch)
+	a.log.Info("step started", "action", task.Do, "reason", task.Why, "epoch", task.View.Leadership.Epoch)
 	go func() {
 		op.done <- a.manager.Do(running, task)
 		notify(a.wake)
 	}()
 }
 
-// collectOperation takes the result of a finished operation.
+// collectOperation handles the result of the current operation if it has finished.
 func (a *agent) collectOperation(v *ha.InstanceView) {
 	if a.op == nil {
 		return
@@ -305,16 +309,16 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 	case err := <-a.op.done:
 		a.op.cancel()
 		task := a.op.task
-		a.log.Info("step ended", "do", task.Do, "took", a.node.Clock()-a.op.startedAt)
+		a.log.Info("step finished", "action", task.Do, "duration", a.node.Clock()-a.op.startedAt)
 		a.op = nil
-		v.Server.Busy = "looking again" // this view was observed before the step ended
+		v.Server.Busy = "looking again" // v predates the end of the step, so it must not be acted on
 		notify(a.wake)
 		if err != nil {
 			a.handleStepError(task, err)
 			return
 		}
 		a.failedAt = 0
-		if task.Do != ha.Start { // that counts when its server was seen to run
+		if task.Do != ha.Start { // a start succeeds only once PostgreSQL is observed running
 			a.lastError = ""
 			a.recordSuccess(task.Do)
 		}
@@ -327,11 +331,11 @@ func (a *agent) handleStepError(task Task, err error) {
 	if _, ok := errors.AsType[CopyNeeded](err); ok {
 		a.reinitCause = err
 	}
-	a.log.Warn("step failed", "do", task.Do, "error", err)
+	a.log.Warn("step failed", "action", task.Do, "error", err)
 	a.recordFailure(task.Do, err)
 }
 
-// reconcileKey is what the upkeep depends on; when it changes it does not wait for its turn.
+// reconcileKey holds the inputs whose change triggers a reconciliation ahead of reconcileInterval.
 type reconcileKey struct {
 	revision uint64
 	epoch    model.Epoch
@@ -342,19 +346,22 @@ func reconcileKeyOf(task Task) reconcileKey {
 	return reconcileKey{task.Cluster.Revision, task.View.Leadership.Epoch, task.View.Server.Open}
 }
 
-// maybeReconcile does the upkeep that is not about leadership beside the loop, one at a time, while there is
-// nothing else to do. It does not wait for a rule that is being confirmed for long: members whom that takes may have to
-// be rewound, and they wait for the leader's checkpoint.
+// maybeReconcile starts Reconcile in the background if it is due and neither a step nor another Reconcile is
+// running. It does not wait for a slow sync rule confirmation: the standbys needed for it may have to be
+// rewound, which requires the checkpoint that Reconcile performs on the primary.
 func (a *agent) maybeReconcile(task Task) {
 	now, key := a.node.Clock(), reconcileKeyOf(task)
-	if task.View.Leadership.Phase != model.Steady && key != a.reconciled { // an election needs the processors, and mostly ends sooner
+	if task.View.Leadership.Phase != model.Steady && key != a.reconciled {
+		// Wait one interval. An election needs the CPU and usually finishes sooner.
 		a.reconciled, a.reconciledAt = key, now
 	}
 	if key.open && key != a.reconciled && task.View.Server.Promoted != nil && key.revision == a.reconciled.revision {
 		a.reconciled, a.reconciledAt = key, now-reconcileInterval+reconcileDelayAfterOpen
 	}
-	if a.op != nil && (!a.op.task.Yields() || now-a.op.startedAt < reconcileInterval) || task.View.Server.State != ha.Running || a.failedAt != 0 && now-a.failedAt < stepRetryDelay ||
-		key == a.reconciled && now-a.reconciledAt < reconcileInterval {
+	busy := a.op != nil && (!a.op.task.Yields() || now-a.op.startedAt < reconcileInterval)
+	backingOff := a.failedAt != 0 && now-a.failedAt < stepRetryDelay
+	upToDate := key == a.reconciled && now-a.reconciledAt < reconcileInterval
+	if busy || backingOff || upToDate || task.View.Server.State != ha.Running {
 		return
 	}
 	select {
@@ -368,7 +375,7 @@ func (a *agent) maybeReconcile(task Task) {
 		timeoutCtx, cancel := context.WithTimeout(a.ctx, time.Minute)
 		defer cancel()
 		if err := a.manager.Tend(timeoutCtx, task); err != nil && a.ctx.Err() == nil {
-			a.log.Warn("upkeep failed", "error", err)
+			a.log.Warn("failed to reconcile instance", "error", err)
 		}
 	})
 }

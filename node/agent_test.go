@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// fakeManager is a local server that does what it is told; a rule is never confirmed.
+// fakeManager records the steps it is given. Confirm blocks until it is canceled.
 type fakeManager struct {
 	mu          sync.Mutex
 	observation Observed
@@ -65,7 +65,7 @@ func (p hostState) InstancesOf(host string) iter.Seq[model.Instance] {
 	return slices.Values(p.instances[:1])
 }
 
-// hostState is a picture in which this host carries the first instance.
+// hostState is a fakeState that assigns the first instance to every host asked for.
 type hostState struct{ fakeState }
 
 type hostStore struct{ *fakeStore }
@@ -77,9 +77,9 @@ func (g hostStore) Wait(ctx context.Context, _ string, _ uint64) error {
 
 func (g hostStore) State() State { return hostState{g.fakeStore.State().(fakeState)} }
 
-// TestSlotsAndReconcileRunDuringConfirm: a strict leader waits for whom it has lost. A member that is copied anew
-// under a new life needs its slot there before it can acknowledge, and one that has to be rewound the checkpoint that
-// the upkeep makes. But that is not in the way of a confirmation that comes at once.
+// A strict primary can wait indefinitely for its sync rule to be confirmed. Meanwhile a reinitialized standby
+// needs its slot, and a diverged one needs the checkpoint from Reconcile. Reconcile must not delay a quick
+// confirmation.
 func TestSlotsAndReconcileRunDuringConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := newFixture(t)
@@ -97,23 +97,23 @@ func TestSlotsAndReconcileRunDuringConfirm(t *testing.T) {
 		n.ensureAgent(ctx, in.store.state.instances[0], n.Store.State())
 		time.Sleep(reconcileInterval / 2)
 		if manager.count(ha.Confirm) == 0 || manager.count(ha.MakeSlots) != 0 || manager.reconciles != 0 {
-			t.Fatalf("did %v, tended %d times", manager.actions, manager.reconciles)
+			t.Fatalf("actions %v, %d reconciliations", manager.actions, manager.reconciles)
 		}
 		in.store.mu.Lock()
 		in.store.state.instances[2].Incarnation = "dddddddd"
 		in.store.mu.Unlock()
 		time.Sleep(2 * reconcileInterval)
 		if manager.count(ha.MakeSlots) != 1 || manager.count(ha.Confirm) != 1 {
-			t.Fatalf("the new life has no slot: did %v", manager.actions)
+			t.Fatalf("no slot for the new incarnation; actions: %v", manager.actions)
 		}
 		if manager.reconciles == 0 {
-			t.Fatal("nobody makes a checkpoint")
+			t.Fatal("Reconcile did not run")
 		}
 	})
 }
 
-// TestAgentReportsOnlyItsOwnIncarnation: its agent goes on until it is retired, and "the data is lost" said in the name of
-// the next life had that replaced as well.
+// An agent briefly outlives its incarnation. If it reported data loss under the new incarnation, that one
+// would be replaced too.
 func TestAgentReportsOnlyItsOwnIncarnation(t *testing.T) {
 	in := newFixture(t)
 	a := &agent{node: in.node, self: in.store.state.instances[1], ctx: t.Context()}
@@ -125,8 +125,7 @@ func TestAgentReportsOnlyItsOwnIncarnation(t *testing.T) {
 	}
 }
 
-// TestOpeningInstanceDoesNotBlockHeartbeats: that takes seconds, and its silence would be its other
-// instances'.
+// Stopping a previous incarnation takes seconds, during which the host's other instances must keep reporting.
 func TestOpeningInstanceDoesNotBlockHeartbeats(t *testing.T) {
 	in := newFixture(t)
 	n := in.node
@@ -134,21 +133,21 @@ func TestOpeningInstanceDoesNotBlockHeartbeats(t *testing.T) {
 	n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) {
 		close(opening)
 		<-opened
-		return nil, model.Errorf(model.CodeUnavailable, "it does not stop")
+		return nil, model.Errorf(model.CodeUnavailable, "previous incarnation did not stop")
 	}
 	var working sync.WaitGroup
 	working.Go(func() { n.ensureAgent(t.Context(), in.store.state.instances[0], in.store.State()) })
 	<-opening
 	if !n.mu.TryLock() {
-		t.Fatal("a heartbeat would wait")
+		t.Fatal("mu is held, which blocks heartbeats")
 	}
 	n.mu.Unlock()
 	close(opened)
 	working.Wait()
 }
 
-// TestGrantIsSentOnce: the beats of a daemon that is started anew are counted from one again, so an old
-// grant would fit one of them by number.
+// A restarted daemon numbers its heartbeats from one again, so a repeated grant could match the wrong
+// heartbeat.
 func TestGrantIsSentOnce(t *testing.T) {
 	o, p := startedObserver(), leaseState()
 	o.record("one", 7, []ha.Report{primaryReport()})
@@ -157,22 +156,22 @@ func TestGrantIsSentOnce(t *testing.T) {
 		t.Fatalf("answered %+v", a)
 	}
 	if a := o.takeReply("one"); a != nil {
-		t.Fatalf("said again: %+v", a)
+		t.Fatalf("grant was sent twice: %+v", a)
 	}
 }
 
-// TestSystemIDMismatchLosesIncarnation: the life was to found the cluster, and another one did.
+// The instance ran initdb, but another instance ended up bootstrapping the cluster.
 func TestSystemIDMismatchLosesIncarnation(t *testing.T) {
 	seen := Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"}}
 	if reason := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}, seen, ""); reason == "" {
-		t.Error("it would be followed")
+		t.Error("data with a different system identifier was accepted")
 	}
 	if reason := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "1"}}, seen, ""); reason != "" {
 		t.Error(reason)
 	}
 }
 
-// unreachableStore is a store of which nothing was ever heard.
+// unreachableStore has never had contact with a server.
 type unreachableStore struct{ *fakeStore }
 
 func (unreachableStore) Age() time.Duration { return math.MaxInt64 }
@@ -181,10 +180,10 @@ type discardSender struct{}
 
 func (discardSender) Send([][]byte, []netip.AddrPort) (uint64, error) { return 0, nil }
 
-// Who has just started, or stood still, has heard nothing yet: the leader of a daemon that counted that as silence
-// would close, or be replaced.
+// Time before the daemon started, or while the host was paused, must not count as lost contact with the
+// store.
 func TestStoreAgeExcludesHostPauses(t *testing.T) {
-	for _, heartbeatsFirst := range []bool{false, true} { // whichever wakes up first
+	for _, heartbeatsFirst := range []bool{false, true} { // either goroutine may run first after a pause
 		clock := boot
 		n := New(Config{Store: unreachableStore{&fakeStore{}}, Clock: func() time.Duration { return clock }})
 		n.sender = discardSender{}
@@ -200,7 +199,7 @@ func TestStoreAgeExcludesHostPauses(t *testing.T) {
 				n.send(clock, nil)
 			}
 			if age := n.storeAge(); age != step.unheard {
-				t.Errorf("after %s more it says %s, not %s", step.passes, age, step.unheard)
+				t.Errorf("after another %s: age = %s, want %s", step.passes, age, step.unheard)
 			}
 			n.send(clock, nil)
 		}

@@ -11,10 +11,10 @@ import (
 	"github.com/pgctl/pgctl/node/placement"
 )
 
-// assign says what to change about which host carries which instance of a cluster; nil for nothing.
+// assign returns the next change to the cluster's instance assignments, or nil if there is none.
 func (c *controller) assign(
 	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, hasLeadership bool,
-) func(context.Context) error {
+) proposal {
 	if put := c.desiredStateUpdates(cluster, instances); len(put) > 0 {
 		return func(ctx context.Context) error {
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, put, nil, nil)
@@ -36,7 +36,7 @@ func (c *controller) assign(
 		}
 	}
 	if hasLeadership && l.Phase != model.Steady {
-		return nil // one thing at a time
+		return nil // finish the election first
 	}
 	if removed := c.stranded(instances); !hasLeadership && len(removed) > 0 {
 		return func(ctx context.Context) error {
@@ -46,7 +46,8 @@ func (c *controller) assign(
 	plan, placeErr := placement.Place(placement.Request{
 		Cluster: cluster, Instances: instances, Primary: primaryName(l, instances), Hosts: c.candidates(state),
 	})
-	if message := fmt.Sprint(placeErr); placeErr != nil && len(plan.Add) == 0 && c.unplaced[cluster.Name] != message { // they are placed as soon as that is over
+	// Report each shortage of hosts once. Placement is retried in every round.
+	if message := fmt.Sprint(placeErr); placeErr != nil && len(plan.Add) == 0 && c.unplaced[cluster.Name] != message {
 		c.unplaced[cluster.Name] = message
 		return func(context.Context) error {
 			c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: "instance.unplaced", Message: message})
@@ -69,49 +70,52 @@ func (c *controller) assign(
 		return c.markForRemoval(cluster.Name, instances, plan.Evict)
 	case plan.Switchover && c.node.Clock()-c.switchoverAt[cluster.Name] >= switchoverRetryInterval:
 		c.switchoverAt[cluster.Name] = c.node.Clock()
-		c.requestSwitchover(cluster.Name, "it is to go: it hands over")
+		c.requestSwitchover(cluster.Name, "the primary is being removed from its host")
 		return nil
 	case plan.Switchover:
-		return nil // nobody could take over; meanwhile it is looked after as ever
+		return nil // no standby has taken over yet; keep managing the cluster as usual
 	case !hasLeadership && len(instances) > 0:
 		return c.bootstrap(cluster, instances)
 	}
 	return nil
 }
 
-// warnOrphanedTags says that instances go of which the manifest says something: whoever is there in their place has another name.
-func (c *controller) warnOrphanedTags(cluster model.Cluster, leave []string) {
-	for _, name := range leave {
+// warnOrphanedTags records a warning for each evicted instance that has tags. Tags are keyed by instance
+// name, so the replacement does not inherit them.
+func (c *controller) warnOrphanedTags(cluster model.Cluster, evicted []string) {
+	for _, name := range evicted {
 		if _, tagged := cluster.Spec.Tags[name]; tagged {
 			c.node.Note(model.Event{
 				Severity: model.SeverityWarning, Cluster: cluster.Name, Instance: name, Kind: "instance.untagged",
-				Message: name + " leaves its host; what spec.pgctl.instances says of it does not hold for the one in its place: declare it for that one",
+				Message: name + " is being removed from its host; its settings in spec.pgctl.instances " +
+					"do not apply to the replacement instance unless you add them under the new name",
 			})
 		}
 	}
 }
 
-// switchoverRetryInterval is how often a leader that is to go is asked to hand over.
+// switchoverRetryInterval is the time between attempts to switch over from a primary that is being removed.
 const switchoverRetryInterval = 10 * time.Second
 
-// retentionCommitInterval is how much of a retention a new Raft leader may have to count again.
+// retentionCommitInterval is how often elapsed retention time is committed. A change of Raft leader extends
+// the retention by at most this much.
 const retentionCommitInterval = time.Hour
 
-// expire removes a deleted cluster for good when its data was kept for as long as was asked for. That is counted, since a
-// wall clock that is wrong would remove everything at once.
-func (c *controller) expire(cluster model.Cluster) func(context.Context) error {
-	seen, now := c.retention[cluster.Name], c.node.Clock()
-	if seen.revision != cluster.Revision {
-		seen = retentionTimer{revision: cluster.Revision, start: now}
-		c.retention[cluster.Name] = seen
+// expire purges a deleted cluster once its retention period has elapsed. The period is accumulated from the
+// monotonic clock, because a wrong wall clock would purge all deleted clusters at once.
+func (c *controller) expire(cluster model.Cluster) proposal {
+	timer, now := c.retention[cluster.Name], c.node.Clock()
+	if timer.revision != cluster.Revision {
+		timer = retentionTimer{revision: cluster.Revision, start: now}
+		c.retention[cluster.Name] = timer
 	}
-	switch kept := now - seen.start; {
+	switch kept := now - timer.start; {
 	case cluster.Deleted.Kept+kept >= cluster.Deleted.Keep:
 		delete(c.retention, cluster.Name)
 		return func(ctx context.Context) error { return c.node.Proposer.Purge(ctx, cluster.Name) }
-	case kept-seen.proposed >= retentionCommitInterval:
-		seen.proposed = kept // once, also when it is refused: not all hosts may know it yet
-		c.retention[cluster.Name] = seen
+	case kept-timer.proposed >= retentionCommitInterval:
+		timer.proposed = kept // do not retry early: the command is rejected while some hosts do not support it
+		c.retention[cluster.Name] = timer
 		return func(ctx context.Context) error {
 			return c.node.Proposer.NoteKept(ctx, cluster.Name, cluster.Revision, kept)
 		}
@@ -119,8 +123,8 @@ func (c *controller) expire(cluster model.Cluster) func(context.Context) error {
 	return nil
 }
 
-// assignmentStatus says whether a cluster has the instances that it asks for and no others, where they may be, and which of
-// them are leaving.
+// assignmentStatus reports whether the cluster has exactly the requested number of instances, none of them on
+// a drained host. It also returns the instances marked for removal.
 func assignmentStatus(state State, cluster model.Cluster, instances []model.Instance, hasLeadership bool) (settled bool, leaving []model.Instance) {
 	drained := false
 	for _, i := range instances {
@@ -143,10 +147,10 @@ func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instan
 	})
 }
 
-// replacementsReady says whether those that stay have taken over from those on drained hosts: commits wait for them, or they stream
-// where commits wait for nobody, or not for them.
+// replacementsReady reports whether the instances on drained hosts can be removed. Every remaining standby
+// must be in the sync rule or, if it is meant to be asynchronous, be streaming.
 func replacementsReady(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]Heard) bool {
-	center := "" // of the leader
+	center := "" // the primary's data center
 	for _, i := range instances {
 		if i.Incarnation == l.Primary {
 			center = dataCenterOf(state, i.Host)
@@ -172,7 +176,7 @@ func dataCenterOf(state State, host string) string {
 	return h.DataCenter
 }
 
-// desiredStateUpdates are the instances whose wanted state has to follow the declaration.
+// desiredStateUpdates returns updated copies of the instances that must start or stop to match the spec.
 func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []model.Instance) (put []model.Instance) {
 	want := model.DesiredRunning
 	if cluster.Deleted != nil || cluster.Spec.Instances == 0 {
@@ -187,12 +191,12 @@ func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []mode
 	return put
 }
 
-// removable are leaving instances that no rule names any more and whose server is down, or whose host
-// has been silent for so long that nobody waits for it. What is left there is kept aside.
+// removable returns the leaving instances that no sync rule names and that are stopped or have not reported
+// for the maximum detection timeout. Their hosts set the data directories aside.
 func (c *controller) removable(l model.Leadership, leaving []model.Instance) (removed []string) {
 	for _, i := range leaving {
 		inRule := i.Incarnation == l.Primary || i.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(i.Incarnation)
-		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt) // a host that was never heard is silent since this observer began
+		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		stopped := report.Incarnation == i.Incarnation && age <= ha.Fresh && (report.State == ha.Down || report.State == ha.Absent)
 		if !inRule && (stopped || age > ha.DetectMost) {
 			removed = append(removed, i.Name)
@@ -201,10 +205,11 @@ func (c *controller) removable(l model.Leadership, leaving []model.Instance) (re
 	return removed
 }
 
-// stranded are instances of a new cluster whose hosts were lost before there was any data: others can have them.
+// stranded returns the instances of a new cluster whose hosts failed before bootstrap. They hold no data and
+// can be placed elsewhere.
 func (c *controller) stranded(instances []model.Instance) (removed []string) {
 	ages := c.node.Observer.Hosts()
-	for _, i := range instances { // nobody says anything about them yet
+	for _, i := range instances { // agents do not report before bootstrap, so use the host's heartbeat
 		age, heard := ages[i.Host]
 		if !heard {
 			_, age = c.node.Observer.report(i.Host, i.Name, c.electedAt)
@@ -225,14 +230,14 @@ func primaryName(l model.Leadership, instances []model.Instance) string {
 	return ""
 }
 
-// targetsSilentHost says whether a host that is to get an instance is silent just now. Within DetectMost it is heard again, or
-// another one is chosen: a worse place would be one for good.
+// targetsSilentHost reports whether the plan uses a host whose heartbeats are overdue. Placement is
+// permanent, so it is worth waiting until that host recovers or counts as dead.
 func (c *controller) targetsSilentHost(plan placement.Plan) bool {
 	ages := c.node.Observer.Hosts()
 	return slices.ContainsFunc(plan.Add, func(a placement.Assignment) bool { return ages[a.Host] > ha.DetectLeast })
 }
 
-// candidates are the hosts as placement sees them.
+// candidates returns all hosts with their liveness and load.
 func (c *controller) candidates(state State) []placement.Host {
 	ages, loads := c.node.Observer.Hosts(), hostLoads(state)
 	var hosts []placement.Host
@@ -243,9 +248,9 @@ func (c *controller) candidates(state State) []placement.Host {
 	return hosts
 }
 
-func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, hasLeadership bool) func(context.Context) error {
+func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, hasLeadership bool) proposal {
 	if !hasLeadership && c.node.Clock() < c.node.settleUntil() {
-		return nil // the hosts of a young group are still being heard for the first time
+		return nil // the first heartbeats are still arriving
 	}
 	return func(ctx context.Context) error {
 		var put []model.Instance
@@ -258,15 +263,15 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 			put = append(put, i)
 			events = append(events, model.Event{
 				Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Kind: "instance.placed",
-				Message: i.Name + " is placed on " + i.Host,
+				Message: i.Name + " was placed on host " + i.Host,
 			})
 		}
 		return c.node.Proposer.SetInstances(ctx, cluster.Name, put, nil, events)
 	}
 }
 
-// markForRemoval marks instances for removal; the rule lets go of them first.
-func (c *controller) markForRemoval(cluster string, instances []model.Instance, remove []string) func(context.Context) error {
+// markForRemoval marks the named instances for removal. They are deleted after they have left the sync rule.
+func (c *controller) markForRemoval(cluster string, instances []model.Instance, remove []string) proposal {
 	return func(ctx context.Context) error {
 		var put []model.Instance
 		for _, i := range instances {
@@ -279,17 +284,16 @@ func (c *controller) markForRemoval(cluster string, instances []model.Instance, 
 	}
 }
 
-// bootstrap creates the leadership of a new cluster: its first instance on a host in contact makes the
-// first data directory.
-func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance) func(context.Context) error {
+// bootstrap creates the Leadership of a new cluster. The first instance on a reachable host runs initdb.
+func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance) proposal {
 	ages := c.node.Observer.Hosts()
 	for _, i := range instances {
 		if age, heard := ages[i.Host]; heard && age <= ha.Fresh {
 			next := ha.Found(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
 			return func(ctx context.Context) error {
 				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
-					Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Epoch: 1, Kind: "cluster.founded",
-					Message: i.Name + " makes the first data directory",
+					Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Epoch: 1, Kind: "cluster.bootstrap",
+					Message: i.Name + " was chosen to initialize the cluster",
 				}})
 			}
 		}

@@ -13,32 +13,33 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Answer is what the Raft leader says to a heartbeat.
+// heartbeatReply is the Raft leader's reply to a heartbeat.
 type heartbeatReply struct {
-	Granted uint64                 `json:"granted,omitempty"` // the number of the beat that is granted
+	Granted uint64                 `json:"granted,omitempty"` // sequence number of the heartbeat the leases start at
 	Leases  map[string]model.Epoch `json:"leases,omitempty"`  // by cluster
 }
 
-// sentHeartbeat remembers when a beat was sent: a lease holds from there.
+// sentHeartbeat records when a heartbeat was sent. A lease runs from that time, not from receipt of the
+// grant.
 type sentHeartbeat struct {
 	number uint64
 	at     model.Instant
 }
 
-// lease is what this host may count on.
+// lease allows a local primary to run until the given instant.
 type lease struct {
 	Epoch model.Epoch   `json:"epoch"`
 	Until model.Instant `json:"until"`
 }
 
 const (
-	heartbeatHistory   = 64          // 19 s of beats; a lease is 5 s
-	hostPauseThreshold = time.Second // without a beat; a busy host's come sooner
+	heartbeatHistory   = 64          // 19 s of regular heartbeats; a lease lasts 5 s
+	hostPauseThreshold = time.Second // a longer gap between sends means the host was paused, not just busy
 )
 
-// runHeartbeats sends this host's heartbeat to all servers, every Heartbeat and at once when there is news.
+// runHeartbeats sends a heartbeat to all servers periodically and whenever a report changes.
 func (n *Node) runHeartbeats(ctx context.Context) {
-	const minGap = 5 * time.Millisecond // news that come together are sent together
+	const minGap = 5 * time.Millisecond // coalesces changes that arrive together
 	for {
 		n.heartbeatLiveness.checkIn(idleLimit)
 		n.sendHeartbeat()
@@ -52,8 +53,8 @@ func (n *Node) runHeartbeats(ctx context.Context) {
 	}
 }
 
-// runKeepalives says between heartbeats that all is as before, for as long as a leader here is written to: then its end
-// is noticed sooner, and a host at rest is not woken up for it.
+// runKeepalives sends empty "no change" heartbeats between the regular ones while a local primary is taking
+// writes. This speeds up failure detection without waking idle hosts more often.
 func (n *Node) runKeepalives(ctx context.Context) {
 	for {
 		select {
@@ -85,16 +86,16 @@ func (n *Node) sendHeartbeat() {
 	}
 	n.mu.Unlock()
 	if len(payloads) == 0 {
-		payloads = append(payloads, []byte("{}")) // a host without instances is heard too
+		payloads = append(payloads, []byte("{}")) // a host without instances sends heartbeats too
 	}
 	n.send(now, payloads)
 }
 
-// send sends one beat, as of now.
+// send sends one heartbeat and records now as its send time.
 func (n *Node) send(now time.Duration, payloads [][]byte) {
 	number, err := n.sender.Send(payloads, n.heartbeatTargets())
 	if err != nil {
-		n.Log.Debug("heartbeat", "error", err)
+		n.Log.Debug("failed to send heartbeat", "error", err)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -105,8 +106,8 @@ func (n *Node) send(now time.Duration, payloads [][]byte) {
 	}
 }
 
-// storeAge is for how long no server has been heard by who listened. A daemon that has just started, or whose host stood
-// still, is not deaf: its leader would close, or be replaced.
+// storeAge returns the time since the last contact with a server, counted at most from the daemon's start or
+// the host's last pause. Without that bound, a restart or pause would close or depose a healthy primary.
 func (n *Node) storeAge() time.Duration {
 	age := n.Store.Age()
 	n.mu.Lock()
@@ -116,14 +117,14 @@ func (n *Node) storeAge() time.Duration {
 	return min(age, now-n.awakeSince)
 }
 
-// detectHostPause notices that the host stood still: no beat went out for long. Called with mu held.
+// detectHostPause resets awakeSince if no heartbeat was sent for hostPauseThreshold. The caller must hold mu.
 func (n *Node) detectHostPause(now time.Duration) {
 	if last := len(n.sent); last > 0 && now-n.sent[last-1].at.Up > hostPauseThreshold {
 		n.awakeSince = now
 	}
 }
 
-// heartbeatTargets are the heartbeat addresses of all servers.
+// heartbeatTargets returns the heartbeat addresses of all servers.
 func (n *Node) heartbeatTargets() []netip.AddrPort {
 	var targets []netip.AddrPort
 	for host := range n.Store.State().Hosts() {
@@ -137,7 +138,9 @@ func (n *Node) heartbeatTargets() []netip.AddrPort {
 	return targets
 }
 
-// Heard takes one datagram of another host's heartbeat, and answers it.
+// HandleHeartbeat records one heartbeat datagram from host and returns the reply to send, or nil. Each
+// payload is a JSON-encoded ha.Report; malformed ones are ignored. A datagram without payloads is a
+// keepalive.
 func (n *Node) Heard(host string, number uint64, payloads [][]byte) []byte {
 	var reports []ha.Report
 	if len(payloads) > 0 {
@@ -164,7 +167,8 @@ func (n *Node) Heard(host string, number uint64, payloads [][]byte) []byte {
 	return data
 }
 
-// Answered takes a server's answer to one of our beats.
+// HandleHeartbeatReply applies the lease grants in a server's reply. It ignores malformed replies and grants
+// for heartbeats that this process did not send recently.
 func (n *Node) Answered(payload []byte) {
 	var a heartbeatReply
 	if json.Unmarshal(payload, &a) != nil {
@@ -189,19 +193,20 @@ func (n *Node) Answered(payload []byte) {
 	}
 }
 
-// saveLeases writes the leases where a restarted daemon finds them: it must not stop a leader that may go
-// on. They name their boot, so that after another one they are worth nothing. Called with mu held.
+// saveLeases writes the leases to LeaseFile so that a daemon restart does not stop a primary with a valid
+// lease. Leases carry the boot ID and are void after a reboot. The caller must hold mu.
 func (n *Node) saveLeases() {
 	data, err := json.Marshal(n.leases)
 	if err == nil {
-		_ = os.Remove(n.LeaseFile + ".new") // others may write to the folder: nobody's file or link is written to
+		// Other users can write to the directory, so never write through an existing file or symlink.
+		_ = os.Remove(n.LeaseFile + ".new")
 		err = writeExclusive(n.LeaseFile+".new", data)
 	}
 	if err == nil {
 		err = os.Rename(n.LeaseFile+".new", n.LeaseFile)
 	}
 	if err != nil {
-		n.Log.Warn("leases are not kept for the next start of the daemon", "error", err)
+		n.Log.Warn("failed to save leases; a daemon restart may stop the primary", "error", err)
 	}
 }
 
@@ -214,26 +219,27 @@ func writeExclusive(path string, data []byte) error {
 	return errors.Join(err, file.Close())
 }
 
-// loadLeases takes over what a former daemon of this boot held.
+// loadLeases returns the leases saved by a previous daemon process.
 func loadLeases(path string) map[string]lease {
-	found := map[string]lease{}
+	leases := map[string]lease{}
 	data, err := os.ReadFile(path)
-	if err != nil || json.Unmarshal(data, &found) != nil || found == nil {
-		return map[string]lease{} // none is always safe: the leader stops and is elected again
+	if err != nil || json.Unmarshal(data, &leases) != nil || leases == nil {
+		return map[string]lease{} // always safe: the primary stops and is elected again
 	}
-	return found
+	return leases
 }
 
-// leaseRemaining is how long a leader of this epoch may go on without another renewal. One that was granted
-// in an earlier epoch holds as well: whoever chooses another leader waits for its end, and a leader that
-// resumes must not stop before its first renewal.
+// leaseRemaining returns how long the primary of epoch may run without a renewal. A lease from an earlier
+// epoch counts: the controller waits for it to expire before choosing another primary, and a resuming primary
+// must not stop before its first renewal.
 func (n *Node) leaseRemaining(cluster string, epoch model.Epoch) time.Duration {
-	left, _ := n.leaseExpiry(cluster, epoch).Since(model.Instant{Boot: n.Boot, Up: n.Clock()}) // of another boot, or past: nothing
-	return left
+	// Since returns 0 if the lease has expired or belongs to another boot.
+	remaining, _ := n.leaseExpiry(cluster, epoch).Since(model.Instant{Boot: n.Boot, Up: n.Clock()})
+	return remaining
 }
 
-// heldLease says whether the cluster's leader here has held a lease. One of a time before the cluster went
-// by leases again is forgotten.
+// heldLease reports whether this host has held a lease for the cluster since boot. It discards the lease once
+// the cluster stops using leases, so that it does not count if they are enabled again.
 func (n *Node) heldLease(cluster string, l model.Leadership) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -246,7 +252,7 @@ func (n *Node) heldLease(cluster string, l model.Leadership) bool {
 	return known && held.Until.Boot == n.Boot
 }
 
-// leaseExpiry is when that lease ends; the zero Instant for none.
+// leaseExpiry returns the end of the lease that applies to epoch, or the zero Instant if there is none.
 func (n *Node) leaseExpiry(cluster string, epoch model.Epoch) model.Instant {
 	n.mu.Lock()
 	defer n.mu.Unlock()

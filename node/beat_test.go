@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// countingSender counts beats, and those among them that only say that all is as before.
+// countingSender counts all heartbeats and the keepalives among them.
 type countingSender struct {
 	mu              sync.Mutex
 	all, keepalives int
@@ -27,7 +27,7 @@ func (s *countingSender) Send(payloads [][]byte, _ []netip.AddrPort) (uint64, er
 	return uint64(s.all), nil
 }
 
-// busyManager is a server whose log moves with every look.
+// busyManager reports progress in every observation.
 type busyManager struct{ fakeManager }
 
 func (w *busyManager) Observe(ctx context.Context) Observed {
@@ -37,10 +37,9 @@ func (w *busyManager) Observe(ctx context.Context) Observed {
 	return w.fakeManager.Observe(ctx)
 }
 
-// TestBusyPrimarySendsKeepalives: three times as often, so that its end is noticed sooner; a host at rest is
-// not woken up for that.
+// A host with a busy primary sends three times as often as an idle host.
 func TestBusyPrimarySendsKeepalives(t *testing.T) {
-	for name, busy := range map[string]bool{"busy": true, "at rest": false} {
+	for name, busy := range map[string]bool{"busy": true, "idle": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				in := newFixture(t)
@@ -61,7 +60,7 @@ func TestBusyPrimarySendsKeepalives(t *testing.T) {
 				}
 				running.Wait()
 				if full := beats.all - beats.keepalives; full < 10 || full > 22 || busy && beats.keepalives < 17 || !busy && beats.keepalives > 0 {
-					t.Errorf("%d beats in 3 s, %d of them bare", beats.all, beats.keepalives)
+					t.Errorf("%d heartbeats in 3 s, including %d keepalives", beats.all, beats.keepalives)
 				}
 			})
 		})

@@ -11,29 +11,31 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// controller is what runs on the Raft leader. Nothing that it remembers matters for safety.
+// controller makes failover and placement decisions on the Raft leader. Its state is discarded when Raft
+// leadership is lost, and safety does not depend on it. Maps are keyed by cluster unless noted.
 type controller struct {
 	node         *Node
 	trackers     map[string]*ha.Memory
 	queue        workQueue
-	electedAt    time.Duration // punctual time of its election
-	nextRound    time.Duration // until the next round, if it is to come before the next tick
-	adaptedAt    time.Duration // on the node's clock: when it looked last what to forget about hosts
+	electedAt    time.Duration // observer time at which this server became Raft leader
+	nextRound    time.Duration // delay until the next round, at most one tick
+	adaptedAt    time.Duration // node clock time of the last review of detection timeouts
 	retention    map[string]retentionTimer
-	checkpointAt map[string]time.Duration // likewise: when leaders last made a checkpoint for a rolling restart
-	switchoverAt map[string]time.Duration // on the node's clock: when leaders that are to go were asked last
-	unplaced     map[string]string        // why hosts do not suffice, by cluster, as last said
+	checkpointAt map[string]time.Duration // node clock time of the last checkpoint for a rolling restart
+	switchoverAt map[string]time.Duration // node clock time of the last switchover request for a removal
+	unplaced     map[string]string        // last reported placement error
 	background   sync.WaitGroup
 
 	mu   sync.Mutex
-	busy map[string]bool // clusters with a proposal under way
+	busy map[string]bool // keys of running background work; see runAsync
 }
 
-// retentionTimer is when a controller first saw a revision of a deleted cluster, on the node's clock.
+// retentionTimer measures the retention time that has elapsed since a revision of a deleted cluster was first
+// seen.
 type retentionTimer struct {
 	revision uint64
 	start    time.Duration
-	proposed time.Duration // since then, when that was last to be noted
+	proposed time.Duration // elapsed time at the last attempt to commit it
 }
 
 func newController(n *Node) *controller {
@@ -42,10 +44,11 @@ func newController(n *Node) *controller {
 	}
 }
 
-// runController runs a controller for as long as this daemon is the Raft leader.
+// runController runs on every server. It drives the Observer's clock and, while this server is the Raft
+// leader, runs controller rounds.
 func (n *Node) runController(ctx context.Context) {
 	var c *controller
-	interval := time.Duration(ha.Tick) // whoever does not lead only keeps its ear fresh, for those who ask it
+	interval := time.Duration(ha.Tick) // followers tick less often; they only keep report ages current
 	for next := time.Duration(0); sleep(ctx, min(next, n.untilNext(interval)), n.wakeController); {
 		n.controllerLiveness.checkIn(idleLimit)
 		n.Observer.tick(n.Clock())
@@ -59,9 +62,9 @@ func (n *Node) runController(ctx context.Context) {
 		case leads && c == nil:
 			n.Observer.becomeLeader()
 			c = newController(n)
-			n.Log.Info("this daemon decides now: it leads the Raft group")
+			n.Log.Info("became Raft leader; starting failover controller")
 		case !leads && c != nil:
-			n.controllerLiveness.checkIn(0) // until proposals have failed
+			n.controllerLiveness.checkIn(0) // pending proposals may take a while to fail
 			c.background.Wait()
 			n.failRequests()
 			c = nil
@@ -81,18 +84,18 @@ func (n *Node) runController(ctx context.Context) {
 	n.voterChanges.Wait()
 }
 
-// isFree says whether nothing is being proposed about the cluster.
-func (c *controller) isFree(cluster string) bool {
+// isFree reports whether no background work is running under key.
+func (c *controller) isFree(key string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.busy[cluster]
+	return !c.busy[key]
 }
 
-// evaluate decides about one cluster and proposes beside the loop, so that a slow commit of one does
-// not delay the others.
+// evaluate decides the next change for one cluster. It proposes the change in the background so that a slow
+// commit does not delay other clusters.
 func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cluster) {
 	leadership, hasLeadership := state.Leadership(cluster.Name)
-	c.queue.active[cluster.Name] = true // until this look finds nothing to do
+	c.queue.active[cluster.Name] = true // cleared below if there is nothing to do
 	instances := slices.Collect(state.Instances(cluster.Name))
 	if plan := c.assign(state, cluster, instances, leadership, hasLeadership); plan != nil {
 		c.propose(ctx, cluster.Name, plan)
@@ -120,8 +123,8 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		c.node.completeRequest(cluster.Name, decision)
 	}
 	if err := ha.Check(view, decision); err != nil {
-		data, _ := json.Marshal(view) // for debug replay; views have no secrets
-		c.node.Log.Error("a decision was refused", "error", err, "view", string(data))
+		data, _ := json.Marshal(view) // for pgctl debug replay; views contain no secrets
+		c.node.Log.Error("failover decision failed the safety check and was discarded", "error", err, "view", string(data))
 		return
 	}
 	for _, incarnation := range decision.Ask {
@@ -152,71 +155,81 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 			if err := c.node.Proposer.SetLeadership(ctx, old, *decision.Next, decision.Events); err != nil {
 				return err
 			}
-			c.node.completeRequest(cluster.Name, decision) // not earlier: what was not committed is not begun
+			c.node.completeRequest(cluster.Name, decision) // report success only after the commit
 		}
 		return c.replaceIncarnations(ctx, cluster.Name, decision.Replace)
 	})
 }
 
-// requestProbe has a member look at the leader by itself, now: after its next heartbeat it could be too late. One look at a time.
+// requestProbe asks a standby to probe the primary. It calls the host directly, because waiting for the next
+// heartbeat could be too late. At most one probe per standby is in flight.
 func (c *controller) requestProbe(ctx context.Context, state State, m *ha.Member) {
-	if host, known := state.Host(m.Host); known && c.isFree("look "+m.Instance) {
-		c.propose(ctx, "look "+m.Instance, func(ctx context.Context) error {
+	if host, known := state.Host(m.Host); known && c.isFree("probe "+m.Instance) {
+		c.propose(ctx, "probe "+m.Instance, func(ctx context.Context) error {
 			if err := c.node.Peers.Call(ctx, host.API, "look", m.Instance, nil); err != nil {
-				c.node.Log.Debug("a member was not asked to look at its leader", "instance", m.Instance, "error", err)
+				c.node.Log.Debug("failed to request a probe of the primary", "instance", m.Instance, "error", err)
 			}
 			return nil
 		})
 	}
 }
 
-// reportRejection makes an event of it that something scheduled was refused.
+// reportRejection adds an event to d if a scheduled request for the cluster was rejected.
 func (c *controller) reportRejection(cluster string, d *ha.Decision) {
 	c.node.mu.Lock()
 	defer c.node.mu.Unlock()
 	if reason := c.node.rejections[cluster]; reason != nil {
 		delete(c.node.rejections, cluster)
 		d.Events = append(d.Events, model.Event{
-			Severity: model.SeverityWarning, Cluster: cluster, Kind: "schedule.refused", Message: "what was scheduled is refused: " + reason.Error(),
+			Severity: model.SeverityWarning, Cluster: cluster, Kind: "schedule.refused", Message: "scheduled operation was rejected: " + reason.Error(),
 		})
 	}
 }
 
-// propose runs one proposal; the next round follows when it is done.
-func (c *controller) propose(ctx context.Context, cluster string, work func(context.Context) error) {
-	c.runAsync(ctx, 5*time.Second, cluster, work)
+// proposalTimeout bounds the commit of one proposal.
+const proposalTimeout = 5 * time.Second
+
+// proposal commits one change to the store.
+type proposal func(context.Context) error
+
+// propose runs p in the background under key.
+func (c *controller) propose(ctx context.Context, key string, p proposal) {
+	c.runAsync(ctx, proposalTimeout, key, p)
 }
 
-// runAsync does work beside the loop, one at a time under a name.
-func (c *controller) runAsync(ctx context.Context, limit time.Duration, cluster string, work func(context.Context) error) {
+// runAsync runs work in the background and triggers a round when it is done. The key, usually a cluster name, is busy
+// until then; callers check isFree first.
+func (c *controller) runAsync(ctx context.Context, limit time.Duration, key string, work func(context.Context) error) {
 	c.mu.Lock()
-	c.busy[cluster] = true
+	c.busy[key] = true
 	c.mu.Unlock()
 	c.background.Go(func() {
 		timeoutCtx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		if err := work(timeoutCtx); err != nil && ctx.Err() == nil {
-			c.node.Log.Info("a decision was not committed; it is made again", "cluster", cluster, "error", err)
+			c.node.Log.Info("failed to commit decision; will retry", "cluster", key, "error", err)
 		}
 		c.mu.Lock()
-		delete(c.busy, cluster)
+		delete(c.busy, key)
 		c.mu.Unlock()
 		notify(c.node.wakeController)
 	})
 }
 
-// replaceIncarnations gives instances whose data is lost new lives, to be copied anew.
+// replaceIncarnations assigns new incarnations in place of the given ones, which reinitializes their
+// instances.
 func (c *controller) replaceIncarnations(ctx context.Context, cluster string, incarnations []model.Incarnation) error {
 	var put []model.Instance
 	var events []model.Event
 	for i := range c.node.Store.State().Instances(cluster) {
 		if slices.Contains(incarnations, i.Incarnation) {
 			old := i.Incarnation
-			i.Incarnation, i.Reinit, i.PendingRestart, i.Restart = c.node.NewIncarnation(), false, "", 0 // it begins with all settings in force
+			i.Incarnation, i.Reinit = c.node.NewIncarnation(), false
+			i.PendingRestart, i.Restart = "", 0 // a new clone starts with the current settings
 			put = append(put, i)
 			events = append(events, model.Event{
 				Severity: model.SeverityWarning, Cluster: cluster, Instance: i.Name, Host: i.Host, Kind: "instance.replaced",
-				Message: i.Name + " is copied anew; the old data directory (life " + string(old) + ") is kept beside",
+				Message: i.Name + " is being reinitialized; the old data directory (incarnation " + string(old) + ") is kept",
 			})
 		}
 	}
@@ -226,8 +239,8 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 	return c.node.Proposer.SetInstances(ctx, cluster, put, nil, events)
 }
 
-// requiredAcks is how many standbys a commit should wait for: those for which none may wait do not count, and
-// across data centers only those count that are not in the leader's.
+// requiredAcks returns the number of standbys that a commit should wait for. Asynchronous-only and leaving
+// standbys do not count. With acrossDataCenters, only standbys outside the primary's data center count.
 func requiredAcks(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership) int {
 	d, wanted := cluster.Spec.Durability, cluster.Spec.Instances
 	staying := 0
@@ -248,7 +261,7 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 		eligible++
 		if staying > wanted && onDrainedHost(state, i) {
 			if moving++; i.Incarnation != primary {
-				continue // another one is there in its place
+				continue // its replacement is counted instead
 			}
 		}
 		host, _ := state.Host(i.Host)
@@ -266,10 +279,10 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 		return (remote + 1) / 2
 	}
 	eligible -= min(moving, max(0, staying-wanted))
-	return d.Acks(min(wanted, eligible+max(0, wanted-staying))) // those that are yet to come are taken for ordinary ones
+	return d.Acks(min(wanted, eligible+max(0, wanted-staying))) // assume that instances not yet placed will be eligible
 }
 
-// view gathers what Decide decides on.
+// view builds the input of ha.Decide.
 func (c *controller) view(
 	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, m *ha.Memory,
 ) ha.View {
@@ -314,13 +327,13 @@ func (n *Node) serveView(_ context.Context, _ string, body json.RawMessage) (any
 	return n.View(name)
 }
 
-// Decided is a View and what was decided on it.
+// DecisionRecord pairs a failover decision with its input, as shown by pgctl debug view.
 type Decided struct {
 	View     ha.View     `json:"view"`
 	Decision ha.Decision `json:"decision"`
 }
 
-// recordDecision keeps the last decision that changed something.
+// recordDecision remembers d if it changes the Leadership or replaces an incarnation.
 func (n *Node) recordDecision(cluster string, v ha.View, d ha.Decision) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -329,8 +342,8 @@ func (n *Node) recordDecision(cluster string, v ha.View, d ha.Decision) {
 	}
 }
 
-// View is the last View on which this daemon changed a cluster's leadership, with the decision; before
-// the first change, what it would decide on now. Only the Raft leader has one.
+// View returns the last decision with which this daemon changed the named cluster or, if there is none, the
+// decision it would make now. It fails with model.CodeUnavailable unless this server is the Raft leader.
 func (n *Node) View(name string) (Decided, error) {
 	if err := n.requireRaftLeader(); err != nil {
 		return Decided{}, err
@@ -345,14 +358,14 @@ func (n *Node) View(name string) (Decided, error) {
 	cluster, ok := state.Cluster(name)
 	l, hasLeadership := state.Leadership(name)
 	if !ok || !hasLeadership {
-		return Decided{}, model.Errorf(model.CodeNotFound, "there is no cluster %q with a leadership", name)
+		return Decided{}, model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", name)
 	}
 	c := &controller{node: n}
 	v := c.view(state, cluster, slices.Collect(state.Instances(name)), l, ha.NewMemory(0))
 	return Decided{v, ha.Decide(v)}, nil
 }
 
-// hostLoads counts the instances of every host.
+// hostLoads returns the number of instances on each host.
 func hostLoads(state State) map[string]int {
 	loads := map[string]int{}
 	for cluster := range state.Clusters() {

@@ -15,14 +15,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// fakeStore is a Raft group of one that keeps what is proposed.
+// fakeStore implements Store, Quorum, Proposer and Peers in memory.
 type fakeStore struct {
 	mu             sync.Mutex
 	state          fakeState
-	refuse         bool // every proposal, as after a change by somebody else
+	refuse         bool // SetLeadership fails with a conflict
 	deposed        bool
-	calls          []string      // members that were asked to look at their leader
-	checkpointDone chan struct{} // nil: a checkpoint takes no time
+	calls          []string      // RPCs and purges
+	checkpointDone chan struct{} // if non-nil, checkpoint RPCs block on it
 }
 
 func (g *fakeStore) State() State {
@@ -108,7 +108,7 @@ func (g *fakeStore) Purge(context.Context, string) error {
 	return nil
 }
 
-// fixture is a cluster of three on three hosts, looked after by one controller.
+// fixture is a controller with one cluster of three instances on three hosts.
 type fixture struct {
 	t        *testing.T
 	store    *fakeStore
@@ -141,7 +141,7 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{t: t, store: g, node: n, c: newController(n)}
 }
 
-// heartbeat takes a heartbeat of an instance and returns the answer.
+// heartbeat delivers a report from the instance with the given index and returns the reply.
 func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 	i.sequence++
 	incarnation := i.store.state.instances[at].Incarnation
@@ -162,7 +162,7 @@ func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 	return a
 }
 
-// round is a tick of the controller and the end of what it proposed.
+// round runs one controller round and waits for its proposals.
 func (i *fixture) round() model.Leadership {
 	i.node.Observer.tick(i.node.Observer.tracker.Clock() + ha.Tick)
 	i.c.round(i.t.Context())
@@ -182,27 +182,27 @@ func TestFailoverFromSilentPrimary(t *testing.T) {
 	i.reportAllHealthy()
 	for tick := 1; i.round().Phase == model.Steady; tick++ {
 		if tick > int(ha.DetectLeast/ha.Tick)+1 {
-			t.Fatal("the leader is silent for longer than detect, and still leads")
+			t.Fatal("no failover after the detection timeout")
 		}
 		i.heartbeat(1, ha.Report{})
 		i.heartbeat(2, ha.Report{})
 	}
 	l := i.store.state.leadership
 	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 || !slices.Contains(i.store.calls, "look shop-1") || !slices.Contains(i.store.calls, "look shop-2") {
-		t.Fatalf("asked the members: %v; %+v", i.store.calls, l)
+		t.Fatalf("calls: %v; leadership: %+v", i.store.calls, l)
 	}
 	promise := &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: 0x500}}
 	i.heartbeat(1, ha.Report{Promise: promise})
 	if l = i.round(); l.Phase != model.Recruiting {
-		t.Fatalf("one of two is not enough: %+v", l)
+		t.Fatalf("recruiting ended after one of two promises: %+v", l)
 	}
 	i.heartbeat(2, ha.Report{Promise: promise})
 	if l = i.round(); l.Phase != model.Promoting || l.Primary != "bbbbbbbb" {
-		t.Fatalf("both pledged: %+v", l)
+		t.Fatalf("no promotion after both promises: %+v", l)
 	}
 }
 
-// A host is lost when the first instance of a cluster was placed there: another one is to have it.
+// An instance whose host fails before bootstrap is unassigned so that it can be placed elsewhere.
 func TestNewClusterAbandonsLostHost(t *testing.T) {
 	i := newFixture(t)
 	i.reportAllHealthy()
@@ -212,11 +212,11 @@ func TestNewClusterAbandonsLostHost(t *testing.T) {
 		i.node.Observer.tick(i.node.Observer.tracker.Clock() + ha.Tick)
 	}
 	if i.round(); len(i.store.state.instances) > 0 {
-		t.Errorf("it waits: %+v", i.store.state.instances)
+		t.Errorf("instance is still assigned: %+v", i.store.state.instances)
 	}
 }
 
-// Its agents say nothing before there is a leadership: that a server has led for long does not mean that they are silent.
+// Agents do not report before bootstrap. A long-running controller must not mistake that for failed hosts.
 func TestNewClusterBootstrapsImmediately(t *testing.T) {
 	i := newFixture(t)
 	i.store.state.leadership = model.Leadership{}
@@ -232,7 +232,7 @@ func TestNewClusterBootstrapsImmediately(t *testing.T) {
 	}
 }
 
-// A host died for good, and the servers were started anew since: what it carried can be removed.
+// The host died before this controller started, so it has never sent a heartbeat.
 func TestInstanceOnDeadHostIsRemoved(t *testing.T) {
 	i := newFixture(t)
 	i.store.state.leadership.Rule.Standbys = []model.Incarnation{"bbbbbbbb"}
@@ -248,7 +248,7 @@ func TestInstanceOnDeadHostIsRemoved(t *testing.T) {
 	}
 }
 
-// Where an instance is placed it stays: a host that is silent for a moment is waited for, a lost one is not.
+// Placement is permanent, so it waits for a briefly silent host but not for a dead one.
 func TestPlacementWaitsForPausedHost(t *testing.T) {
 	i := newFixture(t)
 	for at := range i.store.state.hosts {
@@ -263,10 +263,10 @@ func TestPlacementWaitsForPausedHost(t *testing.T) {
 		i.node.Heard("one", i.sequence, nil)
 		i.node.Heard("two", i.sequence, nil)
 		if i.round(); tick > int(ha.DetectLeast/ha.Tick) && tick < int(ha.DetectMost/ha.Tick)-1 && len(i.store.state.instances) > 0 {
-			t.Fatalf("tick %d: the third host pauses, and is left out for good: %+v", tick, i.store.state.instances)
+			t.Fatalf("tick %d: placement did not wait for the paused host: %+v", tick, i.store.state.instances)
 		}
 		if tick < int(ha.DetectLeast/ha.Tick) {
-			i.store.state.instances = nil // placed while it was still heard
+			i.store.state.instances = nil // undo placements made before the host counts as silent
 		}
 	}
 	if n := len(i.store.state.instances); n != len(all)-1 {
@@ -274,7 +274,7 @@ func TestPlacementWaitsForPausedHost(t *testing.T) {
 	}
 }
 
-// What was deleted is kept for as long as was asked for, whatever the wall clocks say, and whoever leads the servers.
+// Neither a wrong wall clock nor a change of Raft leader shortens the retention of a deleted cluster.
 func TestRetentionIgnoresWallClock(t *testing.T) {
 	i := newFixture(t)
 	now := boot
@@ -285,11 +285,11 @@ func TestRetentionIgnoresWallClock(t *testing.T) {
 	}
 	hours := 0
 	for ; !slices.Contains(i.store.calls, "purge") && hours < 50; hours++ {
-		if hours == 6 { // another server leads: it does not know what the one before it has not committed
+		if hours == 6 { // a new Raft leader loses the uncommitted time
 			i.c = newController(i.node)
 		}
 		i.round()
-		i.round() // the revision that this made, if it did
+		i.round() // picks up the new revision, if any
 		now += time.Hour
 	}
 	if hours < 13 || hours > 15 {
@@ -297,7 +297,7 @@ func TestRetentionIgnoresWallClock(t *testing.T) {
 	}
 }
 
-// The wall clock is put years forward or back whenever somebody looks at it.
+// The wall clock jumps by decades on every reading.
 func TestFailoverIgnoresWallClock(t *testing.T) {
 	i := newFixture(t)
 	years := 20
@@ -308,7 +308,7 @@ func TestFailoverIgnoresWallClock(t *testing.T) {
 	for range 50 {
 		i.reportAllHealthy()
 		if l := i.round(); l.Revision != 1 {
-			t.Fatalf("everybody is well: %+v", l)
+			t.Fatalf("leadership of a healthy cluster changed: %+v", l)
 		}
 	}
 	silent := 0
@@ -317,7 +317,7 @@ func TestFailoverIgnoresWallClock(t *testing.T) {
 		i.heartbeat(2, ha.Report{})
 	}
 	if least := int(ha.DetectLeast / ha.Tick); silent < least-1 || silent > least+1 {
-		t.Errorf("a silent leader is replaced after %d ticks instead of %d", silent, least)
+		t.Errorf("failover after %d ticks, want %d", silent, least)
 	}
 }
 
@@ -329,7 +329,7 @@ func TestSuccessfulProbesPreventFailover(t *testing.T) {
 		i.heartbeat(1, ha.Report{Probe: probe})
 		i.heartbeat(2, ha.Report{})
 		if l := i.round(); l.Phase != model.Steady || l.Revision != 1 {
-			t.Fatalf("a daemon that is upgraded moves the leader: %+v", l)
+			t.Fatalf("failover although only the primary's daemon is down: %+v", l)
 		}
 	}
 }
@@ -340,10 +340,10 @@ func TestLostIncarnationIsReplaced(t *testing.T) {
 	i.heartbeat(2, ha.Report{State: ha.Absent, IncarnationLost: "its data directory is gone"})
 	l := i.round()
 	if !slices.Equal(l.Rule.Lost, []model.Incarnation{"cccccccc"}) || l.Rule.HasStandby("cccccccc") {
-		t.Fatalf("the rule still names it: %+v", l.Rule)
+		t.Fatalf("sync rule still names the lost incarnation: %+v", l.Rule)
 	}
 	if incarnation := i.store.state.instances[2].Incarnation; incarnation != "dddddddd" {
-		t.Fatalf("its instance has the life %s", incarnation)
+		t.Fatalf("incarnation = %s, want a new one", incarnation)
 	}
 }
 
@@ -351,13 +351,13 @@ func TestRejectedProposalIsRetried(t *testing.T) {
 	i := newFixture(t)
 	i.reportAllHealthy()
 	i.store.refuse = true
-	i.heartbeat(0, ha.Report{State: ha.Down, Primary: true, Failed: "its Postgres is gone"})
+	i.heartbeat(0, ha.Report{State: ha.Down, Primary: true, Failed: "PostgreSQL exited"})
 	if l := i.round(); l.Epoch != 1 {
 		t.Fatalf("committed although refused: %+v", l)
 	}
 	i.store.refuse = false
 	if l := i.round(); l.Phase != model.Recruiting {
-		t.Fatalf("not decided again: %+v", l)
+		t.Fatalf("proposal was not retried: %+v", l)
 	}
 }
 
@@ -382,6 +382,6 @@ func TestRequestCompletesAfterCommit(t *testing.T) {
 	i.node.requests["shop"] = r
 	i.round()
 	if err := <-r.result; model.CodeOf(err) != model.CodeConflict {
-		t.Fatalf("a second one is refused, not %v", err)
+		t.Fatalf("second switchover: got %v, want a conflict", err)
 	}
 }

@@ -11,23 +11,28 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A leader of a lease cluster that hears no server of the store goes on if all members confirm to it that
-// they have pledged nothing newer. They can only be asked by a leader that knows them: so a leader tells
-// each of them that it will be asked, and until it was told a member may not lead.
+// A primary that cannot renew its lease with the Raft leader may extend it by a failsafe check: every other
+// member must confirm that it has not promised a newer epoch. The primary can only check members it knows of,
+// so it registers with each one in advance, and a member is not eligible for promotion until then.
 
-// reregisterInterval is when a member is told once more: it may have heard something else from a deposed leader.
+// reregisterInterval is how often registration is repeated, since a deposed primary may have overwritten it.
 const reregisterInterval = 5 * time.Second
 
-// failsafeState is what an agent knows about that. The agent's mu guards it.
+// failsafeState is an agent's state for both sides of the failsafe check. Except for lastError, it is guarded
+// by agent.mu.
 type failsafeState struct {
-	approvedAt      time.Duration                       // on the node's clock: when a leader was last let go on; at first when the agent began
-	minEpoch        model.Epoch                         // no leader of an older epoch may go on: a pledge is under way, or noted
-	registeredAt    map[model.Incarnation]time.Duration // on the node's clock: when members were told last in this epoch
+	// As a standby.
+	approvedAt time.Duration // last approval of a lease extension; initially the agent's start
+	minEpoch   model.Epoch   // older primaries are rejected, because a promise may be in progress
+
+	// As the primary.
+	registeredAt    map[model.Incarnation]time.Duration // last registration with each member in registeredEpoch
 	registeredEpoch model.Epoch
-	lastError       string // why the leader may not go on, as it was logged last; of the asking goroutine alone
+	lastError       string // last logged failure; owned by runFailsafe
 }
 
-// assumedApprovalTime is when an agent that just started may have let a leader go on: it does not know.
+// assumedApprovalTime returns the initial value of approvedAt. Approvals are not persisted, so a new agent
+// must assume that its predecessor has just given one.
 func (n *Node) assumedApprovalTime() time.Duration {
 	if planted.VouchForgotten.On() {
 		return -time.Hour
@@ -35,14 +40,14 @@ func (n *Node) assumedApprovalTime() time.Duration {
 	return n.Clock()
 }
 
-// runFailsafe runs beside an agent's loop. While its instance leads by a lease it tells the members, and
-// asks them whenever the lease was not renewed for a while.
+// runFailsafe registers with the other members while the instance is a primary that uses a lease, and runs a
+// failsafe check whenever the lease renewal is overdue.
 func (a *agent) runFailsafe(ctx context.Context) {
 	for sleep(ctx, a.node.untilNext(ha.Heartbeat), nil) {
 		state := a.node.Store.State()
 		l, _ := state.Leadership(a.self.Cluster)
-		leads := l.UsesLease() && l.Primary == a.self.Incarnation && (l.Phase == model.Steady || l.Phase == model.Unknown)
-		if !leads {
+		isPrimary := l.UsesLease() && l.Primary == a.self.Incarnation && (l.Phase == model.Steady || l.Phase == model.Unknown)
+		if !isPrimary {
 			continue
 		}
 		extend := a.node.leaseRemaining(a.self.Cluster, l.Epoch) < ha.LeaseTime-ha.VouchAfter
@@ -50,8 +55,8 @@ func (a *agent) runFailsafe(ctx context.Context) {
 	}
 }
 
-// failsafeRound asks all members at once, or only tells those who do not know yet. When all let it go on, the
-// lease holds from the moment before they were asked.
+// failsafeRound calls the other members concurrently. If extend is set and all approve, the lease is renewed
+// from the time before the calls. Otherwise it only registers with the members for which that is due.
 func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadership, extend bool) {
 	sent := model.Instant{Boot: a.node.Boot, Up: a.node.Clock()}
 	req := ha.VouchRequest{Primary: a.self.Incarnation, Epoch: l.Epoch, GoOn: extend}
@@ -64,27 +69,27 @@ func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadersh
 	timeoutCtx, cancel := context.WithTimeout(ctx, ha.VouchTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	refused := make(chan error, len(members))
+	errs := make(chan error, len(members))
 	for _, m := range members {
 		if host, known := state.Host(m.Host); !known {
-			refused <- model.Errorf(model.CodeNotFound, "the host of %s is not known", m.Name)
+			errs <- model.Errorf(model.CodeNotFound, "host of instance %s is unknown", m.Name)
 		} else if extend || !a.isRegistered(m.Incarnation, l.Epoch) {
 			wg.Go(func() {
 				if err := a.callFailsafe(timeoutCtx, host.API, m, req); err != nil {
-					refused <- err
+					errs <- err
 				}
 			})
 		}
 	}
 	wg.Wait()
-	close(refused)
-	err, failed := <-refused
+	close(errs)
+	err, failed := <-errs
 	switch {
 	case !extend:
 	case failed && err.Error() == a.failsafe.lastError:
 	case failed:
 		a.failsafe.lastError = err.Error()
-		a.log.Warn("the lease is not renewed, and not all members let the leader go on", "error", err)
+		a.log.Warn("lease renewal is overdue and the failsafe check failed", "error", err)
 	default:
 		a.failsafe.lastError = ""
 		a.node.extendLease(a.self.Cluster, l.Epoch, sent.Add(ha.LeaseTime))
@@ -93,8 +98,8 @@ func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadersh
 
 func (a *agent) callFailsafe(ctx context.Context, address string, m model.Instance, req ha.VouchRequest) error {
 	req.Instance = m.Name
-	var answer ha.VouchAnswer
-	if err := a.node.Peers.Call(ctx, address, "vouch", req, &answer); err != nil || !answer.Listed {
+	var resp ha.VouchAnswer
+	if err := a.node.Peers.Call(ctx, address, "vouch", req, &resp); err != nil || !resp.Listed {
 		return err
 	}
 	a.mu.Lock()
@@ -109,11 +114,11 @@ func (a *agent) callFailsafe(ctx context.Context, address string, m model.Instan
 func (a *agent) isRegistered(incarnation model.Incarnation, epoch model.Epoch) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	at, told := a.failsafe.registeredAt[incarnation]
-	return told && a.failsafe.registeredEpoch == epoch && a.node.Clock()-at < reregisterInterval
+	at, ok := a.failsafe.registeredAt[incarnation]
+	return ok && a.failsafe.registeredEpoch == epoch && a.node.Clock()-at < reregisterInterval
 }
 
-// extendLease makes a lease that members let the leader have last longer.
+// extendLease renews and saves a lease after a successful failsafe check.
 func (n *Node) extendLease(cluster string, epoch model.Epoch, until model.Instant) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -122,12 +127,13 @@ func (n *Node) extendLease(cluster string, epoch model.Epoch, until model.Instan
 	}
 }
 
-// renewLease moves the end of a lease forward, and the guard's deadlines with it. Called with mu held.
+// renewLease advances a lease and the guard's deadlines, and reports whether it did. An expired lease of a
+// higher epoch is replaced, because a recreated cluster starts at epoch 1 again. The caller must hold mu.
 func (n *Node) renewLease(cluster string, epoch model.Epoch, until model.Instant) bool {
 	old := n.leases[cluster]
 	_, unexpired := old.Until.Since(model.Instant{Boot: n.Boot, Up: n.Clock()})
 	if old.Epoch > epoch && unexpired || old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up {
-		return false // a cluster that was deleted and made anew begins with the first epoch again
+		return false
 	}
 	n.leases[cluster] = lease{epoch, until}
 	for _, a := range n.agents {
@@ -153,8 +159,8 @@ func (n *Node) serveFailsafe(ctx context.Context, _ string, body json.RawMessage
 	return a.handleFailsafe(ctx, req)
 }
 
-// handleFailsafe notes that this member will be asked, and when it let the leader go on. Whatever it notes is noted
-// before the leader hears of it.
+// handleFailsafe registers the calling primary and, if requested, approves a lease extension. Both are
+// recorded before the reply is sent.
 func (a *agent) handleFailsafe(ctx context.Context, req ha.VouchRequest) (ha.VouchAnswer, error) {
 	if err := a.checkFailsafe(req, false); err != nil {
 		return ha.VouchAnswer{}, err
@@ -166,7 +172,7 @@ func (a *agent) handleFailsafe(ctx context.Context, req ha.VouchRequest) (ha.Vou
 		if err := a.manager.NoteListed(ctx, req.Primary); err != nil {
 			return ha.VouchAnswer{}, err
 		}
-		notify(a.wake) // so that it is seen and reported
+		notify(a.wake) // report the registration promptly
 	}
 	if !req.GoOn {
 		return ha.VouchAnswer{Listed: !noData}, nil
@@ -174,14 +180,14 @@ func (a *agent) handleFailsafe(ctx context.Context, req ha.VouchRequest) (ha.Vou
 	return ha.VouchAnswer{Listed: !noData}, a.checkFailsafe(req, true)
 }
 
-// checkFailsafe says why the leader may not count on this member, or lets it go on: no pledge can come
-// between the look and the note.
+// checkFailsafe returns an error if this member must reject req. Otherwise, if extend is set, it records the
+// approval. It holds mu throughout so that a promise cannot start between the check and the approval.
 func (a *agent) checkFailsafe(req ha.VouchRequest, extend bool) error {
 	known, _ := a.node.Store.State().Leadership(a.self.Cluster)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.report.Incarnation == "" {
-		return model.Errorf(model.CodeUnavailable, "%s was not looked at yet", a.self.Name)
+		return model.Errorf(model.CodeUnavailable, "instance %s has not been observed yet", a.self.Name)
 	}
 	local := a.observed.Local
 	if err := ha.RefuseVouch(req, a.self.Incarnation, max(local.Promise, a.failsafe.minEpoch), known); err != nil {
@@ -193,7 +199,7 @@ func (a *agent) checkFailsafe(req ha.VouchRequest, extend bool) error {
 	return nil
 }
 
-// rejectEpochsBefore is said before a step is begun: from here on no leader of an older epoch is let go on.
+// rejectEpochsBefore makes failsafe checks from older epochs fail. It must be called before a step starts.
 func (a *agent) rejectEpochsBefore(epoch model.Epoch) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

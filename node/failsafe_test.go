@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// failsafeManager is a member's server that keeps what it is told, or cannot.
+// failsafeManager records failsafe registrations, or fails to if diskFull is set.
 type failsafeManager struct {
 	fakeManager
 	recorded []model.Incarnation
@@ -30,8 +30,8 @@ func (l *failsafeManager) NoteListed(_ context.Context, primary model.Incarnatio
 	return nil
 }
 
-// leaseCluster is the leader of a lease cluster and its members, each with a daemon of its own that the others
-// can call, but no store.
+// leaseCluster is a cluster in lease mode with one Node per host and no Raft leader. Host "one" runs the
+// primary.
 type leaseCluster struct {
 	clock       atomic.Int64
 	store       *fakeStore
@@ -39,7 +39,7 @@ type leaseCluster struct {
 	managers    map[string]*failsafeManager
 	mu          sync.Mutex
 	called      []string // hosts
-	unreachable string   // the host that does not answer
+	unreachable string   // calls to this host fail
 	deadlines   []model.Instant
 }
 
@@ -50,7 +50,7 @@ func (c *leaseCluster) Call(ctx context.Context, address, method string, in, out
 	c.mu.Unlock()
 	data, err := json.Marshal(in)
 	if away || err != nil || method != "vouch" {
-		return model.Errorf(model.CodeUnavailable, "nobody answers at %s: %v", address, err)
+		return model.Errorf(model.CodeUnavailable, "%s is unreachable: %v", address, err)
 	}
 	answer, err := c.agents[address].node.serveFailsafe(ctx, "one", data)
 	if err == nil {
@@ -82,7 +82,7 @@ func newLeaseCluster(t *testing.T, hosts ...string) *leaseCluster {
 			},
 		})
 		a := &agent{node: n, self: i, manager: manager, log: n.Log, wake: make(chan struct{}, 1), failsafe: failsafeState{approvedAt: n.assumedApprovalTime()}}
-		a.report.Incarnation = i.Incarnation // it was looked at
+		a.report.Incarnation = i.Incarnation // as after the first observation
 		n.agents[i.Name] = a
 		c.agents[i.Host], c.managers[i.Host] = a, manager
 	}
@@ -91,7 +91,7 @@ func newLeaseCluster(t *testing.T, hosts ...string) *leaseCluster {
 
 func (c *leaseCluster) advance(d time.Duration) { c.clock.Add(int64(d)) }
 
-// round is one of the leader's rounds; it returns the hosts that it called, in order.
+// round runs one failsafe round on the primary and returns the hosts it called, sorted.
 func (c *leaseCluster) round(t *testing.T, extend bool) []string {
 	c.called = nil
 	l, _ := c.store.State().Leadership("shop")
@@ -108,43 +108,43 @@ func TestFailsafeExtendsLease(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two", "three")
 	c.advance(time.Second)
 	if got := c.round(t, true); !slices.Equal(got, []string{"three", "two"}) {
-		t.Fatalf("asked %v", got)
+		t.Fatalf("called %v", got)
 	}
 	if c.remaining() != ha.LeaseTime || len(c.deadlines) != 1 || c.deadlines[0].Up != boot+time.Second+ha.LeaseTime {
-		t.Errorf("%s are left, the guard's deadline was moved to %v", c.remaining(), c.deadlines)
+		t.Errorf("lease remaining %s, guard deadlines %v", c.remaining(), c.deadlines)
 	}
 	now := time.Duration(c.clock.Load())
 	c.advance(300 * time.Millisecond)
 	for _, host := range []string{"two", "three"} {
 		if r := c.agents[host].currentReport(now + 300*time.Millisecond); r.Vouched != 300*time.Millisecond {
-			t.Errorf("%s says that it let the leader go on %s ago", host, r.Vouched)
+			t.Errorf("%s reports an approval age of %s", host, r.Vouched)
 		}
 		if got := c.managers[host].recorded; !slices.Equal(got, []model.Incarnation{"aaaaaaaa"}) {
-			t.Errorf("%s noted %v", host, got)
+			t.Errorf("%s recorded %v", host, got)
 		}
 	}
 	alone := newLeaseCluster(t, "one")
 	if alone.round(t, true); alone.remaining() != ha.LeaseTime {
-		t.Error("a leader without members has nobody to ask")
+		t.Error("a primary without standbys did not extend its lease")
 	}
 }
 
 func TestFailsafeRequiresAllMembers(t *testing.T) {
 	for name, mutate := range map[string]func(c *leaseCluster){
-		"it does not answer":    func(c *leaseCluster) { c.unreachable = "three" },
-		"its host is not known": func(c *leaseCluster) { c.store.state.hosts = c.store.state.hosts[:2] },
-		"it pledged":            func(c *leaseCluster) { c.agents["three"].observed.Local.Promise = 4 },
-		"it is about to pledge": func(c *leaseCluster) { c.agents["three"].rejectEpochsBefore(4) },
-		"it runs no more":       func(c *leaseCluster) { delete(c.agents["three"].node.agents, "shop-three") },
-		"it was not looked at":  func(c *leaseCluster) { c.agents["three"].report.Incarnation = "" },
-		"it cannot note it":     func(c *leaseCluster) { c.managers["three"].diskFull = true },
-		"it has a new life":     func(c *leaseCluster) { c.agents["three"].self.Incarnation = "dddddddd" },
-		"it knows of an election": func(c *leaseCluster) {
+		"unreachable":         func(c *leaseCluster) { c.unreachable = "three" },
+		"unknown host":        func(c *leaseCluster) { c.store.state.hosts = c.store.state.hosts[:2] },
+		"newer promise":       func(c *leaseCluster) { c.agents["three"].observed.Local.Promise = 4 },
+		"promise in progress": func(c *leaseCluster) { c.agents["three"].rejectEpochsBefore(4) },
+		"agent stopped":       func(c *leaseCluster) { delete(c.agents["three"].node.agents, "shop-three") },
+		"not yet observed":    func(c *leaseCluster) { c.agents["three"].report.Incarnation = "" },
+		"disk full":           func(c *leaseCluster) { c.managers["three"].diskFull = true },
+		"new incarnation":     func(c *leaseCluster) { c.agents["three"].self.Incarnation = "dddddddd" },
+		"election in progress": func(c *leaseCluster) {
 			later := c.store.state
 			later.leadership.Epoch, later.leadership.Phase, later.leadership.Primary = 4, model.Recruiting, ""
 			c.agents["three"].node.Store = &fakeStore{state: later}
 		},
-		"it knows of another leader": func(c *leaseCluster) {
+		"different primary": func(c *leaseCluster) {
 			other := c.store.state
 			other.leadership.Primary = "bbbbbbbb"
 			c.agents["three"].node.Store = &fakeStore{state: other}
@@ -154,54 +154,53 @@ func TestFailsafeRequiresAllMembers(t *testing.T) {
 			c := newLeaseCluster(t, "one", "two", "three")
 			mutate(c)
 			if c.round(t, true); c.remaining() != 0 || len(c.deadlines) != 0 {
-				t.Errorf("the leader goes on for %s", c.remaining())
+				t.Errorf("lease was extended by %s", c.remaining())
 			}
 		})
 	}
 }
 
-// Telling is not asking: the lease does not grow, and a member does not say that it let anybody go on.
+// Registration neither extends the lease nor counts as an approval.
 func TestFailsafeRegistration(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two", "three")
 	c.unreachable = "three"
 	c.advance(time.Minute)
 	if got := c.round(t, false); !slices.Equal(got, []string{"three", "two"}) || c.remaining() != 0 {
-		t.Fatalf("told %v, %s are left", got, c.remaining())
+		t.Fatalf("called %v, lease remaining %s", got, c.remaining())
 	}
 	if got := c.agents["two"].currentReport(time.Duration(c.clock.Load())).Vouched; got != time.Minute {
-		t.Errorf("a member that was told says that it let the leader go on %s ago", got)
+		t.Errorf("registration changed the approval age to %s", got)
 	}
 	c.unreachable = ""
 	if got := c.round(t, false); !slices.Equal(got, []string{"three"}) {
-		t.Errorf("told %v; only three had not heard it", got)
+		t.Errorf("called %v, want only the unregistered host", got)
 	}
 	if got := c.round(t, false); len(got) != 0 {
-		t.Errorf("told %v although all know", got)
+		t.Errorf("called %v although all are registered", got)
 	}
 	c.advance(reregisterInterval)
 	if got := c.round(t, false); len(got) != 2 {
-		t.Errorf("after a while told %v", got)
+		t.Errorf("after reregisterInterval: called %v, want both", got)
 	}
 	c.store.state.leadership.Epoch = 4
 	if got := c.round(t, false); len(got) != 2 {
-		t.Errorf("in the next epoch told %v", got)
+		t.Errorf("in the next epoch: called %v, want both", got)
 	}
 }
 
-// Who has no data yet agrees, but has nothing to note it beside: it is told again.
+// A member without a data directory approves but cannot store the registration, so the primary repeats it.
 func TestFailsafeMemberWithoutData(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two")
 	c.agents["two"].observed.Directory = ha.NoDirectory
 	if c.round(t, true); c.remaining() != ha.LeaseTime || len(c.managers["two"].recorded) != 0 {
-		t.Errorf("%s are left; noted %v", c.remaining(), c.managers["two"].recorded)
+		t.Errorf("lease remaining %s, recorded %v", c.remaining(), c.managers["two"].recorded)
 	}
 	c.agents["two"].observed.Directory = ha.ReadyDirectory
 	if got := c.round(t, false); len(got) != 1 || len(c.managers["two"].recorded) != 1 {
-		t.Errorf("told %v, noted %v", got, c.managers["two"].recorded)
+		t.Errorf("called %v, recorded %v", got, c.managers["two"].recorded)
 	}
 }
 
-// Whatever a step is about to do, no older leader is let go on from its beginning.
 func TestStartingStepRejectsOlderEpochs(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two")
 	a := c.agents["two"]
@@ -210,11 +209,11 @@ func TestStartingStepRejectsOlderEpochs(t *testing.T) {
 	c.round(t, true)
 	<-a.op.done
 	if c.remaining() != 0 {
-		t.Error("the leader goes on with the leave of a member that pledges")
+		t.Error("a member approved an extension while recording a newer promise")
 	}
 }
 
-// A lease only grows, within its boot, and the guard's deadline with it.
+// Within one boot, the lease and the guard's deadline only move forward.
 func TestRenewalExtendsGuardDeadline(t *testing.T) {
 	c := newLeaseCluster(t, "one")
 	n := c.agents["one"].node
@@ -224,23 +223,22 @@ func TestRenewalExtendsGuardDeadline(t *testing.T) {
 	n.extendLease("shop", 3, model.Instant{Boot: n.Boot, Up: boot})
 	n.extendLease("shop", 2, model.Instant{Boot: n.Boot, Up: boot + time.Hour})
 	if len(c.deadlines) != 1 || c.deadlines[0] != until || n.leaseExpiry("shop", 3) != until {
-		t.Errorf("moved %v, ends %v", c.deadlines, n.leaseExpiry("shop", 3))
+		t.Errorf("guard deadlines %v, lease expiry %v", c.deadlines, n.leaseExpiry("shop", 3))
 	}
 	n.leases["shop"] = lease{Epoch: 9, Until: model.Instant{Boot: n.Boot, Up: boot - 1}}
 	if n.extendLease("shop", 1, until); n.leaseExpiry("shop", 1) != until {
-		t.Error("a cluster that was deleted and made anew never gets a lease")
+		t.Error("a recreated cluster did not get a lease")
 	}
 	if !n.heldLease("shop", model.Leadership{NextMode: model.Lease}) || n.heldLease("shop", model.Leadership{Mode: model.Quorum}) ||
 		n.heldLease("shop", model.Leadership{NextMode: model.Lease}) {
-		t.Error("a lease of before the cluster went by leases again counts")
+		t.Error("a lease survived a period in quorum mode")
 	}
 }
 
-// A member whose agent was started anew does not know whether it let the leader go on a moment before.
 func TestRestartedAgentAssumesRecentApproval(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two")
 	a := c.agents["two"]
 	if age := a.currentReport(a.node.Clock()).Vouched; age != 0 {
-		t.Errorf("it says that it last agreed %s ago", age)
+		t.Errorf("approval age = %s, want 0", age)
 	}
 }

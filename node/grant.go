@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// runLeaseGrants renews the leases of lease clusters: a renewal that arrived before a Raft quorum round began
-// is granted when the round succeeded. A deposed or paused Raft leader grants nothing.
+// runLeaseGrants renews the leases of primaries while this server is the Raft leader. A heartbeat is granted
+// only after a quorum check that began after its arrival, so a deposed or paused Raft leader grants nothing.
 func (n *Node) runLeaseGrants(ctx context.Context) {
 	for sleep(ctx, n.untilNext(ha.Heartbeat), nil) {
 		if n.Quorum.IsLeader() {
@@ -33,7 +33,8 @@ func (n *Node) grantRound(ctx context.Context) {
 	}
 }
 
-// renewals are the beats, by host, that came from leaders of lease clusters.
+// renewals returns, by host, the candidate grants for steady primaries that use a lease and have reported
+// recently.
 func (o *Observer) renewals(state State) map[string]grant {
 	renewals := map[string]grant{}
 	for _, name := range o.leaseClusters(state) {
@@ -50,8 +51,8 @@ func (o *Observer) renewals(state State) map[string]grant {
 	return renewals
 }
 
-// leaseClusters are the names of all lease clusters. Of thousands of clusters there may be few, and the state
-// is mostly that of the tick before.
+// leaseClusters returns the names of the clusters that use leases. The result is cached by state index to
+// avoid scanning thousands of clusters on every tick.
 func (o *Observer) leaseClusters(state State) []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -81,8 +82,8 @@ func (o *Observer) addRenewal(renewals map[string]grant, i model.Instance, epoch
 	renewals[i.Host] = g
 }
 
-// recordGrants makes renewals part of the next answers, unless the cluster has left that epoch meanwhile.
-// From here the controller counts the lease.
+// recordGrants queues renewals for the next heartbeat replies, except for clusters that are no longer steady
+// in that epoch. The controller measures the lease from this moment.
 func (o *Observer) recordGrants(renewals map[string]grant, state State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -98,7 +99,8 @@ func (o *Observer) recordGrants(renewals map[string]grant, state State) {
 	}
 }
 
-// leaseAge is the time since the last renewal of a cluster's lease was granted.
+// leaseAge returns the observer time elapsed since the cluster's last grant or since the given time,
+// whichever is later.
 func (o *Observer) leaseAge(cluster string, since time.Duration) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()

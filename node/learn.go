@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// adaptDetectionTimeouts keeps, in the store, what silence of each host means its failure: too little patience costs every
-// user of its leaders a failover that nobody needed, too much costs time when one is needed.
+// adaptDetectionTimeouts adjusts each host's failure detection timeout to its observed heartbeat gaps. A
+// timeout that is too short causes unnecessary failovers; one that is too long delays necessary ones.
 func (c *controller) adaptDetectionTimeouts(ctx context.Context, state State) {
 	gaps := c.node.Observer.takeGaps()
 	if len(gaps) == 0 && c.node.Clock()-c.adaptedAt < time.Minute {
@@ -34,7 +34,8 @@ func (c *controller) adaptDetectionTimeouts(ctx context.Context, state State) {
 	}
 }
 
-// timeoutAfterGap is what a silence of a host that leads, or led until that silence, teaches.
+// timeoutAfterGap returns the detection timeout for a host whose heartbeats resumed after silence, and an
+// event for each failover that turned out to be unnecessary.
 func (c *controller) timeoutAfterGap(state State, host model.Host, silence time.Duration) (time.Duration, []model.Event) {
 	next, events := max(host.DetectionTimeout, ha.DetectLeast), []model.Event(nil)
 	for i := range state.InstancesOf(host.Name) {
@@ -50,7 +51,8 @@ func (c *controller) timeoutAfterGap(state State, host model.Host, silence time.
 		if next = adapted; unnecessary {
 			events = append(events, model.Event{
 				Severity: model.SeverityWarning, Cluster: i.Cluster, Instance: i.Name, Host: host.Name, Epoch: l.Epoch, Kind: "failover.false",
-				Message: fmt.Sprintf("%s served on while its host was not heard for %s; from now on %s of silence mean that %s has failed",
+				Message: fmt.Sprintf("%s was still serving during a heartbeat gap of %s; "+
+					"the failure detection timeout is now %s for host %s",
 					i.Name, silence.Round(ha.Tick), next.Round(ha.Tick), host.Name),
 			})
 		}

@@ -9,9 +9,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// TestFalseFailoverRaisesDetectionTimeout: the leader's host was not heard and its commits went through until its members
-// were taken from it; from then on it takes a longer silence to depose a leader there, and an event says so. One
-// that was cut off from its members too teaches nothing.
+// The primary kept committing during a heartbeat gap that caused a failover, so its host gets a longer
+// timeout.
 func TestFalseFailoverRaisesDetectionTimeout(t *testing.T) {
 	in := newFixture(t)
 	in.heartbeat(0, ha.Report{Primary: true, Open: true})
@@ -27,10 +26,10 @@ func TestFalseFailoverRaisesDetectionTimeout(t *testing.T) {
 	in.c.background.Wait()
 	host, _ := in.store.State().Host("one")
 	if host.DetectionTimeout != 3*time.Second {
-		t.Errorf("%s of silence mean failure", host.DetectionTimeout)
+		t.Errorf("stored detection timeout = %s, want 3s", host.DetectionTimeout)
 	}
 	v := in.c.view(in.store.State(), in.store.state.cluster, slices.Collect(in.store.State().Instances(in.store.state.cluster.Name)), in.store.state.leadership, ha.NewMemory(0))
 	if m := findMember(v.Members, model.Incarnation("aaaaaaaa")); m.Detect != 3*time.Second {
-		t.Errorf("decisions are made with %s", m.Detect)
+		t.Errorf("detection timeout in the view = %s, want 3s", m.Detect)
 	}
 }

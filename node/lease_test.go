@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// fakeState is a State of one cluster.
+// fakeState is a State with one cluster.
 type fakeState struct {
 	cluster    model.Cluster
 	leadership model.Leadership
@@ -54,7 +54,7 @@ func (p fakeState) Host(name string) (model.Host, bool) {
 
 func (p fakeState) Index() uint64 { return p.leadership.Revision }
 
-// leaseState is a lease cluster that shop-0 on host one leads.
+// leaseState returns a cluster in lease mode whose primary is shop-0 on host "one".
 func leaseState() fakeState {
 	return fakeState{
 		cluster:    model.Cluster{Name: "shop"},
@@ -74,14 +74,14 @@ func TestOnlySteadyPrimaryRenewsLease(t *testing.T) {
 	for name, mutate := range map[string]func(o *Observer, p *fakeState){
 		"a recruitment":    func(_ *Observer, p *fakeState) { p.leadership.Phase = model.Recruiting },
 		"a newer epoch":    func(_ *Observer, p *fakeState) { p.leadership.Epoch = 4 },
-		"another leader":   func(_ *Observer, p *fakeState) { p.leadership.Primary = "bbbbbbbb" },
+		"another primary":  func(_ *Observer, p *fakeState) { p.leadership.Primary = "bbbbbbbb" },
 		"a quorum cluster": func(_ *Observer, p *fakeState) { p.leadership.Mode = model.Quorum },
-		"another life's beat": func(_ *Observer, p *fakeState) {
+		"another incarnation": func(_ *Observer, p *fakeState) {
 			p.instances[0].Incarnation = "bbbbbbbb"
 			p.leadership.Primary = "bbbbbbbb"
 		},
-		"silence of the host": func(o *Observer, _ *fakeState) { advance(o, time.Second) },
-		"silence about the life": func(o *Observer, _ *fakeState) {
+		"silent host": func(o *Observer, _ *fakeState) { advance(o, time.Second) },
+		"stale report": func(o *Observer, _ *fakeState) {
 			advance(o, time.Second)
 			o.record("one", 8, []ha.Report{runningReport("till-0")})
 		},
@@ -96,7 +96,7 @@ func TestOnlySteadyPrimaryRenewsLease(t *testing.T) {
 	o := startedObserver()
 	o.record("one", 7, []ha.Report{primaryReport()})
 	if got := o.renewals(leaseState()); got["one"].number != 7 || got["one"].leases["shop"] != 3 {
-		t.Errorf("the leader's beat renews: %v", got)
+		t.Errorf("the primary's heartbeat did not renew its lease: %v", got)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestGrantCoversHeartbeatBeforeQuorumCheck(t *testing.T) {
 	o, p := startedObserver(), leaseState()
 	o.record("one", 7, []ha.Report{primaryReport()})
 	renewals := o.renewals(p)
-	o.record("one", 8, []ha.Report{primaryReport()}) // during the round
+	o.record("one", 8, []ha.Report{primaryReport()}) // arrives during the quorum check
 	advance(o, 300*time.Millisecond)
 	o.recordGrants(renewals, p)
 	if a := o.takeReply("one"); a == nil || a.Granted != 7 || a.Leases["shop"] != 3 {
@@ -112,14 +112,14 @@ func TestGrantCoversHeartbeatBeforeQuorumCheck(t *testing.T) {
 	}
 	advance(o, time.Second)
 	if age := o.leaseAge("shop", 0); age != time.Second {
-		t.Errorf("the controller counts from the grant, not %s", age)
+		t.Errorf("lease age = %s, want 1s since the grant", age)
 	}
 	if age := o.leaseAge("shop", o.now()); age != 0 {
-		t.Errorf("a new Raft leader counts a full lease from its election, not %s", age)
+		t.Errorf("lease age for a new Raft leader = %s, want 0", age)
 	}
 	o.becomeLeader()
 	if a := o.takeReply("one"); a != nil {
-		t.Errorf("a grant outlives an election: %+v", a)
+		t.Errorf("a grant survived a Raft election: %+v", a)
 	}
 }
 
@@ -134,8 +134,7 @@ func TestNoGrantWhileRecruiting(t *testing.T) {
 	}
 }
 
-// TestLeaseStartsAtSendTime: from when the beat was sent, not from when the answer came; and not for an
-// epoch before the one that was granted.
+// A lease runs from the sending of the heartbeat, not from the reply, and does not cover earlier epochs.
 func TestLeaseStartsAtSendTime(t *testing.T) {
 	var clock atomic.Int64
 	clock.Store(int64(boot))
@@ -170,19 +169,19 @@ func TestLeaseStartsAtSendTime(t *testing.T) {
 		t.Errorf("an older epoch has %s left", got)
 	}
 	reply(heartbeatReply{Granted: 8, Leases: map[string]model.Epoch{"shop": 3}})
-	reply(heartbeatReply{Granted: 7, Leases: map[string]model.Epoch{"shop": 3}}) // late: it does not shorten
+	reply(heartbeatReply{Granted: 7, Leases: map[string]model.Epoch{"shop": 3}}) // a late reply must not shorten the lease
 	if got := left(boot+2*time.Second, 3); got != ha.LeaseTime-time.Second {
 		t.Errorf("renewed a second later, %s are left", got)
 	}
-	reply(heartbeatReply{Granted: 99, Leases: map[string]model.Epoch{"shop": 3}}) // a beat that this process never sent
+	reply(heartbeatReply{Granted: 99, Leases: map[string]model.Epoch{"shop": 3}}) // never sent
 	reply(heartbeatReply{Leases: map[string]model.Epoch{"shop": 3}})
 	n.Answered([]byte("not JSON"))
 	if got := left(boot+ha.LeaseTime+2*time.Second, 3); got != 0 {
-		t.Errorf("over, but %s are left", got)
+		t.Errorf("expired lease has %s left", got)
 	}
 }
 
-// lostQuorum is a server that believes to lead, and whom no majority hears any more.
+// lostQuorum is a server that believes it is the Raft leader but cannot reach a majority.
 type lostQuorum struct{ *fakeStore }
 
 func (lostQuorum) Verify(context.Context) error {

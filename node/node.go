@@ -1,7 +1,11 @@
-// Package node is the daemon. On every host it runs one agent for each assigned instance: observe,
-// decide (node/ha), act, report in a heartbeat. On the Raft leader it runs the controllers, which
-// re-derive everything from the replicated state and fresh heartbeats. It sees the store, Postgres and
-// the network through the small interfaces declared here; cmd/pgctl wires them.
+// Package node runs the failover protocol of package ha against real instances.
+//
+// Every host runs one agent per assigned instance. An agent observes PostgreSQL, executes the steps chosen by
+// ha.Act and reports through heartbeats. The Raft leader also runs the controller, which derives placement,
+// failover and restart decisions from the replicated state and those reports.
+//
+// The store, PostgreSQL and the network are accessed through the interfaces in Config, which package daemon
+// supplies. See DESIGN.md for invariants and known gaps.
 package node
 
 import (
@@ -19,8 +23,9 @@ import (
 	"github.com/pgctl/pgctl/node/voters"
 )
 
-// State is a picture of the replicated state at one moment.
+// State is an immutable snapshot of the replicated state.
 type State interface {
+	// Clusters yields all clusters in name order.
 	Clusters() iter.Seq[model.Cluster]
 	Cluster(name string) (model.Cluster, bool)
 	Leadership(cluster string) (model.Leadership, bool)
@@ -28,144 +33,160 @@ type State interface {
 	InstancesOf(host string) iter.Seq[model.Instance]
 	Hosts() iter.Seq[model.Host]
 	Host(name string) (model.Host, bool)
+	// Index returns the Raft log index of the snapshot.
 	Index() uint64
 }
 
-// Store gives pictures of the replicated state, and waits for newer ones.
+// Store is this host's copy of the replicated state.
 type Store interface {
+	// State returns the latest local snapshot, which may lag behind the Raft leader.
 	State() State
-	// Wait returns when something about the cluster, or about anything for "", is newer than index.
+	// Wait blocks until the cluster has changed after index. An empty name matches any change.
 	Wait(ctx context.Context, cluster string, index uint64) error
-	// Age is the time since a server of the store was known to be reachable.
+	// Age returns the time since a server was last known to be reachable.
 	Age() time.Duration
-	// Linearize returns when State has everything that was committed before the call.
+	// Linearize blocks until State includes everything committed before the call.
 	Linearize(ctx context.Context) error
 }
 
-// Quorum is this daemon's part in the Raft group.
+// Quorum exposes this server's Raft leadership.
 type Quorum interface {
+	// IsLeader reports whether this server believes it is the Raft leader.
 	IsLeader() bool
-	LeaderChanges() <-chan struct{}   // IsLeader may say something else now
-	Verify(ctx context.Context) error // one round: still the leader?
+	// LeaderChanges returns a channel that is ready when the result of IsLeader may have changed.
+	LeaderChanges() <-chan struct{}
+	// Verify confirms with a majority that this server is still the Raft leader.
+	Verify(ctx context.Context) error
 }
 
-// Proposer commits changes. Each is compared with what it was decided on, and fails with
-// model.CodeConflict when that has changed.
+// Proposer commits changes and their events to the store. A change fails with model.CodeConflict if the
+// record it was based on has been modified.
 type Proposer interface {
+	// SetLeadership replaces old with next.
 	SetLeadership(ctx context.Context, old, next model.Leadership, events []model.Event) error
+	// SetInstances creates or updates the instances in put and deletes those named in remove.
 	SetInstances(ctx context.Context, cluster string, put []model.Instance, remove []string, events []model.Event) error
+	// SetDetectionTimeout sets how long a host may miss heartbeats before it counts as failed.
 	LearnHost(ctx context.Context, host string, timeout time.Duration, events []model.Event) error
-	// NoteKept notes for how long the data of a deleted cluster was kept since its revision.
-	NoteKept(ctx context.Context, cluster string, revision uint64, by time.Duration) error
+	// RecordRetention adds to the elapsed retention time of a deleted cluster at the given revision.
+	NoteKept(ctx context.Context, cluster string, revision uint64, elapsed time.Duration) error
+	// Purge permanently removes a deleted cluster.
 	Purge(ctx context.Context, cluster string) error
 }
 
-// Executor is one local PostgreSQL instance.
+// Executor observes and changes one local PostgreSQL instance.
 type Executor interface {
-	// Observe looks once, cheaply, and within its context whatever the server does.
+	// Observe returns the current state. It must be cheap and honor ctx even if PostgreSQL hangs.
 	Observe(ctx context.Context) Observed
-	// Do carries one step out. It is safe to repeat.
+	// Do executes one step. It must be idempotent.
 	Do(ctx context.Context, task Task) error
-	// Tend does what is not about leadership: configuration, slots, users and databases.
+	// Reconcile applies everything unrelated to failover: configuration, slots, roles and databases.
 	Tend(ctx context.Context, task Task) error
 }
 
-// Prober looks for signs of life on paths of their own.
+// Prober checks PostgreSQL independently of Observe and of any running step.
 type Prober interface {
-	Prove(ctx context.Context) error                                  // of the own server
-	ProbePrimary(ctx context.Context, host string, port int) ha.Probe // of the leader, as a member
+	// CheckHealth checks the local instance. The error may wrap ErrDiskFull or ErrFrozen.
+	Prove(ctx context.Context) error
+	// ProbePrimary checks the primary at host and port from this standby.
+	ProbePrimary(ctx context.Context, host string, port int) ha.Probe
 }
 
-// LocalServer is what one instance needs of its host.
+// InstanceManager is an agent's access to one incarnation of a local instance. It must be safe for concurrent
+// use.
 type LocalServer interface {
 	Executor
 	Prober
-	// NoteListed notes durably which leader said that it will ask this instance before it goes on by itself.
+	// RecordFailsafePrimary durably records that primary includes this instance in its failsafe checks.
 	NoteListed(ctx context.Context, primary model.Incarnation) error
-	// AwaitEnd waits for the end of the postmaster that runs; false when that cannot be waited for, or ctx ended.
+	// AwaitExit blocks until the postmaster exits. It returns false if there is none to watch or ctx is done.
 	AwaitEnd(ctx context.Context) bool
+	// Close releases the manager's connections. PostgreSQL keeps running.
 	Close() error
 }
 
-// Peers calls the daemons of other hosts.
+// Peers makes RPCs to other daemons. In and out are encoded as JSON; out may be nil.
 type Peers interface {
 	Call(ctx context.Context, address, method string, in, out any) error
 }
 
-// HeartbeatSender sends heartbeats.
+// HeartbeatSender sends one heartbeat to all targets and returns its sequence number.
 type HeartbeatSender interface {
 	Send(payloads [][]byte, targets []netip.AddrPort) (number uint64, err error)
 }
 
-// Observed is what a look at an instance shows.
+// Observation is the state of a local instance at one moment.
 type Observed = ha.Observed
 
-// Task is a step and everything it may need.
+// Task is a step together with the cluster state needed to execute it.
 type Task struct {
 	ha.Step
 	View    ha.InstanceView
 	Cluster model.Cluster
-	Hosts   map[string]model.Host
-	Until   model.Instant // the end of the lease by which the instance leads; the zero Instant for none
-	Tell    func()        // has the agent look, and report, before the step's end; may be nil
+	Hosts   map[string]model.Host // hosts of the cluster's instances, by name
+	Until   model.Instant         // end of the primary's lease; zero if it has none
+	Tell    func()                // makes the agent observe and report before the step ends; may be nil
 }
 
-// Config wires a node.
+// Config holds the dependencies of a Node.
 type Config struct {
-	Host           string
+	Host           string // name of this host
 	Store          Store
-	Quorum         Quorum   // nil on an agent
-	Group          Group    // nil on an agent, and where the servers stay as they are
-	Proposer       Proposer // nil on an agent
+	Quorum         Quorum   // nil unless this host is a server
+	Group          Group    // nil unless this host is a server that may change the voters
+	Proposer       Proposer // nil unless this host is a server
 	Peers          Peers
 	NewServer      func(model.Instance, model.Cluster) (LocalServer, error)
 	NewIncarnation func() model.Incarnation
-	Note           func(model.Event) // records an event; it may take its time
-	Boot           string            // id of this boot of the host
-	LeaseFile      string            // where leases outlive the daemon, not the boot
-	// MoveDeadline tells the guard that a lease was renewed; nil: there is none. It must not block.
+	Note           func(model.Event) // stores an event; may block
+	Boot           string            // kernel boot ID
+	LeaseFile      string            // preserves leases across daemon restarts within one boot
+	// ExtendGuardDeadline tells the guard that a lease was renewed. It must not block. It is nil without a
+	// guard.
 	MoveDeadline func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant)
-	Clock        func() time.Duration // CLOCK_BOOTTIME of that boot
-	Wall         func() time.Time     // dates only: when a deletion is final
-	// Pulse is told every Heartbeat which loop of this daemon hangs, or "". It must not block.
+	Clock        func() time.Duration // CLOCK_BOOTTIME; used for all timeouts and leases
+	Wall         func() time.Time     // used only for schedules and the decay of detection timeouts
+	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
+	// none. It must not block.
 	Pulse func(stuck string)
 	Log   *slog.Logger
 }
 
-// Node is a running daemon's heart. Create it with New, connect Beats, then Run it.
+// Node runs the agents of one host and, on the Raft leader, the failover controller. Create it with New,
+// route heartbeats to HandleHeartbeat and HandleHeartbeatReply, serve Methods, and call Run.
 type Node struct {
 	Config
 	Observer       *Observer
 	sender         HeartbeatSender
-	wakeHeartbeat  chan struct{} // a report changed: beat at once
-	wakeController chan struct{} // something the controller should look at
-	wakeKeepalive  chan struct{} // the last beat said that a leader here is written to
-	stateChanged   atomic.Bool   // a cluster was declared, changed or purged since the controller looked
-	presence       presence      // of the control loop alone
-	changingVoters atomic.Bool   // the servers, now
+	wakeHeartbeat  chan struct{} // a report changed
+	wakeController chan struct{} // the controller may have work
+	wakeKeepalive  chan struct{} // the last heartbeat reported writes on a local primary
+	stateChanged   atomic.Bool   // the store changed since the controller last listed clusters
+	presence       presence      // owned by runController
+	changingVoters atomic.Bool   // a voter change is in progress
 	voterChanges   sync.WaitGroup
 
 	heartbeatLiveness, controllerLiveness liveness
 
 	mu          sync.Mutex
 	agents      map[string]*agent // by instance
-	sent        []sentHeartbeat   // the last beats, for leases
+	sent        []sentHeartbeat   // most recent heartbeats, oldest first
 	leases      map[string]lease  // by cluster
 	requests    map[string]*pendingRequest
-	rejections  map[string]error // by cluster: why something scheduled was refused, until that is an event
+	rejections  map[string]error // rejected scheduled requests awaiting an event, by cluster
 	decisions   map[string]Decided
-	voterChange voters.Change // on the Raft leader
-	startedAt   time.Duration // on the own clock
-	awakeSince  time.Duration // since when this host listens: it stood still before, or the daemon was not there
+	voterChange voters.Change // current or awaited change; Raft leader only
+	startedAt   time.Duration
+	awakeSince  time.Duration // start of the daemon or end of the host's last pause
 }
 
-// settleTime is how long a starting group listens before it places a first instance: hosts that have
-// not spoken yet would be passed over.
+// settleTime is how long a newly started daemon collects heartbeats before it places a new cluster. Hosts
+// that have not reported yet would otherwise be skipped.
 const settleTime = 2 * ha.Fresh
 
 func (n *Node) settleUntil() time.Duration { return n.startedAt + settleTime }
 
-// New makes a node; nothing runs yet.
+// New returns a Node with the leases saved in c.LeaseFile. It starts no goroutines.
 func New(c Config) *Node {
 	return &Node{
 		Config: c, Observer: newObserver(), wakeHeartbeat: make(chan struct{}, 1), wakeController: make(chan struct{}, 1), wakeKeepalive: make(chan struct{}, 1),
@@ -174,9 +195,9 @@ func New(c Config) *Node {
 	}
 }
 
-// Run works until ctx ends, then waits for everything it started. Postgres goes on.
-func (n *Node) Run(ctx context.Context, beats HeartbeatSender) {
-	n.sender = beats
+// Run runs the node until ctx is done and all its goroutines have exited. It leaves PostgreSQL running.
+func (n *Node) Run(ctx context.Context, sender HeartbeatSender) {
+	n.sender = sender
 	var running sync.WaitGroup
 	running.Go(func() { n.manageAgents(ctx) })
 	running.Go(func() { n.runHeartbeats(ctx) })
@@ -209,7 +230,7 @@ func (n *Node) Methods() map[string]func(ctx context.Context, from string, body 
 	}
 }
 
-// notify wakes a loop that listens on a channel of capacity one.
+// notify signals c, which has capacity one, without blocking.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -217,11 +238,11 @@ func notify(c chan struct{}) {
 	}
 }
 
-// untilNext is how long to wait for the next multiple of a period. What idle daemons cost is being woken up, so
-// everything that comes round does so in the same moments.
+// untilNext returns the time until the next multiple of period. Wakeups dominate the cost of an idle daemon,
+// so all periodic loops align theirs.
 func (n *Node) untilNext(period time.Duration) time.Duration { return period - n.Clock()%period }
 
-// sleep waits for d, a wake-up or the end of ctx; false at the end.
+// sleep waits for d or a signal on wake, which may be nil. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -8,20 +8,22 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Observer remembers what heartbeats say. Its clock counts punctual ticks only, so that its own pauses
-// are nobody's silence.
+// Observer holds the latest heartbeats and reports received by a server. It measures ages in observer time,
+// which advances only on timely ticks, so that a pause of this daemon is not mistaken for a failure of other
+// hosts. It is safe for concurrent use.
 type Observer struct {
 	mu        sync.Mutex
 	tracker   ha.Hearing
 	grants    map[string]grant         // by host
-	changed   map[string]bool          // instances with news for the controller
-	grantedAt map[string]time.Duration // by cluster: punctual time of the last grant
+	changed   map[string]bool          // instances whose report needs the controller's attention
+	grantedAt map[string]time.Duration // observer time of the last lease grant, by cluster
 
-	leasedIndex uint64   // the state's index for which leased was made
-	leased      []string // the lease clusters
+	leasedIndex uint64   // state index at which leased was computed
+	leased      []string // clusters that use leases
 }
 
-// grant is what the next answer to a host carries.
+// grant holds the lease renewals for one heartbeat of a host: its sequence number and the epoch of each
+// cluster.
 type grant struct {
 	number uint64
 	leases map[string]model.Epoch
@@ -31,7 +33,7 @@ func newObserver() *Observer {
 	return &Observer{tracker: ha.NewHearing(), grants: map[string]grant{}, grantedAt: map[string]time.Duration{}, changed: map[string]bool{}}
 }
 
-// tick advances the punctual clock. A late tick restarts every silence.
+// tick advances observer time. A late tick resets all ages and drops unsent grants.
 func (o *Observer) tick(clock time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -40,14 +42,14 @@ func (o *Observer) tick(clock time.Duration) {
 	}
 }
 
-// setTickInterval says how often it will be told the time from now on.
+// setTickInterval sets the expected time between calls of tick.
 func (o *Observer) setTickInterval(interval time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.tracker.Every = interval
 }
 
-// becomeLeader is called when this server begins to decide.
+// becomeLeader must be called when this server becomes the Raft leader. It drops grants from earlier terms.
 func (o *Observer) becomeLeader() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -55,7 +57,7 @@ func (o *Observer) becomeLeader() {
 	o.grants = map[string]grant{}
 }
 
-// record notes a beat and says whether it brings news that a controller should look at now.
+// record stores a heartbeat and reports whether the controller should run immediately.
 func (o *Observer) record(host string, number uint64, reports []ha.Report) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -66,14 +68,14 @@ func (o *Observer) record(host string, number uint64, reports []ha.Report) bool 
 	return newHost || len(changed) > 0
 }
 
-// takeGaps are those of hosts that ended since the last call.
+// takeGaps returns, by host, the heartbeat gaps that have ended since the last call.
 func (o *Observer) takeGaps() map[string]time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.tracker.Silences()
 }
 
-// takeChanged are the instances that were heard of with news since the last call.
+// takeChanged returns the instances whose reports have changed since the last call.
 func (o *Observer) takeChanged() map[string]bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -82,15 +84,15 @@ func (o *Observer) takeChanged() map[string]bool {
 	return changed
 }
 
-// report is the last word about an instance, and for how long its host has been silent about it. What
-// was never heard has been silent since the observer's clocks began.
+// report returns the latest report of an instance and its age. A report that never arrived ages from since or
+// from the last reset.
 func (o *Observer) report(host, instance string, since time.Duration) (ha.Report, time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.tracker.Report(host, instance, since)
 }
 
-// resetAt is when all silences last began anew.
+// resetAt returns the observer time at which all ages were last reset.
 func (o *Observer) resetAt() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -103,14 +105,14 @@ func (o *Observer) now() time.Duration {
 	return o.tracker.Punctual()
 }
 
-// Reports are the last words about all instances that were heard of, with their ages.
+// Reports returns the latest report of every instance that has sent one, by instance name.
 func (o *Observer) Reports() map[string]Heard {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	all := map[string]Heard{}
 	for host, h := range o.tracker.Hosts() {
 		for name, r := range h.Reports {
-			age := o.tracker.Punctual() - h.Each[name] // one that has moved may have been heard of from its former host
+			age := o.tracker.Punctual() - h.Each[name] // a moved instance may also have a report from its old host
 			if old, ok := all[name]; !ok || age < old.Age {
 				all[name] = Heard{Host: host, Report: r, Age: age}
 			}
@@ -119,7 +121,7 @@ func (o *Observer) Reports() map[string]Heard {
 	return all
 }
 
-// Hosts are the silences of all hosts that were heard of.
+// HeartbeatAges returns the time since each host's last heartbeat. Hosts that never sent one are omitted.
 func (o *Observer) Hosts() map[string]time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -130,19 +132,20 @@ func (o *Observer) Hosts() map[string]time.Duration {
 	return ages
 }
 
-// Heard is a report and its age.
+// InstanceReport is the latest report of an instance, with the host that sent it and its age in observer
+// time.
 type Heard struct {
 	Host   string
 	Report ha.Report
 	Age    time.Duration
 }
 
-// takeReply is what to say to a host's beat; nil for nothing.
+// takeReply removes and returns the pending reply for host, or nil if there is none.
 func (o *Observer) takeReply(host string) *heartbeatReply {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	g := o.grants[host]
-	delete(o.grants, host) // said once: a later process of that host counts its beats anew
+	delete(o.grants, host) // send it only once: a restarted daemon reuses sequence numbers
 	if g.number == 0 {
 		return nil
 	}

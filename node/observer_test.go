@@ -9,7 +9,7 @@ import (
 
 const boot = 100 * time.Second // the host's clock when a test begins
 
-// advance lets the observer's punctual clock advance.
+// advance moves observer time forward by d in timely ticks.
 func advance(o *Observer, d time.Duration) {
 	for end := o.tracker.Clock() + d; o.tracker.Clock() < end; {
 		o.tick(o.tracker.Clock() + ha.Tick)
@@ -38,22 +38,22 @@ func TestReportAgeExcludesObserverPauses(t *testing.T) {
 	if age := ageOf(o, "one", "shop-0"); age != time.Second {
 		t.Fatalf("after a second of silence the age is %s", age)
 	}
-	o.tick(o.tracker.Clock() + ha.Tick + ha.LateTick) // late, but within what counts
+	o.tick(o.tracker.Clock() + ha.Tick + ha.LateTick) // late, but within tolerance
 	if age := ageOf(o, "one", "shop-0"); age != time.Second+ha.Tick+ha.LateTick {
-		t.Fatalf("a tick that is a little late counts: %s", age)
+		t.Fatalf("a slightly late tick was not counted: age = %s", age)
 	}
-	o.tick(o.tracker.Clock() + time.Minute) // the observer itself was away
+	o.tick(o.tracker.Clock() + time.Minute) // the observer was paused
 	if age := ageOf(o, "one", "shop-0"); age > ha.Tick {
-		t.Fatalf("the observer's own pause is silence: %s", age)
+		t.Fatalf("the observer's pause was counted: age = %s", age)
 	}
 	advance(o, 300*time.Millisecond)
 	heard := ageOf(o, "one", "shop-0")
 	if o.becomeLeader(); ageOf(o, "one", "shop-0") != heard {
-		t.Fatalf("an election forgets what was heard: %s instead of %s", ageOf(o, "one", "shop-0"), heard)
+		t.Fatalf("age after a Raft election = %s, want %s", ageOf(o, "one", "shop-0"), heard)
 	}
 	advance(o, time.Minute)
 	if o.becomeLeader(); ageOf(o, "one", "shop-0") > ha.AskAfter {
-		t.Fatalf("an election leaves no time to ask the members: %s", ageOf(o, "one", "shop-0"))
+		t.Fatalf("age after a Raft election leaves no time for probes: %s", ageOf(o, "one", "shop-0"))
 	}
 }
 
@@ -61,11 +61,11 @@ func TestMissingReportAgesFromClockReset(t *testing.T) {
 	o := startedObserver()
 	advance(o, time.Second)
 	if age := ageOf(o, "two", "shop-1"); age < time.Second || age > time.Second+ha.Tick {
-		t.Fatalf("never heard: %s", age)
+		t.Fatalf("age of a missing report = %s", age)
 	}
 	o.tick(o.tracker.Clock() + time.Minute)
 	if age := ageOf(o, "two", "shop-1"); age > ha.Tick {
-		t.Fatalf("never heard, after a pause: %s", age)
+		t.Fatalf("age of a missing report after a pause = %s", age)
 	}
 }
 
@@ -75,29 +75,29 @@ func TestReportAgeIsPerInstance(t *testing.T) {
 	advance(o, time.Second)
 	o.record("one", 2, []ha.Report{runningReport("crm-0")})
 	if age := ageOf(o, "one", "shop-0"); age != time.Second {
-		t.Errorf("the silence about shop-0 is %s", age)
+		t.Errorf("age of shop-0 = %s, want 1s", age)
 	}
 	if age := ageOf(o, "one", "crm-0"); age != 0 {
-		t.Errorf("the silence about crm-0 is %s", age)
+		t.Errorf("age of crm-0 = %s, want 0", age)
 	}
 	if age := o.Hosts()["one"]; age != 0 {
-		t.Errorf("the silence of the host is %s", age)
+		t.Errorf("age of the host = %s, want 0", age)
 	}
 }
 
 func TestRecordDetectsStateChanges(t *testing.T) {
 	o := startedObserver()
 	if !o.record("one", 1, []ha.Report{runningReport("shop-0")}) {
-		t.Error("the first word of a host is news")
+		t.Error("the first heartbeat did not count as a change")
 	}
 	same := runningReport("shop-0")
 	same.End.LSN, same.Replayed, same.Progress, same.ProofAge = 500, 500, 7, time.Second
 	if o.record("one", 2, []ha.Report{same}) {
-		t.Error("what changes all the time is no news")
+		t.Error("WAL progress counted as a change")
 	}
 	for name, change := range map[string]func(*ha.Report){
-		"a failure":      func(r *ha.Report) { r.Failed = "its Postgres is gone" },
-		"a pledge":       func(r *ha.Report) { r.Promise = &ha.Promise{Epoch: 2} },
+		"a failure":      func(r *ha.Report) { r.Failed = "PostgreSQL exited" },
+		"a promise":      func(r *ha.Report) { r.Promise = &ha.Promise{Epoch: 2} },
 		"a confirmation": func(r *ha.Report) { r.Confirmed = &ha.Confirmation{Epoch: 2, Version: 3} },
 		"a promotion":    func(r *ha.Report) { r.Promoted = &ha.Promotion{Epoch: 2} },
 		"a probe":        func(r *ha.Report) { r.Probe = &ha.Probe{Answered: true} },
@@ -107,7 +107,7 @@ func TestRecordDetectsStateChanges(t *testing.T) {
 		r := runningReport("shop-0")
 		change(&r)
 		if !o.record("one", 4, []ha.Report{r}) {
-			t.Errorf("%s is news", name)
+			t.Errorf("%s did not count as a change", name)
 		}
 	}
 }

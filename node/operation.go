@@ -9,15 +9,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// operation is a step that runs beside the loop, so that observing and reporting go on.
+// operation is a step that runs in the background while the agent keeps observing and reporting.
 type operation struct {
 	task      Task
 	cancel    context.CancelFunc
 	done      chan error
-	startedAt time.Duration // on the node's clock
+	startedAt time.Duration // node clock
 }
 
-// cancelSuperseded cancels a yielding operation that is no longer what should be done.
+// cancelSuperseded cancels a preemptible operation that is not among steps.
 func (a *agent) cancelSuperseded(steps []ha.Step) {
 	if a.op == nil || !a.op.task.Yields() {
 		return
@@ -30,20 +30,20 @@ func (a *agent) cancelSuperseded(steps []ha.Step) {
 	a.cancelOperation()
 }
 
-// cancelOutdated ends an operation whose epoch is over and that could hold up the next one for ever.
+// cancelOutdated cancels an operation of a past epoch that could block the current epoch indefinitely.
 func (a *agent) cancelOutdated(l model.Leadership) {
 	if a.op != nil && a.op.task.Outdated(a.op.task.View.Leadership, l) {
 		a.cancelOperation()
 	}
 }
 
-// cancelOperation cancels whatever is being done and waits for its end.
+// cancelOperation cancels the current operation, if any, and waits for it to return.
 func (a *agent) cancelOperation() {
 	if a.op == nil {
 		return
 	}
 	a.op.cancel()
-	a.liveness.checkIn(0) // a disk that stalls holds up this instance, not the daemon
+	a.liveness.checkIn(0) // a stalled disk blocks this instance but must not get the daemon restarted
 	<-a.op.done
 	a.liveness.checkIn(observeLimit)
 	a.op = nil

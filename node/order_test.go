@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A leader has failed, and nobody may replace it. The standbys have the only data that can be read.
+// The primary has failed and failover is paused, so the standbys hold the only readable data.
 func TestStandbyDataIsKeptWhilePrimaryIsDown(t *testing.T) {
 	i := newFixture(t)
 	l := &i.store.state.leadership
@@ -30,6 +30,6 @@ func TestStandbyDataIsKeptWhilePrimaryIsDown(t *testing.T) {
 		i.round()
 	}
 	if !discarded() {
-		t.Error("the leader is back, and what was ordered does not happen")
+		t.Error("requests were not executed after the primary recovered")
 	}
 }

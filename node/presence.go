@@ -6,18 +6,19 @@ import (
 	"github.com/pgctl/pgctl/node/voters"
 )
 
-// presenceInterval is how often a server looks which hosts were heard since, and its leader what to change about the servers.
+// presenceInterval is how often servers sample heartbeats and the Raft leader reviews the voters.
 const presenceInterval = 5 * time.Second
 
-// presence is for how long each host has been heard without a break, or been silent. It counts for minutes: what a busy
-// server misses for a moment is nobody's silence, and its own standing still is no time at all.
+// presence tracks how long each host has been continuously reachable or silent. It works on a scale of
+// minutes: sampling hides a few missed heartbeats, and a pause of this daemon counts as at most two
+// intervals.
 type presence struct {
-	updatedAt time.Duration // of the last look, on the node's clock
+	updatedAt time.Duration // node clock
 	hosts     map[string]hostPresence
 }
 
 type hostPresence struct {
-	sequence      uint64 // number of the last one
+	sequence      uint64 // of the last heartbeat
 	alive, silent time.Duration
 }
 
@@ -25,11 +26,12 @@ func (p *presence) due(now time.Duration) bool {
 	return p.updatedAt == 0 || now-p.updatedAt >= presenceInterval
 }
 
-// update counts on, for all hosts and members. beats are the numbers of the last beats of those that were heard.
+// update takes a sample for all hosts and Raft members. beats holds the latest heartbeat sequence number by
+// host.
 func (p *presence) update(now time.Duration, state State, members []voters.Member, beats map[string]uint64) {
 	elapsed := min(now-p.updatedAt, 2*presenceInterval)
 	if p.updatedAt == 0 {
-		elapsed = time.Nanosecond // nobody was heard before the first look
+		elapsed = time.Nanosecond // the first sample marks every host as silent
 	}
 	names := map[string]bool{}
 	for h := range state.Hosts() {
@@ -51,8 +53,8 @@ func (p *presence) update(now time.Duration, state State, members []voters.Membe
 	p.updatedAt, p.hosts = now, hosts
 }
 
-// addHosts adds the hosts to a view. A member without one has just been started for the first time, or its host was
-// removed: then it is gone once it has been silent for long.
+// addHosts returns v with Hosts filled in. A member without a host record is either new or was removed; it is
+// marked Gone once it has been silent for v.Timeout.
 func (p *presence) addHosts(v voters.View, state State) voters.View {
 	for i, m := range v.Members {
 		if _, known := state.Host(m.Name); !known {
@@ -72,7 +74,7 @@ func (p *presence) addHosts(v voters.View, state State) voters.View {
 	for h := range state.Hosts() {
 		now, policy := p.hosts[h.Name], voters.Wish(h.MayServe)
 		if !h.Server && h.Level < level {
-			policy = voters.Never // its program does not know all that the servers hold
+			policy = voters.Never // its binary is too old to store the whole state
 		}
 		v.Hosts = append(v.Hosts, voters.Host{
 			Name: h.Name, DataCenter: h.DataCenter, Server: policy, Drained: h.Drained, Alive: now.alive, Silent: now.silent,

@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/node/voters"
 )
 
-// TestPresence: a beat counts once, a pause of the daemon's own is no silence of others, and a
-// member without a host is gone only when it was silent for long.
+// A heartbeat counts once, the daemon's own pause is not counted as silence, and a member without a host
+// record is gone only after the timeout.
 func TestPresence(t *testing.T) {
 	state := fakeState{hosts: []model.Host{{Name: "one"}, {Name: "two"}}}
 	members := []voters.Member{{Name: "one", Voter: true}, {Name: "removed", Voter: true}}
@@ -19,12 +19,12 @@ func TestPresence(t *testing.T) {
 		p.update(now, state, members, map[string]uint64{"one": one, "two": 7})
 	}
 	if step(0, 1); p.hosts["one"].silent == 0 || p.due(now+presenceInterval-1) || !p.due(now+presenceInterval) {
-		t.Errorf("somebody counts as heard at the first look: %+v", p)
+		t.Errorf("unexpected state after the first sample: %+v", p)
 	}
 	step(presenceInterval, 2)
 	step(presenceInterval, 3)
 	if one, two := p.hosts["one"], p.hosts["two"]; one.alive != 2*presenceInterval || one.silent != 0 || two.alive != 0 || two.silent < 2*presenceInterval {
-		t.Errorf("one speaks and two does not: %+v", p.hosts)
+		t.Errorf("want host one alive and host two silent: %+v", p.hosts)
 	}
 	view := voters.View{Timeout: time.Minute, Members: members}
 	if v := p.addHosts(view, state); len(v.Hosts) != 3 || v.Members[1].Gone {
@@ -32,7 +32,7 @@ func TestPresence(t *testing.T) {
 	}
 	step(time.Hour, 3)
 	if silent := p.hosts["one"].silent; silent > 2*presenceInterval {
-		t.Errorf("it stood still for an hour, and takes that for a silence of %v", silent)
+		t.Errorf("a one-hour pause was counted as %v of silence", silent)
 	}
 	for range 12 {
 		step(presenceInterval, 3)
@@ -42,7 +42,7 @@ func TestPresence(t *testing.T) {
 	}
 }
 
-// TestOlderBinaryCannotBecomeServer: it would leave out what it does not know from the state that it keeps.
+// An older binary would drop the parts of the state that it does not know.
 func TestOlderBinaryCannotBecomeServer(t *testing.T) {
 	state := fakeState{hosts: []model.Host{{Name: "server", Server: true, Level: 1}, {Name: "older"}, {Name: "newer", Level: 2}, {Name: "former", Server: true}}}
 	for _, h := range (&presence{}).addHosts(voters.View{}, state).Hosts {

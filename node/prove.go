@@ -9,10 +9,10 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// What Prove found besides a sign of life or its absence; they wrap the error that says so.
+// Errors that Prober.CheckHealth wraps to identify conditions that need special handling.
 var (
-	ErrDiskFull = errors.New("the disk of its data is full")
-	ErrFrozen   = errors.New("its postmaster was stopped by a signal")
+	ErrDiskFull = errors.New("no space left on the data directory's file system")
+	ErrFrozen   = errors.New("postmaster is suspended by a signal")
 )
 
 const (
@@ -20,15 +20,15 @@ const (
 	healthCheckTimeout  = 3 * time.Second
 )
 
-// runHealthChecks keeps the age of the server's last proof of health. A server that starts or recovers owes none: its
-// progress is watched instead. Of one that went by itself only its disk is looked at.
+// runHealthChecks checks the instance periodically. No check is required during startup and recovery, where
+// progress is monitored instead. After a crash, the check only serves to detect a full disk.
 func (a *agent) runHealthChecks(ctx context.Context) {
 	for sleep(ctx, a.node.untilNext(healthCheckInterval), nil) {
 		a.mu.Lock()
 		required := a.observed.State == ha.Running || a.observed.Mute
-		removed := a.observed.State == ha.Down && a.observed.Crashed
+		crashed := a.observed.State == ha.Down && a.observed.Crashed
 		a.mu.Unlock()
-		if !required && !removed {
+		if !required && !crashed {
 			a.recordHealth(nil, false)
 			continue
 		}
@@ -39,13 +39,13 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 	}
 }
 
-// recordHealth notes what a proof showed; asked is false when none was owed.
-func (a *agent) recordHealth(err error, asked bool) {
+// recordHealth stores the result of a health check. It advances healthyAt only if a check was required.
+func (a *agent) recordHealth(err error, required bool) {
 	full, frozen := errors.Is(err, ErrDiskFull), errors.Is(err, ErrFrozen)
 	a.mu.Lock()
 	changed := full != a.diskFull || frozen != a.frozen
 	a.diskFull, a.frozen = full, frozen
-	if asked && (err == nil || full) { // a server without room lives
+	if required && (err == nil || full) { // PostgreSQL is still alive when its disk is full
 		a.healthyAt = a.node.Clock()
 	}
 	a.mu.Unlock()

@@ -8,39 +8,39 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// liveness is the sign of life of a loop that must not stand still.
+// liveness detects that a loop has stopped iterating.
 type liveness struct {
 	mu      sync.Mutex
-	limit   time.Duration // the next turn comes; 0: it may take its time
-	elapsed time.Duration // since the last turn, as watchLiveness counts
+	limit   time.Duration // time allowed until the next checkIn; 0 means unlimited
+	elapsed time.Duration // since the last checkIn, as counted by watchLiveness
 }
 
 const (
-	idleLimit    = 4 * ha.Heartbeat   // the longest rest of a loop is two, and a busy host has a right to some more
-	observeLimit = 3 * observeTimeout // of an agent, unless Observe does not return in time
-	roundLimit   = 10 * time.Second   // of a controller: thousands of clusters may need a decision at once
+	idleLimit    = 4 * ha.Heartbeat   // loops sleep for at most two intervals; the rest is slack for a busy host
+	observeLimit = 3 * observeTimeout // one agent iteration; exceeded if Observe ignores its timeout
+	roundLimit   = 10 * time.Second   // one controller round, which may cover thousands of clusters
 )
 
-// checkIn is called by the loop, and says within what time it will be again.
-func (p *liveness) checkIn(limit time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.limit, p.elapsed = limit, 0
+// checkIn records that the loop is running and will check in again within limit.
+func (l *liveness) checkIn(limit time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.limit, l.elapsed = limit, 0
 }
 
-// advance counts on, and says whether the loop should have turned by now. A silence begins anew with 0.
-func (p *liveness) advance(elapsed time.Duration) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// advance adds elapsed to the timer and reports whether the loop is overdue. Zero resets the timer.
+func (l *liveness) advance(elapsed time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if elapsed == 0 {
-		p.elapsed = 0
+		l.elapsed = 0
 	}
-	p.elapsed += elapsed
-	return p.limit > 0 && p.elapsed > p.limit
+	l.elapsed += elapsed
+	return l.limit > 0 && l.elapsed > l.limit
 }
 
-// watchLiveness tells Config.Pulse every Heartbeat which loop hangs. It counts its own punctual ticks: when the host stood
-// still, or is so busy that this loop is late, the others had no chance either.
+// watchLiveness calls Config.ReportLiveness every heartbeat interval. If its own tick is late, the host was
+// paused or overloaded and the other loops could not run either, so their timers are reset.
 func (n *Node) watchLiveness(ctx context.Context) {
 	for last := n.Clock(); sleep(ctx, n.untilNext(ha.Heartbeat), nil); {
 		now := n.Clock()
@@ -52,10 +52,10 @@ func (n *Node) watchLiveness(ctx context.Context) {
 	}
 }
 
-// stuckLoop names a loop that hangs, or is "".
+// stuckLoop advances all timers and returns the name of an overdue loop, or "".
 func (n *Node) stuckLoop(elapsed time.Duration) (loop string) {
 	if n.heartbeatLiveness.advance(elapsed) {
-		loop = "heartbeats" // it holds mu if anybody does, which is therefore not asked for
+		loop = "heartbeats" // also detects a deadlock on mu, so this function must not block on it
 	}
 	if n.controllerLiveness.advance(elapsed) {
 		loop = "controllers"

@@ -7,8 +7,8 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// TestStuckLoop: a loop that does not turn is found in less than two seconds, one that may take its time is not, and nobody is
-// blamed for the time in which the whole host stood still.
+// A stuck loop is detected within two seconds. Loops without a limit and pauses of the whole host are not
+// reported.
 func TestStuckLoop(t *testing.T) {
 	n := New(Config{Clock: func() time.Duration { return 0 }})
 	shop, bank := &agent{}, &agent{}
@@ -22,27 +22,27 @@ func TestStuckLoop(t *testing.T) {
 	shop.liveness.checkIn(0)
 	for range 100 {
 		if stuck := seq(ha.Heartbeat); stuck != "" {
-			t.Fatalf("%s hangs, it seems", stuck)
+			t.Fatalf("%s reported as stuck without a limit", stuck)
 		}
 	}
 	shop.liveness.checkIn(idleLimit)
-	for range 100 { // the host stands still again and again
+	for range 100 { // repeated host pauses
 		if stuck := seq(0) + seq(ha.Heartbeat) + seq(ha.Heartbeat); stuck != "" {
-			t.Fatalf("%s is blamed", stuck)
+			t.Fatalf("%s reported as stuck after a host pause", stuck)
 		}
 	}
 	after := time.Duration(0)
 	for seq(ha.Heartbeat) != "shop-0" {
 		if after += ha.Heartbeat; after > 1500*time.Millisecond {
-			t.Fatal("it is not found")
+			t.Fatal("stuck agent was not detected")
 		}
 	}
-	n.mu.Lock() // for ever: nobody sends heartbeats any more
+	n.mu.Lock() // a deadlock blocks the heartbeat loop
 	n.heartbeatLiveness.checkIn(idleLimit)
 	for after = 0; n.stuckLoop(ha.Heartbeat) != "heartbeats"; after += ha.Heartbeat {
 		n.controllerLiveness.checkIn(idleLimit)
 		if after > 1500*time.Millisecond {
-			t.Fatal("a lock that is never released is not found")
+			t.Fatal("deadlock was not detected")
 		}
 	}
 }

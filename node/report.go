@@ -7,19 +7,19 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// CopyNeeded wraps the error of a step after which only a fresh copy of the data helps.
+// ReinitRequiredError wraps a step failure that can only be repaired by reinitializing the instance.
 type CopyNeeded struct{ Err error }
 
-// Error is what went wrong.
+// Error returns the message of the cause.
 func (e CopyNeeded) Error() string { return e.Err.Error() }
 
-// Unwrap gives the cause.
+// Unwrap returns the cause.
 func (e CopyNeeded) Unwrap() error { return e.Err }
 
-// publish makes what was seen this host's word about the instance, and sends it at once when it is news. During
-// an election it is said again at every tick of the controllers: a beat that got lost must not delay them.
-func (a *agent) publish(v ha.InstanceView, seen Observed) {
-	report := a.buildReport(v, seen)
+// publish updates the instance's report and triggers a heartbeat if its state changed. During an election it
+// also does so on every controller tick, so that a lost datagram causes no delay.
+func (a *agent) publish(v ha.InstanceView, observed Observed) {
+	report := a.buildReport(v, observed)
 	a.reportLoss(report.IncarnationLost)
 	a.mu.Lock()
 	now := a.node.Clock()
@@ -30,32 +30,32 @@ func (a *agent) publish(v ha.InstanceView, seen Observed) {
 	if changed {
 		a.announcedAt = now
 	}
-	a.report, a.observed, a.ackedAt = report, seen, now-a.replyAge
+	a.report, a.observed, a.ackedAt = report, observed, now-a.replyAge
 	a.mu.Unlock()
 	if changed {
 		notify(a.node.wakeHeartbeat)
 	}
 }
 
-func (a *agent) buildReport(v ha.InstanceView, seen Observed) ha.Report {
-	busy := ha.Doing{Problem: a.lastError, Restarted: a.report.Restarted}
+func (a *agent) buildReport(v ha.InstanceView, observed Observed) ha.Report {
+	activity := ha.Doing{Problem: a.lastError, Restarted: a.report.Restarted}
 	if a.op != nil {
-		busy.Step = &a.op.task.Step
+		activity.Step = &a.op.task.Step
 	}
 	if a.reinitCause != nil {
-		busy.Lost = a.reinitCause.Error()
+		activity.Lost = a.reinitCause.Error()
 	}
-	return ha.Describe(v, seen, busy)
+	return ha.Describe(v, observed, activity)
 }
 
-// idleFor is for how long no progress of the instance has been seen.
+// idleFor returns the time since the instance last made progress.
 func (a *agent) idleFor() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.node.Clock() - a.progressAt
 }
 
-// currentReport is the report as it is to be sent now: ages are counted to this moment.
+// currentReport returns the latest report with its ages computed as of now.
 func (a *agent) currentReport(now time.Duration) ha.Report {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -11,63 +11,63 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// pendingRequest is an operator's wish that waits for the controller.
+// pendingRequest is a request waiting for the controller. A cluster has at most one.
 type pendingRequest struct {
 	request   ha.Request
 	result    chan error
-	scheduled bool // nobody waits for the answer: a refusal is an event
+	scheduled bool // no caller reads result, so a rejection is recorded as an event
 }
 
-// Wish is a Request as it travels between daemons: instances by name.
+// LeaderChange is an operator request for an immediate switchover or failover.
 type Wish struct {
 	Cluster  string `json:"cluster"`
-	To       string `json:"to,omitempty"`
-	Failover bool   `json:"failover,omitempty"`
-	Lossy    bool   `json:"lossy,omitempty"`
-	OldDead  bool   `json:"oldDead,omitempty"`
+	To       string `json:"to,omitempty"`               // instance to promote; empty lets the controller choose
+	Failover bool   `json:"failover,omitempty"`         // do not wait for a clean shutdown of the primary
+	Lossy    bool   `json:"allowDataLoss,omitempty"`    // accept the loss of acknowledged commits
+	OldDead  bool   `json:"oldPrimaryIsDead,omitempty"` // the operator guarantees that the primary is down
 }
 
 const requestTimeout = 15 * time.Second
 
-// Ask hands an operator's wish to the controller and waits until it was taken up or refused. It works
-// on the Raft leader only; elsewhere it fails with model.CodeUnavailable.
-func (n *Node) Ask(ctx context.Context, w Wish) error {
+// RequestLeaderChange submits a switchover or failover and waits until it has started or been rejected. It
+// fails with model.CodeUnavailable unless this server is the Raft leader.
+func (n *Node) Ask(ctx context.Context, change Wish) error {
 	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
 	state := n.Store.State()
-	r := &pendingRequest{request: ha.Request{Failover: w.Failover, Lossy: w.Lossy, OldDead: w.OldDead}, result: make(chan error, 1)}
-	l, hasLeadership := state.Leadership(w.Cluster)
+	r := &pendingRequest{request: ha.Request{Failover: change.Failover, Lossy: change.Lossy, OldDead: change.OldDead}, result: make(chan error, 1)}
+	l, hasLeadership := state.Leadership(change.Cluster)
 	if !hasLeadership {
-		return model.Errorf(model.CodeNotFound, "there is no cluster %q with a leadership", w.Cluster)
+		return model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", change.Cluster)
 	}
-	for i := range state.Instances(w.Cluster) {
-		if i.Name == w.To {
+	for i := range state.Instances(change.Cluster) {
+		if i.Name == change.To {
 			r.request.To = i.Incarnation
 		}
 	}
-	if w.To != "" && r.request.To == "" {
-		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", w.Cluster, w.To).At("to")
+	if change.To != "" && r.request.To == "" {
+		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", change.Cluster, change.To).At("to")
 	}
-	if !w.Failover {
-		if err := n.checkpoint(ctx, l, slices.Collect(state.Instances(w.Cluster))); err != nil {
+	if !change.Failover {
+		if err := n.checkpoint(ctx, l, slices.Collect(state.Instances(change.Cluster))); err != nil {
 			return err
 		}
 	}
-	return n.submit(ctx, w.Cluster, r)
+	return n.submit(ctx, change.Cluster, r)
 }
 
-// requireRaftLeader refuses what only the Raft leader may answer. It comes before any look at the state: that of a server
-// that has just started is an old one, or empty, and others may still take it for the leader that it was.
+// requireRaftLeader returns an error unless this server is the Raft leader. Call it before reading the state:
+// a restarted server has stale or empty state while peers may still address it as the leader.
 func (n *Node) requireRaftLeader() error {
 	if n.Quorum == nil || !n.Quorum.IsLeader() {
-		return model.Errorf(model.CodeUnavailable, "this daemon does not lead the Raft group")
+		return model.Errorf(model.CodeUnavailable, "this host is not the Raft leader")
 	}
 	return nil
 }
 
-// checkpoint makes the leader's stop for a switchover short. That takes its time: model.CodeConflict when another order, or a
-// failure, has moved the leader meanwhile. To move it once more is not what was asked for.
+// checkpoint runs a checkpoint on the primary to shorten its shutdown in a switchover. It fails with
+// model.CodeConflict if the epoch changed meanwhile, since the caller did not ask to move the new primary.
 func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []model.Instance) error {
 	for _, i := range instances {
 		host, known := n.Store.State().Host(i.Host)
@@ -76,29 +76,29 @@ func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []m
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		if err := n.Peers.Call(timeoutCtx, host.API, "checkpoint", i.Name, nil); err != nil {
-			n.Log.Info("the leader did not make a checkpoint before the switchover", "error", err)
+			n.Log.Info("checkpoint before switchover failed", "error", err)
 		}
 		cancel()
 	}
 	if now, _ := n.Store.State().Leadership(l.Cluster); now.Epoch != l.Epoch {
-		return model.Errorf(model.CodeConflict, "another leader was chosen meanwhile").WithHint("see pgctl history %s", l.Cluster)
+		return model.Errorf(model.CodeConflict, "the primary changed while the switchover was being prepared").WithHint("see pgctl history %s", l.Cluster)
 	}
 	return nil
 }
 
-// submit hands a request to the controller and waits until it was taken up or refused.
+// submit queues r for the controller and waits until it is accepted or rejected.
 func (n *Node) submit(ctx context.Context, cluster string, r *pendingRequest) error {
 	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
 	if !n.enqueue(cluster, r) {
-		return model.Errorf(model.CodeConflict, "another order about %s is being taken up", cluster).WithHint("try again")
+		return model.Errorf(model.CodeConflict, "another request for cluster %s is in progress", cluster).WithHint("try again")
 	}
 	notify(n.wakeController)
 	return n.await(ctx, cluster, r)
 }
 
-// enqueue puts a request where the controller finds it; false when another one about that cluster is there.
+// enqueue queues r for the controller. It returns false if the cluster already has a pending request.
 func (n *Node) enqueue(cluster string, r *pendingRequest) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -125,17 +125,17 @@ func (n *Node) await(ctx context.Context, cluster string, r *pendingRequest) err
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-timer.C:
-		return model.Errorf(model.CodeUnavailable, "the change of leadership could not be started within %s", requestTimeout).
-			WithHint("pgctl status %s says what is in the way", cluster)
+		return model.Errorf(model.CodeUnavailable, "the request could not be started within %s", requestTimeout).
+			WithHint("run pgctl status %s to see what is blocking it", cluster)
 	}
 }
 
 func (n *Node) serveLeaderChange(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	var w Wish
-	if err := json.Unmarshal(body, &w); err != nil {
+	var change Wish
+	if err := json.Unmarshal(body, &change); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
 	}
-	return struct{}{}, n.Ask(ctx, w)
+	return struct{}{}, n.Ask(ctx, change)
 }
 
 func (n *Node) requestOf(cluster string) *ha.Request {
@@ -148,14 +148,13 @@ func (n *Node) requestOf(cluster string) *ha.Request {
 	return nil
 }
 
-// clustersWithRequests are the clusters that an operator asked something of.
 func (n *Node) clustersWithRequests() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Collect(maps.Keys(n.requests))
 }
 
-// completeRequest tells whoever asked what became of it.
+// completeRequest delivers the result of the cluster's pending request if d accepts or rejects it.
 func (n *Node) completeRequest(cluster string, d ha.Decision) {
 	if d.Answer == nil && !d.Done {
 		return
@@ -168,7 +167,7 @@ func (n *Node) completeRequest(cluster string, d ha.Decision) {
 	}
 	delete(n.requests, cluster)
 	if d.Answer != nil && r.scheduled {
-		n.Log.Warn("what was scheduled is refused", "cluster", cluster, "error", d.Answer)
+		n.Log.Warn("scheduled operation was rejected", "cluster", cluster, "error", d.Answer)
 		n.rejections[cluster] = d.Answer
 	}
 	if d.Answer != nil {
@@ -178,12 +177,12 @@ func (n *Node) completeRequest(cluster string, d ha.Decision) {
 	r.result <- nil
 }
 
-// failRequests ends the wait of whoever asked a daemon that decides no longer.
+// failRequests fails all pending requests after Raft leadership is lost.
 func (n *Node) failRequests() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for cluster, r := range n.requests {
-		r.result <- model.Errorf(model.CodeUnavailable, "the Raft group has another leader now").WithHint("try again")
+		r.result <- model.Errorf(model.CodeUnavailable, "the Raft leader has changed").WithHint("try again")
 		delete(n.requests, cluster)
 	}
 }

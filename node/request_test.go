@@ -7,8 +7,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A server that has just started knows nothing yet, and others may take it for the leader that it was before. It
-// says that it does not lead, so that they ask again, and never that there is no such cluster.
+// A restarted server has empty state while peers may still address it as the Raft leader. It must return a
+// retryable error, not "cluster not found".
 func TestRequestsRequireRaftLeader(t *testing.T) {
 	i := newFixture(t)
 	i.store.deposed = true
@@ -22,14 +22,14 @@ func TestRequestsRequireRaftLeader(t *testing.T) {
 			"a view":       viewed,
 		} {
 			if model.CodeOf(err) != model.CodeUnavailable {
-				t.Errorf("%s asked of %s that does not lead: %v", what, name, err)
+				t.Errorf("%s on %s that is not the Raft leader: %v", what, name, err)
 			}
 		}
 	}
 }
 
-// Three operators order a switchover in the same moment. The leader moves once: neither who comes while the first order is taken
-// up, nor who still waits for a checkpoint by then, moves it again.
+// Of three simultaneous switchover requests only one succeeds. The second finds the first pending, and the
+// third finds a new epoch after its checkpoint.
 func TestConcurrentSwitchovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i := newFixture(t)

@@ -8,7 +8,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A leader that waits for a restart hands over to a standby; where no standby may lead it restarts in place.
+// The primary restarts in place only if no standby can be promoted.
 func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 	for _, excluded := range []bool{false, true} {
 		i := newFixture(t)
@@ -24,12 +24,12 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 		reportAll()
 		l := i.round()
 		if restarted := i.store.state.instances[0].Restart > 0; restarted != excluded || (l.Switchover != nil) == excluded {
-			t.Errorf("nobody else may lead: %v; restarted in place: %v; hands over: %+v", excluded, restarted, l.Switchover)
+			t.Errorf("noFailover: %v; restarted in place: %v; switchover: %+v", excluded, restarted, l.Switchover)
 		}
 	}
 }
 
-// The stop of a leader that has much to write takes long: it writes before that, and nobody can write only for a moment.
+// Checkpointing first keeps the primary's shutdown, and thus the write outage, short.
 func TestRollingRestartWaitsForCheckpoint(t *testing.T) {
 	i := newFixture(t)
 	i.store.checkpointDone = make(chan struct{})
@@ -43,18 +43,18 @@ func TestRollingRestartWaitsForCheckpoint(t *testing.T) {
 	}
 	for range 5 {
 		if step(); i.node.requestOf("shop") != nil {
-			t.Fatal("it hands over while the checkpoint is made")
+			t.Fatal("switchover was requested during the checkpoint")
 		}
 	}
 	close(i.store.checkpointDone)
 	i.c.background.Wait()
 	if step(); i.node.requestOf("shop") == nil && i.store.State().(fakeState).leadership.Switchover == nil {
-		t.Error("it does not hand over after the checkpoint")
+		t.Error("no switchover after the checkpoint")
 	}
 	i.c.background.Wait()
 }
 
-// What a scheduled restart is for waits for it; ordered restarts that did not happen can be taken back.
+// Pending settings wait for a scheduled restart, and requested restarts can be canceled before they begin.
 func TestPendingSettingsWaitForScheduledRestart(t *testing.T) {
 	i := newFixture(t)
 	i.store.state.leadership.Scheduled = &model.ScheduledTask{Task: model.TaskRestart, Pending: true, At: time.Now().Add(time.Hour)}
@@ -66,15 +66,16 @@ func TestPendingSettingsWaitForScheduledRestart(t *testing.T) {
 		i.round()
 	}
 	if i.store.state.instances[1].Restart > 0 {
-		t.Error("it restarts in the daytime")
+		t.Error("restarted before the scheduled time")
 	}
 	i.store.state.instances[2].PendingRestart = model.RestartRolling
 	if canceled, err := i.node.cancelRestarts(t.Context(), "shop", i.store.state.instances); !canceled || err != nil || i.store.state.instances[2].PendingRestart != "" {
-		t.Errorf("taken back: %v, %v; %+v", canceled, err, i.store.state.instances[2])
+		t.Errorf("cancelRestarts = %v, %v; %+v", canceled, err, i.store.state.instances[2])
 	}
 }
 
-// Commits do not wait for who is in the leader's data center, where they are to wait for others: that keeps nobody on a drained host.
+// With acrossDataCenters, a standby in the primary's data center never joins the sync rule. It must not block
+// a drain.
 func TestReplacementsReadyAcrossDataCenters(t *testing.T) {
 	i := newFixture(t)
 	for at, center := range []string{"a", "a", "b"} {
@@ -88,7 +89,7 @@ func TestReplacementsReadyAcrossDataCenters(t *testing.T) {
 	for _, across := range []bool{false, true} {
 		i.store.state.cluster.Spec.Durability.AcrossDataCenters = across
 		if got := replacementsReady(i.store.state, i.store.state.cluster, i.store.state.instances, l, i.node.Observer.Reports()); got != across {
-			t.Errorf("across data centers: %v, all have joined: %v", across, got)
+			t.Errorf("acrossDataCenters %v: replacementsReady = %v", across, got)
 		}
 	}
 }

@@ -8,18 +8,20 @@ import (
 	"github.com/pgctl/pgctl/node/voters"
 )
 
-// voterChangeTimeout is how long one change of the servers may take: a new one gets the whole state before it votes.
+// voterChangeTimeout bounds one membership change. A new server must receive the whole state before it can
+// vote.
 const voterChangeTimeout = 2 * time.Minute
 
-// Group is the set of servers. Only the Raft leader's can change it.
+// Membership reads and changes the set of Raft servers.
 type Group interface {
-	// Servers are the members, and the operator's wishes; the hosts are left out.
+	// Servers returns the current members and settings. It leaves View.Hosts empty.
 	Servers() (voters.View, error)
-	// Change carries one change out, and records it as an event.
+	// Change applies c and records an event. It succeeds only on the Raft leader.
 	Change(ctx context.Context, c voters.Change) error
 }
 
-// reconcileVoters looks who was heard, every presenceInterval. The Raft leader has the next change of the servers made.
+// reconcileVoters samples host presence every presenceInterval and, on the Raft leader, starts the next
+// membership change.
 func (n *Node) reconcileVoters(ctx context.Context, leads bool) {
 	now := n.Clock()
 	if n.Group == nil || !n.presence.due(now) {
@@ -27,7 +29,7 @@ func (n *Node) reconcileVoters(ctx context.Context, leads bool) {
 	}
 	view, err := n.Group.Servers()
 	if err != nil {
-		n.Log.Info("the servers are not known now", "error", err)
+		n.Log.Info("failed to read Raft membership", "error", err)
 		return
 	}
 	state := n.Store.State()
@@ -37,7 +39,8 @@ func (n *Node) reconcileVoters(ctx context.Context, leads bool) {
 	}
 }
 
-// startVoterChange has a change of the servers made, beside the control loop: who ceases to lead in its middle need not wait for it.
+// startVoterChange applies next in the background, so that the control loop need not wait for it even when
+// Raft leadership is lost.
 func (n *Node) startVoterChange(ctx context.Context, next voters.Change) {
 	if !n.changingVoters.CompareAndSwap(false, true) {
 		return // one at a time
@@ -52,7 +55,7 @@ func (n *Node) startVoterChange(ctx context.Context, next voters.Change) {
 		timeoutCtx, cancel := context.WithTimeout(ctx, voterChangeTimeout)
 		defer cancel()
 		if err := n.Group.Change(timeoutCtx, next); err != nil && ctx.Err() == nil {
-			n.Log.Info("the servers were not changed; it is tried again", "do", next.Do, "host", next.Host, "error", err)
+			n.Log.Info("failed to change Raft membership; will retry", "action", next.Do, "host", next.Host, "error", err)
 		}
 	})
 }
@@ -73,7 +76,7 @@ func (n *Node) serveVoterChange(context.Context, string, json.RawMessage) (any, 
 	return n.voterChange, nil
 }
 
-// sequences are the numbers of the last beats of all hosts that were heard.
+// sequences returns the sequence number of each host's last heartbeat.
 func (o *Observer) sequences() map[string]uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -11,29 +11,30 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// sourceFetch is one question to the leader's agent under way.
+// sourceFetch is the state of an agent's source RPC to its upstream.
 type sourceFetch struct {
-	result    chan *ha.Source
-	notBefore time.Duration // on the node's clock: not before
+	result    chan *ha.Source // non-nil while a call is in flight; receives nil on failure
+	notBefore time.Duration   // node clock time of the earliest next call
 }
 
 const (
 	sourceTimeout      = 2 * time.Second
 	sourceRetryDelay   = 20 * time.Millisecond
-	sourceRefreshDelay = time.Second // while nothing comes from a leader that said everything
+	sourceRefreshDelay = time.Second // added once the upstream has checkpointed on its current timeline
 
-	sourceGracePeriod  = sourceTimeout / 2 // who asks early is answered at the end of the promotion
+	sourceGracePeriod  = sourceTimeout / 2 // how long an early request waits for the promotion to finish
 	sourcePollInterval = 2 * time.Millisecond
 )
 
-// sourceRequest asks for data that is to be followed in an epoch.
+// sourceRequest asks an instance for the WAL history that a standby needs to follow it in Epoch.
 type sourceRequest struct {
 	Instance string         `json:"instance"`
 	Epoch    model.Epoch    `json:"epoch"`
-	End      model.Position `json:"end"` // of the log of whoever asks; unknown while that is not settled
+	End      model.Position `json:"end"` // the caller's end of WAL; zero until it is stable
 }
 
-// fetchSource asks the leader of this epoch about its data when that is needed, or from whom to catch up.
+// fetchSource sets v.Source and, when needed, refreshes it in the background. The source is the primary of
+// the current epoch or the standby to catch up from.
 func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
 	req, stale := a.source.Look(v)
 	if stale {
@@ -60,7 +61,7 @@ func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
 	}
 }
 
-// useEarlySource turns to the next leader of a switchover, which has nothing to say yet but where it is.
+// useEarlySource points v at the target of a switchover. Before its promotion only its address is known.
 func (a *agent) useEarlySource(next *ha.Source, v *ha.InstanceView, hosts map[string]model.Host) {
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
 	for _, m := range v.Members {
@@ -78,25 +79,26 @@ func (a *agent) requestSource(v *ha.InstanceView, hosts map[string]model.Host) {
 		if m.Incarnation != upstream || !known {
 			continue
 		}
-		answer := make(chan *ha.Source, 1)
-		a.fetch.result = answer
+		result := make(chan *ha.Source, 1)
+		a.fetch.result = result
 		req := sourceRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Server.Position}
 		a.background.Go(func() {
 			ctx, cancel := context.WithTimeout(a.ctx, sourceTimeout)
 			defer cancel()
 			var source ha.Source
 			if err := a.node.Peers.Call(ctx, host.API, "source", req, &source); err != nil {
-				a.log.Debug("nobody says where its upstream's log is", "upstream", m.Name, "error", err)
-				answer <- nil
+				a.log.Debug("failed to fetch the upstream's WAL position", "upstream", m.Name, "error", err)
+				result <- nil
 				return
 			}
-			answer <- &source
+			result <- &source
 			notify(a.wake)
 		})
 	}
 }
 
-// describeSource answers with what this instance holds, if its data can be followed in that epoch.
+// describeSource returns this instance's timeline history and WAL range if it can be followed in the
+// requested epoch.
 func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Source, error) {
 	epoch := req.Epoch
 	var o Observed
@@ -115,17 +117,17 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 	state := a.node.Store.State()
 	cluster, _ := state.Cluster(a.self.Cluster)
 	host, _ := state.Host(a.self.Host)
-	// The end is that of the last look, at most a moment old: whoever asks has stopped receiving before
-	// it asked, and what it received was flushed here earlier. So look again if it may be older.
+	// Observe again. The caller stopped receiving before it asked, so a fresh end of WAL covers everything it
+	// received from here; the cached one might not.
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
 	o = a.manager.Observe(ctx)
 	l, _ := state.Leadership(a.self.Cluster)
 	if !ha.Followable(l, a.self.Incarnation, epoch, o, req.End) {
-		return ha.Source{}, model.Errorf(model.CodeUnavailable, "%s does not answer", a.self.Name)
+		return ha.Source{}, model.Errorf(model.CodeUnavailable, "PostgreSQL instance %s is not responding", a.self.Name)
 	}
 	if l.Phase == model.Promoting && !o.Primary {
-		o.Oldest = 0 // or an archive would be read, which goes on where the leader is about to leave this timeline
+		o.Oldest = 0 // keep the caller off the archive, which may continue this timeline past the promotion
 	}
 	var streaming []model.Incarnation
 	for _, s := range o.Senders {
@@ -168,7 +170,7 @@ func (n *Node) agentOf(body json.RawMessage) (*agent, error) {
 	return nil, model.Errorf(model.CodeNotFound, "no instance %s here", name)
 }
 
-// probePrimary looks at the leader as a member does, when a server asked for it.
+// probePrimary probes the primary from this standby and sends the result in an immediate heartbeat.
 func (a *agent) probePrimary(ctx context.Context) {
 	state := a.node.Store.State()
 	l, _ := state.Leadership(a.self.Cluster)
@@ -185,7 +187,7 @@ func (a *agent) probePrimary(ctx context.Context) {
 		a.mu.Lock()
 		a.probe, a.probedAt = &p, a.node.Clock()
 		a.mu.Unlock()
-		a.log.Info("probed the leader", "at", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Port)),
+		a.log.Info("probed the primary", "address", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Port)),
 			"progress", p.Progress, "answered", p.Answered, "refused", p.Refused)
 		notify(a.node.wakeHeartbeat)
 	}

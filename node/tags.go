@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// applyTags lets what is declared of single instances change where this one streams or is copied from. Its
-// history is compared with the leader's all the same.
+// applyTags redirects streaming or cloning to another standby according to the replicateFrom and cloneFrom
+// tags. Timeline history is still compared with the primary's.
 func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts map[string]model.Host, now time.Duration) {
 	own := tags[a.self.Name]
 	v.Server.Delayed, a.cascadeBypassed = own.Delay > 0, false
@@ -20,8 +20,8 @@ func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts 
 	if v.Server.Directory == ha.NoDirectory {
 		from = ""
 		for _, m := range v.Members {
-			// One that does not stream may have been promoted by hand: its copy would pass for the leader's data. After
-			// a failure the leader's copy is taken.
+			// A standby that is not streaming may have been promoted manually, and its clone would be
+			// mistaken for the primary's data. After a failed attempt, fall back to the primary.
 			if tags[m.Name].CloneFrom && slices.Contains(v.Source.Streaming, m.Incarnation) && a.lastError == "" {
 				from = m.Name
 			}
@@ -33,7 +33,7 @@ func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts 
 			continue
 		}
 		if !a.cascade.Usable(v, m.Incarnation, host.Address, now) {
-			a.cascadeBypassed = true // it follows the leader until that one does
+			a.cascadeBypassed = true // follow the primary until the upstream streams again
 			continue
 		}
 		redirected := *v.Source

@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Who follows another standby turns to the leader while that one does not stream, and asks until it does.
+// A cascading standby follows the primary for as long as its upstream is not streaming.
 func TestCascadeBypassesUnavailableUpstream(t *testing.T) {
 	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
 	members := []model.Instance{
@@ -15,13 +15,13 @@ func TestCascadeBypassesUnavailableUpstream(t *testing.T) {
 	}
 	for what, c := range map[string]struct {
 		streaming []model.Incarnation
-		receives  string // from which address
+		receives  string // address of the current upstream
 		want      string
 	}{
-		"it streams":                      {streaming: []model.Incarnation{"bbbbbbbb"}, want: "10.0.0.2"},
-		"it does not":                     {want: "10.0.0.1"},
-		"it came back":                    {streaming: []model.Incarnation{"bbbbbbbb"}, receives: "10.0.0.1", want: "10.0.0.2"},
-		"it did not stream when asked of": {receives: "10.0.0.2", want: "10.0.0.2"},
+		"upstream streaming":     {streaming: []model.Incarnation{"bbbbbbbb"}, want: "10.0.0.2"},
+		"upstream not streaming": {want: "10.0.0.1"},
+		"upstream recovered":     {streaming: []model.Incarnation{"bbbbbbbb"}, receives: "10.0.0.1", want: "10.0.0.2"},
+		"stale streaming list":   {receives: "10.0.0.2", want: "10.0.0.2"},
 	} {
 		a := &agent{self: members[2]}
 		v := ha.InstanceView{
@@ -33,13 +33,12 @@ func TestCascadeBypassesUnavailableUpstream(t *testing.T) {
 		}
 		a.applyTags(&v, map[string]model.Tags{"shop-2": {From: "shop-1"}}, hosts, 0)
 		if got := v.Source.From(); got != c.want || a.cascadeBypassed != (c.want == "10.0.0.1") {
-			t.Errorf("%s: it follows %s, not %s, and asks again: %t", what, got, c.want, a.cascadeBypassed)
+			t.Errorf("%s: follows %s, want %s; bypassed: %t", what, got, c.want, a.cascadeBypassed)
 		}
 	}
 }
 
-// A new instance is copied from the standby that is tagged for it, as long as that one streams from the leader.
-// One that does not may have been promoted by hand, and its copy would pass for the leader's data.
+// A cloneFrom standby that is not streaming may have been promoted manually and must not be cloned.
 func TestCloneFromRequiresStreamingStandby(t *testing.T) {
 	tags := map[string]model.Tags{"shop-1": {CloneFrom: true}}
 	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
@@ -51,9 +50,9 @@ func TestCloneFromRequiresStreamingStandby(t *testing.T) {
 		problem   string
 		want      string
 	}{
-		"it streams":             {streaming: []model.Incarnation{"bbbbbbbb"}, want: "10.0.0.2"},
-		"it does not stream":     {streaming: []model.Incarnation{"cccccccc"}, want: "10.0.0.1"},
-		"its copy failed before": {streaming: []model.Incarnation{"bbbbbbbb"}, problem: "no", want: "10.0.0.1"},
+		"streaming":             {streaming: []model.Incarnation{"bbbbbbbb"}, want: "10.0.0.2"},
+		"not streaming":         {streaming: []model.Incarnation{"cccccccc"}, want: "10.0.0.1"},
+		"previous clone failed": {streaming: []model.Incarnation{"bbbbbbbb"}, problem: "no", want: "10.0.0.1"},
 	} {
 		a := &agent{self: members[2], lastError: c.problem}
 		v := ha.InstanceView{
@@ -63,7 +62,7 @@ func TestCloneFromRequiresStreamingStandby(t *testing.T) {
 		v.Server.Directory = ha.NoDirectory
 		a.applyTags(&v, tags, hosts, 0)
 		if got := v.Source.From(); got != c.want {
-			t.Errorf("%s: it is copied from %s, not %s", what, got, c.want)
+			t.Errorf("%s: clones from %s, want %s", what, got, c.want)
 		}
 	}
 }

@@ -11,48 +11,58 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// failureStreak is a step that fails again and again. It becomes an event when it has failed a few times, since
-// many steps wait for somebody else for a moment; not once for each attempt, and again only when the
-// reason is another one.
+// failureStreak counts consecutive failures of one action. Steps often fail briefly while they wait for
+// another host, so only repeated failures become events, one per distinct reason.
 type failureStreak struct {
 	action   ha.Action
 	count    int
-	reported []string // reasons, without their numbers: process ids and times of day differ each time
+	reported []string // error messages without digits, since PIDs and timestamps vary
 }
 
 const (
-	failuresBeforeEvent = 3 // failures in a row; they are a second apart
-	maxReportedReasons  = 8 // reasons told of one trouble
+	failuresBeforeEvent = 3 // attempts are stepRetryDelay apart
+	maxReportedReasons  = 8 // per streak
 )
 
-// actionPhrases say for people what an instance cannot do.
+// actionPhrases completes "failed to ..." in event messages.
 var actionPhrases = map[ha.Action]string{
-	ha.Initialize: "make its data directory", ha.CopyData: "copy the leader's data", ha.Start: "start", ha.Stop: "stop",
-	ha.Detach: "leave its former leader", ha.PromiseTo: "pledge", ha.Follow: "follow the leader", ha.Rewind: "be rewound",
-	ha.Promote: "be promoted", ha.MakeSlots: "make its members' slots", ha.Confirm: "prove its rule", ha.Open: "open for clients",
-	ha.Close: "close for clients", ha.Restart: "restart", ha.Checkpoint: "make a checkpoint",
+	ha.Initialize: "initialize its data directory",
+	ha.CopyData:   "clone the primary",
+	ha.Start:      "start",
+	ha.Stop:       "stop",
+	ha.Detach:     "detach from the former primary",
+	ha.PromiseTo:  "record its election promise",
+	ha.Follow:     "follow the primary",
+	ha.Rewind:     "rewind",
+	ha.Promote:    "promote",
+	ha.MakeSlots:  "create replication slots",
+	ha.Confirm:    "confirm the sync rule",
+	ha.Open:       "open for client connections",
+	ha.Close:      "close for client connections",
+	ha.Restart:    "restart",
+	ha.Checkpoint: "run a checkpoint",
 }
 
-// add notes another failure of a step, and says whether it is to be told.
-func (t *failureStreak) add(action ha.Action, err error) bool {
-	if t.action != action {
-		*t = failureStreak{action: action}
+// add counts a failure and reports whether it should be recorded as an event.
+func (s *failureStreak) add(action ha.Action, err error) bool {
+	if s.action != action {
+		*s = failureStreak{action: action}
 	}
-	t.count++
+	s.count++
 	reason := strings.Map(func(r rune) rune {
 		if r >= '0' && r <= '9' {
 			return -1
 		}
 		return r
 	}, err.Error())
-	if t.count < failuresBeforeEvent || len(t.reported) == maxReportedReasons || slices.Contains(t.reported, reason) {
+	if s.count < failuresBeforeEvent || len(s.reported) == maxReportedReasons || slices.Contains(s.reported, reason) {
 		return false
 	}
-	t.reported = append(t.reported, reason)
+	s.reported = append(s.reported, reason)
 	return true
 }
 
-// recordFailure notes that a step failed.
+// recordFailure counts a failed step and records an event if the failure persists.
 func (a *agent) recordFailure(action ha.Action, err error) {
 	if errors.Is(err, context.Canceled) || !a.failures.add(action, err) {
 		return
@@ -61,29 +71,30 @@ func (a *agent) recordFailure(action ha.Action, err error) {
 	if action == ha.Start || action == ha.Initialize {
 		severity = model.SeverityError
 	}
-	a.recordEvent(severity, "step.failed", "%s cannot %s, which is tried again and again: %v", a.self.Name, actionPhrases[action], err)
+	a.recordEvent(severity, "step.failed", "%s failed to %s and will keep retrying: %v", a.self.Name, actionPhrases[action], err)
 }
 
-// recordSuccess notes that a step was carried out. A start is only when its server was seen to run.
+// recordSuccess ends the failure streak of action, with an event if the streak was reported.
 func (a *agent) recordSuccess(action ha.Action) {
 	if a.failures.action != action {
 		return
 	}
 	if len(a.failures.reported) > 0 {
-		a.recordEvent(model.SeverityInfo, "step.succeeded", "%s could %s after %d failures", a.self.Name, actionPhrases[action], a.failures.count)
+		a.recordEvent(model.SeverityInfo, "step.succeeded", "%s was able to %s after %d failed attempts", a.self.Name, actionPhrases[action], a.failures.count)
 	}
 	a.failures = failureStreak{}
 }
 
-// reportLoss makes an event of it when the life's data cannot be gone on with, once.
+// reportLoss records one event when the incarnation's data becomes unusable. An empty reason means it is
+// usable.
 func (a *agent) reportLoss(reason string) {
 	if reason != "" && !a.lossReported {
-		a.recordEvent(model.SeverityError, "data.refused", "%s cannot go on with the data of its life %s: %s", a.self.Name, a.self.Incarnation, reason)
+		a.recordEvent(model.SeverityError, "data.refused", "%s cannot use the data directory of incarnation %s: %s", a.self.Name, a.self.Incarnation, reason)
 	}
 	a.lossReported = reason != ""
 }
 
-// recordEvent records an event about the instance beside the loop: the store may take its time.
+// recordEvent records an event about the instance in the background, because the store may block.
 func (a *agent) recordEvent(severity model.Severity, kind, format string, args ...any) {
 	e := model.Event{
 		Severity: severity, Cluster: a.self.Cluster, Instance: a.self.Name, Host: a.self.Host, Kind: kind, Message: fmt.Sprintf(format, args...),

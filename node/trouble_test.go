@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// failingManager is a server that cannot be started for as long as something is in the way.
+// failingManager fails to start while startError is set.
 type failingManager struct {
 	fakeManager
 	startError string
@@ -22,7 +22,7 @@ type failingManager struct {
 
 func (s *failingManager) Do(ctx context.Context, task Task) error {
 	if task.Do == ha.Confirm {
-		<-ctx.Done() // nobody acknowledges here
+		<-ctx.Done() // no standby acknowledges
 		return ctx.Err()
 	}
 	s.mu.Lock()
@@ -44,8 +44,7 @@ func (s *failingManager) failWith(startError string) {
 	s.startError = startError
 }
 
-// TestStartFailureEvents: one for each reason, not one for each attempt, and one when it
-// is over. A start that is only late is none.
+// Repeated start failures produce one event per reason and one on recovery. A brief failure produces none.
 func TestStartFailureEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, begun := newFixture(t), time.Now()
@@ -78,15 +77,15 @@ func TestStartFailureEvents(t *testing.T) {
 			}
 			for i := range want {
 				if !strings.Contains(told[i], want[i]) {
-					t.Errorf("says %q, not %q", told[i], want[i])
+					t.Errorf("event %q does not contain %q", told[i], want[i])
 				}
 			}
 		}
 		expect(1500 * time.Millisecond)
-		expect(time.Minute, "error step.failed shop-0 cannot start, which is tried again and again: process")
+		expect(time.Minute, "error step.failed shop-0 failed to start and will keep retrying: process")
 		manager.failWith("disk full")
 		expect(time.Minute, "port in use", "disk full")
 		manager.failWith("")
-		expect(5*time.Second, "port in use", "disk full", "info step.succeeded shop-0 could start after")
+		expect(5*time.Second, "port in use", "disk full", "info step.succeeded shop-0 was able to start after")
 	})
 }

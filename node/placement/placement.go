@@ -1,5 +1,5 @@
-// Package placement decides which host carries which instance of a cluster. It is pure: equal requests
-// give equal plans, whatever the order of what they list.
+// Package placement assigns the instances of a cluster to hosts. It does no I/O, and its result does not
+// depend on the order of the hosts and instances in a request.
 package placement
 
 import (
@@ -12,42 +12,44 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Request is everything the decision depends on.
+// Request is the input of Place.
 type Request struct {
 	Cluster   model.Cluster
-	Instances []model.Instance // that the cluster has; those to be removed still occupy their ordinal and host
-	Primary   string           // the name of the leading instance, never removed; "" when there is none
+	Instances []model.Instance // existing instances; those being removed still occupy their ordinal and host
+	Primary   string           // name of the primary, which is never removed; "" if there is none
 	Hosts     []Host
 }
 
-// Host is a server that may carry instances, with what it is like now.
+// Host is a candidate host with its current liveness and load.
 type Host struct {
 	model.Host
 	Alive     bool
-	Instances int // of all clusters
+	Instances int // across all clusters
 }
 
-// Assignment is a new instance.
+// Assignment places the new instance CLUSTER-Ordinal on Host.
 type Assignment struct {
 	Ordinal int
 	Host    string
 }
 
-// Plan is what to do: at most one of its fields is set.
+// Plan is the next placement change. At most one field is set.
 type Plan struct {
-	Add        []Assignment // by ordinal
-	Remove     []string     // names of instances, in the order in which to remove them
-	Evict      []string     // the same, on drained hosts: not before those that replace them have the data
-	Switchover bool         // likewise the leader, which is to go and alone is left, hands over
+	Add        []Assignment // sorted by ordinal
+	Remove     []string     // surplus instances, in removal order
+	Evict      []string     // instances on drained hosts, to remove once their replacements have the data
+	Switchover bool         // only the primary is left to remove; switch over once the replacements are ready
 }
 
-// Place compares what the cluster asks for with what there is. Instances that exist are never moved. A
-// cluster with 0 instances keeps them, stopped, so the plan is empty. Those on drained hosts are replaced. New ones go to the data center with
-// the fewest of this cluster's, there to the host with the fewest of all clusters', at last to the first
-// by name; never two of a cluster to one host.
+// Place returns the next change that brings the cluster's instances in line with its spec. Existing instances
+// never move; those on drained hosts are replaced. A cluster scaled to 0 keeps its stopped instances, so its
+// plan is empty.
 //
-// When hosts do not suffice the plan places as many as it can, and the error (model.CodeUnavailable)
-// says for every host what stands against it.
+// A new instance goes to the data center with the fewest instances of this cluster, then to the least loaded
+// host, then to the first host by name. Two instances of a cluster never share a host.
+//
+// If there are too few suitable hosts, Place returns a partial plan and a model.CodeUnavailable error that
+// gives the reason for each rejected host.
 func Place(r Request) (Plan, error) {
 	var current []model.Instance
 	for _, i := range r.Instances {
@@ -67,11 +69,13 @@ func Place(r Request) (Plan, error) {
 		return additions(r, staying, want-len(staying))
 	}
 	evict := removals(moving, len(moving), r)
-	isPrimary := func(i model.Instance) bool { return i.Name == r.Primary } // on a drained host, or elected although it was being removed
-	return Plan{Evict: evict, Switchover: len(evict) == 0 && slices.ContainsFunc(r.Instances, isPrimary) && !slices.ContainsFunc(staying, isPrimary)}, nil
+	// The primary must go if its host is drained or it was elected while being removed.
+	isPrimary := func(i model.Instance) bool { return i.Name == r.Primary }
+	primaryLeaves := slices.ContainsFunc(r.Instances, isPrimary) && !slices.ContainsFunc(staying, isPrimary)
+	return Plan{Evict: evict, Switchover: len(evict) == 0 && primaryLeaves}, nil
 }
 
-// splitByDrained tells instances on drained hosts from the others.
+// splitByDrained separates the instances on drained hosts (moving) from the rest.
 func splitByDrained(all []model.Instance, hosts []Host) (staying, moving []model.Instance) {
 	for _, i := range all {
 		if slices.ContainsFunc(hosts, func(h Host) bool { return h.Name == i.Host && h.Drained }) {
@@ -83,7 +87,7 @@ func splitByDrained(all []model.Instance, hosts []Host) (staying, moving []model
 	return staying, moving
 }
 
-// removals takes those on hosts that are lost, then the highest ordinals, but never the leader.
+// removals picks up to n standbys to remove: those on dead hosts first, then the highest ordinals.
 func removals(current []model.Instance, n int, r Request) []string {
 	aliveRank := func(i model.Instance) int {
 		if slices.ContainsFunc(r.Hosts, func(h Host) bool { return h.Name == i.Host && h.Alive }) {
@@ -105,12 +109,12 @@ func removals(current []model.Instance, n int, r Request) []string {
 
 func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 	hosts := slices.SortedFunc(slices.Values(r.Hosts), func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
-	centers := map[string]int{}  // data center → instances of this cluster in it
-	taken := map[string]string{} // host → what stands against another instance on it
+	centers := map[string]int{}  // instances of this cluster, by data center
+	taken := map[string]string{} // rejection reason, by occupied host
 	ordinals := map[int]bool{}
 	for _, i := range r.Instances {
 		ordinals[i.Ordinal] = true
-		taken[i.Host] = "has " + i.Name + " already"
+		taken[i.Host] = "already runs " + i.Name
 		if i.Desired == model.DesiredRemoved {
 			taken[i.Host] = "has not yet removed " + i.Name
 		}
@@ -136,7 +140,8 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 			return cmp.Or(cmp.Compare(centers[a.DataCenter], centers[b.DataCenter]),
 				cmp.Compare(a.Instances, b.Instances), strings.Compare(a.Name, b.Name))
 		})
-		for ordinals[ordinal] || replaces && hasTags(r.Cluster, ordinal) { // what is declared of one instance is not meant for another's copy
+		// A replacement must not pick up tags that were written for an earlier instance of the same name.
+		for ordinals[ordinal] || replaces && hasTags(r.Cluster, ordinal) {
 			ordinal++
 		}
 		ordinals[ordinal] = true
@@ -150,7 +155,7 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 	return plan, shortageError(r.Cluster, len(plan.Add), missing, rejections)
 }
 
-// hasTags says whether the manifest has something of its own for an instance.
+// hasTags reports whether the spec has tags for the instance with the given ordinal.
 func hasTags(c model.Cluster, ordinal int) bool {
 	_, found := c.Spec.Tags[fmt.Sprintf("%s-%d", c.Name, ordinal)]
 	return found
@@ -162,17 +167,18 @@ func shortageError(c model.Cluster, placed, missing int, rejections []string) er
 	case len(rejections) == 0 && placed == 0:
 		reason = "there are no hosts"
 	case len(rejections) == 0:
-		reason = "every host has one already"
+		reason = "every host already runs an instance of this cluster"
 	}
 	return model.Errorf(model.CodeUnavailable, "%s: no host for %d of %d instances (%s)",
 		c.Name, missing, c.Spec.Instances, reason).
 		At("spec.numberOfInstances").
-		WithHint("add hosts, make these fit, or ask for %d instances; two of a cluster never share a host",
+		WithHint("add suitable hosts or request %d instances; each instance needs its own host",
 			c.Spec.Instances-missing)
 }
 
-// rejectionReason is what keeps a host from carrying a new instance, all of it; "" when nothing does. Pools of disks count where any
-// host has some: elsewhere their names come from manifests that were written for other surroundings.
+// rejectionReason lists why h cannot take a new instance, or returns "" if it can. The storage pool is
+// checked only if some host defines pools; otherwise the name is probably a leftover Kubernetes storage
+// class.
 func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) string {
 	if taken != "" {
 		return taken
@@ -182,7 +188,7 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 		list = append(list, "is drained")
 	}
 	if !h.Alive {
-		list = append(list, "is not alive")
+		list = append(list, "is unreachable")
 	}
 	if dcs := spec.Placement.DataCenters; !spec.Placement.Allows(h.DataCenter) {
 		list = append(list, fmt.Sprintf("is in data center %q, not in %s", h.DataCenter, strings.Join(dcs, " or ")))
@@ -196,7 +202,7 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 		}
 	}
 	if pooled && spec.Pool != "" && !slices.Contains(h.Pools, spec.Pool) {
-		list = append(list, "has no pool of disks "+spec.Pool)
+		list = append(list, "has no storage pool "+spec.Pool)
 	}
 	if !slices.ContainsFunc(h.Postgres, func(v model.PostgresVersion) bool { return v.Major == spec.Version }) {
 		list = append(list, fmt.Sprintf("has no PostgreSQL %d", spec.Version))

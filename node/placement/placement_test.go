@@ -13,7 +13,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// host writes a host as "dev-1 a": name, data center, then load=N, pg=N, pool=NAME, dead or labels.
+// host parses "dev-1 a": a name, a data center, then any of load=N, pg=N, pool=NAME, dead, drained or a
+// label.
 func host(text string) Host {
 	words := strings.Fields(text)
 	h := Host{Alive: true}
@@ -52,19 +53,17 @@ func cluster(instances int) model.Cluster {
 	return model.Cluster{Name: "shop", Spec: model.ClusterSpec{Version: 16, Instances: instances}}
 }
 
-// withPool asks for a pool of disks.
 func withPool(c model.Cluster, pool string) model.Cluster {
 	c.Spec.Pool = pool
 	return c
 }
 
-// withFirstTagged has settings for the first instance.
 func withFirstTagged(c model.Cluster) model.Cluster {
 	c.Spec.Tags = map[string]model.Tags{"shop-0": {NoFailover: true}}
 	return c
 }
 
-// instancesOn makes instances from "ordinal@host".
+// instancesOn parses instances written as "ordinal@host". A trailing "!" marks one for removal.
 func instancesOn(texts ...string) []model.Instance {
 	var list []model.Instance
 	for _, text := range texts {
@@ -107,7 +106,7 @@ func TestPlace(t *testing.T) {
 		c.Spec.Placement = p
 		return c
 	}
-	const hint = "add hosts, make these fit, or ask for %d instances; two of a cluster never share a host"
+	const hint = "add suitable hosts or request %d instances; each instance needs its own host"
 	short := func(missing, of int, reason string) string {
 		return fmt.Sprintf("! spec.numberOfInstances: shop: no host for %d of %d instances (%s) ("+hint+")",
 			missing, of, reason, of-missing)
@@ -128,7 +127,7 @@ func TestPlace(t *testing.T) {
 		"fills the gap": {
 			Request{Cluster: cluster(3), Instances: instancesOn("0@dev-2", "2@dev-1"), Hosts: three}, "+1@dev-3",
 		},
-		"far from what is there": {
+		"prefers an unused data center": {
 			Request{
 				Cluster: cluster(3), Instances: instancesOn("0@h1", "1@h3"),
 				Hosts: hosts("h1 a", "h2 a", "h3 b", "h4 b", "h5 c load=5"),
@@ -137,48 +136,48 @@ func TestPlace(t *testing.T) {
 		"an instance on a lost host counts": {
 			Request{Cluster: cluster(2), Instances: instancesOn("0@gone"), Hosts: three}, "+1@dev-1",
 		},
-		"not under a name that the manifest has settings for": {
+		"replacement skips a tagged name": {
 			Request{Cluster: withFirstTagged(cluster(2)), Instances: instancesOn("1@h1", "2@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+3@h3",
 		},
-		"first under it": {Request{Cluster: withFirstTagged(cluster(1)), Hosts: three}, "+0@dev-1"},
-		"a drained host's is replaced": {
+		"new cluster uses a tagged name": {Request{Cluster: withFirstTagged(cluster(1)), Hosts: three}, "+0@dev-1"},
+		"instance on a drained host is replaced": {
 			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+2@h3",
 		},
-		"and leaves": {
+		"replaced standby is evicted": {
 			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "leave shop-0",
 		},
-		"or hands over, if it leads": {
+		"replaced primary switches over": {
 			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-0", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "yield",
 		},
-		"on the disks that it wants": {
+		"storage pool": {
 			Request{Cluster: withPool(cluster(1), "nvme"), Hosts: hosts("h1 a", "h2 b pool=big", "h3 c pool=nvme")}, "+0@h3",
 		},
-		"no host has such disks": {
+		"unknown storage pool": {
 			Request{Cluster: withPool(cluster(1), "nvm"), Hosts: hosts("h1 a", "h2 b pool=nvme")},
-			short(1, 1, "h1: has no pool of disks nvm; h2: has no pool of disks nvm"),
+			short(1, 1, "h1: has no storage pool nvm; h2: has no storage pool nvm"),
 		},
 		"no host has pools at all": {Request{Cluster: withPool(cluster(1), "gp3"), Hosts: hosts("h1 a")}, "+0@h1"},
-		"nowhere to go": {
+		"no host for the replacement": {
 			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2"), Hosts: hosts("h1 a drained", "h2 b")},
-			short(1, 2, "h1: has shop-0 already; h2: has shop-1 already"),
+			short(1, 2, "h1: already runs shop-0; h2: already runs shop-1"),
 		},
 		"two are drained": {
 			Request{Cluster: cluster(3), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Hosts: hosts("h1 a drained", "h2 b drained", "h3 a", "h4 b", "h5 a", "h6 c drained")}, "+3@h4 +4@h5",
 		},
 		"shrink": {Request{Cluster: cluster(1), Instances: instancesOn("0@a", "2@b", "1@c")}, "-shop-2 -shop-1"},
-		"never the leader": {
+		"never removes the primary": {
 			Request{Cluster: cluster(1), Instances: instancesOn("0@a", "1@b", "2@c"), Primary: "shop-2"}, "-shop-1 -shop-0",
 		},
-		"those on lost hosts first": {
+		"removes from dead hosts first": {
 			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a dead", "h2 b", "h3 c")}, "-shop-0",
 		},
 		"elected while it was being removed": {
 			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3!"), Primary: "shop-2", Hosts: hosts("h1 a", "h2 b", "h3 c")}, "yield",
 		},
 		"removal under way": {Request{Cluster: cluster(2), Instances: instancesOn("0@a", "1@b", "2@c!")}, ""},
-		"removed in the way": {
+		"pending removal occupies its host": {
 			Request{Cluster: cluster(3), Instances: instancesOn("0@dev-1", "1@dev-2", "2@dev-3!"), Hosts: three},
-			short(1, 3, "dev-1: has shop-0 already; dev-2: has shop-1 already; dev-3: has not yet removed shop-2"),
+			short(1, 3, "dev-1: already runs shop-0; dev-2: already runs shop-1; dev-3: has not yet removed shop-2"),
 		},
 		"obstacles": {
 			Request{
@@ -188,11 +187,11 @@ func TestPlace(t *testing.T) {
 				Hosts: hosts("dev-1 a ssd=true", "dev-2 b pg=15 ssd=true", "dev-3 a", "dev-4 c dead ssd=false"),
 			},
 			"+0@dev-1 " + short(2, 3, `dev-2: has no PostgreSQL 16; dev-3: label ssd=true missing; `+
-				`dev-4: is not alive, is in data center "c", not in a or b, label ssd is false, not true`),
+				`dev-4: is unreachable, is in data center "c", not in a or b, label ssd is false, not true`),
 		},
 		"no hosts": {Request{Cluster: cluster(1)}, short(1, 1, "there are no hosts")},
 		"few hosts": {
-			Request{Cluster: cluster(2), Hosts: hosts("h1 a")}, "+0@h1 " + short(1, 2, "every host has one already"),
+			Request{Cluster: cluster(2), Hosts: hosts("h1 a")}, "+0@h1 " + short(1, 2, "every host already runs an instance of this cluster"),
 		},
 	}
 	for name, c := range cases {
@@ -207,8 +206,7 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-// requests draws up to nine hosts in three data centers, some of which cannot carry the cluster, with
-// instances on some of them.
+// requests generates up to nine hosts in three data centers; some are dead and some already run an instance.
 func requests() *rapid.Generator[Request] {
 	return rapid.Custom(func(t *rapid.T) Request {
 		r := Request{Cluster: cluster(rapid.IntRange(0, 9).Draw(t, "want"))}
@@ -228,7 +226,8 @@ func requests() *rapid.Generator[Request] {
 	})
 }
 
-// unevenness is smallest for the best spread: the sum of the squares of the instances a data center has.
+// unevenness returns the sum of the squared instance counts per data center, which is minimal for the best
+// spread.
 func unevenness(r Request, on func(Host) bool) int {
 	count := map[string]int{}
 	for _, h := range r.Hosts {
@@ -261,7 +260,7 @@ func TestSpreadIsOptimal(t *testing.T) {
 		}
 		for _, a := range plan.Add {
 			if names[a.Host] || ordinals[a.Ordinal] {
-				t.Fatalf("%+v: the host or the ordinal has one already", a)
+				t.Fatalf("%+v: host or ordinal is already in use", a)
 			}
 			names[a.Host], ordinals[a.Ordinal] = true, true
 		}
@@ -308,7 +307,7 @@ func TestRemovalsLeaveEnough(t *testing.T) {
 			t.Fatalf("removes %v to keep %d of %d", plan.Remove, want, len(r.Instances))
 		}
 		if slices.Contains(plan.Remove, r.Primary) || len(plan.Remove) > 0 && len(plan.Add) > 0 {
-			t.Fatalf("%+v, led by %s", plan, r.Primary)
+			t.Fatalf("plan %+v with primary %s", plan, r.Primary)
 		}
 	})
 }

@@ -1,37 +1,36 @@
-// Package rollout decides which server of a cluster restarts next, when settings wait for a restart:
-// the standbys one by one, then the leader hands over and restarts as a standby, so that a change costs
-// users one switchover. It is pure.
+// Package rollout orders a rolling restart. Standbys restart one at a time; then the primary switches over
+// and restarts as a standby, so clients see a single switchover. The package does no I/O.
 package rollout
 
-// Member is one instance of a cluster.
+// Member is the restart-related state of one instance.
 type Member struct {
 	Instance       string
 	Primary        bool
-	Promotable     bool // of a standby: its declaration lets it lead
-	Healthy        bool // runs, and, as a standby, is waited for or caught up
-	PendingRestart bool // settings wait for its restart
-	InPlace        bool // of a leader: handing over would not bring them about, its standbys keep what it has
-	Restarting     bool // a restart was ordered and is not done
+	Promotable     bool // standby only: its tags allow promotion
+	Healthy        bool // running, and open for clients (primary) or streaming (standby)
+	PendingRestart bool // needs a restart
+	InPlace        bool // primary only: restart without a switchover, e.g. to lower max_connections
+	Restarting     bool // a restart is in progress
 }
 
-// Kind is what to do next.
+// Kind is the action of a Step.
 type Kind int
 
-// The kinds of a Next.
+// Kinds of steps.
 const (
 	Nothing    Kind = iota
-	Restart         // of Instance, in place
-	Switchover      // away from the leader, which restarts on the way
+	Restart         // restart Instance in place
+	Switchover      // demote Instance, which restarts it
 )
 
-// Step is one thing to do; the following one is decided on what came of it.
+// Step is one step of a rolling restart. The zero Step does nothing.
 type Step struct {
 	Kind     Kind
 	Instance string
 }
 
-// Decide says what to do next for settings that wait for a restart. While anything is not well nothing
-// is restarted: the cluster might need it.
+// Decide returns the next step. It restarts nothing while any member is unhealthy or restarting, because the
+// cluster may depend on the remaining ones.
 func Decide(members []Member) Step {
 	var standby, primary *Member
 	promotable := 0

@@ -17,15 +17,15 @@ func TestDecide(t *testing.T) {
 		members []Member
 		want    Step
 	}{
-		{"nothing waits", []Member{healthy("a", true, false), healthy("b", false, false)}, Step{}},
+		{"nothing pending", []Member{healthy("a", true, false), healthy("b", false, false)}, Step{}},
 		{"standbys first", []Member{healthy("a", true, true), healthy("b", false, true), healthy("c", false, true)}, Step{Restart, "b"}},
 		{"one at a time", []Member{healthy("a", true, true), healthy("b", false, true), busy}, Step{}},
-		{"not while one is ill", []Member{healthy("a", true, true), healthy("b", false, true), unhealthy}, Step{}},
-		{"then the leader hands over", []Member{healthy("a", true, true), healthy("b", false, false)}, Step{Switchover, "a"}},
-		{"what standbys must not have lower is lowered on the leader first", []Member{lowered, healthy("b", false, false)}, Step{Restart, "a"}},
-		{"a single instance restarts in place", []Member{healthy("a", true, true)}, Step{Restart, "a"}},
-		{"in place, too, where no standby may lead", []Member{healthy("a", true, true), noFailover}, Step{Restart, "a"}},
-		{"nobody leads", []Member{healthy("b", false, true)}, Step{}},
+		{"unhealthy member", []Member{healthy("a", true, true), healthy("b", false, true), unhealthy}, Step{}},
+		{"switchover last", []Member{healthy("a", true, true), healthy("b", false, false)}, Step{Switchover, "a"}},
+		{"lowered hot standby limit", []Member{lowered, healthy("b", false, false)}, Step{Restart, "a"}},
+		{"single instance", []Member{healthy("a", true, true)}, Step{Restart, "a"}},
+		{"no promotable standby", []Member{healthy("a", true, true), noFailover}, Step{Restart, "a"}},
+		{"no primary", []Member{healthy("b", false, true)}, Step{}},
 	} {
 		if got := Decide(c.members); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)

@@ -7,59 +7,64 @@ import (
 	"time"
 )
 
-// Member is a server of the group.
+// Member is a server in the Raft configuration.
 type Member struct {
 	Name, Incarnation string
-	Voter             bool // false: it joins, and has no vote yet
+	Voter             bool // false while the server is joining
 	Leader            bool
-	Gone              bool // for good: its folder was lost, or its host was removed
+	Gone              bool // permanently lost: its Raft directory is gone or its host was removed
 }
 
-// View is what Next decides on.
+// View is the input of Next.
 type View struct {
 	Hosts   []Host
 	Members []Member
-	Timeout time.Duration // with a silent server, and before a host that came back counts; a tenth where there are less than three
-	Size    int           // servers that are asked for: 3, 5 or 7; 0: as many as Choose would take
+	// Timeout is how long a server must be silent to be replaced, and how long a host must be reachable to
+	// become a server. The latter is cut to a tenth while there are fewer than three voters.
+	Timeout time.Duration
+	// Size is the requested number of servers: 3, 5 or 7. Zero selects the number as Choose does.
+	Size int
 }
 
-// Do is what a change does.
+// Action is the kind of a membership change.
 type Do string
 
-// The changes of a group. Nothing is the empty one.
+// Membership actions.
 const (
 	Nothing Do = ""
-	Add     Do = "add"    // have a host join, or go on with that, until it has a vote
-	Remove  Do = "remove" // take a member out
-	Yield   Do = "yield"  // the leader hands over, because it is to be removed
+	Add     Do = "add"    // start or continue adding a host until it is a voter
+	Remove  Do = "remove" // remove a member
+	Yield   Do = "yield"  // transfer Raft leadership away from a server that is to be removed
 )
 
-// Change is the next step of a group, and why. With Nothing, Why says what is waited for, or is empty.
+// Change is one membership change. If Action is Nothing, Reason describes what is being waited for, if
+// anything.
 type Change struct {
-	Do          Do     `json:"do,omitempty"`
+	Do          Do     `json:"action,omitempty"`
 	Host        string `json:"host,omitempty"`
-	Incarnation string `json:"incarnation,omitempty"` // of who is removed
-	Why         string `json:"why,omitempty"`
+	Incarnation string `json:"incarnation,omitempty"` // set for Remove
+	Why         string `json:"reason,omitempty"`
 }
 
-// Next says what to change about the servers: one thing at a time, and nothing without a majority that is heard. A new
-// one joins before an old one leaves, so that the group bears as many losses as before at every moment. Those that are
-// there stay, unless they are lost, unwanted, or another place would bear the loss of a data center.
+// Next returns the next single membership change. Nothing changes unless a majority of the voters is
+// reachable. A replacement joins before the old server leaves, so fault tolerance never drops. Existing
+// servers stay unless they are lost, drained or excluded by policy, or another host would improve the spread
+// over data centers.
 func Next(v View) Change {
 	voting, reachable := v.countVoters()
 	if reachable < majority(voting) {
-		return Change{Why: fmt.Sprintf("only %d of %d servers are heard: nothing is changed without a majority", reachable, voting)}
+		return Change{Why: fmt.Sprintf("only %d of %d servers are reachable; membership cannot change without a majority", reachable, voting)}
 	}
 	desired := v.desiredVoters()
 	for _, m := range v.Members {
 		switch wanted := slices.Contains(desired, m.Name) && !m.Gone; {
 		case m.Voter:
 		case wanted && v.host(m.Name).Silent == 0:
-			return Change{Add, m.Name, "", "it joins"}
+			return Change{Add, m.Name, "", "join in progress"}
 		case wanted && v.host(m.Name).Silent < v.Timeout:
-			return Change{Why: m.Name + " joins, but is silent now"}
+			return Change{Why: m.Name + " is joining but currently unreachable"}
 		default:
-			return Change{Remove, m.Name, m.Incarnation, "it did not join"}
+			return Change{Remove, m.Name, m.Incarnation, "it did not finish joining"}
 		}
 	}
 	for _, name := range desired {
@@ -78,7 +83,7 @@ func Next(v View) Change {
 
 func majority(n int) int { return n/2 + 1 }
 
-// countVoters counts who has a vote, and who of them is heard.
+// countVoters returns the number of voters and how many of them are reachable.
 func (v View) countVoters() (all, reachable int) {
 	for _, m := range v.Members {
 		if m.Voter {
@@ -91,7 +96,7 @@ func (v View) countVoters() (all, reachable int) {
 	return all, reachable
 }
 
-// host finds one; nobody hears one that is not there.
+// host returns the named host. An unknown host counts as timed out.
 func (v View) host(name string) Host {
 	for _, h := range v.Hosts {
 		if h.Name == name {
@@ -101,17 +106,17 @@ func (v View) host(name string) Host {
 	return Host{Name: name, Silent: v.Timeout + 1}
 }
 
-// isVoter says whether a host has a vote that it can use again.
+// isVoter reports whether the named host is a voter that is not permanently lost.
 func (v View) isVoter(name string) bool {
 	return slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == name && m.Voter && !m.Gone })
 }
 
-// desiredVoters are the hosts that should be servers. Nobody loses a seat to somebody who is not better.
+// desiredVoters returns the hosts that should be servers. A current voter is displaced only by a better host.
 func (v View) desiredVoters() []string {
-	var eligible, fallback []Host // held: they keep their seats as long as nobody else can take them
+	var eligible, fallback []Host // fallback: voters that stay only for lack of a replacement
 	incumbents, minUptime := 0, v.Timeout
 	if voting, _ := v.countVoters(); voting < 3 {
-		minUptime /= 10 // the next loss could be the end: nobody waits for long
+		minUptime /= 10 // one more failure could be fatal, so add servers sooner
 	}
 	for _, h := range v.hostsByPreference() {
 		isVoter := v.isVoter(h.Name)
@@ -145,7 +150,8 @@ func (v View) desiredVoters() []string {
 	return names
 }
 
-// pick takes those who always are servers, then those of the data centers that have the fewest, and the held ones last.
+// pick selects up to size hosts: those with policy Always, then hosts from the least represented data
+// centers, then fallback hosts.
 func pick(eligible, fallback []Host, size int) (chosen []Host) {
 	var from []Host
 	for _, h := range eligible {
@@ -166,12 +172,13 @@ func pick(eligible, fallback []Host, size int) (chosen []Host) {
 	return chosen
 }
 
-// majorityInOneDataCenter says whether the loss of one data center would cost the majority.
+// majorityInOneDataCenter reports whether losing a single data center would lose the quorum.
 func majorityInOneDataCenter(servers []Host) bool {
 	return slices.ContainsFunc(dataCenters(servers), func(c string) bool { return countIn(servers, c) > len(servers)/2 })
 }
 
-// hostsByPreference puts those first who should stay: the leader, those with a vote, those who join; lost ones last.
+// hostsByPreference returns the hosts in this order: Raft leader, voters, joining members, non-members,
+// timed-out members.
 func (v View) hostsByPreference() []Host {
 	rank := func(h Host) int {
 		for _, m := range v.Members {
@@ -199,8 +206,8 @@ func (v View) hostsByPreference() []Host {
 	return hosts
 }
 
-// targetSize is how many servers there should be: an odd number, but two rather than one where there were more. Three stay
-// three, even if one of them is lost and nobody can take its place: it may come back.
+// targetSize returns the desired number of servers. It is odd, except that two existing voters are not
+// reduced to one. Three stay three even if one is lost and cannot be replaced, since it may return.
 func (v View) targetSize(always, eligible, fallback, incumbents int) int {
 	size := v.Size
 	if size == 0 {
@@ -216,10 +223,11 @@ func (v View) targetSize(always, eligible, fallback, incumbents int) int {
 	return max(floorOdd(eligible), min(floorOdd(eligible+fallback), 3), min(incumbents, 2))
 }
 
-// floorOdd is the largest odd number up to n, or 0.
+// floorOdd returns the largest odd number not above n, or 0 if n is 0.
 func floorOdd(n int) int { return max(n-(n+1)%2, 0) }
 
-// nextToRemove is who leaves next: whoever is lost, then others, the leader last.
+// nextToRemove returns the next surplus member, preferring lost members and taking the Raft leader last. It
+// returns nil if there is none or its removal would lose the quorum.
 func (v View) nextToRemove(desired []string) *Member {
 	var leaving *Member
 	rank := func(m *Member) int {
@@ -252,39 +260,37 @@ func (v View) nextToRemove(desired []string) *Member {
 	return leaving
 }
 
-// removalReason is why somebody leaves.
 func (v View) removalReason(m Member) string {
 	h := v.host(m.Name)
 	switch {
 	case m.Gone:
-		return "its part of the state is lost, or its host was removed"
+		return "its Raft data was lost or its host was removed"
 	case h.Silent >= v.Timeout:
-		return fmt.Sprintf("it has been silent for %v", h.Silent.Round(time.Second))
+		return fmt.Sprintf("it has been unreachable for %v", h.Silent.Round(time.Second))
 	case h.Drained:
 		return "its host is drained"
 	case h.Server == Never:
-		return "its host is never to be a server"
+		return "its host is configured never to be a server"
 	}
-	return "another place bears more losses, or fewer servers are enough"
+	return "another host improves fault tolerance, or fewer servers are needed"
 }
 
-// additionReason is why somebody joins: whose place it takes, if anybody's.
 func (v View) additionReason(desired []string) string {
 	if leaving := v.nextToRemove(desired); leaving != nil {
-		return "it takes the place of " + leaving.Name + ": " + v.removalReason(*leaving)
+		return "it replaces " + leaving.Name + ": " + v.removalReason(*leaving)
 	}
-	return "more servers bear more losses"
+	return "an additional server improves fault tolerance"
 }
 
-// waitReason says what is not well about the servers, although nothing can be done now.
+// waitReason describes a problem with the servers that cannot be fixed yet, or returns "".
 func (v View) waitReason() string {
 	for _, m := range v.Members {
 		h := v.host(m.Name)
 		switch {
 		case h.Silent >= v.Timeout || h.Drained || h.Server == Never:
-			return m.Name + " keeps its vote, although " + v.removalReason(m) + ": no other host can take its place"
+			return m.Name + " remains a voter although " + v.removalReason(m) + ": no other host can replace it"
 		case h.Silent > 0:
-			return fmt.Sprintf("%s has been silent for %v; after %v another host takes its place", m.Name, h.Silent.Round(time.Second), v.Timeout)
+			return fmt.Sprintf("%s has been unreachable for %v; it will be replaced after %v", m.Name, h.Silent.Round(time.Second), v.Timeout)
 		}
 	}
 	return ""

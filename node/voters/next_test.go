@@ -14,8 +14,12 @@ import (
 
 const timeout = 5 * time.Minute
 
-// parseView reads "a1** b1* c1*~~ a2": hosts, by data center and number. * has a vote, ** leads, ? joins; ~ is silent for a
-// moment, ~~ for too long, ^ is back for a minute; = is drained, % lost its folder; ! is always to be a server, - never.
+// parseView parses hosts such as "a1** b1* c1*~~ a2". Each is a data center letter, a number and any of these marks:
+//
+//	?  joining          *   voter          **  Raft leader
+//	~  briefly silent   ~~  timed out      ^   up for one minute
+//	=  drained          %   Raft data lost
+//	!  policy Always    -   policy Never
 func parseView(text string) voters.View {
 	v := voters.View{Timeout: timeout}
 	for word := range strings.FieldsSeq(text) {
@@ -47,20 +51,20 @@ func parseView(text string) voters.View {
 func TestNext(t *testing.T) {
 	for _, test := range []struct{ group, want, why string }{
 		{"a1** b1* c1* a2 b2", "", ""},
-		{"a1** b1* c1*~ a2", "", "c1 has been silent for 1m0s"},
-		{"a1** b1* c1*~~ a2", "add a2", "the place of c1: it has been silent"},
-		{"a1** b1* c1*~~ a2 c2", "add c2", "the place of c1"},
-		{"a1** b1* c1*~~ a2^", "", "no other host can take its place"},
+		{"a1** b1* c1*~ a2", "", "c1 has been unreachable for 1m0s"},
+		{"a1** b1* c1*~~ a2", "add a2", "replaces c1: it has been unreachable"},
+		{"a1** b1* c1*~~ a2 c2", "add c2", "replaces c1"},
+		{"a1** b1* c1*~~ a2^", "", "no other host can replace it"},
 		{"a1** b1* c1*~~ a2-", "", "no other host"},
-		{"a1** b1* c1*~~ a2?", "add a2", "it joins"},
-		{"a1** b1* c1*~~ a2*", "remove c1", "silent"},
-		{"a1** b1* c1* a2?~~", "remove a2", "did not join"},
+		{"a1** b1* c1*~~ a2?", "add a2", "join in progress"},
+		{"a1** b1* c1*~~ a2*", "remove c1", "unreachable"},
+		{"a1** b1* c1* a2?~~", "remove a2", "did not finish joining"},
 		{"a1** b1*~ c1*~ a2", "", "without a majority"},
 		{"a1** b1*~~ c1*~~ a2 b2", "", "without a majority"},
-		{"a1** b1* c1*% a2", "add c1", "the place of c1"},
+		{"a1** b1* c1*% a2", "add c1", "replaces c1"},
 		{"a1** b1* c1*= a2", "add a2", "drained"},
 		{"a1**= b1* c1* a2*", "yield a1", "drained"},
-		{"a1**= b1* c1*", "", "a1 keeps its vote"},
+		{"a1**= b1* c1*", "", "a1 remains a voter"},
 		{"a1** a2* a3* b1", "add b1", ""},
 		{"a1** a2* a3* b1*", "remove a3", ""},
 		{"a1** a2* b1*", "", ""},
@@ -79,19 +83,19 @@ func TestNext(t *testing.T) {
 		next := voters.Next(v)
 		if got := strings.TrimSpace(string(next.Do) + " " + next.Host); next.Do == voters.Nothing && test.want != "" ||
 			next.Do != voters.Nothing && got != test.want || !strings.Contains(next.Why, test.why) {
-			t.Errorf("%s: %q because %q, instead of %q because %q", test.group, got, next.Why, test.want, test.why)
+			t.Errorf("%s: got %q (%q), want %q (%q)", test.group, got, next.Why, test.want, test.why)
 		}
 	}
 }
 
-// simulation is an installation to which things happen.
+// simulation applies random host events and the resulting membership changes to a View.
 type simulation struct {
 	*rapid.T
 	voters.View
-	incarnations int // incarnations
+	incarnations int
 }
 
-// margin is how many more of the servers may be lost at once.
+// margin returns how many more voters can fail without losing the quorum.
 func (w *simulation) margin() int {
 	all, reachable := 0, 0
 	for _, m := range w.Members {
@@ -108,7 +112,7 @@ func (w *simulation) margin() int {
 	return reachable - (all/2 + 1)
 }
 
-// step carries the next change out, and holds what may never happen; false when there is none.
+// step applies the next change and checks the invariants. It returns false if there is no change.
 func (w *simulation) step() bool {
 	next, before, count := voters.Next(w.View), w.margin(), len(w.Members)
 	at := slices.IndexFunc(w.Members, func(m voters.Member) bool { return m.Name == next.Host && m.Incarnation == next.Incarnation })
@@ -131,12 +135,12 @@ func (w *simulation) step() bool {
 		w.electLeader(next.Host)
 	}
 	if after := w.margin(); after < 0 || after < before && count > 3 && count%2 == 0 {
-		w.Fatalf("%+v: the servers bore the loss of %d, and then of %d: %+v", next, before, after, w.Members)
+		w.Fatalf("%+v: fault tolerance fell from %d to %d: %+v", next, before, after, w.Members)
 	}
 	return true
 }
 
-// electLeader has another one lead than who did.
+// electLeader makes a reachable voter other than except the Raft leader.
 func (w *simulation) electLeader(except string) {
 	for i := range w.Members {
 		w.Members[i].Leader = false
@@ -153,7 +157,7 @@ func (w *simulation) reachable(name string) bool {
 	return slices.ContainsFunc(w.Hosts, func(h voters.Host) bool { return h.Name == name && h.Silent == 0 })
 }
 
-// randomEvent changes something about one host, unless the majority would be lost by it.
+// randomEvent changes one host, unless that would lose the quorum.
 func (w *simulation) randomEvent() {
 	i := rapid.IntRange(0, len(w.Hosts)-1).Draw(w.T, "host")
 	old, members := w.Hosts[i], slices.Clone(w.Members)
@@ -167,7 +171,7 @@ func (w *simulation) randomEvent() {
 	case 3:
 		h.Drained = !h.Drained
 	case 4:
-		h.Server = rapid.SampledFrom([]voters.Wish{voters.Auto, voters.Always, voters.Never}).Draw(w.T, "wish")
+		h.Server = rapid.SampledFrom([]voters.Wish{voters.Auto, voters.Always, voters.Never}).Draw(w.T, "policy")
 	case 5:
 		for n := range w.Members {
 			w.Members[n].Gone = w.Members[n].Gone || w.Members[n].Name == h.Name
@@ -179,9 +183,9 @@ func (w *simulation) randomEvent() {
 	w.electLeader("")
 }
 
-// TestNextPreservesQuorum: whatever happens to hosts, the group changes in single steps that never cost it its majority,
-// comes to rest, and is well then: whoever is lost or unwanted has no vote if others can have it, the number is odd, and
-// the loss of any data center is borne where the hosts allow it.
+// Under random host events, membership changes never lose the quorum and they converge: lost and excluded
+// voters are replaced where possible, the count is odd, and no data center holds a majority if that can be
+// avoided.
 func TestNextPreservesQuorum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &simulation{T: t, View: voters.View{Timeout: timeout}}
@@ -205,7 +209,7 @@ func TestNextPreservesQuorum(t *testing.T) {
 		steps := 0
 		for ; w.step(); steps++ {
 			if steps > 40 {
-				t.Fatalf("it never comes to rest: %+v", w.View)
+				t.Fatalf("membership does not converge: %+v", w.View)
 			}
 		}
 		w.checkConverged()
@@ -225,7 +229,7 @@ func (w *simulation) checkConverged() {
 		in[m.Name[:1]]++
 		for _, h := range w.Hosts {
 			if h.Name == m.Name && eligible >= 3 && (m.Gone || h.Silent >= timeout || h.Drained || h.Server == voters.Never) {
-				w.Fatalf("%s has a vote, although %d others could: %+v", m.Name, eligible, w.View)
+				w.Fatalf("%s is still a voter although %d hosts are eligible: %+v", m.Name, eligible, w.View)
 			}
 		}
 	}

@@ -1,4 +1,5 @@
-// Package voters decides which daemons are servers: those that hold the replicated state, and a vote each. It is pure.
+// Package voters decides which hosts are servers, that is, voting Raft members that store the replicated
+// state. It does no I/O.
 package voters
 
 import (
@@ -9,30 +10,31 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Wish is what an operator says about one host.
+// Policy is the operator's setting for whether a host may be a server.
 type Wish string
 
-// The wishes. An empty one is Auto.
+// Policies. The empty Policy means Auto.
 const (
 	Auto   Wish = "auto"
 	Always Wish = "always"
 	Never  Wish = "never"
 )
 
-// Host is one that may become a server. Choose looks at nothing but its place and its wish.
+// Host is a candidate server. Choose uses only Name, DataCenter and Policy.
 type Host struct {
 	Name, DataCenter string
 	Server           Wish
 	Drained          bool
-	Alive            time.Duration // heard for so long without a break; 0: it is silent
-	Silent           time.Duration // for so long; 0: it is heard
+	Alive            time.Duration // time continuously reachable; 0 if unreachable
+	Silent           time.Duration // time without heartbeats; 0 if reachable
 }
 
-const maxServers = 7 // every commit waits for a majority of them
+const maxServers = 7 // every Raft commit waits for a majority
 
-// Choose picks the first servers of an installation: three, or five where there are so many data centers, or as many as
-// were asked for; one where there are fewer than three hosts. They are spread over the data centers. Their number is odd:
-// an even one bears no more losses than one less.
+// Choose returns the initial servers of an installation, spread over the data centers. It picks three, or
+// five with at least five data centers, or more to include every host with policy Always; with fewer than
+// three candidates it picks one. The number is odd, because an even one adds no fault tolerance. Choose fails
+// with model.CodeInvalid if the policies cannot be satisfied.
 func Choose(hosts []Host) ([]string, error) {
 	var always, auto []Host
 	for _, h := range hosts {
@@ -43,7 +45,7 @@ func Choose(hosts []Host) ([]string, error) {
 			auto = append(auto, h)
 		case Never:
 		default:
-			return nil, model.Errorf(model.CodeInvalid, "%q is none of auto, always, never", h.Server).At("server of " + h.Name)
+			return nil, model.Errorf(model.CodeInvalid, "must be auto, always or never, not %q", h.Server).At("server of " + h.Name)
 		}
 	}
 	wanted := 3
@@ -59,12 +61,12 @@ func Choose(hosts []Host) ([]string, error) {
 	}
 	switch {
 	case wanted < 1:
-		return nil, model.Errorf(model.CodeInvalid, "no host may be a server").At("server").WithHint("three are best, in three data centers")
+		return nil, model.Errorf(model.CodeInvalid, "no host may be a server").At("server").WithHint("allow three servers, ideally in three data centers")
 	case len(always) > wanted:
-		return nil, model.Errorf(model.CodeInvalid, "%d hosts are to be servers always, and there is no other one that may be", len(always)).
-			At("server").WithHint("an odd number is needed: let one more host be a server, or one less")
+		return nil, model.Errorf(model.CodeInvalid, "%d hosts have `server: always` and no other host may be a server", len(always)).
+			At("server").WithHint("the number of servers must be odd; allow one more or one fewer")
 	case wanted > maxServers:
-		return nil, model.Errorf(model.CodeInvalid, "%d servers are more than %d", wanted, maxServers).At("server")
+		return nil, model.Errorf(model.CodeInvalid, "%d servers exceed the maximum of %d", wanted, maxServers).At("server")
 	}
 	chosen := always
 	for len(chosen) < wanted {
@@ -79,7 +81,7 @@ func Choose(hosts []Host) ([]string, error) {
 	return names, nil
 }
 
-// leastRepresented is the first host of the data center that has the fewest servers.
+// leastRepresented returns the index of the first host in from whose data center has the fewest chosen hosts.
 func leastRepresented(from, chosen []Host) int {
 	best, fewest := 0, len(chosen)+1
 	for i, h := range from {
@@ -110,19 +112,21 @@ func dataCenters(hosts []Host) []string {
 	return all
 }
 
-// Advice says what the loss of one host or data center does to these servers, where that could be better; or "".
+// Advice returns a warning if losing one host or data center would lose the Raft quorum, or "". There must be
+// at least one server.
 func Advice(servers []Host) string {
 	if len(servers) < 3 {
-		return "without " + servers[0].Name + " nothing fails over and nothing can be changed: three servers bear the loss of one"
+		return "without " + servers[0].Name + ", failover and configuration changes are unavailable; " +
+			"three servers tolerate the loss of one"
 	}
 	all := dataCenters(servers)
 	if len(all) == 1 {
-		return "" // one data center is a choice that nobody has to be told about
+		return "" // assume that a single data center is deliberate
 	}
 	for _, c := range all {
 		if countIn(servers, c) > len(servers)/2 {
-			return "when " + c + " is lost, nothing fails over by itself: most servers are there. A small host in another place than " +
-				strings.Join(all, " and ") + " would be enough, with `server: always`"
+			return "when " + c + " is lost, automatic failover stops because most servers are there; " +
+				"add a small host with `server: always` outside " + strings.Join(all, " and ")
 		}
 	}
 	return ""

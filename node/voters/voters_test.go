@@ -37,9 +37,9 @@ func TestChoose(t *testing.T) {
 		{"a1- a2 b1 c1", "a2 b1 c1"},
 		{"a1 a2! b1 c1", "a2 b1 c1"},
 		{"a1! a2! a3! a4! b1", "a1 a2 a3 a4 b1"},
-		{"a1! a2! b1-", "2 hosts are to be servers always"},
+		{"a1! a2! b1-", "2 hosts have `server: always`"},
 		{"a1- b1-", "no host may be a server"},
-		{"a1! a2! a3! a4! a5! a6! a7! a8! a9!", "9 servers are more than 7"},
+		{"a1! a2! a3! a4! a5! a6! a7! a8! a9!", "9 servers exceed the maximum of 7"},
 	} {
 		got, err := voters.Choose(hosts(test.hosts))
 		result := strings.Join(got, " ")
@@ -51,12 +51,12 @@ func TestChoose(t *testing.T) {
 		}
 	}
 	if _, err := voters.Choose([]voters.Host{{Name: "a", Server: "maybe"}}); err == nil || !strings.Contains(err.Error(), "server of a") {
-		t.Errorf("an unknown wish: %v", err)
+		t.Errorf("unknown policy: %v", err)
 	}
 }
 
-// TestChooseSurvivesDataCenterLoss: whatever the hosts are, the choice is odd, keeps to the wishes, and where the data centers allow it
-// the loss of any one leaves a majority.
+// Choose returns an odd number of servers, respects policies, and tolerates the loss of any one data center
+// if there are at least three.
 func TestChooseSurvivesDataCenterLoss(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		centers := rapid.SliceOfN(rapid.IntRange(1, 4), 1, 6).Draw(t, "hosts by data center")
@@ -106,6 +106,6 @@ func TestAdvice(t *testing.T) {
 		}
 	}
 	if slices.Contains(strings.Fields(voters.Advice(hosts("a1 a2 b1"))), "c") {
-		t.Error("a place is named that is not there")
+		t.Error("advice names a nonexistent data center")
 	}
 }

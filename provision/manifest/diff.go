@@ -11,38 +11,38 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Effect is what carrying out a change does to a cluster.
+// Effect describes what applying a change does to a cluster.
 type Effect string
 
-// The effects. Whatever is refused keeps the whole declaration from being applied.
+// Effects. A single refused change prevents the whole spec from being applied.
 const (
-	EffectNone           Effect = "none"            // recorded; nothing runs
-	EffectCreate         Effect = "create"          // a new cluster
-	EffectDelete         Effect = "delete"          // the cluster is stopped; its data is kept for a time
-	EffectReload         Effect = "reload"          // servers read their files again; sessions go on
-	EffectRestart        Effect = "restart"         // servers restart one by one, standbys first
-	EffectAddInstance    Effect = "add instance"    // placed on a host and copied
-	EffectRemoveInstance Effect = "remove instance" // its data is kept aside for a time
-	EffectStart          Effect = "start"           // of a cluster with 0 instances
-	EffectStop           Effect = "stop"            // 0 instances: stopped, its data stays
-	EffectLimit          Effect = "limit memory"    // a server that needs more is killed
-	EffectSQL            Effect = "sql"             // roles and databases are created or altered
-	EffectSyncRule       Effect = "sync rule"       // commits wait for others than before
-	EffectRefused        Effect = "refused"         // Why says what stands against it
+	EffectNone           Effect = "none"            // only recorded
+	EffectCreate         Effect = "create"          // creates the cluster
+	EffectDelete         Effect = "delete"          // stops the cluster and retains its data for a time
+	EffectReload         Effect = "reload"          // reloads the configuration; sessions continue
+	EffectRestart        Effect = "restart"         // rolling restart, standbys first
+	EffectAddInstance    Effect = "add instance"    // places and clones a standby
+	EffectRemoveInstance Effect = "remove instance" // removes a standby and retains its data for a time
+	EffectStart          Effect = "start"           // scales up from 0 instances
+	EffectStop           Effect = "stop"            // scales to 0 instances and keeps the data
+	EffectLimit          Effect = "limit memory"    // an instance above the new limit is killed
+	EffectSQL            Effect = "sql"             // creates or alters roles and databases
+	EffectSyncRule       Effect = "sync rule"       // changes which standbys commits wait for
+	EffectRefused        Effect = "refused"         // not allowed; see Change.Reason
 )
 
-// Change is one difference between two declarations. Old is "" for what is added, New for what is removed.
+// Change is a difference in one manifest field. Old is empty for an addition and New for a removal.
 type Change struct {
 	Path   string `json:"path"`
 	Old    string `json:"old,omitempty"`
 	New    string `json:"new,omitempty"`
 	Effect Effect `json:"effect"`
-	Why    string `json:"why,omitempty"` // of a refusal, or what may surprise
+	Why    string `json:"reason,omitempty"` // explains a refusal or a surprising effect
 }
 
-// Diff lists the changes from one declaration to another, ordered by path; old is nil for a cluster that
-// is new, new for one that goes. restarts says whether a server parameter takes a restart; with nil every
-// one is taken to. Values that look like secrets are not shown.
+// Diff returns the changes from old to new, sorted by path, with likely secrets redacted. A nil old means
+// creation and a nil new means deletion. restarts reports whether changing a PostgreSQL parameter requires a
+// restart; if it is nil, all parameters do.
 func Diff(old, new *model.Cluster, restarts func(version int, parameter string) bool) []Change {
 	switch {
 	case old == nil && new == nil:
@@ -72,19 +72,19 @@ func Diff(old, new *model.Cluster, restarts func(version int, parameter string) 
 		return EffectReload, ""
 	})
 	d.entries("spec.patroni.initdb", o.InitDB, n.InitDB,
-		fixedEffect(EffectRefused, "it holds when the data is made; make a new cluster and move the data"))
+		fixedEffect(EffectRefused, "initdb options cannot be changed; create a new cluster and migrate the data"))
 	d.hba(o.HBA, n.HBA)
 	d.value("spec.allowedSourceRanges", strings.Join(o.AllowedSources, ", "), strings.Join(n.AllowedSources, ", "),
 		EffectReload, "")
-	d.entries("spec.users", joinFlags(o.Users), joinFlags(n.Users), sqlUnlessRemoved("the role stays; drop it by hand"))
-	d.entries("spec.databases", o.Databases, n.Databases, sqlUnlessRemoved("the database stays; drop it by hand"))
+	d.entries("spec.users", joinFlags(o.Users), joinFlags(n.Users), sqlUnlessRemoved("the role is kept; drop it manually"))
+	d.entries("spec.databases", o.Databases, n.Databases, sqlUnlessRemoved("the database is kept; drop it manually"))
 	d.volume(o.VolumeSize, n.VolumeSize)
-	d.value("spec.volume.storageClass", o.Pool, n.Pool, EffectNone, "it holds for new instances; those that there are stay where they are")
+	d.value("spec.volume.storageClass", o.Pool, n.Pool, EffectNone, "applies to new instances only")
 	d.resources(o.Resources, n.Resources)
 	d.durability(o.Durability, n.Durability)
 	d.tags(o.Tags, n.Tags)
 	d.archive(o.Archive.Dir, n.Archive.Dir)
-	const stay = "instances that are placed stay where they are"
+	const stay = "existing instances are not moved"
 	d.value("spec.pgctl.placement.dataCenters", strings.Join(o.Placement.DataCenters, ", "),
 		strings.Join(n.Placement.DataCenters, ", "), EffectNone, stay)
 	d.entries("spec.pgctl.placement.hostLabels", o.Placement.HostLabels, n.Placement.HostLabels,
@@ -95,16 +95,17 @@ func Diff(old, new *model.Cluster, restarts func(version int, parameter string) 
 
 type differ struct{ changes []Change }
 
+// value records a change at path if old and new differ.
 func (d *differ) value(path, old, new string, effect Effect, reason string) {
 	if old != new {
 		d.changes = append(d.changes, Change{path, redactValue(path, old), redactValue(path, new), effect, reason})
 	}
 }
 
-// effectFunc says what the change of one entry of a map does, and why.
+// effectFunc returns the effect of changing one map entry, and an optional reason.
 type effectFunc func(key, old, new string) (Effect, string)
 
-// entries compares two maps, entry by entry. An entry that is there with an empty value shows as "".
+// entries records a change for each map entry that was added, removed or modified.
 func (d *differ) entries(path string, old, new map[string]string, effect effectFunc) {
 	union := maps.Clone(new)
 	if union == nil {
@@ -123,7 +124,7 @@ func (d *differ) entries(path string, old, new map[string]string, effect effectF
 	}
 }
 
-// displayValue tells an empty value from none.
+// displayValue renders an empty value as a pair of quotes to distinguish it from an absent one.
 func displayValue(value string, present bool) string {
 	if present && value == "" {
 		return `""`
@@ -166,9 +167,9 @@ func (d *differ) instances(old, new int) {
 }
 
 func (d *differ) version(old, new int) {
-	reason := "upgrades to another major version are not supported yet; make a new cluster and move the data"
+	reason := "major version upgrades are not supported yet; create a new cluster and migrate the data"
 	if new < old {
-		reason = "data cannot go back to an older major version; make a new cluster and move the data"
+		reason = "major version downgrades are not possible; create a new cluster and migrate the data"
 	}
 	d.value("spec.postgresql.version", strconv.Itoa(old), strconv.Itoa(new), EffectRefused, reason)
 }
@@ -180,14 +181,14 @@ func (d *differ) volume(old, new string) {
 		d.value("spec.volume.size", old, new, EffectRefused, "a volume can only grow")
 		return
 	}
-	d.value("spec.volume.size", old, new, EffectNone, "recorded only; pgctl uses the disks that the host has")
+	d.value("spec.volume.size", old, new, EffectNone, "recorded only; pgctl uses the host's existing disks")
 }
 
 func (d *differ) durability(old, new model.Durability) {
 	const path = "spec.pgctl.durability."
-	reason := "once its leader holds a lease, commits wait for nobody, and a failover may lose the last of them"
+	reason := "replication becomes asynchronous once the primary holds a lease; a failover may lose recent commits"
 	if new.Mode == model.Quorum {
-		reason = "commits wait as soon as standbys have joined"
+		reason = "replication becomes synchronous once standbys have joined the sync rule"
 	}
 	d.value(path+"mode", string(old.Mode), string(new.Mode), EffectSyncRule, reason)
 	number := func(n int64, none string) string {
@@ -202,20 +203,21 @@ func (d *differ) durability(old, new model.Durability) {
 	d.value(path+"strict", fmt.Sprint(old.Strict), fmt.Sprint(new.Strict), EffectSyncRule, "")
 	d.value(path+"acrossDataCenters", fmt.Sprint(old.AcrossDataCenters), fmt.Sprint(new.AcrossDataCenters), EffectSyncRule, "")
 	d.value(path+"readFencing", fmt.Sprint(old.ReadFencing), fmt.Sprint(new.ReadFencing), EffectNone,
-		"with it a leader serves only while it holds a lease")
+		"with read fencing, the primary serves only while it holds a lease")
 	d.value("spec.patroni.maximum_lag_on_failover", number(old.MaximumLag, ""), number(new.MaximumLag, ""),
 		EffectNone, "")
 }
 
 func (d *differ) archive(old, new string) {
-	effect, reason := EffectRestart, "servers begin to archive, or end it, when they start"
+	effect, reason := EffectRestart, "changing archive_mode requires a restart"
 	if old != "" && new != "" {
-		effect, reason = EffectReload, "the log goes on in the new folder; make a new base backup"
+		effect, reason = EffectReload, "WAL archiving continues in the new directory; take a new base backup"
 	}
 	d.value("spec.pgctl.archive.folder", old, new, effect, reason)
 }
 
-// hba shows the lines that went and came; when only their order changed, all of them: the first match counts.
+// hba records the removed and added lines. If only the order changed it records all lines, because the first
+// match wins.
 func (d *differ) hba(old, new []string) {
 	if slices.Equal(old, new) {
 		return
@@ -238,7 +240,8 @@ var (
 	secretOption = regexp.MustCompile(`(?i)(\w*(?:passw|secret)\w*=)("[^"]*"|\S+)`)
 )
 
-// Hide leaves values out of a declaration that look like secrets, for those who may see everything else.
+// Redact returns a shallow copy of c with likely secrets in parameters and pg_hba lines replaced by
+// "(hidden)".
 func Hide(c *model.Cluster) *model.Cluster {
 	redacted := *c
 	redacted.Spec.Parameters = maps.Clone(c.Spec.Parameters)
@@ -254,7 +257,8 @@ func Hide(c *model.Cluster) *model.Cluster {
 
 const redactedValue = "(hidden)"
 
-// redactValue keeps values of settings whose names speak of secrets out of plans, logs and events.
+// redactValue hides the value of a parameter whose name suggests a secret, to keep it out of plans, logs and
+// events.
 func redactValue(path, value string) string {
 	_, name, _ := strings.Cut(path, ".parameters.")
 	if value != "" && secretName.MatchString(name) {
@@ -263,7 +267,7 @@ func redactValue(path, value string) string {
 	return value
 }
 
-// redactOptions does the same for options such as ldapbindpasswd=… and radiussecrets=….
+// redactOptions hides the values of pg_hba options such as ldapbindpasswd and radiussecrets.
 func redactOptions(lines string) string {
 	return secretOption.ReplaceAllString(lines, "${1}"+redactedValue)
 }

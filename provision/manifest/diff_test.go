@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// clusters draws clusters that a manifest can declare.
+// clusters generates valid clusters.
 func clusters() *rapid.Generator[model.Cluster] {
 	word := rapid.StringMatching(`[a-z][a-z0-9]{0,8}`)
 	line := rapid.OneOf(
@@ -73,7 +73,7 @@ func clusters() *rapid.Generator[model.Cluster] {
 	})
 }
 
-// annotation keeps what a YAML file can hold: some characters cannot stand in it even escaped.
+// annotation removes the characters that a manifest cannot contain even when escaped.
 func annotation(s string) string {
 	return strings.Map(func(c rune) rune {
 		if c == 0 || c == '\ufffd' {
@@ -93,7 +93,7 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-// TestRoundTripWithLeadingTab: of lines that begin with a tab the encoder makes a block that no parser reads.
+// A block scalar that starts with a tab cannot be parsed, so Encode must quote it.
 func TestRoundTripWithLeadingTab(t *testing.T) {
 	c := model.Cluster{Name: "shop", Annotations: map[string]string{"note": "\tone\ntwo"}}
 	c.Spec.Version, c.Spec.Durability.Mode = 15, model.Quorum
@@ -110,7 +110,7 @@ func TestDiffSeesEveryDifference(t *testing.T) {
 			t.Fatalf("changes %v between\n%s\nand\n%s", changes, textA, textB)
 		}
 		if back := Diff(&b, &a, nil); len(back) != len(changes) {
-			t.Fatalf("%d changes there, %d back", len(changes), len(back))
+			t.Fatalf("%d changes from a to b, but %d from b to a", len(changes), len(back))
 		}
 	})
 }
@@ -141,12 +141,12 @@ func TestDiff(t *testing.T) {
 		}},
 		{"stop", func(c *model.Cluster) { c.Spec.Instances = 0 }, []string{`spec.numberOfInstances: "2" -> "0" stop`}},
 		{"upgrade", func(c *model.Cluster) { c.Spec.Version = 17 }, []string{
-			`spec.postgresql.version: "16" -> "17" refused (upgrades to another major version are not supported yet; ` +
-				`make a new cluster and move the data)`,
+			`spec.postgresql.version: "16" -> "17" refused (major version upgrades are not supported yet; ` +
+				`create a new cluster and migrate the data)`,
 		}},
 		{"downgrade", func(c *model.Cluster) { c.Spec.Version = 15 }, []string{
-			`spec.postgresql.version: "16" -> "15" refused (data cannot go back to an older major version; ` +
-				`make a new cluster and move the data)`,
+			`spec.postgresql.version: "16" -> "15" refused (major version downgrades are not possible; ` +
+				`create a new cluster and migrate the data)`,
 		}},
 		{"parameters", func(c *model.Cluster) {
 			c.Spec.Parameters = map[string]string{"work_mem": "2MB", "my.secret_key": "hush-3", "jit": "off"}
@@ -165,39 +165,40 @@ func TestDiff(t *testing.T) {
 				`"host all all all ldap ldapbindpasswd=(hidden)" reload`,
 		}},
 		{"initdb", func(c *model.Cluster) { c.Spec.InitDB = map[string]string{"locale": "C"} }, []string{
-			`spec.patroni.initdb.locale: "" -> "C" refused (it holds when the data is made; ` +
-				`make a new cluster and move the data)`,
+			`spec.patroni.initdb.locale: "" -> "C" refused (initdb options cannot be changed; ` +
+				`create a new cluster and migrate the data)`,
 		}},
 		{"roles", func(c *model.Cluster) {
 			c.Spec.Users = map[string][]string{"owner": {"LOGIN"}, "new": nil}
 			c.Spec.Databases = map[string]string{"shop": "new", "newdb": "new"}
 		}, []string{
 			`spec.databases.newdb: "" -> "new" sql`,
-			`spec.databases.olddb: "owner" -> "" none (the database stays; drop it by hand)`,
+			`spec.databases.olddb: "owner" -> "" none (the database is kept; drop it manually)`,
 			`spec.databases.shop: "owner" -> "new" sql`,
 			`spec.users.new: "" -> "\"\"" sql`,
-			`spec.users.old: "\"\"" -> "" none (the role stays; drop it by hand)`,
+			`spec.users.old: "\"\"" -> "" none (the role is kept; drop it manually)`,
 			`spec.users.owner: "CREATEDB" -> "LOGIN" sql`,
 		}},
 		{"volume shrinks", func(c *model.Cluster) { c.Spec.VolumeSize = "10G" }, []string{
 			`spec.volume.size: "10Gi" -> "10G" refused (a volume can only grow)`,
 		}},
 		{"volume grows", func(c *model.Cluster) { c.Spec.VolumeSize = "0.1Ti" }, []string{
-			`spec.volume.size: "10Gi" -> "0.1Ti" none (recorded only; pgctl uses the disks that the host has)`,
+			`spec.volume.size: "10Gi" -> "0.1Ti" none (recorded only; pgctl uses the host's existing disks)`,
 		}},
 		{"archive", func(c *model.Cluster) { c.Spec.Archive.Dir = "/mnt/archive" }, []string{
-			`spec.pgctl.archive.folder: "" -> "/mnt/archive" restart (servers begin to archive, or end it, when they start)`,
+			`spec.pgctl.archive.folder: "" -> "/mnt/archive" restart (changing archive_mode requires a restart)`,
 		}},
 		{"durability", func(c *model.Cluster) {
 			c.Spec.Durability = model.Durability{Mode: model.Lease, SyncNodes: 1, Strict: true, MaximumLag: 7}
 		}, []string{
 			`spec.patroni.maximum_lag_on_failover: "" -> "7" none`,
-			`spec.pgctl.durability.mode: "quorum" -> "lease" sync rule (once its leader holds a lease, commits wait for nobody, and a failover may lose the last of them)`,
+			`spec.pgctl.durability.mode: "quorum" -> "lease" sync rule (replication becomes asynchronous ` +
+				`once the primary holds a lease; a failover may lose recent commits)`,
 			`spec.pgctl.durability.strict: "false" -> "true" sync rule`,
 			`spec.pgctl.durability.syncNodes: "half the instances" -> "1" sync rule`,
 		}},
 		{"placement", func(c *model.Cluster) { c.Spec.Placement.DataCenters = []string{"a", "b"} }, []string{
-			`spec.pgctl.placement.dataCenters: "" -> "a, b" none (instances that are placed stay where they are)`,
+			`spec.pgctl.placement.dataCenters: "" -> "a, b" none (existing instances are not moved)`,
 		}},
 		{"name", func(c *model.Cluster) { c.Name = "other" }, []string{
 			`metadata.name: "shop" -> "other" refused (a cluster cannot be renamed)`,
@@ -237,11 +238,10 @@ func checkChanges(t *testing.T, changes []Change, want []string) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	if strings.Contains(strings.Join(got, ""), "hush") {
-		t.Error("a secret shows")
+		t.Error("diff contains a secret")
 	}
 }
 
-// TestRedact: viewers see a declaration without its secrets, and the declaration stays as it is.
 func TestRedact(t *testing.T) {
 	c := &model.Cluster{Spec: model.ClusterSpec{
 		Parameters: map[string]string{"work_mem": "4MB", "my.api_key": "geheim"},
@@ -251,6 +251,6 @@ func TestRedact(t *testing.T) {
 		t.Error(redacted)
 	}
 	if c.Spec.Parameters["my.api_key"] != "geheim" || !strings.Contains(c.Spec.HBA[0], "geheim") {
-		t.Error("the declaration itself was changed")
+		t.Error("the original cluster was modified")
 	}
 }

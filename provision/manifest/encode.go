@@ -24,10 +24,11 @@ type encodedMetadata struct {
 	Annotations map[string]multiline `yaml:"annotations,omitempty"`
 }
 
-// multiline is text of several lines. The encoder writes it as a block, which no parser reads if it begins with a tab.
+// multiline is text that may contain newlines. The YAML encoder writes it as a block scalar, which cannot be
+// parsed if it starts with a tab.
 type multiline string
 
-// MarshalYAML quotes text with tabs.
+// MarshalYAML uses double quotes for text that contains a tab.
 func (l multiline) MarshalYAML() (any, error) {
 	if strings.Contains(string(l), "\t") {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: string(l), Style: yaml.DoubleQuotedStyle}, nil

@@ -2,38 +2,39 @@ package manifest
 
 import "strings"
 
-// treatment is what becomes of a field.
+// treatment is how the parser handles a field.
 type treatment int
 
 const (
-	object  treatment = iota // holds other fields of this table
-	used                     // means something here: read
-	ignored                  // only Kubernetes can act on it: a warning when it is set
-	refused                  // ignoring it would change data, access or safety: an error when it is set
+	object  treatment = iota // contains other fields
+	used                     // read into the cluster
+	ignored                  // has no effect in pgctl; setting it is a warning
+	refused                  // ignoring it would affect data, access or safety; setting it is an error
 )
 
-// field is one line of the table that the parser, the suggestions and the documentation follow.
+// field describes one manifest field. Fields drive parsing, spelling suggestions and the documentation test.
 type field struct {
 	path string
 	treatment
-	note string                  // why it is ignored, or what would be wrong if it were
-	read func(*reader, *element) // of used
+	note string                  // ignored and refused fields: the explanation shown to the user
+	read func(*reader, *element) // used fields: validates and stores the value
 
-	// Of refused: whether an empty value asks for something too, and (unless nil) whether a value does.
-	evenEmpty bool
-	applies   func(*reader) bool
+	// For refused fields only.
+	evenEmpty bool               // refuse an empty value too
+	applies   func(*reader) bool // optional; if it returns false, warn instead
 }
 
 const (
-	onlyKubernetes = "only Kubernetes acts on it"
+	onlyKubernetes = "it applies only to Kubernetes"
 	noPooler       = "pgctl does not run a connection pooler yet, and clients would have nothing to connect to"
-	noBalancer     = "pgctl does not make load balancers yet; clients find the leader with `pgctl dsn`"
-	noNodePort     = "there is no NodePort here; clients find the leader with `pgctl dsn`"
-	noRotation     = "passwords are not rotated by themselves yet (`pgctl password NAME USER --rotate` does it)"
-	noDisk         = "pgctl uses the disks that the host has"
-	ownHugePages   = "PostgreSQL uses the huge pages that the host has (sysctl vm.nr_hugepages); with the parameter huge_pages: \"on\" it insists on them"
-	noContainers   = "containers are not run on the servers"
-	ownTimers      = "pgctl's own timers replace it"
+	noBalancer     = "pgctl does not create load balancers yet; use `pgctl dsn` to connect to the primary"
+	noNodePort     = "NodePorts require Kubernetes; use `pgctl dsn` to connect to the primary"
+	noRotation     = "passwords are not rotated automatically yet; use `pgctl password NAME USER --rotate`"
+	noDisk         = "pgctl uses the host's existing disks"
+	ownHugePages   = "PostgreSQL uses the host's huge pages (sysctl vm.nr_hugepages); " +
+		"set huge_pages: \"on\" to require them"
+	noContainers = "pgctl does not run containers"
+	ownTimers    = "pgctl uses its own failover timeouts"
 )
 
 // fields is every field of the format, in the order of docs/manifest.md.
@@ -53,7 +54,7 @@ var fields = []field{
 	{path: "metadata.ownerReferences", treatment: ignored, note: onlyKubernetes},
 	{path: "metadata.finalizers", treatment: ignored, note: onlyKubernetes},
 	{path: "metadata.selfLink", treatment: ignored, note: onlyKubernetes},
-	{path: "status", treatment: ignored, note: "it is what the operator last saw, not a wish"},
+	{path: "status", treatment: ignored, note: "it is output of the Kubernetes operator, not part of the spec"},
 
 	{path: "spec", treatment: object},
 	{path: "spec.teamId", treatment: used, read: (*reader).team},
@@ -73,16 +74,16 @@ var fields = []field{
 	{path: "spec.patroni.retry_timeout", treatment: ignored, note: ownTimers},
 	{
 		path: "spec.patroni.failsafe_mode", treatment: ignored,
-		note: "a leader whose standbys acknowledge keeps serving without the servers anyway",
+		note: "a primary whose standbys acknowledge commits always keeps serving without the Raft quorum",
 	},
 	{
 		path: "spec.patroni.slots", treatment: refused,
-		note: "permanent replication slots are not kept yet, and their readers would lose data",
+		note: "permanent replication slots are not maintained yet, and their consumers would lose data",
 	},
 	{path: "spec.resources", treatment: object},
 	{path: "spec.resources.requests", treatment: object},
 	{path: "spec.resources.requests.cpu", treatment: used, read: (*reader).cpuRequest},
-	{path: "spec.resources.requests.memory", treatment: ignored, note: "no memory is set aside for one instance"},
+	{path: "spec.resources.requests.memory", treatment: ignored, note: "pgctl does not reserve memory"},
 	{path: "spec.resources.requests.hugepages-2Mi", treatment: ignored, note: ownHugePages},
 	{path: "spec.resources.requests.hugepages-1Gi", treatment: ignored, note: ownHugePages},
 	{path: "spec.resources.limits", treatment: object},
@@ -119,7 +120,7 @@ var fields = []field{
 
 	{
 		path: "spec.clone", treatment: refused,
-		note: "the cluster would start empty instead of with the other one's data",
+		note: "the cluster would start empty instead of as a clone",
 	},
 	{
 		path: "spec.standby", treatment: refused,
@@ -127,31 +128,31 @@ var fields = []field{
 	},
 	{
 		path: "spec.tls", treatment: refused,
-		note: "clients would be shown another certificate than this one",
+		note: "clients would be presented with a different certificate",
 	},
 	{
 		path: "spec.preparedDatabases", treatment: refused, evenEmpty: true,
-		note: "its databases, schemas and roles would be missing; write them under spec.users and spec.databases",
+		note: "its databases, schemas and roles would not be created; use spec.users and spec.databases",
 	},
-	{path: "spec.streams", treatment: refused, note: "nothing would be streamed"},
+	{path: "spec.streams", treatment: refused, note: "no change events would be streamed"},
 	{
 		path: "spec.additionalVolumes", treatment: refused,
-		note: "what is stored there would land on another disk, or nowhere",
+		note: "the volumes would not be mounted, and their data would be misplaced or lost",
 	},
 	{path: "spec.usersWithSecretRotation", treatment: refused, note: noRotation},
 	{path: "spec.usersWithInPlaceSecretRotation", treatment: refused, note: noRotation},
 	{path: "spec.usersIgnoringSecretRotation", treatment: ignored, note: noRotation},
-	{path: "spec.enableLogicalBackup", treatment: refused, note: "no dumps would be taken"},
-	{path: "spec.logicalBackupSchedule", treatment: ignored, note: "pgctl takes no dumps yet"},
-	{path: "spec.logicalBackupRetention", treatment: ignored, note: "pgctl takes no dumps yet"},
+	{path: "spec.enableLogicalBackup", treatment: refused, note: "no logical backups would be taken"},
+	{path: "spec.logicalBackupSchedule", treatment: ignored, note: "pgctl does not take logical backups yet"},
+	{path: "spec.logicalBackupRetention", treatment: ignored, note: "pgctl does not take logical backups yet"},
 	{path: "spec.env", treatment: used, read: (*reader).env},
 	{
 		path: "spec.envFrom", treatment: ignored,
-		note: "there is no Spilo here; if it names a WAL archive or backups, they are not made",
+		note: "pgctl does not use Spilo; WAL archiving or backups configured this way will not run",
 	},
 	{
 		path: "spec.maintenanceWindows", treatment: ignored,
-		note: "pgctl does nothing disruptive by itself yet; a change that restarts does so when it is applied",
+		note: "pgctl has no automatic maintenance yet; restarts happen when a change is applied",
 	},
 
 	{path: "spec.enableConnectionPooler", treatment: refused, note: noPooler},
@@ -172,7 +173,7 @@ var fields = []field{
 	{path: "spec.masterPoolerNodePort", treatment: ignored, note: noNodePort},
 	{path: "spec.replicaPoolerNodePort", treatment: ignored, note: noNodePort},
 
-	{path: "spec.nodeAffinity", treatment: ignored, note: "write spec.pgctl.placement.hostLabels to choose hosts"},
+	{path: "spec.nodeAffinity", treatment: ignored, note: "use spec.pgctl.placement.hostLabels to select hosts"},
 	{path: "spec.tolerations", treatment: ignored, note: onlyKubernetes},
 	{path: "spec.topologySpreadConstraints", treatment: ignored, note: "pgctl spreads over data centers and hosts"},
 	{path: "spec.schedulerName", treatment: ignored, note: onlyKubernetes},
@@ -193,7 +194,7 @@ var fields = []field{
 	{path: "spec.spiloFSGroup", treatment: ignored, note: onlyKubernetes},
 }
 
-// schema finds the fields of a section by their names, for every section by its path.
+// schema indexes the fields by parent path and name.
 var schema = func() map[string]map[string]*field {
 	sections := map[string]map[string]*field{}
 	for i := range fields {

@@ -15,8 +15,8 @@ type token struct {
 	quoted bool
 }
 
-// hbaFields splits a line as PostgreSQL does: fields are separated by blanks, the members of a list by
-// commas (and blanks after them), double quotes protect both, # begins a comment.
+// hbaFields splits a line as PostgreSQL does. Whitespace separates fields, commas separate list items, double
+// quotes escape both, and # starts a comment.
 func hbaFields(line string) ([][]token, *model.Error) {
 	var fields [][]token
 	var word strings.Builder
@@ -54,7 +54,7 @@ scan:
 		}
 	}
 	if inQuotes {
-		return nil, model.Errorf(model.CodeInvalid, "has a quote that does not end")
+		return nil, model.Errorf(model.CodeInvalid, "has an unterminated quote")
 	}
 	end()
 	return fields, nil
@@ -69,13 +69,13 @@ var (
 	hostPattern = regexp.MustCompile(`^\.?[A-Za-z0-9]([-._A-Za-z0-9]*[A-Za-z0-9])?$`)
 )
 
-// hbaRule is what a line says; method is "" for a comment.
+// hbaRule holds the parts of a line that are checked for safety. The method is empty for a comment.
 type hbaRule struct {
 	users  []token
 	method string
 }
 
-// parseHBA checks the form of a line; a server would refuse the whole file for one bad line.
+// parseHBA validates one line. PostgreSQL would reject the whole file because of a single invalid line.
 func parseHBA(line string) (hbaRule, *model.Error) {
 	if strings.HasSuffix(strings.TrimSpace(line), `\`) { // in a comment too
 		return hbaRule{}, model.Errorf(model.CodeInvalid, "ends with a backslash, which would join it with the next line")
@@ -88,7 +88,7 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 	if !slices.Contains(hbaTypes, kind) || len(fields[0]) > 1 {
 		return hbaRule{}, unknownWord("connection type", kind, hbaTypes)
 	}
-	at := 4 // of the method
+	at := 4 // index of the method
 	if kind == "local" {
 		at = 3
 	} else if len(fields) > 4 {
@@ -110,12 +110,12 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 	}
 	for _, option := range fields[at+1:] {
 		if !strings.Contains(option[0].text, "=") {
-			return hbaRule{}, model.Errorf(model.CodeInvalid, "has something behind the method that is not NAME=VALUE")
+			return hbaRule{}, model.Errorf(model.CodeInvalid, "has an authentication option that is not NAME=VALUE")
 		}
 	}
 	for _, t := range slices.Concat(fields[1], fields[2]) {
 		if strings.HasPrefix(t.text, "@") {
-			return hbaRule{}, model.Errorf(model.CodeRefused, "reads names from a file").WithHint("write the names here")
+			return hbaRule{}, model.Errorf(model.CodeRefused, "includes names from a file").WithHint("list the names inline")
 		}
 	}
 	return hbaRule{users: fields[2], method: method}, nil
@@ -129,15 +129,15 @@ func isHBAAddress(s string) bool {
 
 func unknownWord(what, word string, known []string) *model.Error {
 	e := model.Errorf(model.CodeInvalid, "%q is not a %s", truncate(word), what).
-		WithHint("known: %s", strings.Join(known, ", "))
+		WithHint("valid values: %s", strings.Join(known, ", "))
 	if suggestion := nearest(word, known); suggestion != "" {
 		e = e.WithHint("did you mean %s?", suggestion)
 	}
 	return e
 }
 
-// internalRole is the role of pgctl's that a line would let others in as; "" when there is none. The lines that
-// pgctl writes before these would reject them all the same, so such a line is a mistake or worse.
+// internalRole returns the pgctl role that the rule would admit, or "". The rules that pgctl writes first
+// reject such logins anyway, so the line is a mistake or an attack.
 func (h hbaRule) internalRole() string {
 	for _, u := range h.users {
 		if name := strings.TrimPrefix(u.text, "+"); isInternalRole(name) && h.method != "reject" {
@@ -147,8 +147,8 @@ func (h hbaRule) internalRole() string {
 	return ""
 }
 
-// unauthenticated says whether anybody who may connect at all is let in as any role: with trust they are who
-// they say they are, with ident who their own host says.
+// unauthenticated reports whether the rule lets a client log in as any role without credentials. Trust
+// believes the client, and ident believes the client's host.
 func (h hbaRule) unauthenticated() bool {
 	return (h.method == "trust" || h.method == "ident") && slices.ContainsFunc(h.users, func(u token) bool {
 		return !u.quoted && (u.text == "all" || strings.HasPrefix(u.text, "/"))
@@ -167,12 +167,12 @@ func (r *reader) hba(p *element) {
 			continue
 		}
 		if name := rule.internalRole(); name != "" {
-			r.problem(c, model.Errorf(model.CodeRefused, "names %s, a role that only pgctl logs in as", truncate(name)).
-				WithHint("remove the line; what pgctl needs is added"))
+			r.problem(c, model.Errorf(model.CodeRefused, "refers to role %s, which is reserved for pgctl", truncate(name)).
+				WithHint("remove the line; pgctl adds the rules it needs"))
 			continue
 		}
 		if rule.unauthenticated() {
-			r.warn(c, rule.method+" lets everybody from there in as any role but pgctl's, without a password")
+			r.warn(c, rule.method+" lets matching clients log in without a password as any role except pgctl's")
 		}
 		r.cluster.Spec.HBA = append(r.cluster.Spec.HBA, line)
 	}

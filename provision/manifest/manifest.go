@@ -1,10 +1,11 @@
-// Package manifest turns declarations in the form of the Postgres operator's custom resource
-// (acid.zalan.do/v1, kind postgresql; YAML or JSON, several documents a file) into model.Cluster and
-// back, and says what a change of a declaration would do. It does no I/O.
+// Package manifest parses, encodes and compares cluster manifests. The format is the custom resource of the
+// Zalando postgres-operator (acid.zalan.do/v1, kind postgresql), in YAML or JSON, with any number of
+// documents per file. The package does no I/O.
 //
-// A manifest that says something pgctl does not know, or could not honour without changing data,
-// access or safety, is refused with every problem it has; what only Kubernetes can act on is accepted
-// with a warning. docs/manifest.md lists every field.
+// Unknown fields are errors, as are unsupported fields that affect data, access or safety. Fields that apply
+// only to Kubernetes produce warnings. docs/manifest.md lists every field.
+//
+// Each group of related fields is read, encoded and compared in one file; sections.go lists them.
 package manifest
 
 import (
@@ -23,57 +24,58 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// MaxSize is the largest manifest file accepted, in bytes; whoever reads one may stop a byte later.
+// MaxSize is the maximum size of a manifest file in bytes. Callers need not read more than MaxSize+1 bytes.
 const MaxSize = 1 << 20
 
 const (
-	// What the values of a file may come to with aliases followed, in bytes with 16 for each value, so
-	// that a few lines of aliases cannot stand for gigabytes. A file without them stays below it.
+	// maxExpanded limits the size of all values after alias expansion, counting 16 extra bytes per value, so
+	// that a few aliases cannot expand to gigabytes.
 	maxExpanded = 4 * MaxSize
-	maxEntries  = 10_000 // of one mapping or list that is read
-	// The format itself needs eight levels; real pod templates in ignored fields about twenty.
+	maxEntries  = 10_000 // per mapping or list
+	// maxDepth limits nesting. The format needs eight levels, and pod templates in ignored fields about
+	// twenty.
 	maxDepth = 100
-	// More problems than that are one problem: not a manifest of ours.
+	// maxProblems limits the errors reported per file. A file with more is probably not a manifest.
 	maxProblems = 100
 )
 
-// Options are what Parse takes from others.
+// Options configures Parse.
 type Options struct {
-	// CheckParameters says what is wrong with server parameters of a major version: unknown names,
-	// invalid values, settings that pgctl guards. The Field of an error is the parameter's name. With
-	// nil, parameters are checked for their form only.
+	// CheckParameters validates PostgreSQL parameters for a major version. It returns an error, with the
+	// parameter name in Field, for each unknown name, invalid value or setting managed by pgctl. If it is
+	// nil, only syntax is checked.
 	CheckParameters func(version int, parameters map[string]string) []model.Error
 }
 
-// Document is one cluster of a manifest file, with what was accepted but has no effect.
+// Document is one parsed cluster and its warnings, in line order.
 type Document struct {
 	Cluster  model.Cluster `json:"cluster"`
 	Warnings []Warning     `json:"warnings,omitempty"`
 }
 
-// Warning is something a manifest says that has no effect here, or not the one it may seem to have.
+// Warning describes an accepted field that has no effect or a surprising one.
 type Warning struct {
 	Path    string `json:"path"`
 	Line    int    `json:"line"`
 	Message string `json:"message"`
 }
 
-// String is the warning on one line.
+// String formats the warning as "line N: path: message".
 func (w Warning) String() string { return fmt.Sprintf("line %d: %s: %s", w.Line, w.Path, w.Message) }
 
-// Parse reads the clusters that a file declares. It returns either all of them or Problems: everything
-// that is wrong in the file, in the order of its lines. The name is only for messages.
+// Parse returns the clusters in a manifest file. If any is invalid, it returns no clusters and an error of
+// type Problems. The file name is used only in messages.
 func Parse(name string, data []byte, o Options) ([]Document, error) {
 	f := &file{name: name, options: o, clusters: map[string]int{}}
 	switch {
 	case len(data) > MaxSize:
-		f.add(0, "", model.Errorf(model.CodeInvalid, "is larger than %d KiB, the most there may be", MaxSize>>10).
+		f.add(0, "", model.Errorf(model.CodeInvalid, "is larger than %d KiB", MaxSize>>10).
 			WithHint("split it into several files"))
 	case !utf8.Valid(data):
 		f.add(0, "", model.Errorf(model.CodeInvalid, "is not UTF-8 text"))
-	case tagDirective.Match(data): // the parser takes time that grows with the square of their number
+	case tagDirective.Match(data): // YAML parsing time is quadratic in the number of directives
 		f.add(0, "", model.Errorf(model.CodeInvalid, "has a %%TAG directive").
-			WithHint("remove it; no tag means anything here"))
+			WithHint("remove it; custom YAML tags are not supported"))
 	default:
 		f.parse(data)
 	}
@@ -85,15 +87,15 @@ func Parse(name string, data []byte, o Options) ([]Document, error) {
 
 var tagDirective = regexp.MustCompile(`(^|[\n\r\x{85}\x{2028}\x{2029}\x{feff}])%TAG`)
 
-// file is one Parse.
+// file is the state of one call to Parse.
 type file struct {
 	name      string
 	options   Options
 	problems  Problems
-	truncated bool // problems beyond maxProblems
+	truncated bool // more than maxProblems were found
 	documents []Document
-	clusters  map[string]int // name → line where the file declares it
-	expanded  int            // see maxExpanded; so far
+	clusters  map[string]int // line of each cluster name seen so far
+	expanded  int            // bytes counted toward maxExpanded
 }
 
 func (f *file) parse(data []byte) {
@@ -104,8 +106,8 @@ func (f *file) parse(data []byte) {
 		switch {
 		case errors.Is(err, io.EOF):
 			if len(f.documents)+len(f.problems) == 0 {
-				f.add(0, "", model.Errorf(model.CodeInvalid, "holds no manifest").
-					WithHint("it needs apiVersion, kind, metadata and spec"))
+				f.add(0, "", model.Errorf(model.CodeInvalid, "contains no manifest").
+					WithHint("a manifest needs apiVersion, kind, metadata and spec"))
 			}
 			return
 		case err != nil:
@@ -119,7 +121,7 @@ func (f *file) parse(data []byte) {
 
 var syntaxPattern = regexp.MustCompile(`(?s)^yaml: (?:line ([0-9]+): )?(.*)$`)
 
-// syntaxError reports what the YAML parser says, without its prefix.
+// syntaxError records a YAML parser error, extracting the line number from its text.
 func (f *file) syntaxError(err error) {
 	line, text := 0, err.Error()
 	if m := syntaxPattern.FindStringSubmatch(text); m != nil {
@@ -128,21 +130,21 @@ func (f *file) syntaxError(err error) {
 	}
 	text = strings.ReplaceAll(strings.TrimSpace(text), "\n", " ")
 	f.add(line, "", model.Errorf(model.CodeInvalid, "is not valid YAML: %s", text).
-		WithHint("look at this line and the one before: indentation, quotes, a missing colon or bracket"))
+		WithHint("check this line and the previous one for indentation, quotes, or a missing colon or bracket"))
 }
 
 func (f *file) document(n *yaml.Node) {
 	before := len(f.problems)
 	f.checkStructure(newElement(nil, "", n), 0)
 	if len(f.problems) > before {
-		return // names that occur twice, or keys that are no names: what is meant is not clear
+		return // duplicate or invalid keys make the document ambiguous
 	}
 	for _, item := range objects(n) {
 		f.cluster(newElement(nil, "", item))
 	}
 }
 
-// objects are what a document declares: itself, or the items of a List, as kubectl writes several.
+// objects returns the items of a Kubernetes List, or n itself if it is not one.
 func objects(n *yaml.Node) []*yaml.Node {
 	kind, items := "", (*yaml.Node)(nil)
 	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
@@ -172,7 +174,7 @@ func (f *file) cluster(top *element) {
 	}
 	if line, ok := f.clusters[r.cluster.Name]; ok {
 		f.add(r.lineOf("metadata.name"), "metadata.name", model.Errorf(model.CodeInvalid,
-			"%q is declared twice in this file, first in line %d", r.cluster.Name, line))
+			"cluster %q is already defined on line %d", r.cluster.Name, line))
 		return
 	}
 	f.clusters[r.cluster.Name] = r.lineOf("metadata.name")

@@ -16,9 +16,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
-// testOptions stands for a server's own list of parameters.
+// testOptions stands in for validation against a real PostgreSQL.
 var testOptions = Options{CheckParameters: func(version int, parameters map[string]string) []model.Error {
 	var list []model.Error
 	if _, ok := parameters["fsync"]; ok {
@@ -44,7 +44,7 @@ func golden(t *testing.T, path, got string) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("%s differs (go test -update writes it anew); got:\n%s", path, got)
+		t.Errorf("%s differs (rewrite it with go test -update); got:\n%s", path, got)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestBad(t *testing.T) {
 func TestExamples(t *testing.T) {
 	for _, path := range inputs(t, "../../examples/*.yaml") {
 		if filepath.Base(path) == "hosts.yaml" {
-			continue // a list of hosts: provision reads that one
+			continue // a host list, not a manifest
 		}
 		documents, err := Parse(path, read(t, path), Options{})
 		if err != nil {
@@ -138,12 +138,12 @@ func TestFieldTableIsConsistent(t *testing.T) {
 	for _, f := range fields {
 		parent, _ := splitPath(f.path)
 		if seen[f.path] || parent != "" && !seen[parent] {
-			t.Errorf("%s is there twice, or before its section", f.path)
+			t.Errorf("%s is a duplicate or precedes its parent", f.path)
 		}
 		seen[f.path] = true
 		explained := f.treatment == ignored || f.treatment == refused
 		if (f.treatment == used) != (f.read != nil) || (f.note != "") != explained {
-			t.Errorf("%s: a used field is read, others say why they are not", f.path)
+			t.Errorf("%s: used fields need a read function; ignored and refused fields need a note", f.path)
 		}
 	}
 }
@@ -178,10 +178,10 @@ func TestHostile(t *testing.T) {
 	}
 	var databases strings.Builder
 	for i := range 1_000 {
-		fmt.Fprintf(&databases, "    d%d: nobody%d\n", i, i)
+		fmt.Fprintf(&databases, "    d%d: missing%d\n", i, i)
 	}
 	cases := map[string]struct{ text, want string }{
-		"owners":     {minimalManifest + "  databases:\n" + databases.String(), "not among spec.users"},
+		"owners":     {minimalManifest + "  databases:\n" + databases.String(), "not listed in spec.users"},
 		"10 MB":      {strings.Repeat("# much\n", 10<<20/7), "larger than 1024 KiB"},
 		"not text":   {"\xff\xfe", "not UTF-8"},
 		"NUL":        {minimalManifest + "  teamId: \"\\0\"\n", "control character"},
@@ -193,20 +193,20 @@ func TestHostile(t *testing.T) {
 		"cycle list": {minimalManifest + "  users: &u\n    a: &l [*l]\n", "must be a string"},
 		"aliases": {
 			minimalManifest + "  users:\n    first: &f [" + strings.Repeat("login, ", 4_000) + "login]\n" + users.String(),
-			"aliases followed",
+			"alias expansion",
 		},
 		"aliases of long text": {
 			minimalManifest + "  databases:\n    a: &a \"" + strings.Repeat("x", 64<<10) + "\"\n" +
 				strings.ReplaceAll(users.String(), "*f", "*a"),
-			"aliases followed",
+			"alias expansion",
 		},
 		"entries":    {minimalManifest + "  patroni: {pg_hba: [" + strings.Repeat("a,", 10_001) + "]}\n", "more than 10000 entries"},
 		"wide":       {minimalManifest + "  sidecars: [" + many("[], ") + "]\n  x: 1\n", "not a known field"},
-		"documents":  {many("---\n{}\n"), "more problems than these"},
-		"unknown":    {minimalManifest + many("  aaaaaaaa: 1\n"), "more problems than these"},
+		"documents":  {many("---\n{}\n"), "too many errors"},
+		"unknown":    {minimalManifest + many("  aaaaaaaa: 1\n"), "too many errors"},
 		"long name":  {minimalManifest + "  " + many("x") + ": 1\n", "could not find"},
 		"long key":   {"? " + many("x") + "\n: 1\n" + minimalManifest, "xxx…: is not a known field"},
-		"comments":   {many("#\n"), "holds no manifest"},
+		"comments":   {many("#\n"), "contains no manifest"},
 		"anchors":    {minimalManifest + "  sidecars: [" + many("&a 1, ") + "]\n  x: 1\n", "not a known field"},
 		"quoted":     {minimalManifest + "  x: \"" + many(`\n`) + "\"\n", "not a known field"},
 		"directives": {many("%TAG !a! b\n") + minimalManifest, "%TAG directive"},
@@ -254,7 +254,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// checkRoundTrip checks that a cluster comes back from its own manifest as it was.
+// checkRoundTrip verifies that Parse(Encode(c)) equals c and encodes identically.
 func checkRoundTrip(t interface {
 	Helper()
 	Fatalf(format string, args ...any)

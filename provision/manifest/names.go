@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// nameRule is what a kind of name must look like.
+// nameRule is the syntax of one kind of name.
 type nameRule struct {
 	pattern     *regexp.Regexp
 	maxLen      int // bytes
@@ -23,7 +23,7 @@ var (
 	}
 	dnsLabels = nameRule{
 		regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`), 63,
-		"lower-case letters, digits and dashes, not at the ends",
+		"lower-case letters, digits and dashes, not beginning or ending with a dash",
 	}
 	plainNames = nameRule{
 		regexp.MustCompile(`^[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$`), 63,
@@ -33,8 +33,8 @@ var (
 		regexp.MustCompile(`^[A-Za-z0-9]([-_./A-Za-z0-9]*[A-Za-z0-9])?$`), 253,
 		"letters, digits, and dashes, dots, slashes or underscores between them",
 	}
-	// Role and database names could be anything in PostgreSQL; these need no quoting in pg_hba.conf, in
-	// connection strings or in a shell. 63 bytes is PostgreSQL's own limit.
+	// Role and database names are restricted to those that need no quoting in pg_hba.conf, connection strings
+	// or a shell. The length limit is PostgreSQL's NAMEDATALEN-1.
 	roleNames = nameRule{
 		regexp.MustCompile(`^[A-Za-z0-9_]([-_.A-Za-z0-9]*[A-Za-z0-9_])?$`), 63,
 		"letters, digits and underscores, and dashes or dots between them",
@@ -49,14 +49,15 @@ var (
 	}
 	parameterNames = nameRule{
 		regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_$]*(\.[A-Za-z_][A-Za-z0-9_$]*)*$`), 126,
-		"letters, digits and underscores, with dots between the parts of an extension's",
+		"letters, digits and underscores, with dots in extension parameters",
 	}
 )
 
+// matches reports whether name satisfies f, and records a problem if not.
 func (r *reader) matches(p *element, name string, f nameRule) bool {
 	switch {
 	case len(name) > f.maxLen:
-		r.invalid(p, "%q has %d characters; the most is %d", truncate(name), len(name), f.maxLen)
+		r.invalid(p, "%q has %d characters; the maximum is %d", truncate(name), len(name), f.maxLen)
 	case !f.pattern.MatchString(name):
 		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid name", truncate(name)).
 			WithHint("use %s", f.description))
@@ -66,33 +67,33 @@ func (r *reader) matches(p *element, name string, f nameRule) bool {
 	return false
 }
 
-// isInternalRole says whether pgctl itself logs in under a name, now or in a later version.
+// isInternalRole reports whether name is reserved for pgctl's current or future roles.
 func isInternalRole(name string) bool {
 	return name == "pgctl" || strings.HasPrefix(name, "pgctl_") || strings.HasPrefix(name, "pgctl.") ||
 		strings.HasPrefix(name, "pgctl-")
 }
 
-// reservedRole says why a name cannot be declared as a user; "" when it can.
+// reservedRole returns the reason that name cannot be used for a role, or "".
 func reservedRole(name string) string {
 	switch lower := strings.ToLower(name); {
 	case isInternalRole(lower):
-		return "names that begin with pgctl are for the roles pgctl works with"
+		return "the prefix pgctl is reserved for pgctl's own roles"
 	case strings.HasPrefix(lower, "pg_"):
-		return "names that begin with pg_ are PostgreSQL's own roles"
+		return "the prefix pg_ is reserved for PostgreSQL's predefined roles"
 	case lower == "public", lower == "none", lower == "all", strings.HasPrefix(lower, "current_"),
 		lower == "session_user", lower == "user":
-		return "it means something else in SQL or pg_hba.conf"
+		return "it is a keyword in SQL or pg_hba.conf"
 	}
 	return ""
 }
 
-// reservedDatabase says why a name cannot be declared as a database; "" when it can.
+// reservedDatabase returns the reason that name cannot be used for a database, or "".
 func reservedDatabase(name string) string {
 	switch strings.ToLower(name) {
 	case "template0", "template1", "postgres":
-		return "it is there in every cluster and stays PostgreSQL's own"
+		return "it is a built-in PostgreSQL database"
 	case "all", "sameuser", "samerole", "samegroup", "replication":
-		return "it means something else in pg_hba.conf"
+		return "it is a keyword in pg_hba.conf"
 	}
 	return ""
 }
@@ -101,7 +102,7 @@ func isControl(c rune) bool { return unicode.IsControl(c) }
 
 var sizePattern = regexp.MustCompile(`^([0-9]{1,15}(?:\.[0-9]{1,9})?)([EPTGMKk]i?)?$`)
 
-// parseSize is the size that a quantity in Kubernetes' notation stands for (10Gi, 1.5T, 500M).
+// parseSize converts a positive Kubernetes quantity (10Gi, 1.5T, 500M) to bytes.
 func parseSize(s string) (float64, bool) {
 	m := sizePattern.FindStringSubmatch(s)
 	if m == nil {

@@ -9,15 +9,15 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// element is a value in a document, with the way to it. Paths are rendered only when somebody needs one.
+// element is a YAML value and its location in the document. Its path is built on demand.
 type element struct {
 	parent *element
 	name   string // the key, or "[3]"
-	line   int    // where the value is used, for an alias too
+	line   int    // for an alias, the line of the alias rather than the anchor
 	node   *yaml.Node
 }
 
-// newElement follows an alias: one step is enough, the parser does not make aliases of aliases.
+// newElement returns the element for node, resolving an alias. Aliases never refer to other aliases.
 func newElement(parent *element, name string, node *yaml.Node) *element {
 	p := &element{parent: parent, name: name, line: node.Line, node: node}
 	if node.Kind == yaml.AliasNode {
@@ -37,7 +37,7 @@ func (p *element) path() string {
 	return parent + "." + name
 }
 
-// truncate keeps messages readable whatever the input is.
+// truncate makes user input safe for messages: at most 64 characters, with control characters replaced.
 func truncate(s string) string {
 	if runes := []rune(s); len(runes) > 64 {
 		s = string(runes[:63]) + "…"
@@ -52,7 +52,7 @@ func truncate(s string) string {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-// isSet says whether a value asks for something: it is not null, false or empty.
+// isSet reports whether n is anything other than null, false or empty.
 func isSet(n *yaml.Node) bool {
 	switch n.Kind {
 	case yaml.ScalarNode:
@@ -62,8 +62,8 @@ func isSet(n *yaml.Node) bool {
 	}
 }
 
-// checkStructure reports what no reader of a document can make sense of, in ignored fields too: names that
-// occur twice, keys that are not names, nesting without end. It does not follow aliases.
+// checkStructure rejects duplicate keys, non-scalar keys and excessive nesting, even in ignored fields. It
+// does not follow aliases.
 func (f *file) checkStructure(p *element, depth int) {
 	if depth > maxDepth {
 		f.add(p.line, "", model.Errorf(model.CodeInvalid, "is nested deeper than %d levels", maxDepth))
@@ -84,10 +84,10 @@ func (f *file) checkStructure(p *element, depth int) {
 			switch {
 			case key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge":
 				f.add(key.Line, p.path(), model.Errorf(model.CodeInvalid, "has a key that is not a plain name").
-					WithHint("write every field out; merge keys (<<) and compound keys are not supported"))
+					WithHint("merge keys (<<) and compound keys are not supported"))
 				continue
 			case duplicate:
-				f.add(key.Line, at.path(), model.Errorf(model.CodeInvalid, "is there twice, first in line %d", first).
+				f.add(key.Line, at.path(), model.Errorf(model.CodeInvalid, "is already defined on line %d", first).
 					WithHint("remove one of them"))
 				continue
 			}
@@ -103,12 +103,12 @@ func (f *file) checkChild(parent *element, name string, n *yaml.Node, depth int)
 	}
 }
 
-// The words for what a value is and should be.
+// Type names used in error messages.
 const (
 	aMapping = "a mapping (name: value)"
 	aList    = "a list"
 	aString  = "a string"
-	aNumber  = "a whole number"
+	aNumber  = "an integer"
 	aBoolean = "true or false"
 )
 
@@ -129,18 +129,19 @@ func kindOf(n *yaml.Node) string {
 	case "!!null":
 		return "empty"
 	case "!!float":
-		return "a fraction"
+		return "a decimal number"
 	case "!!timestamp":
 		return "a date"
 	}
-	return "of the type " + truncate(n.ShortTag())
+	return "a value of type " + truncate(n.ShortTag())
 }
 
 func (r *reader) wrongType(p *element, want string) {
 	r.problem(p, model.Errorf(model.CodeInvalid, "must be %s, not %s", want, kindOf(p.node)))
 }
 
-// children are the values of a mapping or list; false when it is something else, or too much.
+// children returns the values of a mapping or list. It records a problem and returns false if p has another
+// kind or exceeds a size limit.
 func (r *reader) children(p *element, kind yaml.Kind) ([]*element, bool) {
 	if p.node.Kind != kind {
 		r.wrongType(p, map[yaml.Kind]string{yaml.MappingNode: aMapping, yaml.SequenceNode: aList}[kind])
@@ -166,13 +167,13 @@ func (r *reader) children(p *element, kind yaml.Kind) ([]*element, bool) {
 		default:
 			child = newElement(p, content[i-1].Value, n)
 			if len(child.node.Content) > 0 {
-				child.line = content[i-1].Line // where the field is, not where its first entry begins
+				child.line = content[i-1].Line // the line of the key, not of the first entry
 			}
 			r.lines[child.path()] = child.line
 		}
 		list = append(list, child)
 		if r.file.expanded += 16 + len(child.node.Value); r.file.expanded > maxExpanded {
-			r.invalid(p, "makes the file larger than %d KiB, aliases followed", maxExpanded>>10)
+			r.invalid(p, "makes the file larger than %d KiB after alias expansion", maxExpanded>>10)
 			return nil, false
 		}
 	}
@@ -189,7 +190,7 @@ func (r *reader) list(p *element) []*element {
 	return list
 }
 
-// scalar is the text of a string, number or boolean on one line; so as the file has it ("on", "1.10").
+// scalar returns a single-line string, number or boolean exactly as written ("on", "1.10").
 func (r *reader) scalar(p *element) (string, bool) {
 	if p.node.Kind != yaml.ScalarNode || isNull(p.node) || p.node.ShortTag() == "!!binary" {
 		r.wrongType(p, "a string or a number")
@@ -227,7 +228,7 @@ func (r *reader) integer(p *element, low, high int64) (int64, bool) {
 	}
 	n, err := strconv.ParseInt(p.node.Value, 10, 64)
 	if err != nil || n < low || n > high {
-		r.problem(p, model.Errorf(model.CodeInvalid, "must be a whole number from %d to %d, not %s",
+		r.problem(p, model.Errorf(model.CodeInvalid, "must be an integer from %d to %d, not %s",
 			low, high, truncate(p.node.Value)))
 		return 0, false
 	}

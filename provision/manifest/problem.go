@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Problem is one thing that is wrong in a manifest file. Line is 0 when it is the file as a whole.
+// Problem is one error in a manifest file. Line is 0 if it concerns the whole file.
 type Problem struct {
 	File string `json:"file"`
 	Line int    `json:"line,omitempty"`
@@ -17,7 +17,7 @@ type Problem struct {
 	Cause model.Error `json:"error"` // Field is the path ("spec.volume.size")
 }
 
-// Error is the problem on one line, in the form that editors jump to.
+// Error formats the problem as "file:line: message".
 func (p *Problem) Error() string {
 	if p.Line == 0 {
 		return p.File + ": " + p.Cause.Error()
@@ -25,10 +25,10 @@ func (p *Problem) Error() string {
 	return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Cause.Error())
 }
 
-// Problems is everything that is wrong in a manifest file, in the order of its lines.
+// Problems lists the errors in a manifest file, in line order.
 type Problems []*Problem
 
-// Error is one line a problem.
+// Error returns one line per problem.
 func (ps Problems) Error() string {
 	lines := make([]string, len(ps))
 	for i, p := range ps {
@@ -37,8 +37,8 @@ func (ps Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// As makes one *model.Error of all of them for those who look for one, such as the REST API: refused
-// when that is all that stands against the file, else invalid.
+// As lets errors.As convert the list to a single *model.Error. Its code is CodeRefused if all problems have
+// that code, and CodeInvalid otherwise.
 func (ps Problems) As(target any) bool {
 	to, ok := target.(**model.Error)
 	if !ok {
@@ -64,14 +64,14 @@ func (f *file) sorted() Problems {
 	slices.SortStableFunc(f.problems, func(a, b *Problem) int { return cmp.Compare(a.Line, b.Line) })
 	if f.truncated {
 		f.problems = append(f.problems, &Problem{
-			File: f.name, Cause: *model.Errorf(model.CodeInvalid, "has more problems than these %d", maxProblems),
+			File: f.name, Cause: *model.Errorf(model.CodeInvalid, "too many errors; showing the first %d", maxProblems),
 		})
 	}
 	return f.problems
 }
 
-// nearest is the known name that a wrong one is probably meant to be, or "". More names than anybody has
-// are not looked at: the comparison is not for free.
+// nearest returns the known name most similar to name, or "". It skips very long lists to bound the cost of
+// hostile input.
 func nearest(name string, known []string) string {
 	if len(known) > 500 {
 		return ""

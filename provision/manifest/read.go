@@ -14,19 +14,19 @@ type reader struct {
 	file     *file
 	cluster  model.Cluster
 	warnings []Warning
-	lines    map[string]int  // path → line, of everything read
-	noPooler bool            // enableConnectionPooler: false, which switches a described pooler off
-	patroni  durabilityInput // what patroni.synchronous_* say
-	pgctl    durabilityInput // what spec.pgctl.durability says
+	lines    map[string]int  // line number of every path read so far
+	noPooler bool            // enableConnectionPooler is false, which disables connectionPooler
+	patroni  durabilityInput // from spec.patroni.synchronous_*
+	pgctl    durabilityInput // from spec.pgctl.durability
 }
 
-// durabilityInput is what one of the two places that may speak of it says; nil is nothing.
+// durabilityInput holds the durability settings from one of their two sources. Nil means not set.
 type durabilityInput struct {
-	sync            *bool // patroni's synchronous_mode
+	sync            *bool // spec.patroni only
 	mode            *model.Mode
 	nodes           *int
 	strict          *bool
-	across, fencing *bool // ours only
+	across, fencing *bool // spec.pgctl only
 }
 
 func (r *reader) problem(p *element, e *model.Error) { r.file.add(p.line, p.path(), e) }
@@ -39,7 +39,7 @@ func (r *reader) warn(p *element, message string) {
 	r.warnings = append(r.warnings, Warning{Path: p.path(), Line: p.line, Message: message})
 }
 
-// lineOf is where a path stands, or else the nearest thing above it.
+// lineOf returns the line of path or of its nearest ancestor in the document.
 func (r *reader) lineOf(path string) int {
 	for {
 		line, ok := r.lines[path]
@@ -50,7 +50,7 @@ func (r *reader) lineOf(path string) int {
 	}
 }
 
-// at is a place that was read before.
+// at returns an element without a value, for reporting a problem at path.
 func (r *reader) at(path string) *element {
 	return &element{parent: &element{}, name: path, line: r.lineOf(path)}
 }
@@ -66,7 +66,8 @@ func (r *reader) read(top *element) {
 	r.finish()
 }
 
-// checkHeader says whether the document is a declaration of a cluster at all: if not, one problem is enough.
+// checkHeader validates apiVersion and kind. If it returns false, the rest of the document is not worth
+// checking.
 func (r *reader) checkHeader(top *element, children []*element) bool {
 	before := len(r.file.problems)
 	found := map[string]bool{}
@@ -96,11 +97,11 @@ func (r *reader) apiVersion(p *element) {
 func (r *reader) kind(p *element) {
 	if p.node.Value != "postgresql" && p.node.Value != "Postgresql" {
 		r.problem(p, model.Errorf(model.CodeInvalid, "must be postgresql, not %q", truncate(p.node.Value)).
-			WithHint("keep objects of other kinds in other files"))
+			WithHint("move objects of other kinds to a separate file"))
 	}
 }
 
-// object reads the fields of a section as the table says.
+// object reads the fields of the mapping at path according to the schema.
 func (r *reader) object(p *element, path string) {
 	children := r.mapping(p)
 	for _, c := range children {
@@ -113,7 +114,7 @@ func (r *reader) object(p *element, path string) {
 		switch {
 		case !known:
 			r.unknownField(c, path)
-		case isNull(c.node): // as Kubernetes has it: the same as not there
+		case isNull(c.node): // as in Kubernetes, null means absent
 			delete(r.lines, c.path())
 		case f.treatment == object:
 			r.object(c, f.path)
@@ -122,7 +123,7 @@ func (r *reader) object(p *element, path string) {
 		case !isSet(c.node) && !f.evenEmpty:
 		case f.treatment == refused && (f.applies == nil || f.applies(r)):
 			r.problem(c, model.Errorf(model.CodeRefused, "is not supported: %s", f.note).
-				WithHint("remove it to go on without"))
+				WithHint("remove the field to continue"))
 		default:
 			r.warn(c, "has no effect: "+f.note)
 		}
@@ -145,7 +146,7 @@ func (r *reader) unknownField(p *element, section string) {
 		}
 	}
 	if len(siblings) <= 8 {
-		e = e.WithHint("known here: %s", strings.Join(siblings, ", "))
+		e = e.WithHint("valid fields: %s", strings.Join(siblings, ", "))
 	}
 	r.problem(p, e)
 }
@@ -182,23 +183,24 @@ func (r *reader) finish() {
 	}
 }
 
-// resolveDurability joins what patroni.synchronous_* and spec.pgctl.durability say; ours wins.
+// resolveDurability merges and validates the durability settings. spec.pgctl.durability takes precedence over
+// spec.patroni.
 func (r *reader) resolveDurability() {
 	d := &r.cluster.Spec.Durability
 	d.Mode = model.Quorum
 	if sync := r.patroni.sync; sync != nil && r.pgctl.mode == nil && !*sync {
 		d.Mode = model.Lease
-		r.warn(r.at("spec.patroni.synchronous_mode"), "false means lease mode: commits wait for no standby, and a "+
-			"failover may lose the last of them; remove the line for quorum mode, which loses none")
+		r.warn(r.at("spec.patroni.synchronous_mode"), "false selects lease mode: replication is asynchronous "+
+			"and a failover may lose recent commits; remove the field to use quorum mode, which loses none")
 	}
 	if r.pgctl.mode != nil {
 		d.Mode = *r.pgctl.mode
 		if sync := r.patroni.sync; sync != nil && *sync != (d.Mode == model.Quorum) {
-			r.warn(r.at("spec.patroni.synchronous_mode"), "has no effect: spec.pgctl.durability.mode says "+string(d.Mode))
+			r.warn(r.at("spec.patroni.synchronous_mode"), "has no effect: spec.pgctl.durability.mode is "+string(d.Mode))
 		}
 	}
 	if d.Mode == model.Lease {
-		const quorumOnly = "is for quorum mode only; in lease mode commits wait for nobody"
+		const quorumOnly = "requires quorum mode; replication is asynchronous in lease mode"
 		if r.pgctl.nodes != nil {
 			r.invalid(r.at("spec.pgctl.durability.syncNodes"), quorumOnly)
 		}
@@ -209,7 +211,7 @@ func (r *reader) resolveDurability() {
 			r.invalid(r.at("spec.pgctl.durability.acrossDataCenters"), quorumOnly)
 		}
 		if r.pgctl.fencing != nil && *r.pgctl.fencing {
-			r.invalid(r.at("spec.pgctl.durability.readFencing"), "is for quorum mode only; in lease mode a leader always serves by a lease")
+			r.invalid(r.at("spec.pgctl.durability.readFencing"), "requires quorum mode; in lease mode the primary always needs a lease")
 		}
 		return
 	}
@@ -223,31 +225,32 @@ func (r *reader) resolveDurability() {
 	}
 	d.AcrossDataCenters, d.ReadFencing = r.pgctl.across != nil && *r.pgctl.across, r.pgctl.fencing != nil && *r.pgctl.fencing
 	if d.ReadFencing && r.cluster.Spec.Instances == 1 {
-		r.warn(r.at("spec.pgctl.durability.readFencing"), "has no effect with one instance: nobody else could have newer data")
+		r.warn(r.at("spec.pgctl.durability.readFencing"), "has no effect with a single instance")
 	}
 	if d.AcrossDataCenters && d.SyncNodes > 0 {
-		r.warn(r.at("spec.pgctl.durability.acrossDataCenters"), "decides how many are waited for: half of the standbys in other data "+
-			"centers, rounded up; syncNodes counts only when there are none")
+		r.warn(r.at("spec.pgctl.durability.acrossDataCenters"), "overrides syncNodes: commits wait for half of "+
+			"the standbys in other data centers, rounded up; syncNodes applies only if there are none")
 	}
 	if n := r.cluster.Spec.Instances; d.SyncNodes >= n && n > 1 {
 		path := "spec.pgctl.durability.syncNodes"
 		if r.pgctl.nodes == nil {
 			path = "spec.patroni.synchronous_node_count"
 		}
-		r.warn(r.at(path), "is more than the standbys there are: commits wait for all of them")
+		r.warn(r.at(path), "exceeds the number of standbys: commits wait for all of them")
 	}
 	if d.MaximumLag > 0 {
 		r.warn(r.at("spec.patroni.maximum_lag_on_failover"),
 			"has no effect in quorum mode: no failover may lose an acknowledged commit")
 	}
 	const commit = "synchronous_commit"
-	if slices.Contains([]string{"off", "local", "remote_write", "false", "no", "0"}, strings.ToLower(r.cluster.Spec.Parameters[commit])) {
-		r.warn(r.at("spec.postgresql.parameters."+commit), "lets commits return before a standby has them on disk: a failover may lose the "+
-			"last ones; set it for the sessions, roles or databases that can afford it")
+	value := strings.ToLower(r.cluster.Spec.Parameters[commit])
+	if slices.Contains([]string{"off", "local", "remote_write", "false", "no", "0"}, value) {
+		r.warn(r.at("spec.postgresql.parameters."+commit), "lets commits return before a standby has flushed them, "+
+			"so a failover may lose them; set it only for sessions, roles or databases that can tolerate this")
 	}
 }
 
-// checkOwners checks that the owners of databases are there to own them.
+// checkOwners verifies that every database owner is listed in spec.users.
 func (r *reader) checkOwners() {
 	users := slices.Sorted(maps.Keys(r.cluster.Spec.Users))
 	for _, name := range slices.Sorted(maps.Keys(r.cluster.Spec.Databases)) {
@@ -258,11 +261,11 @@ func (r *reader) checkOwners() {
 		if _, ok := r.cluster.Spec.Users[owner]; ok {
 			continue
 		}
-		e := model.Errorf(model.CodeInvalid, "its owner %q is not among spec.users", owner)
+		e := model.Errorf(model.CodeInvalid, "owner %q is not listed in spec.users", owner)
 		if suggestion := nearest(owner, users); suggestion != "" {
 			e = e.WithHint("did you mean %s?", suggestion)
 		} else {
-			e = e.WithHint("add it there: %s: []", owner)
+			e = e.WithHint("add `%s: []` to spec.users", owner)
 		}
 		path := "spec.databases." + name
 		r.file.add(r.lineOf(path), path, e)

@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	minMemory   = 128 << 20 // with less a server does not even start
-	maxMilliCPU = 1 << 20   // thousandths: a thousand processors
+	minMemory   = 128 << 20 // bytes; PostgreSQL does not start with less
+	maxMilliCPU = 1 << 20   // about a thousand CPUs
 )
 
 func (r *reader) cpuRequest(p *element) { r.cpu(p, &r.cluster.Spec.Resources.CPURequest) }
 func (r *reader) cpuLimit(p *element)   { r.cpu(p, &r.cluster.Spec.Resources.CPULimit) }
 
-// cpu reads processors as Kubernetes writes them: 2, 0.5 or 500m.
+// cpu reads a Kubernetes CPU quantity (2, 0.5 or 500m) as millicores.
 func (r *reader) cpu(p *element, into *int64) {
 	s, ok := r.scalar(p)
 	if !ok {
@@ -28,7 +28,7 @@ func (r *reader) cpu(p *element, into *int64) {
 		n *= 1000
 	}
 	if err != nil || !(n >= 1 && n <= maxMilliCPU) {
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is no number of processors", truncate(s)).WithHint("write it like 2 or 500m"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid CPU quantity", truncate(s)).WithHint("use a value such as 2 or 500m"))
 		return
 	}
 	*into = int64(math.Round(n))
@@ -41,15 +41,15 @@ func (r *reader) memoryLimit(p *element) {
 	}
 	switch n, ok := parseSize(s); {
 	case !ok || n >= 1<<62:
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).WithHint("write it like 4Gi or 500M"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).WithHint("use a value such as 4Gi or 500M"))
 	case n < minMemory:
-		r.problem(p, model.Errorf(model.CodeInvalid, "%s is less than a server needs", s).WithHint("at least 128Mi, and more than shared_buffers"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%s is too little memory for PostgreSQL", s).WithHint("use at least 128Mi, and more than shared_buffers"))
 	default:
 		r.cluster.Spec.Resources.MemoryLimit = int64(n)
 	}
 }
 
-// formatCPU writes thousandths of a processor.
+// formatCPU formats millicores as a Kubernetes quantity, and 0 as "".
 func formatCPU(n int64) string {
 	switch {
 	case n == 0:
@@ -60,7 +60,7 @@ func formatCPU(n int64) string {
 	return strconv.FormatInt(n, 10) + "m"
 }
 
-// formatMemory writes bytes in the largest unit that leaves no rest.
+// formatMemory formats bytes in the largest binary unit that divides them evenly, and 0 as "".
 func formatMemory(n int64) string {
 	if n == 0 {
 		return ""
@@ -73,12 +73,12 @@ func formatMemory(n int64) string {
 }
 
 func (d *differ) resources(old, new model.Resources) {
-	const path, immediate = "spec.resources.", "at once, without a restart"
+	const path, immediate = "spec.resources.", "applies immediately, without a restart"
 	d.value(path+"requests.cpu", formatCPU(old.CPURequest), formatCPU(new.CPURequest), EffectReload, immediate)
 	d.value(path+"limits.cpu", formatCPU(old.CPULimit), formatCPU(new.CPULimit), EffectReload, immediate)
 	reason, effect := immediate, EffectReload
 	if new.MemoryLimit > 0 && (old.MemoryLimit == 0 || new.MemoryLimit < old.MemoryLimit) {
-		reason, effect = "at once: a server that needs more is killed, as after a crash", EffectLimit
+		reason, effect = "applies immediately; an instance that exceeds the limit is killed", EffectLimit
 	}
 	d.value(path+"limits.memory", formatMemory(old.MemoryLimit), formatMemory(new.MemoryLimit), effect, reason)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// maxDelay bounds replayDelay: what is not replayed yet has to be kept.
+// maxDelay limits replayDelay, because the standby must retain all WAL that it has not replayed.
 const maxDelay = 7 * 24 * time.Hour
 
 // tagFields are the fields of one entry of spec.pgctl.instances.
@@ -31,7 +31,7 @@ var tagFields = map[string]func(*reader, *element, *model.Tags){
 		switch {
 		case !ok:
 		case err != nil:
-			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).WithHint("write it like 30m or 1h"))
+			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).WithHint("use a value such as 30m or 1h"))
 		case d < time.Second || d > maxDelay:
 			r.invalid(p, "must be between 1s and %s", maxDelay)
 		default:
@@ -40,7 +40,7 @@ var tagFields = map[string]func(*reader, *element, *model.Tags){
 	},
 }
 
-// tags reads what is said of single instances.
+// tags reads the per-instance settings.
 func (r *reader) tags(p *element) {
 	for _, entry := range r.mapping(p) {
 		var t model.Tags
@@ -51,7 +51,7 @@ func (r *reader) tags(p *element) {
 				read(r, c, &t)
 			default:
 				names := slices.Sorted(maps.Keys(tagFields))
-				e := model.Errorf(model.CodeInvalid, "is not a known field").WithHint("known here: %s", strings.Join(names, ", "))
+				e := model.Errorf(model.CodeInvalid, "is not a known field").WithHint("valid fields: %s", strings.Join(names, ", "))
 				if suggestion := nearest(c.name, names); suggestion != "" {
 					e = e.WithHint("did you mean %s?", suggestion)
 				}
@@ -64,8 +64,8 @@ func (r *reader) tags(p *element) {
 	}
 }
 
-// checkTags holds what is said of instances against the cluster: that they exist, follow each other without
-// a loop, and that somebody may lead.
+// checkTags verifies that the instance names are valid, that replicateFrom has no cycle, and that at least
+// one instance can be the primary.
 func (r *reader) checkTags() {
 	const path = "spec.pgctl.instances"
 	c := r.cluster
@@ -74,7 +74,7 @@ func (r *reader) checkTags() {
 		t, at := c.Spec.Tags[name], path+"."+name
 		ordinal, hasPrefix := strings.CutPrefix(name, c.Name+"-")
 		if n, err := strconv.Atoi(ordinal); !hasPrefix || err != nil || n < 0 || n > 99 || strconv.Itoa(n) != ordinal {
-			r.file.add(r.lineOf(at), at, model.Errorf(model.CodeInvalid, "is no instance of %s", c.Name).
+			r.file.add(r.lineOf(at), at, model.Errorf(model.CodeInvalid, "is not an instance of %s", c.Name).
 				WithHint("instances are named %s-0, %s-1 …", c.Name, c.Name))
 			continue
 		}
@@ -86,26 +86,26 @@ func (r *reader) checkTags() {
 		}
 	}
 	if promotable <= 0 && c.Spec.Instances > 0 {
-		r.invalid(r.at(path), "leaves nobody that may lead: noFailover and replayDelay are for standbys")
+		r.invalid(r.at(path), "leaves no instance that can be the primary: all have noFailover or replayDelay")
 	}
 }
 
-// upstreamProblem says why an instance cannot follow the one that it names, or "".
+// upstreamProblem returns the reason that an instance's replicateFrom chain is invalid, or "".
 func upstreamProblem(c *model.Cluster, name string) string {
 	seen := map[string]bool{name: true}
 	for at := c.Spec.Tags[name].From; at != ""; at = c.Spec.Tags[at].From {
 		switch {
 		case !strings.HasPrefix(at, c.Name+"-"):
-			return fmt.Sprintf("%q is no instance of %s", truncate(at), c.Name)
+			return fmt.Sprintf("%q is not an instance of %s", truncate(at), c.Name)
 		case seen[at]:
-			return "instances that follow each other in a circle follow nobody"
+			return "creates a replication cycle"
 		}
 		seen[at] = true
 	}
 	return ""
 }
 
-// encodedTags is an entry as Encode writes it.
+// encodedTags is the YAML form of one entry of spec.pgctl.instances.
 type encodedTags struct {
 	NoFailover    bool   `yaml:"noFailover,omitempty"`
 	Priority      int    `yaml:"failoverPriority,omitempty"`
@@ -128,7 +128,7 @@ func encodeTags(tags map[string]model.Tags) map[string]encodedTags {
 	return out
 }
 
-// tags compares what is said of single instances.
+// tags compares the per-instance settings field by field.
 func (d *differ) tags(old, new map[string]model.Tags) {
 	type texts = map[string]string
 	split := func(all map[string]model.Tags) texts {
@@ -150,7 +150,7 @@ func (d *differ) tags(old, new map[string]model.Tags) {
 		case "noSync", "replicateFrom":
 			return EffectSyncRule, ""
 		case "replayDelay":
-			return EffectSyncRule, "a standby that replays later neither leads nor acknowledges"
+			return EffectSyncRule, "a delayed standby is never promoted and never synchronous"
 		}
 		return EffectNone, ""
 	})

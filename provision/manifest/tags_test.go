@@ -20,7 +20,6 @@ spec:
     instances:
 `
 
-// TestTags: what is said of single instances is read, written and compared.
 func TestTags(t *testing.T) {
 	text := tagged + `      shop-1: {noFailover: true, failoverPriority: 3, noSync: true, noLoadBalance: true}
       shop-2: {replicateFrom: shop-1, cloneFrom: true, replayDelay: 90m}
@@ -56,19 +55,18 @@ func TestTags(t *testing.T) {
 	}
 }
 
-// TestBadTags: what would be silently without effect, or leave nobody to lead.
 func TestBadTags(t *testing.T) {
 	for entry, want := range map[string]string{
-		"shop-x: {noSync: true}":           "is no instance of shop",
-		"other-1: {noSync: true}":          "is no instance of shop",
+		"shop-x: {noSync: true}":           "is not an instance of shop",
+		"other-1: {noSync: true}":          "is not an instance of shop",
 		"shop-1: {nosync: true}":           "did you mean noSync",
-		"shop-1: {replicateFrom: other-2}": "is no instance of shop",
-		"shop-1: {replicateFrom: shop-1}":  "in a circle",
+		"shop-1: {replicateFrom: other-2}": "is not an instance of shop",
+		"shop-1: {replicateFrom: shop-1}":  "replication cycle",
 		"shop-1: {replayDelay: tomorrow}":  "is not a duration",
 		"shop-1: {replayDelay: 1ms}":       "must be between",
 		"shop-1: {failoverPriority: 1000}": "-100",
 		"shop-1: {noFailover: perhaps}":    "true",
-		"{shop-0: {noFailover: true}, shop-1: {noFailover: true}, shop-2: {replayDelay: 1h}}": "nobody that may lead",
+		"{shop-0: {noFailover: true}, shop-1: {noFailover: true}, shop-2: {replayDelay: 1h}}": "leaves no instance",
 	} {
 		text := tagged + "      " + entry + "\n"
 		if strings.HasPrefix(entry, "{") {

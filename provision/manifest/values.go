@@ -10,10 +10,11 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// versions are the PostgreSQL major versions that a manifest may ask for.
+// versions lists the supported PostgreSQL major versions.
 var versions = []string{"15", "16", "17", "18"}
 
-// maxMetadata bounds labels and annotations together, in bytes: they live in the replicated state.
+// maxMetadata limits the labels, and separately the annotations, in bytes. Both are stored in the replicated
+// state.
 const maxMetadata = 64 << 10
 
 func (r *reader) name(p *element) {
@@ -36,7 +37,7 @@ func (r *reader) team(p *element) {
 
 func (r *reader) labels(p *element) { r.cluster.Labels = r.metadata(p) }
 
-// lastApplied is where kubectl keeps the whole manifest a second time.
+// lastApplied is the annotation in which kubectl stores a copy of the manifest. It is dropped.
 const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
 
 func (r *reader) annotations(p *element) {
@@ -47,7 +48,7 @@ func (r *reader) annotations(p *element) {
 	}
 }
 
-// metadata reads labels or annotations. Their values may have several lines.
+// metadata reads labels or annotations. Values may span several lines.
 func (r *reader) metadata(p *element) map[string]string {
 	size := 0
 	var m map[string]string
@@ -57,7 +58,7 @@ func (r *reader) metadata(p *element) map[string]string {
 			continue
 		}
 		if c.name == "" || strings.ContainsFunc(c.name, isControl) || strings.ContainsRune(c.node.Value, 0) {
-			r.invalid(c, "needs a name, and text without control characters")
+			r.invalid(c, "must have a non-empty name and no control characters")
 			continue
 		}
 		if c.name != lastApplied {
@@ -66,11 +67,12 @@ func (r *reader) metadata(p *element) map[string]string {
 		put(&m, c.name, c.node.Value)
 	}
 	if size > maxMetadata {
-		r.invalid(p, "is %d bytes in all; the most is %d", size, maxMetadata)
+		r.invalid(p, "totals %d bytes; the maximum is %d", size, maxMetadata)
 	}
 	return m
 }
 
+// put sets a map entry, allocating the map if needed, so that maps without entries stay nil.
 func put[V any](m *map[string]V, key string, value V) {
 	if *m == nil {
 		*m = map[string]V{}
@@ -94,9 +96,9 @@ func (r *reader) version(p *element) {
 		return
 	}
 	e := model.Errorf(model.CodeInvalid, "PostgreSQL %s is not supported", truncate(s)).
-		WithHint("write one of %s", strings.Join(versions, ", "))
+		WithHint("supported versions: %s", strings.Join(versions, ", "))
 	if major, _, minor := strings.Cut(s, "."); minor && slices.Contains(versions, major) {
-		e = e.WithHint("write the major version only, %q; the minor one is what the host has", major)
+		e = e.WithHint("specify only the major version, %q; the host's packages determine the minor version", major)
 	}
 	r.problem(p, e)
 }
@@ -104,7 +106,7 @@ func (r *reader) version(p *element) {
 func (r *reader) parameters(p *element) {
 	for _, c := range r.mapping(p) {
 		if isNull(c.node) {
-			r.problem(c, model.Errorf(model.CodeInvalid, "has no value").WithHint(`write "" for an empty one, or remove it`))
+			r.problem(c, model.Errorf(model.CodeInvalid, "has no value").WithHint(`use "" for an empty value, or remove the parameter`))
 			continue
 		}
 		if s, ok := r.scalar(c); ok && r.matches(c, c.name, parameterNames) {
@@ -113,8 +115,8 @@ func (r *reader) parameters(p *element) {
 	}
 }
 
-// initdbOptions are those that choose what the data is like. The others (where it lies, who may log
-// in, whether it is written through) are pgctl's.
+// initdbOptions lists the initdb options that a manifest may set. pgctl controls the rest, such as paths,
+// authentication and syncing.
 var initdbOptions = []string{
 	"builtin-locale", "encoding", "icu-locale", "icu-rules", "lc-collate", "lc-ctype", "lc-monetary",
 	"lc-numeric", "lc-time", "locale", "locale-provider", "text-search-config", "wal-segsize",
@@ -127,16 +129,16 @@ func (r *reader) initdb(p *element) {
 		case !ok:
 		case c.name == "data-checksums":
 			if !slices.Contains([]string{"true", "on", ""}, strings.ToLower(s)) {
-				r.problem(c, model.Errorf(model.CodeRefused, "cannot be switched off").
-					WithHint("pgctl always makes data directories with checksums; remove it"))
+				r.problem(c, model.Errorf(model.CodeRefused, "cannot be disabled").
+					WithHint("pgctl always enables data checksums; remove the option"))
 			}
 		case slices.Contains(initdbOptions, c.name) && s != "":
 			put(&r.cluster.Spec.InitDB, c.name, s)
 		case s == "":
 			r.invalid(c, "needs a value")
 		default:
-			e := model.Errorf(model.CodeRefused, "is not an option of initdb that a manifest may set").
-				WithHint("known: data-checksums, %s", strings.Join(initdbOptions, ", "))
+			e := model.Errorf(model.CodeRefused, "is not a supported initdb option").
+				WithHint("supported options: data-checksums, %s", strings.Join(initdbOptions, ", "))
 			if suggestion := nearest(c.name, initdbOptions); suggestion != "" {
 				e = e.WithHint("did you mean %s?", suggestion)
 			}
@@ -158,7 +160,7 @@ func (r *reader) volumeSize(p *element) {
 	}
 	if _, ok := parseSize(s); !ok {
 		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
-			WithHint("write it like 10Gi or 500M"))
+			WithHint("use a value such as 10Gi or 500M"))
 		return
 	}
 	r.cluster.Spec.VolumeSize = s
@@ -167,13 +169,13 @@ func (r *reader) volumeSize(p *element) {
 func (r *reader) storageClass(p *element) {
 	s, ok := r.scalar(p)
 	if ok && !model.PoolPattern.MatchString(s) {
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is no name of a pool of disks", truncate(s)).WithHint("1 to 63 of a-z, 0-9, . and -"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid storage pool name", truncate(s)).WithHint("use 1 to 63 lower-case letters, digits, dots and dashes"))
 		return
 	}
 	r.cluster.Spec.Pool = s
 }
 
-// userFlags are what a role can be, each with its opposite by a NO in front.
+// userFlags lists the supported role attributes. Each can be negated with the prefix NO.
 var userFlags = []string{"SUPERUSER", "INHERIT", "LOGIN", "CREATEROLE", "CREATEDB", "REPLICATION", "BYPASSRLS"}
 
 func (r *reader) users(p *element) {
@@ -189,7 +191,7 @@ func (r *reader) users(p *element) {
 	}
 }
 
-// flags reads the flags of one user; in upper case, sorted and each once, so that equal roles look equal.
+// flags reads the attributes of one role and normalizes them: upper case, sorted, without duplicates.
 func (r *reader) flags(p *element) []string {
 	all := slices.Clone(userFlags)
 	for _, f := range userFlags {
@@ -202,14 +204,14 @@ func (r *reader) flags(p *element) []string {
 		switch {
 		case !ok || slices.Contains(flags, flag):
 		case !slices.Contains(all, flag):
-			e := model.Errorf(model.CodeInvalid, "%q is not a flag of a role", truncate(s)).
-				WithHint("known: %s, each also with NO in front", strings.Join(userFlags, ", "))
+			e := model.Errorf(model.CodeInvalid, "%q is not a role attribute", truncate(s)).
+				WithHint("valid attributes: %s, each optionally prefixed with NO", strings.Join(userFlags, ", "))
 			if suggestion := nearest(s, all); suggestion != "" {
 				e = e.WithHint("did you mean %s?", suggestion)
 			}
 			r.problem(c, e)
 		case slices.Contains(flags, "NO"+flag) || slices.Contains(flags, strings.TrimPrefix(flag, "NO")):
-			r.invalid(c, "%s contradicts another flag of this role", flag)
+			r.invalid(c, "%s conflicts with another attribute of this role", flag)
 		default:
 			flags = append(flags, flag)
 		}
@@ -225,7 +227,7 @@ func (r *reader) databases(p *element) {
 		}
 		owner, ok := r.text(c)
 		if ok && owner == "" {
-			r.invalid(c, "needs an owner, one of spec.users")
+			r.invalid(c, "needs an owner from spec.users")
 		} else if ok {
 			put(&r.cluster.Spec.Databases, c.name, owner)
 		}
@@ -247,15 +249,15 @@ func (r *reader) allowedSources(p *element) {
 		prefix, err := netip.ParsePrefix(s)
 		if err != nil {
 			e := model.Errorf(model.CodeInvalid, "%q is not a network", truncate(s)).
-				WithHint("write it like 10.1.0.0/16 or fd00::/8")
+				WithHint("use CIDR notation, such as 10.1.0.0/16 or fd00::/8")
 			if addr, err := netip.ParseAddr(s); err == nil && addr.Zone() == "" {
-				e = e.WithHint("write %s for this one address", netip.PrefixFrom(addr, addr.BitLen()))
+				e = e.WithHint("use %s for a single address", netip.PrefixFrom(addr, addr.BitLen()))
 			}
 			r.problem(c, e)
 			continue
 		}
 		if masked := prefix.Masked(); masked != prefix {
-			r.warn(c, "means the network "+masked.String())
+			r.warn(c, "has host bits set and is treated as "+masked.String())
 		}
 		network := prefix.Masked().String()
 		if sources := &r.cluster.Spec.AllowedSources; !slices.Contains(*sources, network) {
@@ -264,7 +266,8 @@ func (r *reader) allowedSources(p *element) {
 	}
 }
 
-// env refuses what configures archives and copies of data; the rest is for a container we do not run.
+// env refuses the Spilo variables that configure archiving, backups or cloning. Other variables only cause a
+// warning.
 func (r *reader) env(p *element) {
 	for _, c := range r.list(p) {
 		at, name := c, ""
@@ -278,12 +281,12 @@ func (r *reader) env(p *element) {
 		for _, prefix := range []string{"WAL", "AWS_", "USE_WALG", "BACKUP_", "CLONE_", "STANDBY_"} {
 			if strings.HasPrefix(name, prefix) {
 				r.problem(at, model.Errorf(model.CodeRefused, "%s is not supported yet", truncate(name)).
-					WithHint("archives and backups are not made from it; remove it to go on without"))
+					WithHint("pgctl would not set up archiving or backups from it; remove the variable to continue"))
 				break
 			}
 		}
 	}
-	r.warn(p, "has no effect: there is no Spilo here that would read it")
+	r.warn(p, "has no effect: pgctl does not use Spilo")
 }
 
 func (r *reader) dataCenters(p *element) {
