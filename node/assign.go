@@ -300,3 +300,14 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 	}
 	return nil
 }
+
+// hostLoads returns the number of instances on each host.
+func hostLoads(state State) map[string]int {
+	loads := map[string]int{}
+	for cluster := range state.Clusters() {
+		for i := range state.Instances(cluster.Name) {
+			loads[i.Host]++
+		}
+	}
+	return loads
+}

@@ -118,32 +118,6 @@ func (a *agent) isRegistered(incarnation model.Incarnation, epoch model.Epoch) b
 	return ok && a.failsafe.registeredEpoch == epoch && a.node.Clock()-at < reregisterInterval
 }
 
-// extendLease renews and saves a lease after a successful failsafe check.
-func (n *Node) extendLease(cluster string, epoch model.Epoch, until model.Instant) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.renewLease(cluster, epoch, until) {
-		n.saveLeases()
-	}
-}
-
-// renewLease advances a lease and the guard's deadlines, and reports whether it did. An expired lease of a
-// higher epoch is replaced, because a recreated cluster starts at epoch 1 again. The caller must hold mu.
-func (n *Node) renewLease(cluster string, epoch model.Epoch, until model.Instant) bool {
-	old := n.leases[cluster]
-	_, unexpired := old.Until.Since(model.Instant{Boot: n.Boot, Up: n.Clock()})
-	if old.Epoch > epoch && unexpired || old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up {
-		return false
-	}
-	n.leases[cluster] = lease{epoch, until}
-	for _, a := range n.agents {
-		if a.self.Cluster == cluster && n.MoveDeadline != nil {
-			n.MoveDeadline(a.self.Incarnation, epoch, until)
-		}
-	}
-	return true
-}
-
 // serveFailsafe answers a leader that goes by a lease.
 func (n *Node) serveFailsafe(ctx context.Context, _ string, body json.RawMessage) (any, error) {
 	var req ha.VouchRequest

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net"
+	"strconv"
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
@@ -62,4 +64,27 @@ func (n *Node) serveProbe(ctx context.Context, _ string, body json.RawMessage) (
 		a.probePrimary(ctx)
 	}
 	return struct{}{}, err
+}
+
+// probePrimary probes the primary from this standby and sends the result in an immediate heartbeat.
+func (a *agent) probePrimary(ctx context.Context) {
+	state := a.node.Store.State()
+	l, _ := state.Leadership(a.self.Cluster)
+	cluster, _ := state.Cluster(a.self.Cluster)
+	for m := range state.Instances(a.self.Cluster) {
+		host, known := state.Host(m.Host)
+		if m.Incarnation != l.Primary || m.Incarnation == a.self.Incarnation || !known {
+			continue
+		}
+		timeoutCtx, cancel := context.WithTimeout(ctx, observeTimeout)
+		p := a.manager.ProbePrimary(timeoutCtx, host.Address, cluster.Port)
+		cancel()
+		p.Primary, p.Epoch = l.Primary, l.Epoch
+		a.mu.Lock()
+		a.probe, a.probedAt = &p, a.node.Clock()
+		a.mu.Unlock()
+		a.log.Info("probed the primary", "address", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Port)),
+			"progress", p.Progress, "answered", p.Answered, "refused", p.Refused)
+		notify(a.node.wakeHeartbeat)
+	}
 }

@@ -75,14 +75,3 @@ func (n *Node) serveVoterChange(context.Context, string, json.RawMessage) (any, 
 	defer n.mu.Unlock()
 	return n.voterChange, nil
 }
-
-// sequences returns the sequence number of each host's last heartbeat.
-func (o *Observer) sequences() map[string]uint64 {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	all := map[string]uint64{}
-	for host, h := range o.tracker.Hosts() {
-		all[host] = h.Number
-	}
-	return all
-}

@@ -151,3 +151,14 @@ func (o *Observer) takeReply(host string) *heartbeatReply {
 	}
 	return &heartbeatReply{Granted: g.number, Leases: g.leases}
 }
+
+// sequences returns the sequence number of each host's last heartbeat.
+func (o *Observer) sequences() map[string]uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	all := map[string]uint64{}
+	for host, h := range o.tracker.Hosts() {
+		all[host] = h.Number
+	}
+	return all
+}

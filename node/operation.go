@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"reflect"
 	"time"
 
@@ -47,4 +48,52 @@ func (a *agent) cancelOperation() {
 	<-a.op.done
 	a.liveness.checkIn(observeLimit)
 	a.op = nil
+}
+
+// startOperation runs a step in the background.
+func (a *agent) startOperation(ctx context.Context, task Task) {
+	running, cancel := context.WithCancel(ctx)
+	op := &operation{task: task, cancel: cancel, done: make(chan error, 1), startedAt: a.node.Clock()}
+	a.op = op
+	a.rejectEpochsBefore(task.View.Leadership.Epoch)
+	a.log.Info("step started", "action", task.Do, "reason", task.Why, "epoch", task.View.Leadership.Epoch)
+	go func() {
+		op.done <- a.manager.Do(running, task)
+		notify(a.wake)
+	}()
+}
+
+// collectOperation handles the result of the current operation if it has finished.
+func (a *agent) collectOperation(v *ha.InstanceView) {
+	if a.op == nil {
+		return
+	}
+	select {
+	case err := <-a.op.done:
+		a.op.cancel()
+		task := a.op.task
+		a.log.Info("step finished", "action", task.Do, "duration", a.node.Clock()-a.op.startedAt)
+		a.op = nil
+		v.Server.Busy = "looking again" // v predates the end of the step, so it must not be acted on
+		notify(a.wake)
+		if err != nil {
+			a.handleStepError(task, err)
+			return
+		}
+		a.failedAt = 0
+		if task.Do != ha.Start { // a start succeeds only once PostgreSQL is observed running
+			a.lastError = ""
+			a.recordSuccess(task.Do)
+		}
+	default:
+	}
+}
+
+func (a *agent) handleStepError(task Task, err error) {
+	a.failedAt, a.lastError = a.node.Clock(), err.Error()
+	if _, ok := errors.AsType[CopyNeeded](err); ok {
+		a.reinitCause = err
+	}
+	a.log.Warn("step failed", "action", task.Do, "error", err)
+	a.recordFailure(task.Do, err)
 }

@@ -1,0 +1,48 @@
+package node
+
+import (
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// requiredAcks returns the number of standbys that a commit should wait for. Asynchronous-only and leaving
+// standbys do not count. With acrossDataCenters, only standbys outside the primary's data center count.
+func requiredAcks(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership) int {
+	d, wanted := cluster.Spec.Durability, cluster.Spec.Instances
+	staying := 0
+	for _, i := range instances {
+		if i.Desired != model.DesiredRemoved {
+			staying++
+		}
+	}
+	primary, center := l.Primary, ""
+	if primary == "" {
+		primary = l.Rule.Primary
+	}
+	eligible, moving, remote, centers := 0, 0, 0, map[string]int{}
+	for _, i := range instances {
+		if i.Incarnation != primary && (i.Desired == model.DesiredRemoved || cluster.Spec.Tags[i.Name].AsyncOnly()) {
+			continue
+		}
+		eligible++
+		if staying > wanted && onDrainedHost(state, i) {
+			if moving++; i.Incarnation != primary {
+				continue // its replacement is counted instead
+			}
+		}
+		host, _ := state.Host(i.Host)
+		centers[host.DataCenter]++
+		if i.Incarnation == primary {
+			center = host.DataCenter
+		}
+	}
+	for name, count := range centers {
+		if name != center {
+			remote += count
+		}
+	}
+	if d.AcrossDataCenters && d.Mode == model.Quorum && remote > 0 {
+		return (remote + 1) / 2
+	}
+	eligible -= min(moving, max(0, staying-wanted))
+	return d.Acks(min(wanted, eligible+max(0, wanted-staying))) // assume that instances not yet placed will be eligible
+}
