@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
 	"sync"
 	"time"
@@ -329,19 +328,4 @@ func (a *agent) maybeReconcile(task Task) {
 			a.log.Warn("failed to reconcile instance", "error", err)
 		}
 	})
-}
-
-// serveSource tells a member about the data of the leader that it is to follow.
-func (n *Node) serveSource(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	var req sourceRequest
-	if err := json.Unmarshal(body, &req); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
-	}
-	n.mu.Lock()
-	a := n.agents[req.Instance]
-	n.mu.Unlock()
-	if a == nil {
-		return nil, model.Errorf(model.CodeNotFound, "no instance %s here", req.Instance)
-	}
-	return a.describeSource(ctx, req)
 }

@@ -166,7 +166,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 func (c *controller) requestProbe(ctx context.Context, state State, m *ha.Member) {
 	if host, known := state.Host(m.Host); known && c.isFree("probe "+m.Instance) {
 		c.propose(ctx, "probe "+m.Instance, func(ctx context.Context) error {
-			if err := c.node.Peers.Call(ctx, host.API, "look", m.Instance, nil); err != nil {
+			if err := c.node.Peers.Call(ctx, host.API, "probe", m.Instance, nil); err != nil {
 				c.node.Log.Debug("failed to request a probe of the primary", "instance", m.Instance, "error", err)
 			}
 			return nil
@@ -273,15 +273,6 @@ func findMember(members []ha.Member, incarnation model.Incarnation) *ha.Member {
 		}
 	}
 	return nil
-}
-
-// serveView is the struct on which leadership is decided, for pgctl debug view.
-func (n *Node) serveView(_ context.Context, _ string, body json.RawMessage) (any, error) {
-	var name string
-	if err := json.Unmarshal(body, &name); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
-	}
-	return n.View(name)
 }
 
 // DecisionRecord pairs a failover decision with its input, as shown by pgctl debug view.

@@ -188,7 +188,7 @@ func TestFailoverFromSilentPrimary(t *testing.T) {
 		i.heartbeat(2, ha.Report{})
 	}
 	l := i.store.state.leadership
-	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 || !slices.Contains(i.store.calls, "look shop-1") || !slices.Contains(i.store.calls, "look shop-2") {
+	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 || !slices.Contains(i.store.calls, "probe shop-1") || !slices.Contains(i.store.calls, "probe shop-2") {
 		t.Fatalf("calls: %v; leadership: %+v", i.store.calls, l)
 	}
 	promise := &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: 0x500}}

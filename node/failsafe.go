@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 	"time"
 
@@ -99,7 +98,7 @@ func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadersh
 func (a *agent) callFailsafe(ctx context.Context, address string, m model.Instance, req ha.VouchRequest) error {
 	req.Instance = m.Name
 	var resp ha.VouchAnswer
-	if err := a.node.Peers.Call(ctx, address, "vouch", req, &resp); err != nil || !resp.Listed {
+	if err := a.node.Peers.Call(ctx, address, "failsafe", req, &resp); err != nil || !resp.Listed {
 		return err
 	}
 	a.mu.Lock()
@@ -116,21 +115,6 @@ func (a *agent) isRegistered(incarnation model.Incarnation, epoch model.Epoch) b
 	defer a.mu.Unlock()
 	at, ok := a.failsafe.registeredAt[incarnation]
 	return ok && a.failsafe.registeredEpoch == epoch && a.node.Clock()-at < reregisterInterval
-}
-
-// serveFailsafe answers a leader that goes by a lease.
-func (n *Node) serveFailsafe(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	var req ha.VouchRequest
-	if err := json.Unmarshal(body, &req); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
-	}
-	n.mu.Lock()
-	a := n.agents[req.Instance]
-	n.mu.Unlock()
-	if a == nil {
-		return nil, model.Errorf(model.CodeNotFound, "no instance %s here", req.Instance)
-	}
-	return a.handleFailsafe(ctx, req)
 }
 
 // handleFailsafe registers the calling primary and, if requested, approves a lease extension. Both are

@@ -49,10 +49,10 @@ func (c *leaseCluster) Call(ctx context.Context, address, method string, in, out
 	away := c.unreachable == address
 	c.mu.Unlock()
 	data, err := json.Marshal(in)
-	if away || err != nil || method != "vouch" {
+	if away || err != nil || method != "failsafe" {
 		return model.Errorf(model.CodeUnavailable, "%s is unreachable: %v", address, err)
 	}
-	answer, err := c.agents[address].node.serveFailsafe(ctx, "one", data)
+	answer, err := c.agents[address].node.Methods()[method](ctx, "one", data)
 	if err == nil {
 		*out.(*ha.VouchAnswer) = answer.(ha.VouchAnswer)
 	}

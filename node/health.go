@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net"
 	"strconv"
@@ -54,16 +53,6 @@ func (a *agent) recordHealth(err error, required bool) {
 	if changed {
 		notify(a.wake)
 	}
-}
-
-// serveProbe has this host's member of a cluster look at the leader, when a server asks for it: beside the proofs of
-// its own server, since one that hangs must not keep anybody from vouching for the leader.
-func (n *Node) serveProbe(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	a, err := n.agentOf(body)
-	if err == nil {
-		a.probePrimary(ctx)
-	}
-	return struct{}{}, err
 }
 
 // probePrimary probes the primary from this standby and sends the result in an immediate heartbeat.

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -64,14 +63,6 @@ func (n *Node) Order(ctx context.Context, m Order) error {
 		return model.Errorf(model.CodeInvalid, "unknown maintenance action %q", m.Do).At("action")
 	}
 	return n.submit(ctx, m.Cluster, &pendingRequest{request: req, result: make(chan error, 1)})
-}
-
-func (n *Node) serveMaintenance(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	var m Order
-	if err := json.Unmarshal(body, &m); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "unreadable order: %v", err)
-	}
-	return struct{}{}, n.Order(ctx, m)
 }
 
 // requestRestart marks the selected instances for restart. The controller restarts them one at a time.
@@ -153,11 +144,6 @@ func (n *Node) reload(ctx context.Context, state State, instances []model.Instan
 		cancel()
 	}
 	return errors.Join(failed...)
-}
-
-// serveReload has one server of this host read its files again.
-func (n *Node) serveReload(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	return n.runAction(ctx, body, ha.Reload)
 }
 
 // isHealthyPrimary reports whether the primary can serve as a clone source. No standby's data is discarded

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/pgctl/pgctl/node/voters"
@@ -64,14 +63,4 @@ func (n *Node) setVoterChange(c voters.Change) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.voterChange = c
-}
-
-// serveVoterChange is what the Raft leader is doing about the servers, or waits for: a voters.Change.
-func (n *Node) serveVoterChange(context.Context, string, json.RawMessage) (any, error) {
-	if err := n.requireRaftLeader(); err != nil {
-		return nil, err
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.voterChange, nil
 }

@@ -10,7 +10,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"iter"
 	"log/slog"
 	"net/netip"
@@ -213,21 +212,6 @@ func (n *Node) Run(ctx context.Context, sender HeartbeatSender) {
 		running.Go(func() { n.runLeaseGrants(ctx) })
 	}
 	running.Wait()
-}
-
-// Methods are what this daemon answers to others.
-func (n *Node) Methods() map[string]func(ctx context.Context, from string, body json.RawMessage) (any, error) {
-	return map[string]func(context.Context, string, json.RawMessage) (any, error){
-		"source":     n.serveSource,
-		"look":       n.serveProbe,
-		"checkpoint": n.serveCheckpoint,
-		"reload":     n.serveReload,
-		"order":      n.serveMaintenance,
-		"vouch":      n.serveFailsafe,
-		"request":    n.serveLeaderChange,
-		"view":       n.serveView,
-		"outlook":    n.serveVoterChange,
-	}
 }
 
 // notify signals c, which has capacity one, without blocking.

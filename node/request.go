@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -128,14 +127,6 @@ func (n *Node) await(ctx context.Context, cluster string, r *pendingRequest) err
 		return model.Errorf(model.CodeUnavailable, "the request could not be started within %s", requestTimeout).
 			WithHint("run pgctl status %s to see what is blocking it", cluster)
 	}
-}
-
-func (n *Node) serveLeaderChange(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	var change Wish
-	if err := json.Unmarshal(body, &change); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
-	}
-	return struct{}{}, n.Ask(ctx, change)
 }
 
 func (n *Node) requestOf(cluster string) *ha.Request {

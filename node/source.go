@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
@@ -138,32 +137,4 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 		Incarnation: a.self.Incarnation, Epoch: epoch, SystemID: o.Local.SystemID, Timeline: o.Position.Timeline, History: o.History,
 		End: o.Position.LSN, Oldest: o.Oldest, Checkpoint: o.Checkpoint, Address: host.Address, Port: cluster.Port,
 	}, nil
-}
-
-// serveCheckpoint makes the leader's stop for a switchover short.
-func (n *Node) serveCheckpoint(ctx context.Context, _ string, body json.RawMessage) (any, error) {
-	return n.runAction(ctx, body, ha.Checkpoint)
-}
-
-// runAction carries a step out on an instance of this host that needs no decision.
-func (n *Node) runAction(ctx context.Context, body json.RawMessage, action ha.Action) (any, error) {
-	a, err := n.agentOf(body)
-	if err != nil {
-		return nil, err
-	}
-	return struct{}{}, a.manager.Do(ctx, Task{Step: ha.Step{Do: action}})
-}
-
-// agentOf finds the agent of the instance that a request names.
-func (n *Node) agentOf(body json.RawMessage) (*agent, error) {
-	var name string
-	if err := json.Unmarshal(body, &name); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "unreadable request: %v", err)
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if a := n.agents[name]; a != nil {
-		return a, nil
-	}
-	return nil, model.Errorf(model.CodeNotFound, "no instance %s here", name)
 }

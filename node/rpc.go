@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/voters"
+)
+
+// Methods returns the RPC methods that the node serves to other daemons, by name.
+func (n *Node) Methods() map[string]peer.Method {
+	return map[string]peer.Method{
+		// Served by the host of an instance.
+		"source":     peer.Handle(n.serveSource),
+		"probe":      peer.Handle(n.serveProbe),
+		"failsafe":   peer.Handle(n.serveFailsafe),
+		"checkpoint": n.actionMethod(ha.Checkpoint),
+		"reload":     n.actionMethod(ha.Reload),
+
+		// Served by the Raft leader.
+		"order":   peer.Handle(n.serveMaintenance),
+		"request": peer.Handle(n.serveLeaderChange),
+		"view":    peer.Handle(n.serveView),
+		"outlook": peer.Handle(n.serveVoterChange),
+	}
+}
+
+// agentOf returns the agent of a local instance.
+func (n *Node) agentOf(instance string) (*agent, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if a := n.agents[instance]; a != nil {
+		return a, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "instance %s is not on this host", instance)
+}
+
+func (n *Node) serveSource(ctx context.Context, _ string, req sourceRequest) (ha.Source, error) {
+	a, err := n.agentOf(req.Instance)
+	if err != nil {
+		return ha.Source{}, err
+	}
+	return a.describeSource(ctx, req)
+}
+
+// serveProbe makes a local standby probe its primary. The probe runs independently of the standby's own health check,
+// so that a hung standby can still confirm that the primary is alive.
+func (n *Node) serveProbe(ctx context.Context, _, instance string) (struct{}, error) {
+	a, err := n.agentOf(instance)
+	if err == nil {
+		a.probePrimary(ctx)
+	}
+	return struct{}{}, err
+}
+
+func (n *Node) serveFailsafe(ctx context.Context, _ string, req ha.VouchRequest) (ha.VouchAnswer, error) {
+	a, err := n.agentOf(req.Instance)
+	if err != nil {
+		return ha.VouchAnswer{}, err
+	}
+	return a.handleFailsafe(ctx, req)
+}
+
+// actionMethod returns a method that runs action on the named instance. It bypasses ha.Act, so the action must be
+// safe in any state.
+func (n *Node) actionMethod(action ha.Action) peer.Method {
+	return peer.Handle(func(ctx context.Context, _, instance string) (struct{}, error) {
+		a, err := n.agentOf(instance)
+		if err != nil {
+			return struct{}{}, err
+		}
+		return struct{}{}, a.manager.Do(ctx, Task{Step: ha.Step{Do: action}})
+	})
+}
+
+func (n *Node) serveMaintenance(ctx context.Context, _ string, req Order) (struct{}, error) {
+	return struct{}{}, n.Order(ctx, req)
+}
+
+func (n *Node) serveLeaderChange(ctx context.Context, _ string, req Wish) (struct{}, error) {
+	return struct{}{}, n.Ask(ctx, req)
+}
+
+func (n *Node) serveView(_ context.Context, _, cluster string) (Decided, error) {
+	return n.View(cluster)
+}
+
+// serveVoterChange returns the membership change that the Raft leader is applying or waiting for.
+func (n *Node) serveVoterChange(context.Context, string, struct{}) (voters.Change, error) {
+	if err := n.requireRaftLeader(); err != nil {
+		return voters.Change{}, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.voterChange, nil
+}
