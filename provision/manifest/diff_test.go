@@ -6,8 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
 	"pgregory.net/rapid"
+
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // clusters generates valid clusters.

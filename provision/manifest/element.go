@@ -5,8 +5,9 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/pgctl/pgctl/node/model"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // element is a YAML value and its location in the document. Its path is built on demand.

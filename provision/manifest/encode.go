@@ -2,130 +2,85 @@ package manifest
 
 import (
 	"bytes"
-	"strconv"
-	"strings"
+	"errors"
+	"reflect"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/pgctl/pgctl/node/model"
-	"go.yaml.in/yaml/v3"
 )
 
-// The form in which clusters are written: the same fields as in the table, in the order people expect.
-type encoded struct {
-	APIVersion string          `yaml:"apiVersion"`
-	Kind       string          `yaml:"kind"`
-	Metadata   encodedMetadata `yaml:"metadata"`
-	Spec       encodedSpec     `yaml:"spec"`
-}
-
-type encodedMetadata struct {
-	Name        string               `yaml:"name"`
-	Namespace   string               `yaml:"namespace,omitempty"`
-	Labels      map[string]multiline `yaml:"labels,omitempty"`
-	Annotations map[string]multiline `yaml:"annotations,omitempty"`
-}
-
-// multiline is text that may contain newlines. The YAML encoder writes it as a block scalar, which cannot be
-// parsed if it starts with a tab.
-type multiline string
-
-// MarshalYAML uses double quotes for text that contains a tab.
-func (l multiline) MarshalYAML() (any, error) {
-	if strings.Contains(string(l), "\t") {
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: string(l), Style: yaml.DoubleQuotedStyle}, nil
-	}
-	return string(l), nil
-}
-
-func multilineValues(texts map[string]string) map[string]multiline {
-	all := map[string]multiline{}
-	for name, text := range texts {
-		all[name] = multiline(text)
-	}
-	return all
-}
-
-type encodedSpec struct {
-	Team           string              `yaml:"teamId,omitempty"`
-	Instances      int                 `yaml:"numberOfInstances"`
-	Postgres       encodedPostgres     `yaml:"postgresql"`
-	Patroni        encodedPatroni      `yaml:"patroni,omitempty"`
-	Volume         encodedVolume       `yaml:"volume,omitempty"`
-	Resources      encodedResources    `yaml:"resources,omitempty"`
-	Users          map[string][]string `yaml:"users,omitempty"`
-	Databases      map[string]string   `yaml:"databases,omitempty"`
-	AllowedSources []string            `yaml:"allowedSourceRanges,omitempty"`
-	Pgctl          encodedPgctl        `yaml:"pgctl"`
-}
-
-type encodedPostgres struct {
-	Version    string            `yaml:"version"`
-	Parameters map[string]string `yaml:"parameters,omitempty"`
-}
-
-type encodedPatroni struct {
-	InitDB     map[string]string `yaml:"initdb,omitempty"`
-	HBA        []string          `yaml:"pg_hba,omitempty"`
-	MaximumLag int64             `yaml:"maximum_lag_on_failover,omitempty"`
-}
-
-type encodedVolume struct {
-	Size         string `yaml:"size,omitempty"`
-	StorageClass string `yaml:"storageClass,omitempty"`
-}
-
-type encodedPgctl struct {
-	Placement  encodedPlacement       `yaml:"placement,omitempty"`
-	Durability encodedDurability      `yaml:"durability"`
-	Instances  map[string]encodedTags `yaml:"instances,omitempty"`
-	Archive    encodedArchive         `yaml:"archive,omitempty"`
-}
-
-type encodedArchive struct {
-	Dir string `yaml:"folder,omitempty"`
-}
-
-type encodedPlacement struct {
-	DataCenters []string          `yaml:"dataCenters,omitempty"`
-	HostLabels  map[string]string `yaml:"hostLabels,omitempty"`
-}
-
-type encodedDurability struct {
-	Mode      model.Mode `yaml:"mode"`
-	SyncNodes int        `yaml:"syncNodes,omitempty"`
-	Strict    bool       `yaml:"strict,omitempty"`
-	Across    bool       `yaml:"acrossDataCenters,omitempty"`
-	Fencing   bool       `yaml:"readFencing,omitempty"`
-}
-
-// Encode writes the declaration of a cluster as YAML that Parse reads back as the same cluster. What the
-// store gave it (port, revision, deletion) is not part of it.
+// Encode returns c as a YAML manifest that Parse reads back unchanged. It omits the fields that the store assigns:
+// Port, Revision and Deleted.
 func Encode(c *model.Cluster) ([]byte, error) {
-	s := &c.Spec
+	e := &encoder{root: yaml.Node{Kind: yaml.MappingNode}}
+	for _, s := range sections {
+		if s.encode != nil {
+			s.encode(e, c)
+		}
+	}
+	pruneEmpty(&e.root)
+
 	var out bytes.Buffer
-	encoder := yaml.NewEncoder(&out)
-	encoder.SetIndent(2)
-	err := encoder.Encode(encoded{
-		APIVersion: "acid.zalan.do/v1",
-		Kind:       "postgresql",
-		Metadata:   encodedMetadata{c.Name, c.Namespace, multilineValues(c.Labels), multilineValues(c.Annotations)},
-		Spec: encodedSpec{
-			Team: c.Team, Instances: s.Instances,
-			Postgres:  encodedPostgres{strconv.Itoa(s.Version), s.Parameters},
-			Patroni:   encodedPatroni{s.InitDB, s.HBA, s.Durability.MaximumLag},
-			Volume:    encodedVolume{s.VolumeSize, s.Pool},
-			Resources: encodeResources(s.Resources),
-			Users:     s.Users,
-			Databases: s.Databases, AllowedSources: s.AllowedSources,
-			Pgctl: encodedPgctl{
-				Placement:  encodedPlacement{s.Placement.DataCenters, s.Placement.HostLabels},
-				Durability: encodedDurability{s.Durability.Mode, s.Durability.SyncNodes, s.Durability.Strict, s.Durability.AcrossDataCenters, s.Durability.ReadFencing},
-				Instances:  encodeTags(s.Tags),
-				Archive:    encodedArchive(s.Archive),
-			},
-		},
-	})
-	if err != nil {
-		return nil, model.Errorf(model.CodeInternal, "writing the manifest of %s: %v", c.Name, err)
+	writer := yaml.NewEncoder(&out)
+	writer.SetIndent(2)
+	if err := errors.Join(e.err, writer.Encode(&e.root)); err != nil {
+		return nil, model.Errorf(model.CodeInternal, "failed to encode the manifest of cluster %s: %v", c.Name, err)
 	}
 	return out.Bytes(), nil
+}
+
+// encoder builds a YAML document from dotted paths. Keys appear in the order in which they are first mentioned.
+type encoder struct {
+	root yaml.Node
+	err  error
+}
+
+// set writes value at path.
+func (e *encoder) set(path string, value any) {
+	e.err = errors.Join(e.err, e.node(path).Encode(value))
+}
+
+// setOptional is like set but omits a zero value or an empty map or slice.
+func (e *encoder) setOptional(path string, value any) {
+	v := reflect.ValueOf(value)
+	if v.IsZero() || (v.Kind() == reflect.Map || v.Kind() == reflect.Slice) && v.Len() == 0 {
+		e.node(path) // reserve the position, so that key order does not depend on which fields are set
+		return
+	}
+	e.set(path, value)
+}
+
+// node returns the node at path, creating it and its ancestors as placeholder mappings if needed.
+func (e *encoder) node(path string) *yaml.Node {
+	if path == "" {
+		return &e.root
+	}
+	parentPath, name := splitPath(path)
+	parent := e.node(parentPath)
+	for entry := range slices.Chunk(parent.Content, 2) {
+		if entry[0].Value == name {
+			return entry[1]
+		}
+	}
+	child := &yaml.Node{Kind: yaml.MappingNode}
+	parent.Content = append(parent.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: name}, child)
+	return child
+}
+
+// pruneEmpty removes the placeholders below n that received no value, and reports whether n itself is one.
+// Placeholders, unlike encoded values, have no tag.
+func pruneEmpty(n *yaml.Node) bool {
+	if n.Tag != "" {
+		return false
+	}
+	var kept []*yaml.Node
+	for entry := range slices.Chunk(n.Content, 2) {
+		if !pruneEmpty(entry[1]) {
+			kept = append(kept, entry...)
+		}
+	}
+	n.Content = kept
+	return len(kept) == 0
 }

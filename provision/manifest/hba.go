@@ -9,6 +9,15 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
+// hbaSection covers the user's pg_hba.conf lines.
+var hbaSection = section{
+	fields: []field{
+		{path: "spec.patroni.pg_hba", treatment: used, read: (*reader).hba},
+	},
+	encode: encodeHBA,
+	diff:   diffHBA,
+}
+
 // token is one word of a pg_hba.conf line: a quoted word is never a keyword.
 type token struct {
 	text   string
@@ -176,4 +185,28 @@ func (r *reader) hba(p *element) {
 		}
 		r.cluster.Spec.HBA = append(r.cluster.Spec.HBA, line)
 	}
+}
+
+func encodeHBA(e *encoder, c *model.Cluster) {
+	e.setOptional("spec.patroni.pg_hba", c.Spec.HBA)
+}
+
+// diffHBA records the removed and added lines. If only the order changed it records all lines, because the first
+// match wins.
+func diffHBA(d *differ, old, new *model.Cluster) {
+	from, to := old.Spec.HBA, new.Spec.HBA
+	if slices.Equal(from, to) {
+		return
+	}
+	without := func(lines, others []string) []string {
+		return slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return slices.Contains(others, l) })
+	}
+	removed, added := without(from, to), without(to, from)
+	if len(removed)+len(added) == 0 {
+		removed, added = from, to
+	}
+	d.changes = append(d.changes, Change{
+		Path: "spec.patroni.pg_hba", Effect: EffectReload,
+		Old: redactOptions(strings.Join(removed, "\n")), New: redactOptions(strings.Join(added, "\n")),
+	})
 }

@@ -20,8 +20,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/pgctl/pgctl/node/model"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // MaxSize is the maximum size of a manifest file in bytes. Callers need not read more than MaxSize+1 bytes.

@@ -2,7 +2,6 @@ package manifest
 
 import (
 	"regexp"
-	"strconv"
 	"strings"
 	"unicode"
 
@@ -99,24 +98,3 @@ func reservedDatabase(name string) string {
 }
 
 func isControl(c rune) bool { return unicode.IsControl(c) }
-
-var sizePattern = regexp.MustCompile(`^([0-9]{1,15}(?:\.[0-9]{1,9})?)([EPTGMKk]i?)?$`)
-
-// parseSize converts a positive Kubernetes quantity (10Gi, 1.5T, 500M) to bytes.
-func parseSize(s string) (float64, bool) {
-	m := sizePattern.FindStringSubmatch(s)
-	if m == nil {
-		return 0, false
-	}
-	size, err := strconv.ParseFloat(m[1], 64)
-	if m[2] != "" {
-		base := 1000.0
-		if strings.HasSuffix(m[2], "i") {
-			base = 1024
-		}
-		for range 1 + strings.Index("KMGTPE", strings.ToUpper(m[2][:1])) {
-			size *= base
-		}
-	}
-	return size, err == nil && size > 0
-}

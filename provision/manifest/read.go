@@ -5,8 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // reader reads one document into a cluster.
@@ -18,15 +19,6 @@ type reader struct {
 	noPooler bool            // enableConnectionPooler is false, which disables connectionPooler
 	patroni  durabilityInput // from spec.patroni.synchronous_*
 	pgctl    durabilityInput // from spec.pgctl.durability
-}
-
-// durabilityInput holds the durability settings from one of their two sources. Nil means not set.
-type durabilityInput struct {
-	sync            *bool // spec.patroni only
-	mode            *model.Mode
-	nodes           *int
-	strict          *bool
-	across, fencing *bool // spec.pgctl only
 }
 
 func (r *reader) problem(p *element, e *model.Error) { r.file.add(p.line, p.path(), e) }
@@ -63,41 +55,10 @@ func (r *reader) read(top *element) {
 	}
 	r.object(top, "")
 	r.checkRequired()
-	r.finish()
-}
-
-// checkHeader validates apiVersion and kind. If it returns false, the rest of the document is not worth
-// checking.
-func (r *reader) checkHeader(top *element, children []*element) bool {
-	before := len(r.file.problems)
-	found := map[string]bool{}
-	for _, c := range children {
-		switch found[c.name] = true; c.name {
-		case "apiVersion":
-			r.apiVersion(c)
-		case "kind":
-			r.kind(c)
+	for _, s := range sections {
+		if s.check != nil {
+			s.check(r)
 		}
-	}
-	for _, name := range []string{"apiVersion", "kind"} {
-		if !found[name] {
-			r.file.add(top.line, name, model.Errorf(model.CodeInvalid, "is missing").
-				WithHint("a manifest begins with apiVersion: acid.zalan.do/v1 and kind: postgresql"))
-		}
-	}
-	return len(r.file.problems) == before
-}
-
-func (r *reader) apiVersion(p *element) {
-	if p.node.Value != "acid.zalan.do/v1" {
-		r.invalid(p, "must be acid.zalan.do/v1, not %q", truncate(p.node.Value))
-	}
-}
-
-func (r *reader) kind(p *element) {
-	if p.node.Value != "postgresql" && p.node.Value != "Postgresql" {
-		r.problem(p, model.Errorf(model.CodeInvalid, "must be postgresql, not %q", truncate(p.node.Value)).
-			WithHint("move objects of other kinds to a separate file"))
 	}
 }
 
@@ -130,11 +91,9 @@ func (r *reader) object(p *element, path string) {
 	}
 }
 
-func (r *reader) poolerEnabled() bool { return !r.noPooler }
-
-func (r *reader) unknownField(p *element, section string) {
+func (r *reader) unknownField(p *element, parent string) {
 	e := model.Errorf(model.CodeInvalid, "is not a known field")
-	siblings := slices.Sorted(maps.Keys(schema[section]))
+	siblings := slices.Sorted(maps.Keys(schema[parent]))
 	if suggestion := nearest(p.name, siblings); suggestion != "" {
 		r.problem(p, e.WithHint("did you mean %s?", suggestion))
 		return
@@ -160,114 +119,10 @@ func (r *reader) checkRequired() {
 	}
 }
 
-// finish checks what more than one field has a part in.
-func (r *reader) finish() {
-	r.resolveDurability()
-	r.checkOwners()
-	r.checkTags()
-	c := &r.cluster.Spec
-	if len(c.HBA) > 0 && len(c.AllowedSources) > 0 {
-		r.warn(r.at("spec.allowedSourceRanges"), "has no effect beside spec.patroni.pg_hba, which says it line by line")
+// put sets a map entry, allocating the map if needed, so that maps without entries stay nil.
+func put[V any](m *map[string]V, key string, value V) {
+	if *m == nil {
+		*m = map[string]V{}
 	}
-	if r.file.options.CheckParameters == nil || c.Version == 0 || len(c.Parameters) == 0 {
-		return
-	}
-	const parent = "spec.postgresql.parameters"
-	for _, e := range r.file.options.CheckParameters(c.Version, c.Parameters) {
-		path := parent + "." + strings.TrimPrefix(e.Field, parent+".")
-		line, ok := r.lines[path]
-		if !ok {
-			line = r.lineOf(parent)
-		}
-		r.file.add(line, path, &e)
-	}
-}
-
-// resolveDurability merges and validates the durability settings. spec.pgctl.durability takes precedence over
-// spec.patroni.
-func (r *reader) resolveDurability() {
-	d := &r.cluster.Spec.Durability
-	d.Mode = model.Quorum
-	if sync := r.patroni.sync; sync != nil && r.pgctl.mode == nil && !*sync {
-		d.Mode = model.Lease
-		r.warn(r.at("spec.patroni.synchronous_mode"), "false selects lease mode: replication is asynchronous "+
-			"and a failover may lose recent commits; remove the field to use quorum mode, which loses none")
-	}
-	if r.pgctl.mode != nil {
-		d.Mode = *r.pgctl.mode
-		if sync := r.patroni.sync; sync != nil && *sync != (d.Mode == model.Quorum) {
-			r.warn(r.at("spec.patroni.synchronous_mode"), "has no effect: spec.pgctl.durability.mode is "+string(d.Mode))
-		}
-	}
-	if d.Mode == model.Lease {
-		const quorumOnly = "requires quorum mode; replication is asynchronous in lease mode"
-		if r.pgctl.nodes != nil {
-			r.invalid(r.at("spec.pgctl.durability.syncNodes"), quorumOnly)
-		}
-		if r.pgctl.strict != nil && *r.pgctl.strict {
-			r.invalid(r.at("spec.pgctl.durability.strict"), quorumOnly)
-		}
-		if r.pgctl.across != nil && *r.pgctl.across {
-			r.invalid(r.at("spec.pgctl.durability.acrossDataCenters"), quorumOnly)
-		}
-		if r.pgctl.fencing != nil && *r.pgctl.fencing {
-			r.invalid(r.at("spec.pgctl.durability.readFencing"), "requires quorum mode; in lease mode the primary always needs a lease")
-		}
-		return
-	}
-	for _, input := range []durabilityInput{r.patroni, r.pgctl} {
-		if input.nodes != nil {
-			d.SyncNodes = *input.nodes
-		}
-		if input.strict != nil {
-			d.Strict = *input.strict
-		}
-	}
-	d.AcrossDataCenters, d.ReadFencing = r.pgctl.across != nil && *r.pgctl.across, r.pgctl.fencing != nil && *r.pgctl.fencing
-	if d.ReadFencing && r.cluster.Spec.Instances == 1 {
-		r.warn(r.at("spec.pgctl.durability.readFencing"), "has no effect with a single instance")
-	}
-	if d.AcrossDataCenters && d.SyncNodes > 0 {
-		r.warn(r.at("spec.pgctl.durability.acrossDataCenters"), "overrides syncNodes: commits wait for half of "+
-			"the standbys in other data centers, rounded up; syncNodes applies only if there are none")
-	}
-	if n := r.cluster.Spec.Instances; d.SyncNodes >= n && n > 1 {
-		path := "spec.pgctl.durability.syncNodes"
-		if r.pgctl.nodes == nil {
-			path = "spec.patroni.synchronous_node_count"
-		}
-		r.warn(r.at(path), "exceeds the number of standbys: commits wait for all of them")
-	}
-	if d.MaximumLag > 0 {
-		r.warn(r.at("spec.patroni.maximum_lag_on_failover"),
-			"has no effect in quorum mode: no failover may lose an acknowledged commit")
-	}
-	const commit = "synchronous_commit"
-	value := strings.ToLower(r.cluster.Spec.Parameters[commit])
-	if slices.Contains([]string{"off", "local", "remote_write", "false", "no", "0"}, value) {
-		r.warn(r.at("spec.postgresql.parameters."+commit), "lets commits return before a standby has flushed them, "+
-			"so a failover may lose them; set it only for sessions, roles or databases that can tolerate this")
-	}
-}
-
-// checkOwners verifies that every database owner is listed in spec.users.
-func (r *reader) checkOwners() {
-	users := slices.Sorted(maps.Keys(r.cluster.Spec.Users))
-	for _, name := range slices.Sorted(maps.Keys(r.cluster.Spec.Databases)) {
-		if len(r.file.problems) >= maxProblems {
-			return
-		}
-		owner := r.cluster.Spec.Databases[name]
-		if _, ok := r.cluster.Spec.Users[owner]; ok {
-			continue
-		}
-		e := model.Errorf(model.CodeInvalid, "owner %q is not listed in spec.users", owner)
-		if suggestion := nearest(owner, users); suggestion != "" {
-			e = e.WithHint("did you mean %s?", suggestion)
-		} else {
-			e = e.WithHint("add `%s: []` to spec.users", owner)
-		}
-		path := "spec.databases." + name
-		r.file.add(r.lineOf(path), path, e)
-	}
+	(*m)[key] = value
 }

@@ -8,6 +8,25 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
+// resourcesSection covers the CPU and memory of each instance.
+var resourcesSection = section{
+	fields: []field{
+		{path: "spec.resources", treatment: object},
+		{path: "spec.resources.requests", treatment: object},
+		{path: "spec.resources.requests.cpu", treatment: used, read: (*reader).cpuRequest},
+		{path: "spec.resources.requests.memory", treatment: ignored, note: "pgctl does not reserve memory"},
+		{path: "spec.resources.requests.hugepages-2Mi", treatment: ignored, note: ownHugePages},
+		{path: "spec.resources.requests.hugepages-1Gi", treatment: ignored, note: ownHugePages},
+		{path: "spec.resources.limits", treatment: object},
+		{path: "spec.resources.limits.cpu", treatment: used, read: (*reader).cpuLimit},
+		{path: "spec.resources.limits.memory", treatment: used, read: (*reader).memoryLimit},
+		{path: "spec.resources.limits.hugepages-2Mi", treatment: ignored, note: ownHugePages},
+		{path: "spec.resources.limits.hugepages-1Gi", treatment: ignored, note: ownHugePages},
+	},
+	encode: encodeResources,
+	diff:   diffResources,
+}
+
 const (
 	minMemory   = 128 << 20 // bytes; PostgreSQL does not start with less
 	maxMilliCPU = 1 << 20   // about a thousand CPUs
@@ -72,30 +91,21 @@ func formatMemory(n int64) string {
 	return strconv.FormatInt(n, 10) + []string{"", "Ki", "Mi", "Gi", "Ti"}[unit]
 }
 
-func (d *differ) resources(old, new model.Resources) {
+func encodeResources(e *encoder, c *model.Cluster) {
+	r := c.Spec.Resources
+	e.setOptional("spec.resources.requests.cpu", formatCPU(r.CPURequest))
+	e.setOptional("spec.resources.limits.cpu", formatCPU(r.CPULimit))
+	e.setOptional("spec.resources.limits.memory", formatMemory(r.MemoryLimit))
+}
+
+func diffResources(d *differ, old, new *model.Cluster) {
+	from, to := old.Spec.Resources, new.Spec.Resources
 	const path, immediate = "spec.resources.", "applies immediately, without a restart"
-	d.value(path+"requests.cpu", formatCPU(old.CPURequest), formatCPU(new.CPURequest), EffectReload, immediate)
-	d.value(path+"limits.cpu", formatCPU(old.CPULimit), formatCPU(new.CPULimit), EffectReload, immediate)
+	d.value(path+"requests.cpu", formatCPU(from.CPURequest), formatCPU(to.CPURequest), EffectReload, immediate)
+	d.value(path+"limits.cpu", formatCPU(from.CPULimit), formatCPU(to.CPULimit), EffectReload, immediate)
 	reason, effect := immediate, EffectReload
-	if new.MemoryLimit > 0 && (old.MemoryLimit == 0 || new.MemoryLimit < old.MemoryLimit) {
+	if to.MemoryLimit > 0 && (from.MemoryLimit == 0 || to.MemoryLimit < from.MemoryLimit) {
 		reason, effect = "applies immediately; an instance that exceeds the limit is killed", EffectLimit
 	}
-	d.value(path+"limits.memory", formatMemory(old.MemoryLimit), formatMemory(new.MemoryLimit), effect, reason)
-}
-
-type encodedResources struct {
-	Requests encodedAmounts `yaml:"requests,omitempty"`
-	Limits   encodedAmounts `yaml:"limits,omitempty"`
-}
-
-type encodedAmounts struct {
-	CPU    string `yaml:"cpu,omitempty"`
-	Memory string `yaml:"memory,omitempty"`
-}
-
-func encodeResources(r model.Resources) encodedResources {
-	return encodedResources{
-		Requests: encodedAmounts{CPU: formatCPU(r.CPURequest)},
-		Limits:   encodedAmounts{CPU: formatCPU(r.CPULimit), Memory: formatMemory(r.MemoryLimit)},
-	}
+	d.value(path+"limits.memory", formatMemory(from.MemoryLimit), formatMemory(to.MemoryLimit), effect, reason)
 }

@@ -11,6 +11,16 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
+// tagsSection covers per-instance settings, the counterpart of Patroni's tags.
+var tagsSection = section{
+	fields: []field{
+		{path: "spec.pgctl.instances", treatment: used, read: (*reader).tags},
+	},
+	check:  (*reader).checkTags,
+	encode: encodeTags,
+	diff:   diffTags,
+}
+
 // maxDelay limits replayDelay, because the standby must retain all WAL that it has not replayed.
 const maxDelay = 7 * 24 * time.Hour
 
@@ -116,20 +126,23 @@ type encodedTags struct {
 	Delay         string `yaml:"replayDelay,omitempty"`
 }
 
-func encodeTags(tags map[string]model.Tags) map[string]encodedTags {
-	out := map[string]encodedTags{}
-	for name, t := range tags {
-		e := encodedTags{NoFailover: t.NoFailover, Priority: t.Priority, NoSync: t.NoSync, NoLoadBalance: t.NoLoadBalance, CloneFrom: t.CloneFrom, From: t.From}
-		if t.Delay > 0 {
-			e.Delay = t.Delay.String()
+func encodeTags(e *encoder, c *model.Cluster) {
+	entries := map[string]encodedTags{}
+	for name, t := range c.Spec.Tags {
+		entry := encodedTags{
+			NoFailover: t.NoFailover, Priority: t.Priority, NoSync: t.NoSync,
+			NoLoadBalance: t.NoLoadBalance, CloneFrom: t.CloneFrom, From: t.From,
 		}
-		out[name] = e
+		if t.Delay > 0 {
+			entry.Delay = t.Delay.String()
+		}
+		entries[name] = entry
 	}
-	return out
+	e.setOptional("spec.pgctl.instances", entries)
 }
 
-// tags compares the per-instance settings field by field.
-func (d *differ) tags(old, new map[string]model.Tags) {
+func diffTags(d *differ, old, new *model.Cluster) {
+	from, to := old.Spec.Tags, new.Spec.Tags
 	type texts = map[string]string
 	split := func(all map[string]model.Tags) texts {
 		out := texts{}
@@ -145,7 +158,7 @@ func (d *differ) tags(old, new map[string]model.Tags) {
 		}
 		return out
 	}
-	d.entries("spec.pgctl.instances", split(old), split(new), func(key, _, _ string) (Effect, string) {
+	d.entries("spec.pgctl.instances", split(from), split(to), func(key, _, _ string) (Effect, string) {
 		switch _, field, _ := strings.Cut(key, "."); field {
 		case "noSync", "replicateFrom":
 			return EffectSyncRule, ""

@@ -1,0 +1,126 @@
+package manifest
+
+import (
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// metadataSection covers the cluster's name, labels and team.
+var metadataSection = section{
+	fields: []field{
+		{path: "metadata", treatment: object},
+		{path: "metadata.name", treatment: used, read: (*reader).name},
+		{path: "metadata.namespace", treatment: used, read: (*reader).namespace},
+		{path: "metadata.labels", treatment: used, read: (*reader).labels},
+		{path: "metadata.annotations", treatment: used, read: (*reader).annotations},
+		{path: "metadata.uid", treatment: ignored, note: onlyKubernetes},
+		{path: "metadata.resourceVersion", treatment: ignored, note: onlyKubernetes},
+		{path: "metadata.generation", treatment: ignored, note: onlyKubernetes},
+		{path: "metadata.creationTimestamp", treatment: ignored, note: onlyKubernetes},
+		{path: "metadata.managedFields", treatment: ignored, note: onlyKubernetes},
+		{path: "metadata.ownerReferences", treatment: ignored, note: onlyKubernetes},
+		{path: "metadata.finalizers", treatment: ignored, note: onlyKubernetes},
+		{path: "metadata.selfLink", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.teamId", treatment: used, read: (*reader).team},
+	},
+	encode: encodeMetadata,
+	diff:   diffMetadata,
+}
+
+// maxMetadata limits the labels, and separately the annotations, in bytes. Both are stored in the replicated
+// state.
+const maxMetadata = 64 << 10
+
+func (r *reader) name(p *element) {
+	if s, ok := r.text(p); ok && r.matches(p, s, clusterNames) {
+		r.cluster.Name = s
+	}
+}
+
+func (r *reader) namespace(p *element) {
+	if s, ok := r.text(p); ok && r.matches(p, s, dnsLabels) {
+		r.cluster.Namespace = s
+	}
+}
+
+func (r *reader) team(p *element) {
+	if s, ok := r.scalar(p); ok && r.matches(p, s, plainNames) {
+		r.cluster.Team = s
+	}
+}
+
+func (r *reader) labels(p *element) { r.cluster.Labels = r.metadata(p) }
+
+// lastApplied is the annotation in which kubectl stores a copy of the manifest. It is dropped.
+const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
+
+func (r *reader) annotations(p *element) {
+	m := r.metadata(p)
+	delete(m, lastApplied)
+	if len(m) > 0 {
+		r.cluster.Annotations = m
+	}
+}
+
+// metadata reads labels or annotations. Values may span several lines.
+func (r *reader) metadata(p *element) map[string]string {
+	size := 0
+	var m map[string]string
+	for _, c := range r.mapping(p) {
+		if c.node.Kind != yaml.ScalarNode || isNull(c.node) || c.node.ShortTag() == "!!binary" {
+			r.wrongType(c, "a string or a number")
+			continue
+		}
+		if c.name == "" || strings.ContainsFunc(c.name, isControl) || strings.ContainsRune(c.node.Value, 0) {
+			r.invalid(c, "must have a non-empty name and no control characters")
+			continue
+		}
+		if c.name != lastApplied {
+			size += len(c.name) + len(c.node.Value)
+		}
+		put(&m, c.name, c.node.Value)
+	}
+	if size > maxMetadata {
+		r.invalid(p, "totals %d bytes; the maximum is %d", size, maxMetadata)
+	}
+	return m
+}
+
+func encodeMetadata(e *encoder, c *model.Cluster) {
+	e.set("metadata.name", c.Name)
+	e.setOptional("metadata.namespace", c.Namespace)
+	e.setOptional("metadata.labels", multilineValues(c.Labels))
+	e.setOptional("metadata.annotations", multilineValues(c.Annotations))
+	e.setOptional("spec.teamId", c.Team)
+}
+
+func diffMetadata(d *differ, old, new *model.Cluster) {
+	d.value("metadata.name", old.Name, new.Name, EffectRefused, "a cluster cannot be renamed")
+	d.value("metadata.namespace", old.Namespace, new.Namespace, EffectNone, "")
+	d.entries("metadata.labels", old.Labels, new.Labels, fixedEffect(EffectNone, ""))
+	d.entries("metadata.annotations", old.Annotations, new.Annotations, fixedEffect(EffectNone, ""))
+	d.value("spec.teamId", old.Team, new.Team, EffectNone, "")
+}
+
+// multiline is text that may contain newlines. The YAML encoder writes it as a block scalar, which cannot be
+// parsed if it starts with a tab.
+type multiline string
+
+// MarshalYAML uses double quotes for text that contains a tab.
+func (l multiline) MarshalYAML() (any, error) {
+	if strings.Contains(string(l), "\t") {
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: string(l), Style: yaml.DoubleQuotedStyle}, nil
+	}
+	return string(l), nil
+}
+
+func multilineValues(texts map[string]string) map[string]multiline {
+	all := map[string]multiline{}
+	for name, text := range texts {
+		all[name] = multiline(text)
+	}
+	return all
+}

@@ -1,0 +1,92 @@
+package manifest
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// postgresSection covers the PostgreSQL version and parameters.
+var postgresSection = section{
+	fields: []field{
+		{path: "spec.postgresql", treatment: object},
+		{path: "spec.postgresql.version", treatment: used, read: (*reader).version},
+		{path: "spec.postgresql.parameters", treatment: used, read: (*reader).parameters},
+	},
+	check:  (*reader).checkParameters,
+	encode: encodePostgres,
+	diff:   diffPostgres,
+}
+
+// versions lists the supported PostgreSQL major versions.
+var versions = []string{"15", "16", "17", "18"}
+
+func (r *reader) version(p *element) {
+	s, ok := r.scalar(p)
+	if !ok {
+		return
+	}
+	if i := slices.Index(versions, s); i >= 0 {
+		r.cluster.Spec.Version = 15 + i
+		return
+	}
+	e := model.Errorf(model.CodeInvalid, "PostgreSQL %s is not supported", truncate(s)).
+		WithHint("supported versions: %s", strings.Join(versions, ", "))
+	if major, _, minor := strings.Cut(s, "."); minor && slices.Contains(versions, major) {
+		e = e.WithHint("specify only the major version, %q; the host's packages determine the minor version", major)
+	}
+	r.problem(p, e)
+}
+
+func (r *reader) parameters(p *element) {
+	for _, c := range r.mapping(p) {
+		if isNull(c.node) {
+			r.problem(c, model.Errorf(model.CodeInvalid, "has no value").WithHint(`use "" for an empty value, or remove the parameter`))
+			continue
+		}
+		if s, ok := r.scalar(c); ok && r.matches(c, c.name, parameterNames) {
+			put(&r.cluster.Spec.Parameters, c.name, s)
+		}
+	}
+}
+
+// checkParameters runs Options.CheckParameters and adds line numbers to its errors.
+func (r *reader) checkParameters() {
+	c := &r.cluster.Spec
+	if r.file.options.CheckParameters == nil || c.Version == 0 || len(c.Parameters) == 0 {
+		return
+	}
+	const parent = "spec.postgresql.parameters"
+	for _, e := range r.file.options.CheckParameters(c.Version, c.Parameters) {
+		path := parent + "." + strings.TrimPrefix(e.Field, parent+".")
+		line, ok := r.lines[path]
+		if !ok {
+			line = r.lineOf(parent)
+		}
+		r.file.add(line, path, &e)
+	}
+}
+
+func encodePostgres(e *encoder, c *model.Cluster) {
+	e.set("spec.postgresql.version", strconv.Itoa(c.Spec.Version))
+	e.setOptional("spec.postgresql.parameters", c.Spec.Parameters)
+}
+
+func diffPostgres(d *differ, old, new *model.Cluster) {
+	from, to := old.Spec.Version, new.Spec.Version
+	reason := "major version upgrades are not supported yet; create a new cluster and migrate the data"
+	if to < from {
+		reason = "major version downgrades are not possible; create a new cluster and migrate the data"
+	}
+	d.value("spec.postgresql.version", strconv.Itoa(from), strconv.Itoa(to), EffectRefused, reason)
+
+	effect := func(name, _, _ string) (Effect, string) {
+		if d.restarts == nil || d.restarts(old.Spec.Version, name) {
+			return EffectRestart, ""
+		}
+		return EffectReload, ""
+	}
+	d.entries("spec.postgresql.parameters", old.Spec.Parameters, new.Spec.Parameters, effect)
+}

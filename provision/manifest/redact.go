@@ -1,0 +1,47 @@
+package manifest
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+var (
+	secretName   = regexp.MustCompile(`(?i)passw|passphrase|secret|token|credential|conninfo|(api|access|private)_?key`)
+	secretOption = regexp.MustCompile(`(?i)(\w*(?:passw|secret)\w*=)("[^"]*"|\S+)`)
+)
+
+// Redact returns a shallow copy of c with likely secrets in parameters and pg_hba lines replaced by
+// "(hidden)".
+func Hide(c *model.Cluster) *model.Cluster {
+	redacted := *c
+	redacted.Spec.Parameters = maps.Clone(c.Spec.Parameters)
+	for name, value := range redacted.Spec.Parameters {
+		redacted.Spec.Parameters[name] = redactValue(".parameters."+name, value)
+	}
+	redacted.Spec.HBA = slices.Clone(c.Spec.HBA)
+	for i, line := range redacted.Spec.HBA {
+		redacted.Spec.HBA[i] = redactOptions(line)
+	}
+	return &redacted
+}
+
+const redactedValue = "(hidden)"
+
+// redactValue hides the value of a parameter whose name suggests a secret, to keep it out of plans, logs and
+// events.
+func redactValue(path, value string) string {
+	_, name, _ := strings.Cut(path, ".parameters.")
+	if value != "" && secretName.MatchString(name) {
+		return redactedValue
+	}
+	return value
+}
+
+// redactOptions hides the values of pg_hba options such as ldapbindpasswd and radiussecrets.
+func redactOptions(lines string) string {
+	return secretOption.ReplaceAllString(lines, "${1}"+redactedValue)
+}

@@ -1,0 +1,40 @@
+package manifest
+
+import (
+	"strconv"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// scaleSection covers the number of instances.
+var scaleSection = section{
+	fields: []field{
+		{path: "spec.numberOfInstances", treatment: used, read: (*reader).instances},
+	},
+	encode: encodeScale,
+	diff:   diffScale,
+}
+
+func (r *reader) instances(p *element) {
+	if n, ok := r.integer(p, 0, 9); ok {
+		r.cluster.Spec.Instances = int(n)
+	}
+}
+
+func encodeScale(e *encoder, c *model.Cluster) {
+	e.set("spec.numberOfInstances", c.Spec.Instances)
+}
+
+func diffScale(d *differ, old, new *model.Cluster) {
+	from, to := old.Spec.Instances, new.Spec.Instances
+	effect := EffectAddInstance
+	switch {
+	case to == 0:
+		effect = EffectStop
+	case from == 0:
+		effect = EffectStart
+	case to < from:
+		effect = EffectRemoveInstance
+	}
+	d.value("spec.numberOfInstances", strconv.Itoa(from), strconv.Itoa(to), effect, "")
+}

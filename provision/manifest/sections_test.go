@@ -1,0 +1,79 @@
+package manifest
+
+import (
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// fullCluster returns a valid cluster in which every field of the spec is set.
+func fullCluster() *model.Cluster {
+	return &model.Cluster{Name: "shop", Spec: model.ClusterSpec{
+		Version:        16,
+		Instances:      3,
+		Parameters:     map[string]string{"work_mem": "8MB"},
+		InitDB:         map[string]string{"encoding": "UTF8"},
+		HBA:            []string{"local all all peer"},
+		AllowedSources: []string{"10.0.0.0/8"},
+		Users:          map[string][]string{"owner": {"CREATEDB"}},
+		Databases:      map[string]string{"shop": "owner"},
+		VolumeSize:     "10Gi",
+		Pool:           "nvme",
+		Resources:      model.Resources{CPURequest: 500, CPULimit: 2000, MemoryLimit: 1 << 30},
+		Durability: model.Durability{
+			Mode: model.Quorum, SyncNodes: 1, Strict: true, MaximumLag: 1024,
+			AcrossDataCenters: true, ReadFencing: true,
+		},
+		Placement: model.Placement{DataCenters: []string{"a"}, HostLabels: map[string]string{"ssd": "true"}},
+		Tags: map[string]model.Tags{"shop-2": {
+			NoFailover: true, Priority: 3, NoSync: true, NoLoadBalance: true,
+			CloneFrom: true, From: "shop-1", Delay: time.Hour,
+		}},
+		Archive: model.Archive{Dir: "/mnt/archive"},
+	}}
+}
+
+// zeroEachField zeroes each leaf value below v in turn, calls visit and restores the value. It fails the test for
+// values that are already empty. Map entries are not addressable, so they are modified in a copy that flush stores.
+func zeroEachField(t *testing.T, path string, v reflect.Value, flush func(), visit func(path string)) {
+	t.Helper()
+	switch kind := v.Kind(); {
+	case v.IsZero() || (kind == reflect.Map || kind == reflect.Slice) && v.Len() == 0:
+		t.Errorf("%s is not set; add it to fullCluster and to a section", path)
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			zeroEachField(t, path+"."+v.Type().Field(i).Name, v.Field(i), flush, visit)
+		}
+	case kind == reflect.Pointer:
+		zeroEachField(t, path, v.Elem(), flush, visit)
+	case kind == reflect.Slice:
+		zeroEachField(t, path+"[0]", v.Index(0), flush, visit)
+	case kind == reflect.Map:
+		for _, key := range v.MapKeys() {
+			entry := reflect.New(v.Type().Elem()).Elem()
+			entry.Set(v.MapIndex(key))
+			zeroEachField(t, fmt.Sprintf("%s[%v]", path, key), entry, func() { v.SetMapIndex(key, entry) }, visit)
+		}
+	default:
+		saved := reflect.ValueOf(v.Interface())
+		v.SetZero()
+		flush()
+		visit(path)
+		v.Set(saved)
+		flush()
+	}
+}
+
+// A new field of ClusterSpec fails this test until a section reads, encodes and compares it.
+func TestSectionsCoverEverySpecField(t *testing.T) {
+	full, modified := fullCluster(), fullCluster()
+	checkRoundTrip(t, full)
+	zeroEachField(t, "Spec", reflect.ValueOf(&modified.Spec).Elem(), func() {}, func(path string) {
+		if changes := Diff(modified, full, nil); len(changes) != 1 {
+			t.Errorf("changing %s: Diff = %v, want one change", path, changes)
+		}
+	})
+}

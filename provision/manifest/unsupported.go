@@ -1,0 +1,125 @@
+package manifest
+
+import (
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// unsupportedSection covers the remaining postgres-operator fields, which pgctl ignores or refuses.
+var unsupportedSection = section{
+	fields: []field{
+		{path: "spec.patroni.ttl", treatment: ignored, note: ownTimers},
+		{path: "spec.patroni.loop_wait", treatment: ignored, note: ownTimers},
+		{path: "spec.patroni.retry_timeout", treatment: ignored, note: ownTimers},
+		{
+			path: "spec.patroni.failsafe_mode", treatment: ignored,
+			note: "a primary whose standbys acknowledge commits always keeps serving without the Raft quorum",
+		},
+		{
+			path: "spec.patroni.slots", treatment: refused,
+			note: "permanent replication slots are not maintained yet, and their consumers would lose data",
+		},
+		{
+			path: "spec.clone", treatment: refused,
+			note: "the cluster would start empty instead of as a clone",
+		},
+		{
+			path: "spec.standby", treatment: refused,
+			note: "the cluster would start empty and writable instead of following its source",
+		},
+		{
+			path: "spec.tls", treatment: refused,
+			note: "clients would be presented with a different certificate",
+		},
+		{
+			path: "spec.preparedDatabases", treatment: refused, evenEmpty: true,
+			note: "its databases, schemas and roles would not be created; use spec.users and spec.databases",
+		},
+		{path: "spec.streams", treatment: refused, note: "no change events would be streamed"},
+		{
+			path: "spec.additionalVolumes", treatment: refused,
+			note: "the volumes would not be mounted, and their data would be misplaced or lost",
+		},
+		{path: "spec.usersWithSecretRotation", treatment: refused, note: noRotation},
+		{path: "spec.usersWithInPlaceSecretRotation", treatment: refused, note: noRotation},
+		{path: "spec.usersIgnoringSecretRotation", treatment: ignored, note: noRotation},
+		{path: "spec.enableLogicalBackup", treatment: refused, note: "no logical backups would be taken"},
+		{path: "spec.logicalBackupSchedule", treatment: ignored, note: "pgctl does not take logical backups yet"},
+		{path: "spec.logicalBackupRetention", treatment: ignored, note: "pgctl does not take logical backups yet"},
+		{path: "spec.env", treatment: used, read: (*reader).env},
+		{
+			path: "spec.envFrom", treatment: ignored,
+			note: "pgctl does not use Spilo; WAL archiving or backups configured this way will not run",
+		},
+		{
+			path: "spec.maintenanceWindows", treatment: ignored,
+			note: "pgctl has no automatic maintenance yet; restarts happen when a change is applied",
+		},
+
+		{path: "spec.enableConnectionPooler", treatment: refused, note: noPooler},
+		{path: "spec.enableReplicaConnectionPooler", treatment: refused, note: noPooler},
+		{path: "spec.connectionPooler", treatment: refused, note: noPooler, applies: (*reader).poolerEnabled},
+		{path: "spec.enableMasterLoadBalancer", treatment: refused, note: noBalancer},
+		{path: "spec.enableReplicaLoadBalancer", treatment: refused, note: noBalancer},
+		{path: "spec.enableMasterPoolerLoadBalancer", treatment: refused, note: noBalancer},
+		{path: "spec.enableReplicaPoolerLoadBalancer", treatment: refused, note: noBalancer},
+		{path: "spec.useLoadBalancer", treatment: refused, note: noBalancer},
+		{path: "spec.replicaLoadBalancer", treatment: refused, note: noBalancer},
+		{path: "spec.enableMasterNodePort", treatment: refused, note: noNodePort},
+		{path: "spec.enableReplicaNodePort", treatment: refused, note: noNodePort},
+		{path: "spec.enableMasterPoolerNodePort", treatment: refused, note: noNodePort},
+		{path: "spec.enableReplicaPoolerNodePort", treatment: refused, note: noNodePort},
+		{path: "spec.masterNodePort", treatment: ignored, note: noNodePort},
+		{path: "spec.replicaNodePort", treatment: ignored, note: noNodePort},
+		{path: "spec.masterPoolerNodePort", treatment: ignored, note: noNodePort},
+		{path: "spec.replicaPoolerNodePort", treatment: ignored, note: noNodePort},
+
+		{path: "spec.nodeAffinity", treatment: ignored, note: "use spec.pgctl.placement.hostLabels to select hosts"},
+		{path: "spec.tolerations", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.topologySpreadConstraints", treatment: ignored, note: "pgctl spreads over data centers and hosts"},
+		{path: "spec.schedulerName", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.podPriorityClassName", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.pod_priority_class_name", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.podAnnotations", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.livenessProbe", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.serviceAnnotations", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.masterServiceAnnotations", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.replicaServiceAnnotations", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.sidecars", treatment: ignored, note: noContainers},
+		{path: "spec.initContainers", treatment: ignored, note: noContainers},
+		{path: "spec.init_containers", treatment: ignored, note: noContainers},
+		{path: "spec.enableShmVolume", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.dockerImage", treatment: ignored, note: "the hosts' PostgreSQL packages are used"},
+		{path: "spec.spiloRunAsUser", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.spiloRunAsGroup", treatment: ignored, note: onlyKubernetes},
+		{path: "spec.spiloFSGroup", treatment: ignored, note: onlyKubernetes},
+	},
+}
+
+// env refuses the Spilo variables that configure archiving, backups or cloning. Other variables only cause a
+// warning.
+func (r *reader) env(p *element) {
+	for _, c := range r.list(p) {
+		at, name := c, ""
+		if c.node.Kind == yaml.MappingNode {
+			for _, v := range r.mapping(c) {
+				if v.name == "name" && v.node.Kind == yaml.ScalarNode {
+					at, name = v, v.node.Value
+				}
+			}
+		}
+		for _, prefix := range []string{"WAL", "AWS_", "USE_WALG", "BACKUP_", "CLONE_", "STANDBY_"} {
+			if strings.HasPrefix(name, prefix) {
+				r.problem(at, model.Errorf(model.CodeRefused, "%s is not supported yet", truncate(name)).
+					WithHint("pgctl would not set up archiving or backups from it; remove the variable to continue"))
+				break
+			}
+		}
+	}
+	r.warn(p, "has no effect: pgctl does not use Spilo")
+}
+
+func (r *reader) poolerEnabled() bool { return !r.noPooler }

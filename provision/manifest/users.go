@@ -1,0 +1,136 @@
+package manifest
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// usersSection covers roles and the databases they own.
+var usersSection = section{
+	fields: []field{
+		{path: "spec.users", treatment: used, read: (*reader).users},
+		{path: "spec.databases", treatment: used, read: (*reader).databases},
+	},
+	check:  (*reader).checkOwners,
+	encode: encodeUsers,
+	diff:   diffUsers,
+}
+
+// userFlags lists the supported role attributes. Each can be negated with the prefix NO.
+var userFlags = []string{"SUPERUSER", "INHERIT", "LOGIN", "CREATEROLE", "CREATEDB", "REPLICATION", "BYPASSRLS"}
+
+func (r *reader) users(p *element) {
+	for _, c := range r.mapping(p) {
+		if r.matches(c, c.name, roleNames) {
+			r.rejectReserved(c, reservedRole(c.name))
+		}
+		var flags []string
+		if !isNull(c.node) {
+			flags = r.flags(c)
+		}
+		put(&r.cluster.Spec.Users, c.name, flags)
+	}
+}
+
+// flags reads the attributes of one role and normalizes them: upper case, sorted, without duplicates.
+func (r *reader) flags(p *element) []string {
+	all := slices.Clone(userFlags)
+	for _, f := range userFlags {
+		all = append(all, "NO"+f)
+	}
+	var flags []string
+	for _, c := range r.list(p) {
+		s, ok := r.text(c)
+		flag := strings.ToUpper(s)
+		switch {
+		case !ok || slices.Contains(flags, flag):
+		case !slices.Contains(all, flag):
+			e := model.Errorf(model.CodeInvalid, "%q is not a role attribute", truncate(s)).
+				WithHint("valid attributes: %s, each optionally prefixed with NO", strings.Join(userFlags, ", "))
+			if suggestion := nearest(s, all); suggestion != "" {
+				e = e.WithHint("did you mean %s?", suggestion)
+			}
+			r.problem(c, e)
+		case slices.Contains(flags, "NO"+flag) || slices.Contains(flags, strings.TrimPrefix(flag, "NO")):
+			r.invalid(c, "%s conflicts with another attribute of this role", flag)
+		default:
+			flags = append(flags, flag)
+		}
+	}
+	slices.Sort(flags)
+	return flags
+}
+
+func (r *reader) databases(p *element) {
+	for _, c := range r.mapping(p) {
+		if r.matches(c, c.name, databaseNames) {
+			r.rejectReserved(c, reservedDatabase(c.name))
+		}
+		owner, ok := r.text(c)
+		if ok && owner == "" {
+			r.invalid(c, "needs an owner from spec.users")
+		} else if ok {
+			put(&r.cluster.Spec.Databases, c.name, owner)
+		}
+	}
+}
+
+func (r *reader) rejectReserved(p *element, reason string) {
+	if reason != "" {
+		r.problem(p, model.Errorf(model.CodeRefused, "%q is reserved", truncate(p.name)).WithHint("%s", reason))
+	}
+}
+
+// checkOwners verifies that every database owner is listed in spec.users.
+func (r *reader) checkOwners() {
+	users := slices.Sorted(maps.Keys(r.cluster.Spec.Users))
+	for _, name := range slices.Sorted(maps.Keys(r.cluster.Spec.Databases)) {
+		if len(r.file.problems) >= maxProblems {
+			return
+		}
+		owner := r.cluster.Spec.Databases[name]
+		if _, ok := r.cluster.Spec.Users[owner]; ok {
+			continue
+		}
+		e := model.Errorf(model.CodeInvalid, "owner %q is not listed in spec.users", owner)
+		if suggestion := nearest(owner, users); suggestion != "" {
+			e = e.WithHint("did you mean %s?", suggestion)
+		} else {
+			e = e.WithHint("add `%s: []` to spec.users", owner)
+		}
+		path := "spec.databases." + name
+		r.file.add(r.lineOf(path), path, e)
+	}
+}
+
+func encodeUsers(e *encoder, c *model.Cluster) {
+	e.setOptional("spec.users", c.Spec.Users)
+	e.setOptional("spec.databases", c.Spec.Databases)
+}
+
+func diffUsers(d *differ, old, new *model.Cluster) {
+	d.entries("spec.users", joinFlags(old.Spec.Users), joinFlags(new.Spec.Users),
+		sqlUnlessRemoved("the role is kept; drop it manually"))
+	d.entries("spec.databases", old.Spec.Databases, new.Spec.Databases,
+		sqlUnlessRemoved("the database is kept; drop it manually"))
+}
+
+func sqlUnlessRemoved(reason string) effectFunc {
+	return func(_, _, new string) (Effect, string) {
+		if new == "" {
+			return EffectNone, reason
+		}
+		return EffectSQL, ""
+	}
+}
+
+func joinFlags(users map[string][]string) map[string]string {
+	texts := make(map[string]string, len(users))
+	for name, flags := range users {
+		texts[name] = strings.Join(flags, ", ")
+	}
+	return texts
+}
