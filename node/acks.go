@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -45,4 +46,10 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 	}
 	eligible -= min(moving, max(0, staying-wanted))
 	return d.Acks(min(wanted, eligible+max(0, wanted-staying))) // assume that instances not yet placed will be eligible
+}
+
+// inAnyRule reports whether commits or an election may still depend on the incarnation.
+func inAnyRule(l model.Leadership, incarnation model.Incarnation) bool {
+	return incarnation == l.Primary || incarnation == l.Rule.Primary ||
+		ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(incarnation)
 }

@@ -31,13 +31,19 @@ func TestRequiredAcks(t *testing.T) {
 			c.Spec.Instances, c.Spec.Durability.Strict, p.hosts[1].Drained = 4, true, true
 			c.Spec.Tags = map[string]model.Tags{"shop-3": {Delay: time.Hour}}
 			for at, name := range []string{"shop-3", "shop-4"} {
-				p.instances = append(p.instances, model.Instance{Name: name, Cluster: "shop", Ordinal: 3 + at, Host: "of " + name, Incarnation: model.Incarnation(name), Desired: model.DesiredRunning})
+				p.instances = append(p.instances, model.Instance{
+					Name: name, Cluster: "shop", Ordinal: 3 + at, Host: "of " + name,
+					Incarnation: model.Incarnation(name), Desired: model.DesiredRunning,
+				})
 			}
 		}, 1},
 		{"across data centers, one moves", func(c *model.Cluster, _ []model.Instance, p *fakeState) {
 			c.Spec.Durability.AcrossDataCenters, p.hosts[2].Drained = true, true
 			p.hosts = append(p.hosts, model.Host{Name: "four", DataCenter: "c"})
-			p.instances = append(p.instances, model.Instance{Name: "shop-3", Cluster: "shop", Ordinal: 3, Host: "four", Incarnation: "dddddddd", Desired: model.DesiredRunning})
+			p.instances = append(p.instances, model.Instance{
+				Name: "shop-3", Cluster: "shop", Ordinal: 3, Host: "four", Incarnation: "dddddddd",
+				Desired: model.DesiredRunning,
+			})
 		}, 1},
 	} {
 		p := &newFixture(t).store.state

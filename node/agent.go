@@ -139,8 +139,10 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 	}
 	running, stop := context.WithCancel(ctx)
 	a := &agent{
-		node: n, self: i, manager: manager, log: log, wake: make(chan struct{}, 1), stop: stop, done: make(chan struct{}),
-		ctx: running, reconciling: make(chan struct{}, 1), healthyAt: n.Clock(), failsafe: failsafeState{approvedAt: n.assumedApprovalTime()},
+		node: n, self: i, manager: manager, log: log, wake: make(chan struct{}, 1), stop: stop,
+		done: make(chan struct{}),
+		ctx:  running, reconciling: make(chan struct{}, 1), healthyAt: n.Clock(),
+		failsafe: failsafeState{approvedAt: n.assumedApprovalTime()},
 	}
 	n.mu.Lock()
 	n.agents[i.Name] = a

@@ -84,7 +84,8 @@ func TestSlotsAndReconcileRunDuringConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := newFixture(t)
 		manager := &fakeManager{observation: Observed{Server: ha.Server{
-			Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true, Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
+			Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true,
+			Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
 		}}}
 		n := in.node
 		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return manager, nil }
@@ -163,10 +164,12 @@ func TestGrantIsSentOnce(t *testing.T) {
 // The instance ran initdb, but another instance ended up bootstrapping the cluster.
 func TestSystemIDMismatchLosesIncarnation(t *testing.T) {
 	seen := Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"}}
-	if reason := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}, seen, ""); reason == "" {
+	v := ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}
+	if reason := ha.IncarnationLost(v, seen, ""); reason == "" {
 		t.Error("data with a different system identifier was accepted")
 	}
-	if reason := ha.IncarnationLost(ha.InstanceView{Leadership: model.Leadership{SystemID: "1"}}, seen, ""); reason != "" {
+	v.Leadership.SystemID = "1"
+	if reason := ha.IncarnationLost(v, seen, ""); reason != "" {
 		t.Error(reason)
 	}
 }

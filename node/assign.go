@@ -50,7 +50,10 @@ func (c *controller) assign(
 	if message := fmt.Sprint(placeErr); placeErr != nil && len(plan.Add) == 0 && c.unplaced[cluster.Name] != message {
 		c.unplaced[cluster.Name] = message
 		return func(context.Context) error {
-			c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: "instance.unplaced", Message: message})
+			c.node.Note(model.Event{
+				Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: "instance.unplaced",
+				Message: message,
+			})
 			return nil
 		}
 	}
@@ -63,7 +66,8 @@ func (c *controller) assign(
 		return nil
 	case len(plan.Remove) > 0:
 		return c.markForRemoval(cluster.Name, instances, plan.Remove)
-	case (len(plan.Evict) > 0 || plan.Switchover) && !replacementsReady(state, cluster, instances, l, c.node.Observer.Reports()):
+	case (len(plan.Evict) > 0 || plan.Switchover) &&
+		!replacementsReady(state, cluster, instances, l, c.node.Observer.Reports()):
 		return nil
 	case len(plan.Evict) > 0:
 		c.warnOrphanedTags(cluster, plan.Evict)
@@ -125,7 +129,9 @@ func (c *controller) expire(cluster model.Cluster) proposal {
 
 // assignmentStatus reports whether the cluster has exactly the requested number of instances, none of them on
 // a drained host. It also returns the instances marked for removal.
-func assignmentStatus(state State, cluster model.Cluster, instances []model.Instance, hasLeadership bool) (settled bool, leaving []model.Instance) {
+func assignmentStatus(
+	state State, cluster model.Cluster, instances []model.Instance, hasLeadership bool,
+) (settled bool, leaving []model.Instance) {
 	drained := false
 	for _, i := range instances {
 		drained = drained || onDrainedHost(state, i)
@@ -149,7 +155,9 @@ func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instan
 
 // replacementsReady reports whether the instances on drained hosts can be removed. Every remaining standby
 // must be in the sync rule or, if it is meant to be asynchronous, be streaming.
-func replacementsReady(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]Heard) bool {
+func replacementsReady(
+	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]Heard,
+) bool {
 	center := "" // the primary's data center
 	for _, i := range instances {
 		if i.Incarnation == l.Primary {
@@ -157,7 +165,8 @@ func replacementsReady(state State, cluster model.Cluster, instances []model.Ins
 		}
 	}
 	for _, i := range instances {
-		if i.Desired == model.DesiredRemoved || onDrainedHost(state, i) || i.Incarnation == l.Primary || l.Rule.HasStandby(i.Incarnation) {
+		if i.Desired == model.DesiredRemoved || onDrainedHost(state, i) || i.Incarnation == l.Primary ||
+			l.Rule.HasStandby(i.Incarnation) {
 			continue
 		}
 		heard := reports[i.Name]
@@ -195,9 +204,10 @@ func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []mode
 // for the maximum detection timeout. Their hosts set the data directories aside.
 func (c *controller) removable(l model.Leadership, leaving []model.Instance) (removed []string) {
 	for _, i := range leaving {
-		inRule := i.Incarnation == l.Primary || i.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(i.Incarnation)
+		inRule := inAnyRule(l, i.Incarnation)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
-		stopped := report.Incarnation == i.Incarnation && age <= ha.Fresh && (report.State == ha.Down || report.State == ha.Absent)
+		stopped := report.Incarnation == i.Incarnation && age <= ha.Fresh &&
+			(report.State == ha.Down || report.State == ha.Absent)
 		if !inRule && (stopped || age > ha.DetectMost) {
 			removed = append(removed, i.Name)
 		}
@@ -257,12 +267,14 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 		var events []model.Event
 		for _, a := range plan.Add {
 			i := model.Instance{
-				Name: fmt.Sprintf("%s-%d", cluster.Name, a.Ordinal), Cluster: cluster.Name, Ordinal: a.Ordinal, Host: a.Host,
+				Name: fmt.Sprintf("%s-%d", cluster.Name, a.Ordinal), Cluster: cluster.Name,
+				Ordinal: a.Ordinal, Host: a.Host,
 				Incarnation: c.node.NewIncarnation(), Desired: model.DesiredRunning,
 			}
 			put = append(put, i)
 			events = append(events, model.Event{
-				Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Kind: "instance.placed",
+				Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host,
+				Kind:    "instance.placed",
 				Message: i.Name + " was placed on host " + i.Host,
 			})
 		}
@@ -292,7 +304,8 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 			next := ha.Found(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
 			return func(ctx context.Context) error {
 				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
-					Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host, Epoch: 1, Kind: "cluster.bootstrap",
+					Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host,
+					Epoch: 1, Kind: "cluster.bootstrap",
 					Message: i.Name + " was chosen to initialize the cluster",
 				}})
 			}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -40,7 +41,15 @@ type retentionTimer struct {
 
 func newController(n *Node) *controller {
 	return &controller{
-		node: n, trackers: map[string]*ha.Memory{}, queue: newWorkQueue(), busy: map[string]bool{}, retention: map[string]retentionTimer{}, unplaced: map[string]string{}, switchoverAt: map[string]time.Duration{}, checkpointAt: map[string]time.Duration{}, electedAt: n.Observer.now(),
+		node:         n,
+		trackers:     map[string]*ha.Memory{},
+		queue:        newWorkQueue(),
+		busy:         map[string]bool{},
+		retention:    map[string]retentionTimer{},
+		unplaced:     map[string]string{},
+		switchoverAt: map[string]time.Duration{},
+		checkpointAt: map[string]time.Duration{},
+		electedAt:    n.Observer.now(),
 	}
 }
 
@@ -124,7 +133,8 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	}
 	if err := ha.Check(view, decision); err != nil {
 		data, _ := json.Marshal(view) // for pgctl debug replay; views contain no secrets
-		c.node.Log.Error("failover decision failed the safety check and was discarded", "error", err, "view", string(data))
+		c.node.Log.Error("failover decision failed the safety check and was discarded",
+			"error", err, "view", string(data))
 		return
 	}
 	for _, incarnation := range decision.Ask {
@@ -181,7 +191,8 @@ func (c *controller) reportRejection(cluster string, d *ha.Decision) {
 	if reason := c.node.rejections[cluster]; reason != nil {
 		delete(c.node.rejections, cluster)
 		d.Events = append(d.Events, model.Event{
-			Severity: model.SeverityWarning, Cluster: cluster, Kind: "schedule.refused", Message: "scheduled operation was rejected: " + reason.Error(),
+			Severity: model.SeverityWarning, Cluster: cluster, Kind: "schedule.refused",
+			Message: "scheduled operation was rejected: " + reason.Error(),
 		})
 	}
 }
@@ -228,8 +239,10 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 			i.PendingRestart, i.Restart = "", 0 // a new clone starts with the current settings
 			put = append(put, i)
 			events = append(events, model.Event{
-				Severity: model.SeverityWarning, Cluster: cluster, Instance: i.Name, Host: i.Host, Kind: "instance.replaced",
-				Message: i.Name + " is being reinitialized; the old data directory (incarnation " + string(old) + ") is kept",
+				Severity: model.SeverityWarning, Cluster: cluster, Instance: i.Name, Host: i.Host,
+				Kind: "instance.replaced",
+				Message: fmt.Sprintf("%s is being reinitialized; the old data directory (incarnation %s) is kept",
+					i.Name, old),
 			})
 		}
 	}
@@ -246,7 +259,8 @@ func (c *controller) view(
 	d := cluster.Spec.Durability
 	v := ha.View{
 		Declared: ha.Declared{
-			Acks: requiredAcks(state, cluster, instances, l), Strict: d.Strict, Across: d.AcrossDataCenters, Mode: d.Mode, ReadFencing: d.ReadFencing,
+			Acks: requiredAcks(state, cluster, instances, l), Strict: d.Strict,
+			Across: d.AcrossDataCenters, Mode: d.Mode, ReadFencing: d.ReadFencing,
 			Instances: cluster.Spec.Instances, MaximumLag: d.MaximumLag,
 		},
 		Leadership: l,
@@ -258,8 +272,10 @@ func (c *controller) view(
 		host, _ := state.Host(i.Host)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		v.Members = append(v.Members, ha.Member{
-			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Incarnation: i.Incarnation, Leaving: i.Desired == model.DesiredRemoved || i.Reinit,
-			Report: report, Age: age, Detect: host.DetectionTimeout, Tags: cluster.Spec.Tags[i.Name], Misplaced: !cluster.Spec.Placement.Allows(host.DataCenter),
+			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Incarnation: i.Incarnation,
+			Leaving: i.Desired == model.DesiredRemoved || i.Reinit,
+			Report:  report, Age: age, Detect: host.DetectionTimeout, Tags: cluster.Spec.Tags[i.Name],
+			Misplaced: !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
 	m.Complete(&v, c.node.Observer.now(), c.node.Observer.resetAt())

@@ -54,10 +54,14 @@ func (g *fakeStore) SetLeadership(_ context.Context, old, next model.Leadership,
 	return nil
 }
 
-func (g *fakeStore) SetInstances(_ context.Context, _ string, put []model.Instance, removed []string, _ []model.Event) error {
+func (g *fakeStore) SetInstances(
+	_ context.Context, _ string, put []model.Instance, removed []string, _ []model.Event,
+) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.state.instances = slices.DeleteFunc(g.state.instances, func(i model.Instance) bool { return slices.Contains(removed, i.Name) })
+	g.state.instances = slices.DeleteFunc(g.state.instances, func(i model.Instance) bool {
+		return slices.Contains(removed, i.Name)
+	})
 	for _, i := range put {
 		at := slices.IndexFunc(g.state.instances, func(old model.Instance) bool { return old.Name == i.Name })
 		if at < 0 {
@@ -121,21 +125,27 @@ func newFixture(t *testing.T) *fixture {
 	g := &fakeStore{state: fakeState{cluster: model.Cluster{Name: "shop", Spec: model.ClusterSpec{Instances: 3}}}}
 	g.state.cluster.Spec.Durability.Mode = model.Quorum
 	g.state.leadership = model.Leadership{
-		Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: "aaaaaaaa", Serving: true, Revision: 1,
-		Rule:    model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"}, Acks: 1, Version: 1},
+		Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady,
+		Primary: "aaaaaaaa", Serving: true, Revision: 1,
+		Rule: model.SyncRule{
+			Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb", "cccccccc"}, Acks: 1,
+			Version: 1,
+		},
 		History: []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: "aaaaaaaa", State: model.TimelineSteady}},
 	}
 	for at, host := range []string{"one", "two", "three"} {
 		g.state.hosts = append(g.state.hosts, model.Host{Name: host})
 		g.state.instances = append(g.state.instances, model.Instance{
-			Name: "shop-" + string(rune('0'+at)), Cluster: "shop", Ordinal: at, Host: host, Desired: model.DesiredRunning,
+			Name: "shop-" + string(rune('0'+at)), Cluster: "shop", Ordinal: at, Host: host,
+			Desired:     model.DesiredRunning,
 			Incarnation: model.Incarnation(strings.Repeat(string(rune('a'+at)), 8)),
 		})
 	}
 	n := New(Config{
 		Host: "two", Store: g, Quorum: g, Proposer: g, Peers: g, Log: slog.New(slog.DiscardHandler),
-		Clock: func() time.Duration { return boot }, Wall: time.Now, NewIncarnation: func() model.Incarnation { return "dddddddd" },
-		Note: func(model.Event) {},
+		Clock: func() time.Duration { return boot }, Wall: time.Now,
+		NewIncarnation: func() model.Incarnation { return "dddddddd" },
+		Note:           func(model.Event) {},
 	})
 	n.Observer.tick(boot)
 	return &fixture{t: t, store: g, node: n, c: newController(n)}
@@ -171,7 +181,10 @@ func (i *fixture) round() model.Leadership {
 }
 
 func (i *fixture) reportAllHealthy() {
-	senders := []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true}}
+	senders := []ha.Sender{
+		{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
+		{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
+	}
 	i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders})
 	i.heartbeat(1, ha.Report{})
 	i.heartbeat(2, ha.Report{})
@@ -188,7 +201,8 @@ func TestFailoverFromSilentPrimary(t *testing.T) {
 		i.heartbeat(2, ha.Report{})
 	}
 	l := i.store.state.leadership
-	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 || !slices.Contains(i.store.calls, "probe shop-1") || !slices.Contains(i.store.calls, "probe shop-2") {
+	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 ||
+		!slices.Contains(i.store.calls, "probe shop-1") || !slices.Contains(i.store.calls, "probe shop-2") {
 		t.Fatalf("calls: %v; leadership: %+v", i.store.calls, l)
 	}
 	promise := &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: 0x500}}
@@ -239,7 +253,10 @@ func TestInstanceOnDeadHostIsRemoved(t *testing.T) {
 	i.store.state.instances[2].Desired = model.DesiredRemoved
 	i.store.state.cluster.Spec.Instances = 2
 	for range int(ha.DetectMost/ha.Tick) + 2 {
-		i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}}})
+		i.heartbeat(0, ha.Report{
+			Primary: true, Open: true,
+			Senders: []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}},
+		})
 		i.heartbeat(1, ha.Report{})
 		i.round()
 	}
@@ -262,7 +279,9 @@ func TestPlacementWaitsForPausedHost(t *testing.T) {
 		i.sequence++
 		i.node.Heard("one", i.sequence, nil)
 		i.node.Heard("two", i.sequence, nil)
-		if i.round(); tick > int(ha.DetectLeast/ha.Tick) && tick < int(ha.DetectMost/ha.Tick)-1 && len(i.store.state.instances) > 0 {
+		i.round()
+		if tick > int(ha.DetectLeast/ha.Tick) && tick < int(ha.DetectMost/ha.Tick)-1 &&
+			len(i.store.state.instances) > 0 {
 			t.Fatalf("tick %d: placement did not wait for the paused host: %+v", tick, i.store.state.instances)
 		}
 		if tick < int(ha.DetectLeast/ha.Tick) {
@@ -278,8 +297,10 @@ func TestPlacementWaitsForPausedHost(t *testing.T) {
 func TestRetentionIgnoresWallClock(t *testing.T) {
 	i := newFixture(t)
 	now := boot
-	i.node.Clock, i.node.Wall = func() time.Duration { return now }, func() time.Time { return time.Now().AddDate(20, 0, 0) }
-	i.store.state.cluster.Revision, i.store.state.cluster.Deleted = 1, &model.Deletion{At: time.Now(), Keep: 12 * time.Hour}
+	i.node.Clock = func() time.Duration { return now }
+	i.node.Wall = func() time.Time { return time.Now().AddDate(20, 0, 0) }
+	i.store.state.cluster.Revision = 1
+	i.store.state.cluster.Deleted = &model.Deletion{At: time.Now(), Keep: 12 * time.Hour}
 	for at := range i.store.state.instances {
 		i.store.state.instances[at].Desired = model.DesiredStopped
 	}

@@ -36,7 +36,9 @@ func (c *controller) adaptDetectionTimeouts(ctx context.Context, state State) {
 
 // timeoutAfterGap returns the detection timeout for a host whose heartbeats resumed after silence, and an
 // event for each failover that turned out to be unnecessary.
-func (c *controller) timeoutAfterGap(state State, host model.Host, silence time.Duration) (time.Duration, []model.Event) {
+func (c *controller) timeoutAfterGap(
+	state State, host model.Host, silence time.Duration,
+) (time.Duration, []model.Event) {
 	next, events := max(host.DetectionTimeout, ha.DetectLeast), []model.Event(nil)
 	for i := range state.InstancesOf(host.Name) {
 		l, hasLeadership := state.Leadership(i.Cluster)
@@ -50,7 +52,8 @@ func (c *controller) timeoutAfterGap(state State, host model.Host, silence time.
 		adapted, unnecessary := ha.Learn(&v, m, silence)
 		if next = adapted; unnecessary {
 			events = append(events, model.Event{
-				Severity: model.SeverityWarning, Cluster: i.Cluster, Instance: i.Name, Host: host.Name, Epoch: l.Epoch, Kind: "failover.false",
+				Severity: model.SeverityWarning, Cluster: i.Cluster, Instance: i.Name, Host: host.Name,
+				Epoch: l.Epoch, Kind: "failover.false",
 				Message: fmt.Sprintf("%s was still serving during a heartbeat gap of %s; "+
 					"the failure detection timeout is now %s for host %s",
 					i.Name, silence.Round(ha.Tick), next.Round(ha.Tick), host.Name),

@@ -45,7 +45,8 @@ func (a *agent) runFailsafe(ctx context.Context) {
 	for sleep(ctx, a.node.untilNext(ha.Heartbeat), nil) {
 		state := a.node.Store.State()
 		l, _ := state.Leadership(a.self.Cluster)
-		isPrimary := l.UsesLease() && l.Primary == a.self.Incarnation && (l.Phase == model.Steady || l.Phase == model.Unknown)
+		isPrimary := l.UsesLease() && l.Primary == a.self.Incarnation &&
+			(l.Phase == model.Steady || l.Phase == model.Unknown)
 		if !isPrimary {
 			continue
 		}

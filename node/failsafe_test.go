@@ -64,11 +64,15 @@ func newLeaseCluster(t *testing.T, hosts ...string) *leaseCluster {
 	c := &leaseCluster{agents: map[string]*agent{}, managers: map[string]*failsafeManager{}}
 	c.clock.Store(int64(boot))
 	p := fakeState{cluster: model.Cluster{Name: "shop"}}
-	p.leadership = model.Leadership{Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Primary: "aaaaaaaa"}
+	p.leadership = model.Leadership{
+		Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Primary: "aaaaaaaa",
+	}
 	for at, host := range hosts {
 		incarnation := model.Incarnation(slices.Repeat([]byte{byte('a' + at)}, 8))
 		p.hosts = append(p.hosts, model.Host{Name: host, API: host})
-		p.instances = append(p.instances, model.Instance{Name: "shop-" + host, Cluster: "shop", Host: host, Incarnation: incarnation})
+		p.instances = append(p.instances, model.Instance{
+			Name: "shop-" + host, Cluster: "shop", Host: host, Incarnation: incarnation,
+		})
 	}
 	c.store = &fakeStore{state: p}
 	for _, i := range p.instances {
@@ -81,7 +85,10 @@ func newLeaseCluster(t *testing.T, hosts ...string) *leaseCluster {
 				c.deadlines = append(c.deadlines, until)
 			},
 		})
-		a := &agent{node: n, self: i, manager: manager, log: n.Log, wake: make(chan struct{}, 1), failsafe: failsafeState{approvedAt: n.assumedApprovalTime()}}
+		a := &agent{
+			node: n, self: i, manager: manager, log: n.Log, wake: make(chan struct{}, 1),
+			failsafe: failsafeState{approvedAt: n.assumedApprovalTime()},
+		}
 		a.report.Incarnation = i.Incarnation // as after the first observation
 		n.agents[i.Name] = a
 		c.agents[i.Host], c.managers[i.Host] = a, manager
@@ -205,7 +212,10 @@ func TestStartingStepRejectsOlderEpochs(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two")
 	a := c.agents["two"]
 	a.ctx = t.Context()
-	a.startOperation(t.Context(), Task{Step: ha.Step{Do: ha.PromiseTo, Epoch: 4}, View: ha.InstanceView{Leadership: model.Leadership{Epoch: 4}}})
+	a.startOperation(t.Context(), Task{
+		Step: ha.Step{Do: ha.PromiseTo, Epoch: 4},
+		View: ha.InstanceView{Leadership: model.Leadership{Epoch: 4}},
+	})
 	c.round(t, true)
 	<-a.op.done
 	if c.remaining() != 0 {
@@ -229,7 +239,8 @@ func TestRenewalExtendsGuardDeadline(t *testing.T) {
 	if n.extendLease("shop", 1, until); n.leaseExpiry("shop", 1) != until {
 		t.Error("a recreated cluster did not get a lease")
 	}
-	if !n.heldLease("shop", model.Leadership{NextMode: model.Lease}) || n.heldLease("shop", model.Leadership{Mode: model.Quorum}) ||
+	if !n.heldLease("shop", model.Leadership{NextMode: model.Lease}) ||
+		n.heldLease("shop", model.Leadership{Mode: model.Quorum}) ||
 		n.heldLease("shop", model.Leadership{NextMode: model.Lease}) {
 		t.Error("a lease survived a period in quorum mode")
 	}

@@ -71,7 +71,8 @@ func (a *agent) recordFailure(action ha.Action, err error) {
 	if action == ha.Start || action == ha.Initialize {
 		severity = model.SeverityError
 	}
-	a.recordEvent(severity, "step.failed", "%s failed to %s and will keep retrying: %v", a.self.Name, actionPhrases[action], err)
+	a.recordEvent(severity, "step.failed", "%s failed to %s and will keep retrying: %v",
+		a.self.Name, actionPhrases[action], err)
 }
 
 // recordSuccess ends the failure streak of action, with an event if the streak was reported.
@@ -80,7 +81,8 @@ func (a *agent) recordSuccess(action ha.Action) {
 		return
 	}
 	if len(a.failures.reported) > 0 {
-		a.recordEvent(model.SeverityInfo, "step.succeeded", "%s was able to %s after %d failed attempts", a.self.Name, actionPhrases[action], a.failures.count)
+		a.recordEvent(model.SeverityInfo, "step.succeeded", "%s was able to %s after %d failed attempts",
+			a.self.Name, actionPhrases[action], a.failures.count)
 	}
 	a.failures = failureStreak{}
 }
@@ -89,7 +91,8 @@ func (a *agent) recordSuccess(action ha.Action) {
 // usable.
 func (a *agent) reportLoss(reason string) {
 	if reason != "" && !a.lossReported {
-		a.recordEvent(model.SeverityError, "data.refused", "%s cannot use the data directory of incarnation %s: %s", a.self.Name, a.self.Incarnation, reason)
+		a.recordEvent(model.SeverityError, "data.refused", "%s cannot use the data directory of incarnation %s: %s",
+			a.self.Name, a.self.Incarnation, reason)
 	}
 	a.lossReported = reason != ""
 }
@@ -97,7 +100,9 @@ func (a *agent) reportLoss(reason string) {
 // recordEvent records an event about the instance in the background, because the store may block.
 func (a *agent) recordEvent(severity model.Severity, kind, format string, args ...any) {
 	e := model.Event{
-		Severity: severity, Cluster: a.self.Cluster, Instance: a.self.Name, Host: a.self.Host, Kind: kind, Message: fmt.Sprintf(format, args...),
+		Severity: severity, Cluster: a.self.Cluster, Instance: a.self.Name, Host: a.self.Host,
+		Kind:    kind,
+		Message: fmt.Sprintf(format, args...),
 	}
 	a.background.Go(func() { a.node.Note(e) })
 }

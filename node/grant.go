@@ -71,7 +71,8 @@ func (o *Observer) addRenewal(renewals map[string]grant, i model.Instance, epoch
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	h := o.tracker.Hosts()[i.Host]
-	if h == nil || o.tracker.Punctual()-h.Each[i.Name] > ha.Fresh || h.Reports[i.Name].Incarnation != i.Incarnation || h.Reports[i.Name].Epoch != epoch {
+	if h == nil || o.tracker.Punctual()-h.Each[i.Name] > ha.Fresh ||
+		h.Reports[i.Name].Incarnation != i.Incarnation || h.Reports[i.Name].Epoch != epoch {
 		return
 	}
 	g := renewals[i.Host]
@@ -89,7 +90,8 @@ func (o *Observer) recordGrants(renewals map[string]grant, state State) {
 	defer o.mu.Unlock()
 	for host, g := range renewals {
 		for cluster, epoch := range g.leases {
-			if l, _ := state.Leadership(cluster); (l.Epoch != epoch || l.Phase != model.Steady) && !planted.GrantedWhileRecruiting.On() {
+			l, _ := state.Leadership(cluster)
+			if (l.Epoch != epoch || l.Phase != model.Steady) && !planted.GrantedWhileRecruiting.On() {
 				delete(g.leases, cluster)
 				continue
 			}

@@ -44,7 +44,9 @@ func TestBusyPrimarySendsKeepalives(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				in := newFixture(t)
 				n, began, beats := in.node, time.Now(), &countingSender{}
-				manager := &busyManager{fakeManager{observation: Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running, Primary: busy, Open: true}}}}
+				manager := &busyManager{fakeManager{observation: Observed{Server: ha.Server{
+					Directory: ha.ReadyDirectory, State: ha.Running, Primary: busy, Open: true,
+				}}}}
 				n.Clock = func() time.Duration { return boot + time.Since(began) }
 				n.sender = beats
 				agent := &agent{node: n, self: in.store.state.instances[0], manager: manager}
@@ -59,7 +61,8 @@ func TestBusyPrimarySendsKeepalives(t *testing.T) {
 					agent.publish(ha.InstanceView{Self: agent.self, Leadership: in.store.state.leadership}, seen)
 				}
 				running.Wait()
-				if full := beats.all - beats.keepalives; full < 10 || full > 22 || busy && beats.keepalives < 17 || !busy && beats.keepalives > 0 {
+				full := beats.all - beats.keepalives
+				if full < 10 || full > 22 || busy && beats.keepalives < 17 || !busy && beats.keepalives > 0 {
 					t.Errorf("%d heartbeats in 3 s, including %d keepalives", beats.all, beats.keepalives)
 				}
 			})

@@ -57,10 +57,15 @@ func (p fakeState) Index() uint64 { return p.leadership.Revision }
 // leaseState returns a cluster in lease mode whose primary is shop-0 on host "one".
 func leaseState() fakeState {
 	return fakeState{
-		cluster:    model.Cluster{Name: "shop"},
-		leadership: model.Leadership{Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Primary: "aaaaaaaa"},
-		instances:  []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "one", Incarnation: "aaaaaaaa", Desired: model.DesiredRunning}},
-		hosts:      []model.Host{{Name: "one"}},
+		cluster: model.Cluster{Name: "shop"},
+		leadership: model.Leadership{
+			Cluster: "shop", Mode: model.Lease, Epoch: 3, Phase: model.Steady, Primary: "aaaaaaaa",
+		},
+		instances: []model.Instance{{
+			Name: "shop-0", Cluster: "shop", Host: "one", Incarnation: "aaaaaaaa",
+			Desired: model.DesiredRunning,
+		}},
+		hosts: []model.Host{{Name: "one"}},
 	}
 }
 
@@ -139,8 +144,15 @@ func TestLeaseStartsAtSendTime(t *testing.T) {
 	var clock atomic.Int64
 	clock.Store(int64(boot))
 	file := filepath.Join(t.TempDir(), "leases.json")
-	n := New(Config{Host: "one", Boot: "boot", LeaseFile: file, Clock: func() time.Duration { return time.Duration(clock.Load()) }, Log: slog.New(slog.DiscardHandler)})
-	n.sent = []sentHeartbeat{{number: 7, at: model.Instant{Boot: "boot", Up: boot}}, {number: 8, at: model.Instant{Boot: "boot", Up: boot + time.Second}}}
+	n := New(Config{
+		Host: "one", Boot: "boot", LeaseFile: file,
+		Clock: func() time.Duration { return time.Duration(clock.Load()) },
+		Log:   slog.New(slog.DiscardHandler),
+	})
+	n.sent = []sentHeartbeat{
+		{number: 7, at: model.Instant{Boot: "boot", Up: boot}},
+		{number: 8, at: model.Instant{Boot: "boot", Up: boot + time.Second}},
+	}
 	reply := func(a heartbeatReply) {
 		data, err := json.Marshal(a)
 		if err != nil {
@@ -169,7 +181,7 @@ func TestLeaseStartsAtSendTime(t *testing.T) {
 		t.Errorf("an older epoch has %s left", got)
 	}
 	reply(heartbeatReply{Granted: 8, Leases: map[string]model.Epoch{"shop": 3}})
-	reply(heartbeatReply{Granted: 7, Leases: map[string]model.Epoch{"shop": 3}}) // a late reply must not shorten the lease
+	reply(heartbeatReply{Granted: 7, Leases: map[string]model.Epoch{"shop": 3}}) // late; must not shorten the lease
 	if got := left(boot+2*time.Second, 3); got != ha.LeaseTime-time.Second {
 		t.Errorf("renewed a second later, %s are left", got)
 	}
@@ -191,7 +203,10 @@ func (lostQuorum) Verify(context.Context) error {
 func TestDeposedRaftLeaderGrantsNothing(t *testing.T) {
 	for _, deposed := range []bool{false, true} {
 		g := &fakeStore{state: leaseState()}
-		n := New(Config{Host: "one", Store: g, Quorum: g, Log: slog.New(slog.DiscardHandler), Clock: func() time.Duration { return boot }})
+		n := New(Config{
+			Host: "one", Store: g, Quorum: g, Log: slog.New(slog.DiscardHandler),
+			Clock: func() time.Duration { return boot },
+		})
 		if deposed {
 			n.Quorum = lostQuorum{g}
 		}

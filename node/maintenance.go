@@ -14,11 +14,11 @@ import (
 // MaintenanceRequest is an operator request other than an immediate switchover or failover.
 type Order struct {
 	Cluster  string    `json:"cluster"`
-	Do       string    `json:"action"`             // pause, resume, reload, restart, reinit, switchover (with At), cancel
+	Do       string    `json:"action"`             // pause, resume, reload, restart, reinit, cancel, or switchover
 	Instance string    `json:"instance,omitempty"` // instance to restart, reinitialize or switch over to
 	Rolling  bool      `json:"rolling,omitempty"`  // restart: switch over instead of restarting the primary in place
 	Pending  bool      `json:"pending,omitempty"`  // restart: only instances with pending_restart settings
-	At       time.Time `json:"at,omitzero"`        // restart, switchover: scheduled time; zero means now
+	At       time.Time `json:"at,omitzero"`        // restart, switchover: scheduled time; optional for restart
 }
 
 // RequestMaintenance executes or records a request. It does not wait for restarts, reinitializations or
@@ -30,10 +30,12 @@ func (n *Node) Order(ctx context.Context, m Order) error {
 	state := n.Store.State()
 	instances := slices.Collect(state.Instances(m.Cluster))
 	switch {
-	case m.Instance != "" && !slices.ContainsFunc(instances, func(i model.Instance) bool { return i.Name == m.Instance }):
+	case m.Instance != "" &&
+		!slices.ContainsFunc(instances, func(i model.Instance) bool { return i.Name == m.Instance }):
 		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", m.Cluster, m.Instance).At("instance")
 	case !m.At.IsZero() && !m.At.After(n.Wall()):
-		return model.Errorf(model.CodeInvalid, "%s is in the past", m.At.UTC().Format(time.RFC3339)).At("at").WithHint("omit the time to run the operation immediately")
+		return model.Errorf(model.CodeInvalid, "%s is in the past", m.At.UTC().Format(time.RFC3339)).At("at").
+			WithHint("omit the time to run the operation immediately")
 	}
 	req := ha.Request{}
 	switch paused := m.Do == "pause"; {
@@ -47,7 +49,10 @@ func (n *Node) Order(ctx context.Context, m Order) error {
 			}
 		}
 	case !m.At.IsZero() && (m.Do == "switchover" || m.Do == "restart"):
-		req.Schedule = &model.ScheduledTask{Task: model.Task(m.Do), Rolling: m.Rolling, Pending: m.Pending, At: m.At.UTC().Truncate(time.Second)}
+		req.Schedule = &model.ScheduledTask{
+			Task: model.Task(m.Do), Rolling: m.Rolling, Pending: m.Pending,
+			At: m.At.UTC().Truncate(time.Second),
+		}
 		for _, i := range instances {
 			if i.Name == m.Instance {
 				req.Schedule.To = i.Incarnation
@@ -90,7 +95,9 @@ func (n *Node) requestRestart(ctx context.Context, m Order) error {
 }
 
 // cancelRestarts withdraws requested restarts that have not begun and reports whether there were any.
-func (n *Node) cancelRestarts(ctx context.Context, cluster string, instances []model.Instance) (canceled bool, err error) {
+func (n *Node) cancelRestarts(
+	ctx context.Context, cluster string, instances []model.Instance,
+) (canceled bool, err error) {
 	var put []model.Instance
 	for _, i := range instances {
 		if i.PendingRestart != "" {
@@ -102,7 +109,8 @@ func (n *Node) cancelRestarts(ctx context.Context, cluster string, instances []m
 		return false, nil
 	}
 	return true, n.Proposer.SetInstances(ctx, cluster, put, nil, []model.Event{{
-		Severity: model.SeverityInfo, Cluster: cluster, Kind: "restart.cancelled", Message: fmt.Sprintf("restart of %d instances was canceled", len(put)),
+		Severity: model.SeverityInfo, Cluster: cluster, Kind: "restart.cancelled",
+		Message: fmt.Sprintf("restart of %d instances was canceled", len(put)),
 	}})
 }
 
@@ -115,14 +123,16 @@ func (n *Node) requestReinit(ctx context.Context, m Order) error {
 		case i.Name != m.Instance:
 			continue
 		case l.Primary == i.Incarnation || l.Phase != model.Steady:
-			return model.Errorf(model.CodeConflict, "cannot reinitialize %s: it is the primary, or the cluster has no primary to clone from", i.Name).
+			return model.Errorf(model.CodeConflict,
+				"cannot reinitialize %s: it is the primary, or the cluster has no primary to clone from", i.Name).
 				WithHint("run pgctl switchover %s first", m.Cluster)
 		case i.Reinit:
 			return model.Errorf(model.CodeConflict, "reinitialization of %s is already pending", i.Name)
 		}
 		i.Reinit = true
 		return n.Proposer.SetInstances(ctx, m.Cluster, []model.Instance{i}, nil, []model.Event{{
-			Severity: model.SeverityWarning, Cluster: m.Cluster, Instance: i.Name, Host: i.Host, Kind: "reinit.requested",
+			Severity: model.SeverityWarning, Cluster: m.Cluster, Instance: i.Name, Host: i.Host,
+			Kind:    "reinit.requested",
 			Message: "reinitialization of " + i.Name + " requested",
 		}})
 	}
@@ -149,7 +159,8 @@ func (n *Node) reload(ctx context.Context, state State, instances []model.Instan
 // isHealthyPrimary reports whether the primary can serve as a clone source. No standby's data is discarded
 // unless it can.
 func isHealthyPrimary(primary ha.Report, age time.Duration) bool {
-	return age <= ha.Fresh && primary.Primary && primary.State == ha.Running && primary.Failed == "" && primary.IncarnationLost == ""
+	return age <= ha.Fresh && primary.Primary && primary.State == ha.Running && primary.Failed == "" &&
+		primary.IncarnationLost == ""
 }
 
 // readyForReinit returns the incarnations that are marked for reinitialization and have left all sync rules.
@@ -159,8 +170,7 @@ func readyForReinit(l model.Leadership, v ha.View, instances []model.Instance) (
 		return nil
 	}
 	for _, i := range instances {
-		inRule := i.Incarnation == l.Primary || i.Incarnation == l.Rule.Primary || ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(i.Incarnation)
-		if i.Reinit && !inRule {
+		if i.Reinit && !inAnyRule(l, i.Incarnation) {
 			incarnations = append(incarnations, i.Incarnation)
 		}
 	}
@@ -169,7 +179,9 @@ func readyForReinit(l model.Leadership, v ha.View, instances []model.Instance) (
 
 // runScheduled starts the cluster's scheduled task if it is due, and reports whether it was. The task is
 // removed from the schedule first, because running it twice is worse than not running it.
-func (c *controller) runScheduled(ctx context.Context, name string, l model.Leadership, instances []model.Instance) bool {
+func (c *controller) runScheduled(
+	ctx context.Context, name string, l model.Leadership, instances []model.Instance,
+) bool {
 	s := l.Scheduled
 	if s == nil || c.node.Wall().Before(s.At) {
 		return false
@@ -178,7 +190,8 @@ func (c *controller) runScheduled(ctx context.Context, name string, l model.Lead
 	next.Scheduled = nil
 	c.propose(ctx, name, func(timeoutCtx context.Context) error {
 		err := c.node.Proposer.SetLeadership(timeoutCtx, l, next, []model.Event{{
-			Severity: model.SeverityInfo, Cluster: name, Epoch: l.Epoch, Kind: "schedule.due", Message: fmt.Sprintf("starting scheduled %s", s.Task),
+			Severity: model.SeverityInfo, Cluster: name, Epoch: l.Epoch, Kind: "schedule.due",
+			Message: fmt.Sprintf("starting scheduled %s", s.Task),
 		}})
 		if err != nil {
 			return err
@@ -186,16 +199,23 @@ func (c *controller) runScheduled(ctx context.Context, name string, l model.Lead
 		if s.Task == model.TaskRestart {
 			err := c.node.requestRestart(timeoutCtx, Order{Cluster: name, Rolling: s.Rolling, Pending: s.Pending})
 			if err != nil {
-				c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused", Message: "scheduled restart was skipped: " + err.Error()})
+				c.node.Note(model.Event{
+					Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused",
+					Message: "scheduled restart was skipped: " + err.Error(),
+				})
 			}
 			return err
 		}
 		begin := func(reason error) {
-			if reason == nil && !c.node.enqueue(name, &pendingRequest{request: ha.Request{To: s.To}, result: make(chan error, 1), scheduled: true}) {
+			r := &pendingRequest{request: ha.Request{To: s.To}, result: make(chan error, 1), scheduled: true}
+			if reason == nil && !c.node.enqueue(name, r) {
 				reason = model.Errorf(model.CodeConflict, "another request is in progress")
 			}
 			if reason != nil {
-				c.node.Note(model.Event{Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused", Message: "scheduled switchover was skipped: " + reason.Error()})
+				c.node.Note(model.Event{
+					Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused",
+					Message: "scheduled switchover was skipped: " + reason.Error(),
+				})
 			}
 		}
 		if c.isFree(checkpointKey(name)) {

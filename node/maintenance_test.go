@@ -11,11 +11,13 @@ import (
 func TestStandbyDataIsKeptWhilePrimaryIsDown(t *testing.T) {
 	i := newFixture(t)
 	l := &i.store.state.leadership
-	l.Mode, l.NextMode, l.Paused, l.Rule = model.Lease, model.Lease, true, model.SyncRule{Primary: "aaaaaaaa", Version: 1}
+	l.Mode, l.NextMode, l.Paused = model.Lease, model.Lease, true
+	l.Rule = model.SyncRule{Primary: "aaaaaaaa", Version: 1}
 	i.store.state.cluster.Spec.Durability.Mode, i.store.state.cluster.Spec.Instances = model.Lease, 2
 	i.store.state.instances[1].Reinit = true
 	discarded := func() bool {
-		return i.store.state.instances[1].Incarnation != "bbbbbbbb" || i.store.state.instances[2].Desired == model.DesiredRemoved
+		return i.store.state.instances[1].Incarnation != "bbbbbbbb" ||
+			i.store.state.instances[2].Desired == model.DesiredRemoved
 	}
 	for range 10 {
 		i.heartbeat(0, ha.Report{State: ha.Down, Failed: "its disk cannot be read"})

@@ -54,7 +54,8 @@ func (n *Node) startVoterChange(ctx context.Context, next voters.Change) {
 		timeoutCtx, cancel := context.WithTimeout(ctx, voterChangeTimeout)
 		defer cancel()
 		if err := n.Group.Change(timeoutCtx, next); err != nil && ctx.Err() == nil {
-			n.Log.Info("failed to change Raft membership; will retry", "action", next.Do, "host", next.Host, "error", err)
+			n.Log.Info("failed to change Raft membership; will retry",
+				"action", next.Do, "host", next.Host, "error", err)
 		}
 	})
 }

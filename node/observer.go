@@ -30,7 +30,12 @@ type grant struct {
 }
 
 func newObserver() *Observer {
-	return &Observer{tracker: ha.NewHearing(), grants: map[string]grant{}, grantedAt: map[string]time.Duration{}, changed: map[string]bool{}}
+	return &Observer{
+		tracker:   ha.NewHearing(),
+		grants:    map[string]grant{},
+		grantedAt: map[string]time.Duration{},
+		changed:   map[string]bool{},
+	}
 }
 
 // tick advances observer time. A late tick resets all ages and drops unsent grants.

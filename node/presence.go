@@ -77,7 +77,8 @@ func (p *presence) addHosts(v voters.View, state State) voters.View {
 			policy = voters.Never // its binary is too old to store the whole state
 		}
 		v.Hosts = append(v.Hosts, voters.Host{
-			Name: h.Name, DataCenter: h.DataCenter, Server: policy, Drained: h.Drained, Alive: now.alive, Silent: now.silent,
+			Name: h.Name, DataCenter: h.DataCenter, Server: policy, Drained: h.Drained, Alive: now.alive,
+			Silent: now.silent,
 		})
 	}
 	return v

@@ -23,7 +23,8 @@ func TestPresence(t *testing.T) {
 	}
 	step(presenceInterval, 2)
 	step(presenceInterval, 3)
-	if one, two := p.hosts["one"], p.hosts["two"]; one.alive != 2*presenceInterval || one.silent != 0 || two.alive != 0 || two.silent < 2*presenceInterval {
+	one, two := p.hosts["one"], p.hosts["two"]
+	if one.alive != 2*presenceInterval || one.silent != 0 || two.alive != 0 || two.silent < 2*presenceInterval {
 		t.Errorf("want host one alive and host two silent: %+v", p.hosts)
 	}
 	view := voters.View{Timeout: time.Minute, Members: members}
@@ -44,7 +45,12 @@ func TestPresence(t *testing.T) {
 
 // An older binary would drop the parts of the state that it does not know.
 func TestOlderBinaryCannotBecomeServer(t *testing.T) {
-	state := fakeState{hosts: []model.Host{{Name: "server", Server: true, Level: 1}, {Name: "older"}, {Name: "newer", Level: 2}, {Name: "former", Server: true}}}
+	state := fakeState{hosts: []model.Host{
+		{Name: "server", Server: true, Level: 1},
+		{Name: "older"},
+		{Name: "newer", Level: 2},
+		{Name: "former", Server: true},
+	}}
 	for _, h := range (&presence{}).addHosts(voters.View{}, state).Hosts {
 		if excluded := h.Server == voters.Never; excluded != (h.Name == "older") {
 			t.Errorf("%s: %q", h.Name, h.Server)

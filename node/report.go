@@ -26,7 +26,8 @@ func (a *agent) publish(v ha.InstanceView, observed Observed) {
 	if report.Progress != a.report.Progress {
 		a.progressAt = now
 	}
-	changed := !report.Same(&a.report) || v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || now-a.announcedAt >= ha.Tick)
+	changed := !report.Same(&a.report) ||
+		v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || now-a.announcedAt >= ha.Tick)
 	if changed {
 		a.announcedAt = now
 	}

@@ -35,7 +35,10 @@ func (n *Node) Ask(ctx context.Context, change Wish) error {
 		return err
 	}
 	state := n.Store.State()
-	r := &pendingRequest{request: ha.Request{Failover: change.Failover, Lossy: change.Lossy, OldDead: change.OldDead}, result: make(chan error, 1)}
+	r := &pendingRequest{
+		request: ha.Request{Failover: change.Failover, Lossy: change.Lossy, OldDead: change.OldDead},
+		result:  make(chan error, 1),
+	}
 	l, hasLeadership := state.Leadership(change.Cluster)
 	if !hasLeadership {
 		return model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", change.Cluster)
@@ -80,7 +83,8 @@ func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []m
 		cancel()
 	}
 	if now, _ := n.Store.State().Leadership(l.Cluster); now.Epoch != l.Epoch {
-		return model.Errorf(model.CodeConflict, "the primary changed while the switchover was being prepared").WithHint("see pgctl history %s", l.Cluster)
+		return model.Errorf(model.CodeConflict, "the primary changed while the switchover was being prepared").
+			WithHint("see pgctl history %s", l.Cluster)
 	}
 	return nil
 }
@@ -91,7 +95,8 @@ func (n *Node) submit(ctx context.Context, cluster string, r *pendingRequest) er
 		return err
 	}
 	if !n.enqueue(cluster, r) {
-		return model.Errorf(model.CodeConflict, "another request for cluster %s is in progress", cluster).WithHint("try again")
+		return model.Errorf(model.CodeConflict, "another request for cluster %s is in progress", cluster).
+			WithHint("try again")
 	}
 	notify(n.wakeController)
 	return n.await(ctx, cluster, r)

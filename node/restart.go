@@ -37,7 +37,9 @@ func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, 
 	}
 	switch next := rollout.Decide(members); next.Kind {
 	case rollout.Restart:
-		c.propose(ctx, cluster.Name, func(ctx context.Context) error { return c.restart(ctx, instances, next.Instance) })
+		c.propose(ctx, cluster.Name, func(ctx context.Context) error {
+			return c.restart(ctx, instances, next.Instance)
+		})
 	case rollout.Switchover:
 		const reason = "switchover for a rolling restart"
 		now := c.node.Clock()
@@ -62,7 +64,9 @@ func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, 
 func checkpointKey(cluster string) string { return "checkpoint " + cluster }
 
 // afterCheckpoint runs Node.checkpoint in the background and passes its result to then.
-func (c *controller) afterCheckpoint(ctx context.Context, l model.Leadership, instances []model.Instance, then func(err error)) {
+func (c *controller) afterCheckpoint(
+	ctx context.Context, l model.Leadership, instances []model.Instance, then func(err error),
+) {
 	c.runAsync(ctx, requestTimeout, checkpointKey(l.Cluster), func(ctx context.Context) error {
 		then(c.node.checkpoint(ctx, l, instances))
 		return nil

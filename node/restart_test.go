@@ -12,9 +12,14 @@ import (
 func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 	for _, excluded := range []bool{false, true} {
 		i := newFixture(t)
-		i.store.state.cluster.Spec.Tags = map[string]model.Tags{"shop-1": {NoFailover: excluded}, "shop-2": {NoFailover: excluded}}
+		i.store.state.cluster.Spec.Tags = map[string]model.Tags{
+			"shop-1": {NoFailover: excluded}, "shop-2": {NoFailover: excluded},
+		}
 		reportAll := func() {
-			senders := []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true}}
+			senders := []ha.Sender{
+				{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
+				{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
+			}
 			i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, Pending: []string{"max_connections"}})
 			i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1)})
 			i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
@@ -23,7 +28,8 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 		i.round()
 		reportAll()
 		l := i.round()
-		if restarted := i.store.state.instances[0].Restart > 0; restarted != excluded || (l.Switchover != nil) == excluded {
+		restarted := i.store.state.instances[0].Restart > 0
+		if restarted != excluded || (l.Switchover != nil) == excluded {
 			t.Errorf("noFailover: %v; restarted in place: %v; switchover: %+v", excluded, restarted, l.Switchover)
 		}
 	}
@@ -33,7 +39,10 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 func TestRollingRestartWaitsForCheckpoint(t *testing.T) {
 	i := newFixture(t)
 	i.store.checkpointDone = make(chan struct{})
-	senders := []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true}}
+	senders := []ha.Sender{
+		{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
+		{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
+	}
 	step := func() {
 		i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, Pending: []string{"max_connections"}})
 		i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1)})
@@ -57,11 +66,18 @@ func TestRollingRestartWaitsForCheckpoint(t *testing.T) {
 // Pending settings wait for a scheduled restart, and requested restarts can be canceled before they begin.
 func TestPendingSettingsWaitForScheduledRestart(t *testing.T) {
 	i := newFixture(t)
-	i.store.state.leadership.Scheduled = &model.ScheduledTask{Task: model.TaskRestart, Pending: true, At: time.Now().Add(time.Hour)}
-	senders := []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true}}
+	i.store.state.leadership.Scheduled = &model.ScheduledTask{
+		Task: model.TaskRestart, Pending: true, At: time.Now().Add(time.Hour),
+	}
+	senders := []ha.Sender{
+		{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
+		{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
+	}
 	for range 3 {
 		i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders})
-		i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1), Pending: []string{"max_connections"}})
+		i.heartbeat(1, ha.Report{
+			Upstream: model.Incarnation("bbbbbbbb").MemberName(1), Pending: []string{"max_connections"},
+		})
 		i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
 		i.round()
 	}
@@ -69,7 +85,8 @@ func TestPendingSettingsWaitForScheduledRestart(t *testing.T) {
 		t.Error("restarted before the scheduled time")
 	}
 	i.store.state.instances[2].PendingRestart = model.RestartRolling
-	if canceled, err := i.node.cancelRestarts(t.Context(), "shop", i.store.state.instances); !canceled || err != nil || i.store.state.instances[2].PendingRestart != "" {
+	canceled, err := i.node.cancelRestarts(t.Context(), "shop", i.store.state.instances)
+	if !canceled || err != nil || i.store.state.instances[2].PendingRestart != "" {
 		t.Errorf("cancelRestarts = %v, %v; %+v", canceled, err, i.store.state.instances[2])
 	}
 }
@@ -88,7 +105,8 @@ func TestReplacementsReadyAcrossDataCenters(t *testing.T) {
 	l.Rule.Standbys = l.Rule.Standbys[1:]
 	for _, across := range []bool{false, true} {
 		i.store.state.cluster.Spec.Durability.AcrossDataCenters = across
-		if got := replacementsReady(i.store.state, i.store.state.cluster, i.store.state.instances, l, i.node.Observer.Reports()); got != across {
+		s := i.store.state
+		if got := replacementsReady(s, s.cluster, s.instances, l, i.node.Observer.Reports()); got != across {
 			t.Errorf("acrossDataCenters %v: replacementsReady = %v", across, got)
 		}
 	}

@@ -108,7 +108,8 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 			break
 		}
 		if l.Epoch > epoch || a.node.Clock() > deadline || !sleep(ctx, sourcePollInterval, nil) {
-			return ha.Source{}, model.Errorf(model.CodeConflict, "%s is not ready to be followed in epoch %d", a.self.Name, epoch)
+			return ha.Source{}, model.Errorf(model.CodeConflict, "%s is not ready to be followed in epoch %d",
+				a.self.Name, epoch)
 		}
 	}
 	state := a.node.Store.State()
@@ -134,7 +135,8 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 	}
 	return ha.Source{
 		Streaming:   streaming,
-		Incarnation: a.self.Incarnation, Epoch: epoch, SystemID: o.Local.SystemID, Timeline: o.Position.Timeline, History: o.History,
+		Incarnation: a.self.Incarnation, Epoch: epoch, SystemID: o.Local.SystemID,
+		Timeline: o.Position.Timeline, History: o.History,
 		End: o.Position.LSN, Oldest: o.Oldest, Checkpoint: o.Checkpoint, Address: host.Address, Port: cluster.Port,
 	}, nil
 }

@@ -10,7 +10,9 @@ import (
 
 // applyTags redirects streaming or cloning to another standby according to the replicateFrom and cloneFrom
 // tags. Timeline history is still compared with the primary's.
-func (a *agent) applyTags(v *ha.InstanceView, tags map[string]model.Tags, hosts map[string]model.Host, now time.Duration) {
+func (a *agent) applyTags(
+	v *ha.InstanceView, tags map[string]model.Tags, hosts map[string]model.Host, now time.Duration,
+) {
 	own := tags[a.self.Name]
 	v.Server.Delayed, a.cascadeBypassed = own.Delay > 0, false
 	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary {

@@ -11,7 +11,9 @@ import (
 func TestCascadeBypassesUnavailableUpstream(t *testing.T) {
 	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
 	members := []model.Instance{
-		{Name: "shop-0", Host: "one", Incarnation: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Incarnation: "bbbbbbbb"}, {Name: "shop-2", Incarnation: "cccccccc"},
+		{Name: "shop-0", Host: "one", Incarnation: "aaaaaaaa"},
+		{Name: "shop-1", Host: "two", Incarnation: "bbbbbbbb"},
+		{Name: "shop-2", Incarnation: "cccccccc"},
 	}
 	for what, c := range map[string]struct {
 		streaming []model.Incarnation
@@ -43,7 +45,9 @@ func TestCloneFromRequiresStreamingStandby(t *testing.T) {
 	tags := map[string]model.Tags{"shop-1": {CloneFrom: true}}
 	hosts := map[string]model.Host{"one": {Name: "one", Address: "10.0.0.1"}, "two": {Name: "two", Address: "10.0.0.2"}}
 	members := []model.Instance{
-		{Name: "shop-0", Host: "one", Incarnation: "aaaaaaaa"}, {Name: "shop-1", Host: "two", Incarnation: "bbbbbbbb"}, {Name: "shop-2", Incarnation: "cccccccc"},
+		{Name: "shop-0", Host: "one", Incarnation: "aaaaaaaa"},
+		{Name: "shop-1", Host: "two", Incarnation: "bbbbbbbb"},
+		{Name: "shop-2", Incarnation: "cccccccc"},
 	}
 	for what, c := range map[string]struct {
 		streaming []model.Incarnation

@@ -96,7 +96,8 @@ func removals(current []model.Instance, n int, r Request) []string {
 		return 0
 	}
 	sorted := slices.SortedFunc(slices.Values(current), func(a, b model.Instance) int {
-		return cmp.Or(cmp.Compare(aliveRank(a), aliveRank(b)), cmp.Compare(b.Ordinal, a.Ordinal), strings.Compare(b.Name, a.Name))
+		return cmp.Or(cmp.Compare(aliveRank(a), aliveRank(b)), cmp.Compare(b.Ordinal, a.Ordinal),
+			strings.Compare(b.Name, a.Name))
 	})
 	var names []string
 	for _, i := range sorted {

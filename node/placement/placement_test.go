@@ -137,20 +137,37 @@ func TestPlace(t *testing.T) {
 			Request{Cluster: cluster(2), Instances: instancesOn("0@gone"), Hosts: three}, "+1@dev-1",
 		},
 		"replacement skips a tagged name": {
-			Request{Cluster: withFirstTagged(cluster(2)), Instances: instancesOn("1@h1", "2@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+3@h3",
+			Request{
+				Cluster: withFirstTagged(cluster(2)), Instances: instancesOn("1@h1", "2@h2"),
+				Hosts: hosts("h1 a drained", "h2 b", "h3 a"),
+			},
+			"+3@h3",
 		},
 		"new cluster uses a tagged name": {Request{Cluster: withFirstTagged(cluster(1)), Hosts: three}, "+0@dev-1"},
 		"instance on a drained host is replaced": {
-			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2"), Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "+2@h3",
+			Request{
+				Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2"),
+				Hosts: hosts("h1 a drained", "h2 b", "h3 a"),
+			},
+			"+2@h3",
 		},
 		"replaced standby is evicted": {
-			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "leave shop-0",
+			Request{
+				Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-1",
+				Hosts: hosts("h1 a drained", "h2 b", "h3 a"),
+			},
+			"leave shop-0",
 		},
 		"replaced primary switches over": {
-			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-0", Hosts: hosts("h1 a drained", "h2 b", "h3 a")}, "yield",
+			Request{
+				Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-0",
+				Hosts: hosts("h1 a drained", "h2 b", "h3 a"),
+			},
+			"yield",
 		},
 		"storage pool": {
-			Request{Cluster: withPool(cluster(1), "nvme"), Hosts: hosts("h1 a", "h2 b pool=big", "h3 c pool=nvme")}, "+0@h3",
+			Request{Cluster: withPool(cluster(1), "nvme"), Hosts: hosts("h1 a", "h2 b pool=big", "h3 c pool=nvme")},
+			"+0@h3",
 		},
 		"unknown storage pool": {
 			Request{Cluster: withPool(cluster(1), "nvm"), Hosts: hosts("h1 a", "h2 b pool=nvme")},
@@ -162,17 +179,30 @@ func TestPlace(t *testing.T) {
 			short(1, 2, "h1: already runs shop-0; h2: already runs shop-1"),
 		},
 		"two are drained": {
-			Request{Cluster: cluster(3), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Hosts: hosts("h1 a drained", "h2 b drained", "h3 a", "h4 b", "h5 a", "h6 c drained")}, "+3@h4 +4@h5",
+			Request{
+				Cluster: cluster(3), Instances: instancesOn("0@h1", "1@h2", "2@h3"),
+				Hosts: hosts("h1 a drained", "h2 b drained", "h3 a", "h4 b", "h5 a", "h6 c drained"),
+			},
+			"+3@h4 +4@h5",
 		},
 		"shrink": {Request{Cluster: cluster(1), Instances: instancesOn("0@a", "2@b", "1@c")}, "-shop-2 -shop-1"},
 		"never removes the primary": {
-			Request{Cluster: cluster(1), Instances: instancesOn("0@a", "1@b", "2@c"), Primary: "shop-2"}, "-shop-1 -shop-0",
+			Request{Cluster: cluster(1), Instances: instancesOn("0@a", "1@b", "2@c"), Primary: "shop-2"},
+			"-shop-1 -shop-0",
 		},
 		"removes from dead hosts first": {
-			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-1", Hosts: hosts("h1 a dead", "h2 b", "h3 c")}, "-shop-0",
+			Request{
+				Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3"), Primary: "shop-1",
+				Hosts: hosts("h1 a dead", "h2 b", "h3 c"),
+			},
+			"-shop-0",
 		},
 		"elected while it was being removed": {
-			Request{Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3!"), Primary: "shop-2", Hosts: hosts("h1 a", "h2 b", "h3 c")}, "yield",
+			Request{
+				Cluster: cluster(2), Instances: instancesOn("0@h1", "1@h2", "2@h3!"), Primary: "shop-2",
+				Hosts: hosts("h1 a", "h2 b", "h3 c"),
+			},
+			"yield",
 		},
 		"removal under way": {Request{Cluster: cluster(2), Instances: instancesOn("0@a", "1@b", "2@c!")}, ""},
 		"pending removal occupies its host": {
@@ -191,7 +221,8 @@ func TestPlace(t *testing.T) {
 		},
 		"no hosts": {Request{Cluster: cluster(1)}, short(1, 1, "there are no hosts")},
 		"few hosts": {
-			Request{Cluster: cluster(2), Hosts: hosts("h1 a")}, "+0@h1 " + short(1, 2, "every host already runs an instance of this cluster"),
+			Request{Cluster: cluster(2), Hosts: hosts("h1 a")},
+			"+0@h1 " + short(1, 2, "every host already runs an instance of this cluster"),
 		},
 	}
 	for name, c := range cases {

@@ -18,7 +18,11 @@ func TestDecide(t *testing.T) {
 		want    Step
 	}{
 		{"nothing pending", []Member{healthy("a", true, false), healthy("b", false, false)}, Step{}},
-		{"standbys first", []Member{healthy("a", true, true), healthy("b", false, true), healthy("c", false, true)}, Step{Restart, "b"}},
+		{
+			"standbys first",
+			[]Member{healthy("a", true, true), healthy("b", false, true), healthy("c", false, true)},
+			Step{Restart, "b"},
+		},
 		{"one at a time", []Member{healthy("a", true, true), healthy("b", false, true), busy}, Step{}},
 		{"unhealthy member", []Member{healthy("a", true, true), healthy("b", false, true), unhealthy}, Step{}},
 		{"switchover last", []Member{healthy("a", true, true), healthy("b", false, false)}, Step{Switchover, "a"}},

@@ -53,7 +53,8 @@ type Change struct {
 func Next(v View) Change {
 	voting, reachable := v.countVoters()
 	if reachable < majority(voting) {
-		return Change{Why: fmt.Sprintf("only %d of %d servers are reachable; membership cannot change without a majority", reachable, voting)}
+		return Change{Why: fmt.Sprintf("only %d of %d servers are reachable; "+
+			"membership cannot change without a majority", reachable, voting)}
 	}
 	desired := v.desiredVoters()
 	for _, m := range v.Members {
@@ -120,7 +121,9 @@ func (v View) desiredVoters() []string {
 	}
 	for _, h := range v.hostsByPreference() {
 		isVoter := v.isVoter(h.Name)
-		joining := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == h.Name && !m.Voter && !m.Gone })
+		joining := slices.ContainsFunc(v.Members, func(m Member) bool {
+			return m.Name == h.Name && !m.Voter && !m.Gone
+		})
 		unwanted := h.Drained || h.Server == Never
 		switch {
 		case isVoter && (unwanted || h.Silent >= v.Timeout):
@@ -174,7 +177,9 @@ func pick(eligible, fallback []Host, size int) (chosen []Host) {
 
 // majorityInOneDataCenter reports whether losing a single data center would lose the quorum.
 func majorityInOneDataCenter(servers []Host) bool {
-	return slices.ContainsFunc(dataCenters(servers), func(c string) bool { return countIn(servers, c) > len(servers)/2 })
+	return slices.ContainsFunc(dataCenters(servers), func(c string) bool {
+		return countIn(servers, c) > len(servers)/2
+	})
 }
 
 // hostsByPreference returns the hosts in this order: Raft leader, voters, joining members, non-members,
@@ -290,7 +295,8 @@ func (v View) waitReason() string {
 		case h.Silent >= v.Timeout || h.Drained || h.Server == Never:
 			return m.Name + " remains a voter although " + v.removalReason(m) + ": no other host can replace it"
 		case h.Silent > 0:
-			return fmt.Sprintf("%s has been unreachable for %v; it will be replaced after %v", m.Name, h.Silent.Round(time.Second), v.Timeout)
+			return fmt.Sprintf("%s has been unreachable for %v; it will be replaced after %v",
+				m.Name, h.Silent.Round(time.Second), v.Timeout)
 		}
 	}
 	return ""

@@ -25,7 +25,10 @@ func parseView(text string) voters.View {
 	for word := range strings.FieldsSeq(text) {
 		marks := strings.TrimLeft(word, "abcdefgh123456789")
 		has := func(mark string) bool { return strings.Contains(marks, mark) }
-		h := voters.Host{Name: strings.TrimSuffix(word, marks), DataCenter: word[:1], Alive: time.Hour, Drained: has("=")}
+		h := voters.Host{
+			Name: strings.TrimSuffix(word, marks), DataCenter: word[:1], Alive: time.Hour,
+			Drained: has("="),
+		}
 		if has("~") {
 			h.Alive, h.Silent = 0, time.Minute
 		}
@@ -42,7 +45,9 @@ func parseView(text string) voters.View {
 		}
 		v.Hosts = append(v.Hosts, h)
 		if has("*") || has("?") {
-			v.Members = append(v.Members, voters.Member{Name: h.Name, Voter: has("*"), Leader: has("**"), Gone: has("%")})
+			v.Members = append(v.Members, voters.Member{
+				Name: h.Name, Voter: has("*"), Leader: has("**"), Gone: has("%"),
+			})
 		}
 	}
 	return v
@@ -115,12 +120,15 @@ func (w *simulation) margin() int {
 // step applies the next change and checks the invariants. It returns false if there is no change.
 func (w *simulation) step() bool {
 	next, before, count := voters.Next(w.View), w.margin(), len(w.Members)
-	at := slices.IndexFunc(w.Members, func(m voters.Member) bool { return m.Name == next.Host && m.Incarnation == next.Incarnation })
+	at := slices.IndexFunc(w.Members, func(m voters.Member) bool {
+		return m.Name == next.Host && m.Incarnation == next.Incarnation
+	})
 	switch next.Do {
 	case voters.Nothing:
 		return false
 	case voters.Add:
-		if joining := slices.IndexFunc(w.Members, func(m voters.Member) bool { return m.Name == next.Host && !m.Voter }); joining >= 0 {
+		joining := slices.IndexFunc(w.Members, func(m voters.Member) bool { return m.Name == next.Host && !m.Voter })
+		if joining >= 0 {
 			w.Members[joining].Voter = true
 		} else {
 			w.Members = append(w.Members, voters.Member{Name: next.Host, Incarnation: fmt.Sprint("i", w.incarnations)})
@@ -191,7 +199,10 @@ func TestNextPreservesQuorum(t *testing.T) {
 		w := &simulation{T: t, View: voters.View{Timeout: timeout}}
 		for c, count := range rapid.SliceOfN(rapid.IntRange(1, 3), 1, 6).Draw(t, "hosts by data center") {
 			for n := range count {
-				w.Hosts = append(w.Hosts, voters.Host{Name: fmt.Sprintf("%c%d", 'a'+c, n), DataCenter: string(rune('a' + c)), Alive: time.Hour})
+				w.Hosts = append(w.Hosts, voters.Host{
+					Name: fmt.Sprintf("%c%d", 'a'+c, n), DataCenter: string(rune('a' + c)),
+					Alive: time.Hour,
+				})
 			}
 		}
 		w.Members = []voters.Member{{Name: w.Hosts[0].Name, Voter: true, Leader: true}}
@@ -219,7 +230,8 @@ func TestNextPreservesQuorum(t *testing.T) {
 func (w *simulation) checkConverged() {
 	eligible, places, in := 0, map[string]bool{}, map[string]int{}
 	for _, h := range w.Hosts {
-		if h.Silent < timeout && !h.Drained && h.Server != voters.Never && (h.Silent == 0 || slices.ContainsFunc(w.Members, func(m voters.Member) bool { return m.Name == h.Name })) {
+		member := slices.ContainsFunc(w.Members, func(m voters.Member) bool { return m.Name == h.Name })
+		if h.Silent < timeout && !h.Drained && h.Server != voters.Never && (h.Silent == 0 || member) {
 			eligible++
 			places[h.DataCenter] = true
 		}
@@ -228,7 +240,8 @@ func (w *simulation) checkConverged() {
 	for _, m := range w.Members {
 		in[m.Name[:1]]++
 		for _, h := range w.Hosts {
-			if h.Name == m.Name && eligible >= 3 && (m.Gone || h.Silent >= timeout || h.Drained || h.Server == voters.Never) {
+			if h.Name == m.Name && eligible >= 3 &&
+				(m.Gone || h.Silent >= timeout || h.Drained || h.Server == voters.Never) {
 				w.Fatalf("%s is still a voter although %d hosts are eligible: %+v", m.Name, eligible, w.View)
 			}
 		}

@@ -45,7 +45,8 @@ func Choose(hosts []Host) ([]string, error) {
 			auto = append(auto, h)
 		case Never:
 		default:
-			return nil, model.Errorf(model.CodeInvalid, "must be auto, always or never, not %q", h.Server).At("server of " + h.Name)
+			return nil, model.Errorf(model.CodeInvalid, "must be auto, always or never, not %q", h.Server).
+				At("server of " + h.Name)
 		}
 	}
 	wanted := 3
@@ -61,12 +62,15 @@ func Choose(hosts []Host) ([]string, error) {
 	}
 	switch {
 	case wanted < 1:
-		return nil, model.Errorf(model.CodeInvalid, "no host may be a server").At("server").WithHint("allow three servers, ideally in three data centers")
+		return nil, model.Errorf(model.CodeInvalid, "no host may be a server").At("server").
+			WithHint("allow three servers, ideally in three data centers")
 	case len(always) > wanted:
-		return nil, model.Errorf(model.CodeInvalid, "%d hosts have `server: always` and no other host may be a server", len(always)).
+		return nil, model.Errorf(model.CodeInvalid,
+			"%d hosts have `server: always` and no other host may be a server", len(always)).
 			At("server").WithHint("the number of servers must be odd; allow one more or one fewer")
 	case wanted > maxServers:
-		return nil, model.Errorf(model.CodeInvalid, "%d servers exceed the maximum of %d", wanted, maxServers).At("server")
+		return nil, model.Errorf(model.CodeInvalid, "%d servers exceed the maximum of %d", wanted, maxServers).
+			At("server")
 	}
 	chosen := always
 	for len(chosen) < wanted {

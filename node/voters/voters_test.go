@@ -50,7 +50,8 @@ func TestChoose(t *testing.T) {
 			t.Errorf("%s: %q instead of %q", test.hosts, result, test.want)
 		}
 	}
-	if _, err := voters.Choose([]voters.Host{{Name: "a", Server: "maybe"}}); err == nil || !strings.Contains(err.Error(), "server of a") {
+	_, err := voters.Choose([]voters.Host{{Name: "a", Server: "maybe"}})
+	if err == nil || !strings.Contains(err.Error(), "server of a") {
 		t.Errorf("unknown policy: %v", err)
 	}
 }

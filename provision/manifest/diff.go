@@ -94,7 +94,10 @@ func (d *differ) entries(path string, old, new map[string]string, effect effectF
 		}
 		e, reason := effect(key, displayValue(o, inOld), displayValue(n, inNew))
 		at := path + "." + key
-		d.changes = append(d.changes, Change{at, redactValue(at, displayValue(o, inOld)), redactValue(at, displayValue(n, inNew)), e, reason})
+		d.changes = append(d.changes, Change{
+			at, redactValue(at, displayValue(o, inOld)), redactValue(at, displayValue(n, inNew)), e,
+			reason,
+		})
 	}
 }
 

@@ -46,7 +46,10 @@ func clusters() *rapid.Generator[model.Cluster] {
 			s.InitDB = map[string]string{"encoding": "UTF8"}
 		}
 		if rapid.Bool().Draw(t, "hba") {
-			s.HBA = []string{"hostssl all all 0.0.0.0/0 scram-sha-256", "local all all peer # " + word.Draw(t, "comment")}
+			s.HBA = []string{
+				"hostssl all all 0.0.0.0/0 scram-sha-256",
+				"local all all peer # " + word.Draw(t, "comment"),
+			}
 		}
 		if rapid.Bool().Draw(t, "users") {
 			s.Users = map[string][]string{"owner": {"LOGIN", "SUPERUSER"}, "other": nil}
@@ -57,7 +60,8 @@ func clusters() *rapid.Generator[model.Cluster] {
 		if rapid.Bool().Draw(t, "resources") {
 			s.Resources.CPURequest = rapid.Int64Range(0, maxMilliCPU).Draw(t, "cpu request")
 			s.Resources.CPULimit = rapid.SampledFrom([]int64{0, 1, 500, 4000}).Draw(t, "cpu limit")
-			s.Resources.MemoryLimit = rapid.SampledFrom([]int64{0, minMemory, 5 << 30, 5<<30 + 1, 3 << 40}).Draw(t, "memory limit")
+			limits := []int64{0, minMemory, 5 << 30, 5<<30 + 1, 3 << 40}
+			s.Resources.MemoryLimit = rapid.SampledFrom(limits).Draw(t, "memory limit")
 		}
 		s.Durability.Mode = rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease}).Draw(t, "mode")
 		s.Durability.MaximumLag = rapid.Int64Range(0, 1<<50).Draw(t, "lag")
@@ -248,7 +252,9 @@ func TestRedact(t *testing.T) {
 		Parameters: map[string]string{"work_mem": "4MB", "my.api_key": "geheim"},
 		HBA:        []string{`host all all all ldap ldapbindpasswd="geheim"`},
 	}}
-	if redacted := fmt.Sprint(Hide(c)); strings.Contains(redacted, "geheim") || !strings.Contains(redacted, "4MB") || !strings.Contains(redacted, "ldap ") {
+	redacted := fmt.Sprint(Hide(c))
+	if strings.Contains(redacted, "geheim") || !strings.Contains(redacted, "4MB") ||
+		!strings.Contains(redacted, "ldap ") {
 		t.Error(redacted)
 	}
 	if c.Spec.Parameters["my.api_key"] != "geheim" || !strings.Contains(c.Spec.HBA[0], "geheim") {

@@ -91,7 +91,8 @@ func (r *reader) resolveDurability() {
 	if r.pgctl.mode != nil {
 		d.Mode = *r.pgctl.mode
 		if sync := r.patroni.sync; sync != nil && *sync != (d.Mode == model.Quorum) {
-			r.warn(r.at("spec.patroni.synchronous_mode"), "has no effect: spec.pgctl.durability.mode is "+string(d.Mode))
+			r.warn(r.at("spec.patroni.synchronous_mode"),
+				"has no effect: spec.pgctl.durability.mode is "+string(d.Mode))
 		}
 	}
 	if d.Mode == model.Lease {
@@ -106,7 +107,8 @@ func (r *reader) resolveDurability() {
 			r.invalid(r.at("spec.pgctl.durability.acrossDataCenters"), quorumOnly)
 		}
 		if r.pgctl.fencing != nil && *r.pgctl.fencing {
-			r.invalid(r.at("spec.pgctl.durability.readFencing"), "requires quorum mode; in lease mode the primary always needs a lease")
+			r.invalid(r.at("spec.pgctl.durability.readFencing"),
+				"requires quorum mode; in lease mode the primary always needs a lease")
 		}
 		return
 	}
@@ -118,7 +120,8 @@ func (r *reader) resolveDurability() {
 			d.Strict = *input.strict
 		}
 	}
-	d.AcrossDataCenters, d.ReadFencing = r.pgctl.across != nil && *r.pgctl.across, r.pgctl.fencing != nil && *r.pgctl.fencing
+	d.AcrossDataCenters = r.pgctl.across != nil && *r.pgctl.across
+	d.ReadFencing = r.pgctl.fencing != nil && *r.pgctl.fencing
 	if d.ReadFencing && r.cluster.Spec.Instances == 1 {
 		r.warn(r.at("spec.pgctl.durability.readFencing"), "has no effect with a single instance")
 	}
@@ -173,7 +176,8 @@ func diffDurability(d *differ, old, new *model.Cluster) {
 	d.value(path+"syncNodes", number(int64(from.SyncNodes), half), number(int64(to.SyncNodes), half),
 		EffectSyncRule, "")
 	d.value(path+"strict", fmt.Sprint(from.Strict), fmt.Sprint(to.Strict), EffectSyncRule, "")
-	d.value(path+"acrossDataCenters", fmt.Sprint(from.AcrossDataCenters), fmt.Sprint(to.AcrossDataCenters), EffectSyncRule, "")
+	d.value(path+"acrossDataCenters", fmt.Sprint(from.AcrossDataCenters), fmt.Sprint(to.AcrossDataCenters),
+		EffectSyncRule, "")
 	d.value(path+"readFencing", fmt.Sprint(from.ReadFencing), fmt.Sprint(to.ReadFencing), EffectNone,
 		"with read fencing, the primary serves only while it holds a lease")
 	d.value("spec.patroni.maximum_lag_on_failover", number(from.MaximumLag, ""), number(to.MaximumLag, ""),

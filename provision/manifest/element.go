@@ -215,7 +215,8 @@ func (r *reader) text(p *element) (string, bool) {
 func (r *reader) printable(p *element) bool {
 	for _, c := range p.node.Value {
 		if unicode.IsControl(c) && c != '\t' {
-			r.problem(p, model.Errorf(model.CodeInvalid, "has a control character (%U); it must be one line of text", c))
+			r.problem(p,
+				model.Errorf(model.CodeInvalid, "has a control character (%U); it must be one line of text", c))
 			return false
 		}
 	}

@@ -87,7 +87,8 @@ type hbaRule struct {
 // parseHBA validates one line. PostgreSQL would reject the whole file because of a single invalid line.
 func parseHBA(line string) (hbaRule, *model.Error) {
 	if strings.HasSuffix(strings.TrimSpace(line), `\`) { // in a comment too
-		return hbaRule{}, model.Errorf(model.CodeInvalid, "ends with a backslash, which would join it with the next line")
+		return hbaRule{}, model.Errorf(model.CodeInvalid,
+			"ends with a backslash, which would join it with the next line")
 	}
 	fields, err := hbaFields(line)
 	if err != nil || len(fields) == 0 {
@@ -124,7 +125,8 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 	}
 	for _, t := range slices.Concat(fields[1], fields[2]) {
 		if strings.HasPrefix(t.text, "@") {
-			return hbaRule{}, model.Errorf(model.CodeRefused, "includes names from a file").WithHint("list the names inline")
+			return hbaRule{}, model.Errorf(model.CodeRefused, "includes names from a file").
+				WithHint("list the names inline")
 		}
 	}
 	return hbaRule{users: fields[2], method: method}, nil
@@ -176,7 +178,8 @@ func (r *reader) hba(p *element) {
 			continue
 		}
 		if name := rule.internalRole(); name != "" {
-			r.problem(c, model.Errorf(model.CodeRefused, "refers to role %s, which is reserved for pgctl", truncate(name)).
+			r.problem(c, model.Errorf(model.CodeRefused, "refers to role %s, which is reserved for pgctl",
+				truncate(name)).
 				WithHint("remove the line; pgctl adds the rules it needs"))
 			continue
 		}

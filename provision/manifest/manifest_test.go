@@ -181,18 +181,25 @@ func TestHostile(t *testing.T) {
 		fmt.Fprintf(&databases, "    d%d: missing%d\n", i, i)
 	}
 	cases := map[string]struct{ text, want string }{
-		"owners":     {minimalManifest + "  databases:\n" + databases.String(), "not listed in spec.users"},
-		"10 MB":      {strings.Repeat("# much\n", 10<<20/7), "larger than 1024 KiB"},
-		"not text":   {"\xff\xfe", "not UTF-8"},
-		"NUL":        {minimalManifest + "  teamId: \"\\0\"\n", "control character"},
-		"raw NUL":    {minimalManifest + "  teamId: \x00\n", "not valid YAML"},
-		"deep flow":  {minimalManifest + "  sidecars: " + many("["), "not valid YAML"},
-		"deep":       {minimalManifest + "  sidecars: " + strings.Repeat("[", 300) + strings.Repeat("]", 300), "nested deeper"},
-		"deep keys":  {minimalManifest + "  sidecars: " + strings.Repeat("{a: ", 300) + strings.Repeat("}", 300), "nested deeper"},
+		"owners":    {minimalManifest + "  databases:\n" + databases.String(), "not listed in spec.users"},
+		"10 MB":     {strings.Repeat("# much\n", 10<<20/7), "larger than 1024 KiB"},
+		"not text":  {"\xff\xfe", "not UTF-8"},
+		"NUL":       {minimalManifest + "  teamId: \"\\0\"\n", "control character"},
+		"raw NUL":   {minimalManifest + "  teamId: \x00\n", "not valid YAML"},
+		"deep flow": {minimalManifest + "  sidecars: " + many("["), "not valid YAML"},
+		"deep": {
+			minimalManifest + "  sidecars: " + strings.Repeat("[", 300) + strings.Repeat("]", 300),
+			"nested deeper",
+		},
+		"deep keys": {
+			minimalManifest + "  sidecars: " + strings.Repeat("{a: ", 300) + strings.Repeat("}", 300),
+			"nested deeper",
+		},
 		"cycle":      {minimalManifest + "  users: &u {a: *u}\n", "must be a list"},
 		"cycle list": {minimalManifest + "  users: &u\n    a: &l [*l]\n", "must be a string"},
 		"aliases": {
-			minimalManifest + "  users:\n    first: &f [" + strings.Repeat("login, ", 4_000) + "login]\n" + users.String(),
+			minimalManifest + "  users:\n    first: &f [" + strings.Repeat("login, ",
+				4_000) + "login]\n" + users.String(),
 			"alias expansion",
 		},
 		"aliases of long text": {
@@ -200,7 +207,10 @@ func TestHostile(t *testing.T) {
 				strings.ReplaceAll(users.String(), "*f", "*a"),
 			"alias expansion",
 		},
-		"entries":    {minimalManifest + "  patroni: {pg_hba: [" + strings.Repeat("a,", 10_001) + "]}\n", "more than 10000 entries"},
+		"entries": {
+			minimalManifest + "  patroni: {pg_hba: [" + strings.Repeat("a,", 10_001) + "]}\n",
+			"more than 10000 entries",
+		},
 		"wide":       {minimalManifest + "  sidecars: [" + many("[], ") + "]\n  x: 1\n", "not a known field"},
 		"documents":  {many("---\n{}\n"), "too many errors"},
 		"unknown":    {minimalManifest + many("  aaaaaaaa: 1\n"), "too many errors"},
@@ -211,7 +221,10 @@ func TestHostile(t *testing.T) {
 		"quoted":     {minimalManifest + "  x: \"" + many(`\n`) + "\"\n", "not a known field"},
 		"directives": {many("%TAG !a! b\n") + minimalManifest, "%TAG directive"},
 		"tag":        {minimalManifest + "  teamId: !!binary aGk=\n", "must be"},
-		"annotation": {strings.Replace(minimalManifest, "big", "big, annotations: {a: "+strings.Repeat("x", 70_000)+"}", 1), "65536"},
+		"annotation": {
+			strings.Replace(minimalManifest, "big", "big, annotations: {a: "+strings.Repeat("x", 70_000)+"}", 1),
+			"65536",
+		},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

@@ -43,7 +43,8 @@ func (r *reader) version(p *element) {
 func (r *reader) parameters(p *element) {
 	for _, c := range r.mapping(p) {
 		if isNull(c.node) {
-			r.problem(c, model.Errorf(model.CodeInvalid, "has no value").WithHint(`use "" for an empty value, or remove the parameter`))
+			r.problem(c, model.Errorf(model.CodeInvalid, "has no value").
+				WithHint(`use "" for an empty value, or remove the parameter`))
 			continue
 		}
 		if s, ok := r.scalar(c); ok && r.matches(c, c.name, parameterNames) {

@@ -47,7 +47,8 @@ func (r *reader) cpu(p *element, into *int64) {
 		n *= 1000
 	}
 	if err != nil || !(n >= 1 && n <= maxMilliCPU) {
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid CPU quantity", truncate(s)).WithHint("use a value such as 2 or 500m"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid CPU quantity", truncate(s)).
+			WithHint("use a value such as 2 or 500m"))
 		return
 	}
 	*into = int64(math.Round(n))
@@ -60,9 +61,11 @@ func (r *reader) memoryLimit(p *element) {
 	}
 	switch n, ok := parseSize(s); {
 	case !ok || n >= 1<<62:
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).WithHint("use a value such as 4Gi or 500M"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
+			WithHint("use a value such as 4Gi or 500M"))
 	case n < minMemory:
-		r.problem(p, model.Errorf(model.CodeInvalid, "%s is too little memory for PostgreSQL", s).WithHint("use at least 128Mi, and more than shared_buffers"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%s is too little memory for PostgreSQL", s).
+			WithHint("use at least 128Mi, and more than shared_buffers"))
 	default:
 		r.cluster.Spec.Resources.MemoryLimit = int64(n)
 	}

@@ -41,7 +41,8 @@ var tagFields = map[string]func(*reader, *element, *model.Tags){
 		switch {
 		case !ok:
 		case err != nil:
-			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).WithHint("use a value such as 30m or 1h"))
+			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).
+				WithHint("use a value such as 30m or 1h"))
 		case d < time.Second || d > maxDelay:
 			r.invalid(p, "must be between 1s and %s", maxDelay)
 		default:
@@ -61,7 +62,8 @@ func (r *reader) tags(p *element) {
 				read(r, c, &t)
 			default:
 				names := slices.Sorted(maps.Keys(tagFields))
-				e := model.Errorf(model.CodeInvalid, "is not a known field").WithHint("valid fields: %s", strings.Join(names, ", "))
+				e := model.Errorf(model.CodeInvalid, "is not a known field").
+					WithHint("valid fields: %s", strings.Join(names, ", "))
 				if suggestion := nearest(c.name, names); suggestion != "" {
 					e = e.WithHint("did you mean %s?", suggestion)
 				}
@@ -92,7 +94,8 @@ func (r *reader) checkTags() {
 			promotable--
 		}
 		if reason := upstreamProblem(&c, name); reason != "" {
-			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom", model.Errorf(model.CodeInvalid, "%s", reason))
+			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom",
+				model.Errorf(model.CodeInvalid, "%s", reason))
 		}
 	}
 	if promotable <= 0 && c.Spec.Instances > 0 {
@@ -148,8 +151,9 @@ func diffTags(d *differ, old, new *model.Cluster) {
 		out := texts{}
 		for name, t := range all {
 			for field, value := range map[string]any{
-				"noFailover": t.NoFailover, "failoverPriority": t.Priority, "noSync": t.NoSync, "noLoadBalance": t.NoLoadBalance,
-				"cloneFrom": t.CloneFrom, "replicateFrom": t.From, "replayDelay": t.Delay,
+				"noFailover": t.NoFailover, "failoverPriority": t.Priority, "noSync": t.NoSync,
+				"noLoadBalance": t.NoLoadBalance,
+				"cloneFrom":     t.CloneFrom, "replicateFrom": t.From, "replayDelay": t.Delay,
 			} {
 				if text := fmt.Sprint(value); text != "false" && text != "0" && text != "" && text != "0s" {
 					out[name+"."+field] = text

@@ -50,7 +50,9 @@ func TestTags(t *testing.T) {
 	for _, change := range Diff(&old, &c, nil) {
 		changed = append(changed, change.Path+" "+string(change.Effect))
 	}
-	if got := strings.Join(changed, "\n"); !strings.Contains(got, "spec.pgctl.instances.shop-1.noSync sync rule") || strings.Contains(got, "failoverPriority") {
+	got := strings.Join(changed, "\n")
+	if !strings.Contains(got, "spec.pgctl.instances.shop-1.noSync sync rule") ||
+		strings.Contains(got, "failoverPriority") {
 		t.Errorf("the difference:\n%s", got)
 	}
 }

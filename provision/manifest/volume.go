@@ -41,7 +41,8 @@ func (r *reader) volumeSize(p *element) {
 func (r *reader) storageClass(p *element) {
 	s, ok := r.scalar(p)
 	if ok && !model.PoolPattern.MatchString(s) {
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid storage pool name", truncate(s)).WithHint("use 1 to 63 lower-case letters, digits, dots and dashes"))
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid storage pool name", truncate(s)).
+			WithHint("use 1 to 63 lower-case letters, digits, dots and dashes"))
 		return
 	}
 	r.cluster.Spec.Pool = s
