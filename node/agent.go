@@ -139,10 +139,17 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 	}
 	running, stop := context.WithCancel(ctx)
 	a := &agent{
-		node: n, self: i, manager: manager, log: log, wake: make(chan struct{}, 1), stop: stop,
-		done: make(chan struct{}),
-		ctx:  running, reconciling: make(chan struct{}, 1), healthyAt: n.Clock(),
-		failsafe: failsafeState{approvedAt: n.assumedApprovalTime()},
+		node:        n,
+		self:        i,
+		manager:     manager,
+		log:         log,
+		wake:        make(chan struct{}, 1),
+		stop:        stop,
+		done:        make(chan struct{}),
+		ctx:         running,
+		reconciling: make(chan struct{}, 1),
+		healthyAt:   n.Clock(),
+		failsafe:    failsafeState{approvedAt: n.assumedApprovalTime()},
 	}
 	n.mu.Lock()
 	n.agents[i.Name] = a
@@ -262,9 +269,13 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 // view builds the input of ha.Act. It also returns the hosts of the cluster's instances, by name.
 func (a *agent) view(state State, l model.Leadership, observed Observed) (ha.InstanceView, map[string]model.Host) {
 	v := ha.InstanceView{
-		Self: a.self, Leadership: l, Local: observed.Local, Server: observed.Server,
-		StoreAge: a.node.storeAge(), Lease: a.node.leaseRemaining(a.self.Cluster, l.Epoch),
-		Held: a.node.heldLease(a.self.Cluster, l),
+		Self:       a.self,
+		Leadership: l,
+		Local:      observed.Local,
+		Server:     observed.Server,
+		StoreAge:   a.node.storeAge(),
+		Lease:      a.node.leaseRemaining(a.self.Cluster, l.Epoch),
+		Held:       a.node.heldLease(a.self.Cluster, l),
 	}
 	hosts := map[string]model.Host{}
 	for i := range state.Instances(a.self.Cluster) {

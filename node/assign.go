@@ -267,15 +267,21 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 		var events []model.Event
 		for _, a := range plan.Add {
 			i := model.Instance{
-				Name: fmt.Sprintf("%s-%d", cluster.Name, a.Ordinal), Cluster: cluster.Name,
-				Ordinal: a.Ordinal, Host: a.Host,
-				Incarnation: c.node.NewIncarnation(), Desired: model.DesiredRunning,
+				Name:        fmt.Sprintf("%s-%d", cluster.Name, a.Ordinal),
+				Cluster:     cluster.Name,
+				Ordinal:     a.Ordinal,
+				Host:        a.Host,
+				Incarnation: c.node.NewIncarnation(),
+				Desired:     model.DesiredRunning,
 			}
 			put = append(put, i)
 			events = append(events, model.Event{
-				Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host,
-				Kind:    "instance.placed",
-				Message: i.Name + " was placed on host " + i.Host,
+				Severity: model.SeverityInfo,
+				Cluster:  cluster.Name,
+				Instance: i.Name,
+				Host:     i.Host,
+				Kind:     "instance.placed",
+				Message:  i.Name + " was placed on host " + i.Host,
 			})
 		}
 		return c.node.Proposer.SetInstances(ctx, cluster.Name, put, nil, events)
@@ -304,9 +310,13 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 			next := ha.Found(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
 			return func(ctx context.Context) error {
 				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
-					Severity: model.SeverityInfo, Cluster: cluster.Name, Instance: i.Name, Host: i.Host,
-					Epoch: 1, Kind: "cluster.bootstrap",
-					Message: i.Name + " was chosen to initialize the cluster",
+					Severity: model.SeverityInfo,
+					Cluster:  cluster.Name,
+					Instance: i.Name,
+					Host:     i.Host,
+					Epoch:    1,
+					Kind:     "cluster.bootstrap",
+					Message:  i.Name + " was chosen to initialize the cluster",
 				}})
 			}
 		}

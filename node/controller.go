@@ -239,8 +239,11 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 			i.PendingRestart, i.Restart = "", 0 // a new clone starts with the current settings
 			put = append(put, i)
 			events = append(events, model.Event{
-				Severity: model.SeverityWarning, Cluster: cluster, Instance: i.Name, Host: i.Host,
-				Kind: "instance.replaced",
+				Severity: model.SeverityWarning,
+				Cluster:  cluster,
+				Instance: i.Name,
+				Host:     i.Host,
+				Kind:     "instance.replaced",
 				Message: fmt.Sprintf("%s is being reinitialized; the old data directory (incarnation %s) is kept",
 					i.Name, old),
 			})
@@ -259,9 +262,13 @@ func (c *controller) view(
 	d := cluster.Spec.Durability
 	v := ha.View{
 		Declared: ha.Declared{
-			Acks: requiredAcks(state, cluster, instances, l), Strict: d.Strict,
-			Across: d.AcrossDataCenters, Mode: d.Mode, ReadFencing: d.ReadFencing,
-			Instances: cluster.Spec.Instances, MaximumLag: d.MaximumLag,
+			Acks:        requiredAcks(state, cluster, instances, l),
+			Strict:      d.Strict,
+			Across:      d.AcrossDataCenters,
+			Mode:        d.Mode,
+			ReadFencing: d.ReadFencing,
+			Instances:   cluster.Spec.Instances,
+			MaximumLag:  d.MaximumLag,
 		},
 		Leadership: l,
 		Request:    c.node.requestOf(cluster.Name),
@@ -272,10 +279,16 @@ func (c *controller) view(
 		host, _ := state.Host(i.Host)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		v.Members = append(v.Members, ha.Member{
-			Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Incarnation: i.Incarnation,
-			Leaving: i.Desired == model.DesiredRemoved || i.Reinit,
-			Report:  report, Age: age, Detect: host.DetectionTimeout, Tags: cluster.Spec.Tags[i.Name],
-			Misplaced: !cluster.Spec.Placement.Allows(host.DataCenter),
+			Instance:    i.Name,
+			Host:        i.Host,
+			DataCenter:  host.DataCenter,
+			Incarnation: i.Incarnation,
+			Leaving:     i.Desired == model.DesiredRemoved || i.Reinit,
+			Report:      report,
+			Age:         age,
+			Detect:      host.DetectionTimeout,
+			Tags:        cluster.Spec.Tags[i.Name],
+			Misplaced:   !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
 	m.Complete(&v, c.node.Observer.now(), c.node.Observer.resetAt())

@@ -25,90 +25,90 @@ type fakeStore struct {
 	checkpointDone chan struct{} // if non-nil, checkpoint RPCs block on it
 }
 
-func (g *fakeStore) State() State {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	p := g.state
+func (s *fakeStore) State() State {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := s.state
 	p.instances = slices.Clone(p.instances)
 	return p
 }
 
-func (g *fakeStore) Wait(ctx context.Context, _ string, _ uint64) error {
+func (s *fakeStore) Wait(ctx context.Context, _ string, _ uint64) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
-func (g *fakeStore) Age() time.Duration              { return 0 }
-func (g *fakeStore) IsLeader() bool                  { return !g.deposed }
-func (g *fakeStore) LeaderChanges() <-chan struct{}  { return nil }
-func (g *fakeStore) Verify(context.Context) error    { return nil }
-func (g *fakeStore) Linearize(context.Context) error { return nil }
+func (s *fakeStore) Age() time.Duration              { return 0 }
+func (s *fakeStore) IsLeader() bool                  { return !s.deposed }
+func (s *fakeStore) LeaderChanges() <-chan struct{}  { return nil }
+func (s *fakeStore) Verify(context.Context) error    { return nil }
+func (s *fakeStore) Linearize(context.Context) error { return nil }
 
-func (g *fakeStore) SetLeadership(_ context.Context, old, next model.Leadership, _ []model.Event) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.refuse || old.Revision != g.state.leadership.Revision {
+func (s *fakeStore) SetLeadership(_ context.Context, old, next model.Leadership, _ []model.Event) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refuse || old.Revision != s.state.leadership.Revision {
 		return model.Errorf(model.CodeConflict, "changed meanwhile")
 	}
 	next.Revision = old.Revision + 1
-	g.state.leadership = next
+	s.state.leadership = next
 	return nil
 }
 
-func (g *fakeStore) SetInstances(
+func (s *fakeStore) SetInstances(
 	_ context.Context, _ string, put []model.Instance, removed []string, _ []model.Event,
 ) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.state.instances = slices.DeleteFunc(g.state.instances, func(i model.Instance) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state.instances = slices.DeleteFunc(s.state.instances, func(i model.Instance) bool {
 		return slices.Contains(removed, i.Name)
 	})
 	for _, i := range put {
-		at := slices.IndexFunc(g.state.instances, func(old model.Instance) bool { return old.Name == i.Name })
+		at := slices.IndexFunc(s.state.instances, func(old model.Instance) bool { return old.Name == i.Name })
 		if at < 0 {
-			g.state.instances = append(g.state.instances, i)
+			s.state.instances = append(s.state.instances, i)
 		} else {
-			g.state.instances[at] = i
+			s.state.instances[at] = i
 		}
 	}
 	return nil
 }
 
-func (g *fakeStore) LearnHost(_ context.Context, host string, timeout time.Duration, _ []model.Event) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for at := range g.state.hosts {
-		if g.state.hosts[at].Name == host {
-			g.state.hosts[at].DetectionTimeout = timeout
+func (s *fakeStore) LearnHost(_ context.Context, host string, timeout time.Duration, _ []model.Event) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for at := range s.state.hosts {
+		if s.state.hosts[at].Name == host {
+			s.state.hosts[at].DetectionTimeout = timeout
 		}
 	}
 	return nil
 }
 
-func (g *fakeStore) Call(_ context.Context, _, method string, in, _ any) error {
-	if method == "checkpoint" && g.checkpointDone != nil {
-		<-g.checkpointDone
+func (s *fakeStore) Call(_ context.Context, _, method string, in, _ any) error {
+	if method == "checkpoint" && s.checkpointDone != nil {
+		<-s.checkpointDone
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.calls = append(g.calls, fmt.Sprint(method, " ", in))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.calls = append(s.calls, fmt.Sprint(method, " ", in))
 	return nil
 }
 
-func (g *fakeStore) NoteKept(_ context.Context, _ string, revision uint64, by time.Duration) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if revision == g.state.cluster.Revision {
-		deleted := *g.state.cluster.Deleted
+func (s *fakeStore) NoteKept(_ context.Context, _ string, revision uint64, by time.Duration) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if revision == s.state.cluster.Revision {
+		deleted := *s.state.cluster.Deleted
 		deleted.Kept += by
-		g.state.cluster.Deleted, g.state.cluster.Revision = &deleted, revision+1
+		s.state.cluster.Deleted, s.state.cluster.Revision = &deleted, revision+1
 	}
 	return nil
 }
 
-func (g *fakeStore) Purge(context.Context, string) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.calls = append(g.calls, "purge")
+func (s *fakeStore) Purge(context.Context, string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.calls = append(s.calls, "purge")
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -28,8 +27,8 @@ func TestFalseFailoverRaisesDetectionTimeout(t *testing.T) {
 	if host.DetectionTimeout != 3*time.Second {
 		t.Errorf("stored detection timeout = %s, want 3s", host.DetectionTimeout)
 	}
-	v := in.c.view(in.store.State(), in.store.state.cluster,
-		slices.Collect(in.store.State().Instances(in.store.state.cluster.Name)), in.store.state.leadership, ha.NewMemory(0))
+	s := in.store.state
+	v := in.c.view(s, s.cluster, s.instances, s.leadership, ha.NewMemory(0))
 	if m := findMember(v.Members, model.Incarnation("aaaaaaaa")); m.Detect != 3*time.Second {
 		t.Errorf("detection timeout in the view = %s, want 3s", m.Detect)
 	}

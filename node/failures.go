@@ -100,9 +100,12 @@ func (a *agent) reportLoss(reason string) {
 // recordEvent records an event about the instance in the background, because the store may block.
 func (a *agent) recordEvent(severity model.Severity, kind, format string, args ...any) {
 	e := model.Event{
-		Severity: severity, Cluster: a.self.Cluster, Instance: a.self.Name, Host: a.self.Host,
-		Kind:    kind,
-		Message: fmt.Sprintf(format, args...),
+		Severity: severity,
+		Cluster:  a.self.Cluster,
+		Instance: a.self.Name,
+		Host:     a.self.Host,
+		Kind:     kind,
+		Message:  fmt.Sprintf(format, args...),
 	}
 	a.background.Go(func() { a.node.Note(e) })
 }

@@ -131,9 +131,12 @@ func (n *Node) requestReinit(ctx context.Context, m Order) error {
 		}
 		i.Reinit = true
 		return n.Proposer.SetInstances(ctx, m.Cluster, []model.Instance{i}, nil, []model.Event{{
-			Severity: model.SeverityWarning, Cluster: m.Cluster, Instance: i.Name, Host: i.Host,
-			Kind:    "reinit.requested",
-			Message: "reinitialization of " + i.Name + " requested",
+			Severity: model.SeverityWarning,
+			Cluster:  m.Cluster,
+			Instance: i.Name,
+			Host:     i.Host,
+			Kind:     "reinit.requested",
+			Message:  "reinitialization of " + i.Name + " requested",
 		}})
 	}
 	return model.Errorf(model.CodeInvalid, "the instance to reinitialize is required").At("instance")

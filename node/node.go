@@ -188,13 +188,18 @@ func (n *Node) settleUntil() time.Duration { return n.startedAt + settleTime }
 // New returns a Node with the leases saved in c.LeaseFile. It starts no goroutines.
 func New(c Config) *Node {
 	return &Node{
-		Config: c, Observer: newObserver(), wakeHeartbeat: make(chan struct{}, 1),
-		wakeController: make(chan struct{}, 1), wakeKeepalive: make(chan struct{}, 1),
-		agents:     map[string]*agent{},
-		leases:     loadLeases(c.LeaseFile),
-		requests:   map[string]*pendingRequest{},
-		rejections: map[string]error{},
-		decisions:  map[string]Decided{}, startedAt: c.Clock(), awakeSince: c.Clock(),
+		Config:         c,
+		Observer:       newObserver(),
+		wakeHeartbeat:  make(chan struct{}, 1),
+		wakeController: make(chan struct{}, 1),
+		wakeKeepalive:  make(chan struct{}, 1),
+		agents:         map[string]*agent{},
+		leases:         loadLeases(c.LeaseFile),
+		requests:       map[string]*pendingRequest{},
+		rejections:     map[string]error{},
+		decisions:      map[string]Decided{},
+		startedAt:      c.Clock(),
+		awakeSince:     c.Clock(),
 	}
 }
 

@@ -33,7 +33,7 @@ type sourceRequest struct {
 // fetchSource sets v.Source and, when needed, refreshes it in the background. The source is the primary of
 // the current epoch or the standby to catch up from.
 func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
-	req, stale := a.source.Look(v)
+	needed, stale := a.source.Look(v)
 	if stale {
 		a.fetch = sourceFetch{}
 	}
@@ -42,7 +42,7 @@ func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
 		return
 	}
 	switch {
-	case !req && !a.cascadeBypassed && !a.inconsistent:
+	case !needed && !a.cascadeBypassed && !a.inconsistent:
 	case a.fetch.result != nil:
 		select {
 		case source := <-a.fetch.result:
@@ -135,8 +135,15 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 	}
 	return ha.Source{
 		Streaming:   streaming,
-		Incarnation: a.self.Incarnation, Epoch: epoch, SystemID: o.Local.SystemID,
-		Timeline: o.Position.Timeline, History: o.History,
-		End: o.Position.LSN, Oldest: o.Oldest, Checkpoint: o.Checkpoint, Address: host.Address, Port: cluster.Port,
+		Incarnation: a.self.Incarnation,
+		Epoch:       epoch,
+		SystemID:    o.Local.SystemID,
+		Timeline:    o.Position.Timeline,
+		History:     o.History,
+		End:         o.Position.LSN,
+		Oldest:      o.Oldest,
+		Checkpoint:  o.Checkpoint,
+		Address:     host.Address,
+		Port:        cluster.Port,
 	}, nil
 }

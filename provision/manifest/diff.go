@@ -92,12 +92,10 @@ func (d *differ) entries(path string, old, new map[string]string, effect effectF
 		if o == n && inOld == inNew {
 			continue
 		}
-		e, reason := effect(key, displayValue(o, inOld), displayValue(n, inNew))
+		o, n = displayValue(o, inOld), displayValue(n, inNew)
+		e, reason := effect(key, o, n)
 		at := path + "." + key
-		d.changes = append(d.changes, Change{
-			at, redactValue(at, displayValue(o, inOld)), redactValue(at, displayValue(n, inNew)), e,
-			reason,
-		})
+		d.changes = append(d.changes, Change{at, redactValue(at, o), redactValue(at, n), e, reason})
 	}
 }
 

@@ -249,15 +249,15 @@ func checkChanges(t *testing.T, changes []Change, want []string) {
 
 func TestRedact(t *testing.T) {
 	c := &model.Cluster{Spec: model.ClusterSpec{
-		Parameters: map[string]string{"work_mem": "4MB", "my.api_key": "geheim"},
-		HBA:        []string{`host all all all ldap ldapbindpasswd="geheim"`},
+		Parameters: map[string]string{"work_mem": "4MB", "my.api_key": "s3cret"},
+		HBA:        []string{`host all all all ldap ldapbindpasswd="s3cret"`},
 	}}
 	redacted := fmt.Sprint(Hide(c))
-	if strings.Contains(redacted, "geheim") || !strings.Contains(redacted, "4MB") ||
+	if strings.Contains(redacted, "s3cret") || !strings.Contains(redacted, "4MB") ||
 		!strings.Contains(redacted, "ldap ") {
 		t.Error(redacted)
 	}
-	if c.Spec.Parameters["my.api_key"] != "geheim" || !strings.Contains(c.Spec.HBA[0], "geheim") {
+	if c.Spec.Parameters["my.api_key"] != "s3cret" || !strings.Contains(c.Spec.HBA[0], "s3cret") {
 		t.Error("the original cluster was modified")
 	}
 }

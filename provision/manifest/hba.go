@@ -178,8 +178,7 @@ func (r *reader) hba(p *element) {
 			continue
 		}
 		if name := rule.internalRole(); name != "" {
-			r.problem(c, model.Errorf(model.CodeRefused, "refers to role %s, which is reserved for pgctl",
-				truncate(name)).
+			r.problem(c, model.Errorf(model.CodeRefused, "refers to role %s, reserved for pgctl", truncate(name)).
 				WithHint("remove the line; pgctl adds the rules it needs"))
 			continue
 		}

@@ -151,9 +151,13 @@ func diffTags(d *differ, old, new *model.Cluster) {
 		out := texts{}
 		for name, t := range all {
 			for field, value := range map[string]any{
-				"noFailover": t.NoFailover, "failoverPriority": t.Priority, "noSync": t.NoSync,
-				"noLoadBalance": t.NoLoadBalance,
-				"cloneFrom":     t.CloneFrom, "replicateFrom": t.From, "replayDelay": t.Delay,
+				"noFailover":       t.NoFailover,
+				"failoverPriority": t.Priority,
+				"noSync":           t.NoSync,
+				"noLoadBalance":    t.NoLoadBalance,
+				"cloneFrom":        t.CloneFrom,
+				"replicateFrom":    t.From,
+				"replayDelay":      t.Delay,
 			} {
 				if text := fmt.Sprint(value); text != "false" && text != "0" && text != "" && text != "0s" {
 					out[name+"."+field] = text
