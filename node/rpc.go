@@ -20,10 +20,10 @@ func (n *Node) Methods() map[string]peer.Method {
 		"reload":     n.actionMethod(ha.Reload),
 
 		// Served by the Raft leader.
-		"order":   peer.Handle(n.serveMaintenance),
-		"request": peer.Handle(n.serveLeaderChange),
-		"view":    peer.Handle(n.serveView),
-		"outlook": peer.Handle(n.serveVoterChange),
+		"maintenance":  peer.Handle(n.serveMaintenance),
+		"request":      peer.Handle(n.serveLeaderChange),
+		"view":         peer.Handle(n.serveView),
+		"voter-change": peer.Handle(n.serveVoterChange),
 	}
 }
 

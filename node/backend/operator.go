@@ -55,7 +55,7 @@ func (o *operator) Order(ctx context.Context, cluster string, r api.Order) (uint
 	if o.store.IsLeader() {
 		err = o.node.Order(ctx, request)
 	} else {
-		err = o.servers.CallLeader(ctx, "order", request, nil)
+		err = o.servers.CallLeader(ctx, "maintenance", request, nil)
 	}
 	if err == nil {
 		// Catch up, so that a client waiting for completion does not mistake the earlier state for the result. The

@@ -99,7 +99,7 @@ func (s *servers) pendingChange(ctx context.Context, leaderAPI string) string {
 	ctx, cancel := context.WithTimeout(ctx, serverQueryTimeout)
 	defer cancel()
 	var c voters.Change
-	if leaderAPI == "" || s.peers.Call(ctx, leaderAPI, "outlook", nil, &c) != nil {
+	if leaderAPI == "" || s.peers.Call(ctx, leaderAPI, "voter-change", nil, &c) != nil {
 		return ""
 	}
 	switch c.Do {
