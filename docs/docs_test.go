@@ -1,5 +1,4 @@
-// Package docs_test holds the documentation to the product: every command that it shows is one that the
-// binary, the Makefile or scripts/ have, and every link leads somewhere.
+// Package docs_test checks that the commands, links and tests that the documentation mentions exist.
 package docs_test
 
 import (
@@ -13,7 +12,7 @@ import (
 	"testing"
 )
 
-// root is the repository's, seen from this folder.
+// root is the repository root, relative to this directory.
 const root = ".."
 
 var (
@@ -25,7 +24,7 @@ var (
 	option  = regexp.MustCompile(`(?:^|[\s,])(--?[a-zA-Z][a-zA-Z0-9-]*)`)
 )
 
-// commands are the command lines that a page shows, without comments, continued lines joined.
+// commands returns the command lines in a page, with comments removed and continuation lines joined.
 func commands(text string) []string {
 	var found []string
 	for _, block := range fenced.FindAllStringSubmatch(text, -1) {
@@ -43,27 +42,27 @@ func commands(text string) []string {
 	return found
 }
 
-// help prints what the binary says to `pgctl PATH --help`.
-type help func(path []string) (string, error)
+// helpFunc returns the output of `pgctl PATH --help`.
+type helpFunc func(path []string) (string, error)
 
-// section is the part of a help text below a heading, up to the next one; ending is how the heading ends,
-// so that "OPTIONS:" finds "GLOBAL OPTIONS:" too.
-func section(text, ending string) []string {
+// section returns the lines of a help text under all headings that end in suffix. For example, "OPTIONS:"
+// also matches "GLOBAL OPTIONS:".
+func section(text, suffix string) []string {
 	var lines []string
-	within := false
+	inSection := false
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
 		switch {
 		case strings.HasSuffix(line, ":") && !strings.HasPrefix(line, " "):
-			within = strings.HasSuffix(line, ending)
-		case within:
+			inSection = strings.HasSuffix(line, suffix)
+		case inSection:
 			lines = append(lines, strings.TrimSpace(line))
 		}
 	}
 	return lines
 }
 
-// subcommands reads the names, with aliases, out of a help text.
+// subcommands returns the command names and aliases listed in a help text.
 func subcommands(text string) []string {
 	var names []string
 	for _, line := range section(text, "COMMANDS:") {
@@ -77,10 +76,10 @@ func subcommands(text string) []string {
 	return names
 }
 
-// checkPgctl says what is wrong with a command line of pgctl, or "".
-func checkPgctl(line string, ask help) string {
+// checkPgctl describes the first unknown subcommand or option in a pgctl command line, or returns "".
+func checkPgctl(line string, getHelp helpFunc) string {
 	words := strings.Fields(line)[1:]
-	global, err := ask(nil)
+	global, err := getHelp(nil)
 	if err != nil {
 		return err.Error()
 	}
@@ -90,13 +89,13 @@ func checkPgctl(line string, ask help) string {
 		names := subcommands(text)
 		if !slices.Contains(names, words[0]) {
 			if len(names) > 0 {
-				return fmt.Sprintf("there is no command %q after %q, only %s",
+				return fmt.Sprintf("no command %q under %q; available: %s",
 					words[0], strings.Join(append([]string{"pgctl"}, path...), " "), strings.Join(names, ", "))
 			}
 			break
 		}
 		path, words = append(path, words[0]), words[1:]
-		if text, err = ask(path); err != nil {
+		if text, err = getHelp(path); err != nil {
 			return err.Error()
 		}
 	}
@@ -113,14 +112,15 @@ func checkPgctl(line string, ask help) string {
 		}
 		name, _, _ := strings.Cut(word, "=")
 		if strings.HasPrefix(name, "-") && name != "-" && !slices.Contains(known, name) {
-			return fmt.Sprintf("%s has no option %s, only %s", strings.Join(path, " "), name, strings.Join(known, " "))
+			return fmt.Sprintf("%s has no option %s; available: %s",
+				strings.Join(path, " "), name, strings.Join(known, " "))
 		}
 	}
 	return ""
 }
 
-// check says what is wrong with any command line of the documentation, or "".
-func check(line, makefile string, ask help) string {
+// checkCommand returns why a documented command line is invalid, or "". Third-party commands are not checked.
+func checkCommand(line, makefile string, getHelp helpFunc) string {
 	words := strings.Fields(line)
 	exists := func(path string) bool {
 		_, err := os.Stat(filepath.Join(root, path))
@@ -128,13 +128,14 @@ func check(line, makefile string, ask help) string {
 	}
 	switch {
 	case words[0] == "pgctl" || words[0] == "bin/pgctl":
-		return checkPgctl(line, ask)
+		return checkPgctl(line, getHelp)
 	case words[0] == "make":
 		for _, name := range words[1:] {
 			if strings.Contains(name, "=") {
 				break
 			}
-			if !slices.ContainsFunc(target.FindAllStringSubmatch(makefile, -1), func(m []string) bool { return m[1] == name }) {
+			targets := target.FindAllStringSubmatch(makefile, -1)
+			if !slices.ContainsFunc(targets, func(m []string) bool { return m[1] == name }) {
 				return "the Makefile has no target " + name
 			}
 		}
@@ -146,7 +147,7 @@ func check(line, makefile string, ask help) string {
 	return ""
 }
 
-// pages are README.md and everything in docs/, by name.
+// pages returns the contents of README.md and docs/*.md, keyed by path.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	names, err := filepath.Glob("*.md")
@@ -171,17 +172,17 @@ func TestCommandsExist(t *testing.T) {
 	if output, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
-	answers := map[string]string{}
-	ask := func(path []string) (string, error) {
+	helpTexts := map[string]string{}
+	getHelp := func(path []string) (string, error) {
 		key := strings.Join(path, " ")
-		if _, asked := answers[key]; !asked {
+		if _, cached := helpTexts[key]; !cached {
 			output, err := exec.Command(binary, append(slices.Clone(path), "--help")...).CombinedOutput()
 			if err != nil {
 				return "", fmt.Errorf("pgctl %s --help: %w\n%s", key, err, output)
 			}
-			answers[key] = string(output)
+			helpTexts[key] = string(output)
 		}
-		return answers[key], nil
+		return helpTexts[key], nil
 	}
 	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
 	if err != nil {
@@ -189,25 +190,25 @@ func TestCommandsExist(t *testing.T) {
 	}
 	for name, text := range pages(t) {
 		for _, line := range commands(text) {
-			if wrong := check(line, string(makefile), ask); wrong != "" {
-				t.Errorf("%s: %s\n\t%s", name, line, wrong)
+			if problem := checkCommand(line, string(makefile), getHelp); problem != "" {
+				t.Errorf("%s: %s\n\t%s", name, line, problem)
 			}
 		}
 	}
 }
 
-func TestLinksLead(t *testing.T) {
+func TestLinksResolve(t *testing.T) {
 	for name, text := range pages(t) {
 		for _, match := range link.FindAllStringSubmatch(text, -1) {
-			if wrong := checkLink(filepath.Dir(name), name, match[1]); wrong != "" {
-				t.Errorf("%s: (%s) %s", name, match[1], wrong)
+			if problem := checkLink(filepath.Dir(name), name, match[1]); problem != "" {
+				t.Errorf("%s: (%s) %s", name, match[1], problem)
 			}
 		}
 	}
 }
 
-// checkLink says what is wrong with a link of a page in folder, or "". Links to elsewhere are not tried.
-func checkLink(folder, page, to string) string {
+// checkLink returns why a link on a page in dir is broken, or "". External links are not checked.
+func checkLink(dir, page, to string) string {
 	if strings.Contains(to, "://") {
 		return ""
 	}
@@ -215,7 +216,7 @@ func checkLink(folder, page, to string) string {
 	if file == "" {
 		file = page
 	} else {
-		file = filepath.Join(folder, file)
+		file = filepath.Join(dir, file)
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -230,20 +231,19 @@ func checkLink(folder, page, to string) string {
 			return ""
 		}
 	}
-	return "no heading of that page becomes #" + anchor
+	return "no heading matches #" + anchor
 }
 
-// TestChecksCatch plants mistakes.
-func TestChecksCatch(t *testing.T) {
-	answers := map[string]string{
-		"": "NAME:\n   pgctl\n\nCOMMANDS:\n   show, s  one cluster\n   help, h  this\n\n   playground:\n     dev  three hosts\n\n" +
-			"GLOBAL OPTIONS:\n   --output value, -o value  as\n",
+func TestInvalidCommandsAndLinksAreDetected(t *testing.T) {
+	helpTexts := map[string]string{
+		"": "NAME:\n   pgctl\n\nCOMMANDS:\n   show, s  one cluster\n   help, h  this\n\n" +
+			"   playground:\n     dev  three hosts\n\nGLOBAL OPTIONS:\n   --output value, -o value  as\n",
 		"show":   "NAME:\n   pgctl show\n\nOPTIONS:\n   --wait  until it --exists\n",
 		"dev":    "COMMANDS:\n   up  start\n",
 		"dev up": "NAME:\n   pgctl dev up\n",
 	}
-	ask := func(path []string) (string, error) { return answers[strings.Join(path, " ")], nil }
-	for line, wrong := range map[string]string{
+	getHelp := func(path []string) (string, error) { return helpTexts[strings.Join(path, " ")], nil }
+	for line, problem := range map[string]string{
 		"pgctl show shop":              "",
 		"pgctl show shop -o json":      "",
 		"pgctl show --wait shop":       "",
@@ -257,9 +257,9 @@ func TestChecksCatch(t *testing.T) {
 		"scripts/no-such":              "does not exist",
 		"curl http://127.0.0.1/ --now": "",
 	} {
-		got := check(line, "all: other\n", ask)
-		if wrong == "" && got != "" || !strings.Contains(got, wrong) {
-			t.Errorf("%s: got %q, want %q", line, got, wrong)
+		got := checkCommand(line, "all: other\n", getHelp)
+		if problem == "" && got != "" || !strings.Contains(got, problem) {
+			t.Errorf("%s: got %q, want %q", line, got, problem)
 		}
 	}
 	page := "`pgctl a` and `make b`\n```sh\npgctl c \\\n  --d # why\n\n```\n```text\npgctl e\n```\n"
@@ -268,6 +268,6 @@ func TestChecksCatch(t *testing.T) {
 	}
 	if checkLink(".", "docs_test.go", "no-such.md") == "" || checkLink(".", "ports.md", "#no-such") == "" ||
 		checkLink(".", "README.md", "ports.md#ports") != "" {
-		t.Error("links are not checked")
+		t.Error("checkLink accepted a broken link or rejected a valid one")
 	}
 }
