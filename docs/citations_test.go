@@ -92,7 +92,7 @@ func TestCitedTestsExist(t *testing.T) {
 func TestMissingCitationsAreDetected(t *testing.T) {
 	index := testIndex{
 		tests: map[string]bool{"TestThere": true}, scripts: map[string]string{"act.txt": "One. Two goes on."},
-		scenarios: `{Name: "power loss", MostGap: calm}`,
+		scenarios: `{Name: "power loss", MaxGap: failoverGap}`,
 	}
 	page := "`TestThere` `act.txt: Two goes on` `lab: power loss` `TestGone` `act.txt: Three` `rule.txt: One` `lab: power`"
 	if got := strings.Join(index.missing(page), "; "); got != "TestGone; act.txt: Three; rule.txt: One; lab: power" {
