@@ -37,7 +37,7 @@ func (idx testIndex) missing(page string) (missing []string) {
 		}
 	}
 	for _, match := range citedScenario.FindAllStringSubmatch(page, -1) {
-		if !strings.Contains(idx.scenarios, `{Name: "`+match[1]+`"`) {
+		if !regexp.MustCompile(`\bName:\s+"` + regexp.QuoteMeta(match[1]) + `"`).MatchString(idx.scenarios) {
 			missing = append(missing, "lab: "+match[1])
 		}
 	}
