@@ -125,8 +125,9 @@ func (b *bench) saveLogs(ctx context.Context, r result) error {
 	failures := []error{os.MkdirAll(dir, 0o755)}
 	for _, h := range b.lab.Hosts() {
 		timeoutCtx, cancel := context.WithTimeout(ctx, logTimeout)
-		output, err := b.lab.Exec(timeoutCtx, h, "sh", "-c", "journalctl --no-pager -o short-iso-precise -n 3000; ps axf; "+
-			"tail -n 200 /var/lib/pgctl/postgres/log/* /var/lib/pgctl/instances/*/*/log/*")
+		output, err := b.lab.Exec(timeoutCtx, h, "sh", "-c",
+			"journalctl --no-pager -o short-iso-precise -n 3000; ps axf; "+
+				"tail -n 200 /var/lib/pgctl/postgres/log/* /var/lib/pgctl/instances/*/*/log/*")
 		cancel()
 		if err != nil { // the host is off, or a log directory does not exist
 			output += err.Error() + "\n"

@@ -19,11 +19,14 @@ const (
 	standbyRemovalTime = 3 * time.Second
 )
 
-// fault is a failure that may interrupt writes. inject returns once it is in effect; bench.heal ends it.
+// An injector starts a fault and returns once it is in effect.
+type injector func(context.Context, *bench, topology) error
+
+// fault is a failure that may interrupt writes. bench.heal ends it.
 type fault struct {
 	name        string
 	title       string
-	inject      func(context.Context, *bench, topology) error
+	inject      injector
 	duration    time.Duration // fixed duration; 0 means until writes resume
 	target      target
 	needsNewLab bool // pgctl handles a repeat within ten minutes differently, so each run needs a new lab
@@ -53,21 +56,51 @@ type topology struct {
 }
 
 var faults = []fault{
-	{name: "postmaster", title: "postmaster SIGKILL", inject: killPostmaster, needsNewLab: true, target: target{median: 600 * ms, worst: 2000 * ms}},
+	{
+		name: "postmaster", title: "postmaster SIGKILL", inject: killPostmaster, needsNewLab: true,
+		target: target{median: 600 * ms, worst: 2000 * ms},
+	},
 	{name: "power", title: "power loss of the primary", inject: powerOffPrimary, target: hostLossTarget},
 	{name: "isolation", title: "isolation of the primary", inject: isolate, target: hostLossTarget},
 	{name: "freeze", title: "freeze of the primary's host", inject: freeze, target: hostLossTarget},
-	{name: "both", title: "power loss of primary and consensus leader", inject: powerOffBoth, target: target{median: 3000 * ms, worst: 6000 * ms}},
-	{name: "switchover", title: "planned switchover", inject: switchOver, target: target{median: 200 * ms, worst: 600 * ms}},
-	{name: "standby", title: "one of two standbys lost", inject: loseStandby, needsNewLab: true, duration: standbyRemovalTime, target: target{median: 100 * ms, worst: 4000 * ms, noFailover: true}},
-	{name: "last-standby", title: "the only standby lost", inject: loseLastStandby, needsNewLab: true, target: target{median: 2200 * ms, worst: 4000 * ms, noFailover: true}},
-	{name: "daemon-killed", title: "daemon killed", inject: signalDaemon("KILL"), duration: standbyRemovalTime, target: steadyTarget},
+	{
+		name: "both", title: "power loss of primary and consensus leader", inject: powerOffBoth,
+		target: target{median: 3000 * ms, worst: 6000 * ms},
+	},
+	{
+		name: "switchover", title: "planned switchover", inject: switchOver,
+		target: target{median: 200 * ms, worst: 600 * ms},
+	},
+	{
+		name: "standby", title: "one of two standbys lost", inject: loseStandby, needsNewLab: true,
+		duration: standbyRemovalTime, target: target{median: 100 * ms, worst: 4000 * ms, noFailover: true},
+	},
+	{
+		name: "last-standby", title: "the only standby lost", inject: loseLastStandby, needsNewLab: true,
+		target: target{median: 2200 * ms, worst: 4000 * ms, noFailover: true},
+	},
+	{
+		name: "daemon-killed", title: "daemon killed", inject: signalDaemon("KILL"), duration: standbyRemovalTime,
+		target: steadyTarget,
+	},
 	{name: "daemon-hung", title: "daemon hung", inject: hangDaemon, target: steadyTarget},
-	{name: "daemon-restarted", title: "daemon restarted", inject: restartDaemon, duration: standbyRemovalTime, target: steadyTarget},
+	{
+		name: "daemon-restarted", title: "daemon restarted", inject: restartDaemon, duration: standbyRemovalTime,
+		target: steadyTarget,
+	},
 	{name: "servers", title: "all servers isolated", inject: isolateServers, duration: holdTime, target: steadyTarget},
-	{name: "cut", title: "primary partitioned from the servers", inject: cutFromServers, duration: holdTime, target: steadyTarget},
-	{name: "stun", title: "1 s freeze of the primary's host, packets queued", inject: freezeBriefly((*hosts.Lab).Suspend), target: freezeTarget},
-	{name: "stun-lossy", title: "1 s freeze of the primary's host, packets dropped", inject: freezeBriefly((*hosts.Lab).Freeze), target: freezeTarget},
+	{
+		name: "cut", title: "primary partitioned from the servers", inject: cutFromServers, duration: holdTime,
+		target: steadyTarget,
+	},
+	{
+		name: "stun", title: "1 s freeze of the primary's host, packets queued",
+		inject: freezeBriefly((*hosts.Lab).Suspend), target: freezeTarget,
+	},
+	{
+		name: "stun-lossy", title: "1 s freeze of the primary's host, packets dropped",
+		inject: freezeBriefly((*hosts.Lab).Freeze), target: freezeTarget,
+	},
 }
 
 func faultNames() []string {
@@ -102,7 +135,9 @@ func freeze(ctx context.Context, b *bench, s topology) error { return b.lab.Free
 
 // powerOffBoth powers off the primary and the consensus leader, which may share a host.
 func powerOffBoth(ctx context.Context, b *bench, s topology) error {
-	both := slices.CompactFunc([]hosts.Host{s.primary, s.consensusLeader}, func(x, y hosts.Host) bool { return x.Name == y.Name })
+	both := slices.CompactFunc([]hosts.Host{s.primary, s.consensusLeader}, func(x, y hosts.Host) bool {
+		return x.Name == y.Name
+	})
 	ended := make(chan error)
 	for _, h := range both {
 		go func() { ended <- b.lab.Kill(ctx, h) }()
@@ -138,7 +173,7 @@ func loseLastStandby(ctx context.Context, b *bench, s topology) error {
 }
 
 // signalDaemon sends a signal to the daemon that manages the primary.
-func signalDaemon(signal string) func(context.Context, *bench, topology) error {
+func signalDaemon(signal string) injector {
 	return func(ctx context.Context, b *bench, s topology) error {
 		return b.exec(ctx, s.primary, "systemctl", "kill", "--kill-whom=main", "--signal="+signal, b.system.unit())
 	}
@@ -164,7 +199,7 @@ func cutFromServers(ctx context.Context, b *bench, s topology) error {
 }
 
 // freezeBriefly stops the primary's host for one second, including the time that stop takes.
-func freezeBriefly(stop func(*hosts.Lab, context.Context, hosts.Host) error) func(context.Context, *bench, topology) error {
+func freezeBriefly(stop func(*hosts.Lab, context.Context, hosts.Host) error) injector {
 	return func(ctx context.Context, b *bench, s topology) error {
 		end := time.Now().Add(time.Second)
 		return errors.Join(stop(b.lab, ctx, s.primary), harness.Sleep(ctx, time.Until(end)), b.lab.Thaw(ctx, s.primary))

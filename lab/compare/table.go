@@ -30,7 +30,8 @@ func (r result) String() string {
 	if r.Failure != "" {
 		return "FAILED: " + r.Failure
 	}
-	text := fmt.Sprintf("gap %.2f s, %d rows, %d lost, healthy after another %.1f s", r.Gap.Seconds(), r.Rows, r.Lost, r.Recovery.Seconds())
+	text := fmt.Sprintf("gap %.2f s, %d rows, %d lost, healthy after another %.1f s",
+		r.Gap.Seconds(), r.Rows, r.Lost, r.Recovery.Seconds())
 	if r.Durations.Total() > 0 {
 		for n, d := range r.phases() {
 			text += fmt.Sprintf(", %s %d ms", phaseNames[n], d.Milliseconds())
@@ -54,7 +55,8 @@ func appendResult(file string, r result) error {
 // whole fault count with their measured gap and are noted in the remarks.
 func table(results []result) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Measured until %s on %d CPUs, %s/%s.\n\n", time.Now().Format(time.DateOnly), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
+	fmt.Fprintf(&text, "Measured until %s on %d CPUs, %s/%s.\n\n",
+		time.Now().Format(time.DateOnly), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
 	text.WriteString("| fault | system | runs | write gap, median | worst | rows lost | split brain | remarks |\n")
 	text.WriteString("|---|---|---|---|---|---|---|---|\n")
 	for _, f := range faults {

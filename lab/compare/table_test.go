@@ -67,7 +67,9 @@ func TestVerdicts(t *testing.T) {
 	if text := verdicts([]result{good, good}); !strings.Contains(text, "| 2 | 100 / 500 | 20 / 20 | met |") {
 		t.Errorf("good runs:\n%s", text)
 	}
-	for _, bad := range []result{{Gap: 501 * ms}, {Lost: 1}, {SplitBrain: []string{"both"}}, {Moved: true}, {Failure: "unhealthy"}} {
+	for _, bad := range []result{
+		{Gap: 501 * ms}, {Lost: 1}, {SplitBrain: []string{"both"}}, {Moved: true}, {Failure: "unhealthy"},
+	} {
 		bad.System, bad.Fault = good.System, good.Fault
 		if text := verdicts([]result{good, bad, good}); !strings.Contains(text, "missed") {
 			t.Errorf("with %#v:\n%s", bad, text)

@@ -20,7 +20,8 @@ func (r result) phases() [len(phaseNames)]time.Duration {
 // phase in milliseconds.
 func verdicts(results []result) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "| pgctl, ms | runs | target, median / worst | measured | | %s |\n", strings.Join(phaseNames[:], " | "))
+	fmt.Fprintf(&text, "| pgctl, ms | runs | target, median / worst | measured | | %s |\n",
+		strings.Join(phaseNames[:], " | "))
 	text.WriteString(strings.Repeat("|---", 5+len(phaseNames)) + "|\n")
 	for _, f := range faults {
 		runs := runsOf(results, pgctlName, f)
@@ -32,10 +33,12 @@ func verdicts(results []result) string {
 		if medianGap > f.target.median || worst > f.target.worst || slices.ContainsFunc(runs, f.target.violatedBy) {
 			verdict = "**missed**"
 		}
-		fmt.Fprintf(&text, "| %s | %d | %d / %d | %d / %d | %s |", f.title, len(runs), f.target.median/ms, f.target.worst/ms, medianGap/ms, worst/ms, verdict)
+		fmt.Fprintf(&text, "| %s | %d | %d / %d | %d / %d | %s |",
+			f.title, len(runs), f.target.median/ms, f.target.worst/ms, medianGap/ms, worst/ms, verdict)
 		for n := range phaseNames {
 			if !f.target.noFailover {
-				fmt.Fprintf(&text, " %d", median(sorted(runs, func(r result) time.Duration { return r.phases()[n] }))/ms)
+				durations := sorted(runs, func(r result) time.Duration { return r.phases()[n] })
+				fmt.Fprintf(&text, " %d", median(durations)/ms)
 			}
 			text.WriteString(" |")
 		}

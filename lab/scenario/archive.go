@@ -35,7 +35,9 @@ func archiveOutage(ctx context.Context, r *run) error {
 	if err := os.RemoveAll(filepath.Join(shared, "restored")); err != nil { // left by an earlier run
 		return err
 	}
-	if err := r.exec(ctx, host, pgBinDir+"pg_basebackup", "-h", "/run/pgctl", "-p", port, "-U", "pgctl", "-D", backupDir, "--checkpoint=fast"); err != nil {
+	err := r.exec(ctx, host, pgBinDir+"pg_basebackup", "-h", "/run/pgctl", "-p", port, "-U", "pgctl",
+		"-D", backupDir, "--checkpoint=fast")
+	if err != nil {
 		return err
 	}
 	if err := os.Chmod(shared, 0o700); err != nil { // locks out the postgres user
@@ -83,11 +85,14 @@ func (r *run) verifyRecovery(ctx context.Context, host hosts.Host) error {
 		return err
 	}
 	err := r.poll(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
-		missing, err := r.client.MissingAt(ctx, "host="+r.Lab.Shared()+"/restored port=5999 user=pgctl dbname="+database)
+		dsn := "host=" + r.Lab.Shared() + "/restored port=5999 user=pgctl dbname=" + database
+		missing, err := r.client.MissingAt(ctx, dsn)
 		if err == nil && len(missing) > 0 {
 			err = fmt.Errorf("%d rows are missing", len(missing))
 		}
 		return err
 	})
-	return errors.Join(err, r.exec(ctx, host, "runuser", "-u", "postgres", "--", pgBinDir+"pg_ctl", "-D", backupDir, "-m", "immediate", "stop"))
+	stopErr := r.exec(ctx, host, "runuser", "-u", "postgres", "--",
+		pgBinDir+"pg_ctl", "-D", backupDir, "-m", "immediate", "stop")
+	return errors.Join(err, stopErr)
 }

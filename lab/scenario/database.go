@@ -32,7 +32,8 @@ func exhaustConnections(ctx context.Context, r *run) error {
 // lockCatalog locks a system catalog for ten seconds, which blocks new connections.
 func lockCatalog(name string) fault {
 	return func(ctx context.Context, r *run) error {
-		_, err := r.sql(ctx, r.before.primary, "begin; lock table "+name+" in access exclusive mode; select pg_sleep(10); commit")
+		_, err := r.sql(ctx, r.before.primary,
+			"begin; lock table "+name+" in access exclusive mode; select pg_sleep(10); commit")
 		if err != nil {
 			return err
 		}
@@ -65,7 +66,8 @@ func killBackendTwice(ctx context.Context, r *run) error {
 	}
 	third, err := r.observe(ctx)
 	if err == nil && third.primary.incarnation != second.primary.incarnation {
-		err = fmt.Errorf("the second crash caused another failover, from %s to %s", second.primary.name, third.primary.name)
+		err = fmt.Errorf("the second crash caused another failover, from %s to %s",
+			second.primary.name, third.primary.name)
 	}
 	return err
 }
@@ -73,7 +75,8 @@ func killBackendTwice(ctx context.Context, r *run) error {
 // clearSyncStandbyNames disables synchronous replication with ALTER SYSTEM and expects pgctl to restore it.
 func clearSyncStandbyNames(ctx context.Context, r *run) error {
 	primary := r.before.primary
-	if _, err := r.sql(ctx, primary, "alter system set synchronous_standby_names = ''", "select pg_reload_conf()"); err != nil {
+	const disable = "alter system set synchronous_standby_names = ''"
+	if _, err := r.sql(ctx, primary, disable, "select pg_reload_conf()"); err != nil {
 		return err
 	}
 	start := time.Now()
@@ -95,7 +98,8 @@ func clearSyncStandbyNames(ctx context.Context, r *run) error {
 func promoteManually(ctx context.Context, r *run) error {
 	m := r.before.standbys()[0]
 	data := fmt.Sprintf("/var/lib/pgctl/instances/%s/%s/pgdata", m.name, m.incarnation)
-	if err := r.exec(ctx, m.host, "runuser", "-u", "postgres", "--", pgBinDir+"pg_ctl", "promote", "-D", data); err != nil {
+	err := r.exec(ctx, m.host, "runuser", "-u", "postgres", "--", pgBinDir+"pg_ctl", "promote", "-D", data)
+	if err != nil {
 		return err
 	}
 	if err := errors.Join(r.waitForWrites(ctx), r.waitForEvent(ctx, "timeline.foreign", m.name)); err != nil {

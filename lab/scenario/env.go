@@ -83,7 +83,9 @@ type state struct {
 }
 
 func (s state) standbys() []member {
-	return slices.DeleteFunc(slices.Clone(s.members), func(m member) bool { return m.incarnation == s.primary.incarnation })
+	return slices.DeleteFunc(slices.Clone(s.members), func(m member) bool {
+		return m.incarnation == s.primary.incarnation
+	})
 }
 
 func (env *Env) observe(ctx context.Context) (state, error) {
@@ -245,7 +247,8 @@ func (env *Env) WaitHealthy(ctx context.Context) error {
 		}
 		l := s.detail.Leadership
 		// With acrossDataCenters, the rule omits the standbys in the primary's data center.
-		settled := l != nil && l.NextRule == nil && (len(l.Rule.Standbys) == env.size-1 || env.durability == acrossDataCenters)
+		settled := l != nil && l.NextRule == nil &&
+			(len(l.Rule.Standbys) == env.size-1 || env.durability == acrossDataCenters)
 		if !settled || status.Health != api.LevelWell {
 			return fmt.Errorf("%s: %s", status.Health, status.Summary)
 		}

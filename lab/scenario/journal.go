@@ -27,7 +27,8 @@ type Record struct {
 // AppendResult adds r to the journal file, which collects results across test processes.
 func AppendResult(journal string, load Load, r Result) error {
 	run := Record{
-		Fault: r.Name, Load: load, Ended: time.Now(), Gap: r.Gap, Moved: r.Moved, Lost: r.Lost, SplitBrain: len(r.SplitBrain),
+		Fault: r.Name, Load: load, Ended: time.Now(),
+		Gap: r.Gap, Moved: r.Moved, Lost: r.Lost, SplitBrain: len(r.SplitBrain),
 	}
 	if r.Failure != nil {
 		run.Failure = r.Failure.Error()
@@ -108,7 +109,8 @@ func Table(all []Record) string {
 				strings.Join(gaps[Pgbench], "; "), strings.Join(gaps[NoWrites], "; "), moved, runs)
 		}
 	}
-	fmt.Fprintf(&text, "\n%d runs, %d acknowledged rows lost, %d split brains.\n%s", len(all), lost, splitBrain, &failures)
+	fmt.Fprintf(&text, "\n%d runs, %d acknowledged rows lost, %d split brains.\n%s",
+		len(all), lost, splitBrain, &failures)
 	return text.String()
 }
 

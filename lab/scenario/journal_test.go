@@ -21,7 +21,9 @@ func TestTableIncludesAllRecords(t *testing.T) {
 	}
 	note(scenario.Idle, scenario.Result{Gap: 1640 * time.Millisecond, Moved: true})
 	note(scenario.Idle, scenario.Result{Gap: 70 * time.Millisecond})
-	note(scenario.Pgbench, scenario.Result{Gap: 2 * time.Second, Moved: true, Lost: 3, Failure: errors.New("3 acknowledged rows are lost")})
+	note(scenario.Pgbench, scenario.Result{
+		Gap: 2 * time.Second, Moved: true, Lost: 3, Failure: errors.New("3 acknowledged rows are lost"),
+	})
 	all, err := scenario.Records[scenario.Record](journal)
 	if err != nil {
 		t.Fatal(err)

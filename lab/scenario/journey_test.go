@@ -24,7 +24,8 @@ func hostList() string {
 	list := "installation: shops\nhosts:\n"
 	for n := range 5 {
 		name := fmt.Sprint("h", n+1)
-		list += fmt.Sprintf("  - {name: %s, address: %s, dataCenter: %c, dataDir: %s}\n", name, addressOf(name), 'a'+n/2, []string{"/srv/pgctl", "/var/lib/pgctl"}[n%2])
+		list += fmt.Sprintf("  - {name: %s, address: %s, dataCenter: %c, dataDir: %s}\n",
+			name, addressOf(name), 'a'+n/2, []string{"/srv/pgctl", "/var/lib/pgctl"}[n%2])
 	}
 	return list
 }
@@ -91,7 +92,7 @@ func TestJourney(t *testing.T) {
 		}
 		return nil
 	})
-	if out := w.mustRun("status"); strings.Contains(out, "leads") {
+	if out := w.mustRun("status"); strings.Contains(out, "is primary") {
 		t.Errorf("a deleted cluster still has a primary:\n%s", out)
 	}
 }
@@ -114,7 +115,8 @@ func (w *workstation) testStoragePool(manifest string) string {
 	manifest = strings.Replace(manifest, "size: 1Gi", "size: 1Gi, storageClass: big", 1)
 	w.mustRun("apply", "-f", w.write("mail.yaml", manifest), "--wait")
 	for _, h := range []string{"h1", "h3", "h5"} {
-		if found := w.shell(h, "ls "+pool+"/instances; ls /srv/pgctl/instances"); !strings.HasPrefix(found, "mail-") || strings.Count(found, "mail-") != 1 {
+		found := w.shell(h, "ls "+pool+"/instances; ls /srv/pgctl/instances")
+		if !strings.HasPrefix(found, "mail-") || strings.Count(found, "mail-") != 1 {
 			w.Errorf("%s has %s", h, found)
 		}
 	}
@@ -129,11 +131,11 @@ func (w *workstation) testUnreachableHosts() {
 	args := []string{
 		"up", "-f", w.write("missing.yaml", list), "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"),
 	}
-	if out, err := w.run(args...); err == nil || !strings.Contains(out, "its key") && !strings.Contains(out, "is not known") {
+	if out, err := w.run(args...); err == nil || !strings.Contains(out, "is not known") {
 		w.Errorf("unknown host keys: %v\n%s", err, out)
 	}
 	w.shellAll("true")
-	if out, err := w.run(args...); err == nil || !strings.Contains(out, "h7: no SSH connection to 10.77.3.11:1") {
+	if out, err := w.run(args...); err == nil || !strings.Contains(out, "h7: cannot connect to 10.77.3.11:1") {
 		w.Errorf("unreachable host: %v\n%s", err, out)
 	}
 	if left := w.shell("h1", "ls -d /etc/pgctl /usr/bin/pgctl 2>/dev/null || true"); left != "" {
@@ -207,7 +209,8 @@ func (w *workstation) testUpgrade() {
 		w.Errorf("postmaster PIDs changed from %q to %q", running, now)
 	}
 	report := stopWriter()
-	w.Logf("upgrade, rollback, upgrade: writes paused for %s, %d rows, %d failed", report.LongestGap.Round(time.Millisecond), report.Acknowledged, report.Unknown)
+	w.Logf("upgrade, rollback, upgrade: writes paused for %s, %d rows, %d failed",
+		report.LongestGap.Round(time.Millisecond), report.Acknowledged, report.Unknown)
 	if report.LongestGap > 3*time.Second || report.Unknown > 0 {
 		w.Errorf("the upgrade disrupted writes: %+v", report)
 	}

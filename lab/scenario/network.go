@@ -42,7 +42,8 @@ func isolateTwice(ctx context.Context, r *run) error {
 	if err := isolatePrimary(hosts.BothWays)(ctx, r); err != nil {
 		return err
 	}
-	if err := errors.Join(r.Lab.Heal(ctx), r.WaitHealthy(ctx), r.switchoverToHost(ctx, host), r.waitForWrites(ctx)); err != nil {
+	err := errors.Join(r.Lab.Heal(ctx), r.WaitHealthy(ctx), r.switchoverToHost(ctx, host), r.waitForWrites(ctx))
+	if err != nil {
 		return err
 	}
 	return isolatePrimary(hosts.BothWays)(ctx, r)
@@ -70,7 +71,8 @@ func cutFromStandbys(ctx context.Context, r *run) error {
 // blockReplication blocks WAL streaming but not heartbeats.
 func blockReplication(ctx context.Context, r *run) error {
 	port := uint16(r.before.detail.Cluster.Port)
-	if err := r.Lab.Cut(ctx, r.primaryHost(), r.standbyHosts(), hosts.BothWays, hosts.Ports{First: port, Last: port}); err != nil {
+	ports := hosts.Ports{First: port, Last: port}
+	if err := r.Lab.Cut(ctx, r.primaryHost(), r.standbyHosts(), hosts.BothWays, ports); err != nil {
 		return err
 	}
 	if err := r.waitForWrites(ctx); err != nil {

@@ -19,10 +19,11 @@ func createTablespace(ctx context.Context, r *run) error {
 	if _, err := r.sql(ctx, r.before.primary, "create tablespace space location '"+dir+"'"); err != nil {
 		return err
 	}
-	if err := errors.Join(r.waitForEvent(ctx, "tablespace.created", dir), r.waitForWrites(ctx), r.WaitHealthy(ctx)); err != nil {
+	err := errors.Join(r.waitForEvent(ctx, "tablespace.created", dir), r.waitForWrites(ctx), r.WaitHealthy(ctx))
+	if err != nil {
 		return err
 	}
-	_, err := r.sql(ctx, r.before.primary, "drop tablespace space")
+	_, err = r.sql(ctx, r.before.primary, "drop tablespace space")
 	return err
 }
 
@@ -33,13 +34,15 @@ func pauseReplay(ctx context.Context, r *run) error {
 	if _, err := r.sql(ctx, m, "select pg_wal_replay_pause()"); err != nil {
 		return err
 	}
-	if err := errors.Join(r.waitForEvent(ctx, "standby.impaired", "paused"), r.waitForEvent(ctx, "standby.removed", m.name)); err != nil {
+	err := errors.Join(r.waitForEvent(ctx, "standby.impaired", "paused"),
+		r.waitForEvent(ctx, "standby.removed", m.name))
+	if err != nil {
 		return err
 	}
 	if err := losePrimary(ctx, r); err != nil {
 		return err
 	}
-	_, err := r.sql(ctx, m, "select pg_wal_replay_resume() where pg_is_in_recovery()") // it may have been promoted
+	_, err = r.sql(ctx, m, "select pg_wal_replay_resume() where pg_is_in_recovery()") // it may have been promoted
 	return err
 }
 
@@ -50,7 +53,10 @@ func sendInvalidRequests(ctx context.Context, r *run) error {
 	_, unknown := r.api.Switchover(ctx, r.cluster, "unknown")
 	_, healthy := r.api.Failover(ctx, r.cluster, api.Move{To: r.before.standbys()[0].name})
 	_, late := r.api.Order(ctx, r.cluster, api.Order{Do: api.OrderSwitchover, At: &past})
-	for reason, refusal := range map[string]error{"has no instance": unknown, "is not known to have failed": healthy, "is over": late} {
+	refusals := map[string]error{
+		"has no instance": unknown, "is not known to have failed": healthy, "is in the past": late,
+	}
+	for reason, refusal := range refusals {
 		if refusal == nil {
 			return fmt.Errorf("request succeeded, want refusal %q", reason)
 		}

@@ -29,7 +29,8 @@ func TestPackage(t *testing.T) {
 	}
 
 	const home = "export HOME=/root; "
-	output := w.shell("h1", home+"echo correct horse >phrase; pgctl init --dc a --yes --passphrase-file phrase </dev/null")
+	output := w.shell("h1",
+		home+"echo correct horse >phrase; pgctl init --dc a --yes --passphrase-file phrase </dev/null")
 	found := regexp.MustCompile(`pgctl join (\S+ --ca-fingerprint \w+)`).FindStringSubmatch(output)
 	if found == nil {
 		t.Fatalf("pgctl init printed no join command:\n%s", output)
@@ -38,7 +39,8 @@ func TestPackage(t *testing.T) {
 	join := func(dc, token string) string {
 		return "echo " + token + " | pgctl join " + found[1] + " --dc " + dc + " --yes 2>&1"
 	}
-	if out := w.shell("h2", join("a", "pgctl_wrong")+" || test -e /etc/pgctl || echo untouched"); !strings.Contains(out, "this token is not known") || !strings.Contains(out, "untouched") {
+	out := w.shell("h2", join("a", "pgctl_wrong")+" || test -e /etc/pgctl || echo untouched")
+	if !strings.Contains(out, "unknown token") || !strings.Contains(out, "untouched") {
 		t.Errorf("with a wrong token:\n%s", out)
 	}
 	w.shell("h2", join("a", token))

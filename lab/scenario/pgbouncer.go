@@ -64,7 +64,8 @@ func pgbouncer(ctx context.Context, r *run) (dsn string, end func(), err error) 
 		})
 	}
 	if err == nil {
-		err = start("LD_LIBRARY_PATH="+clientsDir+"/libs", clientsDir+"/usr/sbin/pgbouncer", "-u", "postgres", dir+"/pgbouncer.ini")
+		err = start("LD_LIBRARY_PATH="+clientsDir+"/libs",
+			clientsDir+"/usr/sbin/pgbouncer", "-u", "postgres", dir+"/pgbouncer.ini")
 	}
 	if err != nil {
 		end()

@@ -14,12 +14,14 @@ import (
 // faults.
 func RandomSequence(seed uint64, duration time.Duration) Scenario {
 	candidates := slices.DeleteFunc(All(), func(s Scenario) bool {
-		return s.placement != onDataHosts || s.size != 0 || s.settings != "" || s.durability != "" || s.archived || s.fresh || s.proxy != nil
+		return s.placement != onDataHosts || s.size != 0 || s.settings != "" || s.durability != "" ||
+			s.archived || s.fresh || s.proxy != nil
 	})
 	// A second crash within ten minutes is restarted in place, so this covers both paths.
 	candidates = append(candidates, Scenario{Name: "postmaster SIGKILL, possibly repeated", fault: killPostmaster})
 	return Scenario{
-		Name: fmt.Sprintf("random faults for %s, seed %d", duration, seed), MaxGap: waitTimeout, placement: onDataHosts, fresh: true,
+		Name:   fmt.Sprintf("random faults for %s, seed %d", duration, seed),
+		MaxGap: waitTimeout, placement: onDataHosts, fresh: true,
 		fault: func(ctx context.Context, r *run) error {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			for end := time.Now().Add(duration); time.Now().Before(end); {

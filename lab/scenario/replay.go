@@ -20,9 +20,13 @@ func blockReplay(megabytes int) fault {
 				return err
 			}
 		}
-		work := []string{"begin; lock table pgctl_writer in access exclusive mode; commit", "create table if not exists backlog (id int, fill text)"}
+		work := []string{
+			"begin; lock table pgctl_writer in access exclusive mode; commit",
+			"create table if not exists backlog (id int, fill text)",
+		}
 		for range megabytes / 64 {
-			work = append(work, "truncate backlog", "insert into backlog select g, repeat(md5(g::text), 32) from generate_series(1, 60000) g")
+			work = append(work, "truncate backlog",
+				"insert into backlog select g, repeat(md5(g::text), 32) from generate_series(1, 60000) g")
 		}
 		if _, err := r.sql(ctx, r.before.primary, work...); err != nil {
 			return err
@@ -57,7 +61,8 @@ func invalidateSlot(ctx context.Context, r *run) error {
 		return err
 	}
 	for range 288 { // 4 MB segments; exceeds max_slot_wal_keep_size, 1/8 of the disk
-		if _, err := r.sql(ctx, r.before.primary, "select pg_logical_emit_message(true, 'lab', '')", "select pg_switch_wal()"); err != nil {
+		const emit = "select pg_logical_emit_message(true, 'lab', '')"
+		if _, err := r.sql(ctx, r.before.primary, emit, "select pg_switch_wal()"); err != nil {
 			return err
 		}
 	}
@@ -76,7 +81,8 @@ func invalidateSlot(ctx context.Context, r *run) error {
 			return fmt.Errorf("%s was not reinitialized", m.name)
 		}
 	}
-	return r.waitForEvent(ctx, "data.refused", standby.name+" cannot use the data directory of incarnation "+string(standby.incarnation))
+	return r.waitForEvent(ctx, "data.refused",
+		standby.name+" cannot use the data directory of incarnation "+string(standby.incarnation))
 }
 
 // cancelCommits cancels the synchronous replication wait of commits on a partitioned primary, then powers it
@@ -89,7 +95,8 @@ func cancelCommits(ctx context.Context, r *run) error {
 		return err
 	}
 	err := r.poll(ctx, "commits to succeed with a warning", func(ctx context.Context) error {
-		_, err := r.sql(ctx, r.before.primary, "select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'")
+		_, err := r.sql(ctx, r.before.primary,
+			"select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'")
 		if n := r.client.Report().Warned; err == nil && n < enough {
 			err = fmt.Errorf("only %d warnings", n)
 		}

@@ -58,8 +58,9 @@ func (env *Env) collectDiagnostics(ctx context.Context, dir string) error {
 			continue
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
-		output, err := env.Lab.Exec(timeoutCtx, h, "sh", "-c", "journalctl -u pgctl -o short-precise --no-pager -n 3000 | grep -v 'raft: '; "+
-			"tail -n 300 /var/lib/pgctl/instances/"+env.cluster+"-*/*/log/*.log; ps axf")
+		output, err := env.Lab.Exec(timeoutCtx, h, "sh", "-c",
+			"journalctl -u pgctl -o short-precise --no-pager -n 3000 | grep -v 'raft: '; "+
+				"tail -n 300 /var/lib/pgctl/instances/"+env.cluster+"-*/*/log/*.log; ps axf")
 		cancel()
 		keep(h.Name+".log", []byte(output), err)
 	}

@@ -138,7 +138,9 @@ func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
 
 // prepareCluster provides a healthy cluster for s, reusing the current one if possible.
 func (r *run) prepareCluster(ctx context.Context, s Scenario) error {
-	wanted := clusterSpec{placement: s.placement, size: s.size, settings: s.settings, durability: s.durability, archived: s.archived}
+	wanted := clusterSpec{
+		placement: s.placement, size: s.size, settings: s.settings, durability: s.durability, archived: s.archived,
+	}
 	if wanted.size == 0 {
 		wanted.size = 3
 	}
@@ -214,7 +216,8 @@ func (r *Result) verify() error {
 		failures = append(failures, errors.New("unexpected failover"))
 	}
 	if r.Gap > r.MaxGap {
-		failures = append(failures, fmt.Errorf("writes paused for %s, more than %s", r.Gap.Round(time.Millisecond), r.MaxGap))
+		failures = append(failures,
+			fmt.Errorf("writes paused for %s, more than %s", r.Gap.Round(time.Millisecond), r.MaxGap))
 	}
 	return errors.Join(failures...)
 }

@@ -130,7 +130,8 @@ func startLab(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) 
 			t.Fatal(err)
 		}
 	}
-	lab, err := hosts.Up(ctx, config, hosts.Programs{Pgctl: pgctl, Router: []string{router, "-name", config.Name, "route"}}, t.Logf)
+	binaries := hosts.Programs{Pgctl: pgctl, Router: []string{router, "-name", config.Name, "route"}}
+	lab, err := hosts.Up(ctx, config, binaries, t.Logf)
 	if err != nil {
 		t.Fatal(err)
 	}

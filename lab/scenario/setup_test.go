@@ -28,7 +28,9 @@ func TestSetupFailures(t *testing.T) {
   - {name: h2, address: 10.77.2.11}
   - {name: h3, address: 10.77.3.11}
 `
-	arguments := []string{"up", "-f", w.write("hosts.yaml", list), "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config")}
+	arguments := []string{
+		"up", "-f", w.write("hosts.yaml", list), "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"),
+	}
 	addresses := map[string]string{"h1": "10.77.1.11", "h2": "10.77.2.11", "h3": "10.77.3.11"}
 	on := func(host, command string) string { t.Helper(); return w.shellAt(addresses[host], command) }
 	for host := range addresses {
@@ -60,17 +62,20 @@ func TestSetupFailures(t *testing.T) {
 		}
 	}
 	asRoot("echo admin:hush | chpasswd && echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin")
-	if out, err := w.runInTerminal("wrong\nhush\n", append(arguments, "--dry-run")...); err != nil || !strings.Contains(out, "for sudo") || !strings.Contains(out, "start pgctl.service") {
+	out, err := w.runInTerminal("wrong\nhush\n", append(arguments, "--dry-run")...)
+	if err != nil || !strings.Contains(out, "sudo password for admin") ||
+		!strings.Contains(out, "start pgctl.service") {
 		t.Errorf("sudo password prompt: %v\n%s", err, out)
 	}
 	asRoot("mv /root/sudoers /etc/sudoers.d/admin")
 
 	on("h3", "systemd-run --quiet --unit=squatter systemd-socket-activate -l 10.77.3.11:7432 cat")
-	refused("port in use", nil, "h3: nothing can listen on tcp 10.77.3.11:7432: address already in use")
+	refused("port in use", nil, "h3: cannot listen on tcp 10.77.3.11:7432: address already in use")
 	on("h3", "systemctl stop squatter")
 
 	on("h1", "mv /usr/lib/postgresql /root/ && rm /etc/os-release && echo ID=plan9 >/etc/os-release")
-	refused("unknown distribution", nil, "h1: there is no PostgreSQL, and pgctl cannot install it on plan9", "install version 15 or newer")
+	refused("unknown distribution", nil,
+		"h1: PostgreSQL is not installed, and pgctl cannot install it on plan9", "install PostgreSQL 15 or newer")
 	on("h1", "mv /root/postgresql /usr/lib/ && ln -sf ../usr/lib/os-release /etc/os-release")
 
 	foreign, err := os.ReadFile(binary)
@@ -78,11 +83,12 @@ func TestSetupFailures(t *testing.T) {
 		t.Fatal(err)
 	}
 	foreign[18] = 0xb7 // ELF e_machine = EM_AARCH64
-	refused("wrong architecture", []string{"--binary", w.write("foreign", string(foreign))}, "the host is linux/amd64, the program for it linux/arm64")
+	refused("wrong architecture", []string{"--binary", w.write("foreign", string(foreign))},
+		"the host is linux/amd64, but the binary is for linux/arm64")
 
 	on("h1", "rm -rf /home/admin/.cache; mkdir /home/admin/.cache && "+
 		"mount -t tmpfs -o size=1m,mode=777 none /home/admin/.cache")
-	refused("disk full", nil, "h1: the program did not arrive", "is there room")
+	refused("disk full", nil, "h1: failed to upload the pgctl binary", "check the free space")
 	on("h1", "umount /home/admin/.cache && chown admin /home/admin/.cache")
 	if left := on("h1", "find /etc -maxdepth 1 -name pgctl"); left != "" {
 		t.Errorf("failed preflight checks left %s behind", left)
@@ -92,14 +98,16 @@ func TestSetupFailures(t *testing.T) {
 	refused("one host fails", nil, "h3: ", "/etc/pgctl")
 	on("h3", "rm /etc/pgctl")
 
-	if output, err := w.runDisrupted(arguments, func(up *os.Process) error { return up.Signal(syscall.SIGINT) }); exitCode(err) != 130 || !strings.Contains(output, "the same command does the rest") {
+	output, err := w.runDisrupted(arguments, func(up *os.Process) error { return up.Signal(syscall.SIGINT) })
+	if exitCode(err) != 130 || !strings.Contains(output, "rerun to finish") {
 		t.Errorf("interrupted: %v\n%s", err, output)
 	}
-	output, err := w.runDisrupted(arguments, func(*os.Process) error {
+	output, err = w.runDisrupted(arguments, func(*os.Process) error {
 		_, err := lab.Exec(t.Context(), second, "pkill", "-KILL", "-f", "host serve")
 		return err
 	})
-	if err == nil || !strings.Contains(output, "h2: the connection broke") || !strings.Contains(output, "run this again") {
+	if err == nil || !strings.Contains(output, "h2: SSH connection lost") ||
+		!strings.Contains(output, "run the command again") {
 		t.Errorf("lost connection: %v\n%s", err, output)
 	}
 	on("h1", "dpkg --purge postgresql-15 postgresql-client-15") // a new host without access to a repository
@@ -109,13 +117,14 @@ func TestSetupFailures(t *testing.T) {
 	if out, err := download.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	out, err := w.run(append(arguments, "--packages", packages)...)
+	out, err = w.run(append(arguments, "--packages", packages)...)
 	if err != nil || !strings.Contains(out, "3 hosts, 3 servers") {
 		t.Fatalf("final pgctl up: %v\n%s", err, out)
 	}
 
 	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
-	if out, err := w.run("host", "remove", "h3"); err == nil || !strings.Contains(out, "the daemon of h3 runs") {
+	if out, err := w.run("host", "remove", "h3"); err == nil ||
+		!strings.Contains(out, "daemon on h3 is still running") {
 		t.Errorf("removing a running host: %v\n%s", err, out)
 	}
 	w.mustRun("host", "drain", "h3") // no other host can take its instance

@@ -141,7 +141,9 @@ func slowDisk(ctx context.Context, r *run) error {
 		if err := r.Lab.StallDisk(r.primaryHost()); err != nil {
 			return err
 		}
-		if err := errors.Join(harness.Sleep(ctx, 100*time.Millisecond), r.Lab.FlowDisk(r.primaryHost()), harness.Sleep(ctx, 20*time.Millisecond)); err != nil {
+		err := errors.Join(harness.Sleep(ctx, 100*time.Millisecond), r.Lab.FlowDisk(r.primaryHost()),
+			harness.Sleep(ctx, 20*time.Millisecond))
+		if err != nil {
 			return err
 		}
 	}

@@ -97,7 +97,8 @@ func createAdmin(t *testing.T, lab *hosts.Lab) {
 		t.Fatal(err)
 	}
 	for _, h := range lab.Hosts() {
-		if out, err := lab.Exec(t.Context(), h, "sh", "-c", string(script), "bare-host", "admin", string(key)); err != nil {
+		out, err := lab.Exec(t.Context(), h, "sh", "-c", string(script), "bare-host", "admin", string(key))
+		if err != nil {
 			t.Fatalf("%s: %v: %s", h.Name, err, out)
 		}
 	}

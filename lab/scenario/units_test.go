@@ -23,7 +23,8 @@ func TestUnits(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	out, err := lab.Exec(t.Context(), host, "env", "TMPDIR=/tmp", "/root/pgctl.test", "-test.run=^(TestProcesses|TestUnit|TestStartIsCancelled)$", "-test.v")
+	out, err := lab.Exec(t.Context(), host, "env", "TMPDIR=/tmp", "/root/pgctl.test",
+		"-test.run=^(TestProcesses|TestUnit|TestStartIsCancelled)$", "-test.v")
 	if err != nil || strings.Contains(out, "SKIP") || !strings.Contains(out, "PASS: TestUnit ") {
 		t.Errorf("%v\n%s", err, out)
 	}

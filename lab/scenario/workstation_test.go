@@ -50,7 +50,8 @@ func (w *workstation) run(args ...string) (string, error) {
 
 func (w *workstation) command(args ...string) *exec.Cmd {
 	c := w.Command(w.Context(), append([]string{w.binary}, args...)...)
-	c.Env = append(os.Environ(), "HOME="+w.home, "XDG_CONFIG_HOME=", "PGCTL_PASSPHRASE_FILE="+filepath.Join(w.home, "phrase"))
+	c.Env = append(os.Environ(), "HOME="+w.home, "XDG_CONFIG_HOME=",
+		"PGCTL_PASSPHRASE_FILE="+filepath.Join(w.home, "phrase"))
 	return c
 }
 
@@ -103,7 +104,8 @@ func (w *workstation) shell(host, command string) string {
 
 func (w *workstation) shellAt(address, command string) string {
 	w.Helper()
-	c := w.Command(w.Context(), "ssh", "-F", filepath.Join(w.home, "ssh-config"), "-o", "StrictHostKeyChecking=accept-new", "-o", "ConnectTimeout=10",
+	c := w.Command(w.Context(), "ssh", "-F", filepath.Join(w.home, "ssh-config"),
+		"-o", "StrictHostKeyChecking=accept-new", "-o", "ConnectTimeout=10",
 		"-o", "LogLevel=ERROR", address, "sudo sh -s")
 	c.Stdin = strings.NewReader(command)
 	out, err := c.CombinedOutput()

@@ -46,7 +46,8 @@ func switchOver(ctx context.Context, p *playground, _ topology) error {
 // killPostmaster kills the primary's postmaster, as the OOM killer would.
 func killPostmaster(_ context.Context, p *playground, s topology) error {
 	p.crashed = true
-	found, err := filepath.Glob(filepath.Join(p.dir, s.host, "data/instances", s.primary, "????????/pgdata/postmaster.pid"))
+	pattern := filepath.Join(p.dir, s.host, "data/instances", s.primary, "????????/pgdata/postmaster.pid")
+	found, err := filepath.Glob(pattern)
 	if err != nil || len(found) != 1 {
 		return fmt.Errorf("%d postmasters of %s: %w", len(found), s.primary, err)
 	}

@@ -26,7 +26,9 @@ const (
 )
 
 // writerConfig has short timeouts so that the write gap measures the cluster, not the client.
-var writerConfig = writer.Config{Connections: 4, Interval: 5 * time.Millisecond, ConnectTimeout: 250 * time.Millisecond, WriteTimeout: time.Second}
+var writerConfig = writer.Config{
+	Connections: 4, Interval: 5 * time.Millisecond, ConnectTimeout: 250 * time.Millisecond, WriteTimeout: time.Second,
+}
 
 // playground is a pgctl dev installation with one cluster.
 type playground struct {
@@ -132,7 +134,8 @@ func (p *playground) ensureHealthy(ctx context.Context, fresh bool) error {
 	return harness.Poll(ctx, waitTimeout, "the cluster to become healthy", func(context.Context) error {
 		var status api.Status
 		var detail api.ClusterDetail
-		if err := errors.Join(p.getJSON(ctx, &status, "status", p.cluster), p.getJSON(ctx, &detail, "show", p.cluster)); err != nil {
+		err := errors.Join(p.getJSON(ctx, &status, "status", p.cluster), p.getJSON(ctx, &detail, "show", p.cluster))
+		if err != nil {
 			return err
 		}
 		l := detail.Leadership

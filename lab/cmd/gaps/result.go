@@ -24,7 +24,8 @@ func ms(d time.Duration) string { return fmt.Sprintf("%d ms", d.Milliseconds()) 
 
 func (r result) row(n int) string {
 	return fmt.Sprintf("%3d  %8s  %8s  %8s  %8s  %8s  %8s  %5d  %s", n, ms(r.gap),
-		ms(r.phases.Detection), ms(r.phases.Election), ms(r.phases.Promotion), ms(r.phases.Opening), ms(r.rest), r.rows, r.primary)
+		ms(r.phases.Detection), ms(r.phases.Election), ms(r.phases.Promotion), ms(r.phases.Opening),
+		ms(r.rest), r.rows, r.primary)
 }
 
 // summary returns one line with the median and worst gap and the median of each phase.
