@@ -80,7 +80,7 @@ func crashOnce(ctx context.Context, p *playground) error {
 
 // moveToRaftLeader switches the primary over to the Raft leader's host.
 func moveToRaftLeader(ctx context.Context, p *playground) error {
-	var servers []api.Server
+	var servers api.Servers
 	if err := p.getJSON(ctx, &servers, "servers"); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func moveToRaftLeader(ctx context.Context, p *playground) error {
 	if err != nil {
 		return err
 	}
-	if host := harness.RaftLeader(servers); host != "" && host != s.host {
+	if host := harness.RaftLeader(servers.Servers); host != "" && host != s.host {
 		_, err = p.pgctl(ctx, "", "switchover", p.cluster, "--to", s.instances[host], "--wait")
 	}
 	return err
