@@ -34,7 +34,7 @@ func TestRecoveryAcrossAFailover(t *testing.T) {
 	}
 	eventually(t, "status says that the log is not archived", func() (bool, string) {
 		text := fmt.Sprintf("%+v", get[api.Status](t, "status", "kept"))
-		return containsAll(text, []string{"is not archived", "files", "wait", "no such file or directory"}), text
+		return containsAll(text, []string{"is not being archived", "files", "pending", "no such file or directory"}), text
 	})
 	kill(t, host)
 	more(t, w)
@@ -58,7 +58,7 @@ func TestRecoveryAcrossAFailover(t *testing.T) {
 		text, _ := os.ReadFile(filepath.Join(restored, "log"))
 		return err == nil && len(missing) == 0, fmt.Sprintf("%d are missing, %v\n%s", len(missing), err, lastLines(string(text), 30))
 	})
-	if countOf(kinds(t, "kept", standby), "archive.hole") > 0 {
+	if countOf(kinds(t, "kept", standby), "archive.gap") > 0 {
 		t.Error("a hole was told that is not there")
 	}
 	t.Logf("%d rows acknowledged, all recovered", report.Acknowledged)

@@ -143,7 +143,7 @@ func TestRemovedHostOpensNothing(t *testing.T) {
 		return err == nil, out
 	})
 	do(t, "dev", "start", "dev-4")
-	logged(t, "dev-4", "refused our certificate", "may have expired or been revoked")
+	logged(t, "dev-4", "rejected the local certificate", "expired or been revoked")
 	turned := func(hosts int) {
 		t.Helper()
 		eventually(t, "the keys are rotated", func() (bool, string) {

@@ -17,7 +17,7 @@ import (
 // copied anew by itself, its old data is kept, and people are told why.
 func TestStandbyIsTooOld(t *testing.T) {
 	w, away := tooOld(t, "belated")
-	said(t, "belated", away.Name, "cannot go on with the data of its life "+string(away.Incarnation), "the leader has its own only from")
+	said(t, "belated", away.Name, "cannot use the data directory of incarnation "+string(away.Incarnation), "required WAL has been removed")
 	well(t, "belated", 1)
 	for _, i := range get[api.ClusterDetail](t, "show", "belated").Instances {
 		if i.Name == away.Name && i.Incarnation == away.Incarnation {
@@ -111,8 +111,8 @@ func TestOtherDataComesBack(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ script, why string }{
-		{"mv noted position.json && mv pgdata newer && mv older pgdata", "an older state of it was put back"},
-		{"dd if=/dev/zero of=pgdata/global/pg_control bs=8 count=1 conv=notrunc", "has the system identifier 0"},
+		{"mv noted position.json && mv pgdata newer && mv older pgdata", "was replaced with an older copy"},
+		{"dd if=/dev/zero of=pgdata/global/pg_control bs=8 count=1 conv=notrunc", "system identifier is 0"},
 	} {
 		folder = meddle(t, "swapped", c.script)
 		said(t, "swapped", c.why)

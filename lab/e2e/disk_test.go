@@ -48,16 +48,16 @@ func TestNoRoomForData(t *testing.T) {
 	if out, err := try(manifest("roomy", 2, "pgctl: {placement: {dataCenters: [a]}}"), "apply", "-f", "-", "--yes"); err != nil { // dev-1 and dev-4
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
-	said(t, "roomy", "makes the first data directory")
-	why := "a copy needs more room"
+	said(t, "roomy", "was chosen to initialize the cluster")
+	why := "not enough disk space for a base backup"
 	if get[api.ClusterDetail](t, "show", "roomy").Instances[0].Host == "dev-4" { // that depends on what other scenarios have left on the hosts
 		why = "No space left on device"
 	}
-	said(t, "roomy", "tried again and again", why, "make room on the file system of "+filepath.Dir(folder))
+	said(t, "roomy", "will keep retrying", why, "free up space on the file system of "+filepath.Dir(folder))
 	if out, err := exec.Command("mount", "-o", fmt.Sprintf("remount,size=%dm", used+600), folder).CombinedOutput(); err != nil {
 		t.Fatalf("mount: %v %s", err, out)
 	}
-	said(t, "roomy", "could", "after")
+	said(t, "roomy", "was able to", "failed attempts")
 	well(t, "roomy", 1)
 	for _, i := range get[api.ClusterDetail](t, "show", "roomy").Instances {
 		if n := countOf(kinds(t, "roomy", i.Name), "step.failed"); n > 1 {
@@ -84,7 +84,7 @@ func TestNobodyHasRoom(t *testing.T) {
 	}
 	eventually(t, "the health says whose disk is full", func() (bool, string) {
 		status := fmt.Sprint(get[api.Status](t, "status", "cramped"))
-		return containsAll(status, []string{"the disk of the leader cramped-0 is full", "make room on host dev-3"}), status
+		return containsAll(status, []string{"the disk of primary cramped-0 is full", "free disk space on host dev-3"}), status
 	})
 	killPostmaster(t, "cramped", "cramped-0")
 	reads := strings.ReplaceAll(dsn(t, "cramped"), "read-write", "any")
@@ -195,7 +195,7 @@ func TestFoldersThatMayNotBeWritten(t *testing.T) {
 	if err := os.WriteFile(config, own.ReplaceAll(text, []byte(`data_dir = "/proc/pgctl"`)), 0o600); err != nil { // where not even root makes folders
 		t.Fatal(err)
 	}
-	if out := refused(t, "", "daemon", "--config", config); !containsAll(out, []string{"/proc/pgctl", "may make and write to"}) {
+	if out := refused(t, "", "daemon", "--config", config); !containsAll(out, []string{"/proc/pgctl", "can create and write to"}) {
 		t.Errorf("a folder that cannot be made: %s", out)
 	}
 	if os.Getuid() != 0 {
@@ -209,7 +209,7 @@ func TestFoldersThatMayNotBeWritten(t *testing.T) {
 	if out, err := try(manifest("locked", 2, "pgctl: {placement: {dataCenters: [a]}}"), "apply", "-f", "-", "--yes"); err != nil { // dev-1 and dev-4
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
-	said(t, "locked", "tried again and again", "must let the user postgres pass")
+	said(t, "locked", "will keep retrying", "must be accessible to user postgres")
 	if err := os.Chmod(folder, 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -43,9 +43,9 @@ var unrun = map[string]string{
 
 // replies are how a command ends that does not end with 0: what it says then.
 var replies = map[string]string{
-	"pgctl switchover shop --to shop-2 --at": "is scheduled for", // the page has scheduled a restart before
-	"pgctl host remove dev-4":                "the daemon of dev-4 runs",
-	"pgctl raft recover dev-1":               "that is a majority",
+	"pgctl switchover shop --to shop-2 --at": "is already scheduled for", // the page has scheduled a restart before
+	"pgctl host remove dev-4":                "the daemon on dev-4 is still running",
+	"pgctl raft recover dev-1":               "form a majority",
 	"pgctl failover shop":                    "is not known to have failed", // of a leader that is well
 }
 

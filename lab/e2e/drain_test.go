@@ -18,7 +18,7 @@ func TestHostIsDrained(t *testing.T) {
 	more(t, w)
 	_, host := leader(t, "move")
 	do(t, "delete", "left", "--yes", "left") // its data is kept, and does not move
-	if out := do(t, "host", "drain", host, "--wait"); !strings.Contains(out, "keeps the data of deleted clusters: left-") {
+	if out := do(t, "host", "drain", host, "--wait"); !strings.Contains(out, "retains data of deleted clusters: left-") {
 		t.Errorf("nothing is said of the data of a deleted cluster:\n%s", out)
 	}
 	for _, i := range get[api.ClusterDetail](t, "show", "move").Instances {
@@ -35,7 +35,7 @@ func TestHostIsDrained(t *testing.T) {
 	do(t, "host", "drain", next)
 	eventually(t, "it says that nobody can take the instance", func() (bool, string) {
 		out, _ := try("", "status", "move")
-		return containsAll(out, []string{"is to leave " + next, "host undrain " + next}), out
+		return containsAll(out, []string{"will move off " + next, "host undrain " + next}), out
 	})
 	if now, _ := leader(t, "move"); now != again {
 		t.Errorf("%s leads instead of %s, although nothing can move", now, again)

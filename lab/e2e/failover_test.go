@@ -72,7 +72,7 @@ func TestSwitchover(t *testing.T) {
 		well(t, "planned", 2)
 	}
 	nothingLost(t, w)
-	if out := refused(t, "", "switchover", "planned", "--to", old); !strings.Contains(out, "leader already") {
+	if out := refused(t, "", "switchover", "planned", "--to", old); !strings.Contains(out, "is already the primary") {
 		t.Errorf("switchover to the leader: %s", out)
 	}
 	if out := refused(t, "", "switchover", "planed"); !strings.Contains(out, "planned") {

@@ -29,7 +29,7 @@ func TestSecondDaemon(t *testing.T) {
 			t.Fatal(err)
 		}
 		out := refused(t, "", "daemon", "--config", other)
-		if !containsAll(out, []string{"another daemon", fmt.Sprint(running(t, host).Daemon), filepath.Join(world.dir, host, "data"), "stop it"}) {
+		if !containsAll(out, []string{"another daemon", fmt.Sprint(running(t, host).Daemon), filepath.Join(world.dir, host, "data"), "stop that daemon"}) {
 			t.Errorf("a second daemon on the folder of %s: %s", host, out)
 		}
 	}
@@ -61,7 +61,7 @@ func TestUnassignedInstanceStops(t *testing.T) {
 		t.Fatalf("%s does not run any more, although nobody could stop it", left.Name)
 	}
 	do(t, "dev", "start", left.Host)
-	said(t, "gone", left.Name, "not assigned to this host any more", folder)
+	said(t, "gone", left.Name, "no longer assigned to this host", folder)
 	if matches(t, folder+"/pgdata/postmaster.pid") != 0 || matches(t, folder+"/pgdata/PG_VERSION") != 1 {
 		t.Errorf("%s runs, or its data is gone from %s", left.Name, folder)
 	}
@@ -110,7 +110,7 @@ func TestPortInUse(t *testing.T) {
 	}
 	defer foreign.Close()
 	do(t, "dev", "start", i.Host)
-	said(t, "taken", i.Name, "cannot start", "Address already in use", "another program has port "+port)
+	said(t, "taken", i.Name, "failed to start", "Address already in use", "port "+port+" is in use")
 	attempts := strings.Count(do(t, "dev", "logs", i.Host), "step failed")
 	eventually(t, "further attempts", func() (bool, string) {
 		now := strings.Count(do(t, "dev", "logs", i.Host), "step failed")
@@ -126,7 +126,7 @@ func TestPortInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	more(t, w)
-	said(t, "taken", i.Name, "could start after")
+	said(t, "taken", i.Name, "was able to start after")
 	nothingLost(t, w)
 	remove(t, "taken")
 }
@@ -177,11 +177,11 @@ func TestMissingPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	killPostmaster(t, "bare", lost)
-	said(t, "bare", lost, "cannot start", bin+"/postgres is gone", "install PostgreSQL 15 again")
+	said(t, "bare", lost, "failed to start", bin+"/postgres not found", "reinstall PostgreSQL 15")
 	more(t, w)
 	endDaemon(t, "dev-4")
 	do(t, "dev", "start", "dev-4")
-	said(t, "bare", "has no PostgreSQL 15", "install it")
+	said(t, "bare", "PostgreSQL 15 is not installed", "install it")
 	link()
 	endDaemon(t, "dev-4")
 	do(t, "dev", "start", "dev-4")

@@ -40,12 +40,12 @@ func TestRolesOfTokens(t *testing.T) {
 		token, says string
 		args        []string
 	}{
-		"a viewer":                   {viewer, "eve is a viewer", []string{"reload", "roles"}},
-		"a viewer of hosts":          {viewer, "needs the role admin", []string{"host", "drain", "dev-4"}},
+		"a viewer":                   {viewer, "eve has role viewer", []string{"reload", "roles"}},
+		"a viewer of hosts":          {viewer, "role admin is required", []string{"host", "drain", "dev-4"}},
 		"another team's operator":    {theirs, "no cluster", []string{"reload", "roles"}},
-		"another team's password":    {theirs, "needs the role admin", []string{"password", "roles", "app"}},
-		"an operator of settings":    {ours, "needs the role admin", []string{"settings", "set", "x", "1"}},
-		"an operator who makes more": {ours, "needs the role admin", []string{"token", "create", "more", "--role", "admin"}},
+		"another team's password":    {theirs, "role admin is required", []string{"password", "roles", "app"}},
+		"an operator of settings":    {ours, "role admin is required", []string{"settings", "set", "x", "1"}},
+		"an operator who makes more": {ours, "role admin is required", []string{"token", "create", "more", "--role", "admin"}},
 	} {
 		if out := refused(t, "", append(c.args, "--token", c.token)...); !strings.Contains(out, c.says) {
 			t.Errorf("%s: %s", who, out)
@@ -75,14 +75,14 @@ func TestRolesOfTokens(t *testing.T) {
 	if err = errors.Join(err, os.WriteFile(foreign, certificate, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if out := refused(t, string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", foreign, "--context", "prod"); !strings.Contains(out, "another authority") {
+	if out := refused(t, string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", foreign, "--context", "prod"); !strings.Contains(out, "with a different CA") {
 		t.Errorf("a second installation under the name of the first: %s", out)
 	}
 	do(t, "token", "revoke", "olga")
 	for n := range 4 {
 		eventually(t, "a revoked token opens nothing", func() (bool, string) {
 			out, err := try("", "list", "--token", ours, "--address", fmt.Sprintf("127.0.0.%d:7432", n+1))
-			return err != nil && strings.Contains(out, "this token is not known here"), out
+			return err != nil && strings.Contains(out, "unknown token"), out
 		})
 	}
 	bob := filepath.Join(t.TempDir(), "bob")
@@ -101,10 +101,10 @@ func TestRolesOfTokens(t *testing.T) {
 	do(t, "revoke", bob+".pem")
 	eventually(t, "a revoked certificate opens nothing", func() (bool, string) {
 		out, err := try("", "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
-		return err != nil && strings.Contains(out, "does not accept your certificate"), out
+		return err != nil && strings.Contains(out, "rejected the client certificate"), out
 	})
 	audit := do(t, "events", "--audit", "roles")
-	for _, line := range []string{`tom +operator +127.0.0.1 +not_found +roles +POST /clusters/roles/orders`, `olga +operator +127.0.0.1 +ordered +roles`, `dev +admin +127.0.0.1 +done +roles +POST /apply`} {
+	for _, line := range []string{`tom +operator +127.0.0.1 +not_found +roles +POST /clusters/roles/orders`, `olga +operator +127.0.0.1 +requested +roles`, `dev +admin +127.0.0.1 +done +roles +POST /apply`} {
 		if !regexp.MustCompile(line).MatchString(audit) {
 			t.Errorf("the audit log lacks %q:\n%s", line, audit)
 		}

@@ -57,7 +57,7 @@ func TestHandsInFiles(t *testing.T) {
 	}
 	for file, line := range map[string]string{"postgresql.conf": "this is no setting at all\n", "pg_hba.conf": "let everybody in\n"} {
 		appendTo(t, filepath.Join(data, file), line)
-		said(t, "hands", "by hand", file)
+		said(t, "hands", "manually edited", file)
 		eventually(t, file+" is as it was", func() (bool, string) {
 			text, err := os.ReadFile(filepath.Join(data, file))
 			return err == nil && !strings.Contains(string(text), strings.TrimSpace(line)), fmt.Sprint(err)
@@ -183,7 +183,7 @@ func TestForeignFolder(t *testing.T) {
 	if out, err := try(manifest("foreign", 1), "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
-	said(t, "foreign", "did not make", "business", "move it away")
+	said(t, "foreign", "was not created by pgctl", "business", "move it elsewhere")
 	for _, file := range kept {
 		if text, err := os.ReadFile(file); err != nil || string(text) != "15\n" {
 			t.Errorf("a foreign file was touched: %q %v", text, err)

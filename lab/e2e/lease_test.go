@@ -221,7 +221,7 @@ func TestGuardIsUpgraded(t *testing.T) {
 	signal(t, running(t, host).Guard, syscall.SIGTERM)
 	eventually(t, "status says that no guard watches", func() (bool, string) {
 		status := get[api.Status](t, "status", "calm")
-		return strings.Contains(fmt.Sprint(status.Problems), "no guard watches the leader"), fmt.Sprintf("%+v", status)
+		return strings.Contains(fmt.Sprint(status.Problems), "no guard is watching primary"), fmt.Sprintf("%+v", status)
 	})
 	do(t, "dev", "start", host)
 	armed(t, "calm")

@@ -72,7 +72,7 @@ func restartsAll(t *testing.T) {
 			t.Errorf("%s is due when the command has ended", i.Name)
 		}
 	}
-	if out := refused(t, "", "restart", "ops", "--pending"); !strings.Contains(out, "nothing") {
+	if out := refused(t, "", "restart", "ops", "--pending"); !strings.Contains(out, "has a pending restart") {
 		t.Errorf("a restart of what is pending: %s", out)
 	}
 }
@@ -80,7 +80,7 @@ func restartsAll(t *testing.T) {
 func reinits(t *testing.T) {
 	t.Helper()
 	lead, _ := leader(t, "ops")
-	if out := refused(t, "", "reinit", "ops", lead); !strings.Contains(out, "leads") {
+	if out := refused(t, "", "reinit", "ops", lead); !strings.Contains(out, "it is the primary") {
 		t.Errorf("a new copy of the leader: %s", out)
 	}
 	one := standby(t)

@@ -41,7 +41,7 @@ func TestStateIsRestored(t *testing.T) {
 	if out, err := try(again, "apply", "-f", "-", "--yes"); err != nil { // it would be an empty one
 		t.Fatalf("%v\n%s", err, out)
 	}
-	said(t, "late", "the store does not know", "take a dump")
+	said(t, "late", "is not in the store", "take a dump")
 	stopByHand(t, filepath.Join(folder, string(late.Incarnation)))
 	apply(t, again)
 	if matches(t, folder+"/"+string(late.Incarnation)+".*/pgdata/PG_VERSION") != 1 {
@@ -57,7 +57,7 @@ func TestStateIsRestored(t *testing.T) {
 	more(t, w)
 	now, _ := leader(t, "kept")
 	do(t, "snapshot", "restore", file, "--yes")
-	said(t, "kept", now+" proved with its members that it leads")
+	said(t, "kept", "standbys confirmed that "+now+" is the primary")
 	ledByHand(t, "lone", "lone-0")
 	ledByHand(t, "late", "late-0")
 	well(t, "kept", 1)

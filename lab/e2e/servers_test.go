@@ -76,16 +76,16 @@ func TestServersAreLost(t *testing.T) {
 	kill(t, "dev-3")
 	do(t, "settings", "set", "after", "two losses")
 	more(t, w)
-	if out := refused(t, "", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4"); !strings.Contains(out, "that is a majority") {
+	if out := refused(t, "", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4"); !strings.Contains(out, "form a majority") {
 		t.Errorf("a recovery is not needed yet: %s", out)
 	}
 
 	kill(t, "dev-4")
 	eventually(t, "status says that nothing fails over", func() (bool, string) {
 		out, err := try("", "status")
-		return err != nil && strings.Contains(out, "1 of 3 are heard"), out
+		return err != nil && strings.Contains(out, "1 of 3 are reachable"), out
 	})
-	if out := refused(t, "", "raft", "recover", "dev-1", "--yes"); !strings.Contains(out, "given up for good: dev-3, dev-4") {
+	if out := refused(t, "", "raft", "recover", "dev-1", "--yes"); !strings.Contains(out, "permanently remove dev-3, dev-4") {
 		t.Errorf("nobody was given up by name: %s", out)
 	}
 	do(t, "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
@@ -93,7 +93,7 @@ func TestServersAreLost(t *testing.T) {
 	if out := do(t, "settings", "get", "after"); !strings.Contains(out, "two losses") {
 		t.Errorf("the survivor's state lacks something: %s", out)
 	}
-	if out := do(t, "events"); !strings.Contains(out, "unknown until its running leader confirms it") {
+	if out := do(t, "events"); !strings.Contains(out, "unknown until its running primary confirms it") {
 		t.Errorf("no event tells of the recovery: %s", out)
 	}
 

@@ -39,7 +39,7 @@ func TestLogicalSlotMovesWithTheLeader(t *testing.T) {
 	more(t, w)
 	r.more(t)
 	copied(t, "feed") // the former leader, too, whose own slot was in the way
-	said(t, "feed", "the logical slot feed, which "+first+" made when it led, is replaced")
+	said(t, "feed", "replacing logical slot feed on former primary "+first)
 
 	second, _ := leader(t, "feed")
 	killPostmaster(t, "feed", second)

@@ -94,7 +94,7 @@ func TestFurthestNeverLeads(t *testing.T) {
 	if now, _ := leader(t, "tail"); now != behind.Name {
 		t.Errorf("%s leads, not %s", now, behind.Name)
 	}
-	said(t, "tail", behind.Name+" may lead, and fetches first what "+furthest.Name+" has")
+	said(t, "tail", behind.Name+" is catching up from "+furthest.Name)
 	do(t, "dev", "start", host)
 	well(t, "tail", 2)
 	nothingLost(t, w)

@@ -31,8 +31,8 @@ func TestOtherAuthority(t *testing.T) {
 	changed := reconfigure(t, "dev-4", map[string]string{
 		"ca = .*": fmt.Sprintf("ca = %q", forged+"-ca.pem"), "cert = .*": fmt.Sprintf("cert = %q", forged+".pem"), "key = .*": fmt.Sprintf("key = %q", forged+"-key.pem"),
 	})
-	logged(t, "dev-4", "both must belong to one installation")
-	happened(t, "connection.refused", "refuse each other", "both must belong to one installation")
+	logged(t, "dev-4", "both sides must belong to the same installation")
+	happened(t, "connection.refused", "was refused", "both sides must belong to the same installation")
 	more(t, w)
 	well(t, "trust", 2)
 	changed()
@@ -67,8 +67,8 @@ func TestOtherGossipKey(t *testing.T) {
 	}
 	changed := reconfigure(t, "dev-4", map[string]string{"gossip_key_file = .*": fmt.Sprintf("gossip_key_file = %q", key)})
 	if get[[]api.HostDetail](t, "hosts")[0].Keyring == 0 {
-		logged(t, "dev-4", "gossip key", "differs from ours", "share one key")
-		happened(t, "gossip.refused", "the gossip key of 127.0.0.", "differs from ours", "share one key")
+		logged(t, "dev-4", "gossip key", "differs from the local key", "must use the same key")
+		happened(t, "gossip.refused", "the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
 		changed()
 	}
 	eventually(t, "dev-4 is heard again", func() (bool, string) {
