@@ -13,41 +13,41 @@ import (
 
 // The archive is away for a while, and meanwhile the leader's host dies. Back again, it has no hole: a recovery from a
 // base backup of a standby, across the change of leadership, finds every acknowledged row.
-func TestRecoveryAcrossAFailover(t *testing.T) {
-	folder := archiveDir(t)
-	apply(t, manifest("kept", 2, "pgctl: {archive: {folder: "+folder+"}}"))
-	well(t, "kept", 1)
-	w := write(t, "kept")
-	more(t, w)
-	leads, host := leader(t, "kept")
-	standby := map[string]string{"kept-0": "kept-1", "kept-1": "kept-0"}[leads]
+func TestArchiveRecoveryAcrossFailover(t *testing.T) {
+	archive := archiveDir(t)
+	apply(t, manifest("kept", 2, "pgctl: {archive: {folder: "+archive+"}}"))
+	waitHealthy(t, "kept", 1)
+	w := startWriter(t, "kept")
+	waitForWrites(t, w)
+	primary, host := primaryOf(t, "kept")
+	standby := map[string]string{"kept-0": "kept-1", "kept-1": "kept-0"}[primary]
 	dir := archiveDir(t)
 	backup, restored := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
-	sockets, port := local(t, "kept", standby)
-	documented(t, "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
-	if err := os.Rename(folder, folder+".away"); err != nil {
+	sockets, port := socketOf(t, "kept", standby)
+	runDocumented(t, "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
+	if err := os.Rename(archive, archive+".away"); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		more(t, w)
-		switchSegment(t, "kept", leads)
+		waitForWrites(t, w)
+		switchSegment(t, "kept", primary)
 	}
 	eventually(t, "status says that the log is not archived", func() (bool, string) {
-		text := fmt.Sprintf("%+v", get[api.Status](t, "status", "kept"))
+		text := fmt.Sprintf("%+v", getJSON[api.Status](t, "status", "kept"))
 		return containsAll(text, []string{"is not being archived", "files", "pending", "no such file or directory"}), text
 	})
-	kill(t, host)
-	more(t, w)
-	if err := os.Rename(folder+".away", folder); err != nil {
+	killHost(t, host)
+	waitForWrites(t, w)
+	if err := os.Rename(archive+".away", archive); err != nil {
 		t.Fatal(err)
 	}
-	more(t, w)
+	waitForWrites(t, w)
 	report := w.Stop()
 	last := switchSegment(t, "kept", standby)
 	eventually(t, "the log is archived", func() (bool, string) {
-		return matches(t, filepath.Join(folder, "kept/*", last[:8], last)) == 1, last + " is not there"
+		return countFiles(t, filepath.Join(archive, "kept/*", last[:8], last)) == 1, last + " is not there"
 	})
-	documented(t, "cp -a ", "/backup/shop", backup, "/restore", restored, "/mnt/archive/pgctl/shop", folder+"/kept", "'pgctl", "'"+world.binary)
+	runDocumented(t, "cp -a ", "/backup/shop", backup, "/restore", restored, "/mnt/archive/pgctl/shop", archive+"/kept", "'pgctl", "'"+testbed.binary)
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(filepath.Join(restored, "postmaster.pid"))
 		pid, _, _ := strings.Cut(string(text), "\n")
@@ -58,18 +58,18 @@ func TestRecoveryAcrossAFailover(t *testing.T) {
 		text, _ := os.ReadFile(filepath.Join(restored, "log"))
 		return err == nil && len(missing) == 0, fmt.Sprintf("%d are missing, %v\n%s", len(missing), err, lastLines(string(text), 30))
 	})
-	if countOf(kinds(t, "kept", standby), "archive.gap") > 0 {
+	if countOf(eventKinds(t, "kept", standby), "archive.gap") > 0 {
 		t.Error("a hole was told that is not there")
 	}
 	t.Logf("%d rows acknowledged, all recovered", report.Acknowledged)
-	do(t, "dev", "start", host)
-	remove(t, "kept")
+	mustRun(t, "dev", "start", host)
+	purgeCluster(t, "kept")
 }
 
 // archiveDir is one that Postgres may write to.
 func archiveDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(filepath.Dir(world.dir), "archive-")
+	dir, err := os.MkdirTemp(filepath.Dir(testbed.dir), "archive-")
 	if err == nil {
 		err = os.Chmod(dir, 0o777)
 	}
@@ -79,32 +79,32 @@ func archiveDir(t *testing.T) string {
 	return dir
 }
 
-// local is where an instance answers its agent.
-func local(t *testing.T, cluster, instance string) (sockets, port string) {
+// socketOf is where an instance answers its agent.
+func socketOf(t *testing.T, cluster, instance string) (sockets, port string) {
 	t.Helper()
-	return filepath.Join(world.dir, hostOf(t, cluster, instance), "run"), fmt.Sprint(get[api.ClusterDetail](t, "show", cluster).Cluster.Port)
+	return filepath.Join(testbed.dir, hostOf(t, cluster, instance), "run"), fmt.Sprint(getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Port)
 }
 
 // switchSegment ends a segment of the log, and names it.
 func switchSegment(t *testing.T, cluster, instance string) string {
 	t.Helper()
-	sockets, port := local(t, cluster, instance)
+	sockets, port := socketOf(t, cluster, instance)
 	// Minus 1: at a segment boundary, pg_walfile_name returns the next segment since PostgreSQL 17.
-	name, err := ask(t, "host="+sockets+" port="+port+" user=pgctl dbname=postgres", "pg_walfile_name(pg_switch_wal() - 1)")
+	name, err := queryText(t, "host="+sockets+" port="+port+" user=pgctl dbname=postgres", "pg_walfile_name(pg_switch_wal() - 1)")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return name
 }
 
-// documented runs the block of docs/operations.md that begins with a command, with other values in it.
-func documented(t *testing.T, command string, values ...string) {
+// runDocumented runs the block of docs/operations.md that begins with a command, with other values in it.
+func runDocumented(t *testing.T, command string, values ...string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, block := range fenced.FindAllStringSubmatch(string(text), -1) {
+	for _, block := range shellBlock.FindAllStringSubmatch(string(text), -1) {
 		if !strings.HasPrefix(block[1], command) {
 			continue
 		}
@@ -113,7 +113,7 @@ func documented(t *testing.T, command string, values ...string) {
 		}
 		script := strings.NewReplacer(values...).Replace(block[1])
 		c := exec.Command("sh", "-ec", script)
-		c.Dir, c.Env = "/", append(world.env, "PATH=/usr/lib/postgresql/15/bin:"+os.Getenv("PATH"))
+		c.Dir, c.Env = "/", append(testbed.env, "PATH=/usr/lib/postgresql/15/bin:"+os.Getenv("PATH"))
 		if out, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("%s%v\n%s", script, err, out)
 		}

@@ -15,62 +15,62 @@ import (
 
 // A standby was away for so long that its slot was lost and its leader let go of the log that it needs: it is
 // copied anew by itself, its old data is kept, and people are told why.
-func TestStandbyIsTooOld(t *testing.T) {
-	w, away := tooOld(t, "belated")
-	said(t, "belated", away.Name, "cannot use the data directory of incarnation "+string(away.Incarnation), "required WAL has been removed")
-	well(t, "belated", 1)
-	for _, i := range get[api.ClusterDetail](t, "show", "belated").Instances {
-		if i.Name == away.Name && i.Incarnation == away.Incarnation {
+func TestStaleStandbyIsReinitialized(t *testing.T) {
+	w, offline := createStaleStandby(t, "belated")
+	waitForEvent(t, "belated", offline.Name, "cannot use the data directory of incarnation "+string(offline.Incarnation), "required WAL has been removed")
+	waitHealthy(t, "belated", 1)
+	for _, i := range getJSON[api.ClusterDetail](t, "show", "belated").Instances {
+		if i.Name == offline.Name && i.Incarnation == offline.Incarnation {
 			t.Errorf("%s has its former life", i.Name)
 		}
 	}
-	kept := filepath.Join(world.dir, away.Host, "data/instances", away.Name, string(away.Incarnation)+".*/pgdata/PG_VERSION")
-	if matches(t, kept) != 1 {
+	kept := filepath.Join(testbed.dir, offline.Host, "data/instances", offline.Name, string(offline.Incarnation)+".*/pgdata/PG_VERSION")
+	if countFiles(t, kept) != 1 {
 		t.Errorf("the old data is not kept: %s", kept)
 	}
-	nothingLost(t, w)
-	remove(t, "belated")
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "belated")
 }
 
 // With an archive it gets from there what the leader has let go of, and goes on with its data.
-func TestStandbyCatchesUpFromTheArchive(t *testing.T) {
-	w, away := tooOld(t, "archived", "pgctl: {archive: {folder: "+archiveDir(t)+"}}")
-	well(t, "archived", 1)
-	for _, i := range get[api.ClusterDetail](t, "show", "archived").Instances {
-		if i.Name == away.Name && i.Incarnation != away.Incarnation {
+func TestStandbyCatchesUpFromArchive(t *testing.T) {
+	w, offline := createStaleStandby(t, "archived", "pgctl: {archive: {folder: "+archiveDir(t)+"}}")
+	waitHealthy(t, "archived", 1)
+	for _, i := range getJSON[api.ClusterDetail](t, "show", "archived").Instances {
+		if i.Name == offline.Name && i.Incarnation != offline.Incarnation {
 			t.Errorf("%s was copied anew", i.Name)
 		}
 	}
-	nothingLost(t, w)
-	remove(t, "archived")
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "archived")
 }
 
-// tooOld makes a cluster whose standby comes back when its leader has let go of the log that it needs.
-func tooOld(t *testing.T, cluster string, spec ...string) (w *writer.Writer, away api.InstanceDetail) {
+// createStaleStandby makes a cluster whose standby comes back when its leader has let go of the log that it needs.
+func createStaleStandby(t *testing.T, cluster string, spec ...string) (w *writer.Writer, offline api.InstanceDetail) {
 	t.Helper()
 	apply(t, manifest(cluster, 2, spec...))
-	well(t, cluster, 1)
-	w = write(t, cluster)
-	more(t, w)
-	leads, _ := leader(t, cluster)
-	for _, i := range get[api.ClusterDetail](t, "show", cluster).Instances {
-		if i.Name != leads {
-			away = i
+	waitHealthy(t, cluster, 1)
+	w = startWriter(t, cluster)
+	waitForWrites(t, w)
+	primary, _ := primaryOf(t, cluster)
+	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
+		if i.Name != primary {
+			offline = i
 		}
 	}
-	kill(t, away.Host)
-	more(t, w)
-	letGo(t, cluster, leads, away)
-	do(t, "dev", "start", away.Host)
-	return w, away
+	killHost(t, offline.Host)
+	waitForWrites(t, w)
+	removeRequiredWAL(t, cluster, primary, offline)
+	mustRun(t, "dev", "start", offline.Host)
+	return w, offline
 }
 
-// letGo makes a leader remove the log that a member's slot kept, as a disk that becomes full does.
-func letGo(t *testing.T, cluster, leads string, away api.InstanceDetail) {
+// removeRequiredWAL makes a leader remove the log that a member's slot kept, as a disk that becomes full does.
+func removeRequiredWAL(t *testing.T, cluster, primary string, offline api.InstanceDetail) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	conn := asAgent(t, cluster, leads)
+	conn := connectAsAgent(t, cluster, primary)
 	oldest := func() (name string) {
 		if err := conn.QueryRow(ctx, "select min(name) from pg_ls_waldir() where name ~ '^[0-9A-F]{24}$'").Scan(&name); err != nil {
 			t.Fatal(err)
@@ -79,7 +79,7 @@ func letGo(t *testing.T, cluster, leads string, away api.InstanceDetail) {
 	}
 	// It is made anew each time, keeping what is there then; 128 MB are kept in any case.
 	drop := fmt.Sprintf(`select case when active_pid is null then pg_drop_replication_slot(slot_name)::text else pg_terminate_backend(active_pid)::text end
-		from pg_replication_slots where slot_name = '%s'`, away.Incarnation.Slot()) // its sender may not know yet that nobody listens
+		from pg_replication_slots where slot_name = '%s'`, offline.Incarnation.Slot()) // its sender may not know yet that nobody listens
 	var needs string
 	if err := conn.QueryRow(ctx, "select pg_walfile_name(pg_current_wal_lsn())").Scan(&needs); err != nil {
 		t.Fatal(err)
@@ -98,45 +98,45 @@ func letGo(t *testing.T, cluster, leads string, away api.InstanceDetail) {
 
 // Somebody puts other data in the place of a standby's, so quickly that its agent never sees the place empty: an older state of it,
 // and then another cluster's. Each is kept aside, people are told why, and the standby is copied anew.
-func TestOtherDataComesBack(t *testing.T) {
+func TestReplacedDataDirectory(t *testing.T) {
 	apply(t, manifest("swapped", 2))
-	well(t, "swapped", 1)
-	w := write(t, "swapped")
-	folder := meddle(t, "swapped", "cp -a pgdata older && rm -f position.json")
-	more(t, w)
+	waitHealthy(t, "swapped", 1)
+	w := startWriter(t, "swapped")
+	dir := tamperWithStandby(t, "swapped", "cp -a pgdata older && rm -f position.json")
+	waitForWrites(t, w)
 	for range 3 { // each note is of the look before: two may be of what the copy has
-		eventually(t, "its position is noted", func() (bool, string) { return matches(t, folder+"/position.json") == 1, "not yet" })
-		if err := os.Rename(folder+"/position.json", folder+"/noted"); err != nil {
+		eventually(t, "its position is noted", func() (bool, string) { return countFiles(t, dir+"/position.json") == 1, "not yet" })
+		if err := os.Rename(dir+"/position.json", dir+"/noted"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, c := range []struct{ script, why string }{
+	for _, c := range []struct{ script, reason string }{
 		{"mv noted position.json && mv pgdata newer && mv older pgdata", "was replaced with an older copy"},
 		{"dd if=/dev/zero of=pgdata/global/pg_control bs=8 count=1 conv=notrunc", "system identifier is 0"},
 	} {
-		folder = meddle(t, "swapped", c.script)
-		said(t, "swapped", c.why)
-		said(t, "swapped", "is kept in "+folder)
-		well(t, "swapped", 1)
+		dir = tamperWithStandby(t, "swapped", c.script)
+		waitForEvent(t, "swapped", c.reason)
+		waitForEvent(t, "swapped", "is kept in "+dir)
+		waitHealthy(t, "swapped", 1)
 	}
-	nothingLost(t, w)
-	remove(t, "swapped")
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "swapped")
 }
 
-// meddle runs a script in the folder of a cluster's standby, which it returns, while the server is down and its agent does not look.
-func meddle(t *testing.T, cluster, script string) string {
+// tamperWithStandby runs a script in the folder of a cluster's standby, which it returns, while the server is down and its agent does not look.
+func tamperWithStandby(t *testing.T, cluster, script string) string {
 	t.Helper()
-	leads, _ := leader(t, cluster)
-	all := get[api.ClusterDetail](t, "show", cluster).Instances
-	standby := all[slices.IndexFunc(all, func(i api.InstanceDetail) bool { return i.Name != leads })]
-	folder := filepath.Join(world.dir, standby.Host, "data/instances", standby.Name, string(standby.Incarnation))
+	primary, _ := primaryOf(t, cluster)
+	all := getJSON[api.ClusterDetail](t, "show", cluster).Instances
+	standby := all[slices.IndexFunc(all, func(i api.InstanceDetail) bool { return i.Name != primary })]
+	dir := filepath.Join(testbed.dir, standby.Host, "data/instances", standby.Name, string(standby.Incarnation))
 	defer freeze(t, standby.Host)()
-	stopByHand(t, folder)
-	eventually(t, "it has stopped", func() (bool, string) { return matches(t, folder+"/pgdata/postmaster.pid") == 0, "it runs" })
-	hand := exec.Command("sh", "-c", script)
-	hand.Dir = folder
-	if out, err := hand.CombinedOutput(); err != nil {
+	stopPostgres(t, dir)
+	eventually(t, "it has stopped", func() (bool, string) { return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "it runs" })
+	cmd := exec.Command("sh", "-c", script)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", script, err, out)
 	}
-	return folder
+	return dir
 }

@@ -19,29 +19,29 @@ import (
 
 // A cluster is changed in every way while an application writes: nothing is lost, and nothing stops that
 // need not stop.
-func TestRunningClusterChanges(t *testing.T) {
+func TestOnlineSpecChanges(t *testing.T) {
 	apply(t, manifest("grow", 1))
-	well(t, "grow", 0)
-	first := write(t, "grow") // knows of one instance only
-	more(t, first)
+	waitHealthy(t, "grow", 0)
+	first := startWriter(t, "grow") // knows of one instance only
+	waitForWrites(t, first)
 	apply(t, manifest("grow", 3))
-	well(t, "grow", 2)
-	more(t, first)
-	nothingLost(t, first)
-	w := write(t, "grow")
-	instancesChange(t, w)
-	parametersChange(t, w)
-	rolesChange(t)
-	sourcesChange(t)
-	more(t, w)
-	nothingLost(t, w)
-	remove(t, "grow")
+	waitHealthy(t, "grow", 2)
+	waitForWrites(t, first)
+	checkNoDataLoss(t, first)
+	w := startWriter(t, "grow")
+	checkScaleDown(t, w)
+	checkParameterChanges(t, w)
+	checkRoleChanges(t)
+	checkSourceRanges(t)
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "grow")
 }
 
-// instancesChange: 3 → 2. The rule lets go of the removed instance before its server stops; its data
+// checkScaleDown: 3 → 2. The rule lets go of the removed instance before its server stops; its data
 // is kept.
-func instancesChange(t *testing.T, w *writer.Writer) {
-	before := get[api.ClusterDetail](t, "show", "grow").Instances
+func checkScaleDown(t *testing.T, w *writer.Writer) {
+	before := getJSON[api.ClusterDetail](t, "show", "grow").Instances
 	if len(before) != 3 {
 		t.Fatalf("%d instances instead of 3", len(before))
 	}
@@ -52,105 +52,105 @@ func instancesChange(t *testing.T, w *writer.Writer) {
 	if len(hosts) != 3 {
 		t.Errorf("3 instances share %d hosts", len(hosts))
 	}
-	more(t, w)
+	waitForWrites(t, w)
 	apply(t, manifest("grow", 2))
-	well(t, "grow", 1)
+	waitHealthy(t, "grow", 1)
 	left := map[string]bool{}
-	for _, i := range get[api.ClusterDetail](t, "show", "grow").Instances {
+	for _, i := range getJSON[api.ClusterDetail](t, "show", "grow").Instances {
 		left[i.Name] = true
 	}
 	for _, i := range before {
 		if left[i.Name] {
 			continue
 		}
-		folder := filepath.Join(world.dir, i.Host, "data/instances", i.Name, string(i.Incarnation))
-		if matches(t, folder+"/pgdata/PG_VERSION") != 1 {
-			t.Errorf("the data of %s is not in %s any more", i.Name, folder)
+		dir := filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation))
+		if countFiles(t, dir+"/pgdata/PG_VERSION") != 1 {
+			t.Errorf("the data of %s is not in %s any more", i.Name, dir)
 		}
 		eventually(t, "the server of "+i.Name+" ends", func() (bool, string) {
-			return matches(t, folder+"/pgdata/postmaster.pid") == 0, "it runs"
+			return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "it runs"
 		})
-		gone := kinds(t, "grow", i.Name)
-		if !slices.Contains(gone, "standby.removed") {
-			t.Errorf("the rule did not let go of %s first: %v", i.Name, gone)
+		kinds := eventKinds(t, "grow", i.Name)
+		if !slices.Contains(kinds, "standby.removed") {
+			t.Errorf("the rule did not let go of %s first: %v", i.Name, kinds)
 		}
 	}
-	more(t, w)
+	waitForWrites(t, w)
 }
 
-// parametersChange: a reload moves nothing; a restart costs one switchover; lowering what standbys must
+// checkParameterChanges: a reload moves nothing; a restart costs one switchover; lowering what standbys must
 // not have lower than the leader restarts the leader first, in place.
-func parametersChange(t *testing.T, w *writer.Writer) {
+func checkParameterChanges(t *testing.T, w *writer.Writer) {
 	epoch := epochOf(t, "grow")
-	apply(t, with(t, manifest("grow", 2), "parameters: {work_mem: 9MB}"))
-	settings(t, "grow", "work_mem", "9MB")
-	if now := epochOf(t, "grow"); now != epoch {
-		t.Errorf("a reload took the leadership from epoch %d to %d", epoch, now)
+	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {work_mem: 9MB}"))
+	waitForSetting(t, "grow", "work_mem", "9MB")
+	if current := epochOf(t, "grow"); current != epoch {
+		t.Errorf("a reload took the leadership from epoch %d to %d", epoch, current)
 	}
-	apply(t, with(t, manifest("grow", 2), "parameters: {work_mem: 9MB, max_connections: 150, max_locks_per_transaction: 80}"))
-	settings(t, "grow", "max_connections", "150")
-	settings(t, "grow", "max_locks_per_transaction", "80")
-	if now := epochOf(t, "grow"); now != epoch+1 {
-		t.Errorf("a restart took the leadership from epoch %d to %d, instead of one switchover", epoch, now)
+	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {work_mem: 9MB, max_connections: 150, max_locks_per_transaction: 80}"))
+	waitForSetting(t, "grow", "max_connections", "150")
+	waitForSetting(t, "grow", "max_locks_per_transaction", "80")
+	if current := epochOf(t, "grow"); current != epoch+1 {
+		t.Errorf("a restart took the leadership from epoch %d to %d, instead of one switchover", epoch, current)
 	}
-	more(t, w)
-	apply(t, with(t, manifest("grow", 2), "parameters: {max_connections: 120}"))
-	settings(t, "grow", "max_connections", "120")
-	settings(t, "grow", "max_locks_per_transaction", "64")
-	settings(t, "grow", "work_mem", "4MB")
-	if now := epochOf(t, "grow"); now != epoch+1 {
-		t.Errorf("lowering max_connections took the leadership from epoch %d to %d", epoch+1, now)
+	waitForWrites(t, w)
+	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {max_connections: 120}"))
+	waitForSetting(t, "grow", "max_connections", "120")
+	waitForSetting(t, "grow", "max_locks_per_transaction", "64")
+	waitForSetting(t, "grow", "work_mem", "4MB")
+	if current := epochOf(t, "grow"); current != epoch+1 {
+		t.Errorf("lowering max_connections took the leadership from epoch %d to %d", epoch+1, current)
 	}
-	well(t, "grow", 1)
-	more(t, w)
+	waitHealthy(t, "grow", 1)
+	waitForWrites(t, w)
 }
 
-// rolesChange: roles and databases appear, a password is replaced.
-func rolesChange(t *testing.T) {
+// checkRoleChanges: roles and databases appear, a password is replaced.
+func checkRoleChanges(t *testing.T) {
 	text := strings.Replace(manifest("grow", 2), "users: {app: []}", "users: {app: [], report: [CREATEDB]}", 1)
 	apply(t, strings.Replace(text, "databases: {app: app}", "databases: {app: app, reports: report}", 1))
-	old := strings.TrimSpace(do(t, "password", "grow", "report"))
+	old := strings.TrimSpace(mustRun(t, "password", "grow", "report"))
 	target := func(password string) string {
-		u := parse(t, strings.TrimSpace(do(t, "dsn", "grow", "--database", "reports")))
+		u := parseURL(t, strings.TrimSpace(mustRun(t, "dsn", "grow", "--database", "reports")))
 		u.User = url.UserPassword("report", password)
 		return u.String()
 	}
-	answers(t, target(old), "SELECT current_database() || current_user || rolcreatedb FROM pg_roles WHERE rolname = current_user", "reportsreporttrue")
-	fresh := strings.TrimSpace(do(t, "password", "grow", "report", "--rotate"))
+	waitForResult(t, target(old), "SELECT current_database() || current_user || rolcreatedb FROM pg_roles WHERE rolname = current_user", "reportsreporttrue")
+	fresh := strings.TrimSpace(mustRun(t, "password", "grow", "report", "--rotate"))
 	if fresh == old {
 		t.Fatal("the password was not replaced")
 	}
-	answers(t, target(fresh), "SELECT 1", "1")
-	if out, err := ask(t, target(old), "SELECT 1"); err == nil || !strings.Contains(err.Error(), "password authentication failed") {
+	waitForResult(t, target(fresh), "SELECT 1", "1")
+	if out, err := queryText(t, target(old), "SELECT 1"); err == nil || !strings.Contains(err.Error(), "password authentication failed") {
 		t.Errorf("the old password: %s %v", out, err)
 	}
-	if out := refused(t, "", "password", "grow", "reprot"); !strings.Contains(out, "report") {
+	if out := mustFail(t, "", "password", "grow", "reprot"); !strings.Contains(out, "report") {
 		t.Errorf("a wrong role's name suggests nothing: %s", out)
 	}
 }
 
-// sourcesChange: clients come from where the declaration says.
-func sourcesChange(t *testing.T) {
+// checkSourceRanges: clients come from where the declaration says.
+func checkSourceRanges(t *testing.T) {
 	const sql = "SELECT string_agg(address, ' ' ORDER BY address) FROM pg_hba_file_rules WHERE address LIKE '203.0.113.%'"
 	text := strings.Replace(manifest("grow", 2, "allowedSourceRanges: [203.0.113.0/24]"), "{app: []}", "{app: [SUPERUSER]}", 1)
 	apply(t, text)
-	answers(t, dsn(t, "grow"), sql, "203.0.113.0")
+	waitForResult(t, dsn(t, "grow"), sql, "203.0.113.0")
 	apply(t, strings.Replace(text, "203.0.113.0/24", "203.0.113.128/25", 1))
-	answers(t, dsn(t, "grow"), sql, "203.0.113.128")
+	waitForResult(t, dsn(t, "grow"), sql, "203.0.113.128")
 }
 
-// with adds to a manifest's postgresql section.
-func with(t *testing.T, manifest, more string) string {
+// withPostgres adds to a manifest's postgresql section.
+func withPostgres(t *testing.T, manifest, extra string) string {
 	t.Helper()
-	out := strings.Replace(manifest, `postgresql: {version: "15"}`, `postgresql: {version: "15", `+more+"}", 1)
+	out := strings.Replace(manifest, `postgresql: {version: "15"}`, `postgresql: {version: "15", `+extra+"}", 1)
 	if out == manifest {
 		t.Fatal("the manifest has no such section")
 	}
 	return out
 }
 
-// ask runs one query with one text as its answer.
-func ask(t *testing.T, dsn, sql string, args ...any) (string, error) {
+// queryText runs one query with one text as its answer.
+func queryText(t *testing.T, dsn, sql string, args ...any) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -159,35 +159,35 @@ func ask(t *testing.T, dsn, sql string, args ...any) (string, error) {
 		return "", err
 	}
 	defer func() { _ = conn.Close(ctx) }()
-	var answer *string
-	if err := conn.QueryRow(ctx, "SELECT ("+strings.TrimSuffix(sql, ";")+")::text", args...).Scan(&answer); err != nil || answer == nil {
+	var result *string
+	if err := conn.QueryRow(ctx, "SELECT ("+strings.TrimSuffix(sql, ";")+")::text", args...).Scan(&result); err != nil || result == nil {
 		return "", err
 	}
-	return *answer, nil
+	return *result, nil
 }
 
-// answers waits until a query has an answer.
-func answers(t *testing.T, dsn, sql, want string) {
+// waitForResult waits until a query has an answer.
+func waitForResult(t *testing.T, dsn, sql, want string) {
 	t.Helper()
 	eventually(t, sql+" is "+want, func() (bool, string) {
-		got, err := ask(t, dsn, sql)
+		got, err := queryText(t, dsn, sql)
 		return err == nil && got == want, fmt.Sprint(got, err)
 	})
 }
 
-// settings waits until every instance runs with a value.
-func settings(t *testing.T, cluster, name, want string) {
+// waitForSetting waits until every instance runs with a value.
+func waitForSetting(t *testing.T, cluster, name, want string) {
 	t.Helper()
-	for _, i := range get[api.ClusterDetail](t, "show", cluster).Instances {
-		answers(t, instanceDSN(t, cluster, i.Host), "SELECT current_setting('"+name+"')", want)
+	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
+		waitForResult(t, instanceDSN(t, cluster, i.Host), "SELECT current_setting('"+name+"')", want)
 	}
 }
 
 // instanceDSN connects to one instance, whatever it is.
 func instanceDSN(t *testing.T, cluster, host string) string {
 	t.Helper()
-	u := parse(t, dsn(t, cluster))
-	u.Host = fmt.Sprintf("%s:%d", addressOf(host), get[api.ClusterDetail](t, "show", cluster).Cluster.Port)
+	u := parseURL(t, dsn(t, cluster))
+	u.Host = fmt.Sprintf("%s:%d", addressOf(host), getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Port)
 	q := u.Query()
 	q.Del("target_session_attrs")
 	u.RawQuery = q.Encode()
@@ -196,7 +196,7 @@ func instanceDSN(t *testing.T, cluster, host string) string {
 
 func addressOf(host string) string { return "127.0.0." + strings.TrimPrefix(host, "dev-") }
 
-func parse(t *testing.T, text string) *url.URL {
+func parseURL(t *testing.T, text string) *url.URL {
 	t.Helper()
 	u, err := url.Parse(text)
 	if err != nil {
@@ -207,20 +207,20 @@ func parse(t *testing.T, text string) *url.URL {
 
 func epochOf(t *testing.T, cluster string) model.Epoch {
 	t.Helper()
-	return get[api.ClusterDetail](t, "show", cluster).Leadership.Epoch
+	return getJSON[api.ClusterDetail](t, "show", cluster).Leadership.Epoch
 }
 
 // events of a cluster; of everything for "".
 func events(t *testing.T, cluster string) []model.Event {
 	t.Helper()
 	if cluster == "" {
-		return get[[]model.Event](t, "events")
+		return getJSON[[]model.Event](t, "events")
 	}
-	return get[[]model.Event](t, "events", cluster)
+	return getJSON[[]model.Event](t, "events", cluster)
 }
 
-// kinds of the events about an instance, in their order.
-func kinds(t *testing.T, cluster, instance string) (all []string) {
+// eventKinds of the events about an instance, in their order.
+func eventKinds(t *testing.T, cluster, instance string) (all []string) {
 	t.Helper()
 	for _, e := range events(t, cluster) {
 		if e.Instance == instance {
@@ -230,8 +230,8 @@ func kinds(t *testing.T, cluster, instance string) (all []string) {
 	return all
 }
 
-// said waits for an event about a cluster whose message contains all the words.
-func said(t *testing.T, cluster string, words ...string) {
+// waitForEvent waits for an event about a cluster whose message contains all the words.
+func waitForEvent(t *testing.T, cluster string, words ...string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("an event of %s says %q", cluster, words), func() (bool, string) {
 		for _, e := range events(t, cluster) {
@@ -252,8 +252,8 @@ func containsAll(text string, words []string) bool {
 	return true
 }
 
-// matches counts the files of a pattern.
-func matches(t *testing.T, pattern string) int {
+// countFiles counts the files of a pattern.
+func countFiles(t *testing.T, pattern string) int {
 	t.Helper()
 	found, err := filepath.Glob(pattern)
 	if err != nil {

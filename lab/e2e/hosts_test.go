@@ -19,7 +19,7 @@ import (
 // a server as of a host that holds no part of the state.
 func TestSecondDaemon(t *testing.T) {
 	for _, host := range []string{"dev-1", "dev-4"} {
-		config, err := os.ReadFile(filepath.Join(world.dir, host, "pgctl.toml"))
+		config, err := os.ReadFile(filepath.Join(testbed.dir, host, "pgctl.toml"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -28,8 +28,8 @@ func TestSecondDaemon(t *testing.T) {
 		if err := os.WriteFile(other, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		out := refused(t, "", "daemon", "--config", other)
-		if !containsAll(out, []string{"another daemon", fmt.Sprint(running(t, host).Daemon), filepath.Join(world.dir, host, "data"), "stop that daemon"}) {
+		out := mustFail(t, "", "daemon", "--config", other)
+		if !containsAll(out, []string{"another daemon", fmt.Sprint(processesOf(t, host).Daemon), filepath.Join(testbed.dir, host, "data"), "stop that daemon"}) {
 			t.Errorf("a second daemon on the folder of %s: %s", host, out)
 		}
 	}
@@ -39,35 +39,35 @@ func TestSecondDaemon(t *testing.T) {
 // daemon that never had to do with it; the data stays.
 func TestUnassignedInstanceStops(t *testing.T) {
 	apply(t, manifest("gone", 2))
-	well(t, "gone", 1)
-	w := write(t, "gone")
-	leads, _ := leader(t, "gone")
-	var left api.InstanceDetail
-	for _, i := range get[api.ClusterDetail](t, "show", "gone").Instances {
-		if i.Name != leads {
-			left = i
+	waitHealthy(t, "gone", 1)
+	w := startWriter(t, "gone")
+	primary, _ := primaryOf(t, "gone")
+	var standby api.InstanceDetail
+	for _, i := range getJSON[api.ClusterDetail](t, "show", "gone").Instances {
+		if i.Name != primary {
+			standby = i
 		}
 	}
-	endDaemon(t, left.Host)
-	if out, err := try(manifest("gone", 1), "apply", "-f", "-", "--yes"); err != nil {
+	killDaemon(t, standby.Host)
+	if out, err := runCLI(manifest("gone", 1), "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
-	eventually(t, left.Name+" is removed", func() (bool, string) {
-		n := len(get[api.ClusterDetail](t, "show", "gone").Instances)
+	eventually(t, standby.Name+" is removed", func() (bool, string) {
+		n := len(getJSON[api.ClusterDetail](t, "show", "gone").Instances)
 		return n == 1, fmt.Sprint(n, " instances")
 	})
-	folder := filepath.Join(world.dir, left.Host, "data/instances", left.Name, string(left.Incarnation))
-	if matches(t, folder+"/pgdata/postmaster.pid") != 1 {
-		t.Fatalf("%s does not run any more, although nobody could stop it", left.Name)
+	dir := filepath.Join(testbed.dir, standby.Host, "data/instances", standby.Name, string(standby.Incarnation))
+	if countFiles(t, dir+"/pgdata/postmaster.pid") != 1 {
+		t.Fatalf("%s does not run any more, although nobody could stop it", standby.Name)
 	}
-	do(t, "dev", "start", left.Host)
-	said(t, "gone", left.Name, "no longer assigned to this host", folder)
-	if matches(t, folder+"/pgdata/postmaster.pid") != 0 || matches(t, folder+"/pgdata/PG_VERSION") != 1 {
-		t.Errorf("%s runs, or its data is gone from %s", left.Name, folder)
+	mustRun(t, "dev", "start", standby.Host)
+	waitForEvent(t, "gone", standby.Name, "no longer assigned to this host", dir)
+	if countFiles(t, dir+"/pgdata/postmaster.pid") != 0 || countFiles(t, dir+"/pgdata/PG_VERSION") != 1 {
+		t.Errorf("%s runs, or its data is gone from %s", standby.Name, dir)
 	}
-	more(t, w)
-	nothingLost(t, w)
-	remove(t, "gone")
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "gone")
 }
 
 // processes are a host's daemon and guard; 0 is one that does not run.
@@ -76,9 +76,9 @@ type processes struct {
 	Daemon, Guard int
 }
 
-func running(t *testing.T, host string) processes {
+func processesOf(t *testing.T, host string) processes {
 	t.Helper()
-	all := get[[]processes](t, "dev", "status")
+	all := getJSON[[]processes](t, "dev", "status")
 	at := slices.IndexFunc(all, func(p processes) bool { return p.Name == host })
 	if at < 0 {
 		t.Fatalf("no host %s: %v", host, all)
@@ -86,10 +86,10 @@ func running(t *testing.T, host string) processes {
 	return all[at]
 }
 
-// endDaemon kills a host's daemon alone; its Postgres servers go on.
-func endDaemon(t *testing.T, host string) {
+// killDaemon kills a host's daemon alone; its Postgres servers go on.
+func killDaemon(t *testing.T, host string) {
 	t.Helper()
-	pid := running(t, host).Daemon
+	pid := processesOf(t, host).Daemon
 	signal(t, pid, syscall.SIGKILL)
 	eventually(t, "the daemon of "+host+" has ended", func() (bool, string) { return !alive(pid), "it runs" })
 }
@@ -98,42 +98,42 @@ func endDaemon(t *testing.T, host string) {
 // for each attempt. When the port is free again the instance comes back by itself.
 func TestPortInUse(t *testing.T) {
 	apply(t, manifest("taken", 1, "pgctl: {placement: {dataCenters: [c]}}"))
-	well(t, "taken", 0)
-	w := write(t, "taken")
-	more(t, w)
-	i := get[api.ClusterDetail](t, "show", "taken").Instances[0]
-	port := parse(t, dsn(t, "taken")).Port()
-	kill(t, i.Host)
+	waitHealthy(t, "taken", 0)
+	w := startWriter(t, "taken")
+	waitForWrites(t, w)
+	i := getJSON[api.ClusterDetail](t, "show", "taken").Instances[0]
+	port := parseURL(t, dsn(t, "taken")).Port()
+	killHost(t, i.Host)
 	foreign, err := net.Listen("tcp", addressOf(i.Host)+":"+port)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer foreign.Close()
-	do(t, "dev", "start", i.Host)
-	said(t, "taken", i.Name, "failed to start", "Address already in use", "port "+port+" is in use")
-	attempts := strings.Count(do(t, "dev", "logs", i.Host), "step failed")
+	mustRun(t, "dev", "start", i.Host)
+	waitForEvent(t, "taken", i.Name, "failed to start", "Address already in use", "port "+port+" is in use")
+	attempts := strings.Count(mustRun(t, "dev", "logs", i.Host), "step failed")
 	eventually(t, "further attempts", func() (bool, string) {
-		now := strings.Count(do(t, "dev", "logs", i.Host), "step failed")
-		return now > attempts+2, fmt.Sprint(now)
+		current := strings.Count(mustRun(t, "dev", "logs", i.Host), "step failed")
+		return current > attempts+2, fmt.Sprint(current)
 	})
-	if n := countOf(kinds(t, "taken", i.Name), "step.failed"); n != 1 {
+	if n := countOf(eventKinds(t, "taken", i.Name), "step.failed"); n != 1 {
 		t.Errorf("%d events say that it does not start", n)
 	}
-	if out, _ := try("", "status", "taken"); !containsAll(out, []string{"Address already in use"}) {
+	if out, _ := runCLI("", "status", "taken"); !containsAll(out, []string{"Address already in use"}) {
 		t.Errorf("status does not say why it is down: %s", out)
 	}
 	if err := foreign.Close(); err != nil {
 		t.Fatal(err)
 	}
-	more(t, w)
-	said(t, "taken", i.Name, "was able to start after")
-	nothingLost(t, w)
-	remove(t, "taken")
+	waitForWrites(t, w)
+	waitForEvent(t, "taken", i.Name, "was able to start after")
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "taken")
 }
 
-func countOf(all []string, one string) (n int) {
+func countOf(all []string, standby string) (n int) {
 	for _, text := range all {
-		if text == one {
+		if text == standby {
 			n++
 		}
 	}
@@ -142,8 +142,8 @@ func countOf(all []string, one string) (n int) {
 
 // The programs of PostgreSQL are gone from a host: an event says which and what to do, the cluster goes on
 // without that host, which comes back by itself. A daemon that starts without them says so, too.
-func TestMissingPrograms(t *testing.T) {
-	bin := filepath.Join(world.dir, "bin") // links to the real ones, so that only this host misses them
+func TestMissingBinaries(t *testing.T) {
+	bin := filepath.Join(testbed.dir, "bin") // links to the real ones, so that only this host misses them
 	real, err := filepath.Glob("/usr/lib/postgresql/15/bin/*")
 	if err != nil || len(real) == 0 {
 		t.Skip("PostgreSQL 15 is not where Debian installs it")
@@ -159,16 +159,16 @@ func TestMissingPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	link()
-	changed := reconfigure(t, "dev-4", map[string]string{"postgres_paths = .*": fmt.Sprintf("postgres_paths = [%q]", bin)})
+	undo := reconfigure(t, "dev-4", map[string]string{"postgres_paths = .*": fmt.Sprintf("postgres_paths = [%q]", bin)})
 	defer func() {
 		link()
-		changed()
+		undo()
 	}()
 	apply(t, manifest("bare", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
-	well(t, "bare", 1)
-	w := write(t, "bare")
+	waitHealthy(t, "bare", 1)
+	w := startWriter(t, "bare")
 	lost := ""
-	for _, i := range get[api.ClusterDetail](t, "show", "bare").Instances {
+	for _, i := range getJSON[api.ClusterDetail](t, "show", "bare").Instances {
 		if i.Host == "dev-4" {
 			lost = i.Name
 		}
@@ -177,24 +177,24 @@ func TestMissingPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	killPostmaster(t, "bare", lost)
-	said(t, "bare", lost, "failed to start", bin+"/postgres not found", "reinstall PostgreSQL 15")
-	more(t, w)
-	endDaemon(t, "dev-4")
-	do(t, "dev", "start", "dev-4")
-	said(t, "bare", "PostgreSQL 15 is not installed", "install it")
+	waitForEvent(t, "bare", lost, "failed to start", bin+"/postgres not found", "reinstall PostgreSQL 15")
+	waitForWrites(t, w)
+	killDaemon(t, "dev-4")
+	mustRun(t, "dev", "start", "dev-4")
+	waitForEvent(t, "bare", "PostgreSQL 15 is not installed", "install it")
 	link()
-	endDaemon(t, "dev-4")
-	do(t, "dev", "start", "dev-4")
-	well(t, "bare", 1)
-	nothingLost(t, w)
-	remove(t, "bare")
+	killDaemon(t, "dev-4")
+	mustRun(t, "dev", "start", "dev-4")
+	waitHealthy(t, "bare", 1)
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "bare")
 }
 
 // reconfigure changes lines of a host's configuration, found by patterns, and starts its daemon anew. What it
 // returns brings the former ones back.
 func reconfigure(t *testing.T, host string, lines map[string]string) (undo func()) {
 	t.Helper()
-	path := filepath.Join(world.dir, host, "pgctl.toml")
+	path := filepath.Join(testbed.dir, host, "pgctl.toml")
 	before, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -211,8 +211,8 @@ func reconfigure(t *testing.T, host string, lines map[string]string) (undo func(
 		if err := os.WriteFile(path, text, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		endDaemon(t, host)
-		do(t, "dev", "start", host)
+		killDaemon(t, host)
+		mustRun(t, "dev", "start", host)
 	}
 	put([]byte(text))
 	undo = sync.OnceFunc(func() { put(before) })

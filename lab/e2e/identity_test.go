@@ -14,30 +14,30 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// admitted makes a token and returns the file that has it.
-func admitted(t *testing.T, name string, options ...string) string {
+// createToken makes a token and returns the file that has it.
+func createToken(t *testing.T, name string, options ...string) string {
 	t.Helper()
-	made := get[api.NewToken](t, append([]string{"token", "create", name}, options...)...)
+	token := getJSON[api.NewToken](t, append([]string{"token", "create", name}, options...)...)
 	file := filepath.Join(t.TempDir(), name)
-	if made.Text == "" {
+	if token.Text == "" {
 		t.Fatalf("no token for %s", name)
 	}
-	if err := os.WriteFile(file, []byte(made.Text), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(token.Text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return file
 }
 
 // Tokens open what their role and team say, on every host, and nothing any more once they are revoked.
-func TestRolesOfTokens(t *testing.T) {
+func TestTokenRoles(t *testing.T) {
 	apply(t, manifest("roles", 1))
-	viewer, theirs, ours := admitted(t, "eve", "--role", "viewer"), admitted(t, "tom", "--role", "operator", "--team", "ecom"),
-		admitted(t, "olga", "--role", "operator", "--team", "acme")
-	if out := do(t, "list", "--token", viewer); !strings.Contains(out, "roles") {
+	viewer, theirs, ours := createToken(t, "eve", "--role", "viewer"), createToken(t, "tom", "--role", "operator", "--team", "ecom"),
+		createToken(t, "olga", "--role", "operator", "--team", "acme")
+	if out := mustRun(t, "list", "--token", viewer); !strings.Contains(out, "roles") {
 		t.Errorf("a viewer does not see the cluster: %s", out)
 	}
-	for who, c := range map[string]struct {
-		token, says string
+	for name, c := range map[string]struct {
+		token, want string
 		args        []string
 	}{
 		"a viewer":                   {viewer, "eve has role viewer", []string{"reload", "roles"}},
@@ -47,23 +47,23 @@ func TestRolesOfTokens(t *testing.T) {
 		"an operator of settings":    {ours, "role admin is required", []string{"settings", "set", "x", "1"}},
 		"an operator who makes more": {ours, "role admin is required", []string{"token", "create", "more", "--role", "admin"}},
 	} {
-		if out := refused(t, "", append(c.args, "--token", c.token)...); !strings.Contains(out, c.says) {
-			t.Errorf("%s: %s", who, out)
+		if out := mustFail(t, "", append(c.args, "--token", c.token)...); !strings.Contains(out, c.want) {
+			t.Errorf("%s: %s", name, out)
 		}
 	}
-	if out := refused(t, manifest("roles", 2), "apply", "-f", "-", "--yes", "--token", theirs); !strings.Contains(out, "of team ecom") {
+	if out := mustFail(t, manifest("roles", 2), "apply", "-f", "-", "--yes", "--token", theirs); !strings.Contains(out, "of team ecom") {
 		t.Errorf("another team's operator applies: %s", out)
 	}
-	do(t, "reload", "roles", "--token", ours)
+	mustRun(t, "reload", "roles", "--token", ours)
 	text, err := os.ReadFile(ours)
 	if err != nil {
 		t.Fatal(err)
 	}
 	config := filepath.Join(t.TempDir(), "config.toml")
-	if out, err := try(string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", filepath.Join(world.dir, "ca.pem"), "--context", "prod"); err != nil {
+	if out, err := runCLI(string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", filepath.Join(testbed.dir, "ca.pem"), "--context", "prod"); err != nil {
 		t.Fatalf("login: %v\n%s", err, out)
 	}
-	if out := do(t, "list", "--config", config); !strings.Contains(out, "roles") {
+	if out := mustRun(t, "list", "--config", config); !strings.Contains(out, "roles") {
 		t.Errorf("who logged in sees: %s", out)
 	}
 	other, err := pki.NewCA("other", time.Now())
@@ -75,41 +75,41 @@ func TestRolesOfTokens(t *testing.T) {
 	if err = errors.Join(err, os.WriteFile(foreign, certificate, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if out := refused(t, string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", foreign, "--context", "prod"); !strings.Contains(out, "with a different CA") {
+	if out := mustFail(t, string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", foreign, "--context", "prod"); !strings.Contains(out, "with a different CA") {
 		t.Errorf("a second installation under the name of the first: %s", out)
 	}
-	do(t, "token", "revoke", "olga")
+	mustRun(t, "token", "revoke", "olga")
 	for n := range 4 {
 		eventually(t, "a revoked token opens nothing", func() (bool, string) {
-			out, err := try("", "list", "--token", ours, "--address", fmt.Sprintf("127.0.0.%d:7432", n+1))
+			out, err := runCLI("", "list", "--token", ours, "--address", fmt.Sprintf("127.0.0.%d:7432", n+1))
 			return err != nil && strings.Contains(out, "unknown token"), out
 		})
 	}
 	bob := filepath.Join(t.TempDir(), "bob")
-	authority, err := pki.LoadCA(filepath.Join(world.dir, "ca.pem"), filepath.Join(world.dir, "ca-key.pem"))
+	ca, err := pki.LoadCA(filepath.Join(testbed.dir, "ca.pem"), filepath.Join(testbed.dir, "ca-key.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	pair, err := authority.Issue(pki.Request{Name: "bob", Role: pki.Client, Validity: time.Hour}, time.Now())
+	pair, err := ca.Issue(pki.Request{Name: "bob", Role: pki.Client, Validity: time.Hour}, time.Now())
 	if err == nil {
 		err = pair.Save(bob+".pem", bob+"-key.pem")
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	do(t, "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
-	do(t, "revoke", bob+".pem")
+	mustRun(t, "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
+	mustRun(t, "revoke", bob+".pem")
 	eventually(t, "a revoked certificate opens nothing", func() (bool, string) {
-		out, err := try("", "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
+		out, err := runCLI("", "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
 		return err != nil && strings.Contains(out, "rejected the client certificate"), out
 	})
-	audit := do(t, "events", "--audit", "roles")
+	audit := mustRun(t, "events", "--audit", "roles")
 	for _, line := range []string{`tom +operator +127.0.0.1 +not_found +roles +POST /clusters/roles/orders`, `olga +operator +127.0.0.1 +requested +roles`, `dev +admin +127.0.0.1 +done +roles +POST /apply`} {
 		if !regexp.MustCompile(line).MatchString(audit) {
 			t.Errorf("the audit log lacks %q:\n%s", line, audit)
 		}
 	}
-	do(t, "token", "revoke", "eve")
-	do(t, "token", "revoke", "tom")
-	remove(t, "roles")
+	mustRun(t, "token", "revoke", "eve")
+	mustRun(t, "token", "revoke", "tom")
+	purgeCluster(t, "roles")
 }

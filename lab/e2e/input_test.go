@@ -20,14 +20,14 @@ import (
 // What is wrong is refused before anything is done, with a message that says what to do.
 func TestBadManifests(t *testing.T) {
 	good := manifest("input", 1)
-	for story, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		text string
-		says []string
+		want []string
 	}{
-		"unknown parameter":      {with(t, good, "parameters: {work_men: 8MB}"), []string{"work_men", "did you mean work_mem"}},
-		"invalid value":          {with(t, good, "parameters: {work_mem: plenty}"), []string{"work_mem", "plenty"}},
-		"invalid enumeration":    {with(t, good, "parameters: {wal_compression: sometimes}"), []string{"wal_compression"}},
-		"guarded parameter":      {with(t, good, `parameters: {fsync: "off"}`), []string{"fsync", "acknowledged commits would be lost"}},
+		"unknown parameter":      {withPostgres(t, good, "parameters: {work_men: 8MB}"), []string{"work_men", "did you mean work_mem"}},
+		"invalid value":          {withPostgres(t, good, "parameters: {work_mem: plenty}"), []string{"work_mem", "plenty"}},
+		"invalid enumeration":    {withPostgres(t, good, "parameters: {wal_compression: sometimes}"), []string{"wal_compression"}},
+		"guarded parameter":      {withPostgres(t, good, `parameters: {fsync: "off"}`), []string{"fsync", "acknowledged commits would be lost"}},
 		"unsupported version":    {strings.Replace(good, `"15"`, `"9"`, 1), []string{"version", "15"}},
 		"broken second document": {good + "---\nkind: postgresql\nspec: [\n", []string{"line"}},
 		"unknown field":          {good + "  numberOfInstanzes: 2\n", []string{"numberOfInstanzes", "numberOfInstances"}},
@@ -35,64 +35,64 @@ func TestBadManifests(t *testing.T) {
 		"a path as a name":       {strings.Replace(good, "name: input", "name: ../input", 1), []string{"name"}},
 		"nothing":                {"", nil},
 	} {
-		if out := refused(t, c.text, "apply", "-f", "-", "--yes"); !containsAll(out, c.says) {
-			t.Errorf("%s: says not %q: %s", story, c.says, out)
+		if out := mustFail(t, c.text, "apply", "-f", "-", "--yes"); !containsAll(out, c.want) {
+			t.Errorf("%s: says not %q: %s", name, c.want, out)
 		}
 	}
-	if out, err := try("", "show", "input"); err == nil {
+	if out, err := runCLI("", "show", "input"); err == nil {
 		t.Errorf("something was half done: %s", out)
 	}
 }
 
 // What somebody changes behind pgctl's back is put right, with an event.
-func TestHandsInFiles(t *testing.T) {
+func TestManualConfigEditsAreReverted(t *testing.T) {
 	apply(t, manifest("hands", 1))
-	well(t, "hands", 0)
-	i := get[api.ClusterDetail](t, "show", "hands").Instances[0]
-	data := filepath.Join(world.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata")
+	waitHealthy(t, "hands", 0)
+	i := getJSON[api.ClusterDetail](t, "show", "hands").Instances[0]
+	data := filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata")
 	target := dsn(t, "hands")
-	answers(t, target, "SELECT current_setting('data_checksums') || ' ' || current_setting('password_encryption')", "on scram-sha-256")
-	if out, err := ask(t, strings.Replace(target, "sslmode=require", "sslmode=disable", 1), "SELECT 1"); err == nil || !strings.Contains(err.Error(), "no encryption") {
+	waitForResult(t, target, "SELECT current_setting('data_checksums') || ' ' || current_setting('password_encryption')", "on scram-sha-256")
+	if out, err := queryText(t, strings.Replace(target, "sslmode=require", "sslmode=disable", 1), "SELECT 1"); err == nil || !strings.Contains(err.Error(), "no encryption") {
 		t.Errorf("a client without TLS: %s %v", out, err)
 	}
 	for file, line := range map[string]string{"postgresql.conf": "this is no setting at all\n", "pg_hba.conf": "let everybody in\n"} {
 		appendTo(t, filepath.Join(data, file), line)
-		said(t, "hands", "manually edited", file)
+		waitForEvent(t, "hands", "manually edited", file)
 		eventually(t, file+" is as it was", func() (bool, string) {
 			text, err := os.ReadFile(filepath.Join(data, file))
 			return err == nil && !strings.Contains(string(text), strings.TrimSpace(line)), fmt.Sprint(err)
 		})
 	}
 	appendTo(t, filepath.Join(data, "postgresql.auto.conf"), "synchronous_standby_names = ''\nfsync = off\nwork_mem = '5MB'\n")
-	said(t, "hands", "ALTER SYSTEM", "synchronous_standby_names", "fsync")
-	answers(t, target, "SELECT current_setting('fsync')", "on")
+	waitForEvent(t, "hands", "ALTER SYSTEM", "synchronous_standby_names", "fsync")
+	waitForResult(t, target, "SELECT current_setting('fsync')", "on")
 	text, err := os.ReadFile(filepath.Join(data, "postgresql.auto.conf"))
 	if err != nil || !strings.Contains(string(text), "work_mem") {
 		t.Errorf("a setting that anybody may make is gone: %s %v", text, err)
 	}
-	secretsStaySecret(t, "hands")
-	replayed(t, "hands")
-	remove(t, "hands")
+	checkNoPasswordLeaks(t, "hands")
+	checkReplay(t, "hands")
+	purgeCluster(t, "hands")
 }
 
-// secretsStaySecret looks for passwords where they must not be.
-func secretsStaySecret(t *testing.T, cluster string) {
+// checkNoPasswordLeaks looks for passwords where they must not be.
+func checkNoPasswordLeaks(t *testing.T, cluster string) {
 	t.Helper()
 	bundle := filepath.Join(t.TempDir(), "bundle.tar.gz")
-	do(t, "debug", "bundle", bundle)
+	mustRun(t, "debug", "bundle", bundle)
 	titles, err := exec.Command("ps", "axww", "-o", "args").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	places := map[string]string{
-		"daemons' logs": do(t, "dev", "logs"), "events": do(t, "events", "-o", "json"), "process titles": string(titles),
-		"bundle": unpacked(t, bundle), "view": do(t, "debug", "view", cluster), "show": do(t, "show", cluster, "-o", "yaml"),
+		"daemons' logs": mustRun(t, "dev", "logs"), "events": mustRun(t, "events", "-o", "json"), "process titles": string(titles),
+		"bundle": readTarball(t, bundle), "view": mustRun(t, "debug", "view", cluster), "show": mustRun(t, "show", cluster, "-o", "yaml"),
 	}
-	found, err := filepath.Glob(world.dir + "/*/data/instances/*/????????/passfile")
+	found, err := filepath.Glob(testbed.dir + "/*/data/instances/*/????????/passfile")
 	if err != nil || len(found) == 0 {
 		t.Fatalf("no replication passwords to look for: %v", err)
 	}
-	secrets := []string{strings.TrimSpace(do(t, "password", cluster, "app"))}
+	secrets := []string{strings.TrimSpace(mustRun(t, "password", cluster, "app"))}
 	for _, path := range found {
 		line, err := os.ReadFile(path)
 		if err != nil {
@@ -110,11 +110,11 @@ func secretsStaySecret(t *testing.T, cluster string) {
 	}
 }
 
-// replayed decides on the last view again.
-func replayed(t *testing.T, cluster string) {
+// checkReplay decides on the last view again.
+func checkReplay(t *testing.T, cluster string) {
 	t.Helper()
-	view := do(t, "debug", "view", cluster)
-	out, err := try(view, "debug", "replay")
+	view := mustRun(t, "debug", "view", cluster)
+	out, err := runCLI(view, "debug", "replay")
 	if err != nil || !strings.Contains(out, `"check": "holds"`) {
 		t.Fatalf("debug replay: %v %s", err, out)
 	}
@@ -126,8 +126,8 @@ func replayed(t *testing.T, cluster string) {
 	}
 }
 
-// unpacked is all text of an archive.
-func unpacked(t *testing.T, path string) string {
+// readTarball is all text of an archive.
+func readTarball(t *testing.T, path string) string {
 	t.Helper()
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -171,19 +171,19 @@ func decode[T any](t *testing.T, text string) (value T) {
 }
 
 // A folder that pgctl did not make is refused and left alone, even one that is named like a life.
-func TestForeignFolder(t *testing.T) {
+func TestForeignDirectory(t *testing.T) {
 	var kept []string
 	for n := range 4 {
-		file := fmt.Sprintf("%s/dev-%d/data/instances/foreign-0/business/pgdata/PG_VERSION", world.dir, n+1)
+		file := fmt.Sprintf("%s/dev-%d/data/instances/foreign-0/business/pgdata/PG_VERSION", testbed.dir, n+1)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte("15\n"), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		kept = append(kept, file)
 	}
-	if out, err := try(manifest("foreign", 1), "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(manifest("foreign", 1), "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
-	said(t, "foreign", "was not created by pgctl", "business", "move it elsewhere")
+	waitForEvent(t, "foreign", "was not created by pgctl", "business", "move it elsewhere")
 	for _, file := range kept {
 		if text, err := os.ReadFile(file); err != nil || string(text) != "15\n" {
 			t.Errorf("a foreign file was touched: %q %v", text, err)
@@ -192,6 +192,6 @@ func TestForeignFolder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	well(t, "foreign", 0)
-	remove(t, "foreign")
+	waitHealthy(t, "foreign", 0)
+	purgeCluster(t, "foreign")
 }

@@ -22,13 +22,13 @@ const lanes = 2
 
 // What a lane is told: the program to be tested, all scenarios, and a folder where it enters which ones it begins.
 const (
-	binaryVariable = "PGCTL_E2E_BINARY"
-	testsVariable  = "PGCTL_E2E_TESTS"
-	begunVariable  = "PGCTL_E2E_BEGUN"
+	binaryEnv = "PGCTL_E2E_BINARY"
+	testsEnv  = "PGCTL_E2E_TESTS"
+	claimsEnv = "PGCTL_E2E_BEGUN"
 )
 
-// apart is a command in a network of its own, where the addresses of playgrounds are free.
-func apart(name string, args ...string) *exec.Cmd {
+// netnsCommand is a command in a network of its own, where the addresses of playgrounds are free.
+func netnsCommand(name string, args ...string) *exec.Cmd {
 	unshare := []string{"--net"}
 	if os.Getuid() != 0 { // who is not root may do it as if they were: in a namespace of users
 		unshare = append(unshare, "--map-current-user", "--keep-caps")
@@ -36,7 +36,7 @@ func apart(name string, args ...string) *exec.Cmd {
 	return exec.Command("unshare", slices.Concat(unshare, []string{"sh", "-c", `ip link set lo up && exec "$0" "$@"`, name}, args)...)
 }
 
-func canBeApart() bool { return apart("true").Run() == nil }
+func netnsAvailable() bool { return netnsCommand("true").Run() == nil }
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
@@ -54,9 +54,9 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	binary := os.Getenv(binaryVariable)
+	binary := os.Getenv(binaryEnv)
 	if binary != "" {
-		return play(m, binary, dir)
+		return runInPlayground(m, binary, dir)
 	}
 	binary = filepath.Join(dir, "pgctl")
 	build := exec.Command("go", "build", "-o", binary, "github.com/pgctl/pgctl/cmd/pgctl")
@@ -65,14 +65,14 @@ func run(m *testing.M) int {
 		fmt.Fprintf(os.Stderr, "%s: %v\n%s\n", strings.Join(build.Args, " "), err, out)
 		return 1
 	}
-	if tests := chosen(); len(tests) > 1 && canBeApart() {
-		return spread(tests, binary, dir)
+	if tests := selectedTests(); len(tests) > 1 && netnsAvailable() {
+		return runLanes(tests, binary, dir)
 	}
-	return play(m, binary, dir)
+	return runInPlayground(m, binary, dir)
 }
 
-// chosen are the names of the scenarios that were asked for, if whole ones were.
-func chosen() []string {
+// selectedTests are the names of the scenarios that were asked for, if whole ones were.
+func selectedTests() []string {
 	pattern := flag.Lookup("test.run").Value.String()
 	if strings.Contains(pattern, "/") {
 		return nil
@@ -84,28 +84,28 @@ func chosen() []string {
 	return strings.Fields(string(listed))
 }
 
-// spread plays all of them in several lanes at once, each with a playground and a network of its own. What the first says is
+// runLanes plays all of them in several lanes at once, each with a playground and a network of its own. What the first says is
 // seen at once, the others follow.
-func spread(tests []string, binary, dir string) (status int) {
-	begun := filepath.Join(dir, "begun")
-	if err := os.Mkdir(begun, 0o700); err != nil {
+func runLanes(tests []string, binary, dir string) (status int) {
+	claimsDir := filepath.Join(dir, "begun")
+	if err := os.Mkdir(claimsDir, 0o700); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	var playing sync.WaitGroup
-	said, failed := make([]bytes.Buffer, lanes), make([]error, lanes)
+	var wg sync.WaitGroup
+	output, failed := make([]bytes.Buffer, lanes), make([]error, lanes)
 	for n := range lanes {
-		lane := apart(os.Args[0], append(os.Args[1:len(os.Args):len(os.Args)], "-test.testlogfile=")...)
-		lane.Env = append(os.Environ(), binaryVariable+"="+binary, testsVariable+"="+strings.Join(tests, " "), begunVariable+"="+begun)
-		lane.Stdout, lane.Stderr = &said[n], &said[n]
+		lane := netnsCommand(os.Args[0], append(os.Args[1:len(os.Args):len(os.Args)], "-test.testlogfile=")...)
+		lane.Env = append(os.Environ(), binaryEnv+"="+binary, testsEnv+"="+strings.Join(tests, " "), claimsEnv+"="+claimsDir)
+		lane.Stdout, lane.Stderr = &output[n], &output[n]
 		if n == 0 {
 			lane.Stdout, lane.Stderr = os.Stdout, os.Stderr
 		}
-		playing.Go(func() { failed[n] = lane.Run() })
+		wg.Go(func() { failed[n] = lane.Run() })
 	}
-	playing.Wait()
+	wg.Wait()
 	for n := range lanes {
-		_, _ = os.Stdout.Write(said[n].Bytes())
+		_, _ = os.Stdout.Write(output[n].Bytes())
 		if failed[n] != nil {
 			status = 1
 		}
@@ -113,20 +113,20 @@ func spread(tests []string, binary, dir string) (status int) {
 	return status
 }
 
-// take runs the tests that no other lane has begun, one after the other; outside of a lane all that were asked for.
-func take(m *testing.M) (status int) {
-	begun := os.Getenv(begunVariable)
-	if begun == "" {
+// runUnclaimed runs the tests that no other lane has begun, one after the other; outside of a lane all that were asked for.
+func runUnclaimed(m *testing.M) (status int) {
+	claimsDir := os.Getenv(claimsEnv)
+	if claimsDir == "" {
 		return m.Run()
 	}
-	began, limit := time.Now(), flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration)
-	for name := range strings.FieldsSeq(os.Getenv(testsVariable)) {
-		entry, err := os.OpenFile(filepath.Join(begun, name), os.O_CREATE|os.O_EXCL, 0o600)
+	start, limit := time.Now(), flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration)
+	for name := range strings.FieldsSeq(os.Getenv(testsEnv)) {
+		entry, err := os.OpenFile(filepath.Join(claimsDir, name), os.O_CREATE|os.O_EXCL, 0o600)
 		if errors.Is(err, fs.ErrExist) {
 			continue
 		}
 		if err == nil {
-			left := max(time.Second, limit-time.Since(began)) // it is one for all
+			left := max(time.Second, limit-time.Since(start)) // it is one for all
 			err = errors.Join(entry.Close(), flag.Set("test.run", "^"+name+"$"), flag.Set("test.timeout", left.String()))
 		}
 		if err != nil {

@@ -15,8 +15,8 @@ func installNewest(t *testing.T) (major string) {
 	t.Helper()
 	var from string
 	for _, bin := range filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")) {
-		said, _ := exec.Command(filepath.Join(bin, "postgres"), "--version").Output() // one that does not run is not taken
-		if m := regexp.MustCompile(`\) (1[789])\.`).FindSubmatch(said); m != nil && string(m[1]) > major {
+		output, _ := exec.Command(filepath.Join(bin, "postgres"), "--version").Output() // one that does not run is not taken
+		if m := regexp.MustCompile(`\) (1[789])\.`).FindSubmatch(output); m != nil && string(m[1]) > major {
 			major, from = string(m[1]), bin
 		}
 	}
@@ -27,7 +27,7 @@ func installNewest(t *testing.T) (major string) {
 		reconfigure(t, host, map[string]string{"postgres_paths = .*": fmt.Sprintf(`postgres_paths = ["/usr/lib/postgresql/*/bin", %q]`, from)})
 	}
 	eventually(t, "a daemon is ready again", func() (bool, string) {
-		out, err := try("", "list")
+		out, err := runCLI("", "list")
 		return err == nil, out
 	})
 	return major

@@ -26,28 +26,28 @@ type playground struct {
 	env    []string
 }
 
-var world *playground
+var testbed *playground
 
-// play makes the playground in a folder, and runs the tests that were chosen.
-func play(m *testing.M, binary, dir string) (status int) {
+// runInPlayground makes the playground in a folder, and runs the tests that were chosen.
+func runInPlayground(m *testing.M, binary, dir string) (status int) {
 	p := &playground{binary: binary, dir: filepath.Join(dir, "playground")}
 	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
 	if out, err := p.command("dev", "up", "--hosts", "4").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "no playground: %v\n%s\n", err, out)
 		status = 1
 	} else {
-		world = p
-		status = take(m)
+		testbed = p
+		status = runUnclaimed(m)
 	}
 	if status != 0 {
 		logs, _ := p.command("dev", "logs").CombinedOutput()
-		var said strings.Builder
+		var output strings.Builder
 		for line := range strings.Lines(string(logs)) {
 			if !strings.Contains(line, "raft: ") { // of a server that is dead on purpose
-				said.WriteString(line)
+				output.WriteString(line)
 			}
 		}
-		fmt.Fprintf(os.Stderr, "what the daemons said:\n%s\n", lastLines(said.String(), 200))
+		fmt.Fprintf(os.Stderr, "what the daemons said:\n%s\n", lastLines(output.String(), 200))
 	}
 	if out, err := p.command("dev", "down", "--purge").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "the playground did not end: %v\n%s\n", err, out)
@@ -67,69 +67,69 @@ func (p *playground) command(args ...string) *exec.Cmd {
 	return c
 }
 
-// do runs a command that must succeed and returns what it printed.
-func do(t *testing.T, args ...string) string {
+// mustRun runs a command that must succeed and returns what it printed.
+func mustRun(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := try("", args...)
+	out, err := runCLI("", args...)
 	if err != nil {
 		t.Fatalf("pgctl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return out
 }
 
-// refused runs a command that must fail, and returns its message.
-func refused(t *testing.T, input string, args ...string) string {
+// mustFail runs a command that must fail, and returns its message.
+func mustFail(t *testing.T, input string, args ...string) string {
 	t.Helper()
-	out, err := try(input, args...)
+	out, err := runCLI(input, args...)
 	if err == nil {
 		t.Fatalf("pgctl %s succeeded:\n%s", strings.Join(args, " "), out)
 	}
 	return out
 }
 
-func try(input string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience) // a daemon that should have refused to start runs on
+func runCLI(input string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout) // a daemon that should have refused to start runs on
 	defer cancel()
-	c := exec.CommandContext(ctx, world.binary, args...)
-	c.Env = world.env
+	c := exec.CommandContext(ctx, testbed.binary, args...)
+	c.Env = testbed.env
 	var out bytes.Buffer
 	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(input), &out, &out
 	err := c.Run()
 	return out.String(), err
 }
 
-// get reads a command's answer as JSON.
-func get[T any](t *testing.T, args ...string) (answer T) {
+// getJSON reads a command's answer as JSON.
+func getJSON[T any](t *testing.T, args ...string) (result T) {
 	t.Helper()
 	var out string
 	var err error
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		out, _ = try("", append(args, "-o", "json")...) // status has exit statuses of its own
-		if err = json.Unmarshal([]byte(out), &answer); err == nil || time.Now().After(deadline) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
+		out, _ = runCLI("", append(args, "-o", "json")...) // status has exit statuses of its own
+		if err = json.Unmarshal([]byte(out), &result); err == nil || time.Now().After(deadline) {
 			break
 		}
 	}
 	if err != nil {
 		t.Fatalf("pgctl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
-	return answer
+	return result
 }
 
-const patience = 60 * time.Second // on a busy machine; scenarios take seconds
+const waitTimeout = 60 * time.Second // on a busy machine; scenarios take seconds
 
 // eventually waits for a condition; what says what was missing last.
-func eventually(t *testing.T, story string, holds func() (ok bool, what string)) {
+func eventually(t *testing.T, name string, cond func() (ok bool, what string)) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
-		ok, what := holds()
+		ok, what := cond()
 		if ok {
 			return
 		}
 		if time.Now().After(deadline) {
-			status, _ := try("", "status")
-			events, _ := try("", "events")
-			t.Fatalf("%s: not within %s: %s\n%s\n%s", story, patience, what, status, lastLines(events, 25))
+			status, _ := runCLI("", "status")
+			events, _ := runCLI("", "events")
+			t.Fatalf("%s: not within %s: %s\n%s\n%s", name, waitTimeout, what, status, lastLines(events, 25))
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -138,16 +138,16 @@ func eventually(t *testing.T, story string, holds func() (ok bool, what string))
 // apply declares a cluster and waits until it is well.
 func apply(t *testing.T, manifest string) {
 	t.Helper()
-	if out, err := try(manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", patience.String()); err != nil {
+	if out, err := runCLI(manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String()); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 }
 
 // manifest is a small declaration; more is appended to its spec.
-func manifest(name string, instances int, more ...string) string {
+func manifest(name string, instances int, extra ...string) string {
 	return fmt.Sprintf("apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata:\n  name: %s\nspec:\n  teamId: acme\n"+
 		"  numberOfInstances: %d\n  volume: {size: 1Gi}\n  users: {app: []}\n  databases: {app: app}\n%s\n",
-		name, instances, indent(append([]string{"postgresql: {version: \"15\"}"}, more...)))
+		name, instances, indent(append([]string{"postgresql: {version: \"15\"}"}, extra...)))
 }
 
 func indent(lines []string) string {
@@ -157,12 +157,12 @@ func indent(lines []string) string {
 	return strings.Join(lines, "\n")
 }
 
-// well waits until a cluster has nothing to complain of, and as many standbys as it should wait for.
-func well(t *testing.T, cluster string, standbys int) {
+// waitHealthy waits until a cluster has nothing to complain of, and as many standbys as it should wait for.
+func waitHealthy(t *testing.T, cluster string, standbys int) {
 	t.Helper()
 	eventually(t, cluster+" is well", func() (bool, string) {
-		detail := get[api.ClusterDetail](t, "show", cluster)
-		status := get[api.Status](t, "status", cluster)
+		detail := getJSON[api.ClusterDetail](t, "show", cluster)
+		status := getJSON[api.Status](t, "status", cluster)
 		if detail.Leadership == nil {
 			return false, "it has no leadership"
 		}
@@ -172,21 +172,21 @@ func well(t *testing.T, cluster string, standbys int) {
 	})
 }
 
-// kill loses a host. No other scenario is to miss it when this one fails.
-func kill(t *testing.T, host string) {
+// killHost loses a host. No other scenario is to miss it when this one fails.
+func killHost(t *testing.T, host string) {
 	t.Helper()
-	do(t, "dev", "kill", host)
+	mustRun(t, "dev", "kill", host)
 	t.Cleanup(func() {
 		if t.Failed() {
-			_, _ = try("", "dev", "start", host)
+			_, _ = runCLI("", "dev", "start", host)
 		}
 	})
 }
 
-// leader is the instance and the host that lead.
-func leader(t *testing.T, cluster string) (instance, host string) {
+// primaryOf is the instance and the host that lead.
+func primaryOf(t *testing.T, cluster string) (instance, host string) {
 	t.Helper()
-	detail := get[api.ClusterDetail](t, "show", cluster)
+	detail := getJSON[api.ClusterDetail](t, "show", cluster)
 	for _, i := range detail.Instances {
 		if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary {
 			return i.Name, i.Host
@@ -198,7 +198,7 @@ func leader(t *testing.T, cluster string) (instance, host string) {
 // hostOf finds the host of an instance.
 func hostOf(t *testing.T, cluster, instance string) string {
 	t.Helper()
-	for _, i := range get[api.ClusterDetail](t, "show", cluster).Instances {
+	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
 		if i.Name == instance {
 			return i.Host
 		}
@@ -210,8 +210,8 @@ func hostOf(t *testing.T, cluster, instance string) string {
 // dsn is how an application connects: all instances, the driver finds the leader.
 func dsn(t *testing.T, cluster string) string {
 	t.Helper()
-	password := strings.TrimSpace(do(t, "password", cluster, "app"))
-	text := strings.TrimSpace(do(t, "dsn", cluster))
+	password := strings.TrimSpace(mustRun(t, "password", cluster, "app"))
+	text := strings.TrimSpace(mustRun(t, "dsn", cluster))
 	u, err := url.Parse(text)
 	if err != nil {
 		t.Fatalf("dsn: %v", err)
@@ -220,10 +220,10 @@ func dsn(t *testing.T, cluster string) string {
 	return u.String()
 }
 
-// write begins to write rows steadily.
-func write(t *testing.T, cluster string) *writer.Writer {
+// startWriter begins to write rows steadily.
+func startWriter(t *testing.T, cluster string) *writer.Writer {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	w, err := writer.Start(ctx, writer.Config{DSN: dsn(t, cluster), Connections: 4, Interval: 2 * time.Millisecond})
 	if err != nil {
@@ -232,8 +232,8 @@ func write(t *testing.T, cluster string) *writer.Writer {
 	return w
 }
 
-// more waits until the writer got further rows acknowledged: writes are back.
-func more(t *testing.T, w *writer.Writer) {
+// waitForWrites waits until the writer got further rows acknowledged: writes are back.
+func waitForWrites(t *testing.T, w *writer.Writer) {
 	t.Helper()
 	before := w.Report().Acknowledged
 	eventually(t, "writes go on", func() (bool, string) {
@@ -241,11 +241,11 @@ func more(t *testing.T, w *writer.Writer) {
 	})
 }
 
-// nothingLost ends the writing and holds the database against what was acknowledged.
-func nothingLost(t *testing.T, w *writer.Writer) {
+// checkNoDataLoss ends the writing and holds the database against what was acknowledged.
+func checkNoDataLoss(t *testing.T, w *writer.Writer) {
 	t.Helper()
 	report := w.Stop()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	missing, err := w.Missing(ctx)
 	if err != nil {

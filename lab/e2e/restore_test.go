@@ -14,64 +14,64 @@ import (
 
 // An older state is put back. A leader with standbys proves itself and never stops; one that nobody can
 // vouch for waits for an operator; data that the old state does not know stays.
-func TestStateIsRestored(t *testing.T) {
+func TestSnapshotRestore(t *testing.T) {
 	apply(t, manifest("kept", 2))
 	apply(t, manifest("lone", 1))
-	well(t, "kept", 1)
-	well(t, "lone", 0)
-	w, alone := write(t, "kept"), write(t, "lone")
+	waitHealthy(t, "kept", 1)
+	waitHealthy(t, "lone", 0)
+	w, loneWriter := startWriter(t, "kept"), startWriter(t, "lone")
 	file := filepath.Join(t.TempDir(), "state")
-	do(t, "snapshot", "save", file)
+	mustRun(t, "snapshot", "save", file)
 
-	apply(t, with(t, manifest("kept", 2), "parameters: {work_mem: 9MB}"))
+	apply(t, withPostgres(t, manifest("kept", 2), "parameters: {work_mem: 9MB}"))
 	apply(t, manifest("late", 1, "pgctl: {placement: {dataCenters: [b]}}"))
-	late := get[api.ClusterDetail](t, "show", "late").Instances[0]
-	do(t, "snapshot", "restore", file, "--yes")
-	more(t, w)
-	well(t, "kept", 1)
-	settings(t, "kept", "work_mem", "4MB")
-	if out := refused(t, "", "show", "late"); !strings.Contains(out, "late") {
+	late := getJSON[api.ClusterDetail](t, "show", "late").Instances[0]
+	mustRun(t, "snapshot", "restore", file, "--yes")
+	waitForWrites(t, w)
+	waitHealthy(t, "kept", 1)
+	waitForSetting(t, "kept", "work_mem", "4MB")
+	if out := mustFail(t, "", "show", "late"); !strings.Contains(out, "late") {
 		t.Errorf("a cluster that the old state does not know: %s", out)
 	}
-	folder := filepath.Join(world.dir, late.Host, "data/instances/late-0")
-	if matches(t, folder+"/"+string(late.Incarnation)+"/pgdata/PG_VERSION") != 1 {
-		t.Errorf("the data of a cluster that the restored state does not know is gone from %s", folder)
+	dir := filepath.Join(testbed.dir, late.Host, "data/instances/late-0")
+	if countFiles(t, dir+"/"+string(late.Incarnation)+"/pgdata/PG_VERSION") != 1 {
+		t.Errorf("the data of a cluster that the restored state does not know is gone from %s", dir)
 	}
 	again := manifest("late", 1, "pgctl: {placement: {dataCenters: [b]}}")
-	if out, err := try(again, "apply", "-f", "-", "--yes"); err != nil { // it would be an empty one
+	if out, err := runCLI(again, "apply", "-f", "-", "--yes"); err != nil { // it would be an empty one
 		t.Fatalf("%v\n%s", err, out)
 	}
-	said(t, "late", "is not in the store", "take a dump")
-	stopByHand(t, filepath.Join(folder, string(late.Incarnation)))
+	waitForEvent(t, "late", "is not in the store", "take a dump")
+	stopPostgres(t, filepath.Join(dir, string(late.Incarnation)))
 	apply(t, again)
-	if matches(t, folder+"/"+string(late.Incarnation)+".*/pgdata/PG_VERSION") != 1 {
-		t.Errorf("the data of the former cluster of the name is not kept aside in %s", folder)
+	if countFiles(t, dir+"/"+string(late.Incarnation)+".*/pgdata/PG_VERSION") != 1 {
+		t.Errorf("the data of the former cluster of the name is not kept aside in %s", dir)
 	}
 
-	ledByHand(t, "lone", "lone-0")
-	more(t, alone)
-	nothingLost(t, alone)
+	promoteManually(t, "lone", "lone-0")
+	waitForWrites(t, loneWriter)
+	checkNoDataLoss(t, loneWriter)
 
-	do(t, "snapshot", "save", file)
-	do(t, "switchover", "kept", "--wait")
-	more(t, w)
-	now, _ := leader(t, "kept")
-	do(t, "snapshot", "restore", file, "--yes")
-	said(t, "kept", "standbys confirmed that "+now+" is the primary")
-	ledByHand(t, "lone", "lone-0")
-	ledByHand(t, "late", "late-0")
-	well(t, "kept", 1)
-	more(t, w)
-	nothingLost(t, w)
+	mustRun(t, "snapshot", "save", file)
+	mustRun(t, "switchover", "kept", "--wait")
+	waitForWrites(t, w)
+	current, _ := primaryOf(t, "kept")
+	mustRun(t, "snapshot", "restore", file, "--yes")
+	waitForEvent(t, "kept", "standbys confirmed that "+current+" is the primary")
+	promoteManually(t, "lone", "lone-0")
+	promoteManually(t, "late", "late-0")
+	waitHealthy(t, "kept", 1)
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
 	for _, name := range []string{"kept", "lone", "late"} {
-		remove(t, name)
+		purgeCluster(t, name)
 	}
 }
 
-// stopByHand ends the server of an instance's folder as pg_ctl does.
-func stopByHand(t *testing.T, folder string) {
+// stopPostgres ends the server of an instance's folder as pg_ctl does.
+func stopPostgres(t *testing.T, dir string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(folder, "pgdata/postmaster.pid"))
+	text, err := os.ReadFile(filepath.Join(dir, "pgdata/postmaster.pid"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,16 +85,16 @@ func stopByHand(t *testing.T, folder string) {
 	}
 }
 
-// ledByHand has an operator say who leads a cluster whose state is unknown.
-func ledByHand(t *testing.T, cluster, instance string) {
+// promoteManually has an operator say who leads a cluster whose state is unknown.
+func promoteManually(t *testing.T, cluster, instance string) {
 	t.Helper()
 	eventually(t, cluster+" is unknown, since nobody can vouch for its leader", func() (bool, string) {
-		phase := get[api.ClusterDetail](t, "show", cluster).Leadership.Phase // of a daemon that may lag for a moment
+		phase := getJSON[api.ClusterDetail](t, "show", cluster).Leadership.Phase // of a daemon that may lag for a moment
 		return phase == model.Unknown, string(phase)
 	})
-	do(t, "failover", cluster, "--to", instance, "--wait", "--timeout", patience.String())
-	if now, _ := leader(t, cluster); now != instance {
-		t.Errorf("%s leads instead of %s", now, instance)
+	mustRun(t, "failover", cluster, "--to", instance, "--wait", "--timeout", waitTimeout.String())
+	if current, _ := primaryOf(t, cluster); current != instance {
+		t.Errorf("%s leads instead of %s", current, instance)
 	}
 }
 
@@ -102,27 +102,27 @@ func ledByHand(t *testing.T, cluster, instance string) {
 // die: one without an instance, which may lead the others, and the one with its standby.
 func TestAgentHost(t *testing.T) {
 	apply(t, manifest("edge", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
-	well(t, "edge", 1)
-	w := write(t, "edge")
-	for _, i := range get[api.ClusterDetail](t, "show", "edge").Instances {
-		if now, _ := leader(t, "edge"); i.Host == "dev-4" && i.Name != now {
-			do(t, "switchover", "edge", "--to", i.Name, "--wait")
+	waitHealthy(t, "edge", 1)
+	w := startWriter(t, "edge")
+	for _, i := range getJSON[api.ClusterDetail](t, "show", "edge").Instances {
+		if current, _ := primaryOf(t, "edge"); i.Host == "dev-4" && i.Name != current {
+			mustRun(t, "switchover", "edge", "--to", i.Name, "--wait")
 		}
 	}
 	eventually(t, "the agent says how things are", func() (bool, string) {
-		out, err := try("", "status", "edge", "--context", "", "--address", "127.0.0.4:7432")
+		out, err := runCLI("", "status", "edge", "--context", "", "--address", "127.0.0.4:7432")
 		return err == nil, out
 	})
 	for _, lost := range []string{"dev-2", "dev-1"} {
-		more(t, w)
-		kill(t, lost)
-		more(t, w)
-		if _, host := leader(t, "edge"); host != "dev-4" {
+		waitForWrites(t, w)
+		killHost(t, lost)
+		waitForWrites(t, w)
+		if _, host := primaryOf(t, "edge"); host != "dev-4" {
 			t.Errorf("the loss of %s moved the leader to %s", lost, host)
 		}
-		do(t, "dev", "start", lost)
-		well(t, "edge", 1)
+		mustRun(t, "dev", "start", lost)
+		waitHealthy(t, "edge", 1)
 	}
-	nothingLost(t, w)
-	remove(t, "edge")
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "edge")
 }

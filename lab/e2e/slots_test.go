@@ -18,58 +18,58 @@ import (
 
 // A reader of a logical slot goes on where it was after a switchover and after the leader's crash: it gets every row, and
 // none that a failover then removes.
-func TestLogicalSlotMovesWithTheLeader(t *testing.T) {
+func TestLogicalSlotFailover(t *testing.T) {
 	version := installNewest(t)
 	apply(t, strings.NewReplacer("app: []", "app: [replication]", `{version: "15"}`, `{version: "`+version+`", parameters: {wal_level: logical}}`).
 		Replace(manifest("feed", 3)))
-	well(t, "feed", 2)
+	waitHealthy(t, "feed", 2)
 	r := &slotReader{dsn: dsn(t, "feed"), rows: map[int64]bool{}}
-	r.must(t, "select pg_create_logical_replication_slot('feed', 'test_decoding', false, false, true)")
-	w := write(t, "feed")
-	more(t, w)
+	r.mustExec(t, "select pg_create_logical_replication_slot('feed', 'test_decoding', false, false, true)")
+	w := startWriter(t, "feed")
+	waitForWrites(t, w)
 	ctx, stop := context.WithCancel(t.Context())
 	var reading sync.WaitGroup
 	reading.Go(func() { r.read(ctx) })
 	defer reading.Wait()
 	defer stop()
 
-	copied(t, "feed")
-	first, _ := leader(t, "feed")
-	do(t, "switchover", "feed", "--wait")
-	more(t, w)
-	r.more(t)
-	copied(t, "feed") // the former leader, too, whose own slot was in the way
-	said(t, "feed", "replacing logical slot feed on former primary "+first)
+	waitSlotSynced(t, "feed")
+	first, _ := primaryOf(t, "feed")
+	mustRun(t, "switchover", "feed", "--wait")
+	waitForWrites(t, w)
+	r.waitForRows(t)
+	waitSlotSynced(t, "feed") // the former leader, too, whose own slot was in the way
+	waitForEvent(t, "feed", "replacing logical slot feed on former primary "+first)
 
-	second, _ := leader(t, "feed")
+	second, _ := primaryOf(t, "feed")
 	killPostmaster(t, "feed", second)
-	more(t, w)
-	r.more(t)
-	if third, _ := leader(t, "feed"); third == second {
+	waitForWrites(t, w)
+	r.waitForRows(t)
+	if third, _ := primaryOf(t, "feed"); third == second {
 		t.Errorf("%s leads again", second)
 	}
-	well(t, "feed", 2) // the one that crashed is rewound, by the newest pg_rewind
-	nothingLost(t, w)
-	r.hasAll(t)
+	waitHealthy(t, "feed", 2) // the one that crashed is rewound, by the newest pg_rewind
+	checkNoDataLoss(t, w)
+	r.checkComplete(t)
 	stop()
 	reading.Wait()
-	remove(t, "feed")
+	purgeCluster(t, "feed")
 }
 
-// copied waits until all standbys have a copy of the slot that would outlive a promotion. What copies sleeps for up to
+// waitSlotSynced waits until all standbys have a copy of the slot that would outlive a promotion. What copies sleeps for up to
 // half a minute between two looks, unless its server reads its settings.
-func copied(t *testing.T, cluster string) {
+func waitSlotSynced(t *testing.T, cluster string) {
 	t.Helper()
-	well(t, cluster, 2) // a former leader is started anew
-	lead, _ := leader(t, cluster)
-	for _, i := range get[api.ClusterDetail](t, "show", cluster).Instances {
-		if i.Name == lead {
+	waitHealthy(t, cluster, 2) // a former leader is started anew
+	primary, _ := primaryOf(t, cluster)
+	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
+		if i.Name == primary {
 			continue
 		}
 		eventually(t, i.Name+" has a copy of the slot", func() (bool, string) {
-			conn := asAgent(t, cluster, i.Name)
+			conn := connectAsAgent(t, cluster, i.Name)
 			defer conn.Close(t.Context())
-			snapshot(t, cluster, lead)
+			logStandbySnapshot(t, cluster, primary)
 			var slots string
 			err := conn.QueryRow(t.Context(), "select coalesce(string_agg(s::text, ' '), '') from pg_replication_slots s, pg_reload_conf()").Scan(&slots)
 			ready := false
@@ -81,10 +81,10 @@ func copied(t *testing.T, cluster string) {
 	}
 }
 
-// snapshot has a leader log what runs, as it does every 15 seconds by itself: a copy is not begun in between.
-func snapshot(t *testing.T, cluster, leads string) {
+// logStandbySnapshot has a leader log what runs, as it does every 15 seconds by itself: a copy is not begun in between.
+func logStandbySnapshot(t *testing.T, cluster, primary string) {
 	t.Helper()
-	conn := asAgent(t, cluster, leads)
+	conn := connectAsAgent(t, cluster, primary)
 	defer conn.Close(t.Context())
 	if _, err := conn.Exec(t.Context(), "select pg_log_standby_snapshot()"); err != nil {
 		t.Fatal(err)
@@ -100,7 +100,7 @@ type slotReader struct {
 	err  error
 }
 
-func (r *slotReader) must(t *testing.T, sql string) {
+func (r *slotReader) mustExec(t *testing.T, sql string) {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), r.dsn)
 	if err == nil {
@@ -129,7 +129,7 @@ func (r *slotReader) read(ctx context.Context) {
 	}
 }
 
-var inserted = regexp.MustCompile(`INSERT: id\[bigint\]:([0-9]+)`)
+var insertPattern = regexp.MustCompile(`INSERT: id\[bigint\]:([0-9]+)`)
 
 // next reads what there is, then confirms it.
 func (r *slotReader) next(ctx context.Context, conn *pgx.Conn) error {
@@ -140,7 +140,7 @@ func (r *slotReader) next(ctx context.Context, conn *pgx.Conn) error {
 	var lsn, data string
 	var rows []int64
 	_, err = pgx.ForEachRow(found, []any{&lsn, &data}, func() error {
-		if m := inserted.FindStringSubmatch(data); m != nil {
+		if m := insertPattern.FindStringSubmatch(data); m != nil {
 			id, err := strconv.ParseInt(m[1], 10, 64)
 			rows = append(rows, id)
 			return err
@@ -169,18 +169,18 @@ func (r *slotReader) seen() (map[int64]bool, error) {
 	return maps.Clone(r.rows), r.err
 }
 
-// more waits until it has read further rows.
-func (r *slotReader) more(t *testing.T) {
+// waitForRows waits until it has read further rows.
+func (r *slotReader) waitForRows(t *testing.T) {
 	t.Helper()
 	before, _ := r.seen()
 	eventually(t, "the reader goes on", func() (bool, string) {
-		now, err := r.seen()
-		return len(now) > len(before)+20, fmt.Sprint(len(now), " rows; ", err)
+		current, err := r.seen()
+		return len(current) > len(before)+20, fmt.Sprint(len(current), " rows; ", err)
 	})
 }
 
-// hasAll waits until it has read every row that is there, and finds no other that it was given.
-func (r *slotReader) hasAll(t *testing.T) {
+// checkComplete waits until it has read every row that is there, and finds no other that it was given.
+func (r *slotReader) checkComplete(t *testing.T) {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), r.dsn)
 	if err != nil {
@@ -191,22 +191,22 @@ func (r *slotReader) hasAll(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	there, err := pgx.CollectRows(found, pgx.RowTo[int64])
+	stored, err := pgx.CollectRows(found, pgx.RowTo[int64])
 	if err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the reader has every row", func() (bool, string) {
 		rows, err := r.seen()
 		missing := 0
-		for _, id := range there {
+		for _, id := range stored {
 			if !rows[id] {
 				missing++
 			}
 		}
-		return missing == 0, fmt.Sprint(missing, " of ", len(there), " are missing; ", err)
+		return missing == 0, fmt.Sprint(missing, " of ", len(stored), " are missing; ", err)
 	})
 	rows, _ := r.seen()
-	for _, id := range there {
+	for _, id := range stored {
 		delete(rows, id)
 	}
 	if len(rows) > 0 {

@@ -21,58 +21,58 @@ import (
 
 // A host whose certificate is of another installation is not let in; the others say so, and why, and are not
 // disturbed. Nor is its own Postgres.
-func TestOtherAuthority(t *testing.T) {
+func TestForeignCA(t *testing.T) {
 	apply(t, manifest("trust", 3, "pgctl: {placement: {dataCenters: [b, c, a]}}"))
-	well(t, "trust", 2)
-	w := write(t, "trust")
-	more(t, w)
-	forged := filepath.Join(world.dir, "forged")
-	forge(t, "dev-4", forged, time.Now().Add(time.Hour), "")
-	changed := reconfigure(t, "dev-4", map[string]string{
+	waitHealthy(t, "trust", 2)
+	w := startWriter(t, "trust")
+	waitForWrites(t, w)
+	forged := filepath.Join(testbed.dir, "forged")
+	forgeCertificate(t, "dev-4", forged, time.Now().Add(time.Hour), "")
+	undo := reconfigure(t, "dev-4", map[string]string{
 		"ca = .*": fmt.Sprintf("ca = %q", forged+"-ca.pem"), "cert = .*": fmt.Sprintf("cert = %q", forged+".pem"), "key = .*": fmt.Sprintf("key = %q", forged+"-key.pem"),
 	})
-	logged(t, "dev-4", "both sides must belong to the same installation")
-	happened(t, "connection.refused", "was refused", "both sides must belong to the same installation")
-	more(t, w)
-	well(t, "trust", 2)
-	changed()
+	waitForLog(t, "dev-4", "both sides must belong to the same installation")
+	waitForEventKind(t, "connection.refused", "was refused", "both sides must belong to the same installation")
+	waitForWrites(t, w)
+	waitHealthy(t, "trust", 2)
+	undo()
 	eventually(t, "dev-4 knows the state again", func() (bool, string) {
-		out, err := try("", "list", "--context", "", "--address", "127.0.0.4:7432")
+		out, err := runCLI("", "list", "--context", "", "--address", "127.0.0.4:7432")
 		return err == nil && strings.Contains(out, "trust"), out
 	})
-	nothingLost(t, w)
-	remove(t, "trust")
+	checkNoDataLoss(t, w)
+	purgeCluster(t, "trust")
 }
 
 // A host whose certificate expired while it was away is let in, and has a new one at once.
 func TestExpiredCertificate(t *testing.T) {
-	forged := filepath.Join(world.dir, "expired")
-	forge(t, "dev-4", forged, time.Now().Add(-time.Hour), world.dir)
-	changed := reconfigure(t, "dev-4", map[string]string{"cert = .*": fmt.Sprintf("cert = %q", forged+".pem"), "key = .*": fmt.Sprintf("key = %q", forged+"-key.pem")})
+	forged := filepath.Join(testbed.dir, "expired")
+	forgeCertificate(t, "dev-4", forged, time.Now().Add(-time.Hour), testbed.dir)
+	undo := reconfigure(t, "dev-4", map[string]string{"cert = .*": fmt.Sprintf("cert = %q", forged+".pem"), "key = .*": fmt.Sprintf("key = %q", forged+"-key.pem")})
 	eventually(t, "dev-4 renews its certificate", func() (bool, string) {
-		now := certificate(t, forged+".pem")
-		return now.NotAfter.After(time.Now()), "it ends " + now.NotAfter.String()
+		current := readCertificate(t, forged+".pem")
+		return current.NotAfter.After(time.Now()), "it ends " + current.NotAfter.String()
 	})
-	changed()
+	undo()
 }
 
 // A host with another gossip key is not heard; the others say why. Once a host was removed, that key is not in use any more: then
 // it does no harm.
-func TestOtherGossipKey(t *testing.T) {
-	key := filepath.Join(world.dir, "other.key")
+func TestWrongGossipKey(t *testing.T) {
+	key := filepath.Join(testbed.dir, "other.key")
 	raw := make([]byte, 32)
 	_, _ = rand.Read(raw)
 	if err := os.WriteFile(key, []byte(base64.StdEncoding.EncodeToString(raw)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	changed := reconfigure(t, "dev-4", map[string]string{"gossip_key_file = .*": fmt.Sprintf("gossip_key_file = %q", key)})
-	if get[[]api.HostDetail](t, "hosts")[0].Keyring == 0 {
-		logged(t, "dev-4", "gossip key", "differs from the local key", "must use the same key")
-		happened(t, "gossip.refused", "the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
-		changed()
+	undo := reconfigure(t, "dev-4", map[string]string{"gossip_key_file = .*": fmt.Sprintf("gossip_key_file = %q", key)})
+	if getJSON[[]api.HostDetail](t, "hosts")[0].Keyring == 0 {
+		waitForLog(t, "dev-4", "gossip key", "differs from the local key", "must use the same key")
+		waitForEventKind(t, "gossip.refused", "the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
+		undo()
 	}
 	eventually(t, "dev-4 is heard again", func() (bool, string) {
-		out := do(t, "hosts")
+		out := mustRun(t, "hosts")
 		for line := range strings.Lines(out) {
 			if strings.Contains(line, "dev-4") && !strings.Contains(line, "never") {
 				return true, ""
@@ -82,18 +82,18 @@ func TestOtherGossipKey(t *testing.T) {
 	})
 }
 
-// forge issues a certificate like a host's: with the authority of a playground, or of one that nobody knows.
-func forge(t *testing.T, host, base string, until time.Time, playground string) {
+// forgeCertificate issues a certificate like a host's: with the authority of a playground, or of one that nobody knows.
+func forgeCertificate(t *testing.T, host, base string, until time.Time, playground string) {
 	t.Helper()
-	old := certificate(t, filepath.Join(world.dir, host, "host.pem"))
-	authority := &x509.Certificate{
+	old := readCertificate(t, filepath.Join(testbed.dir, host, "host.pem"))
+	ca := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: old.Issuer, NotBefore: old.NotBefore, NotAfter: old.NotAfter, IsCA: true,
 		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	signer := newKey(t)
 	if playground != "" {
-		authority = certificate(t, filepath.Join(playground, "ca.pem"))
-		signed, err := x509.ParsePKCS8PrivateKey(block(t, filepath.Join(playground, "ca-key.pem")))
+		ca = readCertificate(t, filepath.Join(playground, "ca.pem"))
+		signed, err := x509.ParsePKCS8PrivateKey(readPEM(t, filepath.Join(playground, "ca-key.pem")))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,8 +104,8 @@ func forge(t *testing.T, host, base string, until time.Time, playground string) 
 		SerialNumber: big.NewInt(2), Subject: old.Subject, URIs: old.URIs, DNSNames: old.DNSNames, IPAddresses: old.IPAddresses,
 		NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: until, KeyUsage: old.KeyUsage, ExtKeyUsage: old.ExtKeyUsage,
 	}
-	signed, err1 := x509.CreateCertificate(rand.Reader, leaf, authority, own.Public(), signer)
-	root, err2 := x509.CreateCertificate(rand.Reader, authority, authority, signer.Public(), signer)
+	signed, err1 := x509.CreateCertificate(rand.Reader, leaf, ca, own.Public(), signer)
+	root, err2 := x509.CreateCertificate(rand.Reader, ca, ca, signer.Public(), signer)
 	private, err3 := x509.MarshalPKCS8PrivateKey(own)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func newKey(t *testing.T) *ecdsa.PrivateKey {
 	return key
 }
 
-func block(t *testing.T, path string) []byte {
+func readPEM(t *testing.T, path string) []byte {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -142,20 +142,20 @@ func block(t *testing.T, path string) []byte {
 	return b.Bytes
 }
 
-func certificate(t *testing.T, path string) *x509.Certificate {
+func readCertificate(t *testing.T, path string) *x509.Certificate {
 	t.Helper()
-	c, err := x509.ParseCertificate(block(t, path))
+	c, err := x509.ParseCertificate(readPEM(t, path))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// logged waits until a host's daemon has said something in its log.
-func logged(t *testing.T, host string, words ...string) {
+// waitForLog waits until a host's daemon has said something in its log.
+func waitForLog(t *testing.T, host string, words ...string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%s says %q", host, words), func() (bool, string) {
-		for line := range strings.Lines(do(t, "dev", "logs", host)) {
+		for line := range strings.Lines(mustRun(t, "dev", "logs", host)) {
 			if containsAll(line, words) {
 				return true, ""
 			}
@@ -164,8 +164,8 @@ func logged(t *testing.T, host string, words ...string) {
 	})
 }
 
-// happened waits for an event of a kind, of no cluster, whose message contains all the words.
-func happened(t *testing.T, kind string, words ...string) {
+// waitForEventKind waits for an event of a kind, of no cluster, whose message contains all the words.
+func waitForEventKind(t *testing.T, kind string, words ...string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("an event %s says %q", kind, words), func() (bool, string) {
 		for _, e := range events(t, "") {
