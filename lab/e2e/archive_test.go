@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// The archive is away for a while, and meanwhile the leader's host dies. Back again, it has no hole: a recovery from a
-// base backup of a standby, across the change of leadership, finds every acknowledged row.
+// The primary's host fails during an archive outage. The archive must have no gap afterwards: recovery from a
+// standby's base backup crosses the timeline switch and finds every acknowledged row.
 func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	archive := archiveDir(t)
 	apply(t, manifest("kept", 2, "pgctl: {archive: {folder: "+archive+"}}"))
@@ -32,7 +32,7 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 		waitForWrites(t, w)
 		switchSegment(t, "kept", primary)
 	}
-	eventually(t, "status says that the log is not archived", func() (bool, string) {
+	eventually(t, "status reports the archiving failure", func() (bool, string) {
 		text := fmt.Sprintf("%+v", getJSON[api.Status](t, "status", "kept"))
 		return containsAll(text, []string{"is not being archived", "files", "pending", "no such file or directory"}), text
 	})
@@ -44,14 +44,14 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	waitForWrites(t, w)
 	report := w.Stop()
 	last := switchSegment(t, "kept", standby)
-	eventually(t, "the log is archived", func() (bool, string) {
+	eventually(t, "the last segment is archived", func() (bool, string) {
 		return countFiles(t, filepath.Join(archive, "kept/*", last[:8], last)) == 1, last + " is not there"
 	})
 	runDocumented(t, "cp -a ", "/backup/shop", backup, "/restore", restored, "/mnt/archive/pgctl/shop", archive+"/kept", "'pgctl", "'"+testbed.binary)
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(filepath.Join(restored, "postmaster.pid"))
 		pid, _, _ := strings.Cut(string(text), "\n")
-		_ = exec.Command("kill", "-QUIT", pid).Run() // there is none if it did not start
+		_ = exec.Command("kill", "-QUIT", pid).Run() // fails if PostgreSQL never started
 	})
 	eventually(t, "every acknowledged row is recovered", func() (bool, string) {
 		missing, err := w.MissingAt(t.Context(), "host="+restored+" port=5999 user=pgctl dbname=app")
@@ -59,14 +59,14 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 		return err == nil && len(missing) == 0, fmt.Sprintf("%d are missing, %v\n%s", len(missing), err, lastLines(string(text), 30))
 	})
 	if countOf(eventKinds(t, "kept", standby), "archive.gap") > 0 {
-		t.Error("a hole was told that is not there")
+		t.Error("unexpected archive.gap event")
 	}
 	t.Logf("%d rows acknowledged, all recovered", report.Acknowledged)
 	mustRun(t, "dev", "start", host)
 	purgeCluster(t, "kept")
 }
 
-// archiveDir is one that Postgres may write to.
+// archiveDir creates a directory that PostgreSQL can write to.
 func archiveDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp(filepath.Dir(testbed.dir), "archive-")
@@ -79,13 +79,13 @@ func archiveDir(t *testing.T) string {
 	return dir
 }
 
-// socketOf is where an instance answers its agent.
+// socketOf returns the Unix socket directory and port of an instance.
 func socketOf(t *testing.T, cluster, instance string) (sockets, port string) {
 	t.Helper()
 	return filepath.Join(testbed.dir, hostOf(t, cluster, instance), "run"), fmt.Sprint(getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Port)
 }
 
-// switchSegment ends a segment of the log, and names it.
+// switchSegment switches to a new WAL segment and returns the name of the completed one.
 func switchSegment(t *testing.T, cluster, instance string) string {
 	t.Helper()
 	sockets, port := socketOf(t, cluster, instance)
@@ -97,7 +97,8 @@ func switchSegment(t *testing.T, cluster, instance string) string {
 	return name
 }
 
-// runDocumented runs the block of docs/operations.md that begins with a command, with other values in it.
+// runDocumented runs the shell block of docs/operations.md that starts with command. The values are old, new
+// pairs to substitute in it.
 func runDocumented(t *testing.T, command string, values ...string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/operations.md")
@@ -108,7 +109,7 @@ func runDocumented(t *testing.T, command string, values ...string) {
 		if !strings.HasPrefix(block[1], command) {
 			continue
 		}
-		if os.Getuid() != 0 { // Postgres runs as whoever runs the daemon
+		if os.Getuid() != 0 { // PostgreSQL runs as the daemon's user
 			values = append(values, "chown -R postgres", "true", "runuser -u postgres --", "")
 		}
 		script := strings.NewReplacer(values...).Replace(block[1])
@@ -119,5 +120,5 @@ func runDocumented(t *testing.T, command string, values ...string) {
 		}
 		return
 	}
-	t.Fatalf("the page has no %s", command)
+	t.Fatalf("docs/operations.md has no block starting with %q", command)
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// reissueCertificate gives a host a certificate of the playground's authority, valid for so long, and starts its daemon with it.
+// reissueCertificate issues a host certificate from the playground's CA and restarts the host's daemon with
+// it.
 func reissueCertificate(t *testing.T, host string, validity time.Duration) {
 	t.Helper()
 	ca, err := pki.LoadCA(filepath.Join(testbed.dir, "ca.pem"), filepath.Join(testbed.dir, "ca-key.pem"))
@@ -36,7 +37,7 @@ func reissueCertificate(t *testing.T, host string, validity time.Duration) {
 	mustRun(t, "dev", "start", host)
 }
 
-// servedCertificate is the certificate that a host's API shows.
+// servedCertificate returns the certificate presented by a host's API.
 func servedCertificate(host string) (*x509.Certificate, error) {
 	conn, err := tls.Dial("tcp", addressOf(host)+":7432", &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
@@ -46,7 +47,7 @@ func servedCertificate(host string) (*x509.Certificate, error) {
 	return conn.ConnectionState().PeerCertificates[0], nil
 }
 
-// Certificates that last less than a minute are renewed again and again by the daemons, which go on, and so does a writer.
+// Daemons renew short-lived certificates repeatedly without restarting or interrupting writes.
 func TestCertificateRenewal(t *testing.T) {
 	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
 	t.Cleanup(func() {
@@ -81,7 +82,7 @@ func TestCertificateRenewal(t *testing.T) {
 		return done, fmt.Sprint(serials)
 	})
 	waitForWrites(t, w)
-	eventually(t, "PostgreSQL has a certificate of its own, which opens nothing", func() (bool, string) {
+	eventually(t, "PostgreSQL has its own certificate without a host identity", func() (bool, string) {
 		found, err := filepath.Glob(filepath.Join(testbed.dir, "dev-1", "data/instances/renewed-*/*/tls/server.crt"))
 		for _, path := range found {
 			if c := readCertificate(t, path); pki.HostOf(c) != "" || c.VerifyHostname(addressOf("dev-1")) != nil {
@@ -92,7 +93,7 @@ func TestCertificateRenewal(t *testing.T) {
 	})
 	for _, h := range hosts {
 		if current := processesOf(t, h).Daemon; current != pids[h] {
-			t.Errorf("the daemon of %s was started again", h)
+			t.Errorf("the daemon on %s restarted", h)
 		}
 	}
 	checkNoDataLoss(t, w)
@@ -102,8 +103,8 @@ func TestCertificateRenewal(t *testing.T) {
 	purgeCluster(t, "renewed")
 }
 
-// To hosts whose clocks are set years ahead all certificates have expired. They find together all the same, also when all
-// daemons start at once, and renew them; a writer does not notice.
+// A clock jump can expire all certificates at once. The daemons must still reconnect and renew them, even if
+// they all restart together.
 func TestAllCertificatesExpired(t *testing.T) {
 	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
 	apply(t, manifest("expired", 3))
@@ -129,8 +130,8 @@ func TestAllCertificatesExpired(t *testing.T) {
 	purgeCluster(t, "expired")
 }
 
-// A removed host's certificate opens nothing, although its daemon comes back, and the key of gossip and heartbeats that it
-// had is replaced while a lease cluster, which lives by heartbeats, goes on. With a new certificate it is let in again.
+// Removing a host revokes its certificate and rotates the gossip and heartbeat keys. The rotation must not
+// interrupt a lease-mode cluster, which depends on heartbeats. The host can rejoin with a new certificate.
 func TestRemovedHostIsRejected(t *testing.T) {
 	apply(t, manifest("kept", 3, "pgctl: {durability: {mode: lease}}"))
 	mustRun(t, "host", "drain", "dev-4", "--wait")
@@ -157,11 +158,7 @@ func TestRemovedHostIsRejected(t *testing.T) {
 	mustFail(t, "", "list", "--address", "127.0.0.1:7432", "--cert", base+".pem", "--key", base+"-key.pem")
 	reissueCertificate(t, "dev-4", 365*24*time.Hour)
 	waitRotated(4)
-	eventually(t, "dev-4 is heard", func() (bool, string) {
-		all := getJSON[[]api.HostDetail](t, "hosts")
-		at := slices.IndexFunc(all, func(h api.HostDetail) bool { return h.Name == "dev-4" })
-		return at >= 0 && all[at].HeardMs != nil && *all[at].HeardMs < 2000, fmt.Sprintf("%+v", all)
-	})
+	waitForHeartbeat(t, "dev-4")
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
 	if gap := w.Report().LongestGap; gap > 3*time.Second {

@@ -13,15 +13,15 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// A standby was away for so long that its slot was lost and its leader let go of the log that it needs: it is
-// copied anew by itself, its old data is kept, and people are told why.
+// A standby whose required WAL has been removed is reinitialized automatically. Its old data is kept, and an
+// event gives the reason.
 func TestStaleStandbyIsReinitialized(t *testing.T) {
 	w, offline := createStaleStandby(t, "belated")
 	waitForEvent(t, "belated", offline.Name, "cannot use the data directory of incarnation "+string(offline.Incarnation), "required WAL has been removed")
 	waitHealthy(t, "belated", 1)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "belated").Instances {
 		if i.Name == offline.Name && i.Incarnation == offline.Incarnation {
-			t.Errorf("%s has its former life", i.Name)
+			t.Errorf("%s still has its old incarnation", i.Name)
 		}
 	}
 	kept := filepath.Join(testbed.dir, offline.Host, "data/instances", offline.Name, string(offline.Incarnation)+".*/pgdata/PG_VERSION")
@@ -32,20 +32,20 @@ func TestStaleStandbyIsReinitialized(t *testing.T) {
 	purgeCluster(t, "belated")
 }
 
-// With an archive it gets from there what the leader has let go of, and goes on with its data.
+// With an archive, a stale standby restores the missing WAL and keeps its data directory.
 func TestStandbyCatchesUpFromArchive(t *testing.T) {
 	w, offline := createStaleStandby(t, "archived", "pgctl: {archive: {folder: "+archiveDir(t)+"}}")
 	waitHealthy(t, "archived", 1)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "archived").Instances {
 		if i.Name == offline.Name && i.Incarnation != offline.Incarnation {
-			t.Errorf("%s was copied anew", i.Name)
+			t.Errorf("%s was reinitialized", i.Name)
 		}
 	}
 	checkNoDataLoss(t, w)
 	purgeCluster(t, "archived")
 }
 
-// createStaleStandby makes a cluster whose standby comes back when its leader has let go of the log that it needs.
+// createStaleStandby creates a cluster whose standby returns after the primary has removed the WAL it needs.
 func createStaleStandby(t *testing.T, cluster string, spec ...string) (w *writer.Writer, offline api.InstanceDetail) {
 	t.Helper()
 	apply(t, manifest(cluster, 2, spec...))
@@ -65,7 +65,8 @@ func createStaleStandby(t *testing.T, cluster string, spec ...string) (w *writer
 	return w, offline
 }
 
-// removeRequiredWAL makes a leader remove the log that a member's slot kept, as a disk that becomes full does.
+// removeRequiredWAL makes the primary remove the WAL retained by an offline standby's slot, as a full disk
+// would.
 func removeRequiredWAL(t *testing.T, cluster, primary string, offline api.InstanceDetail) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -77,16 +78,18 @@ func removeRequiredWAL(t *testing.T, cluster, primary string, offline api.Instan
 		}
 		return name
 	}
-	// It is made anew each time, keeping what is there then; 128 MB are kept in any case.
-	drop := fmt.Sprintf(`select case when active_pid is null then pg_drop_replication_slot(slot_name)::text else pg_terminate_backend(active_pid)::text end
-		from pg_replication_slots where slot_name = '%s'`, offline.Incarnation.Slot()) // its sender may not know yet that nobody listens
+	// The agent recreates the slot and 128 MB of WAL are always kept, so drop it repeatedly. A WAL sender
+	// that has not noticed the disconnect may still hold the slot.
+	drop := fmt.Sprintf(`select case when active_pid is null then pg_drop_replication_slot(slot_name)::text
+			else pg_terminate_backend(active_pid)::text end
+		from pg_replication_slots where slot_name = '%s'`, offline.Incarnation.Slot())
 	var needs string
 	if err := conn.QueryRow(ctx, "select pg_walfile_name(pg_current_wal_lsn())").Scan(&needs); err != nil {
 		t.Fatal(err)
 	}
 	for n := 0; oldest() <= needs; n++ {
 		if n > 60 {
-			t.Fatalf("the log in %s is still there", needs)
+			t.Fatalf("WAL segment %s was not removed", needs)
 		}
 		for _, sql := range []string{"select pg_current_xact_id()", "select pg_switch_wal()", drop, "checkpoint"} {
 			if _, err := conn.Exec(ctx, sql); err != nil {
@@ -96,16 +99,17 @@ func removeRequiredWAL(t *testing.T, cluster, primary string, offline api.Instan
 	}
 }
 
-// Somebody puts other data in the place of a standby's, so quickly that its agent never sees the place empty: an older state of it,
-// and then another cluster's. Each is kept aside, people are told why, and the standby is copied anew.
+// A standby's data directory is replaced between two polls of its agent, first with an older copy and then
+// with another cluster's data. Each time it is set aside, an event gives the reason, and the standby is
+// reinitialized.
 func TestReplacedDataDirectory(t *testing.T) {
 	apply(t, manifest("swapped", 2))
 	waitHealthy(t, "swapped", 1)
 	w := startWriter(t, "swapped")
 	dir := tamperWithStandby(t, "swapped", "cp -a pgdata older && rm -f position.json")
 	waitForWrites(t, w)
-	for range 3 { // each note is of the look before: two may be of what the copy has
-		eventually(t, "its position is noted", func() (bool, string) { return countFiles(t, dir+"/position.json") == 1, "not yet" })
+	for range 3 { // the recorded position lags by one poll, so the first two may not be ahead of the copy
+		eventually(t, "the WAL position is recorded", func() (bool, string) { return countFiles(t, dir+"/position.json") == 1, "not yet" })
 		if err := os.Rename(dir+"/position.json", dir+"/noted"); err != nil {
 			t.Fatal(err)
 		}
@@ -123,7 +127,8 @@ func TestReplacedDataDirectory(t *testing.T) {
 	purgeCluster(t, "swapped")
 }
 
-// tamperWithStandby runs a script in the folder of a cluster's standby, which it returns, while the server is down and its agent does not look.
+// tamperWithStandby runs a script in a standby's incarnation directory while PostgreSQL is stopped and the
+// daemon is suspended. It returns the directory.
 func tamperWithStandby(t *testing.T, cluster, script string) string {
 	t.Helper()
 	primary, _ := primaryOf(t, cluster)
@@ -132,7 +137,7 @@ func tamperWithStandby(t *testing.T, cluster, script string) string {
 	dir := filepath.Join(testbed.dir, standby.Host, "data/instances", standby.Name, string(standby.Incarnation))
 	defer freeze(t, standby.Host)()
 	stopPostgres(t, dir)
-	eventually(t, "it has stopped", func() (bool, string) { return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "it runs" })
+	eventually(t, "PostgreSQL has stopped", func() (bool, string) { return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "still running" })
 	cmd := exec.Command("sh", "-c", script)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -17,12 +17,11 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// A cluster is changed in every way while an application writes: nothing is lost, and nothing stops that
-// need not stop.
+// Spec changes under write load lose no data and cause no unnecessary restarts.
 func TestOnlineSpecChanges(t *testing.T) {
 	apply(t, manifest("grow", 1))
 	waitHealthy(t, "grow", 0)
-	first := startWriter(t, "grow") // knows of one instance only
+	first := startWriter(t, "grow") // its DSN lists only the first instance
 	waitForWrites(t, first)
 	apply(t, manifest("grow", 3))
 	waitHealthy(t, "grow", 2)
@@ -38,8 +37,8 @@ func TestOnlineSpecChanges(t *testing.T) {
 	purgeCluster(t, "grow")
 }
 
-// checkScaleDown: 3 → 2. The rule lets go of the removed instance before its server stops; its data
-// is kept.
+// checkScaleDown scales from 3 to 2 instances. The removed one leaves the sync rule, stops and keeps its
+// data.
 func checkScaleDown(t *testing.T, w *writer.Writer) {
 	before := getJSON[api.ClusterDetail](t, "show", "grow").Instances
 	if len(before) != 3 {
@@ -65,33 +64,33 @@ func checkScaleDown(t *testing.T, w *writer.Writer) {
 		}
 		dir := filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation))
 		if countFiles(t, dir+"/pgdata/PG_VERSION") != 1 {
-			t.Errorf("the data of %s is not in %s any more", i.Name, dir)
+			t.Errorf("the data of %s is missing from %s", i.Name, dir)
 		}
-		eventually(t, "the server of "+i.Name+" ends", func() (bool, string) {
-			return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "it runs"
+		eventually(t, i.Name+" stops", func() (bool, string) {
+			return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "still running"
 		})
 		kinds := eventKinds(t, "grow", i.Name)
 		if !slices.Contains(kinds, "standby.removed") {
-			t.Errorf("the rule did not let go of %s first: %v", i.Name, kinds)
+			t.Errorf("no standby.removed event for %s: %v", i.Name, kinds)
 		}
 	}
 	waitForWrites(t, w)
 }
 
-// checkParameterChanges: a reload moves nothing; a restart costs one switchover; lowering what standbys must
-// not have lower than the leader restarts the leader first, in place.
+// checkParameterChanges checks that a reload keeps the primary and a restart takes one switchover. Lowering a
+// parameter that must not be lower on standbys restarts the primary first, in place.
 func checkParameterChanges(t *testing.T, w *writer.Writer) {
 	epoch := epochOf(t, "grow")
 	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {work_mem: 9MB}"))
 	waitForSetting(t, "grow", "work_mem", "9MB")
 	if current := epochOf(t, "grow"); current != epoch {
-		t.Errorf("a reload took the leadership from epoch %d to %d", epoch, current)
+		t.Errorf("a reload changed the epoch from %d to %d", epoch, current)
 	}
 	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {work_mem: 9MB, max_connections: 150, max_locks_per_transaction: 80}"))
 	waitForSetting(t, "grow", "max_connections", "150")
 	waitForSetting(t, "grow", "max_locks_per_transaction", "80")
 	if current := epochOf(t, "grow"); current != epoch+1 {
-		t.Errorf("a restart took the leadership from epoch %d to %d, instead of one switchover", epoch, current)
+		t.Errorf("a restart changed the epoch from %d to %d, want one switchover", epoch, current)
 	}
 	waitForWrites(t, w)
 	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {max_connections: 120}"))
@@ -99,13 +98,13 @@ func checkParameterChanges(t *testing.T, w *writer.Writer) {
 	waitForSetting(t, "grow", "max_locks_per_transaction", "64")
 	waitForSetting(t, "grow", "work_mem", "4MB")
 	if current := epochOf(t, "grow"); current != epoch+1 {
-		t.Errorf("lowering max_connections took the leadership from epoch %d to %d", epoch+1, current)
+		t.Errorf("lowering max_connections changed the epoch from %d to %d", epoch+1, current)
 	}
 	waitHealthy(t, "grow", 1)
 	waitForWrites(t, w)
 }
 
-// checkRoleChanges: roles and databases appear, a password is replaced.
+// checkRoleChanges adds a role and a database, and rotates a password.
 func checkRoleChanges(t *testing.T) {
 	text := strings.Replace(manifest("grow", 2), "users: {app: []}", "users: {app: [], report: [CREATEDB]}", 1)
 	apply(t, strings.Replace(text, "databases: {app: app}", "databases: {app: app, reports: report}", 1))
@@ -125,11 +124,11 @@ func checkRoleChanges(t *testing.T) {
 		t.Errorf("the old password: %s %v", out, err)
 	}
 	if out := mustFail(t, "", "password", "grow", "reprot"); !strings.Contains(out, "report") {
-		t.Errorf("a wrong role's name suggests nothing: %s", out)
+		t.Errorf("no suggestion for a misspelled role: %s", out)
 	}
 }
 
-// checkSourceRanges: clients come from where the declaration says.
+// checkSourceRanges checks that pg_hba.conf follows allowedSourceRanges.
 func checkSourceRanges(t *testing.T) {
 	const sql = "SELECT string_agg(address, ' ' ORDER BY address) FROM pg_hba_file_rules WHERE address LIKE '203.0.113.%'"
 	text := strings.Replace(manifest("grow", 2, "allowedSourceRanges: [203.0.113.0/24]"), "{app: []}", "{app: [SUPERUSER]}", 1)
@@ -139,7 +138,7 @@ func checkSourceRanges(t *testing.T) {
 	waitForResult(t, dsn(t, "grow"), sql, "203.0.113.128")
 }
 
-// withPostgres adds to a manifest's postgresql section.
+// withPostgres adds fields to a manifest's postgresql section.
 func withPostgres(t *testing.T, manifest, extra string) string {
 	t.Helper()
 	out := strings.Replace(manifest, `postgresql: {version: "15"}`, `postgresql: {version: "15", `+extra+"}", 1)
@@ -149,7 +148,7 @@ func withPostgres(t *testing.T, manifest, extra string) string {
 	return out
 }
 
-// queryText runs one query with one text as its answer.
+// queryText runs a scalar query and returns its result as text, or "" for NULL.
 func queryText(t *testing.T, dsn, sql string, args ...any) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -166,7 +165,7 @@ func queryText(t *testing.T, dsn, sql string, args ...any) (string, error) {
 	return *result, nil
 }
 
-// waitForResult waits until a query has an answer.
+// waitForResult waits until a scalar query returns want.
 func waitForResult(t *testing.T, dsn, sql, want string) {
 	t.Helper()
 	eventually(t, sql+" is "+want, func() (bool, string) {
@@ -175,7 +174,7 @@ func waitForResult(t *testing.T, dsn, sql, want string) {
 	})
 }
 
-// waitForSetting waits until every instance runs with a value.
+// waitForSetting waits until a parameter has the wanted value on every instance.
 func waitForSetting(t *testing.T, cluster, name, want string) {
 	t.Helper()
 	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
@@ -183,7 +182,7 @@ func waitForSetting(t *testing.T, cluster, name, want string) {
 	}
 }
 
-// instanceDSN connects to one instance, whatever it is.
+// instanceDSN returns the DSN of the cluster's instance on host, regardless of its role.
 func instanceDSN(t *testing.T, cluster, host string) string {
 	t.Helper()
 	u := parseURL(t, dsn(t, cluster))
@@ -210,7 +209,7 @@ func epochOf(t *testing.T, cluster string) model.Epoch {
 	return getJSON[api.ClusterDetail](t, "show", cluster).Leadership.Epoch
 }
 
-// events of a cluster; of everything for "".
+// events returns the events of a cluster, or all events if cluster is empty.
 func events(t *testing.T, cluster string) []model.Event {
 	t.Helper()
 	if cluster == "" {
@@ -219,7 +218,7 @@ func events(t *testing.T, cluster string) []model.Event {
 	return getJSON[[]model.Event](t, "events", cluster)
 }
 
-// eventKinds of the events about an instance, in their order.
+// eventKinds returns the kinds of an instance's events in order.
 func eventKinds(t *testing.T, cluster, instance string) (all []string) {
 	t.Helper()
 	for _, e := range events(t, cluster) {
@@ -230,10 +229,10 @@ func eventKinds(t *testing.T, cluster, instance string) (all []string) {
 	return all
 }
 
-// waitForEvent waits for an event about a cluster whose message contains all the words.
+// waitForEvent waits for a cluster event whose message contains all the words, ignoring case.
 func waitForEvent(t *testing.T, cluster string, words ...string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("an event of %s says %q", cluster, words), func() (bool, string) {
+	eventually(t, fmt.Sprintf("an event of %s contains %q", cluster, words), func() (bool, string) {
 		for _, e := range events(t, cluster) {
 			if containsAll(e.Message, words) {
 				return true, ""
@@ -252,7 +251,7 @@ func containsAll(text string, words []string) bool {
 	return true
 }
 
-// countFiles counts the files of a pattern.
+// countFiles returns the number of files that match a glob pattern.
 func countFiles(t *testing.T, pattern string) int {
 	t.Helper()
 	found, err := filepath.Glob(pattern)

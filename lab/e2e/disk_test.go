@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// The disk of a server's log is full: the server stops and says so, the group goes on, and with room again it
-// comes back as if nothing had been.
+// A server whose Raft disk is full logs the reason and exits. The group stays available, and the server
+// catches up once space is freed.
 func TestRaftDiskFull(t *testing.T) {
 	const host = "dev-3"
 	dir, _ := mountTmpfs(t, host, "data/raft", 24)
@@ -26,22 +26,23 @@ func TestRaftDiskFull(t *testing.T) {
 	fillDisk(t, filler)
 	large := strings.Repeat("x", 60<<10)
 	eventually(t, "the server stops", func() (bool, string) {
-		_, _ = runCLI("", "settings", "set", "disk", large) // which may be the one that was asked
-		return processesOf(t, host).Daemon == 0, "it runs"
+		_, _ = runCLI("", "settings", "set", "disk", large) // fails if the stopping server handles it
+		return processesOf(t, host).Daemon == 0, "still running"
 	})
 	waitForLog(t, host, "cannot be written to disk", "no space left on device", "free space")
-	mustRun(t, "settings", "set", "disk", "others go on")
+	mustRun(t, "settings", "set", "disk", "still writable")
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	mustRun(t, "dev", "start", host)
-	eventually(t, host+" has everything again", func() (bool, string) {
+	eventually(t, host+" has caught up", func() (bool, string) {
 		out, err := runCLI("", "settings", "get", "disk", "--address", addressOf(host)+":7432")
-		return err == nil && strings.Contains(out, "others go on"), out
+		return err == nil && strings.Contains(out, "still writable"), out
 	})
 }
 
-// There is no room for the data of an instance: an event says so, once; when there is, it is made by itself.
+// A lack of space for a new instance is reported once. Creation resumes automatically when space is
+// available.
 func TestDiskFullDuringCreation(t *testing.T) {
 	dir, used := mountTmpfs(t, "dev-4", "data/instances", 12)
 	mustRun(t, "dev", "start", "dev-4")
@@ -50,7 +51,8 @@ func TestDiskFullDuringCreation(t *testing.T) {
 	}
 	waitForEvent(t, "roomy", "was chosen to initialize the cluster")
 	reason := "not enough disk space for a base backup"
-	if getJSON[api.ClusterDetail](t, "show", "roomy").Instances[0].Host == "dev-4" { // that depends on what other scenarios have left on the hosts
+	// The placement depends on what earlier tests left on the hosts.
+	if getJSON[api.ClusterDetail](t, "show", "roomy").Instances[0].Host == "dev-4" {
 		reason = "No space left on device"
 	}
 	waitForEvent(t, "roomy", "will keep retrying", reason, "free up space on the file system of "+filepath.Dir(dir))
@@ -61,15 +63,15 @@ func TestDiskFullDuringCreation(t *testing.T) {
 	waitHealthy(t, "roomy", 1)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "roomy").Instances {
 		if n := countOf(eventKinds(t, "roomy", i.Name), "step.failed"); n > 1 {
-			t.Errorf("%d events say that there is no room", n)
+			t.Errorf("got %d step.failed events, want at most 1", n)
 		}
 	}
 	mustRun(t, "delete", "roomy", "--yes", "roomy")
 	waitStopped(t, "roomy")
 }
 
-// Nobody has room: the health says where to make some. When Postgres ends, as it does without room for its log, it comes back
-// for reads; with room again writes go on by themselves.
+// When the only instance's disk is full, status names the host. After a crash the instance comes back
+// read-only, and writes resume automatically once space is freed.
 func TestPrimaryDiskFull(t *testing.T) {
 	dir, _ := mountTmpfs(t, "dev-3", "data/instances", 400)
 	mustRun(t, "dev", "start", "dev-3")
@@ -79,16 +81,17 @@ func TestPrimaryDiskFull(t *testing.T) {
 	waitForWrites(t, w)
 	filler := filepath.Join(dir, "filler")
 	fillDisk(t, filler)
-	if size, err := os.Stat(filler); err != nil || os.Truncate(filler, size.Size()-8<<20) != nil { // less than a segment is left by a server that ends
-		t.Fatal("the disk cannot be filled in part", err)
+	// Leave less than one WAL segment free, as when PostgreSQL runs out of space.
+	if size, err := os.Stat(filler); err != nil || os.Truncate(filler, size.Size()-8<<20) != nil {
+		t.Fatal("cannot shrink the filler file:", err)
 	}
-	eventually(t, "the health says whose disk is full", func() (bool, string) {
+	eventually(t, "status reports the full disk", func() (bool, string) {
 		status := fmt.Sprint(getJSON[api.Status](t, "status", "cramped"))
 		return containsAll(status, []string{"the disk of primary cramped-0 is full", "free disk space on host dev-3"}), status
 	})
 	killPostmaster(t, "cramped", "cramped-0")
 	reads := strings.ReplaceAll(dsn(t, "cramped"), "read-write", "any")
-	eventually(t, "what was acknowledged can be read, at a standby", func() (bool, string) {
+	eventually(t, "the instance serves all acknowledged rows as a standby", func() (bool, string) {
 		live := getJSON[api.ClusterDetail](t, "show", "cramped").Instances[0].Live
 		if live == nil || live.Role != api.RoleStandby {
 			return false, fmt.Sprintf("%+v", live)
@@ -106,14 +109,15 @@ func TestPrimaryDiskFull(t *testing.T) {
 	waitStopped(t, "cramped")
 }
 
-// mountTmpfs ends a host's daemon and puts one of its folders on a file system of its own, with room for so many MB
-// more than are used; afterwards the folder is put back, and the host started.
+// mountTmpfs kills a host's daemon and moves one of its directories to a tmpfs with freeMB of free space. It
+// returns the directory and its usage in MB. Test cleanup restores the directory and restarts the host.
 func mountTmpfs(t *testing.T, host, name string, freeMB int) (dir string, used int) {
 	t.Helper()
 	if os.Getuid() != 0 {
-		t.Skip("a file system without room can be mounted by root only")
+		t.Skip("mounting a tmpfs requires root")
 	}
-	eventually(t, "the data of removed clusters is gone, which would make room later", func() (bool, string) {
+	// A pending purge would free space in the middle of the test.
+	eventually(t, "deleted clusters are purged", func() (bool, string) {
 		for _, cluster := range purgedClusters {
 			if countFiles(t, filepath.Join(testbed.dir, host, "data/instances", cluster+"-*", "*")) > 0 {
 				return false, cluster
@@ -134,10 +138,10 @@ func mountTmpfs(t *testing.T, host, name string, freeMB int) (dir string, used i
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "mode=755,size="+size, "pgctl-test", dir).CombinedOutput(); err != nil {
 		restoreDir(t, aside, dir)
 		mustRun(t, "dev", "start", host)
-		t.Skipf("a file system without room cannot be mounted here: %v %s", err, out)
+		t.Skipf("cannot mount a tmpfs: %v %s", err, out)
 	}
 	t.Cleanup(func() {
-		mustRun(t, "dev", "kill", host) // a server that still runs there would keep its port
+		mustRun(t, "dev", "kill", host) // a running instance would keep its port
 		if out, err := exec.Command("cp", "-a", dir+"/.", aside).CombinedOutput(); err != nil {
 			t.Errorf("cp: %v %s", err, out)
 		}
@@ -160,7 +164,7 @@ func restoreDir(t *testing.T, aside, dir string) {
 	}
 }
 
-// fillDisk writes until there is no room.
+// fillDisk writes to path until the file system is full.
 func fillDisk(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.Create(path)
@@ -183,8 +187,8 @@ func alive(pid int) bool {
 	return err == nil && !strings.Contains(string(state), ") Z ")
 }
 
-// A folder that the daemon may not write to keeps it from starting; one that PostgreSQL may not enter is an
-// event. Both say what to do, and what was ordered is done as soon as it can be.
+// An unwritable data directory prevents the daemon from starting; one that PostgreSQL cannot access causes an
+// event. Both come with a hint, and the instance is created once access is restored.
 func TestInaccessibleDirectories(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(testbed.dir, "dev-4/pgctl.toml"))
 	if err != nil {
@@ -192,14 +196,15 @@ func TestInaccessibleDirectories(t *testing.T) {
 	}
 	config := filepath.Join(t.TempDir(), "pgctl.toml")
 	dataDirLine := regexp.MustCompile(`(?m)^data_dir = .*$`)
-	if err := os.WriteFile(config, dataDirLine.ReplaceAll(text, []byte(`data_dir = "/proc/pgctl"`)), 0o600); err != nil { // where not even root makes folders
+	// Not even root can create directories in /proc.
+	if err := os.WriteFile(config, dataDirLine.ReplaceAll(text, []byte(`data_dir = "/proc/pgctl"`)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if out := mustFail(t, "", "daemon", "--config", config); !containsAll(out, []string{"/proc/pgctl", "can create and write to"}) {
-		t.Errorf("a folder that cannot be made: %s", out)
+		t.Errorf("unexpected error for an unwritable data_dir: %s", out)
 	}
 	if os.Getuid() != 0 {
-		t.Skip("needs root, with which PostgreSQL has a user of its own")
+		t.Skip("running PostgreSQL as a separate user requires root")
 	}
 	dir := filepath.Join(testbed.dir, "dev-4/data/instances")
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o700)); err != nil {

@@ -14,49 +14,49 @@ import (
 	"time"
 )
 
-// shellBlock is a block of commands in a page.
+// shellBlock matches a fenced sh block in Markdown.
 var shellBlock = regexp.MustCompile("(?ms)^```sh\n(.*?)^```")
 
-// skippedCommands are the commands of the documentation that are not run here, by how they begin, and why.
+// skippedCommands maps the prefixes of documented commands that are not run to the reason.
 var skippedCommands = map[string]string{
-	"make ":                      "it is what runs this, or takes minutes: the demo, the benchmarks",
-	"scripts/install-postgres":   "make test has done it before",
+	"make ":                      "runs this test, or takes minutes",
+	"scripts/install-postgres":   "already run by make test",
 	"pgctl dev down --purge":     "every run of this package ends with it",
-	"pgctl daemon ":              "the playground's daemons run with configurations of their own",
+	"pgctl daemon ":              "the playground starts its own daemons",
 	"pgctl up ":                  "TestJourney runs it on hosts that are reached over SSH",
-	"pgctl init ":                "TestPackage makes an installation of machines that it may change",
-	"pgctl join ":                "TestPackage makes an installation of machines that it may change",
+	"pgctl init ":                "covered by TestPackage on disposable hosts",
+	"pgctl join ":                "covered by TestPackage on disposable hosts",
 	"pgctl upgrade":              "TestJourney upgrades hosts that are reached over SSH",
 	"pgctl host reboot ":         "TestJourney reboots hosts that are reached over SSH",
 	"pgctl host replace ":        "TestJourney replaces a host that is reached over SSH",
-	"install -m ":                "it is for hosts with systemd",
-	"systemctl ":                 "it is for hosts with systemd",
-	"journalctl ":                "it is for hosts with systemd",
-	"age-keygen ":                "the program is not installed by make test",
-	"pgctl login ":               "TestRolesOfTokens logs in",
-	"pgctl revoke ":              "it would end the certificate of whoever types all this; TestRolesOfTokens revokes one",
-	"pgctl host authority ":      "the playground's servers have one; TestCertificatesRenewThemselves uses it",
+	"install -m ":                "requires systemd",
+	"systemctl ":                 "requires systemd",
+	"journalctl ":                "requires systemd",
+	"age-keygen ":                "not installed by make test",
+	"pgctl login ":               "covered by TestTokenRoles",
+	"pgctl revoke ":              "would revoke this test's certificate; covered by TestTokenRoles",
+	"pgctl host authority ":      "the playground already has an intermediate CA; see TestCertificateRenewal",
 	"pgctl dsn shop --user repo": "the example declares no role report",
-	"pg_basebackup ":             "TestRecoveryAcrossAFailover runs it",
-	"cp -a /backup/shop ":        "TestRecoveryAcrossAFailover runs it",
+	"pg_basebackup ":             "covered by TestArchiveRecoveryAcrossFailover",
+	"cp -a /backup/shop ":        "covered by TestArchiveRecoveryAcrossFailover",
 }
 
-// expectedErrors are how a command ends that does not end with 0: what it says then.
+// expectedErrors maps the prefixes of commands that must fail to a substring of their output.
 var expectedErrors = map[string]string{
-	"pgctl switchover shop --to shop-2 --at": "is already scheduled for", // the page has scheduled a restart before
+	"pgctl switchover shop --to shop-2 --at": "is already scheduled for", // the page schedules a restart first
 	"pgctl host remove dev-4":                "the daemon on dev-4 is still running",
 	"pgctl raft recover dev-1":               "form a majority",
-	"pgctl failover shop":                    "is not known to have failed", // of a leader that is well
+	"pgctl failover shop":                    "is not known to have failed", // the primary is healthy
 }
 
-// promptInput are what a person types when a command asks.
+// promptInput maps the prefixes of interactive commands to their input.
 var promptInput = map[string]string{"pgctl delete shop": "shop\n", "pgctl snapshot restore": "restore\n", "pgctl psql shop": "select 1;\n\\q\n"}
 
-// endlessCommands are commands that go on until somebody ends them.
+// endlessCommands run until they are interrupted.
 var endlessCommands = []string{"pgctl events shop --follow", "while "}
 
-// TestDocumentedCommands runs every command that a block of the documentation shows, in order, against the
-// playground; pages that build on the quick start after it.
+// TestDocumentedCommands runs the documentation's shell blocks against the playground. The quick start runs
+// first because the other pages build on it.
 func TestDocumentedCommands(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
@@ -69,19 +69,20 @@ func TestDocumentedCommands(t *testing.T) {
 	first := filepath.Join(root, "docs/quickstart.md")
 	pages = append([]string{first}, slices.DeleteFunc(append(pages, filepath.Join(root, "README.md")), func(p string) bool { return p == first })...)
 	r := &docRunner{t: t}
-	t.Cleanup(func() { _, _ = runCLI("", "dev", "up") }) // pages kill hosts: no other scenario is to miss them when this one fails
+	t.Cleanup(func() { _, _ = runCLI("", "dev", "up") }) // restart hosts that a page killed
 	for _, page := range pages {
 		r.dir = t.TempDir()
 		for from, to := range map[string]string{
 			root + "/examples": "examples", root + "/examples/shop.yaml": "shop.yaml", root + "/packaging": "packaging",
 			testbed.dir + "/ca.pem": "ca.pem", testbed.dir + "/operator.pem": "me.pem", testbed.dir + "/operator-key.pem": "me-key.pem",
 		} {
-			if out, err := exec.Command("cp", "-r", from, filepath.Join(r.dir, to)).CombinedOutput(); err != nil { // no links: pages write files
+			// Copy rather than link, because the commands modify files.
+			if out, err := exec.Command("cp", "-r", from, filepath.Join(r.dir, to)).CombinedOutput(); err != nil {
 				t.Fatalf("cp: %v %s", err, out)
 			}
 		}
 		r.runPage(page)
-		if page == first { // it ends with the playground's
+		if page == first { // the quick start ends by stopping the playground
 			mustRun(t, "dev", "up")
 			waitHealthy(t, "shop", 2)
 		}
@@ -91,20 +92,20 @@ func TestDocumentedCommands(t *testing.T) {
 	}
 	for prefix := range skippedCommands {
 		if !slices.ContainsFunc(r.skipped, func(command string) bool { return strings.HasPrefix(command, prefix) }) {
-			t.Errorf("no page shows a command %q: it needs no exception", prefix)
+			t.Errorf("skippedCommands entry %q matches no documented command", prefix)
 		}
 	}
 	waitHealthy(t, "shop", 2)
 	purgeCluster(t, "shop")
 }
 
-// docRunner types what the pages say.
+// docRunner runs the commands of documentation pages.
 type docRunner struct {
 	t   *testing.T
-	dir string // where it is typed
+	dir string // working directory
 
 	ran     int
-	skipped []string // what was not run
+	skipped []string
 }
 
 func (r *docRunner) runPage(page string) {
@@ -127,7 +128,7 @@ func (r *docRunner) runPage(page string) {
 	}
 }
 
-// run types one command, with this installation's address for that of the page.
+// run runs one command, replacing the example address with the playground's.
 func (r *docRunner) run(page, command string) {
 	r.t.Helper()
 	for prefix := range skippedCommands {
@@ -138,12 +139,12 @@ func (r *docRunner) run(page, command string) {
 	}
 	for _, binary := range []string{"psql", "jq", "curl", "openssl"} {
 		if _, err := exec.LookPath(binary); err != nil && regexp.MustCompile(`\b`+binary+`\b`).MatchString(command) {
-			r.t.Logf("%s: %s: not run, there is no %s here", page, command, binary)
+			r.t.Logf("%s: %s: skipped, %s is not installed", page, command, binary)
 			return
 		}
 	}
-	// What a person waits for as well. A state that was saved in the middle of a change of the rule is one of which a
-	// leader cannot prove that it is current.
+	// These commands need a settled cluster. In particular, a primary cannot verify a snapshot that was saved
+	// during a sync rule change.
 	waits := []string{"pgctl switchover", "pgctl reinit", "pgctl snapshot save"}
 	if slices.ContainsFunc(waits, func(prefix string) bool { return strings.HasPrefix(command, prefix) }) {
 		waitHealthy(r.t, "shop", 2)
@@ -160,7 +161,7 @@ func (r *docRunner) run(page, command string) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), limit)
 	defer cancel()
 	typed := strings.ReplaceAll(command, "10.0.0.11", "127.0.0.1")
-	c := exec.CommandContext(ctx, "script", "-qec", typed, "/dev/null") // with a terminal, since some ask
+	c := exec.CommandContext(ctx, "script", "-qec", typed, "/dev/null") // prompts need a terminal
 	var out bytes.Buffer
 	c.Dir, c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = r.dir, strings.NewReader(lookupByPrefix(promptInput, command)), &out, &out, time.Second
 	c.Env = append(testbed.env, "PAGER=cat", "PATH="+filepath.Dir(testbed.binary)+":"+os.Getenv("PATH"))
@@ -196,7 +197,7 @@ func (r *docRunner) checkResult(ctx context.Context, page, command, out string, 
 	}
 }
 
-// lookupByPrefix finds the entry whose key a command begins with; "" for none. The longest counts.
+// lookupByPrefix returns the entry whose key is the longest prefix of command, or "".
 func lookupByPrefix(entries map[string]string, command string) (found string) {
 	longest := ""
 	for prefix, text := range entries {

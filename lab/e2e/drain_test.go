@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// TestDrainHost: the host of the leader is emptied while an application writes. A copy joins elsewhere first, then the
-// leader hands over, and commits wait for as many as ever. The host takes instances again when it may.
+// Draining the primary's host under write load adds a standby elsewhere and then switches over, so the number
+// of synchronous standbys is preserved.
 func TestDrainHost(t *testing.T) {
 	apply(t, manifest("move", 3))
 	apply(t, manifest("left", 4)) // on every host
@@ -19,7 +19,7 @@ func TestDrainHost(t *testing.T) {
 	_, host := primaryOf(t, "move")
 	mustRun(t, "delete", "left", "--yes", "left") // its data is kept, and does not move
 	if out := mustRun(t, "host", "drain", host, "--wait"); !strings.Contains(out, "retains data of deleted clusters: left-") {
-		t.Errorf("nothing is said of the data of a deleted cluster:\n%s", out)
+		t.Errorf("drain did not mention the deleted cluster's data:\n%s", out)
 	}
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "move").Instances {
 		if i.Host == host {
@@ -29,16 +29,16 @@ func TestDrainHost(t *testing.T) {
 	waitHealthy(t, "move", 2)
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
-	// Three hosts are left, and they are taken.
+	// Each of the three remaining hosts already has an instance.
 	again, _ := primaryOf(t, "move")
 	next := getJSON[api.ClusterDetail](t, "show", "move").Instances[0].Host
 	mustRun(t, "host", "drain", next)
-	eventually(t, "it says that nobody can take the instance", func() (bool, string) {
+	eventually(t, "status reports that the instance cannot move", func() (bool, string) {
 		out, _ := runCLI("", "status", "move")
 		return containsAll(out, []string{"will move off " + next, "host undrain " + next}), out
 	})
 	if current, _ := primaryOf(t, "move"); current != again {
-		t.Errorf("%s leads instead of %s, although nothing can move", current, again)
+		t.Errorf("primary = %s, want %s because no instance can move", current, again)
 	}
 	mustRun(t, "host", "undrain", next)
 	mustRun(t, "host", "undrain", host)

@@ -12,11 +12,11 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// The main job, as `make demo` shows it: lose the leader's host under a writer, keep every acknowledged row, write on,
-// take the host back. It ends by itself within a minute, and leaves nothing.
+// The demo fails over under write load without losing a row, finishes within a minute and cleans up after
+// itself.
 func TestDemo(t *testing.T) {
 	if !netnsAvailable() {
-		t.Skip("needs a network of its own, since the demo has a playground on the same addresses: unshare --net does not work here")
+		t.Skip("requires a network namespace, because the demo uses the playground's addresses")
 	}
 	dir := filepath.Join(filepath.Dir(testbed.dir), "demo")
 	demo := netnsCommand(testbed.binary, "dev", "demo", "--dir", dir)
@@ -31,7 +31,7 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// A crash of Postgres alone hands over too; the second one within ten minutes is restarted in place.
+// A postmaster crash causes a failover. A second crash within ten minutes causes a restart in place.
 func TestPostmasterCrash(t *testing.T) {
 	apply(t, manifest("crash", 3))
 	waitHealthy(t, "crash", 2)
@@ -47,7 +47,7 @@ func TestPostmasterCrash(t *testing.T) {
 	killPostmaster(t, "crash", second)
 	waitForWrites(t, w)
 	if third, _ := primaryOf(t, "crash"); third != second {
-		t.Errorf("the second crash moved the leader from %s to %s", second, third)
+		t.Errorf("the second crash moved the primary from %s to %s", second, third)
 	}
 	waitHealthy(t, "crash", 2)
 	checkNoDataLoss(t, w)
@@ -66,23 +66,23 @@ func TestSwitchover(t *testing.T) {
 		}
 		mustRun(t, "switchover", "planned", "--to", to, "--wait")
 		if current, _ := primaryOf(t, "planned"); current != to {
-			t.Errorf("%s leads instead of %s", current, to)
+			t.Errorf("primary = %s, want %s", current, to)
 		}
 		waitForWrites(t, w)
 		waitHealthy(t, "planned", 2)
 	}
 	checkNoDataLoss(t, w)
 	if out := mustFail(t, "", "switchover", "planned", "--to", old); !strings.Contains(out, "is already the primary") {
-		t.Errorf("switchover to the leader: %s", out)
+		t.Errorf("unexpected error for a switchover to the primary: %s", out)
 	}
 	if out := mustFail(t, "", "switchover", "planed"); !strings.Contains(out, "planned") {
-		t.Errorf("a wrong name suggests nothing: %s", out)
+		t.Errorf("no suggestion for a misspelled cluster: %s", out)
 	}
 	purgeCluster(t, "planned")
 }
 
-// Of two instances the standby dies: commits go on after the rule was shrunk. Then the leader, which
-// alone has what was acknowledged since, dies: the standby that comes back must not lead.
+// The only standby fails, and commits resume once it has left the sync rule. Then the primary fails. The
+// returning standby lacks acknowledged commits and must not be promoted.
 func TestStaleStandbyIsNotPromoted(t *testing.T) {
 	apply(t, manifest("pair", 2))
 	waitHealthy(t, "pair", 1)
@@ -98,17 +98,17 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 	waitForWrites(t, w)
 	killHost(t, primaryHost)
 	mustRun(t, "dev", "start", standbyHost)
-	eventually(t, "the cluster waits and says for whom", func() (bool, string) {
+	eventually(t, "the cluster is down and status names the old primary", func() (bool, string) {
 		status := getJSON[api.Status](t, "status", "pair")
 		return status.Health == api.LevelDown && strings.Contains(fmt.Sprint(status.Problems), primary), fmt.Sprintf("%+v", status)
 	})
 	if current, _ := primaryOf(t, "pair"); current == standby {
-		t.Fatal("an instance leads that lacks acknowledged rows")
+		t.Fatal("promoted a standby that lacks acknowledged rows")
 	}
 	if out := mustFail(t, "", "failover", "pair", "--to", standby); !strings.Contains(out, "allow-data-loss") && !strings.Contains(out, "known to have failed") {
 		t.Errorf("failover that would lose data: %s", out)
 	}
-	eventually(t, "who accepts loss is asked whether the old leader is dead", func() (bool, string) {
+	eventually(t, "a lossy failover requires confirming that the old primary is dead", func() (bool, string) {
 		out, err := runCLI("", "failover", "pair", "--to", standby, "--allow-data-loss")
 		return err != nil && strings.Contains(out, "--old-leader-is-dead"), out
 	})
@@ -119,7 +119,7 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 	purgeCluster(t, "pair")
 }
 
-// An asynchronous cluster is protected by its leader's lease.
+// An asynchronous cluster fails over after the primary's lease expires.
 func TestLeaseModeFailover(t *testing.T) {
 	apply(t, manifest("async", 2, "pgctl: {durability: {mode: lease}}"))
 	waitHealthy(t, "async", 0)
@@ -129,11 +129,11 @@ func TestLeaseModeFailover(t *testing.T) {
 	killHost(t, host)
 	waitForWrites(t, w)
 	if current, _ := primaryOf(t, "async"); current == old {
-		t.Errorf("%s still leads", old)
+		t.Errorf("%s is still the primary", old)
 	}
 	mustRun(t, "dev", "start", host)
 	waitHealthy(t, "async", 0)
-	w.Stop() // what was not replicated when the leader died may be lost: chosen so
+	w.Stop() // lease mode may lose unreplicated commits
 	purgeCluster(t, "async")
 }
 

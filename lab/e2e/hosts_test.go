@@ -15,28 +15,26 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// A second daemon on the data folder of one that runs is refused before anybody else could notice it: of
-// a server as of a host that holds no part of the state.
+// A second daemon on the same data directory refuses to start, on both a server and an agent.
 func TestSecondDaemon(t *testing.T) {
 	for _, host := range []string{"dev-1", "dev-4"} {
 		config, err := os.ReadFile(filepath.Join(testbed.dir, host, "pgctl.toml"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		other := filepath.Join(t.TempDir(), "other.toml") // with addresses of its own
+		other := filepath.Join(t.TempDir(), "other.toml") // same directory, different addresses
 		text := strings.ReplaceAll(string(config), `"127.0.0.`+host[4:]+":", `"127.0.0.9:`)
 		if err := os.WriteFile(other, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		out := mustFail(t, "", "daemon", "--config", other)
 		if !containsAll(out, []string{"another daemon", fmt.Sprint(processesOf(t, host).Daemon), filepath.Join(testbed.dir, host, "data"), "stop that daemon"}) {
-			t.Errorf("a second daemon on the folder of %s: %s", host, out)
+			t.Errorf("unexpected error from a second daemon on %s: %s", host, out)
 		}
 	}
 }
 
-// An instance was removed while its host was cut off. Its Postgres ends when the host is back, with a new
-// daemon that never had to do with it; the data stays.
+// An instance is removed while its daemon is down. The restarted daemon stops it and keeps its data.
 func TestUnassignedInstanceStops(t *testing.T) {
 	apply(t, manifest("gone", 2))
 	waitHealthy(t, "gone", 1)
@@ -58,7 +56,7 @@ func TestUnassignedInstanceStops(t *testing.T) {
 	})
 	dir := filepath.Join(testbed.dir, standby.Host, "data/instances", standby.Name, string(standby.Incarnation))
 	if countFiles(t, dir+"/pgdata/postmaster.pid") != 1 {
-		t.Fatalf("%s does not run any more, although nobody could stop it", standby.Name)
+		t.Fatalf("%s stopped while its daemon was down", standby.Name)
 	}
 	mustRun(t, "dev", "start", standby.Host)
 	waitForEvent(t, "gone", standby.Name, "no longer assigned to this host", dir)
@@ -70,7 +68,7 @@ func TestUnassignedInstanceStops(t *testing.T) {
 	purgeCluster(t, "gone")
 }
 
-// processes are a host's daemon and guard; 0 is one that does not run.
+// processes holds the PIDs of a host's daemon and guard; 0 means not running.
 type processes struct {
 	Name          string
 	Daemon, Guard int
@@ -86,16 +84,16 @@ func processesOf(t *testing.T, host string) processes {
 	return all[at]
 }
 
-// killDaemon kills a host's daemon alone; its Postgres servers go on.
+// killDaemon kills a host's daemon and leaves its instances running.
 func killDaemon(t *testing.T, host string) {
 	t.Helper()
 	pid := processesOf(t, host).Daemon
 	signal(t, pid, syscall.SIGKILL)
-	eventually(t, "the daemon of "+host+" has ended", func() (bool, string) { return !alive(pid), "it runs" })
+	eventually(t, "the daemon on "+host+" has exited", func() (bool, string) { return !alive(pid), "still running" })
 }
 
-// Somebody else's program has the cluster's port: that is an event which says so, once, and not a word
-// for each attempt. When the port is free again the instance comes back by itself.
+// A port conflict is reported once, not on every attempt. The instance starts automatically when the port is
+// free.
 func TestPortInUse(t *testing.T) {
 	apply(t, manifest("taken", 1, "pgctl: {placement: {dataCenters: [c]}}"))
 	waitHealthy(t, "taken", 0)
@@ -112,15 +110,15 @@ func TestPortInUse(t *testing.T) {
 	mustRun(t, "dev", "start", i.Host)
 	waitForEvent(t, "taken", i.Name, "failed to start", "Address already in use", "port "+port+" is in use")
 	attempts := strings.Count(mustRun(t, "dev", "logs", i.Host), "step failed")
-	eventually(t, "further attempts", func() (bool, string) {
+	eventually(t, "the start is retried", func() (bool, string) {
 		current := strings.Count(mustRun(t, "dev", "logs", i.Host), "step failed")
 		return current > attempts+2, fmt.Sprint(current)
 	})
 	if n := countOf(eventKinds(t, "taken", i.Name), "step.failed"); n != 1 {
-		t.Errorf("%d events say that it does not start", n)
+		t.Errorf("got %d step.failed events, want 1", n)
 	}
 	if out, _ := runCLI("", "status", "taken"); !containsAll(out, []string{"Address already in use"}) {
-		t.Errorf("status does not say why it is down: %s", out)
+		t.Errorf("status does not report the port conflict: %s", out)
 	}
 	if err := foreign.Close(); err != nil {
 		t.Fatal(err)
@@ -131,19 +129,19 @@ func TestPortInUse(t *testing.T) {
 	purgeCluster(t, "taken")
 }
 
-func countOf(all []string, standby string) (n int) {
+func countOf(all []string, want string) (n int) {
 	for _, text := range all {
-		if text == standby {
+		if text == want {
 			n++
 		}
 	}
 	return n
 }
 
-// The programs of PostgreSQL are gone from a host: an event says which and what to do, the cluster goes on
-// without that host, which comes back by itself. A daemon that starts without them says so, too.
+// Missing PostgreSQL binaries are reported with a hint, both at run time and at daemon startup. The cluster
+// stays available, and the instance recovers once they are back.
 func TestMissingBinaries(t *testing.T) {
-	bin := filepath.Join(testbed.dir, "bin") // links to the real ones, so that only this host misses them
+	bin := filepath.Join(testbed.dir, "bin") // symlinks, so that only one host is affected
 	real, err := filepath.Glob("/usr/lib/postgresql/15/bin/*")
 	if err != nil || len(real) == 0 {
 		t.Skip("PostgreSQL 15 is not where Debian installs it")
@@ -190,8 +188,8 @@ func TestMissingBinaries(t *testing.T) {
 	purgeCluster(t, "bare")
 }
 
-// reconfigure changes lines of a host's configuration, found by patterns, and starts its daemon anew. What it
-// returns brings the former ones back.
+// reconfigure replaces the lines of a host's configuration that match the given patterns and restarts its
+// daemon. The returned function, which also runs at test cleanup, reverts the change.
 func reconfigure(t *testing.T, host string, lines map[string]string) (undo func()) {
 	t.Helper()
 	path := filepath.Join(testbed.dir, host, "pgctl.toml")

@@ -14,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// createToken makes a token and returns the file that has it.
+// createToken creates a token and returns the path of a file that contains it.
 func createToken(t *testing.T, name string, options ...string) string {
 	t.Helper()
 	token := getJSON[api.NewToken](t, append([]string{"token", "create", name}, options...)...)
@@ -28,7 +28,7 @@ func createToken(t *testing.T, name string, options ...string) string {
 	return file
 }
 
-// Tokens open what their role and team say, on every host, and nothing any more once they are revoked.
+// A token grants the access of its role and team. Once revoked, it is rejected by every host.
 func TestTokenRoles(t *testing.T) {
 	apply(t, manifest("roles", 1))
 	viewer, theirs, ours := createToken(t, "eve", "--role", "viewer"), createToken(t, "tom", "--role", "operator", "--team", "ecom"),
@@ -40,12 +40,12 @@ func TestTokenRoles(t *testing.T) {
 		token, want string
 		args        []string
 	}{
-		"a viewer":                   {viewer, "eve has role viewer", []string{"reload", "roles"}},
-		"a viewer of hosts":          {viewer, "role admin is required", []string{"host", "drain", "dev-4"}},
-		"another team's operator":    {theirs, "no cluster", []string{"reload", "roles"}},
-		"another team's password":    {theirs, "role admin is required", []string{"password", "roles", "app"}},
-		"an operator of settings":    {ours, "role admin is required", []string{"settings", "set", "x", "1"}},
-		"an operator who makes more": {ours, "role admin is required", []string{"token", "create", "more", "--role", "admin"}},
+		"viewer reloads":        {viewer, "eve has role viewer", []string{"reload", "roles"}},
+		"viewer drains":         {viewer, "role admin is required", []string{"host", "drain", "dev-4"}},
+		"other team reloads":    {theirs, "no cluster", []string{"reload", "roles"}},
+		"other team's password": {theirs, "role admin is required", []string{"password", "roles", "app"}},
+		"operator sets setting": {ours, "role admin is required", []string{"settings", "set", "x", "1"}},
+		"operator adds token":   {ours, "role admin is required", []string{"token", "create", "more", "--role", "admin"}},
 	} {
 		if out := mustFail(t, "", append(c.args, "--token", c.token)...); !strings.Contains(out, c.want) {
 			t.Errorf("%s: %s", name, out)
@@ -64,7 +64,7 @@ func TestTokenRoles(t *testing.T) {
 		t.Fatalf("login: %v\n%s", err, out)
 	}
 	if out := mustRun(t, "list", "--config", config); !strings.Contains(out, "roles") {
-		t.Errorf("who logged in sees: %s", out)
+		t.Errorf("list after login lacks the cluster: %s", out)
 	}
 	other, err := pki.NewCA("other", time.Now())
 	if err != nil {
@@ -76,11 +76,11 @@ func TestTokenRoles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out := mustFail(t, string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", foreign, "--context", "prod"); !strings.Contains(out, "with a different CA") {
-		t.Errorf("a second installation under the name of the first: %s", out)
+		t.Errorf("unexpected error for reusing a context with another CA: %s", out)
 	}
 	mustRun(t, "token", "revoke", "olga")
 	for n := range 4 {
-		eventually(t, "a revoked token opens nothing", func() (bool, string) {
+		eventually(t, "the revoked token is rejected", func() (bool, string) {
 			out, err := runCLI("", "list", "--token", ours, "--address", fmt.Sprintf("127.0.0.%d:7432", n+1))
 			return err != nil && strings.Contains(out, "unknown token"), out
 		})
@@ -99,7 +99,7 @@ func TestTokenRoles(t *testing.T) {
 	}
 	mustRun(t, "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
 	mustRun(t, "revoke", bob+".pem")
-	eventually(t, "a revoked certificate opens nothing", func() (bool, string) {
+	eventually(t, "the revoked certificate is rejected", func() (bool, string) {
 		out, err := runCLI("", "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
 		return err != nil && strings.Contains(out, "rejected the client certificate"), out
 	})

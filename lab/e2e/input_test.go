@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// What is wrong is refused before anything is done, with a message that says what to do.
+// Invalid manifests are rejected with a helpful message and have no effect.
 func TestBadManifests(t *testing.T) {
 	good := manifest("input", 1)
 	for name, c := range map[string]struct {
@@ -36,15 +36,15 @@ func TestBadManifests(t *testing.T) {
 		"nothing":                {"", nil},
 	} {
 		if out := mustFail(t, c.text, "apply", "-f", "-", "--yes"); !containsAll(out, c.want) {
-			t.Errorf("%s: says not %q: %s", name, c.want, out)
+			t.Errorf("%s: output lacks %q: %s", name, c.want, out)
 		}
 	}
 	if out, err := runCLI("", "show", "input"); err == nil {
-		t.Errorf("something was half done: %s", out)
+		t.Errorf("a rejected manifest created the cluster: %s", out)
 	}
 }
 
-// What somebody changes behind pgctl's back is put right, with an event.
+// Manual edits of managed configuration are reverted and reported in an event.
 func TestManualConfigEditsAreReverted(t *testing.T) {
 	apply(t, manifest("hands", 1))
 	waitHealthy(t, "hands", 0)
@@ -55,10 +55,10 @@ func TestManualConfigEditsAreReverted(t *testing.T) {
 	if out, err := queryText(t, strings.Replace(target, "sslmode=require", "sslmode=disable", 1), "SELECT 1"); err == nil || !strings.Contains(err.Error(), "no encryption") {
 		t.Errorf("a client without TLS: %s %v", out, err)
 	}
-	for file, line := range map[string]string{"postgresql.conf": "this is no setting at all\n", "pg_hba.conf": "let everybody in\n"} {
+	for file, line := range map[string]string{"postgresql.conf": "this is no setting at all\n", "pg_hba.conf": "not an hba rule\n"} {
 		appendTo(t, filepath.Join(data, file), line)
 		waitForEvent(t, "hands", "manually edited", file)
-		eventually(t, file+" is as it was", func() (bool, string) {
+		eventually(t, file+" is restored", func() (bool, string) {
 			text, err := os.ReadFile(filepath.Join(data, file))
 			return err == nil && !strings.Contains(string(text), strings.TrimSpace(line)), fmt.Sprint(err)
 		})
@@ -68,14 +68,14 @@ func TestManualConfigEditsAreReverted(t *testing.T) {
 	waitForResult(t, target, "SELECT current_setting('fsync')", "on")
 	text, err := os.ReadFile(filepath.Join(data, "postgresql.auto.conf"))
 	if err != nil || !strings.Contains(string(text), "work_mem") {
-		t.Errorf("a setting that anybody may make is gone: %s %v", text, err)
+		t.Errorf("the unmanaged parameter work_mem was removed: %s %v", text, err)
 	}
 	checkNoPasswordLeaks(t, "hands")
 	checkReplay(t, "hands")
 	purgeCluster(t, "hands")
 }
 
-// checkNoPasswordLeaks looks for passwords where they must not be.
+// checkNoPasswordLeaks checks that no password appears in logs, events, process titles or diagnostic output.
 func checkNoPasswordLeaks(t *testing.T, cluster string) {
 	t.Helper()
 	bundle := filepath.Join(t.TempDir(), "bundle.tar.gz")
@@ -110,7 +110,7 @@ func checkNoPasswordLeaks(t *testing.T, cluster string) {
 	}
 }
 
-// checkReplay decides on the last view again.
+// checkReplay checks that replaying the last recorded view yields the recorded decision.
 func checkReplay(t *testing.T, cluster string) {
 	t.Helper()
 	view := mustRun(t, "debug", "view", cluster)
@@ -122,11 +122,11 @@ func checkReplay(t *testing.T, cluster string) {
 		Decision map[string]any `json:"decision"`
 	}
 	if a, b := decode[decided](t, view), decode[decided](t, out); fmt.Sprint(a.Decision) != fmt.Sprint(b.Decision) {
-		t.Errorf("decided again:\n%v\ninstead of\n%v", b.Decision, a.Decision)
+		t.Errorf("replayed decision:\n%v\nwant:\n%v", b.Decision, a.Decision)
 	}
 }
 
-// readTarball is all text of an archive.
+// readTarball returns the concatenated contents of the files in a .tar.gz archive.
 func readTarball(t *testing.T, path string) string {
 	t.Helper()
 	raw, err := os.ReadFile(path)
@@ -170,7 +170,8 @@ func decode[T any](t *testing.T, text string) (value T) {
 	return value
 }
 
-// A folder that pgctl did not make is refused and left alone, even one that is named like a life.
+// A directory that pgctl did not create is reported and left untouched, even if it is named like an
+// incarnation.
 func TestForeignDirectory(t *testing.T) {
 	var kept []string
 	for n := range 4 {

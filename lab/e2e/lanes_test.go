@@ -17,20 +17,23 @@ import (
 	"time"
 )
 
-// lanes are how many playgrounds are used at once: scenarios mostly wait.
+// defaultLanes is the number of lanes unless lanesEnv overrides it. A lane is a test process with its own
+// playground and network namespace. The tests mostly wait, so there can be more lanes than CPUs.
 const lanes = 2
 
-// What a lane is told: the program to be tested, all scenarios, and a folder where it enters which ones it begins.
+// Environment variables passed to a lane: the binary under test, the test names, and the directory in which
+// lanes claim tests.
 const (
 	binaryEnv = "PGCTL_E2E_BINARY"
 	testsEnv  = "PGCTL_E2E_TESTS"
 	claimsEnv = "PGCTL_E2E_BEGUN"
 )
 
-// netnsCommand is a command in a network of its own, where the addresses of playgrounds are free.
+// netnsCommand returns a command that runs in a new network namespace, where the playground's addresses are
+// free.
 func netnsCommand(name string, args ...string) *exec.Cmd {
 	unshare := []string{"--net"}
-	if os.Getuid() != 0 { // who is not root may do it as if they were: in a namespace of users
+	if os.Getuid() != 0 { // unprivileged users also need a user namespace
 		unshare = append(unshare, "--map-current-user", "--keep-caps")
 	}
 	return exec.Command("unshare", slices.Concat(unshare, []string{"sh", "-c", `ip link set lo up && exec "$0" "$@"`, name}, args)...)
@@ -71,7 +74,7 @@ func run(m *testing.M) int {
 	return runInPlayground(m, binary, dir)
 }
 
-// selectedTests are the names of the scenarios that were asked for, if whole ones were.
+// selectedTests returns the tests that match -test.run, or nil if it selects subtests.
 func selectedTests() []string {
 	pattern := flag.Lookup("test.run").Value.String()
 	if strings.Contains(pattern, "/") {
@@ -84,8 +87,8 @@ func selectedTests() []string {
 	return strings.Fields(string(listed))
 }
 
-// runLanes plays all of them in several lanes at once, each with a playground and a network of its own. What the first says is
-// seen at once, the others follow.
+// runLanes distributes tests over parallel lanes. The first lane's output is streamed; the rest is printed at
+// the end.
 func runLanes(tests []string, binary, dir string) (status int) {
 	claimsDir := filepath.Join(dir, "begun")
 	if err := os.Mkdir(claimsDir, 0o700); err != nil {
@@ -113,7 +116,8 @@ func runLanes(tests []string, binary, dir string) (status int) {
 	return status
 }
 
-// runUnclaimed runs the tests that no other lane has begun, one after the other; outside of a lane all that were asked for.
+// runUnclaimed claims and runs tests one at a time until none is left. Outside a lane it runs all selected
+// tests.
 func runUnclaimed(m *testing.M) (status int) {
 	claimsDir := os.Getenv(claimsEnv)
 	if claimsDir == "" {
@@ -126,7 +130,7 @@ func runUnclaimed(m *testing.M) (status int) {
 			continue
 		}
 		if err == nil {
-			left := max(time.Second, limit-time.Since(start)) // it is one for all
+			left := max(time.Second, limit-time.Since(start)) // the timeout covers the whole lane
 			err = errors.Join(entry.Close(), flag.Set("test.run", "^"+name+"$"), flag.Set("test.timeout", left.String()))
 		}
 		if err != nil {

@@ -19,7 +19,7 @@ import (
 
 func signal(t *testing.T, pid int, s syscall.Signal) {
 	t.Helper()
-	if pid <= 1 { // for kill, 0 is we ourselves
+	if pid <= 1 { // PID 0 would signal our own process group
 		t.Fatalf("no process for signal %v", s)
 	}
 	if err := syscall.Kill(pid, s); err != nil {
@@ -27,8 +27,7 @@ func signal(t *testing.T, pid int, s syscall.Signal) {
 	}
 }
 
-// freeze stops the daemons of hosts in the middle of whatever they do, and lets them go on at the end of the
-// test if it did not.
+// freeze suspends the daemons of hosts until thaw is called or the test ends.
 func freeze(t *testing.T, hosts ...string) (thaw func()) {
 	t.Helper()
 	var pids []int
@@ -50,15 +49,14 @@ func freeze(t *testing.T, hosts ...string) (thaw func()) {
 	return thaw
 }
 
-// watcher is an outside client of every single instance: it writes to each of them all the time, and
-// remembers when each acknowledged.
+// watcher continuously writes to each instance directly and records when it acknowledges.
 type watcher struct {
 	wg     sync.WaitGroup
 	ctx    context.Context
 	cancel context.CancelFunc
 	dsns   map[string]string // by instance
 	mu     sync.Mutex
-	spans  map[string][]span // by instance; a new one after each pause of a second
+	spans  map[string][]span // by instance; a pause of over a second starts a new span
 }
 
 type span struct{ firstAck, lastSent, lastAck time.Time }
@@ -94,7 +92,7 @@ func (w *watcher) close() {
 	w.wg.Wait()
 }
 
-// poll tries one instance again and again, and notes its answers under a name; a standby refuses to write.
+// poll runs sql on an instance repeatedly and records each success under name. Writes fail on standbys.
 func (w *watcher) poll(instance, name, sql string) {
 	for w.ctx.Err() == nil {
 		conn, err := pgx.Connect(w.ctx, w.dsns[instance])
@@ -109,7 +107,7 @@ func (w *watcher) poll(instance, name, sql string) {
 			}
 		}
 		if conn != nil {
-			_ = conn.Close(context.Background()) // it is broken, or a standby's
+			_ = conn.Close(context.Background())
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -127,7 +125,7 @@ func (w *watcher) record(name string, sent, got time.Time) {
 	w.spans[name] = all
 }
 
-// lastAck says when an instance acknowledged last; the zero time for never.
+// lastAck returns the time of the last success recorded under name, or the zero time.
 func (w *watcher) lastAck(name string) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -137,7 +135,7 @@ func (w *watcher) lastAck(name string) time.Time {
 	return time.Time{}
 }
 
-// overlaps are pairs of instances that wrote side by side.
+// overlaps describes the pairs of instances that accepted writes at the same time.
 func (w *watcher) overlaps() (found []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -159,58 +157,58 @@ func leaseManifest(name string, instances int, extra ...string) string {
 	return manifest(name, instances, "pgctl: {durability: {mode: lease}"+strings.Join(append([]string{""}, extra...), ", ")+"}")
 }
 
-// waitGuardArmed waits until the leader is watched by its guard.
+// waitGuardArmed waits until the primary is open and its guard is armed.
 func waitGuardArmed(t *testing.T, cluster string) {
 	t.Helper()
-	eventually(t, "the leader is armed", func() (bool, string) {
+	eventually(t, "the primary's guard is armed", func() (bool, string) {
 		detail := getJSON[api.ClusterDetail](t, "show", cluster)
 		for _, i := range detail.Instances {
 			if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary && i.Live != nil {
 				return i.Live.Armed && i.Live.Open, i.Live.Unguarded
 			}
 		}
-		return false, "it is not heard of"
+		return false, "no report from the primary"
 	})
 }
 
-// The daemon of a lease cluster's leader hangs: its guard kills the leader when its lease is over, another
-// one takes over, and the two never write side by side. When the daemon goes on it finds a standby's work.
+// When the primary's daemon hangs in lease mode, the guard kills the primary at lease expiry, before its
+// successor accepts writes. The old primary rejoins as a standby once the daemon resumes.
 func TestGuardFencesWhenDaemonHangs(t *testing.T) {
 	apply(t, leaseManifest("hung", 3))
 	waitHealthy(t, "hung", 0)
 	waitGuardArmed(t, "hung")
 	w := startWatcher(t, "hung")
 	old, host := primaryOf(t, "hung")
-	eventually(t, "the leader acknowledges", func() (bool, string) { return !w.lastAck(old).IsZero(), "" })
+	eventually(t, "the primary accepts writes", func() (bool, string) { return !w.lastAck(old).IsZero(), "" })
 	start := time.Now()
 	thaw := freeze(t, host)
 	const lease = 5 * time.Second
-	eventually(t, "another one acknowledges", func() (bool, string) {
+	eventually(t, "another instance accepts writes", func() (bool, string) {
 		for _, i := range []string{"hung-0", "hung-1", "hung-2"} {
 			if i != old && w.lastAck(i).After(start) {
 				return true, ""
 			}
 		}
-		return false, "nobody does"
+		return false, "no new primary"
 	})
 	last, gap := w.lastAck(old).Sub(start), time.Since(start)
 	if last > lease+time.Second {
 		t.Errorf("%s acknowledged for %s after its daemon hung; its lease is %s", old, last, lease)
 	}
-	t.Logf("the daemon hung; %s acknowledged for another %s, the next leader after %s", old, last.Round(time.Millisecond), gap.Round(time.Millisecond))
+	t.Logf("after the daemon hung, %s accepted writes for %s; the new primary took over after %s", old, last.Round(time.Millisecond), gap.Round(time.Millisecond))
 	thaw()
 	waitHealthy(t, "hung", 0)
 	w.close()
 	if found := w.overlaps(); len(found) > 0 {
-		t.Errorf("they wrote side by side: %v", found)
+		t.Errorf("split brain: %v", found)
 	}
 	if events := mustRun(t, "events", "hung"); !strings.Contains(events, "the guard killed "+old) {
-		t.Errorf("no event says so:\n%s", events)
+		t.Errorf("no event reports the kill:\n%s", events)
 	}
 	purgeCluster(t, "hung")
 }
 
-// A guard that is stopped and started again touches nothing; status says so while it is away.
+// Restarting the guard does not affect the primary. Status reports the missing guard in the meantime.
 func TestGuardRestart(t *testing.T) {
 	apply(t, leaseManifest("calm", 2))
 	waitHealthy(t, "calm", 0)
@@ -219,7 +217,7 @@ func TestGuardRestart(t *testing.T) {
 	waitForWrites(t, w)
 	old, host := primaryOf(t, "calm")
 	signal(t, processesOf(t, host).Guard, syscall.SIGTERM)
-	eventually(t, "status says that no guard watches", func() (bool, string) {
+	eventually(t, "status reports the missing guard", func() (bool, string) {
 		status := getJSON[api.Status](t, "status", "calm")
 		return strings.Contains(fmt.Sprint(status.Problems), "no guard is watching primary"), fmt.Sprintf("%+v", status)
 	})
@@ -228,16 +226,16 @@ func TestGuardRestart(t *testing.T) {
 	waitHealthy(t, "calm", 0)
 	waitForWrites(t, w)
 	if current, _ := primaryOf(t, "calm"); current != old {
-		t.Errorf("%s leads instead of %s", current, old)
+		t.Errorf("primary = %s, want %s", current, old)
 	}
 	checkNoDataLoss(t, w)
 	purgeCluster(t, "calm")
 }
 
-// Without a majority of the servers a leader by lease goes on for as long as all its members agree; when one
-// of them does not answer it stops in time.
+// Without a Raft quorum, a lease-mode primary keeps running while all members pass the failsafe check. It
+// stops within its lease once a member is unreachable.
 func TestFailsafe(t *testing.T) {
-	apply(t, leaseManifest("safe", 2, "placement: {dataCenters: [a]}")) // dev-1 and dev-4, of which the latter is no server
+	apply(t, leaseManifest("safe", 2, "placement: {dataCenters: [a]}")) // server dev-1 and agent dev-4
 	waitHealthy(t, "safe", 0)
 	waitGuardArmed(t, "safe")
 	old, host := primaryOf(t, "safe")
@@ -246,39 +244,39 @@ func TestFailsafe(t *testing.T) {
 		other = "dev-1"
 	}
 	if hosts := []string{hostOf(t, "safe", "safe-0"), hostOf(t, "safe", "safe-1")}; !slices.Contains(hosts, "dev-1") || !slices.Contains(hosts, "dev-4") {
-		t.Fatalf("on %v", hosts)
+		t.Fatalf("hosts = %v, want dev-1 and dev-4", hosts)
 	}
 	w := startWatcher(t, "safe")
-	eventually(t, "the leader acknowledges", func() (bool, string) { return !w.lastAck(old).IsZero(), "" })
+	eventually(t, "the primary accepts writes", func() (bool, string) { return !w.lastAck(old).IsZero(), "" })
 	thaw := freeze(t, "dev-2", "dev-3")
 	start := time.Now()
-	eventually(t, "two leases are over", func() (bool, string) {
+	eventually(t, "two lease periods have passed", func() (bool, string) {
 		if silent := time.Since(w.lastAck(old)); silent > 3*time.Second {
-			t.Fatalf("%s stopped %s after the servers, although its member agrees", old, time.Since(start)-silent)
+			t.Fatalf("%s stopped %s after quorum loss although its standby is reachable", old, time.Since(start)-silent)
 		}
 		return time.Since(start) > 12*time.Second, ""
 	})
 	last := freeze(t, other)
 	start = time.Now()
-	eventually(t, "it stops", func() (bool, string) {
-		return time.Since(w.lastAck(old)) > 3*time.Second, "it acknowledges"
+	eventually(t, "the primary stops", func() (bool, string) {
+		return time.Since(w.lastAck(old)) > 3*time.Second, "still accepting writes"
 	})
 	if held := w.lastAck(old).Sub(start); held > 6*time.Second {
-		t.Errorf("%s acknowledged for %s although a member did not answer", old, held)
+		t.Errorf("%s accepted writes for too long (%s) with its standby unreachable", old, held)
 	} else {
-		t.Logf("%s acknowledged for %s without an answer of its member", old, held.Round(time.Millisecond))
+		t.Logf("%s accepted writes for %s with its standby unreachable", old, held.Round(time.Millisecond))
 	}
 	last()
 	thaw()
 	waitHealthy(t, "safe", 0)
 	w.close()
 	if found := w.overlaps(); len(found) > 0 {
-		t.Errorf("they wrote side by side: %v", found)
+		t.Errorf("split brain: %v", found)
 	}
 	purgeCluster(t, "safe")
 }
 
-// Every guard of the playground is the real program: what it holds in memory is small, and locked.
+// The guard's resident memory is small and locked.
 func TestGuardMemory(t *testing.T) {
 	for _, host := range []string{"dev-1", "dev-2", "dev-3", "dev-4"} {
 		proc := fmt.Sprintf("/proc/%d/", processesOf(t, host).Guard)
@@ -299,8 +297,8 @@ func TestGuardMemory(t *testing.T) {
 			return sum
 		}
 		resident, covered := kilobytes("status", "VmRSS"), kilobytes("status", "VmLck")
-		own, locked := kilobytes("smaps", "Pss"), kilobytes("smaps", "Locked") // pages that the guards share count in parts
-		t.Logf("%s: %d kB resident; of its share of %d kB, %d kB are locked; %d kB of addresses are covered", host, resident, own, locked, covered)
+		own, locked := kilobytes("smaps", "Pss"), kilobytes("smaps", "Locked") // shared pages count proportionally
+		t.Logf("%s: RSS %d kB, PSS %d kB, Locked %d kB, VmLck %d kB", host, resident, own, locked, covered)
 		if resident > 12<<10 {
 			t.Errorf("the guard of %s has %d kB resident, 12 MB are allowed", host, resident)
 		}

@@ -9,46 +9,46 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// A cluster is stopped and started, deleted and brought back: its rows are there each time. Purged, its
-// data goes from every host, also from one that was away; a new cluster of the name is not touched.
+// Data survives stop and start, and delete and undelete. A purge removes it from every host, including one
+// that was offline, without affecting a new cluster of the same name.
 func TestClusterLifecycle(t *testing.T) {
-	apply(t, manifest("life", 2))
-	waitHealthy(t, "life", 1)
-	w := startWriter(t, "life")
+	apply(t, manifest("cycle", 2))
+	waitHealthy(t, "cycle", 1)
+	w := startWriter(t, "cycle")
 	waitForWrites(t, w)
 	w.Stop()
-	apply(t, manifest("life", 0))
-	waitStopped(t, "life")
-	apply(t, manifest("life", 2))
-	waitHealthy(t, "life", 1)
+	apply(t, manifest("cycle", 0))
+	waitStopped(t, "cycle")
+	apply(t, manifest("cycle", 2))
+	waitHealthy(t, "cycle", 1)
 	checkNoDataLoss(t, w)
 
-	mustRun(t, "delete", "life", "--yes", "life", "--keep", "1h")
-	waitStopped(t, "life")
-	if out := mustFail(t, manifest("life", 2), "apply", "-f", "-", "--yes"); !strings.Contains(out, "undelete") {
-		t.Errorf("apply of a deleted cluster does not say how to get it back: %s", out)
+	mustRun(t, "delete", "cycle", "--yes", "cycle", "--keep", "1h")
+	waitStopped(t, "cycle")
+	if out := mustFail(t, manifest("cycle", 2), "apply", "-f", "-", "--yes"); !strings.Contains(out, "undelete") {
+		t.Errorf("applying a deleted cluster does not suggest undelete: %s", out)
 	}
-	mustRun(t, "undelete", "life", "--wait")
-	waitHealthy(t, "life", 1)
+	mustRun(t, "undelete", "cycle", "--wait")
+	waitHealthy(t, "cycle", 1)
 	checkNoDataLoss(t, w)
 
-	old := getJSON[api.ClusterDetail](t, "show", "life")
-	_, primary := primaryOf(t, "life")
+	old := getJSON[api.ClusterDetail](t, "show", "cycle")
+	_, primaryHost := primaryOf(t, "cycle")
 	offline := ""
 	for _, i := range old.Instances {
-		if i.Host != primary {
+		if i.Host != primaryHost {
 			offline = i.Host
 		}
 	}
 	killHost(t, offline)
-	mustRun(t, "delete", "life", "--yes", "life", "--keep", "1s")
+	mustRun(t, "delete", "cycle", "--yes", "cycle", "--keep", "1s")
 	eventually(t, "the cluster is purged", func() (bool, string) {
 		out, _ := runCLI("", "list", "-o", "json")
-		return !strings.Contains(out, `"life"`), out
+		return !strings.Contains(out, `"cycle"`), out
 	})
-	apply(t, manifest("life", 1))
-	waitHealthy(t, "life", 0)
-	if fresh := getJSON[api.ClusterDetail](t, "show", "life"); fresh.Leadership.SystemID == old.Leadership.SystemID {
+	apply(t, manifest("cycle", 1))
+	waitHealthy(t, "cycle", 0)
+	if fresh := getJSON[api.ClusterDetail](t, "show", "cycle"); fresh.Leadership.SystemID == old.Leadership.SystemID {
 		t.Error("the new cluster has the old one's data")
 	}
 	mustRun(t, "dev", "start", offline)
@@ -58,11 +58,11 @@ func TestClusterLifecycle(t *testing.T) {
 			return countFiles(t, pattern) == 0, pattern + " is there"
 		})
 	}
-	waitForResult(t, dsn(t, "life"), "SELECT count(*) FROM pg_tables WHERE tablename = 'pgctl_writer'", "0")
-	purgeCluster(t, "life")
+	waitForResult(t, dsn(t, "cycle"), "SELECT count(*) FROM pg_tables WHERE tablename = 'pgctl_writer'", "0")
+	purgeCluster(t, "cycle")
 }
 
-// purgeCluster deletes a cluster with its data, which would fill the disk after some scenarios.
+// purgeCluster deletes a cluster and its data, so that the suite does not fill the disk.
 func purgeCluster(t *testing.T, cluster string) {
 	t.Helper()
 	mustRun(t, "delete", cluster, "--yes", cluster, "--keep", "1s")
@@ -71,7 +71,7 @@ func purgeCluster(t *testing.T, cluster string) {
 
 var purgedClusters []string
 
-// waitStopped waits until no server of a cluster runs; its data is there.
+// waitStopped waits until all instances of a cluster have stopped, and checks that its data remains.
 func waitStopped(t *testing.T, cluster string) {
 	t.Helper()
 	eventually(t, cluster+" is stopped", func() (bool, string) {

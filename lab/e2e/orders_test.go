@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// What operators order besides switchovers, under a writer: nothing acknowledged is lost by any of it.
+// Maintenance requests under write load lose no acknowledged rows.
 func TestMaintenanceRequests(t *testing.T) {
 	apply(t, manifest("ops", 3))
 	waitHealthy(t, "ops", 2)
@@ -56,7 +56,7 @@ func checkInstanceRestart(t *testing.T) {
 	before := restartCount(t, standby)
 	mustRun(t, "restart", "ops", standby, "--wait")
 	if restartCount(t, standby) == before {
-		t.Errorf("%s was not restarted when the command ended", standby)
+		t.Errorf("restart --wait returned before %s restarted", standby)
 	}
 }
 
@@ -65,15 +65,15 @@ func checkRollingRestart(t *testing.T) {
 	old, _ := primaryOf(t, "ops")
 	mustRun(t, "restart", "ops", "--rolling", "--wait")
 	if current, _ := primaryOf(t, "ops"); current == old {
-		t.Errorf("%s still leads", current)
+		t.Errorf("%s is still the primary", current)
 	}
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "ops").Instances {
 		if i.PendingRestart != "" || i.Live == nil || i.Live.Restarted != i.Restart {
-			t.Errorf("%s is due when the command has ended", i.Name)
+			t.Errorf("%s still has a pending restart", i.Name)
 		}
 	}
 	if out := mustFail(t, "", "restart", "ops", "--pending"); !strings.Contains(out, "has a pending restart") {
-		t.Errorf("a restart of what is pending: %s", out)
+		t.Errorf("unexpected error for restart --pending: %s", out)
 	}
 }
 
@@ -81,13 +81,13 @@ func checkReinit(t *testing.T) {
 	t.Helper()
 	primary, _ := primaryOf(t, "ops")
 	if out := mustFail(t, "", "reinit", "ops", primary); !strings.Contains(out, "it is the primary") {
-		t.Errorf("a new copy of the leader: %s", out)
+		t.Errorf("unexpected error for reinitializing the primary: %s", out)
 	}
 	standby := anyStandby(t)
 	incarnation := incarnationOf(t, standby)
 	mustRun(t, "reinit", "ops", standby, "--wait")
 	if incarnationOf(t, standby) == incarnation {
-		t.Errorf("%s has its former life when the command has ended", standby)
+		t.Errorf("%s still has its old incarnation", standby)
 	}
 }
 
@@ -101,7 +101,7 @@ func incarnationOf(t *testing.T, instance string) model.Incarnation {
 	return ""
 }
 
-// While failover is paused a crash of the leader's Postgres is restarted in place.
+// checkPause checks that a crashed primary is restarted in place while failover is paused.
 func checkPause(t *testing.T) {
 	t.Helper()
 	primary, _ := primaryOf(t, "ops")
@@ -111,7 +111,7 @@ func checkPause(t *testing.T) {
 	}
 	status := getJSON[api.Status](t, "status", "ops")
 	if !strings.Contains(status.Summary, "paused") {
-		t.Errorf("status says %q", status.Summary)
+		t.Errorf("summary = %q, want it to mention the pause", status.Summary)
 	}
 	killPostmaster(t, "ops", primary)
 	eventually(t, primary+" serves again", func() (bool, string) {
@@ -120,10 +120,10 @@ func checkPause(t *testing.T) {
 				return i.Live.Open && i.Live.Role == api.RolePrimary, string(i.Live.State)
 			}
 		}
-		return false, "it is gone"
+		return false, "no report from the instance"
 	})
 	if current, _ := primaryOf(t, "ops"); current != primary {
-		t.Errorf("%s leads although failover is paused", current)
+		t.Errorf("%s was promoted although failover is paused", current)
 	}
 	mustRun(t, "resume", "ops")
 	waitHealthy(t, "ops", 2)
@@ -135,7 +135,7 @@ func checkScheduledSwitchover(t *testing.T) {
 	mustRun(t, "switchover", "ops", "--to", to, "--at", "2999-01-01T00:00:00Z")
 	mustRun(t, "switchover", "ops", "--cancel")
 	mustRun(t, "switchover", "ops", "--to", to, "--at", time.Now().Add(3*time.Second).UTC().Format(time.RFC3339))
-	eventually(t, to+" leads when its time has come", func() (bool, string) {
+	eventually(t, to+" is promoted at the scheduled time", func() (bool, string) {
 		current, _ := primaryOf(t, "ops")
 		return current == to, current
 	})
@@ -144,7 +144,7 @@ func checkScheduledSwitchover(t *testing.T) {
 
 func checkHistory(t *testing.T) {
 	t.Helper()
-	eventually(t, "the history says where the time went", func() (bool, string) {
+	eventually(t, "the history records the switchover's durations", func() (bool, string) {
 		history := getJSON[[]model.TimelineRecord](t, "history", "ops")
 		if len(history) < 2 {
 			return false, "too short"
@@ -154,7 +154,7 @@ func checkHistory(t *testing.T) {
 	})
 }
 
-// A running cluster becomes asynchronous and back, without a restart and without a row lost.
+// A running cluster switches to lease mode and back without losing rows.
 func TestModeChanges(t *testing.T) {
 	apply(t, manifest("modal", 2))
 	waitHealthy(t, "modal", 1)
@@ -162,7 +162,7 @@ func TestModeChanges(t *testing.T) {
 	waitForWrites(t, w)
 	mode := func(want model.Mode, standbys int) {
 		t.Helper()
-		eventually(t, "it is in "+string(want)+" mode", func() (bool, string) {
+		eventually(t, "the cluster is in "+string(want)+" mode", func() (bool, string) {
 			l := getJSON[api.ClusterDetail](t, "show", "modal").Leadership
 			return l.Mode == want && l.NextMode == "", string(l.Mode) + " " + string(l.NextMode)
 		})

@@ -1,25 +1,28 @@
-// Package e2e runs the built binary as users do: several hosts on this machine, real PostgreSQL, and an
-// outside client that remembers every acknowledged row.
+// Package e2e tests the pgctl binary end to end, with several hosts on this machine, real PostgreSQL, and a
+// client that records every acknowledged row.
 package e2e
 
 import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// playground is a set of hosts that all scenarios of this package share.
+// playground is the set of hosts shared by the tests of one process.
 type playground struct {
 	binary string
 	dir    string
@@ -28,12 +31,12 @@ type playground struct {
 
 var testbed *playground
 
-// runInPlayground makes the playground in a folder, and runs the tests that were chosen.
+// runInPlayground starts a playground in dir, runs the selected tests and removes the playground.
 func runInPlayground(m *testing.M, binary, dir string) (status int) {
 	p := &playground{binary: binary, dir: filepath.Join(dir, "playground")}
 	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
 	if out, err := p.command("dev", "up", "--hosts", "4").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "no playground: %v\n%s\n", err, out)
+		fmt.Fprintf(os.Stderr, "failed to start the playground: %v\n%s\n", err, out)
 		status = 1
 	} else {
 		testbed = p
@@ -43,14 +46,14 @@ func runInPlayground(m *testing.M, binary, dir string) (status int) {
 		logs, _ := p.command("dev", "logs").CombinedOutput()
 		var output strings.Builder
 		for line := range strings.Lines(string(logs)) {
-			if !strings.Contains(line, "raft: ") { // of a server that is dead on purpose
+			if !strings.Contains(line, "raft: ") { // noise about servers that tests killed
 				output.WriteString(line)
 			}
 		}
-		fmt.Fprintf(os.Stderr, "what the daemons said:\n%s\n", lastLines(output.String(), 200))
+		fmt.Fprintf(os.Stderr, "daemon logs:\n%s\n", lastLines(output.String(), 200))
 	}
 	if out, err := p.command("dev", "down", "--purge").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "the playground did not end: %v\n%s\n", err, out)
+		fmt.Fprintf(os.Stderr, "failed to stop the playground: %v\n%s\n", err, out)
 		return 1
 	}
 	return status
@@ -67,7 +70,7 @@ func (p *playground) command(args ...string) *exec.Cmd {
 	return c
 }
 
-// mustRun runs a command that must succeed and returns what it printed.
+// mustRun runs a pgctl command that must succeed and returns its output.
 func mustRun(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := runCLI("", args...)
@@ -77,7 +80,7 @@ func mustRun(t *testing.T, args ...string) string {
 	return out
 }
 
-// mustFail runs a command that must fail, and returns its message.
+// mustFail runs a pgctl command that must fail and returns its output.
 func mustFail(t *testing.T, input string, args ...string) string {
 	t.Helper()
 	out, err := runCLI(input, args...)
@@ -87,8 +90,10 @@ func mustFail(t *testing.T, input string, args ...string) string {
 	return out
 }
 
+// runCLI runs pgctl with input on stdin and returns its combined output.
 func runCLI(input string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout) // a daemon that should have refused to start runs on
+	// The timeout stops a daemon that should have refused to start.
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, testbed.binary, args...)
 	c.Env = testbed.env
@@ -98,44 +103,41 @@ func runCLI(input string, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// getJSON reads a command's answer as JSON.
+// getJSON runs a pgctl command with -o json, retrying until its output decodes.
 func getJSON[T any](t *testing.T, args ...string) (result T) {
 	t.Helper()
 	var out string
-	var err error
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
-		out, _ = runCLI("", append(args, "-o", "json")...) // status has exit statuses of its own
-		if err = json.Unmarshal([]byte(out), &result); err == nil || time.Now().After(deadline) {
-			break
-		}
-	}
+	err := harness.Poll(context.Background(), waitTimeout, "JSON output", func(context.Context) error {
+		out, _ = runCLI("", append(args, "-o", "json")...) // status exits nonzero for an unhealthy cluster
+		return json.Unmarshal([]byte(out), &result)
+	})
 	if err != nil {
 		t.Fatalf("pgctl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return result
 }
 
-const waitTimeout = 60 * time.Second // on a busy machine; scenarios take seconds
+const waitTimeout = 60 * time.Second // generous, for busy machines
 
-// eventually waits for a condition; what says what was missing last.
-func eventually(t *testing.T, name string, cond func() (ok bool, what string)) {
+// eventually polls cond until it holds. On timeout it fails the test with the last detail, the status and
+// recent events.
+func eventually(t *testing.T, name string, cond func() (ok bool, detail string)) {
 	t.Helper()
-	deadline := time.Now().Add(waitTimeout)
-	for {
-		ok, what := cond()
-		if ok {
-			return
+	// Cleanup functions also poll, and t.Context is canceled before they run.
+	err := harness.Poll(context.Background(), waitTimeout, strconv.Quote(name), func(context.Context) error {
+		if ok, detail := cond(); !ok {
+			return errors.New(detail)
 		}
-		if time.Now().After(deadline) {
-			status, _ := runCLI("", "status")
-			events, _ := runCLI("", "events")
-			t.Fatalf("%s: not within %s: %s\n%s\n%s", name, waitTimeout, what, status, lastLines(events, 25))
-		}
-		time.Sleep(100 * time.Millisecond)
+		return nil
+	})
+	if err != nil {
+		status, _ := runCLI("", "status")
+		events, _ := runCLI("", "events")
+		t.Fatalf("%v\n%s\n%s", err, status, lastLines(events, 25))
 	}
 }
 
-// apply declares a cluster and waits until it is well.
+// apply applies a manifest and waits until the cluster is healthy.
 func apply(t *testing.T, manifest string) {
 	t.Helper()
 	if out, err := runCLI(manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String()); err != nil {
@@ -143,7 +145,7 @@ func apply(t *testing.T, manifest string) {
 	}
 }
 
-// manifest is a small declaration; more is appended to its spec.
+// manifest returns a minimal manifest with extra lines appended to its spec.
 func manifest(name string, instances int, extra ...string) string {
 	return fmt.Sprintf("apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata:\n  name: %s\nspec:\n  teamId: acme\n"+
 		"  numberOfInstances: %d\n  volume: {size: 1Gi}\n  users: {app: []}\n  databases: {app: app}\n%s\n",
@@ -157,14 +159,14 @@ func indent(lines []string) string {
 	return strings.Join(lines, "\n")
 }
 
-// waitHealthy waits until a cluster has nothing to complain of, and as many standbys as it should wait for.
+// waitHealthy waits until a cluster is healthy and its sync rule has settled on the given number of standbys.
 func waitHealthy(t *testing.T, cluster string, standbys int) {
 	t.Helper()
-	eventually(t, cluster+" is well", func() (bool, string) {
+	eventually(t, cluster+" is healthy", func() (bool, string) {
 		detail := getJSON[api.ClusterDetail](t, "show", cluster)
 		status := getJSON[api.Status](t, "status", cluster)
 		if detail.Leadership == nil {
-			return false, "it has no leadership"
+			return false, "no leadership record"
 		}
 		rule := detail.Leadership.Rule
 		return status.Health == api.LevelWell && len(rule.Standbys) == standbys && detail.Leadership.NextRule == nil,
@@ -172,7 +174,7 @@ func waitHealthy(t *testing.T, cluster string, standbys int) {
 	})
 }
 
-// killHost loses a host. No other scenario is to miss it when this one fails.
+// killHost kills all processes of a host. If the test fails, the host is restarted for later tests.
 func killHost(t *testing.T, host string) {
 	t.Helper()
 	mustRun(t, "dev", "kill", host)
@@ -183,19 +185,13 @@ func killHost(t *testing.T, host string) {
 	})
 }
 
-// primaryOf is the instance and the host that lead.
+// primaryOf returns the names of the primary and its host, or empty strings if there is none.
 func primaryOf(t *testing.T, cluster string) (instance, host string) {
 	t.Helper()
-	detail := getJSON[api.ClusterDetail](t, "show", cluster)
-	for _, i := range detail.Instances {
-		if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary {
-			return i.Name, i.Host
-		}
-	}
-	return "", ""
+	return harness.Primary(getJSON[api.ClusterDetail](t, "show", cluster))
 }
 
-// hostOf finds the host of an instance.
+// hostOf returns the host of an instance.
 func hostOf(t *testing.T, cluster, instance string) string {
 	t.Helper()
 	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
@@ -207,7 +203,7 @@ func hostOf(t *testing.T, cluster, instance string) string {
 	return ""
 }
 
-// dsn is how an application connects: all instances, the driver finds the leader.
+// dsn returns the multi-host DSN with which an application reaches the primary.
 func dsn(t *testing.T, cluster string) string {
 	t.Helper()
 	password := strings.TrimSpace(mustRun(t, "password", cluster, "app"))
@@ -220,7 +216,7 @@ func dsn(t *testing.T, cluster string) string {
 	return u.String()
 }
 
-// startWriter begins to write rows steadily.
+// startWriter starts inserting rows continuously.
 func startWriter(t *testing.T, cluster string) *writer.Writer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -232,16 +228,16 @@ func startWriter(t *testing.T, cluster string) *writer.Writer {
 	return w
 }
 
-// waitForWrites waits until the writer got further rows acknowledged: writes are back.
+// waitForWrites waits until more of the writer's rows are acknowledged.
 func waitForWrites(t *testing.T, w *writer.Writer) {
 	t.Helper()
 	before := w.Report().Acknowledged
-	eventually(t, "writes go on", func() (bool, string) {
+	eventually(t, "writes make progress", func() (bool, string) {
 		return w.Report().Acknowledged > before+20, fmt.Sprint(w.Report(), w.Failure())
 	})
 }
 
-// checkNoDataLoss ends the writing and holds the database against what was acknowledged.
+// checkNoDataLoss stops the writer and checks that every acknowledged row exists.
 func checkNoDataLoss(t *testing.T, w *writer.Writer) {
 	t.Helper()
 	report := w.Stop()

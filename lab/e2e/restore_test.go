@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// An older state is put back. A leader with standbys proves itself and never stops; one that nobody can
-// vouch for waits for an operator; data that the old state does not know stays.
+// After an older snapshot is restored, a primary that its standbys confirm keeps running, and one without
+// standbys waits for an operator. The data of clusters missing from the snapshot is kept.
 func TestSnapshotRestore(t *testing.T) {
 	apply(t, manifest("kept", 2))
 	apply(t, manifest("lone", 1))
@@ -31,21 +31,21 @@ func TestSnapshotRestore(t *testing.T) {
 	waitHealthy(t, "kept", 1)
 	waitForSetting(t, "kept", "work_mem", "4MB")
 	if out := mustFail(t, "", "show", "late"); !strings.Contains(out, "late") {
-		t.Errorf("a cluster that the old state does not know: %s", out)
+		t.Errorf("unexpected error for a cluster missing from the snapshot: %s", out)
 	}
 	dir := filepath.Join(testbed.dir, late.Host, "data/instances/late-0")
 	if countFiles(t, dir+"/"+string(late.Incarnation)+"/pgdata/PG_VERSION") != 1 {
-		t.Errorf("the data of a cluster that the restored state does not know is gone from %s", dir)
+		t.Errorf("the data of a cluster missing from the snapshot was removed from %s", dir)
 	}
 	again := manifest("late", 1, "pgctl: {placement: {dataCenters: [b]}}")
-	if out, err := runCLI(again, "apply", "-f", "-", "--yes"); err != nil { // it would be an empty one
+	if out, err := runCLI(again, "apply", "-f", "-", "--yes"); err != nil { // would create an empty cluster
 		t.Fatalf("%v\n%s", err, out)
 	}
 	waitForEvent(t, "late", "is not in the store", "take a dump")
 	stopPostgres(t, filepath.Join(dir, string(late.Incarnation)))
 	apply(t, again)
 	if countFiles(t, dir+"/"+string(late.Incarnation)+".*/pgdata/PG_VERSION") != 1 {
-		t.Errorf("the data of the former cluster of the name is not kept aside in %s", dir)
+		t.Errorf("the previous cluster's data was not set aside in %s", dir)
 	}
 
 	promoteManually(t, "lone", "lone-0")
@@ -68,7 +68,7 @@ func TestSnapshotRestore(t *testing.T) {
 	}
 }
 
-// stopPostgres ends the server of an instance's folder as pg_ctl does.
+// stopPostgres requests a fast shutdown of the instance in an incarnation directory, bypassing pgctl.
 func stopPostgres(t *testing.T, dir string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, "pgdata/postmaster.pid"))
@@ -85,21 +85,21 @@ func stopPostgres(t *testing.T, dir string) {
 	}
 }
 
-// promoteManually has an operator say who leads a cluster whose state is unknown.
+// promoteManually waits until a cluster's leadership is unknown, then fails over to instance.
 func promoteManually(t *testing.T, cluster, instance string) {
 	t.Helper()
-	eventually(t, cluster+" is unknown, since nobody can vouch for its leader", func() (bool, string) {
-		phase := getJSON[api.ClusterDetail](t, "show", cluster).Leadership.Phase // of a daemon that may lag for a moment
+	eventually(t, cluster+" has unknown leadership", func() (bool, string) {
+		phase := getJSON[api.ClusterDetail](t, "show", cluster).Leadership.Phase // the daemon may lag briefly
 		return phase == model.Unknown, string(phase)
 	})
 	mustRun(t, "failover", cluster, "--to", instance, "--wait", "--timeout", waitTimeout.String())
 	if current, _ := primaryOf(t, cluster); current != instance {
-		t.Errorf("%s leads instead of %s", current, instance)
+		t.Errorf("primary = %s, want %s", current, instance)
 	}
 }
 
-// A host that holds no part of the replicated state carries instances as well, and leads on when servers
-// die: one without an instance, which may lead the others, and the one with its standby.
+// A primary on an agent host survives the loss of a server: first one without an instance, which may be the
+// Raft leader, then the one with its standby.
 func TestAgentHost(t *testing.T) {
 	apply(t, manifest("edge", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
 	waitHealthy(t, "edge", 1)
@@ -109,7 +109,7 @@ func TestAgentHost(t *testing.T) {
 			mustRun(t, "switchover", "edge", "--to", i.Name, "--wait")
 		}
 	}
-	eventually(t, "the agent says how things are", func() (bool, string) {
+	eventually(t, "the agent serves status", func() (bool, string) {
 		out, err := runCLI("", "status", "edge", "--context", "", "--address", "127.0.0.4:7432")
 		return err == nil, out
 	})
@@ -118,7 +118,7 @@ func TestAgentHost(t *testing.T) {
 		killHost(t, lost)
 		waitForWrites(t, w)
 		if _, host := primaryOf(t, "edge"); host != "dev-4" {
-			t.Errorf("the loss of %s moved the leader to %s", lost, host)
+			t.Errorf("the loss of %s moved the primary to %s", lost, host)
 		}
 		mustRun(t, "dev", "start", lost)
 		waitHealthy(t, "edge", 1)

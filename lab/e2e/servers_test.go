@@ -11,17 +11,18 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// isolatedEnv says that a scenario has a playground for itself: one that loses most of its servers, say.
+// isolatedEnv is set in a process that runs one destructive test in a private playground.
 const isolatedEnv = "PGCTL_E2E_ALONE"
 
-// rerunIsolated plays a scenario in a playground and a network of its own; false in there.
+// rerunIsolated runs the current test in a child process with its own playground and network namespace. It
+// returns true in the parent and false in the child.
 func rerunIsolated(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(isolatedEnv) != "" {
 		return false
 	}
 	if !netnsAvailable() {
-		t.Skip("needs the right to make a network namespace")
+		t.Skip("requires permission to create a network namespace")
 	}
 	lane := netnsCommand(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	lane.Env = append(os.Environ(), binaryEnv+"="+testbed.binary, isolatedEnv+"=yes", claimsEnv+"=")
@@ -32,7 +33,7 @@ func rerunIsolated(t *testing.T) bool {
 	return true
 }
 
-// waitForServers waits until these daemons are the servers, with a vote each and a leader.
+// waitForServers waits until the Raft group has a leader and exactly the named voters, given in sorted order.
 func waitForServers(t *testing.T, name string, names ...string) {
 	t.Helper()
 	eventually(t, name, func() (bool, string) {
@@ -50,9 +51,9 @@ func waitForServers(t *testing.T, name string, names ...string) {
 	})
 }
 
-// A server is lost, and another host takes its place: so the next loss is borne. Then two are lost at once; the one that is
-// left goes on when somebody says so, the lost ones come back and find that their group is over. An application writes
-// all the time, and its rows are there at the end.
+// A lost server is replaced, so the group survives a second loss. After the quorum is lost, an operator
+// recovers the group from the survivor, and the returning servers abandon their old group. No acknowledged
+// row is lost.
 func TestServerLossAndRecovery(t *testing.T) {
 	if rerunIsolated(t) {
 		return
@@ -77,44 +78,45 @@ func TestServerLossAndRecovery(t *testing.T) {
 	mustRun(t, "settings", "set", "after", "two losses")
 	waitForWrites(t, w)
 	if out := mustFail(t, "", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4"); !strings.Contains(out, "form a majority") {
-		t.Errorf("a recovery is not needed yet: %s", out)
+		t.Errorf("unexpected error for a recovery with quorum: %s", out)
 	}
 
 	killHost(t, "dev-4")
-	eventually(t, "status says that nothing fails over", func() (bool, string) {
+	eventually(t, "status reports the loss of quorum", func() (bool, string) {
 		out, err := runCLI("", "status")
 		return err != nil && strings.Contains(out, "1 of 3 are reachable"), out
 	})
 	if out := mustFail(t, "", "raft", "recover", "dev-1", "--yes"); !strings.Contains(out, "permanently remove dev-3, dev-4") {
-		t.Errorf("nobody was given up by name: %s", out)
+		t.Errorf("the error does not list the lost servers: %s", out)
 	}
 	mustRun(t, "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
-	waitForServers(t, "dev-1 goes on alone", "dev-1")
+	waitForServers(t, "dev-1 is the only server", "dev-1")
 	if out := mustRun(t, "settings", "get", "after"); !strings.Contains(out, "two losses") {
-		t.Errorf("the survivor's state lacks something: %s", out)
+		t.Errorf("a setting was lost in the recovery: %s", out)
 	}
 	if out := mustRun(t, "events"); !strings.Contains(out, "unknown until its running primary confirms it") {
-		t.Errorf("no event tells of the recovery: %s", out)
+		t.Errorf("no event reports the recovery: %s", out)
 	}
 
 	mustRun(t, "dev", "start", "dev-3") // with dev-4 it is a majority of the old group
 	mustRun(t, "dev", "start", "dev-4")
-	if err := os.RemoveAll(filepath.Join(testbed.dir, "dev-2/data")); err != nil { // a new machine under the old name
+	// Simulate a new machine with the old name.
+	if err := os.RemoveAll(filepath.Join(testbed.dir, "dev-2/data")); err != nil {
 		t.Fatal(err)
 	}
 	mustRun(t, "dev", "start", "dev-2")
 	waitForServers(t, "three data centers have a server again", "dev-1", "dev-2", "dev-3")
-	promoteManually(t, "edge", primary) // its standby is down, and nobody starts it before it is known whom to follow
+	promoteManually(t, "edge", primary) // its standby stays down until the primary is known
 	waitHealthy(t, "edge", 1)
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
-	eventually(t, "who is no server has no key for secrets", func() (bool, string) {
+	eventually(t, "the former server deletes the secret key", func() (bool, string) {
 		_, err := os.Stat(key)
 		return os.IsNotExist(err), fmt.Sprint(err)
 	})
 
 	mustRun(t, "host", "drain", "dev-2", "--wait")
-	waitForServers(t, "a drained server hands its vote to another host", "dev-1", "dev-3", "dev-4")
+	waitForServers(t, "the drained server is replaced", "dev-1", "dev-3", "dev-4")
 	killHost(t, "dev-2")
 	eventually(t, "a host that was a server is removed", func() (bool, string) {
 		out, err := runCLI("", "host", "remove", "dev-2")

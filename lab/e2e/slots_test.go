@@ -16,8 +16,8 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// A reader of a logical slot goes on where it was after a switchover and after the leader's crash: it gets every row, and
-// none that a failover then removes.
+// A logical slot's consumer resumes after a switchover and after a failover. It receives every row, and none
+// that the failover discards.
 func TestLogicalSlotFailover(t *testing.T) {
 	version := installNewest(t)
 	apply(t, strings.NewReplacer("app: []", "app: [replication]", `{version: "15"}`, `{version: "`+version+`", parameters: {wal_level: logical}}`).
@@ -38,7 +38,7 @@ func TestLogicalSlotFailover(t *testing.T) {
 	mustRun(t, "switchover", "feed", "--wait")
 	waitForWrites(t, w)
 	r.waitForRows(t)
-	waitSlotSynced(t, "feed") // the former leader, too, whose own slot was in the way
+	waitSlotSynced(t, "feed") // includes the former primary, whose own slot must be replaced
 	waitForEvent(t, "feed", "replacing logical slot feed on former primary "+first)
 
 	second, _ := primaryOf(t, "feed")
@@ -46,9 +46,9 @@ func TestLogicalSlotFailover(t *testing.T) {
 	waitForWrites(t, w)
 	r.waitForRows(t)
 	if third, _ := primaryOf(t, "feed"); third == second {
-		t.Errorf("%s leads again", second)
+		t.Errorf("%s is still the primary", second)
 	}
-	waitHealthy(t, "feed", 2) // the one that crashed is rewound, by the newest pg_rewind
+	waitHealthy(t, "feed", 2) // exercises the newest pg_rewind
 	checkNoDataLoss(t, w)
 	r.checkComplete(t)
 	stop()
@@ -56,17 +56,17 @@ func TestLogicalSlotFailover(t *testing.T) {
 	purgeCluster(t, "feed")
 }
 
-// waitSlotSynced waits until all standbys have a copy of the slot that would outlive a promotion. What copies sleeps for up to
-// half a minute between two looks, unless its server reads its settings.
+// waitSlotSynced waits until every standby has a persistent synchronized slot. The slot sync worker sleeps
+// for up to 30 seconds, so each poll wakes it with a reload.
 func waitSlotSynced(t *testing.T, cluster string) {
 	t.Helper()
-	waitHealthy(t, cluster, 2) // a former leader is started anew
+	waitHealthy(t, cluster, 2) // a former primary restarts first
 	primary, _ := primaryOf(t, cluster)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
 		if i.Name == primary {
 			continue
 		}
-		eventually(t, i.Name+" has a copy of the slot", func() (bool, string) {
+		eventually(t, i.Name+" has synchronized the slot", func() (bool, string) {
 			conn := connectAsAgent(t, cluster, i.Name)
 			defer conn.Close(t.Context())
 			logStandbySnapshot(t, cluster, primary)
@@ -81,7 +81,8 @@ func waitSlotSynced(t *testing.T, cluster string) {
 	}
 }
 
-// logStandbySnapshot has a leader log what runs, as it does every 15 seconds by itself: a copy is not begun in between.
+// logStandbySnapshot logs the running-transactions record that slot synchronization waits for. PostgreSQL
+// otherwise does so only every 15 seconds.
 func logStandbySnapshot(t *testing.T, cluster, primary string) {
 	t.Helper()
 	conn := connectAsAgent(t, cluster, primary)
@@ -91,7 +92,7 @@ func logStandbySnapshot(t *testing.T, cluster, primary string) {
 	}
 }
 
-// slotReader follows a slot from leader to leader. It confirms what it has read afterwards.
+// slotReader consumes a logical slot across failovers, confirming changes only after it has recorded them.
 type slotReader struct {
 	dsn string
 
@@ -112,7 +113,7 @@ func (r *slotReader) mustExec(t *testing.T, sql string) {
 	}
 }
 
-// read reads until ctx ends. Sessions end with their leader.
+// read consumes changes until ctx is canceled, reconnecting after errors.
 func (r *slotReader) read(ctx context.Context) {
 	for ctx.Err() == nil {
 		conn, err := pgx.Connect(ctx, r.dsn)
@@ -131,7 +132,7 @@ func (r *slotReader) read(ctx context.Context) {
 
 var insertPattern = regexp.MustCompile(`INSERT: id\[bigint\]:([0-9]+)`)
 
-// next reads what there is, then confirms it.
+// next records one batch of changes and advances the slot.
 func (r *slotReader) next(ctx context.Context, conn *pgx.Conn) error {
 	found, err := conn.Query(ctx, "select lsn::text, data from pg_logical_slot_peek_changes('feed', null, 1000)")
 	if err != nil {
@@ -169,17 +170,17 @@ func (r *slotReader) seen() (map[int64]bool, error) {
 	return maps.Clone(r.rows), r.err
 }
 
-// waitForRows waits until it has read further rows.
+// waitForRows waits until more rows have been read.
 func (r *slotReader) waitForRows(t *testing.T) {
 	t.Helper()
 	before, _ := r.seen()
-	eventually(t, "the reader goes on", func() (bool, string) {
+	eventually(t, "the reader makes progress", func() (bool, string) {
 		current, err := r.seen()
 		return len(current) > len(before)+20, fmt.Sprint(len(current), " rows; ", err)
 	})
 }
 
-// checkComplete waits until it has read every row that is there, and finds no other that it was given.
+// checkComplete waits until every row of the table has been read, and checks that no other row was.
 func (r *slotReader) checkComplete(t *testing.T) {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), r.dsn)
@@ -210,6 +211,6 @@ func (r *slotReader) checkComplete(t *testing.T) {
 		delete(rows, id)
 	}
 	if len(rows) > 0 {
-		t.Errorf("the reader was given %d rows that are not there", len(rows))
+		t.Errorf("the reader received %d rows that are not in the table", len(rows))
 	}
 }

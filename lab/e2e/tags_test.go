@@ -13,14 +13,14 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// Of four instances one follows another standby and one replays later: neither acknowledges, neither leads
-// when the leader dies, and both follow whoever does.
+// A cascading standby and a delayed standby are never synchronous and never promoted. Both keep streaming
+// after a failover.
 func TestTags(t *testing.T) {
 	const tags = "pgctl: {instances: {tags-2: {replicateFrom: tags-1, noFailover: true}, tags-3: {replayDelay: 3s, noLoadBalance: true}}}"
 	apply(t, manifest("tags", 4, tags))
 	waitStreaming := func() {
 		t.Helper()
-		eventually(t, "everybody follows, and commits wait for one who may", func() (bool, string) {
+		eventually(t, "all standbys stream and only eligible ones are synchronous", func() (bool, string) {
 			detail := getJSON[api.ClusterDetail](t, "show", "tags")
 			for _, i := range detail.Instances {
 				special := i.Name == "tags-2" || i.Name == "tags-3"
@@ -28,7 +28,7 @@ func TestTags(t *testing.T) {
 				case i.Live == nil || !primary && !i.Live.Streaming:
 					return false, i.Name + " does not stream"
 				case special && (primary || detail.Leadership.Rule.HasStandby(i.Incarnation)):
-					return false, i.Name + " leads, or is waited for"
+					return false, i.Name + " is primary or synchronous"
 				}
 			}
 			return detail.Leadership.Rule.Acks == 1 && detail.Leadership.NextRule == nil, "the rule is not complete"
@@ -41,7 +41,7 @@ func TestTags(t *testing.T) {
 	offline := hostOf(t, "tags", "tags-1")
 	waitStreamingFrom(t, "tags-2", hostAddress(t, "tags", "tags-1"))
 	killHost(t, offline)
-	waitStreamingFrom(t, "tags-2", hostAddress(t, "tags", primary)) // and not from nobody, until that one is back
+	waitStreamingFrom(t, "tags-2", hostAddress(t, "tags", primary)) // falls back to the primary
 	mustRun(t, "dev", "start", offline)
 	waitStreamingFrom(t, "tags-2", hostAddress(t, "tags", "tags-1"))
 	waitStreaming()
@@ -49,7 +49,7 @@ func TestTags(t *testing.T) {
 	waitForWrites(t, w)
 	waitStreaming()
 	if out := mustFail(t, "", "switchover", "tags", "--to", "tags-2"); !strings.Contains(out, "noFailover") {
-		t.Errorf("a switchover to one that never leads: %s", out)
+		t.Errorf("unexpected error for a switchover to a noFailover instance: %s", out)
 	}
 	if readers := mustRun(t, "dsn", "tags", "--replica"); strings.Contains(readers, hostAddress(t, "tags", "tags-3")) {
 		t.Errorf("reads are sent to %s", readers)
@@ -58,7 +58,7 @@ func TestTags(t *testing.T) {
 	purgeCluster(t, "tags")
 }
 
-// waitStreamingFrom waits until an instance receives from a host.
+// waitStreamingFrom waits until an instance streams WAL from address.
 func waitStreamingFrom(t *testing.T, instance, address string) {
 	t.Helper()
 	from := strings.TrimSuffix(address, ":")
@@ -66,13 +66,13 @@ func waitStreamingFrom(t *testing.T, instance, address string) {
 		conn := connectAsAgent(t, "tags", instance)
 		defer conn.Close(t.Context())
 		var host string
-		err := conn.QueryRow(t.Context(), "select coalesce(max(sender_host), 'nobody') from pg_stat_wal_receiver where status = 'streaming'").Scan(&host)
+		err := conn.QueryRow(t.Context(), "select coalesce(max(sender_host), 'none') from pg_stat_wal_receiver where status = 'streaming'").Scan(&host)
 		return err == nil && host == from, fmt.Sprint(host, err)
 	})
 }
 
-// The leader's host dies when only one standby has the last commits, and that one never leads. The other gets them from
-// it, then leads.
+// The primary fails while only a noFailover standby has the latest commits. The other standby catches up from
+// it and is promoted.
 func TestCatchUpFromNoFailoverStandby(t *testing.T) {
 	apply(t, manifest("tail", 3))
 	waitHealthy(t, "tail", 2)
@@ -92,7 +92,7 @@ func TestCatchUpFromNoFailoverStandby(t *testing.T) {
 	killHost(t, host)
 	waitForWrites(t, w)
 	if current, _ := primaryOf(t, "tail"); current != behind.Name {
-		t.Errorf("%s leads, not %s", current, behind.Name)
+		t.Errorf("primary = %s, want %s", current, behind.Name)
 	}
 	waitForEvent(t, "tail", behind.Name+" is catching up from "+furthest.Name)
 	mustRun(t, "dev", "start", host)
@@ -101,7 +101,7 @@ func TestCatchUpFromNoFailoverStandby(t *testing.T) {
 	purgeCluster(t, "tail")
 }
 
-// suspendWALSender stops the process that sends the leader's log to a standby.
+// suspendWALSender suspends the primary's WAL sender for a standby.
 func suspendWALSender(t *testing.T, cluster, primary string, behind api.InstanceDetail) {
 	t.Helper()
 	conn := connectAsAgent(t, cluster, primary)
@@ -112,23 +112,23 @@ func suspendWALSender(t *testing.T, cluster, primary string, behind api.Instance
 	signal(t, sender, syscall.SIGSTOP)
 }
 
-// connectAsAgent connects to an instance as its agent does, on its host. One that closes ends whoever is just being let in, so it is
-// tried again.
+// connectAsAgent connects to an instance over its Unix socket as user pgctl. It retries, because closing an
+// instance terminates connections that are still starting.
 func connectAsAgent(t *testing.T, cluster, instance string) *pgx.Conn {
 	t.Helper()
 	detail := getJSON[api.ClusterDetail](t, "show", cluster)
 	sockets := filepath.Join(testbed.dir, hostOf(t, cluster, instance), "run")
 	var conn *pgx.Conn
-	eventually(t, instance+" can be asked", func() (ok bool, _ string) {
+	eventually(t, instance+" accepts connections", func() (ok bool, _ string) {
 		var err error
 		conn, err = pgx.Connect(t.Context(), fmt.Sprintf("host=%s port=%d user=pgctl dbname=postgres", sockets, detail.Cluster.Port))
 		return err == nil, fmt.Sprint(err)
 	})
-	t.Cleanup(func() { _ = conn.Close(context.Background()) }) // its server may be gone
+	t.Cleanup(func() { _ = conn.Close(context.Background()) }) // PostgreSQL may have stopped
 	return conn
 }
 
-// hostAddress is where an instance's host listens, with its port.
+// hostAddress returns the address of an instance's host, followed by a colon.
 func hostAddress(t *testing.T, cluster, instance string) string {
 	t.Helper()
 	name := hostOf(t, cluster, instance)

@@ -12,6 +12,7 @@ import (
 	"math/big"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,8 +20,7 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-// A host whose certificate is of another installation is not let in; the others say so, and why, and are not
-// disturbed. Nor is its own Postgres.
+// A host with a certificate from another CA is rejected, and both sides report why. Clusters are unaffected.
 func TestForeignCA(t *testing.T) {
 	apply(t, manifest("trust", 3, "pgctl: {placement: {dataCenters: [b, c, a]}}"))
 	waitHealthy(t, "trust", 2)
@@ -36,7 +36,7 @@ func TestForeignCA(t *testing.T) {
 	waitForWrites(t, w)
 	waitHealthy(t, "trust", 2)
 	undo()
-	eventually(t, "dev-4 knows the state again", func() (bool, string) {
+	eventually(t, "dev-4 has caught up", func() (bool, string) {
 		out, err := runCLI("", "list", "--context", "", "--address", "127.0.0.4:7432")
 		return err == nil && strings.Contains(out, "trust"), out
 	})
@@ -44,20 +44,20 @@ func TestForeignCA(t *testing.T) {
 	purgeCluster(t, "trust")
 }
 
-// A host whose certificate expired while it was away is let in, and has a new one at once.
+// A host whose certificate expired while it was offline can reconnect, and renews it immediately.
 func TestExpiredCertificate(t *testing.T) {
 	forged := filepath.Join(testbed.dir, "expired")
 	forgeCertificate(t, "dev-4", forged, time.Now().Add(-time.Hour), testbed.dir)
 	undo := reconfigure(t, "dev-4", map[string]string{"cert = .*": fmt.Sprintf("cert = %q", forged+".pem"), "key = .*": fmt.Sprintf("key = %q", forged+"-key.pem")})
 	eventually(t, "dev-4 renews its certificate", func() (bool, string) {
 		current := readCertificate(t, forged+".pem")
-		return current.NotAfter.After(time.Now()), "it ends " + current.NotAfter.String()
+		return current.NotAfter.After(time.Now()), "expires " + current.NotAfter.String()
 	})
 	undo()
 }
 
-// A host with another gossip key is not heard; the others say why. Once a host was removed, that key is not in use any more: then
-// it does no harm.
+// A host with the wrong gossip key is rejected, and both sides report why. If an earlier test removed a host,
+// the keys have been rotated and the configured key is ignored.
 func TestWrongGossipKey(t *testing.T) {
 	key := filepath.Join(testbed.dir, "other.key")
 	raw := make([]byte, 32)
@@ -71,18 +71,21 @@ func TestWrongGossipKey(t *testing.T) {
 		waitForEventKind(t, "gossip.refused", "the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
 		undo()
 	}
-	eventually(t, "dev-4 is heard again", func() (bool, string) {
-		out := mustRun(t, "hosts")
-		for line := range strings.Lines(out) {
-			if strings.Contains(line, "dev-4") && !strings.Contains(line, "never") {
-				return true, ""
-			}
-		}
-		return false, out
+	waitForHeartbeat(t, "dev-4")
+}
+
+// waitForHeartbeat waits until a host's last heartbeat is less than two seconds old.
+func waitForHeartbeat(t *testing.T, host string) {
+	t.Helper()
+	eventually(t, host+" sends heartbeats", func() (bool, string) {
+		all := getJSON[[]api.HostDetail](t, "hosts")
+		at := slices.IndexFunc(all, func(h api.HostDetail) bool { return h.Name == host })
+		return at >= 0 && all[at].HeartbeatAgeMs != nil && *all[at].HeartbeatAgeMs < 2000, fmt.Sprintf("%+v", all)
 	})
 }
 
-// forgeCertificate issues a certificate like a host's: with the authority of a playground, or of one that nobody knows.
+// forgeCertificate writes a certificate with a host's identity to base.pem, with base-key.pem and
+// base-ca.pem. It is signed by the CA in the playground directory, or by a new CA if playground is empty.
 func forgeCertificate(t *testing.T, host, base string, until time.Time, playground string) {
 	t.Helper()
 	old := readCertificate(t, filepath.Join(testbed.dir, host, "host.pem"))
@@ -137,7 +140,7 @@ func readPEM(t *testing.T, path string) []byte {
 	}
 	b, _ := pem.Decode(text)
 	if b == nil {
-		t.Fatalf("%s is no PEM file", path)
+		t.Fatalf("%s is not a PEM file", path)
 	}
 	return b.Bytes
 }
@@ -151,10 +154,10 @@ func readCertificate(t *testing.T, path string) *x509.Certificate {
 	return c
 }
 
-// waitForLog waits until a host's daemon has said something in its log.
+// waitForLog waits for a line in a daemon's log that contains all the words.
 func waitForLog(t *testing.T, host string, words ...string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s says %q", host, words), func() (bool, string) {
+	eventually(t, fmt.Sprintf("%s logs %q", host, words), func() (bool, string) {
 		for line := range strings.Lines(mustRun(t, "dev", "logs", host)) {
 			if containsAll(line, words) {
 				return true, ""
@@ -164,10 +167,10 @@ func waitForLog(t *testing.T, host string, words ...string) {
 	})
 }
 
-// waitForEventKind waits for an event of a kind, of no cluster, whose message contains all the words.
+// waitForEventKind waits for an event of the given kind whose message contains all the words.
 func waitForEventKind(t *testing.T, kind string, words ...string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("an event %s says %q", kind, words), func() (bool, string) {
+	eventually(t, fmt.Sprintf("a %s event contains %q", kind, words), func() (bool, string) {
 		for _, e := range events(t, "") {
 			if e.Kind == kind && containsAll(e.Message, words) {
 				return true, ""
