@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -19,14 +20,16 @@ import (
 
 // defaultLanes is the number of lanes unless lanesEnv overrides it. A lane is a test process with its own
 // playground and network namespace. The tests mostly wait, so there can be more lanes than CPUs.
-const lanes = 2
+const defaultLanes = 3
+
+const lanesEnv = "PGCTL_E2E_LANES"
 
 // Environment variables passed to a lane: the binary under test, the test names, and the directory in which
 // lanes claim tests.
 const (
 	binaryEnv = "PGCTL_E2E_BINARY"
 	testsEnv  = "PGCTL_E2E_TESTS"
-	claimsEnv = "PGCTL_E2E_BEGUN"
+	claimsEnv = "PGCTL_E2E_CLAIMS"
 )
 
 // netnsCommand returns a command that runs in a new network namespace, where the playground's addresses are
@@ -90,7 +93,13 @@ func selectedTests() []string {
 // runLanes distributes tests over parallel lanes. The first lane's output is streamed; the rest is printed at
 // the end.
 func runLanes(tests []string, binary, dir string) (status int) {
-	claimsDir := filepath.Join(dir, "begun")
+	lanes, err := strconv.Atoi(cmp.Or(os.Getenv(lanesEnv), strconv.Itoa(defaultLanes)))
+	if err != nil || lanes < 1 {
+		fmt.Fprintf(os.Stderr, "%s must be a positive integer\n", lanesEnv)
+		return 1
+	}
+	lanes = min(lanes, len(tests))
+	claimsDir := filepath.Join(dir, "claims")
 	if err := os.Mkdir(claimsDir, 0o700); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

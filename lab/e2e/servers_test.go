@@ -12,7 +12,7 @@ import (
 )
 
 // isolatedEnv is set in a process that runs one destructive test in a private playground.
-const isolatedEnv = "PGCTL_E2E_ALONE"
+const isolatedEnv = "PGCTL_E2E_ISOLATED"
 
 // rerunIsolated runs the current test in a child process with its own playground and network namespace. It
 // returns true in the parent and false in the child.
