@@ -34,7 +34,8 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	}
 	eventually(t, "status reports the archiving failure", func() (bool, string) {
 		text := fmt.Sprintf("%+v", getJSON[api.Status](t, "status", "kept"))
-		return containsAll(text, []string{"is not being archived", "files", "pending", "no such file or directory"}), text
+		want := []string{"is not being archived", "files", "pending", "no such file or directory"}
+		return containsAll(text, want), text
 	})
 	killHost(t, host)
 	waitForWrites(t, w)
@@ -47,7 +48,8 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	eventually(t, "the last segment is archived", func() (bool, string) {
 		return countFiles(t, filepath.Join(archive, "kept/*", last[:8], last)) == 1, last + " is not there"
 	})
-	runDocumented(t, "cp -a ", "/backup/shop", backup, "/restore", restored, "/mnt/archive/pgctl/shop", archive+"/kept", "'pgctl", "'"+testbed.binary)
+	runDocumented(t, "cp -a ", "/backup/shop", backup, "/restore", restored,
+		"/mnt/archive/pgctl/shop", archive+"/kept", "'pgctl", "'"+testbed.binary)
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(filepath.Join(restored, "postmaster.pid"))
 		pid, _, _ := strings.Cut(string(text), "\n")
@@ -56,7 +58,8 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	eventually(t, "every acknowledged row is recovered", func() (bool, string) {
 		missing, err := w.MissingAt(t.Context(), "host="+restored+" port=5999 user=pgctl dbname=app")
 		text, _ := os.ReadFile(filepath.Join(restored, "log"))
-		return err == nil && len(missing) == 0, fmt.Sprintf("%d are missing, %v\n%s", len(missing), err, lastLines(string(text), 30))
+		return err == nil && len(missing) == 0,
+			fmt.Sprintf("%d are missing, %v\n%s", len(missing), err, lastLines(string(text), 30))
 	})
 	if countOf(eventKinds(t, "kept", standby), "archive.gap") > 0 {
 		t.Error("unexpected archive.gap event")
@@ -82,7 +85,8 @@ func archiveDir(t *testing.T) string {
 // socketOf returns the Unix socket directory and port of an instance.
 func socketOf(t *testing.T, cluster, instance string) (sockets, port string) {
 	t.Helper()
-	return filepath.Join(testbed.dir, hostOf(t, cluster, instance), "run"), fmt.Sprint(getJSON[api.ClusterDetail](t, "show", cluster).Cluster.Port)
+	detail := getJSON[api.ClusterDetail](t, "show", cluster)
+	return filepath.Join(testbed.dir, hostOf(t, cluster, instance), "run"), fmt.Sprint(detail.Cluster.Port)
 }
 
 // switchSegment switches to a new WAL segment and returns the name of the completed one.
@@ -90,7 +94,8 @@ func switchSegment(t *testing.T, cluster, instance string) string {
 	t.Helper()
 	sockets, port := socketOf(t, cluster, instance)
 	// Minus 1: at a segment boundary, pg_walfile_name returns the next segment since PostgreSQL 17.
-	name, err := queryText(t, "host="+sockets+" port="+port+" user=pgctl dbname=postgres", "pg_walfile_name(pg_switch_wal() - 1)")
+	target := "host=" + sockets + " port=" + port + " user=pgctl dbname=postgres"
+	name, err := queryText(t, target, "pg_walfile_name(pg_switch_wal() - 1)")
 	if err != nil {
 		t.Fatal(err)
 	}

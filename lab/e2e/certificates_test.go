@@ -24,7 +24,8 @@ func reissueCertificate(t *testing.T, host string, validity time.Duration) {
 	base := filepath.Join(testbed.dir, host, "host")
 	old := readCertificate(t, base+".pem")
 	role, _ := pki.Subject(old)
-	pair, err := ca.Issue(pki.Request{Name: host, Role: role, Addresses: []string{addressOf(host)}, Validity: validity}, time.Now())
+	request := pki.Request{Name: host, Role: role, Addresses: []string{addressOf(host)}, Validity: validity}
+	pair, err := ca.Issue(request, time.Now())
 	if err == nil {
 		err = pair.Save(base+".pem", base+"-key.pem")
 	}
@@ -149,7 +150,8 @@ func TestRemovedHostIsRejected(t *testing.T) {
 		t.Helper()
 		eventually(t, "the keys are rotated", func() (bool, string) {
 			all := getJSON[[]api.HostDetail](t, "hosts")
-			return len(all) == hosts && !slices.ContainsFunc(all, func(h api.HostDetail) bool { return h.Keyring < 3 || h.Keyring != all[0].Keyring }),
+			stale := func(h api.HostDetail) bool { return h.Keyring < 3 || h.Keyring != all[0].Keyring }
+			return len(all) == hosts && !slices.ContainsFunc(all, stale),
 				fmt.Sprintf("%+v", all)
 		})
 	}

@@ -17,14 +17,16 @@ import (
 // event gives the reason.
 func TestStaleStandbyIsReinitialized(t *testing.T) {
 	w, offline := createStaleStandby(t, "belated")
-	waitForEvent(t, "belated", offline.Name, "cannot use the data directory of incarnation "+string(offline.Incarnation), "required WAL has been removed")
+	waitForEvent(t, "belated", offline.Name,
+		"cannot use the data directory of incarnation "+string(offline.Incarnation), "required WAL has been removed")
 	waitHealthy(t, "belated", 1)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "belated").Instances {
 		if i.Name == offline.Name && i.Incarnation == offline.Incarnation {
 			t.Errorf("%s still has its old incarnation", i.Name)
 		}
 	}
-	kept := filepath.Join(testbed.dir, offline.Host, "data/instances", offline.Name, string(offline.Incarnation)+".*/pgdata/PG_VERSION")
+	kept := filepath.Join(testbed.dir, offline.Host, "data/instances", offline.Name,
+		string(offline.Incarnation)+".*/pgdata/PG_VERSION")
 	if countFiles(t, kept) != 1 {
 		t.Errorf("the old data is not kept: %s", kept)
 	}
@@ -73,7 +75,8 @@ func removeRequiredWAL(t *testing.T, cluster, primary string, offline api.Instan
 	defer cancel()
 	conn := connectAsAgent(t, cluster, primary)
 	oldest := func() (name string) {
-		if err := conn.QueryRow(ctx, "select min(name) from pg_ls_waldir() where name ~ '^[0-9A-F]{24}$'").Scan(&name); err != nil {
+		sql := "select min(name) from pg_ls_waldir() where name ~ '^[0-9A-F]{24}$'"
+		if err := conn.QueryRow(ctx, sql).Scan(&name); err != nil {
 			t.Fatal(err)
 		}
 		return name
@@ -109,7 +112,9 @@ func TestReplacedDataDirectory(t *testing.T) {
 	dir := tamperWithStandby(t, "swapped", "cp -a pgdata older && rm -f position.json")
 	waitForWrites(t, w)
 	for range 3 { // the recorded position lags by one poll, so the first two may not be ahead of the copy
-		eventually(t, "the WAL position is recorded", func() (bool, string) { return countFiles(t, dir+"/position.json") == 1, "not yet" })
+		eventually(t, "the WAL position is recorded", func() (bool, string) {
+			return countFiles(t, dir+"/position.json") == 1, "not yet"
+		})
 		if err := os.Rename(dir+"/position.json", dir+"/noted"); err != nil {
 			t.Fatal(err)
 		}
@@ -137,7 +142,9 @@ func tamperWithStandby(t *testing.T, cluster, script string) string {
 	dir := filepath.Join(testbed.dir, standby.Host, "data/instances", standby.Name, string(standby.Incarnation))
 	defer freeze(t, standby.Host)()
 	stopPostgres(t, dir)
-	eventually(t, "PostgreSQL has stopped", func() (bool, string) { return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "still running" })
+	eventually(t, "PostgreSQL has stopped", func() (bool, string) {
+		return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "still running"
+	})
 	cmd := exec.Command("sh", "-c", script)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {

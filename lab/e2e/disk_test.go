@@ -46,7 +46,8 @@ func TestRaftDiskFull(t *testing.T) {
 func TestDiskFullDuringCreation(t *testing.T) {
 	dir, used := mountTmpfs(t, "dev-4", "data/instances", 12)
 	mustRun(t, "dev", "start", "dev-4")
-	if out, err := runCLI(manifest("roomy", 2, "pgctl: {placement: {dataCenters: [a]}}"), "apply", "-f", "-", "--yes"); err != nil { // dev-1 and dev-4
+	spec := manifest("roomy", 2, "pgctl: {placement: {dataCenters: [a]}}") // dev-1 and dev-4
+	if out, err := runCLI(spec, "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	waitForEvent(t, "roomy", "was chosen to initialize the cluster")
@@ -56,7 +57,8 @@ func TestDiskFullDuringCreation(t *testing.T) {
 		reason = "No space left on device"
 	}
 	waitForEvent(t, "roomy", "will keep retrying", reason, "free up space on the file system of "+filepath.Dir(dir))
-	if out, err := exec.Command("mount", "-o", fmt.Sprintf("remount,size=%dm", used+600), dir).CombinedOutput(); err != nil {
+	options := fmt.Sprintf("remount,size=%dm", used+600)
+	if out, err := exec.Command("mount", "-o", options, dir).CombinedOutput(); err != nil {
 		t.Fatalf("mount: %v %s", err, out)
 	}
 	waitForEvent(t, "roomy", "was able to", "failed attempts")
@@ -87,7 +89,8 @@ func TestPrimaryDiskFull(t *testing.T) {
 	}
 	eventually(t, "status reports the full disk", func() (bool, string) {
 		status := fmt.Sprint(getJSON[api.Status](t, "status", "cramped"))
-		return containsAll(status, []string{"the disk of primary cramped-0 is full", "free disk space on host dev-3"}), status
+		want := []string{"the disk of primary cramped-0 is full", "free disk space on host dev-3"}
+		return containsAll(status, want), status
 	})
 	killPostmaster(t, "cramped", "cramped-0")
 	reads := strings.ReplaceAll(dsn(t, "cramped"), "read-write", "any")
@@ -135,7 +138,8 @@ func mountTmpfs(t *testing.T, host, name string, freeMB int) (dir string, used i
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.Rename(dir, aside), os.Mkdir(dir, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "mode=755,size="+size, "pgctl-test", dir).CombinedOutput(); err != nil {
+	mount := exec.Command("mount", "-t", "tmpfs", "-o", "mode=755,size="+size, "pgctl-test", dir)
+	if out, err := mount.CombinedOutput(); err != nil {
 		restoreDir(t, aside, dir)
 		mustRun(t, "dev", "start", host)
 		t.Skipf("cannot mount a tmpfs: %v %s", err, out)
@@ -197,10 +201,12 @@ func TestInaccessibleDirectories(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "pgctl.toml")
 	dataDirLine := regexp.MustCompile(`(?m)^data_dir = .*$`)
 	// Not even root can create directories in /proc.
-	if err := os.WriteFile(config, dataDirLine.ReplaceAll(text, []byte(`data_dir = "/proc/pgctl"`)), 0o600); err != nil {
+	edited := dataDirLine.ReplaceAll(text, []byte(`data_dir = "/proc/pgctl"`))
+	if err := os.WriteFile(config, edited, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out := mustFail(t, "", "daemon", "--config", config); !containsAll(out, []string{"/proc/pgctl", "can create and write to"}) {
+	out := mustFail(t, "", "daemon", "--config", config)
+	if !containsAll(out, []string{"/proc/pgctl", "can create and write to"}) {
 		t.Errorf("unexpected error for an unwritable data_dir: %s", out)
 	}
 	if os.Getuid() != 0 {
@@ -211,7 +217,8 @@ func TestInaccessibleDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.Chmod(dir, 0o755) })
-	if out, err := runCLI(manifest("locked", 2, "pgctl: {placement: {dataCenters: [a]}}"), "apply", "-f", "-", "--yes"); err != nil { // dev-1 and dev-4
+	spec := manifest("locked", 2, "pgctl: {placement: {dataCenters: [a]}}") // dev-1 and dev-4
+	if out, err := runCLI(spec, "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	waitForEvent(t, "locked", "will keep retrying", "must be accessible to user postgres")

@@ -50,7 +50,11 @@ var expectedErrors = map[string]string{
 }
 
 // promptInput maps the prefixes of interactive commands to their input.
-var promptInput = map[string]string{"pgctl delete shop": "shop\n", "pgctl snapshot restore": "restore\n", "pgctl psql shop": "select 1;\n\\q\n"}
+var promptInput = map[string]string{
+	"pgctl delete shop":      "shop\n",
+	"pgctl snapshot restore": "restore\n",
+	"pgctl psql shop":        "select 1;\n\\q\n",
+}
 
 // endlessCommands run until they are interrupted.
 var endlessCommands = []string{"pgctl events shop --follow", "while "}
@@ -67,14 +71,17 @@ func TestDocumentedCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := filepath.Join(root, "docs/quickstart.md")
-	pages = append([]string{first}, slices.DeleteFunc(append(pages, filepath.Join(root, "README.md")), func(p string) bool { return p == first })...)
+	readme := filepath.Join(root, "README.md")
+	rest := slices.DeleteFunc(append(pages, readme), func(p string) bool { return p == first })
+	pages = append([]string{first}, rest...)
 	r := &docRunner{t: t}
 	t.Cleanup(func() { _, _ = runCLI("", "dev", "up") }) // restart hosts that a page killed
 	for _, page := range pages {
 		r.dir = t.TempDir()
 		for from, to := range map[string]string{
 			root + "/examples": "examples", root + "/examples/shop.yaml": "shop.yaml", root + "/packaging": "packaging",
-			testbed.dir + "/ca.pem": "ca.pem", testbed.dir + "/operator.pem": "me.pem", testbed.dir + "/operator-key.pem": "me-key.pem",
+			testbed.dir + "/ca.pem":       "ca.pem",
+			testbed.dir + "/operator.pem": "me.pem", testbed.dir + "/operator-key.pem": "me-key.pem",
 		} {
 			// Copy rather than link, because the commands modify files.
 			if out, err := exec.Command("cp", "-r", from, filepath.Join(r.dir, to)).CombinedOutput(); err != nil {
@@ -163,7 +170,8 @@ func (r *docRunner) run(page, command string) {
 	typed := strings.ReplaceAll(command, "10.0.0.11", "127.0.0.1")
 	c := exec.CommandContext(ctx, "script", "-qec", typed, "/dev/null") // prompts need a terminal
 	var out bytes.Buffer
-	c.Dir, c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = r.dir, strings.NewReader(lookupByPrefix(promptInput, command)), &out, &out, time.Second
+	stdin := strings.NewReader(lookupByPrefix(promptInput, command))
+	c.Dir, c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = r.dir, stdin, &out, &out, time.Second
 	c.Env = append(testbed.env, "PAGER=cat", "PATH="+filepath.Dir(testbed.binary)+":"+os.Getenv("PATH"))
 	err := c.Run()
 	r.checkResult(ctx, page, command, out.String(), err)

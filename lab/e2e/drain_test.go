@@ -18,7 +18,8 @@ func TestDrainHost(t *testing.T) {
 	waitForWrites(t, w)
 	_, host := primaryOf(t, "move")
 	mustRun(t, "delete", "left", "--yes", "left") // its data is kept, and does not move
-	if out := mustRun(t, "host", "drain", host, "--wait"); !strings.Contains(out, "retains data of deleted clusters: left-") {
+	out := mustRun(t, "host", "drain", host, "--wait")
+	if !strings.Contains(out, "retains data of deleted clusters: left-") {
 		t.Errorf("drain did not mention the deleted cluster's data:\n%s", out)
 	}
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "move").Instances {

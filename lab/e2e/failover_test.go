@@ -23,7 +23,8 @@ func TestDemo(t *testing.T) {
 	demo.Env = testbed.env
 	start := time.Now()
 	out, err := demo.CombinedOutput()
-	if elapsed := time.Since(start); err != nil || elapsed > time.Minute || !containsAll(string(out), []string{"rows were acknowledged, none was lost", "back as a standby"}) {
+	want := []string{"rows were acknowledged, none was lost", "back as a standby"}
+	if elapsed := time.Since(start); err != nil || elapsed > time.Minute || !containsAll(string(out), want) {
 		t.Errorf("after %s: %v\n%s", elapsed, err, out)
 	}
 	if _, err := os.Stat(dir); err == nil || countFiles(t, dir+"*") != 0 {
@@ -100,12 +101,14 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 	mustRun(t, "dev", "start", standbyHost)
 	eventually(t, "the cluster is down and status names the old primary", func() (bool, string) {
 		status := getJSON[api.Status](t, "status", "pair")
-		return status.Health == api.LevelDown && strings.Contains(fmt.Sprint(status.Problems), primary), fmt.Sprintf("%+v", status)
+		return status.Health == api.LevelDown && strings.Contains(fmt.Sprint(status.Problems), primary),
+			fmt.Sprintf("%+v", status)
 	})
 	if current, _ := primaryOf(t, "pair"); current == standby {
 		t.Fatal("promoted a standby that lacks acknowledged rows")
 	}
-	if out := mustFail(t, "", "failover", "pair", "--to", standby); !strings.Contains(out, "allow-data-loss") && !strings.Contains(out, "known to have failed") {
+	out := mustFail(t, "", "failover", "pair", "--to", standby)
+	if !strings.Contains(out, "allow-data-loss") && !strings.Contains(out, "known to have failed") {
 		t.Errorf("failover that would lose data: %s", out)
 	}
 	eventually(t, "a lossy failover requires confirming that the old primary is dead", func() (bool, string) {
@@ -140,7 +143,8 @@ func TestLeaseModeFailover(t *testing.T) {
 // killPostmaster kills one postmaster, as the kernel's out-of-memory killer would.
 func killPostmaster(t *testing.T, cluster, instance string) {
 	t.Helper()
-	found, err := exec.Command("sh", "-c", "ls -d "+testbed.dir+"/*/data/instances/"+instance+"/????????/pgdata/postmaster.pid").Output()
+	pattern := testbed.dir + "/*/data/instances/" + instance + "/????????/pgdata/postmaster.pid"
+	found, err := exec.Command("sh", "-c", "ls -d "+pattern).Output()
 	if err != nil {
 		t.Fatalf("no postmaster of %s in %s: %v", instance, cluster, err)
 	}

@@ -36,11 +36,13 @@ func TestReadFencing(t *testing.T) {
 	if !last.Before(first) {
 		t.Errorf("%s served reads for %s after %s accepted a write", old, last.Sub(first), next)
 	}
-	t.Logf("the last read on %s was %s before the first write on %s", old, first.Sub(last).Round(time.Millisecond), next)
+	t.Logf("the last read on %s was %s before the first write on %s",
+		old, first.Sub(last).Round(time.Millisecond), next)
 	w.close()
 	thaw()
 	waitHealthy(t, "fenced", 2)
-	if detail := getJSON[api.ClusterDetail](t, "show", "fenced"); !detail.Cluster.Spec.Durability.ReadFencing || !detail.Leadership.ReadFencing {
+	detail := getJSON[api.ClusterDetail](t, "show", "fenced")
+	if !detail.Cluster.Spec.Durability.ReadFencing || !detail.Leadership.ReadFencing {
 		t.Errorf("read fencing is no longer enabled: %+v", detail.Leadership)
 	}
 	purgeCluster(t, "fenced")

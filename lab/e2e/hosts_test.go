@@ -28,7 +28,9 @@ func TestSecondDaemon(t *testing.T) {
 			t.Fatal(err)
 		}
 		out := mustFail(t, "", "daemon", "--config", other)
-		if !containsAll(out, []string{"another daemon", fmt.Sprint(processesOf(t, host).Daemon), filepath.Join(testbed.dir, host, "data"), "stop that daemon"}) {
+		dataDir := filepath.Join(testbed.dir, host, "data")
+		want := []string{"another daemon", fmt.Sprint(processesOf(t, host).Daemon), dataDir, "stop that daemon"}
+		if !containsAll(out, want) {
 			t.Errorf("unexpected error from a second daemon on %s: %s", host, out)
 		}
 	}

@@ -31,8 +31,9 @@ func createToken(t *testing.T, name string, options ...string) string {
 // A token grants the access of its role and team. Once revoked, it is rejected by every host.
 func TestTokenRoles(t *testing.T) {
 	apply(t, manifest("roles", 1))
-	viewer, theirs, ours := createToken(t, "eve", "--role", "viewer"), createToken(t, "tom", "--role", "operator", "--team", "ecom"),
-		createToken(t, "olga", "--role", "operator", "--team", "acme")
+	viewer := createToken(t, "eve", "--role", "viewer")
+	theirs := createToken(t, "tom", "--role", "operator", "--team", "ecom")
+	ours := createToken(t, "olga", "--role", "operator", "--team", "acme")
 	if out := mustRun(t, "list", "--token", viewer); !strings.Contains(out, "roles") {
 		t.Errorf("a viewer does not see the cluster: %s", out)
 	}
@@ -45,13 +46,14 @@ func TestTokenRoles(t *testing.T) {
 		"other team reloads":    {theirs, "no cluster", []string{"reload", "roles"}},
 		"other team's password": {theirs, "role admin is required", []string{"password", "roles", "app"}},
 		"operator sets setting": {ours, "role admin is required", []string{"settings", "set", "x", "1"}},
-		"operator adds token":   {ours, "role admin is required", []string{"token", "create", "more", "--role", "admin"}},
+		"operator adds token":   {ours, "role admin is required", []string{"token", "create", "x", "--role", "admin"}},
 	} {
 		if out := mustFail(t, "", append(c.args, "--token", c.token)...); !strings.Contains(out, c.want) {
 			t.Errorf("%s: %s", name, out)
 		}
 	}
-	if out := mustFail(t, manifest("roles", 2), "apply", "-f", "-", "--yes", "--token", theirs); !strings.Contains(out, "of team ecom") {
+	out := mustFail(t, manifest("roles", 2), "apply", "-f", "-", "--yes", "--token", theirs)
+	if !strings.Contains(out, "of team ecom") {
 		t.Errorf("another team's operator applies: %s", out)
 	}
 	mustRun(t, "reload", "roles", "--token", ours)
@@ -60,7 +62,9 @@ func TestTokenRoles(t *testing.T) {
 		t.Fatal(err)
 	}
 	config := filepath.Join(t.TempDir(), "config.toml")
-	if out, err := runCLI(string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", filepath.Join(testbed.dir, "ca.pem"), "--context", "prod"); err != nil {
+	caFile := filepath.Join(testbed.dir, "ca.pem")
+	out, err = runCLI(string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", caFile, "--context", "prod")
+	if err != nil {
 		t.Fatalf("login: %v\n%s", err, out)
 	}
 	if out := mustRun(t, "list", "--config", config); !strings.Contains(out, "roles") {
@@ -75,7 +79,8 @@ func TestTokenRoles(t *testing.T) {
 	if err = errors.Join(err, os.WriteFile(foreign, certificate, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if out := mustFail(t, string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", foreign, "--context", "prod"); !strings.Contains(out, "with a different CA") {
+	out = mustFail(t, string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", foreign, "--context", "prod")
+	if !strings.Contains(out, "with a different CA") {
 		t.Errorf("unexpected error for reusing a context with another CA: %s", out)
 	}
 	mustRun(t, "token", "revoke", "olga")
@@ -104,7 +109,11 @@ func TestTokenRoles(t *testing.T) {
 		return err != nil && strings.Contains(out, "rejected the client certificate"), out
 	})
 	audit := mustRun(t, "events", "--audit", "roles")
-	for _, line := range []string{`tom +operator +127.0.0.1 +not_found +roles +POST /clusters/roles/orders`, `olga +operator +127.0.0.1 +requested +roles`, `dev +admin +127.0.0.1 +done +roles +POST /apply`} {
+	for _, line := range []string{
+		`tom +operator +127.0.0.1 +not_found +roles +POST /clusters/roles/orders`,
+		`olga +operator +127.0.0.1 +requested +roles`,
+		`dev +admin +127.0.0.1 +done +roles +POST /apply`,
+	} {
 		if !regexp.MustCompile(line).MatchString(audit) {
 			t.Errorf("the audit log lacks %q:\n%s", line, audit)
 		}

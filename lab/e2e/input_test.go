@@ -24,16 +24,29 @@ func TestBadManifests(t *testing.T) {
 		text string
 		want []string
 	}{
-		"unknown parameter":      {withPostgres(t, good, "parameters: {work_men: 8MB}"), []string{"work_men", "did you mean work_mem"}},
-		"invalid value":          {withPostgres(t, good, "parameters: {work_mem: plenty}"), []string{"work_mem", "plenty"}},
-		"invalid enumeration":    {withPostgres(t, good, "parameters: {wal_compression: sometimes}"), []string{"wal_compression"}},
-		"guarded parameter":      {withPostgres(t, good, `parameters: {fsync: "off"}`), []string{"fsync", "acknowledged commits would be lost"}},
+		"unknown parameter": {
+			withPostgres(t, good, "parameters: {work_men: 8MB}"), []string{"work_men", "did you mean work_mem"},
+		},
+		"invalid value": {
+			withPostgres(t, good, "parameters: {work_mem: plenty}"), []string{"work_mem", "plenty"},
+		},
+		"invalid enumeration": {
+			withPostgres(t, good, "parameters: {wal_compression: sometimes}"), []string{"wal_compression"},
+		},
+		"guarded parameter": {
+			withPostgres(t, good, `parameters: {fsync: "off"}`),
+			[]string{"fsync", "acknowledged commits would be lost"},
+		},
 		"unsupported version":    {strings.Replace(good, `"15"`, `"9"`, 1), []string{"version", "15"}},
 		"broken second document": {good + "---\nkind: postgresql\nspec: [\n", []string{"line"}},
-		"unknown field":          {good + "  numberOfInstanzes: 2\n", []string{"numberOfInstanzes", "numberOfInstances"}},
-		"10 MB":                  {good + strings.Repeat("# "+strings.Repeat("x", 1022)+"\n", 10<<10), []string{"larger"}},
-		"a path as a name":       {strings.Replace(good, "name: input", "name: ../input", 1), []string{"name"}},
-		"nothing":                {"", nil},
+		"unknown field": {
+			good + "  numberOfInstanzes: 2\n", []string{"numberOfInstanzes", "numberOfInstances"},
+		},
+		"10 MB": {
+			good + strings.Repeat("# "+strings.Repeat("x", 1022)+"\n", 10<<10), []string{"larger"},
+		},
+		"a path as a name": {strings.Replace(good, "name: input", "name: ../input", 1), []string{"name"}},
+		"nothing":          {"", nil},
 	} {
 		if out := mustFail(t, c.text, "apply", "-f", "-", "--yes"); !containsAll(out, c.want) {
 			t.Errorf("%s: output lacks %q: %s", name, c.want, out)
@@ -51,11 +64,16 @@ func TestManualConfigEditsAreReverted(t *testing.T) {
 	i := getJSON[api.ClusterDetail](t, "show", "hands").Instances[0]
 	data := filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata")
 	target := dsn(t, "hands")
-	waitForResult(t, target, "SELECT current_setting('data_checksums') || ' ' || current_setting('password_encryption')", "on scram-sha-256")
-	if out, err := queryText(t, strings.Replace(target, "sslmode=require", "sslmode=disable", 1), "SELECT 1"); err == nil || !strings.Contains(err.Error(), "no encryption") {
+	waitForResult(t, target,
+		"SELECT current_setting('data_checksums') || ' ' || current_setting('password_encryption')", "on scram-sha-256")
+	plaintext := strings.Replace(target, "sslmode=require", "sslmode=disable", 1)
+	if out, err := queryText(t, plaintext, "SELECT 1"); err == nil || !strings.Contains(err.Error(), "no encryption") {
 		t.Errorf("a client without TLS: %s %v", out, err)
 	}
-	for file, line := range map[string]string{"postgresql.conf": "this is no setting at all\n", "pg_hba.conf": "not an hba rule\n"} {
+	for file, line := range map[string]string{
+		"postgresql.conf": "this is no setting at all\n",
+		"pg_hba.conf":     "not an hba rule\n",
+	} {
 		appendTo(t, filepath.Join(data, file), line)
 		waitForEvent(t, "hands", "manually edited", file)
 		eventually(t, file+" is restored", func() (bool, string) {
@@ -63,7 +81,8 @@ func TestManualConfigEditsAreReverted(t *testing.T) {
 			return err == nil && !strings.Contains(string(text), strings.TrimSpace(line)), fmt.Sprint(err)
 		})
 	}
-	appendTo(t, filepath.Join(data, "postgresql.auto.conf"), "synchronous_standby_names = ''\nfsync = off\nwork_mem = '5MB'\n")
+	appendTo(t, filepath.Join(data, "postgresql.auto.conf"),
+		"synchronous_standby_names = ''\nfsync = off\nwork_mem = '5MB'\n")
 	waitForEvent(t, "hands", "ALTER SYSTEM", "synchronous_standby_names", "fsync")
 	waitForResult(t, target, "SELECT current_setting('fsync')", "on")
 	text, err := os.ReadFile(filepath.Join(data, "postgresql.auto.conf"))
@@ -85,8 +104,12 @@ func checkNoPasswordLeaks(t *testing.T, cluster string) {
 		t.Fatal(err)
 	}
 	places := map[string]string{
-		"daemons' logs": mustRun(t, "dev", "logs"), "events": mustRun(t, "events", "-o", "json"), "process titles": string(titles),
-		"bundle": readTarball(t, bundle), "view": mustRun(t, "debug", "view", cluster), "show": mustRun(t, "show", cluster, "-o", "yaml"),
+		"daemons' logs":  mustRun(t, "dev", "logs"),
+		"events":         mustRun(t, "events", "-o", "json"),
+		"process titles": string(titles),
+		"bundle":         readTarball(t, bundle),
+		"view":           mustRun(t, "debug", "view", cluster),
+		"show":           mustRun(t, "show", cluster, "-o", "yaml"),
 	}
 	found, err := filepath.Glob(testbed.dir + "/*/data/instances/*/????????/passfile")
 	if err != nil || len(found) == 0 {
@@ -176,7 +199,8 @@ func TestForeignDirectory(t *testing.T) {
 	var kept []string
 	for n := range 4 {
 		file := fmt.Sprintf("%s/dev-%d/data/instances/foreign-0/business/pgdata/PG_VERSION", testbed.dir, n+1)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte("15\n"), 0o600)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte("15\n"), 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 		kept = append(kept, file)

@@ -39,7 +39,8 @@ func netnsCommand(name string, args ...string) *exec.Cmd {
 	if os.Getuid() != 0 { // unprivileged users also need a user namespace
 		unshare = append(unshare, "--map-current-user", "--keep-caps")
 	}
-	return exec.Command("unshare", slices.Concat(unshare, []string{"sh", "-c", `ip link set lo up && exec "$0" "$@"`, name}, args)...)
+	shell := []string{"sh", "-c", `ip link set lo up && exec "$0" "$@"`, name}
+	return exec.Command("unshare", slices.Concat(unshare, shell, args)...)
 }
 
 func netnsAvailable() bool { return netnsCommand("true").Run() == nil }
@@ -108,7 +109,8 @@ func runLanes(tests []string, binary, dir string) (status int) {
 	output, failed := make([]bytes.Buffer, lanes), make([]error, lanes)
 	for n := range lanes {
 		lane := netnsCommand(os.Args[0], append(os.Args[1:len(os.Args):len(os.Args)], "-test.testlogfile=")...)
-		lane.Env = append(os.Environ(), binaryEnv+"="+binary, testsEnv+"="+strings.Join(tests, " "), claimsEnv+"="+claimsDir)
+		lane.Env = append(os.Environ(),
+			binaryEnv+"="+binary, testsEnv+"="+strings.Join(tests, " "), claimsEnv+"="+claimsDir)
 		lane.Stdout, lane.Stderr = &output[n], &output[n]
 		if n == 0 {
 			lane.Stdout, lane.Stderr = os.Stdout, os.Stderr
@@ -140,7 +142,8 @@ func runUnclaimed(m *testing.M) (status int) {
 		}
 		if err == nil {
 			left := max(time.Second, limit-time.Since(start)) // the timeout covers the whole lane
-			err = errors.Join(entry.Close(), flag.Set("test.run", "^"+name+"$"), flag.Set("test.timeout", left.String()))
+			err = errors.Join(entry.Close(),
+				flag.Set("test.run", "^"+name+"$"), flag.Set("test.timeout", left.String()))
 		}
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -80,7 +80,8 @@ func startWatcher(t *testing.T, cluster string) *watcher {
 		own.Host = fmt.Sprintf("%s:%d", addresses[i.Host], detail.Cluster.Port)
 		w.dsns[i.Name] = own.String()
 		w.wg.Go(func() {
-			w.poll(i.Name, i.Name, "CREATE TABLE IF NOT EXISTS watched (at timestamptz); INSERT INTO watched VALUES (now())")
+			w.poll(i.Name, i.Name,
+				"CREATE TABLE IF NOT EXISTS watched (at timestamptz); INSERT INTO watched VALUES (now())")
 		})
 	}
 	t.Cleanup(w.close)
@@ -154,7 +155,8 @@ func (w *watcher) overlaps() (found []string) {
 }
 
 func leaseManifest(name string, instances int, extra ...string) string {
-	return manifest(name, instances, "pgctl: {durability: {mode: lease}"+strings.Join(append([]string{""}, extra...), ", ")+"}")
+	fields := strings.Join(append([]string{""}, extra...), ", ")
+	return manifest(name, instances, "pgctl: {durability: {mode: lease}"+fields+"}")
 }
 
 // waitGuardArmed waits until the primary is open and its guard is armed.
@@ -195,7 +197,8 @@ func TestGuardFencesWhenDaemonHangs(t *testing.T) {
 	if last > lease+time.Second {
 		t.Errorf("%s acknowledged for %s after its daemon hung; its lease is %s", old, last, lease)
 	}
-	t.Logf("after the daemon hung, %s accepted writes for %s; the new primary took over after %s", old, last.Round(time.Millisecond), gap.Round(time.Millisecond))
+	t.Logf("after the daemon hung, %s accepted writes for %s; the new primary took over after %s",
+		old, last.Round(time.Millisecond), gap.Round(time.Millisecond))
 	thaw()
 	waitHealthy(t, "hung", 0)
 	w.close()
@@ -243,7 +246,8 @@ func TestFailsafe(t *testing.T) {
 	if host == other {
 		other = "dev-1"
 	}
-	if hosts := []string{hostOf(t, "safe", "safe-0"), hostOf(t, "safe", "safe-1")}; !slices.Contains(hosts, "dev-1") || !slices.Contains(hosts, "dev-4") {
+	hosts := []string{hostOf(t, "safe", "safe-0"), hostOf(t, "safe", "safe-1")}
+	if !slices.Contains(hosts, "dev-1") || !slices.Contains(hosts, "dev-4") {
 		t.Fatalf("hosts = %v, want dev-1 and dev-4", hosts)
 	}
 	w := startWatcher(t, "safe")

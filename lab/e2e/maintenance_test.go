@@ -150,7 +150,8 @@ func checkHistory(t *testing.T) {
 			return false, "too short"
 		}
 		last := history[len(history)-1]
-		return last.State == model.TimelineSteady && last.Durations.Opening > 0 && last.Durations.Promotion > 0 && !last.At.IsZero(), last.Durations.Total().String()
+		timed := last.Durations.Opening > 0 && last.Durations.Promotion > 0 && !last.At.IsZero()
+		return last.State == model.TimelineSteady && timed, last.Durations.Total().String()
 	})
 }
 

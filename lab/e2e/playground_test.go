@@ -140,7 +140,8 @@ func eventually(t *testing.T, name string, cond func() (ok bool, detail string))
 // apply applies a manifest and waits until the cluster is healthy.
 func apply(t *testing.T, manifest string) {
 	t.Helper()
-	if out, err := runCLI(manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String()); err != nil {
+	out, err := runCLI(manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String())
+	if err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 }
@@ -170,7 +171,8 @@ func waitHealthy(t *testing.T, cluster string, standbys int) {
 		}
 		rule := detail.Leadership.Rule
 		return status.Health == api.LevelWell && len(rule.Standbys) == standbys && detail.Leadership.NextRule == nil,
-			fmt.Sprintf("%s: %s; standbys in the rule: %d of %d", status.Health, status.Summary, len(rule.Standbys), standbys)
+			fmt.Sprintf("%s: %s; standbys in the rule: %d of %d",
+				status.Health, status.Summary, len(rule.Standbys), standbys)
 	})
 }
 
@@ -248,7 +250,9 @@ func checkNoDataLoss(t *testing.T, w *writer.Writer) {
 		t.Fatal(err)
 	}
 	if len(missing) > 0 {
-		t.Fatalf("%d of %d acknowledged rows are lost, the first are %v", len(missing), report.Acknowledged, missing[:min(10, len(missing))])
+		t.Fatalf("%d of %d acknowledged rows are lost, the first are %v",
+			len(missing), report.Acknowledged, missing[:min(10, len(missing))])
 	}
-	t.Logf("%d rows acknowledged, none lost; the longest gap was %s", report.Acknowledged, report.LongestGap.Round(time.Millisecond))
+	t.Logf("%d rows acknowledged, none lost; the longest gap was %s",
+		report.Acknowledged, report.LongestGap.Round(time.Millisecond))
 }

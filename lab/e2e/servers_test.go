@@ -77,7 +77,8 @@ func TestServerLossAndRecovery(t *testing.T) {
 	killHost(t, "dev-3")
 	mustRun(t, "settings", "set", "after", "two losses")
 	waitForWrites(t, w)
-	if out := mustFail(t, "", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4"); !strings.Contains(out, "form a majority") {
+	out := mustFail(t, "", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
+	if !strings.Contains(out, "form a majority") {
 		t.Errorf("unexpected error for a recovery with quorum: %s", out)
 	}
 
@@ -86,7 +87,8 @@ func TestServerLossAndRecovery(t *testing.T) {
 		out, err := runCLI("", "status")
 		return err != nil && strings.Contains(out, "1 of 3 are reachable"), out
 	})
-	if out := mustFail(t, "", "raft", "recover", "dev-1", "--yes"); !strings.Contains(out, "permanently remove dev-3, dev-4") {
+	out = mustFail(t, "", "raft", "recover", "dev-1", "--yes")
+	if !strings.Contains(out, "permanently remove dev-3, dev-4") {
 		t.Errorf("the error does not list the lost servers: %s", out)
 	}
 	mustRun(t, "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")

@@ -20,7 +20,8 @@ import (
 // that the failover discards.
 func TestLogicalSlotFailover(t *testing.T) {
 	version := installNewest(t)
-	apply(t, strings.NewReplacer("app: []", "app: [replication]", `{version: "15"}`, `{version: "`+version+`", parameters: {wal_level: logical}}`).
+	logical := `{version: "` + version + `", parameters: {wal_level: logical}}`
+	apply(t, strings.NewReplacer("app: []", "app: [replication]", `{version: "15"}`, logical).
 		Replace(manifest("feed", 3)))
 	waitHealthy(t, "feed", 2)
 	r := &slotReader{dsn: dsn(t, "feed"), rows: map[int64]bool{}}
@@ -71,10 +72,13 @@ func waitSlotSynced(t *testing.T, cluster string) {
 			defer conn.Close(t.Context())
 			logStandbySnapshot(t, cluster, primary)
 			var slots string
-			err := conn.QueryRow(t.Context(), "select coalesce(string_agg(s::text, ' '), '') from pg_replication_slots s, pg_reload_conf()").Scan(&slots)
+			err := conn.QueryRow(t.Context(),
+				"select coalesce(string_agg(s::text, ' '), '') from pg_replication_slots s, pg_reload_conf()",
+			).Scan(&slots)
 			ready := false
 			if err == nil {
-				err = conn.QueryRow(t.Context(), "select exists (select from pg_replication_slots where synced and not temporary)").Scan(&ready)
+				err = conn.QueryRow(t.Context(),
+					"select exists (select from pg_replication_slots where synced and not temporary)").Scan(&ready)
 			}
 			return ready, fmt.Sprint(slots, err)
 		})

@@ -86,7 +86,8 @@ func checkParameterChanges(t *testing.T, w *writer.Writer) {
 	if current := epochOf(t, "grow"); current != epoch {
 		t.Errorf("a reload changed the epoch from %d to %d", epoch, current)
 	}
-	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {work_mem: 9MB, max_connections: 150, max_locks_per_transaction: 80}"))
+	apply(t, withPostgres(t, manifest("grow", 2),
+		"parameters: {work_mem: 9MB, max_connections: 150, max_locks_per_transaction: 80}"))
 	waitForSetting(t, "grow", "max_connections", "150")
 	waitForSetting(t, "grow", "max_locks_per_transaction", "80")
 	if current := epochOf(t, "grow"); current != epoch+1 {
@@ -114,13 +115,16 @@ func checkRoleChanges(t *testing.T) {
 		u.User = url.UserPassword("report", password)
 		return u.String()
 	}
-	waitForResult(t, target(old), "SELECT current_database() || current_user || rolcreatedb FROM pg_roles WHERE rolname = current_user", "reportsreporttrue")
+	waitForResult(t, target(old),
+		"SELECT current_database() || current_user || rolcreatedb FROM pg_roles WHERE rolname = current_user",
+		"reportsreporttrue")
 	fresh := strings.TrimSpace(mustRun(t, "password", "grow", "report", "--rotate"))
 	if fresh == old {
 		t.Fatal("the password was not replaced")
 	}
 	waitForResult(t, target(fresh), "SELECT 1", "1")
-	if out, err := queryText(t, target(old), "SELECT 1"); err == nil || !strings.Contains(err.Error(), "password authentication failed") {
+	out, err := queryText(t, target(old), "SELECT 1")
+	if err == nil || !strings.Contains(err.Error(), "password authentication failed") {
 		t.Errorf("the old password: %s %v", out, err)
 	}
 	if out := mustFail(t, "", "password", "grow", "reprot"); !strings.Contains(out, "report") {
@@ -130,8 +134,10 @@ func checkRoleChanges(t *testing.T) {
 
 // checkSourceRanges checks that pg_hba.conf follows allowedSourceRanges.
 func checkSourceRanges(t *testing.T) {
-	const sql = "SELECT string_agg(address, ' ' ORDER BY address) FROM pg_hba_file_rules WHERE address LIKE '203.0.113.%'"
-	text := strings.Replace(manifest("grow", 2, "allowedSourceRanges: [203.0.113.0/24]"), "{app: []}", "{app: [SUPERUSER]}", 1)
+	const sql = "SELECT string_agg(address, ' ' ORDER BY address) " +
+		"FROM pg_hba_file_rules WHERE address LIKE '203.0.113.%'"
+	text := strings.Replace(manifest("grow", 2, "allowedSourceRanges: [203.0.113.0/24]"),
+		"{app: []}", "{app: [SUPERUSER]}", 1)
 	apply(t, text)
 	waitForResult(t, dsn(t, "grow"), sql, "203.0.113.0")
 	apply(t, strings.Replace(text, "203.0.113.0/24", "203.0.113.128/25", 1))
@@ -159,7 +165,8 @@ func queryText(t *testing.T, dsn, sql string, args ...any) (string, error) {
 	}
 	defer func() { _ = conn.Close(ctx) }()
 	var result *string
-	if err := conn.QueryRow(ctx, "SELECT ("+strings.TrimSuffix(sql, ";")+")::text", args...).Scan(&result); err != nil || result == nil {
+	err = conn.QueryRow(ctx, "SELECT ("+strings.TrimSuffix(sql, ";")+")::text", args...).Scan(&result)
+	if err != nil || result == nil {
 		return "", err
 	}
 	return *result, nil

@@ -16,7 +16,8 @@ import (
 // A cascading standby and a delayed standby are never synchronous and never promoted. Both keep streaming
 // after a failover.
 func TestTags(t *testing.T) {
-	const tags = "pgctl: {instances: {tags-2: {replicateFrom: tags-1, noFailover: true}, tags-3: {replayDelay: 3s, noLoadBalance: true}}}"
+	const tags = "pgctl: {instances: {tags-2: {replicateFrom: tags-1, noFailover: true}, " +
+		"tags-3: {replayDelay: 3s, noLoadBalance: true}}}"
 	apply(t, manifest("tags", 4, tags))
 	waitStreaming := func() {
 		t.Helper()
@@ -66,7 +67,9 @@ func waitStreamingFrom(t *testing.T, instance, address string) {
 		conn := connectAsAgent(t, "tags", instance)
 		defer conn.Close(t.Context())
 		var host string
-		err := conn.QueryRow(t.Context(), "select coalesce(max(sender_host), 'none') from pg_stat_wal_receiver where status = 'streaming'").Scan(&host)
+		err := conn.QueryRow(t.Context(),
+			"select coalesce(max(sender_host), 'none') from pg_stat_wal_receiver where status = 'streaming'",
+		).Scan(&host)
 		return err == nil && host == from, fmt.Sprint(host, err)
 	})
 }
@@ -106,7 +109,8 @@ func suspendWALSender(t *testing.T, cluster, primary string, behind api.Instance
 	t.Helper()
 	conn := connectAsAgent(t, cluster, primary)
 	var sender int
-	if err := conn.QueryRow(t.Context(), "select active_pid from pg_replication_slots where slot_name = $1", behind.Incarnation.Slot()).Scan(&sender); err != nil {
+	sql := "select active_pid from pg_replication_slots where slot_name = $1"
+	if err := conn.QueryRow(t.Context(), sql, behind.Incarnation.Slot()).Scan(&sender); err != nil {
 		t.Fatal(err)
 	}
 	signal(t, sender, syscall.SIGSTOP)
@@ -121,7 +125,8 @@ func connectAsAgent(t *testing.T, cluster, instance string) *pgx.Conn {
 	var conn *pgx.Conn
 	eventually(t, instance+" accepts connections", func() (ok bool, _ string) {
 		var err error
-		conn, err = pgx.Connect(t.Context(), fmt.Sprintf("host=%s port=%d user=pgctl dbname=postgres", sockets, detail.Cluster.Port))
+		target := fmt.Sprintf("host=%s port=%d user=pgctl dbname=postgres", sockets, detail.Cluster.Port)
+		conn, err = pgx.Connect(t.Context(), target)
 		return err == nil, fmt.Sprint(err)
 	})
 	t.Cleanup(func() { _ = conn.Close(context.Background()) }) // PostgreSQL may have stopped

@@ -29,7 +29,9 @@ func TestForeignCA(t *testing.T) {
 	forged := filepath.Join(testbed.dir, "forged")
 	forgeCertificate(t, "dev-4", forged, time.Now().Add(time.Hour), "")
 	undo := reconfigure(t, "dev-4", map[string]string{
-		"ca = .*": fmt.Sprintf("ca = %q", forged+"-ca.pem"), "cert = .*": fmt.Sprintf("cert = %q", forged+".pem"), "key = .*": fmt.Sprintf("key = %q", forged+"-key.pem"),
+		"ca = .*":   fmt.Sprintf("ca = %q", forged+"-ca.pem"),
+		"cert = .*": fmt.Sprintf("cert = %q", forged+".pem"),
+		"key = .*":  fmt.Sprintf("key = %q", forged+"-key.pem"),
 	})
 	waitForLog(t, "dev-4", "both sides must belong to the same installation")
 	waitForEventKind(t, "connection.refused", "was refused", "both sides must belong to the same installation")
@@ -48,7 +50,10 @@ func TestForeignCA(t *testing.T) {
 func TestExpiredCertificate(t *testing.T) {
 	forged := filepath.Join(testbed.dir, "expired")
 	forgeCertificate(t, "dev-4", forged, time.Now().Add(-time.Hour), testbed.dir)
-	undo := reconfigure(t, "dev-4", map[string]string{"cert = .*": fmt.Sprintf("cert = %q", forged+".pem"), "key = .*": fmt.Sprintf("key = %q", forged+"-key.pem")})
+	undo := reconfigure(t, "dev-4", map[string]string{
+		"cert = .*": fmt.Sprintf("cert = %q", forged+".pem"),
+		"key = .*":  fmt.Sprintf("key = %q", forged+"-key.pem"),
+	})
 	eventually(t, "dev-4 renews its certificate", func() (bool, string) {
 		current := readCertificate(t, forged+".pem")
 		return current.NotAfter.After(time.Now()), "expires " + current.NotAfter.String()
@@ -68,7 +73,8 @@ func TestWrongGossipKey(t *testing.T) {
 	undo := reconfigure(t, "dev-4", map[string]string{"gossip_key_file = .*": fmt.Sprintf("gossip_key_file = %q", key)})
 	if getJSON[[]api.HostDetail](t, "hosts")[0].Keyring == 0 {
 		waitForLog(t, "dev-4", "gossip key", "differs from the local key", "must use the same key")
-		waitForEventKind(t, "gossip.refused", "the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
+		waitForEventKind(t, "gossip.refused",
+			"the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
 		undo()
 	}
 	waitForHeartbeat(t, "dev-4")
@@ -104,8 +110,10 @@ func forgeCertificate(t *testing.T, host, base string, until time.Time, playgrou
 	}
 	own := newKey(t)
 	leaf := &x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: old.Subject, URIs: old.URIs, DNSNames: old.DNSNames, IPAddresses: old.IPAddresses,
-		NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: until, KeyUsage: old.KeyUsage, ExtKeyUsage: old.ExtKeyUsage,
+		SerialNumber: big.NewInt(2), Subject: old.Subject,
+		URIs: old.URIs, DNSNames: old.DNSNames, IPAddresses: old.IPAddresses,
+		NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: until,
+		KeyUsage: old.KeyUsage, ExtKeyUsage: old.ExtKeyUsage,
 	}
 	signed, err1 := x509.CreateCertificate(rand.Reader, leaf, ca, own.Public(), signer)
 	root, err2 := x509.CreateCertificate(rand.Reader, ca, ca, signer.Public(), signer)

@@ -24,7 +24,9 @@ func installNewest(t *testing.T) (major string) {
 		t.Skip("requires PostgreSQL 17 or later in PGCTL_TEST_POSTGRES")
 	}
 	for _, host := range []string{"dev-1", "dev-2", "dev-3", "dev-4"} {
-		reconfigure(t, host, map[string]string{"postgres_paths = .*": fmt.Sprintf(`postgres_paths = ["/usr/lib/postgresql/*/bin", %q]`, from)})
+		reconfigure(t, host, map[string]string{
+			"postgres_paths = .*": fmt.Sprintf(`postgres_paths = ["/usr/lib/postgresql/*/bin", %q]`, from),
+		})
 	}
 	eventually(t, "a daemon is ready again", func() (bool, string) {
 		out, err := runCLI("", "list")
