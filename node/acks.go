@@ -51,5 +51,5 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 // inAnyRule reports whether commits or an election may still depend on the incarnation.
 func inAnyRule(l model.Leadership, incarnation model.Incarnation) bool {
 	return incarnation == l.Primary || incarnation == l.Rule.Primary ||
-		ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(incarnation)
+		ha.JointRule(ha.ElectionRule(&l), l.EffectiveRule()).HasStandby(incarnation)
 }

@@ -25,7 +25,7 @@ const (
 type agent struct {
 	node        *Node
 	self        model.Instance
-	manager     LocalServer
+	manager     InstanceManager
 	log         *slog.Logger
 	wake        chan struct{}
 	stop        context.CancelFunc
@@ -44,17 +44,17 @@ type agent struct {
 	reconciled      reconcileKey // inputs of the last reconciliation
 	reconciledAt    time.Duration
 	reinitCause     error // non-nil once the instance must be reinitialized
-	replies         ha.Answers
+	replies         ha.ReplyTracker
 	replyAge        time.Duration // upper bound on the time since enough standbys replied
-	source          ha.Sourcing
-	cascade         ha.Cascade
+	source          ha.SourceCache
+	cascade         ha.CascadeTracker
 	cascadeBypassed bool // following the primary because the replicateFrom upstream is unusable
 	inconsistent    bool // rewound but not yet consistent; the primary may remove required WAL
 	fetch           sourceFetch
 
 	mu          sync.Mutex // guards the fields below
 	report      ha.Report
-	observed    Observed
+	observed    Observation
 	announcedAt time.Duration // when the report last triggered an immediate heartbeat
 	healthyAt   time.Duration // last successful health check
 	ackedAt     time.Duration // when enough standbys last replied for commits to complete
@@ -132,7 +132,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 		return
 	}
 	log := n.Log.With("instance", i.Name, "incarnation", i.Incarnation)
-	manager, err := n.NewServer(i, cluster)
+	manager, err := n.OpenInstance(i, cluster)
 	if err != nil {
 		log.Error("failed to open instance", "error", err)
 		return
@@ -173,7 +173,7 @@ func (a *agent) run(ctx context.Context) {
 		a.liveness.checkIn(observeLimit)
 		delay := a.iterate(ctx)
 		a.liveness.checkIn(idleLimit)
-		if delay >= ha.Tick {
+		if delay >= ha.TickInterval {
 			delay = a.node.untilNext(delay)
 		}
 		if !sleep(ctx, delay, a.wake) {
@@ -202,7 +202,7 @@ func (a *agent) watchStore(ctx context.Context) {
 // watchPostmaster wakes the loop when the postmaster exits for any reason.
 func (a *agent) watchPostmaster(ctx context.Context) {
 	for ctx.Err() == nil {
-		if a.manager.AwaitEnd(ctx) {
+		if a.manager.AwaitExit(ctx) {
 			notify(a.wake)
 		}
 		sleep(ctx, a.node.untilNext(exitWatchInterval), nil)
@@ -216,7 +216,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	leadership, hasLeadership := state.Leadership(a.self.Cluster)
 	cluster, hasSpec := state.Cluster(a.self.Cluster)
 	if !hasLeadership || !hasSpec {
-		return ha.Heartbeat
+		return ha.HeartbeatInterval
 	}
 	a.cancelOutdated(leadership)
 	observeCtx, cancel := context.WithTimeout(ctx, observeTimeout)
@@ -234,8 +234,8 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	steps := ha.Act(view)
 	a.publish(view, observed)
 	task := Task{
-		View: view, Cluster: cluster, Hosts: hosts, Until: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
-		Tell: func() { notify(a.wake) },
+		View: view, Cluster: cluster, Hosts: hosts, LeaseExpiry: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
+		Notify: func() { notify(a.wake) },
 	}
 	if len(steps) == 0 {
 		a.cancelSuperseded(nil)
@@ -248,13 +248,13 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	}
 	// Slots are reconciled even while a sync rule is being confirmed: a standby may need its slot to
 	// acknowledge.
-	if len(steps) > 1 && steps[0].Do == ha.MakeSlots {
+	if len(steps) > 1 && steps[0].Action == ha.ReconcileSlots {
 		task.Step = steps[0]
 		a.liveness.checkIn(0)
 		if err := a.manager.Do(ctx, task); err != nil {
 			a.handleStepError(task, err)
 		} else {
-			a.recordSuccess(task.Do)
+			a.recordSuccess(task.Action)
 		}
 		steps = steps[1:]
 	}
@@ -267,15 +267,15 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 }
 
 // view builds the input of ha.Act. It also returns the hosts of the cluster's instances, by name.
-func (a *agent) view(state State, l model.Leadership, observed Observed) (ha.InstanceView, map[string]model.Host) {
+func (a *agent) view(state State, l model.Leadership, observed Observation) (ha.InstanceView, map[string]model.Host) {
 	v := ha.InstanceView{
-		Self:       a.self,
-		Leadership: l,
-		Local:      observed.Local,
-		Server:     observed.Server,
-		StoreAge:   a.node.storeAge(),
-		Lease:      a.node.leaseRemaining(a.self.Cluster, l.Epoch),
-		Held:       a.node.heldLease(a.self.Cluster, l),
+		Self:           a.self,
+		Leadership:     l,
+		Local:          observed.Local,
+		Postgres:       observed.PostgresStatus,
+		StoreAge:       a.node.storeAge(),
+		LeaseRemaining: a.node.leaseRemaining(a.self.Cluster, l.Epoch),
+		LeaseAcquired:  a.node.heldLease(a.self.Cluster, l),
 	}
 	hosts := map[string]model.Host{}
 	for i := range state.Instances(a.self.Cluster) {
@@ -287,11 +287,11 @@ func (a *agent) view(state State, l model.Leadership, observed Observed) (ha.Ins
 			hosts[i.Host] = host
 		}
 	}
-	if a.op != nil && !a.op.task.Yields() {
-		v.Server.Busy = string(a.op.task.Do)
+	if a.op != nil && !a.op.task.Preemptible() {
+		v.Postgres.Busy = string(a.op.task.Action)
 	}
-	v.Unacked, a.replyAge = a.replies.Missing(&v, observed.Senders, a.node.Clock())
-	a.inconsistent = observed.Ends > 0
+	v.UnackedFor, a.replyAge = a.replies.Update(&v, observed.Senders, a.node.Clock())
+	a.inconsistent = observed.RewoundEnd > 0
 	a.fetchSource(&v, hosts)
 	cluster, _ := state.Cluster(a.self.Cluster)
 	a.applyTags(&v, cluster.Spec.Tags, hosts, a.node.Clock())
@@ -306,7 +306,7 @@ type reconcileKey struct {
 }
 
 func reconcileKeyOf(task Task) reconcileKey {
-	return reconcileKey{task.Cluster.Revision, task.View.Leadership.Epoch, task.View.Server.Open}
+	return reconcileKey{task.Cluster.Revision, task.View.Leadership.Epoch, task.View.Postgres.Open}
 }
 
 // maybeReconcile starts Reconcile in the background if it is due and neither a step nor another Reconcile is
@@ -318,13 +318,13 @@ func (a *agent) maybeReconcile(task Task) {
 		// Wait one interval. An election needs the CPU and usually finishes sooner.
 		a.reconciled, a.reconciledAt = key, now
 	}
-	if key.open && key != a.reconciled && task.View.Server.Promoted != nil && key.revision == a.reconciled.revision {
+	if key.open && key != a.reconciled && task.View.Postgres.Promoted != nil && key.revision == a.reconciled.revision {
 		a.reconciled, a.reconciledAt = key, now-reconcileInterval+reconcileDelayAfterOpen
 	}
-	busy := a.op != nil && (!a.op.task.Yields() || now-a.op.startedAt < reconcileInterval)
+	busy := a.op != nil && (!a.op.task.Preemptible() || now-a.op.startedAt < reconcileInterval)
 	backingOff := a.failedAt != 0 && now-a.failedAt < stepRetryDelay
 	upToDate := key == a.reconciled && now-a.reconciledAt < reconcileInterval
-	if busy || backingOff || upToDate || task.View.Server.State != ha.Running {
+	if busy || backingOff || upToDate || task.View.Postgres.State != ha.Running {
 		return
 	}
 	select {
@@ -337,7 +337,7 @@ func (a *agent) maybeReconcile(task Task) {
 		defer func() { <-a.reconciling }()
 		timeoutCtx, cancel := context.WithTimeout(a.ctx, time.Minute)
 		defer cancel()
-		if err := a.manager.Tend(timeoutCtx, task); err != nil && a.ctx.Err() == nil {
+		if err := a.manager.Reconcile(timeoutCtx, task); err != nil && a.ctx.Err() == nil {
 			a.log.Warn("failed to reconcile instance", "error", err)
 		}
 	})

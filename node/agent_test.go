@@ -18,12 +18,12 @@ import (
 // fakeManager records the steps it is given. Confirm blocks until it is canceled.
 type fakeManager struct {
 	mu          sync.Mutex
-	observation Observed
+	observation Observation
 	actions     []ha.Action
 	reconciles  int
 }
 
-func (f *fakeManager) Observe(context.Context) Observed {
+func (f *fakeManager) Observe(context.Context) Observation {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.observation
@@ -31,30 +31,30 @@ func (f *fakeManager) Observe(context.Context) Observed {
 
 func (f *fakeManager) Do(ctx context.Context, task Task) error {
 	f.mu.Lock()
-	f.actions = append(f.actions, task.Do)
-	if task.Do == ha.MakeSlots {
+	f.actions = append(f.actions, task.Action)
+	if task.Action == ha.ReconcileSlots {
 		f.observation.Slots = task.Slots
 	}
 	f.mu.Unlock()
-	if task.Do == ha.Confirm {
+	if task.Action == ha.Confirm {
 		<-ctx.Done()
 		return ctx.Err()
 	}
 	return nil
 }
 
-func (f *fakeManager) Tend(context.Context, Task) error {
+func (f *fakeManager) Reconcile(context.Context, Task) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.reconciles++
 	return nil
 }
 
-func (f *fakeManager) Prove(context.Context) error                         { return nil }
-func (f *fakeManager) ProbePrimary(context.Context, string, int) ha.Probe  { return ha.Probe{} }
-func (f *fakeManager) NoteListed(context.Context, model.Incarnation) error { return nil }
-func (f *fakeManager) AwaitEnd(context.Context) bool                       { return false }
-func (f *fakeManager) Close() error                                        { return nil }
+func (f *fakeManager) CheckHealth(context.Context) error                              { return nil }
+func (f *fakeManager) ProbePrimary(context.Context, string, int) ha.Probe             { return ha.Probe{} }
+func (f *fakeManager) RecordFailsafePrimary(context.Context, model.Incarnation) error { return nil }
+func (f *fakeManager) AwaitExit(context.Context) bool                                 { return false }
+func (f *fakeManager) Close() error                                                   { return nil }
 func (f *fakeManager) count(action ha.Action) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -83,12 +83,12 @@ func (g hostStore) State() State { return hostState{g.fakeStore.State().(fakeSta
 func TestSlotsAndReconcileRunDuringConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := newFixture(t)
-		manager := &fakeManager{observation: Observed{Server: ha.Server{
+		manager := &fakeManager{observation: Observation{PostgresStatus: ha.PostgresStatus{
 			Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true,
 			Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
 		}}}
 		n := in.node
-		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return manager, nil }
+		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		start := time.Now()
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
 		ctx, cancel := context.WithCancel(t.Context())
@@ -97,14 +97,14 @@ func TestSlotsAndReconcileRunDuringConfirm(t *testing.T) {
 		n.Store = hostStore{in.store}
 		n.ensureAgent(ctx, in.store.state.instances[0], n.Store.State())
 		time.Sleep(reconcileInterval / 2)
-		if manager.count(ha.Confirm) == 0 || manager.count(ha.MakeSlots) != 0 || manager.reconciles != 0 {
+		if manager.count(ha.Confirm) == 0 || manager.count(ha.ReconcileSlots) != 0 || manager.reconciles != 0 {
 			t.Fatalf("actions %v, %d reconciliations", manager.actions, manager.reconciles)
 		}
 		in.store.mu.Lock()
 		in.store.state.instances[2].Incarnation = "dddddddd"
 		in.store.mu.Unlock()
 		time.Sleep(2 * reconcileInterval)
-		if manager.count(ha.MakeSlots) != 1 || manager.count(ha.Confirm) != 1 {
+		if manager.count(ha.ReconcileSlots) != 1 || manager.count(ha.Confirm) != 1 {
 			t.Fatalf("no slot for the new incarnation; actions: %v", manager.actions)
 		}
 		if manager.reconciles == 0 {
@@ -120,8 +120,8 @@ func TestAgentReportsOnlyItsOwnIncarnation(t *testing.T) {
 	a := &agent{node: in.node, self: in.store.state.instances[1], ctx: t.Context()}
 	defer a.background.Wait()
 	in.store.state.instances[1].Incarnation = "dddddddd"
-	v, _ := a.view(in.store.State(), in.store.state.leadership, Observed{})
-	if r := a.buildReport(v, Observed{}); r.Incarnation != a.self.Incarnation {
+	v, _ := a.view(in.store.State(), in.store.state.leadership, Observation{})
+	if r := a.buildReport(v, Observation{}); r.Incarnation != a.self.Incarnation {
 		t.Errorf("the agent of %s reports about %s", a.self.Incarnation, r.Incarnation)
 	}
 }
@@ -131,7 +131,7 @@ func TestOpeningInstanceDoesNotBlockHeartbeats(t *testing.T) {
 	in := newFixture(t)
 	n := in.node
 	opening, opened := make(chan struct{}), make(chan struct{})
-	n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) {
+	n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) {
 		close(opening)
 		<-opened
 		return nil, model.Errorf(model.CodeUnavailable, "previous incarnation did not stop")
@@ -163,7 +163,7 @@ func TestGrantIsSentOnce(t *testing.T) {
 
 // The instance ran initdb, but another instance ended up bootstrapping the cluster.
 func TestSystemIDMismatchLosesIncarnation(t *testing.T) {
-	seen := Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"}}
+	seen := Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"}}
 	v := ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}
 	if reason := ha.IncarnationLost(v, seen, ""); reason == "" {
 		t.Error("data with a different system identifier was accepted")
@@ -192,10 +192,10 @@ func TestStoreAgeExcludesHostPauses(t *testing.T) {
 		n.sender = discardSender{}
 		for _, step := range []struct{ passes, unheard time.Duration }{
 			{0, 0},
-			{ha.Heartbeat, ha.Heartbeat},
-			{ha.Heartbeat, 2 * ha.Heartbeat},
+			{ha.HeartbeatInterval, ha.HeartbeatInterval},
+			{ha.HeartbeatInterval, 2 * ha.HeartbeatInterval},
 			{5 * time.Second, 0},
-			{ha.Heartbeat, ha.Heartbeat},
+			{ha.HeartbeatInterval, ha.HeartbeatInterval},
 		} {
 			clock += step.passes
 			if heartbeatsFirst {

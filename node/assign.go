@@ -50,7 +50,7 @@ func (c *controller) assign(
 	if message := fmt.Sprint(placeErr); placeErr != nil && len(plan.Add) == 0 && c.unplaced[cluster.Name] != message {
 		c.unplaced[cluster.Name] = message
 		return func(context.Context) error {
-			c.node.Note(model.Event{
+			c.node.RecordEvent(model.Event{
 				Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: "instance.unplaced",
 				Message: message,
 			})
@@ -89,7 +89,7 @@ func (c *controller) assign(
 func (c *controller) warnOrphanedTags(cluster model.Cluster, evicted []string) {
 	for _, name := range evicted {
 		if _, tagged := cluster.Spec.Tags[name]; tagged {
-			c.node.Note(model.Event{
+			c.node.RecordEvent(model.Event{
 				Severity: model.SeverityWarning, Cluster: cluster.Name, Instance: name, Kind: "instance.untagged",
 				Message: name + " is being removed from its host; its settings in spec.pgctl.instances " +
 					"do not apply to the replacement instance unless you add them under the new name",
@@ -121,7 +121,7 @@ func (c *controller) expire(cluster model.Cluster) proposal {
 		timer.proposed = kept // do not retry early: the command is rejected while some hosts do not support it
 		c.retention[cluster.Name] = timer
 		return func(ctx context.Context) error {
-			return c.node.Proposer.NoteKept(ctx, cluster.Name, cluster.Revision, kept)
+			return c.node.Proposer.RecordRetention(ctx, cluster.Name, cluster.Revision, kept)
 		}
 	}
 	return nil
@@ -156,7 +156,7 @@ func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instan
 // replacementsReady reports whether the instances on drained hosts can be removed. Every remaining standby
 // must be in the sync rule or, if it is meant to be asynchronous, be streaming.
 func replacementsReady(
-	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]Heard,
+	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]InstanceReport,
 ) bool {
 	center := "" // the primary's data center
 	for _, i := range instances {
@@ -170,7 +170,7 @@ func replacementsReady(
 			continue
 		}
 		heard := reports[i.Name]
-		streaming := heard.Age <= ha.Fresh && heard.Report.Incarnation == i.Incarnation && heard.Report.Upstream != ""
+		streaming := heard.Age <= ha.ContactTimeout && heard.Report.Incarnation == i.Incarnation && heard.Report.Upstream != ""
 		shouldBeSync := l.Rule.Acks > 0 && !cluster.Spec.Tags[i.Name].AsyncOnly() &&
 			!(cluster.Spec.Durability.AcrossDataCenters && dataCenterOf(state, i.Host) == center)
 		if !streaming || shouldBeSync {
@@ -206,9 +206,9 @@ func (c *controller) removable(l model.Leadership, leaving []model.Instance) (re
 	for _, i := range leaving {
 		inRule := inAnyRule(l, i.Incarnation)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
-		stopped := report.Incarnation == i.Incarnation && age <= ha.Fresh &&
+		stopped := report.Incarnation == i.Incarnation && age <= ha.ContactTimeout &&
 			(report.State == ha.Down || report.State == ha.Absent)
-		if !inRule && (stopped || age > ha.DetectMost) {
+		if !inRule && (stopped || age > ha.MaxDetectionTimeout) {
 			removed = append(removed, i.Name)
 		}
 	}
@@ -218,13 +218,13 @@ func (c *controller) removable(l model.Leadership, leaving []model.Instance) (re
 // stranded returns the instances of a new cluster whose hosts failed before bootstrap. They hold no data and
 // can be placed elsewhere.
 func (c *controller) stranded(instances []model.Instance) (removed []string) {
-	ages := c.node.Observer.Hosts()
+	ages := c.node.Observer.HeartbeatAges()
 	for _, i := range instances { // agents do not report before bootstrap, so use the host's heartbeat
 		age, heard := ages[i.Host]
 		if !heard {
 			_, age = c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		}
-		if age > ha.DetectMost {
+		if age > ha.MaxDetectionTimeout {
 			removed = append(removed, i.Name)
 		}
 	}
@@ -243,17 +243,17 @@ func primaryName(l model.Leadership, instances []model.Instance) string {
 // targetsSilentHost reports whether the plan uses a host whose heartbeats are overdue. Placement is
 // permanent, so it is worth waiting until that host recovers or counts as dead.
 func (c *controller) targetsSilentHost(plan placement.Plan) bool {
-	ages := c.node.Observer.Hosts()
-	return slices.ContainsFunc(plan.Add, func(a placement.Assignment) bool { return ages[a.Host] > ha.DetectLeast })
+	ages := c.node.Observer.HeartbeatAges()
+	return slices.ContainsFunc(plan.Add, func(a placement.Assignment) bool { return ages[a.Host] > ha.MinDetectionTimeout })
 }
 
 // candidates returns all hosts with their liveness and load.
 func (c *controller) candidates(state State) []placement.Host {
-	ages, loads := c.node.Observer.Hosts(), hostLoads(state)
+	ages, loads := c.node.Observer.HeartbeatAges(), hostLoads(state)
 	var hosts []placement.Host
 	for h := range state.Hosts() {
 		age, heard := ages[h.Name]
-		hosts = append(hosts, placement.Host{Host: h, Alive: heard && age <= ha.DetectMost, Instances: loads[h.Name]})
+		hosts = append(hosts, placement.Host{Host: h, Alive: heard && age <= ha.MaxDetectionTimeout, Instances: loads[h.Name]})
 	}
 	return hosts
 }
@@ -304,10 +304,10 @@ func (c *controller) markForRemoval(cluster string, instances []model.Instance, 
 
 // bootstrap creates the Leadership of a new cluster. The first instance on a reachable host runs initdb.
 func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance) proposal {
-	ages := c.node.Observer.Hosts()
+	ages := c.node.Observer.HeartbeatAges()
 	for _, i := range instances {
-		if age, heard := ages[i.Host]; heard && age <= ha.Fresh {
-			next := ha.Found(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
+		if age, heard := ages[i.Host]; heard && age <= ha.ContactTimeout {
+			next := ha.NewLeadership(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
 			return func(ctx context.Context) error {
 				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
 					Severity: model.SeverityInfo,

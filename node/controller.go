@@ -16,7 +16,7 @@ import (
 // leadership is lost, and safety does not depend on it. Maps are keyed by cluster unless noted.
 type controller struct {
 	node         *Node
-	trackers     map[string]*ha.Memory
+	trackers     map[string]*ha.ClusterTracker
 	queue        workQueue
 	electedAt    time.Duration // observer time at which this server became Raft leader
 	nextRound    time.Duration // delay until the next round, at most one tick
@@ -42,7 +42,7 @@ type retentionTimer struct {
 func newController(n *Node) *controller {
 	return &controller{
 		node:         n,
-		trackers:     map[string]*ha.Memory{},
+		trackers:     map[string]*ha.ClusterTracker{},
 		queue:        newWorkQueue(),
 		busy:         map[string]bool{},
 		retention:    map[string]retentionTimer{},
@@ -57,13 +57,13 @@ func newController(n *Node) *controller {
 // leader, runs controller rounds.
 func (n *Node) runController(ctx context.Context) {
 	var c *controller
-	interval := time.Duration(ha.Tick) // followers tick less often; they only keep report ages current
+	interval := time.Duration(ha.TickInterval) // followers tick less often; they only keep report ages current
 	for next := time.Duration(0); sleep(ctx, min(next, n.untilNext(interval)), n.wakeController); {
 		n.controllerLiveness.checkIn(idleLimit)
 		n.Observer.tick(n.Clock())
 		leads := n.Quorum.IsLeader()
-		if interval = ha.Heartbeat; leads {
-			interval = ha.Tick
+		if interval = ha.HeartbeatInterval; leads {
+			interval = ha.TickInterval
 		}
 		next = interval
 		n.Observer.setTickInterval(interval)
@@ -80,7 +80,7 @@ func (n *Node) runController(ctx context.Context) {
 		}
 		n.reconcileVoters(ctx, leads)
 		if c != nil {
-			c.nextRound = ha.Tick
+			c.nextRound = ha.TickInterval
 			n.controllerLiveness.checkIn(roundLimit)
 			c.round(ctx)
 			n.controllerLiveness.checkIn(idleLimit)
@@ -115,7 +115,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	}
 	m := c.trackers[cluster.Name]
 	if m == nil {
-		m = ha.NewMemory(c.node.Observer.now())
+		m = ha.NewClusterTracker(c.node.Observer.now())
 		c.trackers[cluster.Name] = m
 	}
 	if c.runScheduled(ctx, cluster.Name, leadership, instances) {
@@ -137,15 +137,15 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 			"error", err, "view", string(data))
 		return
 	}
-	for _, incarnation := range decision.Ask {
+	for _, incarnation := range decision.Probers {
 		if member := findMember(view.Members, incarnation); member != nil {
 			c.requestProbe(ctx, state, member)
 		}
 	}
-	if decision.Again > 0 {
-		c.nextRound = min(c.nextRound, decision.Again)
+	if decision.RecheckAfter > 0 {
+		c.nextRound = min(c.nextRound, decision.RecheckAfter)
 	}
-	m.Remember(view, decision)
+	m.RecordDecision(view, decision)
 	if decision.Next == nil && len(decision.Replace) == 0 && len(decision.Events) > 0 {
 		c.propose(ctx, cluster.Name, func(ctx context.Context) error {
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, nil, nil, decision.Events)
@@ -257,18 +257,18 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 
 // view builds the input of ha.Decide.
 func (c *controller) view(
-	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, m *ha.Memory,
+	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, m *ha.ClusterTracker,
 ) ha.View {
 	d := cluster.Spec.Durability
 	v := ha.View{
-		Declared: ha.Declared{
-			Acks:        requiredAcks(state, cluster, instances, l),
-			Strict:      d.Strict,
-			Across:      d.AcrossDataCenters,
-			Mode:        d.Mode,
-			ReadFencing: d.ReadFencing,
-			Instances:   cluster.Spec.Instances,
-			MaximumLag:  d.MaximumLag,
+		Spec: ha.Spec{
+			Acks:            requiredAcks(state, cluster, instances, l),
+			Strict:          d.Strict,
+			CrossDataCenter: d.AcrossDataCenters,
+			Mode:            d.Mode,
+			ReadFencing:     d.ReadFencing,
+			Instances:       cluster.Spec.Instances,
+			MaximumLag:      d.MaximumLag,
 		},
 		Leadership: l,
 		Request:    c.node.requestOf(cluster.Name),
@@ -279,19 +279,19 @@ func (c *controller) view(
 		host, _ := state.Host(i.Host)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		v.Members = append(v.Members, ha.Member{
-			Instance:    i.Name,
-			Host:        i.Host,
-			DataCenter:  host.DataCenter,
-			Incarnation: i.Incarnation,
-			Leaving:     i.Desired == model.DesiredRemoved || i.Reinit,
-			Report:      report,
-			Age:         age,
-			Detect:      host.DetectionTimeout,
-			Tags:        cluster.Spec.Tags[i.Name],
-			Misplaced:   !cluster.Spec.Placement.Allows(host.DataCenter),
+			Instance:         i.Name,
+			Host:             i.Host,
+			DataCenter:       host.DataCenter,
+			Incarnation:      i.Incarnation,
+			Leaving:          i.Desired == model.DesiredRemoved || i.Reinit,
+			Report:           report,
+			Age:              age,
+			DetectionTimeout: host.DetectionTimeout,
+			Tags:             cluster.Spec.Tags[i.Name],
+			Misplaced:        !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
-	m.Complete(&v, c.node.Observer.now(), c.node.Observer.resetAt())
+	m.Observe(&v, c.node.Observer.now(), c.node.Observer.resetAt())
 	return v
 }
 
@@ -305,7 +305,7 @@ func findMember(members []ha.Member, incarnation model.Incarnation) *ha.Member {
 }
 
 // DecisionRecord pairs a failover decision with its input, as shown by pgctl debug view.
-type Decided struct {
+type DecisionRecord struct {
 	View     ha.View     `json:"view"`
 	Decision ha.Decision `json:"decision"`
 }
@@ -315,15 +315,15 @@ func (n *Node) recordDecision(cluster string, v ha.View, d ha.Decision) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if d.Next != nil || len(d.Replace) > 0 {
-		n.decisions[cluster] = Decided{v, d}
+		n.decisions[cluster] = DecisionRecord{v, d}
 	}
 }
 
 // View returns the last decision with which this daemon changed the named cluster or, if there is none, the
 // decision it would make now. It fails with model.CodeUnavailable unless this server is the Raft leader.
-func (n *Node) View(name string) (Decided, error) {
+func (n *Node) View(name string) (DecisionRecord, error) {
 	if err := n.requireRaftLeader(); err != nil {
-		return Decided{}, err
+		return DecisionRecord{}, err
 	}
 	n.mu.Lock()
 	last, decided := n.decisions[name]
@@ -335,9 +335,9 @@ func (n *Node) View(name string) (Decided, error) {
 	cluster, ok := state.Cluster(name)
 	l, hasLeadership := state.Leadership(name)
 	if !ok || !hasLeadership {
-		return Decided{}, model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", name)
+		return DecisionRecord{}, model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", name)
 	}
 	c := &controller{node: n}
-	v := c.view(state, cluster, slices.Collect(state.Instances(name)), l, ha.NewMemory(0))
-	return Decided{v, ha.Decide(v)}, nil
+	v := c.view(state, cluster, slices.Collect(state.Instances(name)), l, ha.NewClusterTracker(0))
+	return DecisionRecord{v, ha.Decide(v)}, nil
 }

@@ -73,7 +73,7 @@ func (s *fakeStore) SetInstances(
 	return nil
 }
 
-func (s *fakeStore) LearnHost(_ context.Context, host string, timeout time.Duration, _ []model.Event) error {
+func (s *fakeStore) SetDetectionTimeout(_ context.Context, host string, timeout time.Duration, _ []model.Event) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for at := range s.state.hosts {
@@ -94,7 +94,7 @@ func (s *fakeStore) Call(_ context.Context, _, method string, in, _ any) error {
 	return nil
 }
 
-func (s *fakeStore) NoteKept(_ context.Context, _ string, revision uint64, by time.Duration) error {
+func (s *fakeStore) RecordRetention(_ context.Context, _ string, revision uint64, by time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if revision == s.state.cluster.Revision {
@@ -143,9 +143,9 @@ func newFixture(t *testing.T) *fixture {
 	}
 	n := New(Config{
 		Host: "two", Store: g, Quorum: g, Proposer: g, Peers: g, Log: slog.New(slog.DiscardHandler),
-		Clock: func() time.Duration { return boot }, Wall: time.Now,
+		Clock: func() time.Duration { return boot }, WallClock: time.Now,
 		NewIncarnation: func() model.Incarnation { return "dddddddd" },
-		Note:           func(model.Event) {},
+		RecordEvent:    func(model.Event) {},
 	})
 	n.Observer.tick(boot)
 	return &fixture{t: t, store: g, node: n, c: newController(n)}
@@ -164,7 +164,7 @@ func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 		i.t.Fatal(err)
 	}
 	var a heartbeatReply
-	if reply := i.node.Heard(i.store.state.instances[at].Host, i.sequence, [][]byte{data}); reply != nil {
+	if reply := i.node.HandleHeartbeat(i.store.state.instances[at].Host, i.sequence, [][]byte{data}); reply != nil {
 		if err := json.Unmarshal(reply, &a); err != nil {
 			i.t.Fatal(err)
 		}
@@ -174,14 +174,14 @@ func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 
 // round runs one controller round and waits for its proposals.
 func (i *fixture) round() model.Leadership {
-	i.node.Observer.tick(i.node.Observer.tracker.Clock() + ha.Tick)
+	i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
 	i.c.round(i.t.Context())
 	i.c.background.Wait()
 	return i.store.state.leadership
 }
 
 func (i *fixture) reportAllHealthy() {
-	senders := []ha.Sender{
+	senders := []ha.WALSender{
 		{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
 		{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
 	}
@@ -194,7 +194,7 @@ func TestFailoverFromSilentPrimary(t *testing.T) {
 	i := newFixture(t)
 	i.reportAllHealthy()
 	for tick := 1; i.round().Phase == model.Steady; tick++ {
-		if tick > int(ha.DetectLeast/ha.Tick)+1 {
+		if tick > int(ha.MinDetectionTimeout/ha.TickInterval)+1 {
 			t.Fatal("no failover after the detection timeout")
 		}
 		i.heartbeat(1, ha.Report{})
@@ -222,8 +222,8 @@ func TestNewClusterAbandonsLostHost(t *testing.T) {
 	i.reportAllHealthy()
 	i.store.state.leadership, i.store.state.cluster.Spec.Instances = model.Leadership{}, 1
 	i.store.state.instances = i.store.state.instances[:1]
-	for range int(ha.DetectMost/ha.Tick) + 2 {
-		i.node.Observer.tick(i.node.Observer.tracker.Clock() + ha.Tick)
+	for range int(ha.MaxDetectionTimeout/ha.TickInterval) + 2 {
+		i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
 	}
 	if i.round(); len(i.store.state.instances) > 0 {
 		t.Errorf("instance is still assigned: %+v", i.store.state.instances)
@@ -234,12 +234,12 @@ func TestNewClusterAbandonsLostHost(t *testing.T) {
 func TestNewClusterBootstrapsImmediately(t *testing.T) {
 	i := newFixture(t)
 	i.store.state.leadership = model.Leadership{}
-	for range int(ha.DetectMost/ha.Tick) + 2 {
+	for range int(ha.MaxDetectionTimeout/ha.TickInterval) + 2 {
 		i.sequence++
 		for _, host := range []string{"one", "two", "three"} {
-			i.node.Heard(host, i.sequence, nil)
+			i.node.HandleHeartbeat(host, i.sequence, nil)
 		}
-		i.node.Observer.tick(i.node.Observer.tracker.Clock() + ha.Tick)
+		i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
 	}
 	if l := i.round(); l.Phase != model.Bootstrapping || len(i.store.state.instances) != 3 {
 		t.Errorf("%d instances, phase %q", len(i.store.state.instances), l.Phase)
@@ -252,10 +252,10 @@ func TestInstanceOnDeadHostIsRemoved(t *testing.T) {
 	i.store.state.leadership.Rule.Standbys = []model.Incarnation{"bbbbbbbb"}
 	i.store.state.instances[2].Desired = model.DesiredRemoved
 	i.store.state.cluster.Spec.Instances = 2
-	for range int(ha.DetectMost/ha.Tick) + 2 {
+	for range int(ha.MaxDetectionTimeout/ha.TickInterval) + 2 {
 		i.heartbeat(0, ha.Report{
 			Primary: true, Open: true,
-			Senders: []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}},
+			Senders: []ha.WALSender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}},
 		})
 		i.heartbeat(1, ha.Report{})
 		i.round()
@@ -275,16 +275,16 @@ func TestPlacementWaitsForPausedHost(t *testing.T) {
 	i.node.startedAt -= settleTime
 	all := i.store.state.instances
 	i.store.state.cluster.Spec.Version, i.store.state.leadership, i.store.state.instances = 15, model.Leadership{}, nil
-	for tick := range int(ha.DetectMost/ha.Tick) + 2 {
+	for tick := range int(ha.MaxDetectionTimeout/ha.TickInterval) + 2 {
 		i.sequence++
-		i.node.Heard("one", i.sequence, nil)
-		i.node.Heard("two", i.sequence, nil)
+		i.node.HandleHeartbeat("one", i.sequence, nil)
+		i.node.HandleHeartbeat("two", i.sequence, nil)
 		i.round()
-		if tick > int(ha.DetectLeast/ha.Tick) && tick < int(ha.DetectMost/ha.Tick)-1 &&
+		if tick > int(ha.MinDetectionTimeout/ha.TickInterval) && tick < int(ha.MaxDetectionTimeout/ha.TickInterval)-1 &&
 			len(i.store.state.instances) > 0 {
 			t.Fatalf("tick %d: placement did not wait for the paused host: %+v", tick, i.store.state.instances)
 		}
-		if tick < int(ha.DetectLeast/ha.Tick) {
+		if tick < int(ha.MinDetectionTimeout/ha.TickInterval) {
 			i.store.state.instances = nil // undo placements made before the host counts as silent
 		}
 	}
@@ -298,7 +298,7 @@ func TestRetentionIgnoresWallClock(t *testing.T) {
 	i := newFixture(t)
 	now := boot
 	i.node.Clock = func() time.Duration { return now }
-	i.node.Wall = func() time.Time { return time.Now().AddDate(20, 0, 0) }
+	i.node.WallClock = func() time.Time { return time.Now().AddDate(20, 0, 0) }
 	i.store.state.cluster.Revision = 1
 	i.store.state.cluster.Deleted = &model.Deletion{At: time.Now(), Keep: 12 * time.Hour}
 	for at := range i.store.state.instances {
@@ -322,7 +322,7 @@ func TestRetentionIgnoresWallClock(t *testing.T) {
 func TestFailoverIgnoresWallClock(t *testing.T) {
 	i := newFixture(t)
 	years := 20
-	i.node.Wall = func() time.Time {
+	i.node.WallClock = func() time.Time {
 		years = -years
 		return time.Now().AddDate(years, 0, 0)
 	}
@@ -337,7 +337,7 @@ func TestFailoverIgnoresWallClock(t *testing.T) {
 		i.heartbeat(1, ha.Report{})
 		i.heartbeat(2, ha.Report{})
 	}
-	if least := int(ha.DetectLeast / ha.Tick); silent < least-1 || silent > least+1 {
+	if least := int(ha.MinDetectionTimeout / ha.TickInterval); silent < least-1 || silent > least+1 {
 		t.Errorf("failover after %d ticks, want %d", silent, least)
 	}
 }
@@ -372,7 +372,7 @@ func TestRejectedProposalIsRetried(t *testing.T) {
 	i := newFixture(t)
 	i.reportAllHealthy()
 	i.store.refuse = true
-	i.heartbeat(0, ha.Report{State: ha.Down, Primary: true, Failed: "PostgreSQL exited"})
+	i.heartbeat(0, ha.Report{State: ha.Down, Primary: true, Failure: "PostgreSQL exited"})
 	if l := i.round(); l.Epoch != 1 {
 		t.Fatalf("committed although refused: %+v", l)
 	}

@@ -19,16 +19,16 @@ func (c *controller) adaptDetectionTimeouts(ctx context.Context, state State) {
 	}
 	c.adaptedAt = c.node.Clock()
 	for host := range state.Hosts() {
-		timeout := max(host.DetectionTimeout, ha.DetectLeast)
+		timeout := max(host.DetectionTimeout, ha.MinDetectionTimeout)
 		next, events := timeout, []model.Event(nil)
 		if s, silent := gaps[host.Name]; silent {
 			next, events = c.timeoutAfterGap(state, host, s)
-		} else if c.node.Wall().Sub(host.DetectionAdjustedAt) >= ha.DetectMemory {
-			next = ha.Forget(timeout)
+		} else if c.node.WallClock().Sub(host.DetectionAdjustedAt) >= ha.DetectionHalfLife {
+			next = ha.DecayDetectionTimeout(timeout)
 		}
 		if key := "host " + host.Name; next != timeout && c.isFree(key) {
 			c.propose(ctx, key, func(ctx context.Context) error {
-				return c.node.Proposer.LearnHost(ctx, host.Name, next, events)
+				return c.node.Proposer.SetDetectionTimeout(ctx, host.Name, next, events)
 			})
 		}
 	}
@@ -39,24 +39,24 @@ func (c *controller) adaptDetectionTimeouts(ctx context.Context, state State) {
 func (c *controller) timeoutAfterGap(
 	state State, host model.Host, silence time.Duration,
 ) (time.Duration, []model.Event) {
-	next, events := max(host.DetectionTimeout, ha.DetectLeast), []model.Event(nil)
+	next, events := max(host.DetectionTimeout, ha.MinDetectionTimeout), []model.Event(nil)
 	for i := range state.InstancesOf(host.Name) {
 		l, hasLeadership := state.Leadership(i.Cluster)
 		cluster, hasSpec := state.Cluster(i.Cluster)
 		if !hasLeadership || !hasSpec {
 			continue
 		}
-		v := c.view(state, cluster, slices.Collect(state.Instances(i.Cluster)), l, ha.NewMemory(0))
+		v := c.view(state, cluster, slices.Collect(state.Instances(i.Cluster)), l, ha.NewClusterTracker(0))
 		m := findMember(v.Members, i.Incarnation)
-		m.Detect = next
-		adapted, unnecessary := ha.Learn(&v, m, silence)
+		m.DetectionTimeout = next
+		adapted, unnecessary := ha.AdaptDetectionTimeout(&v, m, silence)
 		if next = adapted; unnecessary {
 			events = append(events, model.Event{
 				Severity: model.SeverityWarning, Cluster: i.Cluster, Instance: i.Name, Host: host.Name,
 				Epoch: l.Epoch, Kind: "failover.false",
 				Message: fmt.Sprintf("%s was still serving during a heartbeat gap of %s; "+
 					"the failure detection timeout is now %s for host %s",
-					i.Name, silence.Round(ha.Tick), next.Round(ha.Tick), host.Name),
+					i.Name, silence.Round(ha.TickInterval), next.Round(ha.TickInterval), host.Name),
 			})
 		}
 	}

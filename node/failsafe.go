@@ -42,7 +42,7 @@ func (n *Node) assumedApprovalTime() time.Duration {
 // runFailsafe registers with the other members while the instance is a primary that uses a lease, and runs a
 // failsafe check whenever the lease renewal is overdue.
 func (a *agent) runFailsafe(ctx context.Context) {
-	for sleep(ctx, a.node.untilNext(ha.Heartbeat), nil) {
+	for sleep(ctx, a.node.untilNext(ha.HeartbeatInterval), nil) {
 		state := a.node.Store.State()
 		l, _ := state.Leadership(a.self.Cluster)
 		isPrimary := l.UsesLease() && l.Primary == a.self.Incarnation &&
@@ -50,7 +50,7 @@ func (a *agent) runFailsafe(ctx context.Context) {
 		if !isPrimary {
 			continue
 		}
-		extend := a.node.leaseRemaining(a.self.Cluster, l.Epoch) < ha.LeaseTime-ha.VouchAfter
+		extend := a.node.leaseRemaining(a.self.Cluster, l.Epoch) < ha.LeaseDuration-ha.FailsafeAfter
 		a.failsafeRound(ctx, state, l, extend)
 	}
 }
@@ -58,15 +58,15 @@ func (a *agent) runFailsafe(ctx context.Context) {
 // failsafeRound calls the other members concurrently. If extend is set and all approve, the lease is renewed
 // from the time before the calls. Otherwise it only registers with the members for which that is due.
 func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadership, extend bool) {
-	sent := model.Instant{Boot: a.node.Boot, Up: a.node.Clock()}
-	req := ha.VouchRequest{Primary: a.self.Incarnation, Epoch: l.Epoch, GoOn: extend}
+	sent := model.Instant{Boot: a.node.BootID, Up: a.node.Clock()}
+	req := ha.FailsafeRequest{Primary: a.self.Incarnation, Epoch: l.Epoch, Extend: extend}
 	var members []model.Instance
 	for i := range state.Instances(a.self.Cluster) {
 		if i.Incarnation != a.self.Incarnation {
 			members, req.Members = append(members, i), append(req.Members, i.Incarnation)
 		}
 	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, ha.VouchTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, ha.FailsafeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	errs := make(chan error, len(members))
@@ -92,14 +92,14 @@ func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadersh
 		a.log.Warn("lease renewal is overdue and the failsafe check failed", "error", err)
 	default:
 		a.failsafe.lastError = ""
-		a.node.extendLease(a.self.Cluster, l.Epoch, sent.Add(ha.LeaseTime))
+		a.node.extendLease(a.self.Cluster, l.Epoch, sent.Add(ha.LeaseDuration))
 	}
 }
 
-func (a *agent) callFailsafe(ctx context.Context, address string, m model.Instance, req ha.VouchRequest) error {
+func (a *agent) callFailsafe(ctx context.Context, address string, m model.Instance, req ha.FailsafeRequest) error {
 	req.Instance = m.Name
-	var resp ha.VouchAnswer
-	if err := a.node.Peers.Call(ctx, address, "failsafe", req, &resp); err != nil || !resp.Listed {
+	var resp ha.FailsafeResponse
+	if err := a.node.Peers.Call(ctx, address, "failsafe", req, &resp); err != nil || !resp.Registered {
 		return err
 	}
 	a.mu.Lock()
@@ -120,28 +120,28 @@ func (a *agent) isRegistered(incarnation model.Incarnation, epoch model.Epoch) b
 
 // handleFailsafe registers the calling primary and, if requested, approves a lease extension. Both are
 // recorded before the reply is sent.
-func (a *agent) handleFailsafe(ctx context.Context, req ha.VouchRequest) (ha.VouchAnswer, error) {
+func (a *agent) handleFailsafe(ctx context.Context, req ha.FailsafeRequest) (ha.FailsafeResponse, error) {
 	if err := a.checkFailsafe(req, false); err != nil {
-		return ha.VouchAnswer{}, err
+		return ha.FailsafeResponse{}, err
 	}
 	a.mu.Lock()
-	listed, noData := a.observed.Local.Listed, a.observed.Directory == ha.NoDirectory
+	listed, noData := a.observed.Local.FailsafePrimary, a.observed.Directory == ha.NoDirectory
 	a.mu.Unlock()
 	if listed != req.Primary && !noData {
-		if err := a.manager.NoteListed(ctx, req.Primary); err != nil {
-			return ha.VouchAnswer{}, err
+		if err := a.manager.RecordFailsafePrimary(ctx, req.Primary); err != nil {
+			return ha.FailsafeResponse{}, err
 		}
 		notify(a.wake) // report the registration promptly
 	}
-	if !req.GoOn {
-		return ha.VouchAnswer{Listed: !noData}, nil
+	if !req.Extend {
+		return ha.FailsafeResponse{Registered: !noData}, nil
 	}
-	return ha.VouchAnswer{Listed: !noData}, a.checkFailsafe(req, true)
+	return ha.FailsafeResponse{Registered: !noData}, a.checkFailsafe(req, true)
 }
 
 // checkFailsafe returns an error if this member must reject req. Otherwise, if extend is set, it records the
 // approval. It holds mu throughout so that a promise cannot start between the check and the approval.
-func (a *agent) checkFailsafe(req ha.VouchRequest, extend bool) error {
+func (a *agent) checkFailsafe(req ha.FailsafeRequest, extend bool) error {
 	known, _ := a.node.Store.State().Leadership(a.self.Cluster)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -149,7 +149,7 @@ func (a *agent) checkFailsafe(req ha.VouchRequest, extend bool) error {
 		return model.Errorf(model.CodeUnavailable, "instance %s has not been observed yet", a.self.Name)
 	}
 	local := a.observed.Local
-	if err := ha.RefuseVouch(req, a.self.Incarnation, max(local.Promise, a.failsafe.minEpoch), known); err != nil {
+	if err := ha.CheckFailsafe(req, a.self.Incarnation, max(local.Promise, a.failsafe.minEpoch), known); err != nil {
 		return err
 	}
 	if extend {

@@ -22,7 +22,7 @@ type failsafeManager struct {
 	diskFull bool
 }
 
-func (l *failsafeManager) NoteListed(_ context.Context, primary model.Incarnation) error {
+func (l *failsafeManager) RecordFailsafePrimary(_ context.Context, primary model.Incarnation) error {
 	if l.diskFull {
 		return model.Errorf(model.CodeUnavailable, "the disk is full")
 	}
@@ -54,7 +54,7 @@ func (c *leaseCluster) Call(ctx context.Context, address, method string, in, out
 	}
 	answer, err := c.agents[address].node.Methods()[method](ctx, "one", data)
 	if err == nil {
-		*out.(*ha.VouchAnswer) = answer.(ha.VouchAnswer)
+		*out.(*ha.FailsafeResponse) = answer.(ha.FailsafeResponse)
 	}
 	return err
 }
@@ -78,10 +78,10 @@ func newLeaseCluster(t *testing.T, hosts ...string) *leaseCluster {
 	for _, i := range p.instances {
 		manager := &failsafeManager{}
 		n := New(Config{
-			Host: i.Host, Boot: "boot-" + i.Host, Store: c.store, Peers: c, Log: slog.New(slog.DiscardHandler),
+			Host: i.Host, BootID: "boot-" + i.Host, Store: c.store, Peers: c, Log: slog.New(slog.DiscardHandler),
 			Clock:     func() time.Duration { return time.Duration(c.clock.Load()) },
 			LeaseFile: filepath.Join(t.TempDir(), "leases.json"),
-			MoveDeadline: func(_ model.Incarnation, _ model.Epoch, until model.Instant) {
+			ExtendGuardDeadline: func(_ model.Incarnation, _ model.Epoch, until model.Instant) {
 				c.deadlines = append(c.deadlines, until)
 			},
 		})
@@ -117,21 +117,21 @@ func TestFailsafeExtendsLease(t *testing.T) {
 	if got := c.round(t, true); !slices.Equal(got, []string{"three", "two"}) {
 		t.Fatalf("called %v", got)
 	}
-	if c.remaining() != ha.LeaseTime || len(c.deadlines) != 1 || c.deadlines[0].Up != boot+time.Second+ha.LeaseTime {
+	if c.remaining() != ha.LeaseDuration || len(c.deadlines) != 1 || c.deadlines[0].Up != boot+time.Second+ha.LeaseDuration {
 		t.Errorf("lease remaining %s, guard deadlines %v", c.remaining(), c.deadlines)
 	}
 	now := time.Duration(c.clock.Load())
 	c.advance(300 * time.Millisecond)
 	for _, host := range []string{"two", "three"} {
-		if r := c.agents[host].currentReport(now + 300*time.Millisecond); r.Vouched != 300*time.Millisecond {
-			t.Errorf("%s reports an approval age of %s", host, r.Vouched)
+		if r := c.agents[host].currentReport(now + 300*time.Millisecond); r.FailsafeAge != 300*time.Millisecond {
+			t.Errorf("%s reports an approval age of %s", host, r.FailsafeAge)
 		}
 		if got := c.managers[host].recorded; !slices.Equal(got, []model.Incarnation{"aaaaaaaa"}) {
 			t.Errorf("%s recorded %v", host, got)
 		}
 	}
 	alone := newLeaseCluster(t, "one")
-	if alone.round(t, true); alone.remaining() != ha.LeaseTime {
+	if alone.round(t, true); alone.remaining() != ha.LeaseDuration {
 		t.Error("a primary without standbys did not extend its lease")
 	}
 }
@@ -175,7 +175,7 @@ func TestFailsafeRegistration(t *testing.T) {
 	if got := c.round(t, false); !slices.Equal(got, []string{"three", "two"}) || c.remaining() != 0 {
 		t.Fatalf("called %v, lease remaining %s", got, c.remaining())
 	}
-	if got := c.agents["two"].currentReport(time.Duration(c.clock.Load())).Vouched; got != time.Minute {
+	if got := c.agents["two"].currentReport(time.Duration(c.clock.Load())).FailsafeAge; got != time.Minute {
 		t.Errorf("registration changed the approval age to %s", got)
 	}
 	c.unreachable = ""
@@ -199,7 +199,7 @@ func TestFailsafeRegistration(t *testing.T) {
 func TestFailsafeMemberWithoutData(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two")
 	c.agents["two"].observed.Directory = ha.NoDirectory
-	if c.round(t, true); c.remaining() != ha.LeaseTime || len(c.managers["two"].recorded) != 0 {
+	if c.round(t, true); c.remaining() != ha.LeaseDuration || len(c.managers["two"].recorded) != 0 {
 		t.Errorf("lease remaining %s, recorded %v", c.remaining(), c.managers["two"].recorded)
 	}
 	c.agents["two"].observed.Directory = ha.ReadyDirectory
@@ -213,7 +213,7 @@ func TestStartingStepRejectsOlderEpochs(t *testing.T) {
 	a := c.agents["two"]
 	a.ctx = t.Context()
 	a.startOperation(t.Context(), Task{
-		Step: ha.Step{Do: ha.PromiseTo, Epoch: 4},
+		Step: ha.Step{Action: ha.RecordPromise, Epoch: 4},
 		View: ha.InstanceView{Leadership: model.Leadership{Epoch: 4}},
 	})
 	c.round(t, true)
@@ -228,14 +228,14 @@ func TestRenewalExtendsGuardDeadline(t *testing.T) {
 	c := newLeaseCluster(t, "one")
 	n := c.agents["one"].node
 	n.leases["shop"] = lease{Epoch: 3, Until: model.Instant{Boot: "before", Up: time.Hour}}
-	until := model.Instant{Boot: n.Boot, Up: boot + ha.LeaseTime}
+	until := model.Instant{Boot: n.BootID, Up: boot + ha.LeaseDuration}
 	n.extendLease("shop", 3, until)
-	n.extendLease("shop", 3, model.Instant{Boot: n.Boot, Up: boot})
-	n.extendLease("shop", 2, model.Instant{Boot: n.Boot, Up: boot + time.Hour})
+	n.extendLease("shop", 3, model.Instant{Boot: n.BootID, Up: boot})
+	n.extendLease("shop", 2, model.Instant{Boot: n.BootID, Up: boot + time.Hour})
 	if len(c.deadlines) != 1 || c.deadlines[0] != until || n.leaseExpiry("shop", 3) != until {
 		t.Errorf("guard deadlines %v, lease expiry %v", c.deadlines, n.leaseExpiry("shop", 3))
 	}
-	n.leases["shop"] = lease{Epoch: 9, Until: model.Instant{Boot: n.Boot, Up: boot - 1}}
+	n.leases["shop"] = lease{Epoch: 9, Until: model.Instant{Boot: n.BootID, Up: boot - 1}}
 	if n.extendLease("shop", 1, until); n.leaseExpiry("shop", 1) != until {
 		t.Error("a recreated cluster did not get a lease")
 	}
@@ -249,7 +249,7 @@ func TestRenewalExtendsGuardDeadline(t *testing.T) {
 func TestRestartedAgentAssumesRecentApproval(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two")
 	a := c.agents["two"]
-	if age := a.currentReport(a.node.Clock()).Vouched; age != 0 {
+	if age := a.currentReport(a.node.Clock()).FailsafeAge; age != 0 {
 		t.Errorf("approval age = %s, want 0", age)
 	}
 }

@@ -26,21 +26,21 @@ const (
 
 // actionPhrases completes "failed to ..." in event messages.
 var actionPhrases = map[ha.Action]string{
-	ha.Initialize: "initialize its data directory",
-	ha.CopyData:   "clone the primary",
-	ha.Start:      "start",
-	ha.Stop:       "stop",
-	ha.Detach:     "detach from the former primary",
-	ha.PromiseTo:  "record its election promise",
-	ha.Follow:     "follow the primary",
-	ha.Rewind:     "rewind",
-	ha.Promote:    "promote",
-	ha.MakeSlots:  "create replication slots",
-	ha.Confirm:    "confirm the sync rule",
-	ha.Open:       "open for client connections",
-	ha.Close:      "close for client connections",
-	ha.Restart:    "restart",
-	ha.Checkpoint: "run a checkpoint",
+	ha.Initialize:     "initialize its data directory",
+	ha.Clone:          "clone the primary",
+	ha.Start:          "start",
+	ha.Stop:           "stop",
+	ha.Detach:         "detach from the former primary",
+	ha.RecordPromise:  "record its election promise",
+	ha.Follow:         "follow the primary",
+	ha.Rewind:         "rewind",
+	ha.Promote:        "promote",
+	ha.ReconcileSlots: "create replication slots",
+	ha.Confirm:        "confirm the sync rule",
+	ha.Open:           "open for client connections",
+	ha.Close:          "close for client connections",
+	ha.Restart:        "restart",
+	ha.Checkpoint:     "run a checkpoint",
 }
 
 // add counts a failure and reports whether it should be recorded as an event.
@@ -107,5 +107,5 @@ func (a *agent) recordEvent(severity model.Severity, kind, format string, args .
 		Kind:     kind,
 		Message:  fmt.Sprintf(format, args...),
 	}
-	a.background.Go(func() { a.node.Note(e) })
+	a.background.Go(func() { a.node.RecordEvent(e) })
 }

@@ -21,7 +21,7 @@ type failingManager struct {
 }
 
 func (s *failingManager) Do(ctx context.Context, task Task) error {
-	if task.Do == ha.Confirm {
+	if task.Action == ha.Confirm {
 		<-ctx.Done() // no standby acknowledges
 		return ctx.Err()
 	}
@@ -29,7 +29,7 @@ func (s *failingManager) Do(ctx context.Context, task Task) error {
 	defer s.mu.Unlock()
 	s.tries++
 	switch {
-	case task.Do != ha.Start:
+	case task.Action != ha.Start:
 		return nil
 	case s.startError != "":
 		return fmt.Errorf("process %d ended: %s", s.tries, s.startError)
@@ -48,19 +48,19 @@ func (s *failingManager) failWith(startError string) {
 func TestStartFailureEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, begun := newFixture(t), time.Now()
-		manager := &failingManager{fakeManager: fakeManager{observation: Observed{Server: ha.Server{
+		manager := &failingManager{fakeManager: fakeManager{observation: Observation{PostgresStatus: ha.PostgresStatus{
 			Directory: ha.ReadyDirectory, State: ha.Down, Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
 		}}}, startError: "port in use"}
 		var mu sync.Mutex
 		var told []string
 		n := in.node
 		n.Clock = func() time.Duration { return boot + time.Since(begun) }
-		n.Note = func(e model.Event) {
+		n.RecordEvent = func(e model.Event) {
 			mu.Lock()
 			defer mu.Unlock()
 			told = append(told, string(e.Severity)+" "+e.Kind+" "+e.Message)
 		}
-		n.NewServer = func(model.Instance, model.Cluster) (LocalServer, error) { return manager, nil }
+		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		ctx, cancel := context.WithCancel(t.Context())
 		defer n.stopAgents()
 		defer cancel()

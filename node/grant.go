@@ -12,7 +12,7 @@ import (
 // runLeaseGrants renews the leases of primaries while this server is the Raft leader. A heartbeat is granted
 // only after a quorum check that began after its arrival, so a deposed or paused Raft leader grants nothing.
 func (n *Node) runLeaseGrants(ctx context.Context) {
-	for sleep(ctx, n.untilNext(ha.Heartbeat), nil) {
+	for sleep(ctx, n.untilNext(ha.HeartbeatInterval), nil) {
 		if n.Quorum.IsLeader() {
 			n.grantRound(ctx)
 		}
@@ -71,13 +71,13 @@ func (o *Observer) addRenewal(renewals map[string]grant, i model.Instance, epoch
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	h := o.tracker.Hosts()[i.Host]
-	if h == nil || o.tracker.Punctual()-h.Each[i.Name] > ha.Fresh ||
+	if h == nil || o.tracker.Now()-h.ReportedAt[i.Name] > ha.ContactTimeout ||
 		h.Reports[i.Name].Incarnation != i.Incarnation || h.Reports[i.Name].Epoch != epoch {
 		return
 	}
 	g := renewals[i.Host]
 	if g.leases == nil {
-		g = grant{number: h.Number, leases: map[string]model.Epoch{}}
+		g = grant{number: h.Sequence, leases: map[string]model.Epoch{}}
 	}
 	g.leases[i.Cluster] = epoch
 	renewals[i.Host] = g
@@ -95,7 +95,7 @@ func (o *Observer) recordGrants(renewals map[string]grant, state State) {
 				delete(g.leases, cluster)
 				continue
 			}
-			o.grantedAt[cluster] = o.tracker.Punctual()
+			o.grantedAt[cluster] = o.tracker.Now()
 		}
 		o.grants[host] = g
 	}
@@ -106,5 +106,5 @@ func (o *Observer) recordGrants(renewals map[string]grant, state State) {
 func (o *Observer) leaseAge(cluster string, since time.Duration) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.tracker.Punctual() - max(o.grantedAt[cluster], since)
+	return o.tracker.Now() - max(o.grantedAt[cluster], since)
 }

@@ -26,7 +26,7 @@ const (
 func (a *agent) runHealthChecks(ctx context.Context) {
 	for sleep(ctx, a.node.untilNext(healthCheckInterval), nil) {
 		a.mu.Lock()
-		required := a.observed.State == ha.Running || a.observed.Mute
+		required := a.observed.State == ha.Running || a.observed.Unresponsive
 		crashed := a.observed.State == ha.Down && a.observed.Crashed
 		a.mu.Unlock()
 		if !required && !crashed {
@@ -34,7 +34,7 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 			continue
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
-		err := a.manager.Prove(timeoutCtx)
+		err := a.manager.CheckHealth(timeoutCtx)
 		cancel()
 		a.recordHealth(err, required)
 	}

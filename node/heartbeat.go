@@ -36,7 +36,7 @@ func (n *Node) runHeartbeats(ctx context.Context) {
 		n.heartbeatLiveness.checkIn(idleLimit)
 		n.sendHeartbeat()
 		sent := n.Clock()
-		if !sleep(ctx, n.untilNext(ha.Heartbeat), n.wakeHeartbeat) {
+		if !sleep(ctx, n.untilNext(ha.HeartbeatInterval), n.wakeHeartbeat) {
 			return
 		}
 		if early := minGap - (n.Clock() - sent); early > 0 && !sleep(ctx, early, nil) {
@@ -54,8 +54,8 @@ func (n *Node) runKeepalives(ctx context.Context) {
 			return
 		case <-n.wakeKeepalive:
 		}
-		for range ha.Heartbeat/ha.Tick - 1 {
-			if !sleep(ctx, n.untilNext(ha.Tick), nil) {
+		for range ha.HeartbeatInterval/ha.TickInterval - 1 {
+			if !sleep(ctx, n.untilNext(ha.TickInterval), nil) {
 				return
 			}
 			n.send(n.Clock(), nil)
@@ -72,7 +72,7 @@ func (n *Node) sendHeartbeat() {
 		if data, err := json.Marshal(report); err == nil {
 			payloads = append(payloads, data)
 		}
-		if report.Busy {
+		if report.Writing {
 			notify(n.wakeKeepalive)
 		}
 	}
@@ -92,7 +92,7 @@ func (n *Node) send(now time.Duration, payloads [][]byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.detectHostPause(now)
-	n.sent = append(n.sent, sentHeartbeat{number, model.Instant{Boot: n.Boot, Up: now}})
+	n.sent = append(n.sent, sentHeartbeat{number, model.Instant{Boot: n.BootID, Up: now}})
 	if len(n.sent) > heartbeatHistory {
 		n.sent = n.sent[1:]
 	}
@@ -133,7 +133,7 @@ func (n *Node) heartbeatTargets() []netip.AddrPort {
 // HandleHeartbeat records one heartbeat datagram from host and returns the reply to send, or nil. Each
 // payload is a JSON-encoded ha.Report; malformed ones are ignored. A datagram without payloads is a
 // keepalive.
-func (n *Node) Heard(host string, number uint64, payloads [][]byte) []byte {
+func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []byte {
 	var reports []ha.Report
 	if len(payloads) > 0 {
 		reports = make([]ha.Report, 0, len(payloads))
@@ -161,7 +161,7 @@ func (n *Node) Heard(host string, number uint64, payloads [][]byte) []byte {
 
 // HandleHeartbeatReply applies the lease grants in a server's reply. It ignores malformed replies and grants
 // for heartbeats that this process did not send recently.
-func (n *Node) Answered(payload []byte) {
+func (n *Node) HandleHeartbeatReply(payload []byte) {
 	var a heartbeatReply
 	if json.Unmarshal(payload, &a) != nil {
 		return
@@ -177,7 +177,7 @@ func (n *Node) Answered(payload []byte) {
 			if planted.LeaseFromReceipt.On() {
 				b.at.Up = n.Clock()
 			}
-			renewed = n.renewLease(cluster, epoch, b.at.Add(ha.LeaseTime)) || renewed
+			renewed = n.renewLease(cluster, epoch, b.at.Add(ha.LeaseDuration)) || renewed
 		}
 	}
 	if renewed {

@@ -30,7 +30,7 @@ func (s *countingSender) Send(payloads [][]byte, _ []netip.AddrPort) (uint64, er
 // busyManager reports progress in every observation.
 type busyManager struct{ fakeManager }
 
-func (w *busyManager) Observe(ctx context.Context) Observed {
+func (w *busyManager) Observe(ctx context.Context) Observation {
 	w.mu.Lock()
 	w.observation.Progress++
 	w.mu.Unlock()
@@ -44,7 +44,7 @@ func TestBusyPrimarySendsKeepalives(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				in := newFixture(t)
 				n, began, beats := in.node, time.Now(), &countingSender{}
-				manager := &busyManager{fakeManager{observation: Observed{Server: ha.Server{
+				manager := &busyManager{fakeManager{observation: Observation{PostgresStatus: ha.PostgresStatus{
 					Directory: ha.ReadyDirectory, State: ha.Running, Primary: busy, Open: true,
 				}}}}
 				n.Clock = func() time.Duration { return boot + time.Since(began) }
@@ -56,7 +56,7 @@ func TestBusyPrimarySendsKeepalives(t *testing.T) {
 				var running sync.WaitGroup
 				running.Go(func() { n.runHeartbeats(ctx) })
 				running.Go(func() { n.runKeepalives(ctx) })
-				for sleep(ctx, n.untilNext(ha.Heartbeat), nil) {
+				for sleep(ctx, n.untilNext(ha.HeartbeatInterval), nil) {
 					seen := manager.Observe(ctx)
 					agent.publish(ha.InstanceView{Self: agent.self, Leadership: in.store.state.leadership}, seen)
 				}

@@ -28,15 +28,15 @@ func (n *Node) extendLease(cluster string, epoch model.Epoch, until model.Instan
 // higher epoch is replaced, because a recreated cluster starts at epoch 1 again. The caller must hold mu.
 func (n *Node) renewLease(cluster string, epoch model.Epoch, until model.Instant) bool {
 	old := n.leases[cluster]
-	_, unexpired := old.Until.Since(model.Instant{Boot: n.Boot, Up: n.Clock()})
+	_, unexpired := old.Until.Since(model.Instant{Boot: n.BootID, Up: n.Clock()})
 	if old.Epoch > epoch && unexpired ||
 		old.Epoch == epoch && old.Until.Boot == until.Boot && old.Until.Up >= until.Up {
 		return false
 	}
 	n.leases[cluster] = lease{epoch, until}
 	for _, a := range n.agents {
-		if a.self.Cluster == cluster && n.MoveDeadline != nil {
-			n.MoveDeadline(a.self.Incarnation, epoch, until)
+		if a.self.Cluster == cluster && n.ExtendGuardDeadline != nil {
+			n.ExtendGuardDeadline(a.self.Incarnation, epoch, until)
 		}
 	}
 	return true
@@ -83,7 +83,7 @@ func loadLeases(path string) map[string]lease {
 // must not stop before its first renewal.
 func (n *Node) leaseRemaining(cluster string, epoch model.Epoch) time.Duration {
 	// Since returns 0 if the lease has expired or belongs to another boot.
-	remaining, _ := n.leaseExpiry(cluster, epoch).Since(model.Instant{Boot: n.Boot, Up: n.Clock()})
+	remaining, _ := n.leaseExpiry(cluster, epoch).Since(model.Instant{Boot: n.BootID, Up: n.Clock()})
 	return remaining
 }
 
@@ -98,7 +98,7 @@ func (n *Node) heldLease(cluster string, l model.Leadership) bool {
 		n.saveLeases()
 		return false
 	}
-	return known && held.Until.Boot == n.Boot
+	return known && held.Until.Boot == n.BootID
 }
 
 // leaseExpiry returns the end of the lease that applies to epoch, or the zero Instant if there is none.

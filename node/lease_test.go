@@ -145,7 +145,7 @@ func TestLeaseStartsAtSendTime(t *testing.T) {
 	clock.Store(int64(boot))
 	file := filepath.Join(t.TempDir(), "leases.json")
 	n := New(Config{
-		Host: "one", Boot: "boot", LeaseFile: file,
+		Host: "one", BootID: "boot", LeaseFile: file,
 		Clock: func() time.Duration { return time.Duration(clock.Load()) },
 		Log:   slog.New(slog.DiscardHandler),
 	})
@@ -158,23 +158,23 @@ func TestLeaseStartsAtSendTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.Answered(data)
+		n.HandleHeartbeatReply(data)
 	}
 	left := func(at time.Duration, epoch model.Epoch) time.Duration {
 		clock.Store(int64(at))
 		return n.leaseRemaining("shop", epoch)
 	}
 	reply(heartbeatReply{Granted: 7, Leases: map[string]model.Epoch{"shop": 3}})
-	if got := left(boot+2*time.Second, 3); got != ha.LeaseTime-2*time.Second {
+	if got := left(boot+2*time.Second, 3); got != ha.LeaseDuration-2*time.Second {
 		t.Errorf("2 s after sending %s are left", got)
 	}
-	for bootID, want := range map[string]time.Duration{"boot": ha.LeaseTime - 2*time.Second, "another": 0} {
-		restarted := New(Config{Host: "one", Boot: bootID, LeaseFile: file, Clock: n.Clock})
+	for bootID, want := range map[string]time.Duration{"boot": ha.LeaseDuration - 2*time.Second, "another": 0} {
+		restarted := New(Config{Host: "one", BootID: bootID, LeaseFile: file, Clock: n.Clock})
 		if got := restarted.leaseRemaining("shop", 3); got != want {
 			t.Errorf("a daemon started again in boot %q has %s left, not %s", bootID, got, want)
 		}
 	}
-	if got := left(boot+2*time.Second, 4); got != ha.LeaseTime-2*time.Second {
+	if got := left(boot+2*time.Second, 4); got != ha.LeaseDuration-2*time.Second {
 		t.Errorf("resumed in the next epoch %s are left", got)
 	}
 	if got := left(boot+2*time.Second, 2); got != 0 {
@@ -182,13 +182,13 @@ func TestLeaseStartsAtSendTime(t *testing.T) {
 	}
 	reply(heartbeatReply{Granted: 8, Leases: map[string]model.Epoch{"shop": 3}})
 	reply(heartbeatReply{Granted: 7, Leases: map[string]model.Epoch{"shop": 3}}) // late; must not shorten the lease
-	if got := left(boot+2*time.Second, 3); got != ha.LeaseTime-time.Second {
+	if got := left(boot+2*time.Second, 3); got != ha.LeaseDuration-time.Second {
 		t.Errorf("renewed a second later, %s are left", got)
 	}
 	reply(heartbeatReply{Granted: 99, Leases: map[string]model.Epoch{"shop": 3}}) // never sent
 	reply(heartbeatReply{Leases: map[string]model.Epoch{"shop": 3}})
-	n.Answered([]byte("not JSON"))
-	if got := left(boot+ha.LeaseTime+2*time.Second, 3); got != 0 {
+	n.HandleHeartbeatReply([]byte("not JSON"))
+	if got := left(boot+ha.LeaseDuration+2*time.Second, 3); got != 0 {
 		t.Errorf("expired lease has %s left", got)
 	}
 }

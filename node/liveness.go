@@ -16,9 +16,9 @@ type liveness struct {
 }
 
 const (
-	idleLimit    = 4 * ha.Heartbeat   // loops sleep for at most two intervals; the rest is slack for a busy host
-	observeLimit = 3 * observeTimeout // one agent iteration; exceeded if Observe ignores its timeout
-	roundLimit   = 10 * time.Second   // one controller round, which may cover thousands of clusters
+	idleLimit    = 4 * ha.HeartbeatInterval // loops sleep for at most two intervals; the rest is slack for a busy host
+	observeLimit = 3 * observeTimeout       // one agent iteration; exceeded if Observe ignores its timeout
+	roundLimit   = 10 * time.Second         // one controller round, which may cover thousands of clusters
 )
 
 // checkIn records that the loop is running and will check in again within limit.
@@ -42,13 +42,13 @@ func (l *liveness) advance(elapsed time.Duration) bool {
 // watchLiveness calls Config.ReportLiveness every heartbeat interval. If its own tick is late, the host was
 // paused or overloaded and the other loops could not run either, so their timers are reset.
 func (n *Node) watchLiveness(ctx context.Context) {
-	for last := n.Clock(); sleep(ctx, n.untilNext(ha.Heartbeat), nil); {
+	for last := n.Clock(); sleep(ctx, n.untilNext(ha.HeartbeatInterval), nil); {
 		now := n.Clock()
 		elapsed := now - last
-		if last = now; elapsed > 2*ha.Heartbeat {
+		if last = now; elapsed > 2*ha.HeartbeatInterval {
 			elapsed = 0
 		}
-		n.Pulse(n.stuckLoop(elapsed))
+		n.ReportLiveness(n.stuckLoop(elapsed))
 	}
 }
 

@@ -21,25 +21,25 @@ func TestStuckLoop(t *testing.T) {
 	}
 	shop.liveness.checkIn(0)
 	for range 100 {
-		if stuck := seq(ha.Heartbeat); stuck != "" {
+		if stuck := seq(ha.HeartbeatInterval); stuck != "" {
 			t.Fatalf("%s reported as stuck without a limit", stuck)
 		}
 	}
 	shop.liveness.checkIn(idleLimit)
 	for range 100 { // repeated host pauses
-		if stuck := seq(0) + seq(ha.Heartbeat) + seq(ha.Heartbeat); stuck != "" {
+		if stuck := seq(0) + seq(ha.HeartbeatInterval) + seq(ha.HeartbeatInterval); stuck != "" {
 			t.Fatalf("%s reported as stuck after a host pause", stuck)
 		}
 	}
 	after := time.Duration(0)
-	for seq(ha.Heartbeat) != "shop-0" {
-		if after += ha.Heartbeat; after > 1500*time.Millisecond {
+	for seq(ha.HeartbeatInterval) != "shop-0" {
+		if after += ha.HeartbeatInterval; after > 1500*time.Millisecond {
 			t.Fatal("stuck agent was not detected")
 		}
 	}
 	n.mu.Lock() // a deadlock blocks the heartbeat loop
 	n.heartbeatLiveness.checkIn(idleLimit)
-	for after = 0; n.stuckLoop(ha.Heartbeat) != "heartbeats"; after += ha.Heartbeat {
+	for after = 0; n.stuckLoop(ha.HeartbeatInterval) != "heartbeats"; after += ha.HeartbeatInterval {
 		n.controllerLiveness.checkIn(idleLimit)
 		if after > 1500*time.Millisecond {
 			t.Fatal("deadlock was not detected")

@@ -12,9 +12,9 @@ import (
 )
 
 // MaintenanceRequest is an operator request other than an immediate switchover or failover.
-type Order struct {
+type MaintenanceRequest struct {
 	Cluster  string    `json:"cluster"`
-	Do       string    `json:"action"`             // pause, resume, reload, restart, reinit, cancel, or switchover
+	Action   string    `json:"action"`             // pause, resume, reload, restart, reinit, cancel, or switchover
 	Instance string    `json:"instance,omitempty"` // instance to restart, reinitialize or switch over to
 	Rolling  bool      `json:"rolling,omitempty"`  // restart: switch over instead of restarting the primary in place
 	Pending  bool      `json:"pending,omitempty"`  // restart: only instances with pending_restart settings
@@ -23,7 +23,7 @@ type Order struct {
 
 // RequestMaintenance executes or records a request. It does not wait for restarts, reinitializations or
 // scheduled operations. It fails with model.CodeUnavailable unless this server is the Raft leader.
-func (n *Node) Order(ctx context.Context, m Order) error {
+func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) error {
 	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
@@ -33,24 +33,24 @@ func (n *Node) Order(ctx context.Context, m Order) error {
 	case m.Instance != "" &&
 		!slices.ContainsFunc(instances, func(i model.Instance) bool { return i.Name == m.Instance }):
 		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", m.Cluster, m.Instance).At("instance")
-	case !m.At.IsZero() && !m.At.After(n.Wall()):
+	case !m.At.IsZero() && !m.At.After(n.WallClock()):
 		return model.Errorf(model.CodeInvalid, "%s is in the past", m.At.UTC().Format(time.RFC3339)).At("at").
 			WithHint("omit the time to run the operation immediately")
 	}
 	req := ha.Request{}
-	switch paused := m.Do == "pause"; {
-	case m.Do == "pause" || m.Do == "resume":
+	switch paused := m.Action == "pause"; {
+	case m.Action == "pause" || m.Action == "resume":
 		req.Pause = &paused
-	case m.Do == "cancel":
+	case m.Action == "cancel":
 		req.Schedule = &model.ScheduledTask{}
 		if l, _ := state.Leadership(m.Cluster); l.Scheduled == nil {
 			if canceled, err := n.cancelRestarts(ctx, m.Cluster, instances); canceled || err != nil {
 				return err
 			}
 		}
-	case !m.At.IsZero() && (m.Do == "switchover" || m.Do == "restart"):
+	case !m.At.IsZero() && (m.Action == "switchover" || m.Action == "restart"):
 		req.Schedule = &model.ScheduledTask{
-			Task: model.Task(m.Do), Rolling: m.Rolling, Pending: m.Pending,
+			Task: model.Task(m.Action), Rolling: m.Rolling, Pending: m.Pending,
 			At: m.At.UTC().Truncate(time.Second),
 		}
 		for _, i := range instances {
@@ -58,20 +58,20 @@ func (n *Node) Order(ctx context.Context, m Order) error {
 				req.Schedule.To = i.Incarnation
 			}
 		}
-	case m.Do == "restart":
+	case m.Action == "restart":
 		return n.requestRestart(ctx, m)
-	case m.Do == "reinit":
+	case m.Action == "reinit":
 		return n.requestReinit(ctx, m)
-	case m.Do == "reload":
+	case m.Action == "reload":
 		return n.reload(ctx, state, instances)
 	default:
-		return model.Errorf(model.CodeInvalid, "unknown maintenance action %q", m.Do).At("action")
+		return model.Errorf(model.CodeInvalid, "unknown maintenance action %q", m.Action).At("action")
 	}
 	return n.submit(ctx, m.Cluster, &pendingRequest{request: req, result: make(chan error, 1)})
 }
 
 // requestRestart marks the selected instances for restart. The controller restarts them one at a time.
-func (n *Node) requestRestart(ctx context.Context, m Order) error {
+func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 	reports := n.Observer.Reports()
 	kind := model.RestartInPlace
 	if m.Rolling {
@@ -79,7 +79,7 @@ func (n *Node) requestRestart(ctx context.Context, m Order) error {
 	}
 	var put []model.Instance
 	for i := range n.Store.State().Instances(m.Cluster) {
-		pending := len(reports[i.Name].Report.Pending) > 0
+		pending := len(reports[i.Name].Report.PendingRestart) > 0
 		if i.Desired == model.DesiredRunning && (m.Instance == "" || m.Instance == i.Name) && (pending || !m.Pending) {
 			i.PendingRestart = kind
 			put = append(put, i)
@@ -115,7 +115,7 @@ func (n *Node) cancelRestarts(
 }
 
 // requestReinit marks a standby for reinitialization, which begins once it has left the sync rule.
-func (n *Node) requestReinit(ctx context.Context, m Order) error {
+func (n *Node) requestReinit(ctx context.Context, m MaintenanceRequest) error {
 	state := n.Store.State()
 	l, _ := state.Leadership(m.Cluster)
 	for i := range state.Instances(m.Cluster) {
@@ -162,7 +162,7 @@ func (n *Node) reload(ctx context.Context, state State, instances []model.Instan
 // isHealthyPrimary reports whether the primary can serve as a clone source. No standby's data is discarded
 // unless it can.
 func isHealthyPrimary(primary ha.Report, age time.Duration) bool {
-	return age <= ha.Fresh && primary.Primary && primary.State == ha.Running && primary.Failed == "" &&
+	return age <= ha.ContactTimeout && primary.Primary && primary.State == ha.Running && primary.Failure == "" &&
 		primary.IncarnationLost == ""
 }
 
@@ -186,7 +186,7 @@ func (c *controller) runScheduled(
 	ctx context.Context, name string, l model.Leadership, instances []model.Instance,
 ) bool {
 	s := l.Scheduled
-	if s == nil || c.node.Wall().Before(s.At) {
+	if s == nil || c.node.WallClock().Before(s.At) {
 		return false
 	}
 	next := l
@@ -200,9 +200,9 @@ func (c *controller) runScheduled(
 			return err
 		}
 		if s.Task == model.TaskRestart {
-			err := c.node.requestRestart(timeoutCtx, Order{Cluster: name, Rolling: s.Rolling, Pending: s.Pending})
+			err := c.node.requestRestart(timeoutCtx, MaintenanceRequest{Cluster: name, Rolling: s.Rolling, Pending: s.Pending})
 			if err != nil {
-				c.node.Note(model.Event{
+				c.node.RecordEvent(model.Event{
 					Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused",
 					Message: "scheduled restart was skipped: " + err.Error(),
 				})
@@ -215,7 +215,7 @@ func (c *controller) runScheduled(
 				reason = model.Errorf(model.CodeConflict, "another request is in progress")
 			}
 			if reason != nil {
-				c.node.Note(model.Event{
+				c.node.RecordEvent(model.Event{
 					Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused",
 					Message: "scheduled switchover was skipped: " + reason.Error(),
 				})

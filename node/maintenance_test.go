@@ -20,7 +20,7 @@ func TestStandbyDataIsKeptWhilePrimaryIsDown(t *testing.T) {
 			i.store.state.instances[2].Desired == model.DesiredRemoved
 	}
 	for range 10 {
-		i.heartbeat(0, ha.Report{State: ha.Down, Failed: "its disk cannot be read"})
+		i.heartbeat(0, ha.Report{State: ha.Down, Failure: "its disk cannot be read"})
 		i.heartbeat(1, ha.Report{})
 		i.heartbeat(2, ha.Report{})
 		if i.round(); discarded() {

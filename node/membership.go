@@ -12,7 +12,7 @@ import (
 const voterChangeTimeout = 2 * time.Minute
 
 // Membership reads and changes the set of Raft servers.
-type Group interface {
+type Membership interface {
 	// Servers returns the current members and settings. It leaves View.Hosts empty.
 	Servers() (voters.View, error)
 	// Change applies c and records an event. It succeeds only on the Raft leader.
@@ -23,10 +23,10 @@ type Group interface {
 // membership change.
 func (n *Node) reconcileVoters(ctx context.Context, leads bool) {
 	now := n.Clock()
-	if n.Group == nil || !n.presence.due(now) {
+	if n.Membership == nil || !n.presence.due(now) {
 		return
 	}
-	view, err := n.Group.Servers()
+	view, err := n.Membership.Servers()
 	if err != nil {
 		n.Log.Info("failed to read Raft membership", "error", err)
 		return
@@ -45,7 +45,7 @@ func (n *Node) startVoterChange(ctx context.Context, next voters.Change) {
 		return // one at a time
 	}
 	n.setVoterChange(next)
-	if next.Do == voters.Nothing {
+	if next.Action == voters.Nothing {
 		n.changingVoters.Store(false)
 		return
 	}
@@ -53,9 +53,9 @@ func (n *Node) startVoterChange(ctx context.Context, next voters.Change) {
 		defer n.changingVoters.Store(false)
 		timeoutCtx, cancel := context.WithTimeout(ctx, voterChangeTimeout)
 		defer cancel()
-		if err := n.Group.Change(timeoutCtx, next); err != nil && ctx.Err() == nil {
+		if err := n.Membership.Change(timeoutCtx, next); err != nil && ctx.Err() == nil {
 			n.Log.Info("failed to change Raft membership; will retry",
-				"action", next.Do, "host", next.Host, "error", err)
+				"action", next.Action, "host", next.Host, "error", err)
 		}
 	})
 }

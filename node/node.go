@@ -66,9 +66,9 @@ type Proposer interface {
 	// SetInstances creates or updates the instances in put and deletes those named in remove.
 	SetInstances(ctx context.Context, cluster string, put []model.Instance, remove []string, events []model.Event) error
 	// SetDetectionTimeout sets how long a host may miss heartbeats before it counts as failed.
-	LearnHost(ctx context.Context, host string, timeout time.Duration, events []model.Event) error
+	SetDetectionTimeout(ctx context.Context, host string, timeout time.Duration, events []model.Event) error
 	// RecordRetention adds to the elapsed retention time of a deleted cluster at the given revision.
-	NoteKept(ctx context.Context, cluster string, revision uint64, elapsed time.Duration) error
+	RecordRetention(ctx context.Context, cluster string, revision uint64, elapsed time.Duration) error
 	// Purge permanently removes a deleted cluster.
 	Purge(ctx context.Context, cluster string) error
 }
@@ -76,30 +76,30 @@ type Proposer interface {
 // Executor observes and changes one local PostgreSQL instance.
 type Executor interface {
 	// Observe returns the current state. It must be cheap and honor ctx even if PostgreSQL hangs.
-	Observe(ctx context.Context) Observed
+	Observe(ctx context.Context) Observation
 	// Do executes one step. It must be idempotent.
 	Do(ctx context.Context, task Task) error
 	// Reconcile applies everything unrelated to failover: configuration, slots, roles and databases.
-	Tend(ctx context.Context, task Task) error
+	Reconcile(ctx context.Context, task Task) error
 }
 
 // Prober checks PostgreSQL independently of Observe and of any running step.
 type Prober interface {
 	// CheckHealth checks the local instance. The error may wrap ErrDiskFull or ErrFrozen.
-	Prove(ctx context.Context) error
+	CheckHealth(ctx context.Context) error
 	// ProbePrimary checks the primary at host and port from this standby.
 	ProbePrimary(ctx context.Context, host string, port int) ha.Probe
 }
 
 // InstanceManager is an agent's access to one incarnation of a local instance. It must be safe for concurrent
 // use.
-type LocalServer interface {
+type InstanceManager interface {
 	Executor
 	Prober
 	// RecordFailsafePrimary durably records that primary includes this instance in its failsafe checks.
-	NoteListed(ctx context.Context, primary model.Incarnation) error
+	RecordFailsafePrimary(ctx context.Context, primary model.Incarnation) error
 	// AwaitExit blocks until the postmaster exits. It returns false if there is none to watch or ctx is done.
-	AwaitEnd(ctx context.Context) bool
+	AwaitExit(ctx context.Context) bool
 	// Close releases the manager's connections. PostgreSQL keeps running.
 	Close() error
 }
@@ -115,40 +115,40 @@ type HeartbeatSender interface {
 }
 
 // Observation is the state of a local instance at one moment.
-type Observed = ha.Observed
+type Observation = ha.Observation
 
 // Task is a step together with the cluster state needed to execute it.
 type Task struct {
 	ha.Step
-	View    ha.InstanceView
-	Cluster model.Cluster
-	Hosts   map[string]model.Host // hosts of the cluster's instances, by name
-	Until   model.Instant         // end of the primary's lease; zero if it has none
-	Tell    func()                // makes the agent observe and report before the step ends; may be nil
+	View        ha.InstanceView
+	Cluster     model.Cluster
+	Hosts       map[string]model.Host // hosts of the cluster's instances, by name
+	LeaseExpiry model.Instant         // end of the primary's lease; zero if it has none
+	Notify      func()                // makes the agent observe and report before the step ends; may be nil
 }
 
 // Config holds the dependencies of a Node.
 type Config struct {
 	Host           string // name of this host
 	Store          Store
-	Quorum         Quorum   // nil unless this host is a server
-	Group          Group    // nil unless this host is a server that may change the voters
-	Proposer       Proposer // nil unless this host is a server
+	Quorum         Quorum     // nil unless this host is a server
+	Membership     Membership // nil unless this host is a server that may change the voters
+	Proposer       Proposer   // nil unless this host is a server
 	Peers          Peers
-	NewServer      func(model.Instance, model.Cluster) (LocalServer, error)
+	OpenInstance   func(model.Instance, model.Cluster) (InstanceManager, error)
 	NewIncarnation func() model.Incarnation
-	Note           func(model.Event) // stores an event; may block
-	Boot           string            // kernel boot ID
+	RecordEvent    func(model.Event) // stores an event; may block
+	BootID         string            // kernel boot ID
 	LeaseFile      string            // preserves leases across daemon restarts within one boot
 	// ExtendGuardDeadline tells the guard that a lease was renewed. It must not block. It is nil without a
 	// guard.
-	MoveDeadline func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant)
-	Clock        func() time.Duration // CLOCK_BOOTTIME; used for all timeouts and leases
-	Wall         func() time.Time     // used only for schedules and the decay of detection timeouts
+	ExtendGuardDeadline func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant)
+	Clock               func() time.Duration // CLOCK_BOOTTIME; used for all timeouts and leases
+	WallClock           func() time.Time     // used only for schedules and the decay of detection timeouts
 	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
 	// none. It must not block.
-	Pulse func(stuck string)
-	Log   *slog.Logger
+	ReportLiveness func(stuck string)
+	Log            *slog.Logger
 }
 
 // Node runs the agents of one host and, on the Raft leader, the failover controller. Create it with New,
@@ -173,7 +173,7 @@ type Node struct {
 	leases      map[string]lease  // by cluster
 	requests    map[string]*pendingRequest
 	rejections  map[string]error // rejected scheduled requests awaiting an event, by cluster
-	decisions   map[string]Decided
+	decisions   map[string]DecisionRecord
 	voterChange voters.Change // current or awaited change; Raft leader only
 	startedAt   time.Duration
 	awakeSince  time.Duration // start of the daemon or end of the host's last pause
@@ -181,7 +181,7 @@ type Node struct {
 
 // settleTime is how long a newly started daemon collects heartbeats before it places a new cluster. Hosts
 // that have not reported yet would otherwise be skipped.
-const settleTime = 2 * ha.Fresh
+const settleTime = 2 * ha.ContactTimeout
 
 func (n *Node) settleUntil() time.Duration { return n.startedAt + settleTime }
 
@@ -197,7 +197,7 @@ func New(c Config) *Node {
 		leases:         loadLeases(c.LeaseFile),
 		requests:       map[string]*pendingRequest{},
 		rejections:     map[string]error{},
-		decisions:      map[string]Decided{},
+		decisions:      map[string]DecisionRecord{},
 		startedAt:      c.Clock(),
 		awakeSince:     c.Clock(),
 	}

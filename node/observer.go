@@ -13,7 +13,7 @@ import (
 // hosts. It is safe for concurrent use.
 type Observer struct {
 	mu        sync.Mutex
-	tracker   ha.Hearing
+	tracker   ha.HeartbeatTracker
 	grants    map[string]grant         // by host
 	changed   map[string]bool          // instances whose report needs the controller's attention
 	grantedAt map[string]time.Duration // observer time of the last lease grant, by cluster
@@ -31,7 +31,7 @@ type grant struct {
 
 func newObserver() *Observer {
 	return &Observer{
-		tracker:   ha.NewHearing(),
+		tracker:   ha.NewHeartbeatTracker(),
 		grants:    map[string]grant{},
 		grantedAt: map[string]time.Duration{},
 		changed:   map[string]bool{},
@@ -51,14 +51,14 @@ func (o *Observer) tick(clock time.Duration) {
 func (o *Observer) setTickInterval(interval time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.tracker.Every = interval
+	o.tracker.TickInterval = interval
 }
 
 // becomeLeader must be called when this server becomes the Raft leader. It drops grants from earlier terms.
 func (o *Observer) becomeLeader() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.tracker.Decide()
+	o.tracker.BecomeLeader()
 	o.grants = map[string]grant{}
 }
 
@@ -66,7 +66,7 @@ func (o *Observer) becomeLeader() {
 func (o *Observer) record(host string, number uint64, reports []ha.Report) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	changed, newHost := o.tracker.Hear(host, number, reports)
+	changed, newHost := o.tracker.Record(host, number, reports)
 	for _, instance := range changed {
 		o.changed[instance] = true
 	}
@@ -77,7 +77,7 @@ func (o *Observer) record(host string, number uint64, reports []ha.Report) bool 
 func (o *Observer) takeGaps() map[string]time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.tracker.Silences()
+	return o.tracker.TakeGaps()
 }
 
 // takeChanged returns the instances whose reports have changed since the last call.
@@ -101,25 +101,25 @@ func (o *Observer) report(host, instance string, since time.Duration) (ha.Report
 func (o *Observer) resetAt() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.tracker.Began()
+	return o.tracker.ResetAt()
 }
 
 func (o *Observer) now() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.tracker.Punctual()
+	return o.tracker.Now()
 }
 
 // Reports returns the latest report of every instance that has sent one, by instance name.
-func (o *Observer) Reports() map[string]Heard {
+func (o *Observer) Reports() map[string]InstanceReport {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	all := map[string]Heard{}
+	all := map[string]InstanceReport{}
 	for host, h := range o.tracker.Hosts() {
 		for name, r := range h.Reports {
-			age := o.tracker.Punctual() - h.Each[name] // a moved instance may also have a report from its old host
+			age := o.tracker.Now() - h.ReportedAt[name] // a moved instance may also have a report from its old host
 			if old, ok := all[name]; !ok || age < old.Age {
-				all[name] = Heard{Host: host, Report: r, Age: age}
+				all[name] = InstanceReport{Host: host, Report: r, Age: age}
 			}
 		}
 	}
@@ -127,19 +127,19 @@ func (o *Observer) Reports() map[string]Heard {
 }
 
 // HeartbeatAges returns the time since each host's last heartbeat. Hosts that never sent one are omitted.
-func (o *Observer) Hosts() map[string]time.Duration {
+func (o *Observer) HeartbeatAges() map[string]time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	ages := map[string]time.Duration{}
 	for host, h := range o.tracker.Hosts() {
-		ages[host] = o.tracker.Punctual() - h.At
+		ages[host] = o.tracker.Now() - h.At
 	}
 	return ages
 }
 
 // InstanceReport is the latest report of an instance, with the host that sent it and its age in observer
 // time.
-type Heard struct {
+type InstanceReport struct {
 	Host   string
 	Report ha.Report
 	Age    time.Duration
@@ -163,7 +163,7 @@ func (o *Observer) sequences() map[string]uint64 {
 	defer o.mu.Unlock()
 	all := map[string]uint64{}
 	for host, h := range o.tracker.Hosts() {
-		all[host] = h.Number
+		all[host] = h.Sequence
 	}
 	return all
 }

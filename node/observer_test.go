@@ -11,8 +11,8 @@ const boot = 100 * time.Second // the host's clock when a test begins
 
 // advance moves observer time forward by d in timely ticks.
 func advance(o *Observer, d time.Duration) {
-	for end := o.tracker.Clock() + d; o.tracker.Clock() < end; {
-		o.tick(o.tracker.Clock() + ha.Tick)
+	for end := o.tracker.LastTick() + d; o.tracker.LastTick() < end; {
+		o.tick(o.tracker.LastTick() + ha.TickInterval)
 	}
 }
 
@@ -38,12 +38,12 @@ func TestReportAgeExcludesObserverPauses(t *testing.T) {
 	if age := ageOf(o, "one", "shop-0"); age != time.Second {
 		t.Fatalf("after a second of silence the age is %s", age)
 	}
-	o.tick(o.tracker.Clock() + ha.Tick + ha.LateTick) // late, but within tolerance
-	if age := ageOf(o, "one", "shop-0"); age != time.Second+ha.Tick+ha.LateTick {
+	o.tick(o.tracker.LastTick() + ha.TickInterval + ha.MaxTickDelay) // late, but within tolerance
+	if age := ageOf(o, "one", "shop-0"); age != time.Second+ha.TickInterval+ha.MaxTickDelay {
 		t.Fatalf("a slightly late tick was not counted: age = %s", age)
 	}
-	o.tick(o.tracker.Clock() + time.Minute) // the observer was paused
-	if age := ageOf(o, "one", "shop-0"); age > ha.Tick {
+	o.tick(o.tracker.LastTick() + time.Minute) // the observer was paused
+	if age := ageOf(o, "one", "shop-0"); age > ha.TickInterval {
 		t.Fatalf("the observer's pause was counted: age = %s", age)
 	}
 	advance(o, 300*time.Millisecond)
@@ -52,7 +52,7 @@ func TestReportAgeExcludesObserverPauses(t *testing.T) {
 		t.Fatalf("age after a Raft election = %s, want %s", ageOf(o, "one", "shop-0"), heard)
 	}
 	advance(o, time.Minute)
-	if o.becomeLeader(); ageOf(o, "one", "shop-0") > ha.AskAfter {
+	if o.becomeLeader(); ageOf(o, "one", "shop-0") > ha.ProbeAfter {
 		t.Fatalf("age after a Raft election leaves no time for probes: %s", ageOf(o, "one", "shop-0"))
 	}
 }
@@ -60,11 +60,11 @@ func TestReportAgeExcludesObserverPauses(t *testing.T) {
 func TestMissingReportAgesFromClockReset(t *testing.T) {
 	o := startedObserver()
 	advance(o, time.Second)
-	if age := ageOf(o, "two", "shop-1"); age < time.Second || age > time.Second+ha.Tick {
+	if age := ageOf(o, "two", "shop-1"); age < time.Second || age > time.Second+ha.TickInterval {
 		t.Fatalf("age of a missing report = %s", age)
 	}
-	o.tick(o.tracker.Clock() + time.Minute)
-	if age := ageOf(o, "two", "shop-1"); age > ha.Tick {
+	o.tick(o.tracker.LastTick() + time.Minute)
+	if age := ageOf(o, "two", "shop-1"); age > ha.TickInterval {
 		t.Fatalf("age of a missing report after a pause = %s", age)
 	}
 }
@@ -80,7 +80,7 @@ func TestReportAgeIsPerInstance(t *testing.T) {
 	if age := ageOf(o, "one", "crm-0"); age != 0 {
 		t.Errorf("age of crm-0 = %s, want 0", age)
 	}
-	if age := o.Hosts()["one"]; age != 0 {
+	if age := o.HeartbeatAges()["one"]; age != 0 {
 		t.Errorf("age of the host = %s, want 0", age)
 	}
 }
@@ -91,17 +91,17 @@ func TestRecordDetectsStateChanges(t *testing.T) {
 		t.Error("the first heartbeat did not count as a change")
 	}
 	same := runningReport("shop-0")
-	same.End.LSN, same.Replayed, same.Progress, same.ProofAge = 500, 500, 7, time.Second
+	same.End.LSN, same.Replayed, same.Progress, same.HealthCheckAge = 500, 500, 7, time.Second
 	if o.record("one", 2, []ha.Report{same}) {
 		t.Error("WAL progress counted as a change")
 	}
 	for name, change := range map[string]func(*ha.Report){
-		"a failure":      func(r *ha.Report) { r.Failed = "PostgreSQL exited" },
+		"a failure":      func(r *ha.Report) { r.Failure = "PostgreSQL exited" },
 		"a promise":      func(r *ha.Report) { r.Promise = &ha.Promise{Epoch: 2} },
 		"a confirmation": func(r *ha.Report) { r.Confirmed = &ha.Confirmation{Epoch: 2, Version: 3} },
 		"a promotion":    func(r *ha.Report) { r.Promoted = &ha.Promotion{Epoch: 2} },
 		"a probe":        func(r *ha.Report) { r.Probe = &ha.Probe{Answered: true} },
-		"a sender":       func(r *ha.Report) { r.Senders = []ha.Sender{{Incarnation: "bbbbbbbb"}} },
+		"a sender":       func(r *ha.Report) { r.Senders = []ha.WALSender{{Incarnation: "bbbbbbbb"}} },
 	} {
 		o.record("one", 3, []ha.Report{runningReport("shop-0")})
 		r := runningReport("shop-0")

@@ -20,11 +20,11 @@ type operation struct {
 
 // cancelSuperseded cancels a preemptible operation that is not among steps.
 func (a *agent) cancelSuperseded(steps []ha.Step) {
-	if a.op == nil || !a.op.task.Yields() {
+	if a.op == nil || !a.op.task.Preemptible() {
 		return
 	}
 	for _, s := range steps {
-		if s.Do == a.op.task.Do && s.Epoch == a.op.task.Epoch && reflect.DeepEqual(s.Rule, a.op.task.Rule) {
+		if s.Action == a.op.task.Action && s.Epoch == a.op.task.Epoch && reflect.DeepEqual(s.Rule, a.op.task.Rule) {
 			return
 		}
 	}
@@ -56,7 +56,7 @@ func (a *agent) startOperation(ctx context.Context, task Task) {
 	op := &operation{task: task, cancel: cancel, done: make(chan error, 1), startedAt: a.node.Clock()}
 	a.op = op
 	a.rejectEpochsBefore(task.View.Leadership.Epoch)
-	a.log.Info("step started", "action", task.Do, "reason", task.Why, "epoch", task.View.Leadership.Epoch)
+	a.log.Info("step started", "action", task.Action, "reason", task.Reason, "epoch", task.View.Leadership.Epoch)
 	go func() {
 		op.done <- a.manager.Do(running, task)
 		notify(a.wake)
@@ -72,18 +72,18 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 	case err := <-a.op.done:
 		a.op.cancel()
 		task := a.op.task
-		a.log.Info("step finished", "action", task.Do, "duration", a.node.Clock()-a.op.startedAt)
+		a.log.Info("step finished", "action", task.Action, "duration", a.node.Clock()-a.op.startedAt)
 		a.op = nil
-		v.Server.Busy = "looking again" // v predates the end of the step, so it must not be acted on
+		v.Postgres.Busy = "looking again" // v predates the end of the step, so it must not be acted on
 		notify(a.wake)
 		if err != nil {
 			a.handleStepError(task, err)
 			return
 		}
 		a.failedAt = 0
-		if task.Do != ha.Start { // a start succeeds only once PostgreSQL is observed running
+		if task.Action != ha.Start { // a start succeeds only once PostgreSQL is observed running
 			a.lastError = ""
-			a.recordSuccess(task.Do)
+			a.recordSuccess(task.Action)
 		}
 	default:
 	}
@@ -91,9 +91,9 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 
 func (a *agent) handleStepError(task Task, err error) {
 	a.failedAt, a.lastError = a.node.Clock(), err.Error()
-	if _, ok := errors.AsType[CopyNeeded](err); ok {
+	if _, ok := errors.AsType[ReinitRequiredError](err); ok {
 		a.reinitCause = err
 	}
-	a.log.Warn("step failed", "action", task.Do, "error", err)
-	a.recordFailure(task.Do, err)
+	a.log.Warn("step failed", "action", task.Action, "error", err)
+	a.recordFailure(task.Action, err)
 }

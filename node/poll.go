@@ -16,15 +16,15 @@ const (
 // pollInterval returns the delay until the next observation. Only instances on the critical path poll
 // quickly, so that an election leaves the CPU to PostgreSQL.
 func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
-	l, s, busy := v.Leadership, v.Server, a.op != nil
+	l, s, busy := v.Leadership, v.Postgres, a.op != nil
 	switch {
 	case l.Phase == model.Steady && !busy:
-		return ha.Rest(&v, a.idleFor())
-	case busy && (s.State == ha.Running || a.op.task.Do == ha.Stop): // Stop notifies the loop once the WAL is complete
+		return ha.PollInterval(&v, a.idleFor())
+	case busy && (s.State == ha.Running || a.op.task.Action == ha.Stop): // Stop notifies the loop once the WAL is complete
 		return slowPoll
 	case l.Phase == model.Promoting && l.Primary == v.Self.Incarnation && s.Primary:
 		return fastestPoll
-	case v.TakesOver(), // waiting for the old primary's final WAL
+	case v.AwaitsFinalWAL(), // waiting for the old primary's final WAL
 		s.State == ha.Starting, // in recovery
 		l.Phase == model.Promoting && l.Primary == v.Self.Incarnation: // waiting for standbys to connect and flush
 		return fastPoll

@@ -72,12 +72,12 @@ func (p *presence) addHosts(v voters.View, state State) voters.View {
 		}
 	}
 	for h := range state.Hosts() {
-		now, policy := p.hosts[h.Name], voters.Wish(h.MayServe)
+		now, policy := p.hosts[h.Name], voters.Policy(h.MayServe)
 		if !h.Server && h.Level < level {
 			policy = voters.Never // its binary is too old to store the whole state
 		}
 		v.Hosts = append(v.Hosts, voters.Host{
-			Name: h.Name, DataCenter: h.DataCenter, Server: policy, Drained: h.Drained, Alive: now.alive,
+			Name: h.Name, DataCenter: h.DataCenter, Policy: policy, Drained: h.Drained, Alive: now.alive,
 			Silent: now.silent,
 		})
 	}

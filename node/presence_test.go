@@ -52,8 +52,8 @@ func TestOlderBinaryCannotBecomeServer(t *testing.T) {
 		{Name: "former", Server: true},
 	}}
 	for _, h := range (&presence{}).addHosts(voters.View{}, state).Hosts {
-		if excluded := h.Server == voters.Never; excluded != (h.Name == "older") {
-			t.Errorf("%s: %q", h.Name, h.Server)
+		if excluded := h.Policy == voters.Never; excluded != (h.Name == "older") {
+			t.Errorf("%s: %q", h.Name, h.Policy)
 		}
 	}
 }

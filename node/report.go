@@ -8,17 +8,17 @@ import (
 )
 
 // ReinitRequiredError wraps a step failure that can only be repaired by reinitializing the instance.
-type CopyNeeded struct{ Err error }
+type ReinitRequiredError struct{ Err error }
 
 // Error returns the message of the cause.
-func (e CopyNeeded) Error() string { return e.Err.Error() }
+func (e ReinitRequiredError) Error() string { return e.Err.Error() }
 
 // Unwrap returns the cause.
-func (e CopyNeeded) Unwrap() error { return e.Err }
+func (e ReinitRequiredError) Unwrap() error { return e.Err }
 
 // publish updates the instance's report and triggers a heartbeat if its state changed. During an election it
 // also does so on every controller tick, so that a lost datagram causes no delay.
-func (a *agent) publish(v ha.InstanceView, observed Observed) {
+func (a *agent) publish(v ha.InstanceView, observed Observation) {
 	report := a.buildReport(v, observed)
 	a.reportLoss(report.IncarnationLost)
 	a.mu.Lock()
@@ -26,8 +26,8 @@ func (a *agent) publish(v ha.InstanceView, observed Observed) {
 	if report.Progress != a.report.Progress {
 		a.progressAt = now
 	}
-	changed := !report.Same(&a.report) ||
-		v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || now-a.announcedAt >= ha.Tick)
+	changed := !report.SameState(&a.report) ||
+		v.Leadership.Phase != model.Steady && (!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval)
 	if changed {
 		a.announcedAt = now
 	}
@@ -38,15 +38,15 @@ func (a *agent) publish(v ha.InstanceView, observed Observed) {
 	}
 }
 
-func (a *agent) buildReport(v ha.InstanceView, observed Observed) ha.Report {
-	activity := ha.Doing{Problem: a.lastError, Restarted: a.report.Restarted}
+func (a *agent) buildReport(v ha.InstanceView, observed Observation) ha.Report {
+	activity := ha.Activity{LastError: a.lastError, Restarted: a.report.Restarted}
 	if a.op != nil {
 		activity.Step = &a.op.task.Step
 	}
 	if a.reinitCause != nil {
-		activity.Lost = a.reinitCause.Error()
+		activity.IncarnationLost = a.reinitCause.Error()
 	}
-	return ha.Describe(v, observed, activity)
+	return ha.NewReport(v, observed, activity)
 }
 
 // idleFor returns the time since the instance last made progress.
@@ -61,11 +61,11 @@ func (a *agent) currentReport(now time.Duration) ha.Report {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r := a.report
-	r.ProofAge, r.Vouched = now-a.healthyAt, now-a.failsafe.approvedAt
+	r.HealthCheckAge, r.FailsafeAge = now-a.healthyAt, now-a.failsafe.approvedAt
 	if r.Primary {
-		r.Unacked, r.Busy = now-a.ackedAt, r.Open && now-a.progressAt <= ha.Fresh
+		r.UnackedFor, r.Writing = now-a.ackedAt, r.Open && now-a.progressAt <= ha.ContactTimeout
 	}
-	if a.probe != nil && now-a.probedAt < ha.DetectLeast {
+	if a.probe != nil && now-a.probedAt < ha.MinDetectionTimeout {
 		p := *a.probe
 		p.Age = now - a.probedAt
 		r.Probe = &p

@@ -18,25 +18,25 @@ type pendingRequest struct {
 }
 
 // LeaderChange is an operator request for an immediate switchover or failover.
-type Wish struct {
-	Cluster  string `json:"cluster"`
-	To       string `json:"to,omitempty"`               // instance to promote; empty lets the controller choose
-	Failover bool   `json:"failover,omitempty"`         // do not wait for a clean shutdown of the primary
-	Lossy    bool   `json:"allowDataLoss,omitempty"`    // accept the loss of acknowledged commits
-	OldDead  bool   `json:"oldPrimaryIsDead,omitempty"` // the operator guarantees that the primary is down
+type LeaderChange struct {
+	Cluster          string `json:"cluster"`
+	To               string `json:"to,omitempty"`               // instance to promote; empty lets the controller choose
+	Failover         bool   `json:"failover,omitempty"`         // do not wait for a clean shutdown of the primary
+	AllowDataLoss    bool   `json:"allowDataLoss,omitempty"`    // accept the loss of acknowledged commits
+	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"` // the operator guarantees that the primary is down
 }
 
 const requestTimeout = 15 * time.Second
 
 // RequestLeaderChange submits a switchover or failover and waits until it has started or been rejected. It
 // fails with model.CodeUnavailable unless this server is the Raft leader.
-func (n *Node) Ask(ctx context.Context, change Wish) error {
+func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) error {
 	if err := n.requireRaftLeader(); err != nil {
 		return err
 	}
 	state := n.Store.State()
 	r := &pendingRequest{
-		request: ha.Request{Failover: change.Failover, Lossy: change.Lossy, OldDead: change.OldDead},
+		request: ha.Request{Failover: change.Failover, AllowDataLoss: change.AllowDataLoss, OldPrimaryIsDead: change.OldPrimaryIsDead},
 		result:  make(chan error, 1),
 	}
 	l, hasLeadership := state.Leadership(change.Cluster)
@@ -152,7 +152,7 @@ func (n *Node) clustersWithRequests() []string {
 
 // completeRequest delivers the result of the cluster's pending request if d accepts or rejects it.
 func (n *Node) completeRequest(cluster string, d ha.Decision) {
-	if d.Answer == nil && !d.Done {
+	if d.Rejection == nil && !d.Accepted {
 		return
 	}
 	n.mu.Lock()
@@ -162,12 +162,12 @@ func (n *Node) completeRequest(cluster string, d ha.Decision) {
 		return
 	}
 	delete(n.requests, cluster)
-	if d.Answer != nil && r.scheduled {
-		n.Log.Warn("scheduled operation was rejected", "cluster", cluster, "error", d.Answer)
-		n.rejections[cluster] = d.Answer
+	if d.Rejection != nil && r.scheduled {
+		n.Log.Warn("scheduled operation was rejected", "cluster", cluster, "error", d.Rejection)
+		n.rejections[cluster] = d.Rejection
 	}
-	if d.Answer != nil {
-		r.result <- d.Answer
+	if d.Rejection != nil {
+		r.result <- d.Rejection
 		return
 	}
 	r.result <- nil

@@ -17,8 +17,8 @@ func TestRequestsRequireRaftLeader(t *testing.T) {
 	for name, n := range map[string]*Node{"a server": i.node, "an agent": agent} {
 		_, viewed := n.View("shop")
 		for what, err := range map[string]error{
-			"a switchover": n.Ask(t.Context(), Wish{Cluster: "shop"}),
-			"a restart":    n.Order(t.Context(), Order{Cluster: "shop", Do: "restart", Instance: "shop-0"}),
+			"a switchover": n.RequestLeaderChange(t.Context(), LeaderChange{Cluster: "shop"}),
+			"a restart":    n.RequestMaintenance(t.Context(), MaintenanceRequest{Cluster: "shop", Action: "restart", Instance: "shop-0"}),
 			"a view":       viewed,
 		} {
 			if model.CodeOf(err) != model.CodeUnavailable {
@@ -37,7 +37,7 @@ func TestConcurrentSwitchovers(t *testing.T) {
 		i.store.checkpointDone = make(chan struct{})
 		answers := make(chan error)
 		for range 3 {
-			go func() { answers <- i.node.Ask(t.Context(), Wish{Cluster: "shop"}) }()
+			go func() { answers <- i.node.RequestLeaderChange(t.Context(), LeaderChange{Cluster: "shop"}) }()
 		}
 		checkpointed := func() { synctest.Wait(); i.store.checkpointDone <- struct{}{} }
 		checkpointed()

@@ -23,15 +23,15 @@ func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, 
 		requested := instances[i].PendingRestart != ""
 		// Pending settings are known only once the spec is applied. If PostgreSQL rejected the spec, an operator can
 		// still request a restart to try again.
-		current := r.Applied == cluster.Revision || r.Refuses && requested
+		current := r.AppliedRevision == cluster.Revision || r.SpecRejected && requested
 		serving := m.Incarnation == l.Primary && r.Open || r.Upstream == m.Incarnation.MemberName(l.Epoch)
 		members = append(members, rollout.Member{
 			Instance:       m.Instance,
 			Primary:        m.Incarnation == l.Primary,
 			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0,
-			PendingRestart: len(r.Pending) > 0 && !deferred || requested,
-			InPlace:        r.InPlace || instances[i].PendingRestart == model.RestartInPlace,
-			Healthy:        m.Age <= ha.Fresh && r.State == ha.Running && current && serving,
+			PendingRestart: len(r.PendingRestart) > 0 && !deferred || requested,
+			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace,
+			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && serving,
 			Restarting:     instances[i].Restart != r.Restarted,
 		})
 	}
@@ -76,7 +76,7 @@ func (c *controller) afterCheckpoint(
 // requestSwitchover queues a switchover. It does nothing if another request is pending; a later round
 // retries.
 func (c *controller) requestSwitchover(cluster, reason string) {
-	c.node.enqueue(cluster, &pendingRequest{request: ha.Request{Why: reason}, result: make(chan error, 1)})
+	c.node.enqueue(cluster, &pendingRequest{request: ha.Request{Reason: reason}, result: make(chan error, 1)})
 }
 
 func (c *controller) restart(ctx context.Context, instances []model.Instance, name string) error {

@@ -16,11 +16,11 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 			"shop-1": {NoFailover: excluded}, "shop-2": {NoFailover: excluded},
 		}
 		reportAll := func() {
-			senders := []ha.Sender{
+			senders := []ha.WALSender{
 				{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
 				{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
 			}
-			i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, Pending: []string{"max_connections"}})
+			i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, PendingRestart: []string{"max_connections"}})
 			i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1)})
 			i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
 		}
@@ -39,15 +39,15 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 func TestRollingRestartWaitsForCheckpoint(t *testing.T) {
 	i := newFixture(t)
 	i.store.checkpointDone = make(chan struct{})
-	senders := []ha.Sender{
+	senders := []ha.WALSender{
 		{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
 		{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
 	}
 	step := func() {
-		i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, Pending: []string{"max_connections"}})
+		i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, PendingRestart: []string{"max_connections"}})
 		i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1)})
 		i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
-		i.node.Observer.tick(i.node.Observer.tracker.Clock() + ha.Tick)
+		i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
 		i.c.round(t.Context())
 	}
 	for range 5 {
@@ -69,14 +69,14 @@ func TestPendingSettingsWaitForScheduledRestart(t *testing.T) {
 	i.store.state.leadership.Scheduled = &model.ScheduledTask{
 		Task: model.TaskRestart, Pending: true, At: time.Now().Add(time.Hour),
 	}
-	senders := []ha.Sender{
+	senders := []ha.WALSender{
 		{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
 		{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
 	}
 	for range 3 {
 		i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders})
 		i.heartbeat(1, ha.Report{
-			Upstream: model.Incarnation("bbbbbbbb").MemberName(1), Pending: []string{"max_connections"},
+			Upstream: model.Incarnation("bbbbbbbb").MemberName(1), PendingRestart: []string{"max_connections"},
 		})
 		i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
 		i.round()

@@ -55,10 +55,10 @@ func (n *Node) serveProbe(ctx context.Context, _, instance string) (struct{}, er
 	return struct{}{}, err
 }
 
-func (n *Node) serveFailsafe(ctx context.Context, _ string, req ha.VouchRequest) (ha.VouchAnswer, error) {
+func (n *Node) serveFailsafe(ctx context.Context, _ string, req ha.FailsafeRequest) (ha.FailsafeResponse, error) {
 	a, err := n.agentOf(req.Instance)
 	if err != nil {
-		return ha.VouchAnswer{}, err
+		return ha.FailsafeResponse{}, err
 	}
 	return a.handleFailsafe(ctx, req)
 }
@@ -71,19 +71,19 @@ func (n *Node) actionMethod(action ha.Action) peer.Method {
 		if err != nil {
 			return struct{}{}, err
 		}
-		return struct{}{}, a.manager.Do(ctx, Task{Step: ha.Step{Do: action}})
+		return struct{}{}, a.manager.Do(ctx, Task{Step: ha.Step{Action: action}})
 	})
 }
 
-func (n *Node) serveMaintenance(ctx context.Context, _ string, req Order) (struct{}, error) {
-	return struct{}{}, n.Order(ctx, req)
+func (n *Node) serveMaintenance(ctx context.Context, _ string, req MaintenanceRequest) (struct{}, error) {
+	return struct{}{}, n.RequestMaintenance(ctx, req)
 }
 
-func (n *Node) serveLeaderChange(ctx context.Context, _ string, req Wish) (struct{}, error) {
-	return struct{}{}, n.Ask(ctx, req)
+func (n *Node) serveLeaderChange(ctx context.Context, _ string, req LeaderChange) (struct{}, error) {
+	return struct{}{}, n.RequestLeaderChange(ctx, req)
 }
 
-func (n *Node) serveView(_ context.Context, _, cluster string) (Decided, error) {
+func (n *Node) serveView(_ context.Context, _, cluster string) (DecisionRecord, error) {
 	return n.View(cluster)
 }
 

@@ -33,11 +33,11 @@ type sourceRequest struct {
 // fetchSource sets v.Source and, when needed, refreshes it in the background. The source is the primary of
 // the current epoch or the standby to catch up from.
 func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
-	needed, stale := a.source.Look(v)
+	needed, stale := a.source.Lookup(v)
 	if stale {
 		a.fetch = sourceFetch{}
 	}
-	if next := v.Ahead(); next != nil {
+	if next := v.EarlySource(); next != nil {
 		a.useEarlySource(next, v, hosts)
 		return
 	}
@@ -47,10 +47,10 @@ func (a *agent) fetchSource(v *ha.InstanceView, hosts map[string]model.Host) {
 		select {
 		case source := <-a.fetch.result:
 			a.fetch = sourceFetch{notBefore: a.node.Clock() + sourceRetryDelay}
-			if source != nil && source.Checkpoint == source.Timeline {
+			if source != nil && source.CheckpointTimeline == source.Timeline {
 				a.fetch.notBefore += sourceRefreshDelay
 			}
-			a.source.Take(v, source)
+			a.source.Store(v, source)
 		default:
 		}
 	case a.node.Clock() >= a.fetch.notBefore:
@@ -78,7 +78,7 @@ func (a *agent) requestSource(v *ha.InstanceView, hosts map[string]model.Host) {
 		}
 		result := make(chan *ha.Source, 1)
 		a.fetch.result = result
-		req := sourceRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Server.Position}
+		req := sourceRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Postgres.Position}
 		a.background.Go(func() {
 			ctx, cancel := context.WithTimeout(a.ctx, sourceTimeout)
 			defer cancel()
@@ -98,7 +98,7 @@ func (a *agent) requestSource(v *ha.InstanceView, hosts map[string]model.Host) {
 // requested epoch.
 func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Source, error) {
 	epoch := req.Epoch
-	var o Observed
+	var o Observation
 	for deadline := a.node.Clock() + sourceGracePeriod; ; {
 		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
 		a.mu.Lock()
@@ -125,7 +125,7 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 		return ha.Source{}, model.Errorf(model.CodeUnavailable, "PostgreSQL instance %s is not responding", a.self.Name)
 	}
 	if l.Phase == model.Promoting && !o.Primary {
-		o.Oldest = 0 // keep the caller off the archive, which may continue this timeline past the promotion
+		o.OldestWAL = 0 // keep the caller off the archive, which may continue this timeline past the promotion
 	}
 	var streaming []model.Incarnation
 	for _, s := range o.Senders {
@@ -134,16 +134,16 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 		}
 	}
 	return ha.Source{
-		Streaming:   streaming,
-		Incarnation: a.self.Incarnation,
-		Epoch:       epoch,
-		SystemID:    o.Local.SystemID,
-		Timeline:    o.Position.Timeline,
-		History:     o.History,
-		End:         o.Position.LSN,
-		Oldest:      o.Oldest,
-		Checkpoint:  o.Checkpoint,
-		Address:     host.Address,
-		Port:        cluster.Port,
+		Streaming:          streaming,
+		Incarnation:        a.self.Incarnation,
+		Epoch:              epoch,
+		SystemID:           o.Local.SystemID,
+		Timeline:           o.Position.Timeline,
+		History:            o.History,
+		End:                o.Position.LSN,
+		OldestWAL:          o.OldestWAL,
+		CheckpointTimeline: o.CheckpointTimeline,
+		Address:            host.Address,
+		Port:               cluster.Port,
 	}, nil
 }

@@ -14,12 +14,12 @@ func (a *agent) applyTags(
 	v *ha.InstanceView, tags map[string]model.Tags, hosts map[string]model.Host, now time.Duration,
 ) {
 	own := tags[a.self.Name]
-	v.Server.Delayed, a.cascadeBypassed = own.Delay > 0, false
+	v.Postgres.Delayed, a.cascadeBypassed = own.Delay > 0, false
 	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary {
 		return
 	}
 	from := own.From
-	if v.Server.Directory == ha.NoDirectory {
+	if v.Postgres.Directory == ha.NoDirectory {
 		from = ""
 		for _, m := range v.Members {
 			// A standby that is not streaming may have been promoted manually, and its clone would be

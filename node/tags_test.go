@@ -27,14 +27,14 @@ func TestCascadeBypassesUnavailableUpstream(t *testing.T) {
 	} {
 		a := &agent{self: members[2]}
 		v := ha.InstanceView{
-			Leadership: model.Leadership{Primary: "aaaaaaaa"}, Members: members, Server: ha.Server{Address: c.receives},
+			Leadership: model.Leadership{Primary: "aaaaaaaa"}, Members: members, Postgres: ha.PostgresStatus{UpstreamAddress: c.receives},
 			Source: &ha.Source{Incarnation: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
 		}
 		if c.receives != "" {
-			v.Server.Receiver = "pgctl.cccccccc@1"
+			v.Postgres.Receiver = "pgctl.cccccccc@1"
 		}
 		a.applyTags(&v, map[string]model.Tags{"shop-2": {From: "shop-1"}}, hosts, 0)
-		if got := v.Source.From(); got != c.want || a.cascadeBypassed != (c.want == "10.0.0.1") {
+		if got := v.Source.StreamAddress(); got != c.want || a.cascadeBypassed != (c.want == "10.0.0.1") {
 			t.Errorf("%s: follows %s, want %s; bypassed: %t", what, got, c.want, a.cascadeBypassed)
 		}
 	}
@@ -63,9 +63,9 @@ func TestCloneFromRequiresStreamingStandby(t *testing.T) {
 			Leadership: model.Leadership{Primary: "aaaaaaaa"}, Members: members,
 			Source: &ha.Source{Incarnation: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
 		}
-		v.Server.Directory = ha.NoDirectory
+		v.Postgres.Directory = ha.NoDirectory
 		a.applyTags(&v, tags, hosts, 0)
-		if got := v.Source.From(); got != c.want {
+		if got := v.Source.StreamAddress(); got != c.want {
 			t.Errorf("%s: clones from %s, want %s", what, got, c.want)
 		}
 	}

@@ -68,7 +68,7 @@ func (c *controller) dueClusters(state State) map[string]bool {
 	for _, name := range c.node.clustersWithRequests() {
 		due[name] = true
 	}
-	for range min(len(q.names), len(q.names)/int(sweepInterval/ha.Tick)+1, sweepBudget) {
+	for range min(len(q.names), len(q.names)/int(sweepInterval/ha.TickInterval)+1, sweepBudget) {
 		q.cursor = (q.cursor + 1) % len(q.names)
 		due[q.names[q.cursor]] = true
 	}
@@ -79,8 +79,8 @@ func (c *controller) dueClusters(state State) map[string]bool {
 // heartbeat.
 func (c *controller) activeClusters(state State) []string {
 	names := slices.Collect(maps.Keys(c.queue.active))
-	for host, age := range c.node.Observer.Hosts() {
-		if age <= ha.Heartbeat+ha.Tick {
+	for host, age := range c.node.Observer.HeartbeatAges() {
+		if age <= ha.HeartbeatInterval+ha.TickInterval {
 			continue
 		}
 		for i := range state.InstancesOf(host) {

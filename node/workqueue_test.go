@@ -49,7 +49,7 @@ func TestWorkQueueSelectsDueClusters(t *testing.T) {
 	n := New(Config{Host: "one", Clock: func() time.Duration { return clock }, Log: slog.New(slog.DiscardHandler)})
 	c := newController(n)
 	round := func() map[string]bool {
-		clock += ha.Tick
+		clock += ha.TickInterval
 		n.Observer.tick(clock)
 		c.refreshClusters(f)
 		return c.dueClusters(f)

@@ -47,11 +47,11 @@ func (r Route) Or(other Route) Route {
 
 // Dialer opens SSH connections. It caches passwords and passphrases, so that the user is prompted once for
 // all hosts.
-type Logins struct {
-	Person       Prompter
-	Passwords    bool     // enable password authentication
+type Dialer struct {
+	Prompter     Prompter
+	AskPassword  bool     // enable password authentication
 	Fingerprints []string // host keys to trust without prompting, as "SHA256:…"
-	Config       string   // defaults to ~/.ssh/config
+	ConfigFile   string   // defaults to ~/.ssh/config
 
 	mu        sync.Mutex
 	settings  ssh_config.UserSettings
@@ -75,9 +75,9 @@ const maxHops = 8
 var defaultKeys = []string{"~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa"}
 
 // resolve applies the SSH configuration to r and returns the jump hosts followed by the target.
-func (d *Logins) resolve(r Route) ([]hop, error) {
-	if d.Config != "" {
-		d.settings.ConfigFinder(func() string { return d.Config })
+func (d *Dialer) resolve(r Route) ([]hop, error) {
+	if d.ConfigFile != "" {
+		d.settings.ConfigFinder(func() string { return d.ConfigFile })
 	}
 	get := func(key string) (string, error) { return d.settings.GetStrict(r.Address, key) }
 	command, err := get("ProxyCommand")
@@ -116,7 +116,7 @@ func (d *Logins) resolve(r Route) ([]hop, error) {
 }
 
 // resolveJumps returns the hosts of a ProxyJump value followed by target.
-func (d *Logins) resolveJumps(jumps string, target hop) ([]hop, error) {
+func (d *Dialer) resolveJumps(jumps string, target hop) ([]hop, error) {
 	if jumps == "" || jumps == "none" {
 		return []hop{target}, nil
 	}
@@ -152,9 +152,9 @@ func (d *Logins) resolveJumps(jumps string, target hop) ([]hop, error) {
 }
 
 // authMethods returns public key authentication, followed by password authentication if it is enabled.
-func (d *Logins) authMethods(h hop) []ssh.AuthMethod {
+func (d *Dialer) authMethods(h hop) []ssh.AuthMethod {
 	all := []ssh.AuthMethod{ssh.PublicKeysCallback(func() ([]ssh.Signer, error) { return d.signers(h.keys), nil })}
-	if d.Passwords {
+	if d.AskPassword {
 		question := "Password for " + h.user + "@" + h.name() + ": "
 		tries := 0
 		ask := func() (string, error) { tries++; return d.secret("password", question, tries > 1) }
@@ -174,13 +174,13 @@ func (d *Logins) authMethods(h hop) []ssh.AuthMethod {
 }
 
 // secret returns the secret cached under cacheKey. It prompts if there is none, or if retry is set.
-func (d *Logins) secret(cacheKey, question string, retry bool) (string, error) {
+func (d *Dialer) secret(cacheKey, question string, retry bool) (string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if known, ok := d.passwords[cacheKey]; ok && !retry {
 		return known, nil
 	}
-	answer, err := d.Person.Secret(question)
+	answer, err := d.Prompter.Secret(question)
 	if err == nil {
 		if d.passwords == nil {
 			d.passwords = map[string]string{}
@@ -192,7 +192,7 @@ func (d *Logins) secret(cacheKey, question string, retry bool) (string, error) {
 
 // signers returns the keys from files and from ssh-agent. Unreadable files are skipped, as in OpenSSH. It
 // prompts for a passphrase only if the agent has no keys.
-func (d *Logins) signers(files []string) []ssh.Signer {
+func (d *Dialer) signers(files []string) []ssh.Signer {
 	found := d.agentSigners()
 	fromAgent := len(found) > 0
 	for _, file := range files {
@@ -217,7 +217,7 @@ func (d *Logins) signers(files []string) []ssh.Signer {
 
 func sameKey(a, b ssh.PublicKey) bool { return string(a.Marshal()) == string(b.Marshal()) }
 
-func (d *Logins) agentSigners() []ssh.Signer {
+func (d *Dialer) agentSigners() []ssh.Signer {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.agent == nil {

@@ -31,7 +31,7 @@ type RemoteExecutor struct {
 const cachePathFormat = ".cache/pgctl/pgctl-%s"
 
 // Platform returns the host's GOOS/GOARCH, such as "linux/amd64".
-func (r *Remote) System(ctx context.Context) (string, error) {
+func (r *Remote) Platform(ctx context.Context) (string, error) {
 	out, err := r.Run(ctx, "uname -sm", nil)
 	if err != nil {
 		return "", err
@@ -45,14 +45,14 @@ func (r *Remote) System(ctx context.Context) (string, error) {
 }
 
 // Binary is a pgctl executable to upload to hosts.
-type Program struct {
+type Binary struct {
 	Sum        string                 // SHA-256
 	compressed func() ([]byte, error) // gzip; computed on first use
 }
 
 // NewBinary returns a Binary with the given file content.
-func NewProgram(binary []byte) *Program {
-	return &Program{
+func NewBinary(binary []byte) *Binary {
+	return &Binary{
 		Sum:        host.Sum(binary),
 		compressed: sync.OnceValues(func() ([]byte, error) { return compress(binary) }),
 	}
@@ -72,7 +72,7 @@ func compress(binary []byte) ([]byte, error) {
 
 // Upload copies the binary to the host's cache unless it is already there. The checksum is verified before
 // the file gets its final name, so an interrupted upload is never executed.
-func (r *Remote) Upload(ctx context.Context, b *Program) error {
+func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 	path := fmt.Sprintf(cachePathFormat, b.Sum)
 	if _, err := r.Run(ctx, "test -x "+path, nil); err == nil {
 		return nil
@@ -93,7 +93,7 @@ func (r *Remote) Upload(ctx context.Context, b *Program) error {
 
 // StartExecutor runs `pgctl host serve` as root on r, using sudo if needed. The binary must have been
 // uploaded.
-func (d *Logins) Start(ctx context.Context, r *Remote, b *Program) (*RemoteExecutor, error) {
+func (d *Dialer) StartExecutor(ctx context.Context, r *Remote, b *Binary) (*RemoteExecutor, error) {
 	command, password, err := d.sudoPrefix(ctx, r)
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (d *Logins) Start(ctx context.Context, r *Remote, b *Program) (*RemoteExecu
 
 // sudoPrefix returns the prefix that runs a command as root and, if sudo needs one, the password to write to
 // stdin.
-func (d *Logins) sudoPrefix(ctx context.Context, r *Remote) (command, password string, err error) {
+func (d *Dialer) sudoPrefix(ctx context.Context, r *Remote) (command, password string, err error) {
 	if r.User == "root" {
 		return "", "", nil
 	}
@@ -145,10 +145,10 @@ func (d *Logins) sudoPrefix(ctx context.Context, r *Remote) (command, password s
 }
 
 // Execute sends a request and waits for the response. Canceling ctx closes the session.
-func (e *RemoteExecutor) Ask(ctx context.Context, request host.Request) (host.Answer, error) {
+func (e *RemoteExecutor) Execute(ctx context.Context, request host.Request) (host.Response, error) {
 	stop := context.AfterFunc(ctx, func() { _ = e.session.Close() })
 	defer stop()
-	var response host.Answer
+	var response host.Response
 	text, err := json.Marshal(request)
 	if err == nil {
 		_, err = e.in.Write(append(text, '\n'))

@@ -32,7 +32,7 @@ func (h hop) checkKnownHosts(remote net.Addr, key ssh.PublicKey) error {
 
 // verifyHostKey rejects a changed host key. An unknown key is accepted and recorded only if it is listed in
 // Fingerprints or the user confirms it.
-func (d *Logins) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error {
+func (d *Dialer) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	err := h.checkKnownHosts(remote, key)
@@ -50,7 +50,7 @@ func (d *Logins) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error 
 		return "SHA256:"+strings.TrimPrefix(f, "SHA256:") == fingerprint
 	})
 	prompt := fmt.Sprintf("Unknown host %s has key fingerprint %s. Trust it?", h.address, fingerprint)
-	if !given && !d.Person.Confirm(prompt) {
+	if !given && !d.Prompter.Confirm(prompt) {
 		return model.Errorf(model.CodeRefused, "SSH host key of %s is not known: %s", h.address, fingerprint).
 			WithHint("compare it with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, "+
 				"then pass --host-key-sha256 %s", fingerprint)
@@ -85,7 +85,7 @@ func (noKey) Verify([]byte, *ssh.Signature) error { return errors.New("no key") 
 // hostKeyAlgorithms returns the algorithms of the host's known keys, so that it does not present a key of
 // another type. For an unknown host it uses OpenSSH's order, so that pgctl and ssh display the same
 // fingerprint.
-func (d *Logins) hostKeyAlgorithms(h hop) []string {
+func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	keyErr, ok := errors.AsType[*knownhosts.KeyError](h.checkKnownHosts(&net.TCPAddr{}, noKey{}))

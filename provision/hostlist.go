@@ -18,11 +18,11 @@ import (
 type HostList struct {
 	Installation string      `json:"installation"` // local name of the installation
 	SSH          Route       `json:"ssh,omitempty"`
-	Hosts        []ListEntry `json:"hosts"`
+	Hosts        []HostEntry `json:"hosts"`
 }
 
 // HostEntry describes one host in a HostList.
-type ListEntry struct {
+type HostEntry struct {
 	Name       string            `json:"name"`
 	Address    string            `json:"address"` // IP address for applications and other hosts
 	DataCenter string            `json:"dataCenter,omitempty"`

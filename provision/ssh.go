@@ -47,13 +47,13 @@ func (r *Remote) Close() error {
 }
 
 // DialContext opens a connection from the remote host to address, tunneled over SSH.
-func (r *Remote) Through(ctx context.Context, network, address string) (net.Conn, error) {
+func (r *Remote) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	return r.client.DialContext(ctx, network, address)
 }
 
 // Dial connects and authenticates to a host, through jump hosts if configured. Canceling ctx after Dial
 // returns does not affect the connection.
-func (d *Logins) Dial(ctx context.Context, r Route) (*Remote, error) {
+func (d *Dialer) Dial(ctx context.Context, r Route) (*Remote, error) {
 	path, err := d.resolve(r)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (d *Logins) Dial(ctx context.Context, r Route) (*Remote, error) {
 }
 
 // dialHop connects and authenticates to h, tunneling through from unless it is nil.
-func (d *Logins) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client, error) {
+func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client, error) {
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	dial := (&net.Dialer{}).DialContext

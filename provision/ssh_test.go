@@ -37,7 +37,7 @@ func (a *fakePrompter) Confirm(question string) bool {
 }
 
 // echo logs in and runs a command.
-func echo(t *testing.T, d *provision.Logins, r provision.Route) error {
+func echo(t *testing.T, d *provision.Dialer, r provision.Route) error {
 	t.Helper()
 	remote, err := d.Dial(t.Context(), r)
 	if err != nil {
@@ -53,13 +53,13 @@ func echo(t *testing.T, d *provision.Logins, r provision.Route) error {
 func TestHostKeys(t *testing.T) {
 	dir, key := newSSHDir(t, "")
 	s, other := startSSHD(t, dir, key), startSSHD(t, dir, key)
-	unattended := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{}}
+	unattended := &provision.Dialer{ConfigFile: filepath.Join(dir, "config"), Prompter: &fakePrompter{}}
 	if err := echo(t, unattended, s.route); model.CodeOf(err) != model.CodeRefused ||
 		!strings.Contains(err.Error(), ssh.FingerprintSHA256(s.key.PublicKey())) {
 		t.Errorf("a new key is not refused with its fingerprint: %v", err)
 	}
-	given := &provision.Logins{
-		Config: filepath.Join(dir, "config"), Person: &fakePrompter{},
+	given := &provision.Dialer{
+		ConfigFile: filepath.Join(dir, "config"), Prompter: &fakePrompter{},
 		Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())},
 	}
 	if err := echo(t, given, s.route); err != nil {
@@ -69,8 +69,8 @@ func TestHostKeys(t *testing.T) {
 		t.Errorf("key recorded in known_hosts: %v", err)
 	}
 	asked := &fakePrompter{yes: true}
-	if err := echo(t, &provision.Logins{
-		Config: filepath.Join(dir, "config"), Person: asked,
+	if err := echo(t, &provision.Dialer{
+		ConfigFile: filepath.Join(dir, "config"), Prompter: asked,
 	}, other.route); err != nil || len(asked.asked) != 1 {
 		t.Errorf("key confirmed by the user: %v, prompts %q", err, asked.asked)
 	}
@@ -84,8 +84,8 @@ func TestHostKeys(t *testing.T) {
 	if err := os.WriteFile(known, []byte(line), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	err = echo(t, &provision.Logins{
-		Config: filepath.Join(dir, "config"), Person: &fakePrompter{yes: true}, Fingerprints: given.Fingerprints,
+	err = echo(t, &provision.Dialer{
+		ConfigFile: filepath.Join(dir, "config"), Prompter: &fakePrompter{yes: true}, Fingerprints: given.Fingerprints,
 	}, s.route)
 	if model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "has changed") {
 		t.Errorf("a changed key must always be refused: %v", err)
@@ -97,13 +97,13 @@ func TestPasswords(t *testing.T) {
 	_, stranger := newSSHDir(t, "")
 	s := startSSHD(t, dir, stranger)
 	trust := []string{ssh.FingerprintSHA256(s.key.PublicKey())}
-	if err := echo(t, &provision.Logins{
-		Config: filepath.Join(dir, "config"), Person: &fakePrompter{}, Fingerprints: trust,
+	if err := echo(t, &provision.Dialer{
+		ConfigFile: filepath.Join(dir, "config"), Prompter: &fakePrompter{}, Fingerprints: trust,
 	}, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("unauthorized key: %v", err)
 	}
 	typing := &fakePrompter{secrets: []string{"wrong", password}}
-	d := &provision.Logins{Config: filepath.Join(dir, "config"), Person: typing, Passwords: true}
+	d := &provision.Dialer{ConfigFile: filepath.Join(dir, "config"), Prompter: typing, AskPassword: true}
 	for range 2 { // the second login uses the cached password
 		if err := echo(t, d, s.route); err != nil {
 			t.Errorf("the right password: %v", err)
@@ -112,9 +112,9 @@ func TestPasswords(t *testing.T) {
 	if len(typing.asked) != 2 {
 		t.Errorf("asked %q", typing.asked)
 	}
-	wrong := &provision.Logins{
-		Config: filepath.Join(dir, "config"),
-		Person: &fakePrompter{secrets: []string{"a", "b", "c", "d", "e"}}, Passwords: true,
+	wrong := &provision.Dialer{
+		ConfigFile: filepath.Join(dir, "config"),
+		Prompter:   &fakePrompter{secrets: []string{"a", "b", "c", "d", "e"}}, AskPassword: true,
 	}
 	if err := echo(t, wrong, s.route); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("wrong passwords: %v", err)
@@ -124,8 +124,8 @@ func TestPasswords(t *testing.T) {
 func TestPassphrase(t *testing.T) {
 	dir, key := newSSHDir(t, "open")
 	s := startSSHD(t, dir, key)
-	d := &provision.Logins{
-		Config: filepath.Join(dir, "config"), Person: &fakePrompter{secrets: []string{"open"}},
+	d := &provision.Dialer{
+		ConfigFile: filepath.Join(dir, "config"), Prompter: &fakePrompter{secrets: []string{"open"}},
 		Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())},
 	}
 	if err := echo(t, d, s.route); err != nil {
@@ -138,14 +138,14 @@ func TestJump(t *testing.T) {
 	bastion, s := startSSHD(t, dir, key), startSSHD(t, dir, key)
 	prompter := &fakePrompter{yes: true}
 	s.route.Jump = fmt.Sprintf("root@127.0.0.1:%d", bastion.route.Port)
-	if err := echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: prompter}, s.route); err != nil {
+	if err := echo(t, &provision.Dialer{ConfigFile: filepath.Join(dir, "config"), Prompter: prompter}, s.route); err != nil {
 		t.Error(err)
 	}
 	if len(prompter.asked) != 2 {
 		t.Errorf("want a prompt for each of two unknown hosts, got %q", prompter.asked)
 	}
 	s.route.Jump = "root@127.0.0.1:1"
-	err := echo(t, &provision.Logins{Config: filepath.Join(dir, "config"), Person: prompter}, s.route)
+	err := echo(t, &provision.Dialer{ConfigFile: filepath.Join(dir, "config"), Prompter: prompter}, s.route)
 	if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "jump host") {
 		t.Errorf("unreachable jump host: %v", err)
 	}
@@ -155,13 +155,13 @@ func TestJump(t *testing.T) {
 func TestUpload(t *testing.T) {
 	dir, key := newSSHDir(t, "")
 	s := startSSHD(t, dir, key)
-	d := &provision.Logins{Config: filepath.Join(dir, "config"), Person: &fakePrompter{yes: true}}
+	d := &provision.Dialer{ConfigFile: filepath.Join(dir, "config"), Prompter: &fakePrompter{yes: true}}
 	remote, err := d.Dial(t.Context(), s.route)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer remote.Close()
-	binary := provision.NewProgram([]byte("#!/bin/sh\necho '{\"unreached\":{\"tcp a\":\"b\"}}'; cat >/dev/null\n"))
+	binary := provision.NewBinary([]byte("#!/bin/sh\necho '{\"unreached\":{\"tcp a\":\"b\"}}'; cat >/dev/null\n"))
 	if err != nil {
 		t.Fatal(err)
 	}

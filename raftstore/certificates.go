@@ -64,22 +64,22 @@ func checkFingerprint(text string) error {
 //
 // Renewed means that the host is using the certificate to request its next one; all its earlier certificates
 // are then revoked. Later ones are not, since a long-lived connection may still present an old certificate.
-type KnowCertificate struct {
+type RecordCertificate struct {
 	Host        string `json:"host"`
 	Fingerprint string `json:"fingerprint"`
 	Renewed     bool   `json:"renewed,omitempty"`
 }
 
-func (KnowCertificate) kind() string { return "certificate.record" }
+func (RecordCertificate) kind() string { return "certificate.record" }
 
-func (c KnowCertificate) check() error {
+func (c RecordCertificate) check() error {
 	if err := checkName("host", c.Host, maxHostName); err != nil {
 		return err
 	}
 	return checkFingerprint(c.Fingerprint)
 }
 
-func (c KnowCertificate) apply(t *tx) error {
+func (c RecordCertificate) apply(t *tx) error {
 	known := find[Certificate](t, certificatesTable, c.Fingerprint)
 	if known == nil {
 		known = &Certificate{Fingerprint: c.Fingerprint, Host: c.Host, Since: t.index}
@@ -111,15 +111,15 @@ func (t *tx) revokeHostCertificates(host string, before uint64) {
 }
 
 // RevokeCertificate revokes a host or operator certificate, whether or not it has been recorded.
-type BarCertificate struct {
+type RevokeCertificate struct {
 	Fingerprint string `json:"fingerprint"`
 }
 
-func (BarCertificate) kind() string { return "certificate.revoke" }
+func (RevokeCertificate) kind() string { return "certificate.revoke" }
 
-func (c BarCertificate) check() error { return checkFingerprint(c.Fingerprint) }
+func (c RevokeCertificate) check() error { return checkFingerprint(c.Fingerprint) }
 
-func (c BarCertificate) apply(t *tx) error {
+func (c RevokeCertificate) apply(t *tx) error {
 	next := Certificate{Fingerprint: c.Fingerprint, Since: t.index}
 	if known := find[Certificate](t, certificatesTable, c.Fingerprint); known != nil {
 		next = *known

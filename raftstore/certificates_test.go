@@ -19,8 +19,8 @@ func fingerprintOf(c string) string { return strings.Repeat(c, 64) }
 func TestCertificateRevocation(t *testing.T) {
 	m := newTestFSM(t)
 	revoked := func(c string) bool { found, _ := m.state().Certificate(fingerprintOf(c)); return found.Revoked }
-	show := func(host, c string, renewed bool) KnowCertificate {
-		return KnowCertificate{Host: host, Fingerprint: fingerprintOf(c), Renewed: renewed}
+	show := func(host, c string, renewed bool) RecordCertificate {
+		return RecordCertificate{Host: host, Fingerprint: fingerprintOf(c), Renewed: renewed}
 	}
 	m.must(PutHost{Host: model.Host{Name: "db-1"}}, PutHost{Host: model.Host{Name: "db-2"}})
 	m.must(show("db-1", "a", false), show("db-2", "d", false))
@@ -47,11 +47,11 @@ func TestCertificateRevocation(t *testing.T) {
 	if revoked("e") {
 		t.Error("a new host that reuses a name was rejected")
 	}
-	m.must(BarCertificate{Fingerprint: fingerprintOf("f")})
+	m.must(RevokeCertificate{Fingerprint: fingerprintOf("f")})
 	if !revoked("f") {
 		t.Error("operator certificate was not revoked")
 	}
-	m.fails(model.CodeInvalid, "fingerprint", BarCertificate{Fingerprint: "me.pem"})
+	m.fails(model.CodeInvalid, "fingerprint", RevokeCertificate{Fingerprint: "me.pem"})
 }
 
 // Rotation steps happen in order, even if a second rotation starts during the first.
@@ -65,19 +65,19 @@ func TestKeyRotation(t *testing.T) {
 		}
 	}
 	want(0, 0)
-	m.fails(model.CodeConflict, "", TurnKeys{})
+	m.fails(model.CodeConflict, "", AdvanceKeyRotation{})
 	m.must(RotateKeys{Sealed: []byte("x")})
 	want(0, 0, 1)
-	m.fails(model.CodeConflict, "", TurnKeys{Step: 0})
-	m.must(TurnKeys{Step: 1})
+	m.fails(model.CodeConflict, "", AdvanceKeyRotation{Step: 0})
+	m.must(AdvanceKeyRotation{Step: 1})
 	want(1, 0, 1)
 	m.must(RotateKeys{Sealed: []byte("y")})
 	want(1, 0, 1, 3)
-	m.must(TurnKeys{Step: 3})
+	m.must(AdvanceKeyRotation{Step: 3})
 	want(3, 0, 1, 3)
-	m.must(TurnKeys{Step: 4})
+	m.must(AdvanceKeyRotation{Step: 4})
 	want(3, 3)
-	if m.state().Keyring().Turning() {
+	if m.state().Keyring().Rotating() {
 		t.Error("rotation did not finish")
 	}
 	if _, ok := m.state().SealedKey(1); ok {
@@ -92,7 +92,7 @@ func TestKeyRotation(t *testing.T) {
 func TestRevokedConnectionIsClosed(t *testing.T) {
 	var opened atomic.Pointer[Store]
 	g := newGroup(t, 1, func(c *Config) {
-		c.Judge = func(_ string, state tls.ConnectionState) error {
+		c.VerifyPeer = func(_ string, state tls.ConnectionState) error {
 			sum := sha256.Sum256(state.PeerCertificates[0].Raw)
 			if s := opened.Load(); s != nil {
 				if known, _ := s.State().Certificate(hex.EncodeToString(sum[:])); known.Revoked {
@@ -113,7 +113,7 @@ func TestRevokedConnectionIsClosed(t *testing.T) {
 	_, err = agent.Wait(t.Context(), first-1, Everything)
 	must(t, err)
 	sum := sha256.Sum256(config.Certificates[0].Certificate[0])
-	apply(t, s, BarCertificate{Fingerprint: hex.EncodeToString(sum[:])})
+	apply(t, s, RevokeCertificate{Fingerprint: hex.EncodeToString(sum[:])})
 	eventually(t, "the agent to be disconnected", func() bool { return agent.Age() > 2*time.Second })
 	last := apply(t, s, PutSetting{Key: "last"})
 	if agent.State().Index() >= last {

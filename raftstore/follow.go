@@ -19,13 +19,13 @@ import (
 
 // FollowConfig configures an agent's store.
 type FollowConfig struct {
-	Name      string                             // host name
-	Addresses func() []string                    // returns the known Raft addresses (host:port)
-	TLS       *tls.Config                        // see Config
-	Known     string                             // see Config
-	Judge     VerifyFunc                         // see Config
-	Log       *slog.Logger                       // nil disables logging
-	Explain   func(peer string, err error) error // see Config
+	Name           string                             // host name
+	Addresses      func() []string                    // returns the known Raft addresses (host:port)
+	TLS            *tls.Config                        // see Config
+	GenerationFile string                             // see Config
+	VerifyPeer     VerifyFunc                         // see Config
+	Log            *slog.Logger                       // nil disables logging
+	ExplainError   func(peer string, err error) error // see Config
 }
 
 const (
@@ -46,12 +46,12 @@ func Follow(c FollowConfig) (*Store, error) {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
-	generations, err := openGenerationStore(c.Known)
+	generations, err := openGenerationStore(c.GenerationFile)
 	if err != nil {
 		return nil, err
 	}
 	s := newStore(c.Name, c.TLS, c.Log, generations)
-	s.addresses, s.dialer.verify, s.dialer.limiter.explain = c.Addresses, c.Judge, c.Explain
+	s.addresses, s.dialer.verify, s.dialer.limiter.explain = c.Addresses, c.VerifyPeer, c.ExplainError
 	s.start(s.followServers)
 	return s, nil
 }
@@ -147,7 +147,7 @@ func (s *Store) recordAge(received time.Duration, payload []byte) error {
 
 // ErrGroupReplaced is sent on Store.Failed when an agent finds that its Raft group was replaced by one with a
 // lower index. All indexes held by the daemon are then meaningless, and it must restart.
-var ErrOtherGroup = errors.New("the Raft group was replaced by one with an older state")
+var ErrGroupReplaced = errors.New("the Raft group was replaced by one with an older state")
 
 // errAwaitingRestore keeps an agent from dropping its instances before a snapshot is restored on the new
 // servers.
@@ -155,7 +155,7 @@ var errAwaitingRestore = errors.New("the Raft group was replaced by one that has
 
 // AwaitingRestore reports whether this agent retains the state of a previous Raft group because the current
 // group has no clusters yet. The current group may not have this host registered either.
-func (s *Store) Estranged() bool { return s.awaitingRestore.Load() }
+func (s *Store) AwaitingRestore() bool { return s.awaitingRestore.Load() }
 
 func (s *State) hasClusters() bool {
 	for range s.Clusters() {
@@ -178,8 +178,8 @@ func (s *Store) loadStream(r *snapshotReader) error {
 			s.awaitingRestore.Store(true)
 			return errAwaitingRestore
 		}
-		s.fail(ErrOtherGroup)
-		return ErrOtherGroup
+		s.fail(ErrGroupReplaced)
+		return ErrGroupReplaced
 	}
 	s.awaitingRestore.Store(false)
 	s.fsm.replace(db, d, index)

@@ -76,7 +76,7 @@ func TestAgentDetectsReplacedGroup(t *testing.T) {
 	g.stop(0)
 	select {
 	case err := <-agent.Failed():
-		if !errors.Is(err, ErrOtherGroup) {
+		if !errors.Is(err, ErrGroupReplaced) {
 			t.Error(err)
 		}
 	case <-time.After(20 * time.Second):

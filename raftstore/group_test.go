@@ -335,7 +335,7 @@ func TestTimeoutGrowsWithLatency(t *testing.T) {
 		if i != leader {
 			eventually(t, "a round-trip measurement", func() bool {
 				rtt := g.stores[leader].RoundTrip(s.address)
-				return rtt > 0 && rtt < time.Second && s.Timeout() == defaultTimeout
+				return rtt > 0 && rtt < time.Second && s.HeartbeatTimeout() == defaultTimeout
 			})
 		}
 		tracker := s.dialer.rtt

@@ -34,17 +34,17 @@ func (c PutHost) apply(t *tx) error {
 
 // SetDetectionTimeout sets how long a host may miss heartbeats before it is considered failed. It takes no
 // expected revision, since the value affects only timing and not safety.
-type LearnHost struct {
-	Name   string        `json:"name"`
-	Detect time.Duration `json:"timeout"`
-	Events []model.Event `json:"events,omitempty"`
+type SetDetectionTimeout struct {
+	Name    string        `json:"name"`
+	Timeout time.Duration `json:"timeout"`
+	Events  []model.Event `json:"events,omitempty"`
 }
 
-func (LearnHost) kind() string { return "host.timeout" }
+func (SetDetectionTimeout) kind() string { return "host.timeout" }
 
-func (c LearnHost) check() error {
-	if c.Detect < 0 {
-		return model.Errorf(model.CodeInvalid, "detection timeout %s is negative", c.Detect).At("timeout")
+func (c SetDetectionTimeout) check() error {
+	if c.Timeout < 0 {
+		return model.Errorf(model.CodeInvalid, "detection timeout %s is negative", c.Timeout).At("timeout")
 	}
 	if err := checkName("name", c.Name, maxHostName); err != nil {
 		return err
@@ -52,13 +52,13 @@ func (c LearnHost) check() error {
 	return RecordEvents{c.Events}.check()
 }
 
-func (c LearnHost) apply(t *tx) error {
+func (c SetDetectionTimeout) apply(t *tx) error {
 	old := find[model.Host](t, hostsTable, c.Name)
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
 	}
 	next := *old
-	next.DetectionTimeout, next.DetectionAdjustedAt, next.Revision = c.Detect, t.at, t.index
+	next.DetectionTimeout, next.DetectionAdjustedAt, next.Revision = c.Timeout, t.at, t.index
 	t.put(hostsTable, &next)
 	t.touch(HostTopic(next.Name))
 	return RecordEvents{c.Events}.apply(t)

@@ -51,7 +51,7 @@ func (i identity) save(dir string) error {
 }
 
 // IsServerDir reports whether dir holds a server's store or has been prepared for one.
-func Serves(dir string) bool {
+func IsServerDir(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, versionFile))
 	_, identityErr := os.Stat(filepath.Join(dir, identityFile))
 	return err == nil || identityErr == nil
@@ -59,7 +59,7 @@ func Serves(dir string) bool {
 
 // PrepareJoin initializes dir for a server that will join an existing group and returns its incarnation. It
 // is idempotent. See Config for generationFile.
-func Prepare(dir, generationFile string) (incarnation string, err error) {
+func PrepareJoin(dir, generationFile string) (incarnation string, err error) {
 	n, err := openGenerationStore(generationFile)
 	if err != nil {
 		return "", err
@@ -114,7 +114,7 @@ func Leave(dir string) (aside string, err error) {
 }
 
 // RequestRecovery makes the next Open of dir form a new single-server group from the state stored there.
-func OrderRecovery(dir string) error {
+func RequestRecovery(dir string) error {
 	i, err := loadIdentity(dir, 0)
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func loadIdentity(dir string, generation uint64) (i identity, err error) {
 	case err == nil:
 		err = json.Unmarshal(text, &i)
 	case !errors.Is(err, fs.ErrNotExist):
-	case Serves(dir):
+	case IsServerDir(dir):
 		return i, nil
 	default:
 		i = identity{Incarnation: strings.ToLower(rand.Text()[:8]), Generation: generation}

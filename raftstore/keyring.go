@@ -29,7 +29,7 @@ func (k Keyring) next() (Keyring, bool) {
 }
 
 // Rotating reports whether a key rotation is in progress.
-func (k Keyring) Turning() bool { _, more := k.next(); return more }
+func (k Keyring) Rotating() bool { _, more := k.next(); return more }
 
 // SealedKey is a gossip key encrypted with Store.Encrypt. It is not replicated to agents, which request keys
 // from a server.
@@ -83,15 +83,15 @@ func (c RotateKeys) apply(t *tx) error {
 
 // AdvanceKeyRotation performs the next rotation step. It fails with CodeConflict unless a rotation is in
 // progress and the keyring is at Step.
-type TurnKeys struct {
+type AdvanceKeyRotation struct {
 	Step uint64 `json:"step"`
 }
 
-func (TurnKeys) kind() string { return "keyring.advance" }
+func (AdvanceKeyRotation) kind() string { return "keyring.advance" }
 
-func (TurnKeys) check() error { return nil }
+func (AdvanceKeyRotation) check() error { return nil }
 
-func (c TurnKeys) apply(t *tx) error {
+func (c AdvanceKeyRotation) apply(t *tx) error {
 	current := keyringOf(find[Keyring](t, keyringTable, "gossip"))
 	next, more := current.next()
 	if current.Step != c.Step || !more {

@@ -94,7 +94,7 @@ func (s *Store) RoundTrip(address string) time.Duration {
 
 // HeartbeatTimeout returns how long this server waits for the Raft leader before it starts an election. It
 // returns 0 on agents.
-func (s *Store) Timeout() time.Duration {
+func (s *Store) HeartbeatTimeout() time.Duration {
 	if s.raft == nil {
 		return 0
 	}

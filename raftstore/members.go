@@ -26,7 +26,7 @@ type ServerStatus struct {
 	Name        string       `json:"name"`
 	Incarnation string       `json:"incarnation"`
 	Generation  uint64       `json:"generation"`
-	Blank       bool         `json:"empty"`     // it has neither a log nor a snapshot
+	Empty       bool         `json:"empty"`     // it has neither a log nor a snapshot
 	HasLeader   bool         `json:"hasLeader"` // it is, or is in contact with, the Raft leader
 	Applied     uint64       `json:"applied"`   // index of the last applied entry
 	LastTerm    uint64       `json:"lastTerm"`  // term of the last log entry
@@ -35,7 +35,7 @@ type ServerStatus struct {
 }
 
 // Status returns this server's Raft status. It fails with CodeUnavailable on an agent.
-func (s *Store) Standing() (ServerStatus, error) {
+func (s *Store) Status() (ServerStatus, error) {
 	if s.raft == nil {
 		return ServerStatus{}, model.Errorf(model.CodeUnavailable, "this daemon is an agent").
 			WithHint("connect to a server; `pgctl servers` lists them")
@@ -46,7 +46,7 @@ func (s *Store) Standing() (ServerStatus, error) {
 	self := s.dialer.group.self
 	return ServerStatus{
 		Name: s.name, Incarnation: self.Incarnation, Generation: self.Generation,
-		Blank: s.raft.LastIndex() == 0, HasLeader: leader != "",
+		Empty: s.raft.LastIndex() == 0, HasLeader: leader != "",
 		Applied: s.raft.AppliedIndex(), LastTerm: term, LastIndex: s.raft.LastIndex(), Members: members,
 	}, err
 }
@@ -57,14 +57,14 @@ func (s ServerStatus) Behind(other ServerStatus) bool {
 }
 
 // HasMember reports whether Members includes the given server incarnation.
-func (s ServerStatus) Has(name, incarnation string) bool {
+func (s ServerStatus) HasMember(name, incarnation string) bool {
 	return slices.ContainsFunc(s.Members, func(m ServerInfo) bool {
 		return m.Name == name && m.Incarnation == incarnation
 	})
 }
 
 // PeerStatus requests the status of the server at address (host:port). It waits at most 2 s.
-func (s *Store) Ask(ctx context.Context, address string) (status ServerStatus, err error) {
+func (s *Store) PeerStatus(ctx context.Context, address string) (status ServerStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	type result struct {
@@ -121,15 +121,15 @@ func (s *Store) bootstrap(c *Config) {
 // initialConfiguration returns the configuration to bootstrap with, or names the server that prevents it.
 func (s *Store) initialConfiguration(c *Config) (configuration raft.Configuration, missing string) {
 	for _, address := range s.peerAddresses(c) {
-		if peer, err := s.Ask(s.ctx, address); err == nil && !peer.Blank {
+		if peer, err := s.PeerStatus(s.ctx, address); err == nil && !peer.Empty {
 			return configuration, peer.Name + ", which already belongs to a Raft group"
 		}
 	}
 	for _, p := range c.Servers {
 		m := ServerInfo{Name: p.Name, Address: p.Address, Incarnation: s.dialer.group.self.Incarnation}
 		if p.Name != s.name {
-			peer, err := s.Ask(s.ctx, p.Address)
-			if err != nil || !peer.Blank {
+			peer, err := s.PeerStatus(s.ctx, p.Address)
+			if err != nil || !peer.Empty {
 				return configuration, p.Name
 			}
 			m.Incarnation = peer.Incarnation
@@ -189,10 +189,10 @@ func (s *Store) findExclusion(c *Config) (certain bool, reporter string) {
 	if err != nil {
 		return false, ""
 	}
-	certain = !(ServerStatus{Members: members}).Has(s.name, self) && (len(members) > 0 || len(c.Servers) > 0)
+	certain = !(ServerStatus{Members: members}).HasMember(s.name, self) && (len(members) > 0 || len(c.Servers) > 0)
 	for _, address := range s.peerAddresses(c, members...) {
-		peer, err := s.Ask(s.ctx, address)
-		if err == nil && peer.HasLeader && peer.Has(peer.Name, peer.Incarnation) && !peer.Has(s.name, self) {
+		peer, err := s.PeerStatus(s.ctx, address)
+		if err == nil && peer.HasLeader && peer.HasMember(peer.Name, peer.Incarnation) && !peer.HasMember(s.name, self) {
 			return certain, address
 		}
 	}
@@ -207,8 +207,8 @@ func (s *Store) peerAddresses(c *Config, members ...ServerInfo) (addresses []str
 	for _, p := range c.Servers {
 		addresses = append(addresses, p.Address)
 	}
-	if c.Around != nil {
-		addresses = append(addresses, c.Around()...)
+	if c.DiscoverServers != nil {
+		addresses = append(addresses, c.DiscoverServers()...)
 	}
 	slices.Sort(addresses)
 	return slices.DeleteFunc(slices.Compact(addresses), func(a string) bool { return a == s.address })
@@ -248,7 +248,7 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 // awaitServer waits until m responds and has applied index.
 func (s *Store) awaitServer(ctx context.Context, m ServerInfo, index uint64) error {
 	for {
-		peer, err := s.Ask(ctx, m.Address)
+		peer, err := s.PeerStatus(ctx, m.Address)
 		if err == nil && peer.Incarnation == m.Incarnation && peer.Applied >= index {
 			return nil
 		}
@@ -284,7 +284,7 @@ func (s *Store) RemoveServer(m ServerInfo) error {
 }
 
 // TransferLeadership hands Raft leadership to another server.
-func (s *Store) Yield() error { return s.awaitChange(s.raft.LeadershipTransfer()) }
+func (s *Store) TransferLeadership() error { return s.awaitChange(s.raft.LeadershipTransfer()) }
 
 // findMember returns the index of the last configuration change (0 if unknown, which Raft treats as any) and
 // the member with the given ID, if there is one.

@@ -24,7 +24,7 @@ func (g *group) join(name string) (number int, m ServerInfo) {
 	c := g.configs[0]
 	c.Dir, c.Name, c.Listen, c.Listener, c.Servers = g.t.TempDir()+"/raft", name, l.Addr().String(), l, nil
 	c.TLS, c.Log, c.JoinTimeout = g.ca.config(g.t, name, time.Now().Add(time.Hour)), testLog(name), time.Minute
-	incarnation, err := Prepare(c.Dir, c.Known)
+	incarnation, err := PrepareJoin(c.Dir, c.GenerationFile)
 	must(g.t, err)
 	g.configs, g.stores = append(g.configs, c), append(g.stores, nil)
 	g.start(number)
@@ -87,7 +87,7 @@ func TestReplaceServer(t *testing.T) {
 	g.stop(lost)
 	aside, err := Leave(g.configs[lost].Dir)
 	must(t, err)
-	if _, err := os.Stat(aside + "/raft.db"); err != nil || Serves(g.configs[lost].Dir) {
+	if _, err := os.Stat(aside + "/raft.db"); err != nil || IsServerDir(g.configs[lost].Dir) {
 		t.Errorf("the store directory was not moved aside: %v", err)
 	}
 
@@ -115,7 +115,7 @@ func TestInvalidMembershipChanges(t *testing.T) {
 	must(t, leader.RemoveServer(absent))
 	self := g.member(old)
 	wantError(t, leader.RemoveServer(self), model.CodeRefused, "")
-	must(t, leader.Yield())
+	must(t, leader.TransferLeadership())
 	eventually(t, "another leader", func() bool { return g.leader() != old })
 	eventually(t, "removal by the new leader", func() bool { return g.stores[g.leader()].RemoveServer(self) == nil })
 	g.excluded(old)
@@ -155,7 +155,7 @@ func TestWipedServerDoesNotVote(t *testing.T) {
 // excluded even though they form a majority of the old group.
 func TestRecovery(t *testing.T) {
 	known := t.TempDir()
-	g := newGroup(t, 3, func(c *Config) { shortJoinTimeout(c); c.Known = known + "/" + c.Name })
+	g := newGroup(t, 3, func(c *Config) { shortJoinTimeout(c); c.GenerationFile = known + "/" + c.Name })
 	agent := g.follow()
 	survivor := g.leader()
 	index := apply(t, g.stores[survivor], append(largeCluster(1), PutSetting{Key: "kept"})...)
@@ -164,7 +164,7 @@ func TestRecovery(t *testing.T) {
 	for i := range g.stores {
 		g.stop(i)
 	}
-	must(t, OrderRecovery(g.configs[survivor].Dir))
+	must(t, RequestRecovery(g.configs[survivor].Dir))
 	g.start(survivor)
 	s := g.stores[g.leader()]
 	if _, ok := s.State().Setting("kept"); !ok {

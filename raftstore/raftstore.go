@@ -30,25 +30,25 @@ type Peer struct {
 
 // Config configures a server's store.
 type Config struct {
-	Dir       string       // store directory; created if missing
-	Name      string       // host name
-	Listen    string       // host:port
-	Listener  net.Listener // if set, a plain TCP listener used instead of Listen
-	Advertise string       // host:port for other daemons; defaults to the listen address
-	Servers   []Peer       // initial servers for bootstrap; must be identical on all of them
-	Known     string       // persists the latest group generation seen; empty for memory only
+	Dir            string       // store directory; created if missing
+	Name           string       // host name
+	Listen         string       // host:port
+	Listener       net.Listener // if set, a plain TCP listener used instead of Listen
+	Advertise      string       // host:port for other daemons; defaults to the listen address
+	Servers        []Peer       // initial servers for bootstrap; must be identical on all of them
+	GenerationFile string       // persists the latest group generation seen; empty for memory only
 	// DiscoverServers, if set, returns more server addresses, for example from gossip. They are queried while
 	// this server has no contact with a Raft leader.
-	Around func() []string
+	DiscoverServers func() []string
 	// Dial, if set, opens the TCP connections to other servers.
-	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
-	TLS       *tls.Config  // for mutual TLS in both directions; nil only in tests
-	Judge     VerifyFunc   // nil uses the standard verification of crypto/tls
-	SecretKey string       // age X25519 identity (AGE-SECRET-KEY-1…), required by Encrypt and Decrypt
-	Log       *slog.Logger // nil disables logging
+	Dial       func(ctx context.Context, network, address string) (net.Conn, error)
+	TLS        *tls.Config  // for mutual TLS in both directions; nil only in tests
+	VerifyPeer VerifyFunc   // nil uses the standard verification of crypto/tls
+	SecretKey  string       // age X25519 identity (AGE-SECRET-KEY-1…), required by Encrypt and Decrypt
+	Log        *slog.Logger // nil disables logging
 	// ExplainError, if set, rewrites connection errors for the log. It is called at most once a minute per
 	// host and error, and must not block.
-	Explain func(peer string, err error) error
+	ExplainError func(peer string, err error) error
 
 	// Raft's heartbeat, election and leader lease timeouts. Each defaults to 500 ms. Lease must not exceed
 	// Heartbeat.
@@ -107,12 +107,12 @@ func Open(c Config) (*Store, error) {
 	if err := c.setDefaults(); err != nil {
 		return nil, err
 	}
-	generations, err := openGenerationStore(c.Known)
+	generations, err := openGenerationStore(c.GenerationFile)
 	if err != nil {
 		return nil, err
 	}
 	s := newStore(c.Name, c.TLS, c.Log, generations)
-	s.dialer.open, s.dialer.verify, s.dialer.limiter.explain = c.Dial, c.Judge, c.Explain
+	s.dialer.open, s.dialer.verify, s.dialer.limiter.explain = c.Dial, c.VerifyPeer, c.ExplainError
 	if c.SecretKey != "" {
 		identity, err := age.ParseX25519Identity(c.SecretKey)
 		if err != nil {

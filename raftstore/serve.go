@@ -33,7 +33,7 @@ func (s *Store) serveForward(conn net.Conn) {
 
 func (s *Store) handleRequest(f *framer, id uint64, op byte, payload []byte) {
 	if op == opServers || op == opStatus {
-		own, err := s.Standing()
+		own, err := s.Status()
 		data, _ := json.Marshal(own) // cannot fail
 		if op == opServers {
 			data, _ = json.Marshal(own.Members)

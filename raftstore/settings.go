@@ -70,7 +70,7 @@ func (c PutSetting) check() error {
 		}
 	}
 	if c.Key == SettingServersTimeout {
-		if timeout, err := Duration(c.Value); err != nil || timeout < time.Second {
+		if timeout, err := ParseDurationSetting(c.Value); err != nil || timeout < time.Second {
 			return model.Errorf(model.CodeInvalid, "%.20s is not a duration of at least 1s", c.Value).At(c.Key).
 				WithHint(`for example "5m"`)
 		}
@@ -83,7 +83,7 @@ func (c PutSetting) check() error {
 }
 
 // ParseDurationSetting parses a setting whose value is a JSON string in the syntax of time.ParseDuration.
-func Duration(value string) (time.Duration, error) {
+func ParseDurationSetting(value string) (time.Duration, error) {
 	var text string
 	if err := json.Unmarshal([]byte(value), &text); err != nil {
 		return 0, err

@@ -251,8 +251,8 @@ func printPlans(w io.Writer, plans []api.ClusterPlan) {
 			if p.Action == api.ActionChange && c.Effect != api.EffectNone {
 				fmt.Fprintf(w, "  (%s)", c.Effect)
 			}
-			if c.Why != "" {
-				fmt.Fprintf(w, "  # %s", c.Why)
+			if c.Reason != "" {
+				fmt.Fprintf(w, "  # %s", c.Reason)
 			}
 			fmt.Fprintln(w)
 		}

@@ -44,7 +44,7 @@ func TestCommands(t *testing.T) {
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			"world": func(ts *testscript.TestScript, _ bool, args []string) {
-				changeWorld(ts, ts.Value("world").(*apitest.World), args)
+				changeWorld(ts, ts.Value("world").(*apitest.Backend), args)
 			},
 			"until": until,
 			"mode": func(ts *testscript.TestScript, _ bool, args []string) {
@@ -62,10 +62,10 @@ func TestCommands(t *testing.T) {
 }
 
 // changeWorld implements the script command "world", which modifies the fake installation.
-func changeWorld(ts *testscript.TestScript, w *apitest.World, args []string) {
+func changeWorld(ts *testscript.TestScript, w *apitest.Backend, args []string) {
 	switch args[0] {
 	case "silent": // HOST...: heartbeats stop
-		w.Heartbeat(func(live []api.Live, lastSeen map[string]time.Duration) {
+		w.UpdateHeartbeats(func(live []api.LiveStatus, lastSeen map[string]time.Duration) {
 			for i := range live {
 				for _, host := range args[1:] {
 					if live[i].Host == host {
@@ -75,20 +75,20 @@ func changeWorld(ts *testscript.TestScript, w *apitest.World, args []string) {
 			}
 		})
 	case "recruiting":
-		w.Change(func(f *apitest.Facts) {
+		w.Update(func(f *apitest.State) {
 			l := f.Leaderships["shop"]
 			l.Phase, l.Primary, l.Epoch = model.Recruiting, "", l.Epoch+1
 		})
 	case "event": // CLUSTER KIND
-		w.Change(func(f *apitest.Facts) {
+		w.Update(func(f *apitest.State) {
 			f.Events = append(f.Events, model.Event{
-				Index: f.At, At: apitest.Date, Severity: model.SeverityInfo,
+				Index: f.LastIndex, At: apitest.FixedTime, Severity: model.SeverityInfo,
 				Cluster: args[1], Kind: args[2], Message: args[2],
 			})
 		})
 	case "ready": // CLUSTER: becomes healthy
-		w.Change(func(f *apitest.Facts) { delete(f.Clusters, args[1]) })
-		w.Add(args[1], 5433)
+		w.Update(func(f *apitest.State) { delete(f.Clusters, args[1]) })
+		w.AddCluster(args[1], 5433)
 	default:
 		ts.Fatalf("unknown world command %q", args[0])
 	}

@@ -47,7 +47,7 @@ func completeClusters(c *cli.Context) {
 	defer apiClient.Close()
 	ctx, cancel := context.WithTimeout(c.Context, time.Second)
 	defer cancel()
-	list, err := apiClient.Clusters(ctx, client.Read{})
+	list, err := apiClient.Clusters(ctx, client.ReadOptions{})
 	if err != nil {
 		return
 	}

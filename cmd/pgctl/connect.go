@@ -67,16 +67,16 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 }
 
 // connectionStrings resolves the user and database for a cluster and returns the matching connection strings.
-func (s *session) connectionStrings(ctx context.Context, name string) (api.Target, api.Strings, error) {
+func (s *session) connectionStrings(ctx context.Context, name string) (api.Target, api.ConnStrings, error) {
 	target := api.Target{User: s.String("user"), Database: s.String("database"), Replica: s.Bool("replica")}
-	detail, err := s.api.Cluster(ctx, name, client.Read{})
+	detail, err := s.api.Cluster(ctx, name, client.ReadOptions{})
 	if err != nil {
-		return target, api.Strings{}, err
+		return target, api.ConnStrings{}, err
 	}
 	setTargetDefaults(&target, detail.Cluster.Spec)
-	endpoints, err := s.api.Endpoints(ctx, name, target, client.Read{})
+	endpoints, err := s.api.Endpoints(ctx, name, target, client.ReadOptions{})
 	if err != nil {
-		return target, api.Strings{}, err
+		return target, api.ConnStrings{}, err
 	}
 	conn := endpoints.ReadWrite
 	if target.Replica {
@@ -151,7 +151,7 @@ func passwordCommand() *cli.Command {
 		Action: clientAction("NAME USER", func(ctx context.Context, s *session, args []string) error {
 			get := s.api.Password
 			if s.Bool("rotate") {
-				get = s.api.Rotate
+				get = s.api.RotatePassword
 			}
 			out, err := get(ctx, args[0], args[1])
 			if err != nil {

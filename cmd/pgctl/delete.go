@@ -35,7 +35,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	detail, err := s.api.Cluster(ctx, name, client.Read{})
+	detail, err := s.api.Cluster(ctx, name, client.ReadOptions{})
 	if err != nil {
 		return err
 	}

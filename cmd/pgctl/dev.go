@@ -206,7 +206,7 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 	ctx, cancel := context.WithTimeout(c.Context, 3*time.Second)
 	defer cancel()
 	instances := map[string][]string{}
-	known, apiErr := api.Hosts(ctx, client.Read{})
+	known, apiErr := api.Hosts(ctx, client.ReadOptions{})
 	for _, h := range known.Hosts {
 		instances[h.Name] = h.Instances
 	}
@@ -230,7 +230,7 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 		fmt.Fprintf(c.App.Writer, "\n%s\n", model.Message(apiErr))
 		return nil
 	}
-	statuses, err := api.Statuses(ctx, client.Read{})
+	statuses, err := api.Statuses(ctx, client.ReadOptions{})
 	for _, s := range statuses.Clusters {
 		fmt.Fprintf(c.App.Writer, "\n%s: %s\n", s.Name, s.Summary)
 	}

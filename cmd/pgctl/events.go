@@ -58,7 +58,7 @@ func showEvents(ctx context.Context, s *session, args []string) error {
 		}
 		after = max(after, e.Index)
 	}
-	return s.api.Follow(ctx, name, after, s.printStreamEvent)
+	return s.api.FollowEvents(ctx, name, after, s.printStreamEvent)
 }
 
 // printStreamEvent prints one event of a stream as a line of text, a line of JSON or a YAML document.
@@ -85,11 +85,11 @@ func (s *session) showAuditLog(ctx context.Context, args []string) error {
 	}
 	if len(args) == 1 {
 		otherCluster := func(d model.AuditEntry) bool { return d.Cluster != args[0] }
-		out.AuditEntries = slices.DeleteFunc(out.AuditEntries, otherCluster)
+		out.Entries = slices.DeleteFunc(out.Entries, otherCluster)
 	}
-	return s.print(out.AuditEntries, func(w io.Writer) {
+	return s.print(out.Entries, func(w io.Writer) {
 		fmt.Fprintln(w, "TIME\tCALLER\tROLE\tSOURCE\tOUTCOME\tCLUSTER\tREQUEST")
-		for _, d := range out.AuditEntries {
+		for _, d := range out.Entries {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", d.At.Local().Format(time.DateTime), d.Caller.Name,
 				d.Caller.Role, d.From, d.Outcome, orDash(d.Cluster), strings.TrimSpace(d.Request+" "+d.Detail))
 		}

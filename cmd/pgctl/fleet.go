@@ -40,11 +40,11 @@ func (s *session) localOptions() fleet.Options {
 func (s *session) sshOptions() fleet.Options {
 	opts := s.localOptions()
 	opts.Binary = s.String("binary")
-	opts.SSH = &provision.Logins{
-		Person:       terminalPrompter{},
-		Passwords:    s.Bool("ask-password"),
+	opts.SSH = &provision.Dialer{
+		Prompter:     terminalPrompter{},
+		AskPassword:  s.Bool("ask-password"),
 		Fingerprints: s.StringSlice("host-key-sha256"),
-		Config:       s.String("ssh-config"),
+		ConfigFile:   s.String("ssh-config"),
 	}
 	return opts
 }
@@ -77,8 +77,8 @@ func entryFlags() []cli.Flag {
 }
 
 // entryFromFlags returns the host entry described by entryFlags.
-func entryFromFlags(c *cli.Context) (provision.ListEntry, error) {
-	entry := provision.ListEntry{Name: c.String("name"), DataCenter: c.String("dc"), Server: c.String("server")}
+func entryFromFlags(c *cli.Context) (provision.HostEntry, error) {
+	entry := provision.HostEntry{Name: c.String("name"), DataCenter: c.String("dc"), Server: c.String("server")}
 	for _, label := range c.StringSlice("label") {
 		key, value, ok := strings.Cut(label, "=")
 		if !ok {

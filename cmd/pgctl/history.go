@@ -19,7 +19,7 @@ func historyCommand() *cli.Command {
 		Name: "history", ArgsUsage: "NAME", Usage: "show a cluster's timelines and failover durations",
 		Flags: clientFlags(), BashComplete: completeClusters,
 		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			out, err := s.api.Cluster(ctx, args[0], client.Read{})
+			out, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
 			if err != nil {
 				return err
 			}

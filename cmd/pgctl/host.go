@@ -73,7 +73,7 @@ func hostCommand() *cli.Command {
 }
 
 // hostAction returns an action that makes one API call for a host. With --wait it then waits for the host to drain.
-func hostAction(call func(*client.Client, context.Context, string) (api.Changed, error)) cli.ActionFunc {
+func hostAction(call func(*client.Client, context.Context, string) (api.ChangeResult, error)) cli.ActionFunc {
 	return clientAction("HOST", func(ctx context.Context, s *session, args []string) error {
 		if err := s.printChanged(call(s.api, ctx, args[0])); err != nil || !s.Bool("wait") {
 			return err
@@ -125,7 +125,7 @@ func hostsCommand() *cli.Command {
 }
 
 func listHosts(ctx context.Context, s *session, _ []string) error {
-	out, err := s.api.Hosts(ctx, client.Read{})
+	out, err := s.api.Hosts(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
 	}
@@ -134,13 +134,13 @@ func listHosts(ctx context.Context, s *session, _ []string) error {
 		for _, h := range out.Hosts {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 				h.Name, orDash(h.DataCenter), h.Address, yesOrDash(h.Server), orDash(h.Version),
-				orDash(postgresVersions(h)), formatLastSeen(h.HeardMs), orDash(strings.Join(h.Instances, ",")))
+				orDash(postgresVersions(h)), formatLastSeen(h.HeartbeatAgeMs), orDash(strings.Join(h.Instances, ",")))
 		}
 	})
 }
 
 func showHost(ctx context.Context, s *session, args []string) error {
-	out, err := s.api.Hosts(ctx, client.Read{})
+	out, err := s.api.Hosts(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"pgctl", h.Version},
 				{"postgresql", postgresVersions(h)},
 				{"pools", strings.Join(h.Pools, " ")},
-				{"last seen", formatLastSeen(h.HeardMs)},
+				{"last seen", formatLastSeen(h.HeartbeatAgeMs)},
 				{"instances", strings.Join(h.Instances, " ")},
 			} {
 				fmt.Fprintf(w, "%s\t%s\n", line[0], orDash(line[1]))

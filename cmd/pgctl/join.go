@@ -100,5 +100,5 @@ func localInventory(c *cli.Context, installation string) (*fleet.Inventory, erro
 			return nil, err
 		}
 	}
-	return fleet.NewInventory(&provision.HostList{Installation: installation, Hosts: []provision.ListEntry{entry}})
+	return fleet.NewInventory(&provision.HostList{Installation: installation, Hosts: []provision.HostEntry{entry}})
 }

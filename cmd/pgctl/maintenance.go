@@ -11,12 +11,12 @@ import (
 )
 
 // maintenanceCommand returns a command that submits a fixed maintenance request for a cluster.
-func maintenanceCommand(name, usage, description string, request api.Order) *cli.Command {
+func maintenanceCommand(name, usage, description string, request api.MaintenanceRequest) *cli.Command {
 	return &cli.Command{
 		Name: name, ArgsUsage: "NAME", Usage: usage, Description: description,
 		Flags: clientFlags(), BashComplete: completeClusters,
 		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			return s.printChanged(s.api.Order(ctx, args[0], request))
+			return s.printChanged(s.api.RequestMaintenance(ctx, args[0], request))
 		}),
 	}
 }
@@ -25,17 +25,17 @@ func pauseCommand() *cli.Command {
 	return maintenanceCommand("pause", "disable automatic failover",
 		"An election in progress is completed. Durability is unaffected. Nothing is restarted\n"+
 			"automatically until pgctl resume.",
-		api.Order{Do: api.OrderPause})
+		api.MaintenanceRequest{Action: api.MaintenancePause})
 }
 
 func resumeCommand() *cli.Command {
 	return maintenanceCommand("resume", "enable automatic failover again", "",
-		api.Order{Do: api.OrderResume})
+		api.MaintenanceRequest{Action: api.MaintenanceResume})
 }
 
 func reloadCommand() *cli.Command {
 	return maintenanceCommand("reload", "reload the PostgreSQL configuration on all instances", "",
-		api.Order{Do: api.OrderReload})
+		api.MaintenanceRequest{Action: api.MaintenanceReload})
 }
 
 func reinitCommand() *cli.Command {
@@ -47,7 +47,7 @@ func reinitCommand() *cli.Command {
 			"pgctl reinit shop shop-2 --wait"),
 		Flags: slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
 		Action: clientAction("NAME INSTANCE", func(ctx context.Context, s *session, args []string) error {
-			return s.submit(ctx, args[0], api.Order{Do: api.OrderReinit, Instance: args[1]})
+			return s.submit(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceReinit, Instance: args[1]})
 		}),
 	}
 }
@@ -66,7 +66,7 @@ func restartCommand() *cli.Command {
 		}, scheduleFlags(), waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action: clientAction("NAME [INSTANCE]", func(ctx context.Context, s *session, args []string) error {
-			request := api.Order{Do: api.OrderRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending")}
+			request := api.MaintenanceRequest{Action: api.MaintenanceRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending")}
 			if len(args) > 1 {
 				request.Instance = args[1]
 			}
@@ -83,7 +83,7 @@ func scheduleFlags() []cli.Flag {
 }
 
 // schedule submits a maintenance request, honoring --at and --cancel.
-func (s *session) schedule(ctx context.Context, name string, request api.Order) error {
+func (s *session) schedule(ctx context.Context, name string, request api.MaintenanceRequest) error {
 	switch at := s.String("at"); {
 	case s.Bool("cancel") && at != "":
 		return usageError("--at and --cancel cannot be used together").At("at")
@@ -91,7 +91,7 @@ func (s *session) schedule(ctx context.Context, name string, request api.Order) 
 		return usageError("--at and --wait cannot be used together").At("wait").
 			WithHint("use pgctl events %s --follow to watch the operation", name)
 	case s.Bool("cancel"):
-		request = api.Order{Do: api.OrderCancel}
+		request = api.MaintenanceRequest{Action: api.MaintenanceCancel}
 	case at != "":
 		when, err := parseTime(at, time.Now())
 		if err != nil {
@@ -104,8 +104,8 @@ func (s *session) schedule(ctx context.Context, name string, request api.Order) 
 
 // submit sends a maintenance request. With --wait it waits for the cluster to be healthy, which it is not
 // while the request is pending.
-func (s *session) submit(ctx context.Context, name string, request api.Order) error {
-	out, err := s.api.Order(ctx, name, request)
+func (s *session) submit(ctx context.Context, name string, request api.MaintenanceRequest) error {
+	out, err := s.api.RequestMaintenance(ctx, name, request)
 	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
 		return err
 	}

@@ -41,7 +41,7 @@ func (s *session) showServers(out api.Servers) error {
 				trip = (time.Duration(v.RoundTripUs) * time.Microsecond).Round(10 * time.Microsecond).String()
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-				v.Name, orDash(v.DataCenter), v.Address, v.Role, index, trip, formatLastSeen(v.HeardMs))
+				v.Name, orDash(v.DataCenter), v.Address, v.Role, index, trip, formatLastSeen(v.LastContactMs))
 		}
 	})
 	timeout := ""
@@ -117,7 +117,7 @@ func (s *session) clientForHost(ctx context.Context, name string) (*client.Clien
 	if err != nil {
 		return nil, err
 	}
-	if known, err := s.api.Hosts(ctx, client.Read{}); err == nil {
+	if known, err := s.api.Hosts(ctx, client.ReadOptions{}); err == nil {
 		if i := slices.IndexFunc(known.Hosts, func(h api.HostDetail) bool { return h.Name == name }); i >= 0 {
 			cfg.Addresses = []string{known.Hosts[i].API}
 		}

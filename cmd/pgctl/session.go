@@ -154,7 +154,7 @@ func (s *session) waiter() wait.Waiter {
 }
 
 // printChanged prints the response of a modifying API call, or returns the call's error.
-func (s *session) printChanged(out api.Changed, err error) error {
+func (s *session) printChanged(out api.ChangeResult, err error) error {
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func listCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Usage: "list clusters", Flags: clientFlags(),
 		Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
-			out, err := s.api.Clusters(ctx, client.Read{})
+			out, err := s.api.Clusters(ctx, client.ReadOptions{})
 			if err != nil {
 				return err
 			}
@@ -46,7 +46,7 @@ func showCommand() *cli.Command {
 		}, clientFlags()...),
 		BashComplete: completeClusters,
 		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			out, err := s.api.Cluster(ctx, args[0], client.Read{})
+			out, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
 			if err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 		rule := l.EffectiveRule()
 		fmt.Fprintf(w, "sync rule\t%d of %d standbys (version %d)\n", rule.Acks, len(rule.Standbys), rule.Version)
 	}
-	if config.Decodes(c.Spec.Parameters) {
+	if config.LogicalDecodingEnabled(c.Spec.Parameters) {
 		fmt.Fprintf(w, "logical slots\t%s\n", logicalSlotNote(c.Spec.Version))
 	}
 	if len(d.Instances) == 0 {
@@ -96,7 +96,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 				lag = model.FormatBytes(*l.LagBytes)
 			}
 			lastSeen = formatAge(l.AgeMs)
-			notes := slices.DeleteFunc([]string{l.Doing, l.Problem}, func(t string) bool { return t == "" })
+			notes := slices.DeleteFunc([]string{l.Activity, l.Problem}, func(t string) bool { return t == "" })
 			note = strings.Join(notes, "; ")
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
@@ -106,8 +106,8 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 
 // logicalSlotNote describes what a change of primary does to logical slots in a PostgreSQL major version.
 func logicalSlotNote(major int) string {
-	if major < config.FailoverSlots {
-		return fmt.Sprintf("do not survive failover: slot synchronization requires PostgreSQL %d", config.FailoverSlots)
+	if major < config.FailoverSlotsMajor {
+		return fmt.Sprintf("do not survive failover: slot synchronization requires PostgreSQL %d", config.FailoverSlotsMajor)
 	}
 	return "survive failover if created with failover = true"
 }

@@ -35,13 +35,13 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 	var list []api.ClusterStatus
 	var value any
 	if len(args) == 1 {
-		out, err := s.api.Status(ctx, args[0], client.Read{})
+		out, err := s.api.Status(ctx, args[0], client.ReadOptions{})
 		if err != nil {
 			return err
 		}
 		list, value = []api.ClusterStatus{out.ClusterStatus}, out
 	} else {
-		out, err := s.api.Statuses(ctx, client.Read{})
+		out, err := s.api.Statuses(ctx, client.ReadOptions{})
 		if err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 	if err := s.print(value, func(w io.Writer) { printStatus(w, list) }); err != nil {
 		return err
 	}
-	worst := api.LevelWell
+	worst := api.LevelHealthy
 	if reason := s.checkQuorum(ctx); reason != "" {
 		worst = api.LevelDegraded
 		s.progressf("servers: degraded: %s", reason)
@@ -95,9 +95,9 @@ func quorumProblem(all api.Servers) string {
 		if v.Role == "joining" {
 			continue
 		}
-		known = known || v.HeardMs != nil
+		known = known || v.LastContactMs != nil
 		voters++
-		if v.Role == "leader" || v.HeardMs != nil && *v.HeardMs < serverHeartbeatTimeout.Milliseconds() {
+		if v.Role == "leader" || v.LastContactMs != nil && *v.LastContactMs < serverHeartbeatTimeout.Milliseconds() {
 			reachable++
 		}
 	}
@@ -115,19 +115,19 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 	for _, c := range list {
 		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
 		for _, p := range c.Problems {
-			fmt.Fprintf(w, "  %s: %s\n", p.Level, p.What)
-			if p.Why != "" {
-				fmt.Fprintf(w, "    cause        %s\n", p.Why)
+			fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)
+			if p.Reason != "" {
+				fmt.Fprintf(w, "    cause        %s\n", p.Reason)
 			}
-			if len(p.EndedBy) > 0 {
+			if len(p.WaitingFor) > 0 {
 				var places []string
-				for _, place := range p.EndedBy {
+				for _, place := range p.WaitingFor {
 					places = append(places, place.String())
 				}
 				fmt.Fprintf(w, "    waiting for  %s\n", strings.Join(places, "; "))
 			}
-			if p.Do != "" {
-				fmt.Fprintf(w, "    fix          %s\n", p.Do)
+			if p.Hint != "" {
+				fmt.Fprintf(w, "    fix          %s\n", p.Hint)
 			}
 		}
 	}

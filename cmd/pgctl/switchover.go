@@ -24,12 +24,12 @@ func switchoverCommand() *cli.Command {
 		BashComplete: completeClusters,
 		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
 			if s.Bool("cancel") || s.String("at") != "" {
-				return s.schedule(ctx, args[0], api.Order{Do: api.OrderSwitchover, Instance: s.String("to")})
+				return s.schedule(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceSwitchover, Instance: s.String("to")})
 			}
 			if s.Bool("wait") {
 				wait.ForElection(ctx, s.api, args[0])
 			}
-			return s.changePrimary(ctx, args[0], func() (api.Changed, error) {
+			return s.changePrimary(ctx, args[0], func() (api.ChangeResult, error) {
 				return s.api.Switchover(ctx, args[0], s.String("to"))
 			})
 		}),
@@ -59,8 +59,8 @@ func failoverCommand() *cli.Command {
 				return usageError("no instance to promote specified").At("to").
 					WithHint("use --to INSTANCE; pgctl show %s lists the instances and their LSNs", args[0])
 			}
-			return s.changePrimary(ctx, args[0], func() (api.Changed, error) {
-				return s.api.Failover(ctx, args[0], api.Move{
+			return s.changePrimary(ctx, args[0], func() (api.ChangeResult, error) {
+				return s.api.Failover(ctx, args[0], api.PromotionRequest{
 					To:               s.String("to"),
 					AllowDataLoss:    s.Bool("allow-data-loss"),
 					OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
@@ -72,8 +72,8 @@ func failoverCommand() *cli.Command {
 
 // changePrimary submits a switchover or failover. With --wait it returns once the new primary accepts
 // connections, and fails if that is not the instance given by --to.
-func (s *session) changePrimary(ctx context.Context, name string, request func() (api.Changed, error)) error {
-	before, err := s.api.Cluster(ctx, name, client.Read{})
+func (s *session) changePrimary(ctx context.Context, name string, request func() (api.ChangeResult, error)) error {
+	before, err := s.api.Cluster(ctx, name, client.ReadOptions{})
 	if err != nil {
 		return err
 	}

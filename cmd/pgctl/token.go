@@ -69,9 +69,9 @@ func revokeCommand() *cli.Command {
 		Action: clientAction("FILE|SHA256", func(ctx context.Context, s *session, args []string) error {
 			fingerprint := strings.ToLower(strings.ReplaceAll(args[0], ":", ""))
 			if text, err := os.ReadFile(args[0]); err == nil {
-				fingerprint = pki.Fingerprint(text)
+				fingerprint = pki.FingerprintPEM(text)
 			}
-			out, err := s.api.Revoke(ctx, fingerprint)
+			out, err := s.api.RevokeCertificate(ctx, fingerprint)
 			return s.printChanged(out, err)
 		}),
 	}
@@ -80,7 +80,7 @@ func revokeCommand() *cli.Command {
 // createToken prints the token to standard output, so that it can be piped, and instructions to standard
 // error.
 func createToken(ctx context.Context, s *session, args []string) error {
-	out, err := s.api.CreateToken(ctx, api.TokenWish{
+	out, err := s.api.CreateToken(ctx, api.TokenRequest{
 		Caller:  model.Caller{Name: args[0], Role: model.Role(s.String("role")), Team: s.String("team")},
 		Expires: s.String("expires"),
 	})
@@ -90,7 +90,7 @@ func createToken(ctx context.Context, s *session, args []string) error {
 	if cfg, err := clientConfig(s.Context); err == nil && s.format == "table" {
 		trust := ""
 		if text, err := os.ReadFile(cfg.CA); err == nil {
-			trust = " --ca-fingerprint " + pki.Fingerprint(text)
+			trust = " --ca-fingerprint " + pki.FingerprintPEM(text)
 		}
 		s.progressf("%s can log in until %s with\n    pgctl login %s%s\nand this token, which is shown only once:",
 			out.Name, out.Expires.Local().Format(time.DateTime), cfg.Addresses[0], trust)

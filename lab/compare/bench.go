@@ -209,7 +209,7 @@ func (b *bench) up(ctx context.Context) error {
 		return err
 	}
 	b.lab, err = hosts.Up(ctx, hosts.Config{Name: b.labName, Sites: []int{2, 2, 2}, Packages: packages},
-		hosts.Programs{Pgctl: b.pgctl, Router: []string{self, "route", b.labName}}, logf)
+		hosts.Binaries{Pgctl: b.pgctl, Router: []string{self, "route", b.labName}}, logf)
 	if err != nil {
 		return err
 	}

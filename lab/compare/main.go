@@ -44,7 +44,7 @@ func run(ctx context.Context, args []string) error {
 		if err != nil {
 			return err
 		}
-		return hosts.Route(ctx, lab)
+		return hosts.RunRouter(ctx, lab)
 	}
 	o, onlyTable := options{}, false
 	flags := flag.NewFlagSet("compare", flag.ExitOnError)

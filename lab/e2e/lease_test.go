@@ -166,7 +166,7 @@ func waitGuardArmed(t *testing.T, cluster string) {
 		detail := getJSON[api.ClusterDetail](t, "show", cluster)
 		for _, i := range detail.Instances {
 			if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary && i.Live != nil {
-				return i.Live.Armed && i.Live.Open, i.Live.Unguarded
+				return i.Live.GuardArmed && i.Live.Open, i.Live.GuardError
 			}
 		}
 		return false, "no report from the primary"

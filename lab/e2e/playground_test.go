@@ -170,7 +170,7 @@ func waitHealthy(t *testing.T, cluster string, standbys int) {
 			return false, "no leadership record"
 		}
 		rule := detail.Leadership.Rule
-		return status.Health == api.LevelWell && len(rule.Standbys) == standbys && detail.Leadership.NextRule == nil,
+		return status.Health == api.LevelHealthy && len(rule.Standbys) == standbys && detail.Leadership.NextRule == nil,
 			fmt.Sprintf("%s: %s; standbys in the rule: %d of %d",
 				status.Health, status.Summary, len(rule.Standbys), standbys)
 	})

@@ -86,7 +86,7 @@ func waitForHeartbeat(t *testing.T, host string) {
 	eventually(t, host+" sends heartbeats", func() (bool, string) {
 		all := getJSON[[]api.HostDetail](t, "hosts")
 		at := slices.IndexFunc(all, func(h api.HostDetail) bool { return h.Name == host })
-		return at >= 0 && all[at].HeardMs != nil && *all[at].HeardMs < 2000, fmt.Sprintf("%+v", all)
+		return at >= 0 && all[at].HeartbeatAgeMs != nil && *all[at].HeartbeatAgeMs < 2000, fmt.Sprintf("%+v", all)
 	})
 }
 

@@ -69,7 +69,7 @@ func (l *Lab) cgroupEvent(h Host, name string) (bool, error) {
 }
 
 // Running reports whether h has any processes, even frozen ones.
-func (l *Lab) Runs(h Host) bool {
+func (l *Lab) Running(h Host) bool {
 	alive, err := l.cgroupEvent(h, "populated")
 	return err == nil && alive
 }

@@ -71,7 +71,7 @@ func (l *Lab) FreeDisk(h Host) error {
 func (l *Lab) StallDisk(h Host) error { return h.ioctl(fiFreeze, 0) }
 
 // ResumeDisk undoes StallDisk. It fails if the disk is not stalled.
-func (l *Lab) FlowDisk(h Host) error { return h.ioctl(fiThaw, 0) }
+func (l *Lab) ResumeDisk(h Host) error { return h.ioctl(fiThaw, 0) }
 
 // unstall is like ResumeDisk but succeeds if the disk is not stalled.
 func (l *Lab) unstall(h Host) error {

@@ -80,7 +80,7 @@ func (l *Lab) CutSites(ctx context.Context, from, to string) error {
 }
 
 // SetPacketLoss drops the given percentage of packets between data centers and to and from clients.
-func (l *Lab) Lose(ctx context.Context, percent float64) error {
+func (l *Lab) SetPacketLoss(ctx context.Context, percent float64) error {
 	return l.callRouter(ctx, request{Action: "lose", Percent: percent})
 }
 

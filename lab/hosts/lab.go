@@ -172,7 +172,7 @@ func (l *Lab) Host(name string) (Host, error) {
 }
 
 // HostsIn returns the hosts of a data center.
-func (l *Lab) In(dataCenter string) []Host {
+func (l *Lab) HostsIn(dataCenter string) []Host {
 	return slices.DeleteFunc(l.Hosts(), func(h Host) bool { return h.DataCenter != dataCenter })
 }
 
@@ -185,7 +185,7 @@ func (l *Lab) client() Host {
 
 // MissingPrerequisites returns the privileges, binaries and kernel features that this machine lacks to run a
 // lab.
-func Missing() []string {
+func MissingPrerequisites() []string {
 	var missing []string
 	if os.Getuid() != 0 {
 		missing = append(missing, "root")

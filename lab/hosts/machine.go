@@ -33,11 +33,11 @@ func (h Host) Console() string { return h.file("console.log") }
 func (h Host) Root() string { return h.file("root") }
 
 // SharedDir returns the local path of the world-writable directory that hosts mount at SharedMount.
-func (l *Lab) Shared() string { return l.file("shared") }
+func (l *Lab) SharedDir() string { return l.file("shared") }
 
 // Start powers on h and waits until it has booted. It does nothing if h is already running.
 func (l *Lab) Start(ctx context.Context, h Host) error {
-	if l.Runs(h) {
+	if l.Running(h) {
 		return nil
 	}
 	if err := errors.Join(l.createCgroups(h), l.writeCgroupFile(h, "cgroup.freeze", "0")); err != nil {
@@ -79,7 +79,7 @@ func (l *Lab) spawn(h Host) error {
 	command = append(command,
 		"systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--console=read-only", "--link-journal=no",
 		"--resolv-conf=off", "--timezone=off", "--machine="+h.namespace, "--hostname="+h.Name,
-		"--directory="+h.Root(), "--bind="+h.disk()+":"+dataMount, "--bind="+l.Shared()+":"+SharedMount,
+		"--directory="+h.Root(), "--bind="+h.disk()+":"+dataMount, "--bind="+l.SharedDir()+":"+SharedMount,
 		"--network-namespace-path="+netnsDir+h.namespace, "--capability=CAP_NET_ADMIN", "--boot")
 	console, err := os.OpenFile(h.Console(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
@@ -101,7 +101,7 @@ func (l *Lab) spawn(h Host) error {
 // Kill simulates a power loss. It disconnects h so that peers see no FIN or RST, kills all its processes, and
 // discards unsynced writes to its data disk.
 func (l *Lab) Kill(ctx context.Context, h Host) error {
-	ran := l.Runs(h)
+	ran := l.Running(h)
 	if err := l.halt(ctx, h); err != nil || !ran {
 		return err
 	}
@@ -113,7 +113,7 @@ func (l *Lab) halt(ctx context.Context, h Host) error {
 	if err := l.unplug(ctx, h); err != nil {
 		return err
 	}
-	if !l.Runs(h) {
+	if !l.Running(h) {
 		return nil
 	}
 	if err := l.writeCgroupFile(h, "cgroup.kill", "1"); err != nil {
@@ -123,7 +123,7 @@ func (l *Lab) halt(ctx context.Context, h Host) error {
 	if err := l.unstall(h); err != nil {
 		return err
 	}
-	err := await(ctx, killTimeout, h.Name+" is still running after SIGKILL", func() bool { return !l.Runs(h) })
+	err := await(ctx, killTimeout, h.Name+" is still running after SIGKILL", func() bool { return !l.Running(h) })
 	_ = l.thawNetwork(ctx, h) // shutdown must succeed even if the router is gone
 	return err
 }
@@ -173,7 +173,7 @@ func (l *Lab) unmount(h Host) error {
 
 // SetClockOffset sets how far the host's monotonic and boot-time clocks run ahead of the machine's, in whole
 // seconds. It takes effect at the next start. All hosts share the wall clock.
-func (l *Lab) SetClock(h Host, ahead time.Duration) error {
+func (l *Lab) SetClockOffset(h Host, ahead time.Duration) error {
 	return os.WriteFile(h.file("clock"), []byte(strconv.Itoa(int(ahead/time.Second))), 0o644)
 }
 

@@ -22,7 +22,7 @@ const testPort, otherPort = 9000, 9100
 
 func newTestNetwork(t *testing.T, sites ...int) *testNetwork {
 	t.Helper()
-	if missing := Missing(); len(missing) > 0 {
+	if missing := MissingPrerequisites(); len(missing) > 0 {
 		t.Skipf("missing lab prerequisites: %s", strings.Join(missing, "; "))
 	}
 	w := &testNetwork{
@@ -53,7 +53,7 @@ func newTestNetwork(t *testing.T, sites ...int) *testNetwork {
 			t.Error(err)
 		}
 	})
-	go func() { ended <- Route(ctx, w.Lab) }()
+	go func() { ended <- RunRouter(ctx, w.Lab) }()
 	routerUp := func() bool { return w.callRouter(ctx, request{Action: "ask"}) == nil }
 	if err := await(ctx, groupTimeout, "no router", routerUp); err != nil {
 		t.Fatal(err)
@@ -190,7 +190,7 @@ func TestNetworkFaults(t *testing.T) {
 		"h1>h3": false, "h2>h3": false, "h3>h1": true, "client>h3": true,
 	})
 	heal()
-	try("all lost", w.Lose(ctx, 100), testPort, map[string]bool{"h1>h3": false, "client>h1": false, "h1>h2": true})
+	try("all lost", w.SetPacketLoss(ctx, 100), testPort, map[string]bool{"h1>h3": false, "client>h1": false, "h1>h2": true})
 	heal()
 	if err := w.Delay(ctx, "a", "b", 100*time.Millisecond, 50*time.Millisecond); err != nil {
 		t.Fatal(err)

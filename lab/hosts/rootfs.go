@@ -39,7 +39,7 @@ const (
 // EnsureRootFS returns the directory of the root file system that all hosts share, and builds it if it is not
 // cached. Building needs a Debian mirror and takes about a minute. Each list of extraPackages is cached
 // separately.
-func Root(ctx context.Context, extraPackages []string, logf func(string, ...any)) (string, error) {
+func EnsureRootFS(ctx context.Context, extraPackages []string, logf func(string, ...any)) (string, error) {
 	packages := slices.Concat(rootPackages, extraPackages)
 	args := []string{
 		"--quiet", "--variant=minbase", "--format=directory", "--include=" + strings.Join(packages, ","),

@@ -61,7 +61,7 @@ type packet struct {
 }
 
 // RunRouter runs the lab's router until ctx is done. `lab up` starts it in a separate process.
-func Route(ctx context.Context, l *Lab) error {
+func RunRouter(ctx context.Context, l *Lab) error {
 	r := &router{sites: l.sites(), failed: make(chan error, 1)}
 	if err := r.open(l); err != nil {
 		return err

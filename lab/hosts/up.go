@@ -19,15 +19,15 @@ import (
 )
 
 // Binaries names the project's executables that a lab needs.
-type Programs struct {
+type Binaries struct {
 	Pgctl  string   // the static binary, installed on every host
 	Router []string // command line of a process that calls RunRouter
 }
 
 // Up creates a lab or starts an existing one. It waits for the router and for all hosts to boot, but not for
 // the daemons to elect a Raft leader.
-func Up(ctx context.Context, config Config, binaries Programs, logf func(string, ...any)) (*Lab, error) {
-	if missing := Missing(); len(missing) > 0 {
+func Up(ctx context.Context, config Config, binaries Binaries, logf func(string, ...any)) (*Lab, error) {
+	if missing := MissingPrerequisites(); len(missing) > 0 {
 		return nil, fmt.Errorf("missing lab prerequisites: %s", strings.Join(missing, "; "))
 	}
 	l, err := Open(config.Name)
@@ -44,7 +44,7 @@ func Up(ctx context.Context, config Config, binaries Programs, logf func(string,
 	case config.Sites != nil && !slices.Equal(config.Sites, l.Sites):
 		return nil, fmt.Errorf("lab %s already exists with sites %v; remove it with `lab down -purge`", l.Name, l.Sites)
 	}
-	if err := errors.Join(os.MkdirAll(l.Shared(), 0o755), os.Chmod(l.Shared(), 0o777)); err != nil {
+	if err := errors.Join(os.MkdirAll(l.SharedDir(), 0o755), os.Chmod(l.SharedDir(), 0o777)); err != nil {
 		return nil, err
 	}
 	for _, h := range l.Hosts() {
@@ -86,7 +86,7 @@ func (l *Lab) startAll(ctx context.Context, logf func(string, ...any)) error {
 
 // populate creates the keys and host file systems of a new lab.
 func (l *Lab) populate(ctx context.Context, packages []string, logf func(string, ...any)) error {
-	root, err := Root(ctx, packages, logf)
+	root, err := EnsureRootFS(ctx, packages, logf)
 	if err != nil {
 		return err
 	}

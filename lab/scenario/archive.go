@@ -31,7 +31,7 @@ runuser -u postgres -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
 // archiveOutage makes the WAL archive unavailable for two minutes and then powers off the primary. Once the
 // archive is back, a base backup taken before the outage must recover every acknowledged row.
 func archiveOutage(ctx context.Context, r *run) error {
-	shared, host, port := r.Lab.Shared(), r.before.standbys()[0].host, fmt.Sprint(r.before.detail.Cluster.Port)
+	shared, host, port := r.Lab.SharedDir(), r.before.standbys()[0].host, fmt.Sprint(r.before.detail.Cluster.Port)
 	if err := os.RemoveAll(filepath.Join(shared, "restored")); err != nil { // left by an earlier run
 		return err
 	}
@@ -85,7 +85,7 @@ func (r *run) verifyRecovery(ctx context.Context, host hosts.Host) error {
 		return err
 	}
 	err := r.poll(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
-		dsn := "host=" + r.Lab.Shared() + "/restored port=5999 user=pgctl dbname=" + database
+		dsn := "host=" + r.Lab.SharedDir() + "/restored port=5999 user=pgctl dbname=" + database
 		missing, err := r.client.MissingAt(ctx, dsn)
 		if err == nil && len(missing) > 0 {
 			err = fmt.Errorf("%d rows are missing", len(missing))

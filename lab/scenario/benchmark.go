@@ -42,7 +42,7 @@ type FailoverStats struct {
 func (env *Env) FailoverStats(ctx context.Context) (a FailoverStats, err error) {
 	err = env.poll(ctx, "failover statistics", func(ctx context.Context) error {
 		s, clusterErr := env.observe(ctx)
-		known, hostsErr := env.api.Hosts(ctx, client.Read{Consistent: true})
+		known, hostsErr := env.api.Hosts(ctx, client.ReadOptions{Consistent: true})
 		if err := errors.Join(clusterErr, hostsErr); err != nil {
 			return err
 		}

@@ -89,7 +89,7 @@ func (s state) standbys() []member {
 }
 
 func (env *Env) observe(ctx context.Context) (state, error) {
-	detail, err := env.api.Cluster(ctx, env.cluster, client.Read{})
+	detail, err := env.api.Cluster(ctx, env.cluster, client.ReadOptions{})
 	s := state{detail: detail}
 	if err != nil {
 		return s, err
@@ -146,7 +146,7 @@ func (env *Env) poll(ctx context.Context, what string, check func(context.Contex
 // waitForHosts waits until every host is registered and sends heartbeats.
 func (env *Env) waitForHosts(ctx context.Context) error {
 	return env.poll(ctx, "all hosts to join", func(ctx context.Context) error {
-		known, err := env.api.Hosts(ctx, client.Read{Consistent: true})
+		known, err := env.api.Hosts(ctx, client.ReadOptions{Consistent: true})
 		if err != nil {
 			return err
 		}
@@ -154,7 +154,7 @@ func (env *Env) waitForHosts(ctx context.Context) error {
 			return fmt.Errorf("%d of %d", len(known.Hosts), n)
 		}
 		for _, h := range known.Hosts {
-			if h.HeardMs == nil || *h.HeardMs > 2000 {
+			if h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 2000 {
 				return fmt.Errorf("no recent heartbeat from %s", h.Name)
 			}
 		}
@@ -237,7 +237,7 @@ func (env *Env) deleteCluster(ctx context.Context) error {
 // WaitHealthy waits until the cluster is healthy and its sync rule includes all eligible standbys.
 func (env *Env) WaitHealthy(ctx context.Context) error {
 	return env.poll(ctx, env.cluster+" to become healthy", func(ctx context.Context) error {
-		status, err := env.api.Status(ctx, env.cluster, client.Read{})
+		status, err := env.api.Status(ctx, env.cluster, client.ReadOptions{})
 		if err != nil {
 			return err
 		}
@@ -249,7 +249,7 @@ func (env *Env) WaitHealthy(ctx context.Context) error {
 		// With acrossDataCenters, the rule omits the standbys in the primary's data center.
 		settled := l != nil && l.NextRule == nil &&
 			(len(l.Rule.Standbys) == env.size-1 || env.durability == acrossDataCenters)
-		if !settled || status.Health != api.LevelWell {
+		if !settled || status.Health != api.LevelHealthy {
 			return fmt.Errorf("%s: %s", status.Health, status.Summary)
 		}
 		return nil
@@ -262,7 +262,7 @@ func (env *Env) DSN(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	endpoints, err := env.api.Endpoints(ctx, env.cluster, api.Target{User: user, Database: database}, client.Read{})
+	endpoints, err := env.api.Endpoints(ctx, env.cluster, api.Target{User: user, Database: database}, client.ReadOptions{})
 	if err != nil {
 		return "", err
 	}

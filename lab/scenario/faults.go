@@ -155,7 +155,7 @@ func loseStandbys(count int) fault {
 
 // loseDataCenter powers off the primary's data center.
 func loseDataCenter(ctx context.Context, r *run) error {
-	if err := r.powerOff(ctx, r.Lab.In(r.primaryHost().DataCenter)...); err != nil {
+	if err := r.powerOff(ctx, r.Lab.HostsIn(r.primaryHost().DataCenter)...); err != nil {
 		return err
 	}
 	return r.waitForWrites(ctx)
@@ -178,7 +178,7 @@ func skewClocks(ctx context.Context, r *run) error {
 		return err
 	}
 	for i, h := range r.Lab.Hosts() {
-		if err := r.Lab.SetClock(h, time.Duration(i)*100*time.Hour); err != nil {
+		if err := r.Lab.SetClockOffset(h, time.Duration(i)*100*time.Hour); err != nil {
 			return err
 		}
 	}
@@ -193,7 +193,7 @@ func skewClocks(ctx context.Context, r *run) error {
 		err = losePrimary(ctx, r)
 	}
 	for _, h := range r.Lab.Hosts() { // takes effect at the next boot
-		err = errors.Join(err, r.Lab.SetClock(h, 0))
+		err = errors.Join(err, r.Lab.SetClockOffset(h, 0))
 	}
 	return err
 }

@@ -29,7 +29,7 @@ func losePrimaryWithJDBC(ctx context.Context, r *run) error {
 	}
 	binary := filepath.Join(r.dir, "Rows.java")
 	password, err1 := r.api.Password(ctx, r.cluster, user)
-	endpoints, err2 := r.api.Endpoints(ctx, r.cluster, api.Target{User: user, Database: database}, client.Read{})
+	endpoints, err2 := r.api.Endpoints(ctx, r.cluster, api.Target{User: user, Database: database}, client.ReadOptions{})
 	if err := errors.Join(err1, err2, os.WriteFile(binary, jdbcClientSource, 0o644)); err != nil {
 		return err
 	}

@@ -75,7 +75,7 @@ func TestJourney(t *testing.T) {
 	w.testReplaceHost()
 	w.testRollingReboot()
 	if lab, ok := g.(containerTestbed); ok {
-		w.testPostgresUpgrade(filepath.Join(lab.Shared(), "newer"))
+		w.testPostgresUpgrade(filepath.Join(lab.SharedDir(), "newer"))
 	}
 
 	for _, cluster := range []string{"mail", "shop", "bank"} {

@@ -84,7 +84,7 @@ func blockReplication(ctx context.Context, r *run) error {
 // dropPackets drops a percentage of all packets for 30 seconds.
 func dropPackets(percent float64) fault {
 	return func(ctx context.Context, r *run) error {
-		if err := r.Lab.Lose(ctx, percent); err != nil {
+		if err := r.Lab.SetPacketLoss(ctx, percent); err != nil {
 			return err
 		}
 		return harness.Sleep(ctx, 30*time.Second)

@@ -51,8 +51,8 @@ func pauseReplay(ctx context.Context, r *run) error {
 func sendInvalidRequests(ctx context.Context, r *run) error {
 	past := time.Now().Add(-time.Hour)
 	_, unknown := r.api.Switchover(ctx, r.cluster, "unknown")
-	_, healthy := r.api.Failover(ctx, r.cluster, api.Move{To: r.before.standbys()[0].name})
-	_, late := r.api.Order(ctx, r.cluster, api.Order{Do: api.OrderSwitchover, At: &past})
+	_, healthy := r.api.Failover(ctx, r.cluster, api.PromotionRequest{To: r.before.standbys()[0].name})
+	_, late := r.api.RequestMaintenance(ctx, r.cluster, api.MaintenanceRequest{Action: api.MaintenanceSwitchover, At: &past})
 	refusals := map[string]error{
 		"has no instance": unknown, "is not known to have failed": healthy, "is in the past": late,
 	}

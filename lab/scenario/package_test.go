@@ -23,7 +23,7 @@ func TestPackage(t *testing.T) {
 	lab, binary := startLab(t, hosts.Config{Name: "pgctl-deb", Sites: []int{2, 2}, Bare: true})
 	createAdmin(t, lab)
 	w := newWorkstation(t, containerTestbed{lab}, binary)
-	buildPackage(t, filepath.Join(lab.Shared(), "pgctl.deb"))
+	buildPackage(t, filepath.Join(lab.SharedDir(), "pgctl.deb"))
 	for n := range 3 {
 		w.shell(fmt.Sprint("h", n+1), "dpkg -i "+hosts.SharedMount+"/pgctl.deb")
 	}

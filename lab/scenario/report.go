@@ -48,12 +48,12 @@ func (env *Env) collectDiagnostics(ctx context.Context, dir string) error {
 	keep("events", []byte(lines.String()), err)
 	view, err := env.api.View(timeoutCtx, env.cluster)
 	keep("view.json", view, err)
-	status, err := env.api.Status(timeoutCtx, env.cluster, client.Read{})
+	status, err := env.api.Status(timeoutCtx, env.cluster, client.ReadOptions{})
 	text, _ := json.MarshalIndent(status, "", "  ")
 	keep("status.json", text, err)
 	cancel()
 	for _, h := range env.Lab.Hosts() {
-		if !env.Lab.Runs(h) {
+		if !env.Lab.Running(h) {
 			keep(h.Name+".log", nil, errors.New("host is powered off"))
 			continue
 		}

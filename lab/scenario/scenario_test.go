@@ -130,7 +130,7 @@ func startLab(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) 
 			t.Fatal(err)
 		}
 	}
-	binaries := hosts.Programs{Pgctl: pgctl, Router: []string{router, "-name", config.Name, "route"}}
+	binaries := hosts.Binaries{Pgctl: pgctl, Router: []string{router, "-name", config.Name, "route"}}
 	lab, err := hosts.Up(ctx, config, binaries, t.Logf)
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func requireFullLab(t *testing.T) {
 
 func requireLab(t *testing.T) {
 	t.Helper()
-	if missing := hosts.Missing(); len(missing) > 0 {
+	if missing := hosts.MissingPrerequisites(); len(missing) > 0 {
 		t.Skipf("missing lab prerequisites: %s", strings.Join(missing, "; "))
 	}
 }

@@ -132,7 +132,7 @@ func stallDisk(ctx context.Context, r *run) error {
 	if err := r.waitForWrites(ctx); err != nil {
 		return err
 	}
-	return r.Lab.FlowDisk(r.primaryHost())
+	return r.Lab.ResumeDisk(r.primaryHost())
 }
 
 // slowDisk stalls the primary's disk for 100 ms out of every 120 ms.
@@ -141,7 +141,7 @@ func slowDisk(ctx context.Context, r *run) error {
 		if err := r.Lab.StallDisk(r.primaryHost()); err != nil {
 			return err
 		}
-		err := errors.Join(harness.Sleep(ctx, 100*time.Millisecond), r.Lab.FlowDisk(r.primaryHost()),
+		err := errors.Join(harness.Sleep(ctx, 100*time.Millisecond), r.Lab.ResumeDisk(r.primaryHost()),
 			harness.Sleep(ctx, 20*time.Millisecond))
 		if err != nil {
 			return err

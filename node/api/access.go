@@ -20,7 +20,7 @@ type TokenEntry struct {
 }
 
 // TokenRequest is the body of POST /v1/tokens.
-type TokenWish struct {
+type TokenRequest struct {
 	model.Caller
 	Expires string `json:"expires,omitempty"` // validity, such as 720h or 30d; default 90d
 }
@@ -34,9 +34,9 @@ type NewToken struct {
 }
 
 // AuditLog is the response to GET /v1/audit.
-type Audit struct {
+type AuditLog struct {
 	Meta
-	AuditEntries []model.AuditEntry `json:"entries"` // most recent entries, oldest first
+	Entries []model.AuditEntry `json:"entries"` // most recent entries, oldest first
 }
 
 // CA is the response to GET /v1/authority: the intermediate CA that signs host certificates.
@@ -52,6 +52,6 @@ type CAKey struct {
 }
 
 // ReplaceHostRequest is the body of POST /v1/hosts/{name}/replaced.
-type Replaced struct {
+type ReplaceHostRequest struct {
 	Fingerprint string `json:"fingerprint"` // SHA-256 of the new machine's certificate, hexadecimal
 }

@@ -16,8 +16,8 @@ type Endpoints struct {
 	Phase     model.Phase `json:"phase"`
 	Primary   *Endpoint   `json:"primary"` // nil while no instance accepts writes
 	Standbys  []Endpoint  `json:"standbys"`
-	ReadWrite Strings     `json:"readWrite"`
-	ReadOnly  Strings     `json:"readOnly"`
+	ReadWrite ConnStrings `json:"readWrite"`
+	ReadOnly  ConnStrings `json:"readOnly"`
 	Meta                  // must be last: the server appends ageMs to a cached encoding
 }
 
@@ -33,7 +33,7 @@ type Endpoint struct {
 
 // ConnStrings are multi-host connection strings without a password. The driver selects the instance, so they
 // remain valid after a failover.
-type Strings struct {
+type ConnStrings struct {
 	URI      string `json:"uri"`      // libpq
 	Keywords string `json:"keywords"` // libpq
 	JDBC     string `json:"jdbc"`
@@ -52,9 +52,9 @@ const connectTimeout = "3"
 
 // ConnectionStrings returns connection strings that try endpoints in order, or the zero value if there are
 // none.
-func ConnectionStrings(endpoints []Endpoint, target Target) Strings {
+func ConnectionStrings(endpoints []Endpoint, target Target) ConnStrings {
 	if len(endpoints) == 0 {
-		return Strings{}
+		return ConnStrings{}
 	}
 	database, attrs, serverType := target.Database, "read-write", "primary"
 	if database == "" {
@@ -77,7 +77,7 @@ func ConnectionStrings(endpoints []Endpoint, target Target) Strings {
 		keyword = " user=" + quoteKeyword(target.User)
 	}
 	path := url.PathEscape(database)
-	return Strings{
+	return ConnStrings{
 		URI: "postgresql://" + user + list + "/" + path + "?target_session_attrs=" + attrs +
 			"&sslmode=require&connect_timeout=" + connectTimeout,
 		Keywords: "host=" + strings.Join(hosts, ",") + " port=" + strings.Join(ports, ",") + keyword +

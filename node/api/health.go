@@ -16,21 +16,21 @@ const heartbeatTimeout = 2 * time.Second
 
 // HealthView is the input of [Health].
 type HealthView struct {
-	Cluster    *model.Cluster
-	Leadership *model.Leadership // nil until an instance is placed
-	Instances  []*model.Instance
-	Live       []Live
-	Drained    []string // names of drained hosts
-	Blind      bool     // the daemon has no heartbeat data; only the replicated state is checked
+	Cluster      *model.Cluster
+	Leadership   *model.Leadership // nil until an instance is placed
+	Instances    []*model.Instance
+	Live         []LiveStatus
+	Drained      []string // names of drained hosts
+	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
 }
 
 // Health returns the health of a cluster, with its problems and suggested fixes. It is a pure function of v.
 func Health(v HealthView) ClusterStatus {
-	h := &healthChecker{HealthView: v, live: map[model.Incarnation]Live{}}
+	h := &healthChecker{HealthView: v, live: map[model.Incarnation]LiveStatus{}}
 	for _, l := range v.Live {
 		h.live[l.Incarnation] = l
 	}
-	status := ClusterStatus{Name: v.Cluster.Name, Blind: v.Blind}
+	status := ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
 	if l := v.Leadership; l != nil {
 		status.Epoch, status.Phase = l.Epoch, l.Phase
 		status.Primary = h.name(l.Primary)
@@ -47,14 +47,14 @@ func Health(v HealthView) ClusterStatus {
 		h.checkStopped()
 	default:
 		h.checkAll()
-		status.Health, status.Summary = LevelWell, h.healthySummary()
+		status.Health, status.Summary = LevelHealthy, h.healthySummary()
 	}
 	slices.SortStableFunc(h.problems, func(a, b Problem) int {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})
 	status.Problems = append([]Problem{}, h.problems...)
 	if len(h.problems) > 0 {
-		status.Health, status.Summary = h.problems[0].Level, h.problems[0].What
+		status.Health, status.Summary = h.problems[0].Level, h.problems[0].Message
 	}
 	return status
 }
@@ -62,7 +62,7 @@ func Health(v HealthView) ClusterStatus {
 // healthChecker collects the problems of one cluster.
 type healthChecker struct {
 	HealthView
-	live     map[model.Incarnation]Live
+	live     map[model.Incarnation]LiveStatus
 	problems []Problem
 }
 
@@ -73,8 +73,8 @@ func (h *healthChecker) checkAll() {
 	name, l := h.Cluster.Name, h.Leadership
 	if l == nil || len(h.Instances) == 0 {
 		h.add(Problem{
-			Level: LevelDown, What: "no instance has been placed on a host yet",
-			Do: "wait, or check pgctl events " + name + " for why hosts were rejected",
+			Level: LevelDown, Message: "no instance has been placed on a host yet",
+			Hint: "wait, or check pgctl events " + name + " for why hosts were rejected",
 		})
 		return
 	}
@@ -97,16 +97,16 @@ func (h *healthChecker) checkAll() {
 	}
 	if running := h.desiredRunning(); running < h.Cluster.Spec.Instances {
 		h.add(Problem{
-			Level: LevelDegraded,
-			What:  fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
-			Do:    "check pgctl events " + name + " for why the others could not be placed",
+			Level:   LevelDegraded,
+			Message: fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
+			Hint:    "check pgctl events " + name + " for why the others could not be placed",
 		})
 	}
 	h.checkSpec()
 	if l.Paused {
 		h.add(Problem{
-			Level: LevelDegraded, What: "automatic failover is paused",
-			Why: "paused by an operator; a failed primary is not replaced until pgctl resume",
+			Level: LevelDegraded, Message: "automatic failover is paused",
+			Reason: "paused by an operator; a failed primary is not replaced until pgctl resume",
 		})
 	}
 }
@@ -123,14 +123,14 @@ func (h *healthChecker) desiredRunning() int {
 }
 
 func (h *healthChecker) checkBootstrapping() {
-	p := Problem{Level: LevelDown, What: "the cluster is being created", EndedBy: h.refs(h.Leadership.Primary)}
+	p := Problem{Level: LevelDown, Message: "the cluster is being created", WaitingFor: h.refs(h.Leadership.Primary)}
 	if i, ok := h.instance(h.Leadership.Primary); ok {
-		p.Instance, p.Host, p.Why = i.Name, i.Host, "the first instance is not ready"
-		if live := h.live[i.Incarnation]; live.Doing != "" {
-			p.Why = live.Doing
+		p.Instance, p.Host, p.Reason = i.Name, i.Host, "the first instance is not ready"
+		if live := h.live[i.Incarnation]; live.Activity != "" {
+			p.Reason = live.Activity
 		}
 		if text, failed := h.failure(i); failed {
-			p.Why, p.Do = text, "check host "+i.Host+"; another host is chosen if it stays down"
+			p.Reason, p.Hint = text, "check host "+i.Host+"; another host is chosen if it stays down"
 		}
 	}
 	h.add(p)
@@ -141,13 +141,13 @@ func (h *healthChecker) checkSteady() {
 	primary, ok := h.instance(l.Primary)
 	if !ok {
 		h.add(Problem{
-			Level: LevelDown, What: "the primary has no instance",
-			Why: "incarnation " + string(l.Primary) + " is not assigned to a host",
-			Do:  "pgctl failover " + h.Cluster.Name + " --to INSTANCE",
+			Level: LevelDown, Message: "the primary has no instance",
+			Reason: "incarnation " + string(l.Primary) + " is not assigned to a host",
+			Hint:   "pgctl failover " + h.Cluster.Name + " --to INSTANCE",
 		})
 		return
 	}
-	if !h.Blind {
+	if !h.NoHeartbeats {
 		h.checkPrimary(primary)
 		h.checkArchive(primary)
 		h.checkVacuum(primary)
@@ -159,39 +159,39 @@ func (h *healthChecker) checkSteady() {
 func (h *healthChecker) checkPrimary(primary *model.Instance) {
 	live := h.live[primary.Incarnation]
 	text, failed := h.failure(primary)
-	p := Problem{Level: LevelDown, Instance: primary.Name, Host: primary.Host, EndedBy: h.refs(primary.Incarnation)}
+	p := Problem{Level: LevelDown, Instance: primary.Name, Host: primary.Host, WaitingFor: h.refs(primary.Incarnation)}
 	rule := h.Leadership.EffectiveRule()
 	streaming := h.streaming(rule)
 	switch {
 	case failed && h.unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
 		// Standbys are still streaming, so only the daemon is down.
-		p.Level, p.What = LevelDegraded, "the primary's daemon is unreachable, but PostgreSQL is still running"
-		p.Why, p.Do = text, "start pgctl on host "+primary.Host
-	case live.Full && !h.unreachable(primary.Incarnation):
-		p.What = "the disk of primary " + primary.Name + " is full"
-		p.Why = "writes that need disk space fail until another instance can take over"
-		p.Do = "free disk space on host " + primary.Host + "; writes then resume automatically"
+		p.Level, p.Message = LevelDegraded, "the primary's daemon is unreachable, but PostgreSQL is still running"
+		p.Reason, p.Hint = text, "start pgctl on host "+primary.Host
+	case live.DiskFull && !h.unreachable(primary.Incarnation):
+		p.Message = "the disk of primary " + primary.Name + " is full"
+		p.Reason = "writes that need disk space fail until another instance can take over"
+		p.Hint = "free disk space on host " + primary.Host + "; writes then resume automatically"
 	case failed:
-		p.What, p.Why = "primary "+primary.Name+" is unavailable", text
-		p.EndedBy, p.Do = h.failoverAdvice(primary)
+		p.Message, p.Reason = "primary "+primary.Name+" is unavailable", text
+		p.WaitingFor, p.Hint = h.failoverAdvice(primary)
 	case !live.Open && !h.Leadership.Serving:
-		p.What = "the new cluster is waiting for its standbys"
-		p.Why = fmt.Sprintf("connections are allowed once %s", standbysCaughtUp(h.Cluster.Spec.Acks()))
-		p.EndedBy = h.refsExcept(primary.Incarnation)
+		p.Message = "the new cluster is waiting for its standbys"
+		p.Reason = fmt.Sprintf("connections are allowed once %s", standbysCaughtUp(h.Cluster.Spec.Acks()))
+		p.WaitingFor = h.refsExcept(primary.Incarnation)
 	case !live.Open:
-		p.What = "primary " + primary.Name + " is not accepting connections"
-		p.Why = "connections are allowed once the standbys in the sync rule confirm that they follow it"
-		p.EndedBy = h.refsOf(rule.Standbys)
+		p.Message = "primary " + primary.Name + " is not accepting connections"
+		p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
+		p.WaitingFor = h.refsOf(rule.Standbys)
 	case rule.Acks > len(streaming):
-		p.What = "commits are blocked"
-		p.Why = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
+		p.Message = "commits are blocked"
+		p.Reason = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
 			countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
-		p.EndedBy = h.refsOf(without(rule.Standbys, streaming))
-		p.Do = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
-	case live.Unguarded != "":
-		p.Level, p.What = LevelDegraded, "no guard is watching primary "+primary.Name
-		p.Why = live.Unguarded + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
-		p.Do = "start pgctl-guard on host " + primary.Host
+		p.WaitingFor = h.refsOf(without(rule.Standbys, streaming))
+		p.Hint = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
+	case live.GuardError != "":
+		p.Level, p.Message = LevelDegraded, "no guard is watching primary "+primary.Name
+		p.Reason = live.GuardError + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
+		p.Hint = "start pgctl-guard on host " + primary.Host
 	default:
 		return
 	}
@@ -199,12 +199,12 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 }
 
 func (h *healthChecker) checkArchive(primary *model.Instance) {
-	if reason := h.live[primary.Incarnation].Unarchived; reason != "" {
+	if reason := h.live[primary.Incarnation].ArchiveError; reason != "" {
 		h.add(Problem{
 			Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
-			What: "WAL of " + h.Cluster.Name + " is not being archived",
-			Why:  reason,
-			Do: "check that " + h.Cluster.Spec.Archive.Dir + " exists on host " + primary.Host +
+			Message: "WAL of " + h.Cluster.Name + " is not being archived",
+			Reason:  reason,
+			Hint: "check that " + h.Cluster.Spec.Archive.Dir + " exists on host " + primary.Host +
 				", has free space, and is writable by the PostgreSQL user",
 		})
 	}
@@ -212,19 +212,19 @@ func (h *healthChecker) checkArchive(primary *model.Instance) {
 
 // checkVacuum reports a replication slot that holds back the xmin horizon.
 func (h *healthChecker) checkVacuum(primary *model.Instance) {
-	slot := h.live[primary.Incarnation].HoldsVacuum
+	slot := h.live[primary.Incarnation].VacuumBlocker
 	if slot == "" {
 		return
 	}
 	p := Problem{
-		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host, What: "VACUUM cannot remove dead rows",
-		Why: "replication slot " + slot + " retains them for a lagging consumer",
-		Do:  "resume the consumer, or drop the slot",
+		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host, Message: "VACUUM cannot remove dead rows",
+		Reason: "replication slot " + slot + " retains them for a lagging consumer",
+		Hint:   "resume the consumer, or drop the slot",
 	}
 	for _, i := range h.Instances {
 		if i.Incarnation.Slot() == slot {
-			p.Why = "they are kept for " + i.Name + ", which is down or has a long-running query"
-			p.Do = "start the standby, or cancel the query"
+			p.Reason = "they are kept for " + i.Name + ", which is down or has a long-running query"
+			p.Hint = "start the standby, or cancel the query"
 		}
 	}
 	h.add(p)
@@ -241,16 +241,16 @@ func (h *healthChecker) checkRedundancy(primary *model.Instance) {
 	}
 	p := Problem{
 		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
-		EndedBy: h.refsExcept(primary.Incarnation, l.Rule.Standbys...),
-		What:    fmt.Sprintf("commits wait for %s instead of %d", countStandbys(l.Rule.Acks), desired),
-		Why:     "the other standbys are down, behind, or not ready yet",
+		WaitingFor: h.refsExcept(primary.Incarnation, l.Rule.Standbys...),
+		Message:    fmt.Sprintf("commits wait for %s instead of %d", countStandbys(l.Rule.Acks), desired),
+		Reason:     "the other standbys are down, behind, or not ready yet",
 	}
 	switch {
 	case l.Rule.Acks > desired:
-		p.Why = "the sync rule is changing one step at a time"
+		p.Reason = "the sync rule is changing one step at a time"
 	case l.Rule.Acks == 0:
-		p.What = "there is no synchronous standby"
-		p.Why = "only " + primary.Name + " is sure to have all commits; losing its disk loses data"
+		p.Message = "there is no synchronous standby"
+		p.Reason = "only " + primary.Name + " is sure to have all commits; losing its disk loses data"
 	}
 	h.add(p)
 }
@@ -267,7 +267,7 @@ func (h *healthChecker) healthySummary() string {
 	case h.Leadership.Mode == model.Lease && h.desiredRunning() > 1:
 		text += "; replication is asynchronous"
 	}
-	if h.Blind {
+	if h.NoHeartbeats {
 		text += "; unverified: this daemon has no heartbeat data"
 	}
 	return text

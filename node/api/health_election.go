@@ -12,21 +12,21 @@ import (
 // checkRecruiting reports an election in progress, and the instances it is waiting for.
 func (h *healthChecker) checkRecruiting() {
 	l := h.Leadership
-	p := Problem{Level: LevelDown, What: "the cluster has no primary", Why: "an election is in progress"}
+	p := Problem{Level: LevelDown, Message: "the cluster has no primary", Reason: "an election is in progress"}
 	if l.Switchover != nil && !h.unreachable(l.Switchover.To) {
-		p.What, p.EndedBy = "a switchover to "+h.name(l.Switchover.To)+" is in progress", h.refs(l.Switchover.To)
+		p.Message, p.WaitingFor = "a switchover to "+h.name(l.Switchover.To)+" is in progress", h.refs(l.Switchover.To)
 	}
 	if c := l.CatchUp; c != nil && !c.Abandoned {
-		p.Why = h.name(c.Incarnation) + " is fetching WAL from " + h.name(c.From) + " before promotion"
-		p.EndedBy = h.refsOf([]model.Incarnation{c.Incarnation, c.From})
+		p.Reason = h.name(c.Incarnation) + " is fetching WAL from " + h.name(c.From) + " before promotion"
+		p.WaitingFor = h.refsOf([]model.Incarnation{c.Incarnation, c.From})
 	}
-	if h.Blind {
+	if h.NoHeartbeats {
 		h.add(p)
 		return
 	}
 	if reason, waitingFor := h.electionBlocker(h.available("")); reason != "" {
-		p.What, p.Why, p.EndedBy = "the cluster has no primary and cannot elect one", reason, waitingFor
-		p.Do = h.recoveryHint(waitingFor)
+		p.Message, p.Reason, p.WaitingFor = "the cluster has no primary and cannot elect one", reason, waitingFor
+		p.Hint = h.recoveryHint(waitingFor)
 	}
 	h.add(p)
 }
@@ -36,25 +36,25 @@ func (h *healthChecker) checkRecruiting() {
 func (h *healthChecker) checkPromoting() {
 	i, ok := h.instance(h.Leadership.Primary)
 	if !ok {
-		h.add(Problem{Level: LevelDown, What: "the elected primary has no instance"})
+		h.add(Problem{Level: LevelDown, Message: "the elected primary has no instance"})
 		return
 	}
 	rule := h.Leadership.Rule
 	p := Problem{
-		Level: LevelDown, What: i.Name + " is being promoted", Instance: i.Name, Host: i.Host,
-		Why:     "connections are allowed once " + standbysCaughtUp(rule.Acks) + " with it",
-		EndedBy: append(h.refs(i.Incarnation), h.refsExcept(i.Incarnation)...),
+		Level: LevelDown, Message: i.Name + " is being promoted", Instance: i.Name, Host: i.Host,
+		Reason:     "connections are allowed once " + standbysCaughtUp(rule.Acks) + " with it",
+		WaitingFor: append(h.refs(i.Incarnation), h.refsExcept(i.Incarnation)...),
 	}
-	if live := h.live[i.Incarnation]; live.Doing != "" {
-		p.Why = live.Doing
+	if live := h.live[i.Incarnation]; live.Activity != "" {
+		p.Reason = live.Activity
 	}
 	if text, failed := h.failure(i); failed {
-		p.Why, p.Do = text, "another instance is elected within seconds if enough are reachable"
+		p.Reason, p.Hint = text, "another instance is elected within seconds if enough are reachable"
 	}
 	history := h.Leadership.History
 	if n := len(history); n > 1 && history[n-2].State == model.TimelineFailed && history[n-2].Primary == i.Incarnation {
-		p.What = i.Name + " could not be promoted; retrying"
-		p.Do = fmt.Sprintf("check the PostgreSQL log on host %s; no other instance is known to have every "+
+		p.Message = i.Name + " could not be promoted; retrying"
+		p.Hint = fmt.Sprintf("check the PostgreSQL log on host %s; no other instance is known to have every "+
 			"acknowledged commit; if it cannot be repaired, run "+
 			"pgctl failover %s --to INSTANCE --allow-data-loss", i.Host, h.Cluster.Name)
 	}
@@ -64,50 +64,50 @@ func (h *healthChecker) checkPromoting() {
 // checkUnknown reports a leadership that may be outdated because the store was restored or recovered.
 func (h *healthChecker) checkUnknown() {
 	p := Problem{
-		Level: LevelDown, What: "the primary is unknown", EndedBy: h.refsExcept(""),
-		Why: "the replicated state was restored or recovered, so it may be older than the data",
+		Level: LevelDown, Message: "the primary is unknown", WaitingFor: h.refsExcept(""),
+		Reason: "the replicated state was restored or recovered, so it may be older than the data",
 	}
 	for _, incarnation := range h.available("") {
 		if live := h.live[incarnation]; live.Role == RolePrimary && live.Open {
 			p.Level, p.Instance, p.Host = LevelDegraded, h.name(incarnation), live.Host
-			p.What = p.Instance + " is running as primary, but its leadership is not confirmed"
-			p.Do = fmt.Sprintf("it is confirmed automatically once its standbys respond, "+
+			p.Message = p.Instance + " is running as primary, but its leadership is not confirmed"
+			p.Hint = fmt.Sprintf("it is confirmed automatically once its standbys respond, "+
 				"unless it has seen changes that the restored state lacks; "+
 				"in that case run pgctl failover %s --to %s", h.Cluster.Name, p.Instance)
 		}
 	}
 	if p.Level == LevelDown {
-		p.Do = fmt.Sprintf("compare the WAL positions in pgctl show %s, then run pgctl failover %[1]s --to %s",
+		p.Hint = fmt.Sprintf("compare the WAL positions in pgctl show %s, then run pgctl failover %[1]s --to %s",
 			h.Cluster.Name, h.mostAdvanced())
 	}
 	h.add(p)
 }
 
 func (h *healthChecker) checkStandby(i *model.Instance) {
-	if h.Blind {
+	if h.NoHeartbeats {
 		return
 	}
 	p := Problem{
 		Level: LevelDegraded, Instance: i.Name, Host: i.Host,
-		EndedBy: []Place{{Instance: i.Name, Host: i.Host}},
+		WaitingFor: []InstanceRef{{Instance: i.Name, Host: i.Host}},
 	}
 	live := h.live[i.Incarnation]
 	text, failed := h.failure(i)
 	switch {
 	case failed:
-		p.What, p.Why = i.Name+" is unavailable", text
-		p.Do = "see pgctl events " + h.Cluster.Name
+		p.Message, p.Reason = i.Name+" is unavailable", text
+		p.Hint = "see pgctl events " + h.Cluster.Name
 		if h.unreachable(i.Incarnation) {
-			p.Do = "start host " + i.Host + " or its pgctl daemon"
+			p.Hint = "start host " + i.Host + " or its pgctl daemon"
 		}
-	case live.Full:
-		p.What = "the disk of " + i.Name + " is full"
-		p.Why = "it cannot be a synchronous standby or be promoted"
-		p.Do = "free disk space on host " + i.Host
+	case live.DiskFull:
+		p.Message = "the disk of " + i.Name + " is full"
+		p.Reason = "it cannot be a synchronous standby or be promoted"
+		p.Hint = "free disk space on host " + i.Host
 	case live.State == StateCreating || live.State == StateStarting:
-		p.What, p.Why = i.Name+" is not ready yet", live.Doing
+		p.Message, p.Reason = i.Name+" is not ready yet", live.Activity
 	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.unreachable(h.Leadership.Primary):
-		p.What, p.Why = i.Name+" is not streaming from the primary", live.Doing
+		p.Message, p.Reason = i.Name+" is not streaming from the primary", live.Activity
 	default:
 		return
 	}
@@ -118,7 +118,7 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 func (h *healthChecker) failure(i *model.Instance) (string, bool) {
 	live, ok := h.live[i.Incarnation]
 	switch {
-	case h.Blind:
+	case h.NoHeartbeats:
 		return "", false
 	case !ok:
 		return "no status received yet from host " + i.Host, true
@@ -137,7 +137,7 @@ func (h *healthChecker) failure(i *model.Instance) (string, bool) {
 // has no heartbeat data at all.
 func (h *healthChecker) unreachable(incarnation model.Incarnation) bool {
 	live, ok := h.live[incarnation]
-	return !h.Blind && (!ok || time.Duration(live.AgeMs)*time.Millisecond > heartbeatTimeout)
+	return !h.NoHeartbeats && (!ok || time.Duration(live.AgeMs)*time.Millisecond > heartbeatTimeout)
 }
 
 // available returns the incarnations other than except that are reachable and have usable data.
@@ -166,12 +166,12 @@ func (h *healthChecker) streaming(rule model.SyncRule) []model.Incarnation {
 // electionBlocker returns why the reachable incarnations cannot elect a primary and which instances are
 // needed, or "" if they can. It mirrors ha.HasQuorum: an election needs the sync rule's primary, or so many
 // of its standbys that the rest cannot have acknowledged a commit alone.
-func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, []Place) {
+func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, []InstanceRef) {
 	rule := h.Leadership.Rule
 	if h.Leadership.Joint != nil {
 		rule = *h.Leadership.Joint
 	}
-	registered := func(id model.Incarnation) bool { return h.live[id].Listed == rule.Primary }
+	registered := func(id model.Incarnation) bool { return h.live[id].FailsafePrimary == rule.Primary }
 	if slices.Contains(reachable, rule.Primary) ||
 		h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered) {
 		return "", nil
@@ -207,7 +207,7 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 }
 
 // failoverAdvice returns the instances that can resolve a failure of the primary, and a hint.
-func (h *healthChecker) failoverAdvice(primary *model.Instance) ([]Place, string) {
+func (h *healthChecker) failoverAdvice(primary *model.Instance) ([]InstanceRef, string) {
 	if reason, waitingFor := h.electionBlocker(h.available(primary.Incarnation)); reason != "" {
 		refs := h.refs(primary.Incarnation)
 		return append(refs, without(waitingFor, refs)...), "no standby can be promoted: " + reason +
@@ -221,7 +221,7 @@ func (h *healthChecker) failoverAdvice(primary *model.Instance) ([]Place, string
 }
 
 // recoveryHint suggests starting the hosts of refs, or else accepting data loss.
-func (h *healthChecker) recoveryHint(refs []Place) string {
+func (h *healthChecker) recoveryHint(refs []InstanceRef) string {
 	var hosts []string
 	for _, p := range refs {
 		if !slices.Contains(hosts, p.Host) {
@@ -266,22 +266,22 @@ func (h *healthChecker) name(incarnation model.Incarnation) string {
 	return ""
 }
 
-func (h *healthChecker) refs(incarnation model.Incarnation) []Place {
+func (h *healthChecker) refs(incarnation model.Incarnation) []InstanceRef {
 	return h.refsOf([]model.Incarnation{incarnation})
 }
 
-func (h *healthChecker) refsOf(incarnations []model.Incarnation) []Place {
-	var out []Place
+func (h *healthChecker) refsOf(incarnations []model.Incarnation) []InstanceRef {
+	var out []InstanceRef
 	for _, incarnation := range incarnations {
 		if i, ok := h.instance(incarnation); ok {
-			out = append(out, Place{Instance: i.Name, Host: i.Host})
+			out = append(out, InstanceRef{Instance: i.Name, Host: i.Host})
 		}
 	}
 	return out
 }
 
 // refsExcept returns all instances that should be running, except the given ones.
-func (h *healthChecker) refsExcept(incarnation model.Incarnation, more ...model.Incarnation) []Place {
+func (h *healthChecker) refsExcept(incarnation model.Incarnation, more ...model.Incarnation) []InstanceRef {
 	var incarnations []model.Incarnation
 	for _, i := range h.Instances {
 		if i.Desired == model.DesiredRunning {

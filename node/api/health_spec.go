@@ -18,14 +18,14 @@ func (h *healthChecker) checkSpec() {
 	for _, i := range h.Instances {
 		if i.Desired == model.DesiredRemoved {
 			h.add(Problem{
-				Level: LevelDegraded, What: i.Name + " is being removed", Instance: i.Name, Host: i.Host,
-				Why: "it must leave the sync rule first", EndedBy: h.refs(i.Incarnation),
+				Level: LevelDegraded, Message: i.Name + " is being removed", Instance: i.Name, Host: i.Host,
+				Reason: "it must leave the sync rule first", WaitingFor: h.refs(i.Incarnation),
 			})
 			continue
 		}
 		known := slices.ContainsFunc(h.problems, func(p Problem) bool { return p.Instance == i.Name })
 		if p, ok := h.pendingChange(i); ok && !known {
-			p.Level, p.Instance, p.Host, p.EndedBy = LevelDegraded, i.Name, i.Host, h.refs(i.Incarnation)
+			p.Level, p.Instance, p.Host, p.WaitingFor = LevelDegraded, i.Name, i.Host, h.refs(i.Incarnation)
 			h.add(p)
 		}
 	}
@@ -33,19 +33,19 @@ func (h *healthChecker) checkSpec() {
 	switch running := h.desiredRunning(); {
 	case l.Mode != desired.Mode && desired.Mode != "":
 		h.add(Problem{
-			Level: LevelDegraded,
-			What:  fmt.Sprintf("the cluster is in %s mode instead of %s mode", l.Mode, desired.Mode),
+			Level:   LevelDegraded,
+			Message: fmt.Sprintf("the cluster is in %s mode instead of %s mode", l.Mode, desired.Mode),
 		})
 	case running > h.Cluster.Spec.Instances:
 		h.add(Problem{
-			Level: LevelDegraded,
-			What:  fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
-			Why:   "instances are removed one at a time",
+			Level:   LevelDegraded,
+			Message: fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
+			Reason:  "instances are removed one at a time",
 		})
 	case l.NextRule != nil && len(h.problems) == 0:
 		h.add(Problem{
-			Level: LevelDegraded, What: "the sync rule is changing", EndedBy: h.refs(l.Primary),
-			Why: "the primary has not confirmed the new rule yet",
+			Level: LevelDegraded, Message: "the sync rule is changing", WaitingFor: h.refs(l.Primary),
+			Reason: "the primary has not confirmed the new rule yet",
 		})
 	}
 }
@@ -53,50 +53,50 @@ func (h *healthChecker) checkSpec() {
 // pendingChange returns the first change that i has yet to complete, if any.
 func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 	live := h.live[i.Incarnation]
-	reachable := !h.Blind && !h.unreachable(i.Incarnation) && live.State == StateRunning
+	reachable := !h.NoHeartbeats && !h.unreachable(i.Incarnation) && live.State == StateRunning
 	switch l := h.Leadership; {
 	case reachable && i.Restart != live.Restarted:
-		return Problem{What: i.Name + " is restarting", Why: "a restart was requested"}, true
+		return Problem{Message: i.Name + " is restarting", Reason: "a restart was requested"}, true
 	case i.Reinit:
 		return Problem{
-			What: i.Name + " will be reinitialized",
-			Why:  "requested by an operator; it must leave the sync rule first",
+			Message: i.Name + " will be reinitialized",
+			Reason:  "requested by an operator; it must leave the sync rule first",
 		}, true
 	case slices.Contains(h.Drained, i.Host):
 		return Problem{
-			What: i.Name + " will move off " + i.Host + ", which is drained",
-			Why:  "its replacement on another host must join first",
-			Do:   "if this persists, no other host is eligible: add one, or run pgctl host undrain " + i.Host,
+			Message: i.Name + " will move off " + i.Host + ", which is drained",
+			Reason:  "its replacement on another host must join first",
+			Hint:    "if this persists, no other host is eligible: add one, or run pgctl host undrain " + i.Host,
 		}, true
 	case i.PendingRestart != "":
 		return Problem{
-			What: i.Name + " will be restarted", Why: "requested by an operator",
-			Do: "instances restart when the cluster is otherwise healthy, standbys first",
+			Message: i.Name + " will be restarted", Reason: "requested by an operator",
+			Hint: "instances restart when the cluster is otherwise healthy, standbys first",
 		}, true
-	case reachable && len(live.Pending) > 0:
+	case reachable && len(live.PendingRestart) > 0:
 		p := Problem{
-			What: i.Name + " has a pending restart",
-			Why:  "changed parameters: " + strings.Join(live.Pending, ", "),
+			Message: i.Name + " has a pending restart",
+			Reason:  "changed parameters: " + strings.Join(live.PendingRestart, ", "),
 		}
-		if p.Do = "instances restart when the cluster is otherwise healthy, standbys first"; l.Paused {
-			p.Do = "the instance restarts when automatic failover is resumed"
+		if p.Hint = "instances restart when the cluster is otherwise healthy, standbys first"; l.Paused {
+			p.Hint = "the instance restarts when automatic failover is resumed"
 		}
 		return p, true
-	case reachable && live.Applied < h.Cluster.Revision:
+	case reachable && live.AppliedRevision < h.Cluster.Revision:
 		return Problem{
-			What: i.Name + " has not applied the current spec yet",
-			Do:   "if this persists, see pgctl events " + h.Cluster.Name,
+			Message: i.Name + " has not applied the current spec yet",
+			Hint:    "if this persists, see pgctl events " + h.Cluster.Name,
 		}, true
-	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.Listed != l.Primary:
+	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.FailsafePrimary != l.Primary:
 		return Problem{
-			What: i.Name + " is not a failover candidate yet",
-			Why:  "the primary has not included it in its failsafe check yet",
+			Message: i.Name + " is not a failover candidate yet",
+			Reason:  "the primary has not included it in its failsafe check yet",
 		}, true
 	case l.Mode == model.Quorum && i.Incarnation != l.Primary && i.Desired == model.DesiredRunning &&
 		!l.Rule.HasStandby(i.Incarnation) && h.Cluster.Spec.Acks() > 0 && !h.Cluster.Spec.Tags[i.Name].AsyncOnly() &&
 		!h.Cluster.Spec.Durability.AcrossDataCenters:
 		return Problem{
-			What: i.Name + " is not a synchronous standby yet", Why: "it has not been streaming long enough",
+			Message: i.Name + " is not a synchronous standby yet", Reason: "it has not been streaming long enough",
 		}, true
 	}
 	return Problem{}, false
@@ -106,19 +106,19 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 func (h *healthChecker) checkStopped() {
 	for _, i := range h.Instances {
 		live, reachable := h.live[i.Incarnation]
-		if reachable && (live.State == StateStopped || live.State == StateFailed) || h.Blind {
+		if reachable && (live.State == StateStopped || live.State == StateFailed) || h.NoHeartbeats {
 			continue // trust the last report, however old
 		}
 		if h.unreachable(i.Incarnation) {
 			h.add(Problem{
-				Level: LevelStopped, What: i.Name + " is not known to have stopped",
-				Why: "no heartbeat from its host", Instance: i.Name, Host: i.Host,
-				EndedBy: h.refs(i.Incarnation),
+				Level: LevelStopped, Message: i.Name + " is not known to have stopped",
+				Reason: "no heartbeat from its host", Instance: i.Name, Host: i.Host,
+				WaitingFor: h.refs(i.Incarnation),
 			})
 		} else {
 			h.add(Problem{
-				Level: LevelDegraded, What: i.Name + " is being stopped", Instance: i.Name, Host: i.Host,
-				EndedBy: h.refs(i.Incarnation),
+				Level: LevelDegraded, Message: i.Name + " is being stopped", Instance: i.Name, Host: i.Host,
+				WaitingFor: h.refs(i.Incarnation),
 			})
 		}
 	}

@@ -21,7 +21,7 @@ func TestHealthPendingChanges(t *testing.T) {
 		}, "shop-3 is not a synchronous standby yet; reason: it has not been streaming long enough; " +
 			"waiting for: shop-3 on host db3"},
 		"the same, no heartbeats": {func(v *api.HealthView) {
-			v.Leadership.Rule.Standbys, v.Blind, v.Live = v.Leadership.Rule.Standbys[:1], true, nil
+			v.Leadership.Rule.Standbys, v.NoHeartbeats, v.Live = v.Leadership.Rule.Standbys[:1], true, nil
 		}, "shop-3 is not a synchronous standby yet"},
 		"more acknowledgements than wanted": {func(v *api.HealthView) {
 			v.Leadership.Rule.Acks = 2
@@ -37,7 +37,7 @@ func TestHealthPendingChanges(t *testing.T) {
 		},
 		"a standby by lease": {func(v *api.HealthView) {
 			useLeaseMode(v)
-			v.Live[2].Listed = incarnation(2)
+			v.Live[2].FailsafePrimary = incarnation(2)
 		}, "shop-3 is not a failover candidate yet"},
 		"one too many": {
 			func(v *api.HealthView) { v.Cluster.Spec.Instances = 2 }, "the cluster has 3 instances instead of 2",
@@ -46,10 +46,10 @@ func TestHealthPendingChanges(t *testing.T) {
 			func(v *api.HealthView) { v.Instances[2].Desired = model.DesiredRemoved }, "shop-3 is being removed",
 		},
 		"a standby has a pending restart": {func(v *api.HealthView) {
-			v.Live[1].Pending = []string{"max_connections", "shared_buffers"}
+			v.Live[1].PendingRestart = []string{"max_connections", "shared_buffers"}
 		}, "shop-2 has a pending restart; reason: changed parameters: max_connections, shared_buffers"},
 		"the primary, paused": {func(v *api.HealthView) {
-			v.Live[0].Pending, v.Leadership.Paused = []string{"shared_buffers"}, true
+			v.Live[0].PendingRestart, v.Leadership.Paused = []string{"shared_buffers"}, true
 		}, "the instance restarts when automatic failover is resumed"},
 		"reinit requested": {
 			func(v *api.HealthView) { v.Instances[1].Reinit = true },
@@ -65,7 +65,7 @@ func TestHealthPendingChanges(t *testing.T) {
 		"a restart under way": {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 is restarting"},
 		"behind the spec": {func(v *api.HealthView) {
 			v.Cluster.Revision = 7
-			v.Live[0].Applied, v.Live[1].Applied, v.Live[2].Applied = 7, 8, 6
+			v.Live[0].AppliedRevision, v.Live[1].AppliedRevision, v.Live[2].AppliedRevision = 7, 8, 6
 		}, "shop-3 has not applied the current spec yet"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestNoSyncStandbyIsHealthy(t *testing.T) {
 	v := healthyView(3)
 	v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]
 	v.Cluster.Spec.Tags = map[string]model.Tags{"shop-3": {NoSync: true}}
-	if got := api.Health(v); got.Health != api.LevelWell {
+	if got := api.Health(v); got.Health != api.LevelHealthy {
 		t.Errorf("%s: %s", got.Health, describe(got.Problems))
 	}
 }
@@ -110,7 +110,7 @@ func TestDuration(t *testing.T) {
 func TestConnectionStrings(t *testing.T) {
 	two := []api.Endpoint{{Address: "10.0.0.1", Port: 5432}, {Address: "fd00::2", Port: 5433}}
 	got := api.ConnectionStrings(two, api.Target{User: "o'hara @x", Database: "a b/c", Replica: true})
-	want := api.Strings{
+	want := api.ConnStrings{
 		URI: "postgresql://o%27hara%20%40x@10.0.0.1:5432,[fd00::2]:5433/a%20b%2Fc?target_session_attrs=prefer-standby" +
 			"&sslmode=require&connect_timeout=3",
 		Keywords: `host=10.0.0.1,fd00::2 port=5432,5433 user='o\'hara @x' dbname='a b/c' ` +
@@ -121,10 +121,10 @@ func TestConnectionStrings(t *testing.T) {
 	if got != want {
 		t.Errorf("%+v\nwant %+v", got, want)
 	}
-	if got := api.ConnectionStrings(nil, api.Target{}); got != (api.Strings{}) {
+	if got := api.ConnectionStrings(nil, api.Target{}); got != (api.ConnStrings{}) {
 		t.Errorf("without endpoints: %+v", got)
 	}
-	levels := []api.Level{api.LevelStopped, api.LevelDown, api.LevelWell, api.LevelDegraded}
+	levels := []api.Level{api.LevelStopped, api.LevelDown, api.LevelHealthy, api.LevelDegraded}
 	slices.SortFunc(levels, func(a, b api.Level) int {
 		if a.Worse(b) {
 			return -1

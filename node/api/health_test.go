@@ -37,7 +37,7 @@ func healthyView(n int) api.HealthView {
 		if i == 1 {
 			role = api.RolePrimary
 		}
-		v.Live = append(v.Live, api.Live{
+		v.Live = append(v.Live, api.LiveStatus{
 			Instance: fmt.Sprintf("shop-%d", i), Host: fmt.Sprintf("db%d", i), Incarnation: incarnation(i), Role: role,
 			State: api.StateRunning, Open: true, Timeline: 2, LSN: model.LSN(1000 - i), Streaming: i > 1, AgeMs: 150,
 		})
@@ -73,7 +73,7 @@ func recruit(v *api.HealthView) {
 func useLeaseMode(v *api.HealthView) {
 	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = model.Lease, model.Lease
 	v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
-	v.Live[1].Listed = incarnation(1)
+	v.Live[1].FailsafePrimary = incarnation(1)
 }
 
 func TestHealth(t *testing.T) {
@@ -86,16 +86,16 @@ func TestHealth(t *testing.T) {
 		waitingFor string   // instances that the first problem is waiting for
 	}{
 		{
-			"healthy", 3, func(*api.HealthView) {}, api.LevelWell,
+			"healthy", 3, func(*api.HealthView) {}, api.LevelHealthy,
 			[]string{"shop-1 is primary; commits wait for 1 of 2 standbys"}, "",
 		},
-		{"one instance", 1, func(*api.HealthView) {}, api.LevelWell, []string{"shop-1 is primary"}, ""},
+		{"one instance", 1, func(*api.HealthView) {}, api.LevelHealthy, []string{"shop-1 is primary"}, ""},
 		{"asynchronous", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
-		}, api.LevelWell, []string{"replication is asynchronous"}, ""},
+		}, api.LevelHealthy, []string{"replication is asynchronous"}, ""},
 		{"asynchronous, without a guard", 2, func(v *api.HealthView) {
 			useLeaseMode(v)
-			v.Live[0].Unguarded = "the guard has been silent for 7s"
+			v.Live[0].GuardError = "the guard has been silent for 7s"
 		}, api.LevelDegraded, []string{
 			"no guard is watching primary shop-1", "silent for 7s", "start pgctl-guard on host db1",
 		}, "shop-1 on host db1"},
@@ -108,12 +108,12 @@ func TestHealth(t *testing.T) {
 			useLeaseMode(v)
 			recruit(v)
 			stopHeartbeats(v, 1)
-			v.Live[1].Listed = ""
+			v.Live[1].FailsafePrimary = ""
 		}, api.LevelDown, []string{
 			"cannot elect one", "shop-1 may still accept writes", "start db1",
 		}, "shop-1 on host db1"},
 		{"not archived", 3, func(v *api.HealthView) {
-			v.Cluster.Spec.Archive.Dir, v.Live[0].Unarchived = "/mnt/archive", "nothing was archived for 2m0s"
+			v.Cluster.Spec.Archive.Dir, v.Live[0].ArchiveError = "/mnt/archive", "nothing was archived for 2m0s"
 		}, api.LevelDegraded, []string{
 			"WAL of shop is not being archived", "for 2m0s", "/mnt/archive exists on host db1",
 		}, ""},
@@ -146,7 +146,7 @@ func TestHealth(t *testing.T) {
 		},
 		{"bootstrapping", 3, func(v *api.HealthView) {
 			v.Leadership.Phase = model.Bootstrapping
-			v.Live[0].State, v.Live[0].Doing = api.StateCreating, "initdb"
+			v.Live[0].State, v.Live[0].Activity = api.StateCreating, "initdb"
 		}, api.LevelDown, []string{"the cluster is being created", "initdb"}, "shop-1 on host db1"},
 		{"bootstrapping on a dead host", 3, func(v *api.HealthView) {
 			v.Leadership.Phase = model.Bootstrapping
@@ -204,7 +204,7 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1; shop-2 on host db2; shop-3 on host db3",
 		},
 		{"all disks", 2, func(v *api.HealthView) {
-			v.Live[0].Full, v.Live[1].Full = true, true
+			v.Live[0].DiskFull, v.Live[1].DiskFull = true, true
 		}, api.LevelDown, []string{
 			"the disk of primary shop-1 is full", "free disk space on host db1", "the disk of shop-2 is full",
 			"free disk space on host db2",
@@ -225,7 +225,7 @@ func TestHealth(t *testing.T) {
 			"shop-3 on host db3",
 		},
 		{"standby cloning", 3, func(v *api.HealthView) {
-			v.Live[2].State, v.Live[2].Doing, v.Live[2].Streaming = api.StateCreating, "base backup 43 %", false
+			v.Live[2].State, v.Live[2].Activity, v.Live[2].Streaming = api.StateCreating, "base backup 43 %", false
 		}, api.LevelDegraded, []string{"shop-3 is not ready yet", "base backup 43 %"}, "shop-3 on host db3"},
 		{
 			"standby does not follow", 3, func(v *api.HealthView) { v.Live[2].Streaming = false }, api.LevelDegraded,
@@ -357,11 +357,11 @@ func TestHealth(t *testing.T) {
 			[]string{"failover is paused"}, "",
 		},
 		{
-			"no heartbeats", 3, func(v *api.HealthView) { v.Blind, v.Live = true, nil }, api.LevelWell,
+			"no heartbeats", 3, func(v *api.HealthView) { v.NoHeartbeats, v.Live = true, nil }, api.LevelHealthy,
 			[]string{"no heartbeat data"}, "",
 		},
 		{
-			"no heartbeats, recruiting", 3, func(v *api.HealthView) { recruit(v); v.Blind, v.Live = true, nil },
+			"no heartbeats, recruiting", 3, func(v *api.HealthView) { recruit(v); v.NoHeartbeats, v.Live = true, nil },
 			api.LevelDown,
 			[]string{"the cluster has no primary"},
 			"",
@@ -380,8 +380,8 @@ func TestHealth(t *testing.T) {
 					t.Errorf("missing: %s\n%s", part, text)
 				}
 			}
-			if len(got.Problems) > 0 && formatRefs(got.Problems[0].EndedBy) != c.waitingFor {
-				t.Errorf("waiting for %q, want %q", formatRefs(got.Problems[0].EndedBy), c.waitingFor)
+			if len(got.Problems) > 0 && formatRefs(got.Problems[0].WaitingFor) != c.waitingFor {
+				t.Errorf("waiting for %q, want %q", formatRefs(got.Problems[0].WaitingFor), c.waitingFor)
 			}
 		})
 	}
@@ -390,13 +390,13 @@ func TestHealth(t *testing.T) {
 func describe(problems []api.Problem) string {
 	var b strings.Builder
 	for _, p := range problems {
-		fmt.Fprintf(&b, "%s: %s; reason: %s; waiting for: %s; hint: %s\n", p.Level, p.What, p.Why,
-			formatRefs(p.EndedBy), p.Do)
+		fmt.Fprintf(&b, "%s: %s; reason: %s; waiting for: %s; hint: %s\n", p.Level, p.Message, p.Reason,
+			formatRefs(p.WaitingFor), p.Hint)
 	}
 	return b.String()
 }
 
-func formatRefs(list []api.Place) string {
+func formatRefs(list []api.InstanceRef) string {
 	var out []string
 	for _, p := range list {
 		out = append(out, p.String())
@@ -415,7 +415,7 @@ func TestHealthInvariants(t *testing.T) {
 		l.Primary = incarnation(rapid.IntRange(0, n).Draw(t, "primary"))
 		l.Serving = rapid.Bool().Draw(t, "s")
 		l.Paused = rapid.Bool().Draw(t, "p")
-		v.Blind = rapid.Bool().Draw(t, "b")
+		v.NoHeartbeats = rapid.Bool().Draw(t, "b")
 		l.Rule.Acks = rapid.IntRange(0, n-1).Draw(t, "acks")
 		for i := range v.Live {
 			v.Live[i].AgeMs = rapid.Int64Range(0, 5000).Draw(t, "age")
@@ -427,14 +427,14 @@ func TestHealthInvariants(t *testing.T) {
 		if describe(got.Problems) != describe(again.Problems) {
 			t.Fatalf("Health is not deterministic")
 		}
-		if (got.Health == api.LevelWell) != (len(got.Problems) == 0) || got.Summary == "" {
+		if (got.Health == api.LevelHealthy) != (len(got.Problems) == 0) || got.Summary == "" {
 			t.Fatalf("%s with %d problems: %q", got.Health, len(got.Problems), got.Summary)
 		}
 		if l.Phase != model.Steady && l.Phase != model.Unknown && got.Health != api.LevelDown {
 			t.Fatalf("%s while %s", got.Health, l.Phase)
 		}
 		for i, p := range got.Problems {
-			if p.What == "" || i > 0 && p.Level.Worse(got.Problems[i-1].Level) {
+			if p.Message == "" || i > 0 && p.Level.Worse(got.Problems[i-1].Level) {
 				t.Fatalf("problem %d: %+v", i, p)
 			}
 		}

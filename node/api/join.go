@@ -1,14 +1,14 @@
 package api
 
 // JoinRequest is the body of POST /v1/hosts. It describes a new host.
-type Newcomer struct {
+type JoinRequest struct {
 	Name    string `json:"name"`
 	Address string `json:"address"` // IP address for applications and other hosts
 	Key     string `json:"key"`     // public key, PEM
 }
 
 // JoinResponse has the credentials and addresses that a new host needs to join the installation.
-type Admission struct {
+type JoinResponse struct {
 	Meta
 	Certificate string        `json:"certificate"` // host certificate, PEM
 	CA          string        `json:"ca"`          // root CA certificate, PEM

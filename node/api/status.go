@@ -7,7 +7,7 @@ type Level string
 
 // Values of Level.
 const (
-	LevelWell     Level = "healthy"
+	LevelHealthy  Level = "healthy"
 	LevelDegraded Level = "degraded" // writable, but with reduced redundancy or not matching its spec
 	LevelDown     Level = "down"     // not writable
 	LevelStopped  Level = "stopped"  // deleted or scaled to zero
@@ -27,35 +27,35 @@ type Status struct {
 
 // ClusterStatus is the health of a cluster, as computed by [Health].
 type ClusterStatus struct {
-	Name     string      `json:"name"`
-	Health   Level       `json:"health"`
-	Summary  string      `json:"summary"` // one sentence
-	Primary  string      `json:"primary,omitempty"`
-	Epoch    model.Epoch `json:"epoch,omitempty"`
-	Phase    model.Phase `json:"phase,omitempty"`
-	Problems []Problem   `json:"problems"`               // worst first
-	Blind    bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
+	Name         string      `json:"name"`
+	Health       Level       `json:"health"`
+	Summary      string      `json:"summary"` // one sentence
+	Primary      string      `json:"primary,omitempty"`
+	Epoch        model.Epoch `json:"epoch,omitempty"`
+	Phase        model.Phase `json:"phase,omitempty"`
+	Problems     []Problem   `json:"problems"`               // worst first
+	NoHeartbeats bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
 }
 
 // Problem is one reason why a cluster is not healthy.
 type Problem struct {
-	Level    Level   `json:"level"` // resulting health of the cluster
-	What     string  `json:"message"`
-	Why      string  `json:"reason,omitempty"`
-	Instance string  `json:"instance,omitempty"` // affected instance
-	Host     string  `json:"host,omitempty"`
-	EndedBy  []Place `json:"waitingFor,omitempty"` // instances whose return or progress would resolve it
-	Do       string  `json:"hint,omitempty"`       // suggested action
+	Level      Level         `json:"level"` // resulting health of the cluster
+	Message    string        `json:"message"`
+	Reason     string        `json:"reason,omitempty"`
+	Instance   string        `json:"instance,omitempty"` // affected instance
+	Host       string        `json:"host,omitempty"`
+	WaitingFor []InstanceRef `json:"waitingFor,omitempty"` // instances whose return or progress would resolve it
+	Hint       string        `json:"hint,omitempty"`       // suggested action
 }
 
 // InstanceRef names an instance and its host.
-type Place struct {
+type InstanceRef struct {
 	Instance string `json:"instance"`
 	Host     string `json:"host"`
 }
 
 // String returns text such as "shop-1 on host db1".
-func (p Place) String() string { return p.Instance + " on host " + p.Host }
+func (p InstanceRef) String() string { return p.Instance + " on host " + p.Host }
 
 // severity orders levels; higher is worse.
 func (l Level) severity() int {
@@ -64,7 +64,7 @@ func (l Level) severity() int {
 		return 3
 	case LevelDegraded:
 		return 2
-	case LevelWell:
+	case LevelHealthy:
 		return 1
 	}
 	return 0

@@ -38,12 +38,12 @@ type ClusterDetail struct {
 // InstanceDetail is an instance with its last reported status.
 type InstanceDetail struct {
 	model.Instance
-	DataCenter string `json:"dataCenter,omitempty"`
-	Live       *Live  `json:"live,omitempty"` // nil if no heartbeat was received
+	DataCenter string      `json:"dataCenter,omitempty"`
+	Live       *LiveStatus `json:"live,omitempty"` // nil if no heartbeat was received
 }
 
 // ChangeResult is the response to a write that returns no resource. Its Index is that of the change.
-type Changed struct {
+type ChangeResult struct {
 	Meta
 	Message string `json:"message"`
 }
@@ -80,7 +80,7 @@ type Change struct {
 	From   string `json:"from,omitempty"`
 	To     string `json:"to,omitempty"`
 	Effect Effect `json:"effect"`
-	Why    string `json:"reason,omitempty"` // explains an effect that is not obvious
+	Reason string `json:"reason,omitempty"` // explains an effect that is not obvious
 }
 
 // Effect is the operation needed to carry out a Change.
@@ -88,17 +88,17 @@ type Effect string
 
 // Values of Effect.
 const (
-	EffectNone       Effect = "none" // the value is only stored
-	EffectCreate     Effect = "create"
-	EffectReload     Effect = "reload"    // configuration reload; sessions are unaffected
-	EffectSQL        Effect = "sql"       // roles and databases are created or altered
-	EffectCommitRule Effect = "sync rule" // synchronous_standby_names changes
-	EffectAdd        Effect = "add instance"
-	EffectStart      Effect = "start"           // the cluster had 0 instances
-	EffectRestart    Effect = "restart"         // standbys one by one, then a switchover
-	EffectRemove     Effect = "remove instance" // preceded by a switchover if it is the primary
-	EffectStop       Effect = "stop"            // the cluster stops
-	EffectLimit      Effect = "limit memory"    // PostgreSQL is killed if it exceeds the limit
+	EffectNone     Effect = "none" // the value is only stored
+	EffectCreate   Effect = "create"
+	EffectReload   Effect = "reload"    // configuration reload; sessions are unaffected
+	EffectSQL      Effect = "sql"       // roles and databases are created or altered
+	EffectSyncRule Effect = "sync rule" // synchronous_standby_names changes
+	EffectAdd      Effect = "add instance"
+	EffectStart    Effect = "start"           // the cluster had 0 instances
+	EffectRestart  Effect = "restart"         // standbys one by one, then a switchover
+	EffectRemove   Effect = "remove instance" // preceded by a switchover if it is the primary
+	EffectStop     Effect = "stop"            // the cluster stops
+	EffectLimit    Effect = "limit memory"    // PostgreSQL is killed if it exceeds the limit
 )
 
 // Disruptive reports whether the effect can disconnect clients. The CLI asks for confirmation of such
@@ -108,7 +108,7 @@ func (e Effect) Disruptive() bool {
 }
 
 // PromotionRequest is the body of POST /v1/clusters/{name}/switchover and /failover.
-type Move struct {
+type PromotionRequest struct {
 	To            string `json:"to,omitempty"`            // instance name; a switchover defaults to the best standby
 	AllowDataLoss bool   `json:"allowDataLoss,omitempty"` // failover only
 
@@ -133,8 +133,8 @@ type Hosts struct {
 // HostDetail is a host with the names of its instances and the age of its last heartbeat.
 type HostDetail struct {
 	model.Host
-	Instances []string `json:"instances,omitempty"`      // sorted
-	HeardMs   *int64   `json:"heartbeatAgeMs,omitempty"` // nil if no heartbeat was received
+	Instances      []string `json:"instances,omitempty"`      // sorted
+	HeartbeatAgeMs *int64   `json:"heartbeatAgeMs,omitempty"` // nil if no heartbeat was received
 }
 
 // Servers is the response to GET /v1/servers.
@@ -150,18 +150,18 @@ type Servers struct {
 
 // Server is a member of the Raft group, as seen by the responding daemon.
 type Server struct {
-	Name       string `json:"name"`
-	DataCenter string `json:"dataCenter,omitempty"`
-	Address    string `json:"address"`
-	Role       string `json:"role"`            // leader, follower or joining (not yet a voter)
-	Index      uint64 `json:"index,omitempty"` // last index it is known to have
-	HeardMs    *int64 `json:"lastContactMs,omitempty"`
+	Name          string `json:"name"`
+	DataCenter    string `json:"dataCenter,omitempty"`
+	Address       string `json:"address"`
+	Role          string `json:"role"`            // leader, follower or joining (not yet a voter)
+	Index         uint64 `json:"index,omitempty"` // last index it is known to have
+	LastContactMs *int64 `json:"lastContactMs,omitempty"`
 	// RoundTripUs is the round-trip time from the responding server, in microseconds.
 	RoundTripUs int64 `json:"roundTripUs,omitempty"`
 }
 
 // RecoverRequest is the body of POST /v1/servers/{name}/recover.
-type Recovery struct {
+type RecoverRequest struct {
 	Lost []string `json:"lost"` // must name all other servers, which are removed permanently
 }
 
@@ -202,39 +202,39 @@ type Version struct {
 }
 
 // DaemonHealth is the response to GET /v1/health. It shows only that the daemon is running.
-type Alive struct {
+type DaemonHealth struct {
 	Meta
 	Status string `json:"status"` // "ok"
 	Host   string `json:"host"`
 }
 
 // LiveStatus is the status of an instance according to its last heartbeat.
-type Live struct {
-	Instance    string            `json:"instance"`
-	Host        string            `json:"host"`
-	Incarnation model.Incarnation `json:"incarnation"`
-	Role        Role              `json:"role"`
-	State       RunState          `json:"state"`
-	Open        bool              `json:"open"` // accepts client connections
-	Timeline    model.Timeline    `json:"timeline"`
-	LSN         model.LSN         `json:"lsn"`                       // WAL flush position
-	LagBytes    *int64            `json:"lagBytes,omitempty"`        // behind the primary; nil if unknown
-	Streaming   bool              `json:"streaming"`                 // the WAL receiver is streaming
-	Doing       string            `json:"activity,omitempty"`        // long-running operation and its progress
-	Problem     string            `json:"problem,omitempty"`         // failure that needs an operator
-	Full        bool              `json:"diskFull,omitempty"`        // on the data directory's file system
-	Pending     []string          `json:"pendingRestart,omitempty"`  // parameters that need a restart
-	Restarted   uint64            `json:"restarted,omitempty"`       // last model.Instance.Restart carried out
-	Applied     uint64            `json:"appliedRevision,omitempty"` // spec revision in effect
-	Armed       bool              `json:"guardArmed,omitempty"`      // the guard stops it when its lease expires
-	Unguarded   string            `json:"guardError,omitempty"`      // why no guard enforces the primary's lease
-	Listed      model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
-	Archived    model.LSN         `json:"archived,omitempty"`        // end of the primary's archived WAL
+type LiveStatus struct {
+	Instance        string            `json:"instance"`
+	Host            string            `json:"host"`
+	Incarnation     model.Incarnation `json:"incarnation"`
+	Role            Role              `json:"role"`
+	State           RunState          `json:"state"`
+	Open            bool              `json:"open"` // accepts client connections
+	Timeline        model.Timeline    `json:"timeline"`
+	LSN             model.LSN         `json:"lsn"`                       // WAL flush position
+	LagBytes        *int64            `json:"lagBytes,omitempty"`        // behind the primary; nil if unknown
+	Streaming       bool              `json:"streaming"`                 // the WAL receiver is streaming
+	Activity        string            `json:"activity,omitempty"`        // long-running operation and its progress
+	Problem         string            `json:"problem,omitempty"`         // failure that needs an operator
+	DiskFull        bool              `json:"diskFull,omitempty"`        // on the data directory's file system
+	PendingRestart  []string          `json:"pendingRestart,omitempty"`  // parameters that need a restart
+	Restarted       uint64            `json:"restarted,omitempty"`       // last model.Instance.Restart carried out
+	AppliedRevision uint64            `json:"appliedRevision,omitempty"` // spec revision in effect
+	GuardArmed      bool              `json:"guardArmed,omitempty"`      // the guard stops it when its lease expires
+	GuardError      string            `json:"guardError,omitempty"`      // why no guard enforces the primary's lease
+	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
+	Archived        model.LSN         `json:"archived,omitempty"`        // end of the primary's archived WAL
 	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
-	Unarchived string `json:"archiveError,omitempty"`
+	ArchiveError string `json:"archiveError,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
-	HoldsVacuum string `json:"vacuumBlocker,omitempty"`
-	AgeMs       int64  `json:"ageMs"` // age of the heartbeat
+	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
+	AgeMs         int64  `json:"ageMs"` // age of the heartbeat
 }
 
 // Role is the current replication role of a PostgreSQL instance.

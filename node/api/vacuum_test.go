@@ -13,7 +13,7 @@ func TestHealthNamesVacuumBlocker(t *testing.T) {
 	for slot, want := range map[string]string{
 		"cdc": "replication slot cdc", v.Live[1].Incarnation.Slot(): "kept for shop-2",
 	} {
-		v.Live[0].HoldsVacuum = slot
+		v.Live[0].VacuumBlocker = slot
 		got := api.Health(v)
 		text := describe(got.Problems)
 		if got.Health != api.LevelDegraded || !strings.Contains(text, "VACUUM cannot remove dead rows") ||

@@ -10,7 +10,7 @@ import (
 
 // withAudit appends the request's audit entry to commands, so that the store applies both or neither.
 func withAudit(ctx context.Context, outcome string, commands ...raftstore.Command) []raftstore.Command {
-	if entry, ok := server.Audited(ctx, outcome); ok {
+	if entry, ok := server.ClaimAuditEntry(ctx, outcome); ok {
 		commands = append(commands, raftstore.RecordAuditEntry{AuditEntry: entry})
 	}
 	return commands
@@ -18,7 +18,7 @@ func withAudit(ctx context.Context, outcome string, commands ...raftstore.Comman
 
 // auditRequest records the request's audit entry ahead of an action that cannot be committed together with it.
 func auditRequest(ctx context.Context, store *raftstore.Store) error {
-	commands := withAudit(ctx, server.Ordered)
+	commands := withAudit(ctx, server.OutcomeRequested)
 	if len(commands) == 0 {
 		return nil
 	}

@@ -46,11 +46,11 @@ type Deps struct {
 func Options(d Deps) server.Options {
 	isServer := d.Config.Cluster.Server
 	return server.Options{
-		Host:     d.Config.Name,
-		Version:  d.Version,
-		Log:      d.Log,
-		Requests: d.Config.RequestLimit,
-		Bearer:   d.Verifier.Caller,
+		Host:                d.Config.Name,
+		Version:             d.Version,
+		Log:                 d.Log,
+		RateLimit:           d.Config.RequestLimit,
+		IdentifyCertificate: d.Verifier.Caller,
 
 		State:     &stateReader{store: d.Store, started: d.Started, caughtUp: d.CaughtUp},
 		Live:      d.Live,

@@ -92,5 +92,5 @@ func (c *certificates) SetCA(ctx context.Context, certificate, key string) (uint
 }
 
 func (c *certificates) Revoke(ctx context.Context, fingerprint string) (uint64, error) {
-	return server.Commit(ctx, c.store, raftstore.BarCertificate{Fingerprint: fingerprint})
+	return server.Commit(ctx, c.store, raftstore.RevokeCertificate{Fingerprint: fingerprint})
 }

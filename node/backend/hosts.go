@@ -36,7 +36,7 @@ func (h *hosts) RemoveHost(ctx context.Context, name string) (uint64, error) {
 // ReplaceHost locks out the machine that previously had this host name: it revokes the certificates that precede the
 // one with the given fingerprint and rotates the gossip key.
 func (h *hosts) ReplaceHost(ctx context.Context, name, fingerprint string) (uint64, error) {
-	return h.commitAndRotateKey(ctx, raftstore.KnowCertificate{Host: name, Fingerprint: fingerprint, Renewed: true})
+	return h.commitAndRotateKey(ctx, raftstore.RecordCertificate{Host: name, Fingerprint: fingerprint, Renewed: true})
 }
 
 func (h *hosts) commitAndRotateKey(ctx context.Context, command raftstore.Command) (uint64, error) {
@@ -49,7 +49,7 @@ func (h *hosts) commitAndRotateKey(ctx context.Context, command raftstore.Comman
 
 // Admit returns the credentials for a new host. The gossip key is the initial one; if it has been rotated since, the
 // host fetches the current keys using its certificate.
-func (h *hosts) Admit(ctx context.Context, request api.Newcomer) (response api.Admission, err error) {
+func (h *hosts) Admit(ctx context.Context, request api.JoinRequest) (response api.JoinResponse, err error) {
 	if !h.config.Cluster.Server {
 		return response, notServerError()
 	}
@@ -85,7 +85,7 @@ func (h *hosts) Admit(ctx context.Context, request api.Newcomer) (response api.A
 }
 
 // parseJoinRequest validates a request and returns the new host's public key.
-func parseJoinRequest(r api.Newcomer) (crypto.PublicKey, error) {
+func parseJoinRequest(r api.JoinRequest) (crypto.PublicKey, error) {
 	if !config.HostNamePattern.MatchString(r.Name) {
 		return nil, model.Invalid("name",
 			"%q is not a valid host name: use 1 to 63 lower-case letters, digits and hyphens", r.Name)

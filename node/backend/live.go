@@ -17,7 +17,7 @@ import (
 
 const (
 	liveTimeout   = 300 * time.Millisecond // for the first response from any server
-	liveCacheTTL  = ha.Heartbeat           // also applies if no server responded
+	liveCacheTTL  = ha.HeartbeatInterval   // also applies if no server responded
 	liveCacheSize = 1000
 )
 
@@ -35,7 +35,7 @@ type Live struct {
 
 type liveResponse struct {
 	Hosts     map[string]time.Duration `json:"hosts"`
-	Instances []api.Live               `json:"instances"`
+	Instances []api.LiveStatus         `json:"instances"`
 }
 
 type liveCacheEntry struct {
@@ -47,13 +47,13 @@ type liveCacheEntry struct {
 // Hosts returns the time since each host's last heartbeat. It returns nil if no server is reachable.
 func (l *Live) Hosts() map[string]time.Duration {
 	if l.IsServer {
-		return l.Observer.Hosts()
+		return l.Observer.HeartbeatAges()
 	}
 	return l.cached("").Hosts
 }
 
 // Instances returns the last reported status of a cluster's instances. It returns nil if no server is reachable.
-func (l *Live) Instances(cluster string) []api.Live {
+func (l *Live) Instances(cluster string) []api.LiveStatus {
 	if l.IsServer {
 		return l.observed(cluster)
 	}
@@ -64,7 +64,7 @@ func (l *Live) serve(_ context.Context, _, cluster string) (liveResponse, error)
 	if !l.IsServer {
 		return liveResponse{}, notServerError()
 	}
-	return liveResponse{Hosts: l.Observer.Hosts(), Instances: l.observed(cluster)}, nil
+	return liveResponse{Hosts: l.Observer.HeartbeatAges(), Instances: l.observed(cluster)}, nil
 }
 
 func (l *Live) cached(cluster string) liveResponse {
@@ -119,7 +119,7 @@ func (l *Live) queryServers(cluster string) liveResponse {
 }
 
 // observed returns the reports that this server has received from the current incarnations of a cluster's instances.
-func (l *Live) observed(cluster string) []api.Live {
+func (l *Live) observed(cluster string) []api.LiveStatus {
 	state := l.Store.State()
 	leadership, _ := state.Leadership(cluster)
 	reports := l.Observer.Reports()
@@ -129,7 +129,7 @@ func (l *Live) observed(cluster string) []api.Live {
 			primaryLSN = r.Report.End.LSN
 		}
 	}
-	var all []api.Live
+	var all []api.LiveStatus
 	for i := range state.Instances(cluster) {
 		if r, ok := reports[i.Name]; ok && r.Report.Incarnation == i.Incarnation {
 			all = append(all, liveStatus(r, primaryLSN))
@@ -139,28 +139,28 @@ func (l *Live) observed(cluster string) []api.Live {
 }
 
 // liveStatus converts a report to its API form. primaryLSN is the end of the primary's WAL, or 0 if unknown.
-func liveStatus(received node.Heard, primaryLSN model.LSN) api.Live {
+func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStatus {
 	r := received.Report
-	live := api.Live{
-		Instance:    r.Instance,
-		Host:        received.Host,
-		Incarnation: r.Incarnation,
-		AgeMs:       received.Age.Milliseconds(),
-		Open:        r.Open,
-		Timeline:    r.End.Timeline,
-		LSN:         r.End.LSN,
-		Streaming:   r.Upstream != "",
-		Problem:     cmp.Or(r.IncarnationLost, r.Failed),
-		Pending:     r.Pending,
-		Restarted:   r.Restarted,
-		Applied:     r.Applied,
-		Armed:       r.Armed,
-		Unguarded:   r.Unguarded,
-		Listed:      r.Listed,
-		Archived:    r.Archived,
-		Unarchived:  r.Unarchived,
-		Full:        r.DiskFull,
-		HoldsVacuum: r.HoldsVacuum,
+	live := api.LiveStatus{
+		Instance:        r.Instance,
+		Host:            received.Host,
+		Incarnation:     r.Incarnation,
+		AgeMs:           received.Age.Milliseconds(),
+		Open:            r.Open,
+		Timeline:        r.End.Timeline,
+		LSN:             r.End.LSN,
+		Streaming:       r.Upstream != "",
+		Problem:         cmp.Or(r.IncarnationLost, r.Failure),
+		PendingRestart:  r.PendingRestart,
+		Restarted:       r.Restarted,
+		AppliedRevision: r.AppliedRevision,
+		GuardArmed:      r.Armed,
+		GuardError:      r.Unguarded,
+		FailsafePrimary: r.FailsafePrimary,
+		Archived:        r.Archived,
+		ArchiveError:    r.ArchiveError,
+		DiskFull:        r.DiskFull,
+		VacuumBlocker:   r.VacuumBlocker,
 	}
 	switch r.State {
 	case ha.Running:
@@ -169,11 +169,11 @@ func liveStatus(received node.Heard, primaryLSN model.LSN) api.Live {
 			live.Role = api.RolePrimary
 		}
 	case ha.Starting:
-		live.State, live.Doing = api.StateStarting, r.Detail
-	case ha.Making:
-		live.State, live.Doing = api.StateCreating, r.Detail
+		live.State, live.Activity = api.StateStarting, r.Detail
+	case ha.Initializing:
+		live.State, live.Activity = api.StateCreating, r.Detail
 	case ha.Absent:
-		live.State, live.Doing = api.StateStopped, "has no data yet"
+		live.State, live.Activity = api.StateStopped, "has no data yet"
 	default:
 		live.State = api.StateStopped
 	}

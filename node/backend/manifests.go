@@ -23,7 +23,7 @@ type manifests struct{ parameters *ParameterValidator }
 
 func (m *manifests) Encode(cluster *model.Cluster) ([]byte, error) { return manifest.Encode(cluster) }
 
-func (m *manifests) Hide(cluster *model.Cluster) *model.Cluster { return manifest.Hide(cluster) }
+func (m *manifests) Redact(cluster *model.Cluster) *model.Cluster { return manifest.Redact(cluster) }
 
 func (m *manifests) Parse(name string, body []byte) ([]server.Document, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), parseTimeout)
@@ -66,15 +66,15 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	var refused []error
 	for _, c := range manifest.Diff(current, wanted, func(_ int, name string) bool { return needsRestart[name] }) {
 		if current != nil && c.Effect == manifest.EffectRefused && mutableBeforeInitdb(state, current.Name, c.Path) {
-			c.Effect, c.Why = manifest.EffectCreate, ""
+			c.Effect, c.Reason = manifest.EffectCreate, ""
 		}
 		if c.Effect == manifest.EffectRefused {
 			refused = append(refused, model.Errorf(model.CodeRefused,
-				"cannot be changed from %q to %q: %s", c.Old, c.New, c.Why).At(c.Path))
+				"cannot be changed from %q to %q: %s", c.Old, c.New, c.Reason).At(c.Path))
 			continue
 		}
 		plan.Changes = append(plan.Changes, api.Change{
-			Path: c.Path, From: c.Old, To: c.New, Effect: api.Effect(c.Effect), Why: c.Why,
+			Path: c.Path, From: c.Old, To: c.New, Effect: api.Effect(c.Effect), Reason: c.Reason,
 		})
 	}
 	switch {

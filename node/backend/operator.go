@@ -20,30 +20,30 @@ type operator struct {
 }
 
 func (o *operator) Switchover(ctx context.Context, cluster, to string) (uint64, error) {
-	return o.changePrimary(ctx, node.Wish{Cluster: cluster, To: to})
+	return o.changePrimary(ctx, node.LeaderChange{Cluster: cluster, To: to})
 }
 
-func (o *operator) Failover(ctx context.Context, cluster string, r api.Move) (uint64, error) {
-	return o.changePrimary(ctx, node.Wish{
+func (o *operator) Failover(ctx context.Context, cluster string, r api.PromotionRequest) (uint64, error) {
+	return o.changePrimary(ctx, node.LeaderChange{
 		Cluster: cluster, To: r.To, Failover: true,
-		Lossy: r.AllowDataLoss, OldDead: r.OldPrimaryIsDead,
+		AllowDataLoss: r.AllowDataLoss, OldPrimaryIsDead: r.OldPrimaryIsDead,
 	})
 }
 
-func (o *operator) changePrimary(ctx context.Context, change node.Wish) (uint64, error) {
+func (o *operator) changePrimary(ctx context.Context, change node.LeaderChange) (uint64, error) {
 	if err := auditRequest(ctx, o.store); err != nil {
 		return 0, err
 	}
 	index := o.store.State().Index()
 	if o.store.IsLeader() {
-		return index, o.node.Ask(ctx, change)
+		return index, o.node.RequestLeaderChange(ctx, change)
 	}
 	return index, o.servers.CallLeader(ctx, "request", change, nil)
 }
 
-func (o *operator) Order(ctx context.Context, cluster string, r api.Order) (uint64, error) {
-	request := node.Order{
-		Cluster: cluster, Do: string(r.Do), Instance: r.Instance, Rolling: r.Rolling, Pending: r.Pending,
+func (o *operator) RequestMaintenance(ctx context.Context, cluster string, r api.MaintenanceRequest) (uint64, error) {
+	request := node.MaintenanceRequest{
+		Cluster: cluster, Action: string(r.Action), Instance: r.Instance, Rolling: r.Rolling, Pending: r.Pending,
 	}
 	if r.At != nil {
 		request.At = *r.At
@@ -53,7 +53,7 @@ func (o *operator) Order(ctx context.Context, cluster string, r api.Order) (uint
 		return 0, err
 	}
 	if o.store.IsLeader() {
-		err = o.node.Order(ctx, request)
+		err = o.node.RequestMaintenance(ctx, request)
 	} else {
 		err = o.servers.CallLeader(ctx, "maintenance", request, nil)
 	}
@@ -74,7 +74,7 @@ func (o *operator) View(ctx context.Context, cluster string) (json.RawMessage, e
 // Replay runs the failover decision and its safety check on the output of "pgctl debug view", and returns both
 // results as JSON. It needs no daemon.
 func Replay(view []byte) ([]byte, error) {
-	var record node.Decided
+	var record node.DecisionRecord
 	if err := json.Unmarshal(view, &record); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "input is not the output of pgctl debug view: %v", err)
 	}

@@ -35,7 +35,7 @@ func (s *servers) Servers(ctx context.Context) (api.Servers, error) {
 		return api.Servers{}, err
 	}
 	ages, indexes := s.live.Hosts(), s.appliedIndexes(ctx, members)
-	list := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: s.store.Timeout().Milliseconds()}
+	list := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: s.store.HeartbeatTimeout().Milliseconds()}
 	var voting []voters.Host
 	leaderAPI := ""
 	for _, m := range members {
@@ -52,7 +52,7 @@ func (s *servers) Servers(ctx context.Context) (api.Servers, error) {
 		}
 		if age, ok := ages[m.Name]; ok {
 			ms := age.Milliseconds()
-			entry.HeardMs = &ms
+			entry.LastContactMs = &ms
 		}
 		if m.Voter && known {
 			voting = append(voting, voters.Host{Name: m.Name, DataCenter: host.DataCenter})
@@ -102,13 +102,13 @@ func (s *servers) pendingChange(ctx context.Context, leaderAPI string) string {
 	if leaderAPI == "" || s.peers.Call(ctx, leaderAPI, "voter-change", nil, &c) != nil {
 		return ""
 	}
-	switch c.Do {
+	switch c.Action {
 	case voters.Add:
-		return "adding " + c.Host + ": " + c.Why
+		return "adding " + c.Host + ": " + c.Reason
 	case voters.Remove:
-		return "removing " + c.Host + ": " + c.Why
-	case voters.Yield:
-		return "transferring Raft leadership from " + c.Host + ": " + c.Why
+		return "removing " + c.Host + ": " + c.Reason
+	case voters.TransferLeadership:
+		return "transferring Raft leadership from " + c.Host + ": " + c.Reason
 	}
-	return c.Why
+	return c.Reason
 }

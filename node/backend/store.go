@@ -14,7 +14,7 @@ type settings struct{ store *raftstore.Store }
 
 func (s *settings) PutSetting(ctx context.Context, key string, value json.RawMessage, expect *uint64) (uint64, error) {
 	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: expect}
-	result, err := s.store.Apply(ctx, withAudit(ctx, server.Done, put)...)
+	result, err := s.store.Apply(ctx, withAudit(ctx, server.OutcomeDone, put)...)
 	return result.Index, err
 }
 

@@ -42,16 +42,16 @@ type Daemon struct {
 	Watchdog       string            `toml:"watchdog"`       // off, auto, required: guard arms WatchdogDevice
 	WatchdogDevice string            `toml:"watchdog_device"`
 	RequestLimit   int               `toml:"request_limit"` // API requests per second and caller; 0 is unlimited
-	Listen         ListenConfig      `toml:"listen"`
-	TLS            TLSConfig         `toml:"tls"`
-	Cluster        GroupConfig       `toml:"cluster"`
-	Log            LogConfig         `toml:"log"`
+	Listen         Listen            `toml:"listen"`
+	TLS            TLS               `toml:"tls"`
+	Cluster        Cluster           `toml:"cluster"`
+	Log            Log               `toml:"log"`
 
 	Path string `toml:"-"` // file from which the configuration was loaded
 }
 
 // Listen is the [listen] section. Addresses have the form host:port; an empty host means Daemon.Address.
-type ListenConfig struct {
+type Listen struct {
 	API       string `toml:"api"`       // HTTPS
 	Raft      string `toml:"raft"`      // TLS; servers only
 	Gossip    string `toml:"gossip"`    // TCP and UDP
@@ -60,7 +60,7 @@ type ListenConfig struct {
 }
 
 // TLS is the [tls] section: the paths of the CA certificate, host certificate and host key, all PEM-encoded.
-type TLSConfig struct {
+type TLS struct {
 	CA   string `toml:"ca"`
 	Cert string `toml:"cert"`
 	Key  string `toml:"key"`
@@ -68,7 +68,7 @@ type TLSConfig struct {
 
 // Cluster is the [cluster] section, which describes how the daemon joins the other daemons. It is unrelated
 // to PostgreSQL clusters.
-type GroupConfig struct {
+type Cluster struct {
 	Server        bool     `toml:"server"`          // start as one of the initial Raft servers
 	MayServe      string   `toml:"may_serve"`       // auto, always, never: eligibility to become a server
 	Servers       []string `toml:"servers"`         // initial servers as name=host:port; identical on all of them
@@ -78,7 +78,7 @@ type GroupConfig struct {
 }
 
 // Log is the [log] section. The daemon logs to standard error.
-type LogConfig struct {
+type Log struct {
 	Level  string `toml:"level"`  // debug, info, warn, error
 	Format string `toml:"format"` // text, json
 }
@@ -100,15 +100,15 @@ func Default() Daemon {
 		Watchdog:       GuardOff,
 		WatchdogDevice: "/dev/watchdog",
 		RequestLimit:   200,
-		Listen:         ListenConfig{API: ":7432", Raft: ":7433", Gossip: ":7434", Heartbeat: ":7435"},
-		TLS: TLSConfig{
+		Listen:         Listen{API: ":7432", Raft: ":7433", Gossip: ":7434", Heartbeat: ":7435"},
+		TLS: TLS{
 			CA: "/etc/pgctl/tls/ca.pem", Cert: "/etc/pgctl/tls/host.pem", Key: "/etc/pgctl/tls/host-key.pem",
 		},
-		Cluster: GroupConfig{
+		Cluster: Cluster{
 			MayServe: string(voters.Auto), Servers: []string{}, Join: []string{},
 			GossipKeyFile: "/etc/pgctl/gossip.key", SecretKeyFile: "/etc/pgctl/secret.key",
 		},
-		Log: LogConfig{Level: "info", Format: "text"},
+		Log: Log{Level: "info", Format: "text"},
 	}
 }
 

@@ -64,7 +64,7 @@ func TestLoad(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := ListenConfig{
+	want := Listen{
 		API: "10.0.0.11:7432", Raft: "10.9.9.9:7433", Gossip: "10.0.0.11:7434", Heartbeat: "10.0.0.11:7435",
 		Discovery: "10.0.0.11:7436",
 	}

@@ -36,7 +36,7 @@ func (c *Daemon) GenerationFile() string { return filepath.Join(c.DataDir, "gene
 
 // SecretKeyFiles returns the possible locations of the secret key in order of precedence: the file written
 // when an agent becomes a server, then the configured file.
-func (c *Daemon) KeyFiles() []string {
+func (c *Daemon) SecretKeyFiles() []string {
 	received := filepath.Join(c.DataDir, "secret.key")
 	if c.Cluster.SecretKeyFile == "" {
 		return []string{received}
@@ -46,7 +46,7 @@ func (c *Daemon) KeyFiles() []string {
 
 // ReadSecretKey reads the key that encrypts secrets in the store. Only servers have it.
 func (c *Daemon) ReadSecretKey() ([]byte, error) {
-	files := c.KeyFiles()
+	files := c.SecretKeyFiles()
 	if _, err := os.Stat(files[0]); err != nil {
 		files = files[1:]
 	}

@@ -150,7 +150,7 @@ func (d *daemon) serve(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case err := <-d.store.Failed():
-		if errors.Is(err, raftstore.ErrOtherGroup) {
+		if errors.Is(err, raftstore.ErrGroupReplaced) {
 			err = errRestart
 		}
 		cancel(fmt.Errorf("the store failed: %w", err))
@@ -166,7 +166,7 @@ func (d *daemon) serve(ctx context.Context) error {
 	return nil
 }
 
-func newLogger(cfg config.LogConfig) *slog.Logger {
+func newLogger(cfg config.Log) *slog.Logger {
 	var level slog.Level
 	_ = level.UnmarshalText([]byte(cfg.Level)) // validated by config.Load
 	options := &slog.HandlerOptions{Level: level}

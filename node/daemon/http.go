@@ -57,7 +57,7 @@ func (d *daemon) httpServers() []*http.Server {
 	if d.config.Listen.Discovery != "" {
 		servers = append(servers, &http.Server{
 			Addr:              d.config.Listen.Discovery,
-			Handler:           server.Public(options),
+			Handler:           server.NewPublic(options),
 			ReadHeaderTimeout: 5 * time.Second,
 			ReadTimeout:       10 * time.Second,
 			WriteTimeout:      100 * time.Second, // a blocking query may take 60 s

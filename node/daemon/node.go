@@ -21,21 +21,21 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		Store:          store,
 		Proposer:       store,
 		Peers:          d.peers,
-		NewServer:      opener.open,
+		OpenInstance:   opener.open,
 		NewIncarnation: newIncarnation,
-		Boot:           clock.BootID(),
+		BootID:         clock.BootID(),
 		LeaseFile:      filepath.Join(d.config.SocketDir, "leases.json"),
 		Clock:          clock.SinceBoot,
-		Wall:           time.Now,
-		Note:           d.events.record,
-		Pulse:          systemdWatchdog(d.log),
+		WallClock:      time.Now,
+		RecordEvent:    d.events.record,
+		ReportLiveness: systemdWatchdog(d.log),
 		Log:            d.log,
 	}
 	if d.config.Cluster.Server {
-		cfg.Quorum, cfg.Group = store, d.group
+		cfg.Quorum, cfg.Membership = store, d.group
 	}
 	if d.guard != nil {
-		cfg.MoveDeadline = func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant) {
+		cfg.ExtendGuardDeadline = func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant) {
 			if err := d.guard.Extend(incarnation, epoch, until); err != nil {
 				d.log.Warn("failed to extend the guard's deadline after a lease renewal",
 					"incarnation", incarnation, "error", err)
@@ -77,7 +77,7 @@ type instanceOpener struct {
 	lastError map[string]string // by instance name; suppresses repeated events
 }
 
-func (o *instanceOpener) open(i model.Instance, cluster model.Cluster) (node.LocalServer, error) {
+func (o *instanceOpener) open(i model.Instance, cluster model.Cluster) (node.InstanceManager, error) {
 	manager, err := instance.Open(o.deps, i, cluster)
 	if err != nil && o.lastError[i.Name] != err.Error() {
 		o.lastError[i.Name] = err.Error()

@@ -87,8 +87,8 @@ func (d *daemon) open() error {
 
 	d.heartbeats, err = peer.Listen(peer.Config{
 		Host: cfg.Name, Boot: clock.BootID(), Listen: cfg.Listen.Heartbeat, Keys: keys.Keys, Log: d.log,
-		OnHeartbeat: func(h peer.Heartbeat) []byte { return d.node.Heard(h.Host, h.Number, h.Payloads) },
-		OnAnswer:    func(a peer.Answer) { d.node.Answered(a.Payload) },
+		OnHeartbeat: func(h peer.Heartbeat) []byte { return d.node.HandleHeartbeat(h.Host, h.Number, h.Payloads) },
+		OnAnswer:    func(a peer.Answer) { d.node.HandleHeartbeatReply(a.Payload) },
 	})
 	if err != nil {
 		return err
@@ -122,13 +122,13 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 	cfg := d.config
 	if !cfg.Cluster.Server {
 		return raftstore.Follow(raftstore.FollowConfig{
-			Name:      cfg.Name,
-			Known:     cfg.GenerationFile(),
-			Addresses: d.locator.RaftAddresses,
-			TLS:       d.verifier.StoreTLS(),
-			Judge:     d.verifier.VerifyStorePeer,
-			Explain:   d.peerErrors.connectionFailed,
-			Log:       d.log,
+			Name:           cfg.Name,
+			GenerationFile: cfg.GenerationFile(),
+			Addresses:      d.locator.RaftAddresses,
+			TLS:            d.verifier.StoreTLS(),
+			VerifyPeer:     d.verifier.VerifyStorePeer,
+			ExplainError:   d.peerErrors.connectionFailed,
+			Log:            d.log,
 		})
 	}
 	voters, err := cfg.Voters()
@@ -144,17 +144,17 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 		initial = append(initial, raftstore.Peer(v))
 	}
 	return raftstore.Open(raftstore.Config{
-		Name:      cfg.Name,
-		Dir:       cfg.RaftDir(),
-		Listen:    cfg.Listen.Raft,
-		Servers:   initial,
-		SecretKey: string(secretKey),
-		Known:     cfg.GenerationFile(),
-		Around:    d.locator.RaftAddresses,
-		TLS:       d.verifier.StoreTLS(),
-		Judge:     d.verifier.VerifyStorePeer,
-		Explain:   d.peerErrors.connectionFailed,
-		Log:       d.log,
+		Name:            cfg.Name,
+		Dir:             cfg.RaftDir(),
+		Listen:          cfg.Listen.Raft,
+		Servers:         initial,
+		SecretKey:       string(secretKey),
+		GenerationFile:  cfg.GenerationFile(),
+		DiscoverServers: d.locator.RaftAddresses,
+		TLS:             d.verifier.StoreTLS(),
+		VerifyPeer:      d.verifier.VerifyStorePeer,
+		ExplainError:    d.peerErrors.connectionFailed,
+		Log:             d.log,
 	})
 }
 

@@ -23,7 +23,7 @@ func (d *daemon) services() []service.Service {
 		CaughtUp: d.catchUp.isDone, RecordEvent: d.events.record, Log: d.log,
 	}
 	rotator := &identity.KeyRotator{
-		Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.Hosts, Log: d.log,
+		Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.HeartbeatAges, Log: d.log,
 	}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
 	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }

@@ -12,54 +12,54 @@ import (
 // Act returns the steps that the agent should perform next, in order. It is level-triggered: an agent that
 // has restarted or missed updates does the same as one that saw them all.
 func Act(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	isPrimary := l.Primary == v.Self.Incarnation
 	if s.Busy != "" {
 		return nil
 	}
-	v.Local = v.Disowned()
+	v.Local = v.CorrectedLocal()
 	if steps := guardSteps(v); steps != nil {
 		return steps
 	}
 	switch {
 	case v.Self.Desired == model.DesiredStopped,
 		v.Self.Desired == model.DesiredRemoved && !referenced(l, v.Self.Incarnation):
-		return stopIfRunning(v, StopPlanned, "instance is marked as stopped or removed")
-	case s.Trouble != "":
+		return stopIfRunning(v, PlannedStopTimeout, "instance is marked as stopped or removed")
+	case s.DirectoryError != "":
 		return nil
 	case s.Directory == NoDirectory:
 		return createDataDirectory(v)
-	case s.Starved > 0 && s.Upstream == Unsure && !v.Local.halfRewound():
+	case s.WALWait > 0 && s.Upstream == UnknownUpstream && !v.Local.halfRewound():
 		return []Step{{
-			Do:    Detach,
-			Epoch: l.Epoch,
-			Why:   "standby accepts no connections and may still have an upstream",
+			Action: Detach,
+			Epoch:  l.Epoch,
+			Reason: "standby accepts no connections and may still have an upstream",
 		}}
-	case s.Starved > 0 && s.Upstream == "" && !v.Local.halfRewound():
-		return []Step{{Do: ReadLog, Why: "standby accepts no connections until it receives more WAL"}}
+	case s.WALWait > 0 && s.Upstream == "" && !v.Local.halfRewound():
+		return []Step{{Action: ScanWAL, Reason: "standby accepts no connections until it receives more WAL"}}
 	case l.Phase == model.Unknown: // before the next case: a restored store may be behind Local
 		return actUnknown(v)
 	case v.Local.Promise > l.Epoch && !planted.PromiseFollowsOlder.On() ||
 		v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
 		return nil // this host's copy of the store is stale
 	}
-	if v.Self.Restart > v.Local.Restarted && l.Phase == model.Steady && s.State == Running && v.Local.Rewinding == 0 {
-		return []Step{{Do: Restart, Budget: StopPlanned, Why: "restart requested"}}
+	if v.Self.Restart > v.Local.Restarted && l.Phase == model.Steady && s.State == Running && v.Local.RewindEpoch == 0 {
+		return []Step{{Action: Restart, Timeout: PlannedStopTimeout, Reason: "restart requested"}}
 	}
-	if s.Stray { // it may commit without standbys or admit clients too early
-		return stopIfRunning(v, StopFailover, "PostgreSQL was started outside pgctl")
+	if s.StartedExternally { // it may commit without standbys or admit clients too early
+		return stopIfRunning(v, FailoverStopTimeout, "PostgreSQL was started outside pgctl")
 	}
-	if s.Overridden > FenceAfter { // closing would need the same configuration files
-		return stopIfRunning(v, StopFailover,
+	if s.SyncOverriddenFor > FenceAfter { // closing would need the same configuration files
+		return stopIfRunning(v, FailoverStopTimeout,
 			"synchronous_standby_names was overridden and could not be restored")
 	}
 	if leaseExpiredInElection(v) {
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "lease expired"}}
+		return []Step{{Action: Stop, Timeout: FailoverStopTimeout, Reason: "lease expired"}}
 	}
 	switch l.Phase {
 	case model.Bootstrapping:
 		if isPrimary && s.State == Down {
-			return []Step{{Do: Start, Why: "first start of the cluster"}}
+			return []Step{{Action: Start, Reason: "first start of the cluster"}}
 		}
 		return nil
 	case model.Recruiting:
@@ -84,7 +84,7 @@ func Act(v InstanceView) []Step {
 // leaseExpiredInElection reports whether the old primary must stop during an election. Only the lease fences
 // it, so its successor may be promoted as soon as the lease has expired.
 func leaseExpiredInElection(v InstanceView) bool {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
 	return election && leaseExpiring(v) && l.Rule.Primary == v.Self.Incarnation && l.Primary != v.Self.Incarnation &&
 		s.Open && (s.Primary || s.State == Starting)
@@ -93,12 +93,12 @@ func leaseExpiredInElection(v InstanceView) bool {
 // isolated reports whether an open primary has lost both its standbys and the Raft servers. It would never
 // learn of a failover, so its clients would block forever or read increasingly stale data.
 func isolated(v InstanceView) bool {
-	s := &v.Server
-	unacked := s.Waiting > FenceAfter || v.Leadership.EffectiveRule().Acks > 0 && v.Unacked > FenceAfter
+	s := &v.Postgres
+	unacked := s.CommitWait > FenceAfter || v.Leadership.EffectiveRule().Acks > 0 && v.UnackedFor > FenceAfter
 	return s.State == Running && s.Primary && s.Open && unacked && v.StoreAge > FenceAfter
 }
 
-var selfFence = []Step{{Do: Close, Why: "lost contact with the synchronous standbys and all Raft servers"}}
+var selfFence = []Step{{Action: Close, Reason: "lost contact with the synchronous standbys and all Raft servers"}}
 
 // missingDataReason returns why a missing data directory must not be recreated under the same incarnation, or
 // "". An incarnation that may have acknowledged commits must be reported as lost instead.
@@ -112,7 +112,7 @@ func missingDataReason(l model.Leadership, incarnation model.Incarnation) string
 // referenced reports whether the incarnation is the primary or appears, even as lost, in any sync rule that
 // may be in effect.
 func referenced(l model.Leadership, incarnation model.Incarnation) bool {
-	joint := Joint(Binding(&l), l.EffectiveRule())
+	joint := JointRule(ElectionRule(&l), l.EffectiveRule())
 	return l.Primary == incarnation || l.Rule.Primary == incarnation || joint.HasStandby(incarnation) ||
 		slices.Contains(joint.Lost, incarnation)
 }
@@ -123,51 +123,51 @@ func createDataDirectory(v InstanceView) []Step {
 	case missingDataReason(l, v.Self.Incarnation) != "":
 		return nil
 	case l.Phase == model.Bootstrapping && l.Primary == v.Self.Incarnation:
-		return []Step{{Do: Initialize, Why: "first instance of a new cluster"}}
+		return []Step{{Action: Initialize, Reason: "first instance of a new cluster"}}
 	case (l.Phase == model.Steady || l.Phase == model.Promoting) && v.Source != nil &&
 		v.Source.Incarnation == l.Primary && v.Source.Epoch == l.Epoch:
-		return []Step{{Do: CopyData, Epoch: l.Epoch, Why: "instance has no data directory"}}
+		return []Step{{Action: Clone, Epoch: l.Epoch, Reason: "instance has no data directory"}}
 	}
 	return nil
 }
 
 func stopIfRunning(v InstanceView, timeout time.Duration, reason string) []Step {
-	if v.Server.State == Down || v.Server.Directory == NoDirectory {
+	if v.Postgres.State == Down || v.Postgres.Directory == NoDirectory {
 		return nil
 	}
-	return []Step{{Do: Stop, Budget: timeout, Why: reason}}
+	return []Step{{Action: Stop, Timeout: timeout, Reason: reason}}
 }
 
 // actRecruiting takes part in an election. The instance first ensures that it cannot acknowledge WAL to an
 // earlier primary, and only then reports its WAL position.
 func actRecruiting(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	running := s.State == Running || s.State == Starting
 	_, chosen := l.Chosen()
 	if directSwitchover(&l) {
 		return actSwitchover(v)
 	}
 	if p := l.Switchover; p != nil && p.From == v.Self.Incarnation && running && s.Primary {
-		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "switchover requested"}}
+		return []Step{{Action: Stop, Timeout: PlannedStopTimeout, Epoch: l.Epoch, Reason: "switchover requested"}}
 	}
 	switch {
 	case l.Rule.Primary == v.Self.Incarnation && s.Primary && s.State == Running &&
 		promotedExternally(&l, v.Self.Incarnation, s.Timeline):
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "instance was promoted outside pgctl"}}
+		return []Step{{Action: Stop, Timeout: FailoverStopTimeout, Reason: "instance was promoted outside pgctl"}}
 	case l.Rule.Primary == v.Self.Incarnation && s.Primary && running && !chosen:
 		return nil // it may yet resume, and cannot commit without its standbys
 	case s.Primary && running:
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "another primary has been elected"}}
+		return []Step{{Action: Stop, Timeout: FailoverStopTimeout, Reason: "another primary has been elected"}}
 	}
 	if steps, busy := actCatchUp(v); busy {
 		return steps
 	}
-	return detachAndPromise(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "election started"})
+	return detachAndPromise(v, Step{Action: RecordPromise, Epoch: l.Epoch, Reason: "election started"})
 }
 
 // detachAndPromise returns the next step towards a running standby without an upstream, and finally promise.
 func detachAndPromise(v InstanceView, promise Step) []Step {
-	s := v.Server
+	s := v.Postgres
 	switch {
 	case v.Local.halfRewound() && !planted.RecruitHalfRewound.On():
 		return nil // the data directory is unusable until pg_rewind completes
@@ -176,14 +176,14 @@ func detachAndPromise(v InstanceView, promise Step) []Step {
 	case s.State == Down && shouldDelayStart(v):
 		return nil
 	case s.State == Down:
-		return []Step{{Do: Start, Standby: true, Why: "instance is needed for the election"}}
-	case s.Starved > 0 && s.Upstream != "": // the upstream is not sending the WAL it needs
-		return []Step{{Do: Detach, Epoch: promise.Epoch, Why: promise.Why}}
+		return []Step{{Action: Start, Standby: true, Reason: "instance is needed for the election"}}
+	case s.WALWait > 0 && s.Upstream != "": // the upstream is not sending the WAL it needs
+		return []Step{{Action: Detach, Epoch: promise.Epoch, Reason: promise.Reason}}
 	case s.State != Running:
 		return nil
 	case s.Receiver != "" && !planted.PromiseWithReceiver.On() || s.Upstream != "":
-		return []Step{{Do: Detach, Epoch: promise.Epoch, Why: promise.Why}}
-	case v.Local.Promise < promise.Epoch && s.Position.Known() && (s.AtEnd || !planted.PromiseWaitsForReplay.On()):
+		return []Step{{Action: Detach, Epoch: promise.Epoch, Reason: promise.Reason}}
+	case v.Local.Promise < promise.Epoch && s.Position.Known() && (s.ReplayDone || !planted.PromiseWaitsForReplay.On()):
 		return []Step{promise}
 	}
 	return nil
@@ -191,7 +191,7 @@ func detachAndPromise(v InstanceView, promise Step) []Step {
 
 // actPromoting promotes the elected instance, closed to clients, once it can receive no more WAL.
 func actPromoting(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	if len(l.History) == 0 {
 		return nil // no timeline was allocated
 	}
@@ -201,9 +201,9 @@ func actPromoting(v InstanceView) []Step {
 	case s.State == Down:
 		promoted := s.Promoted != nil && s.Promoted.Epoch == l.Epoch // pg_control lags until the next checkpoint
 		return []Step{{
-			Do:      Start,
-			Standby: s.Signal || s.Timeline != allocated && !promoted,
-			Why:     "instance is about to be promoted",
+			Action:  Start,
+			Standby: s.StandbySignal || s.Timeline != allocated && !promoted,
+			Reason:  "instance is about to be promoted",
 		}}
 	case s.State != Running:
 		return nil
@@ -212,16 +212,16 @@ func actPromoting(v InstanceView) []Step {
 	case s.Primary && s.Timeline == allocated && s.Promoted != nil && s.Promoted.Epoch == l.Epoch:
 		return reconcileSlots(v)
 	case s.Primary && s.Timeline == allocated: // the agent crashed before recording the promotion
-		return []Step{{Do: Promote, Epoch: l.Epoch, Timeline: allocated, Why: "recording a completed promotion"}}
+		return []Step{{Action: Promote, Epoch: l.Epoch, Timeline: allocated, Reason: "recording a completed promotion"}}
 	case s.Primary:
 		return []Step{{
-			Do:     Stop,
-			Budget: StopFailover,
-			Why:    fmt.Sprintf("running as a primary on timeline %d, expected %d", s.Timeline, allocated),
+			Action:  Stop,
+			Timeout: FailoverStopTimeout,
+			Reason:  fmt.Sprintf("running as a primary on timeline %d, expected %d", s.Timeline, allocated),
 		}}
 	}
 	if !directSwitchover(&l) {
-		steps := detachAndPromise(v, Step{Do: PromiseTo, Epoch: l.Epoch, Why: "elected as primary"})
+		steps := detachAndPromise(v, Step{Action: RecordPromise, Epoch: l.Epoch, Reason: "elected as primary"})
 		if steps != nil || v.Local.Promise < l.Epoch {
 			return steps
 		}
@@ -230,19 +230,19 @@ func actPromoting(v InstanceView) []Step {
 		return nil // promoting would make the foreign timeline look legitimate
 	}
 	return []Step{{
-		Do:       Promote,
+		Action:   Promote,
 		Epoch:    l.Epoch,
 		Timeline: allocated,
-		Why:      "elected as primary for epoch " + fmt.Sprint(l.Epoch),
+		Reason:   "elected as primary for epoch " + fmt.Sprint(l.Epoch),
 	}}
 }
 
 // actPrimary keeps the primary running and synchronous_standby_names in line with the sync rule. It opens the
 // primary only after the rule has been confirmed for the current postmaster.
 func actPrimary(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	rule := l.EffectiveRule()
-	if planted.ShrunkBeforeStore.On() && s.Waiting > StandbyTimeout {
+	if planted.ShrunkBeforeStore.On() && s.CommitWait > StandbyTimeout {
 		rule = model.SyncRule{Primary: rule.Primary, Version: rule.Version + 1}
 	}
 	switch {
@@ -252,22 +252,22 @@ func actPrimary(v InstanceView) []Step {
 		}
 		if readOnlyFallback(&v) {
 			return []Step{{
-				Do:      Start,
-				Standby: true,
-				Reads:   true,
-				Why:     "primary's disk is full; serving reads only",
+				Action:   Start,
+				Standby:  true,
+				ReadOnly: true,
+				Reason:   "primary's disk is full; serving reads only",
 			}}
 		}
-		return []Step{{Do: Start, Why: "primary is down; will open once its standbys have caught up"}}
+		return []Step{{Action: Start, Reason: "primary is down; will open once its standbys have caught up"}}
 	case leaseExpiring(v) && s.Open: // even if PostgreSQL is unresponsive
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "lease expired"}}
+		return []Step{{Action: Stop, Timeout: FailoverStopTimeout, Reason: "lease expired"}}
 	case s.State == Running && !s.Primary && readOnlyFallback(&v):
 		return nil
 	case s.State == Running && !s.Primary: // it was resumed on a report that predates its demotion
 		return []Step{{
-			Do:     Stop,
-			Budget: StopFailover,
-			Why:    "instance should be the primary but is running as a standby",
+			Action:  Stop,
+			Timeout: FailoverStopTimeout,
+			Reason:  "instance should be the primary but is running as a standby",
 		}}
 	case s.State != Running:
 		return nil
@@ -279,26 +279,26 @@ func actPrimary(v InstanceView) []Step {
 	switch {
 	case !proven && l.Serving && mayServe(v) && canOpenWithFirstRule(v):
 		steps = append(steps, Step{
-			Do:    Open,
-			Epoch: l.Epoch,
-			Rule:  &rule,
-			Why:   fmt.Sprintf("new primary with initial sync rule %d", rule.Version),
+			Action: Open,
+			Epoch:  l.Epoch,
+			Rule:   &rule,
+			Reason: fmt.Sprintf("new primary with initial sync rule %d", rule.Version),
 		})
 	case !proven:
-		joint := Joint(Binding(&l), rule)
+		joint := JointRule(ElectionRule(&l), rule)
 		steps = append(steps, Step{
-			Do:    Confirm,
-			Epoch: l.Epoch,
-			Rule:  &rule,
-			Joint: &joint,
-			Why:   fmt.Sprintf("sync rule %d of epoch %d", rule.Version, l.Epoch),
+			Action: Confirm,
+			Epoch:  l.Epoch,
+			Rule:   &rule,
+			Joint:  &joint,
+			Reason: fmt.Sprintf("sync rule %d of epoch %d", rule.Version, l.Epoch),
 		})
 	case l.Serving && !s.Open && mayServe(v):
 		steps = append(steps, Step{
-			Do:    Open,
-			Epoch: l.Epoch,
-			Asks:  rule.Acks == 0 && !planted.CrashedOpensAlone.On(),
-			Why:   "sync rule confirmed",
+			Action:      Open,
+			Epoch:       l.Epoch,
+			VerifyEpoch: rule.Acks == 0 && !planted.CrashedOpensAlone.On(),
+			Reason:      "sync rule confirmed",
 		})
 	}
 	return steps
@@ -308,91 +308,91 @@ func actPrimary(v InstanceView) []Step {
 // Confirm. Its standbys were verified when the phase became steady, and no commit could be acknowledged since
 // the promotion, so no session or WAL sender can still be using a weaker rule.
 func canOpenWithFirstRule(v InstanceView) bool {
-	l, s, written := v.Leadership, v.Server, v.Local.Rule
-	return s.Unbroken && s.Promoted != nil && s.Promoted.Epoch == l.Epoch && !s.Open &&
+	l, s, written := v.Leadership, v.Postgres, v.Local.Rule
+	return s.UpSincePromotion && s.Promoted != nil && s.Promoted.Epoch == l.Epoch && !s.Open &&
 		(written == nil || written.Epoch < l.Epoch) &&
 		l.NextRule == nil && l.Rule.Acks > 0 && len(l.Rule.Lost) == 0
 }
 
 // actStandby makes the instance follow the primary of this epoch, after comparing their timeline histories.
 func actStandby(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	name := v.Self.Incarnation.MemberName(l.Epoch)
 	switch {
-	case s.Starved > 0 && v.Local.Rewinding == 0 && !s.Delayed &&
-		(s.Upstream != name || s.Starved > WALWaitTimeout && s.Receiver == ""):
-		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "upstream is not sending the required WAL"}}
+	case s.WALWait > 0 && v.Local.RewindEpoch == 0 && !s.Delayed &&
+		(s.Upstream != name || s.WALWait > WALWaitTimeout && s.Receiver == ""):
+		return []Step{{Action: Detach, Epoch: l.Epoch, Reason: "upstream is not sending the required WAL"}}
 	case s.State == Starting:
 		return nil
 	case s.Primary && s.State == Running:
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "another instance is the primary"}}
-	case v.Local.Rewinding != 0:
+		return []Step{{Action: Stop, Timeout: FailoverStopTimeout, Reason: "another instance is the primary"}}
+	case v.Local.RewindEpoch != 0:
 		return finishRewind(v)
 	case s.State == Down && s.Delayed && alreadyFollowed(v):
 		return []Step{{
-			Do:       Start,
+			Action:   Start,
 			Standby:  true,
 			Upstream: true,
 			Epoch:    l.Epoch,
-			Why:      "delayed standby resumes following the same primary",
+			Reason:   "delayed standby resumes following the same primary",
 		}}
 	case s.State == Down && shouldDelayStart(v):
 		return nil
 	case s.State == Down:
-		return []Step{{Do: Start, Standby: true, Why: "standby is down"}}
+		return []Step{{Action: Start, Standby: true, Reason: "standby is down"}}
 	case s.Upstream != name && (s.Receiver != "" || s.Upstream != ""): // it may have missed the election
-		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "a new epoch has started"}}
+		return []Step{{Action: Detach, Epoch: l.Epoch, Reason: "a new epoch has started"}}
 	case v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary:
 		return nil
-	case s.Upstream == name && s.Address == v.Source.From():
+	case s.Upstream == name && s.UpstreamAddress == v.Source.StreamAddress():
 		own := max(s.Timeline, s.Position.Timeline)
 		r, _ := l.Record(own)
-		if v.Local.Ahead != 0 && v.Local.Ahead == r.Epoch && l.Phase == model.Steady {
+		if v.Local.PendingEpoch != 0 && v.Local.PendingEpoch == r.Epoch && l.Phase == model.Steady {
 			return []Step{{
-				Do:       Follow,
+				Action:   Follow,
 				Epoch:    l.Epoch,
 				Timeline: own,
-				Why:      "upstream was promoted to timeline " + fmt.Sprint(own),
+				Reason:   "upstream was promoted to timeline " + fmt.Sprint(own),
 			}}
 		}
 		// If the upstream has since been rewound, the standby would request that timeline forever.
-		if s.AtEnd && s.Receiver == "" && !v.Local.Ordered(&l, own) {
+		if s.ReplayDone && s.Receiver == "" && !v.Local.AcceptsTimeline(&l, own) {
 			return []Step{{
-				Do:    Detach,
-				Epoch: l.Epoch,
-				Why:   fmt.Sprintf("upstream was promoted to timeline %d outside pgctl", own),
+				Action: Detach,
+				Epoch:  l.Epoch,
+				Reason: fmt.Sprintf("upstream was promoted to timeline %d outside pgctl", own),
 			}}
 		}
 		return reconcileSlots(v)
 	case s.Upstream == name:
-		return []Step{{Do: Detach, Epoch: l.Epoch, Why: "upstream address changed"}}
-	case !s.AtEnd:
+		return []Step{{Action: Detach, Epoch: l.Epoch, Reason: "upstream address changed"}}
+	case !s.ReplayDone:
 		return nil
 	case planted.HistoriesOfNobody.On(), planted.HistoriesOfFormerLeaders.On() && v.Local.Rule == nil:
-		return []Step{{Do: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline}}
+		return []Step{{Action: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline}}
 	}
 	return followOrRewind(v)
 }
 
 // followOrRewind attaches a detached standby to v.Source, or rewinds it if it has diverged.
 func followOrRewind(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	ahead := l.Phase == model.Promoting && len(l.History) > 0 &&
 		v.Source.Timeline != l.History[len(l.History)-1].Timeline
-	switch divergence, reason := Fitting(&l, v.Local, s, *v.Source); divergence {
-	case Fits:
+	switch divergence, reason := CheckDivergence(&l, v.Local, s, *v.Source); divergence {
+	case NotDiverged:
 		return []Step{{
-			Do:       Follow,
-			Epoch:    l.Epoch,
-			Timeline: v.Source.Timeline,
-			Ahead:    ahead,
-			Why:      reason,
+			Action:          Follow,
+			Epoch:           l.Epoch,
+			Timeline:        v.Source.Timeline,
+			BeforePromotion: ahead,
+			Reason:          reason,
 		}}
 	case Diverged:
-		if v.Source.Checkpoint != v.Source.Timeline || dataLossAccepted(&l, s.Timeline) {
+		if v.Source.CheckpointTimeline != v.Source.Timeline || dataLossAccepted(&l, s.Timeline) {
 			return nil
 		}
-		return []Step{{Do: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: reason}}
+		return []Step{{Action: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Reason: reason}}
 	}
 	return nil
 }
@@ -401,13 +401,13 @@ func followOrRewind(v InstanceView) []Step {
 // briefly. If the election does not need it, starting would only slow down members that share its machine or
 // disk.
 func shouldDelayStart(v InstanceView) bool {
-	l, s, rule := v.Leadership, v.Server, v.Leadership.Rule
+	l, s, rule := v.Leadership, v.Postgres, v.Leadership.Rule
 	election := l.Phase == model.Recruiting || l.Phase == model.Promoting
 	enough := !election || rule.Acks > 0 && len(rule.Standbys) > rule.Acks && len(rule.Lost) == 0
 	crashed := s.Crashed &&
 		(election && rule.Primary == v.Self.Incarnation ||
 			!election && !l.EffectiveRule().HasStandby(v.Self.Incarnation))
-	return (crashed || s.Handed == l.Epoch) && s.DownFor < ElectionGracePeriod && enough
+	return (crashed || s.SwitchoverEpoch == l.Epoch) && s.DownFor < ElectionGracePeriod && enough
 }
 
 // alreadyFollowed reports whether the instance has compared histories with this primary and followed it, so
@@ -415,7 +415,7 @@ func shouldDelayStart(v InstanceView) bool {
 func alreadyFollowed(v InstanceView) bool {
 	return v.Source != nil && v.Source.Epoch == v.Leadership.Epoch && v.Source.Incarnation == v.Leadership.Primary &&
 		v.Leadership.Phase == model.Steady &&
-		v.Local.Mark == v.Source.Timeline && v.Server.Timeline <= v.Local.Mark &&
+		v.Local.MaxTimeline == v.Source.Timeline && v.Postgres.Timeline <= v.Local.MaxTimeline &&
 		v.Local.Promise >= v.Leadership.Epoch
 }
 
@@ -423,30 +423,30 @@ func alreadyFollowed(v InstanceView) bool {
 // WAL to become consistent, so it must stream before it can be queried. If the source is deposed first, the
 // incarnation is lost (see UnfinishedRewind).
 func finishRewind(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	if v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary ||
-		v.Local.Rewinding != l.Epoch {
+		v.Local.RewindEpoch != l.Epoch {
 		return nil
 	}
 	switch {
 	case !v.Local.Rewound:
 		return []Step{{
-			Do:       Rewind,
+			Action:   Rewind,
 			Epoch:    l.Epoch,
 			Timeline: v.Source.Timeline,
-			Why:      "previous rewind was interrupted",
+			Reason:   "previous rewind was interrupted",
 		}}
 	case s.State == Down:
-		return []Step{{Do: Start, Standby: true, Upstream: true, Epoch: l.Epoch, Why: "rewind completed"}}
+		return []Step{{Action: Start, Standby: true, Upstream: true, Epoch: l.Epoch, Reason: "rewind completed"}}
 	case s.State == Running:
 		if divergence, reason := compareHistories(s, *v.Source); divergence == Diverged { // promoted outside pgctl
-			return []Step{{Do: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Why: reason}}
+			return []Step{{Action: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Reason: reason}}
 		}
 		return []Step{{
-			Do:       Follow,
+			Action:   Follow,
 			Epoch:    l.Epoch,
 			Timeline: v.Source.Timeline,
-			Why:      "reached a consistent state after rewind",
+			Reason:   "reached a consistent state after rewind",
 		}}
 	}
 	return nil
@@ -456,7 +456,7 @@ func finishRewind(v InstanceView) []Step {
 // before the rewind finished, and "" otherwise.
 func UnfinishedRewind(l model.Leadership, local Local) string {
 	over := l.Phase == model.Steady || l.Phase == model.Promoting || l.Phase == model.Recruiting && !local.Rewound
-	if local.Rewinding != 0 && local.Rewinding < l.Epoch && over && !planted.RecruitHalfRewound.On() {
+	if local.RewindEpoch != 0 && local.RewindEpoch < l.Epoch && over && !planted.RecruitHalfRewound.On() {
 		return "rewind did not finish before the primary changed"
 	}
 	return ""
@@ -473,12 +473,12 @@ func reconcileSlots(v InstanceView) []Step {
 		}
 	}
 	slices.Sort(slots)
-	if slices.Equal(slots, v.Server.Slots) || v.Server.Unasked {
+	if slices.Equal(slots, v.Postgres.Slots) || v.Postgres.NeedsWAL {
 		return nil
 	}
 	return []Step{{
-		Do:    MakeSlots,
-		Slots: slots,
-		Why:   "replication slots do not match the cluster's members",
+		Action: ReconcileSlots,
+		Slots:  slots,
+		Reason: "replication slots do not match the cluster's members",
 	}}
 }

@@ -145,7 +145,7 @@ func switchoverCandidate(v View, primary *Member) (candidate *Member) {
 	better := func(a, b *Member) bool {
 		return cmp.Or(
 			trueFirst(rule.HasStandby(a.Incarnation), rule.HasStandby(b.Incarnation)),
-			trueFirst(!a.Report.SortsOtherwise, !b.Report.SortsOtherwise),
+			trueFirst(!a.Report.CollationMismatch, !b.Report.CollationMismatch),
 			e.compareBySpec(a, b),
 		) < 0
 	}
@@ -185,5 +185,5 @@ func exceedsMaximumLag(v View, m *Member) bool {
 		end = max(end, old.Report.Promise.Position.LSN)
 	}
 	own := m.Report.Promise.Position.LSN
-	return end == 0 || v.Declared.MaximumLag > 0 && end > own && int64(end-own) > v.Declared.MaximumLag
+	return end == 0 || v.Spec.MaximumLag > 0 && end > own && int64(end-own) > v.Spec.MaximumLag
 }

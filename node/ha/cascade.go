@@ -14,7 +14,7 @@ const (
 
 // CascadeTracker decides when a cascading standby (replicateFrom) falls back to streaming from the primary.
 // The zero value is ready to use.
-type Cascade struct {
+type CascadeTracker struct {
 	lastOK       time.Duration // when the instance was last not stuck waiting for the upstream standby
 	retryAt      time.Duration // the upstream standby is bypassed until then
 	wasReceiving bool          // at the previous observation
@@ -23,20 +23,20 @@ type Cascade struct {
 // Usable reports whether the instance should stream from the given standby instead of the primary, v.Source;
 // now is the agent's clock. A standby that streams is not necessarily usable: its daemon may be down and
 // unable to create our replication slot.
-func (c *Cascade) Usable(
+func (c *CascadeTracker) Usable(
 	v *InstanceView, incarnation model.Incarnation, address string, now time.Duration,
 ) bool {
-	s := &v.Server
-	receives := s.Receiver != "" && s.Address == address
+	s := &v.Postgres
+	receives := s.Receiver != "" && s.UpstreamAddress == address
 	healthy := receives || slices.Contains(v.Source.Streaming, incarnation)
 	switch {
-	case c.lastOK == 0 || !healthy || s.Address != address || receives && c.wasReceiving:
+	case c.lastOK == 0 || !healthy || s.UpstreamAddress != address || receives && c.wasReceiving:
 		// A receiver counts only if seen twice, because a rejected one also appears briefly.
 		c.lastOK = now
-	case (s.AtEnd || s.Starved > 0) && now-c.lastOK > cascadeTimeout:
+	case (s.ReplayDone || s.WALWait > 0) && now-c.lastOK > cascadeTimeout:
 		c.retryAt = now + cascadeRetry
 	}
 	c.wasReceiving = receives
 	// A rewound instance cannot change its upstream before it is consistent, so it always uses the primary.
-	return healthy && now >= c.retryAt && v.Local.Rewinding == 0
+	return healthy && now >= c.retryAt && v.Local.RewindEpoch == 0
 }

@@ -10,14 +10,14 @@ import (
 
 // b streams from the primary, but its daemon is down and creates no slot for the cascading standby.
 func TestCascadeBypassesStalledUpstream(t *testing.T) {
-	var c ha.Cascade
-	idle := ha.Server{Address: "b", AtEnd: true}
-	receiving := ha.Server{Address: "b", Receiver: "c"}
-	bypassed := ha.Server{Address: "a", Receiver: "c"}
+	var c ha.CascadeTracker
+	idle := ha.PostgresStatus{UpstreamAddress: "b", ReplayDone: true}
+	receiving := ha.PostgresStatus{UpstreamAddress: "b", Receiver: "c"}
+	bypassed := ha.PostgresStatus{UpstreamAddress: "a", Receiver: "c"}
 	v := ha.InstanceView{Source: &ha.Source{Streaming: []model.Incarnation{incarnation("b")}}}
 	for _, tc := range []struct {
 		second int
-		pg     ha.Server
+		pg     ha.PostgresStatus
 		usable bool
 	}{
 		{100, idle, true},
@@ -30,12 +30,12 @@ func TestCascadeBypassesStalledUpstream(t *testing.T) {
 		{300, receiving, true},
 		{301, idle, true},
 	} {
-		v.Server = tc.pg
+		v.Postgres = tc.pg
 		if got := c.Usable(&v, incarnation("b"), "b", time.Duration(tc.second)*time.Second); got != tc.usable {
 			t.Errorf("second %d: usable is %t", tc.second, got)
 		}
 	}
-	if v.Local.Rewinding = 2; c.Usable(&v, incarnation("b"), "b", 302*time.Second) {
+	if v.Local.RewindEpoch = 2; c.Usable(&v, incarnation("b"), "b", 302*time.Second) {
 		t.Error("a rewound instance must not cascade")
 	}
 }

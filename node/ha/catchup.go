@@ -20,7 +20,7 @@ func planCatchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 	var pairs []model.CatchUp
 	for _, to := range behind {
 		for _, from := range furthest {
-			if isWALPrefix(&l, to, from) && !from.Report.Unasked {
+			if isWALPrefix(&l, to, from) && !from.Report.NeedsWAL {
 				pairs = append(pairs, model.CatchUp{Incarnation: to.Incarnation, From: from.Incarnation})
 			}
 		}
@@ -30,7 +30,7 @@ func planCatchUp(v View, recruits []*Member, best *Member) (Decision, bool) {
 		at := slices.Index(pairs, model.CatchUp{Incarnation: last.Incarnation, From: last.From})
 		lastResort = lastResort && (last.Abandoned || interimPrimary(v, recruits) == nil)
 		if at >= 0 && !last.Abandoned &&
-			(v.member(last.Incarnation).Idle < PromotionStall || len(pairs) == 1 && lastResort) {
+			(v.member(last.Incarnation).IdleFor < ProgressTimeout || len(pairs) == 1 && lastResort) {
 			return Decision{Waiting: catchUpStatus(v)}, true
 		}
 		turn = at + 1
@@ -87,12 +87,12 @@ func replaceInterim(v View, primary *Member, proven []model.Incarnation, waiting
 		return v.member(l).promotionBlocker() == ""
 	})
 	initializing := slices.ContainsFunc(v.Members, func(m Member) bool {
-		return m.inContact() && m.Report.State == Making
+		return m.inContact() && m.Report.State == Initializing
 	})
 	switch {
 	case waiting != "":
 		return Decision{Waiting: waiting}
-	case candidate < 0 && (initializing || v.PhaseAge < PromotionStall):
+	case candidate < 0 && (initializing || v.PhaseAge < ProgressTimeout):
 		return Decision{Waiting: primary.Instance + " is an interim primary (noFailover) awaiting a promotable standby"}
 	case candidate < 0:
 		return abortPromotion(v, primary, "no promotable standby followed the interim primary")
@@ -122,18 +122,18 @@ func isWALPrefix(l *model.Leadership, to, from *Member) bool {
 
 // monitorCatchUp waits for a recruit that is catching up, and abandons the catch-up if it stalls. The recruit
 // reports no promise while it streams. The zero Decision means that there is nothing to wait for.
-func monitorCatchUp(v View, incarnations Incarnations) Decision {
+func monitorCatchUp(v View, incarnations IncarnationSet) Decision {
 	c := v.Leadership.CatchUp
 	if c == nil || incarnations[c.Incarnation] {
 		return Decision{}
 	}
 	to := v.member(c.Incarnation)
 	switch heard := to != nil && to.inContact(); {
-	case c.Abandoned && heard && to.Idle < 2*PromotionStall: // the quorum may depend on its promise
+	case c.Abandoned && heard && to.IdleFor < 2*ProgressTimeout: // the quorum may depend on its promise
 		return Decision{Waiting: "waiting for an election promise from " + to.Instance}
 	case c.Abandoned:
 		return Decision{}
-	case heard && to.Idle < PromotionStall && incarnations[c.From]:
+	case heard && to.IdleFor < ProgressTimeout && incarnations[c.From]:
 		return Decision{Waiting: catchUpStatus(v)}
 	}
 	next := clone(v.Leadership)
@@ -167,7 +167,7 @@ func Upstream(l *model.Leadership, self model.Incarnation) (upstream model.Incar
 // actCatchUp handles both sides of a catch-up after they have promised. busy is false for other instances and
 // once the catch-up is over; the caller then detaches the instance, which makes it report its promise again.
 func actCatchUp(v InstanceView) (steps []Step, busy bool) {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	upstream, name := Upstream(&l, v.Self.Incarnation)
 	switch {
 	case v.Local.Promise < l.Epoch || s.State != Running || s.Primary:
@@ -180,21 +180,21 @@ func actCatchUp(v InstanceView) (steps []Step, busy bool) {
 	case s.Position.Compare(model.Position{Timeline: v.Source.Timeline, LSN: v.Source.End}) >= 0:
 		return nil, false
 	case s.Upstream == name:
-		return nil, s.Address == v.Source.From()
+		return nil, s.UpstreamAddress == v.Source.StreamAddress()
 	case s.Upstream != "" || s.Receiver != "":
 		return nil, false
-	case !s.AtEnd:
+	case !s.ReplayDone:
 		return nil, true
 	}
-	divergence, _ := Fitting(&l, v.Local, s, *v.Source)
-	if divergence != Fits && !planted.CatchUpUncompared.On() {
+	divergence, _ := CheckDivergence(&l, v.Local, s, *v.Source)
+	if divergence != NotDiverged && !planted.CatchUpUncompared.On() {
 		return nil, true
 	}
 	step := Step{
-		Do:       CatchUp,
+		Action:   CatchUp,
 		Epoch:    l.Epoch,
 		Timeline: v.Source.Timeline,
-		Why:      "another instance has WAL that this candidate needs",
+		Reason:   "another instance has WAL that this candidate needs",
 	}
 	return []Step{step}, true
 }

@@ -100,13 +100,13 @@ func checkRules(v View, next model.Leadership) string {
 		return "next rule and joint rule must be set together"
 	}
 	effective := old.EffectiveRule()
-	if v.Declared.Strict && next.NextRule != nil && next.NextRule.Acks < min(old.Rule.Acks, effective.Acks, v.Declared.Acks) {
+	if v.Spec.Strict && next.NextRule != nil && next.NextRule.Acks < min(old.Rule.Acks, effective.Acks, v.Spec.Acks) {
 		return "sync rule requires fewer standbys than strict mode allows"
 	}
 	switch {
 	case old.Phase == model.Promoting && next.Phase == model.Steady, next.Phase == model.Bootstrapping:
 		return "" // checkSteady covers the first case; in the second there is no data to lose
-	case old.Phase == model.Unknown && Binding(&next).Acks == 0:
+	case old.Phase == model.Unknown && ElectionRule(&next).Acks == 0:
 		return "" // safe for any previous rule: only the primary itself is a quorum
 	case sameExceptLost(old.Rule, next.Rule) && (old.Joint == nil || next.Joint != nil):
 		return checkJoint(old, next)
@@ -135,7 +135,7 @@ func checkJoint(old, next model.Leadership) string {
 	if next.Joint == nil || planted.ResumingClearsJoint.On() || planted.NextRuleForgotten.On() {
 		return ""
 	}
-	for _, rule := range []model.SyncRule{Binding(&old), old.Rule, *next.NextRule} {
+	for _, rule := range []model.SyncRule{ElectionRule(&old), old.Rule, *next.NextRule} {
 		if next.Joint.Acks > rule.Acks {
 			return "joint rule requires more acknowledgements than a rule that may be in effect"
 		}
@@ -256,7 +256,7 @@ func checkSteady(v View, next model.Leadership) string {
 			return v.nameOf(incarnation) + " has not flushed the promotion record"
 		}
 	}
-	if v.Declared.Strict && next.Mode == model.Quorum && next.Rule.Acks < v.Declared.Acks {
+	if v.Spec.Strict && next.Mode == model.Quorum && next.Rule.Acks < v.Spec.Acks {
 		return "sync rule requires fewer standbys than strict mode allows"
 	}
 	return ""

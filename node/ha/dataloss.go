@@ -12,7 +12,7 @@ import (
 func checkOldPrimaryFenced(v View) *model.Error {
 	l, r := v.Leadership, v.Request
 	incarnation := cmp.Or(l.Primary, l.Rule.Primary)
-	if !r.Lossy || r.OldDead || r.To == incarnation || oldPrimaryStopped(v) {
+	if !r.AllowDataLoss || r.OldPrimaryIsDead || r.To == incarnation || oldPrimaryStopped(v) {
 		return nil
 	}
 	old := v.member(incarnation)
@@ -20,7 +20,7 @@ func checkOldPrimaryFenced(v View) *model.Error {
 		return nil
 	}
 	recruits, _ := recruitsOf(v)
-	if l.Mode == model.Lease && v.LeaseAge > LeaseTime+LeaseMargin && failsafeRemaining(recruits, l.Mode) <= 0 {
+	if l.Mode == model.Lease && v.LeaseAge > LeaseDuration+LeaseMargin && failsafeRemaining(recruits, l.Mode) <= 0 {
 		return nil
 	}
 	return model.Errorf(model.CodeRefused,

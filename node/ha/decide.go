@@ -17,22 +17,22 @@ type Decision struct {
 	// Replace lists lost incarnations. Their instances are assigned new ones and reinitialized.
 	Replace []model.Incarnation `json:"replace,omitempty"`
 	// Probers are the members that should probe the primary.
-	Ask []model.Incarnation `json:"probers,omitempty"`
+	Probers []model.Incarnation `json:"probers,omitempty"`
 	// Events are to be recorded. There is at least one if Next is set.
 	Events []model.Event `json:"events,omitempty"`
 	// RecheckAfter, if positive, is when the detection timeout expires. Deciding again at that moment avoids
 	// waiting for the next tick.
-	Again time.Duration `json:"recheckAfter,omitempty"`
+	RecheckAfter time.Duration `json:"recheckAfter,omitempty"`
 	// Waiting tells the operator what the cluster is waiting for and, where possible, how to resolve it.
 	Waiting string `json:"waiting,omitempty"`
 	// Rejection is set if View.Request was rejected.
-	Answer *model.Error `json:"rejection,omitempty"`
+	Rejection *model.Error `json:"rejection,omitempty"`
 	// Accepted is true if View.Request was accepted. If neither is set, the request remains pending.
-	Done bool `json:"accepted,omitempty"`
+	Accepted bool `json:"accepted,omitempty"`
 }
 
 // NewLeadership returns the initial Leadership of a cluster in which primary runs initdb.
-func Found(cluster string, mode model.Mode, primary model.Incarnation) model.Leadership {
+func NewLeadership(cluster string, mode model.Mode, primary model.Incarnation) model.Leadership {
 	return model.Leadership{
 		Cluster: cluster, Mode: mode, Epoch: 1, Phase: model.Bootstrapping, Primary: primary,
 		Rule: model.SyncRule{Primary: primary, Version: 1},
@@ -42,10 +42,10 @@ func Found(cluster string, mode model.Mode, primary model.Incarnation) model.Lea
 // Decide returns the controller's next move for one cluster, which is at most one change of its Leadership.
 // It does not modify v. The result must pass [Check] before it is committed.
 func Decide(v View) Decision {
-	if v.Declared.Instances == 0 {
+	if v.Spec.Instances == 0 {
 		return Decision{
-			Waiting: "cluster is stopped (numberOfInstances is 0)",
-			Answer:  refuse(v.Request, "the cluster is stopped"),
+			Waiting:   "cluster is stopped (numberOfInstances is 0)",
+			Rejection: refuse(v.Request, "the cluster is stopped"),
 		}
 	}
 	if v.Request != nil && v.Request.isMaintenance() {
@@ -78,8 +78,8 @@ func Decide(v View) Decision {
 // bumps the version to invalidate earlier confirmations, since a lost standby may have been the only one to
 // acknowledge later commits.
 func markLostIncarnations(v View) (Decision, bool) {
-	gone, changed := Incarnations{}, false
-	for _, rule := range []model.SyncRule{Binding(&v.Leadership), v.Leadership.EffectiveRule()} {
+	gone, changed := IncarnationSet{}, false
+	for _, rule := range []model.SyncRule{ElectionRule(&v.Leadership), v.Leadership.EffectiveRule()} {
 		for _, incarnation := range rule.Standbys {
 			m := v.member(incarnation)
 			if m == nil || m.hasReport() &&
@@ -125,10 +125,10 @@ func decideBootstrapping(v View) Decision {
 	l := v.Leadership
 	primary := v.member(l.Primary)
 	switch {
-	case primary == nil || primary.Age > DetectMost && v.PhaseAge > DetectMost:
+	case primary == nil || primary.Age > MaxDetectionTimeout && v.PhaseAge > MaxDetectionTimeout:
 		for _, m := range v.Members {
-			if m.Incarnation != l.Primary && m.Age <= Fresh && m.Incarnation != "" && !m.Leaving {
-				next := Found(l.Cluster, l.Mode, m.Incarnation)
+			if m.Incarnation != l.Primary && m.Age <= ContactTimeout && m.Incarnation != "" && !m.Leaving {
+				next := NewLeadership(l.Cluster, l.Mode, m.Incarnation)
 				next.Epoch, next.Rule.Version, next.Paused = l.Epoch+1, nextVersion(&l), l.Paused
 				d := commit(v, next, model.SeverityWarning, "bootstrap.moved", m.Incarnation,
 					"bootstrap host is unreachable; initializing the cluster on %s instead", m.Instance)
@@ -173,13 +173,13 @@ func decideUnknown(v View) Decision {
 		if m := &v.Members[i]; provesNewerRule(&v, m) {
 			return commit(v, electionAfterRestore(v, m), model.SeverityInfo, "primary.verified", m.Incarnation,
 				"standbys confirmed that %s is the primary in epoch %d, ahead of the restored store; resuming",
-				m.Instance, m.Report.Promised)
+				m.Instance, m.Report.HighestEpoch)
 		}
 	}
 	return Decision{
 		Waiting: "the store was restored or recovered and may be out of date; compare the WAL positions " +
 			"and choose a primary with pgctl failover NAME --to INSTANCE",
-		Answer: refuse(v.Request,
+		Rejection: refuse(v.Request,
 			"the store may be out of date; choose a primary with pgctl failover NAME --to INSTANCE"),
 	}
 }
@@ -195,7 +195,7 @@ func confirmedByMembers(v View, primary *Member) bool {
 			streaming++
 		}
 	}
-	return c != nil && primary.Age+primary.Report.Unacked < v.PhaseAge && c.Epoch == v.Leadership.Epoch &&
+	return c != nil && primary.Age+primary.Report.UnackedFor < v.PhaseAge && c.Epoch == v.Leadership.Epoch &&
 		c.Version == rule.Version && rule.Acks > 0 && streaming >= rule.Acks
 }
 
@@ -206,7 +206,7 @@ func highestEpoch(v View) model.Epoch {
 		if !m.hasReport() {
 			continue // the report may even be from a deleted cluster of the same name
 		}
-		highest = max(highest, m.Report.Epoch, m.Report.Promised)
+		highest = max(highest, m.Report.Epoch, m.Report.HighestEpoch)
 		if m.Report.Promise != nil {
 			highest = max(highest, m.Report.Promise.Epoch)
 		}

@@ -52,19 +52,19 @@ func checkDecision(t *rapid.T, v ha.View, d ha.Decision) {
 	if reflect.DeepEqual(old, next) {
 		t.Fatalf("a commit that changes nothing: %v", describe(v, d))
 	}
-	if v.Declared.Strict && old.Mode == model.Quorum &&
-		next.EffectiveRule().Acks < min(old.Rule.Acks, old.EffectiveRule().Acks, v.Declared.Acks) {
+	if v.Spec.Strict && old.Mode == model.Quorum &&
+		next.EffectiveRule().Acks < min(old.Rule.Acks, old.EffectiveRule().Acks, v.Spec.Acks) {
 		t.Fatalf("a strict cluster lowers Acks: %v", describe(v, d))
 	}
 	lossy := old.Switchover != nil && old.Switchover.Lossy
 	if old.Phase == model.Recruiting && next.Phase == model.Promoting && old.Mode == model.Quorum && !lossy {
-		promised := ha.Incarnations{}
+		promised := ha.IncarnationSet{}
 		for _, m := range v.Members {
-			if p := m.Report.Promise; m.Age <= ha.Fresh && p != nil && p.Epoch == old.Epoch && !p.Foreign {
+			if p := m.Report.Promise; m.Age <= ha.ContactTimeout && p != nil && p.Epoch == old.Epoch && !p.Foreign {
 				promised[m.Incarnation] = true
 			}
 		}
-		if binding := ha.Binding(&old); !safe(binding, promised) {
+		if binding := ha.ElectionRule(&old); !safe(binding, promised) {
 			t.Fatalf("%s can acknowledge commits without any recruit: %v", ruleText(&binding), describe(v, d))
 		}
 	}
@@ -80,7 +80,7 @@ func TestDecisionsConverge(t *testing.T) {
 		var past []string
 		for range 24 {
 			d := ha.Decide(v)
-			if d.Answer != nil || d.Done {
+			if d.Rejection != nil || d.Accepted {
 				v.Request = nil
 			} else if d.Next == nil {
 				return
@@ -156,13 +156,13 @@ func drawInstanceView(t *rapid.T, v ha.View) ha.InstanceView {
 			Desired:     model.DesiredRunning,
 		},
 		Leadership: v.Leadership,
-		Server: ha.Server{
-			Directory: ha.ReadyDirectory,
-			State:     rapid.SampledFrom(states).Draw(t, "own state"),
-			Primary:   rapid.Bool().Draw(t, "own primary"),
-			Open:      rapid.Bool().Draw(t, "own open"),
-			Position:  drawPosition(t, "own"),
-			AtEnd:     rapid.Bool().Draw(t, "at end"),
+		Postgres: ha.PostgresStatus{
+			Directory:  ha.ReadyDirectory,
+			State:      rapid.SampledFrom(states).Draw(t, "own state"),
+			Primary:    rapid.Bool().Draw(t, "own primary"),
+			Open:       rapid.Bool().Draw(t, "own open"),
+			Position:   drawPosition(t, "own"),
+			ReplayDone: rapid.Bool().Draw(t, "at end"),
 		},
 		Local: ha.Local{Promise: model.Epoch(rapid.IntRange(0, 6).Draw(t, "own promise"))},
 	}

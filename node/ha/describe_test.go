@@ -25,16 +25,16 @@ func describe(v ha.View, d ha.Decision) []string {
 	if len(d.Replace) > 0 {
 		lines = append(lines, "replace "+letters(d.Replace...))
 	}
-	if len(d.Ask) > 0 {
-		lines = append(lines, "probe from "+letters(d.Ask...))
+	if len(d.Probers) > 0 {
+		lines = append(lines, "probe from "+letters(d.Probers...))
 	}
 	if d.Waiting != "" {
 		lines = append(lines, "waiting: "+d.Waiting)
 	}
-	if d.Answer != nil {
-		lines = append(lines, fmt.Sprintf("refused, %s: %v", d.Answer.Code, d.Answer))
+	if d.Rejection != nil {
+		lines = append(lines, fmt.Sprintf("refused, %s: %v", d.Rejection.Code, d.Rejection))
 	}
-	if d.Done {
+	if d.Accepted {
 		lines = append(lines, "request accepted")
 	}
 	if len(lines) == 0 {
@@ -127,11 +127,11 @@ func orNone(s string) string {
 
 // describeStep formats a step as script output.
 func describeStep(s ha.Step) string {
-	parts := []string{string(s.Do)}
+	parts := []string{string(s.Action)}
 	if s.Standby {
 		parts = append(parts, "as standby")
 	}
-	if s.Reads {
+	if s.ReadOnly {
 		parts = append(parts, "read-only")
 	}
 	if s.Epoch != 0 {
@@ -140,7 +140,7 @@ func describeStep(s ha.Step) string {
 	if s.Timeline != 0 {
 		parts = append(parts, fmt.Sprintf("timeline %d", s.Timeline))
 	}
-	if s.Ahead {
+	if s.BeforePromotion {
 		parts = append(parts, "before promotion")
 	}
 	if s.Rule != nil {
@@ -149,14 +149,14 @@ func describeStep(s ha.Step) string {
 	if s.Joint != nil {
 		parts = append(parts, "joint "+ruleText(s.Joint))
 	}
-	if s.Budget != 0 {
-		parts = append(parts, "within "+s.Budget.String())
+	if s.Timeout != 0 {
+		parts = append(parts, "within "+s.Timeout.String())
 	}
-	if s.Asks {
+	if s.VerifyEpoch {
 		parts = append(parts, "after verifying the epoch")
 	}
 	if s.Slots != nil {
 		parts = append(parts, strings.Join(s.Slots, " "))
 	}
-	return strings.Join(parts, ", ") + ": " + s.Why
+	return strings.Join(parts, ", ") + ": " + s.Reason
 }

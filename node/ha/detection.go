@@ -16,8 +16,8 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 		return "the primary instance no longer exists", true
 	case primary.inContact() && (primary.Report.IncarnationLost != "" || primary.Report.State == Absent):
 		return primary.Instance + " lost its data: " + primary.Report.IncarnationLost, true
-	case primary.inContact() && primary.Report.Failed != "":
-		return primary.Instance + ": " + primary.Report.Failed, true
+	case primary.inContact() && primary.Report.Failure != "":
+		return primary.Instance + ": " + primary.Report.Failure, true
 	case primary.inContact() && primary.Report.DiskFull && hasCandidate(v, primary):
 		return "the disk of " + primary.Instance + " is full", true
 	case primary.inContact() && selfFenced(primary) && hasCandidate(v, primary):
@@ -25,15 +25,15 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 			primary.Instance, primary.Report.StoreAge.Round(time.Second)), true
 	case primary.inContact() && hung(v, primary) && !primary.Report.wasUp():
 		return fmt.Sprintf("startup of %s has made no progress for %s",
-			primary.Instance, primary.Idle.Round(time.Second)), true
+			primary.Instance, primary.IdleFor.Round(time.Second)), true
 	case primary.inContact() && hung(v, primary):
 		return fmt.Sprintf("%s has been unresponsive for %s",
-			primary.Instance, primary.Report.ProofAge.Round(time.Second)), true
+			primary.Instance, primary.Report.HealthCheckAge.Round(time.Second)), true
 	case primary.hasReport() && !primary.suspect() && v.CutOffFor == 0:
 		return "", false
 	}
 	silence := fmt.Sprintf("no heartbeat from %s (host %s) for %s",
-		primary.Instance, primary.Host, primary.Age.Round(Tick))
+		primary.Instance, primary.Host, primary.Age.Round(TickInterval))
 	over := primary.Age > primary.detectionTimeout()
 	if v.CutOffFor > 0 && !primary.suspect() { // allow probes as much time as after missed heartbeats
 		silence = fmt.Sprintf("%s (host %s) sends heartbeats but receives nothing from Raft servers or standbys",
@@ -62,7 +62,7 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 // suspect reports whether m has missed enough heartbeats to be probed.
 func (m *Member) suspect() bool { return m.Age > m.probeAfter() }
 
-func (m *Member) probeAfter() time.Duration { return AskAfter - m.writingDiscount() }
+func (m *Member) probeAfter() time.Duration { return ProbeAfter - m.writingDiscount() }
 
 // cutOff reports whether the primary considers itself cut off and an election could succeed without it.
 func cutOff(v *View, primary *Member) bool {
@@ -89,13 +89,13 @@ func hung(v *View, primary *Member) bool {
 	if r.wasUp() && r.Frozen || r.State == Running && asked && !probes.Progress {
 		limit = ConfirmedHangTimeout
 	}
-	waited := r.Waiting > 0 || asked || r.State != Running
+	waited := r.CommitWait > 0 || asked || r.State != Running
 	return !planted.HungLeaderVetoed.On() && !probes.Progress && waited &&
-		r.ProofAge > limit && primary.Idle > limit
+		r.HealthCheckAge > limit && primary.IdleFor > limit
 }
 
 // wasUp reports whether PostgreSQL has finished starting.
-func (r *Report) wasUp() bool { return r.State == Running || r.Mute }
+func (r *Report) wasUp() bool { return r.State == Running || r.Unresponsive }
 
 // hasCandidate reports whether another reachable member could be promoted. Without one, a primary that still
 // serves reads is better than none.
@@ -113,7 +113,7 @@ func hasCandidate(v *View, primary *Member) bool {
 // heartbeats, fails health checks or reports being cut off.
 func probers(v View, primary *Member) []model.Incarnation {
 	if !primary.suspect() && v.CutOffFor == 0 &&
-		(primary.Report.ProofAge <= ProbeUnhealthyAfter || !primary.Report.wasUp()) {
+		(primary.Report.HealthCheckAge <= ProbeUnhealthyAfter || !primary.Report.wasUp()) {
 		return nil
 	}
 	return availableProbers(v, primary)
@@ -125,7 +125,7 @@ func recentProbes(v *View, primary *Member) (found []*Probe) {
 		m := &v.Members[i]
 		p := m.Report.Probe
 		if m != primary && p != nil && m.inContact() && p.Primary == primary.Incarnation &&
-			p.Epoch == v.Leadership.Epoch && p.Age+m.Age <= DetectLeast {
+			p.Epoch == v.Leadership.Epoch && p.Age+m.Age <= MinDetectionTimeout {
 			found = append(found, p)
 		}
 	}
@@ -149,8 +149,8 @@ func mergeProbes(v *View, primary *Member) (all Probe, asked bool) {
 func commitsBlocked(v *View, primary *Member) bool {
 	needed, counting := 0, 0
 	for _, p := range recentProbes(v, primary) {
-		needed = max(needed, p.Needs)
-		if p.Progress && p.Counts {
+		needed = max(needed, p.RequiredAcks)
+		if p.Progress && p.Synchronous {
 			counting++
 		}
 	}
@@ -163,7 +163,7 @@ func availableProbers(v View, primary *Member) (ask []model.Incarnation) {
 		m := &v.Members[i]
 		p := m.Report.Probe
 		if m != primary && m.inContact() &&
-			(p == nil || p.Primary != primary.Incarnation || p.Age+m.Age >= Heartbeat) {
+			(p == nil || p.Primary != primary.Incarnation || p.Age+m.Age >= HeartbeatInterval) {
 			ask = append(ask, m.Incarnation)
 		}
 	}
@@ -175,7 +175,7 @@ const EventCommitsWait = "commits.wait"
 
 // warnCommitWait reports a long commit wait: in d.Waiting while it lasts, and once as an event.
 func warnCommitWait(d *Decision, v View, primary *Member) {
-	waited := primary.Report.Waiting
+	waited := primary.Report.CommitWait
 	if waited < CommitWaitWarning {
 		return
 	}

@@ -18,7 +18,7 @@ func TestProgressVetoes(t *testing.T) {
 		}
 		state := rapid.SampledFrom([]ha.State{ha.Running, ha.Starting}).Draw(t, "state")
 		v := ha.View{
-			Declared: ha.Declared{Acks: 1, Instances: 3},
+			Spec: ha.Spec{Acks: 1, Instances: 3},
 			Leadership: model.Leadership{
 				Cluster:     "shop",
 				Mode:        model.Quorum,
@@ -44,11 +44,11 @@ func TestProgressVetoes(t *testing.T) {
 			})
 		}
 		primary := &v.Members[0]
-		primary.Age, primary.Idle = age("silence"), age("idle")
+		primary.Age, primary.IdleFor = age("silence"), age("idle")
 		primary.Report.State = state
-		primary.Report.ProofAge = age("proof")
-		primary.Report.Waiting = age("waiting")
-		primary.Report.Mute = rapid.Bool().Draw(t, "unresponsive")
+		primary.Report.HealthCheckAge = age("proof")
+		primary.Report.CommitWait = age("waiting")
+		primary.Report.Unresponsive = rapid.Bool().Draw(t, "unresponsive")
 		primary.Report.Frozen = rapid.Bool().Draw(t, "frozen")
 		v.Members[1].Report.Probe = &ha.Probe{
 			Primary:  "aaaaaaaa",
@@ -66,11 +66,11 @@ func TestProgressVetoes(t *testing.T) {
 
 // Each period of waiting commits causes one event.
 func TestCommitWaitWarnsOnce(t *testing.T) {
-	m := ha.NewMemory(0)
+	m := ha.NewClusterTracker(0)
 	warnings := 0
 	for second, waiting := range []int{0, 6, 7, 8, 0, 6, 7} {
 		v := ha.View{
-			Declared: ha.Declared{Acks: 1, Instances: 2},
+			Spec: ha.Spec{Acks: 1, Instances: 2},
 			Leadership: model.Leadership{
 				Cluster:     "shop",
 				Mode:        model.Quorum,
@@ -95,20 +95,20 @@ func TestCommitWaitWarnsOnce(t *testing.T) {
 						Primary:     true,
 						Open:        true,
 						Epoch:       1,
-						Waiting:     time.Duration(waiting) * time.Second,
+						CommitWait:  time.Duration(waiting) * time.Second,
 					},
 				},
 				{Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 1}},
 			},
 		}
-		m.Complete(&v, time.Duration(second)*time.Second, 0)
+		m.Observe(&v, time.Duration(second)*time.Second, 0)
 		d := ha.Decide(v)
 		for _, e := range d.Events {
 			if e.Kind == ha.EventCommitsWait {
 				warnings++
 			}
 		}
-		m.Remember(v, d)
+		m.RecordDecision(v, d)
 	}
 	if warnings != 2 {
 		t.Errorf("got %d warnings, want 2", warnings)
@@ -117,18 +117,18 @@ func TestCommitWaitWarnsOnce(t *testing.T) {
 
 func TestShouldUnblockReplay(t *testing.T) {
 	for _, c := range []struct {
-		pg       ha.Server
+		pg       ha.PostgresStatus
 		electing bool
 		ended    bool
 	}{
-		{pg: ha.Server{Upstream: "b@2", Receiver: "b@2"}},
-		{pg: ha.Server{Upstream: "b@2"}, ended: true},
-		{pg: ha.Server{Upstream: "b@2", AtEnd: true}},
-		{pg: ha.Server{}, ended: true}, // recovering before a rewind
-		{pg: ha.Server{Receiver: "b@2"}, electing: true, ended: true},
-		{pg: ha.Server{AtEnd: true}, electing: true},
+		{pg: ha.PostgresStatus{Upstream: "b@2", Receiver: "b@2"}},
+		{pg: ha.PostgresStatus{Upstream: "b@2"}, ended: true},
+		{pg: ha.PostgresStatus{Upstream: "b@2", ReplayDone: true}},
+		{pg: ha.PostgresStatus{}, ended: true}, // recovering before a rewind
+		{pg: ha.PostgresStatus{Receiver: "b@2"}, electing: true, ended: true},
+		{pg: ha.PostgresStatus{ReplayDone: true}, electing: true},
 	} {
-		if c.pg.HeldUp(c.electing) != c.ended {
+		if c.pg.ShouldUnblockReplay(c.electing) != c.ended {
 			t.Errorf("%+v: ShouldUnblockReplay(%v) = %v", c.pg, c.electing, !c.ended)
 		}
 	}
@@ -148,15 +148,15 @@ func TestReportCutOff(t *testing.T) {
 		{store: long, unacked: long},
 		{store: now, unacked: long, waiting: long, acks: 1},
 	} {
-		v := ha.InstanceView{StoreAge: c.store, Unacked: c.unacked}
+		v := ha.InstanceView{StoreAge: c.store, UnackedFor: c.unacked}
 		v.Leadership.Rule.Acks = c.acks
-		obs := ha.Observed{Server: ha.Server{
-			State:   ha.Running,
-			Primary: true,
-			Open:    true,
-			Waiting: c.waiting,
+		obs := ha.Observation{PostgresStatus: ha.PostgresStatus{
+			State:      ha.Running,
+			Primary:    true,
+			Open:       true,
+			CommitWait: c.waiting,
 		}}
-		if r := ha.Describe(v, obs, ha.Doing{}); r.CutOff != c.cutOff {
+		if r := ha.NewReport(v, obs, ha.Activity{}); r.CutOff != c.cutOff {
 			t.Errorf("%+v: CutOff = %v", c, r.CutOff)
 		}
 	}

@@ -8,7 +8,7 @@ func runningDiskFull(primary *Member) bool {
 		return false
 	}
 	r := primary.Report
-	return r.DiskFull && r.Failed == "" && r.IncarnationLost == "" && r.Primary && r.State == Running
+	return r.DiskFull && r.Failure == "" && r.IncarnationLost == "" && r.Primary && r.State == Running
 }
 
 // ruleChangeStuck reports whether a primary with a full disk reports an error instead of confirming a rule
@@ -25,9 +25,9 @@ func ruleChangeStuck(l *model.Leadership, primary *Member) bool {
 // diskFullSwitchover replaces a primary with a full disk by a switchover. It is used when only the primary is
 // known to have all commits, because its sync rule is empty or stuck in a change.
 func diskFullSwitchover(v View, primary *Member, reason string) Decision {
-	v.Request = &Request{Why: reason + "; switching over"}
+	v.Request = &Request{Reason: reason + "; switching over"}
 	if d := decideRequest(v, primary); d.Next != nil {
-		d.Done = false // there was no operator request
+		d.Accepted = false // there was no operator request
 		return d
 	}
 	return Decision{Waiting: reason + ", and no standby can take over yet"}
@@ -37,7 +37,7 @@ func diskFullSwitchover(v View, primary *Member, reason string) Decision {
 // resume.
 func diskFullFailoverPending(v *View, old *Member) bool {
 	_, enough := canRecruit(*v)
-	return old.Report.DiskFull && v.PhaseAge < PromotionStall && enough && hasCandidate(v, old)
+	return old.Report.DiskFull && v.PhaseAge < ProgressTimeout && enough && hasCandidate(v, old)
 }
 
 // readOnlyFallback reports whether an irreplaceable primary with a full disk should restart as a standby
@@ -45,5 +45,5 @@ func diskFullFailoverPending(v *View, old *Member) bool {
 // so this exposes no unacknowledged commits.
 func readOnlyFallback(v *InstanceView) bool {
 	l := &v.Leadership
-	return v.Server.DiskFull && l.Serving && !l.UsesLease() && l.Rule.Acks == 0 && l.EffectiveRule().Acks == 0
+	return v.Postgres.DiskFull && l.Serving && !l.UsesLease() && l.Rule.Acks == 0 && l.EffectiveRule().Acks == 0
 }

@@ -8,13 +8,13 @@ import (
 )
 
 // Divergence is how an instance's WAL relates to that of a source.
-type Fit int
+type Divergence int
 
 // Results of CheckDivergence.
 const (
-	Fits     Fit = iota // a prefix of the source's WAL: can stream
-	Diverged            // forked from the source's history: needs pg_rewind
-	Beyond              // different WAL under the same timeline ID: needs a new base backup
+	NotDiverged  Divergence = iota // a prefix of the source's WAL: can stream
+	Diverged                       // forked from the source's history: needs pg_rewind
+	Incompatible                   // different WAL under the same timeline ID: needs a new base backup
 )
 
 // historyBefore returns the entries of h that precede timeline t.
@@ -27,7 +27,7 @@ func historyBefore(h model.TimelineHistory, t model.Timeline) model.TimelineHist
 }
 
 // compareHistories compares an instance's WAL with the source's by timeline history and LSN.
-func compareHistories(s Server, source Source) (Fit, string) {
+func compareHistories(s PostgresStatus, source Source) (Divergence, string) {
 	own := model.Position{Timeline: s.Timeline, LSN: s.Replayed}
 	if s.Delayed && s.Position.Compare(own) > 0 { // received WAL will be replayed eventually
 		own = s.Position
@@ -36,14 +36,14 @@ func compareHistories(s Server, source Source) (Fit, string) {
 	former := historyBefore(source.History, own.Timeline)
 	if (shared || own.Timeline == source.Timeline) && len(s.History) > 0 && len(former) > 0 &&
 		!slices.Equal(s.History, former) {
-		return Beyond, fmt.Sprintf(
+		return Incompatible, fmt.Sprintf(
 			"local timeline %d differs from the primary's; an instance was promoted outside pgctl", own.Timeline)
 	}
 	if own.Timeline == source.Timeline {
 		if own.LSN <= source.End {
-			return Fits, fmt.Sprintf("%s is within the primary's WAL", own)
+			return NotDiverged, fmt.Sprintf("%s is within the primary's WAL", own)
 		}
-		return Beyond, fmt.Sprintf("%s is past the primary's end of WAL %s on the same timeline", own, source.End)
+		return Incompatible, fmt.Sprintf("%s is past the primary's end of WAL %s on the same timeline", own, source.End)
 	}
 	switch {
 	case !shared:
@@ -51,7 +51,7 @@ func compareHistories(s Server, source Source) (Fit, string) {
 	case own.LSN > end:
 		return Diverged, fmt.Sprintf("%s is past the primary's fork point %s", own, end)
 	}
-	return Fits, fmt.Sprintf("%s is in the primary's timeline history", own)
+	return NotDiverged, fmt.Sprintf("%s is in the primary's timeline history", own)
 }
 
 // CheckDivergence compares an instance's WAL with the source's and explains the result. The instance must
@@ -60,24 +60,24 @@ func compareHistories(s Server, source Source) (Fit, string) {
 // Comparing histories is not sufficient. A promotion outside pgctl can take a timeline ID that the store
 // later allocates to another instance at the same fork point. Histories and LSNs then match although the WAL
 // differs (P2), so the timeline is also checked against local.
-func Fitting(l *model.Leadership, local Local, s Server, source Source) (Fit, string) {
+func CheckDivergence(l *model.Leadership, local Local, s PostgresStatus, source Source) (Divergence, string) {
 	own := s.Timeline
 	if s.Delayed {
 		own = max(own, s.Position.Timeline)
 	}
 	_, shared := source.History.EndOf(own)
-	if !local.Ordered(l, own) && (shared || own == source.Timeline) {
-		return Beyond, fmt.Sprintf(
+	if !local.AcceptsTimeline(l, own) && (shared || own == source.Timeline) {
+		return Incompatible, fmt.Sprintf(
 			"promoted outside pgctl to timeline %d, which belongs to another instance", own)
 	}
 	return compareHistories(s, source)
 }
 
 // ApplyCorrection copies the fields that [InstanceView.CorrectedLocal] may change from own to l.
-func (l *Local) Disown(own Local) {
-	l.Mark = own.Mark
-	l.Ahead = own.Ahead
-	l.Rewinding = own.Rewinding
+func (l *Local) ApplyCorrection(own Local) {
+	l.MaxTimeline = own.MaxTimeline
+	l.PendingEpoch = own.PendingEpoch
+	l.RewindEpoch = own.RewindEpoch
 	l.Rewound = own.Rewound
 }
 
@@ -90,18 +90,18 @@ func (l *Local) Disown(own Local) {
 // incarnation has not seen.
 //
 // A running primary has reached consistency, so its rewind state is cleared too.
-func (v InstanceView) Disowned() Local {
+func (v InstanceView) CorrectedLocal() Local {
 	own := v.Local
-	if own.Rewound && v.Server.State == Running && v.Server.Primary {
-		own.Rewinding, own.Rewound = 0, false
+	if own.Rewound && v.Postgres.State == Running && v.Postgres.Primary {
+		own.RewindEpoch, own.Rewound = 0, false
 	}
-	record, known := v.Leadership.Record(v.Server.Timeline)
+	record, known := v.Leadership.Record(v.Postgres.Timeline)
 	again := known && record.Epoch > max(own.Promise, ruleEpoch(own))
-	if !again && (!v.Server.Primary || known && record.Primary == v.Self.Incarnation) {
+	if !again && (!v.Postgres.Primary || known && record.Primary == v.Self.Incarnation) {
 		return own
 	}
-	if own.Ahead = 0; known && v.Server.Timeline > 1 {
-		own.Mark = min(own.Mark, v.Server.Timeline-1)
+	if own.PendingEpoch = 0; known && v.Postgres.Timeline > 1 {
+		own.MaxTimeline = min(own.MaxTimeline, v.Postgres.Timeline-1)
 	}
 	return own
 }

@@ -34,13 +34,13 @@ func TestCorrectedLocal(t *testing.T) {
 		v := ha.InstanceView{
 			Self:       model.Instance{Incarnation: c.incarnation},
 			Leadership: model.Leadership{History: history},
-			Local:      ha.Local{Mark: 3, Ahead: 5, Promise: c.promise},
-			Server:     ha.Server{Primary: !c.standby, Timeline: c.on},
+			Local:      ha.Local{MaxTimeline: 3, PendingEpoch: 5, Promise: c.promise},
+			Postgres:   ha.PostgresStatus{Primary: !c.standby, Timeline: c.on},
 		}
-		local := v.Disowned()
-		if local.Mark != c.mark || local.Ahead != c.ahead {
+		local := v.CorrectedLocal()
+		if local.MaxTimeline != c.mark || local.PendingEpoch != c.ahead {
 			t.Errorf("%s: MaxTimeline = %d, want %d; PendingEpoch = %d, want %d",
-				name, local.Mark, c.mark, local.Ahead, c.ahead)
+				name, local.MaxTimeline, c.mark, local.PendingEpoch, c.ahead)
 		}
 	}
 }
@@ -50,10 +50,10 @@ func TestCorrectedLocal(t *testing.T) {
 func TestPromotionEndsRewind(t *testing.T) {
 	for _, primary := range []bool{false, true} {
 		v := ha.InstanceView{
-			Local:  ha.Local{Mark: 3, Rewinding: 3, Rewound: true},
-			Server: ha.Server{State: ha.Running, Primary: primary, Timeline: 4},
+			Local:    ha.Local{MaxTimeline: 3, RewindEpoch: 3, Rewound: true},
+			Postgres: ha.PostgresStatus{State: ha.Running, Primary: primary, Timeline: 4},
 		}
-		if v.Local.Disown(v.Disowned()); (v.Local == ha.Local{Mark: 3}) != primary {
+		if v.Local.ApplyCorrection(v.CorrectedLocal()); (v.Local == ha.Local{MaxTimeline: 3}) != primary {
 			t.Errorf("primary = %v: Local = %+v", primary, v.Local)
 		}
 	}

@@ -4,16 +4,16 @@ import "slices"
 
 // SameState reports whether r and o are equal apart from values that change continuously, such as LSNs,
 // progress, ages and probes. It runs for every heartbeat, so it avoids reflection.
-func (r *Report) Same(o *Report) bool {
+func (r *Report) SameState(o *Report) bool {
 	return r.Instance == o.Instance &&
 		r.Incarnation == o.Incarnation &&
 		r.SystemID == o.SystemID &&
 		r.State == o.State &&
 		r.Detail == o.Detail &&
-		r.Failed == o.Failed &&
-		r.Unasked == o.Unasked &&
+		r.Failure == o.Failure &&
+		r.NeedsWAL == o.NeedsWAL &&
 		r.DiskFull == o.DiskFull &&
-		r.Mute == o.Mute &&
+		r.Unresponsive == o.Unresponsive &&
 		r.Frozen == o.Frozen &&
 		(r.StoreAge > FenceAfter) == (o.StoreAge > FenceAfter) &&
 		r.CutOff == o.CutOff &&
@@ -25,45 +25,45 @@ func (r *Report) Same(o *Report) bool {
 		r.Parent == o.Parent &&
 		r.Upstream == o.Upstream &&
 		r.Version == o.Version &&
-		r.Promised == o.Promised &&
+		r.HighestEpoch == o.HighestEpoch &&
 		equalPointees(r.Promise, o.Promise) &&
 		equalPointees(r.StoppedAt, o.StoppedAt) &&
 		slices.EqualFunc(r.Senders, o.Senders, sameSender) &&
 		equalPointees(r.Promoted, o.Promoted) &&
 		equalPointees(r.Confirmed, o.Confirmed) &&
-		slices.Equal(r.Pending, o.Pending) &&
-		r.InPlace == o.InPlace &&
+		slices.Equal(r.PendingRestart, o.PendingRestart) &&
+		r.RestartInPlace == o.RestartInPlace &&
 		r.Restarted == o.Restarted &&
-		r.Applied == o.Applied &&
-		r.Refuses == o.Refuses &&
+		r.AppliedRevision == o.AppliedRevision &&
+		r.SpecRejected == o.SpecRejected &&
 		r.Leased == o.Leased &&
 		r.Guarded == o.Guarded &&
 		r.Armed == o.Armed &&
 		r.Unguarded == o.Unguarded &&
-		r.Listed == o.Listed &&
-		r.HoldsVacuum == o.HoldsVacuum &&
-		r.Paused == o.Paused &&
-		r.SortsOtherwise == o.SortsOtherwise &&
-		(r.Ahead == nil) == (o.Ahead == nil)
+		r.FailsafePrimary == o.FailsafePrimary &&
+		r.VacuumBlocker == o.VacuumBlocker &&
+		r.ReplayPaused == o.ReplayPaused &&
+		r.CollationMismatch == o.CollationMismatch &&
+		(r.NewerRule == nil) == (o.NewerRule == nil)
 }
 
 // SameStateAndProgress is like SameState but also compares LSNs, progress and archiving status.
-func (r *Report) SameAll(o *Report) bool {
-	return r.Same(o) &&
+func (r *Report) SameStateAndProgress(o *Report) bool {
+	return r.SameState(o) &&
 		r.End == o.End &&
 		r.Replayed == o.Replayed &&
 		r.PrimaryEnd == o.PrimaryEnd &&
 		r.Progress == o.Progress &&
-		r.Waiting == o.Waiting &&
+		r.CommitWait == o.CommitWait &&
 		r.Archived == o.Archived &&
-		r.Unarchived == o.Unarchived &&
-		slices.EqualFunc(r.Senders, o.Senders, func(a, b Sender) bool { return a.Flushed == b.Flushed })
+		r.ArchiveError == o.ArchiveError &&
+		slices.EqualFunc(r.Senders, o.Senders, func(a, b WALSender) bool { return a.Flushed == b.Flushed })
 }
 
 func equalPointees[T comparable](a, b *T) bool {
 	return a == b || a != nil && b != nil && *a == *b
 }
 
-func sameSender(a, b Sender) bool {
+func sameSender(a, b WALSender) bool {
 	return a.Incarnation == b.Incarnation && a.Epoch == b.Epoch && a.Streaming == b.Streaming
 }

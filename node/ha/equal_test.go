@@ -13,34 +13,34 @@ import (
 // Every field of Report must be compared or be listed here as volatile.
 func TestSameState(t *testing.T) {
 	var r ha.Report
-	ages := []any{&r.ProofAge, &r.Unacked, &r.Busy, &r.Probe, &r.Vouched}
-	volatile := append([]any{&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.Waiting, &r.Archived, &r.Unarchived},
+	ages := []any{&r.HealthCheckAge, &r.UnackedFor, &r.Writing, &r.Probe, &r.FailsafeAge}
+	volatile := append([]any{&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.CommitWait, &r.Archived, &r.ArchiveError},
 		ages...)
 	for i := range reflect.TypeFor[ha.Report]().NumField() {
 		name := reflect.TypeFor[ha.Report]().Field(i).Name
 		field := reflect.ValueOf(&r).Elem().Field(i).Addr().Interface()
 		var before, after ha.Report
 		setNonZero(t, reflect.ValueOf(&after).Elem().Field(i))
-		if same := before.Same(&after); same != slices.Contains(volatile, field) {
+		if same := before.SameState(&after); same != slices.Contains(volatile, field) {
 			t.Errorf("%s: SameState = %v", name, same)
 		}
-		if !after.Same(&after) || !after.SameAll(&after) {
+		if !after.SameState(&after) || !after.SameStateAndProgress(&after) {
 			t.Errorf("%s: not the same as itself", name)
 		}
-		if same := before.SameAll(&after); same != slices.Contains(ages, field) {
+		if same := before.SameStateAndProgress(&after); same != slices.Contains(ages, field) {
 			t.Errorf("%s: SameStateAndProgress = %v", name, same)
 		}
 	}
 	before := ha.Report{
-		Senders: []ha.Sender{{Incarnation: "b", Flushed: 1}},
+		Senders: []ha.WALSender{{Incarnation: "b", Flushed: 1}},
 		Promise: &ha.Promise{Epoch: 1},
 		End:     model.Position{Timeline: 1, LSN: 1},
 	}
 	after := before
-	after.Senders = []ha.Sender{{Incarnation: "b", Flushed: 2}}
+	after.Senders = []ha.WALSender{{Incarnation: "b", Flushed: 2}}
 	after.Promise = &ha.Promise{Epoch: 1}
 	after.End.LSN = 2
-	if !before.Same(&after) || before.SameAll(&after) {
+	if !before.SameState(&after) || before.SameStateAndProgress(&after) {
 		t.Error("LSNs must affect SameStateAndProgress only")
 	}
 }

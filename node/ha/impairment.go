@@ -18,7 +18,7 @@ const (
 // is the primary's PostgreSQL version.
 func (m *Member) impairment(version string) string {
 	switch r := &m.Report; {
-	case r.SortsOtherwise:
+	case r.CollationMismatch:
 		return "collation versions on its host differ from those the indexes were built with"
 	case m.backlog() != "" && m.Tags.Delay == 0:
 		return m.backlog()
@@ -43,12 +43,12 @@ func warnImpairments(d *Decision, v *View, primary *Member) {
 // withoutPaused drops standbys whose replay is paused, because they could not follow a new primary. It keeps
 // them if the others are too few: they still flush what they acknowledge, and promotion ends the pause.
 func withoutPaused(v *View, primary *Member, incarnations []model.Incarnation) []model.Incarnation {
-	paused := func(incarnation model.Incarnation) bool { return v.member(incarnation).Report.Paused }
+	paused := func(incarnation model.Incarnation) bool { return v.member(incarnation).Report.ReplayPaused }
 	if !slices.ContainsFunc(incarnations, paused) {
 		return incarnations
 	}
 	others := slices.DeleteFunc(slices.Clone(incarnations), paused)
-	if len(others) < v.Declared.Acks || v.Declared.Across && len(v.remote(primary, others)) < v.Declared.Acks {
+	if len(others) < v.Spec.Acks || v.Spec.CrossDataCenter && len(v.remote(primary, others)) < v.Spec.Acks {
 		return incarnations
 	}
 	return others

@@ -12,20 +12,20 @@ type InstanceView struct {
 	// Leadership comes from the host's copy of the store and may be stale.
 	Leadership model.Leadership `json:"leadership"`
 	// Members are all instances of the cluster, including Self.
-	Members []model.Instance `json:"members"`
-	Local   Local            `json:"local"`
-	Server  Server           `json:"postgres"`
+	Members  []model.Instance `json:"members"`
+	Local    Local            `json:"local"`
+	Postgres PostgresStatus   `json:"postgres"`
 	// Source describes the instance's upstream in this epoch, or is nil if it is not known yet.
 	Source *Source `json:"source,omitempty"`
 	// StoreAge is the time since the host last knew its copy of the store to be current.
 	StoreAge time.Duration `json:"storeAge"`
 	// UnackedFor is the time since enough standbys to complete a commit last replied to this primary.
-	Unacked time.Duration `json:"unackedFor"`
+	UnackedFor time.Duration `json:"unackedFor"`
 	// LeaseRemaining is the time until the lease expires. It matters only for a primary that uses a lease.
-	Lease time.Duration `json:"leaseRemaining"`
+	LeaseRemaining time.Duration `json:"leaseRemaining"`
 	// LeaseAcquired is true if the instance has held a lease, possibly expired by now, since the cluster
 	// began to use leases.
-	Held bool `json:"leaseAcquired,omitempty"`
+	LeaseAcquired bool `json:"leaseAcquired,omitempty"`
 }
 
 // Local is the durable state of one incarnation, stored beside its data directory. The agent fsyncs each
@@ -42,65 +42,65 @@ type Local struct {
 	Promise model.Epoch `json:"pledge,omitempty"`
 	// MaxTimeline is the highest timeline to which pgctl has directed the instance, or zero if unknown. WAL
 	// on a higher timeline comes from a promotion outside pgctl.
-	Mark model.Timeline `json:"mark,omitempty"`
+	MaxTimeline model.Timeline `json:"mark,omitempty"`
 	// PendingEpoch is set when the standby attached to an upstream that was not yet promoted. The timeline
 	// allocated in that epoch is also accepted.
-	Ahead model.Epoch `json:"ahead,omitempty"`
+	PendingEpoch model.Epoch `json:"ahead,omitempty"`
 	// Rule identifies the sync rule last written to synchronous_standby_names, or is nil if there was none.
-	Rule *RuleMark `json:"rule,omitempty"`
+	Rule *RuleVersion `json:"rule,omitempty"`
 	// RewindEpoch is the epoch in which an unfinished rewind began, or zero. It is set before pg_rewind runs,
 	// because an interrupted pg_rewind leaves the data directory corrupt.
-	Rewinding model.Epoch `json:"rewinding,omitempty"`
+	RewindEpoch model.Epoch `json:"rewinding,omitempty"`
 	// Rewound is true if pg_rewind has completed but the instance still needs WAL from the source to become
 	// consistent. It implies RewindEpoch != 0.
 	Rewound bool `json:"rewound,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
 	// FailsafePrimary is the primary that has announced that its failsafe checks include this incarnation.
-	Listed model.Incarnation `json:"listed,omitempty"`
+	FailsafePrimary model.Incarnation `json:"listed,omitempty"`
 }
 
 // AcceptsTimeline reports whether the incarnation can have reached timeline t under pgctl's direction.
-func (l Local) Ordered(leadership *model.Leadership, t model.Timeline) bool {
+func (l Local) AcceptsTimeline(leadership *model.Leadership, t model.Timeline) bool {
 	record, allocated := leadership.Record(t)
-	return l.Mark == 0 || t <= l.Mark || allocated && record.Epoch == l.Ahead
+	return l.MaxTimeline == 0 || t <= l.MaxTimeline || allocated && record.Epoch == l.PendingEpoch
 }
 
 // halfRewound reports whether pg_rewind has started but not completed, which makes the data directory
 // unusable. After completion the instance streams, and may acknowledge commits before it accepts connections
 // (P12).
-func (l Local) halfRewound() bool { return l.Rewinding != 0 && !l.Rewound }
+func (l Local) halfRewound() bool { return l.RewindEpoch != 0 && !l.Rewound }
 
 // RecordFollow updates l for a Follow or CatchUp step. The result must be durable before streaming begins.
-func (l *Local) Follows(s Step) {
-	l.Promise, l.Rewinding, l.Rewound, l.Ahead = max(l.Promise, s.Epoch), 0, false, 0
-	if s.Ahead {
-		l.Ahead = s.Epoch
+func (l *Local) RecordFollow(s Step) {
+	l.Promise, l.RewindEpoch, l.Rewound, l.PendingEpoch = max(l.Promise, s.Epoch), 0, false, 0
+	if s.BeforePromotion {
+		l.PendingEpoch = s.Epoch
 	}
-	if s.Ahead || s.Do == CatchUp {
-		l.Mark = s.Timeline // the upstream is still a standby and could be promoted outside pgctl
+	if s.BeforePromotion || s.Action == CatchUp {
+		l.MaxTimeline = s.Timeline // the upstream is still a standby and could be promoted outside pgctl
 	} else {
-		l.Mark = max(l.Mark, s.Timeline)
+		l.MaxTimeline = max(l.MaxTimeline, s.Timeline)
 	}
 }
 
 // RuleVersion identifies a sync rule. A primary never writes an older rule than the last one it wrote.
-type RuleMark struct {
+type RuleVersion struct {
 	Epoch   model.Epoch `json:"epoch"`
 	Version uint64      `json:"version"`
 }
 
 // Older reports whether m precedes other, comparing by epoch and then by version.
-func (m RuleMark) Older(other RuleMark) bool {
+func (m RuleVersion) Older(other RuleVersion) bool {
 	return m.Epoch < other.Epoch || m.Epoch == other.Epoch && m.Version < other.Version
 }
 
 // PostgresStatus is the observed state of an instance's PostgreSQL processes and data directory.
-type Server struct {
+type PostgresStatus struct {
 	Directory Directory `json:"directory"`
 	// DirectoryError, if not empty, is why the data directory must not be used, for example because it
 	// belongs to another incarnation or was replaced by an older copy.
-	Trouble string `json:"directoryError,omitempty"`
+	DirectoryError string `json:"directoryError,omitempty"`
 	// Busy, if not empty, names the step in progress. Act returns no steps meanwhile.
 	Busy  string `json:"busy,omitempty"`
 	State State  `json:"state"`
@@ -109,9 +109,9 @@ type Server struct {
 	// DownFor is how long PostgreSQL has been down.
 	DownFor time.Duration `json:"downFor,omitempty"`
 	// SwitchoverEpoch is the epoch of the switchover for which PostgreSQL shut down cleanly, or zero.
-	Handed model.Epoch `json:"switchoverEpoch,omitempty"`
+	SwitchoverEpoch model.Epoch `json:"switchoverEpoch,omitempty"`
 	// StandbySignal is true if standby.signal exists.
-	Signal bool `json:"standbySignal,omitempty"`
+	StandbySignal bool `json:"standbySignal,omitempty"`
 	// Primary is true if PostgreSQL is out of recovery.
 	Primary bool `json:"primary,omitempty"`
 	// Open is true if clients are admitted.
@@ -127,24 +127,24 @@ type Server struct {
 	// Replayed is the replay LSN of a standby.
 	Replayed model.LSN `json:"replayed"`
 	// ReplayDone is true if a standby has replayed all local WAL.
-	AtEnd bool `json:"replayDone,omitempty"`
+	ReplayDone bool `json:"replayDone,omitempty"`
 	// WALWait is how long a standby has waited for WAL without which it cannot accept connections (P12).
-	Starved time.Duration `json:"walWait,omitempty"`
+	WALWait time.Duration `json:"walWait,omitempty"`
 	// NeedsWAL is true for such a standby after ScanWAL has determined its Position.
-	Unasked bool `json:"needsWAL,omitempty"`
+	NeedsWAL bool `json:"needsWAL,omitempty"`
 	// Receiver is the application_name of the running WAL receiver, or empty. A receiver can outlive the
 	// configuration that started it (P10).
 	Receiver string `json:"receiver,omitempty"`
 	// Upstream is the application_name in primary_conninfo, empty if there is none, or UnknownUpstream.
 	Upstream string `json:"upstream,omitempty"`
 	// UpstreamAddress is the host in primary_conninfo.
-	Address string `json:"upstreamAddress,omitempty"`
+	UpstreamAddress string `json:"upstreamAddress,omitempty"`
 	// Delayed is true if the spec sets a replay delay.
 	Delayed bool `json:"delayed,omitempty"`
 	// StartedExternally is true if pgctl did not start this postmaster, so its configuration is not trusted.
-	Stray bool `json:"startedExternally,omitempty"`
+	StartedExternally bool `json:"startedExternally,omitempty"`
 	// CommitWait is the age of the oldest commit that is waiting for synchronous standbys.
-	Waiting time.Duration `json:"commitWait,omitempty"`
+	CommitWait time.Duration `json:"commitWait,omitempty"`
 	// Confirmed is the sync rule verified for the running postmaster. A restart invalidates it.
 	Confirmed *Confirmation `json:"confirmed,omitempty"`
 	// Slots are the names of the members' replication slots on this instance, sorted.
@@ -152,7 +152,7 @@ type Server struct {
 	// Promoted is the last promotion that was completed and recorded on disk.
 	Promoted *Promotion `json:"promoted,omitempty"`
 	// UpSincePromotion is true if PostgreSQL has not restarted since that promotion.
-	Unbroken bool `json:"upSincePromotion,omitempty"`
+	UpSincePromotion bool `json:"upSincePromotion,omitempty"`
 	// Guard is nil if the guard is disabled on this host.
 	Guard *GuardState `json:"guard,omitempty"`
 	// DiskFull is true if the file system of the data directory is full.
@@ -160,18 +160,18 @@ type Server struct {
 
 	// SyncOverriddenFor is how long a primary's synchronous_standby_names has differed from the value that
 	// pgctl wrote, for example after ALTER SYSTEM.
-	Overridden time.Duration `json:"syncOverriddenFor,omitempty"`
+	SyncOverriddenFor time.Duration `json:"syncOverriddenFor,omitempty"`
 }
 
 // UnknownUpstream is the PostgresStatus.Upstream of a standby that was started by a previous daemon and
 // cannot be queried because it accepts no connections.
-const Unsure = "unknown before a restart"
+const UnknownUpstream = "unknown before a restart"
 
 // ShouldUnblockReplay reports whether queries that block WAL replay should be terminated. That is the case
 // during an election, and when the standby is not streaming: the startup process connects to an upstream only
 // between records, so a blocked standby cannot acknowledge anything.
-func (s *Server) HeldUp(electing bool) bool {
-	return !s.AtEnd && (electing || s.Receiver == "")
+func (s *PostgresStatus) ShouldUnblockReplay(electing bool) bool {
+	return !s.ReplayDone && (electing || s.Receiver == "")
 }
 
 // Directory is the state of an incarnation's data directory.
@@ -194,11 +194,11 @@ type Source struct {
 	// End is the end of the source's WAL on Timeline.
 	End model.LSN `json:"end"`
 	// OldestWAL is the start of the WAL that the source retains, or zero if unknown.
-	Oldest model.LSN `json:"oldestWAL,omitempty"`
+	OldestWAL model.LSN `json:"oldestWAL,omitempty"`
 	// CheckpointTimeline is the timeline of the last checkpoint. pg_rewind reads it from pg_control, so a
 	// rewind must wait until it equals Timeline.
-	Checkpoint model.Timeline `json:"checkpointTimeline"`
-	Address    string         `json:"address"`
+	CheckpointTimeline model.Timeline `json:"checkpointTimeline"`
+	Address            string         `json:"address"`
 	// Via, if not empty, is the address of a standby to stream or clone from instead of Address.
 	Via  string `json:"via,omitempty"`
 	Port int    `json:"port"`
@@ -207,7 +207,7 @@ type Source struct {
 }
 
 // StreamAddress returns the address to stream from.
-func (s Source) From() string {
+func (s Source) StreamAddress() string {
 	if s.Via != "" {
 		return s.Via
 	}
@@ -219,53 +219,53 @@ type Action string
 
 // Actions. Each is safe to repeat after a crash at any point.
 const (
-	Initialize Action = "initialize" // run initdb for a new cluster
-	CopyData   Action = "clone"      // take a base backup of the Source
-	Start      Action = "start"      // start PostgreSQL, by default closed and without an upstream
-	Stop       Action = "stop"       // stop PostgreSQL within Step.Timeout
-	Detach     Action = "detach"     // durably remove the upstream and stop the WAL receiver
-	ReadLog    Action = "scanwal"    // find the end of WAL in the files of a standby that cannot be queried
-	PromiseTo  Action = "promise"    // durably raise Local.Promise to Step.Epoch
-	Follow     Action = "follow"     // stream from the Source under the member name of Step.Epoch
-	CatchUp    Action = "catchup"    // stream from another recruit under a name that is in no sync rule
-	Rewind     Action = "rewind"     // run pg_rewind against the Source
-	Promote    Action = "promote"    // promote to Step.Timeline, closed to clients
-	MakeSlots  Action = "slots"      // create and drop member slots to match Step.Slots
-	Confirm    Action = "confirm"    // apply Step.Rule and verify it (see Confirmation)
-	Open       Action = "open"       // admit clients
-	Close      Action = "close"      // stop admitting clients
-	Restart    Action = "restart"    // record a requested restart, then restart in place
-	Reload     Action = "reload"     // reload the configuration files
-	Checkpoint Action = "checkpoint" // run CHECKPOINT to shorten the shutdown in a switchover
-	Arm        Action = "arm"        // have the guard kill the instance when its lease expires
-	Disarm     Action = "disarm"     // clear the guard's deadline
+	Initialize     Action = "initialize" // run initdb for a new cluster
+	Clone          Action = "clone"      // take a base backup of the Source
+	Start          Action = "start"      // start PostgreSQL, by default closed and without an upstream
+	Stop           Action = "stop"       // stop PostgreSQL within Step.Timeout
+	Detach         Action = "detach"     // durably remove the upstream and stop the WAL receiver
+	ScanWAL        Action = "scanwal"    // find the end of WAL in the files of a standby that cannot be queried
+	RecordPromise  Action = "promise"    // durably raise Local.Promise to Step.Epoch
+	Follow         Action = "follow"     // stream from the Source under the member name of Step.Epoch
+	CatchUp        Action = "catchup"    // stream from another recruit under a name that is in no sync rule
+	Rewind         Action = "rewind"     // run pg_rewind against the Source
+	Promote        Action = "promote"    // promote to Step.Timeline, closed to clients
+	ReconcileSlots Action = "slots"      // create and drop member slots to match Step.Slots
+	Confirm        Action = "confirm"    // apply Step.Rule and verify it (see Confirmation)
+	Open           Action = "open"       // admit clients
+	Close          Action = "close"      // stop admitting clients
+	Restart        Action = "restart"    // record a requested restart, then restart in place
+	Reload         Action = "reload"     // reload the configuration files
+	Checkpoint     Action = "checkpoint" // run CHECKPOINT to shorten the shutdown in a switchover
+	Arm            Action = "arm"        // have the guard kill the instance when its lease expires
+	Disarm         Action = "disarm"     // clear the guard's deadline
 )
 
 // Step is one operation for the agent to perform on its instance.
 type Step struct {
-	Do Action `json:"action"`
+	Action Action `json:"action"`
 	// Standby makes Start bring PostgreSQL up as a standby.
 	Standby bool `json:"standby,omitempty"`
 	// Upstream makes Start stream from the Source immediately.
 	Upstream bool `json:"upstream,omitempty"`
 	// Timeout bounds the shutdown in Stop and Restart, including the escalation to SIGKILL.
-	Budget time.Duration `json:"timeout,omitempty"`
+	Timeout time.Duration `json:"timeout,omitempty"`
 	// Epoch is the epoch for which the step is taken. Stop has it only in a switchover.
 	Epoch model.Epoch `json:"epoch,omitempty"`
 	// Timeline is the new timeline for Promote, and the source's for Follow, CatchUp and Rewind.
 	Timeline model.Timeline `json:"timeline,omitempty"`
 	// BeforePromotion tells Follow that the source is still a standby on Timeline (see Local.PendingEpoch).
-	Ahead bool `json:"beforePromotion,omitempty"`
+	BeforePromotion bool `json:"beforePromotion,omitempty"`
 	// Rule is the sync rule for Confirm. If it is set for Open, one reload applies it and admits clients.
 	Rule *model.SyncRule `json:"rule,omitempty"`
 	// Joint lists, for Confirm, all standbys whose WAL senders must be verified.
 	Joint *model.SyncRule `json:"joint,omitempty"`
 	// ReadOnly makes Start admit clients to the standby.
-	Reads bool `json:"readOnly,omitempty"`
+	ReadOnly bool `json:"readOnly,omitempty"`
 	// VerifyEpoch makes Open first check, by a linearizable read, that Epoch is still current.
-	Asks bool `json:"verifyEpoch,omitempty"`
+	VerifyEpoch bool `json:"verifyEpoch,omitempty"`
 	// Slots is the sorted list of desired slots for ReconcileSlots.
 	Slots []string `json:"slots,omitempty"`
 	// Reason explains the step in logs and status output.
-	Why string `json:"reason"`
+	Reason string `json:"reason"`
 }

@@ -17,9 +17,9 @@ type GuardState struct {
 	// Stale is true if that deadline refers to a previous postmaster.
 	Stale bool `json:"stale,omitempty"`
 	// Failure, if not empty, is why the guard would not enforce a deadline.
-	Trouble string `json:"failure,omitempty"`
+	Failure string `json:"failure,omitempty"`
 	// FailingFor is how long Failure has been set.
-	Silent time.Duration `json:"failingFor,omitempty"`
+	FailingFor time.Duration `json:"failingFor,omitempty"`
 	// Required is true if a primary that depends on a lease must not serve without a working guard.
 	Required bool `json:"required,omitempty"`
 }
@@ -27,7 +27,7 @@ type GuardState struct {
 // guardSteps arms the guard for a primary that serves under a lease, and disarms it once safety no longer
 // depends on the lease.
 func guardSteps(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
+	l, s := v.Leadership, v.Postgres
 	if s.Guard == nil {
 		return nil
 	}
@@ -36,11 +36,11 @@ func guardSteps(v InstanceView) []Step {
 	quorum := isPrimary && !l.UsesLease() // the sync rule takes over; an empty one permits no failover
 	switch {
 	case s.Guard.Armed && (stopped || quorum):
-		return []Step{{Do: Disarm, Why: "instance no longer needs a lease"}}
-	case (!s.Guard.Armed || s.Guard.Stale) && isPrimary && l.UsesLease() && v.Lease > LeaseStopMargin &&
+		return []Step{{Action: Disarm, Reason: "instance no longer needs a lease"}}
+	case (!s.Guard.Armed || s.Guard.Stale) && isPrimary && l.UsesLease() && v.LeaseRemaining > LeaseStopMargin &&
 		s.Primary && s.State == Running &&
-		(s.Open || s.Guard.Required && l.Serving) && s.Guard.Trouble == "":
-		return []Step{{Do: Arm, Epoch: l.Epoch, Why: "primary depends on a lease"}}
+		(s.Open || s.Guard.Required && l.Serving) && s.Guard.Failure == "":
+		return []Step{{Action: Arm, Epoch: l.Epoch, Reason: "primary depends on a lease"}}
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ func guardSteps(v InstanceView) []Step {
 // serving.
 func leaseExpiring(v InstanceView) bool {
 	l := v.Leadership
-	return (l.Mode == model.Lease || l.UsesLease() && v.Held) && v.Lease <= LeaseStopMargin
+	return (l.Mode == model.Lease || l.UsesLease() && v.LeaseAcquired) && v.LeaseRemaining <= LeaseStopMargin
 }
 
 // mayServe reports whether the lease and the guard, where required, allow the primary to admit clients.
@@ -59,26 +59,26 @@ func mayServe(v InstanceView) bool {
 	if !v.Leadership.RequiresLease() {
 		return true
 	}
-	g := v.Server.Guard
-	return v.Lease > LeaseStopMargin && (g == nil || !g.Required || g.Armed && g.Trouble == "")
+	g := v.Postgres.Guard
+	return v.LeaseRemaining > LeaseStopMargin && (g == nil || !g.Required || g.Armed && g.Failure == "")
 }
 
 // Unguarded returns why the guard would not stop this primary when its lease expires. It returns "" if the
 // guard is working, disabled or not needed.
 func (v InstanceView) Unguarded() string {
-	l, g := v.Leadership, v.Server.Guard
+	l, g := v.Leadership, v.Postgres.Guard
 	isPrimary := l.Phase == model.Steady && l.Primary == v.Self.Incarnation ||
-		l.Phase == model.Recruiting && l.Rule.Primary == v.Self.Incarnation && v.Server.Open
+		l.Phase == model.Recruiting && l.Rule.Primary == v.Self.Incarnation && v.Postgres.Open
 	// isPrimary includes an old primary that could still resume.
 	if g == nil || !l.RequiresLease() || !isPrimary {
 		return ""
 	}
-	return g.Trouble
+	return g.Failure
 }
 
 // FailsafeRequest is sent by a primary that depends on a lease to every other member. As in Patroni's
 // failsafe mode, a primary that cannot reach the Raft servers keeps serving as long as all members approve.
-type VouchRequest struct {
+type FailsafeRequest struct {
 	// Instance is the name of the recipient.
 	Instance string            `json:"instance"`
 	Primary  model.Incarnation `json:"primary"`
@@ -86,18 +86,18 @@ type VouchRequest struct {
 	// Members lists all members whose approval the primary needs.
 	Members []model.Incarnation `json:"members"`
 	// Extend asks for approval to keep serving. Without it, the recipient only sets Local.FailsafePrimary.
-	GoOn bool `json:"extend"`
+	Extend bool `json:"extend"`
 }
 
 // FailsafeResponse is a member's approval of a [FailsafeRequest].
-type VouchAnswer struct {
+type FailsafeResponse struct {
 	// Registered is true if the member has stored Local.FailsafePrimary, which requires a data directory.
-	Listed bool `json:"registered"`
+	Registered bool `json:"registered"`
 }
 
 // CheckFailsafe returns an error if member self must reject req. promised is the highest epoch that it has
 // promised or is about to promise, and known is its host's copy of the Leadership.
-func RefuseVouch(req VouchRequest, self model.Incarnation, promised model.Epoch, known model.Leadership) error {
+func CheckFailsafe(req FailsafeRequest, self model.Incarnation, promised model.Epoch, known model.Leadership) error {
 	switch {
 	case !slices.Contains(req.Members, self):
 		return model.Errorf(model.CodeConflict, "incarnation %s is not part of the failsafe check", self)
@@ -116,7 +116,7 @@ func RefuseVouch(req VouchRequest, self model.Incarnation, promised model.Epoch,
 func failsafeEligible(v View, m *Member) bool {
 	l := v.Leadership
 	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary ||
-		m.Report.Listed == l.Rule.Primary || oldPrimaryStopped(v) ||
+		m.Report.FailsafePrimary == l.Rule.Primary || oldPrimaryStopped(v) ||
 		l.Switchover != nil && l.Switchover.Lossy && l.Switchover.To == m.Incarnation
 }
 
@@ -143,12 +143,12 @@ func leaseWaitReason(v View, recruits []*Member) string {
 		if planted.LeaseWithoutMargin.On() {
 			margin = 0
 		}
-		if left := LeaseTime + margin - v.LeaseAge; left > 0 {
-			return fmt.Sprintf("waiting %s for the old primary's lease to expire", left.Round(Tick))
+		if left := LeaseDuration + margin - v.LeaseAge; left > 0 {
+			return fmt.Sprintf("waiting %s for the old primary's lease to expire", left.Round(TickInterval))
 		}
 		if left := failsafeRemaining(recruits, l.Mode); left > 0 {
 			return fmt.Sprintf("waiting %s for the old primary's failsafe lease extension to expire",
-				left.Round(Tick))
+				left.Round(TickInterval))
 		}
 	}
 	for i := range v.Members {
@@ -156,13 +156,13 @@ func leaseWaitReason(v View, recruits []*Member) string {
 		// loss, so the wait is bounded, except after a restore, when any member may be the old primary.
 		restored := l.Switchover != nil && l.Switchover.Lossy && l.Switchover.From == ""
 		if l.Mode == model.Quorum ||
-			!restored && (v.PhaseAge > PromotionStall || l.Switchover != nil && l.Switchover.Lossy) {
+			!restored && (v.PhaseAge > ProgressTimeout || l.Switchover != nil && l.Switchover.Lossy) {
 			break
 		}
 		m := &v.Members[i]
 		promised := m.Report.Promise != nil && m.Report.Promise.Epoch == l.Epoch && m.inContact()
-		canPromise := m.Report.State != Absent && m.Report.State != Making &&
-			m.Report.IncarnationLost == "" && m.Idle <= PromotionStall
+		canPromise := m.Report.State != Absent && m.Report.State != Initializing &&
+			m.Report.IncarnationLost == "" && m.IdleFor <= ProgressTimeout
 		if m.Incarnation != l.Rule.Primary && m.hasReport() && m.Age <= m.detectionTimeout() && canPromise &&
 			!promised && m.promotionBlocker() == "" {
 			return m.Instance + " is reachable but has not joined the election yet"
@@ -176,7 +176,7 @@ func leaseWaitReason(v View, recruits []*Member) string {
 // In quorum mode some recruits may be unknown to the old primary, so the newest approval is used.
 func failsafeRemaining(recruits []*Member, mode model.Mode) (left time.Duration) {
 	for i, m := range recruits {
-		own := LeaseTime + LeaseMargin - m.Report.Vouched - m.Age
+		own := LeaseDuration + LeaseMargin - m.Report.FailsafeAge - m.Age
 		if i == 0 || (own < left) == (mode == model.Lease) {
 			left = own
 		}

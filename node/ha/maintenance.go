@@ -21,7 +21,7 @@ func decideMaintenance(v View) Decision {
 		if l.Paused {
 			state = "paused"
 		}
-		return Decision{Answer: model.Errorf(model.CodeConflict, "automatic failover is already %s", state)}
+		return Decision{Rejection: model.Errorf(model.CodeConflict, "automatic failover is already %s", state)}
 	case r.Pause != nil:
 		next.Paused = *r.Pause
 		if d = commit(v, next, model.SeverityInfo, "failover.resumed", "", "automatic failover resumed"); next.Paused {
@@ -29,13 +29,13 @@ func decideMaintenance(v View) Decision {
 				"automatic failover is paused: a failed primary will not be replaced")
 		}
 	case r.Schedule.Task == "" && l.Scheduled == nil:
-		return Decision{Answer: model.Errorf(model.CodeConflict, "nothing is scheduled")}
+		return Decision{Rejection: model.Errorf(model.CodeConflict, "nothing is scheduled")}
 	case r.Schedule.Task == "":
 		next.Scheduled = nil
 		d = commit(v, next, model.SeverityInfo, "schedule.cancelled", "",
 			"cancelled the %s scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339))
 	case l.Scheduled != nil && l.Scheduled.Task != r.Schedule.Task: // the same task may be rescheduled
-		return Decision{Answer: model.Errorf(model.CodeConflict,
+		return Decision{Rejection: model.Errorf(model.CodeConflict,
 			"a %s is already scheduled for %s", l.Scheduled.Task, l.Scheduled.At.UTC().Format(time.RFC3339)).
 			WithHint("cancel it first with --cancel")}
 	default:
@@ -47,7 +47,7 @@ func decideMaintenance(v View) Decision {
 		}
 		d = commit(v, next, model.SeverityInfo, "schedule.set", "", "%s", text)
 	}
-	d.Done = true
+	d.Accepted = true
 	return d
 }
 

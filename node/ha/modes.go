@@ -14,11 +14,11 @@ import (
 // guarded. Quorum mode is entered at once, since an empty rule permits no failover; the rule grows
 // afterwards.
 func changeMode(v View, primary *Member) (Decision, bool) {
-	l, wanted := v.Leadership, v.Declared.Mode
+	l, wanted := v.Leadership, v.Spec.Mode
 	next := clone(l)
 	switch r := primary.Report; {
-	case v.Declared.ReadFencing != l.ReadFencing:
-		next.ReadFencing = v.Declared.ReadFencing
+	case v.Spec.ReadFencing != l.ReadFencing:
+		next.ReadFencing = v.Spec.ReadFencing
 		if !next.ReadFencing {
 			return commit(v, next, model.SeverityInfo, "reads.unfenced", l.Primary, "read fencing disabled"), true
 		}
@@ -77,12 +77,12 @@ func checkMode(v View, next model.Leadership) string {
 // Spec.CrossDataCenter it selects the remote ones. If none is left it falls back to local ones, except in
 // strict mode, where commits block.
 func desiredRule(v View, primary *Member, eligible []model.Incarnation) (wanted []model.Incarnation, acks int) {
-	wanted, acks = eligible, v.Declared.Acks
-	if remote := v.remote(primary, eligible); v.Declared.Across && (len(remote) > 0 || v.Declared.Strict) {
+	wanted, acks = eligible, v.Spec.Acks
+	if remote := v.remote(primary, eligible); v.Spec.CrossDataCenter && (len(remote) > 0 || v.Spec.Strict) {
 		wanted, acks = remote, (len(remote)+1)/2
 	}
-	if v.Declared.Strict {
-		return wanted, v.Declared.Acks
+	if v.Spec.Strict {
+		return wanted, v.Spec.Acks
 	}
 	return wanted, min(acks, len(wanted))
 }
@@ -102,7 +102,7 @@ func (v *View) spansDataCenters(primary *Member, r model.SyncRule) bool {
 
 // warnFallback adds an event if rule lacks the cross-data-center durability that the spec asks for.
 func warnFallback(d *Decision, v View, primary *Member, rule model.SyncRule) {
-	if v.Declared.Across && !v.spansDataCenters(primary, rule) && v.Leadership.Mode == model.Quorum {
+	if v.Spec.CrossDataCenter && !v.spansDataCenters(primary, rule) && v.Leadership.Mode == model.Quorum {
 		d.Events = append(d.Events, event(v, model.SeverityError, "durability.fallback", primary.Incarnation,
 			"no synchronous standby is left in another data center; losing the data center of %s would lose commits",
 			primary.Instance))

@@ -32,7 +32,7 @@ func TestRuleChangeStaysSynchronous(t *testing.T) {
 		wanted := some("wanted ")
 		acks := rapid.IntRange(1, len(wanted)).Draw(t, "acks wanted")
 		for step := 0; ; step++ {
-			next, change := ha.Target(from, wanted, acks, false)
+			next, change := ha.NextRuleStep(from, wanted, acks, false)
 			if !change {
 				break
 			}
@@ -71,12 +71,12 @@ func TestModeChangeRequiresEmptyRule(t *testing.T) {
 		}
 		if l.Rule.Acks > 0 && rapid.Bool().Draw(t, "being emptied") {
 			next := model.SyncRule{Primary: "aaaaaaaa", Version: 6}
-			joint := ha.Joint(l.Rule, next)
+			joint := ha.JointRule(l.Rule, next)
 			l.NextRule, l.Joint = &next, &joint
 		}
-		v := ha.View{Leadership: l, Declared: ha.Declared{Instances: 2, Mode: mode.Draw(t, "spec")}}
-		if v.Declared.Mode == model.Quorum {
-			v.Declared.Acks = 1
+		v := ha.View{Leadership: l, Spec: ha.Spec{Instances: 2, Mode: mode.Draw(t, "spec")}}
+		if v.Spec.Mode == model.Quorum {
+			v.Spec.Acks = 1
 		}
 		primary := ha.Report{
 			Incarnation: "aaaaaaaa",
@@ -87,7 +87,7 @@ func TestModeChangeRequiresEmptyRule(t *testing.T) {
 			Leased:      rapid.Bool().Draw(t, "leased"),
 			Guarded:     rapid.Bool().Draw(t, "guarded"),
 			Armed:       rapid.Bool().Draw(t, "armed"),
-			Senders:     []ha.Sender{{Incarnation: "bbbbbbbb", Epoch: 3, Streaming: true}},
+			Senders:     []ha.WALSender{{Incarnation: "bbbbbbbb", Epoch: 3, Streaming: true}},
 		}
 		v.Members = []ha.Member{
 			{Incarnation: "aaaaaaaa", Report: primary},
@@ -118,7 +118,7 @@ func TestLeavingSyncStandbyKeepsSlot(t *testing.T) {
 			{Incarnation: "bbbbbbbb", Desired: model.DesiredRemoved},
 			{Incarnation: "cccccccc", Desired: model.DesiredRemoved},
 		},
-		Server: ha.Server{
+		Postgres: ha.PostgresStatus{
 			Directory: ha.ReadyDirectory,
 			State:     ha.Running,
 			Primary:   true,
@@ -127,7 +127,7 @@ func TestLeavingSyncStandbyKeepsSlot(t *testing.T) {
 		},
 	}
 	steps := ha.Act(v)
-	if len(steps) != 1 || steps[0].Do != ha.MakeSlots ||
+	if len(steps) != 1 || steps[0].Action != ha.ReconcileSlots ||
 		!slices.Equal(steps[0].Slots, []string{"pgctl_bbbbbbbb"}) {
 		t.Errorf("%+v", steps)
 	}
@@ -137,22 +137,22 @@ func TestLeavingSyncStandbyKeepsSlot(t *testing.T) {
 // when its lease expires.
 func TestPrimaryFailsWithoutRequiredGuard(t *testing.T) {
 	rule := model.SyncRule{Primary: "aaaaaaaa", Version: 1}
-	guard := &ha.GuardState{Required: true, Trouble: "it does not answer", Silent: ha.GuardTimeout + time.Second}
+	guard := &ha.GuardState{Required: true, Failure: "it does not answer", FailingFor: ha.GuardTimeout + time.Second}
 	for _, l := range []model.Leadership{
 		{Mode: model.Lease, Phase: model.Steady, Epoch: 1, Primary: "aaaaaaaa", Rule: rule},
 		{Mode: model.Lease, Phase: model.Recruiting, Epoch: 2, SteadyEpoch: 1, Rule: rule},
 	} {
-		pg := ha.Server{
+		pg := ha.PostgresStatus{
 			Directory: ha.ReadyDirectory,
 			State:     ha.Running,
 			Primary:   true,
 			Open:      true,
 			Guard:     guard,
 		}
-		v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}, Leadership: l, Server: pg}
-		r := ha.Describe(v, ha.Observed{Server: pg}, ha.Doing{})
-		if !strings.Contains(r.Failed, "guard") {
-			t.Errorf("%s: Failure = %q, want a guard failure", l.Phase, r.Failed)
+		v := ha.InstanceView{Self: model.Instance{Incarnation: "aaaaaaaa"}, Leadership: l, Postgres: pg}
+		r := ha.NewReport(v, ha.Observation{PostgresStatus: pg}, ha.Activity{})
+		if !strings.Contains(r.Failure, "guard") {
+			t.Errorf("%s: Failure = %q, want a guard failure", l.Phase, r.Failure)
 		}
 	}
 }

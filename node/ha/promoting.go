@@ -96,7 +96,7 @@ func decidePromoting(v View) Decision {
 	// A failover request stays pending. If promotions keep failing, an operator could hardly hit the moment
 	// between two attempts.
 	if v.Request != nil && !v.Request.Failover {
-		return Decision{Answer: model.Errorf(model.CodeConflict, "a promotion is in progress").
+		return Decision{Rejection: model.Errorf(model.CodeConflict, "a promotion is in progress").
 			WithHint("try again when it has finished")}
 	}
 	if reason := promotionFailure(v, primary); reason != "" {
@@ -112,7 +112,7 @@ func decidePromoting(v View) Decision {
 	}
 	d := completePromotion(v, primary, p)
 	if v.Request != nil && d.Next != nil && d.Next.Phase == model.Steady { // the failover request is obsolete
-		d.Answer = model.Errorf(model.CodeConflict, "%s has just become the primary", primary.Instance)
+		d.Rejection = model.Errorf(model.CodeConflict, "%s has just become the primary", primary.Instance)
 	}
 	d.Replace = incarnationsToReplace(v) // strict mode may need them reinitialized to finish
 	return d
@@ -133,27 +133,27 @@ func promotionFailure(v View, primary *Member) string {
 	case primary == nil:
 		return "the elected instance no longer exists"
 	case primary.Age > primary.detectionTimeout():
-		return fmt.Sprintf("no heartbeat from %s for %s", primary.Instance, primary.Age.Round(Tick))
+		return fmt.Sprintf("no heartbeat from %s for %s", primary.Instance, primary.Age.Round(TickInterval))
 	case !primary.inContact():
 		return ""
-	case primary.Report.Failed != "" || primary.Report.IncarnationLost != "":
-		return primary.Instance + ": " + primary.Report.Failed + primary.Report.IncarnationLost
+	case primary.Report.Failure != "" || primary.Report.IncarnationLost != "":
+		return primary.Instance + ": " + primary.Report.Failure + primary.Report.IncarnationLost
 	case stuck(v, primary) && primary.Report.State != Running: // even if it was promoted before going down
-		return fmt.Sprintf("startup of %s has made no progress for %s", primary.Instance, PromotionStall)
+		return fmt.Sprintf("startup of %s has made no progress for %s", primary.Instance, ProgressTimeout)
 	}
-	done := reportedPromotion(v, primary) != nil && (!v.Declared.Strict || !hasStrictAlternative(&v))
-	if v.PhaseAge < PromotionStall || done && !planted.RewindingIsDeposed.On() {
+	done := reportedPromotion(v, primary) != nil && (!v.Spec.Strict || !hasStrictAlternative(&v))
+	if v.PhaseAge < ProgressTimeout || done && !planted.RewindingIsDeposed.On() {
 		return "" // once promoted, go on without stuck standbys; another primary would not help them
 	}
 	for i := range v.Members {
 		m := &v.Members[i]
 		// Ignore the progress of other members: a delayed standby keeps replaying for hours.
-		needed := m == primary || expectedToFollow(&v, primary, m, v.Declared.Strict)
-		if needed && m.inContact() && m.Idle < PromotionStall && !planted.RewindingIsDeposed.On() {
+		needed := m == primary || expectedToFollow(&v, primary, m, v.Spec.Strict)
+		if needed && m.inContact() && m.IdleFor < ProgressTimeout && !planted.RewindingIsDeposed.On() {
 			return ""
 		}
 	}
-	return fmt.Sprintf("no instance has made progress for %s", PromotionStall)
+	return fmt.Sprintf("no instance has made progress for %s", ProgressTimeout)
 }
 
 // hasStrictAlternative reports whether another member could be promoted in strict mode, which takes enough
@@ -165,7 +165,7 @@ func hasStrictAlternative(v *View) bool {
 			available++
 		}
 	}
-	return available > v.Declared.Acks && slices.ContainsFunc(v.Members, func(m Member) bool {
+	return available > v.Spec.Acks && slices.ContainsFunc(v.Members, func(m Member) bool {
 		return m.Incarnation != v.Leadership.Primary && m.inContact() && m.Report.State == Running && !m.Leaving &&
 			m.promotionBlocker() == "" && !v.lost(&m)
 	})
@@ -174,7 +174,7 @@ func hasStrictAlternative(v *View) bool {
 // stuck reports whether m has made no progress in this phase for ProgressTimeout, for example because it
 // cannot reach the new primary.
 func stuck(v View, m *Member) bool {
-	return v.PhaseAge >= PromotionStall && m.Idle >= PromotionStall
+	return v.PhaseAge >= ProgressTimeout && m.IdleFor >= ProgressTimeout
 }
 
 // abortPromotion records a failed promotion and starts another election.
@@ -226,10 +226,10 @@ func followers(
 		}
 		unproven := planted.SteadyUnproven.On() && m.inContact() ||
 			planted.JoinerByPosition.On() && m.Report.End.LSN >= p.Record
-		cloning := m.Report.State == Making && m.Report.SystemID == ""
+		cloning := m.Report.State == Initializing && m.Report.SystemID == ""
 		if s, ok := v.sender(primary, m.Incarnation); (ok && s.Flushed >= p.Record || unproven) && !v.lost(m) {
 			proven = append(proven, m.Incarnation)
-		} else if !m.dead() && !cloning && !m.Report.Paused && !stuck(v, m) {
+		} else if !m.dead() && !cloning && !m.Report.ReplayPaused && !stuck(v, m) {
 			remotePending = remotePending || m.DataCenter != primary.DataCenter
 			waiting = fmt.Sprintf("waiting for %s to follow %s: %s", m.Instance, primary.Instance, m.status())
 		}
@@ -245,7 +245,7 @@ func initialSyncStandbys(
 	proven, waiting, remotePending := followers(v, primary, p, leaving)
 	proven = withoutPaused(&v, primary, proven)
 	remote := v.remote(primary, proven)
-	if v.Declared.Across && (len(remote) > 0 || remotePending || v.Declared.Strict) {
+	if v.Spec.CrossDataCenter && (len(remote) > 0 || remotePending || v.Spec.Strict) {
 		proven = remote // local standbys qualify only if no remote one can be expected
 	}
 	return proven, waiting
@@ -259,9 +259,9 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 		proven, waiting, _ := followers(v, primary, p, false)
 		return replaceInterim(v, primary, proven, waiting)
 	}
-	acks := v.Declared.Acks
+	acks := v.Spec.Acks
 	proven, waiting := initialSyncStandbys(v, primary, p, false)
-	if len(proven) < acks && waiting == "" && v.Declared.Strict { // use leaving members until they are replaced
+	if len(proven) < acks && waiting == "" && v.Spec.Strict { // use leaving members until they are replaced
 		proven, waiting = initialSyncStandbys(v, primary, p, true)
 	}
 	if l.Mode == model.Lease {
@@ -271,7 +271,7 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 		if waiting != "" && !planted.AcksLoweredSilently.On() {
 			return Decision{Waiting: waiting}
 		}
-		if v.Declared.Strict {
+		if v.Spec.Strict {
 			return Decision{Waiting: fmt.Sprintf("%s has only %d of the %d standbys that strict mode requires",
 				primary.Instance, len(proven), acks)}
 		}
@@ -296,7 +296,7 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 		record.Timeline = p.Timeline
 	}
 	severity := model.SeverityInfo
-	if acks < v.Declared.Acks {
+	if acks < v.Spec.Acks {
 		severity = model.SeverityWarning
 	}
 	d := commit(v, next, severity, "primary.steady", primary.Incarnation,

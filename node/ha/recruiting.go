@@ -35,14 +35,14 @@ func decideRecruiting(v View) Decision {
 		return catchUp
 	}
 	if l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) && (l.Switchover == nil || !l.Switchover.Lossy) {
-		return Decision{Waiting: cmp.Or(catchUp.Waiting, missingQuorumReason(v, Binding(&l), incarnations))}
+		return Decision{Waiting: cmp.Or(catchUp.Waiting, missingQuorumReason(v, ElectionRule(&l), incarnations))}
 	}
 	if l.RequiresLease() {
 		if waiting := leaseWaitReason(v, recruits); waiting != "" {
 			return Decision{Waiting: cmp.Or(catchUp.Waiting, waiting)}
 		}
 	}
-	if p := l.Switchover; p != nil && !incarnations[p.To] && v.PhaseAge < SwitchoverWithin {
+	if p := l.Switchover; p != nil && !incarnations[p.To] && v.PhaseAge < SwitchoverTimeout {
 		if to := v.member(p.To); to != nil && to.inContact() {
 			return Decision{Waiting: "waiting for an election promise from " + to.Instance}
 		}
@@ -52,7 +52,7 @@ func decideRecruiting(v View) Decision {
 
 // elect promotes the best of a sufficient set of recruits. If none with the most WAL can be promoted, it
 // first has another recruit obtain that WAL.
-func elect(v View, recruits []*Member, incarnations Incarnations, catchUp Decision) Decision {
+func elect(v View, recruits []*Member, incarnations IncarnationSet, catchUp Decision) Decision {
 	best, waiting := chooseCandidate(v, recruits)
 	from, lacks := missesFinalWAL(v, incarnations, best)
 	again := best != nil && best.Incarnation == lastFailedCandidate(&v.Leadership)
@@ -89,9 +89,9 @@ func choiceReason(m *Member, recruits []*Member) string {
 
 // missesFinalWAL reports whether the primary that stopped for a switchover has more WAL than best and can be
 // expected to promise soon. With asynchronous replication that WAL may hold acknowledged commits.
-func missesFinalWAL(v View, incarnations Incarnations, best *Member) (from *Member, lacks bool) {
+func missesFinalWAL(v View, incarnations IncarnationSet, best *Member) (from *Member, lacks bool) {
 	p := v.Leadership.Switchover
-	if p == nil || p.Lossy || best == nil || incarnations[p.From] || v.PhaseAge > SwitchoverWithin {
+	if p == nil || p.Lossy || best == nil || incarnations[p.From] || v.PhaseAge > SwitchoverTimeout {
 		return nil, false
 	}
 	from = v.member(p.From)
@@ -112,7 +112,7 @@ func cancelFailoverReason(v View) string {
 	case !v.usable(p.To):
 		return "has lost its data"
 	case lastFailedCandidate(&v.Leadership) == p.To:
-	case min(v.PhaseAge, to.Idle) >= PromotionStall &&
+	case min(v.PhaseAge, to.IdleFor) >= ProgressTimeout &&
 		(to.Report.Promise == nil || to.Report.Promise.Epoch < v.Leadership.Epoch):
 		reason = "has not joined the election"
 	default:
@@ -127,7 +127,7 @@ func cancelFailoverReason(v View) string {
 }
 
 // candidatePending reports whether a reachable, promotable member has yet to promise.
-func candidatePending(v View, incarnations Incarnations) bool {
+func candidatePending(v View, incarnations IncarnationSet) bool {
 	return slices.ContainsFunc(v.Members, func(m Member) bool {
 		return m.inContact() && !incarnations[m.Incarnation] && m.promotionBlocker() == "" &&
 			m.Report.IncarnationLost == "" && (m.Report.State == Running || m.Report.State == Starting)
@@ -168,8 +168,8 @@ func resumable(v View, old *Member) bool {
 		return false
 	}
 	return !promotedExternally(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running &&
-		r.Failed == "" && r.IncarnationLost == "" &&
-		r.ProofAge+old.Age < min(v.PhaseAge, MaxHealthCheckAge)
+		r.Failure == "" && r.IncarnationLost == "" &&
+		r.HealthCheckAge+old.Age < min(v.PhaseAge, MaxHealthCheckAge)
 }
 
 // promotedExternally reports whether timeline t was not allocated to the incarnation. Either it was promoted
@@ -184,7 +184,7 @@ func promotedExternally(l *model.Leadership, incarnation model.Incarnation, t mo
 func resume(v View, old *Member) Decision {
 	l := v.Leadership
 	next := clone(l)
-	again, joint := clone(l).Rule, Joint(Binding(&l), l.Rule)
+	again, joint := clone(l).Rule, JointRule(ElectionRule(&l), l.Rule)
 	if planted.ResumingClearsJoint.On() {
 		joint = l.Rule
 	}
@@ -204,7 +204,7 @@ func resume(v View, old *Member) Decision {
 // A member that can neither be promoted nor share its WAL is left out if the others form a quorum that
 // includes a candidate: its extra WAL then holds no acknowledged commits. The member whose promotion just
 // failed is left out likewise, but is the first to be taken back, since a retry may succeed.
-func recruitsOf(v View) ([]*Member, Incarnations) {
+func recruitsOf(v View) ([]*Member, IncarnationSet) {
 	l := &v.Leadership
 	all, incarnations := promisedMembers(v)
 	if l.Mode != model.Quorum || l.Switchover != nil && l.Switchover.Lossy {
@@ -212,7 +212,7 @@ func recruitsOf(v View) ([]*Member, Incarnations) {
 	}
 	for _, failed := range []model.Incarnation{lastFailedCandidate(l), ""} {
 		var others []*Member
-		eligible, promotable := Incarnations{}, false
+		eligible, promotable := IncarnationSet{}, false
 		for _, m := range all {
 			wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation
 			if wanted || m.Incarnation != failed && !cannotShareWAL(l, m) {
@@ -231,14 +231,14 @@ func recruitsOf(v View) ([]*Member, Incarnations) {
 // cannotShareWAL reports whether other recruits may be unable to obtain m's WAL: its disk is full, it is
 // neither promotable nor accepting connections, or a catch-up from it was abandoned.
 func cannotShareWAL(l *model.Leadership, m *Member) bool {
-	return m.Report.DiskFull || m.Report.Unasked && m.promotionBlocker() != "" ||
+	return m.Report.DiskFull || m.Report.NeedsWAL && m.promotionBlocker() != "" ||
 		l.CatchUp != nil && l.CatchUp.Abandoned && l.CatchUp.From == m.Incarnation
 }
 
 // promisedMembers returns the reachable members that have a valid promise for this epoch.
-func promisedMembers(v View) ([]*Member, Incarnations) {
+func promisedMembers(v View) ([]*Member, IncarnationSet) {
 	var recruits []*Member
-	incarnations := Incarnations{}
+	incarnations := IncarnationSet{}
 	for i := range v.Members {
 		m := &v.Members[i]
 		p := m.Report.Promise
@@ -247,7 +247,7 @@ func promisedMembers(v View) ([]*Member, Incarnations) {
 		named := switchover != nil && switchover.Lossy && switchover.To == m.Incarnation
 		if m.inContact() && p != nil && p.Epoch == v.Leadership.Epoch && p.Position.Known() &&
 			(named || !onForeignTimeline(v.Leadership, m) && !m.rolledBack()) &&
-			m.Report.IncarnationLost == "" && m.Report.State != Making && m.Report.State != Absent &&
+			m.Report.IncarnationLost == "" && m.Report.State != Initializing && m.Report.State != Absent &&
 			(v.Leadership.SystemID == "" || m.Report.SystemID == v.Leadership.SystemID) && failsafeEligible(v, m) {
 			recruits = append(recruits, m)
 			incarnations[m.Incarnation] = true
@@ -280,35 +280,35 @@ func decideRequest(v View, primary *Member) Decision {
 			if reason != "" {
 				reason = ": " + reason
 			}
-			return Decision{Answer: model.Errorf(model.CodeRefused,
+			return Decision{Rejection: model.Errorf(model.CodeRefused,
 				"primary %s is not known to have failed%s", v.nameOf(l.Primary), reason).
 				WithHint("use pgctl switchover")}
 		}
 		switch missing, enough := canRecruit(v); {
 		case r.To != "" && v.member(r.To) == nil:
-			return Decision{Answer: model.Errorf(model.CodeNotFound, "no such instance").At("to")}
-		case r.Lossy && r.To != "" && !v.usable(r.To):
-			return Decision{Answer: model.Errorf(model.CodeRefused, "%s has lost its data", v.nameOf(r.To)).At("to")}
-		case r.Lossy && r.To == "":
-			return Decision{Answer: model.Errorf(model.CodeInvalid,
+			return Decision{Rejection: model.Errorf(model.CodeNotFound, "no such instance").At("to")}
+		case r.AllowDataLoss && r.To != "" && !v.usable(r.To):
+			return Decision{Rejection: model.Errorf(model.CodeRefused, "%s has lost its data", v.nameOf(r.To)).At("to")}
+		case r.AllowDataLoss && r.To == "":
+			return Decision{Rejection: model.Errorf(model.CodeInvalid,
 				"a failover with data loss requires a target instance").At("to")}
-		case !r.Lossy && !enough:
-			return Decision{Answer: model.Errorf(model.CodeRefused,
+		case !r.AllowDataLoss && !enough:
+			return Decision{Rejection: model.Errorf(model.CodeRefused,
 				"acknowledged commits could be lost: %s", missing)}
 		case checkOldPrimaryFenced(v) != nil:
-			return Decision{Answer: checkOldPrimaryFenced(v)}
+			return Decision{Rejection: checkOldPrimaryFenced(v)}
 		}
-		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.Lossy},
+		return startRecruiting(v, &model.Switchover{From: l.Primary, To: r.To, Released: true, Lossy: r.AllowDataLoss},
 			"operator requested a failover")
 	}
 	_, failed := primaryFailed(&v, primary) // a pending switchover must not delay a failover
 	switch to := v.member(r.To); {
 	case primary == nil || !primary.inContact() || failed && !runningDiskFull(primary):
-		return Decision{Answer: model.Errorf(model.CodeConflict,
+		return Decision{Rejection: model.Errorf(model.CodeConflict,
 			"the primary is unhealthy; a switchover requires a clean shutdown").
 			WithHint("if it has failed, run pgctl failover NAME --to INSTANCE")}
 	case r.To == l.Primary && r.To != "":
-		return Decision{Answer: model.Errorf(model.CodeConflict, "%s is already the primary", to.Instance)}
+		return Decision{Rejection: model.Errorf(model.CodeConflict, "%s is already the primary", to.Instance)}
 	case l.NextRule != nil && !ruleChangeStuck(&l, primary):
 		d := reconcileRule(v, primary)
 		d.Waiting = "switchover will start once the pending sync rule change is confirmed"
@@ -317,13 +317,13 @@ func decideRequest(v View, primary *Member) Decision {
 		if candidate := switchoverCandidate(v, primary); candidate != nil {
 			return startRecruiting(v, newSwitchover(primary, candidate), switchoverReason(r, candidate))
 		}
-		return Decision{Answer: model.Errorf(model.CodeConflict, "no standby can take over now").
+		return Decision{Rejection: model.Errorf(model.CodeConflict, "no standby can take over now").
 			WithHint("see pgctl status %s", l.Cluster)}
 	case to == nil:
-		return Decision{Answer: model.Errorf(model.CodeNotFound, "no such instance").At("to")}
+		return Decision{Rejection: model.Errorf(model.CodeNotFound, "no such instance").At("to")}
 	default:
 		if reason := switchoverBlocker(v, primary, to); reason != "" {
-			return Decision{Answer: model.Errorf(model.CodeConflict,
+			return Decision{Rejection: model.Errorf(model.CodeConflict,
 				"%s cannot take over now: %s", to.Instance, reason)}
 		}
 		return startRecruiting(v, newSwitchover(primary, to), switchoverReason(r, to))
@@ -331,11 +331,11 @@ func decideRequest(v View, primary *Member) Decision {
 }
 
 func switchoverReason(r *Request, to *Member) string {
-	return cmp.Or(r.Why, "operator requested a switchover") + " to " + to.Instance
+	return cmp.Or(r.Reason, "operator requested a switchover") + " to " + to.Instance
 }
 
 func newSwitchover(from, to *Member) *model.Switchover {
-	return &model.Switchover{From: from.Incarnation, To: to.Incarnation, Timeout: SwitchoverWithin}
+	return &model.Switchover{From: from.Incarnation, To: to.Incarnation, Timeout: SwitchoverTimeout}
 }
 
 // switchoverBlocker returns why m cannot be the target of a switchover, or "".
@@ -363,7 +363,7 @@ func startRecruiting(v View, p *model.Switchover, reason string) Decision {
 	next := clone(v.Leadership)
 	next.Epoch, next.Phase, next.Primary, next.Switchover, next.DetectionTime = next.Epoch+1, model.Recruiting, "", p, 0
 	d := commit(v, next, model.SeverityInfo, "switchover.started", p.From, "%s", reason)
-	d.Done = true
+	d.Accepted = true
 	return d
 }
 
@@ -374,35 +374,35 @@ func manualFailover(v View) Decision {
 	to := v.member(r.To)
 	switch {
 	case !r.Failover:
-		return Decision{Answer: model.Errorf(model.CodeConflict, "a failover or switchover is already in progress")}
+		return Decision{Rejection: model.Errorf(model.CodeConflict, "a failover or switchover is already in progress")}
 	case to == nil:
-		return Decision{Answer: model.Errorf(model.CodeInvalid,
+		return Decision{Rejection: model.Errorf(model.CodeInvalid,
 			"a manual failover requires a target instance").At("to")}
 	case l.Phase == model.Unknown:
 		if refused := checkRestoreTarget(v, to); refused != nil {
-			return Decision{Answer: refused}
+			return Decision{Rejection: refused}
 		}
 		return failoverAfterRestore(v, to)
-	case l.Switchover != nil && l.Switchover.To == r.To && l.Switchover.Lossy == r.Lossy:
-		return Decision{Done: true}
+	case l.Switchover != nil && l.Switchover.To == r.To && l.Switchover.Lossy == r.AllowDataLoss:
+		return Decision{Accepted: true}
 	}
 	_, incarnations := recruitsOf(v)
-	if !r.Lossy && l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) {
-		return Decision{Answer: model.Errorf(model.CodeRefused,
-			"acknowledged commits could be lost: %s", missingQuorumReason(v, Binding(&l), incarnations)).
+	if !r.AllowDataLoss && l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) {
+		return Decision{Rejection: model.Errorf(model.CodeRefused,
+			"acknowledged commits could be lost: %s", missingQuorumReason(v, ElectionRule(&l), incarnations)).
 			WithHint("pass --allow-data-loss to proceed anyway")}
 	}
 	if refused := checkOldPrimaryFenced(v); refused != nil {
-		return Decision{Answer: refused}
+		return Decision{Rejection: refused}
 	}
 	next := clone(l)
 	if directSwitchover(&l) {
 		next.Epoch++
 	}
-	next.Switchover = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.Lossy}
+	next.Switchover = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.AllowDataLoss}
 	next.CatchUp = nil
 	d := commit(v, next, model.SeverityError, "failover.manual", r.To,
 		"operator requested a failover to %s", to.Instance)
-	d.Done = true
+	d.Accepted = true
 	return d
 }

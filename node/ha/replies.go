@@ -11,7 +11,7 @@ import (
 // ReplyTracker tracks when a primary's standbys last replied. WAL receivers reply every second even when
 // idle, so this detects a partition well before the WAL senders time out after five. The zero value is ready
 // to use.
-type Answers struct {
+type ReplyTracker struct {
 	last       map[model.Incarnation]reply
 	observedAt time.Duration // agent's clock at the last Update
 	quorum     reply         // the latest reply that completed a quorum
@@ -27,7 +27,7 @@ type reply struct {
 // Update records the WAL senders observed at time now. It returns a lower and an upper bound on the time
 // since enough standbys to complete a commit last replied. The result is meaningless if the sync rule
 // requires no acknowledgements.
-func (a *Answers) Missing(v *InstanceView, senders []Sender, now time.Duration) (least, most time.Duration) {
+func (a *ReplyTracker) Update(v *InstanceView, senders []WALSender, now time.Duration) (least, most time.Duration) {
 	if a.last == nil {
 		a.last, a.quorum = map[model.Incarnation]reply{}, reply{latest: now} // earlier replies are unknown
 	}
@@ -36,8 +36,8 @@ func (a *Answers) Missing(v *InstanceView, senders []Sender, now time.Duration) 
 		epoch = v.Leadership.SteadyEpoch // standbys acknowledge under the old epoch until they promise
 	}
 	for _, s := range senders {
-		if s.Epoch == epoch && s.Streaming && s.Replied != a.last[s.Incarnation].timestamp {
-			a.last[s.Incarnation] = reply{s.Replied, a.observedAt, now}
+		if s.Epoch == epoch && s.Streaming && s.ReplyTime != a.last[s.Incarnation].timestamp {
+			a.last[s.Incarnation] = reply{s.ReplyTime, a.observedAt, now}
 		}
 	}
 	a.observedAt = now

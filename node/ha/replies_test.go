@@ -19,18 +19,18 @@ func TestReplyTracker(t *testing.T) {
 			Acks:     2,
 		},
 	}
-	senders := []ha.Sender{
-		{Incarnation: "bbbbbbbb", Epoch: 2, Streaming: true, Replied: 7_000_000},
-		{Incarnation: "cccccccc", Epoch: 2, Streaming: true, Replied: -5},
-		{Incarnation: "dddddddd", Epoch: 1, Streaming: true, Replied: 1}, // previous epoch
+	senders := []ha.WALSender{
+		{Incarnation: "bbbbbbbb", Epoch: 2, Streaming: true, ReplyTime: 7_000_000},
+		{Incarnation: "cccccccc", Epoch: 2, Streaming: true, ReplyTime: -5},
+		{Incarnation: "dddddddd", Epoch: 1, Streaming: true, ReplyTime: 1}, // previous epoch
 	}
-	now, answers := time.Hour, ha.Answers{}
+	now, answers := time.Hour, ha.ReplyTracker{}
 	observe := func(after time.Duration, stamps ...int64) (least, most time.Duration) {
 		now += after
 		for i, stamp := range stamps {
-			senders[i].Replied = stamp
+			senders[i].ReplyTime = stamp
 		}
-		return answers.Missing(&v, senders, now)
+		return answers.Update(&v, senders, now)
 	}
 	const pace = 300 * time.Millisecond
 	for _, step := range []struct {

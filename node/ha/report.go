@@ -11,74 +11,74 @@ import (
 
 // Observation is the result of polling an instance: the status that [Act] needs, and further details for
 // [NewReport].
-type Observed struct {
-	Server
+type Observation struct {
+	PostgresStatus
 	Local Local
 	// Unsynced is true if state files written by a previous daemon may not be durable yet. Until they are,
 	// promises, promotions and confirmations are not reported.
 	Unsynced bool
 	// SyncStandbys is the primary's synchronous_standby_names, parsed into Standbys and Acks.
-	Names model.SyncRule
+	SyncStandbys model.SyncRule
 	// Stopped becomes Report.StoppedAt.
-	Stopped *Stopped
+	Stopped *Shutdown
 	// RewoundEnd is where the WAL of a rewound instance ends while it is not yet consistent, or zero.
-	Ends model.LSN
+	RewoundEnd model.LSN
 	// CanRestore is true if a standby may find WAL in the archive that the primary has removed.
-	Restores bool
+	CanRestore bool
 
 	// These fields are documented in Source.
-	Checkpoint model.Timeline
-	Oldest     model.LSN
+	CheckpointTimeline model.Timeline
+	OldestWAL          model.LSN
 
 	// These fields are documented in Report.
-	Mute           bool
-	Frozen         bool
-	End            model.Position
-	Parent         model.TimelineSwitch
-	PrimaryEnd     model.LSN
-	Senders        []Sender
-	Failed         string
-	Detail         string
-	Progress       uint64
-	Version        string
-	Pending        []string
-	InPlace        bool
-	Applied        uint64
-	Refuses        bool
-	Archived       model.LSN
-	Unarchived     string
-	HoldsVacuum    string
-	Paused         bool
-	SortsOtherwise bool
+	Unresponsive      bool
+	Frozen            bool
+	End               model.Position
+	Parent            model.TimelineSwitch
+	PrimaryEnd        model.LSN
+	Senders           []WALSender
+	Failure           string
+	Detail            string
+	Progress          uint64
+	Version           string
+	PendingRestart    []string
+	RestartInPlace    bool
+	AppliedRevision   uint64
+	SpecRejected      bool
+	Archived          model.LSN
+	ArchiveError      string
+	VacuumBlocker     string
+	ReplayPaused      bool
+	CollationMismatch bool
 }
 
 // Activity is what an agent knows from running steps, as opposed to observing the instance.
-type Doing struct {
-	Step      *Step  // the step in progress, or nil
-	Problem   string // error of the last step, if it failed
-	Lost      string // set if a step found that the instance must be reinitialized
-	Restarted uint64 // previous value of Report.Restarted
+type Activity struct {
+	Step            *Step  // the step in progress, or nil
+	LastError       string // error of the last step, if it failed
+	IncarnationLost string // set if a step found that the instance must be reinitialized
+	Restarted       uint64 // previous value of Report.Restarted
 }
 
 // NewReport builds the report of an instance. Fields that depend on the time of sending, such as
 // HealthCheckAge and FailsafeAge, are left to the caller.
-func Describe(v InstanceView, obs Observed, activity Doing) Report {
+func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	l := v.Leadership
 	r := observedReport(&obs)
 	r.Instance, r.Incarnation, r.Epoch, r.StoreAge = v.Self.Name, v.Self.Incarnation, l.Epoch, v.StoreAge
-	r.IncarnationLost = IncarnationLost(v, obs, activity.Lost)
-	r.Leased, r.Unguarded = v.Lease > LeaseStopMargin, v.Unguarded()
-	r.Ahead = newerRule(&l, &obs)
-	acked := obs.Waiting <= CutOffCommitWait && (l.EffectiveRule().Acks == 0 || v.Unacked <= CutOffReplyAge)
+	r.IncarnationLost = IncarnationLost(v, obs, activity.IncarnationLost)
+	r.Leased, r.Unguarded = v.LeaseRemaining > LeaseStopMargin, v.Unguarded()
+	r.NewerRule = newerRule(&l, &obs)
+	acked := obs.CommitWait <= CutOffCommitWait && (l.EffectiveRule().Acks == 0 || v.UnackedFor <= CutOffReplyAge)
 	r.CutOff = r.Primary && r.Open && v.StoreAge > CutOffStoreAge && !acked
-	if g := obs.Guard; r.Unguarded != "" && g.Required && g.Silent > GuardTimeout && r.Failed == "" {
-		r.Failed = "required guard is unavailable: " + g.Trouble
+	if g := obs.Guard; r.Unguarded != "" && g.Required && g.FailingFor > GuardTimeout && r.Failure == "" {
+		r.Failure = "required guard is unavailable: " + g.Failure
 	}
 	c, written := obs.Confirmed, obs.Local.Rule
-	if c != nil && written != nil && (RuleMark{Epoch: c.Epoch, Version: c.Version}).Older(*written) {
+	if c != nil && written != nil && (RuleVersion{Epoch: c.Epoch, Version: c.Version}).Older(*written) {
 		r.Confirmed = nil // a newer rule has been written
 	}
-	if v.Server.Busy != "" {
+	if v.Postgres.Busy != "" {
 		r.Restarted = activity.Restarted // the observation may predate the restart
 	}
 	if l.Phase == model.Unknown && !obs.Primary && !obs.Position.Known() {
@@ -89,83 +89,83 @@ func Describe(v InstanceView, obs Observed, activity Doing) Report {
 	}
 	if obs.Local.Promise > 0 && (obs.Receiver == "" || planted.PromiseWithReceiver.On()) &&
 		obs.Upstream == "" && !obs.Primary {
-		foreign := !obs.Local.Ordered(&v.Leadership, obs.Position.Timeline)
+		foreign := !obs.Local.AcceptsTimeline(&v.Leadership, obs.Position.Timeline)
 		r.Promise = &Promise{Epoch: obs.Local.Promise, Position: obs.Position, Foreign: foreign}
 	}
 	if obs.Unsynced {
 		r.Promise, r.Confirmed, r.Promoted = nil, nil, nil
 	}
 	switch step := activity.Step; {
-	case step != nil && (step.Do == Initialize || step.Do == CopyData || step.Do == Rewind):
-		r.State = Making
+	case step != nil && (step.Action == Initialize || step.Action == Clone || step.Action == Rewind):
+		r.State = Initializing
 		if r.Detail == "" {
-			r.Detail = string(step.Do) + ": " + step.Why
+			r.Detail = string(step.Action) + ": " + step.Reason
 		}
-	case step != nil && step.Do == Start:
+	case step != nil && step.Action == Start:
 		if !step.Standby {
 			r.State = Starting // standbys cannot connect before the step completes
 		} else {
-			r.setError(activity.Problem)
+			r.setError(activity.LastError)
 		}
 	case l.Phase == model.Unknown && obs.State == Down && obs.Local.halfRewound():
-		r.State, r.Detail = Making, "rewind was interrupted; waiting for a primary to rewind or clone from"
+		r.State, r.Detail = Initializing, "rewind was interrupted; waiting for a primary to rewind or clone from"
 	default:
-		r.setError(activity.Problem)
+		r.setError(activity.LastError)
 	}
-	if obs.State == Down && obs.Crashed && !restarting(v, activity) && r.Failed == "" {
-		r.Failed = "PostgreSQL exited unexpectedly"
+	if obs.State == Down && obs.Crashed && !restarting(v, activity) && r.Failure == "" {
+		r.Failure = "PostgreSQL exited unexpectedly"
 	}
 	return r
 }
 
 // observedReport returns the part of a report that depends on the observation alone.
-func observedReport(obs *Observed) Report {
+func observedReport(obs *Observation) Report {
 	return Report{
-		SystemID:       obs.Local.SystemID,
-		State:          obs.State,
-		Detail:         obs.Detail,
-		Failed:         obs.Failed,
-		Unasked:        obs.Unasked,
-		DiskFull:       obs.DiskFull,
-		Mute:           obs.Mute,
-		Frozen:         obs.Frozen,
-		Primary:        obs.Primary,
-		Open:           obs.Open,
-		End:            obs.End,
-		Replayed:       obs.Replayed,
-		Parent:         obs.Parent,
-		PrimaryEnd:     obs.PrimaryEnd,
-		Progress:       obs.Progress,
-		Version:        obs.Version,
-		Paused:         obs.Paused,
-		SortsOtherwise: obs.SortsOtherwise,
-		Promised:       max(obs.Local.Promise, ruleEpoch(obs.Local)),
-		StoppedAt:      obs.Stopped,
-		Senders:        obs.Senders,
-		Promoted:       obs.Promoted,
-		Confirmed:      obs.Confirmed,
-		Waiting:        obs.Waiting,
-		Pending:        obs.Pending,
-		InPlace:        obs.InPlace,
-		Restarted:      obs.Local.Restarted,
-		Applied:        obs.Applied,
-		Refuses:        obs.Refuses,
-		Archived:       obs.Archived,
-		Unarchived:     obs.Unarchived,
-		HoldsVacuum:    obs.HoldsVacuum,
-		Guarded:        obs.Guard != nil && (obs.Guard.Required || obs.Guard.Trouble == ""),
-		Armed:          obs.Guard != nil && obs.Guard.Armed && obs.Guard.Trouble == "",
-		Listed:         obs.Local.Listed,
+		SystemID:          obs.Local.SystemID,
+		State:             obs.State,
+		Detail:            obs.Detail,
+		Failure:           obs.Failure,
+		NeedsWAL:          obs.NeedsWAL,
+		DiskFull:          obs.DiskFull,
+		Unresponsive:      obs.Unresponsive,
+		Frozen:            obs.Frozen,
+		Primary:           obs.Primary,
+		Open:              obs.Open,
+		End:               obs.End,
+		Replayed:          obs.Replayed,
+		Parent:            obs.Parent,
+		PrimaryEnd:        obs.PrimaryEnd,
+		Progress:          obs.Progress,
+		Version:           obs.Version,
+		ReplayPaused:      obs.ReplayPaused,
+		CollationMismatch: obs.CollationMismatch,
+		HighestEpoch:      max(obs.Local.Promise, ruleEpoch(obs.Local)),
+		StoppedAt:         obs.Stopped,
+		Senders:           obs.Senders,
+		Promoted:          obs.Promoted,
+		Confirmed:         obs.Confirmed,
+		CommitWait:        obs.CommitWait,
+		PendingRestart:    obs.PendingRestart,
+		RestartInPlace:    obs.RestartInPlace,
+		Restarted:         obs.Local.Restarted,
+		AppliedRevision:   obs.AppliedRevision,
+		SpecRejected:      obs.SpecRejected,
+		Archived:          obs.Archived,
+		ArchiveError:      obs.ArchiveError,
+		VacuumBlocker:     obs.VacuumBlocker,
+		Guarded:           obs.Guard != nil && (obs.Guard.Required || obs.Guard.Failure == ""),
+		Armed:             obs.Guard != nil && obs.Guard.Armed && obs.Guard.Failure == "",
+		FailsafePrimary:   obs.Local.FailsafePrimary,
 	}
 }
 
 // restarting reports whether a step may have had PostgreSQL down at the time of the observation, which would
 // otherwise look like a crash.
-func restarting(v InstanceView, activity Doing) bool {
+func restarting(v InstanceView, activity Activity) bool {
 	if activity.Step == nil {
-		return v.Server.Busy != "" // the step finished after the observation
+		return v.Postgres.Busy != "" // the step finished after the observation
 	}
-	return activity.Step.Do == Start || activity.Step.Do == Detach || activity.Step.Do == Follow
+	return activity.Step.Action == Start || activity.Step.Action == Detach || activity.Step.Action == Follow
 }
 
 // setError records the error of a step. If PostgreSQL is down, the error also counts as a failure.
@@ -174,8 +174,8 @@ func (r *Report) setError(problem string) {
 		return
 	}
 	r.Detail = problem
-	if r.State == Down && r.Failed == "" {
-		r.Failed = problem
+	if r.State == Down && r.Failure == "" {
+		r.Failure = problem
 	}
 }
 
@@ -189,31 +189,31 @@ func ruleEpoch(l Local) model.Epoch {
 
 // IncarnationLost returns why the instance must be reinitialized, or "". found is a reason that a step has
 // already discovered; it takes precedence.
-func IncarnationLost(v InstanceView, obs Observed, found string) string {
+func IncarnationLost(v InstanceView, obs Observation, found string) string {
 	switch {
 	case found != "":
 		return found
-	case obs.Directory == NoDirectory && obs.Trouble == "" &&
+	case obs.Directory == NoDirectory && obs.DirectoryError == "" &&
 		missingDataReason(v.Leadership, v.Self.Incarnation) != "":
 		return missingDataReason(v.Leadership, v.Self.Incarnation)
-	case obs.Trouble != "":
-		return obs.Trouble
+	case obs.DirectoryError != "":
+		return obs.DirectoryError
 	case obs.Local.SystemID != "" && v.Leadership.SystemID != "" && obs.Local.SystemID != v.Leadership.SystemID:
 		return "system identifier is " + obs.Local.SystemID + " but the cluster's is " + v.Leadership.SystemID
 	case UnfinishedRewind(v.Leadership, obs.Local) != "":
 		return UnfinishedRewind(v.Leadership, obs.Local)
 	}
-	obs.Delayed = v.Server.Delayed
+	obs.Delayed = v.Postgres.Delayed
 	if ends, old := needsRemovedWAL(obs, v.Source); old {
 		return fmt.Sprintf("required WAL has been removed: local WAL ends at %s, the primary's starts at %s",
-			ends, v.Source.Oldest)
+			ends, v.Source.OldestWAL)
 	}
-	if v.Source != nil && v.Source.Incarnation == v.Leadership.Primary && obs.AtEnd && obs.Upstream == "" &&
+	if v.Source != nil && v.Source.Incarnation == v.Leadership.Primary && obs.ReplayDone && obs.Upstream == "" &&
 		!obs.Primary && obs.State == Running {
-		local, own := obs.Local, v.Disowned()
-		local.Mark, local.Ahead = own.Mark, own.Ahead
-		switch divergence, reason := Fitting(&v.Leadership, local, obs.Server, *v.Source); {
-		case divergence == Beyond && !planted.HistoriesOfNobody.On():
+		local, own := obs.Local, v.CorrectedLocal()
+		local.MaxTimeline, local.PendingEpoch = own.MaxTimeline, own.PendingEpoch
+		switch divergence, reason := CheckDivergence(&v.Leadership, local, obs.PostgresStatus, *v.Source); {
+		case divergence == Incompatible && !planted.HistoriesOfNobody.On():
 			return reason
 		case divergence == Diverged && dataLossAccepted(&v.Leadership, obs.Timeline):
 			return "data directory may hold the only copy of commits lost in a manual failover; " +
@@ -236,17 +236,17 @@ func dataLossAccepted(l *model.Leadership, t model.Timeline) bool {
 
 // needsRemovedWAL returns the end of the instance's WAL, and whether it cannot stream because the source has
 // already removed the WAL that follows.
-func needsRemovedWAL(obs Observed, source *Source) (ends model.LSN, old bool) {
+func needsRemovedWAL(obs Observation, source *Source) (ends model.LSN, old bool) {
 	switch {
 	case source == nil:
 		return 0, false
-	case obs.Ends > 0: // not yet consistent, so it does not use the archive
-		return obs.Ends, obs.Ends < source.Oldest
+	case obs.RewoundEnd > 0: // not yet consistent, so it does not use the archive
+		return obs.RewoundEnd, obs.RewoundEnd < source.OldestWAL
 	}
 	ends = obs.Replayed
 	if obs.Delayed { // it has received more than it replayed
 		ends = max(ends, obs.Position.LSN)
 	}
-	return ends, obs.State == Running && !obs.Primary && obs.AtEnd && obs.Receiver == "" && ends > 0 &&
-		ends < source.Oldest && !obs.Restores
+	return ends, obs.State == Running && !obs.Primary && obs.ReplayDone && obs.Receiver == "" && ends > 0 &&
+		ends < source.OldestWAL && !obs.CanRestore
 }

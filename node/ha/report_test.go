@@ -11,22 +11,22 @@ import (
 // The standby's slot was lost and the primary removed WAL that it needs. The agent keeps refreshing the
 // Source while nothing streams, and then reports the incarnation as lost.
 func TestStandbyNeedsRemovedWAL(t *testing.T) {
-	obs := ha.Observed{Server: ha.Server{
-		Directory: ha.ReadyDirectory,
-		State:     ha.Running,
-		Timeline:  1,
-		Replayed:  0x300,
-		AtEnd:     true,
-		Upstream:  "pgctl.bbbbbbbb@2",
+	obs := ha.Observation{PostgresStatus: ha.PostgresStatus{
+		Directory:  ha.ReadyDirectory,
+		State:      ha.Running,
+		Timeline:   1,
+		Replayed:   0x300,
+		ReplayDone: true,
+		Upstream:   "pgctl.bbbbbbbb@2",
 	}}
 	view := ha.InstanceView{
-		Self: model.Instance{Incarnation: "bbbbbbbb"}, Server: obs.Server,
+		Self: model.Instance{Incarnation: "bbbbbbbb"}, Postgres: obs.PostgresStatus,
 		Leadership: model.Leadership{Epoch: 2, Phase: model.Steady, Primary: "aaaaaaaa"},
 	}
-	source := ha.Source{Incarnation: "aaaaaaaa", Epoch: 2, Timeline: 1, Checkpoint: 1, End: 0x900}
-	var s ha.Sourcing
-	s.Take(&view, &source)
-	if ask, _ := s.Look(&view); !ask || view.Source == nil {
+	source := ha.Source{Incarnation: "aaaaaaaa", Epoch: 2, Timeline: 1, CheckpointTimeline: 1, End: 0x900}
+	var s ha.SourceCache
+	s.Store(&view, &source)
+	if ask, _ := s.Lookup(&view); !ask || view.Source == nil {
 		t.Fatalf("no refresh although not streaming (source %v)", view.Source)
 	}
 	for _, c := range []struct {
@@ -40,18 +40,18 @@ func TestStandbyNeedsRemovedWAL(t *testing.T) {
 		{0x400, 0x300, "b@2", false},
 		{0x400, 0, "", false},
 	} {
-		source.Oldest, obs.Replayed, obs.Receiver = c.oldest, c.replayed, c.receiver
+		source.OldestWAL, obs.Replayed, obs.Receiver = c.oldest, c.replayed, c.receiver
 		reason := ha.IncarnationLost(view, obs, "")
 		if (reason != "") != c.lost || c.lost && !strings.Contains(reason, "0/400") {
 			t.Errorf("%+v: %q", c, reason)
 		}
 	}
-	source.Oldest, obs.Replayed, obs.Receiver, obs.Restores = 0x400, 0x300, "", true
+	source.OldestWAL, obs.Replayed, obs.Receiver, obs.CanRestore = 0x400, 0x300, "", true
 	if reason := ha.IncarnationLost(view, obs, ""); reason != "" {
 		t.Errorf("lost although the archive may have the WAL: %s", reason)
 	}
-	view.Server.Receiver = "pgctl.bbbbbbbb@2"
-	if ask, _ := s.Look(&view); ask {
+	view.Postgres.Receiver = "pgctl.bbbbbbbb@2"
+	if ask, _ := s.Lookup(&view); ask {
 		t.Error("refresh while streaming")
 	}
 }
@@ -59,12 +59,12 @@ func TestStandbyNeedsRemovedWAL(t *testing.T) {
 // A rewound standby needs its source's WAL before it can accept connections.
 func TestRewoundStandbyNeedsRemovedWAL(t *testing.T) {
 	for ends, lost := range map[model.LSN]bool{0: false, 0x300: true, 0x400: false, 0x500: false} {
-		obs := ha.Observed{
-			Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Starting},
-			Ends:   ends,
+		obs := ha.Observation{
+			PostgresStatus: ha.PostgresStatus{Directory: ha.ReadyDirectory, State: ha.Starting},
+			RewoundEnd:     ends,
 		}
 		view := ha.InstanceView{
-			Source:     &ha.Source{Incarnation: "aaaaaaaa", Oldest: 0x400},
+			Source:     &ha.Source{Incarnation: "aaaaaaaa", OldestWAL: 0x400},
 			Leadership: model.Leadership{Primary: "aaaaaaaa"},
 		}
 		reason := ha.IncarnationLost(view, obs, "")
@@ -76,7 +76,7 @@ func TestRewoundStandbyNeedsRemovedWAL(t *testing.T) {
 
 // PostgreSQL may be down during a step, including one that finished after the observation.
 func TestRestartIsNotFailure(t *testing.T) {
-	obs := ha.Observed{Server: ha.Server{
+	obs := ha.Observation{PostgresStatus: ha.PostgresStatus{
 		Directory: ha.ReadyDirectory,
 		State:     ha.Down,
 		Crashed:   true,
@@ -88,15 +88,15 @@ func TestRestartIsNotFailure(t *testing.T) {
 	}{
 		{nil, "", true},
 		{nil, "looking again", false},
-		{&ha.Step{Do: ha.Promote}, "promote", true},
-		{&ha.Step{Do: ha.Confirm}, "", true},
-		{&ha.Step{Do: ha.Start, Standby: true}, "start", false},
-		{&ha.Step{Do: ha.Detach}, "detach", false},
-		{&ha.Step{Do: ha.Follow}, "follow", false},
+		{&ha.Step{Action: ha.Promote}, "promote", true},
+		{&ha.Step{Action: ha.Confirm}, "", true},
+		{&ha.Step{Action: ha.Start, Standby: true}, "start", false},
+		{&ha.Step{Action: ha.Detach}, "detach", false},
+		{&ha.Step{Action: ha.Follow}, "follow", false},
 	} {
-		view := ha.InstanceView{Server: ha.Server{Busy: c.busy}}
-		if r := ha.Describe(view, obs, ha.Doing{Step: c.step}); (r.Failed != "") != c.failed {
-			t.Errorf("%+v: reported %q", c, r.Failed)
+		view := ha.InstanceView{Postgres: ha.PostgresStatus{Busy: c.busy}}
+		if r := ha.NewReport(view, obs, ha.Activity{Step: c.step}); (r.Failure != "") != c.failed {
+			t.Errorf("%+v: reported %q", c, r.Failure)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestUnfinishedRewind(t *testing.T) {
 		{model.Recruiting, 3, true, false},
 	} {
 		l := model.Leadership{Epoch: c.epoch, Phase: c.phase}
-		if reason := ha.UnfinishedRewind(l, ha.Local{Rewinding: 2, Rewound: c.rewound}); (reason != "") != c.lost {
+		if reason := ha.UnfinishedRewind(l, ha.Local{RewindEpoch: 2, Rewound: c.rewound}); (reason != "") != c.lost {
 			t.Errorf("%+v: %q", c, reason)
 		}
 	}
@@ -128,20 +128,20 @@ func TestUnfinishedRewind(t *testing.T) {
 func TestReportAfterStoreRestore(t *testing.T) {
 	view := ha.InstanceView{Leadership: model.Leadership{Epoch: 3, Phase: model.Unknown}}
 	end := model.Position{Timeline: 2, LSN: 0x500}
-	obs := ha.Observed{Server: ha.Server{Directory: ha.ReadyDirectory, State: ha.Running}, End: end}
-	if r := ha.Describe(view, obs, ha.Doing{}); r.End.Known() {
+	obs := ha.Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.ReadyDirectory, State: ha.Running}, End: end}
+	if r := ha.NewReport(view, obs, ha.Activity{}); r.End.Known() {
 		t.Errorf("End = %s, want unknown", r.End)
 	}
 	obs.Position = end
-	if r := ha.Describe(view, obs, ha.Doing{}); r.End != end {
+	if r := ha.NewReport(view, obs, ha.Activity{}); r.End != end {
 		t.Errorf("End = %s, want the observed position", r.End)
 	}
-	obs.State, obs.Local.Rewinding = ha.Down, 2
-	if r := ha.Describe(view, obs, ha.Doing{}); r.State != ha.Making {
+	obs.State, obs.Local.RewindEpoch = ha.Down, 2
+	if r := ha.NewReport(view, obs, ha.Activity{}); r.State != ha.Initializing {
 		t.Errorf("half-rewound: State = %s, want initializing", r.State)
 	}
 	obs.Local.Rewound = true
-	if r := ha.Describe(view, obs, ha.Doing{}); r.State != ha.Down {
+	if r := ha.NewReport(view, obs, ha.Activity{}); r.State != ha.Down {
 		t.Errorf("rewound: State = %s, want down", r.State)
 	}
 }
@@ -182,19 +182,19 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 		},
 		{"the store was restored", 2, 1, nil, []model.TimelineRecord{fence}, true},
 	} {
-		obs := ha.Observed{Server: ha.Server{
-			Directory: ha.ReadyDirectory, State: ha.Running, Timeline: c.own, Replayed: 0x900, AtEnd: true,
+		obs := ha.Observation{PostgresStatus: ha.PostgresStatus{
+			Directory: ha.ReadyDirectory, State: ha.Running, Timeline: c.own, Replayed: 0x900, ReplayDone: true,
 		}}
-		obs.Local.Mark = c.own
+		obs.Local.MaxTimeline = c.own
 		view := ha.InstanceView{
-			Self:   model.Instance{Incarnation: "aaaaaaaa", Desired: model.DesiredRunning},
-			Server: obs.Server,
-			Local:  obs.Local,
+			Self:     model.Instance{Incarnation: "aaaaaaaa", Desired: model.DesiredRunning},
+			Postgres: obs.PostgresStatus,
+			Local:    obs.Local,
 			Source: &ha.Source{
 				Incarnation: "bbbbbbbb", Epoch: 3, Timeline: c.primary,
-				Checkpoint: c.primary,
-				End:        0xa00,
-				History:    c.history,
+				CheckpointTimeline: c.primary,
+				End:                0xa00,
+				History:            c.history,
 			},
 			Leadership: model.Leadership{
 				Epoch: 3, Phase: model.Steady, Primary: "bbbbbbbb",
@@ -208,7 +208,7 @@ func TestNoRewindAfterAcceptedDataLoss(t *testing.T) {
 		}
 		got, rewound := ha.IncarnationLost(view, obs, ""), false
 		for _, s := range ha.Act(view) {
-			rewound = rewound || s.Do == ha.Rewind
+			rewound = rewound || s.Action == ha.Rewind
 		}
 		if (got != "") != c.lost || rewound == c.lost {
 			t.Errorf("%s: %q, rewound: %v", c.name, got, rewound)
@@ -231,9 +231,9 @@ func steadyTimeline(number, parent model.Timeline, reason string) model.Timeline
 // The previous daemon was killed after writing a promise but before fsyncing it.
 func TestUnsyncedStateIsNotReported(t *testing.T) {
 	for _, unsynced := range []bool{false, true} {
-		pg := ha.Server{State: ha.Running, Confirmed: &ha.Confirmation{}, Promoted: &ha.Promotion{}}
-		r := ha.Describe(ha.InstanceView{},
-			ha.Observed{Server: pg, Local: ha.Local{Promise: 2}, Unsynced: unsynced}, ha.Doing{})
+		pg := ha.PostgresStatus{State: ha.Running, Confirmed: &ha.Confirmation{}, Promoted: &ha.Promotion{}}
+		r := ha.NewReport(ha.InstanceView{},
+			ha.Observation{PostgresStatus: pg, Local: ha.Local{Promise: 2}, Unsynced: unsynced}, ha.Activity{})
 		if (r.Promise == nil) != unsynced || (r.Confirmed == nil) != unsynced ||
 			(r.Promoted == nil) != unsynced || r.State != ha.Running {
 			t.Errorf("unsynced: %v; %+v", unsynced, r)

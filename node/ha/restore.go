@@ -16,18 +16,18 @@ func failoverAfterRestore(v View, to *Member) Decision {
 	next.Switchover = &model.Switchover{To: to.Incarnation, Released: true, Lossy: true} // From is unknown
 	d := commit(v, next, model.SeverityError, "failover.manual", to.Incarnation,
 		"operator requested a failover to %s", to.Instance)
-	d.Done = true
+	d.Accepted = true
 	return d
 }
 
 // newerRule returns the sync rule of an open primary if it is newer than the restored store's, or nil.
-func newerRule(l *model.Leadership, obs *Observed) *model.SyncRule {
+func newerRule(l *model.Leadership, obs *Observation) *model.SyncRule {
 	own := obs.Local.Rule
 	if l.Phase != model.Unknown || !obs.Primary || !obs.Open || own == nil || obs.Local.Promise > own.Epoch ||
-		!(RuleMark{Epoch: l.Epoch, Version: l.EffectiveRule().Version}).Older(*own) {
+		!(RuleVersion{Epoch: l.Epoch, Version: l.EffectiveRule().Version}).Older(*own) {
 		return nil
 	}
-	return new(obs.Names)
+	return new(obs.SyncStandbys)
 }
 
 // provesNewerRule reports whether a primary with Report.NewerRule is the latest one. Any later election would
@@ -35,7 +35,7 @@ func newerRule(l *model.Leadership, obs *Observed) *model.SyncRule {
 // its epoch since the restore. It resumes under the restored rule, which therefore must not be empty.
 func provesNewerRule(v *View, primary *Member) bool {
 	since := func(m *Member) bool { return m != nil && m.inContact() && m.Age < v.PhaseAge && !v.lost(m) }
-	l, rule, epoch := &v.Leadership, primary.Report.Ahead, primary.Report.Promised
+	l, rule, epoch := &v.Leadership, primary.Report.NewerRule, primary.Report.HighestEpoch
 	if rule == nil || rule.Acks == 0 || !since(primary) || highestEpoch(*v) > epoch ||
 		l.UsesLease() || l.EffectiveRule().Acks == 0 {
 		return false
@@ -90,7 +90,7 @@ func checkRestoreTarget(v View, to *Member) *model.Error {
 		// A standby of to can appear to be ahead merely because its report is newer.
 		follows := to.Report.Primary && to.Report.State == Running && m.Report.End.Timeline == to.Report.End.Timeline
 		switch further := data && !follows && m.Report.End.Compare(to.Report.End) > 0; {
-		case m == to || !m.inContact() && v.Request.OldDead:
+		case m == to || !m.inContact() && v.Request.OldPrimaryIsDead:
 		case !m.inContact():
 			return model.Errorf(model.CodeRefused,
 				"%s is unreachable and may be the primary: it could keep acknowledging commits that would be lost",
@@ -101,11 +101,11 @@ func checkRestoreTarget(v View, to *Member) *model.Error {
 			return model.Errorf(model.CodeRefused,
 				"%s is serving clients as a primary and would not stop in time", m.Instance).
 				WithHint("keep it with --to %s, or stop PostgreSQL on %s first", m.Instance, m.Host)
-		case data && !m.Report.End.Known() && !v.Request.Lossy:
+		case data && !m.Report.End.Known() && !v.Request.AllowDataLoss:
 			return model.Errorf(model.CodeRefused, "WAL position of %s is not known yet", m.Instance).
 				WithHint("it is being started, unless it was just rewound; " +
 					"try again, or ignore its data with --allow-data-loss")
-		case further && !v.Request.Lossy:
+		case further && !v.Request.AllowDataLoss:
 			return model.Errorf(model.CodeRefused,
 				"%s has more WAL than %s, possibly including acknowledged commits", m.Instance, to.Instance).
 				WithHint("choose it with --to %s, or discard those commits with --allow-data-loss", m.Instance)
@@ -116,7 +116,7 @@ func checkRestoreTarget(v View, to *Member) *model.Error {
 
 // hasData reports whether m has a usable data directory, as far as is known.
 func hasData(m *Member) bool {
-	return m.Report.IncarnationLost == "" && m.Report.State != Absent && m.Report.State != Making
+	return m.Report.IncarnationLost == "" && m.Report.State != Absent && m.Report.State != Initializing
 }
 
 // trustOnly makes the incarnation the only election quorum until it has confirmed the restored sync rule
@@ -156,14 +156,14 @@ func adoptTimeline(l *model.Leadership, to *Member) {
 // actUnknown leaves a running instance alone; a primary keeps serving and confirms its sync rule. A stopped
 // instance is started as a closed standby so that the operator can see its WAL position.
 func actUnknown(v InstanceView) []Step {
-	l, s := v.Leadership, v.Server
-	if s.State == Down && v.Local.Rewinding == 0 {
-		return []Step{{Do: Start, Standby: true, Why: "determining the WAL position after a store restore"}}
+	l, s := v.Leadership, v.Postgres
+	if s.State == Down && v.Local.RewindEpoch == 0 {
+		return []Step{{Action: Start, Standby: true, Reason: "determining the WAL position after a store restore"}}
 	}
 	if s.State == Running && s.Primary && s.Open && l.Primary == v.Self.Incarnation && s.Confirmed == nil &&
 		v.Local.Rule != nil && v.Local.Rule.Epoch == l.Epoch && v.Local.Rule.Version <= l.EffectiveRule().Version {
-		rule, joint := l.EffectiveRule(), Joint(Binding(&l), l.EffectiveRule())
-		return []Step{{Do: Confirm, Epoch: l.Epoch, Rule: &rule, Joint: &joint, Why: "store was restored"}}
+		rule, joint := l.EffectiveRule(), JointRule(ElectionRule(&l), l.EffectiveRule())
+		return []Step{{Action: Confirm, Epoch: l.Epoch, Rule: &rule, Joint: &joint, Reason: "store was restored"}}
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func actUnknown(v InstanceView) []Step {
 // NewerThan reports whether the incarnation may be in use in an epoch that the given Leadership has
 // forgotten. A promise alone does not count in the steady phase, because the primary has since proven that
 // the election had no result.
-func (l Local) Beyond(leadership *model.Leadership) bool {
+func (l Local) NewerThan(leadership *model.Leadership) bool {
 	return l.Rule != nil && l.Rule.Epoch > leadership.Epoch ||
 		l.Promise > leadership.Epoch && leadership.Phase != model.Steady
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // IncarnationSet is a set of incarnations.
-type Incarnations map[model.Incarnation]bool
+type IncarnationSet map[model.Incarnation]bool
 
 // HasQuorum reports whether promises from r suffice for an election under rule. They do if r contains the
 // rule's primary, or if Acks > 0 and
@@ -18,7 +18,7 @@ type Incarnations map[model.Incarnation]bool
 // Fewer than Acks standbys then remain outside r, so no further commit can be acknowledged, and every
 // acknowledged commit is on a member of r. Lost incarnations count as outside r because they may have
 // acknowledged commits.
-func Enough(rule model.SyncRule, r Incarnations) bool {
+func HasQuorum(rule model.SyncRule, r IncarnationSet) bool {
 	if r[rule.Primary] {
 		return true
 	}
@@ -38,7 +38,7 @@ func Enough(rule model.SyncRule, r Incarnations) bool {
 // JointRule returns the rule to assume during a change from a to b: the smaller Acks over the union of the
 // standbys. Satisfying a and b separately is not enough, because PostgreSQL passes through mixtures of both
 // during a reload (P4).
-func Joint(a, b model.SyncRule) model.SyncRule {
+func JointRule(a, b model.SyncRule) model.SyncRule {
 	return model.SyncRule{
 		Primary:  a.Primary,
 		Standbys: union(a.Standbys, b.Standbys),
@@ -50,7 +50,7 @@ func Joint(a, b model.SyncRule) model.SyncRule {
 
 // ElectionRule returns the rule for which an election needs a quorum: the joint rule during a rule change,
 // and the confirmed rule otherwise.
-func Binding(l *model.Leadership) model.SyncRule {
+func ElectionRule(l *model.Leadership) model.SyncRule {
 	if l.Joint != nil && !planted.NextRuleIgnored.On() {
 		return *l.Joint
 	}
@@ -58,11 +58,11 @@ func Binding(l *model.Leadership) model.SyncRule {
 }
 
 // hasElectionQuorum reports whether r is a quorum for every rule that may be in effect.
-func hasElectionQuorum(l *model.Leadership, r Incarnations) bool {
+func hasElectionQuorum(l *model.Leadership, r IncarnationSet) bool {
 	if planted.RulesEachForItself.On() {
-		return Enough(l.Rule, r) && Enough(l.EffectiveRule(), r)
+		return HasQuorum(l.Rule, r) && HasQuorum(l.EffectiveRule(), r)
 	}
-	return Enough(Binding(l), r)
+	return HasQuorum(ElectionRule(l), r)
 }
 
 // NextRuleStep returns the next rule on the way from the current one to acks of wanted. The caller assigns
@@ -71,7 +71,7 @@ func hasElectionQuorum(l *model.Leadership, r Incarnations) bool {
 // Standbys are removed before Acks is lowered, and Acks is raised before standbys are added; both change at
 // once if the intermediate rule would be invalid. In strict mode, or if replacements are available, it adds
 // before it removes where necessary, so that commits never become asynchronous in between.
-func Target(from model.SyncRule, wanted []model.Incarnation, acks int, strict bool) (model.SyncRule, bool) {
+func NextRuleStep(from model.SyncRule, wanted []model.Incarnation, acks int, strict bool) (model.SyncRule, bool) {
 	to := model.SyncRule{Primary: from.Primary, Standbys: slices.Clone(from.Standbys), Acks: from.Acks}
 	gone, added := firstNotIn(from.Standbys, wanted), firstNotIn(wanted, from.Standbys)
 	least := 0
@@ -103,7 +103,7 @@ func Target(from model.SyncRule, wanted []model.Incarnation, acks int, strict bo
 }
 
 // withLost moves the incarnations in gone from Standbys to Lost, and reports whether there were any.
-func withLost(rule model.SyncRule, gone Incarnations) (_ model.SyncRule, changed bool) {
+func withLost(rule model.SyncRule, gone IncarnationSet) (_ model.SyncRule, changed bool) {
 	var kept, lost []model.Incarnation
 	for _, incarnation := range rule.Standbys {
 		if gone[incarnation] {

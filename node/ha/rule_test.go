@@ -27,7 +27,7 @@ func acknowledges(rule model.SyncRule, who map[model.Incarnation]bool) bool {
 
 // safe is a brute-force HasQuorum: the recruits include the primary or intersect every set that can
 // acknowledge a commit.
-func safe(rule model.SyncRule, recruits ha.Incarnations) bool {
+func safe(rule model.SyncRule, recruits ha.IncarnationSet) bool {
 	if recruits[rule.Primary] {
 		return true
 	}
@@ -60,8 +60,8 @@ func drawRule(t *rapid.T, name string) model.SyncRule {
 	return r
 }
 
-func drawIncarnations(t *rapid.T, name string) ha.Incarnations {
-	set := ha.Incarnations{}
+func drawIncarnations(t *rapid.T, name string) ha.IncarnationSet {
+	set := ha.IncarnationSet{}
 	for _, l := range allIncarnations {
 		if rapid.Bool().Draw(t, name+" "+letters(l)) {
 			set[l] = true
@@ -76,7 +76,7 @@ func TestHasQuorumMatchesModel(t *testing.T) {
 		for _, l := range rule.Lost {
 			delete(recruits, l)
 		}
-		if got, want := ha.Enough(rule, recruits), safe(rule, recruits); got != want {
+		if got, want := ha.HasQuorum(rule, recruits), safe(rule, recruits); got != want {
 			t.Fatalf("HasQuorum = %v for %v, want %v", got, recruits, want)
 		}
 	})
@@ -86,11 +86,11 @@ func TestHasQuorumMatchesModel(t *testing.T) {
 func TestJointRuleCoversBoth(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, recruits := drawRule(t, "a"), drawRule(t, "b"), drawIncarnations(t, "recruit")
-		joint := ha.Joint(a, b)
+		joint := ha.JointRule(a, b)
 		for _, l := range joint.Lost {
 			delete(recruits, l)
 		}
-		if !ha.Enough(joint, recruits) {
+		if !ha.HasQuorum(joint, recruits) {
 			return
 		}
 		for _, rule := range []model.SyncRule{a, b} {
@@ -98,7 +98,7 @@ func TestJointRuleCoversBoth(t *testing.T) {
 				t.Fatalf("%v is enough for %s but not safe for %s", recruits, ruleText(&joint), ruleText(&rule))
 			}
 		}
-		j := ha.Joint(b, a)
+		j := ha.JointRule(b, a)
 		if j.Acks != joint.Acks || !slices.Equal(j.Standbys, joint.Standbys) || !slices.Equal(j.Lost, joint.Lost) {
 			t.Fatal("JointRule is not commutative")
 		}
@@ -128,7 +128,7 @@ func TestNextRuleStep(t *testing.T) {
 			acks = spec
 		}
 		for step := 0; ; step++ {
-			next, change := ha.Target(rule, wanted, acks, strict)
+			next, change := ha.NextRuleStep(rule, wanted, acks, strict)
 			if !change {
 				break
 			}

@@ -132,8 +132,8 @@ func (s *script) run(command string, words []string) []string {
 	case "incident":
 		s.reset()
 	case "spec":
-		s.view.Declared = ha.Declared{}
-		s.set(words, specSettings(&s.view.Declared))
+		s.view.Spec = ha.Spec{}
+		s.set(words, specSettings(&s.view.Spec))
 	case "leadership":
 		s.view.Leadership = model.Leadership{Cluster: "shop", Mode: model.Quorum, Serving: true, SystemID: "7"}
 		s.set(words, leadershipSettings(&s.view.Leadership))
@@ -177,7 +177,7 @@ func (s *script) run(command string, words []string) []string {
 	case "commit":
 		return s.commit()
 	case "gap":
-		timeout, falseFailover := ha.Learn(&s.view, s.member(words[0]), duration(words[1]))
+		timeout, falseFailover := ha.AdaptDetectionTimeout(&s.view, s.member(words[0]), duration(words[1]))
 		return []string{fmt.Sprintf("detection timeout %s, false failover: %v", timeout, falseFailover)}
 	default:
 		return s.runAct(command, words)
@@ -200,7 +200,7 @@ func (s *script) applyDefaults() {
 		l.NextRule.Version = l.Rule.Version + 1
 	}
 	if l.NextRule != nil && l.Joint == nil {
-		joint := ha.Joint(l.Rule, *l.NextRule)
+		joint := ha.JointRule(l.Rule, *l.NextRule)
 		l.Joint = &joint
 	}
 	if l.SteadyEpoch == 0 && l.Phase == model.Steady {
@@ -217,13 +217,13 @@ func (s *script) runAct(command string, words []string) []string {
 				Incarnation: incarnation(words[0]),
 				Desired:     model.DesiredRunning,
 			},
-			Server: ha.Server{Directory: ha.ReadyDirectory},
+			Postgres: ha.PostgresStatus{Directory: ha.ReadyDirectory},
 		}
 		s.set(words[1:], settings{"desired": func(v string) { s.act.Self.Desired = model.DesiredState(v) }})
 	case "local":
 		s.set(words, localSettings(&s.act.Local))
 	case "postgres":
-		s.set(words, postgresSettings(&s.act.Server))
+		s.set(words, postgresSettings(&s.act.Postgres))
 	case "source":
 		s.act.Source = nil
 		if words[0] != "none" {
@@ -233,11 +233,11 @@ func (s *script) runAct(command string, words []string) []string {
 	case "store":
 		s.act.StoreAge = duration(words[0])
 	case "unacked":
-		s.act.Unacked = duration(words[0])
+		s.act.UnackedFor = duration(words[0])
 	case "acquired":
-		s.act.Held = true
+		s.act.LeaseAcquired = true
 	case "lease":
-		s.act.Lease = duration(words[0])
+		s.act.LeaseRemaining = duration(words[0])
 	case "act":
 		return s.steps()
 	default:
@@ -278,11 +278,11 @@ func (s *script) request(words []string) {
 	for _, w := range words[1:] {
 		switch w {
 		case "lossy":
-			s.view.Request.Lossy = true
+			s.view.Request.AllowDataLoss = true
 		case "rolling":
-			s.view.Request.Why = "rolling restart: switching over"
+			s.view.Request.Reason = "rolling restart: switching over"
 		case "dead":
-			s.view.Request.OldDead = true
+			s.view.Request.OldPrimaryIsDead = true
 		default:
 			s.view.Request.To = incarnation(w)
 		}
@@ -298,7 +298,7 @@ func (s *script) updateMember(name string, words []string) {
 			Host:        m.Host,
 			Incarnation: m.Incarnation,
 			Age:         time.Minute,
-			Idle:        time.Minute,
+			IdleFor:     time.Minute,
 		}
 		return
 	}
@@ -315,7 +315,7 @@ func (s *script) member(name string) *ha.Member {
 		Instance: "shop-" + name, Host: "host-" + name, Incarnation: incarnation(name), Age: 100 * time.Millisecond,
 		Report: ha.Report{
 			Instance: "shop-" + name, Incarnation: incarnation(name), SystemID: "7", State: ha.Running,
-			Epoch: s.view.Leadership.Epoch, ProofAge: 500 * time.Millisecond,
+			Epoch: s.view.Leadership.Epoch, HealthCheckAge: 500 * time.Millisecond,
 		},
 	})
 	return &s.view.Members[len(s.view.Members)-1]
@@ -350,12 +350,12 @@ func (s *script) commit() []string {
 	if before.Epoch != s.view.Leadership.Epoch || before.Phase != s.view.Leadership.Phase {
 		s.view.PhaseAge = 0
 	}
-	if s.decided.Done || s.decided.Answer != nil {
+	if s.decided.Accepted || s.decided.Rejection != nil {
 		s.view.Request = nil
 	}
 	s.decided = ha.Decision{}
 	for i := range s.view.Members {
-		if m := &s.view.Members[i]; m.Age <= ha.Fresh {
+		if m := &s.view.Members[i]; m.Age <= ha.ContactTimeout {
 			m.Report.Epoch = s.view.Leadership.Epoch
 		}
 	}

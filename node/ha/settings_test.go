@@ -31,12 +31,12 @@ func (s *script) set(words []string, known settings) {
 	}
 }
 
-func specSettings(d *ha.Declared) settings {
+func specSettings(d *ha.Spec) settings {
 	return settings{
 		"acks":      count(&d.Acks),
 		"instances": count(&d.Instances),
 		"strict":    boolean(&d.Strict),
-		"crossdc":   boolean(&d.Across),
+		"crossdc":   boolean(&d.CrossDataCenter),
 		"fencing":   boolean(&d.ReadFencing),
 		"mode":      func(v string) { d.Mode = model.Mode(v) },
 		"lag":       func(v string) { d.MaximumLag = int64(number(v)) },
@@ -84,10 +84,10 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 	r := &m.Report
 	known := settings{
 		"age":               wait(&m.Age),
-		"detect":            wait(&m.Detect),
+		"detect":            wait(&m.DetectionTimeout),
 		"streaming":         wait(&m.StreamingFor),
 		"stalled":           wait(&m.StalledFor),
-		"idle":              wait(&m.Idle),
+		"idle":              wait(&m.IdleFor),
 		"removals":          count(&m.Removals),
 		"leaving":           boolean(&m.Leaving),
 		"dc":                text(&m.DataCenter),
@@ -96,15 +96,15 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"incarnation":       func(v string) { r.Incarnation = incarnation(v) },
 		"system":            text(&r.SystemID),
 		"state":             func(v string) { r.State = ha.State(v) },
-		"failed":            text(&r.Failed),
+		"failed":            text(&r.Failure),
 		"lost":              text(&r.IncarnationLost),
 		"detail":            text(&r.Detail),
 		"primary":           boolean(&r.Primary),
 		"open":              boolean(&r.Open),
-		"writing":           boolean(&r.Busy),
+		"writing":           boolean(&r.Writing),
 		"epoch":             func(v string) { r.Epoch = model.Epoch(number(v)) },
 		"end":               func(v string) { r.End = position(v) },
-		"highestepoch":      func(v string) { r.Promised = model.Epoch(number(v)) },
+		"highestepoch":      func(v string) { r.HighestEpoch = model.Epoch(number(v)) },
 		"replayed":          lsn(&r.Replayed),
 		"primaryend":        lsn(&r.PrimaryEnd),
 		"parent":            func(v string) { r.Parent = switchAt(v) },
@@ -112,26 +112,26 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"guarded":           boolean(&r.Guarded),
 		"armed":             boolean(&r.Armed),
 		"frozen":            boolean(&r.Frozen),
-		"unresponsive":      boolean(&r.Mute),
+		"unresponsive":      boolean(&r.Unresponsive),
 		"full":              boolean(&r.DiskFull),
-		"needswal":          boolean(&r.Unasked),
+		"needswal":          boolean(&r.NeedsWAL),
 		"store":             wait(&r.StoreAge),
 		"nofailover":        boolean(&m.Tags.NoFailover),
 		"nosync":            boolean(&m.Tags.NoSync),
 		"priority":          count(&m.Tags.Priority),
 		"delay":             wait(&m.Tags.Delay),
 		"follows":           text(&m.Tags.From),
-		"paused":            boolean(&r.Paused),
-		"collationmismatch": boolean(&r.SortsOtherwise),
+		"paused":            boolean(&r.ReplayPaused),
+		"collationmismatch": boolean(&r.CollationMismatch),
 		"postgres":          text(&r.Version),
 		"warned":            boolean(&m.ImpairmentWarned),
-		"healthcheck":       wait(&r.ProofAge),
-		"commitwait":        wait(&r.Waiting),
-		"unacked":           wait(&r.Unacked),
-		"failsafeprimary":   func(v string) { r.Listed = incarnation(v) },
-		"failsafeage":       wait(&r.Vouched),
+		"healthcheck":       wait(&r.HealthCheckAge),
+		"commitwait":        wait(&r.CommitWait),
+		"unacked":           wait(&r.UnackedFor),
+		"failsafeprimary":   func(v string) { r.FailsafePrimary = incarnation(v) },
+		"failsafeage":       wait(&r.FailsafeAge),
 		"foreign":           func(v string) { r.Promise.Foreign = v != "" },
-		"newerrule":         func(v string) { r.Ahead = new(rule(v)) },
+		"newerrule":         func(v string) { r.NewerRule = new(rule(v)) },
 		"upstream":          func(v string) { r.Upstream = m.Incarnation.MemberName(model.Epoch(number(v))) },
 		"senders":           func(v string) { r.Senders = senders(v) },
 	}
@@ -144,14 +144,14 @@ func addProtocolSettings(known settings, r *ha.Report, primary model.Incarnation
 	known["promise"] = func(v string) {
 		e, at := pair(v)
 		r.Promise = &ha.Promise{Epoch: e, Position: position(at)}
-		r.Promised = e
+		r.HighestEpoch = e
 		r.End = position(at)
 		r.Replayed = position(at).LSN
 		if v == "" {
 			r.Promise = nil
 		}
 	}
-	known["stopped"] = func(v string) { e, at := pair(v); r.StoppedAt = &ha.Stopped{Epoch: e, At: position(at)} }
+	known["stopped"] = func(v string) { e, at := pair(v); r.StoppedAt = &ha.Shutdown{Epoch: e, At: position(at)} }
 	known["promoted"] = func(v string) {
 		e, at := pair(v)
 		r.Promoted = &ha.Promotion{Epoch: e, Timeline: position(at).Timeline, Record: position(at).LSN}
@@ -178,18 +178,18 @@ func addProtocolSettings(known settings, r *ha.Report, primary model.Incarnation
 func localSettings(l *ha.Local) settings {
 	return settings{
 		"promise":      func(v string) { l.Promise = model.Epoch(number(v)) },
-		"maxtimeline":  func(v string) { l.Mark = model.Timeline(number(v)) },
-		"pendingepoch": func(v string) { l.Ahead = model.Epoch(number(v)) },
-		"rewinding":    func(v string) { l.Rewinding = model.Epoch(number(v)) },
+		"maxtimeline":  func(v string) { l.MaxTimeline = model.Timeline(number(v)) },
+		"pendingepoch": func(v string) { l.PendingEpoch = model.Epoch(number(v)) },
+		"rewinding":    func(v string) { l.RewindEpoch = model.Epoch(number(v)) },
 		"rewound":      boolean(&l.Rewound),
 		"rule": func(v string) {
 			e, version := pair(v)
-			l.Rule = &ha.RuleMark{Epoch: e, Version: uint64(number(version))}
+			l.Rule = &ha.RuleVersion{Epoch: e, Version: uint64(number(version))}
 		},
 	}
 }
 
-func postgresSettings(s *ha.Server) settings {
+func postgresSettings(s *ha.PostgresStatus) settings {
 	name := func(to *string) func(string) {
 		return func(v string) {
 			*to = ""
@@ -200,22 +200,22 @@ func postgresSettings(s *ha.Server) settings {
 	}
 	return settings{
 		"directory":        func(v string) { s.Directory = ha.Directory(v) },
-		"direrror":         text(&s.Trouble),
+		"direrror":         text(&s.DirectoryError),
 		"busy":             text(&s.Busy),
 		"state":            func(v string) { s.State = ha.State(v) },
 		"crashed":          boolean(&s.Crashed),
 		"downfor":          wait(&s.DownFor),
-		"switchoverepoch":  func(v string) { s.Handed = model.Epoch(number(v)) },
-		"signal":           boolean(&s.Signal),
+		"switchoverepoch":  func(v string) { s.SwitchoverEpoch = model.Epoch(number(v)) },
+		"signal":           boolean(&s.StandbySignal),
 		"delayed":          boolean(&s.Delayed),
 		"primary":          boolean(&s.Primary),
-		"upsincepromotion": boolean(&s.Unbroken),
+		"upsincepromotion": boolean(&s.UpSincePromotion),
 		"open":             boolean(&s.Open),
 		"full":             boolean(&s.DiskFull),
-		"external":         boolean(&s.Stray),
-		"replaydone":       boolean(&s.AtEnd),
-		"walwait":          wait(&s.Starved),
-		"needswal":         boolean(&s.Unasked),
+		"external":         boolean(&s.StartedExternally),
+		"replaydone":       boolean(&s.ReplayDone),
+		"walwait":          wait(&s.WALWait),
+		"needswal":         boolean(&s.NeedsWAL),
 		"tl":               func(v string) { s.Timeline = model.Timeline(number(v)) },
 		"at": func(v string) {
 			s.Position = position(v)
@@ -229,9 +229,9 @@ func postgresSettings(s *ha.Server) settings {
 		},
 		"receiver":   name(&s.Receiver),
 		"upstream":   name(&s.Upstream),
-		"address":    text(&s.Address),
-		"commitwait": wait(&s.Waiting),
-		"overridden": wait(&s.Overridden),
+		"address":    text(&s.UpstreamAddress),
+		"commitwait": wait(&s.CommitWait),
+		"overridden": wait(&s.SyncOverriddenFor),
 		"guard":      func(v string) { s.Guard = guardState(v) },
 		"slots": func(v string) {
 			s.Slots = nil
@@ -266,7 +266,7 @@ func guardState(v string) *ha.GuardState {
 			g.Required = true
 		case "idle":
 		default:
-			g.Trouble = word
+			g.Failure = word
 		}
 	}
 	return g
@@ -277,11 +277,11 @@ func sourceSettings(s *ha.Source) settings {
 		"epoch": func(v string) { s.Epoch = model.Epoch(number(v)) },
 		"end": func(v string) {
 			s.Timeline, s.End = position(v).Timeline, position(v).LSN
-			s.Checkpoint = s.Timeline
+			s.CheckpointTimeline = s.Timeline
 		},
 		"via":        text(&s.Via),
-		"oldest":     func(v string) { s.Oldest = position(v).LSN },
-		"checkpoint": func(v string) { s.Checkpoint = model.Timeline(number(v)) },
+		"oldest":     func(v string) { s.OldestWAL = position(v).LSN },
+		"checkpoint": func(v string) { s.CheckpointTimeline = model.Timeline(number(v)) },
 		"history": func(v string) {
 			for part := range strings.SplitSeq(v, ",") {
 				s.History = append(s.History, switchAt(part))
@@ -338,14 +338,14 @@ func switchAt(text string) model.TimelineSwitch {
 }
 
 // senders parses "b@2:500,c@2:500": streaming in epoch 2, flushed to 0/500.
-func senders(text string) (all []ha.Sender) {
+func senders(text string) (all []ha.WALSender) {
 	for part := range strings.SplitSeq(text, ",") {
 		if part == "" {
 			continue
 		}
 		who, rest, _ := strings.Cut(part, "@")
 		e, at := pair(rest)
-		all = append(all, ha.Sender{Incarnation: incarnation(who), Epoch: e, Streaming: true, Flushed: hexLSN(at)})
+		all = append(all, ha.WALSender{Incarnation: incarnation(who), Epoch: e, Streaming: true, Flushed: hexLSN(at)})
 	}
 	return all
 }

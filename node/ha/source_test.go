@@ -15,39 +15,39 @@ func TestFollowable(t *testing.T) {
 		Phase:   model.Recruiting,
 		CatchUp: &model.CatchUp{Incarnation: "cccccccc", From: "bbbbbbbb"},
 	}
-	promised := func(change func(*ha.Observed)) ha.Observed {
-		o := ha.Observed{Local: ha.Local{Promise: 3, Mark: 2}}
+	promised := func(change func(*ha.Observation)) ha.Observation {
+		o := ha.Observation{Local: ha.Local{Promise: 3, MaxTimeline: 2}}
 		o.State, o.Timeline, o.Position = ha.Running, 2, model.Position{Timeline: 2, LSN: 0x500}
 		change(&o)
 		return o
 	}
 	for name, c := range map[string]struct {
 		l   model.Leadership
-		obs ha.Observed
+		obs ha.Observation
 		can bool
 	}{
-		"promotion in progress": {promoting, promised(func(o *ha.Observed) { o.Primary = true }), false},
+		"promotion in progress": {promoting, promised(func(o *ha.Observation) { o.Primary = true }), false},
 		"a promoted primary": {
 			promoting,
-			promised(func(o *ha.Observed) { o.Primary, o.Promoted = true, &ha.Promotion{Epoch: 3} }),
+			promised(func(o *ha.Observation) { o.Primary, o.Promoted = true, &ha.Promotion{Epoch: 3} }),
 			true,
 		},
-		"a recruit":  {recruiting, promised(func(*ha.Observed) {}), true},
-		"no promise": {recruiting, promised(func(o *ha.Observed) { o.Local.Promise = 2 }), false},
+		"a recruit":  {recruiting, promised(func(*ha.Observation) {}), true},
+		"no promise": {recruiting, promised(func(o *ha.Observation) { o.Local.Promise = 2 }), false},
 		"still receiving": {
-			recruiting, promised(func(o *ha.Observed) { o.Receiver = "pgctl.bbbbbbbb@2" }), false,
+			recruiting, promised(func(o *ha.Observation) { o.Receiver = "pgctl.bbbbbbbb@2" }), false,
 		},
-		"promoted externally": {recruiting, promised(func(o *ha.Observed) { o.Primary = true }), false},
+		"promoted externally": {recruiting, promised(func(o *ha.Observation) { o.Primary = true }), false},
 		"promoted, then stopped": {
-			recruiting, promised(func(o *ha.Observed) { o.Timeline, o.Position.Timeline = 3, 3 }), false,
+			recruiting, promised(func(o *ha.Observation) { o.Timeline, o.Position.Timeline = 3, 3 }), false,
 		},
 		"elected, replay done": {
-			promoting, promised(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x500 }), true,
+			promoting, promised(func(o *ha.Observation) { o.ReplayDone, o.Replayed = true, 0x500 }), true,
 		},
 		"elected, partial record": {
-			promoting, promised(func(o *ha.Observed) { o.AtEnd, o.Replayed = true, 0x4f8 }), false,
+			promoting, promised(func(o *ha.Observation) { o.ReplayDone, o.Replayed = true, 0x4f8 }), false,
 		},
-		"replay pending": {recruiting, promised(func(o *ha.Observed) { o.Timeline = 1 }), false},
+		"replay pending": {recruiting, promised(func(o *ha.Observation) { o.Timeline = 1 }), false},
 	} {
 		if ha.Followable(c.l, "bbbbbbbb", 3, c.obs, model.Position{Timeline: 2, LSN: 0x500}) != c.can {
 			t.Errorf("%s: Followable = %v", name, !c.can)
@@ -89,15 +89,15 @@ func TestAcceptsPendingTimeline(t *testing.T) {
 		{Timeline: 3, Epoch: 4},
 		{Timeline: 4, Epoch: 5},
 	}}
-	local := ha.Local{Promise: 3, Mark: 2}
-	local.Follows(ha.Step{Do: ha.Follow, Epoch: 4, Timeline: 1, Ahead: true})
+	local := ha.Local{Promise: 3, MaxTimeline: 2}
+	local.RecordFollow(ha.Step{Action: ha.Follow, Epoch: 4, Timeline: 1, BeforePromotion: true})
 	for timeline, want := range map[model.Timeline]bool{1: true, 2: false, 3: true, 4: false, 5: false} {
-		if local.Ordered(&l, timeline) != want {
+		if local.AcceptsTimeline(&l, timeline) != want {
 			t.Errorf("AcceptsTimeline(%d) = %v", timeline, !want)
 		}
 	}
-	local.Follows(ha.Step{Do: ha.Follow, Epoch: 4, Timeline: 3})
-	if local.Mark != 3 || local.Ahead != 0 || local.Promise != 4 {
+	local.RecordFollow(ha.Step{Action: ha.Follow, Epoch: 4, Timeline: 3})
+	if local.MaxTimeline != 3 || local.PendingEpoch != 0 || local.Promise != 4 {
 		t.Errorf("after the promotion: Local = %+v", local)
 	}
 }

@@ -28,12 +28,12 @@ func decideSteady(v View) Decision {
 		reason = d.Waiting // keep reconciling: removing a dead standby may make an election possible
 	case reason != "":
 		return Decision{
-			Waiting: reason,
-			Ask:     probers(v, primary),
-			Again:   max(0, primary.detectionTimeout()-primary.Age),
+			Waiting:      reason,
+			Probers:      probers(v, primary),
+			RecheckAfter: max(0, primary.detectionTimeout()-primary.Age),
 		}
 	}
-	d := openNewCluster(v, l.NextRule == nil && l.Rule.Acks >= v.Declared.Acks, reconcileRule(v, primary))
+	d := openNewCluster(v, l.NextRule == nil && l.Rule.Acks >= v.Spec.Acks, reconcileRule(v, primary))
 	d.Waiting = cmp.Or(d.Waiting, reason)
 	if changed, due := changeMode(v, primary); due && d.Next == nil {
 		d = changed
@@ -42,7 +42,7 @@ func decideSteady(v View) Decision {
 		d = served
 	}
 	d.Replace = append(d.Replace, incarnationsToReplace(v)...)
-	d.Ask = append(d.Ask, probers(v, primary)...)
+	d.Probers = append(d.Probers, probers(v, primary)...)
 	warnCommitWait(&d, v, primary)
 	warnImpairments(&d, &v, primary)
 	return d
@@ -55,10 +55,10 @@ func incarnationsToReplace(v View) (incarnations []model.Incarnation) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		if !m.inContact() || !m.hasReport() ||
-			m.Report.IncarnationLost == "" && !slices.Contains(Binding(&l).Lost, m.Incarnation) {
+			m.Report.IncarnationLost == "" && !slices.Contains(ElectionRule(&l).Lost, m.Incarnation) {
 			continue
 		}
-		if m.Incarnation != l.Primary && !Joint(Binding(&l), l.EffectiveRule()).HasStandby(m.Incarnation) {
+		if m.Incarnation != l.Primary && !JointRule(ElectionRule(&l), l.EffectiveRule()).HasStandby(m.Incarnation) {
 			incarnations = append(incarnations, m.Incarnation)
 		}
 	}
@@ -92,7 +92,7 @@ func startFailover(v View, primary *Member, reason string) Decision {
 		return Decision{Waiting: reason + "; automatic failover is paused (pgctl resume)"}
 	}
 	if primary != nil && primary.inContact() && primary.crashed() && v.Crashes > 1 &&
-		primary.Idle <= PromotionStall {
+		primary.IdleFor <= ProgressTimeout {
 		return Decision{Waiting: reason + "; second crash within ten minutes, restarting in place"}
 	}
 	missing, enough := canRecruit(v)
@@ -106,9 +106,9 @@ func startFailover(v View, primary *Member, reason string) Decision {
 	next.Epoch, next.Phase, next.Primary, next.Switchover = l.Epoch+1, model.Recruiting, "", nil
 	if primary != nil {
 		next.DetectionTime = primary.Age
-		if primary.inContact() && primary.Report.Failed == "" { // hung or cut off, so Age understates the outage
-			next.DetectionTime = max(primary.Age, min(primary.Report.ProofAge, primary.Idle),
-				min(primary.Report.Waiting, primary.Report.StoreAge))
+		if primary.inContact() && primary.Report.Failure == "" { // hung or cut off, so Age understates the outage
+			next.DetectionTime = max(primary.Age, min(primary.Report.HealthCheckAge, primary.IdleFor),
+				min(primary.Report.CommitWait, primary.Report.StoreAge))
 		}
 	}
 	return commit(v, next, model.SeverityError, "primary.failed", l.Primary, "%s; starting an election", reason)
@@ -116,12 +116,12 @@ func startFailover(v View, primary *Member, reason string) Decision {
 
 // canRecruit reports whether the reachable members suffice for an election and, if not, what is missing.
 func canRecruit(v View) (missing string, ok bool) {
-	contact := Incarnations{}
+	contact := IncarnationSet{}
 	others := 0
 	for i := range v.Members {
 		m := &v.Members[i]
 		readOnly := m.Report.DiskFull && m.Report.State == Running && !m.Report.Primary // see readOnlyFallback
-		if m.inContact() && m.Report.State != Absent && m.Report.State != Making &&
+		if m.inContact() && m.Report.State != Absent && m.Report.State != Initializing &&
 			m.Report.IncarnationLost == "" && (m.Incarnation != v.Leadership.Rule.Primary || readOnly) {
 			contact[m.Incarnation] = true
 			others++
@@ -131,7 +131,7 @@ func canRecruit(v View) (missing string, ok bool) {
 		return "no standby is reachable", others > 0
 	}
 	if !hasElectionQuorum(&v.Leadership, contact) {
-		return missingQuorumReason(v, Binding(&v.Leadership), contact), false
+		return missingQuorumReason(v, ElectionRule(&v.Leadership), contact), false
 	}
 	return "", true
 }
@@ -140,7 +140,7 @@ func canRecruit(v View) (missing string, ok bool) {
 const dataLossHint = "to accept data loss, run pgctl failover NAME --to INSTANCE --allow-data-loss"
 
 // missingQuorumReason tells the operator which instances an election needs in addition to r.
-func missingQuorumReason(v View, rule model.SyncRule, r Incarnations) string {
+func missingQuorumReason(v View, rule model.SyncRule, r IncarnationSet) string {
 	var names []string
 	for _, incarnation := range rule.Standbys {
 		if m := v.member(incarnation); m != nil && m.rolledBack() {
@@ -183,7 +183,7 @@ func reconcileRule(v View, primary *Member) Decision {
 	if l.NextRule != nil {
 		return advanceRuleChange(v, primary, wanted, acks)
 	}
-	target, change := Target(l.Rule, wanted, acks, v.Declared.Strict)
+	target, change := NextRuleStep(l.Rule, wanted, acks, v.Spec.Strict)
 	if !change {
 		return Decision{Waiting: waiting}
 	}
@@ -207,7 +207,7 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 		return Decision{}
 	}
 	if gone := firstNotIn(l.NextRule.Standbys, wanted); gone != "" || l.NextRule.Acks > len(l.NextRule.Standbys) {
-		target, change := Target(*l.NextRule, wanted, acks, v.Declared.Strict)
+		target, change := NextRuleStep(*l.NextRule, wanted, acks, v.Spec.Strict)
 		if change && !sameRule(target, *l.NextRule) {
 			return requestRule(v, target)
 		}
@@ -220,9 +220,9 @@ func requestRule(v View, target model.SyncRule) Decision {
 	l := v.Leadership
 	next := clone(l)
 	target.Version = nextVersion(&l)
-	joint := Joint(Binding(&l), target)
+	joint := JointRule(ElectionRule(&l), target)
 	if planted.NextRuleForgotten.On() {
-		joint = Joint(l.Rule, target)
+		joint = JointRule(l.Rule, target)
 	}
 	next.NextRule, next.Joint = &target, &joint
 	severity := model.SeverityInfo
@@ -249,7 +249,7 @@ func warnRemovals(d *Decision, v View, before, after model.SyncRule) {
 // syncCandidates returns the standbys that are fit to stay in or join the sync rule. waiting describes the
 // first one that is not fit to join yet.
 func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waiting string) {
-	if v.Declared.Acks == 0 {
+	if v.Spec.Acks == 0 {
 		return nil, ""
 	}
 	effective := v.Leadership.EffectiveRule()
@@ -264,14 +264,14 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 		_, streaming := v.sender(primary, m.Incarnation)
 		if effective.HasStandby(m.Incarnation) {
 			// A standby with paused replay does not reconnect.
-			if !m.dead() && !v.lost(m) && m.StalledFor <= StallTimeout && (streaming || !m.Report.Paused) {
+			if !m.dead() && !v.lost(m) && m.StalledFor <= StallTimeout && (streaming || !m.Report.ReplayPaused) {
 				wanted = append(wanted, m.Incarnation)
 			}
 			continue
 		}
 		switch {
 		case m.inContact() && streaming && !v.lost(m) && m.StreamingFor >= joinDelay(m.Removals) &&
-			(m.Report.Paused || m.backlog() == ""):
+			(m.Report.ReplayPaused || m.backlog() == ""):
 			wanted = append(wanted, m.Incarnation)
 		case waiting == "":
 			waiting = fmt.Sprintf("%s is not a synchronous standby yet: %s", m.Instance, m.status())
@@ -292,8 +292,8 @@ func (m *Member) status() string {
 	switch {
 	case !m.hasReport():
 		return "no heartbeat received yet"
-	case m.Age > Fresh:
-		return fmt.Sprintf("no heartbeat for %s", m.Age.Round(Tick))
+	case m.Age > ContactTimeout:
+		return fmt.Sprintf("no heartbeat for %s", m.Age.Round(TickInterval))
 	case m.Report.IncarnationLost != "":
 		return m.Report.IncarnationLost
 	case m.Report.Detail != "":

@@ -25,7 +25,7 @@ func decideSwitchover(v View, from *Member) Decision {
 	switch {
 	case planted.ChosenBeforeStop.On() && ready:
 		return promote(v, to, "the primary will stop")
-	case from == nil || from.Age > from.detectionTimeout() || from.inContact() && from.Report.Failed != "":
+	case from == nil || from.Age > from.detectionTimeout() || from.inContact() && from.Report.Failure != "":
 		next.Switchover = nil
 		return elect(model.SeverityError, "primary.failed", p.From,
 			"primary failed during the switchover; starting an election")
@@ -101,12 +101,12 @@ func followsEarly(l *model.Leadership, incarnation model.Incarnation) bool {
 // EarlySource returns the switchover target as a Source if this standby should attach to it before its
 // promotion, and nil otherwise. The caller fills in the address. Histories need no comparison, because both
 // have been streaming the same timeline from the same primary.
-func (v *InstanceView) Ahead() *Source {
-	l, s := &v.Leadership, &v.Server
+func (v *InstanceView) EarlySource() *Source {
+	l, s := &v.Leadership, &v.Postgres
 	if l.Phase != model.Recruiting || !directSwitchover(l) || !followsEarly(l, v.Self.Incarnation) ||
 		s.State != Running || s.Primary ||
 		s.Upstream != v.Self.Incarnation.MemberName(l.SteadyEpoch) || s.Receiver != s.Upstream ||
-		!v.Local.Ordered(l, s.Timeline) {
+		!v.Local.AcceptsTimeline(l, s.Timeline) {
 		return nil
 	}
 	return &Source{Incarnation: l.Switchover.To, Epoch: l.Epoch, Timeline: max(s.Timeline, s.Position.Timeline)}
@@ -114,7 +114,7 @@ func (v *InstanceView) Ahead() *Source {
 
 // AwaitsFinalWAL reports whether this instance is the target of a switchover and will be promoted as soon as
 // it has replayed the old primary's shutdown checkpoint.
-func (v *InstanceView) TakesOver() bool {
+func (v *InstanceView) AwaitsFinalWAL() bool {
 	l := &v.Leadership
 	return l.Phase == model.Recruiting && directSwitchover(l) && l.Switchover.Prepared &&
 		l.Switchover.To == v.Self.Incarnation
@@ -122,21 +122,21 @@ func (v *InstanceView) TakesOver() bool {
 
 // actSwitchover returns this instance's steps in a direct switchover, up to the promotion.
 func actSwitchover(v InstanceView) []Step {
-	l, s, p := v.Leadership, v.Server, v.Leadership.Switchover
+	l, s, p := v.Leadership, v.Postgres, v.Leadership.Switchover
 	switch {
 	case p.From == v.Self.Incarnation && s.Primary && s.State != Down && p.Prepared:
-		return []Step{{Do: Stop, Budget: StopPlanned, Epoch: l.Epoch, Why: "switchover requested"}}
+		return []Step{{Action: Stop, Timeout: PlannedStopTimeout, Epoch: l.Epoch, Reason: "switchover requested"}}
 	case p.From != v.Self.Incarnation && s.Primary && s.State == Running:
-		return []Step{{Do: Stop, Budget: StopFailover, Why: "instance was promoted outside pgctl"}}
+		return []Step{{Action: Stop, Timeout: FailoverStopTimeout, Reason: "instance was promoted outside pgctl"}}
 	case p.To == v.Self.Incarnation && s.State == Running && s.Open:
-		return []Step{{Do: Close, Epoch: l.Epoch, Why: "instance is the switchover target"}}
-	case v.Ahead() != nil && v.Source != nil && v.Source.Epoch == l.Epoch && v.Source.Incarnation == p.To:
+		return []Step{{Action: Close, Epoch: l.Epoch, Reason: "instance is the switchover target"}}
+	case v.EarlySource() != nil && v.Source != nil && v.Source.Epoch == l.Epoch && v.Source.Incarnation == p.To:
 		return []Step{{
-			Do:       Follow,
-			Epoch:    l.Epoch,
-			Timeline: v.Source.Timeline,
-			Ahead:    true,
-			Why:      "switchover target has the same history",
+			Action:          Follow,
+			Epoch:           l.Epoch,
+			Timeline:        v.Source.Timeline,
+			BeforePromotion: true,
+			Reason:          "switchover target has the same history",
 		}}
 	}
 	return nil

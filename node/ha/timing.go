@@ -8,20 +8,20 @@ import "time"
 // Heartbeats and failure detection.
 const (
 	// HeartbeatInterval is how often a daemon reports its instances.
-	Heartbeat = 300 * time.Millisecond
+	HeartbeatInterval = 300 * time.Millisecond
 	// ContactTimeout is how long a member counts as in contact after a heartbeat.
-	Fresh = 2 * Heartbeat
+	ContactTimeout = 2 * HeartbeatInterval
 	// TickInterval is how often the controller calls Decide.
-	Tick = 100 * time.Millisecond
+	TickInterval = 100 * time.Millisecond
 	// ProbeAfter is the heartbeat gap after which standbys are asked to probe the primary.
-	AskAfter = 600 * time.Millisecond
+	ProbeAfter = 600 * time.Millisecond
 	// ProbeUnhealthyAfter is the time without a passed health check that has the same effect.
 	ProbeUnhealthyAfter = 2 * time.Second
 	// MinDetectionTimeout is the default heartbeat gap after which a primary has failed. It tolerates a host
 	// pause of 1 s that begins just before a heartbeat is due.
-	DetectLeast = 1400 * time.Millisecond
+	MinDetectionTimeout = 1400 * time.Millisecond
 	// MaxDetectionTimeout is the upper bound for AdaptDetectionTimeout.
-	DetectMost = 10 * time.Second
+	MaxDetectionTimeout = 10 * time.Second
 	// HangTimeout is how long a primary may be up without making progress.
 	HangTimeout = 10 * time.Second
 	// ConfirmedHangTimeout replaces HangTimeout if the postmaster is suspended or probes confirm the hang.
@@ -60,15 +60,15 @@ const (
 // Leases.
 const (
 	// LeaseDuration is how long a lease lasts. The primary counts from its request, the controller from the grant.
-	LeaseTime = 5 * time.Second
+	LeaseDuration = 5 * time.Second
 	// LeaseMargin is added by the controller. It must exceed the clock drift between hosts over one lease.
 	LeaseMargin = 500 * time.Millisecond
 	// LeaseStopMargin is how long before expiry a primary begins to stop. At expiry the guard kills it.
 	LeaseStopMargin = 500 * time.Millisecond
 	// FailsafeAfter is the time without a renewal after which a primary begins failsafe checks.
-	VouchAfter = time.Second
+	FailsafeAfter = time.Second
 	// FailsafeTimeout bounds the failsafe request to one member.
-	VouchTimeout = time.Second
+	FailsafeTimeout = time.Second
 	// GuardTimeout is how long a required guard may be unavailable before the primary reports a failure.
 	GuardTimeout = 10 * time.Second
 )
@@ -76,14 +76,14 @@ const (
 // Elections, promotions and switchovers.
 const (
 	// SwitchoverTimeout is how long a switchover may take before it falls back to an election.
-	SwitchoverWithin = 10 * time.Second
+	SwitchoverTimeout = 10 * time.Second
 	// PrepareTimeout is how long a switchover waits for the standbys before it stops the old primary anyway.
 	PrepareTimeout = time.Second
 	// ElectionGracePeriod is how long a stopped primary delays its restart, and how long an election without a
 	// good candidate waits for more promises.
 	ElectionGracePeriod = time.Second
 	// ProgressTimeout is how long a promotion, catch-up or recovery may go without progress.
-	PromotionStall = 10 * time.Second
+	ProgressTimeout = 10 * time.Second
 	// MaxPromotionBackoff is the longest delay between attempts to promote the same instance. After
 	// SlowRetryThreshold failures, which take several hours, SlowRetryInterval applies instead.
 	MaxPromotionBackoff = 15 * time.Second
@@ -100,23 +100,23 @@ const (
 	// CrashRestartDelay is how long a crashed primary waits for a failover before it restarts.
 	CrashRestartDelay = 700 * time.Millisecond
 	// FailoverStopTimeout bounds the shutdown of an instance that must not keep running.
-	StopFailover = 5 * time.Second
+	FailoverStopTimeout = 5 * time.Second
 	// PlannedStopTimeout bounds a requested shutdown.
-	StopPlanned = 30 * time.Second
+	PlannedStopTimeout = 30 * time.Second
 	// DetachTimeout is how long Detach waits for the WAL receiver to exit before it restarts the standby.
-	DetachWithin = 300 * time.Millisecond
+	DetachTimeout = 300 * time.Millisecond
 )
 
 // PollInterval returns how long an agent with no work waits before it observes its instance again; idle is
 // the time since the WAL last advanced. Idle instances are polled less often, since a PostgreSQL exit or a
 // spec change wakes the agent anyway. The exceptions are a primary with a lease, which must begin to stop in
 // time, and one that may have to report that it is cut off.
-func Rest(v *InstanceView, idle time.Duration) time.Duration {
+func PollInterval(v *InstanceView, idle time.Duration) time.Duration {
 	switch {
-	case v.Server.Waiting > Tick:
-		return Tick
-	case idle > Fresh && !v.Leadership.UsesLease() && v.StoreAge <= CutOffStoreAge:
-		return 2 * Heartbeat
+	case v.Postgres.CommitWait > TickInterval:
+		return TickInterval
+	case idle > ContactTimeout && !v.Leadership.UsesLease() && v.StoreAge <= CutOffStoreAge:
+		return 2 * HeartbeatInterval
 	}
-	return Heartbeat
+	return HeartbeatInterval
 }

@@ -20,15 +20,15 @@ func TestPollInterval(t *testing.T) {
 		idle    time.Duration
 		most    time.Duration
 	}{
-		"writing":               {model.Leadership{}, 0, 0, ha.Heartbeat},
-		"idle":                  {model.Leadership{}, 0, time.Hour, ha.Fresh},
+		"writing":               {model.Leadership{}, 0, 0, ha.HeartbeatInterval},
+		"idle":                  {model.Leadership{}, 0, time.Hour, ha.ContactTimeout},
 		"idle with lease":       {lease, 0, time.Hour, ha.LeaseStopMargin},
-		"commit waiting":        {model.Leadership{}, time.Second, time.Second, ha.Tick},
-		"commit waiting, lease": {lease, time.Second, time.Second, ha.Tick},
+		"commit waiting":        {model.Leadership{}, time.Second, time.Second, ha.TickInterval},
+		"commit waiting, lease": {lease, time.Second, time.Second, ha.TickInterval},
 	} {
-		rest := ha.Rest(&ha.InstanceView{Leadership: c.l, Server: ha.Server{Waiting: c.waiting}},
+		rest := ha.PollInterval(&ha.InstanceView{Leadership: c.l, Postgres: ha.PostgresStatus{CommitWait: c.waiting}},
 			c.idle)
-		if rest > c.most || rest < ha.Tick {
+		if rest > c.most || rest < ha.TickInterval {
 			t.Errorf("%s: PollInterval = %s, want at most %s", name, rest, c.most)
 		}
 	}

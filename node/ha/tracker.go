@@ -9,7 +9,7 @@ import (
 
 // ClusterTracker derives the parts of a [View] that no single report shows, such as how long a condition has
 // lasted. It is not persistent: a new Raft leader starts with an empty one. All times are in observer time.
-type Memory struct {
+type ClusterTracker struct {
 	epoch            model.Epoch
 	phase            model.Phase
 	prepared         bool          // Switchover.Prepared
@@ -42,14 +42,14 @@ type memberTracker struct {
 }
 
 // NewClusterTracker returns an empty tracker. now is the current observer time.
-func NewMemory(now time.Duration) *Memory {
-	return &Memory{since: now, members: map[model.Incarnation]*memberTracker{}}
+func NewClusterTracker(now time.Duration) *ClusterTracker {
+	return &ClusterTracker{since: now, members: map[model.Incarnation]*memberTracker{}}
 }
 
 // Observe records the state in v and fills in the derived fields of v and its members. resetAt is
 // [HeartbeatTracker.ResetAt]. A reset makes old reports look new, so PhaseAge restarts with it; otherwise
 // they would appear to have been received during the phase.
-func (t *Memory) Complete(v *View, now, resetAt time.Duration) {
+func (t *ClusterTracker) Observe(v *View, now, resetAt time.Duration) {
 	l := v.Leadership
 	t.now = now
 	prepared := l.Switchover != nil && l.Switchover.Prepared
@@ -59,7 +59,7 @@ func (t *Memory) Complete(v *View, now, resetAt time.Duration) {
 	}
 	v.PhaseAge = now - max(t.since, resetAt)
 	primary := v.member(l.Primary)
-	if primary != nil && primary.crashed() && primary.Age <= Fresh && t.crashEpoch != l.Epoch {
+	if primary != nil && primary.crashed() && primary.Age <= ContactTimeout && t.crashEpoch != l.Epoch {
 		t.crashEpoch = l.Epoch
 		t.crashes = append(t.crashes, now)
 	}
@@ -71,7 +71,7 @@ func (t *Memory) Complete(v *View, now, resetAt time.Duration) {
 		t.reachableAt = now
 	}
 	v.CutOffFor = now - max(t.reachableAt, resetAt)
-	t.commitWaitWarned = t.commitWaitWarned && primary != nil && primary.Report.Waiting >= CommitWaitWarning
+	t.commitWaitWarned = t.commitWaitWarned && primary != nil && primary.Report.CommitWait >= CommitWaitWarning
 	v.CommitWaitWarned = t.commitWaitWarned
 	t.crashes = recent(t.crashes, now, CrashWindow)
 	v.Crashes = len(t.crashes)
@@ -97,7 +97,7 @@ func (t *Memory) Complete(v *View, now, resetAt time.Duration) {
 		if member.ImpairmentWarned && primary != nil && member.impairment(primary.Report.Version) != "" {
 			p.quietUntil = now + impairmentQuietPeriod
 		}
-		member.StalledFor, member.Idle = now-p.flushedAt, now-p.progressAt
+		member.StalledFor, member.IdleFor = now-p.flushedAt, now-p.progressAt
 		if p.streamingSince > 0 {
 			member.StreamingFor = now - p.streamingSince
 		}
@@ -159,7 +159,7 @@ func (p *memberTracker) updateHighWater(l *model.Leadership, m *Member) model.Po
 			break
 		}
 	}
-	if p.highWater.Timeline != steady.Timeline || l.Phase == model.Unknown || r.State == Making {
+	if p.highWater.Timeline != steady.Timeline || l.Phase == model.Unknown || r.State == Initializing {
 		p.highWater = model.Position{}
 	}
 	follows := l.Phase == model.Steady && p.streamingSince > 0 && m.hasReport() && !r.Primary &&
@@ -179,7 +179,7 @@ func (p *memberTracker) observeProgress(r Report, now time.Duration) {
 		}
 		p.stateSince = now
 	}
-	if r.State == Running && now-p.stateSince >= PromotionStall {
+	if r.State == Running && now-p.stateSince >= ProgressTimeout {
 		p.exits, p.maxProgress = 0, [2]uint64{}
 	}
 	furthest := &p.maxProgress[0]
@@ -193,7 +193,7 @@ func (p *memberTracker) observeProgress(r Report, now time.Duration) {
 }
 
 // RecordDecision records the warnings and sync rule removals in d, on which later decisions depend.
-func (t *Memory) Remember(v View, d Decision) {
+func (t *ClusterTracker) RecordDecision(v View, d Decision) {
 	for _, e := range d.Events {
 		t.commitWaitWarned = t.commitWaitWarned || e.Kind == EventCommitsWait
 		for i := range v.Members {

@@ -15,13 +15,13 @@ const (
 
 // trackerFixture is a tracked cluster with a primary and one standby.
 type trackerFixture struct {
-	tracker *ha.Memory
+	tracker *ha.ClusterTracker
 	view    ha.View
 	now     time.Duration
 }
 
 func newTrackerFixture() *trackerFixture {
-	r := &trackerFixture{tracker: ha.NewMemory(startTime), now: startTime}
+	r := &trackerFixture{tracker: ha.NewClusterTracker(startTime), now: startTime}
 	r.view.Leadership = model.Leadership{Epoch: 1, Phase: model.Steady, Primary: "aaaaaaaa"}
 	r.view.Leadership.Rule = model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1}
 	for _, l := range []model.Incarnation{"aaaaaaaa", "bbbbbbbb"} {
@@ -37,7 +37,7 @@ func newTrackerFixture() *trackerFixture {
 func (r *trackerFixture) observe(after time.Duration) *ha.Member {
 	r.now += after
 	r.view.Members[1].StreamingFor = 0
-	r.tracker.Complete(&r.view, r.now, 0)
+	r.tracker.Observe(&r.view, r.now, 0)
 	return &r.view.Members[1]
 }
 
@@ -46,7 +46,7 @@ func (r *trackerFixture) primary() *ha.Report { return &r.view.Members[0].Report
 // streams sets the standby's flush LSN and the primary's end of WAL.
 func (r *trackerFixture) streams(flushed, end model.LSN) {
 	r.primary().End.LSN = end
-	r.primary().Senders = []ha.Sender{{
+	r.primary().Senders = []ha.WALSender{{
 		Incarnation: "bbbbbbbb",
 		Epoch:       r.view.Leadership.Epoch,
 		Streaming:   true,
@@ -124,17 +124,17 @@ func TestElectionIsNotStall(t *testing.T) {
 func TestIdleFor(t *testing.T) {
 	r := newTrackerFixture()
 	r.observe(0)
-	if m := r.observe(5 * second); m.Idle != 5*second {
-		t.Errorf("IdleFor = %s, want 5s", m.Idle)
+	if m := r.observe(5 * second); m.IdleFor != 5*second {
+		t.Errorf("IdleFor = %s, want 5s", m.IdleFor)
 	}
 	r.view.Members[1].Report.Progress = 7
-	if m := r.observe(second); m.Idle != 0 {
-		t.Errorf("after progress: IdleFor = %s, want 0", m.Idle)
+	if m := r.observe(second); m.IdleFor != 0 {
+		t.Errorf("after progress: IdleFor = %s, want 0", m.IdleFor)
 	}
 	r.view.Members[1].Report.State = ha.Down
 	r.observe(second)
-	if m := r.observe(second); m.Idle != second {
-		t.Errorf("down: IdleFor = %s, want 1s", m.Idle)
+	if m := r.observe(second); m.IdleFor != second {
+		t.Errorf("down: IdleFor = %s, want 1s", m.IdleFor)
 	}
 }
 
@@ -155,13 +155,13 @@ func TestCrashLoopIsNotProgress(t *testing.T) {
 				r.observe(second / 4)
 			}
 		}
-		if m := r.observe(0); (m.Idle >= ha.PromotionStall) != (further == 0) {
-			t.Errorf("further by %d each time: idle for %s", further, m.Idle)
+		if m := r.observe(0); (m.IdleFor >= ha.ProgressTimeout) != (further == 0) {
+			t.Errorf("further by %d each time: idle for %s", further, m.IdleFor)
 		}
-		r.observe(ha.PromotionStall) // it finally stays up
+		r.observe(ha.ProgressTimeout) // it finally stays up
 		r.view.Members[1].Report.Progress++
-		if m := r.observe(second); m.Idle != 0 {
-			t.Errorf("up again: idle for %s", m.Idle)
+		if m := r.observe(second); m.IdleFor != 0 {
+			t.Errorf("up again: idle for %s", m.IdleFor)
 		}
 	}
 }
@@ -171,7 +171,7 @@ func TestRemovalWindow(t *testing.T) {
 	r.observe(0)
 	next := r.view.Leadership
 	next.NextRule = &model.SyncRule{Primary: "aaaaaaaa"}
-	r.tracker.Remember(r.view, ha.Decision{Next: &next})
+	r.tracker.RecordDecision(r.view, ha.Decision{Next: &next})
 	if m := r.observe(second); m.Removals != 1 {
 		t.Errorf("Removals = %d, want 1", m.Removals)
 	}
@@ -182,7 +182,7 @@ func TestRemovalWindow(t *testing.T) {
 
 func TestCrashWindow(t *testing.T) {
 	r := newTrackerFixture()
-	r.primary().Failed, r.primary().State = "PostgreSQL exited unexpectedly", ha.Down
+	r.primary().Failure, r.primary().State = "PostgreSQL exited unexpectedly", ha.Down
 	r.observe(0)
 	r.observe(second)
 	if r.view.Crashes != 1 {
@@ -192,7 +192,7 @@ func TestCrashWindow(t *testing.T) {
 	if r.observe(second); r.view.Crashes != 2 {
 		t.Errorf("in the next epoch: Crashes = %d, want 2", r.view.Crashes)
 	}
-	r.primary().Failed = ""
+	r.primary().Failure = ""
 	if r.observe(ha.CrashWindow); r.view.Crashes != 1 {
 		t.Errorf("after the window: Crashes = %d, want 1", r.view.Crashes)
 	}
@@ -206,7 +206,7 @@ func TestPhaseAgeAfterClockReset(t *testing.T) {
 	if r.view.PhaseAge != 20*second {
 		t.Fatalf("PhaseAge = %s, want 20s", r.view.PhaseAge)
 	}
-	r.tracker.Complete(&r.view, r.now+second, r.now)
+	r.tracker.Observe(&r.view, r.now+second, r.now)
 	if r.view.PhaseAge != second {
 		t.Errorf("after a reset: PhaseAge = %s, want 1s", r.view.PhaseAge)
 	}
@@ -215,17 +215,17 @@ func TestPhaseAgeAfterClockReset(t *testing.T) {
 // A successful probe shows that commits complete only if it comes from a synchronous standby.
 func TestCommitsBlockedFor(t *testing.T) {
 	r := newTrackerFixture()
-	probe := &ha.Probe{Primary: "aaaaaaaa", Epoch: 1, Progress: true, Needs: 1, Counts: true}
+	probe := &ha.Probe{Primary: "aaaaaaaa", Epoch: 1, Progress: true, RequiredAcks: 1, Synchronous: true}
 	r.view.Members[1].Report.Probe = probe
 	r.observe(0)
 	if r.observe(time.Minute); r.view.CommitsBlockedFor != 0 {
 		t.Errorf("synchronous prober: CommitsBlockedFor = %s, want 0", r.view.CommitsBlockedFor)
 	}
-	probe.Counts = false
+	probe.Synchronous = false
 	if r.observe(4 * second); r.view.CommitsBlockedFor != 4*second {
 		t.Errorf("CommitsBlockedFor = %s, want 4s", r.view.CommitsBlockedFor)
 	}
-	probe.Needs = 0
+	probe.RequiredAcks = 0
 	if r.observe(second); r.view.CommitsBlockedFor != 0 {
 		t.Errorf("empty rule: CommitsBlockedFor = %s, want 0", r.view.CommitsBlockedFor)
 	}
@@ -259,7 +259,7 @@ func TestCutOffFor(t *testing.T) {
 // An intermittent impairment causes one event until the quiet period has passed.
 func TestImpairmentWarnsOnce(t *testing.T) {
 	r := newTrackerFixture()
-	r.view.Declared, r.view.Leadership.Serving = ha.Declared{Instances: 2}, true
+	r.view.Spec, r.view.Leadership.Serving = ha.Spec{Instances: 2}, true
 	r.view.Members[1].Instance = "shop-b"
 	for n, turn := range []struct{ paused, warned bool }{
 		{true, true},
@@ -271,10 +271,10 @@ func TestImpairmentWarnsOnce(t *testing.T) {
 		{},
 		{true, true},
 	} {
-		r.view.Members[1].Report.Paused = turn.paused
+		r.view.Members[1].Report.ReplayPaused = turn.paused
 		r.observe(25 * second)
 		d := ha.Decide(r.view)
-		r.tracker.Remember(r.view, d)
+		r.tracker.RecordDecision(r.view, d)
 		if warned := len(d.Events) > 0; warned != turn.warned {
 			t.Errorf("observation %d: %v", n, d.Events)
 		}
@@ -287,7 +287,7 @@ func TestRolledBackStandbyIsNotRecruited(t *testing.T) {
 	for has, isPrimary := range map[model.LSN]bool{499: false, 500: true} {
 		r := newTrackerFixture()
 		l, b := &r.view.Leadership, &r.view.Members[1].Report
-		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, model.Quorum, 1
+		r.view.Spec, l.Mode, l.SteadyEpoch = ha.Spec{Instances: 2, Acks: 1}, model.Quorum, 1
 		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: l.Primary, State: model.TimelineSteady}}
 		r.streams(520, 520)
 		b.End, b.Replayed = model.Position{Timeline: 1, LSN: 520}, 500
@@ -307,7 +307,7 @@ func TestRolledBackPrimaryIsNotRecruited(t *testing.T) {
 	for has, isPrimary := range map[model.LSN]bool{499: false, 500: true} {
 		r := newTrackerFixture()
 		l, a, b := &r.view.Leadership, &r.view.Members[0].Report, &r.view.Members[1].Report
-		r.view.Declared, l.Mode, l.SteadyEpoch = ha.Declared{Instances: 2, Acks: 1}, model.Quorum, 1
+		r.view.Spec, l.Mode, l.SteadyEpoch = ha.Spec{Instances: 2, Acks: 1}, model.Quorum, 1
 		l.History = []model.TimelineRecord{{Timeline: 1, Epoch: 1, Primary: l.Primary, State: model.TimelineSteady}}
 		r.streams(520, 520)
 		b.End, b.Replayed = model.Position{Timeline: 1, LSN: 520}, 500

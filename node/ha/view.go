@@ -10,7 +10,7 @@ import (
 // View is the input of [Decide]: everything that the controller knows about one cluster. It round-trips
 // through JSON, so a View captured in production can be replayed.
 type View struct {
-	Declared   Declared         `json:"spec"`
+	Spec       Spec             `json:"spec"`
 	Leadership model.Leadership `json:"leadership"`
 	// Members are the instances assigned to the cluster, sorted by name.
 	Members []Member `json:"members"`
@@ -35,14 +35,14 @@ type View struct {
 }
 
 // Spec is the part of the cluster spec that affects failover.
-type Declared struct {
+type Spec struct {
 	// Acks is the number of standbys that should acknowledge each commit.
 	Acks int `json:"acks"`
 	// Strict forbids lowering that number when standbys fail (synchronous_mode_strict).
 	Strict bool `json:"strict,omitempty"`
 	// CrossDataCenter makes commits wait for standbys outside the primary's data center: half of them,
 	// rounded up, or Acks of them if Strict is set.
-	Across bool `json:"crossDataCenter,omitempty"`
+	CrossDataCenter bool `json:"crossDataCenter,omitempty"`
 	// Mode is the desired durability mode. Empty keeps the current mode.
 	Mode model.Mode `json:"mode,omitempty"`
 	// ReadFencing makes the primary serve only while it holds a lease, which prevents stale reads.
@@ -61,13 +61,13 @@ type Request struct {
 	// Failover replaces the primary without its cooperation.
 	Failover bool `json:"failover,omitempty"`
 	// AllowDataLoss lets a failover promote To even if acknowledged commits may be lost.
-	Lossy bool `json:"allowDataLoss,omitempty"`
+	AllowDataLoss bool `json:"allowDataLoss,omitempty"`
 	// OldPrimaryIsDead is the operator's assertion that the old primary is no longer running.
-	OldDead bool `json:"oldPrimaryIsDead,omitempty"`
+	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"`
 	// Pause, if not nil, pauses (true) or resumes (false) automatic failover.
 	Pause *bool `json:"pause,omitempty"`
 	// Reason describes a switchover that pgctl requested itself. The event appends " to INSTANCE".
-	Why string `json:"reason,omitempty"`
+	Reason string `json:"reason,omitempty"`
 	// Schedule, if not nil, stores a task to be run later. A zero task cancels the stored one.
 	Schedule *model.ScheduledTask `json:"schedule,omitempty"`
 }
@@ -94,13 +94,13 @@ type Member struct {
 	// Age is the time since the last heartbeat that covered this instance.
 	Age time.Duration `json:"age"`
 	// DetectionTimeout is the Age at which the host counts as failed. Zero means MinDetectionTimeout.
-	Detect time.Duration `json:"detectionTimeout,omitempty"`
+	DetectionTimeout time.Duration `json:"detectionTimeout,omitempty"`
 	// StreamingFor is how long the standby has streamed from the primary without interruption in this epoch.
 	StreamingFor time.Duration `json:"streamingFor,omitempty"`
 	// StalledFor is how long the standby's flush LSN has stood still while behind the primary's.
 	StalledFor time.Duration `json:"stalledFor,omitempty"`
 	// IdleFor is the time since Report.Progress or Report.State last changed, not counting crash loops.
-	Idle time.Duration `json:"idleFor,omitempty"`
+	IdleFor time.Duration `json:"idleFor,omitempty"`
 	// Removals counts the member's removals from the sync rule within RemovalWindow.
 	Removals int `json:"removals,omitempty"`
 	// ImpairmentWarned suppresses repeats of the standby.impaired event.
@@ -116,11 +116,11 @@ type State string
 
 // Instance states.
 const (
-	Absent   State = "absent"       // the incarnation has no data directory
-	Making   State = "initializing" // initdb, base backup or pg_rewind in progress
-	Down     State = "down"         // PostgreSQL is not running
-	Starting State = "starting"     // PostgreSQL is running but does not answer queries
-	Running  State = "running"
+	Absent       State = "absent"       // the incarnation has no data directory
+	Initializing State = "initializing" // initdb, base backup or pg_rewind in progress
+	Down         State = "down"         // PostgreSQL is not running
+	Starting     State = "starting"     // PostgreSQL is running but does not answer queries
+	Running      State = "running"
 )
 
 // Report is the status of an instance, which its agent sends with each heartbeat. See [NewReport].
@@ -132,14 +132,14 @@ type Report struct {
 	// Detail describes the current activity or the last error.
 	Detail string `json:"detail,omitempty"`
 	// Failure, if not empty, is why the instance cannot be the primary now, for example a crash.
-	Failed string `json:"failure,omitempty"`
+	Failure string `json:"failure,omitempty"`
 	// NeedsWAL is true for a standby that accepts no connections until it receives more WAL. It can be
 	// recruited, but no other instance can stream from it.
-	Unasked bool `json:"needsWAL,omitempty"`
+	NeedsWAL bool `json:"needsWAL,omitempty"`
 	// DiskFull is true if the file system of the data directory is full.
 	DiskFull bool `json:"diskFull,omitempty"`
 	// Unresponsive is true if PostgreSQL used to accept connections and no longer answers.
-	Mute bool `json:"unresponsive,omitempty"`
+	Unresponsive bool `json:"unresponsive,omitempty"`
 	// Frozen is true if the postmaster was suspended by a signal such as SIGSTOP.
 	Frozen bool `json:"frozen,omitempty"`
 	// StoreAge is the time since the host last knew its copy of the store to be current.
@@ -151,7 +151,7 @@ type Report struct {
 	// Open is true if clients are admitted. A closed instance admits only its agent and other members.
 	Open bool `json:"open,omitempty"`
 	// Writing is true if the primary is generating WAL. Its host then sends a heartbeat every TickInterval.
-	Busy bool `json:"writing,omitempty"`
+	Writing bool `json:"writing,omitempty"`
 	// Epoch is the epoch of the Leadership on which the agent last acted.
 	Epoch model.Epoch `json:"epoch"`
 	// End is the end of the flushed WAL: written on a primary, received on a standby.
@@ -165,59 +165,59 @@ type Report struct {
 	// PrimaryEnd is the primary's end of WAL as last seen by this standby.
 	PrimaryEnd model.LSN `json:"primaryEnd,omitempty"`
 	// HealthCheckAge is the time since PostgreSQL last passed the agent's health check.
-	ProofAge time.Duration `json:"healthCheckAge"`
+	HealthCheckAge time.Duration `json:"healthCheckAge"`
 	// Progress is an opaque value that changes while the instance is cloning, recovering or writing.
 	Progress uint64 `json:"progress"`
 	// Version is the PostgreSQL version, such as "15.18".
 	Version string `json:"version,omitempty"`
 
 	// ReplayPaused is true if WAL replay is paused on a standby.
-	Paused bool `json:"replayPaused,omitempty"`
+	ReplayPaused bool `json:"replayPaused,omitempty"`
 	// CollationMismatch is true if the host's collation versions differ from those that built the indexes.
-	SortsOtherwise bool `json:"collationMismatch,omitempty"`
+	CollationMismatch bool `json:"collationMismatch,omitempty"`
 
 	// HighestEpoch is the highest epoch that the instance has durably promised or served as primary.
-	Promised model.Epoch `json:"highestEpoch,omitempty"`
+	HighestEpoch model.Epoch `json:"highestEpoch,omitempty"`
 	// Promise is set only while the instance is a standby with neither an upstream nor a WAL receiver.
 	Promise *Promise `json:"promise,omitempty"`
 	// StoppedAt is set after the primary has shut down for a switchover.
-	StoppedAt *Stopped `json:"stoppedAt,omitempty"`
+	StoppedAt *Shutdown `json:"stoppedAt,omitempty"`
 	// Senders lists the members that stream from this instance.
-	Senders []Sender `json:"senders,omitempty"`
+	Senders []WALSender `json:"senders,omitempty"`
 	// Promoted is the instance's last completed promotion.
 	Promoted *Promotion `json:"promoted,omitempty"`
 	// Confirmed is the sync rule that the running postmaster has been verified to enforce.
 	Confirmed *Confirmation `json:"confirmed,omitempty"`
 	// NewerRule is the sync rule of an open primary in HighestEpoch. It is set only in phase Unknown, and
 	// only if the restored store has an older rule.
-	Ahead *model.SyncRule `json:"newerRule,omitempty"`
+	NewerRule *model.SyncRule `json:"newerRule,omitempty"`
 	// Probe is the result of this member's latest probe of the primary.
 	Probe *Probe `json:"probe,omitempty"`
 	// CommitWait is the age of the oldest commit that is waiting for synchronous standbys.
-	Waiting time.Duration `json:"commitWait,omitempty"`
+	CommitWait time.Duration `json:"commitWait,omitempty"`
 	// UnackedFor is the time since enough standbys to complete a commit last replied to the primary.
-	Unacked time.Duration `json:"unackedFor,omitempty"`
+	UnackedFor time.Duration `json:"unackedFor,omitempty"`
 	// CutOff is true if the primary has recently heard from neither a Raft server nor enough standbys. If
 	// such a report arrives, the network has probably failed in one direction only.
 	CutOff bool `json:"cutOff,omitempty"`
 	// PendingRestart lists the changed settings that require a restart.
-	Pending []string `json:"pendingRestart,omitempty"`
+	PendingRestart []string `json:"pendingRestart,omitempty"`
 	// RestartInPlace is true if they require restarting the primary itself instead of a switchover.
-	InPlace bool `json:"restartInPlace,omitempty"`
+	RestartInPlace bool `json:"restartInPlace,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
 	// AppliedRevision is the revision of the spec that PostgreSQL has loaded.
-	Applied uint64 `json:"appliedRevision,omitempty"`
+	AppliedRevision uint64 `json:"appliedRevision,omitempty"`
 	// SpecRejected is true if PostgreSQL rejected the current spec and still runs with an earlier one.
-	Refuses bool `json:"specRejected,omitempty"`
+	SpecRejected bool `json:"specRejected,omitempty"`
 
 	// Archived is the LSN below which the primary has archived all WAL.
 	Archived model.LSN `json:"archived,omitempty"`
 	// ArchiveError, if not empty, is why WAL archiving on the primary is failing or lagging.
-	Unarchived string `json:"archiveError,omitempty"`
+	ArchiveError string `json:"archiveError,omitempty"`
 
 	// VacuumBlocker identifies a replication slot on the primary that keeps VACUUM from removing dead rows.
-	HoldsVacuum string `json:"vacuumBlocker,omitempty"`
+	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
 
 	// Leased is true if more than LeaseStopMargin remains of the instance's lease.
 	Leased bool `json:"leased,omitempty"`
@@ -228,10 +228,10 @@ type Report struct {
 	// Unguarded, if not empty, is why the guard cannot protect a primary that depends on a lease.
 	Unguarded string `json:"unguarded,omitempty"`
 	// FailsafePrimary is Local.FailsafePrimary.
-	Listed model.Incarnation `json:"failsafePrimary,omitempty"`
+	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"`
 	// FailsafeAge is the time since the member last approved a failsafe check. Approvals are not durable, so
 	// the start of the agent counts as one.
-	Vouched time.Duration `json:"failsafeAge,omitempty"`
+	FailsafeAge time.Duration `json:"failsafeAge,omitempty"`
 }
 
 // Promise is an instance's durable guarantee that it will acknowledge no WAL to the primary of an epoch
@@ -245,14 +245,14 @@ type Promise struct {
 }
 
 // Shutdown records the clean shutdown of a primary for the switchover of Epoch.
-type Stopped struct {
+type Shutdown struct {
 	Epoch model.Epoch `json:"epoch"`
 	// At is the start of the shutdown checkpoint record.
 	At model.Position `json:"at"`
 }
 
 // WALSender is a member's row in pg_stat_replication.
-type Sender struct {
+type WALSender struct {
 	// Incarnation and Epoch are parsed from application_name.
 	Incarnation model.Incarnation `json:"incarnation"`
 	Epoch       model.Epoch       `json:"epoch"`
@@ -261,7 +261,7 @@ type Sender struct {
 	// Flushed is flush_lsn.
 	Flushed model.LSN `json:"flushed"`
 	// ReplyTime is reply_time. It comes from the standby's clock, so only changes are meaningful.
-	Replied int64 `json:"-"`
+	ReplyTime int64 `json:"-"`
 }
 
 // Promotion records a completed promotion. Its JSON encoding is an on-disk format.
@@ -294,9 +294,9 @@ type Probe struct {
 	// Closed is true if PostgreSQL responded but does not admit clients.
 	Closed bool `json:"closed"`
 	// RequiredAcks is the number of standbys required by the primary's synchronous_standby_names.
-	Needs int `json:"requiredAcks"`
+	RequiredAcks int `json:"requiredAcks"`
 	// Synchronous is true if this member counts towards RequiredAcks.
-	Counts bool `json:"synchronous"`
+	Synchronous bool `json:"synchronous"`
 	// Age is the age of the result when the report was sent.
 	Age time.Duration `json:"age"`
 }
@@ -334,7 +334,7 @@ const maxBacklog = 64 << 20
 
 // backlog returns why m's replay is too far behind for a switchover or for joining the sync rule, or "".
 func (m *Member) backlog() string {
-	if m.Report.Paused {
+	if m.Report.ReplayPaused {
 		return "WAL replay is paused (resume it with pg_wal_replay_resume)"
 	}
 	if m.Report.Replayed > 0 && m.Report.Replayed+maxBacklog < m.Report.End.LSN {
@@ -344,7 +344,7 @@ func (m *Member) backlog() string {
 }
 
 // inContact reports whether m has reported within ContactTimeout.
-func (m *Member) inContact() bool { return m.hasReport() && m.Age <= Fresh }
+func (m *Member) inContact() bool { return m.hasReport() && m.Age <= ContactTimeout }
 
 // hasReport reports whether m.Report describes the assigned incarnation.
 func (m *Member) hasReport() bool {
@@ -352,13 +352,13 @@ func (m *Member) hasReport() bool {
 }
 
 func (m *Member) detectionTimeout() time.Duration {
-	return max(m.Detect, DetectLeast) - m.writingDiscount()
+	return max(m.DetectionTimeout, MinDetectionTimeout) - m.writingDiscount()
 }
 
 // writingDiscount returns by how much timeouts shrink because m's host sends heartbeats more often than usual.
 func (m *Member) writingDiscount() time.Duration {
-	if m.Report.Busy {
-		return Heartbeat - Tick
+	if m.Report.Writing {
+		return HeartbeatInterval - TickInterval
 	}
 	return 0
 }
@@ -371,22 +371,22 @@ func (m *Member) rolledBack() bool {
 }
 
 // crashed reports whether m has failed and PostgreSQL is down.
-func (m *Member) crashed() bool { return m.Report.Failed != "" && m.Report.State == Down }
+func (m *Member) crashed() bool { return m.Report.Failure != "" && m.Report.State == Down }
 
 // dead reports whether a standby has been unreachable or down for too long to stay in the sync rule.
 func (m *Member) dead() bool {
 	if !m.hasReport() { // give a new Raft leader time to receive the first report
-		return m.Idle > StandbyTimeout
+		return m.IdleFor > StandbyTimeout
 	}
 	return m.Age > StandbyTimeout || m.Report.IncarnationLost != "" || m.Report.State == Absent ||
-		m.Report.State == Down && m.Idle > StandbyTimeout
+		m.Report.State == Down && m.IdleFor > StandbyTimeout
 }
 
 // lost reports whether m's incarnation is unusable or already recorded as lost. A lost incarnation must never
 // rejoin a sync rule, even if it streams.
 func (v *View) lost(m *Member) bool {
 	return m.Report.IncarnationLost != "" || m.Report.State == Absent ||
-		slices.Contains(Binding(&v.Leadership).Lost, m.Incarnation)
+		slices.Contains(ElectionRule(&v.Leadership).Lost, m.Incarnation)
 }
 
 // usable reports whether the incarnation is assigned and not known to be lost.
@@ -414,11 +414,11 @@ func (v *View) nameOf(incarnation model.Incarnation) string {
 }
 
 // sender returns the WAL sender through which the incarnation streams from primary in the current epoch.
-func (v *View) sender(primary *Member, incarnation model.Incarnation) (Sender, bool) {
+func (v *View) sender(primary *Member, incarnation model.Incarnation) (WALSender, bool) {
 	for _, s := range primary.Report.Senders {
 		if s.Incarnation == incarnation && s.Epoch == v.Leadership.Epoch && s.Streaming {
 			return s, true
 		}
 	}
-	return Sender{}, false
+	return WALSender{}, false
 }

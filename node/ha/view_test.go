@@ -17,7 +17,7 @@ func drawView(t *rapid.T) ha.View {
 	l := drawLeadership(t, names)
 	v := ha.View{
 		Leadership: l,
-		Declared: ha.Declared{
+		Spec: ha.Spec{
 			Acks: rapid.IntRange(0, n-1).Draw(t, "spec acks"), Strict: rapid.Bool().Draw(t, "strict"),
 			Instances: n, MaximumLag: rapid.Int64Range(0, 300).Draw(t, "lag"),
 		},
@@ -26,7 +26,7 @@ func drawView(t *rapid.T) ha.View {
 		Crashes:  rapid.IntRange(0, 2).Draw(t, "crashes"),
 	}
 	if l.Mode == model.Lease {
-		v.Declared.Acks = 0
+		v.Spec.Acks = 0
 	}
 	for _, name := range names {
 		v.Members = append(v.Members, drawMember(t, name, l, names))
@@ -35,8 +35,8 @@ func drawView(t *rapid.T) ha.View {
 		v.Request = &ha.Request{
 			To: rapid.SampledFrom(slices.Concat(names, []model.Incarnation{"", incarnation("z")})).
 				Draw(t, "to"),
-			Failover: rapid.Bool().Draw(t, "failover"),
-			Lossy:    rapid.Bool().Draw(t, "lossy"),
+			Failover:      rapid.Bool().Draw(t, "failover"),
+			AllowDataLoss: rapid.Bool().Draw(t, "lossy"),
 		}
 	}
 	return v
@@ -82,7 +82,7 @@ func drawLeadership(t *rapid.T, names []model.Incarnation) model.Leadership {
 		l.Rule.Standbys, l.Rule.Acks = nil, 0
 	} else if rapid.Bool().Draw(t, "pending") {
 		next := drawValidRule(t, "next", old, names, 9)
-		joint := ha.Joint(l.Rule, next)
+		joint := ha.JointRule(l.Rule, next)
 		l.NextRule, l.Joint = &next, &joint
 	}
 	if rapid.IntRange(0, 3).Draw(t, "failed before") == 0 && l.Phase != model.Steady {
@@ -122,7 +122,7 @@ func drawSwitchover(t *rapid.T, l *model.Leadership, names []model.Incarnation) 
 	l.Switchover = &model.Switchover{
 		From:    l.Rule.Primary,
 		To:      rapid.SampledFrom(names).Draw(t, "switchover to"),
-		Timeout: ha.SwitchoverWithin,
+		Timeout: ha.SwitchoverTimeout,
 	}
 	l.Switchover.Released = rapid.Bool().Draw(t, "released")
 	l.Switchover.Lossy = rapid.Bool().Draw(t, "switchover lossy")
@@ -146,7 +146,7 @@ func drawMember(t *rapid.T, name model.Incarnation, l model.Leadership, names []
 		Incarnation:  name,
 		Leaving:      rapid.IntRange(0, 7).Draw(t, n+"leaving") == 0,
 		Age:          drawAge(t, n+"age"),
-		Idle:         drawAge(t, n+"idle"),
+		IdleFor:      drawAge(t, n+"idle"),
 		StalledFor:   drawAge(t, n+"stalled"),
 		StreamingFor: drawAge(t, n+"streaming"),
 		Removals:     rapid.IntRange(0, 9).Draw(t, n+"removals"),
@@ -154,20 +154,20 @@ func drawMember(t *rapid.T, name model.Incarnation, l model.Leadership, names []
 	if rapid.IntRange(0, 5).Draw(t, n+"heard") == 0 {
 		return m
 	}
-	states := []ha.State{ha.Running, ha.Running, ha.Running, ha.Absent, ha.Making, ha.Down, ha.Starting}
+	states := []ha.State{ha.Running, ha.Running, ha.Running, ha.Absent, ha.Initializing, ha.Down, ha.Starting}
 	m.Report = ha.Report{
-		Instance:    m.Instance,
-		Incarnation: name,
-		SystemID:    rapid.SampledFrom([]string{"7", "7", "7", "8"}).Draw(t, n+"system"),
-		State:       rapid.SampledFrom(states).Draw(t, n+"state"),
-		Primary:     rapid.Bool().Draw(t, n+"primary"),
-		Open:        rapid.Bool().Draw(t, n+"open"),
-		Epoch:       l.Epoch,
-		End:         drawPosition(t, n+"end"),
-		Parent:      model.TimelineSwitch{Timeline: 1, End: 0x500},
-		ProofAge:    drawAge(t, n+"proof"),
-		Waiting:     drawAge(t, n+"waiting"),
-		PrimaryEnd:  drawPosition(t, n+"primary end").LSN,
+		Instance:       m.Instance,
+		Incarnation:    name,
+		SystemID:       rapid.SampledFrom([]string{"7", "7", "7", "8"}).Draw(t, n+"system"),
+		State:          rapid.SampledFrom(states).Draw(t, n+"state"),
+		Primary:        rapid.Bool().Draw(t, n+"primary"),
+		Open:           rapid.Bool().Draw(t, n+"open"),
+		Epoch:          l.Epoch,
+		End:            drawPosition(t, n+"end"),
+		Parent:         model.TimelineSwitch{Timeline: 1, End: 0x500},
+		HealthCheckAge: drawAge(t, n+"proof"),
+		CommitWait:     drawAge(t, n+"waiting"),
+		PrimaryEnd:     drawPosition(t, n+"primary end").LSN,
 	}
 	drawClaims(t, n, &m.Report, l, names)
 	return m
@@ -177,7 +177,7 @@ func drawMember(t *rapid.T, name model.Incarnation, l model.Leadership, names []
 func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []model.Incarnation) {
 	claims := func(what string, rare int) bool { return rapid.IntRange(0, rare).Draw(t, n+what) == 0 }
 	if claims("failed", 5) {
-		r.Failed = "disk full"
+		r.Failure = "disk full"
 	}
 	if claims("lost", 7) {
 		r.IncarnationLost = "behind"
@@ -196,7 +196,7 @@ func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []
 		r.Confirmed = &ha.Confirmation{Epoch: l.Epoch, Version: rapid.Uint64Range(7, 9).Draw(t, n+"version")}
 	}
 	if claims("stop", 2) {
-		r.StoppedAt = &ha.Stopped{Epoch: l.Epoch, At: model.Position{Timeline: 1, LSN: 0x500}}
+		r.StoppedAt = &ha.Shutdown{Epoch: l.Epoch, At: model.Position{Timeline: 1, LSN: 0x500}}
 	}
 	if claims("probe", 2) {
 		r.Probe = &ha.Probe{
@@ -208,7 +208,7 @@ func drawClaims(t *rapid.T, n string, r *ha.Report, l model.Leadership, names []
 		}
 	}
 	for _, name := range drawSubset(t, n+"sender", names) {
-		r.Senders = append(r.Senders, ha.Sender{
+		r.Senders = append(r.Senders, ha.WALSender{
 			Incarnation: name,
 			Epoch:       l.Epoch,
 			Streaming:   true,

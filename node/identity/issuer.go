@@ -53,7 +53,7 @@ func (i Issuer) serveRenewal(ctx context.Context, from string, publicKey []byte)
 	}
 	// The host evidently holds this certificate, so its earlier ones can be revoked.
 	current := peer.CallerCertificate(ctx)
-	inUse := raftstore.KnowCertificate{Host: from, Fingerprint: fingerprint(current), Renewed: true}
+	inUse := raftstore.RecordCertificate{Host: from, Fingerprint: fingerprint(current), Renewed: true}
 	if _, err := i.Store.Apply(ctx, inUse); err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (i Issuer) servePostgresCertificate(ctx context.Context, _ string, publicKe
 // record stores the fingerprint of a new certificate. It must succeed before the certificate is handed out, so that
 // removing the host revokes the certificate even if it was never used.
 func (i Issuer) record(ctx context.Context, host string, chain []byte) error {
-	_, err := i.Store.Apply(ctx, raftstore.KnowCertificate{Host: host, Fingerprint: pki.Fingerprint(chain)})
+	_, err := i.Store.Apply(ctx, raftstore.RecordCertificate{Host: host, Fingerprint: pki.FingerprintPEM(chain)})
 	return err
 }
 

@@ -74,7 +74,7 @@ func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 func (p *PostgresTLS) request(path string, current *x509.Certificate) error {
 	ctx, cancel := context.WithTimeout(context.Background(), postgresCertTimeout)
 	defer cancel()
-	key, publicKey, err := pki.NewKeyPair()
+	key, publicKey, err := pki.NewKeyForSigning()
 	if err != nil {
 		return err
 	}

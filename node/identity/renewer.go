@@ -23,7 +23,7 @@ const (
 // Renewer renews the host certificate before it expires.
 type Renewer struct {
 	Identity    *pki.Identity
-	Files       config.TLSConfig
+	Files       config.TLS
 	Servers     *membership.Client
 	CaughtUp    func() bool // reports whether the local state has caught up since startup
 	RecordEvent func(model.Event)
@@ -62,7 +62,7 @@ func (r *Renewer) Run(ctx context.Context) {
 func (r *Renewer) renew(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
-	key, publicKey, err := pki.NewKeyPair()
+	key, publicKey, err := pki.NewKeyForSigning()
 	if err != nil {
 		return err
 	}

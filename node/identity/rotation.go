@@ -40,14 +40,14 @@ func (r *KeyRotator) Run(ctx context.Context) error {
 	for {
 		state := r.Store.State()
 		ring := state.Keyring()
-		if !ring.Turning() {
+		if !ring.Rotating() {
 			if _, err := r.Store.Wait(ctx, state.Index(), raftstore.KeyringTopic); err != nil {
 				return err
 			}
 			continue
 		}
 		if r.allLiveHostsAt(ring.Step) {
-			_, err := r.Store.Apply(ctx, raftstore.TurnKeys{Step: ring.Step})
+			_, err := r.Store.Apply(ctx, raftstore.AdvanceKeyRotation{Step: ring.Step})
 			if err != nil && ctx.Err() == nil {
 				r.Log.Info("failed to advance gossip key rotation; will retry", "error", err)
 			}

@@ -31,7 +31,7 @@ func Load(cfg config.Daemon) (*pki.Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !id.Role.Host() || id.Name != cfg.Name {
+	if !id.Role.IsHost() || id.Name != cfg.Name {
 		return nil, model.Invalid("tls.cert",
 			"the certificate was issued to %s %q, not to host %q", id.Role, id.Name, cfg.Name)
 	}
@@ -89,7 +89,7 @@ func (v *Verifier) RecordCertificates(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case c := <-v.unrecorded:
-			record := raftstore.KnowCertificate{Host: pki.HostOf(c), Fingerprint: fingerprint(c)}
+			record := raftstore.RecordCertificate{Host: pki.HostOf(c), Fingerprint: fingerprint(c)}
 			if _, ok := store.State().Certificate(record.Fingerprint); ok {
 				continue
 			}
@@ -141,7 +141,7 @@ func (v *Verifier) Caller(c *x509.Certificate) (model.Caller, bool) {
 	switch {
 	case role == pki.Operator:
 		caller.Role = model.Admin
-	case role.Host():
+	case role.IsHost():
 		caller.Role = model.Operator
 	case role == pki.Client:
 		caller.Role = model.Viewer

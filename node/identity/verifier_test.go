@@ -53,7 +53,7 @@ func TestStoreAcceptsOnlyHosts(t *testing.T) {
 			}
 		}
 		err = v.VerifyStorePeer("", tls.ConnectionState{PeerCertificates: []*x509.Certificate{pair.Certificate}})
-		if (err == nil) != role.Host() {
+		if (err == nil) != role.IsHost() {
 			t.Errorf("%s: %v", role, err)
 		}
 	}

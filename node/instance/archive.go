@@ -27,7 +27,7 @@ const (
 // archiver monitors WAL archiving and keeps the archive complete across a promotion.
 type archiver struct {
 	env
-	liveStatus func(cluster string) []api.Live
+	liveStatus func(cluster string) []api.LiveStatus
 	reported   model.Severity // severity of the ongoing failure, if any; used only by Reconcile
 
 	mu    sync.Mutex
@@ -59,8 +59,8 @@ func (a *archiver) scanBacklog(spec model.Archive, now time.Duration) {
 		a.state = archiveState{}
 		return
 	}
-	lastError, _ := control.ReadPlain(archiveErrorFile(a.pg)) // exists only after a failure
-	a.state.health.update(now, archive.Look(a.pg.PGData()), string(lastError))
+	lastError, _ := control.ReadRegularFile(archiveErrorFile(a.pg)) // exists only after a failure
+	a.state.health.update(now, archive.ReadBacklog(a.pg.PGData()), string(lastError))
 }
 
 // status returns the position up to which WAL is archived, and a description of any failure.
@@ -94,19 +94,19 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	if task.Cluster.Spec.Archive.Dir == "" {
 		return
 	}
-	end := task.View.Server.Position
+	end := task.View.Postgres.Position
 	if !end.Known() {
-		end = model.Position{Timeline: task.View.Server.Timeline, LSN: task.View.Server.Replayed}
+		end = model.Position{Timeline: task.View.Postgres.Timeline, LSN: task.View.Postgres.Replayed}
 	}
 	a.mu.Lock()
 	archived := a.state.primaryArchived
 	a.mu.Unlock()
 	next := archiveState{previousPrimary: task.View.Leadership.Rule.Primary}
-	next.oldestWAL, _ = a.pg.KeptLog()
+	next.oldestWAL, _ = a.pg.WALRange()
 	history, err := a.pg.History(end.Timeline)
 	if err == nil {
 		history = append(history, model.TimelineSwitch{Timeline: end.Timeline, End: end.LSN})
-		err = archive.Again(a.pg.PGData(), history, archived)
+		err = archive.Requeue(a.pg.PGData(), history, archived)
 	}
 	if err != nil {
 		next.gap = fmt.Sprintf("WAL starting at %s: %v", archived, err)
@@ -200,7 +200,7 @@ type restoreReconciler struct {
 
 // Reconcile grants the permission when the standby has fallen behind and revokes it once it streams again.
 func (r *restoreReconciler) Reconcile(ctx context.Context, task node.Task) error {
-	observed, source := task.View.Server, task.View.Source
+	observed, source := task.View.Postgres, task.View.Source
 	up := r.state.snapshot().runtime.Upstream
 	if task.Cluster.Spec.Archive.Dir == "" || up == nil || up.Name != observed.Upstream {
 		return nil
@@ -209,8 +209,8 @@ func (r *restoreReconciler) Reconcile(ctx context.Context, task node.Task) error
 	switch {
 	case observed.Receiver != "":
 		next.Restore = nil
-	case source != nil && source.Incarnation == task.View.Leadership.Primary && observed.Replayed < source.Oldest:
-		current := model.TimelineSwitch{Timeline: source.Timeline, End: archive.Open}
+	case source != nil && source.Incarnation == task.View.Leadership.Primary && observed.Replayed < source.OldestWAL:
+		current := model.TimelineSwitch{Timeline: source.Timeline, End: archive.OpenEnded}
 		next.Restore = append(slices.Clone(source.History), current)
 	}
 	if (next.Restore == nil) == (up.Restore == nil) {

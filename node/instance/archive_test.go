@@ -49,9 +49,9 @@ func TestArchiveHealth(t *testing.T) {
 // A new primary reports WAL that it does not have and that its predecessor had not archived.
 func TestArchiveGapIsReported(t *testing.T) {
 	b := newFixture(t)
-	former := api.Live{Instance: "shop-1", Incarnation: "bbbbbbbb"}
+	former := api.LiveStatus{Instance: "shop-1", Incarnation: "bbbbbbbb"}
 	reported := 0
-	b.deps.LiveStatus = func(string) []api.Live { return []api.Live{former} }
+	b.deps.LiveStatus = func(string) []api.LiveStatus { return []api.LiveStatus{former} }
 	b.deps.RecordEvent = func(e model.Event) {
 		if e.Kind == "archive.gap" {
 			reported++
@@ -59,8 +59,8 @@ func TestArchiveGapIsReported(t *testing.T) {
 	}
 	b.task.Cluster.Spec.Archive.Dir = "/mnt/archive"
 	s := b.start(true)
-	oldest, _ := s.pg.KeptLog()
-	b.task.View.Server.Timeline, b.task.View.Server.Replayed = 1, oldest+1
+	oldest, _ := s.pg.WALRange()
+	b.task.View.Postgres.Timeline, b.task.View.Postgres.Replayed = 1, oldest+1
 	b.task.View.Leadership.Rule.Primary = former.Incarnation
 	for until, gaps := range map[model.LSN]int{0: 0, oldest: 0, oldest - 1: 1} {
 		former.Archived, reported = until, 0

@@ -42,7 +42,7 @@ func backgroundReconcilers(deps Deps) []BackgroundReconciler {
 
 // newLogRotator returns a reconciler that keeps PostgreSQL's log files from filling the disk.
 func newLogRotator(_ model.Instance, pg *control.Instance) Reconciler {
-	return ReconcilerFunc(func(context.Context, node.Task) error { return pg.TurnLogs() })
+	return ReconcilerFunc(func(context.Context, node.Task) error { return pg.RotateLogs() })
 }
 
 // backgroundRunner runs the background reconcilers of one instance.

@@ -33,13 +33,13 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		return err
 	}
 	source := task.View.Source
-	from := s.pg.Upstream(source.From(), source.Port, "pgctl-copy")
+	from := s.pg.Upstream(source.StreamAddress(), source.Port, "pgctl-copy")
 	err := s.pg.BaseBackup(ctx, from, s.self.Incarnation.Slot(), s.dataDir.setCloneProgress)
 	s.dataDir.endClone()
-	if errors.Is(err, control.ErrDamaged) {
+	if errors.Is(err, control.ErrPageChecksum) {
 		s.eventf(model.SeverityError, "data.damaged",
 			"the base backup source on %s has corrupt pages, which are copied unchanged; "+
-				"check its disk and its PostgreSQL log (%v)", source.From(), err)
+				"check its disk and its PostgreSQL log (%v)", source.StreamAddress(), err)
 	}
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func (s *bootstrapSteps) register(ctx context.Context, timeline model.Timeline, 
 		return err
 	}
 	return s.state.updateLocal(func(l *ha.Local) {
-		l.SystemID, l.Mark, l.Promise = data.SystemID, max(l.Mark, timeline), max(l.Promise, epoch)
+		l.SystemID, l.MaxTimeline, l.Promise = data.SystemID, max(l.MaxTimeline, timeline), max(l.Promise, epoch)
 	})
 }
 

@@ -51,7 +51,7 @@ func (c *configurator) update(ctx context.Context, change func(*runtimeConfig)) 
 	if err != nil || handled {
 		return err
 	}
-	if loaded, err := c.pg.HasRead(ctx); err != nil || loaded {
+	if loaded, err := c.pg.ConfigLoaded(ctx); err != nil || loaded {
 		return nil // an unreachable PostgreSQL is observed again before anything relies on its settings
 	}
 	return c.pg.Reload(ctx) // a previous daemon was killed between writing the files and reloading
@@ -123,7 +123,7 @@ func (c *configurator) write(
 	if err == nil {
 		c.state.locked(func(st *protocolState) {
 			c.trial.markWritten(base)
-			st.proof.fileChecksum, st.proof.fileNames = files.Recorded(), st.runtime.SyncNames
+			st.proof.fileChecksum, st.proof.fileNames = files.RecordedChecksum(), st.runtime.SyncNames
 		})
 	}
 	switch _, _, _, running := c.pg.Processes.Find(c.pg.PGData()); {
@@ -176,17 +176,17 @@ func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (c
 	settings := config.Settings{
 		Major: spec.Version, Instance: c.self.Name, Listen: c.listen, Port: port,
 		SocketDir: c.socketDir, TLS: c.pg.TLS(), Parameters: spec.Parameters,
-		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, Hurry: rc.Candidate,
-		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SlotWALKeep: c.slotWALLimit, CopySlots: rc.SyncSlots,
+		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, FastPromotion: rc.Candidate,
+		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SlotWALKeep: c.slotWALLimit, SyncSlots: rc.SyncSlots,
 		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
 	}
-	settings.Segment, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
+	settings.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
 	if hasStandbySignal(c.pg) {
 		data, err := c.pg.ControlData(context.Background())
 		if err != nil {
 			return config.Files{}, err
 		}
-		settings.AtLeast = data.Primary // replay stops if max_connections and the like are below the primary's
+		settings.PrimaryLimits = data.PrimaryLimits // replay stops if max_connections and the like are below the primary's
 		if planted.StrayOpen.On() {
 			settings.SyncNames = ""
 		}
@@ -218,7 +218,7 @@ func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeC
 		settings.ArchiveCommand = push + " %p"
 	}
 	if up := rc.Upstream; up != nil && up.Restore != nil {
-		get := quoteCommand(binary, "wal", "get", "--from", dir, "--permit", c.pg.RestorePermit())
+		get := quoteCommand(binary, "wal", "get", "--from", dir, "--permit", c.pg.RestorePermitFile())
 		settings.RestoreCommand = get + " %f %p"
 	}
 	return nil

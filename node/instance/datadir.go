@@ -27,7 +27,7 @@ type dataDir struct {
 }
 
 // check reports whether the data directory is usable and describes it in obs, whose Local must be set.
-func (d *dataDir) check(obs *node.Observed) bool {
+func (d *dataDir) check(obs *node.Observation) bool {
 	d.mu.Lock()
 	verified, clone := d.verified, d.clone
 	d.mu.Unlock()
@@ -52,10 +52,10 @@ func (d *dataDir) check(obs *node.Observed) bool {
 		obs.Directory, obs.State, obs.Detail = ha.ReadyDirectory, ha.Starting, err.Error()
 		if errors.Is(err, syscall.EIO) || errors.Is(err, fs.ErrNotExist) {
 			// No data is known to be lost, but the instance cannot be the primary.
-			obs.Failed = "the data disk is unavailable: " + err.Error()
+			obs.Failure = "the data disk is unavailable: " + err.Error()
 		}
 	case err != nil:
-		obs.Trouble, obs.Directory = err.Error(), ha.ReadyDirectory
+		obs.DirectoryError, obs.Directory = err.Error(), ha.ReadyDirectory
 	case exists:
 		obs.Directory = ha.ReadyDirectory
 	}

@@ -36,7 +36,7 @@ func TestFullDiskAllowsReads(t *testing.T) {
 		t.Fatalf("state = %s, want crashed", o.State)
 	}
 	start := b.task
-	start.Step = ha.Step{Do: ha.Start}
+	start.Step = ha.Step{Action: ha.Start}
 	if err := s.Do(b.ctx, start); err == nil {
 		t.Error("primary started on a full disk")
 	} else {
@@ -45,7 +45,7 @@ func TestFullDiskAllowsReads(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(disk, "others"), make([]byte, 150<<20), 0o600); err == nil {
 		t.Fatal("the disk is not completely full")
 	}
-	b.do(s, ha.Step{Do: ha.Start, Standby: true, Reads: true})
+	b.do(s, ha.Step{Action: ha.Start, Standby: true, ReadOnly: true})
 	b.eventually("standby does not accept connections", func() bool { return s.Observe(b.ctx).State == ha.Running })
 	if found := b.count(s); found != rows || !s.Observe(b.ctx).Open {
 		t.Errorf("%d rows can be read, %d were written", found, rows)
@@ -53,8 +53,8 @@ func TestFullDiskAllowsReads(t *testing.T) {
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", syscall.MS_REMOUNT, "size=400m"); err != nil {
 		t.Fatal(err)
 	}
-	b.do(s, ha.Step{Do: ha.Stop, Budget: ha.StopFailover})
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout})
+	b.do(s, ha.Step{Action: ha.Start})
 	if found := b.count(s); found != rows {
 		t.Errorf("%d rows are left, %d were written", found, rows)
 	}

@@ -120,7 +120,7 @@ func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 		return err
 	}
 	dir, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
-	for start := time.Now(); dir == c.DataDir && disk != "/" && !host.Mounted(disk); {
+	for start := time.Now(); dir == c.DataDir && disk != "/" && !host.IsMountPoint(disk); {
 		if time.Since(start) > mountTimeout {
 			return model.Errorf(model.CodeUnavailable, "no disk is mounted at %s, which held %s", disk, dir).
 				At("data_dir").WithHint("mount it; if data_dir no longer has its own disk, remove %s", record)
@@ -129,7 +129,7 @@ func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 			return err
 		}
 	}
-	current := host.DiskOf(c.DataDir)
+	current := host.MountPoint(c.DataDir)
 	if dir == c.DataDir && disk == current || len(text) == 0 && current == "/" {
 		return nil
 	}

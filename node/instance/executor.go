@@ -24,10 +24,10 @@ type executor struct {
 }
 
 func (e *executor) execute(ctx context.Context, task node.Task) error {
-	switch task.Do {
+	switch task.Action {
 	case ha.Initialize:
 		return e.bootstrap.initialize(ctx, task)
-	case ha.CopyData:
+	case ha.Clone:
 		return e.bootstrap.clone(ctx, task)
 	case ha.Start:
 		return e.starter.start(ctx, task)
@@ -35,9 +35,9 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 		return e.stopper.stop(ctx, task)
 	case ha.Detach:
 		return e.standby.detach(ctx, task)
-	case ha.ReadLog:
+	case ha.ScanWAL:
 		return e.startup.readWALEnd(ctx)
-	case ha.PromiseTo:
+	case ha.RecordPromise:
 		return e.standby.promise(task)
 	case ha.Follow, ha.CatchUp:
 		return e.standby.follow(ctx, task)
@@ -45,7 +45,7 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 		return e.standby.rewind(ctx, task)
 	case ha.Promote:
 		return e.primary.promote(ctx, task)
-	case ha.MakeSlots:
+	case ha.ReconcileSlots:
 		return e.slots.ensure(ctx, task)
 	case ha.Confirm:
 		return e.primary.confirm(ctx, task)
@@ -64,5 +64,5 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 	case ha.Disarm:
 		return e.guard.disarm()
 	}
-	return model.Errorf(model.CodeInternal, "unknown step %q", task.Do)
+	return model.Errorf(model.CodeInternal, "unknown step %q", task.Action)
 }

@@ -25,11 +25,11 @@ func TestGateBlocksClosedInstance(t *testing.T) {
 	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Open = true }); err != nil {
 		t.Fatal(err)
 	}
-	b.do(s, ha.Step{Do: ha.Close})
+	b.do(s, ha.Step{Action: ha.Close})
 	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Open = true }); err != nil {
 		t.Fatal(err)
 	}
-	b.do(s, ha.Step{Do: ha.Stop, Budget: ha.StopFailover})
+	b.do(s, ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout})
 	const shut = "blocked except [127.0.0.1]"
 	if want := []string{shut, "open", shut, "open", shut}; !slices.Equal(reported, want) {
 		t.Errorf("%q", []string(reported))

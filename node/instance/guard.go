@@ -45,7 +45,7 @@ func (g *Guard) required() bool {
 
 // failure returns the reason why a deadline would not be enforced, or "".
 func (g *Guard) failure(armed bool) string {
-	if err := g.deadlines.Answers(); err != nil {
+	if err := g.deadlines.CheckAlive(); err != nil {
 		return model.Message(err)
 	}
 	if g.watchdogMode != config.GuardRequired {
@@ -74,29 +74,29 @@ func (g *leaseGuard) observe(seen control.Observation) *ha.GuardState {
 	if g.host == nil {
 		return nil
 	}
-	slot := g.host.deadlines.Look(g.self.Incarnation)
+	slot := g.host.deadlines.Lookup(g.self.Incarnation)
 	state := &ha.GuardState{Required: g.host.required(), Armed: slot.Armed}
 	state.Stale = slot.Armed && seen.PID != 0 && (slot.Postmaster != seen.PID || slot.Started != seen.Started)
 	now := g.now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if state.Trouble = g.host.failure(state.Armed); state.Trouble == "" || g.healthyAt == 0 {
+	if state.Failure = g.host.failure(state.Armed); state.Failure == "" || g.healthyAt == 0 {
 		g.healthyAt = now
 	}
-	state.Silent = now - g.healthyAt
+	state.FailingFor = now - g.healthyAt
 	return state
 }
 
 func (g *leaseGuard) armed() bool {
-	return g.host != nil && g.host.deadlines.Look(g.self.Incarnation).Armed
+	return g.host != nil && g.host.deadlines.Lookup(g.self.Incarnation).Armed
 }
 
 // arm sets the deadline to the end of the task's lease, if it has one.
 func (g *leaseGuard) arm(task node.Task) error {
-	if g.host == nil || task.Until == (model.Instant{}) {
+	if g.host == nil || task.LeaseExpiry == (model.Instant{}) {
 		return nil
 	}
-	if task.Until.Up <= g.now() { // the step was delayed; it is retried with the renewed lease
+	if task.LeaseExpiry.Up <= g.now() { // the step was delayed; it is retried with the renewed lease
 		return model.Errorf(model.CodeUnavailable, "cannot arm the guard: the lease of %s has expired", g.self.Name)
 	}
 	pid, started, _, running := g.pg.Processes.Find(g.pg.PGData())
@@ -106,7 +106,7 @@ func (g *leaseGuard) arm(task node.Task) error {
 	return g.host.deadlines.Arm(guard.Instance{
 		Name: g.self.Name, Cluster: g.self.Cluster, Incarnation: g.self.Incarnation,
 		Directory: g.pg.PGData(), Postmaster: pid, Started: started,
-	}, task.Epoch, task.Until)
+	}, task.Epoch, task.LeaseExpiry)
 }
 
 // disarm removes the deadline and records an event if the guard has enforced it.
@@ -114,7 +114,7 @@ func (g *leaseGuard) disarm() error {
 	if g.host == nil {
 		return nil
 	}
-	slot := g.host.deadlines.Look(g.self.Incarnation)
+	slot := g.host.deadlines.Lookup(g.self.Incarnation)
 	if err := g.host.deadlines.Disarm(g.self.Incarnation); err != nil {
 		return err
 	}

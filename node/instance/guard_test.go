@@ -27,7 +27,7 @@ func newGuardedFixture(t *testing.T, policy string) *fixture {
 }
 
 func (b *fixture) setLease(left time.Duration) {
-	b.task.Until = model.Instant{Boot: clock.BootID(), Up: clock.SinceBoot() + left}
+	b.task.LeaseExpiry = model.Instant{Boot: clock.BootID(), Up: clock.SinceBoot() + left}
 }
 
 // runGuard runs a guard until the test ends.
@@ -58,47 +58,47 @@ func TestGuardEnforcesLease(t *testing.T) {
 	s := b.start(false)
 	deadlines := b.deps.Guard.deadlines
 	state := func() *ha.GuardState { return s.Observe(b.ctx).Guard }
-	if g := state(); g.Armed || !strings.Contains(g.Trouble, "no guard has run") {
+	if g := state(); g.Armed || !strings.Contains(g.Failure, "no guard has run") {
 		t.Errorf("before a guard runs: %+v", g)
 	}
 	b.runGuard()
-	b.eventually("no heartbeat from the guard", func() bool { return state().Trouble == "" })
+	b.eventually("no heartbeat from the guard", func() bool { return state().Failure == "" })
 	b.setLease(time.Hour)
-	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
-	slot := deadlines.Look(s.self.Incarnation)
+	b.do(s, ha.Step{Action: ha.Open, Epoch: 3})
+	slot := deadlines.Lookup(s.self.Incarnation)
 	pid, started, _, _ := s.pg.Processes.Find(s.pg.PGData())
 	if !state().Armed || state().Stale ||
-		slot.Deadline != b.task.Until || slot.Postmaster != pid || slot.Started != started {
+		slot.Deadline != b.task.LeaseExpiry || slot.Postmaster != pid || slot.Started != started {
 		t.Errorf("opened: %+v, %+v", state(), slot)
 	}
-	b.do(s, ha.Step{Do: ha.Stop, Budget: ha.StopFailover, Epoch: 3})
+	b.do(s, ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout, Epoch: 3})
 	if state().Armed {
 		t.Error("stopped, but armed")
 	}
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Start})
 	b.setLease(300 * time.Millisecond)
-	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
+	b.do(s, ha.Step{Action: ha.Open, Epoch: 3})
 	b.eventually("the guard did not kill PostgreSQL", func() bool { return s.Observe(b.ctx).State == ha.Down })
 	b.eventually("the guard did not record the kill", func() bool {
-		return deadlines.Look(s.self.Incarnation).Killed > 0
+		return deadlines.Lookup(s.self.Incarnation).Killed > 0
 	})
-	b.do(s, ha.Step{Do: ha.Disarm})
+	b.do(s, ha.Step{Action: ha.Disarm})
 	if state().Armed || !strings.Contains(strings.Join(events, "\n"), "guard.killed the guard killed shop-0") {
 		t.Errorf("%+v; events: %q", state(), events)
 	}
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Start})
 	b.setLease(time.Hour)
-	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
+	b.do(s, ha.Step{Action: ha.Open, Epoch: 3})
 	pid, _, _, _ = s.pg.Processes.Find(s.pg.PGData())
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	b.eventually("PostgreSQL is still running", func() bool { return s.Observe(b.ctx).State == ha.Down })
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Start})
 	if g := state(); !g.Armed || !g.Stale {
 		t.Errorf("deadline of the previous postmaster is not stale: %+v", g)
 	}
-	b.do(s, ha.Step{Do: ha.Arm, Epoch: 3})
+	b.do(s, ha.Step{Action: ha.Arm, Epoch: 3})
 	if g := state(); !g.Armed || g.Stale {
 		t.Errorf("after rearming: %+v", g)
 	}
@@ -109,9 +109,9 @@ func TestPlannedStopDisarmsGuardEarly(t *testing.T) {
 	b := newGuardedFixture(t, config.GuardAuto)
 	s := b.start(false)
 	b.setLease(time.Hour)
-	b.do(s, ha.Step{Do: ha.Open, Epoch: 3})
+	b.do(s, ha.Step{Action: ha.Open, Epoch: 3})
 	task := b.task
-	task.Step = ha.Step{Do: ha.Stop, Budget: ha.StopPlanned}
+	task.Step = ha.Step{Action: ha.Stop, Timeout: ha.PlannedStopTimeout}
 	s.executor.stopper.disarmBeforeLongStop(b.ctx, task)
 	seen := s.Observe(b.ctx)
 	if seen.Guard.Armed || seen.Open || seen.State != ha.Running {
@@ -124,9 +124,9 @@ func TestPlannedStopDisarmsGuardEarly(t *testing.T) {
 func TestRequiredGuard(t *testing.T) {
 	b := newGuardedFixture(t, config.GuardRequired)
 	s := b.start(false)
-	b.task.Until = model.Instant{Boot: "another", Up: 1 << 62}
+	b.task.LeaseExpiry = model.Instant{Boot: "another", Up: 1 << 62}
 	task := b.task
-	task.Step = ha.Step{Do: ha.Open, Epoch: 3}
+	task.Step = ha.Step{Action: ha.Open, Epoch: 3}
 	if err := s.Do(b.ctx, task); err == nil || s.Observe(b.ctx).Open {
 		t.Errorf("opened: %v", err)
 	}
@@ -141,7 +141,7 @@ func TestRequiredWatchdog(t *testing.T) {
 	b := newGuardedFixture(t, config.GuardAuto)
 	b.deps.Guard.watchdogMode = config.GuardRequired
 	b.runGuard()
-	b.eventually("no heartbeat from the guard", func() bool { return b.deps.Guard.deadlines.Answers() == nil })
+	b.eventually("no heartbeat from the guard", func() bool { return b.deps.Guard.deadlines.CheckAlive() == nil })
 	if g := b.deps.Guard; !g.required() || !strings.Contains(g.failure(true), "without the watchdog") {
 		t.Errorf("required = %v, failure = %q", g.required(), g.failure(true))
 	}

@@ -23,7 +23,7 @@ func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leade
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), ha.StopPlanned)
+	ctx, cancel := context.WithTimeout(context.Background(), ha.PlannedStopTimeout)
 	defer cancel()
 	for _, entry := range entries {
 		incarnation := model.Incarnation(entry.Name())
@@ -48,7 +48,7 @@ func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leade
 			return model.Errorf(model.CodeRefused, "cannot replace incarnation %s of %s with incarnation %s: %s",
 				incarnation, e.self.Name, e.self.Incarnation, reason)
 		}
-		if _, err := other.Stop(ctx, ha.StopFailover); err != nil {
+		if _, err := other.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err
 		}
 		retired := filepath.Join(parent, fmt.Sprintf("%s.diverged-%d", incarnation, local.Promise))
@@ -79,7 +79,7 @@ func reasonToKeep(local ha.Local, l model.Leadership) string {
 			"take a dump, then stop it with pg_ctl"
 	case local.SystemID != l.SystemID:
 		return "" // it never accepted writes
-	case local.Beyond(&l):
+	case local.NewerThan(&l):
 		return "it has a later epoch than the store, so the store has lost updates; see pgctl status " + l.Cluster
 	case l.Phase == model.Unknown:
 		return "the store was restored from a snapshot; see pgctl status " + l.Cluster

@@ -28,7 +28,7 @@ type Deps struct {
 	// ConfirmEpoch returns nil only if a linearizable read shows that incarnation is still the primary in epoch.
 	ConfirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
 	// LiveStatus returns the latest heartbeat data of a cluster's instances.
-	LiveStatus func(cluster string) []api.Live
+	LiveStatus func(cluster string) []api.LiveStatus
 	// RecordEvent adds an event to the event log. It must be safe for concurrent use.
 	RecordEvent func(model.Event)
 	// Changed returns the index of the last change to a cluster or its passwords in the local replica of the store.
@@ -62,7 +62,7 @@ type manager struct {
 //
 // It fails with model.CodeUnavailable if the PostgreSQL version or the disk is missing, and with model.CodeRefused if
 // a state file is unreadable or another incarnation may hold data that the store does not know of.
-func Open(deps Deps, i model.Instance, cluster model.Cluster) (node.LocalServer, error) {
+func Open(deps Deps, i model.Instance, cluster model.Cluster) (node.InstanceManager, error) {
 	c, err := openComponents(deps, i, cluster)
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func Open(deps Deps, i model.Instance, cluster model.Cluster) (node.LocalServer,
 }
 
 // Observe returns the current state of the instance. It is cheap enough for frequent polling.
-func (m *manager) Observe(ctx context.Context) node.Observed { return m.observer.observe(ctx) }
+func (m *manager) Observe(ctx context.Context) node.Observation { return m.observer.observe(ctx) }
 
 // Do executes one step. Every step is safe to repeat after a crash at any point.
 func (m *manager) Do(ctx context.Context, task node.Task) error {
@@ -80,9 +80,9 @@ func (m *manager) Do(ctx context.Context, task node.Task) error {
 }
 
 // Reconcile starts the background reconcilers that are due and runs the ordered ones. Calls must not overlap.
-func (m *manager) Tend(ctx context.Context, task node.Task) error {
+func (m *manager) Reconcile(ctx context.Context, task node.Task) error {
 	m.cluster.update(task)
-	if task.View.Server.Unasked { // PostgreSQL does not accept connections yet
+	if task.View.Postgres.NeedsWAL { // PostgreSQL does not accept connections yet
 		return nil
 	}
 	m.background.startDue(task)
@@ -90,7 +90,7 @@ func (m *manager) Tend(ctx context.Context, task node.Task) error {
 }
 
 // CheckHealth returns nil if PostgreSQL and its disk respond.
-func (m *manager) Prove(ctx context.Context) error { return m.prober.checkLiveness(ctx) }
+func (m *manager) CheckHealth(ctx context.Context) error { return m.prober.checkLiveness(ctx) }
 
 // ProbePrimary checks the primary at host and port from this standby's point of view.
 func (m *manager) ProbePrimary(ctx context.Context, host string, port int) ha.Probe {
@@ -98,12 +98,12 @@ func (m *manager) ProbePrimary(ctx context.Context, host string, port int) ha.Pr
 }
 
 // RecordFailsafePrimary durably records which primary includes this instance in its failsafe checks.
-func (m *manager) NoteListed(_ context.Context, primary model.Incarnation) error {
-	return m.state.updateLocal(func(l *ha.Local) { l.Listed = primary })
+func (m *manager) RecordFailsafePrimary(_ context.Context, primary model.Incarnation) error {
+	return m.state.updateLocal(func(l *ha.Local) { l.FailsafePrimary = primary })
 }
 
 // AwaitExit waits for the postmaster to exit. It returns false if it cannot wait or ctx is done.
-func (m *manager) AwaitEnd(ctx context.Context) bool { return m.pg.AwaitEnd(ctx) }
+func (m *manager) AwaitExit(ctx context.Context) bool { return m.pg.AwaitExit(ctx) }
 
 // Close stops background work and closes the agent's connections. PostgreSQL keeps running.
 func (m *manager) Close() error {

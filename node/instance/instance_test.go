@@ -71,7 +71,7 @@ func newFixture(t *testing.T) *fixture {
 		},
 		TLS:          func() (c, k, ca []byte, err error) { return cert, key, cert, nil },
 		ConfirmEpoch: func(context.Context, string, model.Incarnation, model.Epoch) error { return nil },
-		LiveStatus:   func(string) []api.Live { return nil },
+		LiveStatus:   func(string) []api.LiveStatus { return nil },
 		RecordEvent:  func(model.Event) {},
 		Changed:      func(string) uint64 { return 1 },
 		Leadership:   func(string) (model.Leadership, bool) { return model.Leadership{}, false },
@@ -129,7 +129,7 @@ func selfSigned(t *testing.T) (cert, key []byte) {
 
 // testInstance is a manager together with its components.
 type testInstance struct {
-	node.LocalServer
+	node.InstanceManager
 	*components
 }
 
@@ -157,7 +157,7 @@ func (b *fixture) do(s *testInstance, step ha.Step) {
 	task := b.task
 	task.Step = step
 	if err := s.Do(b.ctx, task); err != nil {
-		b.t.Fatalf("%s: %v", step.Do, err)
+		b.t.Fatalf("%s: %v", step.Action, err)
 	}
 }
 
@@ -165,8 +165,8 @@ func (b *fixture) do(s *testInstance, step ha.Step) {
 func (b *fixture) start(standby bool) *testInstance {
 	b.t.Helper()
 	s := b.open()
-	b.do(s, ha.Step{Do: ha.Initialize})
-	b.do(s, ha.Step{Do: ha.Start, Standby: standby})
+	b.do(s, ha.Step{Action: ha.Initialize})
+	b.do(s, ha.Step{Action: ha.Start, Standby: standby})
 	b.t.Cleanup(func() { _, _ = s.pg.Stop(context.WithoutCancel(b.ctx), 3*time.Second) })
 	if err := awaitRunning(b.ctx, s.pg); err != nil {
 		b.t.Fatal(err)
@@ -249,7 +249,7 @@ func TestMissedReloadIsRepeated(t *testing.T) {
 	if o := next.Observe(b.ctx); o.Upstream != up.Name {
 		t.Fatalf("PostgreSQL is still configured to stream as %s, but the observed upstream is %q", up.Name, o.Upstream)
 	}
-	b.do(next, ha.Step{Do: ha.Detach, Epoch: 4})
+	b.do(next, ha.Step{Action: ha.Detach, Epoch: 4})
 	if got := b.show(next, "primary_conninfo"); got != "" {
 		t.Fatalf("primary_conninfo = %s after detach", got)
 	}
@@ -266,7 +266,7 @@ func TestInterruptedSyncVerificationIsRepeated(t *testing.T) {
 	s := b.start(false)
 	none := model.SyncRule{Primary: b.self.Incarnation, Version: 1}
 	one := model.SyncRule{Primary: b.self.Incarnation, Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1, Version: 2}
-	b.do(s, ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &none, Joint: &none})
+	b.do(s, ha.Step{Action: ha.Confirm, Epoch: 1, Rule: &none, Joint: &none})
 	pid := b.pidOf(s, "checkpointer")
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -274,11 +274,11 @@ func TestInterruptedSyncVerificationIsRepeated(t *testing.T) {
 	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }()
 	for attempt := range 3 {
 		task := b.task
-		task.Step = ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &one, Joint: &one}
+		task.Step = ha.Step{Action: ha.Confirm, Epoch: 1, Rule: &one, Joint: &one}
 		short, cancel := context.WithTimeout(b.ctx, 700*time.Millisecond)
 		err := s.Do(short, task)
 		cancel()
-		if names := s.state.current.runtime.SyncNames; err == nil || names != config.Nobody {
+		if names := s.state.current.runtime.SyncNames; err == nil || names != config.BlockCommits {
 			t.Fatalf("attempt %d: commits do not wait, but synchronous_standby_names = %s (%v)", attempt, names, err)
 		}
 		s = b.open()
@@ -301,14 +301,14 @@ func (b *fixture) pidOf(s *testInstance, worker string) int {
 func TestDataDirIsRegisteredAfterCrash(t *testing.T) {
 	b := newFixture(t)
 	s := b.open()
-	b.do(s, ha.Step{Do: ha.Initialize})
+	b.do(s, ha.Step{Action: ha.Initialize})
 	if err := os.Remove(filepath.Join(s.pg.Dir(), "state.json")); err != nil {
 		t.Fatal(err)
 	}
 	s = b.open()
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Start})
 	t.Cleanup(func() { _, _ = s.pg.Stop(context.WithoutCancel(b.ctx), 3*time.Second) })
-	if o := s.Observe(b.ctx); o.Local.SystemID == "" || o.Local.Mark != 1 {
+	if o := s.Observe(b.ctx); o.Local.SystemID == "" || o.Local.MaxTimeline != 1 {
 		t.Fatalf("data directory was not registered: %+v", o.Local)
 	}
 }
@@ -322,7 +322,7 @@ func TestFullDiskDoesNotBlockStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	task := b.task
-	task.Step = ha.Step{Do: ha.Stop, Budget: ha.StopFailover}
+	task.Step = ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout}
 	if err := s.Do(b.ctx, task); err == nil {
 		t.Error("stop succeeded although the closed configuration could not be saved")
 	}
@@ -332,7 +332,7 @@ func TestFullDiskDoesNotBlockStop(t *testing.T) {
 	if err := os.RemoveAll(blocked); err != nil {
 		t.Fatal(err)
 	}
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Start})
 }
 
 // Slots must not be cached, because a rewind or a full disk can remove them.
@@ -340,7 +340,7 @@ func TestSlotsAreNotCached(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
 	b.task.View.Members = []model.Instance{{Name: "shop-1", Incarnation: "bbbbbbbb"}}
-	b.do(s, ha.Step{Do: ha.MakeSlots, Slots: []string{"pgctl_bbbbbbbb"}})
+	b.do(s, ha.Step{Action: ha.ReconcileSlots, Slots: []string{"pgctl_bbbbbbbb"}})
 	if o := s.Observe(b.ctx); len(o.Slots) != 1 || o.Slots[0] != "pgctl_bbbbbbbb" {
 		t.Fatalf("slots after creation = %v", o.Slots)
 	}
@@ -369,8 +369,8 @@ func TestPromiseRequiresCleanShutdown(t *testing.T) {
 	s := b.start(false)
 	reported := ha.Local{}
 	stop := b.task
-	stop.Step = ha.Step{Do: ha.Stop, Budget: time.Second, Epoch: 4}
-	stop.Tell = func() { reported = s.Observe(b.ctx).Local }
+	stop.Step = ha.Step{Action: ha.Stop, Timeout: time.Second, Epoch: 4}
+	stop.Notify = func() { reported = s.Observe(b.ctx).Local }
 	if err := syscall.Kill(b.pidOf(s, "checkpointer"), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
@@ -380,8 +380,8 @@ func TestPromiseRequiresCleanShutdown(t *testing.T) {
 	if o := s.Observe(b.ctx); o.State != ha.Down || o.Local.Promise != 0 || o.Stopped != nil {
 		t.Errorf("after a kill: state = %s, promise = %d, stopped = %v", o.State, o.Local.Promise, o.Stopped)
 	}
-	b.do(s, ha.Step{Do: ha.Start})
-	stop.Budget = ha.StopPlanned
+	b.do(s, ha.Step{Action: ha.Start})
+	stop.Timeout = ha.PlannedStopTimeout
 	if err := s.Do(b.ctx, stop); err != nil {
 		t.Fatal(err)
 	}

@@ -43,17 +43,17 @@ type observer struct {
 	commitWaits     commitWaits
 }
 
-func (o *observer) observe(ctx context.Context) node.Observed {
-	obs := node.Observed{Server: ha.Server{Directory: ha.NoDirectory, State: ha.Absent}}
+func (o *observer) observe(ctx context.Context) node.Observation {
+	obs := node.Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.NoDirectory, State: ha.Absent}}
 	obs.Local = o.state.snapshot().local
 	if !o.dataDir.check(&obs) {
 		return obs
 	}
 	seen, err := o.pg.Observe(ctx)
 	if err != nil { // together with Starting: postmaster.pid says ready, but the query failed
-		obs.Detail, obs.Mute = err.Error(), seen.State == control.Starting
+		obs.Detail, obs.Unresponsive = err.Error(), seen.State == control.Starting
 	}
-	obs.Stray, obs.Unsynced = seen.Stray, !o.dirSync.done.Load()
+	obs.StartedExternally, obs.Unsynced = seen.StartedExternally, !o.dirSync.done.Load()
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
@@ -61,29 +61,29 @@ func (o *observer) observe(ctx context.Context) node.Observed {
 }
 
 // describe completes obs while no step can change the protocol state.
-func (o *observer) describe(ctx context.Context, obs *node.Observed, seen control.Observation, st *protocolState) {
+func (o *observer) describe(ctx context.Context, obs *node.Observation, seen control.Observation, st *protocolState) {
 	obs.Local, obs.Version, obs.Slots = st.local, o.pg.Version.Version, seen.Slots
-	obs.Pending, obs.InPlace = st.settings.pendingRestart, st.settings.restartInPlace
-	obs.Applied, obs.Refuses = st.settings.appliedRevision, o.trial.usesFallback()
-	obs.SortsOtherwise = len(st.settings.collationMismatches) > 0
+	obs.PendingRestart, obs.RestartInPlace = st.settings.pendingRestart, st.settings.restartInPlace
+	obs.AppliedRevision, obs.SpecRejected = st.settings.appliedRevision, o.trial.usesFallback()
+	obs.CollationMismatch = len(st.settings.collationMismatches) > 0
 	obs.Open, obs.Promoted, obs.Stopped = st.runtime.Open, st.runtime.Promoted, st.stopped
 	if st.stopped != nil {
-		obs.Handed = st.stopped.Epoch
+		obs.SwitchoverEpoch = st.stopped.Epoch
 	}
 	if up := st.runtime.Upstream; up != nil {
-		obs.Upstream, obs.Address = up.Name, up.Host
+		obs.Upstream, obs.UpstreamAddress = up.Name, up.Host
 	}
-	obs.Signal = hasStandbySignal(o.pg)
+	obs.StandbySignal = hasStandbySignal(o.pg)
 	o.senders.count.Store(int64(len(seen.Senders)))
-	obs.Overridden = st.proof.checkOverride(seen, o.now())
-	obs.State, obs.Detail = haState(seen.State), cmp.Or(obs.Detail, seen.Why)
+	obs.SyncOverriddenFor = st.proof.checkOverride(seen, o.now())
+	obs.State, obs.Detail = haState(seen.State), cmp.Or(obs.Detail, seen.Reason)
 	o.trackDowntime(obs, st)
 	if obs.State == ha.Starting {
 		o.startup.observe(obs, &seen) // may change the state to Running
 	}
 	if obs.State == ha.Down {
-		if err := o.pg.Behind(); model.CodeOf(err) == model.CodeRefused {
-			obs.Trouble = err.Error()
+		if err := o.pg.VerifyPosition(); model.CodeOf(err) == model.CodeRefused {
+			obs.DirectoryError = err.Error()
 		}
 	}
 	if obs.State == ha.Running {
@@ -104,7 +104,7 @@ func (o *observer) describe(ctx context.Context, obs *node.Observed, seen contro
 }
 
 // trackDowntime sets how long PostgreSQL has been down, and whether it crashed or was stopped.
-func (o *observer) trackDowntime(obs *node.Observed, st *protocolState) {
+func (o *observer) trackDowntime(obs *node.Observation, st *protocolState) {
 	now := o.now()
 	if obs.State != ha.Down {
 		o.downSince = 0
@@ -116,7 +116,7 @@ func (o *observer) trackDowntime(obs *node.Observed, st *protocolState) {
 	obs.Crashed, obs.DownFor = st.runtime.Started, now-o.downSince
 }
 
-func (o *observer) describeNotRunning(ctx context.Context, obs *node.Observed, st *protocolState) {
+func (o *observer) describeNotRunning(ctx context.Context, obs *node.Observation, st *protocolState) {
 	o.atEndCount = 0
 	o.refreshControlData(ctx, obs, st)
 	obs.Timeline = st.controlData.Timeline
@@ -126,13 +126,13 @@ func (o *observer) describeNotRunning(ctx context.Context, obs *node.Observed, s
 	obs.Progress = o.dataDir.clonedBytes() + o.recoveryBytes
 	obs.Open = obs.Open && obs.State != ha.Down
 	if obs.State == ha.Starting && st.local.Rewound {
-		_, obs.Ends = o.pg.KeptLog()
+		_, obs.RewoundEnd = o.pg.WALRange()
 	}
 }
 
-func (o *observer) describeStandby(obs *node.Observed, seen control.Observation, st *protocolState) {
+func (o *observer) describeStandby(obs *node.Observation, seen control.Observation, st *protocolState) {
 	spec := o.cluster.spec()
-	obs.Timeline, obs.Replayed, obs.End, obs.Paused = seen.Timeline, seen.Replay, seen.End, seen.Paused
+	obs.Timeline, obs.Replayed, obs.End, obs.ReplayPaused = seen.Timeline, seen.Replay, seen.End, seen.Paused
 	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
 	obs.Parent = obs.History.Parent()
 	if seen.Receiver != nil {
@@ -141,11 +141,11 @@ func (o *observer) describeStandby(obs *node.Observed, seen control.Observation,
 	switch {
 	case st.runtime.Upstream == nil:
 		obs.Upstream = seen.Upstream // not empty if PostgreSQL has yet to load the latest files
-	case seen.Alone:
+	case seen.Detached:
 		obs.Upstream = "none before a restart"
 	}
 	advancing := o.archiver.trackReplay(seen.Replay, seen.Receiver != nil)
-	obs.PrimaryEnd, obs.Restores = o.primaryEnd, advancing && spec.Archive.Dir != ""
+	obs.PrimaryEnd, obs.CanRestore = o.primaryEnd, advancing && spec.Archive.Dir != ""
 	// The position of a delayed standby that has streamed is known without waiting for replay.
 	delayed := spec.Tags[o.self.Name].Delay > 0 && seen.Streamed
 	if (seen.AtEnd || delayed) && seen.Receiver == nil {
@@ -153,53 +153,53 @@ func (o *observer) describeStandby(obs *node.Observed, seen control.Observation,
 	} else {
 		o.atEndCount = 0
 	}
-	obs.AtEnd = o.atEndCount > 1
+	obs.ReplayDone = o.atEndCount > 1
 	switch {
 	case seen.Streamed:
 		obs.Position = seen.End
-	case obs.AtEnd, planted.PositionTooLow.On():
+	case obs.ReplayDone, planted.PositionTooLow.On():
 		obs.Position = model.Position{Timeline: seen.Timeline, LSN: seen.Replay}
 	}
 	obs.Progress = uint64(seen.Replay) + uint64(seen.Receive)
 	switch {
-	case obs.Paused:
+	case obs.ReplayPaused:
 		obs.Detail = cmp.Or(obs.Detail, "WAL replay is paused")
 	case obs.Receiver != "":
 		obs.Detail = cmp.Or(obs.Detail, "streaming from "+seen.Receiver.Host)
-	case !obs.AtEnd:
+	case !obs.ReplayDone:
 		obs.Detail = cmp.Or(obs.Detail, "replaying WAL")
 	}
 }
 
 func (o *observer) describePrimary(
-	ctx context.Context, obs *node.Observed, seen control.Observation, st *protocolState,
+	ctx context.Context, obs *node.Observation, seen control.Observation, st *protocolState,
 ) {
 	obs.Primary, obs.Timeline, obs.End, obs.Replayed = true, seen.Timeline, seen.End, seen.End.LSN
-	obs.Position, obs.Waiting = seen.End, o.commitWaits.longest(seen.Waiting, seen.OldestWait, o.now())
+	obs.Position, obs.CommitWait = seen.End, o.commitWaits.longest(seen.WaitingCommits, seen.OldestWait, o.now())
 	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
 	obs.Parent = obs.History.Parent()
 	obs.Progress = uint64(seen.End.LSN)
 	if st.controlData.Timeline != seen.Timeline { // until the first checkpoint after a promotion
 		o.refreshControlData(ctx, obs, st)
 	}
-	obs.Checkpoint = st.controlData.Timeline
+	obs.CheckpointTimeline = st.controlData.Timeline
 	if now := o.now(); o.oldestWAL == 0 || now-o.oldestWALAt > walScanInterval {
-		o.oldestWAL, _ = o.pg.KeptLog()
+		o.oldestWAL, _ = o.pg.WALRange()
 		o.oldestWALAt = now
 		o.archiver.scanBacklog(o.cluster.spec().Archive, now)
 	}
-	obs.Oldest, obs.HoldsVacuum = o.oldestWAL, st.settings.vacuumBlocker
-	obs.Archived, obs.Unarchived = o.archiver.status()
+	obs.OldestWAL, obs.VacuumBlocker = o.oldestWAL, st.settings.vacuumBlocker
+	obs.Archived, obs.ArchiveError = o.archiver.status()
 	if st.proof.confirmed != nil && st.proof.confirmedPID == seen.PID {
 		obs.Confirmed = st.proof.confirmed
 	}
 	if names := seen.SyncNames; names == st.runtime.SyncNames {
-		obs.Names = model.SyncRule{Standbys: config.Named(names), Acks: config.Needed(names)}
+		obs.SyncStandbys = model.SyncRule{Standbys: config.SyncMembers(names), Acks: config.RequiredAcks(names)}
 	}
-	obs.Unbroken = st.proof.promotedPID == seen.PID && !st.runtime.SyncUnverified && !st.proof.inDoubt()
+	obs.UpSincePromotion = st.proof.promotedPID == seen.PID && !st.runtime.SyncUnverified && !st.proof.inDoubt()
 }
 
-func (o *observer) refreshControlData(ctx context.Context, obs *node.Observed, st *protocolState) {
+func (o *observer) refreshControlData(ctx context.Context, obs *node.Observation, st *protocolState) {
 	data, err := o.pg.ControlData(ctx)
 	if err == nil {
 		st.controlData = data
@@ -221,15 +221,15 @@ func haState(s control.State) ha.State {
 }
 
 // memberSenders returns the WAL senders that serve cluster members, sorted by incarnation.
-func memberSenders(seen control.Observation) (senders []ha.Sender) {
+func memberSenders(seen control.Observation) (senders []ha.WALSender) {
 	for _, sender := range seen.Senders {
 		if incarnation, epoch, ok := sender.Member(); ok {
-			senders = append(senders, ha.Sender{
+			senders = append(senders, ha.WALSender{
 				Incarnation: incarnation, Epoch: epoch, Streaming: sender.State == "streaming",
-				Flushed: sender.Flush, Replied: sender.Replied,
+				Flushed: sender.Flush, ReplyTime: sender.ReplyTime,
 			})
 		}
 	}
-	slices.SortFunc(senders, func(a, b ha.Sender) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
+	slices.SortFunc(senders, func(a, b ha.WALSender) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
 	return senders
 }

@@ -28,11 +28,11 @@ func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error 
 		return nil
 	}
 	r.sampledAt = now
-	observed := task.View.Server
+	observed := task.View.Postgres
 	next, flushed := observed.Replayed, observed.Replayed // a standby replays only flushed WAL
 	if observed.Primary {
 		var err error
-		if next, flushed, err = r.pg.LogEnds(ctx); err != nil {
+		if next, flushed, err = r.pg.WALPositions(ctx); err != nil {
 			return err
 		}
 	}
@@ -41,7 +41,7 @@ func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error 
 	if previous.Timeline != observed.Timeline || previous.LSN > flushed || previous == r.recorded {
 		return nil
 	}
-	if err := r.pg.NotePosition(previous); err != nil {
+	if err := r.pg.RecordPosition(previous); err != nil {
 		return err
 	}
 	r.recorded = previous

@@ -25,19 +25,19 @@ func TestRolledBackDataDirIsRefused(t *testing.T) {
 	b.stop(s)
 	b.copyDir(data, data+".older")
 
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Start})
 	b.recordPosition(s, &now)
 	if err := s.pg.KillAll(b.ctx); err != nil {
 		t.Fatal(err)
 	}
-	if o := s.Observe(b.ctx); o.State != ha.Down || o.Trouble != "" {
-		t.Fatalf("after a crash: %s %q", o.State, o.Trouble)
+	if o := s.Observe(b.ctx); o.State != ha.Down || o.DirectoryError != "" {
+		t.Fatalf("after a crash: %s %q", o.State, o.DirectoryError)
 	}
-	b.do(s, ha.Step{Do: ha.Start}) // recovers past the recorded position
+	b.do(s, ha.Step{Action: ha.Start}) // recovers past the recorded position
 	b.recordPosition(s, &now)
 	b.stop(s)
-	if o := s.Observe(b.ctx); o.Trouble != "" {
-		t.Fatalf("current data directory was refused: %s", o.Trouble)
+	if o := s.Observe(b.ctx); o.DirectoryError != "" {
+		t.Fatalf("current data directory was refused: %s", o.DirectoryError)
 	}
 
 	for _, step := range [][2]string{{data, data + ".newest"}, {data + ".older", data}} {
@@ -46,16 +46,16 @@ func TestRolledBackDataDirIsRefused(t *testing.T) {
 		}
 	}
 	late := b.task // a step that was decided before the replacement
-	late.Step = ha.Step{Do: ha.Start}
+	late.Step = ha.Step{Action: ha.Start}
 	if err := s.Do(b.ctx, late); model.CodeOf(err) != model.CodeRefused {
 		t.Fatalf("started: %v", err)
 	}
 	o := b.open().Observe(b.ctx)
 	file := filepath.Join(s.pg.Dir(), "position.json")
-	if !strings.Contains(o.Trouble, "was replaced with an older copy") || !strings.Contains(o.Trouble, file) {
-		t.Fatalf("failure = %q", o.Trouble)
+	if !strings.Contains(o.DirectoryError, "was replaced with an older copy") || !strings.Contains(o.DirectoryError, file) {
+		t.Fatalf("failure = %q", o.DirectoryError)
 	}
-	if steps := ha.Act(ha.InstanceView{Self: b.self, Server: o.Server, Local: o.Local}); len(steps) > 0 {
+	if steps := ha.Act(ha.InstanceView{Self: b.self, Postgres: o.PostgresStatus, Local: o.Local}); len(steps) > 0 {
 		t.Errorf("steps = %v, want none", steps)
 	}
 }
@@ -75,7 +75,7 @@ func (b *fixture) recordPosition(s *testInstance, now *time.Duration) {
 	b.eventually("position was not recorded", func() bool {
 		*now += positionInterval
 		task := b.task
-		task.View.Server = s.Observe(b.ctx).Server
+		task.View.Postgres = s.Observe(b.ctx).PostgresStatus
 		if err := recorder.Reconcile(b.ctx, task); err != nil {
 			b.t.Fatal(err)
 		}

@@ -26,7 +26,7 @@ type primarySteps struct {
 // confirm sets synchronous_standby_names for the task's sync rule and verifies that it is in effect (steps 2 to 4 of
 // a rule change). It refuses a rule older than the last one written.
 func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
-	version := ha.RuleMark{Epoch: task.Epoch, Version: task.Rule.Version}
+	version := ha.RuleVersion{Epoch: task.Epoch, Version: task.Rule.Version}
 	before := s.state.snapshot()
 	written, current := before.local.Rule, before.runtime.SyncNames
 	unverified := before.runtime.SyncUnverified || before.proof.inDoubt()
@@ -41,7 +41,7 @@ func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
 	}
 	_, err = sync.Confirm(ctx, s.pg, sync.Change{
 		Names: desired, Acks: task.Rule.Acks, Members: members, Joint: task.Joint.Standbys,
-		FromNobody: (current == "" || unverified) && desired != "", ToNobody: current != "" && desired == "",
+		FromAsync: (current == "" || unverified) && desired != "", ToAsync: current != "" && desired == "",
 		Set: func(ctx context.Context, names string) error {
 			if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
 				return err
@@ -69,7 +69,7 @@ func syncStandbyNames(step ha.Step) (members []string, value string) {
 		members = append(members, incarnation.MemberName(step.Epoch))
 	}
 	if step.Rule.Acks > len(members) {
-		return members, config.Nobody // too few standbys remain, so commits must block
+		return members, config.BlockCommits // too few standbys remain, so commits must block
 	}
 	return members, config.SyncNames(step.Rule.Acks, members)
 }
@@ -77,12 +77,12 @@ func syncStandbyNames(step ha.Step) (members []string, value string) {
 // open admits clients and, if the step has one, applies a new primary's first sync rule. If commits need no
 // acknowledgement, it first confirms the epoch with the store, because nothing else would stop a deposed primary.
 func (s *primarySteps) open(ctx context.Context, task node.Task) error {
-	if task.Asks {
+	if task.VerifyEpoch {
 		if err := s.confirmEpoch(ctx, s.self.Cluster, s.self.Incarnation, task.Epoch); err != nil {
 			return err
 		}
 	}
-	if until := task.Until; until != (model.Instant{}) && until.Up <= s.now() { // slow store or suspended host
+	if until := task.LeaseExpiry; until != (model.Instant{}) && until.Up <= s.now() { // slow store or suspended host
 		return model.Errorf(model.CodeUnavailable, "cannot open %s to clients: its lease has expired", s.self.Name)
 	}
 	if task.View.Leadership.Mode == model.Lease {
@@ -95,7 +95,7 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	if task.Rule == nil {
 		return s.config.update(ctx, func(rc *runtimeConfig) { rc.Open, rc.OpenedPrimary = true, true })
 	}
-	version := ha.RuleMark{Epoch: task.Epoch, Version: task.Rule.Version}
+	version := ha.RuleVersion{Epoch: task.Epoch, Version: task.Rule.Version}
 	if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 		return err
 	}
 	// A standby that is still starting has never had sessions and accepts connections only once promoted.
-	starting := task.View.Server.Unasked
+	starting := task.View.Postgres.NeedsWAL
 	if starting {
 		if err := s.pg.Reload(ctx); err != nil { // there is no way to ask whether it has loaded the files
 			return err
@@ -132,7 +132,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 		}
 	}
 	err := s.state.updateLocal(func(l *ha.Local) {
-		l.Mark, l.Promise = max(l.Mark, task.Timeline), max(l.Promise, task.Epoch)
+		l.MaxTimeline, l.Promise = max(l.MaxTimeline, task.Timeline), max(l.Promise, task.Epoch)
 	})
 	if err != nil {
 		return err
@@ -159,8 +159,8 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 	promotion := &ha.Promotion{Epoch: task.Epoch, Timeline: seen.Timeline, Record: seen.End.LSN}
 	s.state.locked(func(st *protocolState) { st.proof.promotedPID, st.runtime.Promoted = seen.PID, promotion })
 	// Reporting before persisting is safe: after a crash, the repeated step finds the promotion done and records it.
-	if task.Tell != nil {
-		task.Tell()
+	if task.Notify != nil {
+		task.Notify()
 	}
 	return s.config.persist(func(rc *runtimeConfig) { rc.Promoted, rc.Upstream = promotion, nil })
 }
@@ -172,12 +172,12 @@ func (s *primarySteps) closeForPromotion(ctx context.Context) error {
 	s.state.locked(func(st *protocolState) {
 		rc := st.runtime
 		delayed := rc.applyDelay(s.cluster.spec().Tags[s.self.Name]) > 0
-		ready = !rc.Open && rc.SyncNames == config.Nobody && rc.Promoted == nil && !delayed
+		ready = !rc.Open && rc.SyncNames == config.BlockCommits && rc.Promoted == nil && !delayed
 	})
 	if ready {
 		return s.config.update(ctx, nil)
 	}
 	return s.config.update(ctx, func(rc *runtimeConfig) {
-		rc.SyncNames, rc.Upstream, rc.Open, rc.Promoted, rc.Candidate = config.Nobody, nil, false, nil, true
+		rc.SyncNames, rc.Upstream, rc.Open, rc.Promoted, rc.Candidate = config.BlockCommits, nil, false, nil, true
 	})
 }

@@ -25,14 +25,14 @@ func TestCandidateUsesShortRetryInterval(t *testing.T) {
 	}
 	up := &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"}
 	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Upstream = up }))
-	b.do(s, ha.Step{Do: ha.Close, Epoch: 2})
+	b.do(s, ha.Step{Action: ha.Close, Epoch: 2})
 	if !retriesQuickly() {
 		t.Error("candidate does not use the short retry interval")
 	}
 	b.task.View.Source = &ha.Source{
 		Incarnation: "bbbbbbbb", Epoch: 2, Timeline: 1, Address: "127.0.0.1", Port: freePort(t),
 	}
-	b.do(s, ha.Step{Do: ha.Follow, Epoch: 2})
+	b.do(s, ha.Step{Action: ha.Follow, Epoch: 2})
 	if retriesQuickly() {
 		t.Error("standby still uses the short retry interval")
 	}
@@ -52,8 +52,8 @@ func TestFirstPrimaryCreatesReplicationRole(t *testing.T) {
 	_, err = conn.Exec(b.ctx, "set synchronous_commit = local; drop owned by "+role+"; drop role "+role)
 	b.must(err)
 	b.task.View.Leadership = model.Leadership{Phase: model.Steady, Epoch: 1, Primary: s.self.Incarnation}
-	b.task.View.Server = s.Observe(b.ctx).Server
-	if err := s.Tend(b.ctx, b.task); err != nil {
+	b.task.View.Postgres = s.Observe(b.ctx).PostgresStatus
+	if err := s.Reconcile(b.ctx, b.task); err != nil {
 		t.Fatal(err)
 	}
 	var exists bool
@@ -69,16 +69,16 @@ func TestAlterSystemVoidsConfirmation(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
 	rule := model.SyncRule{Primary: b.self.Incarnation, Version: 1}
-	confirm := ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule}
-	proven := func() bool { o := s.Observe(b.ctx); return o.Confirmed != nil && o.Overridden == 0 }
+	confirm := ha.Step{Action: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule}
+	proven := func() bool { o := s.Observe(b.ctx); return o.Confirmed != nil && o.SyncOverriddenFor == 0 }
 	b.do(s, confirm)
 	b.eventually("sync rule was not confirmed", proven)
 	autoConf := filepath.Join(s.pg.PGData(), "postgresql.auto.conf")
 	b.must(os.WriteFile(autoConf, []byte("synchronous_standby_names = '*'\n"), 0o600))
-	b.do(s, ha.Step{Do: ha.Reload})
+	b.do(s, ha.Step{Action: ha.Reload})
 	b.eventually("override was not detected", func() bool {
 		o := s.Observe(b.ctx)
-		return o.Confirmed == nil && o.Overridden > 0
+		return o.Confirmed == nil && o.SyncOverriddenFor > 0
 	})
 	b.do(s, confirm)
 	b.eventually("override was not repaired", proven)

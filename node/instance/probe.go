@@ -27,7 +27,7 @@ type prober struct {
 func (p *prober) checkLiveness(ctx context.Context) error {
 	h := p.pg.HealthProbe(ctx)
 	switch {
-	case h.Full:
+	case h.DiskFull:
 		return fmt.Errorf("%w: %v", node.ErrDiskFull, h.Errors)
 	case (h.Session || h.Replication) && h.Disk:
 		return nil
@@ -43,9 +43,9 @@ func (p *prober) probePrimary(ctx context.Context, host string, port int) ha.Pro
 	up := p.state.snapshot().runtime.Upstream
 	result := ha.Probe{
 		Answered: primary.Answered, Refused: primary.Refused, Closed: primary.Closed,
-		Needs: config.Needed(primary.Names),
+		RequiredAcks: config.RequiredAcks(primary.SyncNames),
 		// Match the epoch too: the primary's daemon may have died before it learned that it resumes in a new one.
-		Counts: up != nil && strings.Contains(primary.Names, `"`+up.Name+`"`),
+		Synchronous: up != nil && strings.Contains(primary.SyncNames, `"`+up.Name+`"`),
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeArrivalTimeout)
 	defer cancel()

@@ -141,7 +141,7 @@ func testIdentity(f fakePostmaster) {
 	}
 	f.eventually("SIGSTOP to take effect", func() bool { return f.Frozen(f.dir) })
 	ended := make(chan bool, 1)
-	go func() { ended <- f.AwaitEnd(f.Context(), pid, started) }()
+	go func() { ended <- f.AwaitExit(f.Context(), pid, started) }()
 	if err := f.Signal(pid, started, syscall.SIGKILL); err != nil {
 		f.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func childrenOf(pid int) map[int]uint64 {
 	for field := range strings.FieldsSeq(string(out)) {
 		var child int
 		if _, err := fmt.Sscan(field, &child); err == nil {
-			found[child] = process.Started(child)
+			found[child] = process.StartTime(child)
 		}
 	}
 	return found
@@ -228,7 +228,7 @@ func TestHelperDaemon(t *testing.T) {
 // changed at run time.
 func TestUnit(t *testing.T) {
 	f := newFakePostmaster(t, processManagers("conform-2")["systemd"])
-	unit := systemd.Name("conform-2")
+	unit := systemd.UnitName("conform-2")
 	systemctl := func(args ...string) string {
 		out, _ := exec.Command("systemctl", args...).CombinedOutput() // callers check the output
 		return strings.TrimSpace(string(out))
@@ -244,7 +244,7 @@ func TestUnit(t *testing.T) {
 	is("CPUQuotaPerSecUSec", "1.500000s")
 	is("MemoryMax", "infinity")
 	resources := model.Resources{MemoryLimit: 1 << 30, CPURequest: 2000}
-	if err := systemd.Limit(t.Context(), "conform-2", resources); err != nil {
+	if err := systemd.SetLimits(t.Context(), "conform-2", resources); err != nil {
 		t.Fatal(err)
 	}
 	is("CPUQuotaPerSecUSec", "infinity")
@@ -266,7 +266,7 @@ func TestUnit(t *testing.T) {
 	}
 	for range 100 { // a call right after the D-Bus handshake must not be lost
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		err := systemd.Limit(ctx, "conform-2", model.Resources{})
+		err := systemd.SetLimits(ctx, "conform-2", model.Resources{})
 		cancel()
 		if model.CodeOf(err) != model.CodeNotFound {
 			t.Fatalf("setting limits without a unit: %v", err)
@@ -303,7 +303,7 @@ func TestStartIsCancelled(t *testing.T) {
 	}
 	systemctl("stop", "pgctl.service")
 	f.eventually("unit removal", func() bool {
-		return exec.Command("systemctl", "cat", systemd.Name("conform-3")).Run() != nil
+		return exec.Command("systemctl", "cat", systemd.UnitName("conform-3")).Run() != nil
 	})
 	if _, err := os.Stat(filepath.Join(f.dir, "postmaster.pid")); err == nil {
 		f.Error("cancelled start job ran")

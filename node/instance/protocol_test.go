@@ -23,14 +23,14 @@ func TestPromiseSurvivesRestarts(t *testing.T) {
 		Restore: model.TimelineHistory{{Timeline: 1, End: 1}},
 	}
 	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Upstream = up }))
-	b.must(s.pg.AwaitRead(b.ctx))
-	_, err := os.Stat(s.pg.RestorePermit())
+	b.must(s.pg.AwaitConfigLoaded(b.ctx))
+	_, err := os.Stat(s.pg.RestorePermitFile())
 	if slot := b.show(s, "primary_slot_name"); err != nil || slot != b.self.Incarnation.Slot() {
 		t.Fatalf("primary_slot_name = %q; restore permit: %v", slot, err)
 	}
-	b.do(s, ha.Step{Do: ha.Detach, Epoch: 4})
-	b.do(s, ha.Step{Do: ha.PromiseTo, Epoch: 4})
-	if _, err := os.Stat(s.pg.RestorePermit()); err == nil {
+	b.do(s, ha.Step{Action: ha.Detach, Epoch: 4})
+	b.do(s, ha.Step{Action: ha.RecordPromise, Epoch: 4})
+	if _, err := os.Stat(s.pg.RestorePermitFile()); err == nil {
 		t.Error("standby may still restore WAL from the archive after its promise")
 	}
 	if err := errors.Join(s.pg.KillAll(b.ctx), s.pg.Start(b.ctx), awaitRunning(b.ctx, s.pg)); err != nil {
@@ -74,19 +74,19 @@ func TestCrashedPrimaryRestartsClosedAndKeepsRule(t *testing.T) {
 	s := b.start(false)
 	older := model.SyncRule{Primary: b.self.Incarnation, Version: 1}
 	rule := model.SyncRule{Primary: b.self.Incarnation, Version: 2}
-	b.do(s, ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule})
-	b.do(s, ha.Step{Do: ha.Open, Epoch: 1})
+	b.do(s, ha.Step{Action: ha.Confirm, Epoch: 1, Rule: &rule, Joint: &rule})
+	b.do(s, ha.Step{Action: ha.Open, Epoch: 1})
 	if err := s.pg.KillAll(b.ctx); err != nil {
 		t.Fatal(err)
 	}
 	s = b.open()
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Start})
 	open, names := s.Observe(b.ctx).Open, b.show(s, "synchronous_standby_names")
-	if open || names != config.Nobody {
+	if open || names != config.BlockCommits {
 		t.Errorf("open: %t; commits wait for %q", open, names)
 	}
 	task := b.task
-	task.Step = ha.Step{Do: ha.Confirm, Epoch: 1, Rule: &older, Joint: &older}
+	task.Step = ha.Step{Action: ha.Confirm, Epoch: 1, Rule: &older, Joint: &older}
 	if err := s.Do(b.ctx, task); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("an older rule: %v", err)
 	}
@@ -112,10 +112,10 @@ func TestProbeMatchesApplicationNameWithEpoch(t *testing.T) {
 	s := b.start(false)
 	names := config.SyncNames(1, []string{b.self.Incarnation.MemberName(1)})
 	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames = names }))
-	b.must(s.pg.AwaitRead(b.ctx))
+	b.must(s.pg.AwaitConfigLoaded(b.ctx))
 	for epoch, counts := range map[model.Epoch]bool{1: true, 2: false} {
 		s.state.current.runtime.Upstream = &upstream{Name: b.self.Incarnation.MemberName(epoch)}
-		if p := s.ProbePrimary(b.ctx, "127.0.0.1", s.pg.Port); p.Counts != counts || p.Needs != 1 {
+		if p := s.ProbePrimary(b.ctx, "127.0.0.1", s.pg.Port); p.Synchronous != counts || p.RequiredAcks != 1 {
 			t.Errorf("as a member of epoch %d: %+v", epoch, p)
 		}
 	}

@@ -29,10 +29,10 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 	e, state, secrets := c.env, c.state, c.secrets
 	errs := &errorReporter{env: e}
 	pass := &reconcilePass{state: state, clock: e.now}
-	isStandby := func(t node.Task) bool { return !t.View.Server.Primary }
+	isStandby := func(t node.Task) bool { return !t.View.Postgres.Primary }
 	isSteadyPrimary := func(t node.Task) bool {
 		l := &t.View.Leadership
-		return t.View.Server.Primary && l.Primary == e.self.Incarnation && l.Phase == model.Steady
+		return t.View.Postgres.Primary && l.Primary == e.self.Incarnation && l.Phase == model.Steady
 	}
 	return &specReconciler{config: c.config, errs: errs, pass: pass, next: sequence{
 		&resourceReconciler{instance: e.self.Name, enabled: deps.Units, cluster: c.cluster, errs: errs},
@@ -153,7 +153,7 @@ func (p *reconcilePass) markApplied(_ context.Context, task node.Task) error {
 // pg_control shows the new timeline.
 func checkpointAfterPromotion(pg *control.Instance, state *stateStore) ReconcilerFunc {
 	return func(ctx context.Context, task node.Task) error {
-		observed := &task.View.Server
+		observed := &task.View.Postgres
 		if !observed.Primary || state.snapshot().controlData.Timeline == observed.Timeline {
 			return nil
 		}
@@ -165,7 +165,7 @@ func checkpointAfterPromotion(pg *control.Instance, state *stateStore) Reconcile
 // role: had the daemon been killed during the first start, no standby could join and the primary would never open.
 func requireOpen(secrets *secretWriter) ReconcilerFunc {
 	return func(ctx context.Context, task node.Task) error {
-		if task.View.Server.Open {
+		if task.View.Postgres.Open {
 			return nil
 		}
 		if !task.View.Leadership.Serving {

@@ -14,8 +14,8 @@ import (
 // reconcileAsPrimary runs one pass in which the instance holds the leader lock.
 func (b *fixture) reconcileAsPrimary(s *testInstance) error {
 	b.task.View.Leadership = model.Leadership{Phase: model.Steady, Epoch: 1, Primary: s.self.Incarnation}
-	b.task.View.Server = s.Observe(b.ctx).Server
-	return s.Tend(b.ctx, b.task)
+	b.task.View.Postgres = s.Observe(b.ctx).PostgresStatus
+	return s.Reconcile(b.ctx, b.task)
 }
 
 // Roles are created only on an open primary, even if the spec is rejected. A revision counts as applied only after
@@ -30,7 +30,7 @@ func TestReconcileEarlyReturns(t *testing.T) {
 		t.Helper()
 		var role bool
 		b.must(conn.QueryRow(b.ctx, "select exists (select from pg_roles where rolname = 'app')").Scan(&role))
-		if revision := s.Observe(b.ctx).Applied; role != wantRole || revision != wantRevision {
+		if revision := s.Observe(b.ctx).AppliedRevision; role != wantRole || revision != wantRevision {
 			t.Fatalf("%s: role exists = %v, applied revision = %d", stage, role, revision)
 		}
 	}
@@ -45,7 +45,7 @@ func TestReconcileEarlyReturns(t *testing.T) {
 	}
 	check("rejected spec", true, 0)
 
-	b.must(s.pg.AwaitRead(b.ctx))
+	b.must(s.pg.AwaitConfigLoaded(b.ctx))
 	b.task.Cluster.Revision, b.task.Cluster.Spec.HBA = 3, nil
 	b.must(b.reconcileAsPrimary(s))
 	check("accepted spec", true, 3)
@@ -69,5 +69,5 @@ func TestBlockedBackgroundReconcilerDelaysNothing(t *testing.T) {
 		info, err := os.Stat(s.pg.ServerLog())
 		return err == nil && info.Size() < size
 	})
-	b.do(s, ha.Step{Do: ha.Stop, Budget: ha.StopFailover})
+	b.do(s, ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout})
 }

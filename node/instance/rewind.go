@@ -14,11 +14,11 @@ import (
 // rewind stops PostgreSQL and runs pg_rewind against the task's source.
 func (s *standbySteps) rewind(ctx context.Context, task node.Task) error {
 	if unfinishedRewind(s.state.snapshot().local) != task.Epoch {
-		if err := s.pg.ForgetRewound(); err != nil {
+		if err := s.pg.ClearRewound(); err != nil {
 			return err
 		}
 	}
-	if _, err := s.pg.Stop(ctx, ha.StopFailover); err != nil {
+	if _, err := s.pg.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 		return err
 	}
 	if err := s.state.resetForRewind(); err != nil {
@@ -33,24 +33,24 @@ func (s *standbySteps) rewind(ctx context.Context, task node.Task) error {
 func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files config.Files) error {
 	source := task.View.Source
 	err := s.pg.Rewind(ctx, s.pg.Upstream(source.Address, source.Port, "pgctl-rewind"), files, func() error {
-		if err := s.pg.ForgetPosition(); err != nil { // the position is about to move back on purpose
+		if err := s.pg.ClearPosition(); err != nil { // the position is about to move back on purpose
 			return err
 		}
 		return s.state.updateLocal(func(l *ha.Local) {
-			l.Rewinding, l.Rewound, l.Promise = task.Epoch, false, max(l.Promise, task.Epoch)
+			l.RewindEpoch, l.Rewound, l.Promise = task.Epoch, false, max(l.Promise, task.Epoch)
 		})
 	})
-	if errors.Is(err, control.ErrCopyNeeded) {
-		return node.CopyNeeded{Err: err}
+	if errors.Is(err, control.ErrReinitRequired) {
+		return node.ReinitRequiredError{Err: err}
 	}
 	if err != nil {
 		return err
 	}
-	err = s.state.updateLocal(func(l *ha.Local) { l.Rewound, l.Mark = true, max(l.Mark, source.Timeline) })
+	err = s.state.updateLocal(func(l *ha.Local) { l.Rewound, l.MaxTimeline = true, max(l.MaxTimeline, source.Timeline) })
 	if err != nil {
 		return err
 	}
-	return s.pg.ForgetRewound()
+	return s.pg.ClearRewound()
 }
 
 // unfinishedRewind returns the epoch of a rewind that was started but not recorded as complete, or 0.
@@ -58,5 +58,5 @@ func unfinishedRewind(l ha.Local) model.Epoch {
 	if l.Rewound {
 		return 0
 	}
-	return l.Rewinding
+	return l.RewindEpoch
 }

@@ -12,15 +12,15 @@ func TestUnreachableRewindSourceLeavesDataUsable(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
 	task := b.task
-	task.Step = ha.Step{Do: ha.Rewind, Epoch: 3, Timeline: 2}
+	task.Step = ha.Step{Action: ha.Rewind, Epoch: 3, Timeline: 2}
 	task.View.Source = &ha.Source{
 		Incarnation: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: freePort(t),
 	}
 	if err := s.Do(b.ctx, task); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("rewind from an unreachable source: %v", err)
 	}
-	if o := s.Observe(b.ctx); o.State != ha.Down || o.Local.Rewinding != 0 {
-		t.Errorf("state = %s, rewind epoch = %d", o.State, o.Local.Rewinding)
+	if o := s.Observe(b.ctx); o.State != ha.Down || o.Local.RewindEpoch != 0 {
+		t.Errorf("state = %s, rewind epoch = %d", o.State, o.Local.RewindEpoch)
 	}
-	b.do(s, ha.Step{Do: ha.Start})
+	b.do(s, ha.Step{Action: ha.Start})
 }

@@ -86,7 +86,7 @@ func (r *roleReconciler) apply(ctx context.Context, task node.Task) error {
 }
 
 func (r *roleReconciler) ensurePostgresDatabase(ctx context.Context) error {
-	repaired, err := r.pg.KeepDatabase(ctx)
+	repaired, err := r.pg.EnsurePostgresDatabase(ctx)
 	if repaired {
 		r.eventf(model.SeverityWarning, "settings.guarded",
 			"database postgres was dropped or disallowed connections; repaired it because cluster members need it")

@@ -59,7 +59,7 @@ func (m *senderMonitor) reserveForMembers(ctx context.Context, _ node.Task) erro
 	if m.count.Load() <= safeSenderCount {
 		return nil
 	}
-	terminated, err := m.pg.MakeWay(ctx, reservedSenders)
+	terminated, err := m.pg.EnsureSenderCapacity(ctx, reservedSenders)
 	if terminated > 0 {
 		m.eventf(model.SeverityWarning, "sender.terminated",
 			"terminated the %d newest WAL senders to leave room for cluster members; raise max_wal_senders", terminated)

@@ -12,7 +12,7 @@ import (
 
 // evictClients waits until PostgreSQL has loaded the closed pg_hba.conf and then terminates all client sessions.
 func evictClients(ctx context.Context, pg *control.Instance) error {
-	if err := pg.AwaitRead(ctx); err != nil {
+	if err := pg.AwaitConfigLoaded(ctx); err != nil {
 		return err
 	}
 	return terminateSessions(ctx, pg)
@@ -37,7 +37,7 @@ func terminateSessions(ctx context.Context, pg *control.Instance) error {
 // unblockReplay terminates sessions that conflict with recovery, since an election must not wait for their queries.
 // Lowering max_standby_streaming_delay by a reload does not resolve an existing conflict.
 func unblockReplay(ctx context.Context, e env) error {
-	terminated, err := e.pg.ReplayUnblock(ctx)
+	terminated, err := e.pg.UnblockReplay(ctx)
 	if terminated > 0 {
 		e.eventf(model.SeverityWarning, "replay.unblocked", "terminated %d sessions blocking WAL replay", terminated)
 	}
@@ -53,10 +53,10 @@ type replayReconciler struct {
 // Reconcile stops a standby whose replay is paused because its limits are below the primary's, so that it restarts
 // with higher ones. If sessions block replay, it terminates them and ends the pass.
 func (r *replayReconciler) Reconcile(ctx context.Context, task node.Task) error {
-	if err := r.pg.EndPause(ctx); err != nil {
+	if err := r.pg.StopIfPausedByLimits(ctx); err != nil {
 		return err
 	}
-	if !task.View.Server.HeldUp(r.state.snapshot().runtime.ReplayNow) {
+	if !task.View.Postgres.ShouldUnblockReplay(r.state.snapshot().runtime.ReplayNow) {
 		return nil
 	}
 	if err := unblockReplay(ctx, r.env); err != nil {

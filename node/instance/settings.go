@@ -41,7 +41,7 @@ func (a *settingsAuditor) Reconcile(ctx context.Context, _ node.Task) error {
 	if !a.pass.audit {
 		return nil
 	}
-	loaded, err := a.pg.HasRead(ctx)
+	loaded, err := a.pg.ConfigLoaded(ctx)
 	if err == nil {
 		err = errors.Join(a.audit(ctx), a.secrets.reloadCertificate(ctx))
 	}
@@ -69,15 +69,15 @@ func (a *settingsAuditor) audit(ctx context.Context) error {
 	}
 	lowered := false
 	if len(pending) > 0 {
-		if lowered, err = a.pg.PendingLower(ctx); err != nil {
+		if lowered, err = a.pg.PendingLimitDecrease(ctx); err != nil {
 			return err
 		}
 	}
-	slot, err := a.pg.HoldsVacuum(ctx, maxSlotXminAge)
+	slot, err := a.pg.SlotBlockingVacuum(ctx, maxSlotXminAge)
 	if err != nil {
 		return err
 	}
-	mismatches, err := a.pg.SortedOtherwise(ctx)
+	mismatches, err := a.pg.CollationMismatches(ctx)
 	if err != nil {
 		return err
 	}

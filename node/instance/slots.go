@@ -19,7 +19,7 @@ const slotInterval = 10 * time.Second
 // retains the WAL they would need if it were promoted. Slots that are not streamed from must be advanced explicitly.
 type slotManager struct {
 	env
-	liveStatus func(cluster string) []api.Live
+	liveStatus func(cluster string) []api.LiveStatus
 	archiver   *archiver
 
 	// Only the ordered reconcilers use the remaining fields.
@@ -52,14 +52,14 @@ func (m *slotManager) ensure(ctx context.Context, task node.Task) error {
 // releaseUpstreamSlot handles a standby that has been unable to stream for two passes. The WAL sender of a half-open
 // connection may still hold its slot on the upstream.
 func (m *slotManager) releaseUpstreamSlot(ctx context.Context, task node.Task) error {
-	observed, wasDisconnected := &task.View.Server, m.disconnected
-	m.disconnected = task.View.Leadership.Phase == model.Steady && observed.Address != "" && observed.Receiver == ""
+	observed, wasDisconnected := &task.View.Postgres, m.disconnected
+	m.disconnected = task.View.Leadership.Phase == model.Steady && observed.UpstreamAddress != "" && observed.Receiver == ""
 	if !wasDisconnected || !m.disconnected {
 		return nil
 	}
 	// An error is expected here: usually the upstream is simply down.
-	if freed, _ := m.pg.FreeSlot(ctx, m.pg.Upstream(observed.Address, task.Cluster.Port, "pgctl-probe")); freed {
-		m.log.Info("terminated a stale WAL sender that held this standby's slot", "upstream", observed.Address)
+	if freed, _ := m.pg.FreeSlot(ctx, m.pg.Upstream(observed.UpstreamAddress, task.Cluster.Port, "pgctl-probe")); freed {
+		m.log.Info("terminated a stale WAL sender that held this standby's slot", "upstream", observed.UpstreamAddress)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (m *slotManager) advanceOnPrimary(ctx context.Context, task node.Task) erro
 	var unused []model.Incarnation
 	for _, live := range m.liveStatus(m.self.Cluster) {
 		from := task.Cluster.Spec.Tags[live.Instance].From
-		if from == "" || !live.Streaming || live.Timeline != task.View.Server.Timeline {
+		if from == "" || !live.Streaming || live.Timeline != task.View.Postgres.Timeline {
 			continue
 		}
 		if from != m.self.Name {
@@ -92,7 +92,7 @@ func (m *slotManager) advanceOnPrimary(ctx context.Context, task node.Task) erro
 			return err
 		}
 	}
-	return m.pg.ForgetRows(ctx, unused)
+	return m.pg.ClearSlotXmins(ctx, unused)
 }
 
 // advanceOnStandby releases the WAL and the xmin that a standby's slots no longer need to hold.
@@ -113,7 +113,7 @@ func (m *slotManager) clearUnusedXmin(ctx context.Context, task node.Task) error
 			unused = append(unused, member.Incarnation)
 		}
 	}
-	return m.pg.ForgetRows(ctx, unused)
+	return m.pg.ClearSlotXmins(ctx, unused)
 }
 
 // advanceToMembers advances each slot to the position in its member's last heartbeat. The primary's slot also retains
@@ -124,13 +124,13 @@ func (m *slotManager) advanceToMembers(ctx context.Context, task node.Task) erro
 		return err
 	}
 	for _, live := range m.liveStatus(m.self.Cluster) {
-		target := min(live.LSN, task.View.Server.Replayed)
+		target := min(live.LSN, task.View.Postgres.Replayed)
 		if live.Incarnation == task.View.Leadership.Primary && task.Cluster.Spec.Archive.Dir != "" {
 			target = min(target, live.Archived)
 			m.archiver.setPrimaryArchived(live.Archived)
 		}
 		restartLSN, ok := slots[live.Incarnation]
-		if ok && target > restartLSN && task.View.Server.Directory == ha.ReadyDirectory {
+		if ok && target > restartLSN && task.View.Postgres.Directory == ha.ReadyDirectory {
 			if err := m.pg.AdvanceSlot(ctx, live.Incarnation, target); err != nil {
 				return err
 			}

@@ -32,10 +32,10 @@ type slotSyncReconciler struct {
 func (r *slotSyncReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	l, spec, tags := task.View.Leadership, task.Cluster.Spec, task.Cluster.Spec.Tags[r.self.Name]
 	current, now := r.state.snapshot().runtime, r.now()
-	enable := spec.Version >= config.FailoverSlots && config.Decodes(spec.Parameters) &&
+	enable := spec.Version >= config.FailoverSlotsMajor && config.LogicalDecodingEnabled(spec.Parameters) &&
 		!tags.NoFailover && tags.Delay == 0 && tags.From == ""
 	streaming := l.Phase == model.Steady && current.Upstream != nil &&
-		task.View.Server.Receiver == r.self.Incarnation.MemberName(l.Epoch)
+		task.View.Postgres.Receiver == r.self.Incarnation.MemberName(l.Epoch)
 	due := r.checkedEpoch != l.Epoch || now-r.checkedAt >= slotInterval
 	if !enable && !current.SyncSlots || !streaming || !due {
 		return nil
@@ -56,14 +56,14 @@ func (r *slotSyncReconciler) Reconcile(ctx context.Context, task node.Task) erro
 // prepare drops conflicting local slots and reports whether synchronization is needed: either the primary has
 // failover slots, or this standby has synchronized ones, which only the slot sync worker can drop.
 func (r *slotSyncReconciler) prepare(ctx context.Context, primary *upstream) (bool, error) {
-	if logical, err := r.pg.Decodes(ctx); err != nil || !logical { // the new wal_level needs a restart
+	if logical, err := r.pg.LogicalDecodingEnabled(ctx); err != nil || !logical { // the new wal_level needs a restart
 		return false, err
 	}
 	local, err := r.pg.FailoverSlots(ctx)
 	if err != nil {
 		return false, err
 	}
-	remote, err := r.pg.UpstreamSlots(ctx, r.pg.Upstream(primary.Host, primary.Port, ""))
+	remote, err := r.pg.UpstreamFailoverSlots(ctx, r.pg.Upstream(primary.Host, primary.Port, ""))
 	if err != nil {
 		return false, err
 	}
@@ -76,7 +76,7 @@ func (r *slotSyncReconciler) prepare(ctx context.Context, primary *upstream) (bo
 		case !slices.Contains(remote, name):
 			orphans = append(orphans, name)
 		default:
-			dropped, err := r.pg.DropFormer(ctx, name)
+			dropped, err := r.pg.DropStaleFailoverSlot(ctx, name)
 			if err != nil {
 				return false, err
 			}

@@ -27,7 +27,7 @@ func TestRejectedSpecDoesNotBlockSteps(t *testing.T) {
 	s = b.open()
 	up := &upstream{Host: "127.0.0.1", Port: 1, Name: "pgctl.aaaaaaaa@2"}
 	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Upstream = up }))
-	b.do(s, ha.Step{Do: ha.Detach, Epoch: 4})
+	b.do(s, ha.Step{Action: ha.Detach, Epoch: 4})
 	if s.trial.loaded != nil && len(s.trial.loaded.HBA) > 0 {
 		t.Error("spec recorded as loaded although a closed instance does not load its pg_hba.conf lines")
 	}
@@ -48,7 +48,7 @@ func TestSpecFallbackAfterFailedStarts(t *testing.T) {
 		auditor := &settingsAuditor{env: s.env, state: s.state, trial: s.trial}
 		refused, err := s.config.apply(b.ctx)
 		if err == nil {
-			err = s.pg.AwaitRead(b.ctx)
+			err = s.pg.AwaitConfigLoaded(b.ctx)
 		}
 		if err == nil {
 			err = auditor.audit(b.ctx)
@@ -57,16 +57,16 @@ func TestSpecFallbackAfterFailedStarts(t *testing.T) {
 			err = auditor.recordEffectiveSpec()
 		}
 		b.must(err)
-		if o := s.Observe(b.ctx); o.Refuses != (refused != nil) {
-			t.Errorf("observed rejection = %v, but apply returned %v", o.Refuses, refused)
+		if o := s.Observe(b.ctx); o.SpecRejected != (refused != nil) {
+			t.Errorf("observed rejection = %v, but apply returned %v", o.SpecRejected, refused)
 		}
 		return fmt.Sprint(refused)
 	}
 	restart := func() (failed int) {
 		t.Helper()
-		b.do(s, ha.Step{Do: ha.Restart, Budget: ha.StopFailover})
+		b.do(s, ha.Step{Action: ha.Restart, Timeout: ha.FailoverStopTimeout})
 		task := b.task
-		task.Step = ha.Step{Do: ha.Start}
+		task.Step = ha.Step{Action: ha.Start}
 		for err := s.Do(b.ctx, task); err != nil; err = s.Do(b.ctx, task) {
 			if failed++; failed == 5 {
 				t.Fatalf("start keeps failing: %v", err)

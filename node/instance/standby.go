@@ -27,17 +27,17 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 		if !planted.PromiseUndone.On() {
 			rc.Upstream = nil
 		}
-		rc.ReplayNow, rc.SyncNames = true, config.Nobody
+		rc.ReplayNow, rc.SyncNames = true, config.BlockCommits
 		rc.Open = rc.Open && (switchover == nil || switchover.To != s.self.Incarnation)
 	})
 	if err != nil {
 		return err
 	}
-	detachCtx, cancel := context.WithTimeout(ctx, ha.DetachWithin)
+	detachCtx, cancel := context.WithTimeout(ctx, ha.DetachTimeout)
 	defer cancel()
 	for loaded := false; ; {
 		if !loaded { // with the old settings, PostgreSQL may start another WAL receiver
-			loaded = s.pg.AwaitRead(detachCtx) == nil
+			loaded = s.pg.AwaitConfigLoaded(detachCtx) == nil
 		}
 		gone, err := s.pg.TerminateReceiver(detachCtx)
 		if err == nil && gone && loaded {
@@ -54,10 +54,10 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 		return err
 	}
 	s.log.Warn("WAL receiver did not exit; restarting PostgreSQL without an upstream")
-	if _, err := s.pg.Stop(ctx, ha.StopFailover); err != nil {
+	if _, err := s.pg.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 		return err
 	}
-	err = s.pg.StartRecruit(ctx)
+	err = s.pg.StartDetached(ctx)
 	if err == nil {
 		s.startup.markDetached()
 	}
@@ -68,9 +68,9 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 // instance gets this step, so any earlier rewind is complete.
 func (s *standbySteps) promise(task node.Task) error {
 	return s.state.updateLocal(func(l *ha.Local) {
-		l.Promise, l.Rewinding, l.Rewound = max(l.Promise, task.Epoch), 0, false
-		if corrected := task.View.Disowned(); corrected != task.View.Local {
-			l.Mark, l.Ahead = corrected.Mark, corrected.Ahead
+		l.Promise, l.RewindEpoch, l.Rewound = max(l.Promise, task.Epoch), 0, false
+		if corrected := task.View.CorrectedLocal(); corrected != task.View.Local {
+			l.MaxTimeline, l.PendingEpoch = corrected.MaxTimeline, corrected.PendingEpoch
 		}
 	})
 }
@@ -78,7 +78,7 @@ func (s *standbySteps) promise(task node.Task) error {
 // follow records the source's timeline, then streams from the source under the epoch's application_name and opens
 // for reads. An instance that only catches up from another recruit is still in an election and is not opened.
 func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
-	if err := s.state.updateLocal(func(l *ha.Local) { l.Follows(task.Step) }); err != nil {
+	if err := s.state.updateLocal(func(l *ha.Local) { l.RecordFollow(task.Step) }); err != nil {
 		return err
 	}
 	s.startup.markAttached()
@@ -86,15 +86,15 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 		rc.Upstream = upstreamFor(task, s.self.Incarnation)
 		rc.SyncSlots = rc.SyncSlots && !rc.OpenedPrimary // its own slots would conflict; see slotSyncReconciler
 		rc.OpenedPrimary = false
-		if task.Do == ha.Follow {
+		if task.Action == ha.Follow {
 			rc.ReplayNow, rc.Promoted, rc.Open, rc.Candidate = false, nil, true, false
 		}
 	})
 	if err != nil {
 		return err
 	}
-	if seen, err := s.pg.Observe(ctx); err == nil && (seen.Alone || task.View.Server.Unasked) {
-		if _, err := s.pg.Stop(ctx, ha.StopFailover); err != nil {
+	if seen, err := s.pg.Observe(ctx); err == nil && (seen.Detached || task.View.Postgres.NeedsWAL) {
+		if _, err := s.pg.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err
 		}
 		return s.pg.Start(ctx)
@@ -105,5 +105,5 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 func upstreamFor(task node.Task, self model.Incarnation) *upstream {
 	source := task.View.Source
 	_, name := ha.Upstream(&task.View.Leadership, self)
-	return &upstream{Host: source.From(), Port: source.Port, Name: name}
+	return &upstream{Host: source.StreamAddress(), Port: source.Port, Name: name}
 }

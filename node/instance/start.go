@@ -30,11 +30,11 @@ type startSteps struct {
 // start starts PostgreSQL with a synchronous_standby_names that no standby matches, so that it cannot acknowledge a
 // commit. Unless the task asks otherwise, the instance is closed and has no upstream.
 func (s *startSteps) start(ctx context.Context, task node.Task) error {
-	if observed := &task.View.Server; observed.Crashed && observed.Signal {
+	if observed := &task.View.Postgres; observed.Crashed && observed.StandbySignal {
 		s.createMissingTablespace(ctx)
 	}
 	err := s.configureAndStart(ctx, task)
-	if _, exited := errors.AsType[*control.EndedError](err); exited && !s.pg.Elsewhere(err) {
+	if _, exited := errors.AsType[*control.StartupError](err); exited && !s.pg.IsHostError(err) {
 		s.trial.startFailed(err)
 	}
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *startSteps) start(ctx context.Context, task node.Task) error {
 // createMissingTablespace lets a standby replay a CREATE TABLESPACE whose directory exists only on the primary's
 // host. If that fails, the start is still attempted so that PostgreSQL's own error is reported.
 func (s *startSteps) createMissingTablespace(ctx context.Context) {
-	switch dir, err := s.pg.MakeTablespace(ctx); {
+	switch dir, err := s.pg.CreateTablespaceDir(ctx); {
 	case err != nil:
 		s.log.Warn("failed to create tablespace directory", "error", err)
 	case dir != "":
@@ -65,9 +65,9 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	if err := s.bootstrap.ensureRegistered(ctx); err != nil {
 		return err
 	}
-	adjustReserve := s.pg.KeepReserve
-	if task.Reads {
-		adjustReserve = s.pg.FreeReserve
+	adjustReserve := s.pg.ReserveSpace
+	if task.ReadOnly {
+		adjustReserve = s.pg.ReleaseSpace
 	}
 	if err := adjustReserve(); err != nil {
 		s.log.Warn("failed to allocate or release the reserved disk space", "error", err)
@@ -79,10 +79,10 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		if planted.CrashedOpens.On() && rc.Started {
 			return
 		}
-		rc.SyncNames, rc.SyncUnverified, rc.Upstream = config.Nobody, false, nil
-		rc.Open, rc.ReplayNow, rc.Started = task.Reads, task.Standby, true
+		rc.SyncNames, rc.SyncUnverified, rc.Upstream = config.BlockCommits, false, nil
+		rc.Open, rc.ReplayNow, rc.Started = task.ReadOnly, task.Standby, true
 		// Slot synchronization must never be enabled with a wal_level below logical.
-		rc.SyncSlots = rc.SyncSlots && config.Decodes(task.Cluster.Spec.Parameters)
+		rc.SyncSlots = rc.SyncSlots && config.LogicalDecodingEnabled(task.Cluster.Spec.Parameters)
 		if task.Upstream {
 			rc.Upstream = upstreamFor(task, s.self.Incarnation)
 		}
@@ -111,7 +111,7 @@ func awaitRunning(ctx context.Context, pg *control.Instance) error {
 		case err == nil && seen.State == control.Running:
 			return nil
 		case seen.State == control.Down:
-			return pg.Ended()
+			return pg.StartupFailure()
 		}
 		if err := clock.Sleep(ctx, pollInterval); err != nil {
 			return err

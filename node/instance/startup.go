@@ -18,7 +18,7 @@ type startupTracker struct {
 	starting atomic.Bool // a standby was started and has not been observed running
 
 	mu          sync.Mutex
-	recovery    control.Startup
+	recovery    control.StartupMonitor
 	detachedPID int            // postmaster that was started without an upstream and has had none since
 	walEnd      model.Position // end of WAL according to the files
 	walEndPID   int            // postmaster that was running when walEnd was read
@@ -28,7 +28,7 @@ type startupTracker struct {
 // standby to accept connections, so its exit is noticed only at the next start.
 func (t *startupTracker) earlyExit() error {
 	if t.starting.Swap(false) {
-		return t.pg.Ended()
+		return t.pg.StartupFailure()
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ func (t *startupTracker) markAttached() {
 // readWALEnd determines the end of WAL from the files in pg_wal.
 func (t *startupTracker) readWALEnd(ctx context.Context) error {
 	pid, _, _, _ := t.pg.Processes.Find(t.pg.PGData())
-	end, err := t.pg.EndOfLog(ctx)
+	end, err := t.pg.EndOfWAL(ctx)
 	if err != nil {
 		return err
 	}
@@ -63,23 +63,23 @@ func (t *startupTracker) readWALEnd(ctx context.Context) error {
 
 // observe detects a starting standby that is waiting for more WAL. After readWALEnd it is presented as running and
 // fully replayed. That is true only if no WAL can arrive, so the postmaster must have started without an upstream.
-func (t *startupTracker) observe(obs *node.Observed, seen *control.Observation) {
+func (t *startupTracker) observe(obs *node.Observation, seen *control.Observation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	obs.Starved = t.recovery.Starved(t.pg, t.now())
-	if obs.Starved == 0 {
+	obs.WALWait = t.recovery.StalledFor(t.pg, t.now())
+	if obs.WALWait == 0 {
 		return
 	}
-	if t.recovery.Asks {
+	if t.recovery.HasReceiver {
 		obs.Receiver = "connects"
 	}
 	obs.Detail = "waiting for more WAL before accepting connections: a long transaction was open at the last checkpoint"
 	switch {
 	case obs.Upstream != "":
 	case t.detachedPID != seen.PID:
-		obs.Upstream = ha.Unsure
+		obs.Upstream = ha.UnknownUpstream
 	case t.walEndPID == seen.PID:
-		obs.State, obs.Starved, obs.Unasked = ha.Running, 0, true
+		obs.State, obs.WALWait, obs.NeedsWAL = ha.Running, 0, true
 		seen.InRecovery, seen.AtEnd = true, true
 		seen.Timeline, seen.End, seen.Replay = t.walEnd.Timeline, t.walEnd, t.walEnd.LSN
 	}

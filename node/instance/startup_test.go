@@ -21,23 +21,23 @@ func TestStartingStandbyCanBePromoted(t *testing.T) {
 		begin insert into public.t values (i); exception when others then null; end; end loop; end $$`); err != nil {
 		t.Fatal(err)
 	}
-	b.do(s, ha.Step{Do: ha.Checkpoint})
+	b.do(s, ha.Step{Action: ha.Checkpoint})
 	if err := s.pg.KillAll(b.ctx); err != nil {
 		t.Fatal(err)
 	}
-	b.do(s, ha.Step{Do: ha.Start, Standby: true})
-	b.eventually("wait for WAL was not detected", func() bool { return s.Observe(b.ctx).Starved > 0 })
-	b.do(s, ha.Step{Do: ha.ReadLog})
+	b.do(s, ha.Step{Action: ha.Start, Standby: true})
+	b.eventually("wait for WAL was not detected", func() bool { return s.Observe(b.ctx).WALWait > 0 })
+	b.do(s, ha.Step{Action: ha.ScanWAL})
 	b.eventually("position was never reported", func() bool {
-		b.task.View.Server = s.Observe(b.ctx).Server
-		return b.task.View.Server.Position.Known()
+		b.task.View.Postgres = s.Observe(b.ctx).PostgresStatus
+		return b.task.View.Postgres.Position.Known()
 	})
-	if now := b.task.View.Server; now.State != ha.Running || !now.Unasked || now.Primary || now.Upstream != "" {
+	if now := b.task.View.Postgres; now.State != ha.Running || !now.NeedsWAL || now.Primary || now.Upstream != "" {
 		t.Fatalf("%+v", now)
 	}
-	b.do(s, ha.Step{Do: ha.PromiseTo, Epoch: 2})
-	b.do(s, ha.Step{Do: ha.Promote, Epoch: 2, Timeline: 4})
-	if now := s.Observe(b.ctx); !now.Primary || now.Unasked || now.Timeline != 4 || now.Promoted == nil {
+	b.do(s, ha.Step{Action: ha.RecordPromise, Epoch: 2})
+	b.do(s, ha.Step{Action: ha.Promote, Epoch: 2, Timeline: 4})
+	if now := s.Observe(b.ctx); !now.Primary || now.NeedsWAL || now.Timeline != 4 || now.Promoted == nil {
 		t.Errorf("%+v", now)
 	}
 }

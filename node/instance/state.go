@@ -52,7 +52,7 @@ type protocolState struct {
 	runtime     runtimeConfig // persisted in runtimeFile
 	proof       syncProof
 	settings    settingsStatus
-	stopped     *ha.Stopped         // the last clean shutdown for an epoch
+	stopped     *ha.Shutdown        // the last clean shutdown for an epoch
 	controlData control.ControlData // pg_control as last read
 }
 
@@ -144,7 +144,7 @@ func (s *stateStore) resetForRewind() error {
 	var runtime runtimeConfig
 	s.locked(func(st *protocolState) {
 		rc := &st.runtime
-		rc.SyncNames, rc.Upstream, rc.Open, rc.Promoted, rc.Started = config.Nobody, nil, false, nil, false
+		rc.SyncNames, rc.Upstream, rc.Open, rc.Promoted, rc.Started = config.BlockCommits, nil, false, nil, false
 		st.stopped, st.proof.confirmed = nil, nil
 		runtime = *rc
 	})

@@ -79,8 +79,8 @@ type ruleRecord struct {
 func (d stateDir) saveLocal(l ha.Local) error {
 	r := localRecord{
 		Format: l.Format, Cluster: l.Cluster, Instance: l.Instance, Incarnation: l.Incarnation,
-		SystemID: l.SystemID, Promise: l.Promise, MaxTimeline: l.Mark, PendingEpoch: l.Ahead,
-		Rewinding: l.Rewinding, Rewound: l.Rewound, Restarted: l.Restarted, FailsafePrimary: l.Listed,
+		SystemID: l.SystemID, Promise: l.Promise, MaxTimeline: l.MaxTimeline, PendingEpoch: l.PendingEpoch,
+		Rewinding: l.RewindEpoch, Rewound: l.Rewound, Restarted: l.Restarted, FailsafePrimary: l.FailsafePrimary,
 	}
 	if l.Rule != nil {
 		r.Rule = &ruleRecord{Epoch: l.Rule.Epoch, Version: l.Rule.Version}
@@ -96,11 +96,11 @@ func (d stateDir) loadLocal() (ha.Local, error) {
 	}
 	l := ha.Local{
 		Format: r.Format, Cluster: r.Cluster, Instance: r.Instance, Incarnation: r.Incarnation,
-		SystemID: r.SystemID, Promise: r.Promise, Mark: r.MaxTimeline, Ahead: r.PendingEpoch,
-		Rewinding: r.Rewinding, Rewound: r.Rewound, Restarted: r.Restarted, Listed: r.FailsafePrimary,
+		SystemID: r.SystemID, Promise: r.Promise, MaxTimeline: r.MaxTimeline, PendingEpoch: r.PendingEpoch,
+		RewindEpoch: r.Rewinding, Rewound: r.Rewound, Restarted: r.Restarted, FailsafePrimary: r.FailsafePrimary,
 	}
 	if r.Rule != nil {
-		l.Rule = &ha.RuleMark{Epoch: r.Rule.Epoch, Version: r.Rule.Version}
+		l.Rule = &ha.RuleVersion{Epoch: r.Rule.Epoch, Version: r.Rule.Version}
 	}
 	return l, nil
 }
@@ -156,7 +156,7 @@ func (d stateDir) saveRuntime(rc runtimeConfig) error {
 
 // loadRuntime returns a closed configuration that blocks all commits if the file does not exist.
 func (d stateDir) loadRuntime() (runtimeConfig, error) {
-	r := runtimeRecord{SyncNames: config.Nobody}
+	r := runtimeRecord{SyncNames: config.BlockCommits}
 	if err := d.load(runtimeFile, &r); err != nil {
 		return runtimeConfig{}, err
 	}

@@ -74,8 +74,8 @@ func goldenStateFiles() stateFiles {
 	return stateFiles{
 		local: ha.Local{
 			Format: 1, Cluster: "shop", Instance: "shop-0", Incarnation: "aaaaaaaa", SystemID: "7001",
-			Promise: 9, Mark: 4, Ahead: 8, Rule: &ha.RuleMark{Epoch: 7, Version: 2},
-			Rewinding: 6, Rewound: true, Restarted: 3, Listed: "bbbbbbbb",
+			Promise: 9, MaxTimeline: 4, PendingEpoch: 8, Rule: &ha.RuleVersion{Epoch: 7, Version: 2},
+			RewindEpoch: 6, Rewound: true, Restarted: 3, FailsafePrimary: "bbbbbbbb",
 		},
 		runtime: runtimeConfig{
 			SyncNames: `ANY 1 ("pgctl.bbbbbbbb@7")`, SyncUnverified: true, Open: true, OpenedPrimary: true,
@@ -109,7 +109,7 @@ func TestStateFileFormat(t *testing.T) {
 }
 
 func TestMissingStateFilesBlockCommits(t *testing.T) {
-	stateFiles{runtime: runtimeConfig{SyncNames: config.Nobody}}.checkLoadedFrom(t, stateDir(t.TempDir()))
+	stateFiles{runtime: runtimeConfig{SyncNames: config.BlockCommits}}.checkLoadedFrom(t, stateDir(t.TempDir()))
 }
 
 // A field that is added to ha.Local or runtimeConfig must be added to its record type too. Fields are set one at a

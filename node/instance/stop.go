@@ -24,17 +24,17 @@ type stopSteps struct {
 // stop shuts PostgreSQL down within the task's time limit. It leaves a closed configuration behind, so that a manual
 // start admits no clients.
 func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
-	observed := &task.View.Server
-	if observed.Stray {
+	observed := &task.View.Postgres
+	if observed.StartedExternally {
 		s.eventf(model.SeverityWarning, "instance.stray",
 			"PostgreSQL of %s was started outside pgctl; restarting it under pgctl's control", s.self.Name)
 	}
-	if corrected := task.View.Disowned(); corrected != task.View.Local {
-		if err := s.state.updateLocal(func(l *ha.Local) { l.Disown(corrected) }); err != nil {
+	if corrected := task.View.CorrectedLocal(); corrected != task.View.Local {
+		if err := s.state.updateLocal(func(l *ha.Local) { l.ApplyCorrection(corrected) }); err != nil {
 			return err
 		}
 	}
-	if task.Epoch != 0 || task.Do == ha.Restart {
+	if task.Epoch != 0 || task.Action == ha.Restart {
 		s.checkpoint(ctx)
 	}
 	if task.Epoch != 0 && planted.PromisedBeforeStop.On() {
@@ -53,7 +53,7 @@ func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 		s.log.Warn("failed to disarm the guard; will retry", "error", err)
 	}
 	return s.config.update(ctx, func(rc *runtimeConfig) {
-		rc.SyncNames, rc.Upstream, rc.Open = config.Nobody, nil, false
+		rc.SyncNames, rc.Upstream, rc.Open = config.BlockCommits, nil, false
 	})
 }
 
@@ -77,13 +77,13 @@ func (s *stopSteps) shutDown(ctx context.Context, task node.Task) error {
 	}
 	s.disarmBeforeLongStop(ctx, task)
 	s.gate.block() // the postmaster would fork a backend per connection only to reject it
-	if remaining, err := s.pg.DismissSenders(ctx); err != nil || remaining > 0 {
+	if remaining, err := s.pg.TerminateClientSenders(ctx); err != nil || remaining > 0 {
 		s.log.Info("WAL senders of non-members may delay the shutdown", "senders", remaining, "error", err)
 	}
-	clean, err := s.pg.StopTelling(ctx, task.Budget, func() {
+	clean, err := s.pg.StopNotify(ctx, task.Timeout, func() {
 		// The next primary is waiting only for this report. A failure here is retried below.
-		if task.Epoch != 0 && task.Tell != nil && s.recordCleanShutdown(ctx, task.Epoch) == nil {
-			task.Tell()
+		if task.Epoch != 0 && task.Notify != nil && s.recordCleanShutdown(ctx, task.Epoch) == nil {
+			task.Notify()
 		}
 	})
 	if err == nil && clean && task.Epoch != 0 {
@@ -104,7 +104,7 @@ func (s *stopSteps) recordCleanShutdown(ctx context.Context, epoch model.Epoch) 
 	}
 	s.state.locked(func(st *protocolState) {
 		st.controlData = data
-		st.stopped = &ha.Stopped{Epoch: epoch, At: model.Position{Timeline: data.Timeline, LSN: data.Checkpoint}}
+		st.stopped = &ha.Shutdown{Epoch: epoch, At: model.Position{Timeline: data.Timeline, LSN: data.Checkpoint}}
 	})
 	return nil
 }
@@ -112,10 +112,10 @@ func (s *stopSteps) recordCleanShutdown(ctx context.Context, epoch model.Epoch) 
 // disarmBeforeLongStop keeps the guard from killing a shutdown checkpoint that outlasts the lease. Disarming is safe
 // only after the instance is closed and no client is left to receive an acknowledgement.
 func (s *stopSteps) disarmBeforeLongStop(ctx context.Context, task node.Task) {
-	if task.Budget <= ha.LeaseTime || !s.guard.armed() {
+	if task.Timeout <= ha.LeaseDuration || !s.guard.armed() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, ha.LeaseTime/2)
+	ctx, cancel := context.WithTimeout(ctx, ha.LeaseDuration/2)
 	defer cancel()
 	err := s.closeToClients(ctx)
 	if err == nil {

@@ -18,7 +18,7 @@ func TestExternalStartIsDetected(t *testing.T) {
 	var reported []string
 	b.deps.RecordEvent = func(e model.Event) { reported = append(reported, e.Kind) }
 	s := b.start(false)
-	if o := s.Observe(b.ctx); o.Stray {
+	if o := s.Observe(b.ctx); o.StartedExternally {
 		t.Fatal("PostgreSQL started by pgctl is reported as started externally")
 	}
 	if err := s.pg.KillAll(b.ctx); err != nil {
@@ -37,11 +37,11 @@ func TestExternalStartIsDetected(t *testing.T) {
 		t.Fatalf("%v %s", err, out)
 	}
 	o := s.Observe(b.ctx)
-	if !o.Stray {
-		t.Fatalf("external start was not detected: %+v", o.Server)
+	if !o.StartedExternally {
+		t.Fatalf("external start was not detected: %+v", o.PostgresStatus)
 	}
 	task := b.task
-	task.View.Server, task.Step = o.Server, ha.Step{Do: ha.Stop, Budget: ha.StopFailover}
+	task.View.Postgres, task.Step = o.PostgresStatus, ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout}
 	if err := s.Do(b.ctx, task); err != nil {
 		t.Fatal(err)
 	}
@@ -49,9 +49,9 @@ func TestExternalStartIsDetected(t *testing.T) {
 	if o.State != ha.Down || o.Crashed || !strings.Contains(strings.Join(reported, " "), "instance.stray") {
 		t.Errorf("state = %s, crashed = %v, events = %v", o.State, o.Crashed, reported)
 	}
-	b.do(s, ha.Step{Do: ha.Start})
-	if o := s.Observe(b.ctx); o.Stray || o.State != ha.Running {
-		t.Errorf("after a start by pgctl: %+v", o.Server)
+	b.do(s, ha.Step{Action: ha.Start})
+	if o := s.Observe(b.ctx); o.StartedExternally || o.State != ha.Running {
+		t.Errorf("after a start by pgctl: %+v", o.PostgresStatus)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestExternalStartIsDetected(t *testing.T) {
 func TestRunningPrimaryIsNotRetired(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
-	if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &ha.RuleMark{Epoch: 1, Version: 1} }); err != nil {
+	if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &ha.RuleVersion{Epoch: 1, Version: 1} }); err != nil {
 		t.Fatal(err)
 	}
 	b.self.Incarnation = "bbbbbbbb"
@@ -75,7 +75,7 @@ func TestRunningPrimaryIsNotRetired(t *testing.T) {
 // A restored store assigns an earlier incarnation, while this one made a promise in an election that the
 // store has lost.
 func TestStandbyIsRetiredOncePrimaryIsKnown(t *testing.T) {
-	standby, primary := ha.Local{Promise: 5}, ha.Local{Promise: 5, Rule: &ha.RuleMark{Epoch: 5}}
+	standby, primary := ha.Local{Promise: 5}, ha.Local{Promise: 5, Rule: &ha.RuleVersion{Epoch: 5}}
 	l := model.Leadership{Epoch: 4, Phase: model.Unknown}
 	if reasonToKeep(standby, l) == "" {
 		t.Error("incarnation would be retired while the primary is unknown")

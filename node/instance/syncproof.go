@@ -33,7 +33,7 @@ func (p *syncProof) checkOverride(seen control.Observation, now time.Duration) t
 	switch {
 	case seen.State == control.Down || seen.InRecovery:
 		p.overriddenSince = 0
-	case seen.State != control.Running || p.fileChecksum == "" || seen.Config != p.fileChecksum: // reload pending
+	case seen.State != control.Running || p.fileChecksum == "" || seen.ConfigChecksum != p.fileChecksum: // reload pending
 	case seen.SyncNames == p.fileNames:
 		p.overriddenSince = 0
 	default:

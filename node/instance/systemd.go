@@ -40,9 +40,9 @@ func (u unitProcesses) Start(
 		return 0, 0, err
 	}
 	defer func() { _ = out.Close() }() // only the child writes to it
-	command := systemd.Program{Path: path, Args: args, Env: env, Dir: dir, Output: out, As: credential}
+	command := systemd.Command{Path: path, Args: args, Env: env, Dir: dir, Output: out, Credential: credential}
 	pid, err = systemd.Start(ctx, u.instance, command, u.resources())
-	return pid, process.Started(pid), err
+	return pid, process.StartTime(pid), err
 }
 
 // resourceReconciler applies the spec's CPU and memory limits to the running unit.
@@ -62,7 +62,7 @@ func (r *resourceReconciler) Reconcile(ctx context.Context, _ node.Task) error {
 	if !r.enabled || r.applied != nil && *r.applied == desired {
 		return nil
 	}
-	if err := systemd.Limit(ctx, r.instance, desired); err != nil && model.CodeOf(err) != model.CodeNotFound {
+	if err := systemd.SetLimits(ctx, r.instance, desired); err != nil && model.CodeOf(err) != model.CodeNotFound {
 		r.errs.report("instance.resources", err)
 		return nil
 	}

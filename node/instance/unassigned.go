@@ -81,7 +81,7 @@ func (j *Janitor) stopIncarnation(ctx context.Context, dir string, local ha.Loca
 		Processes: process.Local{}, Log: j.Deps.Log,
 	})
 	if err == nil {
-		_, err = pg.Stop(ctx, ha.StopPlanned)
+		_, err = pg.Stop(ctx, ha.PlannedStopTimeout)
 	}
 	if err != nil {
 		j.Deps.Log.Warn("failed to stop unassigned instance; will retry",

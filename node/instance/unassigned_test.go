@@ -12,14 +12,14 @@ import (
 func TestRunningIncarnationSurvivesStoreRestore(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(true)
-	b.do(s, ha.Step{Do: ha.PromiseTo, Epoch: 5})
+	b.do(s, ha.Step{Action: ha.RecordPromise, Epoch: 5})
 	l := model.Leadership{Cluster: "shop", SystemID: s.state.snapshot().local.SystemID, Epoch: 5, Phase: model.Unknown}
 	b.deps.Leadership = func(string) (model.Leadership, bool) { return l, true }
 	b.self.Incarnation = "bbbbbbbb"
 	steady := model.Leadership{Cluster: "shop", SystemID: l.SystemID, Epoch: 4, Phase: model.Steady}
 	for _, older := range []model.Leadership{l, steady} {
 		if l = older; l.Phase == model.Steady { // once a primary is established, only a former primary is kept
-			if err := s.state.updateLocal(func(own *ha.Local) { own.Rule = &ha.RuleMark{Epoch: 5} }); err != nil {
+			if err := s.state.updateLocal(func(own *ha.Local) { own.Rule = &ha.RuleVersion{Epoch: 5} }); err != nil {
 				t.Fatal(err)
 			}
 		}

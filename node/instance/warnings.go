@@ -18,7 +18,7 @@ type riskMonitor struct {
 	pass *reconcilePass
 
 	disk                diskForecast
-	cancellations       control.Cancellations
+	cancellations       control.CanceledWaitCounter
 	unreportedCancels   int
 	nextCancelReport    time.Duration
 	reportedUnprotected string
@@ -27,13 +27,13 @@ type riskMonitor struct {
 // Reconcile runs the checks in an audit pass. Nothing depends on them, so one that fails waits for the next audit.
 func (m *riskMonitor) Reconcile(ctx context.Context, task node.Task) error {
 	if m.pass.audit {
-		m.check(ctx, task.View.Server.Primary && task.View.Leadership.Rule.Acks > 0, m.pass.auditedAt)
+		m.check(ctx, task.View.Postgres.Primary && task.View.Leadership.Rule.Acks > 0, m.pass.auditedAt)
 	}
 	return nil
 }
 
 func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Duration) {
-	if free, err := m.pg.Room(); err == nil {
+	if free, err := m.pg.FreeSpace(); err == nil {
 		if fullIn, warn := m.disk.update(free, now); warn {
 			m.eventf(model.SeverityWarning, "disk.filling",
 				"the disk of %s has %s free and will be full in %s at the current rate; "+
@@ -53,7 +53,7 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 	if !synchronous {
 		return
 	}
-	settings, err := m.pg.Unprotected(ctx)
+	settings, err := m.pg.UnsafeCommitSettings(ctx)
 	if text := strings.Join(settings, "; "); err == nil && text != m.reportedUnprotected {
 		if m.reportedUnprotected = text; text != "" {
 			m.eventf(model.SeverityWarning, "commits.unprotected",

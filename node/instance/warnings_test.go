@@ -59,7 +59,7 @@ func TestCancelledCommitsAreCounted(t *testing.T) {
 		commit := conn.PgConn().Exec(b.ctx, "create table public."+table+" ()")
 		b.eventually("no commit waits", func() bool {
 			seen, err := s.pg.Observe(b.ctx)
-			return err == nil && len(seen.Waiting) > 0
+			return err == nil && len(seen.WaitingCommits) > 0
 		})
 		if cancelled, err := conn.PgConn().CancelRequest(b.ctx), commit.Close(); cancelled != nil || err != nil {
 			t.Fatal(cancelled, err)

@@ -68,7 +68,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	}
 	c.env = env{self: self, pg: pg, log: log, now: deps.Clock, recordEvent: deps.RecordEvent}
 	c.repairs = &repairReporter{env: c.env}
-	pg.Repaired = c.repairs.add
+	pg.OnRepair = c.repairs.add
 	if c.state, err = loadStateStore(stateDir(pg.Dir()), self); err != nil {
 		return nil, err
 	}

@@ -46,7 +46,7 @@ func (g *Group) Servers() (voters.View, error) {
 	view := voters.View{Timeout: defaultServersTimeout}
 	// The store validates these settings when they are written.
 	if timeout, ok := state.Setting(raftstore.SettingServersTimeout); ok {
-		view.Timeout, _ = raftstore.Duration(timeout.Value)
+		view.Timeout, _ = raftstore.ParseDurationSetting(timeout.Value)
 	}
 	if size, ok := state.Setting(raftstore.SettingServersCount); ok {
 		_ = json.Unmarshal([]byte(size.Value), &view.Size)
@@ -63,14 +63,14 @@ func (g *Group) Servers() (voters.View, error) {
 
 // Change carries out one membership change. It must be called on the Raft leader.
 func (g *Group) Change(ctx context.Context, c voters.Change) error {
-	switch c.Do {
+	switch c.Action {
 	case voters.Add:
 		return g.add(ctx, c)
 	case voters.Remove:
 		return g.remove(ctx, c)
-	case voters.Yield:
-		g.Log.Info("transferring Raft leadership", "reason", c.Why)
-		return g.Store.Yield()
+	case voters.TransferLeadership:
+		g.Log.Info("transferring Raft leadership", "reason", c.Reason)
+		return g.Store.TransferLeadership()
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (g *Group) add(ctx context.Context, c voters.Change) error {
 			return err
 		}
 	}
-	return g.recordEvent(ctx, "server.joined", c.Host, c.Host+" joined the Raft group: "+c.Why)
+	return g.recordEvent(ctx, "server.joined", c.Host, c.Host+" joined the Raft group: "+c.Reason)
 }
 
 // remove removes a server from the Raft group. If its daemon is running, it notices and restarts as an agent.
@@ -130,7 +130,7 @@ func (g *Group) remove(ctx context.Context, c voters.Change) error {
 			return err
 		}
 	}
-	return g.recordEvent(ctx, "server.removed", c.Host, c.Host+" was removed from the Raft group: "+c.Why)
+	return g.recordEvent(ctx, "server.removed", c.Host, c.Host+" was removed from the Raft group: "+c.Reason)
 }
 
 func (g *Group) recordEvent(ctx context.Context, kind, host, message string) error {

@@ -23,11 +23,11 @@ const (
 // Recover refuses if a reachable server has newer state, if a majority of the voters is reachable, or if any host has
 // recently been in contact with a Raft leader.
 func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
-	local, err := g.Store.Standing()
+	local, err := g.Store.Status()
 	if err != nil {
 		return 0, err
 	}
-	if local.Blank || !local.Has(local.Name, local.Incarnation) {
+	if local.Empty || !local.HasMember(local.Name, local.Incarnation) {
 		return 0, model.Errorf(model.CodeRefused, "%s is not a member of a Raft group", local.Name)
 	}
 	var others []string
@@ -40,7 +40,7 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 			continue
 		}
 		others = append(others, m.Name)
-		remote, err := g.Store.Ask(ctx, m.Address)
+		remote, err := g.Store.PeerStatus(ctx, m.Address)
 		if err != nil || remote.Incarnation != m.Incarnation {
 			continue
 		}
@@ -69,7 +69,7 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 			"%s was in contact with a Raft leader %v ago: a majority is running and %s is cut off from it",
 			host, ago.Round(time.Millisecond), local.Name).WithHint("if quorum was lost just now, try again")
 	}
-	if err := raftstore.OrderRecovery(g.Config.RaftDir()); err != nil {
+	if err := raftstore.RequestRecovery(g.Config.RaftDir()); err != nil {
 		return 0, err
 	}
 	g.Log.Warn("restarting as the only server of a new Raft group", "removed", others)

@@ -51,7 +51,7 @@ func (r *Registrar) Run(ctx context.Context) {
 		stored, _ := r.Store.State().Host(host.Name)
 		// While new servers await a restore, an agent keeps the state of the previous ones and does not see its own
 		// writes. Compare with what it last submitted instead.
-		awaitingRestore := r.Store.Estranged()
+		awaitingRestore := r.Store.AwaitingRestore()
 		if awaitingRestore {
 			stored = submitted
 		}
@@ -91,7 +91,7 @@ func (r *Registrar) staticRecord() model.Host {
 	}
 	if host.Server {
 		host.Raft = cfg.Listen.Raft
-		if status, err := r.Store.Standing(); err == nil {
+		if status, err := r.Store.Status(); err == nil {
 			host.Incarnation = status.Incarnation
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // configuration file, which names only the initial servers.
 func IsServer(cfg config.Daemon) bool {
 	initial := cfg.Cluster.Server && len(cfg.Cluster.Servers) > 0
-	return raftstore.Serves(cfg.RaftDir()) || initial && !raftstore.HasLeft(cfg.RaftDir())
+	return raftstore.IsServerDir(cfg.RaftDir()) || initial && !raftstore.HasLeft(cfg.RaftDir())
 }
 
 // RemoveStaleSecretKey deletes the secret key if this host has left the Raft group. Failures are only logged, because
@@ -25,7 +25,7 @@ func RemoveStaleSecretKey(cfg config.Daemon, log *slog.Logger) {
 	if cfg.Cluster.Server || !raftstore.HasLeft(cfg.RaftDir()) {
 		return
 	}
-	for _, path := range cfg.KeyFiles() {
+	for _, path := range cfg.SecretKeyFiles() {
 		if _, err := os.Lstat(path); err != nil {
 			continue
 		}
@@ -65,7 +65,7 @@ func (g *Group) serveInvitation(_ context.Context, from string, request invitati
 		return info, model.Errorf(model.CodeUnauthorized, "%s is not a server and cannot add servers", from)
 	}
 	if g.Config.Cluster.Server {
-		status, err := g.Store.Standing()
+		status, err := g.Store.Status()
 		info.Incarnation = status.Incarnation
 		return info, err
 	}
@@ -80,10 +80,10 @@ func (g *Group) serveInvitation(_ context.Context, from string, request invitati
 	if err := listener.Close(); err != nil {
 		return info, err
 	}
-	if err := durable.WriteFile(g.Config.KeyFiles()[0], []byte(request.SecretKey+"\n")); err != nil {
+	if err := durable.WriteFile(g.Config.SecretKeyFiles()[0], []byte(request.SecretKey+"\n")); err != nil {
 		return info, err
 	}
-	if info.Incarnation, err = raftstore.Prepare(g.Config.RaftDir(), g.Config.GenerationFile()); err != nil {
+	if info.Incarnation, err = raftstore.PrepareJoin(g.Config.RaftDir(), g.Config.GenerationFile()); err != nil {
 		return info, err
 	}
 	g.Log.Info("restarting as a Raft server", "inviter", from)

@@ -115,7 +115,7 @@ func TestWhileLeaderFollowsRaftLeadership(t *testing.T) {
 	first := receive(t, runs, "the controller to start")
 	receive(t, first.store.LeaderChanges(), "the failover loop's notification of the election")
 	for attempt := 1; first.store.IsLeader(); attempt++ {
-		if err := first.store.Yield(); attempt == 100 {
+		if err := first.store.TransferLeadership(); attempt == 100 {
 			t.Fatalf("cannot transfer leadership: %v", err)
 		}
 		time.Sleep(100 * time.Millisecond)

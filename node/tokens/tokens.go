@@ -48,7 +48,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 
 // create generates a token. The response is the only place where its text ever appears.
 func (h handlers) create(w http.ResponseWriter, r *http.Request) error {
-	var request api.TokenWish
+	var request api.TokenRequest
 	if err := server.ReadJSON(r, &request); err != nil {
 		return err
 	}

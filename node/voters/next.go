@@ -27,23 +27,23 @@ type View struct {
 }
 
 // Action is the kind of a membership change.
-type Do string
+type Action string
 
 // Membership actions.
 const (
-	Nothing Do = ""
-	Add     Do = "add"    // start or continue adding a host until it is a voter
-	Remove  Do = "remove" // remove a member
-	Yield   Do = "yield"  // transfer Raft leadership away from a server that is to be removed
+	Nothing            Action = ""
+	Add                Action = "add"    // start or continue adding a host until it is a voter
+	Remove             Action = "remove" // remove a member
+	TransferLeadership Action = "yield"  // transfer Raft leadership away from a server that is to be removed
 )
 
 // Change is one membership change. If Action is Nothing, Reason describes what is being waited for, if
 // anything.
 type Change struct {
-	Do          Do     `json:"action,omitempty"`
+	Action      Action `json:"action,omitempty"`
 	Host        string `json:"host,omitempty"`
 	Incarnation string `json:"incarnation,omitempty"` // set for Remove
-	Why         string `json:"reason,omitempty"`
+	Reason      string `json:"reason,omitempty"`
 }
 
 // Next returns the next single membership change. Nothing changes unless a majority of the voters is
@@ -53,7 +53,7 @@ type Change struct {
 func Next(v View) Change {
 	voting, reachable := v.countVoters()
 	if reachable < majority(voting) {
-		return Change{Why: fmt.Sprintf("only %d of %d servers are reachable; "+
+		return Change{Reason: fmt.Sprintf("only %d of %d servers are reachable; "+
 			"membership cannot change without a majority", reachable, voting)}
 	}
 	desired := v.desiredVoters()
@@ -63,7 +63,7 @@ func Next(v View) Change {
 		case wanted && v.host(m.Name).Silent == 0:
 			return Change{Add, m.Name, "", "join in progress"}
 		case wanted && v.host(m.Name).Silent < v.Timeout:
-			return Change{Why: m.Name + " is joining but currently unreachable"}
+			return Change{Reason: m.Name + " is joining but currently unreachable"}
 		default:
 			return Change{Remove, m.Name, m.Incarnation, "it did not finish joining"}
 		}
@@ -75,11 +75,11 @@ func Next(v View) Change {
 	}
 	if leaving := v.nextToRemove(desired); leaving != nil {
 		if leaving.Leader {
-			return Change{Yield, leaving.Name, "", v.removalReason(*leaving)}
+			return Change{TransferLeadership, leaving.Name, "", v.removalReason(*leaving)}
 		}
 		return Change{Remove, leaving.Name, leaving.Incarnation, v.removalReason(*leaving)}
 	}
-	return Change{Why: v.waitReason()}
+	return Change{Reason: v.waitReason()}
 }
 
 func majority(n int) int { return n/2 + 1 }
@@ -124,7 +124,7 @@ func (v View) desiredVoters() []string {
 		joining := slices.ContainsFunc(v.Members, func(m Member) bool {
 			return m.Name == h.Name && !m.Voter && !m.Gone
 		})
-		unwanted := h.Drained || h.Server == Never
+		unwanted := h.Drained || h.Policy == Never
 		switch {
 		case isVoter && (unwanted || h.Silent >= v.Timeout):
 			fallback = append(fallback, h)
@@ -137,7 +137,7 @@ func (v View) desiredVoters() []string {
 	}
 	always := 0
 	for _, h := range eligible {
-		if h.Server == Always {
+		if h.Policy == Always {
 			always++
 		}
 	}
@@ -158,7 +158,7 @@ func (v View) desiredVoters() []string {
 func pick(eligible, fallback []Host, size int) (chosen []Host) {
 	var from []Host
 	for _, h := range eligible {
-		if h.Server == Always && len(chosen) < size {
+		if h.Policy == Always && len(chosen) < size {
 			chosen = append(chosen, h)
 		} else {
 			from = append(from, h)
@@ -274,7 +274,7 @@ func (v View) removalReason(m Member) string {
 		return fmt.Sprintf("it has been unreachable for %v", h.Silent.Round(time.Second))
 	case h.Drained:
 		return "its host is drained"
-	case h.Server == Never:
+	case h.Policy == Never:
 		return "its host is configured never to be a server"
 	}
 	return "another host improves fault tolerance, or fewer servers are needed"
@@ -292,7 +292,7 @@ func (v View) waitReason() string {
 	for _, m := range v.Members {
 		h := v.host(m.Name)
 		switch {
-		case h.Silent >= v.Timeout || h.Drained || h.Server == Never:
+		case h.Silent >= v.Timeout || h.Drained || h.Policy == Never:
 			return m.Name + " remains a voter although " + v.removalReason(m) + ": no other host can replace it"
 		case h.Silent > 0:
 			return fmt.Sprintf("%s has been unreachable for %v; it will be replaced after %v",

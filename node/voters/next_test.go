@@ -36,9 +36,9 @@ func parseView(text string) voters.View {
 			h.Silent = time.Hour
 		}
 		if has("!") {
-			h.Server = voters.Always
+			h.Policy = voters.Always
 		} else if has("-") {
-			h.Server = voters.Never
+			h.Policy = voters.Never
 		}
 		if has("^") {
 			h.Alive = time.Minute
@@ -86,9 +86,9 @@ func TestNext(t *testing.T) {
 			v.Hosts = v.Hosts[:2]
 		}
 		next := voters.Next(v)
-		if got := strings.TrimSpace(string(next.Do) + " " + next.Host); next.Do == voters.Nothing && test.want != "" ||
-			next.Do != voters.Nothing && got != test.want || !strings.Contains(next.Why, test.why) {
-			t.Errorf("%s: got %q (%q), want %q (%q)", test.group, got, next.Why, test.want, test.why)
+		if got := strings.TrimSpace(string(next.Action) + " " + next.Host); next.Action == voters.Nothing && test.want != "" ||
+			next.Action != voters.Nothing && got != test.want || !strings.Contains(next.Reason, test.why) {
+			t.Errorf("%s: got %q (%q), want %q (%q)", test.group, got, next.Reason, test.want, test.why)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func (w *simulation) step() bool {
 	at := slices.IndexFunc(w.Members, func(m voters.Member) bool {
 		return m.Name == next.Host && m.Incarnation == next.Incarnation
 	})
-	switch next.Do {
+	switch next.Action {
 	case voters.Nothing:
 		return false
 	case voters.Add:
@@ -139,7 +139,7 @@ func (w *simulation) step() bool {
 			w.Fatalf("%+v of %+v", next, w.Members)
 		}
 		w.Members = slices.Delete(w.Members, at, at+1)
-	case voters.Yield:
+	case voters.TransferLeadership:
 		w.electLeader(next.Host)
 	}
 	if after := w.margin(); after < 0 || after < before && count > 3 && count%2 == 0 {
@@ -179,7 +179,7 @@ func (w *simulation) randomEvent() {
 	case 3:
 		h.Drained = !h.Drained
 	case 4:
-		h.Server = rapid.SampledFrom([]voters.Wish{voters.Auto, voters.Always, voters.Never}).Draw(w.T, "policy")
+		h.Policy = rapid.SampledFrom([]voters.Policy{voters.Auto, voters.Always, voters.Never}).Draw(w.T, "policy")
 	case 5:
 		for n := range w.Members {
 			w.Members[n].Gone = w.Members[n].Gone || w.Members[n].Name == h.Name
@@ -231,17 +231,17 @@ func (w *simulation) checkConverged() {
 	eligible, places, in := 0, map[string]bool{}, map[string]int{}
 	for _, h := range w.Hosts {
 		member := slices.ContainsFunc(w.Members, func(m voters.Member) bool { return m.Name == h.Name })
-		if h.Silent < timeout && !h.Drained && h.Server != voters.Never && (h.Silent == 0 || member) {
+		if h.Silent < timeout && !h.Drained && h.Policy != voters.Never && (h.Silent == 0 || member) {
 			eligible++
 			places[h.DataCenter] = true
 		}
 	}
-	always := slices.ContainsFunc(w.Hosts, func(h voters.Host) bool { return h.Server == voters.Always })
+	always := slices.ContainsFunc(w.Hosts, func(h voters.Host) bool { return h.Policy == voters.Always })
 	for _, m := range w.Members {
 		in[m.Name[:1]]++
 		for _, h := range w.Hosts {
 			if h.Name == m.Name && eligible >= 3 &&
-				(m.Gone || h.Silent >= timeout || h.Drained || h.Server == voters.Never) {
+				(m.Gone || h.Silent >= timeout || h.Drained || h.Policy == voters.Never) {
 				w.Fatalf("%s is still a voter although %d hosts are eligible: %+v", m.Name, eligible, w.View)
 			}
 		}

@@ -11,19 +11,19 @@ import (
 )
 
 // Policy is the operator's setting for whether a host may be a server.
-type Wish string
+type Policy string
 
 // Policies. The empty Policy means Auto.
 const (
-	Auto   Wish = "auto"
-	Always Wish = "always"
-	Never  Wish = "never"
+	Auto   Policy = "auto"
+	Always Policy = "always"
+	Never  Policy = "never"
 )
 
 // Host is a candidate server. Choose uses only Name, DataCenter and Policy.
 type Host struct {
 	Name, DataCenter string
-	Server           Wish
+	Policy           Policy
 	Drained          bool
 	Alive            time.Duration // time continuously reachable; 0 if unreachable
 	Silent           time.Duration // time without heartbeats; 0 if reachable
@@ -38,14 +38,14 @@ const maxServers = 7 // every Raft commit waits for a majority
 func Choose(hosts []Host) ([]string, error) {
 	var always, auto []Host
 	for _, h := range hosts {
-		switch h.Server {
+		switch h.Policy {
 		case Always:
 			always = append(always, h)
 		case Auto, "":
 			auto = append(auto, h)
 		case Never:
 		default:
-			return nil, model.Errorf(model.CodeInvalid, "must be auto, always or never, not %q", h.Server).
+			return nil, model.Errorf(model.CodeInvalid, "must be auto, always or never, not %q", h.Policy).
 				At("server of " + h.Name)
 		}
 	}

@@ -17,9 +17,9 @@ func hosts(text string) []voters.Host {
 	for word := range strings.FieldsSeq(text) {
 		h := voters.Host{Name: strings.TrimRight(word, "!-"), DataCenter: word[:1]}
 		if strings.HasSuffix(word, "!") {
-			h.Server = voters.Always
+			h.Policy = voters.Always
 		} else if strings.HasSuffix(word, "-") {
-			h.Server = voters.Never
+			h.Policy = voters.Never
 		}
 		all = append(all, h)
 	}
@@ -50,7 +50,7 @@ func TestChoose(t *testing.T) {
 			t.Errorf("%s: %q instead of %q", test.hosts, result, test.want)
 		}
 	}
-	_, err := voters.Choose([]voters.Host{{Name: "a", Server: "maybe"}})
+	_, err := voters.Choose([]voters.Host{{Name: "a", Policy: "maybe"}})
 	if err == nil || !strings.Contains(err.Error(), "server of a") {
 		t.Errorf("unknown policy: %v", err)
 	}
@@ -70,7 +70,7 @@ func TestChooseSurvivesDataCenterLoss(t *testing.T) {
 		never := rapid.SampledFrom(all).Draw(t, "never").Name
 		for i := range all {
 			if all[i].Name == never && len(all) > 1 {
-				all[i].Server = voters.Never
+				all[i].Policy = voters.Never
 			}
 		}
 		chosen, err := voters.Choose(all)
@@ -86,7 +86,7 @@ func TestChooseSurvivesDataCenterLoss(t *testing.T) {
 		}
 		possible := map[string]bool{}
 		for _, h := range all {
-			if h.Server != voters.Never {
+			if h.Policy != voters.Never {
 				possible[h.DataCenter] = true
 			}
 		}

@@ -27,7 +27,7 @@ type Store interface {
 }
 
 // OpenEnded is the end LSN of a timeline that is still being written.
-const Open = ^model.LSN(0)
+const OpenEnded = ^model.LSN(0)
 
 // Push archives the WAL file at path. If the name is already archived, Push succeeds when the contents match,
 // and otherwise returns model.CodeRefused without overwriting it.
@@ -66,7 +66,7 @@ func Push(s Store, path string) error {
 
 // LatestHistory returns the history of the highest timeline in s, followed by that timeline itself with End
 // set to OpenEnded. It returns model.CodeNotFound if the archive is empty.
-func Newest(s Store) (model.TimelineHistory, error) {
+func LatestHistory(s Store) (model.TimelineHistory, error) {
 	dirs, err := s.List("")
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func Newest(s Store) (model.TimelineHistory, error) {
 		}
 	}
 	h, err := model.ParseHistory(string(text))
-	return append(h, model.TimelineSwitch{Timeline: timeline, End: Open}), err
+	return append(h, model.TimelineSwitch{Timeline: timeline, End: OpenEnded}), err
 }
 
 // Get restores the named WAL file of history h (see LatestHistory). It returns fs.ErrNotExist if the file is

@@ -65,7 +65,7 @@ func (w *fixture) get(h model.TimelineHistory, file string) (string, error) {
 	w.Helper()
 	if h == nil {
 		var err error
-		h, err = Newest(w.archive)
+		h, err = LatestHistory(w.archive)
 		w.must(err)
 	}
 	var out bytes.Buffer
@@ -165,10 +165,10 @@ func TestGetFollowsTimelineHistory(t *testing.T) {
 		}
 	}
 	w.must(os.Remove(filepath.Join(string(w.archive), "00000003", "00000003.history")))
-	if h, err := Newest(w.archive); err == nil {
+	if h, err := LatestHistory(w.archive); err == nil {
 		t.Errorf("LatestHistory succeeded without a history file: %v", h)
 	}
-	if h, err := Newest(Dir(t.TempDir())); err == nil {
+	if h, err := LatestHistory(Dir(t.TempDir())); err == nil {
 		t.Errorf("LatestHistory succeeded on an empty archive: %v", h)
 	}
 }
@@ -188,11 +188,11 @@ func TestRequeue(t *testing.T) {
 	w.write("00000002.history", nil)
 	mark("00000002.history", doneSuffix)
 	mark(name(1, 1), doneSuffix) // already recycled
-	if b := Look(w.data); b.From != 6*size || b.Files != 0 || b.Free == 0 {
+	if b := ReadBacklog(w.data); b.From != 6*size || b.Files != 0 || b.Free == 0 {
 		t.Errorf("backlog = %+v, want none", b)
 	}
 	h := model.TimelineHistory{{Timeline: 1, End: 4*size + 100}, {Timeline: 2, End: 6*size + 100}}
-	w.must(Again(w.data, h, 3*size))
+	w.must(Requeue(w.data, h, 3*size))
 	statuses, _ := filepath.Glob(filepath.Join(w.data, "pg_wal/archive_status/*"+readySuffix))
 	var got []string
 	for _, m := range statuses {
@@ -201,10 +201,10 @@ func TestRequeue(t *testing.T) {
 	if want := []string{name(1, 3), "00000002.history", name(2, 4), name(2, 5)}; !slices.Equal(got, want) {
 		t.Errorf("ready files = %v, want %s", got, want)
 	}
-	if b := Look(w.data); b.From != 3*size || b.Files != 4 || b.Bytes != 4*size {
+	if b := ReadBacklog(w.data); b.From != 3*size || b.Files != 4 || b.Bytes != 4*size {
 		t.Errorf("backlog after Requeue = %+v", b)
 	}
-	if b := Look(t.TempDir()); b != (Backlog{}) {
+	if b := ReadBacklog(t.TempDir()); b != (Backlog{}) {
 		t.Errorf("backlog of an empty directory = %+v", b)
 	}
 }

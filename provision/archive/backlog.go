@@ -28,7 +28,7 @@ type Backlog struct {
 }
 
 // ReadBacklog returns the archive backlog of a data directory. Fields that cannot be determined are zero.
-func Look(data string) (b Backlog) {
+func ReadBacklog(data string) (b Backlog) {
 	wal := filepath.Join(data, "pg_wal")
 	// Read the statuses first, so that a segment archived concurrently still counts as waiting.
 	statuses, err := os.ReadDir(filepath.Join(wal, "archive_status"))
@@ -71,7 +71,7 @@ func Look(data string) (b Backlog) {
 // marks received segments as done even if the primary never archived them. h is the standby's history,
 // including its current timeline up to its end of WAL. Segments that end at or before from are already
 // archived and are skipped.
-func Again(data string, h model.TimelineHistory, from model.LSN) error {
+func Requeue(data string, h model.TimelineHistory, from model.LSN) error {
 	status := filepath.Join(data, "pg_wal", "archive_status")
 	statuses, err := os.ReadDir(status)
 	if err != nil {

@@ -52,12 +52,12 @@ type clusterConfig struct {
 }
 
 // ports returns the ports of a host that the other hosts must be able to reach.
-func (i *installation) ports(h provision.ListEntry) []host.Port {
+func (i *installation) ports(h provision.HostEntry) []host.Port {
 	at := func(network string, port int) host.Port {
 		return host.Port{Network: network, Address: net.JoinHostPort(h.Address, strconv.Itoa(port))}
 	}
 	all := []host.Port{at("tcp", APIPort), at("tcp", gossipPort), at("udp", gossipPort), at("udp", heartbeatPort)}
-	if i.isServer(h.Name) || voters.Wish(h.Server) != voters.Never {
+	if i.isServer(h.Name) || voters.Policy(h.Server) != voters.Never {
 		all = append(all, at("tcp", raftPort))
 	}
 	return all
@@ -65,23 +65,23 @@ func (i *installation) ports(h provision.ListEntry) []host.Port {
 
 // desiredState returns the files, units and packages that a host should have. facts is nil before the host has been
 // inspected. A certificate is included only if the host's own is missing, does not match or expires soon.
-func (i *installation) desiredState(h provision.ListEntry, facts *host.Facts, now time.Time) (*host.Wish, error) {
-	desired := &host.Wish{
+func (i *installation) desiredState(h provision.HostEntry, facts *host.Facts, now time.Time) (*host.DesiredState, error) {
+	desired := &host.DesiredState{
 		Ports: i.ports(h), Packages: i.packages,
-		Data: cmp.Or(h.DataDir, host.DefaultData), Pools: slices.Sorted(maps.Values(h.Pools)),
+		DataDir: cmp.Or(h.DataDir, host.DefaultDataDir), Pools: slices.Sorted(maps.Values(h.Pools)),
 	}
 	put := func(path string, mode fs.FileMode, text []byte, units ...string) {
-		desired.Files = append(desired.Files, host.File{Path: path, Mode: mode, Text: text, For: units})
+		desired.Files = append(desired.Files, host.File{Path: path, Mode: mode, Text: text, RestartUnits: units})
 	}
 	cfg, err := i.daemonConfig(h)
 	if err != nil {
 		return nil, err
 	}
-	put(host.CA, 0o644, []byte(i.Certificate), host.Daemon)
-	put("/etc/pgctl/gossip.key", 0o600, []byte(i.GossipKey+"\n"), host.Daemon)
+	put(host.CAPath, 0o644, []byte(i.Certificate), host.DaemonUnit)
+	put("/etc/pgctl/gossip.key", 0o600, []byte(i.GossipKey+"\n"), host.DaemonUnit)
 	// Once the daemon runs, the servers distribute and remove the secret key themselves.
-	if i.isServer(h.Name) && (facts == nil || !facts.Units[host.Daemon].Active) {
-		put("/etc/pgctl/secret.key", 0o600, []byte(i.SecretKey+"\n"), host.Daemon)
+	if i.isServer(h.Name) && (facts == nil || !facts.Units[host.DaemonUnit].Active) {
+		put("/etc/pgctl/secret.key", 0o600, []byte(i.SecretKey+"\n"), host.DaemonUnit)
 	}
 	request := pki.Request{
 		Name: h.Name, Role: pki.Agent, Addresses: []string{h.Address}, Validity: pki.HostCertificateValidity,
@@ -89,7 +89,7 @@ func (i *installation) desiredState(h provision.ListEntry, facts *host.Facts, no
 	if i.isServer(h.Name) {
 		request.Role = pki.Server
 	}
-	if facts != nil && i.ca != nil && !i.ca.Issued([]byte(facts.Certificate), request, now.Add(renewBefore)) {
+	if facts != nil && i.ca != nil && !i.ca.HasIssued([]byte(facts.Certificate), request, now.Add(renewBefore)) {
 		pair, err := i.ca.Issue(request, now)
 		if err != nil {
 			return nil, err
@@ -100,15 +100,15 @@ func (i *installation) desiredState(h provision.ListEntry, facts *host.Facts, no
 		}
 		addCertificate(desired, certificate, key)
 	}
-	put(config.DefaultPath, 0o644, cfg, host.Daemon, host.Guard)
+	put(config.DefaultPath, 0o644, cfg, host.DaemonUnit, host.GuardUnit)
 	if !h.KeepKernel {
 		text, err := packaging.Files.ReadFile("sysctl.conf")
 		if err != nil {
 			return nil, err
 		}
-		put("/etc/sysctl.d/60-pgctl.conf", 0o644, text, host.Kernel)
+		put("/etc/sysctl.d/60-pgctl.conf", 0o644, text, host.SysctlUnit)
 	}
-	for _, unit := range []string{host.Daemon, host.Guard} {
+	for _, unit := range []string{host.DaemonUnit, host.GuardUnit} {
 		file, err := unitFile(unit)
 		if err != nil {
 			return nil, err
@@ -124,20 +124,20 @@ func (i *installation) desiredState(h provision.ListEntry, facts *host.Facts, no
 // unitFile returns a systemd unit embedded in this binary.
 func unitFile(unit string) (host.File, error) {
 	text, err := packaging.Files.ReadFile(unit)
-	return host.File{Path: "/etc/systemd/system/" + unit, Mode: 0o644, Text: text, For: []string{unit}}, err
+	return host.File{Path: "/etc/systemd/system/" + unit, Mode: 0o644, Text: text, RestartUnits: []string{unit}}, err
 }
 
 // addCertificate adds a host's key pair. The key is written first: after an interruption between the two, the missing
 // certificate causes both to be reissued.
-func addCertificate(desired *host.Wish, certificate, key []byte) {
-	units := []string{host.Daemon}
+func addCertificate(desired *host.DesiredState, certificate, key []byte) {
+	units := []string{host.DaemonUnit}
 	desired.Files = append(desired.Files,
-		host.File{Path: "/etc/pgctl/tls/host-key.pem", Mode: 0o600, Text: key, For: units},
-		host.File{Path: host.Certificate, Mode: 0o644, Text: certificate, For: units})
+		host.File{Path: "/etc/pgctl/tls/host-key.pem", Mode: 0o600, Text: key, RestartUnits: units},
+		host.File{Path: host.CertificatePath, Mode: 0o644, Text: certificate, RestartUnits: units})
 }
 
 // daemonConfig returns the content of a host's configuration file.
-func (i *installation) daemonConfig(h provision.ListEntry) ([]byte, error) {
+func (i *installation) daemonConfig(h provision.HostEntry) ([]byte, error) {
 	c := hostConfig{
 		Name: h.Name, DataCenter: h.DataCenter, Address: h.Address, DataDir: h.DataDir, Pools: h.Pools,
 		PostgresPaths: host.PostgresPaths, Labels: h.Labels,

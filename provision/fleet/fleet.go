@@ -26,7 +26,7 @@ import (
 // Options holds the settings common to all operations. Progress is required.
 type Options struct {
 	// SSH connects to the hosts. If it is nil, the only host is the local machine, and the caller must be root.
-	SSH *provision.Logins
+	SSH *provision.Dialer
 	// Binary is the path of the pgctl binary to install; the default is the running one. Setting it disables the
 	// check against downgrades.
 	Binary string
@@ -44,7 +44,7 @@ type Options struct {
 type fleet struct {
 	Options
 	dir      string // local directory with the installation's credentials
-	binary   *provision.Program
+	binary   *provision.Binary
 	platform string // OS and architecture of binary
 	targets  []*target
 	api      *client.Client // client for the Raft servers; set by connectAPI
@@ -80,17 +80,17 @@ func (f *fleet) loadBinary() error {
 	}
 	binary, err := os.ReadFile(path)
 	if err == nil {
-		f.platform, err = host.SystemOf(binary)
+		f.platform, err = host.PlatformOf(binary)
 	}
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "cannot use %s as the binary for the hosts: %v", path, err).
 			WithHint("use --binary with a Linux build of pgctl")
 	}
-	f.binary = provision.NewProgram(binary)
+	f.binary = provision.NewBinary(binary)
 	return nil
 }
 
-func (f *fleet) addTargets(hosts []provision.ListEntry, dir string) {
+func (f *fleet) addTargets(hosts []provision.HostEntry, dir string) {
 	f.dir = dir
 	for _, h := range hosts {
 		f.targets = append(f.targets, &target{entry: h})
@@ -169,7 +169,7 @@ func (f *fleet) dialAPI(ctx context.Context, network, address string) (net.Conn,
 	}
 	for _, t := range f.targets {
 		if remote := t.remote.Load(); t.apiAddress() == address && remote != nil {
-			return remote.Through(ctx, network, address)
+			return remote.DialContext(ctx, network, address)
 		}
 	}
 	return nil, fmt.Errorf("no SSH connection to %s", address)

@@ -54,7 +54,7 @@ func (f *fleet) awaitRegistration(ctx context.Context, daemon *client.Client) er
 
 // firstUnregistered returns the name of a target that the daemon does not know, or "".
 func (f *fleet) firstUnregistered(ctx context.Context, daemon *client.Client) (string, error) {
-	known, err := daemon.Hosts(ctx, client.Read{Consistent: true})
+	known, err := daemon.Hosts(ctx, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return "", err
 	}
@@ -76,7 +76,7 @@ func (f *fleet) awaitRecovery(ctx context.Context, t *target, before []api.Clust
 		return err
 	}
 	return f.recoveryWaiter().Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
-		now, err := f.api.Statuses(ctx, client.Read{})
+		now, err := f.api.Statuses(ctx, client.ReadOptions{})
 		worse := healthRegression(before, now.Clusters)
 		return err == nil && worse == "", worse, err
 	})
@@ -98,7 +98,7 @@ func healthRegression(before, now []api.ClusterStatus) string {
 		if i < 0 {
 			continue
 		}
-		if c.Blind || rank[c.Health] > rank[before[i].Health] || len(c.Problems) > len(before[i].Problems) {
+		if c.NoHeartbeats || rank[c.Health] > rank[before[i].Health] || len(c.Problems) > len(before[i].Problems) {
 			return c.Name + ": " + c.Summary
 		}
 	}
@@ -115,7 +115,7 @@ func (f *fleet) checkSafeToStop(ctx context.Context, host string) error {
 }
 
 func isReachable(s api.Server) bool {
-	return s.HeardMs != nil && time.Duration(*s.HeardMs)*time.Millisecond <= maxContactAge
+	return s.LastContactMs != nil && time.Duration(*s.LastContactMs)*time.Millisecond <= maxContactAge
 }
 
 // checkQuorumWithout returns CodeRefused if host is a voter and the other reachable voters are not a majority.

@@ -193,7 +193,7 @@ func (i *installation) save() error {
 func (i *installation) addContext(addresses []string, now time.Time) (current bool, err error) {
 	request := pki.Request{Name: i.operatorName, Role: pki.Operator, Validity: pki.HostCertificateValidity}
 	own, err := os.ReadFile(i.file("operator.pem"))
-	if err != nil || !i.ca.Issued(own, request, now.Add(renewBefore)) {
+	if err != nil || !i.ca.HasIssued(own, request, now.Add(renewBefore)) {
 		pair, err := i.ca.Issue(request, now)
 		if err == nil {
 			err = pair.Save(i.file("operator.pem"), i.file("operator-key.pem"))
@@ -217,14 +217,14 @@ func (i *installation) addContext(addresses []string, now time.Time) (current bo
 
 // chooseServers selects the initial Raft servers of a new installation. An existing one manages its membership
 // itself, so its hosts are only validated.
-func (i *installation) chooseServers(hosts []provision.ListEntry) error {
+func (i *installation) chooseServers(hosts []provision.HostEntry) error {
 	if len(i.Servers) > 0 {
 		return i.validateHosts(hosts)
 	}
 	var candidates []voters.Host
 	for _, h := range hosts {
 		candidates = append(candidates, voters.Host{
-			Name: h.Name, DataCenter: h.DataCenter, Server: voters.Wish(h.Server),
+			Name: h.Name, DataCenter: h.DataCenter, Policy: voters.Policy(h.Server),
 		})
 	}
 	names, err := voters.Choose(candidates)
@@ -237,12 +237,12 @@ func (i *installation) chooseServers(hosts []provision.ListEntry) error {
 }
 
 // validateHosts rejects invalid server policies and a changed address of an initial server.
-func (i *installation) validateHosts(hosts []provision.ListEntry) error {
-	policies := []voters.Wish{"", voters.Auto, voters.Always, voters.Never}
+func (i *installation) validateHosts(hosts []provision.HostEntry) error {
+	policies := []voters.Policy{"", voters.Auto, voters.Always, voters.Never}
 	for _, h := range hosts {
 		at := slices.IndexFunc(i.Servers, func(s initialServer) bool { return s.Name == h.Name })
 		switch {
-		case !slices.Contains(policies, voters.Wish(h.Server)):
+		case !slices.Contains(policies, voters.Policy(h.Server)):
 			return model.Invalid("server of "+h.Name, "must be auto, always or never, not %q", h.Server)
 		case at >= 0 && h.Address != i.Servers[at].Address:
 			return model.Errorf(model.CodeRefused, "initial server %s must keep address %s",

@@ -20,7 +20,7 @@ func fixedPassphrase(text string) func(bool) (string, error) {
 }
 
 // newTestInstallation creates an installation for the example hosts in a temporary configuration directory.
-func newTestInstallation(t *testing.T) (*installation, []provision.ListEntry) {
+func newTestInstallation(t *testing.T) (*installation, []provision.HostEntry) {
 	t.Helper()
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	text, err := os.ReadFile("../../examples/hosts.yaml")
@@ -58,7 +58,7 @@ func TestInstallationSaveAndOpen(t *testing.T) {
 	if model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("a wrong passphrase: %v", err)
 	}
-	more := append(hosts, provision.ListEntry{Name: "db-4", Address: "10.0.3.11", Server: "always"})
+	more := append(hosts, provision.HostEntry{Name: "db-4", Address: "10.0.3.11", Server: "always"})
 	if err := again.chooseServers(more); err != nil || len(again.Servers) != 3 {
 		t.Errorf("adding a host with server=always must keep the initial servers: %v", err)
 	}
@@ -94,7 +94,7 @@ func TestInstallationWithExistingCA(t *testing.T) {
 
 func TestDaemonConfigLoads(t *testing.T) {
 	i, hosts := newTestInstallation(t)
-	hosts = append(hosts, provision.ListEntry{Name: "db-4", Address: "10.0.3.11", DataCenter: "ams1"})
+	hosts = append(hosts, provision.HostEntry{Name: "db-4", Address: "10.0.3.11", DataCenter: "ams1"})
 	for _, h := range hosts {
 		text, err := i.daemonConfig(h)
 		if err != nil {
@@ -121,14 +121,14 @@ func TestDaemonConfigLoads(t *testing.T) {
 func TestCertificatesAreRenewed(t *testing.T) {
 	i, hosts := newTestInstallation(t)
 	now := time.Now()
-	written := func(h provision.ListEntry, found *host.Facts, at time.Time) string {
+	written := func(h provision.HostEntry, found *host.Facts, at time.Time) string {
 		t.Helper()
 		w, err := i.desiredState(h, found, at)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range w.Files {
-			if f.Path == host.Certificate {
+			if f.Path == host.CertificatePath {
 				return string(f.Text)
 			}
 		}
@@ -141,7 +141,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 	moved := hosts[0]
 	moved.Address = "10.0.0.99"
 	for what, test := range map[string]struct {
-		host  provision.ListEntry
+		host  provision.HostEntry
 		after time.Duration
 		again bool
 	}{

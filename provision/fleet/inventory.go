@@ -67,14 +67,14 @@ func SavedInventoryPath(name string) (string, error) {
 
 // AddHost adds the machine at dest, [USER@]ADDRESS[:PORT], to the inventory. It logs in to discover the machine's
 // address and, if entry has no name, its host name. Adding an identical entry again has no effect.
-func (inv *Inventory) AddHost(ctx context.Context, ssh *provision.Logins, entry provision.ListEntry, dest string,
+func (inv *Inventory) AddHost(ctx context.Context, ssh *provision.Dialer, entry provision.HostEntry, dest string,
 ) error {
 	if err := inv.discover(ctx, ssh, &entry, dest); err != nil {
 		return err
 	}
 	// Existing entries have their defaults filled in, which the comparison must allow for.
 	entry.DataCenter = cmp.Or(entry.DataCenter, "default")
-	identical := func(h provision.ListEntry) bool {
+	identical := func(h provision.HostEntry) bool {
 		h.SSH = entry.SSH
 		return reflect.DeepEqual(h, entry)
 	}
@@ -86,8 +86,8 @@ func (inv *Inventory) AddHost(ctx context.Context, ssh *provision.Logins, entry 
 
 // ReplaceHost points the named entry at the machine at dest; an empty dest keeps its address. Pass the name in
 // UpOptions.Replaced to revoke the old machine's certificates.
-func (inv *Inventory) ReplaceHost(ctx context.Context, ssh *provision.Logins, name, dest string) error {
-	i := slices.IndexFunc(inv.List.Hosts, func(h provision.ListEntry) bool { return h.Name == name })
+func (inv *Inventory) ReplaceHost(ctx context.Context, ssh *provision.Dialer, name, dest string) error {
+	i := slices.IndexFunc(inv.List.Hosts, func(h provision.HostEntry) bool { return h.Name == name })
 	if i < 0 {
 		return hostNotListed(name)
 	}
@@ -104,7 +104,7 @@ func hostNotListed(name string) error {
 }
 
 // discover logs in to dest and sets h's SSH route, its address and, if empty, its name.
-func (inv *Inventory) discover(ctx context.Context, ssh *provision.Logins, h *provision.ListEntry, dest string) error {
+func (inv *Inventory) discover(ctx context.Context, ssh *provision.Dialer, h *provision.HostEntry, dest string) error {
 	h.SSH = provision.Route{}
 	user, address, found := strings.Cut(dest, "@")
 	if !found {

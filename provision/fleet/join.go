@@ -52,7 +52,7 @@ func Join(ctx context.Context, opts JoinOptions) error {
 	if err := in.inspect(ctx, t); err != nil {
 		return err
 	}
-	if t.facts.Units[host.Daemon].Active {
+	if t.facts.Units[host.DaemonUnit].Active {
 		return in.resumeJoin(ctx, t)
 	}
 	if _, err := in.showPlan(); err != nil || in.DryRun {
@@ -84,8 +84,8 @@ func Join(ctx context.Context, opts JoinOptions) error {
 func (in *installer) resumeJoin(ctx context.Context, t *target) error {
 	// Pretend that the binary and PostgreSQL are up to date, so that nothing is installed.
 	facts := *t.facts
-	facts.Own, facts.Postgres = facts.Program, []string{"installed"}
-	desired := host.Wish{Units: []string{host.Daemon, host.Guard}}
+	facts.RunningSum, facts.PostgresDirs = facts.InstalledSum, []string{"installed"}
+	desired := host.DesiredState{Units: []string{host.DaemonUnit, host.GuardUnit}}
 	t.steps = desired.Plan(&facts)
 	if !in.DryRun {
 		if err := in.applySteps(ctx, t); err != nil {
@@ -122,7 +122,7 @@ func (in *installer) adminClient(opts JoinOptions) (server *client.Client, done 
 // requestAdmission obtains the host's certificate and the gossip key from a server, checks connectivity and plans the
 // host's steps again.
 func (in *installer) requestAdmission(ctx context.Context, server *client.Client, t *target) error {
-	key, public, err := pki.NewKeyPair()
+	key, public, err := pki.NewKeyForSigning()
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (in *installer) requestAdmission(ctx context.Context, server *client.Client
 	if err != nil {
 		return err
 	}
-	admission, err := server.Admit(ctx, api.Newcomer{
+	admission, err := server.AdmitHost(ctx, api.JoinRequest{
 		Name: t.entry.Name, Address: t.entry.Address,
 		Key: string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})),
 	})

@@ -61,7 +61,7 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 	if err := f.confirm("Reboot " + strings.Join(opts.Hosts, ", ") + ", one at a time?"); err != nil {
 		return err
 	}
-	before, err := f.api.Statuses(ctx, client.Read{})
+	before, err := f.api.Statuses(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
 	}
@@ -102,13 +102,13 @@ func (f *fleet) selectTargets(hosts []string) ([]*target, error) {
 
 // primariesByHost maps host names to the clusters whose primary runs there.
 func (f *fleet) primariesByHost(ctx context.Context) (map[string][]string, error) {
-	list, err := f.api.Clusters(ctx, client.Read{Consistent: true})
+	list, err := f.api.Clusters(ctx, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return nil, err
 	}
 	primaries := map[string][]string{}
 	for _, c := range list.Clusters {
-		detail, err := f.api.Cluster(ctx, c.Name, client.Read{})
+		detail, err := f.api.Cluster(ctx, c.Name, client.ReadOptions{})
 		if err != nil {
 			return nil, err
 		}
@@ -138,13 +138,13 @@ func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatu
 			return err
 		}
 	}
-	resp, err := t.executor.Ask(ctx, host.Request{Look: &host.Question{}})
+	resp, err := t.executor.Execute(ctx, host.Request{Inspect: &host.Query{}})
 	if err != nil {
 		return err
 	}
-	bootID := resp.Facts.Boot
+	bootID := resp.Facts.BootID
 	f.Progress("%s: rebooting", t.entry.Name)
-	if _, err := t.executor.Ask(ctx, host.Request{Do: &host.Step{Do: host.Reboot}}); err != nil {
+	if _, err := t.executor.Execute(ctx, host.Request{Do: &host.Step{Kind: host.Reboot}}); err != nil {
 		return err
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, bootTimeout)
@@ -173,8 +173,8 @@ func (f *fleet) reconnect(ctx context.Context, t *target, bootID string) error {
 	}
 	_ = oldExecutor.Close() // the reboot breaks both connections
 	_ = old.Close()
-	resp, err := t.executor.Ask(ctx, host.Request{Look: &host.Question{}})
-	if err == nil && resp.Facts.Boot == bootID {
+	resp, err := t.executor.Execute(ctx, host.Request{Inspect: &host.Query{}})
+	if err == nil && resp.Facts.BootID == bootID {
 		err = model.Errorf(model.CodeUnavailable, "the host has not shut down yet")
 	}
 	return err

@@ -16,7 +16,7 @@ import (
 
 // target is one host that an operation works on.
 type target struct {
-	entry    provision.ListEntry
+	entry    provision.HostEntry
 	remote   atomic.Pointer[provision.Remote] // SSH connection; replaced after a reboot
 	executor executor
 	facts    *host.Facts // result of the last inspection
@@ -25,7 +25,7 @@ type target struct {
 
 // executor runs requests on a host as root, either in this process or over SSH.
 type executor interface {
-	Ask(ctx context.Context, request host.Request) (host.Answer, error)
+	Execute(ctx context.Context, request host.Request) (host.Response, error)
 	Close() error
 }
 
@@ -47,7 +47,7 @@ func (t *target) wrapError(err error) error {
 // connectHost uploads the binary to a host and starts it there as an executor.
 func (f *fleet) connectHost(ctx context.Context, t *target) error {
 	if f.SSH == nil {
-		t.executor = &host.Hand{}
+		t.executor = &host.Executor{}
 		return nil
 	}
 	remote, err := f.SSH.Dial(ctx, t.entry.SSH)
@@ -55,7 +55,7 @@ func (f *fleet) connectHost(ctx context.Context, t *target) error {
 		return err
 	}
 	t.remote.Store(remote)
-	platform, err := remote.System(ctx)
+	platform, err := remote.Platform(ctx)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (f *fleet) connectHost(ctx context.Context, t *target) error {
 	if err := remote.Upload(ctx, f.binary); err != nil {
 		return err
 	}
-	started, err := f.SSH.Start(ctx, remote, f.binary)
+	started, err := f.SSH.StartExecutor(ctx, remote, f.binary)
 	if err == nil {
 		t.executor = started
 	}
@@ -78,14 +78,14 @@ func (t *target) probePorts(ctx context.Context, ports []host.Port, owner map[st
 	if len(ports) == 0 {
 		return nil
 	}
-	resp, err := t.executor.Ask(ctx, host.Request{Reach: ports})
+	resp, err := t.executor.Execute(ctx, host.Request{Probe: ports})
 	if err != nil {
 		return err
 	}
 	for _, p := range ports {
-		if reason := resp.Unreached[p.String()]; reason != "" {
+		if reason := resp.Unreachable[p.String()]; reason != "" {
 			return model.Errorf(model.CodeUnavailable, "cannot reach %s on %s: %s (%d of %d ports unreachable)",
-				owner[p.String()], p, reason, len(resp.Unreached), len(ports)).
+				owner[p.String()], p, reason, len(resp.Unreachable), len(ports)).
 				WithHint("open the ports listed in docs/ports.md between all hosts")
 		}
 	}
@@ -96,7 +96,7 @@ func (t *target) probePorts(ctx context.Context, ports []host.Port, owner map[st
 func (f *fleet) applySteps(ctx context.Context, t *target) error {
 	for n, s := range t.steps {
 		f.Progress("%s: %s (%d of %d)", t.entry.Name, s, n+1, len(t.steps))
-		if _, err := t.executor.Ask(ctx, host.Request{Do: &s}); err != nil {
+		if _, err := t.executor.Execute(ctx, host.Request{Do: &s}); err != nil {
 			return err
 		}
 	}
@@ -106,10 +106,10 @@ func (f *fleet) applySteps(ctx context.Context, t *target) error {
 // removePreviousBinary deletes the rollback binary of an earlier upgrade if this run installs a new one. It must run
 // on all hosts before any is changed, so that a rollback reverts only the latest upgrade.
 func (t *target) removePreviousBinary(ctx context.Context) error {
-	installs := func(s host.Step) bool { return s.Do == host.InstallProgram }
-	if t.facts.Previous == "" || !slices.ContainsFunc(t.steps, installs) {
+	installs := func(s host.Step) bool { return s.Kind == host.InstallBinary }
+	if t.facts.PreviousSum == "" || !slices.ContainsFunc(t.steps, installs) {
 		return nil
 	}
-	_, err := t.executor.Ask(ctx, host.Request{Do: &host.Step{Do: host.ForgetPrevious}})
+	_, err := t.executor.Execute(ctx, host.Request{Do: &host.Step{Kind: host.RemovePreviousBinary}})
 	return err
 }

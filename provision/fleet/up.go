@@ -81,7 +81,7 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 	}
 	return UpResult{
 		Name: in.installation.Name, Hosts: len(in.targets), Servers: len(in.installation.Servers),
-		CurrentContext: current, CAFingerprint: pki.Fingerprint([]byte(in.installation.Certificate)),
+		CurrentContext: current, CAFingerprint: pki.FingerprintPEM([]byte(in.installation.Certificate)),
 	}, nil
 }
 
@@ -126,12 +126,12 @@ func (in *installer) inspect(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	resp, err := t.executor.Ask(ctx, host.Request{Look: desired.Question()})
+	resp, err := t.executor.Execute(ctx, host.Request{Inspect: desired.Query()})
 	if err != nil {
 		return err
 	}
 	t.facts = resp.Facts
-	if problems := desired.Problems(t.facts, time.Now(), in.installation.Certificate); len(problems) > 0 {
+	if problems := desired.Preflight(t.facts, time.Now(), in.installation.Certificate); len(problems) > 0 {
 		for _, p := range problems[1:] {
 			in.Progress("%s: %s", t.entry.Name, model.Message(p))
 		}
@@ -154,7 +154,7 @@ func (in *installer) checkConnectivity(ctx context.Context, t *target) error {
 			continue
 		}
 		for _, p := range in.installation.ports(other.entry) {
-			if p.Network == "udp" && other.facts.Units[host.Daemon].Active {
+			if p.Network == "udp" && other.facts.Units[host.DaemonUnit].Active {
 				continue
 			}
 			ports, owner[p.String()] = append(ports, p), other.entry.Name
@@ -232,7 +232,7 @@ func (in *installer) applyAllSteps(ctx context.Context) error {
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return t.removePreviousBinary(ctx) }); err != nil {
 		return err
 	}
-	running := func(t *target) bool { return t.facts.Units[host.Daemon].Active }
+	running := func(t *target) bool { return t.facts.Units[host.DaemonUnit].Active }
 	stopped := slices.DeleteFunc(slices.Clone(in.targets), running)
 	if err := in.forEach(ctx, stopped, func(t *target) error { return in.applySteps(ctx, t) }); err != nil {
 		return err
@@ -260,11 +260,11 @@ func (in *installer) revokeReplaced(ctx context.Context) error {
 	}
 	certificate := []byte(in.targets[i].facts.Certificate) // an interrupted run may have written it
 	for _, step := range in.targets[i].steps {
-		if step.File != nil && step.File.Path == host.Certificate {
+		if step.File != nil && step.File.Path == host.CertificatePath {
 			certificate = step.File.Text
 		}
 	}
-	_, err := in.api.ReplacedHost(ctx, in.opts.Replaced, pki.Fingerprint(certificate))
+	_, err := in.api.ReplaceHost(ctx, in.opts.Replaced, pki.FingerprintPEM(certificate))
 	return err
 }
 
@@ -282,13 +282,13 @@ func (in *installer) enableRenewal(ctx context.Context) error {
 // they already have one signed by root. It returns CodeRefused if root may not sign intermediates.
 func EnableCertificateRenewal(ctx context.Context, daemon *client.Client, root *pki.CA) error {
 	current, err := daemon.CA(ctx)
-	if err == nil && root.Signed([]byte(current.Certificate)) {
+	if err == nil && root.HasSigned([]byte(current.Certificate)) {
 		return nil
 	}
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
-	intermediate, err := root.Delegate(time.Now())
+	intermediate, err := root.NewIntermediate(time.Now())
 	if err != nil {
 		return err
 	}

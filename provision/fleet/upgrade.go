@@ -43,15 +43,15 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 		return err
 	}
 	defer f.close()
-	unit, err := unitFile(host.Daemon)
+	unit, err := unitFile(host.DaemonUnit)
 	if err != nil {
 		return err
 	}
-	query := &host.Question{
-		Units: []string{host.Guard, host.Daemon}, Files: []string{unit.Path}, Updates: opts.Postgres,
+	query := &host.Query{
+		Units: []string{host.GuardUnit, host.DaemonUnit}, Files: []string{unit.Path}, Updates: opts.Postgres,
 	}
 	inspect := func(t *target) error {
-		resp, err := t.executor.Ask(ctx, host.Request{Look: query})
+		resp, err := t.executor.Execute(ctx, host.Request{Inspect: query})
 		t.facts = resp.Facts
 		return err
 	}
@@ -105,7 +105,7 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 // checkNoDowngrade refuses to install the running binary if a host supports a higher store level: an older server
 // halts on Raft entries that it does not understand.
 func (f *fleet) checkNoDowngrade(ctx context.Context) error {
-	out, err := f.api.Hosts(ctx, client.Read{})
+	out, err := f.api.Hosts(ctx, client.ReadOptions{})
 	if err != nil || f.Binary != "" {
 		return err
 	}
@@ -123,22 +123,22 @@ func (f *fleet) checkNoDowngrade(ctx context.Context) error {
 // upgradePlan returns the hosts to change in order: unreachable servers, agents, followers and finally the Raft
 // leader, so that there is only one election.
 func upgradePlan(targets []*target, servers []api.Server, postgres, rollback bool) []HostUpgrade {
-	restart := []host.Step{{Do: host.StartUnit, Unit: host.Guard}, {Do: host.StartUnit, Unit: host.Daemon}}
+	restart := []host.Step{{Kind: host.StartUnit, Unit: host.GuardUnit}, {Kind: host.StartUnit, Unit: host.DaemonUnit}}
 	var plan []HostUpgrade
 	for _, t := range targets {
 		c := HostUpgrade{target: t, Host: t.entry.Name}
 		switch f := t.facts; {
 		case postgres && len(f.Updates) > 0:
-			c.Steps, c.Reason = []host.Step{{Do: host.UpgradePostgres}}, strings.Join(f.Updates, ", ")
+			c.Steps, c.Reason = []host.Step{{Kind: host.UpgradePostgres}}, strings.Join(f.Updates, ", ")
 		case postgres && len(f.Outdated) > 0:
 			c.Reason = "still running the previous version: " + strings.Join(f.Outdated, ", ")
 		case postgres:
 			continue
-		case rollback && f.Previous != "":
-			c.Steps = append([]host.Step{{Do: host.RestoreProgram}}, restart...)
-		case !rollback && f.Program != f.Own:
-			c.Steps = append([]host.Step{{Do: host.InstallProgram}}, restart...)
-		case f.Units[host.Guard].Stale || f.Units[host.Daemon].Stale:
+		case rollback && f.PreviousSum != "":
+			c.Steps = append([]host.Step{{Kind: host.RestoreBinary}}, restart...)
+		case !rollback && f.InstalledSum != f.RunningSum:
+			c.Steps = append([]host.Step{{Kind: host.InstallBinary}}, restart...)
+		case f.Units[host.GuardUnit].Stale || f.Units[host.DaemonUnit].Stale:
 			c.Steps, c.Reason = restart, "resuming an interrupted upgrade"
 		default:
 			continue
@@ -163,7 +163,7 @@ func upgradePlan(targets []*target, servers []api.Server, postgres, rollback boo
 
 // rollOut applies the plan one host at a time and stops at the first failure or health regression.
 func (f *fleet) rollOut(ctx context.Context, plan []HostUpgrade) error {
-	before, err := f.api.Statuses(ctx, client.Read{})
+	before, err := f.api.Statuses(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
 	}
@@ -186,11 +186,11 @@ func (f *fleet) rollOut(ctx context.Context, plan []HostUpgrade) error {
 
 // restartClusters performs a rolling restart of each cluster with an instance that still runs the old binaries.
 func (f *fleet) restartClusters(ctx context.Context) error {
-	list, err := f.api.Clusters(ctx, client.Read{})
+	list, err := f.api.Clusters(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
 	}
-	before, err := f.api.Statuses(ctx, client.Read{})
+	before, err := f.api.Statuses(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
 	}
@@ -200,14 +200,14 @@ func (f *fleet) restartClusters(ctx context.Context) error {
 		})
 	}
 	for _, c := range list.Clusters {
-		detail, err := f.api.Cluster(ctx, c.Name, client.Read{})
+		detail, err := f.api.Cluster(ctx, c.Name, client.ReadOptions{})
 		if err != nil {
 			return err
 		}
 		if c.Deleted || !slices.ContainsFunc(detail.Instances, outdated) {
 			continue
 		}
-		out, err := f.api.Order(ctx, c.Name, api.Order{Do: api.OrderRestart, Rolling: true})
+		out, err := f.api.RequestMaintenance(ctx, c.Name, api.MaintenanceRequest{Action: api.MaintenanceRestart, Rolling: true})
 		if err == nil {
 			err = f.awaitCluster(ctx, c.Name, out.Index, before.Clusters)
 		}

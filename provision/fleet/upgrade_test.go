@@ -14,28 +14,28 @@ import (
 func TestUpgradePlan(t *testing.T) {
 	ageMs := int64(100)
 	servers := []api.Server{
-		{Name: "a", Role: "follower", HeardMs: &ageMs},
-		{Name: "b", Role: "leader", HeardMs: &ageMs},
-		{Name: "c", Role: "follower", HeardMs: &ageMs},
+		{Name: "a", Role: "follower", LastContactMs: &ageMs},
+		{Name: "b", Role: "leader", LastContactMs: &ageMs},
+		{Name: "c", Role: "follower", LastContactMs: &ageMs},
 	}
 	type changes map[string]func(*host.Facts)
 	targets := func(change changes) []*target {
 		var all []*target
 		for _, name := range []string{"a", "b", "c", "d"} {
-			f := &host.Facts{Program: "old", Own: "new", Units: map[string]host.Unit{}}
+			f := &host.Facts{InstalledSum: "old", RunningSum: "new", Units: map[string]host.Unit{}}
 			if change[name] != nil {
 				change[name](f)
 			}
-			all = append(all, &target{entry: provision.ListEntry{Name: name}, facts: f})
+			all = append(all, &target{entry: provision.HostEntry{Name: name}, facts: f})
 		}
 		return all
 	}
-	upgraded := func(f *host.Facts) { f.Program, f.Previous = "new", "old" }
-	interrupted := func(f *host.Facts) { f.Program, f.Units[host.Daemon] = "new", host.Unit{Stale: true} }
+	upgraded := func(f *host.Facts) { f.InstalledSum, f.PreviousSum = "new", "old" }
+	interrupted := func(f *host.Facts) { f.InstalledSum, f.Units[host.DaemonUnit] = "new", host.Unit{Stale: true} }
 	outdated := func(f *host.Facts) { f.Outdated = []string{"shop-0"} }
 	newer := func(f *host.Facts) { f.Updates = []string{"postgresql-15 15.17 -> 15.18"} }
 	down := slices.Clone(servers)
-	down[2].HeardMs = nil
+	down[2].LastContactMs = nil
 	if plan := upgradePlan(targets(nil), down, false, true); len(plan) > 0 {
 		t.Errorf("want an empty rollback plan, got %v", plan)
 	}
@@ -69,13 +69,13 @@ func TestUpgradePlan(t *testing.T) {
 
 // A degraded cluster may stay degraded. A cluster without heartbeat data counts as worse.
 func TestHealthRegression(t *testing.T) {
-	before := []api.ClusterStatus{{Name: "a", Health: api.LevelDegraded}, {Name: "b", Health: api.LevelWell}}
+	before := []api.ClusterStatus{{Name: "a", Health: api.LevelDegraded}, {Name: "b", Health: api.LevelHealthy}}
 	for want, now := range map[string][]api.ClusterStatus{
 		"":            {before[0], before[1], {Name: "new", Health: api.LevelDown}},
 		"a: down":     {{Name: "a", Health: api.LevelDown, Summary: "down"}},
 		"b: degraded": {{Name: "b", Health: api.LevelDegraded, Summary: "degraded"}},
 		"a: worse":    {{Name: "a", Health: api.LevelDegraded, Summary: "worse", Problems: make([]api.Problem, 1)}},
-		"b: unknown":  {{Name: "b", Health: api.LevelWell, Blind: true, Summary: "unknown"}},
+		"b: unknown":  {{Name: "b", Health: api.LevelHealthy, NoHeartbeats: true, Summary: "unknown"}},
 	} {
 		if got := healthRegression(before, now); got != want {
 			t.Errorf("%q, want %q", got, want)
@@ -85,10 +85,10 @@ func TestHealthRegression(t *testing.T) {
 
 func TestCheckQuorumWithout(t *testing.T) {
 	recent, long := int64(900), int64(60_000)
-	reachable := func(name string) api.Server { return api.Server{Name: name, HeardMs: &recent} }
+	reachable := func(name string) api.Server { return api.Server{Name: name, LastContactMs: &recent} }
 	a, b, c := reachable("a"), reachable("b"), reachable("c")
-	gone, never := api.Server{Name: "c", HeardMs: &long}, api.Server{Name: "c"}
-	joining := api.Server{Name: "d", Role: "joining", HeardMs: &recent}
+	gone, never := api.Server{Name: "c", LastContactMs: &long}, api.Server{Name: "c"}
+	joining := api.Server{Name: "d", Role: "joining", LastContactMs: &recent}
 	for _, test := range []struct {
 		without string
 		servers []api.Server

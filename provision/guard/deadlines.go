@@ -207,7 +207,7 @@ type Slot struct {
 }
 
 // Lookup returns an incarnation's entry, or the zero Slot if there is none or the file cannot be opened.
-func (d *Deadlines) Look(incarnation model.Incarnation) Slot {
+func (d *Deadlines) Lookup(incarnation model.Incarnation) Slot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.file == nil && !exists(d.path) || d.ensureOpen() != nil {
@@ -224,7 +224,7 @@ func (d *Deadlines) Look(incarnation model.Incarnation) Slot {
 }
 
 // CheckAlive returns an error unless the guard has checked the deadlines within HeartbeatTimeout.
-func (d *Deadlines) Answers() error {
+func (d *Deadlines) CheckAlive() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.ensureOpen(); err != nil {

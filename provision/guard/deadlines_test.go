@@ -42,23 +42,23 @@ func TestDeadlinesMoveForward(t *testing.T) {
 	first := in(time.Hour)
 	ok(d.Arm(instance(t, "aaaaaaaa"), 3, first))
 	ok(d.Extend("aaaaaaaa", 3, in(time.Minute)))
-	if got := d.Look("aaaaaaaa"); !got.Armed || got.Deadline != first || got.Started != 7 {
+	if got := d.Lookup("aaaaaaaa"); !got.Armed || got.Deadline != first || got.Started != 7 {
 		t.Errorf("an earlier deadline shortened it: %+v", got)
 	}
 	second := in(2 * time.Hour)
 	ok(d.Extend("aaaaaaaa", 3, second))
 	ok(d.Extend("aaaaaaaa", 3, model.Instant{Boot: "another", Up: second.Up + time.Hour}))
-	if got := d.Look("aaaaaaaa"); got.Deadline != second {
+	if got := d.Lookup("aaaaaaaa"); got.Deadline != second {
 		t.Errorf("%+v is not moved to %+v", got, second)
 	}
 	ok(d.Arm(instance(t, "bbbbbbbb"), 3, in(-time.Hour)))
-	expired := d.Look("bbbbbbbb")
-	if ok(d.Extend("bbbbbbbb", 3, in(-time.Minute))); d.Look("bbbbbbbb") != expired {
+	expired := d.Lookup("bbbbbbbb")
+	if ok(d.Extend("bbbbbbbb", 3, in(-time.Minute))); d.Lookup("bbbbbbbb") != expired {
 		t.Error("a renewal that came too late moved a deadline")
 	}
 	ok(d.Disarm("aaaaaaaa"))
 	ok(d.Extend("aaaaaaaa", 3, in(3*time.Hour)))
-	if d.Look("aaaaaaaa").Armed {
+	if d.Lookup("aaaaaaaa").Armed {
 		t.Error("a renewal armed it again")
 	}
 	if d.Arm(instance(t, "aaaaaaaa"), 3, model.Instant{Boot: "another", Up: 1}) == nil ||
@@ -83,8 +83,8 @@ func TestDeadlinesSurviveDaemonRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	until := in(2 * time.Hour)
-	if err := second.Extend("aaaaaaaa", 3, until); err != nil || second.Look("aaaaaaaa").Deadline != until {
-		t.Errorf("%v, %+v", err, second.Look("aaaaaaaa"))
+	if err := second.Extend("aaaaaaaa", 3, until); err != nil || second.Lookup("aaaaaaaa").Deadline != until {
+		t.Errorf("%v, %+v", err, second.Lookup("aaaaaaaa"))
 	}
 }
 
@@ -106,7 +106,7 @@ func TestSlotExhaustion(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := d.Arm(i, 3, in(time.Hour))
-	if err != nil || !d.Look(i.Incarnation).Armed || d.Look(incarnation(7)).Armed || !d.Look(incarnation(8)).Armed {
+	if err != nil || !d.Lookup(i.Incarnation).Armed || d.Lookup(incarnation(7)).Armed || !d.Lookup(incarnation(8)).Armed {
 		t.Errorf("disarmed slot was not reused: %v", err)
 	}
 }
@@ -120,12 +120,12 @@ func TestTornWrite(t *testing.T) {
 	}
 	for round := range 3 { // into an empty record, and over old ones
 		before := bytes.Clone(d.file.mapped)
-		previous := d.Look(i.Incarnation)
+		previous := d.Lookup(i.Incarnation)
 		if err := d.Extend(i.Incarnation, 3, in(time.Duration(round+2)*time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 		after := bytes.Clone(d.file.mapped)
-		current := d.Look(i.Incarnation)
+		current := d.Lookup(i.Incarnation)
 		for cut := 4; cut < recordSize; cut++ {
 			which := 0
 			if bytes.Equal(before[headerSize:headerSize+recordSize], after[headerSize:headerSize+recordSize]) {
@@ -135,12 +135,12 @@ func TestTornWrite(t *testing.T) {
 			copy(d.file.mapped, before)
 			clear(d.file.mapped[at : at+4]) // the checksum is cleared first and written last
 			copy(d.file.mapped[at+4:at+cut], after[at+4:at+cut])
-			if got := d.Look(i.Incarnation); got != previous {
+			if got := d.Lookup(i.Incarnation); got != previous {
 				t.Fatalf("cut after %d bytes: %+v", cut, got)
 			}
 		}
 		copy(d.file.mapped, after)
-		if d.Look(i.Incarnation) != current || current == previous {
+		if d.Lookup(i.Incarnation) != current || current == previous {
 			t.Fatal("new record was not read")
 		}
 	}
@@ -176,7 +176,7 @@ func TestUntrustedFileIsRefused(t *testing.T) {
 		if err := corrupt(path); err != nil {
 			t.Fatal(err)
 		}
-		if err := deadlines(t, path).Answers(); err == nil || strings.Contains(err.Error(), "no guard has run") {
+		if err := deadlines(t, path).CheckAlive(); err == nil || strings.Contains(err.Error(), "no guard has run") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

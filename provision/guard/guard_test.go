@@ -32,7 +32,7 @@ func TestKillsAtTheDeadline(t *testing.T) {
 		t.Errorf("other instances were killed: %d and %d of 4 processes alive", healthy.alive(), quorum.alive())
 	}
 	w.poll(t)
-	if slot := w.daemon.Look(late.Incarnation); slot.Killed < 4 || !slot.Armed {
+	if slot := w.daemon.Lookup(late.Incarnation); slot.Killed < 4 || !slot.Armed {
 		t.Errorf("kill was not recorded: %+v", slot)
 	}
 	if !strings.Contains(w.log.String(), "late-0 (incarnation aaaaaaaa)") {
@@ -234,7 +234,7 @@ func TestFault(t *testing.T) {
 	w.guard.reopenAt = 0
 	w.poll(t)
 	good.close()
-	if err := w.daemon.Answers(); err != nil {
+	if err := w.daemon.CheckAlive(); err != nil {
 		t.Errorf("after a new file was made: %v", err)
 	}
 }
@@ -274,11 +274,11 @@ func TestRunStopsOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- w.guard.Run(ctx) }()
-	waitFor(t, "a heartbeat arrives", func() bool { return w.daemon.Answers() == nil })
+	waitFor(t, "a heartbeat arrives", func() bool { return w.daemon.CheckAlive() == nil })
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	w.guard = nil
-	waitFor(t, "the heartbeat times out", func() bool { return w.daemon.Answers() != nil })
+	waitFor(t, "the heartbeat times out", func() bool { return w.daemon.CheckAlive() != nil })
 }

@@ -29,25 +29,25 @@ func Apply(ctx context.Context, s Step) error {
 	if err := markStale(s.affectedUnits()); err != nil {
 		return err
 	}
-	switch s.Do {
+	switch s.Kind {
 	case InstallPostgres:
 		return installPostgres(ctx, s.Packages)
-	case InstallProgram:
+	case InstallBinary:
 		return installBinary()
 	case WriteFile:
 		return writeFile(s.File)
 	case StartUnit:
 		return startUnit(ctx, s.Unit)
-	case ForgetPrevious:
+	case RemovePreviousBinary:
 		return ignore(os.Remove(PreviousBinaryPath), fs.ErrNotExist)
-	case RestoreProgram:
+	case RestoreBinary:
 		return os.Rename(PreviousBinaryPath, BinaryPath)
 	case UpgradePostgres:
 		return upgradePostgres(ctx)
 	case Reboot:
 		return run(ctx, "systemctl", "--no-block", "reboot")
 	}
-	return model.Errorf(model.CodeInvalid, "unknown step %q", s.Do)
+	return model.Errorf(model.CodeInvalid, "unknown step %q", s.Kind)
 }
 
 // run runs a command. On failure the error includes the last lines of its output.
@@ -128,10 +128,10 @@ func startUnit(ctx context.Context, unit string) error {
 // affectedUnits returns the units that need a restart after s.
 func (s Step) affectedUnits() []string {
 	switch {
-	case s.Do == InstallProgram || s.Do == RestoreProgram:
-		return []string{Guard, Daemon}
-	case s.Do == WriteFile && s.File != nil:
-		return s.File.For
+	case s.Kind == InstallBinary || s.Kind == RestoreBinary:
+		return []string{GuardUnit, DaemonUnit}
+	case s.Kind == WriteFile && s.File != nil:
+		return s.File.RestartUnits
 	}
 	return nil
 }

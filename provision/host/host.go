@@ -22,37 +22,37 @@ const (
 	// PreviousBinaryPath is the executable kept for rolling back an upgrade.
 	PreviousBinaryPath = BinaryPath + ".previous"
 	// DaemonUnit is the systemd unit of the daemon.
-	Daemon = "pgctl.service"
+	DaemonUnit = "pgctl.service"
 	// SysctlUnit is the systemd unit that applies /etc/sysctl.d.
-	Kernel = "systemd-sysctl.service"
+	SysctlUnit = "systemd-sysctl.service"
 	// GuardUnit is the systemd unit of the guard.
-	Guard = "pgctl-guard.service"
+	GuardUnit = "pgctl-guard.service"
 	// CAPath is the CA certificate, which identifies the installation that a host belongs to.
-	CA = "/etc/pgctl/tls/ca.pem"
+	CAPath = "/etc/pgctl/tls/ca.pem"
 	// ConfigPath is the daemon's configuration file.
 	ConfigPath = "/etc/pgctl/pgctl.toml"
 	// DefaultDataDir is the default of the daemon's data_dir.
-	DefaultData = "/var/lib/pgctl"
+	DefaultDataDir = "/var/lib/pgctl"
 	// CertificatePath is the host's certificate.
-	Certificate = "/etc/pgctl/tls/host.pem"
+	CertificatePath = "/etc/pgctl/tls/host.pem"
 )
 
 // DesiredState describes a fully provisioned host.
-type Wish struct {
+type DesiredState struct {
 	Files    []File
 	Units    []string // units to enable and start, in order
 	Ports    []Port   // ports that the daemon will listen on
 	Packages []File   // PostgreSQL packages for an offline install; if empty, the distribution's are used
-	Data     string   // the daemon's data_dir
+	DataDir  string   // the daemon's data_dir
 	Pools    []string // storage pool directories
 }
 
 // File is a file to install on a host.
 type File struct {
-	Path string      `json:"path"`
-	Text []byte      `json:"text"`
-	Mode fs.FileMode `json:"mode"`
-	For  []string    `json:"for,omitempty"` // units to restart when the file changes
+	Path         string      `json:"path"`
+	Text         []byte      `json:"text"`
+	Mode         fs.FileMode `json:"mode"`
+	RestartUnits []string    `json:"for,omitempty"` // units to restart when the file changes
 }
 
 // Port is a listen address of a host.
@@ -65,7 +65,7 @@ type Port struct {
 func (p Port) String() string { return p.Network + " " + p.Address }
 
 // Query selects the files, units, ports and directories that Inspect examines.
-type Question struct {
+type Query struct {
 	Files   []string `json:"files"`
 	Units   []string `json:"units"`
 	Ports   []Port   `json:"ports"`
@@ -76,8 +76,8 @@ type Question struct {
 }
 
 // Query returns the query for the facts that Plan and Preflight need.
-func (d *Wish) Question() *Question {
-	q := &Question{Units: append([]string{Kernel}, d.Units...), Ports: d.Ports, DataDir: d.Data, Pools: d.Pools}
+func (d *DesiredState) Query() *Query {
+	q := &Query{Units: append([]string{SysctlUnit}, d.Units...), Ports: d.Ports, DataDir: d.DataDir, Pools: d.Pools}
 	for _, f := range d.Files {
 		q.Files = append(q.Files, f.Path)
 	}
@@ -86,26 +86,26 @@ func (d *Wish) Question() *Question {
 
 // Facts describes the current state of a host.
 type Facts struct {
-	OS          string            `json:"os"`        // "debian 12"
-	Packager    PackageManager    `json:"packager"`  // empty if unsupported
-	Systemd     bool              `json:"systemd"`   // booted with systemd
-	Clock       time.Time         `json:"clock"`     // wall clock time
-	FreeBytes   uint64            `json:"freeBytes"` // available in Query.DataDir
-	DataDir     string            `json:"data"`      // configured data_dir; empty without a configuration
-	Postgres    []string          `json:"postgres"`  // bin directories of supported PostgreSQL versions
-	Program     string            `json:"program"`   // SHA-256 of BinaryPath
-	Own         string            `json:"own"`       // SHA-256 of the executable that gathered the facts
-	Previous    string            `json:"previous"`  // SHA-256 of PreviousBinaryPath; empty if absent
-	Updates     []string          `json:"updates"`   // "postgresql-15 15.17-0+deb12u1 -> 15.18-0+deb12u1"
-	Outdated    []string          `json:"outdated"`  // instances running a since-replaced postgres binary
-	Boot        string            `json:"boot"`      // kernel boot ID
-	Files       map[string]string `json:"files"`     // SHA-256 of the existing files, by path
-	CA          string            `json:"authority"` // PEM; empty if not part of an installation
-	Certificate string            `json:"certificate"`
-	Units       map[string]Unit   `json:"units"`
-	Packaged    bool              `json:"packaged"` // the units were installed by a deb or rpm package
-	PortErrors  map[string]string `json:"taken"`    // listen errors, by Port.String
-	PoolErrors  []*model.Error    `json:"pools"`    // one error per unusable pool directory
+	OS           string            `json:"os"`        // "debian 12"
+	Packager     PackageManager    `json:"packager"`  // empty if unsupported
+	Systemd      bool              `json:"systemd"`   // booted with systemd
+	Clock        time.Time         `json:"clock"`     // wall clock time
+	FreeBytes    uint64            `json:"freeBytes"` // available in Query.DataDir
+	DataDir      string            `json:"data"`      // configured data_dir; empty without a configuration
+	PostgresDirs []string          `json:"postgres"`  // bin directories of supported PostgreSQL versions
+	InstalledSum string            `json:"program"`   // SHA-256 of BinaryPath
+	RunningSum   string            `json:"own"`       // SHA-256 of the executable that gathered the facts
+	PreviousSum  string            `json:"previous"`  // SHA-256 of PreviousBinaryPath; empty if absent
+	Updates      []string          `json:"updates"`   // "postgresql-15 15.17-0+deb12u1 -> 15.18-0+deb12u1"
+	Outdated     []string          `json:"outdated"`  // instances running a since-replaced postgres binary
+	BootID       string            `json:"boot"`      // kernel boot ID
+	Files        map[string]string `json:"files"`     // SHA-256 of the existing files, by path
+	CA           string            `json:"authority"` // PEM; empty if not part of an installation
+	Certificate  string            `json:"certificate"`
+	Units        map[string]Unit   `json:"units"`
+	Packaged     bool              `json:"packaged"` // the units were installed by a deb or rpm package
+	PortErrors   map[string]string `json:"taken"`    // listen errors, by Port.String
+	PoolErrors   []*model.Error    `json:"pools"`    // one error per unusable pool directory
 }
 
 // PackageManager identifies a host's package manager. It is empty on unsupported distributions.
@@ -138,22 +138,22 @@ type Kind string
 // Steps that Plan returns, in execution order.
 const (
 	InstallPostgres Kind = "install-postgres" // without creating the distribution's default cluster
-	InstallProgram  Kind = "install-program"
+	InstallBinary   Kind = "install-program"
 	WriteFile       Kind = "write-file"
 	StartUnit       Kind = "start-unit" // enable, and start or restart
 )
 
 // Steps that run only on explicit request.
 const (
-	ForgetPrevious  Kind = "forget-previous"  // prevent a rollback to an earlier upgrade's binary
-	RestoreProgram  Kind = "restore-program"  // roll back to PreviousBinaryPath
-	UpgradePostgres Kind = "upgrade-postgres" // minor upgrade; does not restart instances
-	Reboot          Kind = "reboot"           // returns without waiting
+	RemovePreviousBinary Kind = "forget-previous"  // prevent a rollback to an earlier upgrade's binary
+	RestoreBinary        Kind = "restore-program"  // roll back to PreviousBinaryPath
+	UpgradePostgres      Kind = "upgrade-postgres" // minor upgrade; does not restart instances
+	Reboot               Kind = "reboot"           // returns without waiting
 )
 
 // Step is a single provisioning action.
 type Step struct {
-	Do   Kind   `json:"do"`
+	Kind Kind   `json:"do"`
 	File *File  `json:"file,omitempty"`
 	Unit string `json:"unit,omitempty"`
 	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's.
@@ -162,14 +162,14 @@ type Step struct {
 
 // String describes the step in one line. It omits file contents, which may be secret.
 func (s Step) String() string {
-	switch s.Do {
+	switch s.Kind {
 	case InstallPostgres:
 		return "install PostgreSQL"
-	case InstallProgram:
+	case InstallBinary:
 		return "install " + BinaryPath
-	case ForgetPrevious:
+	case RemovePreviousBinary:
 		return "remove " + PreviousBinaryPath
-	case RestoreProgram:
+	case RestoreBinary:
 		return "restore the previous " + BinaryPath
 	case UpgradePostgres:
 		return "upgrade the PostgreSQL packages"
@@ -183,38 +183,38 @@ func (s Step) String() string {
 
 // Plan returns the steps that bring a host with the given facts to the desired state. Units are restarted if
 // their binary or files change; this does not affect running PostgreSQL instances.
-func (d *Wish) Plan(facts *Facts) []Step {
+func (d *DesiredState) Plan(facts *Facts) []Step {
 	var steps []Step
-	if len(facts.Postgres) == 0 {
-		install := Step{Do: InstallPostgres}
+	if len(facts.PostgresDirs) == 0 {
+		install := Step{Kind: InstallPostgres}
 		for _, p := range d.Packages {
 			if facts.Packager.accepts(p.Path) {
-				steps = append(steps, Step{Do: WriteFile, File: &p})
+				steps = append(steps, Step{Kind: WriteFile, File: &p})
 				install.Packages = append(install.Packages, p.Path)
 			}
 		}
 		steps = append(steps, install)
 	}
-	changed := facts.Program != facts.Own
+	changed := facts.InstalledSum != facts.RunningSum
 	if changed {
-		steps = append(steps, Step{Do: InstallProgram})
+		steps = append(steps, Step{Kind: InstallBinary})
 	}
 	stale := map[string]bool{}
 	for _, f := range d.Files {
 		if facts.Files[f.Path] == Sum(f.Text) {
 			continue
 		}
-		steps = append(steps, Step{Do: WriteFile, File: &f})
-		for _, unit := range f.For {
+		steps = append(steps, Step{Kind: WriteFile, File: &f})
+		for _, unit := range f.RestartUnits {
 			stale[unit] = true
 		}
 	}
-	if stale[Kernel] || facts.Units[Kernel].Stale { // a oneshot unit
-		steps = append(steps, Step{Do: StartUnit, Unit: Kernel})
+	if stale[SysctlUnit] || facts.Units[SysctlUnit].Stale { // a oneshot unit
+		steps = append(steps, Step{Kind: StartUnit, Unit: SysctlUnit})
 	}
 	for _, unit := range d.Units {
 		if changed || stale[unit] || !facts.Units[unit].upToDate() {
-			steps = append(steps, Step{Do: StartUnit, Unit: unit})
+			steps = append(steps, Step{Kind: StartUnit, Unit: unit})
 		}
 	}
 	return steps
@@ -227,7 +227,7 @@ const (
 
 // Preflight returns the problems that prevent provisioning the host. It compares the host's clock with now,
 // and its CA certificate with caPEM.
-func (d *Wish) Problems(facts *Facts, now time.Time, caPEM string) []*model.Error {
+func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*model.Error {
 	var all []*model.Error
 	refuse := func(hint, format string, args ...any) {
 		all = append(all, model.Errorf(model.CodeRefused, format, args...).WithHint("%s", hint))
@@ -235,7 +235,7 @@ func (d *Wish) Problems(facts *Facts, now time.Time, caPEM string) []*model.Erro
 	if !facts.Systemd {
 		refuse("pgctl runs as a systemd unit", "the host is not running systemd (%s)", facts.OS)
 	}
-	if len(facts.Postgres) == 0 && facts.Packager == "" {
+	if len(facts.PostgresDirs) == 0 && facts.Packager == "" {
 		refuse("install PostgreSQL 15 or newer without creating a cluster, then retry",
 			"PostgreSQL is not installed, and pgctl cannot install it on %s", facts.OS)
 	}
@@ -243,9 +243,9 @@ func (d *Wish) Problems(facts *Facts, now time.Time, caPEM string) []*model.Erro
 		refuse("to reuse the host, stop pgctl on it and move /etc/pgctl and /var/lib/pgctl aside",
 			"the host belongs to another installation")
 	}
-	if facts.DataDir != "" && facts.DataDir != d.Data {
+	if facts.DataDir != "" && facts.DataDir != d.DataDir {
 		refuse("set `dataDir: "+facts.DataDir+"`; to change it, drain and remove the host, then add it again",
-			"the host's data directory is %s, not %s", facts.DataDir, d.Data)
+			"the host's data directory is %s, not %s", facts.DataDir, d.DataDir)
 	}
 	if skew := facts.Clock.Sub(now); skew.Abs() > maxClockSkew {
 		refuse("set up time synchronization on the host, for example with chrony",
@@ -253,9 +253,9 @@ func (d *Wish) Problems(facts *Facts, now time.Time, caPEM string) []*model.Erro
 	}
 	all = append(all, facts.PoolErrors...)
 	if facts.FreeBytes < minFreeBytes {
-		refuse("free up space, or mount a disk there", "only %d MB free for %s", facts.FreeBytes>>20, d.Data)
+		refuse("free up space, or mount a disk there", "only %d MB free for %s", facts.FreeBytes>>20, d.DataDir)
 	}
-	if !facts.Units[Daemon].Active {
+	if !facts.Units[DaemonUnit].Active {
 		for _, p := range d.Ports {
 			if cause := facts.PortErrors[p.String()]; cause != "" {
 				refuse("check that the address belongs to the host; `ss -lnp` shows which process uses the port",
@@ -273,7 +273,7 @@ func Sum(text []byte) string {
 }
 
 // PlatformOf returns the GOOS/GOARCH of an ELF executable, such as "linux/amd64".
-func SystemOf(binary []byte) (string, error) {
+func PlatformOf(binary []byte) (string, error) {
 	file, err := elf.NewFile(bytes.NewReader(binary))
 	if err != nil {
 		return "an unknown platform", err

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-func desiredState() *Wish {
-	return &Wish{
+func desiredState() *DesiredState {
+	return &DesiredState{
 		Files: []File{
-			{Path: "/etc/pgctl/pgctl.toml", Text: []byte("a"), For: []string{Daemon, "guard"}},
-			{Path: "/etc/pgctl/gossip.key", Text: []byte("secret"), For: []string{Daemon}},
-			{Path: "/etc/sysctl.d/60.conf", Text: []byte("vm"), For: []string{Kernel}},
+			{Path: "/etc/pgctl/pgctl.toml", Text: []byte("a"), RestartUnits: []string{DaemonUnit, "guard"}},
+			{Path: "/etc/pgctl/gossip.key", Text: []byte("secret"), RestartUnits: []string{DaemonUnit}},
+			{Path: "/etc/sysctl.d/60.conf", Text: []byte("vm"), RestartUnits: []string{SysctlUnit}},
 		},
-		Units: []string{Daemon, "guard"}, Ports: []Port{{"tcp", "10.0.0.1:7432"}},
-		Data:     "/data",
+		Units: []string{DaemonUnit, "guard"}, Ports: []Port{{"tcp", "10.0.0.1:7432"}},
+		DataDir:  "/data",
 		Packages: []File{{Path: "/packages/postgresql.deb"}, {Path: "/packages/postgresql.rpm"}},
 	}
 }
@@ -26,13 +26,13 @@ func desiredState() *Wish {
 func provisionedFacts() *Facts {
 	return &Facts{
 		OS: "debian 12", Packager: Apt, Systemd: true, FreeBytes: 1 << 40,
-		Postgres: []string{"/bin"}, Program: "x", Own: "x",
+		PostgresDirs: []string{"/bin"}, InstalledSum: "x", RunningSum: "x",
 		Files: map[string]string{
 			"/etc/pgctl/pgctl.toml": Sum([]byte("a")),
 			"/etc/pgctl/gossip.key": Sum([]byte("secret")),
 			"/etc/sysctl.d/60.conf": Sum([]byte("vm")),
 		},
-		Units: map[string]Unit{Daemon: {Enabled: true, Active: true}, "guard": {Enabled: true, Active: true}},
+		Units: map[string]Unit{DaemonUnit: {Enabled: true, Active: true}, "guard": {Enabled: true, Active: true}},
 	}
 }
 
@@ -43,13 +43,13 @@ func TestPlan(t *testing.T) {
 	}{
 		"complete": {func(*Facts) {}, ""},
 		"bare": {
-			func(f *Facts) { *f = Facts{Own: "x"} },
+			func(f *Facts) { *f = Facts{RunningSum: "x"} },
 			"install PostgreSQL, install /usr/bin/pgctl, write /etc/pgctl/pgctl.toml, " +
 				"write /etc/pgctl/gossip.key, write /etc/sysctl.d/60.conf, " +
 				"start systemd-sysctl.service, start pgctl.service, start guard",
 		},
 		"no network": {
-			func(f *Facts) { f.Postgres, f.Packager = nil, Dnf },
+			func(f *Facts) { f.PostgresDirs, f.Packager = nil, Dnf },
 			"write /packages/postgresql.rpm, install PostgreSQL",
 		},
 		"sysctl missing": {
@@ -57,7 +57,7 @@ func TestPlan(t *testing.T) {
 			"write /etc/sysctl.d/60.conf, start systemd-sysctl.service",
 		},
 		"binary changed": {
-			func(f *Facts) { f.Program = "y" },
+			func(f *Facts) { f.InstalledSum = "y" },
 			"install /usr/bin/pgctl, start pgctl.service, start guard",
 		},
 		"key changed": {
@@ -66,7 +66,7 @@ func TestPlan(t *testing.T) {
 		},
 		"unit inactive": {func(f *Facts) { f.Units["guard"] = Unit{Enabled: true} }, "start guard"},
 		"unit stale": {
-			func(f *Facts) { f.Units[Daemon] = Unit{Enabled: true, Active: true, Stale: true} },
+			func(f *Facts) { f.Units[DaemonUnit] = Unit{Enabled: true, Active: true, Stale: true} },
 			"start pgctl.service",
 		},
 		"unit disabled": {func(f *Facts) { f.Units["guard"] = Unit{Active: true} }, "start guard"},
@@ -88,7 +88,7 @@ func TestPreflight(t *testing.T) {
 	for want, change := range map[string]func(*Facts){
 		"":                                  func(*Facts) {},
 		"not running systemd":               func(f *Facts) { f.Systemd = false },
-		"PostgreSQL is not installed":       func(f *Facts) { f.Postgres, f.Packager = nil, "" },
+		"PostgreSQL is not installed":       func(f *Facts) { f.PostgresDirs, f.Packager = nil, "" },
 		"data directory is /old, not /data": func(f *Facts) { f.DataDir = "/old" },
 		"belongs to another installation":   func(f *Facts) { f.CA = "theirs" },
 		"clock differs by -10m0s":           func(f *Facts) { f.Clock = now.Add(-10 * time.Minute) },
@@ -101,7 +101,7 @@ func TestPreflight(t *testing.T) {
 		found := provisionedFacts()
 		found.Clock, found.CA = now, "ours"
 		change(found)
-		problems := desiredState().Problems(found, now, "ours")
+		problems := desiredState().Preflight(found, now, "ours")
 		if want == "" && len(problems) == 0 {
 			continue
 		}
@@ -116,7 +116,7 @@ func TestOriginalFileIsBackedUp(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "etc", "pgctl.toml")
 	write := func(text string) {
 		t.Helper()
-		err := Apply(t.Context(), Step{Do: WriteFile, File: &File{Path: path, Text: []byte(text), Mode: 0o600}})
+		err := Apply(t.Context(), Step{Kind: WriteFile, File: &File{Path: path, Text: []byte(text), Mode: 0o600}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,7 +234,7 @@ func TestOutdated(t *testing.T) {
 func TestParseUnits(t *testing.T) {
 	found := parseUnits([]byte("Id=pgctl.service\nActiveState=active\nUnitFileState=enabled\n\n" +
 		"Id=pgctl-guard.service\nActiveState=inactive\nUnitFileState=\n"))
-	if len(found) != 2 || found[Daemon] != (Unit{Enabled: true, Active: true}) || found[Guard] != (Unit{}) {
+	if len(found) != 2 || found[DaemonUnit] != (Unit{Enabled: true, Active: true}) || found[GuardUnit] != (Unit{}) {
 		t.Errorf("%+v", found)
 	}
 }

@@ -25,7 +25,7 @@ const minPostgresVersion = 15
 
 // Inspect gathers facts about the local host. It also listens on those of q.Ports that are free until l is
 // closed, so that other hosts can probe them.
-func Inspect(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
+func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	data, err := configuredDataDir(ConfigPath)
 	if err != nil {
 		return nil, err
@@ -35,9 +35,9 @@ func Inspect(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 		return nil, err
 	}
 	f := &Facts{
-		Clock: time.Now(), Own: runningSum, Files: map[string]string{}, Units: map[string]Unit{},
-		Postgres: postgresDirs(ctx), DataDir: data,
-		Systemd: exists("/run/systemd/system"), Packaged: exists("/usr/lib/systemd/system/" + Daemon),
+		Clock: time.Now(), RunningSum: runningSum, Files: map[string]string{}, Units: map[string]Unit{},
+		PostgresDirs: postgresDirs(ctx), DataDir: data,
+		Systemd: exists("/run/systemd/system"), Packaged: exists("/usr/lib/systemd/system/" + DaemonUnit),
 	}
 	f.OS, f.Packager = distribution()
 	if f.FreeBytes, err = freeBytes(q.DataDir); err != nil {
@@ -52,22 +52,22 @@ func Inspect(ctx context.Context, q *Question, l *Listeners) (*Facts, error) {
 			f.Files[path] = sum
 		}
 	}
-	f.Program = f.Files[BinaryPath]
-	if f.Previous, err = fileSum(PreviousBinaryPath); err != nil {
-		f.Previous = ""
+	f.InstalledSum = f.Files[BinaryPath]
+	if f.PreviousSum, err = fileSum(PreviousBinaryPath); err != nil {
+		f.PreviousSum = ""
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return nil, err
 	}
-	f.Boot = strings.TrimSpace(string(boot))
+	f.BootID = strings.TrimSpace(string(boot))
 	if q.Updates {
 		if f.Updates, err = availableUpdates(ctx); err != nil {
 			return nil, err
 		}
 		f.Outdated = outdatedInstances("/proc")
 	}
-	for path, into := range map[string]*string{CA: &f.CA, Certificate: &f.Certificate} {
+	for path, into := range map[string]*string{CAPath: &f.CA, CertificatePath: &f.Certificate} {
 		text, err := os.ReadFile(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -131,7 +131,7 @@ func configuredDataDir(path string) (string, error) {
 	if match := dataDirPattern.FindSubmatch(text); match != nil {
 		return string(match[1]), err
 	}
-	return DefaultData, err
+	return DefaultDataDir, err
 }
 
 func exists(path string) bool {

@@ -17,11 +17,11 @@ func CheckPool(path string) *model.Error {
 	switch {
 	case err == nil && !info.IsDir():
 		return model.Errorf(model.CodeRefused, "%s is not a directory", path)
-	case err == nil && Mounted(path):
+	case err == nil && IsMountPoint(path):
 		return model.Errorf(model.CodeRefused, "%s is a mount point", path).
 			WithHint("use a subdirectory such as %s, so that nothing is written while the disk is unmounted",
 				filepath.Join(path, "pgctl"))
-	case err != nil && !Mounted(filepath.Dir(path)):
+	case err != nil && !IsMountPoint(filepath.Dir(path)):
 		return model.Errorf(model.CodeRefused, "directory %s does not exist", path).
 			WithHint("mount its disk or, if it needs none, run: mkdir -p %s", path)
 	}
@@ -29,14 +29,14 @@ func CheckPool(path string) *model.Error {
 }
 
 // MountPoint returns the mount point of the file system that contains path. The path need not exist.
-func DiskOf(path string) string {
-	for path = filepath.Clean(path); path != "/" && !Mounted(path); path = filepath.Dir(path) {
+func MountPoint(path string) string {
+	for path = filepath.Clean(path); path != "/" && !IsMountPoint(path); path = filepath.Dir(path) {
 	}
 	return path
 }
 
 // IsMountPoint reports whether path is on a different device than its parent.
-func Mounted(path string) bool {
+func IsMountPoint(path string) bool {
 	var self, parent unix.Stat_t
 	return unix.Stat(path, &self) == nil && unix.Stat(filepath.Dir(path), &parent) == nil && self.Dev != parent.Dev
 }

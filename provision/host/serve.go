@@ -11,34 +11,34 @@ import (
 
 // Request is an operation for an Executor, sent as one line of JSON. Exactly one field is set.
 type Request struct {
-	Look  *Question `json:"look,omitempty"`
-	Reach []Port    `json:"reach,omitempty"`
-	Do    *Step     `json:"do,omitempty"`
+	Inspect *Query `json:"look,omitempty"`
+	Probe   []Port `json:"reach,omitempty"`
+	Do      *Step  `json:"do,omitempty"`
 }
 
 // Response is the result of a Request.
-type Answer struct {
-	Facts     *Facts            `json:"facts,omitempty"`
-	Unreached map[string]string `json:"unreached,omitempty"` // result of Probe
-	Error     *model.Error      `json:"error,omitempty"`
+type Response struct {
+	Facts       *Facts            `json:"facts,omitempty"`
+	Unreachable map[string]string `json:"unreached,omitempty"` // result of Probe
+	Error       *model.Error      `json:"error,omitempty"`
 }
 
 // Executor executes requests on the local host and requires root. Close releases the ports opened by Inspect.
-type Hand struct{ Listeners }
+type Executor struct{ Listeners }
 
 // Execute runs a request.
-func (e *Hand) Ask(ctx context.Context, r Request) (response Answer, err error) {
+func (e *Executor) Execute(ctx context.Context, r Request) (response Response, err error) {
 	switch {
-	case r.Look != nil:
+	case r.Inspect != nil:
 		if err = e.Close(); err == nil {
-			response.Facts, err = Inspect(ctx, r.Look, &e.Listeners)
+			response.Facts, err = Inspect(ctx, r.Inspect, &e.Listeners)
 		}
 	case r.Do != nil:
 		if err = e.Close(); err == nil { // the daemon needs its ports
 			err = Apply(ctx, *r.Do)
 		}
 	default:
-		response.Unreached = Probe(ctx, r.Reach)
+		response.Unreachable = Probe(ctx, r.Probe)
 	}
 	return response, err
 }
@@ -46,7 +46,7 @@ func (e *Hand) Ask(ctx context.Context, r Request) (response Answer, err error) 
 // Serve reads requests from in and writes responses to out until EOF. A step in progress is completed even if
 // the connection is lost.
 func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
-	var executor Hand
+	var executor Executor
 	defer executor.Close()
 	requests, responses := json.NewDecoder(in), json.NewEncoder(out)
 	for {
@@ -56,7 +56,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 		} else if err != nil {
 			return model.Errorf(model.CodeInvalid, "malformed request: %v", err)
 		}
-		response, err := executor.Ask(ctx, r)
+		response, err := executor.Execute(ctx, r)
 		if err != nil {
 			response.Error = asError(err)
 		}

@@ -34,7 +34,7 @@ type Change struct {
 	Old    string `json:"old,omitempty"`
 	New    string `json:"new,omitempty"`
 	Effect Effect `json:"effect"`
-	Why    string `json:"reason,omitempty"` // explains a refusal or a surprising effect
+	Reason string `json:"reason,omitempty"` // explains a refusal or a surprising effect
 }
 
 // Diff returns the changes from old to new, sorted by path, with likely secrets redacted. A nil old means
@@ -47,7 +47,7 @@ func Diff(old, new *model.Cluster, restarts func(version int, parameter string) 
 	case old == nil:
 		created := Diff(&model.Cluster{}, new, nil)
 		for i := range created {
-			created[i].Old, created[i].Effect, created[i].Why = "", EffectCreate, ""
+			created[i].Old, created[i].Effect, created[i].Reason = "", EffectCreate, ""
 		}
 		return created
 	case new == nil:

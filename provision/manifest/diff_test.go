@@ -234,8 +234,8 @@ func checkChanges(t *testing.T, changes []Change, want []string) {
 	var got []string
 	for _, c := range changes {
 		text := fmt.Sprintf("%s: %q -> %q %s", c.Path, c.Old, c.New, c.Effect)
-		if c.Why != "" {
-			text += " (" + c.Why + ")"
+		if c.Reason != "" {
+			text += " (" + c.Reason + ")"
 		}
 		got = append(got, text)
 	}
@@ -252,7 +252,7 @@ func TestRedact(t *testing.T) {
 		Parameters: map[string]string{"work_mem": "4MB", "my.api_key": "s3cret"},
 		HBA:        []string{`host all all all ldap ldapbindpasswd="s3cret"`},
 	}}
-	redacted := fmt.Sprint(Hide(c))
+	redacted := fmt.Sprint(Redact(c))
 	if strings.Contains(redacted, "s3cret") || !strings.Contains(redacted, "4MB") ||
 		!strings.Contains(redacted, "ldap ") {
 		t.Error(redacted)

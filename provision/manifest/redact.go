@@ -16,7 +16,7 @@ var (
 
 // Redact returns a shallow copy of c with likely secrets in parameters and pg_hba lines replaced by
 // "(hidden)".
-func Hide(c *model.Cluster) *model.Cluster {
+func Redact(c *model.Cluster) *model.Cluster {
 	redacted := *c
 	redacted.Spec.Parameters = maps.Clone(c.Spec.Parameters)
 	for name, value := range redacted.Spec.Parameters {

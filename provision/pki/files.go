@@ -19,7 +19,7 @@ const (
 )
 
 // PEM returns the PEM encodings of the certificate and the PKCS #8 private key.
-func (p *Pair) PEM() (certificate, key []byte, err error) {
+func (p *KeyPair) PEM() (certificate, key []byte, err error) {
 	der, err := x509.MarshalPKCS8PrivateKey(p.key)
 	if err != nil {
 		return nil, nil, err
@@ -29,7 +29,7 @@ func (p *Pair) PEM() (certificate, key []byte, err error) {
 }
 
 // Save writes the certificate (mode 0644) and the key (mode 0600) as PEM. Each file is replaced atomically.
-func (p *Pair) Save(certificateFile, keyFile string) error {
+func (p *KeyPair) Save(certificateFile, keyFile string) error {
 	certificate, key, err := p.PEM()
 	if err != nil {
 		return err
@@ -74,7 +74,7 @@ func ParseCA(certificateFile string, certificate []byte, keyFile string, keyPEM 
 	if err := checkKeyMatches(certificates[0], key, certificateFile, keyFile); err != nil {
 		return nil, err
 	}
-	return &CA{Pair{Certificate: certificates[0], key: key}}, nil
+	return &CA{KeyPair{Certificate: certificates[0], key: key}}, nil
 }
 
 func readCertificates(file string) ([]*x509.Certificate, error) {

@@ -16,7 +16,7 @@ import (
 // NewIntermediate creates the intermediate CA with which servers sign host certificates. Name constraints
 // limit it to the server and agent roles, so its key cannot be used to create operator or client
 // certificates. It expires together with its parent.
-func (a *CA) Delegate(now time.Time) (*CA, error) {
+func (a *CA) NewIntermediate(now time.Time) (*CA, error) {
 	name := a.Certificate.Subject.CommonName
 	if a.Certificate.MaxPathLenZero {
 		return nil, model.Errorf(model.CodeRefused, "CA %s does not permit intermediate CAs", name).
@@ -33,11 +33,11 @@ func (a *CA) Delegate(now time.Time) (*CA, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &CA{Pair: *pair}, nil
+	return &CA{KeyPair: *pair}, nil
 }
 
 // HasSigned reports whether the first certificate in a PEM chain was signed directly by this CA.
-func (a *CA) Signed(certificate []byte) bool {
+func (a *CA) HasSigned(certificate []byte) bool {
 	found, err := parseCertificates("", certificate)
 	return err == nil && found[0].CheckSignatureFrom(a.Certificate) == nil
 }
@@ -70,7 +70,7 @@ func (a *CA) SignServingCertificate(host *x509.Certificate, key crypto.PublicKey
 // renewalTemplate returns the template for the successor of a host certificate.
 func (a *CA) renewalTemplate(presented *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	role, name := Subject(presented)
-	if !role.Host() {
+	if !role.IsHost() {
 		return nil, model.Errorf(model.CodeUnauthorized, "only host certificates can be renewed")
 	}
 	// Tolerate a wrong clock: a certificate dated outside the CA's validity period would never be valid.

@@ -15,7 +15,7 @@ func TestOpenSSLAccepts(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
 	f.issue(ca, "db-1", pki.Server, 30*day)
-	hosts, err := ca.Delegate(f.now)
+	hosts, err := ca.NewIntermediate(f.now)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -35,9 +35,9 @@ const (
 )
 
 // IsHost reports whether certificates with this role identify a daemon.
-func (r Role) Host() bool { return r == Server || r == Agent }
+func (r Role) IsHost() bool { return r == Server || r == Agent }
 
-func (r Role) valid() bool { return r.Host() || r == Client || r == Operator }
+func (r Role) valid() bool { return r.IsHost() || r == Client || r == Operator }
 
 const (
 	scheme     = "pgctl"
@@ -50,11 +50,11 @@ var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
 // CA is a root or intermediate certificate authority with its signing key.
 type CA struct {
-	Pair
+	KeyPair
 }
 
 // KeyPair is a certificate with its private key.
-type Pair struct {
+type KeyPair struct {
 	Certificate *x509.Certificate
 	key         crypto.Signer
 }
@@ -74,7 +74,7 @@ func NewCA(name string, now time.Time) (*CA, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &CA{Pair: *pair}, nil
+	return &CA{KeyPair: *pair}, nil
 }
 
 // Request describes a certificate to issue.
@@ -87,7 +87,7 @@ type Request struct {
 
 // Issue generates a P-256 key and signs a certificate for it. The certificate is backdated by one hour and
 // expires after r.Validity or with the CA, whichever comes first.
-func (a *CA) Issue(r Request, now time.Time) (*Pair, error) {
+func (a *CA) Issue(r Request, now time.Time) (*KeyPair, error) {
 	template, err := a.template(r, now)
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 	case !r.Role.valid():
 		return nil, model.Errorf(model.CodeInvalid, "unknown certificate role %q", r.Role).At("role").
 			WithHint("use server, agent, client or operator")
-	case r.Role.Host() && len(r.Addresses) == 0:
+	case r.Role.IsHost() && len(r.Addresses) == 0:
 		return nil, model.Errorf(model.CodeInvalid, "a host certificate requires an address").At("addresses")
 	case r.Validity <= 0:
 		return nil, model.Errorf(model.CodeInvalid, "must be positive").At("validity")
@@ -119,7 +119,7 @@ func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		URIs:        []*url.URL{{Scheme: scheme, Host: string(r.Role), Path: "/" + r.Name}},
 	}
-	if r.Role.Host() {
+	if r.Role.IsHost() {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
 	if template.NotAfter.After(a.Certificate.NotAfter) {
@@ -137,7 +137,7 @@ func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 
 // HasIssued reports whether a PEM chain leads to this CA, matches the name, role and addresses of r, and is
 // valid at the given time.
-func (a *CA) Issued(certificate []byte, r Request, at time.Time) bool {
+func (a *CA) HasIssued(certificate []byte, r Request, at time.Time) bool {
 	found, err := parseCertificates("", certificate)
 	if err != nil {
 		return false
@@ -161,7 +161,7 @@ func (a *CA) Issued(certificate []byte, r Request, at time.Time) bool {
 	return role == r.Role && name == r.Name && err == nil
 }
 
-func sign(template *x509.Certificate, issuer *CA) (*Pair, error) {
+func sign(template *x509.Certificate, issuer *CA) (*KeyPair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
@@ -178,13 +178,13 @@ func sign(template *x509.Certificate, issuer *CA) (*Pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Pair{Certificate: certificate, key: key}, nil
+	return &KeyPair{Certificate: certificate, key: key}, nil
 }
 
 // HostOf returns the host name in c, or "" if c is not a host certificate. It does not verify c.
 func HostOf(c *x509.Certificate) string {
 	role, name := Subject(c)
-	if !role.Host() {
+	if !role.IsHost() {
 		return ""
 	}
 	return name
@@ -206,7 +206,7 @@ func Subject(c *x509.Certificate) (role Role, name string) {
 }
 
 // NewKeyForSigning generates a private key and returns it with the PKIX DER public key to send to the signer.
-func NewKeyPair() (key *Key, public []byte, err error) {
+func NewKeyForSigning() (key *Key, public []byte, err error) {
 	if key, err = NewKey(); err == nil {
 		public, err = x509.MarshalPKIXPublicKey(key.Public())
 	}
@@ -218,7 +218,7 @@ const HostCertificateValidity = 365 * 24 * time.Hour
 
 // FingerprintPEM returns the SHA-256 digest of the first certificate in text as lower-case hex, or "" if
 // there is none. It is the digest that "openssl x509 -fingerprint -sha256" prints.
-func Fingerprint(text []byte) string {
+func FingerprintPEM(text []byte) string {
 	block, _ := pem.Decode(text)
 	if block == nil {
 		return ""

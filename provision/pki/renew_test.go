@@ -38,7 +38,7 @@ func TestIntermediateCA(t *testing.T) {
 	f.issue(ca, "db-1", pki.Server, 30*day)
 	f.issue(ca, "db-2", pki.Agent, 30*day)
 	f.issue(ca, "alice", pki.Operator, 30*day)
-	hosts, err := ca.Delegate(f.now)
+	hosts, err := ca.NewIntermediate(f.now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestIntermediateCA(t *testing.T) {
 		t.Errorf("operator certificate from the intermediate CA: got %v, want a name constraint violation", err)
 	}
 	request := pki.Request{Name: "db-2", Role: pki.Agent, Addresses: []string{"127.0.0.1"}}
-	if text, err := os.ReadFile(f.file("db-2.crt")); err != nil || !ca.Issued(text, request, f.now.Add(40*day)) {
+	if text, err := os.ReadFile(f.file("db-2.crt")); err != nil || !ca.HasIssued(text, request, f.now.Add(40*day)) {
 		t.Errorf("the root CA does not recognize the renewed certificate: %v", err)
 	}
 }
@@ -107,7 +107,7 @@ func TestIntermediateCA(t *testing.T) {
 func TestHostCertificatesIgnoreClock(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
-	hosts, err := ca.Delegate(f.now)
+	hosts, err := ca.NewIntermediate(f.now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestInterruptedReplacement(t *testing.T) {
 	f := newFixture(t)
 	ca := f.ca("ours")
 	f.issue(ca, "db-1", pki.Server, 30*day)
-	hosts, err := ca.Delegate(f.now)
+	hosts, err := ca.NewIntermediate(f.now)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 
 // AwaitExit waits for a process to exit; it need not be a child. It returns false if ctx is done or the
 // kernel lacks non-blocking pidfds (before Linux 5.10).
-func (l Local) AwaitEnd(ctx context.Context, pid int, started uint64) bool {
+func (l Local) AwaitExit(ctx context.Context, pid int, started uint64) bool {
 	fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
 	if errors.Is(err, unix.ESRCH) {
 		return true

@@ -20,11 +20,11 @@ func TestAwaitExit(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if (Local{}).AwaitEnd(ctx, s.pid, s.started) {
+	if (Local{}).AwaitExit(ctx, s.pid, s.started) {
 		t.Fatal("running process reported as exited")
 	}
 	ended := make(chan bool, 1)
-	go func() { ended <- Local{}.AwaitEnd(t.Context(), s.pid, s.started) }()
+	go func() { ended <- Local{}.AwaitExit(t.Context(), s.pid, s.started) }()
 	if err := syscall.Kill(s.pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func TestAwaitExit(t *testing.T) {
 		t.Error("exit was not detected")
 	}
 	_ = c.Wait()
-	if !(Local{}).AwaitEnd(t.Context(), s.pid, s.started) {
+	if !(Local{}).AwaitExit(t.Context(), s.pid, s.started) {
 		t.Error("reaped process not reported as exited")
 	}
 }

@@ -184,7 +184,7 @@ var connectingTitles = []string{" initializing", " authentication", ") startup",
 // A backend that has not read its startup packet still has the postmaster's title. So, briefly, does a new
 // auxiliary process. On a primary these get time to set their title, because a terminated archiver stalls for
 // a minute.
-func (l Local) EndArriving(dir string) map[int]uint64 {
+func (l Local) TerminateConnecting(dir string) map[int]uint64 {
 	if parent, _, status, running := l.Find(dir); running && status == "ready" {
 		awaitTitles(parent)
 	}
@@ -211,7 +211,7 @@ func awaitTitles(parent int) {
 }
 
 // TerminateReceiver sends SIGTERM to the WAL receiver, if any, and returns its start time by PID.
-func (l Local) EndReceiver(dir string) map[int]uint64 {
+func (l Local) TerminateReceiver(dir string) map[int]uint64 {
 	return l.terminateChildren(dir, func(pid int, _ string) bool {
 		return strings.HasPrefix(backendTitle(pid), "walreceiver")
 	})
@@ -220,7 +220,7 @@ func (l Local) EndReceiver(dir string) map[int]uint64 {
 // RecoveryActivity returns the WAL segment that the startup process last read or is waiting for, its CPU time
 // in clock ticks, and whether there is a WAL receiver that is not streaming yet. The segment is empty while
 // the process is blocked on disk or doing other work. All results are zero while a WAL receiver is streaming.
-func (l Local) Recovering(dir string) (segment string, cpuTicks uint64, hasReceiver bool) {
+func (l Local) RecoveryActivity(dir string) (segment string, cpuTicks uint64, hasReceiver bool) {
 	parent, _, _, running := l.Find(dir)
 	if !running {
 		return "", 0, false
@@ -243,7 +243,7 @@ func (l Local) Recovering(dir string) (segment string, cpuTicks uint64, hasRecei
 }
 
 // TerminateArchiver sends SIGTERM to the archiver and its archive_command.
-func (l Local) EndArchiver(dir string) {
+func (l Local) TerminateArchiver(dir string) {
 	isArchiver := func(pid int, _ string) bool { return strings.HasPrefix(backendTitle(pid), "archiver") }
 	for pid := range l.terminateChildren(dir, isArchiver) {
 		_ = syscall.Kill(-pid, syscall.SIGTERM) // the archiver leads a process group, which may be gone already

@@ -24,7 +24,7 @@ import (
 type Local struct {
 	// TimerSlack is the timer slack of started processes; see PR_SET_TIMERSLACK in prctl(2). Zero means the
 	// kernel's default of 50 µs.
-	Slack time.Duration
+	TimerSlack time.Duration
 }
 
 // Start starts a process in a new session and appends its output to the file log. The process outlives the
@@ -66,7 +66,7 @@ func OpenLog(path string, credential *syscall.Credential) (*os.File, error) {
 }
 
 // StartTime returns the start time of a process in clock ticks since boot, or 0 if it does not exist.
-func Started(pid int) uint64 {
+func StartTime(pid int) uint64 {
 	s, err := readStat(pid)
 	if err != nil {
 		return 0
@@ -81,7 +81,7 @@ func (l Local) withSlack(start func() error) error {
 	defer runtime.UnlockOSThread()
 	previous, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err == nil {
-		err = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(cmp.Or(l.Slack, 50*time.Microsecond)), 0, 0, 0)
+		err = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(cmp.Or(l.TimerSlack, 50*time.Microsecond)), 0, 0, 0)
 	}
 	if err != nil {
 		return fmt.Errorf("set timer slack: %w", err)

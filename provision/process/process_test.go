@@ -59,7 +59,7 @@ func TestTimerSlackIsNotInherited(t *testing.T) {
 	for slack, want := range map[time.Duration]string{0: "50000\n", time.Millisecond: "1000000\n"} {
 		log := filepath.Join(dir, slack.String())
 		args := []string{"/proc/self/timerslack_ns"}
-		pid, started, err := Local{Slack: slack}.Start(t.Context(), "/bin/cat", args, environment, dir, log, nil)
+		pid, started, err := Local{TimerSlack: slack}.Start(t.Context(), "/bin/cat", args, environment, dir, log, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestTerminateConnecting(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitFor(t, "two children", func() bool { return len(children(pid)) == 2 })
-	ended := local.EndArriving(dir)
+	ended := local.TerminateConnecting(dir)
 	waitFor(t, "one child", func() bool { return len(children(pid)) == 1 })
 	if left := children(pid)[0]; len(ended) != 1 || ended[left.pid] != 0 || title(left.pid) != "sleep\x001000" {
 		t.Errorf("terminated %v, remaining %q", ended, title(left.pid))

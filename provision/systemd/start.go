@@ -19,10 +19,10 @@ const (
 
 // Start runs p in the instance's transient unit and returns its PID, or 0 if it has already exited. It fails
 // with model.CodeConflict if the previous unit still exists after a minute or when ctx is done.
-func Start(ctx context.Context, instance string, p Program, r model.Resources) (pid int, err error) {
+func Start(ctx context.Context, instance string, p Command, r model.Resources) (pid int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	name := Name(instance)
+	name := UnitName(instance)
 	m, err := connect(ctx)
 	if err != nil {
 		return 0, err
@@ -155,7 +155,7 @@ func (m *manager) mainPID(ctx context.Context, name string) (int, error) {
 
 // SetLimits changes the resource limits of a running instance. It fails with model.CodeNotFound if the
 // instance is stopped or was started without a unit.
-func Limit(ctx context.Context, instance string, r model.Resources) error {
+func SetLimits(ctx context.Context, instance string, r model.Resources) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	m, err := connect(ctx)
@@ -163,12 +163,12 @@ func Limit(ctx context.Context, instance string, r model.Resources) error {
 		return err
 	}
 	defer m.close()
-	err = m.call(ctx, "SetUnitProperties", Name(instance), true, limits(r)).Err
+	err = m.call(ctx, "SetUnitProperties", UnitName(instance), true, limits(r)).Err
 	switch {
 	case isDBusError(err, "NoSuchUnit"):
 		return model.Errorf(model.CodeNotFound, "%s has no systemd unit", instance)
 	case err != nil:
-		return fmt.Errorf("set resource limits of %s: %w", Name(instance), err)
+		return fmt.Errorf("set resource limits of %s: %w", UnitName(instance), err)
 	}
 	return nil
 }

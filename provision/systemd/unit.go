@@ -26,17 +26,17 @@ const (
 )
 
 // Command describes the main process of a unit.
-type Program struct {
-	Path   string
-	Args   []string            // without argv[0]
-	Env    []string            // name=value; the daemon's environment is not inherited
-	Dir    string              // working directory
-	Output *os.File            // receives stdout and stderr
-	As     *syscall.Credential // nil means root
+type Command struct {
+	Path       string
+	Args       []string            // without argv[0]
+	Env        []string            // name=value; the daemon's environment is not inherited
+	Dir        string              // working directory
+	Output     *os.File            // receives stdout and stderr
+	Credential *syscall.Credential // nil means root
 }
 
 // UnitName returns the name of an instance's unit.
-func Name(instance string) string { return "pgctl-postgres@" + instance + ".service" }
+func UnitName(instance string) string { return "pgctl-postgres@" + instance + ".service" }
 
 // property is a unit property in D-Bus form; see org.freedesktop.systemd1(5).
 type property struct {
@@ -56,7 +56,7 @@ func set(name string, value any) property { return property{name, dbus.MakeVaria
 // unitProperties returns the definition of an instance's unit. systemd stops it only at host shutdown, using
 // PostgreSQL's fast mode, and refuses a manual stop or restart. Processes that outlive the postmaster are
 // killed.
-func unitProperties(instance string, p Program, r model.Resources) []property {
+func unitProperties(instance string, p Command, r model.Resources) []property {
 	command := []string{p.Path}
 	for _, arg := range p.Args {
 		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // prevent variable expansion
@@ -85,12 +85,12 @@ func unitProperties(instance string, p Program, r model.Resources) []property {
 		set("LimitNOFILE", uint64(openFiles)),
 		set("TasksMax", unlimited), // max_connections is the limit
 	}
-	if p.As != nil {
+	if p.Credential != nil {
 		var groups []string
-		for _, id := range p.As.Groups {
+		for _, id := range p.Credential.Groups {
 			groups = append(groups, formatID(id))
 		}
-		all = append(all, set("User", formatID(p.As.Uid)), set("Group", formatID(p.As.Gid)),
+		all = append(all, set("User", formatID(p.Credential.Uid)), set("Group", formatID(p.Credential.Gid)),
 			set("SupplementaryGroups", groups))
 	}
 	if r != (model.Resources{}) { // systemd writes a file per limit, so skip the defaults

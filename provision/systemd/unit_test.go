@@ -46,9 +46,9 @@ func TestLimits(t *testing.T) {
 
 // No property makes systemd restart PostgreSQL, start it at boot, or kill it during its shutdown.
 func TestUnitIsControlledOnlyByPgctl(t *testing.T) {
-	p := Program{
+	p := Command{
 		Path: "/bin/postgres", Args: []string{"-D", "/da$ta"}, Dir: "/da$ta", Output: os.Stdout,
-		As: &syscall.Credential{Uid: 7, Gid: 8, Groups: []uint32{8, 9}},
+		Credential: &syscall.Credential{Uid: 7, Gid: 8, Groups: []uint32{8, 9}},
 	}
 	got := values(unitProperties("shop-1", p, model.Resources{}))
 	for name, want := range map[string]string{

@@ -139,7 +139,7 @@ func (p *playground) ensureHealthy(ctx context.Context, fresh bool) error {
 			return err
 		}
 		l := detail.Leadership
-		if l == nil || status.Health != api.LevelWell || len(l.Rule.Standbys) != 2 || l.NextRule != nil {
+		if l == nil || status.Health != api.LevelHealthy || len(l.Rule.Standbys) != 2 || l.NextRule != nil {
 			return fmt.Errorf("%s: %s", status.Health, status.Summary)
 		}
 		return nil

@@ -38,7 +38,7 @@ func (c *cli) side(name string) (found []hosts.Host, dataCenter string, err erro
 	if name == "client" {
 		return []hosts.Host{c.lab.Client()}, "", nil
 	}
-	if in := c.lab.In(name); len(in) > 0 {
+	if in := c.lab.HostsIn(name); len(in) > 0 {
 		return in, name, nil
 	}
 	h, err := c.lab.Host(name)
@@ -112,7 +112,7 @@ func (c *cli) lose(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return c.lab.Lose(ctx, percent)
+	return c.lab.SetPacketLoss(ctx, percent)
 }
 
 func (c *cli) clock(context.Context) error {
@@ -130,5 +130,5 @@ func (c *cli) clock(context.Context) error {
 	if err != nil {
 		return err
 	}
-	return c.lab.SetClock(h, ahead)
+	return c.lab.SetClockOffset(h, ahead)
 }

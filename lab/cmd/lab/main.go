@@ -78,7 +78,7 @@ func run(ctx context.Context, args []string) error {
 	case "up":
 		return c.up(ctx)
 	case "root":
-		_, err := hosts.Root(ctx, nil, c.logf)
+		_, err := hosts.EnsureRootFS(ctx, nil, c.logf)
 		return err
 	}
 	var err error
@@ -141,7 +141,7 @@ func (c *cli) up(ctx context.Context) error {
 		return err
 	}
 	start := time.Now()
-	binaries := hosts.Programs{Pgctl: *binary, Router: []string{self, "-name", c.name, "route"}}
+	binaries := hosts.Binaries{Pgctl: *binary, Router: []string{self, "-name", c.name, "route"}}
 	lab, err := hosts.Up(ctx, config, binaries, c.logf)
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (c *cli) down(ctx context.Context) error {
 func (c *cli) status(context.Context) error {
 	for _, h := range c.lab.Hosts() {
 		power, server := "off", ""
-		if c.lab.Runs(h) {
+		if c.lab.Running(h) {
 			power = "on"
 		}
 		if h.Server {
@@ -179,7 +179,7 @@ func (c *cli) status(context.Context) error {
 }
 
 // route runs the router. The up command starts it as a background process.
-func (c *cli) route(ctx context.Context) error { return hosts.Route(ctx, c.lab) }
+func (c *cli) route(ctx context.Context) error { return hosts.RunRouter(ctx, c.lab) }
 
 // host consumes the first argument and returns the host that it names.
 func (c *cli) host() (hosts.Host, error) {

@@ -22,30 +22,30 @@ import (
 )
 
 // State is the fake replicated state.
-type Facts struct {
+type State struct {
 	Clusters     map[string]*model.Cluster
 	Leaderships  map[string]*model.Leadership
 	Instances    []*model.Instance
 	Hosts        []*model.Host
 	Events       []model.Event
-	Settings     map[string]Value
+	Settings     map[string]Setting
 	AuditEntries []model.AuditEntry
-	At           uint64        // index of the last change
+	LastIndex    uint64        // index of the last change
 	Age          time.Duration // reported by snapshots that are not consistent
 }
 
 // Setting is a stored value and its revision.
-type Value struct {
+type Setting struct {
 	Text     json.RawMessage
 	Revision uint64
 }
 
 // Backend implements the interfaces of [server.Options] in memory. It is safe for concurrent use.
-type World struct {
+type Backend struct {
 	mu            sync.Mutex
-	state         Facts
+	state         State
 	changed       chan struct{} // closed and replaced with every change
-	live          []api.Live
+	live          []api.LiveStatus
 	heartbeatAges map[string]time.Duration
 	secrets       map[string]string // "cluster/user" → password
 	fail          error
@@ -53,17 +53,17 @@ type World struct {
 }
 
 // FixedTime is the timestamp of all events and deletions.
-var Date = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
+var FixedTime = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 
 // New returns a Backend with the hosts db1 to db3 and the healthy cluster "shop" of team "acme".
-func New() *World {
-	b := &World{
+func New() *Backend {
+	b := &Backend{
 		changed: make(chan struct{}), heartbeatAges: map[string]time.Duration{},
 		secrets: map[string]string{"shop/app": "s3cret"},
-		state: Facts{
-			Clusters: map[string]*model.Cluster{}, Leaderships: map[string]*model.Leadership{}, At: 7,
+		state: State{
+			Clusters: map[string]*model.Cluster{}, Leaderships: map[string]*model.Leadership{}, LastIndex: 7,
 			Age:      40 * time.Millisecond,
-			Settings: map[string]Value{"defaults": {Text: json.RawMessage(`{"version":15}`), Revision: 5}},
+			Settings: map[string]Setting{"defaults": {Text: json.RawMessage(`{"version":15}`), Revision: 5}},
 		},
 	}
 	for n, name := range []string{"db1", "db2", "db3"} {
@@ -74,18 +74,18 @@ func New() *World {
 		})
 		b.heartbeatAges[name] = 100 * time.Millisecond
 	}
-	b.Add("shop", 5432)
+	b.AddCluster("shop", 5432)
 	b.state.Events = []model.Event{
 		{
-			Index: 3, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Kind: "cluster.created",
+			Index: 3, Seq: 0, At: FixedTime, Severity: model.SeverityInfo, Cluster: "shop", Kind: "cluster.created",
 			Message: "cluster created",
 		},
 		{
-			Index: 5, Seq: 0, At: Date, Severity: model.SeverityInfo, Cluster: "shop", Instance: "shop-1",
+			Index: 5, Seq: 0, At: FixedTime, Severity: model.SeverityInfo, Cluster: "shop", Instance: "shop-1",
 			Epoch: 1, Kind: "primary.steady", Message: "is primary",
 		},
 		{
-			Index: 5, Seq: 1, At: Date, Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow",
+			Index: 5, Seq: 1, At: FixedTime, Severity: model.SeverityWarning, Host: "db3", Kind: "host.slow",
 			Message: "disk is slow",
 		},
 	}
@@ -93,7 +93,7 @@ func New() *World {
 }
 
 // AddCluster adds a healthy cluster with one instance on each host.
-func (b *World) Add(name string, port int) {
+func (b *Backend) AddCluster(name string, port int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.state.Clusters[name] = &model.Cluster{
@@ -114,10 +114,10 @@ func (b *World) Add(name string, port int) {
 		}
 		b.state.Instances = append(b.state.Instances, instance)
 		lag := int64(n * 512)
-		live := api.Live{
+		live := api.LiveStatus{
 			Instance: instance.Name, Host: host.Name, Incarnation: incarnation, Role: api.RoleStandby,
 			State: api.StateRunning, Open: true,
-			Timeline: 1, LSN: 0x3000060, LagBytes: &lag, Streaming: true, Applied: 3, AgeMs: 120,
+			Timeline: 1, LSN: 0x3000060, LagBytes: &lag, Streaming: true, AppliedRevision: 3, AgeMs: 120,
 		}
 		if n == 0 {
 			live.Role, live.Streaming, live.LagBytes = api.RolePrimary, false, nil
@@ -134,20 +134,20 @@ func (b *World) Add(name string, port int) {
 }
 
 // Update applies change as one commit and returns its index.
-func (b *World) Change(change func(*Facts)) uint64 {
+func (b *Backend) Update(change func(*State)) uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	next := b.state.clone()
-	next.At++
+	next.LastIndex++
 	change(&next)
 	b.state = next
 	close(b.changed)
 	b.changed = make(chan struct{})
-	return next.At
+	return next.LastIndex
 }
 
 // clone copies the state so that an update does not affect existing snapshots.
-func (s *Facts) clone() Facts {
+func (s *State) clone() State {
 	next := *s
 	next.Clusters, next.Leaderships = maps.Clone(s.Clusters), maps.Clone(s.Leaderships)
 	for name, l := range next.Leaderships {
@@ -162,7 +162,7 @@ func (s *Facts) clone() Facts {
 }
 
 // UpdateHeartbeats lets change modify the instances' status and the hosts' heartbeat ages.
-func (b *World) Heartbeat(change func(live []api.Live, ages map[string]time.Duration)) {
+func (b *Backend) UpdateHeartbeats(change func(live []api.LiveStatus, ages map[string]time.Duration)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.live, b.heartbeatAges = slices.Clone(b.live), maps.Clone(b.heartbeatAges)
@@ -170,23 +170,23 @@ func (b *World) Heartbeat(change func(live []api.Live, ages map[string]time.Dura
 }
 
 // DropHeartbeats discards all heartbeat data.
-func (b *World) Deaf() {
+func (b *Backend) DropHeartbeats() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.live, b.heartbeatAges = nil, nil
 }
 
 // Fail makes consistent reads and writes return err, until it is called with nil.
-func (b *World) Fail(err error) {
+func (b *Backend) Fail(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.fail = err
 }
 
 // Options returns server options that use the fake.
-func (b *World) Options() server.Options {
+func (b *Backend) Options() server.Options {
 	options := server.Options{
-		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), Bearer: identifyCertificate,
+		Host: "db1", Version: "1.0", Log: slog.New(slog.DiscardHandler), IdentifyCertificate: identifyCertificate,
 		State: b, Clusters: b, Settings: b, Audit: b, CA: b, Manifests: b, Operator: b, Hosts: b,
 		Passwords: b, Live: b, Servers: b, Snapshots: b,
 	}
@@ -198,7 +198,7 @@ func (b *World) Options() server.Options {
 
 // MountFeatures adds the real feature routes to Options, backed by store, and authenticates tokens against store.
 // It returns its receiver and must be called before any request is served.
-func (b *World) MountFeatures(store *raftstore.Store) *World {
+func (b *Backend) MountFeatures(store *raftstore.Store) *Backend {
 	b.store = store
 	return b
 }
@@ -212,34 +212,34 @@ func identifyCertificate(c *x509.Certificate) (model.Caller, bool) {
 }
 
 // Changed implements server.Reader.
-func (b *World) Changed(string) uint64 {
+func (b *Backend) Changed(string) uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.state.At
+	return b.state.LastIndex
 }
 
 // Index implements server.Reader.
-func (b *World) Index() (uint64, time.Duration) {
+func (b *Backend) Index() (uint64, time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.state.At, b.state.Age
+	return b.state.LastIndex, b.state.Age
 }
 
 // State implements server.Reader.
-func (b *World) State(_ context.Context, consistent bool) (server.State, error) {
+func (b *Backend) State(_ context.Context, consistent bool) (server.State, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if consistent && b.fail != nil {
 		return nil, b.fail
 	}
-	return &snapshot{Facts: b.state, consistent: consistent, store: b.store}, nil
+	return &snapshot{State: b.state, consistent: consistent, store: b.store}, nil
 }
 
 // Wait implements server.Reader.
-func (b *World) Wait(ctx context.Context, _ string, index uint64) error {
+func (b *Backend) Wait(ctx context.Context, _ string, index uint64) error {
 	for {
 		b.mu.Lock()
-		at, changed := b.state.At, b.changed
+		at, changed := b.state.LastIndex, b.changed
 		b.mu.Unlock()
 		if at > index {
 			return nil
@@ -254,25 +254,25 @@ func (b *World) Wait(ctx context.Context, _ string, index uint64) error {
 
 // snapshot implements server.State.
 type snapshot struct {
-	Facts
+	State
 	consistent bool
 	store      *raftstore.Store
 }
 
 func (s *snapshot) Index() (uint64, time.Duration) {
 	if s.consistent {
-		return s.At, 0
+		return s.LastIndex, 0
 	}
-	return s.At, s.Facts.Age
+	return s.LastIndex, s.State.Age
 }
 
 func (s *snapshot) Cluster(name string) (*model.Cluster, bool) {
-	c, ok := s.Facts.Clusters[name]
+	c, ok := s.State.Clusters[name]
 	return c, ok
 }
 
 func (s *snapshot) Clusters() iter.Seq[*model.Cluster] {
-	return slices.Values(slices.SortedFunc(maps.Values(s.Facts.Clusters), func(a, b *model.Cluster) int {
+	return slices.Values(slices.SortedFunc(maps.Values(s.State.Clusters), func(a, b *model.Cluster) int {
 		return cmp.Compare(a.Name, b.Name)
 	}))
 }
@@ -284,7 +284,7 @@ func (s *snapshot) Leadership(cluster string) (*model.Leadership, bool) {
 
 func (s *snapshot) Instances(cluster string) []*model.Instance {
 	var out []*model.Instance
-	for _, i := range s.Facts.Instances {
+	for _, i := range s.State.Instances {
 		if cluster == "" || i.Cluster == cluster {
 			out = append(out, i)
 		}
@@ -292,10 +292,10 @@ func (s *snapshot) Instances(cluster string) []*model.Instance {
 	return out
 }
 
-func (s *snapshot) Hosts() []*model.Host { return s.Facts.Hosts }
+func (s *snapshot) Hosts() []*model.Host { return s.State.Hosts }
 
 func (s *snapshot) Host(name string) (*model.Host, bool) {
-	for _, h := range s.Facts.Hosts {
+	for _, h := range s.State.Hosts {
 		if h.Name == name {
 			return h, true
 		}
@@ -305,7 +305,7 @@ func (s *snapshot) Host(name string) (*model.Host, bool) {
 
 func (s *snapshot) Events(after uint64, cluster string, limit int) []model.Event {
 	var out []model.Event
-	for _, e := range s.Facts.Events {
+	for _, e := range s.State.Events {
 		if e.Index > after && (cluster == "" || e.Cluster == cluster) {
 			out = append(out, e)
 		}
@@ -323,9 +323,9 @@ func (s *snapshot) Events(after uint64, cluster string, limit int) []model.Event
 
 func (s *snapshot) Settings() []api.SettingEntry {
 	all := []api.SettingEntry{}
-	for _, key := range slices.Sorted(maps.Keys(s.Facts.Settings)) {
+	for _, key := range slices.Sorted(maps.Keys(s.State.Settings)) {
 		all = append(all, api.SettingEntry{
-			Key: key, Value: s.Facts.Settings[key].Text, Revision: s.Facts.Settings[key].Revision,
+			Key: key, Value: s.State.Settings[key].Text, Revision: s.State.Settings[key].Revision,
 		})
 	}
 	return all
@@ -339,10 +339,10 @@ func (s *snapshot) TokenOf(hash []byte) (model.Token, bool) {
 }
 
 func (s *snapshot) AuditEntries(limit int) []model.AuditEntry {
-	return s.Facts.AuditEntries[max(0, len(s.Facts.AuditEntries)-limit):]
+	return s.State.AuditEntries[max(0, len(s.State.AuditEntries)-limit):]
 }
 
 func (s *snapshot) Setting(key string) ([]byte, uint64, bool) {
-	v, ok := s.Facts.Settings[key]
+	v, ok := s.State.Settings[key]
 	return v.Text, v.Revision, ok
 }

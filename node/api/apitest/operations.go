@@ -19,19 +19,19 @@ import (
 )
 
 // injectedError returns the error set by Fail.
-func (b *World) injectedError() error {
+func (b *Backend) injectedError() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.fail
 }
 
 // PutCluster implements server.Writer.
-func (b *World) PutCluster(_ context.Context, cluster model.Cluster) (uint64, error) {
+func (b *Backend) PutCluster(_ context.Context, cluster model.Cluster) (uint64, error) {
 	err := b.injectedError()
 	if err != nil {
 		return 0, err
 	}
-	index := b.Change(func(s *Facts) {
+	index := b.Update(func(s *State) {
 		if old, ok := s.Clusters[cluster.Name]; ok && old.Revision != cluster.Revision {
 			err = model.Errorf(model.CodeConflict, "cluster %s was modified concurrently", cluster.Name)
 			return
@@ -39,40 +39,40 @@ func (b *World) PutCluster(_ context.Context, cluster model.Cluster) (uint64, er
 		if cluster.Port == 0 {
 			cluster.Port = 5432 + len(s.Clusters)
 		}
-		cluster.Revision = s.At
+		cluster.Revision = s.LastIndex
 		s.Clusters[cluster.Name] = &cluster
 	})
 	return index, err
 }
 
 // DeleteCluster implements server.Writer.
-func (b *World) DeleteCluster(_ context.Context, name string, keep time.Duration) (uint64, error) {
-	return b.edit(name, func(c *model.Cluster) { c.Deleted = &model.Deletion{At: Date, Keep: keep} })
+func (b *Backend) DeleteCluster(_ context.Context, name string, keep time.Duration) (uint64, error) {
+	return b.edit(name, func(c *model.Cluster) { c.Deleted = &model.Deletion{At: FixedTime, Keep: keep} })
 }
 
 // Undelete implements server.Writer.
-func (b *World) Undelete(_ context.Context, name string) (uint64, error) {
+func (b *Backend) Undelete(_ context.Context, name string) (uint64, error) {
 	return b.edit(name, func(c *model.Cluster) { c.Deleted = nil })
 }
 
-func (b *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
+func (b *Backend) edit(name string, edit func(*model.Cluster)) (uint64, error) {
 	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
 	state := api.StateRunning
-	index := b.Change(func(s *Facts) {
+	index := b.Update(func(s *State) {
 		c := *s.Clusters[name]
 		edit(&c)
-		c.Revision = s.At
+		c.Revision = s.LastIndex
 		s.Clusters[name] = &c
 		if c.Deleted != nil {
 			state = api.StateStopped
 		}
 	})
-	b.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { // takes effect immediately
+	b.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) { // takes effect immediately
 		for i := range live {
 			if strings.HasPrefix(live[i].Instance, name+"-") {
-				live[i].State, live[i].Applied = state, index
+				live[i].State, live[i].AppliedRevision = state, index
 			}
 		}
 	})
@@ -80,14 +80,14 @@ func (b *World) edit(name string, edit func(*model.Cluster)) (uint64, error) {
 }
 
 // PutSetting implements server.SettingWriter.
-func (b *World) PutSetting(_ context.Context, key string, value json.RawMessage, revision *uint64) (uint64, error) {
+func (b *Backend) PutSetting(_ context.Context, key string, value json.RawMessage, revision *uint64) (uint64, error) {
 	var err error
-	index := b.Change(func(s *Facts) {
+	index := b.Update(func(s *State) {
 		if old := s.Settings[key].Revision; revision != nil && *revision != old {
 			err = model.Errorf(model.CodeConflict, "%s is at revision %d, not %d", key, old, *revision)
 			return
 		}
-		s.Settings[key] = Value{Text: value, Revision: s.At}
+		s.Settings[key] = Setting{Text: value, Revision: s.LastIndex}
 	})
 	return index, err
 }
@@ -102,7 +102,7 @@ type document struct {
 }
 
 // Parse implements server.Manifests: documents are a YAML list.
-func (b *World) Parse(name string, body []byte) ([]server.Document, error) {
+func (b *Backend) Parse(name string, body []byte) ([]server.Document, error) {
 	var list []document
 	if err := yaml.UnmarshalStrict(body, &list); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%s:1: invalid manifest", name).WithHint("write a list")
@@ -122,7 +122,7 @@ func (b *World) Parse(name string, body []byte) ([]server.Document, error) {
 }
 
 // Plan implements server.Manifests.
-func (b *World) Plan(_ context.Context, _ server.State, current, desired *model.Cluster) (server.Plan, error) {
+func (b *Backend) Plan(_ context.Context, _ server.State, current, desired *model.Cluster) (server.Plan, error) {
 	if desired.Spec.Version < 15 {
 		return server.Plan{}, model.Errorf(model.CodeInvalid, "version %d is not supported", desired.Spec.Version).
 			At("spec.postgresql.version").WithHint("15 to 18")
@@ -162,7 +162,7 @@ func (b *World) Plan(_ context.Context, _ server.State, current, desired *model.
 }
 
 // Switchover implements server.Operator. It completes immediately.
-func (b *World) Switchover(_ context.Context, cluster, to string) (uint64, error) {
+func (b *Backend) Switchover(_ context.Context, cluster, to string) (uint64, error) {
 	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
@@ -170,11 +170,11 @@ func (b *World) Switchover(_ context.Context, cluster, to string) (uint64, error
 }
 
 // promote starts a new epoch with the instance to as primary. The default is the second instance.
-func (b *World) promote(cluster, to string) uint64 {
+func (b *Backend) promote(cluster, to string) uint64 {
 	if to == "" {
 		to = cluster + "-2"
 	}
-	b.Heartbeat(func(live []api.Live, _ map[string]time.Duration) {
+	b.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) {
 		for i := range live {
 			if strings.HasPrefix(live[i].Instance, cluster+"-") {
 				live[i].Role, live[i].Streaming = api.RoleStandby, live[i].Instance != to
@@ -184,7 +184,7 @@ func (b *World) promote(cluster, to string) uint64 {
 			}
 		}
 	})
-	return b.Change(func(s *Facts) {
+	return b.Update(func(s *State) {
 		l := s.Leaderships[cluster]
 		for _, i := range s.Instances {
 			if i.Name == to {
@@ -193,14 +193,14 @@ func (b *World) promote(cluster, to string) uint64 {
 		}
 		l.Epoch++
 		s.Events = append(s.Events, model.Event{
-			Index: s.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster, Instance: to,
+			Index: s.LastIndex, At: FixedTime, Severity: model.SeverityInfo, Cluster: cluster, Instance: to,
 			Epoch: l.Epoch, Kind: "primary.steady", Message: "is primary",
 		})
 	})
 }
 
 // Failover implements server.Operator.
-func (b *World) Failover(_ context.Context, cluster string, request api.Move) (uint64, error) {
+func (b *Backend) Failover(_ context.Context, cluster string, request api.PromotionRequest) (uint64, error) {
 	if !request.AllowDataLoss {
 		return 0, model.Errorf(model.CodeRefused, "the primary of %s is healthy", cluster).
 			WithHint("use pgctl switchover %s", cluster)
@@ -209,11 +209,11 @@ func (b *World) Failover(_ context.Context, cluster string, request api.Move) (u
 }
 
 // DrainHost implements server.HostWriter. It does not move instances.
-func (b *World) DrainHost(_ context.Context, name string, drained bool) (uint64, error) {
+func (b *Backend) DrainHost(_ context.Context, name string, drained bool) (uint64, error) {
 	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
-	return b.Change(func(s *Facts) {
+	return b.Update(func(s *State) {
 		for at, h := range s.Hosts {
 			if h.Name == name {
 				next := *h
@@ -225,29 +225,29 @@ func (b *World) DrainHost(_ context.Context, name string, drained bool) (uint64,
 }
 
 // RemoveHost implements server.HostWriter.
-func (b *World) RemoveHost(_ context.Context, name string) (uint64, error) {
+func (b *Backend) RemoveHost(_ context.Context, name string) (uint64, error) {
 	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
-	return b.Change(func(s *Facts) {
+	return b.Update(func(s *State) {
 		s.Hosts = slices.DeleteFunc(slices.Clone(s.Hosts), func(h *model.Host) bool { return h.Name == name })
 	}), nil
 }
 
 // RequestMaintenance implements server.Operator. It records an event; only pause and resume take effect.
-func (b *World) Order(
-	_ context.Context, cluster string, request api.Order,
+func (b *Backend) RequestMaintenance(
+	_ context.Context, cluster string, request api.MaintenanceRequest,
 ) (uint64, error) {
 	if err := b.injectedError(); err != nil {
 		return 0, err
 	}
-	return b.Change(func(s *Facts) {
-		if request.Do == api.OrderPause || request.Do == api.OrderResume {
-			s.Leaderships[cluster].Paused = request.Do == api.OrderPause
+	return b.Update(func(s *State) {
+		if request.Action == api.MaintenancePause || request.Action == api.MaintenanceResume {
+			s.Leaderships[cluster].Paused = request.Action == api.MaintenancePause
 		}
 		s.Events = append(s.Events, model.Event{
-			Index: s.At, At: Date, Severity: model.SeverityInfo, Cluster: cluster,
-			Instance: request.Instance, Kind: "request." + string(request.Do),
+			Index: s.LastIndex, At: FixedTime, Severity: model.SeverityInfo, Cluster: cluster,
+			Instance: request.Instance, Kind: "request." + string(request.Action),
 			Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", request.Rolling, request.Pending,
 				request.At != nil),
 		})
@@ -255,12 +255,12 @@ func (b *World) Order(
 }
 
 // View implements server.Operator.
-func (b *World) View(_ context.Context, cluster string) (json.RawMessage, error) {
+func (b *Backend) View(_ context.Context, cluster string) (json.RawMessage, error) {
 	return json.RawMessage(fmt.Sprintf(`{"cluster":%q,"epoch":1}`, cluster)), nil
 }
 
 // Password implements server.Passwords.
-func (b *World) Password(_ context.Context, cluster, user string) (string, error) {
+func (b *Backend) Password(_ context.Context, cluster, user string) (string, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if text, ok := b.secrets[cluster+"/"+user]; ok {
@@ -270,7 +270,7 @@ func (b *World) Password(_ context.Context, cluster, user string) (string, error
 }
 
 // Rotate implements server.Passwords.
-func (b *World) Rotate(ctx context.Context, cluster, user string) (string, uint64, error) {
+func (b *Backend) Rotate(ctx context.Context, cluster, user string) (string, uint64, error) {
 	if _, err := b.Password(ctx, cluster, user); err != nil {
 		return "", 0, err
 	}
@@ -278,14 +278,14 @@ func (b *World) Rotate(ctx context.Context, cluster, user string) (string, uint6
 	b.secrets[cluster+"/"+user] += "-new"
 	text := b.secrets[cluster+"/"+user]
 	b.mu.Unlock()
-	return text, b.Change(func(*Facts) {}), nil
+	return text, b.Update(func(*State) {}), nil
 }
 
 // Instances implements server.Live.
-func (b *World) Instances(cluster string) []api.Live {
+func (b *Backend) Instances(cluster string) []api.LiveStatus {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var out []api.Live
+	var out []api.LiveStatus
 	for _, l := range b.live {
 		for _, i := range b.state.Instances {
 			if i.Incarnation == l.Incarnation && i.Cluster == cluster {
@@ -297,26 +297,26 @@ func (b *World) Instances(cluster string) []api.Live {
 }
 
 // Hosts implements server.Live.
-func (b *World) Hosts() map[string]time.Duration {
+func (b *Backend) Hosts() map[string]time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return maps.Clone(b.heartbeatAges)
 }
 
 // Servers implements server.Servers.
-func (b *World) Servers(context.Context) (api.Servers, error) {
+func (b *Backend) Servers(context.Context) (api.Servers, error) {
 	lastContact := int64(90)
 	return api.Servers{Change: "db3 joins", Advice: "have three", DetectionTimeoutMs: 500, Servers: []api.Server{
 		{Name: "db1", DataCenter: "a", Address: "10.0.0.11:7433", Role: "leader", Index: 7},
 		{
 			Name: "db2", DataCenter: "b", Address: "10.0.0.12:7433", Role: "follower", Index: 7,
-			HeardMs: &lastContact, RoundTripUs: 1240,
+			LastContactMs: &lastContact, RoundTripUs: 1240,
 		},
 	}}, nil
 }
 
 // Recover implements server.Servers.
-func (b *World) Recover(_ context.Context, lost []string) (uint64, error) {
+func (b *Backend) Recover(_ context.Context, lost []string) (uint64, error) {
 	if !slices.Equal(lost, []string{"db2"}) {
 		return 0, model.Errorf(model.CodeConflict, "lost servers must be named: db2").At("lost")
 	}
@@ -324,7 +324,7 @@ func (b *World) Recover(_ context.Context, lost []string) (uint64, error) {
 }
 
 // Save implements server.Snapshots.
-func (b *World) Save(_ context.Context, to io.Writer) error {
+func (b *Backend) Save(_ context.Context, to io.Writer) error {
 	if err := b.injectedError(); err != nil {
 		return err
 	}
@@ -333,7 +333,7 @@ func (b *World) Save(_ context.Context, to io.Writer) error {
 }
 
 // Restore implements server.Snapshots.
-func (b *World) Restore(_ context.Context, from io.Reader) error {
+func (b *Backend) Restore(_ context.Context, from io.Reader) error {
 	text, err := io.ReadAll(from)
 	if err != nil {
 		return err
@@ -341,7 +341,7 @@ func (b *World) Restore(_ context.Context, from io.Reader) error {
 	if string(text) != "snapshot of the world" {
 		return model.Errorf(model.CodeInvalid, "not a pgctl snapshot")
 	}
-	b.Change(func(s *Facts) {
+	b.Update(func(s *State) {
 		for _, l := range s.Leaderships {
 			l.Phase = model.Unknown
 		}
@@ -349,15 +349,15 @@ func (b *World) Restore(_ context.Context, from io.Reader) error {
 	return nil
 }
 
-// Hide implements server.Manifests.
-func (b *World) Hide(c *model.Cluster) *model.Cluster {
+// Redact implements server.Manifests.
+func (b *Backend) Redact(c *model.Cluster) *model.Cluster {
 	shown := *c
 	shown.Spec.HBA = nil
 	return &shown
 }
 
 // Encode implements server.Manifests: a list of one document.
-func (b *World) Encode(c *model.Cluster) ([]byte, error) {
+func (b *Backend) Encode(c *model.Cluster) ([]byte, error) {
 	return yaml.Marshal([]document{{
 		Name: c.Name, Version: c.Spec.Version, Instances: c.Spec.Instances, Parameters: c.Spec.Parameters,
 	}})

@@ -105,7 +105,7 @@ func (a *CA) Serve(tb testing.TB, handler http.Handler) string {
 }
 
 // Start serves the API over TLS and returns the client configuration of an admin.
-func Start(tb testing.TB, backend *World) client.Config {
+func Start(tb testing.TB, backend *Backend) client.Config {
 	tb.Helper()
 	dir := tb.TempDir()
 	a := NewCA(tb, dir)

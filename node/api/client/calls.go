@@ -27,13 +27,13 @@ func escapeSegment(name string) string {
 }
 
 // Clusters lists all clusters with their health.
-func (c *Client) Clusters(ctx context.Context, options Read) (api.Clusters, error) {
+func (c *Client) Clusters(ctx context.Context, options ReadOptions) (api.Clusters, error) {
 	var out api.Clusters
 	return out, c.get(ctx, "/clusters", options.query(), &out)
 }
 
 // Cluster returns the spec, leadership and instances of a cluster.
-func (c *Client) Cluster(ctx context.Context, name string, options Read) (api.ClusterDetail, error) {
+func (c *Client) Cluster(ctx context.Context, name string, options ReadOptions) (api.ClusterDetail, error) {
 	var out api.ClusterDetail
 	return out, c.get(ctx, clusterPath(name, ""), options.query(), &out)
 }
@@ -59,21 +59,21 @@ func (c *Client) Apply(ctx context.Context, file string, manifest []byte, dryRun
 }
 
 // Delete stops a cluster and retains its data for keep.
-func (c *Client) Delete(ctx context.Context, name string, keep time.Duration) (api.Changed, error) {
-	var out api.Changed
+func (c *Client) Delete(ctx context.Context, name string, keep time.Duration) (api.ChangeResult, error) {
+	var out api.ChangeResult
 	query := url.Values{"keep": {keep.String()}}
 	r := request{method: http.MethodDelete, path: clusterPath(name, ""), query: query, idempotent: true}
 	return out, c.call(ctx, r, &out)
 }
 
 // Undelete restores a deleted cluster whose data is still retained.
-func (c *Client) Undelete(ctx context.Context, name string) (api.Changed, error) {
+func (c *Client) Undelete(ctx context.Context, name string) (api.ChangeResult, error) {
 	return c.post(ctx, clusterPath(name, "/undelete"), nil)
 }
 
 // post sends a write that is not safe to repeat.
-func (c *Client) post(ctx context.Context, path string, body any) (api.Changed, error) {
-	var out api.Changed
+func (c *Client) post(ctx context.Context, path string, body any) (api.ChangeResult, error) {
+	var out api.ChangeResult
 	encoded, err := json.Marshal(body)
 	if err != nil {
 		return out, err
@@ -84,7 +84,7 @@ func (c *Client) post(ctx context.Context, path string, body any) (api.Changed, 
 // Endpoints returns the primary and standbys of a cluster, and connection strings for the user and database
 // of target.
 func (c *Client) Endpoints(
-	ctx context.Context, name string, target api.Target, options Read,
+	ctx context.Context, name string, target api.Target, options ReadOptions,
 ) (api.Endpoints, error) {
 	var out api.Endpoints
 	query := options.query()
@@ -98,33 +98,33 @@ func (c *Client) Endpoints(
 }
 
 // Statuses returns the health of all clusters, worst first.
-func (c *Client) Statuses(ctx context.Context, options Read) (api.Statuses, error) {
+func (c *Client) Statuses(ctx context.Context, options ReadOptions) (api.Statuses, error) {
 	var out api.Statuses
 	return out, c.get(ctx, "/status", options.query(), &out)
 }
 
 // Status returns the health of a cluster.
-func (c *Client) Status(ctx context.Context, name string, options Read) (api.Status, error) {
+func (c *Client) Status(ctx context.Context, name string, options ReadOptions) (api.Status, error) {
 	var out api.Status
 	return out, c.get(ctx, clusterPath(name, "/status"), options.query(), &out)
 }
 
 // Switchover requests a switchover to an instance, or to the best standby if to is empty. It does not wait
 // for completion.
-func (c *Client) Switchover(ctx context.Context, name, to string) (api.Changed, error) {
-	return c.post(ctx, clusterPath(name, "/switchover"), api.Move{To: to})
+func (c *Client) Switchover(ctx context.Context, name, to string) (api.ChangeResult, error) {
+	return c.post(ctx, clusterPath(name, "/switchover"), api.PromotionRequest{To: to})
 }
 
 // Failover requests the promotion of an instance without the old primary's cooperation. It does not wait for
 // completion.
-func (c *Client) Failover(ctx context.Context, name string, promotion api.Move) (api.Changed, error) {
+func (c *Client) Failover(ctx context.Context, name string, promotion api.PromotionRequest) (api.ChangeResult, error) {
 	return c.post(ctx, clusterPath(name, "/failover"), promotion)
 }
 
 // RequestMaintenance requests an action such as a pause or restart. It does not wait for completion.
-func (c *Client) Order(
-	ctx context.Context, name string, maintenance api.Order,
-) (api.Changed, error) {
+func (c *Client) RequestMaintenance(
+	ctx context.Context, name string, maintenance api.MaintenanceRequest,
+) (api.ChangeResult, error) {
 	return c.post(ctx, clusterPath(name, "/orders"), maintenance)
 }
 
@@ -135,7 +135,7 @@ func (c *Client) Password(ctx context.Context, name, user string) (api.Password,
 }
 
 // RotatePassword generates and returns a new password for a managed PostgreSQL role.
-func (c *Client) Rotate(ctx context.Context, name, user string) (api.Password, error) {
+func (c *Client) RotatePassword(ctx context.Context, name, user string) (api.Password, error) {
 	var out api.Password
 	path := clusterPath(name, "/users/"+escapeSegment(user)+"/password")
 	return out, c.call(ctx, request{method: http.MethodPost, path: path}, &out)
@@ -149,14 +149,14 @@ func (c *Client) View(ctx context.Context, name string) (json.RawMessage, error)
 }
 
 // Hosts lists the hosts.
-func (c *Client) Hosts(ctx context.Context, options Read) (api.Hosts, error) {
+func (c *Client) Hosts(ctx context.Context, options ReadOptions) (api.Hosts, error) {
 	var out api.Hosts
 	return out, c.get(ctx, "/hosts", options.query(), &out)
 }
 
 // AdmitHost obtains the credentials for a new host.
-func (c *Client) Admit(ctx context.Context, host api.Newcomer) (api.Admission, error) {
-	var out api.Admission
+func (c *Client) AdmitHost(ctx context.Context, host api.JoinRequest) (api.JoinResponse, error) {
+	var out api.JoinResponse
 	body, err := json.Marshal(host)
 	if err != nil {
 		return out, err
@@ -165,24 +165,24 @@ func (c *Client) Admit(ctx context.Context, host api.Newcomer) (api.Admission, e
 }
 
 // Drain starts moving the instances of a host to other hosts.
-func (c *Client) Drain(ctx context.Context, host string) (api.Changed, error) {
+func (c *Client) Drain(ctx context.Context, host string) (api.ChangeResult, error) {
 	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/drain", nil)
 }
 
 // Undrain allows instances to be placed on a drained host again.
-func (c *Client) Undrain(ctx context.Context, host string) (api.Changed, error) {
+func (c *Client) Undrain(ctx context.Context, host string) (api.ChangeResult, error) {
 	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/undrain", nil)
 }
 
 // RemoveHost removes a host. The host must have no instances, and its daemon must be stopped.
-func (c *Client) RemoveHost(ctx context.Context, host string) (api.Changed, error) {
-	var out api.Changed
+func (c *Client) RemoveHost(ctx context.Context, host string) (api.ChangeResult, error) {
+	var out api.ChangeResult
 	return out, c.call(ctx, request{method: http.MethodDelete, path: "/hosts/" + url.PathEscape(host)}, &out)
 }
 
 // ReplaceHost revokes the host's certificates that precede the one with the given fingerprint.
-func (c *Client) ReplacedHost(ctx context.Context, host, fingerprint string) (api.Changed, error) {
-	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/replaced", api.Replaced{Fingerprint: fingerprint})
+func (c *Client) ReplaceHost(ctx context.Context, host, fingerprint string) (api.ChangeResult, error) {
+	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/replaced", api.ReplaceHostRequest{Fingerprint: fingerprint})
 }
 
 // Servers lists the members of the Raft group.
@@ -193,8 +193,8 @@ func (c *Client) Servers(ctx context.Context) (api.Servers, error) {
 
 // Recover makes server the only member of a new Raft group, after a permanent loss of quorum. The client must
 // be connected to that server, and lost must name all others.
-func (c *Client) Recover(ctx context.Context, server string, lost []string) (api.Changed, error) {
-	return c.post(ctx, "/servers/"+escapeSegment(server)+"/recover", api.Recovery{Lost: lost})
+func (c *Client) Recover(ctx context.Context, server string, lost []string) (api.ChangeResult, error) {
+	return c.post(ctx, "/servers/"+escapeSegment(server)+"/recover", api.RecoverRequest{Lost: lost})
 }
 
 // Events returns events with an index greater than after. An empty name selects all clusters.
@@ -216,7 +216,7 @@ func eventQuery(name string, after uint64) url.Values {
 
 // FollowEvents calls handle for every event with an index greater than after, until handle returns an error
 // or ctx is done. After a disconnect it resumes on any daemon, without gaps or duplicates.
-func (c *Client) Follow(ctx context.Context, name string, after uint64, handle func(model.Event) error) error {
+func (c *Client) FollowEvents(ctx context.Context, name string, after uint64, handle func(model.Event) error) error {
 	last := model.Event{Index: after, Seq: math.MaxInt}
 	for ctx.Err() == nil {
 		query := eventQuery(name, max(last.Index, 1)-1) // the last index may have been received only in part
@@ -294,8 +294,8 @@ func (c *Client) PutSetting(
 }
 
 // Audit lists the newest entries of the audit log, oldest first.
-func (c *Client) Audit(ctx context.Context) (api.Audit, error) {
-	var out api.Audit
+func (c *Client) Audit(ctx context.Context) (api.AuditLog, error) {
+	var out api.AuditLog
 	return out, c.get(ctx, "/audit", nil, &out)
 }
 
@@ -306,8 +306,8 @@ func (c *Client) CA(ctx context.Context) (api.CA, error) {
 }
 
 // SetCA replaces the intermediate CA that signs host certificates.
-func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.Changed, error) {
-	var out api.Changed
+func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.ChangeResult, error) {
+	var out api.ChangeResult
 	body, err := json.Marshal(next)
 	if err != nil {
 		return out, err
@@ -316,8 +316,8 @@ func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.Changed, error)
 }
 
 // RevokeCertificate revokes the certificate with the given hexadecimal SHA-256 fingerprint.
-func (c *Client) Revoke(ctx context.Context, fingerprint string) (api.Changed, error) {
-	var out api.Changed
+func (c *Client) RevokeCertificate(ctx context.Context, fingerprint string) (api.ChangeResult, error) {
+	var out api.ChangeResult
 	r := request{method: http.MethodDelete, path: "/certificates/" + escapeSegment(fingerprint), idempotent: true}
 	return out, c.call(ctx, r, &out)
 }
@@ -329,7 +329,7 @@ func (c *Client) Tokens(ctx context.Context) (api.Tokens, error) {
 }
 
 // CreateToken creates an API token. Its text cannot be retrieved later.
-func (c *Client) CreateToken(ctx context.Context, token api.TokenWish) (api.NewToken, error) {
+func (c *Client) CreateToken(ctx context.Context, token api.TokenRequest) (api.NewToken, error) {
 	var out api.NewToken
 	body, err := json.Marshal(token)
 	if err != nil {
@@ -339,8 +339,8 @@ func (c *Client) CreateToken(ctx context.Context, token api.TokenWish) (api.NewT
 }
 
 // RevokeToken revokes the named API token.
-func (c *Client) RevokeToken(ctx context.Context, name string) (api.Changed, error) {
-	var out api.Changed
+func (c *Client) RevokeToken(ctx context.Context, name string) (api.ChangeResult, error) {
+	var out api.ChangeResult
 	return out, c.call(ctx, request{method: http.MethodDelete, path: "/tokens/" + escapeSegment(name)}, &out)
 }
 
@@ -355,8 +355,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, to io.Writer) (int64, error) 
 }
 
 // RestoreSnapshot replaces the replicated state. Every cluster is in phase model.Unknown afterwards.
-func (c *Client) RestoreSnapshot(ctx context.Context, from io.Reader) (api.Changed, error) {
-	var out api.Changed
+func (c *Client) RestoreSnapshot(ctx context.Context, from io.Reader) (api.ChangeResult, error) {
+	var out api.ChangeResult
 	return out, c.call(ctx, request{method: http.MethodPut, path: "/snapshot", stream: from}, &out)
 }
 

@@ -45,13 +45,13 @@ type Client struct {
 }
 
 // ReadOptions controls the freshness of a read. The zero value returns the daemon's local state immediately.
-type Read struct {
+type ReadOptions struct {
 	Index      uint64        // with Wait, block until there is a change after this index
 	Wait       time.Duration // maximum time to block
 	Consistent bool          // include everything committed before the call
 }
 
-func (r Read) query() url.Values {
+func (r ReadOptions) query() url.Values {
 	q := url.Values{}
 	if r.Wait > 0 {
 		q.Set("index", fmt.Sprint(r.Index))

@@ -48,9 +48,9 @@ func TestCalls(t *testing.T) {
 	c := dial(t, apitest.Start(t, w))
 	ctx := t.Context()
 	calls := map[string]func() error{
-		"clusters": func() error { _, err := c.Clusters(ctx, client.Read{Consistent: true}); return err },
+		"clusters": func() error { _, err := c.Clusters(ctx, client.ReadOptions{Consistent: true}); return err },
 		"put": func() error {
-			d, err := c.Cluster(ctx, "shop", client.Read{})
+			d, err := c.Cluster(ctx, "shop", client.ReadOptions{})
 			if err != nil {
 				return err
 			}
@@ -58,23 +58,23 @@ func TestCalls(t *testing.T) {
 			return err
 		},
 		"endpoints": func() error {
-			_, err := c.Endpoints(ctx, "shop", api.Target{User: "a"}, client.Read{})
+			_, err := c.Endpoints(ctx, "shop", api.Target{User: "a"}, client.ReadOptions{})
 			return err
 		},
-		"statuses": func() error { _, err := c.Statuses(ctx, client.Read{}); return err },
-		"hosts":    func() error { _, err := c.Hosts(ctx, client.Read{}); return err },
+		"statuses": func() error { _, err := c.Statuses(ctx, client.ReadOptions{}); return err },
+		"hosts":    func() error { _, err := c.Hosts(ctx, client.ReadOptions{}); return err },
 		"servers":  func() error { _, err := c.Servers(ctx); return err },
 		"recover":  func() error { _, err := c.Recover(ctx, "db1", []string{"db2"}); return err },
 		"version":  func() error { _, err := c.Version(ctx); return err },
 		"view":     func() error { _, err := c.View(ctx, "shop"); return err },
-		"rotate":   func() error { _, err := c.Rotate(ctx, "shop", "app"); return err },
+		"rotate":   func() error { _, err := c.RotatePassword(ctx, "shop", "app"); return err },
 		"apply": func() error {
 			_, err := c.Apply(ctx, "new.yaml", []byte(`[{name: new, version: 15}]`), false)
 			return err
 		},
 		"switch": func() error { _, err := c.Switchover(ctx, "shop", "shop-2"); return err },
 		"failover": func() error {
-			_, err := c.Failover(ctx, "shop", api.Move{To: "shop-3", AllowDataLoss: true})
+			_, err := c.Failover(ctx, "shop", api.PromotionRequest{To: "shop-3", AllowDataLoss: true})
 			return err
 		},
 		"settings": func() error {
@@ -100,7 +100,7 @@ func TestCalls(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"..", ".", "a/b", "ä"} {
-		if _, err := c.Cluster(ctx, name, client.Read{}); model.CodeOf(err) != model.CodeNotFound ||
+		if _, err := c.Cluster(ctx, name, client.ReadOptions{}); model.CodeOf(err) != model.CodeNotFound ||
 			!strings.Contains(err.Error(), "no cluster") {
 			t.Errorf("cluster %q: %v", name, err)
 		}
@@ -116,11 +116,11 @@ func TestAddresses(t *testing.T) {
 	if _, err := c.Switchover(t.Context(), "shop", ""); err != nil {
 		t.Errorf("unsent request was not retried on the next address: %v", err)
 	}
-	if _, err := c.Cluster(t.Context(), "none", client.Read{}); model.CodeOf(err) != model.CodeNotFound {
+	if _, err := c.Cluster(t.Context(), "none", client.ReadOptions{}); model.CodeOf(err) != model.CodeNotFound {
 		t.Errorf("%v", err)
 	}
 	config.Addresses = []string{closedPort(t), closedPort(t)}
-	_, err := dial(t, config).Clusters(t.Context(), client.Read{})
+	_, err := dial(t, config).Clusters(t.Context(), client.ReadOptions{})
 	if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), config.Addresses[1]) {
 		t.Errorf("%v", err)
 	}
@@ -153,7 +153,7 @@ func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 	if _, err := c.Apply(t.Context(), "x.yaml", nil, false); err != nil || requests.Load() != 3 {
 		t.Errorf("apply can be repeated: %d, %v", requests.Load(), err)
 	}
-	if _, err := c.Clusters(t.Context(), client.Read{}); err != nil {
+	if _, err := c.Clusters(t.Context(), client.ReadOptions{}); err != nil {
 		t.Errorf("reads can be repeated: %v", err)
 	}
 }
@@ -163,16 +163,16 @@ func TestWatch(t *testing.T) {
 	c := dial(t, apitest.Start(t, w))
 	answer := make(chan uint64)
 	go func() {
-		out, _ := c.Cluster(t.Context(), "shop", client.Read{Index: 7, Wait: 30 * time.Second})
+		out, _ := c.Cluster(t.Context(), "shop", client.ReadOptions{Index: 7, Wait: 30 * time.Second})
 		answer <- out.Index
 	}()
-	index := w.Change(func(*apitest.Facts) {})
+	index := w.Update(func(*apitest.State) {})
 	if got := <-answer; got != index {
 		t.Errorf("%d, want %d", got, index)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
 	defer cancel()
-	options := client.Read{Index: 99, Wait: 30 * time.Second}
+	options := client.ReadOptions{Index: 99, Wait: 30 * time.Second}
 	if _, err := c.Cluster(ctx, "shop", options); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%v", err)
 	}
@@ -198,11 +198,11 @@ func TestFollow(t *testing.T) {
 	})
 	var kinds []string
 	enough := errors.New("enough")
-	err := c.Follow(t.Context(), "", 0, func(e model.Event) error {
+	err := c.FollowEvents(t.Context(), "", 0, func(e model.Event) error {
 		kinds = append(kinds, e.Kind)
 		if len(kinds) == 3 {
-			w.Change(func(f *apitest.Facts) {
-				f.Events = append(f.Events, model.Event{Index: f.At, Kind: "new"})
+			w.Update(func(f *apitest.State) {
+				f.Events = append(f.Events, model.Event{Index: f.LastIndex, Kind: "new"})
 			})
 		}
 		if len(kinds) == 4 {
@@ -259,18 +259,18 @@ func TestBadConfig(t *testing.T) {
 	}
 	bad = good
 	bad.CA = apitest.Start(t, apitest.New()).CA
-	_, err := dial(t, bad).Clusters(t.Context(), client.Read{})
+	_, err := dial(t, bad).Clusters(t.Context(), client.ReadOptions{})
 	if model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("wrong CA: %v", err)
 	}
 	bad = good
 	bad.Cert, bad.Key = "", ""
-	if _, err := dial(t, bad).Clusters(t.Context(), client.Read{}); model.CodeOf(err) != model.CodeUnauthorized {
+	if _, err := dial(t, bad).Clusters(t.Context(), client.ReadOptions{}); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("no certificate: %v", err)
 	}
 	other := apitest.Start(t, apitest.New())
 	bad.Cert, bad.Key = other.Cert, other.Key
-	if _, err := dial(t, bad).Clusters(t.Context(), client.Read{}); model.CodeOf(err) != model.CodeUnauthorized {
+	if _, err := dial(t, bad).Clusters(t.Context(), client.ReadOptions{}); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("client certificate from another CA: %v", err)
 	}
 }

@@ -26,7 +26,7 @@ func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error
 		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "a token or client certificate is required").
 			WithHint("run pgctl login, or pass --token, or --cert and --key")
 	}
-	caller, ok := s.Bearer(r.TLS.VerifiedChains[0][0])
+	caller, ok := s.IdentifyCertificate(r.TLS.VerifiedChains[0][0])
 	if !ok {
 		return caller, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
 			"the client certificate grants no role").WithHint("use an operator or client certificate")}

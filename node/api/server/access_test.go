@@ -55,7 +55,7 @@ func TestUnauthenticatedAccess(t *testing.T) {
 	backend := apitest.New().MountFeatures(store)
 	addToken(t, store, model.Admin, "late", "", -time.Second)
 	addToken(t, store, model.Admin, "good", "", time.Hour)
-	plain := server.Public(backend.Options())
+	plain := server.NewPublic(backend.Options())
 	forEachRoute(func(method, path string) {
 		h := server.New(backend.Options()) // a new handler resets the limit on invalid tokens
 		public := strings.HasSuffix(path, "/endpoints") || path == "/v1/version" || path == "/v1/health" ||
@@ -161,7 +161,7 @@ func TestLimits(t *testing.T) {
 	addToken(t, store, model.Viewer, "busy", "", time.Hour)
 	addToken(t, store, model.Viewer, "calm", "", time.Hour)
 	options := backend.Options()
-	options.Requests = 1
+	options.RateLimit = 1
 	h := server.New(options)
 	codes := map[int]int{}
 	for range 50 {
@@ -207,12 +207,12 @@ func TestAudit(t *testing.T) {
 	apitest.DoWithAuth(h, "Bearer eve", "DELETE", "/v1/clusters/shop", "")
 	apitest.Do(h, "DELETE", "/v1/clusters/"+strings.Repeat("a", 5000), "")
 	text := apitest.Do(h, "GET", "/v1/audit", "").Body.String()
-	var log api.Audit
+	var log api.AuditLog
 	if err := json.Unmarshal([]byte(text), &log); err != nil || strings.Contains(text, "s3cret") || len(text) > 5000 {
 		t.Fatalf("%v: %d bytes: %s", err, len(text), text)
 	}
 	var got []string
-	for _, d := range log.AuditEntries {
+	for _, d := range log.Entries {
 		if d.From != "192.0.2.1" || d.Host != "db1" {
 			t.Errorf("wrong origin: %+v", d)
 		}
@@ -238,7 +238,7 @@ func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
 	store := apitest.NewStore(t)
 	backend := apitest.New().MountFeatures(store)
 	addToken(t, store, model.Admin, "me", "", time.Hour)
-	backend.Change(func(f *apitest.Facts) { f.Age = time.Minute })
+	backend.Update(func(f *apitest.State) { f.Age = time.Minute })
 	backend.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
 	h := server.New(backend.Options())
 	for path, status := range map[string]int{

@@ -14,8 +14,8 @@ import (
 
 // Audit outcomes of successful requests. The outcome of a failed request is its error code.
 const (
-	Done    = "done"
-	Ordered = "requested" // passed to the Raft leader; a rejection adds a second entry
+	OutcomeDone      = "done"
+	OutcomeRequested = "requested" // passed to the Raft leader; a rejection adds a second entry
 )
 
 const (
@@ -49,7 +49,7 @@ func CallerFrom(ctx context.Context) model.Caller { return requestInfoFrom(ctx).
 // ClaimAuditEntry returns the audit entry of the request in ctx, or false if ctx has no audited request. The
 // caller must store it in the same commit as the change, or before it passes the request to the Raft leader.
 // An unclaimed entry is stored after the response.
-func Audited(ctx context.Context, outcome string) (model.AuditEntry, bool) {
+func ClaimAuditEntry(ctx context.Context, outcome string) (model.AuditEntry, bool) {
 	info := requestInfoFrom(ctx)
 	info.recorded = true
 	auditEntry := info.entry
@@ -93,7 +93,7 @@ func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error
 	}
 	// Do not make the client wait for the audit log, which blocks while Raft has no quorum.
 	_ = http.NewResponseController(w).Flush()
-	info.entry.Outcome = Done
+	info.entry.Outcome = OutcomeDone
 	if err != nil {
 		info.entry.Outcome = string(model.CodeOf(err))
 	}
@@ -135,5 +135,5 @@ func (s *server) listAuditEntries(w http.ResponseWriter, r *http.Request) error 
 	}
 	m := metaOf(state)
 	entries := append([]model.AuditEntry{}, state.AuditEntries(int(min(limit, maxAuditEntries)))...)
-	return WriteJSON(w, m, api.Audit{Meta: m, AuditEntries: entries})
+	return WriteJSON(w, m, api.AuditLog{Meta: m, Entries: entries})
 }

@@ -96,7 +96,7 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 		return out
 	}
 	out.Epoch, out.Phase = leadership.Epoch, leadership.Phase
-	live := map[model.Incarnation]api.Live{}
+	live := map[model.Incarnation]api.LiveStatus{}
 	for _, l := range s.Live.Instances(c.Name) {
 		live[l.Incarnation] = l
 	}
@@ -116,7 +116,7 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 			continue
 		}
 		primary = append(primary, e)
-		readOnly := status.Full && status.Role == api.RoleStandby
+		readOnly := status.DiskFull && status.Role == api.RoleStandby
 		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !readOnly) {
 			out.Primary = &e
 		}

@@ -30,7 +30,7 @@ func discover(t *testing.T, h http.Handler, query string) api.Endpoints {
 
 func TestDiscovery(t *testing.T) {
 	w := apitest.New()
-	h := server.Public(w.Options())
+	h := server.NewPublic(w.Options())
 	for range 2 { // the second response is cached
 		out := discover(t, h, "")
 		if out.Primary == nil || out.Primary.Address != "10.0.0.11" || out.Primary.Port != 5432 ||
@@ -58,7 +58,7 @@ func TestDiscovery(t *testing.T) {
 
 func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 	w := apitest.New()
-	h := server.Public(w.Options())
+	h := server.NewPublic(w.Options())
 	discover(t, h, "")
 	for _, c := range []struct {
 		name    string
@@ -71,7 +71,7 @@ func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 		{"unknown", func(l *model.Leadership) { l.Phase = model.Unknown }, false},
 		{"new cluster", func(l *model.Leadership) { l.Phase, l.Serving = model.Steady, false }, false},
 	} {
-		index := w.Change(func(f *apitest.Facts) { c.change(f.Leaderships["shop"]) })
+		index := w.Update(func(f *apitest.State) { c.change(f.Leaderships["shop"]) })
 		out := discover(t, h, "")
 		if out.Index != index || (out.Primary != nil) != c.primary {
 			t.Errorf("%s: %+v", c.name, out)
@@ -87,13 +87,13 @@ func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 
 func TestDiscoveryOmitsClosedPrimary(t *testing.T) {
 	w := apitest.New()
-	w.Heartbeat(func(live []api.Live, _ map[string]time.Duration) { live[0].Open = false })
-	if out := discover(t, server.Public(w.Options()), ""); out.Primary != nil {
+	w.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) { live[0].Open = false })
+	if out := discover(t, server.NewPublic(w.Options()), ""); out.Primary != nil {
 		t.Errorf("primary = %+v, want none", out.Primary)
 	}
 	w = apitest.New()
-	w.Deaf()
-	if out := discover(t, server.Public(w.Options()), ""); out.Primary == nil {
+	w.DropHeartbeats()
+	if out := discover(t, server.NewPublic(w.Options()), ""); out.Primary == nil {
 		t.Error("no primary reported without heartbeat data")
 	}
 }
@@ -102,7 +102,7 @@ func TestDiscoveryOmitsClosedPrimary(t *testing.T) {
 func BenchmarkDiscovery(b *testing.B) {
 	bare := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1100)) })
 	for name, h := range map[string]http.Handler{
-		"pgctl": server.Public(apitest.New().Options()), "bare": bare,
+		"pgctl": server.NewPublic(apitest.New().Options()), "bare": bare,
 	} {
 		b.Run(name, func(b *testing.B) {
 			listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -136,7 +136,7 @@ func BenchmarkDiscovery(b *testing.B) {
 
 // BenchmarkDiscoveryHandler is the handler alone.
 func BenchmarkDiscoveryHandler(b *testing.B) {
-	h := server.Public(apitest.New().Options())
+	h := server.NewPublic(apitest.New().Options())
 	r := httptest.NewRequest("GET", "/v1/clusters/shop/endpoints", nil)
 	w := &discard{header: http.Header{}}
 	b.ReportAllocs()
@@ -153,7 +153,7 @@ func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
 
 // unchangedReader never reports a change to a cluster or host.
-type unchangedReader struct{ *apitest.World }
+type unchangedReader struct{ *apitest.Backend }
 
 // Changed implements server.Reader.
 func (unchangedReader) Changed(string) uint64 { return 1 }
@@ -163,9 +163,9 @@ func TestDiscoveryIsCached(t *testing.T) {
 	w := apitest.New()
 	options := w.Options()
 	options.State = unchangedReader{w}
-	h := server.Public(options)
+	h := server.NewPublic(options)
 	first, began := discover(t, h, ""), time.Now()
-	w.Change(func(*apitest.Facts) {})
+	w.Update(func(*apitest.State) {})
 	if again := discover(t, h, ""); again.Index != first.Index && time.Since(began) < 100*time.Millisecond {
 		t.Errorf("response was rebuilt: index %d, want %d", again.Index, first.Index)
 	}

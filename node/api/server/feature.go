@@ -18,7 +18,7 @@ type Store interface {
 // Commit applies commands atomically with the audit entry of the request in ctx, and returns the index of the change.
 // It waits for the change to reach the local state, so that a client can read its own writes.
 func Commit(ctx context.Context, store Store, commands ...raftstore.Command) (uint64, error) {
-	if entry, ok := Audited(ctx, Done); ok {
+	if entry, ok := ClaimAuditEntry(ctx, OutcomeDone); ok {
 		commands = append(commands, raftstore.RecordAuditEntry{AuditEntry: entry})
 	}
 	result, err := store.Apply(ctx, commands...)

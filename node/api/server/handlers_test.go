@@ -242,7 +242,7 @@ func TestWait(t *testing.T) {
 		t.Fatalf("answered at %s before anything happened", index)
 	case <-time.After(20 * time.Millisecond):
 	}
-	w.Change(func(*apitest.Facts) {})
+	w.Update(func(*apitest.State) {})
 	if index := <-answered; index != "8" {
 		t.Fatalf("index %s, want 8", index)
 	}

@@ -83,7 +83,7 @@ func (s *server) removeHost(w http.ResponseWriter, r *http.Request) error {
 
 // admitHost returns the certificate and the gossip configuration for a new host.
 func (s *server) admitHost(w http.ResponseWriter, r *http.Request) error {
-	var request api.Newcomer
+	var request api.JoinRequest
 	if err := ReadJSON(r, &request); err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (s *server) admitHost(w http.ResponseWriter, r *http.Request) error {
 
 // replaceHost revokes the certificates of the machine that previously had the host's name.
 func (s *server) replaceHost(w http.ResponseWriter, r *http.Request) error {
-	var body api.Replaced
+	var body api.ReplaceHostRequest
 	if err := ReadJSON(r, &body); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (s *server) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeRefused, "request reached %s, not %s", s.Host, name).
 			WithHint("use --address to connect to %s", name)
 	}
-	var body api.Recovery
+	var body api.RecoverRequest
 	if err := ReadJSON(r, &body); err != nil {
 		return err
 	}

@@ -11,18 +11,18 @@ import (
 )
 
 // maintenanceMessages has the response for each valid action. The argument is the cluster name.
-var maintenanceMessages = map[api.OrderKind]string{
-	api.OrderPause:      "automatic failover of %s is paused",
-	api.OrderResume:     "automatic failover of %s is resumed",
-	api.OrderReload:     "configuration reload of %s requested",
-	api.OrderRestart:    "restart of %s requested",
-	api.OrderReinit:     "reinitialization requested in cluster %s",
-	api.OrderSwitchover: "a switchover of %s is scheduled",
-	api.OrderCancel:     "scheduled maintenance of %s is canceled",
+var maintenanceMessages = map[api.MaintenanceAction]string{
+	api.MaintenancePause:      "automatic failover of %s is paused",
+	api.MaintenanceResume:     "automatic failover of %s is resumed",
+	api.MaintenanceReload:     "configuration reload of %s requested",
+	api.MaintenanceRestart:    "restart of %s requested",
+	api.MaintenanceReinit:     "reinitialization requested in cluster %s",
+	api.MaintenanceSwitchover: "a switchover of %s is scheduled",
+	api.MaintenanceCancel:     "scheduled maintenance of %s is canceled",
 }
 
 func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) error {
-	var req api.Order
+	var req api.MaintenanceRequest
 	if err := ReadJSON(r, &req); err != nil {
 		return err
 	}
@@ -31,8 +31,8 @@ func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
-	if maintenanceMessages[req.Do] != "" {
-		requestInfoFrom(r.Context()).operation = string(req.Do)
+	if maintenanceMessages[req.Action] != "" {
+		requestInfoFrom(r.Context()).operation = string(req.Action)
 	}
 	var names []string
 	for _, i := range state.Instances(c.Name) {
@@ -41,27 +41,27 @@ func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) erro
 	if err := validateMaintenance(req, c.Name, names); err != nil {
 		return err
 	}
-	index, err := s.Operator.Order(r.Context(), c.Name, req)
+	index, err := s.Operator.RequestMaintenance(r.Context(), c.Name, req)
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf(maintenanceMessages[req.Do], c.Name)
-	if req.Do == api.OrderRestart && req.At != nil {
+	text := fmt.Sprintf(maintenanceMessages[req.Action], c.Name)
+	if req.Action == api.MaintenanceRestart && req.At != nil {
 		text = "a restart of " + c.Name + " is scheduled"
 	}
 	return WriteChanged(w, index, text)
 }
 
 // validateMaintenance rejects unknown actions and instances, and options that do not apply to the action.
-func validateMaintenance(req api.Order, cluster string, instances []string) error {
-	restart, switchover := req.Do == api.OrderRestart, req.Do == api.OrderSwitchover
+func validateMaintenance(req api.MaintenanceRequest, cluster string, instances []string) error {
+	restart, switchover := req.Action == api.MaintenanceRestart, req.Action == api.MaintenanceSwitchover
 	switch {
-	case maintenanceMessages[req.Do] == "":
-		return model.Errorf(model.CodeInvalid, "unknown action %q", req.Do).At("action")
+	case maintenanceMessages[req.Action] == "":
+		return model.Errorf(model.CodeInvalid, "unknown action %q", req.Action).At("action")
 	case (req.Rolling || req.Pending) && !restart:
 		return model.Errorf(model.CodeInvalid, "rolling and pending apply only to a restart").At("rolling")
 	case req.At != nil && !restart && !switchover:
-		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", req.Do).At("at")
+		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", req.Action).At("at")
 	case req.At == nil && switchover:
 		return model.Errorf(model.CodeInvalid, "a time is required; for an immediate switchover use POST …/switchover").
 			At("at")
@@ -70,10 +70,10 @@ func validateMaintenance(req api.Order, cluster string, instances []string) erro
 			WithHint("omit the time to run the action immediately")
 	case req.Instance != "" && restart && req.At != nil:
 		return model.Errorf(model.CodeInvalid, "a restart of one instance cannot be scheduled").At("at")
-	case req.Instance == "" && req.Do == api.OrderReinit:
+	case req.Instance == "" && req.Action == api.MaintenanceReinit:
 		return model.Errorf(model.CodeInvalid, "reinit requires an instance").At("instance")
-	case req.Instance != "" && !restart && !switchover && req.Do != api.OrderReinit:
-		return model.Errorf(model.CodeInvalid, "%s applies to the whole cluster, not to an instance", req.Do).
+	case req.Instance != "" && !restart && !switchover && req.Action != api.MaintenanceReinit:
+		return model.Errorf(model.CodeInvalid, "%s applies to the whole cluster, not to an instance", req.Action).
 			At("instance")
 	case req.Instance != "" && !slices.Contains(instances, req.Instance):
 		e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, req.Instance).At("instance")

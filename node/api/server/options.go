@@ -23,10 +23,10 @@ type Options struct {
 	Log     *slog.Logger
 	// RateLimit is the number of requests per second allowed to each caller, with bursts of twice as many.
 	// Zero disables the limit.
-	Requests int
+	RateLimit int
 	// IdentifyCertificate maps a verified client certificate to a caller, or returns false if it grants no
 	// role.
-	Bearer func(*x509.Certificate) (model.Caller, bool)
+	IdentifyCertificate func(*x509.Certificate) (model.Caller, bool)
 	// Routes are the routes of feature packages.
 	Routes []Route
 
@@ -120,7 +120,7 @@ type Manifests interface {
 	// Encode returns the cluster as a YAML manifest.
 	Encode(cluster *model.Cluster) ([]byte, error)
 	// Redact returns a copy of cluster without the values that viewers may not see.
-	Hide(cluster *model.Cluster) *model.Cluster
+	Redact(cluster *model.Cluster) *model.Cluster
 }
 
 // Document is one cluster of a manifest.
@@ -139,8 +139,8 @@ type Plan struct {
 // without waiting for it to complete.
 type Operator interface {
 	Switchover(ctx context.Context, cluster, to string) (uint64, error) // an empty to selects the best standby
-	Failover(ctx context.Context, cluster string, request api.Move) (uint64, error)
-	Order(ctx context.Context, cluster string, order api.Order) (uint64, error)
+	Failover(ctx context.Context, cluster string, request api.PromotionRequest) (uint64, error)
+	RequestMaintenance(ctx context.Context, cluster string, order api.MaintenanceRequest) (uint64, error)
 	// View returns the input of the controller's latest decision.
 	View(ctx context.Context, cluster string) (json.RawMessage, error)
 }
@@ -148,7 +148,7 @@ type Operator interface {
 // HostWriter adds, drains, removes and replaces hosts.
 type HostWriter interface {
 	// Admit signs the certificate of a new host. It fails with model.CodeConflict if the name is taken.
-	Admit(ctx context.Context, request api.Newcomer) (api.Admission, error)
+	Admit(ctx context.Context, request api.JoinRequest) (api.JoinResponse, error)
 	// DrainHost sets whether the host's instances are moved to other hosts.
 	DrainHost(ctx context.Context, name string, drained bool) (uint64, error)
 	// RemoveHost removes a host that has no instances.
@@ -166,7 +166,7 @@ type Passwords interface {
 
 // Live provides data from heartbeats. Its results are empty on a daemon that has none.
 type Live interface {
-	Instances(cluster string) []api.Live
+	Instances(cluster string) []api.LiveStatus
 	Hosts() map[string]time.Duration // age of each host's last heartbeat
 }
 

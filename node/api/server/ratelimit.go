@@ -73,8 +73,8 @@ func (s *server) authenticateWithLimits(w http.ResponseWriter, r *http.Request, 
 		}
 		return caller, err
 	}
-	if s.Requests > 0 && !s.callers.limiter(string(caller.Role)+" "+caller.Name).Allow() {
-		return caller, tooManyRequests(w, "%s exceeded the limit of %d requests per second", caller.Name, s.Requests)
+	if s.RateLimit > 0 && !s.callers.limiter(string(caller.Role)+" "+caller.Name).Allow() {
+		return caller, tooManyRequests(w, "%s exceeded the limit of %d requests per second", caller.Name, s.RateLimit)
 	}
 	return caller, nil
 }

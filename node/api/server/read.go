@@ -117,7 +117,7 @@ func (s *server) getCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if !CallerFrom(r.Context()).Role.Includes(model.Operator) {
-		c = s.Manifests.Hide(c)
+		c = s.Manifests.Redact(c)
 	}
 	out, err := s.clusterDetail(state, c)
 	if err != nil {
@@ -156,7 +156,7 @@ func (s *server) clusterDetail(state State, c *model.Cluster) (api.ClusterDetail
 		if h, ok := state.Host(i.Host); ok {
 			detail.DataCenter = h.DataCenter
 		}
-		if n := slices.IndexFunc(live, func(l api.Live) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
+		if n := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
 			detail.Live = &live[n]
 		}
 		out.Instances = append(out.Instances, detail)
@@ -175,7 +175,7 @@ func (s *server) clusterStatus(state State, c *model.Cluster) api.ClusterStatus 
 	return api.Health(api.HealthView{
 		Drained: drained,
 		Cluster: c, Leadership: leadership, Instances: state.Instances(c.Name), Live: s.Live.Instances(c.Name),
-		Blind: len(s.Live.Hosts()) == 0,
+		NoHeartbeats: len(s.Live.Hosts()) == 0,
 	})
 }
 
@@ -226,7 +226,7 @@ func (s *server) listHosts(w http.ResponseWriter, r *http.Request) error {
 		slices.Sort(detail.Instances)
 		if age, ok := ages[h.Name]; ok {
 			ms := age.Milliseconds()
-			detail.HeardMs = &ms
+			detail.HeartbeatAgeMs = &ms
 		}
 		out.Hosts = append(out.Hosts, detail)
 	}
@@ -256,7 +256,7 @@ func (s *server) version(w http.ResponseWriter, _ *http.Request) error {
 // health is the daemon's liveness check. It does not depend on Raft or on any cluster.
 func (s *server) health(w http.ResponseWriter, _ *http.Request) error {
 	m := s.currentMeta()
-	return WriteJSON(w, m, api.Alive{Meta: m, Status: "ok", Host: s.Host})
+	return WriteJSON(w, m, api.DaemonHealth{Meta: m, Status: "ok", Host: s.Host})
 }
 
 func (s *server) listSettings(w http.ResponseWriter, r *http.Request) error {

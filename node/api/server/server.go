@@ -25,7 +25,7 @@ type server struct {
 func newServer(options Options) *server {
 	return &server{
 		Options:      options,
-		callers:      newLimiterSet(rate.Limit(options.Requests), 2*options.Requests),
+		callers:      newLimiterSet(rate.Limit(options.RateLimit), 2*options.RateLimit),
 		authFailures: newLimiterSet(invalidTokenRate, invalidTokenBurst),
 	}
 }
@@ -38,7 +38,7 @@ func New(options Options) http.Handler {
 }
 
 // NewPublic returns a handler of only the [Anonymous] routes, for a plain HTTP listener.
-func Public(options Options) http.Handler {
+func NewPublic(options Options) http.Handler {
 	s := newServer(options)
 	return s.newMux(slices.DeleteFunc(s.routes(), func(r Route) bool { return r.Role != Anonymous }))
 }

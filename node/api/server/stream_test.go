@@ -16,7 +16,7 @@ import (
 )
 
 // start serves the API and returns a function that sends a GET request over TLS.
-func start(t *testing.T, w *apitest.World) func(ctx context.Context, path, accept string) *http.Response {
+func start(t *testing.T, w *apitest.Backend) func(ctx context.Context, path, accept string) *http.Response {
 	t.Helper()
 	config := apitest.Start(t, w)
 	transport := &http.Transport{TLSClientConfig: apitest.TLS(t, config)}
@@ -36,10 +36,10 @@ func start(t *testing.T, w *apitest.World) func(ctx context.Context, path, accep
 	}
 }
 
-func addEvent(w *apitest.World, cluster, kind string) {
-	w.Change(func(f *apitest.Facts) {
+func addEvent(w *apitest.Backend, cluster, kind string) {
+	w.Update(func(f *apitest.State) {
 		f.Events = append(f.Events, model.Event{
-			Index: f.At, At: apitest.Date, Cluster: cluster, Kind: kind,
+			Index: f.LastIndex, At: apitest.FixedTime, Cluster: cluster, Kind: kind,
 		})
 	})
 }

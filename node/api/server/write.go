@@ -182,7 +182,7 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 // WriteChanged sends an [api.ChangeResult] for the change committed at index.
 func WriteChanged(w http.ResponseWriter, index uint64, message string) error {
 	m := api.Meta{Index: index}
-	return WriteJSON(w, m, api.Changed{Meta: m, Message: message})
+	return WriteJSON(w, m, api.ChangeResult{Meta: m, Message: message})
 }
 
 func (s *server) undelete(w http.ResponseWriter, r *http.Request) error {
@@ -233,8 +233,8 @@ func (s *server) failover(w http.ResponseWriter, r *http.Request) error {
 
 // readPromotion returns the cluster name and body of a switchover or failover request. It checks that the
 // target instance exists.
-func (s *server) readPromotion(r *http.Request) (string, api.Move, error) {
-	var request api.Move
+func (s *server) readPromotion(r *http.Request) (string, api.PromotionRequest, error) {
+	var request api.PromotionRequest
 	if err := ReadJSON(r, &request); err != nil {
 		return "", request, err
 	}

@@ -27,8 +27,8 @@ type agent struct {
 	failedAt        time.Duration
 	lastError       string
 	lostReason      string
-	sourceCache     ha.Sourcing
-	cascade         ha.Cascade
+	sourceCache     ha.SourceCache
+	cascade         ha.CascadeTracker
 	cascadeBypassed bool // the configured cascading upstream is unusable
 	sourcePending   bool
 	sourceRequestID uint64
@@ -39,7 +39,7 @@ type agent struct {
 
 	report        ha.Report
 	reportedAt    time.Duration // when a changed report was last sent
-	observed      ha.Observed
+	observed      ha.Observation
 	healthyAt     time.Duration
 	diskFull      bool // result of the last health check
 	progressAt    time.Duration
@@ -48,7 +48,7 @@ type agent struct {
 	probeDeadline time.Duration
 	reconciledAt  time.Duration
 	ackedAt       time.Duration // when enough standbys last replied to release commits
-	replies       ha.Answers
+	replies       ha.ReplyTracker
 	ackLag        time.Duration
 
 	failsafe failsafeState
@@ -56,7 +56,7 @@ type agent struct {
 	confirmed       *ha.Confirmation
 	confirmedPID    uint64
 	promotedPID     uint64
-	stopped         *ha.Stopped
+	stopped         *ha.Shutdown
 	replayDonePolls int
 	walWaitSince    time.Duration
 	scannedPID      uint64 // postmaster whose end of WAL was found by ha.ScanWAL
@@ -101,16 +101,16 @@ func (w *World) onObserve(h int, id uint64) {
 	observed := w.observe(h)
 	observed.DiskFull = a.diskFull
 	v := ha.InstanceView{
-		Self: now.instances[h], Leadership: l, Members: now.instances, Local: observed.Local, Server: observed.Server,
-		StoreAge: w.now - x.contactAt, Lease: w.leaseLeft(h, l.Epoch), Held: w.leaseAcquired(h, l),
+		Self: now.instances[h], Leadership: l, Members: now.instances, Local: observed.Local, Postgres: observed.PostgresStatus,
+		StoreAge: w.now - x.contactAt, LeaseRemaining: w.leaseLeft(h, l.Epoch), LeaseAcquired: w.leaseAcquired(h, l),
 	}
 	if a.self.Incarnation != v.Self.Incarnation { // ensureAgent is about to replace this agent
 		return
 	}
-	if a.op.active && !a.op.step.Yields() {
-		v.Server.Busy = string(a.op.step.Do)
+	if a.op.active && !a.op.step.Preemptible() {
+		v.Postgres.Busy = string(a.op.step.Action)
 	}
-	v.Unacked, a.ackLag = a.replies.Missing(&v, observed.Senders, w.now)
+	v.UnackedFor, a.ackLag = a.replies.Update(&v, observed.Senders, w.now)
 	w.resolveSource(h, &v)
 	w.applyCascade(h, &v)
 	if a.op.active && a.op.ended {
@@ -126,7 +126,7 @@ func (w *World) onObserve(h int, id uint64) {
 		busy = true
 		w.cancelSuperseded(h, steps)
 		if a.failedAt == 0 || w.now-a.failedAt >= retryAfter {
-			if len(steps) > 1 && steps[0].Do == ha.MakeSlots {
+			if len(steps) > 1 && steps[0].Action == ha.ReconcileSlots {
 				w.reconcileSlots(h, steps[0])
 				steps = steps[1:]
 			}
@@ -136,7 +136,7 @@ func (w *World) onObserve(h int, id uint64) {
 			w.maybeReconcile(h, l)
 		}
 	}
-	next := ha.Rest(&v, w.now-a.progressAt)
+	next := ha.PollInterval(&v, w.now-a.progressAt)
 	if busy {
 		next = busyPollInterval
 	}
@@ -145,21 +145,21 @@ func (w *World) onObserve(h int, id uint64) {
 
 func (w *World) startOperation(h int, step ha.Step, v ha.InstanceView) {
 	a := &w.hosts[h].agent
-	w.Tally.Steps[step.Do]++
+	w.Tally.Steps[step.Action]++
 	a.failsafe.renounced = max(a.failsafe.renounced, v.Leadership.Epoch)
 	if w.tracing {
-		w.tracef(h, "begins %s%s: %s", step.Do, standbyText(step), step.Why)
+		w.tracef(h, "begins %s%s: %s", step.Action, standbyText(step), step.Reason)
 	}
 	w.lastID++
 	a.op = operation{
-		active: true, id: w.lastID, began: w.now, corrected: v.Disowned(), step: step,
+		active: true, id: w.lastID, began: w.now, corrected: v.CorrectedLocal(), step: step,
 		leadership: v.Leadership, source: v.Source, members: v.Members, restart: v.Self.Restart,
 	}
 	w.after(w.localDelay()/4, evOp, h, 0, a.op.id)
 }
 
 func standbyText(step ha.Step) string {
-	if step.Do == ha.Start && step.Standby {
+	if step.Action == ha.Start && step.Standby {
 		return " as a standby"
 	}
 	return ""
@@ -170,7 +170,7 @@ func (w *World) collectOperation(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	failed := a.op.failed
 	a.op = operation{}
-	v.Server.Busy = "observing again" // this view was observed before the step ended
+	v.Postgres.Busy = "observing again" // this view was observed before the step ended
 	if failed != "" {
 		w.handleStepError(h, failed)
 		return
@@ -187,19 +187,19 @@ func (w *World) handleStepError(h int, problem string) {
 func (w *World) cancelOperation(h int) {
 	a := &w.hosts[h].agent
 	if a.op.active {
-		w.tracef(h, "abandons %s", a.op.step.Do)
-		w.count("abandoned " + string(a.op.step.Do))
+		w.tracef(h, "abandons %s", a.op.step.Action)
+		w.count("abandoned " + string(a.op.step.Action))
 	}
 	a.op = operation{}
 }
 
 func (w *World) cancelSuperseded(h int, steps []ha.Step) {
 	a := &w.hosts[h].agent
-	if !a.op.active || !a.op.step.Yields() {
+	if !a.op.active || !a.op.step.Preemptible() {
 		return
 	}
 	for i := range steps {
-		if s := &steps[i]; s.Do == a.op.step.Do && s.Epoch == a.op.step.Epoch && sameRule(s.Rule, a.op.step.Rule) {
+		if s := &steps[i]; s.Action == a.op.step.Action && s.Epoch == a.op.step.Epoch && sameRule(s.Rule, a.op.step.Rule) {
 			return
 		}
 	}
@@ -212,15 +212,15 @@ func sameRule(a, b *model.SyncRule) bool {
 }
 
 // publish updates the agent's report and sends a heartbeat immediately if the report changed.
-func (w *World) publish(h int, v ha.InstanceView, observed ha.Observed) {
+func (w *World) publish(h int, v ha.InstanceView, observed ha.Observation) {
 	a := &w.hosts[h].agent
-	d := ha.Doing{Problem: a.lastError, Lost: a.lostReason, Restarted: a.report.Restarted}
+	d := ha.Activity{LastError: a.lastError, IncarnationLost: a.lostReason, Restarted: a.report.Restarted}
 	if a.op.active {
 		d.Step = &a.op.step
 	}
-	report := ha.Describe(v, observed, d)
-	changed := !report.Same(&a.report) ||
-		v.Leadership.Phase != model.Steady && (!report.SameAll(&a.report) || w.now-a.reportedAt >= ha.Tick)
+	report := ha.NewReport(v, observed, d)
+	changed := !report.SameState(&a.report) ||
+		v.Leadership.Phase != model.Steady && (!report.SameStateAndProgress(&a.report) || w.now-a.reportedAt >= ha.TickInterval)
 	if changed {
 		a.reportedAt = w.now
 	}
@@ -236,11 +236,11 @@ func (w *World) publish(h int, v ha.InstanceView, observed ha.Observed) {
 // resolveSource sets v.Source, querying the upstream's agent when necessary. It mirrors node/source.go.
 func (w *World) resolveSource(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
-	needed, invalidated := a.sourceCache.Look(v)
+	needed, invalidated := a.sourceCache.Lookup(v)
 	if invalidated {
 		a.sourcePending, a.sourceReplied, a.sourceReply, a.sourceRetryAt = false, false, nil, 0
 	}
-	if next := v.Ahead(); next != nil {
+	if next := v.EarlySource(); next != nil {
 		if to := w.localState(h).hostOf(next.Incarnation); to >= 0 {
 			next.Address, next.Port, v.Source = w.hosts[to].name, 1, next
 		}
@@ -250,7 +250,7 @@ func (w *World) resolveSource(h int, v *ha.InstanceView) {
 	case !needed && !a.cascadeBypassed:
 	case a.sourceReplied:
 		a.sourcePending, a.sourceReplied, a.sourceRetryAt = false, false, w.now+sourceRetry
-		a.sourceCache.Take(v, a.sourceReply)
+		a.sourceCache.Store(v, a.sourceReply)
 		a.sourceReply = nil
 	case a.sourcePending && w.now-a.sourceSentAt > sourceTimeout:
 		a.sourcePending, a.sourceRetryAt = false, w.now+sourceRetry
@@ -264,7 +264,7 @@ func (w *World) resolveSource(h int, v *ha.InstanceView) {
 		a.sourcePending, a.sourceSentAt, a.sourceRequestID = true, w.now, w.lastID
 		if w.reaches(h, to) {
 			m := message{
-				from: int8(h), seq: a.sourceRequestID, epoch: uint64(v.Leadership.Epoch), end: v.Server.Position,
+				from: int8(h), seq: a.sourceRequestID, epoch: uint64(v.Leadership.Epoch), end: v.Postgres.Position,
 			}
 			w.after(w.latency(), evSourceRequest, to, w.post(m), 0)
 		}
@@ -295,7 +295,7 @@ func (w *World) onSourceRequest(h int, at int32) {
 			answer.source = &ha.Source{
 				Incarnation: x.agent.self.Incarnation, Epoch: model.Epoch(m.epoch), SystemID: o.Local.SystemID,
 				Timeline: o.Position.Timeline, History: slices.Clone(o.History), End: o.Position.LSN,
-				Checkpoint: o.Checkpoint, Address: x.name, Port: 1, Streaming: streaming,
+				CheckpointTimeline: o.CheckpointTimeline, Address: x.name, Port: 1, Streaming: streaming,
 			}
 		}
 	}
@@ -362,8 +362,8 @@ func (w *World) newProbe(h, to int) ha.Probe {
 	if to >= 0 {
 		names := &w.rules[w.hosts[to].pg.conf.names]
 		up := w.hosts[h].disk.runtimeConfig.upstream
-		p.Needs = names.acks
-		p.Counts = up.set && up.epoch == names.epoch &&
+		p.RequiredAcks = names.acks
+		p.Synchronous = up.set && up.epoch == names.epoch &&
 			slices.Contains(names.members, w.hosts[h].agent.self.Incarnation)
 	}
 	return p

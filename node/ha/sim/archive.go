@@ -35,9 +35,9 @@ func (w *World) restoreFromArchive(h int) bool {
 		if !w.Archive || x.disk.runtimeConfig.upstream.epoch == 0 || w.intN(3) > 0 {
 			return false
 		}
-		first = x.disk.local.Mark
+		first = x.disk.local.MaxTimeline
 		for _, r := range w.raft.latest().leadership.History {
-			if r.Epoch == x.disk.local.Ahead { // attached before the upstream was promoted
+			if r.Epoch == x.disk.local.PendingEpoch { // attached before the upstream was promoted
 				first = r.Timeline
 			}
 		}

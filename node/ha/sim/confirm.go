@@ -24,7 +24,7 @@ func (w *World) confirm(h int, o *operation) stageResult {
 	wanted := w.namesOf(o.step.Rule, o.step.Epoch)
 	switch o.stage {
 	case 0:
-		mark := ha.RuleMark{Epoch: o.step.Epoch, Version: o.step.Rule.Version}
+		mark := ha.RuleVersion{Epoch: o.step.Epoch, Version: o.step.Rule.Version}
 		if written := x.disk.local.Rule; written != nil && mark.Older(*written) && !planted.OlderVersionApplied.On() {
 			return stepFailed("the sync rule is older than the one last written")
 		}
@@ -45,7 +45,7 @@ func (w *World) confirm(h int, o *operation) stageResult {
 		}
 		return nextStage
 	case 2, 6:
-		w.updateLocal(h, func(l *ha.Local) { l.Rule = &ha.RuleMark{Epoch: o.step.Epoch, Version: o.step.Rule.Version} })
+		w.updateLocal(h, func(l *ha.Local) { l.Rule = &ha.RuleVersion{Epoch: o.step.Epoch, Version: o.step.Rule.Version} })
 		return nextStage
 	case 3:
 		return w.setNames(h, o, namesBlocking)
@@ -185,7 +185,7 @@ func (w *World) awaitSenders(h int, o *operation) stageResult {
 // read. It mirrors primarySteps.open in node/instance.
 func (w *World) open(h int, o *operation) stageResult {
 	switch {
-	case o.stage == 0 && o.step.Asks:
+	case o.stage == 0 && o.step.VerifyEpoch:
 		if !w.linearize(h) {
 			if w.within(o, 5*time.Second) {
 				return repeatAfter(50 * time.Millisecond)
@@ -205,7 +205,7 @@ func (w *World) open(h int, o *operation) stageResult {
 		}
 		return stepDone
 	case o.stage == 1:
-		w.updateLocal(h, func(l *ha.Local) { l.Rule = &ha.RuleMark{Epoch: o.step.Epoch, Version: o.step.Rule.Version} })
+		w.updateLocal(h, func(l *ha.Local) { l.Rule = &ha.RuleVersion{Epoch: o.step.Epoch, Version: o.step.Rule.Version} })
 		return nextStage
 	}
 	if !w.applyConfig(h, o, func(s *runtimeConfig) { s.names, s.open = w.namesOf(o.step.Rule, o.step.Epoch), true }) {

@@ -12,7 +12,7 @@ import (
 // node/controller.go and must be kept in step with it by hand.
 type controller struct {
 	term        uint64 // number of elections that this daemon has won
-	tracker     *ha.Memory
+	tracker     *ha.ClusterTracker
 	started     time.Duration // in observer time
 	granted     time.Duration // last lease grant, in observer time
 	busy        bool
@@ -26,10 +26,10 @@ type controller struct {
 // becomeRaftLeader starts a new controller on x.
 func (x *host) becomeRaftLeader(now time.Duration) {
 	x.leads = true
-	x.heartbeats.Decide()
+	x.heartbeats.BecomeLeader()
 	term := x.controller.term + 1
 	x.controller = controller{
-		term: term, tracker: ha.NewMemory(x.heartbeats.Punctual()), started: x.heartbeats.Punctual(),
+		term: term, tracker: ha.NewClusterTracker(x.heartbeats.Now()), started: x.heartbeats.Now(),
 	}
 }
 
@@ -46,10 +46,10 @@ func (w *World) onTick(s int, reason int32, token uint64) {
 		if token != x.generation {
 			return
 		}
-		w.after(ha.Tick, evTick, s, tickRegular, token)
+		w.after(ha.TickInterval, evTick, s, tickRegular, token)
 		x.heartbeats.Tick(w.clock(s))
-		if x.heartbeats.Every = ha.Heartbeat; x.leads { // as in node/observer.go, followers tick less often
-			x.heartbeats.Every = ha.Tick
+		if x.heartbeats.TickInterval = ha.HeartbeatInterval; x.leads { // as in node/observer.go, followers tick less often
+			x.heartbeats.TickInterval = ha.TickInterval
 		}
 	} else if token != x.controller.term {
 		return
@@ -73,11 +73,11 @@ func (w *World) view(s int) ha.View {
 	c := &x.controller
 	now := w.localState(s)
 	v := ha.View{
-		Declared: ha.Declared{
-			Acks: w.specAcks(now), Strict: w.Strict, Across: w.Across, Instances: w.Instances,
+		Spec: ha.Spec{
+			Acks: w.specAcks(now), Strict: w.Strict, CrossDataCenter: w.CrossDataCenter, Instances: w.Instances,
 			ReadFencing: w.ReadFencing, Mode: w.mode(),
 		},
-		Leadership: now.leadership, Request: c.request, LeaseAge: x.heartbeats.Punctual() - max(c.granted, c.started),
+		Leadership: now.leadership, Request: c.request, LeaseAge: x.heartbeats.Now() - max(c.granted, c.started),
 		Members: slices.Grow(w.memberBuf[:0], len(now.instances))[:len(now.instances)],
 	}
 	w.memberBuf = v.Members
@@ -85,7 +85,7 @@ func (w *World) view(s int) ha.View {
 		report, age := x.heartbeats.Report(instance.Host, instance.Name, c.started)
 		v.Members[i] = ha.Member{
 			Instance: instance.Name, Host: instance.Host, Incarnation: instance.Incarnation, Report: report,
-			Age: age, Detect: w.detect[i], Leaving: instance.Desired == model.DesiredRemoved,
+			Age: age, DetectionTimeout: w.detect[i], Leaving: instance.Desired == model.DesiredRemoved,
 		}
 		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.dataCenter(i)
 		v.Members[i].Tags.NoFailover = w.NoFailover == i+1
@@ -100,8 +100,8 @@ func (w *World) evaluate(s int) {
 	c := &x.controller
 	now := w.localState(s)
 	v := w.view(s)
-	c.tracker.Complete(&v, x.heartbeats.Punctual(), x.heartbeats.Began())
-	if gaps := x.heartbeats.Silences(); w.raft.leader == s { // only the real Raft leader can commit new timeouts
+	c.tracker.Observe(&v, x.heartbeats.Now(), x.heartbeats.ResetAt())
+	if gaps := x.heartbeats.TakeGaps(); w.raft.leader == s { // only the real Raft leader can commit new timeouts
 		w.adaptDetection(&v, gaps)
 	}
 	if gone := removable(now.leadership, v.Members); len(gone) > 0 {
@@ -112,19 +112,19 @@ func (w *World) evaluate(s int) {
 	}
 	d := ha.Decide(v)
 	w.Tally.Decisions++
-	if d.Next == nil && (d.Answer != nil || d.Done) {
+	if d.Next == nil && (d.Rejection != nil || d.Accepted) {
 		w.finishRequest(s, d)
 	}
 	if err := ha.Check(v, d); err != nil {
 		w.violate("ha.Check rejected a decision: %v", err)
 		return
 	}
-	for _, incarnation := range d.Ask {
+	for _, incarnation := range d.Probers {
 		if h := now.hostOf(incarnation); h >= 0 && w.reaches(s, h) && w.reaches(h, s) {
 			w.after(w.latency()+w.localDelay(), evProbe, h, 0, w.hosts[h].generation)
 		}
 	}
-	c.tracker.Remember(v, d)
+	c.tracker.RecordDecision(v, d)
 	c.waitReason = d.Waiting
 	if w.tracing && d.Waiting != c.tracedWait {
 		c.tracedWait = d.Waiting
@@ -138,14 +138,14 @@ func (w *World) evaluate(s int) {
 			w.tracef(s, "decides: %s: %s", e.Kind, e.Message)
 		}
 	}
-	if d.Next != nil && (d.Answer != nil || d.Done) {
+	if d.Next != nil && (d.Rejection != nil || d.Accepted) {
 		w.finishRequest(s, d)
 	}
 	if d.Next != nil {
 		w.checkPromotion(&v, d.Next)
 		w.checkDataCenters(now, &d)
-		if w.Watch != nil {
-			w.Watch(v, d)
+		if w.OnDecision != nil {
+			w.OnDecision(v, d)
 		}
 	}
 	c.busy, c.proposal = true, proposal{next: d.Next, from: now.leadership, replace: d.Replace}
@@ -161,12 +161,12 @@ func (w *World) adaptDetection(v *ha.View, gaps map[string]time.Duration) {
 			continue
 		}
 		spurious := false
-		if w.detect[i], spurious = ha.Learn(v, &v.Members[i], gap); spurious {
+		if w.detect[i], spurious = ha.AdaptDetectionTimeout(v, &v.Members[i], gap); spurious {
 			w.count("false failover")
 			x := &w.hosts[i]
-			seq := w.hosts[w.raft.leader].heartbeats.Hosts()[x.name].Number
+			seq := w.hosts[w.raft.leader].heartbeats.Hosts()[x.name].Sequence
 			// A heartbeat sent before the host froze proves nothing.
-			late := w.clock(i)-x.sent[seq%uint64(len(x.sent))] > ha.Fresh
+			late := w.clock(i)-x.sent[seq%uint64(len(x.sent))] > ha.ContactTimeout
 			if x.pg.primary && w.now-x.lastReplyAt > gap && !w.oracle.lossAccepted && !w.restored && !late {
 				w.violate("failover of %s classified as false, but no standby replied during the gap of %s",
 					v.Members[i].Instance, gap)
@@ -182,10 +182,10 @@ func (w *World) finishRequest(s int, d ha.Decision) {
 	}
 	c.request = nil
 	switch {
-	case d.Answer != nil:
+	case d.Rejection != nil:
 		w.count("request refused")
 		if w.tracing {
-			w.tracef(s, "refuses the request: %v", d.Answer)
+			w.tracef(s, "refuses the request: %v", d.Rejection)
 		}
 	default:
 		w.count("request taken up")

@@ -10,7 +10,7 @@ import (
 var Corners = map[string]func(*Options){
 	"full": func(o *Options) {
 		o.add(DiskFull, 10)
-		o.Lasting = FullDisk
+		o.Permanent = PermanentDiskFull
 	},
 	"cascade": func(o *Options) {
 		r := rand.New(rand.NewPCG(o.Seed, 8))
@@ -18,12 +18,12 @@ var Corners = map[string]func(*Options){
 		h := r.IntN(o.Instances)
 		o.Tags[h].From = newHost((h + 1 + r.IntN(o.Instances-1)) % o.Instances).instance
 		o.add(DataLoss, 10)
-		if o.Lasting == Nothing && r.IntN(2) == 0 {
-			o.Lasting = PermanentDaemonLoss
+		if o.Permanent == NoPermanentFault && r.IntN(2) == 0 {
+			o.Permanent = PermanentDaemonLoss
 		}
 	},
 	"across": func(o *Options) {
-		o.Across = true
+		o.CrossDataCenter = true
 		o.add(DataCenterLoss, 10)
 		o.add(DataLoss, 10)
 	},
@@ -34,7 +34,7 @@ var Corners = map[string]func(*Options){
 // CornerOptions returns RandomOptions(seed) biased towards the named corner. Unknown names and benign walks
 // are left unbiased.
 func CornerOptions(corner string, seed uint64) Options {
-	o := Draw(seed)
+	o := RandomOptions(seed)
 	if change := Corners[corner]; change != nil && !o.Benign {
 		change(&o)
 		// Only the state at the end of the faults matters, so a short, dense period is enough.

@@ -39,7 +39,7 @@ func (w *World) remoteStandbys(now *state, from int) (incarnations []model.Incar
 
 // canSpanDataCenters reports whether the primary, or any candidate during an election, has enough intact
 // standbys in other data centers to satisfy the spec.
-func (w *World) canSpanDataCenters(intact ha.Incarnations) bool {
+func (w *World) canSpanDataCenters(intact ha.IncarnationSet) bool {
 	now := w.raft.latest()
 	for h := range w.Instances {
 		remote := w.remoteStandbys(now, h)
@@ -58,13 +58,13 @@ func (w *World) canSpanDataCenters(intact ha.Incarnations) bool {
 func (w *World) checkDataCenters(now *state, d *ha.Decision) {
 	spans := func(r model.SyncRule) bool { return w.spansDataCenters(now, r) }
 	l := &now.leadership
-	if !w.Across || w.Lease || l.Phase == model.Unknown || !spans(l.Rule) || !spans(l.EffectiveRule()) ||
+	if !w.CrossDataCenter || w.Lease || l.Phase == model.Unknown || !spans(l.Rule) || !spans(l.EffectiveRule()) ||
 		spans(d.Next.EffectiveRule()) {
 		return
 	}
 	w.count("commits stay in one data center")
 	announced := slices.ContainsFunc(d.Events, func(e model.Event) bool { return e.Kind == "durability.fallback" })
-	if !announced || w.Strict && !w.Changes {
+	if !announced || w.Strict && !w.SpecChanges {
 		w.violate("I1: sync rule %s requires no other data center (strict %v, event %v)",
 			ruleText(*d.Next), w.Strict, announced)
 	}

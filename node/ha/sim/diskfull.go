@@ -33,7 +33,7 @@ const recoveryPollInterval = 500 * time.Millisecond
 // affected instance is that, as a running primary, it switches over to a streaming standby. A rewound standby
 // that needs more WAL to accept connections does not qualify (P12).
 func (w *World) trackFullDisk() {
-	if w.Lasting != FullDisk {
+	if w.Permanent != PermanentDiskFull {
 		return
 	}
 	now, h := w.raft.latest(), w.broken-1

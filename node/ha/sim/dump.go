@@ -23,7 +23,7 @@ func (w *World) Dump() []string {
 			line += fmt.Sprintf(" at %s flushed %d replayed %d of %d, conf %+v detached %v receiver %d",
 				p.wal.position(p.wal.end()), p.flushed, p.replayed, p.wal.end(), p.conf, p.detached, w.receiverOf(h))
 			line += fmt.Sprintf("; promise %d max timeline %d rewind epoch %d",
-				local.Promise, local.Mark, local.Rewinding)
+				local.Promise, local.MaxTimeline, local.RewindEpoch)
 			line += fmt.Sprintf("; action %q stage %d, error %q lost %q",
 				currentAction(a), a.op.stage, a.lastError, a.lostReason)
 		}
@@ -41,7 +41,7 @@ func (w *World) Dump() []string {
 
 func currentAction(a *agent) ha.Action {
 	if a.op.active {
-		return a.op.step.Do
+		return a.op.step.Action
 	}
 	return ""
 }

@@ -16,7 +16,7 @@ type message struct {
 	source      *ha.Source
 	epoch       uint64
 	end         model.Position
-	failsafe    *ha.VouchRequest
+	failsafe    *ha.FailsafeRequest
 	incarnation model.Incarnation
 }
 
@@ -55,23 +55,23 @@ func (w *World) sendDatagram(k eventKind, m message) {
 func (w *World) onHeartbeat(h int, again bool) {
 	x := &w.hosts[h]
 	if again {
-		w.after(ha.Heartbeat+time.Duration(w.intN(5))*time.Millisecond, evHeartbeat, h, 0, x.generation)
+		w.after(ha.HeartbeatInterval+time.Duration(w.intN(5))*time.Millisecond, evHeartbeat, h, 0, x.generation)
 	}
 	m := w.nextHeartbeat(h)
 	m.report = &ha.Report{}
 	if x.agent.assigned {
 		report := x.agent.report
 		m.report = &report
-		m.report.ProofAge, m.report.Vouched = w.now-x.agent.healthyAt, w.clock(h)-x.agent.failsafe.grantedAt
-		m.report.Unacked = w.now - x.agent.ackedAt
-		m.report.Busy = report.Primary && report.Open && w.now-x.agent.progressAt <= ha.Fresh
-		if m.report.Busy && x.keepalivesLeft == 0 {
-			w.after(ha.Tick, evHeartbeat, h, keepalive, x.generation)
+		m.report.HealthCheckAge, m.report.FailsafeAge = w.now-x.agent.healthyAt, w.clock(h)-x.agent.failsafe.grantedAt
+		m.report.UnackedFor = w.now - x.agent.ackedAt
+		m.report.Writing = report.Primary && report.Open && w.now-x.agent.progressAt <= ha.ContactTimeout
+		if m.report.Writing && x.keepalivesLeft == 0 {
+			w.after(ha.TickInterval, evHeartbeat, h, keepalive, x.generation)
 		}
-		if m.report.Busy {
-			x.keepalivesLeft = int(ha.Heartbeat/ha.Tick) - 1
+		if m.report.Writing {
+			x.keepalivesLeft = int(ha.HeartbeatInterval/ha.TickInterval) - 1
 		}
-		if p := x.agent.probe; p != nil && w.now-x.agent.probedAt < ha.DetectLeast {
+		if p := x.agent.probe; p != nil && w.now-x.agent.probedAt < ha.MinDetectionTimeout {
 			aged := *p
 			aged.Age = w.now - x.agent.probedAt
 			m.report.Probe = &aged
@@ -87,7 +87,7 @@ const keepalive = 1
 func (w *World) onKeepalive(h int) {
 	x := &w.hosts[h]
 	if x.keepalivesLeft--; x.keepalivesLeft > 0 {
-		w.after(ha.Tick, evHeartbeat, h, keepalive, x.generation)
+		w.after(ha.TickInterval, evHeartbeat, h, keepalive, x.generation)
 	}
 	w.sendToServers(w.nextHeartbeat(h))
 }
@@ -119,7 +119,7 @@ func (w *World) onHeartbeatArrives(h int, at int32) {
 		reports = w.reportBuf[:]
 	}
 	x.heartbeats.Tick(w.clock(h))
-	if changed, _ := x.heartbeats.Hear(w.hosts[m.from].name, m.seq, reports); len(changed) > 0 && x.leads {
+	if changed, _ := x.heartbeats.Record(w.hosts[m.from].name, m.seq, reports); len(changed) > 0 && x.leads {
 		w.after(time.Millisecond, evTick, h, 2, x.controller.term)
 	}
 }

@@ -32,7 +32,7 @@ type host struct {
 	keepalivesLeft int // before the next full heartbeat
 
 	leads         bool // considers itself Raft leader
-	heartbeats    ha.Hearing
+	heartbeats    ha.HeartbeatTracker
 	lastHeartbeat [8]uint64 // generation<<32 | sequence by sender, to drop reordered heartbeats
 	controller    controller
 
@@ -120,7 +120,7 @@ func (w *World) newIncarnation(h int) model.Incarnation {
 func (x *host) bootstrap(i model.Instance, first record, leads bool) {
 	x.disk.local = ha.Local{
 		Format: 1, Cluster: cluster, Instance: i.Name, Incarnation: i.Incarnation,
-		SystemID: fmt.Sprint(first.id), Mark: 1,
+		SystemID: fmt.Sprint(first.id), MaxTimeline: 1,
 	}
 	x.disk.runtimeConfig = runtimeConfig{names: namesBlocking}
 	p := &x.pg
@@ -146,7 +146,7 @@ func (w *World) startDaemon(h int) {
 	}
 	x.generation++
 	x.daemon, x.ready, x.hungUntil, x.leads, x.heartbeatSeq, x.keepalivesLeft = true, false, 0, false, 0, 0
-	x.agent, x.heartbeats, x.controller = agent{}, ha.NewHearing(), controller{}
+	x.agent, x.heartbeats, x.controller = agent{}, ha.NewHeartbeatTracker(), controller{}
 	x.contactAt = w.now
 	x.applied = max(0, x.applied-w.intN(8)) // the store copy on disk may lag behind
 	if planted.PromiseForgotten.On() {

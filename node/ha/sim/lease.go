@@ -77,7 +77,7 @@ func (w *World) runGuard(h int) {
 // onGrant starts a lease grant for a primary with a recent heartbeat by verifying Raft leadership.
 func (w *World) onGrant(s int) {
 	x := &w.hosts[s]
-	w.after(ha.Heartbeat, evGrant, s, 0, x.generation)
+	w.after(ha.HeartbeatInterval, evGrant, s, 0, x.generation)
 	l := w.localState(s).leadership
 	primary, steady := l.Primary, l.Phase == model.Steady
 	if planted.GrantedWhileRecruiting.On() && !steady {
@@ -88,7 +88,7 @@ func (w *World) onGrant(s int) {
 		return
 	}
 	r, age := x.heartbeats.Report(w.hosts[h].name, w.hosts[h].instance, x.controller.started)
-	if age > ha.Fresh || r.Incarnation != primary || r.Epoch != l.Epoch && !planted.GrantedWhileRecruiting.On() {
+	if age > ha.ContactTimeout || r.Incarnation != primary || r.Epoch != l.Epoch && !planted.GrantedWhileRecruiting.On() {
 		return
 	}
 	number := x.lastHeartbeat[h]
@@ -110,7 +110,7 @@ func (w *World) onGranted(s int, at int32, term uint64) {
 		return
 	}
 	if same {
-		x.controller.granted = x.heartbeats.Punctual()
+		x.controller.granted = x.heartbeats.Now()
 	}
 	w.count("lease granted")
 	w.sendDatagram(evLease, m)
@@ -127,14 +127,14 @@ func (w *World) onLease(h int, at int32) {
 	if planted.LeaseFromReceipt.On() {
 		from = w.clock(h)
 	}
-	w.renewLease(h, model.Epoch(m.epoch), from+ha.LeaseTime)
+	w.renewLease(h, model.Epoch(m.epoch), from+ha.LeaseDuration)
 }
 
 // onFailsafe registers a primary with its standbys and, if its lease renewal is overdue, asks them to extend
 // the lease.
 func (w *World) onFailsafe(h int) {
 	x := &w.hosts[h]
-	w.after(ha.Heartbeat, evFailsafe, h, 0, x.generation)
+	w.after(ha.HeartbeatInterval, evFailsafe, h, 0, x.generation)
 	now := w.localState(h)
 	l := now.leadership
 	if !x.agent.assigned || !l.UsesLease() || l.Primary != x.agent.self.Incarnation ||
@@ -144,8 +144,8 @@ func (w *World) onFailsafe(h int) {
 	v := &x.agent.failsafe
 	w.lastID++
 	v.round, v.sent, v.missing = w.lastID, w.clock(h), nil
-	extend := w.leaseLeft(h, l.Epoch) < ha.LeaseTime-ha.VouchAfter
-	request := ha.VouchRequest{Primary: l.Primary, Epoch: l.Epoch, GoOn: extend}
+	extend := w.leaseLeft(h, l.Epoch) < ha.LeaseDuration-ha.FailsafeAfter
+	request := ha.FailsafeRequest{Primary: l.Primary, Epoch: l.Epoch, Extend: extend}
 	for _, i := range now.instances {
 		if i.Incarnation != l.Primary {
 			request.Members = append(request.Members, i.Incarnation)
@@ -170,13 +170,13 @@ func (w *World) onFailsafeRequest(h int, at int32) {
 	a := &x.agent
 	promised := max(x.disk.local.Promise, a.failsafe.renounced)
 	if !x.daemon || !a.assigned || a.report.Incarnation == "" ||
-		ha.RefuseVouch(*m.failsafe, a.self.Incarnation, promised, w.localState(h).leadership) != nil {
+		ha.CheckFailsafe(*m.failsafe, a.self.Incarnation, promised, w.localState(h).leadership) != nil {
 		return
 	}
-	if x.pg.exists && x.disk.local.Listed != m.failsafe.Primary {
-		w.updateLocal(h, func(l *ha.Local) { l.Listed = m.failsafe.Primary })
+	if x.pg.exists && x.disk.local.FailsafePrimary != m.failsafe.Primary {
+		w.updateLocal(h, func(l *ha.Local) { l.FailsafePrimary = m.failsafe.Primary })
 	}
-	if !m.failsafe.GoOn {
+	if !m.failsafe.Extend {
 		return
 	}
 	a.failsafe.grantedAt = w.clock(h)
@@ -191,14 +191,14 @@ func (w *World) onFailsafeReply(h int, at int32) {
 	m := w.take(at)
 	x := &w.hosts[h]
 	v := &x.agent.failsafe
-	if !x.daemon || !x.agent.assigned || v.round != m.seq || w.clock(h)-v.sent > ha.VouchTimeout ||
+	if !x.daemon || !x.agent.assigned || v.round != m.seq || w.clock(h)-v.sent > ha.FailsafeTimeout ||
 		len(v.missing) == 0 {
 		return
 	}
 	v.missing = slices.DeleteFunc(v.missing, func(l model.Incarnation) bool { return l == m.incarnation })
 	if len(v.missing) == 0 {
 		w.count("members let a leader go on")
-		w.renewLease(h, model.Epoch(m.epoch), v.sent+ha.LeaseTime)
+		w.renewLease(h, model.Epoch(m.epoch), v.sent+ha.LeaseDuration)
 	}
 }
 
@@ -214,6 +214,6 @@ func (w *World) initialFailsafeTime(h int) time.Duration {
 // setGuard executes ha.Arm and ha.Disarm.
 func (w *World) setGuard(h int, step ha.Step) stageResult {
 	x := &w.hosts[h]
-	x.guard = guard{armed: step.Do == ha.Arm, until: x.lease.until}
+	x.guard = guard{armed: step.Action == ha.Arm, until: x.lease.until}
 	return stepDone
 }

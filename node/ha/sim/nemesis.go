@@ -82,7 +82,7 @@ func (w *World) onNemesis(chained bool) {
 		}
 		w.after(next, evNemesis, 0, 0, 0)
 	}
-	s := Strike{
+	s := Injection{
 		At: w.now - startTime, Fault: w.Faults[w.intN(len(w.Faults))], Host: w.victim(),
 		Seed: uint64(w.intN(1_000_000)),
 	}
@@ -168,7 +168,7 @@ func (w *World) cancelCommit(h int) bool {
 		return false
 	}
 	// An external promotion does not wait for the agent to terminate sessions, so it is exempt.
-	ordered := x.disk.local.Mark >= p.timeline()
+	ordered := x.disk.local.MaxTimeline >= p.timeline()
 	l := &w.raft.latest().leadership
 	if l.Phase == model.Promoting && l.Primary == p.incarnation && p.primary && !p.conf.open && ordered {
 		w.violate("I2: %s reported commit %d to an old session during promotion", p.incarnation, p.waiting[0].id)
@@ -297,7 +297,7 @@ func (w *World) rollBackData(h int) bool {
 	x := &w.hosts[h]
 	p := &x.pg
 	least := min(x.disk.recordedEnd-1, p.flushed-1, p.wal.end()-1)
-	if !x.up || !p.exists || p.rewinding || x.disk.local.Rewinding != 0 || least < 1 || w.oracle.disksLost >= w.Acks {
+	if !x.up || !p.exists || p.rewinding || x.disk.local.RewindEpoch != 0 || least < 1 || w.oracle.disksLost >= w.Acks {
 		return false
 	}
 	w.oracle.disksLost++

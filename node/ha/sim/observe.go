@@ -12,10 +12,10 @@ import (
 const walWaitThreshold = 3 * time.Second // as in node/instance
 
 // observe returns the state of the instance on h. It mirrors observer.observe in node/instance.
-func (w *World) observe(h int) ha.Observed {
+func (w *World) observe(h int) ha.Observation {
 	x := &w.hosts[h]
 	a, p, d := &x.agent, &x.pg, &x.disk
-	o := ha.Observed{Server: ha.Server{Directory: ha.NoDirectory, State: ha.Absent}, Local: d.local}
+	o := ha.Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.NoDirectory, State: ha.Absent}, Local: d.local}
 	if w.usesLeases() {
 		o.Guard = &ha.GuardState{Armed: x.guard.armed, Required: true}
 	}
@@ -25,12 +25,12 @@ func (w *World) observe(h int) ha.Observed {
 	o.Directory, o.State = ha.ReadyDirectory, p.state
 	o.Open, o.Promoted, o.Stopped = d.runtimeConfig.open, d.runtimeConfig.promoted, a.stopped
 	if a.stopped != nil {
-		o.Handed = a.stopped.Epoch
+		o.SwitchoverEpoch = a.stopped.Epoch
 	}
 	if up := d.runtimeConfig.upstream; up.set {
-		o.Upstream, o.Address = w.memberName(h, up), w.hosts[up.host].name
+		o.Upstream, o.UpstreamAddress = w.memberName(h, up), w.hosts[up.host].name
 	}
-	o.Signal = p.standbySignal
+	o.StandbySignal = p.standbySignal
 	if p.state == ha.Down {
 		if a.downSince == 0 {
 			a.downSince = w.now
@@ -50,11 +50,11 @@ func (w *World) observe(h int) ha.Observed {
 			o.Timeline = p.timeline()
 		}
 		o.Progress = uint64(p.replayed)
-		if a.op.active && (a.op.step.Do == ha.Rewind || a.op.step.Do == ha.CopyData) && x.stalledUntil <= w.now {
+		if a.op.active && (a.op.step.Action == ha.Rewind || a.op.step.Action == ha.Clone) && x.stalledUntil <= w.now {
 			o.Progress += uint64(w.now / time.Second) // stands for bytes of I/O
 		}
 		if p.state == ha.Down && p.wal.end() < d.recordedEnd && !planted.IncarnationKept.On() {
-			o.Trouble = "the data directory was rolled back"
+			o.DirectoryError = "the data directory was rolled back"
 		}
 		o.Open = o.Open && o.State != ha.Down
 		return o
@@ -78,17 +78,17 @@ func (w *World) observe(h int) ha.Observed {
 
 // observeWALWait handles a standby that cannot be queried because it needs more WAL to accept connections. It
 // counts as running once its WAL files have been scanned.
-func (w *World) observeWALWait(h int, o *ha.Observed) {
+func (w *World) observeWALWait(h int, o *ha.Observation) {
 	a, p := &w.hosts[h].agent, &w.hosts[h].pg
 	switch {
 	case !p.needsWAL() && !p.awaitsConsistency():
 		a.walWaitSince = 0
 	case a.scannedPID == p.pid && o.Upstream == "" && w.receiverOf(h) < 0:
-		o.State, o.Unasked = ha.Running, true
+		o.State, o.NeedsWAL = ha.Running, true
 	case a.walWaitSince == 0:
 		a.walWaitSince = w.now
 	case w.now-a.walWaitSince >= walWaitThreshold:
-		if o.Starved = w.now - a.walWaitSince; w.receiverOf(h) >= 0 {
+		if o.WALWait = w.now - a.walWaitSince; w.receiverOf(h) >= 0 {
 			o.Receiver = "connects"
 		}
 	}
@@ -98,10 +98,10 @@ func (w *World) memberName(h int, up target) string {
 	return w.hosts[h].agent.self.Incarnation.MemberName(up.epoch)
 }
 
-func (w *World) observeStandby(h int, o *ha.Observed) {
+func (w *World) observeStandby(h int, o *ha.Observation) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
-	o.End, o.PrimaryEnd, o.Paused = p.wal.position(p.flushed), model.LSN(p.primaryEnd), p.paused
+	o.End, o.PrimaryEnd, o.ReplayPaused = p.wal.position(p.flushed), model.LSN(p.primaryEnd), p.paused
 	receiver := w.receiverOf(h)
 	if receiver >= 0 {
 		c := &w.conns[receiver]
@@ -121,45 +121,45 @@ func (w *World) observeStandby(h int, o *ha.Observed) {
 	} else {
 		a.replayDonePolls = 0
 	}
-	o.AtEnd = a.replayDonePolls > 1
+	o.ReplayDone = a.replayDonePolls > 1
 	switch {
 	case p.streamed:
 		o.Position = o.End
-	case o.AtEnd, planted.PositionTooLow.On():
+	case o.ReplayDone, planted.PositionTooLow.On():
 		o.Position = p.wal.position(p.replayed)
 	}
 	o.Progress = uint64(p.replayed) + uint64(p.flushed)
 }
 
-func (w *World) observePrimary(h int, o *ha.Observed) {
+func (w *World) observePrimary(h int, o *ha.Observation) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
 	o.Primary = true
 	o.End = p.wal.position(p.flushed)
 	o.Position = o.End
 	o.Progress = uint64(p.flushed)
-	o.Checkpoint = p.checkpoint
-	o.Names = model.SyncRule{Standbys: w.rules[p.conf.names].members, Acks: w.rules[p.conf.names].acks}
+	o.CheckpointTimeline = p.checkpoint
+	o.SyncStandbys = model.SyncRule{Standbys: w.rules[p.conf.names].members, Acks: w.rules[p.conf.names].acks}
 	if len(p.waiting) > 0 {
-		o.Waiting = time.Millisecond + w.longestWait(p)
+		o.CommitWait = time.Millisecond + w.longestWait(p)
 	}
 	if a.confirmed != nil && a.confirmedPID == p.pid {
 		o.Confirmed = a.confirmed
 	}
-	o.Unbroken = a.promotedPID == p.pid && !x.disk.runtimeConfig.syncUnverified
+	o.UpSincePromotion = a.promotedPID == p.pid && !x.disk.runtimeConfig.syncUnverified
 }
 
 // sendersOf returns the WAL senders on h, sorted by incarnation.
-func (w *World) sendersOf(h int) (senders []ha.Sender) {
+func (w *World) sendersOf(h int) (senders []ha.WALSender) {
 	for i := range w.conns {
 		if c := &w.conns[i]; c.sending && int(c.up) == h {
-			senders = append(senders, ha.Sender{
+			senders = append(senders, ha.WALSender{
 				Incarnation: c.incarnation, Epoch: w.epochOf(h, c), Streaming: c.streaming,
-				Flushed: model.LSN(c.flushed), Replied: int64(c.replied),
+				Flushed: model.LSN(c.flushed), ReplyTime: int64(c.replied),
 			})
 		}
 	}
-	slices.SortFunc(senders, func(a, b ha.Sender) int {
+	slices.SortFunc(senders, func(a, b ha.WALSender) int {
 		if a.Incarnation < b.Incarnation {
 			return -1
 		}

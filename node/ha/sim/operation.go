@@ -58,7 +58,7 @@ func (w *World) onOp(h int, id uint64) {
 		return
 	}
 	r := stepFailed("no space left on device")
-	if o.step.Do == ha.Stop || !w.outOfSpace(h) {
+	if o.step.Action == ha.Stop || !w.outOfSpace(h) {
 		r = w.execute(h, o)
 	}
 	after := max(r.delay, w.localDelay()/2)
@@ -83,13 +83,13 @@ func (w *World) onOp(h int, id uint64) {
 
 // execute dispatches on the step's action. It mirrors executor.execute in node/instance.
 func (w *World) execute(h int, o *operation) stageResult {
-	if creating := o.step.Do == ha.Initialize || o.step.Do == ha.CopyData; !creating && !w.hosts[h].pg.exists {
+	if creating := o.step.Action == ha.Initialize || o.step.Action == ha.Clone; !creating && !w.hosts[h].pg.exists {
 		return stepFailed("the data directory is missing")
 	}
-	switch o.step.Do {
+	switch o.step.Action {
 	case ha.Initialize:
 		return w.initialize(h, o)
-	case ha.CopyData:
+	case ha.Clone:
 		return w.clone(h, o)
 	case ha.Start:
 		return w.start(h, o)
@@ -99,13 +99,13 @@ func (w *World) execute(h int, o *operation) stageResult {
 		return w.restart(h, o)
 	case ha.Detach:
 		return w.detach(h, o)
-	case ha.ReadLog:
+	case ha.ScanWAL:
 		if !w.hosts[h].pg.needsWAL() {
 			return stepFailed("the standby received more WAL or is not yet consistent")
 		}
 		w.hosts[h].agent.scannedPID = w.hosts[h].pg.pid
 		return stepDone
-	case ha.PromiseTo:
+	case ha.RecordPromise:
 		return w.promise(h, o)
 	case ha.Follow, ha.CatchUp:
 		return w.followStep(h, o)
@@ -113,7 +113,7 @@ func (w *World) execute(h int, o *operation) stageResult {
 		return w.rewind(h, o)
 	case ha.Promote:
 		return w.promoteStep(h, o)
-	case ha.MakeSlots:
+	case ha.ReconcileSlots:
 		w.reconcileSlots(h, o.step)
 		return stepDone
 	case ha.Confirm:
@@ -174,7 +174,7 @@ func (w *World) initialize(h int, o *operation) stageResult {
 // adopt records the system identifier, timeline and epoch of a new data directory.
 func (w *World) adopt(h int, mark model.Timeline, epoch model.Epoch) {
 	w.updateLocal(h, func(l *ha.Local) {
-		l.SystemID, l.Mark, l.Promise = w.hosts[h].pg.wal.systemID(), max(l.Mark, mark), max(l.Promise, epoch)
+		l.SystemID, l.MaxTimeline, l.Promise = w.hosts[h].pg.wal.systemID(), max(l.MaxTimeline, mark), max(l.Promise, epoch)
 	})
 }
 
@@ -231,7 +231,7 @@ func (w *World) start(h int, o *operation) stageResult {
 		if !w.applyConfig(h, o, func(s *runtimeConfig) {
 			former := *s
 			*s = runtimeConfig{
-				names: namesClosed(), open: o.step.Reads, replayNow: o.step.Standby, started: true,
+				names: namesClosed(), open: o.step.ReadOnly, replayNow: o.step.Standby, started: true,
 				promoted: s.promoted,
 			}
 			if planted.NamesNotDurable.On() && !o.step.Standby {
@@ -273,7 +273,7 @@ func (w *World) targetOf(h int, o *operation) target {
 		from = slices.IndexFunc(w.hosts, func(x host) bool { return x.name == o.source.Via })
 	}
 	epoch := nameEpoch(o.step.Epoch)
-	if o.step.Do == ha.CatchUp {
+	if o.step.Action == ha.CatchUp {
 		epoch = 0 // a name that matches no sync rule
 	}
 	return target{set: from >= 0, host: int8(max(from, 0)), epoch: epoch}
@@ -286,7 +286,7 @@ func (w *World) stop(h int, o *operation) stageResult {
 	p := &x.pg
 	switch o.stage {
 	case 0:
-		w.updateLocal(h, func(l *ha.Local) { l.Disown(o.corrected) })
+		w.updateLocal(h, func(l *ha.Local) { l.ApplyCorrection(o.corrected) })
 		if o.step.Epoch != 0 && planted.PromisedBeforeStop.On() {
 			w.updateLocal(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
 		}
@@ -329,7 +329,7 @@ func (w *World) shutdown(h int, o *operation) stageResult {
 			p.checkpoint = p.timeline()
 		}
 	}
-	if !w.within(o, o.step.Budget/3) || p.state == ha.Starting {
+	if !w.within(o, o.step.Timeout/3) || p.state == ha.Starting {
 		w.exitPostgres(h, false, false)
 		return nextStage
 	}
@@ -346,7 +346,7 @@ func (w *World) recordShutdown(h int, o *operation) {
 		return
 	}
 	w.updateLocal(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
-	x.agent.stopped = &ha.Stopped{Epoch: o.step.Epoch, At: x.pg.wal.position(x.pg.wal.end() - 1)}
+	x.agent.stopped = &ha.Shutdown{Epoch: o.step.Epoch, At: x.pg.wal.position(x.pg.wal.end() - 1)}
 }
 
 // finishStop completes a fast shutdown once the WAL senders have delivered all WAL. It does not depend on the
@@ -378,8 +378,8 @@ func (w *World) restart(h int, o *operation) stageResult {
 func (w *World) promise(h int, o *operation) stageResult {
 	w.updateLocal(h, func(l *ha.Local) {
 		l.Promise = max(l.Promise, o.step.Epoch)
-		l.Mark, l.Ahead = o.corrected.Mark, o.corrected.Ahead
-		l.Rewinding, l.Rewound = 0, false
+		l.MaxTimeline, l.PendingEpoch = o.corrected.MaxTimeline, o.corrected.PendingEpoch
+		l.RewindEpoch, l.Rewound = 0, false
 	})
 	w.count("promise")
 	return stepDone

@@ -122,28 +122,28 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 	var primary *ha.Report
 	for i := range v.Members {
 		m := &v.Members[i]
-		known := m.Age <= ha.Fresh && m.Report.Incarnation == m.Incarnation && m.Report.IncarnationLost == ""
-		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Report.Paused && !m.Tags.AsyncOnly()
+		known := m.Age <= ha.ContactTimeout && m.Report.Incarnation == m.Incarnation && m.Report.IncarnationLost == ""
+		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Report.ReplayPaused && !m.Tags.AsyncOnly()
 		// Standbys in the primary's data center are not required; see checkDataCenters.
-		near := w.Across && next.Rule.Acks > 0 &&
+		near := w.CrossDataCenter && next.Rule.Acks > 0 &&
 			w.dataCenter(i) == w.dataCenter(w.raft.latest().hostOf(v.Leadership.Primary))
 		switch {
 		case m.Incarnation == v.Leadership.Primary && known:
 			primary = &m.Report
 		case waitedFor && !near && m.Report.State == ha.Running:
 			healthy++
-		case waitedFor && m.Report.State == ha.Making && w.hosts[i].agent.op.step.Do == ha.Rewind &&
-			m.Idle < ha.PromotionStall:
+		case waitedFor && m.Report.State == ha.Initializing && w.hosts[i].agent.op.step.Action == ha.Rewind &&
+			m.IdleFor < ha.ProgressTimeout:
 			rewound = true
 		}
 	}
 	switch {
-	case next.Phase == model.Steady && next.Rule.Acks < min(healthy, v.Declared.Acks) && v.PhaseAge < ha.PromotionStall:
+	case next.Phase == model.Steady && next.Rule.Acks < min(healthy, v.Spec.Acks) && v.PhaseAge < ha.ProgressTimeout:
 		w.violate("I1: primary %s requires %d acks despite %d healthy standbys", next.Primary, next.Rule.Acks, healthy)
-	case next.Phase == model.Steady && w.Across && healthy > 0 && next.Rule.Acks > 0 &&
-		!w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.PromotionStall:
+	case next.Phase == model.Steady && w.CrossDataCenter && healthy > 0 && next.Rule.Acks > 0 &&
+		!w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.ProgressTimeout:
 		w.violate("I1: primary %s ignores %d healthy standbys in other data centers", next.Primary, healthy)
-	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failed == "" &&
+	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failure == "" &&
 		primary.Promoted != nil &&
 		primary.Promoted.Epoch == v.Leadership.Epoch &&
 		primary.Promoted.Timeline == v.Leadership.History[len(v.Leadership.History)-1].Timeline:
@@ -219,7 +219,7 @@ func (w *World) checkReadFencing() {
 			x.pg.primary && x.pg.conf.open && x.pg.conf.names != namesBlocking
 	}
 	primary := w.raft.latest().hostOf(l.Primary)
-	if !w.ReadFencing || w.Changes || l.Phase != model.Steady || primary < 0 || !reads(primary) {
+	if !w.ReadFencing || w.SpecChanges || l.Phase != model.Steady || primary < 0 || !reads(primary) {
 		return
 	}
 	for h := range w.hosts {

@@ -13,7 +13,7 @@ type PermanentFault uint8
 
 // The permanent faults.
 const (
-	Nothing             PermanentFault = iota
+	NoPermanentFault    PermanentFault = iota
 	PermanentPowerLoss                 // the host is powered off
 	PermanentDaemonLoss                // the daemon is down while PostgreSQL runs
 	PermanentDiskStall                 // fsync never returns
@@ -21,25 +21,25 @@ const (
 	NoWALSenders                       // replication connections to the host fail
 	BusyReplay                         // the host is powered off and queries block replay on all standbys
 	numBasePermanent
-	FullDisk PermanentFault = numBasePermanent // the disk stays full
+	PermanentDiskFull PermanentFault = numBasePermanent // the disk stays full
 )
 
 // injectPermanent applies the permanent fault, preferring the primary's host.
 func (w *World) injectPermanent() {
-	if w.Lasting == Nothing {
+	if w.Permanent == NoPermanentFault {
 		return
 	}
 	w.raft.wiped = 0 // I3 requires a Raft quorum
 	h := w.victim()
-	if w.Lasting == StuckPromotion || h >= w.Instances {
+	if w.Permanent == StuckPromotion || h >= w.Instances {
 		h = w.intN(w.Instances)
 	}
-	if l := &w.raft.latest().leadership; w.Lasting == NoWALSenders && h == w.raft.latest().hostOf(l.Primary) {
+	if l := &w.raft.latest().leadership; w.Permanent == NoWALSenders && h == w.raft.latest().hostOf(l.Primary) {
 		h = (h + 1) % w.Instances // a strict primary without standbys blocks by design
 	}
 	w.broken = h + 1
-	w.tracef(h, "permanent fault %d", w.Lasting)
-	switch w.Lasting {
+	w.tracef(h, "permanent fault %d", w.Permanent)
+	switch w.Permanent {
 	case StuckPromotion, NoWALSenders: // these matter only in a failover, so force one
 		primary := w.raft.latest().hostOf(w.raft.latest().leadership.Primary)
 		if primary >= 0 && primary != h && w.Instances > 2 && w.hosts[primary].up {
@@ -50,14 +50,14 @@ func (w *World) injectPermanent() {
 		w.powerOff(h)
 	case PermanentDaemonLoss:
 		w.killDaemon(h)
-	case FullDisk:
+	case PermanentDiskFull:
 		w.hosts[h].fullUntil = w.now + time.Hour
 	case PermanentDiskStall:
 		w.hosts[h].stalledUntil = w.now + time.Hour
 	}
 	for o := range w.hosts {
 		// An instance that was started detached does not delay replay for queries.
-		if p := &w.hosts[o].pg; w.Lasting == BusyReplay && !p.primary && p.state == ha.Running && !p.detached {
+		if p := &w.hosts[o].pg; w.Permanent == BusyReplay && !p.primary && p.state == ha.Running && !p.detached {
 			p.blocked = true
 		}
 	}
@@ -65,8 +65,8 @@ func (w *World) injectPermanent() {
 
 // permanentlyDown reports whether a permanent fault makes h unusable.
 func (w *World) permanentlyDown(h int) bool {
-	disabling := w.Lasting == PermanentPowerLoss || w.Lasting == BusyReplay ||
-		w.Lasting == PermanentDiskStall || w.Lasting == FullDisk || w.Lasting == PermanentDaemonLoss
+	disabling := w.Permanent == PermanentPowerLoss || w.Permanent == BusyReplay ||
+		w.Permanent == PermanentDiskStall || w.Permanent == PermanentDiskFull || w.Permanent == PermanentDaemonLoss
 	return w.poweredOff == h+1 || w.broken == h+1 && disabling
 }
 

@@ -247,7 +247,7 @@ func (w *World) onStartup(h int) {
 		p.checkpoint = p.timeline() // crash recovery ends with a checkpoint; promotion does not
 		w.count("recovered")
 		return
-	case p.promote && ready && w.Lasting == StuckPromotion && w.broken == h+1:
+	case p.promote && ready && w.Permanent == StuckPromotion && w.broken == h+1:
 		p.promote = false
 		return
 	case p.promote && ready:

@@ -47,7 +47,7 @@ func (w *World) connect(h int) {
 	up := &w.hosts[to.host].pg
 	if !w.reaches(h, int(to.host)) || !w.reaches(int(to.host), h) || w.hosts[to.host].frozenUntil > w.now ||
 		up.state != ha.Running || up.stopping || int(to.host) == h ||
-		w.Lasting == NoWALSenders && w.broken == int(to.host)+1 {
+		w.Permanent == NoWALSenders && w.broken == int(to.host)+1 {
 		return
 	}
 	if busy := slices.ContainsFunc(w.conns, func(c conn) bool {

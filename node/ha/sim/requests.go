@@ -20,8 +20,8 @@ func (w *World) requestLeaderChange(f Fault, h int) bool {
 		return false
 	}
 	r := &ha.Request{
-		To: w.raft.latest().incarnation(h), Failover: f != Switchover, Lossy: f == LossyFailover,
-		OldDead: f == LossyFailover,
+		To: w.raft.latest().incarnation(h), Failover: f != Switchover, AllowDataLoss: f == LossyFailover,
+		OldPrimaryIsDead: f == LossyFailover,
 	}
 	if f == Switchover && w.intN(2) == 0 {
 		r.To = ""

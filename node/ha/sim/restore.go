@@ -39,7 +39,7 @@ func (w *World) restoreStore() bool {
 // newerThan reports whether an incarnation may have data that the store does not know about, in which case it
 // must not be stopped. It mirrors the check in node/instance/incarnations.go.
 func newerThan(local *ha.Local, l *model.Leadership) bool {
-	return local.SystemID == l.SystemID && (local.Beyond(l) || l.Phase == model.Unknown)
+	return local.SystemID == l.SystemID && (local.NewerThan(l) || l.Phase == model.Unknown)
 }
 
 // runOperator models an operator who resolves phase Unknown after a store restore: compare WAL positions,
@@ -62,7 +62,7 @@ func (w *World) runOperator() {
 			return // the operator cannot confirm that this primary has stopped
 		}
 		if !knows || !x.pg.exists || x.pg.incarnation != now.incarnation(h) || x.agent.lostReason != "" ||
-			x.pg.rewinding || x.disk.local.Rewinding != 0 {
+			x.pg.rewinding || x.disk.local.RewindEpoch != 0 {
 			all, unready = false, unready || x.disk.local.Rewound
 			continue
 		}
@@ -89,7 +89,7 @@ func (w *World) runOperator() {
 	w.count("an operator says who leads")
 	w.tracef(best, "chosen as primary by the operator (all WAL positions known: %v)", all)
 	c := &w.hosts[s].controller
-	c.request = &ha.Request{To: now.incarnation(best), Failover: true, Lossy: unready, OldDead: stops}
+	c.request = &ha.Request{To: now.incarnation(best), Failover: true, AllowDataLoss: unready, OldPrimaryIsDead: stops}
 	c.requestedAt = w.now
 }
 
@@ -97,7 +97,7 @@ func (w *World) runOperator() {
 // nothing more.
 func (w *World) reportedEnd(h int) model.Position {
 	p := &w.hosts[h].pg
-	if w.Lasting == PermanentDiskStall && w.broken == h+1 {
+	if w.Permanent == PermanentDiskStall && w.broken == h+1 {
 		return p.wal.position(p.flushed)
 	}
 	return p.wal.position(p.wal.end())

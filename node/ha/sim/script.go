@@ -12,7 +12,7 @@ import (
 
 // Injection is one occurrence of a fault. Faults have their own random number generators, so replaying a
 // walk's injections as a script reproduces the walk, and omitting some changes little else.
-type Strike struct {
+type Injection struct {
 	At    time.Duration // since the walk began
 	Fault Fault
 	Host  int
@@ -20,12 +20,12 @@ type Strike struct {
 }
 
 // String formats s as a script line.
-func (s Strike) String() string {
+func (s Injection) String() string {
 	return fmt.Sprintf("%s host %d dice %d: %s", s.At, s.Host, s.Seed, s.Fault)
 }
 
 // ParseInjection parses a script line such as "1.5s host 0 dice 42: power loss".
-func ParseStrike(line string) (s Strike, err error) {
+func ParseInjection(line string) (s Injection, err error) {
 	numbers, name, _ := strings.Cut(line, ": ")
 	at, fault := "", slices.Index(faultNames[:], name)
 	if _, err := fmt.Sscanf(numbers, "%s host %d dice %d", &at, &s.Host, &s.Seed); err != nil || fault < 0 {
@@ -43,7 +43,7 @@ func (w *World) useRNG(r *rand.PCG) (restore func()) {
 }
 
 // inject applies and records a fault if it is applicable.
-func (w *World) inject(s Strike) {
+func (w *World) inject(s Injection) {
 	if len(w.Faults) == 0 || s.Host >= len(w.hosts) || w.Benign && !w.fullyRedundant() { // scripts can be outdated
 		return
 	}
@@ -52,7 +52,7 @@ func (w *World) inject(s Strike) {
 	if !w.applyFault(s.Fault, s.Host) {
 		return
 	}
-	w.Struck = append(w.Struck, s)
+	w.Injected = append(w.Injected, s)
 	w.Tally.Faults[s.Fault]++
 	if phase == model.Recruiting || phase == model.Promoting {
 		w.Tally.InElection[s.Fault]++

@@ -26,7 +26,7 @@ func TestWalks(t *testing.T) {
 				t.Parallel()
 				subtotal := sim.NewTally()
 				for seed := 1 + part; seed <= *seeds; seed += uint64(runtime.GOMAXPROCS(0)) {
-					w := sim.Walk(sim.Draw(seed))
+					w := sim.Walk(sim.RandomOptions(seed))
 					subtotal.Add(&w.Tally)
 					if reason := w.Violation(); reason != "" {
 						t.Errorf("seed %d: %s", seed, reason)
@@ -53,8 +53,8 @@ func checkCoverage(t *testing.T, tally *sim.Tally) {
 		}
 	}
 	for _, step := range []ha.Action{
-		ha.Initialize, ha.CopyData, ha.Start, ha.Stop, ha.Detach, ha.PromiseTo, ha.Follow, ha.Rewind, ha.Promote,
-		ha.MakeSlots, ha.Confirm, ha.Open, ha.Close, ha.Restart,
+		ha.Initialize, ha.Clone, ha.Start, ha.Stop, ha.Detach, ha.RecordPromise, ha.Follow, ha.Rewind, ha.Promote,
+		ha.ReconcileSlots, ha.Confirm, ha.Open, ha.Close, ha.Restart,
 	} {
 		if tally.Steps[step] == 0 {
 			t.Errorf("action %q was never executed", step)
@@ -71,8 +71,8 @@ func checkCoverage(t *testing.T, tally *sim.Tally) {
 func TestWalksWithArchive(t *testing.T) {
 	restored := 0
 	for seed := range uint64(200) {
-		o := sim.Draw(seed + 1)
-		o.Archive, o.Lasting = true, 0
+		o := sim.RandomOptions(seed + 1)
+		o.Archive, o.Permanent = true, 0
 		w := sim.Walk(o)
 		if reason := w.Violation(); reason != "" {
 			t.Errorf("seed %d: %s", o.Seed, reason)
@@ -85,7 +85,7 @@ func TestWalksWithArchive(t *testing.T) {
 }
 
 func TestWalkIsDeterministic(t *testing.T) {
-	o := sim.Draw(5)
+	o := sim.RandomOptions(5)
 	o.Trace = true
 	first, second := sim.Walk(o), sim.Walk(o)
 	if !reflect.DeepEqual(first.History(), second.History()) {
@@ -102,7 +102,7 @@ func TestWalkIsDeterministic(t *testing.T) {
 
 // With two instances, losing the standby blocks commits until the sync rule changes.
 func TestOracleDetectsBlockedWrites(t *testing.T) {
-	o := sim.Draw(12)
+	o := sim.RandomOptions(12)
 	o.Instances, o.Acks, o.Faults, o.FaultPeriod = 2, 1, []sim.Fault{sim.PowerLoss}, 10*time.Minute
 	if reason := sim.Walk(o).Violation(); !strings.HasPrefix(reason, "I4: writes have stopped") {
 		t.Errorf("violation = %q, want I4 for stopped writes", reason)
@@ -111,10 +111,10 @@ func TestOracleDetectsBlockedWrites(t *testing.T) {
 
 func TestScriptReproducesWalk(t *testing.T) {
 	for seed := range uint64(30) {
-		o := sim.Draw(seed)
+		o := sim.RandomOptions(seed)
 		drawn := sim.Walk(o)
-		for _, s := range drawn.Struck {
-			read, err := sim.ParseStrike(s.String())
+		for _, s := range drawn.Injected {
+			read, err := sim.ParseInjection(s.String())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -47,10 +47,10 @@ func removable(l model.Leadership, members []ha.Member) (gone []model.Incarnatio
 	for i := range members {
 		m := &members[i]
 		named := m.Incarnation == l.Primary || m.Incarnation == l.Rule.Primary ||
-			ha.Joint(ha.Binding(&l), l.EffectiveRule()).HasStandby(m.Incarnation)
-		stopped := m.Report.Incarnation == m.Incarnation && m.Age <= ha.Fresh &&
+			ha.JointRule(ha.ElectionRule(&l), l.EffectiveRule()).HasStandby(m.Incarnation)
+		stopped := m.Report.Incarnation == m.Incarnation && m.Age <= ha.ContactTimeout &&
 			(m.Report.State == ha.Down || m.Report.State == ha.Absent)
-		if m.Leaving && !named && (stopped || m.Age > ha.DetectMost) {
+		if m.Leaving && !named && (stopped || m.Age > ha.MaxDetectionTimeout) {
 			gone = append(gone, m.Incarnation)
 		}
 	}
@@ -76,7 +76,7 @@ func (w *World) mode() model.Mode {
 }
 
 // usesLeases reports whether the cluster may use leases at any point of this walk.
-func (w *World) usesLeases() bool { return w.Lease || w.ReadFencing || w.Changes }
+func (w *World) usesLeases() bool { return w.Lease || w.ReadFencing || w.SpecChanges }
 
 // leaseAcquired reports whether h has held a lease since the cluster began to use leases. It discards the
 // lease if the cluster no longer uses them.

@@ -24,7 +24,7 @@ func (w *World) detach(h int, o *operation) stageResult {
 		}
 		return nextStage
 	case 1:
-		if !w.within(o, ha.DetachWithin) {
+		if !w.within(o, ha.DetachTimeout) {
 			w.count("restarted without upstream")
 			return nextStage
 		}
@@ -63,12 +63,12 @@ func (w *World) followStep(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	switch o.stage {
 	case 0:
-		w.updateLocal(h, func(l *ha.Local) { l.Follows(o.step) })
+		w.updateLocal(h, func(l *ha.Local) { l.RecordFollow(o.step) })
 		return nextStage
 	case 1:
 		if !w.applyConfig(h, o, func(s *runtimeConfig) {
 			s.upstream = w.targetOf(h, o)
-			if o.step.Do == ha.Follow {
+			if o.step.Action == ha.Follow {
 				s.replayNow, s.promoted, s.open = false, nil, true
 			}
 		}) {
@@ -94,7 +94,7 @@ func (w *World) rewind(h int, o *operation) stageResult {
 	from := w.localState(h).hostOf(o.source.Incarnation)
 	switch o.stage {
 	case 0:
-		if l := x.disk.local; l.Rewound || l.Rewinding != o.step.Epoch {
+		if l := x.disk.local; l.Rewound || l.RewindEpoch != o.step.Epoch {
 			p.rewound = false
 		}
 		return nextStage
@@ -121,7 +121,7 @@ func (w *World) rewind(h int, o *operation) stageResult {
 			return stepFailed("the source is unavailable")
 		}
 		w.updateLocal(h, func(l *ha.Local) {
-			l.Rewinding, l.Rewound, l.Promise = o.step.Epoch, false, max(l.Promise, o.step.Epoch)
+			l.RewindEpoch, l.Rewound, l.Promise = o.step.Epoch, false, max(l.Promise, o.step.Epoch)
 		})
 		return nextStage
 	case 5:
@@ -145,7 +145,7 @@ func (w *World) rewind(h int, o *operation) stageResult {
 		return nextStage
 	}
 	p.rewound = false
-	w.updateLocal(h, func(l *ha.Local) { l.Rewound, l.Mark = true, max(l.Mark, o.source.Timeline) })
+	w.updateLocal(h, func(l *ha.Local) { l.Rewound, l.MaxTimeline = true, max(l.MaxTimeline, o.source.Timeline) })
 	return stepDone
 }
 
@@ -199,7 +199,7 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 		return nextStage
 	case 2:
 		w.updateLocal(h, func(l *ha.Local) {
-			l.Mark, l.Promise = max(l.Mark, o.step.Timeline), max(l.Promise, o.step.Epoch)
+			l.MaxTimeline, l.Promise = max(l.MaxTimeline, o.step.Timeline), max(l.Promise, o.step.Epoch)
 		})
 		return nextStage
 	case 3:
@@ -244,7 +244,7 @@ func (w *World) reconcileSlots(h int, step ha.Step) {
 	if p.state != ha.Running {
 		return
 	}
-	w.Tally.Steps[ha.MakeSlots]++
+	w.Tally.Steps[ha.ReconcileSlots]++
 	p.slots = p.slots[:0:0]
 	for _, i := range w.localState(h).instances {
 		if slices.Contains(step.Slots, i.Incarnation.Slot()) {
@@ -259,7 +259,7 @@ func (w *World) reconcileSlots(h int, step ha.Step) {
 func (w *World) maybeReconcile(h int, l model.Leadership) {
 	x := &w.hosts[h]
 	a, p := &x.agent, &x.pg
-	if a.op.active && (!a.op.step.Yields() || w.now-a.op.began < time.Second) || p.state != ha.Running ||
+	if a.op.active && (!a.op.step.Preemptible() || w.now-a.op.began < time.Second) || p.state != ha.Running ||
 		a.failedAt != 0 && w.now-a.failedAt < retryAfter || w.now-a.reconciledAt < time.Second {
 		return
 	}
@@ -272,7 +272,7 @@ func (w *World) maybeReconcile(h int, l model.Leadership) {
 	switch {
 	case p.primary && p.checkpoint != p.timeline():
 		w.after(w.localDelay()*4, evCheckpointDone, h, 0, p.pid)
-	case !p.primary && a.observed.HeldUp(x.disk.runtimeConfig.replayNow):
+	case !p.primary && a.observed.ShouldUnblockReplay(x.disk.runtimeConfig.replayNow):
 		w.unblockReplay(h)
 	}
 }

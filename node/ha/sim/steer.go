@@ -9,7 +9,7 @@ import (
 )
 
 // MutationOptions returns the options for seed, biased towards the conditions that expose a mutation.
-func DrawFor(bug planted.Bug, seed uint64) Options {
+func MutationOptions(bug planted.Bug, seed uint64) Options {
 	if trigger, ok := benignTriggers[bug]; ok {
 		o := drawBase(seed * 12)
 		o.Faults = []Fault{trigger}
@@ -17,7 +17,7 @@ func DrawFor(bug planted.Bug, seed uint64) Options {
 	}
 	o := drawBase(seed + (seed-1)/11) // skip the benign seeds
 	s := steering[bug]
-	o.Lasting, o.Lease, o.NoFailover = s.permanent, s.lease, 0
+	o.Permanent, o.Lease, o.NoFailover = s.permanent, s.lease, 0
 	for _, f := range s.faults {
 		for range 1 + len(o.Faults)/(4*len(s.faults)) {
 			o.Faults = append(o.Faults, f)
@@ -88,7 +88,7 @@ func (s bias) apply(o *Options, seed uint64) {
 	if s.noFailover {
 		o.NoFailover = 1 + int(seed)%o.Instances
 	}
-	o.Strict = o.Strict && s.permanent == Nothing || s.strict
+	o.Strict = o.Strict && s.permanent == NoPermanentFault || s.strict
 }
 
 var steering = map[planted.Bug]bias{

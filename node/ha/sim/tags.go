@@ -38,7 +38,7 @@ func (w *World) specAcks(now *state) int {
 	if w.Lease {
 		return 0
 	}
-	if w.Across {
+	if w.CrossDataCenter {
 		if remote := len(w.remoteStandbys(now, now.hostOf(lead))); remote > 0 {
 			return (remote + 1) / 2
 		}
@@ -52,7 +52,7 @@ func (w *World) applyCascade(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	a.cascadeBypassed = false
 	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary || w.Tags[h].From == "" ||
-		v.Server.Directory == ha.NoDirectory {
+		v.Postgres.Directory == ha.NoDirectory {
 		return
 	}
 	for _, m := range v.Members {

@@ -15,7 +15,7 @@ const RecoveryTimeout = 45 * time.Second
 
 // RandomOptions derives options from seed. Each walk omits some faults so that the others coincide more
 // often.
-func Draw(seed uint64) Options {
+func RandomOptions(seed uint64) Options {
 	o := drawBase(seed)
 	if !o.Benign {
 		o.drawExtended()
@@ -65,7 +65,7 @@ func drawBase(seed uint64) Options {
 		}
 	}
 	if r.IntN(6) == 0 {
-		o.Lasting = PermanentFault(1 + r.IntN(int(numBasePermanent)-1))
+		o.Permanent = PermanentFault(1 + r.IntN(int(numBasePermanent)-1))
 	}
 	if o.Lease = seed%10 == 5; o.Lease {
 		o.Strict = false
@@ -96,8 +96,8 @@ func (o *Options) drawExtended() {
 	}
 	if r.IntN(8) == 0 {
 		o.add(DiskFull, 10)
-		if o.Lasting == Nothing && r.IntN(2) == 0 {
-			o.Lasting = FullDisk
+		if o.Permanent == NoPermanentFault && r.IntN(2) == 0 {
+			o.Permanent = PermanentDiskFull
 		}
 	}
 	if r.IntN(8) == 0 {
@@ -110,7 +110,7 @@ func (o *Options) drawExtended() {
 		}
 	}
 	if o.DataCenters = 2 + r.IntN(2); r.IntN(8) == 0 {
-		o.Across = true
+		o.CrossDataCenter = true
 	}
 }
 
@@ -123,13 +123,13 @@ func (o *Options) add(f Fault, part int) {
 
 // normalize sets derived options and removes combinations under which the invariants are not guaranteed.
 func (o *Options) normalize() {
-	o.Changes = slices.Contains(o.Faults, SpecChange)
-	if o.Lasting == FullDisk {
+	o.SpecChanges = slices.Contains(o.Faults, SpecChange)
+	if o.Permanent == PermanentDiskFull {
 		o.NoFailover = 0 // otherwise no candidate may be left
 	}
 	o.Faults = slices.DeleteFunc(o.Faults, func(f Fault) bool {
 		return f == ExternalPromotion && slices.Contains(o.Faults, StoreRestored) || // see restore.go
-			(f == DiskLoss || f == DataLoss || f == DataRollback) && o.Changes // commits may be asynchronous
+			(f == DiskLoss || f == DataLoss || f == DataRollback) && o.SpecChanges // commits may be asynchronous
 	})
 }
 
@@ -144,7 +144,7 @@ func Walk(o Options) *World {
 	}
 	w.heal()
 	healed, bound := w.now, RecoveryTimeout+2*o.MinRewindTime
-	if o.Lasting != Nothing {
+	if o.Permanent != NoPermanentFault {
 		bound *= 2 // allow for detection and a failed first attempt
 	}
 	for w.now < healed+bound || w.deadlineExtended() {
@@ -192,9 +192,9 @@ func (w *World) healthy() bool {
 // missingStandby returns a host that should be streaming from the primary but is not, or -1.
 func (w *World) missingStandby(primary int, l model.Leadership) int {
 	for h := range w.Instances {
-		if h == primary || w.permanentlyDown(h) || w.Lasting == BusyReplay ||
-			w.Lasting == StuckPromotion && w.broken == h+1 ||
-			w.Lasting == NoWALSenders && w.broken == primary+1 || w.permanentlyDown(primary) {
+		if h == primary || w.permanentlyDown(h) || w.Permanent == BusyReplay ||
+			w.Permanent == StuckPromotion && w.broken == h+1 ||
+			w.Permanent == NoWALSenders && w.broken == primary+1 || w.permanentlyDown(primary) {
 			continue
 		}
 		if !slices.ContainsFunc(w.conns, func(c conn) bool {
@@ -225,7 +225,7 @@ func (w *World) unrecoverableReason() string {
 	if p := l.Switchover; p != nil && p.Lossy && now.hostOf(p.To) >= 0 && w.permanentlyDown(now.hostOf(p.To)) {
 		return "the requested primary is down"
 	}
-	intact := ha.Incarnations{}
+	intact := ha.IncarnationSet{}
 	available := 0
 	for h := range w.Instances {
 		if w.intact(h) {
@@ -244,11 +244,11 @@ func (w *World) unrecoverableReason() string {
 		return "old primary's position unknown"
 	case l.Mode == model.Lease:
 		return ""
-	case w.Strict && w.Lasting == NoWALSenders && primary+1 == w.broken:
+	case w.Strict && w.Permanent == NoWALSenders && primary+1 == w.broken:
 		return "strict, and no standby can stream"
-	case !ha.Enough(ha.Binding(&l), intact):
+	case !ha.HasQuorum(ha.ElectionRule(&l), intact):
 		return "too few have their data"
-	case w.Strict && available-1 < w.specAcks(now), w.Strict && w.Across && !w.canSpanDataCenters(intact):
+	case w.Strict && available-1 < w.specAcks(now), w.Strict && w.CrossDataCenter && !w.canSpanDataCenters(intact):
 		return "strict, and too few are left"
 	}
 	return ""
@@ -266,14 +266,14 @@ func (w *World) noCandidateReason() string {
 		return ha.Rank(&l, log.position(log.end()), log.history(log.end()).Parent())
 	}
 	var candidates, furthest []int
-	others := ha.Incarnations{}
+	others := ha.IncarnationSet{}
 	for h := range w.Instances {
 		if !w.intact(h) {
 			continue
 		}
 		others[w.hosts[h].pg.incarnation] = w.broken != h+1
-		stuck := w.Lasting == StuckPromotion || w.Lasting == NoWALSenders && w.Strict && w.Acks > 0 ||
-			w.Lasting == FullDisk && w.hosts[h].pg.needsWAL()
+		stuck := w.Permanent == StuckPromotion || w.Permanent == NoWALSenders && w.Strict && w.Acks > 0 ||
+			w.Permanent == PermanentDiskFull && w.hosts[h].pg.needsWAL()
 		if w.NoFailover != h+1 && !(stuck && w.broken == h+1) {
 			candidates = append(candidates, h)
 		}
@@ -287,7 +287,7 @@ func (w *World) noCandidateReason() string {
 	if len(candidates) == 0 {
 		return "no candidate can be promoted"
 	}
-	if ha.Enough(ha.Binding(&l), others) &&
+	if ha.HasQuorum(ha.ElectionRule(&l), others) &&
 		slices.ContainsFunc(candidates, func(h int) bool { return w.broken != h+1 }) {
 		return ""
 	}
@@ -296,7 +296,7 @@ func (w *World) noCandidateReason() string {
 			log, broken, starved := &w.hosts[to].pg.wal, w.broken == from+1, w.hosts[from].pg.needsWAL()
 			fits := log.commonPrefix(&w.hosts[from].pg.wal) == log.end()
 			if to == from ||
-				!starved && !(broken && (w.Lasting == NoWALSenders || w.Lasting == StuckPromotion && !fits)) {
+				!starved && !(broken && (w.Permanent == NoWALSenders || w.Permanent == StuckPromotion && !fits)) {
 				return ""
 			}
 		}
@@ -307,7 +307,7 @@ func (w *World) noCandidateReason() string {
 // intact reports whether the instance on h could be recruited.
 func (w *World) intact(h int) bool {
 	x := &w.hosts[h]
-	consistent := x.disk.local.Rewinding == 0 || x.pg.needsWAL() && w.raft.latest().leadership.Phase == model.Recruiting
+	consistent := x.disk.local.RewindEpoch == 0 || x.pg.needsWAL() && w.raft.latest().leadership.Phase == model.Recruiting
 	return x.pg.exists && x.pg.incarnation == w.raft.latest().incarnation(h) &&
 		x.pg.wal.end() >= x.disk.recordedEnd && !x.pg.rewinding && x.agent.lostReason == "" &&
 		!w.onForeignTimeline(h) && !w.permanentlyDown(h) && consistent
@@ -320,5 +320,5 @@ func (w *World) onForeignTimeline(h int) bool {
 	timeline, l := x.pg.wal.timelineAt(x.pg.wal.end()), w.raft.latest().leadership
 	record, given := l.Record(timeline)
 	parent := x.pg.wal.history(x.pg.wal.end()).Parent().Timeline
-	return !x.disk.local.Ordered(&l, timeline) || !given || record.Parent != 0 && record.Parent != parent
+	return !x.disk.local.AcceptsTimeline(&l, timeline) || !given || record.Parent != 0 && record.Parent != parent
 }

@@ -25,18 +25,18 @@ type Options struct {
 	LossPercent      int                        // datagram loss rate
 	Lease            bool                       // use lease mode instead of quorum mode
 	ReadFencing      bool                       // reads on the primary require a lease
-	Across           bool                       // commits wait for another data center
+	CrossDataCenter  bool                       // commits wait for another data center
 	DataCenters      int                        // number of data centers, at most 3; 0 means 1
-	Changes          bool                       // Acks, Strict, Lease and ReadFencing may change
+	SpecChanges      bool                       // Acks, Strict, Lease and ReadFencing may change
 	Archive          bool                       // standbys may restore WAL from an archive
 	LongTransactions bool                       // standbys may need more WAL to accept connections (P12)
-	Lasting          PermanentFault             // applied when the other faults end
+	Permanent        PermanentFault             // applied when the other faults end
 	NoFailover       int                        // 1-based number of the instance tagged noFailover, or 0
 	MinRewindTime    time.Duration              // added to the duration of every rewind
 	Tags             [8]model.Tags              // by host
-	Script           []Strike                   // if not nil, replaces the random faults
+	Script           []Injection                // if not nil, replaces the random faults
 	Trace            bool                       // record a trace for World.History
-	Watch            func(ha.View, ha.Decision) // if not nil, called for each proposed leadership change
+	OnDecision       func(ha.View, ha.Decision) // if not nil, called for each proposed leadership change
 }
 
 const servers = 3 // hosts 0 to 2 are the Raft voters
@@ -80,10 +80,10 @@ type World struct {
 	restored           bool // StoreRestored has occurred
 	timelineReused     bool // a timeline ID may have been reallocated since a restore
 
-	oracle  oracle
-	Struck  []Strike
-	Tally   Tally
-	history []string
+	oracle   oracle
+	Injected []Injection
+	Tally    Tally
+	history  []string
 }
 
 // New returns a world whose hosts have just booted.
@@ -129,7 +129,7 @@ func (w *World) initCluster() {
 	if w.Lease {
 		mode = model.Lease
 	}
-	l := ha.Found(cluster, mode, instances[0].Incarnation)
+	l := ha.NewLeadership(cluster, mode, instances[0].Incarnation)
 	l.ReadFencing = w.ReadFencing
 	if w.intN(8) > 0 {
 		first := w.newRecord(1)

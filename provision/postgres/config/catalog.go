@@ -92,7 +92,7 @@ var minimums = map[string]int64{
 
 // Forbidden reports whether pgctl rejects this user setting on every PostgreSQL version. name must be lower
 // case.
-func Unfit(name, value string) bool { return checkValue(name, value) != nil }
+func Forbidden(name, value string) bool { return checkValue(name, value) != nil }
 
 // checkValue rejects guarded parameters and values that pgctl cannot operate with.
 func checkValue(name, value string) error {

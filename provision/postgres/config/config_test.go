@@ -19,7 +19,7 @@ func settings() Settings {
 		Major: 15, Instance: "shop-1", Listen: "10.1.0.7", Port: 5432, SocketDir: "/run/pgctl",
 		TLS:        TLS{Cert: "/data/server.crt", Key: "/data/server.key", CA: "/data/ca.crt"},
 		Parameters: map[string]string{"Work_Mem": "64MB", "search_path": `"$user", it's\n`, "max_connections": "200"},
-		SyncNames:  Nobody, Members: []string{"10.2.0.7", "10.1.0.7", "fd00::1"}, DaemonUser: "pgctl-daemon",
+		SyncNames:  BlockCommits, Members: []string{"10.2.0.7", "10.1.0.7", "fd00::1"}, DaemonUser: "pgctl-daemon",
 	}
 }
 
@@ -59,7 +59,7 @@ func TestRender(t *testing.T) {
 	golden(t, "open", open)
 	s.Archive, s.ArchiveCommand, s.RestoreCommand = true, "push '%p'", "get %f"
 	s.HBA, s.ReplayNow, s.SlotWALKeep = []string{"host all app 10.0.0.0 255.0.0.0 md5"}, true, "9GB"
-	s.Hurry = true
+	s.FastPromotion = true
 	s.PrimaryConninfo = Conninfo(Upstream{
 		Host: "10.1.0.8", Port: 5433, Name: "pgctl.abcdefgh@3", Passfile: `/it's`, CA: "/ca",
 	})
@@ -91,11 +91,11 @@ func TestRenderSlotSync(t *testing.T) {
 		"closed":      {func(s *Settings) { s.Open = false }, true, false},
 		"detached":    {func(s *Settings) { s.PrimaryConninfo = "" }, true, false},
 		"not logical": {func(s *Settings) { s.Parameters["wal_level"] = "replica" }, false, false},
-		"disabled":    {func(s *Settings) { s.CopySlots = false }, false, false},
+		"disabled":    {func(s *Settings) { s.SyncSlots = false }, false, false},
 		"too old":     {func(s *Settings) { s.Major = 16 }, false, false},
 	} {
 		s := settings()
-		s.Major, s.Open, s.CopySlots, s.PrimaryConninfo = 17, true, true, "host=x"
+		s.Major, s.Open, s.SyncSlots, s.PrimaryConninfo = 17, true, true, "host=x"
 		s.Parameters["wal_level"] = "logical"
 		c.change(&s)
 		f, err := Render(s)
@@ -164,13 +164,13 @@ func TestSyncNames(t *testing.T) {
 	for want, got := range map[string]string{
 		"":                           SyncNames(0, []string{"a"}),
 		`ANY 2 ("a@1", "b""c", "d")`: SyncNames(2, []string{"a@1", `b"c`, "d"}),
-		`ANY 1 ("pgctl-nobody")`:     Nobody,
+		`ANY 1 ("pgctl-nobody")`:     BlockCommits,
 	} {
 		if got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	none, one, two := Needed(""), Needed(Nobody), Needed(SyncNames(2, []string{"a", "b"}))
+	none, one, two := RequiredAcks(""), RequiredAcks(BlockCommits), RequiredAcks(SyncNames(2, []string{"a", "b"}))
 	if none != 0 || one != 1 || two != 2 {
 		t.Errorf("required acks = %d, %d, %d, want 0, 1, 2", none, one, two)
 	}
@@ -231,7 +231,7 @@ func TestCatalog(t *testing.T) {
 		if !c.NeedsRestart("Shared_Buffers") || c.NeedsRestart("work_mem") || c.NeedsRestart("x") {
 			t.Errorf("%s: wrong result from NeedsRestart", bin)
 		}
-		for _, name := range NotLower {
+		for _, name := range HotStandbyLimits {
 			if !c.NeedsRestart(name) {
 				t.Errorf("%s: %s", bin, name)
 			}
@@ -272,7 +272,7 @@ func FuzzCatalog(f *testing.F) {
 
 func TestRenderPrimaryLimits(t *testing.T) {
 	s := settings() // with max_connections 200
-	s.AtLeast = map[string]int{"max_connections": 300, "max_wal_senders": 5, "max_worker_processes": 9}
+	s.PrimaryLimits = map[string]int{"max_connections": 300, "max_wal_senders": 5, "max_worker_processes": 9}
 	f, err := Render(s)
 	if err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 
 // HotStandbyLimits lists the parameters that must be at least as high on a hot standby as on its primary.
 // They are raised on the standbys first and lowered on the primary first.
-var NotLower = []string{
+var HotStandbyLimits = []string{
 	"max_connections", "max_worker_processes", "max_wal_senders",
 	"max_prepared_transactions", "max_locks_per_transaction",
 }
@@ -74,15 +74,15 @@ var guardedPrefixes = map[string]string{
 
 // manifestOnly lists the parameters that users may set in the manifest but not with ALTER SYSTEM, because
 // pgctl extends their values or must change them across members in a certain order.
-var manifestOnly = append([]string{"log_destination"}, NotLower...)
+var manifestOnly = append([]string{"log_destination"}, HotStandbyLimits...)
 
 // IsManaged reports whether a parameter (in lower case) must be kept out of postgresql.auto.conf.
-func OnlyOurs(name string) bool {
+func IsManaged(name string) bool {
 	return slices.Contains(manifestOnly, name) || GuardedReason(name) != ""
 }
 
 // ManagedNames returns the names for which IsManaged is true, except those matched by prefix.
-func AllOurs() []string { return slices.Concat(manifestOnly, slices.Collect(maps.Keys(Guarded))) }
+func ManagedNames() []string { return slices.Concat(manifestOnly, slices.Collect(maps.Keys(Guarded))) }
 
 // GuardedReason returns why users may not set a parameter (in lower case), or "" if they may.
 func GuardedReason(name string) string {

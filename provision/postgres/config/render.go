@@ -17,7 +17,7 @@ const (
 )
 
 // FailoverSlotsMajor is the first major version that can synchronize logical slots to standbys.
-const FailoverSlots = 17
+const FailoverSlotsMajor = 17
 
 // defaults suit a small host. User parameters override them.
 var defaults = map[string]string{
@@ -76,9 +76,9 @@ func (s Settings) parameters() (map[string]string, error) {
 		// the new timeline. Zero-filling that segment takes about 100 ms on cloud disks.
 		values["wal_init_zero"] = "off"
 	}
-	if s.Segment > 16 { // as initdb does: PostgreSQL would not start with the built-in defaults
-		values["min_wal_size"] = fmt.Sprintf("%dMB", 5*s.Segment)
-		values["max_wal_size"] = fmt.Sprintf("%dMB", 64*s.Segment)
+	if s.WALSegmentMB > 16 { // as initdb does: PostgreSQL would not start with the built-in defaults
+		values["min_wal_size"] = fmt.Sprintf("%dMB", 5*s.WALSegmentMB)
+		values["max_wal_size"] = fmt.Sprintf("%dMB", 64*s.WALSegmentMB)
 	}
 	for name, value := range s.Parameters {
 		name = strings.ToLower(name)
@@ -87,11 +87,11 @@ func (s Settings) parameters() (map[string]string, error) {
 		}
 		values[name] = value
 	}
-	for _, name := range NotLower {
+	for _, name := range HotStandbyLimits {
 		value, set := values[name]
 		n, err := strconv.ParseInt(strings.TrimSpace(or(value, strconv.Itoa(builtinLimits[name]))), 0, 32)
-		if err == nil && (set || int(n) < s.AtLeast[name]) { // leave other syntax to PostgreSQL
-			values[name] = strconv.Itoa(max(int(n), s.AtLeast[name]))
+		if err == nil && (set || int(n) < s.PrimaryLimits[name]) { // leave other syntax to PostgreSQL
+			values[name] = strconv.Itoa(max(int(n), s.PrimaryLimits[name]))
 		}
 	}
 	maps.Copy(values, s.managedSettings())
@@ -102,7 +102,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		// Open instances keep less, because pg_rewind copies all WAL of its source.
 		values["wal_keep_size"] = or(values["max_wal_size"], "1GB")
 	}
-	if s.Major >= FailoverSlots {
+	if s.Major >= FailoverSlotsMajor {
 		maps.Copy(values, s.slotSettings(values["wal_level"]))
 	}
 	return values, nil
@@ -116,7 +116,7 @@ func (s Settings) parameters() (map[string]string, error) {
 // down.
 func (s Settings) slotSettings(level string) map[string]string {
 	slots := map[string]string{"sync_replication_slots": "off", "synchronized_standby_slots": memberSlots(s.SyncNames)}
-	if s.CopySlots && strings.EqualFold(level, "logical") {
+	if s.SyncSlots && strings.EqualFold(level, "logical") {
 		slots["hot_standby_feedback"] = "on" // keeps the catalog rows that synchronized slots need
 		if s.Open && s.PrimaryConninfo != "" {
 			slots["sync_replication_slots"] = "on"
@@ -198,7 +198,7 @@ func (s Settings) managedSettings() map[string]string {
 	if s.ReplayDelay > 0 {
 		managed["recovery_min_apply_delay"] = strconv.FormatInt(s.ReplayDelay.Milliseconds(), 10) + "ms"
 	}
-	if s.Hurry { // promotion waits out this interval after the upstream disconnects
+	if s.FastPromotion { // promotion waits out this interval after the upstream disconnects
 		managed["wal_retrieve_retry_interval"] = "10ms"
 	}
 	if s.ReplayNow {

@@ -32,9 +32,9 @@ type Settings struct {
 	SocketDir string
 	TLS       TLS
 
-	Parameters map[string]string // user parameters; guarded names are rejected
-	Segment    int               // WAL segment size; may be 0 for sizes up to 16 MB
-	AtLeast    map[string]int    // the primary's HotStandbyLimits; lower values are raised to match
+	Parameters    map[string]string // user parameters; guarded names are rejected
+	WALSegmentMB  int               // WAL segment size; may be 0 for sizes up to 16 MB
+	PrimaryLimits map[string]int    // the primary's HotStandbyLimits; lower values are raised to match
 
 	SyncNames       string // synchronous_standby_names: a result of SyncNames, or BlockCommits
 	PrimaryConninfo string // empty if the instance has no upstream
@@ -42,10 +42,10 @@ type Settings struct {
 	RestoreCommand  string
 	Archive         bool          // turns archive_mode on
 	ArchiveCommand  string        // set only on the primary; while empty, unarchived WAL is retained
-	Hurry           bool          // the standby will be promoted as soon as its upstream stops
+	FastPromotion   bool          // the standby will be promoted as soon as its upstream stops
 	ReplayNow       bool          // cancel conflicting queries at once (max_standby_*_delay = 0), for elections
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance
-	CopySlots       bool          // synchronize the primary's failover slots while the standby is open
+	SyncSlots       bool          // synchronize the primary's failover slots while the standby is open
 	SlotWALKeep     string        // max_slot_wal_keep_size; defaults to 4GB
 
 	Open           bool     // admit clients; a closed instance admits only the agent and members
@@ -80,7 +80,7 @@ func (f Files) Intact() bool {
 
 // RecordedChecksum returns the checksum on the last line of Conf. PostgreSQL shows it as pgctl.config once it
 // has loaded the file.
-func (f Files) Recorded() string {
+func (f Files) RecordedChecksum() string {
 	_, found, _ := strings.Cut(f.Conf, checksumLine)
 	return strings.Trim(found, "'\n")
 }

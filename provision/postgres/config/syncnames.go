@@ -10,10 +10,10 @@ import (
 
 // BlockCommits is a synchronous_standby_names value that no standby satisfies, so every synchronous commit
 // waits. All instances other than an open primary run with it.
-const Nobody = `ANY 1 ("` + NobodysName + `")`
+const BlockCommits = `ANY 1 ("` + PlaceholderStandby + `")`
 
 // PlaceholderStandby is the nonexistent standby named in BlockCommits.
-const NobodysName = "pgctl-nobody"
+const PlaceholderStandby = "pgctl-nobody"
 
 // OpenSetting is a custom parameter that is "on" while pg_hba.conf admits clients and "off" while the
 // instance is closed. A primary can still be closed after its sync rule is confirmed.
@@ -33,7 +33,7 @@ func SyncNames(acks int, names []string) string {
 }
 
 // RequiredAcks returns the number of acknowledgements required by a SyncNames value.
-func Needed(names string) (acks int) {
+func RequiredAcks(names string) (acks int) {
 	if _, err := fmt.Sscanf(names, "ANY %d (", &acks); err != nil {
 		return 0
 	}
@@ -43,7 +43,7 @@ func Needed(names string) (acks int) {
 var memberNamePattern = regexp.MustCompile(`"(pgctl\.[^"]+)"`)
 
 // SyncMembers returns the incarnations listed in a SyncNames value.
-func Named(names string) (incarnations []model.Incarnation) {
+func SyncMembers(names string) (incarnations []model.Incarnation) {
 	for _, m := range memberNamePattern.FindAllStringSubmatch(names, -1) {
 		if incarnation, _, ok := model.ParseMemberName(m[1]); ok {
 			incarnations = append(incarnations, incarnation)
@@ -55,14 +55,14 @@ func Named(names string) (incarnations []model.Incarnation) {
 // memberSlots returns the comma-separated slot names of the members in a SyncNames value.
 func memberSlots(names string) string {
 	var slots []string
-	for _, incarnation := range Named(names) {
+	for _, incarnation := range SyncMembers(names) {
 		slots = append(slots, incarnation.Slot())
 	}
 	return strings.Join(slots, ", ")
 }
 
 // LogicalDecodingEnabled reports whether parameters sets wal_level to logical.
-func Decodes(parameters map[string]string) bool {
+func LogicalDecodingEnabled(parameters map[string]string) bool {
 	for name, value := range parameters {
 		if strings.EqualFold(name, "wal_level") {
 			return strings.EqualFold(strings.TrimSpace(value), "logical")

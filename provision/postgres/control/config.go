@@ -61,7 +61,7 @@ func (i *Instance) errIfAbsent(present bool) error {
 
 func (i *Instance) hasFiles(f config.Files) bool {
 	for name, want := range map[string]string{confName: f.Conf, hbaName: f.HBA, identName: f.Ident} {
-		if text, err := ReadPlain(i.file(name)); err != nil || string(text) != want {
+		if text, err := ReadRegularFile(i.file(name)); err != nil || string(text) != want {
 			return false
 		}
 	}
@@ -131,7 +131,7 @@ func (e *toolError) message() string {
 func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	old, changed := map[string][]byte{}, false
 	for name, text := range map[string]string{hbaName: f.HBA, identName: f.Ident} {
-		before, err := ReadPlain(i.file(name))
+		before, err := ReadRegularFile(i.file(name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ELOOP) &&
 			model.CodeOf(err) != model.CodeRefused {
 			return err
@@ -172,7 +172,7 @@ var autoLine = regexp.MustCompile(
 
 // stripAuto applies stripGuarded to postgresql.auto.conf and reports whether the file changed.
 func (i *Instance) stripAuto() (bool, error) {
-	text, err := ReadPlain(i.file(autoName))
+	text, err := ReadRegularFile(i.file(autoName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -195,7 +195,7 @@ func stripGuarded(text string) (kept string, stripped []string) {
 		switch {
 		case m == nil:
 			stripped = append(stripped, "a malformed line") // not quoted: it may contain a secret
-		case m[1] != "" && (config.OnlyOurs(strings.ToLower(m[1])) || forbiddenLine(strings.ToLower(m[1]), line)):
+		case m[1] != "" && (config.IsManaged(strings.ToLower(m[1])) || forbiddenLine(strings.ToLower(m[1]), line)):
 			stripped = append(stripped, m[1])
 		default:
 			kept += line
@@ -207,7 +207,7 @@ func stripGuarded(text string) (kept string, stripped []string) {
 // forbiddenLine reports whether line sets name to a value that pgctl rejects.
 func forbiddenLine(name, line string) bool {
 	_, value, _ := strings.Cut(line, "=")
-	return config.Unfit(name, strings.Trim(strings.TrimSpace(value), "'"))
+	return config.Forbidden(name, strings.Trim(strings.TrimSpace(value), "'"))
 }
 
 // reportEdits reports a repair if the files on disk no longer match their recorded checksum.
@@ -215,7 +215,7 @@ func (i *Instance) reportEdits(f config.Files) {
 	var text [3]string
 	var changed []string
 	for n, file := range []struct{ name, want string }{{confName, f.Conf}, {hbaName, f.HBA}, {identName, f.Ident}} {
-		found, _ := ReadPlain(i.file(file.name)) // a missing file counts as modified
+		found, _ := ReadRegularFile(i.file(file.name)) // a missing file counts as modified
 		if text[n] = string(found); text[n] != file.want {
 			changed = append(changed, file.name)
 		}
@@ -231,7 +231,7 @@ func (i *Instance) reportEdits(f config.Files) {
 
 // ReadRegularFile reads a file in a directory that the PostgreSQL OS user can write to. It rejects a symlink,
 // which could expose a file that only root may read, and special files such as pipes, which could block.
-func ReadPlain(path string) ([]byte, error) {
+func ReadRegularFile(path string) ([]byte, error) {
 	file, err := openRegularFile(path)
 	if err != nil {
 		return nil, err
@@ -254,8 +254,8 @@ func openRegularFile(path string) (*os.File, error) {
 
 func (i *Instance) reportRepair(what string) {
 	i.Log.Warn("repaired PostgreSQL configuration", "instance", i.Name, "action", what)
-	if i.Repaired != nil {
-		i.Repaired(what)
+	if i.OnRepair != nil {
+		i.OnRepair(what)
 	}
 }
 
@@ -299,12 +299,12 @@ func (i *Instance) Reload(_ context.Context) error { return i.signal(sigReload) 
 
 // AwaitConfigLoaded waits until a new session shows the checksum of the installed configuration. All later
 // connections are then subject to the installed pg_hba.conf.
-func (i *Instance) AwaitRead(ctx context.Context) error {
-	conf, err := ReadPlain(i.file(confName))
+func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
+	conf, err := ReadRegularFile(i.file(confName))
 	if err != nil {
 		return err
 	}
-	wanted := config.Files{Conf: string(conf)}.Recorded()
+	wanted := config.Files{Conf: string(conf)}.RecordedChecksum()
 	pid, _, _, _ := i.Processes.Find(i.PGData())
 	seen := fmt.Sprint(pid, " ", wanted)
 	if known := i.loadedConf.Load(); known != nil && *known == seen {
@@ -322,7 +322,7 @@ func (i *Instance) AwaitRead(ctx context.Context) error {
 }
 
 // ConfigLoaded reports whether PostgreSQL has loaded postgresql.conf since it was last modified.
-func (i *Instance) HasRead(ctx context.Context) (bool, error) {
+func (i *Instance) ConfigLoaded(ctx context.Context) (bool, error) {
 	info, err := os.Stat(i.file(confName))
 	if err != nil {
 		return false, err
@@ -337,14 +337,14 @@ func (i *Instance) HasRead(ctx context.Context) (bool, error) {
 // PendingLimitDecrease reports whether one of config.HotStandbyLimits awaits a restart with a lower value, or
 // was removed from the file. A primary must then restart in place: its standbys keep the higher value, so a
 // switchover would not lower it.
-func (i *Instance) PendingLower(ctx context.Context) (lower bool, err error) {
+func (i *Instance) PendingLimitDecrease(ctx context.Context) (lower bool, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `select exists (select from pg_settings s
 			left join lateral (select setting from pg_file_settings f where f.name = s.name
 				order by seqno desc limit 1) f on true
 			where s.pending_restart and s.name = any ($1)
 			and case when f.setting ~ '^[0-9]+$' then f.setting::bigint < s.setting::bigint
-				else f.setting is null end)`, config.NotLower).Scan(&lower)
+				else f.setting is null end)`, config.HotStandbyLimits).Scan(&lower)
 	})
 	return lower, err
 }
@@ -375,7 +375,7 @@ func (i *Instance) AuditSettings(ctx context.Context) ([]string, error) {
 
 func managedNamesSQL() string {
 	var names []string
-	for _, name := range config.AllOurs() {
+	for _, name := range config.ManagedNames() {
 		names = append(names, "'"+name+"'")
 	}
 	return strings.Join(names, ", ")

@@ -13,8 +13,8 @@ func TestFailoverSkipsConfigValidation(t *testing.T) {
 	for major := config.OldestMajor; major <= config.NewestMajor; major++ {
 		s := config.Settings{
 			Major: major, Instance: "shop-1", Listen: "10.1.0.7", Port: 5432, SocketDir: "/run/pgctl",
-			Archive: true, SyncNames: config.Nobody,
-			Parameters: map[string]string{"max_wal_size": "9GB", "wal_level": "logical"}, CopySlots: true,
+			Archive: true, SyncNames: config.BlockCommits,
+			Parameters: map[string]string{"max_wal_size": "9GB", "wal_level": "logical"}, SyncSlots: true,
 		}
 		checked := ""
 		for step, change := range []func(){

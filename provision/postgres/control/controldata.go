@@ -10,7 +10,7 @@ import (
 
 // ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash.
 func (i *Instance) ControlData(_ context.Context) (ControlData, error) {
-	data, err := ReadPlain(i.file("global/pg_control"))
+	data, err := ReadRegularFile(i.file("global/pg_control"))
 	if err != nil {
 		return ControlData{}, err
 	}
@@ -47,7 +47,7 @@ func ParseControlData(data []byte) (ControlData, error) {
 		SystemID: fmt.Sprint(binary.NativeEndian.Uint64(data)), State: controlStates[state],
 		Timeline: model.Timeline(number(48)), Checkpoint: lsn(32), Redo: lsn(40),
 		MinRecovery: model.Position{LSN: lsn(136), Timeline: model.Timeline(number(144))},
-		Primary: map[string]int{
+		PrimaryLimits: map[string]int{
 			"max_connections":           int(number(180)),
 			"max_worker_processes":      int(number(184)),
 			"max_wal_senders":           int(number(188)),

@@ -15,7 +15,7 @@ func testControlData(t *testing.T, n *node) {
 	if err != nil || c.State != "shut down" || !c.Clean() || c.MinRecovery.Known() {
 		t.Errorf("control data %+v, %v", c, err)
 	}
-	n.must(n.StartRecruit(n.c.ctx))
+	n.must(n.StartDetached(n.c.ctx))
 	n.until("reach the end of WAL", func(o control.Observation) bool { return o.AtEnd })
 	conn, err := n.Connect(n.c.ctx, "postgres")
 	n.must(err)

@@ -56,7 +56,7 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 
 // ErrPageChecksum is wrapped by BaseBackup when pages of the source fail checksum verification. The next
 // attempt skips verification and copies them as they are.
-var ErrDamaged = errors.New("the source has pages with invalid checksums")
+var ErrPageChecksum = errors.New("the source has pages with invalid checksums")
 
 // BaseBackup creates a standby's data directory with pg_basebackup. It does nothing if the directory exists.
 // slot, if set, must exist on the source (see EnsureSlots). from.Name is ignored, so that the backup never
@@ -98,7 +98,7 @@ func (i *Instance) BaseBackup(
 			}
 			if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.output, "checksum") {
 				i.skipChecksums.Store(true)
-				err = fmt.Errorf("%w: %w", ErrDamaged, err)
+				err = fmt.Errorf("%w: %w", ErrPageChecksum, err)
 			}
 			return err
 		}

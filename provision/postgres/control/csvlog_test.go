@@ -32,10 +32,10 @@ func TestCSVLogKeepsTextLog(t *testing.T) {
 	n.must(os.Rename(filepath.Join(n.PGData(), "pg_xact"), filepath.Join(n.PGData(), "pg_xact.away")))
 	err := n.Start(c.ctx)
 	if err == nil {
-		for !strings.Contains(n.Ended().Error(), "pg_xact") && c.ctx.Err() == nil {
+		for !strings.Contains(n.StartupFailure().Error(), "pg_xact") && c.ctx.Err() == nil {
 			time.Sleep(10 * time.Millisecond)
 		}
-		err = n.Ended()
+		err = n.StartupFailure()
 	}
 	if !strings.Contains(err.Error(), "pg_xact") {
 		t.Errorf("startup error does not mention pg_xact: %v", err)

@@ -27,7 +27,7 @@ func (i *Instance) withHint(err error) error {
 
 // IsHostError reports whether err was caused by the host (port in use, full or read-only disk, permissions)
 // rather than by the instance's data or configuration. err must not be nil.
-func (i *Instance) Elsewhere(err error) bool { return i.hint(err) != "" }
+func (i *Instance) IsHostError(err error) bool { return i.hint(err) != "" }
 
 // hint returns a suggested fix for err, or "". Failures of PostgreSQL binaries can only be recognized by
 // their text.
@@ -74,17 +74,17 @@ func (i *Instance) binaryPath(name string) (string, error) {
 }
 
 // StartupError reports that PostgreSQL exited during startup.
-type EndedError struct{ err *model.Error }
+type StartupError struct{ err *model.Error }
 
 // Error returns the last log messages and a hint.
-func (e *EndedError) Error() string { return e.err.Error() }
+func (e *StartupError) Error() string { return e.err.Error() }
 
 // Unwrap returns the underlying *model.Error.
-func (e *EndedError) Unwrap() error { return e.err }
+func (e *StartupError) Unwrap() error { return e.err }
 
 // StartupFailure builds a *StartupError from the end of the PostgreSQL log. It waits up to 200 ms for a FATAL
 // or PANIC message to appear there.
-func (i *Instance) Ended() error {
+func (i *Instance) StartupFailure() error {
 	messages := i.lastMessages()
 	for range 20 { // the logging collector may still be writing after the postmaster has exited
 		if strings.Contains(messages, "FATAL") || strings.Contains(messages, "PANIC") {
@@ -98,5 +98,5 @@ func (i *Instance) Ended() error {
 	if hint == "" {
 		hint = "for details see " + i.ServerLog()
 	}
-	return &EndedError{err.WithHint("%s", hint)}
+	return &StartupError{err.WithHint("%s", hint)}
 }

@@ -144,7 +144,7 @@ func (c *cluster) node(n int) *node {
 	})
 	return &node{Instance: i, c: c, conf: config.Settings{
 		Major: c.version.Major, Instance: o.Name, Listen: "127.0.0.1", Port: o.Port, SocketDir: o.SocketDir,
-		TLS: i.TLS(), SyncNames: config.Nobody, Members: []string{"127.0.0.1"}, DaemonUser: me.Username,
+		TLS: i.TLS(), SyncNames: config.BlockCommits, Members: []string{"127.0.0.1"}, DaemonUser: me.Username,
 		Parameters: map[string]string{"shared_buffers": "16MB", "max_connections": "30"},
 	}}
 }
@@ -183,7 +183,7 @@ func (n *node) apply() {
 		return
 	}
 	n.must(n.Reload(n.c.ctx))
-	n.until("load its configuration", func(o control.Observation) bool { return o.Config == f.Checksum() })
+	n.until("load its configuration", func(o control.Observation) bool { return o.ConfigChecksum == f.Checksum() })
 }
 
 // until polls Observe until the condition holds.
@@ -207,7 +207,7 @@ func (n *node) start() control.Observation {
 	n.c.t.Helper()
 	n.must(n.Start(n.c.ctx))
 	o := n.until("accept connections", running)
-	if o.Stray {
+	if o.StartedExternally {
 		n.c.t.Errorf("%s is reported as started externally", n.Name)
 	}
 	return o

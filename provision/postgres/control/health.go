@@ -102,7 +102,7 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 	})
 	all.Go(func() {
 		disk = i.probeDisk(ctx)
-		h.Disk, h.Full = disk == nil, errors.Is(disk, syscall.ENOSPC) || errors.Is(disk, syscall.EDQUOT)
+		h.Disk, h.DiskFull = disk == nil, errors.Is(disk, syscall.ENOSPC) || errors.Is(disk, syscall.EDQUOT)
 	})
 
 	all.Wait()
@@ -229,7 +229,7 @@ func checkFreeSpace(dir string, wasFull bool) error {
 }
 
 // FreeSpace returns the bytes available to PostgreSQL on its disk, or math.MaxUint64 if unknown.
-func (i *Instance) Room() (uint64, error) { return freeSpace(i.Dir()) }
+func (i *Instance) FreeSpace() (uint64, error) { return freeSpace(i.Dir()) }
 
 // freeSpace returns the bytes available to unprivileged users on the file system of dir, or math.MaxUint64 if
 // it reports no size, as some network file systems do.

@@ -23,7 +23,7 @@ func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
 	if t <= 1 {
 		return nil, nil
 	}
-	text, err := ReadPlain(i.historyFile(t))
+	text, err := ReadRegularFile(i.historyFile(t))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no history file for timeline %d", i.Name, t)
 	}
@@ -91,7 +91,7 @@ func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Ti
 }
 
 // WALRange returns outer bounds of the WAL in pg_wal, including preallocated segments, or zeros if unknown.
-func (i *Instance) KeptLog() (from, to model.LSN) {
+func (i *Instance) WALRange() (from, to model.LSN) {
 	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, 0

@@ -41,19 +41,19 @@ type Processes interface {
 	Environment(pid int) []string
 	// Frozen reports whether the postmaster is suspended, as by SIGSTOP.
 	Frozen(dir string) bool
-	// EndArriving signals backends that are still connecting, and so are not in pg_stat_activity, to exit. It
+	// TerminateConnecting signals backends that are still connecting, and so are not in pg_stat_activity, to exit. It
 	// returns their start times by PID.
-	EndArriving(dir string) map[int]uint64
-	// EndReceiver signals the WAL receiver to exit and returns its start time by PID.
-	EndReceiver(dir string) map[int]uint64
-	// Recovering returns the segment that the startup process last read or waits for, its CPU time in clock
+	TerminateConnecting(dir string) map[int]uint64
+	// TerminateReceiver signals the WAL receiver to exit and returns its start time by PID.
+	TerminateReceiver(dir string) map[int]uint64
+	// RecoveryActivity returns the segment that the startup process last read or waits for, its CPU time in clock
 	// ticks, and whether a WAL receiver exists that is not streaming yet. segment is empty while WAL is
 	// streaming.
-	Recovering(dir string) (segment string, ticks uint64, hasReceiver bool)
-	// EndArchiver signals the archiver and its archive_command to exit.
-	EndArchiver(dir string)
-	// AwaitEnd waits for a process to exit. It returns false if waiting is unsupported or ctx is done.
-	AwaitEnd(ctx context.Context, pid int, started uint64) bool
+	RecoveryActivity(dir string) (segment string, ticks uint64, hasReceiver bool)
+	// TerminateArchiver signals the archiver and its archive_command to exit.
+	TerminateArchiver(dir string)
+	// AwaitExit waits for a process to exit. It returns false if waiting is unsupported or ctx is done.
+	AwaitExit(ctx context.Context, pid int, started uint64) bool
 	// Progress returns an I/O counter that changes while recovery or pg_rewind makes progress in dir.
 	Progress(dir string) (bytes uint64)
 	// KillAll kills the processes working in dir until none remain.
@@ -71,7 +71,7 @@ type Options struct {
 	Port        int
 	OSUser      string // runs PostgreSQL if the daemon is root; defaults to "postgres"
 	Processes   Processes
-	Repaired    func(what string) // called for each configuration repair; may be nil, must not block
+	OnRepair    func(what string) // called for each configuration repair; may be nil, must not block
 	Log         *slog.Logger
 }
 

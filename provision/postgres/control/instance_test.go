@@ -34,7 +34,7 @@ func TestSingleInstance(t *testing.T) {
 			if o.InRecovery || o.Timeline != 1 || !o.End.Known() || o.SyncNames != "" || o.SystemID == "" {
 				t.Errorf("a new primary: %+v", o)
 			}
-			if from, to := n.KeptLog(); from == 0 || from > o.End.LSN || to < o.End.LSN {
+			if from, to := n.WALRange(); from == 0 || from > o.End.LSN || to < o.End.LSN {
 				t.Errorf("end of WAL %s is outside the range %s to %s", o.End, from, to)
 			}
 			lsn, err := n.FlushedProbe(c.ctx)
@@ -137,7 +137,7 @@ func testStripAlterSystem(t *testing.T, n *node) {
 		create role sure; alter role sure set synchronous_commit = true;
 		create subscription feed connection '' publication feed with (connect = false, slot_name = none)`))
 	const want = "synchronous_commit=No for role hasty in database all; synchronous_commit=off for subscription feed"
-	if found, err := n.Unprotected(n.c.ctx); err != nil || strings.Join(found, "; ") != want {
+	if found, err := n.UnsafeCommitSettings(n.c.ctx); err != nil || strings.Join(found, "; ") != want {
 		t.Errorf("UnsafeCommitSettings = %q, %v", found, err)
 	}
 	n.must(n.sql(n.c.ctx, "drop role hasty, sure; drop subscription feed"))
@@ -196,7 +196,7 @@ func testOpen(t *testing.T, n *node) {
 func (n *node) checkProbe(t *testing.T, open bool) {
 	t.Helper()
 	p := n.ProbePrimary(n.c.ctx, n.Upstream("127.0.0.1", n.Port, ""))
-	if !p.Answered || p.Open != open || p.Closed == open || p.Written == 0 || p.Names != n.conf.SyncNames {
+	if !p.Answered || p.Open != open || p.Closed == open || p.Written == 0 || p.SyncNames != n.conf.SyncNames {
 		t.Errorf("ProbePrimary = %+v", p)
 	}
 }
@@ -347,10 +347,10 @@ func TestLinksAreNotFollowed(t *testing.T) {
 	if err := errors.Join(os.WriteFile(secret, []byte("s3cret"), 0o600), os.Symlink(secret, link)); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := control.ReadPlain(link); err == nil || len(text) > 0 {
+	if text, err := control.ReadRegularFile(link); err == nil || len(text) > 0 {
 		t.Errorf("%q, %v", text, err)
 	}
-	if text, err := control.ReadPlain(secret); err != nil || string(text) != "s3cret" {
+	if text, err := control.ReadRegularFile(secret); err != nil || string(text) != "s3cret" {
 		t.Errorf("%q, %v", text, err)
 	}
 	n := newCluster(t, versions(t)[0]).node(1)
@@ -359,7 +359,7 @@ func TestLinksAreNotFollowed(t *testing.T) {
 		n.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.Symlink(secret, path)))
 	}
 	_, err := n.History(0x63)
-	if msg := fmt.Sprint(err, n.Ended()); err == nil || strings.Contains(msg, "s3cret") {
+	if msg := fmt.Sprint(err, n.StartupFailure()); err == nil || strings.Contains(msg, "s3cret") {
 		t.Errorf("symlink was followed: %s", msg)
 	}
 }
@@ -375,7 +375,7 @@ func TestStartupFailureQuotesLastStart(t *testing.T) {
 `
 	n.must(errors.Join(os.MkdirAll(filepath.Dir(n.ServerLog()), 0o755),
 		os.WriteFile(n.ServerLog(), []byte(log), 0o600)))
-	msg := n.Ended().Error()
+	msg := n.StartupFailure().Error()
 	if !strings.Contains(msg, `startup: FATAL:  could not access file "missing"`) || strings.Contains(msg, "shut") {
 		t.Error(msg)
 	}

@@ -19,7 +19,7 @@ const (
 // RotateLogs moves the contents of each PostgreSQL log (text, CSV, JSON) of 64 MB or more to NAME.1,
 // replacing that file. PostgreSQL cannot reopen its stderr, so the log is copied and then shortened in place.
 // If the file system cannot collapse a range, the log is truncated and its last messages are lost.
-func (i *Instance) TurnLogs() error {
+func (i *Instance) RotateLogs() error {
 	var errs []error
 	for _, format := range []string{".log", ".csv", ".json"} {
 		errs = append(errs, i.rotateLog(strings.TrimSuffix(i.ServerLog(), ".log")+format))

@@ -54,7 +54,7 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 	if systemID != "" && found != systemID {
 		return false, i.foreignDataError("its system identifier is %s, the cluster's is %s", found, systemID)
 	}
-	text, err := ReadPlain(filepath.Join(i.PGData(), markerName))
+	text, err := ReadRegularFile(filepath.Join(i.PGData(), markerName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, i.foreignDataError("the pgctl marker file is missing")
 	}

@@ -26,7 +26,7 @@ func (s Sender) Impostor() bool {
 	name := strings.ToLower(s.Name) // standby names are case-insensitive, even if quoted
 	_, _, named := model.ParseMemberName(name)
 	_, _, member := s.Member()
-	return (named || name == config.NobodysName) && !member && s.State == "streaming"
+	return (named || name == config.PlaceholderStandby) && !member && s.State == "streaming"
 }
 
 // observeResult is the JSON result of observeSQL.
@@ -112,13 +112,13 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		o.State = Down
 		return o, nil
 	}
-	o.PID, o.Started, o.State, o.Stray = pid, started, Starting, i.startedExternally(pid)
+	o.PID, o.Started, o.State, o.StartedExternally = pid, started, Starting, i.startedExternally(pid)
 	switch status {
 	case "stopping":
-		o.State, o.Why = Stopping, "PostgreSQL is shutting down"
+		o.State, o.Reason = Stopping, "PostgreSQL is shutting down"
 		return o, nil
 	case "starting", "": // a connection attempt would only add an error to the log
-		o.Why = "PostgreSQL is starting up or recovering"
+		o.Reason = "PostgreSQL is starting up or recovering"
 		return o, nil
 	}
 	var tli model.Timeline
@@ -152,10 +152,10 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	})
 	if err != nil {
 		if pgErr, ok := asPgError(err); ok && pgErr.Code == "57P03" { // starting up, or shutting down
-			o.Why = pgErr.Message
+			o.Reason = pgErr.Message
 			return o, nil
 		}
-		o.Why = err.Error()
+		o.Reason = err.Error()
 		return o, fmt.Errorf("observe %s: %w", i.Name, err)
 	}
 	return o, i.fill(&o, s, tli, lsn)
@@ -176,10 +176,10 @@ func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn
 		}
 	}
 	o.Replay, o.Receive, o.Streamed = s.Replay, s.Receive, s.Receive != 0
-	o.AtEnd, o.Paused, o.Alone, o.Receiver = s.AtEnd, s.Paused, s.Detached, s.Receiver
+	o.AtEnd, o.Paused, o.Detached, o.Receiver = s.AtEnd, s.Paused, s.Detached, s.Receiver
 	o.Upstream, o.Slots = s.Upstream, s.Slots
-	o.Senders, o.Waiting, o.OldestWait = s.Senders, s.Waiting, s.Oldest
-	o.Sessions, o.SyncNames, o.Config = s.Sessions, s.Names, s.Config
+	o.Senders, o.WaitingCommits, o.OldestWait = s.Senders, s.Waiting, s.Oldest
+	o.Sessions, o.SyncNames, o.ConfigChecksum = s.Sessions, s.Names, s.Config
 	return nil
 }
 

@@ -34,7 +34,7 @@ func (i *Instance) positionFile() string { return filepath.Join(i.Dir(), "positi
 
 // RecordPosition durably records that the instance holds WAL up to p, which must be the end of a flushed
 // record. It does nothing if that segment is no longer in pg_wal.
-func (i *Instance) NotePosition(p model.Position) error {
+func (i *Instance) RecordPosition(p model.Position) error {
 	p.LSN = checksumEnd(p.LSN)
 	sums, err := i.pageSums(p)
 	if err != nil {
@@ -53,11 +53,11 @@ func (i *Instance) NotePosition(p model.Position) error {
 }
 
 // ClearPosition removes the recorded position. Call it before discarding WAL on purpose, as a rewind does.
-func (i *Instance) ForgetPosition() error { return remove(i.positionFile()) }
+func (i *Instance) ClearPosition() error { return remove(i.positionFile()) }
 
 // VerifyPosition returns model.CodeRefused if the stopped instance lacks WAL that RecordPosition recorded,
 // which means that its data was replaced with an older copy or snapshot.
-func (i *Instance) Behind() error {
+func (i *Instance) VerifyPosition() error {
 	text, err := os.ReadFile(i.positionFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -156,7 +156,7 @@ func pageSum(path string, last uint64) (string, error) {
 
 // WALPositions returns the end of the last record that a primary has inserted, and its flush position. They are
 // equal when all WAL is flushed.
-func (i *Instance) LogEnds(ctx context.Context) (inserted, flushed model.LSN, err error) {
+func (i *Instance) WALPositions(ctx context.Context) (inserted, flushed model.LSN, err error) {
 	var next, flush, segmentSize uint64
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `select pg_current_wal_insert_lsn() - '0/0', pg_current_wal_flush_lsn() - '0/0',

@@ -57,11 +57,11 @@ func TestWALPositionsAtBoundary(t *testing.T) {
 					t.Errorf("%s: inserted %s, flushed %s; last record ends at %s", tc.name, inserted, flushed, end)
 				}
 				if tc.overhang == 0 {
-					n.must(n.ForgetPosition())
-					n.must(n.NotePosition(model.Position{Timeline: 1, LSN: inserted}))
+					n.must(n.ClearPosition())
+					n.must(n.RecordPosition(model.Position{Timeline: 1, LSN: inserted}))
 					_, err := os.Stat(filepath.Join(n.Dir(), "position.json"))
 					n.must(err)
-					n.must(n.Behind())
+					n.must(n.VerifyPosition())
 				}
 			}
 		})
@@ -77,7 +77,7 @@ func (n *node) padWAL(boundary, overhang, offset int) (end, inserted, flushed mo
 		end = model.LSN(n.queryInt(fmt.Sprintf("select public.pad(%d, %d)", boundary, overhang)))
 		for flushed = 0; flushed < end-end%pageSize; time.Sleep(time.Millisecond) {
 			var err error
-			inserted, flushed, err = n.LogEnds(n.c.ctx)
+			inserted, flushed, err = n.WALPositions(n.c.ctx)
 			n.must(err)
 		}
 		if int(end)%boundary == offset && inserted < end+minRecord {

@@ -15,12 +15,12 @@ import (
 // PrimaryProbe is the result of a member's connection attempt to the primary. Open and Closed are both false
 // if the state is unknown.
 type PrimaryProbe struct {
-	Answered bool      // PostgreSQL responded, possibly with an error
-	Refused  bool      // the host refused or reset the connection
-	Open     bool      // the primary admits clients
-	Closed   bool      // the primary reported that it does not admit clients
-	Written  model.LSN // flush position after the probe's write; 0 if the write failed
-	Names    string    // synchronous_standby_names as seen by a new session
+	Answered  bool      // PostgreSQL responded, possibly with an error
+	Refused   bool      // the host refused or reset the connection
+	Open      bool      // the primary admits clients
+	Closed    bool      // the primary reported that it does not admit clients
+	Written   model.LSN // flush position after the probe's write; 0 if the write failed
+	SyncNames string    // synchronous_standby_names as seen by a new session
 }
 
 const openSQL = "SELECT current_setting('synchronous_standby_names'), " +
@@ -40,8 +40,8 @@ func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) Pr
 	defer func() { _ = conn.Close(ctx) }()
 	found := PrimaryProbe{Answered: true}
 	var open, end string
-	if conn.QueryRow(ctx, openSQL).Scan(&found.Names, &open) == nil {
-		found.Open = found.Names != config.Nobody && open != "off"
+	if conn.QueryRow(ctx, openSQL).Scan(&found.SyncNames, &open) == nil {
+		found.Open = found.SyncNames != config.BlockCommits && open != "off"
 		found.Closed = !found.Open
 	}
 	tx, err := conn.Begin(ctx)

@@ -75,7 +75,7 @@ func testConfirm(t *testing.T, a, b, d *node) {
 	members := []string{b.Incarnation.MemberName(1), d.Incarnation.MemberName(1)}
 	both := sync.Change{
 		Names: config.SyncNames(2, members), Acks: 2, Members: members, Joint: incarnations,
-		FromNobody: true, Set: a.set,
+		FromAsync: true, Set: a.set,
 	}
 	confirm := func(c sync.Change) model.LSN {
 		t.Helper()
@@ -99,7 +99,7 @@ func testConfirm(t *testing.T, a, b, d *node) {
 	one := sync.Change{
 		Names: config.SyncNames(1, members[:1]), Acks: 1, Members: members[:1], Joint: incarnations, Set: a.set,
 	}
-	both.FromNobody = false
+	both.FromAsync = false
 	short, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	if _, err := sync.Confirm(short, a, both); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("confirmed without d: %v", err)
@@ -113,9 +113,9 @@ func testConfirm(t *testing.T, a, b, d *node) {
 	d.until("stream again", func(o control.Observation) bool {
 		return o.Receiver != nil && o.Receiver.Status == "streaming"
 	})
-	confirm(sync.Change{Names: "", Joint: incarnations[:1], ToNobody: true, Set: a.set})
+	confirm(sync.Change{Names: "", Joint: incarnations[:1], ToAsync: true, Set: a.set})
 	a.must(a.sql(ctx, "insert into public.t values (1)"))
-	both.FromNobody = true
+	both.FromAsync = true
 	confirm(both)
 }
 
@@ -183,7 +183,7 @@ func checkUnblockReplay(t *testing.T, a, b *node, conflict ...string) {
 	defer conn.Close(ctx)
 	_, err = conn.Exec(ctx, "begin isolation level repeatable read; select count(*) from public.v")
 	b.must(err)
-	if n, err := b.ReplayUnblock(ctx); n != 0 || err != nil {
+	if n, err := b.UnblockReplay(ctx); n != 0 || err != nil {
 		t.Errorf("%d sessions ended, %v, though nothing was blocked", n, err)
 	}
 	for _, sql := range conflict {
@@ -193,7 +193,7 @@ func checkUnblockReplay(t *testing.T, a, b *node, conflict ...string) {
 	a.must(err)
 	ended := 0
 	b.until("replay "+conflict[0], func(o control.Observation) bool {
-		n, err := b.ReplayUnblock(ctx)
+		n, err := b.UnblockReplay(ctx)
 		b.must(err)
 		ended += n
 		return o.Replay >= lsn
@@ -214,7 +214,7 @@ func testDetach(t *testing.T, a, b *node) {
 	if err != nil || !gone {
 		t.Errorf("receiver gone: %v, %v", gone, err)
 	}
-	if _, err := b.ReplayUnblock(ctx); err != nil {
+	if _, err := b.UnblockReplay(ctx); err != nil {
 		t.Error(err)
 	}
 	end := b.until("reach the end of WAL", func(o control.Observation) bool { return o.AtEnd && o.Receiver == nil }).End
@@ -222,12 +222,12 @@ func testDetach(t *testing.T, a, b *node) {
 	b.must(err)
 	stray := filepath.Join(b.PGData(), "pg_wal", "00000003.history")
 	b.must(os.WriteFile(stray, nil, 0o600))
-	b.must(b.StartRecruit(ctx))
+	b.must(b.StartDetached(ctx))
 	if _, err := os.Stat(stray); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("history file of a future timeline was not removed: %v", err)
 	}
 	o := b.until("reach the end of WAL again", func(o control.Observation) bool { return o.AtEnd })
-	if o.End != end || o.Streamed || !o.Alone {
+	if o.End != end || o.Streamed || !o.Detached {
 		t.Errorf("end of WAL after restart = %s, want %s: %+v", o.End, end, o)
 	}
 	a.must(a.set(ctx, ""))
@@ -280,7 +280,7 @@ func testPromote(t *testing.T, a, b, d *node) {
 func testRewind(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
-	a.conf.SyncNames = config.Nobody
+	a.conf.SyncNames = config.BlockCommits
 	a.conf.PrimaryConninfo = config.Conninfo(a.Upstream("127.0.0.1", b.Port, a.Incarnation.MemberName(2)))
 	a.conf.PrimarySlot = a.Incarnation.Slot()
 	source, begun := a.Upstream("127.0.0.1", b.Port, ""), 0
@@ -295,7 +295,7 @@ func testRewind(t *testing.T, a, b *node) {
 	if begun != 1 {
 		t.Errorf("rewind started %d times, want 1", begun)
 	}
-	a.must(a.ForgetRewound())
+	a.must(a.ClearRewound())
 	a.start()
 	a.until("follow", func(o control.Observation) bool {
 		return o.InRecovery && o.Timeline == 5 && o.Receiver != nil && o.Receiver.Name == a.Incarnation.MemberName(2)
@@ -303,7 +303,7 @@ func testRewind(t *testing.T, a, b *node) {
 	p, err := b.FlushedProbe(ctx)
 	b.must(err)
 	o := a.until("have the probe", func(o control.Observation) bool { return o.Replay >= p })
-	if o.End.Timeline != 5 || !o.Streamed || o.Receiver.Timeline != 5 || o.Alone {
+	if o.End.Timeline != 5 || !o.Streamed || o.Receiver.Timeline != 5 || o.Detached {
 		t.Errorf("state after rewind: %+v", o)
 	}
 	if n := a.queryInt("select count(*) from public.t where x = 2"); n != 0 {
@@ -312,7 +312,7 @@ func testRewind(t *testing.T, a, b *node) {
 	if n := a.queryInt("select count(*) from public.t where x = 3"); n != 1 {
 		t.Error("the new primary's row is missing")
 	}
-	if read, err := a.HasRead(ctx); err != nil || !read {
+	if read, err := a.ConfigLoaded(ctx); err != nil || !read {
 		t.Errorf("ConfigLoaded = %v, %v", read, err)
 	}
 	if pending, err := a.PendingRestart(ctx); err != nil || len(pending) > 0 {
@@ -333,7 +333,7 @@ func testRewindWithoutCheckpoint(t *testing.T, a, b *node) {
 		t.Error(err)
 	}
 	a.must(a.Rewind(ctx, a.Upstream("127.0.0.1", b.Port, ""), a.files(), func() error { return nil }))
-	a.must(a.ForgetRewound())
+	a.must(a.ClearRewound())
 	a.start()
 	p, err := b.FlushedProbe(ctx)
 	b.must(err)

@@ -16,7 +16,7 @@ const reserveSize = 4 << 20
 func (i *Instance) reserveFile() string { return filepath.Join(i.Dir(), "reserve") }
 
 // ReserveSpace creates the ballast file, unless it exists or disk space is low.
-func (i *Instance) KeepReserve() error {
+func (i *Instance) ReserveSpace() error {
 	if _, err := os.Stat(i.reserveFile()); err == nil || checkFreeSpace(i.Dir(), true) != nil {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (i *Instance) KeepReserve() error {
 }
 
 // ReleaseSpace removes the ballast file, so that PostgreSQL can accept connections on a full disk.
-func (i *Instance) FreeReserve() error {
+func (i *Instance) ReleaseSpace() error {
 	if err := os.Remove(i.reserveFile()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -10,16 +10,16 @@ import (
 // RestorePermitFile returns the path of the JSON file with the timeline history that the standby may restore
 // from the archive. Without the file nothing is restored, even if the startup process still uses an old
 // restore_command.
-func (i *Instance) RestorePermit() string { return filepath.Join(i.Dir(), "restore.json") }
+func (i *Instance) RestorePermitFile() string { return filepath.Join(i.Dir(), "restore.json") }
 
 // PermitRestore writes h to RestorePermitFile, or removes the file if h is nil.
 func (i *Instance) PermitRestore(h model.TimelineHistory) error {
 	if h == nil {
-		return remove(i.RestorePermit())
+		return remove(i.RestorePermitFile())
 	}
 	text, err := json.Marshal(h)
 	if err == nil {
-		_, err = i.write(i.RestorePermit(), text)
+		_, err = i.write(i.RestorePermitFile(), text)
 	}
 	return err
 }

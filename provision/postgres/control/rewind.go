@@ -17,7 +17,7 @@ import (
 )
 
 // ErrReinitRequired is wrapped by Rewind when the instance can rejoin only with a new base backup.
-var ErrCopyNeeded = errors.New("a new base backup is required")
+var ErrReinitRequired = errors.New("a new base backup is required")
 
 // rewindingFile returns the path of the file that marks an incomplete rewind.
 func (i *Instance) rewindingFile() string { return filepath.Join(i.Dir(), "rewinding") }
@@ -28,7 +28,7 @@ func (i *Instance) rewindingFile() string { return filepath.Join(i.Dir(), "rewin
 func (i *Instance) rewoundFile() string { return filepath.Join(i.Dir(), "rewound") }
 
 // ClearRewound removes the mark of a completed rewind. Until then, Rewind does nothing.
-func (i *Instance) ForgetRewound() error { return remove(i.rewoundFile()) }
+func (i *Instance) ClearRewound() error { return remove(i.rewoundFile()) }
 
 // Rewind runs pg_rewind on the stopped instance and prepares it to start as a standby of source with the
 // configuration f. After an unclean shutdown it runs crash recovery first. onStart is called just before
@@ -42,7 +42,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		return model.Errorf(model.CodeConflict, "%s is running", i.Name).WithHint("stop it first")
 	}
 	if exists(i.rewindingFile()) {
-		return fmt.Errorf("%w: an earlier rewind of %s was interrupted", ErrCopyNeeded, i.Name)
+		return fmt.Errorf("%w: an earlier rewind of %s was interrupted", ErrReinitRequired, i.Name)
 	}
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return errors.Join(err, i.errIfAbsent(ok))
@@ -76,11 +76,11 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		return err
 	}
 	if _, err := i.runTool(ctx, i.PGData(), nil, "pg_rewind", args...); err != nil {
-		return fmt.Errorf("%w: %w", ErrCopyNeeded, err)
+		return fmt.Errorf("%w: %w", ErrReinitRequired, err)
 	}
 	if missing := i.missingSegment(); missing != "" {
 		return fmt.Errorf("%w: %s needs WAL segment %s, which its source has removed",
-			ErrCopyNeeded, i.Name, missing)
+			ErrReinitRequired, i.Name, missing)
 	}
 	return i.finishRewind(ctx, f)
 }
@@ -89,7 +89,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 // the segments that the source no longer has, while recovery starts at the redo point of the last common
 // checkpoint, which may be far before the checkpoint record.
 func (i *Instance) missingSegment() string {
-	label, err := ReadPlain(i.file("backup_label"))
+	label, err := ReadRegularFile(i.file("backup_label"))
 	if err != nil {
 		return ""
 	}
@@ -128,7 +128,7 @@ func (i *Instance) dryRunRewind(ctx context.Context, args []string) error {
 	}
 	if err == nil { // pg_rewind considers only replayed WAL; the divergent WAL was only received
 		err = fmt.Errorf("%w: pg_rewind found nothing to rewind although the timelines have diverged",
-			ErrCopyNeeded)
+			ErrReinitRequired)
 	}
 	return err
 }
@@ -180,13 +180,13 @@ func (i *Instance) runCrashRecovery(ctx context.Context) error {
 	if err != nil || control.Clean() {
 		return err
 	}
-	if err := i.StartRecruit(ctx); err != nil {
+	if err := i.StartDetached(ctx); err != nil {
 		return err
 	}
-	waited, startup := time.Duration(0), Startup{}
+	waited, startup := time.Duration(0), StartupMonitor{}
 	err = i.wait(ctx, func() (bool, error) {
 		o, err := i.Observe(ctx)
-		if waited += pollInterval; o.State == Starting && startup.Starved(i, waited) > 0 {
+		if waited += pollInterval; o.State == Starting && startup.StalledFor(i, waited) > 0 {
 			return true, nil
 		}
 		if o.State == Down {
@@ -231,7 +231,7 @@ func (i *Instance) rewindError(err error) error {
 	if connectionErrorPattern.MatchString(failed.output) {
 		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %s", i.Name, failed.output)
 	}
-	return fmt.Errorf("%w: %w", ErrCopyNeeded, err)
+	return fmt.Errorf("%w: %w", ErrReinitRequired, err)
 }
 
 // finishRewind restores the files that pg_rewind replaced or deleted (fact P7) and marks the rewind complete.

@@ -40,11 +40,11 @@ func testRewindKilled(t *testing.T, a, b *node) {
 		t.Errorf("dry run fetched %d bytes, want only the file list", n)
 	}
 	a.must(a.KillAll(ctx))
-	if err := <-done; !errors.Is(err, control.ErrCopyNeeded) {
+	if err := <-done; !errors.Is(err, control.ErrReinitRequired) {
 		t.Errorf("killed: %v", err)
 	}
 	err := a.Rewind(ctx, a.Upstream("127.0.0.1", b.Port, ""), a.files(), onStart)
-	if !errors.Is(err, control.ErrCopyNeeded) {
+	if !errors.Is(err, control.ErrReinitRequired) {
 		t.Errorf("second Rewind = %v", err)
 	}
 }

@@ -82,7 +82,7 @@ func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, err
 
 // EnsurePostgresDatabase recreates database postgres on a primary, or re-enables connections to it, and
 // reports whether that was necessary. Members use this database for probes and pg_rewind.
-func (i *Instance) KeepDatabase(ctx context.Context) (bool, error) {
+func (i *Instance) EnsurePostgresDatabase(ctx context.Context) (bool, error) {
 	conn, err := i.Connect(ctx, "postgres")
 	if err != nil {
 		return false, err
@@ -152,7 +152,7 @@ func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
 		if pgErr, ok := asPgError(err); !ok || pgErr.Code != codeTooManyConnections {
 			return conn, err
 		}
-		if _, failed := i.MakeWay(ctx, 1); failed != nil {
+		if _, failed := i.EnsureSenderCapacity(ctx, 1); failed != nil {
 			return nil, errors.Join(err, failed)
 		}
 	}

@@ -37,11 +37,11 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			n.must(errors.Join(err, conn.Close(c.ctx), n.Close()))
 			n.until("respond with database postgres disabled", running)
 
-			if names, err := n.SortedOtherwise(c.ctx); err != nil || len(names) > 0 {
+			if names, err := n.CollationMismatches(c.ctx); err != nil || len(names) > 0 {
 				t.Errorf("CollationMismatches = %v, %v; want none", names, err)
 			}
 			n.must(n.sql(c.ctx, "update pg_database set datcollversion = '1.2' where datname = 'template1'"))
-			if names, err := n.SortedOtherwise(c.ctx); err != nil || len(names) != 1 || names[0] != "template1" {
+			if names, err := n.CollationMismatches(c.ctx); err != nil || len(names) != 1 || names[0] != "template1" {
 				t.Errorf("CollationMismatches = %v, %v; want template1", names, err)
 			}
 		})
@@ -63,7 +63,7 @@ func TestEnsurePostgresDatabase(t *testing.T) {
 				n.must(err)
 				_, err = conn.Exec(c.ctx, stmt)
 				n.must(errors.Join(err, conn.Close(c.ctx)))
-				repaired, err := n.KeepDatabase(c.ctx)
+				repaired, err := n.EnsurePostgresDatabase(c.ctx)
 				n.must(err)
 				p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe"))
 				if p.Written == 0 || repaired != (stmt != "") {
@@ -95,7 +95,7 @@ func TestBaseBackupWithCorruptPage(t *testing.T) {
 	a.must(errors.Join(err, file.Close()))
 	a.start()
 	from := a.Upstream("127.0.0.1", a.Port, "")
-	if err := b.BaseBackup(c.ctx, from, "", nil); !errors.Is(err, control.ErrDamaged) {
+	if err := b.BaseBackup(c.ctx, from, "", nil); !errors.Is(err, control.ErrPageChecksum) {
 		t.Fatalf("BaseBackup = %v, want ErrPageChecksum", err)
 	}
 	a.must(b.BaseBackup(c.ctx, from, "", nil))

@@ -13,7 +13,7 @@ import (
 // ClearSlotXmins clears xmin and catalog_xmin of the given members' inactive slots, which go on retaining
 // WAL. A former primary keeps these horizons; with hot_standby_feedback it would pass them on and hold back
 // VACUUM on the new primary forever.
-func (i *Instance) ForgetRows(ctx context.Context, incarnations []model.Incarnation) error {
+func (i *Instance) ClearSlotXmins(ctx context.Context, incarnations []model.Incarnation) error {
 	var names []string
 	for _, incarnation := range incarnations {
 		names = append(names, incarnation.Slot())

@@ -100,13 +100,13 @@ func (i *Instance) FailoverSlots(ctx context.Context) (map[string]bool, error) {
 }
 
 // LogicalDecodingEnabled reports whether the instance is running with wal_level = logical.
-func (i *Instance) Decodes(ctx context.Context) (bool, error) {
+func (i *Instance) LogicalDecodingEnabled(ctx context.Context) (bool, error) {
 	level, err := i.queryStrings(ctx, "select current_setting('wal_level')")
 	return slices.Contains(level, "logical"), err
 }
 
 // UpstreamFailoverSlots returns the names of the persistent failover slots on another instance.
-func (i *Instance) UpstreamSlots(ctx context.Context, of config.Upstream) (names []string, err error) {
+func (i *Instance) UpstreamFailoverSlots(ctx context.Context, of config.Upstream) (names []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*queryTimeout)
 	defer cancel()
 	of.Name = "pgctl-slots"
@@ -123,7 +123,7 @@ func (i *Instance) UpstreamSlots(ctx context.Context, of config.Upstream) (names
 
 // DropStaleFailoverSlot drops a failover slot that this standby created while it was the primary; such a slot
 // blocks all slot synchronization. It returns false if there is no such slot or the slot is active.
-func (i *Instance) DropFormer(ctx context.Context, name string) (bool, error) {
+func (i *Instance) DropStaleFailoverSlot(ctx context.Context, name string) (bool, error) {
 	dropped, err := i.queryStrings(ctx, `select pg_drop_replication_slot(slot_name)::text from pg_replication_slots
 		where slot_name = $1 and failover and not synced and active_pid is null and pg_is_in_recovery()`, name)
 	return len(dropped) > 0, err
@@ -131,7 +131,7 @@ func (i *Instance) DropFormer(ctx context.Context, name string) (bool, error) {
 
 // SlotBlockingVacuum returns the slot with the oldest xmin or catalog_xmin if its age exceeds the given
 // number of transactions, and "" otherwise.
-func (i *Instance) HoldsVacuum(ctx context.Context, transactions int) (string, error) {
+func (i *Instance) SlotBlockingVacuum(ctx context.Context, transactions int) (string, error) {
 	slots, err := i.queryStrings(ctx, `select slot_name::text
 		from pg_replication_slots, greatest(age(xmin), age(catalog_xmin)) old
 		where old > $1 order by old desc limit 1`, transactions)

@@ -28,12 +28,12 @@ func TestStalledLogicalConsumer(t *testing.T) {
 			a.must(a.sql(c.ctx,
 				"do $$ begin for i in 1..20 loop perform pg_current_xact_id(); commit; end loop; end $$"))
 			for over, want := range map[int]string{10: "cdc", 1_000_000: ""} {
-				if slot, err := a.HoldsVacuum(c.ctx, over); err != nil || slot != want {
+				if slot, err := a.SlotBlockingVacuum(c.ctx, over); err != nil || slot != want {
 					t.Errorf("SlotBlockingVacuum = %q for age %d, %v", slot, over, err)
 				}
 			}
 			startStalledConsumer(t, a)
-			if left, err := a.DismissSenders(c.ctx); err != nil || left > 0 {
+			if left, err := a.TerminateClientSenders(c.ctx); err != nil || left > 0 {
 				t.Errorf("%d WAL senders are left, %v", left, err)
 			}
 			if clean, err := a.Stop(c.ctx, 30*time.Second); err != nil || !clean {

@@ -91,17 +91,17 @@ func testPauseOnLowerLimits(t *testing.T, a *node, standbys ...*node) {
 	t.Helper()
 	_, err := a.Stop(a.c.ctx, time.Minute)
 	a.must(err)
-	a.conf.AtLeast = map[string]int{"max_worker_processes": 12}
+	a.conf.PrimaryLimits = map[string]int{"max_worker_processes": 12}
 	a.apply()
 	a.start()
 	for _, n := range standbys {
 		n.until("pause", func(o control.Observation) bool { return o.Paused })
 		data, err := n.ControlData(n.c.ctx)
 		n.must(err)
-		n.conf.AtLeast, a.conf.AtLeast = data.Primary, data.Primary
+		n.conf.PrimaryLimits, a.conf.PrimaryLimits = data.PrimaryLimits, data.PrimaryLimits
 		n.apply()
 		n.until("exit", func(o control.Observation) bool {
-			_ = n.EndPause(n.c.ctx) // may fail while the standby shuts down
+			_ = n.StopIfPausedByLimits(n.c.ctx) // may fail while the standby shuts down
 			return o.State == control.Down
 		})
 		n.start()
@@ -126,7 +126,7 @@ func testClearSlotXmins(t *testing.T, a, d *node) {
 	})
 	const kept = "(restart_lsn - '0/0')::bigint"
 	before := a.queryInt("select " + kept + slot + "xmin is not null")
-	a.must(a.ForgetRows(a.c.ctx, []model.Incarnation{d.Incarnation}))
+	a.must(a.ClearSlotXmins(a.c.ctx, []model.Incarnation{d.Incarnation}))
 	if after := a.queryInt("select coalesce(max(" + kept + "), 0)" + slot + "xmin is null"); after != before {
 		t.Errorf("restart_lsn = %d, want %d", after, before)
 	}

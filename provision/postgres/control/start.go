@@ -39,7 +39,7 @@ func (i *Instance) Start(ctx context.Context) error {
 // StartDetached starts the instance as a standby without primary_conninfo and restore_command, so that it can
 // be recruited. Both are cleared on the command line, where no reload can override them. It returns
 // model.CodeConflict if the instance is running.
-func (i *Instance) StartRecruit(ctx context.Context) error {
+func (i *Instance) StartDetached(ctx context.Context) error {
 	if _, _, _, running := i.Processes.Find(i.PGData()); running {
 		return model.Errorf(model.CodeConflict, "%s is running", i.Name).WithHint("stop it first")
 	}
@@ -60,7 +60,7 @@ func (i *Instance) start(ctx context.Context, args ...string) error {
 	if err := i.prepareStart(ctx); err != nil {
 		return i.withHint(err)
 	}
-	if err := i.Behind(); err != nil { // the data may have been replaced since the last check
+	if err := i.VerifyPosition(); err != nil { // the data may have been replaced since the last check
 		return err
 	}
 	pid, started, err := i.Processes.Start(ctx, binary,
@@ -73,7 +73,7 @@ func (i *Instance) start(ctx context.Context, args ...string) error {
 			return true, nil
 		}
 		if !i.Processes.Alive(pid, started) {
-			return false, i.Ended()
+			return false, i.StartupFailure()
 		}
 		return false, nil
 	})
@@ -88,7 +88,7 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return errors.Join(err, i.errIfAbsent(ok))
 	}
-	conf, err := ReadPlain(i.file(confName))
+	conf, err := ReadRegularFile(i.file(confName))
 	if err != nil {
 		return err
 	}
@@ -209,13 +209,13 @@ func (i *Instance) signal(sig syscall.Signal) error {
 // shutdown (two thirds if the shutdown checkpoint is in progress) and a third for an immediate shutdown, then
 // sends SIGKILL. Disconnect clients first; see TerminateSessions.
 func (i *Instance) Stop(ctx context.Context, timeout time.Duration) (bool, error) {
-	return i.StopTelling(ctx, timeout, func() {})
+	return i.StopNotify(ctx, timeout, func() {})
 }
 
 // StopNotify is like Stop, but calls ended, at most once, as soon as pg_control shows a clean shutdown. From
 // then on no session can write or have a commit acknowledged. The postmaster may take several times longer to
 // exit, because it waits for the WAL senders to deliver the remaining WAL.
-func (i *Instance) StopTelling(ctx context.Context, timeout time.Duration, ended func()) (bool, error) {
+func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended func()) (bool, error) {
 	i.closeSession(ctx)
 	notified, polls := false, 0
 	checkShutdown := func() {
@@ -227,8 +227,8 @@ func (i *Instance) StopTelling(ctx context.Context, timeout time.Duration, ended
 			ended()
 		}
 		if polls++; polls%10 == 1 { // scanning processes takes CPU that the next primary needs
-			i.Processes.EndArriving(i.PGData())
-			i.Processes.EndArchiver(i.PGData()) // shutdown would otherwise wait for the archive backlog
+			i.Processes.TerminateConnecting(i.PGData())
+			i.Processes.TerminateArchiver(i.PGData()) // shutdown would otherwise wait for the archive backlog
 		}
 	}
 	for _, sig := range []syscall.Signal{sigFast, sigImmediate} {
@@ -273,11 +273,11 @@ func (i *Instance) StopTelling(ctx context.Context, timeout time.Duration, ended
 	return control.Clean(), err
 }
 
-// AwaitEnd waits for the current postmaster to exit. It returns false if none is running, waiting is
+// AwaitExit waits for the current postmaster to exit. It returns false if none is running, waiting is
 // unsupported, or ctx is done.
-func (i *Instance) AwaitEnd(ctx context.Context) bool {
+func (i *Instance) AwaitExit(ctx context.Context) bool {
 	pid, started, _, running := i.Processes.Find(i.PGData())
-	return running && i.Processes.AwaitEnd(ctx, pid, started)
+	return running && i.Processes.AwaitExit(ctx, pid, started)
 }
 
 // KillAll sends SIGKILL to the instance's processes until none remain.

@@ -13,8 +13,8 @@ const (
 
 // StartupMonitor detects a standby that cannot finish starting without more WAL. The zero value is ready to
 // use.
-type Startup struct {
-	Asks bool // a WAL receiver existed at the last sample
+type StartupMonitor struct {
+	HasReceiver bool // a WAL receiver existed at the last sample
 
 	pid         int
 	segment     string // WAL segment last read or awaited
@@ -31,14 +31,14 @@ type Startup struct {
 // subtransactions, only later WAL completes that list (fact P12; ProcArrayApplyRecoveryInfo in procarray.c).
 // Syncing files and replaying do not count as stalled. Neither does a former primary's crash recovery: if
 // stopped then, it would not have read its WAL to the end.
-func (s *Startup) Starved(i *Instance, now time.Duration) time.Duration {
+func (s *StartupMonitor) StalledFor(i *Instance, now time.Duration) time.Duration {
 	pid, _, status, running := i.Processes.Find(i.PGData())
 	if !running || status != "starting" || !exists(i.file(standbySignal)) {
-		*s = Startup{}
+		*s = StartupMonitor{}
 		return 0
 	}
 	if pid != s.pid {
-		*s = Startup{pid: pid, idleSince: now, sampledAt: now - sampleInterval}
+		*s = StartupMonitor{pid: pid, idleSince: now, sampledAt: now - sampleInterval}
 	}
 	if now-s.sampledAt >= sampleInterval {
 		s.sample(i, now)
@@ -51,8 +51,8 @@ func (s *Startup) Starved(i *Instance, now time.Duration) time.Duration {
 
 // sample restarts the wait immediately when the segment changes, but only after two samples of other
 // activity, since one may be due to CPU contention.
-func (s *Startup) sample(i *Instance, now time.Duration) {
-	read, ticks, hasReceiver := i.Processes.Recovering(i.PGData())
+func (s *StartupMonitor) sample(i *Instance, now time.Duration) {
+	read, ticks, hasReceiver := i.Processes.RecoveryActivity(i.PGData())
 	control, err := i.ControlData(context.Background())
 	switch {
 	case err != nil || control.State != "in archive recovery" || read != "" && read != s.segment:
@@ -64,7 +64,7 @@ func (s *Startup) sample(i *Instance, now time.Duration) {
 	default:
 		s.busySamples = 0
 	}
-	if s.sampledAt, s.Asks = now, hasReceiver; read != "" {
+	if s.sampledAt, s.HasReceiver = now, hasReceiver; read != "" {
 		s.segment, s.ticks = read, ticks
 	}
 }

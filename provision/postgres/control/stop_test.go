@@ -34,7 +34,7 @@ func TestSwitchoverStop(t *testing.T) {
 			a.must(err)
 			notified := 0
 			var data control.ControlData
-			clean, err := a.StopTelling(c.ctx, time.Minute, func() {
+			clean, err := a.StopNotify(c.ctx, time.Minute, func() {
 				notified++
 				var err error
 				if data, err = a.ControlData(c.ctx); err != nil || !data.Clean() {

@@ -23,7 +23,7 @@ var missingTablespace = regexp.MustCompile(`FATAL: .*directory "(/.*)" does not 
 // Clients can inject text into the log, so call it only after PostgreSQL has exited on its own. For the same
 // reason it creates a single directory, as the PostgreSQL OS user and outside pgctl's directories, and
 // otherwise returns model.CodeRefused.
-func (i *Instance) MakeTablespace(ctx context.Context) (string, error) {
+func (i *Instance) CreateTablespaceDir(ctx context.Context) (string, error) {
 	tail, _ := i.logTail() // no log exists before the first start
 	found := missingTablespace.FindAllStringSubmatch(tail, -1)
 	if found == nil {

@@ -33,7 +33,7 @@ func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 		if err := os.WriteFile(i.ServerLog(), []byte(log+c.then), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := i.MakeTablespace(t.Context()); exists(c.dir) != c.made {
+		if _, err := i.CreateTablespaceDir(t.Context()); exists(c.dir) != c.made {
 			t.Errorf("%s exists = %t (%v)", c.dir, !c.made, err)
 		}
 	}

@@ -44,7 +44,7 @@ func noProcesses() int { return 0 }
 // It sends a signal, because a blocked startup process ignores reloads (fact P10) and pg_terminate_backend
 // accepts only backends.
 func (i *Instance) TerminateReceiver(ctx context.Context) (bool, error) {
-	receiving := func() int { return i.countAlive(i.Processes.EndReceiver(i.PGData())) }
+	receiving := func() int { return i.countAlive(i.Processes.TerminateReceiver(i.PGData())) }
 	left, err := i.terminateAll(ctx, receiving,
 		`select count(*) from `+activitySQL+` where backend_type = 'walreceiver'`)
 	return err == nil && left == 0, err
@@ -65,7 +65,7 @@ func (i *Instance) countAlive(processes map[int]uint64) (n int) {
 // Connections still authenticating, possibly against an old pg_hba.conf, are included. Later ones are not:
 // after AwaitConfigLoaded the new file applies to them, and reconnecting clients must not delay closing.
 func (i *Instance) TerminateSessions(ctx context.Context) (int, error) {
-	arriving := i.Processes.EndArriving(i.PGData())
+	arriving := i.Processes.TerminateConnecting(i.PGData())
 	alive := func() int { return i.countAlive(arriving) }
 	return i.terminateAll(ctx, alive,
 		`select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+clientFilterSQL)
@@ -74,7 +74,7 @@ func (i *Instance) TerminateSessions(ctx context.Context) (int, error) {
 // TerminateClientSenders terminates the WAL senders of non-members, which would delay a shutdown, and returns
 // how many remain after at most 300 ms. It signals repeatedly: a sender whose client does not read blocks
 // again while sending the termination error.
-func (i *Instance) DismissSenders(ctx context.Context) (int, error) {
+func (i *Instance) TerminateClientSenders(ctx context.Context) (int, error) {
 	return i.terminateAll(ctx, noProcesses, `select count(pg_terminate_backend(pid)) from `+activitySQL+`
 		where backend_type = 'walsender' and `+clientFilterSQL)
 }
@@ -89,7 +89,7 @@ func (i *Instance) TerminateSender(ctx context.Context, s Sender) (bool, error) 
 // UnblockReplay terminates the sessions whose locks, snapshots or buffer pins may be blocking WAL replay, and
 // returns their number. Use it together with config.Settings.ReplayNow. It reads pg_locks because
 // pg_blocking_pids does not cover the startup process.
-func (i *Instance) ReplayUnblock(ctx context.Context) (ended int, err error) {
+func (i *Instance) UnblockReplay(ctx context.Context) (ended int, err error) {
 	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `select count(pg_terminate_backend(a.pid)) from pg_stat_activity a, pg_stat_activity s
 			where s.backend_type = 'startup' and a.pid <> pg_backend_pid() and a.backend_type <> 'startup'
@@ -105,7 +105,7 @@ func (i *Instance) ReplayUnblock(ctx context.Context) (ended int, err error) {
 
 // EnsureSenderCapacity terminates the newest client WAL senders until free of max_wal_senders are available
 // to the agent and members. It returns the number terminated.
-func (i *Instance) MakeWay(ctx context.Context, free int) (ended int, err error) {
+func (i *Instance) EnsureSenderCapacity(ctx context.Context, free int) (ended int, err error) {
 	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, `with senders as materialized (
 				select pid, usename, backend_start from pg_stat_activity where backend_type = 'walsender')
@@ -125,20 +125,20 @@ func (i *Instance) MakeWay(ctx context.Context, free int) (ended int, err error)
 // StopIfPausedByLimits stops a standby that paused replay because the primary has higher
 // config.HotStandbyLimits. Resuming such a pause makes PostgreSQL shut down, and the next start uses the
 // higher values. A manual pause is left alone.
-func (i *Instance) EndPause(ctx context.Context) error {
+func (i *Instance) StopIfPausedByLimits(ctx context.Context) error {
 	data, err := i.ControlData(ctx)
 	if err != nil {
 		return err
 	}
-	values := make([]int, 0, len(config.NotLower))
-	for _, name := range config.NotLower {
-		values = append(values, data.Primary[name])
+	values := make([]int, 0, len(config.HotStandbyLimits))
+	for _, name := range config.HotStandbyLimits {
+		values = append(values, data.PrimaryLimits[name])
 	}
 	return i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 		_, err := c.Exec(ctx, `select pg_wal_replay_resume() where pg_get_wal_replay_pause_state() = 'paused'
 			and exists (select from unnest($1::text[], $2::bigint[]) required (name, value)
 				join pg_settings s using (name) where s.setting::bigint < value)`,
-			config.NotLower, values)
+			config.HotStandbyLimits, values)
 		return err
 	})
 }

@@ -21,12 +21,12 @@ const (
 // Observation is a snapshot of an instance's state. The fields from SystemID on are set only if State is
 // Running.
 type Observation struct {
-	State   State
-	PID     int    // postmaster PID; 0 if there is none
-	Started uint64 // postmaster start time, in clock ticks since boot
-	Stray   bool   // the postmaster was not started by pgctl
+	State             State
+	PID               int    // postmaster PID; 0 if there is none
+	Started           uint64 // postmaster start time, in clock ticks since boot
+	StartedExternally bool   // the postmaster was not started by pgctl
 	// Reason explains the states Starting and Stopping.
-	Why string
+	Reason string
 
 	SystemID   string
 	InRecovery bool
@@ -41,18 +41,18 @@ type Observation struct {
 	Streamed bool      // Receive is known: local WAL was read to its end and a receiver was started
 	AtEnd    bool      // the startup process has replayed all available WAL
 	Paused   bool      // replay is paused
-	Alone    bool      // started by StartDetached: no upstream until the next restart
+	Detached bool      // started by StartDetached: no upstream until the next restart
 	Receiver *Receiver
 	// Upstream is the application_name in the active primary_conninfo, which may differ from the file.
 	Upstream string
 
-	Senders    []Sender
-	Slots      []string      // names of the members' physical slots, except invalidated ones
-	Waiting    []string      // "PID XID" of each commit waiting for synchronous standbys
-	OldestWait time.Duration // age of the oldest waiting statement, including its execution time
-	Sessions   int           // number of client sessions, excluding pgctl and members
-	SyncNames  string        // synchronous_standby_names as seen by the agent's session
-	Config     string        // config.Files.Checksum of the loaded configuration
+	Senders        []Sender
+	Slots          []string      // names of the members' physical slots, except invalidated ones
+	WaitingCommits []string      // "PID XID" of each commit waiting for synchronous standbys
+	OldestWait     time.Duration // age of the oldest waiting statement, including its execution time
+	Sessions       int           // number of client sessions, excluding pgctl and members
+	SyncNames      string        // synchronous_standby_names as seen by the agent's session
+	ConfigChecksum string        // config.Files.Checksum of the loaded configuration
 }
 
 // Receiver describes a WAL receiver, as in pg_stat_wal_receiver.
@@ -68,17 +68,17 @@ type Receiver struct {
 
 // Sender describes a WAL sender, as in pg_stat_replication. PID and Started together identify the process.
 type Sender struct {
-	PID      int       `json:"pid"`
-	Started  string    `json:"started"`
-	Role     string    `json:"role"`
-	Name     string    `json:"name"`  // application_name
-	Address  string    `json:"addr"`  // of the standby
-	State    string    `json:"state"` // startup, catchup, streaming, backup, stopping
-	Priority int       `json:"priority"`
-	Write    model.LSN `json:"write"` // write_lsn; 0 before the first reply
-	Flush    model.LSN `json:"flush"`
-	Slot     string    `json:"slot"`    // the replication slot it holds
-	Replied  int64     `json:"replied"` // Unix microseconds by the standby's clock; 0 before the first reply
+	PID       int       `json:"pid"`
+	Started   string    `json:"started"`
+	Role      string    `json:"role"`
+	Name      string    `json:"name"`  // application_name
+	Address   string    `json:"addr"`  // of the standby
+	State     string    `json:"state"` // startup, catchup, streaming, backup, stopping
+	Priority  int       `json:"priority"`
+	Write     model.LSN `json:"write"` // write_lsn; 0 before the first reply
+	Flush     model.LSN `json:"flush"`
+	Slot      string    `json:"slot"`    // the replication slot it holds
+	ReplyTime int64     `json:"replied"` // Unix microseconds by the standby's clock; 0 before the first reply
 }
 
 // Health is the result of HealthProbe. Any response from PostgreSQL, even an error, counts as alive.
@@ -86,7 +86,7 @@ type Health struct {
 	Session     bool     // a new session got a response, or is blocked by a catalog lock
 	Replication bool     // a replication connection got a response; tried only if the session failed or was slow
 	Disk        bool     // the test write succeeded and enough space is free
-	Full        bool     // the disk or quota is full, or nearly so
+	DiskFull    bool     // the disk or quota is full, or nearly so
 	Frozen      bool     // the postmaster is suspended, as by SIGSTOP
 	Errors      []string // one message per probe that returned an error
 }
@@ -101,5 +101,5 @@ type ControlData struct {
 	Redo        model.LSN
 	MinRecovery model.Position // minimum recovery point; zero if there is none
 	// PrimaryLimits holds the primary's config.HotStandbyLimits as of the last replayed WAL.
-	Primary map[string]int
+	PrimaryLimits map[string]int
 }

@@ -9,7 +9,7 @@ import (
 // UnsafeCommitSettings describes each synchronous_commit override under which commits do not wait for a
 // standby's flush. It covers roles, databases, ALTER SYSTEM and subscriptions, whose publisher would discard
 // changes that a failover here can lose.
-func (i *Instance) Unprotected(ctx context.Context) ([]string, error) {
+func (i *Instance) UnsafeCommitSettings(ctx context.Context) ([]string, error) {
 	return i.queryStrings(ctx, `select format('synchronous_commit=%s %s', value, whose) from (
 		select split_part(s, '=', 2) "value",
 			format('for role %s in database %s', coalesce(r.rolname, 'all'), coalesce(d.datname, 'all')) whose
@@ -27,14 +27,14 @@ func (i *Instance) Unprotected(ctx context.Context) ([]string, error) {
 // CanceledWaitCounter counts commits whose wait for synchronous replication was canceled, and which therefore
 // succeeded with only a warning (fact P9). No view shows them, so it reads the PostgreSQL log. The zero value
 // starts at the end of the log.
-type Cancellations struct {
+type CanceledWaitCounter struct {
 	started bool
 	offset  int64 // bytes of the log already scanned
 }
 
 // Count returns the number of canceled waits since the last call. It scans at most the last 8 MB, so the
 // result is a lower bound.
-func (c *Cancellations) Count(i *Instance) (int, error) {
+func (c *CanceledWaitCounter) Count(i *Instance) (int, error) {
 	const limit = 8 << 20
 	log, err := openRegularFile(i.ServerLog())
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // last redo point as recovery does. The instance must not receive WAL meanwhile. It returns
 // model.CodeUnavailable if the redo point moves during the scan or the WAL ends before the minimum recovery
 // point.
-func (i *Instance) EndOfLog(ctx context.Context) (model.Position, error) {
+func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 	control, err := i.ControlData(ctx)
 	if err != nil {
 		return model.Position{}, err

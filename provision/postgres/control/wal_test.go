@@ -34,9 +34,9 @@ func TestEndOfWAL(t *testing.T) {
 				} else if _, err := n.Stop(c.ctx, time.Minute); err != nil {
 					t.Fatal(err)
 				}
-				end, err := n.EndOfLog(c.ctx)
+				end, err := n.EndOfWAL(c.ctx)
 				n.must(err)
-				n.must(n.StartRecruit(c.ctx))
+				n.must(n.StartDetached(c.ctx))
 				o := n.until("replay everything", func(o control.Observation) bool { return o.AtEnd })
 				if o.Timeline != end.Timeline || o.Replay != end.LSN {
 					t.Fatalf("round %d: EndOfWAL = %s, recovery ended at %d@%s", round, end, o.Timeline, o.Replay)
@@ -67,12 +67,12 @@ func TestStalledStartup(t *testing.T) {
 			n.must(n.sql(c.ctx, "insert into public.t values (0)"))
 			end := n.until("be ready", running).End
 			n.must(n.KillAll(c.ctx))
-			n.must(n.StartRecruit(c.ctx))
-			began, startup := time.Now(), control.Startup{}
+			n.must(n.StartDetached(c.ctx))
+			began, startup := time.Now(), control.StartupMonitor{}
 			n.until("stall", func(control.Observation) bool {
-				return startup.Starved(n.Instance, time.Since(began)) > 0
+				return startup.StalledFor(n.Instance, time.Since(began)) > 0
 			})
-			found, err := n.EndOfLog(c.ctx)
+			found, err := n.EndOfWAL(c.ctx)
 			n.must(err)
 			if found.Timeline != end.Timeline || found.LSN < end.LSN {
 				t.Errorf("EndOfWAL = %s, want at least %s", found, end)

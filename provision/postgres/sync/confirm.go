@@ -34,7 +34,7 @@ type Change struct {
 	Members []string            // application names of the new rule's standbys
 	Joint   []model.Incarnation // standbys of the joint rule
 	// FromAsync and ToAsync are set if the old or the new rule, respectively, requires no acknowledgements.
-	FromNobody, ToNobody bool
+	FromAsync, ToAsync bool
 	// Set durably writes synchronous_standby_names and reloads. It must never overwrite a newer rule.
 	Set func(ctx context.Context, names string) error
 }
@@ -149,10 +149,10 @@ func unconfirmedError(blockers []control.Sender, missing int, probe model.LSN) e
 // apply sets c.Names and waits until new sessions see it. A change from or to asynchronous replication must
 // also reach the checkpointer, which can only be verified by watching a commit block or be released.
 func (c Change) apply(ctx context.Context, primary Primary) (err error) {
-	if !c.FromNobody && !c.ToNobody || planted.CheckpointerNotWaited.On() {
+	if !c.FromAsync && !c.ToAsync || planted.CheckpointerNotWaited.On() {
 		return c.setAndVerify(ctx, primary, c.Names)
 	}
-	if err := c.setAndVerify(ctx, primary, config.Nobody); err != nil {
+	if err := c.setAndVerify(ctx, primary, config.BlockCommits); err != nil {
 		return err
 	}
 	w, err := primary.StartWaiter(ctx)
@@ -168,7 +168,7 @@ func (c Change) apply(ctx context.Context, primary Primary) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := c.setAndVerify(ctx, primary, c.Names); err != nil || c.FromNobody {
+	if err := c.setAndVerify(ctx, primary, c.Names); err != nil || c.FromAsync {
 		return err
 	}
 	return pollUntil(ctx, "probe commit is still waiting for standbys", func() (bool, error) { return w.Returned() })
@@ -178,7 +178,7 @@ func (c Change) apply(ctx context.Context, primary Primary) (err error) {
 // checkpointer enabled waiting.
 func awaitBlockedCommit(ctx context.Context, primary Primary, w *control.Waiter) (*control.Waiter, error) {
 	err := pollUntil(ctx, "commits are not yet waiting for standbys", func() (bool, error) {
-		waits, err := w.Waits(ctx)
+		waits, err := w.Waiting(ctx)
 		if waits || err != nil {
 			return waits, err
 		}

@@ -29,21 +29,21 @@ type partSet map[string]func() (any, error)
 // secrets redacted. A part that cannot be fetched contains the error instead. Save returns the number of parts and
 // their uncompressed size in bytes.
 func Save(ctx context.Context, daemon *client.Client, path string, progress ProgressFunc) (int, int64, error) {
-	clusters, err := daemon.Clusters(ctx, client.Read{})
+	clusters, err := daemon.Clusters(ctx, client.ReadOptions{})
 	if err != nil {
 		return 0, 0, err
 	}
 	parts := partSet{
 		"version.json": func() (any, error) { return daemon.Version(ctx) },
-		"status.json":  func() (any, error) { return daemon.Statuses(ctx, client.Read{}) },
-		"hosts.json":   func() (any, error) { return daemon.Hosts(ctx, client.Read{}) },
+		"status.json":  func() (any, error) { return daemon.Statuses(ctx, client.ReadOptions{}) },
+		"hosts.json":   func() (any, error) { return daemon.Hosts(ctx, client.ReadOptions{}) },
 		"servers.json": func() (any, error) { return daemon.Servers(ctx) },
 		"events.json":  func() (any, error) { return daemon.Events(ctx, "", 0) },
 	}
 	for _, c := range clusters.Clusters {
 		parts["clusters/"+c.Name+".json"] = func() (any, error) {
-			detail, err := daemon.Cluster(ctx, c.Name, client.Read{})
-			detail.Cluster, detail.Manifest = *manifest.Hide(&detail.Cluster), ""
+			detail, err := daemon.Cluster(ctx, c.Name, client.ReadOptions{})
+			detail.Cluster, detail.Manifest = *manifest.Redact(&detail.Cluster), ""
 			return detail, err
 		}
 		parts["views/"+c.Name+".json"] = func() (any, error) { return daemon.View(ctx, c.Name) }

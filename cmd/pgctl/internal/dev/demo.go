@@ -92,8 +92,8 @@ func (d *demo) run(ctx context.Context) error {
 	stopEvents := d.showEvents(ctx, after)
 	defer stopEvents()
 	if err := d.await(ctx, "the cluster is healthy", func(ctx context.Context) (bool, string, error) {
-		s, err := d.api.Status(ctx, demoCluster, client.Read{})
-		return s.Index >= after && s.Health == api.LevelWell, s.Summary, err
+		s, err := d.api.Status(ctx, demoCluster, client.ReadOptions{})
+		return s.Index >= after && s.Health == api.LevelHealthy, s.Summary, err
 	}); err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds())
 
 // createCluster applies the example manifest and returns a store index that precedes the cluster's events.
 func (d *demo) createCluster(ctx context.Context) (uint64, error) {
-	hosts, err := d.api.Hosts(ctx, client.Read{})
+	hosts, err := d.api.Hosts(ctx, client.ReadOptions{})
 	if err != nil {
 		return 0, err
 	}
@@ -169,7 +169,7 @@ func (d *demo) showEvents(ctx context.Context, after uint64) func() {
 	ctx, cancel := context.WithCancel(ctx)
 	var following sync.WaitGroup
 	following.Go(func() {
-		_ = d.api.Follow(ctx, demoCluster, after, func(e model.Event) error { // ends with ctx
+		_ = d.api.FollowEvents(ctx, demoCluster, after, func(e model.Event) error { // ends with ctx
 			d.progress("    %s  %s", e.At.Local().Format("15:04:05.000"), wait.FormatEvent(e))
 			return nil
 		})
@@ -209,7 +209,7 @@ func (d *demo) dsn(ctx context.Context) (string, error) {
 	var password api.Password
 	err := d.await(ctx, "the endpoints are ready", func(ctx context.Context) (ready bool, now string, err error) {
 		target := api.Target{User: demoUser, Database: demoDatabase}
-		if endpoints, err = d.api.Endpoints(ctx, demoCluster, target, client.Read{}); err != nil {
+		if endpoints, err = d.api.Endpoints(ctx, demoCluster, target, client.ReadOptions{}); err != nil {
 			return false, "", err
 		}
 		password, err = d.api.Password(ctx, demoCluster, demoUser)
@@ -235,7 +235,7 @@ func (d *demo) killPrimary(ctx context.Context, w *writer.Writer) (writer.Report
 	if err := d.await(ctx, "rows are written", rows(0)); err != nil {
 		return writer.Report{}, Host{}, err
 	}
-	endpoints, err := d.api.Endpoints(ctx, demoCluster, api.Target{}, client.Read{Consistent: true})
+	endpoints, err := d.api.Endpoints(ctx, demoCluster, api.Target{}, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return writer.Report{}, Host{}, err
 	}
@@ -268,7 +268,7 @@ func (d *demo) restartHost(ctx context.Context, h Host) error {
 		return err
 	}
 	return d.await(ctx, "the host is back as a standby", func(ctx context.Context) (bool, string, error) {
-		detail, err := d.api.Cluster(ctx, demoCluster, client.Read{})
+		detail, err := d.api.Cluster(ctx, demoCluster, client.ReadOptions{})
 		for _, i := range detail.Instances {
 			if i.Host == h.Name && i.Live != nil && i.Live.Role == api.RoleStandby && i.Live.Streaming {
 				d.progress("==> %s is a streaming standby", i.Name)

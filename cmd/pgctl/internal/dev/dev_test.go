@@ -60,7 +60,7 @@ func TestPrepare(t *testing.T) {
 			t.Errorf("%+v", c)
 		}
 		id, err := pki.Load(c.TLS.CA, c.TLS.Cert, c.TLS.Key, time.Now())
-		if err != nil || id.Name != h.Name || id.Role.Host() != true || (id.Role == pki.Server) != h.Server {
+		if err != nil || id.Name != h.Name || id.Role.IsHost() != true || (id.Role == pki.Server) != h.Server {
 			t.Errorf("%+v %v", id, err)
 		}
 		if info, err := os.Stat(c.Cluster.GossipKeyFile); err != nil || info.Mode().Perm() != 0o600 {

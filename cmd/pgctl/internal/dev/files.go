@@ -123,11 +123,11 @@ func (p *Playground) writeConfig(h Host) error {
 	c := config.Default()
 	c.Name, c.DataCenter, c.Address = h.Name, h.DataCenter, h.Address
 	c.DataDir, c.SocketDir = h.dataDir(), h.socketDir()
-	c.Listen = config.ListenConfig{
+	c.Listen = config.Listen{
 		API: h.listen(apiPort), Raft: h.listen(raftPort), Gossip: h.listen(gossipPort),
 		Heartbeat: h.listen(heartbeatPort), Discovery: h.listen(discoveryPort),
 	}
-	c.TLS = config.TLSConfig{CA: p.file("ca.pem"), Cert: h.Dir + "/host.pem", Key: h.Dir + "/host-key.pem"}
+	c.TLS = config.TLS{CA: p.file("ca.pem"), Cert: h.Dir + "/host.pem", Key: h.Dir + "/host-key.pem"}
 	c.Cluster.GossipKeyFile, c.Cluster.SecretKeyFile = p.file("gossip.key"), ""
 	if c.Cluster.Server = h.Server; h.Server {
 		c.Cluster.SecretKeyFile = h.secretKeyFile()

@@ -249,7 +249,7 @@ func runningProcess(pidFile string) (Process, bool) {
 
 // launch starts a detached process and records it in pidFile.
 func (h Host) launch(command []string, pidFile string) error {
-	local := process.Local{Slack: time.Millisecond}
+	local := process.Local{TimerSlack: time.Millisecond}
 	pid, started, err := local.Start(context.Background(),
 		command[0], command[1:], os.Environ(), h.Dir, h.logFile(), nil)
 	if err != nil {

@@ -138,7 +138,7 @@ func (p *Playground) groupState(ctx context.Context, api *client.Client) (ready 
 	if leader == "" {
 		return false, "waiting for a Raft leader"
 	}
-	hosts, err := api.Hosts(ctx, client.Read{})
+	hosts, err := api.Hosts(ctx, client.ReadOptions{})
 	if err != nil || len(hosts.Hosts) < p.Count {
 		return false, fmt.Sprintf("%s is Raft leader; %d of %d hosts have joined", leader, len(hosts.Hosts), p.Count)
 	}

@@ -43,7 +43,7 @@ func Push(ctx context.Context, store archive.Store, path, errorFile string) erro
 // the end of the archive, and at a gap if allowGap is set. Any other error must abort recovery.
 func Get(ctx context.Context, store archive.Store, name, path string, allowGap bool) error {
 	err := withTimeout(ctx, func() error {
-		history, err := archive.Newest(store)
+		history, err := archive.LatestHistory(store)
 		if err != nil {
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}

@@ -32,7 +32,7 @@ func TrustCA(ctx context.Context, address string, opts TrustOptions) (*x509.Cert
 	if err != nil {
 		return nil, err
 	}
-	got := pki.Fingerprint(encodePEM(ca))
+	got := pki.FingerprintPEM(encodePEM(ca))
 	want := strings.ToLower(strings.ReplaceAll(opts.Fingerprint, ":", ""))
 	question := fmt.Sprintf("The CA of %s is %s, SHA-256 %s. Trust it?", address, ca.Subject.CommonName, got)
 	switch {

@@ -78,7 +78,7 @@ func (o LoginOptions) checkConflict() error {
 			WithHint("choose another name with --context")
 	}
 	saved, err := os.ReadFile(o.file("ca.pem"))
-	if err == nil && pki.Fingerprint(saved) != pki.Fingerprint(encodePEM(o.CA)) {
+	if err == nil && pki.FingerprintPEM(saved) != pki.FingerprintPEM(encodePEM(o.CA)) {
 		return model.Errorf(model.CodeConflict, "context %s belongs to an installation with a different CA", o.Name).
 			WithHint("choose another name with --context, or remove %s if that installation is gone", o.dir())
 	}
@@ -141,7 +141,7 @@ func listHosts(ctx context.Context, cfg client.Config) ([]api.HostDetail, error)
 		return nil, err
 	}
 	defer daemon.Close()
-	known, err := daemon.Hosts(ctx, client.Read{})
+	known, err := daemon.Hosts(ctx, client.ReadOptions{})
 	return known.Hosts, err
 }
 

@@ -33,7 +33,7 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 	followed := make(chan struct{})
 	go func() {
 		defer close(followed)
-		_ = w.Client.Follow(ctx, name, after, func(e model.Event) error {
+		_ = w.Client.FollowEvents(ctx, name, after, func(e model.Event) error {
 			w.Progress("%s  %s", e.At.Local().Format("15:04:05"), FormatEvent(e))
 			return nil
 		})
@@ -81,7 +81,7 @@ const heartbeatGracePeriod = 5 * time.Second
 // Healthy waits until a cluster is healthy, or stopped on request, as of the given store index or later.
 func (w Waiter) Healthy(ctx context.Context, name string, after uint64) error {
 	return w.Status(ctx, name, after, func(c api.ClusterStatus) bool {
-		return c.Health == api.LevelWell || c.Health == api.LevelStopped
+		return c.Health == api.LevelHealthy || c.Health == api.LevelStopped
 	})
 }
 
@@ -90,12 +90,12 @@ func (w Waiter) Healthy(ctx context.Context, name string, after uint64) error {
 func (w Waiter) Status(ctx context.Context, name string, after uint64, ok func(api.ClusterStatus) bool) error {
 	began := time.Now()
 	return w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
-		status, err := w.Client.Status(ctx, name, client.Read{})
-		if err == nil && status.Blind && time.Since(began) > heartbeatGracePeriod {
+		status, err := w.Client.Status(ctx, name, client.ReadOptions{})
+		if err == nil && status.NoHeartbeats && time.Since(began) > heartbeatGracePeriod {
 			return false, "", model.Invalid("address", "cannot determine health: this daemon has no heartbeat data").
 				WithHint("the operation continues; connect to one of the hosts listed by pgctl servers")
 		}
-		finished := !status.Blind && status.Index >= after && ok(status.ClusterStatus)
+		finished := !status.NoHeartbeats && status.Index >= after && ok(status.ClusterStatus)
 		if finished {
 			w.Progress("%s: %s", name, status.Summary)
 		}
@@ -108,7 +108,7 @@ func (w Waiter) Status(ctx context.Context, name string, after uint64, ok func(a
 func (w Waiter) NewPrimary(ctx context.Context, name string, after uint64, epoch model.Epoch) (string, error) {
 	primary := ""
 	err := w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
-		detail, err := w.Client.Cluster(ctx, name, client.Read{})
+		detail, err := w.Client.Cluster(ctx, name, client.ReadOptions{})
 		if err != nil || detail.Leadership == nil || detail.Leadership.Epoch <= epoch {
 			return false, "waiting for a new epoch", err
 		}
@@ -133,12 +133,12 @@ func (w Waiter) NewPrimary(ctx context.Context, name string, after uint64, epoch
 func (w Waiter) Drained(ctx context.Context, name string) error {
 	var kept []string
 	err := w.Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
-		out, err := w.Client.Hosts(ctx, client.Read{})
+		out, err := w.Client.Hosts(ctx, client.ReadOptions{})
 		at := slices.IndexFunc(out.Hosts, func(h api.HostDetail) bool { return h.Name == name })
 		if err != nil || at < 0 {
 			return false, "", err
 		}
-		all, err := w.Client.Clusters(ctx, client.Read{})
+		all, err := w.Client.Clusters(ctx, client.ReadOptions{})
 		if err != nil {
 			return false, "", err
 		}
@@ -171,7 +171,7 @@ func ForElection(ctx context.Context, c *client.Client, name string) {
 	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
-		detail, err := c.Cluster(ctx, name, client.Read{})
+		detail, err := c.Cluster(ctx, name, client.ReadOptions{})
 		if err != nil || detail.Leadership == nil {
 			return
 		}

@@ -63,16 +63,16 @@ func (e *engine) hasQuorum(r rule, recruits incarnations) bool {
 	if enough, known := e.quorums[key]; known {
 		return enough
 	}
-	set := ha.Incarnations{}
+	set := ha.IncarnationSet{}
 	for _, name := range recruits.list() {
 		set[name] = true
 	}
-	enough := ha.Enough(r.syncRule(), set)
+	enough := ha.HasQuorum(r.syncRule(), set)
 	e.quorums[key] = enough
 	return enough
 }
 
-func joint(a, b rule) rule { return ruleOf(ha.Joint(a.syncRule(), b.syncRule()), a.primary) }
+func joint(a, b rule) rule { return ruleOf(ha.JointRule(a.syncRule(), b.syncRule()), a.primary) }
 
 // ruleStepKey is the cache key for ha.NextRuleStep.
 type ruleStepKey struct {
@@ -91,7 +91,7 @@ func (e *engine) nextRuleStep(from rule, wanted incarnations) rule {
 	if !e.Strict {
 		acks = min(acks, int(wanted.count()))
 	}
-	if target, changes := ha.Target(from.syncRule(), wanted.list(), acks, e.Strict); changes {
+	if target, changes := ha.NextRuleStep(from.syncRule(), wanted.list(), acks, e.Strict); changes {
 		to = ruleOf(target, from.primary)
 	}
 	e.targets[key] = to
@@ -114,7 +114,7 @@ func (s *store) leadership() model.Leadership {
 	if p := s.plan; p.active {
 		l.Switchover = &model.Switchover{
 			From: incarnationNames[p.from], To: incarnationNames[p.to],
-			Timeout: ha.SwitchoverWithin, Released: p.released, Lossy: p.lossy,
+			Timeout: ha.SwitchoverTimeout, Released: p.released, Lossy: p.lossy,
 		}
 	}
 	for _, r := range s.timelines {

@@ -114,16 +114,16 @@ func (e *engine) follow(s *state, i int) {
 		}
 		prim := &s.nodes[at]
 		divergence, number, ahead := e.divergence(&s.store, n, prim), prim.timeline(prim.flushed), uint8(0)
-		if divergence == ha.Fits && s.canFollowEarly(n, at, epoch) {
+		if divergence == ha.NotDiverged && s.canFollowEarly(n, at, epoch) {
 			ahead = epoch
 		} else if prim.role != primary || !s.wasSteady[epoch] && prim.promoted != epoch || prim.seenEpoch > epoch {
 			continue
 		}
 		if planted.HistoriesOfNobody.On() || planted.HistoriesOfFormerLeaders.On() && n.ruleEpoch == 0 {
-			divergence = ha.Fits
+			divergence = ha.NotDiverged
 		}
 		switch divergence {
-		case ha.Fits:
+		case ha.NotDiverged:
 			t := *s
 			m := &t.nodes[i]
 			m.maxTimeline, m.promise, m.pendingEpoch = max(m.maxTimeline, number), max(m.promise, epoch), ahead
@@ -135,7 +135,7 @@ func (e *engine) follow(s *state, i int) {
 			e.add(&t, step{kind: stepFollow, a: uint8(i), b: uint8(at), c: epoch})
 		case ha.Diverged:
 			e.rewind(s, i, at, epoch)
-		case ha.Beyond:
+		case ha.Incompatible:
 			t := *s
 			t.discardData(e, i)
 			e.add(&t, step{kind: stepDiscardData, a: uint8(i)})
@@ -158,7 +158,7 @@ func (e *engine) catchUp(s *state, i int) {
 	for from := range e.Nodes {
 		source := &s.nodes[from]
 		if from == i || !recruit(from) || source.timeline(source.end) > source.maxTimeline || source.end <= n.end ||
-			e.divergence(&s.store, n, source) != ha.Fits && !planted.CatchUpUncompared.On() {
+			e.divergence(&s.store, n, source) != ha.NotDiverged && !planted.CatchUpUncompared.On() {
 			continue
 		}
 		t := *s

@@ -18,21 +18,21 @@ func TestSimulatorRefinesModel(t *testing.T) {
 	matched := map[stepKind]int{}
 	skipped := map[string]int{}
 	for seed := uint64(1); seed <= walks && !t.Failed(); seed++ {
-		o := sim.Draw(seed)
+		o := sim.RandomOptions(seed)
 		if o.Instances > maxNodes {
 			continue
 		}
 		// Disable the faults and features that the model lacks.
 		o.Faults = slices.DeleteFunc(o.Faults, func(f sim.Fault) bool { return f >= sim.StoreRestored })
-		o.Changes, o.Across, o.Tags = false, false, [8]model.Tags{}
-		if o.Lasting == sim.FullDisk {
-			o.Lasting = sim.Nothing
+		o.SpecChanges, o.CrossDataCenter, o.Tags = false, false, [8]model.Tags{}
+		if o.Permanent == sim.PermanentDiskFull {
+			o.Permanent = sim.NoPermanentFault
 		}
 		e := newEngine(Config{
 			Nodes: o.Instances, Acks: o.Acks, Strict: o.Strict,
 			Epochs: 100, RuleChanges: 1, Requests: 1, LossyFailovers: 1,
 		}, maphash.MakeSeed())
-		o.Watch = func(v ha.View, d ha.Decision) {
+		o.OnDecision = func(v ha.View, d ha.Decision) {
 			p := &projection{engine: e}
 			how, reason := p.match(v, *d.Next)
 			switch {
@@ -274,7 +274,7 @@ func (p *projection) node(i int, m ha.Member, v ha.View) {
 		if r.Promise.Foreign {
 			n.maxTimeline = 0
 		}
-		if r.Promise.Epoch == v.Leadership.Epoch && position.Known() && r.State != ha.Making {
+		if r.Promise.Epoch == v.Leadership.Epoch && position.Known() && r.State != ha.Initializing {
 			p.state.promised |= n.incarnation.set()
 		}
 	}

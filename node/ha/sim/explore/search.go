@@ -74,7 +74,7 @@ type engine struct {
 	draining     bool
 	unchecked    bool // skip the store's validation, which would mask an enabled mutation
 
-	divergences map[divergenceKey]ha.Fit
+	divergences map[divergenceKey]ha.Divergence
 	quorums     map[quorumKey]bool
 	targets     map[ruleStepKey]rule
 	ranks       map[rankKey]model.Position
@@ -94,7 +94,7 @@ type successor struct {
 func newEngine(c Config, seed maphash.Seed) *engine {
 	return &engine{
 		Config: c, seed: seed, permutations: permutations(c.Nodes), unchecked: mutationEnabled(),
-		divergences: map[divergenceKey]ha.Fit{},
+		divergences: map[divergenceKey]ha.Divergence{},
 		quorums:     map[quorumKey]bool{},
 		targets:     map[ruleStepKey]rule{},
 		ranks:       map[rankKey]model.Position{},

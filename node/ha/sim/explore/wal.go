@@ -121,7 +121,7 @@ func (s *state) resolvePendingEpoch(n *node) {
 }
 
 // divergence compares the WAL of n with the flushed WAL of source, using ha.CheckDivergence.
-func (e *engine) divergence(c *store, n, source *node) ha.Fit {
+func (e *engine) divergence(c *store, n, source *node) ha.Divergence {
 	key := divergenceKey{
 		own: n.wal, source: source.wal, end: n.end, flushed: source.flushed, maxTimeline: n.maxTimeline,
 	}
@@ -131,10 +131,10 @@ func (e *engine) divergence(c *store, n, source *node) ha.Fit {
 	if divergence, known := e.divergences[key]; known {
 		return divergence
 	}
-	status := ha.Server{
+	status := ha.PostgresStatus{
 		Timeline: model.Timeline(n.timeline(n.end)), Replayed: model.LSN(n.end), History: history(&n.wal, n.end),
 	}
-	divergence, _ := ha.Fitting(&model.Leadership{}, ha.Local{Mark: model.Timeline(key.maxTimeline)}, status, ha.Source{
+	divergence, _ := ha.CheckDivergence(&model.Leadership{}, ha.Local{MaxTimeline: model.Timeline(key.maxTimeline)}, status, ha.Source{
 		Timeline: model.Timeline(source.timeline(source.flushed)), End: model.LSN(source.flushed),
 		History: history(&source.wal, source.flushed),
 	})

@@ -62,10 +62,10 @@ func (all histories) replay(bug planted.Bug) (string, bool) {
 		planted.Sow("")
 		return fmt.Sprintf("%d steps", len(h.lines)), found && !explore.Replay(h.violation, h.lines)
 	}
-	o := sim.DrawFor(bug, world)
-	o.Seed, o.Script = timing, []sim.Strike{}
+	o := sim.MutationOptions(bug, world)
+	o.Seed, o.Script = timing, []sim.Injection{}
 	for _, line := range h.lines[1:] {
-		s, err := sim.ParseStrike(line)
+		s, err := sim.ParseInjection(line)
 		if err != nil {
 			fmt.Printf("%s: %v\n", keptFile, err)
 			return "", false
@@ -76,7 +76,7 @@ func (all histories) replay(bug planted.Bug) (string, bool) {
 	if w == nil {
 		return "", false
 	}
-	return fmt.Sprintf("%d faults, %d steps (%.90s…)", len(w.Struck), w.Tally.Events, w.Violation()), true
+	return fmt.Sprintf("%d faults, %d steps (%.90s…)", len(w.Injected), w.Tally.Events, w.Violation()), true
 }
 
 // fails tries so many timings for one in which a script ends badly with the bug, and well without it. The world is nil if none does.
@@ -95,17 +95,17 @@ func fails(bug planted.Bug, o sim.Options, tries int) (sim.Options, *sim.World) 
 
 // shorten leaves out of a failing walk every fault that it can do without, many at a time first.
 func shorten(bug planted.Bug, seed uint64, w *sim.World) history {
-	o := sim.DrawFor(bug, seed)
+	o := sim.MutationOptions(bug, seed)
 	for _, n := range []int{16, 4, 1, 1} {
-		for end := len(w.Struck); end > 0; end = min(end-n, len(w.Struck)) {
-			o.Script = slices.Delete(slices.Clone(w.Struck), max(0, end-n), end)
+		for end := len(w.Injected); end > 0; end = min(end-n, len(w.Injected)) {
+			o.Script = slices.Delete(slices.Clone(w.Injected), max(0, end-n), end)
 			if shorter, ended := fails(bug, o, 4); ended != nil {
 				o, w = shorter, ended
 			}
 		}
 	}
 	h := history{[]string{fmt.Sprintf(walked, seed, o.Seed)}, w.Violation()}
-	for _, s := range w.Struck {
+	for _, s := range w.Injected {
 		h.lines = append(h.lines, s.String())
 	}
 	return h

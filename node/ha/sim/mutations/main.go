@@ -99,7 +99,7 @@ func tell(bug planted.Bug, seed uint64, healthy bool) {
 	if !healthy {
 		planted.Sow(bug)
 	}
-	o := sim.DrawFor(bug, seed)
+	o := sim.MutationOptions(bug, seed)
 	o.Trace = true
 	w := sim.Walk(o)
 	fmt.Printf("%+v\n%s\n%s\n%s\n", o, strings.Join(w.History(), "\n"), strings.Join(w.Dump(), "\n"), w.Violation())

@@ -26,7 +26,7 @@ func walks(most uint64, violated *int, keep histories) func(planted.Bug) (string
 			return "", false
 		}
 		planted.Sow("")
-		if w := sim.Walk(sim.DrawFor(bug, s.seed)); w.Violation() != "" {
+		if w := sim.Walk(sim.MutationOptions(bug, s.seed)); w.Violation() != "" {
 			*violated++
 			fmt.Printf("%s: the PROTOCOL is violated by seed %d also without it: %s\n", bug, s.seed, w.Violation())
 			return "", false
@@ -51,7 +51,7 @@ type hunt struct {
 
 func (s *hunt) walk() {
 	for seed, going := s.draw(); going; seed, going = s.draw() {
-		w := sim.Walk(sim.DrawFor(s.bug, seed))
+		w := sim.Walk(sim.MutationOptions(s.bug, seed))
 		if w.Violation() == "" {
 			continue
 		}
