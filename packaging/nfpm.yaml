@@ -10,7 +10,7 @@ license: see the source
 description: |
   Highly available PostgreSQL clusters on your own servers.
   Runs clusters defined in YAML across hosts and data centers, and fails over without losing acknowledged commits.
-# Not a dependency, because Debian's package creates and starts a default cluster. See docs/operations.md.
+# Not a dependency, because Debian's package creates and starts a default cluster. See docs/install.md.
 suggests: [postgresql]
 contents:
   - {src: dist/pgctl, dst: /usr/bin/pgctl, file_info: {mode: 0755}}
