@@ -117,7 +117,8 @@ func TestFailsafeExtendsLease(t *testing.T) {
 	if got := c.round(t, true); !slices.Equal(got, []string{"three", "two"}) {
 		t.Fatalf("called %v", got)
 	}
-	if c.remaining() != ha.LeaseDuration || len(c.deadlines) != 1 || c.deadlines[0].Up != boot+time.Second+ha.LeaseDuration {
+	if c.remaining() != ha.LeaseDuration || len(c.deadlines) != 1 ||
+		c.deadlines[0].Up != boot+time.Second+ha.LeaseDuration {
 		t.Errorf("lease remaining %s, guard deadlines %v", c.remaining(), c.deadlines)
 	}
 	now := time.Duration(c.clock.Load())

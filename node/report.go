@@ -27,7 +27,8 @@ func (a *agent) publish(v ha.InstanceView, observed Observation) {
 		a.progressAt = now
 	}
 	changed := !report.SameState(&a.report) ||
-		v.Leadership.Phase != model.Steady && (!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval)
+		v.Leadership.Phase != model.Steady &&
+			(!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval)
 	if changed {
 		a.announcedAt = now
 	}

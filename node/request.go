@@ -36,8 +36,10 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 	}
 	state := n.Store.State()
 	r := &pendingRequest{
-		request: ha.Request{Failover: change.Failover, AllowDataLoss: change.AllowDataLoss, OldPrimaryIsDead: change.OldPrimaryIsDead},
-		result:  make(chan error, 1),
+		request: ha.Request{
+			Failover: change.Failover, AllowDataLoss: change.AllowDataLoss, OldPrimaryIsDead: change.OldPrimaryIsDead,
+		},
+		result: make(chan error, 1),
 	}
 	l, hasLeadership := state.Leadership(change.Cluster)
 	if !hasLeadership {

@@ -18,8 +18,10 @@ func TestRequestsRequireRaftLeader(t *testing.T) {
 		_, viewed := n.View("shop")
 		for what, err := range map[string]error{
 			"a switchover": n.RequestLeaderChange(t.Context(), LeaderChange{Cluster: "shop"}),
-			"a restart":    n.RequestMaintenance(t.Context(), MaintenanceRequest{Cluster: "shop", Action: "restart", Instance: "shop-0"}),
-			"a view":       viewed,
+			"a restart": n.RequestMaintenance(t.Context(), MaintenanceRequest{
+				Cluster: "shop", Action: "restart", Instance: "shop-0",
+			}),
+			"a view": viewed,
 		} {
 			if model.CodeOf(err) != model.CodeUnavailable {
 				t.Errorf("%s on %s that is not the Raft leader: %v", what, name, err)

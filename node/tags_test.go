@@ -27,8 +27,9 @@ func TestCascadeBypassesUnavailableUpstream(t *testing.T) {
 	} {
 		a := &agent{self: members[2]}
 		v := ha.InstanceView{
-			Leadership: model.Leadership{Primary: "aaaaaaaa"}, Members: members, Postgres: ha.PostgresStatus{UpstreamAddress: c.receives},
-			Source: &ha.Source{Incarnation: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
+			Leadership: model.Leadership{Primary: "aaaaaaaa"}, Members: members,
+			Postgres: ha.PostgresStatus{UpstreamAddress: c.receives},
+			Source:   &ha.Source{Incarnation: "aaaaaaaa", Address: "10.0.0.1", Streaming: c.streaming},
 		}
 		if c.receives != "" {
 			v.Postgres.Receiver = "pgctl.cccccccc@1"

@@ -138,7 +138,9 @@ func TestJump(t *testing.T) {
 	bastion, s := startSSHD(t, dir, key), startSSHD(t, dir, key)
 	prompter := &fakePrompter{yes: true}
 	s.route.Jump = fmt.Sprintf("root@127.0.0.1:%d", bastion.route.Port)
-	if err := echo(t, &provision.Dialer{ConfigFile: filepath.Join(dir, "config"), Prompter: prompter}, s.route); err != nil {
+	if err := echo(t, &provision.Dialer{
+		ConfigFile: filepath.Join(dir, "config"), Prompter: prompter,
+	}, s.route); err != nil {
 		t.Error(err)
 	}
 	if len(prompter.asked) != 2 {

@@ -61,7 +61,8 @@ func TestUnitsOfOneEntryAreIndependent(t *testing.T) {
 	m := newTestFSM(t)
 	var batch []*pendingUnit
 	for _, cmd := range []Command{
-		putCluster("a"), RemoveHost{"none"},
+		putCluster("a"),
+		RemoveHost{"none"},
 		PutCluster{Cluster: model.Cluster{Name: "a"}, Expect: ptr(uint64(0))},
 		putCluster("b"),
 	} {

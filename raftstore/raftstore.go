@@ -121,7 +121,7 @@ func Open(c Config) (*Store, error) {
 		s.secretKey = identity
 	}
 	if err := s.openServer(&c); err != nil {
-		s.shutdown()
+		_ = s.shutdown()
 		return nil, err
 	}
 	s.transport.start()

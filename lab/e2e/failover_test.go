@@ -113,7 +113,7 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 	}
 	eventually(t, "a lossy failover requires confirming that the old primary is dead", func() (bool, string) {
 		out, err := runCLI("", "failover", "pair", "--to", standby, "--allow-data-loss")
-		return err != nil && strings.Contains(out, "--old-leader-is-dead"), out
+		return err != nil && strings.Contains(out, "--old-primary-is-dead"), out
 	})
 	mustRun(t, "dev", "start", primaryHost)
 	waitForWrites(t, w)

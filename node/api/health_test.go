@@ -87,7 +87,8 @@ func TestHealth(t *testing.T) {
 	}{
 		{
 			"healthy", 3, func(*api.HealthView) {}, api.LevelHealthy,
-			[]string{"shop-1 is primary; commits wait for 1 of 2 standbys"}, "",
+			[]string{"shop-1 is primary; commits wait for 1 of 2 standbys"},
+			"",
 		},
 		{"one instance", 1, func(*api.HealthView) {}, api.LevelHealthy, []string{"shop-1 is primary"}, ""},
 		{"asynchronous", 2, func(v *api.HealthView) {
@@ -132,7 +133,8 @@ func TestHealth(t *testing.T) {
 		}, "shop-2 on host db2"},
 		{
 			"stopped", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 0; stop(v) }, api.LevelStopped,
-			[]string{"numberOfInstances is 0"}, "",
+			[]string{"numberOfInstances is 0"},
+			"",
 		},
 		{
 			"nothing placed", 3, func(v *api.HealthView) { v.Leadership, v.Instances = nil, nil }, api.LevelDown,
@@ -316,12 +318,15 @@ func TestHealth(t *testing.T) {
 			[]string{"shop-2 is being promoted", "1 standby has caught up with it"},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
 		},
-		{"promoting, and it dies", 3, func(v *api.HealthView) {
-			recruit(v)
-			v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
-			stopHeartbeats(v, 2)
-		}, api.LevelDown, []string{"another instance is elected within seconds"},
-			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3"},
+		{
+			"promoting, and it dies", 3, func(v *api.HealthView) {
+				recruit(v)
+				v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
+				stopHeartbeats(v, 2)
+			}, api.LevelDown,
+			[]string{"another instance is elected within seconds"},
+			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
+		},
 		{
 			"promoting, for the second time", 3, func(v *api.HealthView) {
 				recruit(v)
@@ -354,11 +359,13 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"paused", 3, func(v *api.HealthView) { v.Leadership.Paused = true }, api.LevelDegraded,
-			[]string{"failover is paused"}, "",
+			[]string{"failover is paused"},
+			"",
 		},
 		{
 			"no heartbeats", 3, func(v *api.HealthView) { v.NoHeartbeats, v.Live = true, nil }, api.LevelHealthy,
-			[]string{"no heartbeat data"}, "",
+			[]string{"no heartbeat data"},
+			"",
 		},
 		{
 			"no heartbeats, recruiting", 3, func(v *api.HealthView) { recruit(v); v.NoHeartbeats, v.Live = true, nil },

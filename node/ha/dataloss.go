@@ -26,5 +26,5 @@ func checkOldPrimaryFenced(v View) *model.Error {
 	return model.Errorf(model.CodeRefused,
 		"cannot confirm that %s has stopped: it may keep acknowledging commits that would be lost",
 		v.nameOf(incarnation)).
-		WithHint("stop it, or pass --old-leader-is-dead if you are certain that its host is powered off")
+		WithHint("stop it, or pass --old-primary-is-dead if you are certain that its host is powered off")
 }

@@ -95,7 +95,7 @@ func checkRestoreTarget(v View, to *Member) *model.Error {
 			return model.Errorf(model.CodeRefused,
 				"%s is unreachable and may be the primary: it could keep acknowledging commits that would be lost",
 				m.Instance).
-				WithHint("wait for its host, or pass --old-leader-is-dead if you are certain that it is powered off; " +
+				WithHint("wait for its host, or pass --old-primary-is-dead if you are certain that it is powered off; " +
 					"commits that exist only there will be lost")
 		case serves:
 			return model.Errorf(model.CodeRefused,

@@ -27,8 +27,10 @@ func TestArchiveHealth(t *testing.T) {
 		{time.Second, archive.Backlog{From: 1, Files: 900, Bytes: 900 * mb, Free: mb}, "", false, nil}, // first sample
 		{2 * time.Second, backlog(2, 0, 0), "", false, nil},
 		{4 * time.Second, backlog(2, 1, 16), "no such file", false, nil},
-		{9 * time.Second, backlog(2, 2, 32), "no such file", false,
-			[]string{"for 7s", "2 files (32 MiB)", "no such file"}},
+		{
+			9 * time.Second, backlog(2, 2, 32), "no such file", false,
+			[]string{"for 7s", "2 files (32 MiB)", "no such file"},
+		},
 		{9 * time.Second, backlog(2, 2, 32), "", false, nil},
 		{102 * time.Second, backlog(2, 2, 20), "", false, []string{"for 1m40s", "PostgreSQL log", "full in 1h15m"}},
 		{102 * time.Second, backlog(3, 9, 100), "", true, []string{"more slowly than it is written", "full in 15m"}},

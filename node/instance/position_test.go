@@ -52,7 +52,8 @@ func TestRolledBackDataDirIsRefused(t *testing.T) {
 	}
 	o := b.open().Observe(b.ctx)
 	file := filepath.Join(s.pg.Dir(), "position.json")
-	if !strings.Contains(o.DirectoryError, "was replaced with an older copy") || !strings.Contains(o.DirectoryError, file) {
+	if !strings.Contains(o.DirectoryError, "was replaced with an older copy") ||
+		!strings.Contains(o.DirectoryError, file) {
 		t.Fatalf("failure = %q", o.DirectoryError)
 	}
 	if steps := ha.Act(ha.InstanceView{Self: b.self, Postgres: o.PostgresStatus, Local: o.Local}); len(steps) > 0 {

@@ -53,7 +53,8 @@ func (m *slotManager) ensure(ctx context.Context, task node.Task) error {
 // connection may still hold its slot on the upstream.
 func (m *slotManager) releaseUpstreamSlot(ctx context.Context, task node.Task) error {
 	observed, wasDisconnected := &task.View.Postgres, m.disconnected
-	m.disconnected = task.View.Leadership.Phase == model.Steady && observed.UpstreamAddress != "" && observed.Receiver == ""
+	m.disconnected = task.View.Leadership.Phase == model.Steady && observed.UpstreamAddress != "" &&
+		observed.Receiver == ""
 	if !wasDisconnected || !m.disconnected {
 		return nil
 	}

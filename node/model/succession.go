@@ -56,7 +56,8 @@ func (l *Leadership) checkRule(field string, r *SyncRule) error {
 	slices.Sort(incarnations)
 	switch {
 	case r.Acks < 0 || r.Acks > len(r.Standbys)+len(r.Lost):
-		return invalidLeadership(l, field, "cannot require %d acknowledgements from %d standbys and %d lost standbys", r.Acks, len(r.Standbys), len(r.Lost))
+		return invalidLeadership(l, field, "cannot require %d acknowledgements from %d standbys and %d lost standbys",
+			r.Acks, len(r.Standbys), len(r.Lost))
 	case r.Acks == 0 && len(r.Standbys) > 0 && field != "joint":
 		return invalidLeadership(l, field, "lists %d standbys but requires no acknowledgement", len(r.Standbys))
 	case len(slices.Compact(incarnations)) != len(r.Standbys)+1 && field != "joint":
@@ -74,7 +75,8 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 	case next.Epoch < l.Epoch || next.Epoch > l.Epoch+1 && !unknown:
 		return invalidLeadership(next, "epoch", "%d cannot follow %d", next.Epoch, l.Epoch)
 	case next.EffectiveRule().Version < l.EffectiveRule().Version:
-		return invalidLeadership(next, "rule.version", "%d cannot follow %d", next.EffectiveRule().Version, l.EffectiveRule().Version)
+		return invalidLeadership(next, "rule.version", "%d cannot follow %d",
+			next.EffectiveRule().Version, l.EffectiveRule().Version)
 	}
 	var lost []Incarnation
 	for _, l := range []*Leadership{l, next} {
@@ -94,7 +96,8 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 		highest = max(highest, r.Timeline)
 		before, given := l.Record(r.Timeline)
 		if given && !planted.TimelineByPostgres.On() && (before.Epoch != r.Epoch || before.Primary != r.Primary) {
-			return invalidLeadership(next, "history", "timeline %d belongs to %s of epoch %d", r.Timeline, before.Primary, before.Epoch)
+			return invalidLeadership(next, "history", "timeline %d belongs to %s of epoch %d",
+				r.Timeline, before.Primary, before.Epoch)
 		}
 	}
 	for _, r := range l.History {

@@ -86,7 +86,8 @@ func TestNext(t *testing.T) {
 			v.Hosts = v.Hosts[:2]
 		}
 		next := voters.Next(v)
-		if got := strings.TrimSpace(string(next.Action) + " " + next.Host); next.Action == voters.Nothing && test.want != "" ||
+		if got := strings.TrimSpace(string(next.Action) + " " + next.Host); next.Action == voters.Nothing &&
+			test.want != "" ||
 			next.Action != voters.Nothing && got != test.want || !strings.Contains(next.Reason, test.why) {
 			t.Errorf("%s: got %q (%q), want %q (%q)", test.group, got, next.Reason, test.want, test.why)
 		}

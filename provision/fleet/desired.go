@@ -65,7 +65,9 @@ func (i *installation) ports(h provision.HostEntry) []host.Port {
 
 // desiredState returns the files, units and packages that a host should have. facts is nil before the host has been
 // inspected. A certificate is included only if the host's own is missing, does not match or expires soon.
-func (i *installation) desiredState(h provision.HostEntry, facts *host.Facts, now time.Time) (*host.DesiredState, error) {
+func (i *installation) desiredState(
+	h provision.HostEntry, facts *host.Facts, now time.Time,
+) (*host.DesiredState, error) {
 	desired := &host.DesiredState{
 		Ports: i.ports(h), Packages: i.packages,
 		DataDir: cmp.Or(h.DataDir, host.DefaultDataDir), Pools: slices.Sorted(maps.Values(h.Pools)),

@@ -207,7 +207,9 @@ func (f *fleet) restartClusters(ctx context.Context) error {
 		if c.Deleted || !slices.ContainsFunc(detail.Instances, outdated) {
 			continue
 		}
-		out, err := f.api.RequestMaintenance(ctx, c.Name, api.MaintenanceRequest{Action: api.MaintenanceRestart, Rolling: true})
+		out, err := f.api.RequestMaintenance(ctx, c.Name, api.MaintenanceRequest{
+			Action: api.MaintenanceRestart, Rolling: true,
+		})
 		if err == nil {
 			err = f.awaitCluster(ctx, c.Name, out.Index, before.Clusters)
 		}

@@ -101,7 +101,8 @@ func (w *World) onObserve(h int, id uint64) {
 	observed := w.observe(h)
 	observed.DiskFull = a.diskFull
 	v := ha.InstanceView{
-		Self: now.instances[h], Leadership: l, Members: now.instances, Local: observed.Local, Postgres: observed.PostgresStatus,
+		Self: now.instances[h], Leadership: l, Members: now.instances, Local: observed.Local,
+		Postgres: observed.PostgresStatus,
 		StoreAge: w.now - x.contactAt, LeaseRemaining: w.leaseLeft(h, l.Epoch), LeaseAcquired: w.leaseAcquired(h, l),
 	}
 	if a.self.Incarnation != v.Self.Incarnation { // ensureAgent is about to replace this agent
@@ -220,7 +221,8 @@ func (w *World) publish(h int, v ha.InstanceView, observed ha.Observation) {
 	}
 	report := ha.NewReport(v, observed, d)
 	changed := !report.SameState(&a.report) ||
-		v.Leadership.Phase != model.Steady && (!report.SameStateAndProgress(&a.report) || w.now-a.reportedAt >= ha.TickInterval)
+		v.Leadership.Phase != model.Steady &&
+			(!report.SameStateAndProgress(&a.report) || w.now-a.reportedAt >= ha.TickInterval)
 	if changed {
 		a.reportedAt = w.now
 	}

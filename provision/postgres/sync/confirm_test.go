@@ -68,8 +68,10 @@ type fakePrimary struct {
 	senders []control.Sender
 }
 
-func (fakePrimary) Show(context.Context, string) (string, error)                  { return "new", nil }
-func (fakePrimary) FlushedProbe(context.Context) (model.LSN, error)               { return probe, nil }
+func (fakePrimary) Show(context.Context, string) (string, error) { return "new", nil }
+
+func (fakePrimary) FlushedProbe(context.Context) (model.LSN, error) { return probe, nil }
+
 func (fakePrimary) TerminateSender(context.Context, control.Sender) (bool, error) { return false, nil }
 
 func (l fakePrimary) Observe(context.Context) (control.Observation, error) {

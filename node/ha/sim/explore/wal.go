@@ -134,7 +134,8 @@ func (e *engine) divergence(c *store, n, source *node) ha.Divergence {
 	status := ha.PostgresStatus{
 		Timeline: model.Timeline(n.timeline(n.end)), Replayed: model.LSN(n.end), History: history(&n.wal, n.end),
 	}
-	divergence, _ := ha.CheckDivergence(&model.Leadership{}, ha.Local{MaxTimeline: model.Timeline(key.maxTimeline)}, status, ha.Source{
+	local := ha.Local{MaxTimeline: model.Timeline(key.maxTimeline)}
+	divergence, _ := ha.CheckDivergence(&model.Leadership{}, local, status, ha.Source{
 		Timeline: model.Timeline(source.timeline(source.flushed)), End: model.LSN(source.flushed),
 		History: history(&source.wal, source.flushed),
 	})
