@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -33,7 +33,7 @@ type failsafeState struct {
 // assumedApprovalTime returns the initial value of approvedAt. Approvals are not persisted, so a new agent
 // must assume that its predecessor has just given one.
 func (n *Node) assumedApprovalTime() time.Duration {
-	if planted.VouchForgotten.On() {
+	if mutation.FailsafeApprovalLost.On() {
 		return -time.Hour
 	}
 	return n.Clock()

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -174,7 +174,7 @@ func (n *Node) HandleHeartbeatReply(payload []byte) {
 			continue
 		}
 		for cluster, epoch := range a.Leases {
-			if planted.LeaseFromReceipt.On() {
+			if mutation.LeaseFromReceipt.On() {
 				b.at.Up = n.Clock()
 			}
 			renewed = n.renewLease(cluster, epoch, b.at.Add(ha.LeaseDuration)) || renewed

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -105,7 +105,7 @@ func replaceInterim(v View, primary *Member, proven []model.Incarnation, waiting
 // isWALPrefix reports whether to's WAL is a prefix of from's according to the store's timeline history. In
 // doubt it returns true, because the agent compares histories again before streaming.
 func isWALPrefix(l *model.Leadership, to, from *Member) bool {
-	if planted.CatchUpUncompared.On() {
+	if mutation.CatchUpDiverged.On() {
 		return true
 	}
 	own, at, parent := to.Report.Promise.Position, from.Report.Promise.Position, from.Report.Parent
@@ -187,7 +187,7 @@ func actCatchUp(v InstanceView) (steps []Step, busy bool) {
 		return nil, true
 	}
 	divergence, _ := CheckDivergence(&l, v.Local, s, *v.Source)
-	if divergence != NotDiverged && !planted.CatchUpUncompared.On() {
+	if divergence != NotDiverged && !mutation.CatchUpDiverged.On() {
 		return nil, true
 	}
 	step := Step{

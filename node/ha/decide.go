@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -83,7 +83,7 @@ func markLostIncarnations(v View) (Decision, bool) {
 		for _, incarnation := range rule.Standbys {
 			m := v.member(incarnation)
 			if m == nil || m.hasReport() &&
-				(m.Report.IncarnationLost != "" || m.Report.State == Absent && !planted.IncarnationKept.On()) {
+				(m.Report.IncarnationLost != "" || m.Report.State == Absent && !mutation.IncarnationKept.On()) {
 				gone[incarnation] = true
 			}
 		}
@@ -93,7 +93,7 @@ func markLostIncarnations(v View) (Decision, bool) {
 	}
 	next := clone(v.Leadership)
 	version := nextVersion(&next)
-	if planted.ConfirmedBeforeLoss.On() {
+	if mutation.StaleConfirmation.On() {
 		version = next.EffectiveRule().Version
 	}
 	for _, rule := range []*model.SyncRule{&next.Rule, next.NextRule, next.Joint} {

@@ -3,7 +3,7 @@ package ha
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // MaxTickDelay is how late a tick may be before a [HeartbeatTracker] assumes that its own process was paused.
@@ -51,7 +51,7 @@ func (h *HeartbeatTracker) Tick(clock time.Duration) (late bool) {
 	if elapsed <= 0 {
 		return false
 	}
-	if late = h.lastTick == 0 || elapsed > h.TickInterval+MaxTickDelay && !planted.OwnPauseIsSilence.On(); late {
+	if late = h.lastTick == 0 || elapsed > h.TickInterval+MaxTickDelay && !mutation.ObserverPauseCounted.On(); late {
 		h.reset(0)
 		elapsed = h.TickInterval
 	}
@@ -65,7 +65,7 @@ func (h *HeartbeatTracker) Tick(clock time.Duration) (late bool) {
 // ages are capped at the probe threshold, so that standbys get the usual time to probe the primary.
 func (h *HeartbeatTracker) BecomeLeader() {
 	longest := ProbeAfter - (HeartbeatInterval - TickInterval)
-	if planted.SilenceUnasked.On() {
+	if mutation.FailoverWithoutProbe.On() {
 		longest = MaxDetectionTimeout
 	}
 	h.reset(longest)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -115,7 +115,7 @@ func CheckFailsafe(req FailsafeRequest, self model.Incarnation, promised model.E
 // failsafe checks must include m; otherwise it could keep serving after m's promotion.
 func failsafeEligible(v View, m *Member) bool {
 	l := v.Leadership
-	return planted.StrangerPromoted.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary ||
+	return mutation.RecruitUnregistered.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary ||
 		m.Report.FailsafePrimary == l.Rule.Primary || oldPrimaryStopped(v) ||
 		l.Switchover != nil && l.Switchover.Lossy && l.Switchover.To == m.Incarnation
 }
@@ -140,7 +140,7 @@ func leaseWaitReason(v View, recruits []*Member) string {
 	l := v.Leadership
 	if !oldPrimaryStopped(v) {
 		margin := LeaseMargin
-		if planted.LeaseWithoutMargin.On() {
+		if mutation.LeaseWithoutMargin.On() {
 			margin = 0
 		}
 		if left := LeaseDuration + margin - v.LeaseAge; left > 0 {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -61,7 +61,7 @@ func recordOpening(v View, primary *Member) (Decision, bool) {
 	}
 	next := clone(l)
 	durations := &next.History[at].Durations
-	if planted.OrderByLateHistory.On() {
+	if mutation.TimelineRecordedLate.On() {
 		next.History[at].State = model.TimelineSteady
 	}
 	durations.Opening = max(v.PhaseAge, time.Millisecond)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -137,7 +137,7 @@ func candidatePending(v View, incarnations IncarnationSet) bool {
 // lastFailedCandidate returns the target of the latest promotion if that failed after the last steady epoch,
 // and "" otherwise.
 func lastFailedCandidate(l *model.Leadership) model.Incarnation {
-	if len(l.History) == 0 || planted.FailedPromotionRepeats.On() {
+	if len(l.History) == 0 || mutation.FailedPromotionRepeats.On() {
 		return ""
 	}
 	last := l.History[len(l.History)-1]
@@ -185,7 +185,7 @@ func resume(v View, old *Member) Decision {
 	l := v.Leadership
 	next := clone(l)
 	again, joint := clone(l).Rule, JointRule(ElectionRule(&l), l.Rule)
-	if planted.ResumingClearsJoint.On() {
+	if mutation.ResumeClearsJoint.On() {
 		joint = l.Rule
 	}
 	again.Version = nextVersion(&l)
@@ -259,8 +259,8 @@ func promisedMembers(v View) ([]*Member, IncarnationSet) {
 // onForeignTimeline reports whether m's timeline was never allocated, or forked elsewhere than recorded. Both
 // indicate a promotion outside pgctl. m must have a promise.
 func onForeignTimeline(l model.Leadership, m *Member) bool {
-	if m.Report.Promise.Foreign || planted.StrayRecruited.On() {
-		return !planted.StrayRecruited.On()
+	if m.Report.Promise.Foreign || mutation.ExternalPrimaryRecruited.On() {
+		return !mutation.ExternalPrimaryRecruited.On()
 	}
 	record, known := l.Record(m.Report.Promise.Position.Timeline)
 	if !known || record.State == model.TimelineForeign {

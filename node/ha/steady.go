@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -203,7 +203,7 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 		warnRemovals(&d, v, l.Rule, next.Rule)
 		return d
 	}
-	if planted.NextRuleBlocks.On() {
+	if mutation.NextRuleBlocks.On() {
 		return Decision{}
 	}
 	if gone := firstNotIn(l.NextRule.Standbys, wanted); gone != "" || l.NextRule.Acks > len(l.NextRule.Standbys) {
@@ -221,7 +221,7 @@ func requestRule(v View, target model.SyncRule) Decision {
 	next := clone(l)
 	target.Version = nextVersion(&l)
 	joint := JointRule(ElectionRule(&l), target)
-	if planted.NextRuleForgotten.On() {
+	if mutation.ReplacedRuleIgnored.On() {
 		joint = JointRule(l.Rule, target)
 	}
 	next.NextRule, next.Joint = &target, &joint

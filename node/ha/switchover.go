@@ -1,7 +1,7 @@
 package ha
 
 import (
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -23,7 +23,7 @@ func decideSwitchover(v View, from *Member) Decision {
 		return commit(v, next, s, kind, subject, format, args...)
 	}
 	switch {
-	case planted.ChosenBeforeStop.On() && ready:
+	case mutation.ElectBeforeStop.On() && ready:
 		return promote(v, to, "the primary will stop")
 	case from == nil || from.Age > from.detectionTimeout() || from.inContact() && from.Report.Failure != "":
 		next.Switchover = nil

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -141,7 +141,7 @@ func (c *configurator) write(
 // writeRestorePermit updates the file that bounds what restore_command may fetch. It precedes the configuration files.
 func (c *configurator) writeRestorePermit() error {
 	up := c.state.snapshot().runtime.Upstream
-	if up == nil && planted.RestoreCommandOn.On() {
+	if up == nil && mutation.RestoreAfterPromise.On() {
 		return nil
 	}
 	if up == nil {
@@ -187,7 +187,7 @@ func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (c
 			return config.Files{}, err
 		}
 		settings.PrimaryLimits = data.PrimaryLimits // replay stops if max_connections and the like are below the primary's
-		if planted.StrayOpen.On() {
+		if mutation.ExternalPrimaryCommits.On() {
 			settings.SyncNames = ""
 		}
 	}
@@ -199,7 +199,7 @@ func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (c
 	}
 	if up := rc.Upstream; up != nil {
 		settings.PrimaryConninfo = config.Conninfo(c.pg.Upstream(up.Host, up.Port, up.Name))
-		if !planted.MemberTwice.On() {
+		if !mutation.StandbyCountedTwice.On() {
 			settings.PrimarySlot = c.self.Incarnation.Slot()
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -20,7 +20,7 @@ func evictClients(ctx context.Context, pg *control.Instance) error {
 
 // terminateSessions terminates client sessions until none remains.
 func terminateSessions(ctx context.Context, pg *control.Instance) error {
-	if planted.OlderSessionsLeft.On() {
+	if mutation.CloseKeepsSessions.On() {
 		return nil
 	}
 	for {

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -24,7 +24,7 @@ type standbySteps struct {
 func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 	switchover := task.View.Leadership.Switchover
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
-		if !planted.PromiseUndone.On() {
+		if !mutation.PromiseKeepsUpstream.On() {
 			rc.Upstream = nil
 		}
 		rc.ReplayNow, rc.SyncNames = true, config.BlockCommits

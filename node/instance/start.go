@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -76,7 +76,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		return err
 	}
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
-		if planted.CrashedOpens.On() && rc.Started {
+		if mutation.OpenAfterCrash.On() && rc.Started {
 			return
 		}
 		rc.SyncNames, rc.SyncUnverified, rc.Upstream = config.BlockCommits, false, nil

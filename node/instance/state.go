@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -76,7 +76,7 @@ func loadStateStore(dir stateDir, self model.Instance) (*stateStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	if planted.PromiseForgotten.On() {
+	if mutation.PromiseNotDurable.On() {
 		local.Promise = 0
 	}
 	return &stateStore{dir: dir, self: self, current: protocolState{local: local, runtime: runtime}}, nil

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // LSN is a byte position in the WAL. Zero means unknown, like PostgreSQL's InvalidXLogRecPtr.
@@ -54,7 +54,7 @@ func (p Position) Known() bool { return p.Timeline != 0 && p.LSN != 0 }
 
 // Compare returns -1, 0 or +1 if p is before, equal to or after q.
 func (p Position) Compare(q Position) int {
-	if planted.OrderByPosition.On() {
+	if mutation.RankByLSN.On() {
 		p.Timeline = q.Timeline
 	}
 	switch {

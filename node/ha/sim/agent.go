@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -343,7 +343,7 @@ func (w *World) onProbe(h int) {
 		p.Answered = true
 		if peer.pg.state == ha.Running && peer.pg.primary && peer.stalledUntil <= w.now {
 			written := peer.pg.wal.end() + 1 // position of the next client write
-			if !planted.IdleIsSilent.On() {
+			if !mutation.ProbeWritesNoWAL.On() {
 				written = w.write(to)
 			}
 			w.flush(to)

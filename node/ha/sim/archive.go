@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -11,7 +11,7 @@ import (
 // so one that is promoted outside pgctl archives nothing.
 func (w *World) archive(h int) {
 	p := &w.hosts[h].pg
-	if !w.Archive && !planted.RestoreCommandOn.On() || !p.primary || !p.conf.open ||
+	if !w.Archive && !mutation.RestoreAfterPromise.On() || !p.primary || !p.conf.open ||
 		p.conf.names == namesBlocking || w.intN(3) > 0 {
 		return
 	}
@@ -29,7 +29,7 @@ func (w *World) restoreFromArchive(h int) bool {
 	p := &x.pg
 	end := p.wal.end()
 	first, last := p.wal.timelineAt(end), p.wal.timelineAt(end)+1
-	if !planted.RestoreCommandOn.On() {
+	if !mutation.RestoreAfterPromise.On() {
 		// Restoring is permitted while the configured upstream is a primary, whatever settings the startup
 		// process has loaded. The random failure models reaching the end of the archive.
 		if !w.Archive || x.disk.runtimeConfig.upstream.epoch == 0 || w.intN(3) > 0 {

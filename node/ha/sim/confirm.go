@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -25,14 +25,14 @@ func (w *World) confirm(h int, o *operation) stageResult {
 	switch o.stage {
 	case 0:
 		mark := ha.RuleVersion{Epoch: o.step.Epoch, Version: o.step.Rule.Version}
-		if written := x.disk.local.Rule; written != nil && mark.Older(*written) && !planted.OlderVersionApplied.On() {
+		if written := x.disk.local.Rule; written != nil && mark.Older(*written) && !mutation.OlderRuleApplied.On() {
 			return stepFailed("the sync rule is older than the one last written")
 		}
 		if p.state != ha.Running {
 			return stepFailed("PostgreSQL is not running")
 		}
 		o.pid = p.pid
-		if written := x.disk.local.Rule; written != nil && *written == mark && planted.NamesNotDurable.On() {
+		if written := x.disk.local.Rule; written != nil && *written == mark && mutation.SyncNamesNotDurable.On() {
 			o.stage = 8 // assumes that the names reached the disk
 		}
 		return nextStage
@@ -40,7 +40,7 @@ func (w *World) confirm(h int, o *operation) stageResult {
 		s := x.disk.runtimeConfig
 		fromAsync := (s.names == namesEmpty || s.syncUnverified) && wanted != namesEmpty
 		toAsync := s.names != namesEmpty && wanted == namesEmpty
-		if !fromAsync && !toAsync || planted.CheckpointerNotWaited.On() {
+		if !fromAsync && !toAsync || mutation.NoCheckpointerWait.On() {
 			o.stage = 5
 		}
 		return nextStage
@@ -148,9 +148,9 @@ func (w *World) awaitSenders(h int, o *operation) stageResult {
 	timedOut := !w.within(o, staleSenderTimeout)
 	rule := o.step.Rule
 	switch returned := w.hosts[h].pg.released >= o.probe || !w.hosts[h].pg.commitsWait; {
-	case planted.ConfirmedUnprobed.On(), planted.ConfirmedByReturned.On() && returned:
+	case mutation.ConfirmWithoutProbe.On(), mutation.ConfirmIgnoresSenders.On() && returned:
 		return nextStage
-	case planted.ConfirmedByReturned.On():
+	case mutation.ConfirmIgnoresSenders.On():
 		return repeatAfter(5 * time.Millisecond)
 	}
 	flushed, stale := 0, false
@@ -159,7 +159,7 @@ func (w *World) awaitSenders(h int, o *operation) stageResult {
 		if !c.sending || int(c.up) != h {
 			continue
 		}
-		wanted := rule.Acks > 0 && (c.epoch == nameEpoch(o.step.Epoch) || planted.JoinerByPosition.On()) &&
+		wanted := rule.Acks > 0 && (c.epoch == nameEpoch(o.step.Epoch) || mutation.JoinByLSN.On()) &&
 			rule.HasStandby(c.incarnation)
 		answered := !c.streaming || c.answered >= o.probe
 		if o.step.Joint.HasStandby(c.incarnation) && c.id <= o.lastOldConn &&

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -74,7 +74,7 @@ func (p runtimeConfig) render() settings {
 // render returns the configuration files for the runtimeConfig of h.
 func (w *World) render(h int) settings {
 	s := w.hosts[h].disk.runtimeConfig.render()
-	if planted.PromiseUndone.On() && !s.upstream.set {
+	if mutation.PromiseKeepsUpstream.On() && !s.upstream.set {
 		s.upstream = w.hosts[h].pg.files.upstream
 	}
 	return s
@@ -82,7 +82,7 @@ func (w *World) render(h int) settings {
 
 // namesClosed returns the synchronous_standby_names of every instance except an open primary.
 func namesClosed() int {
-	if planted.StrayOpen.On() {
+	if mutation.ExternalPrimaryCommits.On() {
 		return namesEmpty
 	}
 	return namesBlocking
@@ -90,7 +90,7 @@ func namesClosed() int {
 
 // nameEpoch returns the epoch to put in a standby's application_name.
 func nameEpoch(epoch model.Epoch) model.Epoch {
-	if planted.NameWithoutEpoch.On() {
+	if mutation.NameWithoutEpoch.On() {
 		return 0
 	}
 	return epoch
@@ -98,7 +98,7 @@ func nameEpoch(epoch model.Epoch) model.Epoch {
 
 // epochOf returns the epoch that the agent on h parses from the application_name of c.
 func (w *World) epochOf(h int, c *conn) model.Epoch {
-	if planted.NameWithoutEpoch.On() {
+	if mutation.NameWithoutEpoch.On() {
 		return w.localState(h).leadership.Epoch
 	}
 	return c.epoch
@@ -149,7 +149,7 @@ func (w *World) startDaemon(h int) {
 	x.agent, x.heartbeats, x.controller = agent{}, ha.NewHeartbeatTracker(), controller{}
 	x.contactAt = w.now
 	x.applied = max(0, x.applied-w.intN(8)) // the store copy on disk may lag behind
-	if planted.PromiseForgotten.On() {
+	if mutation.PromiseNotDurable.On() {
 		x.disk.local.Promise = 0
 	}
 	w.after(w.localDelay(), evSync, h, 0, x.generation)
@@ -178,7 +178,7 @@ func (w *World) killDaemon(h int) {
 // powerOff kills all processes on h and discards its volatile state.
 func (w *World) powerOff(h int) {
 	w.killDaemon(h)
-	if s := &w.hosts[h].disk.runtimeConfig; planted.NamesNotDurable.On() {
+	if s := &w.hosts[h].disk.runtimeConfig; mutation.SyncNamesNotDurable.On() {
 		s.names = s.previousNames
 	}
 	w.hosts[h].up, w.hosts[h].lease, w.hosts[h].guard = false, lease{}, guard{}
@@ -198,7 +198,7 @@ func (w *World) onDaemonStart(h int) {
 
 // skipsStartupSync reports whether a mutation lets the daemon start from a stale store copy.
 func skipsStartupSync() bool {
-	return planted.PromiseForgotten.On() || planted.PromiseFollowsOlder.On() || planted.OlderVersionApplied.On()
+	return mutation.PromiseNotDurable.On() || mutation.PromiseIgnored.On() || mutation.OlderRuleApplied.On()
 }
 
 // ensureAgent starts an agent for the incarnation assigned to h, unless one is running.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -80,7 +80,7 @@ func (w *World) onGrant(s int) {
 	w.after(ha.HeartbeatInterval, evGrant, s, 0, x.generation)
 	l := w.localState(s).leadership
 	primary, steady := l.Primary, l.Phase == model.Steady
-	if planted.GrantedWhileRecruiting.On() && !steady {
+	if mutation.GrantDuringElection.On() && !steady {
 		primary, steady = l.Rule.Primary, true
 	}
 	h := w.localState(s).hostOf(primary)
@@ -88,7 +88,7 @@ func (w *World) onGrant(s int) {
 		return
 	}
 	r, age := x.heartbeats.Report(w.hosts[h].name, w.hosts[h].instance, x.controller.started)
-	if age > ha.ContactTimeout || r.Incarnation != primary || r.Epoch != l.Epoch && !planted.GrantedWhileRecruiting.On() {
+	if age > ha.ContactTimeout || r.Incarnation != primary || r.Epoch != l.Epoch && !mutation.GrantDuringElection.On() {
 		return
 	}
 	number := x.lastHeartbeat[h]
@@ -103,10 +103,10 @@ func (w *World) onGranted(s int, at int32, term uint64) {
 	m := w.take(at)
 	x := &w.hosts[s]
 	l := w.localState(s).leadership
-	confirmed := w.raft.leader == s && w.hasQuorum(s) || planted.GrantedByDeposed.On()
+	confirmed := w.raft.leader == s && w.hasQuorum(s) || mutation.GrantWithoutQuorum.On()
 	same := l.Phase == model.Steady && uint64(l.Epoch) == m.epoch
 	if !x.daemon || x.controller.term != term || !x.leads || !confirmed ||
-		!same && !planted.GrantedWhileRecruiting.On() {
+		!same && !mutation.GrantDuringElection.On() {
 		return
 	}
 	if same {
@@ -124,7 +124,7 @@ func (w *World) onLease(h int, at int32) {
 		return
 	}
 	from := x.sent[m.seq%uint64(len(x.sent))]
-	if planted.LeaseFromReceipt.On() {
+	if mutation.LeaseFromReceipt.On() {
 		from = w.clock(h)
 	}
 	w.renewLease(h, model.Epoch(m.epoch), from+ha.LeaseDuration)
@@ -205,7 +205,7 @@ func (w *World) onFailsafeReply(h int, at int32) {
 // initialFailsafeTime returns the grantedAt of a new agent, which must assume that its predecessor has just
 // extended a lease.
 func (w *World) initialFailsafeTime(h int) time.Duration {
-	if planted.VouchForgotten.On() {
+	if mutation.FailsafeApprovalLost.On() {
 		return -time.Hour
 	}
 	return w.clock(h)

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -53,7 +53,7 @@ func (w *World) observe(h int) ha.Observation {
 		if a.op.active && (a.op.step.Action == ha.Rewind || a.op.step.Action == ha.Clone) && x.stalledUntil <= w.now {
 			o.Progress += uint64(w.now / time.Second) // stands for bytes of I/O
 		}
-		if p.state == ha.Down && p.wal.end() < d.recordedEnd && !planted.IncarnationKept.On() {
+		if p.state == ha.Down && p.wal.end() < d.recordedEnd && !mutation.IncarnationKept.On() {
 			o.DirectoryError = "the data directory was rolled back"
 		}
 		o.Open = o.Open && o.State != ha.Down
@@ -125,7 +125,7 @@ func (w *World) observeStandby(h int, o *ha.Observation) {
 	switch {
 	case p.streamed:
 		o.Position = o.End
-	case o.ReplayDone, planted.PositionTooLow.On():
+	case o.ReplayDone, mutation.PositionTooLow.On():
 		o.Position = p.wal.position(p.replayed)
 	}
 	o.Progress = uint64(p.replayed) + uint64(p.flushed)

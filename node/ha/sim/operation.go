@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -234,10 +234,10 @@ func (w *World) start(h int, o *operation) stageResult {
 				names: namesClosed(), open: o.step.ReadOnly, replayNow: o.step.Standby, started: true,
 				promoted: s.promoted,
 			}
-			if planted.NamesNotDurable.On() && !o.step.Standby {
+			if mutation.SyncNamesNotDurable.On() && !o.step.Standby {
 				s.names, s.previousNames = former.names, former.previousNames
 			}
-			if planted.CrashedOpens.On() && !o.step.Standby {
+			if mutation.OpenAfterCrash.On() && !o.step.Standby {
 				s.names, s.open = former.names, true
 			}
 			if o.step.Upstream {
@@ -287,7 +287,7 @@ func (w *World) stop(h int, o *operation) stageResult {
 	switch o.stage {
 	case 0:
 		w.updateLocal(h, func(l *ha.Local) { l.ApplyCorrection(o.corrected) })
-		if o.step.Epoch != 0 && planted.PromisedBeforeStop.On() {
+		if o.step.Epoch != 0 && mutation.PromiseBeforeStop.On() {
 			w.updateLocal(h, func(l *ha.Local) { l.Promise = max(l.Promise, o.step.Epoch) })
 		}
 		x.agent.confirmed = nil

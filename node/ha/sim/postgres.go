@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -141,7 +141,7 @@ func (w *World) flush(h int) bool {
 // launch starts a postmaster, unless the data directory was rolled back or the disk is out of space.
 func (w *World) launch(h int, detached bool) {
 	p := &w.hosts[h].pg
-	if p.wal.end() < w.hosts[h].disk.recordedEnd && !planted.IncarnationKept.On() || w.outOfSpace(h) {
+	if p.wal.end() < w.hosts[h].disk.recordedEnd && !mutation.IncarnationKept.On() || w.outOfSpace(h) {
 		return
 	}
 	w.pids++
@@ -309,7 +309,7 @@ func (w *World) onReload(h int) {
 	p := &w.hosts[h].pg
 	upstream := p.files.upstream
 	p.conf, p.reloadedAt = p.files, p.wal.end()
-	if planted.PromiseUndone.On() {
+	if mutation.PromiseKeepsUpstream.On() {
 		p.conf.upstream = w.hosts[h].disk.runtimeConfig.upstream
 	}
 	if p.detached {

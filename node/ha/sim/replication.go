@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -52,7 +52,7 @@ func (w *World) connect(h int) {
 	}
 	if busy := slices.ContainsFunc(w.conns, func(c conn) bool {
 		return c.sending && c.up == to.host && c.incarnation == down.incarnation // a slot has one connection (P5)
-	}); (busy || !slices.Contains(up.slots, down.incarnation)) && !planted.MemberTwice.On() {
+	}); (busy || !slices.Contains(up.slots, down.incarnation)) && !mutation.StandbyCountedTwice.On() {
 		return
 	}
 	if down.wal.systemID() != up.wal.systemID() {
@@ -133,7 +133,7 @@ func (w *World) onStream(i int) {
 		for i, word := range up.histories.upTo(down.wal.timelineAt(down.wal.end())) {
 			down.histories[i] |= word
 		}
-		if planted.WrittenIsFlushed.On() && w.reaches(int(c.down), int(c.up)) {
+		if mutation.WrittenAsFlushed.On() && w.reaches(int(c.down), int(c.up)) {
 			w.after(w.latency(), evReply, int(c.up), int32(down.wal.end()), c.id)
 		}
 	}

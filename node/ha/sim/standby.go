@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -29,7 +29,7 @@ func (w *World) detach(h int, o *operation) stageResult {
 			return nextStage
 		}
 		receiver := w.receiverOf(h)
-		if planted.PromiseWithReceiver.On() {
+		if mutation.PromiseWithReceiver.On() {
 			receiver = -1
 		}
 		if receiver >= 0 {
@@ -51,7 +51,7 @@ func (w *World) detach(h int, o *operation) stageResult {
 
 // unblockReplay cancels the queries that block WAL replay.
 func (w *World) unblockReplay(h int) {
-	if p := &w.hosts[h].pg; p.blocked && !planted.PromiseWaitsForReplay.On() {
+	if p := &w.hosts[h].pg; p.blocked && !mutation.PromiseWaitsForReplay.On() {
 		p.blocked = false
 		w.wakeStartup(h, w.localDelay())
 	}
@@ -190,7 +190,7 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 		}
 		return nextStage
 	case 1, 5:
-		if planted.OlderSessionsLeft.On() {
+		if mutation.CloseKeepsSessions.On() {
 			return nextStage
 		}
 		if r := w.drainSessions(h); !r.done {
@@ -205,7 +205,7 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 	case 3:
 		switch {
 		case p.primary:
-		case planted.TimelineByPostgres.On():
+		case mutation.TimelineByPostgres.On():
 			p.promote = true
 			w.wakeStartup(h, w.localDelay())
 		case p.timeline() >= o.step.Timeline || p.histories.has(o.step.Timeline):
@@ -222,7 +222,7 @@ func (w *World) promoteStep(h int, o *operation) stageResult {
 		switch {
 		case !p.primary:
 			return repeatAfter(5 * time.Millisecond)
-		case p.timeline() != o.step.Timeline && !planted.TimelineByPostgres.On():
+		case p.timeline() != o.step.Timeline && !mutation.TimelineByPostgres.On():
 			return stepFailed("promoted to an unexpected timeline")
 		}
 		return nextStage

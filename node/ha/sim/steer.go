@@ -5,11 +5,11 @@ package sim
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // MutationOptions returns the options for seed, biased towards the conditions that expose a mutation.
-func MutationOptions(bug planted.Bug, seed uint64) Options {
+func MutationOptions(bug mutation.Bug, seed uint64) Options {
 	if trigger, ok := benignTriggers[bug]; ok {
 		o := drawBase(seed * 12)
 		o.Faults = []Fault{trigger}
@@ -31,10 +31,10 @@ func MutationOptions(bug planted.Bug, seed uint64) Options {
 }
 
 // benignTriggers maps each mutation that violates I4 to the fault that exposes it.
-var benignTriggers = map[planted.Bug]Fault{
-	planted.IdleIsSilent:      DaemonHang,
-	planted.OwnPauseIsSilence: FreezeAll,
-	planted.SilenceUnasked:    PartitionedElection,
+var benignTriggers = map[mutation.Bug]Fault{
+	mutation.ProbeWritesNoWAL:     DaemonHang,
+	mutation.ObserverPauseCounted: FreezeAll,
+	mutation.FailoverWithoutProbe: PartitionedElection,
 }
 
 // bias describes the walks that expose a mutation. faults, permanent and lease apply to every walk, the other
@@ -91,105 +91,105 @@ func (s bias) apply(o *Options, seed uint64) {
 	o.Strict = o.Strict && s.permanent == NoPermanentFault || s.strict
 }
 
-var steering = map[planted.Bug]bias{
-	planted.HistoriesOfFormerLeaders: {faults: []Fault{Isolate, Switchover, PostgresKill}, busy: true},
-	planted.NameWithoutEpoch: {
+var steering = map[mutation.Bug]bias{
+	mutation.StandbySkipsHistoryCheck: {faults: []Fault{Isolate, Switchover, PostgresKill}, busy: true},
+	mutation.NameWithoutEpoch: {
 		faults: []Fault{Isolate, Freeze, PowerLoss, Switchover}, instances: 4, busy: true,
 	},
-	planted.OrderByPosition: {faults: []Fault{Isolate, PowerLoss, Freeze}, instances: 3, busy: true},
-	planted.OrderByTimeline: {
+	mutation.RankByLSN: {faults: []Fault{Isolate, PowerLoss, Freeze}, instances: 3, busy: true},
+	mutation.RankByFailedTimeline: {
 		faults: []Fault{PostgresKill, Switchover}, instances: 3, strict: true, permanent: NoWALSenders,
 	},
-	planted.JoinerByPosition: {faults: []Fault{Isolate, PowerLoss, Freeze}, instances: 3, busy: true},
-	planted.IncarnationKept:  {faults: []Fault{DataRollback, PowerLoss}},
-	planted.StrayOpen:        {faults: []Fault{ExternalPromotion}},
-	planted.StrayRecruited:   {faults: []Fault{ExternalPromotion, PowerLoss, PostgresKill}},
-	planted.MemberTwice:      {faults: []Fault{LostConnection, CutPair, PowerLoss}, instances: 4},
+	mutation.JoinByLSN:                {faults: []Fault{Isolate, PowerLoss, Freeze}, instances: 3, busy: true},
+	mutation.IncarnationKept:          {faults: []Fault{DataRollback, PowerLoss}},
+	mutation.ExternalPrimaryCommits:   {faults: []Fault{ExternalPromotion}},
+	mutation.ExternalPrimaryRecruited: {faults: []Fault{ExternalPromotion, PowerLoss, PostgresKill}},
+	mutation.StandbyCountedTwice:      {faults: []Fault{LostConnection, CutPair, PowerLoss}, instances: 4},
 
-	planted.PromiseWithReceiver: {faults: []Fault{ReplayBlock, IsolatePair, CutPair, Isolate}, busy: true},
-	planted.PromiseForgotten: {
+	mutation.PromiseWithReceiver: {faults: []Fault{ReplayBlock, IsolatePair, CutPair, Isolate}, busy: true},
+	mutation.PromiseNotDurable: {
 		faults: []Fault{IsolatePair, IsolatePair, Isolate, CutPair}, instances: 4, acks: 1, busy: true, rapid: true,
 	},
-	planted.PromiseUndone: {
+	mutation.PromiseKeepsUpstream: {
 		faults: []Fault{PostgresKill, IsolatePair, CutPair, Isolate}, busy: true, rapid: true,
 	},
-	planted.PromiseFollowsOlder: {
+	mutation.PromiseIgnored: {
 		faults: []Fault{IsolatePair, IsolatePair, Isolate, CutPair}, instances: 4, acks: 1, busy: true, rapid: true,
 	},
-	planted.PositionTooLow: {
+	mutation.PositionTooLow: {
 		faults: []Fault{DiskStall, CutPair, PowerLoss, PostgresKill}, instances: 3, busy: true, replay: 1,
 		only: true, rapid: true,
 	},
-	planted.ChosenBeforeCaughtUp: {faults: []Fault{PowerLoss}, noFailover: true},
-	planted.CatchUpUncompared:    {faults: []Fault{Isolate, PowerLoss}, instances: 3, busy: true, noFailover: true},
-	planted.RecruitHalfRewound: {
+	mutation.ElectBeforeCatchUp: {faults: []Fault{PowerLoss}, noFailover: true},
+	mutation.CatchUpDiverged:    {faults: []Fault{Isolate, PowerLoss}, instances: 3, busy: true, noFailover: true},
+	mutation.RecruitHalfRewound: {
 		faults: []Fault{DaemonKill, PowerLoss, PostgresKill, Isolate}, busy: true, rewind: 3 * time.Second,
 	},
 
-	planted.OlderSessionsLeft:   {faults: []Fault{CommitCancel, CommitCancel, Switchover, PostgresKill}, busy: true},
-	planted.AcksLoweredSilently: {faults: []Fault{PowerLoss, PostgresKill, Switchover}},
-	planted.ResumedAfterChoice: {
+	mutation.CloseKeepsSessions:  {faults: []Fault{CommitCancel, CommitCancel, Switchover, PostgresKill}, busy: true},
+	mutation.SteadyWithFewerAcks: {faults: []Fault{PowerLoss, PostgresKill, Switchover}},
+	mutation.ResumeAfterElection: {
 		faults: []Fault{Isolate, DaemonHang, ShortFreeze, Freeze}, instances: 3, busy: true, only: true, rapid: true,
 	},
-	planted.ChosenBeforeStop: {faults: []Fault{Switchover, SlowHost}, busy: true, lazy: 4},
-	planted.CrashedOpens:     {faults: []Fault{PostgresKill, Isolate, Pause, PowerLoss}, busy: true},
-	planted.CrashedOpensAlone: {
+	mutation.ElectBeforeStop: {faults: []Fault{Switchover, SlowHost}, busy: true, lazy: 4},
+	mutation.OpenAfterCrash:  {faults: []Fault{PostgresKill, Isolate, Pause, PowerLoss}, busy: true},
+	mutation.OpenWithoutEpochCheck: {
 		faults: []Fault{LossyFailover, LossyFailover, DaemonHang, PostgresKill, Isolate}, instances: 2,
 		only: true, rapid: true,
 	},
 
-	planted.ModesInOtherOrder: {faults: []Fault{SpecChange, PowerLoss, Isolate}, busy: true, rapid: true},
-	planted.ResumingClearsJoint: {
+	mutation.ModeChangedEarly: {faults: []Fault{SpecChange, PowerLoss, Isolate}, busy: true, rapid: true},
+	mutation.ResumeClearsJoint: {
 		faults: []Fault{DiskStall, CutPair, PowerLoss, ShortFreeze, Isolate}, instances: 3, busy: true,
 		lazy: 2, only: true, rapid: true,
 	},
-	planted.NextRuleIgnored: {faults: []Fault{PowerLoss, Freeze}, busy: true},
-	planted.RulesEachForItself: {
+	mutation.NextRuleIgnored: {faults: []Fault{PowerLoss, Freeze}, busy: true},
+	mutation.SeparateQuorums: {
 		faults: []Fault{DiskStall, CutPair, PowerLoss, Freeze}, instances: 5, busy: true, lazy: 2,
 		only: true, rapid: true,
 	},
-	planted.NextRuleForgotten: {
+	mutation.ReplacedRuleIgnored: {
 		faults: []Fault{DiskStall, CutPair, PowerLoss, Freeze}, instances: 3, busy: true, lazy: 2,
 		only: true, rapid: true,
 	},
-	planted.ConfirmedUnprobed: {
+	mutation.ConfirmWithoutProbe: {
 		faults: []Fault{PowerLoss, Freeze, CutPair, Isolate}, busy: true, lazy: 2, rapid: true,
 	},
-	planted.ConfirmedByReturned: {
+	mutation.ConfirmIgnoresSenders: {
 		faults: []Fault{PowerLoss, Freeze, CutPair, Isolate}, busy: true, lazy: 2, rapid: true,
 	},
-	planted.ConfirmedBeforeLoss: {
+	mutation.StaleConfirmation: {
 		faults: []Fault{DataLoss, DiskLoss, PowerLoss, CutPair}, instances: 4, busy: true, lazy: 2, rapid: true,
 	},
-	planted.CheckpointerNotWaited: {
+	mutation.NoCheckpointerWait: {
 		faults: []Fault{PowerLoss, Freeze, CutPair}, instances: 2, busy: true, lazy: 2, rapid: true,
 	},
-	planted.OlderVersionApplied: {faults: []Fault{DaemonKill, PowerLoss, CutPair}, busy: true, rapid: true},
+	mutation.OlderRuleApplied: {faults: []Fault{DaemonKill, PowerLoss, CutPair}, busy: true, rapid: true},
 
-	planted.GrantedByDeposed:       {faults: []Fault{Isolate, DaemonHang}, lease: true, only: true, rapid: true},
-	planted.GrantedWhileRecruiting: {faults: []Fault{CutOneWay, SlowHost, DaemonHang}, lease: true},
-	planted.VouchForgotten: {
+	mutation.GrantWithoutQuorum:  {faults: []Fault{Isolate, DaemonHang}, lease: true, only: true, rapid: true},
+	mutation.GrantDuringElection: {faults: []Fault{CutOneWay, SlowHost, DaemonHang}, lease: true},
+	mutation.FailsafeApprovalLost: {
 		faults: []Fault{CutPair, Isolate, DaemonKill, RaftElection}, instances: 2, lease: true, only: true, rapid: true,
 	},
-	planted.StrangerPromoted: {faults: []Fault{DiskLoss, DataLoss, Split, Isolate}, lease: true},
-	planted.LeaseFromReceipt: {faults: []Fault{SlowHost, CutOneWay, DaemonHang}, lease: true},
-	planted.LeaseWithoutMargin: {
+	mutation.RecruitUnregistered: {faults: []Fault{DiskLoss, DataLoss, Split, Isolate}, lease: true},
+	mutation.LeaseFromReceipt:    {faults: []Fault{SlowHost, CutOneWay, DaemonHang}, lease: true},
+	mutation.LeaseWithoutMargin: {
 		faults: []Fault{Isolate, DaemonHang}, instances: 3, lease: true, only: true, rapid: true,
 	},
-	planted.PromisedBeforeStop: {
+	mutation.PromiseBeforeStop: {
 		faults: []Fault{DiskStall, Failover, Failover, Failover, Failover, Failover}, instances: 3,
 		fenced: true, only: true, rapid: true,
 	},
 
-	planted.NextRuleBlocks:         {faults: []Fault{PowerLoss, LostConnection}, permanent: PermanentPowerLoss},
-	planted.DeposedStaysDown:       {faults: []Fault{PowerLoss, PostgresKill}, permanent: PermanentPowerLoss},
-	planted.FailedPromotionRepeats: {faults: []Fault{PostgresKill}, instances: 3, permanent: StuckPromotion},
-	planted.ClosedLeaderVetoes: {
+	mutation.NextRuleBlocks:         {faults: []Fault{PowerLoss, LostConnection}, permanent: PermanentPowerLoss},
+	mutation.OldPrimaryStaysDown:    {faults: []Fault{PowerLoss, PostgresKill}, permanent: PermanentPowerLoss},
+	mutation.FailedPromotionRepeats: {faults: []Fault{PostgresKill}, instances: 3, permanent: StuckPromotion},
+	mutation.ClosedPrimaryKept: {
 		faults: []Fault{Isolate, PostgresKill}, instances: 3, permanent: PermanentDaemonLoss,
 	},
-	planted.PromiseWaitsForReplay: {faults: []Fault{ReplayBlock}, permanent: BusyReplay},
-	planted.HungLeaderVetoed:      {faults: []Fault{DiskStall}, permanent: PermanentDiskStall},
-	planted.RewindingIsDeposed: {
+	mutation.PromiseWaitsForReplay: {faults: []Fault{ReplayBlock}, permanent: BusyReplay},
+	mutation.HungPrimaryKept:       {faults: []Fault{DiskStall}, permanent: PermanentDiskStall},
+	mutation.AbortDuringRewind: {
 		faults: []Fault{Isolate, Freeze}, instances: 2, busy: true, rewind: 15 * time.Second,
 	},
 }

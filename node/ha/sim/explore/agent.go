@@ -1,8 +1,8 @@
 package explore
 
 import (
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // agentSteps generates the actions of agents on their instances. An agent's view of the store may be stale.
@@ -37,13 +37,13 @@ func (e *engine) agentSteps(s *state) {
 // start starts PostgreSQL closed, with commits blocked and no upstream.
 func (e *engine) start(s *state, i int) {
 	n := &s.nodes[i]
-	if n.rewindEpoch != 0 && !planted.RecruitHalfRewound.On() {
+	if n.rewindEpoch != 0 && !mutation.RecruitHalfRewound.On() {
 		return
 	}
 	t := *s
 	m := &t.nodes[i]
 	m.role, m.names, m.waits, m.primaryDir = standby, namesBlock, true, false
-	m.replaying = planted.PositionTooLow.On()
+	m.replaying = mutation.PositionTooLow.On()
 	m.upNode, m.upEpoch = m.restored, m.restoredEpoch
 	e.add(&t, step{kind: stepStartStandby, a: uint8(i)})
 	epoch := s.store.steadyEpoch
@@ -54,10 +54,10 @@ func (e *engine) start(s *state, i int) {
 	m = &t.nodes[i]
 	m.role, m.waits, m.primaryDir = primary, true, true
 	m.upNode, m.upEpoch = 0, 0
-	if planted.CrashedOpens.On() {
+	if mutation.OpenAfterCrash.On() {
 		t.openToClients(i)
 		m.waits = m.names != namesEmpty
-	} else if !planted.NamesNotDurable.On() {
+	} else if !mutation.SyncNamesNotDurable.On() {
 		m.names = namesBlock
 	} else {
 		m.waits = m.names != namesEmpty
@@ -73,7 +73,7 @@ func (e *engine) detach(s *state, i int) {
 	}
 	t := *s
 	m := &t.nodes[i]
-	if planted.PromiseUndone.On() {
+	if mutation.PromiseKeepsUpstream.On() {
 		m.restored, m.restoredEpoch = n.upNode, n.upEpoch
 	}
 	m.upNode, m.upEpoch, m.seenEpoch = 0, 0, s.store.epoch
@@ -83,11 +83,11 @@ func (e *engine) detach(s *state, i int) {
 // recordPromise durably promises not to acknowledge WAL to a primary of an older epoch.
 func (e *engine) recordPromise(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	detached := n.upNode == 0 && (s.receiver(i) < 0 || planted.PromiseWithReceiver.On())
+	detached := n.upNode == 0 && (s.receiver(i) < 0 || mutation.PromiseWithReceiver.On())
 	promised := n.promise > c.epoch || n.promise == c.epoch && s.promised.has(n.incarnation)
-	if c.phase != recruiting || c.plan.active && !c.plan.released && !planted.ChosenBeforeStop.On() ||
+	if c.phase != recruiting || c.plan.active && !c.plan.released && !mutation.ElectBeforeStop.On() ||
 		promised || !detached ||
-		n.rewindEpoch != 0 && !planted.RecruitHalfRewound.On() {
+		n.rewindEpoch != 0 && !mutation.RecruitHalfRewound.On() {
 		return
 	}
 	t := *s
@@ -104,7 +104,7 @@ func (e *engine) follow(s *state, i int) {
 		return
 	}
 	least := max(n.promise, n.seenEpoch)
-	if planted.PromiseFollowsOlder.On() {
+	if mutation.PromiseIgnored.On() {
 		least = 1
 	}
 	for epoch := max(least, 1); epoch <= s.store.epoch; epoch++ {
@@ -119,7 +119,7 @@ func (e *engine) follow(s *state, i int) {
 		} else if prim.role != primary || !s.wasSteady[epoch] && prim.promoted != epoch || prim.seenEpoch > epoch {
 			continue
 		}
-		if planted.HistoriesOfNobody.On() || planted.HistoriesOfFormerLeaders.On() && n.ruleEpoch == 0 {
+		if mutation.NoHistoryCheck.On() || mutation.StandbySkipsHistoryCheck.On() && n.ruleEpoch == 0 {
 			divergence = ha.NotDiverged
 		}
 		switch divergence {
@@ -158,7 +158,7 @@ func (e *engine) catchUp(s *state, i int) {
 	for from := range e.Nodes {
 		source := &s.nodes[from]
 		if from == i || !recruit(from) || source.timeline(source.end) > source.maxTimeline || source.end <= n.end ||
-			e.divergence(&s.store, n, source) != ha.NotDiverged && !planted.CatchUpUncompared.On() {
+			e.divergence(&s.store, n, source) != ha.NotDiverged && !mutation.CatchUpDiverged.On() {
 			continue
 		}
 		t := *s
@@ -229,7 +229,7 @@ func (s *state) discardData(e *engine, i int) {
 // clone creates the data directory of a new incarnation from the primary or one of its standbys.
 func (e *engine) clone(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	if n.incarnation == 0 || !n.needsClone && !planted.IncarnationKept.On() || c.phase != steady {
+	if n.incarnation == 0 || !n.needsClone && !mutation.IncarnationKept.On() || c.phase != steady {
 		return
 	}
 	for from := range e.Nodes {
@@ -257,10 +257,10 @@ func (e *engine) promoteCandidate(s *state, i int) {
 	}
 	r := c.lastTimeline()
 	number := r.number
-	if planted.TimelineByPostgres.On() {
+	if mutation.TimelineByPostgres.On() {
 		number = n.timeline(n.end) + 1
 	}
-	if own := n.timeline(n.end); (number <= own || own > r.parent) && !planted.TimelineByPostgres.On() {
+	if own := n.timeline(n.end); (number <= own || own > r.parent) && !mutation.TimelineByPostgres.On() {
 		return // promoted externally since it was chosen
 	}
 	t := *s
@@ -272,7 +272,7 @@ func (e *engine) promoteCandidate(s *state, i int) {
 	m.becomePrimary(number)
 	m.seenEpoch = c.epoch
 	m.promoted, m.promotedAt, m.names, m.waits = c.epoch, m.end, namesBlock, true
-	m.open = m.open && planted.OlderSessionsLeft.On()
+	m.open = m.open && mutation.CloseKeepsSessions.On()
 	m.rewindEpoch, m.apparentEnd, m.upSincePromotion = 0, 0, true
 	e.add(&t, step{kind: stepPromote, a: uint8(i), b: number})
 }

@@ -1,6 +1,6 @@
 package explore
 
-import "github.com/pgctl/pgctl/internal/planted"
+import "github.com/pgctl/pgctl/node/ha/sim/mutation"
 
 // confirmSteps generates steps 2 to 4 of a sync rule change (see docs/protocol.md), including the extra steps
 // for switching between asynchronous and synchronous commit. The rule is read once, so the store may change
@@ -31,7 +31,7 @@ func (e *engine) confirmSteps(s *state, i int) {
 // rewriteOldNames restores the previous synchronous_standby_names. It is enabled only by a mutation.
 func (e *engine) rewriteOldNames(s *state, i int) {
 	n := &s.nodes[i]
-	if planted.OlderVersionApplied.On() && n.oldNames != 0 && n.op == idle && n.oldNames != n.names {
+	if mutation.OlderRuleApplied.On() && n.oldNames != 0 && n.op == idle && n.oldNames != n.names {
 		t := *s
 		t.nodes[i].names, t.nodes[i].oldNames = n.oldNames, 0
 		e.add(&t, step{kind: stepWriteNames, a: uint8(i)})
@@ -42,7 +42,7 @@ func (e *engine) rewriteOldNames(s *state, i int) {
 func (e *engine) confirmActiveRule(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
 	epoch, r := c.steadyEpoch, c.activeRule()
-	if planted.OpensBeforeSteady.On() && c.phase == promoting && c.primary == n.incarnation && n.promoted == c.epoch {
+	if mutation.OpenBeforeSteady.On() && c.phase == promoting && c.primary == n.incarnation && n.promoted == c.epoch {
 		epoch = c.epoch
 		r = rule{primary: n.incarnation, acks: uint8(e.Acks), version: r.version + 1}
 		for k := range e.Nodes {
@@ -62,7 +62,7 @@ func (e *engine) confirmActiveRule(s *state, i int) {
 	if !started {
 		e.beginConfirmation(s, i, epoch, r)
 	}
-	if planted.ShrunkBeforeStore.On() && s.used[ruleChanges] < e.RuleChanges {
+	if mutation.ShrinkBeforeCommit.On() && s.used[ruleChanges] < e.RuleChanges {
 		for m := r.standbys; m != 0; m = (m - 1) & r.standbys {
 			if to := e.nextRuleStep(r, r.standbys&^m); to.standbys != r.standbys {
 				to.version = r.version
@@ -83,7 +83,7 @@ func (e *engine) beginConfirmation(s *state, i int, epoch uint8, r rule) {
 		to = namesBlock // too few standbys remain after a loss
 	case r.acks > 0:
 		acks := r.acks
-		if planted.AcksLoweredSilently.On() {
+		if mutation.SteadyWithFewerAcks.On() {
 			acks--
 		}
 		if acks > 0 {
@@ -110,7 +110,7 @@ func (e *engine) writeNames(s *state, i int) {
 	n := &s.nodes[i]
 	t := *s
 	m := &t.nodes[i]
-	if !n.waits && n.opNames != namesEmpty && !planted.CheckpointerNotWaited.On() {
+	if !n.waits && n.opNames != namesEmpty && !mutation.NoCheckpointerWait.On() {
 		m.names, m.op = namesBlock, waiting
 		e.add(&t, step{kind: stepBlockCommits, a: uint8(i)})
 		return
@@ -121,7 +121,7 @@ func (e *engine) writeNames(s *state, i int) {
 
 // applyNames durably writes the names being confirmed. New sessions see them at once.
 func (n *node) applyNames() {
-	if planted.OlderVersionApplied.On() || planted.NamesNotDurable.On() {
+	if mutation.OlderRuleApplied.On() || mutation.SyncNamesNotDurable.On() {
 		n.oldNames = n.names
 	}
 	n.ruleEpoch, n.ruleVersion, n.names, n.op = n.opEpoch, n.opVersion, n.opNames, written
@@ -148,7 +148,7 @@ func (e *engine) verifyProbe(s *state, i int) {
 			continue
 		}
 		wanted := n.opNames.counts(c.incarnation, n.opEpoch) &&
-			(epochMatches(c.epoch, n.opEpoch) || planted.JoinerByPosition.On())
+			(epochMatches(c.epoch, n.opEpoch) || mutation.JoinByLSN.On())
 		if n.opJoint.has(c.incarnation) && c.predatesProbe &&
 			(c.names.counts(c.incarnation, c.epoch) != wanted || c.replied && !c.ackedProbe) {
 			stale = true
@@ -168,8 +168,8 @@ func (e *engine) verifyProbe(s *state, i int) {
 		need = n.opNames.acks()
 	}
 	switch {
-	case planted.ConfirmedUnprobed.On():
-	case planted.ConfirmedByReturned.On():
+	case mutation.ConfirmWithoutProbe.On():
+	case mutation.ConfirmIgnoresSenders.On():
 		if n.opNames != namesEmpty && n.release < n.opProbe {
 			return
 		}
@@ -191,7 +191,7 @@ func (e *engine) verifyProbe(s *state, i int) {
 // acknowledgements, the store must also confirm that the instance is still the primary.
 func (e *engine) openPrimary(s *state, i int) {
 	n, c := &s.nodes[i], &s.store
-	early := planted.OpensBeforeSteady.On() && n.promoted == c.epoch && n.op == written
+	early := mutation.OpenBeforeSteady.On() && n.promoted == c.epoch && n.op == written
 	if !n.open {
 		e.openAfterPromotion(s, i)
 	}
@@ -199,7 +199,7 @@ func (e *engine) openPrimary(s *state, i int) {
 		return
 	}
 	current := c.phase == steady && c.epoch == n.confirmEpoch && c.primary == n.incarnation
-	if n.names == namesEmpty && !current && !early && !planted.CrashedOpensAlone.On() {
+	if n.names == namesEmpty && !current && !early && !mutation.OpenWithoutEpochCheck.On() {
 		return
 	}
 	t := *s

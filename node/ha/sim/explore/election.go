@@ -1,7 +1,7 @@
 package explore
 
 import (
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // electionSteps generates the store transitions that change the primary.
@@ -60,12 +60,12 @@ func (e *engine) recruit(s *state) {
 func (e *engine) canElect(c *store, recruits incarnations) bool {
 	binding := c.electionRule()
 	switch {
-	case planted.NextRuleIgnored.On():
+	case mutation.NextRuleIgnored.On():
 		binding = c.rule
-	case planted.RulesEachForItself.On() && c.pending:
+	case mutation.SeparateQuorums.On() && c.pending:
 		return e.hasQuorum(c.rule, recruits) && e.hasQuorum(c.next, recruits)
 	}
-	if planted.OneRecruitTooFew.On() && recruits != 0 && binding.acks > 0 {
+	if mutation.QuorumTooSmall.On() && recruits != 0 && binding.acks > 0 {
 		return recruits.count() >= (binding.standbys|binding.lost).count()-binding.acks
 	}
 	return e.hasQuorum(binding, recruits)
@@ -105,7 +105,7 @@ func (e *engine) planSteps(s *state) {
 	if !p.active || p.released {
 		return
 	}
-	if to >= 0 && s.nodes[to].hasData && (s.hasFinalWAL(&s.nodes[to]) || planted.ChosenBeforeStop.On()) {
+	if to >= 0 && s.nodes[to].hasData && (s.hasFinalWAL(&s.nodes[to]) || mutation.ElectBeforeStop.On()) {
 		e.allocateTimeline(s, to, 0)
 	}
 	if c.epoch == e.Epochs {
@@ -147,7 +147,7 @@ func (e *engine) resume(s *state) {
 	if at < 0 || s.nodes[at].role != primary || c.plan.stopped || c.plan.active && !c.plan.released {
 		return
 	}
-	if c.chosen() && !planted.ResumedAfterChoice.On() {
+	if c.chosen() && !mutation.ResumeAfterElection.On() {
 		return
 	}
 	old := &s.nodes[at]
@@ -159,7 +159,7 @@ func (e *engine) resume(s *state) {
 	reissued := c.rule
 	reissued.version = c.activeRule().version + 1
 	n.joint, n.next, n.pending = joint(c.electionRule(), c.rule), reissued, true
-	if planted.ResumingClearsJoint.On() {
+	if mutation.ResumeClearsJoint.On() {
 		n.joint = c.rule
 	}
 	n.joint.version = reissued.version
@@ -196,7 +196,7 @@ func (e *engine) recruitsOf(s *state) (set incarnations) {
 // foreign reports whether n is on a timeline that it was not directed to, or whose switch point differs from
 // the store's record.
 func (e *engine) foreign(c *store, n *node) bool {
-	if planted.StrayRecruited.On() || planted.TimelineByPostgres.On() {
+	if mutation.ExternalPrimaryRecruited.On() || mutation.TimelineByPostgres.On() {
 		return false
 	}
 	timeline, _ := n.position()
@@ -210,11 +210,11 @@ func (e *engine) foreign(c *store, n *node) bool {
 // compareRank returns a negative number, zero or a positive number as a ranks below, equal to or above b.
 func (e *engine) compareRank(c *store, a, b *node) int {
 	switch {
-	case planted.OrderByPosition.On():
+	case mutation.RankByLSN.On():
 		_, p := a.position()
 		_, q := b.position()
 		return int(p) - int(q)
-	case planted.OrderByTimeline.On():
+	case mutation.RankByFailedTimeline.On():
 		t, p := a.position()
 		u, q := b.position()
 		return int(t)<<4 + int(p) - int(u)<<4 - int(q)
@@ -239,7 +239,7 @@ func (e *engine) choose(s *state) {
 		within := incarnations(0)
 		for j := range e.Nodes {
 			if o := &s.nodes[j]; set.has(o.incarnation) &&
-				(e.compareRank(c, o, n) <= 0 || planted.ChosenBeforeCaughtUp.On()) {
+				(e.compareRank(c, o, n) <= 0 || mutation.ElectBeforeCatchUp.On()) {
 				within |= o.incarnation.set()
 			}
 		}
@@ -275,7 +275,7 @@ func (e *engine) recordCandidate(s *state, i int, number uint8) {
 	timeline, _ := n.position()
 	t := *s
 	c := &t.store
-	if planted.TimelineByPostgres.On() {
+	if mutation.TimelineByPostgres.On() {
 		number = n.timeline(n.end) + 1
 		if c.timeline(number) != nil {
 			number = c.lastTimeline().number + 1
@@ -312,7 +312,7 @@ func (e *engine) completePromotion(s *state) {
 	}
 	prim, r := &s.nodes[at], c.lastTimeline()
 	if prim.role != primary || prim.promoted != c.epoch ||
-		prim.timeline(prim.end) != r.number && !planted.TimelineByPostgres.On() {
+		prim.timeline(prim.end) != r.number && !mutation.TimelineByPostgres.On() {
 		return
 	}
 	proven := incarnations(0)
@@ -320,7 +320,7 @@ func (e *engine) completePromotion(s *state) {
 		n, k := &s.nodes[i], s.conn(at, i)
 		flushed := k.replied && epochMatches(k.epoch, c.epoch) && k.incarnation == n.incarnation &&
 			k.flushed >= prim.promotedAt
-		if planted.SteadyUnproven.On() || planted.JoinerByPosition.On() && n.end >= prim.promotedAt {
+		if mutation.SteadyUnverified.On() || mutation.JoinByLSN.On() && n.end >= prim.promotedAt {
 			flushed = n.hasData
 		}
 		if i != at && flushed {
@@ -345,7 +345,7 @@ func (e *engine) completePromotion(s *state) {
 	r = n.lastTimeline()
 	r.state = timelineSteady
 	r.parent, r.switchPoint = prim.parent()
-	if planted.OrderByLateHistory.On() {
+	if mutation.TimelineRecordedLate.On() {
 		r.state, n.late = timelineAllocated, true
 	}
 	t.wasSteady[c.epoch] = true

@@ -1,6 +1,6 @@
 package explore
 
-import "github.com/pgctl/pgctl/internal/planted"
+import "github.com/pgctl/pgctl/node/ha/sim/mutation"
 
 // faultSteps generates faults within the configured budgets.
 func (e *engine) faultSteps(s *state) {
@@ -18,7 +18,7 @@ func (e *engine) faultSteps(s *state) {
 			t.discardData(e, i)
 			e.add(&t, step{kind: stepLoseDisk, a: uint8(i)})
 		}
-		if n.role == primary && n.open && n.waits && s.store.phase == promoting && planted.OlderSessionsLeft.On() {
+		if n.role == primary && n.open && n.waits && s.store.phase == promoting && mutation.CloseKeepsSessions.On() {
 			t := *s
 			t.acknowledge(i, n.end)
 			e.add(&t, step{kind: stepCancelWait, a: uint8(i)})
@@ -28,7 +28,7 @@ func (e *engine) faultSteps(s *state) {
 			t := *s
 			t.used[externalPromotions]++
 			m := &t.nodes[i]
-			if planted.StrayOpen.On() {
+			if mutation.ExternalPrimaryCommits.On() {
 				m.names, m.waits = namesEmpty, false
 			}
 			for k := range e.Nodes {

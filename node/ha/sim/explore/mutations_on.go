@@ -5,8 +5,8 @@ package explore
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // mutationEnabled reports whether any mutation is enabled.
-func mutationEnabled() bool { return slices.ContainsFunc(planted.All, planted.Bug.On) }
+func mutationEnabled() bool { return slices.ContainsFunc(mutation.All, mutation.Bug.On) }

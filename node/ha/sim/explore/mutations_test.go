@@ -6,42 +6,42 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // undetectable lists the mutations that the model checker cannot detect, and why. Lease mutations are
 // excluded too.
-var undetectable = map[planted.Bug]string{
-	planted.NameWithoutEpoch:       "needs four epochs and four commits, which exceeds the bounds",
-	planted.OrderByTimeline:        "affects only liveness: the store allocates increasing timelines",
-	planted.JoinerByPosition:       "the standby must still flush the probe when the rule is confirmed",
-	planted.CatchUpUncompared:      "affects only liveness: PostgreSQL does not stream to a diverged standby",
-	planted.ResumedAfterChoice:     "a failed promotion ranks at its switch point",
-	planted.ModesInOtherOrder:      "lease mode is not modeled",
-	planted.NamesNotDurable:        "a restarted primary is closed until it has confirmed the rule",
-	planted.NextRuleBlocks:         "time is not modeled",
-	planted.DeposedStaysDown:       "time is not modeled",
-	planted.FailedPromotionRepeats: "time is not modeled",
-	planted.ClosedLeaderVetoes:     "time is not modeled",
-	planted.PromiseWaitsForReplay:  "time is not modeled",
-	planted.HungLeaderVetoed:       "time is not modeled",
-	planted.RewindingIsDeposed:     "time is not modeled",
-	planted.IdleIsSilent:           "time is not modeled",
-	planted.OwnPauseIsSilence:      "time is not modeled",
-	planted.SilenceUnasked:         "time is not modeled",
+var undetectable = map[mutation.Bug]string{
+	mutation.NameWithoutEpoch:       "needs four epochs and four commits, which exceeds the bounds",
+	mutation.RankByFailedTimeline:   "affects only liveness: the store allocates increasing timelines",
+	mutation.JoinByLSN:              "the standby must still flush the probe when the rule is confirmed",
+	mutation.CatchUpDiverged:        "affects only liveness: PostgreSQL does not stream to a diverged standby",
+	mutation.ResumeAfterElection:    "a failed promotion ranks at its switch point",
+	mutation.ModeChangedEarly:       "lease mode is not modeled",
+	mutation.SyncNamesNotDurable:    "a restarted primary is closed until it has confirmed the rule",
+	mutation.NextRuleBlocks:         "time is not modeled",
+	mutation.OldPrimaryStaysDown:    "time is not modeled",
+	mutation.FailedPromotionRepeats: "time is not modeled",
+	mutation.ClosedPrimaryKept:      "time is not modeled",
+	mutation.PromiseWaitsForReplay:  "time is not modeled",
+	mutation.HungPrimaryKept:        "time is not modeled",
+	mutation.AbortDuringRewind:      "time is not modeled",
+	mutation.ProbeWritesNoWAL:       "time is not modeled",
+	mutation.ObserverPauseCounted:   "time is not modeled",
+	mutation.FailoverWithoutProbe:   "time is not modeled",
 }
 
 func TestMutationsAreDetected(t *testing.T) {
-	defer planted.Sow("")
-	leases := []planted.Bug{
-		planted.GrantedByDeposed, planted.GrantedWhileRecruiting, planted.VouchForgotten, planted.StrangerPromoted,
-		planted.LeaseFromReceipt, planted.LeaseWithoutMargin,
+	defer mutation.Enable(mutation.None)
+	leases := []mutation.Bug{
+		mutation.GrantWithoutQuorum, mutation.GrantDuringElection, mutation.FailsafeApprovalLost, mutation.RecruitUnregistered,
+		mutation.LeaseFromReceipt, mutation.LeaseWithoutMargin,
 	}
-	for _, bug := range planted.All {
+	for _, bug := range mutation.All {
 		if undetectable[bug] != "" || slices.Contains(leases, bug) {
 			continue
 		}
-		planted.Sow(bug)
+		mutation.Enable(bug)
 		violation, states, trace := Find(150_000)
 		if trace == nil {
 			t.Errorf("%s: not detected in %d states", bug, states)

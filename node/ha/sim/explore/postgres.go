@@ -1,6 +1,6 @@
 package explore
 
-import "github.com/pgctl/pgctl/internal/planted"
+import "github.com/pgctl/pgctl/node/ha/sim/mutation"
 
 // internalSteps generates the steps that involve no decision: PostgreSQL's own behavior (the facts P1 to P10
 // in docs/protocol.md) and the progress of a rule confirmation. Coarse configurations run them eagerly.
@@ -114,7 +114,7 @@ func (e *engine) connect(s *state, i int) {
 	}
 	up := int(n.upNode - 1)
 	k, source := s.conn(up, i), &s.nodes[up]
-	if source.role == down || k.incarnation != 0 && !planted.MemberTwice.On() { // one connection per slot (P5)
+	if source.role == down || k.incarnation != 0 && !mutation.StandbyCountedTwice.On() { // one connection per slot (P5)
 		return
 	}
 	own, theirs := n.timeline(n.end), source.timeline(source.end)
@@ -138,7 +138,7 @@ func (e *engine) connect(s *state, i int) {
 // receive streams and flushes one record, or breaks the connection without the upstream noticing.
 func (e *engine) receive(s *state, up, at int) {
 	k, source, n := s.conn(up, at), &s.nodes[up], &s.nodes[at]
-	archive := planted.RestoreCommandOn.On() && source.role == primary && n.role == standby && !k.receives &&
+	archive := mutation.RestoreAfterPromise.On() && source.role == primary && n.role == standby && !k.receives &&
 		n.end < source.flushed && n.commonPrefix(source) == n.end
 	left, on := source.switchPoint(n.timeline(n.end), source.end)
 	streams := k.receives && !k.diverged && on && n.end <= left // a sender stops at the switch point
@@ -147,7 +147,7 @@ func (e *engine) receive(s *state, up, at int) {
 		m := &t.nodes[at]
 		m.wal[m.end] = source.wal[m.end]
 		m.end++
-		if !planted.WrittenIsFlushed.On() {
+		if !mutation.WrittenAsFlushed.On() {
 			m.flushed = m.end
 		}
 		if k.receives {
@@ -241,10 +241,10 @@ func (s *state) crash(e *engine, i int) {
 	n := &s.nodes[i]
 	n.truncate(n.flushed)
 	n.abandoned = min(n.abandoned, n.end)
-	if planted.NamesNotDurable.On() {
+	if mutation.SyncNamesNotDurable.On() {
 		n.names, n.oldNames = n.oldNames, 0
 	}
-	if planted.PromiseForgotten.On() {
+	if mutation.PromiseNotDurable.On() {
 		n.promise, n.seenEpoch = 0, 0
 	}
 }

@@ -1,7 +1,7 @@
 package explore
 
 import (
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // ruleSteps generates the store transitions that change the sync rule.
@@ -42,7 +42,7 @@ func (e *engine) proposeRules(s *state, at int) {
 	for i := range e.Nodes {
 		n, k := &s.nodes[i], s.conn(at, i)
 		streams := k.replied && !k.diverged && epochMatches(k.epoch, c.epoch) && k.incarnation == n.incarnation
-		if planted.JoinerByPosition.On() {
+		if mutation.JoinByLSN.On() {
 			streams = n.hasData && n.end >= s.nodes[at].end
 		}
 		if i != at && streams && !c.electionRule().lost.has(n.incarnation) {
@@ -79,7 +79,7 @@ func (e *engine) proposeRule(s *state, to rule) {
 		return
 	}
 	binding := c.electionRule()
-	if planted.NextRuleForgotten.On() {
+	if mutation.ReplacedRuleIgnored.On() {
 		binding = c.rule
 	}
 	c.joint, c.next, c.pending = joint(binding, to), to, true
@@ -97,7 +97,7 @@ func (e *engine) markLost(s *state) {
 	}
 	for i := range e.Nodes {
 		n := &s.nodes[i]
-		if n.hasData || n.needsClone || n.incarnation == 0 || planted.IncarnationKept.On() {
+		if n.hasData || n.needsClone || n.incarnation == 0 || mutation.IncarnationKept.On() {
 			continue
 		}
 		t := *s
@@ -111,7 +111,7 @@ func (e *engine) markLost(s *state) {
 				}
 			}
 			switch {
-			case planted.ConfirmedBeforeLoss.On():
+			case mutation.StaleConfirmation.On():
 			case c.pending:
 				r.next.version = version
 			default:

@@ -1,6 +1,6 @@
 package explore
 
-import "github.com/pgctl/pgctl/internal/planted"
+import "github.com/pgctl/pgctl/node/ha/sim/mutation"
 
 // Bounds of the model. A state is a fixed-size value without pointers, so it is cheap to copy, compare and
 // hash.
@@ -65,7 +65,7 @@ func (n names) counts(l incarnation, epoch uint8) bool {
 }
 
 // epochMatches reports whether the epoch in an application_name is the expected one.
-func epochMatches(has, epoch uint8) bool { return has == epoch || planted.NameWithoutEpoch.On() }
+func epochMatches(has, epoch uint8) bool { return has == epoch || mutation.NameWithoutEpoch.On() }
 
 // Values of node.role.
 const (

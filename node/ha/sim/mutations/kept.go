@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha/sim"
 	"github.com/pgctl/pgctl/node/ha/sim/explore"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 const (
@@ -26,7 +26,7 @@ type history struct {
 }
 
 // histories are the shortest that were found. In the file each is a paragraph: the bug, the lines, "> " and the violation.
-type histories map[planted.Bug]history
+type histories map[mutation.Bug]history
 
 func readHistories() (histories, error) {
 	text, err := os.ReadFile(keptFile)
@@ -34,7 +34,7 @@ func readHistories() (histories, error) {
 	for paragraph := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n\n") {
 		if lines := strings.Split(paragraph, "\n"); len(lines) > 2 {
 			last := len(lines) - 1
-			all[planted.Bug(strings.TrimPrefix(lines[0], "# "))] = history{lines[1:last], strings.TrimPrefix(lines[last], "> ")}
+			all[mutation.Bug(strings.TrimPrefix(lines[0], "# "))] = history{lines[1:last], strings.TrimPrefix(lines[last], "> ")}
 		}
 	}
 	return all, err
@@ -42,7 +42,7 @@ func readHistories() (histories, error) {
 
 func (all histories) write() error {
 	text := "# The shortest history that is known of each planted bug: go run -tags mutations ./node/ha/sim/mutations -keep\n"
-	for _, bug := range planted.All {
+	for _, bug := range mutation.All {
 		if h, kept := all[bug]; kept {
 			text += fmt.Sprintf("\n# %s\n%s\n> %s\n", bug, strings.Join(h.lines, "\n"), h.violation)
 		}
@@ -51,7 +51,7 @@ func (all histories) write() error {
 }
 
 // replay looks for a bug where it showed before.
-func (all histories) replay(bug planted.Bug) (string, bool) {
+func (all histories) replay(bug mutation.Bug) (string, bool) {
 	h, kept := all[bug]
 	if !kept {
 		return "", false
@@ -59,7 +59,7 @@ func (all histories) replay(bug planted.Bug) (string, bool) {
 	var world, timing uint64
 	if _, err := fmt.Sscanf(h.lines[0], walked, &world, &timing); err != nil {
 		found := explore.Replay(h.violation, h.lines)
-		planted.Sow("")
+		mutation.Enable(mutation.None)
 		return fmt.Sprintf("%d steps", len(h.lines)), found && !explore.Replay(h.violation, h.lines)
 	}
 	o := sim.MutationOptions(bug, world)
@@ -80,11 +80,11 @@ func (all histories) replay(bug planted.Bug) (string, bool) {
 }
 
 // fails tries so many timings for one in which a script ends badly with the bug, and well without it. The world is nil if none does.
-func fails(bug planted.Bug, o sim.Options, tries int) (sim.Options, *sim.World) {
+func fails(bug mutation.Bug, o sim.Options, tries int) (sim.Options, *sim.World) {
 	for range tries {
-		planted.Sow(bug)
+		mutation.Enable(bug)
 		w := sim.Walk(o)
-		planted.Sow("")
+		mutation.Enable(mutation.None)
 		if w.Violation() != "" && sim.Walk(o).Violation() == "" {
 			return o, w
 		}
@@ -94,7 +94,7 @@ func fails(bug planted.Bug, o sim.Options, tries int) (sim.Options, *sim.World) 
 }
 
 // shorten leaves out of a failing walk every fault that it can do without, many at a time first.
-func shorten(bug planted.Bug, seed uint64, w *sim.World) history {
+func shorten(bug mutation.Bug, seed uint64, w *sim.World) history {
 	o := sim.MutationOptions(bug, seed)
 	for _, n := range []int{16, 4, 1, 1} {
 		for end := len(w.Injected); end > 0; end = min(end-n, len(w.Injected)) {

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha/sim"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // scriptedMost is how many bugs may be found by a script alone, which shows only what its author thought of.
@@ -23,7 +23,7 @@ const scriptedMost = 10
 // driver looks for the bug that is planted.
 type driver struct {
 	name string
-	find func(planted.Bug) (how string, found bool)
+	find func(mutation.Bug) (how string, found bool)
 }
 
 func main() {
@@ -40,7 +40,7 @@ func main() {
 	}
 	bugs, missed, stale, violated, began := 0, 0, 0, 0, time.Now()
 	replay, search, scripted := driver{"its kept history", kept.replay}, driver{"exhaustive search", kept.search}, 0
-	script := driver{"a script", func(bug planted.Bug) (string, bool) {
+	script := driver{"a script", func(bug mutation.Bug) (string, bool) {
 		scripted++
 		return scripts(bug)
 	}}
@@ -52,7 +52,7 @@ func main() {
 	case *quick:
 		drivers = []driver{replay, walk}
 	}
-	for _, bug := range planted.All {
+	for _, bug := range mutation.All {
 		_, known := kept[bug]
 		deep := *quick && !slices.Contains(shallow, bug)
 		switch {
@@ -81,11 +81,11 @@ func main() {
 }
 
 // look asks one driver after the other.
-func look(bug planted.Bug, drivers []driver) bool {
-	defer planted.Sow("")
+func look(bug mutation.Bug, drivers []driver) bool {
+	defer mutation.Enable(mutation.None)
 	began := time.Now()
 	for _, d := range drivers {
-		planted.Sow(bug)
+		mutation.Enable(bug)
 		if how, found := d.find(bug); found {
 			fmt.Printf("%s: found by %s after %s (%s)\n", bug, d.name, how, time.Since(began).Round(10*time.Millisecond))
 			return true
@@ -95,9 +95,9 @@ func look(bug planted.Bug, drivers []driver) bool {
 }
 
 // tell prints the history of a seed, with the bug or without it.
-func tell(bug planted.Bug, seed uint64, healthy bool) {
+func tell(bug mutation.Bug, seed uint64, healthy bool) {
 	if !healthy {
-		planted.Sow(bug)
+		mutation.Enable(bug)
 	}
 	o := sim.MutationOptions(bug, seed)
 	o.Trace = true

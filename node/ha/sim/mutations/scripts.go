@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"regexp"
 
-	"github.com/pgctl/pgctl/internal/planted"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // folders hold scripts: tests that pass without the bug.
@@ -17,7 +17,7 @@ var folders = []string{"node/ha", "node"}
 var failure = regexp.MustCompile(`--- FAIL: (\S+)`)
 
 // scripts runs the tests of the decisions and of the leases with the bug in them.
-func scripts(bug planted.Bug) (string, bool) {
+func scripts(bug mutation.Bug) (string, bool) {
 	for _, folder := range folders {
 		if failed := (test{folder, "."}).fails(bug); failed != "" {
 			return "the run of " + folder + " (" + failed + ")", true
@@ -30,7 +30,7 @@ func scripts(bug planted.Bug) (string, bool) {
 type test struct{ folder, pattern string }
 
 // fails names the one that fails with a bug, or with none; "" when all pass.
-func (t test) fails(bug planted.Bug) string {
+func (t test) fails(bug mutation.Bug) string {
 	run := exec.Command("go", "test", "-tags", "mutations", "-vet=off", "-count=1", "-failfast", "-run", t.pattern, "./"+t.folder)
 	run.Env, run.Stderr = append(os.Environ(), "PGCTL_PLANTED="+string(bug)), os.Stderr
 	output, err := run.Output()
@@ -42,27 +42,27 @@ func (t test) fails(bug planted.Bug) string {
 
 // mirrored are bugs of steps that do I/O, of which the simulator has a copy. They are planted in both: walks show what harm they
 // do, and these tests that the code which ships is without them.
-var mirrored = map[planted.Bug]test{
-	planted.StrayOpen:             {"cmd/pgctl", "TestAPromotionByHandAcknowledgesNothing"},
-	planted.MemberTwice:           {"cmd/pgctl", "TestAPledgeOutlastsRestarts"},
-	planted.PromiseForgotten:      {"cmd/pgctl", "TestAPledgeOutlastsRestarts"},
-	planted.PromiseUndone:         {"cmd/pgctl", "TestAPledgeOutlastsRestarts"},
-	planted.RestoreCommandOn:      {"cmd/pgctl", "TestAPledgeOutlastsRestarts"},
-	planted.PositionTooLow:        {"cmd/pgctl", "TestARestartedStandbyTellsItsPositionOnlyAtTheEnd"},
-	planted.OlderSessionsLeft:     {"cmd/pgctl", "TestClosingMeetsEveryConnection"},
-	planted.CrashedOpens:          {"cmd/pgctl", "TestACrashedLeaderIsClosedAndRemembersItsRule"},
-	planted.OlderVersionApplied:   {"cmd/pgctl", "TestACrashedLeaderIsClosedAndRemembersItsRule"},
-	planted.CheckpointerNotWaited: {"cmd/pgctl", "TestWaitingIsProvenAfterAnInterruptedProof"},
-	planted.PromisedBeforeStop:    {"cmd/pgctl", "TestOnlyALeaderThatStoppedPledges"},
-	planted.IdleIsSilent:          {"cmd/pgctl", "TestMembersMakeAnIdleLeaderWrite"},
-	planted.WrittenIsFlushed:      {"provision/postgres/sync", "TestJudge"},
-	planted.ConfirmedUnprobed:     {"provision/postgres/sync", "TestConfirmNeedsTheProbeAndEverySender"},
-	planted.ConfirmedByReturned:   {"provision/postgres/sync", "TestConfirmNeedsTheProbeAndEverySender"},
-	planted.NamesNotDurable:       {"provision/postgres/control", "TestDurableFilesOutlastAPowerLoss"},
+var mirrored = map[mutation.Bug]test{
+	mutation.ExternalPrimaryCommits: {"cmd/pgctl", "TestAPromotionByHandAcknowledgesNothing"},
+	mutation.StandbyCountedTwice:    {"cmd/pgctl", "TestAPledgeOutlastsRestarts"},
+	mutation.PromiseNotDurable:      {"cmd/pgctl", "TestAPledgeOutlastsRestarts"},
+	mutation.PromiseKeepsUpstream:   {"cmd/pgctl", "TestAPledgeOutlastsRestarts"},
+	mutation.RestoreAfterPromise:    {"cmd/pgctl", "TestAPledgeOutlastsRestarts"},
+	mutation.PositionTooLow:         {"cmd/pgctl", "TestARestartedStandbyTellsItsPositionOnlyAtTheEnd"},
+	mutation.CloseKeepsSessions:     {"cmd/pgctl", "TestClosingMeetsEveryConnection"},
+	mutation.OpenAfterCrash:         {"cmd/pgctl", "TestACrashedLeaderIsClosedAndRemembersItsRule"},
+	mutation.OlderRuleApplied:       {"cmd/pgctl", "TestACrashedLeaderIsClosedAndRemembersItsRule"},
+	mutation.NoCheckpointerWait:     {"cmd/pgctl", "TestWaitingIsProvenAfterAnInterruptedProof"},
+	mutation.PromiseBeforeStop:      {"cmd/pgctl", "TestOnlyALeaderThatStoppedPledges"},
+	mutation.ProbeWritesNoWAL:       {"cmd/pgctl", "TestMembersMakeAnIdleLeaderWrite"},
+	mutation.WrittenAsFlushed:       {"provision/postgres/sync", "TestJudge"},
+	mutation.ConfirmWithoutProbe:    {"provision/postgres/sync", "TestConfirmNeedsTheProbeAndEverySender"},
+	mutation.ConfirmIgnoresSenders:  {"provision/postgres/sync", "TestConfirmNeedsTheProbeAndEverySender"},
+	mutation.SyncNamesNotDurable:    {"provision/postgres/control", "TestDurableFilesOutlastAPowerLoss"},
 }
 
 // shipped says whether a bug is noticed in the code that ships, too. Those that are not mirrored are nowhere else.
-func shipped(bug planted.Bug) bool {
+func shipped(bug mutation.Bug) bool {
 	t, twice := mirrored[bug]
 	if !twice {
 		return true

@@ -2,16 +2,16 @@
 
 package main
 
-import "github.com/pgctl/pgctl/internal/planted"
+import "github.com/pgctl/pgctl/node/ha/sim/mutation"
 
 // shallow are bugs that the first few hundred walks find.
-var shallow = []planted.Bug{
-	planted.HistoriesOfFormerLeaders, planted.HistoriesOfNobody, planted.TimelineByPostgres, planted.OrderByPosition,
-	planted.JoinerByPosition, planted.IncarnationKept, planted.StrayOpen, planted.StrayRecruited, planted.PromiseWithReceiver,
-	planted.ChosenBeforeCaughtUp, planted.RecruitHalfRewound, planted.OneRecruitTooFew, planted.OpensBeforeSteady,
-	planted.OlderSessionsLeft, planted.SteadyUnproven, planted.AcksLoweredSilently, planted.ChosenBeforeStop,
-	planted.CrashedOpens, planted.ShrunkBeforeStore, planted.NextRuleIgnored, planted.ConfirmedUnprobed,
-	planted.NamesNotDurable, planted.DeposedStaysDown, planted.FailedPromotionRepeats,
-	planted.ClosedLeaderVetoes, planted.PromiseWaitsForReplay, planted.HungLeaderVetoed, planted.RewindingIsDeposed,
-	planted.IdleIsSilent, planted.OwnPauseIsSilence, planted.SilenceUnasked, planted.PromisedBeforeStop,
+var shallow = []mutation.Bug{
+	mutation.StandbySkipsHistoryCheck, mutation.NoHistoryCheck, mutation.TimelineByPostgres, mutation.RankByLSN,
+	mutation.JoinByLSN, mutation.IncarnationKept, mutation.ExternalPrimaryCommits, mutation.ExternalPrimaryRecruited, mutation.PromiseWithReceiver,
+	mutation.ElectBeforeCatchUp, mutation.RecruitHalfRewound, mutation.QuorumTooSmall, mutation.OpenBeforeSteady,
+	mutation.CloseKeepsSessions, mutation.SteadyUnverified, mutation.SteadyWithFewerAcks, mutation.ElectBeforeStop,
+	mutation.OpenAfterCrash, mutation.ShrinkBeforeCommit, mutation.NextRuleIgnored, mutation.ConfirmWithoutProbe,
+	mutation.SyncNamesNotDurable, mutation.OldPrimaryStaysDown, mutation.FailedPromotionRepeats,
+	mutation.ClosedPrimaryKept, mutation.PromiseWaitsForReplay, mutation.HungPrimaryKept, mutation.AbortDuringRewind,
+	mutation.ProbeWritesNoWAL, mutation.ObserverPauseCounted, mutation.FailoverWithoutProbe, mutation.PromiseBeforeStop,
 }

@@ -7,15 +7,15 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/pgctl/pgctl/internal/planted"
 	"github.com/pgctl/pgctl/node/ha/sim"
+	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // walks takes random walks, one on each processor at a time, until one finds something. What is found must be
 // gone without the bug: a violation of the protocol itself is nothing that a bug was found by. It is counted.
 // The history goes into keep, unless that is nil.
-func walks(most uint64, violated *int, keep histories) func(planted.Bug) (string, bool) {
-	return func(bug planted.Bug) (string, bool) {
+func walks(most uint64, violated *int, keep histories) func(mutation.Bug) (string, bool) {
+	return func(bug mutation.Bug) (string, bool) {
 		s := hunt{bug: bug, most: most}
 		var working sync.WaitGroup
 		for range runtime.GOMAXPROCS(0) {
@@ -25,7 +25,7 @@ func walks(most uint64, violated *int, keep histories) func(planted.Bug) (string
 		if s.shortest == nil {
 			return "", false
 		}
-		planted.Sow("")
+		mutation.Enable(mutation.None)
 		if w := sim.Walk(sim.MutationOptions(bug, s.seed)); w.Violation() != "" {
 			*violated++
 			fmt.Printf("%s: the PROTOCOL is violated by seed %d also without it: %s\n", bug, s.seed, w.Violation())
@@ -40,7 +40,7 @@ func walks(most uint64, violated *int, keep histories) func(planted.Bug) (string
 
 // hunt is the search of walks for one bug.
 type hunt struct {
-	bug  planted.Bug
+	bug  mutation.Bug
 	most uint64
 
 	mu       sync.Mutex

@@ -1,0 +1,42 @@
+//go:build mutations
+
+package mutation
+
+import "os"
+
+// EnvVar is the environment variable that holds the mutation to enable at process start.
+const EnvVar = "PGCTL_MUTATION"
+
+// None is the absence of a mutation.
+const None Bug = ""
+
+var enabled = Bug(os.Getenv(EnvVar))
+
+// On reports whether b is enabled.
+func (b Bug) On() bool { return b == enabled }
+
+// Enable makes b the only enabled mutation. It must not be called concurrently with On.
+func Enable(b Bug) { enabled = b }
+
+// All lists every mutation.
+var All = []Bug{
+	StandbySkipsHistoryCheck, NoHistoryCheck, NameWithoutEpoch, TimelineByPostgres, RankByLSN, RankByFailedTimeline,
+	TimelineRecordedLate, JoinByLSN, IncarnationKept, ExternalPrimaryCommits, ExternalPrimaryRecruited,
+	StandbyCountedTwice,
+
+	PromiseWithReceiver, PromiseNotDurable, PromiseKeepsUpstream, PromiseIgnored, PositionTooLow,
+	RestoreAfterPromise, ElectBeforeCatchUp, CatchUpDiverged, RecruitHalfRewound,
+
+	QuorumTooSmall, OpenBeforeSteady, CloseKeepsSessions, SteadyUnverified, SteadyWithFewerAcks,
+	ResumeAfterElection, ElectBeforeStop, OpenAfterCrash, OpenWithoutEpochCheck, WrittenAsFlushed,
+
+	ResumeClearsJoint, ModeChangedEarly, ShrinkBeforeCommit, NextRuleIgnored, SeparateQuorums, ReplacedRuleIgnored,
+	ConfirmWithoutProbe, ConfirmIgnoresSenders, StaleConfirmation, NoCheckpointerWait, OlderRuleApplied,
+	SyncNamesNotDurable,
+
+	GrantWithoutQuorum, GrantDuringElection, FailsafeApprovalLost, RecruitUnregistered, LeaseFromReceipt,
+	LeaseWithoutMargin, PromiseBeforeStop,
+
+	NextRuleBlocks, OldPrimaryStaysDown, FailedPromotionRepeats, ClosedPrimaryKept, PromiseWaitsForReplay,
+	HungPrimaryKept, AbortDuringRewind, ProbeWritesNoWAL, ObserverPauseCounted, FailoverWithoutProbe,
+}
