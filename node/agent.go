@@ -149,7 +149,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 		ctx:         running,
 		reconciling: make(chan struct{}, 1),
 		healthyAt:   n.Clock(),
-		failsafe:    failsafeState{approvedAt: n.assumedApprovalTime()},
+		failsafe:    newFailsafeState(n.Clock()),
 	}
 	n.mu.Lock()
 	n.agents[i.Name] = a

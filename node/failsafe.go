@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -30,13 +29,10 @@ type failsafeState struct {
 	lastError       string // last logged failure; owned by runFailsafe
 }
 
-// assumedApprovalTime returns the initial value of approvedAt. Approvals are not persisted, so a new agent
+// newFailsafeState returns the state of an agent that starts at now. Approvals are not persisted, so a new agent
 // must assume that its predecessor has just given one.
-func (n *Node) assumedApprovalTime() time.Duration {
-	if mutation.FailsafeApprovalLost.On() {
-		return -time.Hour
-	}
-	return n.Clock()
+func newFailsafeState(now time.Duration) failsafeState {
+	return failsafeState{approvedAt: now}
 }
 
 // runFailsafe registers with the other members while the instance is a primary that uses a lease, and runs a

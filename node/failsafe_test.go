@@ -87,7 +87,7 @@ func newLeaseCluster(t *testing.T, hosts ...string) *leaseCluster {
 		})
 		a := &agent{
 			node: n, self: i, manager: manager, log: n.Log, wake: make(chan struct{}, 1),
-			failsafe: failsafeState{approvedAt: n.assumedApprovalTime()},
+			failsafe: newFailsafeState(n.Clock()),
 		}
 		a.report.Incarnation = i.Incarnation // as after the first observation
 		n.agents[i.Name] = a

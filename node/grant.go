@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -28,7 +27,7 @@ func (n *Node) grantRound(ctx context.Context) {
 	timeoutCtx, cancel := context.WithTimeout(ctx, time.Second)
 	err := n.Quorum.Verify(timeoutCtx)
 	cancel()
-	if err == nil || mutation.GrantWithoutQuorum.On() {
+	if err == nil {
 		n.Observer.recordGrants(renewals, n.Store.State())
 	}
 }
@@ -39,11 +38,11 @@ func (o *Observer) renewals(state State) map[string]grant {
 	renewals := map[string]grant{}
 	for _, name := range o.leaseClusters(state) {
 		l, hasLeadership := state.Leadership(name)
-		if !hasLeadership || !l.UsesLease() || l.Phase != model.Steady && !mutation.GrantDuringElection.On() {
+		if !hasLeadership || !l.UsesLease() || l.Phase != model.Steady {
 			continue
 		}
 		for i := range state.Instances(name) {
-			if i.Incarnation == l.Primary || mutation.GrantDuringElection.On() && i.Incarnation == l.Rule.Primary {
+			if i.Incarnation == l.Primary {
 				o.addRenewal(renewals, i, l.Epoch)
 			}
 		}
@@ -91,7 +90,7 @@ func (o *Observer) recordGrants(renewals map[string]grant, state State) {
 	for host, g := range renewals {
 		for cluster, epoch := range g.leases {
 			l, _ := state.Leadership(cluster)
-			if (l.Epoch != epoch || l.Phase != model.Steady) && !mutation.GrantDuringElection.On() {
+			if l.Epoch != epoch || l.Phase != model.Steady {
 				delete(g.leases, cluster)
 				continue
 			}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -174,9 +173,6 @@ func (n *Node) HandleHeartbeatReply(payload []byte) {
 			continue
 		}
 		for cluster, epoch := range a.Leases {
-			if mutation.LeaseFromReceipt.On() {
-				b.at.Up = n.Clock()
-			}
 			renewed = n.renewLease(cluster, epoch, b.at.Add(ha.LeaseDuration)) || renewed
 		}
 	}

@@ -24,8 +24,7 @@ type Options struct {
 	// most one behind, but the caller must serialize writes to path.
 	TempSuffix string
 
-	SkipFileSync bool // do not fsync the content
-	SkipDirSync  bool // do not fsync the directory after the rename
+	SkipDirSync bool // do not fsync the directory after the rename
 }
 
 // Owner is a numeric user and group.
@@ -59,7 +58,7 @@ func (o Options) WriteFunc(path string, write func(io.Writer) (int64, error)) (i
 	if err == nil && o.Owner != nil {
 		err = file.Chown(o.Owner.UID, o.Owner.GID)
 	}
-	if err == nil && !o.SkipFileSync {
+	if err == nil {
 		err = file.Sync()
 	}
 	if err = cmp.Or(err, file.Close()); err == nil {

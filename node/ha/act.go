@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -39,8 +38,7 @@ func Act(v InstanceView) []Step {
 		return []Step{{Action: ScanWAL, Reason: "standby accepts no connections until it receives more WAL"}}
 	case l.Phase == model.Unknown: // before the next case: a restored store may be behind Local
 		return actUnknown(v)
-	case v.Local.Promise > l.Epoch && !mutation.PromiseIgnored.On() ||
-		v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
+	case v.Local.Promise > l.Epoch || v.Local.Rule != nil && v.Local.Rule.Epoch > l.Epoch:
 		return nil // this host's copy of the store is stale
 	}
 	if v.Self.Restart > v.Local.Restarted && l.Phase == model.Steady && s.State == Running && v.Local.RewindEpoch == 0 {
@@ -103,7 +101,7 @@ var selfFence = []Step{{Action: Close, Reason: "lost contact with the synchronou
 // missingDataReason returns why a missing data directory must not be recreated under the same incarnation, or
 // "". An incarnation that may have acknowledged commits must be reported as lost instead.
 func missingDataReason(l model.Leadership, incarnation model.Incarnation) string {
-	if l.Phase != model.Bootstrapping && referenced(l, incarnation) && !mutation.IncarnationKept.On() {
+	if l.Phase != model.Bootstrapping && referenced(l, incarnation) {
 		return "data directory is missing"
 	}
 	return ""
@@ -169,10 +167,8 @@ func actRecruiting(v InstanceView) []Step {
 func detachAndPromise(v InstanceView, promise Step) []Step {
 	s := v.Postgres
 	switch {
-	case v.Local.halfRewound() && !mutation.RecruitHalfRewound.On():
+	case v.Local.halfRewound():
 		return nil // the data directory is unusable until pg_rewind completes
-	case s.State == Down && mutation.OldPrimaryStaysDown.On() && v.Leadership.Rule.Primary == v.Self.Incarnation:
-		return nil
 	case s.State == Down && shouldDelayStart(v):
 		return nil
 	case s.State == Down:
@@ -181,9 +177,9 @@ func detachAndPromise(v InstanceView, promise Step) []Step {
 		return []Step{{Action: Detach, Epoch: promise.Epoch, Reason: promise.Reason}}
 	case s.State != Running:
 		return nil
-	case s.Receiver != "" && !mutation.PromiseWithReceiver.On() || s.Upstream != "":
+	case s.Receiver != "" || s.Upstream != "":
 		return []Step{{Action: Detach, Epoch: promise.Epoch, Reason: promise.Reason}}
-	case v.Local.Promise < promise.Epoch && s.Position.Known() && (s.ReplayDone || !mutation.PromiseWaitsForReplay.On()):
+	case v.Local.Promise < promise.Epoch && s.Position.Known():
 		return []Step{promise}
 	}
 	return nil
@@ -207,8 +203,6 @@ func actPromoting(v InstanceView) []Step {
 		}}
 	case s.State != Running:
 		return nil
-	case s.Primary && s.Promoted != nil && s.Promoted.Epoch == l.Epoch && mutation.OpenBeforeSteady.On():
-		return actPrimary(v)
 	case s.Primary && s.Timeline == allocated && s.Promoted != nil && s.Promoted.Epoch == l.Epoch:
 		return reconcileSlots(v)
 	case s.Primary && s.Timeline == allocated: // the agent crashed before recording the promotion
@@ -242,9 +236,6 @@ func actPromoting(v InstanceView) []Step {
 func actPrimary(v InstanceView) []Step {
 	l, s := v.Leadership, v.Postgres
 	rule := l.EffectiveRule()
-	if mutation.ShrinkBeforeCommit.On() && s.CommitWait > StandbyTimeout {
-		rule = model.SyncRule{Primary: rule.Primary, Version: rule.Version + 1}
-	}
 	switch {
 	case s.State == Down:
 		if s.Crashed && s.DownFor < CrashRestartDelay && l.Rule.Acks > 0 {
@@ -297,7 +288,7 @@ func actPrimary(v InstanceView) []Step {
 		steps = append(steps, Step{
 			Action:      Open,
 			Epoch:       l.Epoch,
-			VerifyEpoch: rule.Acks == 0 && !mutation.OpenWithoutEpochCheck.On(),
+			VerifyEpoch: rule.Acks == 0,
 			Reason:      "sync rule confirmed",
 		})
 	}
@@ -368,8 +359,6 @@ func actStandby(v InstanceView) []Step {
 		return []Step{{Action: Detach, Epoch: l.Epoch, Reason: "upstream address changed"}}
 	case !s.ReplayDone:
 		return nil
-	case mutation.NoHistoryCheck.On(), mutation.StandbySkipsHistoryCheck.On() && v.Local.Rule == nil:
-		return []Step{{Action: Follow, Epoch: l.Epoch, Timeline: v.Source.Timeline}}
 	}
 	return followOrRewind(v)
 }
@@ -456,7 +445,7 @@ func finishRewind(v InstanceView) []Step {
 // before the rewind finished, and "" otherwise.
 func UnfinishedRewind(l model.Leadership, local Local) string {
 	over := l.Phase == model.Steady || l.Phase == model.Promoting || l.Phase == model.Recruiting && !local.Rewound
-	if local.RewindEpoch != 0 && local.RewindEpoch < l.Epoch && over && !mutation.RecruitHalfRewound.On() {
+	if local.RewindEpoch != 0 && local.RewindEpoch < l.Epoch && over {
 		return "rewind did not finish before the primary changed"
 	}
 	return ""

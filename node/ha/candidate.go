@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -14,7 +13,7 @@ import (
 func Rank(l *model.Leadership, p model.Position, parent model.TimelineSwitch) model.Position {
 	for range l.History { // failed promotions can be chained
 		record, known := l.Record(p.Timeline)
-		if !known || record.State == model.TimelineSteady || parent.Timeline == 0 || mutation.RankByFailedTimeline.On() {
+		if !known || record.State == model.TimelineSteady || parent.Timeline == 0 {
 			return p
 		}
 		p = model.Position{Timeline: parent.Timeline, LSN: min(parent.End, p.LSN)}
@@ -39,9 +38,6 @@ func newElection(v View, recruits []*Member) *election {
 	if chosen, ok := e.leadership.Chosen(); ok {
 		e.failed = chosen
 	}
-	if mutation.FailedPromotionRepeats.On() {
-		e.failed = ""
-	}
 	if p := e.leadership.Switchover; p != nil {
 		e.requested = p.To
 	}
@@ -59,7 +55,7 @@ func (e *election) rank(m *Member) model.Position {
 func (e *election) split() (furthest, others []*Member) {
 	most := slices.MaxFunc(e.recruits, func(a, b *Member) int { return e.rank(a).Compare(e.rank(b)) })
 	for _, m := range e.recruits {
-		if e.rank(m).Compare(e.rank(most)) == 0 || mutation.ElectBeforeCatchUp.On() {
+		if e.rank(m).Compare(e.rank(most)) == 0 {
 			furthest = append(furthest, m)
 		} else {
 			others = append(others, m)

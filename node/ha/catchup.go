@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -105,9 +104,6 @@ func replaceInterim(v View, primary *Member, proven []model.Incarnation, waiting
 // isWALPrefix reports whether to's WAL is a prefix of from's according to the store's timeline history. In
 // doubt it returns true, because the agent compares histories again before streaming.
 func isWALPrefix(l *model.Leadership, to, from *Member) bool {
-	if mutation.CatchUpDiverged.On() {
-		return true
-	}
 	own, at, parent := to.Report.Promise.Position, from.Report.Promise.Position, from.Report.Parent
 	for at.Timeline > own.Timeline && parent.Timeline < at.Timeline {
 		if parent.Timeline == 0 {
@@ -187,7 +183,7 @@ func actCatchUp(v InstanceView) (steps []Step, busy bool) {
 		return nil, true
 	}
 	divergence, _ := CheckDivergence(&l, v.Local, s, *v.Source)
-	if divergence != NotDiverged && !mutation.CatchUpDiverged.On() {
+	if divergence != NotDiverged {
 		return nil, true
 	}
 	step := Step{

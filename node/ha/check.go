@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -132,7 +131,7 @@ func sameExceptLost(old, next model.SyncRule) bool {
 
 // checkJoint verifies that the joint rule covers every rule since the last confirmed one.
 func checkJoint(old, next model.Leadership) string {
-	if next.Joint == nil || mutation.ResumeClearsJoint.On() || mutation.ReplacedRuleIgnored.On() {
+	if next.Joint == nil {
 		return ""
 	}
 	for _, rule := range []model.SyncRule{ElectionRule(&old), old.Rule, *next.NextRule} {
@@ -155,9 +154,6 @@ func checkJoint(old, next model.Leadership) string {
 func checkHistory(old, next model.Leadership) string {
 	for _, before := range old.History {
 		after, known := next.Record(before.Timeline)
-		if mutation.TimelineByPostgres.On() {
-			break
-		}
 		if !known || after.Epoch != before.Epoch || after.Primary != before.Primary ||
 			before.State == model.TimelineSteady && after.State != model.TimelineSteady {
 			return "timeline history was rewritten"
@@ -209,8 +205,7 @@ func checkChoice(v View, next model.Leadership) string {
 	}
 	own := Rank(&old, chosen.Report.Promise.Position, chosen.Report.Parent)
 	for _, m := range recruits {
-		if Rank(&old, m.Report.Promise.Position, m.Report.Parent).Compare(own) > 0 &&
-			!mutation.ElectBeforeCatchUp.On() {
+		if Rank(&old, m.Report.Promise.Position, m.Report.Parent).Compare(own) > 0 {
 			return m.Instance + " has more WAL than the elected instance"
 		}
 	}
@@ -222,9 +217,6 @@ func checkChoice(v View, next model.Leadership) string {
 func checkSwitchover(v View, chosen *Member) string {
 	p := v.Leadership.Switchover
 	from := v.member(p.From)
-	if mutation.ElectBeforeStop.On() {
-		return ""
-	}
 	if from == nil || from.Report.StoppedAt == nil || from.Report.StoppedAt.Epoch != v.Leadership.Epoch ||
 		p.From != v.Leadership.Rule.Primary {
 		return "old primary has not stopped"
@@ -249,9 +241,6 @@ func checkSteady(v View, next model.Leadership) string {
 		return "sync rule does not belong to the new primary"
 	}
 	for _, incarnation := range next.Rule.Standbys {
-		if mutation.SteadyUnverified.On() || mutation.JoinByLSN.On() {
-			break
-		}
 		if s, ok := v.sender(primary, incarnation); !ok || s.Flushed < primary.Report.Promoted.Record {
 			return v.nameOf(incarnation) + " has not flushed the promotion record"
 		}

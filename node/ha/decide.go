@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -82,8 +81,7 @@ func markLostIncarnations(v View) (Decision, bool) {
 	for _, rule := range []model.SyncRule{ElectionRule(&v.Leadership), v.Leadership.EffectiveRule()} {
 		for _, incarnation := range rule.Standbys {
 			m := v.member(incarnation)
-			if m == nil || m.hasReport() &&
-				(m.Report.IncarnationLost != "" || m.Report.State == Absent && !mutation.IncarnationKept.On()) {
+			if m == nil || m.hasReport() && (m.Report.IncarnationLost != "" || m.Report.State == Absent) {
 				gone[incarnation] = true
 			}
 		}
@@ -93,9 +91,6 @@ func markLostIncarnations(v View) (Decision, bool) {
 	}
 	next := clone(v.Leadership)
 	version := nextVersion(&next)
-	if mutation.StaleConfirmation.On() {
-		version = next.EffectiveRule().Version
-	}
 	for _, rule := range []*model.SyncRule{&next.Rule, next.NextRule, next.Joint} {
 		if rule == nil {
 			continue

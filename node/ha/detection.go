@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -51,8 +50,6 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 		return silence + ", but PostgreSQL still responds", false
 	case probes.Refused && !probes.Answered && primary.suspect():
 		return silence + ", and PostgreSQL refuses connections", true
-	case probes.Closed && mutation.ClosedPrimaryKept.On():
-		return silence + ", but standbys can reach it", false
 	case probes.Closed && over:
 		return silence + ", and PostgreSQL is closed to clients with no daemon to reopen it", true
 	}
@@ -90,8 +87,7 @@ func hung(v *View, primary *Member) bool {
 		limit = ConfirmedHangTimeout
 	}
 	waited := r.CommitWait > 0 || asked || r.State != Running
-	return !mutation.HungPrimaryKept.On() && !probes.Progress && waited &&
-		r.HealthCheckAge > limit && primary.IdleFor > limit
+	return !probes.Progress && waited && r.HealthCheckAge > limit && primary.IdleFor > limit
 }
 
 // wasUp reports whether PostgreSQL has finished starting.

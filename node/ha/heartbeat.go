@@ -1,10 +1,6 @@
 package ha
 
-import (
-	"time"
-
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
-)
+import "time"
 
 // MaxTickDelay is how late a tick may be before a [HeartbeatTracker] assumes that its own process was paused.
 const MaxTickDelay = 150 * time.Millisecond
@@ -51,7 +47,7 @@ func (h *HeartbeatTracker) Tick(clock time.Duration) (late bool) {
 	if elapsed <= 0 {
 		return false
 	}
-	if late = h.lastTick == 0 || elapsed > h.TickInterval+MaxTickDelay && !mutation.ObserverPauseCounted.On(); late {
+	if late = h.lastTick == 0 || elapsed > h.TickInterval+MaxTickDelay; late {
 		h.reset(0)
 		elapsed = h.TickInterval
 	}
@@ -64,11 +60,7 @@ func (h *HeartbeatTracker) Tick(clock time.Duration) (late bool) {
 // still count, so a primary that failed together with the previous Raft leader is replaced promptly. Their
 // ages are capped at the probe threshold, so that standbys get the usual time to probe the primary.
 func (h *HeartbeatTracker) BecomeLeader() {
-	longest := ProbeAfter - (HeartbeatInterval - TickInterval)
-	if mutation.FailoverWithoutProbe.On() {
-		longest = MaxDetectionTimeout
-	}
-	h.reset(longest)
+	h.reset(ProbeAfter - (HeartbeatInterval - TickInterval))
 }
 
 // reset caps all heartbeat ages at longest and discards recorded gaps.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -115,7 +114,7 @@ func CheckFailsafe(req FailsafeRequest, self model.Incarnation, promised model.E
 // failsafe checks must include m; otherwise it could keep serving after m's promotion.
 func failsafeEligible(v View, m *Member) bool {
 	l := v.Leadership
-	return mutation.RecruitUnregistered.On() || l.Mode != model.Lease || m.Incarnation == l.Rule.Primary ||
+	return l.Mode != model.Lease || m.Incarnation == l.Rule.Primary ||
 		m.Report.FailsafePrimary == l.Rule.Primary || oldPrimaryStopped(v) ||
 		l.Switchover != nil && l.Switchover.Lossy && l.Switchover.To == m.Incarnation
 }
@@ -139,11 +138,7 @@ func oldPrimaryStopped(v View) bool {
 func leaseWaitReason(v View, recruits []*Member) string {
 	l := v.Leadership
 	if !oldPrimaryStopped(v) {
-		margin := LeaseMargin
-		if mutation.LeaseWithoutMargin.On() {
-			margin = 0
-		}
-		if left := LeaseDuration + margin - v.LeaseAge; left > 0 {
+		if left := LeaseDuration + LeaseMargin - v.LeaseAge; left > 0 {
 			return fmt.Sprintf("waiting %s for the old primary's lease to expire", left.Round(TickInterval))
 		}
 		if left := failsafeRemaining(recruits, l.Mode); left > 0 {

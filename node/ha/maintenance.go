@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -61,9 +60,6 @@ func recordOpening(v View, primary *Member) (Decision, bool) {
 	}
 	next := clone(l)
 	durations := &next.History[at].Durations
-	if mutation.TimelineRecordedLate.On() {
-		next.History[at].State = model.TimelineSteady
-	}
 	durations.Opening = max(v.PhaseAge, time.Millisecond)
 	var parts []string
 	for _, part := range []struct {

@@ -3,7 +3,6 @@ package ha
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -30,8 +29,7 @@ func changeMode(v View, primary *Member) (Decision, bool) {
 		next.NextMode = ""
 		return commit(v, next, model.SeverityInfo, "mode.kept", l.Primary,
 			"mode change cancelled; staying in %s mode", l.Mode), true
-	case !primary.inContact() || !r.Primary || r.Epoch != l.Epoch ||
-		(l.NextRule != nil || l.Rule.Acks > 0) && !mutation.ModeChangedEarly.On():
+	case !primary.inContact() || !r.Primary || r.Epoch != l.Epoch || l.NextRule != nil || l.Rule.Acks > 0:
 		return Decision{}, false // the sync rule must be emptied first
 	case wanted == model.Quorum:
 		next.Mode, next.NextMode = model.Quorum, ""
@@ -62,8 +60,6 @@ func checkMode(v View, next model.Leadership) string {
 	switch {
 	case old.Phase != model.Steady || next.Phase != model.Steady || next.Epoch != old.Epoch:
 		return "mode changes during an election"
-	case mutation.ModeChangedEarly.On():
-		return ""
 	case old.NextRule != nil || next.NextRule != nil || old.Rule.Acks != 0 || !sameRule(old.Rule, next.Rule):
 		return "mode changes while the sync rule is not empty"
 	case next.Mode == model.Lease &&

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -30,7 +29,7 @@ func promoteWithBackoff(v View, m *Member, reason string) Decision {
 	if failed > SlowRetryThreshold {
 		wait = SlowRetryInterval
 	}
-	if v.PhaseAge < wait && (p == nil || p.To != m.Incarnation) && !mutation.FailedPromotionRepeats.On() {
+	if v.PhaseAge < wait && (p == nil || p.To != m.Incarnation) {
 		return Decision{Waiting: fmt.Sprintf("promotion of %s failed %d times; retrying after %s, or run "+
 			"pgctl failover %s --to %s to retry now", m.Instance, failed, wait, v.Leadership.Cluster, m.Instance)}
 	}
@@ -106,7 +105,7 @@ func decidePromoting(v View) Decision {
 	if p == nil || !primary.inContact() { // the new rule could make a dead primary indispensable
 		return Decision{Waiting: primary.Instance + " is being promoted: " + primary.status()}
 	}
-	if record := l.History[len(l.History)-1]; p.Timeline != record.Timeline && !mutation.TimelineByPostgres.On() {
+	if record := l.History[len(l.History)-1]; p.Timeline != record.Timeline {
 		return abortPromotion(v, primary,
 			fmt.Sprintf("PostgreSQL chose timeline %d instead of %d", p.Timeline, record.Timeline))
 	}
@@ -142,14 +141,14 @@ func promotionFailure(v View, primary *Member) string {
 		return fmt.Sprintf("startup of %s has made no progress for %s", primary.Instance, ProgressTimeout)
 	}
 	done := reportedPromotion(v, primary) != nil && (!v.Spec.Strict || !hasStrictAlternative(&v))
-	if v.PhaseAge < ProgressTimeout || done && !mutation.AbortDuringRewind.On() {
+	if v.PhaseAge < ProgressTimeout || done {
 		return "" // once promoted, go on without stuck standbys; another primary would not help them
 	}
 	for i := range v.Members {
 		m := &v.Members[i]
 		// Ignore the progress of other members: a delayed standby keeps replaying for hours.
 		needed := m == primary || expectedToFollow(&v, primary, m, v.Spec.Strict)
-		if needed && m.inContact() && m.IdleFor < ProgressTimeout && !mutation.AbortDuringRewind.On() {
+		if needed && m.inContact() && m.IdleFor < ProgressTimeout {
 			return ""
 		}
 	}
@@ -224,10 +223,8 @@ func followers(
 		if m == primary || !expectedToFollow(&v, primary, m, leaving) {
 			continue
 		}
-		unproven := mutation.SteadyUnverified.On() && m.inContact() ||
-			mutation.JoinByLSN.On() && m.Report.End.LSN >= p.Record
 		cloning := m.Report.State == Initializing && m.Report.SystemID == ""
-		if s, ok := v.sender(primary, m.Incarnation); (ok && s.Flushed >= p.Record || unproven) && !v.lost(m) {
+		if s, ok := v.sender(primary, m.Incarnation); ok && s.Flushed >= p.Record && !v.lost(m) {
 			proven = append(proven, m.Incarnation)
 		} else if !m.dead() && !cloning && !m.Report.ReplayPaused && !stuck(v, m) {
 			remotePending = remotePending || m.DataCenter != primary.DataCenter
@@ -268,7 +265,7 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 		acks, proven = 0, nil
 	}
 	if len(proven) < acks {
-		if waiting != "" && !mutation.SteadyWithFewerAcks.On() {
+		if waiting != "" {
 			return Decision{Waiting: waiting}
 		}
 		if v.Spec.Strict {
@@ -289,12 +286,6 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 	record.Parent = primary.Report.Parent.Timeline
 	record.Switch = primary.Report.Parent.End
 	record.Durations.Promotion = v.PhaseAge
-	if mutation.TimelineRecordedLate.On() {
-		record.State = model.TimelineAllocated
-	}
-	if mutation.TimelineByPostgres.On() {
-		record.Timeline = p.Timeline
-	}
 	severity := model.SeverityInfo
 	if acks < v.Spec.Acks {
 		severity = model.SeverityWarning

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -137,7 +136,7 @@ func candidatePending(v View, incarnations IncarnationSet) bool {
 // lastFailedCandidate returns the target of the latest promotion if that failed after the last steady epoch,
 // and "" otherwise.
 func lastFailedCandidate(l *model.Leadership) model.Incarnation {
-	if len(l.History) == 0 || mutation.FailedPromotionRepeats.On() {
+	if len(l.History) == 0 {
 		return ""
 	}
 	last := l.History[len(l.History)-1]
@@ -185,9 +184,6 @@ func resume(v View, old *Member) Decision {
 	l := v.Leadership
 	next := clone(l)
 	again, joint := clone(l).Rule, JointRule(ElectionRule(&l), l.Rule)
-	if mutation.ResumeClearsJoint.On() {
-		joint = l.Rule
-	}
 	again.Version = nextVersion(&l)
 	next.Phase, next.Primary, next.SteadyEpoch, next.Switchover = model.Steady, old.Incarnation, l.Epoch, nil
 	next.NextRule, next.Joint = &again, &joint
@@ -259,8 +255,8 @@ func promisedMembers(v View) ([]*Member, IncarnationSet) {
 // onForeignTimeline reports whether m's timeline was never allocated, or forked elsewhere than recorded. Both
 // indicate a promotion outside pgctl. m must have a promise.
 func onForeignTimeline(l model.Leadership, m *Member) bool {
-	if m.Report.Promise.Foreign || mutation.ExternalPrimaryRecruited.On() {
-		return !mutation.ExternalPrimaryRecruited.On()
+	if m.Report.Promise.Foreign {
+		return true
 	}
 	record, known := l.Record(m.Report.Promise.Position.Timeline)
 	if !known || record.State == model.TimelineForeign {

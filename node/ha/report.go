@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -87,8 +86,7 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	if obs.Receiver != "" {
 		r.Upstream = obs.Receiver
 	}
-	if obs.Local.Promise > 0 && (obs.Receiver == "" || mutation.PromiseWithReceiver.On()) &&
-		obs.Upstream == "" && !obs.Primary {
+	if obs.Local.Promise > 0 && obs.Receiver == "" && obs.Upstream == "" && !obs.Primary {
 		foreign := !obs.Local.AcceptsTimeline(&v.Leadership, obs.Position.Timeline)
 		r.Promise = &Promise{Epoch: obs.Local.Promise, Position: obs.Position, Foreign: foreign}
 	}
@@ -213,7 +211,7 @@ func IncarnationLost(v InstanceView, obs Observation, found string) string {
 		local, own := obs.Local, v.CorrectedLocal()
 		local.MaxTimeline, local.PendingEpoch = own.MaxTimeline, own.PendingEpoch
 		switch divergence, reason := CheckDivergence(&v.Leadership, local, obs.PostgresStatus, *v.Source); {
-		case divergence == Incompatible && !mutation.NoHistoryCheck.On():
+		case divergence == Incompatible:
 			return reason
 		case divergence == Diverged && dataLossAccepted(&v.Leadership, obs.Timeline):
 			return "data directory may hold the only copy of commits lost in a manual failover; " +

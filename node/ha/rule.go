@@ -3,7 +3,6 @@ package ha
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -29,9 +28,6 @@ func HasQuorum(rule model.SyncRule, r IncarnationSet) bool {
 		}
 	}
 	needed := len(rule.Standbys) + len(rule.Lost) - rule.Acks + 1
-	if mutation.QuorumTooSmall.On() {
-		needed--
-	}
 	return rule.Acks > 0 && promised >= needed
 }
 
@@ -51,7 +47,7 @@ func JointRule(a, b model.SyncRule) model.SyncRule {
 // ElectionRule returns the rule for which an election needs a quorum: the joint rule during a rule change,
 // and the confirmed rule otherwise.
 func ElectionRule(l *model.Leadership) model.SyncRule {
-	if l.Joint != nil && !mutation.NextRuleIgnored.On() {
+	if l.Joint != nil {
 		return *l.Joint
 	}
 	return l.Rule
@@ -59,9 +55,6 @@ func ElectionRule(l *model.Leadership) model.SyncRule {
 
 // hasElectionQuorum reports whether r is a quorum for every rule that may be in effect.
 func hasElectionQuorum(l *model.Leadership, r IncarnationSet) bool {
-	if mutation.SeparateQuorums.On() {
-		return HasQuorum(l.Rule, r) && HasQuorum(l.EffectiveRule(), r)
-	}
 	return HasQuorum(ElectionRule(l), r)
 }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -203,9 +202,6 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 		warnRemovals(&d, v, l.Rule, next.Rule)
 		return d
 	}
-	if mutation.NextRuleBlocks.On() {
-		return Decision{}
-	}
 	if gone := firstNotIn(l.NextRule.Standbys, wanted); gone != "" || l.NextRule.Acks > len(l.NextRule.Standbys) {
 		target, change := NextRuleStep(*l.NextRule, wanted, acks, v.Spec.Strict)
 		if change && !sameRule(target, *l.NextRule) {
@@ -221,9 +217,6 @@ func requestRule(v View, target model.SyncRule) Decision {
 	next := clone(l)
 	target.Version = nextVersion(&l)
 	joint := JointRule(ElectionRule(&l), target)
-	if mutation.ReplacedRuleIgnored.On() {
-		joint = JointRule(l.Rule, target)
-	}
 	next.NextRule, next.Joint = &target, &joint
 	severity := model.SeverityInfo
 	if target.Acks < l.EffectiveRule().Acks {

@@ -1,9 +1,6 @@
 package ha
 
-import (
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
-	"github.com/pgctl/pgctl/node/model"
-)
+import "github.com/pgctl/pgctl/node/model"
 
 // A direct switchover needs no promises. While the old primary still serves, the target closes and the
 // standbys that commits can spare attach to it. The old primary then shuts down, and the target is promoted
@@ -23,8 +20,6 @@ func decideSwitchover(v View, from *Member) Decision {
 		return commit(v, next, s, kind, subject, format, args...)
 	}
 	switch {
-	case mutation.ElectBeforeStop.On() && ready:
-		return promote(v, to, "the primary will stop")
 	case from == nil || from.Age > from.detectionTimeout() || from.inContact() && from.Report.Failure != "":
 		next.Switchover = nil
 		return elect(model.SeverityError, "primary.failed", p.From,

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -141,9 +140,6 @@ func (c *configurator) write(
 // writeRestorePermit updates the file that bounds what restore_command may fetch. It precedes the configuration files.
 func (c *configurator) writeRestorePermit() error {
 	up := c.state.snapshot().runtime.Upstream
-	if up == nil && mutation.RestoreAfterPromise.On() {
-		return nil
-	}
 	if up == nil {
 		return c.pg.PermitRestore(nil)
 	}
@@ -187,9 +183,6 @@ func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (c
 			return config.Files{}, err
 		}
 		settings.PrimaryLimits = data.PrimaryLimits // replay stops if max_connections and the like are below the primary's
-		if mutation.ExternalPrimaryCommits.On() {
-			settings.SyncNames = ""
-		}
 	}
 	if spec.Archive.Dir != "" && st.local.SystemID != "" {
 		dir := filepath.Join(spec.Archive.Dir, c.self.Cluster, st.local.SystemID)
@@ -199,9 +192,7 @@ func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (c
 	}
 	if up := rc.Upstream; up != nil {
 		settings.PrimaryConninfo = config.Conninfo(c.pg.Upstream(up.Host, up.Port, up.Name))
-		if !mutation.StandbyCountedTwice.On() {
-			settings.PrimarySlot = c.self.Incarnation.Slot()
-		}
+		settings.PrimarySlot = c.self.Incarnation.Slot()
 	}
 	return config.Render(settings)
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -157,7 +156,7 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	switch {
 	case seen.Streamed:
 		obs.Position = seen.End
-	case obs.ReplayDone, mutation.PositionTooLow.On():
+	case obs.ReplayDone:
 		obs.Position = model.Position{Timeline: seen.Timeline, LSN: seen.Replay}
 	}
 	obs.Progress = uint64(seen.Replay) + uint64(seen.Receive)

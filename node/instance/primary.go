@@ -5,7 +5,6 @@ import (
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -30,7 +29,7 @@ func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
 	before := s.state.snapshot()
 	written, current := before.local.Rule, before.runtime.SyncNames
 	unverified := before.runtime.SyncUnverified || before.proof.inDoubt()
-	if written != nil && version.Older(*written) && !mutation.OlderRuleApplied.On() {
+	if written != nil && version.Older(*written) {
 		return model.Errorf(model.CodeConflict,
 			"sync rule %d of epoch %d is older than the last one written", version.Version, version.Epoch)
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -20,9 +19,6 @@ func evictClients(ctx context.Context, pg *control.Instance) error {
 
 // terminateSessions terminates client sessions until none remains.
 func terminateSessions(ctx context.Context, pg *control.Instance) error {
-	if mutation.CloseKeepsSessions.On() {
-		return nil
-	}
 	for {
 		remaining, err := pg.TerminateSessions(ctx)
 		if err != nil || remaining == 0 {

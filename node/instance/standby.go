@@ -6,7 +6,6 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -24,9 +23,7 @@ type standbySteps struct {
 func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 	switchover := task.View.Leadership.Switchover
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
-		if !mutation.PromiseKeepsUpstream.On() {
-			rc.Upstream = nil
-		}
+		rc.Upstream = nil
 		rc.ReplayNow, rc.SyncNames = true, config.BlockCommits
 		rc.Open = rc.Open && (switchover == nil || switchover.To != s.self.Incarnation)
 	})

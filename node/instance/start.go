@@ -7,7 +7,6 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -76,9 +75,6 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		return err
 	}
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
-		if mutation.OpenAfterCrash.On() && rc.Started {
-			return
-		}
 		rc.SyncNames, rc.SyncUnverified, rc.Upstream = config.BlockCommits, false, nil
 		rc.Open, rc.ReplayNow, rc.Started = task.ReadOnly, task.Standby, true
 		// Slot synchronization must never be enabled with a wal_level below logical.

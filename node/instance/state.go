@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -75,9 +74,6 @@ func loadStateStore(dir stateDir, self model.Instance) (*stateStore, error) {
 	runtime, err := dir.loadRuntime()
 	if err != nil {
 		return nil, err
-	}
-	if mutation.PromiseNotDurable.On() {
-		local.Promise = 0
 	}
 	return &stateStore{dir: dir, self: self, current: protocolState{local: local, runtime: runtime}}, nil
 }

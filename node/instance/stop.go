@@ -6,7 +6,6 @@ import (
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -36,9 +35,6 @@ func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 	}
 	if task.Epoch != 0 || task.Action == ha.Restart {
 		s.checkpoint(ctx)
-	}
-	if task.Epoch != 0 && mutation.PromiseBeforeStop.On() {
-		_ = s.recordCleanShutdown(ctx, task.Epoch)
 	}
 	if err := s.shutDown(ctx, task); err != nil {
 		return err

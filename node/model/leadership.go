@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"time"
-
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // Incarnation identifies one data directory from its creation to its removal. It consists of 8 random
@@ -22,9 +20,6 @@ func (i Incarnation) Valid() bool { return incarnationPattern.MatchString(string
 // MemberName returns the application_name with which a standby streams in epoch e: "pgctl.INCARNATION@EPOCH".
 // A standby uses it only after comparing its timeline history with that epoch's primary.
 func (i Incarnation) MemberName(e Epoch) string {
-	if mutation.NameWithoutEpoch.On() {
-		e = 0
-	}
 	return "pgctl." + string(i) + "@" + strconv.FormatUint(uint64(e), 10)
 }
 
@@ -204,7 +199,7 @@ func (l *Leadership) Record(t Timeline) (TimelineRecord, bool) {
 // is one, the former primary may no longer resume.
 func (l *Leadership) Chosen() (Incarnation, bool) {
 	for _, r := range slices.Backward(l.History) {
-		if r.Epoch > l.SteadyEpoch && r.State != TimelineForeign && !mutation.ResumeAfterElection.On() {
+		if r.Epoch > l.SteadyEpoch && r.State != TimelineForeign {
 			return r.Primary, true
 		}
 	}

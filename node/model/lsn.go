@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
 // LSN is a byte position in the WAL. Zero means unknown, like PostgreSQL's InvalidXLogRecPtr.
@@ -54,9 +52,6 @@ func (p Position) Known() bool { return p.Timeline != 0 && p.LSN != 0 }
 
 // Compare returns -1, 0 or +1 if p is before, equal to or after q.
 func (p Position) Compare(q Position) int {
-	if mutation.RankByLSN.On() {
-		p.Timeline = q.Timeline
-	}
 	switch {
 	case p.Timeline != q.Timeline && p.Timeline < q.Timeline:
 		return -1

@@ -1,10 +1,6 @@
 package model
 
-import (
-	"slices"
-
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
-)
+import "slices"
 
 // invalidLeadership returns a CodeRefused error about a field of l.
 func invalidLeadership(l *Leadership, field, format string, args ...any) *Error {
@@ -42,7 +38,7 @@ func (l *Leadership) Check() error {
 	}
 	for i, r := range l.History {
 		twice := slices.ContainsFunc(l.History[:i], func(o TimelineRecord) bool { return o.Timeline == r.Timeline })
-		if r.Timeline == 0 || twice && !mutation.TimelineByPostgres.On() {
+		if r.Timeline == 0 || twice {
 			return invalidLeadership(l, "history", "timeline %d is invalid or listed twice", r.Timeline)
 		}
 	}
@@ -95,7 +91,7 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 	for _, r := range next.History {
 		highest = max(highest, r.Timeline)
 		before, given := l.Record(r.Timeline)
-		if given && !mutation.TimelineByPostgres.On() && (before.Epoch != r.Epoch || before.Primary != r.Primary) {
+		if given && (before.Epoch != r.Epoch || before.Primary != r.Primary) {
 			return invalidLeadership(next, "history", "timeline %d belongs to %s of epoch %d",
 				r.Timeline, before.Primary, before.Epoch)
 		}

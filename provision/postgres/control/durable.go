@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -21,9 +20,6 @@ func WriteDurable(path string, data []byte) error {
 
 func writeDurable(path string, data []byte, uid, gid int) error {
 	options := durable.Options{Owner: &durable.Owner{UID: uid, GID: gid}, TempSuffix: ".tmp"}
-	if mutation.SyncNamesNotDurable.On() {
-		options.SkipFileSync = true
-	}
 	return options.WriteFile(path, data)
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -48,7 +47,7 @@ func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) Pr
 	if err != nil {
 		return found
 	}
-	if _, err = tx.Exec(ctx, "SET LOCAL synchronous_commit = local"); err == nil && !mutation.ProbeWritesNoWAL.On() {
+	if _, err = tx.Exec(ctx, "SET LOCAL synchronous_commit = local"); err == nil {
 		_, err = tx.Exec(ctx, writeSQL)
 	}
 	if err == nil {

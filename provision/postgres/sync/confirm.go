@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -65,9 +64,6 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 	if err != nil {
 		return 0, err
 	}
-	if mutation.ConfirmWithoutProbe.On() {
-		probe = 0
-	}
 	timeout := time.After(staleSenderTimeout)
 	var timedOut bool
 	for {
@@ -76,7 +72,7 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 			return 0, err
 		}
 		blockers, missing := c.checkSenders(obs.Senders, existing, probe)
-		if err == nil && (len(blockers) == 0 || mutation.ConfirmIgnoresSenders.On()) && missing == 0 {
+		if err == nil && len(blockers) == 0 && missing == 0 {
 			return probe, nil
 		}
 		for _, s := range blockers {
@@ -125,9 +121,6 @@ func (c Change) checkSenders(
 		if stale || wanted > 0 && s.Impostor() {
 			blockers = append(blockers, s)
 		}
-		if mutation.WrittenAsFlushed.On() {
-			s.Flush = s.Write
-		}
 		if _, _, member := s.Member(); member && wanted > 0 && s.State == "streaming" && s.Flush >= probe {
 			flushed[incarnation] = true
 		}
@@ -149,7 +142,7 @@ func unconfirmedError(blockers []control.Sender, missing int, probe model.LSN) e
 // apply sets c.Names and waits until new sessions see it. A change from or to asynchronous replication must
 // also reach the checkpointer, which can only be verified by watching a commit block or be released.
 func (c Change) apply(ctx context.Context, primary Primary) (err error) {
-	if !c.FromAsync && !c.ToAsync || mutation.NoCheckpointerWait.On() {
+	if !c.FromAsync && !c.ToAsync {
 		return c.setAndVerify(ctx, primary, c.Names)
 	}
 	if err := c.setAndVerify(ctx, primary, config.BlockCommits); err != nil {
