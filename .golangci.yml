@@ -14,6 +14,8 @@ linters:
   exclusions:
     presets: [std-error-handling]
     rules:
+      - source: '<-[\w.]+(:|$| })' # waiting on a channel of errors
+        linters: [errcheck]
       - path: _test\.go$
         linters: [funlen, gosec]
       - path: ^(lab|node/ha/sim)/ # test tools
@@ -26,15 +28,21 @@ linters:
     revive:
       rules:
         - name: exported
+          arguments: [disable-stuttering-check] # control.ControlData follows pg_controldata
         - name: package-comments
         - name: file-length-limit
           arguments: [{max: 600}]
     gosec:
       excludes:
+        - G101 # reports names of key files and settings as credentials
+        - G103 # the guard needs unsafe for shared memory and ioctls
         - G104 # duplicates errcheck
         - G115 # integer conversions: LSNs, sizes and PIDs are bounded by their sources
         - G204 # pgctl's job is to run PostgreSQL's programs; it passes arguments without a shell
         - G304 # paths come from the configuration
+        - G404 # math/rand provides jitter; secrets come from crypto/rand
+        - G703 # taint analysis treats the user's own flags and environment as hostile
+        - G704 # likewise
       config: # the postgres user must traverse directories and read files that root creates
         G301: "0755"
         G302: "0755"

@@ -22,6 +22,8 @@ const (
 
 // agent runs the observe, act and report loop for one incarnation of a local instance. All its timestamps are
 // readings of Config.Clock.
+//
+// The simulator mirrors the agent in node/ha/sim/agent.go; change both together.
 type agent struct {
 	node        *Node
 	self        model.Instance

@@ -163,7 +163,9 @@ func TestGrantIsSentOnce(t *testing.T) {
 
 // The instance ran initdb, but another instance ended up bootstrapping the cluster.
 func TestSystemIDMismatchLosesIncarnation(t *testing.T) {
-	seen := Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"}}
+	seen := Observation{
+		PostgresStatus: ha.PostgresStatus{Directory: ha.ReadyDirectory, State: ha.Running}, Local: ha.Local{SystemID: "1"},
+	}
 	v := ha.InstanceView{Leadership: model.Leadership{SystemID: "2"}}
 	if reason := ha.IncarnationLost(v, seen, ""); reason == "" {
 		t.Error("data with a different system identifier was accepted")

@@ -170,7 +170,8 @@ func replacementsReady(
 			continue
 		}
 		heard := reports[i.Name]
-		streaming := heard.Age <= ha.ContactTimeout && heard.Report.Incarnation == i.Incarnation && heard.Report.Upstream != ""
+		streaming := heard.Age <= ha.ContactTimeout && heard.Report.Incarnation == i.Incarnation &&
+			heard.Report.Upstream != ""
 		shouldBeSync := l.Rule.Acks > 0 && !cluster.Spec.Tags[i.Name].AsyncOnly() &&
 			!(cluster.Spec.Durability.AcrossDataCenters && dataCenterOf(state, i.Host) == center)
 		if !streaming || shouldBeSync {
@@ -244,7 +245,9 @@ func primaryName(l model.Leadership, instances []model.Instance) string {
 // permanent, so it is worth waiting until that host recovers or counts as dead.
 func (c *controller) targetsSilentHost(plan placement.Plan) bool {
 	ages := c.node.Observer.HeartbeatAges()
-	return slices.ContainsFunc(plan.Add, func(a placement.Assignment) bool { return ages[a.Host] > ha.MinDetectionTimeout })
+	return slices.ContainsFunc(plan.Add, func(a placement.Assignment) bool {
+		return ages[a.Host] > ha.MinDetectionTimeout
+	})
 }
 
 // candidates returns all hosts with their liveness and load.
@@ -253,7 +256,9 @@ func (c *controller) candidates(state State) []placement.Host {
 	var hosts []placement.Host
 	for h := range state.Hosts() {
 		age, heard := ages[h.Name]
-		hosts = append(hosts, placement.Host{Host: h, Alive: heard && age <= ha.MaxDetectionTimeout, Instances: loads[h.Name]})
+		hosts = append(hosts, placement.Host{
+			Host: h, Alive: heard && age <= ha.MaxDetectionTimeout, Instances: loads[h.Name],
+		})
 	}
 	return hosts
 }

@@ -14,6 +14,8 @@ import (
 
 // controller makes failover and placement decisions on the Raft leader. Its state is discarded when Raft
 // leadership is lost, and safety does not depend on it. Maps are keyed by cluster unless noted.
+//
+// The simulator mirrors the controller in node/ha/sim/controller.go; change both together.
 type controller struct {
 	node         *Node
 	trackers     map[string]*ha.ClusterTracker

@@ -2,10 +2,10 @@ package node
 
 import (
 	"encoding/json"
-	"errors"
 	"os"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -47,25 +47,11 @@ func (n *Node) renewLease(cluster string, epoch model.Epoch, until model.Instant
 func (n *Node) saveLeases() {
 	data, err := json.Marshal(n.leases)
 	if err == nil {
-		// Other users can write to the directory, so never write through an existing file or symlink.
-		_ = os.Remove(n.LeaseFile + ".new")
-		err = writeExclusive(n.LeaseFile+".new", data)
-	}
-	if err == nil {
-		err = os.Rename(n.LeaseFile+".new", n.LeaseFile)
+		err = durable.Options{TempSuffix: ".new", SkipFileSync: true, SkipDirSync: true}.WriteFile(n.LeaseFile, data)
 	}
 	if err != nil {
 		n.Log.Warn("failed to save leases; a daemon restart may stop the primary", "error", err)
 	}
-}
-
-func writeExclusive(path string, data []byte) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(data)
-	return errors.Join(err, file.Close())
 }
 
 // loadLeases returns the leases saved by a previous daemon process.

@@ -66,7 +66,9 @@ func restartCommand() *cli.Command {
 		}, scheduleFlags(), waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action: clientAction("NAME [INSTANCE]", func(ctx context.Context, s *session, args []string) error {
-			request := api.MaintenanceRequest{Action: api.MaintenanceRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending")}
+			request := api.MaintenanceRequest{
+				Action: api.MaintenanceRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending"),
+			}
 			if len(args) > 1 {
 				request.Instance = args[1]
 			}

@@ -16,7 +16,9 @@ func TestSyncDirs(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for path, want := range map[string]error{dir: nil, "/proc": nil, pipe: syscall.ENOTDIR, pipe + "-gone": syscall.ENOENT} {
+	for path, want := range map[string]error{
+		dir: nil, "/proc": nil, pipe: syscall.ENOTDIR, pipe + "-gone": syscall.ENOENT,
+	} {
 		if err := durable.SyncDirs(dir, path); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", path, err, want)
 		}

@@ -24,7 +24,8 @@ type Options struct {
 	// most one behind, but the caller must serialize writes to path.
 	TempSuffix string
 
-	SkipDirSync bool // do not fsync the directory after the rename
+	SkipFileSync bool // do not fsync the content
+	SkipDirSync  bool // do not fsync the directory after the rename
 }
 
 // Owner is a numeric user and group.
@@ -58,7 +59,7 @@ func (o Options) WriteFunc(path string, write func(io.Writer) (int64, error)) (i
 	if err == nil && o.Owner != nil {
 		err = file.Chown(o.Owner.UID, o.Owner.GID)
 	}
-	if err == nil {
+	if err == nil && !o.SkipFileSync {
 		err = file.Sync()
 	}
 	if err = cmp.Or(err, file.Close()); err == nil {

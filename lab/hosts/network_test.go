@@ -190,7 +190,9 @@ func TestNetworkFaults(t *testing.T) {
 		"h1>h3": false, "h2>h3": false, "h3>h1": true, "client>h3": true,
 	})
 	heal()
-	try("all lost", w.SetPacketLoss(ctx, 100), testPort, map[string]bool{"h1>h3": false, "client>h1": false, "h1>h2": true})
+	try("all lost", w.SetPacketLoss(ctx, 100), testPort, map[string]bool{
+		"h1>h3": false, "client>h1": false, "h1>h2": true,
+	})
 	heal()
 	if err := w.Delay(ctx, "a", "b", 100*time.Millisecond, 50*time.Millisecond); err != nil {
 		t.Fatal(err)

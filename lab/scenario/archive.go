@@ -43,7 +43,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 	if err := os.Chmod(shared, 0o700); err != nil { // locks out the postgres user
 		return err
 	}
-	defer os.Chmod(shared, 0o777)
+	defer func() { _ = os.Chmod(shared, 0o777) }()
 	for range 12 {
 		_, err := r.sql(ctx, r.before.primary, "select pg_switch_wal()")
 		if err := errors.Join(err, harness.Sleep(ctx, 10*time.Second)); err != nil {

@@ -52,7 +52,9 @@ func sendInvalidRequests(ctx context.Context, r *run) error {
 	past := time.Now().Add(-time.Hour)
 	_, unknown := r.api.Switchover(ctx, r.cluster, "unknown")
 	_, healthy := r.api.Failover(ctx, r.cluster, api.PromotionRequest{To: r.before.standbys()[0].name})
-	_, late := r.api.RequestMaintenance(ctx, r.cluster, api.MaintenanceRequest{Action: api.MaintenanceSwitchover, At: &past})
+	_, late := r.api.RequestMaintenance(ctx, r.cluster, api.MaintenanceRequest{
+		Action: api.MaintenanceSwitchover, At: &past,
+	})
 	refusals := map[string]error{
 		"has no instance": unknown, "is not known to have failed": healthy, "is in the past": late,
 	}

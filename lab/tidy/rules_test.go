@@ -42,17 +42,16 @@ var rules = []rule{
 		name:  "wall clock",
 		paths: instanceControl,
 		except: []string{
-			"node/assign.go", // retention of deleted clusters
-			"node/learn.go",  // daily decay of detection timeouts
-			"node/order.go",  // scheduled tasks
+			"node/detection.go",   // daily decay of detection timeouts
+			"node/maintenance.go", // scheduled tasks
 		},
 		violates: func(n ast.Node) bool {
 			selector, ok := n.(*ast.SelectorExpr)
-			return ok && selector.Sel.Name == "Wall"
+			return ok && selector.Sel.Name == "WallClock"
 		},
 		advice: "decisions about instances must not depend on the wall clock",
 		good:   []string{"var _ = n.Clock()"},
-		bad:    []string{"var _ = n.Wall()"},
+		bad:    []string{"var _ = n.WallClock()"},
 	},
 }
 

@@ -54,10 +54,7 @@ func (d *daemon) services() []service.Service {
 
 // peerMethods lists the RPCs that other daemons can call.
 func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
-	methods := map[string]peer.Method{}
-	for name, method := range d.node.Methods() {
-		methods[name] = method
-	}
+	methods := d.node.Methods()
 	maps.Copy(methods, d.group.Methods())
 	maps.Copy(methods, backend.Methods(deps))
 	if d.config.Cluster.Server { // these need the secret key

@@ -120,8 +120,8 @@ func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 		return err
 	}
 	dir, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
-	for start := time.Now(); dir == c.DataDir && disk != "/" && !host.IsMountPoint(disk); {
-		if time.Since(start) > mountTimeout {
+	for start := clock.SinceBoot(); dir == c.DataDir && disk != "/" && !host.IsMountPoint(disk); {
+		if clock.SinceBoot()-start > mountTimeout {
 			return model.Errorf(model.CodeUnavailable, "no disk is mounted at %s, which held %s", disk, dir).
 				At("data_dir").WithHint("mount it; if data_dir no longer has its own disk, remove %s", record)
 		}

@@ -118,14 +118,20 @@ func (j *Janitor) removeDir(ctx context.Context, dir string) error {
 
 // removeAll is a cancellable os.RemoveAll, so that stopping the daemon does not wait for a large deletion.
 func removeAll(ctx context.Context, path string) error {
-	err := filepath.WalkDir(path, func(path string, e fs.DirEntry, err error) error {
+	// The postgres user can replace a subdirectory with a symbolic link; os.Root keeps the removal inside.
+	root, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	err = fs.WalkDir(root.FS(), filepath.Base(path), func(name string, e fs.DirEntry, err error) error {
 		if err = errors.Join(err, ctx.Err()); err != nil || e.IsDir() {
 			return err
 		}
-		return os.Remove(path)
+		return root.Remove(name)
 	})
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err != nil && ctx.Err() != nil {
 		return err
 	}
-	return os.RemoveAll(path) // only directories remain
+	return os.RemoveAll(path) // the directories, and anything that the walk failed on
 }

@@ -48,5 +48,5 @@ type AuditEntry struct {
 	Request string    `json:"request"` // HTTP method and path
 	Cluster string    `json:"cluster,omitempty"`
 	Detail  string    `json:"detail,omitempty"`
-	Outcome string    `json:"outcome"` // done; ordered, when others carry it out; or the code of the error
+	Outcome string    `json:"outcome"` // "done", "requested" for asynchronous work, or an error Code
 }

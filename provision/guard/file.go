@@ -148,7 +148,8 @@ func create(path, boot string, place func(from, to string) error) error {
 	if err != nil {
 		return err
 	}
-	if _, err = file.Write(head); errors.Join(err, file.Close()) != nil {
+	_, err = file.Write(head)
+	if err := errors.Join(err, file.Close()); err != nil {
 		return err
 	}
 	return place(temp, path)

@@ -142,7 +142,7 @@ func (id *Identity) APIConfig() *tls.Config {
 func (id *Identity) ClientConfig(address string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ServerName: address, RootCAs: id.roots,
-		InsecureSkipVerify: true, // replaced by VerifyHost, which does not depend on the wall clock
+		InsecureSkipVerify: true, //nolint:gosec // replaced by VerifyHost, which does not depend on the wall clock
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return id.current.Load(), nil
 		},

@@ -66,7 +66,7 @@ func (d *cachedEndpoints) write(w http.ResponseWriter, age time.Duration) error 
 	h[api.HeaderAge] = []string{ms}
 	body := make([]byte, 0, len(d.body)+len(ms)+2)
 	body = append(append(append(body, d.body...), ms...), "}\n"...)
-	_, _ = w.Write(body) // fails only if the client has disconnected
+	_, _ = w.Write(body) //nolint:gosec // JSON, not HTML; the write fails only if the client has disconnected
 	return nil
 }
 

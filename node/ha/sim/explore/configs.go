@@ -58,6 +58,8 @@ func SmallConfigs() []Config {
 
 // AllConfigs returns the configurations of "make explore": SmallConfigs followed by larger ones, some of
 // which stop at their state limit.
+//
+//nolint:funlen // a table
 func AllConfigs() []Config {
 	const medium, large = 1_500_000, 4_000_000
 	return append(SmallConfigs(),
