@@ -84,7 +84,7 @@ explore: ## model-check small configurations of the failover protocol
 
 .PHONY: mutations
 mutations: ## inject known bugs into the failover protocol and verify that each is caught
-	@$(GO) run ./node/ha/sim/mutation/overlay run ./node/ha/sim/mutations
+	@$(GO) run ./node/ha/sim/mutation/overlay run ./node/ha/sim/mutations $(MUTATIONFLAGS)
 
 .PHONY: packages
 packages: ## build dist/*.deb and dist/*.rpm: ARCHS="amd64 arm64"

@@ -21,14 +21,14 @@ type Injection struct {
 
 // String formats s as a script line.
 func (s Injection) String() string {
-	return fmt.Sprintf("%s host %d dice %d: %s", s.At, s.Host, s.Seed, s.Fault)
+	return fmt.Sprintf("%s host %d seed %d: %s", s.At, s.Host, s.Seed, s.Fault)
 }
 
-// ParseInjection parses a script line such as "1.5s host 0 dice 42: power loss".
+// ParseInjection parses a script line such as "1.5s host 0 seed 42: power loss".
 func ParseInjection(line string) (s Injection, err error) {
 	numbers, name, _ := strings.Cut(line, ": ")
 	at, fault := "", slices.Index(faultNames[:], name)
-	if _, err := fmt.Sscanf(numbers, "%s host %d dice %d", &at, &s.Host, &s.Seed); err != nil || fault < 0 {
+	if _, err := fmt.Sscanf(numbers, "%s host %d seed %d", &at, &s.Host, &s.Seed); err != nil || fault < 0 {
 		return s, fmt.Errorf("invalid script line %q", line)
 	}
 	s.Fault = Fault(fault)

@@ -34,8 +34,8 @@ var undetectable = map[mutation.Bug]string{
 func TestMutationsAreDetected(t *testing.T) {
 	defer mutation.Enable(mutation.None)
 	leases := []mutation.Bug{
-		mutation.GrantWithoutQuorum, mutation.GrantDuringElection, mutation.FailsafeApprovalLost, mutation.RecruitUnregistered,
-		mutation.LeaseFromReceipt, mutation.LeaseWithoutMargin,
+		mutation.GrantWithoutQuorum, mutation.GrantDuringElection, mutation.FailsafeApprovalLost,
+		mutation.RecruitUnregistered, mutation.LeaseFromReceipt, mutation.LeaseWithoutMargin,
 	}
 	for _, bug := range mutation.All {
 		if undetectable[bug] != "" || slices.Contains(leases, bug) {

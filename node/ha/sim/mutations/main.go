@@ -1,10 +1,13 @@
 //go:build mutations
 
-// Command mutations plants one bug after the other into the failover protocol and has it looked for: make
-// mutations. It prints one line each, and ends with status 1 when one was not found.
+// Command mutations enables each mutation of the failover protocol in turn and verifies that the simulator, the
+// model checker or a test catches it. It exits with status 1 if one is not caught.
+//
+// Run it with `make mutations`, which inserts the hooks into the production code. Pass flags in MUTATIONFLAGS.
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -17,90 +20,165 @@ import (
 	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
-// scriptedMost is how many bugs may be found by a script alone, which shows only what its author thought of.
-const scriptedMost = 10
+// maxByUnitTests limits how many mutations may be caught only by unit tests, which cover just the cases that their
+// authors anticipated.
+const maxByUnitTests = 10
 
-// driver looks for the bug that is planted.
-type driver struct {
+// Detector names.
+const (
+	bySimulation    = "simulation"
+	byModelChecking = "model checking"
+	byReplay        = "replay"
+	byUnitTests     = "unit tests"
+)
+
+var errNotCaught = errors.New("no check fails")
+
+// detector is one way to catch a mutation.
+type detector struct {
 	name string
-	find func(mutation.Bug) (how string, found bool)
+	// detect describes the failure that the mutation causes, or returns errNotCaught. Any other error means that
+	// the check itself is broken.
+	detect func(mutation.Bug) (string, error)
+}
+
+// runner holds the options and results of a run.
+type runner struct {
+	seeds       uint64
+	quick, keep bool
+	histories   map[mutation.Bug]history
+
+	caught                 map[string]int // by detector name
+	missed, stale, skipped int
 }
 
 func main() {
-	only := flag.String("only", "", "bugs whose text contains this")
-	seeds := flag.Uint64("seeds", 8000, "walks for one bug, at most")
-	quick := flag.Bool("quick", false, "only kept histories, and those that walks find within seconds")
-	trace := flag.Uint64("trace", 0, "print the history of this seed for the first such bug, and no more")
-	healthy := flag.Bool("healthy", false, "with -trace: without the bug")
-	keep := flag.Bool("keep", false, "look anew for those whose kept history shows nothing any more, and write "+keptFile)
+	log.SetFlags(0)
+	r := runner{caught: map[string]int{}}
+	flag.Uint64Var(&r.seeds, "seeds", 8000, "maximum number of walks per mutation")
+	flag.BoolVar(&r.quick, "quick", false, "only replay saved histories and run walks that take seconds")
+	flag.BoolVar(&r.keep, "keep", false, "replace missing and stale histories in "+historyFile)
+	only := flag.String("only", "", "select the mutations whose description contains `text`")
+	trace := flag.Uint64("trace", 0, "print the walk with this `seed` for the first selected mutation and exit")
+	healthy := flag.Bool("healthy", false, "with -trace, leave the mutation disabled")
 	flag.Parse()
-	kept, err := readHistories()
-	if err != nil {
-		log.Fatal(err)
-	}
-	bugs, missed, stale, violated, began := 0, 0, 0, 0, time.Now()
-	replay, search, scripted := driver{"its kept history", kept.replay}, driver{"exhaustive search", kept.search}, 0
-	script := driver{"a script", func(bug mutation.Bug) (string, bool) {
-		scripted++
-		return scripts(bug)
-	}}
-	walk := driver{"walks", walks(*seeds, &violated, nil)}
-	drivers := []driver{walk, search, replay, script}
+
+	bugs := slices.DeleteFunc(slices.Clone(mutation.All), func(bug mutation.Bug) bool {
+		return !strings.Contains(string(bug), *only)
+	})
 	switch {
-	case *keep:
-		drivers = []driver{replay, {"walks", walks(*seeds, &violated, kept)}, search, script}
-	case *quick:
-		drivers = []driver{replay, walk}
-	}
-	for _, bug := range mutation.All {
-		_, known := kept[bug]
-		deep := *quick && !slices.Contains(shallow, bug)
-		switch {
-		case !strings.Contains(string(bug), *only) || deep && !known:
-			continue
-		case *trace > 0:
-			tell(bug, *trace, *healthy)
-			return
-		case deep && !look(bug, []driver{replay}): // no failure: its timing is easily lost, and a search takes minutes
-			stale++
-			fmt.Printf("%s: its kept history is stale; -keep looks for another\n", bug)
-		case !deep && !look(bug, drivers), !*quick && !*keep && !shipped(bug):
-			missed++
-			fmt.Printf("%s: NOT FOUND\n", bug)
+	case !strings.Contains(os.Getenv("GOFLAGS"), "-overlay="):
+		log.Fatal("built without the hooks for production code; use make mutations")
+	case len(bugs) == 0:
+		log.Fatalf("no mutation matches %q", *only)
+	case *trace > 0:
+		printTrace(bugs[0], *trace, *healthy)
+	default:
+		if err := r.run(bugs); err != nil {
+			log.Fatal(err)
 		}
-		if bugs++; *keep {
-			if err := kept.write(); err != nil {
-				log.Fatal(err)
+	}
+}
+
+func (r *runner) run(bugs []mutation.Bug) (err error) {
+	if r.histories, err = readHistories(); err != nil {
+		return err
+	}
+	start := time.Now()
+	for _, bug := range bugs {
+		if err := r.check(bug); err != nil {
+			r.missed++
+			fmt.Printf("%s: NOT CAUGHT: %v\n", bug, err)
+		}
+		if r.keep {
+			if err := writeHistories(r.histories); err != nil {
+				return err
 			}
 		}
 	}
-	fmt.Printf("%d bugs, %d not found, %d stale, %d left to scripts (%d may be), %s\n", bugs, missed, stale, scripted, scriptedMost, time.Since(began).Round(time.Second))
-	if missed+violated > 0 || scripted > scriptedMost {
-		os.Exit(1)
+	fmt.Printf("\n%d mutations, %d not caught, %d stale, %d skipped, %s\n",
+		len(bugs), r.missed, r.stale, r.skipped, time.Since(start).Round(time.Second))
+	for _, d := range r.detectors() {
+		fmt.Printf("%4d caught by %s\n", r.caught[d.name], d.name)
 	}
+	switch {
+	case r.missed > 0:
+		return errors.New("some mutations were not caught")
+	case r.caught[byUnitTests] > maxByUnitTests:
+		return fmt.Errorf("more than %d mutations were caught only by unit tests", maxByUnitTests)
+	}
+	return nil
 }
 
-// look asks one driver after the other.
-func look(bug mutation.Bug, drivers []driver) bool {
-	defer mutation.Enable(mutation.None)
-	began := time.Now()
-	for _, d := range drivers {
-		mutation.Enable(bug)
-		if how, found := d.find(bug); found {
-			fmt.Printf("%s: found by %s after %s (%s)\n", bug, d.name, how, time.Since(began).Round(10*time.Millisecond))
-			return true
+// detectors returns the detectors of this run in the order in which they are tried.
+func (r *runner) detectors() []detector {
+	simulate, modelCheck := detector{bySimulation, r.simulate}, detector{byModelChecking, r.modelCheck}
+	replay, tests := detector{byReplay, r.replay}, detector{byUnitTests, unitTests}
+	switch {
+	case r.quick:
+		return []detector{replay, simulate}
+	case r.keep:
+		return []detector{replay, simulate, modelCheck, tests}
+	}
+	return []detector{simulate, modelCheck, replay, tests}
+}
+
+// check returns an error if bug should have been caught in this run but was not.
+func (r *runner) check(bug mutation.Bug) error {
+	if r.quick && !slices.Contains(quickMutations, bug) {
+		return r.replayOnly(bug)
+	}
+	t, mirrored := productionTests[bug]
+	if mirrored && !r.quick && !r.keep {
+		if err := t.verify(bug); err != nil {
+			return err
 		}
+		fmt.Printf("%s: caught in production code by %s\n", bug, t.name)
 	}
-	return false
+	return r.try(bug, r.detectors()...)
 }
 
-// tell prints the history of a seed, with the bug or without it.
-func tell(bug mutation.Bug, seed uint64, healthy bool) {
-	if !healthy {
-		mutation.Enable(bug)
+// replayOnly replays the saved history of bug, if any. A stale history is not an error: unrelated changes can
+// disturb its timing, and finding another takes minutes.
+func (r *runner) replayOnly(bug mutation.Bug) error {
+	if _, saved := r.histories[bug]; !saved {
+		r.skipped++
+		return nil
 	}
+	err := r.try(bug, detector{byReplay, r.replay})
+	if errors.Is(err, errNotCaught) {
+		r.stale++
+		fmt.Printf("%s: saved history is stale; run make mutations MUTATIONFLAGS=-keep\n", bug)
+		return nil
+	}
+	return err
+}
+
+// try runs the detectors until one catches bug, and prints its result.
+func (r *runner) try(bug mutation.Bug, detectors ...detector) error {
+	start := time.Now()
+	for _, d := range detectors {
+		detail, err := d.detect(bug)
+		if errors.Is(err, errNotCaught) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		r.caught[d.name]++
+		fmt.Printf("%s: caught by %s in %.2fs (%s)\n", bug, d.name, time.Since(start).Seconds(), detail)
+		return nil
+	}
+	return errNotCaught
+}
+
+// printTrace prints the options, events, final state and violation of one walk.
+func printTrace(bug mutation.Bug, seed uint64, healthy bool) {
 	o := sim.MutationOptions(bug, seed)
 	o.Trace = true
-	w := sim.Walk(o)
+	if healthy {
+		bug = mutation.None
+	}
+	w := walk(bug, o)
 	fmt.Printf("%+v\n%s\n%s\n%s\n", o, strings.Join(w.History(), "\n"), strings.Join(w.Dump(), "\n"), w.Violation())
 }

@@ -11,64 +11,65 @@ import (
 	"github.com/pgctl/pgctl/node/ha/sim/mutation"
 )
 
-// walks takes random walks, one on each processor at a time, until one finds something. What is found must be
-// gone without the bug: a violation of the protocol itself is nothing that a bug was found by. It is counted.
-// The history goes into keep, unless that is nil.
-func walks(most uint64, violated *int, keep histories) func(mutation.Bug) (string, bool) {
-	return func(bug mutation.Bug) (string, bool) {
-		s := hunt{bug: bug, most: most}
-		var working sync.WaitGroup
-		for range runtime.GOMAXPROCS(0) {
-			working.Go(s.walk)
-		}
-		working.Wait()
-		if s.shortest == nil {
-			return "", false
-		}
-		mutation.Enable(mutation.None)
-		if w := sim.Walk(sim.MutationOptions(bug, s.seed)); w.Violation() != "" {
-			*violated++
-			fmt.Printf("%s: the PROTOCOL is violated by seed %d also without it: %s\n", bug, s.seed, w.Violation())
-			return "", false
-		}
-		if keep != nil {
-			keep[bug] = shorten(bug, s.seed, s.shortest)
-		}
-		return fmt.Sprintf("%d seeds, shortest history %d steps (seed %d: %.90s…)", s.next, s.shortest.Tally.Events, s.seed, s.shortest.Violation()), true
+// simulate is a detector that runs random walks on all CPUs until one violates an invariant. That walk must pass
+// without the mutation; otherwise it has found a bug in the protocol itself.
+func (r *runner) simulate(bug mutation.Bug) (string, error) {
+	mutation.Enable(bug)
+	s := seedSearch{bug: bug, maxSeed: r.seeds}
+	var wg sync.WaitGroup
+	for range runtime.GOMAXPROCS(0) {
+		wg.Go(s.work)
 	}
+	wg.Wait()
+	if s.failed == nil {
+		return "", errNotCaught
+	}
+	if w := walk(mutation.None, sim.MutationOptions(bug, s.failedSeed)); w.Violation() != "" {
+		return "", fmt.Errorf("seed %d also fails without the mutation: %s", s.failedSeed, w.Violation())
+	}
+	if r.keep {
+		r.histories[bug] = minimize(bug, s.failedSeed, s.failed)
+	}
+	return fmt.Sprintf("seed %d, %d steps: %.90s", s.failedSeed, s.failed.Tally.Events, s.failed.Violation()), nil
 }
 
-// hunt is the search of walks for one bug.
-type hunt struct {
-	bug  mutation.Bug
-	most uint64
-
-	mu       sync.Mutex
-	next     uint64 // seed
-	shortest *sim.World
-	seed     uint64 // of the shortest
+// walk runs one walk with bug enabled. It is not safe for concurrent use.
+func walk(bug mutation.Bug, o sim.Options) *sim.World {
+	mutation.Enable(bug)
+	return sim.Walk(o)
 }
 
-func (s *hunt) walk() {
-	for seed, going := s.draw(); going; seed, going = s.draw() {
+// seedSearch hands out the seeds 1 to maxSeed to concurrent workers until a walk fails.
+type seedSearch struct {
+	bug     mutation.Bug
+	maxSeed uint64
+
+	mu         sync.Mutex
+	lastSeed   uint64
+	failed     *sim.World // the shortest failed walk, or nil
+	failedSeed uint64
+}
+
+func (s *seedSearch) work() {
+	for seed, ok := s.next(); ok; seed, ok = s.next() {
 		w := sim.Walk(sim.MutationOptions(s.bug, seed))
 		if w.Violation() == "" {
 			continue
 		}
 		s.mu.Lock()
-		if s.shortest == nil || w.Tally.Events < s.shortest.Tally.Events {
-			s.shortest, s.seed = w, seed
+		if s.failed == nil || w.Tally.Events < s.failed.Tally.Events {
+			s.failed, s.failedSeed = w, seed
 		}
 		s.mu.Unlock()
 	}
 }
 
-func (s *hunt) draw() (seed uint64, going bool) {
+func (s *seedSearch) next() (seed uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.shortest != nil || s.next >= s.most {
+	if s.failed != nil || s.lastSeed >= s.maxSeed {
 		return 0, false
 	}
-	s.next++
-	return s.next, true
+	s.lastSeed++
+	return s.lastSeed, true
 }

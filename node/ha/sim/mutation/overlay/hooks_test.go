@@ -24,6 +24,7 @@ func TestHooksMatchProductionCode(t *testing.T) {
 
 func TestHookedSources(t *testing.T) {
 	const table = "@ p.go\n- f(a, b)\n+ g()\n+ h()\n"
+	const want = "package p; import " + mutationImport + "\ng()\nh()"
 	for _, c := range []struct{ name, table, code, wantErr string }{
 		{"exact", table, "f(a, b)", ""},
 		{"wrapped", table, "f(\n\ta, // comment\n\tb,\n)", ""},
@@ -40,7 +41,7 @@ func TestHookedSources(t *testing.T) {
 				if err == nil || !strings.Contains(err.Error(), c.wantErr) {
 					t.Errorf("error = %v, want %q", err, c.wantErr)
 				}
-			} else if want := "package p; import " + mutationImport + "\ng()\nh()"; err != nil || sources["p.go"] != want {
+			} else if err != nil || sources["p.go"] != want {
 				t.Errorf("got %q, %v; want %q", sources["p.go"], err, want)
 			}
 		})
