@@ -34,7 +34,7 @@ func TestForeignCA(t *testing.T) {
 		"key = .*":  fmt.Sprintf("key = %q", forged+"-key.pem"),
 	})
 	waitForLog(t, "dev-4", "both sides must belong to the same installation")
-	waitForEventKind(t, "connection.refused", "was refused", "both sides must belong to the same installation")
+	waitForEventKind(t, "connection.refused", "was refused", "the same installation") // the hint depends on the alert
 	waitForWrites(t, w)
 	waitHealthy(t, "trust", 2)
 	undo()

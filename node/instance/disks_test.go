@@ -43,7 +43,7 @@ func TestDisks(t *testing.T) {
 		t.Errorf("new instance on a missing disk: %v", err)
 	}
 	names, err := d.Ready()
-	if !slices.Equal(names, []string{"nvme"}) || err == nil || !strings.Contains(err.Error(), "is its disk mounted") {
+	if !slices.Equal(names, []string{"nvme"}) || err == nil || !strings.Contains(err.Error(), "mount its disk") {
 		t.Errorf("ready: %v, %v", names, err)
 	}
 	mkdir(big)
