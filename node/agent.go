@@ -78,7 +78,9 @@ func (n *Node) manageAgents(ctx context.Context) {
 		for i := range state.InstancesOf(n.Host) {
 			wanted[i.Name] = i
 		}
-		n.stopUnassignedAgents(wanted)
+		for _, a := range n.stopUnassignedAgents(wanted) {
+			n.roles.remove(a.self.Name)
+		}
 		for _, i := range wanted {
 			n.ensureAgent(ctx, i, state)
 		}
@@ -106,8 +108,8 @@ func (n *Node) awaitStore(ctx context.Context) {
 	}
 }
 
-// stopUnassignedAgents stops the agents whose incarnation is not in wanted and waits for them to exit.
-func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance) {
+// stopUnassignedAgents stops the agents whose incarnation is not in wanted, and returns them after they have exited.
+func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance) []*agent {
 	n.mu.Lock()
 	var removed []*agent
 	for name, a := range n.agents {
@@ -121,6 +123,7 @@ func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance) {
 		a.stop()
 		<-a.done
 	}
+	return removed
 }
 
 // ensureAgent starts an agent for i unless one is running. It must not be called concurrently. Opening the

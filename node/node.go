@@ -164,6 +164,7 @@ type Node struct {
 	presence       presence      // owned by runController
 	changingVoters atomic.Bool   // a voter change is in progress
 	voterChanges   sync.WaitGroup
+	roles          roleTable
 
 	heartbeatLiveness, controllerLiveness liveness
 

@@ -37,6 +37,7 @@ func (a *agent) publish(v ha.InstanceView, observed Observation) {
 	if changed {
 		notify(a.node.wakeHeartbeat)
 	}
+	a.node.roles.set(roleOf(&v))
 }
 
 func (a *agent) buildReport(v ha.InstanceView, observed Observation) ha.Report {

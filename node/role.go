@@ -1,0 +1,82 @@
+package node
+
+import (
+	"maps"
+	"sync"
+
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Role is what a local instance offers to clients, as its agent last observed it. It serves to route clients; the
+// failover protocol does not depend on it.
+type Role struct {
+	Cluster  string
+	Instance string
+	// Epoch is the cluster's epoch in this host's copy of the store, which is stale while the host is cut off.
+	Epoch model.Epoch
+	// Primary is true if PostgreSQL is out of recovery and the instance holds the leader lock in Epoch.
+	Primary bool
+	// Open is true if PostgreSQL is running and admits clients, as the primary or as a standby. It is false for a
+	// former primary that has lost the leader lock and has not stopped yet.
+	Open bool
+}
+
+func roleOf(v *ha.InstanceView) Role {
+	l, s := &v.Leadership, &v.Postgres
+	primary := s.Primary && l.Primary == v.Self.Incarnation
+	return Role{
+		Cluster: v.Self.Cluster, Instance: v.Self.Name, Epoch: l.Epoch,
+		Primary: primary, Open: s.State == ha.Running && s.Open && primary == s.Primary,
+	}
+}
+
+// Roles returns the roles of the local instances by instance name, and a channel that is closed when they change. The
+// map must not be modified. Agents never wait for a subscriber, so a slow one skips intermediate values.
+//
+// An instance is missing until its agent has observed it, which after a start of the daemon requires a Raft quorum.
+// A missing instance that the store assigns to this host is therefore in an unknown role, not stopped. Roles keep
+// their last value when the daemon shuts down.
+func (n *Node) Roles() (map[string]Role, <-chan struct{}) { return n.roles.watch() }
+
+// roleTable is a copy-on-write map of roles. The zero value is empty and ready to use.
+type roleTable struct {
+	mu      sync.Mutex
+	roles   map[string]Role
+	changed chan struct{} // nil while there is no subscriber
+}
+
+func (t *roleTable) watch() (map[string]Role, <-chan struct{}) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.changed == nil {
+		t.changed = make(chan struct{})
+	}
+	return t.roles, t.changed
+}
+
+func (t *roleTable) set(role Role) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.roles[role.Instance] != role {
+		t.update(func(roles map[string]Role) { roles[role.Instance] = role })
+	}
+}
+
+func (t *roleTable) remove(instance string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.update(func(roles map[string]Role) { delete(roles, instance) })
+}
+
+// update replaces the map with an edited copy and wakes the subscribers. The caller must hold mu.
+func (t *roleTable) update(edit func(map[string]Role)) {
+	roles := make(map[string]Role, len(t.roles)+1)
+	maps.Copy(roles, t.roles)
+	edit(roles)
+	t.roles = roles
+	if t.changed != nil {
+		close(t.changed)
+		t.changed = nil
+	}
+}
