@@ -18,7 +18,14 @@ type Endpoints struct {
 	Standbys  []Endpoint  `json:"standbys"`
 	ReadWrite ConnStrings `json:"readWrite"`
 	ReadOnly  ConnStrings `json:"readOnly"`
-	Meta                  // must be last: the server appends ageMs to a cached encoding
+
+	// PrimaryDNSName resolves to the primary, and ReplicaDNSName to the standbys or, if none is available, to the
+	// primary. They have no trailing dot. Both are empty unless the installation has a DNS zone or update server
+	// configured, because applications cannot be expected to resolve them otherwise.
+	PrimaryDNSName string `json:"primaryDNSName,omitempty"`
+	ReplicaDNSName string `json:"replicaDNSName,omitempty"`
+
+	Meta // must be last: the server appends ageMs to a cached encoding
 }
 
 // Endpoint is the address of an instance.

@@ -1014,6 +1014,8 @@ components:
         standbys: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
         readWrite: {$ref: '#/components/schemas/ConnStrings'}
         readOnly: {$ref: '#/components/schemas/ConnStrings'}
+        primaryDNSName: {type: string, description: Resolves to the primary. Present only if DNS is configured.}
+        replicaDNSName: {type: string, description: Resolves to the standbys. Present only if DNS is configured.}
         index: {type: integer}
         ageMs: {type: integer}
     Error:
