@@ -15,7 +15,8 @@ type Role struct {
 	Instance string
 	// Epoch is the cluster's epoch in this host's copy of the store, which is stale while the host is cut off.
 	Epoch model.Epoch
-	// Primary is true if PostgreSQL is out of recovery and the instance holds the leader lock in Epoch.
+	// Primary is true if PostgreSQL is out of recovery and the instance holds the leader lock in Epoch. In a switchover
+	// the old primary gives up the lock first, and remains Primary until it shuts down.
 	Primary bool
 	// Open is true if PostgreSQL is running and admits clients, as the primary or as a standby. It is false for a
 	// former primary that has lost the leader lock and has not stopped yet.
@@ -24,7 +25,9 @@ type Role struct {
 
 func roleOf(v *ha.InstanceView) Role {
 	l, s := &v.Leadership, &v.Postgres
-	primary := s.Primary && l.Primary == v.Self.Incarnation
+	handsOver := l.Phase == model.Recruiting && l.Switchover != nil && !l.Switchover.Released &&
+		l.Switchover.From == v.Self.Incarnation
+	primary := s.Primary && (l.Primary == v.Self.Incarnation || handsOver)
 	return Role{
 		Cluster: v.Self.Cluster, Instance: v.Self.Name, Epoch: l.Epoch,
 		Primary: primary, Open: s.State == ha.Running && s.Open && primary == s.Primary,

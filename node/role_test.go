@@ -29,6 +29,17 @@ func TestRoleOf(t *testing.T) {
 	}
 }
 
+func TestOldPrimaryKeepsItsRoleWhileASwitchoverIsPrepared(t *testing.T) {
+	got := roleOf(&ha.InstanceView{
+		Self:       model.Instance{Incarnation: "self"},
+		Leadership: model.Leadership{Phase: model.Recruiting, Switchover: &model.Switchover{From: "self"}},
+		Postgres:   ha.PostgresStatus{State: ha.Running, Primary: true, Open: true},
+	})
+	if !got.Primary || !got.Open {
+		t.Errorf("got %+v, want an open primary", got)
+	}
+}
+
 func TestRoleSubscribersSeeOnlyChanges(t *testing.T) {
 	var table roleTable
 	standby := Role{Cluster: "shop", Instance: "shop-1", Open: true}
