@@ -9,7 +9,7 @@ import (
 )
 
 // MutationOptions returns the options for seed, biased towards the conditions that expose a mutation.
-func MutationOptions(bug mutation.Bug, seed uint64) Options {
+func MutationOptions(bug mutation.ID, seed uint64) Options {
 	if trigger, ok := benignTriggers[bug]; ok {
 		o := drawBase(seed * 12)
 		o.Faults = []Fault{trigger}
@@ -31,7 +31,7 @@ func MutationOptions(bug mutation.Bug, seed uint64) Options {
 }
 
 // benignTriggers maps each mutation that violates I4 to the fault that exposes it.
-var benignTriggers = map[mutation.Bug]Fault{
+var benignTriggers = map[mutation.ID]Fault{
 	mutation.ProbeWritesNoWAL:     DaemonHang,
 	mutation.ObserverPauseCounted: FreezeAll,
 	mutation.FailoverWithoutProbe: PartitionedElection,
@@ -91,7 +91,7 @@ func (s bias) apply(o *Options, seed uint64) {
 	o.Strict = o.Strict && s.permanent == NoPermanentFault || s.strict
 }
 
-var steering = map[mutation.Bug]bias{
+var steering = map[mutation.ID]bias{
 	mutation.StandbySkipsHistoryCheck: {faults: []Fault{Isolate, Switchover, PostgresKill}, busy: true},
 	mutation.NameWithoutEpoch: {
 		faults: []Fault{Isolate, Freeze, PowerLoss, Switchover}, instances: 4, busy: true,

@@ -9,4 +9,4 @@ import (
 )
 
 // mutationEnabled reports whether any mutation is enabled.
-func mutationEnabled() bool { return slices.ContainsFunc(mutation.All, mutation.Bug.On) }
+func mutationEnabled() bool { return slices.ContainsFunc(mutation.All, mutation.ID.On) }

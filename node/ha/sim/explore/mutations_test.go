@@ -11,7 +11,7 @@ import (
 
 // undetectable lists the mutations that the model checker cannot detect, and why. Lease mutations are
 // excluded too.
-var undetectable = map[mutation.Bug]string{
+var undetectable = map[mutation.ID]string{
 	mutation.NameWithoutEpoch:       "needs four epochs and four commits, which exceeds the bounds",
 	mutation.RankByFailedTimeline:   "affects only liveness: the store allocates increasing timelines",
 	mutation.JoinByLSN:              "the standby must still flush the probe when the rule is confirmed",
@@ -33,7 +33,7 @@ var undetectable = map[mutation.Bug]string{
 
 func TestMutationsAreDetected(t *testing.T) {
 	defer mutation.Enable(mutation.None)
-	leases := []mutation.Bug{
+	leases := []mutation.ID{
 		mutation.GrantWithoutQuorum, mutation.GrantDuringElection, mutation.FailsafeApprovalLost,
 		mutation.RecruitUnregistered, mutation.LeaseFromReceipt, mutation.LeaseWithoutMargin,
 	}

@@ -3,4 +3,4 @@
 package mutation
 
 // On always returns false without the mutations build tag, so the compiler removes the hooks.
-func (Bug) On() bool { return false }
+func (ID) On() bool { return false }

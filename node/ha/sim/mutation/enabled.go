@@ -8,18 +8,18 @@ import "os"
 const EnvVar = "PGCTL_MUTATION"
 
 // None is the absence of a mutation.
-const None Bug = ""
+const None ID = ""
 
-var enabled = Bug(os.Getenv(EnvVar))
+var enabled = ID(os.Getenv(EnvVar))
 
-// On reports whether b is enabled.
-func (b Bug) On() bool { return b == enabled }
+// On reports whether the mutation is enabled.
+func (id ID) On() bool { return id == enabled }
 
-// Enable makes b the only enabled mutation. It must not be called concurrently with On.
-func Enable(b Bug) { enabled = b }
+// Enable makes id the only enabled mutation. It must not be called concurrently with On.
+func Enable(id ID) { enabled = id }
 
 // All lists every mutation.
-var All = []Bug{
+var All = []ID{
 	StandbySkipsHistoryCheck, NoHistoryCheck, NameWithoutEpoch, TimelineByPostgres, RankByLSN, RankByFailedTimeline,
 	TimelineRecordedLate, JoinByLSN, IncarnationKept, ExternalPrimaryCommits, ExternalPrimaryRecruited,
 	StandbyCountedTwice,

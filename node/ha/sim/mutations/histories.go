@@ -32,15 +32,15 @@ type history struct {
 }
 
 // readHistories parses historyFile. Each history is a paragraph of "# MUTATION", its lines and "> VIOLATION".
-func readHistories() (map[mutation.Bug]history, error) {
+func readHistories() (map[mutation.ID]history, error) {
 	data, err := os.ReadFile(historyFile)
 	if err != nil {
 		return nil, err
 	}
-	histories := map[mutation.Bug]history{}
+	histories := map[mutation.ID]history{}
 	for _, paragraph := range strings.Split(strings.TrimSpace(string(data)), "\n\n")[1:] { // skip fileHeader
 		lines := strings.Split(paragraph, "\n")
-		bug, last := mutation.Bug(strings.TrimPrefix(lines[0], "# ")), len(lines)-1
+		bug, last := mutation.ID(strings.TrimPrefix(lines[0], "# ")), len(lines)-1
 		if last < 2 || !slices.Contains(mutation.All, bug) {
 			return nil, fmt.Errorf("%s: unknown mutation or incomplete history: %q", historyFile, bug)
 		}
@@ -49,7 +49,7 @@ func readHistories() (map[mutation.Bug]history, error) {
 	return histories, nil
 }
 
-func writeHistories(histories map[mutation.Bug]history) error {
+func writeHistories(histories map[mutation.ID]history) error {
 	data := []byte(fileHeader)
 	for _, bug := range mutation.All {
 		if h, ok := histories[bug]; ok {
@@ -61,7 +61,7 @@ func writeHistories(histories map[mutation.Bug]history) error {
 }
 
 // replay is a detector that replays the saved history of bug.
-func (r *runner) replay(bug mutation.Bug) (string, error) {
+func (r *runner) replay(bug mutation.ID) (string, error) {
 	h, ok := r.histories[bug]
 	if !ok {
 		return "", errNotCaught
@@ -94,7 +94,7 @@ func (r *runner) replay(bug mutation.Bug) (string, error) {
 
 // findTiming tries n consecutive timing seeds for one with which o fails with bug and passes without it. It returns
 // the options with that seed and the failed walk, which is nil if there is no such seed.
-func findTiming(bug mutation.Bug, o sim.Options, n int) (sim.Options, *sim.World) {
+func findTiming(bug mutation.ID, o sim.Options, n int) (sim.Options, *sim.World) {
 	for range n {
 		if w := walk(bug, o); w.Violation() != "" && walk(mutation.None, o).Violation() == "" {
 			return o, w
@@ -106,7 +106,7 @@ func findTiming(bug mutation.Bug, o sim.Options, n int) (sim.Options, *sim.World
 
 // minimize returns the history of the failed walk w without the faults that it does not need. It removes them in
 // chunks of decreasing size.
-func minimize(bug mutation.Bug, seed uint64, w *sim.World) history {
+func minimize(bug mutation.ID, seed uint64, w *sim.World) history {
 	o := sim.MutationOptions(bug, seed)
 	for _, chunk := range []int{16, 4, 1, 1} {
 		for end := len(w.Injected); end > 0; end = min(end-chunk, len(w.Injected)) {

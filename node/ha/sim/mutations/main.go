@@ -39,14 +39,14 @@ type detector struct {
 	name string
 	// detect describes the failure that the mutation causes, or returns errNotCaught. Any other error means that
 	// the check itself is broken.
-	detect func(mutation.Bug) (string, error)
+	detect func(mutation.ID) (string, error)
 }
 
 // runner holds the options and results of a run.
 type runner struct {
 	seeds       uint64
 	quick, keep bool
-	histories   map[mutation.Bug]history
+	histories   map[mutation.ID]history
 
 	caught                 map[string]int // by detector name
 	missed, stale, skipped int
@@ -63,7 +63,7 @@ func main() {
 	healthy := flag.Bool("healthy", false, "with -trace, leave the mutation disabled")
 	flag.Parse()
 
-	bugs := slices.DeleteFunc(slices.Clone(mutation.All), func(bug mutation.Bug) bool {
+	bugs := slices.DeleteFunc(slices.Clone(mutation.All), func(bug mutation.ID) bool {
 		return !strings.Contains(string(bug), *only)
 	})
 	switch {
@@ -80,7 +80,7 @@ func main() {
 	}
 }
 
-func (r *runner) run(bugs []mutation.Bug) (err error) {
+func (r *runner) run(bugs []mutation.ID) (err error) {
 	if r.histories, err = readHistories(); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (r *runner) detectors() []detector {
 }
 
 // check returns an error if bug should have been caught in this run but was not.
-func (r *runner) check(bug mutation.Bug) error {
+func (r *runner) check(bug mutation.ID) error {
 	if r.quick && !slices.Contains(quickMutations, bug) {
 		return r.replayOnly(bug)
 	}
@@ -140,7 +140,7 @@ func (r *runner) check(bug mutation.Bug) error {
 
 // replayOnly replays the saved history of bug, if any. A stale history is not an error: unrelated changes can
 // disturb its timing, and finding another takes minutes.
-func (r *runner) replayOnly(bug mutation.Bug) error {
+func (r *runner) replayOnly(bug mutation.ID) error {
 	if _, saved := r.histories[bug]; !saved {
 		r.skipped++
 		return nil
@@ -155,7 +155,7 @@ func (r *runner) replayOnly(bug mutation.Bug) error {
 }
 
 // try runs the detectors until one catches bug, and prints its result.
-func (r *runner) try(bug mutation.Bug, detectors ...detector) error {
+func (r *runner) try(bug mutation.ID, detectors ...detector) error {
 	start := time.Now()
 	for _, d := range detectors {
 		detail, err := d.detect(bug)
@@ -173,7 +173,7 @@ func (r *runner) try(bug mutation.Bug, detectors ...detector) error {
 }
 
 // printTrace prints the options, events, final state and violation of one walk.
-func printTrace(bug mutation.Bug, seed uint64, healthy bool) {
+func printTrace(bug mutation.ID, seed uint64, healthy bool) {
 	o := sim.MutationOptions(bug, seed)
 	o.Trace = true
 	if healthy {

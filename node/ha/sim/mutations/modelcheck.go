@@ -13,7 +13,7 @@ import (
 const maxStates = 150_000
 
 // modelCheck is a detector that searches the model checker's configurations for a shortest counterexample.
-func (r *runner) modelCheck(bug mutation.Bug) (string, error) {
+func (r *runner) modelCheck(bug mutation.ID) (string, error) {
 	mutation.Enable(bug)
 	violation, states, trace := explore.Find(maxStates)
 	if trace == nil {
@@ -30,7 +30,7 @@ func (r *runner) modelCheck(bug mutation.Bug) (string, error) {
 }
 
 // isCounterexample reports whether the model checker's trace h violates an invariant with bug but not without it.
-func (h history) isCounterexample(bug mutation.Bug) bool {
+func (h history) isCounterexample(bug mutation.ID) bool {
 	mutation.Enable(bug)
 	violated := explore.Replay(h.violation, h.lines)
 	mutation.Enable(mutation.None)

@@ -5,7 +5,7 @@ package main
 import "github.com/pgctl/pgctl/node/ha/sim/mutation"
 
 // quickMutations are caught within a few hundred walks, so -quick falls back to walks if their history is stale.
-var quickMutations = []mutation.Bug{
+var quickMutations = []mutation.ID{
 	mutation.StandbySkipsHistoryCheck, mutation.NoHistoryCheck, mutation.TimelineByPostgres, mutation.RankByLSN,
 	mutation.JoinByLSN, mutation.IncarnationKept, mutation.ExternalPrimaryCommits, mutation.ExternalPrimaryRecruited,
 	mutation.PromiseWithReceiver, mutation.ElectBeforeCatchUp, mutation.RecruitHalfRewound, mutation.QuorumTooSmall,

@@ -22,7 +22,7 @@ type test struct{ dir, name string }
 
 // productionTests lists the mutations of steps that perform I/O. The simulator has its own version of these steps,
 // so each mutation has a hook on both sides, and the test must catch the one in production code.
-var productionTests = map[mutation.Bug]test{
+var productionTests = map[mutation.ID]test{
 	mutation.ExternalPrimaryCommits: {"node/instance", "TestManualPromotionBlocksCommits"},
 	mutation.StandbyCountedTwice:    {"node/instance", "TestPromiseSurvivesRestarts"},
 	mutation.PromiseNotDurable:      {"node/instance", "TestPromiseSurvivesRestarts"},
@@ -42,7 +42,7 @@ var productionTests = map[mutation.Bug]test{
 }
 
 // unitTests is a detector that looks for a test in unitTestDirs that catches bug.
-func unitTests(bug mutation.Bug) (string, error) {
+func unitTests(bug mutation.ID) (string, error) {
 	for _, dir := range unitTestDirs {
 		results, err := goTest(dir, ".", bug)
 		if err != nil {
@@ -58,7 +58,7 @@ func unitTests(bug mutation.Bug) (string, error) {
 }
 
 // verify returns an error unless t passes without a mutation and fails with bug.
-func (t test) verify(bug mutation.Bug) error {
+func (t test) verify(bug mutation.ID) error {
 	if err := t.expect(mutation.None, "pass"); err != nil {
 		return fmt.Errorf("%s %s without the mutation: %w", t.dir, t.name, err)
 	}
@@ -68,7 +68,7 @@ func (t test) verify(bug mutation.Bug) error {
 	return nil
 }
 
-func (t test) expect(bug mutation.Bug, want string) error {
+func (t test) expect(bug mutation.ID, want string) error {
 	results, err := goTest(t.dir, "^"+t.name+"$", bug)
 	switch got := results[t.name]; {
 	case err != nil:
@@ -83,7 +83,7 @@ func (t test) expect(bug mutation.Bug, want string) error {
 
 // goTest runs the tests in dir that match pattern with bug enabled, up to the first failure. It returns "pass",
 // "fail" or "skip" for each top-level test. A failure outside any test, such as a build failure, is an error.
-func goTest(dir, pattern string, bug mutation.Bug) (map[string]string, error) {
+func goTest(dir, pattern string, bug mutation.ID) (map[string]string, error) {
 	cmd := exec.Command("go", "test", "-json", "-vet=off", "-count=1", "-failfast", "-run", pattern, "./"+dir)
 	cmd.Env, cmd.Stderr = append(os.Environ(), mutation.EnvVar+"="+string(bug)), os.Stderr
 	stdout, runErr := cmd.Output()

@@ -13,7 +13,7 @@ import (
 
 // simulate is a detector that runs random walks on all CPUs until one violates an invariant. That walk must pass
 // without the mutation; otherwise it has found a bug in the protocol itself.
-func (r *runner) simulate(bug mutation.Bug) (string, error) {
+func (r *runner) simulate(bug mutation.ID) (string, error) {
 	mutation.Enable(bug)
 	s := seedSearch{bug: bug, maxSeed: r.seeds}
 	var wg sync.WaitGroup
@@ -34,14 +34,14 @@ func (r *runner) simulate(bug mutation.Bug) (string, error) {
 }
 
 // walk runs one walk with bug enabled. It is not safe for concurrent use.
-func walk(bug mutation.Bug, o sim.Options) *sim.World {
+func walk(bug mutation.ID, o sim.Options) *sim.World {
 	mutation.Enable(bug)
 	return sim.Walk(o)
 }
 
 // seedSearch hands out the seeds 1 to maxSeed to concurrent workers until a walk fails.
 type seedSearch struct {
-	bug     mutation.Bug
+	bug     mutation.ID
 	maxSeed uint64
 
 	mu         sync.Mutex
