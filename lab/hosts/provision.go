@@ -113,6 +113,10 @@ func (l *Lab) provisionHost(h Host, ca *pki.CA, gossip, secret string, now time.
 	if err != nil {
 		return err
 	}
+	postgres, err := ca.IssueServingBundle(pair.Certificate, now)
+	if err != nil {
+		return err
+	}
 	caPEM, err := os.ReadFile(l.file("ca.pem"))
 	if err != nil {
 		return err
@@ -127,6 +131,7 @@ func (l *Lab) provisionHost(h Host, ca *pki.CA, gossip, secret string, now time.
 	err = errors.Join(
 		pair.Save(in("etc/pgctl/tls/host.pem"), in("etc/pgctl/tls/host-key.pem")),
 		write("etc/pgctl/tls/ca.pem", string(caPEM), 0o644),
+		write("etc/pgctl/tls/postgres.pem", string(postgres), 0o600),
 		write("etc/pgctl/gossip.key", gossip+"\n", 0o600),
 		write("etc/pgctl/pgctl.toml", l.config(h), 0o644),
 	)

@@ -28,6 +28,12 @@ func ReadKeyFile(path, field string) ([]byte, error) {
 // ServersFile returns the path of the file that caches the addresses of the last known servers.
 func (c *Daemon) ServersFile() string { return filepath.Join(c.DataDir, "servers.json") }
 
+// PostgresCertificateFile returns the path of the optional PEM file, next to the host certificate, with the key and
+// certificate that PostgreSQL uses until a server has signed one.
+func (c *Daemon) PostgresCertificateFile() string {
+	return filepath.Join(filepath.Dir(c.TLS.Cert), "postgres.pem")
+}
+
 // RaftDir returns the directory of the Raft log and snapshots.
 func (c *Daemon) RaftDir() string { return filepath.Join(c.DataDir, "raft") }
 

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"bytes"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -14,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
@@ -36,11 +38,12 @@ type PostgresTLS struct {
 
 	mu          sync.Mutex
 	lastAttempt time.Duration // time since boot of the last signing request; 0 if none
+	lastError   error         // of that request
 }
 
 // Credentials returns the PEM-encoded certificate chain, key and CA for PostgreSQL. It requests a new certificate if
 // the current one is missing, invalid or due for renewal. As long as none has been obtained, for example because the
-// servers have no intermediate CA, it falls back to the host's certificate and key.
+// servers have no intermediate CA, it uses the one that was installed with the host, and fails if there is none.
 func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -56,18 +59,35 @@ func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 	due := current == nil || !time.Now().Before(pki.RenewAt(current))
 	if now := clock.SinceBoot(); due && (p.lastAttempt == 0 || now-p.lastAttempt > retry) {
 		p.lastAttempt = now
-		if err := p.request(path, current); err != nil {
-			p.Log.Debug("failed to obtain a certificate for PostgreSQL", "error", err)
+		if p.lastError = p.request(path, current); p.lastError != nil {
+			p.Log.Debug("failed to obtain a certificate for PostgreSQL", "error", p.lastError)
 		}
 		cert, key = readBundle(path)
 	}
 	if key != nil {
 		return cert, key, ca, nil
 	}
-	if cert, err = os.ReadFile(p.Config.TLS.Cert); err == nil {
-		key, err = os.ReadFile(p.Config.TLS.Key)
+	return p.installed(ca)
+}
+
+// installed returns the credentials in [config.Daemon.PostgresCertificateFile].
+func (p *PostgresTLS) installed(ca []byte) (_, _, _ []byte, err error) {
+	path := p.Config.PostgresCertificateFile()
+	cert, key := readBundle(path)
+	leaf := p.validLeaf(cert)
+	if leaf == nil {
+		return nil, nil, nil, model.Errorf(model.CodeUnavailable,
+			"PostgreSQL has no TLS certificate: %s holds none for %s, and no server has signed one: %v",
+			path, p.Config.Address, p.lastError).
+			WithHint("give the servers an intermediate CA with pgctl host authority")
 	}
-	return cert, key, ca, err
+	hostKey := bytes.Equal(leaf.RawSubjectPublicKeyInfo, p.Identity.Leaf().RawSubjectPublicKeyInfo)
+	if role, _ := pki.Subject(leaf); role != "" || hostKey {
+		return nil, nil, nil, model.Errorf(model.CodeRefused,
+			"%s holds credentials for pgctl itself, which a database superuser could read", path).
+			WithHint("use a separate key, and a certificate without a pgctl:// URI")
+	}
+	return cert, key, ca, nil
 }
 
 // request has a server sign a new key and writes the result to path. current may be nil.

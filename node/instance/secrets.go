@@ -20,15 +20,15 @@ type secretWriter struct {
 
 // write writes the password and TLS files, creating the incarnation's directory if necessary.
 func (w *secretWriter) write(ctx context.Context) (changed bool, err error) {
+	var cert, key, ca []byte
 	passwords, err := w.passwords(ctx, w.self.Cluster)
+	if err == nil {
+		cert, key, ca, err = w.tls()
+	}
 	if _, statErr := os.Stat(w.pg.Passfile()); err != nil && statErr == nil {
-		w.log.Info("cannot fetch passwords from the store; using the existing password file", "error", err)
+		w.log.Info("cannot fetch credentials; using the existing files", "error", err)
 		return false, nil
 	}
-	if err != nil {
-		return false, err
-	}
-	cert, key, ca, err := w.tls()
 	if err != nil {
 		return false, err
 	}
@@ -39,7 +39,7 @@ func (w *secretWriter) write(ctx context.Context) (changed bool, err error) {
 func (w *secretWriter) reloadCertificate(ctx context.Context) error {
 	cert, _, _, err := w.tls()
 	if err != nil || string(cert) == w.loadedCert {
-		return err
+		return nil // without a certificate from the host, PostgreSQL keeps the one that it has
 	}
 	changed, err := w.write(ctx)
 	if err == nil && changed {

@@ -100,6 +100,11 @@ func (i *installation) desiredState(
 		if err != nil {
 			return nil, err
 		}
+		postgres, err := i.ca.IssueServingBundle(pair.Certificate, now)
+		if err != nil {
+			return nil, err
+		}
+		put("/etc/pgctl/tls/postgres.pem", 0o600, postgres)
 		addCertificate(desired, certificate, key)
 	}
 	put(config.DefaultPath, 0o644, cfg, host.DaemonUnit, host.GuardUnit)

@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"hash/fnv"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/node/model"
@@ -60,11 +61,32 @@ func (a *CA) SignServingCertificate(host *x509.Certificate, key crypto.PublicKey
 	if err != nil {
 		return nil, err
 	}
+	next.Subject.Organization = []string{scheme} // see IsServingCertificate
 	next.URIs, next.ExtKeyUsage = nil, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	// Standbys do check the validity period. Make it as long as possible, so that clock errors do not break
 	// replication.
 	next.NotBefore, next.NotAfter = a.Certificate.NotBefore, a.Certificate.NotAfter
 	return a.signChain(next, key)
+}
+
+// IssueServingBundle is like SignServingCertificate, but generates the key. It returns the key followed by the chain,
+// in PEM.
+func (a *CA) IssueServingBundle(host *x509.Certificate, now time.Time) ([]byte, error) {
+	key, err := NewKey()
+	if err != nil {
+		return nil, err
+	}
+	chain, err := a.SignServingCertificate(host, key.Public(), now)
+	if err != nil {
+		return nil, err
+	}
+	keyPEM, err := key.PEM()
+	return append(keyPEM, chain...), err
+}
+
+// IsServingCertificate reports whether c looks like a result of SignServingCertificate. It does not verify c.
+func IsServingCertificate(c *x509.Certificate) bool {
+	return slices.Contains(c.Subject.Organization, scheme) && HostOf(c) == ""
 }
 
 // renewalTemplate returns the template for the successor of a host certificate.

@@ -21,6 +21,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // Config holds the addresses of the daemons and the client's credentials.
@@ -108,7 +109,7 @@ func New(config Config) (*Client, error) {
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 func (c Config) tlsConfig() (*tls.Config, error) {
-	out := &tls.Config{MinVersion: tls.VersionTLS13}
+	out := &tls.Config{MinVersion: tls.VersionTLS13, VerifyConnection: rejectPostgres}
 	if c.CA != "" {
 		pem, err := os.ReadFile(c.CA)
 		if err != nil {
@@ -129,6 +130,16 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	}
 	out.Certificates = []tls.Certificate{pair}
 	return out, nil
+}
+
+// rejectPostgres keeps a database superuser, who can read PostgreSQL's key, from posing as a daemon to collect tokens.
+func rejectPostgres(state tls.ConnectionState) error {
+	if pki.IsServingCertificate(state.PeerCertificates[0]) {
+		return &tls.CertificateVerificationError{
+			UnverifiedCertificates: state.PeerCertificates, Err: errors.New("it is not a host certificate"),
+		}
+	}
+	return nil
 }
 
 // readToken reads the token file, which must be accessible only to its owner.
