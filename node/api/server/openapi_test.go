@@ -226,6 +226,8 @@ func compareProperty(t *testing.T, doc openAPIDoc, name string, s schema, typ re
 		want = "string"
 	case typ.Kind() == reflect.Bool:
 		want = "boolean"
+	case typ.Kind() == reflect.Float64:
+		want = "number"
 	default:
 		want = "integer"
 	}
