@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 )
@@ -39,9 +40,11 @@ func (d *daemon) httpServers() []*http.Server {
 		},
 	}
 	options := backend.Options(deps)
-	options.Routes = features.Routes(d.store)
+	featureDeps := features.Deps{Host: d.config.Name, Store: d.store, Peers: d.peers}
+	options.Routes = features.Routes(featureDeps)
 	mux := http.NewServeMux()
 	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))
+	mux.Handle(forward.Path, features.RelayHandler(featureDeps, d.verifier.HostOf))
 	mux.Handle("/", server.New(options))
 
 	errorLog := slog.NewLogLogger(d.log.Handler(), slog.LevelDebug)

@@ -3,15 +3,41 @@
 package features
 
 import (
+	"crypto/x509"
+	"net/http"
 	"slices"
 
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/tokens"
 )
 
-// Routes returns the routes of all features. It does not use store until a request is served.
-func Routes(store server.Store) []server.Route {
+// Deps holds what the handlers of features need. None of it is used until a request is served.
+type Deps struct {
+	Host  string // name of this host
+	Store server.Store
+	Peers *peer.Client
+}
+
+// Routes returns the routes of all features.
+func Routes(deps Deps) []server.Route {
 	return slices.Concat(
-		tokens.Routes(store),
+		tokens.Routes(deps.Store),
+		deps.forwarder().Routes(instanceRoutes(deps)),
 	)
+}
+
+// instanceRoutes returns the routes that are served by the host of an instance.
+func instanceRoutes(Deps) []forward.Route {
+	return slices.Concat[[]forward.Route]()
+}
+
+// RelayHandler serves the requests about local instances that other daemons relay to [forward.Path].
+func RelayHandler(deps Deps, hostOf func(*x509.Certificate) string) http.Handler {
+	return deps.forwarder().Handler(instanceRoutes(deps), hostOf)
+}
+
+func (d Deps) forwarder() forward.Forwarder {
+	return forward.Forwarder{Host: d.Host, Store: d.Store, Peers: d.Peers}
 }

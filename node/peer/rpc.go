@@ -53,28 +53,43 @@ func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) h
 		if err == nil && len(body) > BodyLimit {
 			err = model.Errorf(model.CodeInternal, "response has %d bytes, the limit is %d", len(body), BodyLimit)
 		}
-		w.Header().Set("Content-Type", "application/json")
 		if err != nil {
-			e, ok := errors.AsType[*model.Error](err)
-			if !ok {
-				e = model.Errorf(model.CodeInternal, "%v", err)
-			}
-			body, _ = json.Marshal(e) // strings only: cannot fail
-			w.WriteHeader(httpStatus(e.Code))
+			writeError(w, err)
+			return
 		}
+		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(body) // fails only if the caller has disconnected
 	})
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	e, ok := errors.AsType[*model.Error](err)
+	if !ok {
+		e = model.Errorf(model.CodeInternal, "%v", err)
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(httpStatus(e.Code))
+	_ = json.NewEncoder(w).Encode(e) // fails only if the caller has disconnected
+}
+
+// callingHost returns the name of the host that sent r.
+func callingHost(r *http.Request, hostOf func(*x509.Certificate) string) (string, error) {
+	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
+		return "", model.Errorf(model.CodeUnauthorized, "a host certificate is required")
+	}
+	from := hostOf(r.TLS.VerifiedChains[0][0])
+	if from == "" {
+		return "", model.Errorf(model.CodeUnauthorized, "the client certificate is not a host certificate")
+	}
+	return from, nil
 }
 
 func serve(w http.ResponseWriter, r *http.Request, methods map[string]Method,
 	hostOf func(*x509.Certificate) string,
 ) (any, error) {
-	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		return nil, model.Errorf(model.CodeUnauthorized, "a host certificate is required")
-	}
-	from := hostOf(r.TLS.VerifiedChains[0][0])
-	if from == "" {
-		return nil, model.Errorf(model.CodeUnauthorized, "the client certificate is not a host certificate")
+	from, err := callingHost(r, hostOf)
+	if err != nil {
+		return nil, err
 	}
 	name, found := strings.CutPrefix(r.URL.Path, Path)
 	method := methods[name]

@@ -191,7 +191,7 @@ func (b *Backend) Options() server.Options {
 		Passwords: b, Live: b, Servers: b, Snapshots: b,
 	}
 	if b.store != nil {
-		options.Routes = features.Routes(b.store)
+		options.Routes = features.Routes(features.Deps{Host: "db1", Store: b.store})
 	}
 	return options
 }

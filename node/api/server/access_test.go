@@ -25,7 +25,7 @@ import (
 
 // allRoutes returns the routes that a daemon serves, including those of features.
 func allRoutes() []server.Route {
-	return server.AllRoutes(server.Options{Routes: features.Routes(nil)})
+	return server.AllRoutes(server.Options{Routes: features.Routes(features.Deps{})})
 }
 
 // forEachRoute calls f for every route, with the names of existing objects as path parameters.
@@ -93,7 +93,8 @@ func TestRoles(t *testing.T) {
 	forEachRoute(func(method, path string) {
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
 			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit"
-		ofCluster := strings.HasPrefix(path, "/v1/clusters") || path == "/v1/apply"
+		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||
+			path == "/v1/apply"
 		for role, allowed := range map[model.Role]bool{
 			model.Viewer: method == "GET" && !secret, model.Operator: !secret && (method == "GET" || ofCluster),
 			model.Admin: true,

@@ -83,6 +83,11 @@ func SetAuditDetail(ctx context.Context, detail any) {
 	requestInfoFrom(ctx).entry.Detail = truncate(string(text))
 }
 
+// SetAuditCluster names the cluster in the audit entry of the request in ctx, for routes without [ScopeCluster].
+func SetAuditCluster(ctx context.Context, cluster string) {
+	requestInfoFrom(ctx).entry.Cluster = cluster
+}
+
 // truncate limits client-supplied text to maxDetail bytes.
 func truncate(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxDetail)], "") }
 

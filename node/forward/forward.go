@@ -1,0 +1,157 @@
+// Package forward serves the routes under /v1/instances/{name}, whose data exists only on the instance's host.
+//
+// The daemon that receives a request authenticates the caller, checks role and team, and writes the audit entry. It
+// then runs the handler itself if the instance is local, and otherwise relays the request to the instance's host over
+// mutual TLS. Responses are streamed and have no size limit.
+package forward
+
+import (
+	"context"
+	"crypto/x509"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+)
+
+// Path is the URL prefix at which [Forwarder.Handler] must be mounted.
+const Path = peer.Path + "instances/"
+
+// writeTimeout is how long a client may stop reading before it is dropped.
+const writeTimeout = 30 * time.Second
+
+// A Route is an operation on one instance.
+type Route struct {
+	Method  string
+	Path    string // http.ServeMux pattern, relative to /v1/instances/{name}
+	Role    model.Role
+	Timeout time.Duration // as in server.Route
+	// Handler runs on the instance's host, after the caller was authorized. The request's context has no caller and no
+	// audit entry, so everything that the audit log needs belongs in the path. Handler must not return an error after
+	// it has begun the response.
+	Handler func(w http.ResponseWriter, r *http.Request, instance model.Instance) error
+}
+
+// Forwarder directs requests to the hosts of instances.
+type Forwarder struct {
+	Host  string // name of this host
+	Store server.Store
+	Peers *peer.Client
+}
+
+// Routes returns the public form of routes.
+func (f Forwarder) Routes(routes []Route) []server.Route {
+	var public []server.Route
+	for _, route := range routes {
+		public = append(public, server.Route{
+			Method: route.Method, Path: "/instances/{name}" + route.Path, Role: route.Role, Timeout: route.Timeout,
+			Scope: server.ScopeHandler,
+			Handler: func(w http.ResponseWriter, r *http.Request) error {
+				instance, err := f.visibleInstance(r.Context(), r.PathValue("name"))
+				if err != nil {
+					return err
+				}
+				server.SetAuditCluster(r.Context(), instance.Cluster)
+				w.Header().Set("Cache-Control", "no-store")
+				if instance.Host == f.Host {
+					return route.Handler(deadlineWriter{w}, r, instance)
+				}
+				return f.relay(deadlineWriter{w}, r, instance)
+			},
+		})
+	}
+	return public
+}
+
+// visibleInstance looks up an instance. One of another team is not found.
+func (f Forwarder) visibleInstance(ctx context.Context, name string) (model.Instance, error) {
+	state, team := f.Store.State(), server.CallerFrom(ctx).Team
+	if instance, ok := state.Instance(name); ok {
+		if cluster, ok := state.Cluster(instance.Cluster); ok && (team == "" || team == cluster.Team) {
+			return instance, nil
+		}
+	}
+	return model.Instance{}, model.Errorf(model.CodeNotFound, "there is no instance %q", name).
+		WithHint("pgctl show CLUSTER lists the instances of a cluster")
+}
+
+// relay passes r to the host of instance and copies the response as it arrives.
+func (f Forwarder) relay(w deadlineWriter, r *http.Request, instance model.Instance) error {
+	host, ok := f.Store.State().Host(instance.Host)
+	if !ok {
+		return model.Errorf(model.CodeUnavailable, "host %s of %s is not registered", instance.Host, instance.Name)
+	}
+	response, err := f.Peers.Relay(r, host, strings.TrimPrefix(r.URL.RequestURI(), api.Prefix+"/"))
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	for _, name := range []string{"Content-Type", "Content-Length", api.HeaderIndex, api.HeaderAge} {
+		if value := response.Header.Get(name); value != "" {
+			w.Header().Set(name, value)
+		}
+	}
+	_ = w.FlushError() // a stream may stay silent for long; failure shows in the first write
+	if _, err := io.Copy(flushingWriter{w}, response.Body); err != nil && r.Context().Err() == nil {
+		panic(http.ErrAbortHandler) // so that the client cannot mistake a partial response for a complete one
+	}
+	return nil
+}
+
+// Handler serves the requests that other daemons relay. hostOf is as in [peer.Handler].
+func (f Forwarder) Handler(routes []Route, hostOf func(*x509.Certificate) string) http.Handler {
+	mux := http.NewServeMux()
+	for _, route := range routes {
+		serve := func(w http.ResponseWriter, r *http.Request, _ string) error {
+			name := r.PathValue("name")
+			instance, ok := f.Store.State().Instance(name)
+			if !ok || instance.Host != f.Host {
+				return model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, f.Host)
+			}
+			return route.Handler(deadlineWriter{w}, r, instance)
+		}
+		mux.Handle(route.Method+" "+Path+"{name}"+route.Path, peer.RelayHandler(serve, hostOf))
+	}
+	mux.Handle("/", peer.Handler(nil, hostOf)) // reports an unknown method
+	return mux
+}
+
+// deadlineWriter gives each write writeTimeout to complete. No deadline runs between writes, because it would end a
+// silent HTTP/2 stream.
+type deadlineWriter struct{ http.ResponseWriter }
+
+func (w deadlineWriter) Write(p []byte) (int, error) {
+	defer w.startDeadline()()
+	return w.ResponseWriter.Write(p)
+}
+
+// FlushError serves http.ResponseController.
+func (w deadlineWriter) FlushError() error {
+	defer w.startDeadline()()
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// Unwrap serves http.ResponseController.
+func (w deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w deadlineWriter) startDeadline() (stop func()) {
+	control := http.NewResponseController(w.ResponseWriter)
+	_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // not supported by httptest.ResponseRecorder
+	return func() { _ = control.SetWriteDeadline(time.Time{}) }
+}
+
+// flushingWriter passes each write on to the client at once.
+type flushingWriter struct{ deadlineWriter }
+
+func (w flushingWriter) Write(p []byte) (int, error) {
+	n, err := w.deadlineWriter.Write(p)
+	if err == nil {
+		err = w.FlushError()
+	}
+	return n, err
+}

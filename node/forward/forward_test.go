@@ -1,0 +1,130 @@
+package forward_test
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// routesOf returns routes whose responses name the host that served them.
+func routesOf(host string) []forward.Route {
+	echo := func(w http.ResponseWriter, r *http.Request, i model.Instance) error {
+		if r.URL.Query().Has("fail") {
+			return model.Errorf(model.CodeRefused, "refused by %s", host)
+		}
+		body, err := io.ReadAll(r.Body)
+		fmt.Fprintf(w, "%s %s %s %s%s", host, i.Name, r.URL.RawQuery, body, strings.Repeat(" ", 2*peer.BodyLimit))
+		return err
+	}
+	stream := func(w http.ResponseWriter, r *http.Request, _ model.Instance) error {
+		fmt.Fprintln(w, "first line")
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+		return nil
+	}
+	return []forward.Route{
+		{Method: "GET", Path: "/echo", Role: model.Viewer, Handler: echo},
+		{Method: "POST", Path: "/echo", Role: model.Operator, Handler: echo},
+		{Method: "GET", Path: "/stream", Role: model.Viewer, Handler: stream},
+	}
+}
+
+// newAPI returns the API of db1. Instance shop-N of team acme is on dbN, and db3 is down. The tokens "acme" and "ecom"
+// belong to operators of those teams.
+func newAPI(t *testing.T) http.Handler {
+	store, dir := apitest.NewStore(t), t.TempDir()
+	ca := apitest.NewCA(t, dir)
+	hostOf := func(c *x509.Certificate) string { return c.Subject.CommonName }
+	remote := ca.Serve(t, forward.Forwarder{Host: "db2", Store: store}.Handler(routesOf("db2"), hostOf))
+	commands := []raftstore.Command{raftstore.PutCluster{Cluster: model.Cluster{Name: "shop", Team: "acme"}}}
+	for n, address := range []string{"", remote, "127.0.0.1:1"} {
+		host := model.Host{Name: fmt.Sprint("db", n+1), API: address, Server: n == 0, Level: raftstore.Level}
+		instance := model.Instance{
+			Name: fmt.Sprint("shop-", n+1), Cluster: "shop", Ordinal: n + 1, Host: host.Name,
+			Incarnation: model.Incarnation(fmt.Sprint("aaaaaaa", n)), Desired: model.DesiredRunning,
+		}
+		commands = append(commands, raftstore.PutHost{Host: host},
+			raftstore.SetInstances{Cluster: "shop", Put: []model.Instance{instance}})
+	}
+	for _, team := range []string{"acme", "ecom"} {
+		hash := sha256.Sum256([]byte(team))
+		commands = append(commands, raftstore.CreateToken{Token: model.Token{
+			Caller: model.Caller{Name: team, Role: model.Operator, Team: team},
+			Hash:   hash[:], Expires: time.Now().Add(time.Hour),
+		}})
+	}
+	if _, err := server.Commit(t.Context(), store, commands...); err != nil {
+		t.Fatal(err)
+	}
+	ca.Issue(t, "db1")
+	config := apitest.TLS(t, client.Config{
+		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "db1.pem"), Key: filepath.Join(dir, "db1-key.pem"),
+	})
+	peers := peer.NewClient(func(string) *tls.Config { return config }, nil)
+	t.Cleanup(peers.Close)
+	options := apitest.New().MountFeatures(store).Options()
+	options.Routes = forward.Forwarder{Host: "db1", Store: store, Peers: peers}.Routes(routesOf("db1"))
+	return server.New(options)
+}
+
+func TestRequestsReachTheHostOfTheInstance(t *testing.T) {
+	h := newAPI(t)
+	for _, c := range []struct {
+		team, method, path string
+		status             int
+		want               string
+	}{
+		{"acme", "GET", "shop-1/echo?a=1", 200, "db1 shop-1 a=1 body"},
+		{"acme", "GET", "shop-2/echo?a=1", 200, "db2 shop-2 a=1 body"},
+		{"acme", "POST", "shop-2/echo", 200, "db2 shop-2  body"},
+		{"acme", "POST", "shop-2/echo?fail", 422, "refused by db2"},
+		{"acme", "GET", "shop-3/echo", 503, "no response from host db3"},
+		{"acme", "GET", "shop-4/echo", 404, "no instance"},
+		{"ecom", "GET", "shop-1/echo", 404, "no instance"},
+		{"ecom", "POST", "shop-2/echo", 404, "no instance"},
+	} {
+		w := apitest.DoWithAuth(h, "Bearer "+c.team, c.method, "/v1/instances/"+c.path, "body")
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.want) || w.Code == 200 && w.Body.Len() < 2<<20 {
+			t.Errorf("%s %s by %s: %d, %d bytes: %.100s", c.method, c.path, c.team, w.Code, w.Body.Len(), w.Body)
+		}
+	}
+	audit := apitest.Do(h, "GET", "/v1/audit", "").Body.String()
+	for _, outcome := range []string{"done", "refused"} {
+		want := `"request":"POST /instances/shop-2/echo","cluster":"shop","outcome":"` + outcome
+		if !strings.Contains(audit, want) {
+			t.Errorf("the audit log lacks %s: %s", want, audit)
+		}
+	}
+}
+
+func TestStreamsAreNotBuffered(t *testing.T) {
+	s := httptest.NewServer(newAPI(t))
+	defer s.Close()
+	request, _ := http.NewRequestWithContext(t.Context(), "GET", s.URL+"/v1/instances/shop-2/stream", nil)
+	request.Header.Set("Authorization", "Bearer acme")
+	response, err := s.Client().Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if line, err := bufio.NewReader(response.Body).ReadString('\n'); line != "first line\n" {
+		t.Errorf("got %q, %v", line, err)
+	}
+}
