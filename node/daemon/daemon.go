@@ -96,7 +96,7 @@ type daemon struct {
 	keyring  *identity.Keyring
 
 	// PostgreSQL instances and failover.
-	versions *postgresVersions
+	versions *inventory
 	gate     *gate.Gate      // nil unless the daemon runs as a system service
 	guard    *instance.Guard // nil if the guard is disabled
 	node     *node.Node

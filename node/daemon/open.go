@@ -38,7 +38,7 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 	if err := chownSocketDir(cfg.SocketDir, cfg.PostgresUser); err != nil {
 		return err
 	}
-	d.versions = &postgresVersions{globs: cfg.PostgresPaths}
+	d.versions = &inventory{globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
 	d.versions.scan(ctx)
 	if instance.IsService() { // otherwise other daemons may share the network namespace
 		d.gate = gate.Open(d.log)

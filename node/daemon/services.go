@@ -17,6 +17,7 @@ func (d *daemon) services() []service.Service {
 	registrar := &membership.Registrar{
 		Config: d.config, Version: d.version, Store: d.store, Log: d.log, RecordEvent: d.events.record,
 		PostgresVersions: d.versions.list, ReadyPools: instance.NewDisks(d.config).Ready, SyncKeys: d.keyring.Sync,
+		Locales: d.versions.listLocales, InventoryChanged: d.versions.changed,
 	}
 	renewer := &identity.Renewer{
 		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,

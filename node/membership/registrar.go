@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -29,6 +30,10 @@ type Registrar struct {
 
 	// PostgresVersions returns the installed PostgreSQL versions.
 	PostgresVersions func() []model.PostgresVersion
+	// Locales returns the installed locales.
+	Locales func() []string
+	// InventoryChanged receives a value when the result of PostgresVersions or Locales may have changed.
+	InventoryChanged <-chan struct{}
 	// ReadyPools returns the usable storage pools, along with an error that describes the unusable ones.
 	ReadyPools func() ([]string, error)
 	// SyncKeys installs the current gossip keys. It returns the rotation step in effect, even if it fails.
@@ -55,7 +60,8 @@ func (r *Registrar) Run(ctx context.Context) {
 		if awaitingRestore {
 			stored = submitted
 		}
-		host.Keyring, host.Pools, host.Postgres = step, r.pools(stored), r.PostgresVersions()
+		host.Keyring, host.Pools = step, r.pools(stored)
+		host.Postgres, host.Locales = r.inventory(stored)
 		// These fields are maintained by the Raft leader and by operators.
 		host.Revision, host.Drained = stored.Revision, stored.Drained
 		host.DetectionTimeout, host.DetectionAdjustedAt = stored.DetectionTimeout, stored.DetectionAdjustedAt
@@ -73,11 +79,37 @@ func (r *Registrar) Run(ctx context.Context) {
 			continue
 		}
 		backoff = minRegisterBackoff
-		// The timeout is not an error; it picks up local changes such as a new PostgreSQL version.
-		waitCtx, cancel := context.WithTimeout(ctx, pollInterval)
-		_, _ = r.Store.Wait(waitCtx, index, raftstore.HostTopic(host.Name), raftstore.KeyringTopic)
-		cancel()
+		r.awaitChange(ctx, index, pollInterval)
 	}
+}
+
+// awaitChange waits for a change of the inventory, or of the store after index. The timeout picks up other changes,
+// such as a mounted pool.
+func (r *Registrar) awaitChange(ctx context.Context, index uint64, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		select {
+		case <-r.InventoryChanged:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	_, _ = r.Store.Wait(ctx, index, raftstore.HostTopic(r.Config.Name), raftstore.KeyringTopic)
+	cancel()
+	wg.Wait()
+}
+
+// inventory returns what is installed on the host, without the details that some hosts cannot decode yet.
+func (r *Registrar) inventory(stored model.Host) (versions []model.PostgresVersion, locales []string) {
+	if r.Store.State().Level() >= 3 || stored.Locales != nil {
+		return r.PostgresVersions(), r.Locales()
+	}
+	for _, v := range r.PostgresVersions() {
+		v.Libraries, v.Extensions = nil, nil
+		versions = append(versions, v)
+	}
+	return versions, nil
 }
 
 // staticRecord returns the part of the host record that does not change while the daemon runs.

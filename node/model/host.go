@@ -24,6 +24,7 @@ type Host struct {
 	Level       int               `json:"level,omitempty"`       // highest store feature level supported
 	Pools       []string          `json:"pools,omitempty"`       // names of the configured storage pools
 	Postgres    []PostgresVersion `json:"postgres,omitempty"`
+	Locales     []string          `json:"locales,omitempty"` // sorted, see NormalizeLocale; nil if unknown
 	Drained     bool              `json:"drained,omitempty"` // must run no instances and hold no Raft vote
 	// DetectionTimeout is how long the host may be silent before it is considered failed. It adapts to
 	// observed stalls; zero selects the minimum.
@@ -39,4 +40,7 @@ type PostgresVersion struct {
 	Major   int    `json:"major"`
 	Version string `json:"version"` // as printed by postgres --version, such as "15.18"
 	Bin     string `json:"bin"`     // directory that contains postgres and initdb
+
+	Libraries  []string `json:"libraries,omitempty"`  // files in $libdir, without ".so"; nil if unknown
+	Extensions []string `json:"extensions,omitempty"` // available to CREATE EXTENSION; nil if unknown
 }

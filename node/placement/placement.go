@@ -205,8 +205,11 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 	if pooled && spec.Pool != "" && !slices.Contains(h.Pools, spec.Pool) {
 		list = append(list, "has no storage pool "+spec.Pool)
 	}
-	if !slices.ContainsFunc(h.Postgres, func(v model.PostgresVersion) bool { return v.Major == spec.Version }) {
+	if _, ok := h.Installation(spec.Version); !ok {
 		list = append(list, fmt.Sprintf("has no PostgreSQL %d", spec.Version))
+	}
+	for _, r := range Unmet(spec, &h.Host) {
+		list = append(list, fmt.Sprintf("has no %s %s", r.Kind, r.Name))
 	}
 	return strings.Join(list, ", ")
 }

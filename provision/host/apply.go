@@ -32,6 +32,8 @@ func Apply(ctx context.Context, s Step) error {
 	switch s.Kind {
 	case InstallPostgres:
 		return installPostgres(ctx, s.Packages)
+	case InstallLocale:
+		return installLocale(ctx)
 	case InstallBinary:
 		return installBinary()
 	case WriteFile:

@@ -106,6 +106,8 @@ type Facts struct {
 	Packaged     bool              `json:"packaged"` // the units were installed by a deb or rpm package
 	PortErrors   map[string]string `json:"taken"`    // listen errors, by Port.String
 	PoolErrors   []*model.Error    `json:"pools"`    // one error per unusable pool directory
+
+	LacksLocale bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
 }
 
 // PackageManager identifies a host's package manager. It is empty on unsupported distributions.
@@ -138,6 +140,7 @@ type Kind string
 // Steps that Plan returns, in execution order.
 const (
 	InstallPostgres Kind = "install-postgres" // without creating the distribution's default cluster
+	InstallLocale   Kind = "install-locale"   // model.DefaultLocale
 	InstallBinary   Kind = "install-program"
 	WriteFile       Kind = "write-file"
 	StartUnit       Kind = "start-unit" // enable, and start or restart
@@ -165,6 +168,8 @@ func (s Step) String() string {
 	switch s.Kind {
 	case InstallPostgres:
 		return "install PostgreSQL"
+	case InstallLocale:
+		return "install locale " + model.DefaultLocale
 	case InstallBinary:
 		return "install " + BinaryPath
 	case RemovePreviousBinary:
@@ -194,6 +199,10 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 			}
 		}
 		steps = append(steps, install)
+	}
+	// Debian generates the locale from files that PostgreSQL depends on. dnf has to download it.
+	if facts.LacksLocale && (facts.Packager == Apt || facts.Packager == Dnf && len(d.Packages) == 0) {
+		steps = append(steps, Step{Kind: InstallLocale})
 	}
 	changed := facts.InstalledSum != facts.RunningSum
 	if changed {

@@ -52,6 +52,8 @@ func TestPlan(t *testing.T) {
 			func(f *Facts) { f.PostgresDirs, f.Packager = nil, Dnf },
 			"write /packages/postgresql.rpm, install PostgreSQL",
 		},
+		"locale missing":          {func(f *Facts) { f.LacksLocale = true }, "install locale en_US.UTF-8"},
+		"locale missing, offline": {func(f *Facts) { f.LacksLocale, f.Packager = true, Dnf }, ""},
 		"sysctl missing": {
 			func(f *Facts) { delete(f.Files, "/etc/sysctl.d/60.conf") },
 			"write /etc/sysctl.d/60.conf, start systemd-sysctl.service",

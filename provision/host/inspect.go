@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 // PostgresPaths are glob patterns for the bin directories of distribution and PGDG packages.
@@ -40,6 +43,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		Systemd: exists("/run/systemd/system"), Packaged: exists("/usr/lib/systemd/system/" + DaemonUnit),
 	}
 	f.OS, f.Packager = distribution()
+	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
 	if f.FreeBytes, err = freeBytes(q.DataDir); err != nil {
 		return nil, err
 	}

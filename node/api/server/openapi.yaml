@@ -1065,6 +1065,7 @@ components:
         level: {type: integer, description: highest store feature level that the host supports}
         pools: {type: array, items: {type: string}, description: names of additional storage pools}
         postgres: {type: array, items: {$ref: '#/components/schemas/PostgresVersion'}}
+        locales: {type: array, items: {type: string}, description: locales of the C library; absent if unknown}
         drained: {type: boolean}
         detectionTimeout: {type: integer, description: nanoseconds}
         detectionAdjustedAt: {type: string, format: date-time}
@@ -1207,6 +1208,8 @@ components:
         major: {type: integer}
         version: {type: string}
         bin: {type: string}
+        libraries: {type: array, items: {type: string}, description: files in $libdir; absent if unknown}
+        extensions: {type: array, items: {type: string}, description: absent if unknown}
     Problem:
       type: object
       required: [level, message]

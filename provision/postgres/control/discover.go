@@ -36,6 +36,7 @@ func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 	var all []model.PostgresVersion
 	for major := config.OldestMajor; major <= config.NewestMajor; major++ {
 		if v, ok := newest[major]; ok {
+			v.Libraries, v.Extensions = baseNames(libraryDir(v), ".so"), baseNames(extensionDir(v), ".control")
 			all = append(all, v)
 		}
 	}

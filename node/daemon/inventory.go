@@ -1,0 +1,89 @@
+package daemon
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// inventory tracks the PostgreSQL versions, libraries, extensions and locales installed on the host.
+type inventory struct {
+	globs   []string      // patterns of bin directories
+	changed chan struct{} // signaled after each scan; buffered
+
+	mu       sync.Mutex
+	versions []model.PostgresVersion
+	locales  []string
+}
+
+// run rescans until ctx is canceled: every minute, and within seconds of an installation, because the user is about
+// to retry a refused manifest. A hung file system blocks run, but not the other methods.
+func (p *inventory) run(ctx context.Context) {
+	const interval = 3 * time.Second
+	paths := control.InventoryPaths(p.list())
+	scanned, age := modificationTimes(paths), time.Duration(0)
+	for clock.Sleep(ctx, interval) == nil {
+		current := modificationTimes(paths)
+		if age += interval; age >= time.Minute || !slices.Equal(current, scanned) {
+			p.scan(ctx)
+			paths, scanned, age = control.InventoryPaths(p.list()), current, 0
+		}
+	}
+}
+
+// modificationTimes returns Unix nanoseconds, or 0 for a missing path.
+func modificationTimes(paths []string) []int64 {
+	times := make([]int64, len(paths))
+	for n, path := range paths {
+		if info, err := os.Stat(path); err == nil {
+			times[n] = info.ModTime().UnixNano()
+		}
+	}
+	return times
+}
+
+// scan updates the list. It keeps a known version whose binary exists but cannot be run at the moment, as happens
+// during a package upgrade or under memory pressure.
+func (p *inventory) scan(ctx context.Context) {
+	found := control.Discover(ctx, p.globs)
+	for _, old := range p.list() {
+		if slices.ContainsFunc(found, func(v model.PostgresVersion) bool { return v.Major == old.Major }) {
+			continue
+		}
+		if _, err := os.Stat(filepath.Join(old.Bin, "postgres")); err == nil {
+			found = append(found, old)
+		}
+	}
+	slices.SortFunc(found, func(a, b model.PostgresVersion) int { return a.Major - b.Major })
+	locales := control.Locales(ctx)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.versions = found; locales != nil {
+		p.locales = locales
+	}
+	select {
+	case p.changed <- struct{}{}:
+	default:
+	}
+}
+
+// list returns the versions of the last scan, oldest version first. The caller must not modify it.
+func (p *inventory) list() []model.PostgresVersion {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.versions
+}
+
+// listLocales returns the locales of the last scan. The caller must not modify them.
+func (p *inventory) listLocales() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.locales
+}

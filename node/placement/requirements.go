@@ -1,0 +1,68 @@
+package placement
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// RequirementKind tells what a Requirement names.
+type RequirementKind string
+
+// Kinds of requirements.
+const (
+	Locale  RequirementKind = "locale"  // of the C library
+	Library RequirementKind = "library" // in PostgreSQL's $libdir
+)
+
+// Requirement is something that a spec needs on every host of the cluster.
+type Requirement struct {
+	Kind  RequirementKind
+	Name  string
+	Field string // path of the manifest field that names it
+}
+
+// Requirements returns the locales and libraries that spec names. It omits libraries outside $libdir, which are not
+// in a host's inventory.
+func Requirements(spec model.ClusterSpec) []Requirement {
+	var all []Requirement
+	for _, option := range slices.Sorted(maps.Keys(spec.InitDB)) {
+		if option == "locale" || strings.HasPrefix(option, "lc-") {
+			all = append(all, Requirement{Locale, spec.InitDB[option], "spec.patroni.initdb." + option})
+		}
+	}
+	names := slices.Sorted(maps.Keys(spec.Parameters))
+	searchesElsewhere := slices.ContainsFunc(names, func(name string) bool {
+		return strings.EqualFold(name, "dynamic_library_path") && spec.Parameters[name] != "$libdir"
+	})
+	for _, name := range names {
+		value, field := spec.Parameters[name], "spec.postgresql.parameters."+name
+		switch strings.ToLower(name) {
+		case "lc_monetary", "lc_numeric", "lc_time":
+			if value != "" {
+				all = append(all, Requirement{Locale, value, field})
+			}
+		case "shared_preload_libraries", "session_preload_libraries":
+			for library := range strings.SplitSeq(value, ",") {
+				library, inLibdir := strings.CutPrefix(strings.Trim(strings.TrimSpace(library), `"`), "$libdir/")
+				if library != "" && !strings.Contains(library, "/") && (inLibdir || !searchesElsewhere) {
+					all = append(all, Requirement{Library, strings.TrimSuffix(library, ".so"), field})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// Unmet returns the requirements of spec that host is known to lack. A host without an inventory lacks nothing.
+func Unmet(spec model.ClusterSpec, host *model.Host) []Requirement {
+	postgres, _ := host.Installation(spec.Version)
+	return slices.DeleteFunc(Requirements(spec), func(r Requirement) bool {
+		if r.Kind == Locale {
+			return host.Locales == nil || host.HasLocale(r.Name)
+		}
+		return postgres.Libraries == nil || slices.Contains(postgres.Libraries, r.Name)
+	})
+}

@@ -1,0 +1,72 @@
+package control
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Locales returns the C library's locales on this host, normalized by model.NormalizeLocale and sorted. It returns
+// nil if they cannot be listed.
+func Locales(ctx context.Context) []string {
+	list := exec.CommandContext(ctx, "locale", "-a")
+	list.Env = []string{"LC_ALL=C"} // PostgreSQL does not inherit LOCPATH either
+	out, err := list.Output()
+	if err != nil {
+		return nil
+	}
+	var names []string
+	for name := range strings.FieldsSeq(string(out)) {
+		names = append(names, model.NormalizeLocale(name))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// InventoryPaths returns the paths whose modification times change when a locale, or a library or extension of
+// versions, is installed or removed.
+func InventoryPaths(versions []model.PostgresVersion) []string {
+	paths := []string{"/usr/lib/locale", "/usr/lib/locale/locale-archive"}
+	for _, v := range versions {
+		paths = append(paths, libraryDir(v), extensionDir(v))
+	}
+	return paths
+}
+
+// libraryDir returns $libdir, or "" if the layout is unknown. Some server packages do not include pg_config, so the
+// directory is recognized by PL/pgSQL, which every installation has.
+func libraryDir(v model.PostgresVersion) string {
+	return dirWith("plpgsql.so", v.Bin+"/../lib", v.Bin+"/../lib/postgresql", v.Bin+"/../lib64/pgsql")
+}
+
+// extensionDir is like libraryDir, for the control files of extensions.
+func extensionDir(v model.PostgresVersion) string {
+	return dirWith("plpgsql.control", v.Bin+"/../share/extension", v.Bin+"/../share/postgresql/extension",
+		v.Bin+"/../share/pgsql/extension", v.Bin+"/../../../../share/postgresql/"+strconv.Itoa(v.Major)+"/extension")
+}
+
+func dirWith(file string, candidates ...string) string {
+	for _, dir := range candidates {
+		if _, err := os.Stat(dir + "/" + file); err == nil { // not cleaned: the bin directory may be a symlink
+			return dir
+		}
+	}
+	return ""
+}
+
+// baseNames returns the names of the files in dir that end in suffix, without it.
+func baseNames(dir, suffix string) (names []string) {
+	entries, _ := os.ReadDir(dir) // nil stands for unknown
+	for _, entry := range entries {
+		if filepath.Ext(entry.Name()) == suffix && !strings.Contains(entry.Name(), "--") { // NAME--VERSION.control
+			names = append(names, strings.TrimSuffix(entry.Name(), suffix))
+		}
+	}
+	return names
+}
