@@ -33,6 +33,7 @@ check: ## run the static checks and the tests that need no server
 .PHONY: test
 test: ## install the test dependencies, then run check and the tests with real servers
 	@[ "$$(id -u)" != 0 ] || scripts/install-lab
+	@scripts/install-drivers
 	@bins=$$(scripts/install-test-deps) && PGCTL_TEST_POSTGRES="$$bins" \
 		scripts/test lint pure unit mutations facts integration e2e hosts
 

@@ -13,13 +13,15 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
 )
 
 func targetFlags() []cli.Flag {
+	return append(roleFlags(), &cli.BoolFlag{Name: "replica", Usage: "prefer a standby, for read-only use"})
+}
+
+func roleFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "replica", Usage: "prefer a standby, for read-only use"},
 		&cli.StringFlag{Name: "user", Aliases: []string{"U"}, Usage: "connect as `ROLE` (default: database owner)"},
 		&cli.StringFlag{
 			Name: "database", Aliases: []string{"d"},
@@ -48,15 +50,16 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 			WithHint("Debian, Ubuntu: apt install postgresql-client; Fedora, RHEL: dnf install postgresql; "+
 				"or use another client with pgctl dsn %s and pgctl password %[1]s USER", args[0])
 	}
-	target, conn, err := s.connectionStrings(ctx, args[0])
+	// An operator's workstation may not resolve the cluster's name, and may pipe a dump into psql.
+	conn, err := s.api.DSN(ctx, args[0], api.DSNRequest{Target: s.target(), Via: api.ViaHosts, Bulk: true})
 	if err != nil {
 		return err
 	}
-	password, err := s.api.Password(ctx, args[0], target.User)
+	password, err := s.api.Password(ctx, args[0], conn.User)
 	if err != nil {
 		return err
 	}
-	arguments := []string{"psql", "--dbname=" + conn.URI}
+	arguments := []string{"psql", "--dbname=" + conn.DSN}
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {
 		arguments = append(arguments, rest[1:]...)
 	} else if len(rest) > 0 {
@@ -66,75 +69,89 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password.Password))
 }
 
-// connectionStrings resolves the user and database for a cluster and returns the matching connection strings.
-func (s *session) connectionStrings(ctx context.Context, name string) (api.Target, api.ConnStrings, error) {
-	target := api.Target{User: s.String("user"), Database: s.String("database"), Replica: s.Bool("replica")}
-	detail, err := s.api.Cluster(ctx, name, client.ReadOptions{})
-	if err != nil {
-		return target, api.ConnStrings{}, err
-	}
-	setTargetDefaults(&target, detail.Cluster.Spec)
-	endpoints, err := s.api.Endpoints(ctx, name, target, client.ReadOptions{})
-	if err != nil {
-		return target, api.ConnStrings{}, err
-	}
-	conn := endpoints.ReadWrite
-	if target.Replica {
-		conn = endpoints.ReadOnly
-	}
-	if conn.URI == "" {
-		return target, conn, model.Errorf(model.CodeUnavailable, "cluster %s has no instance yet", name).
-			WithHint("see pgctl status %s", name)
-	}
-	return target, conn, nil
+func (s *session) target() api.Target {
+	return api.Target{User: s.String("user"), Database: s.String("database"), Replica: s.Bool("replica")}
 }
 
-// setTargetDefaults fills in a missing database and user. It prefers the spec's only database and that
-// database's owner, and falls back to postgres.
-func setTargetDefaults(target *api.Target, spec model.ClusterSpec) {
-	if target.Database == "" {
-		target.Database = "postgres"
-		if databases := slices.Collect(maps.Keys(spec.Databases)); len(databases) == 1 {
-			target.Database = databases[0]
-		}
+func addressFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "via", Usage: "address the cluster by `KIND`: vip, dns or hosts (default: the best it has)"},
+		&cli.StringFlag{
+			Name: "sslrootcert", Usage: "verify the server against the CA certificate at `PATH` on the client; see pgctl ca",
+		},
+		&cli.BoolFlag{Name: "bulk", Usage: "use long TCP timeouts, for COPY and restores; delays noticing a dead host"},
 	}
-	if target.User == "" {
-		target.User = spec.Databases[target.Database]
-	}
-	if users := slices.Sorted(maps.Keys(spec.Users)); target.User == "" && len(users) > 0 {
-		target.User = users[0]
-	}
-	if target.User == "" {
-		target.User = "postgres"
+}
+
+func (s *session) dsnRequest() api.DSNRequest {
+	return api.DSNRequest{
+		Target: s.target(), Via: api.Via(s.String("via")), RootCert: s.String("sslrootcert"), Bulk: s.Bool("bulk"),
 	}
 }
 
 func dsnCommand() *cli.Command {
 	return &cli.Command{
-		Name: "dsn", ArgsUsage: "NAME", Usage: "print a connection string, without the password",
+		Name: "dsn", ArgsUsage: "NAME", Usage: "print a connection string for a driver, without the password",
 		Description: withExamples(
-			"The string lists all instances and lets the driver find the primary, so it remains valid\n"+
-				"after a failover.",
+			"The string remains valid after a failover. It uses the cluster's virtual IP or DNS name if there\n"+
+				"is one, and otherwise lists all instances and lets the driver find the primary.",
 			"pgctl dsn shop",
-			"pgctl dsn shop --replica --jdbc"),
-		Flags: slices.Concat(targetFlags(), []cli.Flag{
-			&cli.BoolFlag{Name: "jdbc", Usage: "print a JDBC URL"},
-			&cli.BoolFlag{Name: "keywords", Usage: "print libpq's keyword/value format"},
-		}, clientFlags()),
+			"pgctl dsn shop --driver jdbc --replica",
+			"pgctl dsn shop --driver node-postgres --pooler --sslrootcert /etc/shop/ca.pem"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{
+				Name: "driver", Value: string(api.DriverLibpq),
+				Usage: "`DRIVER`: libpq, jdbc, pgx, asyncpg, node-postgres or postgres.js",
+			},
+			&cli.BoolFlag{Name: "pooler", Usage: "connect through the cluster's connection pooler"},
+			&cli.BoolFlag{Name: "jdbc", Usage: "same as --driver jdbc"},
+			&cli.BoolFlag{Name: "keywords", Usage: "print the keyword/value format of libpq and pgx"},
+		}, targetFlags(), addressFlags(), clientFlags()),
 		BashComplete: completeClusters,
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			_, out, err := s.connectionStrings(ctx, args[0])
+		Action:       clientAction("NAME", printDSN),
+	}
+}
+
+func printDSN(ctx context.Context, s *session, args []string) error {
+	request := s.dsnRequest()
+	request.Driver, request.Pooler = api.Driver(s.String("driver")), s.Bool("pooler")
+	if s.Bool("jdbc") {
+		request.Driver = api.DriverJDBC
+	}
+	out, err := s.api.DSN(ctx, args[0], request)
+	if err != nil {
+		return err
+	}
+	text := out.DSN
+	if s.Bool("keywords") {
+		if text = out.Keywords; text == "" {
+			return usageError("%s has no keyword/value format", out.Driver)
+		}
+	}
+	for _, warning := range out.Warnings {
+		fmt.Fprintln(s.App.ErrWriter, "warning:", warning)
+	}
+	return s.print(out, func(w io.Writer) { fmt.Fprintln(w, text) })
+}
+
+func serviceFileCommand() *cli.Command {
+	return &cli.Command{
+		Name: "service-file", ArgsUsage: "[NAME...]", Usage: "print a libpq connection service file",
+		Description: withExamples(
+			"Prints the services NAME and NAME-repl for the given clusters, or for all that have instances.\n"+
+				"The file contains no passwords.",
+			"pgctl service-file > ~/.pg_service.conf",
+			"psql service=shop"),
+		Flags:        slices.Concat(roleFlags(), addressFlags(), clientFlags()),
+		BashComplete: completeClusters,
+		Action: clientAction("[NAME...]", func(ctx context.Context, s *session, names []string) error {
+			services, err := s.api.Services(ctx, names, s.dsnRequest())
 			if err != nil {
 				return err
 			}
-			return s.print(out, func(w io.Writer) {
-				switch {
-				case s.Bool("jdbc"):
-					fmt.Fprintln(w, out.JDBC)
-				case s.Bool("keywords"):
-					fmt.Fprintln(w, out.Keywords)
-				default:
-					fmt.Fprintln(w, out.URI)
+			return s.print(services, func(w io.Writer) {
+				for _, name := range slices.Sorted(maps.Keys(services)) {
+					fmt.Fprintf(w, "[%s]\n%s\n", name, services[name].Service)
 				}
 			})
 		}),

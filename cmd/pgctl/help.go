@@ -16,7 +16,7 @@ func commands() []*cli.Command {
 		category("Inspect clusters",
 			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand()),
 		category("Connect to a cluster",
-			psqlCommand(), dsnCommand(), passwordCommand()),
+			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand()),
 		category("Switch over and maintain clusters",
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
 			pauseCommand(), resumeCommand()),
@@ -57,7 +57,7 @@ COMMANDS:
 
    {{.Category}}:
 {{- end}}
-     {{printf "%-12s" .Name}}{{.Usage}}
+     {{printf "%-14s" .Name}}{{.Usage}}
 {{- end}}
 
 GLOBAL OPTIONS:

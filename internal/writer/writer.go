@@ -17,7 +17,7 @@ import (
 
 // Config configures a Writer.
 type Config struct {
-	// DSN lists all instances with target_session_attrs=read-write, so that the driver finds the primary.
+	// DSN lists all instances with target_session_attrs=primary, so that the driver finds the primary.
 	DSN         string
 	Connections int           // concurrent connections; default 1
 	Interval    time.Duration // delay between rows on each connection

@@ -93,7 +93,7 @@ func TestPrimaryDiskFull(t *testing.T) {
 		return containsAll(status, want), status
 	})
 	killPostmaster(t, "cramped", "cramped-0")
-	reads := strings.ReplaceAll(dsn(t, "cramped"), "read-write", "any")
+	reads := strings.ReplaceAll(dsn(t, "cramped"), "attrs=primary", "attrs=any")
 	eventually(t, "the instance serves all acknowledged rows as a standby", func() (bool, string) {
 		live := getJSON[api.ClusterDetail](t, "show", "cramped").Instances[0].Live
 		if live == nil || live.Role != api.RoleStandby {

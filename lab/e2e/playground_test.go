@@ -209,7 +209,7 @@ func hostOf(t *testing.T, cluster, instance string) string {
 func dsn(t *testing.T, cluster string) string {
 	t.Helper()
 	password := strings.TrimSpace(mustRun(t, "password", cluster, "app"))
-	text := strings.TrimSpace(mustRun(t, "dsn", cluster))
+	text := strings.TrimSpace(mustRun(t, "dsn", cluster, "--driver", "pgx", "--via", "hosts"))
 	u, err := url.Parse(text)
 	if err != nil {
 		t.Fatalf("dsn: %v", err)

@@ -111,7 +111,7 @@ func checkRoleChanges(t *testing.T) {
 	apply(t, strings.Replace(text, "databases: {app: app}", "databases: {app: app, reports: report}", 1))
 	old := strings.TrimSpace(mustRun(t, "password", "grow", "report"))
 	target := func(password string) string {
-		u := parseURL(t, strings.TrimSpace(mustRun(t, "dsn", "grow", "--database", "reports")))
+		u := parseURL(t, strings.TrimSpace(mustRun(t, "dsn", "grow", "--driver", "pgx", "-d", "reports")))
 		u.User = url.UserPassword("report", password)
 		return u.String()
 	}

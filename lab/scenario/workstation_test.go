@@ -134,7 +134,7 @@ func addressOf(host string) string {
 // and split brain.
 func (w *workstation) startWriter(cluster string) (stopWriter func() writer.Report) {
 	w.Helper()
-	address, err := url.Parse(strings.TrimSpace(w.mustRun("dsn", cluster, "--user", "app")))
+	address, err := url.Parse(strings.TrimSpace(w.mustRun("dsn", cluster, "--driver", "pgx", "--user", "app")))
 	if err != nil {
 		w.Fatal(err)
 	}

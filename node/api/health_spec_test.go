@@ -1,7 +1,6 @@
 package api_test
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -104,34 +103,5 @@ func TestDuration(t *testing.T) {
 		if got, err := api.ParseDuration(text, "keep"); err == nil {
 			t.Errorf("ParseDuration(%q) = %s, want an error", text, got)
 		}
-	}
-}
-
-func TestConnectionStrings(t *testing.T) {
-	two := []api.Endpoint{{Address: "10.0.0.1", Port: 5432}, {Address: "fd00::2", Port: 5433}}
-	got := api.ConnectionStrings(two, api.Target{User: "o'hara @x", Database: "a b/c", Replica: true})
-	want := api.ConnStrings{
-		URI: "postgresql://o%27hara%20%40x@10.0.0.1:5432,[fd00::2]:5433/a%20b%2Fc?target_session_attrs=prefer-standby" +
-			"&sslmode=require&connect_timeout=3",
-		Keywords: `host=10.0.0.1,fd00::2 port=5432,5433 user='o\'hara @x' dbname='a b/c' ` +
-			"target_session_attrs=prefer-standby sslmode=require connect_timeout=3",
-		JDBC: "jdbc:postgresql://10.0.0.1:5432,[fd00::2]:5433/a%20b%2Fc?targetServerType=preferSecondary" +
-			"&sslmode=require&connectTimeout=3&user=o%27hara%20%40x",
-	}
-	if got != want {
-		t.Errorf("%+v\nwant %+v", got, want)
-	}
-	if got := api.ConnectionStrings(nil, api.Target{}); got != (api.ConnStrings{}) {
-		t.Errorf("without endpoints: %+v", got)
-	}
-	levels := []api.Level{api.LevelStopped, api.LevelDown, api.LevelHealthy, api.LevelDegraded}
-	slices.SortFunc(levels, func(a, b api.Level) int {
-		if a.Worse(b) {
-			return -1
-		}
-		return 1
-	})
-	if levels[0] != api.LevelDown || levels[3] != api.LevelStopped {
-		t.Errorf("%v", levels)
 	}
 }

@@ -190,7 +190,7 @@ func (p *playground) dsn(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, err := p.pgctl(ctx, "", "dsn", p.cluster)
+	text, err := p.pgctl(ctx, "", "dsn", p.cluster, "--driver", "pgx")
 	if err != nil {
 		return "", err
 	}

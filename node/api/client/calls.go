@@ -97,6 +97,12 @@ func (c *Client) Endpoints(
 	return out, c.get(ctx, clusterPath(name, "/endpoints"), query, &out)
 }
 
+// DSN returns a connection string for a cluster.
+func (c *Client) DSN(ctx context.Context, name string, request api.DSNRequest) (api.DSN, error) {
+	var out api.DSN
+	return out, c.get(ctx, clusterPath(name, "/dsn"), request.Query(), &out)
+}
+
 // Statuses returns the health of all clusters, worst first.
 func (c *Client) Statuses(ctx context.Context, options ReadOptions) (api.Statuses, error) {
 	var out api.Statuses

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/dsn"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -100,7 +101,6 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 	for _, l := range s.Live.Instances(c.Name) {
 		live[l.Incarnation] = l
 	}
-	var primary, standbys, readers []api.Endpoint // connection strings include a primary that is not writable
 	for _, i := range state.Instances(c.Name) {
 		h, ok := state.Host(i.Host)
 		if !ok || i.Desired != model.DesiredRunning {
@@ -110,20 +110,18 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 		status, reported := live[i.Incarnation]
 		if i.Incarnation != leadership.Primary {
 			e.LagBytes = status.LagBytes
-			if standbys = append(standbys, e); !c.Spec.Tags[i.Name].NoLoadBalance {
-				readers = append(readers, e)
+			if !c.Spec.Tags[i.Name].NoLoadBalance {
+				out.Standbys = append(out.Standbys, e)
 			}
 			continue
 		}
-		primary = append(primary, e)
 		readOnly := status.DiskFull && status.Role == api.RoleStandby
 		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !readOnly) {
 			out.Primary = &e
 		}
 	}
-	out.Standbys = append(out.Standbys, readers...)
-	out.ReadWrite = api.ConnectionStrings(append(primary[:len(primary):len(primary)], standbys...), target)
+	out.ReadWrite = dsn.HostLists(instanceAddresses(state, c, false), target)
 	target.Replica = true
-	out.ReadOnly = api.ConnectionStrings(append(readers, primary...), target)
+	out.ReadOnly = dsn.HostLists(instanceAddresses(state, c, true), target)
 	return out
 }

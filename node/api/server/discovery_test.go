@@ -39,11 +39,11 @@ func TestDiscovery(t *testing.T) {
 			t.Fatalf("%+v", out)
 		}
 		if want := "postgresql://10.0.0.11:5432,10.0.0.12:5432,10.0.0.13:5432/postgres" +
-			"?target_session_attrs=read-write&sslmode=require&connect_timeout=3"; out.ReadWrite.URI != want {
+			"?target_session_attrs=primary&sslmode=require&connect_timeout=2"; out.ReadWrite.URI != want {
 			t.Errorf("%s\nwant %s", out.ReadWrite.URI, want)
 		}
 		if want := "jdbc:postgresql://10.0.0.12:5432,10.0.0.13:5432,10.0.0.11:5432/postgres" +
-			"?targetServerType=preferSecondary&sslmode=require&connectTimeout=3"; out.ReadOnly.JDBC != want {
+			"?targetServerType=preferSecondary&sslmode=require&connectTimeout=2&tcpKeepAlive=true"; out.ReadOnly.JDBC != want {
 			t.Errorf("%s\nwant %s", out.ReadOnly.JDBC, want)
 		}
 	}

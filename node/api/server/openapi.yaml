@@ -141,6 +141,43 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/dsn:
+    get:
+      operationId: getDSN
+      summary: Get a connection string for a driver, without the password
+      parameters:
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+        - name: driver
+          in: query
+          description: default libpq
+          schema: {type: string, enum: [libpq, jdbc, pgx, asyncpg, node-postgres, postgres.js]}
+        - {name: user, in: query, description: default is the owner of the database, schema: {type: string}}
+        - {name: database, in: query, description: default is the spec's only database or postgres, schema: {type: string}}
+        - {name: replica, in: query, description: prefer a standby, schema: {type: boolean}}
+        - {name: pooler, in: query, description: connect to the connection pooler, schema: {type: boolean}}
+        - name: via
+          in: query
+          description: kind of address; default is a single virtual IP, else the DNS name, else the hosts
+          schema: {type: string, enum: [vip, dns, hosts]}
+        - {name: sslrootcert, in: query, description: path of the CA certificate on the client; selects verify-full, schema: {type: string}}
+        - {name: bulk, in: query, description: long TCP timeouts for COPY and restores, schema: {type: boolean}}
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/DSN'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /clusters/{name}/status:
     get:
       operationId: getClusterStatus
@@ -1309,6 +1346,20 @@ components:
         index: {type: integer}
         ageMs: {type: integer}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterStatus'}}
+    DSN:
+      type: object
+      required: [driver, via, user, database, dsn, index, ageMs]
+      properties:
+        driver: {type: string}
+        via: {type: string}
+        user: {type: string}
+        database: {type: string}
+        dsn: {type: string, description: a URI or JDBC URL}
+        keywords: {type: string, description: keyword/value format; libpq and pgx only}
+        service: {type: string, description: body of a section of pg_service.conf; libpq only}
+        warnings: {type: array, items: {type: string}}
+        index: {type: integer}
+        ageMs: {type: integer}
     ConnStrings:
       type: object
       required: [uri, keywords, jdbc]

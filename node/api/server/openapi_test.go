@@ -146,6 +146,7 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.Version{},
 		api.DaemonHealth{},
 		api.Endpoints{},
+		api.DSN{},
 		api.Statuses{},
 		api.Status{},
 		model.Error{},

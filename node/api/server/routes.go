@@ -72,6 +72,7 @@ func (s *server) clusterRoutes() []Route {
 		{Method: "DELETE", Path: "", Role: model.Operator, Handler: s.deleteCluster},
 		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: s.undelete},
 		{Method: "GET", Path: "/endpoints", Role: Anonymous, Handler: s.endpoints},
+		{Method: "GET", Path: "/dsn", Role: model.Viewer, Handler: s.getDSN},
 		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.getStatus},
 		{Method: "POST", Path: "/switchover", Role: model.Operator, Handler: s.switchover},
 		{Method: "POST", Path: "/failover", Role: model.Operator, Handler: s.failover},

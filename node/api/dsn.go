@@ -1,0 +1,112 @@
+package api
+
+import (
+	"net/url"
+	"strconv"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Driver is a PostgreSQL client library. Each understands different connection parameters.
+type Driver string
+
+// The drivers for which pgctl writes connection strings.
+const (
+	DriverLibpq        Driver = "libpq" // also psql, psycopg, Ruby's pg, PHP and others that are built on it
+	DriverJDBC         Driver = "jdbc"
+	DriverPgx          Driver = "pgx"
+	DriverAsyncpg      Driver = "asyncpg"
+	DriverNodePostgres Driver = "node-postgres"
+	DriverPostgresJS   Driver = "postgres.js"
+)
+
+// Drivers lists all values of Driver.
+var Drivers = []Driver{DriverLibpq, DriverJDBC, DriverPgx, DriverAsyncpg, DriverNodePostgres, DriverPostgresJS}
+
+// Via is the kind of address in a connection string.
+type Via string
+
+// The kinds of address.
+const (
+	ViaVIP   Via = "vip"   // virtual IPs, one per subnet
+	ViaDNS   Via = "dns"   // the cluster's DNS name
+	ViaHosts Via = "hosts" // the addresses of all instances, among which the driver chooses
+)
+
+// Target selects the user, database and kind of instance for a connection string.
+type Target struct {
+	User     string
+	Database string
+	Replica  bool // prefer a standby
+}
+
+// DSNRequest holds the query parameters of GET /v1/clusters/{name}/dsn. An empty user or database is taken from the
+// cluster's spec.
+type DSNRequest struct {
+	Target
+	Driver Driver // empty: libpq
+	Via    Via    // empty: the best that the cluster has
+	Pooler bool   // connect to the connection pooler
+	// RootCert is the path of the CA certificate on the client. If set, the driver verifies the server's
+	// certificate and name (sslmode=verify-full).
+	RootCert string
+	// Bulk selects TCP timeouts for COPY, restores and interactive sessions instead of fast failover.
+	Bulk bool
+}
+
+func (r *DSNRequest) parameters() (map[string]*string, map[string]*bool) {
+	texts := map[string]*string{
+		"user": &r.User, "database": &r.Database, "sslrootcert": &r.RootCert,
+		"driver": (*string)(&r.Driver), "via": (*string)(&r.Via),
+	}
+	return texts, map[string]*bool{"replica": &r.Replica, "pooler": &r.Pooler, "bulk": &r.Bulk}
+}
+
+// Query returns the fields of r that are set, as query parameters.
+func (r *DSNRequest) Query() url.Values {
+	query := url.Values{}
+	texts, flags := r.parameters()
+	for key, value := range texts {
+		if *value != "" {
+			query.Set(key, *value)
+		}
+	}
+	for key, value := range flags {
+		if *value {
+			query.Set(key, "true")
+		}
+	}
+	return query
+}
+
+// ParseDSNRequest is the inverse of [DSNRequest.Query]. It fails with model.CodeInvalid for a malformed boolean.
+func ParseDSNRequest(query url.Values) (r DSNRequest, err error) {
+	texts, flags := r.parameters()
+	for key, value := range texts {
+		*value = query.Get(key)
+	}
+	for key, value := range flags {
+		if !query.Has(key) {
+			continue
+		}
+		if *value, err = strconv.ParseBool(query.Get(key)); err != nil {
+			return r, model.Errorf(model.CodeInvalid, "must be true or false").At(key)
+		}
+	}
+	return r, nil
+}
+
+// DSN is the response to GET /v1/clusters/{name}/dsn. It contains no password.
+type DSN struct {
+	Driver   Driver `json:"driver"`
+	Via      Via    `json:"via"`
+	User     string `json:"user"`
+	Database string `json:"database"`
+	DSN      string `json:"dsn"`                // a URI, or a JDBC URL
+	Keywords string `json:"keywords,omitempty"` // keyword/value format; libpq and pgx only
+	// Service is the body of a section of pg_service.conf, one keyword=value per line; libpq only.
+	Service string `json:"service,omitempty"`
+	// Warnings name the failovers that the driver will not follow with this string.
+	Warnings []string `json:"warnings,omitempty"`
+	Meta
+}
