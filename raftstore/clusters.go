@@ -19,7 +19,7 @@ const (
 var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name })
 
 // PutCluster creates a cluster or updates its spec. A new cluster is assigned the lowest free port.
-// Cluster.Port, Cluster.Revision and Cluster.Deleted are ignored.
+// The fields of Cluster that the store or the Raft leader assigns are ignored.
 type PutCluster struct {
 	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
@@ -40,7 +40,13 @@ func (c PutCluster) check() error {
 	return PutSecrets{Secrets: c.Secrets}.check()
 }
 
-func (c PutCluster) minLevel() int { return min(len(c.Cluster.Spec.Pool), 1) }
+func (c PutCluster) minLevel() int {
+	spec := &c.Cluster.Spec
+	if spec.Pooler.Enabled() || len(spec.VirtualIPs) > 0 {
+		return 3
+	}
+	return min(len(spec.Pool), 1)
+}
 
 func (c PutCluster) apply(t *tx) error {
 	next := c.Cluster
@@ -53,24 +59,49 @@ func (c PutCluster) apply(t *tx) error {
 		return err
 	}
 	next.Revision, next.Deleted = t.index, nil
-	switch {
-	case old == nil:
-		first := portSetting(t, settingPortFirst, defaultPortFirst)
-		last := portSetting(t, settingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
-		if next.Port = t.derived.freePort(first, last); next.Port == 0 {
-			return model.Errorf(model.CodeConflict, "no free PostgreSQL port between %d and %d", first, last).
-				WithHint("raise the setting %s, or delete clusters", settingPortLast)
-		}
-	case old.Deleted != nil:
+	if old == nil {
+		old = &model.Cluster{}
+	}
+	if old.Deleted != nil {
 		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still retained", next.Name).
 			WithHint("undelete it first, or choose another name")
-	default:
-		next.Port = old.Port
 	}
+	if err := assignPorts(t, old, &next); err != nil {
+		return err
+	}
+	if err := checkFixedAddresses(t, &next); err != nil {
+		return err
+	}
+	next.VirtualIPs, next.VirtualIPError = old.VirtualIPs, old.VirtualIPError
 	t.put(clustersTable, &next)
 	t.touch(ClustersTopic)
 	t.touchCluster(next.Name)
 	return PutSecrets{Secrets: c.Secrets}.apply(t)
+}
+
+// assignPorts gives next the ports that old has, and the lowest free ones for any that it lacks.
+func assignPorts(t *tx, old, next *model.Cluster) error {
+	first := portSetting(t, settingPortFirst, defaultPortFirst)
+	last := portSetting(t, settingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
+	from, exhausted := first, false
+	assign := func(needed bool, port int) int {
+		if !needed {
+			return 0
+		}
+		if port == 0 {
+			port = t.derived.freePort(from, last)
+			from, exhausted = port+1, exhausted || port == 0
+		}
+		return port
+	}
+	next.Port = assign(true, old.Port)
+	next.PoolerPort = assign(next.Spec.Pooler.Primary, old.PoolerPort)
+	next.ReplicaPoolerPort = assign(next.Spec.Pooler.Replica, old.ReplicaPoolerPort)
+	if exhausted {
+		return model.Errorf(model.CodeConflict, "no free PostgreSQL port between %d and %d", first, last).
+			WithHint("raise the setting %s, or delete clusters", settingPortLast)
+	}
+	return nil
 }
 
 func portSetting(t *tx, key string, fallback int) int {

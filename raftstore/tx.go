@@ -66,7 +66,7 @@ func (k keyIndexer[T]) PrefixFromArgs(args ...any) ([]byte, error) {
 var tables = []*table{
 	settingsTable, hostsTable, clustersTable, leadershipsTable, instancesTable, secretsTable, eventsTable,
 	topicsTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
-	caTable, certificatesTable, keyringTable, sealedKeysTable,
+	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable,
 }
 
 func newDB() *memdb.MemDB {
@@ -238,14 +238,17 @@ func (d *derived) update(c change) {
 
 func (d *derived) markPort(row any, taken bool) {
 	c, ok := row.(*model.Cluster)
-	if !ok || c.Port < 0 || c.Port > 65535 {
+	if !ok {
 		return
 	}
-	bit := uint64(1) << (c.Port % 64)
-	if taken {
-		d.ports[c.Port/64] |= bit
-	} else {
-		d.ports[c.Port/64] &^= bit
+	for _, port := range []int{c.Port, c.PoolerPort, c.ReplicaPoolerPort} {
+		switch {
+		case port <= 0 || port > 65535:
+		case taken:
+			d.ports[port/64] |= 1 << (port % 64)
+		default:
+			d.ports[port/64] &^= 1 << (port % 64)
+		}
 	}
 }
 

@@ -21,6 +21,7 @@ const (
 	KeyringTopic  Topic = "keyring" // gossip keys
 
 	CertificatesTopic Topic = "certificates" // a certificate was revoked
+	VirtualIPsTopic   Topic = "vips"         // a pool or the virtual IPs of a cluster changed
 
 	topicGone     Topic = "gone"     // a topic was deleted
 	topicRestored Topic = "restored" // a snapshot was restored, which changes every topic

@@ -18,6 +18,7 @@ type Endpoints struct {
 	PrimaryDNSName string `json:"primaryDNSName,omitempty"`
 	ReplicaDNSName string `json:"replicaDNSName,omitempty"`
 
+	Services
 	Meta // must be last: the server appends ageMs to a cached encoding
 }
 

@@ -88,23 +88,25 @@ type Effect string
 
 // Values of Effect.
 const (
-	EffectNone     Effect = "none" // the value is only stored
-	EffectCreate   Effect = "create"
-	EffectReload   Effect = "reload"    // configuration reload; sessions are unaffected
-	EffectSQL      Effect = "sql"       // roles and databases are created or altered
-	EffectSyncRule Effect = "sync rule" // synchronous_standby_names changes
-	EffectAdd      Effect = "add instance"
-	EffectStart    Effect = "start"           // the cluster had 0 instances
-	EffectRestart  Effect = "restart"         // standbys one by one, then a switchover
-	EffectRemove   Effect = "remove instance" // preceded by a switchover if it is the primary
-	EffectStop     Effect = "stop"            // the cluster stops
-	EffectLimit    Effect = "limit memory"    // PostgreSQL is killed if it exceeds the limit
+	EffectNone       Effect = "none" // the value is only stored
+	EffectCreate     Effect = "create"
+	EffectReload     Effect = "reload"    // configuration reload; sessions are unaffected
+	EffectSQL        Effect = "sql"       // roles and databases are created or altered
+	EffectEndpoints  Effect = "endpoints" // poolers or virtual IPs change
+	EffectSyncRule   Effect = "sync rule" // synchronous_standby_names changes
+	EffectAdd        Effect = "add instance"
+	EffectStart      Effect = "start"           // the cluster had 0 instances
+	EffectRestart    Effect = "restart"         // standbys one by one, then a switchover
+	EffectRemove     Effect = "remove instance" // preceded by a switchover if it is the primary
+	EffectStop       Effect = "stop"            // the cluster stops
+	EffectDisconnect Effect = "disconnect"      // clients of a pooler or virtual IP lose their connections
+	EffectLimit      Effect = "limit memory"    // PostgreSQL is killed if it exceeds the limit
 )
 
 // Disruptive reports whether the effect can disconnect clients. The CLI asks for confirmation of such
 // changes.
 func (e Effect) Disruptive() bool {
-	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit
+	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit || e == EffectDisconnect
 }
 
 // PromotionRequest is the body of POST /v1/clusters/{name}/switchover and /failover.

@@ -17,6 +17,14 @@ type Cluster struct {
 	Port     int       `json:"port"`              // PostgreSQL port on every host; allocated by the store
 	Revision uint64    `json:"revision"`          // store index of the last change, for compare-and-set
 	Deleted  *Deletion `json:"deleted,omitempty"` // non-nil while the cluster is stopped and waits to be purged
+
+	// The ports of the enabled poolers, allocated by the store from the same range as Port.
+	PoolerPort        int `json:"poolerPort,omitempty"`
+	ReplicaPoolerPort int `json:"replicaPoolerPort,omitempty"`
+
+	// VirtualIPs are allocated by the Raft leader. VirtualIPError explains why any that the spec asks for is missing.
+	VirtualIPs     []VirtualIP `json:"virtualIPs,omitempty"`
+	VirtualIPError string      `json:"virtualIPError,omitempty"`
 }
 
 // Deletion marks a deleted cluster that can still be restored with "pgctl undelete".
@@ -44,6 +52,11 @@ type ClusterSpec struct {
 	Placement      Placement           `json:"placement"`
 	Tags           map[string]Tags     `json:"tags,omitempty"` // keyed by instance name
 	Archive        Archive             `json:"archive"`
+
+	Pooler Pooler `json:"pooler,omitzero"`
+	// VirtualIPs has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses,
+	// which are used instead of a pool's in their subnets.
+	VirtualIPs map[Service][]string `json:"virtualIPs,omitempty"`
 }
 
 // Resources are the cgroup limits of each instance. Zero means unlimited.

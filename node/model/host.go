@@ -24,8 +24,10 @@ type Host struct {
 	Level       int               `json:"level,omitempty"`       // highest store feature level supported
 	Pools       []string          `json:"pools,omitempty"`       // names of the configured storage pools
 	Postgres    []PostgresVersion `json:"postgres,omitempty"`
-	Locales     []string          `json:"locales,omitempty"` // sorted, see NormalizeLocale; nil if unknown
-	Drained     bool              `json:"drained,omitempty"` // must run no instances and hold no Raft vote
+	Locales     []string          `json:"locales,omitempty"`   // sorted, see NormalizeLocale; nil if unknown
+	PgBouncer   string            `json:"pgbouncer,omitempty"` // installed version, such as "1.18.0"
+	Subnets     []string          `json:"subnets,omitempty"`   // CIDRs of the interfaces that can hold virtual IPs
+	Drained     bool              `json:"drained,omitempty"`   // must run no instances and hold no Raft vote
 	// DetectionTimeout is how long the host may be silent before it is considered failed. It adapts to
 	// observed stalls; zero selects the minimum.
 	DetectionTimeout time.Duration `json:"detectionTimeout,omitempty"`

@@ -25,6 +25,8 @@ const (
 	EffectLimit          Effect = "limit memory"    // an instance above the new limit is killed
 	EffectSQL            Effect = "sql"             // creates or alters roles and databases
 	EffectSyncRule       Effect = "sync rule"       // changes which standbys commits wait for
+	EffectEndpoints      Effect = "endpoints"       // changes poolers or virtual IPs; PostgreSQL is unaffected
+	EffectDisconnect     Effect = "disconnect"      // like EffectEndpoints, but their clients are disconnected
 	EffectRefused        Effect = "refused"         // not allowed; see Change.Reason
 )
 

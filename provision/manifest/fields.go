@@ -20,15 +20,12 @@ type field struct {
 	read func(*reader, *element) // used fields: validates and stores the value
 
 	// For refused fields only.
-	evenEmpty bool               // refuse an empty value too
-	applies   func(*reader) bool // optional; if it returns false, warn instead
+	evenEmpty bool // refuse an empty value too
 }
 
 // Notes shared by several fields.
 const (
 	onlyKubernetes = "it applies only to Kubernetes"
-	noPooler       = "pgctl does not run a connection pooler yet, and clients would have nothing to connect to"
-	noBalancer     = "pgctl does not create load balancers yet; use `pgctl dsn` to connect to the primary"
 	noNodePort     = "NodePorts require Kubernetes; use `pgctl dsn` to connect to the primary"
 	noRotation     = "passwords are not rotated automatically yet; use `pgctl password NAME USER --rotate`"
 	noDisk         = "pgctl uses the host's existing disks"

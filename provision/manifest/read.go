@@ -16,9 +16,10 @@ type reader struct {
 	cluster  model.Cluster
 	warnings []Warning
 	lines    map[string]int  // line number of every path read so far
-	noPooler bool            // enableConnectionPooler is false, which disables connectionPooler
 	patroni  durabilityInput // from spec.patroni.synchronous_*
 	pgctl    durabilityInput // from spec.pgctl.durability
+
+	loadBalancers []model.Service // services whose load balancer is enabled
 }
 
 func (r *reader) problem(p *element, e *model.Error) { r.file.add(p.line, p.path(), e) }
@@ -64,13 +65,7 @@ func (r *reader) read(top *element) {
 
 // object reads the fields of the mapping at path according to the schema.
 func (r *reader) object(p *element, path string) {
-	children := r.mapping(p)
-	for _, c := range children {
-		if c.name == "enableConnectionPooler" {
-			r.noPooler = !isSet(c.node)
-		}
-	}
-	for _, c := range children {
+	for _, c := range r.mapping(p) {
 		f, known := schema[path][c.name]
 		switch {
 		case !known:
@@ -82,7 +77,7 @@ func (r *reader) object(p *element, path string) {
 		case f.treatment == used:
 			f.read(r, c)
 		case !isSet(c.node) && !f.evenEmpty:
-		case f.treatment == refused && (f.applies == nil || f.applies(r)):
+		case f.treatment == refused:
 			r.problem(c, model.Errorf(model.CodeRefused, "is not supported: %s", f.note).
 				WithHint("remove the field to continue"))
 		default:

@@ -33,5 +33,7 @@ var sections = []section{
 	durabilitySection,
 	tagsSection,
 	archiveSection,
+	poolerSection,
+	virtualIPsSection,
 	unsupportedSection,
 }

@@ -32,6 +32,13 @@ func fullCluster() *model.Cluster {
 			NoFailover: true, Priority: 3, NoSync: true, NoLoadBalance: true,
 			CloneFrom: true, From: "shop-1", Delay: time.Hour,
 		}},
+		Pooler: model.Pooler{
+			Primary: true, Replica: true, Instances: 3, Mode: model.PoolSession, User: "bouncer", Schema: "auth",
+			MaxDBConnections: 30, Resources: model.Resources{CPURequest: 100, CPULimit: 1000, MemoryLimit: 100 << 20},
+		},
+		VirtualIPs: map[model.Service][]string{
+			model.ServicePrimary: {"10.0.0.100"}, model.ServiceReplicaPooler: {"fd00::100"},
+		},
 		Archive: model.Archive{Dir: "/mnt/archive"},
 	}}
 }

@@ -59,15 +59,8 @@ var unsupportedSection = section{
 			note: "pgctl has no automatic maintenance yet; restarts happen when a change is applied",
 		},
 
-		{path: "spec.enableConnectionPooler", treatment: refused, note: noPooler},
-		{path: "spec.enableReplicaConnectionPooler", treatment: refused, note: noPooler},
-		{path: "spec.connectionPooler", treatment: refused, note: noPooler, applies: (*reader).poolerEnabled},
-		{path: "spec.enableMasterLoadBalancer", treatment: refused, note: noBalancer},
-		{path: "spec.enableReplicaLoadBalancer", treatment: refused, note: noBalancer},
-		{path: "spec.enableMasterPoolerLoadBalancer", treatment: refused, note: noBalancer},
-		{path: "spec.enableReplicaPoolerLoadBalancer", treatment: refused, note: noBalancer},
-		{path: "spec.useLoadBalancer", treatment: refused, note: noBalancer},
-		{path: "spec.replicaLoadBalancer", treatment: refused, note: noBalancer},
+		{path: "spec.useLoadBalancer", treatment: refused, note: "it is now spec.enableMasterLoadBalancer"},
+		{path: "spec.replicaLoadBalancer", treatment: refused, note: "it is now spec.enableReplicaLoadBalancer"},
 		{path: "spec.enableMasterNodePort", treatment: refused, note: noNodePort},
 		{path: "spec.enableReplicaNodePort", treatment: refused, note: noNodePort},
 		{path: "spec.enableMasterPoolerNodePort", treatment: refused, note: noNodePort},
@@ -121,5 +114,3 @@ func (r *reader) env(p *element) {
 	}
 	r.warn(p, "has no effect: pgctl does not use Spilo")
 }
-
-func (r *reader) poolerEnabled() bool { return !r.noPooler }

@@ -97,6 +97,7 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 		return out
 	}
 	out.Epoch, out.Phase = leadership.Epoch, leadership.Phase
+	out.Services = servicesOf(state, c, leadership.Primary)
 	live := map[model.Incarnation]api.LiveStatus{}
 	for _, l := range s.Live.Instances(c.Name) {
 		live[l.Incarnation] = l
@@ -124,4 +125,17 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 	target.Replica = true
 	out.ReadOnly = dsn.HostLists(instanceAddresses(state, c, true), target)
 	return out
+}
+
+func servicesOf(state State, c *model.Cluster, primary model.Incarnation) api.Services {
+	var instances []model.Instance
+	for _, i := range state.Instances(c.Name) {
+		instances = append(instances, *i)
+	}
+	return api.ServicesOf(c, instances, primary, func(name string) (model.Host, bool) {
+		if h, ok := state.Host(name); ok {
+			return *h, true
+		}
+		return model.Host{}, false
+	})
 }

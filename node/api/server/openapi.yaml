@@ -920,7 +920,8 @@ components:
         to: {type: string}
         effect:
           type: string
-          enum: [none, create, reload, sql, sync rule, add instance, start, restart, remove instance, stop, limit memory]
+          enum: [none, create, reload, endpoints, sql, sync rule, add instance, start, restart, remove instance, stop,
+            disconnect, limit memory]
         reason: {type: string}
     ChangeResult:
       type: object
@@ -942,6 +943,10 @@ components:
         port: {type: integer}
         revision: {type: integer}
         deleted: {$ref: '#/components/schemas/Deletion'}
+        poolerPort: {type: integer}
+        replicaPoolerPort: {type: integer}
+        virtualIPs: {type: array, items: {$ref: '#/components/schemas/VirtualIP'}}
+        virtualIPError: {type: string, description: why a requested virtual IP is missing}
     ClusterDetail:
       type: object
       required: [index, ageMs, cluster, instances, manifest]
@@ -963,7 +968,7 @@ components:
         revision: {type: integer}
     ClusterSpec:
       type: object
-      required: [version, instances, durability, placement, archive, resources]
+      required: [version, instances, durability, placement, archive, resources, pooler]
       properties:
         version: {type: integer}
         instances: {type: integer}
@@ -979,6 +984,11 @@ components:
         placement: {$ref: '#/components/schemas/Placement'}
         tags: {type: object, additionalProperties: {type: object}}
         archive: {$ref: '#/components/schemas/Archive'}
+        pooler: {$ref: '#/components/schemas/Pooler'}
+        virtualIPs:
+          type: object
+          description: a key per service with virtual IPs, and its fixed addresses
+          additionalProperties: {type: [array, 'null'], items: {type: string}}
         resources: {$ref: '#/components/schemas/Resources'}
     ClusterStatus:
       type: object
@@ -1051,6 +1061,10 @@ components:
         standbys: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
         readWrite: {$ref: '#/components/schemas/ConnStrings'}
         readOnly: {$ref: '#/components/schemas/ConnStrings'}
+        primaryVIPs: {type: array, items: {$ref: '#/components/schemas/VIPEndpoint'}}
+        replicaVIPs: {type: array, items: {$ref: '#/components/schemas/VIPEndpoint'}}
+        pooler: {$ref: '#/components/schemas/PoolerEndpoints'}
+        replicaPooler: {$ref: '#/components/schemas/PoolerEndpoints'}
         primaryDNSName: {type: string, description: Resolves to the primary. Present only if DNS is configured.}
         replicaDNSName: {type: string, description: Resolves to the standbys. Present only if DNS is configured.}
         index: {type: integer}
@@ -1103,6 +1117,8 @@ components:
         pools: {type: array, items: {type: string}, description: names of additional storage pools}
         postgres: {type: array, items: {$ref: '#/components/schemas/PostgresVersion'}}
         locales: {type: array, items: {type: string}, description: locales of the C library; absent if unknown}
+        pgbouncer: {type: string, description: installed version of PgBouncer}
+        subnets: {type: array, items: {type: string}, description: subnets in which the host can hold virtual IPs}
         drained: {type: boolean}
         detectionTimeout: {type: integer, description: nanoseconds}
         detectionAdjustedAt: {type: string, format: date-time}
@@ -1232,6 +1248,40 @@ components:
         released: {type: boolean}
         lossy: {type: boolean}
         prepared: {type: boolean}
+    Pooler:
+      type: object
+      required: [resources]
+      properties:
+        primary: {type: boolean}
+        replica: {type: boolean}
+        instances: {type: integer}
+        mode: {type: string, enum: [transaction, session]}
+        user: {type: string}
+        schema: {type: string}
+        maxDBConnections: {type: integer}
+        resources: {$ref: '#/components/schemas/Resources'}
+    PoolerEndpoints:
+      type: object
+      required: [mode, endpoints]
+      properties:
+        mode: {type: string, enum: [transaction, session]}
+        endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
+        virtualIPs: {type: array, items: {$ref: '#/components/schemas/VIPEndpoint'}}
+    VIPEndpoint:
+      type: object
+      required: [address, port]
+      properties:
+        address: {type: string}
+        port: {type: integer}
+        host: {type: string, description: absent while no host in the subnet provides the service}
+    VirtualIP:
+      type: object
+      required: [service, address, subnet]
+      properties:
+        service: {type: string, enum: [primary, replica, pooler, replicaPooler]}
+        address: {type: string}
+        subnet: {type: string}
+        host: {type: string, description: chosen holder; absent for the primary's address, which follows the primary}
     Position:
       type: object
       required: [lsn]

@@ -19,13 +19,6 @@ spec:
     - {name: WAL_S3_BUCKET, value: hush-hush}
     - {name: CLONE_SCOPE, value: x}
     - {name: HARMLESS, value: x}
-  enableConnectionPooler: true
-  enableReplicaConnectionPooler: true
-  connectionPooler: {mode: session}
-  enableMasterLoadBalancer: true
-  enableReplicaLoadBalancer: true
-  enableMasterPoolerLoadBalancer: true
-  enableReplicaPoolerLoadBalancer: true
   useLoadBalancer: true
   replicaLoadBalancer: true
   enableMasterNodePort: true

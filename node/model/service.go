@@ -1,0 +1,121 @@
+package model
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+)
+
+// Service is a way for clients to reach a cluster. The four correspond to the Kubernetes services that the Zalando
+// operator creates.
+type Service string
+
+// Services.
+const (
+	ServicePrimary       Service = "primary"
+	ServiceReplica       Service = "replica"       // a standby, or the primary while there is none
+	ServicePooler        Service = "pooler"        // PgBouncer in front of the primary
+	ServiceReplicaPooler Service = "replicaPooler" // PgBouncer in front of a standby
+)
+
+// Services lists all services.
+var Services = []Service{ServicePrimary, ServiceReplica, ServicePooler, ServiceReplicaPooler}
+
+// Pooled reports whether PgBouncer provides the service.
+func (s Service) Pooled() bool { return s == ServicePooler || s == ServiceReplicaPooler }
+
+// PoolMode is PgBouncer's pool_mode.
+type PoolMode string
+
+// Pool modes.
+const (
+	PoolTransaction PoolMode = "transaction"
+	PoolSession     PoolMode = "session"
+)
+
+// Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except
+// Resources are set.
+type Pooler struct {
+	Primary          bool      `json:"primary,omitempty"`          // provide ServicePooler
+	Replica          bool      `json:"replica,omitempty"`          // provide ServiceReplicaPooler
+	Instances        int       `json:"instances,omitempty"`        // processes per service, each on its own host
+	Mode             PoolMode  `json:"mode,omitempty"`             // when a server connection returns to the pool
+	User             string    `json:"user,omitempty"`             // role that runs auth_query
+	Schema           string    `json:"schema,omitempty"`           // schema of the function that auth_query calls
+	MaxDBConnections int       `json:"maxDBConnections,omitempty"` // per database, for all processes of a service
+	Resources        Resources `json:"resources,omitzero"`         // of each process
+}
+
+// Enabled reports whether the cluster has any pooler.
+func (p Pooler) Enabled() bool { return p.Primary || p.Replica }
+
+// Neighbors returns the instances on whose hosts the poolers run: the lowest-numbered ones that should be running.
+// The choice does not depend on roles, so poolers stay where they are when the primary moves.
+func (p Pooler) Neighbors(instances []Instance) []Instance {
+	running := slices.DeleteFunc(slices.Clone(instances), func(i Instance) bool { return i.Desired != DesiredRunning })
+	slices.SortFunc(running, func(a, b Instance) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
+	return running[:min(len(running), p.Instances)]
+}
+
+// VirtualIP is an address that is allocated to a service of a cluster and moves between the hosts of one subnet.
+type VirtualIP struct {
+	Service Service `json:"service"`
+	Address string  `json:"address"`
+	Subnet  string  `json:"subnet"` // CIDR, as in Host.Subnets
+	// Host is the holder that the Raft leader has chosen, if any. It is always empty for ServicePrimary, whose
+	// address follows the Leadership record without a further write.
+	Host string `json:"host,omitempty"`
+}
+
+// VirtualIPPool is a range of addresses in one subnet from which virtual IPs are allocated.
+type VirtualIPPool struct {
+	Name   string `json:"name"`
+	Subnet string `json:"subnet"` // CIDR
+	First  string `json:"first"`
+	Last   string `json:"last"` // inclusive
+}
+
+// Range returns First and Last. A malformed one is returned as the zero Addr.
+func (p VirtualIPPool) Range() (first, last netip.Addr) {
+	first, _ = netip.ParseAddr(p.First)
+	last, _ = netip.ParseAddr(p.Last)
+	return first, last
+}
+
+// Contains reports whether address is in the pool's range.
+func (p VirtualIPPool) Contains(address string) bool {
+	first, last := p.Range()
+	addr, err := netip.ParseAddr(address)
+	return err == nil && !addr.Less(first) && !last.Less(addr)
+}
+
+// PortOf returns the TCP port of a service on all of its addresses, or 0 for a pooler that is not enabled.
+func (c *Cluster) PortOf(s Service) int {
+	switch s {
+	case ServicePooler:
+		return c.PoolerPort
+	case ServiceReplicaPooler:
+		return c.ReplicaPoolerPort
+	default:
+		return c.Port
+	}
+}
+
+// ClaimedAddresses returns the virtual IPs that the cluster has, and the fixed ones that its spec asks for.
+func (c *Cluster) ClaimedAddresses() []string {
+	var all []string
+	for _, v := range c.VirtualIPs {
+		all = append(all, v.Address)
+	}
+	for _, s := range Services {
+		all = append(all, c.Spec.VirtualIPs[s]...)
+	}
+	return all
+}
+
+// ListensOnVirtualIPs reports whether PostgreSQL itself must accept connections on a virtual IP.
+func (s *ClusterSpec) ListensOnVirtualIPs() bool {
+	_, primary := s.VirtualIPs[ServicePrimary]
+	_, replica := s.VirtualIPs[ServiceReplica]
+	return primary || replica
+}

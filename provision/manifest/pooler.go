@@ -1,0 +1,198 @@
+package manifest
+
+import (
+	"cmp"
+	"regexp"
+	"strconv"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const poolerPath = "spec.connectionPooler"
+
+// defaultPooler holds the operator's defaults (connection_pooler_* in its configuration).
+var defaultPooler = model.Pooler{
+	Instances: 2, Mode: model.PoolTransaction, User: "pooler", Schema: "pooler", MaxDBConnections: 60,
+}
+
+var (
+	// poolerNamePattern admits only names that need no escaping in PgBouncer's files.
+	poolerNamePattern  = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+	reservedPoolerName = regexp.MustCompile(`^(pg_.*|pgctl|pgctl_.*|postgres|pgbouncer|public|all|none)$`)
+)
+
+// poolerSection covers PgBouncer.
+var poolerSection = section{
+	fields: []field{
+		{path: "spec.enableConnectionPooler", treatment: used, read: func(r *reader, p *element) {
+			r.cluster.Spec.Pooler.Primary, _ = r.boolean(p)
+		}},
+		{path: "spec.enableReplicaConnectionPooler", treatment: used, read: func(r *reader, p *element) {
+			r.cluster.Spec.Pooler.Replica, _ = r.boolean(p)
+		}},
+		{path: poolerPath, treatment: object},
+		{path: poolerPath + ".numberOfInstances", treatment: used, read: func(r *reader, p *element) {
+			n, _ := r.integer(p, 1, 9)
+			r.cluster.Spec.Pooler.Instances = int(n)
+		}},
+		{path: poolerPath + ".mode", treatment: used, read: (*reader).poolMode},
+		{path: poolerPath + ".user", treatment: used, read: func(r *reader, p *element) {
+			r.poolerName(p, &r.cluster.Spec.Pooler.User)
+		}},
+		{path: poolerPath + ".schema", treatment: used, read: func(r *reader, p *element) {
+			r.poolerName(p, &r.cluster.Spec.Pooler.Schema)
+		}},
+		{path: poolerPath + ".maxDBConnections", treatment: used, read: func(r *reader, p *element) {
+			n, _ := r.integer(p, 1, 100_000)
+			r.cluster.Spec.Pooler.MaxDBConnections = int(n)
+		}},
+		{path: poolerPath + ".dockerImage", treatment: ignored, note: "the hosts' PgBouncer package is used"},
+		{path: poolerPath + ".resources", treatment: object},
+		{path: poolerPath + ".resources.requests", treatment: object},
+		{path: poolerPath + ".resources.requests.cpu", treatment: used, read: func(r *reader, p *element) {
+			r.cpu(p, &r.cluster.Spec.Pooler.Resources.CPURequest)
+		}},
+		{path: poolerPath + ".resources.requests.memory", treatment: ignored, note: "pgctl does not reserve memory"},
+		{path: poolerPath + ".resources.limits", treatment: object},
+		{path: poolerPath + ".resources.limits.cpu", treatment: used, read: func(r *reader, p *element) {
+			r.cpu(p, &r.cluster.Spec.Pooler.Resources.CPULimit)
+		}},
+		{path: poolerPath + ".resources.limits.memory", treatment: used, read: (*reader).poolerMemory},
+	},
+	check:  (*reader).checkPooler,
+	encode: encodePooler,
+	diff:   diffPooler,
+}
+
+func (r *reader) poolMode(p *element) {
+	switch s, ok := r.text(p); {
+	case !ok:
+	case s != string(model.PoolTransaction) && s != string(model.PoolSession):
+		r.invalid(p, "must be transaction or session, not %q", truncate(s))
+	default:
+		r.cluster.Spec.Pooler.Mode = model.PoolMode(s)
+	}
+}
+
+// poolerName reads the name of the pooler's role or schema.
+func (r *reader) poolerName(p *element, into *string) {
+	s, ok := r.text(p)
+	if !ok {
+		return
+	}
+	if !poolerNamePattern.MatchString(s) || reservedPoolerName.MatchString(s) {
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is invalid or reserved", truncate(s)).
+			WithHint("use up to 63 lowercase letters, digits and underscores, such as pooler"))
+		return
+	}
+	*into = s
+}
+
+func (r *reader) poolerMemory(p *element) {
+	s, ok := r.scalar(p)
+	if !ok {
+		return
+	}
+	n, ok := parseSize(s)
+	if !ok || n < 16<<20 || n >= 1<<62 {
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size of at least 16Mi", truncate(s)).
+			WithHint("use a value such as 100Mi"))
+		return
+	}
+	r.cluster.Spec.Pooler.Resources.MemoryLimit = int64(n)
+}
+
+// checkPooler applies the defaults. As in the operator, the section alone enables the primary's pooler.
+func (r *reader) checkPooler() {
+	spec := &r.cluster.Spec
+	p := &spec.Pooler
+	_, hasSection := r.lines[poolerPath]
+	if _, hasSwitch := r.lines["spec.enableConnectionPooler"]; hasSection && !hasSwitch {
+		p.Primary = true
+	}
+	if !p.Enabled() {
+		if *p = (model.Pooler{}); hasSection {
+			r.warn(r.at(poolerPath), "has no effect: spec.enableConnectionPooler is false")
+		}
+		return
+	}
+	if p.Instances > spec.Instances && spec.Instances > 0 {
+		r.warn(r.at(poolerPath+".numberOfInstances"), "exceeds spec.numberOfInstances; one pooler runs per instance")
+	}
+	p.Instances, p.Mode = cmp.Or(p.Instances, defaultPooler.Instances), cmp.Or(p.Mode, defaultPooler.Mode)
+	p.User, p.Schema = cmp.Or(p.User, defaultPooler.User), cmp.Or(p.Schema, defaultPooler.Schema)
+	p.MaxDBConnections = cmp.Or(p.MaxDBConnections, defaultPooler.MaxDBConnections)
+	if _, taken := spec.Users[p.User]; taken {
+		r.problem(r.at(poolerPath+".user"), model.Errorf(model.CodeInvalid, "role %s is also in spec.users", p.User).
+			WithHint("the pooler's role can read password hashes; give it another name"))
+	}
+	if len(spec.HBA) > 0 {
+		r.warn(r.at("spec.patroni.pg_hba"), "must admit pooled connections from the cluster's hosts; "+
+			"the pooler itself admits the clients in spec.allowedSourceRanges")
+	}
+}
+
+// unlessDefault returns the zero value in place of a default, which Encode then omits.
+func unlessDefault[T comparable](value, byDefault T) (zero T) {
+	if value == byDefault {
+		return zero
+	}
+	return value
+}
+
+func encodePooler(e *encoder, c *model.Cluster) {
+	p := c.Spec.Pooler
+	if !p.Enabled() {
+		return
+	}
+	e.set("spec.enableConnectionPooler", p.Primary)
+	e.setOptional("spec.enableReplicaConnectionPooler", p.Replica)
+	e.setOptional(poolerPath+".numberOfInstances", unlessDefault(p.Instances, defaultPooler.Instances))
+	e.setOptional(poolerPath+".mode", unlessDefault(p.Mode, defaultPooler.Mode))
+	e.setOptional(poolerPath+".user", unlessDefault(p.User, defaultPooler.User))
+	e.setOptional(poolerPath+".schema", unlessDefault(p.Schema, defaultPooler.Schema))
+	e.setOptional(poolerPath+".maxDBConnections", unlessDefault(p.MaxDBConnections, defaultPooler.MaxDBConnections))
+	e.setOptional(poolerPath+".resources.requests.cpu", formatCPU(p.Resources.CPURequest))
+	e.setOptional(poolerPath+".resources.limits.cpu", formatCPU(p.Resources.CPULimit))
+	e.setOptional(poolerPath+".resources.limits.memory", formatMemory(p.Resources.MemoryLimit))
+}
+
+func diffPooler(d *differ, old, new *model.Cluster) {
+	from, to := old.Spec.Pooler, new.Spec.Pooler
+	toggle := func(path string, from, to bool) {
+		effect, reason := EffectEndpoints, "starts PgBouncer on a port of its own"
+		if !to {
+			effect, reason = EffectDisconnect, "stops PgBouncer"
+		}
+		d.value(path, trueOrEmpty(from), trueOrEmpty(to), effect, reason)
+	}
+	toggle("spec.enableConnectionPooler", from.Primary, to.Primary)
+	toggle("spec.enableReplicaConnectionPooler", from.Replica, to.Replica)
+	if !to.Enabled() {
+		return
+	}
+	if !from.Enabled() {
+		from = defaultPooler
+	}
+	effect := EffectEndpoints
+	if to.Instances < from.Instances {
+		effect = EffectDisconnect
+	}
+	d.value(poolerPath+".numberOfInstances", strconv.Itoa(from.Instances), strconv.Itoa(to.Instances), effect,
+		"changes the list of pooler addresses")
+	value := func(name, from, to string) { d.value(poolerPath+"."+name, from, to, EffectEndpoints, "") }
+	value("mode", string(from.Mode), string(to.Mode))
+	value("user", from.User, to.User)
+	value("schema", from.Schema, to.Schema)
+	value("maxDBConnections", strconv.Itoa(from.MaxDBConnections), strconv.Itoa(to.MaxDBConnections))
+	value("resources.requests.cpu", formatCPU(from.Resources.CPURequest), formatCPU(to.Resources.CPURequest))
+	value("resources.limits.cpu", formatCPU(from.Resources.CPULimit), formatCPU(to.Resources.CPULimit))
+	value("resources.limits.memory", formatMemory(from.Resources.MemoryLimit), formatMemory(to.Resources.MemoryLimit))
+}
+
+func trueOrEmpty(set bool) string {
+	if set {
+		return "true"
+	}
+	return ""
+}
