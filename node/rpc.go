@@ -55,12 +55,19 @@ func (n *Node) serveProbe(ctx context.Context, _, instance string) (struct{}, er
 	return struct{}{}, err
 }
 
-func (n *Node) serveFailsafe(ctx context.Context, _ string, req ha.FailsafeRequest) (ha.FailsafeResponse, error) {
+// serveFailsafe accepts only hosts of the instance's cluster, because a failsafe check can postpone an election.
+func (n *Node) serveFailsafe(ctx context.Context, from string, req ha.FailsafeRequest) (ha.FailsafeResponse, error) {
 	a, err := n.agentOf(req.Instance)
 	if err != nil {
 		return ha.FailsafeResponse{}, err
 	}
-	return a.handleFailsafe(ctx, req)
+	for i := range n.Store.State().Instances(a.self.Cluster) {
+		if i.Host == from {
+			return a.handleFailsafe(ctx, req)
+		}
+	}
+	return ha.FailsafeResponse{}, model.Errorf(model.CodeUnauthorized,
+		"host %s has no instance of cluster %s", from, a.self.Cluster)
 }
 
 // actionMethod returns a method that runs action on the named instance. It bypasses ha.Act, so the action must be

@@ -61,7 +61,8 @@ type proposal struct {
 
 // Apply commits the commands atomically and in order. It can be called on any daemon and returns once the
 // change is durable on a majority of servers, or fails after at most 15 s. Errors are *model.Error and wrap
-// ErrOutcomeUnknown if the change may have been committed.
+// ErrOutcomeUnknown if the change may have been committed. On an agent, Apply fails with CodeUnauthorized
+// unless the commands concern only that host and its instances.
 //
 // On a follower or agent, State may lag behind the result; Wait(ctx, result.Index-1, Everything) waits for
 // it.

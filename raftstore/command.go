@@ -32,7 +32,8 @@ type unpacker interface {
 	unpack(r *wireReader)
 }
 
-// Command is a change to the replicated state. Only types in this package implement it.
+// Command is a change to the replicated state. Only types in this package implement it. Only servers
+// may propose one, unless it also implements hostCommand.
 type Command interface {
 	kind() string    // stable name on the wire
 	check() error    // validation that does not depend on the state

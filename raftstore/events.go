@@ -1,6 +1,10 @@
 package raftstore
 
-import "github.com/pgctl/pgctl/node/model"
+import (
+	"slices"
+
+	"github.com/pgctl/pgctl/node/model"
+)
 
 // Limits of the event log. The oldest events are dropped first.
 const (
@@ -38,6 +42,19 @@ func (c RecordEvents) check() error {
 		}
 	}
 	return nil
+}
+
+// leftoverKinds are the events about data that remains on a host after its instance was unassigned.
+var leftoverKinds = []string{"instance.unassigned", "instance.stopped", "data.removed"}
+
+func (c RecordEvents) allowedFor(state *State, host string) bool {
+	hosted := map[string]bool{"": true}
+	for i := range state.InstancesOf(host) {
+		hosted[i.Cluster] = true
+	}
+	return !slices.ContainsFunc(c.Events, func(e model.Event) bool {
+		return e.Host != host || !hosted[e.Cluster] && !slices.Contains(leftoverKinds, e.Kind)
+	})
 }
 
 func (c RecordEvents) apply(t *tx) error {

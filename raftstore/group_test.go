@@ -26,7 +26,7 @@ func TestGroup(t *testing.T) {
 	agent := g.follow()
 	ctx := context.Background()
 
-	for i, s := range []*Store{leader, follower, agent} {
+	for i, s := range []*Store{leader, follower} {
 		key := fmt.Sprintf("key-%d", i)
 		index := apply(t, s, PutSetting{Key: key, Value: "v"})
 		for _, reader := range []*Store{leader, follower, agent} {
@@ -84,7 +84,7 @@ func testSecretsOf(t *testing.T, leader, follower, agent *Store) {
 	wantError(t, err, model.CodeRefused, "")
 	wantError(t, agent.SaveSnapshot(&bytes.Buffer{}), model.CodeRefused, "")
 
-	index := apply(t, agent, PutCluster{
+	index := apply(t, follower, PutCluster{
 		Cluster: model.Cluster{Name: "shop"},
 		Secrets: []model.Secret{{Cluster: "shop", User: "app", Ciphertext: cipher}},
 	})
@@ -101,8 +101,7 @@ func TestConcurrentWriters(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	agent := g.follow()
 	var wg sync.WaitGroup
-	writers := append(slices.Clone(g.stores), agent)
-	for w, s := range writers {
+	for w, s := range g.stores {
 		for c := range 16 {
 			wg.Go(func() {
 				for i := range 10 {
@@ -117,12 +116,12 @@ func TestConcurrentWriters(t *testing.T) {
 	}
 	wg.Wait()
 	must(t, agent.Linearize(context.Background()))
-	if n := len(slices.Collect(agent.State().Settings())); n != 4*16*10 {
+	if n := len(slices.Collect(agent.State().Settings())); n != 3*16*10 {
 		t.Fatalf("%d settings", n)
 	}
 	leader := g.stores[g.leader()]
-	if entries := leader.raft.LastIndex(); entries > 4*16*10/2 {
-		t.Errorf("%d entries for %d changes: writes were not batched", entries, 4*16*10)
+	if entries := leader.raft.LastIndex(); entries > 3*16*10/2 {
+		t.Errorf("%d entries for %d changes: writes were not batched", entries, 3*16*10)
 	}
 }
 
@@ -152,7 +151,8 @@ func TestFollowerAndAgentCatchUpBySnapshot(t *testing.T) {
 func TestRestartAllServers(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	agent := g.follow()
-	apply(t, agent, putCluster("shop"), PutHost{model.Host{Name: "h"}})
+	apply(t, g.stores[g.leader()], putCluster("shop"))
+	apply(t, agent, PutHost{model.Host{Name: "agent"}})
 	must(t, g.stores[g.leader()].raft.Snapshot().Error())
 	index := apply(t, g.stores[g.leader()], PutSetting{Key: "after", Value: "snapshot"})
 	_, err := agent.Wait(context.Background(), index-1, Everything)

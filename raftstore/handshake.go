@@ -9,7 +9,8 @@ import (
 
 // handshake is the first message on a connection: version (1 byte), protocol (1), the caller's generation (8)
 // and the length-prefixed incarnation of the intended server. The response is version (1), generation (8) and
-// status (1).
+// status (1). A proof (32; see peerAuthority) follows from the listener for provenProtocol, and from the caller
+// after statusProve.
 type handshake struct {
 	protocol   byte
 	generation uint64
@@ -20,6 +21,7 @@ const (
 	statusAccepted         = '+'
 	statusWrongIncarnation = '/' // the intended incarnation no longer exists
 	statusWrongGeneration  = '#' // Raft traffic never crosses generations
+	statusProve            = '?' // accepted if the caller proves that it is a server
 	handshakeLen           = 11  // without the incarnation
 	handshakeResponseLen   = 10
 )
@@ -32,6 +34,8 @@ type groupIdentity struct {
 	self         *identity // nil on an agent, which follows the newest generation
 	latest       *generationStore
 	onSuperseded func(generation uint64) // called when a server learns of a later generation
+	onRumor      func()                  // called when a host that may not be a server reports a later generation
+	authority    *peerAuthority          // nil on an agent
 }
 
 func (id *groupIdentity) generation() uint64 {
@@ -58,6 +62,9 @@ func (id *groupIdentity) observe(generation uint64) error {
 // clientHandshake sends the handshake and checks the response.
 func (id *groupIdentity) clientHandshake(conn io.ReadWriter, h handshake) error {
 	ours := id.generation()
+	if _, outside := id.authority.outsider(conn); outside && h.protocol == forwardProtocol {
+		h.protocol = provenProtocol // its generation and status can exclude this server
+	}
 	hello := binary.BigEndian.AppendUint64([]byte{protocolVersion, h.protocol}, ours)
 	if _, err := conn.Write(append(append(hello, byte(len(h.to))), h.to...)); err != nil {
 		return err
@@ -73,6 +80,11 @@ func (id *groupIdentity) clientHandshake(conn io.ReadWriter, h handshake) error 
 		return err
 	}
 	theirs := binary.BigEndian.Uint64(response[1:])
+	if h.protocol == provenProtocol && theirs >= ours {
+		if err := id.authority.checkProof(conn, listeningSide); err != nil {
+			return err
+		}
+	}
 	if err := id.observe(theirs); err != nil {
 		return err
 	}
@@ -81,6 +93,8 @@ func (id *groupIdentity) clientHandshake(conn io.ReadWriter, h handshake) error 
 		return errWrongIncarnation
 	case theirs < ours:
 		return fmt.Errorf("peer belongs to Raft group generation %d, which was superseded by %d", theirs, ours)
+	case response[handshakeResponseLen-1] == statusProve:
+		return id.authority.sendProof(conn, dialingSide)
 	case response[handshakeResponseLen-1] != statusAccepted:
 		return errors.New("peer rejected the handshake")
 	}
@@ -108,7 +122,14 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 	}
 	h = handshake{protocol: hello[1], generation: binary.BigEndian.Uint64(hello[2:]), to: string(to)}
 	status, raft := byte(statusAccepted), h.protocol == raftProtocol
-	observeErr := id.observe(h.generation)
+	_, outside := id.authority.outsider(conn)
+	var observeErr error
+	if outside && h.generation > id.self.Generation {
+		id.onRumor()
+		observeErr = fmt.Errorf("peer reports Raft group generation %d, which no server has confirmed", h.generation)
+	} else {
+		observeErr = id.observe(h.generation)
+	}
 	switch {
 	case raft && h.to != id.self.Incarnation:
 		status, err = statusWrongIncarnation, errWrongIncarnation
@@ -116,8 +137,13 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 		status = statusWrongGeneration
 		err = fmt.Errorf("peer belongs to Raft group generation %d, this server to %d",
 			h.generation, id.self.Generation)
+	case raft && outside:
+		status = statusProve
 	}
 	response := binary.BigEndian.AppendUint64([]byte{protocolVersion}, id.self.Generation)
 	_, writeErr := conn.Write(append(response, status))
+	if status == statusProve {
+		err = id.authority.checkProof(conn, dialingSide)
+	}
 	return h, errors.Join(observeErr, err, writeErr)
 }

@@ -19,6 +19,8 @@ func (PutHost) kind() string { return "host.put" }
 
 func (c PutHost) check() error { return checkName("name", c.Host.Name, maxHostName) }
 
+func (c PutHost) allowedFor(_ *State, host string) bool { return c.Host.Name == host && !c.Host.Server }
+
 func (c PutHost) apply(t *tx) error {
 	next := c.Host
 	next.Revision, next.DetectionTimeout, next.DetectionAdjustedAt, next.Drained = t.index, 0, time.Time{}, false

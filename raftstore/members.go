@@ -154,6 +154,14 @@ func (s *Store) onSuperseded(generation uint64) {
 	s.exclude(fmt.Sprintf("the group was recovered without it (generation %d)", generation))
 }
 
+// onRumor makes watchMembership ask the other servers for their generation. An agent's word must not exclude a server.
+func (s *Store) onRumor() {
+	select {
+	case s.rumors <- struct{}{}:
+	default: // already pending
+	}
+}
+
 // watchMembership detects that this server has been excluded. It polls the other servers only while there is
 // no contact with a Raft leader.
 func (s *Store) watchMembership(c *Config) {
@@ -164,6 +172,9 @@ func (s *Store) watchMembership(c *Config) {
 		select {
 		case <-s.ctx.Done():
 			return
+		case <-s.rumors:
+			s.findExclusion(c) // the handshake with a server of a later generation excludes this one
+			continue
 		case <-ticker.C:
 		}
 		if s.raft.State() == raft.Leader || time.Since(s.raft.LastContact()) < interval {

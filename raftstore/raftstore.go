@@ -9,6 +9,7 @@ package raftstore
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"net"
@@ -46,6 +47,8 @@ type Config struct {
 	VerifyPeer VerifyFunc   // nil uses the standard verification of crypto/tls
 	SecretKey  string       // age X25519 identity (AGE-SECRET-KEY-1…), required by Encrypt and Decrypt
 	Log        *slog.Logger // nil disables logging
+	// HostOf returns the host name in a verified certificate. It defaults to the common name.
+	HostOf func(*x509.Certificate) string
 	// ExplainError, if set, rewrites connection errors for the log. It is called at most once a minute per
 	// host and error, and must not block.
 	ExplainError func(peer string, err error) error
@@ -81,6 +84,9 @@ func (c *Config) setDefaults() error {
 	if c.TrailingLogs == 0 {
 		c.TrailingLogs = 1024
 	}
+	if c.HostOf == nil {
+		c.HostOf = func(c *x509.Certificate) string { return c.Subject.CommonName }
+	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
@@ -113,6 +119,7 @@ func Open(c Config) (*Store, error) {
 	}
 	s := newStore(c.Name, c.TLS, c.Log, generations)
 	s.dialer.open, s.dialer.verify, s.dialer.limiter.explain = c.Dial, c.VerifyPeer, c.ExplainError
+	s.dialer.group.authority = s.newPeerAuthority(&c)
 	if c.SecretKey != "" {
 		identity, err := age.ParseX25519Identity(c.SecretKey)
 		if err != nil {
@@ -155,7 +162,7 @@ func (s *Store) openServer(c *Config) error {
 	}
 	s.address = c.Advertise
 	s.transport = newTransport(listener, self.qualify(c.Advertise), &s.dialer, map[byte]func(net.Conn){
-		forwardProtocol: s.serveForward, streamProtocol: s.serveStream,
+		forwardProtocol: s.serveForward, provenProtocol: s.serveProvenForward, streamProtocol: s.serveStream,
 	})
 	return s.startRaft(c)
 }

@@ -31,6 +31,13 @@ func (s *Store) serveForward(conn net.Conn) {
 	}
 }
 
+// serveProvenForward is serveForward for a server that does not know this one as a member.
+func (s *Store) serveProvenForward(conn net.Conn) {
+	if s.dialer.group.authority.sendProof(conn, listeningSide) == nil {
+		s.serveForward(conn)
+	}
+}
+
 func (s *Store) handleRequest(f *framer, id uint64, op byte, payload []byte) {
 	if op == opServers || op == opStatus {
 		own, err := s.Status()
@@ -46,9 +53,28 @@ func (s *Store) handleRequest(f *framer, id uint64, op byte, payload []byte) {
 		return
 	}
 	done := func(index uint64, err error) { s.respond(f, id, index, err) }
-	if err := s.enqueue(s.ctx, op, payload, done); err != nil {
+	var err error
+	if op == opApply {
+		err = s.authorizePeer(f.conn, payload)
+	}
+	if err == nil {
+		err = s.enqueue(s.ctx, op, payload, done)
+	}
+	if err != nil {
 		done(0, err)
 	}
+}
+
+// authorizePeer checks that the peer of conn may propose unit. Only the Raft leader's state is recent enough to tell.
+func (s *Store) authorizePeer(conn net.Conn, unit []byte) error {
+	host, outside := s.dialer.group.authority.outsider(conn)
+	if !outside {
+		return nil
+	}
+	if !s.IsLeader() {
+		return errNotLeader
+	}
+	return authorize(s.State(), host, unit)
 }
 
 func (s *Store) respond(f *framer, id, index uint64, err error) {

@@ -42,6 +42,7 @@ type Store struct {
 	secretKey    *age.X25519Identity
 	leaderTerm   atomic.Uint64 // term in which this server is leader and has caught up, or 0
 	changes      chan struct{}
+	rumors       chan struct{} // see onRumor
 	watchers     broadcast
 	waiting      chan *pendingUnit
 	proposed     chan *proposal
@@ -65,6 +66,7 @@ func newStore(name string, t *tls.Config, log *slog.Logger, generations *generat
 		failed:    make(chan error, 1),
 		excluded:  make(chan error, 1),
 		dead:      make(chan struct{}),
+		rumors:    make(chan struct{}, 1),
 		changes:   make(chan struct{}, 1),
 		waiting:   make(chan *pendingUnit, 4096),
 		proposed:  make(chan *proposal, maxProposals),
@@ -75,7 +77,7 @@ func newStore(name string, t *tls.Config, log *slog.Logger, generations *generat
 	}
 	s.fsm.stop = s.fail
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	group := &groupIdentity{latest: generations, onSuperseded: s.onSuperseded}
+	group := &groupIdentity{latest: generations, onSuperseded: s.onSuperseded, onRumor: s.onRumor}
 	s.dialer = dialer{tls: t, log: log, rtt: newRTTTracker(), group: group}
 	s.clients = clientPool{dialer: &s.dialer, open: map[string]*client{}}
 	return s

@@ -22,6 +22,8 @@ const (
 	raftProtocol    = 'R'
 	forwardProtocol = 'F'
 	streamProtocol  = 'S'
+	// provenProtocol is forwardProtocol, preceded by the listener's proof that it is a server.
+	provenProtocol = 'P'
 
 	protocolVersion  = 3
 	handshakeTimeout = 5 * time.Second

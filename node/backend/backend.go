@@ -44,13 +44,17 @@ type Deps struct {
 
 // Options returns the options for a REST server backed by d.
 func Options(d Deps) server.Options {
-	isServer := d.Config.Cluster.Server
+	var forwarder *server.Forwarder
+	if !d.Config.Cluster.Server {
+		forwarder = &server.Forwarder{Server: d.Servers.Reachable, Transport: d.Peers.Transport()}
+	}
 	return server.Options{
 		Host:                d.Config.Name,
 		Version:             d.Version,
 		Log:                 d.Log,
 		RateLimit:           d.Config.RequestLimit,
 		IdentifyCertificate: d.Verifier.Caller,
+		Forwarder:           forwarder,
 
 		State:     &stateReader{store: d.Store, started: d.Started, caughtUp: d.CaughtUp},
 		Live:      d.Live,
@@ -60,9 +64,9 @@ func Options(d Deps) server.Options {
 		Audit:     &auditLog{store: d.Store},
 		Manifests: &manifests{parameters: d.Parameters},
 		Operator:  &operator{store: d.Store, node: d.Node, servers: d.Servers},
-		Passwords: &passwords{isServer: isServer, store: d.Store, secrets: d.Secrets},
-		CA:        &certificates{isServer: isServer, store: d.Store, identity: d.Identity, secrets: d.Secrets},
-		Snapshots: &snapshots{isServer: isServer, store: d.Store},
+		Passwords: &passwords{store: d.Store, secrets: d.Secrets},
+		CA:        &certificates{store: d.Store, identity: d.Identity, secrets: d.Secrets},
+		Snapshots: &snapshots{store: d.Store},
 		Servers:   &servers{store: d.Store, peers: d.Peers, group: d.Group, live: d.Live, log: d.Log},
 	}
 }

@@ -15,15 +15,11 @@ import (
 
 // passwords implements [server.Passwords].
 type passwords struct {
-	isServer bool
-	store    *raftstore.Store
-	secrets  *identity.Secrets
+	store   *raftstore.Store
+	secrets *identity.Secrets
 }
 
 func (p *passwords) Password(ctx context.Context, cluster, user string) (string, error) {
-	if !p.isServer {
-		return "", notServerError()
-	}
 	byRole, err := p.secrets.Passwords(ctx, cluster)
 	if err != nil {
 		return "", err
@@ -58,16 +54,12 @@ func (p *passwords) Rotate(ctx context.Context, cluster, user string) (string, u
 
 // certificates implements [server.CA].
 type certificates struct {
-	isServer bool
 	store    *raftstore.Store
 	identity *pki.Identity
 	secrets  *identity.Secrets
 }
 
 func (c *certificates) CA() (string, error) {
-	if !c.isServer {
-		return "", notServerError()
-	}
 	ca, ok := c.store.State().CA()
 	if !ok {
 		return "", model.Errorf(model.CodeNotFound, "the servers have no intermediate CA to sign host certificates")

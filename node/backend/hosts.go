@@ -50,9 +50,6 @@ func (h *hosts) commitAndRotateKey(ctx context.Context, command raftstore.Comman
 // Admit returns the credentials for a new host. The gossip key is the initial one; if it has been rotated since, the
 // host fetches the current keys using its certificate.
 func (h *hosts) Admit(ctx context.Context, request api.JoinRequest) (response api.JoinResponse, err error) {
-	if !h.config.Cluster.Server {
-		return response, notServerError()
-	}
 	state := h.store.State()
 	if _, exists := state.Host(request.Name); exists {
 		return response, model.Errorf(model.CodeConflict, "host %s already exists", request.Name).At("name").

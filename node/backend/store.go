@@ -20,14 +20,10 @@ func (s *settings) PutSetting(ctx context.Context, key string, value json.RawMes
 
 // snapshots implements [server.Snapshots].
 type snapshots struct {
-	isServer bool
-	store    *raftstore.Store
+	store *raftstore.Store
 }
 
 func (s *snapshots) Save(_ context.Context, w io.Writer) error {
-	if !s.isServer {
-		return notServerError()
-	}
 	return s.store.SaveSnapshot(w)
 }
 

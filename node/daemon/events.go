@@ -22,12 +22,16 @@ const (
 
 // eventRecorder writes to the event log in the store.
 type eventRecorder struct {
+	host  string
 	store *raftstore.Store
 	log   *slog.Logger
 }
 
 // record stores an event. If that takes longer than eventTimeout, it logs the event rather than delay the caller.
 func (r eventRecorder) record(e model.Event) {
+	if e.Host == "" && !r.store.IsServer(r.host) {
+		e.Host = r.host // an agent may report only on itself
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()
 	if _, err := r.store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{e}}); err != nil {

@@ -71,7 +71,7 @@ func (d *daemon) open() error {
 	d.onClose(d.store.Close)
 	d.verifier.SetStore(d.store)
 	d.catchUp = newCatchUp(d.store)
-	d.events = eventRecorder{store: d.store, log: d.log}
+	d.events = eventRecorder{host: cfg.Name, store: d.store, log: d.log}
 	d.servers = &membership.Client{Store: d.store, Gossip: d.gossip, Peers: d.peers}
 	d.group = &membership.Group{Config: cfg, Store: d.store, Peers: d.peers, Log: d.log, Restart: d.requestRestart}
 	d.secrets = &identity.Secrets{IsServer: cfg.Cluster.Server, Store: d.store, Servers: d.servers}
@@ -151,6 +151,7 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 		SecretKey:       string(secretKey),
 		GenerationFile:  cfg.GenerationFile(),
 		DiscoverServers: d.locator.RaftAddresses,
+		HostOf:          pki.HostOf,
 		TLS:             d.verifier.StoreTLS(),
 		VerifyPeer:      d.verifier.VerifyStorePeer,
 		ExplainError:    d.peerErrors.connectionFailed,

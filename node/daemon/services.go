@@ -58,6 +58,10 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	methods := d.node.Methods()
 	maps.Copy(methods, d.group.Methods())
 	maps.Copy(methods, backend.Methods(deps))
+	// These carry out requests of users, which only servers authorize.
+	for _, name := range []string{"request", "maintenance", "checkpoint", "reload", "parameters"} {
+		methods[name] = d.servers.ServersOnly(methods[name])
+	}
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())
 		maps.Copy(methods, d.keyring.Methods())

@@ -37,6 +37,9 @@ type Route struct {
 	Handler func(w http.ResponseWriter, r *http.Request, instance model.Instance) error
 }
 
+// privileged reports whether the route offers more than every host may do, so that only a server may relay it.
+func (r Route) privileged() bool { return r.Role != model.Viewer || r.Method != http.MethodGet }
+
 // Forwarder directs requests to the hosts of instances.
 type Forwarder struct {
 	Host  string // name of this host
@@ -50,7 +53,7 @@ func (f Forwarder) Routes(routes []Route) []server.Route {
 	for _, route := range routes {
 		public = append(public, server.Route{
 			Method: route.Method, Path: "/instances/{name}" + route.Path, Role: route.Role, Timeout: route.Timeout,
-			Scope: server.ScopeHandler,
+			Scope: server.ScopeHandler, OnServer: route.privileged(),
 			Handler: func(w http.ResponseWriter, r *http.Request) error {
 				instance, err := f.visibleInstance(r.Context(), r.PathValue("name"))
 				if err != nil {
@@ -107,7 +110,10 @@ func (f Forwarder) relay(w deadlineWriter, r *http.Request, instance model.Insta
 func (f Forwarder) Handler(routes []Route, hostOf func(*x509.Certificate) string) http.Handler {
 	mux := http.NewServeMux()
 	for _, route := range routes {
-		serve := func(w http.ResponseWriter, r *http.Request, _ string) error {
+		serve := func(w http.ResponseWriter, r *http.Request, from string) error {
+			if sender, _ := f.Store.State().Host(from); route.privileged() && !sender.Server {
+				return model.Errorf(model.CodeUnauthorized, "%s is not a Raft server and may not relay this request", from)
+			}
 			name := r.PathValue("name")
 			instance, ok := f.Store.State().Instance(name)
 			if !ok || instance.Host != f.Host {

@@ -128,3 +128,24 @@ func TestStreamsAreNotBuffered(t *testing.T) {
 		t.Errorf("got %q, %v", line, err)
 	}
 }
+
+// A host that is not a server may relay only what its own certificate permits.
+func TestAgentRelaysOnlyReads(t *testing.T) {
+	store := apitest.NewStore(t)
+	instance := model.Instance{Name: "shop-1", Cluster: "shop", Host: "db1", Incarnation: "aaaaaaaa"}
+	_, err := server.Commit(t.Context(), store, raftstore.PutCluster{Cluster: model.Cluster{Name: "shop"}},
+		raftstore.PutHost{Host: model.Host{Name: "db1"}}, raftstore.PutHost{Host: model.Host{Name: "agent"}},
+		raftstore.SetInstances{Cluster: "shop", Put: []model.Instance{instance}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	hostOf := func(*x509.Certificate) string { return "agent" }
+	h := forward.Forwarder{Host: "db1", Store: store}.Handler(routesOf("db1"), hostOf)
+	for method, want := range map[string]int{"GET": http.StatusOK, "POST": http.StatusForbidden} {
+		r, w := httptest.NewRequest(method, forward.Path+"shop-1/echo", nil), httptest.NewRecorder()
+		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
+		if h.ServeHTTP(w, r); w.Code != want {
+			t.Errorf("%s: status %d, want %d", method, w.Code, want)
+		}
+	}
+}

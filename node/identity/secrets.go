@@ -14,12 +14,9 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-const (
-	methodPasswords = "secrets"
-	methodEncrypt   = "seal"
-)
+const methodPasswords = "secrets"
 
-// Secrets encrypts and decrypts the secrets in the store. Only servers hold the key, so on an agent it calls a server.
+// Secrets encrypts and decrypts the secrets in the store. Only servers hold the key, so agents ask one to decrypt.
 type Secrets struct {
 	IsServer bool
 	Store    *raftstore.Store
@@ -28,10 +25,7 @@ type Secrets struct {
 
 // Methods returns the peer RPCs that a server offers to agents.
 func (s *Secrets) Methods() map[string]peer.Method {
-	return map[string]peer.Method{
-		methodPasswords: peer.Handle(s.servePasswords),
-		methodEncrypt:   peer.Handle(s.serveEncrypt),
-	}
+	return map[string]peer.Method{methodPasswords: peer.Handle(s.servePasswords)}
 }
 
 func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[string]string, error) {
@@ -43,18 +37,9 @@ func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[s
 	return nil, model.Errorf(model.CodeUnauthorized, "host %s has no instance of cluster %s", from, cluster)
 }
 
-func (s *Secrets) serveEncrypt(_ context.Context, _ string, plaintext []byte) ([]byte, error) {
+// Encrypt encrypts a secret so that only servers can read it. It fails on an agent, which may store no secrets.
+func (s *Secrets) Encrypt(_ context.Context, plaintext []byte) ([]byte, error) {
 	return s.Store.Encrypt(plaintext)
-}
-
-// Encrypt encrypts a secret so that only servers can read it.
-func (s *Secrets) Encrypt(ctx context.Context, plaintext []byte) ([]byte, error) {
-	if s.IsServer {
-		return s.Store.Encrypt(plaintext)
-	}
-	var ciphertext []byte
-	err := s.Servers.CallAny(ctx, methodEncrypt, plaintext, &ciphertext)
-	return ciphertext, err
 }
 
 // Passwords returns the passwords of a cluster's managed roles, by role name. On an agent it fails with

@@ -109,7 +109,7 @@ func (v *Verifier) StoreTLS() *tls.Config {
 }
 
 // VerifyStorePeer verifies the peer of a store connection; address is empty for an incoming one. Only hosts are
-// accepted, because the store does no authorization of its own.
+// accepted; the store tells servers from agents.
 func (v *Verifier) VerifyStorePeer(address string, state tls.ConnectionState) error {
 	if address != "" {
 		return v.id.VerifyHost(address, state)
@@ -129,9 +129,9 @@ func (v *Verifier) HostOf(c *x509.Certificate) string {
 	return pki.HostOf(c)
 }
 
-// Caller maps a verified certificate to an API caller: operator certificates get the admin role, host certificates
-// the operator role and client certificates the viewer role. It returns false if c has no role or has been revoked
-// since the handshake.
+// Caller maps a verified certificate to an API caller: operator certificates get the admin role, those of current
+// Raft servers the operator role, and those of other hosts and of clients the viewer role. It returns false if c has
+// no role or has been revoked since the handshake.
 func (v *Verifier) Caller(c *x509.Certificate) (model.Caller, bool) {
 	if v.revoked(c) {
 		return model.Caller{}, false
@@ -141,9 +141,9 @@ func (v *Verifier) Caller(c *x509.Certificate) (model.Caller, bool) {
 	switch {
 	case role == pki.Operator:
 		caller.Role = model.Admin
-	case role.IsHost():
+	case role.IsHost() && v.store.Load().IsServer(name):
 		caller.Role = model.Operator
-	case role == pki.Client:
+	case role.IsHost() || role == pki.Client:
 		caller.Role = model.Viewer
 	}
 	return caller, caller.Role != ""

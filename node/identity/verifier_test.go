@@ -8,21 +8,28 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
+// The role in a host certificate only records how the host was set up. The store's only server is db1.
 func TestCallerRoles(t *testing.T) {
-	for role, want := range map[string]model.Role{
-		"operator": model.Admin,
-		"server":   model.Operator,
-		"agent":    model.Operator,
-		"client":   model.Viewer,
-		"unknown":  "",
+	var v Verifier
+	v.SetStore(apitest.NewStore(t))
+	for subject, want := range map[string]model.Role{
+		"operator/x": model.Admin,
+		"server/db1": model.Operator,
+		"agent/db1":  model.Operator,
+		"server/db2": model.Viewer,
+		"agent/db2":  model.Viewer,
+		"client/db1": model.Viewer,
+		"unknown/x":  "",
 	} {
-		c := &x509.Certificate{URIs: []*url.URL{{Scheme: "pgctl", Host: role, Path: "/x"}}}
-		if caller, ok := new(Verifier).Caller(c); caller.Role != want || ok != (want != "") {
-			t.Errorf("%s: got %+v, %v; want role %q", role, caller, ok, want)
+		uri, err := url.Parse("pgctl://" + subject)
+		check(t, err)
+		if caller, ok := v.Caller(&x509.Certificate{URIs: []*url.URL{uri}}); caller.Role != want || ok != (want != "") {
+			t.Errorf("%s: got %+v, %v; want role %q", subject, caller, ok, want)
 		}
 	}
 }

@@ -5,6 +5,8 @@ package membership
 
 import (
 	"context"
+	"encoding/json"
+	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -73,5 +75,50 @@ func (c *Client) CallLeader(ctx context.Context, method string, in, out any) err
 		if time.Now().After(deadline) || clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return err
 		}
+	}
+}
+
+// Reachable returns the API address (host:port) of a server that responds, preferring one that is in contact with a
+// Raft leader. It fails with CodeUnavailable if none responds within two seconds.
+func (c *Client) Reachable(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, lastContactTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	best, bestAge := "", time.Duration(0)
+	for host := range c.Store.State().Hosts() {
+		if !host.Server {
+			continue
+		}
+		wg.Go(func() {
+			var age time.Duration
+			if c.Peers.Call(ctx, host.API, methodLastContact, nil, &age) != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if best == "" || age < bestAge {
+				best, bestAge = host.API, age
+			}
+			if age <= recentContact {
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	if best == "" {
+		return "", model.Errorf(model.CodeUnavailable, "the request requires a Raft server, and none is reachable").
+			WithHint("run pgctl hosts to see which hosts are servers")
+	}
+	return best, nil
+}
+
+// ServersOnly restricts a peer RPC to callers that are Raft servers. Others get CodeUnauthorized.
+func (c *Client) ServersOnly(method peer.Method) peer.Method {
+	return func(ctx context.Context, from string, body json.RawMessage) (any, error) {
+		if !c.Store.IsServer(from) {
+			return nil, model.Errorf(model.CodeUnauthorized, "%s is not a Raft server and may not call this method", from)
+		}
+		return method(ctx, from, body)
 	}
 }

@@ -210,5 +210,8 @@ func (c *Client) transportError(address, method string, err error) error {
 	return model.Errorf(model.CodeUnavailable, "RPC %s to %s: %v", method, address, err)
 }
 
+// Transport returns the client's transport, for HTTP requests to other daemons that are not RPCs.
+func (c *Client) Transport() http.RoundTripper { return c.http.Transport }
+
 // Close closes idle connections. The client remains usable.
 func (c *Client) Close() { c.http.CloseIdleConnections() }

@@ -245,10 +245,25 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 		return nil, err
 	}
 	if response.StatusCode < 300 {
+		if redirected := response.Request.Response != nil; redirected && r.method != http.MethodGet {
+			c.catchUp(ctx, base)
+		}
 		return response, nil
 	}
 	defer response.Body.Close()
 	return nil, decodeError(response)
+}
+
+// catchUp lets an agent that has redirected a change to a server receive it, so that later reads there include it. The
+// change stands even if this fails.
+func (c *Client) catchUp(ctx context.Context, base string) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	read := request{method: http.MethodGet, path: "/settings", query: ReadOptions{Consistent: true}.query()}
+	if response, err := c.send(ctx, base, read); err == nil {
+		_, _ = io.Copy(io.Discard, response.Body)
+		_ = response.Body.Close()
+	}
 }
 
 // decodeError returns the model.Error in response. Any other body, such as a proxy's, yields an internal

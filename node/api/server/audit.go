@@ -59,13 +59,18 @@ func ClaimAuditEntry(ctx context.Context, outcome string) (model.AuditEntry, boo
 
 func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Route) *requestInfo {
 	entry := model.AuditEntry{
-		Caller: caller, From: clientAddress(r), Host: s.Host,
+		Caller: caller, From: origin(r), Host: s.Host,
 		Request: truncate(r.Method + " " + strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)),
 	}
 	if route.Scope == ScopeCluster {
 		entry.Cluster = truncate(r.PathValue("name"))
 	}
-	return &requestInfo{caller: caller, entry: entry, audited: r.Method != http.MethodGet || route.AuditReads}
+	return &requestInfo{caller: caller, entry: entry, audited: audited(r, route)}
+}
+
+// audited reports whether r belongs in the audit log.
+func audited(r *http.Request, route Route) bool {
+	return r.Method != http.MethodGet || route.AuditReads
 }
 
 // clientAddress returns the IP address that r came from.

@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Options connects the API to the daemon. All fields except RateLimit and Routes are required. Methods that
-// change the state return the index of the change.
+// Options connects the API to the daemon. All fields except RateLimit, Routes and Forwarder are required.
+// Methods that change the state return the index of the change.
 //
 // Do not add fields for new resources; use Routes.
 type Options struct {
@@ -29,6 +29,8 @@ type Options struct {
 	IdentifyCertificate func(*x509.Certificate) (model.Caller, bool)
 	// Routes are the routes of feature packages.
 	Routes []Route
+	// Forwarder is set on an agent, and nil on a Raft server.
+	Forwarder *Forwarder
 
 	State     Reader
 	Clusters  Writer

@@ -53,6 +53,11 @@ type Route struct {
 	AuditReads bool
 	// WithoutQuorum accepts a token even if the Raft leader cannot confirm that it has not been revoked.
 	WithoutQuorum bool
+
+	// An agent passes audited requests to a Raft server and serves the others itself. OnServer also passes on a GET
+	// request, if only a server can answer it. Local passes on nothing; on an agent, the handler then cannot change
+	// the store.
+	OnServer, Local bool
 }
 
 // routes returns the built-in routes, followed by those of feature packages.
@@ -102,14 +107,14 @@ func (s *server) installationRoutes() []Route {
 		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: s.listServers},
 		{
 			Method: "POST", Path: "/servers/{name}/recover", Role: model.Admin, Handler: s.recoverGroup,
-			WithoutQuorum: true,
+			WithoutQuorum: true, Local: true,
 		},
 		{Method: "GET", Path: "/events", Role: model.Viewer, Handler: s.listEvents, Timeout: NoTimeout},
 		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: s.listSettings},
 		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: s.getSetting},
 		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: s.putSetting},
 		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: s.listAuditEntries},
-		{Method: "GET", Path: "/authority", Role: model.Viewer, Handler: s.getCA},
+		{Method: "GET", Path: "/authority", Role: model.Viewer, Handler: s.getCA, OnServer: true},
 		{Method: "PUT", Path: "/authority", Role: model.Admin, Handler: s.setCA},
 		{Method: "DELETE", Path: "/certificates/{fingerprint}", Role: model.Admin, Handler: s.revokeCertificate},
 		{

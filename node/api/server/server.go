@@ -93,6 +93,12 @@ func (s *server) wrap(route Route) http.HandlerFunc {
 			s.writeError(w, r, err)
 			return
 		}
+		if s.Forwarder != nil && needsServer(r, route) {
+			if err := s.forward(w, r); err != nil {
+				s.writeError(w, r, err)
+			}
+			return
+		}
 		info := s.newRequestInfo(r, caller, route)
 		defer func() { s.finishAudit(w, info, err) }()
 		if err = authorize(caller, route.Role, route.Scope); err != nil {

@@ -1,0 +1,71 @@
+package e2e
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/provision/pki"
+)
+
+// Users can make changes through a host that is not a server, but that host's own certificate cannot.
+func TestChangesThroughAgent(t *testing.T) {
+	var agent, server api.HostDetail
+	eventually(t, "a live agent and a live server", func() (bool, string) {
+		hosts := slices.DeleteFunc(getJSON[[]api.HostDetail](t, "hosts"), func(h api.HostDetail) bool {
+			return h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 2000
+		})
+		agent, server = api.HostDetail{}, api.HostDetail{}
+		for _, h := range hosts {
+			if h.Server {
+				server = h
+			} else {
+				agent = h
+			}
+		}
+		return agent.Name != "" && server.Name != "", "none yet"
+	})
+	through := func(args ...string) []string { return append(args, "--address", agent.API) }
+
+	admin := createToken(t, "via-admin", through("--role", "admin")...) // by certificate
+	viewer := createToken(t, "via-viewer", through("--role", "viewer", "--token", admin)...)
+	if out := mustRun(t, through("token", "list", "--token", admin)...); !strings.Contains(out, "via-viewer") {
+		t.Errorf("the agent does not show a change made through it:\n%s", out)
+	}
+	out := mustFail(t, "", through("token", "revoke", "via-admin", "--token", viewer)...)
+	if !strings.Contains(out, "role admin is required") {
+		t.Errorf("a viewer revokes a token: %s", out)
+	}
+	eventually(t, "the audit log names the users and the agent", func() (bool, string) {
+		audit := mustRun(t, "events", "--audit")
+		done := regexp.MustCompile(`via-admin +admin +\S+ via ` + agent.Name + ` +done`)
+		denied := regexp.MustCompile(`via-viewer +viewer +\S+ via ` + agent.Name + ` +unauthorized`)
+		return done.MatchString(audit) && denied.MatchString(audit), audit
+	})
+
+	cert := filepath.Join(testbed.dir, agent.Name, "host.pem")
+	key := filepath.Join(testbed.dir, agent.Name, "host-key.pem")
+	out = mustFail(t, "", "reload", "any", "--cert", cert, "--key", key, "--address", server.API)
+	if !strings.Contains(out, "has role viewer") {
+		t.Errorf("an agent's certificate reloads a cluster: %s", out)
+	}
+	id, err := pki.Load(filepath.Join(testbed.dir, "ca.pem"), cert, key, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	peers := peer.NewClient(id.ClientConfig, nil)
+	defer peers.Close()
+	for _, method := range []string{"request", "maintenance", "checkpoint", "reload", "parameters"} {
+		if err := peers.Call(t.Context(), server.API, method, nil, nil); model.CodeOf(err) != model.CodeUnauthorized {
+			t.Errorf("an agent calls %s: %v", method, err)
+		}
+	}
+	mustRun(t, through("token", "revoke", "via-viewer")...)
+	mustRun(t, through("token", "revoke", "via-admin")...)
+}

@@ -1,0 +1,119 @@
+package raftstore
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// hostCommand is implemented by the commands that a host may send without being a server.
+type hostCommand interface {
+	// allowedFor reports whether the command concerns only host and its instances.
+	allowedFor(state *State, host string) bool
+}
+
+// authorize returns an error unless an agent named host may propose every command of unit.
+func authorize(state *State, host string, unit []byte) error {
+	if err := checkSupported(unit); err != nil {
+		return err
+	}
+	_, commands, err := decodeUnit(unit)
+	if err != nil {
+		return err
+	}
+	for _, c := range commands {
+		if own, ok := c.(hostCommand); !ok || !own.allowedFor(state, host) {
+			return model.Errorf(model.CodeUnauthorized,
+				"command %s was refused: %s is not a Raft server and may act only on itself and its instances",
+				c.kind(), host).WithHint("send the request to one of the hosts listed by pgctl servers")
+		}
+	}
+	return nil
+}
+
+// IsServer reports whether host is a Raft server. A server consults its Raft configuration, and an agent the host's
+// record, in which only a member of that configuration can claim to be one.
+func (s *Store) IsServer(host string) bool {
+	if s.raft == nil {
+		record, _ := s.State().Host(host)
+		return record.Server
+	}
+	members, _ := s.Servers() // none on error
+	return slices.ContainsFunc(members, func(m ServerInfo) bool { return m.Name == host })
+}
+
+// peerAuthority tells servers from agents on a server's connections. A certificate cannot, because hosts change roles.
+//
+// A peer is a server if it is in the local Raft configuration. That configuration is empty while joining and stale
+// after an outage, so any other peer may prove that it holds the secret key, which only servers do.
+type peerAuthority struct {
+	secretKey string
+	hostOf    func(*x509.Certificate) string
+	isMember  func(host string) bool
+}
+
+func (s *Store) newPeerAuthority(c *Config) *peerAuthority {
+	return &peerAuthority{secretKey: c.SecretKey, hostOf: c.HostOf, isMember: func(host string) bool {
+		initial := slices.ContainsFunc(c.Servers, func(p Peer) bool { return p.Name == host })
+		return s.IsServer(host) || initial && s.raft.LastIndex() == 0
+	}}
+}
+
+// outsider returns the host at the other end of conn, and whether it is outside the Raft configuration. Nobody is an
+// outsider on an agent, where a is nil, or without TLS.
+func (a *peerAuthority) outsider(conn any) (host string, outside bool) {
+	secure, ok := conn.(*tls.Conn)
+	if a == nil || !ok {
+		return "", false
+	}
+	host = a.hostOf(secure.ConnectionState().PeerCertificates[0])
+	return host, !a.isMember(host)
+}
+
+// The side of a connection that gives a proof. It is part of the proof, so that a peer cannot reflect one.
+const (
+	dialingSide   = "dialer"
+	listeningSide = "listener"
+)
+
+// proof returns an HMAC of the connection's exported keying material (RFC 8446, section 7.5), which is of no use on
+// any other connection.
+func (a *peerAuthority) proof(conn any, side string) ([]byte, error) {
+	secure, ok := conn.(*tls.Conn)
+	if a == nil || a.secretKey == "" || !ok {
+		return nil, errors.New("this daemon has no secret key")
+	}
+	state := secure.ConnectionState()
+	material, err := state.ExportKeyingMaterial("EXPORTER-pgctl-server", []byte(side), sha256.Size)
+	mac := hmac.New(sha256.New, []byte(a.secretKey))
+	mac.Write(material)
+	return mac.Sum(nil), err
+}
+
+func (a *peerAuthority) sendProof(conn io.Writer, side string) error {
+	proof, err := a.proof(conn, side)
+	if err == nil {
+		_, err = conn.Write(proof)
+	}
+	return err
+}
+
+func (a *peerAuthority) checkProof(conn io.Reader, side string) error {
+	want, err := a.proof(conn, side)
+	if err != nil {
+		return err
+	}
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(conn, got); err != nil || !hmac.Equal(got, want) {
+		host, _ := a.outsider(conn)
+		return fmt.Errorf("%s is not in the Raft configuration and did not prove that it has the secret key", host)
+	}
+	return nil
+}
