@@ -221,9 +221,14 @@ func dsn(t *testing.T, cluster string) string {
 // startWriter starts inserting rows continuously.
 func startWriter(t *testing.T, cluster string) *writer.Writer {
 	t.Helper()
+	return startWriterAt(t, dsn(t, cluster))
+}
+
+func startWriterAt(t *testing.T, dsn string) *writer.Writer {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	w, err := writer.Start(ctx, writer.Config{DSN: dsn(t, cluster), Connections: 4, Interval: 2 * time.Millisecond})
+	w, err := writer.Start(ctx, writer.Config{DSN: dsn, Connections: 4, Interval: 2 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
