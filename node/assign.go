@@ -74,7 +74,7 @@ func (c *controller) assign(
 		return c.markForRemoval(cluster.Name, instances, plan.Evict)
 	case plan.Switchover && c.node.Clock()-c.switchoverAt[cluster.Name] >= switchoverRetryInterval:
 		c.switchoverAt[cluster.Name] = c.node.Clock()
-		c.requestSwitchover(cluster.Name, "the primary is being removed from its host")
+		c.requestSwitchover(cluster.Name, "removing the primary from its host requires a switchover")
 		return nil
 	case plan.Switchover:
 		return nil // no standby has taken over yet; keep managing the cluster as usual
