@@ -30,7 +30,7 @@ type agent struct {
 	manager     InstanceManager
 	log         *slog.Logger
 	wake        chan struct{}
-	stop        context.CancelFunc
+	stop        context.CancelCauseFunc
 	done        chan struct{}
 	ctx         context.Context // canceled when the agent stops
 	background  sync.WaitGroup
@@ -39,6 +39,7 @@ type agent struct {
 
 	// Owned by the loop goroutine.
 	op              *operation
+	queued          queuedStep    // the waiting or running step, if it is heavy
 	failedAt        time.Duration // time of the last step failure; 0 after a success
 	lastError       string        // message of that failure
 	failures        failureStreak
@@ -78,7 +79,7 @@ func (n *Node) manageAgents(ctx context.Context) {
 		for i := range state.InstancesOf(n.Host) {
 			wanted[i.Name] = i
 		}
-		for _, a := range n.stopUnassignedAgents(wanted) {
+		for _, a := range n.stopUnassignedAgents(wanted, ErrSuperseded) {
 			n.roles.remove(a.self.Name)
 		}
 		for _, i := range wanted {
@@ -109,7 +110,7 @@ func (n *Node) awaitStore(ctx context.Context) {
 }
 
 // stopUnassignedAgents stops the agents whose incarnation is not in wanted, and returns them after they have exited.
-func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance) []*agent {
+func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance, cause error) []*agent {
 	n.mu.Lock()
 	var removed []*agent
 	for name, a := range n.agents {
@@ -120,7 +121,7 @@ func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance) []*agent {
 	}
 	n.mu.Unlock()
 	for _, a := range removed {
-		a.stop()
+		a.stop(cause)
 		<-a.done
 	}
 	return removed
@@ -142,7 +143,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 		log.Error("failed to open instance", "error", err)
 		return
 	}
-	running, stop := context.WithCancel(ctx)
+	running, stop := context.WithCancelCause(ctx)
 	a := &agent{
 		node:        n,
 		self:        i,
@@ -163,7 +164,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 }
 
 func (n *Node) stopAgents() {
-	n.stopUnassignedAgents(nil)
+	n.stopUnassignedAgents(nil, context.Canceled)
 }
 
 // run is the agent's main loop. It returns after all goroutines it started have exited.
@@ -185,7 +186,8 @@ func (a *agent) run(ctx context.Context) {
 			break
 		}
 	}
-	a.cancelOperation()
+	a.cancelOperation(context.Cause(ctx))
+	a.dequeueStep()
 	wg.Wait()
 	a.background.Wait()
 	if err := a.manager.Close(); err != nil {
@@ -237,12 +239,13 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		a.recordSuccess(ha.Start)
 	}
 	steps := ha.Act(view)
-	a.publish(view, observed)
+	queued := a.queueStep(view, observed, steps)
+	a.publish(view, observed, queued)
 	task := Task{
 		View: view, Cluster: cluster, Hosts: hosts, LeaseExpiry: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
 		Notify: func() { notify(a.wake) },
 	}
-	if len(steps) == 0 {
+	if len(steps) == 0 || queued != "" {
 		a.cancelSuperseded(nil)
 		a.maybeReconcile(task)
 		return a.pollInterval(view)
@@ -263,7 +266,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		}
 		steps = steps[1:]
 	}
-	if a.op == nil {
+	if a.op == nil && (jobNames[steps[0].Action] == "" || a.queued.ticket != nil) {
 		task.Step = steps[0]
 		a.startOperation(ctx, task)
 	}

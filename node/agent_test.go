@@ -21,6 +21,7 @@ type fakeManager struct {
 	observation Observation
 	actions     []ha.Action
 	reconciles  int
+	failure     error // result of Do
 }
 
 func (f *fakeManager) Observe(context.Context) Observation {
@@ -35,12 +36,13 @@ func (f *fakeManager) Do(ctx context.Context, task Task) error {
 	if task.Action == ha.ReconcileSlots {
 		f.observation.Slots = task.Slots
 	}
+	failure := f.failure
 	f.mu.Unlock()
 	if task.Action == ha.Confirm {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	return nil
+	return failure
 }
 
 func (f *fakeManager) Reconcile(context.Context, Task) error {
@@ -121,7 +123,7 @@ func TestAgentReportsOnlyItsOwnIncarnation(t *testing.T) {
 	defer a.background.Wait()
 	in.store.state.instances[1].Incarnation = "dddddddd"
 	v, _ := a.view(in.store.State(), in.store.state.leadership, Observation{})
-	if r := a.buildReport(v, Observation{}); r.Incarnation != a.self.Incarnation {
+	if r := a.buildReport(v, Observation{}, ""); r.Incarnation != a.self.Incarnation {
 		t.Errorf("the agent of %s reports about %s", a.self.Incarnation, r.Incarnation)
 	}
 }

@@ -58,7 +58,7 @@ func TestBusyPrimarySendsKeepalives(t *testing.T) {
 				running.Go(func() { n.runKeepalives(ctx) })
 				for sleep(ctx, n.untilNext(ha.HeartbeatInterval), nil) {
 					seen := manager.Observe(ctx)
-					agent.publish(ha.InstanceView{Self: agent.self, Leadership: in.store.state.leadership}, seen)
+					agent.publish(ha.InstanceView{Self: agent.self, Leadership: in.store.state.leadership}, seen, "")
 				}
 				running.Wait()
 				full := beats.all - beats.keepalives

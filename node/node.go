@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
@@ -137,6 +138,7 @@ type Config struct {
 	Peers          Peers
 	OpenInstance   func(model.Instance, model.Cluster) (InstanceManager, error)
 	NewIncarnation func() model.Incarnation
+	Jobs           *jobqueue.Queue   // admits initdb, base backups and rewinds
 	RecordEvent    func(model.Event) // stores an event; may block
 	BootID         string            // kernel boot ID
 	LeaseFile      string            // preserves leases across daemon restarts within one boot

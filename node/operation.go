@@ -13,7 +13,7 @@ import (
 // operation is a step that runs in the background while the agent keeps observing and reporting.
 type operation struct {
 	task      Task
-	cancel    context.CancelFunc
+	cancel    context.CancelCauseFunc
 	done      chan error
 	startedAt time.Duration // node clock
 }
@@ -28,31 +28,32 @@ func (a *agent) cancelSuperseded(steps []ha.Step) {
 			return
 		}
 	}
-	a.cancelOperation()
+	a.cancelOperation(ErrSuperseded)
 }
 
 // cancelOutdated cancels an operation of a past epoch that could block the current epoch indefinitely.
 func (a *agent) cancelOutdated(l model.Leadership) {
 	if a.op != nil && a.op.task.Outdated(a.op.task.View.Leadership, l) {
-		a.cancelOperation()
+		a.cancelOperation(ErrSuperseded)
 	}
 }
 
 // cancelOperation cancels the current operation, if any, and waits for it to return.
-func (a *agent) cancelOperation() {
+func (a *agent) cancelOperation(cause error) {
 	if a.op == nil {
 		return
 	}
-	a.op.cancel()
+	a.op.cancel(cause)
 	a.liveness.checkIn(0) // a stalled disk blocks this instance but must not get the daemon restarted
 	<-a.op.done
 	a.liveness.checkIn(observeLimit)
 	a.op = nil
+	a.dequeueStep()
 }
 
 // startOperation runs a step in the background.
 func (a *agent) startOperation(ctx context.Context, task Task) {
-	running, cancel := context.WithCancel(ctx)
+	running, cancel := context.WithCancelCause(ctx)
 	op := &operation{task: task, cancel: cancel, done: make(chan error, 1), startedAt: a.node.Clock()}
 	a.op = op
 	a.rejectEpochsBefore(task.View.Leadership.Epoch)
@@ -70,7 +71,8 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 	}
 	select {
 	case err := <-a.op.done:
-		a.op.cancel()
+		a.op.cancel(nil)
+		a.dequeueStep()
 		task := a.op.task
 		a.log.Info("step finished", "action", task.Action, "duration", a.node.Clock()-a.op.startedAt)
 		a.op = nil

@@ -18,8 +18,8 @@ func (e ReinitRequiredError) Unwrap() error { return e.Err }
 
 // publish updates the instance's report and triggers a heartbeat if its state changed. During an election it
 // also does so on every controller tick, so that a lost datagram causes no delay.
-func (a *agent) publish(v ha.InstanceView, observed Observation) {
-	report := a.buildReport(v, observed)
+func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) {
+	report := a.buildReport(v, observed, queued)
 	a.reportLoss(report.IncarnationLost)
 	a.mu.Lock()
 	now := a.node.Clock()
@@ -27,7 +27,7 @@ func (a *agent) publish(v ha.InstanceView, observed Observation) {
 		a.progressAt = now
 	}
 	changed := !report.SameState(&a.report) ||
-		v.Leadership.Phase != model.Steady &&
+		v.Leadership.Phase != model.Steady && v.Leadership.Phase != model.Bootstrapping &&
 			(!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval)
 	if changed {
 		a.announcedAt = now
@@ -40,8 +40,8 @@ func (a *agent) publish(v ha.InstanceView, observed Observation) {
 	a.node.roles.set(roleOf(&v))
 }
 
-func (a *agent) buildReport(v ha.InstanceView, observed Observation) ha.Report {
-	activity := ha.Activity{LastError: a.lastError, Restarted: a.report.Restarted}
+func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued string) ha.Report {
+	activity := ha.Activity{Queued: queued, LastError: a.lastError, Restarted: a.report.Restarted}
 	if a.op != nil {
 		activity.Step = &a.op.task.Step
 	}

@@ -177,6 +177,12 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 	default:
 		live.State = api.StateStopped
 	}
+	if r.Queued {
+		live.Activity = r.Detail
+		if r.State == ha.Absent {
+			live.State = api.StateCreating
+		}
+	}
 	if live.Problem != "" && live.State == api.StateStopped {
 		live.State = api.StateFailed
 	}

@@ -42,6 +42,7 @@ type Daemon struct {
 	Watchdog       string            `toml:"watchdog"`       // off, auto, required: guard arms WatchdogDevice
 	WatchdogDevice string            `toml:"watchdog_device"`
 	RequestLimit   int               `toml:"request_limit"` // API requests per second and caller; 0 is unlimited
+	MaxJobs        int               `toml:"max_jobs"`      // initdb runs, base backups and rewinds at a time
 	Listen         Listen            `toml:"listen"`
 	TLS            TLS               `toml:"tls"`
 	Cluster        Cluster           `toml:"cluster"`
@@ -100,6 +101,7 @@ func Default() Daemon {
 		Watchdog:       GuardOff,
 		WatchdogDevice: "/dev/watchdog",
 		RequestLimit:   200,
+		MaxJobs:        2,
 		Listen:         Listen{API: ":7432", Raft: ":7433", Gossip: ":7434", Heartbeat: ":7435"},
 		TLS: TLS{
 			CA: "/etc/pgctl/tls/ca.pem", Cert: "/etc/pgctl/tls/host.pem", Key: "/etc/pgctl/tls/host-key.pem",
@@ -248,8 +250,8 @@ func (c *Daemon) complete() error {
 	if len(c.SocketDir) > 80 {
 		return model.Invalid("socket_dir", "path is too long for Unix sockets (at most 80 characters)")
 	}
-	if c.RequestLimit < 0 {
-		return model.Invalid("request_limit", "%d is negative", c.RequestLimit).WithHint("use 0 to disable the limit")
+	if err := c.validateLimits(); err != nil {
+		return err
 	}
 	if len(c.PostgresPaths) == 0 {
 		return model.Invalid("postgres_paths", "must list at least one PostgreSQL bin directory")
@@ -267,6 +269,16 @@ func (c *Daemon) complete() error {
 		return err
 	}
 	return c.validateCluster()
+}
+
+func (c *Daemon) validateLimits() error {
+	if c.RequestLimit < 0 {
+		return model.Invalid("request_limit", "%d is negative", c.RequestLimit).WithHint("use 0 to disable the limit")
+	}
+	if c.MaxJobs < 1 {
+		return model.Invalid("max_jobs", "must be at least 1, not %d", c.MaxJobs)
+	}
+	return nil
 }
 
 // completeListeners defaults the host of each listen address and rejects duplicate addresses.

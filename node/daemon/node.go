@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -23,6 +24,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		Peers:          d.peers,
 		OpenInstance:   opener.open,
 		NewIncarnation: newIncarnation,
+		Jobs:           jobqueue.New(d.config.MaxJobs),
 		BootID:         clock.BootID(),
 		LeaseFile:      filepath.Join(d.config.SocketDir, "leases.json"),
 		Clock:          clock.SinceBoot,

@@ -10,6 +10,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.SystemID == o.SystemID &&
 		r.State == o.State &&
 		r.Detail == o.Detail &&
+		r.Queued == o.Queued &&
 		r.Failure == o.Failure &&
 		r.NeedsWAL == o.NeedsWAL &&
 		r.DiskFull == o.DiskFull &&

@@ -24,6 +24,9 @@ type Observation struct {
 	RewoundEnd model.LSN
 	// CanRestore is true if a standby may find WAL in the archive that the primary has removed.
 	CanRestore bool
+	// HasJob is true if an initdb, base backup or rewind is running or has a result to collect. It may have been
+	// started by a previous daemon.
+	HasJob bool
 
 	// These fields are documented in Source.
 	CheckpointTimeline model.Timeline
@@ -54,6 +57,7 @@ type Observation struct {
 // Activity is what an agent knows from running steps, as opposed to observing the instance.
 type Activity struct {
 	Step            *Step  // the step in progress, or nil
+	Queued          string // why the next step is waiting in the host's job queue, if it is
 	LastError       string // error of the last step, if it failed
 	IncarnationLost string // set if a step found that the instance must be reinitialized
 	Restarted       uint64 // previous value of Report.Restarted
@@ -109,6 +113,9 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 		r.State, r.Detail = Initializing, "rewind was interrupted; waiting for a primary to rewind or clone from"
 	default:
 		r.setError(activity.LastError)
+	}
+	if activity.Queued != "" {
+		r.Queued, r.Detail = true, activity.Queued
 	}
 	if obs.State == Down && obs.Crashed && !restarting(v, activity) && r.Failure == "" {
 		r.Failure = "PostgreSQL exited unexpectedly"

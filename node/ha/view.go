@@ -131,6 +131,8 @@ type Report struct {
 	State       State             `json:"state"`
 	// Detail describes the current activity or the last error.
 	Detail string `json:"detail,omitempty"`
+	// Queued is true if the instance's next step waits in the job queue of its host. Detail describes the wait.
+	Queued bool `json:"queued,omitempty"`
 	// Failure, if not empty, is why the instance cannot be the primary now, for example a crash.
 	Failure string `json:"failure,omitempty"`
 	// NeedsWAL is true for a standby that accepts no connections until it receives more WAL. It can be

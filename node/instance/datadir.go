@@ -34,8 +34,10 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	if obs.Progress = clone.done; clone.total > 0 {
 		obs.Detail = clone.describe(d.now())
 	}
-	if _, err := os.Stat(d.pg.PGData()); err == nil && verified {
-		obs.Directory = ha.ReadyDirectory
+	rewinding := unfinishedRewind(obs.Local) != 0
+	obs.HasJob = (rewinding || !verified) && d.pg.HasJob()
+	if _, err := os.Stat(d.pg.PGData()); err == nil && (verified || rewinding && obs.HasJob) {
+		obs.Directory = ha.ReadyDirectory // a directory cannot be verified while pg_rewind replaces its marker
 		return true
 	}
 	exists, err := d.pg.Exists(obs.Local.SystemID)
@@ -76,7 +78,7 @@ func (d *dataDir) setCloneProgress(done, total int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.clone.total == 0 { // exclude the wait for the initial checkpoint from the rate
-		d.clone.startedAt = d.now()
+		d.clone.startedAt, d.clone.doneAtStart = d.now(), uint64(done)
 	}
 	d.clone.done, d.clone.total = uint64(done), uint64(total)
 }
@@ -97,15 +99,16 @@ func (d *dataDir) clonedBytes() uint64 {
 type cloneProgress struct {
 	done, total uint64 // bytes; total is 0 unless a base backup is running
 	startedAt   time.Duration
+	doneAtStart uint64 // not 0 if a previous daemon started the base backup
 }
 
 // describe formats the progress and, once the rate is known, the remaining time.
 func (p cloneProgress) describe(now time.Duration) string {
 	text := fmt.Sprintf("base backup at %d%% of %s", 100*p.done/p.total, model.FormatBytes(int64(p.total)))
 	elapsed := now - p.startedAt
-	if elapsed < 5*time.Second || p.done == 0 || p.done >= p.total {
+	if elapsed < 5*time.Second || p.done <= p.doneAtStart || p.done >= p.total {
 		return text
 	}
-	minutes := math.Ceil(elapsed.Minutes() * float64(p.total-p.done) / float64(p.done))
+	minutes := math.Ceil(elapsed.Minutes() * float64(p.total-p.done) / float64(p.done-p.doneAtStart))
 	return fmt.Sprintf("%s; redundancy is reduced for about %.0f min more", text, minutes)
 }

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"errors"
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -26,9 +27,9 @@ type executor struct {
 func (e *executor) execute(ctx context.Context, task node.Task) error {
 	switch task.Action {
 	case ha.Initialize:
-		return e.bootstrap.initialize(ctx, task)
+		return e.endJob(ctx, e.bootstrap.initialize(ctx, task))
 	case ha.Clone:
-		return e.bootstrap.clone(ctx, task)
+		return e.endJob(ctx, e.bootstrap.clone(ctx, task))
 	case ha.Start:
 		return e.starter.start(ctx, task)
 	case ha.Stop:
@@ -42,7 +43,7 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 	case ha.Follow, ha.CatchUp:
 		return e.standby.follow(ctx, task)
 	case ha.Rewind:
-		return e.standby.rewind(ctx, task)
+		return e.endJob(ctx, e.standby.rewind(ctx, task))
 	case ha.Promote:
 		return e.primary.promote(ctx, task)
 	case ha.ReconcileSlots:
@@ -65,4 +66,13 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 		return e.guard.disarm()
 	}
 	return model.Errorf(model.CodeInternal, "unknown step %q", task.Action)
+}
+
+// endJob kills the job of a step that was superseded, and passes on the step's error. If the daemon is stopping
+// instead, the job keeps running for the next one.
+func (e *executor) endJob(ctx context.Context, err error) error {
+	if err != nil && errors.Is(context.Cause(ctx), node.ErrSuperseded) {
+		return errors.Join(err, e.pg.AbortJob())
+	}
+	return err
 }

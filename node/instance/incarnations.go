@@ -51,6 +51,9 @@ func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leade
 		if _, err := other.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err
 		}
+		if err := other.AbortJob(); err != nil {
+			return err
+		}
 		retired := filepath.Join(parent, fmt.Sprintf("%s.diverged-%d", incarnation, local.Promise))
 		if err := os.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
 			return err

@@ -119,7 +119,8 @@ func (o *observer) describeNotRunning(ctx context.Context, obs *node.Observation
 	o.atEndCount = 0
 	o.refreshControlData(ctx, obs, st)
 	obs.Timeline = st.controlData.Timeline
-	if now := o.now(); o.recoveryBytesAt == 0 || now-o.recoveryBytesAt >= progressInterval {
+	working := obs.State != ha.Down || obs.HasJob // otherwise a scan of all processes would find nothing
+	if now := o.now(); working && (o.recoveryBytesAt == 0 || now-o.recoveryBytesAt >= progressInterval) {
 		o.recoveryBytes, o.recoveryBytesAt = o.pg.Processes.Progress(o.pg.PGData()), now
 	}
 	obs.Progress = o.dataDir.clonedBytes() + o.recoveryBytes

@@ -13,6 +13,16 @@ import (
 
 // rewind stops PostgreSQL and runs pg_rewind against the task's source.
 func (s *standbySteps) rewind(ctx context.Context, task node.Task) error {
+	if !s.pg.HasJob() { // otherwise the previous daemon has done this, and a stop would kill its pg_rewind
+		if err := s.stopForRewind(ctx, task); err != nil {
+			return err
+		}
+	}
+	// A reconciler that is still running must not write into the directory during the rewind.
+	return s.config.withFilesLocked(func(files config.Files) error { return s.runRewind(ctx, task, files) })
+}
+
+func (s *standbySteps) stopForRewind(ctx context.Context, task node.Task) error {
 	if unfinishedRewind(s.state.snapshot().local) != task.Epoch {
 		if err := s.pg.ClearRewound(); err != nil {
 			return err
@@ -21,17 +31,13 @@ func (s *standbySteps) rewind(ctx context.Context, task node.Task) error {
 	if _, err := s.pg.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 		return err
 	}
-	if err := s.state.resetForRewind(); err != nil {
-		return err
-	}
-	// A reconciler that is still running must not write into the directory during the rewind.
-	return s.config.withFilesLocked(func(files config.Files) error { return s.runRewind(ctx, task, files) })
+	return s.state.resetForRewind()
 }
 
 // runRewind records the rewind immediately before the data changes. Any later, and an interrupted rewind would leave
 // a corrupt directory unmarked; any earlier, and an unreachable source would cost an intact one.
 func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files config.Files) error {
-	source := task.View.Source
+	source, before := task.View.Source, s.state.snapshot().local
 	err := s.pg.Rewind(ctx, s.pg.Upstream(source.Address, source.Port, "pgctl-rewind"), files, func() error {
 		if err := s.pg.ClearPosition(); err != nil { // the position is about to move back on purpose
 			return err
@@ -40,6 +46,11 @@ func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files conf
 			l.RewindEpoch, l.Rewound, l.Promise = task.Epoch, false, max(l.Promise, task.Epoch)
 		})
 	})
+	if errors.Is(err, control.ErrNotRewound) { // the instance stays usable even if the primary changes
+		return errors.Join(err, s.state.updateLocal(func(l *ha.Local) {
+			l.RewindEpoch, l.Rewound = before.RewindEpoch, before.Rewound
+		}))
+	}
 	if errors.Is(err, control.ErrReinitRequired) {
 		return node.ReinitRequiredError{Err: err}
 	}

@@ -45,6 +45,14 @@ func (u unitProcesses) Start(
 	return pid, process.StartTime(pid), err
 }
 
+// StartJob starts a process in the instance's job unit.
+func (u unitProcesses) StartJob(
+	ctx context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
+) error {
+	command := systemd.Command{Path: path, Args: args, Env: env, Dir: dir, Output: output, Credential: credential}
+	return systemd.StartJob(ctx, u.instance, command)
+}
+
 // resourceReconciler applies the spec's CPU and memory limits to the running unit.
 type resourceReconciler struct {
 	instance string

@@ -13,6 +13,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/process"
 )
 
 const (
@@ -22,6 +23,7 @@ const (
 	// stopTimeout is how long a host shutdown waits for the shutdown checkpoint.
 	stopTimeout = 5 * time.Minute
 	openFiles   = 65536
+	jobWeight   = 33 // a third of the default CPUWeight and IOWeight
 	unlimited   = uint64(math.MaxUint64)
 )
 
@@ -57,33 +59,59 @@ func set(name string, value any) property { return property{name, dbus.MakeVaria
 // PostgreSQL's fast mode, and refuses a manual stop or restart. Processes that outlive the postmaster are
 // killed.
 func unitProperties(instance string, p Command, r model.Resources) []property {
+	all := append(commandProperties(p),
+		set("Description", "pgctl PostgreSQL instance "+instance),
+		// Make the OOM killer choose a backend rather than the postmaster.
+		set("Environment",
+			append([]string{"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, p.Env...)),
+		set("OOMScoreAdjust", int32(-900)),
+		set("OOMPolicy", "continue"), // the postmaster handles a killed backend itself
+		set("After", []string{daemonUnit, "network.target"}),
+		set("RefuseManualStop", true),
+		set("KillMode", "mixed"),
+		set("KillSignal", int32(syscall.SIGINT)),
+		set("TimeoutStopUSec", uint64(stopTimeout.Microseconds())),
+		set("LimitNOFILE", uint64(openFiles)),
+		set("TasksMax", unlimited), // max_connections is the limit
+	)
+	if r != (model.Resources{}) { // systemd writes a file per limit, so skip the defaults
+		all = append(all, limits(r)...)
+	}
+	return all
+}
+
+// jobProperties returns the definition of the unit for an instance's initdb, base backup or rewind. The weights apply
+// if the kernel has the cgroup controllers, and the process priorities otherwise.
+func jobProperties(instance string, p Command) []property {
+	const bestEffort = 2 // IOPRIO_CLASS_BE
+	return append(commandProperties(p),
+		set("Description", "pgctl initdb, base backup or rewind of "+instance),
+		set("Environment", p.Env),
+		set("NoNewPrivileges", true),
+		set("CPUWeight", uint64(jobWeight)),
+		set("IOWeight", uint64(jobWeight)),
+		set("Nice", int32(process.JobNice)),
+		set("IOSchedulingClass", int32(bestEffort)),
+		set("IOSchedulingPriority", int32(process.JobIOPriority)),
+	)
+}
+
+// commandProperties returns the properties that run p once in a unit that disappears afterwards.
+func commandProperties(p Command) []property {
 	command := []string{p.Path}
 	for _, arg := range p.Args {
 		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // prevent variable expansion
 	}
 	output := dbus.UnixFD(p.Output.Fd())
 	all := []property{
-		set("Description", "pgctl PostgreSQL instance "+instance),
 		set("Slice", "system.slice"), // in the template's default slice, all instances would share one CPU weight
 		set("Type", "exec"),
 		set("ExecStart", []execCommand{{Path: p.Path, Args: command}}),
 		set("WorkingDirectory", p.Dir),
-		// Make the OOM killer choose a backend rather than the postmaster.
-		set("Environment",
-			append([]string{"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, p.Env...)),
-		set("OOMScoreAdjust", int32(-900)),
-		set("OOMPolicy", "continue"), // the postmaster handles a killed backend itself
 		set("StandardOutputFileDescriptor", output),
 		set("StandardErrorFileDescriptor", output),
-		set("After", []string{daemonUnit, "network.target"}),
-		set("RefuseManualStop", true),
 		set("IgnoreOnIsolate", true), // the unit belongs to no target
-		set("KillMode", "mixed"),
-		set("KillSignal", int32(syscall.SIGINT)),
-		set("TimeoutStopUSec", uint64(stopTimeout.Microseconds())),
 		set("CollectMode", "inactive-or-failed"),
-		set("LimitNOFILE", uint64(openFiles)),
-		set("TasksMax", unlimited), // max_connections is the limit
 	}
 	if p.Credential != nil {
 		var groups []string
@@ -92,9 +120,6 @@ func unitProperties(instance string, p Command, r model.Resources) []property {
 		}
 		all = append(all, set("User", formatID(p.Credential.Uid)), set("Group", formatID(p.Credential.Gid)),
 			set("SupplementaryGroups", groups))
-	}
-	if r != (model.Resources{}) { // systemd writes a file per limit, so skip the defaults
-		all = append(all, limits(r)...)
 	}
 	return all
 }

@@ -13,7 +13,7 @@ type Upstream struct {
 	Name     string // application_name; members use Incarnation.MemberName
 	Passfile string
 	CA       string
-	Bulk     bool // use 60 s timeouts instead of 5 s, for base backups and pg_rewind
+	Bulk     bool // use long timeouts, for base backups and pg_rewind
 }
 
 // Conninfo returns a libpq connection string for u, with timeouts that let both ends detect a dead peer.
@@ -21,9 +21,9 @@ type Upstream struct {
 // The sender's tcp_user_timeout is set per connection. Set globally, it would make Linux drop any client that
 // pauses that long while reading a large result.
 func Conninfo(u Upstream) string {
-	milliseconds, seconds := "5000", "5s"
+	connect, milliseconds, seconds := "2", "5000", "5s"
 	if u.Bulk {
-		milliseconds, seconds = "60000", "60s"
+		connect, milliseconds, seconds = "20", "60000", "60s"
 	}
 	pairs := [][2]string{
 		{"host", u.Host},
@@ -34,7 +34,7 @@ func Conninfo(u Upstream) string {
 		{"passfile", u.Passfile},
 		{"sslmode", "verify-ca"},
 		{"sslrootcert", u.CA},
-		{"connect_timeout", "2"},
+		{"connect_timeout", connect},
 		{"tcp_user_timeout", milliseconds},
 		{"keepalives_idle", "2"},
 		{"keepalives_interval", "1"},

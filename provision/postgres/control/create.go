@@ -1,10 +1,10 @@
 package control
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -25,7 +25,7 @@ var initOptions = []string{
 
 // Init creates the data directory with initdb, with data checksums and config.AgentRole as superuser. It does
 // nothing if the directory exists, and discards the remains of an interrupted attempt. options holds initdb's
-// long options without the leading dashes.
+// long options without the leading dashes. If ctx is done, initdb keeps running; see HasJob and AbortJob.
 func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	args := []string{
 		"-D", i.stagingDir(), "-U", config.AgentRole, "--data-checksums",
@@ -48,10 +48,8 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	if options["wal-segsize"] == "" {
 		args = append(args, "--wal-segsize=4")
 	}
-	return i.createDataDir(ctx, func() error {
-		_, err := i.runTool(ctx, i.stagingDir(), nil, "initdb", args...)
-		return err
-	})
+	j := job{key: "initdb", dir: i.stagingDir(), tool: "initdb", args: args}
+	return i.createDataDir(ctx, j, func() error { return nil }, func() error { return i.finishJob(ctx, j, io.Discard) })
 }
 
 // ErrPageChecksum is wrapped by BaseBackup when pages of the source fail checksum verification. The next
@@ -63,7 +61,7 @@ var ErrPageChecksum = errors.New("the source has pages with invalid checksums")
 // counts as a synchronous standby. progress, if not nil, receives byte counts.
 //
 // A backup that will not fit is aborted with model.CodeUnavailable before it fills a disk that other
-// instances share.
+// instances share. If ctx is done, the backup keeps running; see HasJob and AbortJob.
 func (i *Instance) BaseBackup(
 	ctx context.Context, from config.Upstream, slot string, progress func(done, total int64),
 ) error {
@@ -78,34 +76,58 @@ func (i *Instance) BaseBackup(
 	if i.skipChecksums.Load() { // a standby with corrupt pages is better than none
 		args = append(args, "--no-verify-checksums")
 	}
-	return i.createDataDir(ctx, func() error {
-		before, err := freeSpace(i.Dir())
-		failure := i.noSpace.Load()
-		if failure != nil && err == nil && before <= failure.free+failure.free/10 &&
-			failure.skipped < maxSkippedBackups {
-			i.noSpace.Store(&spaceFailure{failure.free, failure.skipped + 1})
-			return i.noSpaceError(before) // spare the source a pointless checkpoint
+	j := job{
+		key: fmt.Sprint("pg_basebackup ", from.Host, " ", from.Port),
+		dir: i.stagingDir(), tool: "pg_basebackup", args: args,
+	}
+	return i.createDataDir(ctx, j, i.checkSpace, func() error { return i.finishBaseBackup(ctx, j, progress) })
+}
+
+// checkSpace spares the source a pointless checkpoint if the last base backup did not fit and no space was freed.
+func (i *Instance) checkSpace() error {
+	free, err := freeSpace(i.Dir())
+	failure := i.noSpace.Load()
+	if failure != nil && err == nil && free <= failure.free+failure.free/10 && failure.skipped < maxSkippedBackups {
+		i.noSpace.Store(&spaceFailure{failure.free, failure.skipped + 1})
+		return i.noSpaceError(free)
+	}
+	i.freeAtStart.Store(free)
+	return nil
+}
+
+// finishBaseBackup waits for pg_basebackup while it watches the free space, and makes the copy a standby.
+func (i *Instance) finishBaseBackup(ctx context.Context, j job, progress func(done, total int64)) error {
+	before := i.freeAtStart.Load()
+	if before == 0 { // started by the previous daemon
+		before, _ = freeSpace(i.Dir()) // watchSpace has a lower bound
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	if err := i.finishJob(ctx, j, i.watchSpace(stop, before, progress)); err != nil {
+		if isDiskFull(err) {
+			i.noSpace.Store(&spaceFailure{free: before})
 		}
-		ctx, stop := context.WithCancelCause(ctx)
-		defer stop(nil)
-		_, err = i.runTool(ctx, i.stagingDir(), i.watchSpace(stop, before, progress), "pg_basebackup", args...)
-		if err != nil {
-			if isDiskFull(err) {
-				i.noSpace.Store(&spaceFailure{free: before})
-			}
-			if failure, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok {
-				return failure
-			}
-			if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.output, "checksum") {
-				i.skipChecksums.Store(true)
-				err = fmt.Errorf("%w: %w", ErrPageChecksum, err)
-			}
-			return err
+		if failure, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok {
+			return failure
 		}
-		i.noSpace.Store(nil)
-		_, err = i.write(filepath.Join(i.stagingDir(), standbySignal), nil)
+		if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.output, "checksum") {
+			i.skipChecksums.Store(true)
+			err = fmt.Errorf("%w: %w", ErrPageChecksum, err)
+		}
 		return err
-	})
+	}
+	i.noSpace.Store(nil)
+	_, err := i.write(filepath.Join(i.stagingDir(), standbySignal), nil)
+	return err
+}
+
+// finishJob waits for j and returns its failure, if any.
+func (i *Instance) finishJob(ctx context.Context, j job, progress io.Writer) error {
+	s, err := i.awaitJob(ctx, progress)
+	if err != nil {
+		return err
+	}
+	return s.failure(j.tool)
 }
 
 // spaceFailure records a base backup that did not fit: the free bytes at its start, and the number of
@@ -115,9 +137,9 @@ type spaceFailure struct {
 	skipped int
 }
 
-// maxSkippedBackups is the number of attempts, about one per second, after which a base backup is tried even
+// maxSkippedBackups is the number of attempts, at most 30 s apart, after which a base backup is tried even
 // without more free space. The shortage may have been temporary.
-const maxSkippedBackups = 300
+const maxSkippedBackups = 10
 
 // watchSpace returns a progress handler that aborts a base backup once the disk is nearly full and cannot
 // hold the rest; other instances need space for their WAL. It does not abort earlier, because the size
@@ -147,34 +169,31 @@ func (i *Instance) noSpaceError(free uint64) *model.Error {
 			"former incarnations and must be removed manually", i.Data)
 }
 
-// createDataDir calls fill to populate a staging directory, writes the marker, and renames the directory into
-// place. A file next to the staging directory shows that pgctl created it and may delete it.
-func (i *Instance) createDataDir(ctx context.Context, fill func() error) error {
+// createDataDir has j populate a staging directory, writes the marker, and renames the directory into place. It calls
+// check before it starts j, which it skips if j is already running, and finish to wait for j.
+func (i *Instance) createDataDir(ctx context.Context, j job, check, finish func() error) error {
 	if done, err := i.Exists(""); done || err != nil {
 		return err
 	}
 	if err := i.ensureDirs(); err != nil {
 		return i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
 	}
-	ownerFile := i.stagingDir() + ".ours"
-	if exists(i.stagingDir()) && !exists(ownerFile) {
+	if exists(i.stagingDir()) && !exists(i.stagingOwnerFile()) {
 		return model.Errorf(model.CodeRefused, "%s was not created by pgctl", i.stagingDir()).WithHint("move it away")
 	}
-	if _, err := i.write(ownerFile, []byte(i.Incarnation)); err != nil {
+	s, err := i.jobStatus()
+	if err != nil {
 		return err
 	}
-	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // left by an earlier attempt
-		return err
+	if s.key != j.key || !i.canResumeCreation(s) {
+		err = i.startCreation(ctx, j, check)
 	}
-	if err := os.RemoveAll(i.stagingDir()); err != nil {
-		return err
+	if err == nil {
+		err = finish()
 	}
-	if err := i.mkdirOwned(i.stagingDir()); err != nil {
-		return err
-	}
-	if err := fill(); err != nil {
-		if os.RemoveAll(i.stagingDir()) == nil { // otherwise the next attempt cleans up
-			_ = remove(ownerFile)
+	if err != nil {
+		if ctx.Err() == nil {
+			_ = i.AbortJob() // otherwise the next attempt cleans up
 		}
 		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
 	}
@@ -184,22 +203,59 @@ func (i *Instance) createDataDir(ctx context.Context, fill func() error) error {
 	if err := os.Rename(i.stagingDir(), i.PGData()); err != nil {
 		return err
 	}
-	return remove(ownerFile) // also syncs the rename
+	return errors.Join(remove(i.stagingOwnerFile()), remove(i.jobFile())) // also syncs the rename
+}
+
+// canResumeCreation reports whether the job is filling the staging directory or has completed it.
+func (i *Instance) canResumeCreation(s jobStatus) bool {
+	return s.key != rewindKey && (s.running || s.succeeded) && exists(i.stagingDir())
+}
+
+// startCreation discards the remains of an earlier attempt and starts j in an empty staging directory.
+func (i *Instance) startCreation(ctx context.Context, j job, check func() error) error {
+	if err := i.AbortJob(); err != nil {
+		return err
+	}
+	if err := check(); err != nil {
+		return err
+	}
+	return i.startJob(ctx, j, func() error {
+		if _, err := i.write(i.stagingOwnerFile(), []byte(i.Incarnation)); err != nil {
+			return err
+		}
+		return i.mkdirOwned(i.stagingDir())
+	})
+}
+
+// stagingOwnerFile returns the path of the file that shows that pgctl created the staging directory.
+func (i *Instance) stagingOwnerFile() string { return i.stagingDir() + ".ours" }
+
+// removeStaging deletes the staging directory if pgctl created it.
+func (i *Instance) removeStaging(ctx context.Context) error {
+	if !exists(i.stagingOwnerFile()) {
+		return nil
+	}
+	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // pg_basebackup's child may outlive it
+		return err
+	}
+	if err := os.RemoveAll(i.stagingDir()); err != nil {
+		return err
+	}
+	return remove(i.stagingOwnerFile())
 }
 
 var progressPattern = regexp.MustCompile(`([0-9]+)/([0-9]+) kB`)
 
-// progressWriter parses the output of pg_basebackup --progress into byte counts.
+// progressWriter parses the output of pg_basebackup --progress into byte counts. Of several reports in one write it
+// passes on only the last.
 type progressWriter func(done, total int64)
 
 func (p progressWriter) Write(text []byte) (int, error) {
-	for line := range bytes.Lines(text) {
-		if m := progressPattern.FindSubmatch(line); m != nil {
-			done, err1 := strconv.ParseInt(string(m[1]), 10, 53)
-			total, err2 := strconv.ParseInt(string(m[2]), 10, 53)
-			if err1 == nil && err2 == nil {
-				p(done<<10, total<<10)
-			}
+	if all := progressPattern.FindAllSubmatch(text, -1); len(all) > 0 {
+		done, err1 := strconv.ParseInt(string(all[len(all)-1][1]), 10, 53)
+		total, err2 := strconv.ParseInt(string(all[len(all)-1][2]), 10, 53)
+		if err1 == nil && err2 == nil {
+			p(done<<10, total<<10)
 		}
 	}
 	return len(text), nil

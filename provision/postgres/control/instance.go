@@ -23,14 +23,19 @@ import (
 )
 
 // Processes manages operating system processes, either directly (process.Local) or through systemd. A process
-// is identified by its PID and start time, so a reused PID is never signaled. Except in Start, dir is a data
-// directory.
+// is identified by its PID and start time, so a reused PID is never signaled. Except in Start and StartJob,
+// dir is a data directory.
 type Processes interface {
 	// Start starts a process that outlives the daemon, appending its output to the file log. The PID is 0 if
 	// the process has already exited.
 	Start(
 		ctx context.Context, path string, args, env []string, dir, log string, as *syscall.Credential,
 	) (pid int, started uint64, err error)
+	// StartJob starts a process with low CPU and I/O priority that outlives the daemon. Its stdout and stderr share
+	// the open file description of output.
+	StartJob(
+		ctx context.Context, path string, args, env []string, dir string, output *os.File, as *syscall.Credential,
+	) error
 	// Find returns the postmaster of dir and the status line of postmaster.pid.
 	Find(dir string) (pid int, started uint64, status string, running bool)
 	// Alive reports whether the process is still running.
@@ -92,6 +97,7 @@ type Instance struct {
 	loadedConf atomic.Pointer[string] // "PID checksum" last verified by AwaitConfigLoaded; nil if unknown
 
 	noSpace       atomic.Pointer[spaceFailure] // set after a base backup ran out of space
+	freeAtStart   atomic.Uint64                // free bytes when the last base backup started
 	skipChecksums atomic.Bool                  // set after a base backup failed checksum verification
 
 	diskProbe chan error // result of the disk probe in flight, if any; guarded by probeMu

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -18,6 +19,15 @@ import (
 
 // ErrReinitRequired is wrapped by Rewind when the instance can rejoin only with a new base backup.
 var ErrReinitRequired = errors.New("a new base backup is required")
+
+// ErrNotRewound is wrapped by Rewind when pg_rewind was due to start but has not modified any data.
+var ErrNotRewound = errors.New("the data directory is unchanged")
+
+const (
+	rewindKey = "pg_rewind" // key of the job
+	// rewindPlanned is printed by pg_rewind --progress before it modifies anything.
+	rewindPlanned = "need to copy"
+)
 
 // rewindingFile returns the path of the file that marks an incomplete rewind.
 func (i *Instance) rewindingFile() string { return filepath.Join(i.Dir(), "rewinding") }
@@ -36,13 +46,21 @@ func (i *Instance) ClearRewound() error { return remove(i.rewoundFile()) }
 // ClearRewound is called.
 //
 // model.CodeUnavailable means that the source is unreachable or has no checkpoint on its timeline yet, and
-// the caller should retry. ErrReinitRequired is permanent.
+// the caller should retry. ErrReinitRequired is permanent. If ctx is done, pg_rewind keeps running; see HasJob
+// and AbortJob.
 func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.Files, onStart func() error) error {
 	if _, _, _, running := i.Processes.Find(i.PGData()); running {
 		return model.Errorf(model.CodeConflict, "%s is running", i.Name).WithHint("stop it first")
 	}
 	if exists(i.rewindingFile()) {
-		return fmt.Errorf("%w: an earlier rewind of %s was interrupted", ErrReinitRequired, i.Name)
+		s, err := i.jobStatus()
+		if err != nil {
+			return err
+		}
+		if !i.canResumeRewind(s) {
+			return fmt.Errorf("%w: an earlier rewind of %s was interrupted", ErrReinitRequired, i.Name)
+		}
+		return i.awaitRewind(ctx, f)
 	}
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return errors.Join(err, i.errIfAbsent(ok))
@@ -61,7 +79,7 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 		return err
 	}
 	args := []string{
-		"-D", i.PGData(), "--source-server=" + config.Conninfo(source), "--no-ensure-shutdown",
+		"-D", i.PGData(), "--source-server=" + config.Conninfo(source), "--no-ensure-shutdown", "--progress",
 	}
 	if err := i.dryRunRewind(ctx, args); err != nil {
 		if sourceErr := i.checkRewindSource(ctx, source); sourceErr != nil { // the source failed; nothing was modified
@@ -72,15 +90,42 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 	if err := onStart(); err != nil {
 		return err
 	}
-	if _, err := i.write(i.rewindingFile(), []byte(source.Host)); err != nil {
+	err := i.startJob(ctx, job{key: rewindKey, dir: i.PGData(), tool: "pg_rewind", args: args}, func() error {
+		_, err := i.write(i.rewindingFile(), []byte(source.Host))
+		return err
+	})
+	if err != nil {
+		return err // the next call finds out whether pg_rewind has started
+	}
+	return i.awaitRewind(ctx, f)
+}
+
+// canResumeRewind reports whether the job is an unfinished rewind whose outcome can still be determined.
+func (i *Instance) canResumeRewind(s jobStatus) bool {
+	return s.key == rewindKey && (s.thisBoot || s.succeeded) && exists(i.rewindingFile())
+}
+
+// awaitRewind waits for pg_rewind, which this or an earlier daemon has started, and acts on its outcome.
+func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
+	plan := &matchWriter{text: []byte(rewindPlanned), onMatch: func() {}}
+	s, err := i.awaitJob(ctx, plan)
+	if err != nil {
 		return err
 	}
-	if _, err := i.runTool(ctx, i.PGData(), nil, "pg_rewind", args...); err != nil {
-		return fmt.Errorf("%w: %w", ErrReinitRequired, err)
+	failure := s.failure("pg_rewind")
+	// A missing line alone proves nothing, since a write may have failed.
+	if failure != nil && (!s.hasOutput || !plan.matched && connectionErrorPattern.MatchString(s.tail)) {
+		if err := remove(i.rewindingFile()); err != nil {
+			return err
+		}
+		return fmt.Errorf("%w; %w",
+			model.Errorf(model.CodeUnavailable, "rewind of %s did not begin: %v", i.Name, failure), ErrNotRewound)
 	}
-	if missing := i.missingSegment(); missing != "" {
-		return fmt.Errorf("%w: %s needs WAL segment %s, which its source has removed",
-			ErrReinitRequired, i.Name, missing)
+	if missing := i.missingSegment(); failure == nil && missing != "" {
+		failure = fmt.Errorf("%s needs WAL segment %s, which its source has removed", i.Name, missing)
+	}
+	if failure != nil {
+		return errors.Join(fmt.Errorf("%w: %w", ErrReinitRequired, failure), remove(i.jobFile()))
 	}
 	return i.finishRewind(ctx, f)
 }
@@ -121,8 +166,8 @@ func (i *Instance) missingSegment() string {
 func (i *Instance) dryRunRewind(ctx context.Context, args []string) error {
 	runCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	plan := &matchWriter{text: []byte("need to copy"), onMatch: cancel}
-	_, err := i.runTool(runCtx, i.PGData(), plan, "pg_rewind", append(args, "--dry-run", "--progress")...)
+	plan := &matchWriter{text: []byte(rewindPlanned), onMatch: cancel}
+	_, err := i.runTool(runCtx, i.PGData(), plan, "pg_rewind", append(args, "--dry-run")...)
 	if plan.matched {
 		return ctx.Err()
 	}
@@ -221,7 +266,8 @@ func (i *Instance) ensureTimelineCheckpoint(ctx context.Context) error {
 
 // connectionErrorPattern matches pg_rewind failures caused by the connection rather than the data.
 var connectionErrorPattern = regexp.MustCompile(
-	`connection to server|could not connect|server closed the connection|terminating connection`)
+	`connection to server|could not connect|server closed the connection|terminating connection|` +
+		`could not (send|receive) data|SSL SYSCALL error|SSL connection has been closed`)
 
 func (i *Instance) rewindError(err error) error {
 	var failed *toolError
@@ -230,6 +276,9 @@ func (i *Instance) rewindError(err error) error {
 	}
 	if connectionErrorPattern.MatchString(failed.output) {
 		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %s", i.Name, failed.output)
+	}
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || !exit.Exited() { // killed or not started
+		return err
 	}
 	return fmt.Errorf("%w: %w", ErrReinitRequired, err)
 }
@@ -253,5 +302,8 @@ func (i *Instance) finishRewind(ctx context.Context, f config.Files) error {
 	if err := os.Rename(i.rewindingFile(), i.rewoundFile()); err != nil {
 		return err
 	}
-	return errors.Join(durable.SyncDirs(i.Dir()), ctx.Err())
+	if err := durable.SyncDirs(i.Dir()); err != nil {
+		return err
+	}
+	return errors.Join(remove(i.jobFile()), ctx.Err())
 }

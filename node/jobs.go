@@ -1,0 +1,91 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pgctl/pgctl/internal/jobqueue"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// ErrSuperseded is the cause with which the context of a step is canceled when its result is no longer wanted. Any
+// other cause means that the daemon is stopping, and the next one can resume the step.
+var ErrSuperseded = errors.New("step was superseded")
+
+// jobNames lists the steps that go through the host's job queue, with their names in status output.
+var jobNames = map[ha.Action]string{ha.Initialize: "initdb", ha.Clone: "base backup", ha.Rewind: "rewind"}
+
+// queuedStep is an agent's entry in the job queue. A step waits there before it starts, not while it runs: an
+// instance whose rewind is queued stays up and can take part in an election.
+type queuedStep struct {
+	action ha.Action
+	ticket *jobqueue.Ticket
+}
+
+// queueStep makes the agent's entry in the job queue match the steps that ha.Act has returned for v. If the next step
+// must wait, it returns the reason.
+func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.Step) (waiting string) {
+	if a.op != nil {
+		return ""
+	}
+	if len(steps) == 0 || steps[0].Action != a.queued.action {
+		a.dequeueStep()
+	}
+	if len(steps) == 0 || jobNames[steps[0].Action] == "" {
+		return ""
+	}
+	action, priority := steps[0].Action, jobPriority(v)
+	if observed.HasJob {
+		priority = jobqueue.Immediate
+	}
+	if a.queued.ticket == nil {
+		job := jobqueue.Job{Priority: priority, OnAdmit: func() { notify(a.wake) }}
+		if a.failures.action == action {
+			job.Failures = a.failures.count
+		}
+		a.queued = queuedStep{action, a.node.Jobs.Add(job)}
+	}
+	a.queued.ticket.SetPriority(priority)
+	if waiting = a.queued.ticket.Waiting(); waiting == "" {
+		return ""
+	}
+	waiting = fmt.Sprintf("%s is queued on host %s (%s)", jobNames[action], a.self.Host, waiting)
+	if a.lastError != "" {
+		waiting += "; last error: " + a.lastError
+	}
+	return waiting
+}
+
+// dequeueStep gives up the agent's place or slot in the job queue, if it has one.
+func (a *agent) dequeueStep() {
+	if a.queued.ticket != nil {
+		a.queued.ticket.Done()
+	}
+	a.queued = queuedStep{}
+}
+
+// jobPriority ranks the heavy work of an instance by how little redundancy its cluster has without it.
+func jobPriority(v ha.InstanceView) jobqueue.Priority {
+	l := v.Leadership
+	switch {
+	case l.Phase == model.Bootstrapping:
+		return jobqueue.Create + 1 // finish the clusters that have been started
+	case l.Phase != model.Steady:
+		return jobqueue.Immediate
+	case !l.Serving:
+		return jobqueue.Create
+	}
+	// The source may have been fetched long ago, and a strict rule keeps failed standbys. Trust the lower count.
+	rule, standbys := l.EffectiveRule(), 0
+	for _, incarnation := range v.Source.Streaming {
+		if incarnation != v.Self.Incarnation && (rule.Acks == 0 || slices.Contains(rule.Standbys, incarnation)) {
+			standbys++
+		}
+	}
+	if standbys < rule.Acks {
+		return jobqueue.Blocking
+	}
+	return jobqueue.Repair + jobqueue.Priority(standbys)
+}

@@ -1,0 +1,194 @@
+package control
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
+)
+
+// A job is a run of initdb, pg_basebackup or pg_rewind. It has a low priority and outlives the daemon, so that the
+// next daemon can wait for it and collect its result. An instance has at most one.
+//
+// All its state is in one file, which receives its output:
+//
+//	BOOT-ID KEY             written by the daemon
+//	pgctl: started          written by jobScript before the tool runs
+//	...
+//	pgctl: exit status 0    written by jobScript
+//
+// The daemon locks the file with flock(2) before it passes the descriptor on. The lock is therefore held exactly as
+// long as the job has a process, and there is no PID to record.
+type job struct {
+	key  string // identifies the work; a job with another key is not adopted
+	dir  string // working directory
+	tool string
+	args []string
+}
+
+const (
+	jobScript = `echo "pgctl: started" || exit; "$@"; echo "pgctl: exit status $?"`
+	// jobFileReserve is allocated in advance, so that a job can report that it has filled the disk.
+	jobFileReserve = 1 << 20
+	// jobTail is how much of the end of the output is searched for the exit status and for errors.
+	jobTail = 8 << 10
+
+	maxJobPollInterval = 250 * time.Millisecond
+	jobKillTimeout     = 10 * time.Second
+)
+
+var exitStatusPattern = regexp.MustCompile(`pgctl: exit status (\d+)\n`)
+
+// jobStatus is the state of the instance's job. The zero value means that there is none.
+type jobStatus struct {
+	key       string
+	thisBoot  bool // otherwise a power loss may have truncated the output
+	running   bool
+	hasOutput bool // jobScript got as far as starting the tool
+	succeeded bool
+	exit      string // such as "exit status 1"; empty if the job is running or was interrupted
+	tail      string // end of the tool's output
+}
+
+func (i *Instance) jobFile() string { return filepath.Join(i.Dir(), "job.log") }
+
+// jobStatus reads the state of the job. It returns the zero value if there is no job file.
+func (i *Instance) jobStatus() (s jobStatus, err error) {
+	f, err := openRegularFile(i.jobFile())
+	if errors.Is(err, os.ErrNotExist) {
+		return s, nil
+	} else if err != nil {
+		return s, err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	// Test the lock first: once it is free, the output is complete.
+	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
+	if s.running = errors.Is(err, unix.EWOULDBLOCK); err != nil && !s.running {
+		return s, fmt.Errorf("lock %s: %w", f.Name(), err)
+	}
+	head, err := io.ReadAll(io.LimitReader(f, 1<<10))
+	size, seekErr := f.Seek(0, io.SeekEnd)
+	header, output, complete := strings.Cut(string(head), "\n")
+	if err := errors.Join(err, seekErr); err != nil || !complete {
+		return jobStatus{}, err
+	}
+	boot, key, _ := strings.Cut(header, " ")
+	s.key, s.thisBoot, s.hasOutput = key, boot == clock.BootID(), output != ""
+	tail, err := io.ReadAll(io.NewSectionReader(f, max(size-jobTail, int64(len(header))), jobTail))
+	s.tail = string(tail)
+	if m := exitStatusPattern.FindStringSubmatchIndex(s.tail); m != nil {
+		code, _ := strconv.Atoi(s.tail[m[2]:m[3]]) // digits
+		s.running, s.succeeded, s.exit, s.tail = false, code == 0, fmt.Sprint("exit status ", code), s.tail[:m[0]]
+	}
+	return s, err
+}
+
+// startJob starts j in place of any earlier job, which must have ended. prepare is called in between, when the job
+// file is durable and shows that the tool has not started.
+func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) error {
+	binary, err := i.binaryPath(j.tool)
+	if err := errors.Join(err, ctx.Err(), remove(i.jobFile())); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(i.jobFile(), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // synced below; the job has its own descriptor
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
+		return fmt.Errorf("lock %s: %w", f.Name(), err)
+	}
+	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, jobFileReserve) // not all file systems can
+	_, err = fmt.Fprintln(f, clock.BootID(), j.key)
+	if err := errors.Join(err, f.Sync(), durable.SyncDirs(i.Dir())); err != nil {
+		return err
+	}
+	if err := prepare(); err != nil {
+		return err
+	}
+	args := append([]string{"-c", jobScript, "pgctl-job", binary}, j.args...)
+	return i.Processes.StartJob(ctx, "/bin/sh", args, i.environment(), j.dir, f, i.credential)
+}
+
+// awaitJob waits for the job to end, and meanwhile copies all its output to progress in whole lines. If ctx is done
+// first, the job keeps running.
+func (i *Instance) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, error) {
+	f, err := openRegularFile(i.jobFile())
+	if err != nil {
+		return jobStatus{}, err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	var pending bytes.Buffer
+	for waited := time.Duration(0); ; {
+		s, err := i.jobStatus()
+		if err != nil {
+			return s, err
+		}
+		if _, err := pending.ReadFrom(f); err != nil {
+			return s, err
+		}
+		lines := pending.Next(bytes.LastIndexByte(pending.Bytes(), '\n') + 1)
+		if _, err := progress.Write(lines); err != nil || !s.running {
+			return s, err
+		}
+		delay := min(pollInterval+waited/20, maxJobPollInterval)
+		if err := clock.Sleep(ctx, delay); err != nil {
+			return s, err
+		}
+		waited += delay
+	}
+}
+
+// failure returns why a job that has ended did not succeed, or nil.
+func (s jobStatus) failure(tool string) error {
+	switch {
+	case s.succeeded:
+		return nil
+	case s.exit == "":
+		return &toolError{name: tool, err: errors.New("interrupted"), output: summarizeOutput(s.tail)}
+	}
+	return &toolError{name: tool, err: errors.New(s.exit), output: summarizeOutput(s.tail)}
+}
+
+// HasJob reports whether an initdb, base backup or rewind is running or has a result to collect. Repeating the call
+// that started it then waits for it instead of starting over.
+func (i *Instance) HasJob() bool {
+	s, _ := i.jobStatus() // the repeated call reports the error
+	return i.canResumeCreation(s) || i.canResumeRewind(s)
+}
+
+// AbortJob kills the initdb, base backup or rewind that a canceled call has left running, and removes an incomplete
+// new data directory. It takes no context because it follows a cancellation.
+func (i *Instance) AbortJob() error {
+	ctx, cancel := context.WithTimeout(context.Background(), jobKillTimeout)
+	defer cancel()
+	err := i.wait(ctx, func() (bool, error) {
+		s, err := i.jobStatus()
+		if err != nil || !s.running {
+			return true, err
+		}
+		if s.key == rewindKey {
+			return false, i.KillAll(ctx)
+		}
+		return false, i.Processes.KillAll(ctx, i.stagingDir())
+	})
+	if err != nil {
+		return fmt.Errorf("kill the job of %s: %w", i.Name, err)
+	}
+	if err := remove(i.jobFile()); err != nil {
+		return err
+	}
+	return i.removeStaging(ctx)
+}

@@ -1,0 +1,38 @@
+package process
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"syscall"
+)
+
+// The scheduling priorities of jobs. A job gets a third as much CPU time as a competing process. Lower ones
+// are not used, because a standby must be rebuilt even on a host that is always busy.
+const (
+	JobNice       = 5
+	JobIOPriority = 7 // lowest level of the best-effort class; see ioprio_set(2)
+)
+
+// StartJob starts a process with low CPU and I/O priority and sends its output to the file. The process outlives the
+// caller and the context. It stays in the caller's session, because nice values have no effect between sessions if
+// the kernel's autogroup feature is on; see sched(7).
+func (l Local) StartJob(
+	_ context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
+) error {
+	// Setting the priorities from here would race with the process starting its children.
+	words := []string{"-n", strconv.Itoa(JobNice)}
+	if ionice, err := exec.LookPath("ionice"); err == nil {
+		words = append(words, ionice, "-t", "-c", "2", "-n", strconv.Itoa(JobIOPriority))
+	}
+	cmd := exec.Command("nice", append(append(words, path), args...)...)
+	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = env, dir, output, output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: credential}
+	if err := l.withSlack(cmd.Start); err != nil {
+		return fmt.Errorf("start %s: %w", path, err)
+	}
+	go func() { _ = cmd.Wait() }() // only reaps it; the result is in the output
+	return nil
+}
