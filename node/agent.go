@@ -35,7 +35,8 @@ type agent struct {
 	ctx         context.Context // canceled when the agent stops
 	background  sync.WaitGroup
 	liveness    liveness
-	reconciling chan struct{} // semaphore, held while Reconcile runs
+	reconciling chan struct{}   // semaphore, held while Reconcile runs
+	requests    chan chan error // holds a request for an immediate Reconcile, which receives the result
 
 	// Owned by the loop goroutine.
 	op              *operation
@@ -154,6 +155,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 		done:        make(chan struct{}),
 		ctx:         running,
 		reconciling: make(chan struct{}, 1),
+		requests:    make(chan chan error, 1),
 		healthyAt:   n.Clock(),
 		failsafe:    newFailsafeState(n.Clock()),
 	}
@@ -331,7 +333,7 @@ func (a *agent) maybeReconcile(task Task) {
 	}
 	busy := a.op != nil && (!a.op.task.Preemptible() || now-a.op.startedAt < reconcileInterval)
 	backingOff := a.failedAt != 0 && now-a.failedAt < stepRetryDelay
-	upToDate := key == a.reconciled && now-a.reconciledAt < reconcileInterval
+	upToDate := key == a.reconciled && now-a.reconciledAt < reconcileInterval && len(a.requests) == 0
 	if busy || backingOff || upToDate || task.View.Postgres.State != ha.Running {
 		return
 	}
@@ -341,12 +343,22 @@ func (a *agent) maybeReconcile(task Task) {
 		return
 	}
 	a.reconciled, a.reconciledAt = key, now
+	var result chan error
+	select {
+	case result = <-a.requests:
+		task.Requested = true
+	default:
+	}
 	a.background.Go(func() {
 		defer func() { <-a.reconciling }()
 		timeoutCtx, cancel := context.WithTimeout(a.ctx, time.Minute)
 		defer cancel()
-		if err := a.manager.Reconcile(timeoutCtx, task); err != nil && a.ctx.Err() == nil {
+		err := a.manager.Reconcile(timeoutCtx, task)
+		if err != nil && a.ctx.Err() == nil {
 			a.log.Warn("failed to reconcile instance", "error", err)
+		}
+		if result != nil {
+			result <- err
 		}
 	})
 }

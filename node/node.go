@@ -125,6 +125,7 @@ type Task struct {
 	Cluster     model.Cluster
 	Hosts       map[string]model.Host // hosts of the cluster's instances, by name
 	LeaseExpiry model.Instant         // end of the primary's lease; zero if it has none
+	Requested   bool                  // a user asked for this reconciliation, so it should postpone nothing
 	Notify      func()                // makes the agent observe and report before the step ends; may be nil
 }
 

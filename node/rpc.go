@@ -16,6 +16,7 @@ func (n *Node) Methods() map[string]peer.Method {
 		"source":     peer.Handle(n.serveSource),
 		"probe":      peer.Handle(n.serveProbe),
 		"failsafe":   peer.Handle(n.serveFailsafe),
+		"reconcile":  peer.Handle(n.serveReconcile),
 		"checkpoint": n.actionMethod(ha.Checkpoint),
 		"reload":     n.actionMethod(ha.Reload),
 

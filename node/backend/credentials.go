@@ -26,6 +26,7 @@ func (p *passwords) Password(ctx context.Context, cluster, user string) (string,
 	}
 	if byRole[user] == "" {
 		e := model.Errorf(model.CodeNotFound, "cluster %s has no role %q with a managed password", cluster, user)
+		e = e.WithHint("add `%s: []` to spec.users, or `%[1]s: [superuser]` for a superuser, and apply the manifest", user)
 		if suggestion := model.Nearest(user, slices.Sorted(maps.Keys(byRole))); suggestion != "" {
 			e = e.WithHint("did you mean %s?", suggestion)
 		}

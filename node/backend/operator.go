@@ -65,6 +65,10 @@ func (o *operator) RequestMaintenance(ctx context.Context, cluster string, r api
 	return o.store.State().Index(), err
 }
 
+func (o *operator) Reconcile(ctx context.Context, cluster string) error {
+	return o.node.ReconcilePrimary(ctx, cluster)
+}
+
 func (o *operator) View(ctx context.Context, cluster string) (json.RawMessage, error) {
 	var view json.RawMessage
 	err := o.servers.CallLeader(ctx, "view", cluster, &view)

@@ -76,14 +76,19 @@ func (s *Secrets) NewPassword(ctx context.Context, cluster, role string) (string
 }
 
 // GenerateMissing generates passwords for the roles of a cluster that have none in the local state, including the
-// replication role. The caller must store them.
+// replication role and, for a new cluster, the default superuser. The caller must store them.
 func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([]model.Secret, error) {
 	exists := map[string]bool{}
 	for secret := range s.Store.State().Secrets(cluster.Name) {
 		exists[secret.User] = true
 	}
+	roles := append([]string{pgconfig.ReplicationRole}, slices.Sorted(maps.Keys(cluster.Spec.Users))...)
+	// An older cluster may have a role of that name whose password must not be replaced unasked.
+	if _, declared := cluster.Spec.Users[pgconfig.DefaultSuperuser]; cluster.Revision == 0 && !declared {
+		roles = append(roles, pgconfig.DefaultSuperuser)
+	}
 	var secrets []model.Secret
-	for _, role := range append([]string{pgconfig.ReplicationRole}, slices.Sorted(maps.Keys(cluster.Spec.Users))...) {
+	for _, role := range roles {
 		if exists[role] {
 			continue
 		}

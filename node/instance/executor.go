@@ -22,6 +22,7 @@ type executor struct {
 	startup   *startupTracker
 	slots     *slotManager
 	guard     *leaseGuard
+	access    *accessKeeper
 }
 
 func (e *executor) execute(ctx context.Context, task node.Task) error {
@@ -59,6 +60,7 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 	case ha.Reload:
 		return e.pg.Reload(ctx)
 	case ha.Checkpoint:
+		e.access.tryEnsure(ctx, task) // standbys log in to the target before it is promoted
 		return e.pg.PrepareStop(ctx)
 	case ha.Arm:
 		return e.guard.arm(task)

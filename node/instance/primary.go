@@ -19,6 +19,7 @@ type primarySteps struct {
 	config       *configurator
 	guard        *leaseGuard
 	archiver     *archiver
+	access       *accessKeeper
 	confirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
 }
 
@@ -161,6 +162,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 	if task.Notify != nil {
 		task.Notify()
 	}
+	s.access.tryEnsure(ctx, task) // the primary cannot open until standbys have logged in
 	return s.config.persist(func(rc *runtimeConfig) { rc.Promoted, rc.Upstream = promotion, nil })
 }
 

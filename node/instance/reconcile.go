@@ -37,6 +37,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 	return &specReconciler{config: c.config, errs: errs, pass: pass, next: sequence{
 		&resourceReconciler{instance: e.self.Name, enabled: deps.Units, cluster: c.cluster, errs: errs},
 		c.gate,
+		c.access,
 		c.repairs,
 		ReconcilerFunc(c.senders.reportImpostor),
 		ReconcilerFunc(pass.schedule),
@@ -54,11 +55,11 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 			&slotSyncReconciler{env: e, state: state, config: c.config},
 		),
 		when(isSteadyPrimary,
-			requireOpen(secrets), // skips the rest while the primary is closed
+			ReconcilerFunc(requireOpen), // skips the rest while the primary is closed
 			c.archiver,
 			&collationMonitor{env: e, state: state},
 			ReconcilerFunc(c.slots.advanceOnPrimary),
-			&roleReconciler{env: e, pass: pass, secrets: secrets, errs: errs, changeIndex: deps.Changed},
+			&roleReconciler{env: e, pass: pass, state: state, secrets: secrets, errs: errs, changeIndex: deps.Changed},
 			ReconcilerFunc(pass.markApplied),
 		),
 	}}
@@ -161,18 +162,10 @@ func checkpointAfterPromotion(pg *control.Instance, state *stateStore) Reconcile
 	}
 }
 
-// requireOpen ends the pass on a closed primary. If the cluster is not serving yet, it first ensures the replication
-// role: had the daemon been killed during the first start, no standby could join and the primary would never open.
-func requireOpen(secrets *secretWriter) ReconcilerFunc {
-	return func(ctx context.Context, task node.Task) error {
-		if task.View.Postgres.Open {
-			return nil
-		}
-		if !task.View.Leadership.Serving {
-			if err := secrets.ensureReplicationRole(ctx); err != nil {
-				return err
-			}
-		}
-		return errSkipRemaining
+// requireOpen ends the pass on a closed primary.
+func requireOpen(_ context.Context, task node.Task) error {
+	if task.View.Postgres.Open {
+		return nil
 	}
+	return errSkipRemaining
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/node"
@@ -14,82 +13,106 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/roles"
 )
 
-// memberAccessInterval is the time between checks of the role and the database that cluster members connect with.
-const memberAccessInterval = time.Minute
+// databaseGracePeriod is how long a change to the databases made with SQL is left alone, so that a user can drop and
+// recreate a database, or swap two by renaming them.
+const databaseGracePeriod = 30 * time.Second
 
-// roleReconciler creates the spec's roles and databases on an open primary.
+// roleReconciler keeps the roles and databases of an open primary in line with the spec.
 type roleReconciler struct {
 	env
 	pass        *reconcilePass
+	state       *stateStore
 	secrets     *secretWriter
 	errs        *errorReporter
 	changeIndex func(cluster string) uint64
 
-	applied         string // roles, passwords, databases and epoch as last applied
-	comparedIndex   uint64 // changeIndex at the last comparison
-	accessCheckedAt time.Duration
+	passwords    map[string]string
+	fetchedIndex uint64        // changeIndex when passwords were fetched
+	applied      string        // roles, passwords, databases and epoch as last applied
+	compared     roles.Version // PostgreSQL's catalogs at the last comparison
+	databasesDue time.Duration // end of the databaseGracePeriod; 0 if none is running
 }
 
-// Reconcile compares roles and databases with the spec. That requires fetching and decrypting the passwords, so it is
-// done only after a change and in audit passes. The latter catch a fetch that returned stale passwords.
+// Reconcile applies a changed spec, and reverts changes made with SQL to what the spec declares.
 func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
-	now, index := r.now(), r.changeIndex(r.self.Cluster)
-	if !r.pass.audit && index == r.comparedIndex {
-		return nil
-	}
-	if err := r.apply(ctx, task); err != nil {
+	if err := r.fetchPasswords(ctx); err != nil {
 		return err
 	}
-	if now-r.accessCheckedAt >= memberAccessInterval { // a superuser may have revoked privileges
-		if err := errors.Join(r.ensurePostgresDatabase(ctx), r.secrets.ensureReplicationRole(ctx)); err != nil {
-			return err
-		}
-		r.accessCheckedAt = now
+	version, err := r.pg.RolesVersion(ctx) // before comparing, so that a concurrent change is seen by the next pass
+	if err != nil {
+		return err
 	}
-	r.comparedIndex = index
+	spec := r.desired(task.Cluster.Spec)
+	desired := fmt.Sprint(spec, task.View.Leadership.Epoch)
+	if version.Databases != r.compared.Databases && r.databasesDue == 0 {
+		r.databasesDue = r.now() + databaseGracePeriod
+	}
+	withDatabases := desired != r.applied || r.databasesDue != 0 && (task.Requested || r.now() >= r.databasesDue)
+	if !withDatabases {
+		if version.Roles == r.compared.Roles {
+			return nil
+		}
+		spec.Databases = nil
+	}
+	if err := r.apply(ctx, spec, desired == r.applied); err != nil {
+		r.errs.report("spec.failed", err)
+		r.state.locked(func(st *protocolState) { st.settings.appliedRevision = 0 })
+		return err
+	}
+	r.applied, r.compared.Roles = desired, version.Roles
+	if withDatabases {
+		r.compared.Databases, r.databasesDue = version.Databases, 0
+	}
 	return nil
 }
 
-func (r *roleReconciler) apply(ctx context.Context, task node.Task) error {
+// fetchPasswords fetches and decrypts the passwords after a change and in audit passes. The latter catch a fetch that
+// returned stale passwords.
+func (r *roleReconciler) fetchPasswords(ctx context.Context) error {
+	index := r.changeIndex(r.self.Cluster)
+	if r.passwords != nil && !r.pass.audit && index == r.fetchedIndex {
+		return nil
+	}
 	passwords, err := r.secrets.passwords(ctx, r.self.Cluster)
 	if err != nil {
 		return err
 	}
 	delete(passwords, config.ReplicationRole)
-	spec := task.Cluster.Spec
-	desired := fmt.Sprint(spec.Users, spec.Databases, task.View.Leadership.Epoch)
-	for _, user := range slices.Sorted(maps.Keys(passwords)) {
-		desired += user + ":" + passwords[user] + "\n"
+	r.passwords, r.fetchedIndex = passwords, index
+	return nil
+}
+
+// desired adds the default superuser to the spec's roles. Clusters that predate it have no password for it, and may
+// have a role of that name that pgctl does not manage.
+func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
+	users := map[string][]string{}
+	if r.passwords[config.DefaultSuperuser] != "" {
+		users[config.DefaultSuperuser] = []string{
+			"SUPERUSER", "CREATEDB", "CREATEROLE", "REPLICATION", "BYPASSRLS", // as initdb would create it
+		}
 	}
-	if desired == r.applied {
-		return nil
-	}
+	maps.Copy(users, spec.Users)
+	return roles.Spec{Users: users, Passwords: r.passwords, Databases: spec.Databases}
+}
+
+// apply applies spec and records each change as an event. reverting means that spec has been applied before.
+func (r *roleReconciler) apply(ctx context.Context, spec roles.Spec, reverting bool) error {
 	conn, err := r.pg.Connect(ctx, "postgres")
 	if err != nil {
 		return err
 	}
-	changes, err := roles.Apply(ctx, conn, roles.Spec{
-		Users: spec.Users, Passwords: passwords, Databases: spec.Databases,
-	})
-	if closeErr := conn.Close(ctx); err == nil {
-		err = closeErr
+	var changes []string
+	// An open transaction that has altered a role must not hold up the other reconcilers.
+	if _, err = conn.Exec(ctx, "set lock_timeout = '2s'"); err == nil {
+		changes, err = roles.Apply(ctx, conn, spec)
 	}
+	err = errors.Join(err, conn.Close(ctx))
 	for _, change := range changes {
-		r.eventf(model.SeverityInfo, "spec.applied", "%s", change)
-	}
-	if err != nil {
-		r.errs.report("spec.failed", err)
-		return err
-	}
-	r.applied = desired
-	return nil
-}
-
-func (r *roleReconciler) ensurePostgresDatabase(ctx context.Context) error {
-	repaired, err := r.pg.EnsurePostgresDatabase(ctx)
-	if repaired {
-		r.eventf(model.SeverityWarning, "settings.guarded",
-			"database postgres was dropped or disallowed connections; repaired it because cluster members need it")
+		if reverting {
+			r.eventf(model.SeverityWarning, "spec.restored", "reverted a change made with SQL: %s", change)
+		} else {
+			r.eventf(model.SeverityInfo, "spec.applied", "%s", change)
+		}
 	}
 	return err
 }

@@ -3,10 +3,10 @@ package instance
 import (
 	"context"
 	"os"
+	"sync/atomic"
 
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
 )
 
 // secretWriter gives PostgreSQL the replication password and its TLS certificate.
@@ -15,13 +15,14 @@ type secretWriter struct {
 	passwords func(ctx context.Context, cluster string) (map[string]string, error)
 	tls       func() (cert, key, ca []byte, err error)
 
-	loadedCert string // used only by reloadCertificate
+	replication atomic.Pointer[string] // the replication password, once fetched
+	loadedCert  string                 // used only by reloadCertificate
 }
 
 // write writes the password and TLS files, creating the incarnation's directory if necessary.
 func (w *secretWriter) write(ctx context.Context) (changed bool, err error) {
 	var cert, key, ca []byte
-	passwords, err := w.passwords(ctx, w.self.Cluster)
+	password, err := w.fetchReplicationPassword(ctx)
 	if err == nil {
 		cert, key, ca, err = w.tls()
 	}
@@ -32,7 +33,7 @@ func (w *secretWriter) write(ctx context.Context) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	return w.pg.WriteSecrets(control.Secrets{Password: passwords[config.ReplicationRole], Cert: cert, Key: key, CA: ca})
+	return w.pg.WriteSecrets(control.Secrets{Password: password, Cert: cert, Key: key, CA: ca})
 }
 
 // reloadCertificate makes a running PostgreSQL use a renewed certificate. Calls must not overlap.
@@ -51,22 +52,21 @@ func (w *secretWriter) reloadCertificate(ctx context.Context) error {
 	return err
 }
 
-// ensureReplicationRole creates or repairs the role that standbys connect as. It commits locally, because no standby
-// can acknowledge anything before the role exists.
-func (w *secretWriter) ensureReplicationRole(ctx context.Context) error {
+// replicationPassword returns the password of config.ReplicationRole. It never changes, so a promotion need not wait
+// for the store to get it.
+func (w *secretWriter) replicationPassword(ctx context.Context) (string, error) {
+	if known := w.replication.Load(); known != nil {
+		return *known, nil
+	}
+	return w.fetchReplicationPassword(ctx)
+}
+
+func (w *secretWriter) fetchReplicationPassword(ctx context.Context) (string, error) {
 	passwords, err := w.passwords(ctx, w.self.Cluster)
 	if err != nil {
-		return err
+		return "", err
 	}
-	conn, err := w.pg.Connect(ctx, "postgres")
-	if err != nil {
-		return err
-	}
-	if _, err = conn.Exec(ctx, "SET synchronous_commit = local"); err == nil {
-		_, err = roles.EnsureReplication(ctx, conn, passwords[config.ReplicationRole])
-	}
-	if closeErr := conn.Close(ctx); err == nil {
-		err = closeErr
-	}
-	return err
+	password := passwords[config.ReplicationRole]
+	w.replication.Store(&password)
+	return password, nil
 }

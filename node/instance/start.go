@@ -21,6 +21,7 @@ type startSteps struct {
 	config    *configurator
 	trial     *specTrial
 	secrets   *secretWriter
+	access    *accessKeeper
 	dataDir   *dataDir
 	startup   *startupTracker
 	bootstrap *bootstrapSteps
@@ -96,7 +97,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	if err := awaitRunning(ctx, s.pg); err != nil {
 		return err
 	}
-	return s.secrets.ensureReplicationRole(ctx)
+	return s.access.ensure(ctx, task)
 }
 
 // awaitRunning waits until PostgreSQL accepts connections, which may require crash recovery.

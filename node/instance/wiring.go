@@ -29,6 +29,7 @@ type components struct {
 	config   *configurator
 	repairs  *repairReporter
 	secrets  *secretWriter
+	access   *accessKeeper
 	dataDir  *dataDir
 	startup  *startupTracker
 	guard    *leaseGuard
@@ -92,6 +93,7 @@ func (c *components) connect(deps Deps, walLimit string) {
 		listen: deps.Address, socketDir: deps.SocketDir, daemonUser: deps.DaemonUser, slotWALLimit: walLimit,
 	}
 	c.secrets = &secretWriter{env: c.env, passwords: deps.Passwords, tls: deps.TLS}
+	c.access = &accessKeeper{env: c.env, secrets: c.secrets, repairs: c.repairs}
 	c.dataDir = &dataDir{env: c.env, defaultRoot: deps.Disks.defaultRoot}
 	c.startup = &startupTracker{env: c.env}
 	c.guard = &leaseGuard{env: c.env, host: deps.Guard}
@@ -105,16 +107,16 @@ func (c *components) connect(deps Deps, walLimit string) {
 	}
 	bootstrap := &bootstrapSteps{env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir}
 	c.executor = &executor{
-		pg: c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap,
+		pg: c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
 		starter: &startSteps{
 			env: c.env, config: c.config, trial: c.trial, secrets: c.secrets, dataDir: c.dataDir,
-			startup: c.startup, bootstrap: bootstrap,
+			startup: c.startup, bootstrap: bootstrap, access: c.access,
 		},
 		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, trial: c.trial, guard: c.guard, gate: c.gate},
 		standby: &standbySteps{env: c.env, state: c.state, config: c.config, startup: c.startup},
 		primary: &primarySteps{
 			env: c.env, state: c.state, cluster: c.cluster, config: c.config, guard: c.guard, archiver: c.archiver,
-			confirmEpoch: deps.ConfirmEpoch,
+			access: c.access, confirmEpoch: deps.ConfirmEpoch,
 		},
 	}
 }

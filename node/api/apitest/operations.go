@@ -199,6 +199,9 @@ func (b *Backend) promote(cluster, to string) uint64 {
 	})
 }
 
+// Reconcile implements server.Operator.
+func (b *Backend) Reconcile(context.Context, string) error { return nil }
+
 // Failover implements server.Operator.
 func (b *Backend) Failover(_ context.Context, cluster string, request api.PromotionRequest) (uint64, error) {
 	if !request.AllowDataLoss {

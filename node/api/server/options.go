@@ -143,6 +143,8 @@ type Operator interface {
 	Switchover(ctx context.Context, cluster, to string) (uint64, error) // an empty to selects the best standby
 	Failover(ctx context.Context, cluster string, request api.PromotionRequest) (uint64, error)
 	RequestMaintenance(ctx context.Context, cluster string, order api.MaintenanceRequest) (uint64, error)
+	// Reconcile has the primary revert changes made with SQL to what the spec declares, and waits for that.
+	Reconcile(ctx context.Context, cluster string) error
 	// View returns the input of the controller's latest decision.
 	View(ctx context.Context, cluster string) (json.RawMessage, error)
 }

@@ -1,11 +1,13 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
 	"path"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -72,7 +74,32 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		out.Clusters[i].Revision, out.Meta = index, api.Meta{Index: index}
 	}
 	info.audited = changes // a no-op is not audited
+	if !dryRun {
+		s.reconcileUnchanged(r.Context(), out.Clusters)
+	}
 	return WriteJSON(w, out.Meta, out)
+}
+
+// reconcileTimeout bounds how long apply waits for the primaries of unchanged clusters.
+const reconcileTimeout = 3 * time.Second
+
+// reconcileUnchanged makes applying an unchanged manifest restore its roles, passwords and databases. A primary that
+// fails to respond in time does so by itself later, and reports a failure in the cluster's status.
+func (s *server) reconcileUnchanged(ctx context.Context, plans []api.ClusterPlan) {
+	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, p := range plans {
+		if p.Action != api.ActionNone {
+			continue
+		}
+		wg.Go(func() {
+			if err := s.Operator.Reconcile(ctx, p.Name); err != nil {
+				s.Log.Info("failed to reconcile an unchanged cluster", "cluster", p.Name, "error", err)
+			}
+		})
+	}
 }
 
 // fileName returns the client's name for a manifest, or "manifest" if that name is unsafe to print.

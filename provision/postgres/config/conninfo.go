@@ -21,9 +21,10 @@ type Upstream struct {
 // The sender's tcp_user_timeout is set per connection. Set globally, it would make Linux drop any client that
 // pauses that long while reading a large result.
 func Conninfo(u Upstream) string {
-	connect, milliseconds, seconds := "2", "5000", "5s"
+	connect, milliseconds, seconds, extra := "2", "5000", "5s", ""
 	if u.Bulk {
 		connect, milliseconds, seconds = "20", "60000", "60s"
+		extra = " -c statement_timeout=0 -c role=none" // pg_rewind runs SQL, under the defaults of the database
 	}
 	pairs := [][2]string{
 		{"host", u.Host},
@@ -40,7 +41,7 @@ func Conninfo(u Upstream) string {
 		{"keepalives_interval", "1"},
 		{"keepalives_count", "3"},
 		{"options", "-c wal_sender_timeout=" + seconds + " -c tcp_user_timeout=" + seconds +
-			" -c idle_session_timeout=0"},
+			" -c idle_session_timeout=0" + extra},
 	}
 	words := make([]string, len(pairs))
 	for i, p := range pairs {

@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// identMap is the pg_ident map from the daemon's OS users to AgentRole.
+// identMap is the pg_ident map from the daemon's OS users to AgentRole and RescueRole.
 const identMap = "pgctl"
 
 func (s Settings) ident() string {
@@ -19,7 +19,9 @@ func (s Settings) ident() string {
 	}
 	text := "# Written by pgctl; changes here are overwritten.\n"
 	for _, u := range users {
-		text += identMap + " " + hbaQuote(u) + " " + AgentRole + "\n"
+		for _, role := range []string{AgentRole, RescueRole} {
+			text += identMap + " " + hbaQuote(u) + " " + role + "\n"
+		}
 	}
 	return text
 }
@@ -27,10 +29,11 @@ func (s Settings) ident() string {
 // hba renders pg_hba.conf. A closed instance admits only the agent and members; an open one adds the user's
 // lines. The first match wins, so those lines cannot grant access to pgctl's roles.
 func (s Settings) hba() (string, error) {
-	both := AgentRole + "," + ReplicationRole
+	agent := AgentRole + "," + RescueRole
+	both := agent + "," + ReplicationRole
 	lines := []string{
 		"# Written by pgctl; changes here are overwritten.",
-		"local all,replication " + AgentRole + " peer map=" + identMap,
+		"local all,replication " + agent + " peer map=" + identMap,
 		"local all,replication " + both + " reject",
 	}
 	members, err := networks("members", s.Members)

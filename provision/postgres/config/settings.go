@@ -13,8 +13,12 @@ import (
 // Database roles that pgctl creates in every cluster.
 const (
 	AgentRole       = "pgctl"             // superuser of the agents, over the local socket only
+	RescueRole      = "pgctl_rescue"      // stands in for AgentRole while SQL has locked that one out
 	ReplicationRole = "pgctl_replication" // members stream and rewind as this role, over TLS only
 )
+
+// DefaultSuperuser is the role that every new cluster gets for its users, as with the Postgres Operator.
+const DefaultSuperuser = "postgres"
 
 // TLS holds the absolute paths of an instance's certificate, key and CA certificate.
 type TLS struct {

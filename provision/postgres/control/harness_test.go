@@ -24,7 +24,6 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
 	"github.com/pgctl/pgctl/provision/process"
 )
 
@@ -220,15 +219,8 @@ func (c *cluster) startPrimary(n *node) {
 	n.conf.SyncNames = ""
 	n.apply()
 	n.start()
-	conn, err := n.Connect(c.ctx, "postgres")
+	_, err := n.EnsureAccess(c.ctx, password)
 	n.must(err)
-	defer conn.Close(c.ctx)
-	if changed, err := roles.EnsureReplication(c.ctx, conn, password); err != nil || !changed {
-		c.t.Fatal(changed, err)
-	}
-	if changed, err := roles.EnsureReplication(c.ctx, conn, password); err != nil || changed {
-		c.t.Fatal(changed, err)
-	}
 }
 
 // follow makes n stream from primary under its member name.

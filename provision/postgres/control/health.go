@@ -154,7 +154,8 @@ var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
 	return pgx.ParseConfig("sslmode=disable passfile=/dev/null")
 })
 
-// dial connects to the local socket as the agent.
+// dial connects to the local socket as the agent. If SQL has locked config.AgentRole out, it uses config.RescueRole:
+// the change reaches every standby, and none could be promoted without a session.
 func (i *Instance) dial(ctx context.Context, database string, settings map[string]string) (*pgx.Conn, error) {
 	cfg, err := localConfig()
 	if err != nil {
@@ -165,20 +166,34 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 	cfg.User, cfg.Password, cfg.Fallbacks = config.AgentRole, "", nil
 	cfg.RuntimeParams = settings
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
-	return pgx.ConnectConfig(ctx, cfg)
+	conn, err := pgx.ConnectConfig(ctx, cfg)
+	if !isLockedOut(err) {
+		return conn, err
+	}
+	cfg.User = config.RescueRole
+	if conn, rescueErr := pgx.ConnectConfig(ctx, cfg); !isLockedOut(rescueErr) {
+		return conn, rescueErr
+	}
+	return nil, err
+}
+
+// isLockedOut reports whether a connection may have failed because its role is not a superuser that can log in.
+func isLockedOut(err error) bool {
+	pgErr, ok := asPgError(err)
+	return ok && (pgErr.Code == codeNoLogin || pgErr.Code == codeNoPrivilege || pgErr.Code == codeTooManyConnections)
 }
 
 // dialUpstream connects to database postgres on another instance as the replication role. If replication is
 // "database", the session is served by a WAL sender.
 func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*pgx.Conn, error) {
-	cfg, err := pgx.ParseConfig(config.Conninfo(u))
+	cfg, err := pgx.ParseConfig(config.Conninfo(u) + " sslcert='' sslkey=''") // not those in ~/.postgresql
 	if err != nil {
 		return nil, fmt.Errorf("configure connection to %s: %w", u.Host, err)
 	}
 	maps.DeleteFunc(cfg.RuntimeParams, func(name, _ string) bool { // drop libpq options unknown to pgx
 		return name != "application_name" && name != "options"
 	})
-	cfg.RuntimeParams["search_path"] = "pg_catalog" // keeps the database owner from shadowing functions
+	maps.Copy(cfg.RuntimeParams, userSettings)
 	if replication != "" {
 		cfg.RuntimeParams["replication"], cfg.DefaultQueryExecMode = replication, pgx.QueryExecModeSimpleProtocol
 	}

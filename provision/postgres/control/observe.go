@@ -55,18 +55,25 @@ type observeResult struct {
 // that locks pg_authid or pg_class cannot make the instance appear dead.
 const activitySQL = `pg_stat_get_activity(null)`
 
+// Lists of role names for the IN operator.
+const (
+	agentRolesSQL = `('` + config.AgentRole + `', '` + config.RescueRole + `')`
+	ownRolesSQL   = `('` + config.AgentRole + `', '` + config.RescueRole + `', '` + config.ReplicationRole + `')`
+)
+
 const sendersSQL = `select a.pid, extract(epoch from a.backend_start)::text started,
 	pg_get_userbyid(a.usesysid) "role", a.application_name "name", coalesce(host(a.client_addr), '') addr,
 	w.state, w.sync_priority priority, w.write_lsn "write", w.flush_lsn "flush",
 	coalesce((select s.slot_name from pg_get_replication_slots() s where s.active_pid = a.pid), '') slot,
 	coalesce((extract(epoch from w.reply_time) * 1e6)::bigint, 0) replied
 	from pg_stat_get_wal_senders() w join ` + activitySQL + ` a on a.pid = w.pid
-	where pg_get_userbyid(a.usesysid) <> 'pgctl'`
+	where pg_get_userbyid(a.usesysid) not in ` + agentRolesSQL
 
 // clientFilterSQL selects the sessions, database workers and WAL senders that belong to neither pgctl nor a
 // member.
-const clientFilterSQL = `pid <> pg_backend_pid() and pg_get_userbyid(usesysid) is distinct from 'pgctl'
-	and pg_get_userbyid(usesysid) is distinct from 'pgctl_replication' and backend_type <> 'autovacuum worker'
+const clientFilterSQL = `pid <> pg_backend_pid()
+	and coalesce(pg_get_userbyid(usesysid), '') not in ` + ownRolesSQL + `
+	and backend_type <> 'autovacuum worker'
 	and (datid is not null or backend_type = 'walsender')`
 
 // observeSQL reads the WAL receiver first: if there is none, the positions read afterwards are final. It is

@@ -15,29 +15,34 @@ import (
 // queryTimeout bounds each exchange with PostgreSQL, so that a hung instance cannot block the agent.
 const queryTimeout = time.Second
 
-// sessionSettings returns the parameters that shield pgctl's sessions from role and database defaults.
+// userSettings shields pgctl's sessions from the defaults of roles, databases and the manifest. Any role may set these.
 //
 // lock_timeout is below queryTimeout, which closes the session: it could not be reopened while a catalog is
 // locked.
+var userSettings = map[string]string{
+	"synchronous_commit":                  "local",
+	"statement_timeout":                   "5s",
+	"lock_timeout":                        "500ms",
+	"idle_in_transaction_session_timeout": "0",
+	"idle_session_timeout":                "0",
+	"default_transaction_read_only":       "off",
+	"default_transaction_isolation":       "read committed",
+	"search_path":                         "pg_catalog", // keeps the database owner from shadowing functions
+	"client_encoding":                     "UTF8",
+	"datestyle":                           "ISO",
+	"jit":                                 "off",
+	"standard_conforming_strings":         "on",
+	"exit_on_error":                       "off",
+	"quote_all_identifiers":               "off",
+	"array_nulls":                         "on",
+	"role":                                "none", // a database may default to a less privileged role
+}
+
+// sessionSettings returns userSettings together with those that only the agent can set.
 func (i *Instance) sessionSettings(name string) map[string]string {
-	s := map[string]string{
-		"application_name":                    name,
-		"synchronous_commit":                  "local",
-		"statement_timeout":                   "5s",
-		"lock_timeout":                        "500ms",
-		"idle_in_transaction_session_timeout": "0",
-		"idle_session_timeout":                "0",
-		"default_transaction_read_only":       "off",
-		"default_transaction_isolation":       "read committed",
-		"search_path":                         "pg_catalog",
-		"client_encoding":                     "UTF8",
-		"datestyle":                           "ISO",
-		"jit":                                 "off",
-		"standard_conforming_strings":         "on",
-		"role":                                "none", // a database may default to a less privileged role
-		"session_preload_libraries":           "",     // a library may be missing on this host
-		"local_preload_libraries":             "",
-	}
+	s := maps.Clone(userSettings)
+	s["application_name"] = name
+	s["session_preload_libraries"], s["local_preload_libraries"] = "", "" // a library may be missing on this host
 	if i.Version.Major >= 17 {
 		s["event_triggers"] = "off"
 		s["transaction_timeout"] = "0"
@@ -80,24 +85,6 @@ func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, err
 	})
 }
 
-// EnsurePostgresDatabase recreates database postgres on a primary, or re-enables connections to it, and
-// reports whether that was necessary. Members use this database for probes and pg_rewind.
-func (i *Instance) EnsurePostgresDatabase(ctx context.Context) (bool, error) {
-	conn, err := i.Connect(ctx, "postgres")
-	if err != nil {
-		return false, err
-	}
-	var repair string
-	err = conn.QueryRow(ctx, `select
-		case (select datallowconn and datconnlimit <> 0 from pg_database where datname = 'postgres')
-		when true then '' when false then 'alter database postgres allow_connections true connection limit -1'
-		else 'create database postgres template template0' end`).Scan(&repair)
-	if repair != "" {
-		_, err = conn.Exec(ctx, repair)
-	}
-	return repair != "" && err == nil, errors.Join(err, closeConn(conn))
-}
-
 func closeConn(c *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout/10)
 	defer cancel()
@@ -118,6 +105,9 @@ func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Con
 	}
 	if i.conn != nil {
 		err := f(ctx, i.conn)
+		if pgErr, ok := asPgError(err); ok && pgErr.Code == codeNoPrivilege { // its role is no longer a superuser
+			_ = closeConn(i.conn)
+		}
 		if err == nil || !i.conn.IsClosed() {
 			return err
 		}
@@ -140,6 +130,8 @@ func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Con
 // SQLSTATE codes.
 const (
 	codeTooManyConnections  = "53300" // too_many_connections
+	codeNoLogin             = "28000" // invalid_authorization_specification: the role is missing or NOLOGIN
+	codeNoPrivilege         = "42501" // insufficient_privilege
 	codeNoDatabase          = "3D000" // invalid_catalog_name
 	codeConnectionsDisabled = "55000" // object_not_in_prerequisite_state: its datallowconn is false
 )

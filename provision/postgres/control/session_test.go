@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// Role and database defaults must not lock the agent out.
+// Role and database defaults must not lock the agent or the members out.
 func TestSessionIgnoresUserDefaults(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
@@ -20,10 +20,17 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			c.startPrimary(n)
 			n.must(n.sql(c.ctx, "create role poor"))
 			for _, setting := range []string{
-				"alter database postgres set role = poor", "alter role all set session_preload_libraries = 'missing'",
+				"role = poor", "session_authorization = poor", "default_transaction_read_only = on",
+				"default_transaction_isolation = serializable", "statement_timeout = 1", "idle_session_timeout = 1",
+				"idle_in_transaction_session_timeout = 1", "search_path = public", "client_encoding = 'SJIS'",
+				"standard_conforming_strings = off", "synchronous_commit = off", "quote_all_identifiers = on",
 			} {
-				n.must(n.sql(c.ctx, setting))
+				n.must(n.sql(c.ctx, "alter database postgres set "+setting))
 			}
+			if p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 {
+				t.Errorf("probe: %+v", p)
+			}
+			n.must(n.sql(c.ctx, "alter role all set session_preload_libraries = 'missing'"))
 			n.must(n.Close()) // force a new session
 			n.until("answer", running)
 			if h := n.HealthProbe(c.ctx); !h.Session {
@@ -43,32 +50,6 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			n.must(n.sql(c.ctx, "update pg_database set datcollversion = '1.2' where datname = 'template1'"))
 			if names, err := n.CollationMismatches(c.ctx); err != nil || len(names) != 1 || names[0] != "template1" {
 				t.Errorf("CollationMismatches = %v, %v; want template1", names, err)
-			}
-		})
-	}
-}
-
-// Members need database postgres to probe the primary.
-func TestEnsurePostgresDatabase(t *testing.T) {
-	for _, v := range versions(t) {
-		t.Run(v.Version, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, v)
-			n := c.node(1)
-			c.startPrimary(n)
-			for _, stmt := range []string{
-				"alter database postgres allow_connections false", "drop database postgres (force)", "",
-			} {
-				conn, err := n.Connect(c.ctx, "template1")
-				n.must(err)
-				_, err = conn.Exec(c.ctx, stmt)
-				n.must(errors.Join(err, conn.Close(c.ctx)))
-				repaired, err := n.EnsurePostgresDatabase(c.ctx)
-				n.must(err)
-				p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe"))
-				if p.Written == 0 || repaired != (stmt != "") {
-					t.Errorf("after %q: repaired %t, probe %+v", stmt, repaired, p)
-				}
 			}
 		})
 	}

@@ -96,7 +96,7 @@ func (i *Instance) UnblockReplay(ctx context.Context) (ended int, err error) {
 			and (a.pid in (select h.pid from pg_locks w
 					join pg_locks h on h.granted and h.relation = w.relation and h.database = w.database
 					where w.pid = s.pid and not w.granted)
-				or a.backend_type = 'client backend' and a.usename is distinct from 'pgctl'
+				or a.backend_type = 'client backend' and coalesce(a.usename, '') not in `+agentRolesSQL+`
 					and s.wait_event in ('RecoveryConflictSnapshot', 'RecoveryConflictTablespace', 'BufferPin')
 					and (a.backend_xmin is not null or a.state <> 'idle'))`).Scan(&ended)
 	})
@@ -111,7 +111,7 @@ func (i *Instance) EnsureSenderCapacity(ctx context.Context, free int) (ended in
 				select pid, usename, backend_start from pg_stat_activity where backend_type = 'walsender')
 			select count(pg_terminate_backend(pid, 100)) from (
 				select pid from senders
-				where usename is distinct from 'pgctl' and usename is distinct from 'pgctl_replication'
+				where coalesce(usename, '') not in `+ownRolesSQL+`
 				order by backend_start desc
 				limit greatest($1 + (select count(*) from senders) - current_setting('max_wal_senders')::int, 0)
 			) newest`, free).Scan(&ended)

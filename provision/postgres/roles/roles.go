@@ -1,4 +1,4 @@
-// Package roles creates and updates the roles and databases in a cluster's spec, and the replication role.
+// Package roles creates and updates the roles and databases in a cluster's spec, and pgctl's own roles.
 // Its operations are idempotent and never drop anything.
 package roles
 
@@ -31,7 +31,8 @@ var flagColumns = map[string]string{
 // parseFlags returns the desired value of every role attribute. Only LOGIN and INHERIT default to true.
 func parseFlags(user string, words []string) (map[string]bool, error) {
 	field := "users." + user
-	if user == config.AgentRole || user == config.ReplicationRole || strings.HasPrefix(user, "pg_") || user == "" {
+	reserved := []string{config.AgentRole, config.RescueRole, config.ReplicationRole, ""}
+	if slices.Contains(reserved, user) || strings.HasPrefix(user, "pg_") {
 		return nil, model.Errorf(model.CodeInvalid, "role name %q is reserved", user).At(field)
 	}
 	wanted := map[string]bool{}
@@ -163,48 +164,3 @@ func changeIfOK(err error, format string, args ...any) ([]string, error) {
 }
 
 func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
-
-// rewindFunctions lists the functions that pg_rewind calls on its source.
-var rewindFunctions = []string{
-	"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
-	"pg_read_binary_file(text)", "pg_read_binary_file(text, bigint, bigint, boolean)",
-}
-
-// EnsureReplication creates or repairs config.ReplicationRole with the given password and only the privileges
-// needed for streaming, base backups and pg_rewind. It reports whether anything changed. conn must be
-// connected to a primary, which may be closed to clients.
-func EnsureReplication(ctx context.Context, conn *pgx.Conn, password string) (bool, error) {
-	name := config.ReplicationRole
-	current, found, err := findRole(ctx, conn, name)
-	if err != nil {
-		return false, err
-	}
-	wanted := map[string]bool{"LOGIN": true, "REPLICATION": true, "INHERIT": true}
-	same := found && matches(current.verifier, password)
-	for flag := range flagColumns {
-		same = same && current.flags[flag] == wanted[flag]
-	}
-	if same { // hardening often revokes CONNECT from PUBLIC, but members need it to probe the primary
-		err = conn.QueryRow(ctx, `select has_database_privilege($1, 'postgres', 'connect')`, name).Scan(&same)
-	}
-	if same || err != nil {
-		return false, err
-	}
-	v, err := verifier(password)
-	if err != nil {
-		return false, err
-	}
-	statements := []string{
-		"alter role " + name + " nosuperuser nocreatedb nocreaterole inherit login replication nobypassrls" +
-			" connection limit -1 valid until 'infinity' password '" + v + "'",
-	}
-	if !found {
-		statements = append([]string{"create role " + name}, statements...)
-	}
-	statements = append(statements, "grant connect on database postgres to "+name)
-	for _, f := range rewindFunctions {
-		statements = append(statements, "grant execute on function pg_catalog."+f+" to "+name)
-	}
-	_, err = conn.Exec(ctx, strings.Join(append([]string{"begin"}, append(statements, "commit")...), "; "))
-	return err == nil, err
-}

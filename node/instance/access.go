@@ -1,0 +1,67 @@
+package instance
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/roles"
+)
+
+// accessRepairTimeout bounds a repair that a change of primary waits for.
+const accessRepairTimeout = 2 * time.Second
+
+// accessKeeper repairs what agents and members need in order to connect. Ordinary SQL can break it: every restored
+// pg_dumpall sets the replication password. Established connections hide the damage until the primary changes, and
+// only a primary can repair it. So a primary checks in every pass, whether open or not, and also when it starts, when
+// it is promoted and before a switchover.
+type accessKeeper struct {
+	env
+	secrets *secretWriter
+	repairs *repairReporter
+
+	checked roles.Version // at the last successful check; used only by Reconcile
+}
+
+// ensure checks and repairs the instance if it is a primary. It is safe for concurrent use.
+func (k *accessKeeper) ensure(ctx context.Context, task node.Task) error {
+	password, err := k.secrets.replicationPassword(ctx)
+	if err != nil {
+		return err
+	}
+	repaired, err := k.pg.EnsureAccess(ctx, password)
+	if len(repaired) > 0 && task.View.Leadership.Phase != model.Bootstrapping {
+		k.repairs.add("repaired what pgctl needs in order to connect: " + strings.Join(repaired, "; "))
+	}
+	return err
+}
+
+// tryEnsure is ensure for a step that must neither fail nor stall because of it. Reconcile retries.
+func (k *accessKeeper) tryEnsure(ctx context.Context, task node.Task) {
+	ctx, cancel := context.WithTimeout(ctx, accessRepairTimeout)
+	defer cancel()
+	if err := k.ensure(ctx, task); err != nil {
+		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
+	}
+}
+
+// Reconcile calls ensure on a primary whose roles or databases have changed. A failure does not end the pass, because
+// replication may depend on the reconcilers that follow.
+func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
+	if !task.View.Postgres.Primary {
+		k.checked = roles.Version{}
+		return nil
+	}
+	version, err := k.pg.RolesVersion(ctx)
+	if err == nil && version != k.checked {
+		err = k.ensure(ctx, task)
+	}
+	if err != nil {
+		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
+		return nil
+	}
+	k.checked = version
+	return nil
+}
