@@ -84,7 +84,9 @@ func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([
 	}
 	roles := append([]string{pgconfig.ReplicationRole}, slices.Sorted(maps.Keys(cluster.Spec.Users))...)
 	// An older cluster may have a role of that name whose password must not be replaced unasked.
-	if _, declared := cluster.Spec.Users[pgconfig.DefaultSuperuser]; cluster.Revision == 0 && !declared {
+	wanted := cluster.Revision == 0 ||
+		slices.Contains(slices.Collect(maps.Values(cluster.Spec.Databases)), pgconfig.DefaultSuperuser)
+	if wanted && !slices.Contains(roles, pgconfig.DefaultSuperuser) {
 		roles = append(roles, pgconfig.DefaultSuperuser)
 	}
 	var secrets []model.Secret

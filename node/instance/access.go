@@ -22,27 +22,27 @@ type accessKeeper struct {
 	secrets *secretWriter
 	repairs *repairReporter
 
-	checked roles.Version // at the last successful check; used only by Reconcile
+	checked roles.Version // when nothing needed repair; used only by Reconcile
 }
 
 // ensure checks and repairs the instance if it is a primary. It is safe for concurrent use.
-func (k *accessKeeper) ensure(ctx context.Context, task node.Task) error {
+func (k *accessKeeper) ensure(ctx context.Context, task node.Task) (changed bool, err error) {
 	password, err := k.secrets.replicationPassword(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
 	repaired, err := k.pg.EnsureAccess(ctx, password)
 	if len(repaired) > 0 && task.View.Leadership.Phase != model.Bootstrapping {
 		k.repairs.add("repaired what pgctl needs in order to connect: " + strings.Join(repaired, "; "))
 	}
-	return err
+	return len(repaired) > 0, err
 }
 
 // tryEnsure is ensure for a step that must neither fail nor stall because of it. Reconcile retries.
 func (k *accessKeeper) tryEnsure(ctx context.Context, task node.Task) {
 	ctx, cancel := context.WithTimeout(ctx, accessRepairTimeout)
 	defer cancel()
-	if err := k.ensure(ctx, task); err != nil {
+	if _, err := k.ensure(ctx, task); err != nil {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
 	}
 }
@@ -55,13 +55,14 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 		return nil
 	}
 	version, err := k.pg.RolesVersion(ctx)
+	changed := false
 	if err == nil && version != k.checked {
-		err = k.ensure(ctx, task)
+		changed, err = k.ensure(ctx, task)
 	}
 	if err != nil {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
-		return nil
+	} else if !changed {
+		k.checked = version
 	}
-	k.checked = version
 	return nil
 }

@@ -54,7 +54,11 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 		}
 		spec.Databases = nil
 	}
-	if err := r.apply(ctx, spec, desired == r.applied); err != nil {
+	changed, err := r.apply(ctx, spec, desired == r.applied)
+	if changed { // undoing the change could bring the same version back
+		version = roles.Version{}
+	}
+	if err != nil {
 		r.errs.report("spec.failed", err)
 		r.state.locked(func(st *protocolState) { st.settings.appliedRevision = 0 })
 		return err
@@ -96,10 +100,10 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 }
 
 // apply applies spec and records each change as an event. reverting means that spec has been applied before.
-func (r *roleReconciler) apply(ctx context.Context, spec roles.Spec, reverting bool) error {
+func (r *roleReconciler) apply(ctx context.Context, spec roles.Spec, reverting bool) (changed bool, err error) {
 	conn, err := r.pg.Connect(ctx, "postgres")
 	if err != nil {
-		return err
+		return false, err
 	}
 	var changes []string
 	// An open transaction that has altered a role must not hold up the other reconcilers.
@@ -114,5 +118,5 @@ func (r *roleReconciler) apply(ctx context.Context, spec roles.Spec, reverting b
 			r.eventf(model.SeverityInfo, "spec.applied", "%s", change)
 		}
 	}
-	return err
+	return len(changes) > 0, err
 }

@@ -97,7 +97,8 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	if err := awaitRunning(ctx, s.pg); err != nil {
 		return err
 	}
-	return s.access.ensure(ctx, task)
+	_, err = s.access.ensure(ctx, task)
+	return err
 }
 
 // awaitRunning waits until PostgreSQL accepts connections, which may require crash recovery.
