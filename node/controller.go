@@ -275,6 +275,7 @@ func (c *controller) view(
 		Leadership: l,
 		Request:    c.node.requestOf(cluster.Name),
 		LeaseAge:   c.node.Observer.leaseAge(cluster.Name, c.electedAt),
+		Outage:     c.node.Observer.outage(instances),
 		Members:    make([]ha.Member, 0, len(instances)),
 	}
 	for _, i := range instances {

@@ -12,11 +12,12 @@ import (
 // which advances only on timely ticks, so that a pause of this daemon is not mistaken for a failure of other
 // hosts. It is safe for concurrent use.
 type Observer struct {
-	mu        sync.Mutex
-	tracker   ha.HeartbeatTracker
-	grants    map[string]grant         // by host
-	changed   map[string]bool          // instances whose report needs the controller's attention
-	grantedAt map[string]time.Duration // observer time of the last lease grant, by cluster
+	mu         sync.Mutex
+	tracker    ha.HeartbeatTracker
+	grants     map[string]grant         // by host
+	changed    map[string]bool          // instances whose report needs the controller's attention
+	grantedAt  map[string]time.Duration // observer time of the last lease grant, by cluster
+	writableAt map[string]time.Duration // node clock time of the last report that showed a writable primary, by instance
 
 	leasedIndex uint64   // state index at which leased was computed
 	leased      []string // clusters that use leases
@@ -31,10 +32,11 @@ type grant struct {
 
 func newObserver() *Observer {
 	return &Observer{
-		tracker:   ha.NewHeartbeatTracker(),
-		grants:    map[string]grant{},
-		grantedAt: map[string]time.Duration{},
-		changed:   map[string]bool{},
+		tracker:    ha.NewHeartbeatTracker(),
+		grants:     map[string]grant{},
+		grantedAt:  map[string]time.Duration{},
+		changed:    map[string]bool{},
+		writableAt: map[string]time.Duration{},
 	}
 }
 
@@ -70,7 +72,29 @@ func (o *Observer) record(host string, number uint64, reports []ha.Report) bool 
 	for _, instance := range changed {
 		o.changed[instance] = true
 	}
+	from := o.tracker.Hosts()[host]
+	for instance, at := range from.ReportedAt {
+		r := from.Reports[instance]
+		if at == from.At && r.State == ha.Running && r.Primary && r.Open && r.CommitWait < ha.ContactTimeout {
+			o.writableAt[instance] = o.tracker.LastTick()
+		}
+	}
 	return newHost || len(changed) > 0
+}
+
+// outage returns the time since one of instances last reported that it accepts writes, or 0 if none ever did. Unlike
+// observer time, it includes pauses of this daemon and is not reset when the Raft leader changes.
+func (o *Observer) outage(instances []model.Instance) time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var last time.Duration
+	for _, i := range instances {
+		last = max(last, o.writableAt[i.Name])
+	}
+	if last == 0 {
+		return 0
+	}
+	return o.tracker.LastTick() - last
 }
 
 // takeGaps returns, by host, the heartbeat gaps that have ended since the last call.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 const boot = 100 * time.Second // the host's clock when a test begins
@@ -109,5 +110,26 @@ func TestRecordDetectsStateChanges(t *testing.T) {
 		if !o.record("one", 4, []ha.Report{r}) {
 			t.Errorf("%s did not count as a change", name)
 		}
+	}
+}
+
+// The outage keeps growing while the ages that drive decisions are reset.
+func TestOutageSurvivesPausesAndLeaderChanges(t *testing.T) {
+	o, instances := startedObserver(), []model.Instance{{Name: "shop-0"}, {Name: "shop-1"}}
+	o.record("two", 1, []ha.Report{runningReport("shop-1")})
+	if got := o.outage(instances); got != 0 {
+		t.Fatalf("outage = %s before any primary was seen", got)
+	}
+	primary := runningReport("shop-0")
+	primary.Primary, primary.Open = true, true
+	o.record("one", 1, []ha.Report{primary})
+	advance(o, ha.HeartbeatInterval)
+	o.record("one", 2, nil) // a keepalive
+	advance(o, time.Second)
+	o.tick(o.tracker.LastTick() + 15*time.Second)
+	o.becomeLeader()
+	o.record("two", 2, []ha.Report{runningReport("shop-1")})
+	if got, age := o.outage(instances), ageOf(o, "one", "shop-0"); got != 16*time.Second || age > time.Second {
+		t.Errorf("outage = %s with a report age of %s, want 16s", got, age)
 	}
 }

@@ -50,6 +50,16 @@ func decideMaintenance(v View) Decision {
 	return d
 }
 
+// unaccounted returns the part of the outage that the durations measured so far do not cover. Those come from ages
+// that restart with every failed attempt, change of Raft leader and pause of the controller. A small difference is
+// ignored, because the last report of a writable primary precedes the outage by up to a heartbeat.
+func unaccounted(v *View, measured time.Duration) time.Duration {
+	if missing := v.Outage - measured; missing > 2*HeartbeatInterval {
+		return missing
+	}
+	return 0
+}
+
 // recordOpening completes the failover durations in the timeline history once the new primary has opened.
 func recordOpening(v View, primary *Member) (Decision, bool) {
 	l := v.Leadership

@@ -47,10 +47,12 @@ func promote(v View, best *Member, reason string) Decision {
 		reason = model.ReasonDataLossAccepted + ": " + reason
 	}
 	next.Phase, next.Primary = model.Promoting, best.Incarnation
+	durations := model.FailoverDurations{Detection: next.DetectionTime, Election: v.PhaseAge}
+	durations.Election += unaccounted(&v, durations.Total())
 	next.History = append(next.History, model.TimelineRecord{
 		Timeline: number, Epoch: next.Epoch, Primary: best.Incarnation,
 		Parent: best.position().Timeline, State: model.TimelineAllocated, Reason: reason,
-		Durations: model.FailoverDurations{Detection: next.DetectionTime, Election: v.PhaseAge},
+		Durations: durations,
 	})
 	for i := range next.History { // Rank needs the fork points of failed promotions
 		if r := &next.History[i]; r.Timeline == best.position().Timeline && r.State != model.TimelineSteady {
@@ -285,7 +287,7 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 	record.State = model.TimelineSteady
 	record.Parent = primary.Report.Parent.Timeline
 	record.Switch = primary.Report.Parent.End
-	record.Durations.Promotion = v.PhaseAge
+	record.Durations.Promotion = v.PhaseAge + unaccounted(&v, record.Durations.Total()+v.PhaseAge)
 	severity := model.SeverityInfo
 	if acks < v.Spec.Acks {
 		severity = model.SeverityWarning

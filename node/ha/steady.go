@@ -110,6 +110,7 @@ func startFailover(v View, primary *Member, reason string) Decision {
 				min(primary.Report.CommitWait, primary.Report.StoreAge))
 		}
 	}
+	next.DetectionTime += unaccounted(&v, next.DetectionTime)
 	return commit(v, next, model.SeverityError, "primary.failed", l.Primary, "%s; starting an election", reason)
 }
 
