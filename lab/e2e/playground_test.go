@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -35,7 +36,10 @@ var testbed *playground
 func runInPlayground(m *testing.M, binary, dir string) (status int) {
 	p := &playground{binary: binary, dir: filepath.Join(dir, "playground")}
 	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
-	if out, err := p.command("dev", "up", "--hosts", "4").CombinedOutput(); err != nil {
+	up := p.command("dev", "up", "--hosts", "4")
+	// These would break the daemons' connections if they were not ignored.
+	up.Env = slices.Concat(p.env, []string{"PGPASSWORD=wrong", "PGSERVICE=missing", "PGTARGETSESSIONATTRS=standby"})
+	if out, err := up.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "failed to start the playground: %v\n%s\n", err, out)
 		status = 1
 	} else {

@@ -39,6 +39,9 @@ var errRestart = errors.New("daemon restart requested")
 
 // Run runs the daemon until ctx is canceled, in which case it returns nil, or until a fatal error occurs.
 func Run(ctx context.Context, cfg config.Daemon, version string) error {
+	if err := clearPostgresEnvironment(); err != nil {
+		return err
+	}
 	log := newLogger(cfg.Log)
 	retiredRaftDir := ""
 	for ctx.Err() == nil {
