@@ -71,24 +71,30 @@ func failoverCommand() *cli.Command {
 }
 
 // changePrimary submits a switchover or failover. With --wait it returns once the new primary accepts
-// connections, and fails if that is not the instance given by --to.
+// connections, and fails if that is not the instance given by --to or, without --to, is the old one.
 func (s *session) changePrimary(ctx context.Context, name string, request func() (api.ChangeResult, error)) error {
-	before, err := s.api.Cluster(ctx, name, client.ReadOptions{})
+	// With a stale epoch, the previous change of primary would be taken for this one.
+	before, err := s.api.Cluster(ctx, name, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return err
 	}
-	out, err := request()
-	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
+	if err := s.printChanged(request()); err != nil || !s.Bool("wait") {
 		return err
 	}
-	var epoch model.Epoch
+	var former model.Leadership
 	if before.Leadership != nil {
-		epoch = before.Leadership.Epoch
+		former = *before.Leadership
 	}
-	primary, err := s.waiter().NewPrimary(ctx, name, max(out.Index, 1)-1, epoch)
-	if to := s.String("to"); err == nil && to != "" && primary != to {
-		return model.Errorf(model.CodeConflict, "%s became primary instead of %s", primary, to).
+	primary, err := s.waiter().NewPrimary(ctx, name, before.Index, former.Epoch)
+	switch to := s.String("to"); {
+	case err != nil:
+		return err
+	case to != "" && primary.Name != to:
+		return model.Errorf(model.CodeConflict, "%s became primary instead of %s", primary.Name, to).
+			WithHint("see pgctl events %s", name)
+	case to == "" && primary.Incarnation == former.Primary:
+		return model.Errorf(model.CodeConflict, "%s is still the primary", primary.Name).
 			WithHint("see pgctl events %s", name)
 	}
-	return err
+	return nil
 }

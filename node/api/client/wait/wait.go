@@ -14,12 +14,14 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Waiter waits for clusters and hosts to reach a state. All fields are required.
+// Waiter waits for clusters and hosts to reach a state. All exported fields are required.
 type Waiter struct {
 	Client  *client.Client
 	Timeout time.Duration // limit for each wait
 	// Progress prints one line. It may be called concurrently.
 	Progress func(format string, args ...any)
+
+	pastEpoch model.Epoch // events of this epoch and earlier ones are not reported
 }
 
 // Condition reports whether a wait is over and, if not, describes the current state to the user.
@@ -34,7 +36,9 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 	go func() {
 		defer close(followed)
 		_ = w.Client.FollowEvents(ctx, name, after, func(e model.Event) error {
-			w.Progress("%s  %s", e.At.Local().Format("15:04:05"), FormatEvent(e))
+			if e.Epoch == 0 || e.Epoch > w.pastEpoch {
+				w.Progress("%s  %s", e.At.Local().Format("15:04:05"), FormatEvent(e))
+			}
 			return nil
 		})
 	}()
@@ -104,9 +108,10 @@ func (w Waiter) Status(ctx context.Context, name string, after uint64, ok func(a
 }
 
 // NewPrimary waits until a cluster has a primary that is open to clients in an epoch later than the given one, and
-// returns the instance's name.
-func (w Waiter) NewPrimary(ctx context.Context, name string, after uint64, epoch model.Epoch) (string, error) {
-	primary := ""
+// returns that instance.
+func (w Waiter) NewPrimary(ctx context.Context, name string, after uint64, epoch model.Epoch) (model.Instance, error) {
+	var primary model.Instance
+	w.pastEpoch = epoch // the last event of the previous change of primary may be recorded only now
 	err := w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
 		detail, err := w.Client.Cluster(ctx, name, client.ReadOptions{})
 		if err != nil || detail.Leadership == nil || detail.Leadership.Epoch <= epoch {
@@ -117,12 +122,12 @@ func (w Waiter) NewPrimary(ctx context.Context, name string, after uint64, epoch
 		if i < 0 {
 			return false, fmt.Sprintf("%s in epoch %d, no primary yet", l.Phase, l.Epoch), nil
 		}
-		primary = detail.Instances[i].Name
+		primary = detail.Instances[i].Instance
 		live := detail.Instances[i].Live
 		if l.Phase != model.Steady || live == nil || !live.Open || live.Role != api.RolePrimary {
-			return false, fmt.Sprintf("%s is %s in epoch %d, not yet open to clients", primary, l.Phase, l.Epoch), nil
+			return false, fmt.Sprintf("%s is %s in epoch %d, not yet open to clients", primary.Name, l.Phase, l.Epoch), nil
 		}
-		w.Progress("%s: %s is primary in epoch %d and accepts connections", name, primary, l.Epoch)
+		w.Progress("%s: %s is primary in epoch %d and accepts connections", name, primary.Name, l.Epoch)
 		return true, "", nil
 	})
 	return primary, err
