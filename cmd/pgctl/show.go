@@ -62,6 +62,9 @@ func showCommand() *cli.Command {
 func printDetail(w io.Writer, d api.ClusterDetail) {
 	c := d.Cluster
 	fmt.Fprintf(w, "cluster\t%s\n", c.Name)
+	if c.Namespace != "" {
+		fmt.Fprintf(w, "namespace\t%s\n", c.Namespace)
+	}
 	if c.Team != "" {
 		fmt.Fprintf(w, "team\t%s\n", c.Team)
 	}
@@ -88,6 +91,10 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 			role, state = orDash(string(l.Role)), string(l.State)
 			if l.Role == api.RolePrimary && !l.Open {
 				state = "closed"
+			}
+			if l.Role == api.RolePrimary && d.Leadership != nil && d.Leadership.Primary != "" &&
+				d.Leadership.Primary != i.Incarnation {
+				role = "former primary"
 			}
 			if l.Timeline > 0 {
 				timeline, lsn = fmt.Sprint(l.Timeline), l.LSN.String()

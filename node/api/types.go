@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 
 	"github.com/pgctl/pgctl/node/model"
@@ -101,12 +102,14 @@ const (
 	EffectStop       Effect = "stop"            // the cluster stops
 	EffectDisconnect Effect = "disconnect"      // clients of a pooler or virtual IP lose their connections
 	EffectLimit      Effect = "limit memory"    // PostgreSQL is killed if it exceeds the limit
+	EffectTeam       Effect = "change team"     // the former team's tokens lose access
 )
 
-// Disruptive reports whether the effect can disconnect clients. The CLI asks for confirmation of such
+// Disruptive reports whether the effect can disconnect clients or lock them out. The CLI asks for confirmation of such
 // changes.
 func (e Effect) Disruptive() bool {
-	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit || e == EffectDisconnect
+	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit || e == EffectDisconnect ||
+		e == EffectTeam
 }
 
 // PromotionRequest is the body of POST /v1/clusters/{name}/switchover and /failover.
@@ -239,6 +242,17 @@ type LiveStatus struct {
 	AgeMs         int64  `json:"ageMs"` // age of the heartbeat
 }
 
+// Current returns l if its heartbeat is recent. Otherwise it withdraws the claims about the present, because the last
+// report of a dead primary would show a second primary. The last known position is kept.
+func (l LiveStatus) Current() LiveStatus {
+	if l.AgeMs <= heartbeatTimeout.Milliseconds() {
+		return l
+	}
+	l.Activity = "last reported as " + cmp.Or(string(l.Role), string(l.State))
+	l.Role, l.State, l.Open, l.Streaming, l.LagBytes = RoleUnknown, StateUnreachable, false, false, nil
+	return l
+}
+
 // Role is the current replication role of a PostgreSQL instance.
 type Role string
 
@@ -246,7 +260,7 @@ type Role string
 const (
 	RolePrimary Role = "primary"
 	RoleStandby Role = "standby"
-	RoleUnknown Role = "" // PostgreSQL is not running
+	RoleUnknown Role = "" // PostgreSQL is not running, or its host is unreachable
 )
 
 // RunState is the lifecycle state of an instance.
@@ -254,9 +268,10 @@ type RunState string
 
 // Values of RunState.
 const (
-	StateRunning  RunState = "running"
-	StateStarting RunState = "starting"
-	StateStopped  RunState = "stopped"
-	StateCreating RunState = "creating" // initdb, base backup or rewind
-	StateFailed   RunState = "failed"
+	StateRunning     RunState = "running"
+	StateStarting    RunState = "starting"
+	StateStopped     RunState = "stopped"
+	StateCreating    RunState = "creating" // initdb, base backup or rewind
+	StateFailed      RunState = "failed"
+	StateUnreachable RunState = "unreachable" // no recent heartbeat; see LiveStatus.Current
 )

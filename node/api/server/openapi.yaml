@@ -921,7 +921,7 @@ components:
         effect:
           type: string
           enum: [none, create, reload, endpoints, sql, sync rule, add instance, start, restart, remove instance, stop,
-            disconnect, limit memory]
+            disconnect, limit memory, change team]
         reason: {type: string}
     ChangeResult:
       type: object
@@ -1181,7 +1181,7 @@ components:
         host: {type: string}
         incarnation: {type: string}
         role: {type: string}
-        state: {type: string}
+        state: {type: string, description: 'running, starting, stopped, creating, failed or unreachable'}
         open: {type: boolean}
         timeline: {type: integer}
         lsn: {type: string, examples: [16/B374D848]}

@@ -157,7 +157,7 @@ func (s *server) clusterDetail(state State, c *model.Cluster) (api.ClusterDetail
 			detail.DataCenter = h.DataCenter
 		}
 		if n := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
-			detail.Live = &live[n]
+			detail.Live = new(live[n].Current())
 		}
 		out.Instances = append(out.Instances, detail)
 	}
