@@ -177,7 +177,7 @@ func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (c
 		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
 	}
 	settings.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
-	if hasStandbySignal(c.pg) {
+	if settings.Standby = hasStandbySignal(c.pg); settings.Standby {
 		data, err := c.pg.ControlData(context.Background())
 		if err != nil {
 			return config.Files{}, err

@@ -3,9 +3,11 @@ package config
 import (
 	"context"
 	"flag"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -110,7 +112,7 @@ func TestRenderInvalid(t *testing.T) {
 	for field, change := range map[string]func(*Settings){
 		"version":                    func(s *Settings) { s.Major = 14 },
 		"parameters.fsync":           func(s *Settings) { s.Parameters["FSYNC"] = "off" },
-		"parameters.ssl_ciphers":     func(s *Settings) { s.Parameters["ssl_ciphers"] = "x" },
+		"parameters.ssl_ca_file":     func(s *Settings) { s.Parameters["ssl_ca_file"] = "x" },
 		"parameters.wal_level":       func(s *Settings) { s.Parameters["wal_level"] = "Minimal" },
 		"parameters.max_wal_senders": func(s *Settings) { s.Parameters["max_wal_senders"] = "2" },
 		"parameters.a = b\nfsync":    func(s *Settings) { s.Parameters["a = b\nfsync"] = "off" },
@@ -287,5 +289,38 @@ func TestRenderPrimaryLimits(t *testing.T) {
 	}
 	if f.HBA += "host all all all trust\n"; f.Intact() {
 		t.Error("Intact = true for modified files")
+	}
+}
+
+// The short replication timeouts apply to members only, never to users' subscriptions or consumers.
+func TestFailoverTimeoutsSpareUsers(t *testing.T) {
+	for _, c := range []struct {
+		standby, open bool
+		want          string
+	}{{false, true, "2min"}, {false, false, "5s"}, {true, true, "5s"}, {true, false, "5s"}} {
+		s := settings()
+		s.Standby, s.Open, s.Parameters["wal_receiver_timeout"] = c.standby, c.open, "2min"
+		f, err := Render(s)
+		if err != nil || !strings.Contains(f.Conf, Line("wal_receiver_timeout", c.want)) ||
+			strings.Contains(f.Conf, "\nwal_sender_timeout") ||
+			strings.Contains(f.Conf, "wal_retrieve_retry_interval") != (c.want == "5s") {
+			t.Errorf("%+v: %v\n%s", c, err, f.Conf)
+		}
+	}
+}
+
+// A value that is dropped silently must be one that pgctl uses, and only guarded parameters may be dropped.
+func TestAdjustMatchesManagedSettings(t *testing.T) {
+	s := settings()
+	s.Major = NewestMajor
+	for name, value := range s.managedSettings() {
+		if values, ok := redundant[name]; ok && !slices.Contains(values, strings.ToLower(value)) {
+			t.Errorf("%s is %q, which is not among %q", name, value, values)
+		}
+	}
+	for _, name := range slices.Concat(ignorable, slices.Collect(maps.Keys(redundant))) {
+		if GuardedReason(name) == "" {
+			t.Errorf("%s is not guarded", name)
+		}
 	}
 }

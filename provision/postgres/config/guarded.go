@@ -45,7 +45,6 @@ var Guarded = map[string]string{
 	"allow_alter_system":            "ALTER SYSTEM could override managed parameters",
 	"password_encryption":           "sessions authenticate with SCRAM",
 	"db_user_namespace":             "it would rename pgctl's own roles",
-	"max_slot_wal_keep_size":        "derived from the disk size",
 	"wal_keep_size":                 "derived from max_wal_size",
 	"idle_replication_slot_timeout": "slots must retain WAL for disconnected members",
 	"sync_replication_slots":        "depends on the instance's role",
@@ -53,10 +52,6 @@ var Guarded = map[string]string{
 	"include_dir":                   "included files could override managed parameters",
 	"include_if_exists":             "included files could override managed parameters",
 	"synchronized_standby_slots":    "derived from the sync rule",
-	"wal_receiver_timeout":          "a dead upstream must be detected quickly",
-	"wal_sender_timeout":            "a dead standby must be detected quickly",
-	"wal_receiver_status_interval":  "a stalled standby must be detected quickly",
-	"wal_retrieve_retry_interval":   "a standby must reconnect quickly",
 	"logging_collector":             "derived from log_destination",
 	"log_directory":                 "the agent reads the PostgreSQL log from a fixed path",
 	"log_filename":                  "the agent reads the PostgreSQL log from a fixed path",
@@ -72,9 +67,13 @@ var guardedPrefixes = map[string]string{
 	"pgctl.":          "the prefix is reserved",
 }
 
+// tlsPolicy lists the exceptions to the prefix ssl. They do not affect members, which use TLS 1.3.
+var tlsPolicy = []string{"ssl_min_protocol_version", "ssl_ciphers", "ssl_prefer_server_ciphers"}
+
 // manifestOnly lists the parameters that users may set in the manifest but not with ALTER SYSTEM, because
-// pgctl extends their values or must change them across members in a certain order.
-var manifestOnly = append([]string{"log_destination"}, HotStandbyLimits...)
+// pgctl overrides or checks their values, or must change them across members in a certain order.
+var manifestOnly = slices.Concat([]string{"log_destination", "max_slot_wal_keep_size"}, HotStandbyLimits, tlsPolicy,
+	slices.Collect(maps.Keys(receiverSettings)))
 
 // IsManaged reports whether a parameter (in lower case) must be kept out of postgresql.auto.conf.
 func IsManaged(name string) bool {
@@ -88,6 +87,9 @@ func ManagedNames() []string { return slices.Concat(manifestOnly, slices.Collect
 func GuardedReason(name string) string {
 	if reason, ok := Guarded[name]; ok {
 		return reason
+	}
+	if slices.Contains(tlsPolicy, name) {
+		return ""
 	}
 	for prefix, reason := range guardedPrefixes {
 		if strings.HasPrefix(name, prefix) {

@@ -19,9 +19,15 @@ const (
 // FailoverSlotsMajor is the first major version that can synchronize logical slots to standbys.
 const FailoverSlotsMajor = 17
 
+// Values that a cluster gets if its manifest has none. The plan of a new cluster shows them.
+const (
+	InitLocale           = "C.UTF-8" // available on every host
+	DefaultSharedBuffers = "128MB"
+)
+
 // defaults suit a small host. User parameters override them.
 var defaults = map[string]string{
-	"shared_buffers":                 "128MB",
+	"shared_buffers":                 DefaultSharedBuffers,
 	"max_connections":                "100",
 	"superuser_reserved_connections": "5",
 	"max_wal_senders":                "20",
@@ -68,6 +74,7 @@ func Render(s Settings) (Files, error) {
 // parameters merges defaults, user parameters and managed settings, in increasing order of precedence.
 func (s Settings) parameters() (map[string]string, error) {
 	values := maps.Clone(defaults)
+	values["max_slot_wal_keep_size"] = or(s.SlotWALKeep, "4GB")
 	if s.Archive {
 		values["archive_timeout"] = "5min"
 	}
@@ -148,6 +155,14 @@ func logSettings(wanted string) map[string]string {
 // builtinLimits holds PostgreSQL's nonzero defaults for the HotStandbyLimits that are not in defaults.
 var builtinLimits = map[string]int{"max_worker_processes": 8, "max_locks_per_transaction": 64}
 
+// receiverSettings make a standby notice a dead upstream and reconnect quickly. They are not set on an open primary,
+// where they would apply to users' subscriptions. wal_sender_timeout is set per connection; see Conninfo.
+var receiverSettings = map[string]string{
+	"wal_retrieve_retry_interval":  "100ms",
+	"wal_receiver_status_interval": "1s",
+	"wal_receiver_timeout":         "5s",
+}
+
 func (s Settings) managedSettings() map[string]string {
 	open, archives := "off", "off" // archive_mode without an archive would retain WAL forever
 	if s.Open {
@@ -186,14 +201,12 @@ func (s Settings) managedSettings() map[string]string {
 		"hot_standby":          "on",
 		"password_encryption":  "scram-sha-256",
 
-		"max_slot_wal_keep_size":       or(s.SlotWALKeep, "4GB"),
-		"wal_keep_size":                "128MB",
-		"wal_retrieve_retry_interval":  "100ms",
-		"wal_receiver_status_interval": "1s",
-		"wal_receiver_timeout":         "5s",
-		"wal_sender_timeout":           "5s",
+		"wal_keep_size": "128MB",
 
 		"lc_messages": "C",
+	}
+	if s.Standby || !s.Open {
+		maps.Copy(managed, receiverSettings)
 	}
 	if s.ReplayDelay > 0 {
 		managed["recovery_min_apply_delay"] = strconv.FormatInt(s.ReplayDelay.Milliseconds(), 10) + "ms"

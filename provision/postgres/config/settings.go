@@ -40,6 +40,7 @@ type Settings struct {
 	WALSegmentMB  int               // WAL segment size; may be 0 for sizes up to 16 MB
 	PrimaryLimits map[string]int    // the primary's HotStandbyLimits; lower values are raised to match
 
+	Standby         bool   // the instance is, or will start as, a standby
 	SyncNames       string // synchronous_standby_names: a result of SyncNames, or BlockCommits
 	PrimaryConninfo string // empty if the instance has no upstream
 	PrimarySlot     string
@@ -50,7 +51,7 @@ type Settings struct {
 	ReplayNow       bool          // cancel conflicting queries at once (max_standby_*_delay = 0), for elections
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance
 	SyncSlots       bool          // synchronize the primary's failover slots while the standby is open
-	SlotWALKeep     string        // max_slot_wal_keep_size; defaults to 4GB
+	SlotWALKeep     string        // default of max_slot_wal_keep_size; 4GB if empty
 
 	Open           bool     // admit clients; a closed instance admits only the agent and members
 	Members        []string // addresses of the hosts that run, or may run, the cluster's instances

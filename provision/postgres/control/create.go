@@ -42,7 +42,7 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 		args = append(args, "--encoding=UTF8")
 	}
 	if options["locale"] == "" {
-		args = append(args, "--locale=C.UTF-8")
+		args = append(args, "--locale="+config.InitLocale)
 	}
 	// Promotion copies and syncs a whole segment while writes are unavailable, so default to less than 16 MB.
 	if options["wal-segsize"] == "" {
